@@ -468,10 +468,13 @@ func (p *Partition) appendJudgedLocked(
 	}
 	p.traffic.appended(len(b), b.Count())
 	var reached []waiting
-	if elsewhere {
-		p.tellLaterLocked(stored, base, waiting{need: end, dueNow: dueNow, ack: entry.ack})
-	} else if !entry.parted {
-		reached = p.queueLocked(how.kind, waiting{need: end, dueNow: dueNow, ack: entry.ack})
+	switch w := (waiting{need: end, dueNow: dueNow, ack: entry.ack}); {
+	case elsewhere:
+		p.tellLaterLocked(stored, base, w)
+	case !entry.parted && duplicates > 0: // Other partitions may not have heard of the originals.
+		reached = p.awaitLocked(how.kind, w)
+	case !entry.parted:
+		reached = p.queueLocked(how.kind, w)
 	}
 	reached = append(reached, p.appendedLocked(how.kind, len(stored), end)...)
 	p.mu.Unlock()

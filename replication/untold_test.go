@@ -233,3 +233,22 @@ func TestAMessageIDOfATransactionHoldsInItsTopic(t *testing.T) {
 		})
 	}
 }
+
+// TestARepetitionWaitsUntilOthersWereTold: a cancel that is dropped for its message id has no answer
+// while the record that its original ends can still come.
+func TestARepetitionWaitsUntilOthersWereTold(t *testing.T) {
+	n := startWide(t, 2)
+	n.sentTo(0, "old", inAMinute, named)
+	n.sendTo(1, "", cancel, known)
+	again := n.sendTo(1, "", cancel, known)
+	if err := n.CommitOnce(); err != nil {
+		t.Fatal(err)
+	}
+	if again.IsDone() {
+		t.Fatal("it is answered before the other partition has heard of the cancel")
+	}
+	n.idle()
+	if !again.IsDone() {
+		t.Error("it has no answer")
+	}
+}
