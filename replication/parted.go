@@ -88,7 +88,7 @@ func (p *Partition) appendHeldLocked(b batch.Batch, how *produced) (*Ack, error)
 	}
 	var reached []waiting
 	if !entry.parted {
-		entry.ack = newAck(entry.result(p.log.Start()))
+		entry.ack = newAck(how.result(&entry, p.log.Start()))
 		reached = p.queueLocked(staging, waiting{need: end, ack: entry.ack})
 	}
 	p.mu.window.accept(b, entry, now).gate.note(staging, end, false)

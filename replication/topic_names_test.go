@@ -365,3 +365,12 @@ func (h *nameHistory) check() {
 		}
 	}
 }
+
+func TestAHeldBatchHasItsNotes(t *testing.T) {
+	n := startNode(t)
+	ack := n.inTxn(n.headed(5, 0, headers("chronos-deliver-after", "1h", batch.HeaderScheduleDelay, "1s")))
+	n.idle()
+	if r, err := ack.Result(); err != nil || len(r.Notes) != 1 {
+		t.Errorf("notes %q, error %v", r.Notes, err)
+	}
+}
