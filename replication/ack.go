@@ -29,12 +29,16 @@ func (how *produced) notes() (notes []string) {
 	if guess := how.doubtful; guess.Name != "" {
 		notes = append(notes, guess.Sentence())
 	}
+	effect := "has done nothing"
+	if how.held {
+		effect = "does nothing, unless something comes before the commit"
+	}
 	for _, id := range how.names.idle {
 		if len(notes) == notesMax {
 			break
 		}
-		notes = append(notes, fmt.Sprintf("%s: nothing waits under %q in the topic, so the order has"+
-			" done nothing", batch.HeaderScheduleCancel, id))
+		notes = append(notes, fmt.Sprintf("%s: nothing waits under %q in the topic, so the order %s",
+			batch.HeaderScheduleCancel, id, effect))
 	}
 	return notes
 }

@@ -96,7 +96,7 @@ func (p *Partition) Append(ctx context.Context, raw batch.Batch, o AppendOptions
 		return nil, err
 	}
 	// Before the wait for memory: who has some must not wait for names.
-	release, err := p.lockNames(ctx, raw.ProducerID(), &how)
+	release, err := p.lockNames(ctx, raw, &how)
 	if err != nil {
 		return nil, err
 	}
@@ -207,8 +207,7 @@ func (p *Partition) walk(
 		return sum, nil, err
 	}
 	how.limits.holds = sum.Bytes
-	// What a transaction names means something once it commits.
-	if !b.IsTransactional() && (sum.Cancels > 0 || sum.Named > 0 && p.names.others() != nil) {
+	if sum.Cancels > 0 || sum.Named > 0 && p.names.others() != nil {
 		again := r
 		how.names, err = scheduleNames(&again, how.cfg)
 	}
@@ -517,9 +516,12 @@ func (p *Partition) stageLocked(
 		WantNames:     cfg.ScheduleMaxPending < math.MaxInt64,
 		QuotedIDs:     p.stage.Load().schedule.HasQuotedIDs(),
 		Transactional: how.held,
-		Elsewhere:     how.names.places(),
+		Elsewhere:     placesOf(how.names.elsewhere),
 		Parted:        true,
 		ShowDue:       how.showDue && !p.stage.Load().schedule.IsPaused(),
+	}
+	if how.held {
+		plan.Elsewhere = placesOf(how.names.held) // What waits is looked for at the commit.
 	}
 	if how.ids != nil {
 		plan.IsDuplicate = how.ids.IsDuplicate

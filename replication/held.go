@@ -18,6 +18,7 @@ import (
 type heldTxns struct {
 	byID  map[batch.ProducerID]*heldTxn
 	waits int64 // of all of them
+	names int   // likewise; at most heldNamesMax
 }
 
 func newHeldTxns() heldTxns { return heldTxns{byID: map[batch.ProducerID]*heldTxn{}} }
@@ -30,6 +31,9 @@ type heldTxn struct {
 	// committed.
 	released int
 	waits    int64 // records that will wait for their times if it commits, but for those released
+	// names are the hashes of the ids that it takes or cancels, unless they were too many.
+	names   map[uint64]struct{}
+	anyName bool
 }
 
 // heldBatchesMax bounds the batches that one transaction holds in a partition: 8 MiB of offsets.
@@ -62,6 +66,7 @@ func (h *heldTxns) add(b batch.Batch, waits int64) {
 func (h *heldTxns) end(id batch.ProducerID) {
 	if t := h.byID[id]; t != nil {
 		h.count(t, -t.waits)
+		h.names -= len(t.names)
 		delete(h.byID, id)
 	}
 }
@@ -105,19 +110,39 @@ const releaseMax = 2 * time.Second
 // their times from now on. Wherever it is cut off, the next call goes on: a coordinator repeats its
 // marker until it is answered.
 func (p *Partition) release(m TxnMarker) error {
-	for began := p.deps.o.Clock.Elapsed(); ; {
+	return p.releaseWhile(m.ProducerID, p.deps.o.Clock.Elapsed(), func(batch.Batch) (bool, error) {
 		p.mu.Lock()
-		err := p.mu.window.judgeMarker(m)
-		base, released, ok := p.mu.window.held.next(m.ProducerID)
+		defer p.mu.Unlock()
+		return true, p.mu.window.judgeMarker(m)
+	})
+}
+
+// releaseWhile releases the held batches of a producer in their order, as long as they are meant.
+func (p *Partition) releaseWhile(
+	id batch.ProducerID, began time.Duration, isMeant func(held batch.Batch) (bool, error),
+) error {
+	for {
+		p.mu.Lock()
+		base, released, ok := p.mu.window.held.next(id)
 		p.mu.Unlock()
-		if !ok || err != nil {
+		if !ok {
+			return nil
+		}
+		held, err := readHeld(p.logOf(staging), base)
+		if err != nil {
+			return p.readError(err)
+		}
+		if ok, err := isMeant(held); !ok || err != nil {
 			return err
 		}
 		if p.deps.o.Clock.Elapsed()-began > releaseMax {
 			return fmt.Errorf("%w: %d batches of producer %d are staged in partition %s; repeat the marker",
-				ErrReleasing, released, m.ProducerID, p.Name())
+				ErrReleasing, released, id, p.Name())
 		}
-		err = p.releaseBatch(m.ProducerID, base, released)
+		if err := p.releaseEarlier(held, began); err != nil {
+			return err
+		}
+		err = p.releaseBatch(id, base, released)
 		if err != nil && !errors.Is(err, timer.ErrFenced) {
 			return err
 		}
@@ -180,10 +205,10 @@ func (p *Partition) releaseNamed(
 	if how.names, err = stagedNames(r.batch); err != nil {
 		return r, nil, p.readError(err)
 	}
-	if unlock, err = p.lockNames(context.Background(), r.batch.ProducerID(), how); err != nil {
+	if unlock, err = p.lockNames(context.Background(), r.batch, how); err != nil {
 		return r, nil, err
 	}
-	if c.Elsewhere = how.names.places(); c.Elsewhere != nil {
+	if c.Elsewhere = placesOf(how.names.elsewhere); c.Elsewhere != nil {
 		if r, err = releaseOf(p.logOf(staging), base, c); err != nil {
 			unlock()
 			return r, nil, p.readError(err)
@@ -281,6 +306,7 @@ func (p *Partition) learnHeld(l *log.Log, from batch.Offset) error {
 				return fmt.Errorf("read a transaction in partition %s: %w", p.Name(), err)
 			}
 			held.count(t, r.info.Waits())
+			held.name(id, r.info.IDs)
 			p.ids.Claim(id, r.ids)
 		}
 	}

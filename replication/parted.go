@@ -78,6 +78,7 @@ func (p *Partition) appendHeldLocked(b batch.Batch, how *produced) (*Ack, error)
 		return nil, p.appendError(err)
 	}
 	p.mu.window.held.add(stored, info.Waits())
+	p.mu.window.held.name(b.ProducerID(), info.IDs)
 	if how.ids != nil {
 		p.ids.Claim(b.ProducerID(), how.ids.New())
 		p.traffic.duplicates.Add(int64(info.Duplicates))

@@ -95,7 +95,9 @@ type batchNames struct {
 	cancelled []string
 	// elsewhere says in which other partitions a record may wait under an id.
 	elsewhere map[string][]timer.Elsewhere
-	idle      []string // cancelled ids under which nothing waits
+	// held has the ids that its transaction has named before, with the other partitions in which.
+	held map[string][]timer.Elsewhere
+	idle []string // cancelled ids under which nothing waits
 }
 
 // hashesOf returns what schedules know ids by.
@@ -115,12 +117,20 @@ func (n *batchNames) all() []string {
 	return append(n.taken[:len(n.taken):len(n.taken)], n.cancelled...)
 }
 
-// places is for timer.StagePlan.
-func (n *batchNames) places() func(id string) []timer.Elsewhere {
-	if len(n.elsewhere) == 0 {
+// placesOf is for timer.StagePlan.
+func placesOf(byID map[string][]timer.Elsewhere) func(id string) []timer.Elsewhere {
+	if len(byID) == 0 {
 		return nil
 	}
-	return func(id string) []timer.Elsewhere { return n.elsewhere[id] }
+	return func(id string) []timer.Elsewhere { return byID[id] }
+}
+
+// withPlace adds a partition to the places of an id, once: a batch may have the id twice.
+func withPlace(places []timer.Elsewhere, e timer.Elsewhere) []timer.Elsewhere {
+	if len(places) > 0 && places[len(places)-1].Partition == e.Partition {
+		return places
+	}
+	return append(places, e)
 }
 
 // scheduleNames reads which ids the records of a batch take and cancel.
@@ -159,7 +169,7 @@ func stagedNames(b batch.Batch) (n batchNames, err error) {
 // from accepting its names until release is called. It may wait, and read the disk: the caller
 // holds no lock and no memory that another batch could wait for.
 func (p *Partition) lockNames(
-	ctx context.Context, producer batch.ProducerID, how *produced,
+	ctx context.Context, b batch.Batch, how *produced,
 ) (release func(), err error) {
 	release = func() {}
 	names := how.topicNames()
@@ -172,7 +182,10 @@ func (p *Partition) lockNames(
 		}
 		release = func() { p.names.locks.unlock(names) }
 		// Partitions may have come while it waited for the names.
-		err = p.askOthers(ctx, producer, how, p.names.others())
+		err = p.askOthers(ctx, b.ProducerID(), how, p.names.others())
+	}
+	if how.held {
+		p.findHeld(b, &how.names)
 	}
 	if err == nil {
 		err = p.findIdle(&how.names)
@@ -222,6 +235,9 @@ func (p *Partition) askOthers(
 		return err
 	}
 	scheduled := how.names.all()
+	if how.held {
+		scheduled = how.names.cancelled // for the answer only: nothing ends before the commit
+	}
 	hashes := hashesOf(scheduled)
 	for _, q := range others {
 		if q == nil || q == p || q.closed.Load() {
@@ -255,10 +271,8 @@ func (p *Partition) findNames(ids []string, hashes []uint64, n *batchNames) erro
 		if before == (timer.Position{}) {
 			before = timer.Position{Epoch: p.epoch, Offset: s.log.End()}
 		}
-		id := ids[i]
-		if at := n.elsewhere[id]; len(at) == 0 || at[len(at)-1].Partition != p.index {
-			n.elsewhere[id] = append(at, timer.Elsewhere{Partition: p.index, Before: before})
-		}
+		here := timer.Elsewhere{Partition: p.index, Before: before}
+		n.elsewhere[ids[i]] = withPlace(n.elsewhere[ids[i]], here)
 	})
 	return p.askFailed(err)
 }
@@ -329,7 +343,7 @@ func (p *Partition) findIdle(n *batchNames) error {
 		}
 	}
 	for _, id := range n.cancelled {
-		if !known[id] && len(n.elsewhere[id]) == 0 {
+		if _, isHeld := n.held[id]; !isHeld && !known[id] && len(n.elsewhere[id]) == 0 {
 			n.idle = append(n.idle, id)
 		}
 	}

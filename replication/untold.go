@@ -146,7 +146,7 @@ func (p *Partition) tell(tells []timer.Tell, quit <-chan struct{}) error {
 			}
 		}
 		if int(i) >= len(others) || others[i] == nil || others[i].stage.Load() == nil {
-			p.deaf(i, errors.New("it could not be opened"))
+			p.deaf(i, errNotOpened)
 			continue
 		}
 		end, err := others[i].obey(commands)
@@ -183,6 +183,8 @@ func (p *Partition) settleStaging(end batch.Offset, quit <-chan struct{}) error 
 	}
 	return err
 }
+
+var errNotOpened = errors.New("it could not be opened")
 
 // deaf says that a partition cannot be told what has ended in it.
 func (p *Partition) deaf(other int32, err error) {

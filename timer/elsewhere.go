@@ -98,22 +98,23 @@ func TellsOf(b batch.Batch) ([]Tell, error) {
 		return nil, nil
 	}
 	var tells []Tell
-	w := walkStaged(b)
-	for {
-		_, d, ok, err := w.next()
-		if err != nil || !ok {
-			return tells, err
-		}
-		terms, err := d.Terms()
-		if err != nil {
-			return nil, err
-		}
-		tells = terms.appendTells(tells)
-	}
+	err := eachTerms(b, func(t Terms) { tells = t.appendTells(tells) })
+	return tells, err
 }
 
 // EachName calls fn for every id that the records of a staged batch take or cancel.
 func EachName(b batch.Batch, fn func(id []byte, cancels bool)) error {
+	return eachTerms(b, func(t Terms) {
+		if t.Cancel != nil {
+			fn(t.Cancel, true)
+		} else if t.ID != nil {
+			fn(t.ID, false)
+		}
+	})
+}
+
+// eachTerms calls fn with the terms of every record of a staged or a held batch.
+func eachTerms(b batch.Batch, fn func(Terms)) error {
 	w := walkStaged(b)
 	for {
 		_, d, ok, err := w.next()
@@ -124,11 +125,7 @@ func EachName(b batch.Batch, fn func(id []byte, cancels bool)) error {
 		if err != nil {
 			return err
 		}
-		if terms.Cancel != nil {
-			fn(terms.Cancel, true)
-		} else if terms.ID != nil {
-			fn(terms.ID, false)
-		}
+		fn(terms)
 	}
 }
 

@@ -150,6 +150,24 @@ func without(
 	}
 }
 
+// HeldEarlier returns the other partitions in which the transaction of a held batch had named one of
+// its ids before, each once.
+func HeldEarlier(held batch.Batch) (earlier []Elsewhere, err error) {
+	if !held.EndsElsewhere() {
+		return nil, nil
+	}
+	seen := map[int32]bool{}
+	err = eachTerms(held, func(t Terms) {
+		for _, e := range t.Elsewhere {
+			if !seen[e.Partition] {
+				seen[e.Partition] = true
+				earlier = append(earlier, e)
+			}
+		}
+	})
+	return earlier, err
+}
+
 // Commit says when a transaction has committed.
 type Commit struct {
 	Now UnixMs
@@ -208,8 +226,9 @@ func (i *StageInfo) released(d *Decision, c *Commit) error {
 	}
 	d.Appended, d.Due = c.Now, max(d.Due, c.Now)
 	i.doubt(d)
-	if terms.lookElsewhere(c.Elsewhere); len(terms.Elsewhere) > 0 {
-		i.Elsewhere = true
+	terms.Elsewhere = nil // Those of a held record are done with: see HeldEarlier.
+	if terms.lookElsewhere(c.Elsewhere); len(terms.Elsewhere) > 0 || d.endsElsewhere() {
+		i.Elsewhere = i.Elsewhere || len(terms.Elsewhere) > 0
 		if err := d.setTerms(terms); err != nil {
 			return err
 		}

@@ -151,7 +151,7 @@ func StageFrom(
 func partFrame(src batch.Batch, info *StageInfo, isHeld bool) frame {
 	f := stagedFrame(src, info)
 	if isHeld {
-		f.attributes = batch.KindTransaction.Attributes()
+		f.attributes = batch.KindTransaction.Attributes() | f.attributes&batch.AttrElsewhere
 	}
 	if info.Plain > 0 {
 		f.attributes |= batch.AttrParted

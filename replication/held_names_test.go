@@ -1,0 +1,113 @@
+package replication
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/seeds"
+)
+
+// heldIn has producer 5 send a record to a partition in its transaction, and wants it acknowledged.
+func (n *node) heldIn(index int32, seq batch.Sequence, pairs ...string) AppendResult {
+	n.t.Helper()
+	b := n.headed(5, seq, headers(pairs...))
+	ack, err := n.at(index).Append(n.t.Context(), b, AppendOptions{Transactional: true})
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.idle()
+	r, err := ack.Result()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return r
+}
+
+// commitIn writes the markers of producer 5, and does not wait.
+func (n *node) commitIn(indexes ...int) {
+	n.t.Helper()
+	for _, i := range indexes {
+		if _, err := n.at(int32(i)).EndTransaction(TxnMarker{ProducerID: 5, Commit: true}); err != nil {
+			n.t.Fatal(err)
+		}
+	}
+}
+
+// TestATransactionNamesInItsOrder: what a transaction said last of a name holds, whichever partitions
+// it said it in, in whichever order they get their markers, and wherever the power is cut.
+func TestATransactionNamesInItsOrder(t *testing.T) {
+	const partitions = 3
+	for seed := range seeds.First(60) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			rng, n := rand.New(rand.NewPCG(seed, 1)), startWide(t, partitions)
+			waits := map[string]string{}
+			var sent [partitions]batch.Sequence
+			for range 2 + rng.IntN(8) {
+				to, id := rng.Int32N(partitions), fmt.Sprint("r", rng.IntN(2))
+				if rng.IntN(3) == 0 {
+					n.heldIn(to, sent[to], batch.HeaderScheduleCancel, id)
+					delete(waits, id)
+				} else {
+					n.heldIn(to, sent[to], batch.HeaderScheduleID, id, batch.HeaderScheduleDelay, "1m")
+					waits[id] = fmt.Sprintf("5.%d in %d", sent[to], to)
+				}
+				if sent[to]++; rng.IntN(6) == 0 {
+					n.powerCut()
+				}
+			}
+			if cut := rng.Perm(partitions)[:rng.IntN(partitions)]; len(cut) > 0 {
+				n.commitIn(cut...)
+				if err := n.at(int32(cut[0])).flushLogs(); err != nil {
+					t.Fatal(err)
+				}
+				n.powerCut()
+			}
+			n.commitIn(rng.Perm(partitions)...)
+			n.idle()
+			n.clock.Advance(time.Minute)
+			n.idle()
+			var got []string
+			for i := range int32(partitions) {
+				n.eachRecord(n.at(i), func(r batch.Record) {
+					if r.Key == nil { // Markers have one.
+						got = append(got, fmt.Sprintf("%s in %d", r.Value, i))
+					}
+				})
+			}
+			slices.Sort(got)
+			if want := slices.Sorted(maps.Values(waits)); !slices.Equal(got, want) {
+				t.Errorf("consumers see %q, want %q", got, want)
+			}
+		})
+	}
+}
+
+func TestATransactionWithTooManyNamesKeepsItsOrder(t *testing.T) {
+	n := startWide(t, 2)
+	n.at(1).mu.window.held.names = heldNamesMax
+	n.heldIn(1, 0, batch.HeaderScheduleCancel, "r")
+	n.heldIn(0, 0, batch.HeaderScheduleID, "r", batch.HeaderScheduleDelay, "1m")
+	n.commitIn(0, 1)
+	n.idle()
+	if got := n.Metrics().Pending; got != 1 {
+		t.Errorf("%d records wait, want the one that was sent last", got)
+	}
+}
+
+func TestACancelInATransactionSaysThatNothingWaits(t *testing.T) {
+	n := startWide(t, 2)
+	n.sentTo(1, "old", inAMinute, named)
+	n.heldIn(1, 0, batch.HeaderScheduleID, "there", batch.HeaderScheduleDelay, "1m")
+	n.heldIn(0, 0, batch.HeaderScheduleID, "here", batch.HeaderScheduleDelay, "1m")
+	for i, id := range []string{"reminder-7", "there", "here", "nobody"} {
+		notes := n.heldIn(0, batch.Sequence(i+1), batch.HeaderScheduleCancel, id).Notes
+		if (len(notes) > 0) != (id == "nobody") {
+			t.Errorf("the cancel of %s has the notes %q", id, notes)
+		}
+	}
+}
