@@ -29,6 +29,11 @@ func (how *produced) notes() (notes []string) {
 	if guess := how.doubtful; guess.Name != "" {
 		notes = append(notes, guess.Sentence())
 	}
+	if unasked := how.names.unasked; len(unasked) > 0 {
+		return append(notes, fmt.Sprintf("partition %d of the topic is offline: what waits there is not"+
+			" replaced or cancelled, and its message ids are not known; when it is back, look at: chronos"+
+			" schedule list", unasked[0]))
+	}
 	effect := "has done nothing"
 	if how.held {
 		effect = "does nothing, unless something comes before the commit"

@@ -96,8 +96,9 @@ type batchNames struct {
 	// elsewhere says in which other partitions a record may wait under an id.
 	elsewhere map[string][]timer.Elsewhere
 	// held has the ids that its transaction has named before, with the other partitions in which.
-	held map[string][]timer.Elsewhere
-	idle []string // cancelled ids under which nothing waits
+	held    map[string][]timer.Elsewhere
+	idle    []string // cancelled ids under which nothing waits
+	unasked []int32  // partitions that are offline
 }
 
 // hashesOf returns what schedules know ids by.
@@ -239,9 +240,14 @@ func (p *Partition) askOthers(
 		scheduled = how.names.cancelled // for the answer only: nothing ends before the commit
 	}
 	hashes := hashesOf(scheduled)
-	for _, q := range others {
-		if q == nil || q == p || q.closed.Load() {
-			continue // What is offline delivers nothing; the manual says what to do about it.
+	for i, q := range others {
+		if q == p {
+			continue
+		}
+		if q == nil || q.closed.Load() {
+			// To refuse names until an operator has come would take the whole topic offline.
+			how.names.unasked = append(how.names.unasked, int32(i))
+			continue
 		}
 		if len(scheduled) > 0 {
 			if err := q.findNames(scheduled, hashes, &how.names); err != nil {
@@ -289,7 +295,7 @@ func (p *Partition) askFailed(err error) error {
 }
 
 // findIDs finds out which message ids of another partition's batch count here. An original must be
-// durable before a duplicate may be dropped.
+// durable, and have had its effect on names, before a duplicate may be dropped.
 func (p *Partition) findIDs(ctx context.Context, producer batch.ProducerID, how *produced) error {
 	ttlMs := how.cfg.DedupTTLMs
 	v, err := p.ids.AskAbroad(how.ids, producer, p.deps.o.Clock.NowFor(delay(ttlMs)), ttlMs)
@@ -299,7 +305,10 @@ func (p *Partition) findIDs(ctx context.Context, producer batch.ProducerID, how 
 	if v.Claimed != "" {
 		return p.claimed(v.Claimed)
 	}
-	return p.awaitOriginals(ctx, v.Originals)
+	if err := p.awaitOriginals(ctx, v.Originals); err != nil {
+		return err
+	}
+	return p.awaitTold(ctx, v.Originals[staging])
 }
 
 // claimed is the refusal of a message id that an open transaction has.

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -94,6 +95,31 @@ func (p *Partition) awaitLocked(kind logKind, w waiting) []waiting {
 		return nil
 	}
 	return p.queueLocked(kind, w)
+}
+
+// awaitTold waits until other partitions have heard of what is staged, and durable, below end.
+func (p *Partition) awaitTold(ctx context.Context, end batch.Offset) error {
+	if end == 0 {
+		return nil
+	}
+	p.mu.Lock()
+	if p.untoldFromLocked() >= end {
+		p.mu.Unlock()
+		return nil
+	}
+	ack := newAck(AppendResult{})
+	p.awaitLocked(staging, waiting{need: end, ack: ack})
+	p.mu.Unlock()
+	if p.deps.o.Manual { // Nobody else tells them.
+		return p.tellWanted(ctx.Done())
+	}
+	select {
+	case <-ack.Done():
+		_, err := ack.Result()
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // readyToTell returns the batches that are durable, also in periodic mode: a power cut that takes

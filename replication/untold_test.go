@@ -252,3 +252,33 @@ func TestARepetitionWaitsUntilOthersWereTold(t *testing.T) {
 		t.Error("it has no answer")
 	}
 }
+
+// TestARepetitionElsewhereWaitsUntilOthersWereTold is the same for one in a third partition.
+func TestARepetitionElsewhereWaitsUntilOthersWereTold(t *testing.T) {
+	n := startWide(t, 3)
+	n.sentTo(0, "old", inAMinute, named)
+	first := n.sendTo(1, "", cancel, known)
+	again := n.sendTo(2, "", cancel, known)
+	if err := n.CommitOnce(); err != nil {
+		t.Fatal(err)
+	}
+	if again.IsDone() && !first.IsDone() {
+		t.Fatal("it is answered before its original")
+	}
+	n.idle()
+	if !again.IsDone() {
+		t.Error("it has no answer")
+	}
+}
+
+func TestANameIsToldOfAPartitionThatIsOffline(t *testing.T) {
+	n := startWide(t, 2)
+	n.sentTo(0, "old", inAMinute, named)
+	n.at(0).goOffline(errors.New("the disk refuses to read"))
+	for _, sent := range [][]string{{cancel}, {named, inAMinute}, {known}} {
+		notes := n.sentTo(1, "new", sent...).Notes
+		if len(notes) != 1 || !strings.Contains(notes[0], "partition 0 of the topic is offline") {
+			t.Errorf("%s has the notes %q", sent, notes)
+		}
+	}
+}
