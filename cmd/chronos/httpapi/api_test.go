@@ -233,6 +233,22 @@ func TestClockIsAccepted(t *testing.T) {
 	}
 }
 
+func TestNoMoveCountsFromAClockInDoubt(t *testing.T) {
+	x := newNode(t, 1, false)
+	x.schedules.Jump(time.Hour)
+	before := x.schedules.Pending()[0].Due
+	move := `{"topic":"orders","in":"1d"}`
+	if w := x.do(request("POST", "/v1/schedules/move", move)); w.Code != 400 ||
+		!strings.Contains(w.Body.String(), "in doubt") || x.schedules.Pending()[0].Due != before {
+		t.Errorf("%d: %s", w.Code, w.Body)
+	}
+	x.schedules.AcceptClock()
+	var a httpapi.ManyAnswer
+	if x.ask("POST", "/v1/schedules/move", move, &a); a.Done != 1 {
+		t.Errorf("with the clock accepted: %+v", a)
+	}
+}
+
 // TestBadInputDoesNothing: each of these is refused with a sentence that has the words, and changes
 // nothing.
 func TestBadInputDoesNothing(t *testing.T) {

@@ -46,7 +46,7 @@ func moveMany(c *call) (any, error) {
 	if body.In != nil && body.Cursor != "" {
 		return nil, invalidf("go on with the due_ms of the first answer as due, not with in")
 	}
-	due, err := body.due(c.now())
+	due, err := body.due(c.schedules.ClockState())
 	if err != nil {
 		return nil, err
 	}

@@ -28,18 +28,23 @@ type dueBody struct {
 }
 
 // due resolves it.
-func (b dueBody) due(now timer.UnixMs) (timer.UnixMs, error) {
+func (b dueBody) due(clock replication.ClockState) (timer.UnixMs, error) {
 	switch {
 	case (b.Due == nil) == (b.In == nil):
 		return 0, invalidf("give one of due, a time, and in, a duration from now")
 	case b.Due != nil:
 		return timer.UnixMs(*b.Due), nil
 	}
-	d, err := batch.ParseDelay(*b.In, now)
+	d, err := batch.ParseDelay(*b.In, clock.Server)
 	if err != nil {
 		return 0, invalidf("in: %v", err)
 	}
-	return now.Add(d), nil
+	if clock.Jump != 0 && d > 0 {
+		// A move is stored as a time, which would come too early by the jump if the clock is accepted.
+		return 0, invalidf("in: the server's clock is in doubt, so there is no now to count from; give a " +
+			"time, or set the clock right, or type: chronos clock accept")
+	}
+	return clock.Server.Add(d), nil
 }
 
 func cancelSchedule(c *call) (any, error) { return c.order(replication.SteerCancel, 0) }
@@ -51,7 +56,7 @@ func moveSchedule(c *call) (any, error) {
 	if err := readBody(c.request, &body); err != nil {
 		return nil, err
 	}
-	due, err := body.due(c.now())
+	due, err := body.due(c.schedules.ClockState())
 	if err != nil {
 		return nil, err
 	}
