@@ -413,20 +413,17 @@ func (p *Partition) appendJudgedLocked(
 ) (*Ack, error) {
 	now, line := p.deps.guard.Stamp()
 	how.line = line
-	stored, dueNow, elsewhere := b, false, false
-	var ids []uint64
-	waits, duplicates := int64(0), 0
+	stored, waits := b, int64(0)
+	var info timer.StageInfo
 	if how.kind == staging {
-		staged, info, err := p.stageLocked(b, how, now)
-		if err == nil {
+		var err error
+		if stored, info, err = p.stageLocked(b, how, now); err == nil {
 			waits, err = p.admitLocked(&info, how)
 		}
 		if err != nil {
 			p.mu.Unlock()
 			return nil, p.refuse(err, &info, how)
 		}
-		stored, dueNow, ids = staged, info.DueNow > 0, info.IDs
-		duplicates, elsewhere = info.Duplicates, info.Elsewhere
 	} else if how.cfg.LogAppendTime {
 		b.SetLogAppendTime(now) // Under the lock, so that append times rise with offsets.
 	}
@@ -435,15 +432,15 @@ func (p *Partition) appendJudgedLocked(
 		p.mu.Unlock()
 		return nil, p.appendError(err)
 	}
-	if len(ids) > 0 {
-		p.stage.Load().schedule.Fence(end, ids)
+	if len(info.IDs) > 0 {
+		p.stage.Load().schedule.Fence(end, info.IDs)
 	}
 	if waits > 0 {
 		p.mu.arriving.add(end, waits)
 	}
 	if how.ids != nil {
 		p.noteIDsLocked(how.newIDs(stored), how.kind, base, end, how.judged)
-		p.traffic.duplicates.Add(int64(duplicates))
+		p.traffic.duplicates.Add(int64(info.Duplicates))
 	}
 	entry := windowEntry{
 		first: b.BaseSequence(), last: b.LastSequence(),
@@ -452,6 +449,7 @@ func (p *Partition) appendJudgedLocked(
 	if how.kind == visible && how.cfg.LogAppendTime {
 		entry.appendMs = stored.MaxTimestamp()
 	}
+	dueNow := info.DueNow > 0
 	if entry.parted = stored.IsParted(); entry.parted {
 		how.rest = rest{staged: stored, entry: entry, dueNow: dueNow, before: *gate}
 	} else {
@@ -468,9 +466,9 @@ func (p *Partition) appendJudgedLocked(
 	p.traffic.appended(len(b), b.Count())
 	var reached []waiting
 	switch w := (waiting{need: end, dueNow: dueNow, ack: entry.ack}); {
-	case elsewhere:
+	case info.Elsewhere:
 		p.tellLaterLocked(stored, base, w)
-	case !entry.parted && duplicates > 0: // Other partitions may not have heard of the originals.
+	case !entry.parted && info.Duplicates > 0: // Their originals may still be untold.
 		reached = p.awaitLocked(how.kind, w)
 	case !entry.parted:
 		reached = p.queueLocked(how.kind, w)

@@ -8,9 +8,10 @@ import (
 )
 
 // A transaction may name one id in several partitions of a topic: it cancels a reminder and sets it
-// anew, and the client spreads records without a key. Its markers come in any order, so a held record
-// says in its terms what the transaction held under its id elsewhere when it was accepted. That is
-// released first, and is durable first: else a crash could have it released again, as the later one.
+// anew, and the client spreads records without a key. Its markers come in any order, so a held
+// record says in its terms what the transaction held under its id elsewhere when it was accepted.
+// That is released first, and is durable first: else a crash could have it released again, as the
+// later one.
 
 // heldNamesMax bounds the ids that are remembered of the open transactions of a partition. One that
 // has more counts as having any, which costs its commit some fsyncs.
@@ -63,8 +64,8 @@ func (p *Partition) findHeld(b batch.Batch, n *batchNames) {
 	}
 }
 
-// heldNames returns which of the hashes the transaction of a batch may hold here, and a position behind
-// all that it holds.
+// heldNames returns which of the hashes the transaction of a batch may hold here, and a position
+// behind all that it holds.
 func (p *Partition) heldNames(b batch.Batch, hashes []uint64) (found []int, before timer.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

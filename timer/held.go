@@ -150,8 +150,8 @@ func without(
 	}
 }
 
-// HeldEarlier returns the other partitions in which the transaction of a held batch had named one of
-// its ids before, each once.
+// HeldEarlier returns the other partitions in which the transaction of a held batch had named one
+// of its ids before, each once.
 func HeldEarlier(held batch.Batch) (earlier []Elsewhere, err error) {
 	if !held.EndsElsewhere() {
 		return nil, nil

@@ -41,8 +41,8 @@ func (b dueBody) due(clock replication.ClockState) (timer.UnixMs, error) {
 	}
 	if clock.Jump != 0 && d > 0 {
 		// A move is stored as a time, which would come too early by the jump if the clock is accepted.
-		return 0, invalidf("in: the server's clock is in doubt, so there is no now to count from; give a " +
-			"time, or set the clock right, or type: chronos clock accept")
+		return 0, invalidf("in: the server's clock is in doubt, so there is no now to count from;" +
+			" give a time, or set the clock right, or type: chronos clock accept")
 	}
 	return clock.Server.Add(d), nil
 }
