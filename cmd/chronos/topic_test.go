@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
@@ -56,5 +57,27 @@ func TestTopicCommand(t *testing.T) {
 	s.Golden("topic.txt")
 	if code, _ := r.stop(t, syscall.SIGTERM); code != 0 {
 		t.Errorf("the server exits with %d", code)
+	}
+}
+
+// TestRefusedAlterChangesNothing: a topic that may not have those partitions keeps its configs.
+func TestRefusedAlterChangesNothing(t *testing.T) {
+	r := start(t, t.TempDir())
+	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	run := func(line string) error { return s.Run(commands.NewTopic(s.Clock), strings.Fields(line)...) }
+	if err := run("create orders --partitions 3"); err != nil {
+		t.Fatal(err)
+	}
+	if run("alter orders --partitions 2 --config retention.ms=1000") == nil {
+		t.Fatal("fewer partitions are taken")
+	}
+	found, err := kadm.NewClient(groupClient(t, r.kafka)).DescribeTopicConfigs(t.Context(), "orders")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range found[0].Configs {
+		if c.Key == "retention.ms" && c.MaybeValue() == "1000" {
+			t.Error("the refused command has changed retention.ms")
+		}
 	}
 }

@@ -246,13 +246,33 @@ func (t *topicCommand) newAlter() *cobra.Command {
 	return cmd
 }
 
-// alterTopics changes configs first, which may be undone, and returns what was refused, by topic.
+// alterTopics returns what was refused, by topic. Growth cannot be undone, so it comes last; it is
+// tried out first, so that a topic that may not grow keeps its configs, too.
 func (c kafkaClient) alterTopics(
 	ctx context.Context, changes []kadm.AlterConfig, partitions int, topics []string,
 ) (refused map[string]error, err error) {
 	refused = map[string]error{}
-	if len(changes) > 0 {
-		answers, err := c.AlterTopicConfigs(ctx, changes, topics...)
+	left := func() []string {
+		return slices.DeleteFunc(slices.Clone(topics), func(t string) bool { return refused[t] != nil })
+	}
+	type growth func(context.Context, int, ...string) (kadm.CreatePartitionsResponses, error)
+	grow := func(ask growth) error {
+		if partitions == 0 || len(left()) == 0 {
+			return nil
+		}
+		answers, err := ask(ctx, partitions, left()...)
+		for _, one := range answers {
+			if one.Err != nil {
+				refused[one.Topic] = topicRefusal(one.Topic, one.Err, one.ErrMessage)
+			}
+		}
+		return err
+	}
+	if err := grow(c.ValidateUpdatePartitions); err != nil {
+		return nil, err
+	}
+	if len(changes) > 0 && len(left()) > 0 {
+		answers, err := c.AlterTopicConfigs(ctx, changes, left()...)
 		if err != nil {
 			return nil, err
 		}
@@ -262,25 +282,7 @@ func (c kafkaClient) alterTopics(
 			}
 		}
 	}
-	var left []string
-	for _, topic := range topics {
-		if refused[topic] == nil {
-			left = append(left, topic)
-		}
-	}
-	if partitions == 0 || len(left) == 0 {
-		return refused, nil
-	}
-	answers, err := c.UpdatePartitions(ctx, partitions, left...)
-	if err != nil {
-		return nil, err
-	}
-	for _, one := range answers {
-		if one.Err != nil {
-			refused[one.Topic] = topicRefusal(one.Topic, one.Err, one.ErrMessage)
-		}
-	}
-	return refused, nil
+	return refused, grow(c.UpdatePartitions)
 }
 
 // topicDeleted is how delete answers for one topic.
