@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/timer/clock"
@@ -98,5 +100,20 @@ func TestProduceMoreThanABatch(t *testing.T) {
 	}
 	if code, _ := r.stop(t, syscall.SIGTERM); code != 0 {
 		t.Errorf("the server exits with %d", code)
+	}
+}
+
+// TestRefusedLineIsNotStored: asking why a record was refused must not store it.
+func TestRefusedLineIsNotStored(t *testing.T) {
+	r := start(t, t.TempDir(), "--topic-defaults", "max.decompressed.message.bytes=1000")
+	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	cmd := commands.NewProduce(s.Clock)
+	cmd.SetIn(strings.NewReader(strings.Repeat("x", 5000)))
+	if s.Run(cmd, "orders", "-z", "zstd") == nil {
+		t.Fatal("the line is taken")
+	}
+	ends, err := kadm.NewClient(groupClient(t, r.kafka)).ListEndOffsets(t.Context(), "orders")
+	if end, found := ends.Lookup("orders", 0); err != nil || !found || end.Offset != 0 {
+		t.Errorf("the topic ends at %+v (%v), want it empty", end, err)
 	}
 }

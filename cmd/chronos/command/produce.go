@@ -274,6 +274,10 @@ func (s *sender) failure() *sendError {
 func (s *sender) explain(ctx context.Context, failed *sendError) error {
 	err := failed.err
 	if errors.Is(err, kerr.InvalidRecord) {
+		if !strings.EqualFold(s.command.codec, "none") {
+			// It would go uncompressed, and be stored in spite of max.decompressed.message.bytes.
+			return fmt.Errorf("%s, or one in its batch: %w (the server's log says why)", failed.where, err)
+		}
 		ctx, cancel := context.WithTimeout(ctx, remote.PutMax)
 		defer cancel()
 		r := failed.record
