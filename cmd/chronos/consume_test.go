@@ -117,3 +117,10 @@ func TestRefusedLineIsNotStored(t *testing.T) {
 		t.Errorf("the topic ends at %+v (%v), want it empty", end, err)
 	}
 }
+
+// produceText runs chronos produce with a text as its input.
+func produceText(s *commandtest.Story, in string, line ...string) error {
+	cmd := commands.NewProduce(s.Clock)
+	cmd.SetIn(strings.NewReader(in))
+	return s.Run(cmd, line...)
+}

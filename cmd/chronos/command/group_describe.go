@@ -100,7 +100,7 @@ func describedGroup(l *kadm.DescribedGroupLag) *groupDescribed {
 	}
 	for _, one := range l.Lag.Sorted() {
 		p := groupPartition{
-			Topic: one.Topic, Partition: one.Partition, End: one.End.Offset, Lag: max(one.Lag, 0),
+			Topic: one.Topic, Partition: one.Partition, End: one.End.Offset, Lag: readableLag(&one),
 		}
 		if one.Commit.At >= 0 {
 			p.Committed = &one.Commit.At
@@ -118,6 +118,15 @@ func describedGroup(l *kadm.DescribedGroupLag) *groupDescribed {
 		d.Partitions = append(d.Partitions, p)
 	}
 	return d
+}
+
+// readableLag leaves out what was deleted before the group came to it, which kadm counts.
+func readableLag(l *kadm.GroupMemberLag) int64 {
+	lag := l.Lag
+	if l.Start.Err == nil {
+		lag = min(lag, l.End.Offset-l.Start.Offset)
+	}
+	return max(lag, 0)
 }
 
 // printGroup prints everything about one group.

@@ -200,7 +200,8 @@ func (c *offsetCount) addGroup(g groups.GroupFigures) {
 			continue
 		}
 		// The group may have committed since the end was read, which is no lag below zero.
-		lag := float64(max(0, int64(p.end)-o.Offset))
+		// What lies below the start nobody can read any more.
+		lag := float64(max(0, int64(p.end)-max(o.Offset, int64(p.start))))
 		c.lag.add(lag, t.label, partition, label)
 		c.lagSum.add(lag, t.label, label)
 	}

@@ -147,3 +147,13 @@ func TestOffsetFiguresAreBounded(t *testing.T) {
 		t.Errorf("the label of a long id has %d bytes", len(label))
 	}
 }
+
+func TestLagBelowTheStart(t *testing.T) {
+	orders := TopicOffsets{name: "orders", partitions: []offsetRange{{start: 70, end: 100}}}
+	got := CountOffsets([]TopicOffsets{orders}, groupsOf(groupWith("billing", 0, at("orders", 0, 40))))
+	for _, lag := range []samples{got.lag, got.lagSum} {
+		if !slices.Equal(slices.Collect(maps.Values(lag)), []float64{30}) {
+			t.Errorf("the lag is %v, want the 30 records that are there", lag)
+		}
+	}
+}
