@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -56,7 +59,7 @@ func NoteHolder(fs vfs.FS, path string, out io.Writer) {
 	for range foldersAboveMax {
 		h := vfs.HolderOf(fs, dir)
 		if h.Pid != 0 {
-			if alive(h.Pid) {
+			if isHeld(fs.PathJoin(dir, "LOCK"), h.Pid) {
 				fmt.Fprintf(out, "note: process %d uses %s since %s; what it is just writing may be shown"+
 					" half\n", h.Pid, dir, h.Started.Format(time.RFC3339))
 			}
@@ -64,6 +67,33 @@ func NoteHolder(fs vfs.FS, path string, out io.Writer) {
 		}
 		dir = fs.PathDir(dir)
 	}
+}
+
+// isHeld says whether a file that names a process is locked: a copy of it names that process, too.
+// It reads the kernel's list, since trying the lock, however briefly, could make a start fail.
+// Without such a list, as on macOS, it goes by the process.
+func isHeld(path string, pid int) bool {
+	var file unix.Stat_t
+	locks, err := os.ReadFile("/proc/locks")
+	if err != nil || unix.Stat(path, &file) != nil {
+		return alive(pid)
+	}
+	dev := uint64(file.Dev) //nolint:unconvert // its type differs between systems
+	device := fmt.Sprintf("%02x:%02x", unix.Major(dev), unix.Minor(dev))
+	inode := fmt.Sprintf(":%d", file.Ino)
+	for line := range strings.Lines(string(locks)) {
+		// 1: FLOCK ADVISORY WRITE 4711 fe:00:1234 0 EOF
+		words := strings.Fields(line)
+		if len(words) < 6 || words[1] != "FLOCK" {
+			continue
+		}
+		// Either will do: btrfs tells stat another device, and a container has its own process ids.
+		on, same := strings.CutSuffix(words[5], inode)
+		if same && (on == device || words[4] == strconv.Itoa(pid)) {
+			return true
+		}
+	}
+	return false
 }
 
 // alive says whether there is a process of that id. One that a kill left in the LOCK file is not.
