@@ -189,6 +189,9 @@ func (g *group) deleteOffsets(
 			}
 		}
 	}
+	if len(keys) > 0 {
+		g.outliveOffsets(fx)
+	}
 	g.removeOffsets(fx, keys, func(fx *effects, err error) {
 		if err != nil {
 			resp = refuseDelete(r, err)
@@ -196,6 +199,14 @@ func (g *group) deleteOffsets(
 		fx.Answer(func() { reply(resp) })
 	})
 	return nil
+}
+
+// outliveOffsets gives a record to a group that consists of its offsets alone. It would be
+// forgotten with the last one, where in Kafka it stays Empty until it expires or is deleted.
+func (g *group) outliveOffsets(fx *effects) {
+	if g.state == Empty && g.consumers == nil && !g.stored && g.saved == g.revision {
+		g.storeMetadata(fx, nil, func(*effects, error) {}) // saveAgain sees to a refusal
+	}
 }
 
 func refuseDelete(r *DeleteOffsetsRequest, err error) CommitResponse {

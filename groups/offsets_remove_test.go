@@ -262,6 +262,27 @@ func TestDeleteOffsets(t *testing.T) {
 	})
 }
 
+func TestGroupOutlivesItsDeletedOffsets(t *testing.T) {
+	inWorld(t, nil, func(w *world) {
+		del := func() error {
+			c := coordinatortest.NewAnswer[CommitResponse](w.T)
+			w.C.DeleteOffsets(DeleteOffsetsRequest{GroupID: "g", Topics: []FetchTopic{
+				{Topic: "orders", Partitions: []int32{0}},
+			}}, c.Reply)
+			return c.Get().Err
+		}
+		w.mustCommit(commitRequest("g", 1))
+		wantErr(t, del(), nil)
+		wantErr(t, del(), nil) // the group is still found
+		w.Restart()
+		wantErr(t, del(), nil)
+		w.Advance(2 * OffsetRetentionCheckDefault)
+		wantErr(t, del(), ErrGroupNotFound)
+		w.Restart()
+		wantErr(t, del(), ErrGroupNotFound)
+	})
+}
+
 func TestDeleteOffsetsOfAnotherKindOfGroup(t *testing.T) {
 	inWorld(t, nil, func(w *world) {
 		r := joinRequest("g", "")
