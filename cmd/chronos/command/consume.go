@@ -100,6 +100,9 @@ func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []s
 	reader := recordReader{
 		client: client, span: span, most: o.most, out: out, print: print, committed: o.committed,
 	}
+	if span.until == nil && len(o.partitions) == 0 {
+		reader.growing = topics
+	}
 	if span.until != nil {
 		reader.distance = stream.NewDistance(span.from, span.until, o.most)
 		reader.bar = o.progress(cmd, progress.Meanwhile, progress.Options{
@@ -199,6 +202,9 @@ type recordReader struct {
 	line      []byte
 	done      int64
 
+	growing []string  // topics whose new partitions are wanted
+	looked  time.Time // for those, last
+
 	bar      *progress.Bar    // nil without an end or a terminal
 	distance *stream.Distance // nil without an end
 }
@@ -259,6 +265,7 @@ func (c *recordReader) run(ctx context.Context) error {
 				return fmt.Errorf("print records: %w", err)
 			}
 		}
+		c.followGrowth(ctx, merge)
 	}
 	return nil
 }

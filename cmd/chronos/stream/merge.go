@@ -48,6 +48,9 @@ func NewMerge(starts, ends map[Place]int64) *Merge {
 	return m
 }
 
+// Include adds a partition that was made after the beginning, so nothing of it is waited for.
+func (m *Merge) Include(place Place) { m.flows[place] = &flow{reached: true, at: -1} }
+
 // Add takes a record. Those of one partition come in the order of their offsets; markers of
 // transactions only tell how far the partition has come.
 func (m *Merge) Add(r *kgo.Record) {
