@@ -115,25 +115,6 @@ func (o *produceCommand) options() ([]kgo.Opt, error) {
 	return opts, nil
 }
 
-const (
-	// batchBytes is a batch that every topic takes, unless its max.message.bytes was lowered.
-	batchBytes = 1_000_000
-	// recordSpareBytes is room for the key and the headers of a record.
-	recordSpareBytes = 64 << 10
-)
-
-// batchBytesFor bounds the batches: by what every topic takes, or by the largest file that is one
-// record, which the topic has to take anyway.
-func (o *produceCommand) batchBytesFor(files []string) int32 {
-	most := int64(batchBytes)
-	for _, name := range files {
-		if info, err := os.Stat(name); err == nil && !o.lines {
-			most = max(most, info.Size()+recordSpareBytes)
-		}
-	}
-	return int32(min(most, defaults.RequestBytesMax))
-}
-
 // recordHeaders returns those of all records.
 func (o *produceCommand) recordHeaders() (all []kgo.RecordHeader, err error) {
 	for _, h := range o.headers {
@@ -169,21 +150,29 @@ func (o *produceCommand) run(
 	if err != nil {
 		return err
 	}
-	opts = append(opts, kgo.ProducerBatchMaxBytes(o.batchBytesFor(files)))
-	client, err := kgo.NewClient(opts...)
+	alone, err := kgo.NewClient(append(opts, kgo.ProducerBatchMaxBytes(defaults.RequestBytesMax))...)
+	if err != nil {
+		return err
+	}
+	defer alone.Close()
+	if err := alone.Ping(ctx); err != nil {
+		return err // Records would wait for a server for long.
+	}
+	if err := o.checkPartition(ctx, alone, topic); err != nil {
+		return err
+	}
+	most := batchBytesOf(ctx, kadm.NewClient(alone), topic)
+	client, err := kgo.NewClient(append(opts, kgo.ProducerBatchMaxBytes(max(most, batchBytesMin)))...)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	if err := client.Ping(ctx); err != nil {
-		return err // Records would wait for a server for ever.
-	}
-	if err := o.checkPartition(ctx, client, topic); err != nil {
-		return err
-	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s := &sender{command: o, client: client, topic: topic, headers: headers, cancel: cancel}
+	s := &sender{
+		command: o, client: client, alone: alone, batchBytes: most,
+		topic: topic, headers: headers, cancel: cancel,
+	}
 	s.bar = o.progress(cmd, progress.AtEnd, progress.Options{
 		What: "sending", Total: bytesOf(cmd.InOrStdin(), files), Bytes: true,
 	})
@@ -236,6 +225,9 @@ type sender struct {
 	bar     *progress.Bar // of the bytes that are durable
 	sent    int64
 
+	batchBytes int32       // bounds the batches of client
+	alone      *kgo.Client // for records beyond that, one at a time
+
 	mu struct {
 		sync.Mutex
 		failed *sendError // the first
@@ -273,6 +265,9 @@ func (s *sender) failure() *sendError {
 // server refuses one, so the record is sent again alone, to be refused again.
 func (s *sender) explain(ctx context.Context, failed *sendError) error {
 	err := failed.err
+	if errors.Is(err, kerr.MessageTooLarge) {
+		return fmt.Errorf("%s: %w; see the topic's max.message.bytes", failed.where, err)
+	}
 	if errors.Is(err, kerr.InvalidRecord) {
 		if !strings.EqualFold(s.command.codec, "none") {
 			// It would go uncompressed, and be stored in spite of max.decompressed.message.bytes.
@@ -305,7 +300,7 @@ func (s *sender) send(ctx context.Context, r *kgo.Record, where place, read int)
 		r.Partition = s.command.partition
 	}
 	s.sent++
-	s.client.Produce(ctx, r, func(r *kgo.Record, err error) {
+	s.produce(ctx, r, func(r *kgo.Record, err error) {
 		if err == nil {
 			s.bar.Add(int64(read))
 			return

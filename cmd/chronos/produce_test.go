@@ -1,0 +1,56 @@
+package main
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+
+	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
+	"github.com/chronosdb/chronosdb/timer/clock"
+)
+
+func TestProduceGoesByTheTopicsLimit(t *testing.T) {
+	r := start(t, t.TempDir(), "--topic-defaults", "max.message.bytes=20000")
+	var varied strings.Builder // The server refuses what compresses as well as one letter does.
+	for i := range 500 {
+		varied.WriteString(strconv.Itoa(i * i))
+	}
+	many, long := strings.Repeat("0123456789\n", 20_000), "a\n"+strings.Repeat("x", 2<<20)+"\nb\n"
+	for _, c := range []struct{ topic, limit, codec, in string }{
+		{"new", "", "none", many},
+		{"small", "10000", "none", many},
+		{"tiny", "200", "none", many[:330]},
+		{"large", "5000000", "none", long},
+		{"compressed", "10000", "zstd", strings.Repeat(varied.String(), 10) + "\n"},
+	} {
+		t.Run(c.topic, func(t *testing.T) {
+			s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+			if c.limit != "" {
+				err := s.Run(commands.NewTopic(s.Clock), "create", c.topic, "--config", "max.message.bytes="+c.limit)
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			if err := produceText(s, c.in, c.topic, "-z", c.codec); err != nil {
+				t.Fatal(err)
+			}
+			err := s.Run(commands.NewConsume(s.Clock), c.topic, "--until", "end")
+			if err != nil || !strings.HasSuffix(s.Text.String(), "end\n"+c.in+"\n") {
+				t.Errorf("the lines do not come back as they were sent (%v)", err)
+			}
+		})
+	}
+	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	wantWords(t, produceText(s, long, "new"), "line 2", "max.message.bytes")
+}
+
+// wantWords wants an error that has them all, and does not doubt that there is a server.
+func wantWords(t *testing.T, err error, words ...string) {
+	t.Helper()
+	for _, want := range words {
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "is a server there") {
+			t.Errorf("the error is %v, want one about %q", err, want)
+		}
+	}
+}
