@@ -1,9 +1,15 @@
 package main
 
 import (
+	"context"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
@@ -53,4 +59,33 @@ func wantWords(t *testing.T, err error, words ...string) {
 			t.Errorf("the error is %v, want one about %q", err, want)
 		}
 	}
+}
+
+func TestProduceNamesALastingRefusal(t *testing.T) {
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "orders"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Close()
+	cluster.ControlKey(kmsg.Produce.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		cluster.KeepControl()
+		topic := r.(*kmsg.ProduceRequest).Topics[0]
+		refusal := kmsg.NewProduceResponseTopicPartition()
+		refusal.ErrorCode = kerr.KafkaStorageError.Code
+		return &kmsg.ProduceResponse{Version: r.GetVersion(), Topics: []kmsg.ProduceResponseTopic{{
+			Topic: topic.Topic, TopicID: topic.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{refusal},
+		}}}, nil, true
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	produce := func() error {
+		cmd := commands.NewProduce(clock.Real())
+		cmd.SilenceErrors, cmd.SilenceUsage = true, true
+		cmd.SetIn(strings.NewReader("one\n"))
+		cmd.SetArgs([]string{"orders", "--retries", "2", "--bootstrap", cluster.ListenAddrs()[0]})
+		return cmd.ExecuteContext(ctx)
+	}
+	wantWords(t, produce(), "line 1", "keeps refusing", "KAFKA_STORAGE_ERROR")
+	cancel()
+	wantWords(t, produce(), "interrupted")
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -41,6 +42,7 @@ type produceCommand struct {
 	key, delimiter, in, at, codec string
 	headers                       []string
 	partition                     int32
+	retries                       uint16
 	lines, null                   bool
 	flags                         *pflag.FlagSet
 }
@@ -62,7 +64,11 @@ func NewProduce(c clock.Clock) *cobra.Command {
 			return usage.Errorf("%s wants a TOPIC", cmd.CommandPath())
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.unreached(o.run(cmd.Context(), cmd, args[0], args[1:]))
+			err := o.run(cmd.Context(), cmd, args[0], args[1:])
+			if err != nil && cmd.Context().Err() != nil {
+				return foundErrorf("interrupted; the last records may not be stored")
+			}
+			return o.unreached(err)
 		},
 	})
 	o.flags = cmd.Flags()
@@ -82,8 +88,17 @@ func NewProduce(c clock.Clock) *cobra.Command {
 	o.flags.BoolVarP(&o.lines, "lines", "l", false, "each line of a FILE is a record")
 	o.flags.BoolVarP(&o.null, "null", "Z", false,
 		"an empty value is null: a tombstone in a compacted topic")
+	o.flags.Uint16Var(&o.retries, "retries", retriesDefault,
+		"how often to try again, a second apart, while the server refuses for now")
 	return cmd
 }
+
+const (
+	// retriesDefault outlasts a restart. Only when it gives up does the client tell why it tried.
+	retriesDefault = 30
+	// retryPause is the time between two tries, before each of which the client wants new metadata.
+	retryPause = time.Second
+)
 
 // codecs are the values of --compression.
 var codecs = map[string]kgo.CompressionCodec{
@@ -108,6 +123,7 @@ func (o *produceCommand) options() ([]kgo.Opt, error) {
 	opts := []kgo.Opt{
 		kgo.SeedBrokers(o.bootstrap), kgo.ClientID("chronos-produce"), kgo.AllowAutoTopicCreation(),
 		kgo.ProducerBatchCompression(codec), kgo.UnknownTopicRetries(remote.RequestRetries),
+		kgo.RecordRetries(int(o.retries)), kgo.MetadataMinAge(retryPause),
 	}
 	if o.partition != remote.PartitionAny {
 		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -265,6 +281,9 @@ func (s *sender) failure() *sendError {
 // server refuses one, so the record is sent again alone, to be refused again.
 func (s *sender) explain(ctx context.Context, failed *sendError) error {
 	err := failed.err
+	if kerr.IsRetriable(err) {
+		return fmt.Errorf("%s: the server keeps refusing it: %w", failed.where, err)
+	}
 	if errors.Is(err, kerr.MessageTooLarge) {
 		return fmt.Errorf("%s: %w; see the topic's max.message.bytes", failed.where, err)
 	}
