@@ -124,3 +124,25 @@ func produceText(s *commandtest.Story, in string, line ...string) error {
 	cmd.SetIn(strings.NewReader(in))
 	return s.Run(cmd, line...)
 }
+
+// TestInputIsNotIgnored: what cannot be done as it was asked for is refused with its cause.
+func TestInputIsNotIgnored(t *testing.T) {
+	r := start(t, t.TempDir(), "--num-partitions", "2")
+	s := &commandtest.Story{T: t, Clock: clock.Real(), Addr: r.kafka}
+	if err := produceText(s, "one\ntwo\n", "orders", "-p", "0"); err != nil {
+		t.Fatal(err)
+	}
+	for line, want := range map[string]string{
+		"orders --until 3":                               "beyond the end, offset 2",
+		"orders --until 2200-01-01T00:00:00Z":            "in the future",
+		"orders --until end --from 2200-01-01T00:00:00Z": "in the future",
+		"orders --until end --from 1767225600":           "milliseconds: 1767225600000",
+		"orders --until end -p 0,7":                      "no partition [7]",
+	} {
+		wantWords(t, s.Run(commands.NewConsume(s.Clock), strings.Fields(line)...), want)
+	}
+	if err := s.Run(commands.NewConsume(s.Clock), "orders", "--until", "2"); err != nil {
+		t.Errorf("an offset that one of two partitions has reached: %v", err)
+	}
+	wantWords(t, produceText(s, "", "orders", "-K", ":", "testdata/value.txt"), "add --lines")
+}

@@ -32,6 +32,7 @@ const consumeHelp = `Read records of topics and print them, the oldest first.
 It begins with --from and goes on with what comes, until --until, -n or Ctrl-C ends it. Both take
 start, end, an offset, -N for the last N of each partition, or a time (RFC 3339 or Unix
 milliseconds). What is there already comes in the order of its times, also from several partitions.
+An offset or a time that is still to come is refused.
 
 A format (-f) is as in kcat: ` + stream.FormatHelp + `
 
@@ -56,7 +57,7 @@ func NewConsume(c clock.Clock) *cobra.Command {
 		Long:  consumeHelp,
 		Example: "  chronos consume orders --until end\n" +
 			"  chronos consume orders --from -10 -f '%T %k %s\\n'\n" +
-			"  chronos consume orders --from 2026-12-24T00:00:00Z -o json | jq .value",
+			"  chronos consume orders --from 2026-01-01T00:00:00Z -o json | jq .value",
 		Args: someTopics,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.unreached(o.run(cmd.Context(), cmd, args))
@@ -395,7 +396,7 @@ func (o *consumeCommand) span(ctx context.Context, topics []string) (*span, erro
 			}
 		}
 	}
-	bounds := &offsetBounds{admin: admin, topics: topics, partitions: o.partitions}
+	bounds := &offsetBounds{admin: admin, topics: topics, partitions: o.partitions, now: o.clock.Now()}
 	if err := bounds.ask(ctx); err != nil {
 		return nil, err
 	}
@@ -419,6 +420,7 @@ type offsetBounds struct {
 	admin        *kadm.Client
 	topics       []string
 	partitions   chosen
+	now          time.Time
 	starts, ends map[stream.Place]int64
 }
 
@@ -447,11 +449,33 @@ func (b *offsetBounds) ask(ctx context.Context) (err error) {
 	if b.ends, err = b.wanted(b.admin.ListEndOffsets(ctx, b.topics...)); err != nil {
 		return err
 	}
-	if len(b.ends) == 0 {
+	missing := slices.Clone(b.partitions)
+	for place := range b.ends {
+		missing = slices.DeleteFunc(missing, func(p int32) bool { return p == place.Partition })
+	}
+	if len(missing) > 0 || len(b.ends) == 0 {
 		return foundErrorf("there is no partition %v; chronos topic describe shows those that are there",
-			b.partitions)
+			missing)
 	}
 	return nil
+}
+
+// secondsMin is from where on a number looks like Unix seconds, of 2001 or later.
+const secondsMin = offsetsMax / 1000
+
+// checkOffset refuses an offset that no partition has reached: it would be taken for the end.
+func (b *offsetBounds) checkOffset(flag string, offset int64) error {
+	last := slices.Max(slices.Collect(maps.Values(b.ends)))
+	switch {
+	case offset <= last:
+		return nil
+	case offset >= secondsMin:
+		return foundErrorf("%s %d is beyond the end, offset %d; a time is in milliseconds: %[2]d000",
+			flag, offset, last)
+	default:
+		return foundErrorf("%s %d is beyond the end, offset %d; write %[1]s end for that",
+			flag, offset, last)
+	}
 }
 
 // at turns what a flag says into an offset of each partition, between its first and its last one.
@@ -465,6 +489,9 @@ func (b *offsetBounds) at(
 	case text == "end":
 		return maps.Clone(b.ends), nil
 	case notNumber == nil && number < offsetsMax:
+		if err := b.checkOffset(flag, number); err != nil {
+			return nil, err
+		}
 		all := map[stream.Place]int64{}
 		for place, end := range b.ends {
 			offset := number
@@ -480,5 +507,15 @@ func (b *offsetBounds) at(
 		return nil, usage.Errorf("%s wants start, end, an offset, -N or a time: %s",
 			flag, usage.OneLine(err))
 	}
-	return b.wanted(b.admin.ListOffsetsAfterMilli(ctx, int64(ms), b.topics...))
+	all, err := b.wanted(b.admin.ListOffsetsAfterMilli(ctx, int64(ms), b.topics...))
+	if err != nil || !ms.Time().After(b.now) {
+		return all, err
+	}
+	for place, offset := range all {
+		if offset < b.ends[place] {
+			return all, nil // Producers may stamp records with a time that is still to come.
+		}
+	}
+	return nil, foundErrorf("%s %s is in the future, which is not waited for; write %[1]s end for now",
+		flag, text)
 }

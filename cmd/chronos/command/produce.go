@@ -107,7 +107,7 @@ var codecs = map[string]kgo.CompressionCodec{
 }
 
 // options judges the flags.
-func (o *produceCommand) options() ([]kgo.Opt, error) {
+func (o *produceCommand) options(files []string) ([]kgo.Opt, error) {
 	codec, ok := codecs[strings.ToLower(o.codec)]
 	switch {
 	case !ok:
@@ -115,6 +115,9 @@ func (o *produceCommand) options() ([]kgo.Opt, error) {
 	case o.flags.Changed("key") && o.delimiter != "":
 		return nil, usage.Errorf("--key is that of all records, --key-delimiter finds one in each;" +
 			" give one of them")
+	case o.delimiter != "" && len(files) > 0 && !o.lines:
+		return nil, usage.Errorf("--key-delimiter cuts lines, and a FILE is one record;" +
+			" add --lines, or give --key")
 	case o.in != "" && o.at != "":
 		return nil, usage.Errorf("--in and --at are both given; want one of them")
 	case o.flags.Changed("partition") && o.partition < 0:
@@ -158,7 +161,7 @@ type producedRecords struct {
 func (o *produceCommand) run(
 	ctx context.Context, cmd *cobra.Command, topic string, files []string,
 ) error {
-	opts, err := o.options()
+	opts, err := o.options(files)
 	if err != nil {
 		return err
 	}
