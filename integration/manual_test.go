@@ -19,8 +19,8 @@ import (
 const manualPageMax = 2 * time.Minute
 
 // manualPrelude makes the commands of the manual ask the test's server, has what reads for ever end
-// after its first record, and leaves out what builds, installs, tests and starts the server: the test
-// does, and integration/packages.
+// after its first record, notes the flags of servers for startServers, and leaves out what builds,
+// installs and tests: integration/packages does some of that.
 const manualPrelude = `
 make() { :; }
 go() { :; }
@@ -31,7 +31,7 @@ journalctl() { :; }
 kafka-configs.sh() { :; } # integration/java runs Kafka's own tools
 chronos() {
 	case "$1 $2" in
-	serve*) ;;
+	serve*) echo "$*" >>served ;;
 	"doctor --data-dir") "$CHRONOS" "$@" ;;
 	schedule\ put) "$CHRONOS" "$@" --kafka "$KAFKA" ;;
 	schedule\ cancel) "$CHRONOS" "$@" --http "$HTTP" --yes ;;
@@ -48,9 +48,24 @@ kcat() {
 }
 `
 
-// imagined is what the examples name and the test's server does not have. What is said of it is
-// looked at: it is about that thing, and not about the command line.
-var imagined = regexp.MustCompile(`3\.1042\.0|billing|--start-offset 17`)
+// imagined is what the examples name and the test's server does not have, and what is said of it:
+// that is about the thing, and not about the command line or the connection.
+var imagined = map[string]string{
+	"3.1042.0":       "not pending: position 3.1042.0",
+	"billing":        "there is no group billing",
+	"billing-1":      "billing-1: TRANSACTIONAL_ID_NOT_FOUND",
+	"--start-offset": "topic orders: UNKNOWN_TOPIC_OR_PARTITION",
+}
+
+// lacksImagined says that a line has failed for want of something imagined.
+func lacksImagined(line, answer string) bool {
+	for word := range strings.FieldsSeq(line) {
+		if want, ok := imagined[word]; ok && strings.Contains(answer, want) {
+			return true
+		}
+	}
+	return false
+}
 
 // demoLine is what README's demo prints.
 var demoLine = regexp.MustCompile(`sent (\d\d:\d\d:\d\d), read (\d\d:\d\d:\d\d)`)
@@ -85,7 +100,7 @@ func shellExamples(page string) []string {
 	return lines
 }
 
-// TestManualExamples runs every command that README and docs show, as it stands there.
+// TestManualExamples runs the shell blocks of README and docs, but for what manualPrelude leaves out.
 func TestManualExamples(t *testing.T) {
 	t.Parallel()
 	for _, path := range manualPages(t) {
@@ -118,7 +133,7 @@ func runExamples(t *testing.T, server *harness.Server, lines []string) string {
 	stopped := harness.Start(t, harness.Options{})
 	stopped.Stop()
 	var script strings.Builder
-	script.WriteString(manualPrelude)
+	script.WriteString(manualPrelude + ": >served\n")
 	for _, line := range lines {
 		script.WriteString(line + "\necho \"exit code $?\"\n")
 	}
@@ -141,12 +156,37 @@ func runExamples(t *testing.T, server *harness.Server, lines []string) string {
 	}
 	for i, line := range lines {
 		switch code := codes[i][1]; {
-		case code == "0", code == "1" && imagined.MatchString(line):
+		case code == "0", code == "1" && lacksImagined(line, answers[i]):
 		default:
 			t.Errorf("%s\nends with %s:\n%s", line, code, answers[i])
 		}
 	}
+	startServers(t, filepath.Join(cmd.Dir, "served"))
 	return out.String()
+}
+
+// startServers starts and stops a server for each command line in a file, on ports and in a directory
+// of its own: of a flag that is given twice, the last counts.
+func startServers(t *testing.T, file string) {
+	t.Helper()
+	lines, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(lines)) {
+		launch, _, err := harness.ServeLaunch(t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		launch.Args = append(strings.Fields(line), launch.Args[1:]...)
+		process, err := launch.Start()
+		if err == nil {
+			err = process.Stop()
+		}
+		if err != nil {
+			t.Errorf("chronos %s%v", line, err)
+		}
+	}
 }
 
 // checkDemo holds the examples to what README says of them: a record is read ten seconds after it was
