@@ -36,7 +36,7 @@ chronos() {
 	schedule\ put) "$CHRONOS" "$@" --kafka "$KAFKA" ;;
 	schedule\ cancel) "$CHRONOS" "$@" --http "$HTTP" --yes ;;
 	schedule*|clock*|doctor*) "$CHRONOS" "$@" --http "$HTTP" ;;
-	consume*) "$CHRONOS" "$@" --bootstrap "$KAFKA" -n 1 ;;
+	consume*) "$CHRONOS" consume -n 1 "${@:2}" --bootstrap "$KAFKA" ;; # a later -n counts
 	*) "$CHRONOS" "$@" --bootstrap "$KAFKA" ;;
 	esac
 }
@@ -195,6 +195,9 @@ func checkDemo(t *testing.T, out string) {
 	t.Helper()
 	if strings.Contains(out, "invoice-7") || !strings.Contains(out, "report") {
 		t.Errorf("the list of what waits is not as the examples leave it:\n%s", out)
+	}
+	if !strings.Contains(out, "tick\ntick\ntick\n") {
+		t.Errorf("the recurring record did not come three times:\n%s", out)
 	}
 	found := demoLine.FindStringSubmatch(out)
 	if found == nil {
