@@ -45,7 +45,8 @@ var build = sync.OnceValue(func() error {
 
 func TestMain(m *testing.M) {
 	code := m.Run()
-	_ = os.RemoveAll(dist) // a temporary folder; the system deletes it otherwise
+	_ = os.RemoveAll(dist)     // a temporary folder; the system deletes it otherwise
+	_ = harness.RemoveBinary() // likewise
 	os.Exit(code)
 }
 

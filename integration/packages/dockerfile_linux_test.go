@@ -1,0 +1,67 @@
+package packages
+
+import (
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// inFile returns the group of a pattern that a line of one of the project's files has to match.
+func inFile(t *testing.T, name, pattern string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("..", "..", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	found := regexp.MustCompile("(?m)^" + pattern).FindSubmatch(text)
+	if found == nil {
+		t.Fatalf("%s has no line like %s", name, pattern)
+	}
+	return string(found[1])
+}
+
+// TestDockerfile holds the file against the project, since building the image needs Docker.
+func TestDockerfile(t *testing.T) {
+	docker := func(pattern string) string { return inFile(t, "Dockerfile", pattern) }
+	const build = `CGO_ENABLED=0 go build .*-o ` // static: the image has no C library
+	built := regexp.QuoteMeta(docker(`RUN ` + build + `(\S+)`))
+	for what, pair := range map[string][2]string{
+		"Go":          {docker(`FROM golang:(\d+\.\d+)`), inFile(t, "go.mod", `go (\d+\.\d+)`)},
+		"package":     {docker(`RUN ` + build + `\S+ (\S+)`), inFile(t, "Makefile", `\t`+build+`\S+ (\S+)`)},
+		"entry point": {docker(`ENTRYPOINT \["(.*)"\]`), docker(`COPY --from=build ` + built + ` (\S+)`)},
+		"volume":      {docker(`VOLUME (\S+)`), docker(`ENV .*CHRONOS_DATA_DIR=(\S+)`)},
+		"user":        {docker(`USER (\S+)`), docker(`COPY .*--chown=(\S+)`)},
+	} {
+		if pair[0] != pair[1] {
+			t.Errorf("%s: %s, want %s", what, pair[0], pair[1])
+		}
+	}
+	bin, err := harness.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	args := append(strings.Split(docker(`CMD \["(.*)"\]`), `", "`), "--help")
+	help, err := exec.CommandContext(t.Context(), bin, args...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %v\n%s", args, err, help)
+	}
+	exposed := strings.Fields(docker(`EXPOSE (.*)`))
+	for setting := range strings.FieldsSeq(docker(`ENV (.*)`)) {
+		name, value, _ := strings.Cut(setting, "=")
+		name, ours := strings.CutPrefix(name, "CHRONOS_")
+		flag := "--" + strings.ReplaceAll(strings.ToLower(name), "_", "-")
+		if !ours || !strings.Contains(string(help), flag+" ") {
+			t.Errorf("%s sets no flag of %s", setting, args[0])
+		}
+		if _, port, err := net.SplitHostPort(value); err == nil && !slices.Contains(exposed, port) {
+			t.Errorf("the port of %s is not among the exposed, %v", setting, exposed)
+		}
+	}
+}
