@@ -21,7 +21,7 @@ type AppendOptions struct {
 	// Origin is the connection that the batch came from; it orders producers without an id.
 	Origin *Origin
 	// AllReplicas says that the batch is to be refused if fewer replicas than min.insync.replicas
-	// would get it (acks=all).
+	// would get it (acks=all). As in Kafka, no more are asked for than the partition has.
 	AllReplicas bool
 	// Transactional says that the request names a transactional id. A transactional batch needs one;
 	// other batches may come with one, as in Kafka.
@@ -47,7 +47,7 @@ type AppendOptions struct {
 // ErrInvalidTxnState, ErrStorage, ErrClosed, *OfflineError, ctx's.
 func (p *Partition) Append(ctx context.Context, raw batch.Batch, o AppendOptions) (*Ack, error) {
 	cfg := p.config.Load()
-	if o.AllReplicas && cfg.MinInsyncReplicas > insyncReplicas {
+	if o.AllReplicas && min(cfg.MinInsyncReplicas, assignedReplicas) > insyncReplicas {
 		return nil, p.tooFewReplicas(cfg)
 	}
 	limits := limitsOf(raw, cfg)
@@ -115,7 +115,7 @@ func (p *Partition) Append(ctx context.Context, raw batch.Batch, o AppendOptions
 	return p.appendProduced(ctx, raw, how)
 }
 
-// tooFewReplicas is Kafka's sentence for a topic that wants more replicas than one node is.
+// tooFewReplicas is Kafka's sentence for a partition with too few of its replicas in sync.
 func (p *Partition) tooFewReplicas(cfg *metadata.TopicConfig) error {
 	return fmt.Errorf("%w: The size of the current ISR : %d is insufficient to satisfy the "+
 		"min.isr requirement of %d for partition %s", ErrNotEnoughReplicas, insyncReplicas,
@@ -142,8 +142,8 @@ func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error)
 	return done, err
 }
 
-// insyncReplicas is how many replicas a partition of a single node has.
-const insyncReplicas = 1
+// A partition of a single node has one replica, which is always in sync.
+const assignedReplicas, insyncReplicas = 1, 1
 
 // produced is a checked batch on its way to a log.
 type produced struct {

@@ -325,10 +325,10 @@ var moreCleanupConfigs = []ConfigDef{
 	},
 	{
 		// Kafka 3.7 and later ask for no more replicas than a partition has (Partition.effectiveMinIsr),
-		// and so take two for one here. Who asks for two copies is told that there is one.
+		// so the configs of a topic on three nodes work on one.
 		Name: ConfigMinInsyncReplicas, Type: ConfigInt, Default: "1",
-		Doc: "How many in-sync replicas a write with acks=all needs. This server is one node, so " +
-			"every value above 1 refuses such writes.",
+		Doc: "How many in-sync replicas a write with acks=all needs, at most as many as the partition " +
+			"has. This server is one node, so every value counts as 1.",
 		Synonyms: []BrokerSynonym{{Name: ConfigMinInsyncReplicas, Default: "1"}},
 		check:    atLeast(1),
 		store:    func(c *TopicConfig, v value) { c.MinInsyncReplicas = int32(v.num) },
