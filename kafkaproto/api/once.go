@@ -20,6 +20,13 @@ func nameOnce(request kmsg.Request) {
 		r.Groups = distinct(r.Groups)
 	case *kmsg.ConsumerGroupDescribeRequest:
 		r.Groups = distinct(r.Groups)
+	case *kmsg.ShareGroupDescribeRequest:
+		r.GroupIDs = distinct(r.GroupIDs)
+	case *kmsg.StreamsGroupDescribeRequest:
+		r.Groups = distinct(r.Groups)
+	case *kmsg.DescribeShareGroupOffsetsRequest:
+		r.Groups = merged(r.Groups,
+			func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID }, last)
 	case *kmsg.DeleteGroupsRequest:
 		r.Groups = distinct(r.Groups)
 	case *kmsg.FindCoordinatorRequest:

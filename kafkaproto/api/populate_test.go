@@ -69,6 +69,7 @@ func populate(t testing.TB, request kmsg.Request, id [16]byte) {
 	default:
 		populateAdmin(request)
 		populateForOneNode(request)
+		populateSwitchedOff(request)
 		populateGroup(request, id)
 		populateTransaction(request, id)
 	}
@@ -180,6 +181,23 @@ func populateForOneNode(request kmsg.Request) {
 	case *kmsg.DescribeTopicPartitionsRequest:
 		r.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: "t"}}
 		r.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: "t", Partition: 1}
+	}
+}
+
+// populateSwitchedOff asks for kinds of groups that there are not, and for other voters.
+func populateSwitchedOff(request kmsg.Request) {
+	switch r := request.(type) {
+	case *kmsg.ShareGroupHeartbeatRequest, *kmsg.ShareGroupDescribeRequest, *kmsg.ShareFetchRequest,
+		*kmsg.ShareAcknowledgeRequest, *kmsg.DescribeShareGroupOffsetsRequest,
+		*kmsg.AlterShareGroupOffsetsRequest, *kmsg.DeleteShareGroupOffsetsRequest,
+		*kmsg.StreamsGroupHeartbeatRequest, *kmsg.StreamsGroupDescribeRequest,
+		*kmsg.StreamsGroupTopologyDescriptionUpdateRequest:
+		fill(reflect.ValueOf(r).Elem())
+	case *kmsg.AddRaftVoterRequest:
+		r.VoterID, r.VoterDirectoryID = 8, [16]byte{1}
+		r.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: "CONTROLLER", Host: "voter.test", Port: 9093}}
+	case *kmsg.RemoveRaftVoterRequest:
+		r.VoterID, r.VoterDirectoryID = 8, [16]byte{1}
 	}
 }
 

@@ -106,6 +106,8 @@ var loudnesses = []loudness{
 	{kafka: kerr.PolicyViolation, level: theirs},
 	{kafka: kerr.InvalidUpdateVersion, level: theirs},
 	{kafka: kerr.BrokerIDNotRegistered, level: theirs},
+	{kafka: kerr.ControllerIDNotRegistered, level: theirs},
+	{kafka: kerr.InconsistentClusterID, level: theirs},
 	{kafka: kerr.ThrottlingQuotaExceeded, level: theirs},
 	{kafka: kerr.InvalidRegularExpression, level: theirs},
 	{kafka: kerr.RebootstrapRequired, level: theirs},

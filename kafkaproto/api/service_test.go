@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -177,6 +178,20 @@ var offCodes = map[string]int16{
 	"DescribeUserScramCredentials": kerr.ResourceNotFound.Code,
 	"AlterUserScramCredentials":    kerr.SecurityDisabled.Code,
 	"UnregisterBroker":             kerr.BrokerIDNotRegistered.Code,
+	"UnregisterController":         kerr.ControllerIDNotRegistered.Code,
+
+	"ShareGroupHeartbeat":                   kerr.UnsupportedVersion.Code,
+	"ShareGroupDescribe":                    kerr.UnsupportedVersion.Code,
+	"ShareFetch":                            kerr.UnsupportedVersion.Code,
+	"ShareAcknowledge":                      kerr.UnsupportedVersion.Code,
+	"AddRaftVoter":                          kerr.UnsupportedVersion.Code,
+	"RemoveRaftVoter":                       kerr.UnsupportedVersion.Code,
+	"StreamsGroupHeartbeat":                 kerr.UnsupportedVersion.Code,
+	"StreamsGroupDescribe":                  kerr.UnsupportedVersion.Code,
+	"DescribeShareGroupOffsets":             kerr.UnsupportedVersion.Code,
+	"AlterShareGroupOffsets":                kerr.UnsupportedVersion.Code,
+	"DeleteShareGroupOffsets":               kerr.UnsupportedVersion.Code,
+	"StreamsGroupTopologyDescriptionUpdate": kerr.UnsupportedVersion.Code,
 }
 
 // TestEveryVersionAnswers sends every API in every version that is served, and reads the answer.
@@ -230,7 +245,7 @@ func TestVersionsOutsideAreRefused(t *testing.T) {
 		refused(a.Key, a.ServedFrom-1)
 		refused(a.Key, -1)
 	}
-	for _, key := range []int16{-1, 4, 5, 6, 7, 27, 52, 71, 72, 78, 94, 95, 30000} {
+	for _, key := range []int16{-1, 4, 5, 6, 7, 27, 52, 71, 72, 82, 83, 87, 95, 30000} {
 		refused(key, 0)
 	}
 }
@@ -247,6 +262,27 @@ func TestMaximaAreKafka44(t *testing.T) {
 		}
 		if a.Min < 0 || a.Min > a.ServedFrom || a.ServedFrom > a.Max {
 			t.Errorf("%s: versions %d, %d, %d are in no order", a.Name, a.Min, a.ServedFrom, a.Max)
+		}
+	}
+}
+
+// TestNoAPIIsForgotten: each key of Kafka 4.4 has a row, or a reason in docs/compatibility.md.
+func TestNoAPIIsForgotten(t *testing.T) {
+	keys := []int16{
+		4, 5, 6, 7, // gone with ZooKeeper
+		52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82, // sent to controllers by other nodes
+		83, 84, 85, 86, 87, // sent to the share coordinator by brokers
+		71, 72, // listed only where a plugin takes the metrics of clients
+	}
+	for _, a := range newBench(t).service.List() {
+		if slices.Contains(keys, a.Key) {
+			t.Errorf("%s is served, and said to be left out", a.Name)
+		}
+		keys = append(keys, a.Key)
+	}
+	for key := range int16(kmsg.MaxKey + 1) {
+		if !slices.Contains(keys, key) {
+			t.Errorf("key %d, %s, has no row", key, kmsg.NameForKey(key))
 		}
 	}
 }

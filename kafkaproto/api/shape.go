@@ -53,7 +53,7 @@ const (
 	text               // a string, null or not
 	blob               // bytes, null or not
 	array              // a length and so many elements
-	nested             // a structure, in a tagged field
+	nested             // a structure that is always there
 	maybe              // a byte, and a structure if that is not -1
 )
 

@@ -46,7 +46,7 @@ func fill(rng *rand.Rand, v reflect.Value) {
 		v.SetString(string(make([]byte, rng.IntN(200))))
 	case reflect.Bool:
 		v.SetBool(rng.IntN(2) == 0)
-	case reflect.Uint8:
+	case reflect.Uint8, reflect.Uint16:
 		v.SetUint(rng.Uint64N(256))
 	case reflect.Float64:
 		v.SetFloat(rng.NormFloat64())

@@ -245,3 +245,65 @@ func describeTopicPartitionsShape() structure {
 	cursor := field{kind: maybe, fields: shapeOf(str(), bytesOf(4))}
 	return shapeOf(each(str()), bytesOf(4), cursor)
 }
+
+func shareGroupHeartbeatShape() structure {
+	return shapeOf(str(), str(), bytesOf(4), str(), strs())
+}
+
+func shareGroupDescribeShape() structure { return shapeOf(strs(), bytesOf(1)) }
+
+// acknowledged are topics with what a member of a share group says of their records.
+func acknowledged() field {
+	return each(bytesOf(16), each(bytesOf(4), each(bytesOf(8+8), numbers(1))))
+}
+
+func shareFetchShape() structure {
+	forgotten := each(bytesOf(16), numbers(4))
+	return shapeOf(str(), str(), bytesOf(6*4), bytesOf(1+1).from(2), acknowledged(), forgotten)
+}
+
+func shareAcknowledgeShape() structure {
+	return shapeOf(str(), str(), bytesOf(4), bytesOf(1).from(2), acknowledged())
+}
+
+func addRaftVoterShape() structure {
+	return shapeOf(str(), bytesOf(4+4+16), each(str(), str(), bytesOf(2)), bytesOf(1).from(1))
+}
+
+func removeRaftVoterShape() structure { return shapeOf(str(), bytesOf(4+16)) }
+
+func streamsGroupHeartbeatShape() structure {
+	pairs := each(str(), str())
+	topics := each(str(), bytesOf(4+2), pairs)
+	copartitioned := each(numbers(2), numbers(2), numbers(2))
+	parts := each(str(), strs(), strs(), topics, strs(), topics, copartitioned)
+	parts.memory = 2 * elementBytes // Its six arrays take more than one element is counted as.
+	topology := field{kind: maybe, fields: shapeOf(bytesOf(4), parts)}
+	endpoint := field{kind: maybe, fields: shapeOf(str(), bytesOf(2))}
+	tasks, offsets := each(str(), numbers(4)), each(str(), bytesOf(4+8))
+	return shapeOf(str(), str(), bytesOf(4+4), str(), str(), bytesOf(4), topology,
+		tasks, tasks, tasks, str(), endpoint, pairs, offsets, offsets, bytesOf(1))
+}
+
+func streamsGroupDescribeShape() structure {
+	return shapeOf(strs(), bytesOf(1), bytesOf(1).from(1))
+}
+
+func describeShareGroupOffsetsShape() structure {
+	return shapeOf(each(str(), each(str(), numbers(4))))
+}
+
+func alterShareGroupOffsetsShape() structure {
+	return shapeOf(str(), each(str(), each(bytesOf(4+8))))
+}
+
+func deleteShareGroupOffsetsShape() structure { return shapeOf(str(), each(str())) }
+
+func streamsTopologyUpdateShape() structure {
+	node := []field{str(), bytesOf(1), strs(), str(), strs(), strs()}
+	one := field{kind: nested, fields: shapeOf(node...)}
+	stores := each(one, one)
+	stores.memory = 2 * elementBytes // Each holds two nodes.
+	topology := field{kind: nested, fields: shapeOf(each(str(), each(node...)), stores)}
+	return shapeOf(str(), str(), bytesOf(4), topology)
+}

@@ -283,6 +283,58 @@ func table() []row {
 			key: 75, name: "DescribeTopicPartitions",
 			shape: describeTopicPartitionsShape(), handle: on((*Service).describeTopicPartitions),
 		},
+		{
+			key: 76, name: "ShareGroupHeartbeat", min: 1, max: 1,
+			shape: shareGroupHeartbeatShape(), handle: on((*Service).shareGroupHeartbeat),
+		},
+		{
+			key: 77, name: "ShareGroupDescribe", min: 1, max: 1,
+			shape: shareGroupDescribeShape(), handle: on((*Service).shareGroupDescribe),
+		},
+		{
+			key: 78, name: "ShareFetch", min: 1, max: 2,
+			shape: shareFetchShape(), handle: on((*Service).shareFetch),
+		},
+		{
+			key: 79, name: "ShareAcknowledge", min: 1, max: 2,
+			shape: shareAcknowledgeShape(), handle: on((*Service).shareAcknowledge),
+		},
+		{
+			key: 80, name: "AddRaftVoter", max: 1,
+			shape: addRaftVoterShape(), handle: on((*Service).addRaftVoter),
+		},
+		{
+			key: 81, name: "RemoveRaftVoter",
+			shape: removeRaftVoterShape(), handle: on((*Service).removeRaftVoter),
+		},
+		{
+			key: 88, name: "StreamsGroupHeartbeat", max: 1,
+			shape: streamsGroupHeartbeatShape(), handle: on((*Service).streamsGroupHeartbeat),
+		},
+		{
+			key: 89, name: "StreamsGroupDescribe", max: 1,
+			shape: streamsGroupDescribeShape(), handle: on((*Service).streamsGroupDescribe),
+		},
+		{
+			key: 90, name: "DescribeShareGroupOffsets", max: 1,
+			shape: describeShareGroupOffsetsShape(), handle: on((*Service).describeShareGroupOffsets),
+		},
+		{
+			key: 91, name: "AlterShareGroupOffsets",
+			shape: alterShareGroupOffsetsShape(), handle: on((*Service).alterShareGroupOffsets),
+		},
+		{
+			key: 92, name: "DeleteShareGroupOffsets",
+			shape: deleteShareGroupOffsetsShape(), handle: on((*Service).deleteShareGroupOffsets),
+		},
+		{
+			key: 93, name: "StreamsGroupTopologyDescriptionUpdate",
+			shape: streamsTopologyUpdateShape(), handle: on((*Service).streamsTopologyUpdate),
+		},
+		{
+			key: 94, name: "UnregisterController",
+			shape: shapeOf(bytesOf(4)), handle: on((*Service).unregisterController),
+		},
 	}
 }
 
