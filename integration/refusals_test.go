@@ -147,7 +147,7 @@ func rawRefusals(nowMs int64) []rawRefusal {
 		}, kerr.CorruptMessage},
 		{
 			"shorter than a header", plain, func(raw []byte) []byte { return raw[:60] },
-			kerr.CorruptMessage,
+			kerr.InvalidRecord,
 		},
 		{"magic 1", plain, func(raw []byte) []byte {
 			raw[16] = 1

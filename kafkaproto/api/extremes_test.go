@@ -2,8 +2,8 @@ package api_test
 
 import (
 	"reflect"
+	"slices"
 	"testing"
-	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -70,30 +70,41 @@ func codesIn(v reflect.Value) (codes []int16) {
 }
 
 // TestSmallestAndLargestMessages sends every API in every version with nothing in it, and with all that
-// it may hold: it is answered in its own version, and nothing surprises the server.
+// it may hold: it is answered in its own version, with the errors that Kafka gives and no others.
 func TestSmallestAndLargestMessages(t *testing.T) {
 	for _, a := range newBench(t).service.List() {
-		for version := a.ServedFrom; version <= a.Max; version++ {
-			for _, full := range []bool{false, true} {
-				r := kmsg.RequestForKey(a.Key)
-				if full {
-					fill(reflect.ValueOf(r).Elem())
-				}
-				r.SetVersion(version)
-				if p, ok := r.(*kmsg.ProduceRequest); ok {
-					p.Acks = -1 // else there is no answer
-				}
-				synctest.Test(t, func(t *testing.T) {
-					b := newBench(t)
-					b.topic("t", 2)
-					out := b.do(r)
-					for _, code := range codesIn(reflect.ValueOf(out)) {
-						if code != 0 && kerr.TypedErrorForCode(code) == kerr.UnknownServerError {
-							t.Errorf("%s v%d, full: %v: code %d in %+v", a.Name, version, full, code, out)
-						}
+		for full, want := range map[bool][]*kerr.Error{false: smallestCodes[a.Name], true: largestCodes[a.Name]} {
+			var got []*kerr.Error
+			for version := a.ServedFrom; version <= a.Max; version++ {
+				for _, code := range extremeCodes(t, a.Key, version, full) {
+					if e := kerr.TypedErrorForCode(code); e != nil && !slices.Contains(got, e) {
+						got = append(got, e)
 					}
-				})
+				}
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("%s, full: %v: its versions give %v, want %v", a.Name, full, got, want)
 			}
 		}
 	}
+}
+
+// extremeCodes asks a new node with real coordinators: the stand-ins accept whatever they get.
+func extremeCodes(t *testing.T, key, version int16, full bool) []int16 {
+	t.Helper()
+	r := kmsg.RequestForKey(key)
+	if full {
+		fill(reflect.ValueOf(r).Elem())
+	}
+	r.SetVersion(version)
+	if p, ok := r.(*kmsg.ProduceRequest); ok {
+		p.Acks = -1 // else there is no answer
+	}
+	n := startNode(t)
+	defer func() {
+		if err := n.close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	return codesIn(reflect.ValueOf(n.do(r)))
 }

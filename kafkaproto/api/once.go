@@ -6,7 +6,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // thing stands there once: in the place where it was named first, with what was said of it last,
 // which is what Kafka acts upon. Left as they are:
 //   - what Kafka refuses if it stands there twice (CreateTopics, DeleteTopics, AlterConfigs,
-//     IncrementalAlterConfigs, ListOffsets): the handlers count;
+//     IncrementalAlterConfigs, ListOffsets, DescribeUserScramCredentials): the handlers count;
 //   - entities of quotas: AlterClientQuotas counts;
 //   - members that leave a group: the second time they are unknown, in Kafka, too;
 //   - batches of Produce: a second one for a partition is a batch like any other, and Kafka would
@@ -96,9 +96,6 @@ func nameMovesOnce(request kmsg.Request) {
 	case *kmsg.DescribeTopicPartitionsRequest:
 		r.Topics = merged(r.Topics,
 			func(t *kmsg.DescribeTopicPartitionsRequestTopic) string { return t.Topic }, last)
-	case *kmsg.DescribeUserSCRAMCredentialsRequest:
-		r.Users = merged(r.Users,
-			func(u *kmsg.DescribeUserSCRAMCredentialsRequestUser) string { return u.Name }, last)
 	}
 }
 

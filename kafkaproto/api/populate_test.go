@@ -161,7 +161,6 @@ func populateForOneNode(request kmsg.Request) {
 	case *kmsg.DescribeUserSCRAMCredentialsRequest:
 		r.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "a"}}
 	case *kmsg.AlterUserSCRAMCredentialsRequest:
-		r.Deletions = []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "a", Mechanism: 1}}
 		r.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
 			{Name: "b", Mechanism: 1, Iterations: 4096, Salt: []byte("s"), SaltedPassword: []byte("p")},
 		}

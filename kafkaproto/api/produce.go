@@ -173,7 +173,12 @@ func (s *Service) append(
 	if err != nil {
 		return nil, err
 	}
-	return partition.Append(c.ctx, raw, o)
+	ack, err := partition.Append(c.ctx, raw, o)
+	if errors.Is(err, batch.ErrCorrupt) && (len(raw) < batch.HeaderBytes || raw.Length() > len(raw)) {
+		// To Kafka a part of a batch is no batch. After CORRUPT_MESSAGE clients would send it again.
+		return nil, refusef(kerr.InvalidRecord, "%v", err)
+	}
+	return ack, err
 }
 
 // place is where a partition stands in a request and in its response.

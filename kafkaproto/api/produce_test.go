@@ -49,11 +49,11 @@ func TestProduceRefusals(t *testing.T) {
 	}{
 		{"nothing", 9, nil, kerr.InvalidRecord},
 		{"empty", 9, []byte{}, kerr.InvalidRecord},
-		{"a few bytes", 9, []byte("abc"), kerr.CorruptMessage},
+		{"a few bytes", 9, []byte("abc"), kerr.InvalidRecord},
 		{"two batches", 9, damaged(t, two), kerr.InvalidRecord},
 		{"magic 1", 9, damaged(t, func(b batch.Batch) []byte { b[16] = 1; return b }), kerr.InvalidRecord},
 		{"crc", 9, damaged(t, func(b batch.Batch) []byte { b[70] ^= 1; return b }), kerr.CorruptMessage},
-		{"cut", 9, damaged(t, func(b batch.Batch) []byte { return b[:len(b)-1] }), kerr.CorruptMessage},
+		{"cut", 9, damaged(t, func(b batch.Batch) []byte { return b[:len(b)-1] }), kerr.InvalidRecord},
 		{"control", 9, attribute(5), kerr.InvalidRecord},
 		{"mark", 9, attribute(14), kerr.InvalidRecord},
 		{"log append time", 9, attribute(3), kerr.InvalidTimestamp},

@@ -130,6 +130,7 @@ var loudnesses = []loudness{
 	{kafka: kerr.IllegalSaslState, level: theirs},
 	{kafka: kerr.SecurityDisabled, level: theirs},
 	{kafka: kerr.DelegationTokenRequestNotAllowed, level: theirs},
+	{kafka: kerr.DuplicateResource, level: theirs},
 	{kafka: kerr.ResourceNotFound, level: theirs},
 
 	// The disk, its speed, and more replicas wanted than there are.

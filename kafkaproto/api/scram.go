@@ -6,24 +6,31 @@ import (
 )
 
 // DescribeUserScramCredentials (key 50): passwords of users. There are none; a user that is asked
-// for by name gets RESOURCE_NOT_FOUND.
+// for by name gets RESOURCE_NOT_FOUND, one that is named twice DUPLICATE_RESOURCE.
 func (s *Service) describeUserSCRAMCredentials(
 	c *call, r *kmsg.DescribeUserSCRAMCredentialsRequest,
 ) (Reply, error) {
 	out := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	out.Version = c.Version
-	for i := range r.Users {
+	type user = kmsg.DescribeUserSCRAMCredentialsRequestUser
+	twice := map[string]bool{}
+	r.Users = merged(r.Users, func(u *user) string { return u.Name },
+		func(u, _ *user) { twice[u.Name] = true })
+	for _, u := range r.Users {
 		err := refusef(kerr.ResourceNotFound,
-			"Attempt to describe a user credential that does not exist: %s", r.Users[i].Name)
+			"Attempt to describe a user credential that does not exist: %s", u.Name)
+		if twice[u.Name] {
+			err = refusef(kerr.DuplicateResource, "user %s is named more than once", u.Name)
+		}
 		to := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()
-		to.User, to.ErrorCode, to.ErrorMessage = r.Users[i].Name, c.codeOf(err, aboutAll), textOf(err)
+		to.User, to.ErrorCode, to.ErrorMessage = u.Name, c.codeOf(err, aboutAll), textOf(err)
 		out.Results = append(out.Results, to)
 	}
 	return ready{out, int64(len(r.Users)) * elementBytes}, nil
 }
 
 // AlterUserScramCredentials (key 51): nobody is asked for a password, so none is kept:
-// SECURITY_DISABLED for each user.
+// RESOURCE_NOT_FOUND for a user of whom one is to be deleted, SECURITY_DISABLED for the others.
 func (s *Service) alterUserSCRAMCredentials(
 	c *call, r *kmsg.AlterUserSCRAMCredentialsRequest,
 ) (Reply, error) {
@@ -33,14 +40,20 @@ func (s *Service) alterUserSCRAMCredentials(
 	for i := range r.Deletions {
 		users = append(users, r.Deletions[i].Name)
 	}
+	users = distinct(users)
+	deleted := len(users)
 	for i := range r.Upsertions {
 		users = append(users, r.Upsertions[i].Name)
 	}
-	err := refusef(kerr.SecurityDisabled, "this server asks for no password, and keeps none")
-	code, text := c.codeOf(err, aboutAll), textOf(err)
-	for _, user := range distinct(users) {
+	missing := refusef(kerr.ResourceNotFound, "there is no password to delete")
+	off := refusef(kerr.SecurityDisabled, "this server asks for no password, and keeps none")
+	for i, user := range distinct(users) {
+		err := off
+		if i < deleted {
+			err = missing
+		}
 		to := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
-		to.User, to.ErrorCode, to.ErrorMessage = user, code, text
+		to.User, to.ErrorCode, to.ErrorMessage = user, c.codeOf(err, aboutAll), textOf(err)
 		out.Results = append(out.Results, to)
 	}
 	return ready{out, int64(len(users)) * elementBytes}, nil

@@ -1,0 +1,105 @@
+package api_test
+
+import "github.com/twmb/franz-go/pkg/kerr"
+
+// The codes are those of one node of Kafka 4.4.0 with a static quorum, share.version and
+// streams.version 0, and a topic "t" of two partitions, in the order of the versions that bring them.
+// An API that is not named has no error. Left out are timeouts, and what came of earlier requests.
+// The differences that are noted here stand in kafkaproto/DESIGN.md too.
+
+// smallestCodes answer a request with nothing in it.
+var smallestCodes = map[string][]*kerr.Error{
+	"JoinGroup":                             {kerr.InvalidGroupID},
+	"Heartbeat":                             {kerr.InvalidGroupID},
+	"LeaveGroup":                            {kerr.InvalidGroupID},
+	"SyncGroup":                             {kerr.InvalidGroupID}, // Kafka: up to version 4
+	"SaslHandshake":                         {kerr.IllegalSaslState},
+	"ApiVersions":                           {kerr.InvalidRequest},
+	"AddOffsetsToTxn":                       {kerr.InvalidRequest},
+	"EndTxn":                                {kerr.InvalidRequest},
+	"DescribeAcls":                          {kerr.SecurityDisabled}, // Kafka closes the connection
+	"SaslAuthenticate":                      {kerr.IllegalSaslState},
+	"CreateDelegationToken":                 {kerr.DelegationTokenRequestNotAllowed},
+	"RenewDelegationToken":                  {kerr.DelegationTokenRequestNotAllowed},
+	"ExpireDelegationToken":                 {kerr.DelegationTokenRequestNotAllowed},
+	"DescribeDelegationToken":               {kerr.DelegationTokenRequestNotAllowed},
+	"OffsetDelete":                          {kerr.InvalidGroupID},
+	"UnregisterBroker":                      {kerr.InvalidRequest}, // 0 is this node, which stays
+	"ConsumerGroupHeartbeat":                {kerr.InvalidRequest},
+	"ShareGroupHeartbeat":                   {kerr.UnsupportedVersion},
+	"ShareFetch":                            {kerr.UnsupportedVersion},
+	"ShareAcknowledge":                      {kerr.UnsupportedVersion},
+	"AddRaftVoter":                          {kerr.InvalidRequest},
+	"RemoveRaftVoter":                       {kerr.InvalidRequest},
+	"StreamsGroupHeartbeat":                 {kerr.UnsupportedVersion},
+	"AlterShareGroupOffsets":                {kerr.UnsupportedVersion},
+	"DeleteShareGroupOffsets":               {kerr.UnsupportedVersion},
+	"StreamsGroupTopologyDescriptionUpdate": {kerr.UnsupportedVersion},
+	"UnregisterController":                  {kerr.InvalidRequest}, // 0 is this node
+}
+
+// largestCodes answer a request that fill has made.
+var largestCodes = map[string][]*kerr.Error{
+	"Produce":                               {kerr.InvalidRecord, kerr.UnknownTopicID},
+	"Fetch":                                 {kerr.NotLeaderForPartition, kerr.FetchSessionIDNotFound},
+	"ListOffsets":                           {kerr.InvalidRequest},
+	"Metadata":                              {kerr.InvalidRequest, kerr.UnknownTopicID},
+	"OffsetCommit":                          {kerr.IllegalGeneration, kerr.GroupIDNotFound, kerr.UnknownTopicID},
+	"OffsetFetch":                           {kerr.UnknownTopicID},
+	"JoinGroup":                             {kerr.InvalidSessionTimeout},
+	"Heartbeat":                             {kerr.UnknownMemberID},
+	"LeaveGroup":                            {kerr.UnknownMemberID},
+	"SyncGroup":                             {kerr.UnknownMemberID},
+	"DescribeGroups":                        {kerr.GroupIDNotFound},
+	"SaslHandshake":                         {kerr.IllegalSaslState},
+	"ApiVersions":                           {kerr.RebootstrapRequired},
+	"CreateTopics":                          {kerr.InvalidRequest},
+	"DeleteTopics":                          {kerr.InvalidRequest},
+	"DeleteRecords":                         {kerr.OffsetOutOfRange},
+	"OffsetForLeaderEpoch":                  {kerr.UnknownLeaderEpoch},
+	"AddPartitionsToTxn":                    {kerr.InvalidProducerIDMapping},
+	"AddOffsetsToTxn":                       {kerr.InvalidProducerIDMapping},
+	"EndTxn":                                {kerr.InvalidProducerIDMapping},
+	"TxnOffsetCommit":                       {kerr.InvalidProducerIDMapping, kerr.UnknownTopicID},
+	"DescribeAcls":                          {kerr.SecurityDisabled},
+	"CreateAcls":                            {kerr.SecurityDisabled},
+	"DeleteAcls":                            {kerr.SecurityDisabled},
+	"DescribeConfigs":                       {kerr.InvalidRequest},
+	"AlterConfigs":                          {kerr.InvalidRequest}, // Kafka closes the connection
+	"AlterReplicaLogDirs":                   {kerr.LogDirNotFound},
+	"SaslAuthenticate":                      {kerr.IllegalSaslState},
+	"CreatePartitions":                      {kerr.InvalidRequest},
+	"CreateDelegationToken":                 {kerr.DelegationTokenRequestNotAllowed},
+	"RenewDelegationToken":                  {kerr.DelegationTokenRequestNotAllowed},
+	"ExpireDelegationToken":                 {kerr.DelegationTokenRequestNotAllowed},
+	"DescribeDelegationToken":               {kerr.DelegationTokenRequestNotAllowed},
+	"DeleteGroups":                          {kerr.GroupIDNotFound},
+	"ElectLeaders":                          {kerr.ElectionNotNeeded},
+	"IncrementalAlterConfigs":               {kerr.InvalidRequest},
+	"AlterPartitionReassignments":           {kerr.InvalidReplicaAssignment},
+	"OffsetDelete":                          {kerr.GroupIDNotFound},
+	"DescribeClientQuotas":                  {kerr.UnsupportedVersion},
+	"AlterClientQuotas":                     {kerr.InvalidRequest},
+	"DescribeUserScramCredentials":          {kerr.DuplicateResource},
+	"AlterUserScramCredentials":             {kerr.ResourceNotFound},
+	"DescribeQuorum":                        {kerr.UnknownTopicOrPartition},
+	"UpdateFeatures":                        {kerr.InvalidUpdateVersion},
+	"UnregisterBroker":                      {kerr.BrokerIDNotRegistered},
+	"DescribeTransactions":                  {kerr.TransactionalIDNotFound},
+	"ConsumerGroupHeartbeat":                {kerr.UnsupportedAssignor},
+	"ConsumerGroupDescribe":                 {kerr.GroupIDNotFound},
+	"ListConfigResources":                   {kerr.UnsupportedVersion},
+	"ShareGroupHeartbeat":                   {kerr.UnsupportedVersion},
+	"ShareGroupDescribe":                    {kerr.UnsupportedVersion},
+	"ShareFetch":                            {kerr.UnsupportedVersion},
+	"ShareAcknowledge":                      {kerr.UnsupportedVersion},
+	"AddRaftVoter":                          {kerr.InconsistentClusterID},
+	"RemoveRaftVoter":                       {kerr.InconsistentClusterID},
+	"StreamsGroupHeartbeat":                 {kerr.UnsupportedVersion},
+	"StreamsGroupDescribe":                  {kerr.UnsupportedVersion},
+	"DescribeShareGroupOffsets":             {kerr.UnsupportedVersion},
+	"AlterShareGroupOffsets":                {kerr.UnsupportedVersion},
+	"DeleteShareGroupOffsets":               {kerr.UnsupportedVersion},
+	"StreamsGroupTopologyDescriptionUpdate": {kerr.UnsupportedVersion},
+	"UnregisterController":                  {kerr.ControllerIDNotRegistered},
+}
