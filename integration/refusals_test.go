@@ -22,7 +22,7 @@ const yearMs = 365 * 24 * 3600 * 1000
 func TestControlHeaderRefusals(t *testing.T) {
 	t.Parallel()
 	late := strconv.FormatInt(time.Now().UnixMilli()+11*yearMs, 10)
-	soon := strconv.FormatInt(time.Now().UnixMilli()+60_000, 10)
+	soon := strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10)
 	for _, test := range []struct {
 		name    string
 		headers []string
@@ -73,7 +73,7 @@ func TestControlHeaderRefusals(t *testing.T) {
 		},
 		{
 			"expired before it is due",
-			[]string{headerDelay, "5m", "chronos-schedule-expire-ts", soon},
+			[]string{headerDelay, "5h", "chronos-schedule-expire-ts", soon},
 			"chronos-schedule-expire-ts",
 		},
 		{"message id too long", []string{"chronos-message-id", strings.Repeat("a", 256)}, "chronos-message-id"},
