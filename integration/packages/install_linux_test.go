@@ -26,12 +26,13 @@ func TestGoInstall(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("go", "install", "github.com/chronosdb/chronosdb/cmd/chronos@latest")
+	settings := t.TempDir()
+	cmd := exec.Command("sh", "-ec", strings.Replace(manualLine(t, "git config"), "/srv/git/chronosdb", clone, 1)+
+		manualLine(t, "go env")+manualLine(t, "go install github"))
 	cmd.Dir = bin // outside of the module
 	cmd.Env = append(os.Environ(),
-		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+clone+".insteadOf",
-		"GIT_CONFIG_VALUE_0=https://github.com/chronosdb/chronosdb",
-		"GOPRIVATE=github.com/chronosdb/chronosdb",
+		"GIT_CONFIG_GLOBAL="+filepath.Join(settings, "git"), "GOENV="+filepath.Join(settings, "go"),
+		"GOPRIVATE=", "GONOPROXY=",
 		// The module goes into a cache that the test deletes; what it needs is in the user's already.
 		"GOMODCACHE="+t.TempDir(), "GOSUMDB=off",
 		"GOPROXY=file://"+filepath.Join(strings.TrimSpace(string(cache)), "cache", "download"),
@@ -40,7 +41,23 @@ func TestGoInstall(t *testing.T) {
 	if err := run(cmd, buildMax, nil); err != nil {
 		t.Fatal(err)
 	}
+	checkStarts(t, bin)
+}
 
+func TestGoInstallInAClone(t *testing.T) {
+	bin := t.TempDir()
+	cmd := exec.Command("sh", "-ec", manualLine(t, "go install ."))
+	cmd.Dir = "../.."
+	cmd.Env = append(os.Environ(), "GOFLAGS=-trimpath", "CGO_ENABLED=0", "GOBIN="+bin)
+	if err := run(cmd, buildMax, nil); err != nil {
+		t.Fatal(err)
+	}
+	checkStarts(t, bin)
+}
+
+// checkStarts starts and stops the server that was installed in a folder.
+func checkStarts(t *testing.T, bin string) {
+	t.Helper()
 	addr, err := harness.FreeAddr()
 	if err != nil {
 		t.Fatal(err)

@@ -2,6 +2,7 @@ package packages
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -28,6 +29,8 @@ const (
 	configFile = "/etc/chronosdb/chronosdb.yaml"
 	newer      = "99.0.0"
 )
+
+var debian = flag.String("packages.system", "/", "the root folder of the Debian to install in")
 
 // dist is the folder of what was built; one a process, as tests may run twice at a time.
 var dist = filepath.Join(os.TempDir(), fmt.Sprintf("chronos-dist-%d", os.Getpid()))
@@ -90,7 +93,7 @@ func newSystem(t *testing.T) *system {
 			t.Fatal(err)
 		}
 	}
-	mount(t, "overlay", s.root, "overlay", 0, "lowerdir=/,upperdir="+upper+",workdir="+work)
+	mount(t, "overlay", s.root, "overlay", 0, "lowerdir="+*debian+",upperdir="+upper+",workdir="+work)
 	mount(t, "/dev", filepath.Join(s.root, "dev"), "", syscall.MS_BIND, "")
 	mount(t, "/proc", filepath.Join(s.root, "proc"), "", syscall.MS_BIND, "")
 	mount(t, "tmpfs", filepath.Join(s.root, "run"), "tmpfs", 0, "")

@@ -1,0 +1,81 @@
+package packages
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// manualLine returns the command of the page about installing that begins with start.
+func manualLine(t *testing.T, start string) string {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/install.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(page)) {
+		if strings.HasPrefix(line, start) {
+			return strings.ReplaceAll(line, "amd64", runtime.GOARCH)
+		}
+	}
+	t.Fatalf("docs/install.md has no command %q", start)
+	return ""
+}
+
+// TestManualInstalls types what the manual has root do.
+func TestManualInstalls(t *testing.T) {
+	s := newSystem(t)
+	if err := build(); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.CopyFS(filepath.Join(s.root, "run", "dist"), os.DirFS(dist)); err != nil {
+		t.Fatal(err)
+	}
+	sudo := func(start string) { s.shell(`sudo() { "$@"; }; cd /run; ` + manualLine(t, "sudo "+start)) }
+	sudo("apt install")
+	s.configure()
+	sudo("systemctl enable")
+	s.chronos("echo remind | chronos produce reminders --in 1s")
+	if got := s.consume(); got != "remind" {
+		t.Errorf("read %q, want the record that waited", got)
+	}
+	s.checkRemoved(s.command("dpkg", "--purge", "chronosdb"))
+	sudo("rm -r")
+	s.shell("[ ! -e " + dataDir + " ] && ! getent passwd chronosdb")
+	sudo("tar")
+	s.command("/usr/local/bin/chronos", "version")
+}
+
+// TestMakeRun types the first command of README, with ports and a folder of its own.
+func TestMakeRun(t *testing.T) {
+	// The setting of packaging/build, so that little is compiled twice; and before the start, which has
+	// less time.
+	const settings = "GOFLAGS=-trimpath"
+	if err := run(exec.Command("make", "-C", "../..", "build", settings), buildMax, nil); err != nil {
+		t.Fatal(err)
+	}
+	addr, err := harness.FreeAddr()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	process, err := harness.Launch{
+		Binary: "make", HTTPAddr: addr, AnyHealth: true,
+		Args: []string{
+			"-C", "../..", "--assume-old", "build", "run",
+			"ARGS=--kafka-addr 127.0.0.1:0 --data-dir " + dir + " --http-addr " + addr,
+		},
+	}.Start()
+	if err != nil {
+		t.Fatal(err)
+	}
+	stopped := process.Stop() // make passes the signal on, and then dies of it
+	if _, err := os.Stat(filepath.Join(dir, "clean-stop")); err != nil {
+		t.Errorf("the server has not stopped in order: %v; %v", err, stopped)
+	}
+}
