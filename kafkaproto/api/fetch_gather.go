@@ -172,6 +172,7 @@ func (g *gathering) read(
 	p.found, p.above = part, max(p.read.From, end)
 	r := p.read
 	r.MaxBytes, r.MinOne = min(r.MaxBytes, g.left), g.bytes == 0
+	beyondGrant := g.bytes+r.MaxBytes > g.w.grant()
 	var reserved reservation
 	if end > r.From {
 		reserved = g.room(&r, p.told.bytes)
@@ -186,6 +187,9 @@ func (g *gathering) read(
 	g.w.settle(reserved, int64(len(g.e.dst)-before))
 	// What has come since was not asked for: the watcher tells of it.
 	p.full = p.full && end > p.read.From
+	if beyondGrant && p.full && len(g.e.dst) == before {
+		g.w.leftOut = true
+	}
 	return state, err
 }
 
@@ -195,7 +199,7 @@ func (g *gathering) read(
 func (g *gathering) room(r *replication.FetchRead, expected int) reservation {
 	// A peer has to take answers before it gets larger ones: hundreds that come at once, ask for all
 	// that they may, and do not read would cost everybody the time to make it.
-	most := max(FetchPieceBytes, 2*g.w.taken) - g.bytes
+	most := g.w.grant() - g.bytes
 	if most <= 0 {
 		g.short = true
 		r.MaxBytes, r.MinOne = 0, false

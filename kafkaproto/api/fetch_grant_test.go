@@ -9,8 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// TestFetchOfANewPeer: an answer has at most twice as much as one that the peer has taken, over all
-// partitions, and a mebibyte at first.
+// TestFetchOfANewPeer: an answer has at most twice as much as one that the peer has taken could have,
+// over all partitions, and a mebibyte at first.
 func TestFetchOfANewPeer(t *testing.T) {
 	b := newBench(t)
 	const partitions, size = 8, 500_000
@@ -22,7 +22,7 @@ func TestFetchOfANewPeer(t *testing.T) {
 		r.Topics[0].Partitions[i].PartitionMaxBytes = 10 << 20
 	}
 	for _, c := range []struct{ taken, want int }{
-		{0, 2}, {api.FetchPieceBytes, 4}, {10, 4}, {50 << 20, partitions},
+		{0, 2}, {api.FetchPieceBytes, 4}, {50 << 20, partitions}, {10, partitions},
 	} {
 		b.waiter.Taken(c.taken)
 		got := 0
@@ -52,4 +52,30 @@ func TestFetchOfANewPeerWaits(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestFetchOfANewPeerStarvesNoPartition: a client without a session names its partitions in the same
+// order each time. A large batch that its limits let in comes, though the first one always has data.
+func TestFetchOfANewPeerStarvesNoPartition(t *testing.T) {
+	for _, c := range []struct{ first, second, limit int }{
+		{600_000, 900_000, 1 << 20}, {100, 5 << 20, 10 << 20},
+	} {
+		b := newBench(t)
+		r := fetchAt(13, b.topic("t", 2), 0, 0)
+		r.MaxBytes = 50 << 20
+		for i, size := range []int{c.first, c.second} {
+			b.replicas.Of("t", int32(i)).Put(records(t, 1, size, batch.None))
+			r.Topics[0].Partitions[i].PartitionMaxBytes = int32(c.limit)
+		}
+		const answersMax = 8
+		got := 0
+		for i := 0; i < answersMax && got == 0; i++ {
+			p := b.fetched(r)
+			got = len(p[1].RecordBatches)
+			b.waiter.Taken(len(p[0].RecordBatches) + got)
+		}
+		if got == 0 {
+			t.Errorf("a batch of %d bytes never comes behind one of %d", c.second, c.first)
+		}
+	}
 }

@@ -61,6 +61,7 @@ type Waiter struct {
 	timer    clock.Timer
 	reserved reservation
 	taken    int           // bytes of the largest answers that the peer has taken in one go
+	leftOut  bool          // a partition got nothing for want of a larger grant
 	parked   time.Duration // of the answer that is being made
 	throttle time.Duration // which it tells its client
 }
@@ -73,7 +74,16 @@ func (w *Waiter) TakeParked() time.Duration {
 }
 
 // Taken says that the peer has taken so many bytes of answers.
-func (w *Waiter) Taken(n int) { w.taken = max(w.taken, n) }
+func (w *Waiter) Taken(n int) {
+	if w.leftOut {
+		// It has taken all that it was let. Else a large batch behind a small one would never fit.
+		n, w.leftOut = max(n, w.grant()), false
+	}
+	w.taken = max(w.taken, n)
+}
+
+// grant is how many bytes of records the peer's next answer may have.
+func (w *Waiter) grant() int { return max(FetchPieceBytes, 2*w.taken) }
 
 // reservation is memory taken for answers: of what all share, and of what is kept for pieces.
 type reservation struct{ shared, pieces int64 }
