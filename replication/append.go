@@ -202,9 +202,9 @@ func (p *Partition) walk(
 		return sum, nil, how.limits.explain(b, err)
 	}
 	defer r.Close()
-	sum, err = r.Walk(controlNames(how.cfg))
+	sum, err = r.WalkWithin(controlNames(how.cfg), how.limits.headers)
 	if err != nil {
-		return sum, nil, err
+		return sum, nil, how.limits.explain(b, err)
 	}
 	how.limits.holds = sum.Bytes
 	if sum.Cancels > 0 || sum.Named > 0 && p.names.others() != nil {

@@ -15,17 +15,22 @@ import (
 // those that go in. Ordinary logs shrink to a tenth or a thirtieth.
 const inflatedRatio = 100
 
+// headersPerByte is how many headers a batch may have for each byte that was sent. No codec makes a
+// record smaller than a byte or so, as each has an offset of its own: records that have dozens of
+// headers, and are all the same, stay below it.
+const headersPerByte = 64
+
 // inflatedUsualBytes is what the records of nearly all batches take at most, inflated.
 const inflatedUsualBytes = 4 << 20
 
 // batchLimits are what one batch may take, with its header and inflated, and what it does take
-// inflated: at most holds.
-type batchLimits struct{ bytes, inflated, holds int }
+// inflated: at most holds. headers is how many its records may have together.
+type batchLimits struct{ bytes, inflated, holds, headers int }
 
 // limitsOf returns the limits of a batch that a producer sends.
 func limitsOf(b batch.Batch, cfg *metadata.TopicConfig) batchLimits {
 	// At least 1: to package batch, 0 is no limit.
-	l := batchLimits{bytes: int(max(cfg.MaxMessageBytes, 1))}
+	l := batchLimits{bytes: int(max(cfg.MaxMessageBytes, 1)), headers: headersPerByte * len(b)}
 	l.inflated = min(max(l.bytes, inflatedRatio*len(b)), inflatedBatchBytesMax)
 	l.holds = l.inflated
 	return l

@@ -50,6 +50,15 @@ func classify(name []byte) (kind controlKind, isControl bool) {
 	return 0, !IsServerHeader(folded) && meansSchedule(folded[len(ourWord):])
 }
 
+// spellingCost is how many plain headers take as long as classify takes to fold a name that begins
+// as ours and to look for a slip in it.
+func spellingCost(name []byte) int {
+	if !mayBeOrder(name) || cleanKind(name) != 0 || IsServerHeader(name) {
+		return 0
+	}
+	return min(len(name), maxNameBytes) / 2
+}
+
 // mayBeOrder says whether the word behind ourWord begins as those of control headers do: with the
 // letter of schedule, delay or message. It keeps headers that a program has for itself from costing
 // it much.

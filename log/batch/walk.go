@@ -1,5 +1,11 @@
 package batch
 
+import (
+	"cmp"
+	"fmt"
+	"math"
+)
+
 // ControlSummary is what one walk over a batch's records finds out.
 type ControlSummary struct {
 	// Records counts the records, all of them sound.
@@ -58,9 +64,19 @@ func (names ControlNames) Walk(b Batch, limit int) (ControlSummary, error) {
 // Walk is WalkControl over a batch that is open already, so that a compressed one is
 // inflated once for the walk and for what follows. It does not move the Reader.
 func (r *Reader) Walk(names ControlNames) (ControlSummary, error) {
-	w := walker{names: names, first: names.firstByte()}
+	return r.WalkWithin(names, 0)
+}
+
+// WalkWithin is Walk that gives up with ErrBomb beyond so many headers: a header is far more work
+// than its bytes are to inflate. One whose spelling has to be examined counts as several.
+// 0 is no limit.
+func (r *Reader) WalkWithin(names ControlNames, headers int) (ControlSummary, error) {
+	w := walker{names: names, first: names.firstByte(), headersLeft: cmp.Or(headers, math.MaxInt)}
 	w.sum = ControlSummary{Bytes: len(r.records), FirstControl: -1, FirstNullKey: -1}
 	if err := w.records(r.records, r.b.count()); err != nil {
+		if w.headersLeft < 0 {
+			err = fmt.Errorf("%w: their headers count as more than %d", ErrBomb, headers)
+		}
 		return ControlSummary{}, err
 	}
 	if r.b.count() == 0 {
@@ -84,6 +100,7 @@ type walker struct {
 	sum                ControlSummary
 	minDelta, maxDelta int64
 	guessed            int // guessed counts the plain headers that were looked at for a NameGuess.
+	headersLeft        int // headersLeft is negative once there were too many.
 }
 
 // records walks over p, which must hold exactly count records.
@@ -183,6 +200,9 @@ func (w *walker) headers(p []byte, at, index int) bool {
 	if at < 0 || n < 0 || int(n) > (len(p)-at)/minHeaderBytes {
 		return false
 	}
+	if w.headersLeft -= int(n); w.headersLeft < 0 {
+		return false
+	}
 	schedules, messageID, first, headers := false, false, w.first, at
 	for range n {
 		if at >= len(p) {
@@ -221,6 +241,9 @@ func (w *walker) headers(p []byte, at, index int) bool {
 			at += int(size >> 1)
 		}
 	}
+	if w.headersLeft < 0 {
+		return false
+	}
 	if messageID {
 		// That of a copy is a plain header.
 		_, messageID = Record{
@@ -249,6 +272,9 @@ func (w *walker) name(header []byte) {
 func (w *walker) match(name []byte) bool {
 	if !beginsAsOurs(name) {
 		return w.names.isTs(name)
+	}
+	if w.headersLeft -= spellingCost(name); w.headersLeft < 0 {
+		return false
 	}
 	if w.names.Match(name) {
 		return true
@@ -282,6 +308,9 @@ func (w *walker) control(index int, schedules, messageID bool) {
 
 // explain finds out why record said no.
 func (w *walker) explain(p []byte, index int) error {
+	if w.headersLeft < 0 {
+		return ErrBomb
+	}
 	var rec Record
 	if err := rec.parse(p); err != nil {
 		return err

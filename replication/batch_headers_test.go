@@ -1,0 +1,85 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+)
+
+// sameHeaders builds a batch of records that have the same headers and nothing else.
+func (n *node) sameHeaders(c batch.Codec, records int, headers []batch.Header) batch.Batch {
+	n.t.Helper()
+	now := batch.UnixMs(n.clock.Now().UnixMilli())
+	builder := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer())
+	for range records {
+		if err := builder.Append(batch.RecordFields{TimestampMs: now, Headers: headers}); err != nil {
+			n.t.Fatal(err)
+		}
+	}
+	b, err := builder.Build(nil)
+	if err == nil {
+		b, err = batch.RecompressLevel(b, c, highest, 0)
+	}
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return b
+}
+
+// TestHeadersAreBoundByBytesSent, and the bound is for producers only.
+func TestHeadersAreBoundByBytesSent(t *testing.T) {
+	for name, count := range map[string]int{
+		"": 520_000, "chronos-x": 90_000, "chronos-schedulx-delay": 42_000,
+		"chronos-something": 4000, // Too many only because each is searched for a slip.
+	} {
+		n := startNode(t)
+		b := n.sameHeaders(batch.Zstd, 1, slices.Repeat([]batch.Header{{Key: name}}, count))
+		err := n.produce(b)
+		if !errors.Is(err, batch.ErrBomb) {
+			t.Fatalf("%d times %q in %d bytes: %v", count, name, len(b), err)
+		}
+		for _, part := range []string{"headers", fmt.Sprint(headersPerByte * len(b)), "uncompressed"} {
+			if !strings.Contains(err.Error(), part) {
+				t.Errorf("%q does not say %q", err, part)
+			}
+		}
+		n.lookInside("false")
+		if err := n.produce(b); err != nil {
+			t.Fatal(err)
+		}
+		n.lookInside("true")
+		n.idle()
+		n.restart()
+		stored := 0
+		err = n.part().ReadAll(0, func(b batch.Batch) error {
+			sum, err := batch.WalkControl(b, inflatedBatchBytesMax)
+			stored += sum.Records
+			return err
+		})
+		if err != nil || stored != 1 {
+			t.Errorf("%d records with %q are read, %v", stored, name, err)
+		}
+	}
+}
+
+// TestRepeatedHeadersAreTaken, even where the records shrink as far as records can.
+func TestRepeatedHeadersAreTaken(t *testing.T) {
+	headers := []batch.Header{{Key: "Chronos_Schedule_Delay", Value: []byte("1h")}}
+	for i := range 30 {
+		headers = append(headers, batch.Header{Key: fmt.Sprint("h", i)})
+	}
+	for _, codec := range compressing {
+		for _, h := range [][]batch.Header{headers, headers[1:]} {
+			n := startNode(t)
+			b := n.sameHeaders(codec, 5000, h)
+			t.Logf("%s: %d headers a byte", codec, 5000*len(h)/len(b))
+			if err := n.produce(b); err != nil {
+				t.Errorf("%s, %d headers each: %v", codec, len(h), err)
+			}
+		}
+	}
+}
