@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -57,6 +58,9 @@ func (d *SmallDisk) Leave(bytes int64) {
 	for room := d.Free() - bytes; room > 0 && err == nil; room = d.Free() - bytes {
 		_, err = f.Write(chunk[:min(room, int64(len(chunk)))])
 	}
+	if errors.Is(err, syscall.ENOSPC) {
+		err = nil // A server at work has taken the rest.
+	}
 	if closeErr := f.Close(); err == nil {
 		err = closeErr
 	}
@@ -70,5 +74,17 @@ func (d *SmallDisk) DropBallast() {
 	d.tb.Helper()
 	if err := os.Remove(d.ballast); err != nil {
 		d.tb.Fatalf("remove ballast: %v", err)
+	}
+}
+
+// ReadOnly makes the disk refuse all writes, or take them again. No file may be open for writing.
+func (d *SmallDisk) ReadOnly(on bool) {
+	d.tb.Helper()
+	flags := uintptr(syscall.MS_REMOUNT)
+	if on {
+		flags |= syscall.MS_RDONLY
+	}
+	if err := syscall.Mount("", d.Dir, "", flags, ""); err != nil {
+		d.tb.Fatalf("remount %s: %v", d.Dir, err)
 	}
 }

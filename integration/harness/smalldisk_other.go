@@ -22,3 +22,6 @@ func (d *SmallDisk) Leave(int64) {}
 
 // DropBallast does nothing.
 func (d *SmallDisk) DropBallast() {}
+
+// ReadOnly does nothing.
+func (d *SmallDisk) ReadOnly(bool) {}
