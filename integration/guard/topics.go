@@ -72,26 +72,35 @@ func creating(topics int, partitions int32) func(context.Context, *crowd) (each,
 // createWide has the first client create a topic of many partitions, and the second one, which
 // comes a moment later, one of a single partition that must not wait until the other is there.
 func (c *crowd) createWide(ctx context.Context, i int) error {
-	const partitions, later, narrowMax = 10_000, 200 * time.Millisecond, 10 * time.Second
-	request := frame(createRequest(partitions, "wide"))
+	const partitions = 10_000
 	if i > 0 {
-		request = frame(createRequest(1, "narrow"))
-		pause(ctx, later)
-		narrow, cancel := context.WithTimeout(ctx, narrowMax)
-		defer cancel()
-		ctx = narrow
+		return c.createNarrow(ctx)
 	}
 	s := c.reach(ctx, c.addr)
 	if s == nil {
 		return nil
 	}
 	c.count("requests")
-	err := s.ask(request)
-	if err == nil {
+	if s.ask(frame(createRequest(partitions, "wide"))) == nil {
 		c.count("answered")
 	}
-	if err != nil && i > 0 {
-		return fmt.Errorf("a topic of one partition was not there after %s: %w", narrowMax, err)
+	return nil
+}
+
+// createNarrow wants its topic made: a quick refusal is no better than a long wait.
+func (c *crowd) createNarrow(ctx context.Context) error {
+	const later, narrowMax = 200 * time.Millisecond, 2 * time.Second
+	pause(ctx, later)
+	ctx, cancel := context.WithTimeout(ctx, narrowMax)
+	defer cancel()
+	s, err := c.talk(ctx)
+	if err != nil {
+		return err
 	}
+	c.count("requests")
+	if err := create(s, "narrow", 1); err != nil {
+		return fmt.Errorf("a topic of one partition was not made within %s: %w", narrowMax, err)
+	}
+	c.count("answered")
 	return nil
 }

@@ -107,6 +107,7 @@ func (c *crowd) browse(ctx context.Context, pages ...string) error {
 type order struct {
 	method, path string
 	body         []byte
+	host         string // what the Host header says in place of the server's address
 }
 
 // send gives an order and returns the status, having read the answer.
@@ -116,6 +117,7 @@ func (c *crowd) send(ctx context.Context, o order) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("make a request: %w", err)
 	}
+	r.Host = o.host
 	answer, err := c.browser.Do(r)
 	if err != nil {
 		return 0, fmt.Errorf("%s %s: %w", o.method, o.path, err)
@@ -130,14 +132,16 @@ func (c *crowd) send(ctx context.Context, o order) (int, error) {
 // nonsense returns orders that must be refused.
 func nonsense() []order {
 	return []order{
-		{http.MethodTrace, "/v1/schedules", nil},
-		{"FOO", "/v1/schedules", nil},
-		{http.MethodGet, "/v1/schedules/%2e%2e/0/0", nil},
-		{http.MethodGet, "/v1/schedules?limit=" + strings.Repeat("9", 1000), nil},
-		{http.MethodGet, "/v1/schedules?topic=%0d%0a%3Cscript%3E&what=1", nil},
-		{http.MethodPost, "/v1/schedules/cancel", bytes.Repeat([]byte("["), 60_000)},
-		{http.MethodPost, "/v1/schedules/move", make([]byte, 8<<20)},
-		{http.MethodDelete, "/v1/schedules/" + strings.Repeat("t", 8000) + "/0/0", nil},
+		{method: http.MethodTrace, path: "/v1/schedules"},
+		{method: "FOO", path: "/v1/schedules"},
+		{method: http.MethodGet, path: "/v1/schedules/%2e%2e/0/0"},
+		{method: http.MethodGet, path: "/v1/schedules?limit=" + strings.Repeat("9", 1000)},
+		{method: http.MethodGet, path: "/v1/schedules?topic=%0d%0a%3Cscript%3E&what=1"},
+		{method: http.MethodPost, path: "/v1/schedules/cancel", body: bytes.Repeat([]byte("["), 60_000)},
+		{method: http.MethodPost, path: "/v1/schedules/move", body: make([]byte, 8<<20)},
+		{method: http.MethodDelete, path: "/v1/schedules/" + strings.Repeat("t", 8000) + "/0/0"},
+		{method: http.MethodGet, path: "/v1/schedules", host: "elsewhere.invalid"},
+		{method: http.MethodGet, path: "/v1/schedules", host: "127.0.0.1.elsewhere.invalid"},
 	}
 }
 
