@@ -59,7 +59,7 @@ func (p *Partition) checkIndex(s *stage, scratch timer.Index) error {
 		case i >= len(want):
 			return fmt.Errorf("%w: it holds %+v, which is not pending", ErrDisagree, got[i])
 		case got[i] != want[i]:
-			return fmt.Errorf("%w: entry %d is %+v, rebuilt it is %+v", ErrDisagree, i, got[i], want[i])
+			return fmt.Errorf("%w: entry %d is %#v, rebuilt it is %#v", ErrDisagree, i, got[i], want[i])
 		}
 	}
 	return rebuilt.Close()

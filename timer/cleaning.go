@@ -75,6 +75,10 @@ type CleanResult struct {
 func (s *Schedule) Clean(r CleanRequest) (res CleanResult, err error) {
 	s.cleaning.Lock()
 	defer s.cleaning.Unlock()
+	if err := s.cleaning.last.failed; err != nil {
+		// A swap may have failed that the next start finishes. Its shift has to stay noted till then.
+		return res, err
+	}
 	if r.Pace == nil {
 		r.Pace = func(int) error { return nil }
 	}
@@ -111,6 +115,8 @@ type cleaned struct {
 	// A pass that found no space is tried again after retryMs, from failedAt on; after the next one
 	// that is twice as long, for each leaves more than it frees.
 	failedAt, retryMs UnixMs
+	// failed is the error of a pass in which the log has failed for good.
+	failed error
 }
 
 // A pass that found no space is tried again after cleanRetryFirstMs first, and cleanRetryMaxMs in
@@ -122,6 +128,9 @@ const (
 
 // ended takes note of how a pass went.
 func (c *cleaned) ended(now UnixMs, err error) {
+	if errors.Is(err, log.ErrFailed) {
+		c.failed = err
+	}
 	if !errors.Is(err, log.ErrNoSpace) {
 		c.retryMs = 0
 		return

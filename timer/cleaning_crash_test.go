@@ -107,3 +107,27 @@ func TestCleaningAfterAnError(t *testing.T) {
 		t.Error("too few errors")
 	}
 }
+
+// TestAShiftOutlivesAFailedSwap: the next start may finish a swap whose directory sync has failed. No
+// pass before it takes the shift for done because it still finds the records where they were.
+func TestAShiftOutlivesAFailedSwap(t *testing.T) {
+	shifting := 0
+	for nth := 1; ; nth++ {
+		tl := busy(t)
+		tl.disk.Add(vfs.Fault{Op: vfs.OpSyncDir, Glob: "staging", Nth: nth, Times: 1, Err: vfs.ErrIO})
+		if _, err := tl.tryClean(tl.cleaning(func() {})); err == nil {
+			break
+		}
+		if shift := tl.s.Applied().Shift; !shift.isNone() {
+			shifting++
+			_, _ = tl.s.Clean(tl.cleaning(func() {})) // It fails, or finds nothing worth doing.
+			if now := tl.s.Applied().Shift; now != shift {
+				t.Errorf("sync %d has failed: the shift %v has become %v", nth, shift, now)
+			}
+		}
+		tl.close()
+	}
+	if shifting == 0 {
+		t.Error("no swap has failed")
+	}
+}
