@@ -1,7 +1,7 @@
 package replication
 
 // stepsMax bounds RunUntilIdle: a schedule that never becomes idle is a bug, not a long test.
-const stepsMax = 1_000_000
+const stepsMax = 50_000
 
 // CommitOnce runs one group commit. Only for a Manual manager.
 func (m *Manager) CommitOnce() error {
