@@ -187,6 +187,21 @@ func takeAnswer(t *testing.T, client net.Conn, request []byte) (bytes int) {
 	return int(n)
 }
 
+// dialNarrow connects with a receive buffer that does not grow. Linux lets that of a fast reader
+// grow to 32 MiB, which takes a whole answer: the server then holds nothing for who stops reading.
+func dialNarrow(t *testing.T, addr net.Addr) net.Conn {
+	t.Helper()
+	client, err := net.DialTCP("tcp", nil, addr.(*net.TCPAddr))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = client.Close() })
+	if err := client.SetReadBuffer(256 << 10); err != nil {
+		t.Fatal(err)
+	}
+	return client
+}
+
 // TestSteadyReader: answers become larger as the peer takes them, and the system takes the rest of a long one
 // in lumps of megabytes, seconds apart.
 // Who reads at four times the least rate is not cut off for that while others wait for memory, and
@@ -203,11 +218,7 @@ func TestSteadyReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = listener.Close() }()
-	client, err := net.Dial("tcp", listener.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = client.Close() }()
+	client := dialNarrow(t, listener.Addr())
 	served, err := listener.Accept()
 	if err != nil {
 		t.Fatal(err)
