@@ -125,8 +125,7 @@ func (m *Manager) purge(t *metadata.Topic) error {
 	var errs []error
 	for i, meta := range t.Partitions {
 		errs = append(errs,
-			m.index.Drop(timer.PartitionNumber(meta.Number)),
-			m.index.Annex(timer.PartitionNumber(meta.Number)).Drop(),
+			m.index.Purge(timer.PartitionNumber(meta.Number)),
 			m.o.FS.RemoveAll(m.partitionDir(t.ID, int32(i))))
 	}
 	errs = append(errs, m.index.Flush(), m.o.FS.SyncDir(m.o.FS.PathJoin(m.o.DataDir, topicsDir)))

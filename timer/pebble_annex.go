@@ -94,13 +94,4 @@ func (a Annex) Scan(from []byte, fn func(key, value []byte) bool) error {
 }
 
 // Drop removes everything of the annex.
-func (a Annex) Drop() error {
-	if err := a.ix.check(); err != nil {
-		return err
-	}
-	b := a.ix.db.NewBatch()
-	if err := b.DeleteRange(a.annexKey(nil, nil), endOfSpace(spaceAnnex, a.p), nil); err != nil {
-		return a.ix.judge("drop", err)
-	}
-	return a.commit(b)
-}
+func (a Annex) Drop() error { return a.ix.dropUsed(a.p, spaceAnnex) }

@@ -446,26 +446,6 @@ func (ix *PebbleIndex) scanIn(
 	return ix.judge("scan", it.Close())
 }
 
-// Drop deletes everything of the partition.
-func (ix *PebbleIndex) Drop(p PartitionNumber) error {
-	if err := ix.check(); err != nil {
-		return err
-	}
-	b := ix.db.NewBatch()
-	var k [spaceKeyBytes]byte
-	putSpaceKey(k[:], spaceApplied, p)
-	if err := b.Delete(k[:], nil); err != nil {
-		return ix.judge("drop", err)
-	}
-	for _, space := range []byte{spaceEntries, spaceNames, spacePlaces} {
-		if err := b.DeleteRange(spaceKey(space, p), endOfSpace(space, p), nil); err != nil {
-			return ix.judge("drop", err)
-		}
-	}
-	ix.names.drop(p)
-	return ix.judge("drop", ix.commit(b))
-}
-
 // Flush makes all changes so far durable.
 func (ix *PebbleIndex) Flush() error {
 	if err := ix.check(); err != nil {
