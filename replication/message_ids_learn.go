@@ -88,7 +88,11 @@ func (p *Partition) learnIDs(r *windowReplay, stagingLog *log.Log) error {
 			p.mu.idsFrom[kind] = l.found[kind]
 		}
 	}
-	return l.End(ends)
+	if err := l.End(ends); err != nil || !ahead {
+		return err
+	}
+	// A crash after the logs have grown again would bring the old ids back, no longer ahead.
+	return p.deps.index.Flush()
 }
 
 // idLearner reads message ids from the two logs.

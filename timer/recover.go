@@ -55,7 +55,11 @@ func (s *Schedule) recover() error {
 				zap.Int64("indexVisible", int64(a.Visible)),
 				zap.Int64("visible", int64(visible.End())))
 		}
-		err = s.rebuild()
+		if err = s.rebuild(); ok && err == nil {
+			// A crash after the logs have grown again would bring the old index back, and by then
+			// nothing shows that it is untrue.
+			err = s.o.Index.Flush()
+		}
 	}
 	if err != nil {
 		return err
