@@ -277,7 +277,7 @@ func TestHistoriesOnABadDisk(t *testing.T) {
 const badDiskShare = 8
 
 // TestFewHistories explores the same few histories every time: a first look that takes seconds. Each
-// fault that log/mutant names makes it fail, nearly every time.
+// fault that integration/mutants gives it makes it fail, nearly every time.
 func TestFewHistories(t *testing.T) {
 	seeds := make([]uint64, 48)
 	for i := range seeds {

@@ -31,7 +31,7 @@ var hunts = []hunt{
 	{mutant.NoGate, "replication", "TestGateHoldsAProducerThatChangesLogs"},
 	{mutant.NoGate, explorer, fewHistories},
 	{mutant.DueNowBeforeStagingHW, "timer", "TestNothingIsDeliveredBeforeItsStagingIsDurable"},
-	{mutant.DueNowBeforeStagingHW, explorer, fewHistories},
+	{mutant.DueNowBeforeStagingHW, explorer, "TestCutsBetweenTheTwoLogs"},
 	{mutant.NoDedupe, "replication", "TestWindowJudges"},
 	{mutant.NoDedupe, explorer, fewHistories},
 	{mutant.NoMessageIDs, "timer/dedup", "TestModel"},
