@@ -2,8 +2,9 @@
 # `make run ARGS='--data-dir /tmp/c'`.
 .DEFAULT_GOAL := help
 .PHONY: help run build dist test race lint fuzz bench start chain mutants soak guard compact explore
+.PHONY: race-peers profile
 
-help: ; @sed -n 's/^\([a-z]*\): *[a-z]* ## /  make \1	/p' Makefile
+help: ; @sed -n 's/^\([a-z-]*\): *[a-z]* ## /  make \1	/p' Makefile
 
 build: ## build the server as bin/chronos
 	CGO_ENABLED=0 go build -o bin/chronos ./cmd/chronos
@@ -29,6 +30,12 @@ fuzz: ## run each fuzz target for FUZZTIME (default 10s)
 
 bench: ## measure speed and memory, and print a table
 	go run ./integration/bench $(ARGS)
+
+race-peers: ## race Apache Kafka and NATS on the same disk; needs Java and Maven
+	go run ./integration/bench -race $(ARGS)
+
+profile: build ## profile the server in one row of the race, as ROW='sync produce'; needs perf
+	go run ./integration/bench -race -bin bin/chronos -profile bin/perf.data -only '$(ROW)' $(ARGS)
 
 start: ## time starts over 20 GB of log in 200 partitions; needs 25 GB of disk
 	go test ./integration -count=1 -timeout 30m -v -run TestStartServes -start.mib 20480 $(ARGS)

@@ -69,7 +69,7 @@ func (b *bench) chronosBurst(ctx context.Context, l dueLoad) (burstRun, error) {
 		return burstRun{}, err
 	}
 	r, err := b.besideTraffic(ctx, l, chronos, bursting{
-		traffic: func() (*beside, error) { return startTraffic(ctx, chronos) },
+		traffic: func() (*beside, error) { return startTraffic(ctx, chronos, trafficRate) },
 		burst: func(due time.Time) (func() (lates, error), error) {
 			topic, err := chronos.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
 			if err != nil {
@@ -90,7 +90,7 @@ func (b *bench) natsBurst(ctx context.Context, m natsMode, l dueLoad) (burstRun,
 		return burstRun{}, err
 	}
 	r, err := b.besideTraffic(ctx, l, nats, bursting{
-		traffic: func() (*beside, error) { return b.startNatsTraffic(ctx, nats) },
+		traffic: func() (*beside, error) { return b.startNatsTraffic(ctx, nats, trafficRate) },
 		burst: func(time.Time) (func() (lates, error), error) {
 			// Its client schedules and reads in one go, so the quiet time includes the scheduling.
 			return func() (lates, error) { return b.natsLateness(ctx, nats, m, l) }, nil

@@ -53,6 +53,17 @@
 // log; with six turns that takes hours, so choose with -sections, and with -only by a part of a
 // row's name.
 //
+// # The race
+//
+// With -race this server is compared with Apache Kafka and NATS, each as it comes and with a sync
+// before each acknowledgement. A racer is a server in one configuration, a heat one work that
+// several do in turns, a result one figure of a heat. Heats only note figures; medians, ratios,
+// goals and bounds are computed from these alone. docs/performance.md has the method.
+//
+//	go run ./integration/bench -race -markdown -plot docs/race.svg
+//	go run ./integration/bench -race -only consume
+//	go run ./integration/bench -race -only "sync produce" -profile perf.data
+//
 // # Flags
 //
 // -runs and -seconds set how often and how long each case runs, -bin names a built server

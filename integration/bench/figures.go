@@ -30,7 +30,7 @@ func (b *bench) noteCost(row string, cpu time.Duration, things float64) {
 		return
 	}
 	b.noteFigure(figure{
-		row: row, what: "server CPU", value: cpu.Seconds() / things, show: func(v float64) string {
+		row: row, what: figureCPU, value: cpu.Seconds() / things, show: func(v float64) string {
 			return micros(time.Duration(v*float64(time.Second)*1e3), 1e3)
 		},
 	})
@@ -48,6 +48,6 @@ func (b *bench) noteFigure(f figure) {
 
 // noteSample notes what a run of a steady load has measured.
 func (b *bench) noteSample(row string, s sample) {
-	b.noteRate(row, "rate", s.rate())
+	b.noteRate(row, figureRate, s.rate())
 	b.noteCost(row, s.used.cpu, s.records)
 }

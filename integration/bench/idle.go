@@ -81,9 +81,14 @@ func park(addr, topic string) (*harness.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	return c, c.Send(fetchRequest(topic, time.Minute))
+}
+
+// fetchRequest asks for the first record of a topic.
+func fetchRequest(topic string, wait time.Duration) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.SetVersion(12)
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 60_000, 1, 1<<20
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(wait.Milliseconds()), 1, 1<<20
 	req.SessionEpoch = -1
 	rt := kmsg.NewFetchRequestTopic()
 	rt.Topic = topic
@@ -91,5 +96,5 @@ func park(addr, topic string) (*harness.Conn, error) {
 	rp.PartitionMaxBytes, rp.CurrentLeaderEpoch = 1<<20, -1
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
-	return c, c.Send(req)
+	return req
 }

@@ -37,6 +37,9 @@ type options struct {
 	dir       string
 	against   string // another server; empty: the references
 	only      string // part of the names of the rows to compare
+	race      bool   // with the peers
+	plot      string // the file for the picture of the race
+	profile   string // the file for the profile of one of its rows
 }
 
 // section is one part of the measurement; it adds rows to the report.
@@ -73,7 +76,8 @@ type bench struct {
 	values map[int][][]byte // contents by size
 	floors []floor
 	nats   string // the built program of the peer; empty until somebody needs it
-	// figures are noted here while two servers are compared; nil otherwise.
+	kafka  string // the class path of Kafka, likewise
+	// figures are noted here while servers are compared; nil otherwise.
 	figures *[]figure
 	worse   []string // the figures that are worse than the other server's
 }
@@ -115,14 +119,29 @@ func (b *bench) runSections(ctx context.Context) error {
 		"chronos bench, %s, %s, %s, %d CPUs, %d runs of %g s each, median, none left out\n",
 		begun.UTC().Format("2006-01-02 15:04 MST"), runtime.Version(), cpuModel(), runtime.NumCPU(),
 		b.runs, b.seconds)
-	if b.against != "" {
+	if err := b.runChosen(ctx); err != nil {
+		return err
+	}
+	fmt.Fprintf(b.out, "\nAll of it took %s.\n", time.Since(begun).Round(time.Second))
+	return nil
+}
+
+// runChosen measures what the flags ask for.
+func (b *bench) runChosen(ctx context.Context) error {
+	switch {
+	case b.profile != "":
+		return b.runProfile(ctx)
+	case b.race:
+		return b.runRace(ctx)
+	case b.against != "":
 		if err := b.compareServers(ctx); err != nil {
 			return err
 		}
 		b.printWorse()
+		return nil
 	}
 	for _, s := range sections {
-		if b.against != "" || !slices.Contains(b.sections, s.name) {
+		if !slices.Contains(b.sections, s.name) {
 			continue
 		}
 		if err := s.run(ctx, b); err != nil {
@@ -130,7 +149,6 @@ func (b *bench) runSections(ctx context.Context) error {
 		}
 	}
 	b.printFloors()
-	fmt.Fprintf(b.out, "\nAll of it took %s.\n", time.Since(begun).Round(time.Second))
 	return nil
 }
 
@@ -149,7 +167,10 @@ func parseFlags() (options, error) {
 	flag.BoolVar(&o.markdown, "markdown", false, "print the tables as Markdown")
 	flag.StringVar(&o.dir, "dir", "", "folder for the data; default: the temporary folder")
 	flag.StringVar(&o.against, "against", "", "another built server to compare this one with")
-	flag.StringVar(&o.only, "only", "", "with -against: only rows that have this in their name")
+	flag.StringVar(&o.only, "only", "", "with -against or -race: rows that have this in their name")
+	flag.BoolVar(&o.race, "race", false, "compare this server with Kafka and NATS")
+	flag.StringVar(&o.plot, "plot", "", "with -race: draw the result into this SVG file")
+	flag.StringVar(&o.profile, "profile", "", "with -race: profile one row into this file, with perf")
 	bin := flag.String("bin", "", "a built server; default: build ./cmd/chronos")
 	flag.Parse()
 	if flag.NArg() != 0 {
@@ -166,8 +187,13 @@ func parseFlags() (options, error) {
 	if o.against != "" && !given["runs"] {
 		o.runs = len(orders)
 	}
-	if o.only != "" && o.against == "" {
-		return o, errors.New("-only chooses rows of a comparison: use it with -against")
+	switch {
+	case o.only != "" && o.against == "" && !o.race:
+		return o, errors.New("-only chooses rows of a comparison: use it with -against or -race")
+	case o.race && (given["against"] || given["sections"]):
+		return o, errors.New("-race has its own servers and rows: choose rows with -only")
+	case !o.race && (given["plot"] || given["profile"]):
+		return o, errors.New("-plot and -profile are of the race: use them with -race")
 	}
 	if o.quick {
 		o.runs, o.seconds = 1, 1

@@ -34,6 +34,7 @@ type natsAccepted struct {
 	Records int64         `json:"records"`
 	Elapsed time.Duration `json:"elapsed"`
 	Total   int64         `json:"total"`
+	Whole   time.Duration `json:"whole"`
 }
 
 type natsDelivered struct {
@@ -133,14 +134,22 @@ func (u usage) part(some, all int64) usage {
 	}
 }
 
-// natsAccept lets NATS accept schedules for the length of a run.
-func (b *bench) natsAccept(ctx context.Context, t *target, m natsMode) (sample, error) {
+// natsAccept lets NATS accept schedules, or what the flags say, for the length of a run.
+func (b *bench) natsAccept(
+	ctx context.Context, t *target, m natsMode, flags ...string,
+) (sample, error) {
 	flushDisk()
 	var a natsAccepted
-	u, err := b.askNats(ctx, t, &a, "accept", "-window", strconv.Itoa(m.window),
-		"-seconds", fmt.Sprint(b.seconds), "-warm", fmt.Sprint(b.warmUp().Seconds()))
+	u, err := b.askNats(ctx, t, &a, "accept", append(flags, "-window", strconv.Itoa(m.window),
+		"-seconds", fmt.Sprint(b.seconds), "-warm", fmt.Sprint(b.warmUp().Seconds()))...)
+	if err == nil { // Deleting what it has accepted is not part of the work.
+		_, err = b.askNats(ctx, t, &natsAccepted{}, "fill", "-records", "0")
+	}
 	if err != nil {
 		return sample{}, err
+	}
+	if b.race { // as measureWhole
+		a.Records, a.Elapsed = a.Total, a.Whole
 	}
 	return sample{
 		records: float64(a.Records), elapsed: a.Elapsed, used: u.part(a.Records, a.Total),

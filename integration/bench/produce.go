@@ -208,8 +208,23 @@ func (b *bench) produceInto(
 		return sample{}, err
 	}
 	defer p.cl.Close()
+	if b.race {
+		return b.measureWhole(ctx, t, p)
+	}
 	s, err := b.measure(ctx, t, p.count)
 	return s, errors.Join(err, p.finish(ctx))
+}
+
+// measureWhole counts from a producer's first record to its last acknowledgement. A slow server
+// answers a large request once in seconds, so that a window might see none, or one too many.
+func (b *bench) measureWhole(ctx context.Context, t *target, p *producing) (sample, error) {
+	begun := time.Now()
+	before, err := t.usage()
+	err = errors.Join(err, wait(ctx, b.warmUp()+b.length()), p.finish(ctx))
+	s := sample{records: p.count(), elapsed: time.Since(begun)}
+	after, afterErr := t.usage()
+	s.used = after.minus(before)
+	return s, errors.Join(err, afterErr)
 }
 
 // startProducing makes a client and lets it produce. The caller finishes it and closes the client.

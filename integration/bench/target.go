@@ -102,7 +102,7 @@ type topicSpec struct {
 // partitions from the name.
 func (t *target) newTopic(ctx context.Context, spec topicSpec) (string, error) {
 	t.topic++
-	topic := fmt.Sprintf("bench-%d%s%d", t.topic, partitionsMark, spec.partitions)
+	topic := t.topicName(spec.partitions)
 	if t.dir == "" {
 		return topic, nil
 	}
@@ -124,6 +124,11 @@ func (t *target) newTopic(ctx context.Context, spec topicSpec) (string, error) {
 		return "", fmt.Errorf("create %s: %w", topic, err)
 	}
 	return topic, nil
+}
+
+// topicName is that of the topic made last.
+func (t *target) topicName(partitions int) string {
+	return fmt.Sprintf("bench-%d%s%d", t.topic, partitionsMark, partitions)
 }
 
 // dropTopic deletes a topic, so that the next run finds the disk as this one did.
@@ -148,14 +153,19 @@ func (t *target) dropTopic(ctx context.Context, topic string) error {
 type usage struct {
 	cpu     time.Duration // of the server
 	client  time.Duration // CPU of this process
+	idle    time.Duration // of all processors
+	wall    time.Duration
 	fsyncs  float64
 	written int64 // bytes that it caused to be written to the disk
 }
 
 // usage reads what the server and this process used. The reference has no metrics.
 func (t *target) usage() (usage, error) {
-	var u usage
+	u := usage{wall: time.Duration(time.Now().UnixNano())}
 	var err error
+	if _, u.idle, err = harness.MachineCPU(); err != nil {
+		return u, err
+	}
 	if u.cpu, err = harness.CPU(t.Pid()); err != nil {
 		return u, err
 	}
@@ -179,6 +189,7 @@ func (t *target) usage() (usage, error) {
 func (u usage) minus(before usage) usage {
 	return usage{
 		cpu: u.cpu - before.cpu, client: u.client - before.client,
+		idle: u.idle - before.idle, wall: u.wall - before.wall,
 		fsyncs: u.fsyncs - before.fsyncs, written: u.written - before.written,
 	}
 }

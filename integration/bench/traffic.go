@@ -42,18 +42,23 @@ type moments struct {
 }
 
 // trafficMain produces to a topic and consumes from it at a steady rate until its input is closed;
-// its arguments are a Kafka address and the topic. It prints a line once both run, and what it
-// measured at the end. A record counts from the time at which it should have been produced, so
-// that a stall counts for all that it held up.
+// its arguments are a Kafka address, the topic and the rate. It prints a line once both run, and
+// what it measured at the end. A record counts from the time at which it should have been
+// produced, so that a stall counts for all that it held up.
 func trafficMain(args []string) error {
-	if len(args) != 2 {
-		return fmt.Errorf("want a Kafka address and a topic, got %q", args)
+	if len(args) != 3 {
+		return fmt.Errorf("want a Kafka address, a topic and a rate, got %q", args)
+	}
+	rate, err := strconv.Atoi(args[2])
+	if err != nil || rate < 1 {
+		return fmt.Errorf("the rate %q is not a number above 0", args[2])
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	t := &target{addr: args[0]}
 	cl, err := t.client(kgo.DefaultProduceTopic(args[1]), kgo.ConsumeTopics(args[1]),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
 		return err
 	}
@@ -64,15 +69,15 @@ func trafficMain(args []string) error {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		close(closed)
 	}()
-	tr := &traffic{cl: cl}
+	tr := &traffic{cl: cl, step: time.Second / time.Duration(rate)}
 	if err := tr.begin(ctx); err != nil {
 		return err
 	}
 	if err := json.NewEncoder(os.Stdout).Encode("ready"); err != nil {
 		return fmt.Errorf("say that it runs: %w", err)
 	}
-	sent := tr.pace(ctx, closed)
-	if err := cl.Flush(ctx); err != nil {
+	sent, err := tr.pace(ctx, closed)
+	if err := errors.Join(err, cl.Flush(ctx)); err != nil {
 		return err
 	}
 	if err := tr.receive(ctx, sent); err != nil {
@@ -88,8 +93,9 @@ func trafficMain(args []string) error {
 
 // traffic is one producer and one consumer.
 type traffic struct {
-	cl *kgo.Client
-	mu struct {
+	cl   *kgo.Client
+	step time.Duration // from one record to the next
+	mu   struct {
 		sync.Mutex
 		moments
 		failed error
@@ -131,7 +137,7 @@ func trafficRecord(at time.Time) *kgo.Record {
 }
 
 // pace produces at the rate until it is told to stop, and returns how many records it sent.
-func (tr *traffic) pace(ctx context.Context, closed <-chan struct{}) (sent int) {
+func (tr *traffic) pace(ctx context.Context, closed <-chan struct{}) (sent int, err error) {
 	poll, stop := context.WithCancel(ctx)
 	// stop, below, ends this goroutine, and reading waits for it.
 	tr.reading.Go(func() {
@@ -141,11 +147,14 @@ func (tr *traffic) pace(ctx context.Context, closed <-chan struct{}) (sent int) 
 	})
 	defer tr.reading.Wait()
 	defer stop()
-	for next := time.Now(); ; next = next.Add(time.Second / trafficRate) {
+	for next := time.Now(); ; next = next.Add(tr.step) {
 		select {
 		case <-closed:
-			return sent
-		case <-time.After(time.Until(next)):
+			return sent, nil
+		default:
+		}
+		if err := sleepUntil(next); err != nil {
+			return sent, err
 		}
 		tr.cl.Produce(ctx, trafficRecord(next), func(_ *kgo.Record, err error) {
 			took := time.Since(next)
@@ -262,7 +271,7 @@ func between(all []moment, from, to time.Time) (lates, bool) {
 }
 
 // startTraffic starts ordinary traffic on a topic of its own.
-func startTraffic(ctx context.Context, t *target) (*beside, error) {
+func startTraffic(ctx context.Context, t *target, rate int) (*beside, error) {
 	topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
 	if err != nil {
 		return nil, err
@@ -271,10 +280,10 @@ func startTraffic(ctx context.Context, t *target) (*beside, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
 	}
-	return startBeside(ctx, self, trafficArgument, t.addr, topic)
+	return startBeside(ctx, self, trafficArgument, t.addr, topic, strconv.Itoa(rate))
 }
 
 // startNatsTraffic is the same on NATS.
-func (b *bench) startNatsTraffic(ctx context.Context, t *target) (*beside, error) {
-	return startBeside(ctx, b.nats, trafficArgument, t.addr, "-rate", strconv.Itoa(trafficRate))
+func (b *bench) startNatsTraffic(ctx context.Context, t *target, rate int) (*beside, error) {
+	return startBeside(ctx, b.nats, trafficArgument, t.addr, "-rate", strconv.Itoa(rate))
 }

@@ -114,19 +114,23 @@ func hotWork(ctx context.Context, b *bench) error {
 
 func syncWork(ctx context.Context, b *bench) error {
 	return onServer(func(ctx context.Context, b *bench, t *target) error {
-		produce, done, err := b.syncStep(ctx, t)
-		if err != nil {
-			return err
-		}
-		defer done()
-		results := make([]latencies, 1)
-		if err := b.syncRun(ctx, []step{produce}, results); err != nil {
-			return err
-		}
-		b.noteTime("one in flight", "p50", results[0].p50[0])
-		b.noteTime("one in flight", "p99", results[0].p99[0])
-		return nil
+		return b.noteSyncRun(ctx, t)
 	})(ctx, b)
+}
+
+func (b *bench) noteSyncRun(ctx context.Context, t *target) error {
+	produce, done, err := b.syncStep(ctx, t)
+	if err != nil {
+		return err
+	}
+	defer done()
+	results := make([]latencies, 1)
+	if err := b.syncRun(ctx, []step{produce}, results); err != nil {
+		return err
+	}
+	b.noteTime("one in flight", "p50", results[0].p50[0])
+	b.noteTime("one in flight", "p99", results[0].p99[0])
+	return nil
 }
 
 // consumeRates are about the records that a consumer reads in a second: a work has as many as it
@@ -135,22 +139,30 @@ var consumeRates = map[int]float64{1024: 500_000, 100: 2_000_000}
 
 func consumeWork(ctx context.Context, b *bench, size int) error {
 	return onServer(func(ctx context.Context, b *bench, t *target) error {
-		records := int(consumeRates[size] * b.seconds)
-		topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true, forever: true})
-		if err != nil {
-			return err
-		}
-		if err := b.fill(ctx, t, topic, filling{records: records, size: size}); err != nil {
-			return err
-		}
-		flushDisk()
-		if _, err := consumeRun(ctx, t, topic, records); err != nil {
-			return fmt.Errorf("warm the page cache: %w", err)
-		}
-		s, err := consumeRun(ctx, t, topic, records)
+		s, err := b.fillAndConsume(ctx, t, size)
 		b.noteSample(bytesOf(size), s)
 		return err
 	})(ctx, b)
+}
+
+func (b *bench) consumeRecords(size int) int { return int(consumeRates[size] * b.seconds) }
+
+// fillAndConsume measures the second reading of a new topic.
+func (b *bench) fillAndConsume(ctx context.Context, t *target, size int) (sample, error) {
+	records := b.consumeRecords(size)
+	topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true, forever: true})
+	if err != nil {
+		return sample{}, err
+	}
+	if err := b.fill(ctx, t, topic, filling{records: records, size: size}); err != nil {
+		return sample{}, err
+	}
+	flushDisk()
+	if _, err := consumeRun(ctx, t, topic, records); err != nil {
+		return sample{}, fmt.Errorf("warm the page cache: %w", err)
+	}
+	s, err := consumeRun(ctx, t, topic, records)
+	return s, errors.Join(err, t.dropTopic(ctx, topic))
 }
 
 func latenessWork(ctx context.Context, b *bench, rate int) error {
@@ -163,7 +175,7 @@ func latenessWork(ctx context.Context, b *bench, rate int) error {
 
 // noteLates notes how late records came, and what it took.
 func (b *bench) noteLates(row string, late lates) {
-	b.noteTime(row, "p50", late.p50)
+	b.noteTime(row, figureP50, late.p50)
 	b.noteTime(row, "p99", late.p99)
 	b.noteCost(row, late.used.cpu, float64(late.records))
 }

@@ -35,6 +35,22 @@ func CPU(pid int) (time.Duration, error) {
 	return time.Duration(ticks) * time.Second / ticksPerSecond, nil
 }
 
+// MachineCPU returns for how long all processors together have worked, and have had nothing to do,
+// be it while somebody waited for the disk.
+func MachineCPU() (busy, idle time.Duration, err error) {
+	raw, err := os.ReadFile("/proc/stat")
+	if err != nil {
+		return 0, 0, fmt.Errorf("read the machine's CPU time: %w", err)
+	}
+	var user, nice, system, rest, disk time.Duration
+	_, err = fmt.Sscanf(string(raw), "cpu %d %d %d %d %d", &user, &nice, &system, &rest, &disk)
+	if err != nil {
+		return 0, 0, fmt.Errorf("/proc/stat: %w", err)
+	}
+	const tick = time.Second / ticksPerSecond
+	return (user + nice + system) * tick, (rest + disk) * tick, nil
+}
+
 // Written returns the bytes that a process caused to be sent to the disk.
 func Written(pid int) (int64, error) {
 	return procNumber(pid, "io", "write_bytes:")

@@ -32,6 +32,9 @@ type Launch struct {
 	HTTPAddr  string   // host:port that serves /health
 	Env       []string // added to the environment of the caller
 	AnyHealth bool     // accept any 200, for programs other than chronos
+	// Ready is asked in place of /health, for a program that has none.
+	Ready    func() error
+	StopCode int // with which it exits after SIGTERM
 }
 
 // Process is one started program in its own process group. Its methods are for one goroutine.
@@ -88,7 +91,7 @@ func (p *Process) Kill() {
 	<-p.exited
 }
 
-// Stop sends SIGTERM and waits for the program to exit with code 0.
+// Stop sends SIGTERM and waits for the program to exit with its StopCode.
 func (p *Process) Stop() error {
 	select {
 	case <-p.exited:
@@ -104,8 +107,9 @@ func (p *Process) Stop() error {
 		p.Kill()
 		return fmt.Errorf("still running %s after SIGTERM\n%s", stopMax, p.logs)
 	}
-	if code := p.cmd.ProcessState.ExitCode(); code != 0 {
-		return fmt.Errorf("exit after SIGTERM: %s, want code 0\n%s", p.cmd.ProcessState, p.logs)
+	if code := p.cmd.ProcessState.ExitCode(); code != p.launch.StopCode {
+		return fmt.Errorf("exit after SIGTERM: %s, want code %d\n%s", p.cmd.ProcessState,
+			p.launch.StopCode, p.logs)
 	}
 	return nil
 }
@@ -129,6 +133,9 @@ func (p *Process) awaitHealth(deadline time.Time) error {
 }
 
 func (p *Process) askHealth(client *http.Client) error {
+	if p.launch.Ready != nil {
+		return p.launch.Ready()
+	}
 	code, body, err := get(client, "http://"+p.launch.HTTPAddr+"/health")
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ type accepted struct {
 	Records int64         `json:"records"` // acknowledged while it counted
 	Elapsed time.Duration `json:"elapsed"`
 	Total   int64         `json:"total"` // with those before and after it counted
+	Whole   time.Duration `json:"whole"` // what all of them took (accept)
 }
 
 // load are the flags that client commands share.
@@ -21,7 +22,8 @@ type load struct {
 	*flag.FlagSet
 	size, window, records int
 	seconds, warm         float64
-	rate                  int
+	rate, consumers       int
+	plain                 bool
 	lead                  time.Duration
 }
 
@@ -35,6 +37,8 @@ func parse(name string, args []string) (string, load, error) {
 	l.Float64Var(&l.warm, "warm", 0.25, "length of what goes before it (accept)")
 	l.IntVar(&l.rate, "rate", 1000, "due per second; 0: all in one millisecond; messages (traffic)")
 	l.DurationVar(&l.lead, "lead", time.Second, "from the start to the first due (deliver)")
+	l.IntVar(&l.consumers, "consumers", 1, "how many wait (idle)")
+	l.BoolVar(&l.plain, "plain", false, "ordinary messages in place of schedules (accept, fill)")
 	if len(args) < 1 {
 		return "", l, errors.New("want an address")
 	}
@@ -69,13 +73,13 @@ func accept(args []string) error {
 	if _, err := c.makeStream(ctx); err != nil {
 		return err
 	}
-	due := dueWithinADay()
-	warm := time.Now().Add(time.Duration(l.warm * float64(time.Second)))
-	if err := c.publishUntil(warm, due); err != nil {
+	publish, start := c.publisher(l), time.Now()
+	warm := start.Add(time.Duration(l.warm * float64(time.Second)))
+	if err := publishUntil(warm, publish); err != nil {
 		return err
 	}
 	begun, first := time.Now(), c.acked.Load()
-	err = c.publishUntil(begun.Add(time.Duration(l.seconds*float64(time.Second))), due)
+	err = publishUntil(begun.Add(time.Duration(l.seconds*float64(time.Second))), publish)
 	if err != nil {
 		return err
 	}
@@ -83,16 +87,13 @@ func accept(args []string) error {
 	if err := c.settle(ctx); err != nil {
 		return err
 	}
-	a.Total = c.acked.Load()
-	if err := c.dropStream(ctx); err != nil {
-		return err
-	}
+	a.Total, a.Whole = c.acked.Load(), time.Since(start)
 	return answer(a)
 }
 
-func (c *client) publishUntil(end time.Time, due func() int64) error {
+func publishUntil(end time.Time, publish func() error) error {
 	for time.Now().Before(end) {
-		if err := c.schedule(due()); err != nil {
+		if err := publish(); err != nil {
 			return err
 		}
 	}
@@ -114,9 +115,9 @@ func fill(args []string) error {
 	if _, err := c.makeStream(ctx); err != nil {
 		return err
 	}
-	due, begun := dueWithinADay(), time.Now()
+	publish, begun := c.publisher(l), time.Now()
 	for range l.records {
-		if err := c.schedule(due()); err != nil {
+		if err := publish(); err != nil {
 			return err
 		}
 	}

@@ -9,12 +9,14 @@ import (
 // commands are by first argument.
 var commands = map[string]func(args []string) error{
 	"serve": serve, "accept": accept, "fill": fill, "deliver": deliver, "probe": probe,
-	"traffic": traffic,
+	"traffic": traffic, "consume": withClient("consume", consume),
+	"sync": withClient("sync", oneByOne), "idle": withClient("idle", idle),
 }
 
 func main() {
 	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: nats serve|accept|fill|deliver|probe|traffic ADDR ...")
+		fmt.Fprintln(os.Stderr,
+			"usage: nats serve|accept|fill|deliver|probe|traffic|consume|sync|idle ADDR ...")
 		os.Exit(2)
 	}
 	if err := commands[os.Args[1]](os.Args[2:]); err != nil {

@@ -41,6 +41,23 @@ func TestDeliver(t *testing.T) {
 	}
 }
 
+// TestPlain wants ordinary messages stored, read and timed.
+func TestPlain(t *testing.T) {
+	addr := run(t, syncDefault)
+	for _, args := range [][]string{{"fill", "-plain"}, {"consume", "-window=7"}} {
+		a := measured[accepted](t, func() error {
+			return commands[args[0]]([]string{addr, "-records", "20", args[1]})
+		})
+		if a.Total != 20 {
+			t.Fatalf("%s: %+v, want 20 records", args[0], a)
+		}
+	}
+	d := measured[delivered](t, func() error { return commands["sync"]([]string{addr, "-seconds=0"}) })
+	if d.Records != 1 || d.P50 <= 0 {
+		t.Fatalf("sync: %+v, want the time of one record", d)
+	}
+}
+
 // TestOverrun wants a run told apart in which accepting took longer than was planned.
 func TestOverrun(t *testing.T) {
 	addr := run(t, syncDefault)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sys/unix"
 )
 
 // Names of the ordinary messages.
@@ -79,9 +80,16 @@ func traffic(args []string) error {
 	if err != nil {
 		return err
 	}
-	for range sent {
-		m.Acked = append(m.Acked, <-acks)
-		m.Received = append(m.Received, <-got)
+	for late := time.After(arrivalMax); len(m.Acked) < sent || len(m.Received) < sent; {
+		select {
+		case one := <-acks:
+			m.Acked = append(m.Acked, one)
+		case one := <-got:
+			m.Received = append(m.Received, one)
+		case <-late:
+			return fmt.Errorf("of %d messages, %d are acknowledged and %d consumed", sent,
+				len(m.Acked), len(m.Received))
+		}
 	}
 	stop.Stop()
 	return answer(m)
@@ -111,7 +119,12 @@ func pace(js jetstream.JetStream, l load, closed <-chan struct{}) (sent int, err
 		select {
 		case <-closed:
 			return sent, nil
-		case <-time.After(time.Until(next)):
+		default:
+		}
+		// Go's timers wait in whole milliseconds, which would count as the server's.
+		for d := time.Until(next); d > 0; d = time.Until(next) {
+			rest := unix.NsecToTimeval(d.Nanoseconds())
+			_, _ = unix.Select(0, nil, nil, nil, &rest) // the loop makes up for an early end
 		}
 		data := make([]byte, l.size)
 		copy(data, strconv.FormatInt(next.UnixNano(), 10)+" ")

@@ -1,0 +1,103 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// kafkaConfig is one node that is broker and controller. It differs from Kafka's defaults in how
+// soon a deleted topic's files go: they would fill the disk, and go during another server's run.
+const kafkaConfig = `process.roles=broker,controller
+node.id=1
+listeners=PLAINTEXT://%[1]s,CONTROLLER://%[2]s
+controller.listener.names=CONTROLLER
+controller.quorum.voters=1@%[2]s
+log.dirs=%[3]s
+log.segment.delete.delay.ms=100
+log.initial.task.delay.ms=100
+%[4]s
+`
+
+// kafkaJava are the heap and the collector with which Kafka's own scripts start a broker.
+const kafkaJava = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 " +
+	"-XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15"
+
+// kafkaJars fetches Kafka, once, and returns its class path.
+func (b *bench) kafkaJars() (string, error) {
+	if b.kafka != "" {
+		return b.kafka, nil
+	}
+	root, err := harness.ModuleRoot()
+	if err != nil {
+		return "", err
+	}
+	dir, err := filepath.Abs(filepath.Join(b.dir, "kafka"))
+	if err != nil {
+		return "", fmt.Errorf("find a folder for Kafka's jars: %w", err)
+	}
+	cmd := exec.Command("mvn", "--quiet", "--batch-mode", "-DoutputDirectory="+dir,
+		"org.apache.maven.plugins:maven-dependency-plugin:3.9.0:copy-dependencies")
+	cmd.Dir = filepath.Join(root, "integration", "bench", "kafka")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("fetch Kafka, which needs Maven and Java 17: %w\n%s", err, out)
+	}
+	b.kafka = filepath.Join(dir, "*")
+	return b.kafka, nil
+}
+
+// startKafka starts Apache Kafka on an empty folder, with one more line of configuration.
+func (b *bench) startKafka(name, setting string) (*target, error) {
+	jars, err := b.kafkaJars()
+	if err != nil {
+		return nil, err
+	}
+	dir, dirErr := os.MkdirTemp(b.dir, "kafka-data-")
+	addr, addrErr := harness.FreeAddr()
+	controller, err := harness.FreeAddr()
+	if err = errors.Join(dirErr, addrErr, err); err != nil {
+		return nil, err
+	}
+	config := filepath.Join(dir, "server.properties")
+	text := fmt.Appendf(nil, kafkaConfig, addr, controller, filepath.Join(dir, "logs"), setting)
+	if err := os.WriteFile(config, text, 0o644); err != nil {
+		return nil, fmt.Errorf("configure Kafka: %w", err)
+	}
+	out, err := exec.Command("java", "-cp", jars, "kafka.tools.StorageTool", "format",
+		"--cluster-id", "cmFjZS1vZi10aGUtcGVlcg", "--config", config).CombinedOutput()
+	if err != nil {
+		return nil, fmt.Errorf("format Kafka's folder: %w\n%s", err, out)
+	}
+	p, err := harness.Launch{
+		Binary: "java",
+		Args: append(strings.Fields(kafkaJava), "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+			"-cp", jars, "kafka.Kafka", config),
+		Ready:    func() error { return namesABroker(addr) },
+		StopCode: 128 + int(syscall.SIGTERM),
+	}.Start()
+	if err != nil {
+		return nil, err
+	}
+	return &target{Process: p, name: name, addr: addr, dir: dir}, nil
+}
+
+// namesABroker asks Kafka whether it serves.
+func namesABroker(addr string) error {
+	c, err := harness.Dial(addr)
+	if err != nil {
+		return err
+	}
+	answer, err := c.Do(kmsg.NewPtrMetadataRequest())
+	if m, ok := answer.(*kmsg.MetadataResponse); ok && len(m.Brokers) == 0 {
+		err = errors.Join(err, errors.New("its metadata names no broker"))
+	}
+	return errors.Join(err, c.Close())
+}
