@@ -13,6 +13,7 @@ type hunt struct {
 const (
 	explorer     = "integration/explore"
 	fewHistories = "TestFewHistories"
+	twoLogs      = "TestCutsBetweenTheTwoLogs"
 	// The other explorer knows only logs, and every point at which one can be cut off.
 	crashExplorer = "integration/crash"
 	fewPoints     = "TestFewPoints"
@@ -31,7 +32,7 @@ var hunts = []hunt{
 	{mutant.NoGate, "replication", "TestGateHoldsAProducerThatChangesLogs"},
 	{mutant.NoGate, explorer, fewHistories},
 	{mutant.DueNowBeforeStagingHW, "timer", "TestNothingIsDeliveredBeforeItsStagingIsDurable"},
-	{mutant.DueNowBeforeStagingHW, explorer, "TestCutsBetweenTheTwoLogs"},
+	{mutant.DueNowBeforeStagingHW, explorer, twoLogs},
 	{mutant.NoDedupe, "replication", "TestWindowJudges"},
 	{mutant.NoDedupe, explorer, fewHistories},
 	{mutant.NoMessageIDs, "timer/dedup", "TestModel"},
@@ -42,7 +43,7 @@ var hunts = []hunt{
 	{mutant.NoSettlements, "timer", "TestADeliveryThatAgedOutIsNotRepeated"},
 	{mutant.NoSettlements, explorer, fewHistories},
 	{mutant.IndexAboveHW, "timer", "TestTheIndexFollowsTheHighWatermarksOnly"},
-	{mutant.IndexAboveHW, explorer, fewHistories},
+	{mutant.IndexAboveHW, explorer, twoLogs},
 	{mutant.EpochNotRaised, "integration", "TestEpochRisesAtEveryStart"},
 	{mutant.EpochNotRaised, explorer, fewHistories},
 	{mutant.ReplayFromZero, "timer", "TestADeliveryThatAgedOutIsNotRepeated"},
