@@ -52,12 +52,14 @@ func (b *bench) runProfile(ctx context.Context) error {
 func (b *bench) printProfile(ctx context.Context) error {
 	for _, by := range []string{"dso", "symbol"} {
 		out, err := exec.CommandContext(ctx, "perf", "report", "--input", b.profile, "--stdio", "--quiet",
-			"--no-children", "--call-graph", "none", "--percent-limit", "1", "--fields", "overhead,"+by,
-			"--sort", by).CombinedOutput()
+			"--no-children", "--call-graph", "none", "--percent-limit", "1", "--sort", by).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("perf report: %w\n%s", err, out)
 		}
-		fmt.Fprintf(b.out, "\n%s\n", strings.TrimRight(string(out), "\n"))
+		fmt.Fprintln(b.out)
+		for line := range strings.Lines(strings.TrimRight(string(out), "\n")) {
+			fmt.Fprintln(b.out, strings.TrimRight(line, " -\n")) // without its empty columns
+		}
 	}
 	fmt.Fprintf(b.out, "\nWho calls whom: perf report --input %s\n", b.profile)
 	return nil
