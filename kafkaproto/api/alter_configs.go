@@ -174,8 +174,8 @@ func (s *Service) alterBroker(a alteration) error {
 	}
 	if len(fixed) > 0 {
 		return refusef(kerr.InvalidRequest,
-			"Cannot update these configs dynamically: %s. They are flags of "+
-				"chronos serve", strings.Join(fixed, ", "))
+			"Cannot update these configs dynamically: %s. Only defaults of topic configs change while the "+
+				"server runs; what else it has is a flag of chronos serve", strings.Join(fixed, ", "))
 	}
 	if err := checkOps(a.ops); err != nil { // Two names may mean one.
 		return err
