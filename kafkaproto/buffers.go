@@ -154,6 +154,9 @@ func (p *bufferPool) Clip(b []byte) []byte {
 	return clipped
 }
 
+// Free takes b back.
+func (p *bufferPool) Free(b []byte) { p.put(b) }
+
 // poison copies, because the race detector looks at every single write.
 func poison(b []byte) {
 	for n := copy(b, []byte{0xDB}); n > 0 && n < len(b); n *= 2 {

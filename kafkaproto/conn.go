@@ -156,6 +156,8 @@ func (c *conn) report(err error) {
 		errors.Is(err, api.ErrRefused):
 		c.s.metrics.refusedRequests.Add(1)
 		c.tellClosed(zapcore.InfoLevel, err)
+	case errors.Is(err, api.ErrUnfinished):
+		c.tellClosed(zapcore.WarnLevel, err)
 	default:
 		c.s.log.Debug("connection lost", peer, zap.Error(err))
 	}
@@ -400,7 +402,7 @@ func (w *writer) add(p *pending) error {
 		}
 		return errors.Join(&requestError{p.answer.Header, err}, w.flush())
 	}
-	binary.BigEndian.PutUint32(w.out[at:], uint32(len(w.out)-at-lengthBytes))
+	binary.BigEndian.PutUint32(w.out[at:], uint32(len(w.out)-at-lengthBytes+w.wait.UnreadBytes()))
 	w.c.silence(w.wait.TakeThrottle())
 	now := w.c.s.o.Clock.Now()
 	key := p.answer.Key
@@ -409,15 +411,19 @@ func (w *writer) add(p *pending) error {
 	return nil
 }
 
-func (w *writer) full() bool { return len(w.out) >= coalesceBytes }
+func (w *writer) full() bool { return len(w.out) >= coalesceBytes || w.wait.UnreadBytes() > 0 }
 
 // flush writes what is collected.
 func (w *writer) flush() error {
 	if len(w.out) > 0 {
-		if err := w.send(w.out); err != nil {
+		unread, send := w.wait.UnreadBytes(), w.send
+		if unread > 0 {
+			send = w.stream
+		}
+		if err := send(w.out); err != nil {
 			return err
 		}
-		w.wait.Taken(len(w.out))
+		w.wait.Taken(len(w.out) + unread)
 		now := w.c.s.o.Clock.Now()
 		w.c.active.Store(int64(w.c.s.running(now)))
 		w.c.s.metrics.stages.sent(w.answers, now)
@@ -437,21 +443,49 @@ func (w *writer) flush() error {
 // hold their memory for long.
 func (w *writer) send(out []byte) error {
 	c := w.c
-	now := c.s.o.Clock.Now()
-	if err := c.nc.SetWriteDeadline(now.Add(answerBehindMax)); err != nil {
+	defer c.taking.rest()
+	now, err := w.expect(0)
+	if err != nil {
 		return err
 	}
-	c.taking.begin(c.s.running(now))
-	defer c.taking.rest()
-	n, err := 0, error(nil)
 	if len(out) > writePartBytes {
-		n, err = w.sendLong(out, now)
-	} else {
-		n, err = c.nc.Write(out)
-		c.s.metrics.bytesOut.Add(int64(n))
+		n, err := w.sendLong(out, now)
+		return unreadError(err, len(out)-n)
 	}
+	n, err := c.nc.Write(out)
+	c.s.metrics.bytesOut.Add(int64(n))
+	return unreadError(err, len(out)-n)
+}
+
+// stream is send for answers whose records are read on the way. What the peer is behind with one
+// part it still is with the next; the time of reading is not held against it.
+func (w *writer) stream(out []byte) error {
+	c := w.c
+	left, behind := len(out)+w.wait.UnreadBytes(), time.Duration(0)
+	return w.wait.Stream(out, func(part []byte) error {
+		defer c.taking.rest()
+		now, err := w.expect(behind)
+		if err != nil {
+			return err
+		}
+		n, err := w.sendLong(part, now)
+		left, behind = left-n, c.taking.behind(c.now())
+		return unreadError(err, left)
+	})
+}
+
+// expect says that the peer, which is so far behind, has bytes to take from now on.
+func (w *writer) expect(behind time.Duration) (now time.Time, err error) {
+	c := w.c
+	now = c.s.o.Clock.Now()
+	c.taking.begin(c.s.running(now) - behind)
+	return now, c.nc.SetWriteDeadline(now.Add(answerBehindMax - behind))
+}
+
+// unreadError tells a write that has run out of time from others.
+func unreadError(err error, left int) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return fmt.Errorf("%w: %d bytes are left, %v behind %d KiB/s", errUnread, len(out)-n,
+		return fmt.Errorf("%w: %d bytes are left, %v behind %d KiB/s", errUnread, left,
 			answerBehindMax, peerBytesPerSecondMin>>10)
 	}
 	return err

@@ -85,18 +85,23 @@ func inBubble(t *testing.T, o Options, test func(t *testing.T, h *harness)) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t, o)
 		test(t, h)
-		if err := h.server.Close(); err != nil {
-			t.Error(err)
-		}
-		if err := <-h.served; err != nil {
-			t.Error(err)
-		}
-		synctest.Wait()
-		m := h.server.Metrics()
-		if m.RequestMemoryBytes != 0 || m.AnswerMemoryBytes != 0 || m.Connections != 0 {
-			t.Errorf("after the end: %+v", m)
-		}
+		h.end()
 	})
+}
+
+// end closes a server in a bubble, of which nothing may remain.
+func (h *harness) end() {
+	if err := h.server.Close(); err != nil {
+		h.t.Error(err)
+	}
+	if err := <-h.served; err != nil {
+		h.t.Error(err)
+	}
+	synctest.Wait()
+	m := h.server.Metrics()
+	if m.RequestMemoryBytes != 0 || m.AnswerMemoryBytes != 0 || m.Connections != 0 {
+		h.t.Errorf("after the end: %+v", m)
+	}
 }
 
 func newHarness(t *testing.T, o Options) *harness {
@@ -105,7 +110,9 @@ func newHarness(t *testing.T, o Options) *harness {
 		listener: newPipeListener(), served: make(chan error, 1),
 	}
 	o.Listener = h.listener
-	o.backend = &api.Options{Replicas: h.replicas, Groups: h.groups, Transactions: &apitest.Transactions{}}
+	if o.backend == nil {
+		o.backend = &api.Options{Replicas: h.replicas, Groups: h.groups, Transactions: &apitest.Transactions{}}
+	}
 	var err error
 	if h.server, err = NewServer(o); err != nil {
 		t.Fatal(err)

@@ -23,6 +23,8 @@ var (
 	ErrCorrupt = errors.New("log is corrupt")
 	// ErrUnreadable: the disk refused to read bytes of a segment. What they are is unknown.
 	ErrUnreadable = errors.New("log cannot be read")
+	// ErrTruncated: the log was cut after an Extent was found, which may have other bytes now.
+	ErrTruncated = errors.New("log was truncated during the read")
 	// ErrStaleEpoch: an append under a leader epoch older than one that the log has seen.
 	ErrStaleEpoch = errors.New("leader epoch is older than the log's")
 	// ErrTooLarge: one append is larger than AppendBytesMax.

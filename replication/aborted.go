@@ -8,7 +8,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/log/txnindex"
@@ -27,39 +26,34 @@ const abortedUnsavedMax = 1 << 15
 
 // readLog reads whole batches, and for who reads committed records finds the aborted transactions
 // among them.
-func (p *Partition) readLog(
-	dst []byte, r log.ReadRequest, committed bool,
-) (out []byte, aborted []AbortedTxn, err error) {
+func (p *Partition) readLog(dst []byte, r FetchRead, bound batch.Offset) (foundBatches, error) {
 	for {
 		removals, clean := p.aborted.Removals(), p.log.CleanTo()
-		out, err = p.log.Read(dst, r)
+		found, err := p.findBatches(dst, r, bound)
 		// Where the log is compacted, nothing is left of what was aborted. Its marker may be gone, too:
 		// who is told of the transaction waits for that, and would leave out the producer's next one.
 		from := max(r.From, clean)
-		if err != nil || !committed || from >= p.aborted.End() {
-			return out, nil, err
+		if err != nil || !r.ReadCommitted || from >= p.aborted.End() {
+			return found, err
 		}
-		aborted, err = p.abortedIn(from, out[len(dst):])
-		if err != nil {
-			return dst, nil, err
-		}
+		found.aborted, err = p.abortedIn(from, found)
 		// What was read may have been deleted or compacted since, and with it what there was to say.
-		if p.aborted.Removals() == removals && p.log.CleanTo() == clean {
-			return out, aborted, nil
+		if err == nil && p.aborted.Removals() == removals && p.log.CleanTo() == clean {
+			return found, nil
+		}
+		found.release()
+		if err != nil {
+			return foundBatches{}, err
 		}
 	}
 }
 
-// abortedIn returns the aborted transactions that reach into batches that were read, and have their
-// marker at an offset or behind it.
-func (p *Partition) abortedIn(from batch.Offset, records []byte) ([]AbortedTxn, error) {
-	to := from
-	for rest := records; len(rest) > 0; {
-		b, after, err := batch.Next(rest)
-		if err != nil {
-			return nil, fmt.Errorf("read gave no whole batches: %w", err)
-		}
-		to, rest = b.LastOffset()+1, after
+// abortedIn returns the aborted transactions that reach into batches that were found, and have
+// their marker at an offset or behind it.
+func (p *Partition) abortedIn(from batch.Offset, found foundBatches) ([]AbortedTxn, error) {
+	to, err := found.end(from)
+	if err != nil {
+		return nil, err
 	}
 	txns, err := p.aborted.Collect(nil, from, to)
 	if err != nil {

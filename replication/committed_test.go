@@ -21,12 +21,18 @@ type committedReader struct {
 	next batch.Offset
 }
 
-// read takes one answer of about that size.
+// read takes one answer of about that size; from every other offset as an extent, if there is one.
 func (c *committedReader) read(maxBytes int) (values []string, err error) {
 	out, state, err := c.p.Read(nil, FetchRead{
 		From: c.next, MaxBytes: maxBytes, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1,
-		ReadCommitted: true,
+		ReadCommitted: true, ExtentBytesMin: int(1 - c.next%2),
 	})
+	if e := state.Extent; e != nil {
+		defer e.Release()
+		for err == nil && e.Bytes() > 0 {
+			out, err = e.Next(out)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

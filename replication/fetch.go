@@ -21,6 +21,8 @@ type FetchRead struct {
 	LastFetchedEpoch batch.LeaderEpoch
 	// ReadCommitted bounds the read by the last stable offset.
 	ReadCommitted bool
+	// ExtentBytesMin is from how many bytes on the batches may come as an Extent; 0 is never.
+	ExtentBytesMin int
 }
 
 // EpochEnd is where a leader epoch ends in this log.
@@ -40,6 +42,26 @@ type FetchState struct {
 	// Aborted are the aborted transactions that reach into what was read, in the order of their
 	// markers; only for ReadCommitted.
 	Aborted []AbortedTxn
+	// Extent has the batches, if they are not appended. The caller releases it.
+	Extent *Extent
+}
+
+// Extent is batches of a partition that are still to be read.
+type Extent struct {
+	*log.Extent
+	p *Partition
+}
+
+// Next appends the next batches to dst. Damage takes the partition offline, as in Read.
+func (e *Extent) Next(dst []byte) ([]byte, error) {
+	if err := e.p.inService(); err != nil {
+		return dst, err
+	}
+	out, err := e.Extent.Next(dst)
+	if err != nil {
+		return dst, e.p.readError(err)
+	}
+	return out, nil
 }
 
 // Read appends whole batches from an offset on to dst, up to the high watermark. At the high
@@ -78,14 +100,61 @@ func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 	if r.From >= bound {
 		return dst, state, nil
 	}
-	out, aborted, err := p.readLog(dst, log.ReadRequest{
-		From: r.From, Bound: bound, MaxBytes: r.MaxBytes, MinOne: r.MinOne, SkipEmpty: true,
-	}, r.ReadCommitted)
-	state.Aborted = aborted
+	found, err := p.readLog(dst, r, bound)
 	if err != nil {
 		return dst, state, p.readError(err)
 	}
-	return out, state, nil
+	state.Aborted = found.aborted
+	if found.extent != nil {
+		state.Extent = &Extent{found.extent, p}
+	}
+	return found.dst, state, nil
+}
+
+// foundBatches is what a read of the log has given: bytes appended to dst, or an extent.
+type foundBatches struct {
+	dst     []byte
+	start   int // of the batches in dst
+	extent  *log.Extent
+	aborted []AbortedTxn
+}
+
+// findBatches reads whole batches below a bound, or finds their extent.
+func (p *Partition) findBatches(dst []byte, r FetchRead, bound batch.Offset) (foundBatches, error) {
+	found, err := foundBatches{dst: dst, start: len(dst)}, error(nil)
+	request := log.ReadRequest{
+		From: r.From, Bound: bound, MaxBytes: r.MaxBytes, MinOne: r.MinOne, SkipEmpty: true,
+	}
+	if r.ExtentBytesMin > 0 {
+		found.extent = p.log.Extent(request, r.ExtentBytesMin)
+	}
+	if found.extent == nil {
+		found.dst, err = p.log.Read(dst, request)
+	}
+	return found, err
+}
+
+// end returns the offset behind the batches, which is from if there are none.
+func (f foundBatches) end(from batch.Offset) (batch.Offset, error) {
+	if f.extent != nil {
+		_, end := f.extent.Offsets()
+		return end, nil
+	}
+	end := from
+	for rest := f.dst[f.start:]; len(rest) > 0; {
+		b, after, err := batch.Next(rest)
+		if err != nil {
+			return end, fmt.Errorf("read gave no whole batches: %w", err)
+		}
+		end, rest = b.LastOffset()+1, after
+	}
+	return end, nil
+}
+
+func (f foundBatches) release() {
+	if f.extent != nil {
+		f.extent.Release()
+	}
 }
 
 // inService returns why a partition is not served, if it is not.

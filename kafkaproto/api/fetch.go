@@ -39,6 +39,7 @@ const (
 //
 // Behavior:
 //   - Runs in its turn on the connection's writer, and reads batches straight into the response.
+//     Long runs of them are read while the answer is sent: see Waiter.Stream.
 //   - Answers at once if max_wait is not positive, nothing is asked, min_bytes are there, or a
 //     partition has an error or parts from the client's log; else it is parked on a channel until
 //     data comes, max_wait is over, or the server goes down. A partition with more than its limit
@@ -169,11 +170,12 @@ func (f *fetchReply) AppendBody(w *Waiter, dst []byte) ([]byte, error) {
 		reserved := w.reserved
 		g := gather(f, w, dst)
 		dst = g.e.dst
+		if g.err == nil && (g.final || g.counted >= f.minBytes || p.over || f.wait <= 0) {
+			return f.paid(w, f.answer(g, w, start, reserved), start, began), nil
+		}
+		g.e.gaps.release()
 		if g.err != nil {
 			return dst, g.err
-		}
-		if g.final || g.counted >= f.minBytes || p.over || f.wait <= 0 {
-			return f.paid(w, f.answer(g, w, start, reserved), start, began), nil
 		}
 		w.backTo(reserved)
 		dst = w.Shrink(dst[:start])
@@ -187,12 +189,17 @@ func (f *fetchReply) AppendBody(w *Waiter, dst []byte) ([]byte, error) {
 func (f *fetchReply) answer(g *gathering, w *Waiter, start int, reserved reservation) []byte {
 	id, err := f.leave()
 	if err != nil {
+		g.e.gaps.release()
 		w.backTo(reserved)
 		f.err = err
 		return w.fit(gather(f, w, g.e.dst[:start]).e.dst, reserved)
 	}
 	g.e.setSession(start, id)
 	f.count()
+	if w.gaps = g.e.gaps; len(w.gaps) > 0 {
+		// So much is for the buffer that they are read into, and none of it for this one.
+		reserved.shared += int64(max(w.gaps.bytes(), FetchPieceBytes))
+	}
 	return w.fit(g.e.dst, reserved)
 }
 

@@ -1,6 +1,10 @@
 package api
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/chronosdb/chronosdb/replication"
+)
 
 // The encoder of Fetch responses. kmsg's needs all records in memory of their own before it copies
 // them into the response; this one lets the log append them to the response itself. It agrees with
@@ -52,6 +56,7 @@ type fetchedPartition struct {
 	preferred int32 // read replica, -1 for none
 	diverging *epochOffset
 	leader    *leaderEpoch
+	extent    *replication.Extent // its records, if they are not read yet
 }
 
 // fetchEncoder appends a response of one version to dst.
@@ -59,6 +64,7 @@ type fetchEncoder struct {
 	dst      []byte
 	version  int16
 	flexible bool
+	gaps     gaps // in dst
 }
 
 func newFetchEncoder(dst []byte, version int16) fetchEncoder {
@@ -108,6 +114,7 @@ func (e *fetchEncoder) closeArray(a arrayLength, n int) {
 	if less := a.bytes - len(length); less > 0 {
 		copy(e.dst[a.at+len(length):], e.dst[a.at+a.bytes:])
 		e.dst = e.dst[:len(e.dst)-less]
+		e.gaps.moved(a.at, less)
 	}
 }
 
@@ -183,10 +190,10 @@ func (e *fetchEncoder) reserve(expected int) (at int) {
 }
 
 // finish writes the fields of the partition that began at. Its records are in dst, from recordsAt
-// on.
+// on, or get a gap there.
 func (e *fetchEncoder) finish(at, recordsAt int, p fetchedPartition) {
 	var fields [128]byte
-	head := e.appendFields(fields[:0], p, len(e.dst)-recordsAt)
+	head := e.appendFields(fields[:0], p, e.recordBytes(recordsAt, p))
 	if room := recordsAt - at; len(head) != room {
 		records := e.dst[recordsAt:]
 		if grown := len(head) - room; grown > 0 {
@@ -196,7 +203,18 @@ func (e *fetchEncoder) finish(at, recordsAt int, p fetchedPartition) {
 		e.dst = e.dst[:at+len(head)+len(records)]
 	}
 	copy(e.dst[at:], head)
+	if p.extent != nil {
+		e.gaps = append(e.gaps, gap{len(e.dst), p.extent})
+	}
 	e.partitionTags(p)
+}
+
+// recordBytes is the length of the records of a partition that is not finished.
+func (e *fetchEncoder) recordBytes(recordsAt int, p fetchedPartition) int {
+	if p.extent != nil {
+		return p.extent.Bytes()
+	}
+	return len(e.dst) - recordsAt
 }
 
 // appendFields appends everything up to the records themselves.

@@ -104,6 +104,7 @@ func (g *gathering) partition(
 		out.highWatermark = int64(state.HighWatermark)
 		out.lastStable = int64(state.LastStable)
 		out.logStart = int64(state.LogStart)
+		out.extent = state.Extent
 		if d := state.Diverging; d != nil {
 			out.diverging = &epochOffset{int32(d.Epoch), int64(d.End)}
 			g.final = true
@@ -115,7 +116,7 @@ func (g *gathering) partition(
 			}
 		}
 	}
-	n := len(g.e.dst) - recordsAt
+	n := g.e.recordBytes(recordsAt, out)
 	g.bytes += n
 	g.left = max(g.left-n, 0)
 	g.counted += n
@@ -125,7 +126,7 @@ func (g *gathering) partition(
 	}
 	p.outcome = fetchOutcome{
 		highWatermark: out.highWatermark, logStart: out.logStart, code: out.code, bytes: n,
-		diverging: out.diverging != nil,
+		diverging: out.diverging != nil, streamed: out.extent != nil,
 	}
 	if g.f.context.session != nil && !p.outcome.news(p.told) {
 		g.e.dst = g.e.dst[:at]
@@ -172,6 +173,11 @@ func (g *gathering) read(
 	p.found, p.above = part, max(p.read.From, end)
 	r := p.read
 	r.MaxBytes, r.MinOne = min(r.MaxBytes, g.left), g.bytes == 0
+	// Who takes small answers only would pay for the search of an extent, and an old version must not
+	// get zstd, which only the headers tell.
+	if g.w.taken >= extentBytesMin && g.f.version >= fetchZstdVersionMin {
+		r.ExtentBytesMin = extentBytesMin
+	}
 	beyondGrant := g.bytes+r.MaxBytes > g.w.grant()
 	var reserved reservation
 	if end > r.From {
@@ -184,10 +190,15 @@ func (g *gathering) read(
 	}
 	before := len(g.e.dst)
 	state, err = g.readReal(p, r)
-	g.w.settle(reserved, int64(len(g.e.dst)-before))
+	n := len(g.e.dst) - before
+	if state.Extent != nil {
+		// It is charged as if it was read: one batch may be all of it.
+		n = state.Extent.Bytes()
+	}
+	g.w.settle(reserved, int64(n))
 	// What has come since was not asked for: the watcher tells of it.
 	p.full = p.full && end > p.read.From
-	if beyondGrant && p.full && len(g.e.dst) == before {
+	if beyondGrant && p.full && n == 0 {
 		g.w.leftOut = true
 	}
 	return state, err
@@ -250,6 +261,11 @@ func (g *gathering) readReal(
 		bound := state.HighWatermark
 		if r.ReadCommitted {
 			bound = state.LastStable
+		}
+		if state.Extent != nil {
+			first, end := state.Extent.Offsets()
+			p.records, p.full = int(end-first), end < bound
+			return state, nil
 		}
 		records := g.e.dst[before:]
 		if len(records) == 0 {

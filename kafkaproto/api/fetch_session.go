@@ -41,7 +41,7 @@ type sessionPartition struct {
 // then names the partition.
 type toldPartition struct {
 	highWatermark, logStart int64
-	bytes                   int // of records in the last answer that named the partition
+	bytes                   int // of records in the buffer of the last answer that named the partition
 }
 
 // fetchSession is the memory of one consumer's fetches. Connections may come and go.
@@ -107,6 +107,9 @@ func (s *fetchSession) toldLocked(key sessionKey, out fetchOutcome) {
 	}
 	told := &partitionAt(at).told
 	told.highWatermark, told.logStart, told.bytes = out.highWatermark, out.logStart, out.bytes
+	if out.streamed {
+		told.bytes = 0
+	}
 	if out.code != 0 {
 		// When the error has gone, the partition is named again whatever has become of it.
 		told.highWatermark = -1
@@ -134,6 +137,7 @@ type fetchOutcome struct {
 	code                    int16
 	bytes                   int  // of records
 	diverging               bool // the client's log parts from this one
+	streamed                bool // the records are read while they are sent
 	listed                  bool // the answer names the partition
 }
 

@@ -17,8 +17,8 @@ type Reply interface {
 	Ready() bool
 	// Held is how many bytes of memory the reply keeps of its request.
 	Held() int64
-	// AppendBody waits for the answer and appends its body to dst. An error closes the
-	// connection.
+	// AppendBody waits for the answer and appends its body to dst, but for the waiter's
+	// UnreadBytes. An error closes the connection.
 	AppendBody(w *Waiter, dst []byte) ([]byte, error)
 }
 
@@ -44,6 +44,8 @@ type Buffers interface {
 	Shrink(p []byte) []byte
 	// Clip returns a buffer with the content of p and no more room.
 	Clip(p []byte) []byte
+	// Free gives nothing in return.
+	Free(p []byte)
 }
 
 // Waiter is what a reply waits with: one per connection, used by its writer only.
@@ -60,6 +62,8 @@ type Waiter struct {
 
 	timer    clock.Timer
 	reserved reservation
+	gaps     gaps          // of the answer that was made last
+	unpaid   time.Duration // what reading them has taken, which the next fetch books
 	taken    int           // bytes of the largest answers that the peer has taken in one go
 	leftOut  bool          // a partition got nothing for want of a larger grant
 	parked   time.Duration // of the answer that is being made
@@ -187,8 +191,11 @@ func (w *Waiter) backTo(then reservation) {
 	w.keep(reservation{pieces: w.reserved.pieces - then.pieces}, 0)
 }
 
-// ReleaseReserved gives the memory of answers back once they have been written.
-func (w *Waiter) ReleaseReserved() { w.backTo(reservation{}) }
+// ReleaseReserved gives the memory of answers back once they have been written, or given up.
+func (w *Waiter) ReleaseReserved() {
+	w.gaps.release()
+	w.backTo(reservation{})
+}
 
 // ready is an answer that is known already. held is what it takes where that is more than little.
 type ready struct {

@@ -65,6 +65,7 @@ type fresh struct{}
 
 func (fresh) Grow(p []byte, n int) []byte { return append(make([]byte, 0, len(p)+n), p...) }
 func (fresh) Shrink(p []byte) []byte      { return fresh{}.Grow(p, 0) }
+func (fresh) Free([]byte)                 {}
 func (fresh) Clip(p []byte) []byte        { return fresh{}.Grow(p, 0) }
 
 func (b *bench) topic(name string, partitions int32) [16]byte {

@@ -91,9 +91,11 @@ func (f *fetchReply) bound() {
 // paid books an answer that begins at start, and the time since began that it took to read it. It
 // has it say how long the client is to keep silent.
 func (f *fetchReply) paid(w *Waiter, dst []byte, start int, began time.Time) []byte {
-	worked := w.Clock.Now().Sub(began) - w.parked
+	worked := w.Clock.Now().Sub(began) - w.parked + w.unpaid
+	w.unpaid = 0
 	w.Throttle(f.s.take(metadata.QuotaWork, f.call.ClientID, 100*worked.Seconds()))
-	w.Throttle(f.s.take(metadata.QuotaFetched, f.call.ClientID, float64(len(dst)-start)))
+	bytes := len(dst) - start + w.UnreadBytes()
+	w.Throttle(f.s.take(metadata.QuotaFetched, f.call.ClientID, float64(bytes)))
 	binary.BigEndian.PutUint32(dst[start:], uint32(throttleMs(w.throttle))) // its first field
 	return dst
 }
