@@ -186,7 +186,7 @@ func (m *Member) Leave() {
 
 // run commits whenever something is dirty, until Close.
 func (c *Committer) run() {
-	rest := c.newRest()
+	rest, pacer := c.newRest(), c.newPacer()
 	defer rest.stop()
 	for {
 		select {
@@ -201,9 +201,7 @@ func (c *Committer) run() {
 		if c.o.Mode == Periodic && !c.sleep() {
 			return
 		}
-		// An error has been told to OnFailure, and ends nothing here: Close is still waited for.
-		_, _ = c.CommitOnce()
-		if c.isLate() && !c.pause() {
+		if !pacer.commit() || c.isLate() && !c.pause() {
 			return
 		}
 	}
@@ -214,8 +212,11 @@ func (c *Committer) run() {
 func (c *Committer) sleep() bool { return c.sleepFor(c.o.Interval) }
 
 // sleepFor is sleep for a while.
-func (c *Committer) sleepFor(d time.Duration) bool {
-	t := c.o.Clock.NewTimer(d)
+func (c *Committer) sleepFor(d time.Duration) bool { return c.sleepOn(c.o.Clock, d) }
+
+// sleepOn is sleepFor by any clock.
+func (c *Committer) sleepOn(by clock.Clock, d time.Duration) bool {
+	t := by.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-t.C():

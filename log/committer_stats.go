@@ -7,6 +7,7 @@ type committerCounters struct {
 	commits, flushes, fsyncs, flushedBytes atomic.Int64
 	records, inlineBytes, directBytes      atomic.Int64
 	drains, drainedBytes                   atomic.Int64
+	bound                                  atomic.Int64 // of the pace
 	latency                                Latency
 	bytes, logs                            Sizes // of each commit
 }
@@ -22,6 +23,7 @@ type CommitterStats struct {
 	DirectBytes  int64           // DirectBytes is what went straight to the segments.
 	Drains       int64           // Drains counts drains of logs to make room.
 	DrainedBytes int64           // DrainedBytes is what they wrote.
+	CommitBound  int64           // CommitBound is the most commits a second just now; 0: any.
 	FsyncLatency LatencySnapshot // FsyncLatency is the time of each flush in its syncs.
 	CommitBytes  SizesSnapshot   // CommitBytes is what each commit made durable.
 	CommitLogs   SizesSnapshot   // CommitLogs is how many waited for each commit.
@@ -36,5 +38,6 @@ func (c *Committer) Stats() CommitterStats {
 		DirectBytes: c.stats.directBytes.Load(), Drains: c.stats.drains.Load(),
 		DrainedBytes: c.stats.drainedBytes.Load(), FsyncLatency: c.stats.latency.Snapshot(),
 		CommitBytes: c.stats.bytes.Snapshot(), CommitLogs: c.stats.logs.Snapshot(),
+		CommitBound: c.stats.bound.Load(),
 	}
 }

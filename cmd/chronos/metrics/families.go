@@ -127,6 +127,11 @@ var chronosFamilies = []family{
 		one(func(s Snapshot) float64 { return float64(s.Replicas.Commits.Commits) }),
 	},
 	{
+		"chronos_commit_rate_limit", "Commits a second to which the server holds itself because the" +
+			" disk rations its operations; 0 if there is no need.", prometheus.GaugeValue, "",
+		one(func(s Snapshot) float64 { return float64(s.Replicas.Commits.CommitBound) }),
+	},
+	{
 		"chronos_fsyncs_total", "Calls of fdatasync on log segments.", prometheus.CounterValue, "",
 		one(func(s Snapshot) float64 { return float64(s.Replicas.Commits.Fsyncs) }),
 	},
