@@ -17,8 +17,8 @@ type Extent struct {
 	truncations int64 // of the log, when the batches were found
 }
 
-// Extent finds the batches with which Read would begin, up to the end of their segment. It returns
-// nil where Read has to be called: for less than bytesMin, for a first batch beyond MaxBytes, in a
+// Extent finds the batches that Read would give. It returns nil where Read has to be called: for
+// less than bytesMin, for a first batch beyond MaxBytes, where the next segment may have more, in a
 // segment that compaction has thinned, and for all that may be an error.
 func (l *Log) Extent(r ReadRequest, bytesMin int) *Extent {
 	truncations := l.truncations.Load()
@@ -30,7 +30,11 @@ func (l *Log) Extent(r ReadRequest, bytesMin int) *Extent {
 		return nil
 	}
 	at, end, ok := l.span(s, r, int64(bytesMin))
-	if !ok || l.truncations.Load() != truncations {
+	if ok {
+		// The headers may have come from memory, and only a file that is open outlives its name.
+		_, err = s.file()
+	}
+	if !ok || err != nil || l.truncations.Load() != truncations {
 		s.release()
 		return nil
 	}
@@ -66,7 +70,8 @@ func (l *Log) span(s *segment, r ReadRequest, bytesMin int64) (at, end place, ok
 			return at, end, false
 		}
 		if !more || c.at.pos > limit || c.at.offset > bound {
-			return at, end, end.pos-at.pos >= max(bytesMin, 1)
+			goesOn := end.offset == last && last < min(r.Bound, l.End())
+			return at, end, end.pos-at.pos >= max(bytesMin, 1) && !goesOn
 		}
 	}
 }

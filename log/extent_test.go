@@ -35,7 +35,7 @@ func readExtent(t *testing.T, e *Extent) (all []byte, err error) {
 	return all, nil
 }
 
-// An extent has what Read gives up to the end of the segment, from memory and from the file.
+// An extent has what Read gives, from memory and from the file.
 func TestExtentIsWhatReadGives(t *testing.T) {
 	t.Parallel()
 	seed := seeds.New(t)
@@ -61,13 +61,19 @@ func TestExtentIsWhatReadGives(t *testing.T) {
 		r.Bound = r.From + Offset(rng.Int64N(int64(l.End())))
 		bytesMin := 1 + rng.IntN(2)*rng.IntN(readPieceBytes)
 		e := l.Extent(r, bytesMin)
-		set := l.set.Load()
-		r.Bound = min(r.Bound, l.endOf(set.list[set.find(r.From)]))
 		want, err := l.Read(nil, r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if (e != nil) != (len(want) >= bytesMin) {
+		var starts []int64
+		wanted := len(want) >= bytesMin
+		if wanted {
+			starts = batchStarts(t, want)
+			set, end := l.set.Load(), lastOffset(want[starts[len(starts)-1]:])+1
+			wanted = end < l.endOf(set.list[set.find(r.From)]) ||
+				end == l.endOf(set.list[set.find(r.From)]) && end >= min(r.Bound, l.End())
+		}
+		if (e != nil) != wanted {
 			t.Fatalf("%+v: Read gives %d bytes, and the extent of %d or more is %v", r, len(want), bytesMin, e)
 		}
 		if e == nil {
@@ -80,7 +86,6 @@ func TestExtentIsWhatReadGives(t *testing.T) {
 		if err != nil || !bytes.Equal(got, want) || announced != len(want) {
 			t.Fatalf("%+v: %d bytes of %d announced, want %d: %v", r, len(got), announced, len(want), err)
 		}
-		starts := batchStarts(t, want)
 		if first != batch.Batch(want).BaseOffset() || end != lastOffset(want[starts[len(starts)-1]:])+1 {
 			t.Fatalf("%+v: offsets %d to %d are not those of the batches", r, first, end)
 		}
@@ -188,5 +193,28 @@ func TestExtentOutlivesItsSegment(t *testing.T) {
 			t.Errorf("%s: the segment is still pinned %d times", name, n)
 		}
 		mustClose(t, l)
+	}
+}
+
+// A segment whose file is closed while its bytes are still in memory is not lost with its name.
+func TestExtentOpensItsFile(t *testing.T) {
+	t.Parallel()
+	l := mustOpen(t, Options{FS: vfs.NewCrash(1), SegmentBytes: 64 << 20, Buffers: testBuffers(t, 16<<20)})
+	defer mustClose(t, l)
+	fillHalves(t, l, "x")
+	if err := errors.Join(l.Roll(), l.Checkpoint()); err != nil {
+		t.Fatal(err)
+	}
+	l.CloseUnused()
+	l.CloseUnused()
+	old := readAll(t, l)
+	e := l.Extent(ReadRequest{Bound: l.End(), MaxBytes: 1 << 30}, 1)
+	defer e.Release()
+	if err := l.AdvanceStart(l.End()); err != nil {
+		t.Fatal(err)
+	}
+	e.seg.dropChunks()
+	if got, err := readExtent(t, e); err != nil || !bytes.Equal(got, old) {
+		t.Errorf("%d bytes of %d: %v", len(got), len(old), err)
 	}
 }

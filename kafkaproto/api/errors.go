@@ -89,6 +89,7 @@ var mappings = []mapping{
 	{replication.ErrOffline, kerr.KafkaStorageError},
 	{log.ErrCorrupt, kerr.KafkaStorageError},
 	{log.ErrUnreadable, kerr.KafkaStorageError},
+	{log.ErrTruncated, kerr.KafkaStorageError},
 
 	// log/batch: what a client may have done wrong with a batch.
 	{batch.ErrTooLarge, kerr.MessageTooLarge},

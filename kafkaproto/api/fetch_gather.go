@@ -192,8 +192,11 @@ func (g *gathering) read(
 	state, err = g.readReal(p, r)
 	n := len(g.e.dst) - before
 	if state.Extent != nil {
-		// It is charged as if it was read: one batch may be all of it.
-		n = state.Extent.Bytes()
+		// It is charged as if it was read, for one batch may be all of it; the first one of an answer
+		// also pays for the buffer that all go through.
+		if n = state.Extent.Bytes(); len(g.e.gaps) == 0 {
+			n = max(n, FetchPieceBytes)
+		}
 	}
 	g.w.settle(reserved, int64(n))
 	// What has come since was not asked for: the watcher tells of it.
