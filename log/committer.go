@@ -186,7 +186,7 @@ func (m *Member) Leave() {
 
 // run commits whenever something is dirty, until Close.
 func (c *Committer) run() {
-	rest, pacer := c.newRest(), c.newPacer()
+	rest, pace := c.newRest(), &pace{}
 	defer rest.stop()
 	for {
 		select {
@@ -201,7 +201,7 @@ func (c *Committer) run() {
 		if c.o.Mode == Periodic && !c.sleep() {
 			return
 		}
-		if !pacer.commit() || c.isLate() && !c.pause() {
+		if !c.commitPaced(pace) || c.isLate() && !c.pause() {
 			return
 		}
 	}

@@ -6,25 +6,16 @@ import (
 	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
-// pacer holds commits to their pace. It belongs to the goroutine that commits.
-type pacer struct {
-	pace
-	c     *Committer
-	clock clock.Clock // the machine's: a disk does not go by the owner's
-	began time.Time
+// machineTime is what a pace goes by: a disk knows nothing of the owner's clock.
+func machineTime() time.Duration {
+	_, running := clock.Real().Read()
+	return running
 }
 
-func (c *Committer) newPacer() *pacer {
-	machine := clock.Real()
-	return &pacer{c: c, clock: machine, began: machine.Now()}
-}
-
-func (p *pacer) now() time.Duration { return p.clock.Now().Sub(p.began) }
-
-// commit is CommitOnce in its turn. It is false when the committer is closed meanwhile. An error has
-// been told to OnFailure, and ends nothing here: Close is still waited for.
-func (p *pacer) commit() bool {
-	c := p.c
+// commitPaced is CommitOnce in its turn, for the goroutine that owns the pace. It is false when the
+// committer is closed meanwhile. An error has been told to OnFailure, and ends nothing here: Close
+// is still waited for.
+func (c *Committer) commitPaced(p *pace) bool {
 	if c.o.Journal == nil || c.o.Mode != Batch { // There, fewer commits are not fewer writes.
 		_, _ = c.CommitOnce()
 		return true
@@ -32,14 +23,23 @@ func (p *pacer) commit() bool {
 	if !c.isDirty() {
 		return true
 	}
-	if wait := p.admit(p.now()); wait > 0 && !c.sleepOn(p.clock, wait) {
+	if wait := p.admit(machineTime()); wait > 0 && !c.sleepOn(clock.Real(), wait) {
 		return false
 	}
-	began, before := p.now(), c.stats.flushedBytes.Load()
+	began, before := machineTime(), c.stats.flushedBytes.Load()
 	_, _ = c.CommitOnce()
-	p.observe(began, p.now(), c.stats.flushedBytes.Load()-before < c.o.DirectBytes)
+	p.observe(began, machineTime(), c.stats.flushedBytes.Load()-before < c.o.DirectBytes)
 	c.stats.bound.Store(int64(p.bound))
+	c.stats.boundUntil.Store(int64(p.until))
 	return true
+}
+
+// commitBound is the bound of the pace, which also runs out while nothing is committed.
+func (c *Committer) commitBound() int64 {
+	if int64(machineTime()) >= c.stats.boundUntil.Load() {
+		return 0
+	}
+	return c.stats.bound.Load()
 }
 
 // isDirty says whether a commit would write: the one before may have taken what has woken the next.

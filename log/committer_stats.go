@@ -7,7 +7,7 @@ type committerCounters struct {
 	commits, flushes, fsyncs, flushedBytes atomic.Int64
 	records, inlineBytes, directBytes      atomic.Int64
 	drains, drainedBytes                   atomic.Int64
-	bound                                  atomic.Int64 // of the pace
+	bound, boundUntil                      atomic.Int64 // of the pace
 	latency                                Latency
 	bytes, logs                            Sizes // of each commit
 }
@@ -38,6 +38,6 @@ func (c *Committer) Stats() CommitterStats {
 		DirectBytes: c.stats.directBytes.Load(), Drains: c.stats.drains.Load(),
 		DrainedBytes: c.stats.drainedBytes.Load(), FsyncLatency: c.stats.latency.Snapshot(),
 		CommitBytes: c.stats.bytes.Snapshot(), CommitLogs: c.stats.logs.Snapshot(),
-		CommitBound: c.stats.bound.Load(),
+		CommitBound: c.commitBound(),
 	}
 }

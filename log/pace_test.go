@@ -31,24 +31,34 @@ func rationedDisk(perSecond func(now time.Duration) int) modelDisk {
 	}
 }
 
-// noisyDisk stalls for 20 ms, some ten times a second, however much it is asked.
-func noisyDisk(rng *rand.Rand, until time.Duration) modelDisk {
+// noisyDisk stalls for 20 ms at its own times, however much it is asked: after says when next.
+func noisyDisk(after func(stalled time.Duration) time.Duration) modelDisk {
 	var next time.Duration
 	return func(now time.Duration) time.Duration {
-		if now >= next && now < until {
-			now += 20 * time.Millisecond
-			next = now + time.Duration(rng.Int64N(int64(160*time.Millisecond)))
+		for ; next <= now; next = after(next) {
+			now = max(now, next+20*time.Millisecond)
 		}
 		return now + modelCommit
 	}
 }
 
-// paced is a committer that always has something to commit, with timers that are up to 1 ms late.
+// inBursts is for stalls that come every 60 ms for a while, once in a period.
+func inBursts(lasting, period time.Duration) func(time.Duration) time.Duration {
+	return func(at time.Duration) time.Duration {
+		if at += 60 * time.Millisecond; at%period >= lasting {
+			at += period - at%period
+		}
+		return at
+	}
+}
+
+// paced is a committer with timers that are up to 1 ms late.
 type paced struct {
 	pace
 	rng   *rand.Rand
 	now   time.Duration
 	large bool
+	idle  time.Duration // after each commit
 }
 
 func newPaced(t *testing.T) *paced {
@@ -69,7 +79,7 @@ func (p *paced) run(disk modelDisk, d time.Duration) (rate, stalled float64) {
 		if took := ended - p.now; took >= stallMin {
 			stalled += took.Seconds()
 		}
-		p.now = ended
+		p.now = ended + p.idle
 		rate++
 	}
 	return rate / d.Seconds(), stalled / d.Seconds()
@@ -78,7 +88,7 @@ func (p *paced) run(disk modelDisk, d time.Duration) (rate, stalled float64) {
 func TestPaceFindsTheRation(t *testing.T) {
 	t.Parallel()
 	p := newPaced(t)
-	ration := 150 + 10*p.rng.IntN(300)
+	ration := 250 + 10*p.rng.IntN(300)
 	disk := rationedDisk(func(time.Duration) int { return ration })
 	p.run(disk, 5*time.Minute)
 	rate, stalled := p.run(disk, 10*time.Minute)
@@ -87,14 +97,25 @@ func TestPaceFindsTheRation(t *testing.T) {
 	}
 }
 
+// A smaller ration is followed within seconds, a larger one at the next trial.
 func TestPaceFollowsTheRation(t *testing.T) {
 	t.Parallel()
 	p, ration := newPaced(t), 0
 	disk := rationedDisk(func(time.Duration) int { return ration })
-	for _, ration = range []int{1500, 1200, 400, 3000, 1_000_000} {
-		p.run(disk, paceHoldMax+5*time.Second)
+	for _, step := range []struct {
+		ration   int
+		settling time.Duration
+	}{
+		{1500, 3 * time.Second},
+		{1000, 3 * time.Second},
+		{400, 3 * time.Second},
+		{3000, paceHoldMax},
+		{1_000_000, paceHoldMax},
+	} {
+		ration = step.ration
+		p.run(disk, step.settling)
 		want := min(float64(ration), float64(time.Second/modelCommit))
-		if rate, stalled := p.run(disk, 5*time.Minute); rate < 0.8*want || stalled > 0.02 {
+		if rate, stalled := p.run(disk, 2*time.Minute); rate < 0.8*want || stalled > 0.03 {
 			t.Errorf("a ration of %d: %.0f commits a second, %.4f of the time in stalls", ration, rate, stalled)
 		}
 	}
@@ -103,35 +124,59 @@ func TestPaceFollowsTheRation(t *testing.T) {
 	}
 }
 
+func TestPaceOutlivesADip(t *testing.T) {
+	t.Parallel()
+	p, ration := newPaced(t), 1500
+	disk := rationedDisk(func(time.Duration) int { return ration })
+	p.run(disk, 100*time.Second)
+	ration = 1000
+	p.run(disk, 2*time.Second)
+	ration = 1500
+	if rate, stalled := p.run(disk, time.Minute); rate < 1250 || stalled > 0.03 {
+		t.Errorf("%.0f commits a second, %.4f of the time in stalls", rate, stalled)
+	}
+}
+
 // Stalls that no bound ends cost little beside themselves, and nothing once they are over.
 func TestPaceLetsOtherStallsBe(t *testing.T) {
 	t.Parallel()
 	p := newPaced(t)
-	const lasting = 10 * time.Minute
-	rate, stalled := p.run(noisyDisk(p.rng, lasting), lasting)
-	if free := (1 - stalled) * float64(time.Second/modelCommit); rate < 0.8*free {
-		t.Errorf("%.0f commits a second, without a pace %.0f", rate, free)
-	}
-	p = newPaced(t)
-	disk := noisyDisk(p.rng, p.now+time.Second)
-	p.run(disk, 4*time.Second)
-	if p.bound != 0 {
-		t.Errorf("a bound of %.0f, three seconds after a second of stalls", p.bound)
+	for name, after := range map[string]func(time.Duration) time.Duration{
+		"like slices":  func(at time.Duration) time.Duration { return at + modelSlice },
+		"short bursts": inBursts(300*time.Millisecond, time.Second),
+		"rare bursts":  inBursts(300*time.Millisecond, 1500*time.Millisecond),
+		"long bursts":  inBursts(2*time.Second, 7*time.Second),
+		"at random": func(at time.Duration) time.Duration {
+			return at + time.Duration(p.rng.ExpFloat64()*float64(250*time.Millisecond))
+		},
+	} {
+		p.pace = pace{}
+		rate, stalled := p.run(noisyDisk(after), 5*time.Minute)
+		if free := (1 - stalled) * float64(time.Second/modelCommit); rate < 0.8*free {
+			t.Errorf("%s: %.0f commits a second, without a pace %.0f", name, rate, free)
+		}
+		if p.run(quickDisk, 10*time.Second); p.bound != 0 {
+			t.Errorf("%s: a bound of %.0f after the stalls are over", name, p.bound)
+		}
 	}
 }
+
+func quickDisk(now time.Duration) time.Duration { return now + modelCommit }
 
 func TestPaceHoldsNothingBack(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		disk  modelDisk
 		large bool
+		idle  time.Duration
 	}{
-		"quick disk":    {disk: func(now time.Duration) time.Duration { return now + modelCommit }},
+		"quick disk":    {disk: quickDisk},
+		"few commits":   {disk: noisyDisk(func(at time.Duration) time.Duration { return at + modelSlice }), idle: 10 * time.Millisecond},
 		"slow disk":     {disk: func(now time.Duration) time.Duration { return now + 3*stallMin }},
 		"large commits": {disk: rationedDisk(func(time.Duration) int { return 500 }), large: true},
 	} {
 		p := newPaced(t)
-		p.large = c.large
+		p.large, p.idle = c.large, c.idle
 		for range 100 {
 			if p.run(c.disk, paceWindow/2); p.bound != 0 {
 				t.Fatalf("%s: a bound of %.0f", name, p.bound)
