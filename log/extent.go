@@ -97,7 +97,7 @@ func (e *Extent) Next(dst []byte) ([]byte, error) {
 	}
 	n := run.at.pos - e.at.pos
 	if n == 0 {
-		return dst, e.seg.corrupt(e.at.pos, fmt.Errorf("%w: the batch does not end by byte %d, offset %d",
+		return dst, e.seg.corrupt(e.at.pos, fmt.Errorf("%w: no batch ends by byte %d, offset %d",
 			batch.ErrCorrupt, e.end.pos, e.end.offset))
 	}
 	e.at = run.at

@@ -170,8 +170,11 @@ func TestPaceHoldsNothingBack(t *testing.T) {
 		large bool
 		idle  time.Duration
 	}{
-		"quick disk":    {disk: quickDisk},
-		"few commits":   {disk: noisyDisk(func(at time.Duration) time.Duration { return at + modelSlice }), idle: 10 * time.Millisecond},
+		"quick disk": {disk: quickDisk},
+		"few commits": {
+			disk: noisyDisk(func(at time.Duration) time.Duration { return at + modelSlice }),
+			idle: 10 * time.Millisecond,
+		},
 		"slow disk":     {disk: func(now time.Duration) time.Duration { return now + 3*stallMin }},
 		"large commits": {disk: rationedDisk(func(time.Duration) int { return 500 }), large: true},
 	} {

@@ -15,8 +15,8 @@ const (
 	joinBytesMax = 16 << 10
 )
 
-// ErrUnfinished means that an answer was begun, and the rest of it could not be read. The connection
-// is closed; the client asks again, and hears the cause if it lasts.
+// ErrUnfinished means that an answer was begun, and the rest of it could not be read. The
+// connection is closed; the client asks again, and hears the cause if it lasts.
 var ErrUnfinished = errors.New("answer to Fetch cannot be finished")
 
 // gap is a place in an answer where records belong that are not read yet.
