@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
 // heat is one work that several racers do in turns.
@@ -140,12 +142,18 @@ func (b *bench) raceSteady(ctx context.Context, e entrant) error {
 	if err != nil {
 		return err
 	}
+	began := time.Now()
+	before, beforeErr := harness.CPU(traffic.cmd.Process.Pid)
 	s, err := b.measure(ctx, e.server, func() float64 { return 0 })
 	to := time.Now()
+	after, afterErr := harness.CPU(traffic.cmd.Process.Pid)
 	m, endErr := traffic.end()
-	if err = errors.Join(err, endErr); err != nil {
+	if err = errors.Join(err, beforeErr, afterErr, endErr); err != nil {
 		return err
 	}
+	// The client is a process of its own, and was as busy while the run warmed up.
+	cores := (after - before).Seconds() / to.Sub(began).Seconds()
+	s.used.client = time.Duration(cores * float64(s.used.wall))
 	late, ok := between(m.Received, to.Add(-s.elapsed), to)
 	if !ok {
 		return errors.New("no record was produced")
