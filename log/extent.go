@@ -84,8 +84,8 @@ func (e *Extent) Offsets() (first, end Offset) { return e.first, e.end.offset }
 func (e *Extent) Bytes() int { return int(e.end.pos - e.at.pos) }
 
 // Next appends the next batches to dst, whole and checked as by Read: one at least, and few enough
-// to be in the processor's cache. After an error, which is ErrTruncated if the log was cut since the
-// batches were found, it returns dst as it was.
+// to be in the processor's cache. After an error, which is ErrTruncated if the log was cut since
+// the batches were found, it returns dst as it was.
 func (e *Extent) Next(dst []byte) ([]byte, error) {
 	run := batchRun{seg: e.seg, at: e.at, bound: e.end.offset}
 	p, err := e.read(&run, dst)
