@@ -6,8 +6,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups/coordinator"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/invariant"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // env is what all groups of a coordinator share; constant after Open.

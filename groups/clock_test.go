@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // guarded makes the coordinator go by a clock that is doubted when it jumps ahead by more than a

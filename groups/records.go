@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups/coordinator"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // The versions of Kafka's record formats that are written. Older ones are read too.

@@ -38,7 +38,7 @@ const modulePath = "github.com/chronosdb/chronosdb"
 // floors says how high each folder stands. A folder that is not named stands where its parent
 // does. Imports go down, or sideways within one top-level folder.
 var floors = map[string]int{
-	"timer/clock": 0, "log/vfs": 0, "log/invariant": 0, "log/mutant": 0, "log/seeds": -1,
+	"log/clock": 0, "log/vfs": 0, "log/invariant": 0, "log/mutant": 0, "log/seeds": -1,
 	"log/batch": 1, "log/journal": 1, "timer/wheel": 1, "timer/recur": 1,
 	"log":         2,
 	"timer":       3,
@@ -73,7 +73,7 @@ var bans = []ban{
 		pkg:     "time",
 		name:    regexp.MustCompile(`^(Now|Since|Until|After|AfterFunc|NewTimer|NewTicker|Tick)$`),
 		instead: "take a clock.Clock, so that tests own the time",
-		allowed: []string{"timer/clock", "integration"},
+		allowed: []string{"log/clock", "integration"},
 	},
 	{
 		pkg:     "time",

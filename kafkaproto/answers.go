@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // answerBudget bounds the memory of all answers that need more than the smallest buffer. Requests

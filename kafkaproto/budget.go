@@ -3,7 +3,7 @@ package kafkaproto
 import (
 	"sync/atomic"
 
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 const (

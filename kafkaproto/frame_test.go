@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/seeds"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // patient is a peer that is never late.

@@ -14,8 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // memoryLog is one partition of a coordinator's topic in memory.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // reliefPause is the least time between two looks for a peer that holds up a lane.

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/seeds"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // within checks what always holds of a lane.

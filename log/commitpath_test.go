@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 func smallJournal(t *testing.T, fs vfs.FS, fileBytes int64, files int) *journal.Journal {

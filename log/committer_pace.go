@@ -3,7 +3,7 @@ package log
 import (
 	"time"
 
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // machineTime is what a pace goes by: a disk knows nothing of the owner's clock.

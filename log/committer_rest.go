@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // rest notices when commits through a journal have paused. Its timer is armed once in a while, and

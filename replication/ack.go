@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // AppendResult is what a Produce answer carries for a partition.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compaction"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // errCompactionEnded ends a compaction whose partition or node is being closed.

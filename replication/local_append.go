@@ -2,7 +2,7 @@ package replication
 
 import (
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // AppendLocal appends a batch that this node made itself, such as a coordinator's records. There

@@ -7,9 +7,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer"
-	"github.com/chronosdb/chronosdb/timer/clock"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 

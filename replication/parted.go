@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/invariant"
 	"github.com/chronosdb/chronosdb/timer"
-	"github.com/chronosdb/chronosdb/timer/clock"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // logKind says which of a partition's two logs is meant.

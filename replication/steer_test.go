@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // send appends a record with headers given as name, value, name, value.

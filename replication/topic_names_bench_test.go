@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // BenchmarkNamesInTopic appends batches of records with message ids, or names, all new, to topics

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/txnindex"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // TxnMarker ends a producer's transaction in one partition.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // startTelling is startWide with two partitions and with all goroutines, whose clock stands still.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 var crashSeed = flag.Uint64("timer.seed", 0, "seed of the one random history to run; 0 runs many")

@@ -5,7 +5,7 @@ import (
 	"math"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // UnixMs is a point in time in Unix milliseconds.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // Sink takes what a schedule appends. Its calls stamp offset and epoch of b in place, and return

@@ -4,8 +4,8 @@ import (
 	"errors"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // settlePositionsMax bounds the deliveries of one settlement, to whole delivery batches.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 var termsSeed = flag.Uint64("timer.terms.seed", 0, "run this one history of records with terms; 0 runs many")

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // asCommand makes the test binary be the command, so that its exit codes and signals can be tested

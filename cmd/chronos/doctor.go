@@ -15,9 +15,9 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 const doctorHelp = `Say what is wrong with a server, or soon will be, and what to do.

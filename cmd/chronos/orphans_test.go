@@ -11,8 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // newStorage opens a server without its front end. The topics of the coordinators have one

@@ -11,7 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // changingMs are the times in a server's sentence that are those of the test.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 const (

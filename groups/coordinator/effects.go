@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/memory"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // Effects collects what a transition wants done outside of the entities. The shard carries it out:

@@ -1,6 +1,6 @@
 package coordinator
 
-import "github.com/chronosdb/chronosdb/timer/clock"
+import "github.com/chronosdb/chronosdb/log/clock"
 
 // Log is one partition of an internal topic, the only thing a shard knows about storage. One shard
 // is its only writer.

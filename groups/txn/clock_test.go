@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // TestTransactionsAndAWrongClock: a transaction ends when it has been open for too long, by the

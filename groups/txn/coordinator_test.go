@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 	"github.com/chronosdb/chronosdb/groups/memory"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // TestCommit: the answer comes with the decision, the markers follow, and the next transaction

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // epochMax is the last epoch that a producer may get. The one above it is left for fencing it

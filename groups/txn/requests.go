@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // InitRequest makes a producer the one that speaks for a transactional id.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/memory"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/invariant"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // transaction is one transactional id with those who wait for it. It is owned by whoever holds its

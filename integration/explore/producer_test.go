@@ -12,8 +12,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/oracle"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // Options are what a Service is built from. The floors below are required.

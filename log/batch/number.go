@@ -1,6 +1,6 @@
 package batch
 
-import "github.com/chronosdb/chronosdb/timer/clock"
+import "github.com/chronosdb/chronosdb/log/clock"
 
 // UnixMs is a point in time in Unix milliseconds.
 type UnixMs = clock.UnixMs

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // UnixMs is a point in time in Unix milliseconds.

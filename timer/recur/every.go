@@ -3,7 +3,7 @@ package recur
 import (
 	"time"
 
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // UnixMs is a point in time in Unix milliseconds.

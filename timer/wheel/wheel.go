@@ -5,8 +5,8 @@ import (
 	"math/bits"
 	"unsafe"
 
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/invariant"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // UnixMs is clock.UnixMs: Unix milliseconds.

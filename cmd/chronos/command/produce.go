@@ -25,7 +25,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/stream"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 const produceHelp = `Send records to a topic: each line of standard input, or each FILE, is the

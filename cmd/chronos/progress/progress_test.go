@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 func TestFits(t *testing.T) {

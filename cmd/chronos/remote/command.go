@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
-	"github.com/chronosdb/chronosdb/timer/clock"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // Command is what all commands share that ask a server. One of them runs, once.

@@ -21,9 +21,9 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi/apitest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/timer"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 var updateGolden = flag.Bool("golden.update", false,

@@ -12,10 +12,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer"
-	"github.com/chronosdb/chronosdb/timer/clock"
 )
 
 // Schedules are pending records of topics with one partition each.
