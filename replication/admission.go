@@ -43,8 +43,9 @@ func (a *arriving) add(end batch.Offset, records int64) {
 	a.batches = append(a.batches, arrived{end, records})
 }
 
-// followed forgets what lies below an offset that the schedule has followed to.
-func (a *arriving) followed(to batch.Offset) {
+// followed forgets what lies below an offset that the schedule has followed to, and returns how
+// many records are left.
+func (a *arriving) followed(to batch.Offset) int64 {
 	for a.first < len(a.batches) && a.batches[a.first].end <= to {
 		a.records -= a.batches[a.first].records
 		a.first++
@@ -52,6 +53,7 @@ func (a *arriving) followed(to batch.Offset) {
 	if a.first == len(a.batches) {
 		a.batches, a.first = a.batches[:0], 0
 	}
+	return a.records
 }
 
 // admitLocked refuses a batch that would make more records wait than the topic lets. A record that
@@ -63,8 +65,7 @@ func (a *arriving) followed(to batch.Offset) {
 func (p *Partition) admitLocked(info *timer.StageInfo, how *produced) (waits int64, err error) {
 	s := p.stage.Load().schedule
 	waiting, to := s.Waiting()
-	p.mu.arriving.followed(to)
-	waiting += p.mu.arriving.records + p.mu.window.held.waits
+	waiting += p.mu.arriving.followed(to) + p.mu.window.held.waiting()
 	more := info.Waits()
 	if !s.IsPaused() {
 		more -= int64(info.DueNow)

@@ -292,8 +292,8 @@ func (p *Partition) appendProduced(ctx context.Context, b batch.Batch, how produ
 				continue
 			}
 		}
-		if s := p.mu.window.byID[b.ProducerID()]; s != nil {
-			gate = &s.gate
+		if own := p.mu.window.gateOf(b.ProducerID()); own != nil {
+			gate = own
 		}
 		isOpen := gate.open(how.kind, p.marksLocked()) || mutant.On(mutant.NoGate)
 		if how.mixed && b.ProducerID() < 0 {
@@ -348,7 +348,7 @@ func (p *Partition) judgeLocked(b batch.Batch, o *AppendOptions) (*windowEntry, 
 	if known != nil || err != nil || !b.IsTransactional() {
 		return known, err
 	}
-	return nil, p.mu.window.judgeBegin(b, o)
+	return nil, p.mu.window.judgeBegin(b, o.Guard, o.EpochPerTxn)
 }
 
 // answerKnownLocked gives a duplicate the answer of its original, and not before the original's: a
@@ -457,10 +457,9 @@ func (p *Partition) appendJudgedLocked(
 	}
 	gate.note(how.kind, end, dueNow)
 	if b.ProducerID() >= 0 {
-		s := p.mu.window.accept(b, entry, now)
-		s.gate.note(how.kind, end, dueNow)
+		p.mu.window.accept(b, entry, dueNow, now)
 		if b.IsTransactional() {
-			p.beginLocked(s, base)
+			p.beginLocked(b.ProducerID(), base)
 		}
 	}
 	p.traffic.appended(len(b), b.Count())

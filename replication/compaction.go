@@ -87,14 +87,20 @@ func (p *Partition) beforeCompaction(to batch.Offset, quit <-chan struct{}) (boo
 	return true, p.checkpointOwned()
 }
 
-// lastRecords returns how far the batches of each remembered producer reach in one of the logs.
-// The last one of each stays, so that a window which is rebuilt without a snapshot knows its
-// sequence, or its epoch. One that is written after this call lies beyond what is compacted.
+// lastRecords returns what must stay of each producer in one of the logs. A batch that is written
+// after this call lies beyond what is compacted.
 func (p *Partition) lastRecords(kind logKind) map[batch.ProducerID]compaction.LastRecord {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	last := make(map[batch.ProducerID]compaction.LastRecord, len(p.mu.window.byID))
-	for id, s := range p.mu.window.byID {
+	return p.mu.window.lastRecords(kind)
+}
+
+// lastRecords returns how far the batches of each producer reach in one of the logs. Compaction
+// leaves the last one of each, so that a window which is rebuilt without a snapshot knows its
+// sequence, or its epoch.
+func (w *producerWindow) lastRecords(kind logKind) map[batch.ProducerID]compaction.LastRecord {
+	last := make(map[batch.ProducerID]compaction.LastRecord, len(w.byID))
+	for id, s := range w.byID {
 		end := s.gate.ends[kind]
 		if kind == visible && len(s.entries) == 0 {
 			end = max(end, s.txn.markerEnd) // of its epoch there is nothing but the marker

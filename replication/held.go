@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
@@ -98,6 +99,33 @@ func (h *heldTxns) next(id batch.ProducerID) (base batch.Offset, released int, o
 	}
 	return t.batches[t.released], t.released, true
 }
+
+// batches returns how many the transaction of a producer has in the staging log; 0: there is none.
+func (h *heldTxns) batches(id batch.ProducerID) int {
+	if t := h.byID[id]; t != nil {
+		return len(t.batches)
+	}
+	return 0
+}
+
+// unreleased yields producer and base offset of each batch that is still to be released.
+func (h *heldTxns) unreleased() iter.Seq2[batch.ProducerID, batch.Offset] {
+	return func(yield func(batch.ProducerID, batch.Offset) bool) {
+		for id, t := range h.byID {
+			for _, base := range t.batches[t.released:] {
+				if !yield(id, base) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// addWaiting counts records of an open transaction that a header alone did not tell of.
+func (h *heldTxns) addWaiting(id batch.ProducerID, waits int64) { h.count(h.byID[id], waits) }
+
+// waiting returns how many records will wait for their times if all transactions commit.
+func (h *heldTxns) waiting() int64 { return h.waits }
 
 // errUnreleased means that a transaction that commits holds more since it was looked at.
 var errUnreleased = errors.New("a transaction has batches that were not released")
@@ -264,7 +292,7 @@ func readHeld(l *log.Log, base batch.Offset) (batch.Batch, error) {
 // anything there.
 func (p *Partition) endHeldLocked(marker batch.Batch, a *localAppend) error {
 	id := marker.ProducerID()
-	if p.mu.window.held.byID[id] == nil {
+	if p.mu.window.held.batches(id) == 0 {
 		return nil
 	}
 	b := append(batch.Batch(nil), marker...)
@@ -274,11 +302,8 @@ func (p *Partition) endHeldLocked(marker batch.Batch, a *localAppend) error {
 	if err != nil {
 		return p.appendError(err)
 	}
-	p.mu.window.held.add(b, 0)
+	p.mu.window.endStaged(b, end)
 	p.ids.EndClaims(id)
-	if s := p.mu.window.byID[id]; s != nil {
-		s.endParted(end)
-	}
 	a.staged, a.reached = true, p.appendedLocked(staging, len(b), end)
 	return nil
 }
@@ -299,16 +324,14 @@ func (p *Partition) learnHeld(l *log.Log, from batch.Offset) error {
 	if err != nil {
 		return fmt.Errorf("transactions in the staging log of partition %s: %w", p.Name(), err)
 	}
-	for id, t := range held.byID {
-		for _, base := range t.batches[t.released:] {
-			r, err := releaseOf(l, base, timer.Commit{})
-			if err != nil {
-				return fmt.Errorf("read a transaction in partition %s: %w", p.Name(), err)
-			}
-			held.count(t, r.info.Waits())
-			held.name(id, r.info.IDs)
-			p.ids.Claim(id, r.ids)
+	for id, base := range held.unreleased() {
+		r, err := releaseOf(l, base, timer.Commit{})
+		if err != nil {
+			return fmt.Errorf("read a transaction in partition %s: %w", p.Name(), err)
 		}
+		held.addWaiting(id, r.info.Waits())
+		held.name(id, r.info.IDs)
+		p.ids.Claim(id, r.ids)
 	}
 	return nil
 }

@@ -69,16 +69,26 @@ func (p *Partition) findHeld(b batch.Batch, n *batchNames) {
 func (p *Partition) heldNames(b batch.Batch, hashes []uint64) (found []int, before timer.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t := p.mu.window.held.byID[b.ProducerID()]
-	if t == nil || t.epoch != b.ProducerEpoch() {
+	found, end, ok := p.mu.window.held.find(b, hashes)
+	if !ok {
 		return nil, before
+	}
+	return found, timer.Position{Epoch: p.epoch, Offset: end}
+}
+
+// find returns which of the hashes the transaction of a batch may have named, and an offset behind
+// the base of its last batch. ok is false if it has nothing in the staging log.
+func (h *heldTxns) find(b batch.Batch, hashes []uint64) (found []int, end batch.Offset, ok bool) {
+	t := h.byID[b.ProducerID()]
+	if t == nil || t.epoch != b.ProducerEpoch() {
+		return nil, 0, false
 	}
 	for i, hash := range hashes {
 		if _, ok := t.names[hash]; ok || t.anyName {
 			found = append(found, i)
 		}
 	}
-	return found, timer.Position{Epoch: p.epoch, Offset: t.batches[len(t.batches)-1] + 1}
+	return found, t.batches[len(t.batches)-1] + 1, true
 }
 
 // releaseEarlier releases what a held batch follows in other partitions, and waits until that is

@@ -53,9 +53,18 @@ func InspectProducers(fsys vfs.FS, path string) (ProducerSnapshot, error) {
 	if err != nil {
 		return ProducerSnapshot{}, err
 	}
+	s, err := inspectSnapshot(data)
+	if err != nil {
+		return s, fmt.Errorf("producer snapshot %s: %w", path, err)
+	}
+	return s, nil
+}
+
+// inspectSnapshot reads the bytes of a snapshot for who wants to look at them.
+func inspectSnapshot(data []byte) (ProducerSnapshot, error) {
 	window, at, err := decodeProducers(data)
 	if err != nil {
-		return ProducerSnapshot{}, fmt.Errorf("producer snapshot %s: %w", path, err)
+		return ProducerSnapshot{}, err
 	}
 	s := ProducerSnapshot{
 		LogEnd: at.ends[visible], StagingEnd: at.ends[staging], LastDeliveryMs: at.lastDeliveryMs,

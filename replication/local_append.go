@@ -21,13 +21,11 @@ func (p *Partition) AppendLocalTxn(b batch.Batch, guard TxnGuard) (*Ack, error) 
 		if err := p.mu.window.judgeEpoch(b.ProducerID(), b.ProducerEpoch()); err != nil {
 			return err
 		}
-		return p.mu.window.judgeBegin(b, &AppendOptions{Guard: guard})
+		return p.mu.window.judgeBegin(b, guard, false)
 	}
 	return p.appendLocal(b, &localAppend{judge: judge, noted: func(base, end batch.Offset) {
-		now := clock.ToMs(p.deps.o.Clock.Now())
-		s := p.mu.window.enter(b.ProducerID(), b.ProducerEpoch(), now)
-		s.gate.note(visible, end, false)
-		p.beginLocked(s, base)
+		p.mu.window.acceptLocal(b, end, clock.ToMs(p.deps.o.Clock.Now()))
+		p.beginLocked(b.ProducerID(), base)
 	}})
 }
 

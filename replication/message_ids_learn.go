@@ -17,26 +17,6 @@ import (
 // noIDs is behind every offset: a log without message ids.
 const noIDs batch.Offset = math.MaxInt64
 
-// idsReplay finds out from where on each log may have message ids, as far as that can be said from
-// the headers that a start reads anyway.
-type idsReplay struct {
-	noted [2]batch.Offset // by logKind: as the producer snapshot has it
-	from  [2]batch.Offset // with what follows the snapshot
-}
-
-func newIDsReplay() idsReplay {
-	none := [2]batch.Offset{noIDs, noIDs}
-	return idsReplay{noted: none, from: none}
-}
-
-// add takes a batch header of one log.
-func (r *idsReplay) add(kind logKind, b batch.Batch) {
-	if kind == visible && b.HasMessageIDs() ||
-		kind == staging && (b.Kind() == batch.KindStaged || b.Kind() == batch.KindMessageIDs) {
-		r.from[kind] = min(r.from[kind], b.BaseOffset())
-	}
-}
-
 // learnIDs opens the memory of message ids and teaches it what both logs, which are durable to
 // their ends, have beyond what the index has kept: after a clean stop nothing, after a crash the
 // tails, and everything after a loss of the index.
@@ -59,10 +39,10 @@ func (p *Partition) learnIDs(r *windowReplay, stagingLog *log.Log) error {
 			zap.Int64("knownStaged", int64(known[staging])), zap.Int64("stagingEnd", int64(ends[staging])))
 		kept, known = false, dedup.Ends{}
 	}
-	p.mu.idsFrom = r.ids.from
+	p.mu.idsFrom = r.idsFrom
 	from := known
 	for kind := range from {
-		from[kind] = max(from[kind], r.ids.from[kind])
+		from[kind] = max(from[kind], r.idsFrom[kind])
 	}
 	if !ahead && from[visible] >= ends[visible] && from[staging] >= ends[staging] {
 		return nil
@@ -84,7 +64,7 @@ func (p *Partition) learnIDs(r *windowReplay, stagingLog *log.Log) error {
 	}
 	for kind := range l.found {
 		// A header of the staging log does not say whether there are ids; now it is known.
-		if r.ids.noted[kind] == noIDs && from[kind] == r.ids.from[kind] {
+		if r.snapshot.idsFrom[kind] == noIDs && from[kind] == r.idsFrom[kind] {
 			p.mu.idsFrom[kind] = l.found[kind]
 		}
 	}

@@ -41,16 +41,16 @@ func openPartition(deps *partitionDeps, spec partitionSpec) (*Partition, error) 
 	if err != nil {
 		return nil, err
 	}
-	r.read, r.settled = spec.read, spec.settled
-	if p.log, err = p.openLog(visible, r); err != nil {
+	if p.log, err = p.openLog(visible, r, spec.openSpec); err != nil {
 		return nil, err
 	}
-	stagingLog, err := p.openExistingStaging(r)
+	stagingLog, err := p.openExistingStaging(r, spec.openSpec)
 	if err != nil {
 		return nil, errors.Join(err, p.log.Close())
 	}
 	r.finish()
-	p.mu.window = r.window
+	p.mu.window, p.mu.lastDeliveryMs = r.window, r.lastDeliveryMs
+	p.mu.checkpointedEnds, p.mu.milestones = r.snapshot.ends, r.snapshot.milestones
 	if err = p.learnTransactions(r); err == nil {
 		err = p.learnIDs(r, stagingLog)
 	}
@@ -90,36 +90,32 @@ func openPartition(deps *partitionDeps, spec partitionSpec) (*Partition, error) 
 // beginReplay reads the producer snapshot. Without a usable one the whole logs are replayed.
 func (p *Partition) beginReplay(empty bool) (*windowReplay, error) {
 	if empty {
-		r := newWindowReplay()
-		r.empty = true
-		return r, nil
+		return newWindowReplay(), nil
 	}
-	window, at, err := readProducers(p.deps.o.FS, p.dir)
-	if errors.Is(err, errNoSnapshot) {
+	data, err := p.deps.o.FS.ReadFile(p.deps.o.FS.PathJoin(p.dir, producerFile))
+	if errors.Is(err, fs.ErrNotExist) {
 		return newWindowReplay(), nil
 	}
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("read producer snapshot in %s: %w", p.dir, err)
 	}
-	p.mu.lastDeliveryMs = at.lastDeliveryMs
-	p.mu.checkpointedEnds = at.ends
-	p.mu.milestones = at.milestones
-	return &windowReplay{
-		window: window, from: at.ends, ids: idsReplay{noted: at.idsFrom, from: at.idsFrom},
-		abortedEnd: at.abortedEnd, heldFrom: at.heldFrom,
-	}, nil
+	r, err := resumeReplay(data)
+	if errors.Is(err, errNoSnapshot) {
+		return newWindowReplay(), nil
+	}
+	return r, err
 }
 
 // openLog opens one of the two logs, feeds the window, and makes everything that was recovered
 // durable, so that the high watermark may begin at the log's end.
-func (p *Partition) openLog(kind logKind, r *windowReplay) (*log.Log, error) {
+func (p *Partition) openLog(kind logKind, r *windowReplay, spec openSpec) (*log.Log, error) {
 	dir, name := p.dir, topicsDir+"/"+p.deps.o.FS.PathBase(p.dir)
 	if kind == staging {
 		dir, name = p.deps.o.FS.PathJoin(p.dir, stagingDir), name+"/"+stagingDir
 	}
 	folder := log.FolderUnknown // of a staging log: a crash may have left it
 	switch {
-	case r.empty:
+	case spec.empty:
 		folder = log.FolderEmpty
 	case kind == visible:
 		folder = log.FolderKept
@@ -129,11 +125,11 @@ func (p *Partition) openLog(kind logKind, r *windowReplay) (*log.Log, error) {
 	l, err := log.Open(dir, log.Options{
 		FS: p.deps.o.FS, Clock: p.deps.o.Clock, Logger: p.logger(),
 		SegmentBytes: segmentBytes(kind, cfg), SegmentMs: segmentMs(cfg),
-		Journal: p.deps.journal, Buffers: p.deps.buffers, Name: name, Folder: folder, Settled: r.settled,
+		Journal: p.deps.journal, Buffers: p.deps.buffers, Name: name, Folder: folder, Settled: spec.settled,
 		OnRecover: func(b batch.Batch) error {
 			first = min(first, b.BaseOffset())
-			r.read.add(len(b))
-			p.replayed(kind, b, r)
+			spec.read.add(len(b))
+			r.add(kind, b)
 			return nil
 		},
 	})
@@ -156,16 +152,16 @@ func (p *Partition) openLog(kind logKind, r *windowReplay) (*log.Log, error) {
 // crash came between a log's checkpoint and the snapshot that goes with it, or if there is no
 // snapshot; only their headers are read.
 func (p *Partition) catchUp(kind logKind, l *log.Log, shown batch.Offset, r *windowReplay) error {
-	if r.from[kind] > l.End() {
+	if r.snapshot.ends[kind] > l.End() {
 		return fmt.Errorf("%w: producer snapshot of partition %s names offset %d, its log ends at %d",
-			ErrDisagree, p.Name(), r.from[kind], l.End())
+			ErrDisagree, p.Name(), r.snapshot.ends[kind], l.End())
 	}
-	from, to := max(r.from[kind], l.Start()), min(shown, l.End())
+	from, to := max(r.snapshot.ends[kind], l.Start()), min(shown, l.End())
 	if from >= to {
 		return nil
 	}
 	err := l.Headers(from, to, func(b batch.Batch, _ int) error {
-		p.replayed(kind, b, r)
+		r.add(kind, b)
 		return nil
 	})
 	if err != nil {
@@ -174,27 +170,14 @@ func (p *Partition) catchUp(kind logKind, l *log.Log, shown batch.Offset, r *win
 	return nil
 }
 
-func (p *Partition) replayed(kind logKind, b batch.Batch, r *windowReplay) {
-	r.add(kind, b)
-	if b.BaseOffset() >= r.from[kind] {
-		r.ids.add(kind, b)
-	}
-	if kind == staging && (b.Kind() == batch.KindTransaction || b.EndsElsewhere()) {
-		r.heldFrom = min(r.heldFrom, b.BaseOffset())
-	}
-	if kind == visible && b.IsMarked() {
-		p.mu.lastDeliveryMs = max(p.mu.lastDeliveryMs, b.MaxTimestamp())
-	}
-}
-
-func (p *Partition) openExistingStaging(r *windowReplay) (*log.Log, error) {
-	if r.empty {
+func (p *Partition) openExistingStaging(r *windowReplay, spec openSpec) (*log.Log, error) {
+	if spec.empty {
 		return nil, nil
 	}
 	fsys := p.deps.o.FS
 	_, err := fsys.Stat(fsys.PathJoin(p.dir, stagingDir))
 	if errors.Is(err, fs.ErrNotExist) {
-		if r.from[staging] > 0 {
+		if r.snapshot.ends[staging] > 0 {
 			return nil, fmt.Errorf("%w: partition %s has staged batches but no folder %s",
 				ErrDisagree, p.Name(), fsys.PathJoin(p.dir, stagingDir))
 		}
@@ -203,7 +186,7 @@ func (p *Partition) openExistingStaging(r *windowReplay) (*log.Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("look for staging log of partition %s: %w", p.Name(), err)
 	}
-	return p.openLog(staging, r)
+	return p.openLog(staging, r, spec)
 }
 
 // stageOf returns the staging half, making it at first use: most topics never need one.
@@ -226,7 +209,7 @@ func (p *Partition) makeStage() (*stage, error) {
 		return nil, err
 	}
 	// The log makes its folder, and makes the name durable before it takes anything.
-	l, err := p.openLog(staging, newWindowReplay())
+	l, err := p.openLog(staging, newWindowReplay(), openSpec{})
 	if err != nil {
 		return nil, p.appendError(err)
 	}
@@ -378,8 +361,8 @@ func (p *Partition) checkpointLogs() error {
 	if err := p.aborted.Save(); err != nil {
 		return err
 	}
-	if err := writeProducers(p.deps.o.FS, p.dir, data); err != nil {
-		return err
+	if err := p.deps.o.FS.WriteFileAtomic(p.deps.o.FS.PathJoin(p.dir, producerFile), data); err != nil {
+		return fmt.Errorf("write producer snapshot in %s: %w", p.dir, err)
 	}
 	if err := p.log.CheckpointTo(at.ends[visible]); err != nil {
 		return err

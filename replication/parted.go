@@ -92,7 +92,7 @@ func (p *Partition) appendHeldLocked(b batch.Batch, how *produced) (*Ack, error)
 		entry.ack = newAck(how.result(&entry, p.log.Start()))
 		reached = p.queueLocked(staging, waiting{need: end, ack: entry.ack})
 	}
-	p.mu.window.accept(b, entry, now).gate.note(staging, end, false)
+	p.mu.window.accept(b, entry, false, now)
 	p.traffic.appended(len(b), b.Count())
 	reached = append(reached, p.appendedLocked(staging, len(stored), end)...)
 	p.mu.Unlock()
@@ -102,9 +102,9 @@ func (p *Partition) appendHeldLocked(b batch.Batch, how *produced) (*Ack, error)
 
 // admitHeldLocked refuses what would be too much if the transaction commits. Then it is too late.
 func (p *Partition) admitHeldLocked(b batch.Batch, info *timer.StageInfo, how *produced) error {
-	if t := p.mu.window.held.byID[b.ProducerID()]; t != nil && len(t.batches) >= heldBatchesMax {
+	if n := p.mu.window.held.batches(b.ProducerID()); n >= heldBatchesMax {
 		return fmt.Errorf("%w: the transaction has %d batches with records for later in partition %s:"+
-			" commit more often", ErrTooManyPending, len(t.batches), p.Name())
+			" commit more often", ErrTooManyPending, n, p.Name())
 	}
 	if how.ids != nil && p.ids.Claimed()+len(how.ids.New()) > dedup.ClaimedMax {
 		return fmt.Errorf("%w: open transactions have %d message ids in partition %s: commit more often",
@@ -119,11 +119,11 @@ func (p *Partition) admitHeldLocked(b batch.Batch, info *timer.StageInfo, how *p
 func (p *Partition) completeLocked(
 	ctx context.Context, b batch.Batch, how *produced, e *windowEntry,
 ) (*Ack, error) {
-	s := p.mu.window.byID[b.ProducerID()]
-	if !s.gate.open(visible, p.marksLocked()) {
+	gate := p.mu.window.gateOf(b.ProducerID())
+	if !gate.open(visible, p.marksLocked()) {
 		return nil, p.waitProgress(ctx)
 	}
-	return p.appendPlainLocked(ctx, b, how, e, &s.gate)
+	return p.appendPlainLocked(ctx, b, how, e, gate)
 }
 
 // appendRest appends the plain part of a batch without a producer id, whose staged part this call
@@ -206,7 +206,7 @@ func (p *Partition) appendPlainLocked(
 	w.ack = e.ack
 	gate.note(part.kind, end, false)
 	if b.IsTransactional() {
-		p.beginLocked(p.mu.window.byID[b.ProducerID()], base)
+		p.beginLocked(b.ProducerID(), base)
 	}
 	queue := part.kind
 	if w.next > 0 {

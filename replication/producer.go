@@ -9,7 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/timer"
 )
 
 // logKind says which of a partition's two logs is meant.
@@ -142,9 +141,19 @@ func nextSequence(s batch.Sequence) batch.Sequence {
 	return s + 1
 }
 
-// accept remembers a batch that was appended.
-func (w *producerWindow) accept(b batch.Batch, e windowEntry, now clock.UnixMs) *producerState {
+// gateOf returns the gate of a producer, nil if the window does not know it.
+func (w *producerWindow) gateOf(id batch.ProducerID) *gateState {
+	if s := w.byID[id]; s != nil {
+		return &s.gate
+	}
+	return nil
+}
+
+// accept remembers a batch that was appended, in its producer's gate as well. dueNow says that a
+// staged one has records that were due at once.
+func (w *producerWindow) accept(b batch.Batch, e windowEntry, dueNow bool, now clock.UnixMs) {
 	s := w.enter(b.ProducerID(), b.ProducerEpoch(), now)
+	s.gate.note(e.kind, e.end, dueNow)
 	for i := range s.entries {
 		if s.entries[i].ack != nil && s.entries[i].ack.IsDone() {
 			s.entries[i].ack = nil // The entry itself knows the answer; the channel can go.
@@ -154,7 +163,17 @@ func (w *producerWindow) accept(b batch.Batch, e windowEntry, now clock.UnixMs) 
 	if over := len(s.entries) - producerWindowBatches; over > 0 {
 		s.entries = slices.Delete(s.entries, 0, over)
 	}
-	return s
+}
+
+// acceptLocal remembers a batch that a coordinator has appended to the partition log on behalf of a
+// producer. It has no sequence, so nobody can repeat it.
+func (w *producerWindow) acceptLocal(b batch.Batch, end batch.Offset, now clock.UnixMs) {
+	w.enter(b.ProducerID(), b.ProducerEpoch(), now).gate.note(visible, end, false)
+}
+
+// acceptMarker remembers the epoch of a marker that was appended.
+func (w *producerWindow) acceptMarker(m TxnMarker, now clock.UnixMs) {
+	w.enter(m.ProducerID, m.ProducerEpoch, now)
 }
 
 // enter notes that something of a producer was appended, and returns its state. A new epoch begins
@@ -230,28 +249,64 @@ func (w *producerWindow) forgetIdlest(n int) {
 // two logs are read one after the other, so a producer's batches do not arrive in the order in
 // which they were accepted; finish puts them back into the order of epoch and sequence.
 type windowReplay struct {
-	window  *producerWindow
-	from    [2]batch.Offset // by logKind: batches below are in the snapshot already
-	read    *partitionRead  // counts what is read; nil counts nothing
-	empty   bool            // whether the partition's folder is: there is nothing to replay
-	settled bool            // see openSpec
-	ids     idsReplay
+	window *producerWindow
+	// snapshot is where it has begun: batches below its ends are in the window already.
+	snapshot snapshotPoint
+
+	// These are the snapshot's, with what follows it.
+	lastDeliveryMs clock.UnixMs
+	idsFrom        [2]batch.Offset
+	heldFrom       batch.Offset
 	// transactional says that some of what follows the snapshot in the partition log is.
 	transactional bool
-	abortedEnd    batch.Offset // see snapshotPoint
-	heldFrom      batch.Offset // the same, with what follows the snapshot
 }
 
 // newWindowReplay begins without a snapshot.
-func newWindowReplay() *windowReplay {
+func newWindowReplay() *windowReplay { return replayFrom(newProducerWindow(), emptyPoint()) }
+
+// resumeReplay begins with a snapshot. The error is errNoSnapshot if the bytes are none.
+func resumeReplay(snapshot []byte) (*windowReplay, error) {
+	w, at, err := decodeProducers(snapshot)
+	if err != nil {
+		return nil, err
+	}
+	return replayFrom(w, at), nil
+}
+
+func replayFrom(w *producerWindow, at snapshotPoint) *windowReplay {
 	return &windowReplay{
-		window: newProducerWindow(), ids: newIDsReplay(), heldFrom: timer.NoneOpen,
+		window: w, snapshot: at,
+		lastDeliveryMs: at.lastDeliveryMs, idsFrom: at.idsFrom, heldFrom: at.heldFrom,
 	}
 }
 
 // add takes a batch header of one log.
 func (r *windowReplay) add(kind logKind, b batch.Batch) {
-	if b.ProducerID() < 0 || b.BaseOffset() < r.from[kind] || kind == staging && isReleased(b) {
+	if b.BaseOffset() >= r.snapshot.ends[kind] {
+		r.addToWindow(kind, b)
+		if mayHaveIDs(kind, b) {
+			r.idsFrom[kind] = min(r.idsFrom[kind], b.BaseOffset())
+		}
+	}
+	if kind == staging && (b.Kind() == batch.KindTransaction || b.EndsElsewhere()) {
+		r.heldFrom = min(r.heldFrom, b.BaseOffset())
+	}
+	if kind == visible && b.IsMarked() {
+		r.lastDeliveryMs = max(r.lastDeliveryMs, b.MaxTimestamp())
+	}
+}
+
+// mayHaveIDs says what a header can of message ids: one of the staging log does not tell.
+func mayHaveIDs(kind logKind, b batch.Batch) bool {
+	if kind == visible {
+		return b.HasMessageIDs()
+	}
+	return b.Kind() == batch.KindStaged || b.Kind() == batch.KindMessageIDs
+}
+
+// addToWindow takes a header that follows the snapshot.
+func (r *windowReplay) addToWindow(kind logKind, b batch.Batch) {
+	if b.ProducerID() < 0 || kind == staging && isReleased(b) {
 		return // A released batch was sent as the held one, and is known as that.
 	}
 	r.transactional = r.transactional || kind == visible && b.IsTransactional()

@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
 	"math"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
@@ -44,14 +42,21 @@ var errNoSnapshot = errors.New("no usable producer snapshot")
 type snapshotPoint struct {
 	ends           [2]batch.Offset // by logKind: every batch below is in the snapshot
 	lastDeliveryMs clock.UnixMs    // the largest timestamp given to a delivery
-	idsFrom        [2]batch.Offset // see Partition.mu
-	milestones     dedup.Milestones
+	// idsFrom is, in each log, the first offset that may have message ids that are nowhere else;
+	// noIDs if there is none.
+	idsFrom    [2]batch.Offset
+	milestones dedup.Milestones // of the partition log, if it has message ids
 	// abortedEnd is one past the marker of the last transaction that was aborted, 0 if none was: up to
 	// there the transaction index is whole.
 	abortedEnd batch.Offset
 	// heldFrom is the staging offset from which on open transactions hold records, or other partitions
 	// have not been told of a batch; timer.NoneOpen if there is none.
 	heldFrom batch.Offset
+}
+
+// emptyPoint is that of logs which have nothing.
+func emptyPoint() snapshotPoint {
+	return snapshotPoint{idsFrom: [2]batch.Offset{noIDs, noIDs}, heldFrom: timer.NoneOpen}
 }
 
 // version is the lowest one that has room for everything.
@@ -185,7 +190,7 @@ func decodeTxn(p []byte) (t producerTxn) {
 // decodeProducers reads what encodeProducers wrote. Anything else is errNoSnapshot: the snapshot is
 // derived from the logs, so damage to it costs a longer start and nothing more.
 func decodeProducers(p []byte) (*producerWindow, snapshotPoint, error) {
-	at := snapshotPoint{idsFrom: [2]batch.Offset{noIDs, noIDs}, heldFrom: timer.NoneOpen}
+	at := emptyPoint()
 	bad := func(why string) (*producerWindow, snapshotPoint, error) {
 		return nil, at, fmt.Errorf("%w: %s", errNoSnapshot, why)
 	}
@@ -281,24 +286,4 @@ func decodeEntry(p []byte) windowEntry {
 		appendMs: clock.UnixMs(be.Uint64(p[25:])),
 		replayed: true,
 	}
-}
-
-// readProducers reads the snapshot of a partition directory; errNoSnapshot if there is none.
-func readProducers(fsys vfs.FS, dir string) (*producerWindow, snapshotPoint, error) {
-	data, err := fsys.ReadFile(fsys.PathJoin(dir, producerFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, snapshotPoint{}, fmt.Errorf("%w: there is none", errNoSnapshot)
-	}
-	if err != nil {
-		return nil, snapshotPoint{}, fmt.Errorf("read producer snapshot in %s: %w", dir, err)
-	}
-	return decodeProducers(data)
-}
-
-// writeProducers replaces the snapshot of a partition directory.
-func writeProducers(fsys vfs.FS, dir string, data []byte) error {
-	if err := fsys.WriteFileAtomic(fsys.PathJoin(dir, producerFile), data); err != nil {
-		return fmt.Errorf("write producer snapshot in %s: %w", dir, err)
-	}
-	return nil
 }

@@ -80,7 +80,7 @@ func TestWindowJudges(t *testing.T) {
 			for _, h := range tc.history {
 				b := sent(t, id, 3, batch.Sequence(h[0]), h[1])
 				e := windowEntry{first: b.BaseSequence(), last: b.LastSequence()}
-				w.accept(b, e, 1)
+				w.accept(b, e, false, 1)
 			}
 			known, err := w.judge(sent(t, id, tc.epoch, tc.first, tc.count))
 			if !errors.Is(err, tc.err) || (known != nil) != tc.known {
@@ -92,8 +92,8 @@ func TestWindowJudges(t *testing.T) {
 
 func TestWindowExpires(t *testing.T) {
 	w := newProducerWindow()
-	w.accept(sent(t, 1, 0, 0, 1), windowEntry{}, 1000)
-	w.accept(sent(t, 2, 0, 0, 1), windowEntry{}, 2000)
+	w.accept(sent(t, 1, 0, 0, 1), windowEntry{}, false, 1000)
+	w.accept(sent(t, 2, 0, 0, 1), windowEntry{}, false, 2000)
 	if n := w.expire(1000 + producerExpirationMs); n != 0 {
 		t.Fatalf("%d producers were forgotten at the limit, want none", n)
 	}
@@ -170,18 +170,18 @@ func TestReplayMergesBothLogs(t *testing.T) {
 				first: b.BaseSequence(), last: b.LastSequence(), kind: kind,
 				base: ends[kind], end: ends[kind] + batch.Offset(count), appendMs: -1,
 			}
-			live.accept(b, e, 1)
+			live.accept(b, e, false, 1)
 			ends[kind] = e.end
 			logs[kind] = append(logs[kind], b)
 			first = nextSequence(b.LastSequence())
 		}
-		r := windowReplay{window: newProducerWindow()}
+		r := newWindowReplay()
 		if snap != nil {
 			w, at, err := decodeProducers(snap)
 			if err != nil {
 				t.Fatal(err)
 			}
-			r = windowReplay{window: w, from: at.ends}
+			r = replayFrom(w, at)
 		}
 		for _, kind := range []logKind{visible, staging} {
 			for _, b := range logs[kind] {

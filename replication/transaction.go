@@ -58,7 +58,7 @@ func (p *Partition) appendMarker(m TxnMarker) (*Ack, error) {
 		b.SetLogAppendTime(now)
 	}
 	a := &localAppend{noted: func(base, _ batch.Offset) {
-		p.mu.window.enter(m.ProducerID, m.ProducerEpoch, now)
+		p.mu.window.acceptMarker(m, now)
 		if unsaved := p.endLocked(m.ProducerID, base, marker); unsaved >= abortedUnsavedMax {
 			p.askCheckpointLocked()
 		}
@@ -81,7 +81,12 @@ func (p *Partition) appendMarker(m TxnMarker) (*Ack, error) {
 func (p *Partition) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s, held := p.mu.window.byID[id], p.mu.window.held.byID[id]
+	return p.mu.window.inTransaction(id, epoch)
+}
+
+// inTransaction says whether a producer has a transaction open in an epoch, in either log.
+func (w *producerWindow) inTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) bool {
+	s, held := w.byID[id], w.held.byID[id]
 	if s == nil || s.epoch != epoch {
 		return false
 	}
@@ -99,8 +104,11 @@ type TxnGuard struct {
 	taken bool
 }
 
+// guardAt returns the guard of a partition log that ends at an offset.
+func guardAt(end batch.Offset) TxnGuard { return TxnGuard{end: end, taken: true} }
+
 // GuardTransaction returns a guard for AppendOptions, or AppendLocalTxn.
-func (p *Partition) GuardTransaction() TxnGuard { return TxnGuard{end: p.log.End(), taken: true} }
+func (p *Partition) GuardTransaction() TxnGuard { return guardAt(p.log.End()) }
 
 // ProducerInfo is what DescribeProducers shows of a producer.
 type ProducerInfo struct {
@@ -117,12 +125,18 @@ type ProducerInfo struct {
 // Producers returns the producers that the partition remembers, by id.
 func (p *Partition) Producers() []ProducerInfo {
 	p.mu.Lock()
-	all := make([]ProducerInfo, 0, len(p.mu.window.byID))
-	for id, s := range p.mu.window.byID {
-		all = append(all, s.info(id))
-	}
+	all := p.mu.window.describe()
 	p.mu.Unlock()
 	slices.SortFunc(all, func(a, b ProducerInfo) int { return cmp.Compare(a.ID, b.ID) })
+	return all
+}
+
+// describe returns all producers, in any order.
+func (w *producerWindow) describe() []ProducerInfo {
+	all := make([]ProducerInfo, 0, len(w.byID))
+	for id, s := range w.byID {
+		all = append(all, s.info(id))
+	}
 	return all
 }
 
@@ -170,14 +184,15 @@ func (w *producerWindow) judgeMarker(m TxnMarker) error {
 }
 
 // judgeBegin decides whether a transactional batch may begin a transaction, if none is open.
-func (w *producerWindow) judgeBegin(b batch.Batch, o *AppendOptions) error {
+// epochPerTxn says that its producer gets a new epoch with each.
+func (w *producerWindow) judgeBegin(b batch.Batch, guard TxnGuard, epochPerTxn bool) error {
 	s := w.byID[b.ProducerID()]
 	switch {
-	case s == nil && o.EpochPerTxn && b.BaseSequence() != 0:
+	case s == nil && epochPerTxn && b.BaseSequence() != 0:
 		// What came before it was refused, and is on its way again.
 		return fmt.Errorf("%w: producer %d began a transaction at sequence %d, not 0",
 			ErrOutOfOrderSequence, b.ProducerID(), b.BaseSequence())
-	case s != nil && !s.txn.open && o.Guard.taken && s.txn.markerEnd > o.Guard.end:
+	case s != nil && !s.txn.open && guard.taken && s.txn.markerEnd > guard.end:
 		return fmt.Errorf("%w: the transaction of producer %d has ended at offset %d meanwhile",
 			ErrInvalidTxnState, b.ProducerID(), s.txn.markerEnd-1)
 	}
@@ -186,11 +201,10 @@ func (w *producerWindow) judgeBegin(b batch.Batch, o *AppendOptions) error {
 
 // beginLocked takes a transactional batch at an offset of the partition log: the first one of its
 // producer since its last marker begins a transaction. It comes before the high watermark passes.
-func (p *Partition) beginLocked(s *producerState, base batch.Offset) {
-	if s.txn.open {
+func (p *Partition) beginLocked(id batch.ProducerID, base batch.Offset) {
+	if !p.mu.window.begin(id, base) {
 		return
 	}
-	s.txn.open, s.txn.first = true, base
 	p.mu.unstable.begin(base)
 	p.firstUnstable.Store(int64(p.mu.unstable.first()))
 }
@@ -200,15 +214,57 @@ func (p *Partition) beginLocked(s *producerState, base batch.Offset) {
 func (p *Partition) endLocked(
 	id batch.ProducerID, offset batch.Offset, m batch.Marker,
 ) (unsaved int) {
-	s := p.mu.window.byID[id]
-	if s.txn.open {
-		undecided := p.mu.unstable.end(s.txn.first, offset)
-		if !m.Commit {
-			unsaved = p.aborted.Add(txnindex.Txn{
-				Producer: id, First: s.txn.first, Marker: offset, Undecided: undecided,
-			})
+	first, wasOpen := p.mu.window.end(id, offset, m.CoordinatorEpoch)
+	if !wasOpen {
+		return 0
+	}
+	undecided := p.mu.unstable.end(first, offset)
+	if m.Commit {
+		return 0
+	}
+	return p.aborted.Add(txnindex.Txn{
+		Producer: id, First: first, Marker: offset, Undecided: undecided,
+	})
+}
+
+// begin takes a transactional batch of a known producer at an offset of the partition log, and
+// reports whether a transaction begins with it.
+func (w *producerWindow) begin(id batch.ProducerID, base batch.Offset) bool {
+	txn := &w.byID[id].txn
+	if txn.open {
+		return false
+	}
+	txn.open, txn.first = true, base
+	return true
+}
+
+// end takes the marker of a known producer at an offset of the partition log, and returns where the
+// transaction that it ends has begun, if one was open.
+func (w *producerWindow) end(
+	id batch.ProducerID, marker batch.Offset, coordinatorEpoch int32,
+) (first batch.Offset, wasOpen bool) {
+	s := w.byID[id]
+	first, wasOpen = s.txn.first, s.txn.open
+	s.txn = producerTxn{markerEnd: marker + 1, coordinatorEpoch: coordinatorEpoch}
+	return first, wasOpen
+}
+
+// endStaged takes a marker that was appended to the staging log, which ends behind it.
+func (w *producerWindow) endStaged(marker batch.Batch, end batch.Offset) {
+	w.held.add(marker, 0)
+	if s := w.byID[marker.ProducerID()]; s != nil {
+		s.endParted(end)
+	}
+}
+
+// openTransactions returns where those of the partition log have begun, in the order of the log.
+func (w *producerWindow) openTransactions() []batch.Offset {
+	var open []batch.Offset
+	for _, s := range w.byID {
+		if s.txn.open {
+			open = append(open, s.txn.first)
 		}
 	}
-	s.txn = producerTxn{markerEnd: offset + 1, coordinatorEpoch: m.CoordinatorEpoch}
-	return unsaved
+	slices.Sort(open)
+	return slices.Compact(open)
 }

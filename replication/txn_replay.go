@@ -3,7 +3,6 @@ package replication
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -14,21 +13,14 @@ import (
 // the producer snapshot, and what has become of them and of others since. All of the log is
 // durable. The window is complete but for its transactions.
 func (p *Partition) learnTransactions(r *windowReplay) error {
-	if err := p.openAborted(r.abortedEnd); err != nil {
+	if err := p.openAborted(r.snapshot.abortedEnd); err != nil {
 		return err
 	}
-	var open []batch.Offset
-	for _, s := range p.mu.window.byID {
-		if s.txn.open {
-			open = append(open, s.txn.first)
-		}
-	}
-	slices.Sort(open)
-	for _, first := range slices.Compact(open) {
+	for _, first := range p.mu.window.openTransactions() {
 		p.mu.unstable.begin(first)
 	}
 	if r.transactional {
-		from := max(r.from[visible], p.log.Start())
+		from := max(r.snapshot.ends[visible], p.log.Start())
 		if err := eachTransactional(p.log, from, p.log.End(), p.replayTransactional); err != nil {
 			return fmt.Errorf("replay transactions of partition %s: %w", p.Name(), err)
 		}
@@ -51,12 +43,11 @@ func (p *Partition) openAborted(end batch.Offset) (err error) {
 // only the header.
 func (p *Partition) replayTransactional(b batch.Batch) error {
 	id := b.ProducerID()
-	s := p.mu.window.byID[id]
-	if s == nil {
+	if p.mu.window.gateOf(id) == nil {
 		return nil // of nobody
 	}
 	if !b.IsControl() {
-		p.beginLocked(s, b.BaseOffset())
+		p.beginLocked(id, b.BaseOffset())
 		return nil
 	}
 	m, ok, err := batch.ReadMarker(b)

@@ -41,6 +41,12 @@ func (w *Watcher) Need(bytes int64) { w.need.Store(bytes) }
 // late.
 func (w *Watcher) C() <-chan struct{} { return w.c }
 
+// canRead says whether its reader may read anything above an offset.
+func (w *Watcher) canRead(readable [isolations]batch.Offset, above batch.Offset) bool {
+	return readable[w.by] > above
+}
+
+// wake makes C receive.
 func (w *Watcher) wake() {
 	select {
 	case w.c <- struct{}{}:
@@ -69,24 +75,32 @@ func (p *Partition) readable() [isolations]batch.Offset {
 // is woken at once, and looks; so it is if the partition has closed. A second Watch of the same
 // pair replaces the first.
 func (p *Partition) Watch(w *Watcher, above batch.Offset) {
-	p.watchers.mu.Lock()
-	if p.watchers.mu.above == nil {
-		p.watchers.mu.above = map[*Watcher]batch.Offset{}
-	}
-	p.watchers.mu.above[w] = above
-	p.watchers.mu.Unlock()
+	p.watchers.add(w, above)
 	// Looked at after it is registered, so that an advance in between, or the end, wakes it one way
 	// or the other.
-	if p.readable()[w.by] > above || p.closed.Load() {
+	if w.canRead(p.readable(), above) || p.closed.Load() {
 		w.wake()
 	}
 }
 
 // Unwatch ends a Watch; it is a no-op for a pair that is not watched.
-func (p *Partition) Unwatch(w *Watcher) {
-	p.watchers.mu.Lock()
-	delete(p.watchers.mu.above, w)
-	p.watchers.mu.Unlock()
+func (p *Partition) Unwatch(w *Watcher) { p.watchers.remove(w) }
+
+// add has a watcher told of the bytes that become readable above an offset.
+func (s *watchers) add(w *Watcher, above batch.Offset) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.above == nil {
+		s.mu.above = map[*Watcher]batch.Offset{}
+	}
+	s.mu.above[w] = above
+}
+
+// remove ends that.
+func (s *watchers) remove(w *Watcher) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.mu.above, w)
 }
 
 // count takes bytes that may be read from now on.
@@ -110,7 +124,7 @@ func (s *watchers) advance(readable func() [isolations]batch.Offset) {
 	}
 	marks := readable()
 	for w, above := range s.mu.above {
-		if marks[w.by] > above && w.need.Add(-passed[w.by]) <= 0 {
+		if w.canRead(marks, above) && w.need.Add(-passed[w.by]) <= 0 {
 			w.wake()
 		}
 	}
