@@ -73,7 +73,7 @@ func (p *Partition) abortedIn(from batch.Offset, found foundBatches) ([]AbortedT
 // which records were aborted.
 func (p *Partition) abortedError(err error) error {
 	if errors.Is(err, txnindex.ErrDamaged) {
-		p.deps.tidy(p)
+		p.node.WantCheckpoint(p)
 	}
 	return fmt.Errorf("%w: aborted transactions of partition %s: %w", ErrStorage, p.Name(), err)
 }

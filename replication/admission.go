@@ -96,7 +96,7 @@ func (p *Partition) refuse(err error, info *timer.StageInfo, how *produced) erro
 		how.asks = info.Names
 		return err
 	}
-	p.deps.refused.count(err)
+	p.node.refused.count(err)
 	return err
 }
 

@@ -57,7 +57,7 @@ func (p *Partition) Append(ctx context.Context, raw batch.Batch, o AppendOptions
 	if raw.IsTransactional() && !o.Transactional {
 		return nil, fmt.Errorf("%w: set transactional.id", ErrNoTransactionalID)
 	}
-	now := clock.ToMs(p.deps.o.Clock.Now())
+	now := clock.ToMs(p.node.Clock.Now())
 	how := produced{kind: visible, options: &o, cfg: cfg, limits: limits}
 	from, to := raw.BaseTimestamp(), raw.MaxTimestamp()
 	if cfg.ScheduleEnable || cfg.DedupEnable || cfg.CleanupCompact || cfg.LimitsRecords() {
@@ -66,7 +66,7 @@ func (p *Partition) Append(ctx context.Context, raw batch.Batch, o AppendOptions
 		if err != nil {
 			return nil, err
 		}
-		if err := p.checkRecords(raw, cfg, summary); err != nil {
+		if err := p.node.Validator.checkRecords(raw, cfg, summary, p.Name); err != nil {
 			return nil, err
 		}
 		from, to = summary.MinTimestamp, summary.MaxTimestamp
@@ -79,17 +79,17 @@ func (p *Partition) Append(ctx context.Context, raw batch.Batch, o AppendOptions
 		how.schedules = summary.Schedules > 0
 		how.held = raw.IsTransactional() && summary.Control > 0
 		how.mixed = how.schedules && summary.Schedules < summary.Records
-		how.showDue = how.mixed && !how.held && p.deps.guard.Trusts()
+		how.showDue = how.mixed && !how.held && p.node.Clock.Trusts()
 		if how.schedules || how.held {
 			how.kind = staging
 		}
 	}
-	if err := p.checkTimestamps([2]clock.UnixMs{from, to}, cfg, now); err != nil {
+	if err := checkTimestampsBy(p.node.Clock, [2]clock.UnixMs{from, to}, cfg, now); err != nil {
 		return nil, err
 	}
 	if how.kind == visible {
 		var err error
-		if raw, err = p.toBeShown(raw, cfg, how.ids != nil, how.limits); err != nil {
+		if raw, err = p.node.Validator.toBeShown(raw, cfg, how.ids != nil, how.limits); err != nil {
 			return nil, err
 		}
 	} else if _, err := p.stageOf(); err != nil {
@@ -125,17 +125,17 @@ func (p *Partition) tooFewReplicas(cfg *metadata.TopicConfig) error {
 // reserve waits until memory is free for an append of n bytes; done gives back what the append has
 // not used. In periodic mode nothing is kept in memory.
 func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error) {
-	if p.deps.buffers == nil {
+	if p.node.Buffers == nil {
 		return func() {}, nil
 	}
-	if p.deps.o.Manual && !p.deps.buffers.Fits(n) {
+	if p.node.Manual && !p.node.Buffers.Fits(n) {
 		// Nobody drains but the next commit. What then has no room goes without a reservation: there is
 		// nobody who would wait for its memory either.
-		if _, err := p.deps.committer.CommitOnce(); err != nil || !p.deps.buffers.Fits(n) {
+		if _, err := p.node.Committer.CommitOnce(); err != nil || !p.node.Buffers.Fits(n) {
 			return func() {}, err
 		}
 	}
-	done, err = p.deps.buffers.Reserve(ctx, n)
+	done, err = p.node.Buffers.Reserve(ctx, n)
 	if err != nil && ctx.Err() == nil {
 		err = p.appendError(err)
 	}
@@ -196,17 +196,12 @@ func (p *Partition) walk(
 	b batch.Batch, how *produced,
 ) (sum batch.ControlSummary, ids *dedup.Question, err error) {
 	var r batch.Reader
-	release, err := p.inflateFirst(&r, b, how.limits.inflated)
+	sum, release, err := p.node.Validator.walk(&r, b, how.cfg, &how.limits)
 	defer release()
-	if err != nil {
-		return sum, nil, how.limits.explain(b, err)
-	}
 	defer r.Close()
-	sum, err = r.WalkWithin(controlNames(how.cfg), how.limits.headers)
 	if err != nil {
-		return sum, nil, how.limits.explain(b, err)
+		return sum, nil, err
 	}
-	how.limits.holds = sum.Bytes
 	if sum.Cancels > 0 || sum.Named > 0 && p.names.others() != nil {
 		again := r
 		how.names, err = scheduleNames(&again, how.cfg)
@@ -215,14 +210,15 @@ func (p *Partition) walk(
 		ids, err = messageIDs(&r, sum.MessageIDs)
 	}
 	if err != nil {
-		p.deps.refused.count(err)
+		p.node.refused.count(err)
 	}
 	return sum, ids, err
 }
 
-// checkRecords applies those rules of the topic that are about single records.
-func (p *Partition) checkRecords(
-	b batch.Batch, cfg *metadata.TopicConfig, sum batch.ControlSummary,
+// checkRecords applies those rules of the topic that are about single records. to names the
+// partition in a *KeylessError.
+func (v *Validator) checkRecords(
+	b batch.Batch, cfg *metadata.TopicConfig, sum batch.ControlSummary, to func() string,
 ) error {
 	if b.Codec() != batch.None && int64(sum.Largest) > cfg.MaxDecompressedBytes {
 		return &batch.RecordError{Index: sum.LargestAt, Err: fmt.Errorf(
@@ -230,15 +226,15 @@ func (p *Partition) checkRecords(
 			metadata.ConfigMaxDecompressedBytes, cfg.MaxDecompressedBytes)}
 	}
 	if sum.NullKeys > 0 && cfg.CleanupCompact {
-		return p.keyless(b, sum)
+		return v.keyless(b, sum, to())
 	}
 	return nil
 }
 
 // keyless finds the records without a key, for the answer.
-func (p *Partition) keyless(b batch.Batch, sum batch.ControlSummary) error {
-	e := &KeylessError{Partition: p.Name(), Count: sum.NullKeys}
-	defer p.inflate(b, sum.Bytes)()
+func (v *Validator) keyless(b batch.Batch, sum batch.ControlSummary, to string) error {
+	e := &KeylessError{Partition: to, Count: sum.NullKeys}
+	defer v.inflate(b, sum.Bytes)()
 	r, err := batch.NewReader(b, inflatedBatchBytesMax)
 	if err != nil {
 		return err
@@ -373,7 +369,7 @@ func (p *Partition) answerKnownLocked(e *windowEntry) *Ack {
 // know whether it had any: it waits until NowDone has passed the batch and what that delivered is
 // durable. It is nil if that is so already.
 func (p *Partition) awaitReplayedLocked(e *windowEntry) *Ack {
-	if p.deps.o.FsyncMode == log.Periodic {
+	if p.node.FsyncMode == log.Periodic {
 		return nil
 	}
 	ack := newAck(e.result(p.log.Start()))
@@ -411,7 +407,7 @@ func (how *produced) result(e *windowEntry, logStart batch.Offset) AppendResult 
 func (p *Partition) appendJudgedLocked(
 	b batch.Batch, how *produced, gate *gateState,
 ) (*Ack, error) {
-	now, line := p.deps.guard.Stamp()
+	now, line := p.node.Clock.Stamp()
 	how.line = line
 	stored, waits := b, int64(0)
 	var info timer.StageInfo
@@ -483,7 +479,7 @@ func (p *Partition) appendJudgedLocked(
 // tellAppended is called after an append to a log, without mu.
 func (p *Partition) tellAppended(kind logKind, reached []waiting) {
 	p.memberOf(kind).Dirty()
-	if len(reached) > 0 || p.deps.o.FsyncMode == log.Periodic {
+	if len(reached) > 0 || p.node.FsyncMode == log.Periodic {
 		p.announce(kind, reached)
 	}
 }
@@ -501,7 +497,7 @@ func (p *Partition) queueLocked(kind logKind, w waiting) []waiting {
 func (p *Partition) stageLocked(
 	b batch.Batch, how *produced, now clock.UnixMs,
 ) (batch.Batch, timer.StageInfo, error) {
-	defer p.inflate(b, how.limits.holds)()
+	defer p.node.Validator.inflate(b, how.limits.holds)()
 	cfg := how.cfg
 	plan := timer.StagePlan{
 		Now:           now,
@@ -542,7 +538,7 @@ func (p *Partition) appendError(err error) error {
 		// A segment's last block is read before it is carried on; nothing was written.
 		return p.readError(err)
 	}
-	p.deps.failed(err)
+	p.node.OnFailure(err)
 	return fmt.Errorf("append to partition %s: %w", p.Name(), err)
 }
 

@@ -42,13 +42,13 @@ func TestAckIsKnownToWhoAsksBeforeAndAfter(t *testing.T) {
 		if a.IsDone() {
 			t.Fatal("done before it was completed")
 		}
-		a.complete(ErrClosed)
+		a.complete(context.Canceled)
 		select {
 		case <-a.Done():
 		default:
 			t.Error("not done after it was completed")
 		}
-		if _, err := a.Result(); !a.IsDone() || !errors.Is(err, ErrClosed) {
+		if _, err := a.Result(); !a.IsDone() || !errors.Is(err, context.Canceled) {
 			t.Errorf("IsDone is %v, the error %v", a.IsDone(), err)
 		}
 	}

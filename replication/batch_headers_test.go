@@ -42,7 +42,7 @@ func TestHeadersAreBoundByBytesSent(t *testing.T) {
 		if !errors.Is(err, batch.ErrBomb) {
 			t.Fatalf("%d times %q in %d bytes: %v", count, name, len(b), err)
 		}
-		for _, part := range []string{"headers", fmt.Sprint(headersPerByte * len(b)), "uncompressed"} {
+		for _, part := range []string{"headers", fmt.Sprint(64 * len(b)), "uncompressed"} {
 			if !strings.Contains(err.Error(), part) {
 				t.Errorf("%q does not say %q", err, part)
 			}

@@ -51,14 +51,15 @@ func (l batchLimits) explain(b batch.Batch, err error) error {
 		"fewer records at a time, or send them uncompressed", err, len(b), b.Codec())
 }
 
-// inflating bounds how many compressed batches are inflated at once, and so the memory that small
-// frames full of zeros can take.
-type inflating struct{ usual, large chan struct{} }
+// Validator applies the rules of a topic to batches. All partitions of a node share one: it bounds
+// how many compressed batches are inflated at once, and so the memory that small frames full of
+// zeros can take.
+type Validator struct{ usual, large chan struct{} }
 
-// newInflating has places for large batches on half of the processors: each is work for one of
+// NewValidator has places for large batches on half of the processors: each is work for one of
 // them, and the other half is for those who send little.
-func newInflating() inflating {
-	return inflating{
+func NewValidator() *Validator {
+	return &Validator{
 		usual: make(chan struct{}, inflatingMax),
 		large: make(chan struct{}, max(1, runtime.NumCPU()/2)),
 	}
@@ -66,13 +67,13 @@ func newInflating() inflating {
 
 // inflate holds a place among those that may inflate a compressed batch at the same time, which
 // holds so many bytes at most.
-func (p *Partition) inflate(b batch.Batch, bytes int) (release func()) {
+func (v *Validator) inflate(b batch.Batch, bytes int) (release func()) {
 	if b.Codec() == batch.None {
 		return func() {}
 	}
-	places := p.deps.inflating.usual
+	places := v.usual
 	if bytes > inflatedUsualBytes {
-		places = p.deps.inflating.large
+		places = v.large
 	}
 	places <- struct{}{}
 	return func() { <-places }
@@ -80,15 +81,30 @@ func (p *Partition) inflate(b batch.Batch, bytes int) (release func()) {
 
 // inflateFirst opens a batch of which nobody knows yet what it holds, while it has a place as
 // inflate gives them. One that turns out to be large begins again among its like.
-func (p *Partition) inflateFirst(
+func (v *Validator) inflateFirst(
 	r *batch.Reader, b batch.Batch, limit int,
 ) (release func(), err error) {
 	first := min(limit, inflatedUsualBytes)
-	release = p.inflate(b, first)
+	release = v.inflate(b, first)
 	if err = r.Reset(b, first); first == limit || !errors.Is(err, batch.ErrBomb) {
 		return release, err
 	}
 	release()
-	release = p.inflate(b, limit)
+	release = v.inflate(b, limit)
 	return release, r.Reset(b, limit)
+}
+
+// walk opens a batch in r and looks at every record once; limits learns what it holds. The caller
+// calls release when it has closed r, also after an error.
+func (v *Validator) walk(
+	r *batch.Reader, b batch.Batch, cfg *metadata.TopicConfig, limits *batchLimits,
+) (sum batch.ControlSummary, release func(), err error) {
+	if release, err = v.inflateFirst(r, b, limits.inflated); err == nil {
+		sum, err = r.WalkWithin(controlNames(cfg), limits.headers)
+	}
+	if err != nil {
+		return sum, release, limits.explain(b, err)
+	}
+	limits.holds = sum.Bytes
+	return sum, release, nil
 }

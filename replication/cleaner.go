@@ -62,7 +62,7 @@ func (c *cleaner) run() {
 func (c *cleaner) sweepIDs() {
 	for _, p := range c.m.partitions() {
 		if err := p.sweepIDs(c.quit); err != nil {
-			c.m.keeper.failed(p, "removal of old message ids", err)
+			p.Failed("removal of old message ids", err)
 		}
 	}
 }
@@ -70,12 +70,8 @@ func (c *cleaner) sweepIDs() {
 // cleanStaging frees the staging logs of which too much is settled.
 func (c *cleaner) cleanStaging() {
 	for _, p := range c.m.partitions() {
-		s := p.stage.Load()
-		if s == nil {
-			continue
-		}
-		if err := p.cleanStaging(s, c.pace.wait, c.quit); err != nil {
-			c.m.keeper.failed(p, "cleaning of the staging log", err)
+		if err := p.cleanStaging(c.pace.wait, c.quit); err != nil {
+			p.Failed("cleaning of the staging log", err)
 		}
 	}
 }
@@ -96,7 +92,7 @@ func (c *cleaner) cleanAll() {
 		}
 		progress, err := p.compact(to, order)
 		if err != nil {
-			c.m.keeper.failed(p, "compaction", err)
+			p.Failed("compaction", err)
 		}
 		stuck[p] = !progress
 	}
@@ -140,29 +136,29 @@ const paceStep = 20 * time.Millisecond
 
 // wait pays for some bytes. It gives up when the node is closed, or who pays has ended: what a pass
 // owes for one large batch may take hours.
-func (p *pacer) wait(bytes int, ended <-chan struct{}) error {
+func (p *pacer) wait(bytes int, ended <-chan struct{}) (goOn bool) {
 	select {
 	case <-p.quit:
-		return errCompactionEnded
+		return false
 	default:
 	}
 	if p.bytesPerSecond <= 0 {
-		return nil
+		return true
 	}
 	_, now := p.clock.Read()
 	cost := float64(bytes) / float64(p.bytesPerSecond) * float64(time.Second)
 	p.free = max(p.free, now) + time.Duration(cost)
 	owed := p.free - now
 	if owed < paceStep {
-		return nil
+		return true
 	}
 	t := p.clock.NewTimer(owed)
 	defer t.Stop()
 	select {
 	case <-t.C():
-		return nil
+		return true
 	case <-ended:
 	case <-p.quit:
 	}
-	return errCompactionEnded
+	return false
 }

@@ -76,17 +76,17 @@ func (m *Manager) clockChanged(c clock.Change, jump time.Duration) {
 	m.clocks.nudge()
 }
 
-// checkTimestamps takes what is in range by the server's time. While the clock is off, nobody knows
+// checkTimestampsBy takes what is in range by the server's time. While the clock is off, nobody knows
 // whether the producer or the server is wrong: then what it would be by the time that has passed
 // will do, and the time of day as well.
-func (p *Partition) checkTimestamps(
-	bounds [2]clock.UnixMs, cfg *metadata.TopicConfig, now clock.UnixMs,
+func checkTimestampsBy(
+	guard *clock.Guard, bounds [2]clock.UnixMs, cfg *metadata.TopicConfig, now clock.UnixMs,
 ) error {
 	err := checkTimestamps(bounds, cfg, now)
-	if err == nil || !p.deps.guard.IsOff() {
+	if err == nil || !guard.IsOff() {
 		return err
 	}
-	s := p.deps.guard.State()
+	s := guard.State()
 	for _, at := range []time.Time{s.Day, s.Day.Add(-s.Offset)} {
 		if checkTimestamps(bounds, cfg, clock.ToMs(at)) == nil {
 			return nil
@@ -141,8 +141,8 @@ func (m *Manager) AcceptClock() (jump time.Duration) {
 // wakeSchedules makes them look at the clock again.
 func (m *Manager) wakeSchedules() {
 	for _, p := range m.partitions() {
-		if s := p.stage.Load(); s != nil {
-			s.schedule.Wake()
+		if s := p.Schedule(); s != nil {
+			s.Wake()
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -391,7 +390,7 @@ func TestAPartitionThatComesBackPutsOff(t *testing.T) {
 		}
 	}
 	n.idle()
-	n.at(0).goOffline(errors.New("the disk refuses to read"))
+	takeOffline(n.at(0))
 	if n.AcceptClock() != year {
 		t.Fatal("the clock has not jumped")
 	}

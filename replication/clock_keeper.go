@@ -99,9 +99,9 @@ func (k *clockKeeper) tend() bool {
 			return false
 		}
 		if err != nil {
-			k.m.keeper.failed(p, "putting off what was scheduled while the clock was in doubt", err)
+			p.Failed("putting off what was scheduled while the clock was in doubt", err)
 		}
-		if err != nil && !p.closed.Load() {
+		if err != nil && !p.IsClosed() {
 			return false
 		}
 		everywhere = everywhere && err == nil

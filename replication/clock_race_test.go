@@ -136,7 +136,7 @@ func TestAReleaseThatWaitsOverAStepPutsOff(t *testing.T) {
 	n.inTxn(n.headed(5, 0, headers(
 		batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleDelay, "1h")))
 	n.idle()
-	locks, names := n.at(0).names.locks, []topicName{{scheduleName, "reminder-7"}}
+	locks, names := NewProbe(n.at(0)).NameLocks(), []topicName{{kind: scheduleName, id: "reminder-7"}}
 	if !locks.lock(t.Context(), 1, names, nil) {
 		t.Fatal("the name is not free")
 	}
@@ -148,10 +148,12 @@ func TestAReleaseThatWaitsOverAStepPutsOff(t *testing.T) {
 		}
 		ended <- ack
 	}()
-	for waits := false; !waits; runtime.Gosched() {
-		locks.mu.Lock()
-		waits = locks.mu.freed != nil
-		locks.mu.Unlock()
+	// A name is shared within its partition until another one waits for it.
+	impatient, giveUp := context.WithCancel(t.Context())
+	giveUp()
+	for locks.lock(impatient, 1, names, nil) {
+		locks.unlock(names)
+		runtime.Gosched()
 	}
 	if n.AcceptClock() != year {
 		t.Fatal("the clock has not jumped")

@@ -164,7 +164,7 @@ func TestDamagedTransactionIndex(t *testing.T) {
 		}
 		harm := func() {
 			t.Helper()
-			if err := c.harm(n, n.fs.PathJoin(n.part().dir, txnindex.Name)); err != nil {
+			if err := c.harm(n, n.fs.PathJoin(n.folder(), txnindex.Name)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -195,7 +195,7 @@ func TestDamageThatACheckpointFinds(t *testing.T) {
 	if err := n.CheckpointAll(); err != nil {
 		t.Fatal(err)
 	}
-	path := n.fs.PathJoin(n.part().dir, txnindex.Name)
+	path := n.fs.PathJoin(n.folder(), txnindex.Name)
 	data, err := n.fs.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -226,7 +226,7 @@ func TestTransactionsAreInspected(t *testing.T) {
 	if err := n.CheckpointAll(); err != nil {
 		t.Fatal(err)
 	}
-	dir := n.part().dir
+	dir := n.folder()
 	s, err := InspectProducers(n.fs, n.fs.PathJoin(dir, ProducersName))
 	if err != nil || s.AbortedEnd != 6 || len(s.Producers) != 1 || s.Producers[0].TxnFirst != 6 {
 		t.Fatalf("the snapshot says %+v, %v", s, err)
@@ -411,7 +411,7 @@ func TestCompactedTransactionsStayEnded(t *testing.T) {
 	if err != nil || markers > 0 {
 		t.Fatalf("%d markers are left, %v; the test has no point", markers, err)
 	}
-	dir := n.part().dir
+	dir := n.folder()
 	if err := n.Manager.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -25,16 +25,30 @@ func (p *Partition) planCompaction() (plan log.CompactionPlan, due bool) {
 		// What may not be settled yet may not go either; see enforceRetention.
 		Bound:    min(p.LastStable(), p.scheduleMark(visible, p.log)),
 		MinLagMs: cfg.MinCompactionLagMs, MaxLagMs: cfg.MaxCompactionLagMs,
-	}, p.deps.o.Clock.NowFor(delay(cfg.MinCompactionLagMs)))
+	}, p.node.Clock.NowFor(delay(cfg.MinCompactionLagMs)))
 	due = plan.DirtyBytes > 0 && (plan.Overdue || plan.Ratio() > cfg.MinCleanableDirtyRatio)
 	return plan, due
 }
 
+// Pace pays for bytes that a compaction has read or written, by waiting. It reports false if the
+// compaction is to end, which it is at the latest when ended is closed.
+type Pace func(bytes int, ended <-chan struct{}) (goOn bool)
+
+// paced ends a compaction when its pace says so, or the partition is shut.
+func (p *Partition) paced(pace Pace) func(bytes int) error {
+	return func(bytes int) error {
+		if p.closed.Load() || !pace(bytes, p.ended) {
+			return errCompactionEnded
+		}
+		return nil
+	}
+}
+
 // compactionOrder is what a compaction needs to know beside the partition.
 type compactionOrder struct {
-	mapBytes int64
-	pace     func(bytes int, ended <-chan struct{}) error // pacer.wait
-	quit     <-chan struct{}
+	mapBytes int64 // bounds the memory for keys
+	pace     Pace
+	quit     <-chan struct{} // closed when the node stops
 }
 
 // compact removes from the partition log up to an offset, PlanCompaction's, what a later record of
@@ -52,15 +66,10 @@ func (p *Partition) compact(to batch.Offset, o compactionOrder) (progress bool, 
 	}
 	keepMs := p.config.Load().DeleteRetentionMs
 	res, err := p.log.Compact(log.CompactionRequest{
-		To: to, Now: clock.ToMs(p.deps.o.Clock.Now()), DeleteRetentionMs: keepMs,
-		ExpiredBy: p.deps.o.Clock.NowFor(delay(keepMs)),
+		To: to, Now: clock.ToMs(p.node.Clock.Now()), DeleteRetentionMs: keepMs,
+		ExpiredBy: p.node.Clock.NowFor(delay(keepMs)),
 		MapBytes:  o.mapBytes, Producers: p.lastRecords(visible), Aborted: aborted,
-		Pace: func(bytes int) error {
-			if p.closed.Load() {
-				return errCompactionEnded
-			}
-			return o.pace(bytes, p.ended)
-		},
+		Pace: p.paced(o.pace),
 	})
 	if errors.Is(err, errCompactionEnded) {
 		return false, nil

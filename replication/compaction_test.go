@@ -3,6 +3,7 @@ package replication
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -154,8 +155,7 @@ func TestCompactionKeepsWhatTheProducerWindowNeeds(t *testing.T) {
 	if got := n.short(); strings.Contains(got, "from a producer") {
 		t.Fatalf("consumers see %q", got)
 	}
-	p := n.part()
-	path := n.fs.PathJoin(p.dir, producerFile)
+	path := n.fs.PathJoin(n.folder(), producerFile)
 	n.restart()
 	n.wantAck(n.append(b), 0)
 	for _, wipe := range []bool{false, true} {
@@ -356,12 +356,14 @@ func TestCloseEndsACompaction(t *testing.T) {
 	}
 	closed := make(chan error, 1)
 	calls := 0
-	progress, err := p.compact(plan.To, compactionOrder{pace: func(int, <-chan struct{}) error {
+	progress, err := p.compact(plan.To, compactionOrder{pace: func(int, <-chan struct{}) bool {
 		if calls++; calls == 3 {
-			p.shut(ErrClosed) // as close does first
 			go func() { closed <- p.close() }()
+			for !p.IsClosed() {
+				runtime.Gosched()
+			}
 		}
-		return nil
+		return true
 	}})
 	if progress || err != nil {
 		t.Fatalf("progress %v, %v", progress, err)
@@ -401,10 +403,10 @@ func TestPacer(t *testing.T) {
 	manual := clock.NewManual(time.UnixMilli(1_000_000))
 	quit := make(chan struct{})
 	p := &pacer{clock: manual, bytesPerSecond: 1000, quit: quit}
-	if err := p.wait(10, nil); err != nil { // 10 ms: too short to wait for
-		t.Fatal(err)
+	if !p.wait(10, nil) { // 10 ms: too short to wait for
+		t.Fatal("it is not to go on")
 	}
-	done := make(chan error)
+	done := make(chan bool)
 	go func() { done <- p.wait(990, nil) }()
 	manual.WaitArmed(1)
 	manual.Advance(999 * time.Millisecond)
@@ -414,17 +416,17 @@ func TestPacer(t *testing.T) {
 	default:
 	}
 	manual.Advance(time.Millisecond)
-	if err := <-done; err != nil {
-		t.Fatal(err)
+	if !<-done {
+		t.Fatal("it is not to go on after its wait")
 	}
 	go func() { done <- p.wait(1<<30, nil) }()
 	manual.WaitArmed(1)
 	close(quit)
-	if err := <-done; !errors.Is(err, errCompactionEnded) {
-		t.Fatalf("quit gave %v", err)
+	if <-done {
+		t.Fatal("it is to go on after quit")
 	}
 	free := &pacer{clock: manual, quit: make(chan struct{})}
-	if err := free.wait(1<<40, nil); err != nil {
-		t.Fatal(err)
+	if !free.wait(1<<40, nil) {
+		t.Fatal("it is not to go on without a bound")
 	}
 }

@@ -112,7 +112,7 @@ func TestKeylessRecordsAreBounded(t *testing.T) {
 	n.set(metadata.ConfigCleanupPolicy, "compact,delete")
 	_, err := n.try(n.keyed(make([]string, 500)...), nil)
 	var keyless *KeylessError
-	if !errors.As(err, &keyless) || keyless.Count != 500 || len(keyless.Records) != keylessRecordsMax {
+	if !errors.As(err, &keyless) || keyless.Count != 500 || len(keyless.Records) != 100 {
 		t.Fatalf("got %v", err)
 	}
 }
@@ -138,10 +138,10 @@ func TestCompressionLevels(t *testing.T) {
 		text += fmt.Sprintf("user-%d clicked on item-%d; ", rng.IntN(500), rng.IntN(5000))
 	}
 	size := func() int64 {
-		before := n.part().log.Size()
+		before := n.part().Stats().Log.Bytes
 		n.append(n.batch(-1, -1, rec{value: text}))
 		n.idle()
-		return n.part().log.Size() - before
+		return n.part().Stats().Log.Bytes - before
 	}
 	plain := size()
 	for codec, level := range map[string][2]string{"gzip": {"1", "9"}, "zstd": {"1", "22"}, "lz4": {"1", "17"}} {
@@ -260,20 +260,20 @@ func TestIndexInterval(t *testing.T) {
 			n.append(n.batch(-1, -1, rec{value: strings.Repeat("x", 200)}))
 		}
 		n.idle()
-		before := n.part().log.Segments()
-		if err := n.part().log.Roll(); err != nil {
+		before := n.part().Stats().Log.Segments
+		if err := NewProbe(n.part()).Log(visible).Roll(); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.part().checkpoint(); err != nil {
 			t.Fatal(err)
 		}
-		names, err := n.fs.List(n.part().dir)
+		names, err := n.fs.List(n.folder())
 		if err != nil {
 			t.Fatal(err)
 		}
 		names = slices.DeleteFunc(names, func(s string) bool { return !strings.HasSuffix(s, ".index") })
 		slices.Sort(names)
-		info, err := n.fs.Stat(n.fs.PathJoin(n.part().dir, names[before-1]))
+		info, err := n.fs.Stat(n.fs.PathJoin(n.folder(), names[before-1]))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -293,7 +293,7 @@ func TestSegmentConfigs(t *testing.T) {
 		n.clock.Advance(after)
 		n.append(n.batch(-1, -1, rec{value: "a"}))
 		n.idle()
-		return n.part().log.Segments()
+		return n.part().Stats().Log.Segments
 	}
 	if got := grow(0); got != 1 {
 		t.Fatalf("%d segments", got)
@@ -311,8 +311,8 @@ func TestSegmentConfigs(t *testing.T) {
 		t.Fatalf("not compacted: %d segments", got)
 	}
 	n.set(metadata.ConfigCleanupPolicy, "compact")
-	if _, err := n.try(n.keyed("k"), nil); err != nil || n.part().log.Segments() != 3 {
-		t.Fatalf("at max.compaction.lag.ms: %d segments, %v", n.part().log.Segments(), err)
+	if _, err := n.try(n.keyed("k"), nil); err != nil || n.part().Stats().Log.Segments != 3 {
+		t.Fatalf("at max.compaction.lag.ms: %d segments, %v", n.part().Stats().Log.Segments, err)
 	}
 }
 
@@ -337,7 +337,7 @@ func TestConfigsReachAStageThatIsBeingMade(t *testing.T) {
 		n.append(n.batch(-1, -1, rec{value: strings.Repeat("x", 5000), delay: at(1 << 30)}))
 	}
 	n.idle()
-	if got := n.part().stage.Load().log.Segments(); got != 1 || changed == 0 {
+	if got := n.part().Stats().Staging.Segments; got != 1 || changed == 0 {
 		t.Errorf("%d segments of 50 kB; the limit was raised to 1 MB, %d times", got, changed)
 	}
 	if err := n.Close(); err != nil {
@@ -355,7 +355,7 @@ func TestSegmentJitter(t *testing.T) {
 	for range 400 {
 		n.append(n.batch(-1, -1, rec{value: "a"}))
 		n.idle()
-		if now := n.part().log.Segments(); now > segments {
+		if now := n.part().Stats().Log.Segments; now > segments {
 			if age > 1000 || age < 100 {
 				t.Fatalf("a segment was sealed at the age of %d ms", age)
 			}
@@ -484,13 +484,13 @@ func TestDeleteRetention(t *testing.T) {
 func TestRetentionBytes(t *testing.T) {
 	n := startNode(t)
 	n.fill(10)
-	size := n.part().log.Size()
+	size := n.part().Stats().Log.Bytes
 	retain := func(bytes string) int64 {
 		n.set(metadata.ConfigRetentionBytes, bytes)
 		if err := n.Retain(); err != nil {
 			t.Fatal(err)
 		}
-		return n.part().log.Size()
+		return n.part().Stats().Log.Bytes
 	}
 	for _, all := range []string{"", "-1", "-77", "1000000"} {
 		if got := retain(all); got != size {
@@ -500,8 +500,8 @@ func TestRetentionBytes(t *testing.T) {
 	if got := retain("50000"); got < 50_000 || got >= 50_000+17_000 {
 		t.Errorf("retention.bytes=50000 keeps %d bytes in segments of 16 KiB", got)
 	}
-	if retain("0"); n.part().log.Segments() != 1 {
-		t.Errorf("retention.bytes=0 keeps %d segments", n.part().log.Segments())
+	if retain("0"); n.part().Stats().Log.Segments != 1 {
+		t.Errorf("retention.bytes=0 keeps %d segments", n.part().Stats().Log.Segments)
 	}
 }
 
@@ -511,12 +511,12 @@ func TestSegmentBytes(t *testing.T) {
 	n.set(metadata.ConfigInternalSegmentBytes, "")
 	n.set(metadata.ConfigSegmentBytes, "1048576")
 	grow := func() int {
-		before := n.part().log.Segments()
+		before := n.part().Stats().Log.Segments
 		for range 30 {
 			n.append(n.batch(-1, -1, rec{value: strings.Repeat("x", 100_000)}))
 		}
 		n.idle()
-		return n.part().log.Segments() - before
+		return n.part().Stats().Log.Segments - before
 	}
 	if got := grow(); got != 2 {
 		t.Errorf("3 MB began %d more segments of 1 MiB, want 2", got)

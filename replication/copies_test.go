@@ -227,10 +227,10 @@ func TestMessageIDsFromBeforeAcceptedHeadersCount(t *testing.T) {
 	old := n.known("a", "b")
 	old.SetAttributes(old.Attributes() | batch.AttrMessageIDs)
 	old.SealCRC()
-	if _, _, err := n.part().log.Append(old, 1); err != nil {
+	if _, _, err := NewProbe(n.part()).Log(visible).Append(old, 1); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.part().log.Flush(); err != nil {
+	if _, err := NewProbe(n.part()).Log(visible).Flush(); err != nil {
 		t.Fatal(err)
 	}
 	n.loseIndex()

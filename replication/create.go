@@ -160,7 +160,7 @@ func (m *Manager) checkLimit(image *metadata.Image, plans ...topicPlan) error {
 func (m *Manager) openCreated(t *metadata.Topic) error {
 	names := newTopicNames()
 	slots, offline := m.openEmpty(t, 0, names)
-	names.open(slots)
+	introduce(slots)
 	m.mu.Lock()
 	m.mu.tally.admit(t)
 	m.mu.slots[t.ID] = slots
@@ -177,7 +177,7 @@ func (m *Manager) openEmpty(
 	// start.
 	slots = make([]slot, len(t.Partitions)-first)
 	for i := range slots {
-		slots[i] = m.openSlot(t, int32(first+i), openSpec{names: names, empty: true})
+		slots[i] = m.openSlot(t, int32(first+i), Spec{Siblings: names, Empty: true})
 		switch reason := slots[i].offline; {
 		case reason == nil:
 		case passes(reason):

@@ -15,7 +15,7 @@ func TestDefaultsOfTopics(t *testing.T) {
 			return map[string]*string{name: value}, nil
 		}, false)
 	}
-	retention := func() int64 { return n.at(1).config.Load().RetentionMs }
+	retention := func() int64 { return n.at(1).Config().RetentionMs }
 	own := retention()
 	five := "5000"
 	if err := set(metadata.ConfigRetentionMs, &five); err != nil || retention() != 5000 {
@@ -64,7 +64,7 @@ func TestADefaultThatDoesNotGoWithATopic(t *testing.T) {
 	}
 	seven := map[string]*string{metadata.ConfigRetentionMs: new("7000")}
 	err = n.ChangeDefaults(func(map[string]string) (map[string]*string, error) { return seven, nil }, false)
-	if err != nil || n.at(0).config.Load().RetentionMs != 7000 {
+	if err != nil || n.at(0).Config().RetentionMs != 7000 {
 		t.Errorf("another default: %v", err)
 	}
 	if err := n.SetConfigs(n.topic.ID, seven); err != nil {

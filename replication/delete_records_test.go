@@ -32,9 +32,9 @@ func TestDeleteRecordsSurvivesPowerLoss(t *testing.T) {
 		n.append(n.batch(-1, -1, rec{value: large}, rec{value: fmt.Sprint(i)}))
 	}
 	n.idle()
-	before := n.part().log.Segments()
+	before := n.part().Stats().Log.Segments
 	n.deleteBelow(9, 9) // in the middle of a batch
-	if got := n.part().log.Segments(); got >= before {
+	if got := n.part().Stats().Log.Segments; got >= before {
 		t.Fatalf("%d segments, before %d", got, before)
 	}
 	n.powerCut()
@@ -106,7 +106,7 @@ func TestDeleteRecordsSettles(t *testing.T) {
 		t.Fatalf("the log ends at %d", end)
 	}
 	n.deleteBelow(4, 4)
-	if got := n.part().stage.Load().schedule.SettledTo(); got != end {
+	if got := n.part().Schedule().SettledTo(); got != end {
 		t.Fatalf("settled to %d, the batch ends at %d", got, end)
 	}
 	n.deleteBelow(BeforeHighWatermark, end)
@@ -235,7 +235,7 @@ func TestLogDirNamesWhatIsOffline(t *testing.T) {
 	if got := n.LogDir(all).Partitions[0]; got.Bytes <= before.Partitions[0].Bytes {
 		t.Fatalf("staged bytes do not count: %+v", got)
 	}
-	n.part().goOffline(&log.CorruptError{File: "x", Err: batch.ErrCorrupt})
+	takeOffline(n.part())
 	only := n.LogDir(func(topic string, _ int32) bool { return topic == "t" })
 	if len(only.Partitions) != 1 || only.Partitions[0].Offline == nil || only.Partitions[0].Bytes != -1 ||
 		!strings.HasPrefix(only.Partitions[0].Path, "/data/topics/") {

@@ -64,7 +64,7 @@ func (n *node) produceUntilGone(id metadata.TopicID, index int32) {
 		if _, err := p.Append(context.Background(), b, AppendOptions{}); err != nil {
 			return
 		}
-		p.deps.tidy(p)
+		n.node.WantCheckpoint(p)
 	}
 }
 

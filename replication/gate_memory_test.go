@@ -19,7 +19,7 @@ func TestADeliveryNeedsNoReservation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.deps.buffers = small // nothing undrained in it: only reservations count
+	n.node.Buffers = small // nothing undrained in it: only reservations count
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	appended := make(chan error, 1)

@@ -30,10 +30,7 @@ func (n *node) append(b batch.Batch) *Ack {
 			}
 			return a.ack
 		default:
-			p.mu.Lock()
-			isWaiting := p.mu.progress != nil
-			p.mu.Unlock()
-			if isWaiting {
+			if NewProbe(p).IsWaitedFor() {
 				n.idle()
 			}
 			runtime.Gosched()

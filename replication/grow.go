@@ -43,7 +43,7 @@ func (m *Manager) AddPartitions(
 		return nil, err
 	}
 	defer release()
-	if err := names.solo.end(ctx); err != nil {
+	if err := names.endSolo(ctx); err != nil {
 		return nil, fmt.Errorf("wait for what is on its way to the topic: %w", err)
 	}
 	m.admin.Lock()
@@ -163,7 +163,7 @@ func (m *Manager) openMore(t *metadata.Topic, first int) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	copy(slots, m.mu.slots[t.ID]) // One may have gone offline meanwhile.
-	names.open(slots)
+	introduce(slots)
 	m.mu.slots[t.ID] = slots
 	return offline
 }
@@ -187,8 +187,8 @@ func (m *Manager) partitionsOf(t *metadata.Topic) []*Partition {
 // later. The next start does it if a crash or a full disk keeps it from that.
 func (m *Manager) pauseNewcomers(all, newcomers []*Partition) {
 	paused := slices.ContainsFunc(all, func(p *Partition) bool {
-		s := p.stage.Load()
-		return s != nil && s.schedule.IsPaused()
+		s := p.Schedule()
+		return s != nil && s.IsPaused()
 	})
 	if !paused {
 		return
@@ -196,7 +196,7 @@ func (m *Manager) pauseNewcomers(all, newcomers []*Partition) {
 	ctx, cancel := context.WithTimeout(context.Background(), newcomersMax)
 	defer cancel()
 	for _, p := range newcomers {
-		if p.stage.Load() != nil {
+		if p.Schedule() != nil {
 			continue
 		}
 		if err := p.pause(ctx, true); err != nil {

@@ -73,14 +73,14 @@ func TestNewPartitionsOfAPausedTopicArePaused(t *testing.T) {
 // nobody else.
 func TestAGrowthWaitsForNamesThatAreNotLocked(t *testing.T) {
 	n := startWide(t, 1)
-	onItsWay := n.at(0).names.begin()
+	onItsWay := NewProbe(n.at(0)).BeginBatch()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	spec := GrowSpec{ID: n.topic.ID, Partitions: 2}
 	if _, err := n.AddPartitions(ctx, spec, false); !errors.Is(err, context.Canceled) {
 		t.Fatalf("AddPartitions = %v", err)
 	}
-	n.at(0).names.begin()() // It locks its names, and is not waited for.
+	NewProbe(n.at(0)).BeginBatch()() // It locks its names, and is not waited for.
 	onItsWay()
 	n.grow(2)
 }

@@ -138,7 +138,7 @@ const releaseMax = 2 * time.Second
 // their times from now on. Wherever it is cut off, the next call goes on: a coordinator repeats its
 // marker until it is answered.
 func (p *Partition) release(m TxnMarker) error {
-	return p.releaseWhile(m.ProducerID, p.deps.o.Clock.Elapsed(), func(batch.Batch) (bool, error) {
+	return p.releaseWhile(m.ProducerID, p.node.Clock.Elapsed(), func(batch.Batch) (bool, error) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		return true, p.mu.window.judgeMarker(m)
@@ -163,7 +163,7 @@ func (p *Partition) releaseWhile(
 		if ok, err := isMeant(held); !ok || err != nil {
 			return err
 		}
-		if p.deps.o.Clock.Elapsed()-began > releaseMax {
+		if p.node.Clock.Elapsed()-began > releaseMax {
 			return fmt.Errorf("%w: %d batches of producer %d are staged in partition %s; repeat the marker",
 				ErrReleasing, released, id, p.Name())
 		}
@@ -181,9 +181,9 @@ func (p *Partition) releaseWhile(
 // has to be tried again.
 func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, released int) error {
 	defer p.names.begin()()
-	now, line := p.deps.guard.Stamp()
+	now, line := p.node.Clock.Stamp()
 	r, unlock, err := p.releaseNamed(base, timer.Commit{
-		Now: now, Released: released, Line: line, Late: p.deps.guard.Late,
+		Now: now, Released: released, Line: line, Late: p.node.Clock.Late,
 	})
 	if err != nil {
 		return err
@@ -198,7 +198,7 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 		at, _, ok := p.mu.window.held.next(id)
 		// The clock may have stepped while this waited for names or memory. Then what it would have
 		// brought forward was put off already, but for this batch: it is made anew.
-		_, lineNow := p.deps.guard.Stamp()
+		_, lineNow := p.node.Clock.Stamp()
 		return ok && at == base && lineNow == line
 	}
 	_, err = sink{p}.append(staging, r.batch, isNext, func(base, end batch.Offset) {
@@ -207,7 +207,7 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 		p.mu.arriving.add(end, r.info.Waits())
 		p.noteDoubtedLocked(&r.info)
 		if len(r.ids) > 0 {
-			p.noteIDsLocked(r.ids, staging, base, end, clock.ToMs(p.deps.o.Clock.Now()))
+			p.noteIDsLocked(r.ids, staging, base, end, clock.ToMs(p.node.Clock.Now()))
 		}
 		if r.info.Elsewhere {
 			p.tellLaterLocked(r.batch, base, waiting{need: end, ack: newAck(AppendResult{})})

@@ -111,7 +111,7 @@ func TestHeldHistories(t *testing.T) {
 		h.check()
 		h.checkAll()
 		parted += h.parted
-		dir := h.part().dir
+		dir := h.folder()
 		h.must(h.Manager.Close())
 		_, err := VerifyPartition(dir, PartitionVerifyOptions{
 			FS: h.fs, OnFinding: func(f log.Finding) {
@@ -232,7 +232,7 @@ func (h *heldHistory) step() {
 
 // powerFailed starts from what the disk has, perhaps without what can be made anew from the logs.
 func (h *heldHistory) powerFailed(crash *vfs.Crash) {
-	dir := h.part().dir
+	dir := h.folder()
 	err := h.Manager.Close() // of the dead process: its files are those of the old file system
 	if h.mode == log.Periodic {
 		h.must(err) // A power cut would take what was answered.

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -62,7 +63,7 @@ func TestATransactionNamesInItsOrder(t *testing.T) {
 			}
 			if cut := rng.Perm(partitions)[:rng.IntN(partitions)]; len(cut) > 0 {
 				n.commitIn(cut...)
-				if err := n.at(int32(cut[0])).flushLogs(); err != nil {
+				if err := n.flushBoth(int32(cut[0])); err != nil {
 					t.Fatal(err)
 				}
 				n.powerCut()
@@ -89,8 +90,8 @@ func TestATransactionNamesInItsOrder(t *testing.T) {
 
 func TestATransactionWithTooManyNamesKeepsItsOrder(t *testing.T) {
 	n := startWide(t, 2)
-	n.at(1).mu.window.held.names = heldNamesMax
 	n.heldIn(1, 0, batch.HeaderScheduleCancel, "r")
+	NewProbe(n.at(1)).Window().held.name(5, make([]uint64, 1<<20))
 	n.heldIn(0, 0, batch.HeaderScheduleID, "r", batch.HeaderScheduleDelay, "1m")
 	n.commitIn(0, 1)
 	n.idle()
@@ -110,4 +111,10 @@ func TestACancelInATransactionSaysThatNothingWaits(t *testing.T) {
 			t.Errorf("the cancel of %s has the notes %q", id, notes)
 		}
 	}
+}
+
+// flushBoth makes the logs of one partition durable, and those of no other.
+func (n *node) flushBoth(index int32) error {
+	probe := NewProbe(n.at(index))
+	return errors.Join(probe.Flush(visible), probe.Flush(staging))
 }

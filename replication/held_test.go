@@ -251,9 +251,7 @@ func TestWhoHoldsIsRemembered(t *testing.T) {
 	}
 	n.idle()
 	n.clock.Advance(25 * time.Hour)
-	w := n.part().mu.window
-	w.expire(clock.ToMs(n.clock.Now()))
-	w.forgetIdlest(1)
+	NewProbe(n.part()).Window().expire(clock.ToMs(n.clock.Now()))
 	n.inTxn(parted)
 	n.end(5, 0, true)
 	n.idle()
@@ -263,11 +261,9 @@ func TestWhoHoldsIsRemembered(t *testing.T) {
 // flushOne makes one of the two logs durable.
 func (n *node) flushOne(kind logKind) {
 	n.t.Helper()
-	l := n.part().logOf(kind)
-	if _, err := l.Flush(); err != nil {
+	if err := NewProbe(n.part()).Flush(kind); err != nil {
 		n.t.Fatal(err)
 	}
-	n.part().flushed(kind, l.FlushedEnd())
 }
 
 // TestACommitThatWasCutOff: the coordinator repeats its marker, and what was staged before is not
@@ -278,9 +274,8 @@ func TestACommitThatWasCutOff(t *testing.T) {
 	n.inTxn(n.txn(5, 0, 2, rec{"c", at(0)}))
 	n.inTxn(n.txn(5, 0, 3, rec{"d", at(0)}))
 	n.idle()
-	for released := range 2 {
-		base, _, _ := n.part().mu.window.held.next(5)
-		if err := n.part().releaseBatch(5, base, released); err != nil {
+	for range 2 {
+		if err := NewProbe(n.part()).ReleaseNext(5); err != nil {
 			t.Fatal(err)
 		}
 		n.idle()
@@ -408,7 +403,7 @@ func TestALargeCommitGoesOn(t *testing.T) {
 	}
 	n.restart()
 	hurried := &hurriedClock{Manual: n.clock}
-	n.part().deps.o.Clock = hurried
+	n.node.Clock = clock.NewGuard(hurried, clock.GuardOptions{})
 	marker := TxnMarker{ProducerID: 5, Commit: true}
 	repeats := 0
 	for {

@@ -172,7 +172,7 @@ func (k *housekeeper) checkpoints() {
 	k.mu.Unlock()
 	for p := range wanted {
 		if err := p.checkpoint(); err != nil {
-			k.failed(p, "checkpoint", err)
+			p.Failed("checkpoint", err)
 		}
 	}
 	if len(wanted) == 0 {
@@ -208,20 +208,7 @@ func (k *housekeeper) retention() {
 		default:
 		}
 		if err := p.enforceRetention(k.quit); err != nil {
-			k.failed(p, "retention", err)
+			p.Failed("retention", err)
 		}
 	}
-}
-
-// failed sorts an error: a full disk passes, damage takes the partition offline, and what is left
-// is a fault of the data directory.
-func (k *housekeeper) failed(p *Partition, what string, err error) {
-	if p.closed.Load() {
-		return
-	}
-	if passes(err) {
-		p.logger().Warn(what+" was put off", zap.Error(err))
-		return
-	}
-	p.scheduleFailed(err)
 }

@@ -47,7 +47,7 @@ func TestTailsOfAllPartitionsAreBounded(t *testing.T) {
 	k.wantLongest()
 	var wanted []int32
 	for p := range k.mu.wanted {
-		wanted = append(wanted, p.index)
+		wanted = append(wanted, p.Index())
 	}
 	slices.Sort(wanted)
 	if !slices.Equal(wanted, []int32{3, 4}) {
@@ -122,7 +122,7 @@ func TestHousekeepingClosesHandles(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := n.part()
-	logs := []*log.Log{p.log, p.stage.Load().log}
+	logs := []*log.Log{NewProbe(p).Log(visible), NewProbe(p).Log(staging)}
 	for _, l := range logs {
 		if _, err := l.Read(nil, log.ReadRequest{Bound: l.End(), MaxBytes: 1 << 30}); err != nil {
 			t.Fatal(err)

@@ -18,10 +18,8 @@ func (m *Manager) CheckIndex(scratch string) (err error) {
 	}
 	defer func() { err = errors.Join(err, index.Close(), m.o.FS.RemoveAll(scratch)) }()
 	for _, p := range m.partitions() {
-		if s := p.stage.Load(); s != nil {
-			if err := p.checkIndex(s, index); err != nil {
-				return fmt.Errorf("index of partition %s: %w", p.Name(), err)
-			}
+		if err := p.checkIndex(index); err != nil {
+			return fmt.Errorf("index of partition %s: %w", p.Name(), err)
 		}
 	}
 	return nil
@@ -36,10 +34,16 @@ func (noSink) Deliver(batch.Batch, func() bool) (batch.Offset, error) { return 0
 // Command always fails.
 func (noSink) Command(batch.Batch) (batch.Offset, error) { return 0, ErrClosed }
 
-func (p *Partition) checkIndex(s *stage, scratch timer.Index) error {
+// checkIndex rebuilds the schedule's index from the two logs, in a scratch one, and compares it with
+// the one that was kept step by step. Only for a Manual node that is idle.
+func (p *Partition) checkIndex(scratch timer.Index) error {
+	s := p.stage.Load()
+	if s == nil {
+		return nil
+	}
 	rebuilt, err := timer.Open(timer.Options{
 		Partition: timer.PartitionNumber(p.number), Staging: s.log, Visible: p.log,
-		Index: scratch, Clock: p.deps.o.Clock, Sink: noSink{}, Manual: true,
+		Index: scratch, Clock: p.node.Clock, Sink: noSink{}, Manual: true,
 	})
 	if err != nil {
 		return err

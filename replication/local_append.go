@@ -24,7 +24,7 @@ func (p *Partition) AppendLocalTxn(b batch.Batch, guard TxnGuard) (*Ack, error) 
 		return p.mu.window.judgeBegin(b, guard, false)
 	}
 	return p.appendLocal(b, &localAppend{judge: judge, noted: func(base, end batch.Offset) {
-		p.mu.window.acceptLocal(b, end, clock.ToMs(p.deps.o.Clock.Now()))
+		p.mu.window.acceptLocal(b, end, clock.ToMs(p.node.Clock.Now()))
 		p.beginLocked(b.ProducerID(), base)
 	}})
 }

@@ -47,6 +47,19 @@ func (s slot) isMissing() bool {
 	return s.partition == nil && s.offline != nil && passes(s.offline)
 }
 
+// introduce tells the partitions of a topic, which are in these slots, of each other.
+func introduce(slots []slot) {
+	parts := make([]*Partition, len(slots))
+	var missing *OfflineError
+	for i, s := range slots {
+		parts[i] = s.partition
+		if s.isMissing() {
+			missing = s.offline
+		}
+	}
+	slots[0].names.set(parts, missing)
+}
+
 // Manager owns a data directory: its lock, its metadata, its partitions, the group commit over
 // their logs and the schedule index under them.
 type Manager struct {
@@ -57,7 +70,7 @@ type Manager struct {
 	journal   *journal.Journal // nil in periodic mode
 	buffers   *log.Buffers     // nil in periodic mode
 	committer *log.Committer
-	deps      *partitionDeps
+	node      *Node
 	failOnce  sync.Once
 	image     atomic.Pointer[metadata.Image] // what is open and may be shown; stored under admin
 	guard     *clock.Guard                   // o.Clock from Open on
@@ -143,13 +156,7 @@ func (m *Manager) open() error {
 	m.saver = newWorker(m, "saving message ids", (*Partition).saveIDs)
 	m.teller = newWorker(m, "telling other partitions of an id", (*Partition).tellWanted)
 	m.reopener = newReopener(m)
-	m.deps = &partitionDeps{
-		o: &m.o, committer: m.committer, index: m.index, journal: m.journal, buffers: m.buffers,
-		failed: m.fail, offline: m.takeOffline, configOf: m.configOf,
-		tidy: m.keeper.wantCheckpoint, touched: m.keeper.noteTouched, tail: m.keeper.noteTail,
-		saveIDs: m.saver.want, tell: m.teller.want,
-		guard: m.guard, inflating: newInflating(),
-	}
+	m.node = m.forPartitions()
 	if err := m.makeTopicsDir(); err != nil {
 		return err
 	}
@@ -178,6 +185,22 @@ func (m *Manager) open() error {
 	m.reopener.start()
 	m.opened = true
 	return nil
+}
+
+// forPartitions returns what the partitions share. The journal, the index and the goroutines that
+// serve partitions are there by now.
+func (m *Manager) forPartitions() *Node {
+	return &Node{
+		FS: m.o.FS, Clock: m.guard, Logger: m.o.Logger,
+		FsyncMode: m.o.FsyncMode, SegmentBytes: m.o.SegmentBytes, DedupTTL: m.o.DedupTTL,
+		TickMs: m.o.TickMs, WheelSize: m.o.WheelSize, Manual: m.o.Manual,
+		Committer: m.committer, Journal: m.journal, Buffers: m.buffers, Index: m.index,
+		Validator: NewValidator(),
+		OnFailure: m.fail, OnOffline: m.takeOffline,
+		OnTouched: m.keeper.noteTouched, OnTail: m.keeper.noteTail,
+		WantCheckpoint: m.keeper.wantCheckpoint,
+		WantIDsSaved:   m.saver.want, WantTelling: m.teller.want,
+	}
 }
 
 // beginEpoch gives the cluster an id at the very first start, and raises the leader epoch of every
@@ -246,9 +269,8 @@ func (m *Manager) openTopics() {
 	if m.o.Manual {
 		group.SetLimit(1)
 	}
-	names := make([]*topicNames, len(topics))
-	for i, t := range topics {
-		names[i] = newTopicNames()
+	for _, t := range topics {
+		names := newTopicNames()
 		slots := make([]slot, len(t.Partitions))
 		m.mu.Lock()
 		m.mu.slots[t.ID] = slots
@@ -256,7 +278,8 @@ func (m *Manager) openTopics() {
 		for j := range t.Partitions {
 			group.Go(func() error {
 				read := &partitionRead{all: progress}
-				one := m.openSlot(t, int32(j), openSpec{read: read, names: names[i], settled: m.settled})
+				spec := Spec{Siblings: names, Settled: m.settled, OnRead: read.note}
+				one := m.openSlot(t, int32(j), spec)
 				m.mu.Lock() // one that was opened before may already be going offline
 				slots[j] = one
 				m.mu.Unlock()
@@ -268,8 +291,8 @@ func (m *Manager) openTopics() {
 	_ = group.Wait() // a partition that cannot be opened is offline, which is no error here
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	for i, t := range topics {
-		names[i].open(m.mu.slots[t.ID])
+	for _, t := range topics {
+		introduce(m.mu.slots[t.ID])
 	}
 }
 
@@ -278,14 +301,8 @@ func (m *Manager) openTopics() {
 // goes on behind the start.
 func (m *Manager) tellAgain(partitions ...*Partition) {
 	for _, p := range partitions {
-		p.mu.Lock()
-		untold := len(p.mu.untold) > 0
-		p.mu.Unlock()
-		if !untold {
-			continue
-		}
-		if err := p.tellOthers(nil); err != nil {
-			m.keeper.failed(p, m.teller.what, err)
+		if err := p.TellAtStart(); err != nil {
+			p.Failed(m.teller.what, err)
 			m.teller.want(p)
 		}
 	}
@@ -306,34 +323,27 @@ func (m *Manager) indexFailure() error {
 	return nil
 }
 
-// openSpec goes with a partition that is opened.
-type openSpec struct {
-	read  *partitionRead // counts what is read; nil counts nothing
-	names *topicNames
-	// empty says that there is nothing in the partition's folder: it was never used.
-	empty bool
-	// settled says that an earlier life has closed its logs, and nobody has opened them since.
-	settled bool
-}
-
-func (m *Manager) openSlot(t *metadata.Topic, index int32, o openSpec) slot {
-	dir := m.partitionDir(t.ID, index)
+// openSlot opens a partition of a topic. Of spec it fills in what the metadata says.
+func (m *Manager) openSlot(t *metadata.Topic, index int32, spec Spec) slot {
+	spec.Topic, spec.Index, spec.Meta = t.Name, index, t.Partitions[index]
+	spec.Dir = m.partitionDir(t.ID, index)
 	var err error
-	if !o.empty {
-		o.empty, err = m.lookIntoFolder(dir)
+	if !spec.Empty {
+		spec.Empty, err = m.lookIntoFolder(spec.Dir)
 	}
 	var p *Partition
 	if err == nil {
-		p, err = openPartition(m.deps, partitionSpec{topic: t, index: index, dir: dir, openSpec: o})
+		spec.Config = m.configOf(t)
+		p, err = openPartition(m.node, spec)
 	}
 	if err == nil {
-		return slot{partition: p, names: o.names}
+		return slot{partition: p, names: spec.Siblings}
 	}
 	name := fmt.Sprintf("%s-%d", t.Name, index)
 	if !passes(err) { // of the others the reopener tells, once for all
 		m.o.Logger.Error("partition is offline", zap.String("partition", name), zap.Error(err))
 	}
-	return slot{offline: &OfflineError{Partition: name, Err: err}, names: o.names}
+	return slot{offline: &OfflineError{Partition: name, Err: err}, names: spec.Siblings}
 }
 
 // lookIntoFolder says whether a partition's folder is empty: then it was never used. Folders are
@@ -411,10 +421,7 @@ func (m *Manager) hasOffline() bool {
 
 // takeOffline takes a partition out of service after damage was found in it.
 func (m *Manager) takeOffline(p *Partition) {
-	p.mu.Lock()
-	var reason *OfflineError
-	errors.As(p.mu.closed, &reason)
-	p.mu.Unlock()
+	reason := p.Offline()
 	if reason == nil {
 		return // It was closed before.
 	}

@@ -86,7 +86,7 @@ func (p *Partition) askIDs(ctx context.Context, q *dedup.Question) error {
 
 // awaitIDRoom waits while as many message ids are in memory as may be.
 func (p *Partition) awaitIDRoom(ctx context.Context) error {
-	if p.deps.o.Manual { // nobody else does it
+	if p.node.Manual { // nobody else does it
 		if err := p.saveIDs(nil); err != nil {
 			return p.scheduleError(err)
 		}
@@ -96,7 +96,7 @@ func (p *Partition) awaitIDRoom(ctx context.Context) error {
 		if saved == nil {
 			return nil
 		}
-		p.deps.saveIDs(p)
+		p.node.WantIDsSaved(p)
 		select {
 		case <-saved:
 		case <-ctx.Done():
@@ -150,9 +150,9 @@ func (p *Partition) durableEnds() (ends dedup.Ends) {
 func (p *Partition) judgeIDsLocked(
 	ctx context.Context, id batch.ProducerID, how *produced,
 ) (again bool, err error) {
-	how.judged = clock.ToMs(p.deps.o.Clock.Now())
+	how.judged = clock.ToMs(p.node.Clock.Now())
 	ttlMs := how.cfg.DedupTTLMs
-	v := p.ids.Judge(how.ids, id, p.deps.o.Clock.NowFor(delay(ttlMs)), ttlMs)
+	v := p.ids.Judge(how.ids, id, p.node.Clock.NowFor(delay(ttlMs)), ttlMs)
 	if v.Claimed != "" {
 		p.mu.Unlock()
 		return false, p.claimed(v.Claimed)
@@ -191,7 +191,7 @@ func (p *Partition) noteIDsLocked(
 ) {
 	if p.ids.Note(ids, dedup.Log(kind), end, now) {
 		p.ids.Seal(dedup.Ends(p.endsLocked()))
-		p.deps.saveIDs(p)
+		p.node.WantIDsSaved(p)
 	}
 	p.mu.idsFrom[kind] = min(p.mu.idsFrom[kind], base)
 }
@@ -205,19 +205,28 @@ func (p *Partition) endsLocked() (ends [2]batch.Offset) {
 	return ends
 }
 
+// IDsIndexed returns up to where the index has the message ids of the partition log, if it has any.
+func (p *Partition) IDsIndexed() (end batch.Offset, ok bool) {
+	ends, ok := p.ids.Remembered()
+	return ends[visible], ok
+}
+
+// NoteIDsFlushed takes what IDsIndexed had returned before the index was made durable.
+func (p *Partition) NoteIDsFlushed(end batch.Offset) { p.idsFlushed.Store(int64(end)) }
+
 // flushIndex makes the index durable, and notes which message ids are in it.
 func (m *Manager) flushIndex() error {
 	known := map[*Partition]batch.Offset{}
 	for _, p := range m.partitions() {
-		if ends, ok := p.ids.Remembered(); ok {
-			known[p] = ends[visible]
+		if end, ok := p.IDsIndexed(); ok {
+			known[p] = end
 		}
 	}
 	if err := m.index.Flush(); err != nil {
 		return err
 	}
 	for p, end := range known {
-		p.idsFlushed.Store(int64(end))
+		p.NoteIDsFlushed(end)
 	}
 	return nil
 }
@@ -343,7 +352,7 @@ func (p *Partition) eachBatchWithIDs(
 // sweepIDs forgets message ids that do not count any more, if it is time.
 func (p *Partition) sweepIDs(quit <-chan struct{}) error {
 	ttlMs := p.config.Load().DedupTTLMs
-	now := p.deps.o.Clock.NowFor(delay(ttlMs))
+	now := p.node.Clock.NowFor(delay(ttlMs))
 	for more := p.ids.SweepDue(now, ttlMs); more; {
 		select {
 		case <-quit:

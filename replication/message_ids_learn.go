@@ -22,7 +22,7 @@ const noIDs batch.Offset = math.MaxInt64
 // tails, and everything after a loss of the index.
 func (p *Partition) learnIDs(r *windowReplay, stagingLog *log.Log) error {
 	var err error
-	annex := p.deps.index.Annex(timer.PartitionNumber(p.number))
+	annex := p.node.Index.Annex(timer.PartitionNumber(p.number))
 	if p.ids, err = dedup.Open(idStore{annex}); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (p *Partition) learnIDs(r *windowReplay, stagingLog *log.Log) error {
 		return err
 	}
 	// A crash after the logs have grown again would bring the old ids back, no longer ahead.
-	return p.deps.index.Flush()
+	return p.node.Index.Flush()
 }
 
 // idLearner reads message ids from the two logs.
@@ -122,8 +122,8 @@ type idTimes struct {
 func (p *Partition) idTimesLocked() idTimes {
 	ttlMs := p.config.Load().DedupTTLMs
 	return idTimes{
-		milestones: slices.Clone(p.mu.milestones), now: clock.ToMs(p.deps.o.Clock.Now()),
-		agedBy: p.deps.o.Clock.NowFor(delay(ttlMs)), ttlMs: ttlMs,
+		milestones: slices.Clone(p.mu.milestones), now: clock.ToMs(p.node.Clock.Now()),
+		agedBy: p.node.Clock.NowFor(delay(ttlMs)), ttlMs: ttlMs,
 	}
 }
 
@@ -143,7 +143,7 @@ func (p *Partition) milestonesLocked(end batch.Offset) dedup.Milestones {
 		return nil
 	}
 	// The clock may have been set back since an id was appended.
-	now := max(clock.ToMs(p.deps.o.Clock.Now()), p.ids.Stats().LatestMs)
+	now := max(clock.ToMs(p.node.Clock.Now()), p.ids.Stats().LatestMs)
 	p.mu.milestones = p.mu.milestones.Add(end, now, p.config.Load().DedupTTLMs)
 	return p.mu.milestones
 }

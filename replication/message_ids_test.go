@@ -275,7 +275,7 @@ func TestMessageIDsExpire(t *testing.T) {
 			n.SweepIDs()
 		}
 	}
-	if s := n.part().ids.Stats(); s.IDs > 12 || s.IDs == 0 {
+	if s := n.part().Stats().MessageIDs; s.IDs > 12 || s.IDs == 0 {
 		t.Errorf("%d ids are remembered, of which 10 count", s.IDs)
 	}
 }
@@ -338,7 +338,7 @@ func TestABatchOfVeryManyMessageIDs(t *testing.T) {
 			continue
 		}
 		var bad *batch.RecordError
-		if !errors.As(err, &bad) || bad.Index != dedup.BatchMax+1 || !errors.Is(err, errTooManyIDs) {
+		if !errors.As(err, &bad) || bad.Index != dedup.BatchMax+1 || !strings.Contains(err.Error(), "at most") {
 			t.Errorf("%d ids: %v", count, err)
 		}
 	}

@@ -99,18 +99,18 @@ func (m *Manager) Metrics() Metrics {
 		s.Journal = m.journal.Stats()
 	}
 	topics, others := m.topicParts(&s)
-	c := census{now: s.Clock.Now, left: metricsScanMax, most: histogramScanMax}
+	c := newCensus(s.Clock.Now, metricsScanMax, histogramScanMax)
 	for _, t := range topics {
 		for _, p := range t.parts {
-			c.expect(p.stage.Load())
+			c.expect(p.Schedule())
 		}
 	}
 	for _, t := range topics {
 		one := TopicMetrics{Topic: t.topic.Name, Traffic: t.gone}
 		for _, p := range t.parts {
-			p.addMetrics(&s, &one)
+			addMetrics(&s, &one, p)
 			// Without an index there is nothing to count; what is wrong with it is said elsewhere.
-			_ = c.take(p.stage.Load(), &one.Due)
+			_ = c.take(p.Schedule(), &one.Due)
 		}
 		if t.own {
 			s.Topics = append(s.Topics, one)
@@ -122,9 +122,8 @@ func (m *Manager) Metrics() Metrics {
 		s.Topics = append(s.Topics, others)
 	}
 	s.Pending = s.Schedules.Pending
-	s.RefusedInvalid = m.deps.refused.invalid.Load()
-	s.RefusedLimit = m.deps.refused.limit.Load()
-	s.NextDue, s.HasNextDue = c.first, c.hasFirst
+	s.RefusedInvalid, s.RefusedLimit = m.node.Refused()
+	s.NextDue, s.HasNextDue = c.firstDue()
 	return s
 }
 
@@ -162,32 +161,26 @@ func (m *Manager) topicParts(s *Metrics) (all []topicParts, others TopicMetrics)
 }
 
 // addMetrics adds one partition to the node's figures and to those of its topic.
-func (p *Partition) addMetrics(s *Metrics, t *TopicMetrics) {
-	p.traffic.addTo(&t.Traffic)
-	size, segments := p.log.Size(), p.log.Segments()
-	t.LogBytes += size
-	t.Segments += segments
-	s.LogBytes += size
-	s.LogSegments += segments
-	s.addLog(p.log)
-	s.MessageIDs.Add(p.ids.Stats())
-	stage := p.stage.Load()
-	if stage == nil {
-		return
-	}
-	s.StagingBytes += stage.log.Size()
-	s.StagingSegments += stage.log.Segments()
-	s.addLog(stage.log)
-	stats := stage.schedule.Stats()
-	addStats(&s.Schedules, stats)
-	if stats.Paused {
+func addMetrics(s *Metrics, t *TopicMetrics, p *Partition) {
+	one := p.Stats()
+	t.Traffic.add(one.Traffic)
+	t.LogBytes += one.Log.Bytes
+	t.Segments += one.Log.Segments
+	s.LogBytes += one.Log.Bytes
+	s.LogSegments += one.Log.Segments
+	s.StagingBytes += one.Staging.Bytes
+	s.StagingSegments += one.Staging.Segments
+	s.addLog(one.Log.Counted)
+	s.addLog(one.Staging.Counted)
+	s.MessageIDs.Add(one.MessageIDs)
+	addStats(&s.Schedules, one.Schedule)
+	if one.Schedule.Paused {
 		s.PausedPartitions++
 	}
 }
 
 // addLog adds what either kind of log counts.
-func (s *Metrics) addLog(l *log.Log) {
-	stats := l.Stats()
+func (s *Metrics) addLog(stats log.Stats) {
 	s.Counts.add(Counts{
 		IndexRebuilds: stats.IndexRebuilds, CutBytes: stats.CutBytes,
 		Compaction: CompactionMetrics{

@@ -76,7 +76,7 @@ func TestMetricsNameOfflinePartitions(t *testing.T) {
 	n := startNode(t)
 	n.append(n.batch(-1, -1, rec{value: "a"}))
 	n.idle()
-	n.part().goOffline(fmt.Errorf("damage for a test"))
+	takeOffline(n.part())
 	m := n.Metrics()
 	if m.Partitions != 1 || m.OfflinePartitions != 1 || !slices.Equal(m.Offline, []string{"t-0"}) {
 		t.Errorf("figures %+v", m)
@@ -178,7 +178,7 @@ func TestCountersOutliveTheirTopics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.goOffline(fmt.Errorf("damage for a test"))
+	takeOffline(p)
 	look("one of two partitions is offline")
 	gone("a topic with an offline partition was deleted", topics[3])
 	gone("the oldest topic was deleted", n.topic.ID)

@@ -19,72 +19,98 @@ import (
 // move. It bounds what a start after a crash reads of each partition.
 const checkpointBytes = 64 << 20
 
-// partitionSpec says which partition to open.
-type partitionSpec struct {
-	topic *metadata.Topic
-	index int32
-	dir   string // exists already, durably
-	openSpec
+// Spec says which partition to open.
+type Spec struct {
+	Topic    string
+	Index    int32
+	Meta     metadata.PartitionMeta
+	Config   metadata.TopicConfig // as it is in force
+	Dir      string               // exists already, durably
+	Siblings *topicNames
+	// Empty says that there is nothing in the partition's folder: it was never used.
+	Empty bool
+	// Settled says that an earlier life has closed its logs, and nobody has opened them since.
+	Settled bool
+	// OnRead, if not nil, hears of bytes that the opening has read. ahead are bytes that it will read
+	// beside the tails of the logs: those of which an index is made anew.
+	OnRead func(ahead, done int)
 }
 
-// openPartition recovers a partition in the order that design and DESIGN.md give: both logs to
-// their ends, the producer window, then the schedule with what was delivered. Nothing is served
-// before.
-func openPartition(deps *partitionDeps, spec partitionSpec) (*Partition, error) {
-	meta := spec.topic.Partitions[spec.index]
+func (s *Spec) noteRead(ahead, done int) {
+	if s.OnRead != nil {
+		s.OnRead(ahead, done)
+	}
+}
+
+// openPartition recovers a partition: both logs to their ends, with the producer window; what else
+// follows from them; then the schedule with what was delivered. It delivers nothing before Start.
+func openPartition(node *Node, spec Spec) (*Partition, error) {
 	p := &Partition{
-		topic: spec.topic.Name, index: spec.index, number: meta.Number, epoch: meta.LeaderEpoch,
-		dir: spec.dir, deps: deps, ended: make(chan struct{}), names: spec.names,
+		topic: spec.Topic, index: spec.Index, number: spec.Meta.Number, epoch: spec.Meta.LeaderEpoch,
+		dir: spec.Dir, node: node, ended: make(chan struct{}), names: spec.Siblings,
 	}
-	p.setConfig(deps.configOf(spec.topic))
-	r, err := p.beginReplay(spec.empty)
+	p.setConfig(spec.Config)
+	r, err := p.beginReplay(spec.Empty)
 	if err != nil {
 		return nil, err
 	}
-	if p.log, err = p.openLog(visible, r, spec.openSpec); err != nil {
+	if p.log, err = p.openLog(visible, r, &spec); err != nil {
 		return nil, err
 	}
-	stagingLog, err := p.openExistingStaging(r, spec.openSpec)
-	if err != nil {
-		return nil, errors.Join(err, p.log.Close())
+	stagingLog, err := p.openExistingStaging(r, &spec)
+	if err == nil {
+		err = p.learn(r, stagingLog)
 	}
+	if err == nil {
+		err = p.join(stagingLog, &spec)
+	}
+	if err == nil {
+		return p, nil
+	}
+	if stagingLog != nil {
+		err = errors.Join(err, stagingLog.Close())
+	}
+	return nil, errors.Join(err, p.log.Close())
+}
+
+// learn derives from both logs, which were replayed to their ends, all that the partition keeps in
+// memory. stagingLog is nil if there is none.
+func (p *Partition) learn(r *windowReplay, stagingLog *log.Log) error {
 	r.finish()
 	p.mu.window, p.mu.lastDeliveryMs = r.window, r.lastDeliveryMs
 	p.mu.checkpointedEnds, p.mu.milestones = r.snapshot.ends, r.snapshot.milestones
-	if err = p.learnTransactions(r); err == nil {
-		err = p.learnIDs(r, stagingLog)
+	if err := p.learnTransactions(r); err != nil {
+		return err
 	}
-	if err == nil {
-		err = p.learnHeld(stagingLog, r.heldFrom)
+	if err := p.learnIDs(r, stagingLog); err != nil {
+		return err
 	}
-	if err == nil {
-		err = p.learnUntold(stagingLog, r.heldFrom)
+	if err := p.learnHeld(stagingLog, r.heldFrom); err != nil {
+		return err
 	}
-	if err != nil {
-		errs := []error{err, p.log.Close()}
-		if stagingLog != nil {
-			errs = append(errs, stagingLog.Close())
-		}
-		return nil, errors.Join(errs...)
-	}
+	return p.learnUntold(stagingLog, r.heldFrom)
+}
+
+// join puts the logs under the group commit, and the schedule over the staging log if there is one.
+func (p *Partition) join(stagingLog *log.Log, spec *Spec) error {
 	p.hw[visible].Store(int64(p.log.FlushedEnd()))
-	p.member = deps.committer.Join(p.log, func(end batch.Offset) { p.flushed(visible, end) })
+	p.member = p.node.Committer.Join(p.log, func(end batch.Offset) { p.flushed(visible, end) })
 	if stagingLog == nil {
-		return p, nil
+		return nil
 	}
-	s, err := p.openStage(stagingLog, spec.read)
+	s, err := p.openStage(stagingLog, spec)
 	if err != nil {
 		p.member.Leave()
-		return nil, errors.Join(err, stagingLog.Close(), p.log.Close())
+		return err
 	}
 	p.stage.Store(s)
-	if deps.guard.IsOff() {
+	if p.node.Clock.IsOff() {
 		// An earlier life may have taken something in while the clock was in doubt; it has not left
 		// where.
 		p.mu.doubted = doubted{from: stagingLog.Start(), to: stagingLog.End()}
 	}
 	p.mu.nowDone = max(p.mu.nowDone, s.schedule.NowDone())
-	return p, nil
+	return nil
 }
 
 // beginReplay reads the producer snapshot. Without a usable one the whole logs are replayed.
@@ -92,7 +118,7 @@ func (p *Partition) beginReplay(empty bool) (*windowReplay, error) {
 	if empty {
 		return newWindowReplay(), nil
 	}
-	data, err := p.deps.o.FS.ReadFile(p.deps.o.FS.PathJoin(p.dir, producerFile))
+	data, err := p.node.FS.ReadFile(p.node.FS.PathJoin(p.dir, producerFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return newWindowReplay(), nil
 	}
@@ -108,14 +134,14 @@ func (p *Partition) beginReplay(empty bool) (*windowReplay, error) {
 
 // openLog opens one of the two logs, feeds the window, and makes everything that was recovered
 // durable, so that the high watermark may begin at the log's end.
-func (p *Partition) openLog(kind logKind, r *windowReplay, spec openSpec) (*log.Log, error) {
-	dir, name := p.dir, topicsDir+"/"+p.deps.o.FS.PathBase(p.dir)
+func (p *Partition) openLog(kind logKind, r *windowReplay, spec *Spec) (*log.Log, error) {
+	dir, name := p.dir, topicsDir+"/"+p.node.FS.PathBase(p.dir)
 	if kind == staging {
-		dir, name = p.deps.o.FS.PathJoin(p.dir, stagingDir), name+"/"+stagingDir
+		dir, name = p.node.FS.PathJoin(p.dir, stagingDir), name+"/"+stagingDir
 	}
 	folder := log.FolderUnknown // of a staging log: a crash may have left it
 	switch {
-	case spec.empty:
+	case spec.Empty:
 		folder = log.FolderEmpty
 	case kind == visible:
 		folder = log.FolderKept
@@ -123,12 +149,12 @@ func (p *Partition) openLog(kind logKind, r *windowReplay, spec openSpec) (*log.
 	cfg := p.config.Load()
 	first := batch.Offset(math.MaxInt64) // the first offset that Open itself has shown
 	l, err := log.Open(dir, log.Options{
-		FS: p.deps.o.FS, Clock: p.deps.o.Clock, Logger: p.logger(),
+		FS: p.node.FS, Clock: p.node.Clock, Logger: p.logger(),
 		SegmentBytes: segmentBytes(kind, cfg), SegmentMs: segmentMs(cfg),
-		Journal: p.deps.journal, Buffers: p.deps.buffers, Name: name, Folder: folder, Settled: spec.settled,
+		Journal: p.node.Journal, Buffers: p.node.Buffers, Name: name, Folder: folder, Settled: spec.Settled,
 		OnRecover: func(b batch.Batch) error {
 			first = min(first, b.BaseOffset())
-			spec.read.add(len(b))
+			spec.noteRead(0, len(b))
 			r.add(kind, b)
 			return nil
 		},
@@ -170,11 +196,11 @@ func (p *Partition) catchUp(kind logKind, l *log.Log, shown batch.Offset, r *win
 	return nil
 }
 
-func (p *Partition) openExistingStaging(r *windowReplay, spec openSpec) (*log.Log, error) {
-	if spec.empty {
+func (p *Partition) openExistingStaging(r *windowReplay, spec *Spec) (*log.Log, error) {
+	if spec.Empty {
 		return nil, nil
 	}
-	fsys := p.deps.o.FS
+	fsys := p.node.FS
 	_, err := fsys.Stat(fsys.PathJoin(p.dir, stagingDir))
 	if errors.Is(err, fs.ErrNotExist) {
 		if r.snapshot.ends[staging] > 0 {
@@ -209,11 +235,11 @@ func (p *Partition) makeStage() (*stage, error) {
 		return nil, err
 	}
 	// The log makes its folder, and makes the name durable before it takes anything.
-	l, err := p.openLog(staging, newWindowReplay(), openSpec{})
+	l, err := p.openLog(staging, newWindowReplay(), &Spec{})
 	if err != nil {
 		return nil, p.appendError(err)
 	}
-	s, err := p.openStage(l, nil)
+	s, err := p.openStage(l, &Spec{})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
@@ -223,33 +249,28 @@ func (p *Partition) makeStage() (*stage, error) {
 	return s, nil
 }
 
-// openStage opens the schedule over an open staging log; it delivers nothing yet. read counts what
-// a rebuild of its index reads.
-func (p *Partition) openStage(l *log.Log, read *partitionRead) (*stage, error) {
-	o := p.deps.o
+// openStage opens the schedule over an open staging log; it delivers nothing yet.
+func (p *Partition) openStage(l *log.Log, spec *Spec) (*stage, error) {
 	p.hw[staging].Store(int64(l.FlushedEnd()))
 	schedule, err := timer.Open(timer.Options{
 		Partition: timer.PartitionNumber(p.number),
 		Staging:   l, Visible: p.log,
-		Index: p.deps.index, Clock: o.Clock,
-		Sink: sink{p}, Trusts: p.deps.guard.Trusts,
-		TickMs: o.TickMs, WheelSlots: o.WheelSize,
+		Index: p.node.Index, Clock: p.node.Clock,
+		Sink: sink{p}, Trusts: p.node.Clock.Trusts,
+		TickMs: p.node.TickMs, WheelSlots: p.node.WheelSize,
 		MaxBatchBytes:  func() int { return int(p.config.Load().MaxMessageBytes) },
 		Codec:          func() (batch.Codec, batch.Level, bool) { return p.config.Load().Codec() },
 		LastDeliveryMs: p.mu.lastDeliveryMs,
 		OnNowDone:      p.nowDone,
-		OnRebuild: func(ahead, done int) {
-			read.expect(ahead)
-			read.add(done)
-		},
-		OnFailure: p.scheduleFailed,
-		Logger:    p.logger(), Manual: o.Manual,
+		OnRebuild:      spec.noteRead,
+		OnFailure:      p.scheduleFailed,
+		Logger:         p.logger(), Manual: p.node.Manual,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("open schedule of partition %s: %w", p.Name(), err)
 	}
 	s := &stage{log: l, schedule: schedule, steering: make(chan struct{}, steersMax)}
-	s.member = p.deps.committer.Join(l, func(end batch.Offset) { p.flushed(staging, end) })
+	s.member = p.node.Committer.Join(l, func(end batch.Offset) { p.flushed(staging, end) })
 	return s, nil
 }
 
@@ -286,7 +307,7 @@ func (p *Partition) scheduleFailed(err error) {
 	if p.closed.Load() {
 		return // Whoever closed it knows why.
 	}
-	p.deps.failed(fmt.Errorf("schedule of partition %s: %w", p.Name(), err))
+	p.node.OnFailure(fmt.Errorf("schedule of partition %s: %w", p.Name(), err))
 }
 
 // goOffline takes this partition out of service; the rest of the node goes on.
@@ -294,7 +315,7 @@ func (p *Partition) goOffline(err error) {
 	offline := &OfflineError{Partition: p.Name(), Err: err}
 	p.logger().Error("partition goes offline", zap.Error(err))
 	p.fail(offline)
-	p.deps.offline(p)
+	p.node.OnOffline(p)
 }
 
 // checkpoint moves everything that a start after a crash begins from up to now: how far the
@@ -361,7 +382,7 @@ func (p *Partition) checkpointLogs() error {
 	if err := p.aborted.Save(); err != nil {
 		return err
 	}
-	if err := p.deps.o.FS.WriteFileAtomic(p.deps.o.FS.PathJoin(p.dir, producerFile), data); err != nil {
+	if err := p.node.FS.WriteFileAtomic(p.node.FS.PathJoin(p.dir, producerFile), data); err != nil {
 		return fmt.Errorf("write producer snapshot in %s: %w", p.dir, err)
 	}
 	if err := p.log.CheckpointTo(at.ends[visible]); err != nil {
@@ -376,4 +397,24 @@ func (p *Partition) checkpointLogs() error {
 	p.mu.checkpointedEnds = at.ends
 	p.mu.Unlock()
 	return nil
+}
+
+// Offline returns why the partition has gone offline, nil if it has not.
+func (p *Partition) Offline() (reason *OfflineError) {
+	errors.As(p.inService(), &reason)
+	return reason
+}
+
+// Failed takes the error of a job, such as "retention", that the node has had the partition do. A
+// full disk passes, damage takes the partition offline, and what is left is a fault of the data
+// directory.
+func (p *Partition) Failed(what string, err error) {
+	if p.closed.Load() {
+		return
+	}
+	if passes(err) {
+		p.logger().Warn(what+" was put off", zap.Error(err))
+		return
+	}
+	p.scheduleFailed(err)
 }

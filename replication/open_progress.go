@@ -169,23 +169,15 @@ func tailsOf(o *Options, dirs []string, done map[string]bool) (sum int64) {
 	return sum
 }
 
-// partitionRead counts what is read of one partition. Nil counts nothing: what is made while the
-// node serves is not part of an opening.
+// partitionRead counts what is read of one partition.
 type partitionRead struct {
 	all   *openProgress
 	bytes int64 // by the goroutine that opens the partition
 }
 
-// expect announces what add will count beside the tails of the logs.
-func (r *partitionRead) expect(n int) {
-	if r != nil {
-		r.all.extra.Add(int64(n))
-	}
-}
-
-func (r *partitionRead) add(n int) {
-	if r != nil {
-		r.bytes += int64(n)
-		r.all.add(n)
-	}
+// note is partition.Spec.OnRead.
+func (r *partitionRead) note(ahead, done int) {
+	r.all.extra.Add(int64(ahead))
+	r.bytes += int64(done)
+	r.all.add(done)
 }

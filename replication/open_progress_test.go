@@ -198,7 +198,7 @@ func TestPartitionsAreOpenedSideBySide(t *testing.T) {
 		if (err != nil) != (i == 7) {
 			t.Errorf("partition %d: %v", i, err)
 		}
-		if err == nil && (p.LogEnd() != 1 || p.stage.Load() == nil) {
+		if err == nil && (p.LogEnd() != 1 || p.Schedule() == nil) {
 			t.Errorf("partition %d ends at %d", i, p.LogEnd())
 		}
 	}
@@ -216,7 +216,7 @@ func TestARebuildOfTheIndexShows(t *testing.T) {
 	n := startNode(t)
 	const records = 30_000
 	n.stageSpread(records, time.Millisecond)
-	size := n.part().stage.Load().log.Size()
+	size := n.part().Stats().Staging.Bytes
 	if m := n.Metrics().Schedules; m.Rebuilds != 0 {
 		t.Fatalf("%d rebuilds of a new index", m.Rebuilds)
 	}

@@ -62,7 +62,7 @@ func (how *produced) newIDs(stored batch.Batch) (ids []string) {
 // appendHeldLocked appends the held part of a new batch, and releases mu. The ack is nil if the
 // plain part is still to come.
 func (p *Partition) appendHeldLocked(b batch.Batch, how *produced) (*Ack, error) {
-	now, line := p.deps.guard.Stamp()
+	now, line := p.node.Clock.Stamp()
 	how.line = line
 	stored, info, err := p.stageLocked(b, how, now)
 	if err == nil {
@@ -181,7 +181,7 @@ func (p *Partition) appendPlainLocked(
 			staged = p.logOf(staging).End() // The originals may be there.
 		}
 	}
-	now := clock.ToMs(p.deps.o.Clock.Now())
+	now := clock.ToMs(p.node.Clock.Now())
 	if part.kind == visible && how.cfg.LogAppendTime {
 		stored.SetLogAppendTime(now)
 	}
@@ -223,7 +223,7 @@ func (p *Partition) appendPlainLocked(
 // batch was judged first. If that is all of them, they are dropped in the staging log: so a start
 // knows, too, that the batch is whole.
 func (p *Partition) dropKnownLocked(plain batch.Batch, part *produced) (batch.Batch, error) {
-	dropped, info, err := p.stageLocked(plain, part, clock.ToMs(p.deps.o.Clock.Now()))
+	dropped, info, err := p.stageLocked(plain, part, clock.ToMs(p.node.Clock.Now()))
 	if err != nil {
 		return nil, err
 	}
@@ -232,7 +232,7 @@ func (p *Partition) dropKnownLocked(plain batch.Batch, part *produced) (batch.Ba
 		return dropped, nil
 	}
 	part.kind = visible
-	defer p.inflate(plain, part.limits.holds)()
+	defer p.node.Validator.inflate(plain, part.limits.holds)()
 	return timer.Plain(plain, dropped, inflatedBatchBytesMax)
 }
 
@@ -268,14 +268,14 @@ func (p *Partition) makePlain(
 	}
 	how.rest.ids = part.ids
 	hasIDs := part.ids != nil || b.IsTransactional() && how.ids != nil
-	how.rest.plain, err = p.toBeShown(plain, how.cfg, hasIDs, part.limits)
+	how.rest.plain, err = p.node.Validator.toBeShown(plain, how.cfg, hasIDs, part.limits)
 	return err
 }
 
 // plainOf returns the records of b, which holds so many bytes inflated, that are not in its staged
 // part.
 func (p *Partition) plainOf(b, staged batch.Batch, holds int) (batch.Batch, error) {
-	defer p.inflate(b, holds)()
+	defer p.node.Validator.inflate(b, holds)()
 	plain, err := timer.Plain(b, staged, inflatedBatchBytesMax)
 	if err != nil {
 		return nil, p.readError(err)

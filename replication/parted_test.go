@@ -40,7 +40,7 @@ func TestACrashBetweenTheParts(t *testing.T) {
 		},
 		"no index, no producer snapshot": func(n *node) {
 			n.fs = n.fs.Crash(0, rand.New(rand.NewPCG(1, 2)))
-			_ = n.fs.Remove(n.fs.PathJoin(n.part().dir, ProducersName)) // if there is one
+			_ = n.fs.Remove(n.fs.PathJoin(n.folder(), ProducersName)) // if there is one
 			if err := n.fs.RemoveAll("/data/index"); err != nil {
 				n.t.Fatal(err)
 			}
@@ -86,9 +86,9 @@ func TestCleaningKeepsWhatThePlainPartLacks(t *testing.T) {
 	if err := n.CheckpointAll(); err != nil {
 		t.Fatal(err)
 	}
-	before := n.part().stage.Load().log.Size()
+	before := n.part().Stats().Staging.Bytes
 	n.CleanStaging()
-	if after := n.part().stage.Load().log.Size(); after > before/2 {
+	if after := n.part().Stats().Staging.Bytes; after > before/2 {
 		t.Fatalf("%d bytes of %d are left, so the test shows nothing", after, before)
 	}
 	n.powerCut()

@@ -11,7 +11,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/txnindex"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -30,26 +29,6 @@ const (
 	inflatingMax = 4
 )
 
-// partitionDeps is what all partitions of a node share.
-type partitionDeps struct {
-	o         *Options
-	committer *log.Committer
-	journal   *journal.Journal // of the committer; nil in periodic mode
-	buffers   *log.Buffers     // of the committer; nil in periodic mode
-	index     *timer.PebbleIndex
-	guard     *clock.Guard     // o.Clock
-	failed    func(error)      // a write or fsync error: the data directory is lost to this process
-	offline   func(*Partition) // asks the manager to take one partition out of service
-	tidy      func(*Partition) // asks the manager's housekeeper for a checkpoint now
-	touched   func(*Partition) // asks it for one in a while
-	tail      func(int64)      // tells it how much more, or less, a start after a crash reads
-	saveIDs   func(*Partition) // asks the manager to save the message ids of what is durable
-	tell      func(*Partition) // asks it to tell other partitions of what is durable
-	configOf  func(*metadata.Topic) metadata.TopicConfig
-	refused   refusals
-	inflating inflating
-}
-
 // Partition is one partition led by this node.
 type Partition struct {
 	topic  string
@@ -58,7 +37,7 @@ type Partition struct {
 	epoch  batch.LeaderEpoch // of this start of the node
 	names  *topicNames
 	dir    string
-	deps   *partitionDeps
+	node   *Node
 
 	telling sync.Mutex // held by who tells other partitions; it waits for the disk
 
@@ -123,6 +102,12 @@ type stage struct {
 // Name returns "topic-index", for messages to people.
 func (p *Partition) Name() string { return fmt.Sprintf("%s-%d", p.topic, p.index) }
 
+// Topic returns the name of its topic.
+func (p *Partition) Topic() string { return p.topic }
+
+// Index returns which of the topic's partitions it is.
+func (p *Partition) Index() int32 { return p.index }
+
 // Number returns the number that is never used twice in this data directory.
 func (p *Partition) Number() metadata.PartitionNumber { return p.number }
 
@@ -151,16 +136,31 @@ func (p *Partition) LogStart() batch.Offset { return p.log.Start() }
 // LogEnd returns the offset that the next record gets.
 func (p *Partition) LogEnd() batch.Offset { return p.log.End() }
 
+// Schedule returns the schedule over the staging log, nil while nothing was ever staged.
+func (p *Partition) Schedule() *timer.Schedule {
+	if s := p.stage.Load(); s != nil {
+		return s.schedule
+	}
+	return nil
+}
+
+// StagingStart returns the first offset of the staging log that still exists. There must be a
+// schedule.
+func (p *Partition) StagingStart() batch.Offset { return p.logOf(staging).Start() }
+
+// IsClosed says that the partition is served no more: it was closed, or has gone offline.
+func (p *Partition) IsClosed() bool { return p.closed.Load() }
+
 // Config returns the topic's configs as they apply to the next append.
 func (p *Partition) Config() metadata.TopicConfig { return *p.config.Load() }
 
 // setConfig takes over changed topic configs.
 func (p *Partition) setConfig(c metadata.TopicConfig) {
 	if c.SegmentBytes == 0 {
-		c.SegmentBytes = p.deps.o.SegmentBytes
+		c.SegmentBytes = p.node.SegmentBytes
 	}
 	if c.DedupTTLMs == 0 {
-		c.DedupTTLMs = p.deps.o.DedupTTL.Milliseconds()
+		c.DedupTTLMs = p.node.DedupTTL.Milliseconds()
 	}
 	p.config.Store(&c)
 	if p.log != nil {
@@ -238,17 +238,17 @@ func (p *Partition) memberOf(kind logKind) *log.Member {
 // appendedLocked is called after every append to a log, before mu is released.
 func (p *Partition) appendedLocked(kind logKind, bytes int, end batch.Offset) (reached []waiting) {
 	if p.mu.sinceCheckpoint == 0 {
-		p.deps.touched(p)
+		p.node.OnTouched(p)
 	}
 	p.mu.sinceCheckpoint += int64(bytes)
-	p.deps.tail(int64(bytes))
+	p.node.OnTail(int64(bytes))
 	if p.mu.sinceCheckpoint >= checkpointBytes {
 		p.askCheckpointLocked()
 	}
 	if kind == visible {
 		p.mu.sizes.push(end, bytes)
 	}
-	if p.deps.o.FsyncMode == log.Periodic || mutant.On(mutant.HWAheadOfFlushed) {
+	if p.node.FsyncMode == log.Periodic || mutant.On(mutant.HWAheadOfFlushed) {
 		return p.advanceLocked(kind, end)
 	}
 	return nil
@@ -258,7 +258,7 @@ func (p *Partition) appendedLocked(kind logKind, bytes int, end batch.Offset) (r
 func (p *Partition) askCheckpointLocked() {
 	if !p.mu.checkpointAsked {
 		p.mu.checkpointAsked = true
-		p.deps.tidy(p)
+		p.node.WantCheckpoint(p)
 	}
 }
 
@@ -291,7 +291,7 @@ func (p *Partition) advanceLocked(kind logKind, end batch.Offset) []waiting {
 		return reached
 	}
 	if len(p.mu.untold) > 0 && p.mu.untold[0].w.need <= end {
-		p.deps.tell(p)
+		p.node.WantTelling(p)
 	}
 	done := reached[:0]
 	for _, w := range reached {
@@ -305,7 +305,7 @@ func (p *Partition) advanceLocked(kind logKind, end batch.Offset) []waiting {
 // durable in the partition log.
 func (p *Partition) stagedLocked(w waiting, done []waiting) []waiting {
 	switch {
-	case w.dueNow && p.deps.o.FsyncMode != log.Periodic:
+	case w.dueNow && p.node.FsyncMode != log.Periodic:
 		if w.need > p.mu.nowDone {
 			p.mu.nowAcks.push(w)
 		} else { // They were delivered while other partitions were told of the batch.
@@ -381,7 +381,7 @@ func (p *Partition) shut(reason error) {
 
 // resetTailLocked forgets what was appended since the last checkpoint.
 func (p *Partition) resetTailLocked() {
-	p.deps.tail(-p.mu.sinceCheckpoint)
+	p.node.OnTail(-p.mu.sinceCheckpoint)
 	p.mu.sinceCheckpoint = 0
 }
 
@@ -456,5 +456,5 @@ func (p *Partition) closeDeleted() error {
 
 // logger names the partition in every line.
 func (p *Partition) logger() *zap.Logger {
-	return p.deps.o.Logger.With(zap.String("topic", p.topic), zap.Int32("partition", p.index))
+	return p.node.Logger.With(zap.String("topic", p.topic), zap.Int32("partition", p.index))
 }

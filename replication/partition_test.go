@@ -74,6 +74,12 @@ func (n *node) part() *Partition {
 	return p
 }
 
+// folder is where the files of the first partition are.
+func (n *node) folder() string { return n.partitionDir(n.topic.ID, 0) }
+
+// takeOffline has a partition meet bytes that its disk refuses to read.
+func takeOffline(p *Partition) { p.Failed("a test", log.ErrUnreadable) }
+
 func (n *node) idle() {
 	n.t.Helper()
 	if err := n.RunUntilIdle(); err != nil {

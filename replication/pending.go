@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer"
 )
@@ -64,37 +65,36 @@ type PendingRecord struct {
 	Headers   []batch.Header
 }
 
-// pendingIn is a partition in which records may wait.
-type pendingIn struct {
-	topic *metadata.Topic
-	index int32
-	part  *Partition
-	stage *stage
+// pendingNode is the node whose pending records are meant.
+type pendingNode interface {
+	Image() *metadata.Image
+	Partition(id metadata.TopicID, index int32) (*Partition, error)
+	Clock() clock.Clock
 }
 
 // pendingPartitions returns the partitions of a topic, or of all in the order of their names, that
 // have a schedule. Partitions that are offline are left out unless one of them is asked for.
-func (m *Manager) pendingPartitions(topic string, index int32) ([]pendingIn, error) {
-	topics := m.Image().Topics()
+func pendingPartitions(n pendingNode, topic string, index int32) ([]*Partition, error) {
+	topics := n.Image().Topics()
 	if topic != "" {
-		t := m.Image().Topic(topic)
+		t := n.Image().Topic(topic)
 		if t == nil {
 			return nil, fmt.Errorf("%w: %.249q", metadata.ErrUnknownTopic, topic)
 		}
 		topics = []*metadata.Topic{t}
 	}
-	var all []pendingIn
+	var all []*Partition
 	for _, t := range topics {
 		for i := range t.Partitions {
 			if index >= 0 && int32(i) != index {
 				continue
 			}
-			p, err := m.Partition(t.ID, int32(i))
+			p, err := n.Partition(t.ID, int32(i))
 			if err != nil && topic != "" && index >= 0 {
 				return nil, err
 			}
-			if err == nil && p.stage.Load() != nil {
-				all = append(all, pendingIn{t, int32(i), p, p.stage.Load()})
+			if err == nil && p.Schedule() != nil {
+				all = append(all, p)
 			}
 		}
 		if topic != "" && int(index) >= len(t.Partitions) {
@@ -104,23 +104,23 @@ func (m *Manager) pendingPartitions(topic string, index int32) ([]pendingIn, err
 	return all, nil
 }
 
-// ListPending returns one page of what is pending, in the order of topics' names, partitions and
+// listPending returns one page of what is pending, in the order of topics' names, partitions and
 // due times, and the cursor of the next page; empty: there is none. A page can be short, or empty,
 // and have a next one all the same: it reads at most pendingScanMax records.
-func (m *Manager) ListPending(
-	ctx context.Context, f PendingFilter,
+func listPending(
+	ctx context.Context, n pendingNode, f PendingFilter,
 ) (records []PendingRecord, next string, err error) {
 	after, err := f.check()
 	if err != nil {
 		return nil, "", err
 	}
-	parts, err := m.pendingPartitions(f.Topic, f.Partition)
+	parts, err := pendingPartitions(n, f.Topic, f.Partition)
 	if err != nil {
 		return nil, "", err
 	}
 	l := lister{ctx: ctx, f: &f, reads: pendingScanMax, bytes: pendingScanBytesMax}
 	for _, in := range parts {
-		begin := cursor{topic: in.topic.Name, partition: in.index, byID: f.IDPrefix != ""}
+		begin := cursor{topic: in.Topic(), partition: in.Index(), byID: f.IDPrefix != ""}
 		begin.key, begin.id = f.first()
 		switch c := after.compare(in); {
 		case c > 0:
@@ -189,7 +189,7 @@ func (l *lister) isFull() bool {
 }
 
 // list adds what a partition has from a place on; full says that there may be more.
-func (l *lister) list(in pendingIn, from cursor) (full bool, err error) {
+func (l *lister) list(in *Partition, from cursor) (full bool, err error) {
 	switch {
 	case l.f.ID != "":
 		return l.named(in, from)
@@ -207,7 +207,7 @@ func (l *lister) list(in pendingIn, from cursor) (full bool, err error) {
 		}
 		var entries []timer.Entry
 		over := false
-		err := in.stage.schedule.ScanPending(from.key, limit, func(e timer.Entry) bool {
+		err := in.Schedule().ScanPending(from.key, limit, func(e timer.Entry) bool {
 			over = l.f.DueTo != 0 && e.Due >= l.f.DueTo
 			if over {
 				return false
@@ -216,7 +216,7 @@ func (l *lister) list(in pendingIn, from cursor) (full bool, err error) {
 			return true
 		})
 		if err != nil {
-			return false, in.part.scheduleError(err)
+			return false, in.scheduleError(err)
 		}
 		seen, err := l.add(in, entries)
 		if err != nil {
@@ -232,10 +232,10 @@ func (l *lister) list(in pendingIn, from cursor) (full bool, err error) {
 }
 
 // named adds the records of the filter's id.
-func (l *lister) named(in pendingIn, from cursor) (full bool, err error) {
-	entries, err := in.stage.schedule.WaitingUnder(l.f.ID)
+func (l *lister) named(in *Partition, from cursor) (full bool, err error) {
+	entries, err := in.Schedule().WaitingUnder(l.f.ID)
 	if err != nil {
-		return false, in.part.scheduleError(err)
+		return false, in.scheduleError(err)
 	}
 	entries = slices.DeleteFunc(entries, func(e timer.Entry) bool {
 		return e.Key.Less(from.key) || !l.f.isDue(e.Due)
@@ -251,24 +251,24 @@ func (l *lister) named(in pendingIn, from cursor) (full bool, err error) {
 }
 
 // prefixed adds the records whose ids have the filter's prefix, from an id on.
-func (l *lister) prefixed(in pendingIn, from cursor) (full bool, err error) {
+func (l *lister) prefixed(in *Partition, from cursor) (full bool, err error) {
 	for {
 		if l.isFull() {
 			l.next = from
 			return true, nil
 		}
-		ids, err := in.stage.schedule.PendingIDs(l.f.IDPrefix, from.id, l.f.Limit)
+		ids, err := in.Schedule().PendingIDs(l.f.IDPrefix, from.id, l.f.Limit)
 		if err != nil {
-			return false, in.part.scheduleError(err)
+			return false, in.scheduleError(err)
 		}
 		for _, id := range ids {
 			if l.isFull() {
 				l.next = from
 				return true, nil
 			}
-			e, ok, err := in.stage.schedule.NamedPending(id)
+			e, ok, err := in.Schedule().NamedPending(id)
 			if err != nil {
-				return false, in.part.scheduleError(err)
+				return false, in.scheduleError(err)
 			}
 			from.id = id + "\x00" // the smallest one behind it
 			if !ok || !l.f.isDue(e.Due) {
@@ -287,11 +287,11 @@ func (l *lister) prefixed(in pendingIn, from cursor) (full bool, err error) {
 
 // add reads the records of entries, adds those that the filter lets pass until the page is full,
 // and returns how many it has looked at.
-func (l *lister) add(in pendingIn, entries []timer.Entry) (seen int, err error) {
+func (l *lister) add(in *Partition, entries []timer.Entry) (seen int, err error) {
 	if len(entries) == 0 {
 		return 0, nil
 	}
-	delivering := in.stage.schedule.Delivering(entries)
+	delivering := in.Schedule().Delivering(entries)
 	for i, e := range entries {
 		if l.isFull() {
 			return i, nil
@@ -301,7 +301,7 @@ func (l *lister) add(in pendingIn, entries []timer.Entry) (seen int, err error) 
 		}
 		l.reads--
 		l.bytes -= int(e.Length)
-		r, staged, err := in.read(e)
+		r, staged, err := readPending(in, e)
 		if errors.Is(err, errSettledMeanwhile) {
 			continue
 		}
@@ -324,20 +324,20 @@ func (l *lister) add(in pendingIn, entries []timer.Entry) (seen int, err error) 
 var errSettledMeanwhile = errors.New("settled meanwhile")
 
 // read reads the record of an entry.
-func (in pendingIn) read(e timer.Entry) (PendingRecord, timer.StagedRecord, error) {
-	staged, err := in.stage.schedule.ReadPending(e)
+func readPending(in *Partition, e timer.Entry) (PendingRecord, timer.StagedRecord, error) {
+	staged, err := in.Schedule().ReadPending(e)
 	if err != nil {
-		if e.Offset < in.stage.log.Start() || errors.Is(err, timer.ErrSettled) {
+		if e.Offset < in.StagingStart() || errors.Is(err, timer.ErrSettled) {
 			return PendingRecord{}, staged, errSettledMeanwhile
 		}
-		return PendingRecord{}, staged, in.part.scheduleError(err)
+		return PendingRecord{}, staged, in.scheduleError(err)
 	}
 	terms, err := staged.Decision.Terms()
 	if err != nil {
-		return PendingRecord{}, staged, in.part.scheduleError(err)
+		return PendingRecord{}, staged, in.scheduleError(err)
 	}
 	r := PendingRecord{
-		Topic: in.topic.Name, Partition: in.index, Position: e.Position, Due: e.Due,
+		Topic: in.Topic(), Partition: in.Index(), Position: e.Position, Due: e.Due,
 		ID: string(terms.ID), Key: bytes.Clone(staged.Record.Key), State: StatePending,
 		Appended: staged.Decision.Appended, Created: staged.Decision.Timestamp,
 		Cron: terms.Recur.Cron, Tz: terms.Recur.Tz, Every: terms.Recur.Every,
@@ -353,23 +353,23 @@ func (in pendingIn) read(e timer.Entry) (PendingRecord, timer.StagedRecord, erro
 	return r, staged, nil
 }
 
-// GetPending returns one record with its payload: ErrNotPending if it does not wait. A recurring
+// getPending returns one record with its payload: ErrNotPending if it does not wait. A recurring
 // record is found by earlier positions as well.
-func (m *Manager) GetPending(
-	topic string, partition int32, p timer.Position,
+func getPending(
+	n pendingNode, topic string, partition int32, p timer.Position,
 ) (PendingRecord, error) {
-	in, e, err := m.findPending(topic, partition, p)
+	in, e, err := findPending(n, topic, partition, p)
 	if err != nil {
 		return PendingRecord{}, err
 	}
-	r, staged, err := in.read(e)
+	r, staged, err := readPending(in, e)
 	if errors.Is(err, errSettledMeanwhile) {
 		err = notPending(topic, partition, p)
 	}
 	if err != nil {
 		return PendingRecord{}, err
 	}
-	if in.stage.schedule.Delivering([]timer.Entry{e})[0] {
+	if in.Schedule().Delivering([]timer.Entry{e})[0] {
 		r.State = StateDelivering
 	}
 	r.Value = staged.Record.Value
@@ -385,22 +385,22 @@ func (m *Manager) GetPending(
 }
 
 // findPending finds one record.
-func (m *Manager) findPending(
-	topic string, partition int32, p timer.Position,
-) (pendingIn, timer.Entry, error) {
-	parts, err := m.pendingPartitions(topic, max(partition, 0))
+func findPending(
+	n pendingNode, topic string, partition int32, p timer.Position,
+) (*Partition, timer.Entry, error) {
+	parts, err := pendingPartitions(n, topic, max(partition, 0))
 	if err != nil {
-		return pendingIn{}, timer.Entry{}, err
+		return nil, timer.Entry{}, err
 	}
 	if len(parts) == 0 {
-		return pendingIn{}, timer.Entry{}, notPending(topic, partition, p)
+		return nil, timer.Entry{}, notPending(topic, partition, p)
 	}
-	e, ok, err := parts[0].stage.schedule.FindPending(p)
+	e, ok, err := parts[0].Schedule().FindPending(p)
 	switch {
 	case err != nil:
-		return pendingIn{}, timer.Entry{}, parts[0].part.scheduleError(err)
+		return nil, timer.Entry{}, parts[0].scheduleError(err)
 	case !ok:
-		return pendingIn{}, timer.Entry{}, notPending(topic, partition, p)
+		return nil, timer.Entry{}, notPending(topic, partition, p)
 	}
 	return parts[0], e, nil
 }

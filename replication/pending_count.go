@@ -71,10 +71,10 @@ func (h *Histogram) add(o Histogram) {
 	}
 }
 
-// CountPending counts what is pending by partition, of one topic or, if it is empty, of all. It
+// countPending counts what is pending by partition, of one topic or, if it is empty, of all. It
 // reads counters, and of each partition the first entry of the index.
-func (m *Manager) CountPending(ctx context.Context, topic string) ([]PendingCount, error) {
-	parts, err := m.pendingPartitions(topic, -1)
+func countPending(ctx context.Context, n pendingNode, topic string) ([]PendingCount, error) {
+	parts, err := pendingPartitions(n, topic, -1)
 	if err != nil {
 		return nil, err
 	}
@@ -84,12 +84,12 @@ func (m *Manager) CountPending(ctx context.Context, topic string) ([]PendingCoun
 			return nil, err
 		}
 		one := PendingCount{
-			Topic: in.topic.Name, Partition: in.index, Pending: in.stage.schedule.Pending(),
-			Paused: in.stage.schedule.IsPaused(),
+			Topic: in.Topic(), Partition: in.Index(), Pending: in.Schedule().Pending(),
+			Paused: in.Schedule().IsPaused(),
 		}
 		if one.Pending > 0 {
-			if one.NextDue, _, err = in.stage.schedule.FirstDue(); err != nil {
-				return nil, in.part.scheduleError(err)
+			if one.NextDue, _, err = in.Schedule().FirstDue(); err != nil {
+				return nil, in.scheduleError(err)
 			}
 		}
 		counts = append(counts, one)
@@ -97,33 +97,27 @@ func (m *Manager) CountPending(ctx context.Context, topic string) ([]PendingCoun
 	return counts, nil
 }
 
-// PendingHistogram counts what is pending by how soon it is due, of one topic or, if it is empty,
-// of all. It reads the index only: about histogramScanMax entries of it, or twice as many where its
-// files say too little about the rest.
-func (m *Manager) PendingHistogram(
-	ctx context.Context, topic string, now timer.UnixMs,
-) (Histogram, error) {
-	return m.histogram(ctx, topic, now, histogramScanMax)
-}
-
-func (m *Manager) histogram(
-	ctx context.Context, topic string, now timer.UnixMs, scans int,
+// pendingHistogram counts what is pending by how soon it is due, of one topic or, if it is empty,
+// of all. It reads the index only: about scans entries of it, or twice as many where its files say
+// too little about the rest.
+func pendingHistogram(
+	ctx context.Context, n pendingNode, topic string, now timer.UnixMs, scans int,
 ) (Histogram, error) {
 	h := newHistogram()
-	parts, err := m.pendingPartitions(topic, -1)
+	parts, err := pendingPartitions(n, topic, -1)
 	if err != nil {
 		return h, err
 	}
-	c := census{now: now, left: scans, most: 2 * scans}
+	c := newCensus(now, scans, 2*scans)
 	for _, in := range parts {
-		c.expect(in.stage)
+		c.expect(in.Schedule())
 	}
 	for _, in := range parts {
 		if err := ctx.Err(); err != nil {
 			return h, err
 		}
-		if err := c.take(in.stage, &h); err != nil {
-			return h, in.part.scheduleError(err)
+		if err := c.take(in.Schedule(), &h); err != nil {
+			return h, in.scheduleError(err)
 		}
 	}
 	return h, nil
@@ -142,19 +136,27 @@ type census struct {
 	hasFirst bool
 }
 
-// expect announces a partition; its stage may be nil.
-func (c *census) expect(s *stage) {
+// newCensus begins one that looks at scans entries of the index, and at no more than most where its
+// files say too little about the rest.
+func newCensus(now timer.UnixMs, scans, most int) *census {
+	return &census{now: now, left: scans, most: most}
+}
+
+// expect announces the schedule of a partition, which may be nil. All come before the first Take.
+func (c *census) expect(s *timer.Schedule) {
 	if s != nil {
-		c.pending += s.schedule.Pending()
+		c.pending += s.Pending()
 	}
 }
 
-// take counts one partition into a histogram; its stage may be nil.
-func (c *census) take(st *stage, h *Histogram) error {
-	if st == nil {
+// firstDue returns when the first of all that were taken is due whose delivery is not on its way.
+func (c *census) firstDue() (due timer.UnixMs, ok bool) { return c.first, c.hasFirst }
+
+// take counts the schedule of one partition, which may be nil, into a histogram.
+func (c *census) take(s *timer.Schedule, h *Histogram) error {
+	if s == nil {
 		return nil
 	}
-	s := st.schedule
 	one := newHistogram()
 	one.Pending = s.Pending()
 	first, ok, err := s.FirstDue()

@@ -27,8 +27,8 @@ const (
 )
 
 // compare says whether the cursor is behind a partition (1), in it (0), or before it.
-func (c *cursor) compare(in pendingIn) int {
-	return cmp.Or(strings.Compare(c.topic, in.topic.Name), cmp.Compare(c.partition, in.index))
+func (c *cursor) compare(in *Partition) int {
+	return cmp.Or(strings.Compare(c.topic, in.Topic()), cmp.Compare(c.partition, in.Index()))
 }
 
 // less says whether one place in a partition is before another.

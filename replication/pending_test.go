@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -113,7 +115,7 @@ func (n *node) stageSpread(records int, apart time.Duration) {
 // and finds what is behind them by its cursor.
 func TestAPageReadsABoundedNumber(t *testing.T) {
 	n := startNode(t)
-	n.stageSpread(pendingScanMax+500, time.Millisecond)
+	n.stageSpread(10_500, time.Millisecond)
 	n.send(n.part(), "needle", "v", batch.HeaderScheduleDelay, "10h")
 	n.idle()
 	f := PendingFilter{Partition: -1, Key: []byte("needle"), Limit: 10}
@@ -126,15 +128,6 @@ func TestAPageReadsABoundedNumber(t *testing.T) {
 	if err != nil || len(page) != 1 || next != "" {
 		t.Fatalf("then %d records, cursor %q, %v", len(page), next, err)
 	}
-	// Large records end it sooner.
-	l := lister{ctx: context.Background(), f: &PendingFilter{Limit: 1000}, reads: 1000, bytes: 1}
-	all, err := n.pendingPartitions("t", 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if full, err := l.list(all[0], cursor{}); err != nil || !full || len(l.records) != 1 {
-		t.Fatalf("full %v, %d records, %v", full, len(l.records), err)
-	}
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	_, _, err1 := n.ListPending(ended, f)
@@ -144,6 +137,21 @@ func TestAPageReadsABoundedNumber(t *testing.T) {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("%d goes on when nobody waits: %v", i+1, err)
 		}
+	}
+}
+
+// TestAPageReadsBoundedBytes: large records end it sooner.
+func TestAPageReadsBoundedBytes(t *testing.T) {
+	const records, bytes = 80, 1_000_000
+	n := startNode(t)
+	n.set(metadata.ConfigInternalSegmentBytes, "100000000")
+	for range records {
+		n.append(n.batch(-1, -1, rec{strings.Repeat("x", bytes), at(60_000)}))
+	}
+	n.idle()
+	page, next, err := n.ListPending(t.Context(), PendingFilter{Partition: -1, Limit: records})
+	if want := 64<<20/bytes + 1; err != nil || len(page) != want || next == "" {
+		t.Fatalf("%d records, want %d; cursor %q, %v", len(page), want, next, err)
 	}
 }
 
@@ -170,7 +178,7 @@ func TestNextDueIsExact(t *testing.T) {
 	check(time.Hour)
 	n.send(n.part(), "k", "v", batch.HeaderScheduleCancel, "1")
 	n.idle()
-	if bound, _ := n.part().stage.Load().schedule.NextDue(); bound != now.Add(time.Hour) {
+	if bound, _ := n.part().Schedule().NextDue(); bound != now.Add(time.Hour) {
 		t.Fatalf("the bound is exact: %v; the test shows nothing", bound)
 	}
 	check(2 * time.Hour)
@@ -190,11 +198,11 @@ func TestHistogramEstimatesTheRest(t *testing.T) {
 		t.Fatal(err)
 	}
 	now := clock.ToMs(n.clock.Now())
-	exact, err := n.histogram(context.Background(), "", now, histogramScanMax)
+	exact, err := pendingHistogram(context.Background(), n, "", now, histogramScanMax)
 	if err != nil || exact.Estimated != 0 {
 		t.Fatalf("%+v, %v", exact, err)
 	}
-	got, err := n.histogram(context.Background(), "t", now, 1000)
+	got, err := pendingHistogram(context.Background(), n, "t", now, 1000)
 	if err != nil || got.Estimated != records-1000 || got.Pending != records {
 		t.Fatalf("%+v, %v", got, err)
 	}
@@ -222,7 +230,7 @@ func TestHistogramEstimatesTheRest(t *testing.T) {
 	}
 	n.send(p, "k", "v", batch.HeaderScheduleDelay, "1h")
 	n.idle()
-	all, err := n.histogram(context.Background(), "", now, records+1)
+	all, err := pendingHistogram(context.Background(), n, "", now, records+1)
 	if err != nil || all.Pending != records+1 || all.Estimated != 0 {
 		t.Fatalf("%+v, %v", all, err)
 	}

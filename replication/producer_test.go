@@ -217,6 +217,19 @@ func TestProducersMaxForgetsTheIdlest(t *testing.T) {
 	}
 }
 
+// TestWhoHasStagedInATransactionIsNotIdle: the retry of its batch would be taken for another one.
+func TestWhoHasStagedInATransactionIsNotIdle(t *testing.T) {
+	w, b := newProducerWindow(), sent(t, 1, 0, 0, 1)
+	b.SetAttributes(batch.KindTransaction.Attributes())
+	w.accept(b, windowEntry{kind: staging}, false, 1000)
+	w.held.add(b, 1)
+	w.expire(2000 + producerExpirationMs)
+	w.forgetIdlest(1)
+	if w.byID[1] == nil {
+		t.Fatal("a producer was forgotten whose transaction is open in the staging log")
+	}
+}
+
 func FuzzDecodeProducers(f *testing.F) {
 	w := newProducerWindow()
 	w.byID[4] = &producerState{epoch: 1, entries: []windowEntry{{first: 3, last: 5, kind: staging, end: 9}}}

@@ -45,7 +45,7 @@ func (p *Partition) putOff(quit <-chan struct{}) error {
 		return nil
 	}
 	// Before the walk: a step that comes during it has not put off what the walk has passed.
-	_, line := p.deps.guard.Stamp()
+	_, line := p.node.Clock.Stamp()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	if quit != nil {
@@ -65,7 +65,7 @@ func (p *Partition) putOff(quit <-chan struct{}) error {
 		}
 		for len(commands) > 0 {
 			n := min(len(commands), putOffMax)
-			if _, err := p.command(ctx, s, commands[:n]); err != nil {
+			if _, err := p.command(ctx, commands[:n]); err != nil {
 				return err
 			}
 			commands = commands[n:]
@@ -94,7 +94,7 @@ func (p *Partition) putOffFrom(
 			next = b.BaseOffset()
 			return errPutOffEnough
 		}
-		more, err := timer.PutOffCommands(b, p.deps.guard.Late)
+		more, err := timer.PutOffCommands(b, p.node.Clock.Late)
 		for i := range more {
 			more[i].ID = append([]byte(nil), more[i].ID...) // the batch's memory is used again
 		}

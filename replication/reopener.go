@@ -131,22 +131,22 @@ func (m *Manager) reopenSlot(at place) bool {
 		if s.partition == nil {
 			continue
 		}
-		if !s.partition.telling.TryLock() {
+		release, ok := s.partition.TryHoldTelling()
+		if !ok {
 			return false // That may wait for a full disk, and admin is what makes room on it.
 		}
-		defer s.partition.telling.Unlock()
+		defer release()
 		others = append(others, s.partition)
 	}
 	names := slots[at.index].names
-	select {
-	case names.steady <- struct{}{}:
-		defer func() { <-names.steady }()
-	default:
+	release, ok := names.tryHold()
+	if !ok {
 		return false // Whoever holds it may wait for admin.
 	}
-	s := m.openSlot(t, at.index, openSpec{names: names})
+	defer release()
+	s := m.openSlot(t, at.index, Spec{Siblings: names})
 	slots[at.index] = s
-	names.open(slots)
+	introduce(slots)
 	if p := s.partition; p != nil {
 		// Before it delivers anything, as at a start: what it has may have ended in another one.
 		m.tellAgain(append(others, p)...)

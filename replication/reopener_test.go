@@ -93,7 +93,7 @@ func TestAPartitionIsToldBeforeItComesBack(t *testing.T) {
 func TestAPartitionFailsWhileItComesBack(t *testing.T) {
 	n, disk := startMissing(t, 1, 1, func(*node) {})
 	disk.Clear()
-	s := n.openSlot(n.topic, 0, openSpec{names: newTopicNames()})
+	s := n.openSlot(n.topic, 0, Spec{Siblings: newTopicNames()})
 	s.partition.goOffline(log.ErrCorrupt)
 	n.putIntoService(place{n.topic.ID, 0}, s)
 	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, ErrOffline) || !n.reopener.reopen() {
@@ -109,7 +109,7 @@ func TestANewcomerThatComesBackIsPaused(t *testing.T) {
 		}
 	})
 	disk.Clear()
-	release, err := n.at(1).names.hold(t.Context())
+	release, err := n.namesOf(n.topic.ID).hold(t.Context())
 	if err != nil || n.reopener.reopen() {
 		t.Fatalf("it comes back while its topic is paused or resumed: %v", err)
 	}

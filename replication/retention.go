@@ -26,7 +26,7 @@ func (p *Partition) enforceRetention(quit <-chan struct{}) error {
 	}
 	cfg := p.config.Load()
 	p.mu.Lock()
-	p.mu.window.expire(p.deps.o.Clock.NowFor(delay(producerExpirationMs)))
+	p.mu.window.expire(p.node.Clock.NowFor(delay(producerExpirationMs)))
 	p.mu.Unlock()
 	policy := log.RetentionPolicy{Ms: -1, Bytes: -1}
 	if cfg.CleanupDelete {
@@ -34,7 +34,7 @@ func (p *Partition) enforceRetention(quit <-chan struct{}) error {
 	}
 	// Only what is durable may be settled: a settlement that outlived its delivery would be the end
 	// of the record.
-	now := p.deps.o.Clock.NowFor(delay(max(policy.Ms, 0)))
+	now := p.node.Clock.NowFor(delay(max(policy.Ms, 0)))
 	to := p.log.RetentionPoint(policy, now, p.scheduleMark(visible, p.log))
 	if to <= p.log.Start() {
 		return nil
@@ -145,8 +145,8 @@ func (p *Partition) awaitStaging(s *stage, end batch.Offset, quit <-chan struct{
 func (p *Partition) awaitDurable(
 	kind logKind, l *log.Log, end batch.Offset, quit <-chan struct{},
 ) (bool, error) {
-	if p.deps.o.Manual {
-		if _, err := p.deps.committer.CommitOnce(); err != nil {
+	if p.node.Manual {
+		if _, err := p.node.Committer.CommitOnce(); err != nil {
 			return false, err
 		}
 	}

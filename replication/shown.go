@@ -19,7 +19,7 @@ const shownBatchBytesMax = 2 * inflatedBatchBytesMax
 //
 // The limit of its bytes holds if the codec changes. It is about what was sent, not about what is
 // added.
-func (p *Partition) toBeShown(
+func (v *Validator) toBeShown(
 	b batch.Batch, cfg *metadata.TopicConfig, hasIDs bool, limits batchLimits,
 ) (shown batch.Batch, err error) {
 	codec, level, fixed := cfg.Codec()
@@ -29,7 +29,7 @@ func (p *Partition) toBeShown(
 	if !hasIDs && codec == b.Codec() {
 		return b, nil
 	}
-	defer p.inflate(b, limits.holds)()
+	defer v.inflate(b, limits.holds)()
 	added := 0
 	if hasIDs {
 		o := batch.AcceptOptions{Codec: codec, Level: level, InflateLimit: shownBatchBytesMax}

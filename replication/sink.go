@@ -27,11 +27,11 @@ func (s sink) append(
 	kind logKind, b batch.Batch, allowed func() bool, noted func(base, end batch.Offset),
 ) (batch.Offset, error) {
 	p := s.p
-	if p.deps.buffers != nil && !p.deps.o.Manual {
+	if p.node.Buffers != nil && !p.node.Manual {
 		// Not a reservation: producers that wait at the gate may hold all of the memory that there
 		// is to reserve, and it is this delivery that they wait for. What is drained frees memory
 		// whoever waits, so this wait ends.
-		if err := p.deps.buffers.AwaitDrain(); err != nil {
+		if err := p.node.Buffers.AwaitDrain(); err != nil {
 			return 0, p.appendError(err)
 		}
 	}

@@ -17,9 +17,11 @@ const stagingSegmentBytesMax = 64 << 20
 
 // cleanStaging frees the staging log of what no pending record needs, if that is about as much as
 // is pending. It makes no checkpoint: what lies behind the last one waits for the next look.
-func (p *Partition) cleanStaging(
-	s *stage, pace func(bytes int, ended <-chan struct{}) error, quit <-chan struct{},
-) error {
+func (p *Partition) cleanStaging(pace Pace, quit <-chan struct{}) error {
+	s := p.stage.Load()
+	if s == nil {
+		return nil
+	}
 	p.compacting.Lock() // closing waits for it, after it has ended pace and awaitStaging
 	defer p.compacting.Unlock()
 	if p.closed.Load() {
@@ -43,12 +45,7 @@ func (p *Partition) cleanStaging(
 		OpenFrom:   p.heldFrom,
 		KeepFrom:   keepFrom,
 		IDsFrom:    idsFrom, IDTTLMs: cfg.DedupTTLMs,
-		Pace: func(bytes int) error {
-			if p.closed.Load() {
-				return errCompactionEnded
-			}
-			return pace(bytes, p.ended)
-		},
+		Pace: p.paced(pace),
 	})
 	if errors.Is(err, errCompactionEnded) {
 		return nil

@@ -47,35 +47,35 @@ const (
 	reasonChanged = "it was changed by others again and again meanwhile"
 )
 
-// Steer gives an order about one pending record, and waits until it is durable and in force. It is
+// steer gives an order about one pending record, and waits until it is durable and in force. It is
 // idempotent: what is not pending any more is no error. due is for SteerMove; a time in the past is
 // now. If ctx ends before, the order may be done or not.
 //
 // Errors: metadata.ErrUnknownTopic, ErrUnknownPartition, ErrInvalidDue, ErrStorage, ErrClosed,
 // *OfflineError, ctx's.
-func (m *Manager) Steer(
-	ctx context.Context, topic string, partition int32, verb SteerVerb, p timer.Position,
+func steer(
+	ctx context.Context, n pendingNode, topic string, partition int32, verb SteerVerb, p timer.Position,
 	due timer.UnixMs,
 ) (SteerResult, error) {
 	if verb < SteerCancel || verb > SteerNow {
 		return SteerResult{}, fmt.Errorf("replication: there is no verb %d", verb)
 	}
 	for range steerTriesMax {
-		in, e, err := m.findPending(topic, partition, p)
+		in, e, err := findPending(n, topic, partition, p)
 		if errors.Is(err, ErrNotPending) || err == nil && e.Position != p && verb != SteerCancel {
 			return SteerResult{Reason: reasonNotPending}, nil
 		}
 		if err != nil {
 			return SteerResult{}, err
 		}
-		c, needed, err := in.order(verb, e, due)
+		c, needed, err := order(in, verb, e, due, clock.ToMs(n.Clock().Now()))
 		if errors.Is(err, errSettledMeanwhile) {
 			continue
 		}
 		if err != nil || !needed {
 			return SteerResult{Done: err == nil}, err
 		}
-		outcomes, err := in.part.command(ctx, in.stage, []timer.Command{c})
+		outcomes, err := in.command(ctx, []timer.Command{c})
 		switch {
 		case err != nil:
 			return SteerResult{}, err
@@ -89,10 +89,9 @@ func (m *Manager) Steer(
 }
 
 // order makes the command; needed is false for what is so already.
-func (in pendingIn) order(
-	verb SteerVerb, e timer.Entry, due timer.UnixMs,
+func order(
+	in *Partition, verb SteerVerb, e timer.Entry, due, now timer.UnixMs,
 ) (c timer.Command, needed bool, err error) {
-	now := clock.ToMs(in.part.deps.o.Clock.Now())
 	c = timer.Command{Verb: timer.VerbMove, Key: e.Key, Due: max(due, now)}
 	switch verb {
 	case SteerCancel:
@@ -103,16 +102,16 @@ func (in pendingIn) order(
 			return c, false, nil // it is delivered as soon as that can be
 		}
 	case SteerMove:
-		if most := delay(in.part.config.Load().ScheduleMaxDelayMs); due.Sub(now) > most {
+		if most := delay(in.Config().ScheduleMaxDelayMs); due.Sub(now) > most {
 			return c, false, fmt.Errorf("%w: %d is %d ms from now, %s of topic %s is %d", ErrInvalidDue,
-				due, due.Sub(now).Milliseconds(), metadata.ConfigScheduleMaxDelay, in.topic.Name,
+				due, due.Sub(now).Milliseconds(), metadata.ConfigScheduleMaxDelay, in.Topic(),
 				most.Milliseconds())
 		}
 		if c.Due == e.Due {
 			return c, false, nil
 		}
 	}
-	r, _, err := in.read(e)
+	r, _, err := readPending(in, e)
 	c.ID = []byte(r.ID)
 	return c, true, err
 }
@@ -157,11 +156,10 @@ func (m *Manager) PauseTopic(ctx context.Context, topic string, pause bool) erro
 
 // pause pauses or resumes one partition.
 func (p *Partition) pause(ctx context.Context, pause bool) error {
-	s := p.stage.Load()
-	if s == nil && !pause {
+	if p.stage.Load() == nil && !pause {
 		return nil
 	}
-	s, err := p.stageOf() // one to which nothing was sent yet must know it as well
+	_, err := p.stageOf() // one to which nothing was sent yet must know it as well
 	if err != nil {
 		return err
 	}
@@ -169,14 +167,16 @@ func (p *Partition) pause(ctx context.Context, pause bool) error {
 	if pause {
 		c.Verb = timer.VerbPause
 	}
-	_, err = p.command(ctx, s, []timer.Command{c})
+	_, err = p.command(ctx, []timer.Command{c})
 	return err
 }
 
 // command appends an operator's commands and waits until they are in force.
+// There must be a schedule.
 func (p *Partition) command(
-	ctx context.Context, s *stage, commands []timer.Command,
+	ctx context.Context, commands []timer.Command,
 ) ([]timer.Outcome, error) {
+	s := p.stage.Load()
 	select {
 	case s.steering <- struct{}{}:
 		defer func() { <-s.steering }()
@@ -184,14 +184,14 @@ func (p *Partition) command(
 		return nil, ctx.Err()
 	}
 	var way *timer.Steering
-	b := timer.BuildCommands(clock.ToMs(p.deps.o.Clock.Now()), commands)
+	b := timer.BuildCommands(clock.ToMs(p.node.Clock.Now()), commands)
 	_, err := sink{p}.append(staging, b, nil, func(base, end batch.Offset) {
 		way = s.schedule.Steered(base, end, commands)
 	})
 	if err != nil {
 		return nil, err
 	}
-	if p.deps.o.Manual {
+	if p.node.Manual {
 		if err := p.stepUntil(s, way); err != nil {
 			return nil, err
 		}
@@ -212,7 +212,7 @@ func (p *Partition) stepUntil(s *stage, way *timer.Steering) error {
 			return nil
 		default:
 		}
-		if _, err := p.deps.committer.CommitOnce(); err != nil {
+		if _, err := p.node.Committer.CommitOnce(); err != nil {
 			return err
 		}
 		if _, err := s.schedule.RunOnce(); err != nil {

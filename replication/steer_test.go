@@ -150,7 +150,7 @@ func TestPendingIsCounted(t *testing.T) {
 		t.Fatalf("counts %+v, %v", counts, err)
 	}
 	for _, scans := range []int{histogramScanMax, 8, 3, 0} {
-		h, err := n.histogram(context.Background(), "", now, scans)
+		h, err := pendingHistogram(context.Background(), n, "", now, scans)
 		if err != nil {
 			t.Fatal(err)
 		}

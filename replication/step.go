@@ -14,11 +14,11 @@ func (m *Manager) CommitOnce() error {
 func (m *Manager) DeliverOnce() (worked bool, err error) {
 	m.clocks.tendIfWoken()
 	for _, p := range m.partitions() {
-		s := p.stage.Load()
+		s := p.Schedule()
 		if s == nil {
 			continue
 		}
-		w, err := s.schedule.RunOnce()
+		w, err := s.RunOnce()
 		if err != nil {
 			return worked, err
 		}

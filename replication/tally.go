@@ -43,7 +43,7 @@ func byAge(a, b *metadata.Topic) int {
 func (t *tally) retire(id metadata.TopicID, p *Partition) {
 	var node Metrics
 	var topic TopicMetrics
-	p.addMetrics(&node, &topic)
+	addMetrics(&node, &topic, p)
 	t.counts.add(node.Counts)
 	addCounters(&t.schedules, node.Schedules)
 	if topicSum := t.retired[id]; topicSum != nil {

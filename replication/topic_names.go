@@ -45,6 +45,16 @@ func (n *topicNames) hold(ctx context.Context) (release func(), err error) {
 	}
 }
 
+// tryHold is Hold for who must not wait.
+func (n *topicNames) tryHold() (release func(), ok bool) {
+	select {
+	case n.steady <- struct{}{}:
+		return func() { <-n.steady }, true
+	default:
+		return nil, false
+	}
+}
+
 // begin comes before anybody looks whether there are other partitions, for a batch that may have
 // names; end when it is in its log.
 func (n *topicNames) begin() (end func()) {
@@ -54,19 +64,16 @@ func (n *topicNames) begin() (end func()) {
 	return func() {}
 }
 
-// open tells who the partitions are.
-func (n *topicNames) open(slots []slot) {
-	parts := make([]*Partition, len(slots))
-	var missing *OfflineError
-	for i, s := range slots {
-		parts[i] = s.partition
-		if s.isMissing() {
-			missing = s.offline
-		}
-	}
+// set tells who the partitions are, by their index: nil where one could not be opened. missing is
+// why one is not there that will come by itself, or nil.
+func (n *topicNames) set(parts []*Partition, missing *OfflineError) {
 	n.parts.Store(&parts)
 	n.missing.Store(missing)
 }
+
+// endSolo has all batches lock their names from now on, as a second partition is about to come, and
+// waits for those that are on their way without. The caller has called Hold.
+func (n *topicNames) endSolo(ctx context.Context) error { return n.solo.end(ctx) }
 
 // await returns an error that passes while a partition is missing that may have something under a
 // name: it comes back by itself, and then delivers what was replaced or cancelled meanwhile.
@@ -298,7 +305,7 @@ func (p *Partition) askFailed(err error) error {
 // durable, and have had its effect on names, before a duplicate may be dropped.
 func (p *Partition) findIDs(ctx context.Context, producer batch.ProducerID, how *produced) error {
 	ttlMs := how.cfg.DedupTTLMs
-	v, err := p.ids.AskAbroad(how.ids, producer, p.deps.o.Clock.NowFor(delay(ttlMs)), ttlMs)
+	v, err := p.ids.AskAbroad(how.ids, producer, p.node.Clock.NowFor(delay(ttlMs)), ttlMs)
 	if err != nil {
 		return p.askFailed(err)
 	}

@@ -1,6 +1,41 @@
 package replication
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/dedup"
+)
+
+// Stats is what a partition holds, and has done since the start.
+type Stats struct {
+	Traffic    Traffic
+	Log        LogStats // of the partition log
+	Staging    LogStats // zero while nothing was ever staged, as Schedule is
+	Schedule   timer.Stats
+	MessageIDs dedup.Stats
+}
+
+// LogStats are the figures of one of the two logs.
+type LogStats struct {
+	Bytes    int64
+	Segments int
+	Counted  log.Stats
+}
+
+// Stats returns the partition's figures. It takes short locks only.
+func (p *Partition) Stats() Stats {
+	all := Stats{Traffic: p.traffic.load(), Log: logStats(p.log), MessageIDs: p.ids.Stats()}
+	if s := p.stage.Load(); s != nil {
+		all.Staging, all.Schedule = logStats(s.log), s.schedule.Stats()
+	}
+	return all
+}
+
+func logStats(l *log.Log) LogStats {
+	return LogStats{Bytes: l.Size(), Segments: l.Segments(), Counted: l.Stats()}
+}
 
 // traffic counts what goes through a partition. It is added to once for each batch or answer, never
 // for a record.
@@ -30,15 +65,12 @@ func (t *traffic) deleted(bytes int64, segments int) {
 	t.deletedSegments.Add(int64(segments))
 }
 
-// addTo adds the counts to a sum.
-func (t *traffic) addTo(sum *Traffic) {
-	sum.BytesIn += t.bytesIn.Load()
-	sum.RecordsIn += t.recordsIn.Load()
-	sum.Duplicates += t.duplicates.Load()
-	sum.BytesOut += t.bytesOut.Load()
-	sum.RecordsOut += t.recordsOut.Load()
-	sum.DeletedBytes += t.deletedBytes.Load()
-	sum.DeletedSegments += t.deletedSegments.Load()
+func (t *traffic) load() Traffic {
+	return Traffic{
+		BytesIn: t.bytesIn.Load(), RecordsIn: t.recordsIn.Load(), Duplicates: t.duplicates.Load(),
+		BytesOut: t.bytesOut.Load(), RecordsOut: t.recordsOut.Load(),
+		DeletedBytes: t.deletedBytes.Load(), DeletedSegments: t.deletedSegments.Load(),
+	}
 }
 
 // add adds other counts.

@@ -51,7 +51,7 @@ func (p *Partition) EndTransaction(m TxnMarker) (*Ack, error) {
 
 // appendMarker appends a marker to the logs in which the transaction is.
 func (p *Partition) appendMarker(m TxnMarker) (*Ack, error) {
-	now := clock.ToMs(p.deps.o.Clock.Now())
+	now := clock.ToMs(p.node.Clock.Now())
 	marker := batch.Marker{Commit: m.Commit, CoordinatorEpoch: m.CoordinatorEpoch}
 	b := batch.BuildMarker(marker, m.ProducerID, m.ProducerEpoch, now)
 	if p.config.Load().LogAppendTime {

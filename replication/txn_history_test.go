@@ -171,7 +171,7 @@ func (h *txnHistory) restartNow() {
 		h.crash.highWater = h.part().HighWatermark()
 		h.fs = h.fs.Crash(h.rng.Float64(), h.rng)
 	}
-	dir := h.part().dir
+	dir := h.folder()
 	if h.rng.IntN(3) == 0 {
 		_ = h.fs.Remove(h.fs.PathJoin(dir, "txnindex")) // if there is one
 	}

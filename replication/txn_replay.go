@@ -32,7 +32,7 @@ func (p *Partition) learnTransactions(r *windowReplay) error {
 
 // openAborted opens the transaction index as it was at the producer snapshot.
 func (p *Partition) openAborted(end batch.Offset) (err error) {
-	p.aborted, err = txnindex.Open(p.deps.o.FS, p.dir, end)
+	p.aborted, err = txnindex.Open(p.node.FS, p.dir, end)
 	if errors.Is(err, txnindex.ErrDamaged) {
 		return p.rebuildAborted()
 	}

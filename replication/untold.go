@@ -52,11 +52,32 @@ func (p *Partition) tellLaterLocked(stored batch.Batch, base batch.Offset, w wai
 	p.mu.untold = append(p.mu.untold, untold{base: base, tells: tells, w: w})
 }
 
-// tellWanted is tellOthers for the worker, which waits while a partition comes back.
+// tellWanted tells other partitions of the names that this one has taken or cancelled, and answers
+// who waits for that. It waits while a partition comes back, and ends early when quit is closed.
 func (p *Partition) tellWanted(quit <-chan struct{}) error {
 	p.telling.Lock()
 	defer p.telling.Unlock()
 	return p.tellOthers(quit)
+}
+
+// TellAtStart is Tell for a partition that was just opened, and for its siblings: nobody else
+// commits for them yet, or is telling.
+func (p *Partition) TellAtStart() error {
+	p.mu.Lock()
+	untold := len(p.mu.untold) > 0
+	p.mu.Unlock()
+	if !untold {
+		return nil
+	}
+	return p.tellOthers(nil)
+}
+
+// TryHoldTelling keeps Tell from running until release is called. ok is false while it runs.
+func (p *Partition) TryHoldTelling() (release func(), ok bool) {
+	if !p.telling.TryLock() {
+		return nil, false
+	}
+	return p.telling.Unlock, true
 }
 
 // tellOthers gives other partitions their commands for all batches that are durable, and these
@@ -64,7 +85,7 @@ func (p *Partition) tellWanted(quit <-chan struct{}) error {
 // nobody else commits then.
 func (p *Partition) tellOthers(quit <-chan struct{}) error {
 	for {
-		if p.stage.Load() != nil && p.deps.o.FsyncMode == log.Periodic {
+		if p.stage.Load() != nil && p.node.FsyncMode == log.Periodic {
 			// The high watermark runs ahead of the disk, and the next fsync may be far.
 			if err := p.flushLogs(); err != nil {
 				return err
@@ -110,7 +131,7 @@ func (p *Partition) awaitTold(ctx context.Context, end batch.Offset) error {
 	ack := newAck(AppendResult{})
 	p.awaitLocked(staging, waiting{need: end, ack: ack})
 	p.mu.Unlock()
-	if p.deps.o.Manual { // Nobody else tells them.
+	if p.node.Manual { // Nobody else tells them.
 		return p.tellWanted(ctx.Done())
 	}
 	select {
@@ -200,7 +221,7 @@ func (p *Partition) tell(tells []timer.Tell, quit <-chan struct{}) error {
 
 // settleStaging returns once the staging log is durable up to end.
 func (p *Partition) settleStaging(end batch.Offset, quit <-chan struct{}) error {
-	if quit == nil || p.deps.o.FsyncMode == log.Periodic {
+	if quit == nil || p.node.FsyncMode == log.Periodic {
 		return p.flushLogs() // Else each partition that tells something would take an interval.
 	}
 	durable, err := p.awaitStaging(p.stage.Load(), end, quit)
@@ -230,7 +251,7 @@ func (p *Partition) obey(commands []timer.Command) (end batch.Offset, err error)
 		for i := range part {
 			ids[i] = timer.HashID(part[i].ID)
 		}
-		b := timer.BuildCommands(clock.ToMs(p.deps.o.Clock.Now()), part)
+		b := timer.BuildCommands(clock.ToMs(p.node.Clock.Now()), part)
 		_, err = sink{p}.append(staging, b, nil, func(_, at batch.Offset) {
 			end = at
 			s.schedule.Fence(at, ids)

@@ -102,14 +102,14 @@ func TestNobodyIsToldOfWhatAPowerCutMayTake(t *testing.T) {
 	}
 	n.sentTo(0, "old", inAMinute, named)
 	n.sendTo(1, "new", inAMinute, named)
-	if ready := n.at(1).readyToTell(); len(ready) != 0 {
-		t.Errorf("%d batches would be told that are not durable", len(ready))
+	if ready := NewProbe(n.at(1)).ReadyToTell(); ready != 0 {
+		t.Errorf("%d batches would be told that are not durable", ready)
 	}
 	if err := n.CommitOnce(); err != nil {
 		t.Fatal(err)
 	}
-	if ready := n.at(1).readyToTell(); len(ready) != 1 {
-		t.Errorf("%d batches would be told, want the one that is durable", len(ready))
+	if ready := NewProbe(n.at(1)).ReadyToTell(); ready != 1 {
+		t.Errorf("%d batches would be told, want the one that is durable", ready)
 	}
 	n.idle()
 	n.clock.Advance(time.Minute)
@@ -137,8 +137,8 @@ func TestARetryWaitsUntilOthersWereTold(t *testing.T) {
 	}
 	n.powerCut()
 	p := n.at(1)
-	if err := p.learnUntold(p.logOf(staging), 0); err != nil || len(p.mu.untold) != 1 {
-		t.Fatalf("%d batches are not told: %v", len(p.mu.untold), err)
+	if err := NewProbe(p).ForgetTold(); err != nil || NewProbe(p).ReadyToTell() != 1 {
+		t.Fatalf("%d batches are not told: %v", NewProbe(p).ReadyToTell(), err)
 	}
 	ack := send()
 	if ack.IsDone() {
@@ -274,7 +274,7 @@ func TestARepetitionElsewhereWaitsUntilOthersWereTold(t *testing.T) {
 func TestANameIsToldOfAPartitionThatIsOffline(t *testing.T) {
 	n := startWide(t, 2)
 	n.sentTo(0, "old", inAMinute, named)
-	n.at(0).goOffline(errors.New("the disk refuses to read"))
+	takeOffline(n.at(0))
 	for _, sent := range [][]string{{cancel}, {named, inAMinute}, {known}} {
 		notes := n.sentTo(1, "new", sent...).Notes
 		if len(notes) != 1 || !strings.Contains(notes[0], "partition 0 of the topic is offline") {

@@ -27,20 +27,18 @@ func woken(w *Watcher) bool {
 // TestWatcherCountsBytes: whoever wants a byte is woken by the first, whoever wants more by the one
 // that makes it enough, over all partitions together, and by nothing below what it knows.
 func TestWatcherCountsBytes(t *testing.T) {
-	var a, b Partition
-	a.firstUnstable.Store(int64(noUnstable))
-	b.firstUnstable.Store(int64(noUnstable))
-	advance := func(p *Partition, hw batch.Offset, bytes int64) {
-		p.hw[visible].Store(int64(hw))
-		p.watchers.count([isolations]int64{bytes, 0})
-		p.watchers.advance(p.readable)
+	var a, b watched
+	advance := func(p *watched, hw batch.Offset, bytes int64) {
+		p.hw = hw
+		p.count([isolations]int64{bytes, 0})
+		p.advance(p.readable)
 	}
 	one, many := NewWatcher(), NewWatcher()
 	one.Need(1)
 	many.Need(300)
-	a.Watch(one, 0)
-	a.Watch(many, 0)
-	b.Watch(many, 5)
+	a.add(one, 0)
+	a.add(many, 0)
+	b.add(many, 5)
 	advance(&a, 1, 100)
 	if !woken(one) || woken(many) {
 		t.Fatal("after 100 bytes")
@@ -57,18 +55,15 @@ func TestWatcherCountsBytes(t *testing.T) {
 	if !woken(many) {
 		t.Error("not woken by 300 bytes of two partitions")
 	}
-	late := NewWatcher()
-	late.Need(1 << 20)
-	a.Watch(late, 1)
-	if !woken(late) {
-		t.Error("not woken, though nobody knows how much has come between its look and its watch")
-	}
-	a.Unwatch(many)
+	a.remove(many)
 	advance(&a, 3, 1<<20)
 	if woken(many) {
 		t.Error("woken after Unwatch")
 	}
-	a.watchers.wakeAll()
+	late := NewWatcher()
+	late.Need(1 << 30)
+	a.add(late, 3)
+	a.wakeAll()
 	if !woken(late) {
 		t.Error("not woken by the end")
 	}
@@ -192,23 +187,51 @@ func waitFor(t *testing.T, p *Partition, until batch.Offset, bytes int) bool {
 // TestWatcherKeepsTheBytesOfALaterAdvance: while one advance is under way, another moves the high
 // watermark and counts its bytes. They are left for it.
 func TestWatcherKeepsTheBytesOfALaterAdvance(t *testing.T) {
-	var p Partition
-	p.firstUnstable.Store(int64(noUnstable))
+	var p watched
 	w := NewWatcher()
 	w.Need(1)
 	move := func(hw batch.Offset) {
-		p.hw[visible].Store(int64(hw))
-		p.watchers.passed[readUncommitted].Add(100)
+		p.hw = hw
+		p.passed[readUncommitted].Add(100)
 	}
 	move(10)
-	p.Watch(w, 10)
-	p.watchers.advance(func() [isolations]batch.Offset {
+	p.add(w, 10)
+	p.advance(func() [isolations]batch.Offset {
 		old := p.readable()
 		move(20)
 		return old
 	})
-	p.watchers.advance(p.readable)
+	p.advance(p.readable)
 	if !woken(w) {
 		t.Error("the watcher sleeps, 10 offsets behind the high watermark")
+	}
+}
+
+// watched is as much of a partition as its watchers see.
+type watched struct {
+	watchers
+	hw batch.Offset
+}
+
+func (p *watched) readable() [isolations]batch.Offset { return [isolations]batch.Offset{p.hw, p.hw} }
+
+// TestAWatchThatComesLateWakes: nobody knows how much has come between its look and its watch.
+func TestAWatchThatComesLateWakes(t *testing.T) {
+	n := startNode(t)
+	n.append(n.batch(-1, -1, rec{value: "a"}, rec{value: "b"}))
+	n.idle()
+	late, gone := NewWatcher(), NewWatcher()
+	late.Need(1 << 20)
+	n.part().Watch(late, 1)
+	if !woken(late) {
+		t.Error("not woken")
+	}
+	gone.Need(1)
+	n.part().Watch(gone, 2)
+	n.part().Unwatch(gone)
+	n.append(n.batch(-1, -1, rec{value: "c"}))
+	n.idle()
+	if woken(gone) {
+		t.Error("woken after Unwatch")
 	}
 }

@@ -100,7 +100,7 @@ func (w *worker) serveWanted() (done bool) {
 		if err == nil {
 			continue
 		}
-		w.m.keeper.failed(p, w.what, err)
+		p.Failed(w.what, err)
 		if passes(err) {
 			done = false
 			w.mu.Lock()
