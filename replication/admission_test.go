@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // limited returns a node whose topic has configs.
@@ -46,24 +47,24 @@ func TestNoMoreWaitThanTheTopicLets(t *testing.T) {
 	}
 	want(n.stage("1", "2"), nil)
 	want(n.stage("3", "4"), nil) // the first is not followed yet
-	want(n.stage("5", "6"), ErrTooManyPending)
+	want(n.stage("5", "6"), partition.ErrTooManyPending)
 	n.idle()
-	want(n.stage("5", "6"), ErrTooManyPending)
+	want(n.stage("5", "6"), partition.ErrTooManyPending)
 	n.send(n.part(), "k", "named", batch.HeaderScheduleDelay, "60000", batch.HeaderScheduleID, "x")
 	n.idle()
-	want(n.stage("7"), ErrTooManyPending)
+	want(n.stage("7"), partition.ErrTooManyPending)
 	// What makes no more is taken: a replacement, a cancel, what is due at once, and plain records.
 	n.send(n.part(), "k", "again", batch.HeaderScheduleDelay, "60000", batch.HeaderScheduleID, "x")
 	n.send(n.part(), "k", "now", batch.HeaderScheduleTs, "1000000000000")
 	n.append(n.batch(-1, -1, rec{value: "plain"}))
 	n.idle()
 	n.wantValues("plain", "now")
-	want(n.stage("7"), ErrTooManyPending)
+	want(n.stage("7"), partition.ErrTooManyPending)
 	n.send(n.part(), "k", "", batch.HeaderScheduleCancel, "x")
 	n.idle()
 	want(n.stage("7"), nil)
 	n.restart()
-	want(n.stage("8"), ErrTooManyPending)
+	want(n.stage("8"), partition.ErrTooManyPending)
 	n.clock.Advance(time.Minute)
 	n.idle()
 	want(n.stage("8", "9", "10", "11", "12"), nil)
@@ -71,34 +72,12 @@ func TestNoMoreWaitThanTheTopicLets(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := n.try(n.batch(-1, -1, rec{"due", at(0)}), nil)
-	want(err, ErrTooManyPending) // nothing is delivered now
+	want(err, partition.ErrTooManyPending) // nothing is delivered now
 	most := strconv.FormatInt(math.MaxInt64, 10)
 	if err := n.SetConfigs(n.topic.ID, map[string]*string{metadata.ConfigScheduleMaxPending: &most}); err != nil {
 		t.Fatal(err)
 	}
 	want(n.stage("13"), nil)
-}
-
-func TestArrivingKeepsCount(t *testing.T) {
-	var a arriving
-	for i := range 3 * arrivingMax {
-		a.add(batch.Offset(i+1), 2)
-	}
-	if len(a.batches) > arrivingMax || a.records != 6*arrivingMax {
-		t.Fatalf("%d batches, %d records", len(a.batches), a.records)
-	}
-	a.followed(10)
-	if a.records != 6*arrivingMax-20 {
-		t.Fatalf("%d records", a.records)
-	}
-	a.followed(3*arrivingMax - 1)
-	if a.records == 0 {
-		t.Fatal("the last one is not followed")
-	}
-	a.followed(3 * arrivingMax)
-	if a.records != 0 {
-		t.Fatalf("%d records", a.records)
-	}
 }
 
 func TestATopicsOwnHeaderForTheTime(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 const (
@@ -73,7 +74,7 @@ func BenchmarkAppend(b *testing.B) {
 						made = newBatches(b, made[:0], codec, ids, sent)
 						b.StartTimer()
 					}
-					if _, err := p.Append(context.Background(), made[sent%ahead], AppendOptions{}); err != nil {
+					if _, err := p.Append(context.Background(), made[sent%ahead], partition.AppendOptions{}); err != nil {
 						b.Fatal(err)
 					}
 					sent++

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
 // sameHeaders builds a batch of records that have the same headers and nothing else.
@@ -56,7 +57,7 @@ func TestHeadersAreBoundByBytesSent(t *testing.T) {
 		n.restart()
 		stored := 0
 		err = n.part().ReadAll(0, func(b batch.Batch) error {
-			sum, err := batch.WalkControl(b, inflatedBatchBytesMax)
+			sum, err := batch.WalkControl(b, validator.InflatedBytesMax)
 			stored += sum.Records
 			return err
 		})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // cleaner removes message ids that have expired, frees staging logs of what has been settled, and
@@ -61,7 +62,7 @@ func (c *cleaner) run() {
 // sweepIDs forgets message ids that do not count any more, in the partitions where it is time.
 func (c *cleaner) sweepIDs() {
 	for _, p := range c.m.partitions() {
-		if err := p.sweepIDs(c.quit); err != nil {
+		if err := p.SweepIDs(c.quit); err != nil {
 			p.Failed("removal of old message ids", err)
 		}
 	}
@@ -70,7 +71,7 @@ func (c *cleaner) sweepIDs() {
 // cleanStaging frees the staging logs of which too much is settled.
 func (c *cleaner) cleanStaging() {
 	for _, p := range c.m.partitions() {
-		if err := p.cleanStaging(c.pace.wait, c.quit); err != nil {
+		if err := p.CleanStaging(c.pace.wait, c.quit); err != nil {
 			p.Failed("cleaning of the staging log", err)
 		}
 	}
@@ -79,7 +80,7 @@ func (c *cleaner) cleanStaging() {
 // cleanAll compacts until there is nothing left that is due. A partition with which it does not get
 // on is left for the next look; so the number of turns is bounded by what there is to compact.
 func (c *cleaner) cleanAll() {
-	stuck := map[*Partition]bool{}
+	stuck := map[*partition.Partition]bool{}
 	for {
 		select {
 		case <-c.quit:
@@ -90,7 +91,7 @@ func (c *cleaner) cleanAll() {
 		if p == nil {
 			return
 		}
-		progress, err := p.compact(to, order)
+		progress, err := p.Compact(to, order)
 		if err != nil {
 			p.Failed("compaction", err)
 		}
@@ -100,24 +101,26 @@ func (c *cleaner) cleanAll() {
 
 // dirtiest chooses the partition of which the greatest share was not compacted yet, among those
 // that are due.
-func (c *cleaner) dirtiest(stuck map[*Partition]bool) (*Partition, compactionOrder, batch.Offset) {
-	order := compactionOrder{
-		mapBytes: c.m.o.CompactionMapBytes, pace: c.pace.wait, quit: c.quit,
+func (c *cleaner) dirtiest(
+	stuck map[*partition.Partition]bool,
+) (*partition.Partition, partition.CompactionRequest, batch.Offset) {
+	order := partition.CompactionRequest{
+		MapBytes: c.m.o.CompactionMapBytes, Pace: c.pace.wait, Quit: c.quit,
 	}
-	var found *Partition
+	var found *partition.Partition
 	var to batch.Offset
 	best := -1.0
 	for _, p := range c.m.partitions() {
 		if stuck[p] {
 			continue
 		}
-		plan, due := p.planCompaction()
+		plan, due := p.PlanCompaction()
 		if due && plan.Ratio() > best {
 			found, to, best = p, plan.To, plan.Ratio()
 		}
 	}
 	if found != nil {
-		found.logger().Debug("compacting", zap.Float64("dirty_ratio", best))
+		found.Logger().Debug("compacting", zap.Float64("dirty_ratio", best))
 	}
 	return found, order, to
 }

@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // clockName is the file in a data directory that says what the node knew of its clock.
@@ -74,25 +73,6 @@ func (m *Manager) clockChanged(c clock.Change, jump time.Duration) {
 	case clock.Unchanged, clock.Adjusted: // to be written down, and nothing to tell
 	}
 	m.clocks.nudge()
-}
-
-// checkTimestampsBy takes what is in range by the server's time. While the clock is off, nobody knows
-// whether the producer or the server is wrong: then what it would be by the time that has passed
-// will do, and the time of day as well.
-func checkTimestampsBy(
-	guard *clock.Guard, bounds [2]clock.UnixMs, cfg *metadata.TopicConfig, now clock.UnixMs,
-) error {
-	err := checkTimestamps(bounds, cfg, now)
-	if err == nil || !guard.IsOff() {
-		return err
-	}
-	s := guard.State()
-	for _, at := range []time.Time{s.Day, s.Day.Add(-s.Offset)} {
-		if checkTimestamps(bounds, cfg, clock.ToMs(at)) == nil {
-			return nil
-		}
-	}
-	return err
 }
 
 // ClockState is what the node thinks of its clock.

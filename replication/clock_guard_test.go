@@ -8,6 +8,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 const year = 365 * day
@@ -68,7 +70,7 @@ func (n *guardedNode) pass(d time.Duration) {
 
 // put sends one record with a control header; without one if that is empty. The producer has the
 // right time, whatever the server's clock says.
-func (n *guardedNode) put(value, header, text string) *Ack {
+func (n *guardedNode) put(value, header, text string) *progress.Ack {
 	n.t.Helper()
 	now := n.ClockState().Server
 	builder := batch.NewBuilder(batch.BuilderOptions{
@@ -385,7 +387,7 @@ func TestAPartitionThatComesBackPutsOff(t *testing.T) {
 	for i := range int32(2) {
 		b := n.headed(5, 0, headers(batch.HeaderScheduleDelay, "1h"))
 		b = reissued(b, 0, b.Attributes()&^batch.AttrTransactional)
-		if _, err := n.at(i).Append(t.Context(), b, AppendOptions{}); err != nil {
+		if _, err := n.at(i).Append(t.Context(), b, partition.AppendOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}

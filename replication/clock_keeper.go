@@ -94,7 +94,7 @@ func (k *clockKeeper) tend() bool {
 	// with it. Without that in the file, it would not know what was put off already.
 	everywhere := true
 	for _, p := range k.m.partitions() {
-		err := p.putOff(k.quit)
+		err := p.PutOff(k.quit)
 		if errors.Is(err, context.Canceled) {
 			return false
 		}

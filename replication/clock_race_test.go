@@ -12,6 +12,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // wrongClock is the machine's clock, set ahead or back.
@@ -109,7 +113,7 @@ func TestDelaysWhileTheClockIsSet(t *testing.T) {
 		}
 		b := n.delayed(fmt.Sprint(i), wait)
 		sent[i] = time.Now()
-		ack, err := n.part().Append(context.Background(), b, AppendOptions{})
+		ack, err := n.part().Append(context.Background(), b, partition.AppendOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,13 +140,13 @@ func TestAReleaseThatWaitsOverAStepPutsOff(t *testing.T) {
 	n.inTxn(n.headed(5, 0, headers(
 		batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleDelay, "1h")))
 	n.idle()
-	locks, names := NewProbe(n.at(0)).NameLocks(), []topicName{{kind: scheduleName, id: "reminder-7"}}
-	if !locks.lock(t.Context(), 1, names, nil) {
+	locks, names := partition.NewProbe(n.at(0)).NameLocks(), []names.Name{{Kind: names.ScheduleID, ID: "reminder-7"}}
+	if !locks.Lock(t.Context(), 1, names, nil) {
 		t.Fatal("the name is not free")
 	}
-	ended := make(chan *Ack)
+	ended := make(chan *progress.Ack)
 	go func() {
-		ack, err := n.at(0).EndTransaction(TxnMarker{ProducerID: 5, Commit: true})
+		ack, err := n.at(0).EndTransaction(producers.TxnMarker{ProducerID: 5, Commit: true})
 		if err != nil {
 			t.Errorf("marker: %v", err)
 		}
@@ -151,14 +155,14 @@ func TestAReleaseThatWaitsOverAStepPutsOff(t *testing.T) {
 	// A name is shared within its partition until another one waits for it.
 	impatient, giveUp := context.WithCancel(t.Context())
 	giveUp()
-	for locks.lock(impatient, 1, names, nil) {
-		locks.unlock(names)
+	for locks.Lock(impatient, 1, names, nil) {
+		locks.Unlock(names)
 		runtime.Gosched()
 	}
 	if n.AcceptClock() != year {
 		t.Fatal("the clock has not jumped")
 	}
-	locks.unlock(names)
+	locks.Unlock(names)
 	ack := <-ended
 	n.idle()
 	if ack == nil || !ack.IsDone() {

@@ -13,6 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 // TestCommittedReadsBesideCompaction reads while transactions are aborted and committed, and what
@@ -61,7 +63,7 @@ func TestCommittedReadsBesideCompaction(t *testing.T) {
 }
 
 // transactTurns has a producer abort and commit by turns.
-func transactTurns(p *Partition, turns int, committed *atomic.Int64) error {
+func transactTurns(p *partition.Partition, turns int, committed *atomic.Int64) error {
 	filler := strings.Repeat("x", 500)
 	for i := range turns {
 		commit := i%2 == 1
@@ -81,10 +83,10 @@ func transactTurns(p *Partition, turns int, committed *atomic.Int64) error {
 		if err != nil {
 			return err
 		}
-		if _, err := p.Append(context.Background(), b, AppendOptions{Transactional: true}); err != nil {
+		if _, err := p.Append(context.Background(), b, partition.AppendOptions{Transactional: true}); err != nil {
 			return err
 		}
-		ack, err := p.EndTransaction(TxnMarker{ProducerID: 5, Commit: commit})
+		ack, err := p.EndTransaction(producers.TxnMarker{ProducerID: 5, Commit: commit})
 		if err != nil {
 			return err
 		}
@@ -96,7 +98,7 @@ func transactTurns(p *Partition, turns int, committed *atomic.Int64) error {
 }
 
 // lookForLast reads all that is committed, and expects the last value to be at least that.
-func lookForLast(p *Partition, least int64) error {
+func lookForLast(p *partition.Partition, least int64) error {
 	c := committedReader{p: p, next: p.LogStart()}
 	last := int64(0)
 	// What is replaced meanwhile may be gone, and what has replaced it lies behind.

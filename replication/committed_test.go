@@ -11,19 +11,24 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/txnindex"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/inspect"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // committedReader reads committed records as Kafka's clients do (CompletedFetch): each answer names
 // the aborted transactions in it, and their records are left out.
 type committedReader struct {
-	p    *Partition
+	p    *partition.Partition
 	next batch.Offset
 }
 
 // read takes one answer of about that size; from every other offset as an extent, if there is one.
 func (c *committedReader) read(maxBytes int) (values []string, err error) {
-	out, state, err := c.p.Read(nil, FetchRead{
+	out, state, err := c.p.Read(nil, partition.FetchRead{
 		From: c.next, MaxBytes: maxBytes, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1,
 		ReadCommitted: true, ExtentBytesMin: int(1 - c.next%2),
 	})
@@ -36,7 +41,7 @@ func (c *committedReader) read(maxBytes int) (values []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	begin := slices.SortedFunc(slices.Values(state.Aborted), func(a, b AbortedTxn) int {
+	begin := slices.SortedFunc(slices.Values(state.Aborted), func(a, b partition.AbortedTxn) int {
 		return cmp.Compare(a.First, b.First)
 	})
 	aborting := map[batch.ProducerID]bool{}
@@ -130,12 +135,12 @@ func TestAbortedRecordsAreLeftOut(t *testing.T) {
 	// A look at the latest offset, and by time, ends at the last stable offset, too.
 	n.appendTxn(n.txn(5, 0, 3, rec{value: "d"}))
 	n.idle()
-	for ts, want := range map[int64]batch.Offset{LatestTimestamp: 8, 0: 0} {
+	for ts, want := range map[int64]batch.Offset{partition.LatestTimestamp: 8, 0: 0} {
 		if found, err := n.part().OffsetForTime(ts, true); err != nil || found.Offset != want {
 			t.Errorf("the offset for %d is %+v, %v; want %d", ts, found, err, want)
 		}
 	}
-	if found, err := n.part().OffsetForTime(LatestTimestamp, false); err != nil || found.Offset != 9 {
+	if found, err := n.part().OffsetForTime(partition.LatestTimestamp, false); err != nil || found.Offset != 9 {
 		t.Errorf("the latest offset of all is %+v, %v", found, err)
 	}
 }
@@ -170,7 +175,7 @@ func TestDamagedTransactionIndex(t *testing.T) {
 		}
 		harm()
 		reader := committedReader{p: n.part()}
-		if values, err := reader.read(1 << 20); !errors.Is(err, ErrStorage) {
+		if values, err := reader.read(1 << 20); !errors.Is(err, partition.ErrStorage) {
 			t.Fatalf("%s: read %v, %v", c.name, values, err)
 		}
 		if err := n.CheckpointAll(); err != nil {
@@ -227,7 +232,7 @@ func TestTransactionsAreInspected(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := n.folder()
-	s, err := InspectProducers(n.fs, n.fs.PathJoin(dir, ProducersName))
+	s, err := inspect.Producers(n.fs, n.fs.PathJoin(dir, datadir.ProducerSnapshot))
 	if err != nil || s.AbortedEnd != 6 || len(s.Producers) != 1 || s.Producers[0].TxnFirst != 6 {
 		t.Fatalf("the snapshot says %+v, %v", s, err)
 	}
@@ -235,7 +240,7 @@ func TestTransactionsAreInspected(t *testing.T) {
 	verify := func() {
 		t.Helper()
 		found = nil
-		_, err := VerifyPartition(dir, PartitionVerifyOptions{
+		_, err := inspect.VerifyPartition(dir, inspect.PartitionVerifyOptions{
 			FS: n.fs, OnFinding: func(f log.Finding) { found = append(found, f) },
 		})
 		if err != nil {
@@ -271,7 +276,7 @@ func TestCommittedWatcher(t *testing.T) {
 	p := n.part()
 	n.append(n.batch(-1, -1, rec{value: "plain"}))
 	n.idle()
-	w := NewCommittedWatcher()
+	w := progress.NewCommittedWatcher()
 	watch := func(need int64) {
 		w.Need(need)
 		p.Watch(w, p.LastStable())
@@ -328,7 +333,7 @@ func TestTransactionsInPeriodicMode(t *testing.T) {
 	n.appendTxn(n.txn(5, 0, 0, rec{value: "no"}))
 	n.appendTxn(n.txn(6, 0, 0, rec{value: "a"}))
 	n.wantStable(0)
-	w := NewCommittedWatcher()
+	w := progress.NewCommittedWatcher()
 	w.Need(1)
 	n.part().Watch(w, 0)
 	n.wantAck(n.end(5, 0, false), 2)
@@ -376,7 +381,7 @@ func TestDeletionWithinATransaction(t *testing.T) {
 	n.append(n.batch(-1, -1, rec{value: "b"}))
 	n.idle()
 	n.wantCommitted("b")
-	if _, err := n.part().Append(t.Context(), n.txn(5, 0, 9, rec{value: "c"}), AppendOptions{
+	if _, err := n.part().Append(t.Context(), n.txn(5, 0, 9, rec{value: "c"}), partition.AppendOptions{
 		Transactional: true,
 	}); err != nil {
 		t.Error(err)
@@ -415,7 +420,7 @@ func TestCompactedTransactionsStayEnded(t *testing.T) {
 	if err := n.Manager.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{ProducersName, txnindex.Name} {
+	for _, name := range []string{datadir.ProducerSnapshot, txnindex.Name} {
 		if err := n.fs.Remove(n.fs.PathJoin(dir, name)); err != nil {
 			t.Fatal(err)
 		}
@@ -424,7 +429,7 @@ func TestCompactedTransactionsStayEnded(t *testing.T) {
 	n.wantStable(n.part().LogEnd())
 	late := n.keyedFrom(6, 1, "late", "x", nil)
 	late = reissued(late, 0, late.Attributes()|0x10)
-	if _, err := n.tryTxn(late); !errors.Is(err, ErrInvalidProducerEpoch) {
+	if _, err := n.tryTxn(late); !errors.Is(err, producers.ErrInvalidProducerEpoch) {
 		t.Errorf("a batch of an epoch that was fenced: %v", err)
 	}
 	next := n.keyedFrom(5, 1, "next", "yes", nil)

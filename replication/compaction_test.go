@@ -13,7 +13,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 // compacted makes the node's topic a compacted one.
@@ -155,7 +158,7 @@ func TestCompactionKeepsWhatTheProducerWindowNeeds(t *testing.T) {
 	if got := n.short(); strings.Contains(got, "from a producer") {
 		t.Fatalf("consumers see %q", got)
 	}
-	path := n.fs.PathJoin(n.folder(), producerFile)
+	path := n.fs.PathJoin(n.folder(), datadir.ProducerSnapshot)
 	n.restart()
 	n.wantAck(n.append(b), 0)
 	for _, wipe := range []bool{false, true} {
@@ -168,7 +171,7 @@ func TestCompactionKeepsWhatTheProducerWindowNeeds(t *testing.T) {
 		}
 		n.wantAck(n.append(b), 0)
 		gap := n.keyedFrom(5, 7, "k0", "gap", nil)
-		if _, err := n.try(gap, nil); !errors.Is(err, ErrOutOfOrderSequence) {
+		if _, err := n.try(gap, nil); !errors.Is(err, producers.ErrOutOfOrderSequence) {
 			t.Fatalf("snapshot lost %v: a gap gave %v", wipe, err)
 		}
 	}
@@ -350,15 +353,15 @@ func TestCloseEndsACompaction(t *testing.T) {
 	n.compacted()
 	n.fill(10)
 	p := n.part()
-	plan, due := p.planCompaction()
+	plan, due := p.PlanCompaction()
 	if !due {
 		t.Fatal("nothing to do")
 	}
 	closed := make(chan error, 1)
 	calls := 0
-	progress, err := p.compact(plan.To, compactionOrder{pace: func(int, <-chan struct{}) bool {
+	progress, err := p.Compact(plan.To, partition.CompactionRequest{Pace: func(int, <-chan struct{}) bool {
 		if calls++; calls == 3 {
-			go func() { closed <- p.close() }()
+			go func() { closed <- p.Close() }()
 			for !p.IsClosed() {
 				runtime.Gosched()
 			}
@@ -384,14 +387,14 @@ func TestCloseEndsAWait(t *testing.T) {
 	n.fill(10)
 	n.cleaner.pace.bytesPerSecond = 1
 	p := n.part()
-	plan, _ := p.planCompaction()
+	plan, _ := p.PlanCompaction()
 	ended := make(chan error, 1)
 	go func() {
-		_, err := p.compact(plan.To, compactionOrder{pace: n.cleaner.pace.wait})
+		_, err := p.Compact(plan.To, partition.CompactionRequest{Pace: n.cleaner.pace.wait})
 		ended <- err
 	}()
 	n.clock.WaitArmed(1)
-	if err := p.close(); err != nil {
+	if err := p.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-ended; err != nil {

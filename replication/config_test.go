@@ -15,7 +15,11 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
 // set changes one config of the node's topic; "" returns it to its default.
@@ -57,7 +61,7 @@ func TestMinInsyncReplicas(t *testing.T) {
 	n.set(metadata.ConfigMinInsyncReplicas, "2")
 	for _, all := range []bool{true, false} {
 		b := n.batch(-1, -1, rec{value: "a"})
-		if _, err := n.part().Append(context.Background(), b, AppendOptions{AllReplicas: all}); err != nil {
+		if _, err := n.part().Append(context.Background(), b, partition.AppendOptions{AllReplicas: all}); err != nil {
 			t.Fatalf("with acks=all %v: %v", all, err)
 		}
 	}
@@ -81,8 +85,8 @@ func TestCompactedTopicWantsKeys(t *testing.T) {
 		}
 		for _, b := range []batch.Batch{n.keyed("a", "", "b", ""), packed} {
 			_, err := n.try(b, nil)
-			var keyless *KeylessError
-			if !errors.As(err, &keyless) || !errors.Is(err, ErrKeyless) {
+			var keyless *validator.KeylessError
+			if !errors.As(err, &keyless) || !errors.Is(err, validator.ErrKeyless) {
 				t.Fatalf("got %v", err)
 			}
 			want := "Compacted topic cannot accept message without key in topic partition t-0."
@@ -92,7 +96,7 @@ func TestCompactedTopicWantsKeys(t *testing.T) {
 			}
 		}
 		// A scheduled record would be delivered without a key: it is judged at acceptance.
-		if _, err := n.try(n.batch(5, 0, rec{"later", at(1000)}), nil); !errors.Is(err, ErrKeyless) {
+		if _, err := n.try(n.batch(5, 0, rec{"later", at(1000)}), nil); !errors.Is(err, validator.ErrKeyless) {
 			t.Fatalf("a scheduled record without a key gave %v", err)
 		}
 		if _, err := n.try(n.keyed("a", "b"), nil); err != nil {
@@ -111,7 +115,7 @@ func TestKeylessRecordsAreBounded(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigCleanupPolicy, "compact,delete")
 	_, err := n.try(n.keyed(make([]string, 500)...), nil)
-	var keyless *KeylessError
+	var keyless *validator.KeylessError
 	if !errors.As(err, &keyless) || keyless.Count != 500 || len(keyless.Records) != 100 {
 		t.Fatalf("got %v", err)
 	}
@@ -189,7 +193,7 @@ func TestTimestampLimits(t *testing.T) {
 		}
 		for _, b := range []batch.Batch{n.aged(offsets...), packed} {
 			_, err := n.try(b, nil)
-			if (err == nil) != want || err != nil && !errors.Is(err, ErrInvalidTimestamp) {
+			if (err == nil) != want || err != nil && !errors.Is(err, validator.ErrInvalidTimestamp) {
 				t.Errorf("%v from now, %v: got %v", offsets, b.Codec(), err)
 			}
 		}
@@ -261,10 +265,10 @@ func TestIndexInterval(t *testing.T) {
 		}
 		n.idle()
 		before := n.part().Stats().Log.Segments
-		if err := NewProbe(n.part()).Log(visible).Roll(); err != nil {
+		if err := partition.NewProbe(n.part()).Log(progress.Visible).Roll(); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.part().checkpoint(); err != nil {
+		if err := n.part().Checkpoint(); err != nil {
 			t.Fatal(err)
 		}
 		names, err := n.fs.List(n.folder())
@@ -324,7 +328,7 @@ func TestConfigsReachAStageThatIsBeingMade(t *testing.T) {
 		t.Fatal(err)
 	}
 	changed := 0
-	disk := vfs.NewFaulty(n.fs, vfs.Fault{Op: vfs.OpList, Glob: stagingDir, Before: func(string) {
+	disk := vfs.NewFaulty(n.fs, vfs.Fault{Op: vfs.OpList, Glob: datadir.Staging, Before: func(string) {
 		changed++
 		n.set(metadata.ConfigInternalSegmentBytes, "1000000")
 	}})
@@ -384,7 +388,7 @@ func TestConfigsSurviveARestart(t *testing.T) {
 	if !c.CleanupCompact || c.CleanupDelete || c.MinCleanableDirtyRatio != 0.25 || c.MaxMessageBytes != 1048588 {
 		t.Fatalf("after a restart: %+v", c)
 	}
-	if _, err := n.try(n.keyed(""), nil); !errors.Is(err, ErrKeyless) {
+	if _, err := n.try(n.keyed(""), nil); !errors.Is(err, validator.ErrKeyless) {
 		t.Fatalf("got %v", err)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // headersByValue reads what consumers see: the headers of each record, by its value.
@@ -227,10 +229,10 @@ func TestMessageIDsFromBeforeAcceptedHeadersCount(t *testing.T) {
 	old := n.known("a", "b")
 	old.SetAttributes(old.Attributes() | batch.AttrMessageIDs)
 	old.SealCRC()
-	if _, _, err := NewProbe(n.part()).Log(visible).Append(old, 1); err != nil {
+	if _, _, err := partition.NewProbe(n.part()).Log(progress.Visible).Append(old, 1); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := NewProbe(n.part()).Log(visible).Flush(); err != nil {
+	if _, err := partition.NewProbe(n.part()).Log(progress.Visible).Flush(); err != nil {
 		t.Fatal(err)
 	}
 	n.loseIndex()

@@ -10,7 +10,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // TopicSpec is a topic to create.
@@ -158,11 +160,11 @@ func (m *Manager) checkLimit(image *metadata.Image, plans ...topicPlan) error {
 
 // openCreated puts the partitions of a new topic into service. The caller holds admin.
 func (m *Manager) openCreated(t *metadata.Topic) error {
-	names := newTopicNames()
+	names := partition.NewSiblings()
 	slots, offline := m.openEmpty(t, 0, names)
 	introduce(slots)
 	m.mu.Lock()
-	m.mu.tally.admit(t)
+	m.mu.retired.admit(t)
 	m.mu.slots[t.ID] = slots
 	m.mu.Unlock()
 	return offline
@@ -171,16 +173,16 @@ func (m *Manager) openCreated(t *metadata.Topic) error {
 // openEmpty opens the partitions of a topic from an index on, which were never used. One that lacks
 // a moment's room is opened later, which is no error: the partition is there.
 func (m *Manager) openEmpty(
-	t *metadata.Topic, first int, names *topicNames,
+	t *metadata.Topic, first int, names *partition.Siblings,
 ) (slots []slot, offline error) {
 	// A leader's first epoch is the one it would have had if the topic had been there at its
 	// start.
 	slots = make([]slot, len(t.Partitions)-first)
 	for i := range slots {
-		slots[i] = m.openSlot(t, int32(first+i), Spec{Siblings: names, Empty: true})
+		slots[i] = m.openSlot(t, int32(first+i), partition.Spec{Siblings: names, Empty: true})
 		switch reason := slots[i].offline; {
 		case reason == nil:
-		case passes(reason):
+		case partition.IsTransient(reason):
 			defer m.reopener.want()
 		case offline == nil:
 			offline = reason
@@ -242,15 +244,15 @@ func (m *Manager) makeFolders(plans []topicPlan) error {
 		for p.folders < len(p.create.Assignment) {
 			dir := m.partitionDir(p.create.ID, int32(p.first+p.folders))
 			if err := m.o.FS.MkdirAll(dir, 0o755); err != nil {
-				return fmt.Errorf("%w: make %s: %w", ErrStorage, dir, err)
+				return fmt.Errorf("%w: make %s: %w", partition.ErrStorage, dir, err)
 			}
 			p.folders++
 		}
 	}
-	dir := m.o.FS.PathJoin(m.o.DataDir, topicsDir)
+	dir := m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)
 	err := m.o.FS.SyncDir(dir)
 	if vfs.IsShortage(err) {
-		return fmt.Errorf("%w: sync %s: %w", ErrStorage, dir, err)
+		return fmt.Errorf("%w: sync %s: %w", partition.ErrStorage, dir, err)
 	}
 	if err != nil {
 		m.fail(err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // specsOf are so many topics with so many partitions each.
@@ -54,7 +55,7 @@ func TestManyTopicsCostTheSyncsOfOne(t *testing.T) {
 	}
 	restart("a stop and a start with empty partitions")
 	for _, p := range n.partitions() {
-		if _, err := p.Append(t.Context(), n.batch(5, 0, rec{value: p.Name()}), AppendOptions{}); err != nil {
+		if _, err := p.Append(t.Context(), n.batch(5, 0, rec{value: p.Name()}), partition.AppendOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -107,7 +108,7 @@ func createWith(t *testing.T, fault vfs.Fault) (met bool) {
 		if err == nil {
 			continue
 		}
-		if !passes(err) || n.Image().Topic(name) != nil {
+		if !partition.IsTransient(err) || n.Image().Topic(name) != nil {
 			t.Fatalf("%+v: %v; the topic is there: %v", fault, err, n.Image().Topic(name) != nil)
 		}
 		if _, err := n.CreateTopic(specsOf(2, 3)[i], false); err != nil {
@@ -171,7 +172,7 @@ func TestPartitionsComeBack(t *testing.T) {
 	n.clock.Advance(2_000_000_000)
 	n.idle()
 	n.wantValues("kept", "due")
-	if _, err := n.Partition(damaged.ID, 0); !errors.Is(err, ErrOffline) {
+	if _, err := n.Partition(damaged.ID, 0); !errors.Is(err, partition.ErrOffline) {
 		t.Errorf("a partition without its folder is served: %v", err)
 	}
 	for _, line := range []string{"partitions are offline for want of", "are open again"} {

@@ -92,7 +92,7 @@ func (m *Manager) configure(t *metadata.Topic) {
 	c := m.configOf(t)
 	for i := range t.Partitions {
 		if p, err := m.Partition(t.ID, int32(i)); err == nil {
-			p.setConfig(c)
+			p.SetConfig(c)
 		}
 	}
 }

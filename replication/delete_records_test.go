@@ -13,6 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // deleteBelow wants a deletion to leave that start.
@@ -41,12 +43,13 @@ func TestDeleteRecordsSurvivesPowerLoss(t *testing.T) {
 	if got := n.part().LogStart(); got != 9 {
 		t.Fatalf("after a power cut the log starts at %d", got)
 	}
-	_, _, err := n.part().Read(nil, FetchRead{From: 8, MaxBytes: 1 << 20, CurrentEpoch: -1, LastFetchedEpoch: -1})
+	_, _, err := n.part().Read(nil,
+		partition.FetchRead{From: 8, MaxBytes: 1 << 20, CurrentEpoch: -1, LastFetchedEpoch: -1})
 	if !errors.Is(err, log.ErrOffsetOutOfRange) {
 		t.Fatalf("a read below the start gave %v", err)
 	}
 	n.deleteBelow(3, 9) // less is gone already
-	n.deleteBelow(BeforeHighWatermark, 20)
+	n.deleteBelow(partition.BeforeHighWatermark, 20)
 	n.restart()
 	if p := n.part(); p.LogStart() != 20 || p.LogEnd() != 20 {
 		t.Fatalf("after a restart the log has %d to %d", p.LogStart(), p.LogEnd())
@@ -67,14 +70,14 @@ func TestDeleteRecordsRefuses(t *testing.T) {
 	if !errors.Is(err, log.ErrOffsetOutOfRange) || !strings.Contains(err.Error(), want) {
 		t.Fatalf("got %v", err)
 	}
-	n.deleteBelow(BeforeHighWatermark, 0)
+	n.deleteBelow(partition.BeforeHighWatermark, 0)
 	n.idle()
 	if _, err := n.part().DeleteRecords(context.Background(), -2); !errors.Is(err, log.ErrOffsetOutOfRange) {
 		t.Fatalf("got %v", err)
 	}
 	n.set(metadata.ConfigCleanupPolicy, "compact")
 	_, err = n.part().DeleteRecords(context.Background(), 1)
-	if !errors.Is(err, ErrUndeletable) ||
+	if !errors.Is(err, partition.ErrUndeletable) ||
 		!strings.Contains(err.Error(), "Records of partition t-0 can not be deleted due to the configured policy") {
 		t.Fatalf("got %v", err)
 	}
@@ -84,7 +87,7 @@ func TestDeleteRecordsRefuses(t *testing.T) {
 	if err := n.DeleteTopic(n.topic.ID); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := part.DeleteRecords(context.Background(), 2); !errors.Is(err, ErrClosed) {
+	if _, err := part.DeleteRecords(context.Background(), 2); !errors.Is(err, partition.ErrClosed) {
 		t.Fatalf("got %v", err)
 	}
 }
@@ -109,7 +112,7 @@ func TestDeleteRecordsSettles(t *testing.T) {
 	if got := n.part().Schedule().SettledTo(); got != end {
 		t.Fatalf("settled to %d, the batch ends at %d", got, end)
 	}
-	n.deleteBelow(BeforeHighWatermark, end)
+	n.deleteBelow(partition.BeforeHighWatermark, end)
 	n.fs = n.fs.Crash(0, rand.New(rand.NewPCG(1, 2)))
 	if err := n.fs.RemoveAll("/data/index"); err != nil {
 		t.Fatal(err)
@@ -142,7 +145,7 @@ func TestDeleteRecordsCutShort(t *testing.T) {
 		n.Manager = m
 		n.idle()
 		disk.Add(vfs.Fault{Nth: cut + 1, Err: vfs.ErrIO})
-		low, err := n.part().DeleteRecords(context.Background(), BeforeHighWatermark)
+		low, err := n.part().DeleteRecords(context.Background(), partition.BeforeHighWatermark)
 		done := err == nil && low == 2
 		n.fs = n.fs.Crash(0.5, rand.New(rand.NewPCG(uint64(cut), 2)))
 		if err := n.fs.RemoveAll("/data/index"); err != nil {
@@ -195,21 +198,22 @@ func TestDeleteRecordsInPeriodicMode(t *testing.T) {
 	}
 	// A staged record makes the deletion settle, too.
 	b := stamped(t, time.Now(), -1, -1, rec{"due", at(0)}, rec{value: "plain"})
-	if _, err := p.Append(context.Background(), b, AppendOptions{}); err != nil {
+	if _, err := p.Append(context.Background(), b, partition.AppendOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	deadline := time.Now().Add(20 * time.Second)
 	for p.HighWatermark() < 2 && time.Now().Before(deadline) {
-		w := NewWatcher()
+		w := progress.NewWatcher()
 		p.Watch(w, 1)
 		<-w.C()
 		p.Unwatch(w)
 	}
 	for p.LogStart() < 2 {
 		ctx, cancel := context.WithDeadline(context.Background(), deadline)
-		low, err := p.DeleteRecords(ctx, BeforeHighWatermark)
+		low, err := p.DeleteRecords(ctx, partition.BeforeHighWatermark)
 		cancel()
-		if err != nil && !errors.Is(err, ErrNotSettled) || ctx.Err() != nil && low < 2 && time.Now().After(deadline) {
+		if err != nil && !errors.Is(err, partition.ErrNotSettled) ||
+			ctx.Err() != nil && low < 2 && time.Now().After(deadline) {
 			t.Fatalf("low %d, %v", low, err)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 // TestDeletionIsNoFault deletes topics while their first scheduled records, checkpoints, commits and
@@ -61,7 +63,7 @@ func (n *node) produceUntilGone(id metadata.TopicID, index int32) {
 			r.delay = at(int(seq % 3))
 		}
 		b := stamped(n.t, time.Now(), 5, seq, r)
-		if _, err := p.Append(context.Background(), b, AppendOptions{}); err != nil {
+		if _, err := p.Append(context.Background(), b, partition.AppendOptions{}); err != nil {
 			return
 		}
 		n.node.WantCheckpoint(p)
@@ -77,10 +79,10 @@ func (n *node) transactUntilGone(id metadata.TopicID, index int32) {
 		}
 		b := stamped(n.t, time.Now(), 6, seq, rec{value: "plain"}, rec{"soon", at(1)}, rec{"now", at(0)})
 		b = reissued(b, 0, b.Attributes()|batch.AttrTransactional)
-		if _, err := p.Append(context.Background(), b, AppendOptions{Transactional: true}); err != nil {
+		if _, err := p.Append(context.Background(), b, partition.AppendOptions{Transactional: true}); err != nil {
 			return
 		}
-		if _, err := p.EndTransaction(TxnMarker{ProducerID: 6, Commit: true}); err != nil {
+		if _, err := p.EndTransaction(producers.TxnMarker{ProducerID: 6, Commit: true}); err != nil {
 			return
 		}
 	}

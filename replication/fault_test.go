@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // startFaulty is startNode over a disk that can be told to fail.
@@ -96,7 +97,7 @@ func TestFullDiskPasses(t *testing.T) {
 	n.idle()
 	disk.SetFree(10)
 	for range 2 {
-		if _, err := n.try(n.batch(5, 1, rec{value: "refused"}), nil); !errors.Is(err, ErrStorage) {
+		if _, err := n.try(n.batch(5, 1, rec{value: "refused"}), nil); !errors.Is(err, partition.ErrStorage) {
 			t.Fatalf("a full disk gave %v, want ErrStorage", err)
 		}
 	}
@@ -128,7 +129,7 @@ func TestWindowIgnoresWhatWasNotAppended(t *testing.T) {
 	n.idle()
 	disk.SetFree(10)
 	b := n.batch(5, 1, rec{value: "1"})
-	if _, err := n.try(b, nil); !errors.Is(err, ErrStorage) {
+	if _, err := n.try(b, nil); !errors.Is(err, partition.ErrStorage) {
 		t.Fatalf("got %v", err)
 	}
 	disk.SetFree(1 << 30)
@@ -150,7 +151,7 @@ func TestWantOfHandlesPasses(t *testing.T) {
 	n.idle()
 	disk.Add(vfs.Fault{Op: vfs.OpOpen, Glob: "*.log", Err: unix.EMFILE})
 	b := n.batch(5, 1, rec{value: large})
-	if _, err := n.try(b, nil); !errors.Is(err, ErrStorage) {
+	if _, err := n.try(b, nil); !errors.Is(err, partition.ErrStorage) {
 		t.Fatalf("too many open files gave %v, want ErrStorage", err)
 	}
 	disk.Clear()
@@ -177,8 +178,8 @@ func TestReadWithoutFileHandles(t *testing.T) {
 	n.restartOver(disk, failures)
 	part := n.part()
 	disk.Add(vfs.Fault{Op: vfs.OpOpen, Err: unix.EMFILE})
-	read := FetchRead{MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1}
-	if _, _, err := part.Read(nil, read); !errors.Is(err, ErrStorage) {
+	read := partition.FetchRead{MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1}
+	if _, _, err := part.Read(nil, read); !errors.Is(err, partition.ErrStorage) {
 		t.Errorf("too many open files gave %v, want ErrStorage", err)
 	}
 	disk.Clear()
@@ -218,17 +219,17 @@ func TestAnAppendThatCannotReadTakesOnePartitionOffline(t *testing.T) {
 	n.idle()
 	n.restartOver(disk, failures)
 	disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: n.partitionDir(n.topic.ID, 0) + "/*.log", Err: vfs.ErrIO})
-	if _, err := n.try(n.batch(5, 1, rec{value: "refused"}), nil); !errors.Is(err, ErrOffline) {
+	if _, err := n.try(n.batch(5, 1, rec{value: "refused"}), nil); !errors.Is(err, partition.ErrOffline) {
 		t.Fatalf("the append gave %v, want an offline partition", err)
 	}
-	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, ErrOffline) {
+	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, partition.ErrOffline) {
 		t.Fatalf("the partition is still in service: %v", err)
 	}
 	p, err := n.Partition(other.ID, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ack, err := p.Append(t.Context(), n.batch(-1, -1, rec{value: "other"}), AppendOptions{})
+	ack, err := p.Append(t.Context(), n.batch(-1, -1, rec{value: "other"}), partition.AppendOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -257,12 +258,12 @@ func TestAnOfflineTopicCanBeDeleted(t *testing.T) {
 		} else {
 			n.restartOver(disk, failures)
 			disk.Add(op)
-			read := FetchRead{MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1}
-			if _, _, err := n.part().Read(nil, read); !errors.Is(err, ErrOffline) {
+			read := partition.FetchRead{MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1}
+			if _, _, err := n.part().Read(nil, read); !errors.Is(err, partition.ErrOffline) {
 				t.Fatalf("the read gave %v", err)
 			}
 		}
-		if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, ErrOffline) {
+		if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, partition.ErrOffline) {
 			t.Fatalf("the partition is in service: %v", err)
 		}
 		if err := n.DeleteTopic(n.topic.ID); err != nil {

@@ -4,18 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // whileDeleting calls look as long as records are appended and deleted all the time.
-func whileDeleting(t *testing.T, look func(p *Partition) error) {
+func whileDeleting(t *testing.T, look func(p *partition.Partition) error) {
 	t.Helper()
 	m, err := Open(Options{DataDir: "/data", FS: vfs.NewCrash(1), FsyncMode: log.Periodic})
 	if err != nil {
@@ -32,7 +33,7 @@ func whileDeleting(t *testing.T, look func(p *Partition) error) {
 	for range 2 {
 		others.Go(func() {
 			for !stop.Load() {
-				if _, err := p.Append(context.Background(), append(batch.Batch(nil), raw...), AppendOptions{}); err != nil {
+				if _, err := p.Append(context.Background(), slices.Clone(raw), partition.AppendOptions{}); err != nil {
 					t.Error(err)
 					return
 				}
@@ -41,7 +42,7 @@ func whileDeleting(t *testing.T, look func(p *Partition) error) {
 	}
 	others.Go(func() {
 		for !stop.Load() {
-			if _, err := p.DeleteRecords(context.Background(), BeforeHighWatermark); err != nil {
+			if _, err := p.DeleteRecords(context.Background(), partition.BeforeHighWatermark); err != nil {
 				t.Error(err)
 				return
 			}
@@ -62,8 +63,8 @@ func whileDeleting(t *testing.T, look func(p *Partition) error) {
 // TestFetchStateIsOfOneMoment: what an answer says of a partition holds together, whatever is
 // appended and deleted while it is made: log start <= last stable offset <= high watermark.
 func TestFetchStateIsOfOneMoment(t *testing.T) {
-	whileDeleting(t, func(p *Partition) error {
-		_, s, err := p.Read(nil, FetchRead{From: p.LogEnd(), CurrentEpoch: -1, LastFetchedEpoch: -1})
+	whileDeleting(t, func(p *partition.Partition) error {
+		_, s, err := p.Read(nil, partition.FetchRead{From: p.LogEnd(), CurrentEpoch: -1, LastFetchedEpoch: -1})
 		if errors.Is(err, log.ErrOffsetOutOfRange) {
 			return nil // deleted meanwhile
 		}
@@ -76,8 +77,8 @@ func TestFetchStateIsOfOneMoment(t *testing.T) {
 
 // TestOffsetsWhileRecordsAreDeleted: a deletion in the midst of a look-up is no error of it.
 func TestOffsetsWhileRecordsAreDeleted(t *testing.T) {
-	whileDeleting(t, func(p *Partition) error {
-		for _, ts := range []int64{EarliestTimestamp, MaxTimestamp, 0} {
+	whileDeleting(t, func(p *partition.Partition) error {
+		for _, ts := range []int64{partition.EarliestTimestamp, partition.MaxTimestamp, 0} {
 			if _, err := p.OffsetForTime(ts, false); err != nil {
 				return fmt.Errorf("timestamp %d: %w", ts, err)
 			}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // TestFullDiskWithoutReservation fills a disk whose file system reserves nothing, or takes the call and
@@ -45,7 +46,7 @@ func TestFullDiskWithoutReservation(t *testing.T) {
 		refused := 0
 		for i := 0; i < 10_000 && refused < 100; i++ {
 			if err := put(); err != nil {
-				if !errors.Is(err, ErrStorage) && !vfs.IsNoSpace(err) {
+				if !errors.Is(err, partition.ErrStorage) && !vfs.IsNoSpace(err) {
 					t.Fatalf("refused with %v", err)
 				}
 				refused++
@@ -126,10 +127,10 @@ func TestADeletedTopicHoldsUpNoCommit(t *testing.T) {
 	disk.Add(vfs.Fault{Op: vfs.OpWrite, Glob: dir + "/*.log", Err: vfs.ErrNoSpace})
 	disk.Add(vfs.Fault{Op: vfs.OpRemove, Glob: dir, Err: vfs.ErrIO})
 	large := n.batch(-1, -1, rec{value: strings.Repeat("x", 500_000)})
-	if _, err := p.Append(t.Context(), large, AppendOptions{}); err != nil {
+	if _, err := p.Append(t.Context(), large, partition.AppendOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.CommitOnce(); !passes(err) {
+	if err := n.CommitOnce(); !partition.IsTransient(err) {
 		t.Fatalf("the commit gave %v", err)
 	}
 	if err := n.DeleteTopic(gone.ID); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // TestADeliveryNeedsNoReservation: who waits at the gate holds memory, and a delivery opens the gate.
@@ -25,7 +26,7 @@ func TestADeliveryNeedsNoReservation(t *testing.T) {
 	appended := make(chan error, 1)
 	b := n.batch(5, 1, rec{value: string(make([]byte, 8100))})
 	go func() {
-		_, err := p.Append(ctx, append(batch.Batch(nil), b...), AppendOptions{})
+		_, err := p.Append(ctx, append(batch.Batch(nil), b...), partition.AppendOptions{})
 		appended <- err
 	}()
 	for small.Stats().ReservedBytes == 0 {

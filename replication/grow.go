@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // GrowSpec says how many partitions a topic is to have.
@@ -34,16 +35,16 @@ func (m *Manager) AddPartitions(
 		_, would, err := m.planGrowth(spec)
 		return would, err
 	}
-	names := m.namesOf(spec.ID)
+	names := m.siblingsOf(spec.ID)
 	if names == nil {
 		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopicID, spec.ID)
 	}
-	release, err := names.hold(ctx)
+	release, err := names.Hold(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	if err := names.endSolo(ctx); err != nil {
+	if err := names.EndSolo(ctx); err != nil {
 		return nil, fmt.Errorf("wait for what is on its way to the topic: %w", err)
 	}
 	m.admin.Lock()
@@ -126,38 +127,12 @@ func (m *Manager) assignMore(spec GrowSpec, more int) ([][]int32, error) {
 	return spec.Assignment, nil
 }
 
-// wordedError is an error of a kind in Kafka's own words, which tools show and tests look for.
-type wordedError struct {
-	kind error
-	text string
-}
-
-func worded(kind error, format string, args ...any) error {
-	return &wordedError{kind, fmt.Sprintf(format, args...)}
-}
-
-// Error returns the sentence.
-func (e *wordedError) Error() string { return e.text }
-
-// Unwrap returns the kind.
-func (e *wordedError) Unwrap() error { return e.kind }
-
-// namesOf returns what a topic's partitions share; nil for one that is not there.
-func (m *Manager) namesOf(id metadata.TopicID) *topicNames {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	if slots := m.mu.slots[id]; len(slots) > 0 {
-		return slots[0].names
-	}
-	return nil
-}
-
 // openMore puts the partitions of a topic from an index on into service. The caller holds admin.
 func (m *Manager) openMore(t *metadata.Topic, first int) error {
 	m.mu.RLock()
 	slots := slices.Clone(m.mu.slots[t.ID])
 	m.mu.RUnlock()
-	names := slots[0].names
+	names := slots[0].siblings
 	more, offline := m.openEmpty(t, first, names)
 	slots = append(slots, more...)
 	m.mu.Lock()
@@ -172,21 +147,10 @@ func (m *Manager) openMore(t *metadata.Topic, first int) error {
 // holds admin, by which others make room on a full disk.
 const newcomersMax = 5 * time.Second
 
-// partitionsOf returns the partitions of a topic that are in service.
-func (m *Manager) partitionsOf(t *metadata.Topic) []*Partition {
-	all := make([]*Partition, 0, len(t.Partitions))
-	for i := range t.Partitions {
-		if p, err := m.Partition(t.ID, int32(i)); err == nil {
-			all = append(all, p)
-		}
-	}
-	return all
-}
-
 // pauseNewcomers pauses those partitions of a paused topic that never had a schedule: they came
 // later. The next start does it if a crash or a full disk keeps it from that.
-func (m *Manager) pauseNewcomers(all, newcomers []*Partition) {
-	paused := slices.ContainsFunc(all, func(p *Partition) bool {
+func (m *Manager) pauseNewcomers(all, newcomers []*partition.Partition) {
+	paused := slices.ContainsFunc(all, func(p *partition.Partition) bool {
 		s := p.Schedule()
 		return s != nil && s.IsPaused()
 	})
@@ -199,7 +163,7 @@ func (m *Manager) pauseNewcomers(all, newcomers []*Partition) {
 		if p.Schedule() != nil {
 			continue
 		}
-		if err := p.pause(ctx, true); err != nil {
+		if err := p.Pause(ctx, true); err != nil {
 			m.o.Logger.Warn("the topic is paused, and this partition is not: pause it again",
 				zap.String("partition", p.Name()), zap.Error(err))
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // grow gives the node's topic more partitions.
@@ -73,14 +74,14 @@ func TestNewPartitionsOfAPausedTopicArePaused(t *testing.T) {
 // nobody else.
 func TestAGrowthWaitsForNamesThatAreNotLocked(t *testing.T) {
 	n := startWide(t, 1)
-	onItsWay := NewProbe(n.at(0)).BeginBatch()
+	onItsWay := partition.NewProbe(n.at(0)).BeginBatch()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	spec := GrowSpec{ID: n.topic.ID, Partitions: 2}
 	if _, err := n.AddPartitions(ctx, spec, false); !errors.Is(err, context.Canceled) {
 		t.Fatalf("AddPartitions = %v", err)
 	}
-	NewProbe(n.at(0)).BeginBatch()() // It locks its names, and is not waited for.
+	partition.NewProbe(n.at(0)).BeginBatch()() // It locks its names, and is not waited for.
 	onItsWay()
 	n.grow(2)
 }

@@ -16,7 +16,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/inspect"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 var (
@@ -55,8 +60,8 @@ type heldProducer struct {
 	queue   []*heldBatch // not answered, oldest first
 	txn     *heldFate
 	ending  bool // decided, and not answered
-	marker  TxnMarker
-	markAck *Ack
+	marker  producers.TxnMarker
+	markAck *progress.Ack
 }
 
 type heldFate struct {
@@ -67,7 +72,7 @@ type heldFate struct {
 
 type heldBatch struct {
 	raw     batch.Batch
-	ack     *Ack
+	ack     *progress.Ack
 	txn     *heldFate
 	records []*heldRecord
 }
@@ -113,7 +118,7 @@ func TestHeldHistories(t *testing.T) {
 		parted += h.parted
 		dir := h.folder()
 		h.must(h.Manager.Close())
-		_, err := VerifyPartition(dir, PartitionVerifyOptions{
+		_, err := inspect.VerifyPartition(dir, inspect.PartitionVerifyOptions{
 			FS: h.fs, OnFinding: func(f log.Finding) {
 				if f.Grade != log.GradeRemark {
 					t.Fatalf("%s: found %v", h.name, f)
@@ -240,7 +245,7 @@ func (h *heldHistory) powerFailed(crash *vfs.Crash) {
 		h.fs = crash
 	}
 	if h.rng.IntN(4) == 0 {
-		_ = h.fs.Remove(h.fs.PathJoin(dir, ProducersName)) // if there is one
+		_ = h.fs.Remove(h.fs.PathJoin(dir, datadir.ProducerSnapshot)) // if there is one
 	}
 	if h.rng.IntN(4) == 0 {
 		h.must(h.fs.RemoveAll("/data/index"))
@@ -393,7 +398,7 @@ func (h *heldHistory) offer(p *heldProducer, b *heldBatch) {
 	case err == nil:
 		b.ack = ack
 	case errors.Is(err, errGate):
-	case errors.Is(err, ErrMessageIDClaimed):
+	case errors.Is(err, partition.ErrMessageIDClaimed):
 		if !p.alone && b == p.queue[0] { // Those before it are answered. The other may wait for this producer.
 			p.seq, p.queue = b.raw.BaseSequence(), nil
 			h.begin(p, false)
@@ -414,7 +419,7 @@ func (h *heldHistory) begin(p *heldProducer, commit bool) {
 	p.ending = true
 	p.txn.commit, p.txn.ended = commit, true
 	p.txn.decidedMs = clock.ToMs(h.clock.Now())
-	p.marker = TxnMarker{ProducerID: p.id, ProducerEpoch: p.epoch, Commit: commit}
+	p.marker = producers.TxnMarker{ProducerID: p.id, ProducerEpoch: p.epoch, Commit: commit}
 	if p.bumps {
 		p.marker.ProducerEpoch++
 	}

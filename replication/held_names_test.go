@@ -11,13 +11,16 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // heldIn has producer 5 send a record to a partition in its transaction, and wants it acknowledged.
-func (n *node) heldIn(index int32, seq batch.Sequence, pairs ...string) AppendResult {
+func (n *node) heldIn(index int32, seq batch.Sequence, pairs ...string) progress.AppendResult {
 	n.t.Helper()
 	b := n.headed(5, seq, headers(pairs...))
-	ack, err := n.at(index).Append(n.t.Context(), b, AppendOptions{Transactional: true})
+	ack, err := n.at(index).Append(n.t.Context(), b, partition.AppendOptions{Transactional: true})
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -33,7 +36,7 @@ func (n *node) heldIn(index int32, seq batch.Sequence, pairs ...string) AppendRe
 func (n *node) commitIn(indexes ...int) {
 	n.t.Helper()
 	for _, i := range indexes {
-		if _, err := n.at(int32(i)).EndTransaction(TxnMarker{ProducerID: 5, Commit: true}); err != nil {
+		if _, err := n.at(int32(i)).EndTransaction(producers.TxnMarker{ProducerID: 5, Commit: true}); err != nil {
 			n.t.Fatal(err)
 		}
 	}
@@ -91,7 +94,7 @@ func TestATransactionNamesInItsOrder(t *testing.T) {
 func TestATransactionWithTooManyNamesKeepsItsOrder(t *testing.T) {
 	n := startWide(t, 2)
 	n.heldIn(1, 0, batch.HeaderScheduleCancel, "r")
-	NewProbe(n.at(1)).Window().held.name(5, make([]uint64, 1<<20))
+	partition.NewProbe(n.at(1)).Window().TxnStaged.Name(5, make([]uint64, 1<<20))
 	n.heldIn(0, 0, batch.HeaderScheduleID, "r", batch.HeaderScheduleDelay, "1m")
 	n.commitIn(0, 1)
 	n.idle()
@@ -115,6 +118,9 @@ func TestACancelInATransactionSaysThatNothingWaits(t *testing.T) {
 
 // flushBoth makes the logs of one partition durable, and those of no other.
 func (n *node) flushBoth(index int32) error {
-	probe := NewProbe(n.at(index))
-	return errors.Join(probe.Flush(visible), probe.Flush(staging))
+	probe := partition.NewProbe(n.at(index))
+	if n.at(index).Schedule() == nil {
+		return probe.Flush(progress.Visible)
+	}
+	return errors.Join(probe.Flush(progress.Visible), probe.Flush(progress.Staging))
 }

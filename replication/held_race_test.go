@@ -14,6 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // TestTransactionsBesideACleaning has producers commit and abort while the logs are cleaned. Each
@@ -68,14 +71,14 @@ func (n *node) transactTwice(id batch.ProducerID, rounds int) error {
 		b := stamped(n.t, time.Now(), id, batch.Sequence(3*round),
 			rec{value: "plain" + name}, rec{"soon" + name, at(3)}, rec{"now" + name, at(0)})
 		b = reissued(b, 0, b.Attributes()|batch.AttrTransactional)
-		err := twice(func() (*Ack, error) {
-			return p.Append(context.Background(), slices.Clone(b), AppendOptions{Transactional: true})
+		err := twice(func() (*progress.Ack, error) {
+			return p.Append(context.Background(), slices.Clone(b), partition.AppendOptions{Transactional: true})
 		})
 		if err != nil {
 			return err
 		}
-		m := TxnMarker{ProducerID: id, Commit: round%2 == 0}
-		if err := twice(func() (*Ack, error) { return p.EndTransaction(m) }); err != nil {
+		m := producers.TxnMarker{ProducerID: id, Commit: round%2 == 0}
+		if err := twice(func() (*progress.Ack, error) { return p.EndTransaction(m) }); err != nil {
 			return err
 		}
 	}
@@ -83,7 +86,7 @@ func (n *node) transactTwice(id batch.ProducerID, rounds int) error {
 }
 
 // twice does the same on two connections at once, and waits for both answers.
-func twice(do func() (*Ack, error)) error {
+func twice(do func() (*progress.Ack, error)) error {
 	var errs [2]error
 	var both sync.WaitGroup
 	for i := range errs {

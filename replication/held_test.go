@@ -12,10 +12,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // inTxn sends a batch of a transaction again until it is whole, as a client does.
-func (n *node) inTxn(b batch.Batch) *Ack {
+func (n *node) inTxn(b batch.Batch) *progress.Ack {
 	n.t.Helper()
 	for range 4 {
 		ack, err := n.tryInTxn(b)
@@ -32,10 +35,10 @@ func (n *node) inTxn(b batch.Batch) *Ack {
 }
 
 // tryInTxn does not wait at the gate.
-func (n *node) tryInTxn(b batch.Batch) (*Ack, error) {
+func (n *node) tryInTxn(b batch.Batch) (*progress.Ack, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	return n.part().Append(ctx, append(batch.Batch(nil), b...), AppendOptions{Transactional: true})
+	return n.part().Append(ctx, append(batch.Batch(nil), b...), partition.AppendOptions{Transactional: true})
 }
 
 // after runs a test with each way in which a node may go on.
@@ -103,7 +106,7 @@ func TestPartedBatch(t *testing.T) {
 		if _, err := n.tryInTxn(parted); !errors.Is(err, errGate) {
 			t.Fatalf("the plain part did not wait for the other: %v", err)
 		}
-		if _, err := n.tryInTxn(n.txn(5, 0, 3, rec{value: "c"})); !errors.Is(err, ErrOutOfOrderSequence) {
+		if _, err := n.tryInTxn(n.txn(5, 0, 3, rec{value: "c"})); !errors.Is(err, producers.ErrOutOfOrderSequence) {
 			t.Fatalf("a batch came before one that is not whole: %v", err)
 		}
 		again(n)
@@ -201,7 +204,7 @@ func TestMessageIDsOfTransactions(t *testing.T) {
 		again(n)
 		claimed := func(b batch.Batch) {
 			t.Helper()
-			if _, err := n.tryInTxn(b); !errors.Is(err, ErrMessageIDClaimed) {
+			if _, err := n.tryInTxn(b); !errors.Is(err, partition.ErrMessageIDClaimed) {
 				t.Fatalf("a record whose id is in an open transaction: %v", err)
 			}
 		}
@@ -230,7 +233,7 @@ func TestAMarkerThatNobodyRepeats(t *testing.T) {
 	n.inTxn(n.txn(5, 0, 0, rec{"aborted", at(1000)}))
 	n.idle()
 	n.end(5, 1, false)
-	n.flushOne(visible)
+	n.flushOne(progress.Visible)
 	n.powerCut()
 	n.inTxn(n.txn(5, 1, 0, rec{"committed", at(1000)}))
 	n.idle()
@@ -251,7 +254,7 @@ func TestWhoHoldsIsRemembered(t *testing.T) {
 	}
 	n.idle()
 	n.clock.Advance(25 * time.Hour)
-	NewProbe(n.part()).Window().expire(clock.ToMs(n.clock.Now()))
+	partition.NewProbe(n.part()).Window().Expire(clock.ToMs(n.clock.Now()))
 	n.inTxn(parted)
 	n.end(5, 0, true)
 	n.idle()
@@ -259,9 +262,9 @@ func TestWhoHoldsIsRemembered(t *testing.T) {
 }
 
 // flushOne makes one of the two logs durable.
-func (n *node) flushOne(kind logKind) {
+func (n *node) flushOne(kind progress.LogKind) {
 	n.t.Helper()
-	if err := NewProbe(n.part()).Flush(kind); err != nil {
+	if err := partition.NewProbe(n.part()).Flush(kind); err != nil {
 		n.t.Fatal(err)
 	}
 }
@@ -275,7 +278,7 @@ func TestACommitThatWasCutOff(t *testing.T) {
 	n.inTxn(n.txn(5, 0, 3, rec{"d", at(0)}))
 	n.idle()
 	for range 2 {
-		if err := NewProbe(n.part()).ReleaseNext(5); err != nil {
+		if err := partition.NewProbe(n.part()).ReleaseNext(5); err != nil {
 			t.Fatal(err)
 		}
 		n.idle()
@@ -297,13 +300,13 @@ func TestACommitOnAFullDisk(t *testing.T) {
 		n.inTxn(n.txn(5, 0, seq, rec{want[seq], at(1000)}))
 	}
 	n.idle()
-	var ack *Ack
+	var ack *progress.Ack
 	full := 0
 	for ; ack == nil; full++ {
 		disk.SetFree(int64(full) << 14)
 		var err error
-		ack, err = n.part().EndTransaction(TxnMarker{ProducerID: 5, Commit: true})
-		if err != nil && !errors.Is(err, ErrStorage) {
+		ack, err = n.part().EndTransaction(producers.TxnMarker{ProducerID: 5, Commit: true})
+		if err != nil && !errors.Is(err, partition.ErrStorage) {
 			t.Fatal(err)
 		}
 	}
@@ -320,12 +323,12 @@ func TestACommitOnAFullDisk(t *testing.T) {
 // coordinator repeats it. Until then the producer's next transaction must not begin here: its
 // batches would share the fate of the old one.
 func TestHalfAMarker(t *testing.T) {
-	for _, kind := range []logKind{visible, staging} {
+	for _, kind := range []progress.LogKind{progress.Visible, progress.Staging} {
 		n := startNode(t)
 		n.inTxn(n.txn(5, 0, 0, rec{"soon", at(1000)}))
 		n.inTxn(n.txn(5, 0, 1, rec{value: "plain"}))
 		n.idle()
-		ended := TxnMarker{ProducerID: 5, ProducerEpoch: 1, Commit: true}
+		ended := producers.TxnMarker{ProducerID: 5, ProducerEpoch: 1, Commit: true}
 		if _, err := n.part().EndTransaction(ended); err != nil {
 			t.Fatal(err)
 		}
@@ -352,11 +355,11 @@ func TestARepeatedMarkerWaitsForBothLogs(t *testing.T) {
 	n.idle()
 	n.end(5, 0, true)
 	again := n.end(5, 0, true)
-	n.flushOne(visible)
+	n.flushOne(progress.Visible)
 	if again.IsDone() {
 		t.Fatal("the coordinator is answered, and a power cut would undo the commit")
 	}
-	n.flushOne(staging)
+	n.flushOne(progress.Staging)
 	if !again.IsDone() {
 		t.Fatal("the coordinator is not answered")
 	}
@@ -370,16 +373,17 @@ func TestHeldRecordsWillWait(t *testing.T) {
 	n.inTxn(n.txn(6, 0, 0, rec{"3", at(1000)}, rec{"4", at(1000)}))
 	for _, again := range []func(){n.idle, n.powerCut, n.restart} {
 		again()
-		if _, err := n.tryInTxn(n.txn(5, 0, 3, rec{"5", at(0)}, rec{"6", at(0)})); !errors.Is(err, ErrTooManyPending) {
+		tooMany := n.txn(5, 0, 3, rec{"5", at(0)}, rec{"6", at(0)})
+		if _, err := n.tryInTxn(tooMany); !errors.Is(err, partition.ErrTooManyPending) {
 			t.Fatalf("six records: %v", err)
 		}
-		if err := n.stage("5", "6"); !errors.Is(err, ErrTooManyPending) {
+		if err := n.stage("5", "6"); !errors.Is(err, partition.ErrTooManyPending) {
 			t.Fatalf("six records, two of them in no transaction: %v", err)
 		}
 	}
 	n.end(5, 0, true)
 	n.end(6, 0, false)
-	if err := n.stage("3", "4", "5", "6"); !errors.Is(err, ErrTooManyPending) {
+	if err := n.stage("3", "4", "5", "6"); !errors.Is(err, partition.ErrTooManyPending) {
 		t.Fatalf("after one commit and one abort: %v", err)
 	}
 	if err := n.stage("3", "4", "5"); err != nil {
@@ -404,14 +408,14 @@ func TestALargeCommitGoesOn(t *testing.T) {
 	n.restart()
 	hurried := &hurriedClock{Manual: n.clock}
 	n.node.Clock = clock.NewGuard(hurried, clock.GuardOptions{})
-	marker := TxnMarker{ProducerID: 5, Commit: true}
+	marker := producers.TxnMarker{ProducerID: 5, Commit: true}
 	repeats := 0
 	for {
 		_, err := n.part().EndTransaction(marker)
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, ErrReleasing) {
+		if !errors.Is(err, partition.ErrReleasing) {
 			t.Fatal(err)
 		}
 		repeats++

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // housekeeper does what must happen now and then and must not hold up a request: checkpoints that
@@ -23,15 +26,15 @@ type housekeeper struct {
 
 	mu struct {
 		sync.Mutex
-		wanted  map[*Partition]struct{} // bounded by the number of partitions
-		touched map[*Partition]struct{} // likewise: written to since their last checkpoint
+		wanted  map[*partition.Partition]struct{} // bounded by the number of partitions
+		touched map[*partition.Partition]struct{} // likewise: written to since their last checkpoint
 	}
 }
 
 func newHousekeeper(m *Manager) *housekeeper {
 	k := &housekeeper{m: m, wake: make(chan struct{}, 1), quit: make(chan struct{})}
-	k.mu.wanted = map[*Partition]struct{}{}
-	k.mu.touched = map[*Partition]struct{}{}
+	k.mu.wanted = map[*partition.Partition]struct{}{}
+	k.mu.touched = map[*partition.Partition]struct{}{}
 	return k
 }
 
@@ -54,13 +57,13 @@ func (k *housekeeper) wantLongest() {
 		return
 	}
 	type tail struct {
-		p     *Partition
+		p     *partition.Partition
 		bytes int64
 	}
 	var all []tail
 	sum := int64(0)
 	for _, p := range k.m.partitions() { // whose locks are taken before k.mu elsewhere
-		t := tail{p, p.tailBytes()}
+		t := tail{p, p.TailBytes()}
 		sum += t.bytes
 		all = append(all, t)
 	}
@@ -77,7 +80,7 @@ func (k *housekeeper) wantLongest() {
 }
 
 // noteTouched notes the first append after a checkpoint; it never blocks.
-func (k *housekeeper) noteTouched(p *Partition) {
+func (k *housekeeper) noteTouched(p *partition.Partition) {
 	k.mu.Lock()
 	first := len(k.mu.touched) == 0
 	k.mu.touched[p] = struct{}{}
@@ -95,7 +98,7 @@ func (k *housekeeper) nudge() {
 }
 
 // wantCheckpoint notes that a partition has written enough; it never blocks.
-func (k *housekeeper) wantCheckpoint(p *Partition) {
+func (k *housekeeper) wantCheckpoint(p *partition.Partition) {
 	k.mu.Lock()
 	k.mu.wanted[p] = struct{}{}
 	k.mu.Unlock()
@@ -165,13 +168,13 @@ func (k *housekeeper) wantTouched() {
 func (k *housekeeper) checkpoints() {
 	k.mu.Lock()
 	wanted := k.mu.wanted
-	k.mu.wanted = map[*Partition]struct{}{}
+	k.mu.wanted = map[*partition.Partition]struct{}{}
 	for p := range wanted {
 		delete(k.mu.touched, p)
 	}
 	k.mu.Unlock()
 	for p := range wanted {
-		if err := p.checkpoint(); err != nil {
+		if err := p.Checkpoint(); err != nil {
 			p.Failed("checkpoint", err)
 		}
 	}
@@ -207,8 +210,25 @@ func (k *housekeeper) retention() {
 			return
 		default:
 		}
-		if err := p.enforceRetention(k.quit); err != nil {
+		if err := p.EnforceRetention(k.quit); err != nil {
 			p.Failed("retention", err)
 		}
 	}
+}
+
+// flushIndex makes the index durable, and notes which message ids are in it.
+func (m *Manager) flushIndex() error {
+	known := map[*partition.Partition]batch.Offset{}
+	for _, p := range m.partitions() {
+		if end, ok := p.IDsIndexed(); ok {
+			known[p] = end
+		}
+	}
+	if err := m.index.Flush(); err != nil {
+		return err
+	}
+	for p, end := range known {
+		p.NoteIDsFlushed(end)
+	}
+	return nil
 }

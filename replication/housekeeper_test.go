@@ -12,6 +12,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // TestTailsOfAllPartitionsAreBounded appends to several partitions more than a start may read, and
@@ -29,7 +31,7 @@ func TestTailsOfAllPartitionsAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		b := n.batch(-1, -1, rec{value: fmt.Sprintf("%0*d", int(i+1)*70_000, 0)})
-		if _, err := p.Append(t.Context(), b, AppendOptions{Origin: NewOrigin()}); err != nil {
+		if _, err := p.Append(t.Context(), b, partition.AppendOptions{Origin: partition.NewOrigin()}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -56,7 +58,7 @@ func TestTailsOfAllPartitionsAreBounded(t *testing.T) {
 	k.checkpoints()
 	left := int64(0)
 	for _, p := range n.partitions() {
-		left += p.tailBytes()
+		left += p.TailBytes()
 	}
 	if k.tail.Load() != left || left > 1<<19+1<<18 || left == 0 {
 		t.Errorf("%d bytes are counted, the partitions have %d", k.tail.Load(), left)
@@ -122,7 +124,7 @@ func TestHousekeepingClosesHandles(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := n.part()
-	logs := []*log.Log{NewProbe(p).Log(visible), NewProbe(p).Log(staging)}
+	logs := []*log.Log{partition.NewProbe(p).Log(progress.Visible), partition.NewProbe(p).Log(progress.Staging)}
 	for _, l := range logs {
 		if _, err := l.Read(nil, log.ReadRequest{Bound: l.End(), MaxBytes: 1 << 30}); err != nil {
 			t.Fatal(err)

@@ -16,6 +16,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/inspect"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -83,11 +85,11 @@ func (v *verified) put(path string, p []byte) {
 }
 
 // verify returns all findings, and makes sure that nothing was written.
-func (v *verified) verify(parallel int) (found []log.Finding, folders []VerifiedFolder) {
+func (v *verified) verify(parallel int) (found []log.Finding, folders []inspect.VerifiedFolder) {
 	v.t.Helper()
 	before := v.fs.Stats()
 	var total, read int64
-	folders, err := Verify(context.Background(), VerifyOptions{
+	folders, err := inspect.Verify(context.Background(), inspect.VerifyOptions{
 		FS: v.fs, DataDir: "/data", Parallel: parallel,
 		OnTotal:   func(n int64) { total = n },
 		OnBytes:   func(n int64) { read += n },
@@ -123,10 +125,11 @@ func TestVerifyOfAWholeDataDirectory(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if _, err := Verify(ctx, VerifyOptions{FS: v.fs, DataDir: "/data"}); !errors.Is(err, context.Canceled) {
+	all := inspect.VerifyOptions{FS: v.fs, DataDir: "/data"}
+	if _, err := inspect.Verify(ctx, all); !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled: %v", err)
 	}
-	_, err := Verify(context.Background(), VerifyOptions{FS: v.fs, DataDir: "/data/topics"})
+	_, err := inspect.Verify(context.Background(), inspect.VerifyOptions{FS: v.fs, DataDir: "/data/topics"})
 	if !errors.Is(err, log.ErrFormatUnknown) {
 		t.Errorf("a folder that is no data directory: %v", err)
 	}
@@ -214,33 +217,8 @@ func TestVerifyAfterAnInterruptedDeletion(t *testing.T) {
 	if len(found) != 1 || found[0].Grade != log.GradeRemark || found[0].File != dir {
 		t.Errorf("found %v", found)
 	}
-	if slices.ContainsFunc(folders, func(f VerifiedFolder) bool { return f.Dir == dir }) {
+	if slices.ContainsFunc(folders, func(f inspect.VerifiedFolder) bool { return f.Dir == dir }) {
 		t.Errorf("what is being removed was verified: %+v", folders)
-	}
-}
-
-// TestVerifyTellsOfEveryFinding: findings are held back a few at a time, and none is lost.
-func TestVerifyTellsOfEveryFinding(t *testing.T) {
-	for _, n := range []int{1, findingsHeldMax - 1, findingsHeldMax, 3*findingsHeldMax + 5} {
-		told, most := 0, 0
-		v := &dirVerification{o: VerifyOptions{FS: vfs.NewCrash(1), DataDir: "/data"}}
-		v.o.OnFinding = func(log.Finding) { told++ }
-		job := verifyJob{name: "metadata", dir: "/data/metadata"}
-		job.read = func(
-			_ context.Context, _ string, onFinding func(log.Finding),
-		) ([]log.VerifySummary, error) {
-			for i := range n {
-				onFinding(log.Finding{Grade: log.GradeDamage, Position: int64(i), Err: vfs.ErrIO})
-				most = max(most, i+1-told)
-			}
-			return nil, nil
-		}
-		if err := v.run(t.Context(), job); err != nil {
-			t.Fatal(err)
-		}
-		if told != n || v.out.folders[0].Damage != n || most >= findingsHeldMax {
-			t.Errorf("%d of %d findings were told, %d held at most, %+v", told, n, most, v.out.folders)
-		}
 	}
 }
 
@@ -281,7 +259,7 @@ func TestVerifyBesideChanges(t *testing.T) {
 			}
 		}
 		var found []log.Finding
-		_, err = Verify(context.Background(), VerifyOptions{
+		_, err = inspect.Verify(context.Background(), inspect.VerifyOptions{
 			FS: vfs.NewFaulty(n.fs, op), DataDir: "/data",
 			OnFinding: func(f log.Finding) { found = append(found, f) },
 		})
@@ -337,7 +315,7 @@ func verifyBesideDeletion(t *testing.T, gone string, op vfs.Fault) bool {
 		}
 	}
 	var found []log.Finding
-	_, err = Verify(t.Context(), VerifyOptions{
+	_, err = inspect.Verify(t.Context(), inspect.VerifyOptions{
 		FS: vfs.NewFaulty(fs, op), DataDir: "/data", Clock: impatient{clock.Real()},
 		OnFinding: func(f log.Finding) {
 			if f.Grade != log.GradeRemark {
@@ -391,13 +369,13 @@ func TestVerifyComparesFilesWithEachOther(t *testing.T) {
 	}
 	partition := ""
 	for path := range v.files {
-		if v.fs.PathBase(path) == ProducersName {
+		if v.fs.PathBase(path) == datadir.ProducerSnapshot {
 			partition = v.fs.PathDir(path)
 		}
 	}
-	staging := v.fs.PathJoin(partition, StagingName)
+	staging := v.fs.PathJoin(partition, datadir.Staging)
 	delivered := func(f log.Finding) bool {
-		return errors.Is(f.Err, ErrDisagree) && log.IsSegmentName(v.fs.PathBase(f.File))
+		return errors.Is(f.Err, datadir.ErrDisagree) && log.IsSegmentName(v.fs.PathBase(f.File))
 	}
 	for _, test := range []struct {
 		remove string
@@ -464,7 +442,7 @@ func kindOfFile(name string) string {
 	if log.IsSegmentName(name) {
 		return ".log"
 	}
-	if slices.Contains([]string{log.NoteName, log.EpochsName, ProducersName}, name) {
+	if slices.Contains([]string{log.NoteName, log.EpochsName, datadir.ProducerSnapshot}, name) {
 		return name
 	}
 	return ""

@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 )
 
 const (
@@ -27,7 +28,7 @@ const (
 //
 // In periodic mode there is no journal, but an earlier start in another mode may have left one.
 func (m *Manager) openJournal() error {
-	dir := m.o.FS.PathJoin(m.o.DataDir, journalDir)
+	dir := m.o.FS.PathJoin(m.o.DataDir, datadir.Journal)
 	if m.o.FsyncMode == log.Periodic {
 		_, err := m.o.FS.Stat(dir)
 		if errors.Is(err, fs.ErrNotExist) {

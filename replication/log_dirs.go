@@ -2,6 +2,7 @@ package replication
 
 import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // LogDir is the data directory with the partitions in it.
@@ -20,7 +21,7 @@ type PartitionFiles struct {
 	// Bytes is the size of both its logs; -1 if it is offline.
 	Bytes int64
 	// Offline says why it is not served, nil if it is.
-	Offline *OfflineError
+	Offline *partition.OfflineError
 }
 
 // LogDir describes the data directory. Of the topics, those that wanted accepts are listed, in the
@@ -55,16 +56,7 @@ func (m *Manager) partitionFiles(t *metadata.Topic, index int32) PartitionFiles 
 	s := slots[index]
 	f.Offline = s.offline
 	if s.offline == nil {
-		f.Bytes = s.partition.diskBytes()
+		f.Bytes = s.partition.DiskBytes()
 	}
 	return f
-}
-
-// diskBytes is the size of both logs.
-func (p *Partition) diskBytes() int64 {
-	n := p.log.Size()
-	if s := p.stage.Load(); s != nil {
-		n += s.log.Size()
-	}
-	return n
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
@@ -224,7 +226,7 @@ func TestAFullDiskForgetsTheIDs(t *testing.T) {
 	n.sendKnown(0, "a")
 	disk.Add(vfs.Fault{Op: vfs.OpAllocate, Glob: "*.log", Times: 1, Err: vfs.ErrNoSpace})
 	large := "b=" + strings.Repeat("x", 900_000)
-	if _, err := n.try(n.known(large, "c"), nil); !errors.Is(err, ErrStorage) {
+	if _, err := n.try(n.known(large, "c"), nil); !errors.Is(err, partition.ErrStorage) {
 		t.Fatalf("the disk was to be full: %v", err)
 	}
 	disk.Clear()
@@ -239,11 +241,11 @@ func TestAFullDiskLetsRecordsWithIDsGo(t *testing.T) {
 	for i := range 60 {
 		n.sendKnown(batch.Offset(i), fmt.Sprintf("%d=%01000d", i, 0))
 	}
-	if err := n.part().checkpoint(); err != nil {
+	if err := n.part().Checkpoint(); err != nil {
 		t.Fatal(err)
 	}
 	disk.SetFree(0)
-	if _, err := n.part().DeleteRecords(context.Background(), 50); !errors.Is(err, ErrStorage) {
+	if _, err := n.part().DeleteRecords(context.Background(), 50); !errors.Is(err, partition.ErrStorage) {
 		t.Fatalf("the ids are nowhere else, and the answer is %v", err)
 	}
 	disk.SetFree(-1)
@@ -326,7 +328,7 @@ func TestABatchOfVeryManyMessageIDs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		raw, err = batch.RecompressLevel(raw, batch.Zstd, 0, inflatedBatchBytesMax)
+		raw, err = batch.RecompressLevel(raw, batch.Zstd, 0, validator.InflatedBytesMax)
 		if err != nil {
 			t.Fatal(err)
 		}

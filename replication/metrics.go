@@ -8,6 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
@@ -70,20 +72,20 @@ type CompactionMetrics struct {
 // TopicMetrics are one topic's figures.
 type TopicMetrics struct {
 	Topic string
-	Traffic
+	partition.Traffic
 	LogBytes int64 // of the partition logs
 	Segments int
 	// Due says how soon what is pending is due. Of all topics, metricsScanMax entries are counted, the
 	// rest is estimated. It has no buckets where no record was ever scheduled.
-	Due Histogram
+	Due pending.Histogram
 }
 
 // topicParts are the partitions of one topic that are in service.
 type topicParts struct {
 	topic *metadata.Topic
-	own   bool    // whether it has figures of its own
-	gone  Traffic // of its partitions that are offline; of such a topic only
-	parts []*Partition
+	own   bool              // whether it has figures of its own
+	gone  partition.Traffic // of its partitions that are offline; of such a topic only
+	parts []*partition.Partition
 }
 
 // Metrics sums up the node. It takes short locks only, and reads some of the schedule index.
@@ -99,10 +101,10 @@ func (m *Manager) Metrics() Metrics {
 		s.Journal = m.journal.Stats()
 	}
 	topics, others := m.topicParts(&s)
-	c := newCensus(s.Clock.Now, metricsScanMax, histogramScanMax)
+	c := pending.NewCensus(s.Clock.Now, metricsScanMax, pending.ScanMax)
 	for _, t := range topics {
 		for _, p := range t.parts {
-			c.expect(p.Schedule())
+			c.Expect(p.Schedule())
 		}
 	}
 	for _, t := range topics {
@@ -110,7 +112,7 @@ func (m *Manager) Metrics() Metrics {
 		for _, p := range t.parts {
 			addMetrics(&s, &one, p)
 			// Without an index there is nothing to count; what is wrong with it is said elsewhere.
-			_ = c.take(p.Schedule(), &one.Due)
+			_ = c.Take(p.Schedule(), &one.Due)
 		}
 		if t.own {
 			s.Topics = append(s.Topics, one)
@@ -118,12 +120,12 @@ func (m *Manager) Metrics() Metrics {
 			others.add(one)
 		}
 	}
-	if len(topics) > len(s.Topics) || others.Traffic != (Traffic{}) {
+	if len(topics) > len(s.Topics) || others.Traffic != (partition.Traffic{}) {
 		s.Topics = append(s.Topics, others)
 	}
 	s.Pending = s.Schedules.Pending
 	s.RefusedInvalid, s.RefusedLimit = m.node.Refused()
-	s.NextDue, s.HasNextDue = c.firstDue()
+	s.NextDue, s.HasNextDue = c.FirstDue()
 	return s
 }
 
@@ -132,10 +134,10 @@ func (m *Manager) Metrics() Metrics {
 func (m *Manager) topicParts(s *Metrics) (all []topicParts, others TopicMetrics) {
 	m.mu.RLock()
 	image := m.Image() // under the lock, as a deletion changes both
-	gone := &m.mu.tally
+	gone := &m.mu.retired
 	for id, slots := range m.mu.slots {
 		t := topicParts{topic: image.TopicByID(id)}
-		if retired := gone.retired[id]; retired != nil {
+		if retired := gone.topics[id]; retired != nil {
 			t.own, t.gone = true, *retired
 		}
 		for _, one := range slots {
@@ -161,9 +163,9 @@ func (m *Manager) topicParts(s *Metrics) (all []topicParts, others TopicMetrics)
 }
 
 // addMetrics adds one partition to the node's figures and to those of its topic.
-func addMetrics(s *Metrics, t *TopicMetrics, p *Partition) {
+func addMetrics(s *Metrics, t *TopicMetrics, p *partition.Partition) {
 	one := p.Stats()
-	t.Traffic.add(one.Traffic)
+	t.Traffic.Add(one.Traffic)
 	t.LogBytes += one.Log.Bytes
 	t.Segments += one.Log.Segments
 	s.LogBytes += one.Log.Bytes
@@ -204,10 +206,10 @@ func (c *Counts) add(o Counts) {
 
 // add adds another topic's figures.
 func (t *TopicMetrics) add(o TopicMetrics) {
-	t.Traffic.add(o.Traffic)
+	t.Traffic.Add(o.Traffic)
 	t.LogBytes += o.LogBytes
 	t.Segments += o.Segments
-	t.Due.add(o.Due)
+	t.Due.Add(o.Due)
 }
 
 // addStats adds one partition's counters and gauges to a sum.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // TestMetricsCountWhatGoesThrough compares the counts with what was appended and served.
@@ -27,7 +28,7 @@ func TestMetricsCountWhatGoesThrough(t *testing.T) {
 		t.Fatalf("topics %+v", m.Topics)
 	}
 	got := m.Topics[0]
-	want := Traffic{
+	want := partition.Traffic{
 		BytesIn: int64(len(plain) + len(first) + len(staged)), RecordsIn: 4, BytesOut: 520, RecordsOut: 4,
 	}
 	if got.Traffic != want || got.LogBytes != int64(len(plain)+len(first)) || got.Segments != 1 {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // OfflinePartitions is what is not served while the rest of the node is.
@@ -39,4 +40,34 @@ func (m *Manager) OfflinePartitions() OfflinePartitions {
 	slices.Sort(all.Names)
 	all.Names = all.Names[:min(len(all.Names), offlineNamesMax)]
 	return all
+}
+
+// hasOffline says whether a partition is out of service.
+func (m *Manager) hasOffline() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, slots := range m.mu.slots {
+		if slices.ContainsFunc(slots, func(s slot) bool { return s.offline != nil }) {
+			return true
+		}
+	}
+	return false
+}
+
+// takeOffline takes a partition out of service after damage was found in it.
+func (m *Manager) takeOffline(p *partition.Partition) {
+	reason := p.Offline()
+	if reason == nil {
+		return // It was closed before.
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id, slots := range m.mu.slots {
+		for i := range slots {
+			if slots[i].partition == p && slots[i].offline == nil {
+				m.mu.retired.retire(id, p)
+				slots[i].offline = reason
+			}
+		}
+	}
 }

@@ -7,11 +7,12 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 func TestOfflinePartitions(t *testing.T) {
 	offline := func(name string, err error) slot {
-		return slot{offline: &OfflineError{Partition: name, Err: fmt.Errorf("open log: %w", err)}}
+		return slot{offline: &partition.OfflineError{Partition: name, Err: fmt.Errorf("open log: %w", err)}}
 	}
 	m := &Manager{}
 	m.mu.slots = map[metadata.TopicID][]slot{

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 )
 
 const (
@@ -160,7 +161,7 @@ func tailsOf(o *Options, dirs []string, done map[string]bool) (sum int64) {
 		if done[dir] {
 			continue
 		}
-		for _, folder := range []string{dir, o.FS.PathJoin(dir, stagingDir)} {
+		for _, folder := range []string{dir, o.FS.PathJoin(dir, datadir.Staging)} {
 			if n, err := log.InspectTail(o.FS, folder); err == nil {
 				sum += n
 			}

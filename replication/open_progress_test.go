@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/txnindex"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // slowOpen opens the node's directory on a disk that takes so long for each operation of a kind on
@@ -91,7 +92,7 @@ func TestALongReplayReportsEverySecond(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := p.Append(t.Context(), n.batch(-1, -1, rec{value: "a"}), AppendOptions{}); err != nil {
+		if _, err := p.Append(t.Context(), n.batch(-1, -1, rec{value: "a"}), partition.AppendOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -174,7 +175,7 @@ func TestPartitionsAreOpenedSideBySide(t *testing.T) {
 		}
 		for _, r := range []rec{{value: "plain"}, {value: "later", delay: at(1 << 30)}} {
 			b := n.batch(-1, -1, r)
-			if _, err := p.Append(t.Context(), b, AppendOptions{Origin: NewOrigin()}); err != nil {
+			if _, err := p.Append(t.Context(), b, partition.AppendOptions{Origin: partition.NewOrigin()}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -2,38 +2,85 @@ package replication
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
 // ListPending returns one page of what is pending: see pending.List.
 func (m *Manager) ListPending(
-	ctx context.Context, f PendingFilter,
-) (records []PendingRecord, next string, err error) {
-	return listPending(ctx, m, f)
+	ctx context.Context, f pending.Filter,
+) (records []pending.Record, next string, err error) {
+	return pending.List(ctx, m, f)
 }
 
 // GetPending returns one record with its payload: see pending.Get.
-func (m *Manager) GetPending(topic string, index int32, p timer.Position) (PendingRecord, error) {
-	return getPending(m, topic, index, p)
+func (m *Manager) GetPending(topic string, index int32, p timer.Position) (pending.Record, error) {
+	return pending.Get(m, topic, index, p)
 }
 
 // CountPending counts what is pending by partition: see pending.CountByPartition.
-func (m *Manager) CountPending(ctx context.Context, topic string) ([]PendingCount, error) {
-	return countPending(ctx, m, topic)
+func (m *Manager) CountPending(ctx context.Context, topic string) ([]pending.Count, error) {
+	return pending.CountByPartition(ctx, m, topic)
 }
 
 // PendingHistogram counts what is pending by how soon it is due: see pending.CountByDue.
 func (m *Manager) PendingHistogram(
 	ctx context.Context, topic string, now timer.UnixMs,
-) (Histogram, error) {
-	return pendingHistogram(ctx, m, topic, now, histogramScanMax)
+) (pending.Histogram, error) {
+	return pending.CountByDue(ctx, m, topic, now, pending.ScanMax)
 }
 
 // Steer gives an order about one pending record: see pending.Steer.
 func (m *Manager) Steer(
-	ctx context.Context, topic string, index int32, verb SteerVerb, p timer.Position,
+	ctx context.Context, topic string, index int32, verb pending.Verb, p timer.Position,
 	due timer.UnixMs,
-) (SteerResult, error) {
-	return steer(ctx, m, topic, index, verb, p, due)
+) (pending.Result, error) {
+	return pending.Steer(ctx, m, topic, index, verb, p, due)
+}
+
+// pausesAtOnceMax bounds the partitions of a topic that are paused at the same time.
+const pausesAtOnceMax = 16
+
+// PauseTopic stops the deliveries of a topic, or lets them go on, and waits until that is durable
+// and in force. What is on its way already still comes. It survives restarts. A partition that is
+// offline, or cannot take the command, is an error; the others have it then.
+func (m *Manager) PauseTopic(ctx context.Context, topic string, pause bool) error {
+	t := m.Image().Topic(topic)
+	if t == nil {
+		return fmt.Errorf("%w: %.249q", metadata.ErrUnknownTopic, topic)
+	}
+	if names := m.siblingsOf(t.ID); names != nil {
+		release, err := names.Hold(ctx)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	if t = m.Image().TopicByID(t.ID); t == nil { // It was deleted meanwhile, or has more partitions.
+		return fmt.Errorf("%w: %.249q", metadata.ErrUnknownTopic, topic)
+	}
+	errs := make([]error, len(t.Partitions))
+	var group errgroup.Group
+	group.SetLimit(pausesAtOnceMax)
+	if m.o.Manual {
+		group.SetLimit(1)
+	}
+	for i := range t.Partitions {
+		group.Go(func() error {
+			p, err := m.Partition(t.ID, int32(i))
+			if err == nil {
+				err = p.Pause(ctx, pause)
+			}
+			errs[i] = err
+			return nil
+		})
+	}
+	_ = group.Wait() // each has put its error into errs
+	return errors.Join(errs...)
 }

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 // staged appends a batch of which only the staged part gets there, and makes that durable.
@@ -40,7 +42,7 @@ func TestACrashBetweenTheParts(t *testing.T) {
 		},
 		"no index, no producer snapshot": func(n *node) {
 			n.fs = n.fs.Crash(0, rand.New(rand.NewPCG(1, 2)))
-			_ = n.fs.Remove(n.fs.PathJoin(n.folder(), ProducersName)) // if there is one
+			_ = n.fs.Remove(n.fs.PathJoin(n.folder(), datadir.ProducerSnapshot)) // if there is one
 			if err := n.fs.RemoveAll("/data/index"); err != nil {
 				n.t.Fatal(err)
 			}
@@ -53,7 +55,7 @@ func TestACrashBetweenTheParts(t *testing.T) {
 			n.staged(b)
 			n.wantValues()
 			crash(n)
-			if _, err := n.try(n.batch(5, 4, rec{value: "c"}), nil); !errors.Is(err, ErrOutOfOrderSequence) {
+			if _, err := n.try(n.batch(5, 4, rec{value: "c"}), nil); !errors.Is(err, producers.ErrOutOfOrderSequence) {
 				t.Fatalf("the next batch overtakes half of this one: %v", err)
 			}
 			n.clock.Advance(time.Second)

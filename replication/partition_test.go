@@ -15,6 +15,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // node is a manager without goroutines over a file system whose power can be cut.
@@ -65,7 +68,7 @@ func (n *node) restart() {
 	n.open()
 }
 
-func (n *node) part() *Partition {
+func (n *node) part() *partition.Partition {
 	n.t.Helper()
 	p, err := n.Partition(n.topic.ID, 0)
 	if err != nil {
@@ -78,7 +81,7 @@ func (n *node) part() *Partition {
 func (n *node) folder() string { return n.partitionDir(n.topic.ID, 0) }
 
 // takeOffline has a partition meet bytes that its disk refuses to read.
-func takeOffline(p *Partition) { p.Failed("a test", log.ErrUnreadable) }
+func takeOffline(p *partition.Partition) { p.Failed("a test", log.ErrUnreadable) }
 
 func (n *node) idle() {
 	n.t.Helper()
@@ -133,13 +136,13 @@ func stamped(
 var errGate = context.Canceled
 
 // try appends without waiting at the gate: a closed one is errGate.
-func (n *node) try(b batch.Batch, o *Origin) (*Ack, error) {
+func (n *node) try(b batch.Batch, o *partition.Origin) (*progress.Ack, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	return n.part().Append(ctx, append(batch.Batch(nil), b...), AppendOptions{Origin: o})
+	return n.part().Append(ctx, append(batch.Batch(nil), b...), partition.AppendOptions{Origin: o})
 }
 
-func (n *node) wantAck(a *Ack, base batch.Offset) {
+func (n *node) wantAck(a *progress.Ack, base batch.Offset) {
 	n.t.Helper()
 	if !a.IsDone() {
 		n.t.Fatal("the batch is not acknowledged")
@@ -158,7 +161,7 @@ func (n *node) values() []string {
 }
 
 // eachRecord calls do with each record that a consumer of p can see. It is good until do returns.
-func (n *node) eachRecord(p *Partition, do func(batch.Record)) {
+func (n *node) eachRecord(p *partition.Partition, do func(batch.Record)) {
 	n.t.Helper()
 	err := p.ReadAll(p.LogStart(), func(b batch.Batch) error {
 		if b.IsControl() {
@@ -207,7 +210,7 @@ func TestAckWaitsForTheFlush(t *testing.T) {
 	n.wantValues("a", "b")
 	n.wantAck(n.append(b), 0) // The window survives.
 	n.wantAck(n.append(b), 0)
-	if _, err := n.try(n.batch(5, 7, rec{value: "gap"}), nil); !errors.Is(err, ErrOutOfOrderSequence) {
+	if _, err := n.try(n.batch(5, 7, rec{value: "gap"}), nil); !errors.Is(err, producers.ErrOutOfOrderSequence) {
 		t.Fatalf("a gap after a restart gave %v", err)
 	}
 }
@@ -281,7 +284,7 @@ func TestGateHoldsAProducerThatChangesLogs(t *testing.T) {
 	for _, id := range []batch.ProducerID{5, -1} {
 		t.Run(fmt.Sprintf("producer %d", id), func(t *testing.T) {
 			n := startNode(t)
-			o := NewOrigin()
+			o := partition.NewOrigin()
 			must := func(b batch.Batch) {
 				t.Helper()
 				if _, err := n.try(b, o); err != nil {
@@ -311,7 +314,7 @@ func TestGateHoldsAProducerThatChangesLogs(t *testing.T) {
 			n.idle()
 			n.wantValues("0", "1", "3")
 			// Another producer never waits.
-			if _, err := n.try(n.batch(77, 0, rec{"x", at(10)}), NewOrigin()); err != nil {
+			if _, err := n.try(n.batch(77, 0, rec{"x", at(10)}), partition.NewOrigin()); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -423,14 +426,14 @@ func TestDamageTakesOnePartitionOffline(t *testing.T) {
 	n.open()
 	p, err := n.Partition(n.topic.ID, 0)
 	if err == nil {
-		_, _, err = p.Read(nil, FetchRead{MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1})
+		_, _, err = p.Read(nil, partition.FetchRead{MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1})
 	}
-	var offline *OfflineError
+	var offline *partition.OfflineError
 	var corrupt *log.CorruptError
 	if !errors.As(err, &offline) || !errors.As(err, &corrupt) || corrupt.File != file || corrupt.Position != 0 {
 		t.Fatalf("damage gave %v, want an offline partition that names %s and byte 0", err, file)
 	}
-	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, ErrOffline) {
+	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, partition.ErrOffline) {
 		t.Fatalf("the partition is still in service: %v", err)
 	}
 	if _, err := n.Partition(other.ID, 0); err != nil {
@@ -502,7 +505,7 @@ func TestRetentionKeepsWhatTheProducerWindowNeeds(t *testing.T) {
 	n.powerCut()
 	n.wantAck(n.append(b), 0)
 	gap := n.batch(5, 7, rec{value: "gap"})
-	if _, err := n.try(gap, nil); !errors.Is(err, ErrOutOfOrderSequence) {
+	if _, err := n.try(gap, nil); !errors.Is(err, producers.ErrOutOfOrderSequence) {
 		t.Fatalf("a gap after the window's records aged out gave %v", err)
 	}
 	n.append(n.batch(5, 1, rec{value: "b"}))

@@ -6,10 +6,11 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // whole appends a batch and wants it acknowledged.
-func (n *node) whole(b batch.Batch) *Ack {
+func (n *node) whole(b batch.Batch) *progress.Ack {
 	n.t.Helper()
 	ack := n.append(b)
 	n.idle()

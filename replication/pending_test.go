@@ -13,10 +13,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/replication/pending"
 )
 
-func ids(all []PendingRecord) (out []string) {
+func ids(all []pending.Record) (out []string) {
 	for _, r := range all {
 		out = append(out, r.ID)
 	}
@@ -39,8 +39,8 @@ func TestPendingIsListedByPrefix(t *testing.T) {
 	n.send(n.part(), "k", "gone", batch.HeaderScheduleCancel, "abc")
 	n.idle()
 	now := clock.ToMs(n.clock.Now())
-	moved := n.list(PendingFilter{Partition: -1, ID: "ab\x00"}, 1)
-	n.steer(SteerMove, moved[0], now.Add(30*time.Hour))
+	moved := n.list(pending.Filter{Partition: -1, ID: "ab\x00"}, 1)
+	n.steer(pending.Move, moved[0], now.Add(30*time.Hour))
 	n.powerCut()
 	for _, c := range []struct {
 		prefix string
@@ -55,7 +55,7 @@ func TestPendingIsListedByPrefix(t *testing.T) {
 		{"ab", 3 * time.Hour, 20 * time.Hour, []string{"ab", "ab\xff"}},
 		{"ab", 0, 3 * time.Hour, []string{"ab\xff\xff"}},
 	} {
-		f := PendingFilter{Partition: -1, IDPrefix: c.prefix}
+		f := pending.Filter{Partition: -1, IDPrefix: c.prefix}
 		if c.from > 0 {
 			f.DueFrom = now.Add(c.from)
 		}
@@ -68,33 +68,17 @@ func TestPendingIsListedByPrefix(t *testing.T) {
 			}
 		}
 	}
-	byID := PendingFilter{Partition: -1, IDPrefix: "ab", Limit: 1}
-	byDue := PendingFilter{Partition: -1, Limit: 1}
+	byID := pending.Filter{Partition: -1, IDPrefix: "ab", Limit: 1}
+	byDue := pending.Filter{Partition: -1, Limit: 1}
 	var err1, err2 error
 	_, byDue.Cursor, err1 = n.ListPending(context.Background(), byID)
 	_, byID.Cursor, err2 = n.ListPending(context.Background(), byDue)
 	if err1 != nil || err2 == nil || byDue.Cursor == "" {
 		t.Fatalf("%v; a cursor of another list: %v", err1, err2)
 	}
-	both := PendingFilter{Partition: -1, IDPrefix: "ab", ID: "ab", Limit: 1}
-	if _, _, err := n.ListPending(context.Background(), both); !errors.Is(err, ErrBadFilter) {
+	both := pending.Filter{Partition: -1, IDPrefix: "ab", ID: "ab", Limit: 1}
+	if _, _, err := n.ListPending(context.Background(), both); !errors.Is(err, pending.ErrBadFilter) {
 		t.Fatalf("an id and a prefix: %v", err)
-	}
-}
-
-func TestCursorsOfAnyBytes(t *testing.T) {
-	for _, want := range []cursor{
-		{topic: "t", partition: 7, key: timer.Key{Due: -5, Position: timer.Position{Epoch: 3, Offset: 9, Occurrence: 2}}},
-		{topic: "t", partition: 1, byID: true, id: "\x00"},
-		{topic: "topic", partition: 0, byID: true, id: "id\xff"},
-	} {
-		text := want.text()
-		if got, err := parseCursor(text); err != nil || got != want {
-			t.Errorf("%+v: %+v, %v", want, got, err)
-		}
-		for i := range len(text) {
-			_, _ = parseCursor(text[:i]) // must not panic
-		}
 	}
 }
 
@@ -118,7 +102,7 @@ func TestAPageReadsABoundedNumber(t *testing.T) {
 	n.stageSpread(10_500, time.Millisecond)
 	n.send(n.part(), "needle", "v", batch.HeaderScheduleDelay, "10h")
 	n.idle()
-	f := PendingFilter{Partition: -1, Key: []byte("needle"), Limit: 10}
+	f := pending.Filter{Partition: -1, Key: []byte("needle"), Limit: 10}
 	page, next, err := n.ListPending(context.Background(), f)
 	if err != nil || len(page) != 0 || next == "" {
 		t.Fatalf("%d records, cursor %q, %v", len(page), next, err)
@@ -149,7 +133,7 @@ func TestAPageReadsBoundedBytes(t *testing.T) {
 		n.append(n.batch(-1, -1, rec{strings.Repeat("x", bytes), at(60_000)}))
 	}
 	n.idle()
-	page, next, err := n.ListPending(t.Context(), PendingFilter{Partition: -1, Limit: records})
+	page, next, err := n.ListPending(t.Context(), pending.Filter{Partition: -1, Limit: records})
 	if want := 64<<20/bytes + 1; err != nil || len(page) != want || next == "" {
 		t.Fatalf("%d records, want %d; cursor %q, %v", len(page), want, next, err)
 	}
@@ -167,7 +151,7 @@ func TestNextDueIsExact(t *testing.T) {
 	check := func(want time.Duration) {
 		t.Helper()
 		counts, err := n.CountPending(context.Background(), "t")
-		listed := n.list(PendingFilter{Partition: -1}, 10)
+		listed := n.list(pending.Filter{Partition: -1}, 10)
 		if err != nil || counts[0].NextDue != now.Add(want) || listed[0].Due != now.Add(want) {
 			t.Fatalf("counted %+v, %v; listed %v; want %v", counts, err, listed[0].Due, now.Add(want))
 		}
@@ -184,7 +168,7 @@ func TestNextDueIsExact(t *testing.T) {
 	check(2 * time.Hour)
 	n.powerCut()
 	check(2 * time.Hour)
-	n.steer(SteerCancel, n.list(PendingFilter{Partition: -1}, 10)[0], 0)
+	n.steer(pending.Cancel, n.list(pending.Filter{Partition: -1}, 10)[0], 0)
 	check(3 * time.Hour)
 }
 
@@ -198,11 +182,11 @@ func TestHistogramEstimatesTheRest(t *testing.T) {
 		t.Fatal(err)
 	}
 	now := clock.ToMs(n.clock.Now())
-	exact, err := pendingHistogram(context.Background(), n, "", now, histogramScanMax)
+	exact, err := pending.CountByDue(context.Background(), n, "", now, pending.ScanMax)
 	if err != nil || exact.Estimated != 0 {
 		t.Fatalf("%+v, %v", exact, err)
 	}
-	got, err := pendingHistogram(context.Background(), n, "t", now, 1000)
+	got, err := pending.CountByDue(context.Background(), n, "t", now, 1000)
 	if err != nil || got.Estimated != records-1000 || got.Pending != records {
 		t.Fatalf("%+v, %v", got, err)
 	}
@@ -230,7 +214,7 @@ func TestHistogramEstimatesTheRest(t *testing.T) {
 	}
 	n.send(p, "k", "v", batch.HeaderScheduleDelay, "1h")
 	n.idle()
-	all, err := pendingHistogram(context.Background(), n, "", now, records+1)
+	all, err := pending.CountByDue(context.Background(), n, "", now, records+1)
 	if err != nil || all.Pending != records+1 || all.Estimated != 0 {
 		t.Fatalf("%+v, %v", all, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // reopenPause is the pause between two tries to open what is offline. One partition is tried first:
@@ -126,7 +127,7 @@ func (m *Manager) reopenSlot(at place) bool {
 	m.mu.RLock()
 	slots := slices.Clone(m.mu.slots[at.topic])
 	m.mu.RUnlock()
-	var others []*Partition
+	var others []*partition.Partition
 	for _, s := range slots {
 		if s.partition == nil {
 			continue
@@ -138,20 +139,21 @@ func (m *Manager) reopenSlot(at place) bool {
 		defer release()
 		others = append(others, s.partition)
 	}
-	names := slots[at.index].names
-	release, ok := names.tryHold()
+	names := slots[at.index].siblings
+	release, ok := names.TryHold()
 	if !ok {
 		return false // Whoever holds it may wait for admin.
 	}
 	defer release()
-	s := m.openSlot(t, at.index, Spec{Siblings: names})
+	s := m.openSlot(t, at.index, partition.Spec{Siblings: names})
 	slots[at.index] = s
 	introduce(slots)
 	if p := s.partition; p != nil {
 		// Before it delivers anything, as at a start: what it has may have ended in another one.
 		m.tellAgain(append(others, p)...)
-		p.startSchedule()
-		m.pauseNewcomers(others, []*Partition{p}) // It may have been made while the topic was paused.
+		p.Start()
+		// It may have been made while the topic was paused.
+		m.pauseNewcomers(others, []*partition.Partition{p})
 	}
 	m.putIntoService(at, s)
 	return !s.isMissing()

@@ -7,9 +7,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // startMissing starts a node again, of whose topic the first partitions find no file handle. Of what was
@@ -46,8 +46,8 @@ func startMissing(t *testing.T, partitions, missing int32, send func(n *node)) (
 // partition comes back that has it. So it is refused until then.
 func TestNamesWaitForAMissingPartition(t *testing.T) {
 	n, disk := startMissing(t, 2, 1, func(n *node) { n.sentTo(0, "old", inAMinute, named) })
-	_, err := n.at(1).Append(t.Context(), n.record("new", inAMinute, named), AppendOptions{})
-	if !errors.Is(err, ErrStorage) {
+	_, err := n.at(1).Append(t.Context(), n.record("new", inAMinute, named), partition.AppendOptions{})
+	if !errors.Is(err, partition.ErrStorage) {
 		t.Fatalf("a name that a missing partition may have gave %v", err)
 	}
 	n.sentTo(1, "plain")
@@ -93,10 +93,10 @@ func TestAPartitionIsToldBeforeItComesBack(t *testing.T) {
 func TestAPartitionFailsWhileItComesBack(t *testing.T) {
 	n, disk := startMissing(t, 1, 1, func(*node) {})
 	disk.Clear()
-	s := n.openSlot(n.topic, 0, Spec{Siblings: newTopicNames()})
-	s.partition.goOffline(log.ErrCorrupt)
+	s := n.openSlot(n.topic, 0, partition.Spec{Siblings: partition.NewSiblings()})
+	takeOffline(s.partition)
 	n.putIntoService(place{n.topic.ID, 0}, s)
-	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, ErrOffline) || !n.reopener.reopen() {
+	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, partition.ErrOffline) || !n.reopener.reopen() {
 		t.Errorf("a partition that has failed is served: %v", err)
 	}
 }
@@ -104,12 +104,12 @@ func TestAPartitionFailsWhileItComesBack(t *testing.T) {
 // TestANewcomerThatComesBackIsPaused: its topic was, when a full disk kept it from being opened.
 func TestANewcomerThatComesBackIsPaused(t *testing.T) {
 	n, disk := startMissing(t, 2, 1, func(n *node) {
-		if err := n.at(1).pause(t.Context(), true); err != nil {
+		if err := n.at(1).Pause(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
 	})
 	disk.Clear()
-	release, err := n.namesOf(n.topic.ID).hold(t.Context())
+	release, err := n.siblingsOf(n.topic.ID).Hold(t.Context())
 	if err != nil || n.reopener.reopen() {
 		t.Fatalf("it comes back while its topic is paused or resumed: %v", err)
 	}
@@ -131,7 +131,7 @@ func TestANewcomerThatComesBackIsPaused(t *testing.T) {
 // TestAPartitionThatComesBackPausesNoOther: the topic was resumed meanwhile.
 func TestAPartitionThatComesBackPausesNoOther(t *testing.T) {
 	n, disk := startMissing(t, 2, 1, func(n *node) {
-		if err := n.at(0).pause(t.Context(), true); err != nil {
+		if err := n.at(0).Pause(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
 	})

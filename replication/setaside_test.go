@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // TestAnUnreadableNoteTakesOnePartitionOffline: the disk refuses to read the note of one partition
@@ -36,7 +37,7 @@ func TestAnUnreadableNoteTakesOnePartitionOffline(t *testing.T) {
 			t.Fatalf("life %d: %v", life, err)
 		}
 		_, err := n.Partition(n.topic.ID, 0)
-		if !errors.Is(err, ErrOffline) || !errors.Is(err, log.ErrUnreadable) ||
+		if !errors.Is(err, partition.ErrOffline) || !errors.Is(err, log.ErrUnreadable) ||
 			!strings.Contains(err.Error(), dir+"/recovery-point") {
 			t.Fatalf("life %d: the partition is %v, want it offline by the name of its note", life, err)
 		}
@@ -53,7 +54,7 @@ func TestAnUnreadableNoteTakesOnePartitionOffline(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ack, err := p.Append(t.Context(), n.batch(-1, -1, rec{value: "other"}), AppendOptions{})
+		ack, err := p.Append(t.Context(), n.batch(-1, -1, rec{value: "other"}), partition.AppendOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,11 +12,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
 // send appends a record with headers given as name, value, name, value.
-func (n *node) send(p *Partition, key, value string, headers ...string) {
+func (n *node) send(p *partition.Partition, key, value string, headers ...string) {
 	n.t.Helper()
 	now := clock.ToMs(n.clock.Now())
 	b := batch.NewBuilder(batch.BuilderOptions{
@@ -33,13 +36,13 @@ func (n *node) send(p *Partition, key, value string, headers ...string) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	if _, err := p.Append(context.Background(), raw, AppendOptions{}); err != nil {
+	if _, err := p.Append(context.Background(), raw, partition.AppendOptions{}); err != nil {
 		n.t.Fatal(err)
 	}
 }
 
 // list returns all of a filter in pages of a size.
-func (n *node) list(f PendingFilter, limit int) (all []PendingRecord) {
+func (n *node) list(f pending.Filter, limit int) (all []pending.Record) {
 	n.t.Helper()
 	f.Limit = limit
 	for range 1000 {
@@ -60,14 +63,14 @@ func (n *node) list(f PendingFilter, limit int) (all []PendingRecord) {
 	return nil
 }
 
-func positions(all []PendingRecord) (out []string) {
+func positions(all []pending.Record) (out []string) {
 	for _, r := range all {
 		out = append(out, fmt.Sprintf("%s-%d/%s", r.Topic, r.Partition, r.Position))
 	}
 	return out
 }
 
-func (n *node) steer(verb SteerVerb, r PendingRecord, due timer.UnixMs) SteerResult {
+func (n *node) steer(verb pending.Verb, r pending.Record, due timer.UnixMs) pending.Result {
 	n.t.Helper()
 	res, err := n.Steer(context.Background(), r.Topic, r.Partition, verb, r.Position, due)
 	if err != nil {
@@ -100,7 +103,7 @@ func stageMany(t *testing.T) *node {
 
 func TestPendingIsListedInPages(t *testing.T) {
 	n, want := stageMany(t), 31
-	all := n.list(PendingFilter{Partition: -1}, 1000)
+	all := n.list(pending.Filter{Partition: -1}, 1000)
 	if len(all) != want {
 		t.Fatalf("%d are listed, want %d", len(all), want)
 	}
@@ -110,18 +113,18 @@ func TestPendingIsListedInPages(t *testing.T) {
 		}
 	}
 	for _, limit := range []int{1, 3, 7, 29} {
-		if got := n.list(PendingFilter{Partition: -1}, limit); !slices.Equal(positions(got),
+		if got := n.list(pending.Filter{Partition: -1}, limit); !slices.Equal(positions(got),
 			positions(all)) {
 			t.Fatalf("in pages of %d: %v, want %v", limit, positions(got), positions(all))
 		}
 	}
 	for _, limit := range []int{1, 4, 1000} {
-		if got := n.list(PendingFilter{Topic: "a", Partition: 2, Key: []byte("k1")}, limit); len(got) != 7 {
+		if got := n.list(pending.Filter{Topic: "a", Partition: 2, Key: []byte("k1")}, limit); len(got) != 7 {
 			t.Fatalf("%d have the key", len(got))
 		}
 	}
 	now := clock.ToMs(n.clock.Now())
-	f := PendingFilter{Partition: -1, DueFrom: now + 1002, DueTo: now + 1004}
+	f := pending.Filter{Partition: -1, DueFrom: now + 1002, DueTo: now + 1004}
 	for _, r := range n.list(f, 2) {
 		if r.Due < f.DueFrom || r.Due >= f.DueTo {
 			t.Fatalf("%v is not in the range", r)
@@ -131,7 +134,7 @@ func TestPendingIsListedInPages(t *testing.T) {
 	if want != 31-9 {
 		t.Fatalf("%d are not in the range", want)
 	}
-	named := n.list(PendingFilter{Partition: -1, ID: "one"}, 10)
+	named := n.list(pending.Filter{Partition: -1, ID: "one"}, 10)
 	if len(named) != 1 || named[0].ID != "one" || string(named[0].Key) != "key" || named[0].Bytes != 8 {
 		t.Fatalf("named: %+v", named)
 	}
@@ -149,8 +152,8 @@ func TestPendingIsCounted(t *testing.T) {
 		counts[2].NextDue != now+60_000 {
 		t.Fatalf("counts %+v, %v", counts, err)
 	}
-	for _, scans := range []int{histogramScanMax, 8, 3, 0} {
-		h, err := pendingHistogram(context.Background(), n, "", now, scans)
+	for _, scans := range []int{pending.ScanMax, 8, 3, 0} {
+		h, err := pending.CountByDue(context.Background(), n, "", now, scans)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -174,30 +177,30 @@ func TestBadQuestionsAboutPending(t *testing.T) {
 	n.send(n.part(), "k", "v", batch.HeaderScheduleDelay, "1000")
 	n.idle()
 	ctx := context.Background()
-	_, _, err1 := n.ListPending(ctx, PendingFilter{Partition: -1, Limit: 0})
-	_, _, err2 := n.ListPending(ctx, PendingFilter{Partition: -1, Limit: 1, Cursor: "rubbish"})
-	_, _, err3 := n.ListPending(ctx, PendingFilter{Topic: "none", Partition: -1, Limit: 1})
-	_, _, err4 := n.ListPending(ctx, PendingFilter{Topic: "t", Partition: 1, Limit: 1})
+	_, _, err1 := n.ListPending(ctx, pending.Filter{Partition: -1, Limit: 0})
+	_, _, err2 := n.ListPending(ctx, pending.Filter{Partition: -1, Limit: 1, Cursor: "rubbish"})
+	_, _, err3 := n.ListPending(ctx, pending.Filter{Topic: "none", Partition: -1, Limit: 1})
+	_, _, err4 := n.ListPending(ctx, pending.Filter{Topic: "t", Partition: 1, Limit: 1})
 	_, err5 := n.GetPending("t", 0, timer.Position{Epoch: 1, Offset: 99})
 	_, err6 := n.GetPending("none", 0, timer.Position{})
 	_, err7 := n.CountPending(ctx, "none")
 	_, err8 := n.PendingHistogram(ctx, "none", 0)
-	_, err9 := n.Steer(ctx, "t", 7, SteerCancel, timer.Position{}, 0)
+	_, err9 := n.Steer(ctx, "t", 7, pending.Cancel, timer.Position{}, 0)
 	err10 := n.PauseTopic(ctx, "none", true)
-	r := n.list(PendingFilter{Partition: -1}, 10)[0]
-	_, err11 := n.Steer(ctx, "t", 0, SteerMove, r.Position, 1<<60)
+	r := n.list(pending.Filter{Partition: -1}, 10)[0]
+	_, err11 := n.Steer(ctx, "t", 0, pending.Move, r.Position, 1<<60)
 	for i, c := range []struct{ got, want error }{
-		{err1, ErrBadFilter},
-		{err2, ErrBadCursor},
+		{err1, pending.ErrBadFilter},
+		{err2, pending.ErrBadCursor},
 		{err3, metadata.ErrUnknownTopic},
-		{err4, ErrUnknownPartition},
-		{err5, ErrNotPending},
+		{err4, partition.ErrUnknownPartition},
+		{err5, pending.ErrNotPending},
 		{err6, metadata.ErrUnknownTopic},
 		{err7, metadata.ErrUnknownTopic},
 		{err8, metadata.ErrUnknownTopic},
-		{err9, ErrUnknownPartition},
+		{err9, partition.ErrUnknownPartition},
 		{err10, metadata.ErrUnknownTopic},
-		{err11, ErrInvalidDue},
+		{err11, pending.ErrInvalidDue},
 	} {
 		if !errors.Is(c.got, c.want) {
 			t.Errorf("%d: %v, want %v", i+1, c.got, c.want)
@@ -214,20 +217,20 @@ func TestSteeringSurvivesACrash(t *testing.T) {
 		batch.HeaderScheduleEvery, "5000", batch.HeaderScheduleID, "r")
 	n.idle()
 	now := clock.ToMs(n.clock.Now())
-	all := n.list(PendingFilter{Topic: "t", Partition: 0}, 10)
+	all := n.list(pending.Filter{Topic: "t", Partition: 0}, 10)
 	for _, c := range []struct {
-		verb SteerVerb
+		verb pending.Verb
 		r    int
 		due  timer.UnixMs
 		done bool
 	}{
-		{SteerCancel, 0, 0, true},
-		{SteerCancel, 0, 0, false},
-		{SteerMove, 0, now + 1, false},
-		{SteerMove, 1, now + 60_000, true},
-		{SteerMove, 1, now + 60_000, true}, // it is so already
-		{SteerNow, 2, 0, true},
-		{SteerMove, 5, now + 22_000, true},
+		{pending.Cancel, 0, 0, true},
+		{pending.Cancel, 0, 0, false},
+		{pending.Move, 0, now + 1, false},
+		{pending.Move, 1, now + 60_000, true},
+		{pending.Move, 1, now + 60_000, true}, // it is so already
+		{pending.Now, 2, 0, true},
+		{pending.Move, 5, now + 22_000, true},
 	} {
 		if got := n.steer(c.verb, all[c.r], c.due); got.Done != c.done || got.Done == (got.Reason != "") {
 			t.Fatalf("%+v: %+v", c, got)
@@ -236,21 +239,21 @@ func TestSteeringSurvivesACrash(t *testing.T) {
 	n.powerCut()
 	n.idle()
 	n.wantValues("v2")
-	if got := n.steer(SteerNow, all[2], 0); got.Done {
+	if got := n.steer(pending.Now, all[2], 0); got.Done {
 		t.Fatal("what was delivered is delivered again")
 	}
 	n.clock.Advance(22 * time.Second)
 	n.idle()
 	n.wantValues("v2", "v3", "v4", "again")
-	left := n.list(PendingFilter{Topic: "t", Partition: 0}, 10)
+	left := n.list(pending.Filter{Topic: "t", Partition: 0}, 10)
 	if len(left) != 2 || left[0].ID != "r" || left[0].Due != now+25_000 || left[1].Due != now+60_000 {
 		t.Fatalf("left: %+v", left)
 	}
 	// A recurring record is cancelled by any of its positions.
-	if got := n.steer(SteerMove, all[5], now+30_000); got.Done {
+	if got := n.steer(pending.Move, all[5], now+30_000); got.Done {
 		t.Fatal("an occurrence that was delivered is moved")
 	}
-	if got := n.steer(SteerCancel, all[5], 0); !got.Done {
+	if got := n.steer(pending.Cancel, all[5], 0); !got.Done {
 		t.Fatalf("%+v", got)
 	}
 	n.powerCut()
@@ -311,7 +314,7 @@ func TestSteeringWhileDeliveriesRun(t *testing.T) {
 		}
 	}
 	shown := n.values()
-	for w := NewWatcher(); len(shown) < records-len(gone); shown = n.values() {
+	for w := progress.NewWatcher(); len(shown) < records-len(gone); shown = n.values() {
 		p.Watch(w, batch.Offset(len(shown)))
 		select {
 		case <-w.C():
@@ -344,7 +347,7 @@ func (n *node) cancelAll(ctx context.Context, records int) map[string]bool {
 			for i := w; i < records; i += 4 {
 				at := timer.Position{Epoch: epoch, Offset: timer.Offset(i)}
 				for range 3 {
-					res, err := n.Steer(ctx, "t", 0, SteerCancel, at, 0)
+					res, err := n.Steer(ctx, "t", 0, pending.Cancel, at, 0)
 					if err != nil {
 						t.Error(err)
 						return

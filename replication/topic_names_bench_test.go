@@ -7,6 +7,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // BenchmarkNamesInTopic appends batches of records with message ids, or names, all new, to topics
@@ -26,7 +28,7 @@ func BenchmarkNamesInTopic(b *testing.B) {
 				}
 				const records = 200
 				next := 0
-				var acks []*Ack
+				var acks []*progress.Ack
 				b.ResetTimer()
 				for i := 0; b.Loop(); i++ {
 					builder := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: clock.ToMs(m.o.Clock.Now())}.NoProducer())
@@ -48,7 +50,7 @@ func BenchmarkNamesInTopic(b *testing.B) {
 						b.Fatal(err)
 					}
 					p, _ := m.Partition(topic.ID, int32(i)%partitions)
-					ack, err := p.Append(context.Background(), raw, AppendOptions{})
+					ack, err := p.Append(context.Background(), raw, partition.AppendOptions{})
 					if err != nil {
 						b.Fatal(err)
 					}

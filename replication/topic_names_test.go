@@ -13,6 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // startWide is startNode with a topic of several partitions.
@@ -31,7 +33,7 @@ func startWide(t *testing.T, partitions int32) *node {
 }
 
 // at returns a partition of the topic.
-func (n *node) at(index int32) *Partition {
+func (n *node) at(index int32) *partition.Partition {
 	n.t.Helper()
 	p, err := n.Partition(n.topic.ID, index)
 	if err != nil {
@@ -61,9 +63,9 @@ func (n *node) record(value string, headers ...string) batch.Batch {
 }
 
 // sendTo appends a record to a partition and does not wait.
-func (n *node) sendTo(index int32, value string, headers ...string) *Ack {
+func (n *node) sendTo(index int32, value string, headers ...string) *progress.Ack {
 	n.t.Helper()
-	ack, err := n.at(index).Append(context.Background(), n.record(value, headers...), AppendOptions{})
+	ack, err := n.at(index).Append(context.Background(), n.record(value, headers...), partition.AppendOptions{})
 	if err != nil {
 		n.t.Fatalf("append %q to partition %d: %v", value, index, err)
 	}
@@ -71,7 +73,7 @@ func (n *node) sendTo(index int32, value string, headers ...string) *Ack {
 }
 
 // sentTo is sendTo, and wants it acknowledged.
-func (n *node) sentTo(index int32, value string, headers ...string) AppendResult {
+func (n *node) sentTo(index int32, value string, headers ...string) progress.AppendResult {
 	n.t.Helper()
 	ack := n.sendTo(index, value, headers...)
 	n.idle()
@@ -212,7 +214,7 @@ func TestADuplicateAbroadWaitsForItsOriginal(t *testing.T) {
 	n.sendTo(0, "lost", known)
 	ctx, stop := context.WithCancel(context.Background())
 	stop()
-	_, err := n.at(1).Append(ctx, n.record("again", known), AppendOptions{})
+	_, err := n.at(1).Append(ctx, n.record("again", known), partition.AppendOptions{})
 	if err != nil && !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
@@ -271,7 +273,7 @@ type nameHistory struct {
 type flyingName struct {
 	name, value string // no value: a cancel
 	turn        int
-	ack         *Ack
+	ack         *progress.Ack
 }
 
 func (h *nameHistory) step() {

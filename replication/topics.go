@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer"
 )
@@ -71,7 +72,7 @@ func (m *Manager) DeleteTopic(id metadata.TopicID) error {
 	if err != nil {
 		return err
 	}
-	for _, err := range m.eachSlot(slots, func(s slot) error { return s.partition.closeDeleted() }) {
+	for _, err := range m.eachSlot(slots, func(s slot) error { return s.partition.CloseDeleted() }) {
 		if err == nil {
 			continue
 		}
@@ -102,10 +103,10 @@ func (m *Manager) forgetTopic(id metadata.TopicID) ([]slot, *metadata.Topic, err
 	delete(m.mu.slots, id)
 	for _, s := range slots {
 		if s.offline == nil {
-			m.mu.tally.retire(id, s.partition)
+			m.mu.retired.retire(id, s.partition)
 		}
 	}
-	m.mu.tally.forget(id)
+	m.mu.retired.forget(id)
 	return slots, r.Topic, nil
 }
 
@@ -128,7 +129,7 @@ func (m *Manager) purge(t *metadata.Topic) error {
 			m.index.Purge(timer.PartitionNumber(meta.Number)),
 			m.o.FS.RemoveAll(m.partitionDir(t.ID, int32(i))))
 	}
-	errs = append(errs, m.index.Flush(), m.o.FS.SyncDir(m.o.FS.PathJoin(m.o.DataDir, topicsDir)))
+	errs = append(errs, m.index.Flush(), m.o.FS.SyncDir(m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)))
 	if err := errors.Join(errs...); err != nil {
 		// The topic is gone for clients all the same; the next start tries again.
 		m.o.Logger.Warn("files of a deleted topic remain",
@@ -142,7 +143,7 @@ func (m *Manager) purge(t *metadata.Topic) error {
 // sweepStrays removes the empty folders that a crash left between making them and the command that
 // creates their topic. A folder with something in it is never removed unless a topic was deleted.
 func (m *Manager) sweepStrays() error {
-	dir := m.o.FS.PathJoin(m.o.DataDir, topicsDir)
+	dir := m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)
 	names, err := m.o.FS.List(dir)
 	if err != nil {
 		return fmt.Errorf("list %s: %w", dir, err)

@@ -5,6 +5,9 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // txn builds a transactional batch of a producer's epoch.
@@ -25,13 +28,13 @@ func reissued(b batch.Batch, epoch batch.ProducerEpoch, attributes int16) batch.
 }
 
 // tryTxn appends as a producer with a transactional id does.
-func (n *node) tryTxn(b batch.Batch) (*Ack, error) {
-	return n.part().Append(n.t.Context(), append(batch.Batch(nil), b...), AppendOptions{
+func (n *node) tryTxn(b batch.Batch) (*progress.Ack, error) {
+	return n.part().Append(n.t.Context(), append(batch.Batch(nil), b...), partition.AppendOptions{
 		Transactional: true,
 	})
 }
 
-func (n *node) appendTxn(b batch.Batch) *Ack {
+func (n *node) appendTxn(b batch.Batch) *progress.Ack {
 	n.t.Helper()
 	ack, err := n.tryTxn(b)
 	if err != nil {
@@ -40,9 +43,9 @@ func (n *node) appendTxn(b batch.Batch) *Ack {
 	return ack
 }
 
-func (n *node) end(id batch.ProducerID, epoch batch.ProducerEpoch, commit bool) *Ack {
+func (n *node) end(id batch.ProducerID, epoch batch.ProducerEpoch, commit bool) *progress.Ack {
 	n.t.Helper()
-	ack, err := n.part().EndTransaction(TxnMarker{ProducerID: id, ProducerEpoch: epoch, Commit: commit})
+	ack, err := n.part().EndTransaction(producers.TxnMarker{ProducerID: id, ProducerEpoch: epoch, Commit: commit})
 	if err != nil {
 		n.t.Fatalf("marker: %v", err)
 	}
@@ -107,18 +110,18 @@ func TestMarkerFences(t *testing.T) {
 		check := func() {
 			t.Helper()
 			late := n.txn(5, 3, 1, rec{value: "late"})
-			if _, err := n.tryTxn(late); !errors.Is(err, ErrInvalidProducerEpoch) {
+			if _, err := n.tryTxn(late); !errors.Is(err, producers.ErrInvalidProducerEpoch) {
 				t.Fatalf("a late batch gave %v", err)
 			}
-			if _, err := n.tryTxn(n.txn(5, 4, 1, rec{value: "x"})); !errors.Is(err, ErrOutOfOrderSequence) {
+			if _, err := n.tryTxn(n.txn(5, 4, 1, rec{value: "x"})); !errors.Is(err, producers.ErrOutOfOrderSequence) {
 				t.Fatalf("a new epoch began at 1: %v", err)
 			}
-			old := TxnMarker{ProducerID: 5, ProducerEpoch: 3}
-			if _, err := n.part().EndTransaction(old); !errors.Is(err, ErrInvalidProducerEpoch) {
+			old := producers.TxnMarker{ProducerID: 5, ProducerEpoch: 3}
+			if _, err := n.part().EndTransaction(old); !errors.Is(err, producers.ErrInvalidProducerEpoch) {
 				t.Fatalf("a late marker gave %v", err)
 			}
-			same := TxnMarker{ProducerID: 5, ProducerEpoch: 4, RaisesEpoch: true}
-			if _, err := n.part().EndTransaction(same); !errors.Is(err, ErrInvalidProducerEpoch) {
+			same := producers.TxnMarker{ProducerID: 5, ProducerEpoch: 4, RaisesEpoch: true}
+			if _, err := n.part().EndTransaction(same); !errors.Is(err, producers.ErrInvalidProducerEpoch) {
 				t.Fatalf("a marker that does not raise the epoch gave %v", err)
 			}
 			n.wantStable(end)
@@ -136,14 +139,14 @@ func TestMarkerFences(t *testing.T) {
 
 func TestCoordinatorIsFenced(t *testing.T) {
 	n := startNode(t)
-	m := TxnMarker{ProducerID: 5, ProducerEpoch: 0, CoordinatorEpoch: 7, Commit: true}
+	m := producers.TxnMarker{ProducerID: 5, ProducerEpoch: 0, CoordinatorEpoch: 7, Commit: true}
 	if _, err := n.part().EndTransaction(m); err != nil {
 		t.Fatal(err)
 	}
 	m.CoordinatorEpoch = 6
 	for _, again := range []func(){func() {}, n.idle, n.powerCut, n.restart} {
 		again()
-		if _, err := n.part().EndTransaction(m); !errors.Is(err, ErrTransactionCoordinatorFenced) {
+		if _, err := n.part().EndTransaction(m); !errors.Is(err, producers.ErrTransactionCoordinatorFenced) {
 			t.Fatalf("an older coordinator got %v", err)
 		}
 	}
@@ -152,12 +155,12 @@ func TestCoordinatorIsFenced(t *testing.T) {
 // TestTransactionalBatchesAreJudged has the refusals that are not of epoch or sequence.
 func TestTransactionalBatchesAreJudged(t *testing.T) {
 	n := startNode(t)
-	if _, err := n.try(n.txn(5, 0, 0, rec{value: "a"}), nil); !errors.Is(err, ErrNoTransactionalID) {
+	if _, err := n.try(n.txn(5, 0, 0, rec{value: "a"}), nil); !errors.Is(err, partition.ErrNoTransactionalID) {
 		t.Errorf("without a transactional id: %v", err)
 	}
 	n.appendTxn(n.batch(5, 0, rec{value: "plain"})) // before its first transaction, as in Kafka
 	n.appendTxn(n.txn(5, 0, 1, rec{value: "a"}))
-	if _, err := n.tryTxn(n.batch(5, 2, rec{value: "b"})); !errors.Is(err, ErrInvalidTxnState) {
+	if _, err := n.tryTxn(n.batch(5, 2, rec{value: "b"})); !errors.Is(err, producers.ErrInvalidTxnState) {
 		t.Errorf("a plain batch within a transaction: %v", err)
 	}
 	again := n.appendTxn(n.txn(5, 0, 1, rec{value: "a"}))
@@ -166,8 +169,8 @@ func TestTransactionalBatchesAreJudged(t *testing.T) {
 
 	// A producer with an epoch for each transaction has no other beginning than 0.
 	late := n.txn(9, 0, 4, rec{value: "b"})
-	_, err := n.part().Append(t.Context(), late, AppendOptions{Transactional: true, EpochPerTxn: true})
-	if !errors.Is(err, ErrOutOfOrderSequence) {
+	_, err := n.part().Append(t.Context(), late, partition.AppendOptions{Transactional: true, EpochPerTxn: true})
+	if !errors.Is(err, producers.ErrOutOfOrderSequence) {
 		t.Errorf("an unknown producer began at 4: %v", err)
 	}
 }
@@ -180,12 +183,12 @@ func TestGuardOfATransaction(t *testing.T) {
 	guard := n.part().GuardTransaction()
 	n.end(5, 0, false)
 	n.end(6, 0, false)
-	late := func(guard TxnGuard) error {
-		o := AppendOptions{Transactional: true, Guard: guard}
+	late := func(guard producers.TxnGuard) error {
+		o := partition.AppendOptions{Transactional: true, Guard: guard}
 		_, err := n.part().Append(t.Context(), n.txn(5, 0, 1, rec{value: "b"}), o)
 		return err
 	}
-	if err := late(guard); !errors.Is(err, ErrInvalidTxnState) {
+	if err := late(guard); !errors.Is(err, producers.ErrInvalidTxnState) {
 		t.Fatalf("a batch whose transaction has ended: %v", err)
 	}
 	n.idle()
@@ -205,7 +208,7 @@ func TestLocalTransaction(t *testing.T) {
 		return b
 	}
 	for range 2 {
-		if _, err := n.part().AppendLocalTxn(offsets(2), TxnGuard{}); err != nil {
+		if _, err := n.part().AppendLocalTxn(offsets(2), producers.TxnGuard{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -217,10 +220,11 @@ func TestLocalTransaction(t *testing.T) {
 	}
 	guard := n.part().GuardTransaction()
 	n.end(5, 2, true)
-	if _, err := n.part().AppendLocalTxn(offsets(1), TxnGuard{}); !errors.Is(err, ErrInvalidProducerEpoch) {
+	var unguarded producers.TxnGuard
+	if _, err := n.part().AppendLocalTxn(offsets(1), unguarded); !errors.Is(err, producers.ErrInvalidProducerEpoch) {
 		t.Errorf("an old epoch: %v", err)
 	}
-	if _, err := n.part().AppendLocalTxn(offsets(2), guard); !errors.Is(err, ErrInvalidTxnState) {
+	if _, err := n.part().AppendLocalTxn(offsets(2), guard); !errors.Is(err, producers.ErrInvalidTxnState) {
 		t.Errorf("a late one: %v", err)
 	}
 	n.idle()
@@ -230,14 +234,14 @@ func TestLocalTransaction(t *testing.T) {
 func TestProducersAreDescribed(t *testing.T) {
 	n := startNode(t)
 	n.append(n.batch(9, 0, rec{value: "a"}, rec{value: "b"}))
-	m := TxnMarker{ProducerID: 5, ProducerEpoch: 3, CoordinatorEpoch: 7}
+	m := producers.TxnMarker{ProducerID: 5, ProducerEpoch: 3, CoordinatorEpoch: 7}
 	if _, err := n.part().EndTransaction(m); err != nil {
 		t.Fatal(err)
 	}
 	n.appendTxn(n.txn(5, 3, 0, rec{value: "c"}))
 	n.idle()
 	ms := n.part().Producers()[0].LastMs
-	want := []ProducerInfo{
+	want := []producers.Info{
 		{ID: 5, Epoch: 3, LastSequence: 0, LastMs: ms, CoordinatorEpoch: 7, TxnFirst: 3},
 		{ID: 9, Epoch: 0, LastSequence: 1, LastMs: ms, CoordinatorEpoch: -1, TxnFirst: batch.NoOffset},
 	}

@@ -12,7 +12,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 var (
@@ -177,7 +180,7 @@ func (h *txnHistory) restartNow() {
 	}
 	if h.rng.IntN(3) == 0 && h.policy != "delete" {
 		// After a deletion, the log does not have all any more that the snapshot knows.
-		_ = h.fs.Remove(h.fs.PathJoin(dir, ProducersName))
+		_ = h.fs.Remove(h.fs.PathJoin(dir, datadir.ProducerSnapshot))
 	}
 	h.reopen()
 	h.cut()
@@ -244,7 +247,7 @@ func (h *txnHistory) write(id batch.ProducerID) {
 		b.keys = append(b.keys, fmt.Sprint("k", h.rng.IntN(12)))
 		b.values = append(b.values, fmt.Sprint(h.count, "/", strings.Repeat("x", h.rng.IntN(h.bytes))))
 	}
-	ack, err := h.part().Append(h.t.Context(), h.built(&b, id != 1), AppendOptions{
+	ack, err := h.part().Append(h.t.Context(), h.built(&b, id != 1), partition.AppendOptions{
 		Transactional: true, EpochPerTxn: bumps(id),
 	})
 	h.must(err)
@@ -284,7 +287,7 @@ func (h *txnHistory) built(b *logged, transactional bool) batch.Batch {
 // retry sends a batch again: it is known, and begins nothing.
 func (h *txnHistory) retry(b *logged) {
 	before := h.part().LogEnd()
-	_, err := h.part().Append(h.t.Context(), h.built(b, b.id != 1), AppendOptions{
+	_, err := h.part().Append(h.t.Context(), h.built(b, b.id != 1), partition.AppendOptions{
 		Transactional: true, EpochPerTxn: bumps(b.id),
 	})
 	h.must(err)
@@ -304,7 +307,7 @@ func (h *txnHistory) finish(id batch.ProducerID, commit bool) {
 	if bumps(id) {
 		m.epoch++
 	}
-	_, err := h.part().EndTransaction(TxnMarker{ProducerID: id, ProducerEpoch: m.epoch, Commit: commit})
+	_, err := h.part().EndTransaction(producers.TxnMarker{ProducerID: id, ProducerEpoch: m.epoch, Commit: commit})
 	h.must(err)
 	m.end = h.part().LogEnd()
 	m.base = m.end - 1
@@ -313,12 +316,12 @@ func (h *txnHistory) finish(id batch.ProducerID, commit bool) {
 	}
 	h.log = append(h.log, m)
 	late := logged{id: id, epoch: p.epoch, seq: p.seq, keys: []string{"late"}, values: []string{"late"}}
-	_, err = h.part().Append(h.t.Context(), h.built(&late, true), AppendOptions{
+	_, err = h.part().Append(h.t.Context(), h.built(&late, true), partition.AppendOptions{
 		Transactional: true, EpochPerTxn: bumps(id), Guard: guard,
 	})
-	want := ErrInvalidTxnState
+	want := producers.ErrInvalidTxnState
 	if bumps(id) {
-		want = ErrInvalidProducerEpoch
+		want = producers.ErrInvalidProducerEpoch
 	}
 	if !errors.Is(err, want) {
 		h.t.Fatalf("%s: a batch after its marker gave %v, want %v", h.name, err, want)
@@ -332,10 +335,10 @@ func (h *txnHistory) zombie(id batch.ProducerID) {
 		return
 	}
 	old := logged{id: id, epoch: p.epoch - 1, seq: 0, keys: []string{"old"}, values: []string{"old"}}
-	_, err1 := h.part().Append(h.t.Context(), h.built(&old, true), AppendOptions{Transactional: true})
-	_, err2 := h.part().EndTransaction(TxnMarker{ProducerID: id, ProducerEpoch: old.epoch})
+	_, err1 := h.part().Append(h.t.Context(), h.built(&old, true), partition.AppendOptions{Transactional: true})
+	_, err2 := h.part().EndTransaction(producers.TxnMarker{ProducerID: id, ProducerEpoch: old.epoch})
 	for _, err := range []error{err1, err2} {
-		if !errors.Is(err, ErrInvalidProducerEpoch) {
+		if !errors.Is(err, producers.ErrInvalidProducerEpoch) {
 			h.t.Fatalf("%s: epoch %d after %d gave %v", h.name, old.epoch, p.epoch, err)
 		}
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // startTelling is startWide with two partitions and with all goroutines, whose clock stands still.
@@ -41,7 +43,7 @@ func startTelling(t *testing.T, disk vfs.FS, mode log.Mode) *node {
 }
 
 // wantAnswer waits for an ack.
-func (n *node) wantAnswer(ack *Ack) {
+func (n *node) wantAnswer(ack *progress.Ack) {
 	n.t.Helper()
 	ctx, stop := context.WithTimeout(n.t.Context(), 20*time.Second)
 	defer stop()
@@ -63,17 +65,17 @@ func TestAPartitionThatEndsWhileItIsTold(t *testing.T) {
 	n.wantAnswer(n.sendTo(0, "old", inAMinute, named))
 	told, syncs := n.at(0), make(chan struct{})
 	t.Cleanup(func() { close(syncs) })
-	before := told.logOf(staging).End()
+	before := partition.NewProbe(told).Log(progress.Staging).End()
 	disk.Add(vfs.Fault{Op: vfs.OpSync, Glob: "*.journal", Before: func(string) {
-		if told.logOf(staging).End() > before {
+		if partition.NewProbe(told).Log(progress.Staging).End() > before {
 			<-syncs // It has its command, which is not durable.
 		}
 	}})
 	ack := n.sendTo(1, "new", inAMinute, named)
-	for told.logOf(staging).End() == before {
+	for partition.NewProbe(told).Log(progress.Staging).End() == before {
 		runtime.Gosched()
 	}
-	told.goOffline(log.ErrCorrupt)
+	takeOffline(told)
 	n.wantAnswer(ack)
 }
 
@@ -102,13 +104,13 @@ func TestNobodyIsToldOfWhatAPowerCutMayTake(t *testing.T) {
 	}
 	n.sentTo(0, "old", inAMinute, named)
 	n.sendTo(1, "new", inAMinute, named)
-	if ready := NewProbe(n.at(1)).ReadyToTell(); ready != 0 {
+	if ready := partition.NewProbe(n.at(1)).ReadyToTell(); ready != 0 {
 		t.Errorf("%d batches would be told that are not durable", ready)
 	}
 	if err := n.CommitOnce(); err != nil {
 		t.Fatal(err)
 	}
-	if ready := NewProbe(n.at(1)).ReadyToTell(); ready != 1 {
+	if ready := partition.NewProbe(n.at(1)).ReadyToTell(); ready != 1 {
 		t.Errorf("%d batches would be told, want the one that is durable", ready)
 	}
 	n.idle()
@@ -124,8 +126,8 @@ func TestARetryWaitsUntilOthersWereTold(t *testing.T) {
 	n.sentTo(0, "old", inAMinute, named)
 	b := n.headed(5, 0, headers(batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleDelay, "1m"))
 	b = reissued(b, 0, b.Attributes()&^batch.AttrTransactional)
-	send := func() *Ack {
-		ack, err := n.at(1).Append(t.Context(), slices.Clone(b), AppendOptions{})
+	send := func() *progress.Ack {
+		ack, err := n.at(1).Append(t.Context(), slices.Clone(b), partition.AppendOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -137,8 +139,8 @@ func TestARetryWaitsUntilOthersWereTold(t *testing.T) {
 	}
 	n.powerCut()
 	p := n.at(1)
-	if err := NewProbe(p).ForgetTold(); err != nil || NewProbe(p).ReadyToTell() != 1 {
-		t.Fatalf("%d batches are not told: %v", NewProbe(p).ReadyToTell(), err)
+	if err := partition.NewProbe(p).ForgetTold(); err != nil || partition.NewProbe(p).ReadyToTell() != 1 {
+		t.Fatalf("%d batches are not told: %v", partition.NewProbe(p).ReadyToTell(), err)
 	}
 	ack := send()
 	if ack.IsDone() {
@@ -168,9 +170,9 @@ func TestCleaningGoesOnWhileAnIDIsTold(t *testing.T) {
 	if err := n.CheckpointAll(); err != nil {
 		t.Fatal(err)
 	}
-	before := n.at(1).logOf(staging).Size()
+	before := partition.NewProbe(n.at(1)).Log(progress.Staging).Size()
 	n.CleanStaging()
-	if after := n.at(1).logOf(staging).Size(); after > before/2 {
+	if after := partition.NewProbe(n.at(1)).Log(progress.Staging).Size(); after > before/2 {
 		t.Errorf("%d bytes of %d are left", after, before)
 	}
 	n.powerCut()
@@ -219,8 +221,8 @@ func TestAMessageIDOfATransactionHoldsInItsTopic(t *testing.T) {
 			n.inTxn(n.headed(5, 0, headers(batch.HeaderMessageID, "m-1")))
 			n.idle()
 			n.powerCut()
-			_, err := n.at(1).Append(t.Context(), n.record("again", known), AppendOptions{})
-			if !errors.Is(err, ErrMessageIDClaimed) {
+			_, err := n.at(1).Append(t.Context(), n.record("again", known), partition.AppendOptions{})
+			if !errors.Is(err, partition.ErrMessageIDClaimed) {
 				t.Fatalf("in an open transaction: %v", err)
 			}
 			n.end(5, 0, commit)

@@ -12,89 +12,17 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // woken reports whether a watcher has been woken since the last look.
-func woken(w *Watcher) bool {
+func woken(w *progress.Watcher) bool {
 	select {
 	case <-w.C():
 		return true
 	default:
 		return false
-	}
-}
-
-// TestWatcherCountsBytes: whoever wants a byte is woken by the first, whoever wants more by the one
-// that makes it enough, over all partitions together, and by nothing below what it knows.
-func TestWatcherCountsBytes(t *testing.T) {
-	var a, b watched
-	advance := func(p *watched, hw batch.Offset, bytes int64) {
-		p.hw = hw
-		p.count([isolations]int64{bytes, 0})
-		p.advance(p.readable)
-	}
-	one, many := NewWatcher(), NewWatcher()
-	one.Need(1)
-	many.Need(300)
-	a.add(one, 0)
-	a.add(many, 0)
-	b.add(many, 5)
-	advance(&a, 1, 100)
-	if !woken(one) || woken(many) {
-		t.Fatal("after 100 bytes")
-	}
-	advance(&b, 5, 1000)
-	if woken(many) {
-		t.Error("woken by what it knows")
-	}
-	advance(&b, 6, 100)
-	if woken(many) {
-		t.Error("woken by 200 of 300 bytes")
-	}
-	advance(&a, 2, 100)
-	if !woken(many) {
-		t.Error("not woken by 300 bytes of two partitions")
-	}
-	a.remove(many)
-	advance(&a, 3, 1<<20)
-	if woken(many) {
-		t.Error("woken after Unwatch")
-	}
-	late := NewWatcher()
-	late.Need(1 << 30)
-	a.add(late, 3)
-	a.wakeAll()
-	if !woken(late) {
-		t.Error("not woken by the end")
-	}
-}
-
-func TestSizesPop(t *testing.T) {
-	var q sizes
-	for i := range 10 {
-		q.push(batch.Offset(10*(i+1)), 1)
-	}
-	from := batch.Offset(0)
-	for _, c := range []struct {
-		highWatermark, lastStable batch.Offset
-		want                      [isolations]int64
-	}{
-		{0, 0, [isolations]int64{0, 0}},
-		{10, 10, [isolations]int64{1, 1}},
-		{30, 20, [isolations]int64{2, 1}},
-		{30, 20, [isolations]int64{0, 0}},
-		{50, 20, [isolations]int64{2, 0}},
-		{60, 40, [isolations]int64{1, 2}},
-		{70, 70, [isolations]int64{1, 3}},
-		{1000, 1000, [isolations]int64{3, 3}},
-	} {
-		if got := q.pop(from, c.highWatermark, c.lastStable); got != c.want {
-			t.Errorf("up to %d and %d: %d bytes, want %d", c.highWatermark, c.lastStable, got, c.want)
-		}
-		from = c.highWatermark
-	}
-	if len(q.items)+len(q.held) != 0 {
-		t.Errorf("%d and %d are left", len(q.items), len(q.held))
 	}
 }
 
@@ -106,7 +34,7 @@ func TestWatchOfAPartitionThatHasGone(t *testing.T) {
 	if err := n.DeleteTopic(n.topic.ID); err != nil {
 		t.Fatal(err)
 	}
-	w := NewWatcher()
+	w := progress.NewWatcher()
 	w.Need(1)
 	p.Watch(w, p.HighWatermark())
 	if !woken(w) {
@@ -142,7 +70,7 @@ func TestWatcherMissesNothing(t *testing.T) {
 			var producers sync.WaitGroup // at once, so that their advances overtake each other
 			for range perRound {
 				producers.Go(func() {
-					if _, err := p.Append(context.Background(), slices.Clone(raw), AppendOptions{}); err != nil {
+					if _, err := p.Append(context.Background(), slices.Clone(raw), partition.AppendOptions{}); err != nil {
 						t.Error(err)
 					}
 				})
@@ -163,8 +91,8 @@ func TestWatcherMissesNothing(t *testing.T) {
 
 // waitFor waits as a fetch that wants all up to an offset, in batches of one record and so many
 // bytes.
-func waitFor(t *testing.T, p *Partition, until batch.Offset, bytes int) bool {
-	w := NewWatcher()
+func waitFor(t *testing.T, p *partition.Partition, until batch.Offset, bytes int) bool {
+	w := progress.NewWatcher()
 	defer p.Unwatch(w)
 	late := time.NewTimer(20 * time.Second)
 	defer late.Stop()
@@ -184,43 +112,12 @@ func waitFor(t *testing.T, p *Partition, until batch.Offset, bytes int) bool {
 	}
 }
 
-// TestWatcherKeepsTheBytesOfALaterAdvance: while one advance is under way, another moves the high
-// watermark and counts its bytes. They are left for it.
-func TestWatcherKeepsTheBytesOfALaterAdvance(t *testing.T) {
-	var p watched
-	w := NewWatcher()
-	w.Need(1)
-	move := func(hw batch.Offset) {
-		p.hw = hw
-		p.passed[readUncommitted].Add(100)
-	}
-	move(10)
-	p.add(w, 10)
-	p.advance(func() [isolations]batch.Offset {
-		old := p.readable()
-		move(20)
-		return old
-	})
-	p.advance(p.readable)
-	if !woken(w) {
-		t.Error("the watcher sleeps, 10 offsets behind the high watermark")
-	}
-}
-
-// watched is as much of a partition as its watchers see.
-type watched struct {
-	watchers
-	hw batch.Offset
-}
-
-func (p *watched) readable() [isolations]batch.Offset { return [isolations]batch.Offset{p.hw, p.hw} }
-
 // TestAWatchThatComesLateWakes: nobody knows how much has come between its look and its watch.
 func TestAWatchThatComesLateWakes(t *testing.T) {
 	n := startNode(t)
 	n.append(n.batch(-1, -1, rec{value: "a"}, rec{value: "b"}))
 	n.idle()
-	late, gone := NewWatcher(), NewWatcher()
+	late, gone := progress.NewWatcher(), progress.NewWatcher()
 	late.Need(1 << 20)
 	n.part().Watch(late, 1)
 	if !woken(late) {

@@ -3,6 +3,8 @@ package replication
 import (
 	"sync"
 	"time"
+
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // worker does one kind of job for the partitions that ask for it, one after the other, so that
@@ -10,29 +12,29 @@ import (
 type worker struct {
 	m    *Manager
 	what string // for the log, as in "saving message ids"
-	job  func(p *Partition, quit <-chan struct{}) error
+	job  func(p *partition.Partition, quit <-chan struct{}) error
 	wake chan struct{} // capacity 1
 	quit chan struct{}
 	done sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
-		wanted map[*Partition]struct{} // bounded by the number of partitions
+		wanted map[*partition.Partition]struct{} // bounded by the number of partitions
 	}
 }
 
 func newWorker(
-	m *Manager, what string, job func(p *Partition, quit <-chan struct{}) error,
+	m *Manager, what string, job func(p *partition.Partition, quit <-chan struct{}) error,
 ) *worker {
 	w := &worker{
 		m: m, what: what, job: job, wake: make(chan struct{}, 1), quit: make(chan struct{}),
 	}
-	w.mu.wanted = map[*Partition]struct{}{}
+	w.mu.wanted = map[*partition.Partition]struct{}{}
 	return w
 }
 
 // want notes that a partition has a job. It never blocks.
-func (w *worker) want(p *Partition) {
+func (w *worker) want(p *partition.Partition) {
 	w.mu.Lock()
 	w.mu.wanted[p] = struct{}{}
 	w.mu.Unlock()
@@ -87,7 +89,7 @@ func (w *worker) run() {
 func (w *worker) serveWanted() (done bool) {
 	w.mu.Lock()
 	wanted := w.mu.wanted
-	w.mu.wanted = map[*Partition]struct{}{}
+	w.mu.wanted = map[*partition.Partition]struct{}{}
 	w.mu.Unlock()
 	done = true
 	for p := range wanted {
@@ -101,7 +103,7 @@ func (w *worker) serveWanted() (done bool) {
 			continue
 		}
 		p.Failed(w.what, err)
-		if passes(err) {
+		if partition.IsTransient(err) {
 			done = false
 			w.mu.Lock()
 			w.mu.wanted[p] = struct{}{}

@@ -33,7 +33,7 @@ var hunts = []hunt{
 	{mutant.NoGate, explorer, fewHistories},
 	{mutant.DueNowBeforeStagingHW, "timer", "TestNothingIsDeliveredBeforeItsStagingIsDurable"},
 	{mutant.DueNowBeforeStagingHW, explorer, twoLogs},
-	{mutant.NoDedupe, "replication", "TestWindowJudges"},
+	{mutant.NoDedupe, "replication/producers", "TestWindowJudges"},
 	{mutant.NoDedupe, explorer, fewHistories},
 	{mutant.NoMessageIDs, "timer/dedup", "TestModel"},
 	{mutant.NoMessageIDs, explorer, "TestFewAgendas"},

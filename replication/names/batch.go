@@ -1,0 +1,85 @@
+package names
+
+import (
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/validator"
+	"github.com/chronosdb/chronosdb/timer"
+)
+
+// Batch are the names of a batch on its way to a log.
+type Batch struct {
+	Taken     []string // ids under which its records will wait
+	Cancelled []string
+	// Elsewhere says in which other partitions a record may wait under an id.
+	Elsewhere map[string][]timer.Elsewhere
+	// InTxn has the ids that its transaction has named before, with the other partitions in which.
+	InTxn   map[string][]timer.Elsewhere
+	Idle    []string // cancelled ids under which nothing waits
+	Unasked []int32  // partitions that are offline
+}
+
+// All returns the ids that are taken or cancelled.
+func (n *Batch) All() []string {
+	if len(n.Cancelled) == 0 {
+		return n.Taken
+	}
+	return append(n.Taken[:len(n.Taken):len(n.Taken)], n.Cancelled...)
+}
+
+// OfRecords reads which ids the records of a batch take and cancel.
+func OfRecords(r *batch.Reader, cfg *metadata.TopicConfig) (n Batch, err error) {
+	for {
+		rec, ok, err := r.Next()
+		if err != nil || !ok {
+			return n, err
+		}
+		control, _, err := batch.ParseControl(rec, validator.ControlNames(cfg))
+		if err != nil {
+			return n, &batch.RecordError{Index: r.Index(), Err: err}
+		}
+		if control.ID != nil {
+			n.Taken = append(n.Taken, string(control.ID))
+		}
+		if control.Cancel != nil {
+			n.Cancelled = append(n.Cancelled, string(control.Cancel))
+		}
+	}
+}
+
+// OfStaged reads them from a staged batch.
+func OfStaged(b batch.Batch) (n Batch, err error) {
+	err = timer.EachName(b, func(id []byte, cancels bool) {
+		if cancels {
+			n.Cancelled = append(n.Cancelled, string(id))
+		} else {
+			n.Taken = append(n.Taken, string(id))
+		}
+	})
+	return n, err
+}
+
+// Hashes returns what schedules know ids by.
+func Hashes(ids []string) []uint64 {
+	hashes := make([]uint64, len(ids))
+	for i, id := range ids {
+		hashes[i] = timer.HashName(id)
+	}
+	return hashes
+}
+
+// PlacesOf is for timer.StagePlan.
+func PlacesOf(byID map[string][]timer.Elsewhere) func(id string) []timer.Elsewhere {
+	if len(byID) == 0 {
+		return nil
+	}
+	return func(id string) []timer.Elsewhere { return byID[id] }
+}
+
+// WithPlace adds a partition to the places of an id, once: a batch may have the id twice.
+func WithPlace(places []timer.Elsewhere, e timer.Elsewhere) []timer.Elsewhere {
+	if len(places) > 0 && places[len(places)-1].Partition == e.Partition {
+		return places
+	}
+	return append(places, e)
+}

@@ -1,0 +1,88 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer"
+)
+
+const (
+	// steersMax bounds the orders that are on their way in one partition; more wait.
+	steersMax = 1024
+)
+
+// Pause pauses or resumes one partition.
+func (p *Partition) Pause(ctx context.Context, Pause bool) error {
+	if p.stage.Load() == nil && !Pause {
+		return nil
+	}
+	_, err := p.stageOf() // one to which nothing was sent yet must know it as well
+	if err != nil {
+		return err
+	}
+	c := timer.Command{Verb: timer.VerbResume}
+	if Pause {
+		c.Verb = timer.VerbPause
+	}
+	_, err = p.Command(ctx, []timer.Command{c})
+	return err
+}
+
+// Command appends an operator's commands and waits until they are in force.
+// There must be a schedule.
+func (p *Partition) Command(
+	ctx context.Context, commands []timer.Command,
+) ([]timer.Outcome, error) {
+	s := p.stage.Load()
+	select {
+	case s.steering <- struct{}{}:
+		defer func() { <-s.steering }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	var way *timer.Steering
+	b := timer.BuildCommands(clock.ToMs(p.node.Clock.Now()), commands)
+	_, err := sink{p}.append(progress.Staging, b, nil, func(base, end batch.Offset) {
+		way = s.schedule.Steered(base, end, commands)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if p.node.Manual {
+		if err := p.stepUntil(s, way); err != nil {
+			return nil, err
+		}
+	}
+	outcomes, err := way.Wait(ctx)
+	if errors.Is(err, timer.ErrClosed) || err != nil && p.closed.Load() {
+		err = fmt.Errorf("%w: %s: %w", ErrClosed, p.Name(), err)
+	}
+	return outcomes, err
+}
+
+// commandStepsMax bounds stepUntil: a command that never comes into force is a bug.
+const commandStepsMax = 50_000
+
+// stepUntil commits and makes turns until a command is in force: nobody else does in a Manual
+// manager.
+func (p *Partition) stepUntil(s *stage, way *timer.Steering) error {
+	for range commandStepsMax {
+		select {
+		case <-way.Done():
+			return nil
+		default:
+		}
+		if _, err := p.node.Committer.CommitOnce(); err != nil {
+			return err
+		}
+		if _, err := s.schedule.RunOnce(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,23 @@
+package partition
+
+import (
+	"testing"
+
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+// TestOriginForgetsPartitionsThatHaveGone: a partition that closed before a batch reached its mark
+// has nobody wait for it; a connection that outlives many topics does not keep them all.
+func TestOriginForgetsPartitionsThatHaveGone(t *testing.T) {
+	o := NewOrigin()
+	busy := &Partition{}
+	o.gate(busy).Note(progress.Visible, 9, false)
+	for range originGatesMax + 10 {
+		p := &Partition{}
+		o.gate(p).Note(progress.Visible, 9, false)
+		p.closed.Store(true)
+	}
+	if len(o.gates) > originGatesMax || o.gates[busy] == nil {
+		t.Errorf("%d are remembered; the busy one: %v", len(o.gates), o.gates[busy] != nil)
+	}
+}

@@ -1,0 +1,187 @@
+package partition
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/dedup"
+)
+
+// lockNames looks into the other partitions of the topic for what a batch names, and keeps them
+// from accepting its names until release is called. It may wait, and read the disk: the caller
+// holds no lock and no memory that another batch could wait for.
+func (p *Partition) lockNames(
+	ctx context.Context, b batch.Batch, how *produced,
+) (release func(), err error) {
+	release = func() {}
+	all := how.allNames()
+	if len(all) == 0 {
+		return release, nil
+	}
+	if p.siblings.all() != nil {
+		if !p.siblings.locks.Lock(ctx, p.index, all, p.ended) {
+			return release, p.ending(ctx)
+		}
+		release = func() { p.siblings.locks.Unlock(all) }
+		// Partitions may have come while it waited for the names.
+		err = p.askOthers(ctx, b.ProducerID(), how, p.siblings.all())
+	}
+	if how.txnStaged {
+		p.findNamesInTxn(b, &how.names)
+	}
+	if err == nil {
+		err = p.findIdle(&how.names)
+	}
+	if err != nil {
+		release()
+		return func() {}, err
+	}
+	return release, nil
+}
+
+// allNames returns all names of a batch.
+func (how *produced) allNames() []names.Name {
+	scheduled := how.names.All()
+	n := len(scheduled)
+	if how.ids != nil {
+		n += len(how.ids.IDs())
+	}
+	if n == 0 {
+		return nil
+	}
+	all := make([]names.Name, 0, n)
+	for _, id := range scheduled {
+		all = append(all, names.Name{Kind: names.ScheduleID, ID: id})
+	}
+	if how.ids != nil {
+		for _, id := range how.ids.IDs() {
+			all = append(all, names.Name{Kind: names.MessageID, ID: id})
+		}
+	}
+	return all
+}
+
+// askOthers finds out what the other partitions have under the names of a batch.
+func (p *Partition) askOthers(
+	ctx context.Context, producer batch.ProducerID, how *produced, others []*Partition,
+) error {
+	if err := p.siblings.await(); err != nil {
+		return err
+	}
+	scheduled := how.names.All()
+	if how.txnStaged {
+		scheduled = how.names.Cancelled // for the answer only: nothing ends before the commit
+	}
+	hashes := names.Hashes(scheduled)
+	for i, q := range others {
+		if q == p {
+			continue
+		}
+		if q == nil || q.closed.Load() {
+			// To refuse names until an operator has come would take the whole topic offline.
+			how.names.Unasked = append(how.names.Unasked, int32(i))
+			continue
+		}
+		if len(scheduled) > 0 {
+			if err := q.findNames(scheduled, hashes, &how.names); err != nil {
+				return err
+			}
+		}
+		if how.ids != nil {
+			if err := q.findIDs(ctx, producer, how); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// findNames notes under which ids records may wait in this partition, for a batch of another one.
+func (p *Partition) findNames(ids []string, hashes []uint64, n *names.Batch) error {
+	s := p.stage.Load()
+	if s == nil {
+		return nil
+	}
+	var before timer.Position
+	err := s.schedule.NamesHere(ids, hashes, func(i int) {
+		if n.Elsewhere == nil {
+			n.Elsewhere = map[string][]timer.Elsewhere{}
+		}
+		if before == (timer.Position{}) {
+			before = timer.Position{Epoch: p.epoch, Offset: s.log.End()}
+		}
+		here := timer.Elsewhere{Partition: p.index, Before: before}
+		n.Elsewhere[ids[i]] = names.WithPlace(n.Elsewhere[ids[i]], here)
+	})
+	return p.askFailed(err)
+}
+
+// findIDs finds out which message ids of another partition's batch count here. An original must be
+// durable, and have had its effect on names, before a duplicate may be dropped.
+func (p *Partition) findIDs(ctx context.Context, producer batch.ProducerID, how *produced) error {
+	ttlMs := how.cfg.DedupTTLMs
+	v, err := p.ids.AskAbroad(how.ids, producer, p.node.Clock.NowFor(delay(ttlMs)), ttlMs)
+	if err != nil {
+		return p.askFailed(err)
+	}
+	if v.Claimed != "" {
+		return p.claimed(v.Claimed)
+	}
+	if err := p.awaitOriginals(ctx, v.Originals); err != nil {
+		return err
+	}
+	return p.awaitTold(ctx, v.Originals[progress.Staging])
+}
+
+// claimed is the refusal of a message id that an open transaction has.
+func (p *Partition) claimed(id string) error {
+	return fmt.Errorf("%w: %q in partition %s; send the batch again, until that has ended",
+		ErrMessageIDClaimed, id, p.Name())
+}
+
+// awaitOriginals waits until both logs are durable up to there.
+func (p *Partition) awaitOriginals(ctx context.Context, ends dedup.Ends) error {
+	for i, end := range ends {
+		kind := progress.LogKind(i)
+		if end == 0 || int64(end) <= p.hw[kind].Load() {
+			continue
+		}
+		durable, err := p.awaitDurable(kind, p.logOf(kind), end, ctx.Done())
+		if err != nil {
+			return err
+		}
+		if !durable {
+			return p.ending(ctx)
+		}
+	}
+	return nil
+}
+
+// findIdle notes which of the cancelled ids mean nothing in any partition.
+func (p *Partition) findIdle(n *names.Batch) error {
+	if len(n.Cancelled) == 0 {
+		return nil
+	}
+	known := map[string]bool{}
+	for _, id := range n.Taken {
+		known[id] = true
+	}
+	if s := p.stage.Load(); s != nil {
+		err := s.schedule.NamesHere(n.Cancelled, names.Hashes(n.Cancelled), func(i int) {
+			known[n.Cancelled[i]] = true
+		})
+		if err != nil {
+			return p.askFailed(err)
+		}
+	}
+	for _, id := range n.Cancelled {
+		if _, isHeld := n.InTxn[id]; !isHeld && !known[id] && len(n.Elsewhere[id]) == 0 {
+			n.Idle = append(n.Idle, id)
+		}
+	}
+	return nil
+}

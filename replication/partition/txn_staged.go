@@ -1,0 +1,305 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer"
+)
+
+// errUnreleased means that a transaction that commits holds more since it was looked at.
+var errUnreleased = errors.New("a transaction has batches that were not released")
+
+// releaseMax is how long one marker may be busy with what its transaction holds: who writes it may
+// have to stop.
+const releaseMax = 2 * time.Second
+
+// release appends again what the producer's transaction holds, as staged batches, which wait for
+// their times from now on. Wherever it is cut off, the next call goes on: a coordinator repeats its
+// marker until it is answered.
+func (p *Partition) release(m producers.TxnMarker) error {
+	return p.releaseWhile(m.ProducerID, p.node.Clock.Elapsed(), func(batch.Batch) (bool, error) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return true, p.mu.window.JudgeMarker(m)
+	})
+}
+
+// releaseWhile releases the held batches of a producer in their order, as long as they are meant.
+func (p *Partition) releaseWhile(
+	id batch.ProducerID, began time.Duration, isMeant func(held batch.Batch) (bool, error),
+) error {
+	for {
+		p.mu.Lock()
+		base, released, ok := p.mu.window.TxnStaged.Next(id)
+		p.mu.Unlock()
+		if !ok {
+			return nil
+		}
+		held, err := readStaged(p.logOf(progress.Staging), base)
+		if err != nil {
+			return p.readError(err)
+		}
+		if ok, err := isMeant(held); !ok || err != nil {
+			return err
+		}
+		if p.node.Clock.Elapsed()-began > releaseMax {
+			return fmt.Errorf("%w: %d batches of producer %d are staged in partition %s; repeat the marker",
+				ErrReleasing, released, id, p.Name())
+		}
+		if err := p.releaseEarlier(held, began); err != nil {
+			return err
+		}
+		err = p.releaseBatch(id, base, released)
+		if err != nil && !errors.Is(err, timer.ErrFenced) {
+			return err
+		}
+	}
+}
+
+// releaseBatch releases one batch. The error is timer.ErrFenced if somebody else has done it, or it
+// has to be tried again.
+func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, released int) error {
+	defer p.siblings.begin()()
+	now, line := p.node.Clock.Stamp()
+	r, unlock, err := p.releaseNamed(base, timer.Commit{
+		Now: now, Released: released, Line: line, Late: p.node.Clock.Late,
+	})
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if len(r.ids) > 0 {
+		if err := p.awaitIDRoom(context.Background()); err != nil { // or until the partition closes
+			return err
+		}
+	}
+	isNext := func() bool {
+		at, _, ok := p.mu.window.TxnStaged.Next(id)
+		// The clock may have stepped while this waited for names or memory. Then what it would have
+		// brought forward was put off already, but for this batch: it is made anew.
+		_, lineNow := p.node.Clock.Stamp()
+		return ok && at == base && lineNow == line
+	}
+	_, err = sink{p}.append(progress.Staging, r.batch, isNext, func(base, end batch.Offset) {
+		p.mu.window.TxnStaged.Add(r.batch, r.info.Waits())
+		p.stage.Load().schedule.Fence(end, r.info.IDs)
+		p.mu.arriving.Add(end, r.info.Waits())
+		p.noteDoubtedLocked(&r.info)
+		if len(r.ids) > 0 {
+			p.noteIDsLocked(r.ids, progress.Staging, base, end, clock.ToMs(p.node.Clock.Now()))
+		}
+		if r.info.Elsewhere {
+			p.tellLaterLocked(r.batch, base, progress.Waiting{Need: end})
+		}
+	})
+	return err
+}
+
+// releaseNamed makes the staged batch that a held one becomes. What it names means something from
+// now on in all partitions of the topic: they accept none of it until unlock is called.
+func (p *Partition) releaseNamed(
+	base batch.Offset, c timer.Commit,
+) (r release, unlock func(), err error) {
+	r, err = releaseOf(p.logOf(progress.Staging), base, c)
+	if err != nil {
+		return r, nil, p.readError(err)
+	}
+	others := p.siblings.all()
+	if others == nil || len(r.info.IDs) == 0 {
+		return r, func() {}, nil
+	}
+	how := &produced{}
+	if how.names, err = names.OfStaged(r.batch); err != nil {
+		return r, nil, p.readError(err)
+	}
+	if unlock, err = p.lockNames(context.Background(), r.batch, how); err != nil {
+		return r, nil, err
+	}
+	if c.Elsewhere = names.PlacesOf(how.names.Elsewhere); c.Elsewhere != nil {
+		if r, err = releaseOf(p.logOf(progress.Staging), base, c); err != nil {
+			unlock()
+			return r, nil, p.readError(err)
+		}
+	}
+	return r, unlock, nil
+}
+
+// release is what a held batch comes to.
+type release struct {
+	batch batch.Batch
+	info  timer.StageInfo
+	ids   []string // message ids
+}
+
+// releaseOf makes the staged batch that the held one at base becomes if its transaction commits
+// now.
+func releaseOf(l *log.Log, base batch.Offset, c timer.Commit) (r release, err error) {
+	held, err := readStaged(l, base)
+	if err != nil {
+		return r, err
+	}
+	if r.batch, r.info, err = timer.Release(nil, held, c); err != nil {
+		return r, err
+	}
+	err = timer.EachMessageID(r.batch, func(id []byte, _ clock.UnixMs) error {
+		r.ids = append(r.ids, string(id))
+		return nil
+	})
+	return r, err
+}
+
+// stagedReadBytes is how much is read of a held batch at first: many are small, and a transaction
+// may have very many.
+const stagedReadBytes = 4 << 10
+
+// readStaged reads the held batch at base.
+func readStaged(l *log.Log, base batch.Offset) (batch.Batch, error) {
+	p, err := l.Read(nil, log.ReadRequest{
+		From: base, Bound: l.End(), MaxBytes: stagedReadBytes, MinOne: true,
+	})
+	if err != nil {
+		return nil, err
+	}
+	if b := batch.Batch(p); len(b) > 0 && b.BaseOffset() == base {
+		return b[:b.Length()], nil
+	}
+	return nil, fmt.Errorf("%w: it has ended, and offset %d of the staging log is gone",
+		producers.ErrInvalidTxnState, base)
+}
+
+// endTxnStagedLocked appends a marker to the staging log, if a transaction of its producer holds
+// anything there.
+func (p *Partition) endTxnStagedLocked(marker batch.Batch, a *localAppend) error {
+	id := marker.ProducerID()
+	if p.mu.window.TxnStaged.Batches(id) == 0 {
+		return nil
+	}
+	b := append(batch.Batch(nil), marker...)
+	b.SetAttributes(b.Attributes() | batch.KindTransaction.Attributes())
+	b.SealCRC()
+	_, end, err := p.logOf(progress.Staging).Append(b, p.epoch)
+	if err != nil {
+		return p.appendError(err)
+	}
+	p.mu.window.EndStaged(b, end)
+	p.ids.EndClaims(id)
+	a.staged, a.reached = true, p.appendedLocked(progress.Staging, len(b), end)
+	return nil
+}
+
+// learnTxnStaged finds out which transactions hold records at the end of the staging log. The
+// oldest of them begins at from, or later.
+func (p *Partition) learnTxnStaged(l *log.Log, from batch.Offset) error {
+	held := &p.mu.window.TxnStaged
+	if l == nil || from >= l.End() {
+		return nil
+	}
+	err := l.Headers(max(from, l.Start()), l.End(), func(b batch.Batch, _ int) error {
+		if !producers.IsReleased(b) || !mutant.On(mutant.ReleaseForgotten) {
+			held.Add(b, 0)
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("transactions in the staging log of partition %s: %w", p.Name(), err)
+	}
+	for id, base := range held.Unreleased() {
+		r, err := releaseOf(l, base, timer.Commit{})
+		if err != nil {
+			return fmt.Errorf("read a transaction in partition %s: %w", p.Name(), err)
+		}
+		held.AddWaiting(id, r.info.Waits())
+		held.Name(id, r.info.IDs)
+		p.ids.Claim(id, r.ids)
+	}
+	return nil
+}
+
+// A transaction may name one id in several partitions of a topic: it cancels a reminder and sets it
+// anew, and the client spreads records without a key. Its markers come in any order, so a held
+// record says in its terms what the transaction held under its id elsewhere when it was accepted.
+// That is released first, and is durable first: else a crash could have it released again, as the
+// later one.
+
+// findNamesInTxn notes where the transaction of a batch has named its ids before.
+func (p *Partition) findNamesInTxn(b batch.Batch, n *names.Batch) {
+	ids, parts := n.All(), p.siblings.all()
+	if len(ids) == 0 {
+		return
+	}
+	if parts == nil {
+		parts = []*Partition{p}
+	}
+	hashes := names.Hashes(ids)
+	n.InTxn = map[string][]timer.Elsewhere{}
+	for _, q := range parts {
+		if q == nil {
+			continue
+		}
+		found, before := q.namesInTxn(b, hashes)
+		for _, i := range found {
+			places := n.InTxn[ids[i]]
+			if q != p {
+				places = names.WithPlace(places, timer.Elsewhere{Partition: q.index, Before: before})
+			}
+			n.InTxn[ids[i]] = places
+		}
+	}
+}
+
+// namesInTxn returns which of the hashes the transaction of a batch may hold here, and a position
+// behind all that it holds.
+func (p *Partition) namesInTxn(
+	b batch.Batch, hashes []uint64,
+) (found []int, before timer.Position) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	found, end, ok := p.mu.window.TxnStaged.Find(b, hashes)
+	if !ok {
+		return nil, before
+	}
+	return found, timer.Position{Epoch: p.epoch, Offset: end}
+}
+
+// releaseEarlier releases what a held batch follows in other partitions, and waits until that is
+// durable. A batch follows only what was accepted before it, so there is no circle.
+func (p *Partition) releaseEarlier(held batch.Batch, began time.Duration) error {
+	earlier, err := timer.HeldEarlier(held)
+	if err != nil {
+		return p.readError(err)
+	}
+	others := p.siblings.all()
+	for _, e := range earlier {
+		if int(e.Partition) >= len(others) || others[e.Partition] == nil {
+			if err := p.siblings.await(); err != nil {
+				return err
+			}
+			p.deaf(e.Partition, errNotOpened)
+			continue
+		}
+		q := others[e.Partition]
+		err := q.releaseWhile(held.ProducerID(), began, func(b batch.Batch) (bool, error) {
+			at := timer.Position{Epoch: b.LeaderEpoch(), Offset: b.BaseOffset()}
+			return at.Compare(e.Before) < 0, nil
+		})
+		if s := q.stage.Load(); err == nil && s != nil {
+			err = q.settleStaging(s.log.End(), p.ended)
+		}
+		if err != nil && q.closed.Load() {
+			p.deaf(e.Partition, err)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}

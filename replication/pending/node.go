@@ -1,0 +1,49 @@
+package pending
+
+import (
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// Node is the node whose pending records are meant.
+type Node interface {
+	Image() *metadata.Image
+	Partition(id metadata.TopicID, index int32) (*partition.Partition, error)
+	Clock() clock.Clock
+}
+
+// partitionsIn returns the partitions of a topic, or of all in the order of their names, that
+// have a schedule. Partitions that are offline are left out unless one of them is asked for.
+func partitionsIn(n Node, topic string, index int32) ([]*partition.Partition, error) {
+	topics := n.Image().Topics()
+	if topic != "" {
+		t := n.Image().Topic(topic)
+		if t == nil {
+			return nil, fmt.Errorf("%w: %.249q", metadata.ErrUnknownTopic, topic)
+		}
+		topics = []*metadata.Topic{t}
+	}
+	var all []*partition.Partition
+	for _, t := range topics {
+		for i := range t.Partitions {
+			if index >= 0 && int32(i) != index {
+				continue
+			}
+			p, err := n.Partition(t.ID, int32(i))
+			if err != nil && topic != "" && index >= 0 {
+				return nil, err
+			}
+			if err == nil && p.Schedule() != nil {
+				all = append(all, p)
+			}
+		}
+		if topic != "" && int(index) >= len(t.Partitions) {
+			return nil, fmt.Errorf("%w: topic %s has no partition %d",
+				partition.ErrUnknownPartition, topic, index)
+		}
+	}
+	return all, nil
+}

@@ -1,0 +1,129 @@
+package pending
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/timer"
+)
+
+// States of a pending record.
+const (
+	StatePending    = "pending"
+	StateDelivering = "delivering" // on its way to the partition log: too late to be steered
+)
+
+// Record is a record that waits.
+type Record struct {
+	Topic     string
+	Partition int32
+	Position  timer.Position // names it, with topic and partition
+	Due       timer.UnixMs   // when it is due next
+	ID        string         // empty: it has none
+	Key       []byte
+	State     string
+	Appended  timer.UnixMs // when it was accepted
+	Created   timer.UnixMs // its producer's timestamp
+	Expire    timer.UnixMs // 0: never
+	Cron, Tz  string
+	Every     time.Duration // 0: it does not recur, or by Cron
+	Count     int32         // most deliveries; 0: no limit
+	Until     timer.UnixMs  // 0: no end
+	Bytes     int32         // of key and value
+	Value     []byte        // from GetPending only
+	Headers   []batch.Header
+}
+
+// errSettledMeanwhile: the record was settled, and its segment is gone.
+var errSettledMeanwhile = errors.New("settled meanwhile")
+
+// read reads the record of an entry.
+func read(in *partition.Partition, e timer.Entry) (Record, timer.StagedRecord, error) {
+	staged, err := in.Schedule().ReadPending(e)
+	if err != nil {
+		if e.Offset < in.StagingStart() || errors.Is(err, timer.ErrSettled) {
+			return Record{}, staged, errSettledMeanwhile
+		}
+		return Record{}, staged, in.ScheduleError(err)
+	}
+	terms, err := staged.Decision.Terms()
+	if err != nil {
+		return Record{}, staged, in.ScheduleError(err)
+	}
+	r := Record{
+		Topic: in.Topic(), Partition: in.Index(), Position: e.Position, Due: e.Due,
+		ID: string(terms.ID), Key: bytes.Clone(staged.Record.Key), State: StatePending,
+		Appended: staged.Decision.Appended, Created: staged.Decision.Timestamp,
+		Cron: terms.Recur.Cron, Tz: terms.Recur.Tz, Every: terms.Recur.Every,
+		Count: terms.Recur.Count,
+		Bytes: int32(len(staged.Record.Key) + len(staged.Record.Value)),
+	}
+	if terms.HasExpire() {
+		r.Expire = terms.Expire
+	}
+	if terms.Recur.HasUntil() {
+		r.Until = terms.Recur.Until
+	}
+	return r, staged, nil
+}
+
+// Get returns one record with its payload: ErrNotPending if it does not wait. A recurring
+// record is found by earlier positions as well.
+func Get(
+	n Node, topic string, partition int32, p timer.Position,
+) (Record, error) {
+	in, e, err := find(n, topic, partition, p)
+	if err != nil {
+		return Record{}, err
+	}
+	r, staged, err := read(in, e)
+	if errors.Is(err, errSettledMeanwhile) {
+		err = notPending(topic, partition, p)
+	}
+	if err != nil {
+		return Record{}, err
+	}
+	if in.Schedule().Delivering([]timer.Entry{e})[0] {
+		r.State = StateDelivering
+	}
+	r.Value = staged.Record.Value
+	left := staged.Record.Headers.Count - 1 // the last one is the decision
+	err = staged.Record.EachHeader(func(key, value []byte) bool {
+		if left--; left < 0 {
+			return false
+		}
+		r.Headers = append(r.Headers, batch.Header{Key: string(key), Value: value})
+		return true
+	})
+	return r, err
+}
+
+// find finds one record.
+func find(
+	n Node, topic string, partition int32, p timer.Position,
+) (*partition.Partition, timer.Entry, error) {
+	parts, err := partitionsIn(n, topic, max(partition, 0))
+	if err != nil {
+		return nil, timer.Entry{}, err
+	}
+	if len(parts) == 0 {
+		return nil, timer.Entry{}, notPending(topic, partition, p)
+	}
+	e, ok, err := parts[0].Schedule().FindPending(p)
+	switch {
+	case err != nil:
+		return nil, timer.Entry{}, parts[0].ScheduleError(err)
+	case !ok:
+		return nil, timer.Entry{}, notPending(topic, partition, p)
+	}
+	return parts[0], e, nil
+}
+
+func notPending(topic string, partition int32, p timer.Position) error {
+	return fmt.Errorf("%w: position %s of partition %s-%d: it was delivered, cancelled or replaced,"+
+		" has expired, or never was", ErrNotPending, p, topic, partition)
+}

@@ -1,0 +1,292 @@
+package producers
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/dedup"
+)
+
+const (
+	producerMagic       = "CHPS"
+	producerFileVersion = 1
+	// producerFileVersionIDs says where the logs have message ids. It is written only if they have.
+	producerFileVersionIDs = 2
+	// producerFileVersionTxns has the transactions, too. It is written only if there were any.
+	producerFileVersionTxns = 3
+	// producerFileVersionHeld says where transactions hold records. It is written only if they do.
+	producerFileVersionHeld = 4
+
+	producerIDsBytes     = 8 + 8 + 1
+	milestoneBytes       = 8 + 8
+	producerHeaderBytes  = 4 + 1 + 8 + 8 + 8 + 4
+	producerStateBytes   = 8 + 2 + 8 + 8 + 8 + 8 + 1
+	producerTxnBytes     = 8 + 8 + 4
+	producerEntryBytes   = 4 + 4 + 1 + 8 + 8 + 8
+	producerTrailerBytes = 4
+
+	producerEntryParted = 1 << 1 // flag beside the log's kind; only while its transaction is open
+)
+
+// ErrNoSnapshot means that there is no usable snapshot: the window is rebuilt from the whole logs.
+var ErrNoSnapshot = errors.New("no usable producer snapshot")
+
+// Point names what a snapshot of the window holds.
+type Point struct {
+	Ends           [2]batch.Offset // by LogKind: every batch below is in the snapshot
+	LastDeliveryMs clock.UnixMs    // the largest timestamp given to a delivery
+	// IDsFrom is, in each log, the first offset that may have message ids that are nowhere else;
+	// NoIDs if there is none.
+	IDsFrom    [2]batch.Offset
+	Milestones dedup.Milestones // of the partition log, if it has message ids
+	// AbortedEnd is one past the marker of the last transaction that was aborted, 0 if none was: up to
+	// there the transaction index is whole.
+	AbortedEnd batch.Offset
+	// TxnStagedFrom is the staging offset from which on open transactions hold records, or other
+	// partitions have not been told of a batch; timer.NoneOpen if there is none.
+	TxnStagedFrom batch.Offset
+}
+
+// emptyPoint is that of logs which have nothing.
+func emptyPoint() Point {
+	return Point{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}, TxnStagedFrom: timer.NoneOpen}
+}
+
+// version is the lowest one that has room for everything.
+func (at *Point) version(w *Window) byte {
+	if at.TxnStagedFrom != timer.NoneOpen {
+		return producerFileVersionHeld
+	}
+	for _, s := range w.byID {
+		if s.txn != (txnState{}) {
+			return producerFileVersionTxns
+		}
+	}
+	if at.AbortedEnd > 0 {
+		return producerFileVersionTxns
+	}
+	if at.hasIDs() {
+		return producerFileVersionIDs
+	}
+	return producerFileVersion
+}
+
+func (at *Point) hasIDs() bool { return at.IDsFrom != [2]batch.Offset{NoIDs, NoIDs} }
+
+// appendIDs writes where the logs have message ids.
+func (at *Point) appendIDs(out []byte) []byte {
+	be := binary.BigEndian
+	out = be.AppendUint64(out, uint64(at.IDsFrom[progress.Visible]))
+	out = be.AppendUint64(out, uint64(at.IDsFrom[progress.Staging]))
+	out = append(out, byte(len(at.Milestones)))
+	for _, m := range at.Milestones {
+		out = be.AppendUint64(out, uint64(m.End))
+		out = be.AppendUint64(out, uint64(m.At))
+	}
+	return out
+}
+
+// takeIDs reads what appendIDs wrote, and returns what follows it.
+func (at *Point) takeIDs(p []byte) (rest []byte, ok bool) {
+	be := binary.BigEndian
+	if len(p) < producerIDsBytes {
+		return p, false
+	}
+	at.IDsFrom[progress.Visible] = batch.Offset(be.Uint64(p))
+	at.IDsFrom[progress.Staging] = batch.Offset(be.Uint64(p[8:]))
+	count := int(p[16])
+	p = p[producerIDsBytes:]
+	if count > dedup.MilestonesMax || len(p) < count*milestoneBytes {
+		return p, false
+	}
+	for range count {
+		at.Milestones = append(at.Milestones, dedup.Milestone{
+			End: batch.Offset(be.Uint64(p)), At: clock.UnixMs(be.Uint64(p[8:])),
+		})
+		p = p[milestoneBytes:]
+	}
+	return p, true
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// EncodeSnapshot writes the window. FORMAT.md has the layout.
+func EncodeSnapshot(w *Window, at Point) []byte {
+	be := binary.BigEndian
+	out := make([]byte, 0, producerHeaderBytes+
+		len(w.byID)*(producerStateBytes+producerTxnBytes+5*producerEntryBytes)+producerTrailerBytes)
+	out = append(out, producerMagic...)
+	version := at.version(w)
+	out = append(out, version)
+	out = be.AppendUint64(out, uint64(at.Ends[progress.Visible]))
+	out = be.AppendUint64(out, uint64(at.Ends[progress.Staging]))
+	out = be.AppendUint64(out, uint64(at.LastDeliveryMs))
+	out = be.AppendUint32(out, uint32(len(w.byID)))
+	if version >= producerFileVersionIDs {
+		out = at.appendIDs(out)
+	}
+	if version >= producerFileVersionTxns {
+		out = be.AppendUint64(out, uint64(at.AbortedEnd))
+	}
+	if version >= producerFileVersionHeld {
+		out = be.AppendUint64(out, uint64(at.TxnStagedFrom))
+	}
+	for id, s := range w.byID {
+		out = be.AppendUint64(out, uint64(id))
+		out = be.AppendUint16(out, uint16(s.epoch))
+		out = be.AppendUint64(out, uint64(s.activeMs))
+		out = be.AppendUint64(out, uint64(s.gate.ends[progress.Visible]))
+		out = be.AppendUint64(out, uint64(s.gate.ends[progress.Staging]))
+		out = be.AppendUint64(out, uint64(s.gate.nowEnd))
+		out = append(out, byte(len(s.entries)))
+		if version >= producerFileVersionTxns {
+			out = s.txn.append(out)
+		}
+		for _, e := range s.entries {
+			out = be.AppendUint32(out, uint32(e.First))
+			out = be.AppendUint32(out, uint32(e.Last))
+			kind := byte(e.Kind)
+			if e.Parted {
+				kind |= producerEntryParted
+			}
+			out = append(out, kind)
+			out = be.AppendUint64(out, uint64(e.Base))
+			out = be.AppendUint64(out, uint64(e.End))
+			out = be.AppendUint64(out, uint64(e.AppendMs))
+		}
+	}
+	return be.AppendUint32(out, crc32.Checksum(out, castagnoli))
+}
+
+// append writes what is known of a producer's transactions.
+func (t *txnState) append(out []byte) []byte {
+	be := binary.BigEndian
+	first := batch.NoOffset
+	if t.open {
+		first = t.first
+	}
+	out = be.AppendUint64(out, uint64(first))
+	out = be.AppendUint64(out, uint64(t.markerEnd))
+	return be.AppendUint32(out, uint32(t.coordinatorEpoch))
+}
+
+func decodeTxn(p []byte) (t txnState) {
+	be := binary.BigEndian
+	if first := batch.Offset(be.Uint64(p)); first != batch.NoOffset {
+		t.open, t.first = true, first
+	}
+	t.markerEnd = batch.Offset(be.Uint64(p[8:]))
+	t.coordinatorEpoch = int32(be.Uint32(p[16:]))
+	return t
+}
+
+// decodeSnapshot reads what EncodeSnapshot wrote. Anything else is ErrNoSnapshot: the snapshot is
+// derived from the logs, so damage to it costs a longer start and nothing more.
+func decodeSnapshot(p []byte) (*Window, Point, error) {
+	at := emptyPoint()
+	bad := func(why string) (*Window, Point, error) {
+		return nil, at, fmt.Errorf("%w: %s", ErrNoSnapshot, why)
+	}
+	be := binary.BigEndian
+	if len(p) < producerHeaderBytes+producerTrailerBytes || string(p[:4]) != producerMagic {
+		return bad("it is too short or not a snapshot")
+	}
+	body := p[:len(p)-producerTrailerBytes]
+	if crc32.Checksum(body, castagnoli) != be.Uint32(p[len(body):]) {
+		return bad("its checksum is wrong")
+	}
+	version := body[4]
+	if version < producerFileVersion || version > producerFileVersionHeld {
+		return bad(fmt.Sprintf("its version is %d", version))
+	}
+	at.Ends[progress.Visible] = batch.Offset(be.Uint64(body[5:]))
+	at.Ends[progress.Staging] = batch.Offset(be.Uint64(body[13:]))
+	at.LastDeliveryMs = clock.UnixMs(be.Uint64(body[21:]))
+	count := be.Uint32(body[29:])
+	body = body[producerHeaderBytes:]
+	if version >= producerFileVersionIDs {
+		var ok bool
+		if body, ok = at.takeIDs(body); !ok {
+			return bad("where the message ids are is broken")
+		}
+	}
+	if version >= producerFileVersionTxns {
+		if len(body) < 8 {
+			return bad("it ends before the first producer")
+		}
+		at.AbortedEnd, body = batch.Offset(be.Uint64(body)), body[8:]
+	}
+	if version >= producerFileVersionHeld {
+		if len(body) < 8 {
+			return bad("it ends before the first producer")
+		}
+		at.TxnStagedFrom, body = batch.Offset(be.Uint64(body)), body[8:]
+	}
+	w := newWindow()
+	for range count {
+		var err error
+		if body, err = w.takeState(body, version); err != nil {
+			return bad(err.Error())
+		}
+	}
+	if len(body) != 0 {
+		return bad("bytes follow the last producer")
+	}
+	return w, at, nil
+}
+
+// takeState reads a producer, and returns what follows it.
+func (w *Window) takeState(p []byte, version byte) (rest []byte, err error) {
+	be := binary.BigEndian
+	fixed := producerStateBytes
+	if version >= producerFileVersionTxns {
+		fixed += producerTxnBytes
+	}
+	if len(p) < fixed {
+		return p, errors.New("it ends within a producer")
+	}
+	s := &state{
+		epoch:    batch.ProducerEpoch(be.Uint16(p[8:])),
+		activeMs: clock.UnixMs(be.Uint64(p[10:])),
+	}
+	s.gate.ends[progress.Visible] = batch.Offset(be.Uint64(p[18:]))
+	s.gate.ends[progress.Staging] = batch.Offset(be.Uint64(p[26:]))
+	s.gate.nowEnd = batch.Offset(be.Uint64(p[34:]))
+	if fixed > producerStateBytes {
+		s.txn = decodeTxn(p[producerStateBytes:])
+	}
+	entries, rest := int(p[42]), p[fixed:]
+	if entries > batchesMax || len(rest) < entries*producerEntryBytes {
+		return p, errors.New("a producer has too many batches")
+	}
+	for range entries {
+		s.entries = append(s.entries, decodeEntry(rest))
+		rest = rest[producerEntryBytes:]
+	}
+	w.byID[batch.ProducerID(be.Uint64(p))] = s
+	return rest, nil
+}
+
+func decodeEntry(p []byte) Entry {
+	be := binary.BigEndian
+	return Entry{
+		First:    batch.Sequence(be.Uint32(p) & math.MaxInt32),
+		Last:     batch.Sequence(be.Uint32(p[4:]) & math.MaxInt32),
+		Kind:     progress.LogKind(p[8] & 1),
+		Parted:   p[8]&producerEntryParted != 0,
+		Base:     batch.Offset(be.Uint64(p[9:])),
+		End:      batch.Offset(be.Uint64(p[17:])),
+		AppendMs: clock.UnixMs(be.Uint64(p[25:])),
+		Replayed: true,
+	}
+}
+
+// NoIDs is behind every offset: a log without message ids.
+const NoIDs batch.Offset = math.MaxInt64

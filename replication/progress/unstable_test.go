@@ -1,0 +1,61 @@
+package progress
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/seeds"
+)
+
+// TestUnstableAgainstAModel begins and ends transactions while the high watermark follows, and
+// compares with a look at all that there ever were.
+func TestUnstableAgainstAModel(t *testing.T) {
+	type txn struct{ first, marker batch.Offset }
+	for seed := range seeds.First(200) {
+		rng := rand.New(rand.NewPCG(seed, 1))
+		var u Unstable
+		var all []txn
+		var open []int
+		next, hw := batch.Offset(0), batch.Offset(0)
+		for range 400 {
+			switch {
+			case rng.IntN(3) == 0:
+				u.Begin(next)
+				open = append(open, len(all))
+				all = append(all, txn{next, batch.NoOffset})
+				next++
+			case len(open) > 0 && rng.IntN(2) == 0:
+				// Rarely the oldest, so that many lie behind it that are over.
+				i := len(open) - 1 - rng.IntN(len(open))*rng.IntN(2)*rng.IntN(2)
+				at := open[i]
+				open = append(open[:i], open[i+1:]...)
+				all[at].marker = next
+				want := next + 1
+				if len(open) > 0 {
+					want = all[open[0]].first
+				}
+				if got := u.End(all[at].first, next); got != want {
+					t.Fatalf("seed %d: undecided from %d on, want %d", seed, got, want)
+				}
+				next++
+			default:
+				hw += batch.Offset(rng.IntN(int(next-hw) + 1))
+				u.Passed(hw)
+			}
+			want, live := noUnstable, 0
+			for _, x := range all {
+				if x.marker == batch.NoOffset || x.marker >= hw {
+					want = min(want, x.first)
+					live++
+				}
+			}
+			if got := u.First(); got != want {
+				t.Fatalf("seed %d: unstable from %d on, want %d", seed, got, want)
+			}
+			if len(u.txns) > 2*live+endedKeptMax+int(next-hw) {
+				t.Fatalf("seed %d: %d are kept for %d", seed, len(u.txns), live)
+			}
+		}
+	}
+}

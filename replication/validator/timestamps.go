@@ -1,0 +1,51 @@
+package validator
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// CheckTimestamps takes what is in range by the server's time. While the clock is off, nobody knows
+// whether the producer or the server is wrong: then what it would be by the time that has passed
+// will do, and the time of day as well.
+func CheckTimestamps(
+	guard *clock.Guard, bounds [2]clock.UnixMs, cfg *metadata.TopicConfig, now clock.UnixMs,
+) error {
+	err := checkTimestampsAt(bounds, cfg, now)
+	if err == nil || !guard.IsOff() {
+		return err
+	}
+	s := guard.State()
+	for _, at := range []time.Time{s.Day, s.Day.Add(-s.Offset)} {
+		if checkTimestampsAt(bounds, cfg, clock.ToMs(at)) == nil {
+			return nil
+		}
+	}
+	return err
+}
+
+// checkTimestampsAt applies Kafka's message.timestamp.{before,after}.max.ms to the earliest and
+// latest timestamp of a batch. It does not apply under LogAppendTime, where the producer's
+// timestamps are replaced (LogValidator.validateTimestamp).
+func checkTimestampsAt(bounds [2]clock.UnixMs, cfg *metadata.TopicConfig, now clock.UnixMs) error {
+	if cfg.LogAppendTime {
+		return nil
+	}
+	for _, ts := range bounds {
+		if ts < 0 {
+			continue // "No timestamp", which Kafka accepts.
+		}
+		if ahead := int64(ts - now); ahead > cfg.TimestampAfterMaxMs {
+			return fmt.Errorf("%w: %d is %d ms in the future, %s is %d", ErrInvalidTimestamp,
+				ts, ahead, metadata.ConfigTimestampAfterMax, cfg.TimestampAfterMaxMs)
+		}
+		if behind := int64(now - ts); behind > cfg.TimestampBeforeMaxMs {
+			return fmt.Errorf("%w: %d is %d ms in the past, %s is %d", ErrInvalidTimestamp,
+				ts, behind, metadata.ConfigTimestampBeforeMax, cfg.TimestampBeforeMaxMs)
+		}
+	}
+	return nil
+}
