@@ -64,7 +64,7 @@ type Partition struct {
 		sync.Mutex     // held across a log append, never across an fsync or a wait
 		window         *producers.Window
 		unstable       progress.Unstable
-		nowDone        batch.Offset         // see marks
+		nowDone        batch.Offset         // see progress.Marks
 		acks           [2]progress.AckQueue // by LogKind: waits for that log's high watermark
 		sizes          progress.Sizes       // of the partition log's appends above the last stable offset
 		nowAcks        progress.AckQueue    // staged batches whose due-now records are not delivered yet
@@ -73,7 +73,7 @@ type Partition struct {
 		arriving       progress.Arriving    // what was staged and is not followed by the schedule yet
 		lastDeliveryMs clock.UnixMs
 		// idsFrom is, in each log, the first offset that may have message ids that are nowhere else;
-		// NoIDs if there is none.
+		// producers.NoIDs if there is none.
 		idsFrom          [2]batch.Offset
 		milestones       dedup.Milestones // of the partition log, if it has message ids
 		doubted          doubted

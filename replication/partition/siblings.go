@@ -21,7 +21,7 @@ type Siblings struct {
 	missing atomic.Pointer[OfflineError]
 	solo    *names.Solo
 	// steady has one while the topic is paused, resumed, or given partitions: those must have it, too.
-	// It comes before admin, and its holder may wait for a full disk.
+	// It comes before the node's admin, and its holder may wait for a full disk.
 	steady chan struct{}
 }
 
@@ -83,7 +83,7 @@ func (n *Siblings) await() error {
 	return nil
 }
 
-// all returns the partitions beside one; it is among them.
+// all returns the topic's partitions, or nil while there is only one and nobody else to ask.
 func (n *Siblings) all() []*Partition {
 	if mutant.On(mutant.NamesByPartition) {
 		return nil

@@ -11,7 +11,7 @@ import (
 
 // Replay rebuilds a window from a snapshot and the batches of both logs that follow it. The
 // two logs are read one after the other, so a producer's batches do not arrive in the order in
-// which they were accepted; finish puts them back into the order of epoch and sequence.
+// which they were accepted; Finish puts them back into the order of epoch and sequence.
 type Replay struct {
 	Window *Window
 	// Snapshot is where it has begun: batches below its ends are in the window already.
@@ -140,7 +140,7 @@ func (s *state) order() {
 	})
 }
 
-// unite makes one entry of the two parts of a batch, as Entry.unite does. The entries are in
+// unite makes one entry of the two parts of a batch, as Entry.Unite does. The entries are in
 // order.
 func (s *state) unite() {
 	whole := s.entries[:0]

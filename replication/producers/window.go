@@ -33,7 +33,7 @@ type Entry struct {
 	AppendMs    clock.UnixMs  // log append time that was answered, or -1
 	Ack         *progress.Ack // nil once it is known to be done, and for a replayed batch
 	Replayed    bool          // accepted before the last start
-	Parted      bool          // only its staged part is there; see completeLocked
+	Parted      bool          // only its staged part is there; its retry brings the rest
 }
 
 // state is what is known of one producer id.
@@ -56,7 +56,7 @@ func newWindow() *Window {
 }
 
 // Judge says what a batch of a producer is: new (nil, nil), a duplicate of an accepted one (entry,
-// nil), or refused. It changes nothing; accept does, once the batch is in a log.
+// nil), or refused. It changes nothing; Accept does, once the batch is in a log.
 //
 // The rules are Kafka's (ProducerAppendInfo.checkSequence and appendDataBatch, and
 // ProducerStateEntry.findDuplicateBatch): a duplicate equals one of the last five in first and last

@@ -19,9 +19,13 @@ const inflatedRatio = 100
 // headers, and are all the same, stay below it.
 const headersPerByte = 64
 
-// Limits are what one batch may take, with its header and inflated, and what it does take
-// inflated: at most holds. headers is how many its records may have together.
-type Limits struct{ Bytes, inflated, Holds, headers int }
+// Limits are what one batch may take, and what it does take.
+type Limits struct {
+	Bytes    int // it may take as it is, with its header
+	inflated int // its records may take
+	Holds    int // they do take, at most; Walk finds out
+	headers  int // its records may have together
+}
 
 // LimitsOf returns the limits of a batch that a producer sends.
 func LimitsOf(b batch.Batch, cfg *metadata.TopicConfig) Limits {

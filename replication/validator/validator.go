@@ -97,7 +97,7 @@ func (v *Validator) Inflate(b batch.Batch, bytes int) (release func()) {
 }
 
 // inflateFirst opens a batch of which nobody knows yet what it holds, while it has a place as
-// inflate gives them. One that turns out to be large begins again among its like.
+// Inflate gives them. One that turns out to be large begins again among its like.
 func (v *Validator) inflateFirst(
 	r *batch.Reader, b batch.Batch, limit int,
 ) (release func(), err error) {

@@ -1,0 +1,175 @@
+package partition
+
+import (
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/validator"
+	"github.com/chronosdb/chronosdb/timer/dedup"
+)
+
+// produced is a checked batch on its way to a log.
+type produced struct {
+	kind      progress.LogKind
+	options   *AppendOptions
+	cfg       *metadata.TopicConfig
+	limits    validator.Limits
+	schedules bool            // it has control headers beside message ids
+	txnStaged bool            // it has control headers, and belongs to a transaction
+	mixed     bool            // it has schedules, and plain records too
+	showDue   bool            // what is due now may go with its plain records
+	rest      rest            // its plain part, if something else of it is staged
+	ids       *dedup.Question // nil: no record has a message id
+	names     names.Batch
+	// replaces is how many records wait under the ids that it takes, if asked is set; asks are these
+	// ids once somebody wants to know.
+	replaces int64
+	asked    bool
+	asks     map[string]struct{}
+	doubtful batch.NameGuess // a plain header that was perhaps meant to be a control header
+	judged   clock.UnixMs    // when the ids were judged last
+	line     uint8           // of the time of its append: see clock.Line
+}
+
+// checkHeader refuses what can be refused without a look at the records.
+func (p *Partition) checkHeader(b batch.Batch, how *produced) error {
+	cfg := how.cfg
+	if how.options.AllReplicas && min(cfg.MinInsyncReplicas, assignedReplicas) > insyncReplicas {
+		return p.tooFewReplicas(cfg)
+	}
+	how.limits = validator.LimitsOf(b, cfg)
+	if err := batch.CheckFromClient(b, how.limits.Bytes); err != nil {
+		return err
+	}
+	if b.IsTransactional() && !how.options.Transactional {
+		return fmt.Errorf("%w: set transactional.id", ErrNoTransactionalID)
+	}
+	return nil
+}
+
+// A partition of a single node has one replica, which is always in sync.
+const assignedReplicas, insyncReplicas = 1, 1
+
+// tooFewReplicas is Kafka's sentence for a partition with too few of its replicas in sync.
+func (p *Partition) tooFewReplicas(cfg *metadata.TopicConfig) error {
+	return fmt.Errorf("%w: The size of the current ISR : %d is insufficient to satisfy the "+
+		"min.isr requirement of %d for partition %s", ErrNotEnoughReplicas, insyncReplicas,
+		cfg.MinInsyncReplicas, p.Name())
+}
+
+// readsRecords says whether the topic has any rule or feature for which each record is looked at.
+func (how *produced) readsRecords() bool {
+	cfg := how.cfg
+	return cfg.ScheduleEnable || cfg.DedupEnable || cfg.CleanupCompact || cfg.LimitsRecords()
+}
+
+// checkRecords refuses records and timestamps that the topic does not take, and notes in how what
+// the records ask for.
+func (p *Partition) checkRecords(b batch.Batch, how *produced) error {
+	now := clock.ToMs(p.node.Clock.Now())
+	times := [2]clock.UnixMs{b.BaseTimestamp(), b.MaxTimestamp()}
+	if how.readsRecords() {
+		sum, ids, err := p.walk(b, how)
+		if err != nil {
+			return err
+		}
+		if err := p.node.Validator.CheckRecords(b, how.cfg, sum, p.Name); err != nil {
+			return err
+		}
+		times = [2]clock.UnixMs{sum.MinTimestamp, sum.MaxTimestamp}
+		if sum.MaxTimestamp != b.MaxTimestamp() {
+			// Retention and look-ups by time go by it: the records say it, not the producer.
+			b.SetMaxTimestamp(sum.MaxTimestamp)
+			b.SealCRC()
+		}
+		how.ids = ids
+		p.route(b, &sum, how)
+	}
+	return validator.CheckTimestamps(p.node.Clock, times, how.cfg, now)
+}
+
+// walk looks at every record once, and once more at those of a batch that has message ids.
+func (p *Partition) walk(
+	b batch.Batch, how *produced,
+) (sum batch.ControlSummary, ids *dedup.Question, err error) {
+	var r batch.Reader
+	sum, release, err := p.node.Validator.Walk(&r, b, how.cfg, &how.limits)
+	defer release()
+	defer r.Close()
+	if err != nil {
+		return sum, nil, err
+	}
+	if sum.Cancels > 0 || sum.Named > 0 && p.siblings.all() != nil {
+		again := r
+		how.names, err = names.OfRecords(&again, how.cfg)
+	}
+	if err == nil && sum.MessageIDs > 0 {
+		ids, err = validator.MessageIDs(&r, sum.MessageIDs)
+	}
+	if err != nil {
+		p.node.refused.count(err)
+	}
+	return sum, ids, err
+}
+
+// route chooses the log by the control headers of a batch. Message ids that came before may still
+// send it to the staging log: see judgeIDsLocked.
+func (p *Partition) route(b batch.Batch, sum *batch.ControlSummary, how *produced) {
+	how.doubtful = sum.Doubtful
+	how.schedules = sum.Schedules > 0
+	how.txnStaged = b.IsTransactional() && sum.Control > 0
+	how.mixed = how.schedules && sum.Schedules < sum.Records
+	how.showDue = how.mixed && !how.txnStaged && p.node.Clock.Trusts()
+	if how.schedules || how.txnStaged {
+		how.kind = progress.Staging
+	}
+}
+
+// prepare makes ready what can be before the lock: a batch for the partition log gets the form in
+// which consumers read it, and one for the staging log gets that log.
+func (p *Partition) prepare(b batch.Batch, how *produced) (batch.Batch, error) {
+	if how.kind == progress.Visible {
+		return p.node.Validator.Convert(b, how.cfg, how.ids != nil, how.limits)
+	}
+	_, err := p.stageOf()
+	return b, err
+}
+
+// result is that of an entry, with the notes about the batch.
+func (how *produced) result(e *producers.Entry, logStart batch.Offset) progress.AppendResult {
+	r := e.Result(logStart)
+	r.Notes = how.notes()
+	return r
+}
+
+// notesMax bounds the notes of one batch.
+const notesMax = 8
+
+// notes say what was accepted and does not do what its producer may have wanted.
+func (how *produced) notes() (notes []string) {
+	if guess := how.doubtful; guess.Name != "" {
+		notes = append(notes, guess.Sentence())
+	}
+	if unasked := how.names.Unasked; len(unasked) > 0 {
+		return append(notes, fmt.Sprintf("partition %d of the topic is offline: what waits there is not"+
+			" replaced or cancelled, and its message ids are not known; when it is back, look at: chronos"+
+			" schedule list", unasked[0]))
+	}
+	effect := "has done nothing"
+	if how.txnStaged {
+		effect = "does nothing, unless something comes before the commit"
+	}
+	for _, id := range how.names.Idle {
+		if len(notes) == notesMax {
+			break
+		}
+		notes = append(notes, fmt.Sprintf("%s: nothing waits under %q in the topic, so the order %s",
+			batch.HeaderScheduleCancel, id, effect))
+	}
+	return notes
+}
