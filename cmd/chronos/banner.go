@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/httpserver"
 )
 
 // banner is what a person sees first: where the server listens, where its data is, and a command to
@@ -31,7 +33,7 @@ func (b banner) print(w io.Writer) {
 // lead them to themselves.
 func (b banner) warnings() []string {
 	var all []string
-	if !isLoopback(b.kafka) {
+	if !httpserver.IsLoopback(b.kafka) {
 		all = append(all, fmt.Sprintf("%s is open to other machines and there is no authentication yet: "+
 			"whoever reaches it can read and write every topic", b.kafka))
 		if host, _, err := net.SplitHostPort(b.advertised); err == nil && isLocalHost(host) {
@@ -39,7 +41,7 @@ func (b banner) warnings() []string {
 				"themselves; set --advertised-addr to an address of this machine", b.advertised))
 		}
 	}
-	if !isLoopback(b.web) {
+	if !httpserver.IsLoopback(b.web) {
 		may := "read metrics and what is scheduled"
 		if b.remoteWrites {
 			may += ", cancel and move it, and pause deliveries"
@@ -66,11 +68,6 @@ func advertisedFor(chosen, listen string, bound net.Addr) string {
 		host = "127.0.0.1"
 	}
 	return net.JoinHostPort(host, port)
-}
-
-func isLoopback(addr net.Addr) bool {
-	tcp, ok := addr.(*net.TCPAddr)
-	return ok && tcp.IP.IsLoopback()
 }
 
 // isLocalHost tells a host name or address that means the caller's own machine.

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/config"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -29,7 +30,7 @@ func TestMain(m *testing.M) {
 	case "":
 		os.Exit(m.Run())
 	case "storage-failure":
-		s := &server{config: Config{DataDir: "./data"}}
+		s := &server{config: config.Config{DataDir: "./data"}}
 		s.storageFailed(fmt.Errorf("fdatasync of segment 7:\n%w", syscall.EIO))
 	default:
 		main()
@@ -74,9 +75,12 @@ func TestMistakesStopTheStartWithOneLine(t *testing.T) {
 		"value":       {args: []string{"serve", "--tick-ms=no"}, want: "want a whole number"},
 		"environment": {args: []string{"serve"}, env: "CHRONOS_TICK=1", want: "did you mean CHRONOS_TICK_MS?"},
 		"file":        {args: []string{"serve", "--config=no.yaml"}, want: "no.yaml"},
-		"command":     {args: []string{"server"}, want: `did you mean "serve"?`},
-		"argument":    {args: []string{"serve", "9092"}, want: "takes no argument"},
-		"root flag":   {args: []string{"--hepl"}, want: "did you mean --help?"},
+		"together": {
+			args: []string{"serve", "--group-consumer-session-timeout=30s"}, want: "its bounds are 45000 and 60000 ms",
+		},
+		"command":   {args: []string{"server"}, want: `did you mean "serve"?`},
+		"argument":  {args: []string{"serve", "9092"}, want: "takes no argument"},
+		"root flag": {args: []string{"--hepl"}, want: "did you mean --help?"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cmd := command(t, test.args...)

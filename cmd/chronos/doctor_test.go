@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/health"
 )
 
 // TestDoctor asks the command about servers and data directories that are well, and about some that
@@ -70,9 +72,23 @@ func TestDoctorTellsWhatAServerTells(t *testing.T) {
 		t.Errorf("exit %d\n%s", code, out)
 	}
 	code, out, _ = run(t, command(t, "doctor", "--http", r.http, "-o", "json"))
-	var details healthDetails
+	var details health.Details
 	if err := json.Unmarshal([]byte(out), &details); err != nil || code != exitFailed ||
-		details.Status != healthDegraded || details.Conditions[0].Name != "go_memory" {
+		details.Status != health.StatusDegraded || details.Conditions[0].Name != "go_memory" {
 		t.Errorf("exit %d, %v\n%s", code, err, out)
+	}
+}
+
+// TestATightGOMEMLIMITIsTold gives a server less memory than it needs at rest: it runs, the collector
+// takes much of the processors, and the log says why.
+func TestATightGOMEMLIMITIsTold(t *testing.T) {
+	cmd := command(t, serveArgs(t.TempDir())...)
+	cmd.Env = append(cmd.Env, "GOMEMLIMIT=4MiB")
+	r := startCommand(t, cmd)
+	code, body := get(t, "http://"+r.http+"/health")
+	r.stop(t, syscall.SIGTERM)
+	if want := "of GOMEMLIMIT are in use"; code != 200 || !strings.Contains(body, want) ||
+		!strings.Contains(r.stderr.String(), want) {
+		t.Errorf("/health: %d %q\n%s", code, body, r.stderr.String())
 	}
 }

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -14,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/config"
 	"github.com/chronosdb/chronosdb/log"
 )
 
@@ -86,16 +89,19 @@ func TestEveryFlagIsUsed(t *testing.T) {
 		rows[odd.name] = odd.value
 		file += fmt.Sprintf("%s: %q\n", odd.name, odd.value)
 	}
-	c := defaultConfig()
+	c := config.Default()
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	registerFlags(flags, &c)
+	c.Register(flags)
 	flags.VisitAll(func(f *pflag.Flag) {
 		if value, ok := rows[f.Name]; !ok || value == f.DefValue {
 			t.Errorf("--%s needs a line in oddFlags, with a value other than its default %q", f.Name, f.DefValue)
 		}
 	})
-	c, err := configure(t, []string{"--config", writeConfig(t, file)}, nil)
-	if err != nil {
+	path := filepath.Join(t.TempDir(), "c.yaml")
+	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(flags.Set("config", path), config.ApplySources(flags, nil)); err != nil {
 		t.Fatal(err)
 	}
 	s := newServer(c, zap.NewNop())

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/config"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -88,12 +89,13 @@ func newOldWorld(t *testing.T, file string) *oldWorld {
 
 func (w *oldWorld) open() {
 	w.t.Helper()
-	c := defaultConfig()
-	c.DataDir, c.KafkaAddr, c.HTTPAddr, c.JournalBytes = w.dir, "127.0.0.1:0", "127.0.0.1:0", journalBytesMin
+	c := config.Default()
+	c.DataDir, c.KafkaAddr, c.HTTPAddr = w.dir, "127.0.0.1:0", "127.0.0.1:0"
+	c.JournalBytes = 64 << 20 // the least that the flag takes
 	w.s = newServer(c, zap.NewNop())
 	w.s.clock, w.s.boot = w.clock, "that of the test"
 	openServer(w.t, w.s)
-	w.dataClient = newDataClient(w.t, w.s.kafka.Addr().String(), w.s.web.addr().String())
+	w.dataClient = newDataClient(w.t, w.s.kafka.Addr().String(), w.s.web.Addr().String())
 }
 
 func (w *oldWorld) close() {

@@ -6,6 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/config"
+	"github.com/chronosdb/chronosdb/cmd/chronos/health"
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
@@ -24,7 +26,7 @@ func newStorage(t *testing.T) *server {
 
 func newStorageTelling(t *testing.T, logger *zap.Logger) *server {
 	t.Helper()
-	c := defaultConfig()
+	c := config.Default()
 	c.DataDir, c.FsyncMode, c.KafkaAddr = t.TempDir(), "periodic", "127.0.0.1:0"
 	first, err := replication.Open(replication.Options{DataDir: c.DataDir, NodeID: int32(c.NodeID)})
 	if err != nil {
@@ -44,7 +46,7 @@ func newStorageTelling(t *testing.T, logger *zap.Logger) *server {
 		t.Fatal(err)
 	}
 	s := &server{
-		config: c, logger: logger, clock: clock.Real(), health: newHealth(),
+		config: c, logger: logger, clock: clock.Real(), health: health.NewProbes(),
 		registry: prometheus.NewRegistry(),
 		api:      httpapi.New(httpapi.Options{Logger: zap.NewNop()}),
 	}

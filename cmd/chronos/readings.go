@@ -5,11 +5,10 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
-	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/cmd/chronos/health"
+	"github.com/chronosdb/chronosdb/cmd/chronos/process"
 	"github.com/chronosdb/chronosdb/replication"
 )
 
@@ -35,20 +34,20 @@ func (r *recent) grows(count int64, now time.Duration, explained bool) bool {
 
 // figures reads everything that the operator is told about. It takes locks for moments only. The
 // watcher calls it, one call at a time.
-func (s *server) figures() figures {
-	f := figures{
-		disk:   diskSpace(s.config.DataDir),
-		limits: append(s.limits(), processLimits(s.config.DataDir)...),
+func (s *server) figures() health.Figures {
+	f := health.Figures{
+		Disk:   process.DiskSpace(s.config.DataDir),
+		Limits: append(s.limits(), process.Limits(s.config.DataDir)...),
 	}
 	_, now := s.clock.Read()
 	refused := s.kafka.Shortages()
-	full := f.disk.Reading().Level > condition.Near
-	f.disk.Refused = s.refused.space.grows(refused.Space, now, full)
+	full := f.Disk.Reading().Level > condition.Near
+	f.Disk.Refused = s.refused.space.grows(refused.Space, now, full)
 	handles := s.refused.handles.grows(refused.Handles, now, false)
-	for i := range f.limits {
-		f.limits[i].Refused = handles && f.limits[i].Name == fileHandles
+	for i := range f.Limits {
+		f.Limits[i].Refused = handles && f.Limits[i].Name == process.FileHandles
 	}
-	f.others = []condition.Reading{
+	f.Others = []condition.Reading{
 		clockReading(s.replicas.ClockState()),
 		offlineReading(s.replicas.OfflinePartitions()),
 	}
@@ -59,6 +58,7 @@ func (s *server) figures() figures {
 // in the log, a metric, /health and chronos doctor.
 func (s *server) limits() []condition.Limit {
 	coordinators, clients := s.memory.Metrics(), s.kafka.Metrics()
+	webOpen, webMax := s.web.Connections()
 	return []condition.Limit{
 		{
 			Name: "connections", Used: clients.Connections, Max: clients.ConnectionsMax,
@@ -66,8 +66,8 @@ func (s *server) limits() []condition.Limit {
 			Do: "look for clients that open connections and do not close them, or raise --max-connections",
 		},
 		{
-			Name: "http_connections", Used: int64(s.web.connections.count()),
-			Max: int64(s.web.connections.max), Of: "HTTP connections are open",
+			Name: "http_connections", Used: int64(webOpen), Max: int64(webMax),
+			Of: "HTTP connections are open",
 			Do: "look for who opens them and does not close them, or raise --http-max-connections",
 		},
 		{
@@ -81,61 +81,6 @@ func (s *server) limits() []condition.Limit {
 			Do: "delete groups that nobody uses any more, or raise --coordinator-memory",
 		},
 	}
-}
-
-// Names of conditions that keep files from being opened.
-const (
-	fileHandles = "file_handles"
-	diskFiles   = "disk_files"
-)
-
-// processLimits are those of the machine and of whoever has started the process.
-func processLimits(dataDir string) []condition.Limit {
-	memory := readMemory().needed()
-	all := []condition.Limit{
-		{
-			Name: "go_memory", Used: memory, Max: goMemoryLimit(), Bytes: true,
-			Of: "of GOMEMLIMIT are in use after a collection of garbage",
-			Do: "raise GOMEMLIMIT: near it, the collector takes up to half of the processors",
-		},
-		{
-			Name: "container_memory", Used: memory, Max: containerMemory(), Bytes: true,
-			Of: "of the container's memory are in use after a collection of garbage",
-			Do: "give the container more memory: the kernel ends a process that outgrows it",
-		},
-	}
-	if handles, ok := readHandles(); ok {
-		all = append(all, condition.Limit{
-			Name: fileHandles, Used: handles.open, Max: handles.limit, Of: "file handles are open",
-			Do: "raise the limit with ulimit -n, or LimitNOFILE of the systemd unit",
-		})
-	}
-	if files, ok := diskInodes(dataDir); ok {
-		all = append(all, files)
-	}
-	return all
-}
-
-// diskInodes is how many files there are on the disk, and for how many it has room.
-func diskInodes(dataDir string) (l condition.Limit, ok bool) {
-	var volume unix.Statfs_t
-	if err := unix.Statfs(dataDir, &volume); err != nil {
-		return l, false
-	}
-	return condition.Limit{
-		Name: diskFiles, Used: int64(volume.Files - volume.Ffree), Max: int64(volume.Files),
-		Of: "files that the disk has room for exist",
-		Do: "delete files there, or make the file system anew with more inodes",
-	}, true
-}
-
-// diskSpace is unknown where the system does not say.
-func diskSpace(dataDir string) condition.Space {
-	usage, err := vfs.OS().GetDiskUsage(dataDir)
-	if err != nil {
-		return condition.Space{}
-	}
-	return condition.Space{Free: int64(usage.AvailBytes), Total: int64(usage.TotalBytes)}
 }
 
 func clockReading(c replication.ClockState) condition.Reading {

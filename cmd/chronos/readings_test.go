@@ -1,11 +1,13 @@
 package main
 
 import (
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
+	"github.com/chronosdb/chronosdb/cmd/chronos/health"
 	"github.com/chronosdb/chronosdb/replication"
 )
 
@@ -70,5 +72,19 @@ func TestRefusalsCountForAWhile(t *testing.T) {
 		if got := r.grows(step.count, step.at, step.explained); got != step.want {
 			t.Errorf("at %v with %d: %v", step.at, step.count, got)
 		}
+	}
+}
+
+func TestHealthSaysHowFarARecoveryIs(t *testing.T) {
+	s := &server{health: health.NewProbes()}
+	s.recovering(replication.OpenProgress{
+		Stage: replication.OpenPartitions, Done: 11, All: 200,
+		BytesRead: 1 << 30, BytesTotal: 4 << 30, Left: 3 * time.Second,
+	})
+	w := httptest.NewRecorder()
+	s.health.ServeHTTP(w, httptest.NewRequest("GET", "/health", nil))
+	const want = "recovering: partition 12 of 200, 1024 of 4096 MiB read, about 3s left\n"
+	if w.Code != 503 || w.Body.String() != want {
+		t.Errorf("%d %q, want 503 %q", w.Code, w.Body, want)
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
+	"github.com/chronosdb/chronosdb/cmd/chronos/doctor"
 	"github.com/chronosdb/chronosdb/cmd/chronos/logtool"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -34,7 +35,7 @@ func newRoot() *cobra.Command {
 	c := clock.Real()
 	root.AddCommand(newServe(), commands.NewTopic(c), commands.NewProduce(c),
 		commands.NewConsume(c), schedule.New(c), commands.NewGroup(c), commands.NewTxn(c),
-		commands.NewClock(c), newDoctor(c), logtool.New(), newVersion())
+		commands.NewClock(c), doctor.New(c), logtool.New(), newVersion())
 	root.InitDefaultCompletionCmd("serve")
 	return root
 }

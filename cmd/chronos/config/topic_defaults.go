@@ -1,0 +1,88 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// configPairs are configs as name=value with spaces or ; between them, by the names that topics or
+// brokers have for them.
+func configPairs(target *string) *flagvalue.Value[string] {
+	return &flagvalue.Value[string]{
+		Target: target, Kind: "name=value ...",
+		Parse: func(text string) (string, error) {
+			set, err := parsePairs(text)
+			if err == nil {
+				_, err = metadata.ParseConfigs(set)
+			}
+			return text, err
+		},
+		Format: func(s string) string { return s },
+	}
+}
+
+// parsePairs returns the values by the names of topic configs.
+func parsePairs(text string) (map[string]string, error) {
+	set := map[string]string{}
+	separates := func(r rune) bool { return r == ';' || flagvalue.Invisible(r) }
+	for _, pair := range strings.FieldsFunc(text, separates) {
+		name, value, ok := strings.Cut(pair, "=")
+		if !ok {
+			return nil, fmt.Errorf("%q has no value; want name=value", pair)
+		}
+		def, value, found := metadata.DefaultFor(strings.ToLower(name), value)
+		if !found {
+			return nil, fmt.Errorf("topics have no config %s; did you mean %s?", name,
+				usage.Nearest(name, topicConfigNames()))
+		}
+		if _, twice := set[def.Name]; twice {
+			return nil, fmt.Errorf("%s stands there twice", def.Name)
+		}
+		set[def.Name] = value
+	}
+	if len(set) == 0 && strings.TrimSpace(text) != "" {
+		return nil, errors.New("want name=value")
+	}
+	return set, nil
+}
+
+func topicConfigNames() (names []string) {
+	for i := range metadata.ConfigDefs {
+		names = append(names, metadata.ConfigDefs[i].Name)
+	}
+	return names
+}
+
+// TopicConfigs returns what --topic-defaults says, which has been judged, by the names of topic
+// configs.
+func (c *Config) TopicConfigs() map[string]string {
+	set, err := parsePairs(c.TopicDefaults)
+	if err != nil {
+		return nil
+	}
+	return set
+}
+
+// topicBrokerConfigs shows the defaults of topics by the names that Kafka's brokers have for them.
+func (c *Config) topicBrokerConfigs() (out []api.BrokerConfig) {
+	set := c.TopicConfigs()
+	for _, name := range slices.Sorted(maps.Keys(set)) {
+		def, _ := metadata.LookupConfig(name)
+		if len(def.Synonyms) > 0 {
+			name = def.Synonyms[0].Name
+		}
+		out = append(out, api.BrokerConfig{
+			Name: name, Type: def.Type, Value: def.Show(set[def.Name]), Set: true,
+			Doc: def.Doc + " (--topic-defaults)",
+		})
+	}
+	return out
+}
