@@ -42,32 +42,68 @@ func (s *Service) offsetCommit(c *call, r *kmsg.OffsetCommitRequest) (Reply, err
 	}
 	out := kmsg.NewPtrOffsetCommitResponse()
 	out.Version = c.Version
-	image := s.o.Replicas.Image()
-	var codes outcomes
-	held := int64(0)
+	all := s.newCommit(c, c.Version >= offsetTopicIDs)
 	for i := range r.Topics {
-		t := &r.Topics[i]
-		topic, err := findTopic(image, c.Version >= offsetTopicIDs, t.Topic, t.TopicID)
-		to := committedTopic(t, c.codeOf(err, aboutTopic(t.Topic, t.TopicID)))
-		out.Topics = append(out.Topics, to)
-		held += committedBytes(t)
-		if err != nil {
-			continue
-		}
-		known := groups.CommitTopic{Topic: topic.Name, TopicID: groups.TopicID(topic.ID)}
+		t, to := &r.Topics[i], kmsg.NewOffsetCommitResponseTopic()
+		to.Topic, to.TopicID = t.Topic, t.TopicID
+		to.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
+		all.addTopic(t.Topic, t.TopicID)
 		for j := range t.Partitions {
-			if codes.expect(c, topic, t.Partitions[j].Partition, &to.Partitions[j].ErrorCode) {
-				known.Partitions = append(known.Partitions, commitPartition(&t.Partitions[j]))
-			}
+			p := &t.Partitions[j]
+			to.Partitions[j].Partition = p.Partition
+			all.addPartition(groups.CommitPartition{
+				Partition: p.Partition, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch,
+				Metadata: orEmpty(p.Metadata),
+			}, &to.Partitions[j].ErrorCode)
 		}
-		in.Topics = append(in.Topics, known)
+		out.Topics = append(out.Topics, to)
 	}
+	in.Topics = all.known
+	codes, held := all.codes, all.held
 	p := newPromise(held)
 	s.o.Groups.Commit(in, func(a groups.CommitResponse) {
 		codes.fill(c, a)
 		p.keep(out)
 	})
 	return p, nil
+}
+
+// commit sorts what a request commits, in a transaction or not: package groups is asked about the
+// partitions that exist, and the others get their codes at once.
+type commit struct {
+	known []groups.CommitTopic
+	codes outcomes // of the partitions in known
+	held  int64    // bytes, until the request is answered
+
+	c     *call
+	image Image
+	byID  bool            // topics are named by id
+	topic *metadata.Topic // the one that was added last
+	code  int16           // why there is no such topic; 0: there is
+}
+
+func (s *Service) newCommit(c *call, byID bool) commit {
+	return commit{c: c, image: s.o.Replicas.Image(), byID: byID}
+}
+
+func (m *commit) addTopic(name string, id [16]byte) {
+	topic, err := findTopic(m.image, m.byID, name, id)
+	m.topic, m.code = topic, m.c.codeOf(err, aboutTopic(name, id))
+	m.held += elementBytes
+	if err == nil {
+		m.known = append(m.known, groups.CommitTopic{
+			Topic: topic.Name, TopicID: groups.TopicID(topic.ID),
+		})
+	}
+}
+
+// addPartition adds one of the last topic. code is its place in the answer.
+func (m *commit) addPartition(p groups.CommitPartition, code *int16) {
+	m.held += elementBytes + int64(len(p.Metadata))
+	if *code = m.code; m.code == 0 && m.codes.expect(m.c, m.topic, p.Partition, code) {
+		last := &m.known[len(m.known)-1]
+		last.Partitions = append(last.Partitions, p)
+	}
 }
 
 // outcomes are the places in an answer for the codes of those partitions that package groups is
@@ -99,35 +135,5 @@ func (o outcomes) fill(c *call, a groups.CommitResponse) {
 func (o outcomes) fillAll(code int16) {
 	for _, place := range o {
 		*place = code
-	}
-}
-
-// committedBytes is what a topic of a commit takes until it is answered.
-func committedBytes(t *kmsg.OffsetCommitRequestTopic) int64 {
-	n := int64(elementBytes)
-	for i := range t.Partitions {
-		n += elementBytes + int64(len(orEmpty(t.Partitions[i].Metadata)))
-	}
-	return n
-}
-
-// committedTopic is a topic of the answer, with one code for all its partitions.
-func committedTopic(t *kmsg.OffsetCommitRequestTopic, code int16) kmsg.OffsetCommitResponseTopic {
-	out := kmsg.NewOffsetCommitResponseTopic()
-	out.Topic, out.TopicID = t.Topic, t.TopicID
-	for i := range t.Partitions {
-		p := kmsg.NewOffsetCommitResponseTopicPartition()
-		p.Partition, p.ErrorCode = t.Partitions[i].Partition, code
-		out.Partitions = append(out.Partitions, p)
-	}
-	return out
-}
-
-func commitPartition(p *kmsg.OffsetCommitRequestTopicPartition) groups.CommitPartition {
-	return groups.CommitPartition{
-		Partition:   p.Partition,
-		Offset:      p.Offset,
-		LeaderEpoch: p.LeaderEpoch,
-		Metadata:    orEmpty(p.Metadata),
 	}
 }

@@ -41,31 +41,24 @@ func (s *Service) txnOffsetCommit(c *call, r *kmsg.TxnOffsetCommitRequest) (Repl
 	}
 	out := kmsg.NewPtrTxnOffsetCommitResponse()
 	out.Version = c.Version
-	image := s.o.Replicas.Image()
-	var codes outcomes
-	held := int64(0)
+	all := s.newCommit(c, c.Version >= txnCommitTopicIDs)
 	for i := range r.Topics {
-		t := &r.Topics[i]
-		topic, err := findTopic(image, c.Version >= txnCommitTopicIDs, t.Topic, t.TopicID)
-		to := txnCommittedTopic(t, c.codeOf(err, aboutTopic(t.Topic, t.TopicID)))
-		out.Topics = append(out.Topics, to)
-		held += elementBytes
-		if err != nil {
-			continue
-		}
-		known := groups.CommitTopic{Topic: topic.Name, TopicID: groups.TopicID(topic.ID)}
+		t, to := &r.Topics[i], kmsg.NewTxnOffsetCommitResponseTopic()
+		to.Topic, to.TopicID = t.Topic, t.TopicID
+		to.Partitions = make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(t.Partitions))
+		all.addTopic(t.Topic, t.TopicID)
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
-			held += elementBytes + int64(len(orEmpty(p.Metadata)))
-			if codes.expect(c, topic, p.Partition, &to.Partitions[j].ErrorCode) {
-				known.Partitions = append(known.Partitions, groups.CommitPartition{
-					Partition: p.Partition, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch,
-					Metadata: orEmpty(p.Metadata),
-				})
-			}
+			to.Partitions[j].Partition = p.Partition
+			all.addPartition(groups.CommitPartition{
+				Partition: p.Partition, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch,
+				Metadata: orEmpty(p.Metadata),
+			}, &to.Partitions[j].ErrorCode)
 		}
-		in.Topics = append(in.Topics, known)
+		out.Topics = append(out.Topics, to)
 	}
+	in.Topics = all.known
+	codes, held := all.codes, all.held
 	if len(codes) == 0 {
 		return ready{out, held}, nil
 	}
@@ -113,18 +106,4 @@ func txnCommitCode(err error, version int16) int16 {
 		return kerr.TransactionAbortable.Code
 	}
 	return txnCode(err, false, version >= txnCommitAbortable)
-}
-
-// txnCommittedTopic is a topic of the answer, with one code for all its partitions.
-func txnCommittedTopic(
-	t *kmsg.TxnOffsetCommitRequestTopic, code int16,
-) kmsg.TxnOffsetCommitResponseTopic {
-	out := kmsg.NewTxnOffsetCommitResponseTopic()
-	out.Topic, out.TopicID = t.Topic, t.TopicID
-	for i := range t.Partitions {
-		p := kmsg.NewTxnOffsetCommitResponseTopicPartition()
-		p.Partition, p.ErrorCode = t.Partitions[i].Partition, code
-		out.Partitions = append(out.Partitions, p)
-	}
-	return out
 }
