@@ -136,24 +136,15 @@ func joinRequest(group, id string) JoinRequest {
 }
 
 func (w *world) join(r JoinRequest) *answer[JoinResponse] {
-	c := coordinatortest.NewAnswer[JoinResponse](w.T)
-	w.C.Join(r, c.Reply)
-	w.Settle()
-	return c
+	return coordinatortest.Ask(w.T, w.C.Join, r)
 }
 
 func (w *world) sync(r SyncRequest) *answer[SyncResponse] {
-	c := coordinatortest.NewAnswer[SyncResponse](w.T)
-	w.C.Sync(r, c.Reply)
-	w.Settle()
-	return c
+	return coordinatortest.Ask(w.T, w.C.Sync, r)
 }
 
 func (w *world) commit(r CommitRequest) *answer[CommitResponse] {
-	c := coordinatortest.NewAnswer[CommitResponse](w.T)
-	w.C.Commit(r, c.Reply)
-	w.Settle()
-	return c
+	return coordinatortest.Ask(w.T, w.C.Commit, r)
 }
 
 // stable builds a group of n members and brings it to Stable; the first one leads.

@@ -135,10 +135,7 @@ func TestEmptyGroupWithoutOffsetsGoes(t *testing.T) {
 }
 
 func deleteGroup(w *world, id string) *answer[error] {
-	c := coordinatortest.NewAnswer[error](w.T)
-	w.C.DeleteGroup(id, c.Reply)
-	w.Settle()
-	return c
+	return coordinatortest.Ask(w.T, w.C.DeleteGroup, id)
 }
 
 func TestDeleteGroup(t *testing.T) {

@@ -21,10 +21,7 @@ func txnRequest(id batch.ProducerID, offset int64) TxnCommitRequest {
 }
 
 func (w *world) commitTxn(r TxnCommitRequest) *answer[CommitResponse] {
-	c := coordinatortest.NewAnswer[CommitResponse](w.T)
-	w.C.CommitInTransaction(r, c.Reply)
-	w.Settle()
-	return c
+	return coordinatortest.Ask(w.T, w.C.CommitInTransaction, r)
 }
 
 func (w *world) end(id batch.ProducerID, commit bool) *answer[error] {

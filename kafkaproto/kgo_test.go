@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"sync"
 	"testing"
 	"time"
 
@@ -12,52 +11,12 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
+	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 )
-
-// memoryLog is one partition of a coordinator's topic in memory.
-type memoryLog struct {
-	mu struct {
-		sync.Mutex
-		records []coordinator.Record
-	}
-}
-
-// done is a write that is durable at once.
-type done struct{}
-
-func (done) Done() <-chan struct{} {
-	c := make(chan struct{})
-	close(c)
-	return c
-}
-
-func (done) Err() error { return nil }
-
-func (l *memoryLog) Append(records []coordinator.Record) (coordinator.Pending, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mu.records = append(l.mu.records, records...)
-	return done{}, nil
-}
-
-func (l *memoryLog) Replay(fn func(key, value []byte) error) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, r := range l.mu.records {
-		if err := fn(r.Key, r.Value); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (l *memoryLog) Epoch() int32  { return 0 }
-func (l *memoryLog) Exists() bool  { return true }
-func (l *memoryLog) Create() error { return nil }
 
 // noMarkers has no transactions to end.
 type noMarkers struct{}
@@ -76,14 +35,14 @@ func startServer(t *testing.T) string {
 		t.Fatal(err)
 	}
 	c, err := groups.Open(groups.Options{
-		OpenLog: func(int32) (coordinator.Log, error) { return new(memoryLog), nil },
+		OpenLog: func(int32) (coordinator.Log, error) { return new(coordinatortest.Log), nil },
 		Clock:   clock.Real(), InitialRebalanceDelay: -1,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	x, err := txn.Open(txn.Options{
-		OpenLog: func(int32) (coordinator.Log, error) { return new(memoryLog), nil }, Markers: noMarkers{},
+		OpenLog: func(int32) (coordinator.Log, error) { return new(coordinatortest.Log), nil }, Markers: noMarkers{},
 		NewProducerID:  m.NextProducerID,
 		GroupPartition: func(string) txn.TopicPartition { return txn.TopicPartition{} },
 	})

@@ -17,6 +17,14 @@ type Answer[T any] struct {
 // NewAnswer returns an Answer for a request that is about to be sent.
 func NewAnswer[T any](t *testing.T) *Answer[T] { return &Answer[T]{t: t} }
 
+// Ask sends a request by a coordinator's method, and waits until nothing moves any more.
+func Ask[R, T any](t *testing.T, send func(r R, reply func(T)), r R) *Answer[T] {
+	a := NewAnswer[T](t)
+	send(r, a.Reply)
+	synctest.Wait()
+	return a
+}
+
 // Reply takes the answer.
 func (a *Answer[T]) Reply(r T) {
 	a.mu.Lock()

@@ -83,10 +83,7 @@ func (w *world) last(id string) *metadata {
 const timeout = time.Minute
 
 func (w *world) init(id string, expected Producer) *answer[Response] {
-	a := coordinatortest.NewAnswer[Response](w.T)
-	w.C.Init(InitRequest{TransactionalID: id, Timeout: timeout, Expected: expected}, a.Reply)
-	w.Settle()
-	return a
+	return coordinatortest.Ask(w.T, w.C.Init, InitRequest{TransactionalID: id, Timeout: timeout, Expected: expected})
 }
 
 func (w *world) mustInit(id string) Producer {
@@ -97,17 +94,12 @@ func (w *world) mustInit(id string) Producer {
 }
 
 func (w *world) add(id string, p Producer, all ...TopicPartition) *answer[error] {
-	a := coordinatortest.NewAnswer[error](w.T)
-	w.C.AddPartitions(PartitionsRequest{id, p, all}, a.Reply)
-	w.Settle()
-	return a
+	return coordinatortest.Ask(w.T, w.C.AddPartitions, PartitionsRequest{id, p, all})
 }
 
 func (w *world) end(id string, p Producer, commit, bump bool) *answer[Response] {
-	a := coordinatortest.NewAnswer[Response](w.T)
-	w.C.End(EndRequest{TransactionalID: id, Producer: p, Commit: commit, BumpEpoch: bump}, a.Reply)
-	w.Settle()
-	return a
+	r := EndRequest{TransactionalID: id, Producer: p, Commit: commit, BumpEpoch: bump}
+	return coordinatortest.Ask(w.T, w.C.End, r)
 }
 
 func (w *world) wantState(id string, want State) {

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
+	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -63,14 +63,14 @@ func startNode(t testing.TB) *node {
 		t.Fatal(err)
 	}
 	c, err := groups.Open(groups.Options{
-		OpenLog: func(int32) (coordinator.Log, error) { return new(memoryLog), nil },
+		OpenLog: func(int32) (coordinator.Log, error) { return new(coordinatortest.Log), nil },
 		Clock:   clock.Real(), InitialRebalanceDelay: -1,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	x, err := txn.Open(txn.Options{
-		OpenLog: func(int32) (coordinator.Log, error) { return new(memoryLog), nil },
+		OpenLog: func(int32) (coordinator.Log, error) { return new(coordinatortest.Log), nil },
 		Markers: markers{m}, NewProducerID: m.NextProducerID,
 		GroupPartition: func(id string) txn.TopicPartition {
 			return txn.TopicPartition{Topic: nodeOffsetsTopic, Partition: c.PartitionFor(id)}
@@ -149,36 +149,6 @@ func (w written) Err() error {
 	_, err := w.Result()
 	return err
 }
-
-// memoryLog is one partition of a coordinator's topic.
-type memoryLog struct {
-	mu struct {
-		sync.Mutex
-		records []coordinator.Record
-	}
-}
-
-func (l *memoryLog) Append(records []coordinator.Record) (coordinator.Pending, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mu.records = append(l.mu.records, records...)
-	return durable{}, nil
-}
-
-func (l *memoryLog) Replay(fn func(key, value []byte) error) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, r := range l.mu.records {
-		if err := fn(r.Key, r.Value); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (l *memoryLog) Epoch() int32  { return 0 }
-func (l *memoryLog) Exists() bool  { return true }
-func (l *memoryLog) Create() error { return nil }
 
 // durable is a write that is on the disk at once.
 type durable struct{}
