@@ -90,6 +90,37 @@ func TestConsumersAreHeldToTheirRate(t *testing.T) {
 	})
 }
 
+// TestStreamedAnswersCountInFull: records that are read while they are sent are booked like those
+// that were in the answer from the start.
+func TestStreamedAnswersCountInFull(t *testing.T) {
+	const rate, atOnce = 200_000, 2_000_000 // ten seconds' worth: one answer, and not two
+	whileStreaming(t, [][]int{repeated(5, 300_000)}, func(t *testing.T, s *streaming) {
+		p, limit := s.eager(), float64(rate)
+		if err := s.m.ChangeQuotas(metadata.SetQuotas{
+			Owner: map[string]*string{metadata.QuotaClientID: nil},
+			Set:   map[string]*float64{metadata.QuotaFetched: &limit},
+		}, false); err != nil {
+			t.Fatal(err)
+		}
+		first, second := p.fetch(s.request(13, 0)), p.fetch(s.request(13, 0))
+		taken := len(first.AppendTo(nil)) + len(second.AppendTo(nil))
+		if taken < 2*len(s.stored[0]) {
+			t.Fatalf("two answers have %d bytes, the partition %d", taken, len(s.stored[0]))
+		}
+		want := time.Duration(taken-atOnce) * time.Second / rate
+		told := time.Duration(second.ThrottleMillis) * time.Millisecond
+		if first.ThrottleMillis != 0 || (told-want).Abs() > time.Millisecond {
+			t.Errorf("told to keep silent for %d ms, then %v; want 0, then %v", first.ThrottleMillis, told, want)
+		}
+		began := time.Now()
+		p.send(2, apiVersions())
+		p.expect(2)
+		if took := time.Since(began); (took - want).Abs() > time.Millisecond {
+			t.Errorf("the next request was answered after %v, want %v", took, want)
+		}
+	})
+}
+
 // TestTopicsAreMadeAtTheirRate: who is beyond it gets THROTTLING_QUOTA_EXCEEDED, or only waits if it
 // is too old to know that.
 func TestTopicsAreMadeAtTheirRate(t *testing.T) {
