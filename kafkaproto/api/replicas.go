@@ -154,7 +154,7 @@ func (m manager) Partition(id metadata.TopicID, index int32) (Partition, error) 
 	if err != nil {
 		return nil, err
 	}
-	return partition{p}, nil
+	return narrowed{p}, nil
 }
 
 func (m manager) NewWatcher(committed bool) Watcher {
@@ -164,10 +164,10 @@ func (m manager) NewWatcher(committed bool) Watcher {
 	return replication.NewWatcher()
 }
 
-// partition narrows a replication.Partition.
-type partition struct{ *replication.Partition }
+// narrowed is a replication.Partition as a Partition.
+type narrowed struct{ *replication.Partition }
 
-func (p partition) Append(
+func (p narrowed) Append(
 	ctx context.Context, raw batch.Batch, o replication.AppendOptions,
 ) (Ack, error) {
 	a, err := p.Partition.Append(ctx, raw, o)
@@ -178,13 +178,13 @@ func (p partition) Append(
 }
 
 // Watch accepts what NewWatcher made, as its doc says.
-func (p partition) Watch(w Watcher, above batch.Offset) {
+func (p narrowed) Watch(w Watcher, above batch.Offset) {
 	if own, ok := w.(*replication.Watcher); ok {
 		p.Partition.Watch(own, above)
 	}
 }
 
-func (p partition) Unwatch(w Watcher) {
+func (p narrowed) Unwatch(w Watcher) {
 	if own, ok := w.(*replication.Watcher); ok {
 		p.Partition.Unwatch(own)
 	}

@@ -20,7 +20,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
-	"github.com/chronosdb/chronosdb/cmd/chronos/progress"
+	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/stream"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -106,7 +106,7 @@ func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []s
 	}
 	if span.until != nil {
 		reader.distance = stream.NewDistance(span.from, span.until, o.most)
-		reader.bar = o.progress(cmd, progress.Meanwhile, progress.Options{
+		reader.bar = o.progress(cmd, progressbar.Meanwhile, progressbar.Options{
 			What: "reading", Total: reader.distance.Left(),
 		})
 	}
@@ -206,7 +206,7 @@ type recordReader struct {
 	growing []string  // topics whose new partitions are wanted
 	looked  time.Time // for those, last
 
-	bar      *progress.Bar    // nil without an end or a terminal
+	bar      *progressbar.Bar // nil without an end or a terminal
 	distance *stream.Distance // nil without an end
 }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/defaults"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
-	"github.com/chronosdb/chronosdb/cmd/chronos/progress"
+	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/stream"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -192,7 +192,7 @@ func (o *produceCommand) run(
 		command: o, client: client, alone: alone, batchBytes: most,
 		topic: topic, headers: headers, cancel: cancel,
 	}
-	s.bar = o.progress(cmd, progress.AtEnd, progress.Options{
+	s.bar = o.progress(cmd, progressbar.AtEnd, progressbar.Options{
 		What: "sending", Total: bytesOf(cmd.InOrStdin(), files), Bytes: true,
 	})
 	defer s.bar.Clear()
@@ -241,7 +241,7 @@ type sender struct {
 	topic   string
 	headers []kgo.RecordHeader
 	cancel  context.CancelCauseFunc
-	bar     *progress.Bar // of the bytes that are durable
+	bar     *progressbar.Bar // of the bytes that are durable
 	sent    int64
 
 	batchBytes int32       // bounds the batches of client

@@ -6,18 +6,18 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/progress"
+	"github.com/chronosdb/chronosdb/cmd/chronos/progressbar"
 )
 
 // progress returns a bar on standard error, or nil where it would stand in the way of the output.
 func (k *kafkaCommand) progress(
-	cmd *cobra.Command, prints progress.Output, o progress.Options,
-) *progress.Bar {
-	if !progress.Fits(progress.KindOf(os.Stdout), progress.KindOf(os.Stderr), prints) {
+	cmd *cobra.Command, prints progressbar.Output, o progressbar.Options,
+) *progressbar.Bar {
+	if !progressbar.Fits(progressbar.KindOf(os.Stdout), progressbar.KindOf(os.Stderr), prints) {
 		return nil
 	}
 	o.Screen, o.Clock = cmd.ErrOrStderr(), k.clock
-	return progress.New(o)
+	return progressbar.New(o)
 }
 
 // bytesOf returns the size of the files, or that of standard input if there are none. It is 0 when

@@ -1,3 +1,0 @@
-// Package progress shows at a terminal how far a long command has come: how much is done, how fast
-// it goes and how long it will still take.
-package progress
