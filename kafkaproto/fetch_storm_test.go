@@ -23,6 +23,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 var stormTopics = []string{"steady", "fleeting"}
@@ -202,7 +203,7 @@ func (s *storm) produce(name string, index int32) {
 		if topic := s.m.Image().Topic(name); topic != nil {
 			if p, err := s.m.Partition(topic.ID, index); err == nil {
 				b := s.batch(name, index, 1+rng.IntN(3), rng.IntN(6000))
-				_, err := p.Append(context.Background(), b, replication.AppendOptions{})
+				_, err := p.Append(context.Background(), b, partition.AppendOptions{})
 				if err != nil && name == "steady" {
 					s.t.Error(err)
 				}

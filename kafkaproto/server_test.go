@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 func joinOf(group string) kmsg.Request {
@@ -189,7 +190,7 @@ func TestGuard(t *testing.T) {
 		t.Errorf("a panic in a pure decoder became %v", err)
 	}
 	// There is no partition behind the pointer, so package replication panics.
-	var broken *replication.Partition
+	var broken *partition.Partition
 	recovered := func() (r any) {
 		defer func() { r = recover() }()
 		_ = guard(func() error { _ = broken.LogEnd(); return nil })

@@ -23,6 +23,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // streaming is a server over real partitions of one topic, "t", whose records are in their segments.
@@ -86,13 +87,13 @@ func (s *streaming) fill(t *testing.T, sizes [][]int) {
 			t.Fatal(err)
 		}
 		for _, size := range values {
-			ack, err := p.Append(context.Background(), oneBatch(t, size), replication.AppendOptions{})
+			ack, err := p.Append(context.Background(), oneBatch(t, size), partition.AppendOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
 			<-ack.Done()
 		}
-		all := replication.FetchRead{MaxBytes: 1 << 30, CurrentEpoch: -1, LastFetchedEpoch: -1}
+		all := partition.FetchRead{MaxBytes: 1 << 30, CurrentEpoch: -1, LastFetchedEpoch: -1}
 		if s.stored[index], _, err = p.Read(nil, all); err != nil {
 			t.Fatal(err)
 		}

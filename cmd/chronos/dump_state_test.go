@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // oneBatch is a stored batch of one record.
@@ -117,7 +118,7 @@ func TestDumpOfADeletedTopic(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := p.Append(t.Context(), oneBatch(t, "kept"), replication.AppendOptions{}); err != nil {
+	if _, err := p.Append(t.Context(), oneBatch(t, "kept"), partition.AppendOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.RunUntilIdle(); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 // asked opens the server's front end, and returns a client of it.
@@ -141,12 +141,12 @@ func TestStaleProducersAreNotTheOperatorsConcern(t *testing.T) {
 		GroupID: "g", Generation: -1, ProducerID: 8, ProducerEpoch: 1,
 		Topics: []groups.CommitTopic{{Topic: "orders", Partitions: []groups.CommitPartition{{Offset: 9}}}},
 	}, func(r groups.CommitResponse) { committed <- r })
-	if r := <-committed; !errors.Is(r.Err, replication.ErrInvalidProducerEpoch) {
+	if r := <-committed; !errors.Is(r.Err, producers.ErrInvalidProducerEpoch) {
 		t.Errorf("a commit of an old epoch gave %+v", r)
 	}
 	ended := make(chan error, 1)
 	s.groups.EndTransaction(0, groups.Marker{ProducerID: 8}, func(err error) { ended <- err })
-	if err := <-ended; !errors.Is(err, replication.ErrInvalidProducerEpoch) {
+	if err := <-ended; !errors.Is(err, producers.ErrInvalidProducerEpoch) {
 		t.Errorf("a marker of an old epoch gave %v", err)
 	}
 	if all := told.FilterLevelExact(zap.WarnLevel).All(); len(all) != before {

@@ -9,6 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 // markers ends transactions in the partitions of this node.
@@ -38,7 +40,7 @@ func (m markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pe
 	if err != nil {
 		return nil, refusedForGood(err)
 	}
-	ack, err := partition.EndTransaction(replication.TxnMarker(end))
+	ack, err := partition.EndTransaction(producers.TxnMarker(end))
 	if err != nil {
 		return nil, refusedForGood(err)
 	}
@@ -47,9 +49,9 @@ func (m markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pe
 
 // refusedForGood marks what repeating the marker cannot change.
 func refusedForGood(err error) error {
-	if errors.Is(err, replication.ErrUnknownPartition) ||
-		errors.Is(err, replication.ErrInvalidProducerEpoch) ||
-		errors.Is(err, replication.ErrTransactionCoordinatorFenced) {
+	if errors.Is(err, partition.ErrUnknownPartition) ||
+		errors.Is(err, producers.ErrInvalidProducerEpoch) ||
+		errors.Is(err, producers.ErrTransactionCoordinatorFenced) {
 		return fmt.Errorf("%w: %w", txn.ErrMarkerRefused, err)
 	}
 	return err

@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 // offsetsLog is a partition of the offsets topic, into which producers commit in transactions.
@@ -28,7 +28,7 @@ func (l offsetsLog) AppendInTransaction(
 	if err != nil {
 		return nil, err
 	}
-	guard, _ := r.Guard.(replication.TxnGuard) // without one, nothing is checked
+	guard, _ := r.Guard.(producers.TxnGuard) // without one, nothing is checked
 	ack, err := p.AppendLocalTxn(b, guard)
 	if err != nil {
 		return nil, staleProducer(err)
@@ -42,7 +42,7 @@ func (l offsetsLog) EndTransaction(m groups.Marker) (coordinator.Pending, error)
 	if err != nil {
 		return nil, err
 	}
-	ack, err := p.EndTransaction(replication.TxnMarker(m))
+	ack, err := p.EndTransaction(producers.TxnMarker(m))
 	if err != nil {
 		return nil, staleProducer(err)
 	}
@@ -51,9 +51,9 @@ func (l offsetsLog) EndTransaction(m groups.Marker) (coordinator.Pending, error)
 
 // staleProducer marks a refusal that is not the server's fault.
 func staleProducer(err error) error {
-	if errors.Is(err, replication.ErrInvalidProducerEpoch) ||
-		errors.Is(err, replication.ErrInvalidTxnState) ||
-		errors.Is(err, replication.ErrTransactionCoordinatorFenced) {
+	if errors.Is(err, producers.ErrInvalidProducerEpoch) ||
+		errors.Is(err, producers.ErrInvalidTxnState) ||
+		errors.Is(err, producers.ErrTransactionCoordinatorFenced) {
 		return fmt.Errorf("%w: %w", coordinator.ErrStaleProducer, err)
 	}
 	return err

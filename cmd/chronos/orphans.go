@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 // orphansWaitMax bounds how long a start waits for the coordinators to load before it looks for
@@ -20,7 +21,7 @@ const orphansWaitMax = time.Minute
 // openTxn is a transaction that is open in a partition.
 type openTxn struct {
 	at txn.TopicPartition
-	replication.ProducerInfo
+	producers.Info
 }
 
 // endOrphans aborts transactions that are open in a partition and that no coordinator would ever

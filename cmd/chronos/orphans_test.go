@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // newStorage opens a server without its front end. The topics of the coordinators have one
@@ -65,9 +66,9 @@ func newStorageTelling(t *testing.T, logger *zap.Logger) *server {
 
 // writeOpen writes a record to a partition of "orders" in a transaction of the producer, without
 // asking the coordinator.
-func (s *server) writeOpen(t *testing.T, index int32, p txn.Producer) *replication.Partition {
+func (s *server) writeOpen(t *testing.T, index int32, p txn.Producer) *partition.Partition {
 	t.Helper()
-	partition, err := s.replicas.Partition(s.replicas.Image().Topic("orders").ID, index)
+	orders, err := s.replicas.Partition(s.replicas.Image().Topic("orders").ID, index)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,12 +78,12 @@ func (s *server) writeOpen(t *testing.T, index int32, p txn.Producer) *replicati
 	if err != nil {
 		t.Fatal(err)
 	}
-	ack, err := partition.Append(t.Context(), b, replication.AppendOptions{Transactional: true})
+	ack, err := orders.Append(t.Context(), b, partition.AppendOptions{Transactional: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	<-ack.Done()
-	return partition
+	return orders
 }
 
 // begin begins a transaction with partition 1 of "orders" in it, as its coordinator knows.

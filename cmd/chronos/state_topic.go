@@ -13,6 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // Kafka's names of the topics that hold groups with their offsets, and transactional ids.
@@ -71,7 +73,7 @@ func (t *stateTopic) open(partition int32) *stateLog {
 }
 
 // find returns a partition of the topic, nil while the topic does not exist.
-func (t *stateTopic) find(index int32) (*replication.Partition, error) {
+func (t *stateTopic) find(index int32) (*partition.Partition, error) {
 	topic := t.replicas.Image().Topic(t.name)
 	if topic == nil {
 		return nil, nil
@@ -83,11 +85,11 @@ func (t *stateTopic) find(index int32) (*replication.Partition, error) {
 type stateLog struct {
 	topic *stateTopic
 	index int32
-	found atomic.Pointer[replication.Partition] // set once the topic exists
+	found atomic.Pointer[partition.Partition] // set once the topic exists
 }
 
 // partition returns the partition, or nil while the topic does not exist.
-func (l *stateLog) partition() (*replication.Partition, error) {
+func (l *stateLog) partition() (*partition.Partition, error) {
 	if p := l.found.Load(); p != nil {
 		return p, nil
 	}
@@ -99,7 +101,7 @@ func (l *stateLog) partition() (*replication.Partition, error) {
 }
 
 // existing is partition for what needs one.
-func (l *stateLog) existing() (*replication.Partition, error) {
+func (l *stateLog) existing() (*partition.Partition, error) {
 	p, err := l.partition()
 	if err == nil && p == nil {
 		err = fmt.Errorf("there is no topic %s", l.topic.name)
@@ -198,7 +200,7 @@ func replayBatch(b batch.Batch, fn func(key, value []byte) error) error {
 }
 
 // pending is a replication ack as package groups sees it.
-type pending struct{ ack *replication.Ack }
+type pending struct{ ack *progress.Ack }
 
 // Done is closed when the records are below the high watermark, or never will be.
 func (p pending) Done() <-chan struct{} { return p.ack.Done() }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 func TestDeleteRecords(t *testing.T) {
@@ -62,8 +63,8 @@ func TestDeleteRecords(t *testing.T) {
 		}
 	}
 	for err, want := range map[error]*kerr.Error{
-		replication.ErrUndeletable: kerr.PolicyViolation, replication.ErrNotSettled: kerr.RequestTimedOut,
-		replication.ErrClosed: kerr.NotLeaderForPartition,
+		partition.ErrUndeletable: kerr.PolicyViolation, partition.ErrNotSettled: kerr.RequestTimedOut,
+		partition.ErrClosed: kerr.NotLeaderForPartition,
 	} {
 		b.replicas.Of("t", 0).Refuse(err)
 		if low, code := send("t", 0, -1); low != -1 || code != want.Code {

@@ -3,7 +3,7 @@ package api
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 // DescribeProducers (key 61): the producers that partitions remember, and which of them have a
@@ -48,7 +48,7 @@ func (s *Service) describeProducers(c *call, r *kmsg.DescribeProducersRequest) (
 
 func (s *Service) producersOf(
 	image Image, name string, index int32,
-) ([]replication.ProducerInfo, error) {
+) ([]producers.Info, error) {
 	topic, err := findNamedTopic(image, name)
 	if err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func (s *Service) producersOf(
 }
 
 func describedProducer(
-	p *replication.ProducerInfo,
+	p *producers.Info,
 ) kmsg.DescribeProducersResponseTopicPartitionActiveProducer {
 	out := kmsg.NewDescribeProducersResponseTopicPartitionActiveProducer()
 	out.ProducerID, out.ProducerEpoch = int64(p.ID), int32(p.Epoch)

@@ -16,7 +16,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
 // What ends a connection.
@@ -79,14 +83,14 @@ type mapping struct {
 var mappings = []mapping{
 	// A coordinator whose log fails is not available, whatever the log says: members of groups take a
 	// storage error for the end. Only what concerns the producer of a transaction is for the client.
-	{replication.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
-	{replication.ErrInvalidTxnState, kerr.InvalidTxnState},
-	{replication.ErrTransactionCoordinatorFenced, kerr.TransactionCoordinatorFenced},
+	{producers.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
+	{producers.ErrInvalidTxnState, kerr.InvalidTxnState},
+	{producers.ErrTransactionCoordinatorFenced, kerr.TransactionCoordinatorFenced},
 	{groups.ErrCoordinatorNotAvailable, kerr.CoordinatorNotAvailable},
 
 	// Then comes what a disk has done: it wraps what is wrong with the batch that lies there, which is
 	// not the client's.
-	{replication.ErrOffline, kerr.KafkaStorageError},
+	{partition.ErrOffline, kerr.KafkaStorageError},
 	{log.ErrCorrupt, kerr.KafkaStorageError},
 	{log.ErrUnreadable, kerr.KafkaStorageError},
 	{log.ErrTruncated, kerr.KafkaStorageError},
@@ -115,31 +119,26 @@ var mappings = []mapping{
 	{journal.ErrNotRecovered, kerr.KafkaStorageError},
 
 	// replication: judging a producer and a reader.
-	{replication.ErrOutOfOrderSequence, kerr.OutOfOrderSequenceNumber},
-	{replication.ErrNoTransactionalID, kerr.TransactionalIDAuthorizationFailed},
-	{replication.ErrInvalidTimestamp, kerr.InvalidTimestamp},
-	{replication.ErrUndeletable, kerr.PolicyViolation},
-	{replication.ErrTooManyPending, kerr.PolicyViolation},
+	{producers.ErrOutOfOrderSequence, kerr.OutOfOrderSequenceNumber},
+	{partition.ErrNoTransactionalID, kerr.TransactionalIDAuthorizationFailed},
+	{validator.ErrInvalidTimestamp, kerr.InvalidTimestamp},
+	{partition.ErrUndeletable, kerr.PolicyViolation},
+	{partition.ErrTooManyPending, kerr.PolicyViolation},
 	{replication.ErrTooManyPartitions, kerr.PolicyViolation},
 	// Clients send the batch again, without asking for metadata first.
-	{replication.ErrMessageIDClaimed, kerr.NotEnoughReplicas},
-	// An operator's orders come another way; a client that sees one sees our mistake.
-	{replication.ErrNotPending, kerr.UnknownServerError},
-	{replication.ErrBadCursor, kerr.UnknownServerError},
-	{replication.ErrBadFilter, kerr.UnknownServerError},
-	{replication.ErrInvalidDue, kerr.UnknownServerError},
-	{replication.ErrNotSettled, kerr.RequestTimedOut},
-	{replication.ErrReleasing, kerr.RequestTimedOut},
-	{replication.ErrKeyless, kerr.InvalidRecord},
-	{replication.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
-	{replication.ErrUnknownPartition, kerr.UnknownTopicOrPartition},
-	{replication.ErrFencedLeaderEpoch, kerr.FencedLeaderEpoch},
-	{replication.ErrUnknownLeaderEpoch, kerr.UnknownLeaderEpoch},
-	{replication.ErrStorage, kerr.KafkaStorageError},
-	{replication.ErrDisagree, kerr.KafkaStorageError},
+	{partition.ErrMessageIDClaimed, kerr.NotEnoughReplicas},
+	{partition.ErrNotSettled, kerr.RequestTimedOut},
+	{partition.ErrReleasing, kerr.RequestTimedOut},
+	{validator.ErrKeyless, kerr.InvalidRecord},
+	{partition.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
+	{partition.ErrUnknownPartition, kerr.UnknownTopicOrPartition},
+	{partition.ErrFencedLeaderEpoch, kerr.FencedLeaderEpoch},
+	{partition.ErrUnknownLeaderEpoch, kerr.UnknownLeaderEpoch},
+	{partition.ErrStorage, kerr.KafkaStorageError},
+	{datadir.ErrDisagree, kerr.KafkaStorageError},
 	// A partition closes when its topic is deleted or the server goes down. The client asks for
 	// metadata again and learns which.
-	{replication.ErrClosed, kerr.NotLeaderForPartition},
+	{partition.ErrClosed, kerr.NotLeaderForPartition},
 
 	// replication/metadata: topics.
 	{metadata.ErrTopicExists, kerr.TopicAlreadyExists},

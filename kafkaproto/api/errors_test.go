@@ -18,7 +18,8 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 // TestEveryErrorHasACode reads the sources of the floors below: each exported sentinel there must
@@ -27,11 +28,13 @@ import (
 func TestEveryErrorHasACode(t *testing.T) {
 	mapped := mappedNames(t)
 	for _, pkg := range []string{
-		"log/batch", "log/journal", "log", "replication", "replication/metadata", "groups", "groups/txn",
+		"log/batch", "log/journal", "log", "groups", "groups/txn",
+		"replication", "replication/datadir", "replication/metadata", "replication/partition",
+		"replication/producers", "replication/validator",
 	} {
 		names := sentinels(t, filepath.Join("..", "..", pkg))
-		if len(names) < 4 {
-			t.Errorf("%s: found only the sentinels %v; the search is broken", pkg, names)
+		if len(names) == 0 {
+			t.Errorf("%s: found no sentinel; the search is broken", pkg)
 		}
 		for _, name := range names {
 			if key := filepath.Base(pkg) + "." + name; !mapped[key] {
@@ -114,16 +117,16 @@ func TestCodes(t *testing.T) {
 	}{
 		{fmt.Errorf("p: %w", record), kerr.InvalidRecord},
 		{fmt.Errorf("p: %w", batch.ErrTooLarge), kerr.MessageTooLarge},
-		{&replication.OfflineError{Partition: "t-0", Err: log.ErrCorrupt}, kerr.KafkaStorageError},
+		{&partition.OfflineError{Partition: "t-0", Err: log.ErrCorrupt}, kerr.KafkaStorageError},
 		{errors.Join(log.ErrOffsetOutOfRange, errors.New("x")), kerr.OffsetOutOfRange},
 		{groups.ErrRebalanceInProgress, kerr.RebalanceInProgress},
 		{fmt.Errorf("%w: x", errUnknownTopicID), kerr.UnknownTopicID},
 		{
-			errors.Join(groups.ErrCoordinatorNotAvailable, &replication.OfflineError{Err: log.ErrCorrupt}),
+			errors.Join(groups.ErrCoordinatorNotAvailable, &partition.OfflineError{Err: log.ErrCorrupt}),
 			kerr.CoordinatorNotAvailable,
 		},
-		{errors.Join(groups.ErrCoordinatorNotAvailable, replication.ErrStorage), kerr.CoordinatorNotAvailable},
-		{errors.Join(groups.ErrCoordinatorNotAvailable, replication.ErrInvalidTxnState), kerr.InvalidTxnState},
+		{errors.Join(groups.ErrCoordinatorNotAvailable, partition.ErrStorage), kerr.CoordinatorNotAvailable},
+		{errors.Join(groups.ErrCoordinatorNotAvailable, producers.ErrInvalidTxnState), kerr.InvalidTxnState},
 		{errors.New("something internal"), kerr.UnknownServerError},
 	} {
 		if got := codeOf(c.err); got != c.want.Code {
@@ -150,8 +153,8 @@ func TestNoPathIsToldToClients(t *testing.T) {
 	for _, cause := range all {
 		named := fmt.Errorf("append to segment %s: %w", path, &fs.PathError{Op: "write", Path: path, Err: cause})
 		for _, err := range []error{
-			named, fmt.Errorf("log %s: %w", path, cause), &replication.OfflineError{Partition: "t-0", Err: named},
-			fmt.Errorf("%w: %w", replication.ErrStorage, named), errors.Join(groups.ErrCoordinatorNotAvailable, named),
+			named, fmt.Errorf("log %s: %w", path, cause), &partition.OfflineError{Partition: "t-0", Err: named},
+			fmt.Errorf("%w: %w", partition.ErrStorage, named), errors.Join(groups.ErrCoordinatorNotAvailable, named),
 		} {
 			if text := *textOf(err); strings.Contains(text, "secret") || !strings.Contains(text, " ") {
 				t.Errorf("%v is told as %q", err, text)
@@ -168,7 +171,7 @@ func TestNoPathIsToldToClients(t *testing.T) {
 	for cause, want := range map[error]string{
 		syscall.ENOSPC: "disk of the server is full", syscall.EMFILE: "no file handle",
 	} {
-		if text := *textOf(fmt.Errorf("%w: %w", replication.ErrStorage, cause)); !strings.Contains(text, want) {
+		if text := *textOf(fmt.Errorf("%w: %w", partition.ErrStorage, cause)); !strings.Contains(text, want) {
 			t.Errorf("%v is told as %q, want %q in it", cause, text, want)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 const (
@@ -89,7 +89,7 @@ func (s *Service) fetch(c *call, r *kmsg.FetchRequest) (Reply, error) {
 			p := &t.Partitions[j]
 			f.partitions = append(f.partitions, fetchPartition{
 				index: p.Partition,
-				read: replication.FetchRead{
+				read: partition.FetchRead{
 					From:             batch.Offset(p.FetchOffset),
 					MaxBytes:         int(max(p.PartitionMaxBytes, 0)),
 					CurrentEpoch:     batch.LeaderEpoch(p.CurrentLeaderEpoch),
@@ -131,7 +131,7 @@ type fetchTopic struct {
 
 type fetchPartition struct {
 	index int32
-	read  replication.FetchRead
+	read  partition.FetchRead
 	// found is the partition at the last look, or nil; above is the offset that its high
 	// watermark must pass before another look can show more, noOffset if none will.
 	found Partition

@@ -3,8 +3,8 @@ package api
 import (
 	"slices"
 
-	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // fetchContext is what a fetch is with regard to sessions.
@@ -59,7 +59,7 @@ func (f *fetchReply) resume(w *Waiter) error {
 	if !f.isMemorable() {
 		return f.endSession(s)
 	}
-	f.eachAsked(func(key sessionKey, read replication.FetchRead) { s.setLocked(key, read) })
+	f.eachAsked(func(key sessionKey, read partition.FetchRead) { s.setLocked(key, read) })
 	for _, key := range c.forgotten {
 		s.forgetLocked(key)
 	}
@@ -86,7 +86,7 @@ func (f *fetchReply) endSession(s *fetchSession) error {
 }
 
 // eachAsked passes on what the request names.
-func (f *fetchReply) eachAsked(fn func(key sessionKey, read replication.FetchRead)) {
+func (f *fetchReply) eachAsked(fn func(key sessionKey, read partition.FetchRead)) {
 	next := 0
 	for i := range f.topics {
 		t := &f.topics[i]
@@ -136,7 +136,7 @@ func (f *fetchReply) leave() (id int32, err error) {
 		now := f.s.o.Clock.Now()
 		s := f.s.sessions.create(f.version >= fetchTopicIDs, len(f.partitions), now,
 			func(s *fetchSession) {
-				f.eachAsked(func(key sessionKey, read replication.FetchRead) { s.setLocked(key, read) })
+				f.eachAsked(func(key sessionKey, read partition.FetchRead) { s.setLocked(key, read) })
 				f.eachOutcome(s.toldLocked)
 			})
 		if s != nil {

@@ -3,7 +3,7 @@ package api
 import (
 	"encoding/binary"
 
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // The encoder of Fetch responses. kmsg's needs all records in memory of their own before it copies
@@ -56,7 +56,7 @@ type fetchedPartition struct {
 	preferred int32 // read replica, -1 for none
 	diverging *epochOffset
 	leader    *leaderEpoch
-	extent    *replication.Extent // its records, if they are not read yet
+	extent    *partition.Extent // its records, if they are not read yet
 }
 
 // fetchEncoder appends a response of one version to dst.

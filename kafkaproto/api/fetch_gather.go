@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // gathering is one look at all partitions of a fetch: it encodes a whole response.
@@ -90,7 +90,7 @@ func (g *gathering) partition(
 	out := fetchedPartition{
 		index: p.index, highWatermark: -1, lastStable: -1, logStart: -1, preferred: -1,
 	}
-	var state replication.FetchState
+	var state partition.FetchState
 	if err == nil {
 		state, err = g.read(p, topic)
 	}
@@ -157,7 +157,7 @@ func (g *gathering) refuse(
 // read appends a partition's records to the response.
 func (g *gathering) read(
 	p *fetchPartition, topic *metadata.Topic,
-) (state replication.FetchState, err error) {
+) (state partition.FetchState, err error) {
 	if g.f.follower {
 		return state, fmt.Errorf("%w: there are no followers", errNotLeader)
 	}
@@ -210,7 +210,7 @@ func (g *gathering) read(
 // room reserves memory for a partition's records and makes room in the buffer: all that is asked,
 // or as much as is free. Without memory a later partition gets nothing this time; the first one
 // waits for a piece. Who reads a long log gets about as much each time, so that much is expected.
-func (g *gathering) room(r *replication.FetchRead, expected int) reservation {
+func (g *gathering) room(r *partition.FetchRead, expected int) reservation {
 	// A peer has to take answers before it gets larger ones: hundreds that come at once, ask for all
 	// that they may, and do not read would cost everybody the time to make it.
 	most := g.w.grant() - g.bytes
@@ -253,8 +253,8 @@ func (g *gathering) room(r *replication.FetchRead, expected int) reservation {
 
 // readReal reads until there is a batch with records, or nothing more, and notes what it found.
 func (g *gathering) readReal(
-	p *fetchPartition, r replication.FetchRead,
-) (state replication.FetchState, err error) {
+	p *fetchPartition, r partition.FetchRead,
+) (state partition.FetchState, err error) {
 	before := len(g.e.dst)
 	for range emptyRunsMax {
 		g.e.dst, state, err = p.found.Read(g.e.dst, r)

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // Fetch sessions (KIP-227): the server remembers which partitions a consumer asks for, so that a
@@ -33,7 +33,7 @@ type sessionKey struct {
 // told last.
 type sessionPartition struct {
 	key  sessionKey
-	read replication.FetchRead
+	read partition.FetchRead
 	told toldPartition
 }
 
@@ -80,7 +80,7 @@ func nextSessionEpoch(epoch int32) int32 {
 }
 
 // setLocked adds a partition, or changes what is asked of it.
-func (s *fetchSession) setLocked(key sessionKey, read replication.FetchRead) {
+func (s *fetchSession) setLocked(key sessionKey, read partition.FetchRead) {
 	if at := s.mu.byKey[key]; at != nil {
 		partitionAt(at).read = read
 		return

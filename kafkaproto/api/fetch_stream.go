@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 const (
@@ -22,7 +22,7 @@ var ErrUnfinished = errors.New("answer to Fetch cannot be finished")
 // gap is a place in an answer where records belong that are not read yet.
 type gap struct {
 	at      int // in the buffer of answers
-	records *replication.Extent
+	records *partition.Extent
 }
 
 // gaps are those of one answer, in order. Who has them calls release.
@@ -99,7 +99,7 @@ func (s *stream) add(p []byte) error {
 }
 
 // fill appends all of an extent.
-func (s *stream) fill(records *replication.Extent) (err error) {
+func (s *stream) fill(records *partition.Extent) (err error) {
 	for records.Bytes() > 0 {
 		if len(s.part) > joinBytesMax {
 			if err := s.flush(); err != nil {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // fetchAt asks for partitions of topic "t" from the given offsets on.
@@ -92,7 +92,7 @@ func TestFetchStates(t *testing.T) {
 	if p := b.fetched(committed)[0]; p.AbortedTransactions == nil || len(p.AbortedTransactions) != 0 {
 		t.Errorf("read_committed: aborted transactions are %v, want an empty list", p.AbortedTransactions)
 	}
-	part.SetTransactions(10, replication.AbortedTxn{ProducerID: 7, First: 5})
+	part.SetTransactions(10, partition.AbortedTxn{ProducerID: 7, First: 5})
 	p := b.fetched(committed)[0]
 	if len(spans(t, p.RecordBatches)) != 2 || p.HighWatermark != 15 || p.LastStableOffset != 10 ||
 		len(p.AbortedTransactions) != 1 || p.AbortedTransactions[0].ProducerID != 7 ||

@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // Special timestamps of ListOffsets, and the versions that brought them.
@@ -54,7 +54,7 @@ func (s *Service) listOffsets(c *call, r *kmsg.ListOffsetsRequest) (Reply, error
 				if asked[askedPartition{t.Topic, p.Partition}] > 1 {
 					err = fmt.Errorf("%w: partition %d is asked twice", errInvalidRequest, p.Partition)
 				}
-				found := replication.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}
+				found := partition.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}
 				if err == nil {
 					found, err = s.listOffset(r, topic, p)
 				}
@@ -113,8 +113,8 @@ func checkTimestamp(version int16, ts int64) error {
 
 func (s *Service) listOffset(
 	r *kmsg.ListOffsetsRequest, topic *metadata.Topic, p *kmsg.ListOffsetsRequestTopicPartition,
-) (replication.FoundOffset, error) {
-	nothing := replication.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}
+) (partition.FoundOffset, error) {
+	nothing := partition.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}
 	if err := checkTimestamp(r.Version, p.Timestamp); err != nil {
 		return nothing, err
 	}

@@ -19,6 +19,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 const (
@@ -132,7 +134,7 @@ func (k markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pe
 	if err != nil {
 		return nil, txn.ErrMarkerRefused
 	}
-	ack, err := partition.EndTransaction(replication.TxnMarker{
+	ack, err := partition.EndTransaction(producers.TxnMarker{
 		ProducerID: marker.Producer.ID, ProducerEpoch: marker.Producer.Epoch,
 		CoordinatorEpoch: marker.CoordinatorEpoch, Commit: marker.Commit, RaisesEpoch: marker.RaisesEpoch,
 	})
@@ -143,7 +145,7 @@ func (k markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pe
 }
 
 // written is a marker on its way.
-type written struct{ *replication.Ack }
+type written struct{ *progress.Ack }
 
 func (w written) Err() error {
 	_, err := w.Result()

@@ -4,8 +4,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups"
-	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // First versions in which something changed for offsets.
@@ -111,10 +111,9 @@ func (m *commit) addPartition(p groups.CommitPartition, code *int16) {
 type outcomes []*int16
 
 // expect adds the place of one partition, or fills it at once if the topic has no such partition.
-func (o *outcomes) expect(c *call, topic *metadata.Topic, partition int32, code *int16) bool {
-	if partition < 0 || int(partition) >= len(topic.Partitions) {
-		*code = c.codeOf(replication.ErrUnknownPartition,
-			aboutPartition(topic.Name, topic.ID, partition))
+func (o *outcomes) expect(c *call, topic *metadata.Topic, index int32, code *int16) bool {
+	if index < 0 || int(index) >= len(topic.Partitions) {
+		*code = c.codeOf(partition.ErrUnknownPartition, aboutPartition(topic.Name, topic.ID, index))
 		return false
 	}
 	*o = append(*o, code)

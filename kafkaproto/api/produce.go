@@ -13,8 +13,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
 // Produce (key 0): append one batch to each of some partitions.
@@ -62,7 +63,7 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 		}
 		for j := range t.Partitions {
 			ack, err := Ack(nil), topicErr
-			o := replication.AppendOptions{
+			o := partition.AppendOptions{
 				Origin: c.session.origin, AllReplicas: r.Acks == acksAll,
 				Transactional: r.TransactionID != nil, EpochPerTxn: c.Version >= produceAdds,
 			}
@@ -160,7 +161,7 @@ const (
 
 func (s *Service) append(
 	c *call, topic *metadata.Topic, p *kmsg.ProduceRequestTopicPartition,
-	o replication.AppendOptions,
+	o partition.AppendOptions,
 ) (Ack, error) {
 	if len(p.Records) == 0 {
 		return nil, fmt.Errorf("%w: a partition without a batch", errInvalidRecord)
@@ -254,7 +255,7 @@ func (p *produceReply) addRecordErrors(out *kmsg.ProduceResponseTopicPartition, 
 	if errors.As(err, &record) && out.ErrorCode == kerr.InvalidRecord.Code {
 		add(record.Index, record.Err.Error())
 	}
-	var keyless *replication.KeylessError
+	var keyless *validator.KeylessError
 	if errors.As(err, &keyless) {
 		for _, index := range keyless.Records {
 			add(index, keyless.Sentence())

@@ -15,6 +15,9 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
 func produce(version int16, id [16]byte, raw []byte) *kmsg.ProduceRequest {
@@ -130,11 +133,11 @@ func TestProduceToWrongPlaces(t *testing.T) {
 		err  error
 		want *kerr.Error
 	}{
-		{replication.ErrOutOfOrderSequence, kerr.OutOfOrderSequenceNumber},
-		{replication.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
-		{replication.ErrInvalidTimestamp, kerr.InvalidTimestamp},
-		{replication.ErrStorage, kerr.KafkaStorageError},
-		{replication.ErrClosed, kerr.NotLeaderForPartition},
+		{producers.ErrOutOfOrderSequence, kerr.OutOfOrderSequenceNumber},
+		{producers.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
+		{validator.ErrInvalidTimestamp, kerr.InvalidTimestamp},
+		{partition.ErrStorage, kerr.KafkaStorageError},
+		{partition.ErrClosed, kerr.NotLeaderForPartition},
 		{errors.New("boom"), kerr.UnknownServerError},
 	} {
 		part.Refuse(fmt.Errorf("wrapped: %w", c.err))
@@ -158,14 +161,14 @@ func TestProduceNamesTheLeader(t *testing.T) {
 		id := b.topic("t", 1)
 		part := b.replicas.Of("t", 0)
 		if !taken {
-			part.Refuse(replication.ErrClosed)
+			part.Refuse(partition.ErrClosed)
 		}
 		r := produce(13, id, records(t, 1, 10, batch.None))
 		answer, err := b.start(r)
 		if err != nil {
 			t.Fatal(err)
 		}
-		part.Abandon(replication.ErrClosed)
+		part.Abandon(partition.ErrClosed)
 		out := b.finish(r, answer).(*kmsg.ProduceResponse)
 		p := out.Topics[0].Partitions[0]
 		if p.ErrorCode != kerr.NotLeaderForPartition.Code || p.BaseOffset != -1 {

@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 // First versions of Produce in which something changed for transactions.
@@ -25,14 +25,14 @@ type joining struct {
 	unknown  []txn.TopicPartition // partitions that do not know of the transaction yet
 	// guards are for the partitions of the request, in its order, if the producer's epoch does not
 	// tell its transactions apart.
-	guards []replication.TxnGuard
+	guards []producers.TxnGuard
 }
 
 // join makes sure that the partitions of a request with a transactional id are in the transaction,
 // and returns their guards. One question to the coordinator covers them all.
 func (s *Service) join(
 	c *call, image Image, r *kmsg.ProduceRequest,
-) ([]replication.TxnGuard, error) {
+) ([]producers.TxnGuard, error) {
 	if r.TransactionID == nil {
 		return nil, nil
 	}
@@ -45,7 +45,7 @@ func (s *Service) join(
 			if err == nil { // what is wrong is told when the batch is appended
 				partition, _ = s.o.Replicas.Partition(topic.ID, t.Partitions[k].Partition)
 			}
-			guard := replication.TxnGuard{}
+			guard := producers.TxnGuard{}
 			if partition != nil && c.Version < produceAdds {
 				guard = partition.GuardTransaction()
 			}

@@ -16,8 +16,10 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/journal"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
 // loudness says how loud a Kafka code is in the server's log.
@@ -164,7 +166,7 @@ var describeKeys = []int16{describeGroupsKey, describeConsumersKey}
 // passing are causes that are gone when the client asks again, whatever code it gets for them.
 var passing = []error{
 	txn.ErrConcurrentTransactions, groups.ErrCoordinatorLoading, groups.ErrCoordinatorNotAvailable,
-	replication.ErrMessageIDClaimed, context.Canceled,
+	partition.ErrMessageIDClaimed, context.Canceled,
 }
 
 // ofFiles are errors whose texts name files of the server, for whoever runs it. So does all that
@@ -176,7 +178,7 @@ var ofFiles = []error{
 	journal.ErrClosed, journal.ErrFailed, journal.ErrNoSpace, journal.ErrFull, journal.ErrTooLarge,
 	journal.ErrCorrupt, journal.ErrNotRecovered,
 	metadata.ErrCorruptCommand, metadata.ErrCorruptSnapshot,
-	replication.ErrOffline, replication.ErrStorage, replication.ErrDisagree,
+	partition.ErrOffline, partition.ErrStorage, datadir.ErrDisagree,
 }
 
 func namesFiles(err error) bool {
@@ -189,7 +191,7 @@ func namesFiles(err error) bool {
 // withoutFiles says to a client what is wrong with the server's files, and no more: where they are
 // is no client's business. The line in the log has all of it.
 func withoutFiles(err error, e *kerr.Error) string {
-	var offline *replication.OfflineError
+	var offline *partition.OfflineError
 	switch {
 	case errors.As(err, &offline):
 		return "partition " + offline.Partition + " is offline; the server's log says why"
@@ -314,7 +316,7 @@ func recordOf(err error) int {
 	if errors.As(err, &record) {
 		return record.Index
 	}
-	var keyless *replication.KeylessError
+	var keyless *validator.KeylessError
 	if errors.As(err, &keyless) && len(keyless.Records) > 0 {
 		return keyless.Records[0]
 	}

@@ -8,13 +8,16 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // Origin is the producer without an id that a connection is.
-type Origin = replication.Origin
+type Origin = partition.Origin
 
 // NewOrigin returns the origin of a new connection.
-func NewOrigin() *Origin { return replication.NewOrigin() }
+func NewOrigin() *Origin { return partition.NewOrigin() }
 
 // Replicas is the node's topics and partitions: what this package needs of a replication.Manager.
 type Replicas interface {
@@ -72,18 +75,18 @@ type Image interface {
 	Quotas() map[metadata.QuotaOwner]metadata.Quotas
 }
 
-// Partition is what this package needs of a replication.Partition.
+// Partition is what this package needs of a partition.Partition.
 type Partition interface {
 	// Append takes one batch; the frame it lies in may be used again when it returns.
-	Append(ctx context.Context, raw batch.Batch, o replication.AppendOptions) (Ack, error)
+	Append(ctx context.Context, raw batch.Batch, o partition.AppendOptions) (Ack, error)
 	// InTransaction says whether the producer has a transaction open here in this epoch.
 	InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) bool
 	// Producers returns the producers that the partition remembers, by id.
-	Producers() []replication.ProducerInfo
+	Producers() []producers.Info
 	// GuardTransaction returns a guard for AppendOptions.
-	GuardTransaction() replication.TxnGuard
+	GuardTransaction() producers.TxnGuard
 	// Read appends whole batches to dst.
-	Read(dst []byte, r replication.FetchRead) ([]byte, replication.FetchState, error)
+	Read(dst []byte, r partition.FetchRead) ([]byte, partition.FetchState, error)
 	// Served counts what an answer holds of the partition.
 	Served(bytes, records int)
 	// Watch tells w of the bytes above the offset that can be read from now on, and wakes it at
@@ -99,20 +102,20 @@ type Partition interface {
 	// CheckEpoch compares the leader epoch that a client knows; -1 is not compared.
 	CheckEpoch(current batch.LeaderEpoch) error
 	// OffsetForTime answers ListOffsets: -1, -2, -3, or a time in Unix milliseconds.
-	OffsetForTime(ts int64, readCommitted bool) (replication.FoundOffset, error)
+	OffsetForTime(ts int64, readCommitted bool) (partition.FoundOffset, error)
 	// EpochEnd answers OffsetForLeaderEpoch.
 	EpochEnd(e batch.LeaderEpoch) (batch.LeaderEpoch, batch.Offset)
 }
 
-// Ack is the promise of a produce answer: a replication.Ack.
+// Ack is the promise of a produce answer: a progress.Ack.
 type Ack interface {
 	Done() <-chan struct{}
 	// IsDone reports whether Done is closed, and makes no channel for it.
 	IsDone() bool
-	Result() (replication.AppendResult, error)
+	Result() (progress.AppendResult, error)
 }
 
-// Watcher tells that watched high watermarks have passed enough bytes: a replication.Watcher.
+// Watcher tells that watched high watermarks have passed enough bytes: a progress.Watcher.
 type Watcher interface {
 	// Need says how many more bytes are to come before the watcher is woken; called before Watch.
 	Need(bytes int64)
@@ -159,16 +162,16 @@ func (m manager) Partition(id metadata.TopicID, index int32) (Partition, error) 
 
 func (m manager) NewWatcher(committed bool) Watcher {
 	if committed {
-		return replication.NewCommittedWatcher()
+		return progress.NewCommittedWatcher()
 	}
-	return replication.NewWatcher()
+	return progress.NewWatcher()
 }
 
-// narrowed is a replication.Partition as a Partition.
-type narrowed struct{ *replication.Partition }
+// narrowed is a partition.Partition as a Partition.
+type narrowed struct{ *partition.Partition }
 
 func (p narrowed) Append(
-	ctx context.Context, raw batch.Batch, o replication.AppendOptions,
+	ctx context.Context, raw batch.Batch, o partition.AppendOptions,
 ) (Ack, error) {
 	a, err := p.Partition.Append(ctx, raw, o)
 	if err != nil {
@@ -179,13 +182,13 @@ func (p narrowed) Append(
 
 // Watch accepts what NewWatcher made, as its doc says.
 func (p narrowed) Watch(w Watcher, above batch.Offset) {
-	if own, ok := w.(*replication.Watcher); ok {
+	if own, ok := w.(*progress.Watcher); ok {
 		p.Partition.Watch(own, above)
 	}
 }
 
 func (p narrowed) Unwatch(w Watcher) {
-	if own, ok := w.(*replication.Watcher); ok {
+	if own, ok := w.(*progress.Watcher); ok {
 		p.Partition.Unwatch(own)
 	}
 }

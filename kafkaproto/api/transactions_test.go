@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 var producer = txn.Producer{ID: 5, Epoch: 3}
@@ -281,7 +281,7 @@ func TestProduceOutsideOfTransaction(t *testing.T) {
 		}
 	}
 	b.txns.Fail(nil)
-	b.replicas.Of("t", 0).Refuse(replication.ErrInvalidTxnState)
+	b.replicas.Of("t", 0).Refuse(producers.ErrInvalidTxnState)
 	if codes := b.produceTxn(11, id, raw); codes[0] != kerr.InvalidTxnState.Code {
 		t.Errorf("behind the marker: code %d", codes[0])
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 func TestWriteTxnMarkers(t *testing.T) {
@@ -60,9 +61,9 @@ func TestWriteTxnMarkers(t *testing.T) {
 		err  error
 		want *kerr.Error
 	}{
-		{replication.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
-		{replication.ErrTransactionCoordinatorFenced, kerr.TransactionCoordinatorFenced},
-		{errors.Join(groups.ErrCoordinatorNotAvailable, replication.ErrInvalidProducerEpoch), kerr.InvalidProducerEpoch},
+		{producers.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
+		{producers.ErrTransactionCoordinatorFenced, kerr.TransactionCoordinatorFenced},
+		{errors.Join(groups.ErrCoordinatorNotAvailable, producers.ErrInvalidProducerEpoch), kerr.InvalidProducerEpoch},
 		{groups.ErrCoordinatorLoading, kerr.NotLeaderForPartition},
 		{groups.ErrCoordinatorNotAvailable, kerr.NotLeaderForPartition},
 	} {

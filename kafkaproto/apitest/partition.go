@@ -11,8 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // epoch is every partition's leader epoch.
@@ -33,7 +35,7 @@ type Partition struct {
 		refuse   error // what the next appends get
 		offline  error
 		reads    int
-		aborted  []replication.AbortedTxn
+		aborted  []partition.AbortedTxn
 		open     batch.Offset // where an open transaction begins, or 0
 		onAppend func(raw batch.Batch)
 		onRead   func()
@@ -50,7 +52,7 @@ func newPartition(auto bool, config metadata.TopicConfig) *Partition {
 type ack struct {
 	done   chan struct{}
 	need   batch.Offset
-	result replication.AppendResult
+	result progress.AppendResult
 	err    error
 }
 
@@ -65,7 +67,7 @@ func (a *ack) IsDone() bool {
 	}
 }
 
-func (a *ack) Result() (replication.AppendResult, error) { return a.result, a.err }
+func (a *ack) Result() (progress.AppendResult, error) { return a.result, a.err }
 
 // watcher waits for high watermarks.
 type watcher struct {
@@ -104,7 +106,7 @@ func (p *Partition) offlineError() error {
 	if p.mu.offline == nil {
 		return nil
 	}
-	return &replication.OfflineError{Partition: "test", Err: p.mu.offline}
+	return &partition.OfflineError{Partition: "test", Err: p.mu.offline}
 }
 
 // OnAppend is called with each appended batch, before it is.
@@ -129,7 +131,7 @@ func (p *Partition) SetStart(o batch.Offset) {
 }
 
 // SetTransactions says where the one that is open begins, 0 if none is, and which were aborted.
-func (p *Partition) SetTransactions(open batch.Offset, aborted ...replication.AbortedTxn) {
+func (p *Partition) SetTransactions(open batch.Offset, aborted ...partition.AbortedTxn) {
 	p.mu.Lock()
 	p.mu.open, p.mu.aborted = open, aborted
 	p.mu.Unlock()
@@ -175,7 +177,7 @@ func (p *Partition) appendLocked(b batch.Batch) *ack {
 	b.SetBaseOffset(p.mu.end)
 	b.SetLeaderEpoch(epoch)
 	a := &ack{done: make(chan struct{})}
-	a.result = replication.AppendResult{BaseOffset: p.mu.end, LogAppendTime: -1, LogStart: p.mu.start}
+	a.result = progress.AppendResult{BaseOffset: p.mu.end, LogAppendTime: -1, LogStart: p.mu.start}
 	p.mu.batches = append(p.mu.batches, b)
 	p.mu.end = b.LastOffset() + 1
 	a.need = p.mu.end
@@ -185,7 +187,7 @@ func (p *Partition) appendLocked(b batch.Batch) *ack {
 
 // Append implements api.Partition.
 func (p *Partition) Append(
-	_ context.Context, raw batch.Batch, _ replication.AppendOptions,
+	_ context.Context, raw batch.Batch, _ partition.AppendOptions,
 ) (api.Ack, error) {
 	if err := batch.CheckFromClient(raw, int(p.config.MaxMessageBytes)); err != nil {
 		return nil, err
@@ -216,11 +218,11 @@ func (p *Partition) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch
 
 // Producers implements api.Partition: each batch has a producer of its own, last active at the time
 // of its offset, which has a transaction open if the batch is transactional.
-func (p *Partition) Producers() (all []replication.ProducerInfo) {
+func (p *Partition) Producers() (all []producers.Info) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, b := range p.mu.batches {
-		one := replication.ProducerInfo{
+		one := producers.Info{
 			ID: b.ProducerID(), Epoch: b.ProducerEpoch(), LastSequence: b.LastSequence(),
 			LastMs: clock.UnixMs(b.BaseOffset()), CoordinatorEpoch: -1, TxnFirst: batch.NoOffset,
 		}
@@ -233,7 +235,7 @@ func (p *Partition) Producers() (all []replication.ProducerInfo) {
 }
 
 // GuardTransaction implements api.Partition: there are no markers to guard against.
-func (p *Partition) GuardTransaction() replication.TxnGuard { return replication.TxnGuard{} }
+func (p *Partition) GuardTransaction() producers.TxnGuard { return producers.TxnGuard{} }
 
 // Commit makes everything durable.
 func (p *Partition) Commit() {
@@ -274,8 +276,8 @@ func (p *Partition) commitLocked() {
 
 // Read implements api.Partition.
 func (p *Partition) Read(
-	dst []byte, r replication.FetchRead,
-) ([]byte, replication.FetchState, error) {
+	dst []byte, r partition.FetchRead,
+) ([]byte, partition.FetchState, error) {
 	p.mu.Lock()
 	before := p.mu.onRead
 	p.mu.onRead = nil
@@ -286,7 +288,7 @@ func (p *Partition) Read(
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.reads++
-	state := replication.FetchState{
+	state := partition.FetchState{
 		HighWatermark: p.mu.hw, LastStable: p.stableLocked(), LogStart: p.mu.start, LeaderEpoch: epoch,
 	}
 	bound := state.HighWatermark
@@ -297,7 +299,7 @@ func (p *Partition) Read(
 		return dst, state, err
 	}
 	if r.LastFetchedEpoch >= 0 && r.LastFetchedEpoch < epoch {
-		state.Diverging = &replication.EpochEnd{Epoch: r.LastFetchedEpoch, End: 1}
+		state.Diverging = &partition.EpochEnd{Epoch: r.LastFetchedEpoch, End: 1}
 		return dst, state, nil
 	}
 	if r.From < p.mu.start || r.From > p.mu.end {
@@ -351,7 +353,7 @@ func (p *Partition) DeleteRecords(
 ) (batch.Offset, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if before == replication.BeforeHighWatermark {
+	if before == partition.BeforeHighWatermark {
 		before = p.mu.hw
 	}
 	if before < 0 || before > p.mu.hw {
@@ -384,28 +386,28 @@ func (p *Partition) CheckEpoch(current batch.LeaderEpoch) error {
 	case current < 0 || current == epoch:
 		return nil
 	case current < epoch:
-		return replication.ErrFencedLeaderEpoch
+		return partition.ErrFencedLeaderEpoch
 	default:
-		return replication.ErrUnknownLeaderEpoch
+		return partition.ErrUnknownLeaderEpoch
 	}
 }
 
 // OffsetForTime implements api.Partition: a record's time is a thousand times its offset.
-func (p *Partition) OffsetForTime(ts int64, _ bool) (replication.FoundOffset, error) {
+func (p *Partition) OffsetForTime(ts int64, _ bool) (partition.FoundOffset, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch ts {
-	case replication.LatestTimestamp:
-		return replication.FoundOffset{Offset: p.mu.hw, Timestamp: -1, Epoch: epoch}, nil
-	case replication.EarliestTimestamp:
-		return replication.FoundOffset{Offset: p.mu.start, Timestamp: -1, Epoch: epoch}, nil
-	case replication.MaxTimestamp:
+	case partition.LatestTimestamp:
+		return partition.FoundOffset{Offset: p.mu.hw, Timestamp: -1, Epoch: epoch}, nil
+	case partition.EarliestTimestamp:
+		return partition.FoundOffset{Offset: p.mu.start, Timestamp: -1, Epoch: epoch}, nil
+	case partition.MaxTimestamp:
 		ts = int64(p.mu.hw-1) * 1000
 	}
 	if o := batch.Offset((ts + 999) / 1000); o < p.mu.hw {
-		return replication.FoundOffset{Offset: o, Timestamp: batch.UnixMs(o * 1000), Epoch: epoch}, nil
+		return partition.FoundOffset{Offset: o, Timestamp: batch.UnixMs(o * 1000), Epoch: epoch}, nil
 	}
-	return replication.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}, nil
+	return partition.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}, nil
 }
 
 // EpochEnd implements api.Partition.

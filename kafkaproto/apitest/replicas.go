@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/invariant"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // Node is this node's id.
@@ -370,7 +371,7 @@ func (r *Replicas) find(id metadata.TopicID, index int32) (*Partition, error) {
 	defer r.mu.Unlock()
 	parts := r.mu.parts[id]
 	if index < 0 || int(index) >= len(parts) {
-		return nil, fmt.Errorf("%w: %d", replication.ErrUnknownPartition, index)
+		return nil, fmt.Errorf("%w: %d", partition.ErrUnknownPartition, index)
 	}
 	return parts[index], nil
 }

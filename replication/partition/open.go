@@ -124,11 +124,7 @@ func (p *Partition) beginReplay(empty bool) (*producers.Replay, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read producer snapshot in %s: %w", p.dir, err)
 	}
-	r, err := producers.ResumeReplay(data)
-	if errors.Is(err, producers.ErrNoSnapshot) {
-		return producers.NewReplay(), nil
-	}
-	return r, err
+	return producers.ResumeReplay(data), nil
 }
 
 // openLog opens one of the two logs, feeds the window, and makes everything that was recovered

@@ -28,13 +28,14 @@ type Replay struct {
 // NewReplay begins without a snapshot.
 func NewReplay() *Replay { return replayFrom(newWindow(), emptyPoint()) }
 
-// ResumeReplay begins with a snapshot. The error is ErrNoSnapshot if the bytes are none.
-func ResumeReplay(snapshot []byte) (*Replay, error) {
+// ResumeReplay begins with a snapshot, or without one if the bytes are none: it is derived from the
+// logs, so damage to it costs a longer replay and nothing more.
+func ResumeReplay(snapshot []byte) *Replay {
 	w, at, err := decodeSnapshot(snapshot)
 	if err != nil {
-		return nil, err
+		return NewReplay()
 	}
-	return replayFrom(w, at), nil
+	return replayFrom(w, at)
 }
 
 func replayFrom(w *Window, at Point) *Replay {

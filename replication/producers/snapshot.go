@@ -35,8 +35,8 @@ const (
 	producerEntryParted = 1 << 1 // flag beside the log's kind; only while its transaction is open
 )
 
-// ErrNoSnapshot means that there is no usable snapshot: the window is rebuilt from the whole logs.
-var ErrNoSnapshot = errors.New("no usable producer snapshot")
+// errNoSnapshot means that there is no usable snapshot: the window is rebuilt from the whole logs.
+var errNoSnapshot = errors.New("no usable producer snapshot")
 
 // Point names what a snapshot of the window holds.
 type Point struct {
@@ -187,12 +187,11 @@ func decodeTxn(p []byte) (t txnState) {
 	return t
 }
 
-// decodeSnapshot reads what EncodeSnapshot wrote. Anything else is ErrNoSnapshot: the snapshot is
-// derived from the logs, so damage to it costs a longer start and nothing more.
+// decodeSnapshot reads what EncodeSnapshot wrote. Anything else is errNoSnapshot.
 func decodeSnapshot(p []byte) (*Window, Point, error) {
 	at := emptyPoint()
 	bad := func(why string) (*Window, Point, error) {
-		return nil, at, fmt.Errorf("%w: %s", ErrNoSnapshot, why)
+		return nil, at, fmt.Errorf("%w: %s", errNoSnapshot, why)
 	}
 	be := binary.BigEndian
 	if len(p) < producerHeaderBytes+producerTrailerBytes || string(p[:4]) != producerMagic {

@@ -245,7 +245,7 @@ func FuzzDecodeProducers(f *testing.F) {
 	f.Fuzz(func(t *testing.T, p []byte) {
 		got, at, err := decodeSnapshot(p)
 		if err != nil {
-			if !errors.Is(err, ErrNoSnapshot) {
+			if !errors.Is(err, errNoSnapshot) {
 				t.Fatalf("error %v is not errNoSnapshot", err)
 			}
 			return

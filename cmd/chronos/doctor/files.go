@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/process"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/inspect"
 )
 
 // foundFilesMax bounds the damaged files that are named. chronos log verify names all.
@@ -32,7 +32,7 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 	if output.IsTerminal(os.Stderr) {
 		bar.Screen = os.Stderr
 	}
-	_, err := replication.Verify(ctx, replication.VerifyOptions{
+	_, err := inspect.Verify(ctx, inspect.VerifyOptions{
 		FS: vfs.OS(), DataDir: dataDir, Parallel: runtime.GOMAXPROCS(0),
 		OnTotal: bar.Total, OnBytes: bar.Read,
 		OnFinding: func(f log.Finding) {

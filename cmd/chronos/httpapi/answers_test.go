@@ -9,7 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 var errFailed = errors.New("the disk is on fire")
@@ -52,8 +52,8 @@ func TestNoPathIsTold(t *testing.T) {
 	for _, cause := range []error{syscall.ENOSPC, syscall.EIO, log.ErrCorrupt, log.ErrClosed} {
 		named := fmt.Errorf("append to segment %s: %w", path, cause)
 		for _, err := range []error{
-			named, fmt.Errorf("%w: %w", replication.ErrStorage, named), fmt.Errorf("%w: %w", replication.ErrClosed, named),
-			&replication.OfflineError{Partition: "orders-0", Err: named},
+			named, fmt.Errorf("%w: %w", partition.ErrStorage, named), fmt.Errorf("%w: %w", partition.ErrClosed, named),
+			&partition.OfflineError{Partition: "orders-0", Err: named},
 		} {
 			x := newNode(t, 3, false)
 			x.schedules.FailAfter(0, err)

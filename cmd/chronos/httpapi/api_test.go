@@ -13,7 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -55,7 +56,7 @@ func TestListFiltersAndPages(t *testing.T) {
 
 func TestGetShowsBytesAsTheyAre(t *testing.T) {
 	x := newNode(t, 0, false)
-	x.schedules.Add(replication.PendingRecord{
+	x.schedules.Add(pending.Record{
 		Topic: "orders", Position: timer.Position{Epoch: 1, Offset: 2, Occurrence: 3}, State: "pending",
 		Due: clock.ToMs(epoch), Key: []byte{0xff, 0}, ID: "\xfe", Value: []byte(`<a> & "é"`),
 		Headers: []batch.Header{{Key: "null"}, {Key: "raw", Value: []byte{0x80}}, {Key: "e", Value: []byte{}}},
@@ -173,7 +174,7 @@ func TestManyThatFailSayHowFar(t *testing.T) {
 	x := newNode(t, 10, false)
 	var first, a httpapi.ManyAnswer
 	x.ask("POST", "/v1/schedules/cancel", `{"topic":"orders","limit":2}`, &first)
-	x.schedules.FailAfter(2, fmt.Errorf("%w: no space", replication.ErrStorage))
+	x.schedules.FailAfter(2, fmt.Errorf("%w: no space", partition.ErrStorage))
 	p := x.refused(request("POST", "/v1/schedules/cancel",
 		fmt.Sprintf(`{"topic":"orders","limit":4,"cursor":%q}`, first.NextCursor)))
 	if p.Status != http.StatusServiceUnavailable || p.Progress == nil || p.Progress.Done != 2 ||
@@ -358,8 +359,8 @@ func TestErrorsOfTheServerAreItsOwn(t *testing.T) {
 		status int
 	}{
 		{errors.New("secret"), 500},
-		{fmt.Errorf("secret: %w", replication.ErrClosed), 503},
-		{&replication.OfflineError{Partition: "orders-0", Err: errors.New("secret")}, 503},
+		{fmt.Errorf("secret: %w", partition.ErrClosed), 503},
+		{&partition.OfflineError{Partition: "orders-0", Err: errors.New("secret")}, 503},
 	} {
 		x := newNode(t, 1, false)
 		x.schedules.FailAfter(0, test.err)

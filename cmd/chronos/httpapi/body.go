@@ -8,7 +8,7 @@ import (
 	"net/http"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -61,7 +61,7 @@ func readBody(r *http.Request, into any) error {
 // Bounds of one page.
 const (
 	limitDefault = 100
-	limitMax     = replication.PendingLimitMax
+	limitMax     = pending.LimitMax
 )
 
 // filterBody says which records are meant, in a query and in a body.
@@ -81,8 +81,8 @@ type filterBody struct {
 }
 
 // filter checks it.
-func (b filterBody) filter() (f replication.PendingFilter, err error) {
-	f = replication.PendingFilter{Topic: b.Topic, Partition: -1, Limit: limitDefault, Cursor: b.Cursor}
+func (b filterBody) filter() (f pending.Filter, err error) {
+	f = pending.Filter{Topic: b.Topic, Partition: -1, Limit: limitDefault, Cursor: b.Cursor}
 	if b.Partition != nil {
 		f.Partition = *b.Partition
 		switch {
@@ -117,7 +117,7 @@ func (b filterBody) filter() (f replication.PendingFilter, err error) {
 }
 
 // ids reads which ids are meant.
-func (b filterBody) ids(f *replication.PendingFilter) error {
+func (b filterBody) ids(f *pending.Filter) error {
 	id, err := Octets{b.ID, b.IDBase64}.Bytes("id")
 	if err != nil {
 		return err

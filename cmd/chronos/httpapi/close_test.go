@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi/apitest"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -21,12 +21,12 @@ type slow struct {
 }
 
 func (s *slow) Steer(
-	ctx context.Context, _ string, _ int32, _ replication.SteerVerb, _ timer.Position, _ timer.UnixMs,
-) (replication.SteerResult, error) {
+	ctx context.Context, _ string, _ int32, _ pending.Verb, _ timer.Position, _ timer.UnixMs,
+) (pending.Result, error) {
 	s.begun <- struct{}{}
 	<-ctx.Done()
 	s.ended.Done()
-	return replication.SteerResult{}, ctx.Err()
+	return pending.Result{}, ctx.Err()
 }
 
 // TestCloseEndsAndAwaitsRequests fills all places: one more is refused, and Close ends them all

@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi/apitest"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -39,7 +39,7 @@ func newNode(t *testing.T, n int, allowRemote bool) *node {
 		api: httpapi.New(httpapi.Options{AllowRemoteWrites: allowRemote, Logger: zap.NewNop()}),
 	}
 	for i := range n {
-		x.schedules.Add(replication.PendingRecord{
+		x.schedules.Add(pending.Record{
 			Topic: "orders", Position: timer.Position{Epoch: 3, Offset: batch.Offset(i)},
 			Due: clock.ToMs(epoch).Add(time.Duration(i+1) * time.Minute), State: "pending",
 			ID: fmt.Sprintf("id-%d", i), Key: fmt.Appendf(nil, "key-%d", i%2),

@@ -9,15 +9,15 @@ import (
 	"testing/synctest"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi/apitest"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/pending"
 )
 
 // large are schedules whose list takes until it is cancelled.
 type large struct{ *apitest.Schedules }
 
 func (l large) ListPending(
-	ctx context.Context, _ replication.PendingFilter,
-) ([]replication.PendingRecord, string, error) {
+	ctx context.Context, _ pending.Filter,
+) ([]pending.Record, string, error) {
 	<-ctx.Done()
 	return nil, "", ctx.Err()
 }

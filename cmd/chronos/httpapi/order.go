@@ -5,6 +5,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -47,9 +48,9 @@ func (b dueBody) due(clock replication.ClockState) (timer.UnixMs, error) {
 	return clock.Server.Add(d), nil
 }
 
-func cancelSchedule(c *call) (any, error) { return c.order(replication.SteerCancel, 0) }
+func cancelSchedule(c *call) (any, error) { return c.order(pending.Cancel, 0) }
 
-func deliverNow(c *call) (any, error) { return c.order(replication.SteerNow, 0) }
+func deliverNow(c *call) (any, error) { return c.order(pending.Now, 0) }
 
 func moveSchedule(c *call) (any, error) {
 	var body dueBody
@@ -60,21 +61,21 @@ func moveSchedule(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.order(replication.SteerMove, due)
+	return c.order(pending.Move, due)
 }
 
 // now is the time by which the server goes.
 func (c *call) now() timer.UnixMs { return c.schedules.ClockState().Server }
 
 // verbNames are the verbs in the log.
-var verbNames = map[replication.SteerVerb]string{
-	replication.SteerCancel: "cancelled",
-	replication.SteerMove:   "moved",
-	replication.SteerNow:    "to be delivered now",
+var verbNames = map[pending.Verb]string{
+	pending.Cancel: "cancelled",
+	pending.Move:   "moved",
+	pending.Now:    "to be delivered now",
 }
 
 // order steers the record of the path.
-func (c *call) order(verb replication.SteerVerb, due timer.UnixMs) (any, error) {
+func (c *call) order(verb pending.Verb, due timer.UnixMs) (any, error) {
 	at, err := c.place()
 	if err != nil {
 		return nil, err

@@ -5,25 +5,26 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
 // Schedules is what the API shows and steers: a *replication.Manager, whose methods say more.
 type Schedules interface {
 	ListPending(
-		context.Context, replication.PendingFilter,
-	) (page []replication.PendingRecord, next string, err error)
+		context.Context, pending.Filter,
+	) (page []pending.Record, next string, err error)
 	GetPending(
 		topic string, partition int32, p timer.Position,
-	) (replication.PendingRecord, error)
-	CountPending(ctx context.Context, topic string) ([]replication.PendingCount, error)
+	) (pending.Record, error)
+	CountPending(ctx context.Context, topic string) ([]pending.Count, error)
 	PendingHistogram(
 		ctx context.Context, topic string, now timer.UnixMs,
-	) (replication.Histogram, error)
+	) (pending.Histogram, error)
 	Steer(
-		ctx context.Context, topic string, partition int32, verb replication.SteerVerb,
+		ctx context.Context, topic string, partition int32, verb pending.Verb,
 		p timer.Position, due timer.UnixMs,
-	) (replication.SteerResult, error)
+	) (pending.Result, error)
 	PauseTopic(ctx context.Context, topic string, pause bool) error
 	ClockState() replication.ClockState
 	AcceptClock() (jump time.Duration)

@@ -7,8 +7,9 @@ import (
 	"net/http"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -72,31 +73,31 @@ func invalidf(format string, args ...any) error { return problemf(kindInvalid, f
 func problemOf(err error) *Problem {
 	var p *Problem
 	var large *http.MaxBytesError
-	var offline *replication.OfflineError
+	var offline *partition.OfflineError
 	switch {
 	case errors.As(err, &p):
 		return p
 	case errors.As(err, &large):
 		return problemf(kindTooLarge, "a body may have %d bytes", large.Limit)
-	case errors.Is(err, replication.ErrNotPending):
+	case errors.Is(err, pending.ErrNotPending):
 		return problemf(kindNotPending, "%v", err)
 	case errors.Is(err, metadata.ErrUnknownTopic), errors.Is(err, metadata.ErrUnknownTopicID),
-		errors.Is(err, replication.ErrUnknownPartition):
+		errors.Is(err, partition.ErrUnknownPartition):
 		return problemf(kindUnknown, "%v", err)
-	case errors.Is(err, replication.ErrBadCursor), errors.Is(err, replication.ErrBadFilter),
-		errors.Is(err, replication.ErrInvalidDue):
+	case errors.Is(err, pending.ErrBadCursor), errors.Is(err, pending.ErrBadFilter),
+		errors.Is(err, pending.ErrInvalidDue):
 		return problemf(kindInvalid, "%v", err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return problemf(kindTimedOut, perhaps)
 	case errors.As(err, &offline):
 		return problemf(kindUnavailable, "partition %s is offline; the server's log says why",
 			offline.Partition)
-	case errors.Is(err, replication.ErrStorage), log.IsTransient(err):
+	case errors.Is(err, partition.ErrStorage), log.IsTransient(err):
 		return problemf(kindUnavailable, "the server has run out of disk space or file handles; "+
 			"/health says which")
-	case errors.Is(err, replication.ErrClosed), errors.Is(err, timer.ErrClosed):
+	case errors.Is(err, partition.ErrClosed), errors.Is(err, timer.ErrClosed):
 		return problemf(kindUnavailable, "the topic is being deleted, or the server stops")
-	case errors.Is(err, replication.ErrNotEnoughReplicas):
+	case errors.Is(err, partition.ErrNotEnoughReplicas):
 		return problemf(kindUnavailable, "%v", err)
 	default:
 		return problemf(kindInternal, "the server's log says why")

@@ -14,7 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/txnindex"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/inspect"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -96,7 +97,7 @@ func (e *removedError) Unwrap() error { return fs.ErrNotExist }
 // is missing from one that stays is damage.
 func (d *dumper) isRemoved(dir string) bool {
 	_, err := d.fs.Stat(dir)
-	return errors.Is(err, fs.ErrNotExist) || replication.IsDeleted(d.fs, dir)
+	return errors.Is(err, fs.ErrNotExist) || inspect.IsDeleted(d.fs, dir)
 }
 
 func (d *dumper) dump(path string) error {
@@ -151,7 +152,7 @@ func (d *dumper) folder(dir string) error {
 		return err
 	}
 	slices.Sort(names)
-	if d.fs.PathBase(dir) == replication.JournalName {
+	if d.fs.PathBase(dir) == datadir.Journal {
 		return d.journal(dir, "")
 	}
 	known, gone := 0, 0
@@ -208,7 +209,7 @@ func (d *dumper) isPartOfDataDir(dir, name string) bool {
 	if d.exists(dir, "FORMAT") {
 		return name != "index"
 	}
-	return name == replication.StagingName || name == metadata.LogName ||
+	return name == datadir.Staging || name == metadata.LogName ||
 		d.fs.PathBase(dir) == "topics"
 }
 
@@ -241,13 +242,13 @@ func dumperOf(fsys vfs.FS, path string) func(d *dumper, path string) error {
 		return (*dumper).compaction
 	case name == log.AsideName:
 		return (*dumper).aside
-	case name == replication.ProducersName:
+	case name == datadir.ProducerSnapshot:
 		return (*dumper).producers
 	case name == txnindex.Name:
 		return (*dumper).txnIndex
 	case name == metadata.SnapshotName:
 		return (*dumper).snapshot
-	case fsys.PathBase(fsys.PathDir(path)) == replication.JournalName:
+	case fsys.PathBase(fsys.PathDir(path)) == datadir.Journal:
 		return func(d *dumper, path string) error { return d.journal(d.fs.PathDir(path), path) }
 	default:
 		return nil

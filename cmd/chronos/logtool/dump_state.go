@@ -10,13 +10,15 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/txnindex"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/inspect"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
 // producers dumps a producer snapshot.
 func (d *dumper) producers(path string) error {
-	s, err := replication.InspectProducers(d.fs, path)
+	s, err := inspect.Producers(d.fs, path)
 	if err != nil {
 		return d.damaged(path, err)
 	}
@@ -43,7 +45,7 @@ func (d *dumper) producers(path string) error {
 	return err
 }
 
-func (d *dumper) producer(p replication.InspectedProducer) error {
+func (d *dumper) producer(p producers.SnapshotProducer) error {
 	fields := []dumpField{
 		kv("id", p.ID), kv("epoch", p.Epoch), kv("active", output.Moment(p.ActiveMs)),
 	}
@@ -148,12 +150,12 @@ func (d *dumper) verify(path string, folder bool) error {
 func (d *dumper) verifyFolder(dir string, report func(log.Finding)) error {
 	switch {
 	case d.exists(dir, "FORMAT"):
-		_, err := replication.Verify(context.Background(), replication.VerifyOptions{
+		_, err := inspect.Verify(context.Background(), inspect.VerifyOptions{
 			FS: d.fs, DataDir: dir, OnFinding: report,
 		})
 		return err
-	case d.exists(dir, replication.ProducersName), d.exists(dir, replication.StagingName):
-		_, err := replication.VerifyPartition(dir, replication.PartitionVerifyOptions{
+	case d.exists(dir, datadir.ProducerSnapshot), d.exists(dir, datadir.Staging):
+		_, err := inspect.VerifyPartition(dir, inspect.PartitionVerifyOptions{
 			FS: d.fs, OnFinding: report,
 		})
 		return err

@@ -20,7 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/inspect"
 )
 
 const logVerifyHelp = `Read a whole data directory and check every file in it.
@@ -49,8 +49,8 @@ func newLogVerify() *cobra.Command {
 		Example: "  chronos log verify --data-dir /var/lib/chronosdb",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if parallel < 1 || parallel > replication.VerifyParallelMax {
-				return usage.Errorf("--parallel is %d; want 1 to %d", parallel, replication.VerifyParallelMax)
+			if parallel < 1 || parallel > inspect.VerifyParallelMax {
+				return usage.Errorf("--parallel is %d; want 1 to %d", parallel, inspect.VerifyParallelMax)
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 			defer stop()
@@ -60,7 +60,7 @@ func newLogVerify() *cobra.Command {
 			if output.IsTerminal(os.Stderr) {
 				v.Screen = cmd.ErrOrStderr()
 			}
-			return v.run(ctx, replication.VerifyOptions{FS: fsys, DataDir: dataDir, Parallel: parallel})
+			return v.run(ctx, inspect.VerifyOptions{FS: fsys, DataDir: dataDir, Parallel: parallel})
 		},
 	}
 	flags := cmd.Flags()
@@ -79,11 +79,11 @@ type verifier struct {
 	failed error // the first error of printing
 }
 
-func (v *verifier) run(ctx context.Context, o replication.VerifyOptions) error {
+func (v *verifier) run(ctx context.Context, o inspect.VerifyOptions) error {
 	v.found = map[log.Grade]int{}
 	o.OnTotal, o.OnBytes, o.OnFinding, o.OnFolder = v.Total, v.Read, v.finding, v.folder
 	began := clock.Real().Now()
-	folders, err := replication.Verify(ctx, o)
+	folders, err := inspect.Verify(ctx, o)
 	v.Clear()
 	if err != nil && ctx.Err() != nil {
 		return errInterrupted
@@ -140,7 +140,7 @@ func (v *verifier) finding(found log.Finding) {
 }
 
 // folder prints a line for each folder, unless a bar says it better.
-func (v *verifier) folder(f replication.VerifiedFolder) {
+func (v *verifier) folder(f inspect.VerifiedFolder) {
 	if v.bar != nil && !v.out.json {
 		return
 	}
@@ -160,7 +160,7 @@ func (v *verifier) folder(f replication.VerifiedFolder) {
 }
 
 // summary is the last line.
-func (v *verifier) summary(folders []replication.VerifiedFolder, took time.Duration) error {
+func (v *verifier) summary(folders []inspect.VerifiedFolder, took time.Duration) error {
 	var logs, segments int
 	var batches, records, bytes int64
 	for _, f := range folders {

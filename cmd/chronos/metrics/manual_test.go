@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -73,8 +74,8 @@ func everything() Snapshot {
 		Replicas: replication.Metrics{
 			Schedules: stats, HasNextDue: true, Offline: []string{"t-0"}, OfflinePartitions: 1,
 			Topics: []replication.TopicMetrics{{
-				Topic: "t", Due: replication.Histogram{
-					Pending: 3, Buckets: []replication.HistogramBucket{{Pending: 1}, {Pending: 2}},
+				Topic: "t", Due: pending.Histogram{
+					Pending: 3, Buckets: []pending.Bucket{{Pending: 1}, {Pending: 2}},
 				},
 			}, {Topic: replication.OtherTopics}},
 		},

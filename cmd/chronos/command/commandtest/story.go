@@ -22,7 +22,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -116,7 +116,7 @@ func (s *Story) Golden(name string) {
 // Fill makes records pending that have everything a table can show.
 func (s *Story) Fill() {
 	long := strings.Repeat("long", 20)
-	for i, r := range []replication.PendingRecord{
+	for i, r := range []pending.Record{
 		{Due: s.Due(-time.Second), Key: []byte("late")},
 		{Due: s.Due(250 * time.Millisecond), State: "delivering"},
 		{Due: s.Due(59*time.Second + 999*time.Millisecond), ID: "reminder-7", Key: []byte("customer-7")},
@@ -141,7 +141,7 @@ func (s *Story) Fill() {
 		r.Bytes = int32(len(r.Key) + len(r.Value))
 		s.Schedules.Add(r)
 	}
-	s.Schedules.Add(replication.PendingRecord{
+	s.Schedules.Add(pending.Record{
 		Topic: "parcels", Position: timer.Position{Epoch: 1, Offset: 7, Occurrence: 2}, State: "pending",
 		Due: s.Due(10 * time.Minute), Appended: s.Due(0), Created: s.Due(0),
 		Value: []byte{0xff, 0xfe}, Bytes: 2,

@@ -11,7 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -177,12 +178,12 @@ func TestScheduleManyGoesOn(t *testing.T) {
 	s := newScheduleStory(t)
 	const records = 1234
 	for i := range records {
-		s.Schedules.Add(replication.PendingRecord{
+		s.Schedules.Add(pending.Record{
 			Topic: "orders", Position: timer.Position{Epoch: 1, Offset: batch.Offset(i)}, State: "pending",
 			Due: s.Due(time.Duration(i) * time.Second),
 		})
 	}
-	s.Schedules.FailAfter(700, fmt.Errorf("%w: no space", replication.ErrStorage))
+	s.Schedules.FailAfter(700, fmt.Errorf("%w: no space", partition.ErrStorage))
 	err := s.run("cancel", "--topic", "orders", "--yes")
 	var p *httpapi.Problem
 	if !errors.As(err, &p) || !strings.Contains(err.Error(), "700 were cancelled before") {

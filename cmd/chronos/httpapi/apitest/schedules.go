@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -23,7 +24,7 @@ type Schedules struct {
 	clock clock.Clock
 	mu    struct {
 		sync.Mutex
-		records []replication.PendingRecord
+		records []pending.Record
 		topics  map[string]bool // whether it is paused
 		orders  int
 		failAt  int
@@ -43,7 +44,7 @@ func New(c clock.Clock, topics ...string) *Schedules {
 }
 
 // Add makes a record pending.
-func (s *Schedules) Add(r replication.PendingRecord) {
+func (s *Schedules) Add(r pending.Record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.records = append(s.mu.records, r)
@@ -82,18 +83,18 @@ func (s *Schedules) AcceptClock() (jump time.Duration) {
 }
 
 // Pending returns all records, in due order.
-func (s *Schedules) Pending() []replication.PendingRecord {
+func (s *Schedules) Pending() []pending.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.sortedLocked()
 }
 
-func compare(a, b replication.PendingRecord) int {
+func compare(a, b pending.Record) int {
 	return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Due, b.Due),
 		a.Position.Compare(b.Position))
 }
 
-func (s *Schedules) sortedLocked() []replication.PendingRecord {
+func (s *Schedules) sortedLocked() []pending.Record {
 	all := slices.Clone(s.mu.records)
 	slices.SortFunc(all, compare)
 	return all
@@ -109,8 +110,8 @@ func (s *Schedules) knownLocked(topic string) error {
 
 // ListPending implements httpapi.Schedules.
 func (s *Schedules) ListPending(
-	ctx context.Context, f replication.PendingFilter,
-) ([]replication.PendingRecord, string, error) {
+	ctx context.Context, f pending.Filter,
+) ([]pending.Record, string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := cmp.Or(ctx.Err(), s.knownLocked(f.Topic)); err != nil {
@@ -120,7 +121,7 @@ func (s *Schedules) ListPending(
 	if err != nil {
 		return nil, "", err
 	}
-	page := []replication.PendingRecord{}
+	page := []pending.Record{}
 	for _, r := range s.sortedLocked() {
 		if f.Cursor != "" && compare(r, after) <= 0 || !matches(f, r) {
 			continue
@@ -134,7 +135,7 @@ func (s *Schedules) ListPending(
 	return page, "", nil
 }
 
-func matches(f replication.PendingFilter, r replication.PendingRecord) bool {
+func matches(f pending.Filter, r pending.Record) bool {
 	return (f.Topic == "" || r.Topic == f.Topic) &&
 		(f.Partition < 0 || r.Partition == f.Partition) &&
 		(f.Key == nil || r.Key != nil && bytes.Equal(r.Key, f.Key)) &&
@@ -143,21 +144,21 @@ func matches(f replication.PendingFilter, r replication.PendingRecord) bool {
 		r.Due >= f.DueFrom && (f.DueTo == 0 || r.Due < f.DueTo)
 }
 
-func writeCursor(r replication.PendingRecord) string {
+func writeCursor(r pending.Record) string {
 	return fmt.Sprintf("%s/%d/%s", r.Topic, r.Due, r.Position)
 }
 
-func readCursor(text string) (r replication.PendingRecord, err error) {
+func readCursor(text string) (r pending.Record, err error) {
 	if text == "" {
 		return r, nil
 	}
 	parts := strings.Split(text, "/")
 	if len(parts) != 3 {
-		return r, fmt.Errorf("%w: %.40q", replication.ErrBadCursor, text)
+		return r, fmt.Errorf("%w: %.40q", pending.ErrBadCursor, text)
 	}
 	due, err := strconv.ParseInt(parts[1], 10, 64)
 	if err != nil {
-		return r, fmt.Errorf("%w: %.40q", replication.ErrBadCursor, text)
+		return r, fmt.Errorf("%w: %.40q", pending.ErrBadCursor, text)
 	}
 	r.Topic, r.Due = parts[0], timer.UnixMs(due)
 	r.Position, err = timer.ParsePosition([]byte(parts[2]))
@@ -166,7 +167,7 @@ func readCursor(text string) (r replication.PendingRecord, err error) {
 
 // findLocked returns the index of a record, -1 when it is not pending.
 func (s *Schedules) findLocked(topic string, partition int32, p timer.Position) int {
-	return slices.IndexFunc(s.mu.records, func(r replication.PendingRecord) bool {
+	return slices.IndexFunc(s.mu.records, func(r pending.Record) bool {
 		return r.Topic == topic && r.Partition == partition && r.Position == p
 	})
 }
@@ -174,32 +175,32 @@ func (s *Schedules) findLocked(topic string, partition int32, p timer.Position) 
 // GetPending implements httpapi.Schedules.
 func (s *Schedules) GetPending(
 	topic string, partition int32, p timer.Position,
-) (replication.PendingRecord, error) {
+) (pending.Record, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.knownLocked(topic); err != nil {
-		return replication.PendingRecord{}, err
+		return pending.Record{}, err
 	}
 	if i := s.findLocked(topic, partition, p); i >= 0 {
 		return s.mu.records[i], nil
 	}
-	return replication.PendingRecord{}, fmt.Errorf("%w: %s-%d %s",
-		replication.ErrNotPending, topic, partition, p)
+	return pending.Record{}, fmt.Errorf("%w: %s-%d %s",
+		pending.ErrNotPending, topic, partition, p)
 }
 
 // CountPending implements httpapi.Schedules.
 func (s *Schedules) CountPending(
 	ctx context.Context, topic string,
-) ([]replication.PendingCount, error) {
+) ([]pending.Count, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := cmp.Or(ctx.Err(), s.knownLocked(topic)); err != nil {
 		return nil, err
 	}
-	counts := map[string]*replication.PendingCount{}
+	counts := map[string]*pending.Count{}
 	for name, paused := range s.mu.topics {
 		if topic == "" || name == topic {
-			counts[name] = &replication.PendingCount{Topic: name, Paused: paused}
+			counts[name] = &pending.Count{Topic: name, Paused: paused}
 		}
 	}
 	for _, r := range s.sortedLocked() {
@@ -210,11 +211,11 @@ func (s *Schedules) CountPending(
 			c.Pending++
 		}
 	}
-	all := make([]replication.PendingCount, 0, len(counts))
+	all := make([]pending.Count, 0, len(counts))
 	for _, c := range counts {
 		all = append(all, *c)
 	}
-	slices.SortFunc(all, func(a, b replication.PendingCount) int {
+	slices.SortFunc(all, func(a, b pending.Count) int {
 		return strings.Compare(a.Topic, b.Topic)
 	})
 	return all, nil
@@ -223,20 +224,20 @@ func (s *Schedules) CountPending(
 // PendingHistogram implements httpapi.Schedules.
 func (s *Schedules) PendingHistogram(
 	ctx context.Context, topic string, now timer.UnixMs,
-) (replication.Histogram, error) {
+) (pending.Histogram, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := cmp.Or(ctx.Err(), s.knownLocked(topic)); err != nil {
-		return replication.Histogram{}, err
+		return pending.Histogram{}, err
 	}
-	h := replication.Histogram{Buckets: []replication.HistogramBucket{
+	h := pending.Histogram{Buckets: []pending.Bucket{
 		{}, {Within: time.Second}, {Within: time.Minute}, {Within: time.Hour}, {Within: math.MaxInt64},
 	}}
 	for _, r := range s.mu.records {
 		if topic != "" && r.Topic != topic {
 			continue
 		}
-		i := slices.IndexFunc(h.Buckets, func(b replication.HistogramBucket) bool {
+		i := slices.IndexFunc(h.Buckets, func(b pending.Bucket) bool {
 			return r.Due.Sub(now) <= b.Within
 		})
 		h.Buckets[i].Pending++
@@ -247,27 +248,27 @@ func (s *Schedules) PendingHistogram(
 
 // Steer implements httpapi.Schedules.
 func (s *Schedules) Steer(
-	ctx context.Context, topic string, partition int32, verb replication.SteerVerb, p timer.Position,
+	ctx context.Context, topic string, partition int32, verb pending.Verb, p timer.Position,
 	due timer.UnixMs,
-) (replication.SteerResult, error) {
+) (pending.Result, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := cmp.Or(ctx.Err(), s.knownLocked(topic)); err != nil {
-		return replication.SteerResult{}, err
+		return pending.Result{}, err
 	}
 	if s.mu.orders++; s.mu.failure != nil && s.mu.orders > s.mu.failAt {
-		return replication.SteerResult{}, s.mu.failure
+		return pending.Result{}, s.mu.failure
 	}
 	i := s.findLocked(topic, partition, p)
 	if i < 0 {
-		return replication.SteerResult{Reason: "no longer pending"}, nil
+		return pending.Result{Reason: "no longer pending"}, nil
 	}
-	if verb == replication.SteerMove {
+	if verb == pending.Move {
 		s.mu.records[i].Due = max(due, clock.ToMs(s.clock.Now()))
 	} else {
 		s.mu.records = slices.Delete(s.mu.records, i, i+1)
 	}
-	return replication.SteerResult{Done: true}, nil
+	return pending.Result{Done: true}, nil
 }
 
 // PauseTopic implements httpapi.Schedules.
