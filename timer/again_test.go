@@ -34,7 +34,7 @@ func TestMoveBackAndForthDeliversOnce(t *testing.T) {
 			t.Errorf("%v: delivered %v", moves, got)
 		}
 		w.checkIndex()
-		if n := len(w.space(spacePlaces, 5)); n != 0 || w.s.Pending() != 0 {
+		if n := len(w.namesAndPlaces(5)); n != 0 || w.s.Pending() != 0 {
 			t.Errorf("%v: %d places left, %d pending", moves, n, w.s.Pending())
 		}
 		w.close()

@@ -275,7 +275,7 @@ const surveyEntries = 4096
 func (c *cleaner) survey(snapshot IndexSnapshot) (err error) {
 	c.thinning.pending = roaring64.New()
 	stood := roaring64.New()
-	news := standings{asOf: c.asOf.Staging, paused: c.asOf.Paused}
+	news := Standings{AsOf: c.asOf.Staging, Paused: c.asOf.Paused}
 	seen := 0
 	scanErr := snapshot.Scan(func(e Entry) bool {
 		if seen++; seen%surveyEntries == 0 {
@@ -287,13 +287,13 @@ func (c *cleaner) survey(snapshot IndexSnapshot) (err error) {
 		}
 		c.thinning.pending.Add(uint64(e.Offset))
 		c.pendingBytes += int64(e.Length)
-		if e.hasStanding() {
-			var one standing
+		if hasStanding(e) {
+			var one Standing
 			one, err = standingOf(snapshot, e)
-			news.list = append(news.list, one)
+			news.Records = append(news.Records, one)
 			stood.Add(uint64(e.Offset))
 		}
-		if err == nil && len(news.list) == standingsMax {
+		if err == nil && len(news.Records) == standingsMax {
 			err = c.say(&news)
 		}
 		return err == nil
@@ -309,12 +309,12 @@ func (c *cleaner) survey(snapshot IndexSnapshot) (err error) {
 }
 
 // say writes standings into the log, and empties their list.
-func (c *cleaner) say(news *standings) (err error) {
+func (c *cleaner) say(news *Standings) (err error) {
 	if mutant.On(mutant.CleaningForgets) {
 		return nil
 	}
 	b := settlement{settledTo: c.asOf.SettledTo, standings: *news}.build(c.s.wall())
-	news.list = news.list[:0]
+	news.Records = news.Records[:0]
 	c.said, err = c.r.Append(b)
 	return err
 }

@@ -69,7 +69,7 @@ func (w *world) stagedOffsets() (all []Offset) {
 		if b.Kind() != batch.KindStaged {
 			return nil
 		}
-		entries, _, err := appendEntries(nil, b)
+		entries, err := appendEntries(nil, b)
 		for _, e := range entries {
 			all = append(all, e.Offset)
 		}

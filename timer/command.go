@@ -115,9 +115,9 @@ func BuildCommands(now UnixMs, commands []Command) batch.Batch {
 	return sealValue(batch.KindCommand, now, value)
 }
 
-// commandsOf reads a command batch whose CRC was checked. One that lost its record has none. Ids
+// InspectCommands reads a command batch whose CRC was checked. One that lost its record has none. Ids
 // alias b.
-func commandsOf(b batch.Batch) ([]Command, error) {
+func InspectCommands(b batch.Batch) ([]Command, error) {
 	if b.Count() == 0 {
 		return nil, nil
 	}
@@ -132,7 +132,7 @@ func commandsOf(b batch.Batch) ([]Command, error) {
 	if len(v) < 2 || v[0] != commandsVersion {
 		return bad()
 	}
-	d := varintReader{p: v[1:]}
+	d := newVarintReader(v[1:])
 	commands := make([]Command, d.unsigned(uint64(len(v))/commandBytesMin))
 	for i := range commands {
 		c := &commands[i]
@@ -149,7 +149,7 @@ func commandsOf(b batch.Batch) ([]Command, error) {
 			c.Due = UnixMs(d.signed())
 		}
 	}
-	if d.bad || len(d.p) != 0 {
+	if !d.IsDone() {
 		return bad()
 	}
 	return commands, nil
@@ -157,7 +157,7 @@ func commandsOf(b batch.Batch) ([]Command, error) {
 
 // hasSteering says whether there are an operator's commands in a command batch.
 func hasSteering(b batch.Batch) (bool, error) {
-	commands, err := commandsOf(b)
+	commands, err := InspectCommands(b)
 	for i := range commands {
 		if commands[i].Verb.isSteering() {
 			return true, err

@@ -243,7 +243,7 @@ func (s *story) checkNowDone() {
 		if b.Kind() != batch.KindStaged {
 			return nil
 		}
-		entries, _, err := appendEntries(nil, b)
+		entries, err := appendEntries(nil, b)
 		for i, r := range readAll(s.t, b) {
 			e := entries[i]
 			if !e.Flags.has(EntryDueNow) || shown[e.Position] || s.aged[r.value] {

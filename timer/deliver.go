@@ -35,7 +35,7 @@ func (s *Schedule) deliver() (worked bool, err error) {
 	}
 	codec, level, ok := s.o.Codec()
 	if !ok {
-		codec, level = t.build.codec, 0
+		codec, level = t.build.Codec(), 0
 	}
 	b, err := t.build.build(codec, level)
 	if err != nil {
@@ -69,11 +69,11 @@ func (s *Schedule) deliver() (worked bool, err error) {
 		}
 	}
 	s.takenOff(due, landing{
-		known: true, at: t.build.base, base: end - Offset(len(due)), epoch: thisLeader,
+		known: true, at: now, base: end - Offset(len(due)), epoch: thisLeader,
 	})
 	t.near.takeOff(end, t.late)
 	t.build.shrink(2 * MaxBatchBytesDefault)
-	if t.near.readyLen() == 0 {
+	if !t.near.HasReady() {
 		t.run.drop()
 	}
 	return true, nil
@@ -158,13 +158,8 @@ func checkEntry(rec []byte, e *Entry) (Decision, error) {
 	return d, err
 }
 
-// mayTakeOff says whether memory has room for what a delivery leaves in it. If what is due fills it
-// as well, nothing is followed any more: what limbo waits for could then not come, so it goes on.
-func (s *Schedule) mayTakeOff() bool {
-	n := s.turn.near
-	return n.inFlight < n.max &&
-		(n.inFlight+len(s.turn.limbo.entries) < n.max || n.isFull())
-}
+// mayTakeOff says whether memory has room for what a delivery leaves in it.
+func (s *Schedule) mayTakeOff() bool { return s.turn.near.MaySend(len(s.turn.limbo.entries)) }
 
 // mustWait says whether the last append met a lack of space or handles, and is not to be tried
 // again yet.
@@ -192,7 +187,7 @@ func (s *Schedule) blame(e Entry, err error) error {
 	}
 	found := false
 	scanErr := s.o.Staging.Batches(e.Offset, e.Offset+1, func(b batch.Batch) error {
-		entries, _, err := appendEntries(nil, b)
+		entries, err := appendEntries(nil, b)
 		for i := range entries {
 			found = found || entries[i].isRecordOf(e) && (e.isPlaced() || entries[i].Key == e.Key)
 		}

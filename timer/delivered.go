@@ -149,6 +149,9 @@ func appendText(dst []byte, s string) []byte {
 	return append(dst, s...)
 }
 
+// Codec returns that of the batch in which the first record came.
+func (d *delivery) Codec() batch.Codec { return d.codec }
+
 // build returns the batch, compressed with codec. It is valid until the next reset or build.
 func (d *delivery) build(codec batch.Codec, level batch.Level) (batch.Batch, error) {
 	f := frame{

@@ -13,7 +13,7 @@ import (
 
 // addTo adds a staged record, as it was read.
 func addTo(d *delivery, rec []byte, e Entry, now UnixMs, limit int) (Decision, bool, error) {
-	dec, err := checkEntry(rec, &e)
+	dec, err := checkRecord(rec)
 	if err != nil {
 		return dec, false, err
 	}

@@ -39,9 +39,9 @@ func appendElsewhere(dst []byte, all []Elsewhere) []byte {
 	return dst
 }
 
-// elsewhere reads what appendElsewhere wrote.
-func (d *varintReader) elsewhere() []Elsewhere {
-	all := make([]Elsewhere, d.unsigned(uint64(len(d.p))/elsewhereBytesMin))
+// readElsewhere reads what appendElsewhere wrote.
+func readElsewhere(d *varintReader) []Elsewhere {
+	all := make([]Elsewhere, d.unsigned(uint64(d.Len())/elsewhereBytesMin))
 	for i := range all {
 		all[i].Partition = int32(d.unsigned(math.MaxInt32))
 		all[i].Before.Epoch = batch.LeaderEpoch(d.unsigned(math.MaxInt32))
@@ -154,14 +154,15 @@ func (s *Schedule) NamesHere(ids []string, hashes []uint64, fn func(i int)) erro
 	if s.quotedIDs {
 		return s.namesAndQuoted(ids, fn)
 	}
-	marks := make([]nameMark, len(ids))
-	follows := s.fence.named(hashes, marks) // first: what leaves it is in the index
-	if !s.o.Index.MayBeNamed(s.o.Partition, hashes, marks) && !follows {
+	marks := make([]bool, 2*len(ids))
+	fenced, indexed := marks[:len(ids)], marks[len(ids):]
+	follows := s.fence.named(hashes, fenced) // first: what leaves it is in the index
+	if !s.o.Index.MayBeNamed(s.o.Partition, hashes, indexed) && !follows {
 		return nil
 	}
 	for i, id := range ids {
-		ok := marks[i]&nameFollows != 0
-		if !ok && marks[i]&nameIndexed != 0 {
+		ok := fenced[i]
+		if !ok && indexed[i] {
 			var err error
 			if _, ok, err = s.o.Index.Named(s.o.Partition, id); err != nil {
 				return err
@@ -189,17 +190,9 @@ func (s *Schedule) namesAndQuoted(ids []string, fn func(i int)) error {
 	return nil
 }
 
-// nameMark says where an id may be known.
-type nameMark uint8
-
-const (
-	nameFollows nameMark = 1 << iota // it was staged where the schedule has not followed yet
-	nameIndexed                      // perhaps the index has it
-)
-
 // named marks the ids that were named where the schedule has not followed yet, and says whether
 // there are any.
-func (f *fence) named(hashes []uint64, marks []nameMark) (found bool) {
+func (f *fence) named(hashes []uint64, marks []bool) (found bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if len(f.mu.ends) == 0 && f.mu.all == 0 {
@@ -207,7 +200,7 @@ func (f *fence) named(hashes []uint64, marks []nameMark) (found bool) {
 	}
 	for i, hash := range hashes {
 		if _, ok := f.mu.ends[hash]; ok || f.mu.all > 0 {
-			marks[i] |= nameFollows
+			marks[i] = true
 			found = true
 		}
 	}

@@ -29,11 +29,11 @@ func TestARebuildKeepsWhatAnotherPartitionHasEnded(t *testing.T) {
 	}
 	snapshot, err := w.index.Snapshot(5)
 	w.must(err)
-	news := standings{asOf: w.s.Applied().Staging}
+	news := Standings{AsOf: w.s.Applied().Staging}
 	w.must(snapshot.Scan(func(e Entry) bool {
 		one, err := standingOf(snapshot, e)
 		w.must(err)
-		news.list = append(news.list, one)
+		news.Records = append(news.Records, one)
 		return true
 	}))
 	w.must(snapshot.Close())

@@ -20,12 +20,6 @@ type Applied struct {
 	Paused bool // an operator has paused the deliveries
 }
 
-// add takes note of a change of what is pending.
-func (a *Applied) add(b balance) {
-	a.Pending += b.records
-	a.PendingBytes += b.bytes
-}
-
 // Change is one atomic step of an index: entries come, entries go, and Applied says why. Removals
 // take effect before additions.
 type Change struct {
@@ -103,7 +97,7 @@ type Index interface {
 	Named(p PartitionNumber, id string) (k Key, ok bool, err error)
 	// MayBeNamed marks the ids, given by HashName, that an entry may have, and says whether there are
 	// any. It asks the filter in memory, and reads nothing.
-	MayBeNamed(p PartitionNumber, hashes []uint64, marks []nameMark) bool
+	MayBeNamed(p PartitionNumber, hashes []uint64, marks []bool) bool
 	// ReadNames prepares for look-ups of many ids that nobody has. There are about that many that
 	// somebody has; three million take about a second. It is a change, as to what may overlap.
 	ReadNames(p PartitionNumber, ids int64) error

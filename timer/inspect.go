@@ -85,58 +85,15 @@ func InspectStaged(b batch.Batch, fn func(r StagedRecord) error) error {
 	}
 }
 
-// SettledRange is a run of consecutive staging offsets with one fate.
-type SettledRange struct {
-	Epoch       batch.LeaderEpoch
-	First, Last Offset // staging offsets, both included
-	Occurrence  Occurrence
-	Fate        Fate
-}
-
 // InspectSettlement reads a settlement batch whose CRC was checked: the partition-log offset below
 // which every delivery has a settlement, and what became of which staged records.
 func InspectSettlement(b batch.Batch) (settledTo Offset, ranges []SettledRange, err error) {
 	s, err := settlementOf(b)
-	if err != nil {
-		return 0, nil, err
-	}
-	for _, r := range s.ranges {
-		ranges = append(ranges, SettledRange{
-			Epoch: r.epoch, First: r.first, Last: r.last, Occurrence: r.occurrence, Fate: r.fate,
-		})
-	}
-	return s.settledTo, ranges, nil
-}
-
-// Standings say how far pending records had come at one point of the staging log, so that what lies
-// below it need not be there to tell.
-type Standings struct {
-	AsOf    Offset // staging offset; 0: the batch says nothing of that kind
-	Paused  bool   // an operator had paused the deliveries
-	Records []Standing
-}
-
-// Standing is one record's: its next delivery, and how it got there.
-type Standing struct {
-	Position  Position
-	Due       UnixMs
-	Scheduled UnixMs // by its rule; Due may be another time, if it was moved
-	Moved     bool   // an operator has moved it
-	Landed    bool   // it was delivered, and waits for its next time
+	return s.settledTo, s.ranges, err
 }
 
 // InspectStandings reads what a settlement batch whose CRC was checked says of pending records.
 func InspectStandings(b batch.Batch) (Standings, error) {
 	s, err := settlementOf(b)
-	out := Standings{AsOf: s.standings.asOf, Paused: s.standings.paused}
-	for _, r := range s.standings.list {
-		out.Records = append(out.Records, Standing{
-			Position: r.key.Position, Due: r.key.Due, Scheduled: r.scheduled,
-			Moved: r.flags.has(EntryMoved), Landed: r.flags.has(EntryLanded),
-		})
-	}
-	return out, err
+	return s.standings, err
 }
-
-// InspectCommands reads a command batch whose CRC was checked.
-func InspectCommands(b batch.Batch) ([]Command, error) { return commandsOf(b) }

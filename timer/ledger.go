@@ -94,7 +94,7 @@ func (l *ledger) staged(b batch.Batch) (dueNow int, err error) {
 			err = l.cancel(&d)
 		case known:
 			err = l.special(stood.applyTo(e), &d)
-			l.reschedule(e.Position, stood.scheduled)
+			l.reschedule(e.Position, stood.Scheduled)
 		case e.Flags.has(EntryTerms):
 			err = l.special(e, &d)
 		case l.isDelivered == nil || !l.isDelivered(e.Position):
@@ -336,7 +336,7 @@ func (l *ledger) mustApply(b batch.Batch) (bool, error) {
 
 // commands takes a command batch, and returns what an operator's commands came to.
 func (l *ledger) commands(b batch.Batch) (outcomes []Outcome, err error) {
-	commands, err := commandsOf(b)
+	commands, err := InspectCommands(b)
 	if err != nil {
 		return nil, err
 	}
@@ -415,12 +415,9 @@ func (l *ledger) length() int {
 	return len(l.add) + len(l.remove) + len(l.update) + len(l.names) + len(l.places)
 }
 
-// balance is by how much a change makes more or less of what is pending.
-type balance struct{ records, bytes int64 }
-
-// take moves what was collected into a change and returns by how much it changes what is pending.
-// The ledger is then empty.
-func (l *ledger) take(c *Change) (pending balance) {
+// take moves what was collected into a change, and counts in a what is pending after it. The ledger
+// is then empty.
+func (l *ledger) take(c *Change, a *Applied) {
 	held := 0
 	if l.odd > 0 {
 		kept := l.add[:0]
@@ -430,7 +427,7 @@ func (l *ledger) take(c *Change) (pending balance) {
 			case e.Flags.has(entryHeld):
 				e.Flags &^= entryHeld
 				c.Update = append(c.Update, e)
-				pending.bytes += int64(e.Length)
+				a.PendingBytes += int64(e.Length)
 				held++
 			default:
 				kept = append(kept, e)
@@ -438,11 +435,11 @@ func (l *ledger) take(c *Change) (pending balance) {
 		}
 		l.add, l.odd = kept, 0
 	}
-	pending.records = int64(len(l.add)+held) - int64(len(l.remove))
+	a.Pending += int64(len(l.add)+held) - int64(len(l.remove))
 	for i := range l.add {
-		pending.bytes += int64(l.add[i].Length)
+		a.PendingBytes += int64(l.add[i].Length)
 	}
-	pending.bytes -= l.freed
+	a.PendingBytes -= l.freed
 	c.Add = append(c.Add, l.add...)
 	c.Remove = append(c.Remove, l.remove...)
 	for _, e := range l.update {
@@ -460,5 +457,4 @@ func (l *ledger) take(c *Change) (pending balance) {
 	clear(l.removed)
 	clear(l.names)
 	clear(l.added)
-	return pending
 }

@@ -31,6 +31,7 @@ type slot struct {
 type near struct {
 	max  int    // most entries; see evict and Schedule.follow for how it is kept
 	span UnixMs // how far ahead of now entries are loaded
+	tick UnixMs // wakes for the wheel are rounded up to multiples of it
 
 	wheel *wheel.Wheel[slot]
 	slots int                // of the wheel
@@ -82,9 +83,11 @@ const (
 	sparesMax = 16
 )
 
-// newNear returns an empty window. Nothing of the index is in it.
+// newNear returns an empty window for at most maxEntries, whose wheel has that many slots of tickMs
+// each. Nothing of the index is in it.
 func newNear(maxEntries, slots, tickMs int) *near {
-	n := &near{max: maxEntries, slots: slots, span: UnixMs(slots) * UnixMs(tickMs)}
+	n := &near{max: maxEntries, slots: slots, tick: UnixMs(tickMs)}
+	n.span = UnixMs(slots) * n.tick
 	n.dead = map[Key]grave{}
 	n.reset(0, maxKey)
 	return n
@@ -104,6 +107,16 @@ func (n *near) reset(now UnixMs, low Key) {
 
 // readyLen returns how many entries are due.
 func (n *near) readyLen() int { return len(n.ready) - n.head }
+
+// HasReady says whether something is due by the wheel's time.
+func (n *near) HasReady() bool { return n.readyLen() > 0 }
+
+// Now returns the time at which the wheel stands.
+func (n *near) Now() UnixMs { return n.now }
+
+// Covers says whether a key is below the frontier: its entry is in the window, unless the schedule
+// has set it aside.
+func (n *near) Covers(k Key) bool { return k.Less(n.frontier) }
 
 // length returns how many entries are in memory.
 func (n *near) length() int { return n.wheel.Len() + n.readyLen() + n.inFlight }
@@ -136,7 +149,7 @@ func (n *near) shed() {
 
 // arrive takes an entry that has just come into the index.
 func (n *near) arrive(e Entry) {
-	if !e.Key.Less(n.frontier) {
+	if !n.Covers(e.Key) {
 		n.outside = minOf(n.outside, e.Key)
 		return
 	}
@@ -192,14 +205,20 @@ func (n *near) advance(now UnixMs) {
 	}
 }
 
-// kill takes an entry that is in the wheel or ready out of the window.
+// kill takes an entry that is not in flight out of the window, if it is there.
 func (n *near) kill(k Key) {
+	if !n.Covers(k) {
+		return
+	}
 	n.dead[k] = grave{}
 	n.deadReady = n.deadReady || k.Due <= n.now
 }
 
-// correct replaces an entry that is in the wheel or ready by one with the same key.
+// correct replaces an entry by one with the same key, if it is in the wheel or ready.
 func (n *near) correct(e Entry) {
+	if !n.Covers(e.Key) || n.IsInFlight(e.Key) {
+		return
+	}
 	if e.Due <= n.now { // it is ready, and none there is dead between two turns
 		n.sortReady()
 		r := n.ready[n.head:]
@@ -277,6 +296,13 @@ func sortEntries(entries []Entry) {
 // isFull says whether what is due or in flight, and so cannot leave memory, fills it.
 func (n *near) isFull() bool { return n.readyLen()+n.inFlight >= n.max }
 
+// backStepMax is how far the clock may step back before the window is thrown away: within it, what
+// was taken as due simply waits.
+const backStepMax UnixMs = 1000
+
+// MustRewind says whether the clock has stepped back to now so that the window has to be Reset.
+func (n *near) MustRewind(now UnixMs) bool { return now+backStepMax < n.now || n.isStuck(now) }
+
 // isStuck says whether memory is full of what was due before the clock stepped back to now.
 func (n *near) isStuck(now UnixMs) bool {
 	if !n.isFull() || n.readyLen() == 0 {
@@ -336,6 +362,19 @@ func (n *near) land(visible Offset, fn func(f flown)) {
 	}
 }
 
+// InFlight returns how many entries were sent and have not landed.
+func (n *near) InFlight() int { return n.inFlight }
+
+// IsInFlight says whether the entry of a key was sent and has not landed.
+func (n *near) IsInFlight(k Key) bool { return n.flightOf(k) != nil }
+
+// MaySend says whether memory has room for what a delivery leaves in it, beside that many entries
+// which the schedule has set aside. If what is due fills it as well, nothing is followed any more:
+// what those entries wait for could then not come, so deliveries go on.
+func (n *near) MaySend(aside int) bool {
+	return n.inFlight < n.max && (n.inFlight+aside < n.max || n.isFull())
+}
+
 // flightOf returns the flight that has an entry, or nil.
 func (n *near) flightOf(k Key) *flight {
 	for i := n.first; i < len(n.flights); i++ {
@@ -379,6 +418,22 @@ func (n *near) waiting() UnixMs {
 	return due
 }
 
+// NextWake returns when the window next has something to send or to load; never if it is empty and
+// so is the index. What is ready is not sent before sendFrom.
+func (n *near) NextWake(now, sendFrom UnixMs) UnixMs {
+	wake := never
+	if n.HasReady() {
+		wake = max(n.ready[n.head].Due, sendFrom)
+	}
+	if next, ok := n.wheel.Next(); ok {
+		wake = min(wake, (next+n.tick-1)/n.tick*n.tick)
+	}
+	if n.outside != maxKey && n.hasRoom() {
+		wake = min(wake, max(n.outside.Due-n.span/2, now))
+	}
+	return wake
+}
+
 // low returns a bound below which the index has no entry.
 func (n *near) low() Key {
 	low := n.outside
@@ -390,30 +445,42 @@ func (n *near) low() Key {
 		low = minOf(low, n.ready[n.head].Key)
 	}
 	if next, ok := n.wheel.Next(); ok {
-		low = minOf(low, Key{Due: next, Position: minKey.Position})
+		low = minOf(low, PendingKey(next))
 	}
 	return low
 }
 
-// wantsLoad says whether entries outside memory are due soon and there is room for them.
-func (n *near) wantsLoad(now UnixMs) bool {
-	return n.outside.Due <= now+n.span/2 && n.outside != maxKey && n.hasRoom()
+// loadMax bounds the entries of one load.
+const loadMax = 65_536
+
+// Load is the part of the index that the window wants next.
+type Load struct {
+	From    Key    // the frontier
+	Horizon UnixMs // nothing that is due later
+	Limit   int    // most entries
+}
+
+// Wanted returns what is to be loaded; ok is false unless entries outside memory are due soon and
+// there is room for them. The caller adds them, and then calls Loaded.
+func (n *near) Wanted(now UnixMs) (l Load, ok bool) {
+	if n.outside.Due > now+n.span/2 || n.outside == maxKey || !n.hasRoom() {
+		return l, false
+	}
+	return Load{From: n.frontier, Horizon: now + n.span, Limit: min(n.max-n.length(), loadMax)}, true
 }
 
 // hasRoom says whether a load is worth its seek.
 func (n *near) hasRoom() bool { return n.length() <= n.max/2 }
 
-// loaded moves the frontier after a scan from it. last is the last entry taken, if any were; next
-// is the first one not taken, or maxKey at the index's end; more says that the scan ended for want
-// of room, so that next is not known.
-func (n *near) loaded(last, next Key, more bool, horizon UnixMs) {
-	if more {
-		n.frontier = last
-		n.frontier.Occurrence++ // the smallest key above last
+// loaded moves the frontier after a load that took that many entries. last is the last one, if
+// there were any; next is the first one behind the horizon, or maxKey at the index's end.
+func (n *near) loaded(l Load, taken int, last, next Key) {
+	if taken == l.Limit { // It ended for want of room, so next is not known.
+		n.frontier = last.After()
 		n.outside = n.frontier
 		return
 	}
-	if beyond := (Key{Due: horizon + 1, Position: minKey.Position}); n.frontier.Less(beyond) {
+	if beyond := PendingKey(l.Horizon + 1); n.frontier.Less(beyond) {
 		n.frontier = beyond
 	}
 	n.outside = next
@@ -431,7 +498,7 @@ func (n *near) evict() {
 		to = from + (to-from)/2
 		dropped, earliest := n.wheel.DropFrom(to)
 		if dropped > 0 {
-			n.frontier = minOf(n.frontier, Key{Due: earliest, Position: minKey.Position})
+			n.frontier = minOf(n.frontier, PendingKey(earliest))
 			n.outside = minOf(n.outside, n.frontier)
 		}
 	}

@@ -4,6 +4,7 @@ import "testing"
 
 // TestABurstLeavesNoMemoryBehind: what a burst took is given back when it is over.
 func TestABurstLeavesNoMemoryBehind(t *testing.T) {
+	const idleBytesMax = 1 << 20 // what an empty window may keep
 	w := newWorld(t, Options{})
 	waits := make([]UnixMs, 1000)
 	for i := range waits {

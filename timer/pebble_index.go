@@ -234,7 +234,7 @@ func (ix *PebbleIndex) Named(p PartitionNumber, id string) (key Key, ok bool, er
 }
 
 // MayBeNamed marks the ids that an entry may have.
-func (ix *PebbleIndex) MayBeNamed(p PartitionNumber, hashes []uint64, marks []nameMark) bool {
+func (ix *PebbleIndex) MayBeNamed(p PartitionNumber, hashes []uint64, marks []bool) bool {
 	return ix.names.of(p, false).mark(hashes, marks)
 }
 

@@ -140,7 +140,7 @@ func appendEntryValue(dst []byte, e *Entry) []byte {
 
 // entryOf reads an entry.
 func entryOf(k, v []byte) (Entry, error) {
-	d := varintReader{p: v}
+	d := newVarintReader(v)
 	e := Entry{
 		Flags:  EntryFlags(d.one()),
 		Delta:  int32(d.unsigned(math.MaxInt32)),
@@ -151,7 +151,7 @@ func entryOf(k, v []byte) (Entry, error) {
 	if len(k) > spaceKeyBytes {
 		e.Key, ok = keyOf(k[spaceKeyBytes:])
 	}
-	if !ok || d.bad || len(d.p) != 0 || e.Flags&^entryFlagsAll != 0 {
+	if !ok || !d.IsDone() || e.Flags&^entryFlagsAll != 0 {
 		return e, fmt.Errorf("%w: entry %x = %x cannot be read", ErrIndex, k, v)
 	}
 	return e, nil
@@ -193,13 +193,13 @@ func appendPlaceValue(dst []byte, pl *Place) []byte {
 // placeOf reads what appendPlaceValue wrote for a record.
 func placeOf(first Position, v []byte) (Place, error) {
 	pl := Place{Key: Key{Position: first}}
-	d := varintReader{bad: len(v) < 8}
-	if !d.bad {
-		pl.Key.Due, d.p = UnixMs(binary.BigEndian.Uint64(v)), v[8:]
+	var d varintReader // of too few bytes it has none, and so is bad below
+	if len(v) >= 8 {
+		pl.Key.Due, d = UnixMs(binary.BigEndian.Uint64(v)), newVarintReader(v[8:])
 	}
 	pl.Scheduled = UnixMs(d.signed())
 	pl.Key.Occurrence = Occurrence(d.unsigned(math.MaxInt32))
-	if d.bad || len(d.p) != 0 {
+	if !d.IsDone() {
 		return Place{}, fmt.Errorf("%w: place %x cannot be read", ErrIndex, v)
 	}
 	return pl, nil

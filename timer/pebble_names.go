@@ -72,14 +72,14 @@ func (n *nameFilter) mayHave(id string) bool {
 }
 
 // mark marks all ids but those that no record has, and says whether it has marked any.
-func (n *nameFilter) mark(hashes []uint64, marks []nameMark) (found bool) {
+func (n *nameFilter) mark(hashes []uint64, marks []bool) (found bool) {
 	if n != nil {
 		n.RLock()
 		defer n.RUnlock()
 	}
 	for i, hash := range hashes {
 		if n == nil || n.ready == nil || n.ready.HasHash(hash) {
-			marks[i] |= nameIndexed
+			marks[i] = true
 			found = true
 		}
 	}

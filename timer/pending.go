@@ -154,7 +154,7 @@ func (s *Schedule) Delivering(entries []Entry) []bool {
 	out := make([]bool, len(entries))
 	for i, e := range entries {
 		out[i] = e.Flags.has(EntryLanded) || s.turn.flying[e.Position] != nil ||
-			s.turn.near.flightOf(e.Key) != nil
+			s.turn.near.IsInFlight(e.Key)
 	}
 	return out
 }

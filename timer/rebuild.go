@@ -98,10 +98,10 @@ func (s *Schedule) addPending(
 	var c Change
 	l := newLedger(s.o.Index, s.o.Partition)
 	l.isDelivered, l.onUnowed = settled.has, s.unowe
-	l.past, l.paused = past, past.paused
+	l.past, l.paused = past, past.IsPaused()
 	apply := func() error {
 		c.reset()
-		a.add(l.take(&c))
+		l.take(&c, a)
 		a.Paused = l.paused
 		sortEntries(c.Add) // The index takes them faster in order.
 		for i := range c.Add {

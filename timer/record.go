@@ -19,7 +19,7 @@ var errShifted = errors.New("a record lies elsewhere in its batch")
 
 // isAt says whether the bytes where an entry says that its record lies are that record, as far as
 // can be seen without its checksum.
-func (e *Entry) isAt(rec []byte) bool {
+func isAt(e *Entry, rec []byte) bool {
 	n, at := binary.Varint(rec)
 	return at > 0 && n == int64(len(rec)-at) && offsetDeltaOf(rec) == e.Delta
 }
@@ -49,6 +49,16 @@ type recordFinder struct {
 	walking bool // from the first record on that was not where its entry says
 }
 
+// newRecordFinder returns a finder for the records of b.
+func newRecordFinder(b batch.Batch) recordFinder { return recordFinder{b: b} }
+
+// SearchRecord returns the bytes of an entry's record, or nil if b has not got it. It does not
+// believe where the entry says that they lie.
+func SearchRecord(b batch.Batch, e *Entry) []byte {
+	f := recordFinder{b: b, spans: b.Spans(), walking: true}
+	return f.record(e)
+}
+
 // record returns the bytes of an entry's record, or nil if the batch has not got it.
 func (f *recordFinder) record(e *Entry) []byte {
 	if f.b.Kind() != batch.KindStaged || f.b.BaseOffset() != e.base() || f.b.LeaderEpoch() != e.Epoch {
@@ -56,7 +66,7 @@ func (f *recordFinder) record(e *Entry) []byte {
 	}
 	from, to := int(e.At), int(e.At)+int(e.Length)
 	if !f.walking && from >= batch.HeaderBytes && to <= len(f.b) {
-		if rec := f.b[from:to]; e.isAt(rec) {
+		if rec := f.b[from:to]; isAt(e, rec) {
 			return rec
 		}
 	}
@@ -81,7 +91,7 @@ func (f *recordFinder) record(e *Entry) []byte {
 // has not got it.
 func (s *Schedule) readRecord(e *Entry) ([]byte, Decision, error) {
 	rec, err := s.o.Staging.ReadWithin(nil, e.base(), int(e.At), int(e.Length))
-	if err == nil && e.isAt(rec) {
+	if err == nil && isAt(e, rec) {
 		if d, err := checkRecord(rec); err == nil {
 			return rec, d, nil
 		}
@@ -92,8 +102,7 @@ func (s *Schedule) readRecord(e *Entry) ([]byte, Decision, error) {
 	rec = nil
 	if e.Offset >= s.o.Staging.Start() {
 		err = s.o.Staging.Batches(e.Offset, e.Offset+1, func(b batch.Batch) error {
-			find := recordFinder{b: b, spans: b.Spans(), walking: true}
-			rec = bytes.Clone(find.record(e))
+			rec = bytes.Clone(SearchRecord(b, e))
 			return nil
 		})
 		if err != nil && !errors.Is(err, log.ErrOffsetOutOfRange) {

@@ -202,8 +202,8 @@ func (c *catcher) settlement(b batch.Batch) error {
 		return err
 	}
 	for _, r := range settled.ranges {
-		if r.occurrence > 0 {
-			_, err = c.landed(Key{Due: r.due, Position: Position{r.epoch, r.first, r.occurrence}})
+		if r.Occurrence > 0 {
+			_, err = c.landed(Key{Due: r.Due, Position: Position{r.Epoch, r.First, r.Occurrence}})
 		} else {
 			err = c.s.eachStagedKey(r, func(k Key) error { _, err := c.landed(k); return err })
 		}
@@ -290,7 +290,7 @@ func (c *catcher) findOwed() error {
 			if b.Kind() != batch.KindStaged {
 				return nil
 			}
-			if entries, _, err = appendEntries(entries[:0], b); err != nil {
+			if entries, err = appendEntries(entries[:0], b); err != nil {
 				return err
 			}
 			return c.oweThose(entries)
@@ -322,7 +322,7 @@ func (c *catcher) oweThose(entries []Entry) error {
 // apply makes the changes collected so far.
 func (c *catcher) apply() error {
 	c.change.reset()
-	c.a.add(c.ledger.take(&c.change))
+	c.ledger.take(&c.change, &c.a)
 	c.a.Paused = c.ledger.paused
 	sortEntries(c.change.Add) // The index takes them faster in order.
 	for i := range c.change.Add {
@@ -348,7 +348,7 @@ func (f *positionFinder) find(s *Schedule, p Position) (k Key, ok bool, err erro
 		}
 		err := s.o.Staging.Batches(p.Offset, p.Offset+1, func(b batch.Batch) (err error) {
 			if b.Kind() == batch.KindStaged {
-				f.entries, _, err = appendEntries(f.entries[:0], b)
+				f.entries, err = appendEntries(f.entries[:0], b)
 			}
 			return err
 		})
@@ -371,22 +371,22 @@ func (f *positionFinder) covers(o Offset) bool {
 }
 
 // eachStagedKey calls fn for the key of every record in a settled range that the staging log has.
-func (s *Schedule) eachStagedKey(r settledRange, fn func(k Key) error) error {
-	from, to := max(r.first, s.o.Staging.Start()), min(r.last+1, s.o.Staging.End())
+func (s *Schedule) eachStagedKey(r SettledRange, fn func(k Key) error) error {
+	from, to := max(r.First, s.o.Staging.Start()), min(r.Last+1, s.o.Staging.End())
 	if from >= to {
 		return nil
 	}
 	var entries []Entry
 	return s.o.Staging.Batches(from, to, func(b batch.Batch) (err error) {
-		if b.Kind() != batch.KindStaged || b.LeaderEpoch() != r.epoch {
+		if b.Kind() != batch.KindStaged || b.LeaderEpoch() != r.Epoch {
 			return nil
 		}
-		entries, _, err = appendEntries(entries[:0], b)
+		entries, err = appendEntries(entries[:0], b)
 		if err != nil {
 			return err
 		}
 		for _, e := range entries {
-			if e.Offset < from || e.Offset >= to || e.Occurrence != r.occurrence {
+			if e.Offset < from || e.Offset >= to || e.Occurrence != r.Occurrence {
 				continue
 			}
 			if err := fn(e.Key); err != nil {
@@ -397,19 +397,13 @@ func (s *Schedule) eachStagedKey(r settledRange, fn func(k Key) error) error {
 	})
 }
 
-// appendEntries appends the entries of a staged batch and counts those that were due at once.
-func appendEntries(dst []Entry, b batch.Batch) (entries []Entry, dueNow int, err error) {
+// appendEntries appends the entries of a staged batch whose CRC was checked.
+func appendEntries(dst []Entry, b batch.Batch) ([]Entry, error) {
 	w := walkStaged(b)
 	for {
 		e, _, ok, err := w.next()
-		if err != nil {
-			return dst, dueNow, err
-		}
-		if !ok {
-			return dst, dueNow, nil
-		}
-		if e.Flags.has(EntryDueNow) {
-			dueNow++
+		if err != nil || !ok {
+			return dst, err
 		}
 		dst = append(dst, e)
 	}

@@ -148,7 +148,7 @@ func (r *run) readBatches(
 		if err != nil {
 			return 0, fmt.Errorf("read staging offset %d: %w", first.Offset, err)
 		}
-		find := recordFinder{b: b}
+		find := newRecordFinder(b)
 		for ; n < len(order) && entries[order[n]].base() == b.BaseOffset(); n++ {
 			e := &entries[order[n]]
 			rec := find.record(e)
@@ -180,7 +180,7 @@ func (r *run) readWithin(staging *log.Log, entries []Entry, order []int32) (err 
 	for _, i := range order {
 		from := int(entries[i].At) - at
 		rec := r.buf[from : from+int(entries[i].Length)]
-		if !entries[i].isAt(rec) {
+		if !isAt(&entries[i], rec) {
 			return errShifted
 		}
 		r.keep(i, rec)

@@ -47,9 +47,6 @@ const (
 	deliveriesMax = 16
 	// deliveryRecordsMax bounds the records of one delivery batch.
 	deliveryRecordsMax = 32_768
-	// backStepMax is how far the clock may step back before the near window is thrown away: within
-	// it, what was taken as due simply waits.
-	backStepMax UnixMs = 1000
 
 	// A delivery that met a full disk is tried again after retryFirstMs, then after twice that, up
 	// to retryMaxMs.

@@ -21,17 +21,17 @@ const (
 // and how others stand, once what they have been through may leave the staging log.
 type settlement struct {
 	settledTo Offset // partition-log offset below which every delivery has a settlement
-	ranges    []settledRange
-	standings standings
+	ranges    []SettledRange
+	standings Standings
 }
 
-// settledRange is a run of consecutive staging offsets with one fate.
-type settledRange struct {
-	epoch       batch.LeaderEpoch
-	first, last Offset // staging offsets, both included
-	occurrence  Occurrence
-	due         UnixMs // of the occurrence, if it is not the first: the staged record has not got it
-	fate        Fate
+// SettledRange is a run of consecutive staging offsets with one fate.
+type SettledRange struct {
+	Epoch       batch.LeaderEpoch
+	First, Last Offset // staging offsets, both included
+	Occurrence  Occurrence
+	Due         UnixMs // of the occurrence, if it is not the first: the staged record has not got it
+	Fate        Fate
 }
 
 const (
@@ -52,17 +52,17 @@ func settle(settledTo Offset, delivered []Key) settlement {
 	for _, p := range delivered {
 		if n := len(s.ranges); n > 0 && p.Occurrence == 0 {
 			r := &s.ranges[n-1]
-			if r.epoch == p.Epoch && r.last+1 == p.Offset && r.occurrence == 0 {
-				r.last = p.Offset
+			if r.Epoch == p.Epoch && r.Last+1 == p.Offset && r.Occurrence == 0 {
+				r.Last = p.Offset
 				continue
 			}
 		}
-		r := settledRange{
-			epoch: p.Epoch, first: p.Offset, last: p.Offset, occurrence: p.Occurrence,
-			fate: FateDelivered,
+		r := SettledRange{
+			Epoch: p.Epoch, First: p.Offset, Last: p.Offset, Occurrence: p.Occurrence,
+			Fate: FateDelivered,
 		}
 		if p.Occurrence > 0 {
-			r.due = p.Due
+			r.Due = p.Due
 		}
 		s.ranges = append(s.ranges, r)
 	}
@@ -72,8 +72,8 @@ func settle(settledTo Offset, delivered []Key) settlement {
 // each calls fn for every position of the settlement.
 func (s settlement) each(fn func(p Position)) {
 	for _, r := range s.ranges {
-		for o := r.first; o <= r.last; o++ {
-			fn(Position{Epoch: r.epoch, Offset: o, Occurrence: r.occurrence})
+		for o := r.First; o <= r.Last; o++ {
+			fn(Position{Epoch: r.Epoch, Offset: o, Occurrence: r.Occurrence})
 		}
 	}
 }
@@ -84,19 +84,19 @@ func (s settlement) build(now UnixMs) batch.Batch {
 	value = append(value, s.version())
 	value = binary.BigEndian.AppendUint64(value, uint64(s.settledTo))
 	value = binary.AppendUvarint(value, uint64(len(s.ranges)))
-	var before settledRange
+	var before SettledRange
 	for _, r := range s.ranges {
-		value = binary.AppendUvarint(value, uint64(r.epoch-before.epoch))
-		value = binary.AppendVarint(value, int64(r.first-before.last))
-		value = binary.AppendUvarint(value, uint64(r.last-r.first))
-		value = binary.AppendUvarint(value, uint64(r.occurrence))
-		value = append(value, byte(r.fate))
-		if r.occurrence > 0 {
-			value = binary.AppendVarint(value, int64(r.due))
+		value = binary.AppendUvarint(value, uint64(r.Epoch-before.Epoch))
+		value = binary.AppendVarint(value, int64(r.First-before.Last))
+		value = binary.AppendUvarint(value, uint64(r.Last-r.First))
+		value = binary.AppendUvarint(value, uint64(r.Occurrence))
+		value = append(value, byte(r.Fate))
+		if r.Occurrence > 0 {
+			value = binary.AppendVarint(value, int64(r.Due))
 		}
 		before = r
 	}
-	if s.standings.asOf > 0 {
+	if s.standings.AsOf > 0 {
 		value = s.standings.append(value)
 	}
 	return sealValue(batch.KindSettlement, now, value)
@@ -104,11 +104,11 @@ func (s settlement) build(now UnixMs) batch.Batch {
 
 // version is the oldest version that can say it.
 func (s settlement) version() byte {
-	if s.standings.asOf > 0 {
+	if s.standings.AsOf > 0 {
 		return settlementVersionStandings
 	}
 	for i := range s.ranges {
-		if s.ranges[i].occurrence > 0 {
+		if s.ranges[i].Occurrence > 0 {
 			return settlementVersionRecurs
 		}
 	}
@@ -133,11 +133,11 @@ func settlementOf(b batch.Batch) (settlement, error) {
 		return bad("its version is not known; start the version that wrote it, or a newer one")
 	}
 	s := settlement{settledTo: Offset(binary.BigEndian.Uint64(v[1:]))}
-	d := varintReader{p: v[9:]}
+	d := newVarintReader(v[9:])
 	count := d.unsigned(uint64(len(v)) / settledRangeBytesMin)
-	var before settledRange
+	var before SettledRange
 	for range count {
-		r, ok := d.settledRange(v[0], before)
+		r, ok := readRange(&d, v[0], before)
 		if !ok {
 			return bad("a range is broken")
 		}
@@ -145,27 +145,27 @@ func settlementOf(b batch.Batch) (settlement, error) {
 		before = r
 	}
 	if v[0] >= settlementVersionStandings {
-		s.standings = d.standings()
+		s.standings = readStates(&d)
 	}
-	if d.bad || len(d.p) != 0 || s.settledTo < 0 {
+	if !d.IsDone() || s.settledTo < 0 {
 		return bad("its value is broken")
 	}
 	return s, nil
 }
 
-// settledRange reads one range behind before.
-func (d *varintReader) settledRange(version byte, before settledRange) (settledRange, bool) {
-	r := settledRange{epoch: before.epoch + batch.LeaderEpoch(d.unsigned(1<<31-1))}
-	r.first = before.last + Offset(d.signed())
-	r.last = r.first + Offset(d.unsigned(1<<40))
-	r.occurrence = Occurrence(d.unsigned(1<<31 - 1))
-	r.fate = Fate(d.one())
-	if r.occurrence > 0 {
-		r.due = UnixMs(d.signed())
-		d.bad = d.bad || version < settlementVersionRecurs
+// readRange reads one range behind before.
+func readRange(d *varintReader, version byte, before SettledRange) (SettledRange, bool) {
+	r := SettledRange{Epoch: before.Epoch + batch.LeaderEpoch(d.unsigned(1<<31-1))}
+	r.First = before.Last + Offset(d.signed())
+	r.Last = r.First + Offset(d.unsigned(1<<40))
+	r.Occurrence = Occurrence(d.unsigned(1<<31 - 1))
+	r.Fate = Fate(d.one())
+	if r.Occurrence > 0 {
+		r.Due = UnixMs(d.signed())
+		d.Require(version >= settlementVersionRecurs)
 	}
-	ordered := r.epoch >= before.epoch && r.first >= 0 && r.last >= r.first
-	return r, !d.bad && ordered && r.fate == FateDelivered
+	ordered := r.Epoch >= before.Epoch && r.First >= 0 && r.Last >= r.First
+	return r, !d.IsBad() && ordered && r.Fate == FateDelivered
 }
 
 // varintReader reads numbers from p. After a broken one it stays bad and returns zeros.
@@ -173,6 +173,21 @@ type varintReader struct {
 	p   []byte
 	bad bool
 }
+
+// newVarintReader returns a reader of p.
+func newVarintReader(p []byte) varintReader { return varintReader{p: p} }
+
+// Len returns how many bytes are left.
+func (d *varintReader) Len() int { return len(d.p) }
+
+// Require makes the reader bad unless what the caller says of a value is true.
+func (d *varintReader) Require(ok bool) { d.bad = d.bad || !ok }
+
+// IsBad says whether something was broken so far.
+func (d *varintReader) IsBad() bool { return d.bad }
+
+// IsDone says whether all bytes were read, and none was broken.
+func (d *varintReader) IsDone() bool { return !d.bad && len(d.p) == 0 }
 
 // unsigned reads a number of at most limit.
 func (d *varintReader) unsigned(limit uint64) uint64 {
@@ -185,6 +200,7 @@ func (d *varintReader) unsigned(limit uint64) uint64 {
 	return v
 }
 
+// signed reads a number in zigzag form.
 func (d *varintReader) signed() int64 {
 	v, n := binary.Varint(d.p)
 	if n <= 0 {
@@ -206,6 +222,7 @@ func (d *varintReader) text(limit uint64) []byte {
 	return p
 }
 
+// one reads one byte.
 func (d *varintReader) one() byte {
 	if len(d.p) == 0 {
 		d.bad = true

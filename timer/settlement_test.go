@@ -55,7 +55,7 @@ func TestSettlementRoundTrip(t *testing.T) {
 
 func TestNeighboursAreOneRange(t *testing.T) {
 	s := settle(5, keysOf([]Position{{1, 7, 0}, {1, 5, 0}, {1, 6, 0}, {2, 8, 0}, {2, 9, 1}, {2, 10, 1}}))
-	want := []settledRange{
+	want := []SettledRange{
 		{1, 5, 7, 0, 0, 0}, {2, 8, 8, 0, 0, 0}, {2, 9, 9, 1, 900, 0}, {2, 10, 10, 1, 1000, 0},
 	}
 	if !reflect.DeepEqual(s.ranges, want) {
@@ -83,9 +83,9 @@ func settlementWith(value []byte) batch.Batch {
 }
 
 func settlementOfStandings() settlement {
-	return settlement{settledTo: 7, standings: standings{asOf: 99, paused: true, list: []standing{
-		{Key{testNow, Position{1, 5, 0}}, testNow - 7, EntryMoved},
-		{Key{-3, Position{2, 1 << 40, 9}}, -3, EntryLanded},
+	return settlement{settledTo: 7, standings: Standings{AsOf: 99, Paused: true, Records: []Standing{
+		{Key{testNow, Position{1, 5, 0}}, testNow - 7, true, false},
+		{Key{-3, Position{2, 1 << 40, 9}}, -3, false, true},
 	}}}
 }
 
@@ -100,8 +100,8 @@ func TestStandingsRoundTrip(t *testing.T) {
 func TestStandingsAreShown(t *testing.T) {
 	got, err := InspectStandings(settlementOfStandings().build(testNow))
 	want := Standings{AsOf: 99, Paused: true, Records: []Standing{
-		{Position: Position{1, 5, 0}, Due: testNow, Scheduled: testNow - 7, Moved: true},
-		{Position: Position{2, 1 << 40, 9}, Due: -3, Scheduled: -3, Landed: true},
+		{Key: Key{testNow, Position{1, 5, 0}}, Scheduled: testNow - 7, Moved: true},
+		{Key: Key{-3, Position{2, 1 << 40, 9}}, Scheduled: -3, Landed: true},
 	}}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, %v, want %+v", got, err, want)

@@ -87,7 +87,7 @@ func (s *Schedule) eachShifted(
 		if b.Kind() != batch.KindStaged || !wanted(b.BaseOffset()) {
 			return nil
 		}
-		if entries, _, err = appendEntries(entries[:0], b); err != nil {
+		if entries, err = appendEntries(entries[:0], b); err != nil {
 			return err
 		}
 		entries = slices.DeleteFunc(entries, func(e Entry) bool { return !waits(e) })
@@ -151,7 +151,7 @@ func (s *Schedule) shiftInMemory(e Entry) {
 		f.At = e.At
 		return
 	}
-	if !e.Flags.has(EntryDoomed) && e.Key.Less(t.near.frontier) && t.near.flightOf(e.Key) == nil {
+	if !e.Flags.has(EntryDoomed) {
 		t.near.correct(e)
 	}
 }

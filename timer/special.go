@@ -43,12 +43,10 @@ func (s *Schedule) forget(e Entry) bool {
 		f.doomed = true
 		return false
 	}
-	if !e.Flags.has(EntryTerms) && t.near.flightOf(e.Key) != nil {
+	if !e.Flags.has(EntryTerms) && t.near.IsInFlight(e.Key) {
 		return false
 	}
-	if e.Key.Less(t.near.frontier) {
-		t.near.kill(e.Key)
-	}
+	t.near.kill(e.Key)
 	return true
 }
 
@@ -67,14 +65,12 @@ func (s *Schedule) rekey(e, moved Entry) bool {
 		t.near.rekey(f.flown, moved.Key)
 		return true
 	}
-	if !e.Flags.has(EntryTerms) && t.near.flightOf(e.Key) != nil {
+	if !e.Flags.has(EntryTerms) && t.near.IsInFlight(e.Key) {
 		t.flying[e.Position] = &flyingRecord{Entry: moved, flown: e.Key}
 		t.near.rekey(e.Key, moved.Key)
 		return true
 	}
-	if e.Key.Less(t.near.frontier) {
-		t.near.kill(e.Key)
-	}
+	t.near.kill(e.Key)
 	return false
 }
 
@@ -119,7 +115,7 @@ func (s *Schedule) loaded(e Entry) {
 
 // arrive takes an entry that has just come into the index.
 func (s *Schedule) arrive(e Entry) {
-	if e.Flags.has(EntryLanded) && e.Key.Less(s.turn.near.frontier) {
+	if e.Flags.has(EntryLanded) && s.turn.near.Covers(e.Key) {
 		s.turn.limbo.put(limboEntry{Entry: e, verb: VerbNext})
 		return
 	}

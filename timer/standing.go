@@ -8,17 +8,26 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// standing says how far a pending record had come at one point of the staging log: one whose
+// Standing says how far a pending record had come at one point of the staging log: one whose
 // decision alone does not say it any more, because it was moved, has had deliveries or has landed.
 // The commands and settlements below that point, by which it got there, may go then.
-type standing struct {
-	key       Key        // as the index has it
-	scheduled UnixMs     // the time of this occurrence by its rule: Place.Scheduled
-	flags     EntryFlags // EntryMoved, EntryLanded
+type Standing struct {
+	Key              // as the index has it
+	Scheduled UnixMs // the time of this occurrence by its rule; Due is another, if it was moved
+	Moved     bool   // an operator has moved it
+	Landed    bool   // it was delivered, and waits for its next time
 }
 
-// standingFlags are the flags that a standing may have: all others follow from the decision.
-const standingFlags = EntryMoved | EntryLanded
+// flags returns the flags of its entry that do not follow from the decision.
+func (r *Standing) flags() (f EntryFlags) {
+	if r.Moved {
+		f |= EntryMoved
+	}
+	if r.Landed {
+		f |= EntryLanded
+	}
+	return f
+}
 
 const (
 	// standingsMax bounds the standings of one batch.
@@ -30,54 +39,55 @@ const (
 )
 
 // hasStanding says whether an entry needs a standing.
-func (e Entry) hasStanding() bool { return e.isPlaced() || e.Flags.has(EntryLanded) }
+func hasStanding(e Entry) bool { return e.isPlaced() || e.Flags.has(EntryLanded) }
 
-// standings are what a settlement batch says of records that are pending, and of the schedule as a
+// Standings are what a settlement batch says of records that are pending, and of the schedule as a
 // whole, as of a point of the staging log.
-type standings struct {
-	asOf   Offset // all batches below it were taken in; 0: the batch says nothing of that kind
-	paused bool
-	list   []standing
+type Standings struct {
+	AsOf    Offset // all batches below it were taken in; 0: the batch says nothing of that kind
+	Paused  bool   // an operator had paused the deliveries
+	Records []Standing
 }
 
 // append appends the encoded standings.
-func (s *standings) append(dst []byte) []byte {
-	dst = binary.AppendUvarint(dst, uint64(s.asOf))
+func (s *Standings) append(dst []byte) []byte {
+	dst = binary.AppendUvarint(dst, uint64(s.AsOf))
 	flags := byte(0)
-	if s.paused {
+	if s.Paused {
 		flags = standsPaused
 	}
 	dst = append(dst, flags)
-	dst = binary.AppendUvarint(dst, uint64(len(s.list)))
-	for i := range s.list {
-		r := &s.list[i]
-		dst = binary.AppendVarint(dst, int64(r.key.Due))
-		dst = binary.AppendUvarint(dst, uint64(r.key.Epoch))
-		dst = binary.AppendUvarint(dst, uint64(r.key.Offset))
-		dst = binary.AppendUvarint(dst, uint64(r.key.Occurrence))
-		dst = append(dst, byte(r.flags))
-		dst = binary.AppendVarint(dst, int64(r.scheduled-r.key.Due))
+	dst = binary.AppendUvarint(dst, uint64(len(s.Records)))
+	for i := range s.Records {
+		r := &s.Records[i]
+		dst = binary.AppendVarint(dst, int64(r.Due))
+		dst = binary.AppendUvarint(dst, uint64(r.Epoch))
+		dst = binary.AppendUvarint(dst, uint64(r.Offset))
+		dst = binary.AppendUvarint(dst, uint64(r.Occurrence))
+		dst = append(dst, byte(r.flags()))
+		dst = binary.AppendVarint(dst, int64(r.Scheduled-r.Due))
 	}
 	return dst
 }
 
-// standings reads what append wrote.
-func (d *varintReader) standings() (s standings) {
-	s.asOf = Offset(d.unsigned(math.MaxInt64))
+// readStates reads what append wrote.
+func readStates(d *varintReader) (s Standings) {
+	s.AsOf = Offset(d.unsigned(math.MaxInt64))
 	flags := d.one()
-	s.paused = flags&standsPaused != 0
-	s.list = make([]standing, d.unsigned(uint64(len(d.p))/standingBytesMin))
-	for i := range s.list {
-		r := &s.list[i]
-		r.key.Due = UnixMs(d.signed())
-		r.key.Epoch = batch.LeaderEpoch(d.unsigned(math.MaxInt32))
-		r.key.Offset = Offset(d.unsigned(math.MaxInt64))
-		r.key.Occurrence = Occurrence(d.unsigned(math.MaxInt32))
-		r.flags = EntryFlags(d.one())
-		r.scheduled = r.key.Due + UnixMs(d.signed())
-		d.bad = d.bad || r.flags&^standingFlags != 0
+	s.Paused = flags&standsPaused != 0
+	s.Records = make([]Standing, d.unsigned(uint64(d.Len())/standingBytesMin))
+	for i := range s.Records {
+		r := &s.Records[i]
+		r.Due = UnixMs(d.signed())
+		r.Epoch = batch.LeaderEpoch(d.unsigned(math.MaxInt32))
+		r.Offset = Offset(d.unsigned(math.MaxInt64))
+		r.Occurrence = Occurrence(d.unsigned(math.MaxInt32))
+		has := EntryFlags(d.one())
+		r.Moved, r.Landed = has.has(EntryMoved), has.has(EntryLanded)
+		r.Scheduled = r.Due + UnixMs(d.signed())
+		d.Require(has == r.flags())
 	}
-	d.bad = d.bad || flags&^standsPaused != 0 || s.asOf == 0
+	d.Require(flags&^standsPaused == 0 && s.AsOf != 0)
 	return s
 }
 
@@ -90,31 +100,36 @@ type past struct {
 }
 
 type pastRecord struct {
-	standing
+	Standing
 	asOf Offset
 }
 
+// newPast returns one that knows nothing yet.
 func newPast() *past { return &past{records: map[Position]pastRecord{}} }
 
 // add takes the standings of one batch.
-func (p *past) add(s *standings) {
-	if s.asOf >= p.asOf {
-		p.asOf, p.paused = s.asOf, s.paused
+func (p *past) add(s *Standings) {
+	if s.AsOf >= p.asOf {
+		p.asOf, p.paused = s.AsOf, s.Paused
 	}
-	for _, r := range s.list {
-		if first := r.key.first(); s.asOf >= p.records[first].asOf {
-			p.records[first] = pastRecord{r, s.asOf}
+	for _, r := range s.Records {
+		if first := r.first(); s.AsOf >= p.records[first].asOf {
+			p.records[first] = pastRecord{r, s.AsOf}
 		}
 	}
 }
 
 // of returns the standing of a record; ok is false if its decision says everything.
-func (p *past) of(first Position) (r pastRecord, ok bool) {
-	if p != nil {
-		r, ok = p.records[first]
+func (p *past) of(first Position) (r Standing, ok bool) {
+	if p == nil {
+		return r, false
 	}
-	return r, ok
+	known, ok := p.records[first]
+	return known.Standing, ok
 }
+
+// IsPaused says whether an operator had paused the deliveries, by the latest word on that.
+func (p *past) IsPaused() bool { return p.paused }
 
 // covers says whether a command at an offset of the staging log is contained in what is known of
 // the past.
@@ -129,22 +144,24 @@ func (p *past) covers(c *Command, at Offset) bool {
 }
 
 // applyTo gives the entry that follows from a record's decision its standing.
-func (r *standing) applyTo(e Entry) Entry {
-	e.Key = r.key
-	e.Flags = e.Flags&^EntryDueNow | r.flags
+func (r *Standing) applyTo(e Entry) Entry {
+	e.Key = r.Key
+	e.Flags = e.Flags&^EntryDueNow | r.flags()
 	return e
 }
 
 // standingOf returns the standing of an entry of a snapshot.
-func standingOf(in IndexSnapshot, e Entry) (standing, error) {
-	r := standing{key: e.Key, scheduled: e.Due, flags: e.Flags & standingFlags}
-	if !e.Flags.has(EntryMoved) {
+func standingOf(in IndexSnapshot, e Entry) (Standing, error) {
+	r := Standing{
+		Key: e.Key, Scheduled: e.Due, Moved: e.Flags.has(EntryMoved), Landed: e.Flags.has(EntryLanded),
+	}
+	if !r.Moved {
 		return r, nil
 	}
 	pl, ok, err := in.Place(e.first())
 	if err == nil && !ok {
 		err = fmt.Errorf("%w: %s was moved and has no place", ErrIndex, e.Position)
 	}
-	r.scheduled = pl.Scheduled
+	r.Scheduled = pl.Scheduled
 	return r, err
 }

@@ -64,8 +64,8 @@ func TestSteerCancelsAndMovesPlainRecords(t *testing.T) {
 	if got := w.values(); !slices.Equal(got, []string{"3", "2", "1"}) {
 		t.Fatalf("delivered %v", got)
 	}
-	if s := w.s.Stats(); s.Pending != 0 || len(w.dump()) != 0 || len(w.space(spacePlaces, 5)) != 0 {
-		t.Fatalf("stats %+v, index %v, places %x", s, w.dump(), w.space(spacePlaces, 5))
+	if s := w.s.Stats(); s.Pending != 0 || len(w.dump()) != 0 || len(w.namesAndPlaces(5)) != 0 {
+		t.Fatalf("stats %+v, index %v, places %q", s, w.dump(), w.namesAndPlaces(5))
 	}
 }
 

@@ -154,7 +154,7 @@ func termsOf(p []byte) (Terms, error) {
 	if len(p) == 0 {
 		return t, nil
 	}
-	d := varintReader{p: p}
+	d := newVarintReader(p)
 	has := d.one()
 	if has&termID != 0 {
 		t.ID = d.text(termTextMax)
@@ -183,10 +183,10 @@ func termsOf(p []byte) (Terms, error) {
 		t.MessageID = d.text(termTextMax)
 	}
 	if has&termElsewhere != 0 {
-		t.Elsewhere = d.elsewhere()
+		t.Elsewhere = readElsewhere(&d)
 	}
 	both := termCron | termEvery
-	if d.bad || len(d.p) != 0 || has&both == both {
+	if !d.IsDone() || has&both == both {
 		return noTerms, fmt.Errorf("%w: its terms %x; start the version that wrote it, or a newer one",
 			ErrBadDecision, p[:min(len(p), 32)])
 	}

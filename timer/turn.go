@@ -28,7 +28,7 @@ func (s *Schedule) RunOnce() (worked bool, err error) {
 func (s *Schedule) turnLocked() (worked bool, err error) {
 	t := &s.turn
 	now := s.wall()
-	if now+backStepMax < t.near.now || t.near.isStuck(now) {
+	if t.near.MustRewind(now) {
 		t.rewinding = true
 	}
 	t.near.advance(now)
@@ -38,7 +38,7 @@ func (s *Schedule) turnLocked() (worked bool, err error) {
 	}
 	s.holdBack()
 	if t.rewinding {
-		if t.near.inFlight > 0 {
+		if t.near.InFlight() > 0 {
 			// What is in flight is still in the index: only its landing tells it from what waits.
 			s.publish(now, worked)
 			return worked, nil
@@ -124,7 +124,7 @@ func (s *Schedule) applyTaken(before Applied) (worked bool, err error) {
 		s.landedTo.Store(int64(t.applied.Visible))
 		return false, nil
 	}
-	t.applied.add(t.ledger.take(c))
+	t.ledger.take(c, &t.applied)
 	t.touched.note(c)
 	s.stats.count(&t.ledger.count)
 	// In order, the index takes them with far fewer comparisons.
@@ -136,7 +136,7 @@ func (s *Schedule) applyTaken(before Applied) (worked bool, err error) {
 	t.near.bury()
 	t.near.evict()
 	t.applied.Low = minOf(t.near.low(), t.limbo.low)
-	removeRange(c, before.Low, t.applied.Low)
+	c.mergeRemovals(before.Low, t.applied.Low)
 	t.applied.SettledTo = max(t.applied.SettledTo, s.SettledTo())
 	t.applied.OwedFrom = t.aloft.done(t.applied.Staging)
 	t.applied.Paused = t.ledger.paused
@@ -203,7 +203,7 @@ func (s *Schedule) takeStaged() (more bool, err error) {
 		return nil
 	})
 	if t.stalled = log.IsTransient(err); t.stalled {
-		s.retryLater(t.near.now, err) // with the batches before it, all is whole
+		s.retryLater(t.near.Now(), err) // with the batches before it, all is whole
 		return false, nil
 	}
 	if err != nil && !errors.Is(err, errEnough) {
@@ -279,9 +279,9 @@ func (s *Schedule) takeLanded() error {
 // rangeRemovesMin is from how many removals on one range deletion is cheaper than one for each.
 const rangeRemovesMin = 1024
 
-// removeRange replaces the removals below the new low bound by one of the whole range, if they are
+// mergeRemovals replaces the removals below the new low bound by one of the whole range, if they are
 // many: thousands of single deletions in a row make a later seek over them slow.
-func removeRange(c *Change, from, to Key) {
+func (c *Change) mergeRemovals(from, to Key) {
 	if len(c.Remove) < rangeRemovesMin || !from.Less(to) {
 		return
 	}
@@ -294,20 +294,15 @@ func removeRange(c *Change, from, to Key) {
 	c.Remove, c.RemoveFrom, c.RemoveTo = kept, from, to
 }
 
-// loadMax bounds the entries of one load.
-const loadMax = 65_536
-
 // load brings entries that are due soon from the index into memory.
 func (s *Schedule) load(now UnixMs) (worked bool, err error) {
-	n := s.turn.near
-	if !n.wantsLoad(now) {
+	want, ok := s.turn.near.Wanted(now)
+	if !ok {
 		return false, nil
 	}
-	limit := min(n.max-n.length(), loadMax)
-	horizon := now + n.span
 	last, next, taken := Key{}, maxKey, 0
-	err = s.o.Index.Scan(s.o.Partition, n.frontier, limit, func(e Entry) bool {
-		if e.Due > horizon {
+	err = s.o.Index.Scan(s.o.Partition, want.From, want.Limit, func(e Entry) bool {
+		if e.Due > want.Horizon {
 			next = e.Key
 			return false
 		}
@@ -318,7 +313,7 @@ func (s *Schedule) load(now UnixMs) (worked bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	n.loaded(last, next, taken == limit, horizon)
+	s.turn.near.loaded(want, taken, last, next)
 	return taken > 0, nil
 }
 
@@ -328,7 +323,7 @@ func (s *Schedule) publish(now UnixMs, worked bool) {
 	t.near.shed()
 	s.publishNowDone(now)
 	s.stats.paused.Store(t.applied.Paused)
-	pending := t.applied.Pending - int64(t.near.inFlight)
+	pending := t.applied.Pending - int64(t.near.InFlight())
 	s.stats.pending.Store(pending)
 	s.stats.pendingBytes.Store(t.applied.PendingBytes)
 	s.waiting.Lock()
@@ -339,7 +334,7 @@ func (s *Schedule) publish(now UnixMs, worked bool) {
 	s.stats.nextDue.Store(int64(waiting))
 	s.stats.nearLength.Store(int64(t.near.length()))
 	s.stats.nearBytes.Store(t.near.bytes())
-	s.stats.inFlight.Store(int64(t.near.inFlight))
+	s.stats.inFlight.Store(int64(t.near.InFlight()))
 	t.wakeAt = s.nextWake(now)
 	// The order matters: Advance raises visibleHW before it looks at landing, so that one of the
 	// two sees the other.
@@ -371,7 +366,7 @@ func (s *Schedule) publishNowDone(now UnixMs) {
 
 // nextWake returns when a turn has something to do if nothing new arrives.
 func (s *Schedule) nextWake(now UnixMs) UnixMs {
-	n, wake := s.turn.near, never
+	wake := never
 	if pause := s.followPause(); pause > 0 {
 		wake = now + UnixMs(pause.Milliseconds()) + 1
 	}
@@ -387,15 +382,9 @@ func (s *Schedule) nextWake(now UnixMs) UnixMs {
 		}
 		return wake
 	}
-	if n.readyLen() > 0 && s.mayTakeOff() {
-		wake = min(wake, max(n.ready[n.head].Due, min(s.turn.retryAt, now+retryMaxMs)))
+	sendFrom := never
+	if s.mayTakeOff() {
+		sendFrom = min(s.turn.retryAt, now+retryMaxMs)
 	}
-	if next, ok := n.wheel.Next(); ok {
-		tick := UnixMs(s.o.TickMs)
-		wake = min(wake, (next+tick-1)/tick*tick)
-	}
-	if n.outside != maxKey && n.hasRoom() {
-		wake = min(wake, max(n.outside.Due-n.span/2, now))
-	}
-	return wake
+	return min(wake, s.turn.near.NextWake(now, sendFrom))
 }

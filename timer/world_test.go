@@ -11,8 +11,6 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -31,7 +29,8 @@ type world struct {
 
 	staging, visible *log.Log
 	index            *PebbleIndex
-	found            Applied // what the last start has found in the index
+	found            Applied           // what the last start has found in the index
+	placed           map[Position]bool // see placeSpy
 	s                *Schedule
 
 	deliverErr error // what the next Deliver returns, if not nil
@@ -49,7 +48,7 @@ func newWorld(t testing.TB, opts Options) *world {
 	t.Helper()
 	w := &world{
 		t: t, fs: vfs.NewCrash(1), clock: clock.NewManual(testNow.Time()), opts: opts,
-		due: make(map[string]UnixMs), idsFrom: math.MaxInt64,
+		due: make(map[string]UnixMs), idsFrom: math.MaxInt64, placed: make(map[Position]bool),
 	}
 	w.open()
 	t.Cleanup(func() { w.close() })
@@ -86,7 +85,7 @@ func (w *world) open() {
 func (w *world) openSchedule() {
 	w.t.Helper()
 	o := w.opts
-	o.Partition, o.Staging, o.Visible, o.Index = 5, w.staging, w.visible, w.index
+	o.Partition, o.Staging, o.Visible, o.Index = 5, w.staging, w.visible, placeSpy{w.index, w.placed}
 	o.Clock, o.Sink, o.Manual = w.clock, w, true
 	o.OnNowDone = func(done, _ Offset) { w.done = append(w.done, done) }
 	if w.s != nil {
@@ -333,35 +332,51 @@ func (w *world) checkIndex() {
 		w.t.Fatalf("index has %d entries, a rebuilt one %d: %v", len(got), len(want),
 			firstDifference(got, want))
 	}
-	for _, space := range []byte{spaceNames, spacePlaces} {
-		got, want := w.space(space, 5), w.space(space, 6)
-		if !maps.Equal(got, want) {
-			w.t.Fatalf("space %d of the index is %x, a rebuilt one %x", space, got, want)
-		}
+	if got, want := w.namesAndPlaces(5), w.namesAndPlaces(6); !maps.Equal(got, want) {
+		w.t.Fatalf("the index has %q, a rebuilt one %q", got, want)
 	}
 	if got, want := w.s.Applied().Paused, s.Applied().Paused; got != want {
 		w.t.Fatalf("paused is %v, a rebuild says %v", got, want)
 	}
 	w.must(w.index.Drop(6))
-	for _, space := range []byte{spaceNames, spacePlaces, spaceApplied} {
-		if left := w.space(space, 6); len(left) > 0 {
-			w.t.Fatalf("a dropped partition has left %x in space %d", left, space)
-		}
+	_, known, err := w.index.Load(6)
+	w.must(err)
+	if left := w.namesAndPlaces(6); known || len(left) > 0 {
+		w.t.Fatalf("a dropped partition has left %q; it is known: %v", left, known)
 	}
 }
 
-// space returns what a space of the index has of a partition.
-func (w *world) space(space byte, p PartitionNumber) map[string]string {
+// placeSpy notes every record that an index was ever given a place for.
+type placeSpy struct {
+	Index
+	placed map[Position]bool
+}
+
+func (s placeSpy) Apply(p PartitionNumber, c *Change) error {
+	for _, pl := range c.Places {
+		s.placed[pl.Key.first()] = true
+	}
+	return s.Index.Apply(p, c)
+}
+
+// namesAndPlaces returns what the index has of a partition beside its entries.
+func (w *world) namesAndPlaces(p PartitionNumber) map[string]string {
 	w.t.Helper()
 	out := map[string]string{}
-	it, err := w.index.db.NewIter(&pebble.IterOptions{
-		LowerBound: spaceKey(space, p), UpperBound: spaceKey(space, p+1),
-	})
+	ids, err := w.index.Names(p, "", "", math.MaxInt)
 	w.must(err)
-	for ok := it.First(); ok; ok = it.Next() {
-		out[string(it.Key()[spaceKeyBytes:])] = string(it.Value())
+	for _, id := range ids {
+		k, ok, err := w.index.Named(p, id)
+		w.must(err)
+		out["id "+id] = fmt.Sprint(k, k.Due, ok)
 	}
-	w.must(it.Close())
+	for first := range w.placed {
+		pl, ok, err := w.index.Place(p, first)
+		w.must(err)
+		if ok {
+			out["place "+first.String()] = fmt.Sprint(pl.Key, pl.Key.Due, pl.Scheduled)
+		}
+	}
 	return out
 }
 
