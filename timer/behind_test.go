@@ -1,14 +1,12 @@
 package timer
 
 import (
-	"runtime"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 // busyIndex is an index that may be behind.
@@ -91,38 +89,5 @@ func TestABusyIndexLetsNamedRecordsGo(t *testing.T) {
 	w.idle()
 	if got := len(w.delivered()); got != 1 {
 		t.Fatalf("%d delivered, want the one that is due", got)
-	}
-}
-
-// TestTheIndexSaysWhenItIsBehind makes more files than are merged, and lets them be merged.
-func TestTheIndexSaysWhenItIsBehind(t *testing.T) {
-	ix, err := OpenIndex(vfs.NewCrash(1), "/index", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	merging := ix.database.compactions
-	merging.mu.Lock()
-	merging.mu.open = false
-	merging.mu.Unlock()
-	for i := range indexLayersBusy {
-		ix.backlog.wrote(indexLookBytes)
-		if ix.IsBehind() {
-			t.Fatalf("the index is behind with %d layers", i)
-		}
-		layer(t, ix, UnixMs(i))
-	}
-	if ix.IsBehind() {
-		t.Fatal("the index is asked after each small change")
-	}
-	ix.backlog.wrote(indexLookBytes)
-	if !ix.IsBehind() {
-		t.Fatalf("the index is not behind with %d layers", indexLayersBusy)
-	}
-	merging.begin()
-	for ix.IsBehind() {
-		runtime.Gosched()
-	}
-	if err := ix.Close(); err != nil {
-		t.Fatal(err)
 	}
 }

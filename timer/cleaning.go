@@ -459,3 +459,19 @@ func (c *cleaner) replaced(Offset, Offset) error {
 	}
 	return c.s.noteShift(Shift{})
 }
+
+// standingOf returns the standing of an entry of a snapshot.
+func standingOf(in IndexSnapshot, e Entry) (Standing, error) {
+	r := Standing{
+		Key: e.Key, Scheduled: e.Due, Moved: e.Flags.has(EntryMoved), Landed: e.Flags.has(EntryLanded),
+	}
+	if !r.Moved {
+		return r, nil
+	}
+	pl, ok, err := in.Place(e.first())
+	if err == nil && !ok {
+		err = fmt.Errorf("%w: %s was moved and has no place", ErrIndex, e.Position)
+	}
+	r.Scheduled = pl.Scheduled
+	return r, err
+}

@@ -156,3 +156,37 @@ func TestAPauseOutlivesItsCommand(t *testing.T) {
 	w.idle()
 	w.check()
 }
+
+// TestCleaningBesideACommit: a marker that comes while a pass waits for the disk is not durable
+// itself, so what its transaction holds is needed again if the power fails.
+func TestCleaningBesideACommit(t *testing.T) {
+	w := newWorld(t, Options{})
+	w.stage(10, 20)
+	src := transactional(clientBatch(t, batch.None, clientRecord{headers: []batch.Header{tsHeader(testNow)}}))
+	held, _, err := Stage(nil, src, inTxn())
+	w.must(err)
+	at, _, err := w.staging.Append(held, w.epoch)
+	w.must(err)
+	w.idle()
+	w.advance(100)
+	w.idle()
+	open := at
+	r := w.cleaning(func() {})
+	r.OpenFrom = func() Offset { return open }
+	await := r.Await
+	r.Await = func(end Offset) (bool, error) {
+		ok, err := await(end)
+		open = NoneOpen
+		return ok, err
+	}
+	res, err := w.tryClean(r)
+	w.must(err)
+	var left int
+	w.must(w.staging.Batches(at, at+1, func(b batch.Batch) error {
+		left = b.Count()
+		return nil
+	}))
+	if !res.Done || left != 1 {
+		t.Fatalf("%d records are left of the held batch; %+v", left, res)
+	}
+}

@@ -61,23 +61,6 @@ func (t *Terms) lookElsewhere(elsewhere func(id string) []Elsewhere) {
 	}
 }
 
-// ForQuotedIDs adds to commands that another partition has caused the same for the ids in quotes,
-// if records may wait here under such.
-func (s *Schedule) ForQuotedIDs(commands []Command) []Command {
-	if !s.quotedIDs {
-		return commands
-	}
-	all := make([]Command, 0, 2*len(commands))
-	for _, c := range commands {
-		all = append(all, c)
-		if quoted := quotedID(string(c.ID)); len(quoted) <= commandIDMax { // longer ones never were
-			c.ID = []byte(quoted)
-			all = append(all, c)
-		}
-	}
-	return all
-}
-
 // appendTells appends what other partitions have to hear of a record.
 func (t *Terms) appendTells(tells []Tell) []Tell {
 	c := Command{Verb: VerbReplacedElsewhere, ID: t.ID}
@@ -127,82 +110,4 @@ func eachTerms(b batch.Batch, fn func(Terms)) error {
 		}
 		fn(terms)
 	}
-}
-
-// elsewhere takes a command that another partition has caused: the record that waits here under an
-// id goes, if it was staged before that was accepted.
-func (l *ledger) elsewhere(c *Command) error {
-	e, ok, err := l.named(string(c.ID))
-	if err != nil || !ok || e.first().Compare(c.Key.Position) >= 0 {
-		return err
-	}
-	killed, err := l.kill(string(c.ID))
-	switch {
-	case !killed:
-	case c.Verb == VerbReplacedElsewhere:
-		l.count.replaced++
-	default:
-		l.count.cancelled++
-	}
-	return err
-}
-
-// NamesHere calls fn with the place of each of the ids under which a record may wait: one that the
-// index has, or that was staged where the schedule has not followed yet. hashes are those of
-// HashName. Nobody may accept one of the ids in this partition meanwhile.
-func (s *Schedule) NamesHere(ids []string, hashes []uint64, fn func(i int)) error {
-	if s.quotedIDs {
-		return s.namesAndQuoted(ids, fn)
-	}
-	marks := make([]bool, 2*len(ids))
-	fenced, indexed := marks[:len(ids)], marks[len(ids):]
-	follows := s.fence.named(hashes, fenced) // first: what leaves it is in the index
-	if !s.o.Index.MayBeNamed(s.o.Partition, hashes, indexed) && !follows {
-		return nil
-	}
-	for i, id := range ids {
-		ok := fenced[i]
-		if !ok && indexed[i] {
-			var err error
-			if _, ok, err = s.o.Index.Named(s.o.Partition, id); err != nil {
-				return err
-			}
-		}
-		if ok {
-			fn(i)
-		}
-	}
-	return nil
-}
-
-// namesAndQuoted is NamesHere where records may wait under ids in quotes as well.
-func (s *Schedule) namesAndQuoted(ids []string, fn func(i int)) error {
-	for i, id := range ids {
-		_, follows := s.fence.blocked(HashName(id)) // first: what leaves it is in the index
-		entries, err := s.WaitingUnder(id)
-		if err != nil {
-			return err
-		}
-		if follows || len(entries) > 0 {
-			fn(i)
-		}
-	}
-	return nil
-}
-
-// named marks the ids that were named where the schedule has not followed yet, and says whether
-// there are any.
-func (f *fence) named(hashes []uint64, marks []bool) (found bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if len(f.mu.ends) == 0 && f.mu.all == 0 {
-		return false
-	}
-	for i, hash := range hashes {
-		if _, ok := f.mu.ends[hash]; ok || f.mu.all > 0 {
-			marks[i] = true
-			found = true
-		}
-	}
-	return found
 }

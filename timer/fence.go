@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"sync"
 
-	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 
@@ -36,13 +35,6 @@ type fencePost struct {
 // fenceMax bounds the hashes that are kept. Beyond it every record that is looked up waits until
 // the schedule has followed.
 const fenceMax = 1 << 20
-
-// HashID returns the number under which StageInfo.IDs and a schedule's Fence know an id. It is
-// another one in every process, and the same for an id in quotes.
-func HashID(id []byte) uint64 { return idfilter.HashBytes(batch.WithoutQuotes(id)) }
-
-// HashName is HashID for an id that came without them.
-func HashName(id string) uint64 { return idfilter.Hash(id) }
 
 // hashPosition returns the number under which a fence knows a record, whatever its occurrence. One
 // that is the hash of an id as well does no harm.
@@ -149,4 +141,21 @@ func (f *fence) blocked(hash uint64) (until Offset, ok bool) {
 		return f.mu.all, true
 	}
 	return until, ok
+}
+
+// named marks the ids that were named where the schedule has not followed yet, and says whether
+// there are any.
+func (f *fence) named(hashes []uint64, marks []bool) (found bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.mu.ends) == 0 && f.mu.all == 0 {
+		return false
+	}
+	for i, hash := range hashes {
+		if _, ok := f.mu.ends[hash]; ok || f.mu.all > 0 {
+			marks[i] = true
+			found = true
+		}
+	}
+	return found
 }

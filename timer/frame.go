@@ -107,3 +107,10 @@ func bytesBytes(p []byte) int {
 	}
 	return varintBytes(int64(len(p))) + len(p)
 }
+
+// resealFrame corrects the header of a batch that has other records now.
+func resealFrame(p []byte, count int) {
+	binary.BigEndian.PutUint32(p[8:], uint32(len(p)-12))
+	binary.BigEndian.PutUint32(p[57:], uint32(count))
+	batch.Batch(p).SealCRC()
+}

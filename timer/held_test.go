@@ -24,12 +24,6 @@ func inTxn(duplicates ...string) StagePlan {
 	return p
 }
 
-func transactional(b batch.Batch) batch.Batch {
-	b.SetAttributes(b.Attributes() | batch.AttrTransactional)
-	b.SealCRC()
-	return b
-}
-
 // TestHeldBatch: each record of a transactional batch is either held or in the plain part, and what
 // is held is staged when the transaction commits.
 func TestHeldBatch(t *testing.T) {
@@ -168,38 +162,4 @@ func decided(t *testing.T, b batch.Batch, from UnixMs) (all []string) {
 		all = append(all, one)
 	}
 	return all
-}
-
-// TestCleaningBesideACommit: a marker that comes while a pass waits for the disk is not durable
-// itself, so what its transaction holds is needed again if the power fails.
-func TestCleaningBesideACommit(t *testing.T) {
-	w := newWorld(t, Options{})
-	w.stage(10, 20)
-	src := transactional(clientBatch(t, batch.None, clientRecord{headers: []batch.Header{tsHeader(testNow)}}))
-	held, _, err := Stage(nil, src, inTxn())
-	w.must(err)
-	at, _, err := w.staging.Append(held, w.epoch)
-	w.must(err)
-	w.idle()
-	w.advance(100)
-	w.idle()
-	open := at
-	r := w.cleaning(func() {})
-	r.OpenFrom = func() Offset { return open }
-	await := r.Await
-	r.Await = func(end Offset) (bool, error) {
-		ok, err := await(end)
-		open = NoneOpen
-		return ok, err
-	}
-	res, err := w.tryClean(r)
-	w.must(err)
-	var left int
-	w.must(w.staging.Batches(at, at+1, func(b batch.Batch) error {
-		left = b.Count()
-		return nil
-	}))
-	if !res.Done || left != 1 {
-		t.Fatalf("%d records are left of the held batch; %+v", left, res)
-	}
 }

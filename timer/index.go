@@ -116,3 +116,31 @@ type Index interface {
 	// Flush makes all changes so far durable.
 	Flush() error
 }
+
+// PartitionNumber names a partition in the index. A number is never used for a second partition.
+type PartitionNumber uint64
+
+// Shift is a range of the staging log whose batches are written anew with fewer records, so that
+// their records lie at other bytes. While there is one, what the index says of that in the range
+// may be wrong; a reader finds out and looks for the record in its batch.
+type Shift struct{ From, To Offset }
+
+func (sh Shift) isNone() bool { return sh.From >= sh.To }
+
+// rangeRemovesMin is from how many removals on one range deletion is cheaper than one for each.
+const rangeRemovesMin = 1024
+
+// mergeRemovals replaces the removals below the new low bound by one of the whole range, if they are
+// many: thousands of single deletions in a row make a later seek over them slow.
+func (c *Change) mergeRemovals(from, to Key) {
+	if len(c.Remove) < rangeRemovesMin || !from.Less(to) {
+		return
+	}
+	kept := c.Remove[:0]
+	for _, k := range c.Remove {
+		if !k.Less(to) {
+			kept = append(kept, k)
+		}
+	}
+	c.Remove, c.RemoveFrom, c.RemoveTo = kept, from, to
+}

@@ -326,74 +326,6 @@ func (l *ledger) unname(id string, p Position) error {
 	return nil
 }
 
-// mustApply says whether what was collected must be in the index before a command batch is taken.
-func (l *ledger) mustApply(b batch.Batch) (bool, error) {
-	if !l.unseen || b.Kind() != batch.KindCommand {
-		return false, nil
-	}
-	return hasSteering(b)
-}
-
-// commands takes a command batch, and returns what an operator's commands came to.
-func (l *ledger) commands(b batch.Batch) (outcomes []Outcome, err error) {
-	commands, err := InspectCommands(b)
-	if err != nil {
-		return nil, err
-	}
-	for i := range commands {
-		if l.past.covers(&commands[i], b.BaseOffset()) {
-			continue
-		}
-		if !commands[i].Verb.isSteering() {
-			if err := l.command(&commands[i]); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		one, err := l.steer(&commands[i])
-		if err != nil {
-			return nil, err
-		}
-		outcomes = append(outcomes, one)
-	}
-	return outcomes, nil
-}
-
-// command takes one command of the leader.
-func (l *ledger) command(c *Command) error {
-	if c.Verb >= VerbReplacedElsewhere {
-		return l.elsewhere(c)
-	}
-	find := l.find // that it was delivered is true of it whatever its time is now
-	if c.Verb == VerbExpire {
-		find = l.get
-	}
-	e, ok, err := find(c.Key)
-	if err != nil || !ok {
-		return err // cancelled or replaced meanwhile
-	}
-	id := string(c.ID)
-	l.mayDrop(e)
-	l.drop(e)
-	if c.Verb == VerbNext {
-		e.Due, e.Occurrence = c.Due, e.Occurrence+1
-		e.Flags &^= EntryLanded | EntryDueNow | EntryMoved | entryHeld
-		if l.isDelivered != nil && l.isDelivered(e.Position) {
-			e.Flags |= EntryLanded
-		}
-		l.hold(e, id)
-		return nil
-	}
-	if c.Verb == VerbExpire {
-		l.count.expired++
-		l.unowe(e)
-	}
-	if id == "" {
-		return nil
-	}
-	return l.unname(id, c.Key.Position)
-}
-
 // landed takes a delivery that the partition log's high watermark has passed: an entry of the index
 // that has an id or recurs. doomed says that it was cancelled or replaced on its way.
 func (l *ledger) landed(e Entry, id string, doomed bool) error {
@@ -458,3 +390,11 @@ func (l *ledger) take(c *Change, a *Applied) {
 	clear(l.names)
 	clear(l.added)
 }
+
+// The flags of an entry of ledger.add. They are never stored.
+const (
+	// entryGone: it is not added after all.
+	entryGone EntryFlags = 1 << 15
+	// entryHeld: it is on its way to the partition log, or in limbo, and stays there.
+	entryHeld EntryFlags = 1 << 14
+)

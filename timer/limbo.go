@@ -1,5 +1,14 @@
 package timer
 
+import (
+	"errors"
+	"fmt"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+)
+
 // limbo holds what is in the index and not in the near window, though its time has come: records
 // that wait for something that is on its way in the staging log. The turn owns it.
 type limbo struct {
@@ -19,15 +28,6 @@ type limboEntry struct {
 	until Offset // fenced: the staging offset to follow to; 0: it waits for a command
 	verb  Verb   // what it needs, if it is not fenced
 	sent  bool   // the command is in the staging log
-}
-
-// special is what a record's terms say, kept from its delivery to what comes of it.
-type special struct {
-	id        string
-	recur     Recurrence
-	scheduled UnixMs // the time of this occurrence by the rule: not where it was moved to
-	known     bool   // false: it has to be read from the staging log
-	landing   landing
 }
 
 func newLimbo() *limbo { return &limbo{entries: map[Position]limboEntry{}, low: maxKey} }
@@ -98,4 +98,99 @@ func (l *limbo) release(to Offset, fn func(e Entry)) {
 			fn(e.Entry)
 		}
 	}
+}
+
+// commandsMax bounds the commands of one batch, and of one turn.
+const commandsMax = 16_384
+
+// sendCommands appends the commands that records in limbo wait for.
+func (s *Schedule) sendCommands() (worked bool, err error) {
+	t := &s.turn
+	now := s.wall()
+	if len(t.limbo.due) == 0 || s.mustWait(now) {
+		return false, nil
+	}
+	t.command = t.command[:0]
+	n := min(len(t.limbo.due), commandsMax)
+	for _, p := range t.limbo.due[:n] {
+		e, ok := t.limbo.entries[p]
+		if !ok || e.sent {
+			continue // cancelled or replaced meanwhile
+		}
+		c, err := s.commandFor(&e, now)
+		if log.IsTransient(err) {
+			s.retryLater(now, err)
+			return false, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		t.command = append(t.command, c)
+	}
+	if len(t.command) > 0 {
+		_, err := s.o.Sink.Command(BuildCommands(now, t.command))
+		if errors.Is(err, log.ErrNoSpace) {
+			s.retryLater(now, err)
+			return false, nil
+		}
+		if err != nil {
+			return false, fmt.Errorf("append %d commands: %w", len(t.command), err)
+		}
+		for i := range t.command {
+			p := t.command[i].Key.Position
+			e := t.limbo.entries[p]
+			e.sent = true
+			t.limbo.entries[p] = e
+		}
+	}
+	t.limbo.due = t.limbo.due[:copy(t.limbo.due, t.limbo.due[n:])]
+	return true, nil
+}
+
+// commandFor decides what becomes of a record in limbo.
+func (s *Schedule) commandFor(e *limboEntry, now UnixMs) (Command, error) {
+	if !e.known {
+		if err := s.recall(e); err != nil {
+			return Command{}, err
+		}
+	}
+	c := Command{Verb: e.verb, Key: e.Key, ID: []byte(e.id)}
+	if c.Verb != VerbNext {
+		return c, nil
+	}
+	// An index of a version that did not see to it that the delivery is read again does not know it.
+	delivered := min(now, s.o.LastDeliveryMs)
+	if e.landing.known {
+		var err error
+		if delivered, err = s.countsAs(e.landing); err != nil {
+			return Command{}, err
+		}
+	}
+	due, ok, err := e.recur.next(e.Occurrence+1, e.scheduled, delivered)
+	if err != nil {
+		// The rule was sound when the record was accepted: the zone's data is another one.
+		s.logger.Error("a recurring record ends, because its next time cannot be computed",
+			zap.Stringer("position", e.Position), zap.Error(err))
+	}
+	if !ok {
+		c.Verb = VerbEnd
+	}
+	c.Due = due
+	return c, nil
+}
+
+// recall reads from the staging log what a start does not know of a record in limbo.
+func (s *Schedule) recall(e *limboEntry) error {
+	d, err := s.decisionAt(e.Entry)
+	if err != nil {
+		return err
+	}
+	terms, err := d.Terms()
+	if err != nil {
+		return err
+	}
+	e.special = special{id: string(terms.ID), recur: terms.Recur, landing: e.landing}
+	e.scheduled, err = s.scheduledFor(e.Entry, &d)
+	e.known = err == nil
+	return err
 }

@@ -1,7 +1,6 @@
 package timer
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"sort"
@@ -277,19 +276,6 @@ func (n *near) sortReady() {
 	if !n.sorted {
 		sortEntries(n.ready[n.head:])
 		n.sorted = true
-	}
-}
-
-// sortEntries sorts entries by key.
-func sortEntries(entries []Entry) {
-	inOrder := func(a, b Entry) int {
-		if a.Due != b.Due {
-			return cmp.Compare(a.Due, b.Due)
-		}
-		return a.Key.Compare(b.Key)
-	}
-	if !slices.IsSortedFunc(entries, inOrder) {
-		slices.SortFunc(entries, inOrder)
 	}
 }
 

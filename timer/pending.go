@@ -11,16 +11,6 @@ import (
 // What operators look at. It comes from the index and the staging log, which may be read at any
 // time; only whether a record is on its way asks for the turn's lock.
 
-// PendingKey returns the smallest key of a record that is due at a time: where a scan of the
-// records due from then on begins.
-func PendingKey(due UnixMs) Key { return Key{Due: due, Position: minKey.Position} }
-
-// After returns the smallest key above k.
-func (k Key) After() Key {
-	k.Occurrence++
-	return k
-}
-
 // ScanPending calls fn with at most limit pending records whose key is not below from, in order,
 // until fn returns false. Those whose delivery is on its way are among them.
 func (s *Schedule) ScanPending(from Key, limit int, fn func(e Entry) bool) error {
@@ -63,21 +53,10 @@ func (s *Schedule) FirstDue() (due UnixMs, ok bool, err error) {
 	return next, true, nil // it came into the index, or left it, just now
 }
 
-// PendingIDs returns at most limit ids of pending records that begin with prefix and are not below
-// from, in their order.
-func (s *Schedule) PendingIDs(prefix, from string, limit int) ([]string, error) {
-	return s.o.Index.Names(s.o.Partition, prefix, from, limit)
-}
-
 // IndexBytes estimates how much of the index's files the pending records in [from, to) take,
 // without a look at them. What is not in files yet counts nothing.
 func (s *Schedule) IndexBytes(from, to Key) (uint64, error) {
 	return s.o.Index.EntryBytes(s.o.Partition, from, to)
-}
-
-// NamedPending returns the pending record that has an id.
-func (s *Schedule) NamedPending(id string) (e Entry, ok bool, err error) {
-	return s.pendingAt(func() (Key, bool, error) { return s.o.Index.Named(s.o.Partition, id) })
 }
 
 // followTries bounds how often an entry is looked for that moves on meanwhile.
@@ -161,3 +140,24 @@ func (s *Schedule) Delivering(entries []Entry) []bool {
 
 // IsPaused says whether an operator has paused the deliveries, as of the last turn.
 func (s *Schedule) IsPaused() bool { return s.stats.paused.Load() }
+
+// Dump calls fn for every entry of the schedule's index, in order: for tests and tools. No turn may
+// run meanwhile.
+func (s *Schedule) Dump(fn func(e Entry) bool) error {
+	return s.o.Index.Scan(s.o.Partition, minKey, int(^uint(0)>>1), fn)
+}
+
+// Low returns a bound below which no pending record is, as of the last turn: a scan from there on
+// does not walk over what deletions have left behind.
+func (s *Schedule) Low() Key {
+	s.waiting.Lock()
+	defer s.waiting.Unlock()
+	return s.waiting.low
+}
+
+// Applied returns how far the index follows the logs, as of the last turn.
+func (s *Schedule) Applied() Applied {
+	s.turn.Lock()
+	defer s.turn.Unlock()
+	return s.turn.applied
+}

@@ -2,6 +2,7 @@ package timer
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strconv"
 
@@ -89,3 +90,6 @@ func cutNumber(text []byte, limit uint64) (n uint64, rest []byte, ok bool) {
 	}
 	return n, text[i:], true
 }
+
+// ErrBadDelivery says that a text is no position, or that a delivered record has none.
+var ErrBadDelivery = errors.New("delivered record has no position")

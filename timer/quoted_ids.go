@@ -1,7 +1,5 @@
 package timer
 
-import "github.com/chronosdb/chronosdb/log/batch"
-
 // An id that came in the quotes of JSON had them as a part of it once, and records still wait under
 // such ids. No new one gets them (batch.WithoutQuotes), and an order about an id means both: a
 // partition that has some says so in its decisions (FlagQuotedIDs), so that a replay ends what was
@@ -58,7 +56,19 @@ func (l *ledger) end(d *Decision, id []byte) (count int64, err error) {
 	return count, nil
 }
 
-// marksQuotedIDs says whether a decision about control headers is one about such an id.
-func marksQuotedIDs(c *batch.Control, p *StagePlan) bool {
-	return p.QuotedIDs && (c.ID != nil || c.Cancel != nil)
+// ForQuotedIDs adds to commands that another partition has caused the same for the ids in quotes,
+// if records may wait here under such.
+func (s *Schedule) ForQuotedIDs(commands []Command) []Command {
+	if !s.quotedIDs {
+		return commands
+	}
+	all := make([]Command, 0, 2*len(commands))
+	for _, c := range commands {
+		all = append(all, c)
+		if quoted := quotedID(string(c.ID)); len(quoted) <= commandIDMax { // longer ones never were
+			c.ID = []byte(quoted)
+			all = append(all, c)
+		}
+	}
+	return all
 }

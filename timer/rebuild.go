@@ -141,24 +141,3 @@ func (s *Schedule) addPending(
 	}
 	return l.landings, apply()
 }
-
-// Dump calls fn for every entry of the schedule's index, in order: for tests and tools. No turn may
-// run meanwhile.
-func (s *Schedule) Dump(fn func(e Entry) bool) error {
-	return s.o.Index.Scan(s.o.Partition, minKey, int(^uint(0)>>1), fn)
-}
-
-// Low returns a bound below which no pending record is, as of the last turn: a scan from there on
-// does not walk over what deletions have left behind.
-func (s *Schedule) Low() Key {
-	s.waiting.Lock()
-	defer s.waiting.Unlock()
-	return s.waiting.low
-}
-
-// Applied returns how far the index follows the logs, as of the last turn.
-func (s *Schedule) Applied() Applied {
-	s.turn.Lock()
-	defer s.turn.Unlock()
-	return s.turn.applied
-}

@@ -2,10 +2,10 @@ package timer
 
 import (
 	"bytes"
-	"encoding/binary"
+	"cmp"
 	"errors"
 	"fmt"
-	"math"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -16,76 +16,6 @@ import (
 
 // errShifted means that a record is not where its entry says.
 var errShifted = errors.New("a record lies elsewhere in its batch")
-
-// isAt says whether the bytes where an entry says that its record lies are that record, as far as
-// can be seen without its checksum.
-func isAt(e *Entry, rec []byte) bool {
-	n, at := binary.Varint(rec)
-	return at > 0 && n == int64(len(rec)-at) && offsetDeltaOf(rec) == e.Delta
-}
-
-// offsetDeltaOf returns the offset delta of a record that is given with its length, or -1.
-func offsetDeltaOf(rec []byte) int32 {
-	_, n := binary.Varint(rec)
-	if n <= 0 || len(rec) <= n {
-		return -1
-	}
-	rest := rec[n+1:] // behind the attributes
-	if _, n = binary.Varint(rest); n <= 0 {
-		return -1
-	}
-	delta, n := binary.Varint(rest[n:])
-	if n <= 0 || delta < 0 || delta > math.MaxInt32 {
-		return -1
-	}
-	return int32(delta)
-}
-
-// recordFinder takes the records of entries out of their staged batch, in the order of their
-// offsets.
-type recordFinder struct {
-	b       batch.Batch
-	spans   batch.Spans
-	walking bool // from the first record on that was not where its entry says
-}
-
-// newRecordFinder returns a finder for the records of b.
-func newRecordFinder(b batch.Batch) recordFinder { return recordFinder{b: b} }
-
-// SearchRecord returns the bytes of an entry's record, or nil if b has not got it. It does not
-// believe where the entry says that they lie.
-func SearchRecord(b batch.Batch, e *Entry) []byte {
-	f := recordFinder{b: b, spans: b.Spans(), walking: true}
-	return f.record(e)
-}
-
-// record returns the bytes of an entry's record, or nil if the batch has not got it.
-func (f *recordFinder) record(e *Entry) []byte {
-	if f.b.Kind() != batch.KindStaged || f.b.BaseOffset() != e.base() || f.b.LeaderEpoch() != e.Epoch {
-		return nil
-	}
-	from, to := int(e.At), int(e.At)+int(e.Length)
-	if !f.walking && from >= batch.HeaderBytes && to <= len(f.b) {
-		if rec := f.b[from:to]; isAt(e, rec) {
-			return rec
-		}
-	}
-	if !f.walking {
-		f.spans, f.walking = f.b.Spans(), true
-	}
-	for {
-		span, ok := f.spans.Next()
-		if !ok {
-			return nil
-		}
-		rec := f.b[span.Pos:span.End()]
-		if delta := offsetDeltaOf(rec); delta == e.Delta {
-			return rec
-		} else if delta > e.Delta {
-			return nil
-		}
-	}
-}
 
 // readRecord reads and verifies the record of an entry. The error is ErrSettled if the staging log
 // has not got it.
@@ -114,4 +44,74 @@ func (s *Schedule) readRecord(e *Entry) ([]byte, Decision, error) {
 	}
 	d, err := checkRecord(rec)
 	return rec, d, err
+}
+
+// decisionAt reads the decision about an entry's record from the staging log.
+func (s *Schedule) decisionAt(e Entry) (Decision, error) {
+	_, d, err := s.readRecord(&e)
+	return d, err
+}
+
+// positionFinder looks up the keys of positions in the staging log. It keeps the last batch's.
+type positionFinder struct {
+	entries []Entry
+}
+
+// find returns the key of a position; ok is false when the staging log does not have it, or has
+// another record of a later leader there.
+func (f *positionFinder) find(s *Schedule, p Position) (k Key, ok bool, err error) {
+	if !f.covers(p.Offset) {
+		f.entries = f.entries[:0]
+		if p.Offset < s.o.Staging.Start() || p.Offset >= s.o.Staging.End() {
+			return k, false, nil
+		}
+		err := s.o.Staging.Batches(p.Offset, p.Offset+1, func(b batch.Batch) (err error) {
+			if b.Kind() == batch.KindStaged {
+				f.entries, err = appendEntries(f.entries[:0], b)
+			}
+			return err
+		})
+		if err != nil || !f.covers(p.Offset) {
+			return k, false, err
+		}
+	}
+	// A cleaned batch has gaps.
+	at, ok := slices.BinarySearchFunc(f.entries, p.Offset, func(e Entry, o Offset) int {
+		return cmp.Compare(e.Offset, o)
+	})
+	if !ok {
+		return k, false, nil
+	}
+	return f.entries[at].Key, f.entries[at].Position == p, nil
+}
+
+func (f *positionFinder) covers(o Offset) bool {
+	return len(f.entries) > 0 && o >= f.entries[0].Offset && o <= f.entries[len(f.entries)-1].Offset
+}
+
+// eachStagedKey calls fn for the key of every record in a settled range that the staging log has.
+func (s *Schedule) eachStagedKey(r SettledRange, fn func(k Key) error) error {
+	from, to := max(r.First, s.o.Staging.Start()), min(r.Last+1, s.o.Staging.End())
+	if from >= to {
+		return nil
+	}
+	var entries []Entry
+	return s.o.Staging.Batches(from, to, func(b batch.Batch) (err error) {
+		if b.Kind() != batch.KindStaged || b.LeaderEpoch() != r.Epoch {
+			return nil
+		}
+		entries, err = appendEntries(entries[:0], b)
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			if e.Offset < from || e.Offset >= to || e.Occurrence != r.Occurrence {
+				continue
+			}
+			if err := fn(e.Key); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }

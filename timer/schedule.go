@@ -215,9 +215,6 @@ type Schedule struct {
 	}
 }
 
-// never stands for no time at all.
-const never UnixMs = math.MaxInt64
-
 // Open recovers the schedule from the index and the two logs. It delivers nothing yet.
 func Open(o Options) (*Schedule, error) {
 	o.EnsureDefaults()
@@ -302,10 +299,6 @@ func raise(a *atomic.Int64, v Offset) bool {
 // Fence tells the schedule which ids a staged batch that ends at end names, with their hashes
 // (StageInfo.IDs). The owner calls it with the lock held under which it appended the batch.
 func (s *Schedule) Fence(end Offset, ids []uint64) { s.fence.note(end, ids) }
-
-// NowDone returns a staging offset: every record below it that was due when it was appended has
-// been appended to the partition log.
-func (s *Schedule) NowDone() Offset { return Offset(s.nowDone.Load()) }
 
 // NextDue returns the earliest due time of a pending record, or a lower bound of it.
 func (s *Schedule) NextDue() (UnixMs, bool) {

@@ -8,13 +8,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Shift is a range of the staging log whose batches are written anew with fewer records, so that
-// their records lie at other bytes. While there is one, what the index says of that in the range
-// may be wrong; a reader finds out and looks for the record in its batch.
-type Shift struct{ From, To Offset }
-
-func (sh Shift) isNone() bool { return sh.From >= sh.To }
-
 // shiftEntriesMax bounds the entries that one turn's lock is held for.
 const shiftEntriesMax = 256
 

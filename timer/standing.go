@@ -2,7 +2,6 @@ package timer
 
 import (
 	"encoding/binary"
-	"fmt"
 	"math"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -148,20 +147,4 @@ func (r *Standing) applyTo(e Entry) Entry {
 	e.Key = r.Key
 	e.Flags = e.Flags&^EntryDueNow | r.flags()
 	return e
-}
-
-// standingOf returns the standing of an entry of a snapshot.
-func standingOf(in IndexSnapshot, e Entry) (Standing, error) {
-	r := Standing{
-		Key: e.Key, Scheduled: e.Due, Moved: e.Flags.has(EntryMoved), Landed: e.Flags.has(EntryLanded),
-	}
-	if !r.Moved {
-		return r, nil
-	}
-	pl, ok, err := in.Place(e.first())
-	if err == nil && !ok {
-		err = fmt.Errorf("%w: %s was moved and has no place", ErrIndex, e.Position)
-	}
-	r.Scheduled = pl.Scheduled
-	return r, err
 }

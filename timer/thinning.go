@@ -1,8 +1,6 @@
 package timer
 
 import (
-	"encoding/binary"
-
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -137,11 +135,4 @@ func spent(rec batch.Record, d *Decision) (bare batch.Record, id Decision, err e
 	}
 	bare = batch.Record{TimestampDelta: rec.TimestampDelta, OffsetDelta: rec.OffsetDelta}
 	return bare, id, id.setTerms(kept)
-}
-
-// resealFrame corrects the header of a batch that has other records now.
-func resealFrame(p []byte, count int) {
-	binary.BigEndian.PutUint32(p[8:], uint32(len(p)-12))
-	binary.BigEndian.PutUint32(p[57:], uint32(count))
-	batch.Batch(p).SealCRC()
 }

@@ -1,14 +1,5 @@
 package timer
 
-import (
-	"errors"
-	"time"
-
-	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/mutant"
-)
-
 // RunOnce makes one turn: it takes in what is below the high watermarks, loads the near future
 // from the index, and delivers what is due. worked says whether it did anything, so that another
 // turn may find more to do. An error is final: the partition must go offline.
@@ -87,213 +78,6 @@ func (s *Schedule) holdBack() {
 // doubtedMs is how soon a clock that is not trusted is looked at again.
 const doubtedMs UnixMs = 1000
 
-// errEnough ends a scan that has taken its share.
-var errEnough = errors.New("enough for one turn")
-
-// follow takes staged batches below the staging log's high watermark into the index, and deliveries
-// below the partition log's out of it, in one change; an operator's commands begin another.
-func (s *Schedule) follow() (worked bool, err error) {
-	t := &s.turn
-	before := t.applied
-	if err := s.takeLanded(); err != nil {
-		return false, err
-	}
-	for _, e := range t.drops {
-		t.ledger.drop(e)
-	}
-	t.drops = t.drops[:0]
-	for more := true; more; before = t.applied {
-		if more, err = s.takeStaged(); err != nil {
-			return worked, err
-		}
-		applied, err := s.applyTaken(before)
-		if err != nil {
-			return worked, err
-		}
-		worked = worked || applied
-	}
-	return worked, nil
-}
-
-// applyTaken makes a change of what was taken since before.
-func (s *Schedule) applyTaken(before Applied) (worked bool, err error) {
-	t := &s.turn
-	c := &t.change
-	c.reset()
-	if t.applied.Staging == before.Staging && t.ledger.length() == 0 {
-		s.landedTo.Store(int64(t.applied.Visible))
-		return false, nil
-	}
-	t.ledger.take(c, &t.applied)
-	t.touched.note(c)
-	s.stats.count(&t.ledger.count)
-	// In order, the index takes them with far fewer comparisons.
-	sortEntries(c.Add)
-	for i := range c.Add {
-		s.arrive(c.Add[i])
-	}
-	t.limbo.release(t.applied.Staging, t.near.arrive)
-	t.near.bury()
-	t.near.evict()
-	t.applied.Low = minOf(t.near.low(), t.limbo.low)
-	c.mergeRemovals(before.Low, t.applied.Low)
-	t.applied.SettledTo = max(t.applied.SettledTo, s.SettledTo())
-	t.applied.OwedFrom = t.aloft.done(t.applied.Staging)
-	t.applied.Paused = t.ledger.paused
-	applied := t.limbo.replayed(t.applied)
-	c.Applied = &applied
-	if err := s.o.Index.Apply(s.o.Partition, c); err != nil {
-		return false, err
-	}
-	// Behind the index: who looks for an id sees it in the one or in the other.
-	s.fence.follow(applied.Staging)
-	s.landedTo.Store(int64(t.applied.Visible))
-	s.steerings.answer()
-	if applied.Staging > before.Staging && s.o.Index.IsBehind() {
-		t.followAt = max(t.followAt, s.o.Clock.Elapsed()) + time.Duration(c.length())*followPace
-	}
-	return true, nil
-}
-
-// followPause is how long staged batches still wait because the index is behind. What has been
-// taken in before is delivered meanwhile. Where many ids wait to be followed they do not wait: the
-// fence would soon have no room, and hold up every record with an id.
-func (s *Schedule) followPause() time.Duration {
-	if s.turn.followAt == 0 {
-		return 0
-	}
-	left := s.turn.followAt - s.o.Clock.Elapsed()
-	if left <= followSlack || s.fence.isFilling() {
-		return 0
-	}
-	return left
-}
-
-// takeStaged takes the staging log's batches below the high watermark. more says that it has
-// stopped before a batch that can only be taken when the index has what is before it.
-func (s *Schedule) takeStaged() (more bool, err error) {
-	t := &s.turn
-	bound := Offset(s.stagingHW.Load())
-	if mutant.On(mutant.DueNowBeforeStagingHW) || mutant.On(mutant.IndexAboveHW) {
-		bound = s.o.Staging.End()
-	}
-	// What is due or in flight cannot leave memory: when it fills it, as it may while the disk is
-	// full, the rest waits in the staging log.
-	if t.applied.Staging >= bound || t.near.isFull() || s.followPause() > 0 {
-		t.stalled = false
-		return false, nil
-	}
-	taken := 0
-	err = s.o.Staging.Batches(t.applied.Staging, bound, func(b batch.Batch) error {
-		if taken >= followBytesMax || t.ledger.length() >= changeOperationsMax ||
-			b.LastOffset() >= bound {
-			return errEnough
-		}
-		if more, err = t.ledger.mustApply(b); err != nil {
-			return err
-		}
-		if more {
-			return errEnough
-		}
-		taken += len(b)
-		if err := s.takeBatch(b); err != nil {
-			return err
-		}
-		t.applied.Staging = b.LastOffset() + 1
-		return nil
-	})
-	if t.stalled = log.IsTransient(err); t.stalled {
-		s.retryLater(t.near.Now(), err) // with the batches before it, all is whole
-		return false, nil
-	}
-	if err != nil && !errors.Is(err, errEnough) {
-		return false, err
-	}
-	return more, nil
-}
-
-// takeBatch reads one batch of the staging log.
-func (s *Schedule) takeBatch(b batch.Batch) error {
-	switch b.Kind() {
-	case batch.KindSettlement:
-		// Its deliveries are out of the index already: Settle stays below what has landed.
-		settled, err := settlementOf(b)
-		if err != nil {
-			return err
-		}
-		raise(&s.settledTo, settled.settledTo)
-		return nil
-	case batch.KindMessageIDs, batch.KindTransaction: // nothing of the schedule's
-		return nil
-	case batch.KindStaged:
-		dueNow, err := s.turn.ledger.staged(b)
-		if err != nil {
-			return err
-		}
-		if dueNow > 0 {
-			s.turn.owed.add(b.BaseOffset(), dueNow)
-			s.turn.owed.expect(s.turn.ledger.dueNowAt)
-			s.turn.aloft.add(b.BaseOffset(), dueNow)
-		}
-		return nil
-	case batch.KindCommand:
-		outcomes, err := s.turn.ledger.commands(b)
-		s.steerings.take(b.BaseOffset(), outcomes)
-		return err
-	default:
-		return unknownKind(b)
-	}
-}
-
-// takeLanded takes the deliveries that the partition log's high watermark has passed.
-func (s *Schedule) takeLanded() error {
-	t := &s.turn
-	visible := Offset(s.visibleHW.Load())
-	if mutant.On(mutant.IndexAboveHW) {
-		visible = s.o.Visible.End()
-	}
-	if visible < t.near.nextLanding() {
-		// Nothing of ours lies between: the index need not be told before it changes anyway.
-		t.applied.Visible = max(t.applied.Visible, visible)
-		return nil
-	}
-	now := s.o.Clock.Now()
-	var failed error
-	t.near.land(visible, func(f flown) {
-		if f.flags.has(EntryTerms) || len(t.flying) > 0 && t.flying[f.Position] != nil {
-			failed = errors.Join(failed, s.landSpecial(f.Key))
-		} else {
-			t.ledger.land(Entry{Key: f.Key, Length: f.length, Flags: f.flags})
-		}
-		if f.flags.has(EntryDueNow) {
-			t.aloft.paid(f.Offset)
-		}
-		if f.lateFrom != noLateness {
-			s.stats.observe(now.Sub(f.lateFrom.Time()))
-		}
-	})
-	t.applied.Visible = max(t.applied.Visible, visible)
-	return failed
-}
-
-// rangeRemovesMin is from how many removals on one range deletion is cheaper than one for each.
-const rangeRemovesMin = 1024
-
-// mergeRemovals replaces the removals below the new low bound by one of the whole range, if they are
-// many: thousands of single deletions in a row make a later seek over them slow.
-func (c *Change) mergeRemovals(from, to Key) {
-	if len(c.Remove) < rangeRemovesMin || !from.Less(to) {
-		return
-	}
-	kept := c.Remove[:0]
-	for _, k := range c.Remove {
-		if !k.Less(to) {
-			kept = append(kept, k)
-		}
-	}
-	c.Remove, c.RemoveFrom, c.RemoveTo = kept, from, to
-}
-
 // load brings entries that are due soon from the index into memory.
 func (s *Schedule) load(now UnixMs) (worked bool, err error) {
 	want, ok := s.turn.near.Wanted(now)
@@ -345,25 +129,6 @@ func (s *Schedule) publish(now UnixMs, worked bool) {
 	}
 }
 
-// setBackMax is by how much the clock may have been set back for a producer to go on waiting for a
-// record that was due at its append: it comes when the clock gets there.
-const setBackMax UnixMs = 60_000
-
-// publishNowDone moves NowDone, and calls OnNowDone if it moved.
-func (s *Schedule) publishNowDone(now UnixMs) {
-	t := &s.turn
-	t.owed.waive(now + setBackMax)
-	done := t.owed.done(t.applied.Staging)
-	if t.held {
-		// Nobody knows when deliveries go on: that they are sure to come is all there is to wait
-		// for.
-		done = t.applied.Staging
-	}
-	if raise(&s.nowDone, done) {
-		s.o.OnNowDone(done, s.o.Visible.End())
-	}
-}
-
 // nextWake returns when a turn has something to do if nothing new arrives.
 func (s *Schedule) nextWake(now UnixMs) UnixMs {
 	wake := never
@@ -387,4 +152,23 @@ func (s *Schedule) nextWake(now UnixMs) UnixMs {
 		sendFrom = min(s.turn.retryAt, now+retryMaxMs)
 	}
 	return min(wake, s.turn.near.NextWake(now, sendFrom))
+}
+
+// loaded takes an entry that a load has met in the index. After a start, or a clock that stepped
+// back, it may be one whose delivery has landed.
+func (s *Schedule) loaded(e Entry) {
+	t := &s.turn
+	switch {
+	case e.Flags.has(EntryMoved) && t.flying[e.Position] != nil:
+		// It was moved while it was on its way, past what is in memory.
+	case e.Flags.has(EntryDoomed):
+		t.drops = append(t.drops, e)
+	case t.limbo.has(e.Position):
+	case !e.Flags.has(EntryTerms):
+		t.near.hold(e)
+	case e.Flags.has(EntryLanded):
+		t.limbo.put(limboEntry{Entry: e, verb: VerbNext})
+	default:
+		t.near.hold(e)
+	}
 }

@@ -1,0 +1,37 @@
+package timer
+
+// owe notes that a record which was due at its append is not delivered yet.
+func (s *Schedule) owe(base Offset, due UnixMs) {
+	s.turn.owed.add(base, 1)
+	s.turn.owed.expect(due)
+	s.turn.aloft.add(base, 1)
+}
+
+// unowe takes note that a record which was due at its append will not be delivered.
+func (s *Schedule) unowe(o Offset) {
+	s.turn.owed.paid(o)
+	s.turn.aloft.paid(o)
+}
+
+// setBackMax is by how much the clock may have been set back for a producer to go on waiting for a
+// record that was due at its append: it comes when the clock gets there.
+const setBackMax UnixMs = 60_000
+
+// publishNowDone moves NowDone, and calls OnNowDone if it moved.
+func (s *Schedule) publishNowDone(now UnixMs) {
+	t := &s.turn
+	t.owed.waive(now + setBackMax)
+	done := t.owed.done(t.applied.Staging)
+	if t.held {
+		// Nobody knows when deliveries go on: that they are sure to come is all there is to wait
+		// for.
+		done = t.applied.Staging
+	}
+	if raise(&s.nowDone, done) {
+		s.o.OnNowDone(done, s.o.Visible.End())
+	}
+}
+
+// NowDone returns a staging offset: every record below it that was due when it was appended has
+// been appended to the partition log.
+func (s *Schedule) NowDone() Offset { return Offset(s.nowDone.Load()) }
