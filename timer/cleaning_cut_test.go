@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"strings"
@@ -105,7 +106,7 @@ func TestOtherBytesLookLikeTheRecord(t *testing.T) {
 	w.idle()
 	length := int64(w.dump()[0].Length)
 	// What a record of that length begins with, whose offset delta is 1.
-	likeness := appendVarint(nil, length-1)
+	likeness := binary.AppendVarint(nil, length-1)
 	likeness = append(likeness, 0, 0, 2)
 	for shift := range len(likeness) {
 		w := newWorld(t, Options{})

@@ -163,7 +163,9 @@ func TestCleaningBesideACommit(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.stage(10, 20)
 	src := transactional(clientBatch(t, batch.None, clientRecord{headers: []batch.Header{tsHeader(testNow)}}))
-	held, _, err := Stage(nil, src, inTxn())
+	inTxn := plan()
+	inTxn.Transactional = true
+	held, _, err := Stage(nil, src, inTxn)
 	w.must(err)
 	at, _, err := w.staging.Append(held, w.epoch)
 	w.must(err)

@@ -1,6 +1,8 @@
 package timer
 
 import (
+	"encoding/binary"
+	"hash/crc32"
 	"slices"
 	"testing"
 
@@ -8,12 +10,19 @@ import (
 )
 
 // stageAsBefore stages records as a version did that took the quotes around an id for a part of it.
-// Their ids come without.
+// Their ids come without. They are staged between other letters, which then become the quotes.
 func (w *world) stageAsBefore(records ...clientRecord) {
 	w.t.Helper()
+	for i := range records {
+		records[i].headers = slices.Clone(records[i].headers)
+		for j, h := range records[i].headers {
+			if h.Key == batch.HeaderScheduleID {
+				records[i].headers[j] = header(h.Key, "q"+string(h.Value)+"q")
+			}
+		}
+	}
 	b, _, err := Stage(nil, clientBatch(w.t, batch.None, records...), plan())
 	w.must(err)
-	old := slices.Clone(b[:batch.HeaderBytes])
 	for walk := walkStaged(b); ; {
 		e, d, ok, err := walk.next()
 		w.must(err)
@@ -22,16 +31,14 @@ func (w *world) stageAsBefore(records ...clientRecord) {
 		}
 		terms, err := d.Terms()
 		w.must(err)
-		terms.ID = []byte(quotedID(string(terms.ID)))
-		rec, _, err := batch.ParseRecord(b[e.At : e.At+e.Length])
-		w.must(err)
-		rec.Headers.Count--
-		rec.Headers.Bytes = rec.Headers.Bytes[:len(rec.Headers.Bytes)-d.headerBytes()]
-		w.must(d.setTerms(terms))
-		old = appendStaged(old, rec, &d)
+		terms.ID[0], terms.ID[len(terms.ID)-1] = '"', '"' // in b
+		rec := b[e.At : e.At+e.Length]
+		_, body := binary.Varint(rec)
+		sum := len(rec) - 4
+		binary.BigEndian.PutUint32(rec[sum:], crc32.Checksum(rec[body:sum], crc32.MakeTable(crc32.Castagnoli)))
 	}
-	resealFrame(old, len(records))
-	_, _, err = w.staging.Append(old, w.epoch)
+	b.SealCRC()
+	_, _, err = w.staging.Append(b, w.epoch)
 	w.must(err)
 }
 
