@@ -3,6 +3,8 @@ package timer
 import (
 	"slices"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // A record that was moved away from a time and comes back to it is one record, however often.
@@ -11,12 +13,12 @@ func TestMoveBackAndForthDeliversOnce(t *testing.T) {
 		{2000, 1000}, {2000, 1000, 2000}, {2000, 1000, 2000, 1000}, {2000, 1000, 2000, 1000, 3000},
 	} {
 		w := newWorld(t, Options{})
-		w.onDeliver = func(Delivered, string) {}
+		w.onDeliver = func(staging.Delivered, string) {}
 		w.stage2(1000)
 		w.idle()
 		for _, to := range moves {
 			key := w.dump()[0].Key
-			if got := w.settled(Command{Verb: VerbMove, Key: key, Due: testNow + to}); got != OutcomeDone {
+			if got := w.settled(staging.Command{Verb: staging.VerbMove, Key: key, Due: testNow + to}); got != OutcomeDone {
 				t.Fatalf("%v: move to %d: %v", moves, to, got)
 			}
 		}

@@ -7,11 +7,14 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // busyIndex is an index that may be behind.
 type busyIndex struct {
-	Index
+	index.Index
 	behind bool
 }
 
@@ -38,7 +41,7 @@ func TestABusyIndexHoldsUpNoDelivery(t *testing.T) {
 		t.Fatalf("%d delivered, want those that are due", got)
 	}
 	if left := w.s.wakeAt() - clock.ToMs(w.clock.Now()); left < 1 || left > pause {
-		t.Fatalf("the next turn is in %d ms, want one when the next batch may be taken", left)
+		t.Fatalf("the next step is in %d ms, want one when the next batch may be taken", left)
 	}
 	w.advance(2 * pause) // the deliveries were changes, too
 	w.idle()
@@ -55,7 +58,8 @@ func TestABusyIndexKeepsNobodyWaitingWhoWritesLittle(t *testing.T) {
 	const requests = 50
 	for range requests {
 		w.stage(0)
-		last, _ := w.steer(Command{Verb: VerbCancel, Key: Key{Due: 1, Position: Position{Epoch: 99}}})
+		nobody := entry.Key{Due: 1, Position: entry.Position{Epoch: 99}}
+		last, _ := w.operate(staging.Command{Verb: staging.VerbCancel, Key: nobody})
 		for w.idle(); w.s.NowDone() < w.staging.End() || w.outcomes(last) == nil; w.idle() {
 			w.advance(1)
 		}
@@ -71,14 +75,14 @@ func TestABusyIndexLetsNamedRecordsGo(t *testing.T) {
 	w := newWorld(t, Options{})
 	now := clock.ToMs(w.clock.Now())
 	named := func(due UnixMs, id string) clientRecord {
-		return clientRecord{value: id, headers: []batch.Header{
+		return clientRecord{Value: id, Headers: []batch.Header{
 			tsHeader(due), header(batch.HeaderScheduleID, id),
 		}}
 	}
 	w.stageWith(now, named(now+100, "early"))
 	w.idle()
 	w.s.o.Index = &busyIndex{Index: w.index, behind: true}
-	w.s.turn.followAt = w.clock.Elapsed() + time.Hour
+	w.s.step.followAt = w.clock.Elapsed() + time.Hour
 	ids := make([]uint64, fenceMax+1)
 	for i := range ids {
 		ids[i] = uint64(i)

@@ -10,6 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // bench is one partition on the real disk.
@@ -18,7 +20,7 @@ type bench struct {
 	clock            *clock.Manual
 	opts             Options
 	staging, visible *log.Log
-	index            *PebbleIndex
+	index            *index.Pebble
 	s                *Schedule
 	rng              *rand.Rand
 	delivered        int
@@ -38,7 +40,7 @@ func newBench(b testing.TB) *bench {
 	must(err)
 	w.staging, err = log.Open(dir+"/p/staging", log.Options{FS: vfs.OS()})
 	must(err)
-	w.index, err = OpenIndex(vfs.OS(), dir+"/index", nil)
+	w.index, err = index.Open(vfs.OS(), dir+"/index", nil)
 	must(err)
 	w.opts = Options{
 		Partition: 1, Staging: w.staging, Visible: w.visible, Index: w.index, Clock: w.clock,
@@ -86,7 +88,7 @@ func (w *bench) stage(n int, wait func() UnixMs) {
 		if err != nil {
 			w.b.Fatal(err)
 		}
-		staged, _, err := Stage(buf[:0], src, plan())
+		staged, _, err := staging.Stage(buf[:0], src, plan())
 		if err != nil {
 			w.b.Fatal(err)
 		}
@@ -97,10 +99,10 @@ func (w *bench) stage(n int, wait func() UnixMs) {
 	}
 }
 
-// drain turns until nothing is left to do, with a commit after each turn.
+// drain steps until nothing is left to do, with a commit after each step.
 func (w *bench) drain() {
 	for {
-		staging, err := w.staging.Flush()
+		stagingLog, err := w.staging.Flush()
 		if err != nil {
 			w.b.Fatal(err)
 		}
@@ -108,7 +110,7 @@ func (w *bench) drain() {
 		if err != nil {
 			w.b.Fatal(err)
 		}
-		w.s.Advance(staging, visible)
+		w.s.Advance(stagingLog, visible)
 		worked, err := w.s.RunOnce()
 		if err != nil {
 			w.b.Fatal(err)

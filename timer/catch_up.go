@@ -5,6 +5,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 const (
@@ -19,12 +22,12 @@ const (
 )
 
 // catchUp brings an index that follows the logs up to a to their ends.
-func (s *Schedule) catchUp(a Applied) error {
-	if err := s.finishShift(&a); err != nil {
+func (s *Schedule) catchUp(a index.Applied) error {
+	if err := s.finishRelocation(&a); err != nil {
 		return err
 	}
-	c := catcher{s: s, a: a, loaded: a, ledger: newLedger(s.o.Index, s.o.Partition)}
-	c.ledger.paused = a.Paused
+	c := catcher{s: s, a: a, loaded: a, applier: newApplier(s.o.Index, s.o.Partition)}
+	c.applier.paused = a.Paused
 	from := max(a.Staging, s.o.Staging.Start())
 	if mutant.On(mutant.ReplayFromZero) {
 		from = s.o.Staging.Start()
@@ -43,21 +46,21 @@ func (s *Schedule) catchUp(a Applied) error {
 	if err := c.apply(); err != nil {
 		return err
 	}
-	s.turn.applied = c.a
-	return c.findOwed()
+	s.step.applied = c.a
+	return c.findDueNow()
 }
 
 // catcher replays the ends of both logs into the index: first all staged batches, then all
 // deliveries, so that a delivery always finds what it removes.
 type catcher struct {
-	s      *Schedule
-	a      Applied // as of the changes so far
-	loaded Applied // as found at the start
-	ledger *ledger
-	change Change
-	finder positionFinder
-	flight landing // of the delivered batch that is replayed
-	dueNow []Entry // of the staged batches replayed: those due at their append
+	s       *Schedule
+	a       index.Applied // as of the changes so far
+	loaded  index.Applied // as found at the start
+	applier *applier
+	change  index.Change
+	finder  positionFinder
+	flight  landing       // of the delivered batch that is replayed
+	dueNow  []entry.Entry // of the staged batches replayed: those due at their append
 
 	namesRead bool
 }
@@ -66,12 +69,12 @@ type catcher struct {
 func (c *catcher) staging(b batch.Batch) error {
 	switch b.Kind() {
 	case batch.KindStaged:
-		before := len(c.ledger.add)
-		if _, err := c.ledger.staged(b); err != nil {
+		before := len(c.applier.add)
+		if _, err := c.applier.staged(b); err != nil {
 			return err
 		}
-		for _, e := range c.ledger.add[before:] {
-			if e.Flags.has(EntryDueNow) && !e.Flags.has(entryGone) {
+		for _, e := range c.applier.add[before:] {
+			if e.Flags.Has(entry.DueNow) && !e.Flags.Has(entryGone) {
 				c.dueNow = append(c.dueNow, e)
 			}
 		}
@@ -85,10 +88,10 @@ func (c *catcher) staging(b batch.Batch) error {
 			return err
 		}
 	default:
-		return unknownKind(b)
+		return staging.UnknownKind(b)
 	}
 	c.a.Staging = b.LastOffset() + 1
-	if c.ledger.length() >= recoverOperationsMax {
+	if c.applier.length() >= recoverOperationsMax {
 		return c.apply()
 	}
 	return c.readNames()
@@ -97,11 +100,11 @@ func (c *catcher) staging(b batch.Batch) error {
 // readNames has the index read its ids if that is cheaper than the look-ups that are to come: as
 // many for each record as so far.
 func (c *catcher) readNames() error {
-	if c.namesRead || c.ledger.lookUps < lookUpsMin || c.loaded.Pending > readNamesMax {
+	if c.namesRead || c.applier.lookUps < lookUpsMin || c.loaded.Pending > readNamesMax {
 		return nil
 	}
 	done, left := c.a.Staging-c.loaded.Staging, c.s.o.Staging.End()-c.a.Staging
-	if c.ledger.lookUps*int64(left)/int64(max(done, 1)) <= c.loaded.Pending/readsPerNamed {
+	if c.applier.lookUps*int64(left)/int64(max(done, 1)) <= c.loaded.Pending/readsPerNamed {
 		return nil
 	}
 	c.namesRead = true
@@ -110,14 +113,14 @@ func (c *catcher) readNames() error {
 
 // command replays a command batch.
 func (c *catcher) command(b batch.Batch) error {
-	must, err := c.ledger.mustApply(b)
+	must, err := c.applier.mustApply(b)
 	if err == nil && must {
 		err = c.apply()
 	}
 	if err != nil {
 		return err
 	}
-	_, err = c.ledger.commands(b)
+	_, err = c.applier.commands(b)
 	return err
 }
 
@@ -126,23 +129,24 @@ func (c *catcher) command(b batch.Batch) error {
 // not written out that they are gone: then they are removed here, in the change that takes the
 // settlement in, because no later start would see it again.
 func (c *catcher) settlement(b batch.Batch) error {
-	settled, err := settlementOf(b)
+	settled, err := staging.ReadSettlement(b)
 	if err != nil {
 		return err
 	}
-	c.a.SettledTo = max(c.a.SettledTo, settled.settledTo)
+	c.a.SettledTo = max(c.a.SettledTo, settled.SettledTo)
 	taken := max(c.s.o.Visible.Start(), c.s.o.Visible.GapsBelow())
-	if settled.settledTo <= c.loaded.Visible || taken <= c.loaded.Visible {
+	if settled.SettledTo <= c.loaded.Visible || taken <= c.loaded.Visible {
 		return nil
 	}
 	if err := c.apply(); err != nil {
 		return err
 	}
-	for _, r := range settled.ranges {
+	for _, r := range settled.Ranges {
 		if r.Occurrence > 0 {
-			_, err = c.landed(Key{Due: r.Due, Position: Position{r.Epoch, r.First, r.Occurrence}})
+			p := entry.Position{Epoch: r.Epoch, Offset: r.First, Occurrence: r.Occurrence}
+			_, err = c.landed(entry.Key{Due: r.Due, Position: p})
 		} else {
-			err = c.s.eachStagedKey(r, func(k Key) error { _, err := c.landed(k); return err })
+			err = c.s.eachStagedKey(r, func(k entry.Key) error { _, err := c.landed(k); return err })
 		}
 		if err != nil {
 			return err
@@ -155,9 +159,9 @@ func (c *catcher) settlement(b batch.Batch) error {
 func (c *catcher) visible(b batch.Batch) error {
 	c.flight = landingOf(b)
 	defer func() { c.flight = landing{} }()
-	err := EachDelivered(b, func(d Delivered) error {
+	err := staging.EachDelivered(b, func(d staging.Delivered) error {
 		// Without a due time, or with one that a producer made up, it may still have a place.
-		found, err := c.landed(Key{Due: d.Due, Position: d.Position})
+		found, err := c.landed(entry.Key{Due: d.Due, Position: d.Position})
 		if found || err != nil {
 			return err
 		}
@@ -173,7 +177,7 @@ func (c *catcher) visible(b batch.Batch) error {
 		return err
 	}
 	c.a.Visible = b.LastOffset() + 1
-	if c.ledger.length() >= recoverOperationsMax {
+	if c.applier.length() >= recoverOperationsMax {
 		return c.apply()
 	}
 	return nil
@@ -181,17 +185,17 @@ func (c *catcher) visible(b batch.Batch) error {
 
 // landed takes a delivery, if its entry is there: a replay may meet what was removed before. The
 // due time may be one that the record had before it was moved.
-func (c *catcher) landed(k Key) (found bool, err error) {
-	e, ok, err := c.ledger.find(k)
+func (c *catcher) landed(k entry.Key) (found bool, err error) {
+	e, ok, err := c.applier.find(k)
 	if err != nil || !ok {
 		return false, err
 	}
-	if !e.Flags.has(EntryNamed | EntryRecurs) {
-		c.ledger.land(e)
+	if !e.Flags.Has(entry.Named | entry.Recurs) {
+		c.applier.land(e)
 		return true, nil
 	}
-	if e.Flags.has(EntryDoomed) {
-		return true, c.ledger.landed(e, "", true) // its id is another's, or nobody's
+	if e.Flags.Has(entry.Doomed) {
+		return true, c.applier.landed(e, "", true) // its id is another's, or nobody's
 	}
 	d, err := c.s.decisionAt(e)
 	if err != nil {
@@ -201,56 +205,56 @@ func (c *catcher) landed(k Key) (found bool, err error) {
 	if err != nil {
 		return true, err
 	}
-	if e.Flags.has(EntryRecurs) && c.flight.known {
-		r := special{id: string(terms.ID), recur: terms.Recur, landing: c.flight}
-		if !e.Flags.has(EntryMoved) {
+	if e.Flags.Has(entry.Recurs) && c.flight.known {
+		r := keptTerms{id: string(terms.ID), recur: terms.Recur, landing: c.flight}
+		if !e.Flags.Has(entry.Moved) {
 			r.scheduled, err = c.s.scheduledFor(e, &d)
 			r.known = true
 		}
 		c.s.landedBefore(e, r, k.Due)
 	}
-	return true, errors.Join(err, c.ledger.landed(e, string(terms.ID), false))
+	return true, errors.Join(err, c.applier.landed(e, string(terms.ID), false))
 }
 
-// findOwed finds the records that were due at their append and are still pending: what lies below
+// findDueNow finds the records that were due at their append and are still pending: what lies below
 // the replayed staged batches is read again from the first that may be one. Usually that is
 // nothing.
-func (c *catcher) findOwed() error {
+func (c *catcher) findDueNow() error {
 	if c.a.Pending == 0 {
 		return nil
 	}
-	staging := c.s.o.Staging
-	from := max(c.loaded.OwedFrom, staging.Start())
+	stagingLog := c.s.o.Staging
+	from := max(c.loaded.DueNowFrom, stagingLog.Start())
 	if from < c.loaded.Staging {
-		var entries []Entry
-		err := staging.Batches(from, c.loaded.Staging, func(b batch.Batch) (err error) {
+		var entries []entry.Entry
+		err := stagingLog.Batches(from, c.loaded.Staging, func(b batch.Batch) (err error) {
 			if b.Kind() != batch.KindStaged {
 				return nil
 			}
-			if entries, err = appendEntries(entries[:0], b); err != nil {
+			if entries, err = staging.AppendEntries(entries[:0], b); err != nil {
 				return err
 			}
-			return c.oweThose(entries)
+			return c.expectThose(entries)
 		})
 		if err != nil {
 			return err
 		}
 	}
-	return c.oweThose(c.dueNow)
+	return c.expectThose(c.dueNow)
 }
 
-// oweThose owes those of the entries that were due at their append and are in the index.
-func (c *catcher) oweThose(entries []Entry) error {
+// expectThose expects those of the entries that were due at their append and are in the index.
+func (c *catcher) expectThose(entries []entry.Entry) error {
 	for i := range entries {
-		if !entries[i].Flags.has(EntryDueNow) {
+		if !entries[i].Flags.Has(entry.DueNow) {
 			continue
 		}
 		e, ok, err := c.s.o.Index.Get(c.s.o.Partition, entries[i].Key)
 		if err != nil {
 			return err
 		}
-		if ok && e.Flags.has(EntryDueNow) && !e.Flags.has(EntryDoomed) {
-			c.s.owe(entries[i].base(), e.Due)
+		if ok && e.Flags.Has(entry.DueNow) && !e.Flags.Has(entry.Doomed) {
+			c.s.expectDueNow(entries[i].Base(), e.Due)
 		}
 	}
 	return nil
@@ -258,14 +262,14 @@ func (c *catcher) oweThose(entries []Entry) error {
 
 // apply makes the changes collected so far.
 func (c *catcher) apply() error {
-	c.change.reset()
-	c.ledger.take(&c.change, &c.a)
-	c.a.Paused = c.ledger.paused
-	sortEntries(c.change.Add) // The index takes them faster in order.
+	c.change.Reset()
+	c.applier.take(&c.change, &c.a)
+	c.a.Paused = c.applier.paused
+	entry.Sort(c.change.Add) // The index takes them faster in order.
 	for i := range c.change.Add {
-		c.a.Low = minOf(c.a.Low, c.change.Add[i].Key)
+		c.a.Low = entry.Min(c.a.Low, c.change.Add[i].Key)
 	}
-	applied := c.s.turn.limbo.replayed(c.a)
+	applied := c.s.step.awaiting.replayed(c.a)
 	c.change.Applied = &applied
 	return c.s.o.Index.Apply(c.s.o.Partition, &c.change)
 }

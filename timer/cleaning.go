@@ -13,6 +13,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // CleanRequest is what a Clean needs of the schedule's owner.
@@ -63,7 +66,7 @@ type CleanResult struct {
 // segments have, beside what is pending, about as much again and SlackBytes at most. Offsets stay.
 //
 // The owner calls it now and then, from one goroutine that may wait: for the disk, for Pace and for
-// Await. Turns go on beside it; each waits for some milliseconds at most. Before the call the owner
+// Await. Steps go on beside it; each waits for some milliseconds at most. Before the call the owner
 // has made a checkpoint of the staging log, with its producer snapshot: only what lies below the
 // segment of the recovery point is cleaned. Nobody may need the staging log from its start on but
 // this schedule, who looks for message ids (EachMessageID), and who makes a producer window. Clean
@@ -76,7 +79,7 @@ func (s *Schedule) Clean(r CleanRequest) (res CleanResult, err error) {
 	s.cleaning.Lock()
 	defer s.cleaning.Unlock()
 	if err := s.cleaning.last.failed; err != nil {
-		// A swap may have failed that the next start finishes. Its shift has to stay noted till then.
+		// A swap may have failed that the next start finishes. Its relocation stays noted till then.
 		return res, err
 	}
 	if r.Pace == nil {
@@ -87,7 +90,7 @@ func (s *Schedule) Clean(r CleanRequest) (res CleanResult, err error) {
 		return res, nil
 	}
 	defer func() { s.cleaning.last.ended(s.wall(), err) }()
-	if err := s.resumeShift(); err != nil {
+	if err := s.resumeRelocation(); err != nil {
 		return res, fmt.Errorf("correct the schedule index of partition %d: %w", s.o.Partition, err)
 	}
 	before := s.o.Staging.Size()
@@ -183,10 +186,10 @@ type cleaner struct {
 	r  *CleanRequest
 	to Offset // what lies below is cleaned
 
-	asOf         Applied // how far the index followed when the pass began
-	thinning     thinning
-	pendingBytes int64  // of the records in thinning.pending
-	said         Offset // the end of the staging log behind the last standings
+	asOf         index.Applied // how far the index followed when the pass began
+	keep         staging.CleanFilter
+	pendingBytes int64  // of the records in keep.Pending
+	said         Offset // the end of the staging log behind the last record states
 
 	offered Offset // the end of the last segment that could be written anew
 	needed  Offset // nothing below it is needed
@@ -223,40 +226,40 @@ func (c *cleaner) prepare() (ready bool, err error) {
 	return c.r.Await(c.said)
 }
 
-// askOwner finds out which batches must stay. It comes before the standings: when those are
+// askOwner finds out which batches must stay. It comes before the record states: when those are
 // durable, so is the end of each transaction that is not open here any more.
 func (c *cleaner) askOwner() {
 	if c.r.Producers != nil {
-		c.thinning.producers = c.r.Producers()
+		c.keep.Producers = c.r.Producers()
 	}
-	c.thinning.openFrom = NoneOpen
+	c.keep.OpenFrom = NoneOpen
 	if c.r.OpenFrom != nil && !mutant.On(mutant.CleaningTakesHeld) {
-		c.thinning.openFrom = c.r.OpenFrom()
+		c.keep.OpenFrom = c.r.OpenFrom()
 	}
 }
 
 // begin takes a snapshot of the index as it follows the logs now; nil if it does not follow far
 // enough.
-func (c *cleaner) begin() (IndexSnapshot, error) {
+func (c *cleaner) begin() (index.Snapshot, error) {
 	s := c.s
-	s.turn.Lock()
-	defer s.turn.Unlock()
+	s.step.Lock()
+	defer s.step.Unlock()
 	if err := s.checkpointLocked(); err != nil {
 		return nil, err
 	}
-	s.nudge() // what was followed may change what the runner waits for
-	if c.asOf = s.turn.applied; c.asOf.Staging < c.to {
+	s.nudge() // what was followed may change what the loop waits for
+	if c.asOf = s.step.applied; c.asOf.Staging < c.to {
 		return nil, nil
 	}
-	s.turn.touched = &touched{below: c.to, offsets: roaring64.New()}
+	s.step.touched = &touched{below: c.to, offsets: roaring64.New()}
 	return s.o.Index.Snapshot(s.o.Partition)
 }
 
-// end lets turns forget about the pass.
+// end lets steps forget about the pass.
 func (c *cleaner) end() {
-	c.s.turn.Lock()
-	defer c.s.turn.Unlock()
-	c.s.turn.touched = nil
+	c.s.step.Lock()
+	defer c.s.step.Unlock()
+	c.s.step.touched = nil
 }
 
 // flushIndex makes the index durable: a start with an older one would look in vain for what the log
@@ -271,29 +274,29 @@ func (c *cleaner) flushIndex() error {
 // surveyEntries is after how many entries of the index the pass may be ended or slowed down.
 const surveyEntries = 4096
 
-// survey notes what is pending, and writes the standings of those records that need one.
-func (c *cleaner) survey(snapshot IndexSnapshot) (err error) {
-	c.thinning.pending = roaring64.New()
-	stood := roaring64.New()
-	news := Standings{AsOf: c.asOf.Staging, Paused: c.asOf.Paused}
+// survey notes what is pending, and writes the record states of those records that need one.
+func (c *cleaner) survey(snapshot index.Snapshot) (err error) {
+	c.keep.Pending = roaring64.New()
+	stated := roaring64.New()
+	news := staging.States{AsOf: c.asOf.Staging, Paused: c.asOf.Paused}
 	seen := 0
-	scanErr := snapshot.Scan(func(e Entry) bool {
+	scanErr := snapshot.Scan(func(e entry.Entry) bool {
 		if seen++; seen%surveyEntries == 0 {
-			err = c.pace(surveyEntries * entryBytesUsual)
+			err = c.pace(surveyEntries * index.EntryBytesUsual)
 		}
 		// One that was cancelled on its way to the partition log is never delivered from here.
-		if err != nil || e.Offset >= c.to || e.Flags.has(EntryDoomed) {
+		if err != nil || e.Offset >= c.to || e.Flags.Has(entry.Doomed) {
 			return err == nil
 		}
-		c.thinning.pending.Add(uint64(e.Offset))
+		c.keep.Pending.Add(uint64(e.Offset))
 		c.pendingBytes += int64(e.Length)
-		if hasStanding(e) {
-			var one Standing
-			one, err = standingOf(snapshot, e)
+		if staging.NeedsState(e) {
+			var one staging.RecordState
+			one, err = stateOf(snapshot, e)
 			news.Records = append(news.Records, one)
-			stood.Add(uint64(e.Offset))
+			stated.Add(uint64(e.Offset))
 		}
-		if err == nil && len(news.Records) == standingsMax {
+		if err == nil && len(news.Records) == staging.StatesMax {
 			err = c.say(&news)
 		}
 		return err == nil
@@ -302,18 +305,18 @@ func (c *cleaner) survey(snapshot IndexSnapshot) (err error) {
 		return err
 	}
 	// Their entries are not what their decisions say.
-	c.s.turn.Lock()
-	c.s.turn.touched.offsets.Or(stood)
-	c.s.turn.Unlock()
+	c.s.step.Lock()
+	c.s.step.touched.offsets.Or(stated)
+	c.s.step.Unlock()
 	return c.say(&news)
 }
 
-// say writes standings into the log, and empties their list.
-func (c *cleaner) say(news *Standings) (err error) {
+// say writes record states into the log, and empties their list.
+func (c *cleaner) say(news *staging.States) (err error) {
 	if mutant.On(mutant.CleaningForgets) {
 		return nil
 	}
-	b := settlement{settledTo: c.asOf.SettledTo, standings: *news}.build(c.s.wall())
+	b := staging.Settlement{SettledTo: c.asOf.SettledTo, States: *news}.Build(c.s.wall())
 	news.Records = news.Records[:0]
 	c.said, err = c.r.Append(b)
 	return err
@@ -329,24 +332,24 @@ func (c *cleaner) pace(bytes int) error {
 
 // run frees the log.
 func (c *cleaner) run(res *CleanResult) (err error) {
-	staging := c.s.o.Staging
-	c.thinning.idsAfter = math.MinInt64
+	stagingLog := c.s.o.Staging
+	c.keep.IDsAfter = math.MinInt64
 	if c.s.o.Trusts() {
 		ttl := time.Duration(min(c.r.IDTTLMs, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
-		c.thinning.idsAfter = c.s.o.Clock.NowFor(ttl) - UnixMs(c.r.IDTTLMs)
+		c.keep.IDsAfter = c.s.o.Clock.NowFor(ttl) - UnixMs(c.r.IDTTLMs)
 	}
 	// From here on merged segments may end where others did: a pass that is cut off leaves no note.
 	c.before, c.s.cleaning.last.full = c.s.cleaning.last.full, nil
-	if err := staging.AdvanceStart(c.unneeded()); err != nil {
+	if err := stagingLog.AdvanceStart(c.unneeded()); err != nil {
 		return err
 	}
-	res.RewriteResult, err = staging.Rewrite(log.RewriteRequest{
+	res.RewriteResult, err = stagingLog.Rewrite(log.RewriteRequest{
 		Choose: c.choose, Filter: c.filter, OnReplaced: c.replaced, Pace: c.pace,
 	})
 	if err != nil || res.Stale {
 		return err
 	}
-	if err := staging.AdvanceStart(min(c.needed, c.offered)); err != nil {
+	if err := stagingLog.AdvanceStart(min(c.needed, c.offered)); err != nil {
 		return err
 	}
 	last := &c.s.cleaning.last
@@ -359,8 +362,8 @@ func (c *cleaner) run(res *CleanResult) (err error) {
 // unneeded returns the end of the segments at the log's start of which it is known without a look
 // that nothing in them is needed.
 func (c *cleaner) unneeded() Offset {
-	end := min(c.to, c.r.IDsFrom, c.thinning.openFrom)
-	for _, last := range c.thinning.producers {
+	end := min(c.to, c.r.IDsFrom, c.keep.OpenFrom)
+	for _, last := range c.keep.Producers {
 		if last.LastOffset >= 0 {
 			end = min(end, last.LastOffset)
 		}
@@ -377,9 +380,9 @@ func (c *cleaner) unneeded() Offset {
 
 // pendingIn returns how many records of a segment are pending.
 func (c *cleaner) pendingIn(seg log.SealedSegment) uint64 {
-	n := c.thinning.pending.Rank(uint64(seg.End - 1))
+	n := c.keep.Pending.Rank(uint64(seg.End - 1))
 	if seg.Base > 0 {
-		n -= c.thinning.pending.Rank(uint64(seg.Base - 1))
+		n -= c.keep.Pending.Rank(uint64(seg.Base - 1))
 	}
 	return n
 }
@@ -405,18 +408,18 @@ func (c *cleaner) filter(dst []byte, b batch.Batch, floor compaction.Floor) ([]b
 	if !g.open {
 		*g = cleanedGroup{open: true, from: b.BaseOffset(), shorter: g.shorter[:0]}
 	}
-	dst, left, err := c.thinning.append(dst, b, floor)
+	dst, left, err := c.keep.Append(dst, b, floor)
 	if err != nil {
 		return dst, err
 	}
-	if left.records > 0 || left.other {
+	if left.Records > 0 || left.Other {
 		c.needed = min(c.needed, b.BaseOffset())
 	}
-	if left.records > 0 && left.changed {
+	if left.Records > 0 && left.Changed {
 		g.shorter = append(g.shorter, b.BaseOffset())
 	}
-	g.records += uint64(left.records)
-	g.changed, g.other = g.changed || left.changed, g.other || left.other
+	g.records += uint64(left.Records)
+	g.changed, g.other = g.changed || left.Changed, g.other || left.Other
 	if floor == compaction.Nothing {
 		return dst, nil
 	}
@@ -428,7 +431,7 @@ func (c *cleaner) filter(dst []byte, b batch.Batch, floor compaction.Floor) ([]b
 	if len(g.shorter) == 0 {
 		return dst, nil
 	}
-	if err := c.s.noteShift(Shift{g.from, g.end}); err != nil {
+	if err := c.s.noteRelocation(index.Relocation{From: g.from, To: g.end}); err != nil {
 		return dst, err
 	}
 	return dst, c.flushIndex()
@@ -452,25 +455,25 @@ func (c *cleaner) replaced(Offset, Offset) error {
 		_, ok := slices.BinarySearch(c.group.shorter, base)
 		return ok
 	}
-	waits := func(e Entry) bool { return c.thinning.pending.Contains(uint64(e.Offset)) }
-	err := c.s.eachShifted(Shift{c.group.from, c.group.end}, shorter, waits, c.s.shiftEntries)
-	if err != nil {
+	waits := func(e entry.Entry) bool { return c.keep.Pending.Contains(uint64(e.Offset)) }
+	moving := index.Relocation{From: c.group.from, To: c.group.end}
+	if err := c.s.eachRelocated(moving, shorter, waits, c.s.relocateEntries); err != nil {
 		return err
 	}
-	return c.s.noteShift(Shift{})
+	return c.s.noteRelocation(index.Relocation{})
 }
 
-// standingOf returns the standing of an entry of a snapshot.
-func standingOf(in IndexSnapshot, e Entry) (Standing, error) {
-	r := Standing{
-		Key: e.Key, Scheduled: e.Due, Moved: e.Flags.has(EntryMoved), Landed: e.Flags.has(EntryLanded),
+// stateOf returns the record state of an entry of a snapshot.
+func stateOf(in index.Snapshot, e entry.Entry) (staging.RecordState, error) {
+	r := staging.RecordState{
+		Key: e.Key, Scheduled: e.Due, Moved: e.Flags.Has(entry.Moved), Landed: e.Flags.Has(entry.Landed),
 	}
 	if !r.Moved {
 		return r, nil
 	}
-	pl, ok, err := in.Place(e.first())
+	pl, ok, err := in.Place(e.First())
 	if err == nil && !ok {
-		err = fmt.Errorf("%w: %s was moved and has no place", ErrIndex, e.Position)
+		err = fmt.Errorf("%w: %s was moved and has no place", index.ErrFailed, e.Position)
 	}
 	r.Scheduled = pl.Scheduled
 	return r, err

@@ -27,7 +27,7 @@ func busy(t *testing.T) *tale {
 		default:
 			tl.advance(UnixMs(tl.rng.IntN(200)))
 			tl.commit()
-			tl.turn()
+			tl.runOnce()
 		}
 		tl.hear()
 	}
@@ -51,7 +51,7 @@ func TestCleaningCrashedAtEveryOperation(t *testing.T) {
 			continue
 		}
 		n, missed = n+1, 0
-		if !tl.found.Shift.isNone() {
+		if !tl.found.Relocation.IsNone() {
 			shifting++
 		}
 		tl.afterCrash()
@@ -108,9 +108,9 @@ func TestCleaningAfterAnError(t *testing.T) {
 	}
 }
 
-// TestAShiftOutlivesAFailedSwap: the next start may finish a swap whose directory sync has failed. No
-// pass before it takes the shift for done because it still finds the records where they were.
-func TestAShiftOutlivesAFailedSwap(t *testing.T) {
+// TestARelocationOutlivesAFailedSwap: the next start may finish a swap whose directory sync has failed. No
+// pass before it takes the relocation for done because it still finds the records where they were.
+func TestARelocationOutlivesAFailedSwap(t *testing.T) {
 	shifting := 0
 	for nth := 1; ; nth++ {
 		tl := busy(t)
@@ -118,11 +118,11 @@ func TestAShiftOutlivesAFailedSwap(t *testing.T) {
 		if _, err := tl.tryClean(tl.cleaning(func() {})); err == nil {
 			break
 		}
-		if shift := tl.s.Applied().Shift; !shift.isNone() {
+		if relocation := tl.s.Applied().Relocation; !relocation.IsNone() {
 			shifting++
 			_, _ = tl.s.Clean(tl.cleaning(func() {})) // It fails, or finds nothing worth doing.
-			if now := tl.s.Applied().Shift; now != shift {
-				t.Errorf("sync %d has failed: the shift %v has become %v", nth, shift, now)
+			if now := tl.s.Applied().Relocation; now != relocation {
+				t.Errorf("sync %d has failed: the relocation %v has become %v", nth, relocation, now)
 			}
 		}
 		tl.close()

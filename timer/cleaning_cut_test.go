@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // errCutOff ends a pass in its midst, as a partition does that is closed.
@@ -26,9 +27,9 @@ func (w *world) stageValues(values []string, waits []UnixMs) {
 	var records []clientRecord
 	for i, v := range values {
 		w.due[v] = p.Now + waits[i]
-		records = append(records, clientRecord{value: v, headers: []batch.Header{tsHeader(w.due[v])}})
+		records = append(records, clientRecord{Value: v, Headers: []batch.Header{tsHeader(w.due[v])}})
 	}
-	b, _, err := Stage(nil, clientBatch(w.t, batch.None, records...), p)
+	b, _, err := staging.Stage(nil, clientBatch(w.t, batch.None, records...), p)
 	w.must(err)
 	_, _, err = w.staging.Append(b, w.epoch)
 	w.must(err)
@@ -122,11 +123,11 @@ func TestOtherBytesLookLikeTheRecord(t *testing.T) {
 		for _, e := range w.dump() {
 			pending.Add(uint64(e.Offset))
 		}
-		thin := thinning{pending: pending}
+		thin := staging.CleanFilter{Pending: pending}
 		_, err := w.staging.Rewrite(log.RewriteRequest{
 			Choose: func(log.SealedSegment) bool { return true },
 			Filter: func(dst []byte, b batch.Batch, floor compaction.Floor) ([]byte, error) {
-				dst, _, err := thin.append(dst, b, floor)
+				dst, _, err := thin.Append(dst, b, floor)
 				return dst, err
 			},
 		})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // messageIDs returns the ids that the staging log has, with the times of their appends.
@@ -17,7 +18,7 @@ func (w *world) messageIDs() (all []string) {
 			all = append(all, fmt.Sprintf("%d older ones", b.Count()))
 		}
 		if b.Kind() == batch.KindStaged {
-			return EachMessageID(b, func(id []byte, at UnixMs) error {
+			return staging.EachMessageID(b, func(id []byte, at UnixMs) error {
 				all = append(all, fmt.Sprintf("%s at %d", id, at-testNow))
 				return nil
 			})
@@ -41,8 +42,8 @@ func (w *world) stageID(id string, wait UnixMs) {
 	p := plan()
 	p.Now, p.IsDuplicate = now, func([]byte) bool { return false }
 	w.due[id] = now + wait
-	b, _, err := Stage(nil, clientBatch(w.t, batch.None,
-		clientRecord{value: id, headers: []batch.Header{header(batch.HeaderMessageID, id), tsHeader(now + wait)}},
+	b, _, err := staging.Stage(nil, clientBatch(w.t, batch.None,
+		clientRecord{Value: id, Headers: []batch.Header{header(batch.HeaderMessageID, id), tsHeader(now + wait)}},
 	), p)
 	w.must(err)
 	_, _, err = w.staging.Append(b, w.epoch)
@@ -135,7 +136,7 @@ func TestTheLastBatchOfAProducerStays(t *testing.T) {
 func TestAPauseOutlivesItsCommand(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.stage(10)
-	w.steer(Command{Verb: VerbPause})
+	w.operate(staging.Command{Verb: staging.VerbPause})
 	w.idle()
 	w.clean()
 	w.must(w.staging.Headers(w.staging.Start(), w.staging.End(), func(b batch.Batch, _ int) error {
@@ -152,7 +153,7 @@ func TestAPauseOutlivesItsCommand(t *testing.T) {
 	if got := w.delivered(); len(got) > 0 || !w.s.IsPaused() {
 		t.Errorf("%d were delivered during a pause", len(got))
 	}
-	w.steer(Command{Verb: VerbResume})
+	w.operate(staging.Command{Verb: staging.VerbResume})
 	w.idle()
 	w.check()
 }
@@ -162,12 +163,12 @@ func TestAPauseOutlivesItsCommand(t *testing.T) {
 func TestCleaningBesideACommit(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.stage(10, 20)
-	src := transactional(clientBatch(t, batch.None, clientRecord{headers: []batch.Header{tsHeader(testNow)}}))
+	src := transactional(clientBatch(t, batch.None, clientRecord{Headers: []batch.Header{tsHeader(testNow)}}))
 	inTxn := plan()
 	inTxn.Transactional = true
-	held, _, err := Stage(nil, src, inTxn)
+	txnStaged, _, err := staging.Stage(nil, src, inTxn)
 	w.must(err)
-	at, _, err := w.staging.Append(held, w.epoch)
+	at, _, err := w.staging.Append(txnStaged, w.epoch)
 	w.must(err)
 	w.idle()
 	w.advance(100)
@@ -189,6 +190,6 @@ func TestCleaningBesideACommit(t *testing.T) {
 		return nil
 	}))
 	if !res.Done || left != 1 {
-		t.Fatalf("%d records are left of the held batch; %+v", left, res)
+		t.Fatalf("%d records are left of the txn-staged batch; %+v", left, res)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // cleaning is what the world gives to a pass. Between any two steps of it, during is called.
@@ -69,7 +70,7 @@ func (w *world) stagedOffsets() (all []Offset) {
 		if b.Kind() != batch.KindStaged {
 			return nil
 		}
-		entries, err := appendEntries(nil, b)
+		entries, err := staging.AppendEntries(nil, b)
 		for _, e := range entries {
 			all = append(all, e.Offset)
 		}
@@ -150,7 +151,7 @@ func TestCleaningIsWorthIt(t *testing.T) {
 	}
 }
 
-// TestDeliveriesBesideACleaning makes turns between all steps of a pass, so that records are read
+// TestDeliveriesBesideACleaning makes steps between all parts of a pass, so that records are read
 // whose batches were written anew and whose entries do not know it yet.
 func TestDeliveriesBesideACleaning(t *testing.T) {
 	w := newWorld(t, Options{})
@@ -167,7 +168,7 @@ func TestDeliveriesBesideACleaning(t *testing.T) {
 			w.advance(1)
 		}
 		w.commit()
-		w.turn()
+		w.runOnce()
 	}))
 	w.must(err)
 	if !res.Done || steps < 10 {

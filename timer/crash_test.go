@@ -8,6 +8,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 var crashSeed = flag.Uint64("timer.seed", 0, "seed of the one random history to run; 0 runs many")
@@ -31,7 +33,7 @@ func newStory(t *testing.T, seed uint64) *story {
 	rng := rand.New(rand.NewPCG(seed, 99))
 	nearMax := []int{0, 50, 500}[rng.IntN(3)]
 	return &story{
-		world: newWorld(t, Options{NearMax: nearMax}), rng: rng,
+		world: newWorld(t, Options{WindowMax: nearMax}), rng: rng,
 		durable: make(map[string]UnixMs), staged: make(map[string]UnixMs),
 		aged: make(map[string]bool),
 	}
@@ -45,7 +47,7 @@ func (s *story) step() {
 	case p < 30:
 		s.write()
 	case p < 45:
-		s.turn()
+		s.runOnce()
 	case p < 60:
 		s.flush()
 	case p < 80:
@@ -84,7 +86,7 @@ func (s *story) clean() {
 		case 1:
 			s.flush()
 		case 2:
-			s.turn()
+			s.runOnce()
 		default:
 			s.advance(UnixMs(s.rng.IntN(50)))
 		}
@@ -129,11 +131,11 @@ func (s *story) write() {
 	}
 }
 
-// flush makes both logs durable, with turns in between.
+// flush makes both logs durable, with steps in between.
 func (s *story) flush() {
 	s.commit()
 	s.acknowledge()
-	s.turn()
+	s.runOnce()
 }
 
 // acknowledge takes what was staged as durable.
@@ -190,7 +192,7 @@ func (s *story) reopened() {
 	err := s.staging.Batches(s.staging.Start(), s.staging.End(), func(b batch.Batch) error {
 		if b.Kind() == batch.KindStaged {
 			for _, r := range readAll(s.t, b) {
-				kept[r.value] = true
+				kept[r.Value] = true
 			}
 		}
 		return nil
@@ -234,34 +236,34 @@ func (s *story) lastDue() (last UnixMs) {
 // checkNowDone demands that what was due at its append is delivered below NowDone, and that NowDone
 // stops only at what is not.
 func (s *story) checkNowDone() {
-	shown := make(map[Position]bool)
+	shown := make(map[entry.Position]bool)
 	for _, r := range s.delivered() {
 		shown[r.position] = true
 	}
-	owes, done := Offset(-1), s.s.NowDone()
+	outstanding, done := Offset(-1), s.s.NowDone()
 	err := s.staging.Batches(s.staging.Start(), s.s.Applied().Staging, func(b batch.Batch) error {
 		if b.Kind() != batch.KindStaged {
 			return nil
 		}
-		entries, err := appendEntries(nil, b)
+		entries, err := staging.AppendEntries(nil, b)
 		for i, r := range readAll(s.t, b) {
 			e := entries[i]
-			if !e.Flags.has(EntryDueNow) || shown[e.Position] || s.aged[r.value] {
+			if !e.Flags.Has(entry.DueNow) || shown[e.Position] || s.aged[r.Value] {
 				continue
 			}
 			if e.Offset < done {
 				s.t.Fatalf("NowDone is %d, %s was due at its append and is not delivered", done,
 					e.Position)
 			}
-			if owes < 0 {
-				owes = e.base()
+			if outstanding < 0 {
+				outstanding = e.Base()
 			}
 		}
 		return err
 	})
 	s.must(err)
-	if owes >= 0 && done < owes {
-		s.t.Fatalf("NowDone is %d, the first batch that owes is %d", done, owes)
+	if outstanding >= 0 && done < outstanding {
+		s.t.Fatalf("NowDone is %d, the first outstanding batch is %d", done, outstanding)
 	}
 }
 

@@ -8,36 +8,40 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
+	"github.com/chronosdb/chronosdb/timer/window"
 )
 
 // deliver appends one batch of what is due to the partition log. worked is false when nothing is
 // due, or may not be delivered now.
 func (s *Schedule) deliver() (worked bool, err error) {
-	t := &s.turn
+	t := &s.step
 	now := s.wall()
-	if !s.mayTakeOff() || s.mustWait(now) {
+	if !s.maySend() || s.mustWait(now) {
 		return false, nil
 	}
-	due := t.near.due(now, deliveryRecordsMax)
+	due := t.window.Due(now, deliveryRecordsMax)
 	if len(due) == 0 {
 		return false, nil
 	}
 	stamp := max(now, s.LastDeliveryMs())
-	set := len(t.limbo.entries)
+	set := len(t.awaiting.entries)
 	due, err = s.buildDelivery(due, now, stamp)
 	if log.IsTransient(err) {
-		t.run.drop()
+		t.readAhead.drop()
 		s.retryLater(now, err)
 		return false, nil
 	}
 	if err != nil || len(due) == 0 {
-		return len(t.limbo.entries) > set, err
+		return len(t.awaiting.entries) > set, err
 	}
 	codec, level, ok := s.o.Codec()
 	if !ok {
-		codec, level = t.build.Codec(), 0
+		codec, level = t.builder.Codec(), 0
 	}
-	b, err := t.build.build(codec, level)
+	b, err := t.builder.Build(codec, level)
 	if err != nil {
 		return false, err
 	}
@@ -54,7 +58,7 @@ func (s *Schedule) deliver() (worked bool, err error) {
 		s.retryLater(now, err)
 		return false, nil
 	case errors.Is(err, ErrFenced):
-		t.run.drop()
+		t.readAhead.drop()
 		return true, nil // the next one is built without what was cancelled
 	}
 	if err != nil {
@@ -64,41 +68,41 @@ func (s *Schedule) deliver() (worked bool, err error) {
 	s.lastMs.Store(int64(stamp))
 	s.stats.delivered.Add(int64(len(due)))
 	for i := range due {
-		if due[i].Flags.has(EntryDueNow) {
-			t.owed.paid(due[i].Offset)
+		if due[i].Flags.Has(entry.DueNow) {
+			t.dueNow.Done(due[i].Offset)
 		}
 	}
-	s.takenOff(due, landing{
+	s.noteInFlight(due, landing{
 		known: true, at: now, base: end - Offset(len(due)), epoch: thisLeader,
 	})
-	t.near.takeOff(end, t.late)
-	t.build.shrink(2 * MaxBatchBytesDefault)
-	if !t.near.HasReady() {
-		t.run.drop()
+	t.window.Send(end, t.late)
+	t.builder.Shrink(2 * MaxBatchBytesDefault)
+	if !t.window.HasReady() {
+		t.readAhead.drop()
 	}
 	return true, nil
 }
 
 // buildDelivery puts the records of as many of the due entries as fit into the next batch, and
-// returns those entries. What must not be delivered goes to limbo.
-func (s *Schedule) buildDelivery(due []Entry, now, stamp UnixMs) ([]Entry, error) {
-	t := &s.turn
+// returns those entries. What must not be delivered goes to awaiting.
+func (s *Schedule) buildDelivery(due []entry.Entry, now, stamp UnixMs) ([]entry.Entry, error) {
+	t := &s.step
 	limit := min(s.o.MaxBatchBytes(), MaxBatchBytesDefault)
-	t.build.reset(now)
-	t.late, t.special = t.late[:0], t.special[:0]
-	steered := s.fence.hasPositions()
+	t.builder.Reset(now)
+	t.late, t.withTerms = t.late[:0], t.withTerms[:0]
+	hasPositions := s.fence.hasPositions()
 	for i := 0; i < len(due); {
-		if steered {
+		if hasPositions {
 			if until, ok := s.fence.blocked(hashPosition(due[i].Position)); ok {
 				if i > 0 {
 					return due[:i], nil
 				}
-				s.setAside(due[0], specialRecord{until: until}, fenceIt)
+				s.setAside(due[0], termsRecord{until: until}, fenceIt)
 				due = due[1:]
 				continue
 			}
 		}
-		rec, err := t.run.take(s.o.Staging, due[i:], t.applied.Staging)
+		rec, err := t.readAhead.take(s.o.Staging, due[i:], t.applied.Staging)
 		if err != nil {
 			return nil, s.blame(due[i], err)
 		}
@@ -112,13 +116,13 @@ func (s *Schedule) buildDelivery(due []Entry, now, stamp UnixMs) ([]Entry, error
 		if err != nil {
 			return nil, s.blame(due[i], err)
 		}
-		if due[i].Flags.has(EntryTerms) {
+		if due[i].Flags.Has(entry.HasTerms) {
 			r, verdict, err := s.judge(due[i], &d, now)
 			switch {
 			case err != nil:
 				return nil, s.blame(due[i], err)
 			case verdict != deliverIt && i > 0:
-				t.run.giveBack()
+				t.readAhead.giveBack()
 				return due[:i], nil
 			case verdict != deliverIt:
 				s.setAside(due[0], r, verdict)
@@ -126,21 +130,21 @@ func (s *Schedule) buildDelivery(due []Entry, now, stamp UnixMs) ([]Entry, error
 				continue
 			}
 			r.at = i
-			t.special = append(t.special, r)
+			t.withTerms = append(t.withTerms, r)
 		}
-		ok, err := t.build.add(rec, d, due[i], stamp, limit)
+		ok, err := t.builder.Add(rec, d, due[i], stamp, limit)
 		if err != nil {
 			return nil, s.blame(due[i], err)
 		}
 		if !ok {
-			t.run.giveBack() // the next batch begins with it
-			if n := len(t.special); n > 0 && t.special[n-1].at == i {
-				t.special = t.special[:n-1]
+			t.readAhead.giveBack() // the next batch begins with it
+			if n := len(t.withTerms); n > 0 && t.withTerms[n-1].at == i {
+				t.withTerms = t.withTerms[:n-1]
 			}
 			return due[:i], nil
 		}
-		from := noLateness
-		if d.Flags&FlagControl != 0 {
+		from := window.NoLateness
+		if d.Flags&staging.FlagControl != 0 {
 			from = due[i].Due
 		}
 		t.late = append(t.late, from)
@@ -150,26 +154,26 @@ func (s *Schedule) buildDelivery(due []Entry, now, stamp UnixMs) ([]Entry, error
 }
 
 // checkEntry verifies the record that an entry points at.
-func checkEntry(rec []byte, e *Entry) (Decision, error) {
-	d, err := checkRecord(rec)
-	if err == nil && (d.Action != ActionDeliver || !e.isPlaced() && d.deliverFrom() != e.Due) {
+func checkEntry(rec []byte, e *entry.Entry) (staging.Decision, error) {
+	d, err := staging.CheckRecord(rec)
+	if err == nil && (d.Action != staging.ActionDeliver || !e.IsPlaced() && d.DeliverFrom() != e.Due) {
 		err = badEntry(e)
 	}
 	return d, err
 }
 
-// mayTakeOff says whether memory has room for what a delivery leaves in it.
-func (s *Schedule) mayTakeOff() bool { return s.turn.near.MaySend(len(s.turn.limbo.entries)) }
+// maySend says whether memory has room for what a delivery leaves in it.
+func (s *Schedule) maySend() bool { return s.step.window.MaySend(len(s.step.awaiting.entries)) }
 
 // mustWait says whether the last append met a lack of space or handles, and is not to be tried
 // again yet.
 func (s *Schedule) mustWait(now UnixMs) bool {
-	return now < s.turn.retryAt && s.turn.retryAt-now <= retryMaxMs
+	return now < s.step.retryAt && s.step.retryAt-now <= retryMaxMs
 }
 
 // retryLater waits for space or file handles: the records stay ready, or in the staging log.
 func (s *Schedule) retryLater(now UnixMs, err error) {
-	t := &s.turn
+	t := &s.step
 	t.backoff = min(max(2*t.backoff, retryFirstMs), retryMaxMs)
 	t.retryAt = now + t.backoff
 	s.stats.retries.Add(1)
@@ -180,16 +184,16 @@ func (s *Schedule) retryLater(now UnixMs, err error) {
 // blame finds out whose fault it is that an entry's record cannot be read. A damaged staging log
 // says so itself, by its checksums. If the staged batch is sound, the index is wrong: it is
 // dropped, so that the next start rebuilds it.
-func (s *Schedule) blame(e Entry, err error) error {
+func (s *Schedule) blame(e entry.Entry, err error) error {
 	if errors.Is(err, log.ErrCorrupt) || errors.Is(err, log.ErrFailed) ||
 		errors.Is(err, log.ErrClosed) || log.IsTransient(err) {
 		return err
 	}
 	found := false
 	scanErr := s.o.Staging.Batches(e.Offset, e.Offset+1, func(b batch.Batch) error {
-		entries, err := appendEntries(nil, b)
+		entries, err := staging.AppendEntries(nil, b)
 		for i := range entries {
-			found = found || entries[i].isRecordOf(e) && (e.isPlaced() || entries[i].Key == e.Key)
+			found = found || entries[i].IsRecordOf(e) && (e.IsPlaced() || entries[i].Key == e.Key)
 		}
 		return err
 	})
@@ -199,6 +203,6 @@ func (s *Schedule) blame(e Entry, err error) error {
 	}
 	s.logger.Error("schedule index is wrong; it is rebuilt at the next start",
 		zap.Stringer("position", e.Position), zap.Error(err))
-	err = errors.Join(fmt.Errorf("%w: %w", ErrIndex, err), s.o.Index.Drop(s.o.Partition))
+	err = errors.Join(fmt.Errorf("%w: %w", index.ErrFailed, err), s.o.Index.Drop(s.o.Partition))
 	return errors.Join(err, s.o.Index.Flush()) // The process is about to end.
 }

@@ -1,13 +1,19 @@
-// Package timer keeps schedules: records that wait in a partition's staging log until they are due
-// and are then appended to its partition log, exactly once and never early.
+// Package timer keeps the schedule of one partition: records wait in its staging log until they are
+// due, and are then appended to its partition log, exactly once and never early.
 //
-// The pure half turns bytes into bytes: Stage makes the staged batch that an accepted client batch
-// becomes, with the leader's decision in every record; a settlement batch says which positions were
-// delivered; a delivery batch is built from staged records. FORMAT.md shows their bytes.
+// A Schedule works in steps, one at a time (RunOnce). A step follows the high watermarks of both
+// logs into the index (follow.go, apply.go), loads what is due soon into the window (step.go), and
+// hands what is due to its Sink as batches (deliver.go). Open brings the index to the ends of the
+// logs, or makes it anew (recover.go). Settle lets retention take deliveries, and Clean frees the
+// staging log.
 //
-// The other half is the Schedule of one partition. It follows the staging log's high watermark,
-// keeps the order of all pending records in an Index on disk (derived: it can be deleted and is
-// rebuilt from the two logs) and the near future in memory (package timer/wheel), and hands due
-// records to its Sink as batches. DESIGN.md has the promise, the owners of all state, the clock
-// rules, and what a crash after each step leaves.
+// What a schedule uses has packages of its own, none of which knows it:
+//
+//   - entry: how a pending record is named, ordered and found.
+//   - staging: the batches of the staging log, and deliveries, as bytes.
+//   - index: the order of all pending records, on disk.
+//   - window: what is due soon, due or in flight, in memory.
+//
+// DESIGN.md has the promise, the words, the owners of all state, the clock rules, and what a crash
+// after each write leaves. FORMAT.md has the bytes.
 package timer

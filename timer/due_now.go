@@ -1,16 +1,16 @@
 package timer
 
-// owe notes that a record which was due at its append is not delivered yet.
-func (s *Schedule) owe(base Offset, due UnixMs) {
-	s.turn.owed.add(base, 1)
-	s.turn.owed.expect(due)
-	s.turn.aloft.add(base, 1)
+// expectDueNow notes that a record which was due at its append is not delivered yet.
+func (s *Schedule) expectDueNow(base Offset, due UnixMs) {
+	s.step.dueNow.Add(base, 1)
+	s.step.dueNow.Expect(due)
+	s.step.dueNowUnlanded.Add(base, 1)
 }
 
-// unowe takes note that a record which was due at its append will not be delivered.
-func (s *Schedule) unowe(o Offset) {
-	s.turn.owed.paid(o)
-	s.turn.aloft.paid(o)
+// forgoDueNow takes note that a record which was due at its append will not be delivered.
+func (s *Schedule) forgoDueNow(o Offset) {
+	s.step.dueNow.Done(o)
+	s.step.dueNowUnlanded.Done(o)
 }
 
 // setBackMax is by how much the clock may have been set back for a producer to go on waiting for a
@@ -19,10 +19,10 @@ const setBackMax UnixMs = 60_000
 
 // publishNowDone moves NowDone, and calls OnNowDone if it moved.
 func (s *Schedule) publishNowDone(now UnixMs) {
-	t := &s.turn
-	t.owed.waive(now + setBackMax)
-	done := t.owed.done(t.applied.Staging)
-	if t.held {
+	t := &s.step
+	t.dueNow.Waive(now + setBackMax)
+	done := t.dueNow.Low(t.applied.Staging)
+	if t.suspended {
 		// Nobody knows when deliveries go on: that they are sure to come is all there is to wait
 		// for.
 		done = t.applied.Staging

@@ -1,6 +1,10 @@
 package timer
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/chronosdb/chronosdb/timer/index"
+)
 
 // The errors of this package. Each comes wrapped in a sentence that says what, which and what to
 // do.
@@ -10,4 +14,6 @@ var (
 	ErrFenced = errors.New("a record of the delivery was cancelled or replaced")
 	// ErrSettled: the record does not wait any more, and the staging log has let go of it.
 	ErrSettled = errors.New("record is settled and gone from the staging log")
+	// ErrClosed: the schedule or its index was closed.
+	ErrClosed = index.ErrClosed
 )

@@ -1,5 +1,10 @@
 package timer
 
+import (
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
 // NamesHere calls fn with the place of each of the ids under which a record may wait: one that the
 // index has, or that was staged where the schedule has not followed yet. hashes are those of
 // HashName. Nobody may accept one of the ids in this partition meanwhile.
@@ -31,7 +36,7 @@ func (s *Schedule) NamesHere(ids []string, hashes []uint64, fn func(i int)) erro
 // namesAndQuoted is NamesHere where records may wait under ids in quotes as well.
 func (s *Schedule) namesAndQuoted(ids []string, fn func(i int)) error {
 	for i, id := range ids {
-		_, follows := s.fence.blocked(HashName(id)) // first: what leaves it is in the index
+		_, follows := s.fence.blocked(staging.HashName(id)) // first: what leaves it is in the index
 		entries, err := s.WaitingUnder(id)
 		if err != nil {
 			return err
@@ -44,8 +49,8 @@ func (s *Schedule) namesAndQuoted(ids []string, fn func(i int)) error {
 }
 
 // NamedPending returns the pending record that has an id.
-func (s *Schedule) NamedPending(id string) (e Entry, ok bool, err error) {
-	return s.pendingAt(func() (Key, bool, error) { return s.o.Index.Named(s.o.Partition, id) })
+func (s *Schedule) NamedPending(id string) (e entry.Entry, ok bool, err error) {
+	return s.pendingAt(func() (entry.Key, bool, error) { return s.o.Index.Named(s.o.Partition, id) })
 }
 
 // PendingIDs returns at most limit ids of pending records that begin with prefix and are not below

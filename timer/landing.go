@@ -4,6 +4,9 @@ import (
 	"math"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // landing is what the partition log says of a delivery. The next time of a recurring record follows
@@ -41,12 +44,12 @@ func (s *Schedule) countsAs(l landing) (UnixMs, error) {
 	if l.due > s.o.LastDeliveryMs {
 		return l.at, nil
 	}
-	if known := &s.turn.lives; !known.known || l.due < known.since {
+	if known := &s.step.lives; !known.known || l.due < known.since {
 		if err := s.findLives(l.due); err != nil {
 			return 0, err
 		}
 	}
-	for _, before := range s.turn.lives.list {
+	for _, before := range s.step.lives.list {
 		if before.epoch < l.epoch && before.to >= l.due {
 			return min(l.at, max(l.due, before.from)), nil
 		}
@@ -58,11 +61,11 @@ func (s *Schedule) countsAs(l landing) (UnixMs, error) {
 // that is what an earlier leader has left of a burst.
 func (s *Schedule) findLives(since UnixMs) error {
 	found := lives{known: true, since: since}
-	visible, end := s.o.Visible, s.turn.found
+	visible, end := s.o.Visible, s.step.found
 	// No delivery has a timestamp before its time.
 	from, _, ok, err := visible.OffsetForTime(since, end)
 	if err != nil || !ok {
-		s.turn.lives = found
+		s.step.lives = found
 		return err
 	}
 	err = visible.Headers(from, end, func(h batch.Batch, _ int) error {
@@ -79,7 +82,7 @@ func (s *Schedule) findLives(since UnixMs) error {
 		return nil
 	})
 	if err == nil {
-		s.turn.lives = found
+		s.step.lives = found
 	}
 	return err
 }
@@ -93,17 +96,17 @@ func landingOf(b batch.Batch) landing {
 
 // landedBefore takes a recurring record that was delivered before the start. due is what its
 // delivery says.
-func (s *Schedule) landedBefore(e Entry, r special, due UnixMs) {
-	if r.landing.due = e.Due; e.Flags.has(EntryMoved) {
+func (s *Schedule) landedBefore(e entry.Entry, r keptTerms, due UnixMs) {
+	if r.landing.due = e.Due; e.Flags.Has(entry.Moved) {
 		r.landing.due = due // It may have been moved since.
 	}
-	s.turn.limbo.put(limboEntry{Entry: e, special: r, verb: VerbNext})
+	s.step.awaiting.put(awaitingEntry{Entry: e, keptTerms: r, verb: staging.VerbNext})
 }
 
 // replayed returns how far a start may take the index to follow the logs: deliveries of recurring
 // records are read again until the index has what came of them.
-func (l *limbo) replayed(a Applied) Applied {
-	a.Visible = min(a.Visible, l.unanswered.done(a.Visible))
+func (l *awaiting) replayed(a index.Applied) index.Applied {
+	a.Visible = min(a.Visible, l.unanswered.Low(a.Visible))
 	return a
 }
 
@@ -114,16 +117,16 @@ const landingsFirst = 4096
 // findLandings finds the deliveries of that many recurring records, whose next times the staging
 // log does not have: a rebuilt index knows that they were made, and not when. They are the last
 // ones, or nearly so: a command follows each as soon as it is durable.
-func (s *Schedule) findLandings(a *Applied, count int64) error {
+func (s *Schedule) findLandings(a *index.Applied, count int64) error {
 	first := max(a.SettledTo, s.o.Visible.Start())
 	for span := Offset(landingsFirst); count > 0; span *= 8 {
 		from := max(a.Visible-span, first)
-		s.turn.limbo = newLimbo()
-		f := landingFinder{s: s, ledger: newLedger(s.o.Index, s.o.Partition)}
+		s.step.awaiting = newAwaiting()
+		f := landingFinder{s: s, applier: newApplier(s.o.Index, s.o.Partition)}
 		if err := eachMarked(s.o.Visible, from, a.Visible, f.take); err != nil {
 			return err
 		}
-		if from == first || int64(len(s.turn.limbo.entries)) >= count {
+		if from == first || int64(len(s.step.awaiting.entries)) >= count {
 			return nil
 		}
 	}
@@ -132,25 +135,25 @@ func (s *Schedule) findLandings(a *Applied, count int64) error {
 
 // landingFinder looks the records of delivered batches up in the index, and changes nothing there.
 type landingFinder struct {
-	s      *Schedule
-	ledger *ledger
-	finder positionFinder
+	s       *Schedule
+	applier *applier
+	finder  positionFinder
 }
 
-// take puts those records of a batch that wait for their next times into limbo.
+// take puts those records of a batch that wait for their next times into awaiting.
 func (f *landingFinder) take(b batch.Batch) error {
 	l := landingOf(b)
-	return EachDelivered(b, func(d Delivered) error {
-		e, ok, err := f.ledger.find(Key{Due: d.Due, Position: d.Position})
+	return staging.EachDelivered(b, func(d staging.Delivered) error {
+		e, ok, err := f.applier.find(entry.Key{Due: d.Due, Position: d.Position})
 		if !ok && err == nil {
 			// It was due before it was there, and is known by that time.
-			var k Key
+			var k entry.Key
 			if k, ok, err = f.finder.find(f.s, d.Position); ok && err == nil {
-				e, ok, err = f.ledger.find(k)
+				e, ok, err = f.applier.find(k)
 			}
 		}
-		if ok && err == nil && e.Flags.has(EntryLanded) {
-			f.s.landedBefore(e, special{landing: l}, d.Due)
+		if ok && err == nil && e.Flags.Has(entry.Landed) {
+			f.s.landedBefore(e, keptTerms{landing: l}, d.Due)
 		}
 		return err
 	})

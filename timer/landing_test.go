@@ -8,6 +8,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // burst has many records that recur together.
@@ -22,18 +24,18 @@ const (
 )
 
 func newBurst(t *testing.T) *burst {
-	// A batch holds one record, and a turn makes 16 batches: a round takes three turns.
+	// A batch holds one record, and a step makes 16 batches: a round takes three steps.
 	b := &burst{world: newWorld(t, Options{MaxBatchBytes: func() int { return 1 }})}
-	b.onDeliver = func(Delivered, string) {}
+	b.onDeliver = func(staging.Delivered, string) {}
 	var records []clientRecord
 	for i := range burstRecords {
-		records = append(records, clientRecord{value: valueOf(i), headers: []batch.Header{
+		records = append(records, clientRecord{Value: valueOf(i), Headers: []batch.Header{
 			header(batch.HeaderScheduleEvery, fmt.Sprint(burstPeriod)), tsHeader(testNow + burstPeriod),
 		}})
 	}
 	p := plan()
 	p.Now = clock.ToMs(b.clock.Now())
-	staged, _, err := Stage(nil, clientBatch(t, batch.None, records...), p)
+	staged, _, err := staging.Stage(nil, clientBatch(t, batch.None, records...), p)
 	b.must(err)
 	_, _, err = b.staging.Append(staged, b.epoch)
 	b.must(err)
@@ -46,8 +48,8 @@ func (b *burst) read() {
 	b.t.Helper()
 	b.runs = map[string][]UnixMs{}
 	b.must(eachMarked(b.visible, 0, b.visible.End(), func(d batch.Batch) error {
-		value := readAll(b.t, d)[0].value
-		return EachDelivered(d, func(d Delivered) error {
+		value := readAll(b.t, d)[0].Value
+		return staging.EachDelivered(d, func(d staging.Delivered) error {
 			b.runs[value] = append(b.runs[value], d.Due-testNow)
 			return nil
 		})
@@ -58,14 +60,14 @@ func (b *burst) read() {
 // of a crash each was delivered, whether its next time was written or not, and however often the
 // crash comes. The run that falls into an outage is made up for.
 func TestACrashInABurstHidesNoRun(t *testing.T) {
-	for turns := range 8 {
-		for _, again := range []int{0, 1, 2, 3, 4, 6} { // turns until the next crash; 0: there is none
+	for steps := range 8 {
+		for _, again := range []int{0, 1, 2, 3, 4, 6} { // steps until the next crash; 0: there is none
 			for _, lost := range []bool{false, true} {
 				b := newBurst(t)
-				rng := rand.New(rand.NewPCG(uint64(turns), uint64(again)))
-				die := func(turns int) {
-					for range turns {
-						b.turn()
+				rng := rand.New(rand.NewPCG(uint64(steps), uint64(again)))
+				die := func(steps int) {
+					for range steps {
+						b.runOnce()
 						b.commit()
 					}
 					if lost {
@@ -77,7 +79,7 @@ func TestACrashInABurstHidesNoRun(t *testing.T) {
 				b.advance(burstPeriod)
 				b.idle()
 				b.advance(burstPeriod)
-				die(turns)
+				die(steps)
 				b.advance(burstPeriod + 2000) // the third run falls into the outage
 				if again > 0 {
 					die(again)
@@ -88,14 +90,14 @@ func TestACrashInABurstHidesNoRun(t *testing.T) {
 				b.idle()
 				b.read()
 				want := []UnixMs{burstPeriod, 2 * burstPeriod, 3 * burstPeriod, 4 * burstPeriod}
-				if turns == 0 {
+				if steps == 0 {
 					// Nobody knows that there was a leader when the second run was due: it is the one to make up for.
 					want = slices.Delete(want, 2, 3)
 				}
 				for i := range burstRecords {
 					if got := b.runs[valueOf(i)]; !slices.Equal(got, want) {
-						t.Fatalf("%d turns before the crash, %d before the next, index lost %v: record %d came at %v, want %v",
-							turns, again, lost, i, got, want)
+						t.Fatalf("%d steps before the crash, %d before the next, index lost %v: record %d came at %v, want %v",
+							steps, again, lost, i, got, want)
 					}
 				}
 				b.checkIndex()
@@ -111,19 +113,19 @@ func TestAMoveTooLateHidesNoRun(t *testing.T) {
 	b := newBurst(t)
 	b.advance(burstPeriod)
 	for b.s.Stats().Delivered < burstRecords {
-		b.turn()
+		b.runOnce()
 	}
 	b.commandErr = errDiskFull
 	b.commit()
-	b.turn()
-	var moves []Command
+	b.runOnce()
+	var moves []staging.Command
 	for _, e := range b.dump() {
-		if !e.Flags.has(EntryLanded) {
+		if !e.Flags.Has(entry.Landed) {
 			t.Fatalf("%s has not landed", e.Position)
 		}
-		moves = append(moves, Command{Verb: VerbMove, Key: e.Key, Due: e.Due + 3_600_000})
+		moves = append(moves, staging.Command{Verb: staging.VerbMove, Key: e.Key, Due: e.Due + 3_600_000})
 	}
-	b.steer(moves...)
+	b.operate(moves...)
 	b.commit()
 	b.crash(0, rand.New(rand.NewPCG(1, 2)))
 	b.advance(burstPeriod + 1)

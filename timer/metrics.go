@@ -21,9 +21,9 @@ type Stats struct {
 	Settled      int64  // deliveries that Settle wrote into settlement batches since Open
 	Retries      int64  // delivery appends that failed for space and were put back
 	HeldBack     int64  // deliveries put back because the clock stepped back before the append
-	Rewinds      int64  // times the near window was thrown away after the clock stepped back
+	Rewinds      int64  // times the window was thrown away after the clock stepped back
 	NearLength   int64  // entries in memory: wheel, ready and in flight
-	NearBytes    int64  // memory that the near window holds
+	NearBytes    int64  // memory that the window holds
 	Cancelled    int64  // records dropped by a cancel since Open
 	IdleCancel   int64  // cancels and other commands since Open of what was gone, or just delivered
 	Moved        int64  // records moved by an operator since Open
@@ -42,20 +42,20 @@ type Stats struct {
 	RebuildTime   time.Duration // that Open took for Rebuilds
 }
 
-// counters are the live form of Stats: written by the turn (Settled by Settle), read by anyone.
+// counters are the live form of Stats: written by the step (Settled by Settle), read by anyone.
 type counters struct {
-	pending, nextDue                atomic.Int64 // nextDue is MaxInt64 when nothing waits
-	pendingBytes                    atomic.Int64
-	delivered, settled, retries     atomic.Int64
-	heldBack, rewinds               atomic.Int64
-	cancelled, idleCancels          atomic.Int64
-	replaced, expired, moved        atomic.Int64
-	rebuilds, rebuiltRecords        atomic.Int64
-	rebuildNanos                    atomic.Int64
-	paused                          atomic.Bool
-	nearLength, nearBytes, inFlight atomic.Int64
-	lateness                        [len(LatenessBucketsMs) + 1]atomic.Int64
-	latenessSumMicros               atomic.Int64
+	pending, nextDue                    atomic.Int64 // nextDue is MaxInt64 when nothing waits
+	pendingBytes                        atomic.Int64
+	delivered, settled, retries         atomic.Int64
+	heldBack, rewinds                   atomic.Int64
+	cancelled, idleCancels              atomic.Int64
+	replaced, expired, moved            atomic.Int64
+	rebuilds, rebuiltRecords            atomic.Int64
+	rebuildNanos                        atomic.Int64
+	paused                              atomic.Bool
+	windowLength, windowBytes, inFlight atomic.Int64
+	lateness                            [len(LatenessBucketsMs) + 1]atomic.Int64
+	latenessSumMicros                   atomic.Int64
 }
 
 // observe takes one lateness.
@@ -105,8 +105,8 @@ func (c *counters) snapshot() Stats {
 		Retries:       c.retries.Load(),
 		HeldBack:      c.heldBack.Load(),
 		Rewinds:       c.rewinds.Load(),
-		NearLength:    c.nearLength.Load(),
-		NearBytes:     c.nearBytes.Load(),
+		NearLength:    c.windowLength.Load(),
+		NearBytes:     c.windowBytes.Load(),
 		InFlight:      c.inFlight.Load(),
 		Cancelled:     c.cancelled.Load(),
 		IdleCancel:    c.idleCancels.Load(),

@@ -1,5 +1,10 @@
 package timer
 
+import (
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
 // An id that came in the quotes of JSON had them as a part of it once, and records still wait under
 // such ids. No new one gets them (batch.WithoutQuotes), and an order about an id means both: a
 // partition that has some says so in its decisions (FlagQuotedIDs), so that a replay ends what was
@@ -15,12 +20,12 @@ func (s *Schedule) findQuotedIDs() (bool, error) {
 	return len(ids) > 0, err
 }
 
-// HasQuotedIDs says whether records may wait under ids with quotes: for StagePlan.
+// HasQuotedIDs says whether records may wait under ids with quotes: for staging.Plan.
 func (s *Schedule) HasQuotedIDs() bool { return s.quotedIDs }
 
 // WaitingUnder returns the pending records of an id, in whatever order: one at most, or two if an
 // older version has kept one under the same id in quotes.
-func (s *Schedule) WaitingUnder(id string) (entries []Entry, err error) {
+func (s *Schedule) WaitingUnder(id string) (entries []entry.Entry, err error) {
 	names := []string{id}
 	if s.quotedIDs {
 		names = append(names, quotedID(id))
@@ -39,9 +44,9 @@ func (s *Schedule) WaitingUnder(id string) (entries []Entry, err error) {
 
 // end takes away what waits under the id that a decision takes or cancels, and returns how much
 // that was.
-func (l *ledger) end(d *Decision, id []byte) (count int64, err error) {
+func (l *applier) end(d *staging.Decision, id []byte) (count int64, err error) {
 	names := []string{string(id)}
-	if d.Flags&FlagQuotedIDs != 0 {
+	if d.Flags&staging.FlagQuotedIDs != 0 {
 		names = append(names, quotedID(string(id)))
 	}
 	for _, name := range names {
@@ -58,14 +63,15 @@ func (l *ledger) end(d *Decision, id []byte) (count int64, err error) {
 
 // ForQuotedIDs adds to commands that another partition has caused the same for the ids in quotes,
 // if records may wait here under such.
-func (s *Schedule) ForQuotedIDs(commands []Command) []Command {
+func (s *Schedule) ForQuotedIDs(commands []staging.Command) []staging.Command {
 	if !s.quotedIDs {
 		return commands
 	}
-	all := make([]Command, 0, 2*len(commands))
+	all := make([]staging.Command, 0, 2*len(commands))
 	for _, c := range commands {
 		all = append(all, c)
-		if quoted := quotedID(string(c.ID)); len(quoted) <= commandIDMax { // longer ones never were
+		// Longer ones never were.
+		if quoted := quotedID(string(c.ID)); len(quoted) <= staging.CommandIDMax {
 			c.ID = []byte(quoted)
 			all = append(all, c)
 		}

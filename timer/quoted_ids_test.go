@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // stageAsBefore stages records as a version did that took the quotes around an id for a part of it.
@@ -14,17 +15,17 @@ import (
 func (w *world) stageAsBefore(records ...clientRecord) {
 	w.t.Helper()
 	for i := range records {
-		records[i].headers = slices.Clone(records[i].headers)
-		for j, h := range records[i].headers {
+		records[i].Headers = slices.Clone(records[i].Headers)
+		for j, h := range records[i].Headers {
 			if h.Key == batch.HeaderScheduleID {
-				records[i].headers[j] = header(h.Key, "q"+string(h.Value)+"q")
+				records[i].Headers[j] = header(h.Key, "q"+string(h.Value)+"q")
 			}
 		}
 	}
-	b, _, err := Stage(nil, clientBatch(w.t, batch.None, records...), plan())
+	b, _, err := staging.Stage(nil, clientBatch(w.t, batch.None, records...), plan())
 	w.must(err)
-	for walk := walkStaged(b); ; {
-		e, d, ok, err := walk.next()
+	for walk := staging.Walk(b); ; {
+		e, d, ok, err := walk.Next()
 		w.must(err)
 		if !ok {
 			break
@@ -46,14 +47,14 @@ func (w *world) stageAsBefore(records ...clientRecord) {
 // goes with an order about the id, however that is written, and a rebuild of the index says the same.
 func TestOrdersReachIDsThatWereKeptInQuotes(t *testing.T) {
 	w := newWorld(t, Options{})
-	w.onDeliver = func(Delivered, string) {}
+	w.onDeliver = func(staging.Delivered, string) {}
 	named := func(value, id string, wait UnixMs) clientRecord {
-		return clientRecord{value: value, headers: []batch.Header{
+		return clientRecord{Value: value, Headers: []batch.Header{
 			tsHeader(testNow + wait), header(batch.HeaderScheduleID, id),
 		}}
 	}
 	cancel := func(id string) clientRecord {
-		return clientRecord{headers: []batch.Header{header(batch.HeaderScheduleCancel, id)}}
+		return clientRecord{Headers: []batch.Header{header(batch.HeaderScheduleCancel, id)}}
 	}
 	w.stageAsBefore(named("old a", "a", 10), named("old b", "b", 10), named("old c", "c", 10),
 		named("old d", "d", 10))
@@ -68,12 +69,12 @@ func TestOrdersReachIDsThatWereKeptInQuotes(t *testing.T) {
 	}
 	p := plan()
 	p.QuotedIDs = true
-	b, info, err := Stage(nil, clientBatch(t, batch.None, cancel("a"), cancel(`"b"`), named("new c", "c", 30)), p)
+	b, info, err := staging.Stage(nil, clientBatch(t, batch.None, cancel("a"), cancel(`"b"`), named("new c", "c", 30)), p)
 	w.must(err)
 	_, end, err := w.staging.Append(b, w.epoch)
 	w.must(err)
 	w.s.Fence(end, info.IDs)
-	if until, blocked := w.s.fence.blocked(HashID([]byte(`"a"`))); !blocked || until != end {
+	if until, blocked := w.s.fence.blocked(staging.HashID([]byte(`"a"`))); !blocked || until != end {
 		t.Errorf("a may be delivered behind its cancel: %d, %v", until, blocked)
 	}
 	w.idle()

@@ -4,6 +4,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // rebuild makes the index of the partition anew from the two logs. It notes what is applied only
@@ -13,23 +16,23 @@ func (s *Schedule) rebuild() error {
 	if err := s.o.Index.Drop(s.o.Partition); err != nil {
 		return err
 	}
-	staging, visible := s.o.Staging, s.o.Visible
-	a := Applied{Staging: staging.End(), Visible: visible.End(), Low: maxKey}
-	if staging.Start() == staging.End() {
+	stagingLog, visible := s.o.Staging, s.o.Visible
+	a := index.Applied{Staging: stagingLog.End(), Visible: visible.End(), Low: entry.MaxKey}
+	if stagingLog.Start() == stagingLog.End() {
 		// Nothing was ever staged, or all of it is gone and settled: no delivery has to be found.
 		a.SettledTo = visible.End()
 		return s.rebuilt(a)
 	}
-	s.o.OnRebuild(int(staging.Size()), 0)
-	settled, past := newSettledSet(), newPast()
-	settledTo, err := s.collectSettlements(settled, past)
+	s.o.OnRebuild(int(stagingLog.Size()), 0)
+	settled, states := newSettledSet(), staging.NewKnownStates()
+	settledTo, err := s.collectSettlements(settled, states)
 	if err != nil {
 		return err
 	}
 	a.SettledTo = min(settledTo, visible.End())
-	// The settlements speak of every delivery below settledTo.
+	// The settlements speak of every delivery below SettledTo.
 	err = eachMarked(visible, a.SettledTo, visible.End(), func(b batch.Batch) error {
-		return EachDelivered(b, func(d Delivered) error {
+		return staging.EachDelivered(b, func(d staging.Delivered) error {
 			settled.add(d.Position)
 			return nil
 		})
@@ -37,7 +40,7 @@ func (s *Schedule) rebuild() error {
 	if err != nil {
 		return err
 	}
-	landings, err := s.addPending(settled, past, &a)
+	landings, err := s.addPending(settled, states, &a)
 	if err == nil {
 		err = s.findLandings(&a, landings)
 	}
@@ -47,7 +50,7 @@ func (s *Schedule) rebuild() error {
 	if err := s.rebuilt(a); err != nil {
 		return err
 	}
-	records, took := int64(staging.End()-staging.Start()), s.o.Clock.Elapsed()-began
+	records, took := int64(stagingLog.End()-stagingLog.Start()), s.o.Clock.Elapsed()-began
 	s.stats.rebuilt(records, took)
 	s.logger.Info("schedule index is made anew", zap.Int64("records", records),
 		zap.Duration("took", took), zap.Int64("records_per_second", perSecond(records, took)))
@@ -55,35 +58,35 @@ func (s *Schedule) rebuild() error {
 }
 
 // rebuilt notes that the index is whole.
-func (s *Schedule) rebuilt(a Applied) error {
-	a.OwedFrom = s.turn.aloft.done(a.Staging)
-	s.turn.applied = a
+func (s *Schedule) rebuilt(a index.Applied) error {
+	a.DueNowFrom = s.step.dueNowUnlanded.Low(a.Staging)
+	s.step.applied = a
 	if a.Staging > 0 { // of a partition that begins, nobody has to know
 		s.logger.Info("schedule index is built", zap.Int64("pending", a.Pending),
 			zap.Int64("staging", int64(a.Staging)), zap.Int64("visible", int64(a.Visible)))
 	}
-	stored := s.turn.limbo.replayed(a)
-	return s.o.Index.Apply(s.o.Partition, &Change{Applied: &stored})
+	stored := s.step.awaiting.replayed(a)
+	return s.o.Index.Apply(s.o.Partition, &index.Change{Applied: &stored})
 }
 
-// collectSettlements puts all settled positions into the set, and all standings into past. It
-// returns the greatest settledTo.
+// collectSettlements puts all settled positions into the set, and all record states into past. It
+// returns the greatest SettledTo.
 func (s *Schedule) collectSettlements(
-	settled *settledSet, past *past,
+	settled *settledSet, states *staging.KnownStates,
 ) (settledTo Offset, err error) {
-	staging := s.o.Staging
-	err = staging.Headers(staging.Start(), staging.End(), func(h batch.Batch, _ int) error {
+	stagingLog := s.o.Staging
+	err = stagingLog.Headers(stagingLog.Start(), stagingLog.End(), func(h batch.Batch, _ int) error {
 		if h.Kind() != batch.KindSettlement {
 			return nil
 		}
-		return staging.Batches(h.BaseOffset(), h.LastOffset()+1, func(b batch.Batch) error {
-			one, err := settlementOf(b)
+		return stagingLog.Batches(h.BaseOffset(), h.LastOffset()+1, func(b batch.Batch) error {
+			one, err := staging.ReadSettlement(b)
 			if err != nil {
 				return err
 			}
-			one.each(settled.add)
-			past.add(&one.standings)
-			settledTo = max(settledTo, one.settledTo)
+			one.Each(settled.add)
+			states.Add(&one.States)
+			settledTo = max(settledTo, one.SettledTo)
 			return nil
 		})
 	})
@@ -93,19 +96,19 @@ func (s *Schedule) collectSettlements(
 // addPending adds every staged record that is not settled to the index, and counts them in a. It
 // returns how many of them were delivered and have no next time yet.
 func (s *Schedule) addPending(
-	settled *settledSet, past *past, a *Applied,
+	settled *settledSet, states *staging.KnownStates, a *index.Applied,
 ) (landings int64, err error) {
-	var c Change
-	l := newLedger(s.o.Index, s.o.Partition)
-	l.isDelivered, l.onUnowed = settled.has, s.unowe
-	l.past, l.paused = past, past.IsPaused()
+	var c index.Change
+	l := newApplier(s.o.Index, s.o.Partition)
+	l.isDelivered, l.onForgone = settled.has, s.forgoDueNow
+	l.states, l.paused = states, states.IsPaused()
 	apply := func() error {
-		c.reset()
+		c.Reset()
 		l.take(&c, a)
 		a.Paused = l.paused
-		sortEntries(c.Add) // The index takes them faster in order.
+		entry.Sort(c.Add) // The index takes them faster in order.
 		for i := range c.Add {
-			a.Low = minOf(a.Low, c.Add[i].Key)
+			a.Low = entry.Min(a.Low, c.Add[i].Key)
 		}
 		return s.o.Index.Apply(s.o.Partition, &c)
 	}
@@ -124,12 +127,12 @@ func (s *Schedule) addPending(
 		case batch.KindStaged:
 			var dueNow int
 			if dueNow, err = l.staged(b); dueNow > 0 {
-				s.turn.owed.add(b.BaseOffset(), dueNow)
-				s.turn.owed.expect(l.dueNowAt)
-				s.turn.aloft.add(b.BaseOffset(), dueNow)
+				s.step.dueNow.Add(b.BaseOffset(), dueNow)
+				s.step.dueNow.Expect(l.dueNowAt)
+				s.step.dueNowUnlanded.Add(b.BaseOffset(), dueNow)
 			}
 		default:
-			err = unknownKind(b)
+			err = staging.UnknownKind(b)
 		}
 		if err != nil || l.length() < recoverOperationsMax {
 			return err

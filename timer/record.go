@@ -9,57 +9,59 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // Reading single records of the staging log. Where a record lies in its batch changes when the log
 // is cleaned, and entries hear of it a little later; its offset does not change.
 
-// errShifted means that a record is not where its entry says.
-var errShifted = errors.New("a record lies elsewhere in its batch")
+// errRelocated means that a record is not where its entry says.
+var errRelocated = errors.New("a record lies elsewhere in its batch")
 
 // readRecord reads and verifies the record of an entry. The error is ErrSettled if the staging log
 // has not got it.
-func (s *Schedule) readRecord(e *Entry) ([]byte, Decision, error) {
-	rec, err := s.o.Staging.ReadWithin(nil, e.base(), int(e.At), int(e.Length))
-	if err == nil && isAt(e, rec) {
-		if d, err := checkRecord(rec); err == nil {
+func (s *Schedule) readRecord(e *entry.Entry) ([]byte, staging.Decision, error) {
+	rec, err := s.o.Staging.ReadWithin(nil, e.Base(), int(e.At), int(e.Length))
+	if err == nil && staging.IsAt(e, rec) {
+		if d, err := staging.CheckRecord(rec); err == nil {
 			return rec, d, nil
 		}
 	}
 	if err != nil && !errors.Is(err, log.ErrOffsetOutOfRange) {
-		return nil, Decision{}, fmt.Errorf("read staging offset %d: %w", e.Offset, err)
+		return nil, staging.Decision{}, fmt.Errorf("read staging offset %d: %w", e.Offset, err)
 	}
 	rec = nil
 	if e.Offset >= s.o.Staging.Start() {
 		err = s.o.Staging.Batches(e.Offset, e.Offset+1, func(b batch.Batch) error {
-			rec = bytes.Clone(SearchRecord(b, e))
+			rec = bytes.Clone(staging.SearchRecord(b, e))
 			return nil
 		})
 		if err != nil && !errors.Is(err, log.ErrOffsetOutOfRange) {
-			return nil, Decision{}, fmt.Errorf("read staging offset %d: %w", e.Offset, err)
+			return nil, staging.Decision{}, fmt.Errorf("read staging offset %d: %w", e.Offset, err)
 		}
 	}
 	if rec == nil {
-		return nil, Decision{}, fmt.Errorf("%w: %s", ErrSettled, e.Position)
+		return nil, staging.Decision{}, fmt.Errorf("%w: %s", ErrSettled, e.Position)
 	}
-	d, err := checkRecord(rec)
+	d, err := staging.CheckRecord(rec)
 	return rec, d, err
 }
 
 // decisionAt reads the decision about an entry's record from the staging log.
-func (s *Schedule) decisionAt(e Entry) (Decision, error) {
+func (s *Schedule) decisionAt(e entry.Entry) (staging.Decision, error) {
 	_, d, err := s.readRecord(&e)
 	return d, err
 }
 
 // positionFinder looks up the keys of positions in the staging log. It keeps the last batch's.
 type positionFinder struct {
-	entries []Entry
+	entries []entry.Entry
 }
 
 // find returns the key of a position; ok is false when the staging log does not have it, or has
 // another record of a later leader there.
-func (f *positionFinder) find(s *Schedule, p Position) (k Key, ok bool, err error) {
+func (f *positionFinder) find(s *Schedule, p entry.Position) (k entry.Key, ok bool, err error) {
 	if !f.covers(p.Offset) {
 		f.entries = f.entries[:0]
 		if p.Offset < s.o.Staging.Start() || p.Offset >= s.o.Staging.End() {
@@ -67,7 +69,7 @@ func (f *positionFinder) find(s *Schedule, p Position) (k Key, ok bool, err erro
 		}
 		err := s.o.Staging.Batches(p.Offset, p.Offset+1, func(b batch.Batch) (err error) {
 			if b.Kind() == batch.KindStaged {
-				f.entries, err = appendEntries(f.entries[:0], b)
+				f.entries, err = staging.AppendEntries(f.entries[:0], b)
 			}
 			return err
 		})
@@ -76,7 +78,7 @@ func (f *positionFinder) find(s *Schedule, p Position) (k Key, ok bool, err erro
 		}
 	}
 	// A cleaned batch has gaps.
-	at, ok := slices.BinarySearchFunc(f.entries, p.Offset, func(e Entry, o Offset) int {
+	at, ok := slices.BinarySearchFunc(f.entries, p.Offset, func(e entry.Entry, o Offset) int {
 		return cmp.Compare(e.Offset, o)
 	})
 	if !ok {
@@ -90,17 +92,17 @@ func (f *positionFinder) covers(o Offset) bool {
 }
 
 // eachStagedKey calls fn for the key of every record in a settled range that the staging log has.
-func (s *Schedule) eachStagedKey(r SettledRange, fn func(k Key) error) error {
+func (s *Schedule) eachStagedKey(r staging.SettledRange, fn func(k entry.Key) error) error {
 	from, to := max(r.First, s.o.Staging.Start()), min(r.Last+1, s.o.Staging.End())
 	if from >= to {
 		return nil
 	}
-	var entries []Entry
+	var entries []entry.Entry
 	return s.o.Staging.Batches(from, to, func(b batch.Batch) (err error) {
 		if b.Kind() != batch.KindStaged || b.LeaderEpoch() != r.Epoch {
 			return nil
 		}
-		entries, err = appendEntries(entries[:0], b)
+		entries, err = staging.AppendEntries(entries[:0], b)
 		if err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // stageWith stages records with headers, in one batch.
@@ -12,27 +13,27 @@ func (w *world) stageWith(now UnixMs, records ...clientRecord) {
 	w.t.Helper()
 	p := plan()
 	p.Now = now
-	b, info, err := Stage(nil, clientBatch(w.t, batch.None, records...), p)
+	b, info, err := staging.Stage(nil, clientBatch(w.t, batch.None, records...), p)
 	w.must(err)
 	_, end, err := w.staging.Append(b, w.epoch)
 	w.must(err)
 	w.s.Fence(end, info.IDs)
 }
 
-// TestLimboThatIsFullLetsGo: more records that recur, or have expired, are due at once than memory
+// TestAwaitingThatIsFullLetsGo: more records that recur, or have expired, are due at once than memory
 // has room for. What they wait for lies behind others in the staging log.
-func TestLimboThatIsFullLetsGo(t *testing.T) {
+func TestAwaitingThatIsFullLetsGo(t *testing.T) {
 	for _, expire := range []bool{false, true} {
 		t.Run(fmt.Sprint(expire), func(t *testing.T) {
-			w := newWorld(t, Options{NearMax: 16})
-			w.onDeliver = func(Delivered, string) {}
+			w := newWorld(t, Options{WindowMax: 16})
+			w.onDeliver = func(staging.Delivered, string) {}
 			var records []clientRecord
 			for i := range 64 {
 				headers := []batch.Header{tsHeader(testNow + 100), header(batch.HeaderScheduleEvery, "60000")}
 				if expire {
 					headers[1] = header(batch.HeaderScheduleExpireTs, fmt.Sprint(int64(testNow+101)))
 				}
-				records = append(records, clientRecord{value: fmt.Sprint(i), headers: headers})
+				records = append(records, clientRecord{Value: fmt.Sprint(i), Headers: headers})
 			}
 			w.stageWith(testNow, records...)
 			w.idle()
@@ -54,19 +55,19 @@ func TestLimboThatIsFullLetsGo(t *testing.T) {
 // TestAFencedRecordIsNotLoadedAgain: the clock steps back while a record waits for the command that
 // an operator has given for it.
 func TestAFencedRecordIsNotLoadedAgain(t *testing.T) {
-	for _, verb := range []Verb{VerbCancel, VerbMove} {
+	for _, verb := range []staging.Verb{staging.VerbCancel, staging.VerbMove} {
 		t.Run(verb.String(), func(t *testing.T) {
 			w := newWorld(t, Options{})
-			w.onDeliver = func(Delivered, string) {}
+			w.onDeliver = func(staging.Delivered, string) {}
 			w.stage(3000)
 			w.idle()
 			e := w.dump()
 			w.advance(3000)
-			w.steer(Command{Verb: verb, Key: e[0].Key, Due: testNow + 20_000})
-			for w.turn() { // into limbo: the command is not durable yet
+			w.operate(staging.Command{Verb: verb, Key: e[0].Key, Due: testNow + 20_000})
+			for w.runOnce() { // into awaiting: the command is not durable yet
 			}
 			w.clock.Set((testNow + 1000).Time())
-			for w.turn() {
+			for w.runOnce() {
 			}
 			w.idle()
 			w.advance(2000)
@@ -77,7 +78,7 @@ func TestAFencedRecordIsNotLoadedAgain(t *testing.T) {
 			w.advance(30_000)
 			w.idle()
 			want := 0
-			if verb == VerbMove {
+			if verb == staging.VerbMove {
 				want = 1
 			}
 			if n := len(w.delivered()); n != want || w.s.Pending() != 0 {
@@ -91,13 +92,13 @@ func TestAFencedRecordIsNotLoadedAgain(t *testing.T) {
 // timestamp, and no record expires by that.
 func TestExpiryGoesByTheClock(t *testing.T) {
 	w := newWorld(t, Options{})
-	w.onDeliver = func(Delivered, string) {}
+	w.onDeliver = func(staging.Delivered, string) {}
 	w.stage(3_600_000)
 	w.idle()
 	w.advance(3_600_000)
 	w.idle()
 	w.clock.Set(testNow.Time())
-	w.stageWith(testNow, clientRecord{value: "x", headers: []batch.Header{
+	w.stageWith(testNow, clientRecord{Value: "x", Headers: []batch.Header{
 		tsHeader(testNow + 1000), header(batch.HeaderScheduleExpireTs, fmt.Sprint(int64(testNow+600_000))),
 	}})
 	w.idle()

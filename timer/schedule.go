@@ -14,12 +14,22 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
+	"github.com/chronosdb/chronosdb/timer/window"
 )
+
+// UnixMs is a point in time in Unix milliseconds.
+type UnixMs = clock.UnixMs
+
+// Offset is an offset in the staging log or in the partition log; names say which.
+type Offset = batch.Offset
 
 // Sink takes what a schedule appends. Its calls stamp offset and epoch of b in place, and return
 // the log's end behind it. An error that wraps log.ErrNoSpace leaves the records armed; any other
-// but ErrFenced ends the schedule. They are called with the schedule's turn held, so they must not
-// wait for a turn; b is valid until they return.
+// but ErrFenced ends the schedule. They are called with the lock of the schedule's step held, so
+// they must not wait for a step; b is valid until they return.
 type Sink interface {
 	// Deliver appends b to the partition log, if allowed says so. It must ask with the lock held
 	// under which staged batches are appended and told to Fence, and return ErrFenced if not
@@ -33,16 +43,16 @@ type Sink interface {
 const (
 	TickMsDefault        = 1
 	WheelSlotsDefault    = 65_536
-	NearMaxDefault       = 262_144
+	WindowMaxDefault     = 262_144
 	MaxBatchBytesDefault = 1 << 20
 
-	// followBytesMax bounds the staged bytes taken in by one turn.
+	// followBytesMax bounds the staged bytes taken in by one step.
 	followBytesMax = 4 << 20
 	// followPace is the time for each entry, removal and id that is taken in while the index is
 	// behind: 50,000 a second. Who stages fewer does not notice, for followSlack is not waited for.
 	followPace  = 20 * time.Microsecond
 	followSlack = 2 * time.Millisecond
-	// deliveriesMax bounds the delivery batches of one turn, so that followers of the logs and
+	// deliveriesMax bounds the delivery batches of one step, so that followers of the logs and
 	// those who wait for NowDone hear of it in between.
 	deliveriesMax = 16
 	// deliveryRecordsMax bounds the records of one delivery batch.
@@ -56,10 +66,10 @@ const (
 
 // Options are what a Schedule needs. Zero values of the numbers mean the defaults.
 type Options struct {
-	Partition PartitionNumber
+	Partition index.PartitionNumber
 	Staging   *log.Log // the staging log, recovered to its end; Open flushes it
 	Visible   *log.Log // the partition log, likewise
-	Index     Index
+	Index     index.Index
 	Clock     clock.Clock
 	Sink      Sink
 	// Trusts says whether the clock can be trusted now; nothing is delivered while it cannot. nil:
@@ -68,25 +78,25 @@ type Options struct {
 
 	TickMs        int        // wakes are rounded up to multiples of it; default 1
 	WheelSlots    int        // ticks that the wheel spans; default 65,536
-	NearMax       int        // most entries in memory; default 262,144
+	WindowMax     int        // most entries in memory; default 262,144
 	MaxBatchBytes func() int // largest delivery; at most 1 MiB, the default
 	// Codec is the topic's compression.type with its level; false: as produced.
 	Codec func() (batch.Codec, batch.Level, bool)
 
 	LastDeliveryMs UnixMs // greatest timestamp of a delivery so far: the next is not below it
 
-	// OnNowDone is called by the turn that moved NowDone. visibleEnd is the partition log's end
+	// OnNowDone is called by the step that moved NowDone. visibleEnd is the partition log's end
 	// after the deliveries that moved it. Advance, NowDone, SettledTo and Stats may be called
 	// from it.
 	OnNowDone func(done Offset, visibleEnd Offset)
 	// OnRebuild is called while Open makes the index anew: first with how many bytes it will read,
 	// then with how many it has read.
 	OnRebuild func(ahead, read int)
-	// OnFailure is called once when the runner stops because a turn failed.
+	// OnFailure is called once when the loop stops because a step failed.
 	OnFailure func(err error)
 
 	Logger *zap.Logger
-	Manual bool // no runner: the caller calls RunOnce
+	Manual bool // no loop: the caller calls RunOnce
 }
 
 // EnsureDefaults fills what is zero.
@@ -97,8 +107,8 @@ func (o *Options) EnsureDefaults() {
 	if o.WheelSlots == 0 {
 		o.WheelSlots = WheelSlotsDefault
 	}
-	if o.NearMax == 0 {
-		o.NearMax = NearMaxDefault
+	if o.WindowMax == 0 {
+		o.WindowMax = WindowMaxDefault
 	}
 	if o.MaxBatchBytes == nil {
 		o.MaxBatchBytes = func() int { return MaxBatchBytesDefault }
@@ -136,13 +146,13 @@ func (o *Options) Validate() error {
 	case o.WheelSlots < 256 || o.WheelSlots > 1<<24:
 		return fmt.Errorf("timer: WheelSlots is %d; use 0 for the default or 256 to %d",
 			o.WheelSlots, 1<<24)
-	case o.NearMax < 16:
-		return fmt.Errorf("timer: NearMax is %d; use 0 for the default or at least 16", o.NearMax)
+	case o.WindowMax < 16:
+		return fmt.Errorf("timer: NearMax is %d; use 0 for the default or at least 16", o.WindowMax)
 	}
 	return nil
 }
 
-// Schedule delivers the pending records of one partition. All work is done in turns (RunOnce), one
+// Schedule delivers the pending records of one partition. All work is done in steps (RunOnce), one
 // at a time; the methods that other goroutines call read atomics.
 type Schedule struct {
 	o      Options
@@ -152,63 +162,63 @@ type Schedule struct {
 
 	stagingHW atomic.Int64 // raised by Advance
 	visibleHW atomic.Int64 // raised by Advance
-	landing   atomic.Int64 // visibleHW at which a turn has something to do; set by turns
-	nowDone   atomic.Int64 // set by turns
-	settledTo atomic.Int64 // set by turns and by Settle, only upwards
+	landing   atomic.Int64 // visibleHW at which a step has something to do; set by steps
+	nowDone   atomic.Int64 // set by steps
+	settledTo atomic.Int64 // set by steps and by Settle, only upwards
 	landedTo  atomic.Int64 // applied.Visible, for Settle
-	lastMs    atomic.Int64 // greatest timestamp of a delivery; set by turns
+	lastMs    atomic.Int64 // greatest timestamp of a delivery; set by steps
 	stats     counters
 
 	wake    chan struct{} // capacity 1: something may be there to do
 	stop    chan struct{} // closed by Close
-	stopped chan struct{} // closed by the runner's end; nil without a runner
+	stopped chan struct{} // closed by the loop's end; nil without a loop
 	closing sync.Once
 
 	settling sync.Mutex // one Settle at a time
-	cleaning struct {   // one Clean at a time; locked before turn
+	cleaning struct {   // one Clean at a time; locked before step
 		sync.Mutex
 		last cleaned
 	}
 	fence *fence
 
-	steerings *steerings
+	futures *commandFutures
 
-	waiting struct { // what belongs together; set by turns
+	waiting struct { // what belongs together; set by steps
 		sync.Mutex
-		low      Key
+		low      entry.Key
 		pending  int64
 		followed Offset
 	}
-	turn struct { // held for a whole turn, I/O included; the fields below are the turn's own
+	step struct { // held for a whole step, I/O included; the fields below are the step's own
 		sync.Mutex
-		failed  error // first error; every later turn returns it
-		applied Applied
-		near    *near
-		owed    owed // by the partition log: until delivered
-		aloft   owed // the same records, until their delivery has landed
-		build   delivery
-		run     run
-		late    []UnixMs // scratch: lateFrom of the records in build
-		change  Change   // scratch
-		ledger  *ledger
-		limbo   *limbo
-		found   Offset // the end of the partition log at the start
-		lives   lives  // before the start
-		// flying are the deliveries in flight of records with terms, special those in build.
-		flying  map[Position]*flyingRecord
-		special []specialRecord // scratch
-		sending []Entry         // the records of the delivery that is being appended
-		drops   []Entry         // doomed entries that a load has met
-		touched *touched        // while the staging log is cleaned; else nil
-		command []Command       // scratch
+		failed         error // first error; every later step returns it
+		applied        index.Applied
+		window         *window.Window
+		dueNow         window.Outstanding // by the partition log: until delivered
+		dueNowUnlanded window.Outstanding // the same records, until their delivery has landed
+		builder        staging.DeliveryBuilder
+		readAhead      readAhead
+		late           []UnixMs     // scratch: LateFrom of the records in builder
+		change         index.Change // scratch
+		applier        *applier
+		awaiting       *awaiting
+		found          Offset // the end of the partition log at the start
+		lives          lives  // before the start
+		// inFlight are the deliveries in flight of records with terms, withTerms those in builder.
+		inFlight  map[entry.Position]*termsInFlight
+		withTerms []termsRecord     // scratch
+		sending   []entry.Entry     // the records of the delivery that is being appended
+		drops     []entry.Entry     // doomed entries that a load has met
+		touched   *touched          // while the staging log is cleaned; else nil
+		command   []staging.Command // scratch
 
 		doubted   bool   // the clock is not trusted
-		held      bool   // nothing is delivered
-		rewinding bool   // the clock stepped back: reset near once no flight is left
+		suspended bool   // nothing is delivered
+		rewinding bool   // the clock stepped back: reset the window once no flight is left
 		stalled   bool   // staged batches could not be read for want of a file handle
 		retryAt   UnixMs // no delivery before it: the disk was full, or no file could be opened
 		backoff   UnixMs // the last wait for space in ms; 0 when the last delivery succeeded
-		wakeAt    UnixMs // when the runner must look again; never: not before Advance
+		wakeAt    UnixMs // when the loop must look again; never: not before Advance
 		// followAt is when what was taken in while the index was behind has had its time, by
 		// Clock.Elapsed: no staged batch is taken long before it.
 		followAt time.Duration
@@ -228,14 +238,14 @@ func Open(o Options) (*Schedule, error) {
 		stop:   make(chan struct{}),
 		fence:  newFence(),
 
-		steerings: newSteerings(),
+		futures: newCommandFutures(),
 	}
 	s.lastMs.Store(int64(o.LastDeliveryMs))
-	s.turn.Lock()
-	defer s.turn.Unlock()
-	s.turn.near = newNear(o.NearMax, o.WheelSlots, o.TickMs)
-	s.turn.limbo, s.turn.found = newLimbo(), o.Visible.End()
-	s.turn.flying = map[Position]*flyingRecord{}
+	s.step.Lock()
+	defer s.step.Unlock()
+	s.step.window = window.New(o.WindowMax, o.WheelSlots, o.TickMs)
+	s.step.awaiting, s.step.found = newAwaiting(), o.Visible.End()
+	s.step.inFlight = map[entry.Position]*termsInFlight{}
 	if err := s.recover(); err != nil {
 		return nil, fmt.Errorf("open the schedule of partition %d: %w", o.Partition, err)
 	}
@@ -243,11 +253,11 @@ func Open(o Options) (*Schedule, error) {
 	if s.quotedIDs, err = s.findQuotedIDs(); err != nil {
 		return nil, fmt.Errorf("open the schedule of partition %d: %w", o.Partition, err)
 	}
-	s.turn.ledger = newLedger(o.Index, o.Partition)
-	s.turn.ledger.onDrop, s.turn.ledger.onUnowed = s.forget, s.unowe
-	s.turn.ledger.onMove, s.turn.ledger.paused = s.rekey, s.turn.applied.Paused
+	s.step.applier = newApplier(o.Index, o.Partition)
+	s.step.applier.onDrop, s.step.applier.onForgone = s.forget, s.forgoDueNow
+	s.step.applier.onMove, s.step.applier.paused = s.rekey, s.step.applied.Paused
 	now := s.wall()
-	s.turn.near.reset(now, s.turn.applied.Low)
+	s.step.window.Reset(now, s.step.applied.Low)
 	s.publish(now, false)
 	return s, nil
 }
@@ -262,7 +272,7 @@ func (s *Schedule) wall() UnixMs {
 }
 
 // Advance tells the schedule how far each log's high watermark is. Lower values than before are
-// ignored. It never blocks, and wakes the runner only when a turn would have something to do, so
+// ignored. It never blocks, and wakes the loop only when a step would have something to do, so
 // that traffic that is not scheduled costs nothing here.
 func (s *Schedule) Advance(stagingHW, visibleHW Offset) {
 	staged := raise(&s.stagingHW, stagingHW)
@@ -272,10 +282,10 @@ func (s *Schedule) Advance(stagingHW, visibleHW Offset) {
 	}
 }
 
-// Wake makes the runner look again: whether the clock can be trusted may have changed.
+// Wake makes the loop look again: whether the clock can be trusted may have changed.
 func (s *Schedule) Wake() { s.nudge() }
 
-// nudge wakes the runner, or lets its next sleep end at once.
+// nudge wakes the loop, or lets its next sleep end at once.
 func (s *Schedule) nudge() {
 	select {
 	case s.wake <- struct{}{}:
@@ -297,7 +307,7 @@ func raise(a *atomic.Int64, v Offset) bool {
 }
 
 // Fence tells the schedule which ids a staged batch that ends at end names, with their hashes
-// (StageInfo.IDs). The owner calls it with the lock held under which it appended the batch.
+// (staging.Info.IDs). The owner calls it with the lock held under which it appended the batch.
 func (s *Schedule) Fence(end Offset, ids []uint64) { s.fence.note(end, ids) }
 
 // NextDue returns the earliest due time of a pending record, or a lower bound of it.
@@ -325,8 +335,8 @@ func (s *Schedule) Stats() Stats { return s.stats.snapshot() }
 // Checkpoint stores in the index how far it follows the logs, and flushes it if flush is set: the
 // next start then reads the logs from there. The owner calls it with the checkpoints of the logs.
 func (s *Schedule) Checkpoint(flush bool) error {
-	s.turn.Lock()
-	defer s.turn.Unlock()
+	s.step.Lock()
+	defer s.step.Unlock()
 	if err := s.checkpointLocked(); err != nil {
 		return err
 	}
@@ -337,7 +347,7 @@ func (s *Schedule) Checkpoint(flush bool) error {
 }
 
 func (s *Schedule) checkpointLocked() error {
-	t := &s.turn
+	t := &s.step
 	if t.failed != nil {
 		return t.failed
 	}
@@ -345,24 +355,24 @@ func (s *Schedule) checkpointLocked() error {
 		return s.failLocked(err)
 	}
 	t.applied.SettledTo = max(t.applied.SettledTo, s.SettledTo())
-	t.applied.OwedFrom = t.aloft.done(t.applied.Staging)
-	applied := t.limbo.replayed(t.applied)
-	if err := s.o.Index.Apply(s.o.Partition, &Change{Applied: &applied}); err != nil {
+	t.applied.DueNowFrom = t.dueNowUnlanded.Low(t.applied.Staging)
+	applied := t.awaiting.replayed(t.applied)
+	if err := s.o.Index.Apply(s.o.Partition, &index.Change{Applied: &applied}); err != nil {
 		return s.failLocked(err)
 	}
 	return nil
 }
 
-// failLocked records the first error: what a half-made turn left in memory is not used again.
+// failLocked records the first error: what a half-made step left in memory is not used again.
 func (s *Schedule) failLocked(err error) error {
-	if s.turn.failed == nil {
-		s.turn.failed = fmt.Errorf("schedule of partition %d: %w", s.o.Partition, err)
-		s.steerings.close(s.turn.failed)
+	if s.step.failed == nil {
+		s.step.failed = fmt.Errorf("schedule of partition %d: %w", s.o.Partition, err)
+		s.futures.close(s.step.failed)
 	}
-	return s.turn.failed
+	return s.step.failed
 }
 
-// Close stops the runner, waits for it and notes in the index how far it follows the logs. The
+// Close stops the loop, waits for it and notes in the index how far it follows the logs. The
 // index and the logs stay open: they must be closed after it.
 func (s *Schedule) Close() error {
 	var err error
@@ -371,12 +381,12 @@ func (s *Schedule) Close() error {
 		if s.stopped != nil {
 			<-s.stopped
 		}
-		s.turn.Lock()
-		defer s.turn.Unlock()
-		if s.turn.failed == nil {
+		s.step.Lock()
+		defer s.step.Unlock()
+		if s.step.failed == nil {
 			err = s.checkpointLocked()
-			s.turn.failed = ErrClosed
-			s.steerings.close(ErrClosed)
+			s.step.failed = ErrClosed
+			s.futures.close(ErrClosed)
 		}
 	})
 	return err

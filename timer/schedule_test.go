@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 func TestOneMillisecondBeforeNothingAtDueEverything(t *testing.T) {
@@ -36,7 +37,7 @@ func TestOneMillisecondBeforeNothingAtDueEverything(t *testing.T) {
 func TestNothingIsDeliveredBeforeItsStagingIsDurable(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.stage(0, plainRecord)
-	for w.turn() {
+	for w.runOnce() {
 	}
 	if got := w.delivered(); len(got) != 0 {
 		t.Fatalf("delivered %v from an unflushed staging log", got)
@@ -50,16 +51,16 @@ func TestNothingIsDeliveredBeforeItsStagingIsDurable(t *testing.T) {
 func TestTheIndexFollowsTheHighWatermarksOnly(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.stage(10, 20)
-	for w.turn() {
+	for w.runOnce() {
 	}
 	if a := w.s.Applied(); a.Staging != 0 || len(w.dump()) != 0 {
 		t.Fatalf("index has %d entries of an unflushed staging log, applied %+v", len(w.dump()), a)
 	}
 	w.commit()
-	for w.turn() {
+	for w.runOnce() {
 	}
 	w.advance(10)
-	for w.turn() {
+	for w.runOnce() {
 	}
 	if got := len(w.delivered()); got != 1 {
 		t.Fatalf("%d delivered", got)
@@ -106,7 +107,7 @@ func TestClockSteppedBackWhileArmed(t *testing.T) {
 	}
 }
 
-// The clock steps back between the turn's first look at it and the append.
+// The clock steps back between the step's first look at it and the append.
 func TestClockSteppedBackJustBeforeTheAppend(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.stage(100)
@@ -135,9 +136,9 @@ func TestDeliveryOrderIsDueThenPosition(t *testing.T) {
 	w.advance(30)
 	w.idle()
 	w.check()
-	var last Key
+	var last entry.Key
 	for i, r := range w.delivered() {
-		k := Key{w.due[r.value], r.position}
+		k := entry.Key{Due: w.due[r.value], Position: r.position}
 		if i > 0 && k.Less(last) {
 			t.Fatalf("%v was delivered after %v", k, last)
 		}
@@ -196,17 +197,17 @@ func TestAnyOtherDeliveryErrorIsFinal(t *testing.T) {
 		t.Fatalf("err = %v", err)
 	}
 	if _, err := w.s.RunOnce(); !errors.Is(err, errBroken) {
-		t.Fatalf("the next turn: err = %v", err)
+		t.Fatalf("the next step: err = %v", err)
 	}
 }
 
-func TestNowDoneWaitsForWhatIsOwed(t *testing.T) {
+func TestNowDoneWaitsForWhatIsDueNow(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.stage(1000)           // 0: later
 	w.stage(0, plainRecord) // 1, 2: now
 	w.deliverErr = errDiskFull
 	w.commit()
-	w.turn()
+	w.runOnce()
 	if got := w.s.NowDone(); got != 1 {
 		t.Fatalf("NowDone = %d while the batch at 1 is not delivered", got)
 	}
@@ -216,7 +217,7 @@ func TestNowDoneWaitsForWhatIsOwed(t *testing.T) {
 		t.Fatalf("NowDone = %d", got)
 	}
 	w.advance(retryFirstMs)
-	w.turn()
+	w.runOnce()
 	if got := w.s.NowDone(); got != 4 {
 		t.Fatalf("NowDone = %d", got)
 	}
@@ -225,7 +226,7 @@ func TestNowDoneWaitsForWhatIsOwed(t *testing.T) {
 	}
 }
 
-// Records that were due at their append are owed even if the clock steps back behind them.
+// Records that were due at their append are outstanding even if the clock steps back behind them.
 func TestNowDoneDoesNotPassRecordsThatTheClockHoldsBack(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.idle()
@@ -251,7 +252,7 @@ func TestNowDoneAfterARestart(t *testing.T) {
 	w.must(err)
 	w.crash(0, rand.New(rand.NewPCG(1, 1)))
 	if got := w.s.NowDone(); got != 0 {
-		t.Fatalf("NowDone = %d before the first turn", got)
+		t.Fatalf("NowDone = %d before the first step", got)
 	}
 	w.idle()
 	if got := w.s.NowDone(); got != 2 {
@@ -264,7 +265,7 @@ func TestNowDoneAfterARestart(t *testing.T) {
 	}
 }
 
-// What is owed is found again exactly, whatever the clock did in between and however much the index
+// What is outstanding is found again exactly, whatever the clock did in between and however much the index
 // had written out: neither an overdue backlog nor a clock that stepped back hides or invents it.
 func TestNowDoneAfterAPowerCut(t *testing.T) {
 	for _, checkpoint := range []int{0, 1, 2, 3} {
@@ -281,28 +282,28 @@ func TestNowDoneAfterAPowerCut(t *testing.T) {
 				w.must(w.s.Checkpoint(true))
 			}
 		}
-		w.stage(50_000, -5) // 0, 1: the second is owed
+		w.stage(50_000, -5) // 0, 1: the second is outstanding
 		mark(1)
 		w.advance(1)
-		w.stage(plainRecord) // 2: owed
+		w.stage(plainRecord) // 2: outstanding
 		mark(2)
 		w.clock.Set((testNow - 10_000).Time())
-		w.stage(60_000, 1) // 3, 4: not owed
+		w.stage(60_000, 1) // 3, 4: not outstanding
 		mark(3)
 		_, err := w.staging.Flush()
 		w.must(err)
 		w.crash(0, rand.New(rand.NewPCG(1, 1)))
 		if got := w.s.NowDone(); got != 0 {
-			t.Fatalf("checkpoint %d: NowDone = %d while record 1 is owed", checkpoint, got)
+			t.Fatalf("checkpoint %d: NowDone = %d while record 1 is outstanding", checkpoint, got)
 		}
 		full = false
 		w.clock.Set(testNow.Time())
 		w.idle()
 		if got := w.s.NowDone(); got != 2 {
-			t.Fatalf("checkpoint %d: NowDone = %d while record 2 is owed", checkpoint, got)
+			t.Fatalf("checkpoint %d: NowDone = %d while record 2 is outstanding", checkpoint, got)
 		}
 		w.advance(1)
-		w.turn() // delivers it, but not below the high watermark
+		w.runOnce() // delivers it, but not below the high watermark
 		if got := w.s.NowDone(); got != 5 {
 			t.Fatalf("checkpoint %d: NowDone = %d", checkpoint, got)
 		}
@@ -315,7 +316,7 @@ func TestNowDoneAfterAPowerCut(t *testing.T) {
 		w.must(w.s.Checkpoint(true))
 		w.crash(0, rand.New(rand.NewPCG(1, 1)))
 		if got := w.s.NowDone(); got != 5 {
-			t.Fatalf("checkpoint %d: NowDone = %d with nothing owed", checkpoint, got)
+			t.Fatalf("checkpoint %d: NowDone = %d with nothing outstanding", checkpoint, got)
 		}
 		w.idle()
 		w.check()
@@ -328,11 +329,11 @@ func TestSettlement(t *testing.T) {
 	w.stage(10, 20, 60_000)
 	w.idle()
 	w.advance(20)
-	w.turn()
+	w.runOnce()
 	if b, _, err := w.s.Settle(w.visible.FlushedEnd()); err != nil || b != nil {
 		t.Fatalf("a delivery in flight was settled: %v", err)
 	}
-	// Settle does not depend on a turn having seen the high watermark.
+	// Settle does not depend on a step having seen the high watermark.
 	end, err := w.visible.Flush()
 	w.must(err)
 	b, settledTo, err := w.s.Settle(end)
@@ -344,7 +345,7 @@ func TestSettlement(t *testing.T) {
 	}
 	_, _, err = w.staging.Append(b, w.epoch)
 	w.must(err)
-	w.turn()
+	w.runOnce()
 	if got := w.s.SettledTo(); got != 1 {
 		t.Fatalf("SettledTo = %d before the settlement is durable", got)
 	}
@@ -419,9 +420,9 @@ func TestADeliveryThatAgedOutIsNotRepeated(t *testing.T) {
 	}
 }
 
-func TestTheNearWindowIsBounded(t *testing.T) {
+func TestTheWindowIsBounded(t *testing.T) {
 	const nearMax = 1000
-	w := newWorld(t, Options{NearMax: nearMax})
+	w := newWorld(t, Options{WindowMax: nearMax})
 	rng := rand.New(rand.NewPCG(7, 7))
 	waits := make([]UnixMs, 500)
 	for range 40 {
@@ -447,7 +448,7 @@ func TestTheNearWindowIsBounded(t *testing.T) {
 
 func TestABurstInOneMillisecond(t *testing.T) {
 	const nearMax, records = 1000, 10_000
-	w := newWorld(t, Options{NearMax: nearMax})
+	w := newWorld(t, Options{WindowMax: nearMax})
 	waits := make([]UnixMs, 100)
 	for i := range waits {
 		waits[i] = 70_000 // beyond the wheel at first
@@ -473,7 +474,7 @@ func TestABurstInOneMillisecond(t *testing.T) {
 // While the disk is full, due records wait in the staging log once memory is full of them.
 func TestAFullDiskBoundsMemory(t *testing.T) {
 	const nearMax = 100
-	w := newWorld(t, Options{NearMax: nearMax})
+	w := newWorld(t, Options{WindowMax: nearMax})
 	full := true
 	w.beforeSend = func() {
 		if full {
@@ -502,7 +503,7 @@ func TestLatenessIsObservedAtTheHighWatermark(t *testing.T) {
 	w.stage(10, plainRecord)
 	w.idle()
 	w.advance(13)
-	w.turn()
+	w.runOnce()
 	w.advance(4)
 	w.idle()
 	s := w.s.Stats()
@@ -514,7 +515,7 @@ func TestLatenessIsObservedAtTheHighWatermark(t *testing.T) {
 func TestNothingPendingNeedsNoTimer(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.idle()
-	if at := w.s.wakeAt(); at != never {
+	if at := w.s.wakeAt(); at != entry.Never {
 		t.Fatalf("wakes at %d with nothing pending", at)
 	}
 	w.stage(24 * 3_600_000)
@@ -528,7 +529,7 @@ func TestNothingPendingNeedsNoTimer(t *testing.T) {
 	}
 	w.advance(24 * 3_600_000)
 	w.idle()
-	if at := w.s.wakeAt(); at != never {
+	if at := w.s.wakeAt(); at != entry.Never {
 		t.Fatalf("wakes at %d with nothing pending", at)
 	}
 	w.check()
@@ -546,8 +547,8 @@ func TestTicksRoundWakesUp(t *testing.T) {
 	w.check()
 }
 
-// The runner sleeps until the due time, delivers, and goes to sleep without a timer.
-func TestRunner(t *testing.T) {
+// The loop sleeps until the due time, delivers, and goes to sleep without a timer.
+func TestLoop(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.must(w.s.Close())
 	o := w.s.o

@@ -6,6 +6,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // settlePositionsMax bounds the deliveries of one settlement, to whole delivery batches.
@@ -19,8 +21,8 @@ func (s *Schedule) SettledTo() Offset { return Offset(s.settledTo.Load()) }
 // upTo, and the offset up to which it speaks of all of them. That may be less than upTo, for a
 // batch is bounded: call it again once SettledTo has got there. The batch is nil when there is
 // nothing to settle; SettledTo has then moved to upTo already. Else append the batch to the staging
-// log: SettledTo moves when a turn finds it below the high watermark. upTo must not be above the
-// partition log's high watermark. Settle waits for the turn that is being made.
+// log: SettledTo moves when a step finds it below the high watermark. upTo must not be above the
+// partition log's high watermark. Settle waits for the step that is being made.
 func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, err error) {
 	s.settling.Lock()
 	defer s.settling.Unlock()
@@ -36,15 +38,15 @@ func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, e
 	if upTo = min(upTo, Offset(s.landedTo.Load())); upTo <= from {
 		return nil, from, nil
 	}
-	var delivered []Key
+	var delivered []entry.Key
 	settledTo = upTo
 	err = eachMarked(s.o.Visible, from, upTo, func(b batch.Batch) error {
 		if len(delivered) > 0 && len(delivered)+b.Count() > settlePositionsMax {
 			settledTo = b.BaseOffset()
 			return errEnough
 		}
-		return EachDelivered(b, func(d Delivered) error {
-			delivered = append(delivered, Key{Due: d.Due, Position: d.Position})
+		return staging.EachDelivered(b, func(d staging.Delivered) error {
+			delivered = append(delivered, entry.Key{Due: d.Due, Position: d.Position})
 			return nil
 		})
 	})
@@ -56,7 +58,8 @@ func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, e
 		return nil, settledTo, nil
 	}
 	s.stats.settled.Add(int64(len(delivered)))
-	return settle(settledTo, delivered).build(clock.ToMs(s.o.Clock.Now())), settledTo, nil
+	now := clock.ToMs(s.o.Clock.Now())
+	return staging.NewSettlement(settledTo, delivered).Build(now), settledTo, nil
 }
 
 // landUpTo takes the deliveries below upTo, which the high watermark has passed, out of the index,
@@ -64,20 +67,20 @@ func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, e
 // that leaves a settled delivery to retention leaves what came of it, too. ready is false if that
 // is not possible now.
 func (s *Schedule) landUpTo(upTo Offset) (ready bool, err error) {
-	s.turn.Lock()
-	defer s.turn.Unlock()
-	if s.turn.failed != nil {
-		return false, s.turn.failed
+	s.step.Lock()
+	defer s.step.Unlock()
+	if s.step.failed != nil {
+		return false, s.step.failed
 	}
 	if Offset(s.landedTo.Load()) < upTo {
 		raise(&s.visibleHW, upTo)
 		if _, err := s.follow(); err != nil {
 			return false, s.failLocked(err)
 		}
-		// What came into memory or left it may change what the runner waits for.
+		// What came into memory or left it may change what the loop waits for.
 		s.nudge()
 	}
-	for len(s.turn.limbo.due) > 0 {
+	for len(s.step.awaiting.due) > 0 {
 		if worked, err := s.sendCommands(); !worked || err != nil {
 			if err != nil {
 				err = s.failLocked(err)

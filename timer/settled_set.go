@@ -1,6 +1,9 @@
 package timer
 
-import "github.com/chronosdb/chronosdb/log/batch"
+import (
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
 
 // settledSet is a set of positions, for a rebuild: one bit for each staging offset, in pages, for
 // first occurrences. Of recurring records it keeps the latest one: they are delivered in order.
@@ -8,7 +11,7 @@ type settledSet struct {
 	pages  map[pageKey]*page
 	last   *page // the page of lastKey: neighbours come together
 	lastK  pageKey
-	latest map[Position]Occurrence // by the position of occurrence 0: the latest, above 0
+	latest map[entry.Position]entry.Occurrence // by the position of occurrence 0: the latest, above 0
 }
 
 const pageBits = 16
@@ -22,12 +25,12 @@ type pageKey struct {
 
 func newSettledSet() *settledSet {
 	return &settledSet{
-		pages: make(map[pageKey]*page), latest: make(map[Position]Occurrence),
+		pages: make(map[pageKey]*page), latest: make(map[entry.Position]entry.Occurrence),
 	}
 }
 
 // page returns the page of a position, or nil when it is not there and make is false.
-func (s *settledSet) page(p Position, create bool) *page {
+func (s *settledSet) page(p entry.Position, create bool) *page {
 	k := pageKey{p.Epoch, p.Offset >> pageBits}
 	if s.last != nil && k == s.lastK {
 		return s.last
@@ -44,7 +47,7 @@ func (s *settledSet) page(p Position, create bool) *page {
 	return pg
 }
 
-func (s *settledSet) add(p Position) {
+func (s *settledSet) add(p entry.Position) {
 	if n := p.Occurrence; n > 0 {
 		p.Occurrence = 0
 		s.latest[p] = max(s.latest[p], n)
@@ -54,7 +57,7 @@ func (s *settledSet) add(p Position) {
 	s.page(p, true)[i/64] |= 1 << (i % 64)
 }
 
-func (s *settledSet) has(p Position) bool {
+func (s *settledSet) has(p entry.Position) bool {
 	if n := p.Occurrence; n > 0 {
 		p.Occurrence = 0
 		return s.latest[p] >= n

@@ -10,6 +10,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 var termsSeed = flag.Uint64("timer.terms.seed", 0, "run this one history of records with terms; 0 runs many")
@@ -27,7 +29,7 @@ type asked struct {
 	first  UnixMs // what it asked for; of the recurring: where its grid begins
 	count  int
 	killed bool // a later record, or command, of the staging log took it away
-	steered
+	operated
 	*ordered // it is no record, but an operator's command
 }
 
@@ -38,8 +40,8 @@ type tale struct {
 	rng    *rand.Rand
 	log    []*asked // by staging offset; nil: not a record of ours
 	byName map[string]*asked
-	aged   map[Position]string
-	made   map[Position]UnixMs // when each delivery was made
+	aged   map[entry.Position]string
+	made   map[entry.Position]UnixMs // when each delivery was made
 	orders orders
 	count  struct{ crashes, rebuilds, expired, repeated, aged, cleanings, runs int }
 
@@ -49,10 +51,10 @@ type tale struct {
 func newTale(t *testing.T, seed uint64) *tale {
 	rng := rand.New(rand.NewPCG(seed, 7))
 	tl := &tale{
-		rng: rng, byName: map[string]*asked{}, aged: map[Position]string{}, made: map[Position]UnixMs{},
+		rng: rng, byName: map[string]*asked{}, aged: map[entry.Position]string{}, made: map[entry.Position]UnixMs{},
 	}
 	tl.world = newWorld(t, Options{
-		NearMax: []int{0, 20, 200}[rng.IntN(3)], Trusts: func() bool { return !tl.doubted },
+		WindowMax: []int{0, 20, 200}[rng.IntN(3)], Trusts: func() bool { return !tl.doubted },
 	})
 	tl.world.onDeliver = tl.judgeDelivery
 	tl.idsFrom = 0
@@ -62,7 +64,7 @@ func newTale(t *testing.T, seed uint64) *tale {
 func (tl *tale) now() UnixMs { return clock.ToMs(tl.clock.Now()) }
 
 // judgeDelivery is called for each delivered record when it is appended.
-func (tl *tale) judgeDelivery(d Delivered, value string) {
+func (tl *tale) judgeDelivery(d staging.Delivered, value string) {
 	now := tl.now()
 	a := tl.byName[value]
 	tl.made[d.Position] = now
@@ -111,7 +113,7 @@ func (tl *tale) write() {
 			a.cancel = tl.anID()
 			add(batch.HeaderScheduleCancel, "%s", a.cancel)
 			all = append(all, a)
-			records = append(records, clientRecord{value: a.value, headers: headers})
+			records = append(records, clientRecord{Value: a.value, Headers: headers})
 			continue
 		}
 		wait := UnixMs(tl.rng.IntN(1500))
@@ -144,11 +146,11 @@ func (tl *tale) write() {
 		a.due = max(a.due, now)
 		a.staged, a.epoch = a.due, tl.epoch
 		all = append(all, a)
-		records = append(records, clientRecord{value: a.value, headers: headers})
+		records = append(records, clientRecord{Value: a.value, Headers: headers})
 	}
 	p := plan()
 	p.Now, p.IsDuplicate = now, func([]byte) bool { return false }
-	b, info, err := Stage(nil, clientBatch(tl.t, allCodecs[tl.rng.IntN(len(allCodecs))], records...), p)
+	b, info, err := staging.Stage(nil, clientBatch(tl.t, allCodecs[tl.rng.IntN(len(allCodecs))], records...), p)
 	tl.must(err)
 	base, end, err := tl.staging.Append(b, tl.epoch)
 	tl.must(err)
@@ -208,7 +210,7 @@ func (tl *tale) step() {
 	case p < 30:
 		tl.write()
 	case p < 50:
-		tl.turn()
+		tl.runOnce()
 	case p < 62:
 		if tl.rng.IntN(3) > 0 {
 			tl.commit()
@@ -217,7 +219,7 @@ func (tl *tale) step() {
 			tl.must(err)
 			tl.s.Advance(end, 0)
 		}
-		tl.turn()
+		tl.runOnce()
 	case p < 80:
 		tl.advance(UnixMs(tl.rng.IntN(250)))
 	case p < 82:
@@ -263,7 +265,7 @@ func (tl *tale) clean() {
 			tl.settle()
 		default:
 			tl.commit()
-			tl.turn()
+			tl.runOnce()
 		}
 		tl.hear()
 	})
@@ -318,16 +320,16 @@ type told struct {
 }
 
 // read returns all deliveries in the partition log.
-func (tl *tale) read() map[Position]told {
-	out := map[Position]told{}
+func (tl *tale) read() map[entry.Position]told {
+	out := map[entry.Position]told{}
 	err := eachMarked(tl.visible, tl.visible.Start(), tl.visible.End(), func(b batch.Batch) error {
 		records := readAll(tl.t, b)
 		i := 0
-		return EachDelivered(b, func(d Delivered) error {
+		return staging.EachDelivered(b, func(d staging.Delivered) error {
 			if _, twice := out[d.Position]; twice || tl.aged[d.Position] != "" {
 				tl.t.Fatalf("position %s was delivered twice", d.Position)
 			}
-			out[d.Position] = told{records[i].value, d.Due}
+			out[d.Position] = told{records[i].Value, d.Due}
 			i++
 			return nil
 		})
@@ -352,7 +354,7 @@ func (tl *tale) afterCrash() {
 
 func (tl *tale) rebuild() {
 	tl.commit()
-	tl.turn()
+	tl.runOnce()
 	tl.must(tl.s.Close())
 	tl.must(tl.index.Drop(5))
 	tl.openSchedule()
@@ -375,7 +377,7 @@ func (tl *tale) judge() {
 			tl.t.Fatalf("record %q at %s is not in the staging log", r.value, p)
 		}
 		for n := range p.Occurrence {
-			if _, ok := shown[Position{p.Epoch, p.Offset, n}]; !ok {
+			if _, ok := shown[entry.Position{Epoch: p.Epoch, Offset: p.Offset, Occurrence: n}]; !ok {
 				tl.t.Fatalf("record %q has occurrence %d and no %d", r.value, p.Occurrence, n)
 			}
 		}
@@ -430,10 +432,10 @@ func (tl *tale) judge() {
 
 // judgeRuns demands that no run of a recurring record is left out but those that were over when the
 // one before was delivered.
-func (tl *tale) judgeRuns(shown map[Position]told) {
+func (tl *tale) judgeRuns(shown map[entry.Position]told) {
 	for p, r := range shown {
 		a := tl.byName[r.value]
-		next, ok := shown[Position{p.Epoch, p.Offset, p.Occurrence + 1}]
+		next, ok := shown[entry.Position{Epoch: p.Epoch, Offset: p.Offset, Occurrence: p.Occurrence + 1}]
 		if !ok || a.every == 0 || len(a.moves) > 0 || r.due == 0 || next.due == 0 {
 			continue
 		}
@@ -457,7 +459,7 @@ func (tl *tale) isPending(o Offset) (found bool) {
 func (tl *tale) rest() {
 	tl.deliverErr, tl.commandErr, tl.doubted = nil, nil, false
 	if tl.orders.wantsPause {
-		tl.order(Command{Verb: VerbResume})
+		tl.order(staging.Command{Verb: staging.VerbResume})
 	}
 	tl.advance(10_000) // past every retry
 	tl.idle()

@@ -15,10 +15,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // world is one partition over a file system in memory: two real logs, a real index, a schedule
-// without a runner, and a clock that the test owns. It is its own sink.
+// without a loop, and a clock that the test owns. It is its own sink.
 type world struct {
 	t     testing.TB
 	fs    *vfs.Crash
@@ -28,15 +31,15 @@ type world struct {
 	epoch batch.LeaderEpoch
 
 	staging, visible *log.Log
-	index            *PebbleIndex
-	found            Applied           // what the last start has found in the index
-	placed           map[Position]bool // see placeSpy
+	index            *index.Pebble
+	found            index.Applied           // what the last start has found in the index
+	placed           map[entry.Position]bool // see placeSpy
 	s                *Schedule
 
 	deliverErr error // what the next Deliver returns, if not nil
 	commandErr error // what the next Command returns, if not nil
 	beforeSend func()
-	onDeliver  func(d Delivered, value string) // instead of the check by due
+	onDeliver  func(d staging.Delivered, value string) // instead of the check by due
 	latestMs   UnixMs
 	idsFrom    Offset // of the staging log: no message ids are below
 	done       []Offset
@@ -48,7 +51,7 @@ func newWorld(t testing.TB, opts Options) *world {
 	t.Helper()
 	w := &world{
 		t: t, fs: vfs.NewCrash(1), clock: clock.NewManual(testNow.Time()), opts: opts,
-		due: make(map[string]UnixMs), idsFrom: math.MaxInt64, placed: make(map[Position]bool),
+		due: make(map[string]UnixMs), idsFrom: math.MaxInt64, placed: make(map[entry.Position]bool),
 	}
 	w.open()
 	t.Cleanup(func() { w.close() })
@@ -77,7 +80,7 @@ func (w *world) open() {
 	w.must(err)
 	w.staging, err = log.Open("/p/staging", o)
 	w.must(err)
-	w.index, err = OpenIndex(w.disk, "/index", nil)
+	w.index, err = index.Open(w.disk, "/index", nil)
 	w.must(err)
 	w.openSchedule()
 }
@@ -152,15 +155,15 @@ func (w *world) Deliver(b batch.Batch, allowed func() bool) (Offset, error) {
 	records := readAll(w.t, b)
 	if w.onDeliver != nil {
 		i := 0
-		w.must(EachDelivered(b, func(d Delivered) error {
-			w.onDeliver(d, records[i].value)
+		w.must(staging.EachDelivered(b, func(d staging.Delivered) error {
+			w.onDeliver(d, records[i].Value)
 			i++
 			return nil
 		}))
 	}
 	for _, r := range records {
-		if w.due[r.value] > now {
-			w.t.Fatalf("record %s due %d is appended at %d", r.value, w.due[r.value], now)
+		if w.due[r.Value] > now {
+			w.t.Fatalf("record %s due %d is appended at %d", r.Value, w.due[r.Value], now)
 		}
 	}
 	_, end, err := w.visible.Append(b, w.epoch)
@@ -181,18 +184,18 @@ func (w *world) stageIn(c batch.Codec, waits ...UnixMs) {
 	now := clock.ToMs(w.clock.Now())
 	var records []clientRecord
 	for _, wait := range waits {
-		r := clientRecord{value: valueOf(w.nextValue)}
+		r := clientRecord{Value: valueOf(w.nextValue)}
 		w.nextValue++
-		w.due[r.value] = now
+		w.due[r.Value] = now
 		if wait != plainRecord {
-			r.headers = []batch.Header{tsHeader(now + wait)}
-			w.due[r.value] = now + wait
+			r.Headers = []batch.Header{tsHeader(now + wait)}
+			w.due[r.Value] = now + wait
 		}
 		records = append(records, r)
 	}
 	p := plan()
 	p.Now = now
-	b, _, err := Stage(nil, clientBatch(w.t, c, records...), p)
+	b, _, err := staging.Stage(nil, clientBatch(w.t, c, records...), p)
 	w.must(err)
 	_, _, err = w.staging.Append(b, w.epoch)
 	w.must(err)
@@ -203,7 +206,7 @@ func valueOf(n int) string { return strconv.Itoa(n) }
 // plain appends a batch of a client to the partition log.
 func (w *world) plain() {
 	w.t.Helper()
-	b := clientBatch(w.t, batch.None, clientRecord{value: "plain"})
+	b := clientBatch(w.t, batch.None, clientRecord{Value: "plain"})
 	_, _, err := w.visible.Append(b, w.epoch)
 	w.must(err)
 }
@@ -211,27 +214,27 @@ func (w *world) plain() {
 // commit makes both logs durable and tells the schedule.
 func (w *world) commit() {
 	w.t.Helper()
-	staging, err := w.staging.Flush()
+	stagingLog, err := w.staging.Flush()
 	w.must(err)
 	visible, err := w.visible.Flush()
 	w.must(err)
-	w.s.Advance(staging, visible)
+	w.s.Advance(stagingLog, visible)
 }
 
-// turn makes one turn.
-func (w *world) turn() bool {
+// runOnce makes one step.
+func (w *world) runOnce() bool {
 	w.t.Helper()
 	worked, err := w.s.RunOnce()
 	w.must(err)
 	return worked
 }
 
-// idle commits and turns until nothing is left to do.
+// idle commits and steps until nothing is left to do.
 func (w *world) idle() {
 	w.t.Helper()
 	for i := 0; ; i++ {
 		w.commit()
-		if !w.turn() {
+		if !w.runOnce() {
 			return
 		}
 		if i > 10_000 {
@@ -245,7 +248,7 @@ type shown struct {
 	value    string
 	offset   Offset
 	at       UnixMs // timestamp
-	position Position
+	position entry.Position
 }
 
 // delivered reads all deliveries of the partition log.
@@ -254,9 +257,9 @@ func (w *world) delivered() (out []shown) {
 	err := eachMarked(w.visible, w.visible.Start(), w.visible.End(), func(b batch.Batch) error {
 		records := readAll(w.t, b)
 		i := 0
-		return EachDelivered(b, func(d Delivered) error {
+		return staging.EachDelivered(b, func(d staging.Delivered) error {
 			out = append(out, shown{
-				records[i].value, b.BaseOffset() + Offset(i), records[i].timestamp, d.Position,
+				records[i].Value, b.BaseOffset() + Offset(i), records[i].Timestamp, d.Position,
 			})
 			i++
 			return nil
@@ -294,9 +297,9 @@ func (w *world) check() {
 }
 
 // dump returns the schedule's index.
-func (w *world) dump() (entries []Entry) {
+func (w *world) dump() (entries []entry.Entry) {
 	w.t.Helper()
-	w.must(w.s.Dump(func(e Entry) bool { entries = append(entries, e); return true }))
+	w.must(w.s.Dump(func(e entry.Entry) bool { entries = append(entries, e); return true }))
 	return entries
 }
 
@@ -348,19 +351,19 @@ func (w *world) checkIndex() {
 
 // placeSpy notes every record that an index was ever given a place for.
 type placeSpy struct {
-	Index
-	placed map[Position]bool
+	index.Index
+	placed map[entry.Position]bool
 }
 
-func (s placeSpy) Apply(p PartitionNumber, c *Change) error {
+func (s placeSpy) Apply(p index.PartitionNumber, c *index.Change) error {
 	for _, pl := range c.Places {
-		s.placed[pl.Key.first()] = true
+		s.placed[pl.Key.First()] = true
 	}
 	return s.Index.Apply(p, c)
 }
 
 // namesAndPlaces returns what the index has of a partition beside its entries.
-func (w *world) namesAndPlaces(p PartitionNumber) map[string]string {
+func (w *world) namesAndPlaces(p index.PartitionNumber) map[string]string {
 	w.t.Helper()
 	out := map[string]string{}
 	ids, err := w.index.Names(p, "", "", math.MaxInt)
@@ -380,17 +383,17 @@ func (w *world) namesAndPlaces(p PartitionNumber) map[string]string {
 	return out
 }
 
-// steer appends a batch of an operator's commands.
-func (w *world) steer(commands ...Command) (*Steering, Offset) {
+// operate appends a batch of an operator's commands.
+func (w *world) operate(commands ...staging.Command) (*CommandFuture, Offset) {
 	w.t.Helper()
-	b := BuildCommands(clock.ToMs(w.clock.Now()), commands)
+	b := staging.BuildCommands(clock.ToMs(w.clock.Now()), commands)
 	base, end, err := w.staging.Append(b, w.epoch)
 	w.must(err)
 	return w.s.Steered(base, end, commands), base
 }
 
 // outcomes returns what commands came to; nil if there is no answer yet.
-func (w *world) outcomes(st *Steering) []Outcome {
+func (w *world) outcomes(st *CommandFuture) []Outcome {
 	w.t.Helper()
 	select {
 	case <-st.Done():
@@ -403,12 +406,12 @@ func (w *world) outcomes(st *Steering) []Outcome {
 }
 
 // allOf returns an entry with all its fields.
-func allOf(e Entry) string {
+func allOf(e entry.Entry) string {
 	return fmt.Sprintf("%s due %d, %d bytes at %d, delta %d, flags %b", e.Position, e.Due, e.Length, e.At,
 		e.Delta, e.Flags)
 }
 
-func firstDifference(got, want []Entry) string {
+func firstDifference(got, want []entry.Entry) string {
 	for i := range min(len(got), len(want)) {
 		if got[i] != want[i] {
 			return fmt.Sprintf("entry %d is %s, want %s", i, allOf(got[i]), allOf(want[i]))

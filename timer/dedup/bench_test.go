@@ -7,8 +7,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // BenchmarkNewIDs remembers ids that are all new, in batches of a thousand, beside those that are
@@ -16,7 +16,7 @@ import (
 func BenchmarkNewIDs(b *testing.B) {
 	for _, there := range []int{0, 5_000_000} {
 		b.Run(fmt.Sprint("there=", there), func(b *testing.B) {
-			ix, err := timer.OpenIndex(vfs.OS(), b.TempDir()+"/index", nil)
+			ix, err := index.Open(vfs.OS(), b.TempDir()+"/index", nil)
 			if err != nil {
 				b.Fatal(err)
 			}

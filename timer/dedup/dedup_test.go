@@ -8,13 +8,13 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 func openMemory(t *testing.T) (*dedup.Memory, annex) {
 	t.Helper()
-	ix, err := timer.OpenIndex(vfs.NewCrash(1), "index", nil)
+	ix, err := index.Open(vfs.NewCrash(1), "index", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

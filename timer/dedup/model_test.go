@@ -9,8 +9,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 var seedFlag = flag.Uint64("seed", 0, "run this one history of TestModel; 0 runs many")
@@ -32,7 +32,7 @@ type history struct {
 	*testing.T
 	rng   *rand.Rand
 	fs    *vfs.Crash
-	index *timer.PebbleIndex
+	index *index.Pebble
 	m     *dedup.Memory
 	now   dedup.UnixMs
 	ttlMs int64
@@ -69,7 +69,7 @@ func (h *history) fail(format string, args ...any) {
 // open opens the index and learns what the logs have behind it, as a start does.
 func (h *history) open() {
 	var err error
-	h.index, err = timer.OpenIndex(h.fs, "index", nil)
+	h.index, err = index.Open(h.fs, "index", nil)
 	h.must(err)
 	h.m, err = dedup.Open(annex{h.index.Annex(7)})
 	h.must(err)

@@ -29,7 +29,7 @@ func (e Ends) covers(o Ends) bool {
 	return e[PartitionLog] >= o[PartitionLog] && e[StagingLog] >= o[StagingLog]
 }
 
-// Store is a sorted map on disk of which a crash keeps a prefix of all changes. timer.Annex is one.
+// Store is a sorted map on disk of which a crash keeps a prefix of all changes. index.Annex is one.
 type Store interface {
 	// Get calls fn with the value of a key, valid until fn returns, and reports whether it is there.
 	Get(key []byte, fn func(value []byte) error) (ok bool, err error)

@@ -1,0 +1,59 @@
+package entry
+
+import (
+	"cmp"
+	"math"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// UnixMs is a point in time in Unix milliseconds.
+type UnixMs = clock.UnixMs
+
+// Offset is an offset in the staging log or in the partition log; names say which.
+type Offset = batch.Offset
+
+// Key is the place of a pending record in due order: due time first, then position.
+type Key struct {
+	Due UnixMs
+	Position
+}
+
+// MinKey is below, MaxKey above every key of a record.
+var (
+	MinKey = Key{Due: math.MinInt64}
+	MaxKey = Key{math.MaxInt64, Position{math.MaxInt32, math.MaxInt64, math.MaxInt32}}
+)
+
+// Compare orders keys by due time, then position.
+func (k Key) Compare(o Key) int {
+	if c := cmp.Compare(k.Due, o.Due); c != 0 {
+		return c
+	}
+	return k.Position.Compare(o.Position)
+}
+
+// Less says whether k comes before o.
+func (k Key) Less(o Key) bool { return k.Compare(o) < 0 }
+
+// Min returns the smaller key.
+func Min(a, b Key) Key {
+	if b.Less(a) {
+		return b
+	}
+	return a
+}
+
+// FirstKeyAt returns the smallest key of a record that is due at a time: where a scan of the
+// records due from then on begins.
+func FirstKeyAt(due UnixMs) Key { return Key{Due: due, Position: MinKey.Position} }
+
+// After returns the smallest key above k.
+func (k Key) After() Key {
+	k.Occurrence++
+	return k
+}
+
+// Never stands for no time at all.
+const Never UnixMs = math.MaxInt64

@@ -1,0 +1,71 @@
+package index
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+// annexText returns what an annex has from a key on.
+func annexText(t *testing.T, a Annex, from string) (all []string) {
+	t.Helper()
+	err := a.Scan([]byte(from), func(k, v []byte) bool {
+		all = append(all, fmt.Sprintf("%s=%s", k, v))
+		return true
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+func TestAnnexKeepsPartitionsApart(t *testing.T) {
+	ix := openTestIndex(t, vfs.NewCrash(1))
+	first, last := ix.Annex(6), ix.Annex(math.MaxUint64)
+	for _, a := range []Annex{first, ix.Annex(7), last} {
+		err := a.Apply(&AnnexChange{
+			Set: []AnnexPair{
+				{[]byte("b"), []byte("2")}, {[]byte("a"), []byte("1")}, {[]byte("c"), nil},
+			},
+			Remove: [][]byte{[]byte("c")},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := ix.Apply(7, &Change{Add: []entry.Entry{entryAt(1, 1, 1)}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := ix.Annex(7).Drop(); err != nil {
+		t.Fatal(err)
+	}
+	if got := annexText(t, ix.Annex(7), ""); len(got) != 0 {
+		t.Errorf("a dropped annex has %q", got)
+	}
+	if got := scanAll(t, ix, 7, entry.MinKey, 9); len(got) != 1 {
+		t.Errorf("the partition has %d entries behind the drop of its annex, not 1", len(got))
+	}
+	if err := ix.Drop(6); err != nil {
+		t.Fatal(err)
+	}
+	for _, a := range []Annex{first, last} {
+		if got, want := annexText(t, a, ""), []string{"a=1", "b=2"}; !slices.Equal(got, want) {
+			t.Errorf("partition %d has %q, not %q", a.p, got, want)
+		}
+		if got, want := annexText(t, a, "aa"), []string{"b=2"}; !slices.Equal(got, want) {
+			t.Errorf("partition %d has %q from aa on, not %q", a.p, got, want)
+		}
+		value := ""
+		ok, err := a.Get([]byte("b"), func(v []byte) error { value = string(v); return nil })
+		if err != nil || !ok || value != "2" {
+			t.Errorf("b is %q, %v, %v", value, ok, err)
+		}
+		if ok, err := a.Get([]byte("c"), func([]byte) error { return nil }); ok || err != nil {
+			t.Errorf("c is there, or failed: %v", err)
+		}
+	}
+}

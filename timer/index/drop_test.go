@@ -1,0 +1,57 @@
+package index
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
+)
+
+// TestDropOfNothingWritesNothing: each deletion of a range would make the next read slower.
+func TestDropOfNothingWritesNothing(t *testing.T) {
+	ix := openTestIndex(t, vfs.NewCrash(1))
+	if err := errors.Join(ix.Drop(1), ix.Annex(1).Drop(), ix.Flush()); err != nil {
+		t.Fatal(err)
+	}
+	if written := ix.db.Metrics().Levels[0].TablesFlushed; written != 0 {
+		t.Errorf("%d tables were written", written)
+	}
+	if err := ix.Close(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestDropsTakeTheirOwn(t *testing.T) {
+	ix := openTestIndex(t, vfs.NewCrash(1))
+	schedule := []byte{spaceApplied, spaceEntries, spaceNames, spacePlaces}
+	all := append(slices.Clone(schedule), spaceAnnex)
+	left := [][]byte{all, {spaceAnnex}, all, schedule, nil, all}
+	for p := range left {
+		for _, space := range all {
+			b := ix.db.NewBatch()
+			err := b.Set(spaceKey(space, PartitionNumber(p)), nil, nil)
+			if err := errors.Join(err, ix.commit(b)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if err := errors.Join(ix.Drop(1), ix.Annex(3).Drop(), ix.Purge(4)); err != nil {
+		t.Fatal(err)
+	}
+	for p, want := range left {
+		var got []byte
+		for _, space := range all {
+			note := func([]byte) error { got = append(got, space); return nil }
+			if err := ix.get(spaceKey(space, PartitionNumber(p)), note); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("partition %d has the spaces %q, want %q", p, got, want)
+		}
+	}
+	if err := ix.Close(); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,256 @@
+package index
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"math/bits"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/varint"
+)
+
+// The key spaces of the index, as the first byte of a key.
+const (
+	spaceApplied byte = 1 // + partition: Applied
+	spaceEntries byte = 2 // + partition, due, epoch, offset, occurrence: where the record is
+	spaceNames   byte = 3 // + partition, id: the rest of its entry's key
+	spacePlaces  byte = 4 // + partition, epoch, offset: the rest of its entry's key
+	spaceAnnex   byte = 5 // + partition, any bytes: see Annex
+)
+
+const (
+	spaceKeyBytes = 1 + 8
+	// entryKeyBytesMax is the space, the due time, and three numbers of at most 64 bits.
+	entryKeyBytesMax = spaceKeyBytes + 8 + 3*(1+8)
+	// entryValueBytesMax is three uvarints of 32 bits and the flags.
+	entryValueBytesMax = 1 + 3*5
+	// EntryBytesUsual is what most entries take in a batch: it only saves growing it.
+	EntryBytesUsual = spaceKeyBytes + 8 + 6 + 8 + 3
+	placeKeyBytes   = spaceKeyBytes + 4 + 8
+
+	// appliedVersion 5 has a Relocation.
+	appliedVersion = 5
+	appliedBytes   = 1 + 3*8 + 24 + 5*8 + 1
+	appliedPaused  = 1 // flag
+)
+
+// putSpaceKey writes the beginning of a partition's keys in a space. Partition numbers are big
+// endian, so that each partition is one range.
+func putSpaceKey(k []byte, space byte, p PartitionNumber) {
+	k[0] = space
+	binary.BigEndian.PutUint64(k[1:], uint64(p))
+}
+
+// endOfSpace is behind all keys of a partition in a space.
+func endOfSpace(space byte, p PartitionNumber) []byte {
+	if p == math.MaxUint64 {
+		return []byte{space + 1}
+	}
+	return spaceKey(space, p+1)
+}
+
+// spaceKey returns the beginning of a partition's keys in a space.
+func spaceKey(space byte, p PartitionNumber) []byte {
+	k := make([]byte, spaceKeyBytes)
+	putSpaceKey(k, space, p)
+	return k
+}
+
+// orderedMax is the greatest number that appendOrdered writes as one byte.
+const orderedMax = 0xff - 8
+
+// appendOrdered appends a number so that the bytes sort as the numbers do: one byte up to
+// orderedMax, else how many bytes follow, and those, big endian.
+func appendOrdered(dst []byte, v uint64) []byte {
+	if v <= orderedMax {
+		return append(dst, byte(v))
+	}
+	n := (bits.Len64(v) + 7) / 8
+	dst = append(dst, byte(orderedMax+n))
+	for n--; n >= 0; n-- {
+		dst = append(dst, byte(v>>(8*n)))
+	}
+	return dst
+}
+
+// cutOrdered reads what appendOrdered wrote; ok is false if it is not whole.
+func cutOrdered(p []byte) (v uint64, rest []byte, ok bool) {
+	if len(p) == 0 {
+		return 0, nil, false
+	}
+	n := int(p[0]) - orderedMax
+	if n <= 0 {
+		return uint64(p[0]), p[1:], true
+	}
+	if len(p) <= n {
+		return 0, nil, false
+	}
+	for _, b := range p[1 : 1+n] {
+		v = v<<8 | uint64(b)
+	}
+	return v, p[1+n:], true
+}
+
+// appendKey appends a key so that the bytes sort as keys do: the due time with its sign bit turned,
+// and the position, whose numbers are not negative. Most occurrences are the first, which is left
+// out.
+func appendKey(dst []byte, key entry.Key) []byte {
+	dst = binary.BigEndian.AppendUint64(dst, uint64(key.Due)^1<<63)
+	dst = appendOrdered(dst, uint64(key.Epoch))
+	dst = appendOrdered(dst, uint64(key.Offset))
+	if key.Occurrence == 0 {
+		return dst
+	}
+	return appendOrdered(dst, uint64(key.Occurrence))
+}
+
+// keyOf reads what appendKey wrote.
+func keyOf(k []byte) (key entry.Key, ok bool) {
+	if len(k) < 8 {
+		return key, false
+	}
+	key.Due = UnixMs(binary.BigEndian.Uint64(k) ^ 1<<63)
+	epoch, k, epochOK := cutOrdered(k[8:])
+	offset, k, offsetOK := cutOrdered(k)
+	occurrence := uint64(0)
+	ok = epochOK && offsetOK
+	if ok && len(k) > 0 {
+		occurrence, k, ok = cutOrdered(k)
+	}
+	key.Position = entry.Position{
+		Epoch: batch.LeaderEpoch(epoch), Offset: Offset(offset), Occurrence: entry.Occurrence(occurrence),
+	}
+	return key, ok && len(k) == 0
+}
+
+// appendEntryKey appends the whole key of an entry.
+func appendEntryKey(dst []byte, p PartitionNumber, key entry.Key) []byte {
+	var k [spaceKeyBytes]byte
+	putSpaceKey(k[:], spaceEntries, p)
+	return appendKey(append(dst, k[:]...), key)
+}
+
+// appendEntryValue appends where the record of an entry is.
+func appendEntryValue(dst []byte, e *entry.Entry) []byte {
+	dst = append(dst, byte(e.Flags))
+	dst = binary.AppendUvarint(dst, uint64(e.Delta))
+	dst = binary.AppendUvarint(dst, uint64(e.At))
+	return binary.AppendUvarint(dst, uint64(e.Length))
+}
+
+// entryOf reads an entry.
+func entryOf(k, v []byte) (entry.Entry, error) {
+	d := varint.NewReader(v)
+	e := entry.Entry{
+		Flags:  entry.Flags(d.Byte()),
+		Delta:  int32(d.Unsigned(math.MaxInt32)),
+		At:     int32(d.Unsigned(math.MaxInt32)),
+		Length: int32(d.Unsigned(math.MaxInt32)),
+	}
+	ok := false
+	if len(k) > spaceKeyBytes {
+		e.Key, ok = keyOf(k[spaceKeyBytes:])
+	}
+	if !ok || !d.IsDone() || e.Flags&^entry.AllFlags != 0 {
+		return e, fmt.Errorf("%w: entry %x = %x cannot be read", ErrFailed, k, v)
+	}
+	return e, nil
+}
+
+// appendNameKey appends the key under which an id is found.
+func appendNameKey(dst []byte, p PartitionNumber, id string) []byte {
+	var k [spaceKeyBytes]byte
+	putSpaceKey(k[:], spaceNames, p)
+	return append(append(dst, k[:]...), id...)
+}
+
+// appendNameValue appends the key of the entry that has an id.
+func appendNameValue(dst []byte, k entry.Key) []byte { return appendKey(dst, k) }
+
+// nameOf reads what appendNameValue wrote.
+func nameOf(v []byte) (entry.Key, error) {
+	k, ok := keyOf(v)
+	if !ok {
+		return entry.Key{}, fmt.Errorf("%w: name %x cannot be read", ErrFailed, v)
+	}
+	return k, nil
+}
+
+// putPlaceKey writes the key under which a record's place is found.
+func putPlaceKey(k []byte, p PartitionNumber, first entry.Position) {
+	putSpaceKey(k, spacePlaces, p)
+	binary.BigEndian.PutUint32(k[spaceKeyBytes:], uint32(first.Epoch))
+	binary.BigEndian.PutUint64(k[spaceKeyBytes+4:], uint64(first.Offset))
+}
+
+// appendPlaceValue appends what putPlaceKey does not say of a place.
+func appendPlaceValue(dst []byte, pl *Place) []byte {
+	dst = binary.BigEndian.AppendUint64(dst, uint64(pl.Key.Due))
+	dst = binary.AppendVarint(dst, int64(pl.Scheduled))
+	return binary.AppendUvarint(dst, uint64(pl.Key.Occurrence))
+}
+
+// placeOf reads what appendPlaceValue wrote for a record.
+func placeOf(first entry.Position, v []byte) (Place, error) {
+	pl := Place{Key: entry.Key{Position: first}}
+	var d varint.Reader // of too few bytes it has none, and so is bad below
+	if len(v) >= 8 {
+		pl.Key.Due, d = UnixMs(binary.BigEndian.Uint64(v)), varint.NewReader(v[8:])
+	}
+	pl.Scheduled = UnixMs(d.Signed())
+	pl.Key.Occurrence = entry.Occurrence(d.Unsigned(math.MaxInt32))
+	if !d.IsDone() {
+		return Place{}, fmt.Errorf("%w: place %x cannot be read", ErrFailed, v)
+	}
+	return pl, nil
+}
+
+// appendApplied appends the value of an Applied.
+func appendApplied(dst []byte, a Applied) []byte {
+	be := binary.BigEndian
+	dst = append(dst, appliedVersion)
+	dst = be.AppendUint64(dst, uint64(a.Staging))
+	dst = be.AppendUint64(dst, uint64(a.Visible))
+	dst = be.AppendUint64(dst, uint64(a.SettledTo))
+	dst = be.AppendUint64(dst, uint64(a.Low.Due))
+	dst = be.AppendUint32(dst, uint32(a.Low.Epoch))
+	dst = be.AppendUint64(dst, uint64(a.Low.Offset))
+	dst = be.AppendUint32(dst, uint32(a.Low.Occurrence))
+	dst = be.AppendUint64(dst, uint64(a.Pending))
+	dst = be.AppendUint64(dst, uint64(a.DueNowFrom))
+	dst = be.AppendUint64(dst, uint64(a.PendingBytes))
+	dst = be.AppendUint64(dst, uint64(a.Relocation.From))
+	dst = be.AppendUint64(dst, uint64(a.Relocation.To))
+	if a.Paused {
+		return append(dst, appliedPaused)
+	}
+	return append(dst, 0)
+}
+
+// appliedOf reads an Applied; ok is false when it is of another version.
+func appliedOf(v []byte) (a Applied, ok bool) {
+	if len(v) != appliedBytes || v[0] != appliedVersion {
+		return a, false
+	}
+	be := binary.BigEndian
+	return Applied{
+		Staging:   Offset(be.Uint64(v[1:])),
+		Visible:   Offset(be.Uint64(v[9:])),
+		SettledTo: Offset(be.Uint64(v[17:])),
+		Low: entry.Key{
+			Due: UnixMs(be.Uint64(v[25:])),
+			Position: entry.Position{
+				Epoch:      batch.LeaderEpoch(be.Uint32(v[33:])),
+				Offset:     Offset(be.Uint64(v[37:])),
+				Occurrence: entry.Occurrence(be.Uint32(v[45:])),
+			},
+		},
+		Pending:      int64(be.Uint64(v[49:])),
+		DueNowFrom:   Offset(be.Uint64(v[57:])),
+		PendingBytes: int64(be.Uint64(v[65:])),
+		Relocation:   Relocation{From: Offset(be.Uint64(v[73:])), To: Offset(be.Uint64(v[81:]))},
+		Paused:       v[89]&appliedPaused != 0,
+	}, true
+}

@@ -1,0 +1,110 @@
+package staging
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+// stageOne returns the decision about one record, and its terms.
+func stageOne(t *testing.T, p Plan, headers ...batch.Header) (Decision, Terms, error) {
+	t.Helper()
+	b, _, err := Stage(nil, clientBatch(t, batch.None, clientRecord{Value: "x", Headers: headers}), p)
+	if err != nil {
+		return Decision{}, Terms{}, err
+	}
+	_, decisions := staged(t, b)
+	terms, err := decisions[0].Terms()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return decisions[0], terms, nil
+}
+
+// TestDaysOfAZone follows a record over the day on which the clocks change, from what the staging log
+// has of it: 09:00 stays 09:00.
+func TestDaysOfAZone(t *testing.T) {
+	at := func(text string) UnixMs {
+		ms, err := batch.ParseTime(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return ms
+	}
+	every, berlin := header(batch.HeaderScheduleEvery, "P1D"), header(batch.HeaderScheduleTz, "Europe/Berlin")
+	for _, c := range []struct {
+		name, now string
+		headers   []batch.Header
+		cron      string
+		want      []string
+	}{
+		{
+			"with a first time", "2026-10-20T12:00:00Z",
+			[]batch.Header{every, berlin, header(batch.HeaderScheduleTs, "2026-10-24T09:00+02:00")},
+			"@every P1D from 2026-10-24T09:00:00",
+			[]string{"2026-10-24T07:00:00Z", "2026-10-25T08:00:00Z", "2026-10-26T08:00:00Z"},
+		},
+		{
+			"from now on", "2026-10-24T07:00:00Z",
+			[]batch.Header{every, berlin},
+			"@every P1D from 2026-10-24T09:00:00",
+			[]string{"2026-10-25T08:00:00Z", "2026-10-26T08:00:00Z"},
+		},
+		{
+			"without a zone", "2026-10-24T07:00:00Z",
+			[]batch.Header{every},
+			"",
+			[]string{"2026-10-25T07:00:00Z", "2026-10-26T07:00:00Z"},
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			p := plan()
+			p.Now = at(c.now)
+			d, terms, err := stageOne(t, p, c.headers...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if terms.Recur.Cron != c.cron || (terms.Recur.Every == 0) != (c.cron != "") {
+				t.Errorf("the log has %+v", terms.Recur)
+			}
+			due := d.Due
+			for i, want := range c.want {
+				if i > 0 {
+					var ok bool
+					if due, ok, err = terms.Recur.Next(entry.Occurrence(i), due, due+3); !ok || err != nil {
+						t.Fatal(ok, err)
+					}
+				}
+				if due != at(want) {
+					t.Errorf("occurrence %d is due at %s, want %s", i, due.Time().UTC(), want)
+				}
+			}
+		})
+	}
+}
+
+// TestDaysOfAZoneEnd: an until is judged by the first time that the zone gives, in days of 23 hours too.
+func TestDaysOfAZoneEnd(t *testing.T) {
+	p := plan()
+	p.Now = 1_774_706_400_000 // 2026-03-28T15:00 in Berlin; the same time comes 23 hours later
+	for until, ok := range map[UnixMs]bool{
+		p.Now.Add(23 * time.Hour): true, p.Now.Add(23*time.Hour - time.Millisecond): false,
+	} {
+		_, _, err := stageOne(t, p, header(batch.HeaderScheduleEvery, "1 day"),
+			header(batch.HeaderScheduleTz, "Europe/Berlin"),
+			header(batch.HeaderScheduleUntil, time.UnixMilli(int64(until)).UTC().Format(time.RFC3339Nano)))
+		var refusal *batch.ControlError
+		if (err == nil) != ok || err != nil && (!errors.As(err, &refusal) || refusal.Header != batch.HeaderScheduleUntil) {
+			t.Errorf("until %d: %v", until, err)
+		}
+	}
+	_, _, err := stageOne(t, p, header(batch.HeaderScheduleEvery, "P1D"),
+		header(batch.HeaderScheduleTz, "Europe/Berlinn"))
+	var refusal *batch.ControlError
+	if !errors.As(err, &refusal) || refusal.Header != batch.HeaderScheduleTz {
+		t.Errorf("an unknown zone: %v", err)
+	}
+}

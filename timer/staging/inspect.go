@@ -1,0 +1,100 @@
+package staging
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+// String returns the action's name.
+func (a Action) String() string {
+	switch a {
+	case ActionDeliver:
+		return "deliver"
+	case ActionCancel:
+		return "cancel"
+	case ActionDrop:
+		return "drop"
+	default:
+		return fmt.Sprintf("Action(%d)", uint8(a))
+	}
+}
+
+// String returns the flags' names.
+func (f DecisionFlags) String() string {
+	var names []string
+	for _, flag := range []struct {
+		bit  DecisionFlags
+		name string
+	}{{FlagControl, "control"}, {FlagDueNow, "due-now"}, {FlagQuotedIDs, "quoted-ids"}} {
+		if f&flag.bit != 0 {
+			names = append(names, flag.name)
+			f &^= flag.bit
+		}
+	}
+	if line := f & flagsLine; line != 0 {
+		names = append(names, fmt.Sprintf("doubted-%d", line>>lineShift))
+		f &^= flagsLine
+	}
+	if f != 0 {
+		names = append(names, fmt.Sprintf("%#x", uint8(f)))
+	}
+	return strings.Join(names, ",")
+}
+
+// String returns the fate's name.
+func (f Fate) String() string {
+	switch f {
+	case FateDelivered:
+		return "delivered"
+	default:
+		return fmt.Sprintf("Fate(%d)", uint8(f))
+	}
+}
+
+// Record is one record of a staged batch, with what was decided about it.
+type Record struct {
+	Position entry.Position
+	Decision Decision
+	// Record is as it lies in the staging log: its last header is the decision.
+	Record batch.Record
+}
+
+// InspectRecords calls fn for every record of a staged batch whose CRC was checked. Each record's
+// own checksum is checked as well: a delivery believes nothing else.
+func InspectRecords(b batch.Batch, fn func(r Record) error) error {
+	w := Walk(b)
+	for {
+		e, _, ok, err := w.Next()
+		if err != nil || !ok {
+			return err
+		}
+		rec := b[e.At : e.At+e.Length]
+		d, err := CheckRecord(rec)
+		if err != nil {
+			return fmt.Errorf("staging offset %d: %w", e.Position.Offset, err)
+		}
+		r, _, err := batch.ParseRecord(rec)
+		if err != nil {
+			return fmt.Errorf("staging offset %d: %w", e.Position.Offset, err)
+		}
+		if err := fn(Record{Position: e.Position, Decision: d, Record: r}); err != nil {
+			return err
+		}
+	}
+}
+
+// InspectSettlement reads a settlement batch whose CRC was checked: the partition-log offset below
+// which every delivery has a settlement, and what became of which staged records.
+func InspectSettlement(b batch.Batch) (settledTo Offset, ranges []SettledRange, err error) {
+	s, err := ReadSettlement(b)
+	return s.SettledTo, s.Ranges, err
+}
+
+// InspectStates reads what a settlement batch whose CRC was checked says of pending records.
+func InspectStates(b batch.Batch) (States, error) {
+	s, err := ReadSettlement(b)
+	return s.States, err
+}

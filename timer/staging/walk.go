@@ -1,0 +1,103 @@
+package staging
+
+import (
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+// Walker reads the decisions of a staged batch whose CRC was checked.
+type Walker struct {
+	b     batch.Batch
+	spans batch.Spans
+	base  Offset
+	epoch batch.LeaderEpoch
+	gaps  bool // the log was cleaned of some of its records
+}
+
+// Walk starts a walk.
+func Walk(b batch.Batch) Walker {
+	return Walker{
+		b: b, spans: b.Spans(), base: b.BaseOffset(), epoch: b.LeaderEpoch(),
+		gaps: b.Count() <= int(b.LastOffsetDelta()),
+	}
+}
+
+// Next returns the entry of the next record; ok is false behind the last.
+func (w *Walker) Next() (e entry.Entry, d Decision, ok bool, err error) {
+	span, more := w.spans.Next()
+	if !more {
+		if err := w.spans.Err(); err != nil {
+			return e, d, false, fmt.Errorf("staged batch at offset %d: %w", w.base, err)
+		}
+		return e, d, false, nil
+	}
+	d, err = decisionOf(w.b[span.Pos:span.End()])
+	if err != nil {
+		return e, d, false, fmt.Errorf("record %d of the staged batch at offset %d: %w", span.Index,
+			w.base, err)
+	}
+	delta := int32(span.Index)
+	if w.gaps {
+		if delta = offsetDeltaOf(w.b[span.Pos:span.End()]); delta < 0 {
+			return e, d, false, fmt.Errorf("%w: record %d of the staged batch at offset %d has no offset",
+				ErrBadDecision, span.Index, w.base)
+		}
+	}
+	e = entry.Entry{
+		Key: entry.Key{Due: d.DeliverFrom(), Position: entry.Position{
+			Epoch: w.epoch, Offset: w.base + Offset(delta),
+		}},
+		Delta:  delta,
+		At:     int32(span.Pos),
+		Length: int32(span.Len),
+	}
+	if d.Flags&FlagDueNow != 0 {
+		e.Flags |= entry.DueNow
+	}
+	if len(d.terms) > 0 && d.terms[0] != termMessageID {
+		e.Flags |= entry.HasTerms
+		if has := d.terms[0]; has&termID != 0 {
+			e.Flags |= entry.Named
+		}
+		if has := d.terms[0]; has&(termCron|termEvery) != 0 {
+			e.Flags |= entry.Recurs
+		}
+	}
+	return e, d, true, nil
+}
+
+// EachMessageID calls fn for every record of a staged batch that has a message id and is no
+// duplicate, with the time of its append. It trusts the batch's bytes: its CRC was checked.
+func EachMessageID(b batch.Batch, fn func(id []byte, appended UnixMs) error) error {
+	w := Walk(b)
+	for {
+		e, d, ok, err := w.Next()
+		if err != nil || !ok {
+			return err
+		}
+		if !d.hasMessageID() {
+			continue
+		}
+		terms, err := d.Terms()
+		if err == nil {
+			err = fn(batch.WithoutQuotes(terms.MessageID), d.Appended)
+		}
+		if err != nil {
+			return fmt.Errorf("staging offset %d: %w", e.Offset, err)
+		}
+	}
+}
+
+// AppendEntries appends the entries of a staged batch whose CRC was checked.
+func AppendEntries(dst []entry.Entry, b batch.Batch) ([]entry.Entry, error) {
+	w := Walk(b)
+	for {
+		e, _, ok, err := w.Next()
+		if err != nil || !ok {
+			return dst, err
+		}
+		dst = append(dst, e)
+	}
+}
