@@ -25,7 +25,7 @@ func (i *busyIndex) IsBehind() bool { return i.behind }
 func TestABusyIndexHoldsUpNoDelivery(t *testing.T) {
 	w := newWorld(t, Options{})
 	busy := &busyIndex{Index: w.index, behind: true}
-	w.s.o.Index = busy
+	w.s.index = busy
 	const many = 1000
 	pause := UnixMs(many * followPace / time.Millisecond)
 	w.stage(slices.Repeat([]UnixMs{10}, many)...)
@@ -53,7 +53,7 @@ func TestABusyIndexHoldsUpNoDelivery(t *testing.T) {
 // an operator, one by one.
 func TestABusyIndexKeepsNobodyWaitingWhoWritesLittle(t *testing.T) {
 	w := newWorld(t, Options{})
-	w.s.o.Index = &busyIndex{Index: w.index, behind: true}
+	w.s.index = &busyIndex{Index: w.index, behind: true}
 	began := w.clock.Now()
 	const requests = 50
 	for range requests {
@@ -81,7 +81,7 @@ func TestABusyIndexLetsNamedRecordsGo(t *testing.T) {
 	}
 	w.stageWith(now, named(now+100, "early"))
 	w.idle()
-	w.s.o.Index = &busyIndex{Index: w.index, behind: true}
+	w.s.index = &busyIndex{Index: w.index, behind: true}
 	w.s.step.followAt = w.clock.Elapsed() + time.Hour
 	ids := make([]uint64, fenceMax+1)
 	for i := range ids {

@@ -21,52 +21,60 @@ const (
 	readNamesMax = 20_000_000
 )
 
-// catchUp brings an index that follows the logs up to a to their ends.
-func (s *Schedule) catchUp(a index.Applied) error {
-	if err := s.finishRelocation(&a); err != nil {
+// catchUp brings an index that has followed the logs as far as found says to their ends.
+func (s *Schedule) catchUp(found index.Applied) error {
+	// A cleaning may have been cut off: entries must point at their records before one is read.
+	if err := s.finishRelocation(&found); err != nil {
 		return err
 	}
-	c := catcher{s: s, a: a, loaded: a, applier: newApplier(s.o.Index, s.o.Partition)}
-	c.applier.paused = a.Paused
-	from := max(a.Staging, s.o.Staging.Start())
-	if mutant.On(mutant.ReplayFromZero) {
-		from = s.o.Staging.Start()
-	}
-	if err := s.o.Staging.Batches(from, s.o.Staging.End(), c.staging); err != nil {
+	// All staged batches come before all deliveries, so that a delivery finds what it removes.
+	c := catcher{replay: s.newReplay(found), loaded: found}
+	if err := c.replayStagingLog(); err != nil {
 		return err
 	}
-	c.a.Staging = s.o.Staging.End()
-	if err := c.apply(); err != nil {
+	if err := c.replayDeliveries(); err != nil {
 		return err
 	}
-	if err := eachMarked(s.o.Visible, a.Visible, s.o.Visible.End(), c.visible); err != nil {
-		return err
-	}
-	c.a.Visible = s.o.Visible.End()
-	if err := c.apply(); err != nil {
-		return err
-	}
-	s.step.applied = c.a
+	s.step.applied = c.applied
 	return c.findDueNow()
 }
 
-// catcher replays the ends of both logs into the index: first all staged batches, then all
-// deliveries, so that a delivery always finds what it removes.
+// catcher replays the ends of both logs into the index.
 type catcher struct {
-	s       *Schedule
-	a       index.Applied // as of the changes so far
-	loaded  index.Applied // as found at the start
-	applier *applier
-	change  index.Change
-	finder  positionFinder
-	flight  landing       // of the delivered batch that is replayed
-	dueNow  []entry.Entry // of the staged batches replayed: those due at their append
+	replay
+	loaded index.Applied // as found at the start
+	finder positionFinder
+	flight landing       // of the delivered batch that is replayed
+	dueNow []entry.Entry // of the staged batches replayed: those due at their append
 
 	namesRead bool
 }
 
-// staging replays one batch of the staging log.
-func (c *catcher) staging(b batch.Batch) error {
+// replayStagingLog takes in what the index has not seen of the staging log.
+func (c *catcher) replayStagingLog() error {
+	from := max(c.loaded.Staging, c.stagingLog.Start())
+	if mutant.On(mutant.ReplayFromZero) {
+		from = c.stagingLog.Start()
+	}
+	if err := c.stagingLog.Batches(from, c.stagingLog.End(), c.stagingBatch); err != nil {
+		return err
+	}
+	c.applied.Staging = c.stagingLog.End()
+	return c.apply()
+}
+
+// replayDeliveries takes out what was delivered where the index has not seen the partition log.
+func (c *catcher) replayDeliveries() error {
+	end := c.partitionLog.End()
+	if err := eachMarked(c.partitionLog, c.loaded.Visible, end, c.deliveredBatch); err != nil {
+		return err
+	}
+	c.applied.Visible = end
+	return c.apply()
+}
+
+// stagingBatch replays one batch of the staging log.
+func (c *catcher) stagingBatch(b batch.Batch) error {
 	switch b.Kind() {
 	case batch.KindStaged:
 		before := len(c.applier.add)
@@ -84,14 +92,14 @@ func (c *catcher) staging(b batch.Batch) error {
 		}
 	case batch.KindMessageIDs, batch.KindTransaction: // nothing of the schedule's
 	case batch.KindCommand:
-		if err := c.command(b); err != nil {
+		if err := c.commands(b, c.apply); err != nil {
 			return err
 		}
 	default:
 		return staging.UnknownKind(b)
 	}
-	c.a.Staging = b.LastOffset() + 1
-	if c.applier.length() >= recoverOperationsMax {
+	c.applied.Staging = b.LastOffset() + 1
+	if c.isFull() {
 		return c.apply()
 	}
 	return c.readNames()
@@ -103,25 +111,12 @@ func (c *catcher) readNames() error {
 	if c.namesRead || c.applier.lookUps < lookUpsMin || c.loaded.Pending > readNamesMax {
 		return nil
 	}
-	done, left := c.a.Staging-c.loaded.Staging, c.s.o.Staging.End()-c.a.Staging
+	done, left := c.applied.Staging-c.loaded.Staging, c.stagingLog.End()-c.applied.Staging
 	if c.applier.lookUps*int64(left)/int64(max(done, 1)) <= c.loaded.Pending/readsPerNamed {
 		return nil
 	}
 	c.namesRead = true
-	return c.s.o.Index.ReadNames(c.s.o.Partition, c.loaded.Pending)
-}
-
-// command replays a command batch.
-func (c *catcher) command(b batch.Batch) error {
-	must, err := c.applier.mustApply(b)
-	if err == nil && must {
-		err = c.apply()
-	}
-	if err != nil {
-		return err
-	}
-	_, err = c.applier.commands(b)
-	return err
+	return c.index.ReadNames(c.partition, c.loaded.Pending)
 }
 
 // settlement replays a settlement. Usually the deliveries that it names are still in the partition
@@ -133,8 +128,8 @@ func (c *catcher) settlement(b batch.Batch) error {
 	if err != nil {
 		return err
 	}
-	c.a.SettledTo = max(c.a.SettledTo, settled.SettledTo)
-	taken := max(c.s.o.Visible.Start(), c.s.o.Visible.GapsBelow())
+	c.applied.SettledTo = max(c.applied.SettledTo, settled.SettledTo)
+	taken := max(c.partitionLog.Start(), c.partitionLog.GapsBelow())
 	if settled.SettledTo <= c.loaded.Visible || taken <= c.loaded.Visible {
 		return nil
 	}
@@ -155,8 +150,8 @@ func (c *catcher) settlement(b batch.Batch) error {
 	return nil
 }
 
-// visible replays one delivered batch.
-func (c *catcher) visible(b batch.Batch) error {
+// deliveredBatch replays one delivered batch.
+func (c *catcher) deliveredBatch(b batch.Batch) error {
 	c.flight = landingOf(b)
 	defer func() { c.flight = landing{} }()
 	err := staging.EachDelivered(b, func(d staging.Delivered) error {
@@ -176,8 +171,8 @@ func (c *catcher) visible(b batch.Batch) error {
 	if err != nil {
 		return err
 	}
-	c.a.Visible = b.LastOffset() + 1
-	if c.applier.length() >= recoverOperationsMax {
+	c.applied.Visible = b.LastOffset() + 1
+	if c.isFull() {
 		return c.apply()
 	}
 	return nil
@@ -220,14 +215,13 @@ func (c *catcher) landed(k entry.Key) (found bool, err error) {
 // the replayed staged batches is read again from the first that may be one. Usually that is
 // nothing.
 func (c *catcher) findDueNow() error {
-	if c.a.Pending == 0 {
+	if c.applied.Pending == 0 {
 		return nil
 	}
-	stagingLog := c.s.o.Staging
-	from := max(c.loaded.DueNowFrom, stagingLog.Start())
+	from := max(c.loaded.DueNowFrom, c.stagingLog.Start())
 	if from < c.loaded.Staging {
 		var entries []entry.Entry
-		err := stagingLog.Batches(from, c.loaded.Staging, func(b batch.Batch) (err error) {
+		err := c.stagingLog.Batches(from, c.loaded.Staging, func(b batch.Batch) (err error) {
 			if b.Kind() != batch.KindStaged {
 				return nil
 			}
@@ -249,27 +243,22 @@ func (c *catcher) expectThose(entries []entry.Entry) error {
 		if !entries[i].Flags.Has(entry.DueNow) {
 			continue
 		}
-		e, ok, err := c.s.o.Index.Get(c.s.o.Partition, entries[i].Key)
+		e, ok, err := c.index.Get(c.partition, entries[i].Key)
 		if err != nil {
 			return err
 		}
 		if ok && e.Flags.Has(entry.DueNow) && !e.Flags.Has(entry.Doomed) {
-			c.s.expectDueNow(entries[i].Base(), e.Due)
+			c.s.expectDueNow(entries[i].Base(), 1, e.Due)
 		}
 	}
 	return nil
 }
 
-// apply makes the changes collected so far.
+// apply makes the changes collected so far, and notes how far they go: the next start goes on
+// there.
 func (c *catcher) apply() error {
-	c.change.Reset()
-	c.applier.take(&c.change, &c.a)
-	c.a.Paused = c.applier.paused
-	entry.Sort(c.change.Add) // The index takes them faster in order.
-	for i := range c.change.Add {
-		c.a.Low = entry.Min(c.a.Low, c.change.Add[i].Key)
-	}
-	applied := c.s.step.awaiting.replayed(c.a)
-	c.change.Applied = &applied
-	return c.s.o.Index.Apply(c.s.o.Partition, &c.change)
+	change := c.takeChange()
+	applied := c.s.step.awaiting.replayed(c.applied)
+	change.Applied = &applied
+	return c.index.Apply(c.partition, change)
 }

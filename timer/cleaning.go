@@ -91,19 +91,19 @@ func (s *Schedule) Clean(r CleanRequest) (res CleanResult, err error) {
 	}
 	defer func() { s.cleaning.last.ended(s.wall(), err) }()
 	if err := s.resumeRelocation(); err != nil {
-		return res, fmt.Errorf("correct the schedule index of partition %d: %w", s.o.Partition, err)
+		return res, fmt.Errorf("correct the schedule index of partition %d: %w", s.partition, err)
 	}
-	before := s.o.Staging.Size()
-	c := cleaner{s: s, r: &r, to: to, needed: to, full: map[Offset]uint64{}}
+	before := s.stagingLog.Size()
+	c := cleaner{storage: s.storage, s: s, r: &r, to: to, needed: to, full: map[Offset]uint64{}}
 	defer c.end()
 	ready, err := c.prepare()
 	if err == nil && ready {
 		res.Worth = true
 		err = c.run(&res)
 	}
-	res.Bytes = max(0, before-s.o.Staging.Size())
+	res.Bytes = max(0, before-s.stagingLog.Size())
 	if err != nil {
-		return res, fmt.Errorf("clean the staging log of partition %d: %w", s.o.Partition, err)
+		return res, fmt.Errorf("clean the staging log of partition %d: %w", s.partition, err)
 	}
 	return res, nil
 }
@@ -152,7 +152,7 @@ const spareMs = 3_600_000
 // cleanable returns the end of what could be cleaned, and whether there is enough to free.
 func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
 	_, followed := s.Waiting()
-	bound := min(followed, s.o.Staging.RecoveryPoint())
+	bound := min(followed, s.stagingLog.RecoveryPoint())
 	if r.KeepFrom > 0 {
 		bound = min(bound, r.KeepFrom)
 	}
@@ -162,13 +162,13 @@ func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
 		last.spare = 0
 	}
 	pending := s.stats.pendingBytes.Load()
-	return to, to > s.o.Staging.Start() && bytes > pending/10*18+last.spare+r.SlackBytes
+	return to, to > s.stagingLog.Start() && bytes > pending/10*18+last.spare+r.SlackBytes
 }
 
 // sealedBelow returns the size of the sealed segments of the staging log that lie below an offset,
 // and their end.
 func (s *Schedule) sealedBelow(bound Offset) (bytes int64, end Offset) {
-	for _, seg := range s.o.Staging.SealedSegments() {
+	for _, seg := range s.stagingLog.SealedSegments() {
 		if seg.End > bound {
 			break
 		}
@@ -182,6 +182,7 @@ func (s *Schedule) sealedBelow(bound Offset) (bytes int64, end Offset) {
 // goes from old to new, and what ends a record lies behind it: wherever a pass is cut off, a record
 // that is still there has its end there as well.
 type cleaner struct {
+	storage
 	s  *Schedule
 	r  *CleanRequest
 	to Offset // what lies below is cleaned
@@ -252,7 +253,7 @@ func (c *cleaner) begin() (index.Snapshot, error) {
 		return nil, nil
 	}
 	s.step.touched = &touched{below: c.to, offsets: roaring64.New()}
-	return s.o.Index.Snapshot(s.o.Partition)
+	return s.index.Snapshot(s.partition)
 }
 
 // end lets steps forget about the pass.
@@ -268,7 +269,7 @@ func (c *cleaner) flushIndex() error {
 	if mutant.On(mutant.CleaningTrustsIndex) {
 		return nil
 	}
-	return c.s.o.Index.Flush()
+	return c.index.Flush()
 }
 
 // surveyEntries is after how many entries of the index the pass may be ended or slowed down.
@@ -332,7 +333,6 @@ func (c *cleaner) pace(bytes int) error {
 
 // run frees the log.
 func (c *cleaner) run(res *CleanResult) (err error) {
-	stagingLog := c.s.o.Staging
 	c.keep.IDsAfter = math.MinInt64
 	if c.s.o.Trusts() {
 		ttl := time.Duration(min(c.r.IDTTLMs, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
@@ -340,16 +340,16 @@ func (c *cleaner) run(res *CleanResult) (err error) {
 	}
 	// From here on merged segments may end where others did: a pass that is cut off leaves no note.
 	c.before, c.s.cleaning.last.full = c.s.cleaning.last.full, nil
-	if err := stagingLog.AdvanceStart(c.unneeded()); err != nil {
+	if err := c.stagingLog.AdvanceStart(c.unneeded()); err != nil {
 		return err
 	}
-	res.RewriteResult, err = stagingLog.Rewrite(log.RewriteRequest{
+	res.RewriteResult, err = c.stagingLog.Rewrite(log.RewriteRequest{
 		Choose: c.choose, Filter: c.filter, OnReplaced: c.replaced, Pace: c.pace,
 	})
 	if err != nil || res.Stale {
 		return err
 	}
-	if err := stagingLog.AdvanceStart(min(c.needed, c.offered)); err != nil {
+	if err := c.stagingLog.AdvanceStart(min(c.needed, c.offered)); err != nil {
 		return err
 	}
 	last := &c.s.cleaning.last
@@ -368,8 +368,8 @@ func (c *cleaner) unneeded() Offset {
 			end = min(end, last.LastOffset)
 		}
 	}
-	to := c.s.o.Staging.Start()
-	for _, seg := range c.s.o.Staging.SealedSegments() {
+	to := c.stagingLog.Start()
+	for _, seg := range c.stagingLog.SealedSegments() {
 		if seg.End > end || c.pendingIn(seg) > 0 {
 			break
 		}

@@ -14,6 +14,17 @@ import (
 	"github.com/chronosdb/chronosdb/timer/window"
 )
 
+// delivery is one batch for the partition log while it is made. Its bytes are in the step's
+// builder.
+type delivery struct {
+	now   UnixMs // by the wall clock
+	stamp UnixMs // its records' timestamp: never below that of the delivery before
+	limit int    // most bytes
+
+	entries  []entry.Entry // of its records
+	setAside int           // records before them that went to awaiting instead
+}
+
 // deliver appends one batch of what is due to the partition log. worked is false when nothing is
 // due, or may not be delivered now.
 func (s *Schedule) deliver() (worked bool, err error) {
@@ -22,35 +33,38 @@ func (s *Schedule) deliver() (worked bool, err error) {
 	if !s.maySend() || s.mustWait(now) {
 		return false, nil
 	}
+
+	// Pick what is due, and build a batch of as much of it as may go and fits.
 	due := t.window.Due(now, deliveryRecordsMax)
 	if len(due) == 0 {
 		return false, nil
 	}
-	stamp := max(now, s.LastDeliveryMs())
-	set := len(t.awaiting.entries)
-	due, err = s.buildDelivery(due, now, stamp)
+	d := delivery{
+		now: now, stamp: max(now, s.LastDeliveryMs()),
+		limit: min(s.o.MaxBatchBytes(), MaxBatchBytesDefault),
+	}
+	err = s.buildDelivery(&d, due)
 	if log.IsTransient(err) {
 		t.readAhead.drop()
 		s.retryLater(now, err)
 		return false, nil
 	}
-	if err != nil || len(due) == 0 {
-		return len(t.awaiting.entries) > set, err
+	if err != nil || len(d.entries) == 0 {
+		return d.setAside > 0, err
 	}
-	codec, level, ok := s.o.Codec()
-	if !ok {
-		codec, level = t.builder.Codec(), 0
-	}
-	b, err := t.builder.Build(codec, level)
+	b, err := s.sealDelivery()
 	if err != nil {
 		return false, err
 	}
-	// The clock may have stepped back since it was read; building and compressing take time.
-	if s.wall() < due[len(due)-1].Due || !s.o.Trusts() {
+
+	// Never early: building and compressing take time, and the clock may have stepped back since.
+	if s.wall() < d.entries[len(d.entries)-1].Due || !s.o.Trusts() {
 		s.stats.heldBack.Add(1)
 		return false, nil
 	}
-	t.sending = due
+
+	// Append it. Until that has succeeded its records are still due in the window.
+	t.sending = d.entries
 	end, err := s.o.Sink.Deliver(b, s.allowed)
 	t.sending = nil
 	switch {
@@ -60,97 +74,128 @@ func (s *Schedule) deliver() (worked bool, err error) {
 	case errors.Is(err, ErrFenced):
 		t.readAhead.drop()
 		return true, nil // the next one is built without what was cancelled
+	case err != nil:
+		return false, fmt.Errorf("append a delivery of %d records: %w", len(d.entries), err)
 	}
-	if err != nil {
-		return false, fmt.Errorf("append a delivery of %d records: %w", len(due), err)
-	}
-	t.retryAt, t.backoff = 0, 0
-	s.lastMs.Store(int64(stamp))
-	s.stats.delivered.Add(int64(len(due)))
+	s.noteSent(&d, end)
+	return true, nil
+}
+
+// buildDelivery puts the records of as many of the due entries as fit into d. One that must not be
+// delivered ends the batch, for the window gives its entries out from the front only; at the front
+// it is set aside.
+func (s *Schedule) buildDelivery(d *delivery, due []entry.Entry) error {
+	t := &s.step
+	t.builder.Reset(d.now)
+	t.late, t.withTerms = t.late[:0], t.withTerms[:0]
+	hasPositions := s.fence.hasPositions()
+	var c candidate
 	for i := range due {
-		if due[i].Flags.Has(entry.DueNow) {
-			t.dueNow.Done(due[i].Offset)
+		if err := s.examine(&c, due[i:], d.now, hasPositions); err != nil {
+			return s.blame(due[i], err)
+		}
+		if c.verdict != deliverIt {
+			if len(d.entries) > 0 {
+				return nil
+			}
+			s.setAside(due[i], c.terms, c.verdict)
+			d.setAside++
+			continue
+		}
+		fits, err := t.builder.Add(c.record, c.decision, due[i], d.stamp, d.limit)
+		if err != nil {
+			return s.blame(due[i], err)
+		}
+		if !fits {
+			return nil // the next batch begins with it
+		}
+		s.noteAdded(&c, &due[i], len(d.entries))
+		d.entries = due[d.setAside : i+1]
+	}
+	return nil
+}
+
+// candidate is a record that is due, and what is to be done with it.
+type candidate struct {
+	verdict  verdict
+	record   []byte           // as it was staged; only with deliverIt
+	decision staging.Decision // likewise
+	terms    termsRecord      // only if its entry has terms, or it is not to be delivered
+}
+
+// examine fills c for the first of the due entries; the others are read ahead. hasPositions says
+// that the fence may block a record by its position.
+func (s *Schedule) examine(
+	c *candidate, due []entry.Entry, now UnixMs, hasPositions bool,
+) (err error) {
+	t, e := &s.step, &due[0]
+	if hasPositions {
+		if until, ok := s.fence.blocked(hashPosition(e.Position)); ok {
+			c.verdict, c.terms = fenceIt, termsRecord{until: until}
+			return nil
 		}
 	}
-	s.noteInFlight(due, landing{
-		known: true, at: now, base: end - Offset(len(due)), epoch: thisLeader,
+	if c.record, err = t.readAhead.peek(s.stagingLog, due, t.applied.Staging); err != nil {
+		return err
+	}
+	if c.decision, err = checkEntry(c.record, e); err != nil {
+		// Other bytes of a batch that is just being written anew may look like the record.
+		if c.record, _, err = s.readRecord(e); err == nil {
+			c.decision, err = checkEntry(c.record, e)
+		}
+	}
+	c.verdict = deliverIt
+	if err == nil && e.Flags.Has(entry.HasTerms) {
+		c.terms, c.verdict, err = s.judge(*e, &c.decision, now)
+	}
+	return err
+}
+
+// noteAdded keeps what is needed later of a record that has got the place at in the delivery.
+func (s *Schedule) noteAdded(c *candidate, e *entry.Entry, at int) {
+	t := &s.step
+	t.readAhead.pop()
+	if e.Flags.Has(entry.HasTerms) {
+		c.terms.at = at
+		t.withTerms = append(t.withTerms, c.terms)
+	}
+	from := window.NoLateness
+	if c.decision.Flags&staging.FlagControl != 0 {
+		from = e.Due
+	}
+	t.late = append(t.late, from)
+}
+
+// sealDelivery returns the batch that was built, compressed as the topic says, or else as its first
+// record was sent.
+func (s *Schedule) sealDelivery() (batch.Batch, error) {
+	codec, level, ok := s.o.Codec()
+	if !ok {
+		codec, level = s.step.builder.Codec(), 0
+	}
+	return s.step.builder.Build(codec, level)
+}
+
+// noteSent takes note of a delivery that was appended, and ends at end in the partition log: it is
+// in flight until the high watermark has passed that.
+func (s *Schedule) noteSent(d *delivery, end Offset) {
+	t := &s.step
+	t.retryAt, t.backoff = 0, 0
+	s.lastMs.Store(int64(d.stamp))
+	s.stats.delivered.Add(int64(len(d.entries)))
+	for i := range d.entries {
+		if d.entries[i].Flags.Has(entry.DueNow) {
+			t.dueNow.Done(d.entries[i].Offset)
+		}
+	}
+	s.noteInFlight(d.entries, landing{
+		known: true, at: d.now, base: end - Offset(len(d.entries)), epoch: thisLeader,
 	})
 	t.window.Send(end, t.late)
 	t.builder.Shrink(2 * MaxBatchBytesDefault)
 	if !t.window.HasReady() {
 		t.readAhead.drop()
 	}
-	return true, nil
-}
-
-// buildDelivery puts the records of as many of the due entries as fit into the next batch, and
-// returns those entries. What must not be delivered goes to awaiting.
-func (s *Schedule) buildDelivery(due []entry.Entry, now, stamp UnixMs) ([]entry.Entry, error) {
-	t := &s.step
-	limit := min(s.o.MaxBatchBytes(), MaxBatchBytesDefault)
-	t.builder.Reset(now)
-	t.late, t.withTerms = t.late[:0], t.withTerms[:0]
-	hasPositions := s.fence.hasPositions()
-	for i := 0; i < len(due); {
-		if hasPositions {
-			if until, ok := s.fence.blocked(hashPosition(due[i].Position)); ok {
-				if i > 0 {
-					return due[:i], nil
-				}
-				s.setAside(due[0], termsRecord{until: until}, fenceIt)
-				due = due[1:]
-				continue
-			}
-		}
-		rec, err := t.readAhead.take(s.o.Staging, due[i:], t.applied.Staging)
-		if err != nil {
-			return nil, s.blame(due[i], err)
-		}
-		d, err := checkEntry(rec, &due[i])
-		if err != nil {
-			// Other bytes of a batch that is just being written anew may look like the record.
-			if rec, _, err = s.readRecord(&due[i]); err == nil {
-				d, err = checkEntry(rec, &due[i])
-			}
-		}
-		if err != nil {
-			return nil, s.blame(due[i], err)
-		}
-		if due[i].Flags.Has(entry.HasTerms) {
-			r, verdict, err := s.judge(due[i], &d, now)
-			switch {
-			case err != nil:
-				return nil, s.blame(due[i], err)
-			case verdict != deliverIt && i > 0:
-				t.readAhead.giveBack()
-				return due[:i], nil
-			case verdict != deliverIt:
-				s.setAside(due[0], r, verdict)
-				due = due[1:]
-				continue
-			}
-			r.at = i
-			t.withTerms = append(t.withTerms, r)
-		}
-		ok, err := t.builder.Add(rec, d, due[i], stamp, limit)
-		if err != nil {
-			return nil, s.blame(due[i], err)
-		}
-		if !ok {
-			t.readAhead.giveBack() // the next batch begins with it
-			if n := len(t.withTerms); n > 0 && t.withTerms[n-1].at == i {
-				t.withTerms = t.withTerms[:n-1]
-			}
-			return due[:i], nil
-		}
-		from := window.NoLateness
-		if d.Flags&staging.FlagControl != 0 {
-			from = due[i].Due
-		}
-		t.late = append(t.late, from)
-		i++
-	}
-	return due, nil
 }
 
 // checkEntry verifies the record that an entry points at.
@@ -190,7 +235,7 @@ func (s *Schedule) blame(e entry.Entry, err error) error {
 		return err
 	}
 	found := false
-	scanErr := s.o.Staging.Batches(e.Offset, e.Offset+1, func(b batch.Batch) error {
+	scanErr := s.stagingLog.Batches(e.Offset, e.Offset+1, func(b batch.Batch) error {
 		entries, err := staging.AppendEntries(nil, b)
 		for i := range entries {
 			found = found || entries[i].IsRecordOf(e) && (e.IsPlaced() || entries[i].Key == e.Key)
@@ -203,6 +248,6 @@ func (s *Schedule) blame(e entry.Entry, err error) error {
 	}
 	s.logger.Error("schedule index is wrong; it is rebuilt at the next start",
 		zap.Stringer("position", e.Position), zap.Error(err))
-	err = errors.Join(fmt.Errorf("%w: %w", index.ErrFailed, err), s.o.Index.Drop(s.o.Partition))
-	return errors.Join(err, s.o.Index.Flush()) // The process is about to end.
+	err = errors.Join(fmt.Errorf("%w: %w", index.ErrFailed, err), s.index.Drop(s.partition))
+	return errors.Join(err, s.index.Flush()) // The process is about to end.
 }

@@ -1,10 +1,14 @@
 package timer
 
-// expectDueNow notes that a record which was due at its append is not delivered yet.
-func (s *Schedule) expectDueNow(base Offset, due UnixMs) {
-	s.step.dueNow.Add(base, 1)
+// expectDueNow notes that count records of the staged batch at base were due at their append, at
+// due or before, and are not delivered yet.
+func (s *Schedule) expectDueNow(base Offset, count int, due UnixMs) {
+	if count <= 0 {
+		return
+	}
+	s.step.dueNow.Add(base, count)
 	s.step.dueNow.Expect(due)
-	s.step.dueNowUnlanded.Add(base, 1)
+	s.step.dueNowUnlanded.Add(base, count)
 }
 
 // forgoDueNow takes note that a record which was due at its append will not be delivered.
@@ -28,7 +32,7 @@ func (s *Schedule) publishNowDone(now UnixMs) {
 		done = t.applied.Staging
 	}
 	if raise(&s.nowDone, done) {
-		s.o.OnNowDone(done, s.o.Visible.End())
+		s.o.OnNowDone(done, s.partitionLog.End())
 	}
 }
 

@@ -69,14 +69,14 @@ func (s *Schedule) applyTaken(before index.Applied) (worked bool, err error) {
 	t.applied.Paused = t.applier.paused
 	applied := t.awaiting.replayed(t.applied)
 	c.Applied = &applied
-	if err := s.o.Index.Apply(s.o.Partition, c); err != nil {
+	if err := s.index.Apply(s.partition, c); err != nil {
 		return false, err
 	}
 	// Behind the index: who looks for an id sees it in the one or in the other.
 	s.fence.follow(applied.Staging)
 	s.landedTo.Store(int64(t.applied.Visible))
 	s.futures.answer()
-	if applied.Staging > before.Staging && s.o.Index.IsBehind() {
+	if applied.Staging > before.Staging && s.index.IsBehind() {
 		t.followAt = max(t.followAt, s.o.Clock.Elapsed()) + time.Duration(c.Len())*followPace
 	}
 	return true, nil
@@ -102,7 +102,7 @@ func (s *Schedule) takeStaged() (more bool, err error) {
 	t := &s.step
 	bound := Offset(s.stagingHW.Load())
 	if mutant.On(mutant.DueNowBeforeStagingHW) || mutant.On(mutant.IndexAboveHW) {
-		bound = s.o.Staging.End()
+		bound = s.stagingLog.End()
 	}
 	// What is due or in flight cannot leave memory: when it fills it, as it may while the disk is
 	// full, the rest waits in the staging log.
@@ -111,7 +111,7 @@ func (s *Schedule) takeStaged() (more bool, err error) {
 		return false, nil
 	}
 	taken := 0
-	err = s.o.Staging.Batches(t.applied.Staging, bound, func(b batch.Batch) error {
+	err = s.stagingLog.Batches(t.applied.Staging, bound, func(b batch.Batch) error {
 		if taken >= followBytesMax || t.applier.length() >= index.ChangeOperationsMax ||
 			b.LastOffset() >= bound {
 			return errEnough
@@ -157,11 +157,7 @@ func (s *Schedule) takeBatch(b batch.Batch) error {
 		if err != nil {
 			return err
 		}
-		if dueNow > 0 {
-			s.step.dueNow.Add(b.BaseOffset(), dueNow)
-			s.step.dueNow.Expect(s.step.applier.dueNowAt)
-			s.step.dueNowUnlanded.Add(b.BaseOffset(), dueNow)
-		}
+		s.expectDueNow(b.BaseOffset(), dueNow, s.step.applier.dueNowAt)
 		return nil
 	case batch.KindCommand:
 		outcomes, err := s.step.applier.commands(b)
@@ -177,7 +173,7 @@ func (s *Schedule) takeLanded() error {
 	t := &s.step
 	visible := Offset(s.visibleHW.Load())
 	if mutant.On(mutant.IndexAboveHW) {
-		visible = s.o.Visible.End()
+		visible = s.partitionLog.End()
 	}
 	if visible < t.window.NextLanding() {
 		// Nothing of ours lies between: the index need not be told before it changes anyway.

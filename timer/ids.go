@@ -15,14 +15,14 @@ func (s *Schedule) NamesHere(ids []string, hashes []uint64, fn func(i int)) erro
 	marks := make([]bool, 2*len(ids))
 	fenced, indexed := marks[:len(ids)], marks[len(ids):]
 	follows := s.fence.named(hashes, fenced) // first: what leaves it is in the index
-	if !s.o.Index.MayBeNamed(s.o.Partition, hashes, indexed) && !follows {
+	if !s.index.MayBeNamed(s.partition, hashes, indexed) && !follows {
 		return nil
 	}
 	for i, id := range ids {
 		ok := fenced[i]
 		if !ok && indexed[i] {
 			var err error
-			if _, ok, err = s.o.Index.Named(s.o.Partition, id); err != nil {
+			if _, ok, err = s.index.Named(s.partition, id); err != nil {
 				return err
 			}
 		}
@@ -50,11 +50,11 @@ func (s *Schedule) namesAndQuoted(ids []string, fn func(i int)) error {
 
 // NamedPending returns the pending record that has an id.
 func (s *Schedule) NamedPending(id string) (e entry.Entry, ok bool, err error) {
-	return s.pendingAt(func() (entry.Key, bool, error) { return s.o.Index.Named(s.o.Partition, id) })
+	return s.pendingAt(func() (entry.Key, bool, error) { return s.index.Named(s.partition, id) })
 }
 
 // PendingIDs returns at most limit ids of pending records that begin with prefix and are not below
 // from, in their order.
 func (s *Schedule) PendingIDs(prefix, from string, limit int) ([]string, error) {
-	return s.o.Index.Names(s.o.Partition, prefix, from, limit)
+	return s.index.Names(s.partition, prefix, from, limit)
 }

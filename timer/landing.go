@@ -61,7 +61,7 @@ func (s *Schedule) countsAs(l landing) (UnixMs, error) {
 // that is what an earlier leader has left of a burst.
 func (s *Schedule) findLives(since UnixMs) error {
 	found := lives{known: true, since: since}
-	visible, end := s.o.Visible, s.step.found
+	visible, end := s.partitionLog, s.step.found
 	// No delivery has a timestamp before its time.
 	from, _, ok, err := visible.OffsetForTime(since, end)
 	if err != nil || !ok {
@@ -118,12 +118,12 @@ const landingsFirst = 4096
 // log does not have: a rebuilt index knows that they were made, and not when. They are the last
 // ones, or nearly so: a command follows each as soon as it is durable.
 func (s *Schedule) findLandings(a *index.Applied, count int64) error {
-	first := max(a.SettledTo, s.o.Visible.Start())
+	first := max(a.SettledTo, s.partitionLog.Start())
 	for span := Offset(landingsFirst); count > 0; span *= 8 {
 		from := max(a.Visible-span, first)
 		s.step.awaiting = newAwaiting()
-		f := landingFinder{s: s, applier: newApplier(s.o.Index, s.o.Partition)}
-		if err := eachMarked(s.o.Visible, from, a.Visible, f.take); err != nil {
+		f := landingFinder{s: s, applier: newApplier(s.index, s.partition)}
+		if err := eachMarked(s.partitionLog, from, a.Visible, f.take); err != nil {
 			return err
 		}
 		if from == first || int64(len(s.step.awaiting.entries)) >= count {

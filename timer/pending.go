@@ -21,7 +21,7 @@ func (s *Schedule) ScanPending(from entry.Key, limit int, fn func(e entry.Entry)
 		return nil
 	}
 	// The index would count what goes without a delivery as well: there is little of it.
-	return s.o.Index.Scan(s.o.Partition, from, math.MaxInt, func(e entry.Entry) bool {
+	return s.index.Scan(s.partition, from, math.MaxInt, func(e entry.Entry) bool {
 		if e.Flags.Has(entry.Doomed) {
 			return true
 		}
@@ -59,7 +59,7 @@ func (s *Schedule) FirstDue() (due UnixMs, ok bool, err error) {
 // IndexBytes estimates how much of the index's files the pending records in [from, to) take,
 // without a look at them. What is not in files yet counts nothing.
 func (s *Schedule) IndexBytes(from, to entry.Key) (uint64, error) {
-	return s.o.Index.EntryBytes(s.o.Partition, from, to)
+	return s.index.EntryBytes(s.partition, from, to)
 }
 
 // followTries bounds how often an entry is looked for that moves on meanwhile.
@@ -85,14 +85,14 @@ func (s *Schedule) pendingAt(
 }
 
 func (s *Schedule) getPending(k entry.Key) (e entry.Entry, ok bool, err error) {
-	e, ok, err = s.o.Index.Get(s.o.Partition, k)
+	e, ok, err = s.index.Get(s.partition, k)
 	return e, ok && !e.Flags.Has(entry.Doomed), err
 }
 
 // FindPending returns the pending record of a position. A recurring record is found by the
 // positions of its earlier occurrences as well.
 func (s *Schedule) FindPending(p entry.Position) (e entry.Entry, ok bool, err error) {
-	pl, ok, err := s.o.Index.Place(s.o.Partition, p.First())
+	pl, ok, err := s.index.Place(s.partition, p.First())
 	if err != nil {
 		return entry.Entry{}, false, err
 	}
@@ -101,7 +101,7 @@ func (s *Schedule) FindPending(p entry.Position) (e entry.Entry, ok bool, err er
 			return entry.Entry{}, false, nil
 		}
 		return s.pendingAt(func() (entry.Key, bool, error) {
-			pl, ok, err := s.o.Index.Place(s.o.Partition, p.First())
+			pl, ok, err := s.index.Place(s.partition, p.First())
 			return pl.Key, ok, err
 		})
 	}
@@ -149,7 +149,7 @@ func (s *Schedule) IsPaused() bool { return s.stats.paused.Load() }
 // Dump calls fn for every entry of the schedule's index, in order: for tests and tools. No step may
 // run meanwhile.
 func (s *Schedule) Dump(fn func(e entry.Entry) bool) error {
-	return s.o.Index.Scan(s.o.Partition, entry.MinKey, int(^uint(0)>>1), fn)
+	return s.index.Scan(s.partition, entry.MinKey, int(^uint(0)>>1), fn)
 }
 
 // Low returns a bound below which no pending record is, as of the last step: a scan from there on

@@ -16,7 +16,7 @@ func quotedID(id string) string { return `"` + id + `"` }
 // findQuotedIDs says whether a record waits under an id with quotes. The index has all of them when
 // it is opened, and gets no more.
 func (s *Schedule) findQuotedIDs() (bool, error) {
-	ids, err := s.o.Index.Names(s.o.Partition, `"`, "", 1)
+	ids, err := s.index.Names(s.partition, `"`, "", 1)
 	return len(ids) > 0, err
 }
 

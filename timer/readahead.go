@@ -42,13 +42,12 @@ type aheadRecord struct {
 	from, to int
 }
 
-// take returns the bytes of the first of entries, reading ahead for the others. They are valid
+// peek returns the bytes of the first of entries, reading ahead for the others. They are valid
 // until the next call.
-func (r *readAhead) take(stagingLog *log.Log, entries []entry.Entry, bound Offset) ([]byte, error) {
+func (r *readAhead) peek(stagingLog *log.Log, entries []entry.Entry, bound Offset) ([]byte, error) {
 	for r.next < len(r.records) {
 		rec := &r.records[r.next]
 		if rec.key == entries[0].Key {
-			r.next++
 			return r.arena[rec.from:rec.to], nil
 		}
 		// Something came in between, which is rare: what was read ahead is read again after it.
@@ -60,12 +59,12 @@ func (r *readAhead) take(stagingLog *log.Log, entries []entry.Entry, bound Offse
 	if err := r.read(stagingLog, readTogether(entries), bound); err != nil {
 		return nil, err
 	}
-	r.next = 1
+	r.next = 0
 	return r.arena[r.records[0].from:r.records[0].to], nil
 }
 
-// giveBack makes the next take return the same record again.
-func (r *readAhead) giveBack() { r.next-- }
+// pop passes over the record that peek has returned.
+func (r *readAhead) pop() { r.next++ }
 
 // readTogether returns the entries whose records are read at once.
 func readTogether(entries []entry.Entry) []entry.Entry {

@@ -13,49 +13,121 @@ import (
 // with its last change: after a crash in between the next start begins again.
 func (s *Schedule) rebuild() error {
 	began := s.o.Clock.Elapsed()
-	if err := s.o.Index.Drop(s.o.Partition); err != nil {
+	if err := s.index.Drop(s.partition); err != nil {
 		return err
 	}
-	stagingLog, visible := s.o.Staging, s.o.Visible
-	a := index.Applied{Staging: stagingLog.End(), Visible: visible.End(), Low: entry.MaxKey}
-	if stagingLog.Start() == stagingLog.End() {
+	ends := index.Applied{
+		Staging: s.stagingLog.End(), Visible: s.partitionLog.End(), Low: entry.MaxKey,
+	}
+	records := int64(ends.Staging - s.stagingLog.Start())
+	if records == 0 {
 		// Nothing was ever staged, or all of it is gone and settled: no delivery has to be found.
-		a.SettledTo = visible.End()
-		return s.rebuilt(a)
+		ends.SettledTo = ends.Visible
+		return s.rebuilt(ends)
 	}
-	s.o.OnRebuild(int(stagingLog.Size()), 0)
-	settled, states := newSettledSet(), staging.NewKnownStates()
-	settledTo, err := s.collectSettlements(settled, states)
-	if err != nil {
+	s.o.OnRebuild(int(s.stagingLog.Size()), 0)
+	r := rebuilder{
+		replay: s.newReplay(ends), delivered: newSettledSet(), states: staging.NewKnownStates(),
+	}
+
+	// What was delivered: the settlements say it up to an offset, the partition log from there on.
+	if err := r.readSettlements(); err != nil {
 		return err
 	}
-	a.SettledTo = min(settledTo, visible.End())
-	// The settlements speak of every delivery below SettledTo.
-	err = eachMarked(visible, a.SettledTo, visible.End(), func(b batch.Batch) error {
-		return staging.EachDelivered(b, func(d staging.Delivered) error {
-			settled.add(d.Position)
-			return nil
-		})
-	})
-	if err != nil {
+	if err := r.readDeliveries(); err != nil {
 		return err
 	}
-	landings, err := s.addPending(settled, states, &a)
-	if err == nil {
-		err = s.findLandings(&a, landings)
-	}
-	if err != nil {
+	// What is pending: all that was staged, but for that and for what the staging log ends itself.
+	if err := r.addPending(); err != nil {
 		return err
 	}
-	if err := s.rebuilt(a); err != nil {
+	// When those recurring records were delivered that have no next time yet.
+	if err := s.findLandings(&r.applied, r.applier.landings); err != nil {
 		return err
 	}
-	records, took := int64(stagingLog.End()-stagingLog.Start()), s.o.Clock.Elapsed()-began
+	if err := s.rebuilt(r.applied); err != nil {
+		return err
+	}
+
+	took := s.o.Clock.Elapsed() - began
 	s.stats.rebuilt(records, took)
 	s.logger.Info("schedule index is made anew", zap.Int64("records", records),
 		zap.Duration("took", took), zap.Int64("records_per_second", perSecond(records, took)))
 	return nil
 }
+
+// rebuilder replays the whole staging log into an empty index.
+type rebuilder struct {
+	replay
+	delivered *settledSet
+	states    *staging.KnownStates
+}
+
+// readSettlements collects the settled positions and the record states of all settlements.
+func (r *rebuilder) readSettlements() error {
+	take := func(b batch.Batch) error {
+		one, err := staging.ReadSettlement(b)
+		if err != nil {
+			return err
+		}
+		one.Each(r.delivered.add)
+		r.states.Add(&one.States)
+		r.applied.SettledTo = max(r.applied.SettledTo, min(one.SettledTo, r.applied.Visible))
+		return nil
+	}
+	from, to := r.stagingLog.Start(), r.stagingLog.End()
+	return r.stagingLog.Headers(from, to, func(h batch.Batch, _ int) error {
+		if h.Kind() != batch.KindSettlement {
+			return nil
+		}
+		return r.stagingLog.Batches(h.BaseOffset(), h.LastOffset()+1, take)
+	})
+}
+
+// readDeliveries collects the positions of the deliveries that no settlement speaks of.
+func (r *rebuilder) readDeliveries() error {
+	from, to := r.applied.SettledTo, r.applied.Visible
+	return eachMarked(r.partitionLog, from, to, func(b batch.Batch) error {
+		return staging.EachDelivered(b, func(d staging.Delivered) error {
+			r.delivered.add(d.Position)
+			return nil
+		})
+	})
+}
+
+// addPending gives the staging log to an applier that knows what was delivered.
+func (r *rebuilder) addPending() error {
+	r.applier.isDelivered, r.applier.onForgone = r.delivered.has, r.s.forgoDueNow
+	r.applier.states, r.applier.paused = r.states, r.states.IsPaused()
+	err := r.stagingLog.Batches(r.stagingLog.Start(), r.stagingLog.End(), r.stagingBatch)
+	if err != nil {
+		return err
+	}
+	return r.apply()
+}
+
+// stagingBatch replays one batch of the staging log.
+func (r *rebuilder) stagingBatch(b batch.Batch) (err error) {
+	r.s.o.OnRebuild(0, len(b))
+	switch b.Kind() {
+	case batch.KindSettlement, batch.KindMessageIDs, batch.KindTransaction:
+	case batch.KindCommand:
+		err = r.commands(b, r.apply)
+	case batch.KindStaged:
+		var dueNow int
+		dueNow, err = r.applier.staged(b)
+		r.s.expectDueNow(b.BaseOffset(), dueNow, r.applier.dueNowAt)
+	default:
+		err = staging.UnknownKind(b)
+	}
+	if err != nil || !r.isFull() {
+		return err
+	}
+	return r.apply()
+}
+
+// apply makes the changes collected so far, without a word on how far they go.
+func (r *rebuilder) apply() error { return r.index.Apply(r.partition, r.takeChange()) }
 
 // rebuilt notes that the index is whole.
 func (s *Schedule) rebuilt(a index.Applied) error {
@@ -66,81 +138,5 @@ func (s *Schedule) rebuilt(a index.Applied) error {
 			zap.Int64("staging", int64(a.Staging)), zap.Int64("visible", int64(a.Visible)))
 	}
 	stored := s.step.awaiting.replayed(a)
-	return s.o.Index.Apply(s.o.Partition, &index.Change{Applied: &stored})
-}
-
-// collectSettlements puts all settled positions into the set, and all record states into past. It
-// returns the greatest SettledTo.
-func (s *Schedule) collectSettlements(
-	settled *settledSet, states *staging.KnownStates,
-) (settledTo Offset, err error) {
-	stagingLog := s.o.Staging
-	err = stagingLog.Headers(stagingLog.Start(), stagingLog.End(), func(h batch.Batch, _ int) error {
-		if h.Kind() != batch.KindSettlement {
-			return nil
-		}
-		return stagingLog.Batches(h.BaseOffset(), h.LastOffset()+1, func(b batch.Batch) error {
-			one, err := staging.ReadSettlement(b)
-			if err != nil {
-				return err
-			}
-			one.Each(settled.add)
-			states.Add(&one.States)
-			settledTo = max(settledTo, one.SettledTo)
-			return nil
-		})
-	})
-	return settledTo, err
-}
-
-// addPending adds every staged record that is not settled to the index, and counts them in a. It
-// returns how many of them were delivered and have no next time yet.
-func (s *Schedule) addPending(
-	settled *settledSet, states *staging.KnownStates, a *index.Applied,
-) (landings int64, err error) {
-	var c index.Change
-	l := newApplier(s.o.Index, s.o.Partition)
-	l.isDelivered, l.onForgone = settled.has, s.forgoDueNow
-	l.states, l.paused = states, states.IsPaused()
-	apply := func() error {
-		c.Reset()
-		l.take(&c, a)
-		a.Paused = l.paused
-		entry.Sort(c.Add) // The index takes them faster in order.
-		for i := range c.Add {
-			a.Low = entry.Min(a.Low, c.Add[i].Key)
-		}
-		return s.o.Index.Apply(s.o.Partition, &c)
-	}
-	add := func(b batch.Batch) (err error) {
-		s.o.OnRebuild(0, len(b))
-		switch b.Kind() {
-		case batch.KindSettlement, batch.KindMessageIDs, batch.KindTransaction:
-		case batch.KindCommand:
-			var must bool
-			if must, err = l.mustApply(b); err == nil && must {
-				err = apply()
-			}
-			if err == nil {
-				_, err = l.commands(b)
-			}
-		case batch.KindStaged:
-			var dueNow int
-			if dueNow, err = l.staged(b); dueNow > 0 {
-				s.step.dueNow.Add(b.BaseOffset(), dueNow)
-				s.step.dueNow.Expect(l.dueNowAt)
-				s.step.dueNowUnlanded.Add(b.BaseOffset(), dueNow)
-			}
-		default:
-			err = staging.UnknownKind(b)
-		}
-		if err != nil || l.length() < recoverOperationsMax {
-			return err
-		}
-		return apply()
-	}
-	if err := s.o.Staging.Batches(s.o.Staging.Start(), s.o.Staging.End(), add); err != nil {
-		return 0, err
-	}
-	return l.landings, apply()
+	return s.index.Apply(s.partition, &index.Change{Applied: &stored})
 }

@@ -22,7 +22,7 @@ var errRelocated = errors.New("a record lies elsewhere in its batch")
 // readRecord reads and verifies the record of an entry. The error is ErrSettled if the staging log
 // has not got it.
 func (s *Schedule) readRecord(e *entry.Entry) ([]byte, staging.Decision, error) {
-	rec, err := s.o.Staging.ReadWithin(nil, e.Base(), int(e.At), int(e.Length))
+	rec, err := s.stagingLog.ReadWithin(nil, e.Base(), int(e.At), int(e.Length))
 	if err == nil && staging.IsAt(e, rec) {
 		if d, err := staging.CheckRecord(rec); err == nil {
 			return rec, d, nil
@@ -32,8 +32,8 @@ func (s *Schedule) readRecord(e *entry.Entry) ([]byte, staging.Decision, error) 
 		return nil, staging.Decision{}, fmt.Errorf("read staging offset %d: %w", e.Offset, err)
 	}
 	rec = nil
-	if e.Offset >= s.o.Staging.Start() {
-		err = s.o.Staging.Batches(e.Offset, e.Offset+1, func(b batch.Batch) error {
+	if e.Offset >= s.stagingLog.Start() {
+		err = s.stagingLog.Batches(e.Offset, e.Offset+1, func(b batch.Batch) error {
 			rec = bytes.Clone(staging.SearchRecord(b, e))
 			return nil
 		})
@@ -64,10 +64,10 @@ type positionFinder struct {
 func (f *positionFinder) find(s *Schedule, p entry.Position) (k entry.Key, ok bool, err error) {
 	if !f.covers(p.Offset) {
 		f.entries = f.entries[:0]
-		if p.Offset < s.o.Staging.Start() || p.Offset >= s.o.Staging.End() {
+		if p.Offset < s.stagingLog.Start() || p.Offset >= s.stagingLog.End() {
 			return k, false, nil
 		}
-		err := s.o.Staging.Batches(p.Offset, p.Offset+1, func(b batch.Batch) (err error) {
+		err := s.stagingLog.Batches(p.Offset, p.Offset+1, func(b batch.Batch) (err error) {
 			if b.Kind() == batch.KindStaged {
 				f.entries, err = staging.AppendEntries(f.entries[:0], b)
 			}
@@ -93,12 +93,12 @@ func (f *positionFinder) covers(o Offset) bool {
 
 // eachStagedKey calls fn for the key of every record in a settled range that the staging log has.
 func (s *Schedule) eachStagedKey(r staging.SettledRange, fn func(k entry.Key) error) error {
-	from, to := max(r.First, s.o.Staging.Start()), min(r.Last+1, s.o.Staging.End())
+	from, to := max(r.First, s.stagingLog.Start()), min(r.Last+1, s.stagingLog.End())
 	if from >= to {
 		return nil
 	}
 	var entries []entry.Entry
-	return s.o.Staging.Batches(from, to, func(b batch.Batch) (err error) {
+	return s.stagingLog.Batches(from, to, func(b batch.Batch) (err error) {
 		if b.Kind() != batch.KindStaged || b.LeaderEpoch() != r.Epoch {
 			return nil
 		}

@@ -24,7 +24,7 @@ func (s *Schedule) noteRelocation(moving index.Relocation) error {
 	}
 	s.step.applied.Relocation = moving
 	applied := s.step.awaiting.replayed(s.step.applied)
-	if err := s.o.Index.Apply(s.o.Partition, &index.Change{Applied: &applied}); err != nil {
+	if err := s.index.Apply(s.partition, &index.Change{Applied: &applied}); err != nil {
 		return s.failLocked(err)
 	}
 	return nil
@@ -81,7 +81,7 @@ func (s *Schedule) eachRelocated(
 	fn func(entries []entry.Entry) error,
 ) error {
 	var entries []entry.Entry
-	return s.o.Staging.Batches(moving.From, moving.To, func(b batch.Batch) (err error) {
+	return s.stagingLog.Batches(moving.From, moving.To, func(b batch.Batch) (err error) {
 		if b.Kind() != batch.KindStaged || !wanted(b.BaseOffset()) {
 			return nil
 		}
@@ -121,20 +121,20 @@ func (s *Schedule) relocateLocked(entries []entry.Entry) error {
 	if len(c.Update) == 0 {
 		return nil
 	}
-	return s.o.Index.Apply(s.o.Partition, &c)
+	return s.index.Apply(s.partition, &c)
 }
 
 // pendingEntry returns the entry of the index for a record, of which it gets the one by its
 // decision.
 func (s *Schedule) pendingEntry(staged entry.Entry) (e entry.Entry, ok bool, err error) {
-	if e, ok, err = s.o.Index.Get(s.o.Partition, staged.Key); ok || err != nil {
+	if e, ok, err = s.index.Get(s.partition, staged.Key); ok || err != nil {
 		return e, ok, err
 	}
-	pl, ok, err := s.o.Index.Place(s.o.Partition, staged.Position)
+	pl, ok, err := s.index.Place(s.partition, staged.Position)
 	if err != nil || !ok {
 		return entry.Entry{}, false, err
 	}
-	return s.o.Index.Get(s.o.Partition, pl.Key)
+	return s.index.Get(s.partition, pl.Key)
 }
 
 // relocateInMemory corrects an entry of the index wherever a step may have it.
@@ -179,7 +179,7 @@ func (s *Schedule) resumeRelocation() error {
 func (s *Schedule) eachInRelocation(
 	moving index.Relocation, fn func(entries []entry.Entry) error,
 ) error {
-	if moving.From = max(moving.From, s.o.Staging.Start()); moving.IsNone() {
+	if moving.From = max(moving.From, s.stagingLog.Start()); moving.IsNone() {
 		return nil
 	}
 	everyBatch := func(Offset) bool { return true }

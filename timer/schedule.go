@@ -152,9 +152,17 @@ func (o *Options) Validate() error {
 	return nil
 }
 
+// storage is where a schedule keeps things, as its Options say.
+type storage struct {
+	stagingLog, partitionLog *log.Log
+	index                    index.Index
+	partition                index.PartitionNumber
+}
+
 // Schedule delivers the pending records of one partition. All work is done in steps (RunOnce), one
 // at a time; the methods that other goroutines call read atomics.
 type Schedule struct {
+	storage
 	o      Options
 	logger *zap.Logger
 
@@ -232,6 +240,9 @@ func Open(o Options) (*Schedule, error) {
 		return nil, err
 	}
 	s := &Schedule{
+		storage: storage{
+			stagingLog: o.Staging, partitionLog: o.Visible, index: o.Index, partition: o.Partition,
+		},
 		o:      o,
 		logger: o.Logger.With(zap.Uint64("partition_number", uint64(o.Partition))),
 		wake:   make(chan struct{}, 1),
@@ -249,16 +260,6 @@ func Open(o Options) (*Schedule, error) {
 	if err := s.recover(); err != nil {
 		return nil, fmt.Errorf("open the schedule of partition %d: %w", o.Partition, err)
 	}
-	var err error
-	if s.quotedIDs, err = s.findQuotedIDs(); err != nil {
-		return nil, fmt.Errorf("open the schedule of partition %d: %w", o.Partition, err)
-	}
-	s.step.applier = newApplier(o.Index, o.Partition)
-	s.step.applier.onDrop, s.step.applier.onForgone = s.forget, s.forgoDueNow
-	s.step.applier.onMove, s.step.applier.paused = s.rekey, s.step.applied.Paused
-	now := s.wall()
-	s.step.window.Reset(now, s.step.applied.Low)
-	s.publish(now, false)
 	return s, nil
 }
 
@@ -343,7 +344,7 @@ func (s *Schedule) Checkpoint(flush bool) error {
 	if !flush {
 		return nil
 	}
-	return s.o.Index.Flush()
+	return s.index.Flush()
 }
 
 func (s *Schedule) checkpointLocked() error {
@@ -357,7 +358,7 @@ func (s *Schedule) checkpointLocked() error {
 	t.applied.SettledTo = max(t.applied.SettledTo, s.SettledTo())
 	t.applied.DueNowFrom = t.dueNowUnlanded.Low(t.applied.Staging)
 	applied := t.awaiting.replayed(t.applied)
-	if err := s.o.Index.Apply(s.o.Partition, &index.Change{Applied: &applied}); err != nil {
+	if err := s.index.Apply(s.partition, &index.Change{Applied: &applied}); err != nil {
 		return s.failLocked(err)
 	}
 	return nil
@@ -366,7 +367,7 @@ func (s *Schedule) checkpointLocked() error {
 // failLocked records the first error: what a half-made step left in memory is not used again.
 func (s *Schedule) failLocked(err error) error {
 	if s.step.failed == nil {
-		s.step.failed = fmt.Errorf("schedule of partition %d: %w", s.o.Partition, err)
+		s.step.failed = fmt.Errorf("schedule of partition %d: %w", s.partition, err)
 		s.futures.close(s.step.failed)
 	}
 	return s.step.failed

@@ -40,7 +40,7 @@ func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, e
 	}
 	var delivered []entry.Key
 	settledTo = upTo
-	err = eachMarked(s.o.Visible, from, upTo, func(b batch.Batch) error {
+	err = eachMarked(s.partitionLog, from, upTo, func(b batch.Batch) error {
 		if len(delivered) > 0 && len(delivered)+b.Count() > settlePositionsMax {
 			settledTo = b.BaseOffset()
 			return errEnough

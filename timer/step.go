@@ -21,6 +21,7 @@ func (s *Schedule) RunOnce() (worked bool, err error) {
 	return worked, nil
 }
 
+// stepLocked is one step, as DESIGN.md numbers its parts.
 func (s *Schedule) stepLocked() (worked bool, err error) {
 	t := &s.step
 	now := s.wall()
@@ -90,7 +91,7 @@ func (s *Schedule) load(now UnixMs) (worked bool, err error) {
 		return false, nil
 	}
 	last, next, taken := entry.Key{}, entry.MaxKey, 0
-	err = s.o.Index.Scan(s.o.Partition, want.From, want.Limit, func(e entry.Entry) bool {
+	err = s.index.Scan(s.partition, want.From, want.Limit, func(e entry.Entry) bool {
 		if e.Due > want.Horizon {
 			next = e.Key
 			return false

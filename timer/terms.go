@@ -69,7 +69,7 @@ func (s *Schedule) scheduledFor(e entry.Entry, d *staging.Decision) (UnixMs, err
 	case !e.Flags.Has(entry.Moved):
 		return e.Due, nil
 	}
-	pl, ok, err := s.o.Index.Place(s.o.Partition, e.First())
+	pl, ok, err := s.index.Place(s.partition, e.First())
 	if err == nil && !ok {
 		err = fmt.Errorf("%w: %s was moved and has no place", index.ErrFailed, e.Position)
 	}
