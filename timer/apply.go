@@ -73,39 +73,39 @@ type settledCount struct {
 }
 
 func newApplier(ix index.Index, p index.PartitionNumber) *applier {
-	l := &applier{index: ix, p: p, base: noBase}
-	l.update, l.removed = map[entry.Position]entry.Entry{}, map[entry.Position]bool{}
-	l.names, l.added = map[string]nameChange{}, map[entry.Position]int{}
-	l.places = map[entry.Position]index.Place{}
-	return l
+	ap := &applier{index: ix, p: p, base: noBase}
+	ap.update, ap.removed = map[entry.Position]entry.Entry{}, map[entry.Position]bool{}
+	ap.names, ap.added = map[string]nameChange{}, map[entry.Position]int{}
+	ap.places = map[entry.Position]index.Place{}
+	return ap
 }
 
 // staged takes a staged batch and returns how many of its records a producer waits for.
-func (l *applier) staged(b batch.Batch) (dueNow int, err error) {
-	l.base, l.dueNow, l.dueNowAt = b.BaseOffset(), 0, 0
-	defer func() { l.base = noBase }()
+func (ap *applier) staged(b batch.Batch) (dueNow int, err error) {
+	ap.base, ap.dueNow, ap.dueNowAt = b.BaseOffset(), 0, 0
+	defer func() { ap.base = noBase }()
 	w := staging.Walk(b)
 	for {
 		e, d, ok, err := w.Next()
 		if err != nil || !ok {
-			return l.dueNow, err
+			return ap.dueNow, err
 		}
-		stated, known := l.states.Of(e.Position)
+		stated, known := ap.states.Of(e.Position)
 		switch {
 		case d.Action == staging.ActionDrop:
 		case d.Action == staging.ActionCancel:
-			err = l.cancel(&d)
+			err = ap.cancel(&d)
 		case known:
-			err = l.withTerms(stated.ApplyTo(e), &d)
-			l.reschedule(e.Position, stated.Scheduled)
+			err = ap.withTerms(stated.ApplyTo(e), &d)
+			ap.reschedule(e.Position, stated.Scheduled)
 		case e.Flags.Has(entry.HasTerms):
-			err = l.withTerms(e, &d)
-		case l.isDelivered == nil || !l.isDelivered(e.Position):
-			l.append(e)
-			l.unseen = true
+			err = ap.withTerms(e, &d)
+		case ap.isDelivered == nil || !ap.isDelivered(e.Position):
+			ap.append(e)
+			ap.unseen = true
 		}
 		if err != nil {
-			return l.dueNow, fmt.Errorf("staging offset %d: %w", e.Offset, err)
+			return ap.dueNow, fmt.Errorf("staging offset %d: %w", e.Offset, err)
 		}
 	}
 }
@@ -114,249 +114,249 @@ func (l *applier) staged(b batch.Batch) (dueNow int, err error) {
 const noBase Offset = -1
 
 // append adds an entry.
-func (l *applier) append(e entry.Entry) {
-	l.add = append(l.add, e)
+func (ap *applier) append(e entry.Entry) {
+	ap.add = append(ap.add, e)
 	if e.Flags.Has(entry.DueNow) {
-		l.dueNow++
-		l.dueNowAt = max(l.dueNowAt, e.Due)
+		ap.dueNow++
+		ap.dueNowAt = max(ap.dueNowAt, e.Due)
 	}
 }
 
 // cancel takes a record that cancels another.
-func (l *applier) cancel(d *staging.Decision) error {
+func (ap *applier) cancel(d *staging.Decision) error {
 	terms, err := d.Terms()
 	if err != nil {
 		return err
 	}
-	killed, err := l.end(d, terms.Cancel)
-	l.count.cancelled += killed
+	killed, err := ap.end(d, terms.Cancel)
+	ap.count.cancelled += killed
 	if killed == 0 && len(terms.Elsewhere) == 0 { // else another partition counts it
-		l.count.idle++
+		ap.count.idle++
 	}
 	return err
 }
 
 // reschedule corrects the scheduled time of a record, if it has a place.
-func (l *applier) reschedule(first entry.Position, scheduled UnixMs) {
-	if pl, ok := l.places[first]; ok && !pl.Gone {
+func (ap *applier) reschedule(first entry.Position, scheduled UnixMs) {
+	if pl, ok := ap.places[first]; ok && !pl.Gone {
 		pl.Scheduled = scheduled
-		l.places[first] = pl
+		ap.places[first] = pl
 	}
 }
 
 // withTerms takes a record whose decision has terms, or that has a record state.
-func (l *applier) withTerms(e entry.Entry, d *staging.Decision) error {
+func (ap *applier) withTerms(e entry.Entry, d *staging.Decision) error {
 	terms, err := d.Terms()
 	if err != nil {
 		return err
 	}
 	if e.Flags.Has(entry.Named) {
-		killed, err := l.end(d, terms.ID)
+		killed, err := ap.end(d, terms.ID)
 		if err != nil {
 			return err
 		}
-		l.count.replaced += killed
+		ap.count.replaced += killed
 	}
-	if l.isDelivered != nil && l.isDelivered(e.Position) {
+	if ap.isDelivered != nil && ap.isDelivered(e.Position) {
 		if !e.Flags.Has(entry.Recurs) {
 			return nil // a name that it took is gone
 		}
 		e.Flags |= entry.Landed
 		e.Flags &^= entry.DueNow
 	}
-	l.track(e, string(terms.ID))
+	ap.track(e, string(terms.ID))
 	return nil
 }
 
 // track adds an entry with terms, or one that was moved.
-func (l *applier) track(e entry.Entry, id string) {
+func (ap *applier) track(e entry.Entry, id string) {
 	if e.IsPlaced() {
-		l.places[e.First()] = index.Place{Key: e.Key, Scheduled: e.Due}
+		ap.places[e.First()] = index.Place{Key: e.Key, Scheduled: e.Due}
 	}
 	if e.Flags.Has(entry.Landed) {
-		l.landings++
+		ap.landings++
 	}
-	l.added[e.Position] = len(l.add)
-	l.append(e)
+	ap.added[e.Position] = len(ap.add)
+	ap.append(e)
 	if id != "" {
-		l.names[id] = nameChange{key: e.Key}
+		ap.names[id] = nameChange{key: e.Key}
 	}
 }
 
 // named returns the entry that has an id.
-func (l *applier) named(id string) (e entry.Entry, ok bool, err error) {
-	name, known := l.names[id]
+func (ap *applier) named(id string) (e entry.Entry, ok bool, err error) {
+	name, known := ap.names[id]
 	if !known {
-		l.lookUps++
-		if name.key, ok, err = l.index.Named(l.p, id); err != nil || !ok {
+		ap.lookUps++
+		if name.key, ok, err = ap.index.Named(ap.p, id); err != nil || !ok {
 			return entry.Entry{}, false, err
 		}
 	}
 	if name.gone {
 		return entry.Entry{}, false, nil
 	}
-	return l.get(name.key)
+	return ap.get(name.key)
 }
 
 // get returns an entry as the change leaves it.
-func (l *applier) get(k entry.Key) (e entry.Entry, ok bool, err error) {
-	if i, ok := l.added[k.Position]; ok {
-		return l.add[i], l.add[i].Key == k, nil
+func (ap *applier) get(k entry.Key) (e entry.Entry, ok bool, err error) {
+	if i, ok := ap.added[k.Position]; ok {
+		return ap.add[i], ap.add[i].Key == k, nil
 	}
-	if l.removed[k.Position] {
+	if ap.removed[k.Position] {
 		return entry.Entry{}, false, nil
 	}
-	if e, ok := l.update[k.Position]; ok {
+	if e, ok := ap.update[k.Position]; ok {
 		return e, e.Key == k, nil
 	}
-	return l.index.Get(l.p, k)
+	return ap.index.Get(ap.p, k)
 }
 
 // place returns the place of a record as the change leaves it.
-func (l *applier) place(p entry.Position) (pl index.Place, ok bool, err error) {
-	if pl, ok := l.places[p.First()]; ok {
+func (ap *applier) place(p entry.Position) (pl index.Place, ok bool, err error) {
+	if pl, ok := ap.places[p.First()]; ok {
 		return pl, !pl.Gone, nil
 	}
-	return l.index.Place(l.p, p.First())
+	return ap.index.Place(ap.p, p.First())
 }
 
 // find is get for a key whose due time may be one that the record had before it was moved.
-func (l *applier) find(k entry.Key) (e entry.Entry, ok bool, err error) {
-	if e, ok, err = l.get(k); err != nil || ok {
+func (ap *applier) find(k entry.Key) (e entry.Entry, ok bool, err error) {
+	if e, ok, err = ap.get(k); err != nil || ok {
 		return e, ok, err
 	}
-	pl, ok, err := l.place(k.Position)
+	pl, ok, err := ap.place(k.Position)
 	if err != nil || !ok || pl.Key.Position != k.Position {
 		return entry.Entry{}, false, err
 	}
-	return l.get(pl.Key)
+	return ap.get(pl.Key)
 }
 
 // kill takes the pending record of an id away, if there is one.
-func (l *applier) kill(id string) (killed bool, err error) {
-	e, ok, err := l.named(id)
+func (ap *applier) kill(id string) (killed bool, err error) {
+	e, ok, err := ap.named(id)
 	if err != nil || !ok {
 		return false, err
 	}
-	l.names[id] = nameChange{gone: true}
-	if !l.mayDrop(e) {
+	ap.names[id] = nameChange{gone: true}
+	if !ap.mayDrop(e) {
 		e.Flags |= entry.Doomed
-		l.reflag(e)
+		ap.reflag(e)
 		return e.Flags.Has(entry.Recurs), nil // this time it is delivered
 	}
-	l.forgo(e)
-	l.drop(e)
+	ap.forgo(e)
+	ap.drop(e)
 	return true, nil
 }
 
 // isInMemory says whether an entry may be in the schedule's memory: it is in the index, or was and
 // has another key now.
-func (l *applier) isInMemory(e entry.Entry) bool {
-	_, fresh := l.added[e.Position]
+func (ap *applier) isInMemory(e entry.Entry) bool {
+	_, fresh := ap.added[e.Position]
 	return !fresh || e.Flags.Has(entryStays)
 }
 
 // mayDrop says whether an entry may go: one that is on its way to the partition log may not.
-func (l *applier) mayDrop(e entry.Entry) bool {
-	return l.onDrop == nil || !l.isInMemory(e) || l.onDrop(e)
+func (ap *applier) mayDrop(e entry.Entry) bool {
+	return ap.onDrop == nil || !ap.isInMemory(e) || ap.onDrop(e)
 }
 
 // reflag gives an entry other flags.
-func (l *applier) reflag(e entry.Entry) {
-	if i, ok := l.added[e.Position]; ok {
-		l.add[i].Flags = e.Flags
+func (ap *applier) reflag(e entry.Entry) {
+	if i, ok := ap.added[e.Position]; ok {
+		ap.add[i].Flags = e.Flags
 		return
 	}
-	l.update[e.Position] = e
+	ap.update[e.Position] = e
 }
 
 // forgo takes note that an entry will not be delivered.
-func (l *applier) forgo(e entry.Entry) {
+func (ap *applier) forgo(e entry.Entry) {
 	switch {
 	case !e.Flags.Has(entry.DueNow):
-	case e.Base() == l.base:
-		l.dueNow--
-	case l.onForgone != nil:
-		l.onForgone(e.Offset)
+	case e.Base() == ap.base:
+		ap.dueNow--
+	case ap.onForgone != nil:
+		ap.onForgone(e.Offset)
 	}
 }
 
 // drop takes an entry out.
-func (l *applier) drop(e entry.Entry) {
+func (ap *applier) drop(e entry.Entry) {
 	if e.Flags.Has(entry.Landed) {
-		l.landings--
+		ap.landings--
 	}
 	if e.IsPlaced() {
-		l.places[e.First()] = index.Place{Key: entry.Key{Position: e.First()}, Gone: true}
+		ap.places[e.First()] = index.Place{Key: entry.Key{Position: e.First()}, Gone: true}
 	}
-	if i, ok := l.added[e.Position]; ok {
-		l.add[i].Flags |= entryGone
-		l.odd++
-		delete(l.added, e.Position)
+	if i, ok := ap.added[e.Position]; ok {
+		ap.add[i].Flags |= entryGone
+		ap.odd++
+		delete(ap.added, e.Position)
 		return
 	}
-	delete(l.update, e.Position)
-	l.freed += int64(e.Length)
-	l.remove = append(l.remove, e.Key)
-	l.removed[e.Position] = true
+	delete(ap.update, e.Position)
+	ap.freed += int64(e.Length)
+	ap.remove = append(ap.remove, e.Key)
+	ap.removed[e.Position] = true
 }
 
 // land takes out an entry without terms that was delivered.
-func (l *applier) land(e entry.Entry) {
+func (ap *applier) land(e entry.Entry) {
 	if e.Flags.Has(entry.Moved) {
-		l.drop(e)
+		ap.drop(e)
 		return
 	}
-	l.freed += int64(e.Length)
-	l.remove = append(l.remove, e.Key)
-	l.unseen = true
+	ap.freed += int64(e.Length)
+	ap.remove = append(ap.remove, e.Key)
+	ap.unseen = true
 }
 
 // unname forgets an id, if it is that of the entry with the given position.
-func (l *applier) unname(id string, p entry.Position) error {
-	name, known := l.names[id]
+func (ap *applier) unname(id string, p entry.Position) error {
+	name, known := ap.names[id]
 	if !known {
 		var ok bool
 		var err error
-		l.lookUps++
-		if name.key, ok, err = l.index.Named(l.p, id); err != nil || !ok {
+		ap.lookUps++
+		if name.key, ok, err = ap.index.Named(ap.p, id); err != nil || !ok {
 			return err
 		}
 	}
 	if !name.gone && name.key.Position == p {
-		l.names[id] = nameChange{gone: true}
+		ap.names[id] = nameChange{gone: true}
 	}
 	return nil
 }
 
 // landed takes a delivery that the partition log's high watermark has passed: an entry of the index
 // that has an id or recurs. doomed says that it was cancelled or replaced on its way.
-func (l *applier) landed(e entry.Entry, id string, doomed bool) error {
+func (ap *applier) landed(e entry.Entry, id string, doomed bool) error {
 	if e.Flags.Has(entry.Recurs) && !doomed {
 		e.Flags |= entry.Landed
 		e.Flags &^= entry.DueNow
-		l.reflag(e)
+		ap.reflag(e)
 		return nil
 	}
-	l.drop(e)
+	ap.drop(e)
 	if id == "" {
 		return nil
 	}
-	return l.unname(id, e.Position)
+	return ap.unname(id, e.Position)
 }
 
 // length is how much has been collected.
-func (l *applier) length() int {
-	return len(l.add) + len(l.remove) + len(l.update) + len(l.names) + len(l.places)
+func (ap *applier) length() int {
+	return len(ap.add) + len(ap.remove) + len(ap.update) + len(ap.names) + len(ap.places)
 }
 
 // take moves what was collected into a change, and counts in a what is pending after it. The
 // applier is then empty.
-func (l *applier) take(c *index.Change, a *index.Applied) {
+func (ap *applier) take(c *index.Change, a *index.Applied) {
 	stays := 0
-	if l.odd > 0 {
-		kept := l.add[:0]
-		for _, e := range l.add {
+	if ap.odd > 0 {
+		kept := ap.add[:0]
+		for _, e := range ap.add {
 			switch {
 			case e.Flags.Has(entryGone):
 			case e.Flags.Has(entryStays):
@@ -368,30 +368,30 @@ func (l *applier) take(c *index.Change, a *index.Applied) {
 				kept = append(kept, e)
 			}
 		}
-		l.add, l.odd = kept, 0
+		ap.add, ap.odd = kept, 0
 	}
-	a.Pending += int64(len(l.add)+stays) - int64(len(l.remove))
-	for i := range l.add {
-		a.PendingBytes += int64(l.add[i].Length)
+	a.Pending += int64(len(ap.add)+stays) - int64(len(ap.remove))
+	for i := range ap.add {
+		a.PendingBytes += int64(ap.add[i].Length)
 	}
-	a.PendingBytes -= l.freed
-	c.Add = append(c.Add, l.add...)
-	c.Remove = append(c.Remove, l.remove...)
-	for _, e := range l.update {
+	a.PendingBytes -= ap.freed
+	c.Add = append(c.Add, ap.add...)
+	c.Remove = append(c.Remove, ap.remove...)
+	for _, e := range ap.update {
 		c.Update = append(c.Update, e)
 	}
-	for id, name := range l.names {
+	for id, name := range ap.names {
 		c.Names = append(c.Names, index.Name{ID: id, Key: name.key, Gone: name.gone})
 	}
-	for _, pl := range l.places {
+	for _, pl := range ap.places {
 		c.Places = append(c.Places, pl)
 	}
-	l.add, l.remove, l.freed, l.unseen = l.add[:0], l.remove[:0], 0, false
-	clear(l.places)
-	clear(l.update)
-	clear(l.removed)
-	clear(l.names)
-	clear(l.added)
+	ap.add, ap.remove, ap.freed, ap.unseen = ap.add[:0], ap.remove[:0], 0, false
+	clear(ap.places)
+	clear(ap.update)
+	clear(ap.removed)
+	clear(ap.names)
+	clear(ap.added)
 }
 
 // The flags of an entry of applier.add. They are never stored.

@@ -110,15 +110,15 @@ const commandsMax = 16_384
 
 // sendCommands appends the commands that records are awaiting.
 func (s *Schedule) sendCommands() (worked bool, err error) {
-	t := &s.step
+	st := &s.step
 	now := s.wall()
-	if len(t.awaiting.due) == 0 || s.mustWait(now) {
+	if len(st.awaiting.due) == 0 || s.mustWait(now) {
 		return false, nil
 	}
-	t.command = t.command[:0]
-	n := min(len(t.awaiting.due), commandsMax)
-	for _, p := range t.awaiting.due[:n] {
-		e, ok := t.awaiting.entries[p]
+	st.command = st.command[:0]
+	n := min(len(st.awaiting.due), commandsMax)
+	for _, p := range st.awaiting.due[:n] {
+		e, ok := st.awaiting.entries[p]
 		if !ok || e.sent {
 			continue // cancelled or replaced meanwhile
 		}
@@ -130,25 +130,25 @@ func (s *Schedule) sendCommands() (worked bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		t.command = append(t.command, c)
+		st.command = append(st.command, c)
 	}
-	if len(t.command) > 0 {
-		_, err := s.o.Sink.Command(staging.BuildCommands(now, t.command))
+	if len(st.command) > 0 {
+		_, err := s.o.Sink.Command(staging.BuildCommands(now, st.command))
 		if errors.Is(err, log.ErrNoSpace) {
 			s.retryLater(now, err)
 			return false, nil
 		}
 		if err != nil {
-			return false, fmt.Errorf("append %d commands: %w", len(t.command), err)
+			return false, fmt.Errorf("append %d commands: %w", len(st.command), err)
 		}
-		for i := range t.command {
-			p := t.command[i].Key.Position
-			e := t.awaiting.entries[p]
+		for i := range st.command {
+			p := st.command[i].Key.Position
+			e := st.awaiting.entries[p]
 			e.sent = true
-			t.awaiting.entries[p] = e
+			st.awaiting.entries[p] = e
 		}
 	}
-	t.awaiting.due = t.awaiting.due[:copy(t.awaiting.due, t.awaiting.due[n:])]
+	st.awaiting.due = st.awaiting.due[:copy(st.awaiting.due, st.awaiting.due[n:])]
 	return true, nil
 }
 

@@ -28,14 +28,14 @@ type delivery struct {
 // deliver appends one batch of what is due to the partition log. worked is false when nothing is
 // due, or may not be delivered now.
 func (s *Schedule) deliver() (worked bool, err error) {
-	t := &s.step
+	st := &s.step
 	now := s.wall()
 	if !s.maySend() || s.mustWait(now) {
 		return false, nil
 	}
 
 	// Pick what is due, and build a batch of as much of it as may go and fits.
-	due := t.window.Due(now, deliveryRecordsMax)
+	due := st.window.Due(now, deliveryRecordsMax)
 	if len(due) == 0 {
 		return false, nil
 	}
@@ -45,7 +45,7 @@ func (s *Schedule) deliver() (worked bool, err error) {
 	}
 	err = s.buildDelivery(&d, due)
 	if log.IsTransient(err) {
-		t.readAhead.drop()
+		st.readAhead.drop()
 		s.retryLater(now, err)
 		return false, nil
 	}
@@ -64,15 +64,15 @@ func (s *Schedule) deliver() (worked bool, err error) {
 	}
 
 	// Append it. Until that has succeeded its records are still due in the window.
-	t.sending = d.entries
+	st.sending = d.entries
 	end, err := s.o.Sink.Deliver(b, s.allowed)
-	t.sending = nil
+	st.sending = nil
 	switch {
 	case errors.Is(err, log.ErrNoSpace):
 		s.retryLater(now, err)
 		return false, nil
 	case errors.Is(err, ErrFenced):
-		t.readAhead.drop()
+		st.readAhead.drop()
 		return true, nil // the next one is built without what was cancelled
 	case err != nil:
 		return false, fmt.Errorf("append a delivery of %d records: %w", len(d.entries), err)
@@ -85,9 +85,9 @@ func (s *Schedule) deliver() (worked bool, err error) {
 // delivered ends the batch, for the window gives its entries out from the front only; at the front
 // it is set aside.
 func (s *Schedule) buildDelivery(d *delivery, due []entry.Entry) error {
-	t := &s.step
-	t.builder.Reset(d.now)
-	t.late, t.withTerms = t.late[:0], t.withTerms[:0]
+	st := &s.step
+	st.builder.Reset(d.now)
+	st.late, st.withTerms = st.late[:0], st.withTerms[:0]
 	hasPositions := s.fence.hasPositions()
 	var c candidate
 	for i := range due {
@@ -102,7 +102,7 @@ func (s *Schedule) buildDelivery(d *delivery, due []entry.Entry) error {
 			d.setAside++
 			continue
 		}
-		fits, err := t.builder.Add(c.record, c.decision, due[i], d.stamp, d.limit)
+		fits, err := st.builder.Add(c.record, c.decision, due[i], d.stamp, d.limit)
 		if err != nil {
 			return s.blame(due[i], err)
 		}
@@ -128,14 +128,14 @@ type candidate struct {
 func (s *Schedule) examine(
 	c *candidate, due []entry.Entry, now UnixMs, hasPositions bool,
 ) (err error) {
-	t, e := &s.step, &due[0]
+	st, e := &s.step, &due[0]
 	if hasPositions {
 		if until, ok := s.fence.blocked(hashPosition(e.Position)); ok {
 			c.verdict, c.terms = fenceIt, termsRecord{until: until}
 			return nil
 		}
 	}
-	if c.record, err = t.readAhead.peek(s.stagingLog, due, t.applied.Staging); err != nil {
+	if c.record, err = st.readAhead.peek(s.stagingLog, due, st.applied.Staging); err != nil {
 		return err
 	}
 	if c.decision, err = checkEntry(c.record, e); err != nil {
@@ -153,17 +153,17 @@ func (s *Schedule) examine(
 
 // noteAdded keeps what is needed later of a record that has got the place at in the delivery.
 func (s *Schedule) noteAdded(c *candidate, e *entry.Entry, at int) {
-	t := &s.step
-	t.readAhead.pop()
+	st := &s.step
+	st.readAhead.pop()
 	if e.Flags.Has(entry.HasTerms) {
 		c.terms.at = at
-		t.withTerms = append(t.withTerms, c.terms)
+		st.withTerms = append(st.withTerms, c.terms)
 	}
 	from := window.NoLateness
 	if c.decision.Flags&staging.FlagControl != 0 {
 		from = e.Due
 	}
-	t.late = append(t.late, from)
+	st.late = append(st.late, from)
 }
 
 // sealDelivery returns the batch that was built, compressed as the topic says, or else as its first
@@ -179,22 +179,22 @@ func (s *Schedule) sealDelivery() (batch.Batch, error) {
 // noteSent takes note of a delivery that was appended, and ends at end in the partition log: it is
 // in flight until the high watermark has passed that.
 func (s *Schedule) noteSent(d *delivery, end Offset) {
-	t := &s.step
-	t.retryAt, t.backoff = 0, 0
+	st := &s.step
+	st.retryAt, st.backoff = 0, 0
 	s.lastMs.Store(int64(d.stamp))
 	s.stats.delivered.Add(int64(len(d.entries)))
 	for i := range d.entries {
 		if d.entries[i].Flags.Has(entry.DueNow) {
-			t.dueNow.Done(d.entries[i].Offset)
+			st.dueNow.Done(d.entries[i].Offset)
 		}
 	}
 	s.noteInFlight(d.entries, landing{
 		known: true, at: d.now, base: end - Offset(len(d.entries)), epoch: thisLeader,
 	})
-	t.window.Send(end, t.late)
-	t.builder.Shrink(2 * MaxBatchBytesDefault)
-	if !t.window.HasReady() {
-		t.readAhead.drop()
+	st.window.Send(end, st.late)
+	st.builder.Shrink(2 * MaxBatchBytesDefault)
+	if !st.window.HasReady() {
+		st.readAhead.drop()
 	}
 }
 
@@ -218,12 +218,12 @@ func (s *Schedule) mustWait(now UnixMs) bool {
 
 // retryLater waits for space or file handles: the records stay ready, or in the staging log.
 func (s *Schedule) retryLater(now UnixMs, err error) {
-	t := &s.step
-	t.backoff = min(max(2*t.backoff, retryFirstMs), retryMaxMs)
-	t.retryAt = now + t.backoff
+	st := &s.step
+	st.backoff = min(max(2*st.backoff, retryFirstMs), retryMaxMs)
+	st.retryAt = now + st.backoff
 	s.stats.retries.Add(1)
 	s.logger.Warn("no space or no file handle for a delivery; it stays armed",
-		zap.Int64("retryInMs", int64(t.backoff)), zap.Error(err))
+		zap.Int64("retryInMs", int64(st.backoff)), zap.Error(err))
 }
 
 // blame finds out whose fault it is that an entry's record cannot be read. A damaged staging log

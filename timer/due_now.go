@@ -23,13 +23,13 @@ const setBackMax UnixMs = 60_000
 
 // publishNowDone moves NowDone, and calls OnNowDone if it moved.
 func (s *Schedule) publishNowDone(now UnixMs) {
-	t := &s.step
-	t.dueNow.Waive(now + setBackMax)
-	done := t.dueNow.Low(t.applied.Staging)
-	if t.suspended {
+	st := &s.step
+	st.dueNow.Waive(now + setBackMax)
+	done := st.dueNow.Low(st.applied.Staging)
+	if st.suspended {
 		// Nobody knows when deliveries go on: that they are sure to come is all there is to wait
 		// for.
-		done = t.applied.Staging
+		done = st.applied.Staging
 	}
 	if raise(&s.nowDone, done) {
 		s.o.OnNowDone(done, s.partitionLog.End())

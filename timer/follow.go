@@ -20,16 +20,16 @@ var errEnough = errors.New("enough for one step")
 // follow takes staged batches below the staging log's high watermark into the index, and deliveries
 // below the partition log's out of it, in one change; an operator's commands begin another.
 func (s *Schedule) follow() (worked bool, err error) {
-	t := &s.step
-	before := t.applied
+	st := &s.step
+	before := st.applied
 	if err := s.takeLanded(); err != nil {
 		return false, err
 	}
-	for _, e := range t.drops {
-		t.applier.drop(e)
+	for _, e := range st.drops {
+		st.applier.drop(e)
 	}
-	t.drops = t.drops[:0]
-	for more := true; more; before = t.applied {
+	st.drops = st.drops[:0]
+	for more := true; more; before = st.applied {
 		if more, err = s.takeStaged(); err != nil {
 			return worked, err
 		}
@@ -44,40 +44,40 @@ func (s *Schedule) follow() (worked bool, err error) {
 
 // applyTaken makes a change of what was taken since before.
 func (s *Schedule) applyTaken(before index.Applied) (worked bool, err error) {
-	t := &s.step
-	c := &t.change
+	st := &s.step
+	c := &st.change
 	c.Reset()
-	if t.applied.Staging == before.Staging && t.applier.length() == 0 {
-		s.landedTo.Store(int64(t.applied.Visible))
+	if st.applied.Staging == before.Staging && st.applier.length() == 0 {
+		s.landedTo.Store(int64(st.applied.Visible))
 		return false, nil
 	}
-	t.applier.take(c, &t.applied)
-	t.touched.note(c)
-	s.stats.count(&t.applier.count)
+	st.applier.take(c, &st.applied)
+	st.touched.note(c)
+	s.stats.count(&st.applier.count)
 	// In order, the index takes them with far fewer comparisons.
 	entry.Sort(c.Add)
 	for i := range c.Add {
 		s.arrive(c.Add[i])
 	}
-	t.awaiting.release(t.applied.Staging, t.window.Arrive)
-	t.window.Sweep()
-	t.window.Evict()
-	t.applied.Low = entry.Min(t.window.Low(), t.awaiting.low)
-	c.MergeRemovals(before.Low, t.applied.Low)
-	t.applied.SettledTo = max(t.applied.SettledTo, s.SettledTo())
-	t.applied.DueNowFrom = t.dueNowUnlanded.Low(t.applied.Staging)
-	t.applied.Paused = t.applier.paused
-	applied := t.awaiting.replayed(t.applied)
+	st.awaiting.release(st.applied.Staging, st.window.Arrive)
+	st.window.Sweep()
+	st.window.Evict()
+	st.applied.Low = entry.Min(st.window.Low(), st.awaiting.low)
+	c.MergeRemovals(before.Low, st.applied.Low)
+	st.applied.SettledTo = max(st.applied.SettledTo, s.SettledTo())
+	st.applied.DueNowFrom = st.dueNowUnlanded.Low(st.applied.Staging)
+	st.applied.Paused = st.applier.paused
+	applied := st.awaiting.replayed(st.applied)
 	c.Applied = &applied
 	if err := s.index.Apply(s.partition, c); err != nil {
 		return false, err
 	}
 	// Behind the index: who looks for an id sees it in the one or in the other.
 	s.fence.follow(applied.Staging)
-	s.landedTo.Store(int64(t.applied.Visible))
+	s.landedTo.Store(int64(st.applied.Visible))
 	s.futures.answer()
 	if applied.Staging > before.Staging && s.index.IsBehind() {
-		t.followAt = max(t.followAt, s.o.Clock.Elapsed()) + time.Duration(c.Len())*followPace
+		st.followAt = max(st.followAt, s.o.Clock.Elapsed()) + time.Duration(c.Len())*followPace
 	}
 	return true, nil
 }
@@ -99,24 +99,24 @@ func (s *Schedule) followPause() time.Duration {
 // takeStaged takes the staging log's batches below the high watermark. more says that it has
 // stopped before a batch that can only be taken when the index has what is before it.
 func (s *Schedule) takeStaged() (more bool, err error) {
-	t := &s.step
+	st := &s.step
 	bound := Offset(s.stagingHW.Load())
 	if mutant.On(mutant.DueNowBeforeStagingHW) || mutant.On(mutant.IndexAboveHW) {
 		bound = s.stagingLog.End()
 	}
 	// What is due or in flight cannot leave memory: when it fills it, as it may while the disk is
 	// full, the rest waits in the staging log.
-	if t.applied.Staging >= bound || t.window.IsFull() || s.followPause() > 0 {
-		t.stalled = false
+	if st.applied.Staging >= bound || st.window.IsFull() || s.followPause() > 0 {
+		st.stalled = false
 		return false, nil
 	}
 	taken := 0
-	err = s.stagingLog.Batches(t.applied.Staging, bound, func(b batch.Batch) error {
-		if taken >= followBytesMax || t.applier.length() >= index.ChangeOperationsMax ||
+	err = s.stagingLog.Batches(st.applied.Staging, bound, func(b batch.Batch) error {
+		if taken >= followBytesMax || st.applier.length() >= index.ChangeOperationsMax ||
 			b.LastOffset() >= bound {
 			return errEnough
 		}
-		if more, err = t.applier.mustApply(b); err != nil {
+		if more, err = st.applier.mustApply(b); err != nil {
 			return err
 		}
 		if more {
@@ -126,11 +126,11 @@ func (s *Schedule) takeStaged() (more bool, err error) {
 		if err := s.takeBatch(b); err != nil {
 			return err
 		}
-		t.applied.Staging = b.LastOffset() + 1
+		st.applied.Staging = b.LastOffset() + 1
 		return nil
 	})
-	if t.stalled = log.IsTransient(err); t.stalled {
-		s.retryLater(t.window.Now(), err) // with the batches before it, all is whole
+	if st.stalled = log.IsTransient(err); st.stalled {
+		s.retryLater(st.window.Now(), err) // with the batches before it, all is whole
 		return false, nil
 	}
 	if err != nil && !errors.Is(err, errEnough) {
@@ -170,47 +170,47 @@ func (s *Schedule) takeBatch(b batch.Batch) error {
 
 // takeLanded takes the deliveries that the partition log's high watermark has passed.
 func (s *Schedule) takeLanded() error {
-	t := &s.step
+	st := &s.step
 	visible := Offset(s.visibleHW.Load())
 	if mutant.On(mutant.IndexAboveHW) {
 		visible = s.partitionLog.End()
 	}
-	if visible < t.window.NextLanding() {
+	if visible < st.window.NextLanding() {
 		// Nothing of ours lies between: the index need not be told before it changes anyway.
-		t.applied.Visible = max(t.applied.Visible, visible)
+		st.applied.Visible = max(st.applied.Visible, visible)
 		return nil
 	}
 	now := s.o.Clock.Now()
 	var failed error
-	t.window.Land(visible, func(f window.Sent) {
-		if f.Flags.Has(entry.HasTerms) || len(t.inFlight) > 0 && t.inFlight[f.Position] != nil {
+	st.window.Land(visible, func(f window.Sent) {
+		if f.Flags.Has(entry.HasTerms) || len(st.inFlight) > 0 && st.inFlight[f.Position] != nil {
 			failed = errors.Join(failed, s.landWithTerms(f.Key))
 		} else {
-			t.applier.land(entry.Entry{Key: f.Key, Length: f.Length, Flags: f.Flags})
+			st.applier.land(entry.Entry{Key: f.Key, Length: f.Length, Flags: f.Flags})
 		}
 		if f.Flags.Has(entry.DueNow) {
-			t.dueNowUnlanded.Done(f.Offset)
+			st.dueNowUnlanded.Done(f.Offset)
 		}
 		if f.LateFrom != window.NoLateness {
 			s.stats.observe(now.Sub(f.LateFrom.Time()))
 		}
 	})
-	t.applied.Visible = max(t.applied.Visible, visible)
+	st.applied.Visible = max(st.applied.Visible, visible)
 	return failed
 }
 
 // landWithTerms takes the landing of a record that is in inFlight.
 func (s *Schedule) landWithTerms(k entry.Key) error {
-	t := &s.step
-	f := t.inFlight[k.Position]
+	st := &s.step
+	f := st.inFlight[k.Position]
 	if f == nil {
 		return fmt.Errorf("%w: %s has landed and was not in flight", index.ErrFailed, k.Position)
 	}
-	delete(t.inFlight, k.Position)
+	delete(st.inFlight, k.Position)
 	if f.Flags.Has(entry.Recurs) && !f.doomed {
-		t.awaiting.put(awaitingEntry{Entry: f.Entry, keptTerms: f.keptTerms, verb: staging.VerbNext})
+		st.awaiting.put(awaitingEntry{Entry: f.Entry, keptTerms: f.keptTerms, verb: staging.VerbNext})
 	}
-	return t.applier.landed(f.Entry, f.id, f.doomed)
+	return st.applier.landed(f.Entry, f.id, f.doomed)
 }
 
 // arrive takes an entry that has just come into the index.
@@ -226,41 +226,41 @@ func (s *Schedule) arrive(e entry.Entry) {
 // returns false for one that is on its way to the partition log: it stays in the index until it
 // lands.
 func (s *Schedule) forget(e entry.Entry) bool {
-	t := &s.step
-	if t.awaiting.remove(e.Position) {
+	st := &s.step
+	if st.awaiting.remove(e.Position) {
 		return true
 	}
-	if f := t.inFlight[e.Position]; f != nil {
+	if f := st.inFlight[e.Position]; f != nil {
 		f.doomed = true
 		return false
 	}
-	if !e.Flags.Has(entry.HasTerms) && t.window.IsInFlight(e.Key) {
+	if !e.Flags.Has(entry.HasTerms) && st.window.IsInFlight(e.Key) {
 		return false
 	}
-	t.window.Remove(e.Key)
+	st.window.Remove(e.Key)
 	return true
 }
 
 // rekey takes note that an operator has moved a record, and returns whether it stays where it is in
 // memory: on its way, or awaiting its next time.
 func (s *Schedule) rekey(e, moved entry.Entry) bool {
-	t := &s.step
-	if t.awaiting.rekey(moved) {
+	st := &s.step
+	if st.awaiting.rekey(moved) {
 		return true
 	}
-	if t.awaiting.remove(e.Position) {
+	if st.awaiting.remove(e.Position) {
 		return false
 	}
-	if f := t.inFlight[e.Position]; f != nil {
+	if f := st.inFlight[e.Position]; f != nil {
 		f.Entry = moved
-		t.window.Rekey(f.sentAs, moved.Key)
+		st.window.Rekey(f.sentAs, moved.Key)
 		return true
 	}
-	if !e.Flags.Has(entry.HasTerms) && t.window.IsInFlight(e.Key) {
-		t.inFlight[e.Position] = &termsInFlight{Entry: moved, sentAs: e.Key}
-		t.window.Rekey(e.Key, moved.Key)
+	if !e.Flags.Has(entry.HasTerms) && st.window.IsInFlight(e.Key) {
+		st.inFlight[e.Position] = &termsInFlight{Entry: moved, sentAs: e.Key}
+		st.window.Rekey(e.Key, moved.Key)
 		return true
 	}
-	t.window.Remove(e.Key)
+	st.window.Remove(e.Key)
 	return false
 }

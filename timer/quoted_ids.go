@@ -44,13 +44,13 @@ func (s *Schedule) WaitingUnder(id string) (entries []entry.Entry, err error) {
 
 // end takes away what waits under the id that a decision takes or cancels, and returns how much
 // that was.
-func (l *applier) end(d *staging.Decision, id []byte) (count int64, err error) {
+func (ap *applier) end(d *staging.Decision, id []byte) (count int64, err error) {
 	names := []string{string(id)}
 	if d.Flags&staging.FlagQuotedIDs != 0 {
 		names = append(names, quotedID(string(id)))
 	}
 	for _, name := range names {
-		killed, err := l.kill(name)
+		killed, err := ap.kill(name)
 		if err != nil {
 			return count, err
 		}

@@ -68,19 +68,19 @@ func (s *Schedule) replaceIndex(found index.Applied) error {
 
 // arm sets up the steps on an index that is at the ends of both logs, and publishes where it is.
 func (s *Schedule) arm() {
-	t := &s.step
+	st := &s.step
 	s.stagingHW.Store(int64(s.stagingLog.End()))
 	s.visibleHW.Store(int64(s.partitionLog.End()))
-	s.landedTo.Store(int64(t.applied.Visible))
-	raise(&s.settledTo, t.applied.SettledTo)
-	s.nowDone.Store(int64(t.dueNow.Low(t.applied.Staging)))
+	s.landedTo.Store(int64(st.applied.Visible))
+	raise(&s.settledTo, st.applied.SettledTo)
+	s.nowDone.Store(int64(st.dueNow.Low(st.applied.Staging)))
 
-	t.suspended = t.applied.Paused // there is nothing in memory yet
-	t.applier = newApplier(s.index, s.partition)
-	t.applier.onDrop, t.applier.onForgone = s.forget, s.forgoDueNow
-	t.applier.onMove, t.applier.paused = s.rekey, t.applied.Paused
+	st.suspended = st.applied.Paused // there is nothing in memory yet
+	st.applier = newApplier(s.index, s.partition)
+	st.applier.onDrop, st.applier.onForgone = s.forget, s.forgoDueNow
+	st.applier.onMove, st.applier.paused = s.rekey, st.applied.Paused
 	now := s.wall()
-	t.window.Reset(now, t.applied.Low)
+	st.window.Reset(now, st.applied.Low)
 	s.publish(now, false)
 }
 

@@ -139,18 +139,18 @@ func (s *Schedule) pendingEntry(staged entry.Entry) (e entry.Entry, ok bool, err
 
 // relocateInMemory corrects an entry of the index wherever a step may have it.
 func (s *Schedule) relocateInMemory(e entry.Entry) {
-	t := &s.step
-	if l, ok := t.awaiting.entries[e.Position]; ok {
+	st := &s.step
+	if l, ok := st.awaiting.entries[e.Position]; ok {
 		l.At = e.At
-		t.awaiting.entries[e.Position] = l
+		st.awaiting.entries[e.Position] = l
 		return
 	}
-	if f := t.inFlight[e.Position]; f != nil {
+	if f := st.inFlight[e.Position]; f != nil {
 		f.At = e.At
 		return
 	}
 	if !e.Flags.Has(entry.Doomed) {
-		t.window.Correct(e)
+		st.window.Correct(e)
 	}
 }
 

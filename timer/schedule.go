@@ -348,16 +348,16 @@ func (s *Schedule) Checkpoint(flush bool) error {
 }
 
 func (s *Schedule) checkpointLocked() error {
-	t := &s.step
-	if t.failed != nil {
-		return t.failed
+	st := &s.step
+	if st.failed != nil {
+		return st.failed
 	}
 	if _, err := s.follow(); err != nil {
 		return s.failLocked(err)
 	}
-	t.applied.SettledTo = max(t.applied.SettledTo, s.SettledTo())
-	t.applied.DueNowFrom = t.dueNowUnlanded.Low(t.applied.Staging)
-	applied := t.awaiting.replayed(t.applied)
+	st.applied.SettledTo = max(st.applied.SettledTo, s.SettledTo())
+	st.applied.DueNowFrom = st.dueNowUnlanded.Low(st.applied.Staging)
+	applied := st.awaiting.replayed(st.applied)
 	if err := s.index.Apply(s.partition, &index.Change{Applied: &applied}); err != nil {
 		return s.failLocked(err)
 	}

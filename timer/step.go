@@ -11,9 +11,9 @@ import (
 func (s *Schedule) RunOnce() (worked bool, err error) {
 	s.step.Lock()
 	defer s.step.Unlock()
-	t := &s.step
-	if t.failed != nil {
-		return false, t.failed
+	st := &s.step
+	if st.failed != nil {
+		return false, st.failed
 	}
 	if worked, err = s.stepLocked(); err != nil {
 		return worked, s.failLocked(err)
@@ -23,30 +23,30 @@ func (s *Schedule) RunOnce() (worked bool, err error) {
 
 // stepLocked is one step, as DESIGN.md numbers its parts.
 func (s *Schedule) stepLocked() (worked bool, err error) {
-	t := &s.step
+	st := &s.step
 	now := s.wall()
-	if t.window.MustRewind(now) {
-		t.rewinding = true
+	if st.window.MustRewind(now) {
+		st.rewinding = true
 	}
-	t.window.Advance(now)
+	st.window.Advance(now)
 	worked, err = s.follow()
 	if err != nil {
 		return worked, err
 	}
 	s.checkSuspended()
-	if t.rewinding {
-		if t.window.InFlight() > 0 {
+	if st.rewinding {
+		if st.window.InFlight() > 0 {
 			// What is in flight is still in the index: only its landing tells it from what waits.
 			s.publish(now, worked)
 			return worked, nil
 		}
-		t.window.Reset(now, t.applied.Low)
-		t.rewinding = false
+		st.window.Reset(now, st.applied.Low)
+		st.rewinding = false
 		s.stats.rewinds.Add(1)
 		worked = true
 	}
 	for range deliveriesMax {
-		if t.suspended {
+		if st.suspended {
 			break
 		}
 		loaded, err := s.load(now)
@@ -74,11 +74,11 @@ func (s *Schedule) stepLocked() (worked bool, err error) {
 // checkSuspended finds out whether deliveries are suspended. Then nothing waits in memory: it would
 // fill it, and the schedule could follow no more, not even to the command that lets them go on.
 func (s *Schedule) checkSuspended() {
-	t := &s.step
-	t.doubted = !s.o.Trusts()
-	suspended := t.applied.Paused || t.doubted
-	t.rewinding = t.rewinding || suspended && !t.suspended
-	t.suspended = suspended
+	st := &s.step
+	st.doubted = !s.o.Trusts()
+	suspended := st.applied.Paused || st.doubted
+	st.rewinding = st.rewinding || suspended && !st.suspended
+	st.suspended = suspended
 }
 
 // doubtedMs is how soon a clock that is not trusted is looked at again.
@@ -109,26 +109,26 @@ func (s *Schedule) load(now UnixMs) (worked bool, err error) {
 
 // publish ends a step: it tells others how far it got and when the next one is due.
 func (s *Schedule) publish(now UnixMs, worked bool) {
-	t := &s.step
-	t.window.Shrink()
+	st := &s.step
+	st.window.Shrink()
 	s.publishNowDone(now)
-	s.stats.paused.Store(t.applied.Paused)
-	pending := t.applied.Pending - int64(t.window.InFlight())
+	s.stats.paused.Store(st.applied.Paused)
+	pending := st.applied.Pending - int64(st.window.InFlight())
 	s.stats.pending.Store(pending)
-	s.stats.pendingBytes.Store(t.applied.PendingBytes)
+	s.stats.pendingBytes.Store(st.applied.PendingBytes)
 	s.waiting.Lock()
-	s.waiting.pending, s.waiting.followed = pending, t.applied.Staging
-	s.waiting.low = t.applied.Low
+	s.waiting.pending, s.waiting.followed = pending, st.applied.Staging
+	s.waiting.low = st.applied.Low
 	s.waiting.Unlock()
-	waiting := t.window.NextDue()
+	waiting := st.window.NextDue()
 	s.stats.nextDue.Store(int64(waiting))
-	s.stats.windowLength.Store(int64(t.window.Len()))
-	s.stats.windowBytes.Store(t.window.Bytes())
-	s.stats.inFlight.Store(int64(t.window.InFlight()))
-	t.wakeAt = s.nextWake(now)
+	s.stats.windowLength.Store(int64(st.window.Len()))
+	s.stats.windowBytes.Store(st.window.Bytes())
+	s.stats.inFlight.Store(int64(st.window.InFlight()))
+	st.wakeAt = s.nextWake(now)
 	// The order matters: Advance raises visibleHW before it looks at landing, so that one of the
 	// two sees the other.
-	landing := t.window.NextLanding()
+	landing := st.window.NextLanding()
 	s.landing.Store(int64(landing))
 	if worked || Offset(s.visibleHW.Load()) >= landing {
 		s.nudge()
@@ -163,18 +163,18 @@ func (s *Schedule) nextWake(now UnixMs) UnixMs {
 // loaded takes an entry that a load has met in the index. After a start, or a clock that stepped
 // back, it may be one whose delivery has landed.
 func (s *Schedule) loaded(e entry.Entry) {
-	t := &s.step
+	st := &s.step
 	switch {
-	case e.Flags.Has(entry.Moved) && t.inFlight[e.Position] != nil:
+	case e.Flags.Has(entry.Moved) && st.inFlight[e.Position] != nil:
 		// It was moved while it was on its way, past what is in memory.
 	case e.Flags.Has(entry.Doomed):
-		t.drops = append(t.drops, e)
-	case t.awaiting.has(e.Position):
+		st.drops = append(st.drops, e)
+	case st.awaiting.has(e.Position):
 	case !e.Flags.Has(entry.HasTerms):
-		t.window.Add(e)
+		st.window.Add(e)
 	case e.Flags.Has(entry.Landed):
-		t.awaiting.put(awaitingEntry{Entry: e, verb: staging.VerbNext})
+		st.awaiting.put(awaitingEntry{Entry: e, verb: staging.VerbNext})
 	default:
-		t.window.Add(e)
+		st.window.Add(e)
 	}
 }

@@ -87,13 +87,13 @@ const (
 
 // setAside moves the first ready entry to awaiting.
 func (s *Schedule) setAside(e entry.Entry, r termsRecord, v verdict) {
-	t := &s.step
+	st := &s.step
 	l := awaitingEntry{Entry: e, keptTerms: r.keptTerms, verb: staging.VerbExpire}
 	if v == fenceIt {
 		l.until = r.until
 	}
-	t.window.Skip()
-	t.awaiting.put(l)
+	st.window.Skip()
+	st.awaiting.put(l)
 }
 
 // allowed says whether no record of the delivery that was built has been cancelled or replaced

@@ -92,49 +92,49 @@ const (
 // New returns an empty window for at most maxEntries, whose wheel has that many slots of tickMs
 // each. Nothing of the index is in it.
 func New(maxEntries, slots, tickMs int) *Window {
-	n := &Window{max: maxEntries, slots: slots, tick: UnixMs(tickMs)}
-	n.span = UnixMs(slots) * n.tick
-	n.removed = map[entry.Key]tombstone{}
-	n.Reset(0, entry.MaxKey)
-	return n
+	w := &Window{max: maxEntries, slots: slots, tick: UnixMs(tickMs)}
+	w.span = UnixMs(slots) * w.tick
+	w.removed = map[entry.Key]tombstone{}
+	w.Reset(0, entry.MaxKey)
+	return w
 }
 
 // Reset throws everything away but the flights, and starts again at now. low is a bound of the
 // index's keys.
-func (n *Window) Reset(now UnixMs, low entry.Key) {
-	n.wheel = wheel.New[slot](n.slots)
-	n.wheel.Advance(now, nil)
-	n.now = now
-	n.ready, n.head, n.sorted = n.ready[:0], 0, true
-	clear(n.removed)
-	n.removedReady = false
-	n.frontier, n.outside = entry.MinKey, low
+func (w *Window) Reset(now UnixMs, low entry.Key) {
+	w.wheel = wheel.New[slot](w.slots)
+	w.wheel.Advance(now, nil)
+	w.now = now
+	w.ready, w.head, w.sorted = w.ready[:0], 0, true
+	clear(w.removed)
+	w.removedReady = false
+	w.frontier, w.outside = entry.MinKey, low
 }
 
 // readyLen returns how many entries are due.
-func (n *Window) readyLen() int { return len(n.ready) - n.head }
+func (w *Window) readyLen() int { return len(w.ready) - w.head }
 
 // HasReady says whether something is due by the wheel's time.
-func (n *Window) HasReady() bool { return n.readyLen() > 0 }
+func (w *Window) HasReady() bool { return w.readyLen() > 0 }
 
 // Now returns the time at which the wheel stands.
-func (n *Window) Now() UnixMs { return n.now }
+func (w *Window) Now() UnixMs { return w.now }
 
 // Covers says whether a key is below the frontier: its entry is in the window, unless the schedule
 // has set it aside.
-func (n *Window) Covers(k entry.Key) bool { return k.Less(n.frontier) }
+func (w *Window) Covers(k entry.Key) bool { return k.Less(w.frontier) }
 
 // Len returns how many entries are in memory.
-func (n *Window) Len() int { return n.wheel.Len() + n.readyLen() + n.inFlight }
+func (w *Window) Len() int { return w.wheel.Len() + w.readyLen() + w.inFlight }
 
 // Bytes returns the memory that the window holds.
-func (n *Window) Bytes() int64 {
-	b := n.wheel.Bytes() + int64(cap(n.ready))*int64(unsafe.Sizeof(entry.Entry{})) +
-		int64(cap(n.items))*int64(unsafe.Sizeof(wheel.Item[slot]{}))
-	for i := range n.spare {
-		b += int64(cap(n.spare[i])) * int64(unsafe.Sizeof(Sent{}))
+func (w *Window) Bytes() int64 {
+	b := w.wheel.Bytes() + int64(cap(w.ready))*int64(unsafe.Sizeof(entry.Entry{})) +
+		int64(cap(w.items))*int64(unsafe.Sizeof(wheel.Item[slot]{}))
+	for i := range w.spare {
+		b += int64(cap(w.spare[i])) * int64(unsafe.Sizeof(Sent{}))
 	}
-	return b + int64(n.inFlight)*int64(unsafe.Sizeof(Sent{}))
+	return b + int64(w.inFlight)*int64(unsafe.Sizeof(Sent{}))
 }
 
 // idleBytesMax is how much memory an empty window keeps for what comes next.
@@ -142,236 +142,236 @@ const idleBytesMax = 1 << 20
 
 // Shrink gives back what a burst has left behind, once nothing of it is in memory any more: many
 // partitions that each had one would hold it for ever.
-func (n *Window) Shrink() {
-	if n.Len() > 0 || n.Bytes() <= idleBytesMax {
+func (w *Window) Shrink() {
+	if w.Len() > 0 || w.Bytes() <= idleBytesMax {
 		return
 	}
-	n.ready, n.head, n.sorted, n.items, n.spare = nil, 0, true, nil, nil
-	n.removed, n.removedReady = map[entry.Key]tombstone{}, false
-	n.flights, n.first = nil, 0
-	n.wheel = wheel.New[slot](n.slots)
-	n.wheel.Advance(n.now, nil)
+	w.ready, w.head, w.sorted, w.items, w.spare = nil, 0, true, nil, nil
+	w.removed, w.removedReady = map[entry.Key]tombstone{}, false
+	w.flights, w.first = nil, 0
+	w.wheel = wheel.New[slot](w.slots)
+	w.wheel.Advance(w.now, nil)
 }
 
 // Arrive takes an entry that has just come into the index.
-func (n *Window) Arrive(e entry.Entry) {
-	if !n.Covers(e.Key) {
-		n.outside = entry.Min(n.outside, e.Key)
+func (w *Window) Arrive(e entry.Entry) {
+	if !w.Covers(e.Key) {
+		w.outside = entry.Min(w.outside, e.Key)
 		return
 	}
-	n.Add(e)
+	w.Add(e)
 }
 
 // Add keeps an entry in memory. What is ready or in flight is never due later than the wheel's
 // time, even if the clock stepped back since: so evict, which pulls the frontier back to after that
 // time, cannot make a load bring the same entry a second time.
-func (n *Window) Add(e entry.Entry) {
-	if len(n.removed) > 0 {
-		if _, removed := n.removed[e.Key]; removed {
-			n.removed[e.Key] = tombstone{e, true}
+func (w *Window) Add(e entry.Entry) {
+	if len(w.removed) > 0 {
+		if _, removed := w.removed[e.Key]; removed {
+			w.removed[e.Key] = tombstone{e, true}
 			return
 		}
 	}
-	if e.Due <= n.now {
-		n.pushReady(e)
+	if e.Due <= w.now {
+		w.pushReady(e)
 		return
 	}
-	n.wheel.Add(e.Due, slot{
+	w.wheel.Add(e.Due, slot{
 		offset: e.Offset, epoch: e.Epoch, occurrence: e.Occurrence,
 		delta: e.Delta, at: e.At, length: e.Length, flags: e.Flags,
 	})
 }
 
-func (n *Window) pushReady(e entry.Entry) {
-	if n.head == len(n.ready) {
-		n.ready, n.head, n.sorted = n.ready[:0], 0, true
-	} else if n.sorted && e.Key.Less(n.ready[len(n.ready)-1].Key) {
-		n.sorted = false
+func (w *Window) pushReady(e entry.Entry) {
+	if w.head == len(w.ready) {
+		w.ready, w.head, w.sorted = w.ready[:0], 0, true
+	} else if w.sorted && e.Key.Less(w.ready[len(w.ready)-1].Key) {
+		w.sorted = false
 	}
-	n.ready = append(n.ready, e)
+	w.ready = append(w.ready, e)
 }
 
 // Advance moves the wheel to now and what is due to ready.
-func (n *Window) Advance(now UnixMs) {
-	if now > n.now {
-		n.now = now
-		n.items = n.wheel.Advance(now, n.items[:0])
-		for i := range n.items {
-			v := &n.items[i].Value
+func (w *Window) Advance(now UnixMs) {
+	if now > w.now {
+		w.now = now
+		w.items = w.wheel.Advance(now, w.items[:0])
+		for i := range w.items {
+			v := &w.items[i].Value
 			e := entry.Entry{
-				Key: entry.Key{Due: n.items[i].Due, Position: entry.Position{
+				Key: entry.Key{Due: w.items[i].Due, Position: entry.Position{
 					Epoch: v.epoch, Offset: v.offset, Occurrence: v.occurrence,
 				}},
 				Delta: v.delta, At: v.at, Length: v.length, Flags: v.flags,
 			}
-			if e, ok := n.met(e); ok {
-				n.pushReady(e)
+			if e, ok := w.met(e); ok {
+				w.pushReady(e)
 			}
 		}
 	}
 }
 
 // Remove takes an entry that is not in flight out of the window, if it is there.
-func (n *Window) Remove(k entry.Key) {
-	if !n.Covers(k) {
+func (w *Window) Remove(k entry.Key) {
+	if !w.Covers(k) {
 		return
 	}
-	n.removed[k] = tombstone{}
-	n.removedReady = n.removedReady || k.Due <= n.now
+	w.removed[k] = tombstone{}
+	w.removedReady = w.removedReady || k.Due <= w.now
 }
 
 // Correct replaces an entry by one with the same key, if it is in the wheel or ready.
-func (n *Window) Correct(e entry.Entry) {
-	if !n.Covers(e.Key) || n.IsInFlight(e.Key) {
+func (w *Window) Correct(e entry.Entry) {
+	if !w.Covers(e.Key) || w.IsInFlight(e.Key) {
 		return
 	}
-	if e.Due <= n.now { // it is ready, and none there is removed between two steps
-		n.sortReady()
-		r := n.ready[n.head:]
+	if e.Due <= w.now { // it is ready, and none there is removed between two steps
+		w.sortReady()
+		r := w.ready[w.head:]
 		byKey := func(e entry.Entry, k entry.Key) int { return e.Key.Compare(k) }
 		if i, ok := slices.BinarySearchFunc(r, e.Key, byKey); ok {
 			r[i] = e
 		}
 		return
 	}
-	n.removed[e.Key] = tombstone{e, true}
-	n.removedReady = n.removedReady || e.Due <= n.now
+	w.removed[e.Key] = tombstone{e, true}
+	w.removedReady = w.removedReady || e.Due <= w.now
 }
 
 // met returns what there is of an entry that is met in the window; ok is false if it was removed.
 // It is asked once.
-func (n *Window) met(e entry.Entry) (now entry.Entry, ok bool) {
-	if len(n.removed) == 0 {
+func (w *Window) met(e entry.Entry) (now entry.Entry, ok bool) {
+	if len(w.removed) == 0 {
 		return e, true
 	}
-	g, removed := n.removed[e.Key]
+	g, removed := w.removed[e.Key]
 	if !removed {
 		return e, true
 	}
-	delete(n.removed, e.Key)
+	delete(w.removed, e.Key)
 	return g.Entry, g.replaced
 }
 
 // Sweep takes the removed ones out of ready.
-func (n *Window) Sweep() {
-	if !n.removedReady {
+func (w *Window) Sweep() {
+	if !w.removedReady {
 		return
 	}
-	n.removedReady = false
-	kept := n.ready[:n.head]
-	for _, e := range n.ready[n.head:] {
-		if e, ok := n.met(e); ok {
+	w.removedReady = false
+	kept := w.ready[:w.head]
+	for _, e := range w.ready[w.head:] {
+		if e, ok := w.met(e); ok {
 			kept = append(kept, e)
 		}
 	}
-	n.ready = kept
-	if n.head == len(n.ready) {
-		n.ready, n.head, n.sorted = n.ready[:0], 0, true
+	w.ready = kept
+	if w.head == len(w.ready) {
+		w.ready, w.head, w.sorted = w.ready[:0], 0, true
 	}
 }
 
 // Skip takes the first ready entry out.
-func (n *Window) Skip() {
-	n.head++
-	if n.head == len(n.ready) {
-		n.ready, n.head, n.sorted = n.ready[:0], 0, true
+func (w *Window) Skip() {
+	w.head++
+	if w.head == len(w.ready) {
+		w.ready, w.head, w.sorted = w.ready[:0], 0, true
 	}
 }
 
 // sortReady puts ready in order.
-func (n *Window) sortReady() {
-	if !n.sorted {
-		entry.Sort(n.ready[n.head:])
-		n.sorted = true
+func (w *Window) sortReady() {
+	if !w.sorted {
+		entry.Sort(w.ready[w.head:])
+		w.sorted = true
 	}
 }
 
 // IsFull says whether what is due or in flight, and so cannot leave memory, fills it.
-func (n *Window) IsFull() bool { return n.readyLen()+n.inFlight >= n.max }
+func (w *Window) IsFull() bool { return w.readyLen()+w.inFlight >= w.max }
 
 // backStepMax is how far the clock may step back before the window is thrown away: within it, what
 // was taken as due simply waits.
 const backStepMax UnixMs = 1000
 
 // MustRewind says whether the clock has stepped back to now so that the window has to be Reset.
-func (n *Window) MustRewind(now UnixMs) bool { return now+backStepMax < n.now || n.isStuck(now) }
+func (w *Window) MustRewind(now UnixMs) bool { return now+backStepMax < w.now || w.isStuck(now) }
 
 // isStuck says whether memory is full of what was due before the clock stepped back to now.
-func (n *Window) isStuck(now UnixMs) bool {
-	if !n.IsFull() || n.readyLen() == 0 {
+func (w *Window) isStuck(now UnixMs) bool {
+	if !w.IsFull() || w.readyLen() == 0 {
 		return false
 	}
-	n.sortReady()
-	return n.ready[n.head].Due > now
+	w.sortReady()
+	return w.ready[w.head].Due > now
 }
 
 // Due returns the entries that are due at now, in order.
-func (n *Window) Due(now UnixMs, limit int) []entry.Entry {
-	n.sortReady()
-	r := n.ready[n.head:]
+func (w *Window) Due(now UnixMs, limit int) []entry.Entry {
+	w.sortReady()
+	r := w.ready[w.head:]
 	r = r[:min(len(r), limit)]
 	return r[:sort.Search(len(r), func(i int) bool { return r[i].Due > now })]
 }
 
 // Send moves the first len(entries) ready entries into a flight that ends at end. LateFrom has
 // one time for each.
-func (n *Window) Send(end Offset, lateFrom []UnixMs) {
-	f := flight{end: end, low: n.ready[n.head].Key}
-	if k := len(n.spare); k > 0 {
-		f.entries, n.spare = n.spare[k-1][:0], n.spare[:k-1]
+func (w *Window) Send(end Offset, lateFrom []UnixMs) {
+	f := flight{end: end, low: w.ready[w.head].Key}
+	if k := len(w.spare); k > 0 {
+		f.entries, w.spare = w.spare[k-1][:0], w.spare[:k-1]
 	}
 	for i, from := range lateFrom {
-		e := &n.ready[n.head+i]
+		e := &w.ready[w.head+i]
 		f.entries = append(f.entries, Sent{e.Key, from, e.Length, e.Flags})
 	}
-	n.head += len(lateFrom)
-	n.inFlight += len(lateFrom)
-	if n.first > 0 && len(n.flights) == cap(n.flights) {
-		n.flights = n.flights[:copy(n.flights, n.flights[n.first:])]
-		n.first = 0
+	w.head += len(lateFrom)
+	w.inFlight += len(lateFrom)
+	if w.first > 0 && len(w.flights) == cap(w.flights) {
+		w.flights = w.flights[:copy(w.flights, w.flights[w.first:])]
+		w.first = 0
 	}
-	n.flights = append(n.flights, f)
-	if n.head == len(n.ready) {
-		n.ready, n.head = n.ready[:0], 0
+	w.flights = append(w.flights, f)
+	if w.head == len(w.ready) {
+		w.ready, w.head = w.ready[:0], 0
 	}
 }
 
 // Land removes the flights below the partition log's high watermark and calls fn for each entry.
-func (n *Window) Land(visible Offset, fn func(f Sent)) {
-	for n.first < len(n.flights) && n.flights[n.first].end <= visible {
-		f := &n.flights[n.first]
+func (w *Window) Land(visible Offset, fn func(f Sent)) {
+	for w.first < len(w.flights) && w.flights[w.first].end <= visible {
+		f := &w.flights[w.first]
 		for _, e := range f.entries {
 			fn(e)
 		}
-		n.inFlight -= len(f.entries)
-		if len(n.spare) < sparesMax {
-			n.spare = append(n.spare, f.entries)
+		w.inFlight -= len(f.entries)
+		if len(w.spare) < sparesMax {
+			w.spare = append(w.spare, f.entries)
 		}
 		*f = flight{}
-		n.first++
+		w.first++
 	}
-	if n.first == len(n.flights) {
-		n.flights, n.first = n.flights[:0], 0
+	if w.first == len(w.flights) {
+		w.flights, w.first = w.flights[:0], 0
 	}
 }
 
 // InFlight returns how many entries were sent and have not landed.
-func (n *Window) InFlight() int { return n.inFlight }
+func (w *Window) InFlight() int { return w.inFlight }
 
 // IsInFlight says whether the entry of a key was sent and has not landed.
-func (n *Window) IsInFlight(k entry.Key) bool { return n.flightOf(k) != nil }
+func (w *Window) IsInFlight(k entry.Key) bool { return w.flightOf(k) != nil }
 
 // MaySend says whether memory has room for what a delivery leaves in it, beside that many entries
 // which the schedule has set aside. If what is due fills it as well, nothing is followed any more:
 // what those entries wait for could then not come, so deliveries go on.
-func (n *Window) MaySend(aside int) bool {
-	return n.inFlight < n.max && (n.inFlight+aside < n.max || n.IsFull())
+func (w *Window) MaySend(aside int) bool {
+	return w.inFlight < w.max && (w.inFlight+aside < w.max || w.IsFull())
 }
 
 // flightOf returns the flight that has an entry, or nil.
-func (n *Window) flightOf(k entry.Key) *flight {
-	for i := n.first; i < len(n.flights); i++ {
-		f := &n.flights[i]
+func (w *Window) flightOf(k entry.Key) *flight {
+	for i := w.first; i < len(w.flights); i++ {
+		f := &w.flights[i]
 		at, found := slices.BinarySearchFunc(f.entries, k, func(e Sent, k entry.Key) int {
 			return e.Key.Compare(k)
 		})
@@ -383,29 +383,29 @@ func (n *Window) flightOf(k entry.Key) *flight {
 }
 
 // Rekey notes that the index has another key now for an entry that is on its way.
-func (n *Window) Rekey(k, now entry.Key) {
-	if f := n.flightOf(k); f != nil {
+func (w *Window) Rekey(k, now entry.Key) {
+	if f := w.flightOf(k); f != nil {
 		f.low = entry.Min(f.low, now)
 	}
 }
 
 // NextLanding returns the partition-log offset whose passing by the high watermark lands a flight.
-func (n *Window) NextLanding() Offset {
-	if n.first == len(n.flights) {
+func (w *Window) NextLanding() Offset {
+	if w.first == len(w.flights) {
 		return math.MaxInt64
 	}
-	return n.flights[n.first].end
+	return w.flights[w.first].end
 }
 
 // NextDue returns a lower bound of the due times that are not delivered: exact but for what is
 // outside memory. It is MaxInt64 when nothing waits.
-func (n *Window) NextDue() UnixMs {
-	due := n.outside.Due
-	if n.readyLen() > 0 {
-		n.sortReady()
-		due = min(due, n.ready[n.head].Due)
+func (w *Window) NextDue() UnixMs {
+	due := w.outside.Due
+	if w.readyLen() > 0 {
+		w.sortReady()
+		due = min(due, w.ready[w.head].Due)
 	}
-	if next, ok := n.wheel.Next(); ok {
+	if next, ok := w.wheel.Next(); ok {
 		due = min(due, next)
 	}
 	return due
@@ -413,31 +413,31 @@ func (n *Window) NextDue() UnixMs {
 
 // NextWake returns when the window next has something to send or to load; never if it is empty and
 // so is the index. What is ready is not sent before sendFrom.
-func (n *Window) NextWake(now, sendFrom UnixMs) UnixMs {
+func (w *Window) NextWake(now, sendFrom UnixMs) UnixMs {
 	wake := entry.Never
-	if n.HasReady() {
-		wake = max(n.ready[n.head].Due, sendFrom)
+	if w.HasReady() {
+		wake = max(w.ready[w.head].Due, sendFrom)
 	}
-	if next, ok := n.wheel.Next(); ok {
-		wake = min(wake, (next+n.tick-1)/n.tick*n.tick)
+	if next, ok := w.wheel.Next(); ok {
+		wake = min(wake, (next+w.tick-1)/w.tick*w.tick)
 	}
-	if n.outside != entry.MaxKey && n.hasRoom() {
-		wake = min(wake, max(n.outside.Due-n.span/2, now))
+	if w.outside != entry.MaxKey && w.hasRoom() {
+		wake = min(wake, max(w.outside.Due-w.span/2, now))
 	}
 	return wake
 }
 
 // Low returns a bound below which the index has no entry.
-func (n *Window) Low() entry.Key {
-	low := n.outside
-	for i := n.first; i < len(n.flights); i++ {
-		low = entry.Min(low, n.flights[i].low)
+func (w *Window) Low() entry.Key {
+	low := w.outside
+	for i := w.first; i < len(w.flights); i++ {
+		low = entry.Min(low, w.flights[i].low)
 	}
-	if n.readyLen() > 0 {
-		n.sortReady()
-		low = entry.Min(low, n.ready[n.head].Key)
+	if w.readyLen() > 0 {
+		w.sortReady()
+		low = entry.Min(low, w.ready[w.head].Key)
 	}
-	if next, ok := n.wheel.Next(); ok {
+	if next, ok := w.wheel.Next(); ok {
 		low = entry.Min(low, entry.FirstKeyAt(next))
 	}
 	return low
@@ -455,49 +455,49 @@ type Load struct {
 
 // Wanted returns what is to be loaded; ok is false unless entries outside memory are due soon and
 // there is room for them. The caller adds them, and then calls Loaded.
-func (n *Window) Wanted(now UnixMs) (l Load, ok bool) {
-	if n.outside.Due > now+n.span/2 || n.outside == entry.MaxKey || !n.hasRoom() {
+func (w *Window) Wanted(now UnixMs) (l Load, ok bool) {
+	if w.outside.Due > now+w.span/2 || w.outside == entry.MaxKey || !w.hasRoom() {
 		return l, false
 	}
-	return Load{From: n.frontier, Horizon: now + n.span, Limit: min(n.max-n.Len(), loadMax)}, true
+	return Load{From: w.frontier, Horizon: now + w.span, Limit: min(w.max-w.Len(), loadMax)}, true
 }
 
 // hasRoom says whether a load is worth its seek.
-func (n *Window) hasRoom() bool { return n.Len() <= n.max/2 }
+func (w *Window) hasRoom() bool { return w.Len() <= w.max/2 }
 
 // Loaded moves the frontier after a load that took that many entries. last is the last one, if
 // there were any; next is the first one behind the horizon, or entry.MaxKey at the index's end.
-func (n *Window) Loaded(l Load, taken int, last, next entry.Key) {
+func (w *Window) Loaded(l Load, taken int, last, next entry.Key) {
 	if taken == l.Limit { // It ended for want of room, so next is not known.
-		n.frontier = last.After()
-		n.outside = n.frontier
+		w.frontier = last.After()
+		w.outside = w.frontier
 		return
 	}
-	if beyond := entry.FirstKeyAt(l.Horizon + 1); n.frontier.Less(beyond) {
-		n.frontier = beyond
+	if beyond := entry.FirstKeyAt(l.Horizon + 1); w.frontier.Less(beyond) {
+		w.frontier = beyond
 	}
-	n.outside = next
+	w.outside = next
 }
 
 // Evict keeps memory bounded: it drops the far entries, which are in the index, and pulls the
 // frontier back to them, to three quarters, so that it has not to be done for each arrival.
 // Entries that are due stay; Schedule.follow stops taking more.
-func (n *Window) Evict() {
-	if n.Len() <= n.max {
+func (w *Window) Evict() {
+	if w.Len() <= w.max {
 		return
 	}
-	from, to := n.now+1, n.now+1+2*n.span
-	for n.Len() > n.max/4*3 && from < to {
+	from, to := w.now+1, w.now+1+2*w.span
+	for w.Len() > w.max/4*3 && from < to {
 		to = from + (to-from)/2
-		dropped, earliest := n.wheel.DropFrom(to)
+		dropped, earliest := w.wheel.DropFrom(to)
 		if dropped > 0 {
-			n.frontier = entry.Min(n.frontier, entry.FirstKeyAt(earliest))
-			n.outside = entry.Min(n.outside, n.frontier)
+			w.frontier = entry.Min(w.frontier, entry.FirstKeyAt(earliest))
+			w.outside = entry.Min(w.outside, w.frontier)
 		}
 	}
-	for k := range n.removed {
-		if !k.Less(n.frontier) {
-			delete(n.removed, k)
+	for k := range w.removed {
+		if !k.Less(w.frontier) {
+			delete(w.removed, k)
 		}
 	}
 }
