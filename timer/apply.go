@@ -401,3 +401,22 @@ const (
 	// entryStays: it is on its way to the partition log, or awaiting, and stays there.
 	entryStays entry.Flags = 1 << 14
 )
+
+// end takes away what waits under the id that a decision takes or cancels, and returns how much
+// that was.
+func (ap *applier) end(d *staging.Decision, id []byte) (count int64, err error) {
+	names := []string{string(id)}
+	if d.Flags&staging.FlagQuotedIDs != 0 {
+		names = append(names, quotedID(string(id)))
+	}
+	for _, name := range names {
+		killed, err := ap.kill(name)
+		if err != nil {
+			return count, err
+		}
+		if killed {
+			count++
+		}
+	}
+	return count, nil
+}

@@ -27,7 +27,7 @@ func (s *Schedule) rebuild() error {
 	}
 	s.o.OnRebuild(int(s.stagingLog.Size()), 0)
 	r := rebuilder{
-		replay: s.newReplay(ends), delivered: newSettledSet(), states: staging.NewKnownStates(),
+		replay: s.newReplay(ends), delivered: entry.NewSet(), states: staging.NewKnownStates(),
 	}
 
 	// What was delivered: the settlements say it up to an offset, the partition log from there on.
@@ -59,7 +59,7 @@ func (s *Schedule) rebuild() error {
 // rebuilder replays the whole staging log into an empty index.
 type rebuilder struct {
 	replay
-	delivered *settledSet
+	delivered *entry.Set
 	states    *staging.KnownStates
 }
 
@@ -70,7 +70,7 @@ func (r *rebuilder) readSettlements() error {
 		if err != nil {
 			return err
 		}
-		one.Each(r.delivered.add)
+		one.Each(r.delivered.Add)
 		r.states.Add(&one.States)
 		r.applied.SettledTo = max(r.applied.SettledTo, min(one.SettledTo, r.applied.Visible))
 		return nil
@@ -89,7 +89,7 @@ func (r *rebuilder) readDeliveries() error {
 	from, to := r.applied.SettledTo, r.applied.Visible
 	return eachMarked(r.partitionLog, from, to, func(b batch.Batch) error {
 		return staging.EachDelivered(b, func(d staging.Delivered) error {
-			r.delivered.add(d.Position)
+			r.delivered.Add(d.Position)
 			return nil
 		})
 	})
@@ -97,7 +97,7 @@ func (r *rebuilder) readDeliveries() error {
 
 // addPending gives the staging log to an applier that knows what was delivered.
 func (r *rebuilder) addPending() error {
-	r.applier.isDelivered, r.applier.onForgone = r.delivered.has, r.s.forgoDueNow
+	r.applier.isDelivered, r.applier.onForgone = r.delivered.Has, r.s.forgoDueNow
 	r.applier.states, r.applier.paused = r.states, r.states.IsPaused()
 	err := r.stagingLog.Batches(r.stagingLog.Start(), r.stagingLog.End(), r.stagingBatch)
 	if err != nil {

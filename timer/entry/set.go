@@ -1,17 +1,14 @@
-package timer
+package entry
 
-import (
-	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/entry"
-)
+import "github.com/chronosdb/chronosdb/log/batch"
 
-// settledSet is a set of positions, for a rebuild: one bit for each staging offset, in pages, for
+// Set is a set of the positions of deliveries: one bit for each staging offset, in pages, for
 // first occurrences. Of recurring records it keeps the latest one: they are delivered in order.
-type settledSet struct {
+type Set struct {
 	pages  map[pageKey]*page
 	last   *page // the page of lastKey: neighbours come together
 	lastK  pageKey
-	latest map[entry.Position]entry.Occurrence // by the position of occurrence 0: the latest, above 0
+	latest map[Position]Occurrence // by the position of occurrence 0: the latest, above 0
 }
 
 const pageBits = 16
@@ -23,14 +20,15 @@ type pageKey struct {
 	page  Offset
 }
 
-func newSettledSet() *settledSet {
-	return &settledSet{
-		pages: make(map[pageKey]*page), latest: make(map[entry.Position]entry.Occurrence),
+// NewSet returns an empty set.
+func NewSet() *Set {
+	return &Set{
+		pages: make(map[pageKey]*page), latest: make(map[Position]Occurrence),
 	}
 }
 
 // page returns the page of a position, or nil when it is not there and make is false.
-func (s *settledSet) page(p entry.Position, create bool) *page {
+func (s *Set) page(p Position, create bool) *page {
 	k := pageKey{p.Epoch, p.Offset >> pageBits}
 	if s.last != nil && k == s.lastK {
 		return s.last
@@ -47,7 +45,8 @@ func (s *settledSet) page(p entry.Position, create bool) *page {
 	return pg
 }
 
-func (s *settledSet) add(p entry.Position) {
+// Add adds a position.
+func (s *Set) Add(p Position) {
 	if n := p.Occurrence; n > 0 {
 		p.Occurrence = 0
 		s.latest[p] = max(s.latest[p], n)
@@ -57,7 +56,8 @@ func (s *settledSet) add(p entry.Position) {
 	s.page(p, true)[i/64] |= 1 << (i % 64)
 }
 
-func (s *settledSet) has(p entry.Position) bool {
+// Has says whether a position was added or, for a later occurrence, one behind it.
+func (s *Set) Has(p Position) bool {
 	if n := p.Occurrence; n > 0 {
 		p.Occurrence = 0
 		return s.latest[p] >= n
