@@ -7,7 +7,7 @@ import (
 
 // NamesHere calls fn with the place of each of the ids under which a record may wait: one that the
 // index has, or that was staged where the schedule has not followed yet. hashes are those of
-// HashName. Nobody may accept one of the ids in this partition meanwhile.
+// staging.HashName. Nobody may accept one of the ids in this partition meanwhile.
 func (s *Schedule) NamesHere(ids []string, hashes []uint64, fn func(i int)) error {
 	if s.quotedIDs {
 		return s.namesAndQuoted(ids, fn)

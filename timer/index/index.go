@@ -137,7 +137,8 @@ type PartitionNumber uint64
 // range may be wrong; a reader finds out and looks for the record in its batch.
 type Relocation struct{ From, To Offset }
 
-func (moving Relocation) IsNone() bool { return moving.From >= moving.To }
+// IsNone says whether the range is empty.
+func (r Relocation) IsNone() bool { return r.From >= r.To }
 
 // rangeRemovesMin is from how many removals on one range deletion is cheaper than one for each.
 const rangeRemovesMin = 1024

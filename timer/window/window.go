@@ -35,7 +35,7 @@ type slot struct {
 // frontier divides the index: every entry below it is in the window or gone from the index, no
 // entry at or above it is in the window.
 type Window struct {
-	max  int    // most entries; see evict and Schedule.follow for how it is kept
+	max  int    // most entries; see Evict and IsFull for how it is kept
 	span UnixMs // how far ahead of now entries are loaded
 	tick UnixMs // wakes for the wheel are rounded up to multiples of it
 
@@ -84,6 +84,7 @@ type Sent struct {
 }
 
 const (
+	// NoLateness is the LateFrom of a record whose lateness is not observed.
 	NoLateness UnixMs = math.MinInt64
 	// sparesMax bounds the buffers kept for flights to come.
 	sparesMax = 16
@@ -162,9 +163,10 @@ func (w *Window) Arrive(e entry.Entry) {
 	w.Add(e)
 }
 
-// Add keeps an entry in memory. What is ready or in flight is never due later than the wheel's
-// time, even if the clock stepped back since: so evict, which pulls the frontier back to after that
-// time, cannot make a load bring the same entry a second time.
+// Add keeps an entry that a load has met, or that is below the frontier. What is ready or in flight
+// is never due later than the wheel's time, even if the clock stepped back since: so Evict, which
+// pulls the frontier back to after that time, cannot make a load bring the same entry a second
+// time.
 func (w *Window) Add(e entry.Entry) {
 	if len(w.removed) > 0 {
 		if _, removed := w.removed[e.Key]; removed {
@@ -313,7 +315,7 @@ func (w *Window) Due(now UnixMs, limit int) []entry.Entry {
 	return r[:sort.Search(len(r), func(i int) bool { return r[i].Due > now })]
 }
 
-// Send moves the first len(entries) ready entries into a flight that ends at end. LateFrom has
+// Send moves the first len(lateFrom) ready entries into a flight that ends at end. LateFrom has
 // one time for each.
 func (w *Window) Send(end Offset, lateFrom []UnixMs) {
 	f := flight{end: end, low: w.ready[w.head].Key}
@@ -481,7 +483,7 @@ func (w *Window) Loaded(l Load, taken int, last, next entry.Key) {
 
 // Evict keeps memory bounded: it drops the far entries, which are in the index, and pulls the
 // frontier back to them, to three quarters, so that it has not to be done for each arrival.
-// Entries that are due stay; Schedule.follow stops taking more.
+// Entries that are due stay; the schedule stops taking more.
 func (w *Window) Evict() {
 	if w.Len() <= w.max {
 		return
