@@ -14,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // producerIDBlock is how many producer ids are taken from the metadata at a time, as in Kafka. Ids
@@ -27,7 +27,7 @@ type Manager struct {
 	o         Options
 	dir       *log.Dir
 	store     *metadata.Store
-	index     *timer.PebbleIndex
+	index     *index.Pebble
 	journal   *journal.Journal // nil in periodic mode
 	buffers   *log.Buffers     // nil in periodic mode
 	committer *log.Committer

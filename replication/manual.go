@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // stepsMax bounds RunUntilIdle: a schedule that never becomes idle is a bug, not a long test.
@@ -95,7 +95,7 @@ func (m *Manager) FlushIndex() error { return m.flushIndex() }
 // compares it with the one that was kept step by step. The manager must be idle. Only for a Manual
 // manager: an index that is being changed cannot be compared.
 func (m *Manager) CheckIndex(scratch string) (err error) {
-	index, err := timer.OpenIndex(m.o.FS, scratch, m.o.Logger)
+	index, err := index.Open(m.o.FS, scratch, m.o.Logger)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // ListPending returns one page of what is pending: see pending.List.
@@ -20,7 +21,7 @@ func (m *Manager) ListPending(
 }
 
 // GetPending returns one record with its payload: see pending.Get.
-func (m *Manager) GetPending(topic string, index int32, p timer.Position) (pending.Record, error) {
+func (m *Manager) GetPending(topic string, index int32, p entry.Position) (pending.Record, error) {
 	return pending.Get(m, topic, index, p)
 }
 
@@ -38,7 +39,7 @@ func (m *Manager) PendingHistogram(
 
 // Steer gives an order about one pending record: see pending.Steer.
 func (m *Manager) Steer(
-	ctx context.Context, topic string, index int32, verb pending.Verb, p timer.Position,
+	ctx context.Context, topic string, index int32, verb pending.Verb, p entry.Position,
 	due timer.UnixMs,
 ) (pending.Result, error) {
 	return pending.Steer(ctx, m, topic, index, verb, p, due)

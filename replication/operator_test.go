@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // send appends a record with headers given as name, value, name, value.
@@ -181,11 +182,11 @@ func TestBadQuestionsAboutPending(t *testing.T) {
 	_, _, err2 := n.ListPending(ctx, pending.Filter{Partition: -1, Limit: 1, Cursor: "rubbish"})
 	_, _, err3 := n.ListPending(ctx, pending.Filter{Topic: "none", Partition: -1, Limit: 1})
 	_, _, err4 := n.ListPending(ctx, pending.Filter{Topic: "t", Partition: 1, Limit: 1})
-	_, err5 := n.GetPending("t", 0, timer.Position{Epoch: 1, Offset: 99})
-	_, err6 := n.GetPending("none", 0, timer.Position{})
+	_, err5 := n.GetPending("t", 0, entry.Position{Epoch: 1, Offset: 99})
+	_, err6 := n.GetPending("none", 0, entry.Position{})
 	_, err7 := n.CountPending(ctx, "none")
 	_, err8 := n.PendingHistogram(ctx, "none", 0)
-	_, err9 := n.Steer(ctx, "t", 7, pending.Cancel, timer.Position{}, 0)
+	_, err9 := n.Steer(ctx, "t", 7, pending.Cancel, entry.Position{}, 0)
 	err10 := n.PauseTopic(ctx, "none", true)
 	r := n.list(pending.Filter{Partition: -1}, 10)[0]
 	_, err11 := n.Steer(ctx, "t", 0, pending.Move, r.Position, 1<<60)
@@ -345,7 +346,7 @@ func (n *node) cancelAll(ctx context.Context, records int) map[string]bool {
 		go func() { // ends when it has tried all of its records
 			defer func() { done <- struct{}{} }()
 			for i := w; i < records; i += 4 {
-				at := timer.Position{Epoch: epoch, Offset: timer.Offset(i)}
+				at := entry.Position{Epoch: epoch, Offset: timer.Offset(i)}
 				for range 3 {
 					res, err := n.Steer(ctx, "t", 0, pending.Cancel, at, 0)
 					if err != nil {

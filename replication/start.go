@@ -14,12 +14,12 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/validator"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // Open locks and recovers a data directory and starts to serve what is in it. A partition with
 // damage below its flushed end is left offline with an error that names file and position; the
-// others are served. Damage of the schedule index, which all share, is timer.ErrIndex: the next
+// others are served. Damage of the schedule index, which all share, is index.ErrFailed: the next
 // Open makes the index anew from the logs.
 func Open(o Options) (*Manager, error) {
 	o.EnsureDefaults()
@@ -58,7 +58,7 @@ func (m *Manager) open() error {
 	if err := m.beginEpoch(); err != nil {
 		return err
 	}
-	m.index, err = timer.OpenIndex(m.o.FS, path(m.o.DataDir, datadir.Index), m.o.Logger)
+	m.index, err = index.Open(m.o.FS, path(m.o.DataDir, datadir.Index), m.o.Logger)
 	if err != nil {
 		return err
 	}
@@ -233,7 +233,7 @@ func (m *Manager) indexFailure() error {
 	defer m.mu.Unlock()
 	for _, slots := range m.mu.slots {
 		for _, s := range slots {
-			if s.offline != nil && errors.Is(s.offline, timer.ErrIndex) {
+			if s.offline != nil && errors.Is(s.offline, index.ErrFailed) {
 				return s.offline.Err
 			}
 		}

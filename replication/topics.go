@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // SetConfigs changes configs of a topic, from the next append or check on. A nil value returns a
@@ -126,7 +126,7 @@ func (m *Manager) purge(t *metadata.Topic) error {
 	var errs []error
 	for i, meta := range t.Partitions {
 		errs = append(errs,
-			m.index.Purge(timer.PartitionNumber(meta.Number)),
+			m.index.Purge(index.PartitionNumber(meta.Number)),
 			m.o.FS.RemoveAll(m.partitionDir(t.ID, int32(i))))
 	}
 	errs = append(errs, m.index.Flush(), m.o.FS.SyncDir(m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)))

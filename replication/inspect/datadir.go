@@ -18,7 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // VerifyParallelMax bounds how many folders a Verify reads at once.
@@ -284,7 +284,7 @@ func (v *dirVerification) awaitServer(ctx context.Context) {
 func (v *dirVerification) index(
 	_ context.Context, dir string, onFinding func(log.Finding),
 ) ([]log.VerifySummary, error) {
-	return nil, timer.InspectIndex(v.o.FS, dir, func(file string, err error) {
+	return nil, index.Inspect(v.o.FS, dir, func(file string, err error) {
 		onFinding(log.Finding{Grade: log.GradeDerived, File: file, Err: err})
 	})
 }

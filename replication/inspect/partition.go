@@ -15,8 +15,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/validator"
-	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // PartitionVerifyOptions say who hears of a VerifyPartition.
@@ -75,7 +76,7 @@ type partitionVerification struct {
 	// known are the batches of the snapshot by log and base offset; bounded by its size.
 	known [2]map[batch.Offset]knownBatch
 
-	delivered   timer.Position // the one with the greatest staging offset
+	delivered   entry.Position // the one with the greatest staging offset
 	deliveredAt log.BatchAt    // without its batch
 }
 
@@ -161,7 +162,7 @@ func (v *partitionVerification) checkContent(kind progress.LogKind, b log.BatchA
 		if !b.Batch.IsMarked() {
 			return nil
 		}
-		return timer.EachDelivered(b.Batch, func(d timer.Delivered) error {
+		return staging.EachDelivered(b.Batch, func(d staging.Delivered) error {
 			if v.deliveredAt.File == "" || d.Position.Offset > v.delivered.Offset {
 				v.delivered = d.Position
 				v.deliveredAt = log.BatchAt{File: b.File, Position: b.Position}
@@ -175,12 +176,12 @@ func (v *partitionVerification) checkContent(kind progress.LogKind, b log.BatchA
 			_, _, err := batch.ReadMarker(b.Batch)
 			return err
 		}
-		return timer.InspectStaged(b.Batch, func(timer.StagedRecord) error { return nil })
+		return staging.InspectRecords(b.Batch, func(staging.Record) error { return nil })
 	case batch.KindSettlement:
-		_, _, err := timer.InspectSettlement(b.Batch)
+		_, _, err := staging.InspectSettlement(b.Batch)
 		return err
 	case batch.KindCommand:
-		_, err := timer.InspectCommands(b.Batch)
+		_, err := staging.ReadCommands(b.Batch)
 		return err
 	case batch.KindMessageIDs:
 		return dedup.Each(b.Batch, func([]byte, batch.UnixMs) error { return nil })

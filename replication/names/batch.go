@@ -4,7 +4,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/validator"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // Batch are the names of a batch on its way to a log.
@@ -12,9 +12,9 @@ type Batch struct {
 	Taken     []string // ids under which its records will wait
 	Cancelled []string
 	// Elsewhere says in which other partitions a record may wait under an id.
-	Elsewhere map[string][]timer.Elsewhere
+	Elsewhere map[string][]staging.Elsewhere
 	// InTxn has the ids that its transaction has named before, with the other partitions in which.
-	InTxn   map[string][]timer.Elsewhere
+	InTxn   map[string][]staging.Elsewhere
 	Idle    []string // cancelled ids under which nothing waits
 	Unasked []int32  // partitions that are offline
 }
@@ -49,7 +49,7 @@ func OfRecords(r *batch.Reader, cfg *metadata.TopicConfig) (n Batch, err error) 
 
 // OfStaged reads them from a staged batch.
 func OfStaged(b batch.Batch) (n Batch, err error) {
-	err = timer.EachName(b, func(id []byte, cancels bool) {
+	err = staging.EachName(b, func(id []byte, cancels bool) {
 		if cancels {
 			n.Cancelled = append(n.Cancelled, string(id))
 		} else {
@@ -63,21 +63,21 @@ func OfStaged(b batch.Batch) (n Batch, err error) {
 func Hashes(ids []string) []uint64 {
 	hashes := make([]uint64, len(ids))
 	for i, id := range ids {
-		hashes[i] = timer.HashName(id)
+		hashes[i] = staging.HashName(id)
 	}
 	return hashes
 }
 
-// PlacesOf is for timer.StagePlan.
-func PlacesOf(byID map[string][]timer.Elsewhere) func(id string) []timer.Elsewhere {
+// PlacesOf is for staging.Plan.
+func PlacesOf(byID map[string][]staging.Elsewhere) func(id string) []staging.Elsewhere {
 	if len(byID) == 0 {
 		return nil
 	}
-	return func(id string) []timer.Elsewhere { return byID[id] }
+	return func(id string) []staging.Elsewhere { return byID[id] }
 }
 
 // WithPlace adds a partition to the places of an id, once: a batch may have the id twice.
-func WithPlace(places []timer.Elsewhere, e timer.Elsewhere) []timer.Elsewhere {
+func WithPlace(places []staging.Elsewhere, e staging.Elsewhere) []staging.Elsewhere {
 	if len(places) > 0 && places[len(places)-1].Partition == e.Partition {
 		return places
 	}

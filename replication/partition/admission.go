@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // admitLocked refuses a batch that would make more records wait than the topic lets. A record that
@@ -15,7 +15,7 @@ import (
 //
 // It returns how many there are that will wait, or errAskNames if it has to know first how many of
 // the ids are taken: to look up thousands of them would hold up everybody else.
-func (p *Partition) admitLocked(info *timer.StageInfo, how *produced) (waits int64, err error) {
+func (p *Partition) admitLocked(info *staging.Info, how *produced) (waits int64, err error) {
 	s := p.stage.Load().schedule
 	waiting, to := s.Waiting()
 	waiting += p.mu.arriving.Followed(to) + p.mu.window.TxnStaged.Waiting()
@@ -44,7 +44,7 @@ func (p *Partition) admitLocked(info *timer.StageInfo, how *produced) (waits int
 var errAskNames = errors.New("how many records a batch replaces is not known yet")
 
 // refuse counts a refusal, unless it only asks for more.
-func (p *Partition) refuse(err error, info *timer.StageInfo, how *produced) error {
+func (p *Partition) refuse(err error, info *staging.Info, how *produced) error {
 	if errors.Is(err, errAskNames) {
 		how.asks = info.Names
 		return err

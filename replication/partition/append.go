@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/validator"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // AppendOptions go with one produced batch.
@@ -42,7 +42,7 @@ type AppendOptions struct {
 // It blocks at the gate, for a producer that changes logs, and while more comes in than the disk
 // takes, until ctx ends. raw is stamped in place and may be used again once Append has returned.
 //
-// Errors: those of batch.CheckFromClient, timer.Stage and the packages validator and producers,
+// Errors: those of batch.CheckFromClient, staging.Stage and the packages validator and producers,
 // ErrNotEnoughReplicas, ErrNoTransactionalID, ErrStorage, ErrClosed, *OfflineError, ctx's.
 func (p *Partition) Append(
 	ctx context.Context, raw batch.Batch, o AppendOptions,
@@ -197,10 +197,10 @@ func (p *Partition) passGateLocked(
 
 // written is what the append of a new batch has come to.
 type written struct {
-	stored    batch.Batch     // the batch, or its staged part
-	info      timer.StageInfo // of that part
-	waits     int64           // how many of its records will wait
-	base, end batch.Offset    // in its log
+	stored    batch.Batch  // the batch, or its staged part
+	info      staging.Info // of that part
+	waits     int64        // how many of its records will wait
+	base, end batch.Offset // in its log
 	now       clock.UnixMs
 }
 
@@ -311,10 +311,10 @@ func (p *Partition) queueAnswerLocked(
 // stageLocked decides on each record of a batch, once and for good.
 func (p *Partition) stageLocked(
 	b batch.Batch, how *produced, now clock.UnixMs,
-) (batch.Batch, timer.StageInfo, error) {
+) (batch.Batch, staging.Info, error) {
 	defer p.node.Validator.Inflate(b, how.limits.Holds)()
 	cfg := how.cfg
-	plan := timer.StagePlan{
+	plan := staging.Plan{
 		Now:           now,
 		Line:          how.line,
 		MaxDelay:      max(delay(cfg.ScheduleMaxDelayMs), 1), // To package timer, 0 is no limit.
@@ -334,7 +334,7 @@ func (p *Partition) stageLocked(
 	if how.ids != nil {
 		plan.IsDuplicate = how.ids.IsDuplicate
 	}
-	staged, info, err := timer.Stage(nil, b, plan)
+	staged, info, err := staging.Stage(nil, b, plan)
 	p.noteDoubtedLocked(&info)
 	return staged, info, err
 }

@@ -9,18 +9,18 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/validator"
-	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // idStore is the annex of the schedule index as the store of a partition's message ids.
-type idStore struct{ timer.Annex }
+type idStore struct{ index.Annex }
 
 // Apply makes one change.
 func (s idStore) Apply(c *dedup.Change) error {
-	change := timer.AnnexChange{Set: make([]timer.AnnexPair, len(c.Set)), Remove: c.Remove}
+	change := index.AnnexChange{Set: make([]index.AnnexPair, len(c.Set)), Remove: c.Remove}
 	for i := range c.Set {
-		change.Set[i] = timer.AnnexPair(c.Set[i])
+		change.Set[i] = index.AnnexPair(c.Set[i])
 	}
 	return s.Annex.Apply(&change)
 }

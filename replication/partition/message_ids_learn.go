@@ -12,8 +12,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/validator"
-	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // learnIDs opens the memory of message ids and teaches it what both logs, which are durable to
@@ -22,7 +23,7 @@ import (
 func (p *Partition) learnIDs(r *producers.Replay, stagingLog *log.Log) error {
 	const visible, staged = progress.Visible, progress.Staging
 	var err error
-	annex := p.node.Index.Annex(timer.PartitionNumber(p.number))
+	annex := p.node.Index.Annex(index.PartitionNumber(p.number))
 	if p.ids, err = dedup.Open(idStore{annex}); err != nil {
 		return err
 	}
@@ -99,7 +100,7 @@ func (l *idLearner) staged(b batch.Batch) error {
 	}
 	switch b.Kind() {
 	case batch.KindStaged:
-		return timer.EachMessageID(b, add)
+		return staging.EachMessageID(b, add)
 	case batch.KindMessageIDs:
 		return dedup.Each(b, add)
 	default:

@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/validator"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // Node is what all partitions of a node share, and how they reach it. The node fills it in before
@@ -31,7 +31,7 @@ type Node struct {
 	Committer *log.Committer
 	Journal   *journal.Journal // of the committer; nil in periodic mode
 	Buffers   *log.Buffers     // of the committer; nil in periodic mode
-	Index     *timer.PebbleIndex
+	Index     *index.Pebble
 	Validator *validator.Validator
 
 	// OnFailure takes a write or fsync error: the data directory is lost to this process.

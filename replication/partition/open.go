@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // Spec says which partition to open.
@@ -253,7 +254,7 @@ func (p *Partition) makeStage() (*stage, error) {
 func (p *Partition) openStage(l *log.Log, spec *Spec) (*stage, error) {
 	p.hw[progress.Staging].Store(int64(l.FlushedEnd()))
 	schedule, err := timer.Open(timer.Options{
-		Partition: timer.PartitionNumber(p.number),
+		Partition: index.PartitionNumber(p.number),
 		Staging:   l, Visible: p.log,
 		Index: p.node.Index, Clock: p.node.Clock,
 		Sink: sink{p}, Trusts: p.node.Clock.Trusts,

@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 const (
@@ -25,18 +26,18 @@ func (p *Partition) Pause(ctx context.Context, Pause bool) error {
 	if err != nil {
 		return err
 	}
-	c := timer.Command{Verb: timer.VerbResume}
+	c := staging.Command{Verb: staging.VerbResume}
 	if Pause {
-		c.Verb = timer.VerbPause
+		c.Verb = staging.VerbPause
 	}
-	_, err = p.Command(ctx, []timer.Command{c})
+	_, err = p.Command(ctx, []staging.Command{c})
 	return err
 }
 
 // Command appends an operator's commands and waits until they are in force.
 // There must be a schedule.
 func (p *Partition) Command(
-	ctx context.Context, commands []timer.Command,
+	ctx context.Context, commands []staging.Command,
 ) ([]timer.Outcome, error) {
 	s := p.stage.Load()
 	select {
@@ -45,8 +46,8 @@ func (p *Partition) Command(
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	var way *timer.Steering
-	b := timer.BuildCommands(clock.ToMs(p.node.Clock.Now()), commands)
+	var way *timer.CommandFuture
+	b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), commands)
 	_, err := sink{p}.append(progress.Staging, b, nil, func(base, end batch.Offset) {
 		way = s.schedule.Steered(base, end, commands)
 	})
@@ -70,7 +71,7 @@ const commandStepsMax = 50_000
 
 // stepUntil commits and makes turns until a command is in force: nobody else does in a Manual
 // manager.
-func (p *Partition) stepUntil(s *stage, way *timer.Steering) error {
+func (p *Partition) stepUntil(s *stage, way *timer.CommandFuture) error {
 	for range commandStepsMax {
 		select {
 		case <-way.Done():

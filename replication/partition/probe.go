@@ -10,6 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // Probe lets the tests of a whole node reach into a partition, to stop where only a crash or a race
@@ -70,13 +72,13 @@ func (noSink) Command(batch.Batch) (batch.Offset, error) { return 0, ErrClosed }
 
 // CheckIndex rebuilds the schedule's index from the two logs, in a scratch one, and compares it
 // with the one that was kept step by step. Only for a Manual node that is idle.
-func (p *Partition) CheckIndex(scratch timer.Index) error {
+func (p *Partition) CheckIndex(scratch index.Index) error {
 	s := p.stage.Load()
 	if s == nil {
 		return nil
 	}
 	rebuilt, err := timer.Open(timer.Options{
-		Partition: timer.PartitionNumber(p.number), Staging: s.log, Visible: p.log,
+		Partition: index.PartitionNumber(p.number), Staging: s.log, Visible: p.log,
 		Index: scratch, Clock: p.node.Clock, Sink: noSink{}, Manual: true,
 	})
 	if err != nil {
@@ -104,9 +106,9 @@ func (p *Partition) CheckIndex(scratch timer.Index) error {
 	return rebuilt.Close()
 }
 
-func dump(s *timer.Schedule) ([]timer.Entry, error) {
-	var all []timer.Entry
-	err := s.Dump(func(e timer.Entry) bool {
+func dump(s *timer.Schedule) ([]entry.Entry, error) {
+	var all []entry.Entry
+	err := s.Dump(func(e entry.Entry) bool {
 		all = append(all, e)
 		return true
 	})

@@ -6,7 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/progress"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // doubted is where a staging log has records whose due times were counted while the clock was
@@ -17,7 +17,7 @@ type doubted struct {
 }
 
 // noteDoubtedLocked takes a batch that is about to be appended to the staging log.
-func (p *Partition) noteDoubtedLocked(info *timer.StageInfo) {
+func (p *Partition) noteDoubtedLocked(info *staging.Info) {
 	if info.Doubted == 0 {
 		return
 	}
@@ -88,14 +88,14 @@ var errPutOffEnough = errors.New("enough commands for now")
 // begins.
 func (p *Partition) putOffFrom(
 	s *stage, from, end batch.Offset,
-) (commands []timer.Command, next batch.Offset, err error) {
+) (commands []staging.Command, next batch.Offset, err error) {
 	next = end
 	err = s.log.Batches(from, end, func(b batch.Batch) error {
 		if len(commands) >= putOffMax {
 			next = b.BaseOffset()
 			return errPutOffEnough
 		}
-		more, err := timer.PutOffCommands(b, p.node.Clock.Late)
+		more, err := staging.PutOffCommands(b, p.node.Clock.Late)
 		for i := range more {
 			more[i].ID = append([]byte(nil), more[i].ID...) // the batch's memory is used again
 		}

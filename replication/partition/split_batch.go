@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/validator"
-	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // A batch of which some records are scheduled has two parts. What is for later, or cancels, or came
@@ -54,7 +54,7 @@ func (how *produced) newIDs(stored batch.Batch) (ids []string) {
 	if !stored.IsParted() {
 		return how.ids.New()
 	}
-	err := timer.EachMessageID(stored, func(id []byte, _ clock.UnixMs) error {
+	err := staging.EachMessageID(stored, func(id []byte, _ clock.UnixMs) error {
 		ids = append(ids, string(id))
 		return nil
 	})
@@ -106,7 +106,7 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) (*progre
 // admitTxnStagedLocked refuses what would be too much if the transaction commits. Then it is too
 // late.
 func (p *Partition) admitTxnStagedLocked(
-	b batch.Batch, info *timer.StageInfo, how *produced,
+	b batch.Batch, info *staging.Info, how *produced,
 ) error {
 	if n := p.mu.window.TxnStaged.Batches(b.ProducerID()); n >= producers.TxnBatchesMax {
 		return fmt.Errorf("%w: the transaction has %d batches with records for later in partition %s:"+
@@ -240,7 +240,7 @@ func (p *Partition) dropKnownLocked(plain batch.Batch, part *produced) (batch.Ba
 	}
 	part.kind = progress.Visible
 	defer p.node.Validator.Inflate(plain, part.limits.Holds)()
-	return timer.Plain(plain, dropped, validator.InflatedBytesMax)
+	return staging.Plain(plain, dropped, validator.InflatedBytesMax)
 }
 
 // makePlain makes the plain part of a batch whose staged part is in the staging log, at base.
@@ -285,7 +285,7 @@ func (p *Partition) makePlain(
 // part.
 func (p *Partition) plainOf(b, staged batch.Batch, holds int) (batch.Batch, error) {
 	defer p.node.Validator.Inflate(b, holds)()
-	plain, err := timer.Plain(b, staged, validator.InflatedBytesMax)
+	plain, err := staging.Plain(b, staged, validator.InflatedBytesMax)
 	if err != nil {
 		return nil, p.readError(err)
 	}

@@ -7,8 +7,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/names"
 	"github.com/chronosdb/chronosdb/replication/progress"
-	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // lockNames looks into the other partitions of the topic for what a batch names, and keeps them
@@ -106,15 +107,15 @@ func (p *Partition) findNames(ids []string, hashes []uint64, n *names.Batch) err
 	if s == nil {
 		return nil
 	}
-	var before timer.Position
+	var before entry.Position
 	err := s.schedule.NamesHere(ids, hashes, func(i int) {
 		if n.Elsewhere == nil {
-			n.Elsewhere = map[string][]timer.Elsewhere{}
+			n.Elsewhere = map[string][]staging.Elsewhere{}
 		}
-		if before == (timer.Position{}) {
-			before = timer.Position{Epoch: p.epoch, Offset: s.log.End()}
+		if before == (entry.Position{}) {
+			before = entry.Position{Epoch: p.epoch, Offset: s.log.End()}
 		}
-		here := timer.Elsewhere{Partition: p.index, Before: before}
+		here := staging.Elsewhere{Partition: p.index, Before: before}
 		n.Elsewhere[ids[i]] = names.WithPlace(n.Elsewhere[ids[i]], here)
 	})
 	return p.askFailed(err)

@@ -14,6 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // errUnreleased means that a transaction that commits holds more since it was looked at.
@@ -71,7 +73,7 @@ func (p *Partition) releaseWhile(
 func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, released int) error {
 	defer p.siblings.begin()()
 	now, line := p.node.Clock.Stamp()
-	r, unlock, err := p.releaseNamed(base, timer.Commit{
+	r, unlock, err := p.releaseNamed(base, staging.Commit{
 		Now: now, Released: released, Line: line, Late: p.node.Clock.Late,
 	})
 	if err != nil {
@@ -108,7 +110,7 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 // releaseNamed makes the staged batch that a held one becomes. What it names means something from
 // now on in all partitions of the topic: they accept none of it until unlock is called.
 func (p *Partition) releaseNamed(
-	base batch.Offset, c timer.Commit,
+	base batch.Offset, c staging.Commit,
 ) (r release, unlock func(), err error) {
 	r, err = releaseOf(p.logOf(progress.Staging), base, c)
 	if err != nil {
@@ -137,21 +139,21 @@ func (p *Partition) releaseNamed(
 // release is what a held batch comes to.
 type release struct {
 	batch batch.Batch
-	info  timer.StageInfo
+	info  staging.Info
 	ids   []string // message ids
 }
 
 // releaseOf makes the staged batch that the held one at base becomes if its transaction commits
 // now.
-func releaseOf(l *log.Log, base batch.Offset, c timer.Commit) (r release, err error) {
+func releaseOf(l *log.Log, base batch.Offset, c staging.Commit) (r release, err error) {
 	held, err := readStaged(l, base)
 	if err != nil {
 		return r, err
 	}
-	if r.batch, r.info, err = timer.Release(nil, held, c); err != nil {
+	if r.batch, r.info, err = staging.Release(nil, held, c); err != nil {
 		return r, err
 	}
-	err = timer.EachMessageID(r.batch, func(id []byte, _ clock.UnixMs) error {
+	err = staging.EachMessageID(r.batch, func(id []byte, _ clock.UnixMs) error {
 		r.ids = append(r.ids, string(id))
 		return nil
 	})
@@ -214,7 +216,7 @@ func (p *Partition) learnTxnStaged(l *log.Log, from batch.Offset) error {
 		return fmt.Errorf("transactions in the staging log of partition %s: %w", p.Name(), err)
 	}
 	for id, base := range held.Unreleased() {
-		r, err := releaseOf(l, base, timer.Commit{})
+		r, err := releaseOf(l, base, staging.Commit{})
 		if err != nil {
 			return fmt.Errorf("read a transaction in partition %s: %w", p.Name(), err)
 		}
@@ -241,7 +243,7 @@ func (p *Partition) findNamesInTxn(b batch.Batch, n *names.Batch) {
 		parts = []*Partition{p}
 	}
 	hashes := names.Hashes(ids)
-	n.InTxn = map[string][]timer.Elsewhere{}
+	n.InTxn = map[string][]staging.Elsewhere{}
 	for _, q := range parts {
 		if q == nil {
 			continue
@@ -250,7 +252,7 @@ func (p *Partition) findNamesInTxn(b batch.Batch, n *names.Batch) {
 		for _, i := range found {
 			places := n.InTxn[ids[i]]
 			if q != p {
-				places = names.WithPlace(places, timer.Elsewhere{Partition: q.index, Before: before})
+				places = names.WithPlace(places, staging.Elsewhere{Partition: q.index, Before: before})
 			}
 			n.InTxn[ids[i]] = places
 		}
@@ -261,20 +263,20 @@ func (p *Partition) findNamesInTxn(b batch.Batch, n *names.Batch) {
 // behind all that it holds.
 func (p *Partition) namesInTxn(
 	b batch.Batch, hashes []uint64,
-) (found []int, before timer.Position) {
+) (found []int, before entry.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	found, end, ok := p.mu.window.TxnStaged.Find(b, hashes)
 	if !ok {
 		return nil, before
 	}
-	return found, timer.Position{Epoch: p.epoch, Offset: end}
+	return found, entry.Position{Epoch: p.epoch, Offset: end}
 }
 
 // releaseEarlier releases what a held batch follows in other partitions, and waits until that is
 // durable. A batch follows only what was accepted before it, so there is no circle.
 func (p *Partition) releaseEarlier(held batch.Batch, began time.Duration) error {
-	earlier, err := timer.HeldEarlier(held)
+	earlier, err := staging.EarlierInTxn(held)
 	if err != nil {
 		return p.readError(err)
 	}
@@ -289,7 +291,7 @@ func (p *Partition) releaseEarlier(held batch.Batch, began time.Duration) error 
 		}
 		q := others[e.Partition]
 		err := q.releaseWhile(held.ProducerID(), began, func(b batch.Batch) (bool, error) {
-			at := timer.Position{Epoch: b.LeaderEpoch(), Offset: b.BaseOffset()}
+			at := entry.Position{Epoch: b.LeaderEpoch(), Offset: b.BaseOffset()}
 			return at.Compare(e.Before) < 0, nil
 		})
 		if s := q.stage.Load(); err == nil && s != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // A record that takes or cancels an id under which others wait in other partitions ends them there.
@@ -30,7 +31,7 @@ import (
 // untold is a staged batch of which other partitions have not heard yet.
 type untold struct {
 	base  batch.Offset
-	tells []timer.Tell
+	tells []staging.Tell
 	w     progress.Waiting // its answer; after a start there is nobody who waits for one
 }
 
@@ -45,7 +46,7 @@ func (p *Partition) untoldFromLocked() batch.Offset {
 
 // tellLaterLocked keeps the answer of a staged batch until other partitions have heard of it.
 func (p *Partition) tellLaterLocked(stored batch.Batch, base batch.Offset, w progress.Waiting) {
-	tells, err := timer.TellsOf(slices.Clone(stored))
+	tells, err := staging.TellsOf(slices.Clone(stored))
 	invariant.Check(err == nil, "a staged batch of a moment ago cannot be read: %v", err)
 	if w.Ack == nil { // The plain part of the batch has the answer, or the marker of its commit.
 		w = progress.Waiting{Need: w.Need, Ack: progress.NewAck(progress.AppendResult{})}
@@ -96,7 +97,7 @@ func (p *Partition) tellOthers(quit <-chan struct{}) error {
 		if len(ready) == 0 {
 			return nil
 		}
-		var tells []timer.Tell
+		var tells []staging.Tell
 		for i := range ready {
 			tells = append(tells, ready[i].tells...)
 		}
@@ -178,8 +179,8 @@ func (p *Partition) told(ready []untold, isStart bool) (done []progress.Waiting)
 }
 
 // tell appends commands to the staging logs of other partitions, and waits until they are durable.
-func (p *Partition) tell(tells []timer.Tell, quit <-chan struct{}) error {
-	by := map[int32][]timer.Command{}
+func (p *Partition) tell(tells []staging.Tell, quit <-chan struct{}) error {
+	by := map[int32][]staging.Command{}
 	for _, t := range tells {
 		by[t.Partition] = append(by[t.Partition], t.Command)
 	}
@@ -245,14 +246,14 @@ const obeyMax = 16_384
 
 // obey appends commands that another partition has caused. Nothing that they name is delivered any
 // more.
-func (p *Partition) obey(commands []timer.Command) (end batch.Offset, err error) {
+func (p *Partition) obey(commands []staging.Command) (end batch.Offset, err error) {
 	s := p.stage.Load()
 	for part := range slices.Chunk(s.schedule.ForQuotedIDs(commands), obeyMax) {
 		ids := make([]uint64, len(part))
 		for i := range part {
-			ids[i] = timer.HashID(part[i].ID)
+			ids[i] = staging.HashID(part[i].ID)
 		}
-		b := timer.BuildCommands(clock.ToMs(p.node.Clock.Now()), part)
+		b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), part)
 		_, err = sink{p}.append(progress.Staging, b, nil, func(_, at batch.Offset) {
 			end = at
 			s.schedule.Fence(at, ids)
@@ -279,7 +280,7 @@ func (p *Partition) learnUntold(l *log.Log, from batch.Offset) error {
 		if buf, err = readWhole(l, nil, b); err != nil {
 			return err
 		}
-		tells, err := timer.TellsOf(buf)
+		tells, err := staging.TellsOf(buf)
 		if err != nil || len(tells) == 0 {
 			return err
 		}

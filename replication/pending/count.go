@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 const (
@@ -177,7 +178,7 @@ func (c *census) Take(s *timer.Schedule, h *Histogram) error {
 	c.pending = max(0, c.pending-one.Pending)
 	scan := bucketScan{census: c, schedule: s, histogram: &one, uncounted: one.Pending}
 	if next, ok := s.NextDue(); ok { // what is before it is on its way
-		scan.next = timer.PendingKey(next)
+		scan.next = entry.FirstKeyAt(next)
 	}
 	if low := s.Low(); scan.next.Less(low) {
 		scan.next = low
@@ -194,7 +195,7 @@ type bucketScan struct {
 	census    *census
 	schedule  *timer.Schedule
 	histogram *Histogram
-	next      timer.Key // the smallest one that was not looked at
+	next      entry.Key // the smallest one that was not looked at
 	at        int       // bucket of the last entry
 	uncounted int64
 }
@@ -237,7 +238,7 @@ func (b *bucketScan) run(share int) error {
 func (b *bucketScan) count(limit int) (seen int, err error) {
 	buckets := b.histogram.Buckets
 	last := len(buckets) - 1
-	err = b.schedule.ScanPending(b.next, limit, func(e timer.Entry) bool {
+	err = b.schedule.ScanPending(b.next, limit, func(e entry.Entry) bool {
 		for b.at < last && e.Due.Sub(b.census.now) > buckets[b.at].Within {
 			b.at++
 		}
@@ -271,9 +272,9 @@ func (b *bucketScan) sizes() (sizes []uint64, all uint64, err error) {
 	sizes = make([]uint64, len(buckets))
 	from := b.next
 	for i := b.at; i < len(buckets); i++ {
-		to := timer.PendingKey(math.MaxInt64)
+		to := entry.FirstKeyAt(math.MaxInt64)
 		if i < len(buckets)-1 {
-			to = timer.PendingKey(b.census.now.Add(buckets[i].Within) + 1)
+			to = entry.FirstKeyAt(b.census.now.Add(buckets[i].Within) + 1)
 		}
 		if to.Less(from) {
 			continue

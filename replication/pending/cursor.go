@@ -10,13 +10,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // cursor says where a page ended.
 type cursor struct {
 	topic     string
 	partition int32
-	key       timer.Key // the smallest one that was not looked at
+	key       entry.Key // the smallest one that was not looked at
 	byID      bool      // the list goes by ids instead of keys
 	id        string    // the smallest one that was not looked at
 }
@@ -72,7 +73,7 @@ func parseCursor(text string) (c cursor, err error) {
 		c.key.Due = timer.UnixMs(be.Uint64(b[5:]))
 		c.key.Epoch = batch.LeaderEpoch(be.Uint32(b[13:]))
 		c.key.Offset = timer.Offset(be.Uint64(b[17:]))
-		c.key.Occurrence = timer.Occurrence(be.Uint32(b[25:]))
+		c.key.Occurrence = entry.Occurrence(be.Uint32(b[25:]))
 		c.topic = string(b[fixed:])
 		return c, nil
 	case b[0] == cursorByID && b[head] > 0 && len(b) > head+1+int(b[head]):

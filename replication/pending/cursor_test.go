@@ -3,12 +3,12 @@ package pending
 import (
 	"testing"
 
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 func TestCursorsOfAnyBytes(t *testing.T) {
 	for _, want := range []cursor{
-		{topic: "t", partition: 7, key: timer.Key{Due: -5, Position: timer.Position{Epoch: 3, Offset: 9, Occurrence: 2}}},
+		{topic: "t", partition: 7, key: entry.Key{Due: -5, Position: entry.Position{Epoch: 3, Offset: 9, Occurrence: 2}}},
 		{topic: "t", partition: 1, byID: true, id: "\x00"},
 		{topic: "topic", partition: 0, byID: true, id: "id\xff"},
 	} {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 const (
@@ -87,11 +88,11 @@ func (f *Filter) check() (after cursor, err error) {
 }
 
 // first returns the smallest key and the smallest id that the filter lets pass.
-func (f *Filter) first() (timer.Key, string) {
+func (f *Filter) first() (entry.Key, string) {
 	if f.DueFrom != 0 || f.DueTo != 0 {
-		return timer.PendingKey(f.DueFrom), f.IDPrefix
+		return entry.FirstKeyAt(f.DueFrom), f.IDPrefix
 	}
-	return timer.PendingKey(math.MinInt64), f.IDPrefix
+	return entry.FirstKeyAt(math.MinInt64), f.IDPrefix
 }
 
 // isDue says whether a due time is in the filter's range.
@@ -136,9 +137,9 @@ func (l *lister) list(in *partition.Partition, from cursor) (full bool, err erro
 		if l.f.Key != nil {
 			limit = min(LimitMax, l.reads) // most are none of those
 		}
-		var entries []timer.Entry
+		var entries []entry.Entry
 		over := false
-		err := in.Schedule().ScanPending(from.key, limit, func(e timer.Entry) bool {
+		err := in.Schedule().ScanPending(from.key, limit, func(e entry.Entry) bool {
 			over = l.f.DueTo != 0 && e.Due >= l.f.DueTo
 			if over {
 				return false
@@ -168,10 +169,10 @@ func (l *lister) named(in *partition.Partition, from cursor) (full bool, err err
 	if err != nil {
 		return false, in.ScheduleError(err)
 	}
-	entries = slices.DeleteFunc(entries, func(e timer.Entry) bool {
+	entries = slices.DeleteFunc(entries, func(e entry.Entry) bool {
 		return e.Key.Less(from.key) || !l.f.isDue(e.Due)
 	})
-	slices.SortFunc(entries, func(a, b timer.Entry) int { return a.Key.Compare(b.Key) })
+	slices.SortFunc(entries, func(a, b entry.Entry) int { return a.Key.Compare(b.Key) })
 	seen, err := l.add(in, entries)
 	if err != nil || seen == len(entries) {
 		return false, err
@@ -206,7 +207,7 @@ func (l *lister) prefixed(in *partition.Partition, from cursor) (full bool, err 
 				l.reads--
 				continue
 			}
-			if _, err := l.add(in, []timer.Entry{e}); err != nil {
+			if _, err := l.add(in, []entry.Entry{e}); err != nil {
 				return false, err
 			}
 		}
@@ -218,7 +219,7 @@ func (l *lister) prefixed(in *partition.Partition, from cursor) (full bool, err 
 
 // add reads the records of entries, adds those that the filter lets pass until the page is full,
 // and returns how many it has looked at.
-func (l *lister) add(in *partition.Partition, entries []timer.Entry) (seen int, err error) {
+func (l *lister) add(in *partition.Partition, entries []entry.Entry) (seen int, err error) {
 	if len(entries) == 0 {
 		return 0, nil
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // States of a pending record.
@@ -21,7 +23,7 @@ const (
 type Record struct {
 	Topic     string
 	Partition int32
-	Position  timer.Position // names it, with topic and partition
+	Position  entry.Position // names it, with topic and partition
 	Due       timer.UnixMs   // when it is due next
 	ID        string         // empty: it has none
 	Key       []byte
@@ -42,7 +44,7 @@ type Record struct {
 var errSettledMeanwhile = errors.New("settled meanwhile")
 
 // read reads the record of an entry.
-func read(in *partition.Partition, e timer.Entry) (Record, timer.StagedRecord, error) {
+func read(in *partition.Partition, e entry.Entry) (Record, staging.Record, error) {
 	staged, err := in.Schedule().ReadPending(e)
 	if err != nil {
 		if e.Offset < in.StagingStart() || errors.Is(err, timer.ErrSettled) {
@@ -74,7 +76,7 @@ func read(in *partition.Partition, e timer.Entry) (Record, timer.StagedRecord, e
 // Get returns one record with its payload: ErrNotPending if it does not wait. A recurring
 // record is found by earlier positions as well.
 func Get(
-	n Node, topic string, partition int32, p timer.Position,
+	n Node, topic string, partition int32, p entry.Position,
 ) (Record, error) {
 	in, e, err := find(n, topic, partition, p)
 	if err != nil {
@@ -87,7 +89,7 @@ func Get(
 	if err != nil {
 		return Record{}, err
 	}
-	if in.Schedule().Delivering([]timer.Entry{e})[0] {
+	if in.Schedule().Delivering([]entry.Entry{e})[0] {
 		r.State = StateDelivering
 	}
 	r.Value = staged.Record.Value
@@ -104,26 +106,26 @@ func Get(
 
 // find finds one record.
 func find(
-	n Node, topic string, partition int32, p timer.Position,
-) (*partition.Partition, timer.Entry, error) {
+	n Node, topic string, partition int32, p entry.Position,
+) (*partition.Partition, entry.Entry, error) {
 	parts, err := partitionsIn(n, topic, max(partition, 0))
 	if err != nil {
-		return nil, timer.Entry{}, err
+		return nil, entry.Entry{}, err
 	}
 	if len(parts) == 0 {
-		return nil, timer.Entry{}, notPending(topic, partition, p)
+		return nil, entry.Entry{}, notPending(topic, partition, p)
 	}
 	e, ok, err := parts[0].Schedule().FindPending(p)
 	switch {
 	case err != nil:
-		return nil, timer.Entry{}, parts[0].ScheduleError(err)
+		return nil, entry.Entry{}, parts[0].ScheduleError(err)
 	case !ok:
-		return nil, timer.Entry{}, notPending(topic, partition, p)
+		return nil, entry.Entry{}, notPending(topic, partition, p)
 	}
 	return parts[0], e, nil
 }
 
-func notPending(topic string, partition int32, p timer.Position) error {
+func notPending(topic string, partition int32, p entry.Position) error {
 	return fmt.Errorf("%w: position %s of partition %s-%d: it was delivered, cancelled or replaced,"+
 		" has expired, or never was", ErrNotPending, p, topic, partition)
 }

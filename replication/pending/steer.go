@@ -9,6 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // Verb is what is to become of a pending record.
@@ -46,7 +48,7 @@ const (
 // Errors: metadata.ErrUnknownTopic, ErrUnknownPartition, ErrInvalidDue, ErrStorage, ErrClosed,
 // *OfflineError, ctx's.
 func Steer(
-	ctx context.Context, n Node, topic string, partition int32, verb Verb, p timer.Position,
+	ctx context.Context, n Node, topic string, partition int32, verb Verb, p entry.Position,
 	due timer.UnixMs,
 ) (Result, error) {
 	if verb < Cancel || verb > Now {
@@ -67,7 +69,7 @@ func Steer(
 		if err != nil || !needed {
 			return Result{Done: err == nil}, err
 		}
-		outcomes, err := in.Command(ctx, []timer.Command{c})
+		outcomes, err := in.Command(ctx, []staging.Command{c})
 		switch {
 		case err != nil:
 			return Result{}, err
@@ -82,12 +84,12 @@ func Steer(
 
 // order makes the command; needed is false for what is so already.
 func order(
-	in *partition.Partition, verb Verb, e timer.Entry, due, now timer.UnixMs,
-) (c timer.Command, needed bool, err error) {
-	c = timer.Command{Verb: timer.VerbMove, Key: e.Key, Due: max(due, now)}
+	in *partition.Partition, verb Verb, e entry.Entry, due, now timer.UnixMs,
+) (c staging.Command, needed bool, err error) {
+	c = staging.Command{Verb: staging.VerbMove, Key: e.Key, Due: max(due, now)}
 	switch verb {
 	case Cancel:
-		c.Verb = timer.VerbCancel
+		c.Verb = staging.VerbCancel
 	case Now:
 		c.Due = now
 		if e.Due <= now {

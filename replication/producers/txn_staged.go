@@ -55,7 +55,7 @@ func (h *TxnStaged) Add(b batch.Batch, waits int64) {
 		t.batches = append(t.batches, b.BaseOffset())
 		h.count(t, waits)
 	case IsReleased(b) && t != nil:
-		t.released = int(b.BaseSequence()) + 1 // see timer.Release
+		t.released = int(b.BaseSequence()) + 1 // see staging.Release
 		h.count(t, -waits)
 	}
 }

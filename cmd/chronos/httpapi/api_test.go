@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 func TestListFiltersAndPages(t *testing.T) {
@@ -57,7 +57,7 @@ func TestListFiltersAndPages(t *testing.T) {
 func TestGetShowsBytesAsTheyAre(t *testing.T) {
 	x := newNode(t, 0, false)
 	x.schedules.Add(pending.Record{
-		Topic: "orders", Position: timer.Position{Epoch: 1, Offset: 2, Occurrence: 3}, State: "pending",
+		Topic: "orders", Position: entry.Position{Epoch: 1, Offset: 2, Occurrence: 3}, State: "pending",
 		Due: clock.ToMs(epoch), Key: []byte{0xff, 0}, ID: "\xfe", Value: []byte(`<a> & "é"`),
 		Headers: []batch.Header{{Key: "null"}, {Key: "raw", Value: []byte{0x80}}, {Key: "e", Value: []byte{}}},
 		Cron:    "0 9 * * *", Tz: "Europe/Berlin", Count: 4,

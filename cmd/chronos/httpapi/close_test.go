@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi/apitest"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // slow are schedules whose orders take until they are cancelled.
@@ -21,7 +22,7 @@ type slow struct {
 }
 
 func (s *slow) Steer(
-	ctx context.Context, _ string, _ int32, _ pending.Verb, _ timer.Position, _ timer.UnixMs,
+	ctx context.Context, _ string, _ int32, _ pending.Verb, _ entry.Position, _ timer.UnixMs,
 ) (pending.Result, error) {
 	s.begun <- struct{}{}
 	<-ctx.Done()

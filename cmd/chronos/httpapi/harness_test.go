@@ -16,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/pending"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // epoch is the time of the tests.
@@ -40,7 +40,7 @@ func newNode(t *testing.T, n int, allowRemote bool) *node {
 	}
 	for i := range n {
 		x.schedules.Add(pending.Record{
-			Topic: "orders", Position: timer.Position{Epoch: 3, Offset: batch.Offset(i)},
+			Topic: "orders", Position: entry.Position{Epoch: 3, Offset: batch.Offset(i)},
 			Due: clock.ToMs(epoch).Add(time.Duration(i+1) * time.Minute), State: "pending",
 			ID: fmt.Sprintf("id-%d", i), Key: fmt.Appendf(nil, "key-%d", i%2),
 			Appended: clock.ToMs(epoch) - 5, Created: clock.ToMs(epoch) - 9,

@@ -7,6 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // Schedules is what the API shows and steers: a *replication.Manager, whose methods say more.
@@ -15,7 +16,7 @@ type Schedules interface {
 		context.Context, pending.Filter,
 	) (page []pending.Record, next string, err error)
 	GetPending(
-		topic string, partition int32, p timer.Position,
+		topic string, partition int32, p entry.Position,
 	) (pending.Record, error)
 	CountPending(ctx context.Context, topic string) ([]pending.Count, error)
 	PendingHistogram(
@@ -23,7 +24,7 @@ type Schedules interface {
 	) (pending.Histogram, error)
 	Steer(
 		ctx context.Context, topic string, partition int32, verb pending.Verb,
-		p timer.Position, due timer.UnixMs,
+		p entry.Position, due timer.UnixMs,
 	) (pending.Result, error)
 	PauseTopic(ctx context.Context, topic string, pause bool) error
 	ClockState() replication.ClockState

@@ -6,6 +6,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // Schedule is one pending record as JSON. Times are Unix milliseconds.
@@ -126,7 +127,7 @@ func getSchedule(c *call) (any, error) {
 type place struct {
 	topic     string
 	partition int32
-	position  timer.Position
+	position  entry.Position
 }
 
 // place reads it from the path.
@@ -136,7 +137,7 @@ func (c *call) place() (place, error) {
 	if err != nil || partition < 0 {
 		return place{}, invalidf("%.40q is no partition; they count from 0", r.PathValue("partition"))
 	}
-	position, err := timer.ParsePosition([]byte(r.PathValue("position")))
+	position, err := entry.ParsePosition([]byte(r.PathValue("position")))
 	if err != nil {
 		return place{}, invalidf("%.60q is no position; one looks like 3.1042.0",
 			r.PathValue("position"))

@@ -9,8 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // dumpInflateMax bounds what one batch may inflate to when its records are printed.
@@ -102,7 +102,7 @@ func (d *dumper) batch(b log.BatchAt, commands bool) error {
 	var err error
 	switch {
 	case h.Kind() == batch.KindStaged, held:
-		err = timer.InspectStaged(h, d.staged)
+		err = staging.InspectRecords(h, d.staged)
 	case h.Kind() == batch.KindSettlement:
 		err = d.settlement(h)
 	case h.Kind() == batch.KindCommand:
@@ -144,7 +144,7 @@ func (d *dumper) recordsOf(b batch.Batch) error {
 }
 
 // staged dumps a staged record with what was decided about it.
-func (d *dumper) staged(r timer.StagedRecord) error {
+func (d *dumper) staged(r staging.Record) error {
 	dec := r.Decision
 	fields := []dumpField{
 		kv("offset", r.Position.Offset), kv("position", r.Position.String()),
@@ -160,7 +160,7 @@ func (d *dumper) staged(r timer.StagedRecord) error {
 }
 
 // terms shows what most records do not have.
-func (d *dumper) terms(dec timer.Decision) (fields []dumpField) {
+func (d *dumper) terms(dec staging.Decision) (fields []dumpField) {
 	t, err := dec.Terms()
 	if err != nil {
 		return []dumpField{kv("terms", err.Error())}
@@ -192,7 +192,7 @@ func (d *dumper) terms(dec timer.Decision) (fields []dumpField) {
 
 // steering dumps what the leader decided about staged records later on.
 func (d *dumper) steering(b batch.Batch) error {
-	commands, err := timer.InspectCommands(b)
+	commands, err := staging.ReadCommands(b)
 	if err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (d *dumper) messageID(id []byte, appended batch.UnixMs) error {
 
 // settlement dumps what became of staged records.
 func (d *dumper) settlement(b batch.Batch) error {
-	settledTo, ranges, err := timer.InspectSettlement(b)
+	settledTo, ranges, err := staging.InspectSettlement(b)
 	if err != nil {
 		return err
 	}
@@ -246,7 +246,7 @@ func (d *dumper) settlement(b batch.Batch) error {
 
 // standings prints what a settlement says of records that still wait.
 func (d *dumper) standings(b batch.Batch) error {
-	s, err := timer.InspectStandings(b)
+	s, err := staging.InspectStates(b)
 	if err != nil || s.AsOf == 0 {
 		return err
 	}

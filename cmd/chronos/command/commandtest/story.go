@@ -24,6 +24,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 var updateGolden = flag.Bool("golden.update", false,
@@ -128,7 +129,7 @@ func (s *Story) Fill() {
 			Cron: "30 9 * * MON-FRI", Tz: "Europe/Berlin", Until: s.Due(24 * 400 * time.Hour),
 		},
 	} {
-		r.Topic, r.Position = "orders", timer.Position{Epoch: 3, Offset: batch.Offset(1040 + i)}
+		r.Topic, r.Position = "orders", entry.Position{Epoch: 3, Offset: batch.Offset(1040 + i)}
 		r.Appended, r.Created = s.Due(-time.Hour), s.Due(-time.Hour)-23
 		if r.State == "" {
 			r.State = "pending"
@@ -142,7 +143,7 @@ func (s *Story) Fill() {
 		s.Schedules.Add(r)
 	}
 	s.Schedules.Add(pending.Record{
-		Topic: "parcels", Position: timer.Position{Epoch: 1, Offset: 7, Occurrence: 2}, State: "pending",
+		Topic: "parcels", Position: entry.Position{Epoch: 1, Offset: 7, Occurrence: 2}, State: "pending",
 		Due: s.Due(10 * time.Minute), Appended: s.Due(0), Created: s.Due(0),
 		Value: []byte{0xff, 0xfe}, Bytes: 2,
 	})

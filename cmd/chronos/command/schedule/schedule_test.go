@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // scheduleStory is one in which all lines are of "chronos schedule".
@@ -179,7 +179,7 @@ func TestScheduleManyGoesOn(t *testing.T) {
 	const records = 1234
 	for i := range records {
 		s.Schedules.Add(pending.Record{
-			Topic: "orders", Position: timer.Position{Epoch: 1, Offset: batch.Offset(i)}, State: "pending",
+			Topic: "orders", Position: entry.Position{Epoch: 1, Offset: batch.Offset(i)}, State: "pending",
 			Due: s.Due(time.Duration(i) * time.Second),
 		})
 	}

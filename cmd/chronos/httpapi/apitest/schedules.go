@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // Schedules are pending records of topics with one partition each.
@@ -161,12 +162,12 @@ func readCursor(text string) (r pending.Record, err error) {
 		return r, fmt.Errorf("%w: %.40q", pending.ErrBadCursor, text)
 	}
 	r.Topic, r.Due = parts[0], timer.UnixMs(due)
-	r.Position, err = timer.ParsePosition([]byte(parts[2]))
+	r.Position, err = entry.ParsePosition([]byte(parts[2]))
 	return r, err
 }
 
 // findLocked returns the index of a record, -1 when it is not pending.
-func (s *Schedules) findLocked(topic string, partition int32, p timer.Position) int {
+func (s *Schedules) findLocked(topic string, partition int32, p entry.Position) int {
 	return slices.IndexFunc(s.mu.records, func(r pending.Record) bool {
 		return r.Topic == topic && r.Partition == partition && r.Position == p
 	})
@@ -174,7 +175,7 @@ func (s *Schedules) findLocked(topic string, partition int32, p timer.Position) 
 
 // GetPending implements httpapi.Schedules.
 func (s *Schedules) GetPending(
-	topic string, partition int32, p timer.Position,
+	topic string, partition int32, p entry.Position,
 ) (pending.Record, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -248,7 +249,7 @@ func (s *Schedules) PendingHistogram(
 
 // Steer implements httpapi.Schedules.
 func (s *Schedules) Steer(
-	ctx context.Context, topic string, partition int32, verb pending.Verb, p timer.Position,
+	ctx context.Context, topic string, partition int32, verb pending.Verb, p entry.Position,
 	due timer.UnixMs,
 ) (pending.Result, error) {
 	s.mu.Lock()
