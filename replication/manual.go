@@ -16,7 +16,7 @@ func (m *Manager) CommitOnce() error {
 	return err
 }
 
-// DeliverOnce runs one turn of every schedule, tells partitions of names that others have taken,
+// DeliverOnce runs one step of every schedule, tells partitions of names that others have taken,
 // and reports whether any did something. Only for a Manual manager.
 func (m *Manager) DeliverOnce() (worked bool, err error) {
 	m.clocks.tendIfWoken()
@@ -95,13 +95,13 @@ func (m *Manager) FlushIndex() error { return m.flushIndex() }
 // compares it with the one that was kept step by step. The manager must be idle. Only for a Manual
 // manager: an index that is being changed cannot be compared.
 func (m *Manager) CheckIndex(scratch string) (err error) {
-	index, err := index.Open(m.o.FS, scratch, m.o.Logger)
+	rebuilt, err := index.Open(m.o.FS, scratch, m.o.Logger)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, index.Close(), m.o.FS.RemoveAll(scratch)) }()
+	defer func() { err = errors.Join(err, rebuilt.Close(), m.o.FS.RemoveAll(scratch)) }()
 	for _, p := range m.partitions() {
-		if err := p.CheckIndex(index); err != nil {
+		if err := p.CheckIndex(rebuilt); err != nil {
 			return fmt.Errorf("index of partition %s: %w", p.Name(), err)
 		}
 	}

@@ -368,7 +368,7 @@ func (h *nameHistory) check() {
 	}
 }
 
-func TestAHeldBatchHasItsNotes(t *testing.T) {
+func TestATxnStagedBatchHasItsNotes(t *testing.T) {
 	n := startNode(t)
 	ack := n.inTxn(n.headed(5, 0, headers("chronos-deliver-after", "1h", batch.HeaderScheduleDelay, "1s")))
 	n.idle()

@@ -29,10 +29,10 @@ var (
 	heldSeeds = flag.Uint64("held.seeds", 40, "how many of these histories to run")
 )
 
-// heldHistory has producers schedule records in transactions while the power fails at any write.
+// stagedTxnHistory has producers schedule records in transactions while the power fails at any write.
 // They send again what was not answered, and so does their coordinator; so it is known exactly what
 // must come of it.
-type heldHistory struct {
+type stagedTxnHistory struct {
 	*node
 	name string
 	rng  *rand.Rand
@@ -98,16 +98,16 @@ func (r *heldRecord) isCancelled() bool {
 	})
 }
 
-// TestHeldHistories: what is committed comes once, and scheduled records not before their time nor
+// TestTxnStagedHistories: what is committed comes once, and scheduled records not before their time nor
 // before the commit; what is aborted never comes, nor does it cancel anything.
-func TestHeldHistories(t *testing.T) {
+func TestTxnStagedHistories(t *testing.T) {
 	parted := 0
 	first, last := uint64(1), *heldSeeds
 	if *heldSeed != 0 {
 		first, last = *heldSeed, *heldSeed
 	}
 	for seed := first; seed <= last; seed++ {
-		h := startHeldHistory(t, seed)
+		h := startStagedTxnHistory(t, seed)
 		for range 150 {
 			h.step()
 			h.check()
@@ -132,9 +132,9 @@ func TestHeldHistories(t *testing.T) {
 	}
 }
 
-func startHeldHistory(t *testing.T, seed uint64) *heldHistory {
+func startStagedTxnHistory(t *testing.T, seed uint64) *stagedTxnHistory {
 	t.Helper()
-	h := &heldHistory{
+	h := &stagedTxnHistory{
 		name: fmt.Sprintf("-held.seed=%d", seed), rng: rand.New(rand.NewPCG(seed, 9)),
 		records: map[string]*heldRecord{},
 	}
@@ -164,14 +164,14 @@ func startHeldHistory(t *testing.T, seed uint64) *heldHistory {
 	return h
 }
 
-func (h *heldHistory) must(err error) {
+func (h *stagedTxnHistory) must(err error) {
 	h.t.Helper()
 	if err != nil {
 		h.t.Fatalf("%s: %v", h.name, err)
 	}
 }
 
-func (h *heldHistory) reopen() {
+func (h *stagedTxnHistory) reopen() {
 	h.t.Helper()
 	h.disk = vfs.NewFaulty(h.fs)
 	m, err := Open(Options{
@@ -182,7 +182,7 @@ func (h *heldHistory) reopen() {
 }
 
 // step does one thing, and has the power fail during some.
-func (h *heldHistory) step() {
+func (h *stagedTxnHistory) step() {
 	what := h.rng.IntN(16)
 	if what < 2 && !h.answered() {
 		return
@@ -236,7 +236,7 @@ func (h *heldHistory) step() {
 }
 
 // powerFailed starts from what the disk has, perhaps without what can be made anew from the logs.
-func (h *heldHistory) powerFailed(crash *vfs.Crash) {
+func (h *stagedTxnHistory) powerFailed(crash *vfs.Crash) {
 	dir := h.folder()
 	err := h.Manager.Close() // of the dead process: its files are those of the old file system
 	if h.mode == log.Periodic {
@@ -262,7 +262,7 @@ func (h *heldHistory) powerFailed(crash *vfs.Crash) {
 
 // answered waits until nothing is under way, and reports whether that was possible. What is cleaned
 // out of a log is known to the producer snapshot only, which may be lost.
-func (h *heldHistory) answered() bool {
+func (h *stagedTxnHistory) answered() bool {
 	h.quiet = true
 	defer func() { h.quiet = false }()
 	left := 0
@@ -280,7 +280,7 @@ func (h *heldHistory) answered() bool {
 }
 
 // goOn has a producer, or its coordinator, do what comes next.
-func (h *heldHistory) goOn(p *heldProducer) {
+func (h *stagedTxnHistory) goOn(p *heldProducer) {
 	for len(p.queue) > 0 && p.queue[0].ack != nil && p.queue[0].ack.IsDone() {
 		_, err := p.queue[0].ack.Result()
 		h.must(err)
@@ -307,7 +307,7 @@ func (h *heldHistory) goOn(p *heldProducer) {
 }
 
 // write makes a batch of a few records.
-func (h *heldHistory) write(p *heldProducer) {
+func (h *stagedTxnHistory) write(p *heldProducer) {
 	now := clock.ToMs(h.clock.Now())
 	o := batch.BuilderOptions{
 		Codec: batch.Codec(h.rng.IntN(5)), Attributes: batch.AttrTransactional, BaseTimestamp: now,
@@ -346,7 +346,7 @@ func (h *heldHistory) write(p *heldProducer) {
 }
 
 // record makes one that is scheduled with the given probability, in percent. Some cancel another.
-func (h *heldHistory) record(
+func (h *stagedTxnHistory) record(
 	p *heldProducer, now clock.UnixMs, scheduled int,
 ) batch.RecordFields {
 	value := fmt.Sprint("v", len(h.records), strings.Repeat(".", h.rng.IntN(900)))
@@ -377,7 +377,7 @@ func (h *heldHistory) record(
 }
 
 // cancellable returns a record that waits for its time, if there is one.
-func (h *heldHistory) cancellable(now clock.UnixMs) *heldRecord {
+func (h *stagedTxnHistory) cancellable(now clock.UnixMs) *heldRecord {
 	var all []*heldRecord
 	for _, r := range h.records {
 		if r.txn.commit && r.txn.answeredMs != 0 && r.dueMs > now && r.id == "" && r.named {
@@ -392,7 +392,7 @@ func (h *heldHistory) cancellable(now clock.UnixMs) *heldRecord {
 }
 
 // offer sends a batch, perhaps again.
-func (h *heldHistory) offer(p *heldProducer, b *heldBatch) {
+func (h *stagedTxnHistory) offer(p *heldProducer, b *heldBatch) {
 	ack, err := h.tryInTxn(b.raw)
 	switch {
 	case err == nil:
@@ -409,13 +409,13 @@ func (h *heldHistory) offer(p *heldProducer, b *heldBatch) {
 }
 
 // decide ends a transaction whose batches are all answered.
-func (h *heldHistory) decide(p *heldProducer, commit bool) {
+func (h *stagedTxnHistory) decide(p *heldProducer, commit bool) {
 	if p.txn != nil && !p.alone && !p.ending && len(p.queue) == 0 {
 		h.begin(p, commit)
 	}
 }
 
-func (h *heldHistory) begin(p *heldProducer, commit bool) {
+func (h *stagedTxnHistory) begin(p *heldProducer, commit bool) {
 	p.ending = true
 	p.txn.commit, p.txn.ended = commit, true
 	p.txn.decidedMs = clock.ToMs(h.clock.Now())
@@ -426,7 +426,7 @@ func (h *heldHistory) begin(p *heldProducer, commit bool) {
 }
 
 // end writes the marker, again and again until it is answered.
-func (h *heldHistory) end(p *heldProducer) {
+func (h *stagedTxnHistory) end(p *heldProducer) {
 	if p.markAck == nil {
 		ack, err := h.part().EndTransaction(p.marker)
 		h.must(err)
@@ -445,7 +445,7 @@ func (h *heldHistory) end(p *heldProducer) {
 func isCommitted(f *heldFate) bool { return f.commit }
 
 // settle ends everything, and waits until all is due.
-func (h *heldHistory) settle() {
+func (h *stagedTxnHistory) settle() {
 	h.quiet = true
 	h.pause(false)
 	for range 200 {
@@ -462,7 +462,7 @@ func (h *heldHistory) settle() {
 }
 
 // check looks at all that can be read.
-func (h *heldHistory) check() {
+func (h *stagedTxnHistory) check() {
 	h.t.Helper()
 	now := clock.ToMs(h.clock.Now())
 	seen := map[string]bool{}
@@ -481,7 +481,7 @@ func (h *heldHistory) check() {
 }
 
 // checkAll makes sure that all came that was committed, and of those with one message id one.
-func (h *heldHistory) checkAll() {
+func (h *stagedTxnHistory) checkAll() {
 	h.t.Helper()
 	got := h.committed()
 	ids := map[string]int{}

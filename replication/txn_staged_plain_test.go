@@ -10,7 +10,7 @@ import (
 // as plain records everywhere.
 
 // pause holds deliveries back, or lets them go on.
-func (h *heldHistory) pause(on bool) {
+func (h *stagedTxnHistory) pause(on bool) {
 	h.t.Helper()
 	h.must(h.PauseTopic(context.Background(), "t", on))
 	h.paused, h.shown = on, map[string]bool{}
@@ -22,7 +22,7 @@ func (h *heldHistory) pause(on bool) {
 // checkPlain demands that answered plain records are there, whether there is a pause or not, in the
 // order in which their producer has sent them, and not as deliveries; and that a pause holds back the
 // others.
-func (h *heldHistory) checkPlain(seen map[string]bool) {
+func (h *stagedTxnHistory) checkPlain(seen map[string]bool) {
 	h.t.Helper()
 	for _, r := range h.records {
 		if r.answered && r.dueMs == 0 && r.id == "" && !seen[r.value] {

@@ -365,9 +365,9 @@ func TestARepeatedMarkerWaitsForBothLogs(t *testing.T) {
 	}
 }
 
-// TestHeldRecordsWillWait: what would wait if all open transactions were committed counts towards
+// TestTxnStagedRecordsWillWait: what would wait if all open transactions were committed counts towards
 // the topic's limit.
-func TestHeldRecordsWillWait(t *testing.T) {
+func TestTxnStagedRecordsWillWait(t *testing.T) {
 	n := limited(t, metadata.ConfigScheduleMaxPending, "5")
 	n.inTxn(n.txn(5, 0, 0, rec{"1", at(1000)}, rec{value: "plain"}, rec{"2", at(1000)}))
 	n.inTxn(n.txn(6, 0, 0, rec{"3", at(1000)}, rec{"4", at(1000)}))

@@ -36,11 +36,11 @@ func (m markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pe
 	if topic == nil {
 		return nil, fmt.Errorf("%w: %w: %q", txn.ErrMarkerRefused, metadata.ErrUnknownTopic, tp.Topic)
 	}
-	partition, err := m.replicas.Partition(topic.ID, tp.Partition)
+	p, err := m.replicas.Partition(topic.ID, tp.Partition)
 	if err != nil {
 		return nil, refusedForGood(err)
 	}
-	ack, err := partition.EndTransaction(producers.TxnMarker(end))
+	ack, err := p.EndTransaction(producers.TxnMarker(end))
 	if err != nil {
 		return nil, refusedForGood(err)
 	}
@@ -58,9 +58,9 @@ func refusedForGood(err error) error {
 }
 
 // endOffsets ends a transaction in a partition of the offsets topic, whose groups have to know.
-func (m markers) endOffsets(partition int32, end groups.Marker) coordinator.Pending {
+func (m markers) endOffsets(index int32, end groups.Marker) coordinator.Pending {
 	o := &outcome{done: make(chan struct{})}
-	m.groups.EndTransaction(partition, end, func(err error) {
+	m.groups.EndTransaction(index, end, func(err error) {
 		o.err = refusedForGood(err)
 		close(o.done)
 	})

@@ -68,8 +68,8 @@ func (t *stateTopic) partitions() int32 {
 }
 
 // open returns one partition's log, which may not exist yet.
-func (t *stateTopic) open(partition int32) *stateLog {
-	return &stateLog{topic: t, index: partition}
+func (t *stateTopic) open(index int32) *stateLog {
+	return &stateLog{topic: t, index: index}
 }
 
 // find returns a partition of the topic, nil while the topic does not exist.

@@ -64,7 +64,7 @@ var hunts = []hunt{
 	{mutant.CleaningTrustsIndex, "timer", "TestCleaningCrashedAtEveryOperation"},
 	{mutant.CleaningTrustsIndex, explorer, fewHistories},
 	{mutant.CleaningTakesHeld, "timer", "TestCleaningBesideACommit"},
-	{mutant.CleaningTakesHeld, "replication", "TestHeldHistories"},
+	{mutant.CleaningTakesHeld, "replication", "TestTxnStagedHistories"},
 	{mutant.ReleaseForgotten, "replication", "TestACommitThatWasCutOff"},
 	{mutant.NamesByPartition, "replication", "TestANameHoldsInItsTopic"},
 	{mutant.NamesUntold, "replication", "TestANameIsHeardAfterAPowerCut"},

@@ -26,15 +26,15 @@ func (s *Service) describeProducers(c *call, r *kmsg.DescribeProducersRequest) (
 			to := kmsg.NewDescribeProducersResponseTopic()
 			to.Topic = from.Topic
 			for _, index := range from.Partitions {
-				producers, err := s.producersOf(image, from.Topic, index)
+				known, err := s.producersOf(image, from.Topic, index)
 				part := kmsg.NewDescribeProducersResponseTopicPartition()
 				part.Partition = index
 				about := aboutPartition(from.Topic, [16]byte{}, index)
 				part.ErrorCode, part.ErrorMessage = c.codeOf(err, about), textOf(err)
-				for j := range producers {
-					part.ActiveProducers = append(part.ActiveProducers, describedProducer(&producers[j]))
+				for j := range known {
+					part.ActiveProducers = append(part.ActiveProducers, describedProducer(&known[j]))
 				}
-				size.add(len(producers) * scalarBytes)
+				size.add(len(known) * scalarBytes)
 				if err := size.check(); err != nil {
 					return nil, err
 				}

@@ -170,11 +170,11 @@ func (s *Service) append(
 	if c.Version < zstdVersionMin && len(raw) >= batch.HeaderBytes && raw.Codec() == batch.Zstd {
 		return nil, fmt.Errorf("%w: zstd needs produce version %d", errUnsupportedCodec, zstdVersionMin)
 	}
-	partition, err := s.o.Replicas.Partition(topic.ID, p.Partition)
+	to, err := s.o.Replicas.Partition(topic.ID, p.Partition)
 	if err != nil {
 		return nil, err
 	}
-	ack, err := partition.Append(c.ctx, raw, o)
+	ack, err := to.Append(c.ctx, raw, o)
 	if errors.Is(err, batch.ErrCorrupt) && (len(raw) < batch.HeaderBytes || raw.Length() > len(raw)) {
 		// To Kafka a part of a batch is no batch. After CORRUPT_MESSAGE clients would send it again.
 		return nil, refusef(kerr.InvalidRecord, "%v", err)

@@ -167,9 +167,9 @@ func (v *dirVerification) plan() ([]verifyJob, error) {
 		}
 		jobs = append(jobs, job)
 	}
-	index := path(v.o.DataDir, datadir.Index)
-	if _, err := v.o.FS.Stat(index); err == nil {
-		jobs = append(jobs, verifyJob{name: datadir.Index, dir: index, read: v.index})
+	indexDir := path(v.o.DataDir, datadir.Index)
+	if _, err := v.o.FS.Stat(indexDir); err == nil {
+		jobs = append(jobs, verifyJob{name: datadir.Index, dir: indexDir, read: v.index})
 	}
 	commits := path(v.o.DataDir, datadir.Journal)
 	if _, err := v.o.FS.Stat(commits); err == nil {

@@ -36,7 +36,7 @@ type AppendOptions struct {
 
 // Append takes one batch from a producer: it is checked by the topic's rules, judged by the
 // producer window, and appended to the partition log. Records that carry a control header, or have
-// a message id that came before, go to the staging log: see split_batch.go. The Ack is done once
+// a message id that came before, go to the staging log: see parted_batch.go. The Ack is done once
 // the batch is durable and, for records due at once, delivered.
 //
 // It blocks at the gate, for a producer that changes logs, and while more comes in than the disk

@@ -103,7 +103,7 @@ func (p *Partition) settle(s *stage, to batch.Offset, quit <-chan struct{}) (boo
 		if ok, err := p.awaitStaging(s, end, quit); !ok || err != nil {
 			return false, err
 		}
-		// The schedule's next turns read the settlement and move SettledTo; taking them here saves
+		// The schedule's next steps read the settlement and move SettledTo; taking them here saves
 		// waiting for the runner. One that is too full to take it in does so later.
 		p.advanceSchedule(s)
 		for s.schedule.SettledTo() < upTo {
@@ -119,7 +119,7 @@ func (p *Partition) settle(s *stage, to batch.Offset, quit <-chan struct{}) (boo
 // BeforeHighWatermark stands for the high watermark in DeleteRecords.
 const BeforeHighWatermark batch.Offset = -1
 
-// settleTriesMax bounds how often a deletion asks the schedule to settle: a turn takes in a bounded
+// settleTriesMax bounds how often a deletion asks the schedule to settle: a step takes in a bounded
 // part of the log.
 const settleTriesMax = 256
 

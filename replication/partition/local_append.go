@@ -77,8 +77,8 @@ func (p *Partition) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, e
 		BaseOffset: base, LogAppendTime: -1, LogStart: p.log.Start(),
 	})
 	kind, w := progress.Visible, progress.Waiting{Need: end, Ack: ack}
-	// A marker that is repeated finds nothing held, but what the first one did may not be durable yet.
-	// What it has released may end records in other partitions.
+	// A marker that is repeated finds nothing txn-staged, but what the first one did may not be
+	// durable yet. What it has released may end records in other partitions.
 	staged, untold := p.endsLocked()[progress.Staging], len(p.mu.untold) > 0
 	if b.IsControl() && (untold || int64(staged) > p.hw[progress.Staging].Load()) {
 		kind, w = progress.Staging, progress.Waiting{Need: staged, Next: end, Ack: ack}

@@ -270,7 +270,7 @@ func (p *Partition) openStage(l *log.Log, spec *Spec) (*stage, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open schedule of partition %s: %w", p.Name(), err)
 	}
-	s := &stage{log: l, schedule: schedule, steering: make(chan struct{}, steersMax)}
+	s := &stage{log: l, schedule: schedule, commanding: make(chan struct{}, commandsMax)}
 	s.member = p.node.Committer.Join(l, func(end batch.Offset) { p.flushed(progress.Staging, end) })
 	return s, nil
 }

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// steersMax bounds the orders that are on their way in one partition; more wait.
-	steersMax = 1024
+	// commandsMax bounds the orders that are on their way in one partition; more wait.
+	commandsMax = 1024
 )
 
 // Pause pauses or resumes one partition.
@@ -41,8 +41,8 @@ func (p *Partition) Command(
 ) ([]timer.Outcome, error) {
 	s := p.stage.Load()
 	select {
-	case s.steering <- struct{}{}:
-		defer func() { <-s.steering }()
+	case s.commanding <- struct{}{}:
+		defer func() { <-s.commanding }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -69,7 +69,7 @@ func (p *Partition) Command(
 // commandStepsMax bounds stepUntil: a command that never comes into force is a bug.
 const commandStepsMax = 50_000
 
-// stepUntil commits and makes turns until a command is in force: nobody else does in a Manual
+// stepUntil commits and makes steps until a command is in force: nobody else does in a Manual
 // manager.
 func (p *Partition) stepUntil(s *stage, way *timer.CommandFuture) error {
 	for range commandStepsMax {

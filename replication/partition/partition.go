@@ -86,10 +86,10 @@ type Partition struct {
 
 // stage is the staging half of a partition: the hidden log and the schedule over it.
 type stage struct {
-	log      *log.Log
-	member   *log.Member
-	schedule *timer.Schedule
-	steering chan struct{} // capacity steersMax: held by each order that is on its way
+	log        *log.Log
+	member     *log.Member
+	schedule   *timer.Schedule
+	commanding chan struct{} // capacity commandsMax: held by each order that is on its way
 }
 
 // Name returns "topic-index", for messages to people.

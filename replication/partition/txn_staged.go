@@ -36,9 +36,10 @@ func (p *Partition) release(m producers.TxnMarker) error {
 	})
 }
 
-// releaseWhile releases the held batches of a producer in their order, as long as they are meant.
+// releaseWhile releases the txn-staged batches of a producer in their order, as long as they are
+// meant.
 func (p *Partition) releaseWhile(
-	id batch.ProducerID, began time.Duration, isMeant func(held batch.Batch) (bool, error),
+	id batch.ProducerID, began time.Duration, isMeant func(txnStaged batch.Batch) (bool, error),
 ) error {
 	for {
 		p.mu.Lock()
@@ -47,18 +48,18 @@ func (p *Partition) releaseWhile(
 		if !ok {
 			return nil
 		}
-		held, err := readStaged(p.logOf(progress.Staging), base)
+		txnStaged, err := readStaged(p.logOf(progress.Staging), base)
 		if err != nil {
 			return p.readError(err)
 		}
-		if ok, err := isMeant(held); !ok || err != nil {
+		if ok, err := isMeant(txnStaged); !ok || err != nil {
 			return err
 		}
 		if p.node.Clock.Elapsed()-began > releaseMax {
 			return fmt.Errorf("%w: %d batches of producer %d are staged in partition %s; repeat the marker",
 				ErrReleasing, released, id, p.Name())
 		}
-		if err := p.releaseEarlier(held, began); err != nil {
+		if err := p.releaseEarlier(txnStaged, began); err != nil {
 			return err
 		}
 		err = p.releaseBatch(id, base, released)
@@ -107,8 +108,8 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 	return err
 }
 
-// releaseNamed makes the staged batch that a held one becomes. What it names means something from
-// now on in all partitions of the topic: they accept none of it until unlock is called.
+// releaseNamed makes the staged batch that a txn-staged one becomes. What it names means something
+// from now on in all partitions of the topic: they accept none of it until unlock is called.
 func (p *Partition) releaseNamed(
 	base batch.Offset, c staging.Commit,
 ) (r release, unlock func(), err error) {
@@ -136,21 +137,21 @@ func (p *Partition) releaseNamed(
 	return r, unlock, nil
 }
 
-// release is what a held batch comes to.
+// release is what a txn-staged batch comes to.
 type release struct {
 	batch batch.Batch
 	info  staging.Info
 	ids   []string // message ids
 }
 
-// releaseOf makes the staged batch that the held one at base becomes if its transaction commits
-// now.
+// releaseOf makes the staged batch that the txn-staged one at base becomes if its transaction
+// commits now.
 func releaseOf(l *log.Log, base batch.Offset, c staging.Commit) (r release, err error) {
-	held, err := readStaged(l, base)
+	txnStaged, err := readStaged(l, base)
 	if err != nil {
 		return r, err
 	}
-	if r.batch, r.info, err = staging.Release(nil, held, c); err != nil {
+	if r.batch, r.info, err = staging.Release(nil, txnStaged, c); err != nil {
 		return r, err
 	}
 	err = staging.EachMessageID(r.batch, func(id []byte, _ clock.UnixMs) error {
@@ -160,11 +161,11 @@ func releaseOf(l *log.Log, base batch.Offset, c staging.Commit) (r release, err 
 	return r, err
 }
 
-// stagedReadBytes is how much is read of a held batch at first: many are small, and a transaction
-// may have very many.
+// stagedReadBytes is how much is read of a txn-staged batch at first: many are small, and a
+// transaction may have very many.
 const stagedReadBytes = 4 << 10
 
-// readStaged reads the held batch at base.
+// readStaged reads the txn-staged batch at base.
 func readStaged(l *log.Log, base batch.Offset) (batch.Batch, error) {
 	p, err := l.Read(nil, log.ReadRequest{
 		From: base, Bound: l.End(), MaxBytes: stagedReadBytes, MinOne: true,
@@ -202,36 +203,36 @@ func (p *Partition) endTxnStagedLocked(marker batch.Batch, a *localAppend) error
 // learnTxnStaged finds out which transactions hold records at the end of the staging log. The
 // oldest of them begins at from, or later.
 func (p *Partition) learnTxnStaged(l *log.Log, from batch.Offset) error {
-	held := &p.mu.window.TxnStaged
+	txns := &p.mu.window.TxnStaged
 	if l == nil || from >= l.End() {
 		return nil
 	}
 	err := l.Headers(max(from, l.Start()), l.End(), func(b batch.Batch, _ int) error {
 		if !producers.IsReleased(b) || !mutant.On(mutant.ReleaseForgotten) {
-			held.Add(b, 0)
+			txns.Add(b, 0)
 		}
 		return nil
 	})
 	if err != nil {
 		return fmt.Errorf("transactions in the staging log of partition %s: %w", p.Name(), err)
 	}
-	for id, base := range held.Unreleased() {
+	for id, base := range txns.Unreleased() {
 		r, err := releaseOf(l, base, staging.Commit{})
 		if err != nil {
 			return fmt.Errorf("read a transaction in partition %s: %w", p.Name(), err)
 		}
-		held.AddWaiting(id, r.info.Waits())
-		held.Name(id, r.info.IDs)
+		txns.AddWaiting(id, r.info.Waits())
+		txns.Name(id, r.info.IDs)
 		p.ids.Claim(id, r.ids)
 	}
 	return nil
 }
 
 // A transaction may name one id in several partitions of a topic: it cancels a reminder and sets it
-// anew, and the client spreads records without a key. Its markers come in any order, so a held
-// record says in its terms what the transaction held under its id elsewhere when it was accepted.
-// That is released first, and is durable first: else a crash could have it released again, as the
-// later one.
+// anew, and the client spreads records without a key. Its markers come in any order, so a
+// txn-staged record says in its terms what the transaction had under its id elsewhere when it was
+// accepted. That is released first, and is durable first: else a crash could have it released
+// again, as the later one.
 
 // findNamesInTxn notes where the transaction of a batch has named its ids before.
 func (p *Partition) findNamesInTxn(b batch.Batch, n *names.Batch) {
@@ -273,10 +274,10 @@ func (p *Partition) namesInTxn(
 	return found, entry.Position{Epoch: p.epoch, Offset: end}
 }
 
-// releaseEarlier releases what a held batch follows in other partitions, and waits until that is
-// durable. A batch follows only what was accepted before it, so there is no circle.
-func (p *Partition) releaseEarlier(held batch.Batch, began time.Duration) error {
-	earlier, err := staging.EarlierInTxn(held)
+// releaseEarlier releases what a txn-staged batch follows in other partitions, and waits until that
+// is durable. A batch follows only what was accepted before it, so there is no circle.
+func (p *Partition) releaseEarlier(txnStaged batch.Batch, began time.Duration) error {
+	earlier, err := staging.EarlierInTxn(txnStaged)
 	if err != nil {
 		return p.readError(err)
 	}
@@ -290,7 +291,7 @@ func (p *Partition) releaseEarlier(held batch.Batch, began time.Duration) error 
 			continue
 		}
 		q := others[e.Partition]
-		err := q.releaseWhile(held.ProducerID(), began, func(b batch.Batch) (bool, error) {
+		err := q.releaseWhile(txnStaged.ProducerID(), began, func(b batch.Batch) (bool, error) {
 			at := entry.Position{Epoch: b.LeaderEpoch(), Offset: b.BaseOffset()}
 			return at.Compare(e.Before) < 0, nil
 		})

@@ -137,8 +137,8 @@ func (p *Partition) announce(kind progress.LogKind, reached []progress.Waiting) 
 
 // advanceSchedule tells the schedule how far it may act on both logs.
 func (p *Partition) advanceSchedule(s *stage) {
-	staging := p.scheduleMark(progress.Staging, s.log)
-	s.schedule.Advance(staging, p.scheduleMark(progress.Visible, p.log))
+	staged := p.scheduleMark(progress.Staging, s.log)
+	s.schedule.Advance(staged, p.scheduleMark(progress.Visible, p.log))
 }
 
 // scheduleMark bounds what a schedule may act on: below the high watermark and durable. The two are
@@ -190,10 +190,10 @@ func (p *Partition) awaitMove(ctx context.Context) error {
 	if p.mu.moved == nil {
 		p.mu.moved = make(chan struct{})
 	}
-	progress := p.mu.moved
+	moved := p.mu.moved
 	p.mu.Unlock()
 	select {
-	case <-progress:
+	case <-moved:
 		p.mu.Lock()
 		return nil
 	case <-ctx.Done():
@@ -224,10 +224,10 @@ func (p *Partition) awaitDurable(
 		if p.mu.moved == nil {
 			p.mu.moved = make(chan struct{})
 		}
-		progress := p.mu.moved
+		moved := p.mu.moved
 		p.mu.Unlock()
 		select {
-		case <-progress:
+		case <-moved:
 		case <-quit:
 			return false, nil
 		}

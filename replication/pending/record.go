@@ -76,15 +76,15 @@ func read(in *partition.Partition, e entry.Entry) (Record, staging.Record, error
 // Get returns one record with its payload: ErrNotPending if it does not wait. A recurring
 // record is found by earlier positions as well.
 func Get(
-	n Node, topic string, partition int32, p entry.Position,
+	n Node, topic string, index int32, p entry.Position,
 ) (Record, error) {
-	in, e, err := find(n, topic, partition, p)
+	in, e, err := find(n, topic, index, p)
 	if err != nil {
 		return Record{}, err
 	}
 	r, staged, err := read(in, e)
 	if errors.Is(err, errSettledMeanwhile) {
-		err = notPending(topic, partition, p)
+		err = notPending(topic, index, p)
 	}
 	if err != nil {
 		return Record{}, err
@@ -106,26 +106,26 @@ func Get(
 
 // find finds one record.
 func find(
-	n Node, topic string, partition int32, p entry.Position,
+	n Node, topic string, index int32, p entry.Position,
 ) (*partition.Partition, entry.Entry, error) {
-	parts, err := partitionsIn(n, topic, max(partition, 0))
+	parts, err := partitionsIn(n, topic, max(index, 0))
 	if err != nil {
 		return nil, entry.Entry{}, err
 	}
 	if len(parts) == 0 {
-		return nil, entry.Entry{}, notPending(topic, partition, p)
+		return nil, entry.Entry{}, notPending(topic, index, p)
 	}
 	e, ok, err := parts[0].Schedule().FindPending(p)
 	switch {
 	case err != nil:
 		return nil, entry.Entry{}, parts[0].ScheduleError(err)
 	case !ok:
-		return nil, entry.Entry{}, notPending(topic, partition, p)
+		return nil, entry.Entry{}, notPending(topic, index, p)
 	}
 	return parts[0], e, nil
 }
 
-func notPending(topic string, partition int32, p entry.Position) error {
+func notPending(topic string, index int32, p entry.Position) error {
 	return fmt.Errorf("%w: position %s of partition %s-%d: it was delivered, cancelled or replaced,"+
-		" has expired, or never was", ErrNotPending, p, topic, partition)
+		" has expired, or never was", ErrNotPending, p, topic, index)
 }

@@ -48,14 +48,14 @@ const (
 // Errors: metadata.ErrUnknownTopic, ErrUnknownPartition, ErrInvalidDue, ErrStorage, ErrClosed,
 // *OfflineError, ctx's.
 func Steer(
-	ctx context.Context, n Node, topic string, partition int32, verb Verb, p entry.Position,
+	ctx context.Context, n Node, topic string, index int32, verb Verb, p entry.Position,
 	due timer.UnixMs,
 ) (Result, error) {
 	if verb < Cancel || verb > Now {
 		return Result{}, fmt.Errorf("replication: there is no verb %d", verb)
 	}
 	for range steerTriesMax {
-		in, e, err := find(n, topic, partition, p)
+		in, e, err := find(n, topic, index, p)
 		if errors.Is(err, ErrNotPending) || err == nil && e.Position != p && verb != Cancel {
 			return Result{Reason: reasonNotPending}, nil
 		}

@@ -17,7 +17,7 @@ type Gate struct {
 	nowEnd batch.Offset    // staging: one past its last batch that held due-now records
 }
 
-// Note records an append. dueNow says that a staged batch held records that were due at once.
+// Note records an append. dueNow says that a staged batch txn-staged records that were due at once.
 func (g *Gate) Note(kind progress.LogKind, end batch.Offset, dueNow bool) {
 	g.ends[kind] = max(g.ends[kind], end)
 	if kind == progress.Staging && dueNow {

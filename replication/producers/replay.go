@@ -72,7 +72,7 @@ func mayHaveIDs(kind progress.LogKind, b batch.Batch) bool {
 // addToWindow takes a header that follows the snapshot.
 func (r *Replay) addToWindow(kind progress.LogKind, b batch.Batch) {
 	if b.ProducerID() < 0 || kind == progress.Staging && IsReleased(b) {
-		return // A released batch was sent as the held one, and is known as that.
+		return // A released batch was sent as the txn-staged one, and is known as that.
 	}
 	r.Transactional = r.Transactional || kind == progress.Visible && b.IsTransactional()
 	s := r.Window.byID[b.ProducerID()]

@@ -21,8 +21,9 @@ const (
 	producerFileVersionIDs = 2
 	// producerFileVersionTxns has the transactions, too. It is written only if there were any.
 	producerFileVersionTxns = 3
-	// producerFileVersionHeld says where transactions hold records. It is written only if they do.
-	producerFileVersionHeld = 4
+	// producerFileVersionTxnStaged says where transactions hold records. It is written only if they
+	// do.
+	producerFileVersionTxnStaged = 4
 
 	producerIDsBytes     = 8 + 8 + 1
 	milestoneBytes       = 8 + 8
@@ -62,7 +63,7 @@ func emptyPoint() Point {
 // version is the lowest one that has room for everything.
 func (at *Point) version(w *Window) byte {
 	if at.TxnStagedFrom != timer.NoneOpen {
-		return producerFileVersionHeld
+		return producerFileVersionTxnStaged
 	}
 	for _, s := range w.byID {
 		if s.txn != (txnState{}) {
@@ -135,7 +136,7 @@ func EncodeSnapshot(w *Window, at Point) []byte {
 	if version >= producerFileVersionTxns {
 		out = be.AppendUint64(out, uint64(at.AbortedEnd))
 	}
-	if version >= producerFileVersionHeld {
+	if version >= producerFileVersionTxnStaged {
 		out = be.AppendUint64(out, uint64(at.TxnStagedFrom))
 	}
 	for id, s := range w.byID {
@@ -202,7 +203,7 @@ func decodeSnapshot(p []byte) (*Window, Point, error) {
 		return bad("its checksum is wrong")
 	}
 	version := body[4]
-	if version < producerFileVersion || version > producerFileVersionHeld {
+	if version < producerFileVersion || version > producerFileVersionTxnStaged {
 		return bad(fmt.Sprintf("its version is %d", version))
 	}
 	at.Ends[progress.Visible] = batch.Offset(be.Uint64(body[5:]))
@@ -222,7 +223,7 @@ func decodeSnapshot(p []byte) (*Window, Point, error) {
 		}
 		at.AbortedEnd, body = batch.Offset(be.Uint64(body)), body[8:]
 	}
-	if version >= producerFileVersionHeld {
+	if version >= producerFileVersionTxnStaged {
 		if len(body) < 8 {
 			return bad("it ends before the first producer")
 		}

@@ -43,12 +43,12 @@ func GuardAt(end batch.Offset) TxnGuard { return TxnGuard{end: end, taken: true}
 
 // InTransaction says whether a producer has a transaction open in an epoch, in either log.
 func (w *Window) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) bool {
-	s, held := w.byID[id], w.TxnStaged.byID[id]
+	s, staged := w.byID[id], w.TxnStaged.byID[id]
 	if s == nil || s.epoch != epoch {
 		return false
 	}
 	// A crash may have left what an earlier epoch holds, without its marker.
-	return s.txn.open || held != nil && held.epoch == epoch
+	return s.txn.open || staged != nil && staged.epoch == epoch
 }
 
 // JudgeEpoch refuses what comes from an instance of a producer that was replaced.

@@ -74,7 +74,7 @@ func (h *TxnStaged) count(t *stagedTxn, waits int64) {
 	h.waits += waits
 }
 
-// IsReleased says whether a batch of the staging log was held before.
+// IsReleased says whether a batch of the staging log was txn-staged before.
 func IsReleased(b batch.Batch) bool {
 	return b.Kind() == batch.KindStaged && b.IsTransactional()
 }

@@ -103,9 +103,9 @@ func TestWindowExpires(t *testing.T) {
 	}
 }
 
-// TestReplayOfWhatWasHeld: without a snapshot, a producer goes on where it was, whatever a cleaning
+// TestReplayOfWhatWasTxnStaged: without a snapshot, a producer goes on where it was, whatever a cleaning
 // has left of its transaction in the staging log.
-func TestReplayOfWhatWasHeld(t *testing.T) {
+func TestReplayOfWhatWasTxnStaged(t *testing.T) {
 	const id = 7
 	in := func(b batch.Batch, base batch.Offset, attributes int16) batch.Batch {
 		b.SetBaseOffset(base)

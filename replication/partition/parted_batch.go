@@ -62,8 +62,8 @@ func (how *produced) newIDs(stored batch.Batch) (ids []string) {
 	return ids
 }
 
-// appendTxnStagedLocked appends the held part of a new batch, and releases mu. The ack is nil if
-// the plain part is still to come.
+// appendTxnStagedLocked appends the txn-staged part of a new batch, and releases mu. The ack is nil
+// if the plain part is still to come.
 func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) (*progress.Ack, error) {
 	now, line := p.node.Clock.Stamp()
 	how.line = line
