@@ -20,7 +20,7 @@ func (p *planner) jump() {
 		return
 	}
 	off := 20*time.Hour - time.Duration(p.rng.IntN(10_000))*time.Millisecond
-	if looksFor(byClock) && p.rng.IntN(4) > 0 {
+	if p.rng.IntN(4) > 0 {
 		// Longer than anything is kept for its age.
 		off = time.Duration(40+p.rng.IntN(200)) * day
 		if p.rng.IntN(3) == 0 {
@@ -30,7 +30,7 @@ func (p *planner) jump() {
 	p.writeClockDown()
 	p.note("the clock jumps by %v", off)
 	p.setOff(off)
-	p.count.jumps++
+	p.totals[jumps]++
 }
 
 func (p *planner) setOff(off time.Duration) {
@@ -47,7 +47,7 @@ func (p *planner) stepped() {
 	switch {
 	case by > clockJump.Milliseconds(), by < -clockJump.Milliseconds():
 		for _, book := range p.books {
-			p.sound(book.Stepped(by, !p.isDoubted(), p.moment()))
+			p.judge(book.Stepped(by, !p.isDoubted(), p.moment()))
 		}
 	case by < 0:
 		p.backMs -= by
@@ -76,10 +76,7 @@ func (p *planner) clockReturns() {
 // writeClockDown has the node note what it knows of its clock: only the last change may be one that it
 // has not written down yet.
 func (p *planner) writeClockDown() {
-	p.act("deliver", func() error {
-		_, err := p.m.DeliverOnce()
-		return err
-	})
+	p.deliver()
 	p.grow() // What it has delivered came before the change.
 }
 

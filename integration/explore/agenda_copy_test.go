@@ -2,10 +2,10 @@ package explore
 
 import (
 	"fmt"
-	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/agenda"
-	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
 )
@@ -33,21 +33,17 @@ func (p *planner) passOn() {
 		return
 	}
 	read := p.passable[p.rng.IntN(len(p.passable))]
-	headers := slices.Clone(read.headers)
-	if !looksFor(byCopy) {
-		headers = slices.DeleteFunc(headers, func(h agenda.Header) bool { return h.Key == "chronos-message-id" })
-	}
 	for range 1 + p.rng.IntN(2) {
 		p.values++
 		r := &agenda.Record{
-			Value: fmt.Sprint("passed", p.values), Key: read.key, CreatedMs: p.rightMs(), Headers: headers,
+			Value: fmt.Sprint("passed", p.values), Key: read.key, CreatedMs: p.rightMs(), Headers: read.headers,
 		}
 		if to := int32(p.rng.IntN(partitionCount + 1)); to < partitionCount {
 			p.passWithin(to, r)
 		} else {
 			p.export(r)
 		}
-		p.count.passed++
+		p.totals[passedOn]++
 	}
 }
 
@@ -91,22 +87,12 @@ func (p *planner) exported(value string) (found int, err error) {
 		return 0, err
 	}
 	err = part.ReadAll(part.LogStart(), func(b batch.Batch) error {
-		batches, err := harness.SplitBatches(b)
-		if err != nil {
-			return err
-		}
-		for _, one := range batches {
-			records, err := harness.Records(one)
-			if err != nil {
-				return err
+		_, err := eachRecord(b, func(_ *kmsg.RecordBatch, r *kmsg.Record) {
+			if string(r.Value) == value {
+				found++
 			}
-			for _, record := range records {
-				if string(record.Value) == value {
-					found++
-				}
-			}
-		}
-		return nil
+		})
+		return err
 	})
 	return found, err
 }

@@ -2,7 +2,6 @@ package explore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 
@@ -29,7 +28,7 @@ func (p *planner) putSurely() {
 			return // the topic is gone, or the disk is full
 		}
 		if lived && !isDone(ack) { // what was due before it has to come first
-			p.act("run until idle", p.m.RunUntilIdle)
+			p.runUntilIdle()
 			p.clock.Advance(2 * clockJump / surelyTries)
 			continue
 		}
@@ -37,27 +36,23 @@ func (p *planner) putSurely() {
 			continue
 		}
 		result, err := ack.Result()
-		p.sound(err)
+		p.judge(err)
 		at := p.plain[i][r.Value]
 		if at < 0 || result.BaseOffset >= 0 && int64(result.BaseOffset) != at {
 			p.fail(fmt.Errorf("%s was acknowledged at offset %d, it is at %d", r.Value, result.BaseOffset, at))
 		}
 		p.books[i].Remember(r.MessageID)
 		p.sent[i] = append(p.sent[i], r.MessageID)
-		p.count.sure++
+		p.totals[sureRecords]++
 		return
 	}
 	p.fail(fmt.Errorf("%s is never acknowledged", r.Value))
 }
 
-// putAgain sends another record with a message id that was acknowledged, in the same partition or in
-// any. It must never be seen.
+// putAgain sends another record with a message id that was acknowledged, in any partition.
+// It must never be seen.
 func (p *planner) putAgain() {
-	i := int32(p.rng.IntN(partitionCount))
-	from := i
-	if looksFor(byName) {
-		from = int32(p.rng.IntN(partitionCount))
-	}
+	i, from := int32(p.rng.IntN(partitionCount)), p.rng.IntN(partitionCount)
 	if len(p.sent[from]) == 0 {
 		return
 	}
@@ -66,7 +61,7 @@ func (p *planner) putAgain() {
 		Value: fmt.Sprint("again", p.values), Key: "again", CreatedMs: p.now(),
 		MessageID: p.sent[from][p.rng.IntN(len(p.sent[from]))],
 	})
-	p.count.dropped++
+	p.totals[droppedRecords]++
 }
 
 // sendMessage appends a record alone and commits. There is no ack if the disk was full.
@@ -75,10 +70,10 @@ func (p *planner) sendMessage(i int32, r *agenda.Record) (ack *replication.Ack, 
 	raw := p.encode(w, []*agenda.Record{r})
 	lived = p.act(fmt.Sprintf("message %s %s", r.Value, r.MessageID), func() (err error) {
 		ack, err = p.partition(i).Append(context.Background(), raw, replication.AppendOptions{Origin: w.origin})
-		if errors.Is(err, replication.ErrStorage) && p.disk.Stats().Injected > 0 {
+		if p.isFull(err) {
 			return nil
 		}
 		return err
 	})
-	return ack, lived && p.act("commit it", p.m.CommitOnce)
+	return ack, lived && p.commit()
 }

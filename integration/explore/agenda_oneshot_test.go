@@ -2,7 +2,6 @@ package explore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/integration/agenda"
@@ -19,7 +18,7 @@ type clerk struct {
 // newClerk begins a clerk.
 func (p *planner) newClerk() *clerk {
 	id, err := p.m.NextProducerID()
-	p.sound(err)
+	p.judge(err)
 	return &clerk{writer: writer{id: id, origin: replication.NewOrigin()}}
 }
 
@@ -40,24 +39,24 @@ func (p *planner) send(c *clerk, what string, to func() (*replication.Partition,
 			before()
 			ack, err = part.Append(context.Background(), append(batch.Batch(nil), raw...),
 				replication.AppendOptions{Origin: c.origin})
-			full = errors.Is(err, replication.ErrStorage) && p.disk.Stats().Injected > 0
+			full = p.isFull(err)
 			if full {
 				return nil
 			}
 			return err
-		}) && p.act("commit it", p.m.CommitOnce)
+		}) && p.commit()
 		switch {
 		case p.topic != topic:
 			return 0, false
 		case full:
 			p.note("there is no space for it")
 		case lived && !isDone(ack): // it is due already, and has to come first
-			p.act("run until idle", p.m.RunUntilIdle)
+			p.runUntilIdle()
 			// After a crash it waits for what was due before it, by a clock that was set back since.
 			p.clock.Advance(2 * clockJump / surelyTries)
 		case lived:
 			result, err := ack.Result()
-			p.sound(err)
+			p.judge(err)
 			c.seq = raw.LastSequence() + 1
 			return int64(result.BaseOffset), true
 		}
@@ -66,12 +65,8 @@ func (p *planner) send(c *clerk, what string, to func() (*replication.Partition,
 	return 0, false
 }
 
-// putOnce sends a record that comes once, or the cancel of one. Its name is used in one partition, or
-// in all.
+// putOnce sends a record that comes once, or the cancel of one. Its name is used in all partitions.
 func (p *planner) putOnce() {
-	if p.isOff() && !looksFor(byClock) {
-		return
-	}
 	p.values++
 	o := &agenda.OneShot{
 		Value: fmt.Sprint("once", p.values), Partition: int32(p.rng.IntN(partitionCount)),
@@ -79,9 +74,6 @@ func (p *planner) putOnce() {
 	}
 	if p.rng.IntN(2) == 0 {
 		o.Name = fmt.Sprint("name", p.rng.IntN(4))
-		if !looksFor(byName) {
-			o.Name += fmt.Sprint(" of ", o.Partition)
-		}
 		o.Cancels = p.rng.IntN(4) == 0
 	}
 	r := &agenda.Record{Value: o.Value, Key: o.Value, CreatedMs: p.rightMs(), ID: o.Name}
@@ -108,5 +100,5 @@ func (p *planner) putOnce() {
 		ends[i] = p.books[i].End()
 	}
 	p.once.Acked(o, p.moment(), ends)
-	p.count.once++
+	p.totals[oneShots]++
 }

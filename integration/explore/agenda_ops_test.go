@@ -11,17 +11,12 @@ import (
 	"github.com/chronosdb/chronosdb/integration/agenda"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
 // agendaOps are the operations of a history of schedules.
-var agendaOps = []struct {
-	name   string
-	weight int
-	do     func(p *planner)
-}{
+var agendaOps = []op[*planner]{
 	{"put", 260, (*planner).putSome},
 	{"plain", 50, (*planner).putPlain},
 	{"surely", 30, (*planner).putSurely},
@@ -29,28 +24,21 @@ var agendaOps = []struct {
 	{"again", 15, (*planner).putAgain},
 	{"pass on", 20, (*planner).passOn},
 	{"commit", 90, func(p *planner) {
-		if p.act("commit", p.m.CommitOnce) {
+		if p.commit() {
 			for _, book := range p.books {
 				book.Committed(p.moment())
 			}
 		}
 	}},
-	{"deliver", 110, func(p *planner) {
-		p.act("deliver", func() error {
-			_, err := p.m.DeliverOnce()
-			return err
-		})
-	}},
-	{"idle", 80, (*planner).rest},
+	{"deliver", 110, (*planner).deliver},
+	{"idle", 80, (*planner).idle},
 	{"advance", 130, (*planner).pass},
 	{"jump", 12, (*planner).jump},
 	{"step back", 8, func(p *planner) {
 		ms := 1 + p.rng.IntN([]int{20, 900, 5000, 30_000}[p.rng.IntN(4)])
 		p.writeClockDown()
-		p.note("the clock steps back by %d ms", ms)
-		p.clock.Set(p.clock.Now().Add(-time.Duration(ms) * time.Millisecond))
+		p.stepBack(ms)
 		p.stepped()
-		p.count.back++
 	}},
 	{"steer", 70, (*planner).steerOne},
 	{"pause", 10, (*planner).pause},
@@ -63,58 +51,27 @@ var agendaOps = []struct {
 		})
 	}},
 	{"clean staging", 20, func(p *planner) {
-		p.gone("clean staging", func() error {
-			before := p.m.Metrics().StagingBytes
-			p.m.CleanStaging()
-			if p.m.Metrics().StagingBytes < before {
-				p.count.cleaned++
-			}
-			return nil
-		})
-	}},
-	{"checkpoint", 8, func(p *planner) { p.act("checkpoint", p.m.CheckpointAll) }},
-	{"flush index", 8, func(p *planner) { p.act("flush index", p.m.FlushIndex) }},
-	{"full", 6, func(p *planner) {
-		p.disk.Add(vfs.Fault{
-			Op: vfs.OpAllocate, Glob: "*.log", Nth: 1 + p.rng.IntN(3), Times: 1 + p.rng.IntN(6),
-			Err: vfs.ErrNoSpace,
-		})
-		p.note("some segments will find no space")
-	}},
-	{"kill", 18, func(p *planner) {
-		if !p.quiet && !p.killing {
-			p.armKill(1 + p.rng.IntN(60))
+		if p.commit() {
+			p.cleanStaging()
 		}
 	}},
-	{"die", 8, func(p *planner) {
-		p.note("the process dies")
-		p.die()
-	}},
-	{"restart", 5, (*planner).stopAndStart},
+	{"checkpoint", 8, (*planner).checkpoint},
+	{"flush index", 8, (*planner).flushIndex},
+	{"full", 6, (*planner).fillDisk},
+	{"kill", 18, func(p *planner) { p.killWithin(60) }},
+	{"die", 8, (*planner).killNow},
+	{"restart", 5, (*planner).restart},
 	{"recreate", 2, (*planner).recreate},
-	{"compare", 2, (*planner).compareIndexes},
-}
-
-var agendaWeight = func() (sum int) {
-	for i := range agendaOps {
-		sum += agendaOps[i].weight
-	}
-	return sum
-}()
-
-func (p *planner) randomAct() {
-	n := p.rng.IntN(agendaWeight)
-	for i := range agendaOps {
-		if n -= agendaOps[i].weight; n < 0 {
-			agendaOps[i].do(p)
-			return
+	{"compare", 2, func(p *planner) {
+		if !p.killing && !p.diskFailed() {
+			p.compareIndex()
 		}
-	}
+	}},
 }
 
 // putSome sends a batch of records for later.
 func (p *planner) putSome() {
-	if p.isOff() && looksFor(byClock) {
+	if p.isOff() {
 		p.putOnce() // the books go by one clock
 		return
 	}
@@ -133,7 +90,7 @@ func (p *planner) putSome() {
 	for range 1 + p.rng.IntN(5) {
 		u.b.Records = append(u.b.Records, p.someRecord(i))
 	}
-	if first := u.b.Records[0]; first.Plain && !(looksFor(byPause) && w.id >= 0) {
+	if first := u.b.Records[0]; first.Plain && w.id < 0 {
 		first.Plain, first.HasDelay = false, true // one record of the batch must have a control header
 	}
 	if w.id < 0 {
@@ -151,11 +108,11 @@ func (p *planner) putSome() {
 		p.unacked[i] = append(p.unacked[i], u)
 		err = p.offerAgenda(i, u)
 		// Of a batch with two parts the first may be there: its producer has to send it again.
-		for tries := 0; tries < surelyTries && looksFor(byPause) && w.id >= 0 && !p.killing &&
+		for tries := 0; tries < surelyTries && w.id >= 0 && !p.killing &&
 			errors.Is(err, replication.ErrStorage); tries++ {
 			err = p.offerAgenda(i, u)
 		}
-		if err != nil && p.disk.Stats().Injected == 0 {
+		if err != nil && !p.diskFailed() {
 			return err
 		}
 		return nil
@@ -171,10 +128,10 @@ func (p *planner) putSome() {
 			p.fail(err)
 		}
 		p.note("it is refused: %v", err)
-		p.count.full++
+		p.totals[fullDisks]++
 		if w.id < 0 { // Perhaps the part for later is there, and comes: a start tells.
-			p.sound(p.books[i].Append(u.b, p.moment()))
-			p.stopAndStart()
+			p.judge(p.books[i].Append(u.b, p.moment()))
+			p.restart()
 			return
 		}
 		p.unacked[i] = p.unacked[i][:len(p.unacked[i])-1]
@@ -215,11 +172,8 @@ func (p *planner) someRecord(i int32) *agenda.Record {
 		r.Headers = append(r.Headers, agenda.Header{Key: "trace", Value: "x"})
 	}
 	switch k := p.rng.IntN(100); {
-	case k < 8, k >= 70 && looksFor(byPause):
-		r.Plain = true
-		if looksFor(byPause) {
-			r.MessageID = "" // it counts from when the plain part is there, which nobody can tell
-		}
+	case k < 8, k >= 70:
+		r.Plain, r.MessageID = true, "" // it counts from when the plain part is there, which nobody can tell
 		return r
 	case k < 18:
 		r.Cancel = p.someID(i)
@@ -260,14 +214,7 @@ func (p *planner) someID(i int32) string { return fmt.Sprint("id", p.rng.IntN(6)
 
 // encode makes a batch of records as a client does.
 func (p *planner) encode(w *writer, records []*agenda.Record) batch.Batch {
-	o := batch.BuilderOptions{
-		Codec:         codecs[p.rng.IntN(len(codecs))],
-		BaseTimestamp: clock.UnixMs(records[0].CreatedMs), ProducerID: w.id, BaseSequence: w.seq,
-	}
-	if w.id < 0 {
-		o = o.NoProducer()
-	}
-	builder := batch.NewBuilder(o)
+	var fields []batch.RecordFields
 	for _, r := range records {
 		f := batch.RecordFields{
 			TimestampMs: clock.UnixMs(r.CreatedMs), Key: []byte(r.Key), Value: []byte(r.Value),
@@ -301,11 +248,9 @@ func (p *planner) encode(w *writer, records []*agenda.Record) batch.Batch {
 		text("chronos-schedule-id", r.ID)
 		text("chronos-schedule-cancel", r.Cancel)
 		text("chronos-message-id", r.MessageID)
-		p.sound(builder.Append(f))
+		fields = append(fields, f)
 	}
-	b, err := builder.Build(nil)
-	p.sound(err)
-	return b
+	return p.build(w.id, w.seq, fields)
 }
 
 // putPlain sends a plain record from nobody in particular.
@@ -318,16 +263,16 @@ func (p *planner) putPlain() {
 	p.plain[i][value] = -1
 	p.act("plain "+value, func() error {
 		_, err := p.partition(i).Append(context.Background(), raw, replication.AppendOptions{Origin: w.origin})
-		if p.disk.Stats().Injected > 0 {
+		if p.diskFailed() {
 			return nil
 		}
 		return err
 	})
 }
 
-// rest lets the node do what there is to do, and compares what is pending.
-func (p *planner) rest() {
-	if !p.act("run until idle", p.m.RunUntilIdle) {
+// idle also compares what is pending.
+func (p *planner) idle() {
+	if !p.runUntilIdle() {
 		return
 	}
 	if now := p.disk.Stats().Injected; now != p.errorsSeen {
@@ -368,7 +313,7 @@ func (p *planner) rest() {
 			p.fail(fmt.Errorf("%w: %d in partition %d, want %d to %d: %s; listed are %s (%w)", agenda.ErrCount,
 				c.Pending, c.Partition, least, most, p.books[c.Partition].Unsettled(), listed, errors.Join(err)))
 		}
-		p.count.counted++
+		p.totals[countsCompared]++
 	}
 }
 
@@ -382,41 +327,30 @@ func (p *planner) pass() {
 			}
 		}
 	}
-	p.note("advance %d ms", ms)
-	p.clock.Advance(time.Duration(ms) * time.Millisecond)
+	p.advance(ms)
 }
 
 // steerOne gives an operator's order about a record that is listed.
 func (p *planner) steerOne() {
-	if p.isOff() && looksFor(byClock) {
+	if p.isOff() {
 		return // the books go by one clock
 	}
 	i := int32(p.rng.IntN(partitionCount))
 	found, _, err := p.m.ListPending(context.Background(), replication.PendingFilter{
 		Topic: agendaTopic, Partition: i, Limit: 1 + p.rng.IntN(12),
 	})
-	if err != nil {
-		if p.spoiled || p.killing && p.disk.Stats().Injected > p.faulted {
-			p.act("list", func() error { return err })
-			return
-		}
-		p.fail(err)
-	}
+	p.must(err)
 	if len(found) == 0 {
 		return
 	}
 	one := found[p.rng.IntN(len(found))]
 	whole, err := p.m.GetPending(agendaTopic, i, one.Position)
-	if err != nil && (p.spoiled || p.killing && p.disk.Stats().Injected > p.faulted) {
-		p.act("get", func() error { return err })
-		return
-	}
-	p.sound(err)
+	p.must(err)
 	if p.once.Has(string(whole.Value)) {
 		return
 	}
 	r, err := p.books[i].Find(string(whole.Value), int64(one.Due))
-	p.sound(err)
+	p.judge(err)
 	if r.Key == "proof" {
 		return
 	}
@@ -445,7 +379,7 @@ func (p *planner) order(
 		topic := p.topic
 		lived := p.act(fmt.Sprintf("steer %d of %.8s at %v to %d", verb, r.Value, at, due-startMs), func() (err error) {
 			result, err = p.m.Steer(context.Background(), agendaTopic, i, verb, at, timer.UnixMs(due))
-			if errors.Is(err, replication.ErrStorage) && p.disk.Stats().Injected > 0 {
+			if p.isFull(err) {
 				result.Reason, err = "full", nil
 			}
 			return err
@@ -475,7 +409,7 @@ func (p *planner) answered(i int32, r *agenda.Record, verb replication.SteerVerb
 	case result.Reason == "full":
 	case result.Done && verb == replication.SteerCancel:
 		p.books[i].Cancelled(r, end)
-		p.count.steered++
+		p.totals[orders]++
 	case result.Done && verb != replication.SteerCancel && asItWas:
 		// It is due then already, or now. If an answer was lost, time may have made that so, and the
 		// first order may have moved it to before.
@@ -484,10 +418,10 @@ func (p *planner) answered(i int32, r *agenda.Record, verb replication.SteerVerb
 		}
 	case result.Done && lost && verb == replication.SteerNow: // what is due by now stays as it is
 		r.MovedBefore(occurrence, p.moment())
-		p.count.steered++
+		p.totals[orders]++
 	case result.Done:
 		r.Moved(occurrence, due, p.moment())
-		p.count.steered++
+		p.totals[orders]++
 	case result.Reason == "its delivery was on its way already":
 		if verb == replication.SteerCancel {
 			r.CancelTooLate()
@@ -495,7 +429,7 @@ func (p *planner) answered(i int32, r *agenda.Record, verb replication.SteerVerb
 			r.MoveTooLate()
 		}
 	default:
-		p.sound(p.books[i].NotPending(r, occurrence, verb == replication.SteerCancel, lost))
+		p.judge(p.books[i].NotPending(r, occurrence, verb == replication.SteerCancel, lost))
 	}
 }
 
@@ -505,14 +439,14 @@ func (p *planner) pause() { p.setPause(!p.paused) }
 func (p *planner) setPause(to bool) {
 	for {
 		if to {
-			p.count.pauses++
+			p.totals[pauses]++
 		}
 		was := p.paused
 		p.paused = false // until it is answered, both may be
 		full := false
 		lived := p.act(fmt.Sprintf("pause %v", to), func() error {
 			err := p.m.PauseTopic(context.Background(), agendaTopic, to)
-			full = errors.Is(err, replication.ErrStorage) && p.disk.Stats().Injected > 0
+			full = p.isFull(err)
 			if full {
 				return nil
 			}
@@ -531,10 +465,10 @@ func (p *planner) setPause(to bool) {
 
 // gone lets something take records from the partition log that were read.
 func (p *planner) gone(name string, f func() error) {
-	if p.act("commit before it", p.m.CommitOnce) {
+	if p.commit() {
 		p.act(name, func() error {
 			err := f()
-			if p.disk.Stats().Injected > 0 {
+			if p.diskFailed() {
 				return nil
 			}
 			return err
@@ -556,23 +490,6 @@ func (p *planner) deleteRecords() {
 	})
 }
 
-// closeNode closes the node. A flipped byte of the index may be met only now, when it is written out.
-func (p *planner) closeNode() {
-	if err := p.m.Close(); p.disk.Stats().Injected == 0 && !p.isSpoiled(err) {
-		p.sound(err)
-	}
-}
-
-// stopAndStart stops the node as an operator does, and starts it again.
-func (p *planner) stopAndStart() {
-	p.note("restart")
-	p.closeNode()
-	p.collectAcks()
-	p.endProcess()
-	p.count.restarts++
-	p.startAgain()
-}
-
 // recreate deletes the topic and makes it again: nothing that was pending is left.
 func (p *planner) recreate() {
 	if p.quiet || p.killing {
@@ -585,15 +502,6 @@ func (p *planner) recreate() {
 		}
 		return err
 	}) {
-		p.count.recreated++
+		p.totals[recreations]++
 	}
-}
-
-// compareIndexes compares the index with one that is built anew.
-func (p *planner) compareIndexes() {
-	if p.killing || p.disk.Stats().Injected > 0 || !p.act("run until idle", p.m.RunUntilIdle) {
-		return
-	}
-	p.sound(p.fs.RemoveAll(scratchDir))
-	p.act("compare index", func() error { return p.m.CheckIndex(scratchDir) })
 }

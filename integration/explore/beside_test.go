@@ -24,24 +24,21 @@ const (
 // its producer, and of a batch with plain and scheduled records the second part waits for the first.
 // A test without goroutines cannot wait: it asks, and lets the node work before it asks again. worked is
 // called each time after that.
-func (w *world) appendBeside(
+func (p *planner) appendBeside(
 	part *replication.Partition, raw batch.Batch, origin *replication.Origin, worked func(),
 ) (*replication.Ack, error) {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
 	for turn := range turnsMax {
 		if turn > turnsMax/2 {
-			w.clock.Advance(turnTime)
+			p.clock.Advance(turnTime)
 		}
-		again := append(batch.Batch(nil), raw...)
-		ack, err := part.Append(ctx, again, replication.AppendOptions{Origin: origin})
+		ack, err := tryAppend(part, raw, origin)
 		if !errors.Is(err, context.Canceled) {
 			return ack, err
 		}
-		if err := w.m.CommitOnce(); err != nil {
+		if err := p.m.CommitOnce(); err != nil {
 			return nil, err
 		}
-		if _, err := w.m.DeliverOnce(); err != nil {
+		if _, err := p.m.DeliverOnce(); err != nil {
 			return nil, err
 		}
 		worked()
@@ -58,7 +55,7 @@ func (p *planner) keepWhole(records []*agenda.Record) {
 		later := r.DueMs > taken || r.DelayMs > 0 || r.Cron != "" || r.DueMs == 0 && r.EveryMs > 0
 		return !r.Plain && r.Cancel == "" && !later
 	}
-	if !looksFor(byPause) || !slices.ContainsFunc(records, dueNow) {
+	if !slices.ContainsFunc(records, dueNow) {
 		return
 	}
 	for _, r := range records {

@@ -1,21 +1,18 @@
 package explore
 
 import (
-	"context"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // dstDay is a local date on which a zone changes its clocks, and what crons deliver on it.
@@ -89,12 +86,7 @@ func TestDaysWithAClockChange(t *testing.T) {
 
 func (d *dstDay) run(t *testing.T) {
 	first := d.at(t, "00:00", d.before)
-	n := &dstNode{t: t, fs: vfs.NewCrash(1), clock: clock.NewManual(first.Add(-time.Minute))}
-	n.open()
-	t.Cleanup(func() { _ = n.m.Close() })
-	topic, err := n.m.CreateTopic(replication.TopicSpec{Name: "t", Partitions: 1, ReplicationFactor: -1}, false)
-	n.must(err)
-	n.topic = topic.ID
+	n := &dstNode{newDirected(t, first.Add(-time.Minute), 1)}
 	for _, c := range d.crons {
 		n.put(c.cron, d.zone)
 	}
@@ -105,10 +97,11 @@ func (d *dstDay) run(t *testing.T) {
 		n.must(n.m.RunUntilIdle())
 		switch now := n.clock.Now(); {
 		case now.Equal(cut):
-			n.cutPower()
+			n.crash(0)
+			n.start()
 		case now.Equal(restart):
-			n.must(n.m.Close())
-			n.open()
+			n.stop()
+			n.start()
 		}
 	}
 	got := n.delivered()
@@ -136,57 +129,17 @@ func (d *dstDay) at(t *testing.T, local, offset string) time.Time {
 	return at.UTC()
 }
 
-// dstNode is a node on a disk whose power can be cut. The test's goroutine owns it.
-type dstNode struct {
-	t     *testing.T
-	fs    *vfs.Crash
-	clock *clock.Manual
-	m     *replication.Manager
-	topic metadata.TopicID
-}
-
-func (n *dstNode) must(err error) {
-	n.t.Helper()
-	if err != nil {
-		n.t.Fatal(err)
-	}
-}
-
-func (n *dstNode) open() {
-	n.t.Helper()
-	m, err := replication.Open(replication.Options{
-		DataDir: dataDir, FS: n.fs, Clock: n.clock, Manual: true, SegmentBytes: 1 << 20,
-	})
-	n.must(err)
-	n.m = m
-	n.must(m.RunUntilIdle())
-}
-
-// cutPower loses all that was not synced, and starts the node on what is left.
-func (n *dstNode) cutPower() {
-	n.t.Helper()
-	after := n.fs.Crash(0, rand.New(rand.NewPCG(1, 1)))
-	_ = n.m.Close() // it is dead: this ends its goroutines
-	n.fs = after
-	n.open()
-}
+// dstNode is a node that delivers crons.
+type dstNode struct{ *directed }
 
 // put schedules a record whose value is its cron.
 func (n *dstNode) put(cron, zone string) {
 	n.t.Helper()
 	now := clock.ToMs(n.clock.Now())
-	o := batch.BuilderOptions{BaseTimestamp: now}
-	builder := batch.NewBuilder(o.NoProducer())
-	n.must(builder.Append(batch.RecordFields{TimestampMs: now, Value: []byte(cron), Headers: []batch.Header{
+	n.append(0, batch.RecordFields{TimestampMs: now, Value: []byte(cron), Headers: []batch.Header{
 		{Key: batch.HeaderScheduleCron, Value: []byte(cron)},
 		{Key: batch.HeaderScheduleTz, Value: []byte(zone)},
-	}}))
-	b, err := builder.Build(nil)
-	n.must(err)
-	p, err := n.m.Partition(n.topic, 0)
-	n.must(err)
-	_, err = p.Append(context.Background(), b, replication.AppendOptions{Origin: replication.NewOrigin()})
-	n.must(err)
+	}})
 	n.must(n.m.CommitOnce())
 }
 
@@ -201,29 +154,20 @@ func (n *dstNode) delivered() map[string][]time.Time {
 			From: next, MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: p.LeaderEpoch(), LastFetchedEpoch: -1,
 		})
 		n.must(err)
-		batches, err := harness.SplitBatches(raw)
-		n.must(err)
-		if len(batches) == 0 {
-			n.t.Fatalf("nothing to read at %d below the high watermark", next)
-		}
-		for _, b := range batches {
-			records, err := harness.Records(b)
-			n.must(err)
-			for _, r := range records {
-				for _, h := range r.Headers {
-					if h.Key != batch.HeaderScheduledFor {
-						continue
-					}
-					ms, err := strconv.ParseInt(string(h.Value), 10, 64)
-					n.must(err)
-					if late := b.FirstTimestamp + r.TimestampDelta64 - ms; late < 0 || late >= time.Minute.Milliseconds() {
-						n.t.Errorf("%q for %d was delivered %d ms after that", r.Value, ms, late)
-					}
-					all[string(r.Value)] = append(all[string(r.Value)], time.UnixMilli(ms).UTC())
+		next, err = eachRecord(raw, func(b *kmsg.RecordBatch, r *kmsg.Record) {
+			for _, h := range r.Headers {
+				if h.Key != batch.HeaderScheduledFor {
+					continue
 				}
+				ms, err := strconv.ParseInt(string(h.Value), 10, 64)
+				n.must(err)
+				if late := b.FirstTimestamp + r.TimestampDelta64 - ms; late < 0 || late >= time.Minute.Milliseconds() {
+					n.t.Errorf("%q for %d was delivered %d ms after that", r.Value, ms, late)
+				}
+				all[string(r.Value)] = append(all[string(r.Value)], time.UnixMilli(ms).UTC())
 			}
-			next = batch.Offset(b.FirstOffset + int64(b.LastOffsetDelta) + 1)
-		}
+		})
+		n.must(err)
 	}
 	return all
 }

@@ -2,41 +2,124 @@ package explore
 
 import (
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/timer"
 )
 
-// setFS takes a file system into use.
-func (w *world) setFS(c *vfs.Crash) {
-	w.fs = c
-	w.power.Lock()
-	w.power.after = nil
-	w.power.Unlock()
-	c.OnSync = func(path string, _ int) { w.onSync(c, path) }
+const (
+	dataDir    = "/data"
+	indexDir   = "/data/index"
+	scratchDir = "/scratch"
+)
+
+var errKilled = errors.New("the process was killed")
+
+// node is one machine: a disk, its power, and a server without goroutines of its own. It draws no
+// lots and judges nothing; what happens to it, and when, is for its owner to say.
+type node struct {
+	options replication.Options // of every start, but for the file system
+	fs      *vfs.Crash
+	spoiled bool // a byte of the index was flipped
+
+	// Of one process.
+	disk     *vfs.Faulty // fs with the faults of this life
+	life     *life       // what the process sees of disk, until it ends
+	m        *replication.Manager
+	killing  bool  // a kill is armed
+	killFrom int64 // how many errors the disk had given by then
+
+	power struct { // OnSync comes from several goroutines
+		sync.Mutex
+		in    int // syncs until the cut; 0: not armed
+		match func(path string) bool
+		keep  float64
+		rng   *rand.Rand
+		cut   *powerCut // set once the power is gone
+	}
 }
 
-// onSync cuts the power before a sync when its turn has come.
-func (w *world) onSync(c *vfs.Crash, path string) {
-	w.power.Lock()
-	defer w.power.Unlock()
-	if w.power.in == 0 || w.power.after != nil || !w.power.match(path) {
-		return
+// powerCut is one that has happened.
+type powerCut struct {
+	left   *vfs.Crash // what is on the disk
+	atSync bool       // it came within an operation
+}
+
+// newNode makes a node with an empty disk and no process.
+func newNode(seed uint64, o replication.Options) *node {
+	o.DataDir, o.Manual = dataDir, true
+	n := &node{options: o}
+	n.mount(vfs.NewCrash(seed))
+	return n
+}
+
+// mount takes a file system into use, with the power on.
+func (n *node) mount(fs *vfs.Crash) {
+	n.fs = fs
+	n.power.Lock()
+	n.power.cut = nil
+	n.power.Unlock()
+	fs.OnSync = func(path string, _ int) { n.onSync(fs, path) }
+}
+
+// beginProcess begins a process, whose disk can be given faults before it opens anything.
+func (n *node) beginProcess() {
+	n.disk = vfs.NewFaulty(n.fs)
+	n.life = &life{FS: n.disk}
+	n.killing = false
+}
+
+// open opens the server in the process that was begun.
+func (n *node) open() (err error) {
+	o := n.options
+	o.FS = n.life
+	n.m, err = replication.Open(o)
+	return err
+}
+
+// exit ends a process whose server has closed in order, and so has freed its locks itself.
+func (n *node) exit() {
+	n.life.end()
+	n.m = nil
+}
+
+// endProcess does what the operating system does to a process that ends: it can do nothing any more,
+// and its locks are free. If the power has gone, it is back afterwards, and the cut is returned.
+func (n *node) endProcess() *powerCut {
+	n.life.end()
+	if n.m != nil {
+		_ = n.m.Close() // this ends its goroutines
+		n.m = nil
 	}
-	w.power.in--
-	if w.power.in == 0 {
-		w.power.after = c.Crash(w.power.keep, w.power.rng)
+	if cut := n.cutOff(); cut != nil {
+		n.mount(cut.left)
+		return cut
+	}
+	for _, lock := range []string{dataDir + "/LOCK", indexDir + "/LOCK"} {
+		_ = n.fs.Remove(lock) // it may be missing
+	}
+	return nil
+}
+
+// cutPower lets the power go now. Of what was not synced, the share keep stays.
+func (n *node) cutPower(keep float64, rng *rand.Rand) {
+	n.power.Lock()
+	defer n.power.Unlock()
+	n.power.in = 0
+	if n.power.cut == nil {
+		n.power.cut = &powerCut{left: n.fs.Crash(keep, rng)}
 	}
 }
 
-// cutOff returns what an armed power cut has left, or nil if it has not come.
-func (w *world) cutOff() *vfs.Crash {
-	w.power.Lock()
-	defer w.power.Unlock()
-	return w.power.after
+// armCut lets the power go before the nth sync from now on whose path matches. It keeps rng.
+func (n *node) armCut(nth int, match func(path string) bool, keep float64, rng *rand.Rand) {
+	n.power.Lock()
+	defer n.power.Unlock()
+	n.power.in, n.power.match, n.power.keep, n.power.rng = nth, match, keep, rng
 }
 
 func anyPath(string) bool { return true }
@@ -45,225 +128,59 @@ func indexPath(path string) bool { return strings.HasPrefix(path, indexDir) }
 
 func otherPath(path string) bool { return !indexPath(path) }
 
-// arm lets the power go before the n-th sync from now on whose path matches.
-func (w *world) arm(n int, keep float64, match func(string) bool) {
-	w.power.Lock()
-	defer w.power.Unlock()
-	w.power.in, w.power.keep, w.power.match = n, keep, match
-	w.power.rng = rand.New(rand.NewPCG(w.rng.Uint64(), 3))
-}
-
-func (w *world) disarm() {
-	w.power.Lock()
-	defer w.power.Unlock()
-	w.power.in = 0
-}
-
-// randomKeep is how much of what was not synced a power cut keeps; 1 is the death of the process.
-func (w *world) randomKeep() float64 { return []float64{0, 0, 0.5, 0.5, 1}[w.rng.IntN(5)] }
-
-// cut loses power now, between two operations.
-func (w *world) cut(keep float64) {
-	w.note("power cut, keeps %v", keep)
-	w.disarm()
-	w.crashed(w.fs.Crash(keep, w.rng))
-}
-
-// crashed starts the node on what a power cut has left; the power may go again meanwhile.
-func (w *world) crashed(after *vfs.Crash) {
-	w.totals.crashes++
-	w.totals.dropped += after.Stats().DroppedBytes
-	w.forgetOutcomes(true)
-	_ = w.m.Close() // it is dead: this ends its goroutines
-	w.m = nil
-	w.setFS(after)
-	w.start()
-}
-
-// kill ends the process, as SIGKILL does, now or at one of its next file operations: what it wrote
-// stays readable, and what of that was not synced can still be lost by a later power cut.
-func (w *world) kill() {
-	switch {
-	case w.quiet:
-	case w.rng.IntN(2) == 0:
-		w.note("kill")
-		w.killed()
-	default:
-		fault := vfs.Fault{Nth: 1 + w.rng.IntN(50), Err: errKilled}
-		w.note("kill at file operation %d", fault.Nth)
-		w.disk.Add(fault)
-	}
-}
-
-// killed starts the node again after its process ended.
-func (w *world) killed() {
-	w.totals.kills++
-	if w.diskFailed() {
-		w.totals.diskErrors++
-	}
-	w.forgetOutcomes(true)
-	w.endProcess()
-	w.start()
-}
-
-// endProcess does what the operating system does to a process that ends: it can do nothing any more,
-// and its locks are free.
-func (w *world) endProcess() {
-	w.life.end()
-	if w.m != nil {
-		_ = w.m.Close() // this ends its goroutines
-		w.m = nil
-	}
-	for _, lock := range []string{dataDir + "/LOCK", indexDir + "/LOCK"} {
-		_ = w.fs.Remove(lock) // it may be missing
-	}
-}
-
-var errKilled = errors.New("the process was killed")
-
-// diskFailed reports whether the disk has failed in this life of the node.
-func (w *world) diskFailed() bool { return w.disk.Stats().Injected > 0 }
-
-// breakDisk lets one of the next operations of a kind fail: a sync, whose bytes then never get to
-// the disk although the next sync says so, or a write of which half was done.
-func (w *world) breakDisk(within int) {
-	fault := vfs.Fault{Op: vfs.OpSync, Nth: 1 + w.rng.IntN(within), Times: 1, Err: vfs.ErrIO}
-	switch w.rng.IntN(4) {
-	case 0:
-		fault.Op = vfs.OpSyncDir
-	case 1:
-		fault.Op, fault.Written = vfs.OpWrite, w.rng.IntN(100)
-	}
-	w.note("%s number %d will fail", fault.Op, fault.Nth)
-	w.disk.Add(fault)
-}
-
-// fillDisk lets some of the next segments find the disk full. An append asks for less when it is
-// refused, so that two in a row are what it takes.
-func (w *world) fillDisk() {
-	w.disk.Add(vfs.Fault{
-		Op: vfs.OpAllocate, Glob: "*.log", Nth: 1 + w.rng.IntN(3), Times: 1 + w.rng.IntN(6),
-		Err: vfs.ErrNoSpace,
-	})
-	w.note("some segments will find no space")
-}
-
-// restart stops the node as an operator does, and starts it again.
-func (w *world) restart() {
-	w.step = w.oracle.Step()
-	err := w.m.Close()
-	w.collect()
-	if after := w.cutOff(); after != nil {
-		w.totals.armed++
-		w.note("the power went during a clean stop")
-		w.crashed(after)
+// onSync cuts the power before a sync when its turn has come.
+func (n *node) onSync(fs *vfs.Crash, path string) {
+	n.power.Lock()
+	defer n.power.Unlock()
+	if n.power.in == 0 || n.power.cut != nil || !n.power.match(path) {
 		return
 	}
-	w.must(err)
-	w.totals.restarts++
-	w.forgetOutcomes(false)
-	w.m = nil
-	w.start()
-}
-
-// start opens the node until it stays open.
-func (w *world) start() {
-	for i := 0; ; i++ {
-		if !w.quiet {
-			w.disarm()
-		}
-		if !w.quiet && w.rng.IntN(10) == 0 {
-			w.wipeIndex()
-		}
-		if !w.quiet && i < crashesPerStart && w.rng.IntN(3) == 0 {
-			w.arm(1+w.rng.IntN(40), w.randomKeep(), []func(string) bool{anyPath, otherPath, indexPath}[w.rng.IntN(3)])
-		}
-		w.beginLife()
-		if w.faults && !w.quiet && w.rng.IntN(4) == 0 {
-			w.breakDisk(30)
-		}
-		m, err := w.openManager()
-		if after := w.cutOff(); after != nil {
-			w.note("the power went during the start: %v", err)
-			w.totals.crashes++
-			w.totals.startCrashes++
-			w.totals.dropped += after.Stats().DroppedBytes
-			if m != nil {
-				_ = m.Close()
-			}
-			w.setFS(after)
-			continue
-		}
-		if err == nil {
-			w.m = m
-			err = w.offline()
-		}
-		if err != nil && w.diskFailed() {
-			w.note("the disk failed during the start: %v", err)
-			w.totals.startCrashes++
-			w.endProcess()
-			continue
-		}
-		w.must(err)
-		if !w.quiet && w.rng.IntN(2) == 0 {
-			w.disarm() // else the power goes some time later
-		}
-		w.opened()
-		return
+	n.power.in--
+	if n.power.in == 0 {
+		n.power.cut = &powerCut{left: fs.Crash(n.power.keep, n.power.rng), atSync: true}
 	}
 }
 
-// beginLife begins a process.
-func (w *world) beginLife() {
-	w.disk = vfs.NewFaulty(w.fs)
-	w.life = &life{FS: w.disk}
+func (n *node) disarmCut() {
+	n.power.Lock()
+	defer n.power.Unlock()
+	n.power.in = 0
 }
 
-// offline returns why a partition is not in service.
-func (w *world) offline() error {
-	for i := range int32(partitionCount) {
-		if _, err := w.m.Partition(w.topic, i); err != nil {
-			return err
-		}
-	}
-	return nil
+// cutOff returns the power cut, or nil while the power is on.
+func (n *node) cutOff() *powerCut {
+	n.power.Lock()
+	defer n.power.Unlock()
+	return n.power.cut
 }
 
-func (w *world) openManager() (*replication.Manager, error) {
-	o := w.options
-	o.FS = w.life
-	return replication.Open(o)
+// armKill ends the process, as SIGKILL does, at its nth file operation from now on, or at an earlier
+// one that fails: what it wrote stays readable, and what of that was not synced can still be lost by a
+// later power cut.
+func (n *node) armKill(nth int) {
+	n.killing, n.killFrom = true, n.disk.Stats().Injected
+	n.disk.Add(vfs.Fault{Nth: nth, Err: errKilled})
 }
 
-// opened checks what the node has after a start: all that was seen or acknowledged, a risen leader
-// epoch, the configs as they were set.
-func (w *world) opened() {
-	w.step = w.oracle.Step()
-	for i := range int32(partitionCount) {
-		p := w.partition(i)
-		w.judge(w.oracle.Opened(i, int32(p.LeaderEpoch()), w.marks(p)))
-		w.next[i] = p.LogStart() // and everything is read again
-	}
-	for i := range int32(partitionCount) {
-		w.readAll(i)
-	}
-	w.tellAnswers()
-	w.learnConfigs()
+// mendDisk takes back the faults that have not come yet, a kill among them.
+func (n *node) mendDisk() {
+	n.disk.Clear()
+	n.killing = n.isKilled() // the index's own goroutines may have met it
 }
 
-// wipeIndex deletes the schedule index, durably or not. The node must not run.
-func (w *world) wipeIndex() {
-	w.note("the index is deleted")
-	w.totals.wipes++
-	w.must(w.fs.RemoveAll(indexDir))
-	if w.rng.IntN(2) == 0 {
-		w.must(w.fs.SyncDir(dataDir))
-	}
+func (n *node) isKilled() bool { return n.killing && n.disk.Stats().Injected > n.killFrom }
+
+// isDown says whether the process is over, although nobody has ended it yet.
+func (n *node) isDown() bool { return n.isKilled() || n.cutOff() != nil }
+
+// diskFailed says whether the disk has given this process an error.
+func (n *node) diskFailed() bool { return n.disk.Stats().Injected > 0 }
+
+// isFull says whether an error is a refusal for want of space.
+func (n *node) isFull(err error) bool {
+	return errors.Is(err, replication.ErrStorage) && n.diskFailed()
 }
 
-// describe returns how the power cut is armed, for notes.
-func (w *world) describe() string {
-	w.power.Lock()
-	defer w.power.Unlock()
-	return fmt.Sprintf("in %d syncs, keeps %v", w.power.in, w.power.keep)
-}
+// isSpoiled says whether an error is of the index in which a byte was flipped. The next start makes
+// a new one.
+func (n *node) isSpoiled(err error) bool { return n.spoiled && errors.Is(err, timer.ErrIndex) }

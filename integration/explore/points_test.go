@@ -20,14 +20,13 @@ const (
 func TestEveryCrashPoint(t *testing.T) {
 	for range pointHistories {
 		seed := seeds.New(t)
-		var sum totals
+		sum := totals{}
 		point := 1
 		for ; ; point++ {
-			w := newWorld(seed)
+			tr := newTraffic(seed, false)
 			reached := false
-			err := w.run(func() { reached = w.cutAtSync(point) })
-			w.totals.delivered = w.oracle.Shown()
-			sum.add(w.totals)
+			err := tr.run(func() { reached = tr.cutAtSync(point) })
+			sum.add(tr.totals)
 			if err != nil {
 				t.Fatalf("power cut before sync %d of this test: %v", point, err)
 			}
@@ -44,29 +43,27 @@ func TestEveryCrashPoint(t *testing.T) {
 
 // cutAtSync runs a history in which the power goes before the sync of that number and at no other
 // time. It reports whether there was such a sync.
-func (w *world) cutAtSync(point int) (reached bool) {
+func (tr *traffic) cutAtSync(point int) (reached bool) {
 	keep := []float64{0, 0.5, 1}[point%3]
-	w.begin()
-	w.producers = make([]*producer, 5)
-	w.quiet = true
-	w.arm(point, keep, anyPath)
+	tr.begin()
+	tr.quiet = true
+	tr.cutAt(point, anyPath, keep)
 	for i := range pointOps {
 		switch i {
 		case pointOps / 2:
-			w.through(func() { w.note("restart"); w.restart() })
+			tr.restart()
 		case pointOps / 3, 2 * pointOps / 3:
-			w.through(w.retain)
-			w.through(func() { w.call("checkpoint", w.m.CheckpointAll) })
-			w.through(func() { w.call("flush index", w.m.FlushIndex) })
+			tr.through(tr.retain)
+			tr.checkpoint()
+			tr.flushIndex()
 		default:
-			w.random()
+			tr.random()
 		}
-		if w.totals.crashes > 0 {
+		if tr.totals[powerCuts] > 0 {
 			break
 		}
 	}
-	reached = w.totals.crashes > 0
-	w.rest()
-	w.finish()
-	return reached || w.totals.crashes > 1
+	reached = tr.totals[powerCuts] > 0
+	tr.finish()
+	return reached || tr.totals[powerCuts] > 1
 }

@@ -1,18 +1,12 @@
 package explore
 
 import (
-	"context"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 const (
@@ -30,31 +24,10 @@ const (
 )
 
 // starter is a node with many partitions of which the test counts what a start reads.
-type starter struct {
-	t     *testing.T
-	fs    *vfs.Crash
-	clock *clock.Manual
-	m     *replication.Manager
-	topic metadata.TopicID
-}
+type starter struct{ *directed }
 
 func newStarter(t *testing.T) *starter {
-	s := &starter{t: t, fs: vfs.NewCrash(1), clock: clock.NewManual(time.UnixMilli(startMs))}
-	s.open()
-	topic, err := s.m.CreateTopic(replication.TopicSpec{
-		Name: "t", Partitions: startPartitions, ReplicationFactor: -1,
-	}, false)
-	s.must(err)
-	s.topic = topic.ID
-	t.Cleanup(func() { _ = s.m.Close() })
-	return s
-}
-
-func (s *starter) must(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	return &starter{newDirected(t, time.UnixMilli(startMs), startPartitions)}
 }
 
 // reads is how many bytes of the logs and what lies next to them, of the index, and of all were read.
@@ -67,16 +40,11 @@ func (s *starter) reads() reads {
 	}
 }
 
-// open starts the node, lets it come to rest, and returns what it read.
-func (s *starter) open() reads {
+// readsOfStart starts the node, lets it come to rest, and returns what it read.
+func (s *starter) readsOfStart() reads {
 	s.t.Helper()
 	before := s.reads()
-	m, err := replication.Open(replication.Options{
-		DataDir: dataDir, FS: s.fs, Clock: s.clock, Manual: true, SegmentBytes: 1 << 20,
-	})
-	s.must(err)
-	s.m = m
-	s.must(m.RunUntilIdle())
+	s.start()
 	after := s.reads()
 	return reads{
 		topics: after.topics - before.topics, index: after.index - before.index,
@@ -90,12 +58,10 @@ func (s *starter) fill(batches int) {
 	s.t.Helper()
 	value := make([]byte, 64<<10)
 	for i := range int32(startPartitions) {
-		p, err := s.m.Partition(s.topic, i)
-		s.must(err)
 		for range batches {
-			s.append(p, batch.RecordFields{TimestampMs: startMs, Value: value})
+			s.append(i, batch.RecordFields{TimestampMs: startMs, Value: value})
 			for _, delay := range []string{"1s", "1h"} {
-				s.append(p, batch.RecordFields{
+				s.append(i, batch.RecordFields{
 					TimestampMs: startMs, Value: value[:1000],
 					Headers: []batch.Header{{Key: batch.HeaderScheduleDelay, Value: []byte(delay)}},
 				})
@@ -103,19 +69,6 @@ func (s *starter) fill(batches int) {
 		}
 	}
 	s.must(s.m.CommitOnce())
-}
-
-func (s *starter) append(p *replication.Partition, f batch.RecordFields) {
-	s.t.Helper()
-	o := batch.BuilderOptions{BaseTimestamp: startMs}
-	builder := batch.NewBuilder(o.NoProducer())
-	s.must(builder.Append(f))
-	b, err := builder.Build(nil)
-	s.must(err)
-	_, err = p.Append(context.Background(), b, replication.AppendOptions{
-		Origin: replication.NewOrigin(),
-	})
-	s.must(err)
 }
 
 // deliver lets what is due in a second be delivered.
@@ -150,13 +103,13 @@ func TestStartReadsLittleAfterStop(t *testing.T) {
 	s.fill(18)
 	s.deliver()
 	pending := s.m.Metrics().Pending
-	s.must(s.m.Close())
+	s.stop()
 	stored := s.stored(topicsPath, ".log")
 	if least := int64(startPartitions * startedAfterStop); stored < least {
 		t.Fatalf("%d bytes are stored, with %d a start could read all", stored, least)
 	}
 	index := s.stored(indexDir, "")
-	read := s.open()
+	read := s.readsOfStart()
 	t.Logf("%d partitions, %d KiB of logs and %d pending records each, and %d KiB of index in all: a"+
 		" start read %s", startPartitions, stored/startPartitions>>10, pending/startPartitions, index>>10, read)
 	if got := s.m.Metrics().Pending; got != pending || pending == 0 {
@@ -189,11 +142,9 @@ func TestStartReadsTheTailAfterKill(t *testing.T) {
 	// Also what is in the commit journal only: a start writes it to the segments, and reads it there.
 	tail := s.logBytes() - recoverable
 	pending := s.m.Metrics().Pending
-	dead := s.m
-	s.fs = s.fs.Crash(1, rand.New(rand.NewPCG(1, 1)))
-	_ = dead.Close() // it is dead: this ends its goroutines
+	s.crash(1)
 	index := s.stored(indexDir, "")
-	read := s.open()
+	read := s.readsOfStart()
 	t.Logf("%d partitions with %d KiB of logs each, of which %d KiB lie behind the recovery points, and"+
 		" %d KiB of index in all: a start read %s", startPartitions, (recoverable+tail)/startPartitions>>10,
 		tail/startPartitions>>10, index>>10, read)

@@ -49,7 +49,7 @@ type sent struct {
 
 // collect takes the answers that have come. A connection answers in order, so one that is due later
 // waits for those before it: else a client might have more than five in flight, in a way.
-func (o *outbox) collect(w *world, partition int32) {
+func (o *outbox) collect(tr *traffic, partition int32) {
 	for len(o.queue) > 0 && o.queue[0].ack != nil && isDone(o.queue[0].ack) {
 		s := o.queue[0]
 		r, err := s.ack.Result()
@@ -58,45 +58,36 @@ func (o *outbox) collect(w *world, partition int32) {
 			return
 		}
 		hw := int64(math.MaxInt64)
-		if p, err := w.m.Partition(w.topic, partition); err == nil {
+		if p, err := tr.m.Partition(tr.topic, partition); err == nil {
 			hw = int64(p.HighWatermark())
 		}
-		w.answers = append(w.answers, answer{s: s, a: oracle.Answer{
-			Base: int64(r.BaseOffset), HighWatermark: hw, Step: w.step,
+		tr.answers = append(tr.answers, answer{s: s, a: oracle.Answer{
+			Base: int64(r.BaseOffset), HighWatermark: hw, Step: tr.step,
 		}})
 		o.queue = o.queue[1:]
 	}
 }
 
-func isDone(a *replication.Ack) bool {
-	select {
-	case <-a.Done():
-		return true
-	default:
-		return false
-	}
-}
-
 // newProducer makes a client with an id or a connection without.
-func (w *world) newProducer(withID bool) *producer {
+func (tr *traffic) newProducer(withID bool) *producer {
 	p := &producer{id: -1, origin: replication.NewOrigin()}
 	if withID {
-		crashed := w.do(func() (err error) {
-			p.id, err = w.m.NextProducerID()
+		lived := tr.do(func() (err error) {
+			p.id, err = tr.m.NextProducerID()
 			return err
 		})
-		if crashed {
-			return w.newProducer(withID)
+		if !lived {
+			return tr.newProducer(withID)
 		}
-		if w.ids[p.id] {
-			w.fail(fmt.Errorf("producer id %d was handed out twice", p.id))
+		if tr.ids[p.id] {
+			tr.fail(fmt.Errorf("producer id %d was handed out twice", p.id))
 		}
-		w.ids[p.id] = true
+		tr.ids[p.id] = true
 	}
-	p.session = w.oracle.NewSession(fmt.Sprintf("producer %d (%d)", p.id, w.step))
+	p.session = tr.oracle.NewSession(fmt.Sprintf("producer %d (%d)", p.id, tr.step))
 	for i := range p.boxes {
-		if withID && w.rng.IntN(4) == 0 {
-			p.boxes[i].seq = batch.Sequence(math.MaxInt32 - w.rng.IntN(40)) // sequences wrap around
+		if withID && tr.rng.IntN(4) == 0 {
+			p.boxes[i].seq = batch.Sequence(math.MaxInt32 - tr.rng.IntN(40)) // sequences wrap around
 		}
 	}
 	return p
@@ -104,103 +95,100 @@ func (w *world) newProducer(withID bool) *producer {
 
 // forgetOutcomes is what clients know after a stop or a crash: nothing of what was not answered.
 // Those with an id try again, or are never heard of again; connections are gone.
-func (w *world) forgetOutcomes(crash bool) {
-	for i, p := range w.producers {
+func (tr *traffic) forgetOutcomes(crash bool) {
+	for i, p := range tr.producers {
 		if p == nil {
 			continue
 		}
 		for j := range p.boxes {
 			for _, s := range p.boxes[j].queue {
 				s.ack = nil
-				w.totals.unknown++
+				tr.totals[unanswered]++
 			}
 		}
-		if p.id < 0 || crash && !w.quiet && w.rng.IntN(4) == 0 {
-			w.producers[i] = nil
+		if p.id < 0 || crash && !tr.quiet && tr.rng.IntN(4) == 0 {
+			tr.producers[i] = nil
 		}
 	}
 }
 
 // alive returns the producers that are not gone.
-func (w *world) alive() []*producer {
-	return slices.DeleteFunc(slices.Clone(w.producers), func(p *producer) bool { return p == nil })
+func (tr *traffic) alive() []*producer {
+	return slices.DeleteFunc(slices.Clone(tr.producers[:]), func(p *producer) bool { return p == nil })
 }
 
 // refill replaces the producers that are gone. A crash while one is made may take others.
-func (w *world) refill() {
-	for i := 0; i < len(w.producers); {
-		if w.producers[i] != nil {
+func (tr *traffic) refill() {
+	for i := 0; i < len(tr.producers); {
+		if tr.producers[i] != nil {
 			i++
 			continue
 		}
-		w.producers[i] = w.newProducer(i%5 < 3)
+		tr.producers[i] = tr.newProducer(i < 3)
 		i = 0
 	}
 }
 
 // produce lets a random producer go on: send again what it must, or send something new.
-func (w *world) produce() {
-	p := w.producers[w.rng.IntN(len(w.producers))]
-	i := int32(w.rng.IntN(partitionCount))
+func (tr *traffic) produce() {
+	p := tr.producers[tr.rng.IntN(len(tr.producers))]
+	i := int32(tr.rng.IntN(partitionCount))
 	box := &p.boxes[i]
 	for _, s := range box.queue {
 		if s.ack == nil {
-			w.offer(p, i, s)
+			tr.offer(p, i, s)
 			return
 		}
 	}
 	if len(box.queue) < inFlightMax {
-		w.offer(p, i, w.newBatch(p, i))
+		tr.offer(p, i, tr.newBatch(p, i))
 	}
 }
 
 // offer hands a batch to the server without waiting at the gate.
-func (w *world) offer(p *producer, i int32, s *sent) {
+func (tr *traffic) offer(p *producer, i int32, s *sent) {
 	before := s.b.Offers()
 	withdraw := func() {
 		if !s.b.HasParts() { // else one of them may have been taken
-			w.oracle.Withdraw(s.b, before)
+			tr.oracle.Withdraw(s.b, before)
 		}
 	}
-	w.oracle.Offer(s.b, w.now(), w.schedules)
+	tr.oracle.Offer(s.b, tr.wallMs(), tr.schedules)
 	s.tries++
 	box := &p.boxes[i]
 	var refusal *batch.RecordError
-	w.do(func() error {
-		ack, err := w.append(p, i, s)
-		w.note("%s: %v", s.b, err)
+	tr.do(func() error {
+		ack, err := tr.append(p, i, s)
+		tr.note("%s: %v", s.b, err)
 		switch {
 		case err == nil:
 			s.ack = ack
 			box.taken(s)
 		case errors.Is(err, context.Canceled):
-			w.totals.gateWaits++
+			tr.totals[gateWaits]++
 			withdraw()
 			return nil
-		case errors.Is(err, replication.ErrStorage) && w.diskFailed():
-			w.totals.fullDisks++
+		case tr.isFull(err):
+			tr.totals[fullDisks]++
 			withdraw()
-			if i := slices.Index(w.producers, p); p.id < 0 && s.b.HasParts() {
-				w.producers[i] = nil // Its retry would double the part that has found space.
+			if i := slices.Index(tr.producers[:], p); p.id < 0 && s.b.HasParts() {
+				tr.producers[i] = nil // Its retry would double the part that has found space.
 			}
 			return nil
 		case errors.As(err, &refusal):
-			return w.refused(box, s, err)
+			return tr.refused(box, s, err)
 		}
 		return err
 	})
 }
 
 // append calls the server.
-func (w *world) append(p *producer, i int32, s *sent) (*replication.Ack, error) {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel() // a closed gate is an error, not a wait
-	part, err := w.m.Partition(w.topic, i)
+func (tr *traffic) append(p *producer, i int32, s *sent) (*replication.Ack, error) {
+	part, err := tr.m.Partition(tr.topic, i)
 	if err != nil {
 		return nil, err
 	}
-	raw := append(batch.Batch(nil), s.raw...)
-	return part.Append(ctx, raw, replication.AppendOptions{Origin: p.origin})
+	return tryAppend(part, s.raw, p.origin)
 }
 
 // taken notes that the server has the batch; it knows the last few.
@@ -218,17 +206,17 @@ func (o *outbox) taken(s *sent) {
 
 // refused handles a refusal for good. The producer gives up what it had sent behind the batch as well
 // and goes on with the batch's sequence.
-func (w *world) refused(o *outbox, s *sent, refusal error) error {
-	if w.maxDelayMs == 0 || !w.schedules {
+func (tr *traffic) refused(o *outbox, s *sent, refusal error) error {
+	if tr.maxDelayMs == 0 || !tr.schedules {
 		return refusal
 	}
-	w.totals.refused++
+	tr.totals[refusals]++
 	for at, other := range o.queue {
 		if other != s {
 			continue
 		}
 		for _, later := range o.queue[at:] {
-			if err := w.oracle.Refuse(later.b); err != nil {
+			if err := tr.oracle.Refuse(later.b); err != nil {
 				return err
 			}
 			for k, known := range o.recent {
@@ -245,9 +233,9 @@ func (w *world) refused(o *outbox, s *sent, refusal error) error {
 }
 
 // retry sends a batch again that the server has.
-func (w *world) retry() {
-	p := w.producers[w.rng.IntN(len(w.producers))]
-	i := int32(w.rng.IntN(partitionCount))
+func (tr *traffic) retry() {
+	p := tr.producers[tr.rng.IntN(len(tr.producers))]
+	i := int32(tr.rng.IntN(partitionCount))
 	box := &p.boxes[i]
 	if p.id < 0 || len(box.recent) == 0 {
 		return
@@ -257,11 +245,11 @@ func (w *world) retry() {
 			return // a client sends again in order
 		}
 	}
-	s := box.recent[w.rng.IntN(len(box.recent))]
-	w.totals.duplicates++
-	w.do(func() error {
-		ack, err := w.append(p, i, s)
-		w.note("again %s: %v", s.b, err)
+	s := box.recent[tr.rng.IntN(len(box.recent))]
+	tr.totals[duplicates]++
+	tr.do(func() error {
+		ack, err := tr.append(p, i, s)
+		tr.note("again %s: %v", s.b, err)
 		if err != nil {
 			return err
 		}
@@ -270,8 +258,8 @@ func (w *world) retry() {
 			if err != nil {
 				return err
 			}
-			w.answers = append(w.answers, answer{s: s, a: oracle.Answer{
-				Base: int64(r.BaseOffset), HighWatermark: int64(w.partition(i).HighWatermark()), Step: w.step,
+			tr.answers = append(tr.answers, answer{s: s, a: oracle.Answer{
+				Base: int64(r.BaseOffset), HighWatermark: int64(tr.partition(i).HighWatermark()), Step: tr.step,
 			}})
 		}
 		return nil
@@ -279,20 +267,20 @@ func (w *world) retry() {
 }
 
 // newBatch makes a batch of random records and puts it into the outbox.
-func (w *world) newBatch(p *producer, i int32) *sent {
-	count := 1 + w.rng.IntN(5)
-	if w.rng.IntN(20) == 0 {
-		count = 10 + w.rng.IntN(40)
+func (tr *traffic) newBatch(p *producer, i int32) *sent {
+	count := 1 + tr.rng.IntN(5)
+	if tr.rng.IntN(20) == 0 {
+		count = 10 + tr.rng.IntN(40)
 	}
-	scheduled := [3]int{0, 100, 50}[w.rng.IntN(3)] // percent
+	scheduled := [3]int{0, 100, 50}[tr.rng.IntN(3)] // percent
 	records := make([]*oracle.Record, 0, count)
 	for range count {
-		records = append(records, w.newRecord(w.rng.IntN(100) < scheduled))
+		records = append(records, tr.newRecord(tr.rng.IntN(100) < scheduled))
 	}
-	b, err := w.oracle.Send(p.session, i, records)
-	w.judge(err)
+	b, err := tr.oracle.Send(p.session, i, records)
+	tr.judge(err)
 	box := &p.boxes[i]
-	s := &sent{b: b, seq: box.seq, raw: w.build(p.id, box.seq, records)}
+	s := &sent{b: b, seq: box.seq, raw: tr.encode(p.id, box.seq, records)}
 	box.seq = s.raw.LastSequence() + 1
 	if box.seq < 0 {
 		box.seq = 0
@@ -302,29 +290,29 @@ func (w *world) newBatch(p *producer, i int32) *sent {
 }
 
 // newRecord makes a record with a value of its own.
-func (w *world) newRecord(scheduled bool) *oracle.Record {
-	w.values++
-	value := fmt.Appendf(nil, "v%d ", w.values)
-	pad := w.rng.IntN(100)
-	if w.rng.IntN(20) == 0 {
+func (tr *traffic) newRecord(scheduled bool) *oracle.Record {
+	tr.values++
+	value := fmt.Appendf(nil, "v%d ", tr.values)
+	pad := tr.rng.IntN(100)
+	if tr.rng.IntN(20) == 0 {
 		pad = 2000
 	}
 	value = append(value, padding[:pad]...)
-	r := &oracle.Record{Value: value, TimestampMs: w.now() - int64(w.rng.IntN(50))}
-	if w.rng.IntN(3) > 0 {
-		r.Key = strconv.AppendInt(nil, int64(w.rng.IntN(10)), 10)
+	r := &oracle.Record{Value: value, TimestampMs: tr.wallMs() - int64(tr.rng.IntN(50))}
+	if tr.rng.IntN(3) > 0 {
+		r.Key = strconv.AppendInt(nil, int64(tr.rng.IntN(10)), 10)
 	}
-	if w.rng.IntN(4) == 0 {
+	if tr.rng.IntN(4) == 0 {
 		r.Headers = append(r.Headers, oracle.Header{Key: "trace", Value: []byte("x")})
 	}
-	if w.rng.IntN(20) == 0 { // a mirror copies what a server added
+	if tr.rng.IntN(20) == 0 { // a mirror copies what a server added
 		r.Headers = append(r.Headers, oracle.Header{Key: "chronos-position", Value: []byte("1.0.0")},
 			oracle.Header{Key: "chronos-scheduled-for", Value: []byte("5")})
 	}
 	if scheduled {
-		w.schedule(r)
+		tr.schedule(r)
 	}
-	if w.rng.IntN(8) == 0 {
+	if tr.rng.IntN(8) == 0 {
 		r.Headers = append(r.Headers, oracle.Header{Key: "null"})
 	}
 	return r
@@ -333,23 +321,23 @@ func (w *world) newRecord(scheduled bool) *oracle.Record {
 var padding = bytes.Repeat([]byte("."), 4096)
 
 // schedule gives a record a due time: mostly soon, some past, some far ahead.
-func (w *world) schedule(r *oracle.Record) {
+func (tr *traffic) schedule(r *oracle.Record) {
 	var wait int64
-	switch k := w.rng.IntN(100); {
+	switch k := tr.rng.IntN(100); {
 	case k < 15:
-		wait = -int64(w.rng.IntN(5000))
+		wait = -int64(tr.rng.IntN(5000))
 	case k < 20:
 		wait = 0
 	case k < 60:
-		wait = int64(w.rng.IntN(200))
+		wait = int64(tr.rng.IntN(200))
 	case k < 85:
-		wait = int64(w.rng.IntN(20_000))
+		wait = int64(tr.rng.IntN(20_000))
 	case k < 95:
-		wait = int64(w.rng.IntN(1_800_000))
+		wait = int64(tr.rng.IntN(1_800_000))
 	default:
-		wait = int64(w.rng.IntN(40 * 3600 * 1000))
+		wait = int64(tr.rng.IntN(40 * 3600 * 1000))
 	}
-	if wait >= 0 && w.rng.IntN(2) == 0 {
+	if wait >= 0 && tr.rng.IntN(2) == 0 {
 		r.Wait, r.WaitMs = oracle.After, wait
 		text := strconv.FormatInt(wait, 10)
 		if wait%1000 == 0 && wait > 0 {
@@ -358,32 +346,46 @@ func (w *world) schedule(r *oracle.Record) {
 		r.Headers = append(r.Headers, oracle.Header{Key: batch.HeaderScheduleDelay, Value: []byte(text)})
 		return
 	}
-	r.Wait, r.WaitMs = oracle.Until, w.now()+wait
+	r.Wait, r.WaitMs = oracle.Until, tr.wallMs()+wait
 	r.Headers = append(r.Headers, oracle.Header{
 		Key: batch.HeaderScheduleTs, Value: strconv.AppendInt(nil, r.WaitMs, 10),
 	})
 }
 
-var codecs = []batch.Codec{batch.None, batch.None, batch.Gzip, batch.Snappy, batch.Lz4, batch.Zstd}
-
-// build encodes a batch as a client does.
-func (w *world) build(id batch.ProducerID, seq batch.Sequence, records []*oracle.Record) batch.Batch {
-	o := batch.BuilderOptions{
-		Codec:         codecs[w.rng.IntN(len(codecs))],
-		BaseTimestamp: clock.UnixMs(records[0].TimestampMs), ProducerID: id, BaseSequence: seq,
-	}
-	if id < 0 {
-		o = o.NoProducer()
-	}
-	builder := batch.NewBuilder(o)
-	for _, r := range records {
-		f := batch.RecordFields{TimestampMs: clock.UnixMs(r.TimestampMs), Key: r.Key, Value: r.Value}
+// encode makes a batch of records.
+func (tr *traffic) encode(id batch.ProducerID, seq batch.Sequence, records []*oracle.Record) batch.Batch {
+	fields := make([]batch.RecordFields, len(records))
+	for i, r := range records {
+		fields[i] = batch.RecordFields{TimestampMs: clock.UnixMs(r.TimestampMs), Key: r.Key, Value: r.Value}
 		for _, h := range r.Headers {
-			f.Headers = append(f.Headers, batch.Header{Key: h.Key, Value: h.Value})
+			fields[i].Headers = append(fields[i].Headers, batch.Header{Key: h.Key, Value: h.Value})
 		}
-		w.must(builder.Append(f))
 	}
-	b, err := builder.Build(nil)
-	w.must(err)
-	return b
+	return tr.build(id, seq, fields)
+}
+
+func (tr *traffic) unanswered() (n int) {
+	for _, p := range tr.alive() {
+		for i := range p.boxes {
+			n += len(p.boxes[i].queue)
+		}
+	}
+	return n
+}
+
+// resend lets every producer send again what has no answer.
+func (tr *traffic) resend() {
+	for _, p := range tr.alive() {
+		for i := range p.boxes {
+			for _, s := range slices.Clone(p.boxes[i].queue) {
+				if s.ack != nil {
+					continue
+				}
+				tr.offer(p, int32(i), s)
+				if s.ack == nil {
+					break // the gate is closed
+				}
+			}
+		}
+	}
 }

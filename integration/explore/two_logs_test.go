@@ -9,23 +9,22 @@ import "testing"
 func TestCutsBetweenTheTwoLogs(t *testing.T) {
 	const syncsMax, batches = 200, 20
 	for nth := 1; nth <= syncsMax; nth++ {
-		w, cut := newWorld(1), false
-		w.quiet = true
-		err := w.run(func() {
-			w.begin()
-			w.producers = make([]*producer, 5)
-			w.refill()
+		tr, cut := newTraffic(1, false), false
+		tr.quiet = true
+		err := tr.run(func() {
+			tr.begin()
+			tr.refill()
 			for i := range 2 * batches {
 				if i == batches {
-					w.idle()
+					tr.idle()
 				}
-				w.produce()
+				tr.produce()
 			}
-			w.deliver()
-			w.arm(nth, 0, otherPath)
-			cut = w.call("checkpoint", w.m.CheckpointAll)
-			w.rest()
-			w.finish()
+			tr.deliver()
+			tr.cutAt(nth, otherPath, 0)
+			tr.checkpoint()
+			cut = tr.totals[powerCuts] > 0
+			tr.finish()
 		})
 		switch {
 		case err != nil:

@@ -6,12 +6,9 @@ import (
 	"math/rand/v2"
 	"runtime/debug"
 	"strings"
-	"sync"
+	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/integration/oracle"
-	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
@@ -20,158 +17,99 @@ import (
 
 const (
 	partitionCount = 2
-	dataDir        = "/data"
-	indexDir       = "/data/index"
-	scratchDir     = "/scratch"
 	startMs        = 1_700_000_000_000
 	// opsKept is how many operations a failure prints.
 	opsKept = 30
-	// crashesPerStart bounds the power cuts during one start, so that it comes to an end.
-	crashesPerStart = 3
 )
+
+// world is where a history takes place: chance, time, a node, and what goes wrong with it. What
+// clients do there, and whether they were served well, is its workload's matter. One goroutine owns it.
+type world struct {
+	*node
+	rng     *rand.Rand
+	clock   *clock.Manual
+	load    workload
+	hazards hazards
+	quiet   bool // nothing goes wrong by chance: the history comes to its end
+
+	topic  metadata.TopicID // of partitionCount partitions; the workload makes it
+	step   int64
+	ops    []string // the last operations
+	totals totals
+	buf    []byte
+}
+
+// workload is the clients of a world and the book that they keep. The world tells it what becomes of
+// the node. The methods that ask the node may find it gone; see world.must.
+type workload interface {
+	// nextStep returns the number of a step that begins.
+	nextStep() int64
+	// look judges what there is to see after a step that the node has lived through.
+	look()
+	// ending takes the last answers of a process, which is over but for its memory.
+	ending(crash bool)
+	// started judges what the node has after a start.
+	started()
+	// idle lets the node do what there is to do, and demands all that is due.
+	idle()
+}
+
+// newWorld makes a world with a node that has never run.
+func newWorld(seed uint64, load workload, h hazards) *world {
+	w := &world{
+		rng: rand.New(rand.NewPCG(seed, 1)), clock: clock.NewManual(time.UnixMilli(startMs)),
+		load: load, hazards: h, totals: totals{seedsRun: 1},
+	}
+	w.node = newNode(seed, replication.Options{
+		Clock: w.clock, SegmentBytes: 16 << 10,
+		JournalBytes: 512 << 10, // files of 64 KiB, so that some are recycled in every history
+		TickMs:       oneOf(w.rng, 1, 1, 10),
+		WheelSize:    oneOf(w.rng, 0, 256), // 256 ticks: most of what is pending is not in memory
+	})
+	return w
+}
+
+func oneOf[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
+
+// oneIn is true one time in n, and never for 0.
+func (w *world) oneIn(n int) bool { return n > 0 && w.rng.IntN(n) == 0 }
+
+// wallMs is the time of day by the node's clock, right or wrong.
+func (w *world) wallMs() int64 { return int64(clock.ToMs(w.clock.Now())) }
 
 // failure is how a history ends early; run recovers it.
 type failure struct{ err error }
 
-// world is one node, its producers and consumers, and the oracle that watches. One goroutine owns it.
-type world struct {
-	latestMs int64 // the latest time of day before the clock stepped back
-	seed     uint64
-	rng      *rand.Rand
-	clock    *clock.Manual
-	fs       *vfs.Crash
-	disk     *vfs.Faulty // fs with the faults of this life
-	life     *life       // what the node sees of disk, until it dies
-	m        *replication.Manager
-	topic    metadata.TopicID
-
-	options replication.Options // of every start, but for the file system
-	oracle  *oracle.Oracle
-	totals  totals
-
-	producers []*producer
-	ids       map[batch.ProducerID]bool // handed out
-	values    int
-	next      [partitionCount]batch.Offset // where the consumer goes on
-	answers   []answer                     // given and not yet told to the oracle
-	buf       []byte
-
-	maxDelayMs int64 // the topic's configs, as they were last set; 0: the default
-	schedules  bool
-	quiet      bool // no power cuts: the history comes to its end
-
-	faults bool // the disk fails now and then
-	dying  bool // the node met an error of the disk
-
-	step int64
-	ops  []string // ring of the last operations
-
-	power struct { // the armed power cut; OnSync comes from several goroutines
-		sync.Mutex
-		in    int // syncs until the cut; 0: not armed
-		match func(path string) bool
-		keep  float64
-		rng   *rand.Rand
-		after *vfs.Crash // set once the power is cut
-	}
-}
-
-// answer is an acknowledgement that the oracle has not heard of yet.
-type answer struct {
-	s *sent
-	a oracle.Answer
-}
-
-// newWorld makes a world without a node yet.
-func newWorld(seed uint64) *world {
-	w := &world{
-		seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), clock: clock.NewManual(time.UnixMilli(startMs)),
-		oracle: oracle.New(inflate), ids: make(map[batch.ProducerID]bool), schedules: true,
-	}
-	w.totals.seeds = 1
-	w.options = replication.Options{
-		DataDir: dataDir, Clock: w.clock, Manual: true, SegmentBytes: 16 << 10,
-		JournalBytes: 512 << 10, // files of 64 KiB, so that some are recycled in every history
-		FsyncMode:    []log.Mode{log.Batch, log.Batch, log.EveryEvent}[w.rng.IntN(3)],
-		TickMs:       []int{1, 1, 10}[w.rng.IntN(3)],
-		WheelSize:    []int{0, 256}[w.rng.IntN(2)], // 256 ticks: most of what is pending is not in memory
-	}
-	w.setFS(vfs.NewCrash(seed))
-	return w
-}
-
-// begin opens the node for the first time and makes the topic.
-func (w *world) begin() {
-	w.beginLife()
-	m, err := w.openManager()
-	w.must(err)
-	w.m = m
-	topic, err := m.CreateTopic(replication.TopicSpec{
-		Name: "t", Partitions: partitionCount, ReplicationFactor: -1,
-		Configs: map[string]string{
-			metadata.ConfigInternalSegmentBytes: "16384", metadata.ConfigRetentionBytes: "40000",
-		},
-	}, false)
-	w.must(err)
-	w.topic = topic.ID
-	w.opened()
-}
-
-func (w *world) fail(err error) { panic(failure{err}) }
-
-// nodeGone is how an operation ends that met a power cut where it expects none, for the index's own
-// goroutines sync when they like, or an error of the disk. through recovers it.
-type nodeGone struct{}
-
-// judge takes a verdict of the oracle.
-func (w *world) judge(err error) {
-	if err != nil {
-		w.fail(err)
-	}
-}
-
-// must takes an error of the node. None is allowed but those of a power cut, and of a disk that
-// fails: of these the process dies.
-func (w *world) must(err error) {
-	switch {
-	case err == nil:
-	case errors.Is(err, vfs.ErrCrashed) && w.cutOff() != nil:
-		panic(nodeGone{})
-	case w.diskFailed():
-		w.note("the node fails: %v", err)
-		w.dying = true
-		panic(nodeGone{})
-	default:
-		w.fail(err)
-	}
-}
-
-// through does an operation. Where the node goes, it starts again.
-func (w *world) through(f func()) {
-	for w.interrupted(f) {
-		f = func() { w.settle(nil) }
-	}
-}
-
-func (w *world) interrupted(f func()) (yes bool) {
+// run opens the node for the first time and runs a history. Whatever goes wrong becomes one error with
+// the last operations.
+func (w *world) run(history func()) (err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
+			return
+		case failure:
+			err = r.err
 		case nodeGone:
-			yes = true
+			err = fmt.Errorf("the node is gone where nothing may go wrong: %w", r.err)
 		default:
-			panic(r)
+			err = fmt.Errorf("panic: %v\n%s", r, debug.Stack())
+		}
+		err = fmt.Errorf("%w\nthe last operations:\n%s", err, strings.Join(w.ops, "\n"))
+	}()
+	defer func() {
+		if w.m != nil {
+			_ = w.m.Close()
 		}
 	}()
-	f()
-	return false
+	w.beginProcess()
+	w.judge(w.open())
+	history()
+	return nil
 }
-
-func (w *world) now() int64 { return int64(clock.ToMs(w.clock.Now())) }
 
 // note keeps an operation for the report of a failure.
 func (w *world) note(format string, args ...any) {
-	line := fmt.Sprintf("%5d @%d ", w.step, w.now()-startMs) + fmt.Sprintf(format, args...)
+	line := fmt.Sprintf("%5d @%d ", w.step, w.wallMs()-startMs) + fmt.Sprintf(format, args...)
 	if len(w.ops) == opsKept {
 		copy(w.ops, w.ops[1:])
 		w.ops = w.ops[:opsKept-1]
@@ -179,130 +117,132 @@ func (w *world) note(format string, args ...any) {
 	w.ops = append(w.ops, line)
 }
 
-// run runs a history and turns whatever goes wrong into one error with its seed and its end.
-func (w *world) run(history func()) (err error) {
+func (w *world) fail(err error) { panic(failure{err}) }
+
+// judge takes a verdict of a book, or an error that nothing excuses.
+func (w *world) judge(err error) {
+	if err != nil {
+		w.fail(err)
+	}
+}
+
+// nodeGone is how whatever is under way ends when it finds the node gone; survives recovers it. That can
+// be anywhere, for the index's own goroutines write and sync when they like.
+type nodeGone struct{ err error }
+
+// must takes an error of the node. None is allowed but of what was done to it, and of those it dies.
+func (w *world) must(err error) {
+	switch {
+	case err == nil:
+	case errors.Is(err, vfs.ErrCrashed) && w.cutOff() != nil, w.isKilled(), w.isSpoiled(err), w.isDoomed():
+		panic(nodeGone{err})
+	default:
+		w.fail(err)
+	}
+}
+
+// isDoomed says whether the process has a reason to fail at any time.
+func (w *world) isDoomed() bool { return w.hazards.diskErrorsKill && w.diskFailed() }
+
+// mustLive is must for a node that may be gone without having noticed.
+func (w *world) mustLive(err error) {
+	if w.isDown() {
+		panic(nodeGone{err})
+	}
+	w.must(err)
+}
+
+// survives reports whether the node lived through f.
+func (w *world) survives(f func()) (lived bool) {
 	defer func() {
-		var cause error
 		switch r := recover().(type) {
 		case nil:
-			return
-		case failure:
-			cause = r.err
+		case nodeGone:
+			w.note("the node is gone: %v", r.err)
 		default:
-			cause = fmt.Errorf("panic: %v\n%s", r, debug.Stack())
-		}
-		err = fmt.Errorf("seed %d: %w\nthe last operations:\n%s\nagain: "+
-			"go test ./integration/explore -run 'TestHistories$' -explore.seed=%d -explore.ops=%d -explore.faults=%v",
-			w.seed, cause, strings.Join(w.ops, "\n"), w.seed, *opsFlag, w.faults)
-	}()
-	defer func() {
-		if w.m != nil {
-			_ = w.m.Close()
+			panic(r)
 		}
 	}()
-	history()
-	return nil
+	f()
+	return true
 }
 
-// do makes one step: an operation during which the clock stands still. It reports whether the power
-// went; then the node has been started again.
-func (w *world) do(f func() error) (crashed bool) {
-	w.step = w.oracle.Step()
-	err := f()
-	return w.settle(err)
+// through reports whether the node lived through f. If not, it has been started again.
+func (w *world) through(f func()) (lived bool) {
+	if lived = w.survives(f); !lived {
+		w.die()
+	}
+	return lived
 }
 
-// settle ends a step.
-func (w *world) settle(err error) (crashed bool) {
-	w.observe()
-	w.collect()
-	if after := w.cutOff(); after != nil {
-		w.totals.armed++
-		w.note("the power went between two syncs")
-		w.crashed(after)
-		return true
-	}
-	if w.dying {
-		w.dying = false
-		w.killed()
-		return true
-	}
-	w.must(err)
-	w.tellAnswers()
-	return false
-}
-
-// partition returns a partition that must be in service.
-func (w *world) partition(i int32) *replication.Partition {
-	p, err := w.m.Partition(w.topic, i)
-	w.must(err)
-	return p
-}
-
-func (w *world) marks(p *replication.Partition) oracle.Marks {
-	return oracle.Marks{
-		Start: int64(p.LogStart()), HighWatermark: int64(p.HighWatermark()), End: int64(p.LogEnd()),
-		NowMs: w.now(),
-	}
-}
-
-// observe tells the oracle where the partitions stand.
-func (w *world) observe() {
-	for i := range int32(partitionCount) {
-		p, err := w.m.Partition(w.topic, i)
-		if err != nil && (w.dying || w.cutOff() != nil) {
-			continue // out of service: a read met the end
-		}
-		w.must(err)
-		w.judge(w.oracle.Observe(i, w.marks(p)))
-	}
-}
-
-// collect gathers acknowledgements.
-func (w *world) collect() {
-	for _, p := range w.alive() {
-		for i := range p.boxes {
-			p.boxes[i].collect(w, int32(i))
-		}
-	}
-}
-
-// tellAnswers reads what the answers promise and tells the oracle of them.
-func (w *world) tellAnswers() {
-	if len(w.answers) == 0 {
-		return
-	}
-	for i := range int32(partitionCount) {
-		w.readAll(i)
-	}
-	for _, a := range w.answers {
-		w.judge(w.oracle.Ack(a.s.b, a.a))
-		w.totals.acked++
-	}
-	w.answers = w.answers[:0]
-}
-
-// readAll reads a partition up to its high watermark.
-func (w *world) readAll(i int32) {
-	p := w.partition(i)
-	w.next[i] = max(w.next[i], p.LogStart())
-	for w.next[i] < p.HighWatermark() {
-		w.next[i] = w.read(i, w.next[i], 1<<16)
-	}
-}
-
-// read makes one fetch.
-func (w *world) read(i int32, from batch.Offset, maxBytes int) batch.Offset {
-	p := w.partition(i)
-	out, state, err := p.Read(w.buf[:0], replication.FetchRead{
-		From: from, MaxBytes: maxBytes, MinOne: true, CurrentEpoch: p.LeaderEpoch(), LastFetchedEpoch: -1,
+// do makes one step, after which the workload looks. It reports what through does.
+func (w *world) do(f func() error) (lived bool) {
+	w.step = w.load.nextStep()
+	return w.through(func() {
+		w.mustLive(f())
+		w.load.look()
 	})
-	w.must(err)
-	w.buf = out
-	if state.HighWatermark != p.HighWatermark() {
-		w.fail(errors.New("a fetch told of another high watermark than the partition"))
+}
+
+// act is do with a note.
+func (w *world) act(name string, f func() error) (lived bool) {
+	return w.do(func() error {
+		w.note("%s", name)
+		return f()
+	})
+}
+
+// op is one kind of operation of a workload, and how often it is drawn.
+type op[L workload] struct {
+	name   string
+	weight int
+	do     func(L)
+}
+
+// doOneOf draws an operation and does it.
+func doOneOf[L workload](w *world, load L, ops []op[L]) {
+	w.totals[operations]++
+	sum := 0
+	for _, o := range ops {
+		sum += o.weight
 	}
-	next, err := w.oracle.Read(i, int64(from), out)
-	w.judge(err)
-	return batch.Offset(next)
+	n := w.rng.IntN(sum)
+	for _, o := range ops {
+		if n -= o.weight; n < 0 {
+			w.through(func() { o.do(load) })
+			return
+		}
+	}
+}
+
+// TestFailureReport shows that a failure says what broke, after which operations, and how to see it
+// again.
+func TestFailureReport(t *testing.T) {
+	broken := errors.New("a promise is broken")
+	e := histories
+	e.history = func(n uint64, _ int) (totals, error) {
+		tr := newTraffic(n, false)
+		return tr.totals, tr.run(func() {
+			for i := range 2 * opsKept {
+				tr.note("operation %d.", i)
+			}
+			tr.must(broken)
+		})
+	}
+	_, err := e.runOne(77, 5)
+	if err == nil {
+		t.Fatal("a failed history is no error")
+	}
+	text := err.Error()
+	for _, want := range []string{
+		"seed 77: ", broken.Error(), "operation 30.\n", "operation 59.\n",
+		"go test ./integration/explore -run '^TestHistories$' -explore.seed=77 -explore.ops=5",
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the report lacks %q:\n%s", want, text)
+		}
+	}
+	if strings.Contains(text, "operation 29.") {
+		t.Errorf("the report has more than the last %d operations:\n%s", opsKept, text)
+	}
 }

@@ -1,0 +1,73 @@
+package explore
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// directed is a node with one topic to which nothing happens but what its test says.
+type directed struct {
+	*node
+	t     *testing.T
+	clock *clock.Manual
+	topic metadata.TopicID
+}
+
+func newDirected(t *testing.T, now time.Time, partitions int32) *directed {
+	t.Helper()
+	d := &directed{t: t, clock: clock.NewManual(now)}
+	d.node = newNode(1, replication.Options{Clock: d.clock, SegmentBytes: 1 << 20})
+	d.start()
+	t.Cleanup(func() { d.endProcess() })
+	topic, err := d.m.CreateTopic(replication.TopicSpec{
+		Name: "t", Partitions: partitions, ReplicationFactor: -1,
+	}, false)
+	d.must(err)
+	d.topic = topic.ID
+	return d
+}
+
+func (d *directed) must(err error) {
+	d.t.Helper()
+	if err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+// start starts the node and lets it come to rest.
+func (d *directed) start() {
+	d.t.Helper()
+	d.beginProcess()
+	d.must(d.open())
+	d.must(d.m.RunUntilIdle())
+}
+
+// stop stops the node as an operator does.
+func (d *directed) stop() {
+	d.t.Helper()
+	d.must(d.m.Close())
+	d.exit()
+}
+
+// crash cuts the power. Of what was not synced, the share keep stays.
+func (d *directed) crash(keep float64) {
+	d.cutPower(keep, nil)
+	d.endProcess()
+}
+
+// append appends a batch of one record.
+func (d *directed) append(partition int32, f batch.RecordFields) {
+	d.t.Helper()
+	p, err := d.m.Partition(d.topic, partition)
+	d.must(err)
+	b, err := buildBatch(batch.BuilderOptions{ProducerID: -1}, f)
+	d.must(err)
+	_, err = p.Append(context.Background(), b, replication.AppendOptions{Origin: replication.NewOrigin()})
+	d.must(err)
+}
