@@ -55,6 +55,7 @@ func TestEveryFault(t *testing.T) {
 		for _, b := range breakages {
 			for nth := 1; ; nth++ {
 				w := newWorld(seed)
+				w.test = t.Name()
 				hit := false
 				err := w.run(func() (err error) {
 					hit, err = w.breaking(b, nth)

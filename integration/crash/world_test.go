@@ -25,6 +25,7 @@ func logDir(i int) string { return "/data/" + logName(i) }
 // world is one node, what it was told and what it promised. One goroutine owns it, but for the hook.
 type world struct {
 	seed   uint64
+	test   string // that repeats the history from its seed
 	rng    *rand.Rand
 	o      nodeOptions
 	fs     *vfs.Crash
@@ -51,6 +52,7 @@ type world struct {
 // newWorld makes a world without a node.
 func newWorld(seed uint64) *world {
 	w := &world{seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), nowMs: startMs, fs: vfs.NewCrash(seed)}
+	w.test = "TestPoints"
 	w.hook.rng = rand.New(rand.NewPCG(seed, 2))
 	w.o.mode = []log.Mode{log.Batch, log.Batch, log.EveryEvent}[w.rng.IntN(3)]
 	w.o.way = []way{plain, buffered, journaled, journaled, journaled, journaled}[w.rng.IntN(6)]
@@ -122,7 +124,8 @@ func (w *world) run(history func() error) (err error) {
 		}
 		if err != nil {
 			err = fmt.Errorf("seed %d, %v, mode %v: %w\nthe operations: %s\nagain: go test ./integration/crash"+
-				" -run 'TestPoints$' -crash.seed=%d", w.seed, w.o.way, w.o.mode, err, strings.Join(w.done, ", "), w.seed)
+				" -run '%s$' -crash.seed=%d",
+				w.seed, w.o.way, w.o.mode, err, strings.Join(w.done, ", "), w.test, w.seed)
 		}
 	}()
 	return history()
