@@ -23,13 +23,13 @@ const (
 	pointShare = 0.2
 )
 
-// defaultSeeds is as many histories as take half a minute on two idle processors. The race detector
-// makes them ten times slower.
+// defaultSeeds is as many histories as take some seconds on two idle processors; make explore does the
+// long runs. The race detector makes them ten times slower.
 func defaultSeeds() int {
 	if invariant.Enabled {
 		return 100
 	}
-	return 1000
+	return 150
 }
 
 // history runs one random history.
@@ -93,7 +93,7 @@ func runSeeds(t *testing.T, seeds []uint64, share float64) totals {
 	return sum
 }
 
-// TestPoints cuts the power at some points of thousands of random histories.
+// TestPoints cuts the power at some points of many random histories.
 func TestPoints(t *testing.T) {
 	if *seedFlag != 0 {
 		sum := runSeeds(t, []uint64{*seedFlag}, 1)

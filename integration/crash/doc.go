@@ -7,7 +7,7 @@
 // any two operations of the history, the power is cut on a copy of the file system that keeps 0,
 // 50 or 100 % of what was not synced, and the logs are opened on what is left; before each change
 // of a file by that recovery the power is cut again. TestEveryPoint tries every point of some
-// histories, TestPoints some points of thousands, TestFewPoints the same few every time.
+// histories, TestPoints some points of many, TestFewPoints the same few every time.
 //
 // TestEveryFault lets each write, sync and name operation of a history fail in turn, with EIO and
 // for want of space. The tests of torn writes and of damage leave every prefix of the last batch,
