@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -136,17 +137,14 @@ func (b *bench) printCompared(w work, turns [][contendersMax][]figure) error {
 	t := newTable(fmt.Sprintf("%s: this server, the other one, and that one again, %d turns each",
 		w.section, b.runs), "row", "figure", "this", "other", "this/other", "other/itself",
 		"itself apart", "worst, best", "verdict")
-	first := turns[0][thisServer]
-	if len(first) == 0 {
-		return errors.New("nothing was measured")
+	if err := checkSameFigures(turns); err != nil {
+		return err
 	}
+	first := turns[0][thisServer]
 	for i, f := range first {
 		values := make([][contendersMax]float64, len(turns))
 		for j := range turns {
 			for who := range turns[j] {
-				if len(turns[j][who]) != len(first) || turns[j][who][i].what != f.what {
-					return fmt.Errorf("turn %d has measured something else than the first", j+1)
-				}
 				values[j][who] = turns[j][who][i].value
 			}
 		}
@@ -158,6 +156,46 @@ func (b *bench) printCompared(w work, turns [][contendersMax][]figure) error {
 	}
 	b.print(t)
 	return nil
+}
+
+// checkSameFigures says which figure one run has and another has not. A run leaves out what it
+// cannot tell, such as the cost of a record when none was acknowledged.
+func checkSameFigures(turns [][contendersMax][]figure) error {
+	first := turns[0][thisServer]
+	for j := range turns {
+		for who, figures := range turns[j] {
+			if slices.EqualFunc(first, figures, figure.isSame) {
+				continue
+			}
+			if f, ok := firstMissing(first, figures); ok {
+				return missingFigure(f, j, who)
+			}
+			if f, ok := firstMissing(figures, first); ok {
+				return missingFigure(f, 0, thisServer)
+			}
+			return fmt.Errorf("turn %d of %s has its figures in another order than the first",
+				j+1, contenderNames[who])
+		}
+	}
+	if len(first) == 0 {
+		return errors.New("nothing was measured")
+	}
+	return nil
+}
+
+// firstMissing returns a figure of some that others lack.
+func firstMissing(some, others []figure) (figure, bool) {
+	for _, f := range some {
+		if !slices.ContainsFunc(others, f.isSame) {
+			return f, true
+		}
+	}
+	return figure{}, false
+}
+
+func missingFigure(f figure, turn, who int) error {
+	return fmt.Errorf("turn %d of %s has no figure %q in the row %q, probably because nothing was "+
+		"acknowledged in so short a run: raise -seconds", turn+1, contenderNames[who], f.what, f.row)
 }
 
 // printWorse sums the comparison up.

@@ -14,6 +14,8 @@ const (
 	contendersMax
 )
 
+var contenderNames = [contendersMax]string{"this server", "the other one", "the other one again"}
+
 // orders are the sequences in which the three take their turns. Each is followed by its mirror
 // image, so that what drifts evenly cancels, and after all six everybody has been in each place
 // twice.

@@ -10,6 +10,9 @@ type figure struct {
 	more      bool // is better than less
 }
 
+// isSame says whether two runs have measured the same thing.
+func (f figure) isSame(o figure) bool { return f.row == o.row && f.what == o.what }
+
 // noteRate, noteTime, noteCost and noteBytes note a figure of a row, if somebody compares.
 func (b *bench) noteRate(row, what string, perSecond float64) {
 	b.noteFigure(figure{
