@@ -84,29 +84,10 @@ func describeConsumers(
 // subscribes by a regular expression, goes on exactly where the commit stands.
 func TestConsumerGroupResumes(t *testing.T) {
 	t.Parallel()
-	const count, first = 100, 37
-	addr := sharedAddr(t)
+	addr, ctx := sharedAddr(t), testContext(t)
 	topic := createTopic(t, addr, 1)
-	produceSync(t, newClient(t, addr, kgo.DefaultProduceTopic(topic)), numbered(count)...)
-	ctx := testContext(t)
-
-	one := newClient(t, addr, serverSide(groupOpts(topic)...)...)
-	read := poll(ctx, t, one, first)
-	if err := one.CommitRecords(ctx, read[len(read)-1].Record); err != nil {
-		t.Fatalf("commit: %v", err)
-	}
-	one.Close()
-
-	two := newClient(t, addr, serverSide(append(groupOpts(topic), kgo.ConsumeRegex())...)...)
-	read = append(read, poll(ctx, t, two, count-first)...)
-	for i, r := range read {
-		if r.Offset != int64(i) || string(r.Value) != numberedValue(i) {
-			t.Fatalf("record %d is %.20q at offset %d", i, r.Value, r.Offset)
-		}
-	}
-	if err := two.CommitUncommittedOffsets(ctx); err != nil {
-		t.Fatalf("commit the rest: %v", err)
-	}
+	two := resumeGroup(ctx, t, addr, topic, serverSide(groupOpts(topic)...),
+		serverSide(append(groupOpts(topic), kgo.ConsumeRegex())...))
 	list := kmsg.NewPtrListGroupsRequest()
 	list.TypesFilter = []string{"consumer"}
 	listed, err := list.RequestWith(ctx, two)

@@ -14,9 +14,6 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// fetchVersion is the newest version of Fetch that names topics.
-const fetchVersion = 12
-
 // fetchRaw asks once for partition 0 from an offset, waiting fetchWaitMs for data.
 func fetchRaw(
 	t *testing.T, c *harness.Conn, topic string, from int64,
@@ -34,18 +31,7 @@ func fetchAnswer(
 	t *testing.T, c *harness.Conn, topic string, from int64,
 ) kmsg.FetchResponseTopicPartition {
 	t.Helper()
-	req := kmsg.NewPtrFetchRequest()
-	req.SetVersion(fetchVersion)
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = fetchWaitMs, 1, 64<<20
-	req.SessionEpoch = -1
-	rt := kmsg.NewFetchRequestTopic()
-	rt.Topic = topic
-	rp := kmsg.NewFetchRequestTopicPartition()
-	rp.FetchOffset, rp.PartitionMaxBytes = from, 64<<20
-	rp.CurrentLeaderEpoch = -1
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
-	resp, err := c.Do(req)
+	resp, err := c.Do(harness.FetchRequest(topic, from, 64<<20, fetchWaitMs*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,7 +30,7 @@ func TestIdleCostsNothing(t *testing.T) {
 	parked := make([]*harness.Conn, fetches)
 	for i := range parked {
 		parked[i] = dial(t, s.Addr())
-		if err := parked[i].Send(parkedFetch(topic)); err != nil {
+		if err := parked[i].Send(harness.FetchRequest(topic, 0, 1<<20, testMax)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -69,19 +69,4 @@ func cpuOver(t *testing.T, s *harness.Server, window time.Duration) time.Duratio
 		t.Fatal(err)
 	}
 	return after - before
-}
-
-// parkedFetch waits for data for longer than the test runs.
-func parkedFetch(topic string) *kmsg.FetchRequest {
-	req := kmsg.NewPtrFetchRequest()
-	req.SetVersion(fetchVersion)
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 60_000, 1, 1<<20
-	req.SessionEpoch = -1
-	rt := kmsg.NewFetchRequestTopic()
-	rt.Topic = topic
-	rp := kmsg.NewFetchRequestTopicPartition()
-	rp.PartitionMaxBytes, rp.CurrentLeaderEpoch = 1<<20, -1
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
-	return req
 }

@@ -82,25 +82,24 @@ func TestKgoAutoCreate(t *testing.T) {
 	}
 }
 
-// TestKgoGroupResumes reads half as one member, commits and leaves; the next member goes on
-// exactly where the commit stands.
-func TestKgoGroupResumes(t *testing.T) {
-	t.Parallel()
-	const count, first = 100, 37
-	addr := sharedAddr(t)
-	topic := createTopic(t, addr, 1)
-	produceSync(t, newClient(t, addr, kgo.DefaultProduceTopic(topic)), numbered(count)...)
-	ctx := testContext(t)
+// resumedRecords is how many records resumeGroup reads.
+const resumedRecords = 100
 
-	one := newClient(t, addr, groupOpts(topic)...)
+// resumeGroup reads a part of a new topic as one member, commits and leaves; the next member, which it
+// returns, must go on exactly where the commit stands.
+func resumeGroup(ctx context.Context, t *testing.T, addr, topic string, ofOne, ofTwo []kgo.Opt) *kgo.Client {
+	t.Helper()
+	const first = 37
+	produceSync(t, newClient(t, addr, kgo.DefaultProduceTopic(topic)), numbered(resumedRecords)...)
+	one := newClient(t, addr, ofOne...)
 	read := poll(ctx, t, one, first)
 	if err := one.CommitRecords(ctx, read[len(read)-1].Record); err != nil {
 		t.Fatalf("commit: %v", err)
 	}
 	one.Close()
 
-	two := newClient(t, addr, groupOpts(topic)...)
-	read = append(read, poll(ctx, t, two, count-first)...)
+	two := newClient(t, addr, ofTwo...)
+	read = append(read, poll(ctx, t, two, resumedRecords-first)...)
 	for i, r := range read {
 		if r.Offset != int64(i) || string(r.Value) != numberedValue(i) {
 			t.Fatalf("record %d is %.20q at offset %d", i, r.Value, r.Offset)
@@ -109,13 +108,22 @@ func TestKgoGroupResumes(t *testing.T) {
 	if err := two.CommitUncommittedOffsets(ctx); err != nil {
 		t.Fatalf("commit the rest: %v", err)
 	}
+	return two
+}
+
+// TestKgoGroupResumes lets one member go on where another has left; the group stands at the end then.
+func TestKgoGroupResumes(t *testing.T) {
+	t.Parallel()
+	addr, ctx := sharedAddr(t), testContext(t)
+	topic := createTopic(t, addr, 1)
+	resumeGroup(ctx, t, addr, topic, groupOpts(topic), groupOpts(topic))
 	admin := kadm.NewClient(newClient(t, addr))
 	offsets, err := admin.FetchOffsets(ctx, topic)
 	if err != nil {
 		t.Fatalf("fetch offsets: %v", err)
 	}
-	if got, ok := offsets.Lookup(topic, 0); !ok || got.At != count {
-		t.Fatalf("the group stands at %v, want %d", got, count)
+	if got, ok := offsets.Lookup(topic, 0); !ok || got.At != resumedRecords {
+		t.Fatalf("the group stands at %v, want %d", got, resumedRecords)
 	}
 }
 

@@ -89,7 +89,7 @@ func TestLargeRequestsTakeBoundedMemory(t *testing.T) {
 func largeFrame(t *testing.T, topic string, partitions, size int) []byte {
 	t.Helper()
 	record := harness.Record(strings.Repeat("v", size))
-	r := produceRequest(topic, encode(t, harness.PlainBatch(time.Now().UnixMilli(), record)))
+	r := harness.ProduceRequest(topic, encode(t, harness.PlainBatch(time.Now().UnixMilli(), record)), testMax)
 	for i := 1; i < partitions; i++ {
 		p := r.Topics[0].Partitions[0]
 		p.Partition = int32(i)

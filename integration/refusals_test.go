@@ -253,7 +253,7 @@ func TestRequestRefusals(t *testing.T) {
 			r.Topics[0].Partitions[0].Records = encode(t, zstd)
 		}, kerr.UnsupportedCompressionType},
 	} {
-		req := produceRequest(topic, encode(t, good))
+		req := harness.ProduceRequest(topic, encode(t, good), testMax)
 		test.change(req)
 		if p := produceDo(t, c, req); p.ErrorCode != test.want.Code {
 			t.Errorf("%s: code %v, want %v", test.name, kerr.ErrorForCode(p.ErrorCode), test.want)

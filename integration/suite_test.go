@@ -3,12 +3,9 @@ package integration
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"regexp"
-	"runtime"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -28,8 +25,6 @@ const (
 	testMax     = 60 * time.Second
 	clientRetry = 20 * time.Millisecond
 	fetchWaitMs = 250
-
-	parallelTests = 8
 )
 
 // The names that producers send and that deliveries carry.
@@ -64,24 +59,7 @@ var shared struct {
 	err     error
 }
 
-func TestMain(m *testing.M) {
-	flag.Parse()
-	// Most tests wait for a due time or a rebalance, not for a CPU, so more of them run at once than
-	// there are CPUs, unless the command line says otherwise.
-	if flag.Lookup("test.parallel").Value.String() == strconv.Itoa(runtime.GOMAXPROCS(0)) {
-		_ = flag.Set("test.parallel", strconv.Itoa(parallelTests)) // a number, so it is taken
-	}
-	code := m.Run()
-	if err := stopShared(); err != nil {
-		fmt.Fprintf(os.Stderr, "stop the shared server: %v\n", err)
-		code = max(code, 1)
-	}
-	if err := harness.RemoveBinary(); err != nil {
-		fmt.Fprintf(os.Stderr, "remove the built binary: %v\n", err)
-		code = max(code, 1)
-	}
-	os.Exit(code)
-}
+func TestMain(m *testing.M) { harness.Main(m, stopShared) }
 
 // sharedAddr returns the Kafka address of the shared server, starting it where needed.
 func sharedAddr(t *testing.T) string {
@@ -210,30 +188,12 @@ func encode(t *testing.T, b harness.Batch) []byte {
 	return raw
 }
 
-// produceVersion is the newest version of Produce that names topics, with record errors.
-const produceVersion = 9
-
-// produceRequest returns a request with one batch for partition 0.
-func produceRequest(topic string, raw []byte) *kmsg.ProduceRequest {
-	req := kmsg.NewPtrProduceRequest()
-	req.SetVersion(produceVersion)
-	req.Acks = -1
-	req.TimeoutMillis = int32(testMax.Milliseconds())
-	rt := kmsg.NewProduceRequestTopic()
-	rt.Topic = topic
-	rp := kmsg.NewProduceRequestTopicPartition()
-	rp.Records = raw
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
-	return req
-}
-
 // produceRaw sends one batch to partition 0 and returns the partition's answer.
 func produceRaw(
 	t *testing.T, c *harness.Conn, topic string, raw []byte,
 ) kmsg.ProduceResponseTopicPartition {
 	t.Helper()
-	return produceDo(t, c, produceRequest(topic, raw))
+	return produceDo(t, c, harness.ProduceRequest(topic, raw, testMax))
 }
 
 func produceDo(

@@ -61,19 +61,29 @@ func dropMain(args []string) error {
 	if err != nil {
 		return fmt.Errorf("port: %w", err)
 	}
-	l, err := net.Listen("tcp", args[0])
+	l, err := listenUntilStopped(args[0], args[1])
 	if err != nil {
-		return fmt.Errorf("listen: %w", err)
+		return err
 	}
-	answerHealth(args[1])
+	return (&dropServer{host: host, port: int32(n)}).accept(l)
+}
+
+// listenUntilStopped listens on addr, and answers /health on web. A signal to stop closes the
+// listener.
+func listenUntilStopped(addr, web string) (net.Listener, error) {
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, fmt.Errorf("listen: %w", err)
+	}
+	answerHealth(web)
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM, os.Interrupt)
-	// Closing the listener, below, ends this goroutine.
+	// The signal, or the end of the process, ends this goroutine.
 	go func() {
 		<-stop
 		_ = l.Close()
 	}()
-	return (&dropServer{host: host, port: int32(n)}).accept(l)
+	return l, nil
 }
 
 // answerHealth serves /health as long as the process lives.

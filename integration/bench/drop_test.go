@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
@@ -114,15 +113,7 @@ func TestDropChecksBatches(t *testing.T) {
 		t.Fatal(err)
 	}
 	raw[len(raw)-1] ^= 1
-	req := kmsg.NewPtrProduceRequest()
-	req.SetVersion(9)
-	req.Acks = -1
-	rt := kmsg.NewProduceRequestTopic()
-	rt.Topic = "t"
-	rp := kmsg.NewProduceRequestTopicPartition()
-	rp.Records = raw
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
+	req := harness.ProduceRequest("t", raw, 0)
 	c, err := harness.Dial(startTestDrop(t))
 	if err != nil {
 		t.Fatal(err)

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
@@ -81,20 +79,5 @@ func park(addr, topic string) (*harness.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c, c.Send(fetchRequest(topic, time.Minute))
-}
-
-// fetchRequest asks for the first record of a topic.
-func fetchRequest(topic string, wait time.Duration) *kmsg.FetchRequest {
-	req := kmsg.NewPtrFetchRequest()
-	req.SetVersion(12)
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(wait.Milliseconds()), 1, 1<<20
-	req.SessionEpoch = -1
-	rt := kmsg.NewFetchRequestTopic()
-	rt.Topic = topic
-	rp := kmsg.NewFetchRequestTopicPartition()
-	rp.PartitionMaxBytes, rp.CurrentLeaderEpoch = 1<<20, -1
-	rt.Partitions = append(rt.Partitions, rp)
-	req.Topics = append(req.Topics, rt)
-	return req
+	return c, c.Send(harness.FetchRequest(topic, 0, 1<<20, time.Minute))
 }

@@ -82,22 +82,12 @@ func (b *bench) startNatsOn(m natsMode, dir string) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	addr, err := harness.FreeAddr()
+	t, err := startRole(binary, "serve", dir, m.sync)
 	if err != nil {
 		return nil, err
 	}
-	web, err := harness.FreeAddr()
-	if err != nil {
-		return nil, err
-	}
-	launch := harness.Launch{
-		Binary: binary, Args: []string{"serve", addr, web, dir, m.sync}, HTTPAddr: web,
-	}
-	p, err := launch.Start()
-	if err != nil {
-		return nil, err
-	}
-	return &target{Process: p, name: m.name, addr: addr, web: web, dir: dir}, nil
+	t.name, t.dir = m.name, dir
+	return t, nil
 }
 
 // askNats runs one client command against a server, decodes its answer, and returns what CPU the

@@ -111,6 +111,11 @@ func startSelf(role string, more ...string) (*target, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
 	}
+	return startRole(self, role, more...)
+}
+
+// startRole starts a program whose arguments are its role, its two addresses, and more.
+func startRole(binary, role string, more ...string) (*target, error) {
 	addr, err := harness.FreeAddr()
 	if err != nil {
 		return nil, err
@@ -120,7 +125,7 @@ func startSelf(role string, more ...string) (*target, error) {
 		return nil, err
 	}
 	launch := harness.Launch{
-		Binary: self, Args: append([]string{role, addr, web}, more...), HTTPAddr: web,
+		Binary: binary, Args: append([]string{role, addr, web}, more...), HTTPAddr: web,
 	}
 	p, err := launch.Start()
 	if err != nil {

@@ -132,8 +132,7 @@ func (b *bench) besideIdleConsumers(ctx context.Context, t *target, do func() er
 
 // fetchInVain asks for the second record of a topic as often as Java's consumer does.
 func fetchInVain(ctx context.Context, c *harness.Conn, topic string) error {
-	req := fetchRequest(topic, 500*time.Millisecond)
-	req.Topics[0].Partitions[0].FetchOffset = 1
+	req := harness.FetchRequest(topic, 1, 1<<20, 500*time.Millisecond)
 	for ctx.Err() == nil {
 		answer, err := c.Do(req)
 		if err != nil {

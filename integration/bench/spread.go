@@ -143,7 +143,7 @@ func (b *bench) produceSpread(
 		if err != nil {
 			return err
 		}
-		if err := c.Send(produceOne(topic, raw)); err != nil {
+		if err := c.Send(harness.ProduceRequest(topic, raw, 30*time.Second)); err != nil {
 			return err
 		}
 		if open++; open < spreadInFlight {
@@ -160,19 +160,6 @@ func (b *bench) produceSpread(
 		}
 	}
 	return nil
-}
-
-func produceOne(topic string, raw []byte) *kmsg.ProduceRequest {
-	req := kmsg.NewPtrProduceRequest()
-	req.SetVersion(9)
-	req.Acks, req.TimeoutMillis = -1, 30_000
-	t := kmsg.NewProduceRequestTopic()
-	t.Topic = topic
-	p := kmsg.NewProduceRequestTopicPartition()
-	p.Records = raw
-	t.Partitions = append(t.Partitions, p)
-	req.Topics = append(req.Topics, t)
-	return req
 }
 
 func receiveProduced(c *harness.Conn) error {

@@ -7,10 +7,8 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 )
 
@@ -53,18 +51,10 @@ func timerMain(args []string) error {
 	if err := file.Sync(); err != nil {
 		return fmt.Errorf("sync the file: %w", err)
 	}
-	l, err := net.Listen("tcp", args[0])
+	l, err := listenUntilStopped(args[0], args[1])
 	if err != nil {
-		return fmt.Errorf("listen: %w", err)
+		return err
 	}
-	answerHealth(args[1])
-	stop := make(chan os.Signal, 1)
-	signal.Notify(stop, syscall.SIGTERM, os.Interrupt)
-	// Closing the listener ends this goroutine.
-	go func() {
-		<-stop
-		_ = l.Close()
-	}()
 	for {
 		c, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {

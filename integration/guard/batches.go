@@ -188,12 +188,8 @@ func plain(value []byte) ([]byte, error) {
 }
 
 func produceRequest(topic string, raw []byte) *kmsg.ProduceRequest {
-	r := kmsg.NewPtrProduceRequest()
-	r.Version, r.Acks, r.TimeoutMillis = 8, -1, 10_000
-	t, p := kmsg.NewProduceRequestTopic(), kmsg.NewProduceRequestTopicPartition()
-	t.Topic, p.Records = topic, raw
-	t.Partitions = append(t.Partitions, p)
-	r.Topics = append(r.Topics, t)
+	r := harness.ProduceRequest(topic, raw, 10*time.Second)
+	r.Version = 8
 	return r
 }
 

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,14 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-func TestMain(m *testing.M) {
-	code := m.Run()
-	if err := harness.RemoveBinary(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		code = 1
-	}
-	os.Exit(code)
-}
+func TestMain(m *testing.M) { harness.Main(m) }
 
 // TestRows runs some rows for a moment each. It wants service and every record, but looks at no
 // clock: other tests run beside it.

@@ -147,10 +147,13 @@ func SplitBatches(raw []byte) ([]kmsg.RecordBatch, error) {
 	return batches, nil
 }
 
+// decompressor keeps its decoders, each of which costs more to make than a batch to inflate.
+var decompressor = kgo.DefaultDecompressor()
+
 // Records inflates and decodes the records of a stored batch.
 func Records(b kmsg.RecordBatch) ([]kmsg.Record, error) {
 	codec := kgo.CompressionCodecType(b.Attributes & CodecBits)
-	raw, err := kgo.DefaultDecompressor().Decompress(b.Records, codec)
+	raw, err := decompressor.Decompress(b.Records, codec)
 	if err != nil {
 		return nil, fmt.Errorf("inflate the batch at %d: %w", b.FirstOffset, err)
 	}

@@ -24,7 +24,7 @@ func Binary() (string, error) {
 	return build()
 }
 
-// RemoveBinary deletes what Binary built, if it built anything. Call it last, from TestMain.
+// RemoveBinary deletes what Binary built, if it built anything. Call it last; Main does.
 func RemoveBinary() error {
 	return os.RemoveAll(buildDir())
 }

@@ -59,17 +59,7 @@ func dueWithinADay() func() int64 {
 }
 
 // accept publishes schedules for a while and counts the answers behind a warm-up.
-func accept(args []string) error {
-	addr, l, err := parse("accept", args)
-	if err != nil {
-		return err
-	}
-	ctx := context.Background()
-	c, err := connect(addr, l.size, l.window)
-	if err != nil {
-		return err
-	}
-	defer c.nc.Close()
+func accept(ctx context.Context, c *client, l load) error {
 	if _, err := c.makeStream(ctx); err != nil {
 		return err
 	}
@@ -79,7 +69,7 @@ func accept(args []string) error {
 		return err
 	}
 	begun, first := time.Now(), c.acked.Load()
-	err = publishUntil(begun.Add(time.Duration(l.seconds*float64(time.Second))), publish)
+	err := publishUntil(begun.Add(time.Duration(l.seconds*float64(time.Second))), publish)
 	if err != nil {
 		return err
 	}
@@ -101,17 +91,7 @@ func publishUntil(end time.Time, publish func() error) error {
 }
 
 // fill publishes a number of schedules within a day and leaves them.
-func fill(args []string) error {
-	addr, l, err := parse("fill", args)
-	if err != nil {
-		return err
-	}
-	ctx := context.Background()
-	c, err := connect(addr, l.size, l.window)
-	if err != nil {
-		return err
-	}
-	defer c.nc.Close()
+func fill(ctx context.Context, c *client, l load) error {
 	if _, err := c.makeStream(ctx); err != nil {
 		return err
 	}

@@ -26,17 +26,7 @@ type delivered struct {
 const arrivalMax = time.Minute
 
 // deliver publishes schedules that become due at a rate, and measures when they come.
-func deliver(args []string) error {
-	addr, l, err := parse("deliver", args)
-	if err != nil {
-		return err
-	}
-	ctx := context.Background()
-	c, err := connect(addr, l.size, l.window)
-	if err != nil {
-		return err
-	}
-	defer c.nc.Close()
+func deliver(ctx context.Context, c *client, l load) error {
 	s, err := c.makeStream(ctx)
 	if err != nil {
 		return err
@@ -113,17 +103,7 @@ func read(
 
 // probe publishes one schedule beside those that are there and waits for it: a server that answers
 // it serves.
-func probe(args []string) error {
-	addr, l, err := parse("probe", args)
-	if err != nil {
-		return err
-	}
-	ctx := context.Background()
-	c, err := connect(addr, l.size, l.window)
-	if err != nil {
-		return err
-	}
-	defer c.nc.Close()
+func probe(ctx context.Context, c *client, l load) error {
 	s, err := c.js.Stream(ctx, scheduleStream)
 	if err != nil {
 		return fmt.Errorf("find the stream: %w", err)

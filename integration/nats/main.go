@@ -8,7 +8,8 @@ import (
 
 // commands are by first argument.
 var commands = map[string]func(args []string) error{
-	"serve": serve, "accept": accept, "fill": fill, "deliver": deliver, "probe": probe,
+	"serve": serve, "accept": withClient("accept", accept), "fill": withClient("fill", fill),
+	"deliver": withClient("deliver", deliver), "probe": withClient("probe", probe),
 	"traffic": traffic, "consume": withClient("consume", consume),
 	"sync": withClient("sync", oneByOne), "idle": withClient("idle", idle),
 }

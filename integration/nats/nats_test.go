@@ -16,23 +16,23 @@ func TestDeliver(t *testing.T) {
 		t.Run(sync, func(t *testing.T) {
 			addr := run(t, sync)
 			d := measured[delivered](t, func() error {
-				return deliver([]string{addr, "-records", "50", "-rate", "100", "-lead", "2s"})
+				return commands["deliver"]([]string{addr, "-records", "50", "-rate", "100", "-lead", "2s"})
 			})
 			if d.Records != 50 || d.Overran != 0 || d.Min < 0 {
 				t.Fatalf("delivered %+v, want 50 records, none of them early", d)
 			}
-			f := measured[accepted](t, func() error { return fill([]string{addr, "-records", "20"}) })
+			f := measured[accepted](t, func() error { return commands["fill"]([]string{addr, "-records", "20"}) })
 			if f.Total != 20 {
 				t.Fatalf("filled %+v, want 20 records", f)
 			}
 			p := measured[delivered](t, func() error {
-				return probe([]string{addr, "-lead", "100ms"})
+				return commands["probe"]([]string{addr, "-lead", "100ms"})
 			})
 			if p.Records != 1 || p.Min < 0 {
 				t.Fatalf("probed %+v, want one record that is not early", p)
 			}
 			a := measured[accepted](t, func() error {
-				return accept([]string{addr, "-warm", "0.05", "-seconds", "0.2"})
+				return commands["accept"]([]string{addr, "-warm", "0.05", "-seconds", "0.2"})
 			})
 			if a.Records == 0 || a.Total < a.Records {
 				t.Fatalf("accepted %+v, want some records", a)
@@ -62,7 +62,7 @@ func TestPlain(t *testing.T) {
 func TestOverrun(t *testing.T) {
 	addr := run(t, syncDefault)
 	d := measured[delivered](t, func() error {
-		return deliver([]string{addr, "-records", "50", "-lead", "1ns"})
+		return commands["deliver"]([]string{addr, "-records", "50", "-lead", "1ns"})
 	})
 	if d.Overran <= 0 {
 		t.Fatalf("delivered %+v, want it to say that it overran", d)
