@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -17,6 +18,9 @@ import (
 // itself well before.
 const programMax = 4 * time.Minute
 
+// shortLived is the option of a JVM that ends before its best compiler would have paid.
+const shortLived = "-XX:TieredStopAtLevel=1"
+
 // programs are the built ones. They are built at the first use.
 var programs struct {
 	sync.Once
@@ -25,14 +29,7 @@ var programs struct {
 }
 
 func TestMain(m *testing.M) {
-	code := m.Run()
-	for _, err := range []error{os.RemoveAll(programs.dir), harness.RemoveBinary()} {
-		if err != nil {
-			fmt.Fprintf(os.Stderr, "remove what was built: %v\n", err)
-			code = max(code, 1)
-		}
-	}
-	os.Exit(code)
+	harness.Main(m, func() error { return os.RemoveAll(programs.dir) })
 }
 
 // buildPrograms has Maven compile the programs and copy their libraries.
@@ -45,8 +42,9 @@ func buildPrograms() {
 	programs.dir = dir
 	ctx, cancel := context.WithTimeout(context.Background(), programMax)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, "mvn", "--quiet", "--batch-mode", "-Doutput="+dir,
-		"process-classes").CombinedOutput()
+	cmd := exec.CommandContext(ctx, "mvn", "--quiet", "--batch-mode", "-Doutput="+dir, "process-classes")
+	cmd.Env = append(os.Environ(), "MAVEN_OPTS="+shortLived+" "+os.Getenv("MAVEN_OPTS"))
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		programs.err = fmt.Errorf("mvn process-classes: %w\n%s", err, out)
 	}
@@ -59,8 +57,12 @@ func run(t *testing.T, program string, args ...string) {
 	needPrograms(t)
 	server := harness.Start(t, harness.Options{})
 	args = append([]string{server.Addr()}, args...)
-	t.Logf("%s", runClass(t, "com.chronosdb.clients."+program, args...))
+	classes := filepath.Join(programs.dir, "classes") + ":" + libraries()
+	t.Logf("%s", runClass(t, []string{"-cp", classes}, "com.chronosdb.clients."+program, args...))
 }
+
+// libraries returns the class path of all that Maven has fetched.
+func libraries() string { return filepath.Join(programs.dir, "lib", "*") }
 
 // needPrograms builds the programs, unless that is done.
 func needPrograms(t *testing.T) {
@@ -78,16 +80,13 @@ func needPrograms(t *testing.T) {
 }
 
 // runClass runs the main method of a class, wants it to end with 0, and returns what it has printed.
-func runClass(t *testing.T, class string, args ...string) string {
+func runClass(t *testing.T, options []string, class string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), programMax)
 	defer cancel()
-	classes := filepath.Join(programs.dir, "classes") + ":" + filepath.Join(programs.dir, "lib", "*")
-	all := append([]string{
-		"-XX:TieredStopAtLevel=1", "-Djava.io.tmpdir=" + t.TempDir(),
-		"-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
-		"-cp", classes, class,
-	}, args...)
+	all := slices.Concat(options, []string{
+		shortLived, "-Djava.io.tmpdir=" + t.TempDir(), "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", class,
+	}, args)
 	out, err := exec.CommandContext(ctx, "java", all...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %q: %v\n%s", class, args, err, out)

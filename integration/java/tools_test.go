@@ -20,6 +20,9 @@ func TestKafkaTools(t *testing.T) {
 	if err := os.WriteFile(plan, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	// Most of a tool's time goes into loading classes: the first leaves them for the others.
+	archive := filepath.Join(t.TempDir(), "classes.jsa")
+	sharing := "-XX:ArchiveClassesAtExit=" + archive
 	for _, c := range []struct{ class, args, want string }{
 		{"TopicCommand", "--create --topic t --partitions 2", "Created topic t."},
 		{"TopicCommand", "--alter --topic t --partitions 4", ""},
@@ -51,7 +54,9 @@ func TestKafkaTools(t *testing.T) {
 		if c.class == "ClusterTool" {
 			args = append(strings.Fields(c.args), args[:2]...)
 		}
-		if out := runClass(t, "org.apache.kafka.tools."+c.class, args...); !strings.Contains(out, c.want) {
+		out := runClass(t, []string{"-cp", libraries(), sharing}, "org.apache.kafka.tools."+c.class, args...)
+		sharing = "-XX:SharedArchiveFile=" + archive
+		if !strings.Contains(out, c.want) {
 			t.Errorf("%s %s printed no %q:\n%s", c.class, c.args, c.want, out)
 		}
 	}

@@ -31,11 +31,11 @@ func inFile(t *testing.T, name, pattern string) string {
 func TestDockerfile(t *testing.T) {
 	docker := func(pattern string) string { return inFile(t, "Dockerfile", pattern) }
 	const build = `CGO_ENABLED=0 go build .*-o ` // static: the image has no C library
-	built := regexp.QuoteMeta(docker(`RUN ` + build + `(\S+)`))
+	binary := regexp.QuoteMeta(docker(`RUN ` + build + `(\S+)`))
 	for what, pair := range map[string][2]string{
 		"Go":          {docker(`FROM golang:(\d+\.\d+)`), inFile(t, "go.mod", `go (\d+\.\d+)`)},
 		"package":     {docker(`RUN ` + build + `\S+ (\S+)`), inFile(t, "Makefile", `\t`+build+`\S+ (\S+)`)},
-		"entry point": {docker(`ENTRYPOINT \["(.*)"\]`), docker(`COPY --from=build ` + built + ` (\S+)`)},
+		"entry point": {docker(`ENTRYPOINT \["(.*)"\]`), docker(`COPY --from=build ` + binary + ` (\S+)`)},
 		"volume":      {docker(`VOLUME (\S+)`), docker(`ENV .*CHRONOS_DATA_DIR=(\S+)`)},
 		"user":        {docker(`USER (\S+)`), docker(`COPY .*--chown=(\S+)`)},
 	} {

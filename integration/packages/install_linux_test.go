@@ -14,6 +14,7 @@ import (
 // and starts it: Go takes a module only if no other one is replaced in it and all its files have
 // portable names.
 func TestGoInstall(t *testing.T) {
+	t.Parallel() // while TestPackages waits, and after the others have compiled the dependencies
 	root, err := harness.ModuleRoot()
 	if err != nil {
 		t.Fatal(err)

@@ -32,8 +32,13 @@ const (
 
 var debian = flag.String("packages.system", "/", "the root folder of the Debian to install in")
 
-// dist is the folder of what was built; one a process, as tests may run twice at a time.
-var dist = filepath.Join(os.TempDir(), fmt.Sprintf("chronos-dist-%d", os.Getpid()))
+// built is the folder of what was built; one a process, as tests may run twice at a time. In it are
+// the packages of this version, and those of a newer one.
+var (
+	built     = filepath.Join(os.TempDir(), fmt.Sprintf("chronos-dist-%d", os.Getpid()))
+	dist      = filepath.Join(built, "dist")
+	distNewer = filepath.Join(built, "newer")
+)
 
 // build makes what packaging/build makes for this processor, once.
 var build = sync.OnceValue(func() error {
@@ -46,11 +51,19 @@ var build = sync.OnceValue(func() error {
 	return run(cmd, buildMax, nil)
 })
 
+// packNewer packs the same server as a newer version, once.
+var packNewer = sync.OnceValue(func() error {
+	if err := build(); err != nil {
+		return err
+	}
+	cmd := exec.Command("sh", "-ec", `mkdir "$2"
+		tar -C "$2" -xf "$1"/*.tar.gz --strip-components 1 --wildcards '*/chronos'
+		../../packaging/pack "$3" "$4" "$2/chronos" "$2"`, "sh", dist, distNewer, newer, runtime.GOARCH)
+	return run(cmd, buildMax, nil)
+})
+
 func TestMain(m *testing.M) {
-	code := m.Run()
-	_ = os.RemoveAll(dist)     // a temporary folder; the system deletes it otherwise
-	_ = harness.RemoveBinary() // likewise
-	os.Exit(code)
+	harness.Main(m, func() error { return os.RemoveAll(built) })
 }
 
 // run ends a command that takes too long, and puts what it printed into its error.
@@ -205,8 +218,10 @@ var managers = []manager{
 // TestPackages takes a server through its life: installed, started, upgraded while a record waits,
 // removed, and installed again over its data.
 func TestPackages(t *testing.T) {
+	t.Parallel()
 	for _, m := range managers {
 		t.Run(m.name, func(t *testing.T) {
+			t.Parallel() // each waits for its record
 			if _, err := exec.LookPath(m.install[0]); err != nil {
 				harness.Missing(t, "%v; install it with apt-get install %s", err, m.install[0])
 			}
@@ -251,25 +266,13 @@ func TestPackages(t *testing.T) {
 // packages puts this version and a newer one into the system and returns their paths there.
 func (s *system) packages(m manager) (first, second string) {
 	s.t.Helper()
-	if err := build(); err != nil {
+	if err := packNewer(); err != nil {
 		s.t.Fatal(err)
 	}
-	folder := filepath.Join(s.root, "run", "packages")
-	if err := os.CopyFS(folder, os.DirFS(dist)); err != nil {
+	if err := os.CopyFS(filepath.Join(s.root, "run", "packages"), os.DirFS(built)); err != nil {
 		s.t.Fatal(err)
 	}
-	first = s.shell("ls /run/packages/" + m.pattern)
-	s.shell("tar -C /run -xf /run/packages/*.tar.gz --strip-components 1 --wildcards '*/chronos'")
-	root, err := harness.ModuleRoot()
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	cmd := exec.Command(filepath.Join(root, "packaging", "pack"), newer, runtime.GOARCH,
-		filepath.Join(s.root, "run", "chronos"), folder)
-	if err := run(cmd, buildMax, nil); err != nil {
-		s.t.Fatal(err)
-	}
-	return first, s.shell("ls /run/packages/" + strings.Replace(m.pattern, "*", "*"+newer+"*", 1))
+	return s.shell("ls /run/packages/dist/" + m.pattern), s.shell("ls /run/packages/newer/" + m.pattern)
 }
 
 // checkInstalled holds a fresh installation to what it promises: everything is there, and nothing
