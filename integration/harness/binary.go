@@ -40,7 +40,8 @@ func buildBinary() (string, error) {
 		return "", err
 	}
 	path := filepath.Join(buildDir(), "chronos")
-	cmd := exec.Command("go", "build", "-o", path, "./cmd/chronos")
+	// Without what only a debugger reads, as go test links: that is much of the linker's work.
+	cmd := exec.Command("go", "build", "-ldflags=-w", "-o", path, "./cmd/chronos")
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build ./cmd/chronos in %s: %w\n%s", root, err, out)

@@ -37,8 +37,7 @@ func TestGoInstall(t *testing.T) {
 		// The module goes into a cache that the test deletes; what it needs is in the user's already.
 		"GOMODCACHE="+t.TempDir(), "GOSUMDB=off",
 		"GOPROXY=file://"+filepath.Join(strings.TrimSpace(string(cache)), "cache", "download"),
-		// The settings of packaging/build, so that little is compiled twice.
-		"GOFLAGS=-trimpath -modcacherw", "CGO_ENABLED=0", "GOBIN="+bin)
+		"GOFLAGS="+buildFlags+" -modcacherw", "CGO_ENABLED=0", "GOBIN="+bin)
 	if err := run(cmd, buildMax, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +48,7 @@ func TestGoInstallInAClone(t *testing.T) {
 	bin := t.TempDir()
 	cmd := exec.Command("sh", "-ec", manualLine(t, "go install ."))
 	cmd.Dir = "../.."
-	cmd.Env = append(os.Environ(), "GOFLAGS=-trimpath", "CGO_ENABLED=0", "GOBIN="+bin)
+	cmd.Env = append(os.Environ(), "GOFLAGS="+buildFlags, "CGO_ENABLED=0", "GOBIN="+bin)
 	if err := run(cmd, buildMax, nil); err != nil {
 		t.Fatal(err)
 	}

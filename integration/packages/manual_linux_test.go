@@ -53,10 +53,8 @@ func TestManualInstalls(t *testing.T) {
 
 // TestMakeRun types the first command of README, with ports and a folder of its own.
 func TestMakeRun(t *testing.T) {
-	// The setting of packaging/build, so that little is compiled twice; and before the start, which has
-	// less time.
-	const settings = "GOFLAGS=-trimpath"
-	if err := run(exec.Command("make", "-C", "../..", "build", settings), buildMax, nil); err != nil {
+	// Before the start, which has less time.
+	if err := run(exec.Command("make", "-C", "../..", "build", "GOFLAGS="+buildFlags), buildMax, nil); err != nil {
 		t.Fatal(err)
 	}
 	addr, err := harness.FreeAddr()

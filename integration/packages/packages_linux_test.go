@@ -30,6 +30,9 @@ const (
 	newer      = "99.0.0"
 )
 
+// buildFlags are as those of packaging/build, so that little is compiled twice or linked for a debugger.
+const buildFlags = "-trimpath -ldflags=-w"
+
 var debian = flag.String("packages.system", "/", "the root folder of the Debian to install in")
 
 // built is the folder of what was built; one a process, as tests may run twice at a time. In it are
