@@ -29,7 +29,7 @@ const (
 )
 
 var agendas = exploration{
-	test: "TestAgenda", flags: "agenda", history: historyOfSchedules, chunk: 25, fullOps: 250,
+	test: "TestAgenda", flags: "agenda", history: historyOfSchedules, chunk: 25, fullOps: 250, meanSeeds: 100,
 	minima: []minimum{
 		{deliveries, 40, 0},
 		{orders, 3, 0},

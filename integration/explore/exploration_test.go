@@ -16,12 +16,8 @@ import (
 	"time"
 )
 
-const (
-	// historyMax is far longer than any history takes.
-	historyMax = 2 * time.Minute
-	// meanSeeds is how many seeds it takes for the means to be steady.
-	meanSeeds = 20
-)
+// historyMax is far longer than any history takes.
+const historyMax = 2 * time.Minute
 
 // exploration is a kind of random history, and how to run many of them.
 type exploration struct {
@@ -30,9 +26,10 @@ type exploration struct {
 	history func(seed uint64, ops int) (totals, error)
 	// chunk is how many histories one process runs. An index that a crash has hit cannot be closed, so
 	// its memory comes back only with the end of its process.
-	chunk   int
-	fullOps int // the length of history that the minima are for; a shorter one owes less
-	minima  []minimum
+	chunk     int
+	fullOps   int // the length of history that the minima are for; a shorter one owes less
+	minima    []minimum
+	meanSeeds int64 // how many seeds it takes for their means to be steady
 }
 
 // minimum is what there must be of something for an exploration to mean anything. A change that
@@ -155,7 +152,7 @@ func (e *exploration) runOne(seed uint64, ops int) (totals, error) {
 func (e *exploration) checkMeans(t *testing.T, sum totals, ops int) {
 	t.Helper()
 	n := sum[seedsRun]
-	if n < meanSeeds {
+	if n < e.meanSeeds {
 		t.Logf("%d seeds are too few to demand the usual figures of", n)
 		return
 	}

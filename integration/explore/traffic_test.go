@@ -36,7 +36,7 @@ const (
 )
 
 var histories = exploration{
-	test: "TestHistories", flags: "explore", history: historyOnAGoodDisk, chunk: 10, fullOps: 2000,
+	test: "TestHistories", flags: "explore", history: historyOnAGoodDisk, chunk: 10, fullOps: 2000, meanSeeds: 20,
 	minima: []minimum{
 		{operations, 2000, 2000},
 		{powerCuts, 18, 5},
