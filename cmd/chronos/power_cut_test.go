@@ -12,6 +12,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/config"
+	"github.com/chronosdb/chronosdb/cmd/chronos/health"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log"
@@ -20,6 +22,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 const cutPartitions = 3
@@ -42,7 +46,7 @@ type cutHistory struct {
 func (h *cutHistory) open() {
 	h.t.Helper()
 	h.s = &server{
-		config: defaultConfig(), logger: zap.NewNop(), clock: clock.Real(), health: newHealth(),
+		config: config.Default(), logger: zap.NewNop(), clock: clock.Real(), health: health.NewProbes(),
 	}
 	var err error
 	h.s.replicas, err = replication.Open(replication.Options{
@@ -149,7 +153,7 @@ func (p *cutProducer) transaction(ctx context.Context) error {
 			return err
 		}
 	}
-	var acks []*replication.Ack
+	var acks []*progress.Ack
 	for i := range cutPartitions {
 		ack, err := p.write(ctx, int32(i), value, request.Partitions[i:i+1])
 		if err != nil {
@@ -186,16 +190,16 @@ func (p *cutProducer) transaction(ctx context.Context) error {
 
 func (p *cutProducer) write(
 	ctx context.Context, index int32, value string, at []txn.TopicPartition,
-) (*replication.Ack, error) {
-	partition, err := p.h.s.replicas.Partition(p.h.s.replicas.Image().Topic("orders").ID, index)
+) (*progress.Ack, error) {
+	to, err := p.h.s.replicas.Partition(p.h.s.replicas.Image().Topic("orders").ID, index)
 	if err != nil {
 		return nil, err
 	}
-	o := replication.AppendOptions{Transactional: true, EpochPerTxn: !p.old}
+	o := partition.AppendOptions{Transactional: true, EpochPerTxn: !p.old}
 	if p.old {
-		o.Guard = partition.GuardTransaction()
+		o.Guard = to.GuardTransaction()
 	}
-	if !partition.InTransaction(p.producer.ID, p.producer.Epoch) {
+	if !to.InTransaction(p.producer.ID, p.producer.Epoch) {
 		if err := p.h.s.transactions.Enter(ctx, txn.PartitionsRequest{
 			TransactionalID: p.id, Producer: p.producer, Partitions: at,
 		}, !p.old); err != nil {
@@ -207,7 +211,7 @@ func (p *cutProducer) write(
 		return nil, err
 	}
 	p.next[index] = b.LastSequence() + 1
-	return partition.Append(ctx, b, o)
+	return to.Append(ctx, b, o)
 }
 
 // batch makes a batch of a record for now and, mostly, one for later.
@@ -452,12 +456,12 @@ func (h *cutHistory) later(index int32) (values []string) {
 	}
 	b, err := delayed(batch.BuilderOptions{}.NoProducer(), "last", 20)
 	if err == nil {
-		_, err = p.Append(h.t.Context(), b, replication.AppendOptions{})
+		_, err = p.Append(h.t.Context(), b, partition.AppendOptions{})
 	}
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	came := replication.NewWatcher()
+	came := progress.NewWatcher()
 	for !slices.Contains(values, "last") {
 		values = nil
 		p.Watch(came, p.HighWatermark())

@@ -18,7 +18,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 const (
@@ -79,7 +80,7 @@ func newDataNode(t *testing.T) *dataNode {
 }
 
 // appendNumbered appends a batch of one record, which is scheduled for much later every third time.
-func appendNumbered(p *replication.Partition, id batch.ProducerID, sequence int32) error {
+func appendNumbered(p *partition.Partition, id batch.ProducerID, sequence int32) error {
 	r := harness.Record(fmt.Sprintf("record %d", sequence))
 	if sequence%3 == 2 {
 		r = harness.Record("later", "chronos-schedule-delay", "10h")
@@ -90,7 +91,7 @@ func appendNumbered(p *replication.Partition, id batch.ProducerID, sequence int3
 	if err != nil {
 		return err
 	}
-	_, err = p.Append(context.Background(), raw, replication.AppendOptions{Origin: replication.NewOrigin()})
+	_, err = p.Append(context.Background(), raw, partition.AppendOptions{Origin: partition.NewOrigin()})
 	return err
 }
 
@@ -101,7 +102,7 @@ func readPartition(m *replication.Manager, id metadata.TopicID, i int32) (all []
 	}
 	for next := p.LogStart(); next < p.HighWatermark(); {
 		n := len(all)
-		all, _, err = p.Read(all, replication.FetchRead{
+		all, _, err = p.Read(all, partition.FetchRead{
 			From: next, MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: p.LeaderEpoch(), LastFetchedEpoch: -1,
 		})
 		if err != nil || len(all) == n {
@@ -214,7 +215,7 @@ func (d *dataNode) damageFile(t *testing.T, name string, n *damages) {
 // the index, which is derived, the next one must have made it anew.
 func (d *dataNode) judge(fs *vfs.Crash, name string) (refused bool, err error) {
 	m, err := openManager(fs)
-	if errors.Is(err, timer.ErrIndex) && strings.Contains(err.Error(), path.Base(name)) {
+	if errors.Is(err, index.ErrFailed) && strings.Contains(err.Error(), path.Base(name)) {
 		m, err = openManager(fs.CrashClone(1, nil))
 	}
 	if err != nil {
@@ -228,7 +229,7 @@ func (d *dataNode) judge(fs *vfs.Crash, name string) (refused bool, err error) {
 	for i := range d.served {
 		got, err := readPartition(m, d.topic, int32(i))
 		switch {
-		case errors.Is(err, replication.ErrOffline) && strings.Contains(err.Error(), path.Base(name)):
+		case errors.Is(err, partition.ErrOffline) && strings.Contains(err.Error(), path.Base(name)):
 			offline++
 		case err != nil:
 			return true, err

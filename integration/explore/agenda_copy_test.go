@@ -7,7 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/agenda"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // passable is a record as a consumer has read it.
@@ -53,7 +53,7 @@ func (p *planner) passWithin(to int32, r *agenda.Record) {
 	p.plain[to][r.Value] = -1
 	raw := p.encode(&c.writer, []*agenda.Record{r})
 	what := fmt.Sprintf("pass on %s to %d with %.100v", r.Value, to, r.Headers)
-	_, ok := p.send(c, what, func() (*replication.Partition, error) { return p.m.Partition(p.topic, to) }, raw,
+	_, ok := p.send(c, what, func() (*partition.Partition, error) { return p.m.Partition(p.topic, to) }, raw,
 		func() {})
 	if ok && p.plain[to][r.Value] < 0 {
 		p.fail(fmt.Errorf("%w: %s, passed on to partition %d with the headers %v", agenda.ErrLost, r.Value, to,
@@ -64,7 +64,7 @@ func (p *planner) passWithin(to int32, r *agenda.Record) {
 // export passes a record on into another topic.
 func (p *planner) export(r *agenda.Record) {
 	raw := p.encode(&p.exporter.writer, []*agenda.Record{r})
-	to := func() (*replication.Partition, error) { return p.m.Partition(p.exports, 0) }
+	to := func() (*partition.Partition, error) { return p.m.Partition(p.exports, 0) }
 	if _, ok := p.send(p.exporter, fmt.Sprintf("export %s with %.100v", r.Value, r.Headers), to, raw, func() {}); !ok {
 		return
 	}

@@ -6,7 +6,8 @@ import (
 	"strconv"
 
 	"github.com/chronosdb/chronosdb/integration/agenda"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // surelyTries bounds how often a record is sent again: each time after a crash.
@@ -65,11 +66,11 @@ func (p *planner) putAgain() {
 }
 
 // sendMessage appends a record alone and commits. There is no ack if the disk was full.
-func (p *planner) sendMessage(i int32, r *agenda.Record) (ack *replication.Ack, lived bool) {
-	w := &writer{id: -1, origin: replication.NewOrigin()}
+func (p *planner) sendMessage(i int32, r *agenda.Record) (ack *progress.Ack, lived bool) {
+	w := &writer{id: -1, origin: partition.NewOrigin()}
 	raw := p.encode(w, []*agenda.Record{r})
 	lived = p.act(fmt.Sprintf("message %s %s", r.Value, r.MessageID), func() (err error) {
-		ack, err = p.partition(i).Append(context.Background(), raw, replication.AppendOptions{Origin: w.origin})
+		ack, err = p.partition(i).Append(context.Background(), raw, partition.AppendOptions{Origin: w.origin})
 		if p.isFull(err) {
 			return nil
 		}

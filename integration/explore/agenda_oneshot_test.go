@@ -6,7 +6,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/agenda"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // clerk is a producer with an id that sends one batch to a partition, and again until it is answered.
@@ -19,17 +20,17 @@ type clerk struct {
 func (p *planner) newClerk() *clerk {
 	id, err := p.m.NextProducerID()
 	p.judge(err)
-	return &clerk{writer: writer{id: id, origin: replication.NewOrigin()}}
+	return &clerk{writer: writer{id: id, origin: partition.NewOrigin()}}
 }
 
 // send returns how a batch was answered; ok is false if its topic is gone. before is called before
 // each try.
-func (p *planner) send(c *clerk, what string, to func() (*replication.Partition, error), raw batch.Batch,
+func (p *planner) send(c *clerk, what string, to func() (*partition.Partition, error), raw batch.Batch,
 	before func(),
 ) (offset int64, ok bool) {
 	topic := p.topic
 	for range surelyTries {
-		var ack *replication.Ack
+		var ack *progress.Ack
 		full := false
 		lived := p.act(what, func() error {
 			part, err := to()
@@ -38,7 +39,7 @@ func (p *planner) send(c *clerk, what string, to func() (*replication.Partition,
 			}
 			before()
 			ack, err = part.Append(context.Background(), append(batch.Batch(nil), raw...),
-				replication.AppendOptions{Origin: c.origin})
+				partition.AppendOptions{Origin: c.origin})
 			full = p.isFull(err)
 			if full {
 				return nil
@@ -90,7 +91,7 @@ func (p *planner) putOnce() {
 	raw := p.encode(&c.writer, []*agenda.Record{r})
 	what := fmt.Sprintf("once %s to %d in %d due %d name %q cancels %v", o.Value, o.Partition, o.DelayMs,
 		o.DueMs-startMs, o.Name, o.Cancels)
-	_, ok := p.send(c, what, func() (*replication.Partition, error) { return p.m.Partition(p.topic, o.Partition) },
+	_, ok := p.send(c, what, func() (*partition.Partition, error) { return p.m.Partition(p.topic, o.Partition) },
 		raw, func() { p.once.Offer(o, p.moment()) })
 	if !ok {
 		return

@@ -11,8 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/integration/agenda"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // agendaOps are the operations of a history of schedules.
@@ -109,7 +111,7 @@ func (p *planner) putSome() {
 		err = p.offerAgenda(i, u)
 		// Of a batch with two parts the first may be there: its producer has to send it again.
 		for tries := 0; tries < surelyTries && w.id >= 0 && !p.killing &&
-			errors.Is(err, replication.ErrStorage); tries++ {
+			errors.Is(err, partition.ErrStorage); tries++ {
 			err = p.offerAgenda(i, u)
 		}
 		if err != nil && !p.diskFailed() {
@@ -124,7 +126,7 @@ func (p *planner) putSome() {
 		return
 	}
 	if err != nil {
-		if !errors.Is(err, replication.ErrStorage) {
+		if !errors.Is(err, partition.ErrStorage) {
 			p.fail(err)
 		}
 		p.note("it is refused: %v", err)
@@ -258,11 +260,11 @@ func (p *planner) putPlain() {
 	i := int32(p.rng.IntN(partitionCount))
 	p.values++
 	value := fmt.Sprint("plain", p.values)
-	w := &writer{id: -1, origin: replication.NewOrigin()}
+	w := &writer{id: -1, origin: partition.NewOrigin()}
 	raw := p.encode(w, []*agenda.Record{{Value: value, Key: strconv.Itoa(p.rng.IntN(8)), CreatedMs: p.now()}})
 	p.plain[i][value] = -1
 	p.act("plain "+value, func() error {
-		_, err := p.partition(i).Append(context.Background(), raw, replication.AppendOptions{Origin: w.origin})
+		_, err := p.partition(i).Append(context.Background(), raw, partition.AppendOptions{Origin: w.origin})
 		if p.diskFailed() {
 			return nil
 		}
@@ -287,7 +289,7 @@ func (p *planner) idle() {
 	for i, book := range p.books {
 		if err := book.Idle(p.moment()); err != nil {
 			p.disk.Clear()
-			found, _, listErr := p.m.ListPending(context.Background(), replication.PendingFilter{
+			found, _, listErr := p.m.ListPending(context.Background(), pending.Filter{
 				Topic: agendaTopic, Partition: int32(i), Limit: 20,
 			})
 			p.fail(fmt.Errorf("partition %d: %w; listed are %+v (%w)", i, err, found, listErr))
@@ -303,7 +305,7 @@ func (p *planner) idle() {
 		leastOnce, mostOnce := p.once.Pending(c.Partition)
 		least, most = least+leastOnce, most+mostOnce
 		if c.Pending < least || c.Pending > most {
-			found, _, err := p.m.ListPending(context.Background(), replication.PendingFilter{
+			found, _, err := p.m.ListPending(context.Background(), pending.Filter{
 				Topic: agendaTopic, Partition: c.Partition, Limit: 100,
 			})
 			listed := ""
@@ -336,7 +338,7 @@ func (p *planner) steerOne() {
 		return // the books go by one clock
 	}
 	i := int32(p.rng.IntN(partitionCount))
-	found, _, err := p.m.ListPending(context.Background(), replication.PendingFilter{
+	found, _, err := p.m.ListPending(context.Background(), pending.Filter{
 		Topic: agendaTopic, Partition: i, Limit: 1 + p.rng.IntN(12),
 	})
 	p.must(err)
@@ -354,11 +356,11 @@ func (p *planner) steerOne() {
 	if r.Key == "proof" {
 		return
 	}
-	verb := []replication.SteerVerb{
-		replication.SteerCancel, replication.SteerMove, replication.SteerNow,
+	verb := []pending.Verb{
+		pending.Cancel, pending.Move, pending.Now,
 	}[p.rng.IntN(3)]
 	due := p.now()
-	if verb == replication.SteerMove {
+	if verb == pending.Move {
 		due += int64(p.rng.IntN(20_000)) - 1000
 	}
 	p.order(i, r, verb, one.Position, int64(one.Due), due)
@@ -366,16 +368,16 @@ func (p *planner) steerOne() {
 
 // order sends an order until it is answered.
 func (p *planner) order(
-	i int32, r *agenda.Record, verb replication.SteerVerb, at timer.Position, listed, due int64,
+	i int32, r *agenda.Record, verb pending.Verb, at entry.Position, listed, due int64,
 ) {
 	end := p.books[i].End()
 	for tries := 0; ; tries++ {
 		due = max(due, p.now()) // later than before if there was an outage
-		asItWas := listed == due || verb == replication.SteerNow && listed <= p.now()
-		if verb != replication.SteerCancel {
+		asItWas := listed == due || verb == pending.Now && listed <= p.now()
+		if verb != pending.Cancel {
 			r.MoveAsked(int32(at.Occurrence), due)
 		}
-		var result replication.SteerResult
+		var result pending.Result
 		topic := p.topic
 		lived := p.act(fmt.Sprintf("steer %d of %.8s at %v to %d", verb, r.Value, at, due-startMs), func() (err error) {
 			result, err = p.m.Steer(context.Background(), agendaTopic, i, verb, at, timer.UnixMs(due))
@@ -398,38 +400,38 @@ func (p *planner) order(
 }
 
 // answered tells the book what an order came to.
-func (p *planner) answered(i int32, r *agenda.Record, verb replication.SteerVerb, at timer.Position, due, end int64,
-	result replication.SteerResult, lost, asItWas bool,
+func (p *planner) answered(i int32, r *agenda.Record, verb pending.Verb, at entry.Position, due, end int64,
+	result pending.Result, lost, asItWas bool,
 ) {
 	occurrence := int32(at.Occurrence)
-	if lost && verb != replication.SteerCancel {
+	if lost && verb != pending.Cancel {
 		r.MoveTooLate() // perhaps it was, the first time
 	}
 	switch {
 	case result.Reason == "full":
-	case result.Done && verb == replication.SteerCancel:
+	case result.Done && verb == pending.Cancel:
 		p.books[i].Cancelled(r, end)
 		p.totals[orders]++
-	case result.Done && verb != replication.SteerCancel && asItWas:
+	case result.Done && verb != pending.Cancel && asItWas:
 		// It is due then already, or now. If an answer was lost, time may have made that so, and the
 		// first order may have moved it to before.
 		if lost {
 			r.PerhapsMoved(occurrence, p.moment())
 		}
-	case result.Done && lost && verb == replication.SteerNow: // what is due by now stays as it is
+	case result.Done && lost && verb == pending.Now: // what is due by now stays as it is
 		r.MovedBefore(occurrence, p.moment())
 		p.totals[orders]++
 	case result.Done:
 		r.Moved(occurrence, due, p.moment())
 		p.totals[orders]++
 	case result.Reason == "its delivery was on its way already":
-		if verb == replication.SteerCancel {
+		if verb == pending.Cancel {
 			r.CancelTooLate()
 		} else {
 			r.MoveTooLate()
 		}
 	default:
-		p.judge(p.books[i].NotPending(r, occurrence, verb == replication.SteerCancel, lost))
+		p.judge(p.books[i].NotPending(r, occurrence, verb == pending.Cancel, lost))
 	}
 }
 
@@ -483,7 +485,7 @@ func (p *planner) deleteRecords() {
 		start, hw := part.LogStart(), part.HighWatermark()
 		to := start + batch.Offset(p.rng.Int64N(int64(hw-start)+1))
 		_, err := part.DeleteRecords(context.Background(), to)
-		if errors.Is(err, replication.ErrNotSettled) {
+		if errors.Is(err, partition.ErrNotSettled) {
 			return nil
 		}
 		return err

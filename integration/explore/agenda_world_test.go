@@ -15,6 +15,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // planner is the workload of schedules that are put, replaced, cancelled, steered and lost. Its books
@@ -53,14 +56,14 @@ type planner struct {
 type writer struct {
 	id     batch.ProducerID
 	seq    batch.Sequence
-	origin *replication.Origin
+	origin *partition.Origin
 }
 
 // put is a staged batch that was not acknowledged yet.
 type put struct {
 	b      *agenda.Batch
 	raw    batch.Batch
-	ack    *replication.Ack
+	ack    *progress.Ack
 	writer *writer
 	proof  string // id of the record by which one without a producer id is found after a crash
 }
@@ -111,7 +114,7 @@ func (p *planner) createTopic() {
 		p.plain[i], p.reads[i] = map[string]int64{}, map[int64]string{}
 		p.writers[i], p.sent[i] = nil, nil
 		for n := range 3 {
-			w := &writer{id: -1, origin: replication.NewOrigin()}
+			w := &writer{id: -1, origin: partition.NewOrigin()}
 			if n > 0 {
 				w.id, err = p.m.NextProducerID()
 				p.judge(err)
@@ -268,7 +271,7 @@ func (p *planner) sendAgain(i int32) {
 			}
 			continue
 		}
-		found, _, err := p.m.ListPending(context.Background(), replication.PendingFilter{
+		found, _, err := p.m.ListPending(context.Background(), pending.Filter{
 			Topic: agendaTopic, Partition: i, ID: u.proof, Limit: 1,
 		})
 		p.must(err)
@@ -354,7 +357,7 @@ func (p *planner) cancelEndless(i int32) {
 	cursor := ""
 	p.idle()
 	for {
-		found, next, err := p.m.ListPending(context.Background(), replication.PendingFilter{
+		found, next, err := p.m.ListPending(context.Background(), pending.Filter{
 			Topic: agendaTopic, Partition: i, Limit: 1000, Cursor: cursor,
 		})
 		p.judge(err)
@@ -364,7 +367,7 @@ func (p *planner) cancelEndless(i int32) {
 				p.judge(err)
 				r, err := p.books[i].Find(string(whole.Value), int64(one.Due))
 				p.judge(err)
-				p.order(i, r, replication.SteerCancel, one.Position, int64(one.Due), 0)
+				p.order(i, r, pending.Cancel, one.Position, int64(one.Due), 0)
 			}
 		}
 		if cursor = next; cursor == "" {

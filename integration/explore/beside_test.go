@@ -9,7 +9,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/agenda"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 const (
@@ -25,8 +26,8 @@ const (
 // A test without goroutines cannot wait: it asks, and lets the node work before it asks again. worked is
 // called each time after that.
 func (p *planner) appendBeside(
-	part *replication.Partition, raw batch.Batch, origin *replication.Origin, worked func(),
-) (*replication.Ack, error) {
+	part *partition.Partition, raw batch.Batch, origin *partition.Origin, worked func(),
+) (*progress.Ack, error) {
 	for turn := range turnsMax {
 		if turn > turnsMax/2 {
 			p.clock.Advance(turnTime)

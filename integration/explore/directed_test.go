@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // directed is a node with one topic to which nothing happens but what its test says.
@@ -62,12 +63,12 @@ func (d *directed) crash(keep float64) {
 }
 
 // append appends a batch of one record.
-func (d *directed) append(partition int32, f batch.RecordFields) {
+func (d *directed) append(index int32, f batch.RecordFields) {
 	d.t.Helper()
-	p, err := d.m.Partition(d.topic, partition)
+	p, err := d.m.Partition(d.topic, index)
 	d.must(err)
 	b, err := buildBatch(batch.BuilderOptions{ProducerID: -1}, f)
 	d.must(err)
-	_, err = p.Append(context.Background(), b, replication.AppendOptions{Origin: replication.NewOrigin()})
+	_, err = p.Append(context.Background(), b, partition.AppendOptions{Origin: partition.NewOrigin()})
 	d.must(err)
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // dstDay is a local date on which a zone changes its clocks, and what crons deliver on it.
@@ -150,7 +150,7 @@ func (n *dstNode) delivered() map[string][]time.Time {
 	n.must(err)
 	all := map[string][]time.Time{}
 	for next := p.LogStart(); next < p.HighWatermark(); {
-		raw, _, err := p.Read(nil, replication.FetchRead{
+		raw, _, err := p.Read(nil, partition.FetchRead{
 			From: next, MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: p.LeaderEpoch(), LastFetchedEpoch: -1,
 		})
 		n.must(err)

@@ -8,7 +8,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 const (
@@ -178,9 +179,9 @@ func (n *node) diskFailed() bool { return n.disk.Stats().Injected > 0 }
 
 // isFull says whether an error is a refusal for want of space.
 func (n *node) isFull(err error) bool {
-	return errors.Is(err, replication.ErrStorage) && n.diskFailed()
+	return errors.Is(err, partition.ErrStorage) && n.diskFailed()
 }
 
 // isSpoiled says whether an error is of the index in which a byte was flipped. The next start makes
 // a new one.
-func (n *node) isSpoiled(err error) bool { return n.spoiled && errors.Is(err, timer.ErrIndex) }
+func (n *node) isSpoiled(err error) bool { return n.spoiled && errors.Is(err, index.ErrFailed) }

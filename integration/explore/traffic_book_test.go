@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // traffic is the workload of producers and a consumer. Its book is package oracle.
@@ -114,7 +115,7 @@ func (tr *traffic) idle() {
 	}
 }
 
-func (tr *traffic) marks(p *replication.Partition) oracle.Marks {
+func (tr *traffic) marks(p *partition.Partition) oracle.Marks {
 	return oracle.Marks{
 		Start: int64(p.LogStart()), HighWatermark: int64(p.HighWatermark()), End: int64(p.LogEnd()),
 		NowMs: tr.wallMs(),

@@ -13,7 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/oracle"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 const (
@@ -27,7 +28,7 @@ const (
 type producer struct {
 	id      batch.ProducerID // -1: none
 	session *oracle.Session
-	origin  *replication.Origin
+	origin  *partition.Origin
 	boxes   [partitionCount]outbox
 }
 
@@ -44,7 +45,7 @@ type sent struct {
 	raw   batch.Batch
 	seq   batch.Sequence
 	tries int
-	ack   *replication.Ack // nil: to be sent, or sent again
+	ack   *progress.Ack // nil: to be sent, or sent again
 }
 
 // collect takes the answers that have come. A connection answers in order, so one that is due later
@@ -70,7 +71,7 @@ func (o *outbox) collect(tr *traffic, partition int32) {
 
 // newProducer makes a client with an id or a connection without.
 func (tr *traffic) newProducer(withID bool) *producer {
-	p := &producer{id: -1, origin: replication.NewOrigin()}
+	p := &producer{id: -1, origin: partition.NewOrigin()}
 	if withID {
 		lived := tr.do(func() (err error) {
 			p.id, err = tr.m.NextProducerID()
@@ -183,7 +184,7 @@ func (tr *traffic) offer(p *producer, i int32, s *sent) {
 }
 
 // append calls the server.
-func (tr *traffic) append(p *producer, i int32, s *sent) (*replication.Ack, error) {
+func (tr *traffic) append(p *producer, i int32, s *sent) (*progress.Ack, error) {
 	part, err := tr.m.Partition(tr.topic, i)
 	if err != nil {
 		return nil, err

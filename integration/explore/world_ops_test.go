@@ -10,11 +10,12 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // partition returns a partition that must be in service.
-func (w *world) partition(i int32) *replication.Partition {
+func (w *world) partition(i int32) *partition.Partition {
 	p, err := w.m.Partition(w.topic, i)
 	w.must(err)
 	return p
@@ -35,8 +36,8 @@ func (w *world) logEnds() (ends [partitionCount]batch.Offset) {
 }
 
 // fetch returns what a consumer gets. It is valid until the next call.
-func (w *world) fetch(p *replication.Partition, from batch.Offset, maxBytes int) []byte {
-	out, state, err := p.Read(w.buf[:0], replication.FetchRead{
+func (w *world) fetch(p *partition.Partition, from batch.Offset, maxBytes int) []byte {
+	out, state, err := p.Read(w.buf[:0], partition.FetchRead{
 		From: from, MaxBytes: maxBytes, MinOne: true, CurrentEpoch: p.LeaderEpoch(), LastFetchedEpoch: -1,
 	})
 	w.must(err)
@@ -96,13 +97,13 @@ func buildBatch(o batch.BuilderOptions, records ...batch.RecordFields) (batch.Ba
 
 // tryAppend gives the server a copy of a batch. A test without goroutines cannot wait: where the batch
 // would have to, the error is context.Canceled.
-func tryAppend(p *replication.Partition, raw batch.Batch, origin *replication.Origin) (*replication.Ack, error) {
+func tryAppend(p *partition.Partition, raw batch.Batch, origin *partition.Origin) (*progress.Ack, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	return p.Append(ctx, slices.Clone(raw), replication.AppendOptions{Origin: origin})
+	return p.Append(ctx, slices.Clone(raw), partition.AppendOptions{Origin: origin})
 }
 
-func isDone(a *replication.Ack) bool {
+func isDone(a *progress.Ack) bool {
 	select {
 	case <-a.Done():
 		return true
