@@ -142,7 +142,7 @@ func (s *stress) own(o *stressLog) {
 		case 3:
 			err = o.l.AdvanceStart(max(o.l.Start(), o.l.FlushedEnd()-Offset(50+rng.IntN(300))))
 		case 4:
-			_, err = o.l.flush(drainHow{})
+			_, err = o.l.flush(flushOptions{})
 		}
 		if err != nil {
 			s.fail("p%d: %v", o.i, err)

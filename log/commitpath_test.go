@@ -55,7 +55,7 @@ func TestReplayMakesTheNoteDurable(t *testing.T) {
 	if _, err := c.CommitOnce(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.flush(drainHow{}); err != nil { // the drainer
+	if _, err := l.flush(flushOptions{}); err != nil { // the drainer
 		t.Fatal(err)
 	}
 	// The process is killed: what it wrote stays in the page cache. The next one starts as
@@ -365,20 +365,20 @@ func TestConfirmMeetsAFullJournal(t *testing.T) {
 	for err == nil {
 		_, err = j.Commit(e)
 	}
-	r := c.newRest()
-	defer r.stop()
+	idle := c.newIdleTimer()
+	defer idle.stop()
 	for range 3 {
-		if c.confirmAtRest(r); !r.armed || j.Stats().Confirms > 0 {
-			t.Fatalf("full: armed %v, %d confirmations", r.armed, j.Stats().Confirms)
+		if c.confirmIfIdle(idle); !idle.armed || j.Stats().Confirms > 0 {
+			t.Fatalf("full: armed %v, %d confirmations", idle.armed, j.Stats().Confirms)
 		}
 	}
 	for c.drainForJournal() {
 	}
-	if c.confirmAtRest(r); r.armed || j.Stats().Confirms != 1 {
-		t.Errorf("with room: armed %v, %d confirmations", r.armed, j.Stats().Confirms)
+	if c.confirmIfIdle(idle); idle.armed || j.Stats().Confirms != 1 {
+		t.Errorf("with room: armed %v, %d confirmations", idle.armed, j.Stats().Confirms)
 	}
-	if c.confirmAtRest(r); r.armed || j.Stats().Confirms != 1 {
-		t.Errorf("confirmed already: armed %v, %d confirmations", r.armed, j.Stats().Confirms)
+	if c.confirmIfIdle(idle); idle.armed || j.Stats().Confirms != 1 {
+		t.Errorf("confirmed already: armed %v, %d confirmations", idle.armed, j.Stats().Confirms)
 	}
 }
 

@@ -22,8 +22,8 @@ const (
 	directBytesDefault = 128 << 10
 	// intervalDefault is CommitterOptions.Interval when it is 0.
 	intervalDefault = 100 * time.Millisecond
-	// confirmAfter is how long a journal rests before its newest record is confirmed, at least; twice
-	// as long at most.
+	// confirmAfter is how long a journal is idle before its newest record is confirmed, at least;
+	// twice as long at most.
 	confirmAfter = time.Second
 )
 
@@ -186,14 +186,14 @@ func (m *Member) Leave() {
 
 // run commits whenever something is dirty, until Close.
 func (c *Committer) run() {
-	rest, pace := c.newRest(), &pace{}
-	defer rest.stop()
+	idle, pace := c.newIdleTimer(), &pace{}
+	defer idle.stop()
 	for {
 		select {
 		case <-c.wake:
-			rest.disturb()
-		case <-rest.over:
-			c.confirmAtRest(rest)
+			idle.noteCommit()
+		case <-idle.fired:
+			c.confirmIfIdle(idle)
 			continue
 		case <-c.stop:
 			return
@@ -301,7 +301,7 @@ func (c *Committer) commitEvent(e event) bool {
 		return false
 	}
 	every := c.o.Mode == EveryEvent
-	f, err := m.log.flush(drainHow{force: every})
+	f, err := m.log.flush(flushOptions{force: every})
 	if errors.Is(err, ErrClosed) {
 		return false // the owner has closed the log, which flushed it
 	}

@@ -180,7 +180,7 @@ func (r *round) startDirect() {
 	close(work)
 	write := func() {
 		for p := range work {
-			f, err := p.log.flush(drainHow{sealed: true})
+			f, err := p.log.flush(flushOptions{sealed: true})
 			r.drained <- drainOutcome{part: p, fsyncs: f.fsyncs, err: err}
 		}
 	}

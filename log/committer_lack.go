@@ -59,7 +59,7 @@ func (b *Buffers) ballastBytes() int64 { return 2 * b.o.UndrainedBytesMax }
 func (c *Committer) payOwed() error {
 	for len(c.owed) > 0 {
 		l := c.owed[0]
-		_, err := l.flush(drainHow{})
+		_, err := l.flush(flushOptions{})
 		if errors.Is(err, ErrClosed) && !l.isSettled() {
 			err = fmt.Errorf("log %s was closed: %w", l.dir, ErrNoSpace)
 		}

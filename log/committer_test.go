@@ -377,9 +377,9 @@ func TestCommitFailureBesideASuccess(t *testing.T) {
 	}
 }
 
-// TestConfirmAtRest lets commits pause: the journal gets one more record, and no other one however
+// TestConfirmWhenIdle lets commits pause: the journal gets one more record, and no other one however
 // long the pause lasts.
-func TestConfirmAtRest(t *testing.T) {
+func TestConfirmWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewCrash(1)
 		if err := makeDir(fs, "/data"); err != nil {

@@ -100,7 +100,7 @@ func (c *compactor) prepareNote(to Offset) (Offset, error) {
 	defer l.committing.Unlock()
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	if _, err := l.flushOwned(drainHow{}); err != nil {
+	if _, err := l.flushOwned(flushOptions{}); err != nil {
 		return to, err
 	}
 	state := l.flushing.note.state

@@ -22,31 +22,31 @@ type flushed struct {
 // Flush makes everything durable that was appended before the call, and returns the offset below
 // which all is. An error is final: see ErrFailed.
 func (l *Log) Flush() (Offset, error) {
-	f, err := l.flush(drainHow{vouch: true})
+	f, err := l.flush(flushOptions{vouch: true})
 	return f.at.offset, err
 }
 
-// drainHow says what one drain does.
-type drainHow struct {
+// flushOptions says what one flush does.
+type flushOptions struct {
 	force  bool // sync the active segment even if nothing is new in it
 	sealed bool // take only what a commit has sealed, so that the newest chunk can be filled up
 	vouch  bool // with a journal: sync the note, which nothing else vouches for
 }
 
 // flush drains the log and returns the figures.
-func (l *Log) flush(how drainHow) (flushed, error) {
+func (l *Log) flush(o flushOptions) (flushed, error) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	return l.flushOwned(how)
+	return l.flushOwned(o)
 }
 
 // flushOwned is flush for the owner of flushing.
-func (l *Log) flushOwned(how drainHow) (flushed, error) {
-	w, err := l.writeOwned(how)
+func (l *Log) flushOwned(o flushOptions) (flushed, error) {
+	w, err := l.writeOwned(o)
 	if err != nil {
 		return flushed{}, err
 	}
-	if err := l.syncOwned(w, how); err != nil {
+	if err := l.syncOwned(w, o); err != nil {
 		return flushed{}, err
 	}
 	return w.flushed, nil
@@ -55,8 +55,8 @@ func (l *Log) flushOwned(how drainHow) (flushed, error) {
 // writeOwned takes what is dirty and writes what of it is in memory. syncOwned follows, by the same
 // owner of flushing: in between, others may write and sync, so that a file system can make many
 // files durable in one go.
-func (l *Log) writeOwned(how drainHow) (*work, error) {
-	w, err := l.takeDirty(how)
+func (l *Log) writeOwned(o flushOptions) (*flushWork, error) {
+	w, err := l.takeDirty(o)
 	if err != nil {
 		return nil, err
 	}
@@ -79,10 +79,10 @@ func (l *Log) writeOwned(how drainHow) (*work, error) {
 }
 
 // syncOwned makes durable what writeOwned has taken, and notes it.
-func (l *Log) syncOwned(w *work, how drainHow) error {
+func (l *Log) syncOwned(w *flushWork, o flushOptions) error {
 	defer w.release()
 	if w.idle {
-		return l.vouchOwned(how)
+		return l.vouchOwned(o)
 	}
 	began := l.o.Clock.Now()
 	if err := l.syncWork(w); err != nil {
@@ -93,11 +93,11 @@ func (l *Log) syncOwned(w *work, how drainHow) error {
 	if err := l.publishDrained(w); err != nil {
 		return err
 	}
-	return l.vouchOwned(how)
+	return l.vouchOwned(o)
 }
 
 // syncWork makes the segments of a drain durable, and their names.
-func (l *Log) syncWork(w *work) error {
+func (l *Log) syncWork(w *flushWork) error {
 	for _, s := range w.segments {
 		if err := l.syncSegment(s.segment); err != nil {
 			return err
@@ -121,8 +121,8 @@ func (l *Log) noteAhead() error {
 	return l.flushing.note.write(state, true)
 }
 
-// work is the part of the log that one flush makes durable.
-type work struct {
+// flushWork is the part of the log that one flush makes durable.
+type flushWork struct {
 	flushed
 	segments []drainedSegment // oldest first
 	dirDirty bool
@@ -138,7 +138,7 @@ type drainedSegment struct {
 	chunks   []*chunk // written by this drain
 }
 
-func (w *work) release() {
+func (w *flushWork) release() {
 	for _, s := range w.segments {
 		s.release()
 	}
@@ -146,21 +146,21 @@ func (w *work) release() {
 
 // takeDirty captures the end and what must be synced for it, before any sync begins: what is
 // appended during a sync may be missed by it.
-func (l *Log) takeDirty(how drainHow) (*work, error) {
+func (l *Log) takeDirty(o flushOptions) (*flushWork, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.writableLocked(); err != nil {
 		return nil, err
 	}
-	if how.force {
+	if o.force {
 		l.markDirtyLocked(l.set.Load().active())
 	}
-	if !how.sealed {
+	if !o.sealed {
 		if err := l.sealLocked(); err != nil {
 			return nil, err
 		}
 	}
-	w := &work{dirDirty: l.mu.dirDirty, appended: l.mu.sealedBytes}
+	w := &flushWork{dirDirty: l.mu.dirDirty, appended: l.mu.sealedBytes}
 	w.at = l.mu.sealedAt
 	dirty := l.mu.dirty
 	l.mu.dirty, l.mu.dirDirty = nil, false
@@ -260,7 +260,7 @@ func (l *Log) syncSegment(s *segment) error {
 //
 // Without a journal, this is the flushed end as well. With one, nothing that a power cut keeps for
 // certain says so yet: the journal's entries vouch, or a note that is synced.
-func (l *Log) publishDrained(w *work) error {
+func (l *Log) publishDrained(w *flushWork) error {
 	w.fsyncs = len(w.segments)
 	journalFrom := l.noteDrained(w.at.mark())
 	for _, s := range w.segments {
@@ -328,8 +328,8 @@ func (l *Log) journalEnd() journal.Sequence {
 
 // vouchOwned makes the newest note durable, if that is what the drain is for. After that, no entry
 // of the journal is needed to say what it says.
-func (l *Log) vouchOwned(how drainHow) error {
-	if !l.journaling() || !how.vouch {
+func (l *Log) vouchOwned(o flushOptions) error {
+	if !l.journaling() || !o.vouch {
 		return nil
 	}
 	state := l.flushing.note.state
@@ -365,7 +365,7 @@ func (l *Log) checkpoint(upTo *Offset) error {
 	defer l.CloseUnused() // what is sealed is durable now
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
-	f, err := l.flushOwned(drainHow{})
+	f, err := l.flushOwned(flushOptions{})
 	if err != nil {
 		return err
 	}

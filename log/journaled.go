@@ -102,7 +102,7 @@ func (l *Log) drainFor(upTo journal.Sequence) (*logDrain, error) {
 		}
 	}
 	var err error
-	if d.work, err = l.writeOwned(drainHow{}); err != nil {
+	if d.work, err = l.writeOwned(flushOptions{}); err != nil {
 		l.flushing.Unlock()
 		return nil, err
 	}
@@ -113,8 +113,8 @@ func (l *Log) drainFor(upTo journal.Sequence) (*logDrain, error) {
 type logDrain struct {
 	log    *Log
 	upTo   journal.Sequence
-	work   *work // nil if nothing has to be drained
-	before int64 // undrained memory
+	work   *flushWork // nil if nothing has to be drained
+	before int64      // undrained memory
 }
 
 // finish makes durable what was written. With upTo, no entry at or below it is needed after it: if
@@ -123,7 +123,7 @@ func (d *logDrain) finish() error {
 	l := d.log
 	defer l.flushing.Unlock()
 	if d.work != nil {
-		if err := l.syncOwned(d.work, drainHow{}); err != nil {
+		if err := l.syncOwned(d.work, flushOptions{}); err != nil {
 			return err
 		}
 	}
@@ -134,6 +134,6 @@ func (d *logDrain) finish() error {
 		return nil
 	}
 	// The newest entry may have been drained, or said nothing that had to be.
-	_, err := l.flushOwned(drainHow{vouch: true})
+	_, err := l.flushOwned(flushOptions{vouch: true})
 	return err
 }

@@ -138,7 +138,7 @@ func (l *Log) Close() error {
 	if errors.Is(err, ErrNoSpace) && !errors.Is(err, ErrFailed) {
 		// The indexes found no room, so the next Open reads more. What the journal holds must find
 		// its way into the segments all the same: nobody drains the log any more.
-		_, flushErr := l.flush(drainHow{vouch: true})
+		_, flushErr := l.flush(flushOptions{vouch: true})
 		safe = flushErr == nil
 	}
 	l.committing.Lock()

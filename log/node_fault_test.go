@@ -102,7 +102,7 @@ func TestPoisonedBlock(t *testing.T) {
 		n.mustAppend(0, 100)
 		n.mustCommit()
 		if drained {
-			if _, err := n.logs[0].flush(drainHow{}); err != nil {
+			if _, err := n.logs[0].flush(flushOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -295,7 +295,7 @@ func TestAKillBeforeTheRecordIsNoLossOfTheJournal(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.began(n.journal.Next())
-	if _, err := n.logs[0].flush(drainHow{sealed: true}); err != nil {
+	if _, err := n.logs[0].flush(flushOptions{sealed: true}); err != nil {
 		t.Fatal(err)
 	}
 	core, seen := observer.New(zap.ErrorLevel)

@@ -184,7 +184,7 @@ func (m *nodeModel) step() {
 		m.truncate(n)
 	case k < 86:
 		m.note("drain %s", n.name)
-		_, err := n.log.flush(drainHow{})
+		_, err := n.log.flush(flushOptions{})
 		m.failed("drain", err)
 	case k < 91:
 		n.log.CloseUnused()

@@ -87,7 +87,7 @@ func (l *Log) raiseStartOwned(to Offset) ([]*segment, error) {
 	// What remains must be there, by name too, before what goes may go.
 	// So must what the journal's entries hold, or they would bring back what goes.
 	if to > l.FlushedEnd() || l.namesPending() || l.journaling() {
-		if _, err := l.flushOwned(drainHow{}); err != nil {
+		if _, err := l.flushOwned(flushOptions{}); err != nil {
 			return nil, err
 		}
 	}

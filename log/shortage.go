@@ -50,7 +50,7 @@ func (l *Log) judgeLocked(err error) error {
 
 // putBack has a later drain do what this one could not: nothing of it was lost, since no chunk is
 // let go of before its segment is durable. The caller owns flushing.
-func (l *Log) putBack(w *work) {
+func (l *Log) putBack(w *flushWork) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	newer := l.mu.dirty

@@ -36,7 +36,7 @@ func (l *Log) Truncate(to Offset) error {
 	}
 	defer files.close()
 	// What stays must be in its segment: the chunks go, because some hold bytes on both sides.
-	if _, err := l.flushOwned(drainHow{}); err != nil {
+	if _, err := l.flushOwned(flushOptions{}); err != nil {
 		return err
 	}
 	// Other records will be at these offsets, and nobody has looked for their keys.

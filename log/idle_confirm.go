@@ -9,55 +9,55 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
-// rest notices when commits through a journal have paused. Its timer is armed once in a while, and
+// idleTimer notices when commits through a journal have paused. It is armed once in a while, and
 // not at every commit.
-type rest struct {
-	timer clock.Timer // nil without a journal
-	over  <-chan time.Time
-	armed bool
-	moved bool // there was a commit since it was armed
+type idleTimer struct {
+	timer     clock.Timer // nil without a journal
+	fired     <-chan time.Time
+	armed     bool
+	committed bool // there was a commit since it was armed
 }
 
-func (c *Committer) newRest() *rest {
+func (c *Committer) newIdleTimer() *idleTimer {
 	if c.o.Journal == nil {
-		return &rest{}
+		return &idleTimer{}
 	}
-	r := &rest{timer: c.o.Clock.NewTimer(confirmAfter), armed: true}
-	r.over = r.timer.C()
-	return r
+	t := &idleTimer{timer: c.o.Clock.NewTimer(confirmAfter), armed: true}
+	t.fired = t.timer.C()
+	return t
 }
 
-func (r *rest) stop() {
-	if r.timer != nil {
-		r.timer.Stop()
-	}
-}
-
-// disturb notes that a commit comes.
-func (r *rest) disturb() {
-	r.moved = true
-	if r.timer != nil && !r.armed {
-		r.arm()
+func (t *idleTimer) stop() {
+	if t.timer != nil {
+		t.timer.Stop()
 	}
 }
 
-func (r *rest) arm() {
-	r.timer.Reset(confirmAfter)
-	r.armed, r.moved = true, false
+// noteCommit notes that a commit comes.
+func (t *idleTimer) noteCommit() {
+	t.committed = true
+	if t.timer != nil && !t.armed {
+		t.arm()
+	}
 }
 
-// confirmAtRest is called when the timer has fired. The newest record is confirmed if no commit
+func (t *idleTimer) arm() {
+	t.timer.Reset(confirmAfter)
+	t.armed, t.committed = true, false
+}
+
+// confirmIfIdle is called when the timer has fired. The newest record is confirmed if no commit
 // came meanwhile: nobody waits for the disk then.
-func (c *Committer) confirmAtRest(r *rest) {
-	r.armed = false
-	if r.moved {
-		r.arm()
+func (c *Committer) confirmIfIdle(t *idleTimer) {
+	t.armed = false
+	if t.committed {
+		t.arm()
 		return
 	}
 	// An error has been told to OnFailure. A journal that is full has asked for a file back: there is
 	// room the next time, or the time after it, though nobody commits anything any more.
 	if written, err := c.confirm(); err == nil && !written {
-		r.arm()
+		t.arm()
 	}
 }
 
