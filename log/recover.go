@@ -26,13 +26,18 @@ func Open(dir string, o Options) (*Log, error) {
 	return l, nil
 }
 
+// run is the steps of a recovery. Each has a file of its own, recover_*.go; create.go has the two
+// short ways, of logs without a record.
 func (r *recovery) run() error {
+	// Load: the note, the epochs, the names of the segments.
 	if err := r.load(); err != nil {
 		return err
 	}
 	if r.untouched {
 		return r.openUntouched()
 	}
+	// Replay: what the commit journal has goes into the segments. That comes before the scan, so that
+	// damage in a segment does not cost what the journal has.
 	if err := r.replayJournal(); err != nil {
 		return err
 	}
@@ -43,19 +48,15 @@ func (r *recovery) run() error {
 	if empty {
 		return r.create()
 	}
-	if err := r.dropBelowStart(); err != nil {
+	// Scan: every batch from the recovery point on is checked, and a torn tail is cut.
+	if err := r.scan(); err != nil {
 		return err
 	}
-	first, err := r.beginScan()
-	if err != nil {
-		return err
-	}
-	if err := r.scan(first); err != nil {
-		return err
-	}
+	// Epochs: none begins beyond the end that was found.
 	if err := r.recoverEpochs(); err != nil {
 		return err
 	}
+	// Finish: all that is made durable, and only then shown.
 	return r.finish()
 }
 

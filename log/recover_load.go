@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -29,12 +30,8 @@ func (r *recovery) load() error {
 	if r.untouched = !slices.ContainsFunc(names, isLogFile); r.untouched {
 		return r.keepFolder()
 	}
-	if r.l.flushing.note, r.noted, err = loadNote(fs, dir); err != nil {
+	if err := r.loadNote(); err != nil {
 		return err
-	}
-	r.note, r.rotten = r.l.flushing.note.state, r.l.flushing.note.rotten
-	if r.l.o.Settled {
-		r.l.flushing.note.synced = r.note
 	}
 	if r.epochs, r.epochsKnown, err = loadEpochs(fs, dir); err != nil {
 		return err
@@ -47,15 +44,33 @@ func (r *recovery) load() error {
 			return fmt.Errorf("list: %w", refused(err))
 		}
 	}
+	r.findSegments(names)
+	return r.removeStrays(names)
+}
+
+// loadNote reads the newest intact slot of the note, if there is one.
+func (r *recovery) loadNote() (err error) {
+	l := r.l
+	if l.flushing.note, r.noted, err = loadNote(l.o.FS, l.dir); err != nil {
+		return err
+	}
+	r.note, r.rotten = l.flushing.note.state, l.flushing.note.rotten
+	if l.o.Settled {
+		l.flushing.note.synced = r.note
+	}
+	return nil
+}
+
+// findSegments takes the segments among the names in the folder, oldest first.
+func (r *recovery) findSegments(names []string) {
 	for _, name := range names {
 		if base, ok := parseSegmentName(name); ok {
-			s := newSegment(fs, dir, base)
+			s := newSegment(r.l.o.FS, r.l.dir, base)
 			s.gapsBelow = r.l.swapping.state.gapsBelow
 			r.segments = append(r.segments, s)
 		}
 	}
-	slices.SortFunc(r.segments, func(a, b *segment) int { return int(min(max(a.base-b.base, -1), 1)) })
-	return r.removeStrays(names)
+	slices.SortFunc(r.segments, func(a, b *segment) int { return cmp.Compare(a.base, b.base) })
 }
 
 // loadCompaction reads how far the log is compacted, and ends what a crash has interrupted of it.

@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -78,15 +79,25 @@ func (r *recovery) replayJournal() error {
 			return err
 		}
 	}
-	if err := r.replayEntries(p.entry); err != nil {
+	if err := p.run(); err != nil {
 		return replayError(err)
+	}
+	return nil
+}
+
+// run writes the entries to their places, finds out whether the newest commit was finished, syncs
+// the segments, and then the note.
+func (p *replay) run() error {
+	r := p.r
+	if err := r.replayEntries(p.entry); err != nil {
+		return err
 	}
 	if p.entries > 0 {
 		if err := p.judgeRefs(); err != nil {
-			return replayError(err)
+			return err
 		}
 		if err := p.sync(); err != nil {
-			return replayError(err)
+			return err
 		}
 		r.l.counters.replayedEntries.Add(int64(p.entries))
 		r.note.flushed, r.note.journalFrom = p.vouched, p.last+1
@@ -95,13 +106,10 @@ func (r *recovery) replayJournal() error {
 		return nil // without a note beginScan reads it all
 	}
 	if err := r.l.flushing.note.write(r.note, true); err != nil {
-		return replayError(err)
+		return err
 	}
 	r.note = r.l.flushing.note.state
-	if err := r.dropAside(); err != nil {
-		return replayError(err)
-	}
-	return nil
+	return r.dropAside()
 }
 
 // replay brings the segments up to what the commit journal has of the log, before they are scanned.
@@ -227,7 +235,7 @@ func (p *replay) write(e journal.Entry) error {
 func (p *replay) segment(base Offset) (*segment, error) {
 	r := p.r
 	i, ok := slices.BinarySearchFunc(r.segments, base, func(s *segment, base Offset) int {
-		return int(min(max(s.base-base, -1), 1))
+		return cmp.Compare(s.base, base)
 	})
 	if ok {
 		return r.segments[i], nil

@@ -13,6 +13,33 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// scan reads all batches from the recovery point on, and so finds the end of the log.
+func (r *recovery) scan() error {
+	if err := r.dropBelowStart(); err != nil {
+		return err
+	}
+	first, err := r.beginScan()
+	if err != nil {
+		return err
+	}
+	from := r.note.recovery.pos
+	for i, more := first, true; more; i, from = i+1, 0 {
+		if err := r.resume(r.segments[i], from); err != nil {
+			return err
+		}
+		damage, err := r.scanSegment(r.segments[i], from)
+		if err != nil {
+			return err
+		}
+		if more, err = r.judge(i, damage); err != nil {
+			return err
+		}
+	}
+	last := r.segments[len(r.segments)-1]
+	last.end.Store(int64(noOffset))
+	return nil
+}
+
 // dropBelowStart removes the segments that lie wholly below the start: a crash came after
 // AdvanceStart had made the start durable, before it had deleted them all.
 func (r *recovery) dropBelowStart() error {
@@ -99,34 +126,6 @@ func (r *recovery) trustSealed(s *segment, end Offset) error {
 	return nil
 }
 
-// scan reads all batches from the recovery point on.
-func (r *recovery) scan(first int) error {
-	for i := first; i < len(r.segments); i++ {
-		s := r.segments[i]
-		from := int64(0)
-		if i == first {
-			from = r.note.recovery.pos
-		}
-		if err := r.resume(s, from); err != nil {
-			return err
-		}
-		damage, err := r.scanSegment(s, from)
-		if err != nil {
-			return err
-		}
-		more, err := r.judge(i, damage)
-		if err != nil {
-			return err
-		}
-		if !more {
-			break
-		}
-	}
-	last := r.segments[len(r.segments)-1]
-	last.end.Store(int64(noOffset))
-	return nil
-}
-
 // resume prepares a segment's tables and tail for the batches to come at a position.
 func (r *recovery) resume(s *segment, pos int64) error {
 	at := point{maxTime: noTime, firstTime: noTime}
@@ -200,14 +199,15 @@ var errUnvouched = errors.New("nothing says that these bytes were flushed")
 
 // classify tells the end of the log from damage: zeros up to the end of the file are no bytes of
 // a batch. A crash can keep a file's length and lose the bytes, and a file may be filled ahead.
-func (r *recovery) classify(s *segment, f vfs.LogFile, damage error) (error, error) {
+// stop is why the scan has stopped; err is the disk's refusal to read, which is neither.
+func (r *recovery) classify(s *segment, f vfs.LogFile, stop error) (damage, err error) {
 	var ioErr *readError
-	if errors.As(damage, &ioErr) {
-		return nil, damage
+	if errors.As(stop, &ioErr) {
+		return nil, stop
 	}
 	zero, err := onlyZeros(s, f, s.size.Load())
 	if err != nil || !zero {
-		return damage, err
+		return stop, err
 	}
 	s.tail.longer = true
 	return nil, nil
