@@ -174,19 +174,3 @@ func TestKindRoundTrip(t *testing.T) {
 		}
 	}
 }
-
-func TestParseCodec(t *testing.T) {
-	for _, c := range []Codec{None, Gzip, Snappy, Lz4, Zstd} {
-		if got, err := ParseCodec(c.String()); err != nil || got != c {
-			t.Errorf("ParseCodec(%q) = %v, %v", c.String(), got, err)
-		}
-	}
-	if c, err := ParseCodec("uncompressed"); err != nil || c != None {
-		t.Errorf("uncompressed: %v, %v", c, err)
-	}
-	for _, name := range []string{"", "producer", "GZIP", "zstd "} {
-		if _, err := ParseCodec(name); !errors.Is(err, ErrInvalid) {
-			t.Errorf("ParseCodec(%q): %v", name, err)
-		}
-	}
-}

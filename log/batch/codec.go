@@ -32,22 +32,3 @@ func (c Codec) String() string {
 		return fmt.Sprintf("codec(%d)", int8(c))
 	}
 }
-
-// ParseCodec returns the codec of that name. Besides the names of String it takes
-// "uncompressed", which compression.type uses for None.
-func ParseCodec(name string) (Codec, error) {
-	switch name {
-	case "none", "uncompressed":
-		return None, nil
-	case "gzip":
-		return Gzip, nil
-	case "snappy":
-		return Snappy, nil
-	case "lz4":
-		return Lz4, nil
-	case "zstd":
-		return Zstd, nil
-	default:
-		return None, invalid("codec %q; write none, gzip, snappy, lz4 or zstd", name)
-	}
-}
