@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/journal"
-	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 // TestLargeBatchesThroughASmallJournal has one producer of batches that are larger than all memory for
@@ -17,10 +16,7 @@ import (
 // waits for its acknowledgement. In the end all memory is given back and nothing of the journal needed.
 func TestLargeBatchesThroughASmallJournal(t *testing.T) {
 	const logs, small, large = 20, 150, 3
-	fs := vfs.NewCrash(1)
-	if err := makeDir(fs, "/data"); err != nil {
-		t.Fatal(err)
-	}
+	fs := dataDisk(t)
 	o := journal.Options{FS: fs, Dir: "/data/journal", FileBytes: 64 << 10, FilesMax: 2}
 	j, err := journal.Open(o)
 	if err == nil {

@@ -34,17 +34,60 @@ func journaledLog(t *testing.T, fs vfs.FS, j *journal.Journal, b *Buffers, name 
 	return l
 }
 
-// the start order of replication: Replay of each log, Recovered, then Open. A note that a killed
-// process left unsynced makes Replay skip the entries, and nothing syncs it before they are recycled.
-func TestReplayMakesTheNoteDurable(t *testing.T) {
+// dataDisk returns a disk with an empty data directory.
+func dataDisk(t *testing.T) *vfs.Crash {
+	t.Helper()
 	fs := vfs.NewCrash(1)
 	if err := makeDir(fs, "/data"); err != nil {
 		t.Fatal(err)
 	}
-	j := smallJournal(t, fs, 16<<10, 2)
+	return fs
+}
+
+// emptyJournal returns a new journal that takes commits.
+func emptyJournal(t *testing.T, fs vfs.FS, fileBytes int64, files int) *journal.Journal {
+	t.Helper()
+	j := smallJournal(t, fs, fileBytes, files)
 	if err := j.Recovered(); err != nil {
 		t.Fatal(err)
 	}
+	return j
+}
+
+// replayedJournal opens the journal as a start does: each log is replayed, then it is recycled.
+func replayedJournal(t *testing.T, fs vfs.FS) *journal.Journal {
+	t.Helper()
+	j := smallJournal(t, fs, 16<<10, 2)
+	for _, name := range j.Logs() {
+		if err := Replay("/data/"+name, Options{FS: fs, Journal: j, Name: name}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := j.Recovered(); err != nil {
+		t.Fatal(err)
+	}
+	return j
+}
+
+// bufferedLog returns a new log with buffers and without a journal.
+func bufferedLog(t *testing.T) (*Log, *Buffers) {
+	t.Helper()
+	b, err := NewBuffers(BuffersOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	l, err := Open("/data/p", Options{FS: dataDisk(t), Buffers: b})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l, b
+}
+
+// the start order of replication: Replay of each log, Recovered, then Open. A note that a killed
+// process left unsynced makes Replay skip the entries, and nothing syncs it before they are recycled.
+func TestReplayMakesTheNoteDurable(t *testing.T) {
+	fs := dataDisk(t)
+	j := emptyJournal(t, fs, 16<<10, 2)
 	b := testBuffers(t, 0)
 	l := journaledLog(t, fs, j, b, "topics/p0", 1<<20)
 	c := NewCommitter(CommitterOptions{Manual: true, Journal: j, Buffers: b})
@@ -58,29 +101,11 @@ func TestReplayMakesTheNoteDurable(t *testing.T) {
 	if _, err := l.flush(flushOptions{}); err != nil { // the drainer
 		t.Fatal(err)
 	}
-	// The process is killed: what it wrote stays in the page cache. The next one starts as
-	// replication/journal.go does.
-	j2 := smallJournal(t, fs, 16<<10, 2)
-	for _, name := range j2.Logs() {
-		if err := Replay("/data/"+name, Options{FS: fs, Journal: j2, Name: name}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := j2.Recovered(); err != nil {
-		t.Fatal(err)
-	}
+	// The process is killed: what it wrote stays in the page cache. The next one starts.
+	replayedJournal(t, fs)
 	// The power fails before the partition is opened (or it is offline, and is never opened).
 	fs = fs.Crash(0, nil)
-	j3 := smallJournal(t, fs, 16<<10, 2)
-	for _, name := range j3.Logs() {
-		if err := Replay("/data/"+name, Options{FS: fs, Journal: j3, Name: name}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := j3.Recovered(); err != nil {
-		t.Fatal(err)
-	}
-	l3 := journaledLog(t, fs, j3, testBuffers(t, 0), "topics/p0", 1<<20)
+	l3 := journaledLog(t, fs, replayedJournal(t, fs), testBuffers(t, 0), "topics/p0", 1<<20)
 	if l3.End() < told {
 		t.Fatalf("told %d, after the crash the log ends at %d", told, l3.End())
 	}
@@ -89,18 +114,7 @@ func TestReplayMakesTheNoteDurable(t *testing.T) {
 // two goroutines drain (commit writers are up to 8); each drops what Buffers.keep gave it after
 // it has unlocked. The later chunk of a segment can go first.
 func TestChunksAreDroppedInOrder(t *testing.T) {
-	fs := vfs.NewCrash(1)
-	if err := makeDir(fs, "/data"); err != nil {
-		t.Fatal(err)
-	}
-	b, err := NewBuffers(BuffersOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := Open("/data/p", Options{FS: fs, Buffers: b})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l, b := bufferedLog(t)
 	var want []byte
 	add := func() {
 		p := buildBatch(t, uint64(l.End()), 1, 300, 1000)
@@ -142,10 +156,7 @@ func TestChunksAreDroppedInOrder(t *testing.T) {
 
 // a large reservation waits for room that the drainer does not make.
 func TestALargeReservationIsLetIn(t *testing.T) {
-	fs := vfs.NewCrash(1)
-	if err := makeDir(fs, "/data"); err != nil {
-		t.Fatal(err)
-	}
+	fs := dataDisk(t)
 	j, err := journal.Open(journal.Options{FS: fs, Dir: "/data/journal", FileBytes: 1 << 20, FilesMax: 2})
 	if err != nil {
 		t.Fatal(err)
@@ -182,15 +193,8 @@ func TestALargeReservationIsLetIn(t *testing.T) {
 // a topic is deleted while the disk is full: its log's Close fails, and the journal is never
 // recycled again.
 func TestACloseWithoutSpaceGivesTheJournalBack(t *testing.T) {
-	disk := vfs.NewCrash(1)
-	fs := vfs.NewFaulty(disk)
-	if err := makeDir(fs, "/data"); err != nil {
-		t.Fatal(err)
-	}
-	j := smallJournal(t, fs, 16<<10, 2)
-	if err := j.Recovered(); err != nil {
-		t.Fatal(err)
-	}
+	fs := vfs.NewFaulty(dataDisk(t))
+	j := emptyJournal(t, fs, 16<<10, 2)
 	b := testBuffers(t, 0)
 	gone := journaledLog(t, fs, j, b, "topics/gone", 1<<20)
 	stays := journaledLog(t, fs, j, b, "topics/stays", 1<<20)
@@ -228,18 +232,7 @@ func TestACloseWithoutSpaceGivesTheJournalBack(t *testing.T) {
 
 // entries of kept chunks whose segments went stay in the list.
 func TestKeptChunksOfSegmentsThatWent(t *testing.T) {
-	fs := vfs.NewCrash(1)
-	if err := makeDir(fs, "/data"); err != nil {
-		t.Fatal(err)
-	}
-	b, err := NewBuffers(BuffersOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := Open("/data/p", Options{FS: fs, Buffers: b})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l, b := bufferedLog(t)
 	for range 500 {
 		mustAppend(t, l, 1)
 		mustFlush(t, l)
@@ -254,18 +247,7 @@ func TestKeptChunksOfSegmentsThatWent(t *testing.T) {
 
 // Truncate while another goroutine is about to drop a chunk that keep() has given it.
 func TestTruncateBesideADrop(t *testing.T) {
-	fs := vfs.NewCrash(1)
-	if err := makeDir(fs, "/data"); err != nil {
-		t.Fatal(err)
-	}
-	b, err := NewBuffers(BuffersOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := Open("/data/p", Options{FS: fs, Buffers: b})
-	if err != nil {
-		t.Fatal(err)
-	}
+	l, b := bufferedLog(t)
 	mustAppend(t, l, 1)
 	mustFlush(t, l)
 	mustAppend(t, l, 1)
@@ -292,14 +274,8 @@ func TestTruncateBesideADrop(t *testing.T) {
 
 // many small segments in one commit.
 func TestManySegmentsInOneCommit(t *testing.T) {
-	fs := vfs.NewCrash(1)
-	if err := makeDir(fs, "/data"); err != nil {
-		t.Fatal(err)
-	}
-	j := smallJournal(t, fs, 64<<10, 8)
-	if err := j.Recovered(); err != nil {
-		t.Fatal(err)
-	}
+	fs := dataDisk(t)
+	j := emptyJournal(t, fs, 64<<10, 8)
 	b := testBuffers(t, 0)
 	l := journaledLog(t, fs, j, b, "topics/AAAAAAAAAAAAAAAAAAAAAA-0/staging", 14)
 	c := NewCommitter(CommitterOptions{Manual: true, Journal: j, Buffers: b})
@@ -315,14 +291,8 @@ func TestManySegmentsInOneCommit(t *testing.T) {
 
 // the drainer gives back the last full file between the commit's ErrFull and its own drain.
 func TestErrFullAfterARelease(t *testing.T) {
-	fs := vfs.NewCrash(1)
-	if err := makeDir(fs, "/data"); err != nil {
-		t.Fatal(err)
-	}
-	j := smallJournal(t, fs, 16<<10, 2)
-	if err := j.Recovered(); err != nil {
-		t.Fatal(err)
-	}
+	fs := dataDisk(t)
+	j := emptyJournal(t, fs, 16<<10, 2)
 	b := testBuffers(t, 0)
 	l := journaledLog(t, fs, j, b, "topics/p0", 1<<20)
 	c := NewCommitter(CommitterOptions{Manual: true, Journal: j, Buffers: b})
@@ -349,14 +319,8 @@ func TestErrFullAfterARelease(t *testing.T) {
 // TestConfirmMeetsAFullJournal: when commits pause, the journal has no room for the confirmation. It
 // comes once a file was given back, though there is no other commit.
 func TestConfirmMeetsAFullJournal(t *testing.T) {
-	fs := vfs.NewCrash(1)
-	if err := makeDir(fs, "/data"); err != nil {
-		t.Fatal(err)
-	}
-	j := smallJournal(t, fs, 16<<10, 2)
-	if err := j.Recovered(); err != nil {
-		t.Fatal(err)
-	}
+	fs := dataDisk(t)
+	j := emptyJournal(t, fs, 16<<10, 2)
 	c := NewCommitter(CommitterOptions{
 		Manual: true, Journal: j, Buffers: testBuffers(t, 0), Clock: clock.NewManual(time.Unix(1000, 0)),
 	})
@@ -384,14 +348,8 @@ func TestConfirmMeetsAFullJournal(t *testing.T) {
 
 // bytes behind the end of a sealed segment that the journal has whole.
 func TestGarbageBehindASealedSegment(t *testing.T) {
-	fs := vfs.NewCrash(1)
-	if err := makeDir(fs, "/data"); err != nil {
-		t.Fatal(err)
-	}
-	j := smallJournal(t, fs, 64<<10, 2)
-	if err := j.Recovered(); err != nil {
-		t.Fatal(err)
-	}
+	fs := dataDisk(t)
+	j := emptyJournal(t, fs, 64<<10, 2)
 	b := testBuffers(t, 0)
 	l := journaledLog(t, fs, j, b, "topics/p0", 1000)
 	c := NewCommitter(CommitterOptions{Manual: true, Journal: j, Buffers: b})

@@ -27,10 +27,7 @@ func TestCommitterOnAFullDisk(t *testing.T) {
 		}
 		fs := vfs.NewFaulty(disk)
 		fs.SetReserving(false)
-		j := smallJournal(t, fs, 64<<10, 3)
-		if err := j.Recovered(); err != nil {
-			t.Fatal(err)
-		}
+		j := emptyJournal(t, fs, 64<<10, 3)
 		b := testBuffers(t, 0)
 		b.o.UndrainedBytesMax = 256 << 10
 		l := journaledLog(t, fs, j, b, "topics/p0", 1<<20)
@@ -91,10 +88,7 @@ func TestAFullJournalWaitsForANote(t *testing.T) {
 			t.Fatal(err)
 		}
 		fs := vfs.NewFaulty(disk)
-		j := smallJournal(t, fs, 64<<10, 3)
-		if err := j.Recovered(); err != nil {
-			t.Fatal(err)
-		}
+		j := emptyJournal(t, fs, 64<<10, 3)
 		b := testBuffers(t, 0)
 		mc := clock.NewManual(time.Unix(1000, 0))
 		var failed atomic.Pointer[error]

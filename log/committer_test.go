@@ -381,14 +381,8 @@ func TestCommitFailureBesideASuccess(t *testing.T) {
 // long the pause lasts.
 func TestConfirmWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewCrash(1)
-		if err := makeDir(fs, "/data"); err != nil {
-			t.Fatal(err)
-		}
-		j := smallJournal(t, fs, 64<<10, 2)
-		if err := j.Recovered(); err != nil {
-			t.Fatal(err)
-		}
+		fs := dataDisk(t)
+		j := emptyJournal(t, fs, 64<<10, 2)
 		b := testBuffers(t, 0)
 		l := journaledLog(t, fs, j, b, "p", 1<<20)
 		mc := clock.NewManual(time.Unix(1000, 0))
