@@ -111,3 +111,50 @@ func lookBeside(
 	mustClose(t, l)
 	return hit
 }
+
+// TestCompactionMeetsATruncationUnderWay lets a compaction read an index that a truncation has cut
+// already. Nobody rebuilds an index then, and it is no more damaged than the segment is.
+func TestCompactionMeetsATruncationUnderWay(t *testing.T) {
+	l, _, faulty, _ := swapLog(t, 7)
+	indexCut, goOn, truncated := make(chan struct{}), make(chan struct{}), make(chan error)
+	faulty.Add(vfs.Fault{Op: vfs.OpTruncate, Glob: "*" + timesSuffix, Times: 1, Before: func(string) {
+		close(indexCut)
+		<-goOn
+	}})
+	faulty.Add(vfs.Fault{Op: vfs.OpRead, Glob: "*" + indexSuffix, Times: 1, Before: func(string) {
+		go func() { truncated <- l.Truncate(5) }()
+		<-indexCut
+	}})
+	if res, err := compactAll(l); err != nil || !res.Stale {
+		t.Errorf("stale: %v, %v", res.Stale, err)
+	}
+	close(goOn)
+	if err := <-truncated; err != nil {
+		t.Fatal(err)
+	}
+	mustClose(t, l)
+}
+
+// TestCompactionMeetsATruncationAtEveryRead truncates at each read of a compaction in turn, into
+// what it has read and into what it has not.
+func TestCompactionMeetsATruncationAtEveryRead(t *testing.T) {
+	for _, to := range []Offset{0, 5, 40, 100} {
+		for nth, hit := 1, true; hit; nth++ {
+			l, _, faulty, _ := swapLog(t, 7)
+			hit = false
+			faulty.Add(vfs.Fault{Op: vfs.OpRead, Nth: nth, Times: 1, Before: func(string) {
+				hit = true
+				if err := l.Truncate(to); err != nil {
+					t.Error(err)
+				}
+			}})
+			res, err := compactAll(l)
+			if err != nil || res.Stale != hit || nth == 1 && !hit {
+				t.Errorf("cut to %d at read %d: %v; stale: %v, %v", to, nth, hit, res.Stale, err)
+			}
+			faulty.Clear()
+			keyedState(t, l)
+			mustClose(t, l)
+		}
+	}
+}

@@ -45,8 +45,7 @@ func newCompactor(l *Log, pace func(bytes int) error) *compactor {
 // ended counts what was done, and tells what ended because it was reading what is not the log's any
 // more from what failed.
 func (c *compactor) ended(err error) (RewriteResult, error) {
-	if errors.Is(err, errCompactionStale) || errors.Is(err, ErrOffsetOutOfRange) ||
-		(errors.Is(err, ErrCorrupt) && c.l.truncations.Load() != c.changes) {
+	if c.isStale(err) {
 		c.res.Stale, err = true, nil
 	}
 	c.res.Took = c.l.o.Clock.Now().Sub(c.began)
@@ -57,6 +56,17 @@ func (c *compactor) ended(err error) (RewriteResult, error) {
 	n.compactedRecords.Add(c.res.Counts.Records - c.res.Counts.RecordsKept)
 	n.compactionNs.Add(int64(c.res.Took))
 	return c.res, err
+}
+
+// isStale says whether an error comes of a deletion or a truncation. To a reader beside a
+// truncation the segment looks damaged, or its index.
+func (c *compactor) isStale(err error) bool {
+	if errors.Is(err, ErrCorrupt) || errors.Is(err, errBadIndex) {
+		if c.l.truncations.Load() != c.changes {
+			return true
+		}
+	}
+	return errors.Is(err, errCompactionStale) || errors.Is(err, ErrOffsetOutOfRange)
 }
 
 // fields are what the logger is told of any compaction.
