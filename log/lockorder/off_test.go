@@ -1,0 +1,16 @@
+//go:build !race && !invariants && !locks
+
+package lockorder
+
+import (
+	"reflect"
+	"sync"
+	"testing"
+)
+
+func TestANormalBuildHasPlainMutexes(t *testing.T) {
+	if reflect.TypeFor[Mutex[Log]]() != reflect.TypeFor[sync.Mutex]() ||
+		reflect.TypeFor[RWMutex[Log]]() != reflect.TypeFor[sync.RWMutex]() {
+		t.Error("they are types of their own, whose calls may cost something")
+	}
+}

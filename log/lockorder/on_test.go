@@ -1,0 +1,251 @@
+//go:build race || invariants || locks
+
+package lockorder
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"regexp"
+	"sync"
+	"testing"
+)
+
+// refusal returns the text with which f panics, or "".
+func refusal(f func()) (text string) {
+	defer func() {
+		if r := recover(); r != nil {
+			text = fmt.Sprint(r)
+		}
+	}()
+	f()
+	return ""
+}
+
+// nest takes the locks one within the other.
+func nest(locks ...sync.Locker) {
+	for _, l := range locks {
+		l.Lock()
+		defer l.Unlock()
+	}
+}
+
+// reader is the reading side of a mutex.
+type reader struct{ *RWMutex[Manager] }
+
+func (r reader) Lock()   { r.RLock() }
+func (r reader) Unlock() { r.RUnlock() }
+
+func TestOrder(t *testing.T) {
+	var (
+		admin            Mutex[ManagerAdmin]
+		log, otherLog    Mutex[Log]
+		draining         Mutex[CommitDraining]
+		flush, otherOne  Mutex[LogFlushing]
+		file, otherFile  Mutex[PooledFile]
+		manager          RWMutex[Manager]
+		leaf, secondLeaf Mutex[Leaf]
+	)
+	for name, c := range map[string]struct {
+		locks   []sync.Locker
+		refused bool
+	}{
+		"downwards":                     {[]sync.Locker{&admin, &flush, &log, &leaf}, false},
+		"upwards":                       {[]sync.Locker{&log, &admin}, true},
+		"between two that are held":     {[]sync.Locker{&admin, &log, &flush}, true},
+		"two of a rank for one":         {[]sync.Locker{&log, &otherLog}, true},
+		"the same twice":                {[]sync.Locker{&log, &log}, true},
+		"two of a rank for several":     {[]sync.Locker{&file, &otherFile, &leaf}, false},
+		"several, under their guard":    {[]sync.Locker{&draining, &flush, &otherOne, &log}, false},
+		"several, without their guard":  {[]sync.Locker{&admin, &flush, &otherOne}, true},
+		"several, below a later rank":   {[]sync.Locker{&draining, &flush, &log, &otherOne}, true},
+		"under a leaf":                  {[]sync.Locker{&leaf, &secondLeaf}, true},
+		"writing and reading downwards": {[]sync.Locker{&admin, reader{&manager}, &leaf}, false},
+		"writing upwards":               {[]sync.Locker{&leaf, &manager}, true},
+		"reading upwards":               {[]sync.Locker{&leaf, reader{&manager}}, true},
+		"upwards from writing":          {[]sync.Locker{&manager, &admin}, true},
+		"upwards from reading":          {[]sync.Locker{reader{&manager}, &admin}, true},
+		"reading twice":                 {[]sync.Locker{reader{&manager}, reader{&manager}}, true},
+	} {
+		if text := refusal(func() { nest(c.locks...) }); (text != "") != c.refused {
+			t.Errorf("%s: refusal %q", name, text)
+		}
+		if text := refusal(func() { nest(&admin) }); text != "" {
+			t.Fatalf("%s: something still counts as held: %s", name, text)
+		}
+	}
+}
+
+func TestARefusalNamesBothLocksAndPlaces(t *testing.T) {
+	var partition Mutex[Partition]
+	var log struct{ Mutex[Log] }
+	log.Lock()
+	defer log.Unlock()
+	text := refusal(func() { partition.Lock() })
+	want := regexp.MustCompile(`Partition \(\S+/on_test.go:(\d+)\) is taken while Log \(\S+/on_test.go:(\d+)\) is held`)
+	if found := want.FindStringSubmatch(text); found == nil || found[1] == found[2] {
+		t.Errorf("refusal %q", text)
+	}
+}
+
+func TestLocksAreReleasedInAnyOrder(t *testing.T) {
+	var first, second Mutex[PooledFile]
+	var admin Mutex[ManagerAdmin]
+	first.Lock()
+	second.Lock()
+	first.Unlock()
+	if refusal(func() { nest(&admin) }) == "" {
+		t.Error("the second one is forgotten")
+	}
+	second.Unlock()
+	nest(&admin)
+}
+
+func TestTryLock(t *testing.T) {
+	var admin Mutex[ManagerAdmin]
+	var log Mutex[Log]
+	var manager RWMutex[Manager]
+	var leaf Mutex[Leaf]
+	for _, c := range []struct {
+		try, again func() bool
+		unlock     func()
+	}{
+		{log.TryLock, log.TryLock, log.Unlock},
+		{manager.TryLock, manager.TryRLock, manager.Unlock},
+		{manager.TryRLock, manager.TryLock, manager.RUnlock},
+	} {
+		leaf.Lock()
+		if !c.try() || c.again() {
+			t.Fatal("want the first try to succeed, and the second to fail")
+		}
+		leaf.Unlock()
+		if refusal(func() { nest(&admin) }) == "" {
+			t.Error("what was got by a try does not count as held")
+		}
+		c.unlock()
+		nest(&admin)
+	}
+}
+
+func TestGoroutinesHoldTheirOwnLocks(t *testing.T) {
+	var admin Mutex[ManagerAdmin]
+	var log Mutex[Log]
+	log.Lock()
+	defer log.Unlock()
+	var others sync.WaitGroup
+	for range 8 {
+		others.Go(func() { nest(&admin) })
+	}
+	others.Wait()
+}
+
+func TestAnotherGoroutineReleases(t *testing.T) {
+	var admin Mutex[ManagerAdmin]
+	var log Mutex[Log]
+	var manager RWMutex[Manager]
+	for _, l := range []sync.Locker{&log, &manager, reader{&manager}} {
+		l.Lock()
+		var other sync.WaitGroup
+		other.Go(l.Unlock)
+		other.Wait()
+		nest(&admin)
+	}
+}
+
+func TestCond(t *testing.T) {
+	var log Mutex[Log]
+	var leaf Mutex[Leaf]
+	changed := sync.NewCond(&log)
+	wait := func() {
+		go func() {
+			log.Lock()
+			defer log.Unlock()
+			changed.Signal()
+		}()
+		changed.Wait()
+	}
+	log.Lock()
+	wait()
+	leaf.Lock()
+	defer leaf.Unlock()
+	if refusal(wait) == "" {
+		t.Error("it has waited with a later lock held")
+	}
+}
+
+func TestMayTake(t *testing.T) {
+	var partition Mutex[Partition]
+	partition.Lock()
+	defer partition.Unlock()
+	MayTake[Log]()
+	MayTake[Log]() // it is not held after that
+	if refusal(MayTake[LogSwapping]) == "" {
+		t.Error("an earlier rank may be taken")
+	}
+}
+
+func TestApart(t *testing.T) {
+	var admin Mutex[ManagerAdmin]
+	var log, otherLog Mutex[Log]
+	log.Lock()
+	defer log.Unlock()
+	Apart(func() {
+		nest(&admin, &otherLog)
+		if refusal(func() { nest(&otherLog, &admin) }) == "" {
+			t.Error("the order does not hold in there")
+		}
+	})
+	if refusal(func() { nest(&admin) }) == "" {
+		t.Error("what was held before is forgotten")
+	}
+}
+
+func TestWhatIsLeftLockedApartCountsForNobody(t *testing.T) {
+	var admin Mutex[ManagerAdmin]
+	var log Mutex[Log]
+	Apart(log.Lock)
+	nest(&admin)
+	log.Unlock()
+}
+
+// TestTheOrderIsTheFile holds the levels against what Go's parser finds in it.
+func TestTheOrderIsTheFile(t *testing.T) {
+	file, err := parser.ParseFile(token.NewFileSet(), "", ranksSource, parser.ParseComments)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := 0
+	ast.Inspect(file, func(node ast.Node) bool {
+		spec, ok := node.(*ast.TypeSpec)
+		if !ok || !spec.Name.IsExported() || spec.Name.Name == "Rank" {
+			return true
+		}
+		want := level{name: spec.Name.Name, index: n, several: fmt.Sprint(spec.Type) != "one"}
+		if generic, ok := spec.Type.(*ast.IndexExpr); ok {
+			want.under = levels[fmt.Sprint(generic.Index)]
+		}
+		if got := levels[want.name]; got == nil || *got != want || spec.Doc == nil {
+			t.Errorf("level %+v, want %+v with a comment", got, want)
+		}
+		n++
+		return true
+	})
+	if n != len(levels) || levelOf[Leaf]().index != n-1 {
+		t.Errorf("%d ranks, %d levels; want as many, and Leaf as the last", n, len(levels))
+	}
+}
+
+func TestARankFromElsewhereIsRefused(t *testing.T) {
+	type elsewhere Leaf
+	if refusal(func() { nest(&Mutex[elsewhere]{}) }) == "" {
+		t.Error("it was taken")
+	}
+}
+
+func BenchmarkLock(b *testing.B) {
+	var log Mutex[Log]
+	for b.Loop() {
+		nest(&log)
+	}
+}
