@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -61,7 +62,7 @@ type Buffers struct {
 	lack atomic.Pointer[error]
 
 	mu struct { // short: never held during I/O or a wait
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		undrained int64 // memory of chunks that are not in their segments
 		reserved  int64 // bytes of appends that were let in and have not said that they are done
 		recent    int64 // memory of chunks kept for readers

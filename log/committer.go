@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 const (
@@ -59,17 +60,20 @@ type Committer struct {
 	stop    chan struct{}  // closed by Close
 	running sync.WaitGroup // the goroutines that commit and drain
 
-	commit sync.Mutex // one commit at a time
-	skip   bool       // a record was refused; owned by commit, see skipRefused
-	owed   []*Log     // what records refer to could not be written; owned by commit, see payOwed
-	notify sync.Mutex // held while onFlushed or OnFailure runs, so that none follows a failure
+	commit lockorder.Mutex[lockorder.Commit] // one commit at a time
+
+	skip bool   // a record was refused; owned by commit, see skipRefused
+	owed []*Log // what records refer to could not be written; owned by commit, see payOwed
+
+	// notify is held while onFlushed or OnFailure runs, so that none follows a failure.
+	notify lockorder.Mutex[lockorder.CommitNotify]
 	// draining is held while the flushing of many logs is: two who each hold some of them and want the
-	// others' would wait for ever. Locked after Log.committing and before Log.flushing.
-	draining sync.Mutex
+	// others' would wait for ever.
+	draining lockorder.Mutex[lockorder.CommitDraining]
 	stats    committerCounters
 
 	mu struct { // short: never held during a flush or a callback
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		queue   []event // in the order of Dirty
 		late    bool    // some of it was taken and put back: something has run out
 		members []*Log  // with a journal: whose logs may need something of it
@@ -90,9 +94,10 @@ type Member struct {
 	c         *Committer
 	log       *Log
 	onFlushed func(end Offset)
-	busy      sync.Mutex  // held while the log is being flushed and told
-	left      atomic.Bool // after Leave: nothing is flushed or told any more
-	queued    bool        // owned by Committer.mu: whether it is in the queue
+	// busy is held while the log is being flushed and told.
+	busy   lockorder.Mutex[lockorder.LogCommitting]
+	left   atomic.Bool // after Leave: nothing is flushed or told any more
+	queued bool        // owned by Committer.mu: whether it is in the queue
 }
 
 // NewCommitter returns a committer and, unless Manual is set, starts its goroutine.

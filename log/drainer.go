@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // The shares of the bound of undrained memory at which draining begins, and down to which it goes.
@@ -215,7 +216,8 @@ func (c *Committer) each(n, parallel int, do func(i int)) {
 	for range min(n, parallel) {
 		wg.Go(func() { // ends when all are taken; Wait waits for it
 			for i := next.Add(1); i <= int64(n); i = next.Add(1) {
-				do(int(i - 1))
+				// The flushing that one worker takes for the owner of draining, another one releases.
+				lockorder.Apart(func() { do(int(i - 1)) })
 			}
 		})
 	}

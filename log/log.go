@@ -3,10 +3,11 @@ package log
 import (
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // Log is the segmented log of one partition. All methods may be called from any goroutine.
@@ -30,29 +31,28 @@ type Log struct {
 
 	counters counters
 
-	committing struct { // one commit of the log at a time; locked before flushing
-		sync.Mutex
+	committing struct { // one commit of the log at a time
+		lockorder.Mutex[lockorder.LogCommitting]
 		at mark // the end of what commits have made durable
 	}
 
-	compacting sync.Mutex // one Compact at a time; locked before swapping
+	compacting lockorder.Mutex[lockorder.LogCompacting] // one Compact at a time
 
 	// swapping is held by who replaces or removes segments: a compaction while it puts one in the
-	// place of others, AdvanceStart and Truncate, until the files have gone. Locked before committing:
-	// no commit waits for it.
+	// place of others, AdvanceStart and Truncate, until the files have gone. No commit waits for it.
 	swapping struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.LogSwapping]
 		state  compactionState
 		stored bool // whether the file says so
 	}
 
-	flushing struct { // one Flush, Checkpoint, AdvanceStart or Truncate at a time; locked before mu
-		sync.Mutex
+	flushing struct { // one Flush, Checkpoint, AdvanceStart or Truncate at a time
+		lockorder.Mutex[lockorder.LogFlushing]
 		note *note
 	}
 
 	mu struct { // short: never held during a sync, but for a new epoch and Truncate
-		sync.Mutex
+		lockorder.Mutex[lockorder.Log]
 		segmentBytes int64
 		segmentMs    int64
 		jitterMs     int64      // see SetTopicPacing

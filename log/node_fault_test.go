@@ -15,6 +15,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -290,7 +291,11 @@ func TestAKillBeforeTheRecordIsNoLossOfTheJournal(t *testing.T) {
 	n.mustAppend(0, 100)
 	n.mustCommit()
 	n.mustAppend(0, 100)
-	p, err := n.logs[0].beginCommit(nil, partLimits{directBytes: 1, recordBytes: 1 << 20})
+	var p *commitPart
+	var err error
+	lockorder.Apart(func() { // the commit never ends, and keeps its lock
+		p, err = n.logs[0].beginCommit(nil, partLimits{directBytes: 1, recordBytes: 1 << 20})
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

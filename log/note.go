@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"sync"
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -128,7 +128,7 @@ type note struct {
 	// first is held while the file of a new log is made: by the first append, which does not own
 	// flushing, or by a write.
 	first struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Files]
 		state noteState // what the file begins with
 	}
 	// unnamed says that the names of a new log's files are not durable yet. Stored under Log.mu.

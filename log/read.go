@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // rereadsMax bounds how often one read starts again because Truncate changed bytes under it, or
@@ -36,6 +37,7 @@ func (l *Log) Read(dst []byte, r ReadRequest) ([]byte, error) {
 // compaction replaced the segment. What succeeded beside a truncation may be of two histories: a
 // read of many pieces, each of them whole, some from before and some of what was appended since.
 func (l *Log) stable(read func() error) error {
+	lockorder.MayTake[lockorder.LogSwapping]()
 	for range rereadsMax {
 		before := l.truncations.Load()
 		err := read()

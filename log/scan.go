@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // Batches calls fn for every batch that holds an offset in [from, to), in order, with its CRC
@@ -85,6 +86,7 @@ func (l *Log) oneSegment(from, to Offset, fn segmentWalk) (Offset, error) {
 // pinAt pins the segment of an offset and finds it in there. It begins again if a compaction
 // replaces the segment meanwhile.
 func (l *Log) pinAt(o Offset) (s *segment, at place, end Offset, err error) {
+	lockorder.MayTake[lockorder.LogSwapping]()
 	for range rereadsMax {
 		if s, err = l.pin(o); err != nil {
 			return nil, at, end, err

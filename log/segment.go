@@ -2,10 +2,10 @@ package log
 
 import (
 	"fmt"
-	"sync"
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -41,12 +41,13 @@ type segment struct {
 
 	hint   atomic.Pointer[place]    // where the last read ended; checked before use
 	window atomic.Pointer[[]*chunk] // bytes in memory, by position; nil if there are none
-	repair sync.Mutex               // one rebuild of the tables at a time
+
+	repair lockorder.Mutex[lockorder.SegmentRepair] // one rebuild of the tables at a time
 
 	// open is the file: opened when it is used, and closed when it was not for a while, so that
 	// thousands of old segments cost no handle. See Log.CloseUnused.
 	open struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Files]
 		file    vfs.LogFile
 		used    bool // since Log.CloseUnused has asked the last time
 		removed bool // the name is gone: opening would make an empty file

@@ -7,9 +7,9 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"sort"
-	"sync"
 	"sync/atomic"
 
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -49,7 +49,7 @@ type table struct {
 	replaced atomic.Bool // the segment was compacted: the file is, or will be, another one's
 
 	mu struct { // short, but for a page written when the tail is full
-		sync.Mutex
+		lockorder.Mutex[lockorder.Files]
 		loaded   bool    // whether stored is known
 		stored   int     // entries in the file
 		tail     []entry // newer entries; replaced, never changed in place

@@ -1,9 +1,10 @@
 package clock
 
 import (
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // Guard is the clock by which a node decides: the time of day, unless that has gone ahead without
@@ -19,7 +20,7 @@ type Guard struct {
 	view  atomic.Pointer[view] // nil: the time of day is always followed
 
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		trust
 	}
 }

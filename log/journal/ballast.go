@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
-	"sync"
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -19,7 +19,7 @@ const ballastName = "ballast"
 // system that reserves nothing may have no room for it when the time comes, nor at the next
 // start, which has to write it before anything else. Then the ballast goes.
 type ballast struct {
-	sync.Mutex
+	lockorder.Mutex[lockorder.Files]
 	wanted bool // the file system reserves nothing
 	there  bool
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -24,15 +25,15 @@ type Journal struct {
 	marked   bool // the mark is there; until Recovered, which alone uses it
 	ballast  ballast
 
-	commit struct { // one commit at a time; locked before mu
-		sync.Mutex
+	commit struct { // one commit at a time
+		lockorder.Mutex[lockorder.JournalCommit]
 		current     *file
 		buf         []byte // aligned
 		unconfirmed bool   // the newest record of this life has entries
 	}
 
 	mu struct { // short: never held during I/O, but by Recovered, when nobody else is about
-		sync.Mutex
+		lockorder.Mutex[lockorder.Files]
 		changed *sync.Cond // told of every change that the maker or a commit may wait for
 
 		files []*file // all there are

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -30,7 +30,7 @@ type Index struct {
 	removals atomic.Int64 // see Removals; stored under mu
 
 	mu struct { // held during a rename, and never during a read, a write or a sync
-		sync.Mutex
+		lockorder.Mutex[lockorder.Files]
 		filed    int64        // entries in the file
 		filedEnd batch.Offset // one past the marker of the last one there
 		tail     []Txn        // those that are not; what is in the slice is never changed

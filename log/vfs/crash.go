@@ -6,10 +6,11 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync"
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // Crash is a file system in memory that can lose power.
@@ -29,7 +30,7 @@ type Crash struct {
 	count counters
 
 	mu struct { // short: never held while OnSync runs
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		rng    *rand.Rand
 		dead   bool // power is lost
 		root   *inode

@@ -8,6 +8,8 @@ import (
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // crashFile is an open file or directory of a Crash, for Pebble and for logs.
@@ -179,7 +181,7 @@ func (f *crashFile) Sync() error {
 		return err
 	}
 	if hook := f.fs.OnSync; hook != nil {
-		hook(f.path, n)
+		lockorder.Apart(func() { hook(f.path, n) })
 	}
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()

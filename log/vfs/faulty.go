@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // unlimited is the free space of a disk whose size is not simulated.
@@ -191,7 +192,7 @@ func (f *Faulty) gainLocked(bytes int64) {
 func (f *Faulty) enter(op Op, name string) *Fault {
 	for _, fault := range f.hits(op, cleanPath(name)) {
 		if fault.Before != nil {
-			fault.Before(cleanPath(name))
+			lockorder.Apart(func() { fault.Before(cleanPath(name)) })
 		}
 		if fault.Latency > 0 {
 			f.Sleep(fault.Latency)

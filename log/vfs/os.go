@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"sync"
 	"syscall"
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // OS returns the machine's file system. Its log files share a part of the file handles that the
@@ -72,7 +73,7 @@ type osLogFile struct {
 	raw syscall.RawConn // keeps the descriptor open for as long as a sync runs
 
 	direct struct { // a second descriptor, opened at the first direct write
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		file    *os.File
 		refused bool // the file system has no direct writes
 		closed  bool

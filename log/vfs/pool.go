@@ -2,10 +2,11 @@ package vfs
 
 import (
 	"container/list"
-	"sync"
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 const (
@@ -31,7 +32,7 @@ type Pool struct {
 	max int
 
 	mu struct { // short: not held while a file is opened, closed or synced
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		handles int                    // of log files; one with direct writes has two
 		ring    list.List              // of *pooledFile that have one; the next to be looked at is first
 		named   map[string]*pooledFile // by cleaned path; more of the same path by their field next

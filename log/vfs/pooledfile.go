@@ -4,8 +4,9 @@ import (
 	"container/list"
 	"fmt"
 	"io/fs"
-	"sync"
 	"sync/atomic"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // noHandle is what pooledFile.busy is while the file has no handle.
@@ -27,7 +28,7 @@ type pooledFile struct {
 	ring *list.Element // while it has a handle that may be closed; owned by Pool.mu
 
 	state struct { // held while the file is opened, synced to be closed, or renamed
-		sync.Mutex
+		lockorder.Mutex[lockorder.PooledFile]
 		path   string
 		file   LogFile
 		kept   bool  // its name is gone: the handle stays
