@@ -2,7 +2,7 @@
 # `make run ARGS='--data-dir /tmp/c'`.
 .DEFAULT_GOAL := help
 .PHONY: help run build dist test race lint fuzz bench start chain mutants soak guard compact explore
-.PHONY: race-peers profile
+.PHONY: race-peers profile locks
 
 help: ; @sed -n 's/^\([a-z-]*\): *[a-z]* ## /  make \1	/p' Makefile
 
@@ -21,6 +21,10 @@ test: ## run the tests of all modules
 
 race: ## run the tests under the race detector
 	go test -race -count=1 -timeout 30m $(ARGS) ./...
+
+locks: ## run the tests that take the most kinds of locks in a build that checks their order
+	go test -tags locks -short -count=1 -timeout 10m $(ARGS) \
+		./log/lockorder ./replication/... ./timer/dedup ./cmd/chronos
 
 lint: ## check formatting and house rules
 	.ci/lint
