@@ -17,10 +17,10 @@ package lockorder
 type (
 	// HTTPServing is httpapi.API.serving: read for a whole request, which may ask for anything.
 	HTTPServing one
-	// HTTPConnections is httpConnections.mu of cmd/chronos: a connection that is closed to make room
+	// HTTPConnections is connections.mu of httpserver: a connection that is closed to make room
 	// gives its handle back to the listener's reserve.
 	HTTPConnections one
-	// WatcherLook is watcher.look of cmd/chronos: a look reads the figures of all floors.
+	// WatcherLook is health.Watcher.look: a look reads the figures of all floors.
 	WatcherLook one
 	// FetchSession is fetchSession.mu of kafkaproto/api: a session is entered into the cache with it.
 	FetchSession one
@@ -51,9 +51,9 @@ type (
 	LogCompacting one
 	// ScheduleSettling is timer.Schedule.settling: a settlement looks between the schedule's steps.
 	ScheduleSettling one
-	// ScheduleTurn is timer.Schedule.turn: a step reads the staging log, changes the index and appends
+	// ScheduleStep is timer.Schedule.step: a step reads the staging log, changes the index and appends
 	// to the partition.
-	ScheduleTurn one
+	ScheduleStep one
 	// DedupSaving is dedup.Memory.saving: held for each change of the message ids on disk.
 	DedupSaving one
 
@@ -90,7 +90,7 @@ type (
 	Dedup one
 	// DedupFilter is dedup.Memory.filter: held while ids that a start has read go into the index.
 	DedupFilter one
-	// IndexLease is the lease's mu in timer/index: read for each of Pebble's file operations.
+	// IndexLease is lease.mu of timer/index: read for each of Pebble's file operations.
 	IndexLease one
 
 	// Files is every lock under which files are used, and nothing else but leaves: those of a segment's
