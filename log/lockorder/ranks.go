@@ -17,9 +17,6 @@ package lockorder
 type (
 	// HTTPServing is httpapi.API.serving: read for a whole request, which may ask for anything.
 	HTTPServing one
-	// HTTPConnections is connections.mu of httpserver: a connection that is closed to make room
-	// gives its handle back to the listener's reserve.
-	HTTPConnections one
 	// WatcherLook is health.Watcher.look: a look reads the figures of all floors.
 	WatcherLook one
 	// FetchSession is fetchSession.mu of kafkaproto/api: a session is entered into the cache with it.
@@ -67,14 +64,15 @@ type (
 	LogCommitting severalUnder[Commit]
 	// CommitDraining is log.Committer.draining: a commit that finds the journal full drains logs.
 	CommitDraining one
-	// LogFlushing is log.Log.flushing: held during syncs. A drain writes many logs before it syncs any.
+	// LogFlushing is log.Log.flushing: held during syncs. A drain writes many logs before it syncs
+	// any.
 	LogFlushing severalUnder[CommitDraining]
 	// CommitNotify is log.Committer.notify: held while a partition is told of a commit, or the owner
 	// of a failure.
 	CommitNotify one
 
-	// Partition is partition.Partition.mu: held across an append. It comes after the locks of a commit,
-	// which tells the partition with them held: so nobody flushes or cuts a log under it.
+	// Partition is partition.Partition.mu: held across an append. It comes after the locks of a
+	// commit, which tells the partition with them held: so nobody flushes or cuts a log under it.
 	Partition one
 	// SegmentRepair is segment.repair of log: to rebuild the active segment's index stops appends.
 	SegmentRepair one
@@ -92,9 +90,13 @@ type (
 	DedupFilter one
 	// IndexLease is lease.mu of timer/index: read for each of Pebble's file operations.
 	IndexLease one
+	// HTTPConnections is connections.mu of httpserver: a connection that is closed to make room gives
+	// its handle back to the listener's reserve.
+	HTTPConnections one
 
-	// Files is every lock under which files are used, and nothing else but leaves: those of a segment's
-	// handle and tables, of the note, of the journal's files, of the file of the clock, and the like.
+	// Files is every lock under which files are used, and nothing else but leaves: those of a
+	// segment's handle and tables, of the note, of the journal's files, of the file of the clock, and
+	// the like.
 	Files one
 	// PooledFile is pooledFile.state of log/vfs: any use of a file may have to open it again. A rename
 	// takes all that are open under one name, in the order of their list; others are only tried.
