@@ -309,7 +309,11 @@ func (c *Committer) commitDrained(write func() error) error {
 	lacked := c.lacking.Load()
 	err := write()
 	for range fullRetriesMax {
-		if !errors.Is(err, journal.ErrFull) || c.o.Journal.OldestFileEnd() > 0 && !c.drainForJournal() {
+		if !errors.Is(err, journal.ErrFull) {
+			break
+		}
+		// Asked once: the drainer may give the file back at any moment, which is no failure to drain.
+		if upTo := c.o.Journal.OldestFileEnd(); upTo > 0 && !c.releaseJournal(upTo) {
 			break
 		}
 		err = write()

@@ -110,9 +110,12 @@ func (c *Committer) largest(excess int64) []*Log {
 // drainForJournal gives the oldest full file of the journal back, once no log needs it.
 func (c *Committer) drainForJournal() bool {
 	upTo := c.o.Journal.OldestFileEnd()
-	if upTo == 0 {
-		return false
-	}
+	return upTo > 0 && c.releaseJournal(upTo)
+}
+
+// releaseJournal drains the logs that need entries up to a sequence, and gives those back. It is
+// false if a log could not be drained.
+func (c *Committer) releaseJournal(upTo journal.Sequence) bool {
 	var logs []*Log
 	for _, l := range c.logs() {
 		if l.journalNeeds(upTo) {
