@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // bufferClasses are the sizes of pooled buffers. The 1 MiB class has room for a batch of the
@@ -45,7 +46,7 @@ const (
 type bufferPool struct {
 	classes [len(bufferClasses)]sync.Pool // of *[]byte with exactly the class's capacity
 	large   struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		idle  [][]byte // at least largeBytes each, the last used last
 		bytes int
 	}

@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // reliefPause is the least time between two looks for a peer that holds up a lane.
@@ -26,7 +26,7 @@ type lane struct {
 	relieve func(l *lane, most int)
 
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		held     int64 // at most bytes
 		passed   int64 // by the one that passes
 		passes   int   // so far; the last one is under way if passing

@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // acceptRetryMin and acceptRetryMax bound the pause after a failed accept, such as one for lack of
@@ -41,7 +42,7 @@ type Server struct {
 	done   sync.WaitGroup
 
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		connections
 		draining bool
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // clockKeeper keeps on disk what the node knows of its clock, and sees to what a step of it would
@@ -18,7 +20,7 @@ type clockKeeper struct {
 	quit chan struct{}
 	done sync.WaitGroup
 
-	file sync.Mutex // held while the file is written
+	file lockorder.Mutex[lockorder.Files] // held while the file is written
 }
 
 func newClockKeeper(m *Manager) *clockKeeper {

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -25,7 +26,7 @@ type housekeeper struct {
 	flushes atomic.Int64 // of the index that were asked for since one began; 0: none is under way
 
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		wanted  map[*partition.Partition]struct{} // bounded by the number of partitions
 		touched map[*partition.Partition]struct{} // likewise: written to since their last checkpoint
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -46,16 +47,16 @@ type Manager struct {
 
 	// admin is held by whoever creates, deletes or changes topics: one change at a time, each of
 	// them several fsyncs long.
-	admin sync.Mutex
+	admin lockorder.Mutex[lockorder.ManagerAdmin]
 
 	mu struct { // short
-		sync.RWMutex
+		lockorder.RWMutex[lockorder.Manager]
 		slots   map[metadata.TopicID][]slot
 		retired retiredMetrics
 		closed  bool
 	}
 	ids struct { // producer ids left of the block that was taken last
-		sync.Mutex
+		lockorder.Mutex[lockorder.ProducerIDs]
 		next, end batch.ProducerID
 	}
 }

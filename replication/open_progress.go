@@ -2,13 +2,13 @@ package replication
 
 import (
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 )
 
@@ -81,7 +81,7 @@ type openProgress struct {
 	pending atomic.Int64 // bytes since the last look at the clock
 
 	mu struct { // held while a report is given
-		sync.Mutex
+		lockorder.Mutex[lockorder.Files]
 		reported time.Time       // when the last report was given, or began
 		done     map[string]bool // logs or folders, by name
 		finished int64           // bytes read of those

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -18,7 +19,7 @@ type worker struct {
 	done sync.WaitGroup
 
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		wanted map[*partition.Partition]struct{} // bounded by the number of partitions
 	}
 }

@@ -2,8 +2,8 @@ package timer
 
 import (
 	"encoding/binary"
-	"sync"
 
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
@@ -16,7 +16,7 @@ import (
 // It keeps hashes: two that share one only wait for each other.
 type fence struct {
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		ends  map[uint64]Offset // by id: staging offset behind the last record that names it
 		queue []fencePost       // in the order of the log, from first on
 		first int

@@ -3,8 +3,8 @@ package timer
 import (
 	"context"
 	"fmt"
-	"sync"
 
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -60,7 +60,7 @@ func (w *CommandFuture) Done() <-chan struct{} { return w.done }
 // commandFutures are the command batches that somebody waits for.
 type commandFutures struct {
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		waiting map[Offset]*CommandFuture // by the base offset of the batch
 		closed  error                     // why there will be no answer
 	}

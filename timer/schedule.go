@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -182,9 +183,9 @@ type Schedule struct {
 	stopped chan struct{} // closed by the loop's end; nil without a loop
 	closing sync.Once
 
-	settling sync.Mutex // one Settle at a time
-	cleaning struct {   // one Clean at a time; locked before step
-		sync.Mutex
+	settling lockorder.Mutex[lockorder.ScheduleSettling] // one Settle at a time
+	cleaning struct {                                    // one Clean at a time; locked before step
+		lockorder.Mutex[lockorder.ScheduleCleaning]
 		last cleaned
 	}
 	fence *fence
@@ -192,13 +193,13 @@ type Schedule struct {
 	futures *commandFutures
 
 	waiting struct { // what belongs together; set by steps
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		low      entry.Key
 		pending  int64
 		followed Offset
 	}
 	step struct { // held for a whole step, I/O included; the fields below are the step's own
-		sync.Mutex
+		lockorder.Mutex[lockorder.ScheduleStep]
 		failed         error // first error; every later step returns it
 		applied        index.Applied
 		window         *window.Window

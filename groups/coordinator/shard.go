@@ -3,11 +3,11 @@ package coordinator
 import (
 	"fmt"
 	"iter"
-	"sync"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // Shard owns the entities of one partition of the internal topic.
@@ -19,7 +19,7 @@ type Shard[E Entity] struct {
 	writes chan *undecided
 
 	mu struct { // held across Log.Append, which does not wait for the disk
-		sync.Mutex
+		lockorder.Mutex[lockorder.Shard]
 		log     Log   // nil until loaded
 		loadErr error // why the last attempt to load failed
 		closed  bool

@@ -1,11 +1,12 @@
 package memory
 
 import (
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 const (
@@ -40,7 +41,8 @@ type Account struct {
 	limit int64
 	log   *zap.Logger
 
-	claiming   sync.Mutex // one claim at a time, so that two do not take the same room
+	// one claim at a time, so that two do not take the same room
+	claiming   lockorder.Mutex[lockorder.Leaf]
 	kept, live atomic.Int64
 
 	refused atomic.Int64

@@ -3,9 +3,9 @@ package api
 import (
 	"container/list"
 	"math"
-	"sync"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -56,7 +56,7 @@ type fetchSession struct {
 	size     int // partitions, as counted there
 
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.FetchSession]
 		epoch int32      // that the next request must have
 		order *list.List // of *sessionPartition; who got data goes to the end
 		byKey map[sessionKey]*list.Element

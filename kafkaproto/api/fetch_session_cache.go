@@ -3,8 +3,9 @@ package api
 import (
 	"container/list"
 	"math/rand/v2"
-	"sync"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 const (
@@ -25,7 +26,7 @@ type fetchSessions struct {
 	partitionsMax int
 
 	mu struct { // short: whoever holds it takes no session's
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		byID       map[int32]*fetchSession
 		byUse      *list.List // of *fetchSession, the one not used for longest first
 		partitions int

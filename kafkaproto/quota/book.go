@@ -1,9 +1,9 @@
 package quota
 
 import (
-	"sync"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -28,7 +28,7 @@ type Limits = map[metadata.QuotaOwner]metadata.Quotas
 // many goroutines.
 type Book struct {
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		accounts map[entry]*account
 		settled  time.Duration // when the book was looked through last
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"sync"
 	"sync/atomic"
 
 	"go.uber.org/zap"
@@ -15,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -38,7 +38,8 @@ type Store struct {
 	image atomic.Pointer[Image] // stored under mu, loaded by anyone
 
 	mu struct {
-		sync.Mutex    // held across the fsync of a command: commands are rare and ordered
+		// held across the fsync of a command: commands are rare and ordered
+		lockorder.Mutex[lockorder.MetadataStore]
 		log           *log.Log
 		sinceSnapshot int
 		failed        error // the first write error; the log's end is unknown after it

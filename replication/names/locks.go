@@ -2,7 +2,8 @@ package names
 
 import (
 	"context"
-	"sync"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // Kind tells apart what names mean.
@@ -29,7 +30,7 @@ type Name struct {
 // their way.
 type Locks struct {
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		held  map[Name]lock
 		freed chan struct{} // closed when names are given back, if anybody waits
 	}

@@ -3,7 +3,6 @@ package partition
 import (
 	"fmt"
 	"math"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/txnindex"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -19,8 +19,6 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
-
-const ()
 
 // Partition is one partition led by this node.
 type Partition struct {
@@ -32,7 +30,8 @@ type Partition struct {
 	dir      string
 	node     *Node
 
-	telling sync.Mutex // held by who tells other partitions; it waits for the disk
+	// held by who tells other partitions; it waits for the disk
+	telling lockorder.Mutex[lockorder.PartitionTelling]
 
 	log    *log.Log      // the partition log
 	ids    *dedup.Memory // the message ids of both logs
@@ -54,14 +53,15 @@ type Partition struct {
 	traffic    traffic
 
 	// compacting is held during a compaction, which lasts; it is taken before work.
-	compacting sync.Mutex
+	compacting lockorder.Mutex[lockorder.PartitionCompacting]
 
 	// work is held during what is long and must not overlap: making the stage, a checkpoint,
 	// retention, and closing. It is taken before mu.
-	work sync.Mutex
+	work lockorder.Mutex[lockorder.PartitionWork]
 
 	mu struct {
-		sync.Mutex     // held across a log append, never across an fsync or a wait
+		// held across a log append, never across an fsync or a wait
+		lockorder.Mutex[lockorder.Partition]
 		window         *producers.Window
 		unstable       progress.Unstable
 		nowDone        batch.Offset         // see progress.Marks

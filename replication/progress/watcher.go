@@ -1,10 +1,10 @@
 package progress
 
 import (
-	"sync"
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // isolation says up to where a reader reads, as in Kafka's IsolationLevel.
@@ -60,7 +60,7 @@ type Watchers struct {
 	passed [Isolations]atomic.Int64
 
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		above map[*Watcher]batch.Offset // told of what passes above this
 	}
 }

@@ -1,15 +1,14 @@
 package dedup
 
 import (
-	"sync"
-
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 
 // sharedFilter is a partition's filter. There is none until the first sweep has read what an
 // earlier process has left in the store.
 type sharedFilter struct {
-	sync.RWMutex
+	lockorder.RWMutex[lockorder.DedupFilter]
 	f *idfilter.Filter
 }
 

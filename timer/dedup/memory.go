@@ -3,10 +3,10 @@ package dedup
 import (
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
@@ -29,13 +29,13 @@ type Memory struct {
 	store Store
 
 	saving struct { // held for each change of the store; taken before mu
-		sync.Mutex
+		lockorder.Mutex[lockorder.DedupSaving]
 		state  state
 		exists bool // the store has a state
 		sweep  sweep
 	}
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Dedup]
 		young  *generation
 		sealed []*generation // in their order; they wait until their logs are durable
 		// saved is the last that went into the store. It stays for those who have asked the store just

@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // compactions lets the index run one compaction at a time. It has no goroutine: Pebble asks
@@ -14,7 +16,7 @@ import (
 // closed, and panics.
 type compactions struct {
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		offered  sync.Cond // offering became false
 		db       pebble.DBForCompaction
 		running  int

@@ -4,10 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // database is one Pebble database: what is opened, and what serves if that succeeds. Pebble
@@ -22,7 +23,7 @@ type database struct {
 
 	failed  chan struct{} // closed with the first failure
 	failure struct {      // short
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		err error
 	}
 }

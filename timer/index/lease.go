@@ -4,10 +4,10 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"sync"
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -22,11 +22,12 @@ type lease struct {
 	below vfs.FS
 
 	mu struct {
-		sync.RWMutex // held by each operation for reading, by revoke for writing
-		revoked      bool
+		// held by each operation for reading, by revoke for writing
+		lockorder.RWMutex[lockorder.IndexLease]
+		revoked bool
 	}
 	files struct { // short; taken after mu
-		sync.Mutex
+		lockorder.Mutex[lockorder.Files]
 		open map[*leasedFile]struct{} // bounded by filesMax and what Pebble is writing
 	}
 }

@@ -1,10 +1,9 @@
 package index
 
 import (
-	"sync"
-
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 
@@ -23,15 +22,15 @@ const (
 type nameFilters struct {
 	readsMin int // nameReadsMin; less in tests
 
-	sync.Mutex
+	lockorder.Mutex[lockorder.Leaf]
 	byPartition map[PartitionNumber]*nameFilter
 }
 
 // nameFilter is that of one partition. Changes alone use what is beside the lock, and changes of
 // one partition do not overlap.
 type nameFilter struct {
-	sync.RWMutex                  // guards ready and what is in it
-	ready        *idfilter.Filter // nil until all ids of the index have been read
+	lockorder.RWMutex[lockorder.Leaf]                  // guards ready and what is in it
+	ready                             *idfilter.Filter // nil until all ids of the index have been read
 
 	added, gone int64            // ids of ready; those that have been removed since
 	next        *idfilter.Filter // being made; nil: none

@@ -2,9 +2,10 @@ package recur
 
 import (
 	"strings"
-	"sync"
 	"time"
 	_ "time/tzdata" // A container without zone files has to know the zones too.
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 
 // zones are the zones that were read already: reading one costs more than everything else here.
 var zones struct {
-	sync.Mutex
+	lockorder.Mutex[lockorder.Leaf]
 	byName map[string]*time.Location
 }
 

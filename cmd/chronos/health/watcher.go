@@ -2,7 +2,6 @@ package health
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 const (
@@ -59,7 +59,7 @@ type Watcher struct {
 	last  atomic.Pointer[Outlook]
 
 	look struct { // held for a whole look, which reads files and takes short locks of all floors
-		sync.Mutex
+		lockorder.Mutex[lockorder.WatcherLook]
 		monitor condition.Monitor
 		closed  bool
 	}

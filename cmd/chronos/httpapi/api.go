@@ -8,10 +8,11 @@ import (
 	"net/http"
 	"runtime"
 	"strings"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 const (
@@ -41,7 +42,7 @@ type API struct {
 	// serving is held for reading by each request for as long as it works, so that Close can wait
 	// for them.
 	serving struct {
-		sync.RWMutex
+		lockorder.RWMutex[lockorder.HTTPServing]
 		schedules Schedules // nil while there are none to ask
 	}
 	closing context.Context // ends when Close begins

@@ -1,11 +1,10 @@
 package httpapi
 
 import (
-	"sync"
-
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
@@ -93,7 +92,7 @@ type manyOrders struct {
 	due  timer.UnixMs
 
 	tally struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		ManyAnswer
 	}
 }

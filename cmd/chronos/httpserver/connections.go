@@ -3,10 +3,10 @@ package httpserver
 import (
 	"net"
 	"net/http"
-	"sync"
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/process"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // connections bounds the open connections of the HTTP side, each of which holds a file handle
@@ -19,7 +19,7 @@ type connections struct {
 	refused atomic.Int64 // how many were closed for want of room
 
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.HTTPConnections]
 		open map[net.Conn]connection // at most max
 		turn int64                   // grows with each change of a connection
 	}

@@ -4,8 +4,9 @@ import (
 	"errors"
 	"net"
 	"os"
-	"sync"
 	"syscall"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // reserved is how many file handles are kept back for the HTTP side, so that somebody can still
@@ -18,7 +19,7 @@ type reservedListener struct {
 	net.Listener
 
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		spare  []*os.File // reserved at most
 		closed bool
 	}

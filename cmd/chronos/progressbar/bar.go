@@ -2,12 +2,12 @@ package progressbar
 
 import (
 	"io"
-	"sync"
 	"time"
 
 	"github.com/schollz/progressbar/v3"
 
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
 // Options say what a bar is about.
@@ -30,7 +30,7 @@ type Bar struct {
 	clock clock.Clock
 
 	mu struct {
-		sync.Mutex
+		lockorder.Mutex[lockorder.Leaf]
 		bar     *progressbar.ProgressBar // nil once it is cleared
 		next    time.Duration            // when it is drawn next, by the time elapsed
 		waiting int64                    // not drawn yet
