@@ -3,6 +3,7 @@ package log
 import (
 	"bytes"
 	"errors"
+	"syscall"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/seeds"
@@ -158,6 +159,26 @@ func TestWriteErrorIsFinal(t *testing.T) {
 			l = mustOpen(t, testOptions(disk.Crash(0, nil)))
 			if got := readAll(t, l); !bytes.HasPrefix(got, want) {
 				t.Fatal("flushed bytes are gone after the restart")
+			}
+		})
+	}
+}
+
+// TestASyncThatFindsTheDiskFullIsFinal: the kernel may have dropped the pages, and the next sync would
+// vouch for what the file had before. An index would then point at records that were cut off.
+func TestASyncThatFindsTheDiskFullIsFinal(t *testing.T) {
+	for _, glob := range []string{"*.log", "*.index", "*.timeindex", noteName} {
+		t.Run(glob, func(t *testing.T) {
+			fs := vfs.NewFaulty(vfs.NewCrash(1))
+			l := mustOpen(t, testOptions(fs))
+			mustAppend(t, l, 20)
+			mustFlush(t, l)
+			mustAppend(t, l, 20)
+			fs.Add(vfs.Fault{Op: vfs.OpSync, Glob: glob, Times: 1, Err: syscall.ENOSPC})
+			for try := range 2 {
+				if err := l.Checkpoint(); !errors.Is(err, ErrFailed) {
+					t.Fatalf("checkpoint %d: %v, want ErrFailed", try+1, err)
+				}
 			}
 		})
 	}

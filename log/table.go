@@ -198,7 +198,7 @@ func (t *table) sync() (bool, error) {
 				return err
 			}
 		}
-		return f.SyncData()
+		return ofSync(f.SyncData())
 	})
 	if err != nil {
 		return false, err
