@@ -25,7 +25,7 @@ func (m *Manager) DeliverOnce() (worked bool, err error) {
 		if s == nil {
 			continue
 		}
-		w, err := s.RunOnce()
+		w, err := s.Step()
 		if err != nil {
 			return worked, err
 		}

@@ -218,8 +218,8 @@ func addStats(sum *timer.Stats, one timer.Stats) {
 		sum.NextDue, sum.HasNext = one.NextDue, true
 	}
 	sum.Pending += one.Pending
-	sum.NearLength += one.NearLength
-	sum.NearBytes += one.NearBytes
+	sum.WindowLength += one.WindowLength
+	sum.WindowBytes += one.WindowBytes
 	sum.InFlight += one.InFlight
 	addCounters(sum, one)
 }

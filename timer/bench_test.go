@@ -111,7 +111,7 @@ func (w *bench) drain() {
 			w.b.Fatal(err)
 		}
 		w.s.Advance(stagingLog, visible)
-		worked, err := w.s.RunOnce()
+		worked, err := w.s.Step()
 		if err != nil {
 			w.b.Fatal(err)
 		}
@@ -196,6 +196,6 @@ func BenchmarkPending(b *testing.B) {
 		runtime.GC()
 		runtime.ReadMemStats(&after)
 		b.ReportMetric(float64(after.HeapAlloc-before.HeapAlloc)/(1<<20), "heapMiB")
-		b.ReportMetric(float64(w.s.Stats().NearBytes)/(1<<20), "nearMiB")
+		b.ReportMetric(float64(w.s.Stats().WindowBytes)/(1<<20), "nearMiB")
 	}
 }

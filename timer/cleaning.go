@@ -33,9 +33,9 @@ type CleanRequest struct {
 	// staging log. The batch that ends there stays, so that a producer window can be made anew from
 	// the log. It is called once, after the end of what is cleaned was fixed. nil: there are none.
 	Producers func() map[batch.ProducerID]compaction.LastRecord
-	// OpenFrom returns the staging offset from which on open transactions have batches, NoneOpen if
-	// there are none. It is called once, like Producers, before the last Append: a transaction that
-	// has ended by then has done so durably when Await returns. nil: there are none.
+	// OpenFrom returns the staging offset from which on open transactions have batches,
+	// staging.NoneOpen if there are none. It is called once, like Producers, before the last Append: a
+	// transaction that has ended by then has done so durably when Await returns. nil: there are none.
 	OpenFrom func() Offset
 	// KeepFrom is a staging offset from which on nothing is cleaned; 0: all may be.
 	KeepFrom Offset
@@ -47,9 +47,6 @@ type CleanRequest struct {
 	// Its error ends the pass and is returned. nil: at full speed.
 	Pace func(bytes int) error
 }
-
-// NoneOpen is behind every offset.
-const NoneOpen Offset = math.MaxInt64
 
 // CleanResult says what a Clean has done.
 type CleanResult struct {
@@ -233,8 +230,8 @@ func (c *cleaner) askOwner() {
 	if c.r.Producers != nil {
 		c.keep.Producers = c.r.Producers()
 	}
-	c.keep.OpenFrom = NoneOpen
-	if c.r.OpenFrom != nil && !mutant.On(mutant.CleaningTakesHeld) {
+	c.keep.OpenFrom = staging.NoneOpen
+	if c.r.OpenFrom != nil && !mutant.On(mutant.CleaningTakesTxnStaged) {
 		c.keep.OpenFrom = c.r.OpenFrom()
 	}
 }

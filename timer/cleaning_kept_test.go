@@ -179,7 +179,7 @@ func TestCleaningBesideACommit(t *testing.T) {
 	await := r.Await
 	r.Await = func(end Offset) (bool, error) {
 		ok, err := await(end)
-		open = NoneOpen
+		open = staging.NoneOpen
 		return ok, err
 	}
 	res, err := w.tryClean(r)

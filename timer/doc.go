@@ -1,7 +1,7 @@
 // Package timer keeps the schedule of one partition: records wait in its staging log until they are
 // due, and are then appended to its partition log, exactly once and never early.
 //
-// A Schedule works in steps, one at a time (RunOnce). A step follows the high watermarks of both
+// A Schedule works in steps, one at a time (Step). A step follows the high watermarks of both
 // logs into the index (follow.go, apply.go), loads what is due soon into the window (step.go), and
 // hands what is due to its Sink as batches (deliver.go). Open brings the index to the ends of the
 // logs, or makes it anew (recover.go). Settle lets retention take deliveries, and Clean frees the

@@ -24,7 +24,7 @@ func (s *Schedule) Start() {
 func (s *Schedule) loop() {
 	defer close(s.stopped)
 	for {
-		if _, err := s.RunOnce(); err != nil {
+		if _, err := s.Step(); err != nil {
 			s.o.OnFailure(err)
 			return
 		}

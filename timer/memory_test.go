@@ -14,12 +14,12 @@ func TestABurstLeavesNoMemoryBehind(t *testing.T) {
 		w.stage(waits...)
 	}
 	w.idle()
-	if got := w.s.Stats().NearBytes; got <= idleBytesMax {
+	if got := w.s.Stats().WindowBytes; got <= idleBytesMax {
 		t.Fatalf("%d records take %d bytes: too few to show anything", 30*len(waits), got)
 	}
 	w.advance(100)
 	w.idle()
-	if got := w.s.Stats(); got.Pending != 0 || got.NearBytes > idleBytesMax {
-		t.Fatalf("%d pending records, %d bytes held after the burst", got.Pending, got.NearBytes)
+	if got := w.s.Stats(); got.Pending != 0 || got.WindowBytes > idleBytesMax {
+		t.Fatalf("%d pending records, %d bytes held after the burst", got.Pending, got.WindowBytes)
 	}
 }

@@ -22,8 +22,8 @@ type Stats struct {
 	Retries      int64  // delivery appends that failed for space and were put back
 	HeldBack     int64  // deliveries put back because the clock stepped back before the append
 	Rewinds      int64  // times the window was thrown away after the clock stepped back
-	NearLength   int64  // entries in memory: wheel, ready and in flight
-	NearBytes    int64  // memory that the window holds
+	WindowLength int64  // entries in memory: wheel, ready and in flight
+	WindowBytes  int64  // memory that the window holds
 	Cancelled    int64  // records dropped by a cancel since Open
 	IdleCancel   int64  // cancels and other commands since Open of what was gone, or just delivered
 	Moved        int64  // records moved by an operator since Open
@@ -105,8 +105,8 @@ func (c *counters) snapshot() Stats {
 		Retries:       c.retries.Load(),
 		HeldBack:      c.heldBack.Load(),
 		Rewinds:       c.rewinds.Load(),
-		NearLength:    c.windowLength.Load(),
-		NearBytes:     c.windowBytes.Load(),
+		WindowLength:  c.windowLength.Load(),
+		WindowBytes:   c.windowBytes.Load(),
 		InFlight:      c.inFlight.Load(),
 		Cancelled:     c.cancelled.Load(),
 		IdleCancel:    c.idleCancels.Load(),

@@ -79,10 +79,10 @@ func newCommandFutures() *commandFutures {
 	return s
 }
 
-// Steered tells the schedule of a batch of an operator's commands that was appended to the staging
-// log at base. The owner calls it with the lock held under which it appended it: none of the
-// records that the commands name is delivered any more before the schedule has followed.
-func (s *Schedule) Steered(base, end Offset, commands []staging.Command) *CommandFuture {
+// CommandsAppended tells the schedule of a batch of an operator's commands that was appended to the
+// staging log at base. The owner calls it with the lock held under which it appended it: none of
+// the records that the commands name is delivered any more before the schedule has followed.
+func (s *Schedule) CommandsAppended(base, end Offset, commands []staging.Command) *CommandFuture {
 	var hashes []uint64
 	for i := range commands {
 		if v := commands[i].Verb; v == staging.VerbCancel || v == staging.VerbMove {

@@ -221,7 +221,7 @@ func TestCommandFuturesEndWithTheSchedule(t *testing.T) {
 	if _, err := st.Wait(t.Context()); !errors.Is(err, ErrClosed) {
 		t.Fatalf("answer %v", err)
 	}
-	if _, err := w.s.Steered(9, 9, nil).Wait(t.Context()); !errors.Is(err, ErrClosed) {
+	if _, err := w.s.CommandsAppended(9, 9, nil).Wait(t.Context()); !errors.Is(err, ErrClosed) {
 		t.Fatalf("answer %v", err)
 	}
 	w.openSchedule()

@@ -97,7 +97,7 @@ type Options struct {
 	OnFailure func(err error)
 
 	Logger *zap.Logger
-	Manual bool // no loop: the caller calls RunOnce
+	Manual bool // no loop: the caller calls Step
 }
 
 // EnsureDefaults fills what is zero.
@@ -160,7 +160,7 @@ type storage struct {
 	partition                index.PartitionNumber
 }
 
-// Schedule delivers the pending records of one partition. All work is done in steps (RunOnce), one
+// Schedule delivers the pending records of one partition. All work is done in steps (Step), one
 // at a time; the methods that other goroutines call read atomics.
 type Schedule struct {
 	storage

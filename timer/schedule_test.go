@@ -193,10 +193,10 @@ func TestAnyOtherDeliveryErrorIsFinal(t *testing.T) {
 	w.stage(0)
 	w.commit()
 	w.deliverErr = errBroken
-	if _, err := w.s.RunOnce(); !errors.Is(err, errBroken) {
+	if _, err := w.s.Step(); !errors.Is(err, errBroken) {
 		t.Fatalf("err = %v", err)
 	}
-	if _, err := w.s.RunOnce(); !errors.Is(err, errBroken) {
+	if _, err := w.s.Step(); !errors.Is(err, errBroken) {
 		t.Fatalf("the next step: err = %v", err)
 	}
 }
@@ -431,7 +431,7 @@ func TestTheWindowIsBounded(t *testing.T) {
 		}
 		w.stage(waits...)
 		w.idle()
-		if n := w.s.Stats().NearLength; n > nearMax {
+		if n := w.s.Stats().WindowLength; n > nearMax {
 			t.Fatalf("%d entries in memory", n)
 		}
 	}
@@ -463,7 +463,7 @@ func TestABurstInOneMillisecond(t *testing.T) {
 	w.advance(1)
 	for w.s.Stats().Delivered < records {
 		w.idle()
-		if n := w.s.Stats().NearLength; n > 2*nearMax {
+		if n := w.s.Stats().WindowLength; n > 2*nearMax {
 			t.Fatalf("%d entries in memory", n)
 		}
 	}
@@ -485,7 +485,7 @@ func TestAFullDiskBoundsMemory(t *testing.T) {
 		w.stage(0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 		w.idle()
 		w.advance(10)
-		if n := w.s.Stats().NearLength; n > nearMax+10 {
+		if n := w.s.Stats().WindowLength; n > nearMax+10 {
 			t.Fatalf("%d entries in memory", n)
 		}
 	}
@@ -570,7 +570,7 @@ func TestLoop(t *testing.T) {
 		t.Fatalf("delivered at %d", at)
 	}
 	w.must(s.Close())
-	if _, err := s.RunOnce(); !errors.Is(err, ErrClosed) {
+	if _, err := s.Step(); !errors.Is(err, ErrClosed) {
 		t.Fatalf("err = %v", err)
 	}
 }

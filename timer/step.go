@@ -5,10 +5,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// RunOnce makes one step: it takes in what is below the high watermarks, loads what is due soon
+// Step makes one step: it takes in what is below the high watermarks, loads what is due soon
 // from the index, and delivers what is due. worked says whether it did anything, so that another
 // step may find more to do. An error is final: the partition must go offline.
-func (s *Schedule) RunOnce() (worked bool, err error) {
+func (s *Schedule) Step() (worked bool, err error) {
 	s.step.Lock()
 	defer s.step.Unlock()
 	st := &s.step

@@ -224,7 +224,7 @@ func (w *world) commit() {
 // runOnce makes one step.
 func (w *world) runOnce() bool {
 	w.t.Helper()
-	worked, err := w.s.RunOnce()
+	worked, err := w.s.Step()
 	w.must(err)
 	return worked
 }
@@ -389,7 +389,7 @@ func (w *world) operate(commands ...staging.Command) (*CommandFuture, Offset) {
 	b := staging.BuildCommands(clock.ToMs(w.clock.Now()), commands)
 	base, end, err := w.staging.Append(b, w.epoch)
 	w.must(err)
-	return w.s.Steered(base, end, commands), base
+	return w.s.CommandsAppended(base, end, commands), base
 }
 
 // outcomes returns what commands came to; nil if there is no answer yet.

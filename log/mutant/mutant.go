@@ -49,8 +49,8 @@ const (
 	CleaningForgets Name = "cleaning-forgets"
 	// CleaningTrustsIndex lets the staging log lose what only an index knows that is not durable.
 	CleaningTrustsIndex Name = "cleaning-trusts-index"
-	// CleaningTakesHeld lets the staging log lose what open transactions have scheduled.
-	CleaningTakesHeld Name = "cleaning-takes-held"
+	// CleaningTakesTxnStaged lets the staging log lose what open transactions have scheduled.
+	CleaningTakesTxnStaged Name = "cleaning-takes-held"
 	// ReleaseForgotten begins a commit anew that a crash has cut off, with what it had staged before.
 	ReleaseForgotten Name = "release-forgotten"
 	// NamesByPartition lets an id name another record in each partition of a topic.
@@ -66,6 +66,6 @@ func All() []Name {
 		DuplicateBeforeDurable, NoSettlements, IndexAboveHW, EpochNotRaised, ReplayFromZero,
 		DeliverEarly, HWAheadOfFlushed, JournalRecycledEarly, GenerationIgnored, SegmentUnsynced,
 		NoteAheadOfSegment, CompactionUnsynced, CleaningForgets, CleaningTrustsIndex,
-		CleaningTakesHeld, ReleaseForgotten, NamesByPartition, NamesUntold,
+		CleaningTakesTxnStaged, ReleaseForgotten, NamesByPartition, NamesUntold,
 	}
 }

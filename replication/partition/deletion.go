@@ -107,7 +107,7 @@ func (p *Partition) settle(s *stage, to batch.Offset, quit <-chan struct{}) (boo
 		// waiting for the runner. One that is too full to take it in does so later.
 		p.advanceSchedule(s)
 		for s.schedule.SettledTo() < upTo {
-			worked, err := s.schedule.RunOnce()
+			worked, err := s.schedule.Step()
 			if !worked || err != nil {
 				return false, err
 			}

@@ -49,7 +49,7 @@ func (p *Partition) Command(
 	var way *timer.CommandFuture
 	b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), commands)
 	_, err := sink{p}.append(progress.Staging, b, nil, func(base, end batch.Offset) {
-		way = s.schedule.Steered(base, end, commands)
+		way = s.schedule.CommandsAppended(base, end, commands)
 	})
 	if err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func (p *Partition) stepUntil(s *stage, way *timer.CommandFuture) error {
 		if _, err := p.node.Committer.CommitOnce(); err != nil {
 			return err
 		}
-		if _, err := s.schedule.RunOnce(); err != nil {
+		if _, err := s.schedule.Step(); err != nil {
 			return err
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/invariant"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
-	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -36,10 +35,10 @@ type untold struct {
 }
 
 // untoldFromLocked returns the staging offset from which on a start has to look for batches of
-// which other partitions have not heard, timer.NoneOpen if there are none.
+// which other partitions have not heard, staging.NoneOpen if there are none.
 func (p *Partition) untoldFromLocked() batch.Offset {
 	if len(p.mu.untold) == 0 {
-		return timer.NoneOpen
+		return staging.NoneOpen
 	}
 	return p.mu.untold[0].base
 }

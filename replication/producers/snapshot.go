@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
-	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 const (
@@ -51,18 +51,18 @@ type Point struct {
 	// there the transaction index is whole.
 	AbortedEnd batch.Offset
 	// TxnStagedFrom is the staging offset from which on open transactions hold records, or other
-	// partitions have not been told of a batch; timer.NoneOpen if there is none.
+	// partitions have not been told of a batch; staging.NoneOpen if there is none.
 	TxnStagedFrom batch.Offset
 }
 
 // emptyPoint is that of logs which have nothing.
 func emptyPoint() Point {
-	return Point{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}, TxnStagedFrom: timer.NoneOpen}
+	return Point{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}, TxnStagedFrom: staging.NoneOpen}
 }
 
 // version is the lowest one that has room for everything.
 func (at *Point) version(w *Window) byte {
-	if at.TxnStagedFrom != timer.NoneOpen {
+	if at.TxnStagedFrom != staging.NoneOpen {
 		return producerFileVersionTxnStaged
 	}
 	for _, s := range w.byID {

@@ -4,7 +4,7 @@ import (
 	"iter"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // TxnBatchesMax bounds the batches that one transaction holds in a partition: 8 MiB of offsets.
@@ -81,7 +81,7 @@ func IsReleased(b batch.Batch) bool {
 
 // From returns where the first of the transactions begins in the staging log.
 func (h *TxnStaged) From() batch.Offset {
-	from := timer.NoneOpen
+	from := staging.NoneOpen
 	for _, t := range h.byID {
 		from = min(from, t.batches[0])
 	}

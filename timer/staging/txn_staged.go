@@ -1,6 +1,7 @@
 package staging
 
 import (
+	"math"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -128,3 +129,7 @@ func (i *Info) released(d *Decision, c *Commit) error {
 	}
 	return nil
 }
+
+// NoneOpen is where the open transactions of a staging log begin if there are none: behind every
+// offset.
+const NoneOpen batch.Offset = math.MaxInt64

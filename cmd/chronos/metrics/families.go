@@ -467,7 +467,7 @@ var chronosFamilies = []family{
 	{
 		"chronos_near_bytes", "Memory that holds the near future of the schedules.",
 		prometheus.GaugeValue, "",
-		one(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.NearBytes) }),
+		one(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.WindowBytes) }),
 	},
 	{
 		"chronos_groups", "Consumer groups by state.", prometheus.GaugeValue, "state",
