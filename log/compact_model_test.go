@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -231,7 +232,7 @@ func (m *compactModel) failed(what string, err error) bool {
 
 // append appends a batch of records of few keys, some of them tombstones.
 func (m *compactModel) append() {
-	o := batch.BuilderOptions{BaseTimestamp: m.now, Codec: batch.Codec(m.rng.IntN(5))}.NoProducer()
+	o := batch.BuilderOptions{BaseTimestamp: m.now, Codec: compression.Codec(m.rng.IntN(5))}.NoProducer()
 	n := 1 + m.rng.IntN(5)
 	if m.rng.IntN(3) == 0 {
 		o.ProducerID, o.ProducerEpoch = batch.ProducerID(m.rng.IntN(4)), 0

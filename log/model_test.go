@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -214,7 +215,7 @@ func (m *model) append() {
 func (m *model) newBatch() (batch.Batch, []UnixMs) {
 	m.clockMs += UnixMs(m.rng.IntN(30))
 	b := batch.NewBuilder(batch.BuilderOptions{
-		BaseTimestamp: m.clockMs, Codec: batch.Codec(m.rng.IntN(2)),
+		BaseTimestamp: m.clockMs, Codec: compression.Codec(m.rng.IntN(2)),
 	}.NoProducer())
 	var times []UnixMs
 	for range 1 + m.rng.IntN(4) {

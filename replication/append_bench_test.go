@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -17,7 +18,7 @@ const (
 )
 
 // newBatches makes the batches that BenchmarkAppend sends after so many others.
-func newBatches(b *testing.B, made []batch.Batch, codec batch.Codec, ids bool, sent int) []batch.Batch {
+func newBatches(b *testing.B, made []batch.Batch, codec compression.Codec, ids bool, sent int) []batch.Batch {
 	b.Helper()
 	now := clock.ToMs(clock.Real().Now())
 	builder := batch.NewBuilder(batch.BuilderOptions{})
@@ -45,7 +46,7 @@ func newBatches(b *testing.B, made []batch.Batch, codec batch.Codec, ids bool, s
 // BenchmarkAppend appends batches of 100 records of 100 bytes, whose message ids are all new, or that
 // have none.
 func BenchmarkAppend(b *testing.B) {
-	for _, codec := range []batch.Codec{batch.None, batch.Lz4, batch.Zstd} {
+	for _, codec := range []compression.Codec{compression.None, compression.Lz4, compression.Zstd} {
 		for _, ids := range []bool{false, true} {
 			b.Run(fmt.Sprintf("%s/ids=%v", codec, ids), func(b *testing.B) {
 				m, err := Open(Options{DataDir: b.TempDir(), FsyncMode: log.Periodic})

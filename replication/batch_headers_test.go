@@ -8,11 +8,12 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
 // sameHeaders builds a batch of records that have the same headers and nothing else.
-func (n *node) sameHeaders(c batch.Codec, records int, headers []batch.Header) batch.Batch {
+func (n *node) sameHeaders(c compression.Codec, records int, headers []batch.Header) batch.Batch {
 	n.t.Helper()
 	now := batch.UnixMs(n.clock.Now().UnixMilli())
 	builder := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer())
@@ -23,7 +24,7 @@ func (n *node) sameHeaders(c batch.Codec, records int, headers []batch.Header) b
 	}
 	b, err := builder.Build(nil)
 	if err == nil {
-		b, err = batch.RecompressLevel(b, c, highest, 0)
+		b, err = batch.Recompress(b, c, highest, 0)
 	}
 	if err != nil {
 		n.t.Fatal(err)
@@ -38,9 +39,9 @@ func TestHeadersAreBoundByBytesSent(t *testing.T) {
 		"chronos-something": 4000, // Too many only because each is searched for a slip.
 	} {
 		n := startNode(t)
-		b := n.sameHeaders(batch.Zstd, 1, slices.Repeat([]batch.Header{{Key: name}}, count))
+		b := n.sameHeaders(compression.Zstd, 1, slices.Repeat([]batch.Header{{Key: name}}, count))
 		err := n.produce(b)
-		if !errors.Is(err, batch.ErrBomb) {
+		if !errors.Is(err, compression.ErrBomb) {
 			t.Fatalf("%d times %q in %d bytes: %v", count, name, len(b), err)
 		}
 		for _, part := range []string{"headers", fmt.Sprint(64 * len(b)), "uncompressed"} {
@@ -57,7 +58,12 @@ func TestHeadersAreBoundByBytesSent(t *testing.T) {
 		n.restart()
 		stored := 0
 		err = n.part().ReadAll(0, func(b batch.Batch) error {
-			sum, err := batch.WalkControl(b, validator.InflatedBytesMax)
+			r, err := batch.NewReader(b, validator.InflatedBytesMax)
+			if err != nil {
+				return err
+			}
+			defer r.Close()
+			sum, err := r.Walk(batch.ControlNames{}, 0)
 			stored += sum.Records
 			return err
 		})

@@ -9,18 +9,19 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/seeds"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-var compressing = []batch.Codec{batch.Gzip, batch.Snappy, batch.Lz4, batch.Zstd}
+var compressing = []compression.Codec{compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd}
 
 // highest is a level that every codec takes for its highest.
 const highest = 22
 
 // packed builds a batch with a record for each value.
-func (n *node) packed(c batch.Codec, level batch.Level, values ...[]byte) batch.Batch {
+func (n *node) packed(c compression.Codec, level compression.Level, values ...[]byte) batch.Batch {
 	n.t.Helper()
 	now := batch.UnixMs(n.clock.Now().UnixMilli())
 	builder := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer())
@@ -33,7 +34,7 @@ func (n *node) packed(c batch.Codec, level batch.Level, values ...[]byte) batch.
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	if b, err = batch.RecompressLevel(b, c, level, 0); err != nil {
+	if b, err = batch.Recompress(b, c, level, 0); err != nil {
 		n.t.Fatal(err)
 	}
 	return b
@@ -54,7 +55,7 @@ func (n *node) lookInside(value string) {
 // TestBombIsRefusedWithItsCause, also where nothing but the topic's codec has it inflated.
 func TestBombIsRefusedWithItsCause(t *testing.T) {
 	zeros := make([]byte, 34<<20)
-	for _, codec := range []batch.Codec{batch.Gzip, batch.Lz4, batch.Zstd} { // Snappy saves too little.
+	for _, codec := range []compression.Codec{compression.Gzip, compression.Lz4, compression.Zstd} { // Snappy saves too little.
 		b := startNode(t).packed(codec, 0, zeros)
 		for _, set := range [][2]string{
 			{metadata.ConfigMaxMessageBytes, "1048588"},
@@ -67,7 +68,7 @@ func TestBombIsRefusedWithItsCause(t *testing.T) {
 				n.lookInside("false")
 			}
 			err := n.produce(b)
-			if !errors.Is(err, batch.ErrBomb) {
+			if !errors.Is(err, compression.ErrBomb) {
 				t.Fatalf("%s with %s=%s: %v", codec, set[0], set[1], err)
 			}
 			for _, part := range []string{"inflate beyond", fmt.Sprint(len(b)), codec.String(), "uncompressed"} {
@@ -83,13 +84,13 @@ func TestBombIsRefusedWithItsCause(t *testing.T) {
 // nothing looked into them.
 func TestStoredBombStaysReadable(t *testing.T) {
 	n := startNode(t)
-	b := n.packed(batch.Zstd, 0, make([]byte, 5<<20), []byte("last"))
+	b := n.packed(compression.Zstd, 0, make([]byte, 5<<20), []byte("last"))
 	n.lookInside("false")
 	if err := n.produce(b); err != nil {
 		t.Fatal(err)
 	}
 	n.lookInside("true")
-	if err := n.produce(b); !errors.Is(err, batch.ErrBomb) {
+	if err := n.produce(b); !errors.Is(err, compression.ErrBomb) {
 		t.Fatalf("sent again: %v", err)
 	}
 	n.idle()
@@ -152,13 +153,13 @@ func TestLargestRecordOfACompressedBatch(t *testing.T) {
 		n.lookInside(looks)
 		n.set(metadata.ConfigMaxDecompressedBytes, "5000")
 		for _, c := range []struct {
-			codec  batch.Codec
+			codec  compression.Codec
 			values [][]byte
 			want   string
 		}{
-			{batch.Gzip, [][]byte{small, small}, ""},
-			{batch.None, [][]byte{small, large}, ""},
-			{batch.Gzip, [][]byte{small, large}, "record 1: batch is invalid: it has 5"},
+			{compression.Gzip, [][]byte{small, small}, ""},
+			{compression.None, [][]byte{small, large}, ""},
+			{compression.Gzip, [][]byte{small, large}, "record 1: batch is invalid: it has 5"},
 		} {
 			err := n.produce(n.packed(c.codec, 0, c.values...))
 			if c.want == "" && err != nil || c.want != "" && (!errors.Is(err, batch.ErrInvalid) ||

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -79,7 +80,7 @@ func TestCompactedTopicWantsKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.set(metadata.ConfigCleanupPolicy, "compact")
-		packed, err := batch.Recompress(n.keyed("a", "", "b", ""), batch.Zstd, 1<<20)
+		packed, err := batch.Recompress(n.keyed("a", "", "b", ""), compression.Zstd, 0, 1<<20)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -187,7 +188,7 @@ func TestTimestampLimits(t *testing.T) {
 	n := startNode(t)
 	send := func(want bool, offsets ...time.Duration) {
 		t.Helper()
-		packed, err := batch.Recompress(n.aged(offsets...), batch.Zstd, 1<<20)
+		packed, err := batch.Recompress(n.aged(offsets...), compression.Zstd, 0, 1<<20)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -217,7 +218,7 @@ func TestTimestampLimits(t *testing.T) {
 func TestLogAppendTime(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigTimestampType, "LogAppendTime")
-	packed, err := batch.Recompress(n.aged(-time.Hour, 0), batch.Gzip, 1<<20)
+	packed, err := batch.Recompress(n.aged(-time.Hour, 0), compression.Gzip, 0, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}

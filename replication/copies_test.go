@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -248,7 +249,7 @@ func TestMessageIDsFromBeforeAcceptedHeadersCount(t *testing.T) {
 func TestTheLimitIsAboutWhatWasSent(t *testing.T) {
 	n := startNode(t)
 	plain := n.known("a", "b", "c", "d="+strings.Repeat("x", 1000))
-	packed, err := batch.Recompress(plain, batch.Gzip, 1<<20)
+	packed, err := batch.Recompress(plain, compression.Gzip, 0, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -328,7 +329,7 @@ func TestABatchOfVeryManyMessageIDs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		raw, err = batch.RecompressLevel(raw, batch.Zstd, 0, validator.InflatedBytesMax)
+		raw, err = batch.Recompress(raw, compression.Zstd, 0, validator.InflatedBytesMax)
 		if err != nil {
 			t.Fatal(err)
 		}

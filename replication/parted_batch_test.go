@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -174,7 +175,7 @@ func TestPlainPartsAreAsTheTopicSays(t *testing.T) {
 		defer r.Close()
 		rec, _, err := r.Next()
 		got := fmt.Sprint(b.Codec(), b.TimestampType(), b.MaxTimestamp(), b.Count(), b.ProducerID(), rec.Headers.Count)
-		want := fmt.Sprint(batch.Zstd, batch.LogAppendTime, n.clock.Now().UnixMilli(), 2, 5, 0)
+		want := fmt.Sprint(compression.Zstd, batch.LogAppendTime, n.clock.Now().UnixMilli(), 2, 5, 0)
 		if got != want {
 			t.Errorf("the plain part is %s, want %s", got, want)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/inspect"
@@ -310,7 +311,7 @@ func (h *stagedTxnHistory) goOn(p *heldProducer) {
 func (h *stagedTxnHistory) write(p *heldProducer) {
 	now := clock.ToMs(h.clock.Now())
 	o := batch.BuilderOptions{
-		Codec: batch.Codec(h.rng.IntN(5)), Attributes: batch.AttrTransactional, BaseTimestamp: now,
+		Codec: compression.Codec(h.rng.IntN(5)), Attributes: batch.AttrTransactional, BaseTimestamp: now,
 		ProducerID: p.id, ProducerEpoch: p.epoch, BaseSequence: p.seq,
 	}
 	switch {

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -29,7 +30,7 @@ func (w *world) stageValues(values []string, waits []UnixMs) {
 		w.due[v] = p.Now + waits[i]
 		records = append(records, clientRecord{Value: v, Headers: []batch.Header{tsHeader(w.due[v])}})
 	}
-	b, _, err := staging.Stage(nil, clientBatch(w.t, batch.None, records...), p)
+	b, _, err := staging.Stage(nil, clientBatch(w.t, compression.None, records...), p)
 	w.must(err)
 	_, _, err = w.staging.Append(b, w.epoch)
 	w.must(err)

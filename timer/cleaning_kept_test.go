@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -42,7 +43,7 @@ func (w *world) stageID(id string, wait UnixMs) {
 	p := plan()
 	p.Now, p.IsDuplicate = now, func([]byte) bool { return false }
 	w.due[id] = now + wait
-	b, _, err := staging.Stage(nil, clientBatch(w.t, batch.None,
+	b, _, err := staging.Stage(nil, clientBatch(w.t, compression.None,
 		clientRecord{Value: id, Headers: []batch.Header{header(batch.HeaderMessageID, id), tsHeader(now + wait)}},
 	), p)
 	w.must(err)
@@ -163,7 +164,7 @@ func TestAPauseOutlivesItsCommand(t *testing.T) {
 func TestCleaningBesideACommit(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.stage(10, 20)
-	src := transactional(clientBatch(t, batch.None, clientRecord{Headers: []batch.Header{tsHeader(testNow)}}))
+	src := transactional(clientBatch(t, compression.None, clientRecord{Headers: []batch.Header{tsHeader(testNow)}}))
 	inTxn := plan()
 	inTxn.Transactional = true
 	txnStaged, _, err := staging.Stage(nil, src, inTxn)

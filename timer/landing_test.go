@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -35,7 +36,7 @@ func newBurst(t *testing.T) *burst {
 	}
 	p := plan()
 	p.Now = clock.ToMs(b.clock.Now())
-	staged, _, err := staging.Stage(nil, clientBatch(t, batch.None, records...), p)
+	staged, _, err := staging.Stage(nil, clientBatch(t, compression.None, records...), p)
 	b.must(err)
 	_, _, err = b.staging.Append(staged, b.epoch)
 	b.must(err)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -22,7 +23,7 @@ func (w *world) stageAsBefore(records ...clientRecord) {
 			}
 		}
 	}
-	b, _, err := staging.Stage(nil, clientBatch(w.t, batch.None, records...), plan())
+	b, _, err := staging.Stage(nil, clientBatch(w.t, compression.None, records...), plan())
 	w.must(err)
 	for walk := staging.Walk(b); ; {
 		e, d, ok, err := walk.Next()
@@ -69,7 +70,7 @@ func TestOrdersReachIDsThatWereKeptInQuotes(t *testing.T) {
 	}
 	p := plan()
 	p.QuotedIDs = true
-	b, info, err := staging.Stage(nil, clientBatch(t, batch.None, cancel("a"), cancel(`"b"`), named("new c", "c", 30)), p)
+	b, info, err := staging.Stage(nil, clientBatch(t, compression.None, cancel("a"), cancel(`"b"`), named("new c", "c", 30)), p)
 	w.must(err)
 	_, end, err := w.staging.Append(b, w.epoch)
 	w.must(err)

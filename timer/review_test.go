@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -13,7 +14,7 @@ func (w *world) stageWith(now UnixMs, records ...clientRecord) {
 	w.t.Helper()
 	p := plan()
 	p.Now = now
-	b, info, err := staging.Stage(nil, clientBatch(w.t, batch.None, records...), p)
+	b, info, err := staging.Stage(nil, clientBatch(w.t, compression.None, records...), p)
 	w.must(err)
 	_, end, err := w.staging.Append(b, w.epoch)
 	w.must(err)

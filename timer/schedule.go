@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -82,7 +83,7 @@ type Options struct {
 	WindowMax     int        // most entries in memory; default 262,144
 	MaxBatchBytes func() int // largest delivery; at most 1 MiB, the default
 	// Codec is the topic's compression.type with its level; false: as produced.
-	Codec func() (batch.Codec, batch.Level, bool)
+	Codec func() (compression.Codec, compression.Level, bool)
 
 	LastDeliveryMs UnixMs // greatest timestamp of a delivery so far: the next is not below it
 
@@ -115,7 +116,7 @@ func (o *Options) EnsureDefaults() {
 		o.MaxBatchBytes = func() int { return MaxBatchBytesDefault }
 	}
 	if o.Codec == nil {
-		o.Codec = func() (batch.Codec, batch.Level, bool) { return batch.None, 0, false }
+		o.Codec = func() (compression.Codec, compression.Level, bool) { return compression.None, 0, false }
 	}
 	if o.OnNowDone == nil {
 		o.OnNowDone = func(Offset, Offset) {}

@@ -6,8 +6,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -114,15 +114,15 @@ func TestClockSteppedBackJustBeforeTheAppend(t *testing.T) {
 	w.idle()
 	w.advance(100)
 	w.opts.Codec = nil
-	w.s.o.Codec = func() (batch.Codec, batch.Level, bool) {
+	w.s.o.Codec = func() (compression.Codec, compression.Level, bool) {
 		w.clock.Set((testNow + 99).Time())
-		return batch.None, 0, true
+		return compression.None, 0, true
 	}
 	w.idle()
 	if got := w.delivered(); len(got) != 0 || w.s.Stats().HeldBack != 1 {
 		t.Fatalf("delivered %v, held back %d", got, w.s.Stats().HeldBack)
 	}
-	w.s.o.Codec = func() (batch.Codec, batch.Level, bool) { return batch.None, 0, true }
+	w.s.o.Codec = func() (compression.Codec, compression.Level, bool) { return compression.None, 0, true }
 	w.advance(1)
 	w.idle()
 	w.check()

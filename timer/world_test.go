@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -176,10 +177,10 @@ const plainRecord UnixMs = -1 << 60
 // stage appends one staged batch with a record for each wait, without making it durable.
 func (w *world) stage(waits ...UnixMs) {
 	w.t.Helper()
-	w.stageIn(batch.None, waits...)
+	w.stageIn(compression.None, waits...)
 }
 
-func (w *world) stageIn(c batch.Codec, waits ...UnixMs) {
+func (w *world) stageIn(c compression.Codec, waits ...UnixMs) {
 	w.t.Helper()
 	now := clock.ToMs(w.clock.Now())
 	var records []clientRecord
@@ -206,7 +207,7 @@ func valueOf(n int) string { return strconv.Itoa(n) }
 // plain appends a batch of a client to the partition log.
 func (w *world) plain() {
 	w.t.Helper()
-	b := clientBatch(w.t, batch.None, clientRecord{Value: "plain"})
+	b := clientBatch(w.t, compression.None, clientRecord{Value: "plain"})
 	_, _, err := w.visible.Append(b, w.epoch)
 	w.must(err)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
@@ -70,7 +71,7 @@ func eachRecord(raw []byte, f func(*kmsg.RecordBatch, *kmsg.Record)) (next batch
 	return next, nil
 }
 
-var codecs = []batch.Codec{batch.None, batch.None, batch.Gzip, batch.Snappy, batch.Lz4, batch.Zstd}
+var codecs = []compression.Codec{compression.None, compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd}
 
 // build encodes a batch as a client does; one with a negative id is no producer's.
 func (w *world) build(id batch.ProducerID, seq batch.Sequence, records []batch.RecordFields) batch.Batch {

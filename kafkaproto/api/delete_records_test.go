@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -20,7 +20,7 @@ func TestDeleteRecords(t *testing.T) {
 	}, false); err != nil {
 		t.Fatal(err)
 	}
-	b.replicas.Of("t", 0).Put(records(t, 10, 1, batch.None))
+	b.replicas.Of("t", 0).Put(records(t, 10, 1, compression.None))
 	b.replicas.Of("t", 1).Offline(errors.New("it is damaged"))
 	send := func(topic string, partition int32, offset int64) (int64, int16) {
 		r := kmsg.NewPtrDeleteRecordsRequest()
@@ -77,7 +77,7 @@ func TestDescribeLogDirs(t *testing.T) {
 	b := newBench(t)
 	b.topic("a", 2)
 	b.topic("b", 3)
-	b.replicas.Of("b", 1).Put(records(t, 3, 1, batch.None))
+	b.replicas.Of("b", 1).Put(records(t, 3, 1, compression.None))
 	b.replicas.Of("b", 2).Offline(errors.New("it is damaged"))
 	r := kmsg.NewPtrDescribeLogDirsRequest()
 	r.SetVersion(5)

@@ -7,13 +7,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 func TestDescribeProducers(t *testing.T) {
 	b := newBench(t)
 	b.topic("t", 2)
-	b.replicas.Of("t", 0).Put(records(t, 10, 1, batch.None))
+	b.replicas.Of("t", 0).Put(records(t, 10, 1, compression.None))
 	b.replicas.Of("t", 0).Put(transactional(t, producer))
 	b.replicas.Of("t", 1).Offline(errors.New("it is damaged"))
 	r := kmsg.NewPtrDescribeProducersRequest()

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/datadir"
@@ -103,11 +104,11 @@ var mappings = []mapping{
 	{batch.ErrCorrupt, kerr.CorruptMessage},
 	{batch.ErrShort, kerr.CorruptMessage},
 	// Kafka cannot read such records and says the same.
-	{batch.ErrBadCompression, kerr.CorruptMessage},
+	{compression.ErrBadCompression, kerr.CorruptMessage},
 	// Java fills a batch by how well the last ones compressed, whatever that unpacks to. This code
 	// has it split the batch into some of batch.size, uncompressed; for any other one it drops the
 	// records.
-	{batch.ErrBomb, kerr.MessageTooLarge},
+	{compression.ErrBomb, kerr.MessageTooLarge},
 
 	// log/journal: none reaches a client but through a log that has failed.
 	{journal.ErrClosed, kerr.KafkaStorageError},

@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
@@ -28,7 +29,7 @@ import (
 func TestEveryErrorHasACode(t *testing.T) {
 	mapped := mappedNames(t)
 	for _, pkg := range []string{
-		"log/batch", "log/journal", "log", "groups", "groups/txn",
+		"log/batch", "log/compression", "log/journal", "log", "groups", "groups/txn",
 		"replication", "replication/datadir", "replication/metadata", "replication/partition",
 		"replication/producers", "replication/validator",
 	} {
@@ -244,7 +245,7 @@ func TestSentencesAreBounded(t *testing.T) {
 // TestJavaSplitsWhatUnpacksToTooMuch: it does so for this code alone, and for any other that is not
 // retriable it drops the records.
 func TestJavaSplitsWhatUnpacksToTooMuch(t *testing.T) {
-	if code := codeOf(fmt.Errorf("batch: %w", batch.ErrBomb)); code != kerr.MessageTooLarge.Code {
+	if code := codeOf(fmt.Errorf("batch: %w", compression.ErrBomb)); code != kerr.MessageTooLarge.Code {
 		t.Errorf("%v", kerr.ErrorForCode(code))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -305,7 +306,7 @@ func inspect(records []byte, noZstd bool) (seen inspected, err error) {
 		if err != nil {
 			return seen, fmt.Errorf("read gave no whole batches: %w", err)
 		}
-		if noZstd && b.Codec() == batch.Zstd {
+		if noZstd && b.Codec() == compression.Zstd {
 			return seen, fmt.Errorf("%w: zstd needs fetch version %d",
 				errUnsupportedCodec, fetchZstdVersionMin)
 		}

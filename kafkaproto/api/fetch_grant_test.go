@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // TestFetchOfANewPeer: an answer has at most twice as much as one that the peer has taken could have,
@@ -18,7 +18,7 @@ func TestFetchOfANewPeer(t *testing.T) {
 	r := fetchAt(13, id, make([]int64, partitions)...)
 	r.MaxBytes = 50 << 20
 	for i := range r.Topics[0].Partitions {
-		b.replicas.Of("t", int32(i)).Put(records(t, 1, size, batch.None))
+		b.replicas.Of("t", int32(i)).Put(records(t, 1, size, compression.None))
 		r.Topics[0].Partitions[i].PartitionMaxBytes = 10 << 20
 	}
 	for _, c := range []struct{ taken, want int }{
@@ -40,7 +40,7 @@ func TestFetchOfANewPeerWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		id := b.topic("t", 1)
-		b.replicas.Of("t", 0).Put(records(t, 1, 100, batch.None))
+		b.replicas.Of("t", 0).Put(records(t, 1, 100, compression.None))
 		for _, limit := range []int32{1 << 20, 2 << 20, 10 << 20} {
 			r := fetchAt(13, id, 0)
 			r.MinBytes, r.MaxBytes, r.MaxWaitMillis = 100_000, 50<<20, 500
@@ -64,7 +64,7 @@ func TestFetchOfANewPeerStarvesNoPartition(t *testing.T) {
 		r := fetchAt(13, b.topic("t", 2), 0, 0)
 		r.MaxBytes = 50 << 20
 		for i, size := range []int{c.first, c.second} {
-			b.replicas.Of("t", int32(i)).Put(records(t, 1, size, batch.None))
+			b.replicas.Of("t", int32(i)).Put(records(t, 1, size, compression.None))
 			r.Topics[0].Partitions[i].PartitionMaxBytes = int32(c.limit)
 		}
 		const answersMax = 8

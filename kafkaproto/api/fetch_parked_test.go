@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // answered reads what parked has passed on.
@@ -33,7 +33,7 @@ func answered(t *testing.T, version int16, raw []byte) *kmsg.FetchResponse {
 // keep back what there is, waiting brings no more: a fetch whose min_bytes is its limit is answered
 // at once (DelayedFetch.tryComplete in Kafka counts what is there, up to the partition's limit).
 func TestFetchIsFullBeforeItsLimits(t *testing.T) {
-	raw := records(t, 1, 1000, batch.None)
+	raw := records(t, 1, 1000, compression.None)
 	most := int32(3*len(raw) + len(raw)/2)
 	for name, change := range map[string]func(r *kmsg.FetchRequest){
 		"of the partition": func(r *kmsg.FetchRequest) {
@@ -76,7 +76,7 @@ func TestFetchIsNotWokenByWhatItCannotTake(t *testing.T) {
 		b := newBench(t)
 		id := b.topic("t", 2)
 		full, idle := b.replicas.Of("t", 0), b.replicas.Of("t", 1)
-		raw := records(t, 1, 1000, batch.None)
+		raw := records(t, 1, 1000, compression.None)
 		full.Put(raw)
 		full.Put(raw)
 		r := fetchAt(13, id, 0, 0)
@@ -122,7 +122,7 @@ func TestFetchOfDeletedTopic(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBench(t)
 			id := b.topic("t", 1)
-			b.replicas.Of("t", 0).Put(records(t, 5, 10, batch.None))
+			b.replicas.Of("t", 0).Put(records(t, 5, 10, compression.None))
 			r := fetchAt(c.version, id, 5)
 			r.MinBytes, r.MaxWaitMillis = 1, 10_000
 			answer, err := b.start(r)
@@ -156,7 +156,7 @@ func TestFetchSeesWhatComesDuringItsLook(t *testing.T) {
 		b := newBench(t)
 		id := b.topic("t", 1)
 		part := b.replicas.Of("t", 0)
-		part.OnRead(func() { part.Put(records(t, 1, 10, batch.None)) })
+		part.OnRead(func() { part.Put(records(t, 1, 10, compression.None)) })
 		r := fetchAt(13, id, 0)
 		r.MinBytes, r.MaxWaitMillis = 1, 10_000
 		began := time.Now()
@@ -172,8 +172,8 @@ func TestFetchKeepsNoLargeBufferForLittle(t *testing.T) {
 	b := newBench(t)
 	id := b.topic("t", 1)
 	part := b.replicas.Of("t", 0)
-	part.Put(records(t, 1, 3<<20, batch.None))
-	part.Put(records(t, 1, 100, batch.None))
+	part.Put(records(t, 1, 3<<20, compression.None))
+	part.Put(records(t, 1, 100, compression.None))
 	session := int32(0)
 	for epoch, most := range []int{4 * (3 << 20), 4 * 300} {
 		r := fetchAt(13, id, int64(epoch))
@@ -201,7 +201,7 @@ func TestFetchIsChargedForItsBuffer(t *testing.T) {
 		for _, memory := range []int64{64 << 20, int64(size), 0} {
 			b := newBench(t)
 			id := b.topic("t", 1)
-			b.replicas.Of("t", 0).Put(records(t, 1, size, batch.None))
+			b.replicas.Of("t", 0).Put(records(t, 1, size, compression.None))
 			have := scarce{memory, 1 << 20}
 			m := have
 			b.waiter.Memory = &m
@@ -269,7 +269,7 @@ func TestFetchSessionGoesOnElsewhere(t *testing.T) {
 			if out := other.do(incremental(c.epoch, 0)).(*kmsg.FetchResponse); out.ErrorCode != 0 {
 				t.Errorf("%s: the other gets code %d", c.name, out.ErrorCode)
 			}
-			b.replicas.Of("t", 0).Put(records(t, 1, 10, batch.None))
+			b.replicas.Of("t", 0).Put(records(t, 1, 10, compression.None))
 			out := answered(t, 13, <-done)
 			if out.ErrorCode != c.want || (len(out.Topics) != 0) != (c.want == 0) {
 				t.Errorf("%s: the parked one gets code %d and %d topics", c.name, out.ErrorCode, len(out.Topics))

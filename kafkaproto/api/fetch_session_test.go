@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
@@ -90,7 +90,7 @@ func TestFetchSessionTellsOnlyNews(t *testing.T) {
 			}
 		}
 		put := func(topic string, index int32) {
-			c.b.replicas.Of(topic, index).Put(records(t, 2, 10, batch.None))
+			c.b.replicas.Of(topic, index).Put(records(t, 2, 10, compression.None))
 		}
 		all := map[string]map[int32]int64{"a": {0: 0, 1: 0}, "b": {2: 0}}
 		expect("full", c.fetch(all, nil, ids), "a-0", "a-1", "b-2")
@@ -227,7 +227,7 @@ func TestFetchSessionAgreesWithFullFetches(t *testing.T) {
 			asked, forgotten := map[string]map[int32]int64{"a": {}, "b": {}}, map[string][]int32{}
 			switch rng.IntN(4) {
 			case 0:
-				c.b.replicas.Of(topic, index).Put(records(t, 1+rng.IntN(3), 10, batch.None))
+				c.b.replicas.Of(topic, index).Put(records(t, 1+rng.IntN(3), 10, compression.None))
 			case 1:
 				wanted[topic][index] = int64(c.b.replicas.Of(topic, index).HighWatermark())
 				asked[topic][index] = wanted[topic][index]

@@ -12,6 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -64,7 +65,7 @@ func TestFetchStates(t *testing.T) {
 	id := b.topic("t", 1)
 	part := b.replicas.Of("t", 0)
 	for range 3 {
-		part.Put(records(t, 5, 10, batch.None))
+		part.Put(records(t, 5, 10, compression.None))
 	}
 	for version := int16(4); version <= 18; version++ {
 		p := b.fetched(fetchAt(version, id, 7))[0]
@@ -152,7 +153,7 @@ func TestFetchNamesTheLeader(t *testing.T) {
 func TestFetchDiverging(t *testing.T) {
 	b := newBench(t)
 	id := b.topic("t", 1)
-	b.replicas.Of("t", 0).Put(records(t, 5, 10, batch.None))
+	b.replicas.Of("t", 0).Put(records(t, 5, 10, compression.None))
 	r := fetchAt(12, id, 3)
 	r.Topics[0].Partitions[0].LastFetchedEpoch = 1
 	r.MinBytes, r.MaxWaitMillis = 1, 100_000
@@ -169,7 +170,7 @@ func TestFetchLimits(t *testing.T) {
 	size := 0
 	for _, i := range []int32{1, 2} {
 		for range 4 {
-			raw := records(t, 1, 1000, batch.None)
+			raw := records(t, 1, 1000, compression.None)
 			size = len(raw)
 			b.replicas.Of("t", i).Put(raw)
 		}
@@ -205,12 +206,12 @@ func TestFetchEmptyBatches(t *testing.T) {
 	b := newBench(t)
 	id := b.topic("t", 1)
 	part := b.replicas.Of("t", 0)
-	part.Put(empty(t, 5))                   // 0-4
-	part.Put(empty(t, 5))                   // 5-9
-	part.Put(records(t, 2, 10, batch.None)) // 10-11
-	part.Put(empty(t, 3))                   // 12-14
-	part.Put(records(t, 1, 10, batch.None)) // 15
-	part.Put(empty(t, 4))                   // 16-19
+	part.Put(empty(t, 5))                         // 0-4
+	part.Put(empty(t, 5))                         // 5-9
+	part.Put(records(t, 2, 10, compression.None)) // 10-11
+	part.Put(empty(t, 3))                         // 12-14
+	part.Put(records(t, 1, 10, compression.None)) // 15
+	part.Put(empty(t, 4))                         // 16-19
 	r := fetchAt(13, id, 0)
 	got := spans(t, b.fetched(r)[0].RecordBatches)
 	if len(got) < 5 || got[len(got)-1] != [2]int64{15, 15} {
@@ -233,7 +234,7 @@ func TestFetchEmptyBatches(t *testing.T) {
 func TestFetchZstdNeedsVersion10(t *testing.T) {
 	b := newBench(t)
 	id := b.topic("t", 1)
-	b.replicas.Of("t", 0).Put(records(t, 9, 100, batch.Zstd))
+	b.replicas.Of("t", 0).Put(records(t, 9, 100, compression.Zstd))
 	p := b.fetched(fetchAt(9, id, 0))[0]
 	if p.ErrorCode != kerr.UnsupportedCompressionType.Code || len(p.RecordBatches) != 0 {
 		t.Errorf("v9: %+v", p)
@@ -268,7 +269,7 @@ func TestFetchParks(t *testing.T) {
 		if part.Reads() != 1 || part.Watchers() != 1 {
 			t.Errorf("%d reads and %d watchers while parked", part.Reads(), part.Watchers())
 		}
-		part.Put(records(t, 1, 10, batch.None))
+		part.Put(records(t, 1, 10, compression.None))
 		if raw := <-done; len(raw) < batch.HeaderBytes {
 			t.Errorf("woken with %d bytes", len(raw))
 		}
@@ -296,7 +297,7 @@ func TestFetchMinBytes(t *testing.T) {
 		b := newBench(t)
 		id := b.topic("t", 1)
 		part := b.replicas.Of("t", 0)
-		raw := records(t, 1, 100, batch.None)
+		raw := records(t, 1, 100, compression.None)
 		done := b.waiting(id, int32(3*len(raw)), 10*second)
 		for range 2 {
 			part.Put(raw)
@@ -328,7 +329,7 @@ func TestFetchMinBytesAboveMax(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		id := b.topic("t", 1)
-		raw := records(t, 1, 100, batch.None)
+		raw := records(t, 1, 100, compression.None)
 		for range 3 {
 			b.replicas.Of("t", 0).Put(raw)
 		}
@@ -397,10 +398,10 @@ func TestFetchWithoutMemory(t *testing.T) {
 	id := b.topic("t", 2)
 	for i := range int32(2) {
 		for range 4 {
-			b.replicas.Of("t", i).Put(records(t, 1, 100<<10, batch.None))
+			b.replicas.Of("t", i).Put(records(t, 1, 100<<10, compression.None))
 		}
 	}
-	batchBytes := len(records(t, 1, 100<<10, batch.None))
+	batchBytes := len(records(t, 1, 100<<10, compression.None))
 	for _, c := range []struct {
 		have   scarce
 		first  int // batches of the first partition
@@ -453,7 +454,7 @@ func TestFetchOfOneBatchIsCharged(t *testing.T) {
 		{scarce{0, 1 << 20}, 100 << 10},
 	} {
 		from := int64(b.replicas.Of("t", 0).HighWatermark())
-		b.replicas.Of("t", 0).Put(records(t, 1, c.size, batch.None))
+		b.replicas.Of("t", 0).Put(records(t, 1, c.size, compression.None))
 		have := c.have
 		b.waiter.Memory = &have
 		r := fetchAt(13, id, from)

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 func askOffset(version int16, ts int64) *kmsg.ListOffsetsRequest {
@@ -25,7 +25,7 @@ func TestListOffsets(t *testing.T) {
 	b := newBench(t)
 	b.topic("t", 1)
 	part := b.replicas.Of("t", 0)
-	part.Put(records(t, 10, 10, batch.None))
+	part.Put(records(t, 10, 10, compression.None))
 	part.SetStart(2)
 	for _, c := range []struct {
 		name    string
@@ -88,7 +88,7 @@ func TestListOffsetsRefusals(t *testing.T) {
 func TestOffsetForLeaderEpoch(t *testing.T) {
 	b := newBench(t)
 	b.topic("t", 1)
-	b.replicas.Of("t", 0).Put(records(t, 10, 10, batch.None))
+	b.replicas.Of("t", 0).Put(records(t, 10, 10, compression.None))
 	for _, c := range []struct {
 		name           string
 		topic          string

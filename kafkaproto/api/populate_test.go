@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // populated returns a request of one API with something in it that succeeds, on topic "t".
@@ -25,8 +25,8 @@ func populate(t testing.TB, request kmsg.Request, id [16]byte) {
 		r.Acks, r.TimeoutMillis = -1, 1000
 		r.Topics = []kmsg.ProduceRequestTopic{{
 			Topic: "t", TopicID: id, Partitions: []kmsg.ProduceRequestTopicPartition{
-				{Partition: 0, Records: records(t, 2, 10, batch.None)},
-				{Partition: 1, Records: records(t, 1, 10, batch.Gzip)},
+				{Partition: 0, Records: records(t, 2, 10, compression.None)},
+				{Partition: 1, Records: records(t, 1, 10, compression.Gzip)},
 			},
 		}}
 	case *kmsg.FetchRequest:

@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/validator"
@@ -167,7 +168,7 @@ func (s *Service) append(
 		return nil, fmt.Errorf("%w: a partition without a batch", errInvalidRecord)
 	}
 	raw := batch.Batch(p.Records)
-	if c.Version < zstdVersionMin && len(raw) >= batch.HeaderBytes && raw.Codec() == batch.Zstd {
+	if c.Version < zstdVersionMin && len(raw) >= batch.HeaderBytes && raw.Codec() == compression.Zstd {
 		return nil, fmt.Errorf("%w: zstd needs produce version %d", errUnsupportedCodec, zstdVersionMin)
 	}
 	to, err := s.o.Replicas.Partition(topic.ID, p.Partition)

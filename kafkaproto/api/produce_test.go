@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -32,7 +33,7 @@ func produce(version int16, id [16]byte, raw []byte) *kmsg.ProduceRequest {
 // damaged is a good batch with one change.
 func damaged(t *testing.T, change func(b batch.Batch) []byte) []byte {
 	t.Helper()
-	return change(batch.Batch(records(t, 2, 10, batch.None)))
+	return change(batch.Batch(records(t, 2, 10, compression.None)))
 }
 
 func TestProduceRefusals(t *testing.T) {
@@ -61,9 +62,9 @@ func TestProduceRefusals(t *testing.T) {
 		{"mark", 9, attribute(14), kerr.InvalidRecord},
 		{"log append time", 9, attribute(3), kerr.InvalidTimestamp},
 		{"transactional, of nobody", 9, attribute(4), kerr.InvalidRecord},
-		{"too large", 9, records(t, 1, 1<<20, batch.None), kerr.MessageTooLarge},
-		{"zstd too early", 6, records(t, 9, 100, batch.Zstd), kerr.UnsupportedCompressionType},
-		{"zstd", 7, records(t, 9, 100, batch.Zstd), nil},
+		{"too large", 9, records(t, 1, 1<<20, compression.None), kerr.MessageTooLarge},
+		{"zstd too early", 6, records(t, 9, 100, compression.Zstd), kerr.UnsupportedCompressionType},
+		{"zstd", 7, records(t, 9, 100, compression.Zstd), nil},
 	} {
 		b := newBench(t)
 		b.topic("t", 1)
@@ -99,7 +100,7 @@ func TestProduceToWrongPlaces(t *testing.T) {
 	}, false); err != nil {
 		t.Fatal(err)
 	}
-	raw := records(t, 1, 10, batch.None)
+	raw := records(t, 1, 10, compression.None)
 	code := func(version int16, change func(r *request)) int16 {
 		t.Helper()
 		r := produce(version, id, raw)
@@ -163,7 +164,7 @@ func TestProduceNamesTheLeader(t *testing.T) {
 		if !taken {
 			part.Refuse(partition.ErrClosed)
 		}
-		r := produce(13, id, records(t, 1, 10, batch.None))
+		r := produce(13, id, records(t, 1, 10, compression.None))
 		answer, err := b.start(r)
 		if err != nil {
 			t.Fatal(err)
@@ -192,7 +193,7 @@ func TestProduceNamesTheRecord(t *testing.T) {
 	}}
 	b.replicas.Of("t", 0).Refuse(fmt.Errorf("partition t-0: %w", refusal))
 	for version := int16(3); version <= 12; version++ {
-		p := b.do(produce(version, [16]byte{}, records(t, 5, 10, batch.None))).(*kmsg.ProduceResponse).
+		p := b.do(produce(version, [16]byte{}, records(t, 5, 10, compression.None))).(*kmsg.ProduceResponse).
 			Topics[0].Partitions[0]
 		if p.ErrorCode != kerr.InvalidRecord.Code {
 			t.Errorf("v%d: code %d", version, p.ErrorCode)
@@ -216,7 +217,7 @@ func TestProduceOffsets(t *testing.T) {
 	id := b.topic("t", 1)
 	part := b.replicas.Of("t", 0)
 	for want := int64(0); want < 9; want += 3 {
-		p := b.do(produce(13, id, records(t, 3, 10, batch.Lz4))).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+		p := b.do(produce(13, id, records(t, 3, 10, compression.Lz4))).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 		if p.ErrorCode != 0 || p.BaseOffset != want || p.LogAppendTime != -1 || p.LogStartOffset != 0 {
 			t.Errorf("want offset %d: %+v", want, p)
 		}
@@ -230,7 +231,7 @@ func TestProduceOffsets(t *testing.T) {
 func TestProduceAcks0(t *testing.T) {
 	b := newBench(t)
 	id := b.topic("t", 1)
-	r := produce(13, id, records(t, 1, 10, batch.None))
+	r := produce(13, id, records(t, 1, 10, compression.None))
 	r.Acks = 0
 	answer, err := b.start(r)
 	if err != nil || !answer.Silent() {
@@ -251,7 +252,7 @@ func TestProduceWaitsForTheDisk(t *testing.T) {
 		b := newBench(t)
 		b.replicas.Auto = false
 		id := b.topic("t", 1)
-		r := produce(13, id, records(t, 1, 10, batch.None))
+		r := produce(13, id, records(t, 1, 10, compression.None))
 		first, err := b.start(r)
 		if err != nil || first.Ready() {
 			t.Fatalf("ready %v, %v", first.Ready(), err)
@@ -284,13 +285,13 @@ func TestProduceShape(t *testing.T) {
 	}
 	// What honest clients send at its most extreme: the smallest batches on very many partitions,
 	// or topics.
-	honest := produce(12, [16]byte{}, records(t, 1, 0, batch.None))
+	honest := produce(12, [16]byte{}, records(t, 1, 0, compression.None))
 	one := honest.Topics[0].Partitions[0]
 	honest.Topics[0].Partitions = slices.Repeat([]kmsg.ProduceRequestTopicPartition{one}, 10_000)
 	if _, err := b.start(honest); err != nil {
 		t.Errorf("ten thousand partitions: %v", err)
 	}
-	honest = produce(12, [16]byte{}, records(t, 1, 0, batch.None))
+	honest = produce(12, [16]byte{}, records(t, 1, 0, compression.None))
 	honest.Topics = slices.Repeat(honest.Topics, 10_000)
 	if _, err := b.start(honest); err != nil {
 		t.Errorf("ten thousand topics: %v", err)

@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication"
 )
 
@@ -145,7 +146,7 @@ func TestARefusedRecordIsFoundInTheLog(t *testing.T) {
 		l.replicas.Of("orders", 1).Refuse(&batch.RecordError{
 			Index: 3, Err: &batch.ControlError{Header: "chronos-schedule-delay", Reason: `"5 min" is none`},
 		})
-		r := produce(version, id, records(t, 4, 10, batch.None))
+		r := produce(version, id, records(t, 4, 10, compression.None))
 		r.Topics[0].Topic, r.Topics[0].Partitions[0].Partition = "orders", 1
 		l.do(r)
 		lines := l.lines()

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // unbounded is a memory budget that has no end.
@@ -134,7 +135,7 @@ func (b *bench) finish(r kmsg.Request, answer api.Answer) kmsg.Response {
 }
 
 // records makes a batch of n records of the given size.
-func records(t testing.TB, n, size int, codec batch.Codec) []byte {
+func records(t testing.TB, n, size int, codec compression.Codec) []byte {
 	t.Helper()
 	b := batch.NewBuilder(batch.BuilderOptions{Codec: codec, BaseTimestamp: 1000}.NoProducer())
 	for range n {
@@ -153,7 +154,7 @@ func records(t testing.TB, n, size int, codec batch.Codec) []byte {
 // empty makes a batch that compaction has emptied: it spans n offsets and has no records.
 func empty(t testing.TB, n int32) batch.Batch {
 	t.Helper()
-	b := batch.Batch(bytes.Clone(records(t, int(n), 1, batch.None)[:batch.HeaderBytes]))
+	b := batch.Batch(bytes.Clone(records(t, int(n), 1, compression.None)[:batch.HeaderBytes]))
 	b[8], b[9], b[10], b[11] = 0, 0, 0, batch.HeaderBytes-12
 	b[57], b[58], b[59], b[60] = 0, 0, 0, 0
 	b.SealCRC()

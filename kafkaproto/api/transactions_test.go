@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
@@ -254,7 +255,7 @@ func TestProduceOutsideOfTransaction(t *testing.T) {
 	b := newBench(t)
 	id := b.topic("t", 2)
 	raw := transactional(t, producer)
-	if codes := b.produceTxn(12, id, records(t, 1, 1, batch.None)); codes[0] != 0 || len(b.txns.Entered()) != 0 {
+	if codes := b.produceTxn(12, id, records(t, 1, 1, compression.None)); codes[0] != 0 || len(b.txns.Entered()) != 0 {
 		t.Errorf("a plain batch beside a transactional id: %v, asked %v", codes, b.txns.Entered())
 	}
 	other := transactional(t, txn.Producer{ID: 6, Epoch: 3})

@@ -1,13 +1,17 @@
 package batch
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/log/compression"
+)
 
 // AcceptOptions say how AcceptMessageIDs writes a batch.
 type AcceptOptions struct {
-	Codec        Codec // Codec compresses the records.
-	Level        Level // Level is how hard it works.
-	Attributes   int16 // Attributes are bits that the batch gets, such as AttrMessageIDs.
-	InflateLimit int   // InflateLimit bounds the records of b, inflated.
+	Codec        compression.Codec // Codec compresses the records.
+	Level        compression.Level // Level is how hard it works.
+	Attributes   int16             // Attributes are bits that the batch gets, such as AttrMessageIDs.
+	InflateLimit int               // InflateLimit bounds the records of b, inflated.
 }
 
 // AcceptMessageIDs returns b as a partition log gets it: the same records, with an accepted header
@@ -23,7 +27,7 @@ func AcceptMessageIDs(b Batch, o AcceptOptions) (out Batch, added int, err error
 	}
 	defer r.Close()
 	room := HeaderBytes + len(r.Records()) + b.Count()*acceptedBytes
-	if o.Codec == None {
+	if o.Codec == compression.None {
 		out = append(make([]byte, 0, room), b[:HeaderBytes]...)
 		if out, err = appendAcceptedRecords(out, &r); err != nil {
 			return nil, 0, err
@@ -37,7 +41,7 @@ func AcceptMessageIDs(b Batch, o AcceptOptions) (out Batch, added int, err error
 		}
 		added = len(*buf) - len(r.Records())
 		out = append(make([]byte, 0, HeaderBytes+len(b)), b[:HeaderBytes]...)
-		if out, err = CompressLevel(out, o.Codec, o.Level, *buf); err != nil {
+		if out, err = compression.CompressLevel(out, o.Codec, o.Level, *buf); err != nil {
 			return nil, 0, err
 		}
 	}

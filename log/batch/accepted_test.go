@@ -8,12 +8,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 // messageIDBatch builds a batch of records that have these headers, written as name=value; id stands
 // for chronos-message-id and accepted for the header beside it.
-func messageIDBatch(t *testing.T, codec Codec, records ...[]string) Batch {
+func messageIDBatch(t *testing.T, codec compression.Codec, records ...[]string) Batch {
 	t.Helper()
 	b := NewBuilder(BuilderOptions{Codec: codec, BaseTimestamp: 1_767_225_600_000}.NoProducer())
 	for i, texts := range records {
@@ -96,7 +97,7 @@ func TestAMessageIDCountsOnce(t *testing.T) {
 		{"an accepted header that says nothing", "id=a accepted=", "a", "id=a " + a},
 		{"one that is cut short", "id=a accepted=" + digestOfA[:11], "a", "id=a " + a},
 	} {
-		for _, codec := range []Codec{None, Zstd} {
+		for _, codec := range []compression.Codec{compression.None, compression.Zstd} {
 			t.Run(c.name+", "+codec.String(), func(t *testing.T) {
 				sent := messageIDBatch(t, codec, strings.Fields(c.sent))
 				records, err := readAll(sent, 1<<20)
@@ -107,7 +108,7 @@ func TestAMessageIDCountsOnce(t *testing.T) {
 				if err != nil || string(control.MessageID) != c.counts || present != (c.counts != "") {
 					t.Errorf("%q counts, present is %v: %v", control.MessageID, present, err)
 				}
-				if sum, err := WalkControl(sent, 1<<20); err != nil || sum.MessageIDs != min(len(c.counts), 1) ||
+				if sum, err := walk(sent, 1<<20); err != nil || sum.MessageIDs != min(len(c.counts), 1) ||
 					sum.Control != sum.MessageIDs {
 					t.Errorf("the walk finds %+v, %v", sum, err)
 				}
@@ -130,7 +131,7 @@ func TestAMessageIDCountsOnce(t *testing.T) {
 // TestTwoMessageIDsOfOnesOwnAreRefused: which one to follow would be a guess.
 func TestTwoMessageIDsOfOnesOwnAreRefused(t *testing.T) {
 	for _, headers := range []string{"id=b id=c", "id=b id=a accepted=" + digestOfA + " id=b"} {
-		records, err := readAll(messageIDBatch(t, None, strings.Fields(headers)), 0)
+		records, err := readAll(messageIDBatch(t, compression.None, strings.Fields(headers)), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -148,7 +149,7 @@ func TestMoreAcceptedIDsThanAreToldApart(t *testing.T) {
 		for i := range count {
 			value = digestOf(fmt.Append(nil, i)).append(value)
 		}
-		sent := messageIDBatch(t, None, []string{"id=new", "accepted=" + string(value)})
+		sent := messageIDBatch(t, compression.None, []string{"id=new", "accepted=" + string(value)})
 		if got := messageIDOf(t, mustAccept(t, sent)[0]); got != want {
 			t.Errorf("beside %d others, %q counts", count, got)
 		}
@@ -165,7 +166,7 @@ func TestAcceptKeepsTheRest(t *testing.T) {
 			headers := [][]string{{}, {"id=a"}, {"id=a", "accepted=" + digestOfA}, {"x=1", "id=b", "accepted=" + digestOfA}}
 			texts = append(texts, headers[rng.IntN(len(headers))])
 		}
-		from, to := Codec(rng.IntN(5)), Codec(rng.IntN(5))
+		from, to := compression.Codec(rng.IntN(5)), compression.Codec(rng.IntN(5))
 		sent := messageIDBatch(t, from, texts...)
 		out, added, err := AcceptMessageIDs(sent, AcceptOptions{
 			Codec: to, Attributes: AttrMessageIDs, InflateLimit: 1 << 20,

@@ -3,6 +3,8 @@ package batch
 import (
 	"encoding/binary"
 	"math"
+
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // HeaderBytes is the size of a batch header, and so of the smallest batch.
@@ -78,7 +80,7 @@ func (b Batch) SetAttributes(a int16) {
 }
 
 // Codec returns how the records are compressed. Values above Zstd are broken.
-func (b Batch) Codec() Codec { return Codec(b.Attributes() & attrCodecMask) }
+func (b Batch) Codec() compression.Codec { return compression.Codec(b.Attributes() & attrCodecMask) }
 
 // TimestampType says whose timestamps the batch carries.
 func (b Batch) TimestampType() TimestampType {

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // kafkaRecord is a record for makeKafka, in kmsg's terms.
@@ -59,7 +61,7 @@ func twoRecords() []kafkaRecord {
 func TestAccessorsReadWhatKmsgWrites(t *testing.T) {
 	b := makeKafka(twoRecords(), func(rb *kmsg.RecordBatch) {
 		rb.FirstOffset, rb.PartitionLeaderEpoch = 1<<40, 77
-		rb.Attributes = int16(Zstd) | attrLogAppendTime | AttrTransactional | attrControl |
+		rb.Attributes = int16(compression.Zstd) | attrLogAppendTime | AttrTransactional | attrControl |
 			AttrMark | AttrMessageIDs | KindSettlement.Attributes()
 		rb.ProducerID, rb.ProducerEpoch, rb.FirstSequence = 1<<41, 12, maxSequence
 	})
@@ -68,7 +70,7 @@ func TestAccessorsReadWhatKmsgWrites(t *testing.T) {
 		Length                       int
 		LeaderEpoch                  LeaderEpoch
 		Magic                        int8
-		Codec                        Codec
+		Codec                        compression.Codec
 		Type                         TimestampType
 		Transactional, Control, Mark bool
 		MessageIDs                   bool
@@ -88,7 +90,7 @@ func TestAccessorsReadWhatKmsgWrites(t *testing.T) {
 		b.ProducerEpoch(), b.BaseSequence(), b.LastSequence(), b.Count(),
 	}
 	want := fields{
-		1 << 40, 1<<40 + 1, len(b), 77, 2, Zstd, LogAppendTime, true, true, true, true, KindSettlement,
+		1 << 40, 1<<40 + 1, len(b), 77, 2, compression.Zstd, LogAppendTime, true, true, true, true, KindSettlement,
 		1, 1_767_225_600_000, 1_767_225_600_007, 1 << 41, 12, maxSequence, 0, 2,
 	}
 	if got != want {
@@ -169,7 +171,7 @@ func TestNextSplitsBackToBackBatches(t *testing.T) {
 
 func TestKindRoundTrip(t *testing.T) {
 	for _, k := range []Kind{KindNone, KindStaged, KindSettlement, KindCommand} {
-		if got := KindOf(k.Attributes() | AttrMark | int16(Zstd)); got != k {
+		if got := KindOf(k.Attributes() | AttrMark | int16(compression.Zstd)); got != k {
 			t.Errorf("KindOf(%d) = %d", k, got)
 		}
 	}

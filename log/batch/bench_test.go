@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // makeBatch builds a batch of n records with values of size bytes that compress by
 // about half, and headers headers each.
-func makeBatch(tb testing.TB, c Codec, n, size, headers int) Batch {
+func makeBatch(tb testing.TB, c compression.Codec, n, size, headers int) Batch {
 	tb.Helper()
 	rng := rand.New(rand.NewPCG(1, 2))
 	b := NewBuilder(BuilderOptions{Codec: c, BaseTimestamp: 1_767_225_600_000}.NoProducer())
@@ -43,14 +45,14 @@ func perRecord(b *testing.B, n int) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/record")
 }
 
-func BenchmarkWalkControl(b *testing.B) {
-	for _, c := range []Codec{None, Gzip, Snappy, Lz4, Zstd} {
+func BenchmarkWalk(b *testing.B) {
+	for _, c := range []compression.Codec{compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd} {
 		for _, size := range []int{10, 100, 1024, 10 << 10} {
-			if c != None && size != 100 && size != 1024 {
+			if c != compression.None && size != 100 && size != 1024 {
 				continue
 			}
 			for _, headers := range []int{0, 1, 3} {
-				if headers > 0 && c != None {
+				if headers > 0 && c != compression.None {
 					continue
 				}
 				b.Run(fmt.Sprintf("%s/value=%d/headers=%d", c, size, headers), func(b *testing.B) {
@@ -59,7 +61,7 @@ func BenchmarkWalkControl(b *testing.B) {
 					b.SetBytes(int64(n * size))
 					b.ReportAllocs()
 					for b.Loop() {
-						if _, err := WalkControl(in, 64<<20); err != nil {
+						if _, err := walk(in, 64<<20); err != nil {
 							b.Fatal(err)
 						}
 					}
@@ -74,7 +76,7 @@ func BenchmarkReader(b *testing.B) {
 	for _, size := range []int{100, 1024} {
 		b.Run(fmt.Sprintf("value=%d", size), func(b *testing.B) {
 			n := 1_000_000 / (size + 20)
-			in := makeBatch(b, None, n, size, 1)
+			in := makeBatch(b, compression.None, n, size, 1)
 			var r Reader
 			b.ReportAllocs()
 			for b.Loop() {
@@ -98,7 +100,7 @@ func BenchmarkReader(b *testing.B) {
 
 func BenchmarkSpans(b *testing.B) {
 	n := 1_000_000 / 120
-	in := makeBatch(b, None, n, 100, 1)
+	in := makeBatch(b, compression.None, n, 100, 1)
 	b.ReportAllocs()
 	for b.Loop() {
 		s := in.Spans()
@@ -171,9 +173,9 @@ func BenchmarkStage(b *testing.B) {
 }
 
 func BenchmarkCodec(b *testing.B) {
-	src := makeBatch(b, None, 8000, 100, 0).Records()
-	for _, c := range []Codec{Gzip, Snappy, Lz4, Zstd} {
-		packed, err := Compress(nil, c, src)
+	src := makeBatch(b, compression.None, 8000, 100, 0).Records()
+	for _, c := range []compression.Codec{compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd} {
+		packed, err := compression.Compress(nil, c, src)
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -182,7 +184,7 @@ func BenchmarkCodec(b *testing.B) {
 			b.SetBytes(int64(len(src)))
 			b.ReportAllocs()
 			for b.Loop() {
-				if dst, err = Compress(dst[:0], c, src); err != nil {
+				if dst, err = compression.Compress(dst[:0], c, src); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -191,7 +193,7 @@ func BenchmarkCodec(b *testing.B) {
 			b.SetBytes(int64(len(src)))
 			b.ReportAllocs()
 			for b.Loop() {
-				if dst, err = Decompress(dst[:0], c, packed, 64<<20); err != nil {
+				if dst, err = compression.Decompress(dst[:0], c, packed, 64<<20); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -200,7 +202,7 @@ func BenchmarkCodec(b *testing.B) {
 }
 
 func BenchmarkCheckFromClient(b *testing.B) {
-	in := makeBatch(b, None, 8000, 100, 0)
+	in := makeBatch(b, compression.None, 8000, 100, 0)
 	b.SetBytes(int64(len(in)))
 	b.ReportAllocs()
 	for b.Loop() {
@@ -212,7 +214,7 @@ func BenchmarkCheckFromClient(b *testing.B) {
 
 // BenchmarkAcceptMessageIDs writes batches anew whose records all have a message id.
 func BenchmarkAcceptMessageIDs(b *testing.B) {
-	for _, c := range []Codec{None, Lz4, Zstd} {
+	for _, c := range []compression.Codec{compression.None, compression.Lz4, compression.Zstd} {
 		b.Run(c.String(), func(b *testing.B) {
 			const records = 100
 			made := NewBuilder(BuilderOptions{Codec: c}.NoProducer())

@@ -4,20 +4,22 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // BuilderOptions are the header fields of a batch that is built. The zero value makes
 // a batch of producer id 0: set NoProducerID, NoProducerEpoch and NoSequence (see
 // NoProducer) for a batch that belongs to none.
 type BuilderOptions struct {
-	Codec         Codec         // Codec compresses the records.
-	Attributes    int16         // Attributes are the bits besides the codec's, such as AttrMark.
-	BaseOffset    Offset        // BaseOffset is 0 unless the batch is built for a place in a log.
-	LeaderEpoch   LeaderEpoch   // LeaderEpoch is stamped at append anyway.
-	BaseTimestamp UnixMs        // BaseTimestamp is what the records' deltas count from.
-	ProducerID    ProducerID    // ProducerID may be NoProducerID.
-	ProducerEpoch ProducerEpoch // ProducerEpoch may be NoProducerEpoch.
-	BaseSequence  Sequence      // BaseSequence may be NoSequence.
+	Codec         compression.Codec // Codec compresses the records.
+	Attributes    int16             // Attributes are the bits besides the codec's, such as AttrMark.
+	BaseOffset    Offset            // BaseOffset is 0 unless the batch is built for a place in a log.
+	LeaderEpoch   LeaderEpoch       // LeaderEpoch is stamped at append anyway.
+	BaseTimestamp UnixMs            // BaseTimestamp is what the records' deltas count from.
+	ProducerID    ProducerID        // ProducerID may be NoProducerID.
+	ProducerEpoch ProducerEpoch     // ProducerEpoch may be NoProducerEpoch.
+	BaseSequence  Sequence          // BaseSequence may be NoSequence.
 }
 
 // NoProducer returns o for a batch that belongs to no idempotent producer.
@@ -152,12 +154,12 @@ func (b *Builder) Build(dst []byte) (Batch, error) {
 		return nil, invalid("a batch needs a record")
 	}
 	start := len(dst)
-	if b.o.Codec == None {
+	if b.o.Codec == compression.None {
 		dst = append(dst, b.buf...)
 	} else {
 		dst = append(dst, b.buf[:HeaderBytes]...)
 		var err error
-		if dst, err = Compress(dst, b.o.Codec, b.buf[HeaderBytes:]); err != nil {
+		if dst, err = compression.Compress(dst, b.o.Codec, b.buf[HeaderBytes:]); err != nil {
 			return nil, err
 		}
 	}

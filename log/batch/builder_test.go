@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
@@ -63,7 +64,7 @@ func headersOf(h RawHeaders) (out []Header) {
 
 func TestBuilderHeaderFields(t *testing.T) {
 	o := BuilderOptions{
-		Codec: Zstd, Attributes: AttrMark | KindStaged.Attributes(), BaseOffset: 9, LeaderEpoch: 3,
+		Codec: compression.Zstd, Attributes: AttrMark | KindStaged.Attributes(), BaseOffset: 9, LeaderEpoch: 3,
 		BaseTimestamp: 1000, ProducerID: 7, ProducerEpoch: 2, BaseSequence: maxSequence,
 	}
 	b := NewBuilder(o)
@@ -170,7 +171,7 @@ func equalHeaders(a, b []Header) bool {
 }
 
 func TestBuilderAllocatesNothingOnceGrown(t *testing.T) {
-	in := makeBatch(t, None, 50, 100, 3)
+	in := makeBatch(t, compression.None, 50, 100, 3)
 	b := NewBuilder(BuilderOptions{})
 	var dst Batch
 	var r Reader
@@ -208,7 +209,7 @@ func TestBuilderAllocatesNothingOnceGrown(t *testing.T) {
 }
 
 func TestSpans(t *testing.T) {
-	in := makeBatch(t, None, 20, 200, 2)
+	in := makeBatch(t, compression.None, 20, 200, 2)
 	r, err := NewReader(in, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -236,7 +237,7 @@ func TestSpans(t *testing.T) {
 	if err := s.Err(); err != nil {
 		t.Error(err)
 	}
-	packed, err := Recompress(in, Lz4, 1<<20)
+	packed, err := Recompress(in, compression.Lz4, 0, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -295,7 +296,7 @@ func TestReaderAllowsGapsThatRise(t *testing.T) {
 }
 
 func TestReaderRewindsAndCloses(t *testing.T) {
-	b, err := Recompress(makeBatch(t, None, 3, 10, 0), Zstd, 1<<20)
+	b, err := Recompress(makeBatch(t, compression.None, 3, 10, 0), compression.Zstd, 0, 1<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -320,7 +321,7 @@ func TestReaderRewindsAndCloses(t *testing.T) {
 	if _, ok, err := r.Next(); ok || err != nil {
 		t.Errorf("after Close: %v, %v", ok, err)
 	}
-	if _, err := NewReader(b, 10); !errors.Is(err, ErrBomb) {
+	if _, err := NewReader(b, 10); !errors.Is(err, compression.ErrBomb) {
 		t.Errorf("limit 10: %v", err)
 	}
 }

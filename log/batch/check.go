@@ -3,6 +3,8 @@ package batch
 import (
 	"encoding/binary"
 	"fmt"
+
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // Next splits the first batch off p, where batches lie back to back. It looks at the
@@ -25,7 +27,7 @@ func Next(p []byte) (b Batch, rest []byte, err error) {
 
 // CheckFromClient judges the header, length and CRC of a batch that a client sends,
 // which must be the only one in b. maxBytes is the topic's max.message.bytes; 0 means
-// no limit. The records inside are the business of WalkControl.
+// no limit. The records inside are the business of Reader.Walk.
 //
 // Errors: ErrCorrupt, ErrMagic, ErrTooLarge, ErrInvalid, ErrTimestampType. The size is
 // judged before the CRC, because hashing what will be refused anyway is a gift to the
@@ -87,7 +89,7 @@ func CheckStored(b Batch) error {
 	if o := b.BaseOffset(); o < 0 || o+Offset(last) < o {
 		return fmt.Errorf("%w: base offset is %d", ErrCorrupt, o)
 	}
-	if c := b.Codec(); c > Zstd {
+	if c := b.Codec(); c > compression.Zstd {
 		return fmt.Errorf("%w: codec is %d", ErrCorrupt, c)
 	}
 	return nil
@@ -126,8 +128,8 @@ func checkClientAttributes(a int16) error {
 		}
 		return invalid("attribute bits %#04x are not a producer's to set", uint16(bad))
 	}
-	if c := Codec(a & attrCodecMask); c > Zstd {
-		return invalid("codec is %d; the known ones are 0 to %d", c, Zstd)
+	if c := compression.Codec(a & attrCodecMask); c > compression.Zstd {
+		return invalid("codec is %d; the known ones are 0 to %d", c, compression.Zstd)
 	}
 	if a&attrLogAppendTime != 0 {
 		return fmt.Errorf("%w: send CreateTime", ErrTimestampType)

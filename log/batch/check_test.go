@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // clientCase is a batch that a client may or may not send.
@@ -117,7 +119,7 @@ func TestCheckFromClientAttributes(t *testing.T) {
 		b.SealCRC()
 		if CheckFromClient(b, 0) == nil {
 			passed++
-			if a&^int(AttrTransactional) > int(Zstd) {
+			if a&^int(AttrTransactional) > int(compression.Zstd) {
 				t.Errorf("attributes %#04x pass", a)
 			}
 		}

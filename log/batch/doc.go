@@ -6,7 +6,7 @@
 // deeper comes in two strengths:
 //
 //   - CheckFromClient, CheckStored: the header, the length and the CRC.
-//   - WalkControl, Reader: every record's framing, byte for byte.
+//   - Reader, and its Walk: every record's framing, byte for byte.
 //
 // Bytes from a client are hostile until both have passed: lengths are compared
 // with what is left before they are used, varints have a longest form, and

@@ -20,10 +20,6 @@ var (
 	ErrInvalid = errors.New("batch is invalid")
 	// ErrTimestampType: a client claims LogAppendTime, which only a broker sets.
 	ErrTimestampType = errors.New("a client may not set the timestamp type LogAppendTime")
-	// ErrBomb: the records inflate to more than the limit.
-	ErrBomb = errors.New("records inflate beyond the limit")
-	// ErrBadCompression: the compressed bytes cannot be inflated.
-	ErrBadCompression = errors.New("records cannot be decompressed")
 )
 
 // RecordError says which record of a batch is at fault.

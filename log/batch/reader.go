@@ -1,11 +1,13 @@
 package batch
 
+import "github.com/chronosdb/chronosdb/log/compression"
+
 // Reader iterates over the records of a batch. It inflates a compressed batch once,
 // into a pooled buffer that Close gives back: no record may be used after Close. A
 // Reader may be a local variable; its zero value is closed, and Reset opens it.
 //
 // Each record's framing is verified, headers included. Offset deltas must rise and
-// stay within the batch, but may have gaps, which compaction leaves; WalkControl is
+// stay within the batch, but may have gaps, which compaction leaves; Reader.Walk is
 // stricter because a producer leaves none.
 type Reader struct {
 	b       Batch
@@ -34,11 +36,15 @@ func NewReader(b Batch, limit int) (*Reader, error) {
 func (r *Reader) Reset(b Batch, limit int) error {
 	r.Close()
 	r.b, r.records = b, b.Records()
-	if b.Codec() == None {
+	if b.Codec() == compression.None {
 		return nil
 	}
+	if b.Codec() > compression.Zstd {
+		*r = Reader{err: invalid("codec is %d; the known ones are 0 to %d", b.Codec(), compression.Zstd)}
+		return r.err
+	}
 	buf := getBuffer()
-	out, err := Decompress((*buf)[:0], b.Codec(), b.Records(), limit)
+	out, err := compression.Decompress((*buf)[:0], b.Codec(), b.Records(), limit)
 	if err != nil {
 		putBuffer(buf)
 		*r = Reader{err: err}

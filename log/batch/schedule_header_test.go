@@ -26,7 +26,7 @@ func controlOf(t *testing.T, names ControlNames, hs ...Header) (Control, bool, e
 		t.Fatal(err)
 	}
 	c, present, err := ParseControl(recs[0], names)
-	sum, walkErr := names.Walk(out, 0)
+	sum, walkErr := walkBy(names, out, 0)
 	if walkErr != nil || (sum.Control == 1) != present {
 		t.Errorf("%q: the walk finds %d, ParseControl %v", hs, sum.Control, present)
 	}

@@ -77,7 +77,7 @@ func TestNameGuesses(t *testing.T) {
 		{ControlNames{NoMessageIDs: true}, "chronos-at", HeaderScheduleTs},
 	} {
 		plain := []kmsg.Header{{Key: "c"}, {Key: HeaderPosition}, {Key: c.name}}
-		sum, err := c.names.Walk(makeKafka([]kafkaRecord{{}, {headers: plain}}, nil), 0)
+		sum, err := walkBy(c.names, makeKafka([]kafkaRecord{{}, {headers: plain}}, nil), 0)
 		want := NameGuess{}
 		if c.meant != "" {
 			want = NameGuess{Name: foldName(c.name), Meant: c.meant}

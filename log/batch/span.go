@@ -1,5 +1,7 @@
 package batch
 
+import "github.com/chronosdb/chronosdb/log/compression"
+
 // Span says where a record of an uncompressed batch lies.
 type Span struct {
 	Index int // Index counts the records from 0.
@@ -24,7 +26,7 @@ type Spans struct {
 // ErrInvalid.
 func (b Batch) Spans() Spans {
 	s := Spans{b: b, pos: HeaderBytes}
-	if c := b.Codec(); c != None {
+	if c := b.Codec(); c != compression.None {
 		s.err = invalid("spans of a batch with codec %s", c)
 	}
 	return s

@@ -3,6 +3,8 @@ package batch
 import (
 	"encoding/binary"
 	"fmt"
+
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // DeleteHorizon returns the time from which compaction may remove the tombstones of the batch, or
@@ -58,7 +60,7 @@ func (t *Thinner) Append(dst []byte, r *Reader, keep []bool, horizon UnixMs) ([]
 		greatest = b.MaxTimestamp()
 	}
 	start := len(dst)
-	thinned, err := Compress(append(dst, b[:HeaderBytes]...), b.Codec(), t.records)
+	thinned, err := compression.Compress(append(dst, b[:HeaderBytes]...), b.Codec(), t.records)
 	if err != nil {
 		return dst, err
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // ControlSummary is what one walk over a batch's records finds out.
@@ -36,46 +38,26 @@ type ControlSummary struct {
 	MinTimestamp, MaxTimestamp UnixMs
 }
 
-// WalkControl walks once over every record of a batch that CheckFromClient has passed
-// and reports whether any carries a control header. It skips keys and values and looks
-// at the headers' names only, so that a value that contains such a name means nothing.
-// limit bounds the inflated bytes, as in NewReader. It allocates nothing for a sound
-// batch.
+// Walk goes once over every record of a batch that CheckFromClient has passed, and reports
+// whether any carries a control header. It skips keys and values and looks at the headers'
+// names only, so that a value that contains such a name means nothing. It does not move the
+// Reader, so a compressed batch is inflated once for the walk and for what follows, and it
+// allocates nothing for a sound batch.
 //
 // The framing is verified strictly: lengths and header counts within their bounds,
 // offset deltas 0 to n-1, exactly as many records as the batch says, no byte behind
 // the last one.
 //
-// Errors: *RecordError that wraps ErrInvalid, ErrInvalid, ErrBomb, ErrBadCompression.
-func WalkControl(b Batch, limit int) (ControlSummary, error) {
-	return ControlNames{}.Walk(b, limit)
-}
-
-// Walk is WalkControl for a topic with control headers of its own.
-func (names ControlNames) Walk(b Batch, limit int) (ControlSummary, error) {
-	var r Reader
-	if err := r.Reset(b, limit); err != nil {
-		return ControlSummary{}, err
-	}
-	defer r.Close()
-	return r.Walk(names)
-}
-
-// Walk is WalkControl over a batch that is open already, so that a compressed one is
-// inflated once for the walk and for what follows. It does not move the Reader.
-func (r *Reader) Walk(names ControlNames) (ControlSummary, error) {
-	return r.WalkWithin(names, 0)
-}
-
-// WalkWithin is Walk that gives up with ErrBomb beyond so many headers: a header is far more work
-// than its bytes are to inflate. One whose spelling has to be examined counts as several.
-// 0 is no limit.
-func (r *Reader) WalkWithin(names ControlNames, headers int) (ControlSummary, error) {
+// It gives up with compression.ErrBomb beyond so many headers: a header is far more work than its
+// bytes are to inflate. One whose spelling has to be examined counts as several. 0 is no limit.
+//
+// Other errors: *RecordError that wraps ErrInvalid, ErrInvalid.
+func (r *Reader) Walk(names ControlNames, headers int) (ControlSummary, error) {
 	w := walker{names: names, first: names.firstByte(), headersLeft: cmp.Or(headers, math.MaxInt)}
 	w.sum = ControlSummary{Bytes: len(r.records), FirstControl: -1, FirstNullKey: -1}
 	if err := w.records(r.records, r.b.count()); err != nil {
 		if w.headersLeft < 0 {
-			err = fmt.Errorf("%w: their headers count as more than %d", ErrBomb, headers)
+			err = fmt.Errorf("%w: their headers count as more than %d", compression.ErrBomb, headers)
 		}
 		return ControlSummary{}, err
 	}
@@ -309,7 +291,7 @@ func (w *walker) control(index int, schedules, messageID bool) {
 // explain finds out why record said no.
 func (w *walker) explain(p []byte, index int) error {
 	if w.headersLeft < 0 {
-		return ErrBomb
+		return compression.ErrBomb
 	}
 	var rec Record
 	if err := rec.parse(p); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/invariant"
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
@@ -48,12 +49,12 @@ func TestWalkControlFindsHeaders(t *testing.T) {
 	} {
 		rs := append(twoRecords(),
 			kafkaRecord{ts: -3, headers: controlHeader(c.name)}, kafkaRecord{})
-		for _, codec := range []Codec{None, Gzip, Snappy, Lz4, Zstd} {
-			b, err := Recompress(makeKafka(rs, nil), codec, 1<<20)
+		for _, codec := range []compression.Codec{compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd} {
+			b, err := Recompress(makeKafka(rs, nil), codec, 0, 1<<20)
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, err := WalkControl(b, 1<<20)
+			got, err := walk(b, 1<<20)
 			if err != nil {
 				t.Fatalf("%q in %s: %v", c.name, codec, err)
 			}
@@ -94,7 +95,7 @@ func TestWalkUsesTheTopicsOwnHeader(t *testing.T) {
 		{ControlNames{Ts: "due-a"}, 0},
 		{ControlNames{Ts: "c"}, 0},
 	} {
-		if got, err := c.names.Walk(b, 0); err != nil || got.Control != c.want {
+		if got, err := walkBy(c.names, b, 0); err != nil || got.Control != c.want {
 			t.Errorf("%+v: %d control records, %v; want %d", c.names, got.Control, err, c.want)
 		}
 	}
@@ -116,7 +117,7 @@ func TestWalkLeavesOutWhatTheTopicHasSwitchedOff(t *testing.T) {
 		{ControlNames{Ts: "due-at", NoMessageIDs: true}, 2, 2, 0},
 		{ControlNames{Ts: "due-at", NoSchedules: true, NoMessageIDs: true}, 0, 0, 0},
 	} {
-		got, err := c.names.Walk(b, 0)
+		got, err := walkBy(c.names, b, 0)
 		if err != nil || got.Control != c.control || got.Schedules != c.schedules ||
 			got.MessageIDs != c.messageIDs {
 			t.Errorf("%+v: %+v, %v", c.names, got, err)
@@ -148,7 +149,7 @@ func TestAValueThatContainsAHeadersNameIsNoHeader(t *testing.T) {
 			{Key: "c", Value: inner}, {Key: "c" + HeaderScheduleTs, Value: inner},
 		},
 	}}
-	if got, err := WalkControl(makeKafka(rs, nil), 0); err != nil || got.Control != 0 {
+	if got, err := walk(makeKafka(rs, nil), 0); err != nil || got.Control != 0 {
 		t.Errorf("%d control records, %v", got.Control, err)
 	}
 }
@@ -241,7 +242,7 @@ func TestWalkControlRefusesBrokenFraming(t *testing.T) {
 		if err := CheckFromClient(b, 0); err != nil {
 			t.Fatalf("%s: %v", c.name, err)
 		}
-		_, err := WalkControl(b, 0)
+		_, err := walk(b, 0)
 		checkBroken(t, c.name+": walk", err, c.index, c.text)
 		if strings.HasPrefix(c.name, "offset delta") {
 			continue // A Reader allows gaps.
@@ -307,10 +308,10 @@ func TestWalkAgreesWithReader(t *testing.T) {
 	}
 }
 
-// agree compares WalkControl with a Reader and reports whether they accept b.
+// agree compares Reader.Walk with a Reader and reports whether they accept b.
 func agree(t *testing.T, b Batch) bool {
 	t.Helper()
-	sum, walkErr := WalkControl(b, 1<<20)
+	sum, walkErr := walk(b, 1<<20)
 	recs, readErr := readAll(b, 1<<20)
 	want := ControlSummary{
 		Records: len(recs), FirstControl: -1, FirstNullKey: -1, Bytes: sum.Bytes, Doubtful: sum.Doubtful,
@@ -440,7 +441,7 @@ func TestWalkRefusesTimestampsThatWrap(t *testing.T) {
 	} {
 		rs := []kafkaRecord{{ts: c.first}, {ts: c.second}}
 		b := makeKafka(rs, func(rb *kmsg.RecordBatch) { rb.FirstTimestamp = c.base })
-		sum, err := WalkControl(b, 0)
+		sum, err := walk(b, 0)
 		if (err == nil) != c.ok || err != nil && !errors.Is(err, ErrInvalid) {
 			t.Errorf("%+v: %v", c, err)
 		}
@@ -452,10 +453,10 @@ func TestWalkRefusesTimestampsThatWrap(t *testing.T) {
 }
 
 func TestWalkAllocatesNothing(t *testing.T) {
-	for _, c := range []Codec{None, Snappy, Lz4} {
+	for _, c := range []compression.Codec{compression.None, compression.Snappy, compression.Lz4} {
 		b := makeBatch(t, c, 100, 100, 2)
 		got := testing.AllocsPerRun(100, func() {
-			if _, err := WalkControl(b, 1<<20); err != nil {
+			if _, err := walk(b, 1<<20); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -463,4 +464,17 @@ func TestWalkAllocatesNothing(t *testing.T) {
 			t.Errorf("%s: %v allocations", c, got)
 		}
 	}
+}
+
+// walk opens a batch and walks it.
+func walk(b Batch, limit int) (ControlSummary, error) { return walkBy(ControlNames{}, b, limit) }
+
+// walkBy is walk for a topic with control headers of its own.
+func walkBy(names ControlNames, b Batch, limit int) (ControlSummary, error) {
+	var r Reader
+	if err := r.Reset(b, limit); err != nil {
+		return ControlSummary{}, err
+	}
+	defer r.Close()
+	return r.Walk(names, 0)
 }

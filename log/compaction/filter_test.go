@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // rec is a record of a test: its key, its value, "-" for none.
@@ -162,7 +163,7 @@ func checkSame(t *testing.T, b, left batch.Batch) {
 	if left.Count() > 0 && left.Codec() != b.Codec() {
 		t.Errorf("codec %v became %v", b.Codec(), left.Codec())
 	}
-	if left.Count() == 0 && left.Codec() != batch.None {
+	if left.Count() == 0 && left.Codec() != compression.None {
 		t.Errorf("an empty batch has codec %v, which inflates nothing", left.Codec())
 	}
 }
@@ -218,7 +219,7 @@ func expect(t *testing.T, bs []batch.Batch, want string) {
 }
 
 func TestLastValuePerKey(t *testing.T) {
-	for codec := batch.None; codec <= batch.Zstd; codec++ {
+	for codec := compression.None; codec <= compression.Zstd; codec++ {
 		b := plain(rec{"a", "1"}, rec{"b", "1"}, rec{"a", "2"})
 		b.Codec, b.Attributes = codec, batch.AttrMark
 		in := lay(t, b, plain(rec{"c", "1"}), plain(rec{"b", "2"}, rec{"", "empty"}), plain(rec{"-", "x"}))
@@ -495,7 +496,7 @@ func TestUnreadableBatchStays(t *testing.T) {
 // topic without schedules takes any that is compressed, and may be compacted later.
 func TestCountIsOnlyAClaim(t *testing.T) {
 	b := plain(rec{"a", "1"})
-	b.Codec = batch.Zstd
+	b.Codec = compression.Zstd
 	bad := b.at(t, 0)
 	binary.BigEndian.PutUint32(bad[23:], 1<<30-1) // last offset delta
 	binary.BigEndian.PutUint32(bad[57:], 1<<30)   // count

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // InflatedBytesMax bounds what one stored batch may inflate to when it is compacted.
@@ -47,8 +48,8 @@ func (p *Mapper) Add(b batch.Batch) (full bool, err error) {
 // Unreadable says that a batch is as it was sent, but is not what it should be: what is compressed
 // does not inflate, or what should be a record is none.
 func Unreadable(err error) bool {
-	return errors.Is(err, batch.ErrInvalid) || errors.Is(err, batch.ErrBadCompression) ||
-		errors.Is(err, batch.ErrBomb)
+	return errors.Is(err, batch.ErrInvalid) || errors.Is(err, compression.ErrBadCompression) ||
+		errors.Is(err, compression.ErrBomb)
 }
 
 func (p *Mapper) records(b batch.Batch) (full bool, err error) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
@@ -58,7 +59,7 @@ func TestRecordFilterKeepsAllButTheRecords(t *testing.T) {
 func staged(t *testing.T, rng *rand.Rand) (batch.Batch, map[batch.Offset]string) {
 	t.Helper()
 	builder := batch.NewBuilder(batch.BuilderOptions{
-		Attributes: batch.Kind(1 + rng.IntN(4)).Attributes(), Codec: batch.Codec(rng.IntN(2)),
+		Attributes: batch.Kind(1 + rng.IntN(4)).Attributes(), Codec: compression.Codec(rng.IntN(2)),
 		BaseOffset: batch.Offset(rng.IntN(1000)), LeaderEpoch: 3, BaseTimestamp: 1000,
 		ProducerID: batch.ProducerID(rng.IntN(3) - 1), ProducerEpoch: 2, BaseSequence: 77,
 	})

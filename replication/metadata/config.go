@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // TopicConfig is a topic's configs, parsed and with defaults filled in. Names and defaults are
@@ -146,23 +146,23 @@ const lz4FastLevel = 9
 
 // Codec returns the codec that stored batches must have and its level, and false when each
 // producer's own is kept.
-func (c *TopicConfig) Codec() (codec batch.Codec, level batch.Level, fixed bool) {
+func (c *TopicConfig) Codec() (codec compression.Codec, level compression.Level, fixed bool) {
 	switch c.CompressionType {
 	case "uncompressed":
-		return batch.None, 0, true
+		return compression.None, 0, true
 	case "gzip":
-		return batch.Gzip, batch.Level(max(c.GzipLevel, 0)), true
+		return compression.Gzip, compression.Level(max(c.GzipLevel, 0)), true
 	case "snappy":
-		return batch.Snappy, 0, true
+		return compression.Snappy, 0, true
 	case "lz4":
 		if c.Lz4Level == lz4FastLevel {
-			return batch.Lz4, 0, true
+			return compression.Lz4, 0, true
 		}
-		return batch.Lz4, batch.Level(c.Lz4Level), true
+		return compression.Lz4, compression.Level(c.Lz4Level), true
 	case "zstd":
-		return batch.Zstd, batch.Level(c.ZstdLevel), true
+		return compression.Zstd, compression.Level(c.ZstdLevel), true
 	default:
-		return batch.None, 0, false
+		return compression.None, 0, false
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/txnindex"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -260,7 +261,7 @@ func (p *Partition) openStage(l *log.Log, spec *Spec) (*stage, error) {
 		Sink: sink{p}, Trusts: p.node.Clock.Trusts,
 		TickMs: p.node.TickMs, WheelSlots: p.node.WheelSize,
 		MaxBatchBytes:  func() int { return int(p.config.Load().MaxMessageBytes) },
-		Codec:          func() (batch.Codec, batch.Level, bool) { return p.config.Load().Codec() },
+		Codec:          func() (compression.Codec, compression.Level, bool) { return p.config.Load().Codec() },
 		LastDeliveryMs: p.mu.lastDeliveryMs,
 		OnNowDone:      p.nowDone,
 		OnRebuild:      spec.noteRead,

@@ -34,7 +34,7 @@ func (v *Validator) Convert(
 		}
 		shown, added, err = batch.AcceptMessageIDs(b, o)
 	} else {
-		shown, err = batch.RecompressLevel(b, codec, level, limits.inflated)
+		shown, err = batch.Recompress(b, codec, level, limits.inflated)
 	}
 	if err != nil {
 		return nil, limits.explain(b, err)

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -44,7 +45,7 @@ func LimitsOfAccepted(whole Limits) Limits {
 
 // explain says to whoever sent a batch that inflates beyond its limit what to do.
 func (l Limits) explain(b batch.Batch, err error) error {
-	if !errors.Is(err, batch.ErrBomb) {
+	if !errors.Is(err, compression.ErrBomb) {
 		return err
 	}
 	return fmt.Errorf("%w, which is what a batch of %d bytes in %s may hold in this topic; send "+

@@ -6,6 +6,7 @@ import (
 	"runtime"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -36,7 +37,7 @@ func (v *Validator) Walk(
 	r *batch.Reader, b batch.Batch, cfg *metadata.TopicConfig, limits *Limits,
 ) (sum batch.ControlSummary, release func(), err error) {
 	if release, err = v.inflateFirst(r, b, limits.inflated); err == nil {
-		sum, err = r.WalkWithin(ControlNames(cfg), limits.headers)
+		sum, err = r.Walk(ControlNames(cfg), limits.headers)
 	}
 	if err != nil {
 		return sum, release, limits.explain(b, err)
@@ -50,7 +51,7 @@ func (v *Validator) Walk(
 func (v *Validator) CheckRecords(
 	b batch.Batch, cfg *metadata.TopicConfig, sum batch.ControlSummary, to func() string,
 ) error {
-	if b.Codec() != batch.None && int64(sum.Largest) > cfg.MaxDecompressedBytes {
+	if b.Codec() != compression.None && int64(sum.Largest) > cfg.MaxDecompressedBytes {
 		return &batch.RecordError{Index: sum.LargestAt, Err: fmt.Errorf(
 			"%w: it has %d bytes, the topic's %s is %d", batch.ErrInvalid, sum.Largest,
 			metadata.ConfigMaxDecompressedBytes, cfg.MaxDecompressedBytes)}
@@ -85,7 +86,7 @@ func (v *Validator) keyless(b batch.Batch, sum batch.ControlSummary, to string) 
 // Inflate holds a place among those that may inflate a compressed batch at the same time, which
 // holds so many bytes at most.
 func (v *Validator) Inflate(b batch.Batch, bytes int) (release func()) {
-	if b.Codec() == batch.None {
+	if b.Codec() == compression.None {
 		return func() {}
 	}
 	places := v.usual
@@ -103,7 +104,7 @@ func (v *Validator) inflateFirst(
 ) (release func(), err error) {
 	first := min(limit, inflatedUsualBytes)
 	release = v.Inflate(b, first)
-	if err = r.Reset(b, first); first == limit || !errors.Is(err, batch.ErrBomb) {
+	if err = r.Reset(b, first); first == limit || !errors.Is(err, compression.ErrBomb) {
 		return release, err
 	}
 	release()

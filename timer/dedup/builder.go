@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // batchBytesMax is from which size on a Builder is full.
@@ -41,7 +42,7 @@ func (b *Builder) Build() (batch.Batch, error) {
 // Each calls fn for every id of a batch that a Builder made and whose CRC was checked. The id is
 // valid until fn returns.
 func Each(b batch.Batch, fn func(id []byte, appended UnixMs) error) error {
-	if b.Kind() != batch.KindMessageIDs || b.Codec() != batch.None {
+	if b.Kind() != batch.KindMessageIDs || b.Codec() != compression.None {
 		return fmt.Errorf("%w: the batch at staging offset %d has no message ids",
 			batch.ErrInvalid, b.BaseOffset())
 	}

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // stageOne returns the decision about one record, and its terms.
 func stageOne(t *testing.T, p Plan, headers ...batch.Header) (Decision, Terms, error) {
 	t.Helper()
-	b, _, err := Stage(nil, clientBatch(t, batch.None, clientRecord{Value: "x", Headers: headers}), p)
+	b, _, err := Stage(nil, clientBatch(t, compression.None, clientRecord{Value: "x", Headers: headers}), p)
 	if err != nil {
 		return Decision{}, Terms{}, err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // UnixMs is a point in time in Unix milliseconds.
@@ -57,8 +58,8 @@ const flagsAll = FlagControl | FlagDueNow | FlagQuotedIDs | flagsLine
 type Decision struct {
 	Action    Action
 	Flags     DecisionFlags
-	Codec     batch.Codec // of the batch that the producer sent
-	Appended  UnixMs      // the leader's append time
+	Codec     compression.Codec // of the batch that the producer sent
+	Appended  UnixMs            // the leader's append time
 	Due       UnixMs
 	Timestamp UnixMs // the producer's timestamp, or Appended where the topic asks for that
 	terms     []byte // encoded Terms; empty: none
@@ -157,7 +158,7 @@ func decisionOf(rec []byte) (Decision, error) {
 	d := Decision{
 		Action:    Action(v[1]),
 		Flags:     DecisionFlags(v[2]),
-		Codec:     batch.Codec(v[3]),
+		Codec:     compression.Codec(v[3]),
 		Appended:  UnixMs(binary.BigEndian.Uint64(v[4:])),
 		Due:       UnixMs(binary.BigEndian.Uint64(v[12:])),
 		Timestamp: UnixMs(binary.BigEndian.Uint64(v[20:])),
@@ -177,7 +178,7 @@ func decisionOf(rec []byte) (Decision, error) {
 			" that wrote it, or a newer one", ErrBadDecision, v[0], decisionVersionTerms)
 	}
 	if d.Action > ActionDrop || d.Flags&^flagsAll != 0 ||
-		d.Codec < batch.None || d.Codec > batch.Zstd {
+		d.Codec < compression.None || d.Codec > compression.Zstd {
 		return Decision{}, fmt.Errorf("%w: action %d, flags %#x, codec %d; start the version that"+
 			" wrote it, or a newer one", ErrBadDecision, d.Action, d.Flags, d.Codec)
 	}

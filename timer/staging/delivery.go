@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -20,8 +21,8 @@ type DeliveryBuilder struct {
 	packed  []byte // the same, compressed
 	scratch []byte // added headers of one record
 	count   int
-	codec   batch.Codec // of the first source
-	base    UnixMs      // when it is delivered, by the wall clock: see landing
+	codec   compression.Codec // of the first source
+	base    UnixMs            // when it is delivered, by the wall clock: see landing
 	max     UnixMs
 }
 
@@ -153,10 +154,10 @@ func appendText(dst []byte, s string) []byte {
 }
 
 // Codec returns that of the batch in which the first record came.
-func (d *DeliveryBuilder) Codec() batch.Codec { return d.codec }
+func (d *DeliveryBuilder) Codec() compression.Codec { return d.codec }
 
 // Build returns the batch, compressed with codec. It is valid until the next reset or build.
-func (d *DeliveryBuilder) Build(codec batch.Codec, level batch.Level) (batch.Batch, error) {
+func (d *DeliveryBuilder) Build(codec compression.Codec, level compression.Level) (batch.Batch, error) {
 	f := frame{
 		attributes:    batch.AttrMark,
 		count:         d.count,
@@ -164,8 +165,8 @@ func (d *DeliveryBuilder) Build(codec batch.Codec, level batch.Level) (batch.Bat
 		maxTimestamp:  d.max,
 	}
 	p := d.buf
-	if codec != batch.None {
-		packed, err := batch.CompressLevel(beginBatch(d.packed[:0]), codec, level,
+	if codec != compression.None {
+		packed, err := compression.CompressLevel(beginBatch(d.packed[:0]), codec, level,
 			d.buf[batch.HeaderBytes:])
 		if err != nil {
 			return nil, fmt.Errorf("compress a delivery with %s: %w", codec, err)

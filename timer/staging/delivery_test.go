@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -31,7 +32,7 @@ func delivered(t testing.TB, b batch.Batch, entries []entry.Entry, now UnixMs) b
 			t.Fatalf("add: %v %v", ok, err)
 		}
 	}
-	out, err := d.Build(batch.None, 0)
+	out, err := d.Build(compression.None, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +41,7 @@ func delivered(t testing.TB, b batch.Batch, entries []entry.Entry, now UnixMs) b
 
 func TestDeliveredRecord(t *testing.T) {
 	const due = testNow + 60_000
-	src := clientBatch(t, batch.Gzip,
+	src := clientBatch(t, compression.Gzip,
 		clientRecord{Key: "k", Value: "v", Headers: []batch.Header{
 			header("before", "1"),
 			tsHeader(due),
@@ -129,7 +130,7 @@ func TestDeliveryCompressesAndIsReadBack(t *testing.T) {
 		if out.Codec() != c || batch.CheckStored(out) != nil {
 			t.Fatalf("codec %s, %v", out.Codec(), batch.CheckStored(out))
 		}
-		if c != batch.None && len(out) > 2500 {
+		if c != compression.None && len(out) > 2500 {
 			t.Fatalf("%s: %d bytes are not compressed", c, len(out))
 		}
 		n := 0
@@ -141,7 +142,7 @@ func TestDeliveryCompressesAndIsReadBack(t *testing.T) {
 }
 
 func TestADeliveryFillsUpAndALargeRecordTravelsAlone(t *testing.T) {
-	b, _, err := Stage(nil, clientBatch(t, batch.None,
+	b, _, err := Stage(nil, clientBatch(t, compression.None,
 		clientRecord{Value: strings.Repeat("a", 900)},
 		clientRecord{Value: strings.Repeat("b", 900)},
 		clientRecord{Value: strings.Repeat("c", 5000)},
@@ -163,7 +164,7 @@ func TestADeliveryFillsUpAndALargeRecordTravelsAlone(t *testing.T) {
 	if !add(0) || !add(1) || add(2) {
 		t.Fatal("two records fit, the third does not")
 	}
-	out, err := d.Build(batch.None, 0)
+	out, err := d.Build(compression.None, 0)
 	if err != nil || out.Count() != 2 || batch.CheckStored(out) != nil {
 		t.Fatalf("%d records, %v %v", out.Count(), err, batch.CheckStored(out))
 	}
@@ -174,7 +175,7 @@ func TestADeliveryFillsUpAndALargeRecordTravelsAlone(t *testing.T) {
 }
 
 func TestOnlyTheMarkIsBelieved(t *testing.T) {
-	forged := clientBatch(t, batch.None, clientRecord{Headers: []batch.Header{
+	forged := clientBatch(t, compression.None, clientRecord{Headers: []batch.Header{
 		header(batch.HeaderPosition, "1.2.0"),
 	}})
 	err := EachDelivered(forged, func(Delivered) error { return nil })
@@ -186,7 +187,7 @@ func TestOnlyTheMarkIsBelieved(t *testing.T) {
 // FuzzDelivered reads marked batches of any content: they come from our own log, whose CRC was
 // checked, and still must not crash a recovery.
 func FuzzDelivered(f *testing.F) {
-	b, _, err := Stage(nil, clientBatch(f, batch.None, clientRecord{Value: "v"}), plan())
+	b, _, err := Stage(nil, clientBatch(f, compression.None, clientRecord{Value: "v"}), plan())
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"math/bits"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // frame is what the header of a batch built here says, but for what follows from its bytes.
@@ -72,7 +73,7 @@ var (
 
 // valueOfKind reads what sealValue wrote, from a batch whose CRC was checked.
 func valueOfKind(b batch.Batch, kind batch.Kind) ([]byte, error) {
-	if b.Kind() != kind || b.Codec() != batch.None || b.Count() != 1 {
+	if b.Kind() != kind || b.Codec() != compression.None || b.Count() != 1 {
 		return nil, errNotOfKind
 	}
 	rec, n, err := batch.ParseRecord(b.Records())

@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // FuzzStage stages the records of any batch that a client could get accepted, and delivers them.
 func FuzzStage(f *testing.F) {
-	for _, c := range []batch.Codec{batch.None, batch.Lz4} {
+	for _, c := range []compression.Codec{compression.None, compression.Lz4} {
 		src := clientBatch(f, c,
 			clientRecord{Key: "k", Value: "v", Headers: []batch.Header{tsHeader(testNow + 1)}},
 			clientRecord{Headers: []batch.Header{header("_d", "x"), {Key: ""}}},
@@ -30,7 +31,12 @@ func FuzzStage(f *testing.F) {
 		if err := batch.CheckStored(b); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := batch.WalkControl(b, 0); err != nil {
+		r, err := batch.NewReader(b, 0)
+		if err == nil {
+			_, err = r.Walk(batch.ControlNames{}, 0)
+			r.Close()
+		}
+		if err != nil {
 			t.Fatalf("the staged batch is not sound: %v", err)
 		}
 		b.SetLeaderEpoch(3)
@@ -62,7 +68,7 @@ func FuzzStage(f *testing.F) {
 func checkRefusal(t *testing.T, err error) {
 	t.Helper()
 	var record *batch.RecordError
-	for _, known := range []error{batch.ErrInvalid, batch.ErrBomb, batch.ErrBadCompression} {
+	for _, known := range []error{batch.ErrInvalid, compression.ErrBomb, compression.ErrBadCompression} {
 		if errors.Is(err, known) {
 			return
 		}

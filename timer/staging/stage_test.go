@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -89,7 +90,7 @@ func checkStagedHeader(t *testing.T, b, src batch.Batch) {
 	if err := batch.CheckStored(b); err != nil {
 		t.Fatal(err)
 	}
-	if b.Kind() != batch.KindStaged || b.Codec() != batch.None || b.IsMarked() {
+	if b.Kind() != batch.KindStaged || b.Codec() != compression.None || b.IsMarked() {
 		t.Fatalf("attributes = %#x", b.Attributes())
 	}
 	if b.ProducerID() != 7 || b.ProducerEpoch() != 2 || b.BaseSequence() != 40 ||
@@ -151,7 +152,7 @@ func TestStageRefusals(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			bad := clientRecord{Headers: []batch.Header{c.header}}
-			src := clientBatch(t, batch.Zstd, fine, bad, fine)
+			src := clientBatch(t, compression.Zstd, fine, bad, fine)
 			_, _, err := Stage(nil, src, c.plan)
 			var rec *batch.RecordError
 			var control *batch.ControlError
@@ -169,7 +170,7 @@ func TestStageRefusals(t *testing.T) {
 // that is new keeps what it is: without a schedule it is a plain record, whose header stays.
 func TestStageDropsDuplicates(t *testing.T) {
 	id := func(s string) batch.Header { return header(batch.HeaderMessageID, s) }
-	src := clientBatch(t, batch.Zstd,
+	src := clientBatch(t, compression.Zstd,
 		clientRecord{Value: "old", Headers: []batch.Header{
 			id("old"), header(batch.HeaderScheduleExpireTs, "1900000000001"),
 			header(batch.HeaderScheduleTs, "1900000000000"),
@@ -224,7 +225,7 @@ func TestStageDropsDuplicates(t *testing.T) {
 func TestStageTakesADelayUpToTheLimit(t *testing.T) {
 	p := plan()
 	p.MaxDelay = time.Hour
-	src := clientBatch(t, batch.None, clientRecord{
+	src := clientBatch(t, compression.None, clientRecord{
 		Headers: []batch.Header{tsHeader(testNow + 3_600_000)},
 	})
 	if _, _, err := Stage(nil, src, p); err != nil {
@@ -235,7 +236,7 @@ func TestStageTakesADelayUpToTheLimit(t *testing.T) {
 func TestStageUnderLogAppendTime(t *testing.T) {
 	p := plan()
 	p.LogAppendTime = true
-	b, _, err := Stage(nil, clientBatch(t, batch.None, clientRecord{Value: "plain"},
+	b, _, err := Stage(nil, clientBatch(t, compression.None, clientRecord{Value: "plain"},
 		clientRecord{Headers: []batch.Header{tsHeader(testNow + 5)}}), p)
 	if err != nil {
 		t.Fatal(err)
@@ -249,8 +250,8 @@ func TestStageUnderLogAppendTime(t *testing.T) {
 func TestStageBoundsInflation(t *testing.T) {
 	p := plan()
 	p.InflateLimit = 1000
-	src := clientBatch(t, batch.Zstd, clientRecord{Value: strings.Repeat("a", 5000)})
-	if _, _, err := Stage(nil, src, p); !errors.Is(err, batch.ErrBomb) {
+	src := clientBatch(t, compression.Zstd, clientRecord{Value: strings.Repeat("a", 5000)})
+	if _, _, err := Stage(nil, src, p); !errors.Is(err, compression.ErrBomb) {
 		t.Fatalf("err = %v", err)
 	}
 }
@@ -259,7 +260,7 @@ func TestStageBoundsInflation(t *testing.T) {
 func TestAForgedDecisionIsAPlainHeader(t *testing.T) {
 	forged := Decision{Due: 1, Appended: 1}.append([]byte{0}, 1)
 	value := string(forged[len(forged)-decisionBytes:])
-	src := clientBatch(t, batch.None, clientRecord{Headers: []batch.Header{
+	src := clientBatch(t, compression.None, clientRecord{Headers: []batch.Header{
 		tsHeader(testNow + 9), header("_d", value),
 	}})
 	b, _, err := Stage(nil, src, plan())
@@ -277,7 +278,7 @@ func TestAForgedDecisionIsAPlainHeader(t *testing.T) {
 }
 
 func TestDamageToAStagedRecordIsSeen(t *testing.T) {
-	src := clientBatch(t, batch.None, clientRecord{Key: "key", Value: "value"})
+	src := clientBatch(t, compression.None, clientRecord{Key: "key", Value: "value"})
 	b, _, err := Stage(nil, src, plan())
 	if err != nil {
 		t.Fatal(err)
@@ -333,7 +334,7 @@ func FuzzDecision(f *testing.F) {
 }
 
 func BenchmarkStage(b *testing.B) {
-	for _, c := range []batch.Codec{batch.None, batch.Lz4, batch.Zstd} {
+	for _, c := range []compression.Codec{compression.None, compression.Lz4, compression.Zstd} {
 		b.Run(c.String(), func(b *testing.B) {
 			var records []clientRecord
 			for range 1000 {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // inTxn is the plan for a batch of a transaction, in which the given message ids came before.
@@ -57,7 +58,7 @@ func TestTxnStagedBatch(t *testing.T) {
 	}
 	for _, tc := range tests {
 		t.Run(tc.name, func(t *testing.T) {
-			src := transactional(clientBatch(t, batch.Zstd, tc.records...))
+			src := transactional(clientBatch(t, compression.Zstd, tc.records...))
 			txnStaged, info, err := Stage(nil, src, inTxn("m0"))
 			if err != nil {
 				t.Fatal(err)
@@ -132,12 +133,12 @@ func checkPlain(t *testing.T, src, txnStaged batch.Batch, want []string) {
 // count.
 func TestPlainPartOfAnotherBatch(t *testing.T) {
 	later := clientRecord{Headers: []batch.Header{tsHeader(testNow + 1)}}
-	src := transactional(clientBatch(t, batch.None, clientRecord{}, later))
+	src := transactional(clientBatch(t, compression.None, clientRecord{}, later))
 	txnStaged, _, err := Stage(nil, src, inTxn())
 	if err != nil {
 		t.Fatal(err)
 	}
-	other := transactional(clientBatch(t, batch.None, clientRecord{}))
+	other := transactional(clientBatch(t, compression.None, clientRecord{}))
 	if _, err := Plain(other, txnStaged, 1<<20); !errors.Is(err, batch.ErrInvalid) {
 		t.Errorf("got %v", err)
 	}

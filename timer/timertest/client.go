@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 // Now is the time at which the tests begin.
@@ -26,7 +27,7 @@ func TsHeader(due batch.UnixMs) batch.Header {
 }
 
 // Batch builds what a producer with id 7, epoch 2 and base sequence 40 sends.
-func Batch(t testing.TB, c batch.Codec, records ...Record) batch.Batch {
+func Batch(t testing.TB, c compression.Codec, records ...Record) batch.Batch {
 	t.Helper()
 	b := batch.NewBuilder(batch.BuilderOptions{
 		Codec: c, BaseTimestamp: Now - 5, ProducerID: 7, ProducerEpoch: 2, BaseSequence: 40,
@@ -90,7 +91,7 @@ func ReadAll(t testing.TB, b batch.Batch) (out []ReadRecord) {
 }
 
 // Codecs are all that a producer may use.
-var Codecs = []batch.Codec{batch.None, batch.Gzip, batch.Snappy, batch.Lz4, batch.Zstd}
+var Codecs = []compression.Codec{compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd}
 
 // Transactional makes b a batch of a transaction, and returns it.
 func Transactional(b batch.Batch) batch.Batch {

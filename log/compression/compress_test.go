@@ -1,4 +1,4 @@
-package batch
+package compression
 
 import (
 	"bytes"
@@ -282,10 +282,10 @@ func TestBrokenCompressionIsRefused(t *testing.T) {
 		}
 	}
 	for _, c := range []Codec{5, 6, 7, -1} {
-		if _, err := Decompress(nil, c, content, 1<<20); !errors.Is(err, ErrInvalid) {
+		if _, err := Decompress(nil, c, content, 1<<20); !errors.Is(err, ErrBadCompression) {
 			t.Errorf("decompress with codec %d: %v", c, err)
 		}
-		if _, err := Compress(nil, c, content); !errors.Is(err, ErrInvalid) {
+		if _, err := Compress(nil, c, content); !errors.Is(err, ErrBadCompression) {
 			t.Errorf("compress with codec %d: %v", c, err)
 		}
 	}
@@ -361,42 +361,6 @@ func allocated(f func()) uint64 {
 		least = min(least, after.TotalAlloc-before.TotalAlloc)
 	}
 	return least
-}
-
-func TestRecompress(t *testing.T) {
-	in := makeKafka(twoRecords(), nil)
-	in.SetBaseOffset(500)
-	in.SetAttributes(AttrMark | attrLogAppendTime)
-	in.SealCRC()
-	want := bytes.Clone(in)
-	for _, from := range append(codecs, None) {
-		a, err := Recompress(in, from, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, to := range append(codecs, None) {
-			b, err := Recompress(a, to, 1<<10)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := CheckStored(b); err != nil || b.Codec() != to {
-				t.Errorf("%s to %s: %v, codec %s", from, to, err, b.Codec())
-			}
-			back, err := Recompress(b, None, 1<<10)
-			if err != nil || !bytes.Equal(back, want) {
-				t.Errorf("%s to %s and back: %v", from, to, err)
-			}
-		}
-		if _, err := Recompress(a, (from+1)%5, 5); from != None && !errors.Is(err, ErrBomb) {
-			t.Errorf("%s with limit 5: %v", from, err)
-		}
-	}
-	if !bytes.Equal(in, want) {
-		t.Error("Recompress changed its input")
-	}
-	if _, err := Recompress(in, 5, 0); !errors.Is(err, ErrInvalid) {
-		t.Errorf("codec 5: %v", err)
-	}
 }
 
 // TestStreamedZstdBeyondTheLimit: Java's producer compresses as the records come, so its frames do

@@ -1,4 +1,4 @@
-package batch
+package compression
 
 import (
 	"encoding/binary"
