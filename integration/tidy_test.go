@@ -35,19 +35,6 @@ const (
 
 const modulePath = "github.com/chronosdb/chronosdb"
 
-// floors says how high each folder stands. A folder that is not named stands where its parent
-// does. Imports go down, or sideways within one top-level folder.
-var floors = map[string]int{
-	"log/clock": 0, "log/vfs": 0, "log/invariant": 0, "log/mutant": 0, "log/seeds": -1,
-	"log/batch": 1, "log/journal": 1, "timer/wheel": 1, "timer/recur": 1,
-	"log":         2,
-	"timer":       3,
-	"replication": 4, "groups": 4,
-	"kafkaproto":  5,
-	"cmd":         6,
-	"integration": 7,
-}
-
 // topLevel is what may lie beside the dot files: the plan, and what the Makefile and a server
 // started here leave behind.
 var topLevel = []string{
@@ -89,6 +76,14 @@ var bans = []ban{
 			`Chtimes|NewFile|CopyFS|DirFS)$`),
 		instead: "go through vfs.FS, so that the crash file system sees it",
 		allowed: []string{"log/vfs", "cmd", "integration"},
+	},
+	{
+		pkg: "sync", name: regexp.MustCompile(`^(RW)?Mutex$`),
+		instead: "take a lockorder.Mutex, whose rank says where it stands in the one order",
+		allowed: []string{ // The others have doubles for tests.
+			"log/lockorder", "integration", "log/clock", "log/vfs", "groups/coordinatortest",
+			"kafkaproto/apitest", "cmd/chronos/httpapi/apitest",
+		},
 	},
 	{
 		pkg: "os", name: regexp.MustCompile(`^Exit$`),
@@ -141,6 +136,7 @@ func TestTidy(t *testing.T) {
 	}
 	checkTopLevel(t, report)
 	checkPackageDocs(sources, report)
+	checkPlan(sources, report)
 	for _, s := range sources {
 		checkName(s, report)
 		checkLines(s, report)
@@ -308,21 +304,6 @@ func checkImports(s *source, report report) {
 	}
 }
 
-// floorOf returns the floor of the nearest named folder.
-func floorOf(dir string) int {
-	for ; dir != "."; dir = path.Dir(dir) {
-		if floor, ok := floors[dir]; ok {
-			return floor
-		}
-	}
-	return -1
-}
-
-func topFolder(dir string) string {
-	top, _, _ := strings.Cut(dir, "/")
-	return top
-}
-
 func within(dir string, folders []string) bool {
 	return slices.ContainsFunc(folders, func(folder string) bool {
 		return dir == folder || strings.HasPrefix(dir, folder+"/")
@@ -466,6 +447,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"sync"
 	"time"
 
 	"` + modulePath + `/replication"
@@ -475,15 +457,12 @@ func Bare() {
 	go time.Sleep(1)
 	time.Now()
 	os.Remove("x")
+	_ = sync.Mutex{}
 	fmt.Println("` + strings.Repeat("w", lineColumnsMax) + `")
 	panic(1)
 	os.Exit(1)
 ` + strings.Repeat("\n", fileLinesMax) + "}\n"
-	s := &source{name: "log/util.go", dir: "log", bytes: []byte(text), set: token.NewFileSet()}
-	var err error
-	if s.file, err = parser.ParseFile(s.set, s.name, text, parser.ParseComments); err != nil {
-		t.Fatal(err)
-	}
+	s := parsed(t, "log/util.go", text)
 	var found []string
 	report := func(where, format string, args ...any) {
 		found = append(found, where+": "+fmt.Sprintf(format, args...))
@@ -501,7 +480,7 @@ func Bare() {
 		"attached package comments", "name the file for the noun", "split it by noun",
 		"columns wide", "one function decides", "imports log: use zap", "import downwards only",
 		"time.Sleep", "time.Now", "os.Remove", "fmt.Println", "panic:", "os.Exit", "Bare is exported",
-		"who stops the goroutine",
+		"who stops the goroutine", "sync.Mutex",
 	} {
 		if !strings.Contains(all, want) {
 			t.Errorf("a file that breaks the rule did not yield %q; found:\n%s", want, all)
