@@ -55,7 +55,8 @@ func (n *node) lookInside(value string) {
 // TestBombIsRefusedWithItsCause, also where nothing but the topic's codec has it inflated.
 func TestBombIsRefusedWithItsCause(t *testing.T) {
 	zeros := make([]byte, 34<<20)
-	for _, codec := range []compression.Codec{compression.Gzip, compression.Lz4, compression.Zstd} { // Snappy saves too little.
+	// Snappy saves too little.
+	for _, codec := range []compression.Codec{compression.Gzip, compression.Lz4, compression.Zstd} {
 		b := startNode(t).packed(codec, 0, zeros)
 		for _, set := range [][2]string{
 			{metadata.ConfigMaxMessageBytes, "1048588"},

@@ -70,7 +70,8 @@ func TestOrdersReachIDsThatWereKeptInQuotes(t *testing.T) {
 	}
 	p := plan()
 	p.QuotedIDs = true
-	b, info, err := staging.Stage(nil, clientBatch(t, compression.None, cancel("a"), cancel(`"b"`), named("new c", "c", 30)), p)
+	sent := clientBatch(t, compression.None, cancel("a"), cancel(`"b"`), named("new c", "c", 30))
+	b, info, err := staging.Stage(nil, sent, p)
 	w.must(err)
 	_, end, err := w.staging.Append(b, w.epoch)
 	w.must(err)

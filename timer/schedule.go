@@ -116,7 +116,9 @@ func (o *Options) EnsureDefaults() {
 		o.MaxBatchBytes = func() int { return MaxBatchBytesDefault }
 	}
 	if o.Codec == nil {
-		o.Codec = func() (compression.Codec, compression.Level, bool) { return compression.None, 0, false }
+		o.Codec = func() (compression.Codec, compression.Level, bool) {
+			return compression.None, 0, false
+		}
 	}
 	if o.OnNowDone == nil {
 		o.OnNowDone = func(Offset, Offset) {}

@@ -71,7 +71,9 @@ func eachRecord(raw []byte, f func(*kmsg.RecordBatch, *kmsg.Record)) (next batch
 	return next, nil
 }
 
-var codecs = []compression.Codec{compression.None, compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd}
+var codecs = []compression.Codec{
+	compression.None, compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd,
+}
 
 // build encodes a batch as a client does; one with a negative id is no producer's.
 func (w *world) build(id batch.ProducerID, seq batch.Sequence, records []batch.RecordFields) batch.Batch {

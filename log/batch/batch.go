@@ -80,7 +80,9 @@ func (b Batch) SetAttributes(a int16) {
 }
 
 // Codec returns how the records are compressed. Values above Zstd are broken.
-func (b Batch) Codec() compression.Codec { return compression.Codec(b.Attributes() & attrCodecMask) }
+func (b Batch) Codec() compression.Codec {
+	return compression.Codec(b.Attributes() & attrCodecMask)
+}
 
 // TimestampType says whose timestamps the batch carries.
 func (b Batch) TimestampType() TimestampType {

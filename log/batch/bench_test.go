@@ -46,7 +46,7 @@ func perRecord(b *testing.B, n int) {
 }
 
 func BenchmarkWalk(b *testing.B) {
-	for _, c := range []compression.Codec{compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd} {
+	for _, c := range allCodecs {
 		for _, size := range []int{10, 100, 1024, 10 << 10} {
 			if c != compression.None && size != 100 && size != 1024 {
 				continue

@@ -8,19 +8,22 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
+var allCodecs = []compression.Codec{
+	compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd,
+}
+
 func TestRecompress(t *testing.T) {
-	codecs := []compression.Codec{compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd}
 	in := makeKafka(twoRecords(), nil)
 	in.SetBaseOffset(500)
 	in.SetAttributes(AttrMark | attrLogAppendTime)
 	in.SealCRC()
 	want := bytes.Clone(in)
-	for _, from := range codecs {
+	for _, from := range allCodecs {
 		a, err := Recompress(in, from, 0, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, to := range codecs {
+		for _, to := range allCodecs {
 			b, err := Recompress(a, to, 0, 1<<10)
 			if err != nil {
 				t.Fatal(err)

@@ -49,7 +49,7 @@ func TestWalkControlFindsHeaders(t *testing.T) {
 	} {
 		rs := append(twoRecords(),
 			kafkaRecord{ts: -3, headers: controlHeader(c.name)}, kafkaRecord{})
-		for _, codec := range []compression.Codec{compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd} {
+		for _, codec := range allCodecs {
 			b, err := Recompress(makeKafka(rs, nil), codec, 0, 1<<20)
 			if err != nil {
 				t.Fatal(err)

@@ -260,8 +260,10 @@ func (p *Partition) openStage(l *log.Log, spec *Spec) (*stage, error) {
 		Index: p.node.Index, Clock: p.node.Clock,
 		Sink: sink{p}, Trusts: p.node.Clock.Trusts,
 		TickMs: p.node.TickMs, WheelSlots: p.node.WheelSize,
-		MaxBatchBytes:  func() int { return int(p.config.Load().MaxMessageBytes) },
-		Codec:          func() (compression.Codec, compression.Level, bool) { return p.config.Load().Codec() },
+		MaxBatchBytes: func() int { return int(p.config.Load().MaxMessageBytes) },
+		Codec: func() (compression.Codec, compression.Level, bool) {
+			return p.config.Load().Codec()
+		},
 		LastDeliveryMs: p.mu.lastDeliveryMs,
 		OnNowDone:      p.nowDone,
 		OnRebuild:      spec.noteRead,

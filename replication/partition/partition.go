@@ -52,11 +52,11 @@ type Partition struct {
 	ended      chan struct{} // closed when closed is set
 	traffic    traffic
 
-	// compacting is held during a compaction, which lasts; it is taken before work.
+	// compacting is held during a compaction, which lasts.
 	compacting lockorder.Mutex[lockorder.PartitionCompacting]
 
 	// work is held during what is long and must not overlap: making the stage, a checkpoint,
-	// retention, and closing. It is taken before mu.
+	// retention, and closing.
 	work lockorder.Mutex[lockorder.PartitionWork]
 
 	mu struct {

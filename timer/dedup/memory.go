@@ -28,7 +28,7 @@ const (
 type Memory struct {
 	store Store
 
-	saving struct { // held for each change of the store; taken before mu
+	saving struct { // held for each change of the store
 		lockorder.Mutex[lockorder.DedupSaving]
 		state  state
 		exists bool // the store has a state

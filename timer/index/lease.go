@@ -26,7 +26,7 @@ type lease struct {
 		lockorder.RWMutex[lockorder.IndexLease]
 		revoked bool
 	}
-	files struct { // short; taken after mu
+	files struct { // short
 		lockorder.Mutex[lockorder.Files]
 		open map[*leasedFile]struct{} // bounded by filesMax and what Pebble is writing
 	}

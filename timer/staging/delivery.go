@@ -157,7 +157,9 @@ func appendText(dst []byte, s string) []byte {
 func (d *DeliveryBuilder) Codec() compression.Codec { return d.codec }
 
 // Build returns the batch, compressed with codec. It is valid until the next reset or build.
-func (d *DeliveryBuilder) Build(codec compression.Codec, level compression.Level) (batch.Batch, error) {
+func (d *DeliveryBuilder) Build(
+	codec compression.Codec, level compression.Level,
+) (batch.Batch, error) {
 	f := frame{
 		attributes:    batch.AttrMark,
 		count:         d.count,

@@ -91,7 +91,9 @@ func ReadAll(t testing.TB, b batch.Batch) (out []ReadRecord) {
 }
 
 // Codecs are all that a producer may use.
-var Codecs = []compression.Codec{compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd}
+var Codecs = []compression.Codec{
+	compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd,
+}
 
 // Transactional makes b a batch of a transaction, and returns it.
 func Transactional(b batch.Batch) batch.Batch {
