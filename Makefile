@@ -22,9 +22,9 @@ test: ## run the tests of all modules
 race: ## run the tests under the race detector
 	go test -race -count=1 -timeout 30m $(ARGS) ./...
 
-locks: ## run the tests that take the most kinds of locks in a build that checks their order
+locks: ## run the server's own tests in a build that checks the order of locks
 	go test -tags locks -short -count=1 -timeout 10m $(ARGS) \
-		./log/lockorder ./replication/... ./timer/dedup ./cmd/chronos
+		./log ./log/lockorder ./timer/... ./replication/... ./groups/... ./kafkaproto/... ./cmd/...
 
 lint: ## check formatting and house rules
 	.ci/lint

@@ -68,7 +68,7 @@ const pebble = "github.com/cockroachdb/pebble"
 // keeps them from files is in never and bans.
 var pure = []string{
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "timer/varint",
-	"replication/progress", "replication/producers", "replication/names",
+	"replication/progress", "replication/producers",
 }
 
 // packageFilesMax is how many files a package may have, tests not counted: more cannot be held in

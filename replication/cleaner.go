@@ -63,7 +63,7 @@ func (c *cleaner) run() {
 func (c *cleaner) sweepIDs() {
 	for _, p := range c.m.partitions() {
 		if err := p.SweepIDs(c.quit); err != nil {
-			p.Failed("removal of old message ids", err)
+			p.JobFailed("removal of old message ids", err)
 		}
 	}
 }
@@ -72,7 +72,7 @@ func (c *cleaner) sweepIDs() {
 func (c *cleaner) cleanStaging() {
 	for _, p := range c.m.partitions() {
 		if err := p.CleanStaging(c.pace.wait, c.quit); err != nil {
-			p.Failed("cleaning of the staging log", err)
+			p.JobFailed("cleaning of the staging log", err)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func (c *cleaner) cleanAll() {
 		}
 		progress, err := p.Compact(to, order)
 		if err != nil {
-			p.Failed("compaction", err)
+			p.JobFailed("compaction", err)
 		}
 		stuck[p] = !progress
 	}

@@ -101,7 +101,7 @@ func (k *clockKeeper) tend() bool {
 			return false
 		}
 		if err != nil {
-			p.Failed("putting off what was scheduled while the clock was in doubt", err)
+			p.JobFailed("putting off what was scheduled while the clock was in doubt", err)
 		}
 		if err != nil && !p.IsClosed() {
 			return false

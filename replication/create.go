@@ -160,8 +160,8 @@ func (m *Manager) checkLimit(image *metadata.Image, plans ...topicPlan) error {
 
 // openCreated puts the partitions of a new topic into service. The caller holds admin.
 func (m *Manager) openCreated(t *metadata.Topic) error {
-	names := partition.NewSiblings()
-	slots, offline := m.openEmpty(t, 0, names)
+	siblings := partition.NewSiblings()
+	slots, offline := m.openEmpty(t, 0, siblings)
 	introduce(slots)
 	m.mu.Lock()
 	m.mu.retired.admit(t)
@@ -173,13 +173,13 @@ func (m *Manager) openCreated(t *metadata.Topic) error {
 // openEmpty opens the partitions of a topic from an index on, which were never used. One that lacks
 // a moment's room is opened later, which is no error: the partition is there.
 func (m *Manager) openEmpty(
-	t *metadata.Topic, first int, names *partition.Siblings,
+	t *metadata.Topic, first int, siblings *partition.Siblings,
 ) (slots []slot, offline error) {
 	// A leader's first epoch is the one it would have had if the topic had been there at its
 	// start.
 	slots = make([]slot, len(t.Partitions)-first)
 	for i := range slots {
-		slots[i] = m.openSlot(t, int32(first+i), partition.Spec{Siblings: names, Empty: true})
+		slots[i] = m.openSlot(t, int32(first+i), partition.Spec{Siblings: siblings, Empty: true})
 		switch reason := slots[i].offline; {
 		case reason == nil:
 		case partition.IsTransient(reason):

@@ -35,16 +35,16 @@ func (m *Manager) AddPartitions(
 		_, would, err := m.planGrowth(spec)
 		return would, err
 	}
-	names := m.siblingsOf(spec.ID)
-	if names == nil {
+	siblings := m.siblingsOf(spec.ID)
+	if siblings == nil {
 		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopicID, spec.ID)
 	}
-	release, err := names.Hold(ctx)
+	release, err := siblings.Hold(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	if err := names.EndSolo(ctx); err != nil {
+	if err := siblings.EndSolo(ctx); err != nil {
 		return nil, fmt.Errorf("wait for what is on its way to the topic: %w", err)
 	}
 	m.admin.Lock()
@@ -132,8 +132,8 @@ func (m *Manager) openMore(t *metadata.Topic, first int) error {
 	m.mu.RLock()
 	slots := slices.Clone(m.mu.slots[t.ID])
 	m.mu.RUnlock()
-	names := slots[0].siblings
-	more, offline := m.openEmpty(t, first, names)
+	siblings := slots[0].siblings
+	more, offline := m.openEmpty(t, first, siblings)
 	slots = append(slots, more...)
 	m.mu.Lock()
 	defer m.mu.Unlock()

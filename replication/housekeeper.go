@@ -176,7 +176,7 @@ func (k *housekeeper) checkpoints() {
 	k.mu.Unlock()
 	for p := range wanted {
 		if err := p.Checkpoint(); err != nil {
-			p.Failed("checkpoint", err)
+			p.JobFailed("checkpoint", err)
 		}
 	}
 	if len(wanted) == 0 {
@@ -212,7 +212,7 @@ func (k *housekeeper) retention() {
 		default:
 		}
 		if err := p.EnforceRetention(k.quit); err != nil {
-			p.Failed("retention", err)
+			p.JobFailed("retention", err)
 		}
 	}
 }

@@ -56,8 +56,8 @@ func (m *Manager) PauseTopic(ctx context.Context, topic string, pause bool) erro
 	if t == nil {
 		return fmt.Errorf("%w: %.249q", metadata.ErrUnknownTopic, topic)
 	}
-	if names := m.siblingsOf(t.ID); names != nil {
-		release, err := names.Hold(ctx)
+	if siblings := m.siblingsOf(t.ID); siblings != nil {
+		release, err := siblings.Hold(ctx)
 		if err != nil {
 			return err
 		}

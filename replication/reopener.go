@@ -139,13 +139,13 @@ func (m *Manager) reopenSlot(at place) bool {
 		defer release()
 		others = append(others, s.partition)
 	}
-	names := slots[at.index].siblings
-	release, ok := names.TryHold()
+	siblings := slots[at.index].siblings
+	release, ok := siblings.TryHold()
 	if !ok {
 		return false // Whoever holds it may wait for admin.
 	}
 	defer release()
-	s := m.openSlot(t, at.index, partition.Spec{Siblings: names})
+	s := m.openSlot(t, at.index, partition.Spec{Siblings: siblings})
 	slots[at.index] = s
 	introduce(slots)
 	if p := s.partition; p != nil {

@@ -188,7 +188,7 @@ func (m *Manager) openTopics() {
 		group.SetLimit(1)
 	}
 	for _, t := range topics {
-		names := partition.NewSiblings()
+		siblings := partition.NewSiblings()
 		slots := make([]slot, len(t.Partitions))
 		m.mu.Lock()
 		m.mu.slots[t.ID] = slots
@@ -196,7 +196,7 @@ func (m *Manager) openTopics() {
 		for j := range t.Partitions {
 			group.Go(func() error {
 				read := &partitionRead{all: progress}
-				spec := partition.Spec{Siblings: names, Settled: m.settled, OnRead: read.note}
+				spec := partition.Spec{Siblings: siblings, Settled: m.settled, OnRead: read.note}
 				one := m.openSlot(t, int32(j), spec)
 				m.mu.Lock() // one that was opened before may already be going offline
 				slots[j] = one
@@ -220,7 +220,7 @@ func (m *Manager) openTopics() {
 func (m *Manager) tellAgain(partitions ...*partition.Partition) {
 	for _, p := range partitions {
 		if err := p.TellAtStart(); err != nil {
-			p.Failed(m.teller.what, err)
+			p.JobFailed(m.teller.what, err)
 			m.teller.want(p)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Plain records in the histories of held_history_test.go: whatever else is in their batch, they are
+// Plain records in the histories of txn_staged_history_test.go: whatever else is in their batch, they are
 // as plain records everywhere.
 
 // pause holds deliveries back, or lets them go on.

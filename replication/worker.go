@@ -103,7 +103,7 @@ func (w *worker) serveWanted() (done bool) {
 		if err == nil {
 			continue
 		}
-		p.Failed(w.what, err)
+		p.JobFailed(w.what, err)
 		if partition.IsTransient(err) {
 			done = false
 			w.mu.Lock()

@@ -187,7 +187,7 @@ type Schedule struct {
 	closing sync.Once
 
 	settling lockorder.Mutex[lockorder.ScheduleSettling] // one Settle at a time
-	cleaning struct {                                    // one Clean at a time; locked before step
+	cleaning struct {                                    // one Clean at a time
 		lockorder.Mutex[lockorder.ScheduleCleaning]
 		last cleaned
 	}

@@ -63,6 +63,7 @@ var histories = exploration{
 var historiesOnABadDisk = func() exploration {
 	e := histories
 	e.test, e.history = "TestHistoriesOnABadDisk", historyOnABadDisk
+	e.meanSeeds = 5 // faults come by the handful in each
 	e.minima = slices.Clone(e.minima)
 	for i := range e.minima {
 		e.minima[i].mean = 0 // those are of a good disk

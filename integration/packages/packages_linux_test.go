@@ -30,7 +30,7 @@ const (
 	newer      = "99.0.0"
 )
 
-// buildFlags are as those of packaging/build, so that little is compiled twice or linked for a debugger.
+// buildFlags have -trimpath as packaging/build has, so that little is compiled twice, and link for no debugger.
 const buildFlags = "-trimpath -ldflags=-w"
 
 var debian = flag.String("packages.system", "/", "the root folder of the Debian to install in")

@@ -82,3 +82,22 @@ func TestTxnOffsetCommit(t *testing.T) {
 		}
 	}
 }
+
+// TestTxnOffsetCommitCountsWhatIsRefused: the answer has a place for each partition of a topic that is not
+// there, and that is memory like any other.
+func TestTxnOffsetCommitCountsWhatIsRefused(t *testing.T) {
+	const partitions = 1000
+	r := populated(t, 28, 3, [16]byte{}).(*kmsg.TxnOffsetCommitRequest)
+	r.Topics[0].Topic = "nowhere"
+	r.Topics[0].Partitions = make([]kmsg.TxnOffsetCommitRequestTopicPartition, partitions)
+	for i := range r.Topics[0].Partitions {
+		r.Topics[0].Partitions[i].Partition = int32(i)
+	}
+	answer, err := newBench(t).start(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if answer.Held() < partitions*8 {
+		t.Errorf("an answer for %d partitions holds %d bytes", partitions, answer.Held())
+	}
+}

@@ -109,7 +109,7 @@ type (
 type Rank interface{ ~struct{ ranked struct{} } }
 
 // one is a rank of which a goroutine holds one lock at a time.
-type one struct{ ranked struct{} }
+type one struct{ ranked struct{} } //nolint:unused // The field is what makes a type a Rank.
 
 // several is a rank of which it may hold more. The rank says why two who do cannot wait for each
 // other.

@@ -109,8 +109,8 @@ func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error)
 // judgeAndAppend is the part of Append that holds mu. Whenever a step has to wait it releases mu,
 // and a retry on another connection may come first: so after each wait the batch is judged again.
 //
-// The steps return in one way: with an ack or an error, and mu released; or with neither, and mu
-// held.
+// Its two steps, judgeLocked and passGateLocked, are called with mu held. With an ack or an error
+// they have released it; with neither it is held.
 func (p *Partition) judgeAndAppend(
 	ctx context.Context, b batch.Batch, how *produced,
 ) (*progress.Ack, error) {

@@ -158,10 +158,3 @@ func (p *Partition) CleanStaging(pace Pace, quit <-chan struct{}) error {
 	}
 	return nil
 }
-
-// txnStagedFrom returns the staging offset from which on open transactions hold records.
-func (p *Partition) txnStagedFrom() batch.Offset {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.mu.window.TxnStaged.From()
-}

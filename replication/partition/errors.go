@@ -113,7 +113,7 @@ func (p *Partition) askFailed(err error) error {
 	return p.ScheduleError(err)
 }
 
-// workFailed sorts an error as the housekeeper does: a full disk passes, anything else has its
+// workFailed sorts an error as JobFailed does: a full disk passes, anything else has its
 // consequences before the client is told.
 func (p *Partition) workFailed(what string, err error) error {
 	switch {
@@ -139,10 +139,10 @@ func (p *Partition) scheduleFailed(err error) {
 	p.node.OnFailure(fmt.Errorf("schedule of partition %s: %w", p.Name(), err))
 }
 
-// Failed takes the error of a job, such as "retention", that the node has had the partition do. A
-// full disk passes, damage takes the partition offline, and what is left is a fault of the data
+// JobFailed takes the error of a job, such as "retention", that the node has had the partition do.
+// A full disk passes, damage takes the partition offline, and what is left is a fault of the data
 // directory.
-func (p *Partition) Failed(what string, err error) {
+func (p *Partition) JobFailed(what string, err error) {
 	if p.closed.Load() {
 		return
 	}

@@ -335,7 +335,7 @@ func (p *Partition) openAborted(end batch.Offset) (err error) {
 // only the header.
 func (p *Partition) replayTransactional(b batch.Batch) error {
 	id := b.ProducerID()
-	if p.mu.window.Gate(id) == nil {
+	if !p.mu.window.Knows(id) {
 		return nil // of nobody
 	}
 	if !b.IsControl() {

@@ -12,14 +12,12 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-const (
-	// commandsMax bounds the orders that are on their way in one partition; more wait.
-	commandsMax = 1024
-)
+// commandsMax bounds the orders that are on their way in one partition; more wait.
+const commandsMax = 1024
 
 // Pause pauses or resumes one partition.
-func (p *Partition) Pause(ctx context.Context, Pause bool) error {
-	if p.stage.Load() == nil && !Pause {
+func (p *Partition) Pause(ctx context.Context, pause bool) error {
+	if p.stage.Load() == nil && !pause {
 		return nil
 	}
 	_, err := p.stageOf() // one to which nothing was sent yet must know it as well
@@ -27,7 +25,7 @@ func (p *Partition) Pause(ctx context.Context, Pause bool) error {
 		return err
 	}
 	c := staging.Command{Verb: staging.VerbResume}
-	if Pause {
+	if pause {
 		c.Verb = staging.VerbPause
 	}
 	_, err = p.Command(ctx, []staging.Command{c})

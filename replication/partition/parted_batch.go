@@ -2,7 +2,6 @@ package partition
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -60,64 +59,6 @@ func (how *produced) newIDs(stored batch.Batch) (ids []string) {
 	})
 	invariant.Check(err == nil, "the batch that was just staged cannot be read: %v", err)
 	return ids
-}
-
-// appendTxnStagedLocked appends the txn-staged part of a new batch, and releases mu. The ack is nil
-// if the plain part is still to come.
-func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) (*progress.Ack, error) {
-	now, line := p.node.Clock.Stamp()
-	how.line = line
-	stored, info, err := p.stageLocked(b, how, now)
-	if err == nil {
-		err = p.admitTxnStagedLocked(b, &info, how)
-	}
-	if err != nil {
-		p.mu.Unlock()
-		return nil, p.refuse(err, &info, how)
-	}
-	base, end, err := p.logOf(progress.Staging).Append(stored, p.epoch)
-	if err != nil {
-		p.mu.Unlock()
-		return nil, p.appendError(err)
-	}
-	p.mu.window.TxnStaged.Add(stored, info.Waits())
-	p.mu.window.TxnStaged.Name(b.ProducerID(), info.IDs)
-	if how.ids != nil {
-		p.ids.Claim(b.ProducerID(), how.ids.New())
-		p.traffic.duplicates.Add(int64(info.Duplicates))
-	}
-	entry := producers.Entry{
-		First: b.BaseSequence(), Last: b.LastSequence(),
-		Kind: progress.Staging, Base: base, End: end, AppendMs: -1, Parted: stored.IsParted(),
-	}
-	var reached []progress.Waiting
-	if !entry.Parted {
-		entry.Ack = progress.NewAck(how.result(&entry, p.log.Start()))
-		reached = p.queueLocked(progress.Staging, progress.Waiting{Need: end, Ack: entry.Ack})
-	}
-	p.mu.window.Accept(b, entry, false, now)
-	p.traffic.appended(len(b), b.Count())
-	reached = append(reached, p.appendedLocked(progress.Staging, len(stored), end)...)
-	p.mu.Unlock()
-	p.tellAppended(progress.Staging, reached)
-	return entry.Ack, nil
-}
-
-// admitTxnStagedLocked refuses what would be too much if the transaction commits. Then it is too
-// late.
-func (p *Partition) admitTxnStagedLocked(
-	b batch.Batch, info *staging.Info, how *produced,
-) error {
-	if n := p.mu.window.TxnStaged.Batches(b.ProducerID()); n >= producers.TxnBatchesMax {
-		return fmt.Errorf("%w: the transaction has %d batches with records for later in partition %s:"+
-			" commit more often", ErrTooManyPending, n, p.Name())
-	}
-	if how.ids != nil && p.ids.Claimed()+len(how.ids.New()) > dedup.ClaimedMax {
-		return fmt.Errorf("%w: open transactions have %d message ids in partition %s: commit more often",
-			ErrTooManyPending, p.ids.Claimed(), p.Name())
-	}
-	_, err := p.admitLocked(info, how)
-	return err
 }
 
 // completeLocked appends the plain part of a batch whose staged part is there, and releases mu. If

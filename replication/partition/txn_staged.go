@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -39,7 +40,7 @@ func (p *Partition) release(m producers.TxnMarker) error {
 // releaseWhile releases the txn-staged batches of a producer in their order, as long as they are
 // meant.
 func (p *Partition) releaseWhile(
-	id batch.ProducerID, began time.Duration, isMeant func(txnStaged batch.Batch) (bool, error),
+	id batch.ProducerID, began time.Duration, isMeant func(stored batch.Batch) (bool, error),
 ) error {
 	for {
 		p.mu.Lock()
@@ -48,18 +49,18 @@ func (p *Partition) releaseWhile(
 		if !ok {
 			return nil
 		}
-		txnStaged, err := readStaged(p.logOf(progress.Staging), base)
+		stored, err := readStaged(p.logOf(progress.Staging), base)
 		if err != nil {
 			return p.readError(err)
 		}
-		if ok, err := isMeant(txnStaged); !ok || err != nil {
+		if ok, err := isMeant(stored); !ok || err != nil {
 			return err
 		}
 		if p.node.Clock.Elapsed()-began > releaseMax {
 			return fmt.Errorf("%w: %d batches of producer %d are staged in partition %s; repeat the marker",
 				ErrReleasing, released, id, p.Name())
 		}
-		if err := p.releaseEarlier(txnStaged, began); err != nil {
+		if err := p.releaseEarlier(stored, began); err != nil {
 			return err
 		}
 		err = p.releaseBatch(id, base, released)
@@ -147,11 +148,11 @@ type release struct {
 // releaseOf makes the staged batch that the txn-staged one at base becomes if its transaction
 // commits now.
 func releaseOf(l *log.Log, base batch.Offset, c staging.Commit) (r release, err error) {
-	txnStaged, err := readStaged(l, base)
+	stored, err := readStaged(l, base)
 	if err != nil {
 		return r, err
 	}
-	if r.batch, r.info, err = staging.Release(nil, txnStaged, c); err != nil {
+	if r.batch, r.info, err = staging.Release(nil, stored, c); err != nil {
 		return r, err
 	}
 	err = staging.EachMessageID(r.batch, func(id []byte, _ clock.UnixMs) error {
@@ -276,8 +277,8 @@ func (p *Partition) namesInTxn(
 
 // releaseEarlier releases what a txn-staged batch follows in other partitions, and waits until that
 // is durable. A batch follows only what was accepted before it, so there is no circle.
-func (p *Partition) releaseEarlier(txnStaged batch.Batch, began time.Duration) error {
-	earlier, err := staging.EarlierInTxn(txnStaged)
+func (p *Partition) releaseEarlier(stored batch.Batch, began time.Duration) error {
+	earlier, err := staging.EarlierInTxn(stored)
 	if err != nil {
 		return p.readError(err)
 	}
@@ -291,7 +292,7 @@ func (p *Partition) releaseEarlier(txnStaged batch.Batch, began time.Duration) e
 			continue
 		}
 		q := others[e.Partition]
-		err := q.releaseWhile(txnStaged.ProducerID(), began, func(b batch.Batch) (bool, error) {
+		err := q.releaseWhile(stored.ProducerID(), began, func(b batch.Batch) (bool, error) {
 			at := entry.Position{Epoch: b.LeaderEpoch(), Offset: b.BaseOffset()}
 			return at.Compare(e.Before) < 0, nil
 		})
@@ -305,4 +306,69 @@ func (p *Partition) releaseEarlier(txnStaged batch.Batch, began time.Duration) e
 		}
 	}
 	return nil
+}
+
+// appendTxnStagedLocked appends the txn-staged part of a new batch, and releases mu. The ack is nil
+// if the plain part is still to come.
+func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) (*progress.Ack, error) {
+	now, line := p.node.Clock.Stamp()
+	how.line = line
+	stored, info, err := p.stageLocked(b, how, now)
+	if err == nil {
+		err = p.admitTxnStagedLocked(b, &info, how)
+	}
+	if err != nil {
+		p.mu.Unlock()
+		return nil, p.refuse(err, &info, how)
+	}
+	base, end, err := p.logOf(progress.Staging).Append(stored, p.epoch)
+	if err != nil {
+		p.mu.Unlock()
+		return nil, p.appendError(err)
+	}
+	p.mu.window.TxnStaged.Add(stored, info.Waits())
+	p.mu.window.TxnStaged.Name(b.ProducerID(), info.IDs)
+	if how.ids != nil {
+		p.ids.Claim(b.ProducerID(), how.ids.New())
+		p.traffic.duplicates.Add(int64(info.Duplicates))
+	}
+	entry := producers.Entry{
+		First: b.BaseSequence(), Last: b.LastSequence(),
+		Kind: progress.Staging, Base: base, End: end, AppendMs: -1, Parted: stored.IsParted(),
+	}
+	var reached []progress.Waiting
+	if !entry.Parted {
+		entry.Ack = progress.NewAck(how.result(&entry, p.log.Start()))
+		reached = p.queueLocked(progress.Staging, progress.Waiting{Need: end, Ack: entry.Ack})
+	}
+	p.mu.window.Accept(b, entry, false, now)
+	p.traffic.appended(len(b), b.Count())
+	reached = append(reached, p.appendedLocked(progress.Staging, len(stored), end)...)
+	p.mu.Unlock()
+	p.tellAppended(progress.Staging, reached)
+	return entry.Ack, nil
+}
+
+// admitTxnStagedLocked refuses what would be too much if the transaction commits. Then it is too
+// late.
+func (p *Partition) admitTxnStagedLocked(
+	b batch.Batch, info *staging.Info, how *produced,
+) error {
+	if n := p.mu.window.TxnStaged.Batches(b.ProducerID()); n >= producers.TxnBatchesMax {
+		return fmt.Errorf("%w: the transaction has %d batches with records for later in partition %s:"+
+			" commit more often", ErrTooManyPending, n, p.Name())
+	}
+	if how.ids != nil && p.ids.Claimed()+len(how.ids.New()) > dedup.ClaimedMax {
+		return fmt.Errorf("%w: open transactions have %d message ids in partition %s: commit more often",
+			ErrTooManyPending, p.ids.Claimed(), p.Name())
+	}
+	_, err := p.admitLocked(info, how)
+	return err
+}
+
+// txnStagedFrom returns the staging offset from which on open transactions hold records.
+func (p *Partition) txnStagedFrom() batch.Offset {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.window.TxnStaged.From()
 }

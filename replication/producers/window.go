@@ -127,6 +127,9 @@ func nextSequence(s batch.Sequence) batch.Sequence {
 	return s + 1
 }
 
+// Knows says whether anything is remembered of a producer.
+func (w *Window) Knows(id batch.ProducerID) bool { return w.byID[id] != nil }
+
 // Gate returns the gate of a producer, nil if the window does not know it.
 func (w *Window) Gate(id batch.ProducerID) *Gate {
 	if s := w.byID[id]; s != nil {

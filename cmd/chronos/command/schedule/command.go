@@ -28,10 +28,10 @@ Exit codes: 0 when it is done or nothing was left to do, 1 when the server refus
 reached, 2 when the command line is wrong.`
 
 // New builds the commands that see and steer what is scheduled.
-func New(c clock.Clock) *cobra.Command { return NewFor(c, isAttended) }
+func New(c clock.Clock) *cobra.Command { return newFor(c, isAttended) }
 
-// NewFor builds them for someone who can be asked before a selection is changed, or not.
-func NewFor(c clock.Clock, attended func() bool) *cobra.Command {
+// newFor builds them for someone who can be asked before a selection is changed, or not.
+func newFor(c clock.Clock, attended func() bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "schedule",
 		Short: "See and steer what is scheduled: put, list, get, count, cancel, move, now, pause, resume",

@@ -109,7 +109,7 @@ func TestSelectionsAreConfirmed(t *testing.T) {
 		{"now --topic parcels --partition 0", "y", true},
 		{"cancel --topic orders --id reminder-7", "", true}, // one is not asked about
 	} {
-		cmd := NewFor(s.Clock, func() bool { return true })
+		cmd := newFor(s.Clock, func() bool { return true })
 		cmd.SetIn(strings.NewReader(test.typed))
 		before := fmt.Sprint(s.Schedules.Pending())
 		err := s.Run(cmd, strings.Fields(test.line)...)
