@@ -408,7 +408,7 @@ func (p *planner) answered(i int32, r *agenda.Record, verb pending.Verb, at entr
 		r.MoveTooLate() // perhaps it was, the first time
 	}
 	switch {
-	case result.Reason == "full":
+	case result.WhyNot == "full":
 	case result.Done && verb == pending.Cancel:
 		p.books[i].Cancelled(r, end)
 		p.totals[orders]++

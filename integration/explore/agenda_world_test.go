@@ -84,7 +84,7 @@ func newPlanner(seed uint64) *planner {
 // begin makes the topics.
 func (p *planner) begin() {
 	p.stepped()
-	p.createTopic()
+	p.must(p.createTopic())
 	exports, err := p.m.CreateTopic(replication.TopicSpec{
 		Name: "exports", Partitions: 1, ReplicationFactor: -1,
 	}, false)
@@ -92,7 +92,9 @@ func (p *planner) begin() {
 	p.exports, p.exporter = exports.ID, p.newClerk()
 }
 
-func (p *planner) createTopic() {
+// createTopic makes the topic and its books. It returns the error of a partition that has met the
+// flipped byte of the index: the topic is there then, and served after the next start.
+func (p *planner) createTopic() (spoiled error) {
 	policy := []string{"delete", "delete", "compact,delete"}[p.rng.IntN(3)]
 	p.keepBytes = []int{40_000, -1}[p.rng.IntN(2)]
 	topic, err := p.m.CreateTopic(replication.TopicSpec{
@@ -103,6 +105,9 @@ func (p *planner) createTopic() {
 			"message.timestamp.after.max.ms": "9223372036854775807",
 		},
 	}, false)
+	if p.isSpoiled(err) {
+		spoiled, err = err, nil
+	}
 	p.judge(err)
 	p.topic, p.paused = topic.ID, false
 	p.books, p.once = nil, agenda.NewOneShots()
@@ -122,6 +127,7 @@ func (p *planner) createTopic() {
 			p.writers[i] = append(p.writers[i], w)
 		}
 	}
+	return spoiled
 }
 
 // now is the time by which the server goes.
@@ -242,7 +248,7 @@ func (p *planner) started() {
 	p.errorsSeen = 0
 	p.judgeClock()
 	if p.m.Image().TopicByID(p.topic) == nil { // it was being deleted
-		p.createTopic()
+		p.must(p.createTopic())
 		return
 	}
 	for i, end := range p.logEnds() {
