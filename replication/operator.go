@@ -38,11 +38,8 @@ func (m *Manager) PendingHistogram(
 }
 
 // Steer gives an order about one pending record: see pending.Steer.
-func (m *Manager) Steer(
-	ctx context.Context, topic string, index int32, verb pending.Verb, p entry.Position,
-	due timer.UnixMs,
-) (pending.Result, error) {
-	return pending.Steer(ctx, m, topic, index, verb, p, due)
+func (m *Manager) Steer(ctx context.Context, o pending.Order) (pending.Result, error) {
+	return pending.Steer(ctx, m, o)
 }
 
 // pausesAtOnceMax bounds the partitions of a topic that are paused at the same time.

@@ -73,7 +73,9 @@ func positions(all []pending.Record) (out []string) {
 
 func (n *node) steer(verb pending.Verb, r pending.Record, due timer.UnixMs) pending.Result {
 	n.t.Helper()
-	res, err := n.Steer(context.Background(), r.Topic, r.Partition, verb, r.Position, due)
+	res, err := n.Steer(context.Background(), pending.Order{
+		Verb: verb, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: due,
+	})
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -186,10 +188,14 @@ func TestBadQuestionsAboutPending(t *testing.T) {
 	_, err6 := n.GetPending("none", 0, entry.Position{})
 	_, err7 := n.CountPending(ctx, "none")
 	_, err8 := n.PendingHistogram(ctx, "none", 0)
-	_, err9 := n.Steer(ctx, "t", 7, pending.Cancel, entry.Position{}, 0)
+	_, err9 := n.Steer(ctx, pending.Order{
+		Verb: pending.Cancel, Topic: "t", Partition: 7,
+	})
 	err10 := n.PauseTopic(ctx, "none", true)
 	r := n.list(pending.Filter{Partition: -1}, 10)[0]
-	_, err11 := n.Steer(ctx, "t", 0, pending.Move, r.Position, 1<<60)
+	_, err11 := n.Steer(ctx, pending.Order{
+		Verb: pending.Move, Topic: "t", Partition: 0, Position: r.Position, Due: 1 << 60,
+	})
 	for i, c := range []struct{ got, want error }{
 		{err1, pending.ErrBadFilter},
 		{err2, pending.ErrBadCursor},
@@ -233,7 +239,7 @@ func TestSteeringSurvivesACrash(t *testing.T) {
 		{pending.Now, 2, 0, true},
 		{pending.Move, 5, now + 22_000, true},
 	} {
-		if got := n.steer(c.verb, all[c.r], c.due); got.Done != c.done || got.Done == (got.Reason != "") {
+		if got := n.steer(c.verb, all[c.r], c.due); got.Done != c.done || got.Done == (got.WhyNot != "") {
 			t.Fatalf("%+v: %+v", c, got)
 		}
 	}
@@ -348,7 +354,9 @@ func (n *node) cancelAll(ctx context.Context, records int) map[string]bool {
 			for i := w; i < records; i += 4 {
 				at := entry.Position{Epoch: epoch, Offset: timer.Offset(i)}
 				for range 3 {
-					res, err := n.Steer(ctx, "t", 0, pending.Cancel, at, 0)
+					res, err := n.Steer(ctx, pending.Order{
+						Verb: pending.Cancel, Topic: "t", Partition: 0, Position: at,
+					})
 					if err != nil {
 						t.Error(err)
 						return

@@ -380,9 +380,11 @@ func (p *planner) order(
 		var result pending.Result
 		topic := p.topic
 		lived := p.act(fmt.Sprintf("steer %d of %.8s at %v to %d", verb, r.Value, at, due-startMs), func() (err error) {
-			result, err = p.m.Steer(context.Background(), agendaTopic, i, verb, at, timer.UnixMs(due))
+			result, err = p.m.Steer(context.Background(), pending.Order{
+				Verb: verb, Topic: agendaTopic, Partition: i, Position: at, Due: timer.UnixMs(due),
+			})
 			if p.isFull(err) {
-				result.Reason, err = "full", nil
+				result.WhyNot, err = "full", nil
 			}
 			return err
 		})
@@ -424,7 +426,7 @@ func (p *planner) answered(i int32, r *agenda.Record, verb pending.Verb, at entr
 	case result.Done:
 		r.Moved(occurrence, due, p.moment())
 		p.totals[orders]++
-	case result.Reason == "its delivery was on its way already":
+	case result.WhyNot == "its delivery was on its way already":
 		if verb == pending.Cancel {
 			r.CancelTooLate()
 		} else {
@@ -500,7 +502,7 @@ func (p *planner) recreate() {
 	if p.act("delete the topic", func() error {
 		err := p.m.DeleteTopic(p.topic)
 		if err == nil {
-			p.createTopic()
+			err = p.createTopic()
 		}
 		return err
 	}) {

@@ -73,6 +73,7 @@ func (p *Partition) askReplaced(err error, how *produced) error {
 // refusals counts the batches of scheduled records that were not taken.
 type refusals struct{ invalid, limit atomic.Int64 }
 
+// count takes a refusal. The error of a new limit must be named here, or it counts as invalid.
 func (r *refusals) count(err error) {
 	if errors.Is(err, ErrTooManyPending) {
 		r.limit.Add(1)

@@ -97,7 +97,7 @@ func (p *Partition) judgeIDsLocked(
 		return true, p.awaitMove(ctx)
 	}
 	how.kind = progress.Visible
-	if how.schedules || how.txnStaged || v.Duplicates > 0 {
+	if how.hasScheduleHeaders || how.txnStaged || v.Duplicates > 0 {
 		how.kind = progress.Staging
 	}
 	if how.kind == progress.Visible || p.stage.Load() != nil {

@@ -15,17 +15,17 @@ import (
 
 // produced is a checked batch on its way to a log.
 type produced struct {
-	kind      progress.LogKind
-	options   *AppendOptions
-	cfg       *metadata.TopicConfig
-	limits    validator.Limits
-	schedules bool            // it has control headers beside message ids
-	txnStaged bool            // it has control headers, and belongs to a transaction
-	mixed     bool            // it has schedules, and plain records too
-	showDue   bool            // what is due now may go with its plain records
-	rest      rest            // its plain part, if something else of it is staged
-	ids       *dedup.Question // nil: no record has a message id
-	names     names.Batch
+	kind               progress.LogKind
+	options            *AppendOptions
+	cfg                *metadata.TopicConfig
+	limits             validator.Limits
+	hasScheduleHeaders bool            // any control header but a message id: a cancel is one, too
+	txnStaged          bool            // it has control headers, and belongs to a transaction
+	mixed              bool            // it has schedules, and plain records too
+	showDue            bool            // what is due now may go with its plain records
+	rest               rest            // its plain part, if something else of it is staged
+	ids                *dedup.Question // nil: no record has a message id
+	names              names.Batch
 	// replaces is how many records wait under the ids that it takes, if asked is set; asks are these
 	// ids once somebody wants to know.
 	replaces int64
@@ -121,11 +121,11 @@ func (p *Partition) walk(
 // send it to the staging log: see judgeIDsLocked.
 func (p *Partition) route(b batch.Batch, sum *batch.ControlSummary, how *produced) {
 	how.doubtful = sum.Doubtful
-	how.schedules = sum.Schedules > 0
+	how.hasScheduleHeaders = sum.Schedules > 0
 	how.txnStaged = b.IsTransactional() && sum.Control > 0
-	how.mixed = how.schedules && sum.Schedules < sum.Records
+	how.mixed = how.hasScheduleHeaders && sum.Schedules < sum.Records
 	how.showDue = how.mixed && !how.txnStaged && p.node.Clock.Trusts()
-	if how.schedules || how.txnStaged {
+	if how.hasScheduleHeaders || how.txnStaged {
 		how.kind = progress.Staging
 	}
 }

@@ -23,10 +23,19 @@ const (
 	Now                    // it is due now
 )
 
+// Order is what an operator wants of one pending record.
+type Order struct {
+	Verb      Verb
+	Topic     string
+	Partition int32
+	Position  entry.Position
+	Due       timer.UnixMs // of a Move; a time in the past is now
+}
+
 // Result says whether an order has changed anything.
 type Result struct {
 	Done   bool
-	Reason string // a sentence that says why not
+	WhyNot string // a sentence that says why not
 }
 
 // steerTriesMax bounds how often an order looks for its record again, because that was moved or
@@ -42,27 +51,24 @@ const (
 )
 
 // Steer gives an order about one pending record, and waits until it is durable and in force. It is
-// idempotent: what is not pending any more is no error. due is for Move; a time in the past is
-// now. If ctx ends before, the order may be done or not.
+// idempotent: what is not pending any more is no error. If ctx ends before, the order may be done
+// or not.
 //
-// Errors: metadata.ErrUnknownTopic, ErrUnknownPartition, ErrInvalidDue, ErrStorage, ErrClosed,
-// *OfflineError, ctx's.
-func Steer(
-	ctx context.Context, n Node, topic string, index int32, verb Verb, p entry.Position,
-	due timer.UnixMs,
-) (Result, error) {
-	if verb < Cancel || verb > Now {
-		return Result{}, fmt.Errorf("replication: there is no verb %d", verb)
+// Errors: ErrInvalidDue, metadata.ErrUnknownTopic, ctx's, and of package partition
+// ErrUnknownPartition, ErrStorage, ErrClosed and *OfflineError.
+func Steer(ctx context.Context, n Node, o Order) (Result, error) {
+	if o.Verb < Cancel || o.Verb > Now {
+		return Result{}, fmt.Errorf("replication: there is no verb %d", o.Verb)
 	}
 	for range steerTriesMax {
-		in, e, err := find(n, topic, index, p)
-		if errors.Is(err, ErrNotPending) || err == nil && e.Position != p && verb != Cancel {
-			return Result{Reason: reasonNotPending}, nil
+		in, e, err := find(n, o.Topic, o.Partition, o.Position)
+		if errors.Is(err, ErrNotPending) || err == nil && e.Position != o.Position && o.Verb != Cancel {
+			return Result{WhyNot: reasonNotPending}, nil
 		}
 		if err != nil {
 			return Result{}, err
 		}
-		c, needed, err := order(in, verb, e, due, clock.ToMs(n.Clock().Now()))
+		c, needed, err := o.command(in, e, clock.ToMs(n.Clock().Now()))
 		if errors.Is(err, errSettledMeanwhile) {
 			continue
 		}
@@ -76,18 +82,18 @@ func Steer(
 		case outcomes[0] == timer.OutcomeDone:
 			return Result{Done: true}, nil
 		case outcomes[0] == timer.OutcomeDelivering:
-			return Result{Reason: reasonDelivering}, nil
+			return Result{WhyNot: reasonDelivering}, nil
 		}
 	}
-	return Result{Reason: reasonChanged}, nil
+	return Result{WhyNot: reasonChanged}, nil
 }
 
-// order makes the command; needed is false for what is so already.
-func order(
-	in *partition.Partition, verb Verb, e entry.Entry, due, now timer.UnixMs,
+// command makes what is written of an order; needed is false for what is so already.
+func (o Order) command(
+	in *partition.Partition, e entry.Entry, now timer.UnixMs,
 ) (c staging.Command, needed bool, err error) {
-	c = staging.Command{Verb: staging.VerbMove, Key: e.Key, Due: max(due, now)}
-	switch verb {
+	c = staging.Command{Verb: staging.VerbMove, Key: e.Key, Due: max(o.Due, now)}
+	switch o.Verb {
 	case Cancel:
 		c.Verb = staging.VerbCancel
 	case Now:
@@ -96,9 +102,9 @@ func order(
 			return c, false, nil // it is delivered as soon as that can be
 		}
 	case Move:
-		if most := in.MaxDelay(); due.Sub(now) > most {
+		if most := in.MaxDelay(); o.Due.Sub(now) > most {
 			return c, false, fmt.Errorf("%w: %d is %d ms from now, %s of topic %s is %d", ErrInvalidDue,
-				due, due.Sub(now).Milliseconds(), metadata.ConfigScheduleMaxDelay, in.Topic(),
+				o.Due, o.Due.Sub(now).Milliseconds(), metadata.ConfigScheduleMaxDelay, in.Topic(),
 				most.Milliseconds())
 		}
 		if c.Due == e.Due {

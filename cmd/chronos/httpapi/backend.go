@@ -22,10 +22,7 @@ type Schedules interface {
 	PendingHistogram(
 		ctx context.Context, topic string, now timer.UnixMs,
 	) (pending.Histogram, error)
-	Steer(
-		ctx context.Context, topic string, partition int32, verb pending.Verb,
-		p entry.Position, due timer.UnixMs,
-	) (pending.Result, error)
+	Steer(ctx context.Context, o pending.Order) (pending.Result, error)
 	PauseTopic(ctx context.Context, topic string, pause bool) error
 	ClockState() replication.ClockState
 	AcceptClock() (jump time.Duration)

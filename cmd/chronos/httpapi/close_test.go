@@ -10,8 +10,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi/apitest"
 	"github.com/chronosdb/chronosdb/replication/pending"
-	"github.com/chronosdb/chronosdb/timer"
-	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // slow are schedules whose orders take until they are cancelled.
@@ -21,9 +19,7 @@ type slow struct {
 	ended sync.WaitGroup
 }
 
-func (s *slow) Steer(
-	ctx context.Context, _ string, _ int32, _ pending.Verb, _ entry.Position, _ timer.UnixMs,
-) (pending.Result, error) {
+func (s *slow) Steer(ctx context.Context, _ pending.Order) (pending.Result, error) {
 	s.begun <- struct{}{}
 	<-ctx.Done()
 	s.ended.Done()

@@ -120,7 +120,9 @@ func (m *manyOrders) run(records []pending.Record) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			result, err := m.call.schedules.Steer(ctx, r.Topic, r.Partition, m.verb, r.Position, m.due)
+			result, err := m.call.schedules.Steer(ctx, pending.Order{
+				Verb: m.verb, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: m.due,
+			})
 			if err != nil {
 				return err
 			}

@@ -80,14 +80,16 @@ func (c *call) order(verb pending.Verb, due timer.UnixMs) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	result, err := c.schedules.Steer(c.ctx, at.topic, at.partition, verb, at.position, due)
+	result, err := c.schedules.Steer(c.ctx, pending.Order{
+		Verb: verb, Topic: at.topic, Partition: at.partition, Position: at.position, Due: due,
+	})
 	if err != nil {
 		return nil, err
 	}
 	c.note("record "+verbNames[verb], zap.String("topic", at.topic),
 		zap.Int32("partition", at.partition), zap.Stringer("position", at.position),
 		zap.Bool("done", result.Done))
-	answer := OrderAnswer{Done: result.Done, Reason: result.Reason}
+	answer := OrderAnswer{Done: result.Done, Reason: result.WhyNot}
 	if result.Done {
 		answer.DueMs = due
 	}

@@ -106,11 +106,11 @@ func (d *dumper) batch(b log.BatchAt, commands bool) error {
 	case h.Kind() == batch.KindSettlement:
 		err = d.settlement(h)
 	case h.Kind() == batch.KindCommand:
-		err = d.steering(h)
+		err = d.stagingCommands(h)
 	case h.Kind() == batch.KindMessageIDs:
 		err = dedup.Each(h, d.messageID)
 	case commands:
-		err = d.commands(b)
+		err = d.metadataCommands(b)
 	case d.o.records:
 		err = d.recordsOf(h)
 	}
@@ -190,8 +190,8 @@ func (d *dumper) terms(dec staging.Decision) (fields []dumpField) {
 	return fields
 }
 
-// steering dumps what the leader decided about staged records later on.
-func (d *dumper) steering(b batch.Batch) error {
+// stagingCommands dumps what the leader or an operator decided about staged records later on.
+func (d *dumper) stagingCommands(b batch.Batch) error {
 	commands, err := staging.ReadCommands(b)
 	if err != nil {
 		return err

@@ -117,8 +117,8 @@ func (d *dumper) snapshot(path string) error {
 		kv("state", json.RawMessage(text)))
 }
 
-// commands dumps the commands in a batch of a metadata log.
-func (d *dumper) commands(b log.BatchAt) error {
+// metadataCommands dumps the commands in a batch of a metadata log.
+func (d *dumper) metadataCommands(b log.BatchAt) error {
 	return metadata.InspectCommands(b.Batch, func(o batch.Offset, text []byte) error {
 		return d.out.line(dumpLine{kind: "command", depth: 2, fields: []dumpField{
 			kv("offset", o), kv("change", json.RawMessage(text)),

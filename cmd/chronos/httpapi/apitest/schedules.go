@@ -248,24 +248,21 @@ func (s *Schedules) PendingHistogram(
 }
 
 // Steer implements httpapi.Schedules.
-func (s *Schedules) Steer(
-	ctx context.Context, topic string, partition int32, verb pending.Verb, p entry.Position,
-	due timer.UnixMs,
-) (pending.Result, error) {
+func (s *Schedules) Steer(ctx context.Context, o pending.Order) (pending.Result, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := cmp.Or(ctx.Err(), s.knownLocked(topic)); err != nil {
+	if err := cmp.Or(ctx.Err(), s.knownLocked(o.Topic)); err != nil {
 		return pending.Result{}, err
 	}
 	if s.mu.orders++; s.mu.failure != nil && s.mu.orders > s.mu.failAt {
 		return pending.Result{}, s.mu.failure
 	}
-	i := s.findLocked(topic, partition, p)
+	i := s.findLocked(o.Topic, o.Partition, o.Position)
 	if i < 0 {
-		return pending.Result{Reason: "no longer pending"}, nil
+		return pending.Result{WhyNot: "no longer pending"}, nil
 	}
-	if verb == pending.Move {
-		s.mu.records[i].Due = max(due, clock.ToMs(s.clock.Now()))
+	if o.Verb == pending.Move {
+		s.mu.records[i].Due = max(o.Due, clock.ToMs(s.clock.Now()))
 	} else {
 		s.mu.records = slices.Delete(s.mu.records, i, i+1)
 	}
