@@ -44,6 +44,7 @@ func (m *Manager) CreateTopic(spec TopicSpec, validateOnly bool) (*metadata.Topi
 func (m *Manager) CreateTopics(specs []TopicSpec, validateOnly bool) []CreatedTopic {
 	made := make([]CreatedTopic, len(specs))
 	plans := m.planTopics(specs, made)
+	m.awaitExisting(specs, made)
 	if validateOnly || len(plans) == 0 {
 		return made
 	}
@@ -88,6 +89,18 @@ func (m *Manager) CreateTopics(specs []TopicSpec, validateOnly bool) []CreatedTo
 	}
 	m.image.Store(m.store.Image())
 	return made
+}
+
+// awaitExisting waits for topics that were refused because they exist, and that somebody else is
+// still opening: who is told that a topic exists goes on to use it.
+func (m *Manager) awaitExisting(specs []TopicSpec, made []CreatedTopic) {
+	for i, spec := range specs {
+		if errors.Is(made[i].Err, metadata.ErrTopicExists) && m.Image().Topic(spec.Name) == nil {
+			m.admin.Lock()
+			m.admin.Unlock() //nolint:staticcheck // Its holder shows what it has made before it lets go.
+			return
+		}
+	}
 }
 
 // topicPlan is a topic that nothing speaks against.

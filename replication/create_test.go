@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
@@ -302,5 +303,34 @@ func TestTopicsOfOneRequestAreJudgedInOrder(t *testing.T) {
 	}
 	if got := len(n.Image().Topics()); got != 3 {
 		t.Errorf("there are %d topics", got)
+	}
+}
+
+// TestATopicThatExistsCanBeUsed: of two who make one topic, as the shards of a coordinator do, the second
+// is not told that it exists while the first is still opening it.
+func TestATopicThatExistsCanBeUsed(t *testing.T) {
+	n := startNode(t)
+	spec := TopicSpec{Name: "twice", Partitions: 1, ReplicationFactor: -1}
+	n.admin.Lock() // as the first one has it, between its command and the opening
+	_, err := n.propose(metadata.Command{CreateTopic: &metadata.CreateTopic{
+		Name: spec.Name, ID: metadata.TopicID{7, 7}, Assignment: [][]int32{{0}},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	found := make(chan bool)
+	go func() {
+		_, err := n.CreateTopic(spec, false)
+		found <- errors.Is(err, metadata.ErrTopicExists) && n.Image().Topic(spec.Name) != nil
+	}()
+	select {
+	case <-found:
+		t.Fatal("the second one has its answer before the topic is shown")
+	case <-time.After(100 * time.Millisecond):
+	}
+	n.image.Store(n.store.Image())
+	n.admin.Unlock()
+	if !<-found {
+		t.Error("the second one does not find the topic that exists")
 	}
 }
