@@ -106,6 +106,11 @@ func joinGroups(t *target, topic string) ([]*groupConn, error) {
 			conns[i].members = append(conns[i].members, m)
 		}
 	}
+	// The topic of the offsets is made first. An older server that makes it while thousands of groups
+	// write may send some of them away, and this client does not come again.
+	if err := conns[0].makeOffsetsTopic(); err != nil {
+		return conns, err
+	}
 	return conns, eachConn(conns, (*groupConn).join)
 }
 
@@ -250,4 +255,19 @@ func (b *bench) heartbeatRow(
 	b.addFloor(resident < groupMemoryGoal, "10,000 groups: 300 MB", "%s",
 		megabytes(float64(resident)))
 	return nil
+}
+
+// makeOffsetsTopic commits an offset of a group without members.
+func (c *groupConn) makeOffsetsTopic() error {
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.SetVersion(7)
+	req.Group, req.Generation = "first", -1
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic: c.topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{LeaderEpoch: -1}},
+	}}
+	resp, err := c.Do(req)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(resp.(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode)
 }
