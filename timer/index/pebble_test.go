@@ -306,18 +306,18 @@ func TestTheIndexWaitsForSpace(t *testing.T) {
 // files to read them. Who reads waits, and gets what is there.
 func TestTheIndexWaitsForHandles(t *testing.T) {
 	for _, err := range []error{unix.EMFILE, unix.ENFILE, unix.ENOMEM} {
-		disk := vfs.NewCrash(1)
-		ix := openTestIndex(t, disk)
+		faulty := vfs.NewFaulty(vfs.NewCrash(1))
+		ix := openTestIndex(t, faulty)
+		// The fault is there before the file: Pebble opens each file by itself, for its statistics, as
+		// soon as it finds the time, and keeps it open.
+		faulty.Add(vfs.Fault{Op: vfs.OpOpen, Glob: "*.sst", Times: 2, Err: err})
 		e := entryAt(1, 1, 1)
 		if err := ix.Apply(1, &Change{Add: []entry.Entry{e}, Applied: &Applied{}}); err != nil {
 			t.Fatal(err)
 		}
-		if err := ix.Close(); err != nil {
+		if err := ix.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		faulty := vfs.NewFaulty(disk)
-		ix = openTestIndex(t, faulty)
-		faulty.Add(vfs.Fault{Op: vfs.OpOpen, Glob: "*.sst", Times: 2, Err: err})
 		if got, ok, err := ix.Get(1, e.Key); !ok || err != nil || got.Key != e.Key {
 			t.Errorf("got %v, %v, %v", got, ok, err)
 		}
