@@ -70,19 +70,8 @@ func (l *Log) Append(p []byte, epoch LeaderEpoch) (first, end Offset, err error)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.writableLocked(); err != nil {
+	if err := l.prepareAppendLocked(s, len(p), epoch); err != nil {
 		return noOffset, noOffset, err
-	}
-	if err := l.o.Buffers.refusal(); err != nil {
-		return noOffset, noOffset, fmt.Errorf("append to log %s: %w", l.dir, err)
-	}
-	if err := l.enterEpochLocked(epoch); err != nil {
-		return noOffset, noOffset, err
-	}
-	if l.mustRollLocked(s, len(p)) {
-		if err := l.rollLocked(); err != nil {
-			return noOffset, noOffset, err
-		}
 	}
 	first = l.End()
 	end = first + Offset(s.offsets)
@@ -91,6 +80,23 @@ func (l *Log) Append(p []byte, epoch LeaderEpoch) (first, end Offset, err error)
 		return noOffset, noOffset, err
 	}
 	return first, end, nil
+}
+
+// prepareAppendLocked makes the log ready for n bytes of an epoch, in a segment that has room.
+func (l *Log) prepareAppendLocked(s span, n int, epoch LeaderEpoch) error {
+	if err := l.writableLocked(); err != nil {
+		return err
+	}
+	if err := l.o.Buffers.refusal(); err != nil {
+		return fmt.Errorf("append to log %s: %w", l.dir, err)
+	}
+	if err := l.enterEpochLocked(epoch); err != nil {
+		return err
+	}
+	if l.mustRollLocked(s, n) {
+		return l.rollLocked()
+	}
+	return nil
 }
 
 // mustRollLocked decides whether the next batches begin a new segment. Time is that of the
@@ -141,6 +147,7 @@ func (l *Log) rollLocked() error {
 	set := l.set.Load()
 	old := set.active()
 	next := newSegment(l.o.FS, l.dir, l.End())
+	next.gapsBelow.Store(l.gapsBelow.Load()) // a copy of a compacted log may go on
 	// What a full disk or a want of file handles can stop comes first. It leaves no file behind: the
 	// next append may fit the old segment, and then nothing may begin within that.
 	if err := l.prepareRollLocked(old, next); err != nil {

@@ -147,6 +147,16 @@ func (c *Committer) Join(l *Log, onFlushed func(end Offset)) *Member {
 
 // Dirty asks for a commit of what has been appended so far. It never blocks on the disk.
 func (m *Member) Dirty() {
+	m.Enlist()
+	select {
+	case m.c.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Enlist is Dirty that begins no commit: it is for logs that are to share one, which the Dirty of
+// the last one begins.
+func (m *Member) Enlist() {
 	c := m.c
 	e := event{member: m}
 	if c.o.Mode == EveryEvent {
@@ -164,10 +174,6 @@ func (m *Member) Dirty() {
 		c.mu.queue = append(c.mu.queue, e)
 	case c.o.Mode == EveryEvent:
 		c.widenLocked(e)
-	}
-	select {
-	case c.wake <- struct{}{}:
-	default:
 	}
 }
 

@@ -60,16 +60,13 @@ func (l *Log) storeCompactionOwned(c compactionState) error {
 	}
 	l.swapping.state, l.swapping.stored = c, true
 	l.cleanTo.Store(int64(c.cleanTo))
+	l.gapsBelow.Store(int64(c.gapsBelow))
 	return nil
 }
 
 // GapsBelow returns the offset below which a compaction may have taken records, whether it came to
 // its end or not.
-func (l *Log) GapsBelow() Offset {
-	l.swapping.Lock()
-	defer l.swapping.Unlock()
-	return l.swapping.state.gapsBelow
-}
+func (l *Log) GapsBelow() Offset { return Offset(l.gapsBelow.Load()) }
 
 // CleanTo returns the first offset that compaction has not been at yet. Below it, and at or above
 // the start, no key has a record that a later one below it has replaced.

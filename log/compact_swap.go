@@ -186,7 +186,7 @@ func (s swapName) replaces(file string) bool {
 // install shows readers the new segment, whose files are in place. The caller owns swapping.
 func (l *Log) install(w *cleanedSegment, g group) {
 	s := newSegment(l.o.FS, l.dir, g.base)
-	s.gapsBelow = g.end
+	s.gapsBelow.Store(int64(g.end))
 	s.size.Store(w.pos)
 	s.end.Store(int64(g.end))
 	s.maxTime.Store(w.seg.maxTime.Load())
@@ -196,6 +196,7 @@ func (l *Log) install(w *cleanedSegment, g group) {
 	i := set.find(g.base)
 	list := slices.Concat(set.list[:i:i], []*segment{s}, set.list[i+len(g.segments):])
 	l.set.Store(&segmentSet{list: list})
+	l.mu.rewrites++
 	l.mu.Unlock()
 	for _, old := range g.segments {
 		old.release()

@@ -151,7 +151,10 @@ func (l *Log) SetEpoch(e LeaderEpoch) error {
 	if err := l.writableLocked(); err != nil {
 		return err
 	}
-	return l.enterEpochLocked(e)
+	if err := l.enterEpochLocked(e); err != nil {
+		return err
+	}
+	return l.payEpochsLocked()
 }
 
 // enterEpochLocked makes the epoch durable before the first batch that carries it: a follower
@@ -172,10 +175,15 @@ func (l *Log) enterEpochLocked(e LeaderEpoch) error {
 		}
 	}
 	var err error
-	if e == history.last() {
+	next := history.since(l.Start()).with(e, l.End())
+	switch {
+	case e == history.last():
 		err = l.beginErrorLocked(l.o.FS.SyncDir(l.dir))
-	} else {
-		err = l.storeEpochsLocked(history.since(l.Start()).with(e, l.End()))
+	case l.o.EpochsWithBatches && !first && len(*history) > 0: // so there is a file
+		l.epochs.Store(&next)
+		l.mu.epochsOwed = true
+	default:
+		err = l.storeEpochsLocked(next)
 	}
 	if err != nil {
 		return err
@@ -194,5 +202,40 @@ func (l *Log) storeEpochsLocked(e epochs) error {
 		return l.failLocked(fmt.Errorf("store leader epochs of %s: %w", l.dir, err))
 	}
 	l.epochs.Store(&e)
+	l.mu.epochsOwed = false
 	return nil
+}
+
+// payEpochs brings the file up to the history in memory. It comes before the recovery point moves
+// up: Open learns epochs from the batches behind that only.
+func (l *Log) payEpochs() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.payEpochsLocked()
+}
+
+func (l *Log) payEpochsLocked() error {
+	if !l.mu.epochsOwed {
+		return nil
+	}
+	return l.storeEpochsLocked(*l.epochs.Load())
+}
+
+// forgetEpochs drops the epochs that began at or after an offset, durably.
+func (l *Log) forgetEpochs(from Offset) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.forgetEpochsLocked(from)
+}
+
+func (l *Log) forgetEpochsLocked(from Offset) error {
+	history := *l.epochs.Load()
+	left := history.cutFrom(from)
+	if len(left) == len(history) {
+		return nil
+	}
+	if err := l.writableLocked(); err != nil {
+		return err
+	}
+	return l.storeEpochsLocked(left)
 }

@@ -391,6 +391,9 @@ func (l *Log) checkpoint(upTo *Offset) error {
 	if err := l.syncTables(); err != nil {
 		return err
 	}
+	if err := l.payEpochs(); err != nil {
+		return err
+	}
 	return l.storeNoteOwned(state)
 }
 

@@ -109,9 +109,9 @@ func openInspectedSegment(fs vfs.FS, path string) (*segment, *inspectedFile, err
 	s.open.file = f
 	s.size.Store(f.size)
 	if state, known, err := loadCompaction(fs, fs.PathDir(path)); err == nil && known {
-		s.gapsBelow = state.gapsBelow
+		s.gapsBelow.Store(int64(state.gapsBelow))
 	} else {
-		s.gapsBelow = math.MaxInt64
+		s.gapsBelow.Store(math.MaxInt64)
 	}
 	return s, f, nil
 }

@@ -36,7 +36,7 @@ func holdsRef(s *segment, e journal.Entry) (bool, error) {
 		if errors.As(err, &ioErr) {
 			return false, err
 		}
-		if err != nil || batch.CheckStored(b) != nil || b.BaseOffset() != next {
+		if err != nil || batch.CheckStored(b) != nil || b.BaseOffset() < next {
 			return false, nil
 		}
 		sum = crc32.Update(sum, castagnoli, b[:batch.HeaderBytes])

@@ -59,9 +59,10 @@ type verification struct {
 	note noteState
 	sum  VerifySummary
 
-	epochs epochs
-	bases  []Offset // of the segments, ascending
-	swaps  []swapName
+	epochs    epochs
+	gapsBelow Offset
+	bases     []Offset // of the segments, ascending
+	swaps     []swapName
 }
 
 func (v *verification) report(g Grade, file string, pos int64, err error) {
@@ -94,6 +95,9 @@ func (v *verification) run() error {
 		return err
 	}
 	v.readEpochs()
+	if state, known, err := loadCompaction(v.o.FS, v.dir); err == nil && known {
+		v.gapsBelow = state.gapsBelow
+	}
 	v.readAside()
 	if len(v.bases) == 0 {
 		if v.sum.Noted && v.note.flushed > v.note.start {
@@ -354,7 +358,9 @@ func (c *segmentCheck) batch(b BatchAt) error {
 	c.index.batch(at, c.maxTime)
 	c.times.batch(at, c.maxTime)
 	c.maxTime = max(c.maxTime, b.Batch.MaxTimestamp())
-	if e, known := c.v.epochs.at(at.offset); known && e != b.Batch.LeaderEpoch() {
+	// The file may get the newest epochs with the next checkpoint only.
+	isOwed := at.offset >= c.v.note.recovery.offset && b.Batch.LeaderEpoch() > c.v.epochs.last()
+	if e, known := c.v.epochs.at(at.offset); known && e != b.Batch.LeaderEpoch() && !isOwed {
 		c.add(GradeDamage, b.File, b.Position, fmt.Errorf("%w: the batch of offset %d has leader epoch"+
 			" %d, %s says %d", batch.ErrCorrupt, at.offset, b.Batch.LeaderEpoch(), epochsName, e))
 	}
@@ -377,7 +383,8 @@ func (c *segmentCheck) checkPoint(at place) {
 		return
 	}
 	c.pointSeen = true
-	if at.offset != p.offset {
+	// A copy of a compacted log may go on behind a gap.
+	if at.offset != p.offset && (at.offset < p.offset || at.offset >= c.v.gapsBelow) {
 		c.add(GradeDamage, c.v.path(noteName), 0, fmt.Errorf("the recovery point is offset %d at byte"+
 			" %d of %s, where offset %d begins", p.offset, p.pos, c.v.segmentPath(c.base), at.offset))
 	}

@@ -22,6 +22,7 @@ type Log struct {
 	undrained atomic.Int64               // memory of chunks that are not in their segments
 	flushed   atomic.Int64               // raised by raiseFlushed, lowered by Truncate only
 	cleanTo   atomic.Int64               // swapping
+	gapsBelow atomic.Int64               // swapping
 	end       atomic.Int64               // mu
 	set       atomic.Pointer[segmentSet] // mu
 	epochs    atomic.Pointer[epochs]     // mu
@@ -63,6 +64,8 @@ type Log struct {
 		sealedBytes  int64      // bytes appended since Open until then
 		drainedAt    mark       // below it the segments are durable
 		journaled    journaled  // what the journal has of the log
+		epochsOwed   bool       // the file lacks the newest epochs: see Options.EpochsWithBatches
+		rewrites     int64      // see Rewrites
 		settled      bool       // closed, and nothing of the journal is needed any more
 		failed       error      // the first write or sync error; final
 		closed       bool

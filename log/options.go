@@ -62,6 +62,12 @@ type Options struct {
 	// that is found is durable, and Open syncs nothing.
 	Settled bool
 
+	// EpochsWithBatches makes a new leader epoch durable with its first batch, which says it, and not
+	// before: the file of the epochs gets it at the next checkpoint. So a thousand logs begin an epoch
+	// with the one sync of their commit. It is for owners who see to it themselves that no epoch is
+	// used twice, as a Raft group does.
+	EpochsWithBatches bool
+
 	Logger *zap.Logger // Logger hears of every repair. Default: none.
 	// OnRecover sees every whole batch at or past the recovery point, once and in order, during
 	// Open, so that one read of the tail serves both the log and its owner's state. The batch is

@@ -168,6 +168,7 @@ func (r *recovery) setMode() bool {
 func (r *recovery) publish() {
 	l := r.l
 	l.swapping.state.gapsBelow = min(l.swapping.state.gapsBelow, r.next)
+	l.gapsBelow.Store(int64(l.swapping.state.gapsBelow))
 	l.start.Store(int64(r.note.start))
 	l.flushed.Store(int64(r.next))
 	l.end.Store(int64(r.next))

@@ -65,12 +65,17 @@ func (r *recovery) loadNote() (err error) {
 func (r *recovery) findSegments(names []string) {
 	for _, name := range names {
 		if base, ok := parseSegmentName(name); ok {
-			s := newSegment(r.l.o.FS, r.l.dir, base)
-			s.gapsBelow = r.l.swapping.state.gapsBelow
-			r.segments = append(r.segments, s)
+			r.segments = append(r.segments, r.newSegment(base))
 		}
 	}
 	slices.SortFunc(r.segments, func(a, b *segment) int { return cmp.Compare(a.base, b.base) })
+}
+
+// newSegment returns a segment that may have gaps where the log may.
+func (r *recovery) newSegment(base Offset) *segment {
+	s := newSegment(r.l.o.FS, r.l.dir, base)
+	s.gapsBelow.Store(int64(r.l.swapping.state.gapsBelow))
+	return s
 }
 
 // loadCompaction reads how far the log is compacted, and ends what a crash has interrupted of it.

@@ -240,7 +240,7 @@ func (p *replay) segment(base Offset) (*segment, error) {
 	if ok {
 		return r.segments[i], nil
 	}
-	s := newSegment(r.l.o.FS, r.l.dir, base)
+	s := r.newSegment(base)
 	if _, err := s.file(); err != nil {
 		return nil, refused(err)
 	}

@@ -245,8 +245,8 @@ func (r *recovery) take(s *segment, b batch.Batch, pos int64) error {
 		r.redo[s.base] = pos
 	}
 	if e := b.LeaderEpoch(); r.epochsKnown && e > r.epochs.last() {
-		// An older epochs file was put back. What the batches say is true as well.
-		r.epochs, r.newEpochs = r.epochs.with(e, b.BaseOffset()), true
+		// The epoch was durable with its batch only, or an older file was put back.
+		r.epochs, r.newEpochs = r.epochs.lowerTo(r.next).with(e, r.next), true
 	}
 	s.size.Store(pos + int64(len(b)))
 	r.next = b.LastOffset() + 1

@@ -11,9 +11,9 @@ import (
 
 // Batches calls fn for every batch that holds an offset in [from, to), in order, with its CRC
 // checked. A batch is valid until fn returns; an error of fn ends the scan and is returned. to is
-// lowered to the end. The scan reads 1 MiB at a time and must not run beside Truncate.
+// lowered to the end. The scan reads 1 MiB at a time. It must not run beside a Truncate below to.
 func (l *Log) Batches(from, to Offset, fn func(b batch.Batch) error) error {
-	return l.eachSegment(from, to, func(s *segment, at place, end Offset) error {
+	return l.eachSegment(from, to, func(s *segment, at place, end Offset) (Offset, error) {
 		sc := &scanner{seg: s, pos: at.pos, size: s.size.Load()}
 		for at.offset < end {
 			b, err := sc.next()
@@ -21,7 +21,7 @@ func (l *Log) Batches(from, to Offset, fn func(b batch.Batch) error) error {
 				err = checkBatch(s, b, at.offset)
 			}
 			if err != nil {
-				return scanError(s, at.pos, err)
+				return at.offset, scanError(s, at.pos, err)
 			}
 			if b.BaseOffset() >= end { // only behind a gap
 				break
@@ -29,33 +29,38 @@ func (l *Log) Batches(from, to Offset, fn func(b batch.Batch) error) error {
 			l.counters.readBytes.Add(int64(len(b)))
 			at = place{offset: b.LastOffset() + 1, pos: sc.pos}
 			if err := fn(b); err != nil {
-				return err
+				return noOffset, err
 			}
 		}
-		return nil
+		return end, nil
 	})
 }
 
 // Headers calls fn with the header of every batch that holds an offset in [from, to), in order,
 // and with the bytes behind the header. It reads little of the records, so it checks no CRC. Only
-// the first HeaderBytes of h are there, valid until fn returns. It must not run beside Truncate.
+// the first HeaderBytes of h are there, valid until fn returns. It must not run beside a Truncate
+// below to.
 func (l *Log) Headers(from, to Offset, fn func(h batch.Batch, bodyLen int) error) error {
-	return l.eachSegment(from, to, func(s *segment, at place, end Offset) error {
+	return l.eachSegment(from, to, func(s *segment, at place, end Offset) (Offset, error) {
 		c := newCursor(s, at, end)
 		for {
-			h, _, ok, err := c.next()
-			if err != nil || !ok {
-				return err
+			h, at, ok, err := c.next()
+			if err != nil {
+				return at.offset, err
+			}
+			if !ok {
+				return end, nil
 			}
 			if err := fn(h, h.Length()-batch.HeaderBytes); err != nil {
-				return err
+				return noOffset, err
 			}
 		}
 	})
 }
 
-// segmentWalk reads a pinned segment from a place to before an offset.
-type segmentWalk func(s *segment, at place, end Offset) error
+// segmentWalk reads a pinned segment from a place to before an offset, and returns how far it has
+// come: noOffset with an error that is not the reading's.
+type segmentWalk func(s *segment, at place, end Offset) (Offset, error)
 
 // eachSegment calls fn with every segment that holds an offset in [from, to), pinned, the place
 // of the first batch wanted in it, and the offset before which the walk in it ends.
@@ -64,12 +69,19 @@ func (l *Log) eachSegment(from, to Offset, fn segmentWalk) error {
 	if from < l.Start() {
 		return l.outOfRange(from)
 	}
-	for from < to {
+	for rereads := 0; from < to; {
+		before := l.truncations.Load()
 		next, err := l.oneSegment(from, to, fn)
 		if err != nil {
-			return err
+			// A walk reads ahead, and so may miss bytes that a truncation above it has just taken.
+			isCut := before%2 == 1 || l.truncations.Load() != before
+			if rereads++; next == noOffset || !isCut || rereads > rereadsMax {
+				return err
+			}
+			l.awaitSwap() // a truncation owns swapping
+			to = min(to, l.End())
 		}
-		from = next
+		from = max(from, next)
 	}
 	return nil
 }
@@ -80,7 +92,7 @@ func (l *Log) oneSegment(from, to Offset, fn segmentWalk) (Offset, error) {
 		return from, err
 	}
 	defer s.release()
-	return min(end, to), fn(s, at, min(end, to))
+	return fn(s, at, min(end, to))
 }
 
 // pinAt pins the segment of an offset and finds it in there. It begins again if a compaction

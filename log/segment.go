@@ -26,8 +26,8 @@ type segment struct {
 	base Offset // first offset
 
 	// gapsBelow bounds the offsets that compaction may have taken from between the batches; set
-	// before others see the segment.
-	gapsBelow Offset
+	// before others see the segment, or a batch behind a gap.
+	gapsBelow atomic.Int64
 
 	refs atomic.Int32 // 1 for the log and 1 for each reader; at 0 the file is closed
 	size atomic.Int64 // bytes of whole batches; stored under Log.mu
@@ -152,7 +152,7 @@ func (s *segment) corrupt(pos int64, err error) error {
 }
 
 // sparse says that compaction may have left gaps between the batches, and batches without records.
-func (s *segment) sparse() bool { return s.base < s.gapsBelow }
+func (s *segment) sparse() bool { return int64(s.base) < s.gapsBelow.Load() }
 
 // checkNext makes sure that a batch may come where an offset is expected: it begins there or, where
 // compaction has been, above it and within the segment. The last batch of a sealed segment always
@@ -162,7 +162,7 @@ func (s *segment) checkNext(b batch.Batch, want Offset) error {
 	switch {
 	case base == want:
 		return nil
-	case base < want || base >= s.gapsBelow:
+	case base < want || int64(base) >= s.gapsBelow.Load():
 		return fmt.Errorf("%w: base offset is %d, expected %d", batch.ErrCorrupt, base, want)
 	case end != noOffset && b.LastOffset() >= end:
 		return fmt.Errorf("%w: offsets %d to %d reach beyond the segment, which ends at %d",

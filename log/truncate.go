@@ -12,6 +12,9 @@ import (
 // Truncate removes every batch that holds an offset at or above to, durably: a follower's records
 // that its leader does not have. The new end is the base of the batch that holds to. It must not
 // run beside an append whose caller expects the records to stay. Offsets below Start are refused.
+//
+// Epochs that begin at the new end go as well, also where no record does: who has led in one and
+// written nothing could else never take the older batches that its leader has there.
 func (l *Log) Truncate(to Offset) error {
 	l.swapping.Lock()
 	defer l.swapping.Unlock()
@@ -20,7 +23,7 @@ func (l *Log) Truncate(to Offset) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	if to >= l.End() {
-		return nil
+		return l.forgetEpochs(l.End())
 	}
 	if to < l.Start() {
 		return l.outOfRange(to)
@@ -104,10 +107,8 @@ func (l *Log) truncateTo(files *cutFiles, cut point) error {
 	}
 	// The last step that a want of space or handles may put off. After a crash behind it the records
 	// are still there, and say what their epochs are.
-	if history := l.epochs.Load(); len(history.cutFrom(cut.offset)) != len(*history) {
-		if err := l.storeEpochsLocked(history.cutFrom(cut.offset)); err != nil {
-			return err
-		}
+	if err := l.forgetEpochsLocked(cut.offset); err != nil {
+		return err
 	}
 	if err := l.truncateLocked(files, cut); err != nil {
 		return l.failLocked(err)

@@ -1,0 +1,334 @@
+package log
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/vfs"
+)
+
+// copyAt returns a batch of n records as another log has it.
+func copyAt(t testing.TB, base Offset, n int, epoch LeaderEpoch) batch.Batch {
+	b := buildBatch(t, uint64(base), n, 200, 1000)
+	b.SetBaseOffset(base)
+	b.SetLeaderEpoch(epoch)
+	return b
+}
+
+// TestTruncateAtTheEndCutsEmptyEpochs: who has led in epoch 7 and written nothing takes what the leader
+// of epoch 6 had there.
+func TestTruncateAtTheEndCutsEmptyEpochs(t *testing.T) {
+	fs := vfs.NewCrash(1)
+	l := mustOpen(t, testOptions(fs))
+	_, end, err := l.Append(buildBatch(t, 1, 2, 1, 1), 5)
+	if err := errors.Join(err, l.SetEpoch(7), l.Checkpoint(), l.Truncate(end)); err != nil {
+		t.Fatal(err)
+	}
+	l = mustOpen(t, testOptions(fs.Crash(0, nil)))
+	if _, err := l.AppendAsFollower(copyAt(t, end, 1, 6), 0); err != nil {
+		t.Fatal(err)
+	}
+	if epoch, at := l.EpochEnd(5); epoch != 5 || at != end || l.LastEpoch() != 6 {
+		t.Errorf("epoch %d ends at %d, the last one is %d", epoch, at, l.LastEpoch())
+	}
+}
+
+func TestAppendAsFollowerRefuses(t *testing.T) {
+	damaged := copyAt(t, 2, 1, 3)
+	damaged[len(damaged)-1] ^= 1
+	for name, c := range map[string]struct {
+		p         []byte
+		gapsBelow Offset
+		want      error
+	}{
+		"nothing":                  {nil, 0, ErrBadBatch},
+		"what is there":            {copyAt(t, 1, 2, 3), 100, ErrBadBatch},
+		"a gap":                    {copyAt(t, 3, 1, 3), 0, ErrBadBatch},
+		"a gap beyond the bound":   {copyAt(t, 9, 1, 3), 9, ErrBadBatch},
+		"a gap behind a good one":  {slices.Concat(copyAt(t, 2, 1, 3), copyAt(t, 4, 1, 3)), 0, ErrBadBatch},
+		"a gap beyond any segment": {copyAt(t, 1<<32, 1, 3), 1 << 40, ErrBadBatch},
+		"damage":                   {damaged, 0, ErrBadBatch},
+		"half a batch":             {copyAt(t, 2, 1, 3)[:100], 0, ErrBadBatch},
+		"an older epoch":           {copyAt(t, 2, 1, 2), 0, ErrStaleEpoch},
+	} {
+		l := mustOpen(t, testOptions(vfs.NewCrash(1)))
+		if _, err := l.AppendAsFollower(copyAt(t, 0, 2, 3), 0); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := l.AppendAsFollower(c.p, c.gapsBelow); !errors.Is(err, c.want) || l.End() != 2 {
+			t.Errorf("%s: %v, and the log ends at %d", name, err, l.End())
+		}
+	}
+}
+
+// followerNode is logs of a member, under one journal.
+type followerNode struct {
+	logs      []*Log
+	members   []*Member
+	committer *Committer
+}
+
+func openFollowerNode(fs vfs.FS, logs int) (*followerNode, error) {
+	if err := errors.Join(fs.MkdirAll("/data", 0o755), fs.SyncDir("/")); err != nil {
+		return nil, err
+	}
+	j, err := journal.Open(journal.Options{
+		FS: fs, Dir: "/data/journal", FileBytes: 256 << 10, FilesMax: 3, Manual: true,
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range j.Logs() {
+		if err := Replay("/data/"+name, Options{FS: fs, Journal: j, Name: name}); err != nil {
+			return nil, err
+		}
+	}
+	buffers, err := NewBuffers(BuffersOptions{})
+	if err := errors.Join(err, j.Recovered()); err != nil {
+		return nil, err
+	}
+	n := &followerNode{committer: NewCommitter(CommitterOptions{
+		Journal: j, Buffers: buffers, Manual: true, DirectBytes: 1500,
+	})}
+	for i := range logs {
+		o := testOptions(fs)
+		o.Journal, o.Buffers, o.Name, o.EpochsWithBatches = j, buffers, fmt.Sprint("log", i), true
+		l, err := Open("/data/"+o.Name, o)
+		if err != nil {
+			return nil, err
+		}
+		n.logs, n.members = append(n.logs, l), append(n.members, n.committer.Join(l, func(Offset) {}))
+	}
+	return n, nil
+}
+
+func (n *followerNode) commit() error {
+	for _, m := range n.members {
+		m.Dirty()
+	}
+	_, err := n.committer.CommitOnce()
+	return err
+}
+
+// TestManyLogsBeginAnEpochWithOneSync is what a take-over costs on disk.
+func TestManyLogsBeginAnEpochWithOneSync(t *testing.T) {
+	fs := vfs.NewCrash(1)
+	n, err := openFollowerNode(fs, 50)
+	if err != nil {
+		t.Fatal(err)
+	}
+	syncs := 0
+	for _, epoch := range []LeaderEpoch{1, 2} {
+		syncs, fs.OnSync = 0, func(string, int) { syncs++ }
+		for _, l := range n.logs {
+			if _, _, err := l.Append(buildBatch(t, 1, 1, 1, 1), epoch); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := n.commit(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if syncs != 1 {
+		t.Errorf("the second epoch took %d syncs", syncs)
+	}
+	fs = fs.Crash(0, nil)
+	if n, err = openFollowerNode(fs, 50); err != nil {
+		t.Fatal(err)
+	}
+	for _, l := range n.logs {
+		if epoch, end := l.EpochEnd(1); epoch != 1 || end != 1 || l.LastEpoch() != 2 {
+			t.Fatalf("after a power cut epoch %d ends at %d, the last one is %d", epoch, end, l.LastEpoch())
+		}
+	}
+}
+
+// followerModel is what a follower's log must have.
+type followerModel struct {
+	start   Offset
+	batches []batch.Batch
+	durable int // so many of them survive any crash
+}
+
+func (m *followerModel) end() Offset {
+	if len(m.batches) == 0 {
+		return m.start
+	}
+	return m.batches[len(m.batches)-1].LastOffset() + 1
+}
+
+// followerHistory does to a log what a group does, and cuts the power at any sync.
+type followerHistory struct {
+	*followerNode
+	t     *testing.T
+	rng   *rand.Rand
+	fs    *vfs.Crash
+	left  *vfs.Crash // after a power cut
+	epoch LeaderEpoch
+	model followerModel
+	// resetTo is where the log may begin, empty, if the power goes now; nil outside of a reset.
+	resetTo []Offset
+}
+
+func TestFollowerHistories(t *testing.T) {
+	for seed := range seeds.Fresh(60) {
+		h := &followerHistory{t: t, rng: rand.New(rand.NewPCG(seed, 1)), left: vfs.NewCrash(seed), epoch: 1}
+		for step := range 150 {
+			err := error(nil)
+			if h.left != nil {
+				err = h.restart()
+			} else {
+				err = h.step()
+			}
+			if err != nil && h.left == nil {
+				t.Fatalf("seed %d, step %d: %v", seed, step, err)
+			}
+		}
+	}
+}
+
+func (h *followerHistory) restart() (err error) {
+	h.fs, h.left = h.left, nil
+	fs, in := h.fs, 1+h.rng.IntN(80)
+	fs.OnSync = func(string, int) {
+		if in--; in == 0 {
+			h.left = fs.Crash([]float64{0, 0.5, 1}[h.rng.IntN(3)], h.rng)
+		}
+	}
+	if h.followerNode, err = openFollowerNode(fs, 1); err != nil {
+		return err
+	}
+	l, m := h.logs[0], &h.model
+	if l.Size() == 0 && slices.Contains(h.resetTo, l.End()) {
+		*m = followerModel{start: l.End()}
+	}
+	h.resetTo = nil
+	for len(m.batches) > m.durable && m.end() > l.End() {
+		m.batches = m.batches[:len(m.batches)-1]
+	}
+	m.durable = len(m.batches)
+	if err := l.Truncate(l.End()); err != nil {
+		return err
+	}
+	return h.compare()
+}
+
+func (h *followerHistory) step() error {
+	l, m := h.logs[0], &h.model
+	var err error
+	switch k := h.rng.IntN(20); {
+	case k < 9:
+		err = h.append()
+	case k < 15:
+		if err = h.commit(); err == nil && h.left == nil {
+			m.durable = len(m.batches)
+		}
+	case k < 16:
+		err = l.Checkpoint()
+	case k < 18:
+		keep := h.rng.IntN(len(m.batches) + 1)
+		m.durable = min(m.durable, keep)
+		left := followerModel{start: m.start, batches: m.batches[:keep], durable: keep}
+		if err = l.Truncate(left.end()); err == nil {
+			m.batches = left.batches
+		}
+	default:
+		start := Offset(h.rng.Int64N(int64(m.end()) + 20))
+		h.resetTo = []Offset{start, m.end() + 1}
+		if err = l.Reset(start); err == nil {
+			*m, h.resetTo, h.epoch = followerModel{start: start}, nil, 1
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return h.compare()
+}
+
+// append appends a few batches, behind gaps now and then.
+func (h *followerHistory) append() error {
+	m, gapsBelow := &h.model, Offset(0)
+	h.epoch = max(h.epoch, h.logs[0].LastEpoch())
+	var p []byte
+	for range 1 + h.rng.IntN(4) {
+		base := m.end()
+		if h.rng.IntN(4) == 0 {
+			base += Offset(1 + h.rng.IntN(50))
+			gapsBelow = base + 1 + Offset(h.rng.IntN(100))
+		}
+		h.epoch += LeaderEpoch(h.rng.IntN(5) / 4)
+		b := copyAt(h.t, base, 1+h.rng.IntN(4), h.epoch)
+		m.batches, p = append(m.batches, b), append(p, b...)
+	}
+	_, err := h.logs[0].AppendAsFollower(p, gapsBelow)
+	return err
+}
+
+// compare holds bytes and epochs against the model, and has the files verified.
+func (h *followerHistory) compare() error {
+	l, m := h.logs[0], &h.model
+	got, err := l.Read(nil, ReadRequest{From: l.Start(), Bound: l.End(), MaxBytes: 1 << 30})
+	if err != nil {
+		return err
+	}
+	var want []byte
+	ends := map[LeaderEpoch]Offset{}
+	for _, b := range m.batches {
+		want, ends[b.LeaderEpoch()] = append(want, b...), b.LastOffset()+1
+	}
+	if l.Start() != m.start || l.End() != m.end() || !bytes.Equal(got, want) {
+		return fmt.Errorf("the log has %d to %d in %d bytes, the model %d to %d in %d", l.Start(), l.End(),
+			len(got), m.start, m.end(), len(want))
+	}
+	for epoch, end := range ends {
+		if found, at := l.EpochEnd(epoch); found != epoch || at != end {
+			return fmt.Errorf("epoch %d ends at %d; the log says epoch %d, at %d", epoch, end, found, at)
+		}
+	}
+	var damage error
+	_, err = Verify("/data/log0", VerifyOptions{FS: h.fs, OnFinding: func(f Finding) {
+		if f.Grade == GradeDamage {
+			damage = fmt.Errorf("%s: %w", f.File, f.Err)
+		}
+	}})
+	return errors.Join(err, damage)
+}
+
+// TestAScanBelowACutGoesOn: a follower's schedule reads what is committed while its group cuts the rest.
+func TestAScanBelowACutGoesOn(t *testing.T) {
+	o := testOptions(vfs.NewCrash(1))
+	o.SegmentBytes = 8 << 20
+	for name, scan := range map[string]func(l *Log, to Offset, fn func(b batch.Batch) error) error{
+		"Batches": func(l *Log, to Offset, fn func(b batch.Batch) error) error { return l.Batches(0, to, fn) },
+		"Headers": func(l *Log, to Offset, fn func(b batch.Batch) error) error {
+			return l.Headers(0, to, func(h batch.Batch, _ int) error { return fn(h) })
+		},
+	} {
+		o.FS = vfs.NewCrash(1)
+		l := mustOpen(t, o)
+		for i := range 2000 {
+			if _, _, err := l.Append(buildBatch(t, uint64(i), 1, 1000, 1), 1); err != nil {
+				t.Fatal(err)
+			}
+		}
+		const cut = 1200
+		next := Offset(0)
+		err := scan(l, cut, func(b batch.Batch) error {
+			if b.BaseOffset() != next {
+				return fmt.Errorf("offset %d in place of %d", b.BaseOffset(), next)
+			}
+			next++
+			return l.Truncate(cut)
+		})
+		if err != nil || next != cut {
+			t.Errorf("%s came to %d: %v", name, next, err)
+		}
+	}
+}
