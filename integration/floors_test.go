@@ -30,8 +30,9 @@ var floors = map[string]int{
 	"timer/timertest": 4,
 	"timer":           5,
 
-	"replication/progress": 6, "replication/metadata": 6,
+	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6,
 	"replication/producers": 7, "replication/validator": 7, "replication/names": 7, "replication/datadir": 7,
+	"replication/group":     7,
 	"replication/partition": 8, "replication/inspect": 8,
 	"replication/pending": 9,
 	"replication":         10, "groups": 10,
@@ -54,6 +55,7 @@ var never = map[string][]string{
 	"replication/validator": {"timer", "replication/producers", "replication/progress"},
 	"replication/names":     {"timer", "replication/producers", "replication/progress"},
 	"replication/metadata":  {"timer", "replication/progress"},
+	"replication/group":     {"timer", "timer/entry", "replication/producers", "replication/bounds"},
 	"replication/partition": {"replication/inspect"},
 	"replication/inspect":   {"replication/partition", "timer"},
 	"replication":           {"replication/inspect"},
@@ -68,7 +70,7 @@ const pebble = "github.com/cockroachdb/pebble"
 // keeps them from files is in never and bans.
 var pure = []string{
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "timer/varint",
-	"replication/progress", "replication/producers",
+	"replication/progress", "replication/producers", "replication/bounds", "replication/group",
 }
 
 // packageFilesMax is how many files a package may have, tests not counted: more cannot be held in

@@ -26,7 +26,7 @@ type (
 	Shard one
 
 	// PartitionTelling is partition.Partition.telling: its holder may wait for room on the disk, which
-	// the deletion of a topic makes. So who holds ManagerAdmin only tries it.
+	// the deletion of a topic makes. So who holds ManagerAdmin, or MemberRole, only tries it.
 	PartitionTelling one
 	// ManagerAdmin is replication.Manager.admin: a change of topics opens and closes partitions.
 	ManagerAdmin one
@@ -35,12 +35,17 @@ type (
 	// MetadataStore is metadata.Store.mu: held until a command is durable in the store's own log.
 	MetadataStore one
 
+	// MemberRole is replication.member.role: held while all partitions begin or cease to lead.
+	MemberRole one
 	// PartitionCompacting is partition.Partition.compacting: held for minutes, and the partition's
 	// other work goes on meanwhile.
 	PartitionCompacting one
 	// PartitionWork is partition.Partition.work: a checkpoint, retention or the close, each of which
 	// calls the schedule and both logs.
 	PartitionWork one
+	// PartitionFollowing is partition.Partition.following: held while a follower reads what was
+	// committed into its producer window.
+	PartitionFollowing one
 	// ScheduleCleaning is timer.Schedule.cleaning: a cleaning rewrites the staging log.
 	ScheduleCleaning one
 	// LogCompacting is log.Log.compacting: the filter of a rewrite, and who hears of a replaced

@@ -61,11 +61,11 @@ const (
 
 // All returns every fault, for the test runner that tries each in turn.
 func All() []Name {
-	return []Name{
+	return append([]Name{
 		NoFsync, AckBeforeFsync, NoDirSync, NoGate, DueNowBeforeStagingHW, NoDedupe, NoMessageIDs,
 		DuplicateBeforeDurable, NoSettlements, IndexAboveHW, EpochNotRaised, ReplayFromZero,
 		DeliverEarly, HWAheadOfFlushed, JournalRecycledEarly, GenerationIgnored, SegmentUnsynced,
 		NoteAheadOfSegment, CompactionUnsynced, CleaningForgets, CleaningTrustsIndex,
 		CleaningTakesTxnStaged, ReleaseForgotten, NamesByPartition, NamesUntold,
-	}
+	}, ofGroups...)
 }

@@ -1,0 +1,83 @@
+package mutant
+
+// The faults of replicated groups: each leaves out a rule of replication/group/DESIGN.md.
+const (
+	// StartKeepsTail leaves bytes behind the newest mark in the logs at a start.
+	StartKeepsTail Name = "start-keeps-tail"
+	// RotTakenForTail drops marks whose bytes are missing, though they were durable.
+	RotTakenForTail Name = "rot-taken-for-tail"
+	// CommitVolatile forgets the commit index at a start.
+	CommitVolatile Name = "commit-volatile"
+	// MembersNotReplayed takes all that is committed for applied at a start.
+	MembersNotReplayed Name = "members-not-replayed"
+	// ProofIgnored keeps a commit index that is older than a replica's snapshot.
+	ProofIgnored Name = "proof-ignored"
+	// PairTorn marks the two logs of a partition one after the other.
+	PairTorn Name = "pair-torn"
+	// RaftBeforeBytes acknowledges a mark whose bytes have found no room.
+	RaftBeforeBytes Name = "raft-before-bytes"
+	// ReserveUnused has no space for a vote on a full disk.
+	ReserveUnused Name = "reserve-unused"
+	// MarksOutliveBytes sends a mark with what a cleaning has left of its bytes.
+	MarksOutliveBytes Name = "marks-outlive-bytes"
+	// CopyKeepsOldPart goes on with a log beyond whose end the source has compacted.
+	CopyKeepsOldPart Name = "copy-keeps-old-part"
+	// DropUnproven lets a member drop bytes before its snapshot proves the commit.
+	DropUnproven Name = "drop-unproven"
+	// LeadBeforeCommit lets the partitions lead as soon as the member is elected.
+	LeadBeforeCommit Name = "lead-before-commit"
+	// LeadBeforeFollowed delivers before the schedule has followed to the commit.
+	LeadBeforeFollowed Name = "lead-before-followed"
+	// DueNowForgotten lets a new leader forget which records were due at once.
+	DueNowForgotten Name = "due-now-forgotten"
+	// LoserKeepsTail leaves a deposed leader the bytes that it has not marked.
+	LoserKeepsTail Name = "loser-keeps-tail"
+	// LoserKeepsWindow leaves it the producer window of what was cut.
+	LoserKeepsWindow Name = "loser-keeps-window"
+	// LoserKeepsIDs leaves it the message ids of what was cut.
+	LoserKeepsIDs Name = "loser-keeps-ids"
+	// UnfitNotTicked lets no time pass for a member that must not lead.
+	UnfitNotTicked Name = "unfit-not-ticked"
+	// OldDiskTrusted lets a disk vote that has lost what others have seen of it.
+	OldDiskTrusted Name = "old-disk-trusted"
+	// CopyStale offers a state from before the asker was a member.
+	CopyStale Name = "copy-stale"
+	// CopyDropsMarks lets a copy begin with the loss of marks that were acknowledged.
+	CopyDropsMarks Name = "copy-drops-marks"
+	// CopyUnreported waits for ever for a copy whose receiver has died.
+	CopyUnreported Name = "copy-unreported"
+	// VoterBeforeCopy makes a new member a voter at once.
+	VoterBeforeCopy Name = "voter-before-copy"
+	// MarksBesideChange proposes marks while the members change.
+	MarksBesideChange Name = "marks-beside-change"
+	// DismissedEarly lets a former member go before most have applied that it is out.
+	DismissedEarly Name = "dismissed-early"
+	// StrangerDismissed takes a member that is not in yet for one that is out.
+	StrangerDismissed Name = "stranger-dismissed"
+	// VisibleBeforeStaging lets a follower take in deliveries before their records.
+	VisibleBeforeStaging Name = "visible-before-staging"
+	// SnapshotUncommitted writes a producer snapshot of what may still be cut.
+	SnapshotUncommitted Name = "snapshot-uncommitted"
+	// MilestonesUnshared keeps the times of message ids from the other members.
+	MilestonesUnshared Name = "milestones-unshared"
+	// MarkerRepeatRefused refuses a transaction marker that comes again.
+	MarkerRepeatRefused Name = "marker-repeat-refused"
+	// ClockUnjudged lets a member lead whose clock differs from all others'.
+	ClockUnjudged Name = "clock-unjudged"
+	// LeaseCommits takes a mark for committed while the leader's time has not run out.
+	LeaseCommits Name = "lease-commits"
+	// BacklogUnbounded lets producers append however much is not committed.
+	BacklogUnbounded Name = "backlog-unbounded"
+	// StalledLeaderStays lets jobs wait for ever for a group that cannot move.
+	StalledLeaderStays Name = "stalled-leader-stays"
+)
+
+var ofGroups = []Name{
+	StartKeepsTail, RotTakenForTail, CommitVolatile, MembersNotReplayed, ProofIgnored, PairTorn,
+	RaftBeforeBytes, ReserveUnused, MarksOutliveBytes, CopyKeepsOldPart, DropUnproven,
+	LeadBeforeCommit, LeadBeforeFollowed, DueNowForgotten, LoserKeepsTail, LoserKeepsWindow,
+	LoserKeepsIDs, UnfitNotTicked, OldDiskTrusted, CopyStale, CopyDropsMarks, CopyUnreported,
+	VoterBeforeCopy, MarksBesideChange, DismissedEarly, StrangerDismissed, VisibleBeforeStaging,
+	SnapshotUncommitted, MilestonesUnshared, MarkerRepeatRefused, ClockUnjudged, LeaseCommits,
+	BacklogUnbounded, StalledLeaderStays,
+}

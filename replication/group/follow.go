@@ -1,0 +1,218 @@
+package group
+
+import (
+	"errors"
+	"fmt"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+// errLater leaves a message in the inbox until the next round is over.
+var errLater = errors.New("the message has to wait for a round")
+
+// readInbox takes the messages in their order, up to one that has to wait.
+func (g *Group) readInbox() error {
+	for len(g.inbox) > 0 && g.round == nil {
+		err := g.take(g.inbox[0])
+		if errors.Is(err, errLater) {
+			return nil
+		}
+		g.inbox[0], g.inbox = nil, g.inbox[1:]
+		if err := g.judge(err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// take takes one message. With an error that passes it is as if it had been lost.
+func (g *Group) take(m *Message) error {
+	if m.To != g.o.ID || m.From == 0 || m.From == g.o.ID {
+		return nil // It is for an earlier life of this broker's disk.
+	}
+	if m.Version != formatVersion {
+		return fmt.Errorf("%w: member %d sends messages of version %d; run the same version everywhere",
+			ErrFormat, m.From, m.Version)
+	}
+	g.hear(m)
+	switch body := m.Body.(type) {
+	case *Hello:
+		g.takeHello(m.From, body)
+		return nil
+	case *Dismissal:
+		g.lose(Out, fmt.Errorf("member %d says so", m.From))
+		return nil
+	}
+	if g.health.lost >= Outdated {
+		return nil
+	}
+	switch body := m.Body.(type) {
+	case *Raft:
+		return g.takeRaft(body)
+	case *CopyAsk:
+		return g.offerCopy(m.From, body)
+	case *CopyOffer:
+		return g.takeOffer(m.From, body)
+	case *PieceAsk:
+		return g.sendPiece(m.From, body)
+	case *Piece:
+		return g.takePiece(m.From, body)
+	default:
+		return fmt.Errorf("%w: member %d sends a %T", ErrFormat, m.From, body)
+	}
+}
+
+// takeRaft lets Raft have a message, unless this member cannot keep what Raft would answer.
+func (g *Group) takeRaft(m *Raft) error {
+	term := g.raft.BasicStatus().GetTerm()
+	switch t := m.GetType(); {
+	case m.GetTerm() < term:
+	case t == pb.MsgTimeoutNow && g.condition() != Fit:
+		return nil
+	case t == pb.MsgHeartbeat && Index(m.GetCommit()) > g.marks.last():
+		g.lose(Outdated, fmt.Errorf("member %d knows that it had mark %d, and it has %d", m.GetFrom(),
+			m.GetCommit(), g.marks.last()))
+		return nil
+	case t == pb.MsgApp || t == pb.MsgSnap:
+		if m.GetTerm() > term || t == pb.MsgSnap {
+			// Whatever becomes of the message, its sender leads; and this member does not.
+			g.step(&pb.Message{Type: pb.MsgHeartbeat.Enum(), From: m.From, To: m.To, Term: m.Term})
+		}
+		if g.condition() >= Copying {
+			return nil
+		}
+		if t == pb.MsgApp {
+			return g.takeMarks(m)
+		}
+		at := m.GetSnapshot().GetMetadata()
+		if g.lacks(Index(at.GetIndex()), Term(at.GetTerm())) {
+			g.beginFetch(MemberID(m.GetFrom()), Term(m.GetTerm()))
+			return nil
+		}
+	}
+	g.step(m.Message)
+	return nil
+}
+
+func (g *Group) step(m *pb.Message) {
+	_ = g.raft.Step(m) // What Raft refuses is a lost message, such as one of a former member.
+	g.checkLeadership()
+}
+
+// lacks says whether a mark that is committed is not among this member's.
+func (g *Group) lacks(i Index, t Term) bool {
+	return i > Index(g.raft.BasicStatus().GetCommit()) && !g.marks.has(i, t)
+}
+
+// takeMarks appends the bytes of new marks, and only then gives those to Raft, which could not take
+// them back. So a mark whose bytes find no room is a lost message.
+func (g *Group) takeMarks(m *Raft) error {
+	l, entries, before := &g.marks, m.GetEntries(), Index(m.GetIndex())
+	if m.GetIndex() < g.raft.BasicStatus().GetCommit() || !l.has(before, Term(m.GetLogTerm())) {
+		g.step(m.Message) // It takes nothing, and says where it is.
+		return nil
+	}
+	if len(m.Bytes) != len(entries) {
+		return fmt.Errorf("%w: %d marks come with the bytes of %d", ErrFormat, len(entries), len(m.Bytes))
+	}
+	g.fetch = nil // The leader has the marks after all.
+	known := 0
+	for known < len(entries) && l.has(before+1+Index(known), Term(entries[known].GetTerm())) {
+		known++
+	}
+	if known < len(entries) && before+Index(known) < l.last() {
+		return g.cutMarks(before + Index(known))
+	}
+	taken, err := g.appendMarks(entries[known:], m.Bytes[known:])
+	if err != nil && len(taken) == 0 {
+		return err
+	}
+	g.step(&pb.Message{
+		Type: m.Type, From: m.From, To: m.To, Term: m.Term, Index: m.Index, LogTerm: m.LogTerm,
+		Commit: m.Commit, Entries: entries[:known+len(taken)],
+	})
+	for _, one := range taken {
+		l.add(one)
+	}
+	return err
+}
+
+// appendMarks appends the bytes of marks, and returns those of which all are there.
+func (g *Group) appendMarks(entries []*pb.Entry, bytes []MarkBytes) (taken []*mark, err error) {
+	if len(entries) > 0 && !g.replicas.areCut() {
+		if err := g.tendReplicas(); err != nil {
+			return nil, err
+		}
+		if !g.replicas.areCut() {
+			return nil, ErrBusy
+		}
+	}
+	for i, e := range entries {
+		m, err := decodeMark(e)
+		if err != nil {
+			return taken, err
+		}
+		if err := g.appendBytes(m, bytes[i]); err != nil {
+			if mutant.On(mutant.RaftBeforeBytes) {
+				return append(taken, &mark{entry: e}), nil
+			}
+			for k := range m.steps {
+				g.replicas.cut[m.steps[k].partition] = struct{}{}
+			}
+			return taken, err
+		}
+		taken = append(taken, m)
+	}
+	return taken, nil
+}
+
+func (g *Group) appendBytes(m *mark, bytes MarkBytes) error {
+	if len(bytes) != len(m.steps) {
+		return fmt.Errorf("%w: mark %d has %d partitions, and the bytes of %d", log.ErrBadBatch,
+			m.index(), len(m.steps), len(bytes))
+	}
+	for i := range m.steps {
+		s := &m.steps[i]
+		r, err := g.replica(s.partition)
+		for _, kind := range kinds {
+			if err == nil && s.from[kind] < s.to[kind] {
+				err = g.appendTo(r, kind, bytes[i][kind], 0)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		if ends := endsOf(r); ends != s.to {
+			return fmt.Errorf("%w: with mark %d partition %d ends at %d, not at %d", log.ErrBadBatch,
+				m.index(), s.partition, ends, s.to)
+		}
+	}
+	return nil
+}
+
+// cutMarks drops the marks behind an index, which the leader does not have: first durably, and then
+// their bytes. It returns errLater, so that the message which asks for it is taken after that.
+func (g *Group) cutMarks(keep Index) error {
+	if !g.isQuiet() {
+		return errLater
+	}
+	r := g.newRecord()
+	r.keep, r.whole = keep, min(g.whole, keep)
+	if err := g.writeAhead(r); err != nil {
+		return ownError(err)
+	}
+	for _, m := range g.marks.behind(keep) {
+		for i := range m.steps {
+			g.replicas.cut[m.steps[i].partition] = struct{}{}
+		}
+	}
+	g.marks.cut(keep)
+	g.whole = r.whole
+	if err := g.restartRaft(); err != nil {
+		return err
+	}
+	return errLater
+}

@@ -1,0 +1,127 @@
+package group
+
+import (
+	"errors"
+	"fmt"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+// health is what makes a member's Condition.
+type health struct {
+	lost      Condition // Damaged, Outdated or Out; else Fit
+	fullUntil tick
+	clock     clockVerdict
+	// leaderAt is when it last knew of a leader, warnedAt when it last told of bad bytes.
+	leaderAt, warnedAt tick
+}
+
+func (g *Group) condition() Condition {
+	switch h := &g.health; {
+	case h.lost != Fit:
+		return h.lost
+	case g.copying > 0:
+		return Copying
+	case h.clock == clockOff:
+		return ClockOff
+	case g.now < h.fullUntil:
+		return Full
+	}
+	return Fit
+}
+
+// maySend throws away the requests for votes of a member that must not lead. One that had better
+// not asks late: it may be the only one whose marks can win, and on full disks somebody has to move
+// the logs' starts.
+func (g *Group) maySend(m *pb.Message) bool {
+	c := g.condition()
+	if t := m.GetType(); t != pb.MsgPreVote && t != pb.MsgVote {
+		return c < Outdated
+	}
+	return c == Fit || c < Copying && g.now-g.health.leaderAt > reluctanceTicks
+}
+
+// lose makes a condition final, and says so in one line.
+func (g *Group) lose(c Condition, why error) {
+	if g.health.lost >= c {
+		return
+	}
+	g.health.lost, g.owesHeader, g.fetch = c, c != Out, nil
+	g.checkLeadership()
+	switch c {
+	case Damaged:
+		g.o.Logger.Error("this member's disk is damaged: it votes, and takes and leads nothing; replace"+
+			" it by a new member with an empty disk", zap.Error(why))
+	case Outdated:
+		g.o.Logger.Error("this member's disk is older than it was, or was emptied: it takes no part;"+
+			" replace it by a new member with an empty disk", zap.Error(why))
+	default:
+		g.o.Logger.Info("this member is out of the group; its data may be deleted", zap.Error(why))
+	}
+}
+
+func isDamage(err error) bool {
+	return errors.Is(err, log.ErrCorrupt) || errors.Is(err, log.ErrUnreadable)
+}
+
+// judge takes the error of a step that can be tried again or left out. It returns one that is
+// final.
+func (g *Group) judge(err error) error {
+	switch {
+	case err == nil, errors.Is(err, ErrBusy), errors.Is(err, errNoReplica),
+		errors.Is(err, errDropped), errors.Is(err, log.ErrOffsetOutOfRange):
+	case log.IsTransient(err):
+		if g.now >= g.health.fullUntil {
+			g.o.Logger.Warn("this member's disk is full, or it has no file handles: it lags, and leads"+
+				" only if no other can; make room", zap.Error(err))
+		}
+		g.health.fullUntil = g.now + fullTicks
+	case errors.Is(err, log.ErrFailed):
+		return err
+	case isDamage(err):
+		g.lose(Damaged, err)
+	case errors.Is(err, log.ErrBadBatch):
+		if g.health.warnedAt == 0 || g.now-g.health.warnedAt > stallTicks {
+			g.o.Logger.Warn("bytes from the leader are not what it has marked; they are asked for again",
+				zap.Error(err))
+			g.health.warnedAt = g.now + 1
+		}
+	default:
+		return err
+	}
+	return nil
+}
+
+// judgeOwn is judge for an error of the own log.
+func (g *Group) judgeOwn(err error) error { return g.judge(ownError(err)) }
+
+// ownError makes damage of the own log final: a member that cannot write its vote must not vote.
+func ownError(err error) error {
+	if isDamage(err) {
+		return fmt.Errorf("%w: the group's log: %w", log.ErrFailed, err)
+	}
+	return err
+}
+
+// appendTo appends another member's batches, but not into the space that the reserve has freed.
+func (g *Group) appendTo(r Replica, kind progress.LogKind, batches []byte, gapsBelow Offset) error {
+	if !g.own.hasReserve {
+		return fmt.Errorf("%w: there is none for the reserve of the group's log", log.ErrNoSpace)
+	}
+	return r.Append(kind, batches, gapsBelow)
+}
+
+// hear notes what every message says of its sender, and of this member.
+func (g *Group) hear(m *Message) {
+	p := g.peer(m.From)
+	p.heardUntil, p.condition, p.count = g.now+silenceTicks, m.Condition, max(p.count, m.Count)
+	if own := g.own.FlushedEnd(); m.Seen > own && !mutant.On(mutant.OldDiskTrusted) {
+		g.lose(Outdated, fmt.Errorf("member %d has seen %d records of its log, and it has %d", m.From,
+			m.Seen, own))
+	}
+}

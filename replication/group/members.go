@@ -1,0 +1,123 @@
+package group
+
+import (
+	"slices"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+// votersMax bounds the voters of a group, and its learners.
+const votersMax = 9
+
+// isChanging says that a change of members is proposed and not over. Nothing else is proposed
+// meanwhile: else who is put out may have a mark that nobody else has, can neither lead nor vote
+// for the others, and the rest stands still for good.
+func (g *Group) isChanging() bool { return g.isChangeProposed() || g.marks.applied.isJoint() }
+
+func (g *Group) isChangeProposed() bool {
+	change := g.leader.change
+	return change.term == Term(g.raft.BasicStatus().GetTerm()) && change.index > g.marks.applied.index
+}
+
+// changeMembers makes the next step towards the voters that are wanted: those that are new become
+// learners; when all of them keep up, one change makes them voters and puts the others out.
+func (g *Group) changeMembers() {
+	s := g.marks.applied
+	if g.isChangeProposed() {
+		return
+	}
+	if s.isJoint() {
+		// Raft can leave the joint step by itself, but forgets it while the lead is handed over.
+		g.proposeChange(&pb.ConfChangeV2{})
+		return
+	}
+	if g.wanted == nil || len(s.members.Learners) == 0 && slices.Equal(g.wanted, s.voters()) {
+		return
+	}
+	if slices.ContainsFunc(g.wanted, func(id MemberID) bool { _, was := s.putOutAt(id); return was }) {
+		return // The wish is an old one.
+	}
+	change := &pb.ConfChangeV2{Transition: pb.ConfChangeTransitionJointExplicit.Enum()}
+	if !mutant.On(mutant.VoterBeforeCopy) {
+		addChanges(change, pb.ConfChangeAddLearnerNode, without(g.wanted, s.all()))
+	}
+	addChanges(change, pb.ConfChangeRemoveNode, without(s.learners(), g.wanted))
+	if len(change.Changes) == 0 {
+		g.changeVoters(change)
+	}
+	if len(change.Changes) > 0 {
+		g.proposeChange(change)
+	}
+}
+
+// changeVoters adds to a change the voters that come and go, if the group can go on with them.
+func (g *Group) changeVoters(change *pb.ConfChangeV2) {
+	voters := g.marks.applied.voters()
+	coming, going := without(g.wanted, voters), without(voters, g.wanted)
+	isReady := countOf(coming, g.keepsUp) == len(coming) && isMost(g.wanted, g.keepsUp)
+	if !isReady && !mutant.On(mutant.VoterBeforeCopy) {
+		return
+	}
+	if slices.Contains(going, g.o.ID) {
+		// Another one puts it out, which is shorter than an election. If there is none, they come first.
+		if g.handOver(without(voters, going)) {
+			return
+		}
+		going = nil
+	}
+	addChanges(change, pb.ConfChangeAddNode, coming)
+	addChanges(change, pb.ConfChangeRemoveNode, going)
+}
+
+func (g *Group) proposeChange(change *pb.ConfChangeV2) {
+	if g.raft.ProposeConfChange(change) == nil {
+		g.leader.change = termStart{Term(g.raft.BasicStatus().GetTerm()), g.marks.last() + 1}
+	}
+}
+
+func addChanges(change *pb.ConfChangeV2, t pb.ConfChangeType, ids []MemberID) {
+	for _, id := range ids {
+		one := &pb.ConfChangeSingle{Type: t.Enum(), NodeId: new(uint64(id))}
+		change.Changes = append(change.Changes, one)
+	}
+}
+
+// mayGo says whether a member may delete what it has: a change has put it out, and most of those
+// that stay have applied that, durably. Until then a crash may bring back voters that need it. Who
+// is not in yet is not out.
+func (g *Group) mayGo(id MemberID) bool {
+	s := g.marks.applied
+	at, wasPutOut := s.putOutAt(id)
+	switch {
+	case mutant.On(mutant.StrangerDismissed) && s.index > 0 && !s.has(id),
+		mutant.On(mutant.DismissedEarly) && wasPutOut:
+		return true
+	case !wasPutOut || s.isJoint():
+		return false
+	}
+	return isMost(s.voters(), func(voter MemberID) bool {
+		if voter == g.o.ID {
+			return g.durableCommit >= at
+		}
+		return g.peer(voter).applied >= at
+	})
+}
+
+// without returns those of ids that are not among others.
+func without(ids, others []MemberID) []MemberID {
+	isOther := func(id MemberID) bool { return slices.Contains(others, id) }
+	return slices.DeleteFunc(slices.Clone(ids), isOther)
+}
+
+func isMost(ids []MemberID, is func(MemberID) bool) bool { return 2*countOf(ids, is) > len(ids) }
+
+func countOf(ids []MemberID, is func(MemberID) bool) (n int) {
+	for _, id := range ids {
+		if is(id) {
+			n++
+		}
+	}
+	return n
+}

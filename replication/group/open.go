@@ -1,0 +1,200 @@
+package group
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+// ErrOtherMember means that a folder has the group's log of another member.
+var ErrOtherMember = errors.New("the disk is another member's")
+
+// Open recovers a member, or makes one. The host's partitions are open, and follow. The first
+// Advance cuts their logs to the newest mark, and tells them what is committed.
+//
+// A member whose own log is damaged cannot be opened, and is to be replaced. One that has lost
+// bytes of its partitions is opened, and is Damaged.
+func Open(o Options) (*Group, error) {
+	o.ensureDefaults()
+	if err := o.validate(); err != nil {
+		return nil, err
+	}
+	// Before there is a folder, by which a single node's disk would pass for a member's.
+	if _, err := o.Log.FS.Stat(o.Dir); errors.Is(err, fs.ErrNotExist) {
+		if err := checkEmpty(o.Host); err != nil {
+			return nil, fmt.Errorf("make the group in %s: %w", o.Dir, err)
+		}
+	}
+	g := &Group{o: o, peers: map[MemberID]*peer{}, replicas: newReplicaWork()}
+	g.intake.wake = make(chan struct{}, 1)
+	g.intake.mu.grown = map[PartitionID]struct{}{}
+	own, err := openOwnLog(&o, g.Flushed)
+	if err != nil {
+		return nil, err
+	}
+	g.own = own
+	if err := g.recover(); err != nil {
+		return nil, errors.Join(fmt.Errorf("open the group in %s: %w", o.Dir, err), own.close())
+	}
+	g.publish()
+	g.intake.nudge()
+	return g, nil
+}
+
+func (g *Group) recover() error {
+	f, err := g.own.read()
+	if err != nil {
+		return err
+	}
+	if f.base == nil {
+		return g.create()
+	}
+	if f.member != g.o.ID {
+		return fmt.Errorf("%w: it has member %d, and this is %d; start it as that, or with an empty disk",
+			ErrOtherMember, f.member, g.o.ID)
+	}
+	l := &g.marks
+	l.beginWith(f.base)
+	for _, m := range f.marks {
+		l.add(m)
+	}
+	l.term, l.vote = f.term, f.vote
+	if !mutant.On(mutant.CommitVolatile) {
+		l.commit = max(l.commit, f.commit)
+	}
+	g.copying, g.whole = f.copying, l.last()
+	for _, c := range f.counts {
+		g.peers[c.id] = &peer{count: c.count}
+	}
+	if f.lost != Fit {
+		g.lose(f.lost, errors.New("an earlier start has found it so"))
+	} else if g.copying == 0 { // A copy has put bytes behind the marks, and taken others from them.
+		g.checkReplicas(max(f.whole, f.base.index))
+	}
+	g.durableCommit = min(l.commit, f.commit)
+	g.replicas.tellAll(l.applied)
+	return g.restartRaft()
+}
+
+// create writes the first record.
+func (g *Group) create() error {
+	first := firstState(g.o.First)
+	g.marks.beginWith(first)
+	g.marks.term, g.whole = first.term(), first.index
+	if err := checkEmpty(g.o.Host); err != nil {
+		return err
+	}
+	r := g.newRecord()
+	r.base = first
+	if err := g.writeAhead(r); err != nil {
+		return err
+	}
+	if err := g.judge(g.own.keepReserve()); err != nil {
+		return err
+	}
+	return g.restartRaft()
+}
+
+// checkEmpty refuses records that no mark names: they would be cut.
+func checkEmpty(host Host) error {
+	for _, id := range host.Partitions() {
+		if r := host.Replica(id); r != nil && endsOf(r) != (Ends{}) {
+			return fmt.Errorf("%w: partition %d has records, and the group's log is missing; start with an"+
+				" empty disk, as a new member", log.ErrCorrupt, id)
+		}
+	}
+	return nil
+}
+
+// checkReplicas holds the marks against the logs.
+//
+// A power cut may keep any part of a commit that was not finished: bytes without a mark, which are
+// cut, and marks without their bytes, which are dropped. Nobody was told of either. But what is
+// missing of the marks up to whole was there, and others may count on it.
+func (g *Group) checkReplicas(whole Index) {
+	l := &g.marks
+	keep, lack := g.lastWhole()
+	if lack != nil && keep < whole && !mutant.On(mutant.RotTakenForTail) {
+		g.lose(Damaged, lack)
+		return
+	}
+	if keep = max(keep, l.base.index); keep < l.last() {
+		g.o.Logger.Info("dropping marks whose bytes were never durable",
+			zap.Uint64("from", uint64(keep+1)), zap.Uint64("to", uint64(l.last())))
+		l.cut(keep)
+		// They must be gone for good before other bytes come in the place of theirs.
+		g.whole, l.commit, g.owesHeader = keep, min(l.commit, keep), true
+	}
+	if err := g.raiseCommit(); err != nil {
+		g.lose(Damaged, err)
+		return
+	}
+	if !mutant.On(mutant.StartKeepsTail) {
+		g.replicas.cutAll = true
+	}
+}
+
+// lastWhole returns the newest mark up to which the logs have all bytes, and what the next lacks.
+func (g *Group) lastWhole() (Index, error) {
+	l := &g.marks
+	lacks := func(id PartitionID, want Ends) error {
+		r := g.o.Host.Replica(id)
+		switch {
+		case r == nil:
+			return fmt.Errorf("partition %d is not there", id)
+		case r.IsBlank():
+			return fmt.Errorf("partition %d has lost its producer snapshot", id)
+		case !endsOf(r).Covers(want):
+			return fmt.Errorf("the logs of partition %d end at %d, and did at %d", id, endsOf(r), want)
+		}
+		return nil
+	}
+	for id, at := range l.base.positions {
+		if err := lacks(id, at.Ends); err != nil {
+			return l.base.index - 1, err
+		}
+	}
+	for _, m := range l.list {
+		for i := range m.steps {
+			if err := lacks(m.steps[i].partition, m.steps[i].to); err != nil {
+				return m.index() - 1, err
+			}
+		}
+	}
+	return l.last(), nil
+}
+
+// raiseCommit believes the replicas' snapshots. The commit index is not synced when it moves, so a
+// power cut may take it back to before what a replica has dropped bytes for. As a leader this
+// member could then neither send those marks nor offer a copy that goes beyond them.
+func (g *Group) raiseCommit() error {
+	l := &g.marks
+	proven := map[PartitionID]Ends{}
+	for _, id := range g.o.Host.Partitions() {
+		if r := g.o.Host.Replica(id); r != nil && !l.base.positions[id].Ends.Covers(r.Proven()) {
+			proven[id] = r.Proven()
+		}
+	}
+	for _, m := range l.list {
+		for i := range m.steps {
+			s := &m.steps[i]
+			if ends, ok := proven[s.partition]; !ok || !s.to.Covers(ends) {
+				continue
+			}
+			delete(proven, s.partition)
+			if !mutant.On(mutant.ProofIgnored) {
+				l.commit = max(l.commit, m.index())
+			}
+		}
+	}
+	for id, ends := range proven {
+		return fmt.Errorf("partition %d has heard of commits up to %d, of which the group's log knows"+
+			" nothing", id, ends)
+	}
+	return nil
+}

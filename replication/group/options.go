@@ -1,0 +1,92 @@
+package group
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// Times, in ticks. A tick is meant to be 100 ms.
+const (
+	// electionTicks is how long a follower waits for its leader, at least; twice that at most.
+	electionTicks = 10
+	// heartbeatTicks is the time between heartbeats, and between greetings.
+	heartbeatTicks = 2
+	// silenceTicks is after how long a member that was not heard counts as away.
+	silenceTicks = 2 * electionTicks
+	// reluctanceTicks is how long a member that had better not lead waits for another one to.
+	reluctanceTicks = 5 * electionTicks
+	// stallTicks is how long a leader may have marks of which none gets committed.
+	stallTicks = 10 * electionTicks
+	// fullTicks is how long a disk counts as full after it has refused something.
+	fullTicks = 10 * electionTicks
+)
+
+// tick counts the calls of Tick.
+type tick int64
+
+// Options configure one member of a group. A zero number means its default.
+type Options struct {
+	// ID is this member's. A folder that has nothing of a group needs one that was never used.
+	ID MemberID
+	// First are the voters with which the group is made, the same on each of them. Who joins later
+	// has none. They count only if the folder has nothing of a group.
+	First []MemberID
+
+	// Dir is the folder of the group's own log, and Log its options: with a journal and buffers.
+	Dir string
+	Log log.Options
+	// Committer is the group commit of the own log, and of those of the replicas.
+	Committer *log.Committer
+
+	Host      Host
+	Transport Transport
+	// Now is the time of day. It is compared with that of the others, and decides nothing else.
+	Now    func() clock.UnixMs
+	Logger *zap.Logger
+
+	// BacklogBytes is how much may be appended and not committed before producers wait. 32 MiB.
+	BacklogBytes int64
+	// MarkBytes is how much of marks is kept for members that lag; who needs older ones gets a copy.
+	// 16 MiB.
+	MarkBytes int
+	// MessageBytes is how many bytes of logs go into one message; one mark or batch at least. 4 MiB.
+	MessageBytes int
+	// ReserveBytes is the space that is kept for votes and marks on a full disk. 4 MiB.
+	ReserveBytes int
+}
+
+func (o *Options) ensureDefaults() {
+	o.BacklogBytes = cmp.Or(o.BacklogBytes, 32<<20)
+	o.MarkBytes = cmp.Or(o.MarkBytes, 16<<20)
+	o.MessageBytes = cmp.Or(o.MessageBytes, 4<<20)
+	o.ReserveBytes = cmp.Or(o.ReserveBytes, 4<<20)
+	o.Log.SegmentBytes = cmp.Or(o.Log.SegmentBytes, int64(o.MarkBytes/4))
+	if o.Logger == nil {
+		o.Logger = zap.NewNop()
+	}
+	o.Logger = o.Logger.With(zap.Uint64("member", uint64(o.ID)))
+}
+
+func (o *Options) validate() error {
+	switch {
+	case o.Host == nil || o.Transport == nil || o.Committer == nil || o.Now == nil:
+		return errors.New("group: Host, Transport, Committer and Now must all be set")
+	case o.Log.Journal == nil || o.Log.Buffers == nil:
+		return errors.New("group: a member needs the commit journal; use an fsync mode but periodic")
+	case o.ID == 0 || slices.Contains(o.First, 0):
+		return errors.New("group: 0 is no member's id; use a positive number that was never used")
+	case len(o.First) > 0 && !slices.Contains(o.First, o.ID):
+		return fmt.Errorf("group: member %d is none of the first ones, %v; who joins later names none",
+			o.ID, o.First)
+	case len(o.First) > votersMax:
+		return fmt.Errorf("group: there are %d first members; use %d at most", len(o.First), votersMax)
+	}
+	return nil
+}

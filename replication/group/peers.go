@@ -1,0 +1,132 @@
+package group
+
+import (
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+const (
+	// peersMax bounds the other members of which something is known. Beyond it, those are forgotten
+	// that are no members by the marks that are applied.
+	peersMax = 32
+
+	// clockOffMaxMs is by how much two clocks may differ.
+	clockOffMaxMs = 500
+	// clockSamples is how many greetings are remembered: one that was slow says little.
+	clockSamples = 4
+)
+
+// peer is what a member knows of another one.
+type peer struct {
+	heardUntil  tick // it counts as here
+	copiesUntil tick // it counts as copying from this member
+	condition   Condition
+	count       Offset // the highest Message.Count
+	applied     Index
+
+	// ahead are bounds of how far this member's clock is ahead of the peer's: a greeting arrives after
+	// it was sent. theirAheadMs is the same the other way, as the peer has found it. So a delay can
+	// hide a difference, and never feign one.
+	ahead        []int64
+	theirAheadMs int64
+}
+
+func (p *peer) isHere(now tick) bool { return now < p.heardUntil }
+
+func (p *peer) aheadMs() int64 {
+	if len(p.ahead) == 0 {
+		return 0
+	}
+	return slices.Min(p.ahead)
+}
+
+func (p *peer) hasOtherTime() bool { return min(p.aheadMs(), p.theirAheadMs) < -clockOffMaxMs }
+
+func (g *Group) peer(id MemberID) *peer {
+	if p := g.peers[id]; p != nil {
+		return p
+	}
+	if len(g.peers) >= peersMax {
+		for other := range g.peers {
+			if !g.marks.applied.has(other) {
+				delete(g.peers, other)
+			}
+		}
+	}
+	g.peers[id] = &peer{}
+	return g.peers[id]
+}
+
+// greet sends a Hello to all members. One that is out does so until it is told.
+func (g *Group) greet() {
+	if g.health.lost == Out {
+		return
+	}
+	for _, id := range g.marks.applied.all() {
+		if id != g.o.ID {
+			g.send(id, &Hello{
+				Applied: min(g.marks.applied.index, g.durableCommit), SentAt: g.o.Now(),
+				AheadMs: g.peer(id).aheadMs(),
+			})
+		}
+	}
+}
+
+func (g *Group) takeHello(from MemberID, h *Hello) {
+	p := g.peer(from)
+	p.applied, p.theirAheadMs = max(p.applied, h.Applied), h.AheadMs
+	p.ahead = appendBounded(p.ahead, int64(g.o.Now()-h.SentAt), clockSamples)
+	if g.mayGo(from) {
+		g.send(from, &Dismissal{})
+	}
+}
+
+// clockVerdict is what a member thinks of its clock.
+type clockVerdict uint8
+
+const (
+	clockRight clockVerdict = iota
+	// clockDisputed differs from that of the only other member that is here. Neither can be outvoted.
+	clockDisputed
+	clockOff
+)
+
+// judgeClock compares the time of day with that of the members that are here. A fast clock delivers
+// early, and a slow one makes the delays early that it has counted, once another member leads.
+func (g *Group) judgeClock() {
+	here, others := 0, 0
+	for _, id := range g.marks.applied.all() {
+		if p := g.peers[id]; p != nil && p.isHere(g.now) && len(p.ahead) > 0 {
+			here++
+			if p.hasOtherTime() {
+				others++
+			}
+		}
+	}
+	verdict := clockRight
+	switch {
+	case 2*others <= here || mutant.On(mutant.ClockUnjudged):
+	case here == 1:
+		verdict = clockDisputed
+	default:
+		verdict = clockOff
+	}
+	if verdict == g.health.clock {
+		return
+	}
+	g.health.clock = verdict
+	bound := zap.Int("bound_ms", clockOffMaxMs)
+	switch verdict {
+	case clockOff:
+		g.o.Logger.Error("this member's clock differs from most others': it decides no due times,"+
+			" delivers nothing and hands over; set the clock", bound)
+	case clockDisputed:
+		g.o.Logger.Warn("this member's clock differs from that of the only other one that is here; both"+
+			" go on, and records may come early or late: set the clocks", bound)
+	default:
+		g.o.Logger.Info("this member's clock agrees with the others' again")
+	}
+}

@@ -1,0 +1,252 @@
+package group
+
+import (
+	"flag"
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/seeds"
+	"github.com/chronosdb/chronosdb/log/vfs"
+)
+
+var simulations = flag.Int("group.seeds", 60, "how many histories TestSimulation runs")
+
+// TestSimulation runs groups through power cuts at any sync, a network that loses, repeats and reorders,
+// full, dead, damaged and old disks, wrong clocks, cleanings and members that come and go.
+func TestSimulation(t *testing.T) {
+	totals := map[string]int{}
+	for seed := range seeds.Fresh(*simulations) {
+		for name, n := range simulate(t, seed) {
+			totals[name] += n
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(totals)) {
+		t.Logf("%7d %s", totals[name], name)
+	}
+	for name, least := range map[string]float64{
+		"marks": 40, "power cuts": 3, "this member leads": 2, "this member's copy is whole": 1, "logs emptied": 1,
+		"the group has other members": 2, "disks lost": 0.1,
+	} {
+		if *simulations >= 50 && float64(totals[name]) < least*float64(*simulations) {
+			t.Errorf("%d histories had %d of %q: they are too tame", *simulations, totals[name], name)
+		}
+	}
+}
+
+// TestFewSimulations runs the same histories every time.
+func TestFewSimulations(t *testing.T) {
+	for seed := range seeds.First(40) {
+		simulate(t, seed)
+	}
+}
+
+// simulation is a world in which things go wrong by chance.
+type simulation struct {
+	*world
+	images map[MemberID]*vfs.Crash // of disks, from earlier
+	upsets int                     // one step in so many goes wrong
+}
+
+func simulate(t *testing.T, seed uint64) map[string]int {
+	t.Helper()
+	return inWorld(t, seed, []int{3, 3, 3, 5, 1}[seed%5], func(w *world) {
+		s := &simulation{world: w, images: map[MemberID]*vfs.Crash{}, upsets: 40 << w.rng.IntN(3)}
+		w.isCalm, w.markBytes = false, []int{4 << 10, 16 << 10, 1 << 20}[w.rng.IntN(3)]
+		w.want(w.nodes[0].first...)
+		for range 4000 {
+			s.step()
+		}
+		s.end()
+	}).totals
+}
+
+func (s *simulation) oneIn(n int) bool { return s.rng.IntN(n) == 0 }
+
+func (s *simulation) keep() float64 { return []float64{0, 0.5, 1}[s.rng.IntN(3)] }
+
+func (s *simulation) step() {
+	n := s.nodes[s.rng.IntN(len(s.nodes))]
+	switch k := s.rng.IntN(100); {
+	case n.isGone:
+	case !n.isUp():
+		if s.oneIn(20) {
+			s.start(n)
+		}
+	case s.oneIn(s.upsets):
+		s.upset(n)
+	case k < 8:
+		s.nowMs += 100
+		for _, n := range s.up() {
+			if !s.oneIn(10) {
+				n.Tick()
+			}
+		}
+	case k < 50 && n.epoch > 0:
+		for range 1 + s.rng.IntN(3) {
+			s.must(n, n.parts[s.rng.IntN(partitionCount)].produce(kinds[s.rng.IntN(2)], s.rng.IntN(2000)))
+			if !n.isUp() {
+				break
+			}
+		}
+	default:
+		s.carry()
+		for _, n := range s.up() {
+			if s.oneIn(2) {
+				s.must(n, n.advance(s.rng.IntN(4)))
+			}
+		}
+	}
+	if n.isUp() && n.Status().Condition == Out {
+		s.note("%d deletes what it has", n.id)
+		n.isGone = true
+	}
+}
+
+// start starts a node, whose power may go at any sync.
+func (s *simulation) start(n *node) {
+	s.note("%d starts", n.id)
+	if fs, in := n.fs, 1+s.rng.IntN(300); s.oneIn(3) {
+		fs.OnSync = func(string, int) {
+			if in--; in == 0 && !s.isCalm {
+				n.left = fs.Crash(s.keep(), s.rng)
+			}
+		}
+	}
+	s.must(n, n.open())
+}
+
+// carry takes some messages to where they go, or loses them.
+func (s *simulation) carry() {
+	for left := 2 + len(s.network)/4; left > 0 && len(s.network) > 0; left-- {
+		i := 0
+		if s.oneIn(6) {
+			i = s.rng.IntN(len(s.network))
+		}
+		m := s.network[i]
+		if !s.oneIn(30) {
+			s.network = slices.Delete(s.network, i, i+1)
+		}
+		if !s.oneIn(30) {
+			s.deliver(m)
+		}
+	}
+}
+
+// upset does one of the things that are rare.
+func (s *simulation) upset(n *node) {
+	switch k := s.rng.IntN(100); {
+	case k < 8:
+		s.cutPower(n, s.keep())
+	case k < 20:
+		n.HandOver(MemberID(1 + s.rng.IntN(len(s.nodes))))
+	case k < 30:
+		s.isolate(n.id)
+	case k < 46:
+		s.note("all can talk")
+		s.loses = nil
+	case k < 70:
+		s.note("%d drops bytes", n.id)
+		s.must(n, n.parts[s.rng.IntN(partitionCount)].drop())
+	case k < 76:
+		n.fill(s.oneIn(2))
+		s.note("the disk of %d is full: %v", n.id, n.isFull)
+	case k < 80:
+		n.clockMs = clock.UnixMs(s.rng.IntN(3)-1) * 60_000
+		s.note("the clock of %d is off by %d ms", n.id, n.clockMs)
+	case k < 85:
+		s.images[n.id] = n.fs.CrashClone(1, s.rng)
+	case k < 92:
+		s.changeVoters()
+	default:
+		s.loseDisk(n)
+	}
+}
+
+// changeVoters wants one more, one less, or another one, also while the last wish is being worked at.
+func (s *simulation) changeVoters() {
+	voters := slices.Clone(s.wanted)
+	if s.hasLostDisk() {
+		return
+	}
+	if len(voters) > 1 && !s.oneIn(3) || len(voters) == 5 {
+		i := s.rng.IntN(len(voters))
+		voters = slices.Delete(voters, i, i+1)
+	}
+	for len(voters) < 3 || len(voters) < 5 && s.oneIn(3) {
+		voters = append(voters, s.add(nil).id)
+	}
+	s.want(voters...)
+}
+
+// hasLostDisk says whether any member still counts on one that will never take a mark again.
+func (s *simulation) hasLostDisk() bool {
+	return slices.ContainsFunc(s.nodes, func(n *node) bool {
+		return !slices.Contains(s.wanted, n.id) && (n.isGone || n.isUp() && n.Status().Condition >= Damaged) &&
+			!s.isStable()
+	})
+}
+
+// isStable says whether all that are wanted are up, have their marks' bytes, and know durably that they
+// are the voters.
+func (s *simulation) isStable() bool {
+	return !slices.ContainsFunc(s.wanted, func(id MemberID) bool {
+		n := s.node(id)
+		if !n.isUp() || n.condition() >= Copying {
+			return true
+		}
+		at := n.marks.stateAt(max(n.marks.base.index, min(n.durableCommit, n.marks.applied.index)))
+		return at.isJoint() || !slices.Equal(at.voters(), s.wanted) || len(at.learners()) > 0 ||
+			slices.ContainsFunc(n.marks.behind(at.index), func(m *mark) bool { return m.entry.GetType() != 0 })
+	})
+}
+
+// loseDisk lets a disk die, lose a partition, or go back to an image, and has it replaced.
+func (s *simulation) loseDisk(n *node) {
+	if len(s.wanted) < 3 || !slices.Contains(s.wanted, n.id) || !s.isStable() {
+		return
+	}
+	s.totals["disks lost"]++
+	image, had := s.images[n.id], n.parts[0].committed
+	s.cutPower(n, 1)
+	switch {
+	case image != nil && s.oneIn(2):
+		// Only who has heard of the later records can tell, so nothing goes wrong until then.
+		s.note("the disk of %d is an old one", n.id)
+		delete(s.images, n.id)
+		n.fs, s.isCalm, s.loses = image, true, nil
+		s.must(n, n.open())
+		s.pass(2 * heartbeatTicks)
+		s.isCalm = false
+		n.isGone = n.Status().Condition != Outdated // Nobody had heard of any.
+	case had[staging] > 0 && s.oneIn(2):
+		s.note("%d loses a staging log", n.id)
+		s.must(n, n.fs.RemoveAll("/d/p0s"))
+		s.must(n, n.fs.SyncDir("/d"))
+	default:
+		s.note("the disk of %d dies", n.id)
+		n.isGone = true
+	}
+	s.want(append(without(s.wanted, []MemberID{n.id}), s.add(nil).id)...)
+}
+
+// end lets nothing go wrong any more, and demands that the group gets where it should.
+func (s *simulation) end() {
+	s.note("all is calm")
+	s.isCalm, s.loses = true, nil
+	for _, n := range s.nodes {
+		n.clockMs, n.isFull = 0, false
+		if !n.isGone && !n.isUp() {
+			s.start(n)
+		}
+		n.fill(false)
+	}
+	s.until("the voters are those that are wanted", func() bool {
+		l := s.leader()
+		return l != nil && slices.Equal(l.marks.applied.all(), s.wanted) && slices.Equal(l.Status().Voters, s.wanted)
+	})
+	s.mustMove(s.wanted...)
+	s.note("the history ends")
+	s.totals["marks"] = int(s.newest)
+}
