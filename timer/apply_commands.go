@@ -57,6 +57,7 @@ func (ap *applier) command(c *staging.Command) error {
 	}
 	id := string(c.ID)
 	ap.mayDrop(e)
+	ap.forgo(e) // It has expired; or a follower meets the command before the delivery.
 	ap.drop(e)
 	if c.Verb == staging.VerbNext {
 		e.Due, e.Occurrence = c.Due, e.Occurrence+1
@@ -69,7 +70,6 @@ func (ap *applier) command(c *staging.Command) error {
 	}
 	if c.Verb == staging.VerbExpire {
 		ap.count.expired++
-		ap.forgo(e)
 	}
 	if id == "" {
 		return nil

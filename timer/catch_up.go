@@ -2,6 +2,7 @@ package timer
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -21,21 +22,21 @@ const (
 	readNamesMax = 20_000_000
 )
 
-// catchUp brings an index that has followed the logs as far as found says to their ends.
-func (s *Schedule) catchUp(found index.Applied) error {
-	// A cleaning may have been cut off: entries must point at their records before one is read.
-	if err := s.finishRelocation(&found); err != nil {
+// catchUp brings an index that has followed the logs as far as found says up to the high
+// watermarks.
+func (s *Schedule) catchUp(found index.Applied, to ends) error {
+	// A cleaning may have been cut off: entries must point at their records before one is read. One
+	// that still runs sees to that itself.
+	if s.step.touched == nil {
+		if err := s.finishRelocation(&found); err != nil {
+			return err
+		}
+	}
+	c := s.newCatcher(found, to)
+	c.ownApplier()
+	if err := c.run(); err != nil {
 		return err
 	}
-	// All staged batches come before all deliveries, so that a delivery finds what it removes.
-	c := catcher{replay: s.newReplay(found), loaded: found}
-	if err := c.replayStagingLog(); err != nil {
-		return err
-	}
-	if err := c.replayDeliveries(); err != nil {
-		return err
-	}
-	s.step.applied = c.applied
 	return c.findDueNow()
 }
 
@@ -48,6 +49,31 @@ type catcher struct {
 	dueNow []entry.Entry // of the staged batches replayed: those due at their append
 
 	namesRead bool
+	// isAgain says that a follower goes on from its last catch-up: it knows which records are due now
+	// and which are awaiting, and keeps that true.
+	isAgain bool
+}
+
+// newCatcher returns one without an applier. An index that is further than to stays there: what it
+// has taken in was committed, too.
+func (s *Schedule) newCatcher(found index.Applied, to ends) *catcher {
+	to = ends{max(to.staging, found.Staging), max(to.visible, found.Visible)}
+	return &catcher{replay: s.newReplay(found, to), loaded: found}
+}
+
+// run takes all staged batches before all deliveries, so that a delivery finds what it removes.
+func (c *catcher) run() error {
+	steps := []func() error{c.replayStagingLog, c.replayDeliveries}
+	if c.isAgain && mutant.On(mutant.VisibleBeforeStaging) {
+		slices.Reverse(steps)
+	}
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	c.s.step.applied = c.applied
+	return nil
 }
 
 // replayStagingLog takes in what the index has not seen of the staging log.
@@ -56,20 +82,22 @@ func (c *catcher) replayStagingLog() error {
 	if mutant.On(mutant.ReplayFromZero) {
 		from = c.stagingLog.Start()
 	}
-	if err := c.stagingLog.Batches(from, c.stagingLog.End(), c.stagingBatch); err != nil {
+	if err := c.stagingLog.Batches(from, c.to.staging, c.stagingBatch); err != nil {
 		return err
 	}
-	c.applied.Staging = c.stagingLog.End()
+	c.applied.Staging = c.to.staging
 	return c.apply()
 }
 
 // replayDeliveries takes out what was delivered where the index has not seen the partition log.
 func (c *catcher) replayDeliveries() error {
-	end := c.partitionLog.End()
-	if err := eachMarked(c.partitionLog, c.loaded.Visible, end, c.deliveredBatch); err != nil {
-		return err
+	if c.applied.Pending > 0 {
+		err := eachMarked(c.partitionLog, c.loaded.Visible, c.to.visible, c.deliveredBatch)
+		if err != nil {
+			return err
+		}
 	}
-	c.applied.Visible = end
+	c.applied.Visible = c.to.visible
 	return c.apply()
 }
 
@@ -77,14 +105,8 @@ func (c *catcher) replayDeliveries() error {
 func (c *catcher) stagingBatch(b batch.Batch) error {
 	switch b.Kind() {
 	case batch.KindStaged:
-		before := len(c.applier.add)
-		if _, err := c.applier.staged(b); err != nil {
+		if err := c.staged(b); err != nil {
 			return err
-		}
-		for _, e := range c.applier.add[before:] {
-			if e.Flags.Has(entry.DueNow) && !e.Flags.Has(entryGone) {
-				c.dueNow = append(c.dueNow, e)
-			}
 		}
 	case batch.KindSettlement:
 		if err := c.settlement(b); err != nil {
@@ -105,13 +127,33 @@ func (c *catcher) stagingBatch(b batch.Batch) error {
 	return c.readNames()
 }
 
+// staged replays a staged batch.
+func (c *catcher) staged(b batch.Batch) error {
+	before := len(c.applier.add)
+	dueNow, err := c.applier.staged(b)
+	if err != nil {
+		return err
+	}
+	if c.isAgain {
+		c.s.expectDueNow(b.BaseOffset(), dueNow, c.applier.dueNowAt)
+		return nil
+	}
+	for _, e := range c.applier.add[before:] {
+		if e.Flags.Has(entry.DueNow) && !e.Flags.Has(entryGone) {
+			c.dueNow = append(c.dueNow, e)
+		}
+	}
+	return nil
+}
+
 // readNames has the index read its ids if that is cheaper than the look-ups that are to come: as
 // many for each record as so far.
 func (c *catcher) readNames() error {
-	if c.namesRead || c.applier.lookUps < lookUpsMin || c.loaded.Pending > readNamesMax {
+	if c.isAgain || c.namesRead || c.applier.lookUps < lookUpsMin ||
+		c.loaded.Pending > readNamesMax {
 		return nil
 	}
-	done, left := c.applied.Staging-c.loaded.Staging, c.stagingLog.End()-c.applied.Staging
+	done, left := c.applied.Staging-c.loaded.Staging, c.to.staging-c.applied.Staging
 	if c.applier.lookUps*int64(left)/int64(max(done, 1)) <= c.loaded.Pending/readsPerNamed {
 		return nil
 	}
@@ -185,6 +227,9 @@ func (c *catcher) landed(k entry.Key) (found bool, err error) {
 	if err != nil || !ok {
 		return false, err
 	}
+	if !e.Flags.Has(entry.Doomed) {
+		c.applier.forgo(e) // Nobody waits for it any more.
+	}
 	if !e.Flags.Has(entry.Named | entry.Recurs) {
 		c.applier.land(e)
 		return true, nil
@@ -257,7 +302,14 @@ func (c *catcher) expectThose(entries []entry.Entry) error {
 // apply makes the changes collected so far, and notes how far they go: the next start goes on
 // there.
 func (c *catcher) apply() error {
+	if c.isAgain && c.applier.length() == 0 { // The index need not be told before it changes anyway.
+		c.applied.Paused = c.applier.paused
+		return nil
+	}
 	change := c.takeChange()
+	if c.isAgain {
+		c.applied.DueNowFrom = c.s.step.dueNowUnlanded.Low(c.applied.Staging)
+	}
 	applied := c.s.step.awaiting.replayed(c.applied)
 	change.Applied = &applied
 	return c.index.Apply(c.partition, change)

@@ -37,6 +37,10 @@ type CleanRequest struct {
 	// staging.NoneOpen if there are none. It is called once, like Producers, before the last Append: a
 	// transaction that has ended by then has done so durably when Await returns. nil: there are none.
 	OpenFrom func() Offset
+	// StatesOnly ends the pass once the record states are durable. A replica's log is cleaned in two:
+	// the leader writes them, and later every replica makes a pass without Append and Await, with the
+	// Stated of the first as its KeepFrom.
+	StatesOnly bool
 	// KeepFrom is a staging offset from which on nothing is cleaned; 0: all may be.
 	KeepFrom Offset
 	// IDsFrom is a staging offset below which no batch has message ids: to know the ids of what is to
@@ -54,6 +58,8 @@ type CleanResult struct {
 	Worth bool
 	// Done says that the pass came to its end. Else the next call begins another.
 	Done bool
+	// Stated is the staging offset below which the record states stand for all that is not pending.
+	Stated Offset
 	// Bytes is by how much the staging log became smaller.
 	Bytes int64
 	log.RewriteResult
@@ -95,7 +101,9 @@ func (s *Schedule) Clean(r CleanRequest) (res CleanResult, err error) {
 	defer c.end()
 	ready, err := c.prepare()
 	if err == nil && ready {
-		res.Worth = true
+		res.Worth, res.Stated = true, to
+	}
+	if res.Worth && !r.StatesOnly {
 		err = c.run(&res)
 	}
 	res.Bytes = max(0, before-s.stagingLog.Size())
@@ -103,6 +111,14 @@ func (s *Schedule) Clean(r CleanRequest) (res CleanResult, err error) {
 		return res, fmt.Errorf("clean the staging log of partition %d: %w", s.partition, err)
 	}
 	return res, nil
+}
+
+// IsWorthCleaning says whether a Clean would find enough to do now.
+func (s *Schedule) IsWorthCleaning(r CleanRequest) bool {
+	s.cleaning.Lock()
+	defer s.cleaning.Unlock()
+	_, worth := s.cleanable(&r)
+	return worth && !s.cleaning.last.mustWait(s.wall())
 }
 
 // cleaned is what the last pass has left. Schedule.cleaning guards it.
@@ -218,8 +234,8 @@ func (c *cleaner) prepare() (ready bool, err error) {
 		return false, err
 	}
 	c.askOwner()
-	if err := c.survey(snapshot); err != nil {
-		return false, err
+	if err := c.survey(snapshot); err != nil || c.r.Append == nil {
+		return err == nil, err
 	}
 	return c.r.Await(c.said)
 }
@@ -246,7 +262,7 @@ func (c *cleaner) begin() (index.Snapshot, error) {
 		return nil, err
 	}
 	s.nudge() // what was followed may change what the loop waits for
-	if c.asOf = s.step.applied; c.asOf.Staging < c.to {
+	if c.asOf = s.step.applied; c.asOf.Staging < c.to || s.step.role == rests {
 		return nil, nil
 	}
 	s.step.touched = &touched{below: c.to, offsets: roaring64.New()}
@@ -311,7 +327,8 @@ func (c *cleaner) survey(snapshot index.Snapshot) (err error) {
 
 // say writes record states into the log, and empties their list.
 func (c *cleaner) say(news *staging.States) (err error) {
-	if mutant.On(mutant.CleaningForgets) {
+	if c.r.Append == nil || mutant.On(mutant.CleaningForgets) {
+		news.Records = news.Records[:0]
 		return nil
 	}
 	b := staging.Settlement{SettledTo: c.asOf.SettledTo, States: *news}.Build(c.s.wall())

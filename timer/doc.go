@@ -5,7 +5,7 @@
 // logs into the index (follow.go, apply.go), loads what is due soon into the window (step.go), and
 // hands what is due to its Sink as batches (deliver.go). Open brings the index to the ends of the
 // logs, or makes it anew (recover.go). Settle lets retention take deliveries, and Clean frees the
-// staging log.
+// staging log. On a replica that does not lead, a step does what Open does (replica.go).
 //
 // What a schedule uses has packages of its own, none of which knows it:
 //

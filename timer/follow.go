@@ -21,8 +21,8 @@ var errEnough = errors.New("enough for one step")
 // below the partition log's out of it, in one change; an operator's commands begin another.
 func (s *Schedule) follow() (worked bool, err error) {
 	st := &s.step
-	before := st.applied
-	if err := s.takeLanded(); err != nil {
+	before, to := st.applied, s.marks()
+	if err := s.takeLanded(to.visible); err != nil {
 		return false, err
 	}
 	for _, e := range st.drops {
@@ -30,7 +30,7 @@ func (s *Schedule) follow() (worked bool, err error) {
 	}
 	st.drops = st.drops[:0]
 	for more := true; more; before = st.applied {
-		if more, err = s.takeStaged(); err != nil {
+		if more, err = s.takeStaged(to.staging); err != nil {
 			return worked, err
 		}
 		applied, err := s.applyTaken(before)
@@ -98,9 +98,8 @@ func (s *Schedule) followPause() time.Duration {
 
 // takeStaged takes the staging log's batches below the high watermark. more says that it has
 // stopped before a batch that can only be taken when the index has what is before it.
-func (s *Schedule) takeStaged() (more bool, err error) {
+func (s *Schedule) takeStaged(bound Offset) (more bool, err error) {
 	st := &s.step
-	bound := Offset(s.stagingHW.Load())
 	if mutant.On(mutant.DueNowBeforeStagingHW) || mutant.On(mutant.IndexAboveHW) {
 		bound = s.stagingLog.End()
 	}
@@ -169,9 +168,8 @@ func (s *Schedule) takeBatch(b batch.Batch) error {
 }
 
 // takeLanded takes the deliveries that the partition log's high watermark has passed.
-func (s *Schedule) takeLanded() error {
+func (s *Schedule) takeLanded(visible Offset) error {
 	st := &s.step
-	visible := Offset(s.visibleHW.Load())
 	if mutant.On(mutant.IndexAboveHW) {
 		visible = s.partitionLog.End()
 	}

@@ -9,7 +9,7 @@ import (
 // index has, or that was staged where the schedule has not followed yet. hashes are those of
 // staging.HashName. Nobody may accept one of the ids in this partition meanwhile.
 func (s *Schedule) NamesHere(ids []string, hashes []uint64, fn func(i int)) error {
-	if s.quotedIDs {
+	if s.quotedIDs.Load() {
 		return s.namesAndQuoted(ids, fn)
 	}
 	marks := make([]bool, 2*len(ids))
@@ -75,13 +75,13 @@ func (s *Schedule) findQuotedIDs() (bool, error) {
 }
 
 // HasQuotedIDs says whether records may wait under ids with quotes: for staging.Plan.
-func (s *Schedule) HasQuotedIDs() bool { return s.quotedIDs }
+func (s *Schedule) HasQuotedIDs() bool { return s.quotedIDs.Load() }
 
 // WaitingUnder returns the pending records of an id, in whatever order: one at most, or two if an
 // older version has kept one under the same id in quotes.
 func (s *Schedule) WaitingUnder(id string) (entries []entry.Entry, err error) {
 	names := []string{id}
-	if s.quotedIDs {
+	if s.quotedIDs.Load() {
 		names = append(names, quotedID(id))
 	}
 	for _, name := range names {
@@ -99,7 +99,7 @@ func (s *Schedule) WaitingUnder(id string) (entries []entry.Entry, err error) {
 // ForQuotedIDs adds to commands that another partition has caused the same for the ids in quotes,
 // if records may wait here under such.
 func (s *Schedule) ForQuotedIDs(commands []staging.Command) []staging.Command {
-	if !s.quotedIDs {
+	if !s.quotedIDs.Load() {
 		return commands
 	}
 	all := make([]staging.Command, 0, 2*len(commands))

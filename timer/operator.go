@@ -130,6 +130,14 @@ func (s *commandFutures) answer() {
 	s.taken = s.taken[:0]
 }
 
+// reopen takes batches again, after a close for which the partition has lost its lead. The caller
+// holds the step's lock.
+func (s *commandFutures) reopen() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.closed, s.taken = nil, nil
+}
+
 // close answers all, now and from now on, with an error.
 func (s *commandFutures) close(err error) {
 	s.mu.Lock()

@@ -11,24 +11,23 @@ import (
 
 // rebuild makes the index of the partition anew from the two logs. It notes what is applied only
 // with its last change: after a crash in between the next start begins again.
-func (s *Schedule) rebuild() error {
+func (s *Schedule) rebuild(to ends) error {
 	began := s.o.Clock.Elapsed()
 	if err := s.index.Drop(s.partition); err != nil {
 		return err
 	}
-	ends := index.Applied{
-		Staging: s.stagingLog.End(), Visible: s.partitionLog.End(), Low: entry.MaxKey,
-	}
-	records := int64(ends.Staging - s.stagingLog.Start())
+	all := index.Applied{Staging: to.staging, Visible: to.visible, Low: entry.MaxKey}
+	records := int64(to.staging - s.stagingLog.Start())
 	if records == 0 {
 		// Nothing was ever staged, or all of it is gone and settled: no delivery has to be found.
-		ends.SettledTo = ends.Visible
-		return s.rebuilt(ends)
+		all.SettledTo = all.Visible
+		return s.rebuilt(all)
 	}
 	s.o.OnRebuild(int(s.stagingLog.Size()), 0)
 	r := rebuilder{
-		replay: s.newReplay(ends), delivered: entry.NewSet(), states: staging.NewKnownStates(),
+		replay: s.newReplay(all, to), delivered: entry.NewSet(), states: staging.NewKnownStates(),
 	}
+	r.ownApplier()
 
 	// What was delivered: the settlements say it up to an offset, the partition log from there on.
 	if err := r.readSettlements(); err != nil {
@@ -75,7 +74,7 @@ func (r *rebuilder) readSettlements() error {
 		r.applied.SettledTo = max(r.applied.SettledTo, min(one.SettledTo, r.applied.Visible))
 		return nil
 	}
-	from, to := r.stagingLog.Start(), r.stagingLog.End()
+	from, to := r.stagingLog.Start(), r.to.staging
 	return r.stagingLog.Headers(from, to, func(h batch.Batch, _ int) error {
 		if h.Kind() != batch.KindSettlement {
 			return nil
@@ -99,7 +98,7 @@ func (r *rebuilder) readDeliveries() error {
 func (r *rebuilder) addPending() error {
 	r.applier.isDelivered, r.applier.onForgone = r.delivered.Has, r.s.forgoDueNow
 	r.applier.states, r.applier.paused = r.states, r.states.IsPaused()
-	err := r.stagingLog.Batches(r.stagingLog.Start(), r.stagingLog.End(), r.stagingBatch)
+	err := r.stagingLog.Batches(r.stagingLog.Start(), r.to.staging, r.stagingBatch)
 	if err != nil {
 		return err
 	}

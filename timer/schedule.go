@@ -30,8 +30,8 @@ type Offset = batch.Offset
 
 // Sink takes what a schedule appends. Its calls stamp offset and epoch of b in place, and return
 // the log's end behind it. An error that wraps log.ErrNoSpace leaves the records armed; any other
-// but ErrFenced ends the schedule. They are called with the lock of the schedule's step held, so
-// they must not wait for a step; b is valid until they return.
+// but ErrFenced and ErrNotLeader ends the schedule. They are called with the lock of the schedule's
+// step held, so they must not wait for a step; b is valid until they return.
 type Sink interface {
 	// Deliver appends b to the partition log, if allowed says so. It must ask with the lock held
 	// under which staged batches are appended and told to Fence, and return ErrFenced if not
@@ -96,6 +96,10 @@ type Options struct {
 	OnRebuild func(ahead, read int)
 	// OnFailure is called once when the loop stops because a step failed.
 	OnFailure func(err error)
+
+	// Replicated says that the ends of the logs may not be committed. Open then reads nothing: Follow
+	// says up to where, and Lead when to deliver.
+	Replicated bool
 
 	Logger *zap.Logger
 	Manual bool // no loop: the caller calls Step
@@ -170,8 +174,10 @@ type Schedule struct {
 	o      Options
 	logger *zap.Logger
 
-	quotedIDs bool // set by Open, then constant
+	quotedIDs atomic.Bool // set when the index is recovered
 
+	// marking is held to raise both high watermarks, and to read them as a pair.
+	marking   lockorder.Mutex[lockorder.Leaf]
 	stagingHW atomic.Int64 // raised by Advance
 	visibleHW atomic.Int64 // raised by Advance
 	landing   atomic.Int64 // visibleHW at which a step has something to do; set by steps
@@ -204,6 +210,8 @@ type Schedule struct {
 	step struct { // held for a whole step, I/O included; the fields below are the step's own
 		lockorder.Mutex[lockorder.ScheduleStep]
 		failed         error // first error; every later step returns it
+		role           role
+		follower       follower
 		applied        index.Applied
 		window         *window.Window
 		dueNow         window.Outstanding // by the partition log: until delivered
@@ -258,10 +266,13 @@ func Open(o Options) (*Schedule, error) {
 	s.lastMs.Store(int64(o.LastDeliveryMs))
 	s.step.Lock()
 	defer s.step.Unlock()
-	s.step.window = window.New(o.WindowMax, o.WheelSlots, o.TickMs)
-	s.step.awaiting, s.step.found = newAwaiting(), o.Visible.End()
-	s.step.inFlight = map[entry.Position]*termsInFlight{}
-	if err := s.recover(); err != nil {
+	s.forgetMemory()
+	if o.Replicated {
+		s.step.role = rests
+		s.publishFollowed()
+		return s, nil
+	}
+	if err := s.recoverAll(); err != nil {
 		return nil, fmt.Errorf("open the schedule of partition %d: %w", o.Partition, err)
 	}
 	return s, nil
@@ -280,11 +291,29 @@ func (s *Schedule) wall() UnixMs {
 // ignored. It never blocks, and wakes the loop only when a step would have something to do, so
 // that traffic that is not scheduled costs nothing here.
 func (s *Schedule) Advance(stagingHW, visibleHW Offset) {
+	s.marking.Lock()
 	staged := raise(&s.stagingHW, stagingHW)
 	raise(&s.visibleHW, visibleHW)
+	s.marking.Unlock()
 	if staged || s.visibleHW.Load() >= s.landing.Load() {
 		s.nudge()
 	}
+}
+
+// marks returns both high watermarks as one Advance has left them. In a group they are those of one
+// mark, so a cancel is never met before the delivery for which it came too late, nor a delivery
+// before its record.
+func (s *Schedule) marks() ends {
+	s.marking.Lock()
+	defer s.marking.Unlock()
+	return ends{Offset(s.stagingHW.Load()), Offset(s.visibleHW.Load())}
+}
+
+func (s *Schedule) setMarks(to ends) {
+	s.marking.Lock()
+	defer s.marking.Unlock()
+	s.stagingHW.Store(int64(to.staging))
+	s.visibleHW.Store(int64(to.visible))
 }
 
 // Wake makes the loop look again: whether the clock can be trusted may have changed.
@@ -353,11 +382,17 @@ func (s *Schedule) Checkpoint(flush bool) error {
 
 func (s *Schedule) checkpointLocked() error {
 	st := &s.step
-	if st.failed != nil {
+	switch {
+	case st.failed != nil, st.role == rests:
 		return st.failed
-	}
-	if _, err := s.follow(); err != nil {
-		return s.failLocked(err)
+	case st.role == follows:
+		if _, err := s.catchUpAgain(); err != nil {
+			return s.failUnlessTransient(err)
+		}
+	default:
+		if _, err := s.follow(); err != nil {
+			return s.failLocked(err)
+		}
 	}
 	st.applied.SettledTo = max(st.applied.SettledTo, s.SettledTo())
 	st.applied.DueNowFrom = st.dueNowUnlanded.Low(st.applied.Staging)
@@ -370,6 +405,9 @@ func (s *Schedule) checkpointLocked() error {
 
 // failLocked records the first error: what a half-made step left in memory is not used again.
 func (s *Schedule) failLocked(err error) error {
+	if s.isDeposed(err) {
+		return err
+	}
 	if s.step.failed == nil {
 		s.step.failed = fmt.Errorf("schedule of partition %d: %w", s.partition, err)
 		s.futures.close(s.step.failed)

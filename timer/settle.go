@@ -72,6 +72,9 @@ func (s *Schedule) landUpTo(upTo Offset) (ready bool, err error) {
 	if s.step.failed != nil {
 		return false, s.step.failed
 	}
+	if s.step.role != leads {
+		return false, ErrNotLeader
+	}
 	if Offset(s.landedTo.Load()) < upTo {
 		raise(&s.visibleHW, upTo)
 		if _, err := s.follow(); err != nil {

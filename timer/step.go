@@ -15,7 +15,12 @@ func (s *Schedule) Step() (worked bool, err error) {
 	if st.failed != nil {
 		return false, st.failed
 	}
-	if worked, err = s.stepLocked(); err != nil {
+	if st.role == leads {
+		worked, err = s.stepLocked()
+	} else {
+		worked, err = s.stepAsFollower()
+	}
+	if err != nil && !s.isDeposed(err) {
 		return worked, s.failLocked(err)
 	}
 	return worked, nil
@@ -112,14 +117,7 @@ func (s *Schedule) publish(now UnixMs, worked bool) {
 	st := &s.step
 	st.window.Shrink()
 	s.publishNowDone(now)
-	s.stats.paused.Store(st.applied.Paused)
-	pending := st.applied.Pending - int64(st.window.InFlight())
-	s.stats.pending.Store(pending)
-	s.stats.pendingBytes.Store(st.applied.PendingBytes)
-	s.waiting.Lock()
-	s.waiting.pending, s.waiting.followed = pending, st.applied.Staging
-	s.waiting.low = st.applied.Low
-	s.waiting.Unlock()
+	s.publishPending()
 	waiting := st.window.NextDue()
 	s.stats.nextDue.Store(int64(waiting))
 	s.stats.windowLength.Store(int64(st.window.Len()))
@@ -133,6 +131,19 @@ func (s *Schedule) publish(now UnixMs, worked bool) {
 	if worked || Offset(s.visibleHW.Load()) >= landing {
 		s.nudge()
 	}
+}
+
+// publishPending tells others what waits.
+func (s *Schedule) publishPending() {
+	st := &s.step
+	s.stats.paused.Store(st.applied.Paused)
+	pending := st.applied.Pending - int64(st.window.InFlight())
+	s.stats.pending.Store(pending)
+	s.stats.pendingBytes.Store(st.applied.PendingBytes)
+	s.waiting.Lock()
+	s.waiting.pending, s.waiting.followed = pending, st.applied.Staging
+	s.waiting.low = st.applied.Low
+	s.waiting.Unlock()
 }
 
 // nextWake returns when a step has something to do if nothing new arrives.

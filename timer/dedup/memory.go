@@ -255,6 +255,27 @@ func (m *Memory) Seal(ends Ends) {
 	m.mu.young = newGeneration()
 }
 
+// Cut forgets the ids behind the ends to which the logs are cut, and all claims. The store has none
+// of them: they were not committed.
+func (m *Memory) Cut(to Ends) {
+	m.saving.Lock()
+	defer m.saving.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.held, m.mu.claims = 0, newClaims()
+	for _, g := range append(slices.Clip(m.mu.sealed), m.mu.young, m.mu.saved) {
+		maps.DeleteFunc(g.places, func(_ string, p place) bool { return p.end > to[p.log] })
+		g.ends = Ends{min(g.ends[0], to[0]), min(g.ends[1], to[1])}
+		if g != m.mu.saved {
+			m.mu.held += len(g.places)
+		}
+	}
+	if m.mu.room != nil {
+		close(m.mu.room)
+		m.mu.room = nil
+	}
+}
+
 // Full returns nil unless HeldMax ids wait in memory; else what is closed when some of them were
 // saved.
 func (m *Memory) Full() (saved <-chan struct{}) {
@@ -303,11 +324,12 @@ func (m *Memory) Save(durable Ends) error {
 // saveOwned writes a generation. The caller holds saving; nobody changes the generation any more.
 func (m *Memory) saveOwned(g *generation) error {
 	s := &m.saving
-	if len(g.places) == 0 && (!s.exists || s.state.remembered == g.ends) {
+	if len(g.places) == 0 && (!s.exists || s.state.remembered.covers(g.ends)) {
 		return nil // a partition without ids costs the store nothing
 	}
-	next := s.state
-	next.remembered = g.ends
+	// A follower's store may be further than what it knows to be committed after a start.
+	next, had := s.state, s.state.remembered
+	next.remembered = Ends{max(had[0], g.ends[0]), max(had[1], g.ends[1])}
 	// In order, the store takes them with far fewer comparisons.
 	ids := slices.Sorted(maps.Keys(g.places))
 	c := newWriter(len(ids))
