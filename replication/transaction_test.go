@@ -120,10 +120,6 @@ func TestMarkerFences(t *testing.T) {
 			if _, err := n.part().EndTransaction(old); !errors.Is(err, producers.ErrInvalidProducerEpoch) {
 				t.Fatalf("a late marker gave %v", err)
 			}
-			same := producers.TxnMarker{ProducerID: 5, ProducerEpoch: 4, RaisesEpoch: true}
-			if _, err := n.part().EndTransaction(same); !errors.Is(err, producers.ErrInvalidProducerEpoch) {
-				t.Fatalf("a marker that does not raise the epoch gave %v", err)
-			}
 			n.wantStable(end)
 		}
 		check()
@@ -133,6 +129,10 @@ func TestMarkerFences(t *testing.T) {
 		check()
 		n.appendTxn(n.txn(5, 4, 0, rec{value: "b"}))
 		n.idle()
+		same := producers.TxnMarker{ProducerID: 5, ProducerEpoch: 4, RaisesEpoch: true}
+		if _, err := n.part().EndTransaction(same); !errors.Is(err, producers.ErrInvalidProducerEpoch) {
+			t.Fatalf("a marker that does not raise the epoch gave %v", err)
+		}
 		n.wantStable(end)
 	}
 }

@@ -23,6 +23,8 @@ type Replay struct {
 	TxnStagedFrom  batch.Offset
 	// Transactional says that some of what follows the snapshot in the partition log is.
 	Transactional bool
+
+	unordered []*state // that Follow has touched since the last Order
 }
 
 // NewReplay begins without a snapshot.
@@ -116,11 +118,44 @@ func (r *Replay) addToWindow(kind progress.LogKind, b batch.Batch) {
 // Finish orders every producer's batches and keeps the last five.
 func (r *Replay) Finish() {
 	for _, s := range r.Window.byID {
-		s.order()
-		s.unite()
-		if over := len(s.entries) - batchesMax; over > 0 {
-			s.entries = slices.Delete(s.entries, 0, over)
-		}
+		s.finish()
+	}
+}
+
+// Follow is Add for a replica that follows its leader: the batch has just been committed, so its
+// producer is active now, whatever times it gives its records.
+func (r *Replay) Follow(kind progress.LogKind, b batch.Batch, now clock.UnixMs) {
+	w := r.Window
+	if id := b.ProducerID(); id >= 0 && len(w.byID) >= producersMax && !w.Knows(id) {
+		w.forgetIdlest(producersMax / 4)
+	}
+	r.Add(kind, b)
+	s := w.byID[b.ProducerID()]
+	if s == nil || b.BaseOffset() < r.Snapshot.Ends[kind] {
+		return
+	}
+	s.activeMs = now
+	if !s.isUnordered {
+		s.isUnordered, r.unordered = true, append(r.unordered, s)
+	}
+}
+
+// Order is Finish for the producers that Follow has touched. It comes when both logs are followed
+// to the ends of one moment.
+func (r *Replay) Order() {
+	for _, s := range r.unordered {
+		s.finish()
+		s.isUnordered = false
+	}
+	clear(r.unordered)
+	r.unordered = r.unordered[:0]
+}
+
+func (s *state) finish() {
+	s.order()
+	s.unite()
+	if over := len(s.entries) - batchesMax; over > 0 {
+		s.entries = slices.Delete(s.entries, 0, over)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // txnState is what is known of a producer's transactions in the partition log.
@@ -66,7 +67,7 @@ func (w *Window) JudgeMarker(m TxnMarker) error {
 		return err
 	}
 	s := w.byID[m.ProducerID]
-	if s != nil && m.RaisesEpoch && m.ProducerEpoch == s.epoch {
+	if s != nil && m.RaisesEpoch && m.ProducerEpoch == s.epoch && !w.isRepeated(m) {
 		return fmt.Errorf("%w: producer %d has epoch %d, and the marker must have a higher one",
 			ErrInvalidProducerEpoch, m.ProducerID, s.epoch)
 	}
@@ -75,6 +76,14 @@ func (w *Window) JudgeMarker(m TxnMarker) error {
 			ErrTransactionCoordinatorFenced, m.ProducerID, s.txn.coordinatorEpoch, m.CoordinatorEpoch)
 	}
 	return nil
+}
+
+// isRepeated says that a marker has brought the producer's epoch, and nothing has come in it. A
+// coordinator that had no answer sends the same one again, perhaps to the next leader.
+func (w *Window) isRepeated(m TxnMarker) bool {
+	s := w.byID[m.ProducerID]
+	return s.txn.markerEnd > 0 && len(s.entries) == 0 && !w.InTransaction(m.ProducerID, s.epoch) &&
+		!mutant.On(mutant.MarkerRepeatRefused)
 }
 
 // JudgeBegin decides whether a transactional batch may begin a transaction, if none is open.

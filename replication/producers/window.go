@@ -43,6 +43,8 @@ type state struct {
 	activeMs clock.UnixMs // time of its last batch
 	gate     Gate
 	txn      txnState
+
+	isUnordered bool // see Replay.Order
 }
 
 // Window judges sequences. It is a pure structure: its owner is the partition's mutex.
