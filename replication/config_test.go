@@ -269,7 +269,7 @@ func TestIndexInterval(t *testing.T) {
 		if err := partition.NewProbe(n.part()).Log(progress.Visible).Roll(); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.part().Checkpoint(); err != nil {
+		if err := n.part().Checkpoint(nil); err != nil {
 			t.Fatal(err)
 		}
 		names, err := n.fs.List(n.folder())

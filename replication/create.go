@@ -17,6 +17,7 @@ import (
 
 // TopicSpec is a topic to create.
 type TopicSpec struct {
+	ID                metadata.TopicID // zero for a new one; the members of a group have the same
 	Name              string
 	Partitions        int32 // -1 for the server's default
 	ReplicationFactor int16 // -1 for the default; on one node that is 1, and nothing else is possible
@@ -138,8 +139,10 @@ func (m *Manager) planTopic(
 	plan.create = metadata.CreateTopic{
 		Name: spec.Name, Internal: spec.Internal, Assignment: assignment, Configs: spec.Configs,
 	}
-	if _, err := rand.Read(plan.create.ID[:]); err != nil {
-		return nil, plan, fmt.Errorf("choose a topic id: %w", err)
+	if plan.create.ID = spec.ID; spec.ID == (metadata.TopicID{}) {
+		if _, err := rand.Read(plan.create.ID[:]); err != nil {
+			return nil, plan, fmt.Errorf("choose a topic id: %w", err)
+		}
 	}
 	next, would, err := metadata.Apply(image, metadata.Command{CreateTopic: &plan.create})
 	if err == nil {

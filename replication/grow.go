@@ -154,7 +154,7 @@ func (m *Manager) pauseNewcomers(all, newcomers []*partition.Partition) {
 		s := p.Schedule()
 		return s != nil && s.IsPaused()
 	})
-	if !paused {
+	if !paused || len(newcomers) > 0 && !newcomers[0].Leads() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), newcomersMax)

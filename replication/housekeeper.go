@@ -175,7 +175,7 @@ func (k *housekeeper) checkpoints() {
 	}
 	k.mu.Unlock()
 	for p := range wanted {
-		if err := p.Checkpoint(); err != nil {
+		if err := p.Checkpoint(k.quit); err != nil {
 			p.JobFailed("checkpoint", err)
 		}
 	}

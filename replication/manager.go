@@ -42,8 +42,9 @@ type Manager struct {
 	saver     *worker // of message ids, into the index
 	teller    *worker // of names, to other partitions
 	reopener  *reopener
-	settled   bool // the last life has closed every log; set by Open, then constant
-	opened    bool // Open has come to its end; likewise
+	member    *member // nil on a single node
+	settled   bool    // the last life has closed every log; set by Open, then constant
+	opened    bool    // Open has come to its end; likewise
 
 	// admin is held by whoever creates, deletes or changes topics: one change at a time, each of
 	// them several fsyncs long.

@@ -4,16 +4,39 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // stepsMax bounds RunUntilIdle: a schedule that never becomes idle is a bug, not a long test.
 const stepsMax = 50_000
 
-// CommitOnce runs one group commit. Only for a Manual manager.
+// CommitOnce runs one group commit; on a member, what MemberOptions.Await does. Only for a Manual
+// manager.
 func (m *Manager) CommitOnce() error {
+	if m.member != nil {
+		return m.o.Member.Await()
+	}
 	_, err := m.committer.CommitOnce()
 	return err
+}
+
+// AdvanceGroup lets a member do all that it can without another message or tick. Only for a Manual
+// manager.
+func (m *Manager) AdvanceGroup() error {
+	for range stepsMax {
+		wantsCommit, err := m.member.Advance()
+		if err != nil || !wantsCommit {
+			return err
+		}
+		if _, err := m.committer.CommitOnce(); partition.IsTransient(err) {
+			m.member.Report(err)
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // DeliverOnce runs one step of every schedule, tells partitions of names that others have taken,
@@ -80,7 +103,7 @@ func (m *Manager) SweepIDs() { m.cleaner.sweepIDs() }
 // CheckpointAll moves every partition's recovery points. Only for a Manual manager.
 func (m *Manager) CheckpointAll() error {
 	for _, p := range m.partitions() {
-		if err := p.Checkpoint(); err != nil {
+		if err := p.Checkpoint(nil); err != nil {
 			return err
 		}
 	}

@@ -242,7 +242,7 @@ func TestAFullDiskLetsRecordsWithIDsGo(t *testing.T) {
 	for i := range 60 {
 		n.sendKnown(batch.Offset(i), fmt.Sprintf("%d=%01000d", i, 0))
 	}
-	if err := n.part().Checkpoint(); err != nil {
+	if err := n.part().Checkpoint(nil); err != nil {
 		t.Fatal(err)
 	}
 	disk.SetFree(0)

@@ -76,6 +76,8 @@ type Options struct {
 	// CompactionBytesPerSecond bounds what compactions read and write, on average; 0 for no bound, the
 	// default, as that of log.cleaner.io.max.bytes.per.second.
 	CompactionBytesPerSecond int64
+	// Member makes the node a member of a group that replicates all its partitions; nil: it is single.
+	Member *MemberOptions
 	// Logger is where events go; default nowhere.
 	Logger *zap.Logger
 	// OnFailure is called once, when a write or fsync error has made the data directory unusable to
@@ -183,6 +185,9 @@ func (o *Options) Validate() error {
 		return fmt.Errorf("replication: NumPartitions is %d; use at least 1", o.NumPartitions)
 	case o.PartitionsMax < 1:
 		return fmt.Errorf("replication: PartitionsMax is %d; use at least 1", o.PartitionsMax)
+	}
+	if o.Member != nil && o.Manual && o.Member.Await == nil {
+		return fmt.Errorf("replication: Member.Await is nil; a Manual member needs one")
 	}
 	if err := o.GroupLimits.Validate(); err != nil {
 		return fmt.Errorf("replication: %w", err)

@@ -52,6 +52,7 @@ func (m *Manager) openSlot(t *metadata.Topic, index int32, spec partition.Spec) 
 		p, err = partition.Open(m.node, spec)
 	}
 	if err == nil {
+		m.member.adopt(p)
 		return slot{partition: p, siblings: spec.Siblings}
 	}
 	name := fmt.Sprintf("%s-%d", t.Name, index)

@@ -54,6 +54,9 @@ func (m *Manager) open() error {
 	if err != nil {
 		return err
 	}
+	if err := m.checkMembership(); err != nil {
+		return err
+	}
 	m.settled = m.wasStoppedCleanly() // before the first command of this life
 	if err := m.beginEpoch(); err != nil {
 		return err
@@ -88,7 +91,16 @@ func (m *Manager) open() error {
 	if err := m.indexFailure(); err != nil {
 		return err
 	}
+	if err := m.member.open(); err != nil {
+		return err
+	}
 	m.image.Store(m.store.Image())
+	m.serve()
+	return nil
+}
+
+// serve starts all that runs, over partitions that are recovered.
+func (m *Manager) serve() {
 	m.tellAgain(m.partitions()...)
 	m.saver.start()
 	m.teller.start()
@@ -101,14 +113,14 @@ func (m *Manager) open() error {
 	m.keeper.start()
 	m.cleaner.start()
 	m.reopener.start()
+	m.member.start()
 	m.opened = true
-	return nil
 }
 
 // forPartitions returns what the partitions share. The journal, the index and the goroutines that
 // serve partitions are there by now.
 func (m *Manager) forPartitions() *partition.Node {
-	return &partition.Node{
+	node := &partition.Node{
 		FS: m.o.FS, Clock: m.guard, Logger: m.o.Logger,
 		FsyncMode: m.o.FsyncMode, SegmentBytes: m.o.SegmentBytes, DedupTTL: m.o.DedupTTL,
 		TickMs: m.o.TickMs, WheelSize: m.o.WheelSize, Manual: m.o.Manual,
@@ -118,7 +130,13 @@ func (m *Manager) forPartitions() *partition.Node {
 		OnTouched: m.keeper.noteTouched, OnTail: m.keeper.noteTail,
 		WantCheckpoint: m.keeper.wantCheckpoint,
 		WantIDsSaved:   m.saver.want, WantTelling: m.teller.want,
+		CommitOnce: m.CommitOnce,
 	}
+	if m.o.Member != nil {
+		m.member = newMember(m)
+		node.Group = m.member
+	}
+	return node
 }
 
 // beginEpoch gives the cluster an id at the very first start, and raises the leader epoch of every

@@ -34,6 +34,7 @@ func (m *Manager) closeParts() error {
 	if m.index != nil {
 		m.index.Interrupt() // first: on a full disk, who is to stop may wait for the index
 	}
+	errs = append(errs, m.member.stop()) // before the jobs: they may wait for a commit
 	if m.reopener != nil {
 		m.reopener.stop()
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -68,6 +69,10 @@ func warnIgnored[V any](m *Manager, topic string, set map[string]V) {
 
 // DeleteTopic deletes a topic with everything that is stored or pending in it.
 func (m *Manager) DeleteTopic(id metadata.TopicID) error {
+	if m.member != nil {
+		return fmt.Errorf("%w: a member of a group cannot delete topics: the others' marks name them",
+			partition.ErrUndeletable)
+	}
 	slots, t, err := m.forgetTopic(id)
 	if err != nil {
 		return err

@@ -34,11 +34,12 @@ var (
 // They send again what was not answered, and so does their coordinator; so it is known exactly what
 // must come of it.
 type stagedTxnHistory struct {
-	*node
-	name string
-	rng  *rand.Rand
-	disk *vfs.Faulty // over node.fs
-	fail struct {    // the schedule index has goroutines of its own, which may meet the fault
+	*node       // that leads
+	trio  *trio // nil: the node is single
+	name  string
+	rng   *rand.Rand
+	disk  *vfs.Faulty // over node.fs
+	fail  struct {    // the schedule index has goroutines of its own, which may meet the fault
 		sync.Mutex
 		armed bool
 		crash *vfs.Crash // taken during an operation
@@ -101,14 +102,20 @@ func (r *heldRecord) isCancelled() bool {
 
 // TestTxnStagedHistories: what is committed comes once, and scheduled records not before their time nor
 // before the commit; what is aborted never comes, nor does it cancel anything.
-func TestTxnStagedHistories(t *testing.T) {
+func TestTxnStagedHistories(t *testing.T) { runStagedTxnHistories(t, false) }
+
+// TestTxnStagedHistoriesOfAGroup: the same holds while the leader changes, in the place of a start.
+func TestTxnStagedHistoriesOfAGroup(t *testing.T) { runStagedTxnHistories(t, true) }
+
+func runStagedTxnHistories(t *testing.T, isReplicated bool) {
+	t.Helper()
 	parted := 0
 	first, last := uint64(1), *heldSeeds
 	if *heldSeed != 0 {
 		first, last = *heldSeed, *heldSeed
 	}
 	for seed := first; seed <= last; seed++ {
-		h := startStagedTxnHistory(t, seed)
+		h := startStagedTxnHistory(t, seed, isReplicated)
 		for range 150 {
 			h.step()
 			h.check()
@@ -127,26 +134,22 @@ func TestTxnStagedHistories(t *testing.T) {
 			},
 		})
 		h.must(err)
+		if isReplicated {
+			h.trio.close()
+		}
 	}
 	if *heldSeed == 0 && uint64(parted) < *heldSeeds {
 		t.Fatalf("only %d batches without a transaction had records of both kinds", parted)
 	}
 }
 
-func startStagedTxnHistory(t *testing.T, seed uint64) *stagedTxnHistory {
+func startStagedTxnHistory(t *testing.T, seed uint64, isReplicated bool) *stagedTxnHistory {
 	t.Helper()
 	h := &stagedTxnHistory{
 		name: fmt.Sprintf("-held.seed=%d", seed), rng: rand.New(rand.NewPCG(seed, 9)),
 		records: map[string]*heldRecord{},
 	}
-	if seed%5 == 0 {
-		h.mode = log.Periodic
-	}
-	h.node = &node{
-		t: t, fs: vfs.NewCrash(seed), clock: clock.NewManual(time.UnixMilli(1_700_000_000_000)),
-	}
-	h.reopen()
-	topic, err := h.CreateTopic(TopicSpec{
+	spec := TopicSpec{
 		Name: "t", Partitions: 1, ReplicationFactor: -1,
 		Configs: map[string]string{
 			metadata.ConfigInternalSegmentBytes: "16384", metadata.ConfigMinCleanableRatio: "0",
@@ -154,15 +157,33 @@ func startStagedTxnHistory(t *testing.T, seed uint64) *stagedTxnHistory {
 			metadata.ConfigCompressionType: [...]string{"producer", "lz4", "uncompressed"}[seed%3],
 			metadata.ConfigTimestampType:   [...]string{"CreateTime", "CreateTime", "LogAppendTime"}[seed/2%3],
 		},
-	}, false)
-	h.must(err)
-	h.topic = topic
+	}
+	if isReplicated {
+		h.trio = startTrioWith(t, seed, spec)
+		h.node = h.trio.leader
+	} else {
+		h.startAlone(t, seed, spec)
+	}
 	for i := range 6 {
 		h.producers = append(h.producers, &heldProducer{
 			id: batch.ProducerID(i + 1), bumps: i%2 == 0, alone: i >= 4,
 		})
 	}
 	return h
+}
+
+func (h *stagedTxnHistory) startAlone(t *testing.T, seed uint64, spec TopicSpec) {
+	t.Helper()
+	if seed%5 == 0 {
+		h.mode = log.Periodic
+	}
+	h.node = &node{
+		t: t, fs: vfs.NewCrash(seed), clock: clock.NewManual(time.UnixMilli(1_700_000_000_000)),
+	}
+	h.reopen()
+	var err error
+	h.topic, err = h.CreateTopic(spec, false)
+	h.must(err)
 }
 
 func (h *stagedTxnHistory) must(err error) {
@@ -188,7 +209,9 @@ func (h *stagedTxnHistory) step() {
 	if what < 2 && !h.answered() {
 		return
 	}
-	if h.mode != log.Periodic && h.rng.IntN(10) == 0 {
+	if h.trio != nil {
+		h.trio.disturb(h.rng)
+	} else if h.mode != log.Periodic && h.rng.IntN(10) == 0 {
 		rng := rand.New(rand.NewPCG(h.rng.Uint64(), 0))
 		h.fail.armed = true
 		h.disk.Add(vfs.Fault{Nth: 1 + h.rng.IntN(30), Times: 1, Before: func(string) {
@@ -224,6 +247,13 @@ func (h *stagedTxnHistory) step() {
 	default:
 		h.goOn(p)
 	}
+	if h.trio != nil {
+		if crash != nil {
+			h.node = h.trio.failOver(h.rng)
+			h.sendAgain()
+		}
+		return
+	}
 	h.disk.Clear()
 	h.fail.Lock()
 	if h.fail.crash != nil {
@@ -252,6 +282,11 @@ func (h *stagedTxnHistory) powerFailed(crash *vfs.Crash) {
 		h.must(h.fs.RemoveAll("/data/index"))
 	}
 	h.reopen()
+	h.sendAgain()
+}
+
+// sendAgain has all that was not answered sent again.
+func (h *stagedTxnHistory) sendAgain() {
 	h.pause(h.paused) // The power may have taken the order.
 	for _, p := range h.producers {
 		p.markAck = nil

@@ -17,6 +17,8 @@ const (
 	// The other explorer knows only logs, and every point at which one can be cut off.
 	crashExplorer = "integration/crash"
 	fewPoints     = "TestFewPoints"
+
+	groups = "replication/group"
 )
 
 // hunts names a test for every fault of mutant.All. A fault without a row fails the run.
@@ -72,4 +74,40 @@ var hunts = []hunt{
 	{mutant.SegmentUnsynced, crashExplorer, fewPoints},
 	{mutant.NoteAheadOfSegment, "log", "TestNodeModel"},
 	{mutant.NoteAheadOfSegment, crashExplorer, fewPoints},
+
+	{mutant.StartKeepsTail, groups, "TestAStartCutsToTheNewestMark"},
+	{mutant.RotTakenForTail, groups, "TestRotIsNoTornTail"},
+	{mutant.CommitVolatile, groups, "TestMembersOutliveAStart"},
+	{mutant.MembersNotReplayed, groups, "TestMembersOutliveAStart"},
+	{mutant.ProofIgnored, groups, "TestASnapshotProvesACommit"},
+	{mutant.PairTorn, groups, "TestAMarkHasBothEndsOfOneMoment"},
+	{mutant.RaftBeforeBytes, groups, "TestAFullFollowerAcknowledgesNothing"},
+	{mutant.ReserveUnused, groups, "TestAFullDiskVotes"},
+	{mutant.MarksOutliveBytes, groups, "TestWhoWasAwayHearsOfEveryCancel"},
+	{mutant.CopyKeepsOldPart, groups, "TestWhoWasAwayHearsOfEveryCancel"},
+	{mutant.DropUnproven, "replication", "TestADeliveryThatAgedOutIsNotRepeatedByAFollower"},
+	{mutant.LeadBeforeCommit, groups, "TestANewLeaderWaitsForItsFirstCommit"},
+	{mutant.LeadBeforeCommit, "replication", "TestABatchThatIsSentAgainToANewLeader"},
+	{mutant.LeadBeforeFollowed, "replication", "TestANewLeaderFollowsBeforeItDelivers"},
+	{mutant.DueNowForgotten, "replication", "TestANewLeaderKnowsWhatWasDueAtOnce"},
+	{mutant.LoserKeepsTail, groups, "TestWhoLosesTheTermCutsToItsNewestMark"},
+	{mutant.LoserKeepsWindow, "replication", "TestWhoLosesTheLeadForgetsWhatWasCut/sequence"},
+	{mutant.LoserKeepsIDs, "replication", "TestWhoLosesTheLeadForgetsWhatWasCut/message_id"},
+	{mutant.UnfitNotTicked, groups, "TestADamagedMemberVotes"},
+	{mutant.OldDiskTrusted, groups, "TestADiskOfYesterday"},
+	{mutant.CopyStale, groups, "TestMembersOutliveAStart"},
+	{mutant.CopyDropsMarks, groups, "TestACopyKeepsWhatWasAcknowledged"},
+	{mutant.CopyUnreported, groups, "TestACopyWhoseReceiverDies"},
+	{mutant.VoterBeforeCopy, groups, "TestOneVoterBecomesThree"},
+	{mutant.MarksBesideChange, groups, "TestNothingIsProposedDuringAChange"},
+	{mutant.DismissedEarly, groups, "TestWhoIsPutOutStaysUntilMostKnow"},
+	{mutant.StrangerDismissed, groups, "TestWhoIsNotInYetIsNotOut"},
+	{mutant.VisibleBeforeStaging, "replication", "TestAFollowerTakesARecordBeforeItsDelivery"},
+	{mutant.SnapshotUncommitted, "replication", "TestNoSnapshotOfWhatMayBeCut"},
+	{mutant.MilestonesUnshared, "replication", "TestMessageIDsAgeOnEveryReplica"},
+	{mutant.MarkerRepeatRefused, "replication", "TestAMarkerThatComesAgainToANewLeader"},
+	{mutant.ClockUnjudged, groups, "TestAClockThatIsOff"},
+	{mutant.LeaseCommits, groups, "TestALeaderThatIsCutOffCommitsNothing"},
+	{mutant.BacklogUnbounded, groups, "TestAGroupThatCannotMove"},
+	{mutant.StalledLeaderStays, groups, "TestAGroupThatCannotMove"},
 }

@@ -140,6 +140,7 @@ var mappings = []mapping{
 	// A partition closes when its topic is deleted or the server goes down. The client asks for
 	// metadata again and learns which.
 	{partition.ErrClosed, kerr.NotLeaderForPartition},
+	{partition.ErrNotLeader, kerr.NotLeaderForPartition},
 
 	// replication/metadata: topics.
 	{metadata.ErrTopicExists, kerr.TopicAlreadyExists},

@@ -13,6 +13,7 @@ const (
 	Index    = "index"
 	Journal  = "journal"
 	Topics   = "topics"
+	Group    = "group" // the group's own log, on a member
 )
 
 // What lies in a partition's folder beside the files of its partition log.

@@ -43,12 +43,16 @@ type AppendOptions struct {
 // takes, until ctx ends. raw is stamped in place and may be used again once Append has returned.
 //
 // Errors: those of batch.CheckFromClient, staging.Stage and the packages validator and producers,
-// ErrNotEnoughReplicas, ErrNoTransactionalID, ErrStorage, ErrClosed, *OfflineError, ctx's.
+// ErrNotEnoughReplicas, ErrNoTransactionalID, ErrStorage, ErrNotLeader, ErrClosed, *OfflineError,
+// ctx's.
 func (p *Partition) Append(
 	ctx context.Context, raw batch.Batch, o AppendOptions,
 ) (*progress.Ack, error) {
 	// Check it by the topic's rules, and find out which log it is for.
-	how := produced{kind: progress.Visible, options: &o, cfg: p.config.Load()}
+	how := produced{kind: progress.Visible, epoch: p.LeaderEpoch(), options: &o, cfg: p.config.Load()}
+	if err := p.leadsIn(how.epoch); err != nil {
+		return nil, err
+	}
 	if err := p.checkHeader(raw, &how); err != nil {
 		return nil, err
 	}
@@ -87,8 +91,13 @@ func (p *Partition) Append(
 }
 
 // reserve waits until memory is free for an append of n bytes; done gives back what the append has
-// not used. In periodic mode nothing is kept in memory.
+// not used. In periodic mode nothing is kept in memory. A group has a bound of its own.
 func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error) {
+	if p.isReplica() {
+		if err := p.node.Group.AwaitRoom(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if p.node.Buffers == nil {
 		return func() {}, nil
 	}
@@ -117,7 +126,7 @@ func (p *Partition) judgeAndAppend(
 	// The connection's gate is looked up before the lock: tidying it looks at other partitions.
 	gate := &producers.Gate{}
 	if b.ProducerID() < 0 && how.options.Origin != nil {
-		gate = how.options.Origin.gate(p)
+		gate = how.options.Origin.gate(p, how.epoch)
 	}
 	p.mu.Lock()
 	for {
@@ -137,7 +146,7 @@ func (p *Partition) judgeAndAppend(
 func (p *Partition) judgeLocked(
 	ctx context.Context, b batch.Batch, how *produced,
 ) (ack *progress.Ack, isNew bool, err error) {
-	known, err := p.judgeSequenceLocked(b, how.options)
+	known, err := p.judgeSequenceLocked(b, how)
 	switch {
 	case err != nil:
 		p.mu.Unlock()
@@ -157,15 +166,15 @@ func (p *Partition) judgeLocked(
 }
 
 // judgeSequenceLocked returns the entry of a batch that came before, nil for a new one.
-func (p *Partition) judgeSequenceLocked(b batch.Batch, o *AppendOptions) (*producers.Entry, error) {
-	if p.mu.closed != nil || b.ProducerID() < 0 {
-		return nil, p.mu.closed
+func (p *Partition) judgeSequenceLocked(b batch.Batch, how *produced) (*producers.Entry, error) {
+	if err := p.refusalInLocked(how.epoch); err != nil || b.ProducerID() < 0 {
+		return nil, err
 	}
 	known, err := p.mu.window.Judge(b)
 	if known != nil || err != nil || !b.IsTransactional() {
 		return known, err
 	}
-	return nil, p.mu.window.JudgeBegin(b, o.Guard, o.EpochPerTxn)
+	return nil, p.mu.window.JudgeBegin(b, how.options.Guard, how.options.EpochPerTxn)
 }
 
 // passGateLocked appends a new batch if its producer's gate is open, and else waits for a mark to
@@ -215,7 +224,7 @@ func (p *Partition) appendNewLocked(
 		return nil, p.refuse(err, &w.info, how)
 	}
 	var err error
-	if w.base, w.end, err = p.logOf(how.kind).Append(w.stored, p.epoch); err != nil {
+	if w.base, w.end, err = p.logOf(how.kind).Append(w.stored, p.LeaderEpoch()); err != nil {
 		p.mu.Unlock()
 		return nil, p.appendError(err)
 	}
@@ -278,7 +287,7 @@ func (p *Partition) noteProducerLocked(
 	if e.Parted {
 		how.rest = rest{staged: w.stored, entry: e, dueNow: dueNow, before: *gate}
 	} else {
-		e.Ack = progress.NewAck(how.result(&e, p.log.Start()))
+		e.Ack = progress.NewAck(how.result(&e, p.LogStart()))
 	}
 	gate.Note(how.kind, w.end, dueNow)
 	if b.ProducerID() >= 0 {
@@ -348,7 +357,7 @@ func (p *Partition) answerKnownLocked(e *producers.Entry) *progress.Ack {
 	if e.Ack != nil && !mutant.On(mutant.DuplicateBeforeDurable) {
 		return e.Ack
 	}
-	ack := progress.NewAck(e.Result(p.log.Start()))
+	ack := progress.NewAck(e.Result(p.LogStart()))
 	ack.Complete(nil)
 	return ack
 }
@@ -361,7 +370,7 @@ func (p *Partition) awaitReplayedLocked(e *producers.Entry) *progress.Ack {
 	if p.node.FsyncMode == log.Periodic {
 		return nil
 	}
-	ack := progress.NewAck(e.Result(p.log.Start()))
+	ack := progress.NewAck(e.Result(p.LogStart()))
 	switch end := p.log.End(); {
 	case len(p.mu.untold) > 0: // A full disk has kept the start from telling other partitions of it.
 		p.awaitLocked(progress.Staging, progress.Waiting{Need: e.End, DueNow: true, Ack: ack})

@@ -28,7 +28,7 @@ func (p *Partition) Close() error {
 	if s != nil {
 		keep("schedule", s.schedule.Close())
 	}
-	keep("checkpoint", p.checkpointLogs())
+	keep("checkpoint", p.checkpointLogs(nil))
 	p.flushed(progress.Visible, p.log.FlushedEnd())
 	if s != nil {
 		p.flushed(progress.Staging, s.log.FlushedEnd())
@@ -69,6 +69,11 @@ func (p *Partition) shut(reason error) {
 // fail is shut that also fails what waits.
 func (p *Partition) fail(err error) {
 	p.shut(err)
+	p.failWaiting(err)
+}
+
+// failWaiting answers all who wait with an error.
+func (p *Partition) failWaiting(err error) {
 	p.mu.Lock()
 	var all []progress.Waiting
 	all = p.mu.acks[progress.Visible].PopAll(all)
@@ -91,6 +96,7 @@ func (p *Partition) goOffline(err error) {
 	p.Logger().Error("partition goes offline", zap.Error(err))
 	p.fail(offline)
 	p.node.OnOffline(p)
+	p.report(err)
 }
 
 // Offline returns why the partition has gone offline, nil if it has not.
@@ -117,5 +123,8 @@ func (p *Partition) ending(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return p.inService()
+	if err := p.inService(); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: %s; ask for its leader", ErrNotLeader, p.Name())
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compaction"
+	"github.com/chronosdb/chronosdb/replication/bounds"
+	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer"
 )
@@ -22,16 +24,29 @@ var errCompactionEnded = errors.New("compaction was told to end")
 // LogCleanerManager.grabFilthiestCompactedLog.
 func (p *Partition) PlanCompaction() (plan log.CompactionPlan, due bool) {
 	cfg := p.config.Load()
-	if !cfg.CleanupCompact || p.closed.Load() {
+	if !cfg.CleanupCompact || p.closed.Load() || p.isCopied() {
 		return plan, false
 	}
+	// What may not be settled yet may not go either; see EnforceRetention.
+	bound := min(p.LastStable(), p.scheduleMark(progress.Visible, p.log))
+	if !p.leads.Load() {
+		bound = min(bound, p.agreed().Settled)
+	}
 	plan = p.log.PlanCompaction(log.CompactionPolicy{
-		// What may not be settled yet may not go either; see EnforceRetention.
-		Bound:    min(p.LastStable(), p.scheduleMark(progress.Visible, p.log)),
-		MinLagMs: cfg.MinCompactionLagMs, MaxLagMs: cfg.MaxCompactionLagMs,
+		Bound: bound, MinLagMs: cfg.MinCompactionLagMs, MaxLagMs: cfg.MaxCompactionLagMs,
 	}, p.node.Clock.NowFor(delay(cfg.MinCompactionLagMs)))
 	due = plan.DirtyBytes > 0 && (plan.Overdue || plan.Ratio() > cfg.MinCleanableDirtyRatio)
 	return plan, due
+}
+
+// isCopied says that a copy is under way from this member or to it. What is compacted or cleaned
+// meanwhile would have to be copied again.
+func (p *Partition) isCopied() bool {
+	if !p.isReplica() {
+		return false
+	}
+	s := p.node.Group.Status()
+	return s.IsSource || s.Condition >= group.Copying
 }
 
 // Pace pays for bytes that a compaction has read or written, by waiting. It reports false if the
@@ -41,7 +56,7 @@ type Pace func(bytes int, ended <-chan struct{}) (goOn bool)
 // paced ends a compaction when its pace says so, or the partition is shut.
 func (p *Partition) paced(pace Pace) func(bytes int) error {
 	return func(bytes int) error {
-		if p.closed.Load() || !pace(bytes, p.ended) {
+		if p.closed.Load() || p.yielding.Load() || !pace(bytes, p.ended) {
 			return errCompactionEnded
 		}
 		return nil
@@ -93,11 +108,30 @@ func (p *Partition) beforeCompaction(to batch.Offset, quit <-chan struct{}) (boo
 	if p.closed.Load() {
 		return false, nil
 	}
+	if !p.isReplica() || to > p.agreed().Settled {
+		if settled, err := p.settleForAll(to, quit); err != nil || !settled {
+			return false, err
+		}
+	}
+	// The checkpoint also moves the recovery point, below which compaction stays.
+	if !p.isReplica() {
+		return true, p.checkpointOwned(quit)
+	}
+	upTo := p.highWatermarks()
+	upTo[progress.Visible] = max(upTo[progress.Visible], to) // It may be blank since it was planned.
+	err := p.proveOwned(quit, upTo)
+	return err == nil, unlessUnproven(err)
+}
+
+// settleForAll is settleBelow that tells the other replicas, if there are any.
+func (p *Partition) settleForAll(to batch.Offset, quit <-chan struct{}) (bool, error) {
+	if !p.leads.Load() {
+		return false, nil
+	}
 	if settled, err := p.settleBelow(to, quit); err != nil || !settled {
 		return false, err
 	}
-	// The checkpoint also moves the recovery point, below which compaction stays.
-	return true, p.checkpointOwned()
+	return true, p.want(p.LeaderEpoch(), func(b *bounds.Bounds) { b.Settled = max(b.Settled, to) })
 }
 
 // lastRecords returns what must stay of each producer in one of the logs. A batch that is written
@@ -121,31 +155,18 @@ func (p *Partition) CleanStaging(pace Pace, quit <-chan struct{}) error {
 	}
 	p.compacting.Lock() // closing waits for it, after it has ended pace and awaitStaging
 	defer p.compacting.Unlock()
-	if p.closed.Load() {
+	if p.closed.Load() || p.isCopied() {
 		return nil
 	}
-	cfg := p.config.Load()
-	p.mu.Lock()
-	idsFrom := p.mu.idsFrom[progress.Staging]
-	// What other partitions must hear would be gone after it. Where ids are taken all the time, some
-	// of it is always on its way, so the rest does not wait for that.
-	keepFrom := min(p.untoldFromLocked(), s.log.End())
-	p.mu.Unlock()
-	if keepFrom == 0 {
+	r := p.cleanRequest(s, pace, quit)
+	if r.KeepFrom == 0 {
 		return nil
 	}
-	res, err := s.schedule.Clean(timer.CleanRequest{
-		SlackBytes: segmentBytes(progress.Staging, cfg),
-		Append:     func(b batch.Batch) (batch.Offset, error) { return p.appendOwn(s, b) },
-		Await:      func(end batch.Offset) (bool, error) { return p.awaitStaging(s, end, quit) },
-		Producers: func() map[batch.ProducerID]compaction.LastRecord {
-			return p.lastRecords(progress.Staging)
-		},
-		OpenFrom: p.txnStagedFrom,
-		KeepFrom: keepFrom,
-		IDsFrom:  idsFrom, IDTTLMs: cfg.DedupTTLMs,
-		Pace: p.paced(pace),
-	})
+	clean := s.schedule.Clean
+	if p.isReplica() {
+		clean = func(r timer.CleanRequest) (timer.CleanResult, error) { return p.cleanReplica(s, r, quit) }
+	}
+	res, err := clean(r)
 	if errors.Is(err, errCompactionEnded) {
 		return nil
 	}
@@ -157,4 +178,76 @@ func (p *Partition) CleanStaging(pace Pace, quit <-chan struct{}) error {
 			zap.Int64("left", s.log.Size()), zap.Bool("done", res.Done), zap.Duration("took", res.Took))
 	}
 	return nil
+}
+
+func (p *Partition) cleanRequest(s *stage, pace Pace, quit <-chan struct{}) timer.CleanRequest {
+	cfg := p.config.Load()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return timer.CleanRequest{
+		SlackBytes: segmentBytes(progress.Staging, cfg),
+		Append:     func(b batch.Batch) (batch.Offset, error) { return p.appendOwn(s, b) },
+		Await:      func(end batch.Offset) (bool, error) { return p.awaitStaging(s, end, quit) },
+		Producers: func() map[batch.ProducerID]compaction.LastRecord {
+			return p.lastRecords(progress.Staging)
+		},
+		OpenFrom: p.txnStagedFrom,
+		// What other partitions must hear would be gone after it. Where ids are taken all the time, some
+		// of it is always on its way, so the rest does not wait for that.
+		KeepFrom: min(p.untoldFromLocked(), s.log.End()),
+		IDsFrom:  p.mu.idsFrom[progress.Staging], IDTTLMs: cfg.DedupTTLMs,
+		Pace: p.paced(pace),
+	}
+}
+
+// cleanReplica is a cleaning in two. Only a leader can write the record states; each replica frees
+// its own log, as far as committed ones speak for it.
+func (p *Partition) cleanReplica(
+	s *stage, r timer.CleanRequest, quit <-chan struct{},
+) (res timer.CleanResult, err error) {
+	if epoch := p.LeaderEpoch(); p.leads.Load() {
+		if err := p.stateForAll(s, r, epoch, quit); err != nil {
+			return res, err
+		}
+	}
+	r.Append, r.Await, r.KeepFrom = nil, nil, p.agreed().Stated
+	if r.KeepFrom == 0 || !s.schedule.IsWorthCleaning(r) {
+		return res, nil
+	}
+	if err := p.proveCleaning(&r, quit); err != nil {
+		return res, unlessUnproven(err)
+	}
+	return s.schedule.Clean(r)
+}
+
+// stateForAll writes the record states, and tells the replicas up to where they speak.
+func (p *Partition) stateForAll(
+	s *stage, r timer.CleanRequest, epoch batch.LeaderEpoch, quit <-chan struct{},
+) error {
+	r.StatesOnly = true
+	res, err := s.schedule.Clean(r)
+	if err != nil || !res.Worth {
+		return err
+	}
+	err = p.want(epoch, func(b *bounds.Bounds) { b.Stated = max(b.Stated, res.Stated) })
+	if err == nil {
+		_, err = p.await(quit, func() bool { return p.mu.shared.agreed.Stated >= res.Stated })
+	}
+	return err
+}
+
+// proveCleaning fixes which batches stay for producers and open transactions, and then proves the
+// commit of all that this goes by: a leader's window knows of markers that may still be cut.
+func (p *Partition) proveCleaning(r *timer.CleanRequest, quit <-chan struct{}) error {
+	p.work.Lock()
+	defer p.work.Unlock()
+	last, openFrom := r.Producers(), r.OpenFrom()
+	r.Producers = func() map[batch.ProducerID]compaction.LastRecord { return last }
+	r.OpenFrom = func() batch.Offset { return openFrom }
+	upTo := p.highWatermarks()
+	if p.leads.Load() || p.resigned.Load() {
+		upTo = p.position().Ends
+	}
+	upTo[progress.Staging] = max(upTo[progress.Staging], r.KeepFrom)
+	return p.proveOwned(quit, upTo)
 }

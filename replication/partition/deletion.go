@@ -1,12 +1,14 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/bounds"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
@@ -31,6 +33,9 @@ func (p *Partition) EnforceRetention(quit <-chan struct{}) error {
 	p.mu.Lock()
 	p.mu.window.Expire(p.node.Clock.NowFor(delay(producers.ExpirationMs)))
 	p.mu.Unlock()
+	if !p.leads.Load() { // The leader says where the log begins.
+		return unlessUnproven(p.forgetOwned(p.LogStart(), quit))
+	}
 	policy := log.RetentionPolicy{Ms: -1, Bytes: -1}
 	if cfg.CleanupDelete {
 		policy = log.RetentionPolicy{Ms: cfg.RetentionMs, Bytes: cfg.RetentionBytes}
@@ -39,13 +44,13 @@ func (p *Partition) EnforceRetention(quit <-chan struct{}) error {
 	// of the record.
 	now := p.node.Clock.NowFor(delay(max(policy.Ms, 0)))
 	to := p.log.RetentionPoint(policy, now, p.scheduleMark(progress.Visible, p.log))
-	if to <= p.log.Start() {
+	if to = max(to, p.LogStart()); to <= p.log.Start() {
 		return nil
 	}
 	if settled, err := p.settleBelow(to, quit); err != nil || !settled {
 		return err
 	}
-	return p.forgetOwned(to)
+	return unlessUnproven(p.forgetOwned(to, quit))
 }
 
 // settleBelow makes sure that nothing depends on what lies below to: no pending record on a
@@ -63,16 +68,12 @@ func (p *Partition) settleBelow(to batch.Offset, quit <-chan struct{}) (bool, er
 }
 
 // forgetOwned makes to, a settled offset, the log's start. The caller holds work.
-func (p *Partition) forgetOwned(to batch.Offset) error {
-	// A batch that is deleted before a producer snapshot knows it would leave a hole in the window
-	// that the next start rebuilds: its retry would be new, its successor out of order.
-	p.mu.Lock()
-	covered := p.mu.checkpointedEnds[progress.Visible] >= to
-	p.mu.Unlock()
-	if !covered {
-		if err := p.checkpointOwned(); err != nil {
-			return err
-		}
+func (p *Partition) forgetOwned(to batch.Offset, quit <-chan struct{}) error {
+	if to <= p.log.Start() {
+		return nil
+	}
+	if err := p.beforeForgetting(to, quit); err != nil {
+		return err
 	}
 	// Appends go on meanwhile, so that a deletion may be counted for less than it was.
 	bytes, segments := p.log.Size(), p.log.Segments()
@@ -81,6 +82,34 @@ func (p *Partition) forgetOwned(to batch.Offset) error {
 	}
 	p.traffic.deleted(max(0, bytes-p.log.Size()), max(0, segments-p.log.Segments()))
 	return nil
+}
+
+// beforeForgetting makes durable what is still to be known of the batches below an offset. In a
+// group the new start is committed first: no leader brings the records back.
+func (p *Partition) beforeForgetting(to batch.Offset, quit <-chan struct{}) error {
+	if !p.isReplica() {
+		// A batch that is deleted before a producer snapshot knows it would leave a hole in the window
+		// that the next start rebuilds: its retry would be new, its successor out of order.
+		p.mu.Lock()
+		covered := p.mu.checkpointedEnds[progress.Visible] >= to
+		p.mu.Unlock()
+		if covered {
+			return nil
+		}
+		return p.checkpointOwned(quit)
+	}
+	if to > p.LogStart() {
+		err := p.want(p.LeaderEpoch(), func(b *bounds.Bounds) { b.Start = max(b.Start, to) })
+		if err != nil {
+			return err
+		}
+		if ok, err := p.await(quit, func() bool { return p.mu.shared.agreed.Start >= to }); !ok {
+			return cmp.Or(err, errUnproven)
+		}
+	}
+	upTo := p.highWatermarks()
+	upTo[progress.Visible] = max(upTo[progress.Visible], to) // A blank one has none.
+	return p.proveOwned(quit, upTo)
 }
 
 // settle writes settlements for every delivery below to, and waits until they are below the staging
@@ -130,11 +159,11 @@ const settleTriesMax = 256
 // As with retention, a delivery goes only when its settlement is durable (design 2.4).
 //
 // Errors: log.ErrOffsetOutOfRange above the high watermark, ErrUndeletable, ErrNotSettled,
-// ErrStorage, ErrClosed, *OfflineError, ctx's.
+// ErrStorage, ErrNotLeader, ErrClosed, *OfflineError, ctx's.
 func (p *Partition) DeleteRecords(ctx context.Context, before batch.Offset) (batch.Offset, error) {
 	p.work.Lock()
 	defer p.work.Unlock()
-	if err := p.inService(); err != nil {
+	if err := p.servesIn(p.LeaderEpoch()); err != nil {
 		return 0, err
 	}
 	if c := p.config.Load(); c.CleanupCompact && !c.CleanupDelete {
@@ -153,13 +182,13 @@ func (p *Partition) DeleteRecords(ctx context.Context, before batch.Offset) (bat
 		return 0, fmt.Errorf("%w: Cannot increment the log start offset to %d of partition %s since "+
 			"it is larger than the high watermark %d", log.ErrOffsetOutOfRange, before, p.Name(), hw)
 	}
-	if before <= p.log.Start() {
-		return p.log.Start(), nil
+	if before <= p.LogStart() {
+		return p.LogStart(), nil
 	}
 	if err := p.deleteOwned(ctx, before); err != nil {
 		return 0, err
 	}
-	return p.log.Start(), nil
+	return p.LogStart(), nil
 }
 
 // deleteOwned is DeleteRecords for an offset between the start and the high watermark. The caller
@@ -189,8 +218,8 @@ func (p *Partition) deleteOwned(ctx context.Context, before batch.Offset) error 
 	if !settled || err != nil {
 		return p.cutShort(ctx, err)
 	}
-	if err := p.forgetOwned(before); err != nil {
-		return p.workFailed("delete records", err)
+	if err := unlessUnproven(p.forgetOwned(before, ctx.Done())); err != nil || p.LogStart() < before {
+		return p.cutShort(ctx, err)
 	}
 	return nil
 }
@@ -203,7 +232,7 @@ func (p *Partition) cutShort(ctx context.Context, err error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := p.inService(); err != nil {
+	if err := p.servesIn(p.LeaderEpoch()); err != nil {
 		return err
 	}
 	return fmt.Errorf("%w: partition %s; ask again", ErrNotSettled, p.Name())

@@ -7,12 +7,16 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/timer"
 )
 
 // Refusals of a partition. Those of the packages below pass through wrapped.
 var (
 	// ErrUnknownPartition means that the topic has no partition of that index here.
 	ErrUnknownPartition = errors.New("unknown partition")
+	// ErrNotLeader means that another member of the partition's group leads, or none does. What was
+	// appended before may be committed all the same.
+	ErrNotLeader = timer.ErrNotLeader
 	// ErrNoTransactionalID means that a request with a transactional batch names no transactional id.
 	ErrNoTransactionalID = errors.New("transactional batch without a transactional id")
 	// ErrFencedLeaderEpoch means that the client knows an older leader epoch than this one.
@@ -71,6 +75,7 @@ func (p *Partition) appendError(err error) error {
 	case p.closed.Load():
 		return fmt.Errorf("%w: %s: %w", ErrClosed, p.Name(), err)
 	case IsTransient(err):
+		p.report(err)
 		return fmt.Errorf("%w: partition %s: %w", ErrStorage, p.Name(), err)
 	case !errors.Is(err, log.ErrFailed) &&
 		(errors.Is(err, log.ErrCorrupt) || errors.Is(err, log.ErrUnreadable)):
@@ -79,6 +84,13 @@ func (p *Partition) appendError(err error) error {
 	}
 	p.node.OnFailure(err)
 	return fmt.Errorf("append to partition %s: %w", p.Name(), err)
+}
+
+// report tells the partition's group of a full disk or of damage, so that another member leads.
+func (p *Partition) report(err error) {
+	if p.isReplica() {
+		p.node.Group.Report(err)
+	}
 }
 
 // readError takes a partition offline in which a read found damage, or which the disk refuses to
@@ -119,6 +131,8 @@ func (p *Partition) workFailed(what string, err error) error {
 	switch {
 	case p.closed.Load():
 		return fmt.Errorf("%w: %s: %w", ErrClosed, p.Name(), err)
+	case errors.Is(err, ErrNotLeader):
+		return err
 	case IsTransient(err):
 		return fmt.Errorf("%w: %s in partition %s: %w", ErrStorage, what, p.Name(), err)
 	}
@@ -143,7 +157,7 @@ func (p *Partition) scheduleFailed(err error) {
 // A full disk passes, damage takes the partition offline, and what is left is a fault of the data
 // directory.
 func (p *Partition) JobFailed(what string, err error) {
-	if p.closed.Load() {
+	if p.closed.Load() || errors.Is(err, ErrNotLeader) {
 		return
 	}
 	if IsTransient(err) {

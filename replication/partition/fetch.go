@@ -69,13 +69,13 @@ func (e *Extent) Next(dst []byte) ([]byte, error) {
 // log.ErrOffsetOutOfRange. The state is valid with that error, too.
 func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 	// All three only rise: in this order, and with the bound, they are never above each other.
-	state := FetchState{LogStart: p.LogStart(), LeaderEpoch: p.epoch}
+	state := FetchState{LogStart: p.LogStart(), LeaderEpoch: p.LeaderEpoch()}
 	state.HighWatermark = p.HighWatermark()
 	state.LastStable = min(p.LastStable(), state.HighWatermark)
 	if err := p.CheckEpoch(r.CurrentEpoch); err != nil {
 		return dst, state, err
 	}
-	if err := p.inService(); err != nil {
+	if err := p.servesIn(state.LeaderEpoch); err != nil {
 		return dst, state, err
 	}
 	if r.LastFetchedEpoch >= 0 {
@@ -103,6 +103,11 @@ func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 	found, err := p.readLog(dst, r, bound)
 	if err != nil {
 		return dst, state, p.readError(err)
+	}
+	// Who loses the lead makes its aborted transactions anew.
+	if err := p.leadsIn(state.LeaderEpoch); err != nil {
+		found.release()
+		return dst, state, err
 	}
 	state.Aborted = found.aborted
 	if found.extent != nil {
@@ -160,24 +165,24 @@ func (f foundBatches) release() {
 // CheckEpoch compares the leader epoch that a client knows with this one; -1 checks nothing.
 func (p *Partition) CheckEpoch(current batch.LeaderEpoch) error {
 	switch {
-	case current < 0 || current == p.epoch:
+	case current < 0 || current == p.LeaderEpoch():
 		return nil
-	case current < p.epoch:
+	case current < p.LeaderEpoch():
 		return fmt.Errorf("%w: %d, partition %s is at %d",
-			ErrFencedLeaderEpoch, current, p.Name(), p.epoch)
+			ErrFencedLeaderEpoch, current, p.Name(), p.LeaderEpoch())
 	default:
 		return fmt.Errorf("%w: %d, partition %s is at %d",
-			ErrUnknownLeaderEpoch, current, p.Name(), p.epoch)
+			ErrUnknownLeaderEpoch, current, p.Name(), p.LeaderEpoch())
 	}
 }
 
 // EpochEnd returns the largest epoch not above e that this log has, and where it ends: the start of
 // the next one, or the log's end for the current one (KIP-320). It is -1, -1 if there is none.
 func (p *Partition) EpochEnd(e batch.LeaderEpoch) (batch.LeaderEpoch, batch.Offset) {
-	if e == p.epoch {
+	if e == p.LeaderEpoch() {
 		return e, p.log.End() // The current epoch, with or without a record in it yet.
 	}
-	if e > p.epoch {
+	if e > p.LeaderEpoch() {
 		return -1, -1
 	}
 	if e > p.log.LastEpoch() {
@@ -210,7 +215,7 @@ func (p *Partition) OffsetForTime(ts int64, readCommitted bool) (FoundOffset, er
 	if readCommitted {
 		bound = p.LastStable()
 	}
-	if err := p.inService(); err != nil {
+	if err := p.servesIn(p.LeaderEpoch()); err != nil {
 		return nothingFound, err
 	}
 	var found FoundOffset
@@ -225,7 +230,7 @@ func (p *Partition) OffsetForTime(ts int64, readCommitted bool) (FoundOffset, er
 func (p *Partition) lookUp(ts int64, bound batch.Offset) (FoundOffset, error) {
 	switch ts {
 	case LatestTimestamp:
-		return FoundOffset{Offset: bound, Timestamp: -1, Epoch: p.epoch}, nil
+		return FoundOffset{Offset: bound, Timestamp: -1, Epoch: p.LeaderEpoch()}, nil
 	case EarliestTimestamp:
 		start := p.LogStart()
 		epoch, err := p.epochAt(start)
@@ -255,7 +260,7 @@ func (p *Partition) found(
 
 // epochAt returns the leader epoch of the batch at an offset; past the last one, the current epoch.
 func (p *Partition) epochAt(offset batch.Offset) (batch.LeaderEpoch, error) {
-	epoch := p.epoch
+	epoch := p.LeaderEpoch()
 	if offset >= p.log.End() {
 		return epoch, nil
 	}
@@ -287,7 +292,7 @@ func (p *Partition) Watch(w *progress.Watcher, above batch.Offset) {
 	p.watchers.Add(w, above)
 	// Looked at after it is registered, so that an advance in between, or the end, wakes it one way
 	// or the other.
-	if w.CanRead(p.readable(), above) || p.closed.Load() {
+	if w.CanRead(p.readable(), above) || p.closed.Load() || !p.leads.Load() {
 		w.Wake()
 	}
 }

@@ -1,6 +1,8 @@
 package partition
 
 import (
+	"context"
+
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -53,7 +55,7 @@ func (a *localAppend) tell(p *Partition) {
 // appendLocal appends to the partition log.
 func (p *Partition) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, error) {
 	p.mu.Lock()
-	err := p.mu.closed
+	err := p.refusalLocked()
 	if err == nil && a.judge != nil {
 		err = a.judge()
 	}
@@ -61,7 +63,7 @@ func (p *Partition) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, e
 		p.mu.Unlock()
 		return nil, err
 	}
-	base, end, err := p.log.Append(b, p.epoch)
+	base, end, err := p.log.Append(b, p.LeaderEpoch())
 	if err != nil {
 		p.mu.Unlock()
 		a.tell(p)
@@ -74,7 +76,7 @@ func (p *Partition) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, e
 		p.traffic.appended(len(b), b.Count())
 	}
 	ack := progress.NewAck(progress.AppendResult{
-		BaseOffset: base, LogAppendTime: -1, LogStart: p.log.Start(),
+		BaseOffset: base, LogAppendTime: -1, LogStart: p.LogStart(),
 	})
 	kind, w := progress.Visible, progress.Waiting{Need: end, Ack: ack}
 	// A marker that is repeated finds nothing txn-staged, but what the first one did may not be
@@ -122,9 +124,11 @@ func (s sink) append(
 			return 0, p.appendError(err)
 		}
 	}
+	if p.isReplica() && !p.node.Manual && kind == progress.Visible {
+		_ = p.node.Group.AwaitRoom(context.Background()) // It ends with the leadership.
+	}
 	p.mu.Lock()
-	if p.mu.closed != nil {
-		err := p.mu.closed
+	if err := p.refusalLocked(); err != nil {
 		p.mu.Unlock()
 		return 0, err
 	}
@@ -132,7 +136,7 @@ func (s sink) append(
 		p.mu.Unlock()
 		return 0, timer.ErrFenced
 	}
-	base, end, err := p.logOf(kind).Append(b, p.epoch)
+	base, end, err := p.logOf(kind).Append(b, p.LeaderEpoch())
 	if err != nil {
 		p.mu.Unlock()
 		return 0, p.appendError(err)
@@ -152,12 +156,11 @@ func (s sink) append(
 // appendOwn appends a batch that speaks of the partition log to the staging log.
 func (p *Partition) appendOwn(s *stage, b batch.Batch) (batch.Offset, error) {
 	p.mu.Lock()
-	if p.mu.closed != nil {
-		err := p.mu.closed
+	if err := p.refusalLocked(); err != nil {
 		p.mu.Unlock()
 		return 0, err
 	}
-	base, end, err := s.log.Append(b, p.epoch)
+	base, end, err := s.log.Append(b, p.LeaderEpoch())
 	if err != nil {
 		p.mu.Unlock()
 		return 0, p.appendError(err)
@@ -167,7 +170,7 @@ func (p *Partition) appendOwn(s *stage, b batch.Batch) (batch.Offset, error) {
 	}
 	reached := p.appendedLocked(progress.Staging, len(b), end)
 	p.mu.Unlock()
-	s.member.Dirty()
+	p.dirty(progress.Staging)
 	p.announce(progress.Staging, reached)
 	return end, nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/dedup"
@@ -48,6 +49,9 @@ func (p *Partition) awaitIDRoom(ctx context.Context) error {
 		if saved == nil {
 			return nil
 		}
+		if err := p.leadsIn(p.LeaderEpoch()); err != nil {
+			return err
+		}
 		p.node.WantIDsSaved(p)
 		select {
 		case <-saved:
@@ -60,8 +64,14 @@ func (p *Partition) awaitIDRoom(ctx context.Context) error {
 }
 
 // SaveIDs puts the ids of what is durable into the index.
-func (p *Partition) SaveIDs(<-chan struct{}) error {
-	if p.ids.Full() != nil {
+func (p *Partition) SaveIDs(quit <-chan struct{}) error {
+	if p.ids.Full() != nil && p.isReplica() {
+		// Nobody would ask again when they are committed.
+		ends := group.Ends(p.endsWith(p.logs()[progress.Staging]))
+		if _, err := p.awaitCommit(ends, quit); err != nil {
+			return err
+		}
+	} else if p.ids.Full() != nil {
 		// In periodic mode the next fsync may be far.
 		if err := p.flushLogs(); err != nil {
 			return err

@@ -17,20 +17,27 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// learnIDs opens the memory of message ids and teaches it what both logs, which are durable to
-// their ends, have beyond what the index has kept: after a clean stop nothing, after a crash the
-// tails, and everything after a loss of the index.
-func (p *Partition) learnIDs(r *producers.Replay, stagingLog *log.Log) error {
-	const visible, staged = progress.Visible, progress.Staging
-	var err error
-	annex := p.node.Index.Annex(index.PartitionNumber(p.number))
-	if p.ids, err = dedup.Open(idStore{annex}); err != nil {
-		return err
-	}
-	ends := dedup.Ends{visible: p.log.End()}
+// openIDs opens the memory of message ids.
+func (p *Partition) openIDs() (err error) {
+	p.ids, err = dedup.Open(idStore{p.node.Index.Annex(index.PartitionNumber(p.number))})
+	return err
+}
+
+// endsWith returns the ends of the partition log, and of a staging log that may be nil.
+func (p *Partition) endsWith(stagingLog *log.Log) dedup.Ends {
+	ends := dedup.Ends{progress.Visible: p.log.End()}
 	if stagingLog != nil {
-		ends[staged] = stagingLog.End()
+		ends[progress.Staging] = stagingLog.End()
 	}
+	return ends
+}
+
+// learnIDs teaches the memory of message ids what both logs have below their high watermarks and
+// beyond what the index has kept: after a clean stop nothing, after a crash the tails, and
+// everything after a loss of the index.
+func (p *Partition) learnIDs(r *producers.Replay, stagingLog *log.Log, to dedup.Ends) (err error) {
+	const visible, staged = progress.Visible, progress.Staging
+	ends := p.endsWith(stagingLog)
 	known, kept := p.ids.Remembered()
 	ahead := kept && (known[visible] > ends[visible] || known[staged] > ends[staged])
 	if ahead {
@@ -40,19 +47,24 @@ func (p *Partition) learnIDs(r *producers.Replay, stagingLog *log.Log) error {
 			zap.Int64("knownStaged", int64(known[staged])), zap.Int64("stagingEnd", int64(ends[staged])))
 		kept, known = false, dedup.Ends{}
 	}
+	p.mu.Lock()
 	p.mu.idsFrom = r.IDsFrom
+	l := idLearner{times: p.idTimesLocked(), found: [2]batch.Offset{producers.NoIDs, producers.NoIDs}}
+	p.mu.Unlock()
 	from := known
 	for kind := range from {
+		ends[kind] = max(to[kind], known[kind])
 		from[kind] = max(from[kind], r.IDsFrom[kind])
 	}
 	if !ahead && from[visible] >= ends[visible] && from[staged] >= ends[staged] {
 		return nil
 	}
-	l := idLearner{times: p.idTimesLocked(), found: [2]batch.Offset{producers.NoIDs, producers.NoIDs}}
 	from[visible] = max(from[visible], l.times.expired())
-	if l.Learner, err = p.ids.Learn(!kept); err != nil {
+	learner, err := p.ids.Learn(!kept)
+	if err != nil {
 		return err
 	}
+	l.learn = learner.Add
 	if stagingLog != nil && from[staged] < ends[staged] {
 		// A cleaning may have taken what lies at the first offset that had some.
 		first := max(from[staged], stagingLog.Start())
@@ -63,13 +75,15 @@ func (p *Partition) learnIDs(r *producers.Replay, stagingLog *log.Log) error {
 	if err := p.eachBatchWithIDs(from[visible], ends[visible], l.visible); err != nil {
 		return fmt.Errorf("message ids in partition %s: %w", p.Name(), err)
 	}
+	p.mu.Lock()
 	for kind := range l.found {
 		// A header of the staging log does not say whether there are ids; now it is known.
 		if r.Snapshot.IDsFrom[kind] == producers.NoIDs && from[kind] == r.IDsFrom[kind] {
 			p.mu.idsFrom[kind] = l.found[kind]
 		}
 	}
-	if err := l.End(ends); err != nil || !ahead {
+	p.mu.Unlock()
+	if err := learner.End(ends); err != nil || !ahead {
 		return err
 	}
 	// A crash after the logs have grown again would bring the old ids back, no longer ahead.
@@ -78,7 +92,7 @@ func (p *Partition) learnIDs(r *producers.Replay, stagingLog *log.Log) error {
 
 // idLearner reads message ids from the two logs.
 type idLearner struct {
-	*dedup.Learner
+	learn func(id []byte, appended clock.UnixMs) error
 	times idTimes
 	found [2]batch.Offset // by LogKind: the first batch that has some
 }
@@ -90,7 +104,7 @@ func (l *idLearner) add(
 	if int64(l.times.agedBy-appended) >= l.times.ttlMs {
 		return nil
 	}
-	return l.Add(id, min(appended, l.times.now)) // a clock that had jumped is not believed
+	return l.learn(id, min(appended, l.times.now)) // a clock that had jumped is not believed
 }
 
 // staged takes a batch of the staging log.
@@ -149,6 +163,10 @@ func (p *Partition) milestonesLocked(end batch.Offset) dedup.Milestones {
 	if p.mu.idsFrom[progress.Visible] == producers.NoIDs {
 		return nil
 	}
+	if !p.leads.Load() {
+		return p.mu.milestones // They come from the leader.
+	}
+	p.shareLocked()
 	// The clock may have been set back since an id was appended.
 	now := max(clock.ToMs(p.node.Clock.Now()), p.ids.Stats().LatestMs)
 	p.mu.milestones = p.mu.milestones.Add(end, now, p.config.Load().DedupTTLMs)

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"context"
 	"time"
 
 	"go.uber.org/zap"
@@ -9,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
@@ -34,6 +36,11 @@ type Node struct {
 	Index     *index.Pebble
 	Validator *validator.Validator
 
+	// Group replicates the partitions; nil on a single node.
+	Group Group
+	// CommitOnce is how a Manual node lets appends be committed for which it has to wait.
+	CommitOnce func() error
+
 	// OnFailure takes a write or fsync error: the data directory is lost to this process.
 	OnFailure func(error)
 	// OnOffline takes a partition that is to be taken out of service.
@@ -48,6 +55,15 @@ type Node struct {
 	WantTelling    func(*Partition) // asks for a call of Tell
 
 	refused refusals
+}
+
+// Group is what a partition asks of its group.Group. Only AwaitRoom blocks.
+type Group interface {
+	Grown(id group.PartitionID, bytes int)
+	AwaitRoom(ctx context.Context) error
+	Flushed()
+	Report(err error)
+	Status() group.Status
 }
 
 // Refused returns how many batches of scheduled records were not taken: for control headers that

@@ -42,12 +42,15 @@ func (s *Spec) noteRead(ahead, done int) {
 }
 
 // Open recovers a partition: both logs to their ends, with the producer window; what else
-// follows from them; then the schedule with what was delivered. It delivers nothing before Start.
+// follows from them; then the schedule with what was delivered. It delivers nothing before Start. Under
+// a group it follows.
 func Open(node *Node, spec Spec) (*Partition, error) {
 	p := &Partition{
-		topic: spec.Topic, index: spec.Index, number: spec.Meta.Number, epoch: spec.Meta.LeaderEpoch,
+		topic: spec.Topic, index: spec.Index, number: spec.Meta.Number,
 		dir: spec.Dir, node: node, ended: make(chan struct{}), siblings: spec.Siblings,
 	}
+	p.epoch.Store(int32(spec.Meta.LeaderEpoch))
+	p.leads.Store(!p.isReplica())
 	p.SetConfig(spec.Config)
 	r, err := p.beginReplay(spec.Empty)
 	if err != nil {
@@ -57,11 +60,14 @@ func Open(node *Node, spec Spec) (*Partition, error) {
 		return nil, err
 	}
 	stagingLog, err := p.openExistingStaging(r, &spec)
-	if err == nil {
-		err = p.learn(r, stagingLog)
-	}
-	if err == nil {
-		err = p.join(stagingLog, &spec)
+	switch {
+	case err != nil:
+	case p.isReplica():
+		err = p.openAsFollower(r, stagingLog, &spec)
+	default:
+		if err = p.learn(r, stagingLog); err == nil {
+			err = p.join(stagingLog, &spec)
+		}
 	}
 	if err == nil {
 		return p, nil
@@ -81,7 +87,10 @@ func (p *Partition) learn(r *producers.Replay, stagingLog *log.Log) error {
 	if err := p.learnTransactions(r); err != nil {
 		return err
 	}
-	if err := p.learnIDs(r, stagingLog); err != nil {
+	if err := p.openIDs(); err != nil {
+		return err
+	}
+	if err := p.learnIDs(r, stagingLog, p.endsWith(stagingLog)); err != nil {
 		return err
 	}
 	if err := p.learnTxnStaged(stagingLog, r.TxnStagedFrom); err != nil {
@@ -92,7 +101,9 @@ func (p *Partition) learn(r *producers.Replay, stagingLog *log.Log) error {
 
 // join puts the logs under the group commit, and the schedule over the staging log if there is one.
 func (p *Partition) join(stagingLog *log.Log, spec *Spec) error {
-	p.hw[progress.Visible].Store(int64(p.log.FlushedEnd()))
+	if !p.isReplica() {
+		p.hw[progress.Visible].Store(int64(p.log.FlushedEnd()))
+	}
 	p.member = p.node.Committer.Join(p.log, func(end batch.Offset) {
 		p.flushed(progress.Visible, end)
 	})
@@ -151,11 +162,13 @@ func (p *Partition) openLog(
 		FS: p.node.FS, Clock: p.node.Clock, Logger: p.Logger(),
 		SegmentBytes: segmentBytes(kind, cfg), SegmentMs: segmentMs(cfg),
 		Journal: p.node.Journal, Buffers: p.node.Buffers,
-		Name: name, Folder: folder, Settled: spec.Settled,
+		Name: name, Folder: folder, Settled: spec.Settled, EpochsWithBatches: p.isReplica(),
 		OnRecover: func(b batch.Batch) error {
 			first = min(first, b.BaseOffset())
 			spec.noteRead(0, len(b))
-			r.Add(kind, b)
+			if !p.isReplica() { // which has yet to hear what of it is committed
+				r.Add(kind, b)
+			}
 			return nil
 		},
 	})
@@ -185,7 +198,7 @@ func (p *Partition) catchUp(
 			datadir.ErrDisagree, p.Name(), r.Snapshot.Ends[kind], l.End())
 	}
 	from, to := max(r.Snapshot.Ends[kind], l.Start()), min(shown, l.End())
-	if from >= to {
+	if from >= to || p.isReplica() {
 		return nil
 	}
 	err := l.Headers(from, to, func(b batch.Batch, _ int) error {
@@ -245,6 +258,15 @@ func (p *Partition) makeStage() (*stage, error) {
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
+	if p.isReplica() && !(replica{p}).IsBlank() {
+		if err := s.schedule.Follow(0, p.HighWatermark()); err != nil {
+			s.member.Leave()
+			return nil, errors.Join(err, l.Close())
+		}
+		if p.leads.Load() {
+			s.schedule.Lead(0)
+		}
+	}
 	p.stage.Store(s)
 	p.limit(progress.Staging, s.log) // A change since it was opened has not found it.
 	s.start(p)
@@ -253,7 +275,12 @@ func (p *Partition) makeStage() (*stage, error) {
 
 // openStage opens the schedule over an open staging log; it delivers nothing yet.
 func (p *Partition) openStage(l *log.Log, spec *Spec) (*stage, error) {
-	p.hw[progress.Staging].Store(int64(l.FlushedEnd()))
+	if !p.isReplica() {
+		p.hw[progress.Staging].Store(int64(l.FlushedEnd()))
+	}
+	p.mu.Lock()
+	last := p.mu.lastDeliveryMs
+	p.mu.Unlock()
 	schedule, err := timer.Open(timer.Options{
 		Partition: index.PartitionNumber(p.number),
 		Staging:   l, Visible: p.log,
@@ -264,10 +291,11 @@ func (p *Partition) openStage(l *log.Log, spec *Spec) (*stage, error) {
 		Codec: func() (compression.Codec, compression.Level, bool) {
 			return p.config.Load().Codec()
 		},
-		LastDeliveryMs: p.mu.lastDeliveryMs,
+		LastDeliveryMs: last,
 		OnNowDone:      p.nowDone,
 		OnRebuild:      spec.noteRead,
 		OnFailure:      p.scheduleFailed,
+		Replicated:     p.isReplica(),
 		Logger:         p.Logger(), Manual: p.node.Manual,
 	})
 	if err != nil {
@@ -293,7 +321,7 @@ func (p *Partition) Start() {
 	}
 	if tail > 0 {
 		p.mu.Lock()
-		p.appendedLocked(progress.Visible, int(tail), 0)
+		p.countTailLocked(int(tail))
 		p.mu.Unlock()
 	}
 	if s := p.stage.Load(); s != nil {
@@ -313,7 +341,13 @@ func (p *Partition) learnTransactions(r *producers.Replay) error {
 	}
 	if r.Transactional {
 		from := max(r.Snapshot.Ends[progress.Visible], p.log.Start())
-		if err := eachTransactional(p.log, from, p.log.End(), p.replayTransactional); err != nil {
+		err := eachTransactional(p.log, from, p.log.End(), func(b batch.Batch) error {
+			if unsaved, err := p.replayTransactional(b); err != nil || unsaved < abortedUnsavedMax {
+				return err
+			}
+			return p.aborted.Load().Save() // Without a snapshot, this may be all that the log has had.
+		})
+		if err != nil {
 			return fmt.Errorf("replay transactions of partition %s: %w", p.Name(), err)
 		}
 	}
@@ -323,8 +357,11 @@ func (p *Partition) learnTransactions(r *producers.Replay) error {
 }
 
 // openAborted opens the transaction index as it was at the producer snapshot.
-func (p *Partition) openAborted(end batch.Offset) (err error) {
-	p.aborted, err = txnindex.Open(p.node.FS, p.dir, end)
+func (p *Partition) openAborted(end batch.Offset) error {
+	aborted, err := txnindex.Open(p.node.FS, p.dir, end)
+	if aborted != nil {
+		p.aborted.Store(aborted)
+	}
 	if errors.Is(err, txnindex.ErrDamaged) {
 		return p.rebuildAborted()
 	}
@@ -332,22 +369,19 @@ func (p *Partition) openAborted(end batch.Offset) (err error) {
 }
 
 // replayTransactional takes the next transactional batch of the partition log; of one with records,
-// only the header.
-func (p *Partition) replayTransactional(b batch.Batch) error {
+// only the header. It returns what endLocked does.
+func (p *Partition) replayTransactional(b batch.Batch) (unsaved int, err error) {
 	id := b.ProducerID()
 	if !p.mu.window.Knows(id) {
-		return nil // of nobody
+		return 0, nil // of nobody
 	}
 	if !b.IsControl() {
 		p.beginLocked(id, b.BaseOffset())
-		return nil
+		return 0, nil
 	}
 	m, ok, err := batch.ReadMarker(b)
 	if err != nil || !ok {
-		return err
+		return 0, err
 	}
-	if p.endLocked(id, b.BaseOffset(), m) < abortedUnsavedMax {
-		return nil
-	}
-	return p.aborted.Save() // Without a snapshot, this may be all that the log has ever had.
+	return p.endLocked(id, b.BaseOffset(), m), nil
 }

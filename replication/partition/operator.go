@@ -76,11 +76,15 @@ func (p *Partition) stepUntil(s *stage, way *timer.CommandFuture) error {
 			return nil
 		default:
 		}
-		if _, err := p.node.Committer.CommitOnce(); err != nil {
+		if err := p.node.CommitOnce(); err != nil {
 			return err
 		}
-		if _, err := s.schedule.Step(); err != nil {
+		worked, err := s.schedule.Step()
+		if err != nil {
 			return err
+		}
+		if !worked && p.isReplica() && !p.highWatermarks().Covers(p.position().Ends) {
+			return p.uncommitted()
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
@@ -13,30 +14,37 @@ const originGatesMax = 1024
 // Origin is the place that producers without a producer id come from: one connection. It holds
 // their gate states. It belongs to the goroutine that calls Append for that connection.
 type Origin struct {
-	gates map[*Partition]*producers.Gate // nil before the first
+	gates map[*Partition]*originGate // nil before the first
+}
+
+// originGate is a gate in one leader epoch. In a later one, the offsets that it waits for may have
+// been cut.
+type originGate struct {
+	producers.Gate
+	epoch batch.LeaderEpoch
 }
 
 // NewOrigin returns the origin of a new connection.
 func NewOrigin() *Origin { return new(Origin) }
 
 // gate returns the state for a partition, making it if need be.
-func (o *Origin) gate(p *Partition) *producers.Gate {
+func (o *Origin) gate(p *Partition, epoch batch.LeaderEpoch) *producers.Gate {
 	g := o.gates[p]
-	if g == nil {
+	if g == nil || g.epoch != epoch {
 		if len(o.gates) >= originGatesMax {
 			for other, state := range o.gates {
 				m := other.marks()
 				isOpen := state.IsOpen(progress.Visible, m) && state.IsOpen(progress.Staging, m)
-				if other.closed.Load() || isOpen {
+				if other.closed.Load() || other.leadsIn(state.epoch) != nil || isOpen {
 					delete(o.gates, other)
 				}
 			}
 		}
-		g = &producers.Gate{}
+		g = &originGate{epoch: epoch}
 		if o.gates == nil {
-			o.gates = map[*Partition]*producers.Gate{}
+			o.gates = map[*Partition]*originGate{}
 		}
 		o.gates[p] = g
 	}
-	return g
+	return &g.Gate
 }

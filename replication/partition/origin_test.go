@@ -11,10 +11,10 @@ import (
 func TestOriginForgetsPartitionsThatHaveGone(t *testing.T) {
 	o := NewOrigin()
 	busy := &Partition{}
-	o.gate(busy).Note(progress.Visible, 9, false)
+	o.gate(busy, 0).Note(progress.Visible, 9, false)
 	for range originGatesMax + 10 {
 		p := &Partition{}
-		o.gate(p).Note(progress.Visible, 9, false)
+		o.gate(p, 0).Note(progress.Visible, 9, false)
 		p.closed.Store(true)
 	}
 	if len(o.gates) > originGatesMax || o.gates[busy] == nil {

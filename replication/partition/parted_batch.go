@@ -79,16 +79,15 @@ func (p *Partition) appendRest(
 	ctx context.Context, b batch.Batch, how *produced, gate *producers.Gate,
 ) (ack *progress.Ack, err error) {
 	// The commit of both begins at the end, or that of what there is.
-	defer p.memberOf(progress.Staging).Dirty()
+	defer p.dirty(progress.Staging)
 	waitsFor := &how.rest.before
 	if how.rest.dueNow {
 		waitsFor = gate
 	}
 	p.mu.Lock()
 	for ack == nil && err == nil {
-		switch {
-		case p.mu.closed != nil:
-			err = p.mu.closed
+		switch err = p.refusalInLocked(how.epoch); {
+		case err != nil:
 			p.mu.Unlock()
 		case !waitsFor.IsOpen(progress.Visible, p.marksLocked()):
 			err = p.awaitMove(ctx)
@@ -133,7 +132,7 @@ func (p *Partition) appendPlainLocked(
 	if part.kind == progress.Visible && how.cfg.LogAppendTime {
 		stored.SetLogAppendTime(now)
 	}
-	base, end, err := p.logOf(part.kind).Append(stored, p.epoch)
+	base, end, err := p.logOf(part.kind).Append(stored, p.LeaderEpoch())
 	if err != nil {
 		p.mu.Unlock()
 		return nil, p.appendError(err)
@@ -150,7 +149,7 @@ func (p *Partition) appendPlainLocked(
 			w = progress.Waiting{Need: staged, Next: end}
 		}
 	}
-	e.Ack = progress.NewAck(how.result(e, p.log.Start()))
+	e.Ack = progress.NewAck(how.result(e, p.LogStart()))
 	w.Ack = e.Ack
 	gate.Note(part.kind, end, false)
 	if b.IsTransactional() {

@@ -20,15 +20,24 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
-// Partition is one partition led by this node.
+// Partition is one partition on this node.
 type Partition struct {
 	topic    string
 	index    int32
 	number   metadata.PartitionNumber
-	epoch    batch.LeaderEpoch // of this start of the node
 	siblings *Siblings
 	dir      string
 	node     *Node
+
+	// epoch is that of this start of the node, or of its last leadership. It and leads are stored
+	// under mu.
+	epoch atomic.Int32
+	leads atomic.Bool
+	// resigned says that it leads no more, and still knows what was not committed.
+	resigned atomic.Bool
+	// yielding asks a compaction to end: the logs are to be replaced.
+	yielding    atomic.Bool
+	agreedStart atomic.Int64 // of mu.shared.agreed
 
 	// held by who tells other partitions; it waits for the disk
 	telling lockorder.Mutex[lockorder.PartitionTelling]
@@ -37,7 +46,7 @@ type Partition struct {
 	ids    *dedup.Memory // the message ids of both logs
 	member *log.Member   // its place in the group commit
 	// aborted are the transactions of the partition log that readers of committed records leave out.
-	aborted *txnindex.Index
+	aborted atomic.Pointer[txnindex.Index]
 
 	config atomic.Pointer[metadata.TopicConfig]
 	stage  atomic.Pointer[stage] // nil until a first batch is staged
@@ -58,6 +67,11 @@ type Partition struct {
 	// work is held during what is long and must not overlap: making the stage, a checkpoint,
 	// retention, and closing.
 	work lockorder.Mutex[lockorder.PartitionWork]
+
+	following struct { // held while a follower takes in what is committed
+		lockorder.Mutex[lockorder.PartitionFollowing]
+		following
+	}
 
 	mu struct {
 		// held across a log append, never across an fsync or a wait
@@ -80,6 +94,7 @@ type Partition struct {
 		sinceCheckpoint  int64 // bytes appended to either log
 		checkpointAsked  bool
 		checkpointedEnds [2]batch.Offset
+		shared           shared
 		closed           error // why appends are refused
 	}
 }
@@ -104,8 +119,8 @@ func (p *Partition) Index() int32 { return p.index }
 // Number returns the number that is never used twice in this data directory.
 func (p *Partition) Number() metadata.PartitionNumber { return p.number }
 
-// LeaderEpoch returns the epoch in which this node leads the partition.
-func (p *Partition) LeaderEpoch() batch.LeaderEpoch { return p.epoch }
+// LeaderEpoch returns the epoch in which this node leads the partition, or has last.
+func (p *Partition) LeaderEpoch() batch.LeaderEpoch { return batch.LeaderEpoch(p.epoch.Load()) }
 
 // HighWatermark returns the first offset of the partition log that consumers may not read yet.
 func (p *Partition) HighWatermark() batch.Offset {
@@ -126,7 +141,9 @@ func (p *Partition) LastStable() batch.Offset {
 }
 
 // LogStart returns the first offset of the partition log that still exists.
-func (p *Partition) LogStart() batch.Offset { return p.log.Start() }
+func (p *Partition) LogStart() batch.Offset {
+	return max(p.log.Start(), batch.Offset(p.agreedStart.Load()))
+}
 
 // LogEnd returns the offset that the next record gets.
 func (p *Partition) LogEnd() batch.Offset { return p.log.End() }
@@ -204,6 +221,15 @@ func (p *Partition) logOf(kind progress.LogKind) *log.Log {
 		return p.stage.Load().log
 	}
 	return p.log
+}
+
+// logs returns both by LogKind; the staging log is nil if there is none.
+func (p *Partition) logs() (logs [2]*log.Log) {
+	logs[progress.Visible] = p.log
+	if s := p.stage.Load(); s != nil {
+		logs[progress.Staging] = s.log
+	}
+	return logs
 }
 
 func (p *Partition) memberOf(kind progress.LogKind) *log.Member {

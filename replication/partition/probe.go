@@ -33,6 +33,13 @@ func (r Probe) Flush(kind progress.LogKind) error {
 	return err
 }
 
+// IsCommitted says that both logs end at their high watermarks.
+func (r Probe) IsCommitted() bool {
+	r.p.mu.Lock()
+	defer r.p.mu.Unlock()
+	return r.p.endsLocked() == r.p.marksLocked().HighWatermarks
+}
+
 // IsWaitedFor says that somebody waits for a mark to move, as at the gate.
 func (r Probe) IsWaitedFor() bool {
 	r.p.mu.Lock()

@@ -16,6 +16,7 @@ import (
 // produced is a checked batch on its way to a log.
 type produced struct {
 	kind               progress.LogKind
+	epoch              batch.LeaderEpoch // in which it has come
 	options            *AppendOptions
 	cfg                *metadata.TopicConfig
 	limits             validator.Limits

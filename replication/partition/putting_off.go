@@ -35,7 +35,7 @@ const putOffMax = 4096
 // stepped ahead since. Deliveries are held back until all partitions have done it.
 func (p *Partition) PutOff(quit <-chan struct{}) error {
 	s := p.stage.Load()
-	if s == nil {
+	if s == nil || !p.leads.Load() {
 		return nil
 	}
 	// Whoever appends after this has read the clock after its step.

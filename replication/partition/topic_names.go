@@ -115,7 +115,7 @@ func (p *Partition) findNames(ids []string, hashes []uint64, n *names.Batch) err
 			n.Elsewhere = map[string][]staging.Elsewhere{}
 		}
 		if before == (entry.Position{}) {
-			before = entry.Position{Epoch: p.epoch, Offset: s.log.End()}
+			before = entry.Position{Epoch: p.LeaderEpoch(), Offset: s.log.End()}
 		}
 		here := staging.Elsewhere{Partition: p.index, Before: before}
 		n.Elsewhere[ids[i]] = names.WithPlace(n.Elsewhere[ids[i]], here)

@@ -112,7 +112,7 @@ func (p *Partition) endLocked(
 	if m.Commit {
 		return 0
 	}
-	return p.aborted.Add(txnindex.Txn{
+	return p.aborted.Load().Add(txnindex.Txn{
 		Producer: id, First: first, Marker: offset, Undecided: undecided,
 	})
 }
@@ -132,17 +132,17 @@ const abortedUnsavedMax = 1 << 15
 // among them.
 func (p *Partition) readLog(dst []byte, r FetchRead, bound batch.Offset) (foundBatches, error) {
 	for {
-		removals, clean := p.aborted.Removals(), p.log.CleanTo()
+		removals, clean := p.aborted.Load().Removals(), p.log.CleanTo()
 		found, err := p.findBatches(dst, r, bound)
 		// Where the log is compacted, nothing is left of what was aborted. Its marker may be gone, too:
 		// who is told of the transaction waits for that, and would leave out the producer's next one.
 		from := max(r.From, clean)
-		if err != nil || !r.ReadCommitted || from >= p.aborted.End() {
+		if err != nil || !r.ReadCommitted || from >= p.aborted.Load().End() {
 			return found, err
 		}
 		found.aborted, err = p.abortedIn(from, found)
 		// What was read may have been deleted or compacted since, and with it what there was to say.
-		if err == nil && p.aborted.Removals() == removals && p.log.CleanTo() == clean {
+		if err == nil && p.aborted.Load().Removals() == removals && p.log.CleanTo() == clean {
 			return found, nil
 		}
 		found.release()
@@ -159,7 +159,7 @@ func (p *Partition) abortedIn(from batch.Offset, found foundBatches) ([]AbortedT
 	if err != nil {
 		return nil, err
 	}
-	txns, err := p.aborted.Collect(nil, from, to)
+	txns, err := p.aborted.Load().Collect(nil, from, to)
 	if err != nil {
 		return nil, p.abortedError(err)
 	}
@@ -184,7 +184,7 @@ func (p *Partition) abortedError(err error) error {
 
 // trimAborted removes what there is to say of records that retention or compaction has removed.
 func (p *Partition) trimAborted() error {
-	err := p.aborted.Trim(p.log.CleanTo())
+	err := p.aborted.Load().Trim(p.log.CleanTo())
 	if errors.Is(err, txnindex.ErrDamaged) {
 		p.Logger().Warn("the transaction index is damaged", zap.Error(p.abortedError(err)))
 		return nil
@@ -195,7 +195,7 @@ func (p *Partition) trimAborted() error {
 // rebuildAborted makes the transaction index anew from the partition log.
 func (p *Partition) rebuildAborted() error {
 	p.Logger().Warn("the transaction index is damaged; it is read from the log again")
-	if err := p.aborted.Rebuild(p.scanAborted); err != nil {
+	if err := p.aborted.Load().Rebuild(p.scanAborted); err != nil {
 		return fmt.Errorf("rebuild transaction index of partition %s: %w", p.Name(), err)
 	}
 	return nil
@@ -238,7 +238,7 @@ func (p *Partition) scanAborted(below batch.Offset, add func(txnindex.Txn) error
 // abortedBelow returns what a compaction up to an offset must know of aborted transactions: below
 // what was compacted before there are none of their records left.
 func (p *Partition) abortedBelow(to batch.Offset) ([]compaction.AbortedTxn, error) {
-	txns, err := p.aborted.Collect(nil, p.log.CleanTo(), to)
+	txns, err := p.aborted.Load().Collect(nil, p.log.CleanTo(), to)
 	if err != nil {
 		return nil, p.abortedError(err)
 	}

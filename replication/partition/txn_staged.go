@@ -42,12 +42,13 @@ func (p *Partition) release(m producers.TxnMarker) error {
 func (p *Partition) releaseWhile(
 	id batch.ProducerID, began time.Duration, isMeant func(stored batch.Batch) (bool, error),
 ) error {
-	for {
+	for epoch := p.LeaderEpoch(); ; {
 		p.mu.Lock()
 		base, released, ok := p.mu.window.TxnStaged.Next(id)
+		err := p.leadsIn(epoch)
 		p.mu.Unlock()
-		if !ok {
-			return nil
+		if !ok || err != nil {
+			return err
 		}
 		stored, err := readStaged(p.logOf(progress.Staging), base)
 		if err != nil {
@@ -74,6 +75,7 @@ func (p *Partition) releaseWhile(
 // has to be tried again.
 func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, released int) error {
 	defer p.siblings.begin()()
+	epoch := p.LeaderEpoch()
 	now, line := p.node.Clock.Stamp()
 	r, unlock, err := p.releaseNamed(base, staging.Commit{
 		Now: now, Released: released, Line: line, Late: p.node.Clock.Late,
@@ -92,7 +94,7 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 		// The clock may have stepped while this waited for names or memory. Then what it would have
 		// brought forward was put off already, but for this batch: it is made anew.
 		_, lineNow := p.node.Clock.Stamp()
-		return ok && at == base && lineNow == line
+		return ok && at == base && lineNow == line && p.LeaderEpoch() == epoch
 	}
 	_, err = sink{p}.append(progress.Staging, r.batch, isNext, func(base, end batch.Offset) {
 		p.mu.window.TxnStaged.Add(r.batch, r.info.Waits())
@@ -191,7 +193,7 @@ func (p *Partition) endTxnStagedLocked(marker batch.Batch, a *localAppend) error
 	b := append(batch.Batch(nil), marker...)
 	b.SetAttributes(b.Attributes() | batch.KindTransaction.Attributes())
 	b.SealCRC()
-	_, end, err := p.logOf(progress.Staging).Append(b, p.epoch)
+	_, end, err := p.logOf(progress.Staging).Append(b, p.LeaderEpoch())
 	if err != nil {
 		return p.appendError(err)
 	}
@@ -204,26 +206,47 @@ func (p *Partition) endTxnStagedLocked(marker batch.Batch, a *localAppend) error
 // learnTxnStaged finds out which transactions hold records at the end of the staging log. The
 // oldest of them begins at from, or later.
 func (p *Partition) learnTxnStaged(l *log.Log, from batch.Offset) error {
-	txns := &p.mu.window.TxnStaged
-	if l == nil || from >= l.End() {
+	if l == nil {
 		return nil
 	}
-	err := l.Headers(max(from, l.Start()), l.End(), func(b batch.Batch, _ int) error {
+	if err := p.replayTxnStaged(l, from, l.End()); err != nil {
+		return err
+	}
+	return p.learnUnreleased(l)
+}
+
+// replayTxnStaged gives the transactions the headers of a part of the staging log.
+func (p *Partition) replayTxnStaged(l *log.Log, from, to batch.Offset) error {
+	if from >= to {
+		return nil
+	}
+	err := l.Headers(max(from, l.Start()), to, func(b batch.Batch, _ int) error {
+		p.mu.Lock()
+		defer p.mu.Unlock()
 		if !producers.IsReleased(b) || !mutant.On(mutant.ReleaseForgotten) {
-			txns.Add(b, 0)
+			p.mu.window.TxnStaged.Add(b, 0)
 		}
 		return nil
 	})
 	if err != nil {
 		return fmt.Errorf("transactions in the staging log of partition %s: %w", p.Name(), err)
 	}
+	return nil
+}
+
+// learnUnreleased reads what open transactions hold, which their headers do not tell. Nobody appends
+// meanwhile.
+func (p *Partition) learnUnreleased(l *log.Log) error {
+	txns := &p.mu.window.TxnStaged
 	for id, base := range txns.Unreleased() {
 		r, err := releaseOf(l, base, staging.Commit{})
 		if err != nil {
 			return fmt.Errorf("read a transaction in partition %s: %w", p.Name(), err)
 		}
+		p.mu.Lock()
 		txns.AddWaiting(id, r.info.Waits())
 		txns.Name(id, r.info.IDs)
+		p.mu.Unlock()
 		p.ids.Claim(id, r.ids)
 	}
 	return nil
@@ -272,7 +295,7 @@ func (p *Partition) namesInTxn(
 	if !ok {
 		return nil, before
 	}
-	return found, entry.Position{Epoch: p.epoch, Offset: end}
+	return found, entry.Position{Epoch: p.LeaderEpoch(), Offset: end}
 }
 
 // releaseEarlier releases what a txn-staged batch follows in other partitions, and waits until that
@@ -321,7 +344,7 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) (*progre
 		p.mu.Unlock()
 		return nil, p.refuse(err, &info, how)
 	}
-	base, end, err := p.logOf(progress.Staging).Append(stored, p.epoch)
+	base, end, err := p.logOf(progress.Staging).Append(stored, p.LeaderEpoch())
 	if err != nil {
 		p.mu.Unlock()
 		return nil, p.appendError(err)
@@ -338,7 +361,7 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) (*progre
 	}
 	var reached []progress.Waiting
 	if !entry.Parted {
-		entry.Ack = progress.NewAck(how.result(&entry, p.log.Start()))
+		entry.Ack = progress.NewAck(how.result(&entry, p.LogStart()))
 		reached = p.queueLocked(progress.Staging, progress.Waiting{Need: end, Ack: entry.Ack})
 	}
 	p.mu.window.Accept(b, entry, false, now)

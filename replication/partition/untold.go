@@ -168,6 +168,7 @@ func (p *Partition) told(ready []untold, isStart bool) (done []progress.Waiting)
 		return nil // The partition has failed meanwhile, and with it all answers.
 	}
 	p.mu.untold = slices.Delete(p.mu.untold, 0, len(ready))
+	p.shareLocked()
 	if isStart {
 		p.mu.checkpointedEnds = [2]batch.Offset{} // The producer snapshot names them still.
 	}
@@ -179,34 +180,8 @@ func (p *Partition) told(ready []untold, isStart bool) (done []progress.Waiting)
 
 // tell appends commands to the staging logs of other partitions, and waits until they are durable.
 func (p *Partition) tell(tells []staging.Tell, quit <-chan struct{}) error {
-	by := map[int32][]staging.Command{}
-	for _, t := range tells {
-		by[t.Partition] = append(by[t.Partition], t.Command)
-	}
+	ends, missing := p.command(tells)
 	others := p.siblings.all()
-	ends := map[int32]batch.Offset{}
-	var missing error
-	for i, commands := range by {
-		if int(i) < len(others) && others[i] == nil {
-			if err := p.siblings.await(); err != nil {
-				missing = err // The others are told all the same: one of them may be about to deliver.
-				continue
-			}
-		}
-		if int(i) >= len(others) || others[i] == nil || others[i].stage.Load() == nil {
-			p.deaf(i, errNotOpened)
-			continue
-		}
-		end, err := others[i].obey(commands)
-		if err != nil && IsTransient(err) {
-			return err // All of it is repeated: a command that comes twice ends nothing more.
-		}
-		if err != nil {
-			p.deaf(i, err)
-			continue
-		}
-		ends[i] = end
-	}
 	for i, end := range ends {
 		err := others[i].settleStaging(end, quit)
 		switch {
@@ -220,12 +195,49 @@ func (p *Partition) tell(tells []staging.Tell, quit <-chan struct{}) error {
 	return missing
 }
 
+// command is the first half of tell. It returns where the commands end in each partition that has
+// got some, also with an error: then all of it is repeated, for a command that comes twice ends
+// nothing more.
+func (p *Partition) command(tells []staging.Tell) (ends map[int32]batch.Offset, missing error) {
+	by := map[int32][]staging.Command{}
+	for _, t := range tells {
+		by[t.Partition] = append(by[t.Partition], t.Command)
+	}
+	others := p.siblings.all()
+	ends = map[int32]batch.Offset{}
+	for i, commands := range by {
+		if int(i) < len(others) && others[i] == nil {
+			if err := p.siblings.await(); err != nil {
+				missing = err // The others are told all the same: one of them may be about to deliver.
+				continue
+			}
+		}
+		if int(i) >= len(others) || others[i] == nil || others[i].stage.Load() == nil {
+			p.deaf(i, errNotOpened)
+			continue
+		}
+		end, err := others[i].obey(commands)
+		if IsTransient(err) || errors.Is(err, ErrNotLeader) {
+			return nil, err
+		}
+		if err != nil {
+			p.deaf(i, err)
+			continue
+		}
+		ends[i] = end
+	}
+	return ends, missing
+}
+
 // settleStaging returns once the staging log is durable up to end.
 func (p *Partition) settleStaging(end batch.Offset, quit <-chan struct{}) error {
-	if quit == nil || p.node.FsyncMode == log.Periodic {
+	if quit == nil && !p.isReplica() || p.node.FsyncMode == log.Periodic {
 		return p.flushLogs() // Else each partition that tells something would take an interval.
 	}
 	durable, err := p.awaitStaging(p.stage.Load(), end, quit)
+	if err == nil && !durable && p.isReplica() {
+		return p.uncommitted()
+	}
 	if err == nil && !durable {
 		err = fmt.Errorf("%w: %s", ErrClosed, p.Name()) // The next start tells it again.
 	}
@@ -284,6 +296,8 @@ func (p *Partition) learnUntold(l *log.Log, from batch.Offset) error {
 			return err
 		}
 		w := progress.Waiting{Need: b.LastOffset() + 1, Ack: progress.NewAck(progress.AppendResult{})}
+		p.mu.Lock()
+		defer p.mu.Unlock()
 		p.mu.untold = append(p.mu.untold, untold{base: b.BaseOffset(), tells: tells, w: w})
 		return nil
 	})

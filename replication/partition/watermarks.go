@@ -31,13 +31,9 @@ func (p *Partition) marksLocked() progress.Marks {
 func (p *Partition) appendedLocked(
 	kind progress.LogKind, bytes int, end batch.Offset,
 ) (reached []progress.Waiting) {
-	if p.mu.sinceCheckpoint == 0 {
-		p.node.OnTouched(p)
-	}
-	p.mu.sinceCheckpoint += int64(bytes)
-	p.node.OnTail(int64(bytes))
-	if p.mu.sinceCheckpoint >= checkpointBytes {
-		p.askCheckpointLocked()
+	p.countTailLocked(bytes)
+	if p.isReplica() {
+		p.node.Group.Grown(p.id(), bytes)
 	}
 	if kind == progress.Visible {
 		p.mu.sizes.Push(end, bytes)
@@ -50,9 +46,16 @@ func (p *Partition) appendedLocked(
 
 // tellAppended is called after an append to a log, without mu.
 func (p *Partition) tellAppended(kind progress.LogKind, reached []progress.Waiting) {
-	p.memberOf(kind).Dirty()
+	p.dirty(kind)
 	if len(reached) > 0 || p.node.FsyncMode == log.Periodic {
 		p.announce(kind, reached)
+	}
+}
+
+// dirty asks for the commit of a log. A group does that itself, together with its mark.
+func (p *Partition) dirty(kind progress.LogKind) {
+	if !p.isReplica() {
+		p.memberOf(kind).Dirty()
 	}
 }
 
@@ -67,6 +70,10 @@ func (p *Partition) queueLocked(kind progress.LogKind, w progress.Waiting) []pro
 
 // flushed is the group commit's call: everything of one log below end is durable.
 func (p *Partition) flushed(kind progress.LogKind, end batch.Offset) {
+	if p.isReplica() {
+		p.node.Group.Flushed()
+		return
+	}
 	p.mu.Lock()
 	reached := p.advanceLocked(kind, end)
 	// In periodic mode the high watermark was there before, and somebody may wait for the disk.
@@ -75,9 +82,8 @@ func (p *Partition) flushed(kind progress.LogKind, end batch.Offset) {
 	p.announce(kind, reached)
 }
 
-// advanceLocked moves a high watermark and collects the acks that it completes. With one replica
-// the high watermark is this replica's flushed end; with more it will be the lowest of the in-sync
-// ones.
+// advanceLocked moves a high watermark and collects the acks that it completes. On a single node
+// the high watermark is the flushed end; in a group it is what that has committed.
 func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []progress.Waiting {
 	before := batch.Offset(p.hw[kind].Load())
 	if end <= before {
@@ -210,14 +216,27 @@ func (p *Partition) awaitStaging(s *stage, end batch.Offset, quit <-chan struct{
 func (p *Partition) awaitDurable(
 	kind progress.LogKind, l *log.Log, end batch.Offset, quit <-chan struct{},
 ) (bool, error) {
+	return p.await(quit, func() bool { return l.FlushedEnd() >= end && p.hw[kind].Load() >= int64(end) })
+}
+
+// await waits for a mark to move until isReached, which is called with mu held. It gives up when it
+// is told to quit, the partition closes, or its leadership ends.
+func (p *Partition) await(quit <-chan struct{}, isReached func() bool) (bool, error) {
+	epoch := p.LeaderEpoch()
 	if p.node.Manual {
-		if _, err := p.node.Committer.CommitOnce(); err != nil {
+		if err := p.node.CommitOnce(); err != nil {
 			return false, err
 		}
 	}
 	p.mu.Lock()
-	for l.FlushedEnd() < end || p.hw[kind].Load() < int64(end) {
-		if p.mu.closed != nil {
+	for {
+		// Asked first: what has the offsets in a later epoch is not what was waited for.
+		isDeposed := p.leadsIn(epoch) != nil
+		if !isDeposed && isReached() {
+			p.mu.Unlock()
+			return true, nil
+		}
+		if isDeposed || p.mu.closed != nil || p.node.Manual && p.isReplica() {
 			p.mu.Unlock()
 			return false, nil
 		}
@@ -233,8 +252,6 @@ func (p *Partition) awaitDurable(
 		}
 		p.mu.Lock()
 	}
-	p.mu.Unlock()
-	return true, nil
 }
 
 // flushLogs makes both logs durable and tells who waits for that.

@@ -1,0 +1,192 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// runningTrio is three members with their own goroutines, by the real clock.
+type runningTrio struct {
+	t        *testing.T
+	ctx      context.Context
+	disks    [3]*vfs.Crash
+	managers [3]atomic.Pointer[Manager]
+	answered chan struct{} // a batch was
+}
+
+var runningTopic = TopicSpec{
+	ID: metadata.TopicID{1}, Name: "t", Partitions: 2, ReplicationFactor: -1,
+	Configs: map[string]string{metadata.ConfigInternalSegmentBytes: "16384"},
+}
+
+// Send implements group.Transport.
+func (c *runningTrio) Send(m *group.Message) {
+	if to := c.managers[m.To-1].Load(); to != nil {
+		to.Group().Receive(m)
+	}
+}
+
+func (c *runningTrio) open(i int) *Manager {
+	m, err := Open(Options{
+		DataDir: "/data", FS: c.disks[i],
+		Member: &MemberOptions{ID: trioIDs[i], First: trioIDs, Transport: c, ReserveBytes: 4 << 10},
+	})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.managers[i].Store(m)
+	return m
+}
+
+func (c *runningTrio) close(i int) {
+	if m := c.managers[i].Swap(nil); m != nil {
+		if err := m.Close(); err != nil {
+			c.t.Errorf("member %d stops with %v", i+1, err)
+		}
+	}
+}
+
+// leader returns the index of a member that leads, and its manager; nil when the test is over.
+func (c *runningTrio) leader() (int, *Manager) {
+	poll := time.NewTicker(time.Millisecond)
+	defer poll.Stop()
+	for {
+		for i := range c.managers {
+			if m := c.managers[i].Load(); m != nil && m.Group().Status().Leads {
+				return i, m
+			}
+		}
+		select {
+		case <-poll.C:
+		case <-c.ctx.Done():
+			return 0, nil
+		}
+	}
+}
+
+// send sends a batch to whoever leads, until it is acknowledged.
+func (c *runningTrio) send(index int32, b batch.Batch) error {
+	for {
+		_, m := c.leader()
+		if m == nil {
+			return c.ctx.Err()
+		}
+		p, err := m.Partition(runningTopic.ID, index)
+		if err == nil {
+			err = appendAndWait(c.ctx, p, slices.Clone(b))
+		}
+		if err == nil || !errors.Is(err, partition.ErrNotLeader) && m == c.managers[m.o.Member.ID-1].Load() {
+			return err
+		}
+	}
+}
+
+func appendAndWait(ctx context.Context, p *partition.Partition, b batch.Batch) error {
+	ack, err := p.Append(ctx, b, partition.AppendOptions{})
+	if err != nil {
+		return err
+	}
+	select {
+	case <-ack.Done():
+		_, err = ack.Result()
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// produce sends plain records and scheduled ones until it is told to end, and returns their values.
+func (c *runningTrio) produce(id batch.ProducerID, ended *atomic.Bool) (values []string) {
+	for i := 0; !ended.Load(); i++ {
+		plain, scheduled := rec{value: fmt.Sprint(id, "p", i)}, rec{fmt.Sprint(id, "s", i), at(i % 20)}
+		recs := [][]rec{{plain}, {scheduled}, {plain, scheduled}}[i%3]
+		b := stamped(c.t, time.Now(), id, batch.Sequence(len(values)), recs...)
+		if err := c.send(int32(id%2), b); err != nil {
+			c.t.Errorf("batch %d of producer %d: %v", i, id, err)
+			break
+		}
+		for _, r := range recs {
+			values = append(values, r.value)
+		}
+		select {
+		case c.answered <- struct{}{}:
+		default:
+		}
+	}
+	return values
+}
+
+// disturb changes the leader again and again, and lets members stop and start.
+func (c *runningTrio) disturb() {
+	for round := range 12 {
+		for range 100 {
+			select {
+			case <-c.answered:
+			case <-c.ctx.Done():
+				c.t.Error("nothing is acknowledged any more")
+				return
+			}
+		}
+		i, m := c.leader()
+		switch next := (i + 1) % len(trioIDs); {
+		case m == nil:
+		case round == 6:
+			c.close(i)
+			c.open(i)
+		case round%3 == 1:
+			c.close(next)
+			c.open(next)
+		default:
+			m.Group().HandOver(trioIDs[next])
+		}
+	}
+}
+
+// TestRunningMembers: every record that producers send until it is acknowledged comes once.
+func TestRunningMembers(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	c := &runningTrio{t: t, ctx: ctx, answered: make(chan struct{}, 1)}
+	for i := range c.disks {
+		c.disks[i] = vfs.NewCrash(1)
+		defer c.close(i)
+		if _, err := c.open(i).CreateTopic(runningTopic, false); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var (
+		producers sync.WaitGroup
+		ended     atomic.Bool
+		sent      [4][]string
+	)
+	for i := range sent {
+		producers.Go(func() { sent[i] = c.produce(batch.ProducerID(i+1), &ended) })
+	}
+	c.disturb()
+	ended.Store(true)
+	producers.Wait()
+	want := slices.Sorted(slices.Values(slices.Concat(sent[:]...)))
+	poll := time.NewTicker(10 * time.Millisecond)
+	defer poll.Stop()
+	var got []string
+	for _, m := c.leader(); m != nil && len(got) < len(want) && ctx.Err() == nil; _, m = c.leader() {
+		<-poll.C
+		got = (&node{Manager: m, t: t, topic: m.Image().TopicByID(runningTopic.ID)}).all()
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("%d records came, of which %d differ; %d were acknowledged", len(got), len(slices.Compact(got)),
+			len(want))
+	}
+}

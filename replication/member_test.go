@@ -1,0 +1,314 @@
+package replication
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+const oneDay = 24 * time.Hour
+
+// put appends records without a producer, and lets the node come to rest.
+func (n *node) put(recs ...rec) {
+	n.t.Helper()
+	ack, err := n.try(n.batch(-1, -1, recs...), nil)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.idle()
+	if _, err := ack.Result(); !ack.IsDone() || err != nil {
+		n.t.Fatalf("%v is not acknowledged: %v", recs, err)
+	}
+}
+
+// pass lets time go by, and the node come to rest.
+func (n *node) pass(d time.Duration) {
+	n.t.Helper()
+	n.clock.Advance(d)
+	n.idle()
+}
+
+// putUnheard appends a batch to a leader that nobody hears any more, and returns the next leader.
+func (c *trio) putUnheard(b batch.Batch, meanwhile func()) *node {
+	c.t.Helper()
+	old := c.leader
+	c.away = old
+	ack, err := old.try(b, nil)
+	c.must(err)
+	old.idle()
+	meanwhile()
+	c.elect()
+	c.catchUp()
+	if !ack.IsDone() {
+		c.t.Fatal("a producer still waits for a member that leads no more")
+	}
+	if _, err := ack.Result(); !errors.Is(err, partition.ErrNotLeader) {
+		c.t.Fatalf("what was never committed is answered with %v", err)
+	}
+	return c.leader
+}
+
+func (c *trio) powerCut(n *node) { c.cutPower(n, 0, rand.New(rand.NewPCG(1, 2))) }
+
+func TestAFollowerTakesAndShowsNothing(t *testing.T) {
+	c := startTrio(t)
+	c.leader.put(rec{value: "a"})
+	c.catchUp()
+	f := c.followers()[0]
+	if _, err := f.try(f.batch(-1, -1, rec{value: "b"}), nil); !errors.Is(err, partition.ErrNotLeader) {
+		t.Errorf("an append to a follower gives %v", err)
+	}
+	_, _, err := f.part().Read(nil, partition.FetchRead{MaxBytes: 1 << 10})
+	if !errors.Is(err, partition.ErrNotLeader) {
+		t.Errorf("a read from a follower gives %v", err)
+	}
+	epoch := c.leader.part().LeaderEpoch()
+	c.handTo(f)
+	f.wantValues("a")
+	if got := f.part().LeaderEpoch(); got <= epoch {
+		t.Errorf("the leader epoch goes from %d to %d", epoch, got)
+	}
+}
+
+// TestAFollowerTakesARecordBeforeItsDelivery: one step of its schedule finds both.
+func TestAFollowerTakesARecordBeforeItsDelivery(t *testing.T) {
+	c := startTrio(t)
+	n, f := c.leader, c.followers()[0]
+	n.put(rec{"far", at(60_000)})
+	c.follow(f)
+	n.put(rec{"soon", at(1000)})
+	n.pass(time.Second)
+	c.follow(f)
+	c.handTo(f)
+	f.pass(time.Minute)
+	f.wantValues("soon", "far")
+}
+
+// TestANewLeaderFollowsBeforeItDelivers: its schedule has heard of a record, and not of its end.
+func TestANewLeaderFollowsBeforeItDelivers(t *testing.T) {
+	c := startTrio(t)
+	n, f := c.leader, c.followers()[0]
+	n.put(rec{"delivered", at(1000)})
+	n.sentTo(0, "cancelled", "chronos-schedule-delay=2s", "chronos-schedule-id=x")
+	c.follow(f)
+	n.pass(time.Second)
+	n.sentTo(0, "", "chronos-schedule-cancel=x")
+	n.put(rec{"unheard", at(500)})
+	c.handTo(f)
+	f.pass(time.Second)
+	f.wantValues("delivered", "unheard")
+}
+
+// TestANewLeaderKnowsWhatWasDueAtOnce: a producer's next batch must not pass it.
+func TestANewLeaderKnowsWhatWasDueAtOnce(t *testing.T) {
+	c := startTrio(t)
+	n, f := c.leader, c.followers()[0]
+	n.put(rec{"far", at(60_000)})
+	c.follow(f)
+	_, err := n.try(n.batch(5, 0, rec{"first", at(0)}, rec{"later", at(1000)}), nil)
+	c.must(err)
+	c.must(n.CommitOnce())
+	c.follow(f)
+	c.handTo(f)
+	f.append(f.batch(5, 2, rec{value: "second"}))
+	f.pass(time.Second)
+	f.wantValues("first", "second", "later")
+}
+
+// TestABatchThatIsSentAgainToANewLeader is stored once, and answered with its first offset.
+func TestABatchThatIsSentAgainToANewLeader(t *testing.T) {
+	c := startTrio(t)
+	old, b := c.leader, c.leader.batch(5, 0, rec{value: "a"})
+	_, err := old.try(b, nil)
+	c.must(err)
+	c.carry() // The followers get it, and never hear that it is committed.
+	c.away = old
+	n := c.elect()
+	if p := n.part(); p.HighWatermark() != 1 || p.LogEnd() != 1 {
+		t.Fatalf("it leads at high watermark %d, log end %d", p.HighWatermark(), p.LogEnd())
+	}
+	n.wantAck(n.append(b), 0)
+	n.wantValues("a")
+}
+
+// TestWhoLosesTheLeadForgetsWhatWasCut: neither sequence nor message id makes a duplicate of a batch
+// that is sent again.
+func TestWhoLosesTheLeadForgetsWhatWasCut(t *testing.T) {
+	for name, build := range map[string]func(n *node) batch.Batch{
+		"sequence":   func(n *node) batch.Batch { return n.batch(5, 1, rec{value: "x"}) },
+		"message id": func(n *node) batch.Batch { return n.known("x") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := startTrio(t)
+			old := c.leader
+			old.append(old.batch(5, 0, rec{value: "committed"}))
+			old.idle()
+			c.putUnheard(build(old), func() {}).put(rec{value: "other 1"}, rec{value: "other 2"})
+			c.handTo(old)
+			ack := old.append(build(old))
+			old.idle()
+			old.wantAck(ack, 3)
+			old.wantValues("committed", "other 1", "other 2", "x")
+		})
+	}
+}
+
+// TestNoSnapshotOfWhatMayBeCut: a start would take it for proof of a commit.
+func TestNoSnapshotOfWhatMayBeCut(t *testing.T) {
+	c := startTrio(t)
+	old := c.leader
+	old.append(old.batch(5, 0, rec{value: "committed"}))
+	old.idle()
+	b := old.batch(5, 1, rec{value: "x"})
+	c.putUnheard(b, func() { c.must(old.CheckpointAll()) }).put(rec{value: "other"})
+	c.catchUp()
+	c.powerCut(old)
+	c.handTo(old)
+	old.append(b)
+	old.idle()
+	old.wantValues("committed", "other", "x")
+}
+
+// TestADeliveryThatAgedOutIsNotRepeatedByAFollower: whether it has heard of the delivery, or was away
+// until only the settlement was left, and whatever a power cut leaves.
+func TestADeliveryThatAgedOutIsNotRepeatedByAFollower(t *testing.T) {
+	for _, isAway := range []bool{false, true} {
+		c := startTrio(t)
+		n, f := c.leader, c.followers()[0]
+		n.put(rec{"far", at(int(100 * oneDay / time.Millisecond))})
+		n.put(rec{"soon", at(1000)})
+		c.follow(f)
+		if isAway {
+			c.away = f
+		}
+		n.pass(time.Second)
+		n.pass(8 * oneDay)
+		c.must(n.Retain())
+		n.idle()
+		c.catchUp()
+		c.must(f.CheckpointAll())
+		if start := partition.NewProbe(f.part()).Log(progress.Visible).Start(); start != 1 {
+			t.Fatalf("away: %v: the follower's log begins at %d", isAway, start)
+		}
+		c.powerCut(f)
+		c.handTo(f)
+		f.pass(100 * oneDay)
+		f.wantValues("far")
+	}
+}
+
+// TestMessageIDsAgeOnEveryReplica: one that gets a record late does not take its id for new.
+func TestMessageIDsAgeOnEveryReplica(t *testing.T) {
+	c := startTrioWith(t, 1, TopicSpec{Partitions: 1, Configs: map[string]string{"retention.ms": "-1"}})
+	n, f := c.leader, c.followers()[0]
+	c.away = f
+	n.sendKnown(0, "a")
+	for range 9 {
+		n.pass(oneDay)
+		c.must(n.Retain())
+		n.idle()
+	}
+	c.handTo(f)
+	f.sendKnown(1, "a")
+	c.handTo(n)
+	n.sendKnown(-1, "a")
+	n.wantValues("a", "a")
+}
+
+// TestAMarkerThatComesAgainToANewLeader: the coordinator has not heard the answer of the old one.
+func TestAMarkerThatComesAgainToANewLeader(t *testing.T) {
+	for _, commit := range []bool{true, false} {
+		c := startTrio(t)
+		n, f := c.leader, c.followers()[0]
+		n.inTxn(n.txn(5, 0, 0, rec{"soon", at(1000)}))
+		n.inTxn(n.txn(5, 0, 1, rec{value: "plain"}))
+		n.idle()
+		marker := producers.TxnMarker{ProducerID: 5, ProducerEpoch: 1, Commit: commit, RaisesEpoch: true}
+		_, err := n.part().EndTransaction(marker)
+		c.must(errors.Join(err, n.CommitOnce()))
+		c.handTo(f)
+		if _, err := f.part().EndTransaction(marker); err != nil {
+			t.Fatalf("commit: %v: the repeated marker gives %v", commit, err)
+		}
+		f.inTxn(f.txn(5, 1, 0, rec{value: "second"}))
+		f.idle()
+		f.end(5, 2, true)
+		f.pass(time.Second)
+		if commit {
+			f.wantCommitted("plain", "second", "soon")
+		} else {
+			f.wantCommitted("second")
+		}
+	}
+}
+
+// TestAReplicaWithALostLogNeverLeads: the others go on.
+func TestAReplicaWithALostLogNeverLeads(t *testing.T) {
+	c := startTrio(t)
+	n, f := c.leader, c.followers()[0]
+	n.put(rec{value: "a"})
+	c.catchUp()
+	folder := f.folder()
+	c.must(f.Manager.Close())
+	c.must(f.fs.RemoveAll(folder))
+	f.open()
+	c.until("the leader knows of the loss", func() bool {
+		return slices.Equal(n.status().Lost, []group.MemberID{f.asMember.ID})
+	})
+	n.Group().HandOver(f.asMember.ID)
+	ticks := 0
+	c.until("an election would be over", func() bool { ticks++; return ticks > 100 })
+	if s := f.status(); s.Leads || s.Condition != group.Damaged {
+		t.Fatalf("its status is %+v", s)
+	}
+	c.elect().put(rec{value: "b"})
+	c.leader.wantValues("a", "b")
+}
+
+func TestWhatAMemberRefuses(t *testing.T) {
+	c := startTrio(t)
+	n := c.followers()[0]
+	if err := n.DeleteTopic(n.topic.ID); !errors.Is(err, partition.ErrUndeletable) {
+		t.Errorf("deleting a topic gives %v", err)
+	}
+	c.must(n.Manager.Close())
+	o := Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true}
+	if _, err := Open(o); !errors.Is(err, ErrOtherNode) {
+		t.Errorf("a start as a single node gives %v", err)
+	}
+	o.Member = new(*c.leader.asMember)
+	if _, err := Open(o); !errors.Is(err, group.ErrOtherMember) {
+		t.Errorf("a start as another member gives %v", err)
+	}
+	o.Member, o.FsyncMode = n.asMember, log.Periodic
+	if _, err := Open(o); err == nil || !strings.Contains(err.Error(), "periodic") {
+		t.Errorf("a start that does not sync gives %v", err)
+	}
+	n.open()
+	c.catchUp()
+}
+
+// TestASingleNodesRecordsAreNotCut: no mark names them.
+func TestASingleNodesRecordsAreNotCut(t *testing.T) {
+	n := startNode(t)
+	n.put(rec{value: "a"})
+	if err := n.Manager.Close(); err != nil {
+		t.Fatal(err)
+	}
+	member := &MemberOptions{ID: 1, First: trioIDs, Transport: &trio{}, Await: func() error { return nil }}
+	if _, err := Open(Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true, Member: member}); err == nil {
+		t.Fatal("it starts as a member")
+	}
+	n.open()
+	n.wantValues("a")
+}

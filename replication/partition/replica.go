@@ -1,0 +1,207 @@
+package partition
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer/dedup"
+)
+
+// replica is a partition as its group sees it.
+type replica struct{ *Partition }
+
+// Replica returns the partition for its group.
+func (p *Partition) Replica() group.Replica { return replica{p} }
+
+// Log implements group.Replica.
+func (p replica) Log(kind progress.LogKind) *log.Log { return p.logs()[kind] }
+
+// Position implements group.Replica.
+func (p replica) Position() group.Position { return p.position() }
+
+// Append implements group.Replica.
+func (p replica) Append(kind progress.LogKind, batches []byte, gapsBelow batch.Offset) error {
+	l, err := p.logFor(kind)
+	if err != nil {
+		return err
+	}
+	if !p.node.Manual {
+		if err := p.node.Buffers.AwaitDrain(); err != nil {
+			return err
+		}
+	}
+	if _, err := l.AppendAsFollower(batches, gapsBelow); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.countTailLocked(len(batches))
+	return nil
+}
+
+// logFor returns a log that is to take something, and makes the staging log if need be.
+func (p replica) logFor(kind progress.LogKind) (*log.Log, error) {
+	err := p.inService()
+	if err == nil && kind == progress.Staging {
+		_, err = p.stageOf()
+	}
+	return p.Log(kind), err
+}
+
+// Cut implements group.Replica.
+func (p replica) Cut(to group.Ends) error {
+	if err := p.inService(); err != nil {
+		return err
+	}
+	for kind, l := range p.logs() {
+		if l == nil {
+			continue
+		}
+		if err := l.Truncate(to[kind]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Enlist implements group.Replica.
+func (p replica) Enlist() {
+	for kind, l := range p.logs() {
+		if l != nil && l.FlushedEnd() < l.End() {
+			p.memberOf(progress.LogKind(kind)).Enlist()
+		}
+	}
+}
+
+// Commit implements group.Replica.
+func (p replica) Commit(at group.Position) error {
+	if err := p.inService(); err != nil {
+		return err
+	}
+	if p.leads.Load() {
+		return p.commitAsLeader(at)
+	}
+	return p.commitAsFollower(at)
+}
+
+// Proven implements group.Replica.
+func (p replica) Proven() group.Ends {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.checkpointedEnds
+}
+
+// Snapshot implements group.Replica. It is the producer snapshot: a copy makes the schedule's
+// index, the message ids and the aborted transactions anew from the logs.
+func (p replica) Snapshot() (group.Snapshot, error) {
+	// Asked first: what is dropped later has a later snapshot.
+	needed := p.droppedBelow()
+	data, err := p.node.FS.ReadFile(p.snapshotPath())
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return group.Snapshot{}, fmt.Errorf("read producer snapshot in %s: %w", p.dir, err)
+	}
+	s := group.Snapshot{Ends: producers.ResumeReplay(data).Snapshot.Ends, Data: data}
+	if !s.Ends.Covers(needed) {
+		return s, p.readError(p.lostSnapshot())
+	}
+	return s, nil
+}
+
+// lostSnapshot is the damage of a replica that cannot tell from where on its logs say everything.
+func (p *Partition) lostSnapshot() error {
+	return &log.CorruptError{
+		File: p.snapshotPath(), Err: errors.New("it is missing, or older than what the logs have dropped"),
+	}
+}
+
+// IsBlank implements group.Replica.
+func (p replica) IsBlank() bool {
+	p.following.Lock()
+	defer p.following.Unlock()
+	return p.following.replay == nil
+}
+
+// Reset implements group.Replica. The error is group.ErrBusy until the partition's jobs have ended.
+func (p replica) Reset(kind progress.LogKind, start batch.Offset) error {
+	l, err := p.logFor(kind)
+	if err != nil {
+		return err
+	}
+	p.yielding.Store(true)
+	if !p.compacting.TryLock() {
+		return group.ErrBusy
+	}
+	defer p.compacting.Unlock()
+	p.yielding.Store(false)
+	p.work.Lock()
+	defer p.work.Unlock()
+	if err := p.forgetDerivedOwned(); err != nil {
+		return err
+	}
+	return l.Reset(start)
+}
+
+// forgetDerivedOwned makes the partition blank. The index goes before the snapshot, and both before
+// a log: whatever a crash leaves fits to the logs. The caller holds work.
+func (p replica) forgetDerivedOwned() error {
+	p.following.Lock()
+	defer p.following.Unlock()
+	p.following.following = following{}
+	p.mu.Lock()
+	p.mu.checkpointedEnds = group.Ends{}
+	p.hw[progress.Visible].Store(0)
+	p.hw[progress.Staging].Store(0)
+	p.mu.Unlock()
+	if s := p.stage.Load(); s != nil {
+		if err := s.schedule.Forget(); err != nil {
+			return err
+		}
+	}
+	p.ids.Cut(dedup.Ends{})
+	if _, err := p.ids.Learn(true); err != nil {
+		return err
+	}
+	if err := p.node.Index.Flush(); err != nil {
+		return err
+	}
+	if err := p.node.FS.Remove(p.snapshotPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("remove producer snapshot in %s: %w", p.dir, err)
+	}
+	if err := p.node.FS.SyncDir(p.dir); err != nil {
+		return fmt.Errorf("sync %s: %w", p.dir, err)
+	}
+	return p.openAborted(0)
+}
+
+// Restore implements group.Replica.
+func (p replica) Restore(snapshot []byte) error {
+	p.work.Lock()
+	defer p.work.Unlock()
+	if err := p.inService(); err != nil {
+		return err
+	}
+	r := producers.ResumeReplay(snapshot)
+	if !p.hasSnapshotFor(r) {
+		return fmt.Errorf("%w: the producer snapshot for partition %s is older than what its logs lack",
+			log.ErrBadBatch, p.Name())
+	}
+	var err error
+	if len(snapshot) > 0 {
+		err = p.node.FS.WriteFileAtomic(p.snapshotPath(), snapshot)
+	}
+	if err == nil {
+		err = p.followAnew(r, r.Snapshot.Ends, false)
+	}
+	if err != nil {
+		p.following.Lock()
+		defer p.following.Unlock()
+		p.following.following = following{}
+	}
+	return err
+}
