@@ -15,6 +15,9 @@ const proofMs = int64(500 * day / time.Millisecond)
 
 // jump lets the clock jump, and come back or be accepted.
 func (p *planner) jump() {
+	if p.cluster != nil {
+		return // The books go by one clock, and each member would have to be told to accept it.
+	}
 	if p.isOff() {
 		p.clockReturns()
 		return

@@ -18,7 +18,7 @@ type clerk struct {
 
 // newClerk begins a clerk.
 func (p *planner) newClerk() *clerk {
-	id, err := p.m.NextProducerID()
+	id, err := p.nextProducerID()
 	p.judge(err)
 	return &clerk{writer: writer{id: id, origin: partition.NewOrigin()}}
 }

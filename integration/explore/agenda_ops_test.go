@@ -496,7 +496,7 @@ func (p *planner) deleteRecords() {
 
 // recreate deletes the topic and makes it again: nothing that was pending is left.
 func (p *planner) recreate() {
-	if p.quiet || p.killing {
+	if p.quiet || p.killing || p.cluster != nil {
 		return
 	}
 	if p.act("delete the topic", func() error {

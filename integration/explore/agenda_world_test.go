@@ -121,7 +121,7 @@ func (p *planner) createTopic() (spoiled error) {
 		for n := range 3 {
 			w := &writer{id: -1, origin: partition.NewOrigin()}
 			if n > 0 {
-				w.id, err = p.m.NextProducerID()
+				w.id, err = p.nextProducerID()
 				p.judge(err)
 			}
 			p.writers[i] = append(p.writers[i], w)
@@ -309,7 +309,7 @@ func (p *planner) offerAgenda(i int32, u *put) error {
 		try()
 	})
 	try()
-	if err != nil && !p.isSpoiled(err) && !p.isKilled() {
+	if err != nil && !p.isSpoiled(err) && !p.isDown() {
 		return err
 	}
 	for _, m := range tried { // If the process ends, it may be there.
@@ -322,7 +322,7 @@ func (p *planner) offerAgenda(i int32, u *put) error {
 // grow tells the books how far the partitions' logs have come.
 func (p *planner) grow() {
 	for i, book := range p.books {
-		if part, err := p.m.Partition(p.topic, int32(i)); err == nil {
+		if part, err := p.m.Partition(p.topic, int32(i)); err == nil && !p.isDeposed() {
 			book.Grow(int64(part.LogEnd()), p.moment())
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"time"
 )
 
@@ -116,6 +117,7 @@ func (e *exploration) runHere(t *testing.T, list string, ops int) {
 		if err != nil {
 			t.Fatalf("-%s.seed: %v", e.flags, err)
 		}
+		cryptotest.SetGlobalRandom(t, seed) // Raft draws its timeouts from there.
 		one, err := e.runOne(seed, ops)
 		sum.add(one)
 		if err != nil {

@@ -125,7 +125,7 @@ func (tr *traffic) marks(p *partition.Partition) oracle.Marks {
 // observe tells the oracle where the partitions in service stand, and gathers acknowledgements.
 func (tr *traffic) observe() {
 	for i := range int32(partitionCount) {
-		if p, err := tr.m.Partition(tr.topic, i); err == nil {
+		if p, err := tr.m.Partition(tr.topic, i); err == nil && !tr.isDeposed() {
 			tr.judge(tr.oracle.Observe(i, tr.marks(p)))
 		}
 	}

@@ -59,7 +59,7 @@ func (o *outbox) collect(tr *traffic, partition int32) {
 			return
 		}
 		hw := int64(math.MaxInt64)
-		if p, err := tr.m.Partition(tr.topic, partition); err == nil {
+		if p, err := tr.m.Partition(tr.topic, partition); err == nil && !tr.isDeposed() {
 			hw = int64(p.HighWatermark())
 		}
 		tr.answers = append(tr.answers, answer{s: s, a: oracle.Answer{
@@ -74,7 +74,7 @@ func (tr *traffic) newProducer(withID bool) *producer {
 	p := &producer{id: -1, origin: partition.NewOrigin()}
 	if withID {
 		lived := tr.do(func() (err error) {
-			p.id, err = tr.m.NextProducerID()
+			p.id, err = tr.nextProducerID()
 			return err
 		})
 		if !lived {

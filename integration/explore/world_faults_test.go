@@ -32,6 +32,10 @@ type hazards struct {
 
 // start opens the node until it stays open, and the workload has seen it.
 func (w *world) start() {
+	if w.cluster != nil {
+		w.takeOver()
+		return
+	}
 	for try := 0; !w.survives(func() { w.tryStart(try) }); try++ {
 		if try > startsMax {
 			w.fail(fmt.Errorf("it does not start in %d tries", try))
@@ -83,7 +87,7 @@ func (w *world) stop() {
 	w.step = w.load.nextStep()
 	w.note("stop")
 	err := w.m.Close()
-	if w.isDown() || w.isSpoiled(err) || err != nil && w.diskFailed() {
+	if w.node.isDown() || w.isSpoiled(err) || err != nil && w.diskFailed() {
 		w.note("the node is gone: %v", err)
 		w.crash()
 		return
@@ -102,6 +106,10 @@ func (w *world) restart() {
 // crash ends the process where it stands.
 func (w *world) crash() {
 	w.load.ending(true)
+	if w.isDeposed() && !w.mayBeBroken() && !w.oneIn(4) {
+		w.totals[stepDowns]++
+		return // It goes on as a follower.
+	}
 	w.bury()
 	if w.oneIn(w.hazards.outage) {
 		outage := time.Duration(w.rng.IntN(oneOf(w.rng, 300, 30_000))) * time.Millisecond
@@ -238,6 +246,9 @@ func (w *world) calm() {
 	w.quiet = true
 	w.disarmCut()
 	w.mendDisk()
+	if w.cluster != nil {
+		w.cluster.calm()
+	}
 	if w.isDown() || w.isDoomed() {
 		w.die()
 	}

@@ -26,6 +26,7 @@ const (
 // clients do there, and whether they were served well, is its workload's matter. One goroutine owns it.
 type world struct {
 	*node
+	cluster *cluster // nil: the node is single
 	rng     *rand.Rand
 	clock   *clock.Manual
 	load    workload
@@ -97,12 +98,18 @@ func (w *world) run(history func()) (err error) {
 		err = fmt.Errorf("%w\nthe last operations:\n%s", err, strings.Join(w.ops, "\n"))
 	}()
 	defer func() {
-		if w.m != nil {
+		if w.cluster != nil {
+			w.cluster.end()
+		} else if w.m != nil {
 			_ = w.m.Close()
 		}
 	}()
-	w.beginProcess()
-	w.judge(w.open())
+	if w.cluster != nil {
+		w.cluster.begin()
+	} else {
+		w.beginProcess()
+		w.judge(w.open())
+	}
 	history()
 	return nil
 }
@@ -134,7 +141,8 @@ type nodeGone struct{ err error }
 func (w *world) must(err error) {
 	switch {
 	case err == nil:
-	case errors.Is(err, vfs.ErrCrashed) && w.cutOff() != nil, w.isKilled(), w.isSpoiled(err), w.isDoomed():
+	case errors.Is(err, vfs.ErrCrashed) && w.cutOff() != nil, w.isKilled(), w.isSpoiled(err), w.isDoomed(),
+		w.isDeposed():
 		panic(nodeGone{err})
 	default:
 		w.fail(err)
@@ -180,6 +188,9 @@ func (w *world) do(f func() error) (lived bool) {
 	w.step = w.load.nextStep()
 	return w.through(func() {
 		w.mustLive(f())
+		if w.cluster != nil {
+			w.cluster.shareTopics()
+		}
 		w.load.look()
 	})
 }
@@ -193,15 +204,25 @@ func (w *world) act(name string, f func() error) (lived bool) {
 }
 
 // op is one kind of operation of a workload, and how often it is drawn.
-type op[L workload] struct {
+type op[L any] struct {
 	name   string
 	weight int
 	do     func(L)
 }
 
-// doOneOf draws an operation and does it.
+// doOneOf draws an operation and does it. In a cluster, one of that may follow.
 func doOneOf[L workload](w *world, load L, ops []op[L]) {
 	w.totals[operations]++
+	if w.cluster != nil {
+		w.cluster.shareTopics() // those that a history begins with
+	}
+	draw(w, load, ops)
+	if w.cluster != nil && w.oneIn(3) {
+		draw(w, w.cluster, clusterOps)
+	}
+}
+
+func draw[L any](w *world, load L, ops []op[L]) {
 	sum := 0
 	for _, o := range ops {
 		sum += o.weight

@@ -1,0 +1,159 @@
+package explore
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+func isAllCommitted(p *partition.Partition) bool { return partition.NewProbe(p).IsCommitted() }
+
+// derived is what a replica makes of its logs.
+type derived struct {
+	start, highWatermark, lastStable batch.Offset
+	pending                          []entry.Entry
+	producers                        map[batch.ProducerID]string
+}
+
+func derivedOf(m *replication.Manager, w *world, i int32) (d derived, err error) {
+	p, err := m.Partition(w.topic, i)
+	if err != nil {
+		return d, err
+	}
+	d = derived{start: p.LogStart(), highWatermark: p.HighWatermark(), lastStable: p.LastStable()}
+	d.producers = map[batch.ProducerID]string{}
+	for _, one := range p.Producers() {
+		d.producers[one.ID] = fmt.Sprintf("epoch %d, sequence %d", one.Epoch, one.LastSequence)
+	}
+	if p.Schedule() == nil {
+		return d, nil
+	}
+	return d, p.Schedule().Dump(func(e entry.Entry) bool {
+		e.At = 0 // Each replica cleans its staging log when it likes.
+		d.pending = append(d.pending, e)
+		return true
+	})
+}
+
+// differsFrom says how a replica differs from its leader. Idle producers are forgotten by each when it
+// looks, so the leader's need not all be there; but none may be at another sequence.
+func (d derived) differsFrom(leader derived) error {
+	if d.highWatermark != leader.highWatermark || d.lastStable != leader.lastStable || d.start > leader.start ||
+		!slices.Equal(d.pending, leader.pending) {
+		return fmt.Errorf("it has %+v,\nand the leader %+v", d, leader)
+	}
+	for id, at := range d.producers {
+		if want, ok := leader.producers[id]; ok && at != want {
+			return fmt.Errorf("it has producer %d at %s, and the leader at %s", id, at, want)
+		}
+	}
+	return nil
+}
+
+// compare demands that all members have the leader's bytes and make the same of them: as they run, from
+// nothing but their logs, and as a clone of their disk that leads alone.
+func (c *cluster) compare() {
+	w := c.w
+	if !c.converge() || w.diskFailed() {
+		return
+	}
+	var leader [partitionCount]derived
+	for i := range leader {
+		var err error
+		leader[i], err = derivedOf(w.m, w, int32(i))
+		w.must(err)
+	}
+	same := func(m *replication.Manager) error {
+		for i := range leader {
+			d, err := derivedOf(m, w, int32(i))
+			if err != nil {
+				return err
+			}
+			if err := d.differsFrom(leader[i]); err != nil {
+				w.fail(fmt.Errorf("partition %d of member %d: %w", i, m.NodeID(), err))
+			}
+		}
+		return nil
+	}
+	w.mustLive(c.checkBytes(c.serving))
+	for _, n := range c.others() {
+		if !slices.Contains(c.wanted, n.id) {
+			continue
+		}
+		lived := c.on(n, func() error {
+			_, err := n.m.DeliverOnce()
+			if err = errors.Join(err, n.fs.RemoveAll(scratchDir)); err != nil || n.killing || n.diskFailed() {
+				return err
+			}
+			return errors.Join(same(n.m), c.checkBytes(n), n.m.CheckIndex(scratchDir))
+		})
+		if lived && w.oneIn(3) {
+			c.probe(n, same)
+		}
+		w.totals[replicasCompared]++
+	}
+}
+
+// checkBytes demands that an offset has one batch on all disks and for ever, where nothing was dropped.
+func (c *cluster) checkBytes(n *member) error {
+	for i := range c.checked {
+		p, err := n.m.Partition(c.w.topic, int32(i))
+		if err != nil {
+			return err
+		}
+		if c.checked[i] == nil {
+			c.checked[i] = map[batch.Offset]uint32{}
+		}
+		l := partition.NewProbe(p).Log(progress.Visible)
+		err = l.Batches(max(l.Start(), l.GapsBelow()), p.HighWatermark(), func(b batch.Batch) error {
+			sum := crc32.ChecksumIEEE(b)
+			if was, ok := c.checked[i][b.BaseOffset()]; ok && was != sum {
+				c.w.fail(fmt.Errorf("member %d has another batch at offset %d of partition %d", n.id, b.BaseOffset(), i))
+			}
+			c.checked[i][b.BaseOffset()] = sum
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// probeAnyTime probes a follower wherever it stands.
+func (c *cluster) probeAnyTime() {
+	if n := c.someOther(); n != nil && n.status().Condition < group.Copying {
+		c.probe(n, func(*replication.Manager) error { return nil })
+	}
+}
+
+// probe lets what a power cut would leave of a member's disk lead alone. Its index must be what its logs
+// say, and check must pass.
+func (c *cluster) probe(n *member, check func(m *replication.Manager) error) {
+	w := c.w
+	if n.spoiled || n.node.isDown() {
+		return
+	}
+	w.note("member %d is probed", n.id)
+	o := n.options
+	clone := n.fs.CrashClone(w.randomKeep(), w.rng)
+	o.FS, o.Member = clone, nil
+	w.judge(errors.Join(clone.RemoveAll(dataDir+"/"+datadir.Group), clone.RemoveAll(scratchDir)))
+	m, err := replication.Open(o)
+	if err == nil {
+		err = errors.Join(m.CheckIndex(scratchDir), check(m), m.Close())
+	}
+	if err != nil {
+		w.fail(fmt.Errorf("a clone of member %d: %w", n.id, err))
+	}
+	w.totals[probes]++
+}

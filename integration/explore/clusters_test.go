@@ -1,0 +1,76 @@
+package explore
+
+import (
+	"flag"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/invariant"
+)
+
+var (
+	clusterSeed  = flag.String("cluster.seed", "", "the seeds of clusters to run, separated by commas; none runs many")
+	clusterSeeds = flag.Int("cluster.seeds", 0, "how many random seeds of clusters to run; 0 runs the same few only")
+	clusterSteps = flag.Int("cluster.ops", clusters.fullOps, "operations per seed of clusters")
+)
+
+// Of clusters.
+const (
+	takeOvers         figure = "take-overs"
+	stepDowns         figure = "leaders that went on as followers"
+	zombies           figure = "former leaders that went on as if they led"
+	lostDisks         figure = "disks lost"
+	putOut            figure = "members put out"
+	copies            figure = "copies"
+	followerCleanings figure = "staging logs cleaned by followers"
+	replicasCompared  figure = "replicas compared"
+	probes            figure = "clones that led alone"
+)
+
+var clusters = exploration{
+	test: "TestClusters", flags: "cluster", history: historyOfACluster, chunk: 10, fullOps: 300, meanSeeds: 40,
+	minima: []minimum{
+		{takeOvers, 4, 2},
+		{stepDowns, 0.5, 0},
+		{zombies, 0.3, 0},
+		{lostDisks, 0.1, 0},
+		{copies, 0.5, 0},
+		{followerCleanings, 0.05, 0},
+		{replicasCompared, 1, 0},
+		{probes, 0.5, 0},
+		{deliveries, 30, 0},
+	},
+}
+
+// historyOfACluster runs either workload on three members, or on five.
+func historyOfACluster(seed uint64, ops int) (totals, error) {
+	size := []int{3, 3, 5}[seed%3]
+	if seed%2 == 0 {
+		p := newPlanner(seed)
+		p.replicate(size)
+		return p.history(ops)
+	}
+	tr := newTraffic(seed, seed%8 == 1)
+	tr.replicate(size)
+	return tr.history(2 * ops)
+}
+
+// TestClusters explores random histories of replicated nodes.
+func TestClusters(t *testing.T) {
+	switch {
+	case *clusterSeed != "":
+		clusters.runHere(t, *clusterSeed, *clusterSteps)
+	case *clusterSeeds > 0:
+		clusters.explore(t, randomSeeds(*clusterSeeds), *clusterSteps)
+	default:
+		t.Skip("run with -cluster.seeds or -cluster.seed; TestFewClusters runs always")
+	}
+}
+
+// TestFewClusters runs the same few histories every time.
+func TestFewClusters(t *testing.T) {
+	few := 60
+	if invariant.Enabled { // The race detector makes them ten times slower.
+		few = 12
+	}
+	clusters.explore(t, firstSeeds(few), *clusterSteps)
+}
