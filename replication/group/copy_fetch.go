@@ -16,9 +16,12 @@ import (
 type fetch struct {
 	source MemberID
 	term   Term
-	// serial names the one question that is open, since askedAt.
-	serial  uint64
-	askedAt tick
+	// serial names the one question that is open, last asked at askedAt. unanswered is that question
+	// until an answer comes; it is repeated as it is, for the first answer may only be slow.
+	serial     uint64
+	askedAt    tick
+	unanswered Body
+	patience   tick
 
 	offer *State        // nil: the question is for one
 	todo  []PartitionID // of this pass; the question is about the first
@@ -39,14 +42,21 @@ func (g *Group) beginFetch(source MemberID, t Term) {
 	}
 	// An answer to an earlier life, or to an earlier copy, must not fit.
 	serial := uint64(g.own.End())<<32 + uint64(g.now)<<20
-	g.fetch = &fetch{source: source, term: t, serial: serial, begun: map[logName]int64{}}
+	g.fetch = &fetch{
+		source: source, term: t, serial: serial, patience: electionTicks, begun: map[logName]int64{},
+	}
 	g.askForOffer()
 }
 
 func (g *Group) askForOffer() {
 	f := g.fetch
-	f.serial, f.askedAt, f.offer = f.serial+1, g.now, nil
-	g.send(f.source, &CopyAsk{Serial: f.serial, Term: f.term, Committed: g.copying})
+	f.serial, f.offer = f.serial+1, nil
+	g.ask(&CopyAsk{Serial: f.serial, Term: f.term, Committed: g.copying})
+}
+
+func (g *Group) ask(question Body) {
+	g.fetch.unanswered, g.fetch.askedAt = question, g.now
+	g.send(g.fetch.source, question)
 }
 
 // tickFetch goes on with a copy after a start or with another leader, and repeats a question.
@@ -59,21 +69,30 @@ func (g *Group) tickFetch() error {
 	} else if s.Lead != 0 {
 		g.beginFetch(MemberID(s.Lead), Term(s.GetTerm()))
 	}
-	if f := g.fetch; f != nil && g.now-f.askedAt >= electionTicks {
-		if f.offer == nil || len(f.todo) == 0 {
-			g.askForOffer()
-			return nil
-		}
+	switch f := g.fetch; {
+	case f == nil || g.now-f.askedAt < f.patience:
+	case f.unanswered != nil:
+		f.patience = min(2*f.patience, patienceTicksMax)
+		g.ask(f.unanswered)
+	case f.offer == nil || len(f.todo) == 0:
+		g.askForOffer()
+	default:
 		return g.judge(g.askForPiece())
 	}
 	return nil
 }
 
-// isAnswer says whether a message answers the open question.
-func (g *Group) isAnswer(from MemberID, serial uint64) bool {
+// takeAnswer says whether a message answers the open question, and notes that.
+func (g *Group) takeAnswer(from MemberID, serial uint64) bool {
 	f := g.fetch
-	return f != nil && f.source == from && f.serial == serial &&
-		f.term == Term(g.raft.BasicStatus().GetTerm())
+	if f == nil || f.source != from || f.serial != serial ||
+		f.term != Term(g.raft.BasicStatus().GetTerm()) {
+		return false
+	}
+	if f.unanswered = nil; g.now-f.askedAt <= 1 {
+		f.patience = max(f.patience/2, electionTicks)
+	}
+	return true
 }
 
 // takeOffer begins a pass. Before the first one, the marks that the leader does not have go with
@@ -81,7 +100,7 @@ func (g *Group) isAnswer(from MemberID, serial uint64) bool {
 // member that copies never leads.
 func (g *Group) takeOffer(from MemberID, offer *CopyOffer) error {
 	s := offer.State
-	if !g.isAnswer(from, offer.Serial) || g.fetch.offer != nil || s.index < g.copying {
+	if !g.takeAnswer(from, offer.Serial) || g.fetch.offer != nil || s.index < g.copying {
 		return nil
 	}
 	if g.copying == 0 && (!g.lacks(s.index, s.term()) || !s.has(g.o.ID)) {
@@ -137,7 +156,7 @@ func (g *Group) askForPiece() error {
 		}
 		from, to := endsOf(r), f.offer.positions[id].Ends
 		if from != to || r.IsBlank() {
-			g.send(f.source, &PieceAsk{Serial: f.serial, Term: f.term, Partition: id, From: from, To: to})
+			g.ask(&PieceAsk{Serial: f.serial, Term: f.term, Partition: id, From: from, To: to})
 			return nil
 		}
 		if err := flush(r); err != nil {
@@ -165,7 +184,7 @@ func flush(r Replica) error {
 // takePiece takes the answer about the first partition that is to do.
 func (g *Group) takePiece(from MemberID, p *Piece) error {
 	f := g.fetch
-	if !g.isAnswer(from, p.Serial) || f.offer == nil || len(f.todo) == 0 {
+	if !g.takeAnswer(from, p.Serial) || f.offer == nil || len(f.todo) == 0 {
 		return nil
 	}
 	id := f.todo[0]
@@ -227,8 +246,11 @@ func (f *fetch) emptyWhatCannotGoOn(id PartitionID, r Replica, p *Piece) (emptie
 		if mutant.On(mutant.CopyKeepsOldPart) {
 			misses = misses && ends[kind] == 0 && !isBegun
 		}
-		// The source's snapshot stands for what the source has dropped, and for no more.
-		lacks := r.IsBlank() && !isBegun && droppedBelow(r.Log(kind)) > source.droppedBelow()
+		// A crash within Reset leaves a log that begins anywhere. The source's snapshot stands for what
+		// the source has dropped, and for no more; its gaps do not for a missing beginning.
+		l := r.Log(kind)
+		lacks := r.IsBlank() && !isBegun && l != nil &&
+			(droppedBelow(l) > source.droppedBelow() || l.Start() > source.Start)
 		if !misses && !lacks && ends[kind] >= source.First {
 			continue
 		}

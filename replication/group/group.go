@@ -125,6 +125,12 @@ func (g *Group) Advance() (wantsCommit bool, err error) {
 
 // turn takes the input, and begins a round if anything is to be written, sent or applied.
 func (g *Group) turn() error {
+	if g.copying == 0 && (g.metDropped || g.oldHalf() > g.marks.base.index) {
+		// No new input until Raft is quiet: under load it never is by itself.
+		if err := g.beginRound(); err != nil || g.round != nil {
+			return err
+		}
+	}
 	in := input{}
 	if len(g.inbox) == 0 {
 		in = g.intake.take()

@@ -19,6 +19,7 @@ type health struct {
 	clock     clockVerdict
 	// leaderAt is when it last knew of a leader, warnedAt when it last told of bad bytes.
 	leaderAt, warnedAt tick
+	abstainsUntil      tick // it asks for no votes
 }
 
 func (g *Group) condition() Condition {
@@ -42,6 +43,9 @@ func (g *Group) maySend(m *pb.Message) bool {
 	c := g.condition()
 	if t := m.GetType(); t != pb.MsgPreVote && t != pb.MsgVote {
 		return c < Outdated
+	}
+	if g.now < g.health.abstainsUntil {
+		return false
 	}
 	return c == Fit || c < Copying && g.now-g.health.leaderAt > reluctanceTicks
 }

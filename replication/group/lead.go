@@ -26,6 +26,10 @@ type leaderState struct {
 	// term is the last in which the partitions have led. They do so once in a term: what they had
 	// appended and lost must not get the same epoch and offset again.
 	term Term
+	// elected is the last term in which it was Raft's leader.
+	elected Term
+	// handsOverAt is from when on it may begin another hand-over.
+	handsOverAt tick
 	// unmarked are the partitions that have grown since their last mark, by unmarkedBytes.
 	unmarked      []PartitionID
 	unmarkedBytes int64
@@ -51,14 +55,19 @@ func (g *Group) isInCharge() bool {
 func (g *Group) lead() error {
 	g.checkLeadership()
 	term, c := Term(g.raft.BasicStatus().GetTerm()), g.condition()
-	switch {
-	case !g.isLeader():
+	if !g.isLeader() {
 		return nil
+	}
+	if g.leader.elected != term {
+		g.leader.elected, g.leader.movedAt, g.leader.handsOverAt = term, g.now, 0
+	}
+	switch {
 	case c >= Copying, !g.leader.leads && g.leader.term == term && c != ClockOff:
-		if !g.isQuiet() {
-			return nil
-		}
-		return g.restartRaft() // An election follows, which it may win.
+		return g.giveUp() // An election follows, which it may win.
+	case !g.isInCharge() && g.now-g.leader.movedAt > stallTicks:
+		// Most have no room for the marks that it was elected with. One of them can lead without those.
+		g.health.abstainsUntil = g.now + abstentionTicks
+		return g.giveUp()
 	case !g.isInCharge():
 		return nil
 	case !g.leader.leads && c != ClockOff && g.replicas.areCut() && len(g.replicas.untold) == 0:
@@ -69,6 +78,14 @@ func (g *Group) lead() error {
 	g.changeMembers()
 	g.propose()
 	return nil
+}
+
+// giveUp makes a follower of Raft's leader, at the first quiet moment.
+func (g *Group) giveUp() error {
+	if !g.isQuiet() {
+		return nil
+	}
+	return g.restartRaft()
 }
 
 func (g *Group) beginLeading(term Term) error {
@@ -103,7 +120,7 @@ func (g *Group) resign(why string) {
 		return
 	}
 	g.o.Host.Resign()
-	g.leader = leaderState{term: g.leader.term, change: g.leader.change}
+	g.leader = leaderState{term: g.leader.term, elected: g.leader.elected, change: g.leader.change}
 	g.replicas.follow, g.replicas.cutAll = true, !mutant.On(mutant.LoserKeepsTail)
 	g.intake.takeGrown(nil)
 	g.intake.release(math.MaxInt64)
@@ -181,7 +198,7 @@ func (g *Group) applied(m *mark) {
 func (g *Group) tickLeader() {
 	st := &g.leader
 	st.commitBefore, st.commitNow = st.commitNow, g.marks.commit
-	if g.marks.applied.index == g.marks.last() {
+	if g.marks.applied.index == g.marks.last() && len(st.unmarked) == 0 {
 		st.movedAt = g.now
 	}
 	if g.now-st.movedAt > stallTicks && !mutant.On(mutant.StalledLeaderStays) {
@@ -204,14 +221,16 @@ func (g *Group) tickLeader() {
 }
 
 // handOver gives the lead to the first of some voters that is fit and keeps up, if there is one.
+// After one that has failed, marks get through: an heir that hears nothing then keeps up no more.
 func (g *Group) handOver(voters []MemberID) (found bool) {
-	for _, id := range voters {
-		if id != g.o.ID && g.keepsUp(id) && g.peer(id).condition == Fit {
-			g.raft.TransferLeader(uint64(id))
-			return true
-		}
+	i := slices.IndexFunc(voters, func(id MemberID) bool {
+		return id != g.o.ID && g.keepsUp(id) && g.peer(id).condition == Fit
+	})
+	if i >= 0 && g.now >= g.leader.handsOverAt {
+		g.leader.handsOverAt = g.now + handOverTicks
+		g.raft.TransferLeader(uint64(voters[i]))
 	}
-	return false
+	return i >= 0
 }
 
 // keepsUp says whether a member is there and has nearly all marks.
@@ -245,7 +264,7 @@ func (g *Group) sendAsLeader(messages []*pb.Message) error {
 		if !isLeaders(m) || !g.isLeader() || Term(m.GetTerm()) != g.marks.term {
 			continue
 		}
-		if m.GetType() == pb.MsgSnap {
+		if m.GetType() == pb.MsgSnap && g.peer(to).condition < Damaged {
 			g.peer(to).copiesUntil = g.now + silenceTicks
 		}
 		if m.GetType() == pb.MsgApp && g.peer(to).condition >= Copying {

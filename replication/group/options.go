@@ -24,6 +24,12 @@ const (
 	reluctanceTicks = 5 * electionTicks
 	// stallTicks is how long a leader may have marks of which none gets committed.
 	stallTicks = 10 * electionTicks
+	// abstentionTicks is how long a leader that never came to be in charge lets the others stand.
+	abstentionTicks = 3 * reluctanceTicks
+	// handOverTicks is the time between two hand-overs. Raft takes no mark in the first half of it.
+	handOverTicks = 2 * electionTicks
+	// patienceTicksMax bounds the time after which a question for a copy is repeated.
+	patienceTicksMax = 4 * electionTicks
 	// fullTicks is how long a disk counts as full after it has refused something.
 	fullTicks = 10 * electionTicks
 )

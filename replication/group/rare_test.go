@@ -1,0 +1,147 @@
+package group
+
+import (
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
+)
+
+// Histories that are too rare for the simulation: under steady load, or with faults that last.
+
+// keepBusy lets a leader append during each of its syncs, so that Raft always has something ready.
+func (w *world) keepBusy(leader *node, syncs int) {
+	for i := range syncs {
+		w.produce(leader, 1)
+		for _, n := range w.up() {
+			w.must(n, n.advance(0))
+		}
+		sent := w.network
+		w.network = nil
+		for _, m := range sent {
+			w.deliver(m)
+		}
+		for _, n := range w.up() {
+			_, err := n.committer.CommitOnce()
+			if w.must(n, err); i%10 == 0 {
+				n.Tick()
+			}
+		}
+	}
+}
+
+func TestABusyGroupForgetsMarks(t *testing.T) {
+	inWorld(t, 1, 0, func(w *world) {
+		w.markBytes = 4 << 10
+		for range 3 {
+			w.add([]MemberID{1, 2, 3})
+		}
+		w.keepBusy(w.elect(1), 1000)
+		for _, n := range w.up() {
+			if n.marks.size > 4*w.markBytes || n.own.Start() == 0 {
+				w.fail("member %d keeps %d bytes of marks, from offset %d on", n.id, n.marks.size, n.own.Start())
+			}
+		}
+	})
+}
+
+func TestABusyLeaderGivesACopy(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		n := w.lag(leader)
+		missed := leader.Status().Last
+		if w.keepBusy(leader, 2000); n.Status().Applied < missed {
+			w.fail("it has mark %d, and had missed %d", n.Status().Applied, missed)
+		}
+	})
+}
+
+// TestACopyOverASlowLink: each piece comes when it has been asked for again.
+func TestACopyOverASlowLink(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		n, now, arriving := w.lag(leader), 0, map[int][]*Message{}
+		w.loses = func(m *Message) bool {
+			_, isPiece := m.Body.(*Piece)
+			if at := now + electionTicks + 1; isPiece {
+				arriving[at] = append(arriving[at], m)
+			}
+			return isPiece
+		}
+		for ; n.Status().Applied < leader.Status().Applied; now++ {
+			for _, m := range arriving[now] {
+				n.Receive(m)
+			}
+			if w.pass(1); now > 3000 {
+				w.fail("the copy does not end")
+			}
+		}
+		w.checkKeys(n)
+	})
+}
+
+// TestMostDisksAreFull: the leader has marks that they cannot take, and the best claim.
+func TestMostDisksAreFull(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		w.node(2).fill(true)
+		w.node(3).fill(true)
+		w.write(leader, 200)
+		w.pass(stallTicks + 2)
+		w.until("a member leads", func() bool { return w.leader() != nil })
+	})
+}
+
+// TestADamagedMemberDoesNotCopy: its leader would put off compactions until it is replaced.
+func TestADamagedMemberDoesNotCopy(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		n := w.node(3)
+		w.cutPower(n, 0)
+		w.must(n, n.fs.RemoveAll("/d/p0s"))
+		w.write(leader, 400)
+		w.drop(leader)
+		w.must(n, n.open())
+		leader.o.MarkBytes = 4 << 10
+		w.pass(2 * silenceTicks)
+		for range 2 * silenceTicks {
+			if w.pass(1); leader.Status().IsSource {
+				w.fail("the leader takes itself for a source")
+			}
+		}
+	})
+}
+
+// TestAnHeirThatHearsNothing: Raft takes no marks while the lead is being handed over.
+func TestAnHeirThatHearsNothing(t *testing.T) {
+	led(t, 3, func(w *world, _ *node) {
+		w.loses = func(m *Message) bool { return m.From == 1 && m.To == 2 }
+		w.want(2, 3)
+		w.pass(1)
+		w.mustMove(3)
+	})
+}
+
+// TestAPowerCutWithinAReset leaves an empty log one behind its old end, here just where the source's gaps end.
+func TestAPowerCutWithinAReset(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		n, source := w.node(3), leader.parts[0].logs[staging]
+		stage := func(records int) {
+			for range records {
+				w.must(leader, leader.parts[0].produce(staging, 500))
+				w.settle()
+			}
+		}
+		stage(60)
+		w.pass(4)
+		w.isolate(3)
+		stage(1)
+		w.must(leader, source.Roll())
+		stage(1)
+		w.drop(leader)
+		n.disk.Add(vfs.Fault{Op: vfs.OpSyncDir, Before: func(string) {
+			if l := n.parts[0].logs[staging]; n.left == nil && l.Start() == source.GapsBelow() && l.End() == l.Start() {
+				n.left = n.fs.Crash(0, w.rng)
+			}
+		}})
+		w.loses = nil
+		w.until("the power goes", func() bool { return !n.isUp() })
+		w.must(n, n.open())
+		w.mustMove(3)
+	})
+}
