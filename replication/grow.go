@@ -148,13 +148,9 @@ func (m *Manager) openMore(t *metadata.Topic, first int) error {
 const newcomersMax = 5 * time.Second
 
 // pauseNewcomers pauses those partitions of a paused topic that never had a schedule: they came
-// later. The next start does it if a crash or a full disk keeps it from that.
+// later. The next start or leader does it if a crash or a full disk keeps it from that.
 func (m *Manager) pauseNewcomers(all, newcomers []*partition.Partition) {
-	paused := slices.ContainsFunc(all, func(p *partition.Partition) bool {
-		s := p.Schedule()
-		return s != nil && s.IsPaused()
-	})
-	if !paused || len(newcomers) > 0 && !newcomers[0].Leads() {
+	if !isPaused(all) || len(newcomers) > 0 && !newcomers[0].Leads() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), newcomersMax)
@@ -168,4 +164,12 @@ func (m *Manager) pauseNewcomers(all, newcomers []*partition.Partition) {
 				zap.String("partition", p.Name()), zap.Error(err))
 		}
 	}
+}
+
+// isPaused says whether a topic with these partitions is.
+func isPaused(all []*partition.Partition) bool {
+	return slices.ContainsFunc(all, func(p *partition.Partition) bool {
+		s := p.Schedule()
+		return s != nil && s.IsPaused()
+	})
 }

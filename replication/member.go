@@ -201,9 +201,11 @@ func (b *member) adopt(p *partition.Partition) {
 	if !b.role.leads {
 		return
 	}
-	if err := p.Lead(b.role.epoch); err != nil {
+	if err := p.Prepare(b.role.epoch); err != nil {
 		p.JobFailed("taking the lead", err)
+		return
 	}
+	p.Lead()
 }
 
 // Partitions implements group.Host.
@@ -237,21 +239,50 @@ func (b *member) each(fn func(p *partition.Partition) error) error {
 	return nil
 }
 
-// Lead implements group.Host. None delivers before all have heard what ended in them.
+// Lead implements group.Host. None takes a batch before all can answer for their names, and none
+// delivers before all have heard what ended in them.
 func (b *member) Lead(epoch batch.LeaderEpoch) error {
+	var topics [][]*partition.Partition
+	for _, t := range b.m.Image().Topics() {
+		topics = append(topics, b.m.partitionsOf(t))
+	}
 	b.role.Lock()
 	defer b.role.Unlock()
 	b.role.leads, b.role.epoch = true, epoch
-	if err := b.each(func(p *partition.Partition) error { return p.Lead(epoch) }); err != nil {
+	if err := b.each(func(p *partition.Partition) error { return p.Prepare(epoch) }); err != nil {
 		return err
+	}
+	unpaused := unpausedNewcomers(topics)
+	for _, id := range b.Partitions() {
+		b.partition(id).Lead()
+	}
+	for _, p := range unpaused {
+		if err := p.BeginPause(); err != nil {
+			return err
+		}
 	}
 	if err := b.each((*partition.Partition).Retell); err != nil {
 		return err
 	}
-	return b.each(func(p *partition.Partition) error {
-		p.Deliver()
-		return nil
-	})
+	for _, id := range b.Partitions() {
+		b.partition(id).Deliver()
+	}
+	return nil
+}
+
+// unpausedNewcomers returns those whom the leader before has not come to pause: see pauseNewcomers.
+func unpausedNewcomers(topics [][]*partition.Partition) (newcomers []*partition.Partition) {
+	for _, all := range topics {
+		if !isPaused(all) {
+			continue
+		}
+		for _, p := range all {
+			if p.Schedule() == nil {
+				newcomers = append(newcomers, p)
+			}
+		}
+	}
+	return newcomers
 }
 
 // Resign implements group.Host.

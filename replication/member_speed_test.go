@@ -97,8 +97,8 @@ func TestCPUOfMembers(t *testing.T) {
 	}
 }
 
-// TestTimeOfATakeOver is from the order to hand over until each partition has delivered a record. All
-// members work in one thread, and sync one after the other.
+// TestTimeOfATakeOver is from the order to hand over until each partition has delivered a record: the
+// time that the heir takes, with its syncs. The others work in the same thread, and are not counted.
 func TestTimeOfATakeOver(t *testing.T) {
 	needSpeed(t)
 	const partitions, turns = 1000, 5
@@ -112,19 +112,28 @@ func TestTimeOfATakeOver(t *testing.T) {
 					c.follow(f)
 				}
 			}
+			putToAll(rec{value: "makes the files"})
 			for left := each; left > 0; left -= 100 {
 				putToAll(slices.Repeat([]rec{{"x", at(3_600_000 + left)}}, min(left, 100))...)
 			}
 			var leads, delivers []time.Duration
 			for range turns {
 				putToAll(rec{"due", at(1000)})
-				heir, end, began := c.followers()[0], c.leader.part().LogEnd(), time.Now()
+				heir, end, took := c.followers()[0], c.leader.part().LogEnd(), time.Duration(0)
+				c.advance = func(n *node) error {
+					began := time.Now()
+					err := n.AdvanceGroup()
+					if n == heir {
+						took += time.Since(began)
+					}
+					return err
+				}
 				c.handTo(heir)
-				leads = append(leads, time.Since(began))
 				heir.clock.Advance(time.Second)
+				began := time.Now()
 				_, err := heir.DeliverOnce()
 				c.must(err)
-				delivers = append(delivers, time.Since(began))
+				leads, delivers = append(leads, took), append(delivers, took+time.Since(began))
 				for i := range int32(partitions) {
 					if got := heir.at(i).LogEnd(); got != end+1 {
 						t.Fatalf("partition %d ends at %d, and did at %d", i, got, end)

@@ -2,14 +2,19 @@ package replication
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -311,4 +316,110 @@ func TestASingleNodesRecordsAreNotCut(t *testing.T) {
 	}
 	n.open()
 	n.wantValues("a")
+}
+
+// slowDisk lets the next producer snapshot wait, once it is armed.
+type slowDisk struct {
+	vfs.FS
+	isArmed *atomic.Bool
+	wait    func()
+}
+
+func (d slowDisk) WriteFileAtomic(name string, data []byte) error {
+	if strings.HasSuffix(name, datadir.ProducerSnapshot) && d.isArmed.Swap(false) {
+		d.wait()
+	}
+	return d.FS.WriteFileAtomic(name, data)
+}
+
+// TestNoPartitionLeadsBeforeAllCan: a cancel for the first would not find its record in the second, which a
+// checkpoint holds up.
+func TestNoPartitionLeadsBeforeAllCan(t *testing.T) {
+	began, goOn := make(chan struct{}), make(chan struct{})
+	disk := slowDisk{isArmed: new(atomic.Bool), wait: func() { close(began); <-goOn }}
+	c := startTrioBy(t, 1, TopicSpec{Partitions: 2}, func(n *node) {
+		disk.FS = n.fs
+		var err error
+		n.Manager, err = Open(Options{DataDir: "/data", FS: disk, Clock: n.clock, Manual: true, Member: n.asMember})
+		if err != nil {
+			t.Fatal(err)
+		}
+	})
+	f := c.followers()[0]
+	c.leader.sentTo(1, "cancelled", inAMinute, named)
+	c.catchUp()
+	first, second, errs := f.at(0), f.at(1), make(chan error, 2)
+	disk.isArmed.Store(true)
+	go func() { errs <- second.Checkpoint(nil) }()
+	<-began
+	b, epoch := f.record("", cancel), first.LeaderEpoch()
+	go func() {
+		defer close(goOn)
+		for first.LeaderEpoch() == epoch && t.Context().Err() == nil {
+			runtime.Gosched()
+		}
+		_, err := first.Append(t.Context(), b, partition.AppendOptions{})
+		errs <- err
+	}()
+	c.handTo(f)
+	if err := <-errs; !errors.Is(err, partition.ErrNotLeader) {
+		t.Fatalf("a cancel during the take-over gives %v", err)
+	}
+	c.must(<-errs)
+	f.sentTo(0, "", cancel)
+	f.pass(2 * time.Minute)
+	f.wantAll()
+}
+
+// TestANewLeaderPausesNewcomers: no member was the leader when it got the partition.
+func TestANewLeaderPausesNewcomers(t *testing.T) {
+	c := startTrio(t)
+	n, f := c.leader, c.followers()[0]
+	if err := f.part().Pause(t.Context(), false); !errors.Is(err, partition.ErrNotLeader) {
+		t.Errorf("an order to a follower gives %v", err)
+	}
+	c.must(n.part().Pause(t.Context(), true))
+	for _, other := range c.followers() {
+		other.grow(2)
+	}
+	c.catchUp()
+	c.away = n
+	f = c.elect()
+	n.grow(2)
+	c.catchUp()
+	f.sentTo(1, "held", inAMinute)
+	f.pass(2 * time.Minute)
+	f.wantAll()
+	c.must(f.at(1).Pause(t.Context(), false))
+	f.idle()
+	f.wantAll("held")
+}
+
+// TestIDsThatOnlyTheIndexKnowsOf: after a start, the producer snapshot of a follower says that its log has none.
+// When it deletes that log, it must keep them for the others.
+func TestIDsThatOnlyTheIndexKnowsOf(t *testing.T) {
+	c := startTrioWith(t, 1, TopicSpec{Partitions: 1})
+	n, f, late := c.leader, c.followers()[0], c.followers()[1]
+	c.away = late
+	for base := 0; base < 1<<14; base += 1 << 12 { // as many as are saved together
+		ids := make([]string, 1<<12)
+		for i := range ids {
+			ids[i] = fmt.Sprint("m", base+i)
+		}
+		n.sendKnown(batch.Offset(base), ids...)
+	}
+	hasAll := func() bool { return f.status().Applied == n.status().Last }
+	c.until("it has all", hasAll)
+	c.must(f.FlushIndex())
+	c.powerCut(f)
+	n.put(rec{value: "plain"})
+	c.until("it has all again", hasAll)
+	n.Group().HandOver(f.asMember.ID)
+	c.until("it leads", func() bool { return f.status().Leads })
+	c.leader = f
+	_, err := f.part().DeleteRecords(t.Context(), partition.BeforeHighWatermark)
+	c.must(err)
+	c.handTo(late)
+	late.sendKnown(-1, "m7")
+	late.wantValues()
 }

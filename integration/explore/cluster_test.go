@@ -330,6 +330,7 @@ func (c *cluster) elect() {
 	w.totals[takeOvers]++
 	c.serving, c.term, w.node = leader, before, leader.node
 	leader.shared = leader.m.Image()
+	leader.mendDisk() // The workloads expect room after a start.
 	c.disturbFormerLeaders()
 }
 

@@ -39,6 +39,12 @@ func (p *Partition) PlanCompaction() (plan log.CompactionPlan, due bool) {
 	return plan, due
 }
 
+// endCompacting releases compacting. Whoever has asked it to yield may never come again.
+func (p *Partition) endCompacting() {
+	p.yielding.Store(false)
+	p.compacting.Unlock()
+}
+
 // isCopied says that a copy is under way from this member or to it. What is compacted or cleaned
 // meanwhile would have to be copied again.
 func (p *Partition) isCopied() bool {
@@ -74,7 +80,7 @@ type CompactionRequest struct {
 // the same key has replaced. It reports whether anything was looked at that was not before.
 func (p *Partition) Compact(to batch.Offset, o CompactionRequest) (advanced bool, err error) {
 	p.compacting.Lock()
-	defer p.compacting.Unlock()
+	defer p.endCompacting()
 	ready, err := p.beforeCompaction(to, o.Quit)
 	if err != nil || !ready {
 		return false, err
@@ -154,7 +160,7 @@ func (p *Partition) CleanStaging(pace Pace, quit <-chan struct{}) error {
 		return nil
 	}
 	p.compacting.Lock() // closing waits for it, after it has ended pace and awaitStaging
-	defer p.compacting.Unlock()
+	defer p.endCompacting()
 	if p.closed.Load() || p.isCopied() {
 		return nil
 	}

@@ -181,6 +181,9 @@ func (p *Partition) followBatch(kind progress.LogKind, b batch.Batch, now clock.
 	defer p.mu.Unlock()
 	f.replay.Follow(kind, b, now)
 	f.at[kind] = end
+	if end <= f.idsAt[kind] { // The index has its ids; the snapshot may not have known of any.
+		p.mu.idsFrom[kind] = min(p.mu.idsFrom[kind], f.replay.IDsFrom[kind])
+	}
 	switch {
 	case kind == progress.Staging:
 		p.mu.window.TxnStaged.Add(b, 0)

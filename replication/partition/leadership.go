@@ -17,8 +17,8 @@ import (
 )
 
 // A partition of a single node leads from Open to Close. One under a group follows (follower.go)
-// until its node calls Lead, Retell and Deliver, each for all partitions before the next; and leads
-// until Resign, after which Follow makes it a follower again.
+// until its node calls Prepare, Lead, Retell and Deliver, each for all partitions before the next;
+// and leads until Resign, after which Follow makes it a follower again.
 
 // shared is what a partition under a group tells its replicas, or hears. Partition.mu has it.
 type shared struct {
@@ -66,9 +66,10 @@ func (p *Partition) servesIn(epoch batch.LeaderEpoch) error {
 	return p.leadsIn(epoch)
 }
 
-// Lead lets a follower append in an epoch. All that its logs have is committed, and it has been
-// told so. It reads only what open transactions hold, and what other partitions have to hear.
-func (p *Partition) Lead(epoch batch.LeaderEpoch) error {
+// Prepare makes a follower ready to lead in an epoch, and to answer for its names. All that its logs
+// have is committed, and it has been told so. It reads only what open transactions hold, and what
+// other partitions have to hear.
+func (p *Partition) Prepare(epoch batch.LeaderEpoch) error {
 	p.work.Lock()
 	defer p.work.Unlock()
 	if err := p.inService(); err != nil {
@@ -98,13 +99,19 @@ func (p *Partition) Lead(epoch batch.LeaderEpoch) error {
 	defer p.mu.Unlock()
 	p.mu.nowDone, p.mu.shared.wanted = nowDone, agreed
 	p.epoch.Store(int32(epoch))
+	return nil
+}
+
+// Lead lets a partition append, once all are prepared.
+func (p *Partition) Lead() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.resigned.Store(false)
 	p.leads.Store(true)
 	p.milestonesLocked(p.log.End()) // The leader before may not have come to it.
-	if agreed.Untold {
+	if p.mu.shared.agreed.Untold {
 		p.node.Group.Grown(p.id(), 0)
 	}
-	return nil
 }
 
 // Retell gives other partitions the commands that the leader before may have kept from them. They

@@ -17,8 +17,8 @@ const commandsMax = 1024
 
 // Pause pauses or resumes one partition.
 func (p *Partition) Pause(ctx context.Context, pause bool) error {
-	if p.stage.Load() == nil && !pause {
-		return nil
+	if err := p.leadsIn(p.LeaderEpoch()); err != nil || p.stage.Load() == nil && !pause {
+		return err
 	}
 	_, err := p.stageOf() // one to which nothing was sent yet must know it as well
 	if err != nil {
@@ -30,6 +30,25 @@ func (p *Partition) Pause(ctx context.Context, pause bool) error {
 	}
 	_, err = p.Command(ctx, []staging.Command{c})
 	return err
+}
+
+// BeginPause pauses a partition, and does not wait until that is in force.
+func (p *Partition) BeginPause() error {
+	s, err := p.stageOf()
+	if err == nil {
+		_, err = p.appendCommands(s, []staging.Command{{Verb: staging.VerbPause}})
+	}
+	return err
+}
+
+func (p *Partition) appendCommands(
+	s *stage, commands []staging.Command,
+) (way *timer.CommandFuture, err error) {
+	b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), commands)
+	_, err = sink{p}.append(progress.Staging, b, nil, func(base, end batch.Offset) {
+		way = s.schedule.CommandsAppended(base, end, commands)
+	})
+	return way, err
 }
 
 // Command appends an operator's commands and waits until they are in force.
@@ -44,11 +63,7 @@ func (p *Partition) Command(
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	var way *timer.CommandFuture
-	b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), commands)
-	_, err := sink{p}.append(progress.Staging, b, nil, func(base, end batch.Offset) {
-		way = s.schedule.CommandsAppended(base, end, commands)
-	})
+	way, err := p.appendCommands(s, commands)
 	if err != nil {
 		return nil, err
 	}

@@ -143,6 +143,11 @@ func (p *Partition) announce(kind progress.LogKind, reached []progress.Waiting) 
 
 // advanceSchedule tells the schedule how far it may act on both logs.
 func (p *Partition) advanceSchedule(s *stage) {
+	if p.isReplica() { // A follower needs both ends of one mark. Its logs are durable that far.
+		ends := p.highWatermarks()
+		s.schedule.Advance(ends[progress.Staging], ends[progress.Visible])
+		return
+	}
 	staged := p.scheduleMark(progress.Staging, s.log)
 	s.schedule.Advance(staged, p.scheduleMark(progress.Visible, p.log))
 }
