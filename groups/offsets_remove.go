@@ -3,8 +3,10 @@ package groups
 import (
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // expire removes the offsets whose retention is over and, when an Empty group has none
@@ -232,6 +234,26 @@ func (g *group) forgetTopic(fx *effects, name string, id TopicID) {
 	keys := g.offsets.keys(func(k topicPartition) bool {
 		c, ok := g.offsets.get(k)
 		return k.topic == name && (!ok || isSameTopic(c.topicID, id))
+	})
+	if len(keys) > 0 {
+		g.removeOffsets(fx, keys, func(*effects, error) {})
+	}
+}
+
+// forgetGoneTopics is for a group that was not loaded when a topic was deleted, or whose removal of
+// the offsets a crash has taken back.
+func (g *group) forgetGoneTopics(fx *effects) {
+	topics := g.env.o.Topics()
+	if topics == (noTopics{}) || mutant.On(mutant.GoneOffsetsLoaded) {
+		return
+	}
+	keys := g.offsets.keys(func(k topicPartition) bool {
+		c, ok := g.offsets.get(k)
+		if !ok || c.topicID == (TopicID{}) {
+			return false
+		}
+		_, exists := topics.Name(assignor.TopicID(c.topicID))
+		return !exists
 	})
 	if len(keys) > 0 {
 		g.removeOffsets(fx, keys, func(*effects, error) {})

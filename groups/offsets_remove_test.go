@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 )
 
@@ -309,6 +310,27 @@ func TestForgetTopic(t *testing.T) {
 		w.Restart()
 		if a, b := w.offset("g", "orders", 0), w.offset("g", "other", 0); a != -1 || b != 2 {
 			t.Errorf("offsets are %d and %d", a, b)
+		}
+	})
+}
+
+// TestLoadingForgetsTopicsThatAreGone: nobody has told the group.
+func TestLoadingForgetsTopicsThatAreGone(t *testing.T) {
+	inWorld(t, withTopics, func(w *world) {
+		r := commitRequest("g", 1)
+		r.Topics[0].TopicID = TopicID(orders.ID)
+		r.Topics = append(r.Topics,
+			CommitTopic{Topic: "gone", TopicID: TopicID{2}, Partitions: []CommitPartition{{Offset: 2}}},
+			CommitTopic{Topic: "by name", Partitions: []CommitPartition{{Offset: 3}}})
+		w.mustCommit(r)
+		for _, topics := range []consumer.Topics{oneTopic{}, noTopics{}} { // The second finds it stored.
+			w.o.Topics = func() consumer.Topics { return topics }
+			w.Restart()
+			w.Settle()
+			got := [3]int64{w.offset("g", "orders", 0), w.offset("g", "gone", 0), w.offset("g", "by name", 0)}
+			if got != [3]int64{1, -1, 3} {
+				t.Errorf("with %T the offsets are %d", topics, got)
+			}
 		}
 	})
 }

@@ -91,7 +91,8 @@ type Options struct {
 	WritesMax int
 
 	// Topics returns what consumer groups can be assigned. It is called for every heartbeat,
-	// under the shard's lock. Without it there are no topics.
+	// under the shard's lock. It must know every topic for which offsets were committed: loading
+	// removes those of others. Without it there are no topics, and offsets stay.
 	Topics func() consumer.Topics
 	// Consumer are the settings of consumer groups.
 	Consumer consumer.Options

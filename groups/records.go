@@ -256,6 +256,7 @@ func restoreMember(v *kmsg.GroupMetadataValueMember, protocol string) *member {
 // to find us again (GroupMetadataManager.java, onLoaded).
 func (g *group) Loaded(fx *effects) {
 	g.consumersLoaded(fx)
+	g.forgetGoneTopics(fx)
 	for _, m := range g.members {
 		m.deadline = fx.Now.Add(m.session)
 	}

@@ -106,6 +106,7 @@ var hunts = []hunt{
 	{mutant.SnapshotUncommitted, "replication", "TestNoSnapshotOfWhatMayBeCut"},
 	{mutant.MilestonesUnshared, "replication", "TestMessageIDsAgeOnEveryReplica"},
 	{mutant.MarkerRepeatRefused, "replication", "TestAMarkerThatComesAgainToANewLeader"},
+	{mutant.GoneOffsetsLoaded, "groups", "TestLoadingForgetsTopicsThatAreGone"},
 	{mutant.ClockUnjudged, groups, "TestAClockThatIsOff"},
 	{mutant.LeaseCommits, groups, "TestALeaderThatIsCutOffCommitsNothing"},
 	{mutant.BacklogUnbounded, groups, "TestAGroupThatCannotMove"},

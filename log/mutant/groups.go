@@ -62,6 +62,8 @@ const (
 	MilestonesUnshared Name = "milestones-unshared"
 	// MarkerRepeatRefused refuses a transaction marker that comes again.
 	MarkerRepeatRefused Name = "marker-repeat-refused"
+	// GoneOffsetsLoaded keeps the committed offsets of a topic that was deleted meanwhile.
+	GoneOffsetsLoaded Name = "gone-offsets-loaded"
 	// ClockUnjudged lets a member lead whose clock differs from all others'.
 	ClockUnjudged Name = "clock-unjudged"
 	// LeaseCommits takes a mark for committed while the leader's time has not run out.
@@ -79,5 +81,5 @@ var ofGroups = []Name{
 	LoserKeepsIDs, UnfitNotTicked, OldDiskTrusted, CopyStale, CopyDropsMarks, CopyUnreported,
 	VoterBeforeCopy, MarksBesideChange, DismissedEarly, StrangerDismissed, VisibleBeforeStaging,
 	SnapshotUncommitted, MilestonesUnshared, MarkerRepeatRefused, ClockUnjudged, LeaseCommits,
-	BacklogUnbounded, StalledLeaderStays,
+	BacklogUnbounded, StalledLeaderStays, GoneOffsetsLoaded,
 }
