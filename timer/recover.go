@@ -128,7 +128,8 @@ func (r *replay) takeChange() *index.Change {
 	r.s.step.touched.note(c)
 	r.s.step.follower.removed += len(c.Remove)
 	r.applied.Low = entry.Min(r.applied.Low, r.s.step.awaiting.low) // one of them may have been moved
-	entry.Sort(c.Add)                                               // The index takes them faster in order.
+	// The index takes them faster in order.
+	entry.Sort(c.Add)
 	if len(c.Add) > 0 {
 		r.applied.Low = entry.Min(r.applied.Low, c.Add[0].Key)
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/window"
 )
 
-// The schedule of a replica is in one of three roles. One that follows does what a start does, again
-// and again: it catches up with both logs, as far as they are committed. So it is always what a
-// start would make of them, and to lead it has only to load what is due.
+// The schedule of a replica is in one of three roles. One that follows does what a start does,
+// again and again: it catches up with both logs, as far as they are committed. So it is always what
+// a start would make of them, and to lead it has only to load what is due.
 
 // role says what a step does.
 type role uint8

@@ -68,7 +68,7 @@ func TestClusters(t *testing.T) {
 
 // TestFewClusters runs the same few histories every time.
 func TestFewClusters(t *testing.T) {
-	few := 60
+	few := 100
 	if invariant.Enabled { // The race detector makes them ten times slower.
 		few = 12
 	}

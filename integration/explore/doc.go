@@ -29,10 +29,10 @@
 //
 // A cluster (cluster*_test.go) puts three or five nodes of one group under either workload. The
 // world's node is the one that leads, and a change of leader is to the workload what a crash is.
-// Beside that, followers do their jobs, crash, and lose or fill their disks; messages are lost, late
-// and repeated; former leaders go on as if they led. Replicas are compared with their leader, and
-// clones of their disks lead alone. TestFewClusters is the first look, and TestClusters takes random
-// seeds (-cluster.seeds).
+// Beside that, followers do their jobs, crash, and lose or fill their disks; messages are lost,
+// late and repeated; former leaders go on as if they led. Replicas are compared with their leader,
+// and clones of their disks lead alone. TestFewClusters is the first look, and TestClusters takes
+// random seeds (-cluster.seeds).
 //
 // Directed tests use a node alone: they count in the file system what a start reads, and run crons
 // through the days on which clocks change.

@@ -1,5 +1,3 @@
-// Package bounds has what a partition's leader decides beside its records, and tells its replicas in
-// the marks of their group: what they may drop, and what neither log says. It is pure.
 package bounds
 
 import (
@@ -15,8 +13,8 @@ import (
 const version = 1
 
 // ErrFormat means that bytes are no bounds that this version knows.
-var ErrFormat = errors.New("the bounds of a partition cannot be read; start the version that wrote" +
-	" them, or a newer one")
+var ErrFormat = errors.New("the bounds of a partition cannot be read; start the version that" +
+	" wrote them, or a newer one")
 
 // Bounds are those of one partition. The zero value is that of a new one.
 type Bounds struct {

@@ -170,7 +170,9 @@ func (p *Partition) CleanStaging(pace Pace, quit <-chan struct{}) error {
 	}
 	clean := s.schedule.Clean
 	if p.isReplica() {
-		clean = func(r timer.CleanRequest) (timer.CleanResult, error) { return p.cleanReplica(s, r, quit) }
+		clean = func(r timer.CleanRequest) (timer.CleanResult, error) {
+			return p.cleanReplica(s, r, quit)
+		}
 	}
 	res, err := clean(r)
 	if errors.Is(err, errCompactionEnded) {

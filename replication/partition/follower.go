@@ -14,8 +14,8 @@ import (
 )
 
 // A follower's logs have what its leader has sent, committed or not. All else is derived from them
-// as far as they are committed, by the code that a start uses: the producer window, transactions and
-// message ids here, at each commit, and the schedule by its own steps.
+// as far as they are committed, by the code that a start uses: the producer window, transactions
+// and message ids here, at each commit, and the schedule by its own steps.
 
 // following is how far that is. Partition.following has it.
 type following struct {
@@ -29,7 +29,8 @@ type following struct {
 }
 
 // openAsFollower is learn and join for a replica: it derives up to its producer snapshot, which is
-// committed, and the group tells it the rest. Without a snapshot for what the logs lack it is blank.
+// committed, and the group tells it the rest. Without a snapshot for what the logs lack it is
+// blank.
 func (p *Partition) openAsFollower(r *producers.Replay, stagingLog *log.Log, spec *Spec) error {
 	p.mu.window = producers.NewReplay().Window
 	p.mu.idsFrom = r.IDsFrom
@@ -164,7 +165,9 @@ func (p *Partition) followOwned(to group.Ends) error {
 }
 
 // followBatch takes the next batch of a log; of the partition log, its header.
-func (p *Partition) followBatch(kind progress.LogKind, b batch.Batch, now clock.UnixMs) (err error) {
+func (p *Partition) followBatch(
+	kind progress.LogKind, b batch.Batch, now clock.UnixMs,
+) (err error) {
 	f, end := &p.following.following, b.LastOffset()+1
 	hasNewIDs := end > f.idsAt[kind] && (kind == progress.Staging || b.HasMessageIDs())
 	if kind == progress.Visible && b.Count() > 0 && (hasNewIDs || b.IsControl()) {

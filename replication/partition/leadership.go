@@ -66,9 +66,9 @@ func (p *Partition) servesIn(epoch batch.LeaderEpoch) error {
 	return p.leadsIn(epoch)
 }
 
-// Prepare makes a follower ready to lead in an epoch, and to answer for its names. All that its logs
-// have is committed, and it has been told so. It reads only what open transactions hold, and what
-// other partitions have to hear.
+// Prepare makes a follower ready to lead in an epoch, and to answer for its names. All that its
+// logs have is committed, and it has been told so. It reads only what open transactions hold, and
+// what other partitions have to hear.
 func (p *Partition) Prepare(epoch batch.LeaderEpoch) error {
 	p.work.Lock()
 	defer p.work.Unlock()
@@ -215,7 +215,9 @@ func (p *Partition) highWatermarks() group.Ends { return p.marks().HighWatermark
 
 // awaitCommit waits until the group of a leader has committed both logs up to there.
 func (p *Partition) awaitCommit(ends group.Ends, quit <-chan struct{}) (bool, error) {
-	return p.await(quit, func() bool { return group.Ends(p.marksLocked().HighWatermarks).Covers(ends) })
+	return p.await(quit, func() bool {
+		return group.Ends(p.marksLocked().HighWatermarks).Covers(ends)
+	})
 }
 
 // position returns both ends of a leader, and its bounds, as they are at one moment.
@@ -225,7 +227,8 @@ func (p *Partition) position() group.Position {
 	s := &p.mu.shared
 	s.wanted.Untold, s.wanted.UntoldFrom = len(p.mu.untold) > 0, p.untoldFromLocked()
 	if !mutant.On(mutant.MilestonesUnshared) {
-		s.wanted.Milestones, s.wanted.AppendedBy = p.mu.milestones, p.appendedByLocked(s.wanted.AppendedBy)
+		s.wanted.Milestones = p.mu.milestones
+		s.wanted.AppendedBy = p.appendedByLocked(s.wanted.AppendedBy)
 	}
 	var room [64]byte
 	if text := s.wanted.Append(room[:0]); string(text) != s.wantedText {

@@ -42,8 +42,8 @@ func (s *Spec) noteRead(ahead, done int) {
 }
 
 // Open recovers a partition: both logs to their ends, with the producer window; what else
-// follows from them; then the schedule with what was delivered. It delivers nothing before Start. Under
-// a group it follows.
+// follows from them; then the schedule with what was delivered. It delivers nothing before Start.
+// Under a group it follows.
 func Open(node *Node, spec Spec) (*Partition, error) {
 	p := &Partition{
 		topic: spec.Topic, index: spec.Index, number: spec.Meta.Number,

@@ -116,7 +116,8 @@ func (p replica) Snapshot() (group.Snapshot, error) {
 // lostSnapshot is the damage of a replica that cannot tell from where on its logs say everything.
 func (p *Partition) lostSnapshot() error {
 	return &log.CorruptError{
-		File: p.snapshotPath(), Err: errors.New("it is missing, or older than what the logs have dropped"),
+		File: p.snapshotPath(),
+		Err:  errors.New("it is missing, or older than what the logs have dropped"),
 	}
 }
 

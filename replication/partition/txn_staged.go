@@ -234,8 +234,8 @@ func (p *Partition) replayTxnStaged(l *log.Log, from, to batch.Offset) error {
 	return nil
 }
 
-// learnUnreleased reads what open transactions hold, which their headers do not tell. Nobody appends
-// meanwhile.
+// learnUnreleased reads what open transactions hold, which their headers do not tell. Nobody
+// appends meanwhile.
 func (p *Partition) learnUnreleased(l *log.Log) error {
 	txns := &p.mu.window.TxnStaged
 	for id, base := range txns.Unreleased() {

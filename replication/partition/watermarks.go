@@ -221,7 +221,9 @@ func (p *Partition) awaitStaging(s *stage, end batch.Offset, quit <-chan struct{
 func (p *Partition) awaitDurable(
 	kind progress.LogKind, l *log.Log, end batch.Offset, quit <-chan struct{},
 ) (bool, error) {
-	return p.await(quit, func() bool { return l.FlushedEnd() >= end && p.hw[kind].Load() >= int64(end) })
+	return p.await(quit, func() bool {
+		return l.FlushedEnd() >= end && p.hw[kind].Load() >= int64(end)
+	})
 }
 
 // await waits for a mark to move until isReached, which is called with mu held. It gives up when it
