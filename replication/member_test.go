@@ -168,6 +168,22 @@ func TestWhoLosesTheLeadForgetsWhatWasCut(t *testing.T) {
 	}
 }
 
+// TestAFollowerForgetsWhatWasCut: it has taken a batch that was never committed, and then another in its place.
+func TestAFollowerForgetsWhatWasCut(t *testing.T) {
+	c := startTrio(t)
+	f, b := c.followers()[0], c.leader.batch(5, 0, rec{value: "cut"})
+	c.catchUp()
+	raw := slices.Clone(b)
+	raw.SetLeaderEpoch(c.leader.part().LeaderEpoch())
+	r := f.part().Replica()
+	c.must(errors.Join(r.Append(progress.Visible, raw, 0), r.Cut(group.Ends{})))
+	c.leader.put(rec{value: "other"})
+	c.handTo(f)
+	f.append(b)
+	f.idle()
+	f.wantValues("other", "cut")
+}
+
 // TestNoSnapshotOfWhatMayBeCut: a start would take it for proof of a commit.
 func TestNoSnapshotOfWhatMayBeCut(t *testing.T) {
 	c := startTrio(t)

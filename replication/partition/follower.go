@@ -26,6 +26,39 @@ type following struct {
 	idsAt group.Ends
 	// appendedBy is that of the bounds up to which it follows.
 	appendedBy clock.UnixMs
+	// headers are those of the newest batches of the partition log, which wait for their commit. To
+	// find them in the log again would be a third of a follower's work.
+	headers []byte
+}
+
+// headersKeptMax bounds following.headers; the others are read from the log.
+const headersKeptMax = 16 * batch.HeaderBytes
+
+// keepHeaders notes those of batches that the partition log has taken.
+func (p *Partition) keepHeaders(batches []byte) {
+	p.following.Lock()
+	defer p.following.Unlock()
+	f := &p.following.following
+	for len(batches) > 0 && len(f.headers) < headersKeptMax {
+		f.headers = append(f.headers, batches[:batch.HeaderBytes]...)
+		batches = batches[batch.Batch(batches).Length():]
+	}
+}
+
+// followKept takes in the kept headers below an offset, as far as none is missing between them.
+func (p *Partition) followKept(to batch.Offset, now clock.UnixMs) (err error) {
+	f, n := &p.following.following, 0
+	for ; n < len(f.headers) && err == nil; n += batch.HeaderBytes {
+		h := batch.Batch(f.headers[n:][:batch.HeaderBytes])
+		if h.BaseOffset() >= to {
+			break
+		}
+		if h.BaseOffset() == f.at[progress.Visible] {
+			err = p.followBatch(progress.Visible, h, now)
+		}
+	}
+	f.headers = append(f.headers[:0], f.headers[n:]...)
+	return err
 }
 
 // openAsFollower is learn and join for a replica: it derives up to its producer snapshot, which is
@@ -136,13 +169,14 @@ func (p *Partition) followOwned(to group.Ends) error {
 	const visible, staged = progress.Visible, progress.Staging
 	f := &p.following.following
 	now := clock.ToMs(p.node.Clock.Now())
-	if f.at[visible] < to[visible] {
-		err := p.log.Headers(f.at[visible], to[visible], func(h batch.Batch, _ int) error {
+	err := p.followKept(to[visible], now)
+	if err == nil && f.at[visible] < to[visible] {
+		err = p.log.Headers(f.at[visible], to[visible], func(h batch.Batch, _ int) error {
 			return p.followBatch(visible, h, now)
 		})
-		if err != nil {
-			return fmt.Errorf("follow the log of partition %s: %w", p.Name(), err)
-		}
+	}
+	if err != nil {
+		return fmt.Errorf("follow the log of partition %s: %w", p.Name(), err)
 	}
 	if f.at[staged] < to[staged] {
 		// Whole batches: their headers do not say whether they have message ids.

@@ -39,6 +39,9 @@ func (p replica) Append(kind progress.LogKind, batches []byte, gapsBelow batch.O
 	if _, err := l.AppendAsFollower(batches, gapsBelow); err != nil {
 		return err
 	}
+	if kind == progress.Visible {
+		p.keepHeaders(batches)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.countTailLocked(len(batches))
@@ -59,6 +62,9 @@ func (p replica) Cut(to group.Ends) error {
 	if err := p.inService(); err != nil {
 		return err
 	}
+	p.following.Lock()
+	p.following.headers = nil
+	p.following.Unlock()
 	for kind, l := range p.logs() {
 		if l == nil {
 			continue
