@@ -42,6 +42,12 @@ func (g *Group) sendPiece(asker MemberID, ask *PieceAsk) error {
 	if !g.isSourceFor(asker, ask.Term) {
 		return nil
 	}
+	if p := g.peer(asker); p.askedFor != ask.Partition || p.askedFrom != ask.From {
+		p.askedFor, p.askedFrom = ask.Partition, ask.From
+		if !g.isInCharge() { // Its first commit may wait for this copy, which a new term would set back.
+			g.leader.movedAt = g.now
+		}
+	}
 	r, err := g.replica(ask.Partition)
 	if err != nil {
 		return err

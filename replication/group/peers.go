@@ -26,6 +26,9 @@ type peer struct {
 	condition   Condition
 	count       Offset // the highest Message.Count
 	applied     Index
+	// askedFor and askedFrom are of its last PieceAsk.
+	askedFor  PartitionID
+	askedFrom Ends
 
 	// ahead are bounds of how far this member's clock is ahead of the peer's: a greeting arrives after
 	// it was sent. theirAheadMs is the same the other way, as the peer has found it. So a delay can

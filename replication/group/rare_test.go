@@ -54,26 +54,47 @@ func TestABusyLeaderGivesACopy(t *testing.T) {
 	})
 }
 
+// copySlowly lets each piece of a copy take so many ticks, until something is so.
+func (w *world) copySlowly(ticks int, isSo func() bool) {
+	now, arriving := 0, map[int][]*Message{}
+	w.loses = func(m *Message) bool {
+		_, isPiece := m.Body.(*Piece)
+		if isPiece {
+			arriving[now+ticks] = append(arriving[now+ticks], m)
+		}
+		return isPiece
+	}
+	for ; !isSo(); now++ {
+		for _, m := range arriving[now] {
+			w.node(m.To).Receive(m)
+		}
+		if w.pass(1); now > 3000 {
+			w.fail("the copy does not end")
+		}
+	}
+}
+
 // TestACopyOverASlowLink: each piece comes when it has been asked for again.
 func TestACopyOverASlowLink(t *testing.T) {
 	led(t, 3, func(w *world, leader *node) {
-		n, now, arriving := w.lag(leader), 0, map[int][]*Message{}
-		w.loses = func(m *Message) bool {
-			_, isPiece := m.Body.(*Piece)
-			if at := now + electionTicks + 1; isPiece {
-				arriving[at] = append(arriving[at], m)
-			}
-			return isPiece
-		}
-		for ; n.Status().Applied < leader.Status().Applied; now++ {
-			for _, m := range arriving[now] {
-				n.Receive(m)
-			}
-			if w.pass(1); now > 3000 {
-				w.fail("the copy does not end")
-			}
-		}
+		n := w.lag(leader)
+		w.copySlowly(electionTicks+1, func() bool { return n.Status().Applied == leader.Status().Applied })
 		w.checkKeys(n)
+	})
+}
+
+// TestALongCopyThatTheMajorityNeeds: the leader commits nothing meanwhile, and has to stay.
+func TestALongCopyThatTheMajorityNeeds(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		w.isolate(3)
+		for range 600 {
+			w.must(leader, leader.parts[0].produce(staging, 500))
+			w.settle()
+		}
+		w.drop(leader)
+		w.cutPower(w.node(2), 0)
+		w.restart(leader)
+		w.copySlowly(electionTicks-2, func() bool { return w.leader() != nil })
 	})
 }
 
