@@ -299,7 +299,7 @@ func (c *Coordinator) DeleteOffsets(r DeleteOffsetsRequest, reply func(CommitRes
 
 // ForgetTopic removes the offsets that any group committed for a deleted topic. A zero
 // id means every topic of that name. It fails if a shard is not loaded, and does not
-// wait for the disk: what a crash brings back, loading removes.
+// wait for the disk: what a crash brings back, loading or retention removes.
 func (c *Coordinator) ForgetTopic(name string, id TopicID) error {
 	return c.run.UpdateAll(func(fx *effects, g *group) { g.forgetTopic(fx, name, id) })
 }

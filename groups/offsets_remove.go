@@ -248,14 +248,17 @@ func (g *group) forgetGoneTopics(fx *effects) {
 		return
 	}
 	keys := g.offsets.keys(func(k topicPartition) bool {
+		// A tombstone would also take what a transaction has committed for a new topic of that name.
 		c, ok := g.offsets.get(k)
-		if !ok || c.topicID == (TopicID{}) {
+		if !ok || c.topicID == (TopicID{}) || g.offsets.open.has(k) {
 			return false
 		}
 		_, exists := topics.Name(assignor.TopicID(c.topicID))
 		return !exists
 	})
 	if len(keys) > 0 {
+		g.env.log.Info("offsets of deleted topics are removed", zap.String("group", g.id),
+			zap.Int("offsets", len(keys)))
 		g.removeOffsets(fx, keys, func(*effects, error) {})
 	}
 }

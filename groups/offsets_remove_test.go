@@ -334,3 +334,19 @@ func TestLoadingForgetsTopicsThatAreGone(t *testing.T) {
 		}
 	})
 }
+
+// TestLoadingKeepsAnOpenOffsetOfANewTopic: it has the name of one that is gone.
+func TestLoadingKeepsAnOpenOffsetOfANewTopic(t *testing.T) {
+	inWorld(t, withTopics, func(w *world) {
+		old, open := commitRequest("g", 1), txnRequest(producer, 5)
+		old.Topics[0].TopicID, open.Topics[0].TopicID = TopicID{2}, TopicID(orders.ID)
+		w.mustCommit(old)
+		wantErr(t, w.commitTxn(open).Get().Topics[0].Partitions[0].Err, nil)
+		w.Restart()
+		w.Settle()
+		wantErr(t, w.end(producer, true).Get(), nil)
+		if got, err := w.stableOffset(); got != 5 {
+			t.Errorf("the offset is %d, %v", got, err)
+		}
+	})
+}
