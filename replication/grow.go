@@ -156,14 +156,19 @@ func (m *Manager) pauseNewcomers(all, newcomers []*partition.Partition) {
 	ctx, cancel := context.WithTimeout(context.Background(), newcomersMax)
 	defer cancel()
 	for _, p := range newcomers {
-		if p.Schedule() != nil {
-			continue
-		}
-		if err := p.Pause(ctx, true); err != nil {
-			m.o.Logger.Warn("the topic is paused, and this partition is not: pause it again",
-				zap.String("partition", p.Name()), zap.Error(err))
+		if p.Schedule() == nil {
+			m.failsToPause(p, p.Pause(ctx, true))
 		}
 	}
+}
+
+// failsToPause says whether there is an error, and tells the operator of it.
+func (m *Manager) failsToPause(p *partition.Partition, err error) bool {
+	if err != nil {
+		m.o.Logger.Warn("the topic is paused, and this partition is not: pause it again",
+			zap.String("partition", p.Name()), zap.Error(err))
+	}
+	return err != nil
 }
 
 // isPaused says whether a topic with these partitions is.

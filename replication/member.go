@@ -252,14 +252,15 @@ func (b *member) Lead(epoch batch.LeaderEpoch) error {
 	if err := b.each(func(p *partition.Partition) error { return p.Prepare(epoch) }); err != nil {
 		return err
 	}
-	unpaused := unpausedNewcomers(topics)
+	// Made now, their schedules wait for Deliver; one that a producer makes would not.
+	unpaused := slices.DeleteFunc(unpausedNewcomers(topics), func(p *partition.Partition) bool {
+		return b.m.failsToPause(p, p.MakeSchedule())
+	})
 	for _, id := range b.Partitions() {
 		b.partition(id).Lead()
 	}
 	for _, p := range unpaused {
-		if err := p.BeginPause(); err != nil {
-			return err
-		}
+		b.m.failsToPause(p, p.BeginPause())
 	}
 	if err := b.each((*partition.Partition).Retell); err != nil {
 		return err

@@ -32,12 +32,15 @@ func (p *Partition) Pause(ctx context.Context, pause bool) error {
 	return err
 }
 
-// BeginPause pauses a partition, and does not wait until that is in force.
+// MakeSchedule gives a partition a schedule, if it has none.
+func (p *Partition) MakeSchedule() error {
+	_, err := p.stageOf()
+	return err
+}
+
+// BeginPause pauses a partition that has a schedule, and does not wait until that is in force.
 func (p *Partition) BeginPause() error {
-	s, err := p.stageOf()
-	if err == nil {
-		_, err = p.appendCommands(s, []staging.Command{{Verb: staging.VerbPause}})
-	}
+	_, err := p.appendCommands(p.stage.Load(), []staging.Command{{Verb: staging.VerbPause}})
 	return err
 }
 
