@@ -25,6 +25,13 @@ func (l *Log) AppendAsFollower(p []byte, gapsBelow Offset) (end Offset, err erro
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if batch.Batch(p).LeaderEpoch() < l.epochs.Load().last() {
+		// A crash or a full disk has left the epoch of a batch behind a gap, and not the batch. These
+		// come from a log that has no gap there.
+		if err := l.forgetEpochsLocked(l.End()); err != nil {
+			return noOffset, err
+		}
+	}
 	for len(p) > 0 {
 		b := batch.Batch(p[:batch.Batch(p).Length()])
 		end = b.LastOffset() + 1

@@ -40,6 +40,21 @@ func TestTruncateAtTheEndCutsEmptyEpochs(t *testing.T) {
 	}
 }
 
+// TestAnEpochWithoutABatchGivesWay: it was entered for a batch that never got there.
+func TestAnEpochWithoutABatchGivesWay(t *testing.T) {
+	l := mustOpen(t, testOptions(vfs.NewCrash(1)))
+	defer mustClose(t, l)
+	if err := l.SetEpoch(3); err != nil {
+		t.Fatal(err)
+	}
+	b := batch.Batch(buildBatch(t, 1, 2, 1, 1))
+	b.SetBaseOffset(0)
+	b.SetLeaderEpoch(2)
+	if _, err := l.AppendAsFollower(b, 0); err != nil || l.LastEpoch() != 2 {
+		t.Errorf("%v; the last epoch is %d", err, l.LastEpoch())
+	}
+}
+
 func TestAppendAsFollowerRefuses(t *testing.T) {
 	damaged := copyAt(t, 2, 1, 3)
 	damaged[len(damaged)-1] ^= 1
