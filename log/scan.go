@@ -74,12 +74,11 @@ func (l *Log) eachSegment(from, to Offset, fn segmentWalk) error {
 		next, err := l.oneSegment(from, to, fn)
 		if err != nil {
 			// A walk reads ahead, and so may miss bytes that a truncation above it has just taken.
-			isCut := before%2 == 1 || l.truncations.Load() != before
-			if rereads++; next == noOffset || !isCut || rereads > rereadsMax {
+			isCutAbove := (before%2 == 1 || l.truncations.Load() != before) && to <= l.End()
+			if rereads++; next == noOffset || !isCutAbove || rereads > rereadsMax {
 				return err
 			}
 			l.awaitSwap() // a truncation owns swapping
-			to = min(to, l.End())
 		}
 		from = max(from, next)
 	}

@@ -11,9 +11,11 @@ import (
 func TestOriginForgetsPartitionsThatHaveGone(t *testing.T) {
 	o := NewOrigin()
 	busy := &Partition{}
+	busy.leads.Store(true)
 	o.gate(busy, 0).Note(progress.Visible, 9, false)
 	for range originGatesMax + 10 {
 		p := &Partition{}
+		p.leads.Store(true)
 		o.gate(p, 0).Note(progress.Visible, 9, false)
 		p.closed.Store(true)
 	}
