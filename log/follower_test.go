@@ -47,7 +47,7 @@ func TestAnEpochWithoutABatchGivesWay(t *testing.T) {
 	if err := l.SetEpoch(3); err != nil {
 		t.Fatal(err)
 	}
-	b := batch.Batch(buildBatch(t, 1, 2, 1, 1))
+	b := buildBatch(t, 1, 2, 1, 1)
 	b.SetBaseOffset(0)
 	b.SetLeaderEpoch(2)
 	if _, err := l.AppendAsFollower(b, 0); err != nil || l.LastEpoch() != 2 {

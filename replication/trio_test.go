@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -53,7 +54,10 @@ func startTrioBy(t *testing.T, seed uint64, spec TopicSpec, open func(n *node)) 
 		n := &node{t: t, fs: vfs.NewCrash(seed), clock: now}
 		n.asMember = &MemberOptions{
 			ID: id, First: trioIDs, Transport: c, ReserveBytes: 4 << 10,
-			Await: func() error { c.await(n); return nil },
+			Await: func() error {
+				lockorder.Apart(func() { c.await(n) }) // It stands for other goroutines, and other machines.
+				return nil
+			},
 		}
 		open(n)
 		var err error
