@@ -1,0 +1,164 @@
+package peer
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+const patience = 10 * time.Second
+
+// node is a started Network whose events arrive on channels.
+type node struct {
+	*Network
+	addr   string
+	frames chan []byte
+	gone   chan string
+	logged chan struct{}
+	logs   *observer.ObservedLogs
+}
+
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func listen(t testing.TB) net.Listener {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	t.Cleanup(func() { _ = l.Close() })
+	return l
+}
+
+func manual() *clock.Manual { return clock.NewManual(time.Unix(1e9, 0)) }
+
+func start(t testing.TB, o Options) *node {
+	t.Helper()
+	if o.Listener == nil {
+		o.Listener = listen(t)
+	}
+	core, logs := observer.New(zap.InfoLevel)
+	n := &node{
+		addr: o.Listener.Addr().String(), logs: logs,
+		frames: make(chan []byte, laneFramesMax), gone: make(chan string, 64), logged: make(chan struct{}, 1024),
+	}
+	o.Logger = zap.New(core, zap.Hooks(func(zapcore.Entry) error { n.logged <- struct{}{}; return nil }))
+	n.Network = New(o)
+	n.Start(func(frame []byte) error {
+		if string(frame) == "refuse" {
+			return io.ErrNoProgress
+		}
+		n.frames <- frame
+		return nil
+	}, func(addr string) { n.gone <- addr })
+	t.Cleanup(n.Close)
+	return n
+}
+
+func next[T any](t testing.TB, c <-chan T) (v T) {
+	t.Helper()
+	select {
+	case v = <-c:
+	case <-time.After(patience):
+		t.Fatal("nothing came")
+	}
+	return v
+}
+
+func (n *node) say(addr, text string) { n.Send(addr, false, [][]byte{[]byte(text)}) }
+
+func (n *node) hears(t testing.TB, want string) {
+	t.Helper()
+	if got := next(t, n.frames); string(got) != want {
+		t.Fatalf("got the frame %q, want %q", got, want)
+	}
+}
+
+// logsLine waits for a line that has all the words.
+func (n *node) logsLine(t testing.TB, words ...string) {
+	t.Helper()
+	for {
+		all := ""
+		for _, e := range n.logs.All() {
+			line, found := e.Level.String()+" "+e.Message, true
+			for _, v := range e.ContextMap() {
+				text, _ := v.(string)
+				line += " " + text
+			}
+			for _, word := range words {
+				found = found && strings.Contains(line, word)
+			}
+			if all += line + "\n"; found {
+				return
+			}
+		}
+		select {
+		case <-n.logged:
+		case <-time.After(patience):
+			t.Fatalf("no line with %q in:\n%s", words, all)
+		}
+	}
+}
+
+func connect(t testing.TB, addr, text string) net.Conn {
+	t.Helper()
+	c, err := net.Dial("tcp", addr)
+	check(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	check(t, c.SetDeadline(time.Now().Add(patience)))
+	_, err = io.WriteString(c, text)
+	check(t, err)
+	return c
+}
+
+func hello(lane, number uint64) string { return preface + string(ticket{lane, number}.bytes()) }
+
+func awaitHangUp(t testing.TB, c net.Conn) {
+	t.Helper()
+	if _, err := io.Copy(io.Discard, c); err != nil && !hungUp(err) {
+		t.Fatal(err)
+	}
+}
+
+func acceptOne(t testing.TB, l net.Listener) net.Conn {
+	t.Helper()
+	check(t, l.(*net.TCPListener).SetDeadline(time.Now().Add(patience)))
+	c, err := l.Accept()
+	check(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	check(t, c.SetDeadline(time.Now().Add(patience)))
+	return c
+}
+
+// greeted plays the accepting side up to the first frame.
+func greeted(t testing.TB, c net.Conn) *bufio.Reader {
+	t.Helper()
+	_, err := io.WriteString(c, preface)
+	check(t, err)
+	r := bufio.NewReader(c)
+	_, err = r.Discard(len(preface) + ticketBytes)
+	check(t, err)
+	return r
+}
+
+func encode(texts ...string) string {
+	var wire bytes.Buffer
+	w := frameWriter{out: func(b *net.Buffers) error { _, err := b.WriteTo(&wire); return err }}
+	for _, text := range texts {
+		w.write([]outgoing{{[][]byte{[]byte(text)}, int64(len(text))}})
+	}
+	return wire.String()
+}
