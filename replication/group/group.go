@@ -29,6 +29,8 @@ type Group struct {
 	inbox []*Message // taken from the intake, and not looked at yet
 	now   tick
 
+	// failed is what has ended it, in the middle of any step.
+	failed error
 	// round is what waits for the disk. While there is one, nothing else happens.
 	round *round
 	// whole is up to where the marks are durable with their bytes, durableCommit how much of the
@@ -101,6 +103,13 @@ const turnsMax = 64
 // for a group commit: an owner whose committer has no goroutine runs that. An error is final: the
 // process must end.
 func (g *Group) Advance() (wantsCommit bool, err error) {
+	if g.failed == nil {
+		wantsCommit, g.failed = g.advance()
+	}
+	return wantsCommit, g.failed
+}
+
+func (g *Group) advance() (wantsCommit bool, err error) {
 	defer g.publish()
 	for range turnsMax {
 		if g.round != nil {

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -164,5 +165,20 @@ func TestAPowerCutWithinAReset(t *testing.T) {
 		w.until("the power goes", func() bool { return !n.isUp() })
 		w.must(n, n.open())
 		w.mustMove(3)
+	})
+}
+
+// TestAnErrorOfAdvanceIsFinal: it may come between two calls of Raft, which panics when it is asked again.
+func TestAnErrorOfAdvanceIsFinal(t *testing.T) {
+	inWorld(t, 1, 3, func(w *world) {
+		leader := w.elect(1)
+		w.mustMove(1, 2, 3)
+		leader.Receive(&Message{Version: formatVersion + 1, From: 2, To: 1, Body: &Hello{}})
+		for range 2 {
+			w.produce(leader, 4)
+			if _, err := leader.Advance(); !errors.Is(err, ErrFormat) {
+				w.fail("a member that has failed says %v", err)
+			}
+		}
 	})
 }
