@@ -72,6 +72,24 @@ const (
 	BacklogUnbounded Name = "backlog-unbounded"
 	// StalledLeaderStays lets jobs wait for ever for a group that cannot move.
 	StalledLeaderStays Name = "stalled-leader-stays"
+	// ReadUnconfirmed lets a leader answer from its memory without asking the others.
+	ReadUnconfirmed Name = "read-unconfirmed"
+	// ImageVolatile forgets at a start which metadata commands were applied.
+	ImageVolatile Name = "image-volatile"
+	// LookIgnoresLocks lets a group answer for a name that one of its batches is about to take.
+	LookIgnoresLocks Name = "look-ignores-locks"
+	// OldWishObeyed lets a leader with old metadata put out members that it has not heard of.
+	OldWishObeyed Name = "old-wish-obeyed"
+	// FirstAsOfNow makes a group with the members that it should have now.
+	FirstAsOfNow Name = "first-as-of-now"
+	// EpochsGoBack lets a group that adopts logs begin right behind their epochs.
+	EpochsGoBack Name = "epochs-go-back"
+	// OvertakenWins takes a proposal for made when another one was.
+	OvertakenWins Name = "overtaken-wins"
+	// RenewedAlone lets a damaged member drop its copy, whatever the others have.
+	RenewedAlone Name = "renewed-alone"
+	// CoordinatorUnconfirmed lets a coordinator that was replaced say which offsets are committed.
+	CoordinatorUnconfirmed Name = "coordinator-unconfirmed"
 )
 
 var ofGroups = []Name{
@@ -81,5 +99,7 @@ var ofGroups = []Name{
 	LoserKeepsIDs, UnfitNotTicked, OldDiskTrusted, CopyStale, CopyDropsMarks, CopyUnreported,
 	VoterBeforeCopy, MarksBesideChange, DismissedEarly, StrangerDismissed, VisibleBeforeStaging,
 	SnapshotUncommitted, MilestonesUnshared, MarkerRepeatRefused, ClockUnjudged, LeaseCommits,
-	BacklogUnbounded, StalledLeaderStays, GoneOffsetsLoaded,
+	BacklogUnbounded, StalledLeaderStays, GoneOffsetsLoaded, ReadUnconfirmed,
+	ImageVolatile, LookIgnoresLocks, OldWishObeyed, FirstAsOfNow, EpochsGoBack, OvertakenWins,
+	RenewedAlone, CoordinatorUnconfirmed,
 }

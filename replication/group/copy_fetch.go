@@ -70,7 +70,10 @@ func (g *Group) tickFetch() error {
 		g.beginFetch(MemberID(s.Lead), Term(s.GetTerm()))
 	}
 	switch f := g.fetch; {
-	case f == nil || g.now-f.askedAt < f.patience:
+	case f == nil:
+	case f.offer != nil && len(f.todo) > 0 && g.o.Host.IsDeleted(f.todo[0]):
+		return g.judge(g.askForPiece())
+	case g.now-f.askedAt < f.patience:
 	case f.unanswered != nil:
 		f.patience = min(2*f.patience, patienceTicksMax)
 		g.ask(f.unanswered)
@@ -116,6 +119,11 @@ func (g *Group) takeOffer(from MemberID, offer *CopyOffer) error {
 	if !g.replicas.areCut() {
 		return ErrBusy
 	}
+	for _, id := range g.o.Host.Partitions() {
+		if _, ok := s.positions[id]; !ok && endsOf(g.o.Host.Replica(id)) != (Ends{}) {
+			return errDeletedThere
+		}
+	}
 	r := g.newRecord()
 	r.copying = s.index
 	if err := g.writeAhead(r); err != nil {
@@ -147,9 +155,12 @@ func (g *Group) askForPiece() error {
 	if f == nil {
 		return nil
 	}
-	f.serial, f.askedAt = f.serial+1, g.now
+	f.serial, f.askedAt, f.unanswered = f.serial+1, g.now, nil
 	for ; len(f.todo) > 0; f.todo = f.todo[1:] {
 		id := f.todo[0]
+		if g.o.Host.IsDeleted(id) {
+			continue
+		}
 		r, err := g.replica(id)
 		if err != nil {
 			return err

@@ -176,6 +176,12 @@ func (g *Group) appendBytes(m *mark, bytes MarkBytes) error {
 	}
 	for i := range m.steps {
 		s := &m.steps[i]
+		if g.o.Host.IsDeleted(s.partition) {
+			continue
+		}
+		if s.from != s.to && len(bytes[i][0])+len(bytes[i][1]) == 0 {
+			return errDeletedThere
+		}
 		r, err := g.replica(s.partition)
 		for _, kind := range kinds {
 			if err == nil && s.from[kind] < s.to[kind] {

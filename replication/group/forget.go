@@ -1,5 +1,7 @@
 package group
 
+import "maps"
+
 // forgetMarks replaces the oldest marks by a state: those whose bytes were dropped, and half of all
 // when they are too many. Who needs one of them gets a copy.
 func (g *Group) forgetMarks() error {
@@ -10,6 +12,10 @@ func (g *Group) forgetMarks() error {
 	}
 	r := g.newRecord()
 	r.base = l.stateAt(to)
+	isDeleted := func(id PartitionID, _ Position) bool { return g.o.Host.IsDeleted(id) }
+	maps.DeleteFunc(r.base.positions, isDeleted)
+	maps.DeleteFunc(l.applied.positions, isDeleted)
+	maps.DeleteFunc(l.newest, isDeleted)
 	start := g.own.End()
 	if err := g.writeAhead(r); err != nil {
 		return g.judgeOwn(err)

@@ -27,7 +27,7 @@ func sampleRecord() *record {
 
 // TestTheBytesOfARecord holds FORMAT.md: disks have them.
 func TestTheBytesOfARecord(t *testing.T) {
-	const want = "0102" + "02030104050004" + "010106" + "05" + // header, counts, keep
+	const want = "0102" + "02030104050005" + "010106" + "05" + // header, counts, keep
 		"01" + "030013" + "01016402" + "010302040000" + "ac02000000c8010162" + // one mark of two steps
 		"01" + "01" + "010101" + "03010203000000" + "010901" + "010701020162" // the state
 	p := sampleRecord().appendTo(nil)

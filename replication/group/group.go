@@ -45,7 +45,11 @@ type Group struct {
 	leader   leaderState
 	health   health
 	peers    map[MemberID]*peer // at most peersMax
-	wanted   []MemberID         // nil: the voters that there are
+	wanted   *wish              // nil: the members that there are
+	haste    haste
+	// confirming is the one question to the others that is open, and confirmations counts them.
+	confirming    *Confirmation
+	confirmations uint64
 	// copying is the index up to which a copy is under way, and fetch how far that is in this life.
 	copying Index
 	fetch   *fetch
@@ -61,6 +65,8 @@ type Status struct {
 	// Applied and Last are marks: the newest one that it knows to be committed, and that it has.
 	Applied, Last    Index
 	Voters, Learners []MemberID
+	// InSync are the voters that have the newest mark, or had it lately. Only who leads knows them.
+	InSync []MemberID
 	// Changing says that the old voters still have a say.
 	Changing bool
 	// Lost are the members that have said that they are to be replaced.
@@ -83,6 +89,7 @@ func (g *Group) publish() {
 		Condition: g.condition(), Term: Term(s.GetTerm()), Leader: MemberID(s.Lead),
 		Leads: g.leader.leads, Applied: applied.index, Last: g.marks.last(),
 		Voters: applied.voters(), Learners: applied.learners(), Changing: applied.isJoint(),
+		InSync: g.leader.inSync,
 	}
 	for id, p := range g.peers {
 		if (p.condition == Damaged || p.condition == Outdated) && applied.has(id) {
@@ -163,15 +170,26 @@ func (g *Group) turn() error {
 			return err
 		}
 	}
+	g.standInHaste()
 	if err := g.lead(); err != nil {
 		return err
 	}
+	g.confirm()
 	return g.beginRound()
 }
 
 func (g *Group) takeOrders(in *input) error {
 	if in.wanted != nil {
 		g.wanted = in.wanted
+	}
+	if in.aside != nil {
+		g.health.isAside = *in.aside
+	}
+	for _, id := range in.gone {
+		g.miss(id)
+	}
+	if (in.wanted != nil || in.aside != nil) && g.o.Prefers {
+		g.hurry(0)
 	}
 	if in.heir != 0 && g.isLeader() {
 		g.raft.TransferLeader(uint64(in.heir))
@@ -261,6 +279,7 @@ func (g *Group) newRecord() *record {
 // Close ends the member's part; the partitions lead no more. It comes before theirs.
 func (g *Group) Close() error {
 	g.resign("the member stops")
+	g.intake.close()
 	g.publish()
 	if err := g.own.close(); err != nil && !errors.Is(err, log.ErrClosed) {
 		return fmt.Errorf("close the group's log: %w", err)

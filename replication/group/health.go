@@ -20,6 +20,7 @@ type health struct {
 	// leaderAt is when it last knew of a leader, warnedAt when it last told of bad bytes.
 	leaderAt, warnedAt tick
 	abstainsUntil      tick // it asks for no votes
+	isAside            bool
 }
 
 func (g *Group) condition() Condition {
@@ -32,6 +33,8 @@ func (g *Group) condition() Condition {
 		return ClockOff
 	case g.now < h.fullUntil:
 		return Full
+	case h.isAside:
+		return Aside
 	}
 	return Fit
 }

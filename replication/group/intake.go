@@ -9,8 +9,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// inboxMax bounds the messages that wait for Advance. More are lost.
-const inboxMax = 4096
+// inboxMax bounds the messages that wait for Advance, and inboxBytesMax the bytes beside those
+// before the last. More are lost.
+const inboxMax, inboxBytesMax = 4096, 64 << 20
 
 // intake is where anybody leaves input for the group's owner.
 type intake struct {
@@ -27,14 +28,20 @@ type intake struct {
 		backlog int64
 		room    chan struct{}
 		status  Status
+		// confirmation is shared by all who have asked for one since the last has begun.
+		confirmation *Confirmation
+		isClosed     bool
 	}
 }
 
 // input is what has come since the owner looked.
 type input struct {
 	messages []*Message
+	bytes    int // of them
 	ticks    int
-	wanted   []MemberID
+	wanted   *wish
+	aside    *bool
+	gone     []MemberID // at most peersMax
 	heir     MemberID
 	trouble  error
 }
@@ -63,8 +70,8 @@ func (g *Group) Flushed() { g.intake.nudge() }
 // Receive takes a message. It never blocks.
 func (g *Group) Receive(m *Message) {
 	g.give(func(in *input) {
-		if len(in.messages) < inboxMax {
-			in.messages = append(in.messages, m)
+		if bytes := m.size(); len(in.messages) < inboxMax && (bytes == 0 || in.bytes < inboxBytesMax) {
+			in.messages, in.bytes = append(in.messages, m), in.bytes+bytes
 		}
 	})
 }
@@ -72,16 +79,29 @@ func (g *Group) Receive(m *Message) {
 // Tick lets time pass. Nothing that is promised depends on how often it is called.
 func (g *Group) Tick() { g.give(func(in *input) { in.ticks++ }) }
 
-// Want says which voters the group should have. Whoever leads works towards that: those that are
-// new get a copy first. All members are to be told, also after a start.
-func (g *Group) Want(voters []MemberID) error {
-	wanted := slices.Compact(slices.Sorted(slices.Values(voters)))
-	if len(wanted) == 0 || len(wanted) > votersMax || wanted[0] == 0 {
+// Want says which voters the group should have, and who is to stay a learner. Whoever leads works
+// towards that: those that are new get a copy first. All members are to be told, also after a
+// start.
+func (g *Group) Want(voters []MemberID, learners ...MemberID) error {
+	w := &wish{voters: slices.Compact(slices.Sorted(slices.Values(voters))), ranks: voters}
+	w.learners = without(slices.Compact(slices.Sorted(slices.Values(learners))), voters)
+	if len(w.voters) == 0 || len(w.voters) > votersMax || w.voters[0] == 0 {
 		return fmt.Errorf("a group cannot have the voters %v: name 1 to %d, by positive numbers", voters,
 			votersMax)
 	}
-	g.give(func(in *input) { in.wanted = wanted })
+	if n := len(w.voters) + len(w.learners); n > MembersMax {
+		return fmt.Errorf("a group cannot have %d members; %d is the most", n, MembersMax)
+	}
+	g.give(func(in *input) { in.wanted = w })
 	return nil
+}
+
+// StandAside lets a member hand over, and lead only if no other does; or ends that.
+func (g *Group) StandAside(aside bool) { g.give(func(in *input) { in.aside = &aside }) }
+
+// Miss says that a member's process seems to have ended. That only hurries an election.
+func (g *Group) Miss(id MemberID) {
+	g.give(func(in *input) { in.gone = appendBounded(in.gone, id, peersMax) })
 }
 
 // HandOver asks a leader to let another voter lead.

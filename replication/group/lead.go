@@ -39,6 +39,9 @@ type leaderState struct {
 	change termStart
 	// commitBefore is the commit index at the tick before: who has that much keeps up.
 	commitBefore, commitNow Index
+	// lastBefore is the newest mark at the tick before: who has that one is in sync.
+	lastBefore Index
+	inSync     []MemberID // never changed, only replaced
 }
 
 func (g *Group) isLeader() bool { return g.raft.BasicStatus().RaftState == raft.StateLeader }
@@ -97,6 +100,7 @@ func (g *Group) beginLeading(term Term) error {
 		g.resign(err.Error())
 		return g.judge(err)
 	}
+	g.countInSync()
 	g.o.Logger.Info("this member leads", zap.Uint64("term", uint64(term)))
 	return nil
 }
@@ -122,6 +126,7 @@ func (g *Group) resign(why string) {
 	g.o.Host.Resign()
 	g.leader = leaderState{term: g.leader.term, elected: g.leader.elected, change: g.leader.change}
 	g.replicas.follow, g.replicas.cutAll = true, !mutant.On(mutant.LoserKeepsTail)
+	g.endConfirmation(false)
 	g.intake.takeGrown(nil)
 	g.intake.release(math.MaxInt64)
 	g.intake.nudge()
@@ -209,8 +214,14 @@ func (g *Group) tickLeader() {
 		return
 	}
 	if g.condition() != Fit {
-		g.handOver(g.marks.applied.voters())
+		g.handOver(g.heirs(g.o.ID))
+	} else if g.o.Prefers {
+		g.returnLead()
 	}
+	if st.leads {
+		g.countInSync()
+	}
+	st.lastBefore = g.marks.last()
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		// Who was told to copy may have died, and nobody says so. Raft would send it nothing more.
 		isOver := p.State == tracker.StateSnapshot && g.now >= g.peer(MemberID(id)).copiesUntil
@@ -247,6 +258,20 @@ func (g *Group) keepsUp(id MemberID) (ok bool) {
 		}
 	})
 	return ok
+}
+
+// countInSync finds out who is.
+func (g *Group) countInSync() {
+	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if MemberID(id) != g.o.ID && Index(p.Match) >= max(g.leader.lastBefore, 1) {
+			g.peer(MemberID(id)).inSyncUntil = g.now + lagTicks
+		}
+	})
+	g.leader.inSync = slices.DeleteFunc(g.marks.applied.voters(), func(id MemberID) bool {
+		p := g.peers[id]
+		return id != g.o.ID &&
+			(p == nil || !p.isHere(g.now) || p.condition >= Copying || g.now >= p.inSyncUntil)
+	})
 }
 
 // isLeaders says whether only a leader sends such a message. It need not wait for the leader's own
@@ -319,6 +344,9 @@ func (g *Group) readMark(m *mark) (MarkBytes, error) {
 	usual := max(int(m.bytes)/len(m.steps), readAheadMin)
 	for i := range m.steps {
 		s := &m.steps[i]
+		if g.o.Host.IsDeleted(s.partition) {
+			continue
+		}
 		r, err := g.replica(s.partition)
 		for _, kind := range kinds {
 			if err == nil && s.from[kind] < s.to[kind] {

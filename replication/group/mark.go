@@ -115,9 +115,11 @@ func appendText[T string | []byte](p []byte, text T) []byte {
 // reader reads what appendNumbers and appendText wrote.
 type reader struct{ varint.Reader }
 
+func readerOf(p []byte) *reader { return &reader{varint.NewReader(p)} }
+
 // beginReading checks version and kind.
 func beginReading(p []byte, kind byte) (*reader, error) {
-	d := &reader{varint.NewReader(p)}
+	d := readerOf(p)
 	if version, found := d.Byte(), d.Byte(); version != formatVersion || found != kind {
 		return nil, fmt.Errorf("%w: it has version %d and kind %d; start the version that wrote it, or"+
 			" a newer one", ErrFormat, version, found)

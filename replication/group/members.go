@@ -8,8 +8,19 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// votersMax bounds the voters of a group, and its learners.
-const votersMax = 9
+const (
+	// votersMax bounds the voters of a group.
+	votersMax = 9
+	// MembersMax bounds them together with those that stay learners.
+	MembersMax = 48
+)
+
+// wish is which members a group should have.
+type wish struct {
+	voters, learners []MemberID // sorted
+	ranks            []MemberID // the voters, in the order in which they are to lead
+	isMetBy          *pb.ConfState
+}
 
 // isChanging says that a change of members is proposed and not over. Nothing else is proposed
 // meanwhile: else who is put out may have a mark that nobody else has, can neither lead nor vote
@@ -33,17 +44,22 @@ func (g *Group) changeMembers() {
 		g.proposeChange(&pb.ConfChangeV2{})
 		return
 	}
-	if g.wanted == nil || len(s.members.Learners) == 0 && slices.Equal(g.wanted, s.voters()) {
+	if g.wanted == nil || g.wanted.isMetBy == s.members {
 		return
 	}
-	if slices.ContainsFunc(g.wanted, func(id MemberID) bool { _, was := s.putOutAt(id); return was }) {
-		return // The wish is an old one.
+	all := slices.Concat(g.wanted.voters, g.wanted.learners)
+	if slices.Equal(g.wanted.voters, s.voters()) && slices.Equal(g.wanted.learners, s.learners()) {
+		g.wanted.isMetBy = s.members
+		return
+	}
+	if g.isOld(all) {
+		return
 	}
 	change := &pb.ConfChangeV2{Transition: pb.ConfChangeTransitionJointExplicit.Enum()}
 	if !mutant.On(mutant.VoterBeforeCopy) {
-		addChanges(change, pb.ConfChangeAddLearnerNode, without(g.wanted, s.all()))
+		addChanges(change, pb.ConfChangeAddLearnerNode, without(all, s.all()))
 	}
-	addChanges(change, pb.ConfChangeRemoveNode, without(s.learners(), g.wanted))
+	addChanges(change, pb.ConfChangeRemoveNode, without(s.learners(), all))
 	if len(change.Changes) == 0 {
 		g.changeVoters(change)
 	}
@@ -52,11 +68,25 @@ func (g *Group) changeMembers() {
 	}
 }
 
+// isOld says that the wish for some members is older than what the group has done: a leader may
+// hear of the metadata later than the one before it.
+func (g *Group) isOld(all []MemberID) bool {
+	s := g.marks.applied
+	if slices.ContainsFunc(all, func(id MemberID) bool { _, was := s.putOutAt(id); return was }) {
+		return true
+	}
+	losers := slices.Concat(without(s.voters(), g.wanted.voters), without(s.learners(), all))
+	return g.o.Succeeds != nil && !mutant.On(mutant.OldWishObeyed) &&
+		slices.ContainsFunc(losers, func(loser MemberID) bool {
+			return !slices.ContainsFunc(all, func(id MemberID) bool { return g.o.Succeeds(id, loser) })
+		})
+}
+
 // changeVoters adds to a change the voters that come and go, if the group can go on with them.
 func (g *Group) changeVoters(change *pb.ConfChangeV2) {
-	voters := g.marks.applied.voters()
-	coming, going := without(g.wanted, voters), without(voters, g.wanted)
-	isReady := countOf(coming, g.keepsUp) == len(coming) && isMost(g.wanted, g.keepsUp)
+	voters, wanted := g.marks.applied.voters(), g.wanted.voters
+	coming, going := without(wanted, voters), without(voters, wanted)
+	isReady := countOf(coming, g.keepsUp) == len(coming) && isMost(wanted, g.keepsUp)
 	if !isReady && !mutant.On(mutant.VoterBeforeCopy) {
 		return
 	}

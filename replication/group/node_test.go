@@ -126,6 +126,9 @@ func (n *node) Partitions() []PartitionID { return []PartitionID{0, 1} }
 // Replica implements Host.
 func (n *node) Replica(id PartitionID) Replica { return n.parts[id] }
 
+// IsDeleted implements Host.
+func (n *node) IsDeleted(PartitionID) bool { return false }
+
 // Lead implements Host.
 func (n *node) Lead(epoch batch.LeaderEpoch) error {
 	n.epoch = epoch

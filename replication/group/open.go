@@ -26,7 +26,7 @@ func Open(o Options) (*Group, error) {
 	}
 	// Before there is a folder, by which a single node's disk would pass for a member's.
 	if _, err := o.Log.FS.Stat(o.Dir); errors.Is(err, fs.ErrNotExist) {
-		if err := checkEmpty(o.Host); err != nil {
+		if err := checkFirst(&o); err != nil {
 			return nil, fmt.Errorf("make the group in %s: %w", o.Dir, err)
 		}
 	}
@@ -84,11 +84,18 @@ func (g *Group) recover() error {
 // create writes the first record.
 func (g *Group) create() error {
 	first := firstState(g.o.First)
-	g.marks.beginWith(first)
-	g.marks.term, g.whole = first.term(), first.index
-	if err := checkEmpty(g.o.Host); err != nil {
+	if err := checkFirst(&g.o); err != nil {
 		return err
 	}
+	if g.o.AdoptsAt != 0 {
+		first.terms[0].term = g.o.AdoptsAt
+		for _, id := range g.o.Host.Partitions() {
+			first.positions[id] = g.o.Host.Replica(id).Position()
+		}
+		g.replicas.tellAll(first)
+	}
+	g.marks.beginWith(first)
+	g.marks.term, g.whole = first.term(), first.index
 	r := g.newRecord()
 	r.base = first
 	if err := g.writeAhead(r); err != nil {
@@ -100,10 +107,16 @@ func (g *Group) create() error {
 	return g.restartRaft()
 }
 
-// checkEmpty refuses records that no mark names: they would be cut.
-func checkEmpty(host Host) error {
-	for _, id := range host.Partitions() {
-		if r := host.Replica(id); r != nil && endsOf(r) != (Ends{}) {
+// checkFirst refuses records that no mark names: they would be cut. Those that are adopted must be
+// older than the group.
+func checkFirst(o *Options) error {
+	for _, id := range o.Host.Partitions() {
+		r := o.Host.Replica(id)
+		for _, kind := range kinds {
+			if r == nil || endsOf(r)[kind] == 0 ||
+				o.AdoptsAt != 0 && int64(r.Log(kind).LastEpoch()) < int64(o.AdoptsAt) {
+				continue
+			}
 			return fmt.Errorf("%w: partition %d has records, and the group's log is missing; start with an"+
 				" empty disk, as a new member", log.ErrCorrupt, id)
 		}
@@ -145,6 +158,7 @@ func (g *Group) lastWhole() (Index, error) {
 	lacks := func(id PartitionID, want Ends) error {
 		r := g.o.Host.Replica(id)
 		switch {
+		case g.o.Host.IsDeleted(id):
 		case r == nil:
 			return fmt.Errorf("partition %d is not there", id)
 		case r.IsBlank():

@@ -30,6 +30,12 @@ const (
 	handOverTicks = 2 * electionTicks
 	// patienceTicksMax bounds the time after which a question for a copy is repeated.
 	patienceTicksMax = 4 * electionTicks
+	// lagTicks is how long a member that had the newest mark counts as in sync.
+	lagTicks = 30 * electionTicks
+	// heirTicks is how long each heir of a leader that is known to be gone has, before the next.
+	heirTicks = 3
+	// returnTicks is how long the preferred member must have been fit to get the lead back.
+	returnTicks = 2 * electionTicks
 	// fullTicks is how long a disk counts as full after it has refused something.
 	fullTicks = 10 * electionTicks
 )
@@ -45,6 +51,16 @@ type Options struct {
 	// has none. They count only if the folder has nothing of a group.
 	First []MemberID
 
+	// AdoptsAt, if not 0, lets the only first voter take what its partitions have for committed, and
+	// is the term that the group begins with: above all their epochs.
+	AdoptsAt Term
+	// Prefers says that the order of Want is that in which the voters are to lead.
+	Prefers bool
+	// Succeeds, if not nil, says whether one member is there in the place of another. Nobody loses a
+	// place or a vote then but to such a one: a wish that asks for it is from before that member came.
+	Succeeds func(later, earlier MemberID) bool
+	// IsQuiet leaves it to another group of the node to tell of a wrong clock.
+	IsQuiet bool
 	// Dir is the folder of the group's own log, and Log its options: with a journal and buffers.
 	Dir string
 	Log log.Options
@@ -91,6 +107,8 @@ func (o *Options) validate() error {
 	case len(o.First) > 0 && !slices.Contains(o.First, o.ID):
 		return fmt.Errorf("group: member %d is none of the first ones, %v; who joins later names none",
 			o.ID, o.First)
+	case o.AdoptsAt != 0 && len(o.First) != 1:
+		return errors.New("group: only a group of one can adopt logs: nobody else has them")
 	case len(o.First) > votersMax:
 		return fmt.Errorf("group: there are %d first members; use %d at most", len(o.First), votersMax)
 	}

@@ -11,7 +11,7 @@ import (
 const (
 	// peersMax bounds the other members of which something is known. Beyond it, those are forgotten
 	// that are no members by the marks that are applied.
-	peersMax = 32
+	peersMax = 2 * MembersMax
 
 	// clockOffMaxMs is by how much two clocks may differ.
 	clockOffMaxMs = 500
@@ -23,6 +23,8 @@ const (
 type peer struct {
 	heardUntil  tick // it counts as here
 	copiesUntil tick // it counts as copying from this member
+	inSyncUntil tick // by a leader's count
+	unfitAt     tick // when a leader has last found that it could not take over
 	condition   Condition
 	count       Offset // the highest Message.Count
 	applied     Index
@@ -120,7 +122,9 @@ func (g *Group) judgeClock() {
 	if verdict == g.health.clock {
 		return
 	}
-	g.health.clock = verdict
+	if g.health.clock = verdict; g.o.IsQuiet {
+		return
+	}
 	bound := zap.Int("bound_ms", clockOffMaxMs)
 	switch verdict {
 	case clockOff:

@@ -78,7 +78,7 @@ func (g *Group) tellReplicas() error {
 		if err == nil {
 			err = r.Commit(w.untold[id])
 		}
-		if err == nil {
+		if err == nil || g.o.Host.IsDeleted(id) {
 			delete(w.untold, id)
 		} else if err := g.judge(err); err != nil {
 			return err
@@ -89,6 +89,9 @@ func (g *Group) tellReplicas() error {
 
 // errNoReplica passes: the node hears of a new partition by another way than the group does.
 var errNoReplica = errors.New("the partition is not here yet")
+
+// errDeletedThere passes, too: the leader has heard of a deletion that this node will hear of.
+var errDeletedThere = fmt.Errorf("%w, or is deleted", errNoReplica)
 
 func (g *Group) replica(id PartitionID) (Replica, error) {
 	r := g.o.Host.Replica(id)

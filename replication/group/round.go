@@ -66,6 +66,9 @@ func (g *Group) takeReady(ready *raft.Ready) error {
 		}
 		l.add(m)
 	}
+	for _, s := range ready.ReadStates {
+		g.confirmed(s.RequestCtx)
+	}
 	return g.sendAsLeader(ready.Messages)
 }
 

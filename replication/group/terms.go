@@ -83,6 +83,9 @@ type Host interface {
 	Partitions() []PartitionID
 	// Replica returns one of them; nil if it is not there, or not yet.
 	Replica(id PartitionID) Replica
+	// IsDeleted says that a command which is committed, and durable here, has deleted a partition.
+	// What marks say of it counts no more. That the node does not know of one says nothing.
+	IsDeleted(id PartitionID) bool
 	// Lead lets all partitions append and deliver. All that their logs have is committed.
 	Lead(epoch batch.LeaderEpoch) error
 	// Resign ends that, or a Lead that has failed: nothing is appended after it, and whoever waits
@@ -108,6 +111,8 @@ type Condition uint8
 const (
 	// Fit may lead.
 	Fit Condition = iota
+	// Aside takes no clients: its broker starts, or stops. It leads only if nobody else does.
+	Aside
 	// Full has found no room on its disk lately. It leads only if nobody else does.
 	Full
 	// ClockOff has another time than most. It lets no partition lead, and hands over.
@@ -124,7 +129,7 @@ const (
 
 // String returns the condition's name.
 func (c Condition) String() string {
-	names := [...]string{"fit", "full", "clock off", "copying", "damaged", "outdated", "out"}
+	names := [...]string{"fit", "aside", "full", "clock off", "copying", "damaged", "outdated", "out"}
 	if int(c) < len(names) {
 		return names[c]
 	}

@@ -1,0 +1,205 @@
+package group
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+// What begins a message, behind the version.
+const (
+	kindRaft = kindRecord + 1 + iota
+	kindHello
+	kindDismissal
+	kindCopyAsk
+	kindCopyOffer
+	kindPieceAsk
+	kindPiece
+)
+
+// IsUrgent says that a message must not wait behind bytes: it is small, and its order among those
+// with marks does not matter.
+func (m *Message) IsUrgent() bool {
+	switch body := m.Body.(type) {
+	case *Raft:
+		return body.GetType() != pb.MsgApp
+	case *CopyOffer, *Piece:
+		return false
+	default:
+		return true
+	}
+}
+
+// size is how many bytes of logs a message has.
+func (m *Message) size() (n int) {
+	switch body := m.Body.(type) {
+	case *Raft:
+		for _, mark := range body.Bytes {
+			for i := range mark {
+				n += len(mark[i][0]) + len(mark[i][1])
+			}
+		}
+	case *Piece:
+		n = len(body.Batches) + len(body.Snapshot.Data)
+	}
+	return n
+}
+
+// Encode returns a message as parts to be sent one behind the other. The first one is appended to
+// head; the others are the bytes of logs, where they lie.
+func (m *Message) Encode(head []byte) (parts [][]byte, err error) {
+	parts = [][]byte{nil}
+	begin := func(kind byte, numbers ...uint64) []byte {
+		p := appendNumbers(append(head, m.Version, kind), uint64(m.From), uint64(m.To),
+			uint64(m.Condition), uint64(m.Count), uint64(m.Seen))
+		return appendNumbers(p, numbers...)
+	}
+	var p []byte
+	switch b := m.Body.(type) {
+	case *Raft:
+		p = begin(kindRaft, uint64(proto.Size(b.Message)))
+		if p, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(p, b.Message); err != nil {
+			return nil, fmt.Errorf("encode a message of Raft: %w", err)
+		}
+		p, parts = appendMarkBytes(p, parts, b.Bytes)
+	case *Hello:
+		p = binary.AppendVarint(begin(kindHello, uint64(b.Applied)), int64(b.SentAt))
+		p = binary.AppendVarint(p, b.AheadMs)
+	case *Dismissal:
+		p = begin(kindDismissal)
+	case *CopyAsk:
+		p = begin(kindCopyAsk, b.Serial, uint64(b.Term), uint64(b.Committed))
+	case *CopyOffer:
+		p = b.State.appendTo(begin(kindCopyOffer, b.Serial))
+	case *PieceAsk:
+		p = appendEnds(appendEnds(begin(kindPieceAsk, b.Serial, uint64(b.Term), uint64(b.Partition)),
+			b.From), b.To)
+	case *Piece:
+		p = appendEnds(begin(kindPiece, b.Serial, uint64(b.Kind)), b.Snapshot.Ends)
+		for _, l := range b.Logs {
+			p = appendNumbers(p, uint64(l.First), uint64(l.Start), uint64(l.GapsBelow), uint64(l.Rewrites))
+		}
+		p = appendNumbers(appendText(p, b.Snapshot.Data), uint64(len(b.Batches)))
+		parts = append(parts, b.Batches)
+	}
+	parts[0] = p
+	return parts, nil
+}
+
+func appendEnds(p []byte, e Ends) []byte { return appendNumbers(p, uint64(e[0]), uint64(e[1])) }
+
+func (d *reader) ends() Ends { return Ends{d.offset(), d.offset()} }
+
+// appendMarkBytes appends the lengths of batches to p, and the batches to parts.
+func appendMarkBytes(p []byte, parts [][]byte, marks []MarkBytes) ([]byte, [][]byte) {
+	for _, mark := range marks {
+		p = appendNumbers(p, uint64(len(mark)))
+		for i := range mark {
+			for _, batches := range mark[i] {
+				if p = appendNumbers(p, uint64(len(batches))); len(batches) > 0 {
+					parts = append(parts, batches)
+				}
+			}
+		}
+	}
+	return p, parts
+}
+
+// Decode reads what Encode has made. The bytes of logs stay in p; they are checked when they are
+// appended.
+func Decode(p []byte) (*Message, error) {
+	if len(p) < 2 {
+		return nil, fmt.Errorf("%w: a message of %d bytes", ErrFormat, len(p))
+	}
+	kind := p[1]
+	d, err := beginReading(p, min(max(kind, kindRaft), kindPiece))
+	if err != nil {
+		return nil, err
+	}
+	m := &Message{
+		Version: formatVersion, From: MemberID(d.number()), To: MemberID(d.number()),
+		Condition: Condition(d.Unsigned(uint64(Out))), Count: d.offset(), Seen: d.offset(),
+	}
+	switch kind {
+	case kindRaft:
+		m.Body = readRaft(d, m, p)
+	case kindHello:
+		m.Body = &Hello{Applied: Index(d.number()), SentAt: clock.UnixMs(d.Signed()), AheadMs: d.Signed()}
+	case kindDismissal:
+		m.Body = &Dismissal{}
+	case kindCopyAsk:
+		m.Body = &CopyAsk{Serial: d.number(), Term: Term(d.number()), Committed: Index(d.number())}
+	case kindCopyOffer:
+		m.Body = &CopyOffer{Serial: d.number(), State: readState(d)}
+	case kindPieceAsk:
+		m.Body = &PieceAsk{
+			Serial: d.number(), Term: Term(d.number()), Partition: PartitionID(d.number()),
+			From: d.ends(), To: d.ends(),
+		}
+	default:
+		m.Body = readPiece(d)
+	}
+	if !d.IsDone() {
+		return nil, fmt.Errorf("%w: a message of kind %d is broken", ErrFormat, kind)
+	}
+	return m, nil
+}
+
+func readPiece(d *reader) *Piece {
+	b := &Piece{Serial: d.number(), Kind: progress.LogKind(d.Unsigned(1))}
+	b.Snapshot.Ends = d.ends()
+	for i := range b.Logs {
+		b.Logs[i] = SourceLog{
+			First: d.offset(), Start: d.offset(), GapsBelow: Offset(d.Unsigned(math.MaxInt64)),
+			Rewrites: int64(d.Unsigned(math.MaxInt64)),
+		}
+	}
+	b.Snapshot.Data, b.Batches = d.text(), d.text()
+	return b
+}
+
+// sentTypes are the messages of Raft that members send each other.
+var sentTypes = []pb.MessageType{
+	pb.MsgApp, pb.MsgAppResp, pb.MsgHeartbeat, pb.MsgHeartbeatResp, pb.MsgSnap, pb.MsgTimeoutNow,
+	pb.MsgPreVote, pb.MsgPreVoteResp, pb.MsgVote, pb.MsgVoteResp,
+}
+
+// readRaft reads the rest of a message, which is the end of p. The library ends the process for
+// what no member of its own would send, so that is refused here.
+func readRaft(d *reader, m *Message, p []byte) *Raft {
+	b := &Raft{Message: &pb.Message{}}
+	d.Require(proto.Unmarshal(d.text(), b.Message) == nil)
+	d.Require(slices.Contains(sentTypes, b.GetType()) && b.GetTerm() != 0 &&
+		b.GetFrom() == uint64(m.From) && b.GetTo() == uint64(m.To))
+	d.Require(b.GetType() != pb.MsgSnap || b.GetSnapshot().GetMetadata().GetConfState() != nil)
+	var lengths []int
+	for i, e := range b.GetEntries() {
+		d.Require(e.GetIndex() == b.GetIndex()+1+uint64(i) && e.GetTerm() <= b.GetTerm())
+		b.Bytes = append(b.Bytes, make(MarkBytes, d.count()))
+		for range 2 * len(b.Bytes[i]) {
+			lengths = append(lengths, d.count())
+		}
+		if d.IsBad() {
+			return b
+		}
+	}
+	rest := p[len(p)-d.Len():]
+	for _, mark := range b.Bytes {
+		for i := range 2 * len(mark) {
+			n := min(lengths[0], len(rest))
+			d.Require(n == lengths[0])
+			mark[i/2][i%2], rest, lengths = rest[:n:n], rest[n:], lengths[1:]
+		}
+	}
+	if !d.IsBad() {
+		*d = *readerOf(rest)
+	}
+	return b
+}
