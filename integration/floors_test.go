@@ -31,11 +31,12 @@ var floors = map[string]int{
 	"timer":           5,
 
 	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6,
+	"replication/placement": 6,
 	"replication/producers": 7, "replication/validator": 7, "replication/names": 7, "replication/datadir": 7,
 	"replication/group":     7,
 	"replication/partition": 8, "replication/inspect": 8,
-	"replication/pending": 9,
-	"replication":         10, "groups": 10,
+	"replication/cluster": 9, "replication/pending": 9,
+	"replication": 10, "groups": 10,
 
 	"kafkaproto":  11,
 	"cmd":         12,
@@ -71,6 +72,7 @@ const pebble = "github.com/cockroachdb/pebble"
 var pure = []string{
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "timer/varint",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/group",
+	"replication/placement",
 }
 
 // packageFilesMax is how many files a package may have, tests not counted: more cannot be held in

@@ -17,8 +17,10 @@ const (
 	formatPrefix = "chronosdb "
 	// formatVersion is the version of everything below a data directory. It rises when an older
 	// version of the program could misread what a newer one writes.
-	formatVersion = 4
+	formatVersion = 5
+	// A single node writes nothing of version 5, and says so: it can go back to an older program.
 	formatText    = formatPrefix + "4\n"
+	clusterText   = formatPrefix + "5\n"
 )
 
 // Dir is a data directory that this process has locked.
@@ -45,6 +47,11 @@ func OpenDir(fs vfs.FS, dir string, now time.Time) (*Dir, error) {
 
 // Close unlocks the directory.
 func (d *Dir) Close() error { return d.lock.Close() }
+
+// MarkCluster raises the version of a directory, before anything of a cluster is written into it.
+func MarkCluster(fs vfs.FS, dir string) error {
+	return fs.WriteFileAtomic(fs.PathJoin(dir, formatName), []byte(clusterText))
+}
 
 // makeDir makes the directory and those above it, and syncs the name of each one it has made.
 func makeDir(fs vfs.FS, dir string) error {
@@ -75,7 +82,8 @@ func checkFormat(fs vfs.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := judgeFormat(path, p); err != nil || string(p) == formatText {
+	err = judgeFormat(path, p)
+	if err != nil || string(p) == formatText || string(p) == clusterText {
 		return err
 	}
 	// All that an older version has written is read as it is. It must not be run again on what is

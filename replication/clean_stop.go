@@ -30,6 +30,18 @@ func (m *Manager) wasStoppedCleanly() bool {
 	return err == nil && string(text) == cleanStopText(m.store.End())
 }
 
+// forgetCleanStop is for a broker, whose start is no command.
+func (m *Manager) forgetCleanStop() error {
+	err := m.o.FS.Remove(m.o.FS.PathJoin(m.o.DataDir, cleanStopFile))
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		err = m.o.FS.SyncDir(m.o.DataDir)
+	}
+	if err != nil {
+		return fmt.Errorf("forget the last clean stop: %w", err)
+	}
+	return nil
+}
+
 // noteCleanStop writes the file, after everything was closed. Without it the next start takes
 // longer.
 func (m *Manager) noteCleanStop(end batch.Offset) {

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -20,7 +22,7 @@ type TopicSpec struct {
 	ID                metadata.TopicID // zero for a new one; the members of a group have the same
 	Name              string
 	Partitions        int32 // -1 for the server's default
-	ReplicationFactor int16 // -1 for the default; on one node that is 1, and nothing else is possible
+	ReplicationFactor int16 // -1 for the default: 3 in a cluster; one node has only 1
 	Assignment        map[int32][]int32
 	Configs           map[string]string
 	Internal          bool
@@ -44,7 +46,11 @@ func (m *Manager) CreateTopic(spec TopicSpec, validateOnly bool) (*metadata.Topi
 // space or of file handles leaves nothing of any of them, so that they can be made again.
 func (m *Manager) CreateTopics(specs []TopicSpec, validateOnly bool) []CreatedTopic {
 	made := make([]CreatedTopic, len(specs))
-	plans := m.planTopics(specs, made)
+	if m.broker != nil {
+		m.createInCluster(specs, validateOnly, made)
+		return made
+	}
+	plans := m.planTopics(m.store.Image(), specs, made)
 	m.awaitExisting(specs, made)
 	if validateOnly || len(plans) == 0 {
 		return made
@@ -92,6 +98,27 @@ func (m *Manager) CreateTopics(specs []TopicSpec, validateOnly bool) []CreatedTo
 	return made
 }
 
+// createInCluster is CreateTopics for a broker.
+func (m *Manager) createInCluster(specs []TopicSpec, validateOnly bool, made []CreatedTopic) {
+	err := m.changeCluster(context.Background(), validateOnly,
+		func(image *metadata.Image) (commands []metadata.Command, _ error) {
+			clear(made)
+			for _, p := range m.planTopics(image, specs, made) {
+				commands = append(append(commands, p.before...), metadata.Command{CreateTopic: &p.create})
+			}
+			return commands, nil
+		})
+	for i, one := range made {
+		switch {
+		case one.Err != nil:
+		case err != nil:
+			made[i] = CreatedTopic{Err: err}
+		case !validateOnly:
+			warnIgnored(m, one.Topic.Name, one.Topic.Configs)
+		}
+	}
+}
+
 // awaitExisting waits for topics that were refused because they exist, and that somebody else is
 // still opening: who is told that a topic exists goes on to use it.
 func (m *Manager) awaitExisting(specs []TopicSpec, made []CreatedTopic) {
@@ -108,14 +135,16 @@ func (m *Manager) awaitExisting(specs []TopicSpec, made []CreatedTopic) {
 type topicPlan struct {
 	at      int // index of its spec
 	create  metadata.CreateTopic
-	first   int // index of its first partition, if it is there already and grows
-	folders int // made of it so far
+	before  []metadata.Command // make the replica groups that it needs
+	first   int                // index of its first partition, if it is there already and grows
+	folders int                // made of it so far
 }
 
 // planTopics checks topics, one as if those before it were there, and says in made what is wrong
 // with each, or what it would be.
-func (m *Manager) planTopics(specs []TopicSpec, made []CreatedTopic) []topicPlan {
-	image := m.store.Image()
+func (m *Manager) planTopics(
+	image *metadata.Image, specs []TopicSpec, made []CreatedTopic,
+) []topicPlan {
 	plans := make([]topicPlan, 0, len(specs))
 	for i, spec := range specs {
 		next, plan, err := m.planTopic(image, spec, &made[i])
@@ -132,19 +161,17 @@ func (m *Manager) planTopics(specs []TopicSpec, made []CreatedTopic) []topicPlan
 func (m *Manager) planTopic(
 	image *metadata.Image, spec TopicSpec, made *CreatedTopic,
 ) (next *metadata.Image, plan topicPlan, err error) {
-	assignment, err := m.assign(spec)
-	if err != nil {
-		return nil, plan, err
-	}
-	plan.create = metadata.CreateTopic{
-		Name: spec.Name, Internal: spec.Internal, Assignment: assignment, Configs: spec.Configs,
-	}
+	plan.create = metadata.CreateTopic{Name: spec.Name, Internal: spec.Internal, Configs: spec.Configs}
 	if plan.create.ID = spec.ID; spec.ID == (metadata.TopicID{}) {
 		if _, err := rand.Read(plan.create.ID[:]); err != nil {
 			return nil, plan, fmt.Errorf("choose a topic id: %w", err)
 		}
 	}
-	next, would, err := metadata.Apply(image, metadata.Command{CreateTopic: &plan.create})
+	if err := m.assign(image, spec, &plan); err != nil {
+		return nil, plan, err
+	}
+	next, would, err := metadata.Apply(withGroups(image, plan.before),
+		metadata.Command{CreateTopic: &plan.create})
 	if err == nil {
 		err = m.checkLimit(image, plan)
 	}
@@ -163,7 +190,7 @@ func (m *Manager) checkLimit(image *metadata.Image, plans ...topicPlan) error {
 	more := 0
 	for _, p := range plans {
 		if !p.create.Internal {
-			more += len(p.create.Assignment)
+			more += p.create.Partitions()
 		}
 	}
 	if has := image.Partitions(); more > 0 && has+more > m.o.PartitionsMax {
@@ -207,31 +234,52 @@ func (m *Manager) openEmpty(
 	return slots, offline
 }
 
-// assign chooses the replicas of each partition.
-func (m *Manager) assign(spec TopicSpec) ([][]int32, error) {
-	if len(spec.Assignment) > 0 {
-		return m.assignAsTold(spec)
+// withGroups returns an image with the replica groups that a placement has asked for.
+func withGroups(image *metadata.Image, before []metadata.Command) *metadata.Image {
+	for _, c := range before {
+		image, _, _ = metadata.Apply(image, c) // If that fails, so does the topic.
 	}
-	n := spec.Partitions
-	if n == -1 {
-		n = m.o.NumPartitions
-	}
-	if n < 1 || n > metadata.MaxPartitionsPerTopic {
-		return nil, fmt.Errorf("%w: %d; ask for 1 to %d, or -1 for the default",
-			metadata.ErrInvalidPartitions, n, metadata.MaxPartitionsPerTopic)
-	}
-	if spec.ReplicationFactor != -1 && spec.ReplicationFactor != 1 {
-		return nil, fmt.Errorf("%w: %d; there is 1 node",
-			metadata.ErrInvalidReplicationFactor, spec.ReplicationFactor)
-	}
-	out := make([][]int32, n)
-	for i := range out {
-		out[i] = []int32{m.o.NodeID}
-	}
-	return out, nil
+	return image
 }
 
-func (m *Manager) assignAsTold(spec TopicSpec) ([][]int32, error) {
+// assign chooses where each partition is.
+func (m *Manager) assign(image *metadata.Image, spec TopicSpec, plan *topicPlan) (err error) {
+	w := cluster.Wish{
+		Topic: plan.create.ID, Count: int(spec.Partitions),
+		Copies: int(spec.ReplicationFactor),
+	}
+	if w.Count == -1 {
+		w.Count = int(m.o.NumPartitions)
+	}
+	switch {
+	case len(spec.Assignment) > 0:
+		if w.Lists, err = listsOf(spec); err != nil {
+			return err
+		}
+	case w.Count < 1 || w.Count > metadata.MaxPartitionsPerTopic:
+		return fmt.Errorf("%w: %d; ask for 1 to %d, or -1 for the default",
+			metadata.ErrInvalidPartitions, w.Count, metadata.MaxPartitionsPerTopic)
+	}
+	if m.broker != nil {
+		plan.create.Groups, plan.before, err = m.broker.Place(image, w)
+		return err
+	}
+	if w.Copies != -1 && w.Copies != 1 {
+		return fmt.Errorf("%w: %d; there is 1 node", metadata.ErrInvalidReplicationFactor, w.Copies)
+	}
+	for index, replicas := range w.Lists {
+		if len(replicas) != 1 || replicas[0] != m.o.NodeID {
+			return fmt.Errorf("%w: partition %d names nodes %v; the only node is %d",
+				metadata.ErrInvalidReplicaAssignment, index, replicas, m.o.NodeID)
+		}
+		w.Count = index + 1
+	}
+	plan.create.Assignment = slices.Repeat([][]int32{{m.o.NodeID}}, w.Count)
+	return nil
+}
+
+// listsOf returns the nodes that a spec names, by partition.
+func listsOf(spec TopicSpec) ([][]int32, error) {
 	refuse := func(format string, args ...any) ([][]int32, error) {
 		return nil, fmt.Errorf("%w: %s",
 			metadata.ErrInvalidReplicaAssignment, fmt.Sprintf(format, args...))
@@ -244,11 +292,7 @@ func (m *Manager) assignAsTold(spec TopicSpec) ([][]int32, error) {
 		if index < 0 || int(index) >= len(out) {
 			return refuse("partitions must be numbered from 0 without a gap, found %d", index)
 		}
-		replicas := spec.Assignment[index]
-		if len(replicas) != 1 || replicas[0] != m.o.NodeID {
-			return refuse("partition %d names nodes %v; the only node is %d", index, replicas, m.o.NodeID)
-		}
-		out[index] = slices.Clone(replicas)
+		out[index] = spec.Assignment[index]
 	}
 	return out, nil
 }

@@ -57,34 +57,27 @@ func (m *Manager) checkChange(before, next *metadata.Image, id metadata.TopicID)
 // append or check on. A change that would not go with what a topic sets is refused. With
 // validateOnly it says what would happen and changes nothing.
 func (m *Manager) ChangeDefaults(change ConfigChange, validateOnly bool) error {
-	m.admin.Lock()
-	defer m.admin.Unlock()
-	image := m.store.Image()
-	set, err := change(image.Defaults())
-	if err != nil {
-		return err
-	}
-	command := metadata.Command{SetDefaults: &metadata.SetDefaults{Set: set}}
-	next, _, err := metadata.Apply(image, command)
-	if err != nil {
-		return err
-	}
-	for _, t := range next.Topics() {
-		if err := m.checkChange(image, next, t.ID); err != nil {
-			return fmt.Errorf("topic %s: %w", t.Name, err)
+	return m.change(validateOnly, func(image *metadata.Image) (metadata.Command, error) {
+		set, err := change(image.Defaults())
+		c := metadata.Command{SetDefaults: &metadata.SetDefaults{Set: set}}
+		if err != nil {
+			return c, err
 		}
-	}
-	if validateOnly {
-		return nil
-	}
-	if _, err := m.propose(command); err != nil {
-		return err
-	}
-	for _, t := range m.store.Image().Topics() {
-		m.configure(t)
-	}
-	m.image.Store(m.store.Image())
-	return nil
+		next, _, err := metadata.Apply(image, c)
+		if err != nil {
+			return c, err
+		}
+		for _, t := range next.Topics() {
+			if err := m.checkChange(image, next, t.ID); err != nil {
+				return c, fmt.Errorf("topic %s: %w", t.Name, err)
+			}
+		}
+		return c, nil
+	}, func(metadata.Result) {
+		for _, t := range m.store.Image().Topics() {
+			m.configure(t)
+		}
+	})
 }
 
 // configure brings the configs of a topic into force.

@@ -7,8 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"go.uber.org/zap"
-
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -29,10 +28,13 @@ type GrowSpec struct {
 func (m *Manager) AddPartitions(
 	ctx context.Context, spec GrowSpec, validateOnly bool,
 ) (*metadata.Topic, error) {
+	if m.broker != nil {
+		return m.growInCluster(ctx, spec, validateOnly)
+	}
 	if validateOnly {
 		m.admin.Lock()
 		defer m.admin.Unlock()
-		_, would, err := m.planGrowth(spec)
+		_, would, err := m.planGrowth(m.store.Image(), spec)
 		return would, err
 	}
 	siblings := m.siblingsOf(spec.ID)
@@ -49,10 +51,11 @@ func (m *Manager) AddPartitions(
 	}
 	m.admin.Lock()
 	defer m.admin.Unlock()
-	command, _, err := m.planGrowth(spec)
+	commands, _, err := m.planGrowth(m.store.Image(), spec)
 	if err != nil {
 		return nil, err
 	}
+	command := commands[0].AddPartitions
 	first := int(command.From)
 	plan := topicPlan{
 		create: metadata.CreateTopic{ID: spec.ID, Assignment: command.Assignment}, first: first,
@@ -78,9 +81,22 @@ func (m *Manager) AddPartitions(
 	return r.Topic, offline
 }
 
+// growInCluster is AddPartitions for a broker.
+func (m *Manager) growInCluster(
+	ctx context.Context, spec GrowSpec, validateOnly bool,
+) (grown *metadata.Topic, err error) {
+	err = m.changeCluster(ctx, validateOnly,
+		func(image *metadata.Image) (commands []metadata.Command, err error) {
+			commands, grown, err = m.planGrowth(image, spec)
+			return commands, err
+		})
+	return grown, err
+}
+
 // planGrowth refuses what Kafka refuses, in its words (ReplicationControlManager.createPartitions).
-func (m *Manager) planGrowth(spec GrowSpec) (*metadata.AddPartitions, *metadata.Topic, error) {
-	image := m.store.Image()
+func (m *Manager) planGrowth(
+	image *metadata.Image, spec GrowSpec,
+) ([]metadata.Command, *metadata.Topic, error) {
 	t := image.TopicByID(spec.ID)
 	if t == nil {
 		return nil, nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopicID, spec.ID)
@@ -98,33 +114,41 @@ func (m *Manager) planGrowth(spec GrowSpec) (*metadata.AddPartitions, *metadata.
 			spec.Partitions, metadata.MaxPartitionsPerTopic)
 	}
 	command := &metadata.AddPartitions{ID: t.ID, From: has}
-	var err error
-	if command.Assignment, err = m.assignMore(spec, int(spec.Partitions-has)); err != nil {
+	before, err := m.assignMore(image, spec, command)
+	if err != nil {
 		return nil, nil, err
 	}
-	_, would, err := metadata.Apply(image, metadata.Command{AddPartitions: command})
+	_, would, err := metadata.Apply(withGroups(image, before),
+		metadata.Command{AddPartitions: command})
 	if err == nil && !t.Internal {
-		err = m.checkLimit(image, topicPlan{create: metadata.CreateTopic{Assignment: command.Assignment}})
+		more := metadata.CreateTopic{Assignment: command.Assignment, Groups: command.Groups}
+		err = m.checkLimit(image, topicPlan{create: more})
 	}
-	return command, would.Topic, err
+	return append(before, metadata.Command{AddPartitions: command}), would.Topic, err
 }
 
-// assignMore chooses the replicas of new partitions.
-func (m *Manager) assignMore(spec GrowSpec, more int) ([][]int32, error) {
-	if spec.Assignment == nil {
-		return slices.Repeat([][]int32{{m.o.NodeID}}, more), nil
-	}
-	if len(spec.Assignment) != more {
+// assignMore chooses where new partitions are, and returns the commands that must come before.
+func (m *Manager) assignMore(
+	image *metadata.Image, spec GrowSpec, c *metadata.AddPartitions,
+) (before []metadata.Command, err error) {
+	more := int(spec.Partitions - c.From)
+	if spec.Assignment != nil && len(spec.Assignment) != more {
 		return nil, worded(metadata.ErrInvalidReplicaAssignment, "Attempted to add %d additional"+
 			" partition(s), but only %d assignment(s) were specified.", more, len(spec.Assignment))
 	}
+	if m.broker != nil {
+		w := cluster.Wish{Topic: c.ID, Count: more, Lists: spec.Assignment, Copies: -1}
+		c.Groups, before, err = m.broker.Place(image, w)
+		return before, err
+	}
+	c.Assignment = slices.Repeat([][]int32{{m.o.NodeID}}, more)
 	for i, replicas := range spec.Assignment {
 		if len(replicas) != 1 || replicas[0] != m.o.NodeID {
 			return nil, fmt.Errorf("%w: new partition %d names nodes %v; the only node is %d",
 				metadata.ErrInvalidReplicaAssignment, i, replicas, m.o.NodeID)
 		}
 	}
-	return spec.Assignment, nil
+	return nil, nil
 }
 
 // openMore puts the partitions of a topic from an index on into service. The caller holds admin.
@@ -150,31 +174,15 @@ const newcomersMax = 5 * time.Second
 // pauseNewcomers pauses those partitions of a paused topic that never had a schedule: they came
 // later. The next start or leader does it if a crash or a full disk keeps it from that.
 func (m *Manager) pauseNewcomers(all, newcomers []*partition.Partition) {
-	if !isPaused(all) || len(newcomers) > 0 && !newcomers[0].Leads() {
+	if !slices.ContainsFunc(all, (*partition.Partition).IsPaused) || len(newcomers) > 0 &&
+		!newcomers[0].Leads() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), newcomersMax)
 	defer cancel()
 	for _, p := range newcomers {
 		if p.Schedule() == nil {
-			m.failsToPause(p, p.Pause(ctx, true))
+			p.FailsToPause(p.Pause(ctx, true))
 		}
 	}
-}
-
-// failsToPause says whether there is an error, and tells the operator of it.
-func (m *Manager) failsToPause(p *partition.Partition, err error) bool {
-	if err != nil {
-		m.o.Logger.Warn("the topic is paused, and this partition is not: pause it again",
-			zap.String("partition", p.Name()), zap.Error(err))
-	}
-	return err != nil
-}
-
-// isPaused says whether a topic with these partitions is.
-func isPaused(all []*partition.Partition) bool {
-	return slices.ContainsFunc(all, func(p *partition.Partition) bool {
-		s := p.Schedule()
-		return s != nil && s.IsPaused()
-	})
 }

@@ -34,7 +34,8 @@ func (m *Manager) LogDir(wanted func(topic string, index int32) bool) LogDir {
 	for _, t := range m.Image().Topics() {
 		for i := range t.Partitions {
 			index := int32(i)
-			if wanted(t.Name, index) {
+			isHere := m.broker == nil || m.broker.Member(t.Partitions[i].Group) != nil
+			if isHere && wanted(t.Name, index) {
 				d.Partitions = append(d.Partitions, m.partitionFiles(t, index))
 			}
 		}
@@ -54,8 +55,8 @@ func (m *Manager) partitionFiles(t *metadata.Topic, index int32) PartitionFiles 
 		return f
 	}
 	s := slots[index]
-	f.Offline = s.offline
-	if s.offline == nil {
+	f.Path, f.Offline = m.dirOf(opening{t, index, &s}), s.offline
+	if s.isServed() {
 		f.Bytes = s.partition.DiskBytes()
 	}
 	return f

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -34,7 +36,7 @@ type Manager struct {
 	committer *log.Committer
 	node      *partition.Node
 	failOnce  sync.Once
-	image     atomic.Pointer[metadata.Image] // what is open and may be shown; stored under admin
+	image     atomic.Pointer[metadata.Image] // what is open and may be shown
 	guard     *clock.Guard                   // o.Clock from Open on
 	clocks    *clockKeeper
 	keeper    *housekeeper
@@ -42,12 +44,13 @@ type Manager struct {
 	saver     *worker // of message ids, into the index
 	teller    *worker // of names, to other partitions
 	reopener  *reopener
-	member    *member // nil on a single node
-	settled   bool    // the last life has closed every log; set by Open, then constant
-	opened    bool    // Open has come to its end; likewise
+	broker    *cluster.Broker // nil on a single node
+	member    *cluster.Member // of MemberOptions
+	settled   bool            // the last life has closed every log; set by Open, then constant
+	opened    bool            // Open has come to its end; likewise
 
 	// admin is held by whoever creates, deletes or changes topics: one change at a time, each of
-	// them several fsyncs long.
+	// them several fsyncs long. A cluster has an order of its own for them.
 	admin lockorder.Mutex[lockorder.ManagerAdmin]
 
 	mu struct { // short
@@ -80,7 +83,7 @@ func (m *Manager) NextProducerID() (batch.ProducerID, error) {
 	defer m.ids.Unlock()
 	if m.ids.next == m.ids.end {
 		c := metadata.Command{TakeIDs: &metadata.TakeIDs{Count: producerIDBlock}}
-		r, err := m.propose(c)
+		r, err := m.takeIDs(c)
 		if err != nil {
 			return 0, err
 		}
@@ -89,6 +92,49 @@ func (m *Manager) NextProducerID() (batch.ProducerID, error) {
 	id := m.ids.next
 	m.ids.next++
 	return id, nil
+}
+
+// takeIDs makes the command that takes a block of producer ids.
+func (m *Manager) takeIDs(c metadata.Command) (r metadata.Result, err error) {
+	if m.broker == nil {
+		return m.propose(c)
+	}
+	_, err = m.broker.Change(context.Background(),
+		func(image *metadata.Image) (_ []metadata.Command, err error) {
+			_, r, err = metadata.Apply(image, c)
+			return []metadata.Command{c}, err
+		})
+	return r, err
+}
+
+// change makes the one command that plan returns for the newest image, which nobody changes in
+// between. On a single node, then brings it into force.
+func (m *Manager) change(
+	validateOnly bool, plan func(*metadata.Image) (metadata.Command,
+		error), then func(metadata.Result),
+) error {
+	if m.broker != nil {
+		return m.changeCluster(context.Background(), validateOnly,
+			func(image *metadata.Image) ([]metadata.Command, error) {
+				c, err := plan(image)
+				return []metadata.Command{c}, err
+			})
+	}
+	m.admin.Lock()
+	defer m.admin.Unlock()
+	c, err := plan(m.store.Image())
+	if err != nil || validateOnly {
+		return err
+	}
+	r, err := m.propose(c)
+	if err != nil {
+		return err
+	}
+	if then != nil {
+		then(r)
+	}
+	m.image.Store(m.store.Image())
+	return nil
 }
 
 // propose makes a command durable; a failing disk ends the process like everywhere else.

@@ -4,16 +4,18 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // stepsMax bounds RunUntilIdle: a schedule that never becomes idle is a bug, not a long test.
 const stepsMax = 50_000
 
-// CommitOnce runs one group commit; on a member, what MemberOptions.Await does. Only for a Manual
+// CommitOnce runs one group commit; on a member, what its Await does. Only for a Manual
 // manager.
 func (m *Manager) CommitOnce() error {
+	if m.broker != nil {
+		return m.broker.Await()
+	}
 	if m.member != nil {
 		return m.o.Member.Await()
 	}
@@ -23,21 +25,7 @@ func (m *Manager) CommitOnce() error {
 
 // AdvanceGroup lets a member do all that it can without another message or tick. Only for a Manual
 // manager.
-func (m *Manager) AdvanceGroup() error {
-	for range stepsMax {
-		wantsCommit, err := m.member.Advance()
-		if err != nil || !wantsCommit {
-			return err
-		}
-		if _, err := m.committer.CommitOnce(); partition.IsTransient(err) {
-			m.member.Report(err)
-			return nil
-		} else if err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func (m *Manager) AdvanceGroup() error { return m.member.Step() }
 
 // DeliverOnce runs one step of every schedule, tells partitions of names that others have taken,
 // and reports whether any did something. Only for a Manual manager.

@@ -141,6 +141,9 @@ func (m *Manager) topicParts(s *Metrics) (all []topicParts, others TopicMetrics)
 			t.own, t.gone = true, *retired
 		}
 		for _, one := range slots {
+			if one.partition == nil && one.offline == nil {
+				continue // Other brokers have it.
+			}
 			s.Partitions++
 			if one.offline == nil {
 				t.parts = append(t.parts, one.partition)

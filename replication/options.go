@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -76,7 +77,10 @@ type Options struct {
 	// CompactionBytesPerSecond bounds what compactions read and write, on average; 0 for no bound, the
 	// default, as that of log.cleaner.io.max.bytes.per.second.
 	CompactionBytesPerSecond int64
-	// Member makes the node a member of a group that replicates all its partitions; nil: it is single.
+	// Broker makes the node one of a cluster; nil: it is single. Open enters, opens and starts it, and
+	// Close closes it.
+	Broker *cluster.Broker
+	// Member makes the node a member of one group that replicates all its partitions.
 	Member *MemberOptions
 	// Logger is where events go; default nowhere.
 	Logger *zap.Logger

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -18,7 +19,12 @@ type slot struct {
 	partition *partition.Partition
 	offline   *partition.OfflineError
 	siblings  *partition.Siblings // of the topic, for a partition that comes back
+	// member replicates it. In a cluster, a slot that has nothing is that of another broker's
+	// partition.
+	member *cluster.Member
 }
+
+func (s slot) isServed() bool { return s.partition != nil && s.offline == nil }
 
 // isMissing says that the partition was not opened for a reason that may have passed.
 func (s slot) isMissing() bool {
@@ -26,7 +32,9 @@ func (s slot) isMissing() bool {
 }
 
 // introduce tells the partitions of a topic, which are in these slots, of each other.
-func introduce(slots []slot) {
+func introduce(slots []slot) { introduceTo(slots[0].siblings, slots) }
+
+func introduceTo(siblings *partition.Siblings, slots []slot) {
 	parts := make([]*partition.Partition, len(slots))
 	var missing *partition.OfflineError
 	for i, s := range slots {
@@ -35,31 +43,63 @@ func introduce(slots []slot) {
 			missing = s.offline
 		}
 	}
-	slots[0].siblings.Set(parts, missing)
+	siblings.Set(parts, missing)
 }
 
-// openSlot opens a partition of a topic. Of spec it fills in what the metadata says.
+// opening is a partition that is to be opened, into a slot that has its siblings and its member.
+type opening struct {
+	topic *metadata.Topic
+	index int32
+	slot  *slot
+}
+
+func (m *Manager) dirOf(o opening) string {
+	dir := m.partitionDir(o.topic.ID, o.index)
+	if o.slot.member == nil {
+		return dir
+	}
+	return datadir.Renewed(dir, o.slot.member.Renewal())
+}
+
+// openSlot is openInto for a node that has one member at most.
 func (m *Manager) openSlot(t *metadata.Topic, index int32, spec partition.Spec) slot {
-	spec.Topic, spec.Index, spec.Meta = t.Name, index, t.Partitions[index]
-	spec.Dir = m.partitionDir(t.ID, index)
+	s := slot{siblings: spec.Siblings, member: m.member}
+	m.openInto(opening{t, index, &s}, spec)
+	return s
+}
+
+// openInto opens a partition of a topic. Of spec it fills in what the metadata and the slot say.
+func (m *Manager) openInto(o opening, spec partition.Spec) {
+	t, s := o.topic, o.slot
+	spec.Topic, spec.Index, spec.Meta = t.Name, o.index, t.Partitions[o.index]
+	if spec.Dir, spec.Siblings = m.dirOf(o), s.siblings; s.member != nil {
+		spec.Group = s.member
+	}
 	var err error
 	if !spec.Empty {
 		spec.Empty, err = m.lookIntoFolder(spec.Dir)
 	}
-	var p *partition.Partition
 	if err == nil {
 		spec.Config = m.configOf(t)
-		p, err = partition.Open(m.node, spec)
+		s.partition, err = partition.Open(m.node, spec)
 	}
-	if err == nil {
-		m.member.adopt(p)
-		return slot{partition: p, siblings: spec.Siblings}
+	if err != nil {
+		m.lack(o, err)
+	} else if s.member != nil {
+		s.member.Add(s.partition)
 	}
-	name := fmt.Sprintf("%s-%d", t.Name, index)
-	if !partition.IsTransient(err) { // of the others the reopener tells, once for all
+}
+
+// lack notes why a partition could not be opened.
+func (m *Manager) lack(o opening, err error) {
+	name := fmt.Sprintf("%s-%d", o.topic.Name, o.index)
+	if !partition.IsTransient(err) { // of the others whoever tries them again tells, once for all
 		m.o.Logger.Error("partition is offline", zap.String("partition", name), zap.Error(err))
 	}
-	return slot{offline: &partition.OfflineError{Partition: name, Err: err}, siblings: spec.Siblings}
+	o.slot.offline = &partition.OfflineError{Partition: name, Err: err}
+	if o.slot.member != nil {
+		o.slot.member.Lack(o.topic.Partitions[o.index].Number, damageOf(o.slot.offline))
+	}
 }
 
 // lookIntoFolder says whether a partition's folder is empty: then it was never used. Folders are
@@ -76,7 +116,8 @@ func (m *Manager) partitionDir(id metadata.TopicID, index int32) string {
 	return m.o.FS.PathJoin(m.o.DataDir, datadir.Topics, datadir.PartitionFolder(id, index))
 }
 
-// Partition finds a partition of a topic: ErrUnknownPartition, or *OfflineError.
+// Partition finds a partition of a topic: ErrUnknownPartition, *OfflineError, or ErrNotLeader
+// for one of other brokers.
 func (m *Manager) Partition(id metadata.TopicID, index int32) (*partition.Partition, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -88,6 +129,10 @@ func (m *Manager) Partition(id metadata.TopicID, index int32) (*partition.Partit
 	if slots[index].offline != nil {
 		return nil, slots[index].offline
 	}
+	if slots[index].partition == nil {
+		return nil, fmt.Errorf("%w: other brokers have partition %d of topic %s; ask for its leader",
+			partition.ErrNotLeader, index, id)
+	}
 	return slots[index].partition, nil
 }
 
@@ -98,7 +143,7 @@ func (m *Manager) partitions() []*partition.Partition {
 	var all []*partition.Partition
 	for _, slots := range m.mu.slots {
 		for _, s := range slots {
-			if s.offline == nil {
+			if s.isServed() {
 				all = append(all, s.partition)
 			}
 		}

@@ -1,15 +1,16 @@
 package replication
 
 import (
-	"crypto/rand"
-	"encoding/base64"
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -21,7 +22,10 @@ import (
 // damage below its flushed end is left offline with an error that names file and position; the
 // others are served. Damage of the schedule index, which all share, is index.ErrFailed: the next
 // Open makes the index anew from the logs.
-func Open(o Options) (*Manager, error) {
+func Open(o Options) (*Manager, error) { return OpenContext(context.Background(), o) }
+
+// OpenContext is Open for a broker, which waits for its cluster until ctx ends.
+func OpenContext(ctx context.Context, o Options) (*Manager, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -33,32 +37,50 @@ func Open(o Options) (*Manager, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Manager{o: o, dir: dir}
-	m.mu.slots = map[metadata.TopicID][]slot{}
-	err = m.guardClock()
-	if err == nil {
-		err = m.open()
-	}
-	if err != nil {
+	m := &Manager{o: o, dir: dir, broker: o.Broker}
+	if err := m.open(ctx); err != nil {
 		return nil, errors.Join(err, m.closeParts())
 	}
 	return m, nil
 }
 
-func (m *Manager) open() error {
-	path := m.o.FS.PathJoin
-	var err error
-	m.store, err = metadata.OpenStore(metadata.StoreOptions{
-		FS: m.o.FS, Dir: path(m.o.DataDir, datadir.Metadata), Clock: m.o.Clock, Logger: m.o.Logger,
-	})
+func (m *Manager) storeOptions(isReplicated bool) metadata.StoreOptions {
+	o := metadata.StoreOptions{
+		FS: m.o.FS, Dir: m.o.FS.PathJoin(m.o.DataDir, datadir.Metadata), Clock: m.o.Clock,
+		Logger: m.o.Logger, Replicated: isReplicated,
+	}
+	if isReplicated {
+		o.SnapshotEvery = m.broker.SnapshotEvery()
+	}
+	return o
+}
+
+// openMetadata finds out whose the directory is and what it has, and notes that a life begins.
+func (m *Manager) openMetadata(ctx context.Context) (err error) {
+	if err = m.checkMembership(); err == nil && m.broker != nil {
+		err = m.enter(ctx)
+	}
+	if err == nil {
+		err = m.guardClock()
+	}
+	if err == nil {
+		m.store, err = metadata.OpenStore(m.storeOptions(m.broker != nil))
+	}
 	if err != nil {
 		return err
 	}
-	if err := m.checkMembership(); err != nil {
-		return err
-	}
+	m.image.Store(m.store.Image())
 	m.settled = m.wasStoppedCleanly() // before the first command of this life
-	if err := m.beginEpoch(); err != nil {
+	if m.broker != nil {
+		return m.forgetCleanStop()
+	}
+	return m.beginEpoch()
+}
+
+func (m *Manager) open(ctx context.Context) (err error) {
+	path := m.o.FS.PathJoin
+	m.mu.slots = map[metadata.TopicID][]slot{}
+	if err := m.openMetadata(ctx); err != nil {
 		return err
 	}
 	m.index, err = index.Open(m.o.FS, path(m.o.DataDir, datadir.Index), m.o.Logger)
@@ -81,6 +103,20 @@ func (m *Manager) open() error {
 	if err := m.makeTopicsDir(); err != nil {
 		return err
 	}
+	if m.broker != nil {
+		err = m.broker.Open(m.node, m.store, &host{m, map[metadata.TopicID]bool{}}, m.settled)
+	} else {
+		err = m.openAlone()
+	}
+	if err != nil {
+		return err
+	}
+	m.serve()
+	return nil
+}
+
+// openAlone opens the partitions of a node whose metadata is its own.
+func (m *Manager) openAlone() error {
 	if err := m.purgeDeleted(); err != nil {
 		return err
 	}
@@ -91,11 +127,10 @@ func (m *Manager) open() error {
 	if err := m.indexFailure(); err != nil {
 		return err
 	}
-	if err := m.member.open(); err != nil {
-		return err
-	}
 	m.image.Store(m.store.Image())
-	m.serve()
+	if m.member != nil {
+		return m.openMember()
+	}
 	return nil
 }
 
@@ -112,9 +147,14 @@ func (m *Manager) serve() {
 	m.clocks.start()
 	m.keeper.start()
 	m.cleaner.start()
+	if m.opened = true; m.broker != nil {
+		m.broker.Start()
+		return
+	}
 	m.reopener.start()
-	m.member.start()
-	m.opened = true
+	if m.member != nil {
+		m.member.Start()
+	}
 }
 
 // forPartitions returns what the partitions share. The journal, the index and the goroutines that
@@ -133,8 +173,7 @@ func (m *Manager) forPartitions() *partition.Node {
 		CommitOnce: m.CommitOnce,
 	}
 	if m.o.Member != nil {
-		m.member = newMember(m)
-		node.Group = m.member
+		m.member = cluster.NewMember(node)
 	}
 	return node
 }
@@ -144,13 +183,8 @@ func (m *Manager) forPartitions() *partition.Node {
 // with what comes after it.
 func (m *Manager) beginEpoch() error {
 	if m.store.Image().ClusterID() == "" {
-		var id [16]byte
-		if _, err := rand.Read(id[:]); err != nil {
-			return fmt.Errorf("choose a cluster id: %w", err)
-		}
-		text := base64.RawURLEncoding.EncodeToString(id[:])
 		c := metadata.Command{FormatCluster: &metadata.FormatCluster{
-			ClusterID: text, Node: m.o.NodeID,
+			ClusterID: cluster.NewClusterID(), Node: m.o.NodeID,
 		}}
 		if _, err := m.store.Propose(c); err != nil {
 			return err
@@ -186,49 +220,55 @@ const openParallelMax = 16
 
 // openTopics opens every partition that the metadata knows. One that cannot be opened is offline.
 func (m *Manager) openTopics() {
-	var dirs []string
 	topics := m.store.Image().Topics()
-	for _, t := range topics {
-		for i := range t.Partitions {
-			dirs = append(dirs, m.partitionDir(t.ID, int32(i)))
+	all, todo := make([][]slot, len(topics)), []opening(nil)
+	for i, t := range topics {
+		all[i] = slices.Repeat([]slot{{siblings: partition.NewSiblings(), member: m.member}},
+			len(t.Partitions))
+		for k := range all[i] {
+			todo = append(todo, opening{t, int32(k), &all[i][k]})
 		}
+	}
+	m.openSlots(todo)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.retired.admit(topics...)
+	for i, t := range topics {
+		introduce(all[i])
+		m.mu.slots[t.ID] = all[i]
+	}
+}
+
+// openSlots opens partitions, several at a time, into slots that nobody else has yet.
+func (m *Manager) openSlots(todo []opening) {
+	dirs := make([]string, len(todo))
+	for i, o := range todo {
+		dirs[i] = m.dirOf(o)
 	}
 	progress := newOpenProgress(&m.o, OpenPartitions, len(dirs))
 	if !m.settled { // else there is nothing to read
 		progress.tails = func(done map[string]bool) int64 { return tailsOf(&m.o, dirs, done) }
 	}
-	m.mu.Lock()
-	m.mu.retired.admit(topics...)
-	m.mu.Unlock()
 	var group errgroup.Group
 	group.SetLimit(openParallelMax)
 	if m.o.Manual {
 		group.SetLimit(1)
 	}
-	for _, t := range topics {
-		siblings := partition.NewSiblings()
-		slots := make([]slot, len(t.Partitions))
-		m.mu.Lock()
-		m.mu.slots[t.ID] = slots
-		m.mu.Unlock()
-		for j := range t.Partitions {
-			group.Go(func() error {
-				read := &partitionRead{all: progress}
-				spec := partition.Spec{Siblings: siblings, Settled: m.settled, OnRead: read.note}
-				one := m.openSlot(t, int32(j), spec)
-				m.mu.Lock() // one that was opened before may already be going offline
-				slots[j] = one
-				m.mu.Unlock()
-				progress.done(m.partitionDir(t.ID, int32(j)), read.bytes)
-				return nil
-			})
-		}
+	for i, o := range todo {
+		group.Go(func() error {
+			read := &partitionRead{all: progress}
+			m.openInto(o, partition.Spec{Settled: m.settled && !m.opened, OnRead: read.note})
+			if !m.opened {
+				progress.done(dirs[i], read.bytes)
+			}
+			return nil
+		})
 	}
 	_ = group.Wait() // a partition that cannot be opened is offline, which is no error here
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	for _, t := range topics {
-		introduce(m.mu.slots[t.ID])
+	for _, o := range todo {
+		if p := o.slot.partition; p != nil { // It may have gone offline before anybody could find it.
+			o.slot.offline = p.Offline()
+		}
 	}
 }
 

@@ -34,7 +34,13 @@ func (m *Manager) closeParts() error {
 	if m.index != nil {
 		m.index.Interrupt() // first: on a full disk, who is to stop may wait for the index
 	}
-	errs = append(errs, m.member.stop()) // before the jobs: they may wait for a commit
+	// Groups before the jobs: those may wait for a commit.
+	if m.broker != nil {
+		errs = append(errs, m.broker.Close())
+	}
+	if m.member != nil {
+		errs = append(errs, m.member.Close())
+	}
 	if m.reopener != nil {
 		m.reopener.stop()
 	}
@@ -74,7 +80,9 @@ func (m *Manager) closeParts() error {
 	if m.opened && errors.Join(errs...) == nil && !m.hasOffline() {
 		m.noteCleanStop(end)
 	}
-	errs = append(errs, m.dir.Close())
+	if m.dir != nil { // Else the lock is another manager's.
+		errs = append(errs, m.dir.Close())
+	}
 	return errors.Join(errs...)
 }
 

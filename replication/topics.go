@@ -30,32 +30,26 @@ type ConfigChange func(now map[string]string) (map[string]*string, error)
 func (m *Manager) ChangeConfigs(
 	id metadata.TopicID, change ConfigChange, validateOnly bool,
 ) error {
-	m.admin.Lock()
-	defer m.admin.Unlock()
-	t := m.store.Image().TopicByID(id)
-	if t == nil {
-		return fmt.Errorf("%w: %s", metadata.ErrUnknownTopicID, id)
+	var t *metadata.Topic
+	var set map[string]*string
+	err := m.change(validateOnly, func(image *metadata.Image) (c metadata.Command, err error) {
+		if t = image.TopicByID(id); t == nil {
+			return c, fmt.Errorf("%w: %s", metadata.ErrUnknownTopicID, id)
+		}
+		if set, err = change(t.Configs); err != nil {
+			return c, err
+		}
+		c.SetConfigs = &metadata.SetConfigs{ID: id, Set: set}
+		next, _, err := metadata.Apply(image, c)
+		if err == nil {
+			err = m.checkChange(image, next, id)
+		}
+		return c, err
+	}, func(r metadata.Result) { m.configure(r.Topic) })
+	if err == nil && !validateOnly {
+		warnIgnored(m, t.Name, set)
 	}
-	set, err := change(t.Configs)
-	if err != nil {
-		return err
-	}
-	c := metadata.Command{SetConfigs: &metadata.SetConfigs{ID: id, Set: set}}
-	next, _, err := metadata.Apply(m.store.Image(), c)
-	if err == nil {
-		err = m.checkChange(m.store.Image(), next, id)
-	}
-	if err != nil || validateOnly {
-		return err
-	}
-	r, err := m.propose(c)
-	if err != nil {
-		return err
-	}
-	warnIgnored(m, t.Name, set)
-	m.configure(r.Topic)
-	m.image.Store(m.store.Image())
-	return nil
+	return err
 }
 
 // warnIgnored tells the operator of configs that have no meaning any more. They are accepted, so
@@ -73,10 +67,23 @@ func (m *Manager) DeleteTopic(id metadata.TopicID) error {
 		return fmt.Errorf("%w: a member of a group cannot delete topics: the others' marks name them",
 			partition.ErrUndeletable)
 	}
+	if m.broker != nil {
+		return m.change(false, func(image *metadata.Image) (metadata.Command, error) {
+			c := metadata.Command{DeleteTopic: &metadata.DeleteTopic{ID: id}}
+			_, _, err := metadata.Apply(image, c)
+			return c, err
+		}, nil)
+	}
 	slots, t, err := m.forgetTopic(id)
 	if err != nil {
 		return err
 	}
+	m.closeDeleted(slots)
+	return m.purge(t)
+}
+
+// closeDeleted closes partitions whose files are about to go.
+func (m *Manager) closeDeleted(slots []slot) {
 	for _, err := range m.eachSlot(slots, func(s slot) error { return s.partition.CloseDeleted() }) {
 		if err == nil {
 			continue
@@ -88,7 +95,6 @@ func (m *Manager) DeleteTopic(id metadata.TopicID) error {
 			m.fail(err)
 		}
 	}
-	return m.purge(t)
 }
 
 // forgetTopic takes a topic out of the metadata and out of service. What remains on disk is the
@@ -104,15 +110,20 @@ func (m *Manager) forgetTopic(id metadata.TopicID) ([]slot, *metadata.Topic, err
 	defer m.mu.Unlock()
 	// Together, so that no scrape in between misses what the topic has counted.
 	m.image.Store(m.store.Image())
+	return m.forgetLocked(id), r.Topic, nil
+}
+
+// forgetLocked takes the slots of a topic out of service, and returns them.
+func (m *Manager) forgetLocked(id metadata.TopicID) []slot {
 	slots := m.mu.slots[id]
 	delete(m.mu.slots, id)
 	for _, s := range slots {
-		if s.offline == nil {
+		if s.isServed() {
 			m.mu.retired.retire(id, s.partition)
 		}
 	}
 	m.mu.retired.forget(id)
-	return slots, r.Topic, nil
+	return slots
 }
 
 // purgeDeleted removes what deleted topics have left on disk when a crash came before a purge was

@@ -32,10 +32,13 @@ type (
 	ManagerAdmin one
 	// ProducerIDs is replication.Manager.ids: a new block of ids is a command to the metadata.
 	ProducerIDs one
+	// MemberOwner is cluster.runner.owner: held while a replica group advances, which commits metadata
+	// and calls its partitions.
+	MemberOwner one
 	// MetadataStore is metadata.Store.mu: held until a command is durable in the store's own log.
 	MetadataStore one
 
-	// MemberRole is replication.member.role: held while all partitions begin or cease to lead.
+	// MemberRole is cluster.Member.role: held while all partitions begin or cease to lead.
 	MemberRole one
 	// PartitionCompacting is partition.Partition.compacting: held for minutes, and the partition's
 	// other work goes on meanwhile.

@@ -20,6 +20,11 @@ type Command struct {
 	SetGroupConfigs *SetGroupConfigs `json:"set_group_configs,omitempty"`
 	SetQuotas       *SetQuotas       `json:"set_quotas,omitempty"`
 	TakeIDs         *TakeIDs         `json:"take_ids,omitempty"`
+
+	Found            *Found            `json:"found,omitempty"`
+	Proposal         *Proposal         `json:"proposal,omitempty"`
+	SetBroker        *SetBroker        `json:"set_broker,omitempty"`
+	SetReplicaGroups *SetReplicaGroups `json:"set_replica_groups,omitempty"`
 }
 
 // FormatCluster gives the cluster its id and the data directory its node, once.
@@ -35,13 +40,20 @@ type CreateTopic struct {
 	Internal   bool              `json:"internal,omitempty"`
 	Assignment [][]int32         `json:"assignment"` // by partition index: replica node ids
 	Configs    map[string]string `json:"configs,omitempty"`
+	// Groups stand in the place of Assignment in a cluster.
+	Groups []ReplicaGroupID `json:"groups,omitempty"`
 }
+
+// Partitions returns how many the topic gets.
+func (c *CreateTopic) Partitions() int { return len(c.Assignment) + len(c.Groups) }
 
 // AddPartitions lets a topic grow. Partition numbers are given by Apply.
 type AddPartitions struct {
 	ID         TopicID   `json:"id"`
 	From       int32     `json:"from"`       // how many it has before
 	Assignment [][]int32 `json:"assignment"` // of the new ones, in their order: replica node ids
+	// Groups stand in the place of Assignment in a cluster.
+	Groups []ReplicaGroupID `json:"groups,omitempty"`
 }
 
 // DeleteTopic removes a topic by id, so that a late delete never hits a topic made anew.

@@ -26,6 +26,8 @@ var (
 	// ErrCorruptSnapshot means that the snapshot is not what was once written. The store does not
 	// open: to go on without it would hand out ids and epochs a second time.
 	ErrCorruptSnapshot = errors.New("metadata snapshot is damaged")
+	// ErrOvertaken means that another proposal was applied since this one was checked.
+	ErrOvertaken = errors.New("the metadata has changed meanwhile")
 	// ErrClosed means that the store was closed or has failed.
 	ErrClosed = errors.New("metadata store is closed")
 )

@@ -1,7 +1,7 @@
 package metadata
 
 import (
-	"maps"
+	"iter"
 	"slices"
 	"strings"
 
@@ -12,24 +12,28 @@ import (
 type Image struct {
 	clusterID      string
 	node           int32 // whose data directory this is
-	byName         map[string]*Topic
-	byID           map[TopicID]*Topic
-	byCollision    map[string]string  // collision key -> topic name
-	deleted        map[TopicID]*Topic // deleted, but perhaps still on disk
-	groups         map[string]*Group  // by id; those that something is configured for
-	defaults       map[string]string  // of topics that do not set a config themselves
+	byName         table[string, *Topic]
+	byID           table[TopicID, *Topic]
+	byCollision    table[string, string]  // collision key -> topic name
+	deleted        table[TopicID, *Topic] // deleted, but perhaps still on disk
+	groups         map[string]*Group      // by id; those that something is configured for
+	defaults       map[string]string      // of topics that do not set a config themselves
 	quotas         map[QuotaOwner]Quotas
 	nextPartition  PartitionNumber
 	nextProducerID batch.ProducerID
 	starts         int32 // of the node that leads
+	partitions     int   // of all topics
+
+	// These are a cluster's.
+	level         int
+	version       Version
+	lastLife      Life
+	brokers       map[int32]*Broker
+	replicaGroups map[ReplicaGroupID]*ReplicaGroup
 }
 
 func newImage() *Image {
 	return &Image{
-		byName:        map[string]*Topic{},
-		byID:          map[TopicID]*Topic{},
-		byCollision:   map[string]string{},
-		deleted:       map[TopicID]*Topic{},
 		groups:        map[string]*Group{},
 		quotas:        map[QuotaOwner]Quotas{},
 		nextPartition: 1,
@@ -46,52 +50,49 @@ func (m *Image) Node() int32 { return m.node }
 func (m *Image) Starts() int32 { return m.starts }
 
 // Topic returns the topic of that name, or nil.
-func (m *Image) Topic(name string) *Topic { return m.byName[name] }
+func (m *Image) Topic(name string) *Topic { return m.byName.get(name) }
 
 // TopicByID returns the topic of that id, or nil.
-func (m *Image) TopicByID(id TopicID) *Topic { return m.byID[id] }
+func (m *Image) TopicByID(id TopicID) *Topic { return m.byID.get(id) }
 
 // Topics returns all topics, ordered by name.
 func (m *Image) Topics() []*Topic {
-	return slices.SortedFunc(maps.Values(m.byName), func(a, b *Topic) int {
+	return slices.SortedFunc(m.EachTopic(), func(a, b *Topic) int {
 		return strings.Compare(a.Name, b.Name)
 	})
 }
+
+// EachTopic yields them in no order, and at no cost.
+func (m *Image) EachTopic() iter.Seq[*Topic] { return m.byName.values() }
 
 // Defaults returns the configs that topics have which do not set them, as far as they were changed.
 func (m *Image) Defaults() map[string]string { return m.defaults }
 
 // Partitions returns how many partitions all topics have together.
-func (m *Image) Partitions() int {
-	sum := 0
-	for _, t := range m.byName {
-		sum += len(t.Partitions)
-	}
-	return sum
-}
+func (m *Image) Partitions() int { return m.partitions }
 
 // Deleted returns the topics whose files may still be on disk, in no order.
-func (m *Image) Deleted() []*Topic { return slices.Collect(maps.Values(m.deleted)) }
+func (m *Image) Deleted() []*Topic { return slices.Collect(m.deleted.values()) }
 
-// clone copies the maps of topics, not the topics, which are immutable themselves. Few commands
-// change groups or quotas; those copy their map.
-func (m *Image) clone() *Image {
-	c := *m
-	c.byName = maps.Clone(m.byName)
-	c.byID = maps.Clone(m.byID)
-	c.byCollision = maps.Clone(m.byCollision)
-	c.deleted = maps.Clone(m.deleted)
-	return &c
-}
+// IsDeleted says whether a topic is one of those.
+func (m *Image) IsDeleted(id TopicID) bool { return m.deleted.get(id) != nil }
+
+// clone shares everything: a command copies what it changes.
+func (m *Image) clone() *Image { return new(*m) }
 
 func (m *Image) put(t *Topic) {
-	m.byName[t.Name] = t
-	m.byID[t.ID] = t
-	m.byCollision[collisionKey(t.Name)] = t.Name
+	if old := m.byID.get(t.ID); old != nil {
+		m.partitions -= len(old.Partitions)
+	} else {
+		m.byCollision = m.byCollision.with(collisionKey(t.Name), t.Name)
+	}
+	m.byName, m.byID = m.byName.with(t.Name, t), m.byID.with(t.ID, t)
+	m.partitions += len(t.Partitions)
 }
 
 func (m *Image) remove(t *Topic) {
-	delete(m.byName, t.Name)
-	delete(m.byID, t.ID)
-	delete(m.byCollision, collisionKey(t.Name))
+	m.byName, m.byID = m.byName.without(t.Name), m.byID.without(t.ID)
+	m.byCollision = m.byCollision.without(collisionKey(t.Name))
+	m.partitions -= len(t.Partitions)
+	m.countInGroups(t.Partitions, -1)
 }

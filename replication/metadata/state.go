@@ -37,6 +37,14 @@ func Apply(m *Image, c Command) (*Image, Result, error) {
 		return applyRaise(m, *c.RaiseEpochs)
 	case c.TakeIDs != nil:
 		return applyTakeIDs(m, *c.TakeIDs)
+	case c.Found != nil:
+		return applyFound(m, *c.Found)
+	case c.Proposal != nil:
+		return applyProposal(m, *c.Proposal)
+	case c.SetBroker != nil:
+		return applyBroker(m, *c.SetBroker)
+	case c.SetReplicaGroups != nil:
+		return applyReplicaGroups(m, *c.SetReplicaGroups)
 	default:
 		return m, Result{}, fmt.Errorf("%w: it holds no known change", ErrCorruptCommand)
 	}
@@ -59,25 +67,25 @@ func checkCreate(m *Image, c CreateTopic) error {
 	if m.Topic(c.Name) != nil {
 		return fmt.Errorf("%w: %s", ErrTopicExists, c.Name)
 	}
-	if other, ok := m.byCollision[collisionKey(c.Name)]; ok {
+	if other := m.byCollision.get(collisionKey(c.Name)); other != "" {
 		return fmt.Errorf("%w: %s collides with topic %s: they differ only in '.' and '_'",
 			ErrInvalidTopic, c.Name, other)
 	}
-	if len(c.Assignment) == 0 || len(c.Assignment) > MaxPartitionsPerTopic {
+	if c.Partitions() == 0 || c.Partitions() > MaxPartitionsPerTopic {
 		return fmt.Errorf("%w: %d; a topic has 1 to %d partitions",
-			ErrInvalidPartitions, len(c.Assignment), MaxPartitionsPerTopic)
+			ErrInvalidPartitions, c.Partitions(), MaxPartitionsPerTopic)
 	}
-	return checkReplicas(0, c.Assignment)
+	return m.checkReplicas(0, c.Assignment, c.Groups)
 }
 
 // checkReplicas refuses partitions without a replica; the first one has the index from.
-func checkReplicas(from int, assignment [][]int32) error {
+func (m *Image) checkReplicas(from int, assignment [][]int32, groups []ReplicaGroupID) error {
 	for i, replicas := range assignment {
 		if len(replicas) == 0 {
 			return fmt.Errorf("%w: partition %d has no replica", ErrInvalidReplicaAssignment, from+i)
 		}
 	}
-	return nil
+	return m.checkGroups(groups)
 }
 
 func applyCreate(m *Image, c CreateTopic) (*Image, Result, error) {
@@ -93,13 +101,18 @@ func applyCreate(m *Image, c CreateTopic) (*Image, Result, error) {
 		Name: c.Name, ID: c.ID, Internal: c.Internal,
 		Configs: canonical(ConfigDefs, c.Configs), Config: config,
 	}
-	next.extend(t, c.Assignment)
+	next.extend(t, c.Assignment, c.Groups)
 	next.put(t)
 	return next, Result{Topic: t}, nil
 }
 
 // extend gives a topic that nobody else has yet more partitions.
-func (m *Image) extend(t *Topic, assignment [][]int32) {
+func (m *Image) extend(t *Topic, assignment [][]int32, groups []ReplicaGroupID) {
+	for _, id := range groups {
+		t.Partitions = append(t.Partitions, PartitionMeta{Number: m.nextPartition, Group: id})
+		m.nextPartition++
+	}
+	m.countInGroups(t.Partitions[len(t.Partitions)-len(groups):], 1)
 	for _, replicas := range assignment {
 		t.Partitions = append(t.Partitions, PartitionMeta{
 			Number:   m.nextPartition,
@@ -116,17 +129,17 @@ func applyAdd(m *Image, c AddPartitions) (*Image, Result, error) {
 	if old == nil {
 		return m, Result{}, fmt.Errorf("%w: %s", ErrUnknownTopicID, c.ID)
 	}
-	has, wanted := len(old.Partitions), int(c.From)+len(c.Assignment)
-	if has != int(c.From) || len(c.Assignment) == 0 || wanted > MaxPartitionsPerTopic {
+	has, wanted := len(old.Partitions), int(c.From)+len(c.Assignment)+len(c.Groups)
+	if has != int(c.From) || wanted == has || wanted > MaxPartitionsPerTopic {
 		return m, Result{}, fmt.Errorf("%w: topic %s has %d, and cannot have %d; the most is %d",
 			ErrInvalidPartitions, old.Name, has, wanted, MaxPartitionsPerTopic)
 	}
-	if err := checkReplicas(has, c.Assignment); err != nil {
+	if err := m.checkReplicas(has, c.Assignment, c.Groups); err != nil {
 		return m, Result{}, err
 	}
 	t, next := *old, m.clone()
 	t.Partitions = slices.Clone(old.Partitions)
-	next.extend(&t, c.Assignment)
+	next.extend(&t, c.Assignment, c.Groups)
 	next.put(&t)
 	return next, Result{Topic: &t}, nil
 }
@@ -138,13 +151,13 @@ func applyDelete(m *Image, c DeleteTopic) (*Image, Result, error) {
 	}
 	next := m.clone()
 	next.remove(t)
-	next.deleted[t.ID] = t
+	next.deleted = m.deleted.with(t.ID, t)
 	return next, Result{Topic: t}, nil
 }
 
 func applyPurged(m *Image, c PurgedTopic) (*Image, Result, error) {
 	next := m.clone()
-	delete(next.deleted, c.ID)
+	next.deleted = m.deleted.without(c.ID)
 	return next, Result{}, nil
 }
 
@@ -179,7 +192,7 @@ func applyRaise(m *Image, c RaiseEpochs) (*Image, Result, error) {
 	next := m.clone()
 	next.starts++
 	raised := 0
-	for _, old := range m.byName {
+	for old := range m.EachTopic() {
 		t := *old
 		t.Partitions = slices.Clone(old.Partitions)
 		for i := range t.Partitions {

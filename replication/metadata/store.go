@@ -1,11 +1,9 @@
 package metadata
 
 import (
-	"bytes"
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"sync/atomic"
 
@@ -30,6 +28,10 @@ type StoreOptions struct {
 	Dir    string
 	Clock  clock.Clock
 	Logger *zap.Logger
+	// Replicated says that a replica group appends and commits: see replicated.go.
+	Replicated bool
+	// SnapshotEvery is by default the constant.
+	SnapshotEvery int
 }
 
 // Store is the local command log with the state that it has led to.
@@ -40,55 +42,19 @@ type Store struct {
 	mu struct {
 		// held across the fsync of a command: commands are rare and ordered
 		lockorder.Mutex[lockorder.MetadataStore]
-		log           *log.Log
-		sinceSnapshot int
-		failed        error // the first write error; the log's end is unknown after it
+		log *log.Log // constant
+		// The image has the commands below applied, and the snapshot those below snapshotEnd.
+		applied, snapshotEnd batch.Offset
+		file                 appliedFile
+		failed               error // the first write error; the log's end is unknown after it
 	}
-}
-
-// snapshot is the JSON form of an Image and the command offset up to which it holds everything.
-type snapshot struct {
-	Applied        batch.Offset      `json:"applied"`
-	ClusterID      string            `json:"cluster_id"`
-	Node           int32             `json:"node"`
-	Topics         []*Topic          `json:"topics"`
-	Deleted        []*Topic          `json:"deleted,omitempty"`
-	Groups         []*Group          `json:"groups,omitempty"`
-	Defaults       map[string]string `json:"defaults,omitempty"`
-	Quotas         []ownedQuotas     `json:"quotas,omitempty"`
-	NextPartition  PartitionNumber   `json:"next_partition"`
-	NextProducerID batch.ProducerID  `json:"next_producer_id"`
-	Starts         int32             `json:"starts,omitempty"`
-}
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// encodeSnapshot writes a line of JSON and a line with its CRC-32C in eight hexadecimal digits:
-// JSON alone would read a flipped bit in a number as another number.
-func encodeSnapshot(s snapshot) ([]byte, error) {
-	data, err := json.Marshal(s)
-	if err != nil {
-		return nil, err
-	}
-	return fmt.Appendf(data, "\n%08x\n", crc32.Checksum(data, castagnoli)), nil
-}
-
-// decodeSnapshot reads what encodeSnapshot wrote; anything else is ErrCorruptSnapshot.
-func decodeSnapshot(p []byte) (s snapshot, err error) {
-	data, sum, ok := bytes.Cut(p, []byte("\n"))
-	if want := fmt.Sprintf("%08x\n", crc32.Checksum(data, castagnoli)); !ok || string(sum) != want {
-		return s, fmt.Errorf("%w: its %d bytes do not have the checksum %q", ErrCorruptSnapshot,
-			len(data), sum[:min(len(sum), 10)])
-	}
-	if err := json.Unmarshal(data, &s); err != nil {
-		return s, fmt.Errorf("%w: %w", ErrCorruptSnapshot, err)
-	}
-	return s, nil
 }
 
 // OpenStore reads the snapshot, if there is one, and applies the commands that follow it.
 func OpenStore(o StoreOptions) (*Store, error) {
+	o.SnapshotEvery = cmp.Or(o.SnapshotEvery, SnapshotEvery)
 	s := &Store{o: o}
+	s.mu.file = appliedFile{fs: o.FS, path: o.FS.PathJoin(o.Dir, AppliedName)}
 	if err := o.FS.MkdirAll(o.Dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make metadata directory %s: %w", o.Dir, err)
 	}
@@ -97,7 +63,7 @@ func OpenStore(o StoreOptions) (*Store, error) {
 		return nil, err
 	}
 	l, err := log.Open(o.FS.PathJoin(o.Dir, LogName), log.Options{
-		FS: o.FS, Clock: o.Clock, Logger: o.Logger,
+		FS: o.FS, Clock: o.Clock, Logger: o.Logger, EpochsWithBatches: o.Replicated,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("open metadata log: %w", err)
@@ -108,15 +74,44 @@ func OpenStore(o StoreOptions) (*Store, error) {
 	if _, err := l.Flush(); err != nil {
 		return nil, errors.Join(fmt.Errorf("flush metadata log: %w", err), l.Close())
 	}
-	if image, err = s.replay(image, applied); err != nil {
+	if err := s.recover(image, applied); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	s.image.Store(image)
 	return s, nil
 }
 
+// recover applies the commands that follow the snapshot; of a replicated store, those that it had
+// applied before.
+func (s *Store) recover(image *Image, snapshotEnd batch.Offset) (err error) {
+	l := s.mu.log
+	end := l.End()
+	if s.o.Replicated {
+		if end, err = s.mu.file.read(); err != nil {
+			return err
+		}
+		end = max(end, snapshotEnd) // The log of one that was being copied may begin anywhere.
+	}
+	switch {
+	case s.o.Replicated && end == snapshotEnd:
+	case l.Start() > snapshotEnd:
+		return fmt.Errorf("%w: the metadata log begins at %d but the snapshot ends at %d",
+			ErrCorruptCommand, l.Start(), snapshotEnd)
+	case l.End() < end:
+		return fmt.Errorf("%w: the metadata log ends at %d, and was applied up to %d; start this broker"+
+			" with an empty data directory", ErrCorruptCommand, l.End(), end)
+	}
+	if image, err = s.replay(image, snapshotEnd, end, func(*Proposal) {}); err != nil {
+		return err
+	}
+	s.mu.applied, s.mu.snapshotEnd = end, snapshotEnd
+	s.image.Store(image)
+	return nil
+}
+
+func (s *Store) snapshotPath() string { return s.o.FS.PathJoin(s.o.Dir, snapshotFile) }
+
 func (s *Store) readSnapshot() (*Image, batch.Offset, error) {
-	path := s.o.FS.PathJoin(s.o.Dir, snapshotFile)
+	path := s.snapshotPath()
 	data, err := s.o.FS.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return newImage(), 0, nil
@@ -124,59 +119,36 @@ func (s *Store) readSnapshot() (*Image, batch.Offset, error) {
 	if err != nil {
 		return nil, 0, fmt.Errorf("read metadata snapshot %s: %w", path, err)
 	}
-	snap, err := decodeSnapshot(data)
+	image, applied, err := decodeImage(data)
 	if err != nil {
-		return nil, 0, fmt.Errorf("metadata snapshot %s: %w; restore it from a copy", path, err)
+		return nil, 0, fmt.Errorf("metadata snapshot %s: %w", path, err)
 	}
-	image := newImage()
-	image.clusterID, image.node = snap.ClusterID, snap.Node
-	image.nextPartition = snap.NextPartition
-	image.nextProducerID = snap.NextProducerID
-	image.starts = snap.Starts
-	if _, err := ParseConfigs(snap.Defaults); err != nil {
-		return nil, 0, fmt.Errorf("metadata snapshot %s, defaults of topics: %w", path, err)
-	}
-	image.defaults = snap.Defaults
-	for _, t := range snap.Topics {
-		if t.Config, err = ParseConfigs(t.Configs); err != nil {
-			return nil, 0, fmt.Errorf("metadata snapshot %s, topic %s: %w", path, t.Name, err)
-		}
-		image.put(t)
-	}
-	for _, g := range snap.Groups {
-		if err := image.restoreGroup(g); err != nil {
-			return nil, 0, fmt.Errorf("metadata snapshot %s, %w", path, err)
-		}
-	}
-	for _, q := range snap.Quotas {
-		if err := image.restoreQuotas(q); err != nil {
-			return nil, 0, fmt.Errorf("metadata snapshot %s, quotas: %w", path, err)
-		}
-	}
-	for _, t := range snap.Deleted {
-		image.deleted[t.ID] = t
-	}
-	return image, snap.Applied, nil
+	return image, applied, nil
 }
 
-func (s *Store) replay(image *Image, applied batch.Offset) (*Image, error) {
-	l := s.mu.log
-	from := max(applied, l.Start())
-	if l.Start() > applied {
-		return nil, fmt.Errorf("%w: the metadata log begins at %d but the snapshot ends at %d",
-			ErrCorruptCommand, l.Start(), applied)
+// replay applies the commands between two offsets, and tells of each proposal that counts.
+func (s *Store) replay(
+	image *Image, from, to batch.Offset, counts func(p *Proposal),
+) (_ *Image, err error) {
+	if from >= to {
+		return image, nil
 	}
-	err := l.Batches(from, l.End(), func(b batch.Batch) error {
-		return eachCommand(b, func(offset batch.Offset, c Command) {
-			if offset < applied {
+	var unknown error
+	err = s.mu.log.Batches(from, to, func(b batch.Batch) error {
+		err := eachCommand(b, func(offset batch.Offset, c Command) {
+			if offset < from {
 				return // A crash between snapshot and truncation leaves commands that it holds.
 			}
 			// A refusal is as deterministic as a success: it was refused then, too.
-			if next, _, err := Apply(image, c); err == nil {
-				image = next
+			next, _, err := Apply(image, c)
+			if image = next; err == nil && c.Proposal != nil {
+				counts(c.Proposal)
 			}
-			s.mu.sinceSnapshot++
+			if s.o.Replicated && err != nil && !errors.Is(err, ErrOvertaken) {
+				unknown = err
+			}
 		})
+		return cmp.Or(err, unknown)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("replay metadata log: %w", err)
@@ -216,7 +188,7 @@ func (s *Store) Image() *Image { return s.image.Load() }
 func (s *Store) End() batch.Offset {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.log.End()
+	return s.mu.applied
 }
 
 // Propose checks a command, makes it durable, applies it and returns what it gave. A refused
@@ -254,8 +226,8 @@ func (s *Store) ProposeAll(commands []Command) ([]Result, error) {
 		return nil, fmt.Errorf("write metadata command: %w", err)
 	}
 	s.image.Store(image)
-	s.mu.sinceSnapshot += len(taken)
-	if s.mu.sinceSnapshot >= SnapshotEvery {
+	s.mu.applied = s.mu.log.End()
+	if s.mu.applied-s.mu.snapshotEnd >= batch.Offset(s.o.SnapshotEvery) {
 		if err := s.snapshotLocked(); err != nil {
 			s.o.Logger.Warn("metadata snapshot was not written; the log stays longer", zap.Error(err))
 		}
@@ -267,20 +239,9 @@ func (s *Store) ProposeAll(commands []Command) ([]Result, error) {
 // ErrClosed passes, and nothing of them is on the disk. What was appended and is not known to be
 // durable may come back at the next start, so the store takes no more: it would know another state.
 func (s *Store) writeLocked(commands []Command) error {
-	now := clock.ToMs(s.o.Clock.Now())
 	var batches []byte
 	for _, c := range commands {
-		body, err := c.encode()
-		if err != nil {
-			return err
-		}
-		builder := batch.NewBuilder(batch.BuilderOptions{
-			BaseTimestamp: now, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1,
-		})
-		if err := builder.Append(batch.RecordFields{TimestampMs: now, Value: body}); err != nil {
-			return err
-		}
-		b, err := builder.Build(nil)
+		b, err := s.batchOf(c)
 		if err != nil {
 			return err
 		}
@@ -298,36 +259,47 @@ func (s *Store) writeLocked(commands []Command) error {
 	return refused
 }
 
-// snapshotLocked writes the state and then drops the commands that it holds. The order is what a
-// crash between the two needs: commands without a snapshot replay, a snapshot with them skips them.
+// batchOf returns a command as it is in the log.
+func (s *Store) batchOf(c Command) (batch.Batch, error) {
+	body, err := c.encode()
+	if err != nil {
+		return nil, err
+	}
+	now := clock.ToMs(s.o.Clock.Now())
+	builder := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer())
+	if err := builder.Append(batch.RecordFields{TimestampMs: now, Value: body}); err != nil {
+		return nil, err
+	}
+	return builder.Build(nil)
+}
+
 func (s *Store) snapshotLocked() error {
-	image := s.image.Load()
-	applied := s.mu.log.End()
-	data, err := encodeSnapshot(snapshot{
-		Applied:        applied,
-		ClusterID:      image.clusterID,
-		Node:           image.node,
-		Topics:         image.Topics(),
-		Deleted:        image.Deleted(),
-		Groups:         image.Groups(),
-		Defaults:       image.defaults,
-		Quotas:         image.ownedQuotas(),
-		NextPartition:  image.nextPartition,
-		NextProducerID: image.nextProducerID,
-		Starts:         image.starts,
-	})
+	data, err := encodeImage(s.Image(), s.mu.applied)
 	if err != nil {
 		return err
 	}
-	path := s.o.FS.PathJoin(s.o.Dir, snapshotFile)
-	if err := s.o.FS.WriteFileAtomic(path, data); err != nil {
-		return fmt.Errorf("write metadata snapshot %s: %w", path, err)
+	return s.replaceCommandsLocked(data, s.mu.applied)
+}
+
+// replaceCommandsLocked writes a snapshot and then drops the commands that it holds. The order is
+// what a crash between the two needs: commands without a snapshot replay, a snapshot with them
+// skips them.
+func (s *Store) replaceCommandsLocked(snapshot []byte, end batch.Offset) error {
+	if err := s.writeSnapshotLocked(snapshot, end); err != nil {
+		return err
 	}
-	s.mu.sinceSnapshot = 0
 	if err := s.mu.log.Roll(); err != nil {
 		return err
 	}
-	return s.mu.log.AdvanceStart(applied)
+	return s.mu.log.AdvanceStart(end)
+}
+
+func (s *Store) writeSnapshotLocked(snapshot []byte, end batch.Offset) error {
+	if err := s.o.FS.WriteFileAtomic(s.snapshotPath(), snapshot); err != nil {
+		return fmt.Errorf("write metadata snapshot %s: %w", s.snapshotPath(), err)
+	}
+	s.mu.snapshotEnd = end
+	return nil
 }
 
 // Close closes the command log. Proposals are refused from then on.

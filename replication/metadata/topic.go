@@ -37,8 +37,11 @@ type PartitionMeta struct {
 	Number      PartitionNumber   `json:"number"`
 	Leader      int32             `json:"leader"`       // node id
 	LeaderEpoch batch.LeaderEpoch `json:"leader_epoch"` // rises at every start of the leader
-	Replicas    []int32           `json:"replicas"`     // node ids, the preferred leader first
-	ISR         []int32           `json:"isr"`          // node ids
+	// Replicas and ISR are node ids, the preferred leader first.
+	Replicas []int32 `json:"replicas,omitempty"`
+	ISR      []int32 `json:"isr,omitempty"`
+	// Group is all that a cluster keeps beside the number: the group knows the rest.
+	Group ReplicaGroupID `json:"group,omitempty"`
 }
 
 // Topic is an immutable description: a change makes a new Topic.

@@ -71,6 +71,19 @@ func (l *Locks) Lock(
 	}
 }
 
+// looker is no partition. It is who only waits until names are free.
+const looker = -1
+
+// Pass waits until no batch has any of the names that had it at the call. Without wait it only says
+// whether that is so.
+func (l *Locks) Pass(ctx context.Context, names []Name, wait bool) bool {
+	if wait && !l.Lock(ctx, looker, names, nil) || !wait && l.tryLock(looker, names) != nil {
+		return false
+	}
+	l.Unlock(names)
+	return true
+}
+
 // tryLock takes all of the names, or none and returns what to wait for.
 func (l *Locks) tryLock(partition int32, names []Name) (freed <-chan struct{}) {
 	l.mu.Lock()

@@ -94,7 +94,7 @@ func (p *Partition) Append(
 // not used. In periodic mode nothing is kept in memory. A group has a bound of its own.
 func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error) {
 	if p.isReplica() {
-		if err := p.node.Group.AwaitRoom(ctx); err != nil {
+		if err := p.group.AwaitRoom(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -174,7 +174,7 @@ func (p *Partition) judgeSequenceLocked(b batch.Batch, how *produced) (*producer
 	if known != nil || err != nil || !b.IsTransactional() {
 		return known, err
 	}
-	return nil, p.mu.window.JudgeBegin(b, how.options.Guard, how.options.EpochPerTxn)
+	return nil, p.judgeBeginLocked(b, how.options.Guard, how.options.EpochPerTxn)
 }
 
 // passGateLocked appends a new batch if its producer's gate is open, and else waits for a mark to

@@ -126,5 +126,5 @@ func (p *Partition) ending(ctx context.Context) error {
 	if err := p.inService(); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: %s; ask for its leader", ErrNotLeader, p.Name())
+	return p.notLeader()
 }

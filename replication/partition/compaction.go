@@ -51,7 +51,7 @@ func (p *Partition) isCopied() bool {
 	if !p.isReplica() {
 		return false
 	}
-	s := p.node.Group.Status()
+	s := p.group.Status()
 	return s.IsSource || s.Condition >= group.Copying
 }
 

@@ -23,6 +23,8 @@ var (
 	ErrFencedLeaderEpoch = errors.New("leader epoch is older than the partition's")
 	// ErrUnknownLeaderEpoch means that the client knows a newer leader epoch than this node.
 	ErrUnknownLeaderEpoch = errors.New("leader epoch is newer than the partition's")
+	// ErrNotHereYet means that a follower is asked for an offset of whose commit it has not heard.
+	ErrNotHereYet = errors.New("the offset is not at this replica yet")
 	// ErrNotEnoughReplicas means that fewer replicas are in sync than the topic wants.
 	ErrNotEnoughReplicas = errors.New("not enough in-sync replicas")
 	// ErrUndeletable means that the topic is compacted and nothing else: its records go only when
@@ -89,7 +91,7 @@ func (p *Partition) appendError(err error) error {
 // report tells the partition's group of a full disk or of damage, so that another member leads.
 func (p *Partition) report(err error) {
 	if p.isReplica() {
-		p.node.Group.Report(err)
+		p.group.Report(err)
 	}
 }
 

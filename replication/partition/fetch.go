@@ -1,11 +1,13 @@
 package partition
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -21,6 +23,8 @@ type FetchRead struct {
 	LastFetchedEpoch batch.LeaderEpoch
 	// ReadCommitted bounds the read by the last stable offset.
 	ReadCommitted bool
+	// AnyReplica lets a follower answer, with what it knows to be committed.
+	AnyReplica bool
 	// ExtentBytesMin is from how many bytes on the batches may come as an Extent; 0 is never.
 	ExtentBytesMin int
 }
@@ -68,6 +72,9 @@ func (e *Extent) Next(dst []byte) ([]byte, error) {
 // watermark and up to the log's end it returns nothing; beyond, or below the log's start, it is
 // log.ErrOffsetOutOfRange. The state is valid with that error, too.
 func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
+	if r.AnyReplica && p.isReplica() && !p.leads.Load() {
+		return p.readAsFollower(dst, r)
+	}
 	// All three only rise: in this order, and with the bound, they are never above each other.
 	state := FetchState{LogStart: p.LogStart(), LeaderEpoch: p.LeaderEpoch()}
 	state.HighWatermark = p.HighWatermark()
@@ -93,6 +100,40 @@ func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 		return dst, state, fmt.Errorf("%w: %d is not within %d to %d of partition %s",
 			log.ErrOffsetOutOfRange, r.From, state.LogStart, p.log.End(), p.Name())
 	}
+	// Who loses the lead makes its aborted transactions anew.
+	return p.readBelow(dst, r, state, func() error { return p.leadsIn(state.LeaderEpoch) })
+}
+
+// readAsFollower is Read for a client that is nearer to this replica than to the leader. One that
+// is ahead of it must not be told that it is out of range: it would begin anew.
+func (p *Partition) readAsFollower(dst []byte, r FetchRead) ([]byte, FetchState, error) {
+	remade, s := p.remade.Load(), p.group.Status()
+	state := FetchState{LogStart: p.LogStart(), LeaderEpoch: batch.LeaderEpoch(s.Term)}
+	state.HighWatermark = p.HighWatermark()
+	state.LastStable = min(p.LastStable(), state.HighWatermark)
+	check := func() error {
+		if remade%2 != 0 || p.remade.Load() != remade || p.resigned.Load() {
+			return p.notLeader()
+		}
+		return p.inService()
+	}
+	switch err := cmp.Or(check(), p.compareEpochs(r.CurrentEpoch, state.LeaderEpoch)); {
+	case err != nil:
+		return dst, state, err
+	case s.Leader == 0 || s.Condition >= group.Copying || r.From < state.LogStart ||
+		r.LastFetchedEpoch >= 0:
+		return dst, state, p.notLeader()
+	case r.From > state.HighWatermark:
+		return dst, state, fmt.Errorf("%w: %d of partition %s; ask again", ErrNotHereYet, r.From,
+			p.Name())
+	}
+	return p.readBelow(dst, r, state, check)
+}
+
+// readBelow reads as far as a state lets. check says afterwards whether that still held.
+func (p *Partition) readBelow(
+	dst []byte, r FetchRead, state FetchState, check func() error,
+) ([]byte, FetchState, error) {
 	bound := state.HighWatermark
 	if r.ReadCommitted {
 		bound = state.LastStable
@@ -104,8 +145,7 @@ func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 	if err != nil {
 		return dst, state, p.readError(err)
 	}
-	// Who loses the lead makes its aborted transactions anew.
-	if err := p.leadsIn(state.LeaderEpoch); err != nil {
+	if err := check(); err != nil {
 		found.release()
 		return dst, state, err
 	}
@@ -164,15 +204,17 @@ func (f foundBatches) release() {
 
 // CheckEpoch compares the leader epoch that a client knows with this one; -1 checks nothing.
 func (p *Partition) CheckEpoch(current batch.LeaderEpoch) error {
+	return p.compareEpochs(current, p.LeaderEpoch())
+}
+
+func (p *Partition) compareEpochs(current, own batch.LeaderEpoch) error {
 	switch {
-	case current < 0 || current == p.LeaderEpoch():
+	case current < 0 || current == own:
 		return nil
-	case current < p.LeaderEpoch():
-		return fmt.Errorf("%w: %d, partition %s is at %d",
-			ErrFencedLeaderEpoch, current, p.Name(), p.LeaderEpoch())
+	case current < own:
+		return fmt.Errorf("%w: %d, partition %s is at %d", ErrFencedLeaderEpoch, current, p.Name(), own)
 	default:
-		return fmt.Errorf("%w: %d, partition %s is at %d",
-			ErrUnknownLeaderEpoch, current, p.Name(), p.LeaderEpoch())
+		return fmt.Errorf("%w: %d, partition %s is at %d", ErrUnknownLeaderEpoch, current, p.Name(), own)
 	}
 }
 
@@ -292,7 +334,7 @@ func (p *Partition) Watch(w *progress.Watcher, above batch.Offset) {
 	p.watchers.Add(w, above)
 	// Looked at after it is registered, so that an advance in between, or the end, wakes it one way
 	// or the other.
-	if w.CanRead(p.readable(), above) || p.closed.Load() || !p.leads.Load() {
+	if w.CanRead(p.readable(), above) || p.closed.Load() || p.resigned.Load() {
 		w.Wake()
 	}
 }

@@ -93,6 +93,8 @@ func (p *Partition) openAsFollower(r *producers.Replay, stagingLog *log.Log, spe
 func (p *Partition) followAnew(r *producers.Replay, to group.Ends, knowsIDs bool) error {
 	p.following.Lock()
 	defer p.following.Unlock()
+	p.remade.Add(1)
+	defer p.remade.Add(1)
 	f, logs := &p.following.following, p.logs()
 	if err := p.openAborted(r.Snapshot.AbortedEnd); err != nil {
 		return err
@@ -135,7 +137,12 @@ func (p *Partition) commitAsFollower(at group.Position) error {
 	if f.replay == nil {
 		return nil
 	}
-	p.takeIDTimes(at.Bounds)
+	if err := p.takeIDTimes(at.Bounds); err != nil {
+		return err
+	}
+	if at.Ends[progress.Visible] > p.HighWatermark() {
+		defer p.watchers.WakeAll()
+	}
 	to := group.Ends{max(at.Ends[0], f.at[0]), max(at.Ends[1], f.at[1])}
 	if err := p.followOwned(to); err != nil {
 		return p.readError(err)
@@ -150,17 +157,20 @@ func (p *Partition) commitAsFollower(at group.Position) error {
 
 // takeIDTimes comes before the batches of a mark, which may be days old, and do not say so. The
 // caller holds following.
-func (p *Partition) takeIDTimes(text string) {
+func (p *Partition) takeIDTimes(text string) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	b := p.mu.shared.agreed
 	if text != p.mu.shared.agreedText {
-		b, _ = bounds.Read([]byte(text)) // agreeLocked returns the error.
+		if b, err = bounds.Read([]byte(text)); err != nil {
+			return fmt.Errorf("partition %s: %w", p.Name(), err)
+		}
 		if len(b.Milestones) > 0 {
 			p.mu.milestones = b.Milestones
 		}
 	}
 	p.following.appendedBy = b.AppendedBy
+	return nil
 }
 
 // followOwned takes in both logs up to the ends of one mark. After an error it can be called again.

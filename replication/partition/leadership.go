@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -31,12 +32,47 @@ type shared struct {
 }
 
 // isReplica says that the partition is under a group, which moves its high watermarks.
-func (p *Partition) isReplica() bool { return p.node.Group != nil }
+func (p *Partition) isReplica() bool { return p.group != nil }
 
 func (p *Partition) id() group.PartitionID { return group.PartitionID(p.number) }
 
 // Leads says whether this node leads the partition.
 func (p *Partition) Leads() bool { return p.leads.Load() }
+
+// Leadership is a partition in one leader epoch. Whoever keeps state of its own beside the log goes
+// through it: after a change of leader that state may be old, even if this node leads again.
+type Leadership struct {
+	p     *Partition
+	epoch batch.LeaderEpoch
+}
+
+// In returns the partition in an epoch.
+func (p *Partition) In(epoch batch.LeaderEpoch) Leadership { return Leadership{p, epoch} }
+
+// Confirm returns nil if no other node had begun to lead when it was called. It asks most of the
+// group.
+func (l Leadership) Confirm(ctx context.Context) error {
+	if !l.p.isReplica() {
+		return nil
+	}
+	return l.await(ctx, l.p.group.Confirm())
+}
+
+func (l Leadership) await(ctx context.Context, c *group.Confirmation) error {
+	if !l.p.node.Manual {
+		select {
+		case <-c.Done():
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	} else if err := l.p.node.CommitOnce(); err != nil {
+		return err
+	}
+	if !c.IsSo() {
+		return l.p.notLeader()
+	}
+	return l.p.leadsIn(l.epoch)
+}
 
 // refusalLocked returns why nothing is appended, if that is so.
 func (p *Partition) refusalLocked() error { return p.refusalInLocked(p.LeaderEpoch()) }
@@ -55,6 +91,10 @@ func (p *Partition) leadsIn(epoch batch.LeaderEpoch) error {
 	if p.leads.Load() && p.LeaderEpoch() == epoch {
 		return nil
 	}
+	return p.notLeader()
+}
+
+func (p *Partition) notLeader() error {
 	return fmt.Errorf("%w: %s; ask for its leader", ErrNotLeader, p.Name())
 }
 
@@ -110,7 +150,7 @@ func (p *Partition) Lead() {
 	p.leads.Store(true)
 	p.milestonesLocked(p.log.End()) // The leader before may not have come to it.
 	if p.mu.shared.agreed.Untold {
-		p.node.Group.Grown(p.id(), 0)
+		p.group.Grown(p.id(), 0)
 	}
 }
 
@@ -225,6 +265,9 @@ func (p *Partition) position() group.Position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := &p.mu.shared
+	if !p.leads.Load() { // A group adopts what a single node has left.
+		s.wanted.Start = p.log.Start()
+	}
 	s.wanted.Untold, s.wanted.UntoldFrom = len(p.mu.untold) > 0, p.untoldFromLocked()
 	if !mutant.On(mutant.MilestonesUnshared) {
 		s.wanted.Milestones = p.mu.milestones
@@ -267,7 +310,7 @@ func (p *Partition) want(epoch batch.LeaderEpoch, change func(b *bounds.Bounds))
 // shareLocked asks for a mark with other bounds.
 func (p *Partition) shareLocked() {
 	if p.isReplica() && p.leads.Load() {
-		p.node.Group.Grown(p.id(), 0)
+		p.group.Grown(p.id(), 0)
 	}
 }
 

@@ -13,7 +13,12 @@ import (
 // AppendLocal appends a batch that this node made itself, such as a coordinator's records. There
 // is no producer window and no control header in it.
 func (p *Partition) AppendLocal(b batch.Batch) (*progress.Ack, error) {
-	return p.appendLocal(b, &localAppend{})
+	return p.In(p.LeaderEpoch()).AppendLocal(b)
+}
+
+// AppendLocal is the partition's.
+func (l Leadership) AppendLocal(b batch.Batch) (*progress.Ack, error) {
+	return l.appendLocal(b, &localAppend{})
 }
 
 // AppendLocalTxn is AppendLocal for records that a coordinator writes on behalf of a producer, in
@@ -22,13 +27,19 @@ func (p *Partition) AppendLocal(b batch.Batch) (*progress.Ack, error) {
 //
 // Errors: ErrInvalidProducerEpoch, ErrInvalidTxnState, ErrStorage, ErrClosed, *OfflineError.
 func (p *Partition) AppendLocalTxn(b batch.Batch, guard producers.TxnGuard) (*progress.Ack, error) {
+	return p.In(p.LeaderEpoch()).AppendLocalTxn(b, guard)
+}
+
+// AppendLocalTxn is the partition's.
+func (l Leadership) AppendLocalTxn(b batch.Batch, guard producers.TxnGuard) (*progress.Ack, error) {
+	p := l.p
 	judge := func() error {
 		if err := p.mu.window.JudgeEpoch(b.ProducerID(), b.ProducerEpoch()); err != nil {
 			return err
 		}
-		return p.mu.window.JudgeBegin(b, guard, false)
+		return p.judgeBeginLocked(b, guard, false)
 	}
-	return p.appendLocal(b, &localAppend{judge: judge, noted: func(base, end batch.Offset) {
+	return l.appendLocal(b, &localAppend{judge: judge, noted: func(base, end batch.Offset) {
 		p.mu.window.AcceptLocal(b, end, clock.ToMs(p.node.Clock.Now()))
 		p.beginLocked(b.ProducerID(), base)
 	}})
@@ -53,9 +64,10 @@ func (a *localAppend) tell(p *Partition) {
 }
 
 // appendLocal appends to the partition log.
-func (p *Partition) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, error) {
+func (l Leadership) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, error) {
+	p := l.p
 	p.mu.Lock()
-	err := p.refusalLocked()
+	err := p.refusalInLocked(l.epoch)
 	if err == nil && a.judge != nil {
 		err = a.judge()
 	}
@@ -125,7 +137,7 @@ func (s sink) append(
 		}
 	}
 	if p.isReplica() && !p.node.Manual && kind == progress.Visible {
-		_ = p.node.Group.AwaitRoom(context.Background()) // It ends with the leadership.
+		_ = p.group.AwaitRoom(context.Background()) // It ends with the leadership.
 	}
 	p.mu.Lock()
 	if err := p.refusalLocked(); err != nil {

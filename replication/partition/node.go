@@ -36,8 +36,6 @@ type Node struct {
 	Index     *index.Pebble
 	Validator *validator.Validator
 
-	// Group replicates the partitions; nil on a single node.
-	Group Group
 	// CommitOnce is how a Manual node lets appends be committed for which it has to wait.
 	CommitOnce func() error
 
@@ -64,6 +62,7 @@ type Group interface {
 	Flushed()
 	Report(err error)
 	Status() group.Status
+	Confirm() *group.Confirmation
 }
 
 // Refused returns how many batches of scheduled records were not taken: for control headers that

@@ -26,6 +26,8 @@ type Spec struct {
 	Config   metadata.TopicConfig // as it is in force
 	Dir      string               // exists already, durably
 	Siblings *Siblings
+	// Group replicates the partition; nil on a single node.
+	Group Group
 	// Empty says that there is nothing in the partition's folder: it was never used.
 	Empty bool
 	// Settled says that an earlier life has closed its logs, and nobody has opened them since.
@@ -48,6 +50,7 @@ func Open(node *Node, spec Spec) (*Partition, error) {
 	p := &Partition{
 		topic: spec.Topic, index: spec.Index, number: spec.Meta.Number,
 		dir: spec.Dir, node: node, ended: make(chan struct{}), siblings: spec.Siblings,
+		group: spec.Group,
 	}
 	p.epoch.Store(int32(spec.Meta.LeaderEpoch))
 	p.leads.Store(!p.isReplica())

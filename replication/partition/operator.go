@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"go.uber.org/zap"
+
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -30,6 +32,21 @@ func (p *Partition) Pause(ctx context.Context, pause bool) error {
 	}
 	_, err = p.Command(ctx, []staging.Command{c})
 	return err
+}
+
+// IsPaused says whether its deliveries are.
+func (p *Partition) IsPaused() bool {
+	s := p.Schedule()
+	return s != nil && s.IsPaused()
+}
+
+// FailsToPause says whether there is an error, and tells the operator of it.
+func (p *Partition) FailsToPause(err error) bool {
+	if err != nil {
+		p.node.Logger.Warn("the topic is paused, and this partition is not: pause it again",
+			zap.String("partition", p.Name()), zap.Error(err))
+	}
+	return err != nil
 }
 
 // MakeSchedule gives a partition a schedule, if it has none.

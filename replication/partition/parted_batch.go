@@ -6,6 +6,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/replication/names"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/validator"
@@ -211,6 +212,11 @@ func (p *Partition) makePlain(
 		if err := p.askOthers(ctx, b.ProducerID(), &part, p.siblings.all()); err != nil {
 			return err
 		}
+		found, err := p.lookAbroad(ctx, b, &part, names.Unlocked)
+		if err != nil {
+			return err
+		}
+		part.takeFound(found)
 		if err := p.askIDs(ctx, part.ids); err != nil {
 			return err
 		}

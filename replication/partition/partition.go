@@ -28,6 +28,7 @@ type Partition struct {
 	siblings *Siblings
 	dir      string
 	node     *Node
+	group    Group // nil on a single node
 
 	// epoch is that of this start of the node, or of its last leadership. It and leads are stored
 	// under mu.
@@ -35,6 +36,8 @@ type Partition struct {
 	leads atomic.Bool
 	// resigned says that it leads no more, and still knows what was not committed.
 	resigned atomic.Bool
+	// remade counts how often what a follower derives was begun anew, and how often that has ended.
+	remade atomic.Int64
 	// yielding asks a compaction to end: the logs are to be replaced.
 	yielding    atomic.Bool
 	agreedStart atomic.Int64 // of mu.shared.agreed

@@ -159,6 +159,8 @@ func (p replica) Reset(kind progress.LogKind, start batch.Offset) error {
 func (p replica) forgetDerivedOwned() error {
 	p.following.Lock()
 	defer p.following.Unlock()
+	p.remade.Add(1)
+	defer p.remade.Add(1)
 	p.following.following = following{}
 	p.mu.Lock()
 	p.mu.checkpointedEnds = group.Ends{}

@@ -25,9 +25,10 @@ func (p *Partition) lockNames(
 	if len(all) == 0 {
 		return release, nil
 	}
+	var abroad []*names.Found
 	if p.siblings.all() != nil {
-		if !p.siblings.locks.Lock(ctx, p.index, all, p.ended) {
-			return release, p.ending(ctx)
+		if abroad, err = p.lockEverywhere(ctx, b, how, all); err != nil {
+			return release, err
 		}
 		release = func() { p.siblings.locks.Unlock(all) }
 		// Partitions may have come while it waited for the names.
@@ -36,6 +37,7 @@ func (p *Partition) lockNames(
 	if how.txnStaged {
 		p.findNamesInTxn(b, &how.names)
 	}
+	how.takeFound(abroad)
 	if err == nil {
 		err = p.findIdle(&how.names)
 	}
@@ -68,11 +70,18 @@ func (how *produced) allNames() []names.Name {
 	return all
 }
 
-// askOthers finds out what the other partitions have under the names of a batch.
+// askOthers finds out what the other partitions of its group have under the names of a batch.
 func (p *Partition) askOthers(
 	ctx context.Context, producer batch.ProducerID, how *produced, others []*Partition,
 ) error {
-	if err := p.siblings.await(); err != nil {
+	return p.siblings.ask(ctx, producer, how, others, p)
+}
+
+// ask is askOthers for any asker, which is nil if it is of another group.
+func (n *Siblings) ask(
+	ctx context.Context, producer batch.ProducerID, how *produced, others []*Partition, p *Partition,
+) error {
+	if err := n.await(); err != nil {
 		return err
 	}
 	scheduled := how.names.All()
@@ -81,7 +90,7 @@ func (p *Partition) askOthers(
 	}
 	hashes := names.Hashes(scheduled)
 	for i, q := range others {
-		if q == p {
+		if q != nil && q == p || q == nil && n.isAbroad(int32(i)) {
 			continue
 		}
 		if q == nil || q.closed.Load() {
@@ -190,7 +199,7 @@ func (p *Partition) findIdle(n *names.Batch) error {
 }
 
 // Siblings is what the partitions of a topic share, so that a name means the same in all of them
-// whatever partition a client chooses for it.
+// whatever partition a client chooses for it. In a cluster each group has one of its own.
 type Siblings struct {
 	locks *names.Locks
 	// parts are the topic's partitions by their index, nil where one could not be opened. It is set
@@ -200,6 +209,8 @@ type Siblings struct {
 	// usual. What it has under a name cannot be known yet.
 	missing atomic.Pointer[OfflineError]
 	solo    *names.Solo
+	// abroad are the partitions of other groups, which are nil in parts; nil on a single node.
+	abroad atomic.Pointer[Abroad]
 	// steady has one while the topic is paused, resumed, or given partitions: those must have it, too.
 	// It comes before the node's admin, and its holder may wait for a full disk.
 	steady chan struct{}

@@ -29,13 +29,18 @@ import (
 // ErrTransactionCoordinatorFenced for an older coordinator epoch, ErrStorage, ErrClosed,
 // *OfflineError.
 func (p *Partition) EndTransaction(m producers.TxnMarker) (*progress.Ack, error) {
+	return p.In(p.LeaderEpoch()).EndTransaction(m)
+}
+
+// EndTransaction is the partition's.
+func (l Leadership) EndTransaction(m producers.TxnMarker) (*progress.Ack, error) {
 	for {
 		if m.Commit {
-			if err := p.release(m); err != nil {
+			if err := l.p.release(m); err != nil {
 				return nil, err
 			}
 		}
-		ack, err := p.appendMarker(m)
+		ack, err := l.appendMarker(m)
 		if !errors.Is(err, errUnreleased) {
 			return ack, err
 		}
@@ -43,7 +48,8 @@ func (p *Partition) EndTransaction(m producers.TxnMarker) (*progress.Ack, error)
 }
 
 // appendMarker appends a marker to the logs in which the transaction is.
-func (p *Partition) appendMarker(m producers.TxnMarker) (*progress.Ack, error) {
+func (l Leadership) appendMarker(m producers.TxnMarker) (*progress.Ack, error) {
+	p := l.p
 	now := clock.ToMs(p.node.Clock.Now())
 	marker := batch.Marker{Commit: m.Commit, CoordinatorEpoch: m.CoordinatorEpoch}
 	b := batch.BuildMarker(marker, m.ProducerID, m.ProducerEpoch, now)
@@ -66,7 +72,7 @@ func (p *Partition) appendMarker(m producers.TxnMarker) (*progress.Ack, error) {
 		}
 		return p.endTxnStagedLocked(b, a)
 	}
-	return p.appendLocal(b, a)
+	return l.appendLocal(b, a)
 }
 
 // InTransaction says whether the producer has a transaction open here in this epoch: then the
@@ -78,7 +84,21 @@ func (p *Partition) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch
 }
 
 // GuardTransaction returns a guard for AppendOptions, or AppendLocalTxn.
-func (p *Partition) GuardTransaction() producers.TxnGuard { return producers.GuardAt(p.log.End()) }
+func (p *Partition) GuardTransaction() producers.TxnGuard {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return producers.GuardAt(p.log.End()).In(p.LeaderEpoch())
+}
+
+// judgeBeginLocked refuses a guard of another epoch, too: what it has seen may have been cut.
+func (p *Partition) judgeBeginLocked(b batch.Batch, guard producers.TxnGuard, perTxn bool) error {
+	if epoch, ok := guard.Epoch(); ok && p.isReplica() {
+		if err := p.leadsIn(epoch); err != nil {
+			return err
+		}
+	}
+	return p.mu.window.JudgeBegin(b, guard, perTxn)
+}
 
 // Producers returns the producers that the partition remembers, by id.
 func (p *Partition) Producers() []producers.Info {

@@ -260,12 +260,18 @@ func (p *Partition) learnUnreleased(l *log.Log) error {
 
 // findNamesInTxn notes where the transaction of a batch has named its ids before.
 func (p *Partition) findNamesInTxn(b batch.Batch, n *names.Batch) {
-	ids, parts := n.All(), p.siblings.all()
-	if len(ids) == 0 {
-		return
-	}
+	parts := p.siblings.all()
 	if parts == nil {
 		parts = []*Partition{p}
+	}
+	findInTxn(b, n, parts, p)
+}
+
+// findInTxn looks into some partitions, for p, which is nil if it is of another group.
+func findInTxn(b batch.Batch, n *names.Batch, parts []*Partition, p *Partition) {
+	ids := n.All()
+	if len(ids) == 0 {
+		return
 	}
 	hashes := names.Hashes(ids)
 	n.InTxn = map[string][]staging.Elsewhere{}
@@ -307,6 +313,12 @@ func (p *Partition) releaseEarlier(stored batch.Batch, began time.Duration) erro
 	}
 	others := p.siblings.all()
 	for _, e := range earlier {
+		if p.siblings.isAbroad(e.Partition) {
+			if err := p.releaseAbroad(stored.ProducerID(), e); err != nil {
+				return err
+			}
+			continue
+		}
 		if int(e.Partition) >= len(others) || others[e.Partition] == nil {
 			if err := p.siblings.await(); err != nil {
 				return err
@@ -315,13 +327,7 @@ func (p *Partition) releaseEarlier(stored batch.Batch, began time.Duration) erro
 			continue
 		}
 		q := others[e.Partition]
-		err := q.releaseWhile(stored.ProducerID(), began, func(b batch.Batch) (bool, error) {
-			at := entry.Position{Epoch: b.LeaderEpoch(), Offset: b.BaseOffset()}
-			return at.Compare(e.Before) < 0, nil
-		})
-		if s := q.stage.Load(); err == nil && s != nil {
-			err = q.settleStaging(s.log.End(), p.ended)
-		}
+		err := q.releaseBefore(stored.ProducerID(), e.Before, began, p.ended)
 		if err != nil && q.closed.Load() {
 			p.deaf(e.Partition, err)
 		} else if err != nil {
@@ -329,6 +335,20 @@ func (p *Partition) releaseEarlier(stored batch.Batch, began time.Duration) erro
 		}
 	}
 	return nil
+}
+
+// releaseBefore releases what a producer's transaction has staged before a position, durably.
+func (p *Partition) releaseBefore(
+	id batch.ProducerID, before entry.Position, began time.Duration, quit <-chan struct{},
+) error {
+	err := p.releaseWhile(id, began, func(b batch.Batch) (bool, error) {
+		at := entry.Position{Epoch: b.LeaderEpoch(), Offset: b.BaseOffset()}
+		return at.Compare(before) < 0, nil
+	})
+	if s := p.stage.Load(); err == nil && s != nil {
+		err = p.settleStaging(s.log.End(), quit)
+	}
+	return err
 }
 
 // appendTxnStagedLocked appends the txn-staged part of a new batch, and releases mu. The ack is nil

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -181,6 +182,7 @@ func (p *Partition) told(ready []untold, isStart bool) (done []progress.Waiting)
 // tell appends commands to the staging logs of other partitions, and waits until they are durable.
 func (p *Partition) tell(tells []staging.Tell, quit <-chan struct{}) error {
 	ends, missing := p.command(tells)
+	missing = cmp.Or(missing, p.tellAbroad(tells))
 	others := p.siblings.all()
 	for i, end := range ends {
 		err := others[i].settleStaging(end, quit)
@@ -201,7 +203,9 @@ func (p *Partition) tell(tells []staging.Tell, quit <-chan struct{}) error {
 func (p *Partition) command(tells []staging.Tell) (ends map[int32]batch.Offset, missing error) {
 	by := map[int32][]staging.Command{}
 	for _, t := range tells {
-		by[t.Partition] = append(by[t.Partition], t.Command)
+		if !p.siblings.isAbroad(t.Partition) {
+			by[t.Partition] = append(by[t.Partition], t.Command)
+		}
 	}
 	others := p.siblings.all()
 	ends = map[int32]batch.Offset{}

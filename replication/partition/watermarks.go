@@ -33,7 +33,7 @@ func (p *Partition) appendedLocked(
 ) (reached []progress.Waiting) {
 	p.countTailLocked(bytes)
 	if p.isReplica() {
-		p.node.Group.Grown(p.id(), bytes)
+		p.group.Grown(p.id(), bytes)
 	}
 	if kind == progress.Visible {
 		p.mu.sizes.Push(end, bytes)
@@ -71,7 +71,7 @@ func (p *Partition) queueLocked(kind progress.LogKind, w progress.Waiting) []pro
 // flushed is the group commit's call: everything of one log below end is durable.
 func (p *Partition) flushed(kind progress.LogKind, end batch.Offset) {
 	if p.isReplica() {
-		p.node.Group.Flushed()
+		p.group.Flushed()
 		return
 	}
 	p.mu.Lock()

@@ -36,11 +36,21 @@ type TxnMarker struct {
 // transaction.version 2, no epoch would tell. The zero guard checks nothing.
 type TxnGuard struct {
 	end   batch.Offset // of the partition log when it was taken
+	epoch batch.LeaderEpoch
 	taken bool
 }
 
 // GuardAt returns the guard of a partition log that ends at an offset.
 func GuardAt(end batch.Offset) TxnGuard { return TxnGuard{end: end, taken: true} }
+
+// In returns the guard as one of a leader epoch.
+func (g TxnGuard) In(epoch batch.LeaderEpoch) TxnGuard {
+	g.epoch = epoch
+	return g
+}
+
+// Epoch returns that; ok is false for the zero guard.
+func (g TxnGuard) Epoch() (_ batch.LeaderEpoch, ok bool) { return g.epoch, g.taken }
 
 // InTransaction says whether a producer has a transaction open in an epoch, in either log.
 func (w *Window) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) bool {

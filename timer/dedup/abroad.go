@@ -36,7 +36,7 @@ func (m *Memory) AskAbroad(
 			return v, err
 		}
 		if counts(found, now, ttlMs) {
-			q.noteAbroad(i)
+			q.NoteAbroad(i)
 		}
 	}
 	return v, nil
@@ -57,7 +57,7 @@ func (m *Memory) recall(
 			continue
 		}
 		if p, ok := m.findHeldLocked(id, q.hashes[i]); ok && counts(p.appended, now, ttlMs) {
-			q.noteAbroad(i)
+			q.NoteAbroad(i)
 			v.Originals[p.log] = max(v.Originals[p.log], p.end)
 			continue
 		}
@@ -65,14 +65,25 @@ func (m *Memory) recall(
 			if owner != producer {
 				return Verdict{Claimed: id}
 			}
-			q.noteAbroad(i)
+			q.NoteAbroad(i)
 		}
 	}
 	return v
 }
 
-// noteAbroad notes that an id counts in another partition.
-func (q *Question) noteAbroad(i int) {
+// NoteAbroad notes that an id counts in another partition.
+// Abroad returns the indexes of the ids that count in another partition.
+func (q *Question) Abroad() (indexes []int) {
+	for i, is := range q.abroad {
+		if is {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
+// NoteAbroad notes that of one id.
+func (q *Question) NoteAbroad(i int) {
 	if q.abroad == nil {
 		q.abroad = make([]bool, len(q.ids))
 	}

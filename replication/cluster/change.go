@@ -1,0 +1,177 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// ErrNoMajority means that most voters of the metadata have not answered. A change that was
+// proposed may be made all the same.
+var ErrNoMajority = errors.New("most brokers do not answer")
+
+const (
+	// changePatience bounds a Change, and a Sync.
+	changePatience = 10 * time.Second
+	// spreadPatience bounds the wait until other brokers have followed one; followPatience that for
+	// this one, which may have thousands of partitions to open.
+	spreadPatience, followPatience = 5 * time.Second, time.Minute
+)
+
+var (
+	versionVerb = Verb[struct{}, metadata.Version]{Name: "metadata version", Patience: time.Second}
+	proposeVerb = Verb[metadata.Proposal, struct{}]{Name: "propose"}
+)
+
+// serveMetadata answers for the metadata while this broker leads it.
+func (b *Broker) serveMetadata() {
+	versionVerb.Serve(b, func(ctx context.Context, _ *struct{}) (metadata.Version, error) {
+		c := b.commands.Confirm()
+		if err := b.wait(ctx, c.Done(), time.Second); err != nil || !c.IsSo() {
+			return 0, fmt.Errorf("%w: the metadata", partition.ErrNotLeader)
+		}
+		return b.store.Image().Version(), nil
+	})
+	proposeVerb.Serve(b, func(_ context.Context, p *metadata.Proposal) (struct{}, error) {
+		// What could not be applied would stop all brokers.
+		_, _, err := metadata.Apply(b.store.Image(), metadata.Command{Proposal: p})
+		if err == nil {
+			err = b.commands.propose(p)
+		}
+		return struct{}{}, err
+	})
+}
+
+func noMajority(what string) error {
+	return fmt.Errorf("%w: %s after %v; start the brokers that are down", ErrNoMajority, what,
+		changePatience)
+}
+
+// catchUp waits until the store has all that was committed when it was called.
+func (b *Broker) catchUp(ctx context.Context, until ticks) (metadata.Version, error) {
+	for b.now() < until {
+		changed := b.Changed()
+		version, err := versionVerb.Ask(ctx, b, b.View().Controller(), &struct{}{})
+		if err != nil {
+			if err := b.wait(ctx, changed, tick); err != nil && !errors.Is(err, errTimeUp) {
+				return 0, err
+			}
+			continue
+		}
+		err = b.until(ctx, until, func() bool { return b.store.Image().Version() >= version })
+		if !errors.Is(err, errTimeUp) {
+			return version, err
+		}
+	}
+	return 0, noMajority("the newest metadata is not known")
+}
+
+// Sync waits until the host has followed all changes that were made when it was called. Whoever
+// concludes anything from a topic's absence needs that.
+func (b *Broker) Sync(ctx context.Context) error {
+	version, err := b.catchUp(ctx, b.now()+ticksIn(changePatience))
+	if err != nil {
+		return err
+	}
+	return b.awaitFollowed(ctx, version)
+}
+
+func (b *Broker) awaitFollowed(ctx context.Context, version metadata.Version) error {
+	err := b.until(ctx, b.now()+ticksIn(followPatience), func() bool {
+		return b.host.Image().Version() >= version
+	})
+	if errors.Is(err, errTimeUp) {
+		return fmt.Errorf("%w: this broker is still opening partitions", context.DeadlineExceeded)
+	}
+	return err
+}
+
+// Change makes the commands that plan returns for the newest image, all or none, and returns the
+// image after them. If another change comes in between, plan is asked again. Without commands, or
+// with an error, nothing happens.
+func (b *Broker) Change(
+	ctx context.Context, plan func(image *metadata.Image) ([]metadata.Command, error),
+) (*metadata.Image, error) {
+	until := b.now() + ticksIn(changePatience)
+	if err := b.until(ctx, until,
+		func() bool { return b.isChanging.CompareAndSwap(false, true) }); err != nil {
+		return nil, orNoMajority(err, "an earlier change is not decided")
+	}
+	defer b.announce()
+	defer b.isChanging.Store(false)
+	for {
+		if _, err := b.catchUp(ctx, until); err != nil {
+			return nil, err
+		}
+		image := b.store.Image()
+		commands, err := plan(image)
+		if err != nil || len(commands) == 0 {
+			return image, err
+		}
+		p := &metadata.Proposal{ID: rand.Text(), After: image.Version(), Commands: commands}
+		next, _, err := metadata.Apply(image, metadata.Command{Proposal: p})
+		if err != nil {
+			return nil, err
+		}
+		if won, err := b.decide(ctx, p, until); won || err != nil {
+			return next, err
+		}
+	}
+}
+
+func orNoMajority(err error, what string) error {
+	if errors.Is(err, errTimeUp) {
+		return noMajority(what)
+	}
+	return err
+}
+
+// decide sends a proposal to whoever leads, until its version is over, and says whether by it.
+func (b *Broker) decide(
+	ctx context.Context, p *metadata.Proposal, until ticks,
+) (won bool, err error) {
+	b.proposing.Store(p)
+	for err = errTimeUp; errors.Is(err, errTimeUp) && b.now() < until; {
+		proposeVerb.Begin(b, b.View().Controller(), p)
+		err = b.until(ctx, b.now()+3, func() bool { return b.store.Image().Version() > p.After })
+	}
+	won = b.proposing.Swap(nil) == nil || mutant.On(mutant.OvertakenWins)
+	return won && err == nil, orNoMajority(err, "the change is not decided, and may still be made,")
+}
+
+// applied hears of each proposal that counts, before its image is shown.
+func (b *Broker) applied(p *metadata.Proposal) {
+	if own := b.proposing.Load(); own != nil && own.ID == p.ID {
+		b.proposing.CompareAndSwap(own, nil)
+	}
+}
+
+// Spread waits until this broker has followed an image, and for a while until the others have, and
+// the groups that an older image lacks have leaders: so a client that has made a topic can use it
+// anywhere.
+func (b *Broker) Spread(ctx context.Context, older, image *metadata.Image) error {
+	before := metadata.ReplicaGroupID(len(older.ReplicaGroups()))
+	if err := b.awaitFollowed(ctx, image.Version()); err != nil {
+		return err
+	}
+	_ = b.until(ctx, b.now()+ticksIn(spreadPatience), func() bool {
+		v := b.View()
+		return !slices.ContainsFunc(v.Brokers, func(s BrokerState) bool {
+			return s.IsHeard && s.Version < image.Version()
+		}) && !slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
+			l := v.Leadership(g.ID)
+			isNew := g.ID >= before && v.hearsMost(g)
+			return isNew && (!l.IsConfirmed || slices.ContainsFunc(g.Nodes(), func(node int32) bool {
+				return v.Hears(node) && !slices.Contains(l.InSync, node)
+			}))
+		})
+	})
+	return nil
+}

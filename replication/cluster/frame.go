@@ -1,0 +1,151 @@
+package cluster
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"math"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/timer/varint"
+)
+
+// frameVersion begins every frame. FORMAT.md has the rest.
+const frameVersion = 1
+
+// frameKind says what a frame has behind its sender.
+type frameKind byte
+
+const (
+	frameGroup frameKind = iota + 1
+	frameNews
+	frameCall
+	frameAnswer
+	frameKnock
+	frameStanding
+)
+
+const (
+	clusterIDBytesMax = 64
+	// urgentBytesMax is the largest frame that goes with the heartbeats.
+	urgentBytesMax = 64 << 10
+)
+
+// head returns the beginning of a frame.
+func (b *Broker) head(kind frameKind) []byte {
+	self := b.identity()
+	p := append(make([]byte, 0, 256), frameVersion, byte(kind), byte(len(self.ClusterID)))
+	p = binary.AppendUvarint(append(p, self.ClusterID...), uint64(b.o.Node))
+	return binary.AppendUvarint(p, uint64(self.Life))
+}
+
+// sendJSON sends a value to an address, unless that is not known.
+func (b *Broker) sendJSON(addr string, kind frameKind, v any) {
+	body, err := json.Marshal(v)
+	if err != nil {
+		b.o.Logger.Error("a frame for another broker cannot be encoded", zap.Error(err))
+	} else if addr != "" {
+		b.o.Network.Send(addr, len(body) <= urgentBytesMax, [][]byte{b.head(kind), body})
+	}
+}
+
+// transport is the network as one group sees it.
+type transport struct {
+	b  *Broker
+	id metadata.ReplicaGroupID
+}
+
+// Send implements group.Transport.
+func (t transport) Send(m *group.Message) {
+	parts, err := m.Encode(binary.AppendUvarint(t.b.head(frameGroup), uint64(t.id)))
+	if err != nil {
+		t.b.o.Logger.Error("a frame for another broker cannot be encoded", zap.Error(err))
+	} else if addr := t.b.addrOf(nodeOf(m.To)); addr != "" {
+		t.b.o.Network.Send(addr, m.IsUrgent(), parts)
+	}
+}
+
+// Receive takes a frame of another broker, and keeps it. It never blocks. An error says why nothing
+// more should be taken from that one.
+func (b *Broker) Receive(frame []byte) error {
+	d := varint.NewReader(frame)
+	if version := d.Byte(); version != frameVersion {
+		return fmt.Errorf("it sends frames of version %d, and this program knows version %d;"+
+			" run the same version of chronos everywhere", version, frameVersion)
+	}
+	kind, clusterID := frameKind(d.Byte()), d.Text(clusterIDBytesMax)
+	from := metadata.Member{
+		Node: int32(d.Unsigned(math.MaxInt32)), Life: metadata.Life(d.Unsigned(math.MaxUint32)),
+	}
+	var id metadata.ReplicaGroupID
+	if kind == frameGroup {
+		id = metadata.ReplicaGroupID(d.Unsigned(math.MaxUint32))
+	}
+	body, own := frame[len(frame)-d.Len():], b.identity().ClusterID
+	switch {
+	case d.IsBad():
+		return fmt.Errorf("a frame of %d bytes does not say whose it is", len(frame))
+	case kind == frameKnock:
+		return take(body, func(k *knock) {
+			b.takeKnock(identity{string(clusterID), from.Node, from.Life}, k)
+		})
+	case kind == frameStanding:
+		return take(body, func(s *standing) { b.takeStanding(string(clusterID), from.Node, s) })
+	case !b.isOpen.Load():
+		return nil
+	case string(clusterID) != own:
+		return fmt.Errorf("it is broker %d of cluster %q, and this is cluster %q; correct its --peers or"+
+			" --join, or give it the right data directory", from.Node, clusterID, own)
+	case kind == frameNews:
+		return take(body, func(n *news) { b.takeNews(from, n) })
+	case b.isReplaced(from):
+		return nil
+	}
+	return b.takeFrame(kind, from.Node, id, body)
+}
+
+// takeFrame takes what a broker of this cluster has sent.
+func (b *Broker) takeFrame(
+	kind frameKind, from int32, id metadata.ReplicaGroupID, body []byte,
+) error {
+	switch kind {
+	case frameCall:
+		return take(body, func(c *question) { b.calls.serve(from, c) })
+	case frameAnswer:
+		return take(body, func(a *answer) { b.calls.end(from, a) })
+	case frameGroup:
+	default:
+		return fmt.Errorf("it sends frames of kind %d, which this program does not know; run the same"+
+			" version of chronos everywhere", kind)
+	}
+	m, err := group.Decode(body)
+	if err != nil {
+		return err
+	}
+	if nodeOf(m.From) != from {
+		return fmt.Errorf("broker %d sends a message of broker %d", from, nodeOf(m.From))
+	}
+	if r := b.runnerOf(id); r != nil && r.Group() != nil {
+		r.Group().Receive(m)
+	}
+	return nil
+}
+
+// take decodes a body for fn.
+func take[T any](body []byte, fn func(v *T)) error {
+	v := new(T)
+	if err := json.Unmarshal(body, v); err != nil {
+		return fmt.Errorf("a frame cannot be read: %w", err)
+	}
+	fn(v)
+	return nil
+}
+
+// isReplaced says that another disk was admitted in the place of a sender's.
+func (b *Broker) isReplaced(sender metadata.Member) bool {
+	known := b.store.Image().Broker(sender.Node)
+	return known != nil && known.Life > sender.Life
+}

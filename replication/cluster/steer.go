@@ -1,0 +1,95 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// steer proposes what nobody asks for. What fails is found again the next time.
+func (b *Broker) steer() {
+	if c := b.commands.Status().Condition; c >= group.Damaged {
+		b.node.OnFailure(fmt.Errorf("%w: its copy of the metadata is %s; start it with an empty data"+
+			" directory, which the others fill again", ErrRefused, c))
+		return
+	}
+	v := b.View()
+	if v.Controller() == NoNode {
+		return
+	}
+	for _, plan := range []func(*metadata.Image, *View) []metadata.Command{
+		b.planRecord, b.planRenewals, planPurges,
+	} {
+		if len(plan(b.store.Image(), v)) == 0 {
+			continue
+		}
+		var commands []metadata.Command
+		_, err := b.Change(b.life, func(image *metadata.Image) ([]metadata.Command, error) {
+			commands = plan(image, b.View())
+			return commands, nil
+		})
+		if err == nil && len(commands) > 0 && commands[0].SetReplicaGroups != nil {
+			b.o.Logger.Warn("this broker drops its copy of a group that is damaged or outdated, and gets a"+
+				" new one", zap.Uint32("group", uint32(commands[0].SetReplicaGroups.Groups[0].ID)))
+		}
+	}
+}
+
+// planRecord brings what the metadata says of this broker up to its flags.
+func (b *Broker) planRecord(image *metadata.Image, _ *View) []metadata.Command {
+	known, own := image.Broker(b.o.Node), b.record(b.identity().Life)
+	if known == nil || known.Life != own.Life {
+		return nil
+	}
+	if own.Token = known.Token; own == *known {
+		return nil
+	}
+	return []metadata.Command{{SetBroker: &metadata.SetBroker{Broker: own}}}
+}
+
+// planRenewals gives a member that is lost a new life, which begins empty. What it has may be the
+// best that is left: so only while most others are in sync with a leader.
+func (b *Broker) planRenewals(image *metadata.Image, v *View) []metadata.Command {
+	for _, g := range image.ReplicaGroups() {
+		m, l := b.Member(g.ID), v.Leadership(g.ID)
+		if m == nil || m.Status().Condition < group.Damaged || !slices.Contains(g.Members, m.self) {
+			continue
+		}
+		others := slices.DeleteFunc(slices.Clone(l.InSync), func(node int32) bool {
+			return node == b.o.Node
+		})
+		if l.IsConfirmed && 2*len(others) > len(g.Members) || mutant.On(mutant.RenewedAlone) {
+			renewed := withMember(g, metadata.Member{Node: b.o.Node, Life: image.NextLife()})
+			set := &metadata.SetReplicaGroups{Groups: []metadata.ReplicaGroup{renewed}}
+			return []metadata.Command{{SetReplicaGroups: set}}
+		}
+	}
+	return nil
+}
+
+// purgesMax bounds the topics that one proposal forgets.
+const purgesMax = 1000
+
+// planPurges forgets deleted topics once every broker has removed their files. Until then the
+// metadata names them: nothing is ever removed because it is not named.
+func planPurges(image *metadata.Image, v *View) (commands []metadata.Command) {
+	if v.Controller() != v.Self || len(v.Brokers) != len(image.Brokers()) {
+		return nil
+	}
+	for _, s := range v.Brokers {
+		if s.Version < v.Image.Version() || !s.IsTidy {
+			return nil
+		}
+	}
+	for _, t := range v.Image.Deleted() {
+		if image.IsDeleted(t.ID) && len(commands) < purgesMax {
+			commands = append(commands, metadata.Command{PurgedTopic: &metadata.PurgedTopic{ID: t.ID}})
+		}
+	}
+	return commands
+}

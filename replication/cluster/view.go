@@ -1,0 +1,265 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// Who leads is not in the metadata: each broker tells all others how its groups stand, and of each
+// group the highest term is right. So a death changes nothing that has to be agreed on.
+
+const (
+	// newsTicks is the time between two news, unless something happens.
+	newsTicks ticks = 2
+	// silenceTicks is after how long a broker that was not heard counts as down.
+	silenceTicks ticks = 20
+	// newsMax bounds the brokers of which something is kept.
+	newsMax = 2 * BrokersMax
+)
+
+// news is what a broker tells all others.
+type news struct {
+	PeerAddr, Token string
+	SentAt          clock.UnixMs
+	Version         metadata.Version // that it has followed
+	Serves          bool             // clients
+	IsTidy          bool             // nothing of that version is left to do
+	Groups          []MemberState
+
+	heardUntil ticks
+	isGone     bool // its process has ended
+	aheadMs    int64
+}
+
+// MemberState is what a member says of itself.
+type MemberState struct {
+	Group     metadata.ReplicaGroupID
+	Condition group.Condition
+	Term      group.Term
+	Leader    int32
+	Leads     bool
+	// Last is its newest mark; Voters and InSync are known to who leads.
+	Last           group.Index
+	Voters, InSync []int32 `json:",omitempty"`
+}
+
+// View is how the cluster stands, as far as a broker knows. It is immutable.
+type View struct {
+	// Image is the one that the broker has followed.
+	Image   *metadata.Image
+	Self    int32
+	Brokers []BrokerState // all of the image, by id
+	leaders map[metadata.ReplicaGroupID]Leadership
+}
+
+// BrokerState is one broker in a View.
+type BrokerState struct {
+	*metadata.Broker
+	// IsHeard says that it has told news lately. The rest is of the last ones.
+	IsHeard bool
+	Serves  bool
+	// Version is that of the metadata which it has followed; IsTidy says that all of that went well.
+	Version metadata.Version
+	IsTidy  bool
+	// Ahead is by how much its clock is ahead of this one's, less the time that news take.
+	Ahead   time.Duration
+	Members []MemberState
+}
+
+// Leadership says who leads a group.
+type Leadership struct {
+	Node int32 // NoNode: none is known to
+	Term group.Term
+	// IsConfirmed says that the leader itself has said so. Else InSync has only that one.
+	IsConfirmed bool
+	InSync      []int32
+}
+
+// Leadership returns that of a group.
+func (v *View) Leadership(id metadata.ReplicaGroupID) Leadership {
+	if l, ok := v.leaders[id]; ok {
+		return l
+	}
+	return Leadership{Node: NoNode}
+}
+
+// Controller returns the broker that leads the metadata, or NoNode.
+func (v *View) Controller() int32 { return v.Leadership(metadata.MetadataGroup).Node }
+
+// Broker returns the state of a broker; nil if there is none of that id.
+func (v *View) Broker(node int32) *BrokerState {
+	if i := slices.IndexFunc(v.Brokers, func(s BrokerState) bool { return s.Node == node }); i >= 0 {
+		return &v.Brokers[i]
+	}
+	return nil
+}
+
+// Hears says whether a broker has told news lately.
+func (v *View) Hears(node int32) bool {
+	s := v.Broker(node)
+	return s != nil && s.IsHeard
+}
+
+func (v *View) hearsMost(g *metadata.ReplicaGroup) bool {
+	return 2*len(slices.DeleteFunc(g.Nodes(), v.Hears)) < len(g.Members)
+}
+
+// ForClients returns the brokers that clients are told of: those that serve, or lead. One that
+// hears few may be the one that is cut off, and names all.
+func (v *View) ForClients() []BrokerState {
+	voters := v.Image.ReplicaGroup(metadata.MetadataGroup)
+	if voters == nil || !v.hearsMost(voters) {
+		return v.Brokers
+	}
+	leads := map[int32]bool{v.Self: true}
+	for _, l := range v.leaders {
+		leads[l.Node] = true
+	}
+	return slices.DeleteFunc(slices.Clone(v.Brokers), func(s BrokerState) bool {
+		return !leads[s.Node] && (!s.IsHeard || !s.Serves)
+	})
+}
+
+// View returns the newest one.
+func (b *Broker) View() *View { return b.view.Load() }
+
+// ownNews returns what this broker has to tell.
+func (b *Broker) ownNews() *news {
+	n := &news{
+		PeerAddr: b.o.PeerAddr, Token: b.token, SentAt: clock.ToMs(b.o.Clock.Now()),
+		Version: b.followed.Load().Version(), Serves: b.serves.Load(), heardUntil: b.now() + 1,
+	}
+	n.IsTidy = !b.isUntidy.Load()
+	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
+		s := r.Status()
+		state := MemberState{
+			Group: id, Condition: s.Condition, Term: s.Term, Leader: nodeOf(s.Leader), Leads: s.Leads,
+			Last: s.Last,
+		}
+		if s.Leads {
+			state.Voters, state.InSync = nodesOf(s.Voters), nodesOf(s.InSync)
+		}
+		n.Groups = append(n.Groups, state)
+	})
+	return n
+}
+
+func nodesOf(ids []group.MemberID) []int32 {
+	nodes := make([]int32, len(ids))
+	for i, id := range ids {
+		nodes[i] = nodeOf(id)
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
+func (b *Broker) takeNews(from metadata.Member, n *news) {
+	if b.isReplaced(from) {
+		b.sendJSON(n.PeerAddr, frameStanding,
+			&standing{Token: n.Token, Refusal: replacedText(from.Node), IsFinal: true})
+		return
+	}
+	n.heardUntil, n.aheadMs = b.now()+silenceTicks, int64(n.SentAt-clock.ToMs(b.o.Clock.Now()))
+	b.mu.Lock()
+	was := b.mu.news[from.Node]
+	if from.Node != b.o.Node && (was != nil || len(b.mu.news) < newsMax) {
+		b.mu.news[from.Node] = n
+	}
+	b.mu.Unlock()
+	if was == nil || was.Token != n.Token || was.heardUntil <= b.now() {
+		b.owesNews.Store(true) // It has just come, and should not wait to hear of this one.
+	}
+	b.pulse.nudge()
+}
+
+// Gone says that no process listens at an address any more. That only hurries what silence would
+// bring.
+func (b *Broker) Gone(addr string) {
+	if !b.isOpen.Load() {
+		return
+	}
+	gone := NoNode
+	b.mu.Lock()
+	for node, n := range b.mu.news {
+		if n.PeerAddr == addr && !n.isGone {
+			last := *n
+			last.heardUntil, last.isGone = 0, true
+			b.mu.news[node], gone = &last, node
+		}
+	}
+	b.mu.Unlock()
+	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) {
+		s := r.Status()
+		for _, id := range slices.Concat(s.Voters, s.Learners) {
+			if nodeOf(id) == gone {
+				r.Group().Miss(id)
+			}
+		}
+	})
+	b.pulse.nudge()
+}
+
+// hears says whether a broker is this one, or has told news lately.
+func (b *Broker) hears(node int32) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	n := b.mu.news[node]
+	return node == b.o.Node || n != nil && b.now() < n.heardUntil
+}
+
+// addrOf returns where a broker is reached, or nothing. What it has said itself is newer than the
+// flags, and those than the metadata.
+func (b *Broker) addrOf(node int32) string {
+	b.mu.Lock()
+	n := b.mu.news[node]
+	b.mu.Unlock()
+	if n != nil {
+		return n.PeerAddr
+	}
+	if known := b.store.Image().Broker(node); known != nil {
+		return cmp.Or(b.o.Peers[node], known.PeerAddr)
+	}
+	return b.o.Peers[node]
+}
+
+// viewOf returns what the news of all brokers come to.
+func viewOf(image *metadata.Image, self int32, all map[int32]*news, now ticks) *View {
+	v := &View{Image: image, Self: self, leaders: map[metadata.ReplicaGroupID]Leadership{}}
+	for _, known := range image.Brokers() {
+		s := BrokerState{Broker: known}
+		if n := all[known.Node]; n != nil {
+			s.IsHeard, s.Serves, s.Version, s.Members = now < n.heardUntil, n.Serves, n.Version, n.Groups
+			s.IsTidy = n.IsTidy
+			s.Ahead = time.Duration(n.aheadMs) * time.Millisecond
+		}
+		v.Brokers = append(v.Brokers, s)
+	}
+	for _, n := range all {
+		for i := 0; now < n.heardUntil && i < len(n.Groups); i++ {
+			m := &n.Groups[i]
+			l := Leadership{Node: m.Leader, Term: m.Term, IsConfirmed: m.Leads, InSync: m.InSync}
+			// A follower speaks for a leader that this broker cannot hear, but not for a dead one.
+			if leader := all[m.Leader]; m.Leader == NoNode || leader != nil && leader.isGone {
+				l.Node = NoNode
+			} else if !m.Leads {
+				l.InSync = []int32{m.Leader}
+			}
+			if was, ok := v.leaders[m.Group]; !ok || l.isNewerThan(was) {
+				v.leaders[m.Group] = l
+			}
+		}
+	}
+	return v
+}
+
+func (l Leadership) isNewerThan(o Leadership) bool {
+	if l.Term != o.Term {
+		return l.Term > o.Term
+	}
+	return l.IsConfirmed || o.Node == NoNode
+}

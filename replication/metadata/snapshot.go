@@ -1,0 +1,124 @@
+package metadata
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+)
+
+// snapshot is the JSON form of an Image and the command offset up to which it holds everything.
+type snapshot struct {
+	Applied        batch.Offset      `json:"applied"`
+	ClusterID      string            `json:"cluster_id"`
+	Node           int32             `json:"node"`
+	Topics         []*Topic          `json:"topics"`
+	Deleted        []*Topic          `json:"deleted,omitempty"`
+	Groups         []*Group          `json:"groups,omitempty"`
+	Defaults       map[string]string `json:"defaults,omitempty"`
+	Quotas         []ownedQuotas     `json:"quotas,omitempty"`
+	NextPartition  PartitionNumber   `json:"next_partition"`
+	NextProducerID batch.ProducerID  `json:"next_producer_id"`
+	Starts         int32             `json:"starts,omitempty"`
+
+	Level         int             `json:"level,omitempty"`
+	Version       Version         `json:"version,omitempty"`
+	LastLife      Life            `json:"last_life,omitempty"`
+	Brokers       []*Broker       `json:"brokers,omitempty"`
+	ReplicaGroups []*ReplicaGroup `json:"replica_groups,omitempty"`
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// encodeSnapshot writes a line of JSON and a line with its CRC-32C in eight hexadecimal digits:
+// JSON alone would read a flipped bit in a number as another number.
+func encodeSnapshot(s snapshot) ([]byte, error) {
+	data, err := json.Marshal(s)
+	if err != nil {
+		return nil, err
+	}
+	return fmt.Appendf(data, "\n%08x\n", crc32.Checksum(data, castagnoli)), nil
+}
+
+// decodeSnapshot reads what encodeSnapshot wrote; anything else is ErrCorruptSnapshot.
+func decodeSnapshot(p []byte) (s snapshot, err error) {
+	data, sum, ok := bytes.Cut(p, []byte("\n"))
+	if want := fmt.Sprintf("%08x\n", crc32.Checksum(data, castagnoli)); !ok || string(sum) != want {
+		return s, fmt.Errorf("%w: its %d bytes do not have the checksum %q", ErrCorruptSnapshot,
+			len(data), sum[:min(len(sum), 10)])
+	}
+	if err := json.Unmarshal(data, &s); err != nil {
+		return s, fmt.Errorf("%w: %w", ErrCorruptSnapshot, err)
+	}
+	return s, nil
+}
+
+// encodeImage returns the snapshot of an image that has the commands below an offset.
+func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
+	return encodeSnapshot(snapshot{
+		Applied:        applied,
+		ClusterID:      image.clusterID,
+		Node:           image.node,
+		Topics:         image.Topics(),
+		Deleted:        image.Deleted(),
+		Groups:         image.Groups(),
+		Defaults:       image.defaults,
+		Quotas:         image.ownedQuotas(),
+		NextPartition:  image.nextPartition,
+		NextProducerID: image.nextProducerID,
+		Starts:         image.starts,
+
+		Level: image.level, Version: image.version, LastLife: image.lastLife,
+		Brokers: image.Brokers(), ReplicaGroups: image.ReplicaGroups(),
+	})
+}
+
+// decodeImage reads what encodeImage wrote.
+func decodeImage(data []byte) (*Image, batch.Offset, error) {
+	snap, err := decodeSnapshot(data)
+	if err != nil {
+		return nil, 0, fmt.Errorf("%w; restore it from a copy", err)
+	}
+	if err := checkLevel(snap.Level); err != nil {
+		return nil, 0, err
+	}
+	image := newImage()
+	image.clusterID, image.node = snap.ClusterID, snap.Node
+	image.nextPartition = snap.NextPartition
+	image.nextProducerID = snap.NextProducerID
+	image.starts = snap.Starts
+	if _, err := ParseConfigs(snap.Defaults); err != nil {
+		return nil, 0, fmt.Errorf("defaults of topics: %w", err)
+	}
+	image.defaults = snap.Defaults
+	for _, t := range snap.Topics {
+		if t.Config, err = ParseConfigs(t.Configs); err != nil {
+			return nil, 0, fmt.Errorf("topic %s: %w", t.Name, err)
+		}
+		image.put(t)
+	}
+	for _, g := range snap.Groups {
+		if err := image.restoreGroup(g); err != nil {
+			return nil, 0, err
+		}
+	}
+	for _, q := range snap.Quotas {
+		if err := image.restoreQuotas(q); err != nil {
+			return nil, 0, fmt.Errorf("quotas: %w", err)
+		}
+	}
+	for _, t := range snap.Deleted {
+		image.deleted = image.deleted.with(t.ID, t)
+	}
+	image.level, image.version, image.lastLife = snap.Level, snap.Version, snap.LastLife
+	image.brokers, image.replicaGroups = map[int32]*Broker{}, map[ReplicaGroupID]*ReplicaGroup{}
+	for _, b := range snap.Brokers {
+		image.brokers[b.Node] = b
+	}
+	for _, g := range snap.ReplicaGroups {
+		image.replicaGroups[g.ID] = g
+	}
+	return image, snap.Applied, nil
+}

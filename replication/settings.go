@@ -1,0 +1,45 @@
+package replication
+
+import "github.com/chronosdb/chronosdb/replication/metadata"
+
+// ChangeGroupConfigs changes the configs of a group, whether there is such a group or not, durable
+// when it returns. With validateOnly it says what would happen and changes nothing. What is refused
+// is a *metadata.ConfigError.
+func (m *Manager) ChangeGroupConfigs(id string, change ConfigChange, validateOnly bool) error {
+	return m.change(validateOnly, func(image *metadata.Image) (metadata.Command, error) {
+		var now map[string]string
+		if g := image.Group(id); g != nil {
+			now = g.Configs
+		}
+		set, err := change(now)
+		c := metadata.Command{SetGroupConfigs: &metadata.SetGroupConfigs{ID: id, Set: set}}
+		if err != nil {
+			return c, err
+		}
+		_, next, err := metadata.Apply(image, c)
+		if err == nil {
+			err = m.o.GroupLimits.Check(next.Group.Config)
+		}
+		return c, err
+	}, nil)
+}
+
+// GroupConfig returns what holds for a group: what is configured for it, within the server's
+// bounds, and the server's own settings for the rest.
+func (m *Manager) GroupConfig(id string) metadata.GroupConfig {
+	var c metadata.GroupConfig
+	if g := m.Image().Group(id); g != nil {
+		c = g.Config
+	}
+	return m.o.GroupLimits.Of(c)
+}
+
+// ChangeQuotas changes single quotas, durably, and from the next request on. With validateOnly it
+// says what would happen and changes nothing. What is refused is a *metadata.QuotaError.
+func (m *Manager) ChangeQuotas(change metadata.SetQuotas, validateOnly bool) error {
+	return m.change(validateOnly, func(image *metadata.Image) (metadata.Command, error) {
+		c := metadata.Command{SetQuotas: &change}
+		_, _, err := metadata.Apply(image, c)
+		return c, err
+	}, nil)
+}
