@@ -43,7 +43,7 @@ func Open(o Options) (*Coordinator, error) {
 		o: &c.o, log: o.Logger.Named("groups"), count: &c.count, newMemberID: newMemberID,
 	}
 	c.run = coordinator.Open(coordinator.Options[*group]{
-		Partitions: o.Partitions, OpenLog: o.OpenLog, Replay: c.replay,
+		Partitions: o.Partitions, OpenLog: o.OpenLog, Moves: o.Moves, Replay: c.replay,
 		Check: checkAll, CheckPause: o.OffsetRetentionCheck,
 		Memory: o.Memory, WritesMax: o.WritesMax, Clock: o.Clock, Logger: c.env.log,
 	})
@@ -65,6 +65,13 @@ func (c *Coordinator) Close() error {
 	c.run.Close()
 	return nil
 }
+
+// Lead loads a shard whose partition this node has begun to lead. Lead, Resign and Close are called
+// one at a time.
+func (c *Coordinator) Lead(partition int32, log coordinator.LedLog) { c.run.Lead(partition, log) }
+
+// Resign unloads it.
+func (c *Coordinator) Resign(partition int32) { c.run.Resign(partition) }
 
 // Ready is closed once every shard is loaded.
 func (c *Coordinator) Ready() <-chan struct{} { return c.run.Ready() }
@@ -221,6 +228,13 @@ func (c *Coordinator) createForCommit(fx *effects, r *CommitRequest) (*group, er
 
 // Fetch returns committed, durable offsets.
 func (c *Coordinator) Fetch(r FetchRequest) (resp FetchResponse) {
+	if err := c.run.Confirmed(r.GroupID, func() { resp = c.fetch(r) }); err != nil {
+		return FetchResponse{Err: err}
+	}
+	return resp
+}
+
+func (c *Coordinator) fetch(r FetchRequest) (resp FetchResponse) {
 	if err := c.updateOffsets(r.GroupID, func(_ *effects, g *group) error {
 		if err := g.checkFetch(&r); err != nil {
 			return err

@@ -20,6 +20,8 @@ var (
 	// ErrCoordinatorNotAvailable is COORDINATOR_NOT_AVAILABLE: the coordinator is
 	// closed, its log refused a write, or its queue of writes is full.
 	ErrCoordinatorNotAvailable = coordinator.ErrNotAvailable
+	// ErrNotCoordinator is NOT_COORDINATOR: another broker has the group.
+	ErrNotCoordinator = coordinator.ErrNotCoordinator
 	// ErrIllegalGeneration is ILLEGAL_GENERATION: the request names another generation
 	// than the group is in.
 	ErrIllegalGeneration = consumer.ErrIllegalGeneration

@@ -61,6 +61,8 @@ type Options struct {
 	// goroutine, again after a failure, and never twice at the same time for one
 	// partition.
 	OpenLog func(partition int32) (coordinator.Log, error)
+	// Moves says that shards come and go with Lead and Resign, as in a cluster.
+	Moves bool
 	// Clock is the time source.
 	Clock clock.Clock
 	// Logger is told about rebalances and failures.

@@ -76,13 +76,12 @@ type txnCommit struct {
 // offsets that the producer's transaction has committed there count, or are gone, and done is
 // called. A marker for a transaction that is not open is written too: it keeps out what comes late.
 func (c *Coordinator) EndTransaction(partition int32, m Marker, done func(error)) {
-	shards := c.run.Shards()
-	if partition < 0 || int(partition) >= len(shards) {
+	if partition < 0 || partition >= c.o.Partitions {
 		done(fmt.Errorf("there is no partition %d of the offsets topic, it has %d: %w",
-			partition, len(shards), ErrCoordinatorNotAvailable))
+			partition, c.o.Partitions, ErrCoordinatorNotAvailable))
 		return
 	}
-	if err := shards[partition].Update(func(fx *effects) error {
+	if err := c.run.Shard(partition).Update(func(fx *effects) error {
 		fx.Store(coordinator.Write{
 			Append: inTransaction(func(log TxnOffsetsLog) (coordinator.Pending, error) {
 				return log.EndTransaction(m)

@@ -286,7 +286,7 @@ func openServer(t *testing.T, s *server) *server {
 	if err := s.openWeb(); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.openStorage(); err != nil {
+	if err := s.openStorage(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	<-s.groups.Ready()

@@ -29,7 +29,7 @@ func (l offsetsLog) AppendInTransaction(
 		return nil, err
 	}
 	guard, _ := r.Guard.(producers.TxnGuard) // without one, nothing is checked
-	ack, err := p.AppendLocalTxn(b, guard)
+	ack, err := p.In(l.leaderEpoch()).AppendLocalTxn(b, guard)
 	if err != nil {
 		return nil, staleProducer(err)
 	}
@@ -42,7 +42,7 @@ func (l offsetsLog) EndTransaction(m groups.Marker) (coordinator.Pending, error)
 	if err != nil {
 		return nil, err
 	}
-	ack, err := p.EndTransaction(producers.TxnMarker(m))
+	ack, err := p.In(l.leaderEpoch()).EndTransaction(producers.TxnMarker(m))
 	if err != nil {
 		return nil, staleProducer(err)
 	}

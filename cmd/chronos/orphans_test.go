@@ -56,7 +56,7 @@ func newStorageTelling(t *testing.T, logger *zap.Logger) *server {
 			t.Error(err)
 		}
 	})
-	if err := s.openStorage(); err != nil {
+	if err := s.openStorage(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	<-s.groups.Ready()

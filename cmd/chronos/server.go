@@ -26,10 +26,12 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto"
+	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
 // drainMax is how long requests in work may take after SIGTERM. What is not answered then is given
@@ -48,10 +50,14 @@ type server struct {
 	api      *httpapi.API
 
 	web          *httpserver.Server
+	peers        *peer.Network // nil on a single node, like broker and mover
+	broker       *cluster.Broker
 	replicas     *replication.Manager
+	stateTopics  struct{ offsets, transactions *stateTopic }
 	groups       *groups.Coordinator
 	transactions *txn.Coordinator
 	memory       *memory.Account // of the two
+	mover        *mover
 	kafka        *kafkaproto.Server
 	watcher      *health.Watcher
 	refused      struct{ space, handles recent } // for want of them; the watcher's
@@ -79,9 +85,15 @@ func serve(ctx context.Context, c config.Config, out io.Writer, logger *zap.Logg
 	if err := s.openWeb(); err != nil {
 		return err
 	}
-	if err := s.openStorage(); err != nil {
+	if err := s.openPeers(); err != nil {
 		return err
 	}
+	if err := s.openStorage(ctx); errors.Is(err, context.Canceled) {
+		return nil // told to stop while it looked for its cluster
+	} else if err != nil {
+		return err
+	}
+	s.awaitCluster(ctx)
 	if s.config.FsyncMode == log.Periodic.String() {
 		s.endOrphans(ctx)
 	}
@@ -144,13 +156,16 @@ func (s *server) dataDirError(err error) error {
 }
 
 // openStorage recovers the data directory and the groups in it.
-func (s *server) openStorage() error {
-	s.health.NotReady("recovering")
+func (s *server) openStorage(ctx context.Context) error {
+	if s.health.NotReady("recovering"); s.broker != nil {
+		s.health.NotReady("recovering, or looking for the cluster")
+	}
 	mode, err := log.ParseMode(s.config.FsyncMode)
 	if err != nil {
 		return err
 	}
-	s.replicas, err = replication.Open(replication.Options{
+	s.replicas, err = replication.OpenContext(ctx, replication.Options{
+		Broker:                   s.broker,
 		DataDir:                  s.config.DataDir,
 		NodeID:                   int32(s.config.NodeID),
 		FS:                       vfs.OS(),
@@ -190,10 +205,12 @@ func (s *server) openCoordinators() (err error) {
 	s.health.NotReady("recovering: consumer groups and transactions")
 	offsets := newOffsetsTopic(s.replicas, s.logger)
 	transactions := newTransactionsTopic(s.replicas, s.logger)
+	s.stateTopics.offsets, s.stateTopics.transactions = offsets, transactions
 	s.memory = memory.NewAccount(s.config.Groups.Memory, s.logger.Named("groups"))
 	s.groups, err = groups.Open(groups.Options{
 		Partitions: offsets.partitions(),
 		OpenLog:    func(p int32) (coordinator.Log, error) { return offsetsLog{offsets.open(p)}, nil },
+		Moves:      s.broker != nil,
 		Topics:     newConsumable(s.replicas).now,
 		Consumer:   s.config.Consumer.Options(),
 		ConsumerOf: s.consumerOptions,
@@ -211,10 +228,15 @@ func (s *server) openCoordinators() (err error) {
 	if err != nil {
 		return err
 	}
+	var ends txn.Markers = markers{s.replicas, s.groups}
+	if s.broker != nil {
+		ends = clusterMarkers{s}
+	}
 	s.transactions, err = txn.Open(txn.Options{
+		Moves: s.broker != nil, EnterElsewhere: s.enterElsewhere,
 		Partitions:    transactions.partitions(),
 		OpenLog:       func(p int32) (coordinator.Log, error) { return transactions.open(p), nil },
-		Markers:       markers{s.replicas, s.groups},
+		Markers:       ends,
 		NewProducerID: s.replicas.NextProducerID,
 		GroupPartition: func(groupID string) txn.TopicPartition {
 			return txn.TopicPartition{Topic: offsetsTopicName, Partition: s.groups.PartitionFor(groupID)}
@@ -242,7 +264,9 @@ func (s *server) recovering(p replication.OpenProgress) {
 // storageFailed ends the process at once. After a failed write or fsync nobody knows what is on
 // disk, so nothing may be acknowledged any more, and an orderly way out would only write more.
 func (s *server) storageFailed(err error) {
-	err = fmt.Errorf("%w; check the disk, then start again: what was acknowledged is recovered", err)
+	if !errors.Is(err, cluster.ErrRefused) {
+		err = fmt.Errorf("%w; check the disk, then start again: what was acknowledged is recovered", err)
+	}
 	fmt.Fprintf(os.Stderr, "chronos: %s\n", usage.OneLine(s.dataDirError(err)))
 	os.Exit(exitFailed)
 }
@@ -259,6 +283,7 @@ func (s *server) openFrontend() error {
 		Replicas:        s.replicas,
 		Groups:          s.groups,
 		Transactions:    s.transactions,
+		FindCoordinator: s.findCoordinator,
 		Advertised:      advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, listener.Addr()),
 		MaxRequestBytes: int(s.config.MaxRequestBytes),
 		ConnectionsMax:  int(s.config.MaxConnections),
@@ -276,6 +301,9 @@ func (s *server) openFrontend() error {
 	s.served = make(chan error, 1)
 	// close stops it through Drain and waits for what it sends.
 	go func() { s.served <- s.kafka.Serve() }()
+	if s.broker != nil {
+		s.broker.Serve()
+	}
 	s.api.Open(s.replicas)
 	s.health.Serves(s.watcher)
 	return nil
@@ -303,6 +331,9 @@ func (s *server) announce(out io.Writer, took time.Duration) {
 func (s *server) close() error {
 	s.health.NotReady("draining")
 	s.api.Close()
+	if s.broker != nil {
+		s.broker.Leave(context.Background())
+	}
 	if s.watcher != nil {
 		s.watcher.Close()
 	}
@@ -317,6 +348,9 @@ func (s *server) close() error {
 			errs = append(errs, <-s.served)
 		}
 	}
+	if s.mover != nil {
+		s.mover.stop()
+	}
 	if s.transactions != nil {
 		errs = append(errs, s.transactions.Close())
 	}
@@ -325,6 +359,9 @@ func (s *server) close() error {
 	}
 	if s.replicas != nil {
 		errs = append(errs, s.replicas.Close())
+	}
+	if s.peers != nil {
+		s.peers.Close()
 	}
 	if s.web != nil {
 		s.web.Close()

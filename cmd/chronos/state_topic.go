@@ -86,6 +86,7 @@ type stateLog struct {
 	topic *stateTopic
 	index int32
 	found atomic.Pointer[partition.Partition] // set once the topic exists
+	epoch *batch.LeaderEpoch                  // of the leadership that it is for, in a cluster
 }
 
 // partition returns the partition, or nil while the topic does not exist.
@@ -116,18 +117,19 @@ func (l *stateLog) Exists() bool {
 }
 
 // Create makes the topic, unless another partition's log was first.
-func (l *stateLog) Create() error {
-	_, err := l.topic.replicas.CreateTopic(replication.TopicSpec{
-		Name: l.topic.name, Partitions: l.topic.count, ReplicationFactor: -1,
-		Configs: l.topic.configs, Internal: true,
+func (l *stateLog) Create() error { return l.topic.create() }
+
+func (t *stateTopic) create() error {
+	_, err := t.replicas.CreateTopic(replication.TopicSpec{
+		Name: t.name, Partitions: t.count, ReplicationFactor: -1, Configs: t.configs, Internal: true,
 	}, false)
 	if errors.Is(err, metadata.ErrTopicExists) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("create topic %s: %w", l.topic.name, err)
+		return fmt.Errorf("create topic %s: %w", t.name, err)
 	}
-	l.topic.logger.Info("topic created", zap.String("topic", l.topic.name))
+	t.logger.Info("topic created", zap.String("topic", t.name))
 	return nil
 }
 
@@ -141,7 +143,7 @@ func (l *stateLog) Append(records []coordinator.Record) (coordinator.Pending, er
 	if err != nil {
 		return nil, fmt.Errorf("encode %d records for %s: %w", len(records), p.Name(), err)
 	}
-	ack, err := p.AppendLocal(b)
+	ack, err := p.In(l.leaderEpoch()).AppendLocal(b)
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +156,7 @@ func (l *stateLog) Epoch() int32 {
 	if err != nil || p == nil {
 		return 0
 	}
-	return int32(p.LeaderEpoch())
+	return int32(l.leaderEpoch())
 }
 
 // Replay reads every record up to the high watermark. A log that does not exist yet has none.

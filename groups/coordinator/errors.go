@@ -13,6 +13,9 @@ var (
 	// ErrNotAvailable is COORDINATOR_NOT_AVAILABLE: the coordinator is closed, its log refused a
 	// write, or its queue of writes is full.
 	ErrNotAvailable = errors.New("coordinator not available")
+	// ErrNotCoordinator is NOT_COORDINATOR: another broker has the shard, or none has.
+	ErrNotCoordinator = fmt.Errorf("%w here: another broker has it; ask for the coordinator",
+		ErrNotAvailable)
 	// ErrLimit is POLICY_VIOLATION: a bound of the coordinator's options would be exceeded.
 	ErrLimit = errors.New("coordinator limit reached")
 	// ErrStaleProducer is what a log wraps when it refuses offsets or a marker, because the producer

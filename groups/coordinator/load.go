@@ -24,19 +24,19 @@ func (s *Shard[E]) loadUntilDone() {
 	for pause := loadRetryMin; ; pause = min(2*pause, loadRetryMax) {
 		select {
 		case s.run.loaders <- struct{}{}:
-		case <-s.run.life.Done():
+		case <-s.life.Done():
 			return
 		}
 		err := s.load()
 		<-s.run.loaders
 		if err == nil {
-			if s.run.loadingLeft.Add(-1) == 0 {
+			if s.led == nil && s.run.loadingLeft.Add(-1) == 0 {
 				s.run.o.Memory.Loaded()
 				close(s.run.ready)
 			}
 			return
 		}
-		if errors.Is(err, errClosed) {
+		if errors.Is(err, errClosed) || s.led != nil && !s.led.IsLed() {
 			return
 		}
 		s.run.o.Logger.Error("shard cannot be loaded", zap.Int32("shard", s.partition),
@@ -55,7 +55,7 @@ func (s *Shard[E]) load() error {
 	fx := s.effects()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.closed {
+	if s.mu.closed != nil {
 		return errClosed
 	}
 	s.mu.loadErr = err
@@ -75,12 +75,14 @@ func (s *Shard[E]) load() error {
 	return nil
 }
 
-func (s *Shard[E]) replay() (Log, map[string]E, error) {
-	log, err := s.run.o.OpenLog(s.partition)
+func (s *Shard[E]) replay() (log Log, _ map[string]E, err error) {
+	if log = s.led; s.led == nil {
+		log, err = s.run.o.OpenLog(s.partition)
+	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("open partition %d: %w", s.partition, err)
 	}
-	entities, err := s.run.o.Replay(s.run.life, s, log)
+	entities, err := s.run.o.Replay(s.life, s, log)
 	if err != nil {
 		err = fmt.Errorf("replay partition %d: %w", s.partition, err)
 	}

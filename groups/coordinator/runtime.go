@@ -2,7 +2,7 @@ package coordinator
 
 import (
 	"context"
-	"sync"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +20,8 @@ type Options[E Entity] struct {
 	// OpenLog opens one partition of the topic. It is called from a loader goroutine, again after a
 	// failure, and never twice at the same time for one partition.
 	OpenLog func(partition int32) (Log, error)
+	// Moves says that shards come and go with Lead and Resign. OpenLog is not called.
+	Moves bool
 	// Replay builds the entities of a shard, by id, from its log. It should end early with ctx.
 	Replay func(ctx context.Context, s *Shard[E], log Log) (map[string]E, error)
 	// Check looks after all entities of a shard, under its lock, every CheckPause while there are any.
@@ -38,11 +40,7 @@ type Options[E Entity] struct {
 // Runtime runs the shards of one coordinator.
 type Runtime[E Entity] struct {
 	o      Options[E]
-	shards []*Shard[E]
-
-	life    context.Context // until Close
-	end     context.CancelFunc
-	running sync.WaitGroup // all goroutines
+	shards []atomic.Pointer[Shard[E]]
 
 	loaders     chan struct{} // holds one for each shard that loads now
 	ready       chan struct{} // closed by the loader of the last shard
@@ -54,15 +52,21 @@ func Open[E Entity](o Options[E]) *Runtime[E] {
 	r := &Runtime[E]{
 		o: o, ready: make(chan struct{}), loaders: make(chan struct{}, loadersMax),
 	}
-	r.life, r.end = context.WithCancel(context.Background())
+	r.shards = make([]atomic.Pointer[Shard[E]], o.Partitions)
 	r.loadingLeft.Store(o.Partitions)
 	for p := range o.Partitions {
-		r.shards = append(r.shards, newShard(r, p))
+		if o.Moves {
+			r.shards[p].Store(newAbsentShard(r, p))
+		} else {
+			r.shards[p].Store(newShard(r, p, nil))
+		}
 	}
-	for _, s := range r.shards {
-		// The settler is stopped by Close, which waits for it; the loader too, unless it is done.
-		r.running.Go(s.settle)
-		r.running.Go(s.loadUntilDone)
+	if o.Moves {
+		close(r.ready)
+		return r
+	}
+	for _, s := range r.Shards() {
+		s.start()
 	}
 	return r
 }
@@ -71,22 +75,35 @@ func Open[E Entity](o Options[E]) *Runtime[E] {
 // goroutines. The logs stay with their owner, and must still answer: close the coordinator before
 // them.
 func (r *Runtime[E]) Close() {
-	for _, s := range r.shards {
-		s.close()
+	for _, s := range r.Shards() {
+		s.close(errClosed)
 	}
-	r.end()
-	r.running.Wait()
+	for _, s := range r.Shards() {
+		s.end()
+	}
+	for _, s := range r.Shards() {
+		s.stop()
+	}
 }
 
 // Ready is closed once every shard is loaded.
 func (r *Runtime[E]) Ready() <-chan struct{} { return r.ready }
 
 // Shards returns the shards by partition.
-func (r *Runtime[E]) Shards() []*Shard[E] { return r.shards }
+func (r *Runtime[E]) Shards() []*Shard[E] {
+	all := make([]*Shard[E], len(r.shards))
+	for i := range all {
+		all[i] = r.shards[i].Load()
+	}
+	return all
+}
+
+// Shard returns that of one partition.
+func (r *Runtime[E]) Shard(partition int32) *Shard[E] { return r.shards[partition].Load() }
 
 // ShardFor returns the shard that keeps what has the id.
 func (r *Runtime[E]) ShardFor(id string) *Shard[E] {
-	return r.shards[PartitionFor(id, r.o.Partitions)]
+	return r.Shard(PartitionFor(id, r.o.Partitions))
 }
 
 // Update is Shard.Update for the entity of that id, which is the zero value if there is none.
@@ -112,17 +129,17 @@ func (r *Runtime[E]) Add(fx *Effects, e E) error {
 }
 
 // UpdateAll runs a transition for every entity, one shard after the other. It leaves out the shards
-// that cannot serve, and then returns why the first of them cannot.
+// that cannot serve, and then returns why the first of those that are here cannot.
 func (r *Runtime[E]) UpdateAll(transition func(fx *Effects, e E)) error {
 	var first error
-	for _, s := range r.shards {
+	for _, s := range r.Shards() {
 		err := s.Update(func(fx *Effects) error {
 			for e := range s.All() {
 				transition(fx, e)
 			}
 			return nil
 		})
-		if first == nil {
+		if first == nil && !errors.Is(err, ErrNotCoordinator) {
 			first = err
 		}
 	}
@@ -133,9 +150,9 @@ func (r *Runtime[E]) UpdateAll(transition func(fx *Effects, e E)) error {
 // not loaded. It holds the lock of the entity's shard meanwhile, so visit must be quick and must
 // not call the coordinator.
 func (r *Runtime[E]) Visit(visit func(e E)) (shardsLoading int64) {
-	for _, s := range r.shards {
+	for _, s := range r.Shards() {
 		s.mu.Lock()
-		if s.mu.log == nil {
+		if s.mu.log == nil && !errors.Is(s.mu.closed, ErrNotCoordinator) {
 			shardsLoading++
 		}
 		for e := range s.All() {

@@ -1,8 +1,10 @@
 package coordinator
 
 import (
+	"context"
 	"fmt"
 	"iter"
+	"sync"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/memory"
@@ -14,6 +16,12 @@ import (
 type Shard[E Entity] struct {
 	run       *Runtime[E]
 	partition int32
+	led       LedLog // nil unless shards move, and this one is here
+
+	life    context.Context // until it is stopped
+	end     context.CancelFunc
+	running sync.WaitGroup // all goroutines
+
 	// writes are the appends whose outcome is awaited, in the order of the log. Only Append sends, and
 	// only if there is room; the settler goroutine receives.
 	writes chan *undecided
@@ -22,7 +30,7 @@ type Shard[E Entity] struct {
 		lockorder.Mutex[lockorder.Shard]
 		log     Log   // nil until loaded
 		loadErr error // why the last attempt to load failed
-		closed  bool
+		closed  error // why it takes no more requests
 		slots   map[string]*slot[E]
 		// held are the writes that wait for the topic to be made. They are in writes, too.
 		held []*undecided
@@ -40,10 +48,33 @@ type slot[E Entity] struct {
 	charged memory.Usage
 }
 
-func newShard[E Entity](r *Runtime[E], partition int32) *Shard[E] {
-	s := &Shard[E]{run: r, partition: partition, writes: make(chan *undecided, r.o.WritesMax)}
+func newShard[E Entity](r *Runtime[E], partition int32, led LedLog) *Shard[E] {
+	s := &Shard[E]{
+		run: r, partition: partition, led: led,
+		writes: make(chan *undecided, r.o.WritesMax),
+	}
+	s.life, s.end = context.WithCancel(context.Background())
 	s.mu.slots = make(map[string]*slot[E])
 	return s
+}
+
+// newAbsentShard returns one that is another broker's.
+func newAbsentShard[E Entity](r *Runtime[E], partition int32) *Shard[E] {
+	s := &Shard[E]{run: r, partition: partition, end: func() {}}
+	s.mu.closed = ErrNotCoordinator
+	return s
+}
+
+func (s *Shard[E]) start() {
+	// The settler is ended by stop, which waits for it; the loader too, unless it is done.
+	s.running.Go(s.settle)
+	s.running.Go(s.loadUntilDone)
+}
+
+// stop comes after close.
+func (s *Shard[E]) stop() {
+	s.end()
+	s.running.Wait()
 }
 
 // Partition is the number of the shard's partition.
@@ -69,8 +100,10 @@ func (s *Shard[E]) effects() Effects { return newEffects(s.run.o.Clock, s.run.o.
 
 func (s *Shard[E]) availableLocked() error {
 	switch {
-	case s.mu.closed:
-		return errClosed
+	case s.mu.closed != nil:
+		return s.mu.closed
+	case s.led != nil && !s.led.IsLed():
+		return ErrNotCoordinator
 	case s.mu.log != nil:
 		return nil
 	case s.mu.loadErr != nil:
@@ -178,7 +211,7 @@ func (s *Shard[E]) check() {
 }
 
 // Go runs f on a goroutine for which Close waits. f has to end when Sleep or Outcome say so.
-func (s *Shard[E]) Go(f func()) { s.run.running.Go(f) }
+func (s *Shard[E]) Go(f func()) { s.running.Go(f) }
 
 // Sleep reports false when the coordinator closes first.
 func (s *Shard[E]) Sleep(d time.Duration) bool {
@@ -186,22 +219,22 @@ func (s *Shard[E]) Sleep(d time.Duration) bool {
 	select {
 	case <-timer.C():
 		return true
-	case <-s.run.life.Done():
+	case <-s.life.Done():
 		timer.Stop()
 		return false
 	}
 }
 
 // close stops the timers and answers everybody who waits. Writes that wait are decided by the
-// settler, which sees the end of the runtime's life.
-func (s *Shard[E]) close() {
+// settler, which sees the end of its life.
+func (s *Shard[E]) close(reason error) {
 	fx := s.effects()
 	s.mu.Lock()
-	if !s.mu.closed {
-		s.mu.closed = true
+	if s.mu.closed == nil {
+		s.mu.closed = reason
 		for _, sl := range s.mu.slots {
 			sl.disarm()
-			sl.entity.Abandon(&fx, errClosed)
+			sl.entity.Abandon(&fx, reason)
 			fx.owed = fx.owed.Minus(sl.charged)
 		}
 		fx.charge()

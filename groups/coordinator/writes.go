@@ -26,16 +26,22 @@ func (s *Shard[E]) settleLocked(fx *Effects) {
 			w.Decided(fx, err)
 		}
 	}
+	defer fx.charge()
+	if s.mu.closed != nil {
+		return // What the entities take was given back.
+	}
 	for _, e := range fx.touched {
 		s.tendLocked(fx, e)
 	}
-	fx.charge()
 	s.armCheckLocked()
 }
 
 // Append writes at once, for a transition that has to know whether the log takes the records. An
 // error means that nothing was written and that Decided is not called; else it is called later.
 func (s *Shard[E]) Append(w Write) error {
+	if s.mu.closed != nil {
+		return s.mu.closed
+	}
 	if len(s.writes) == cap(s.writes) {
 		return fmt.Errorf("shard %d waits for %d writes to reach the disk: %w",
 			s.partition, len(s.writes), ErrNotAvailable)
@@ -54,7 +60,7 @@ func (s *Shard[E]) appendLocked(u *undecided) {
 	var err error
 	if u.pending, err = u.to(s.mu.log); err != nil {
 		level := zap.WarnLevel
-		if errors.Is(err, ErrStaleProducer) {
+		if errors.Is(err, ErrStaleProducer) || s.led != nil && !s.led.IsLed() {
 			level = zap.DebugLevel // a client that goes on sending would fill the log
 		}
 		s.run.o.Logger.Log(level, "append failed", zap.Int32("shard", s.partition), zap.Error(err))
@@ -63,6 +69,9 @@ func (s *Shard[E]) appendLocked(u *undecided) {
 }
 
 func (s *Shard[E]) refused(err error) error {
+	if s.led != nil && !s.led.IsLed() {
+		return fmt.Errorf("shard %d: %w", s.partition, ErrNotCoordinator)
+	}
 	return fmt.Errorf("shard %d: %w: %w", s.partition, ErrNotAvailable, err)
 }
 
@@ -91,7 +100,7 @@ func (s *Shard[E]) settle() {
 		select {
 		case u := <-s.writes:
 			s.decide(u)
-		case <-s.run.life.Done():
+		case <-s.life.Done():
 			// No write is sent after closing: take what is left and go.
 			for len(s.writes) > 0 {
 				s.decide(<-s.writes)
@@ -115,9 +124,7 @@ func (s *Shard[E]) decide(u *undecided) {
 	fx := s.effects()
 	s.mu.Lock()
 	u.Decided(&fx, err)
-	if !s.mu.closed {
-		s.settleLocked(&fx)
-	}
+	s.settleLocked(&fx)
 	s.mu.Unlock()
 	fx.deliver()
 }
@@ -132,7 +139,7 @@ func (s *Shard[E]) Outcome(p Pending) error {
 	select {
 	case <-p.Done():
 		return p.Err()
-	case <-s.run.life.Done():
+	case <-s.life.Done():
 		return errClosed
 	}
 }

@@ -40,7 +40,7 @@ func Open(o Options) (*Coordinator, error) {
 	c := &Coordinator{o: o, log: o.Logger.Named("txn")}
 	c.spareID.Store(int64(batch.NoProducerID))
 	c.run = coordinator.Open(coordinator.Options[*transaction]{
-		Partitions: o.Partitions, OpenLog: o.OpenLog, Replay: c.replay,
+		Partitions: o.Partitions, OpenLog: o.OpenLog, Moves: o.Moves, Replay: c.replay,
 		Check: c.check, CheckPause: o.Check,
 		Memory: o.Memory, WritesMax: o.WritesMax, Clock: o.Clock, Logger: c.log,
 	})
@@ -54,6 +54,13 @@ func (c *Coordinator) Close() error {
 	c.run.Close()
 	return nil
 }
+
+// Lead loads a shard whose partition this node has begun to lead. Lead, Resign and Close are called
+// one at a time.
+func (c *Coordinator) Lead(partition int32, log coordinator.LedLog) { c.run.Lead(partition, log) }
+
+// Resign unloads it.
+func (c *Coordinator) Resign(partition int32) { c.run.Resign(partition) }
 
 // Ready is closed once every shard is loaded.
 func (c *Coordinator) Ready() <-chan struct{} { return c.run.Ready() }

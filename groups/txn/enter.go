@@ -1,6 +1,12 @@
 package txn
 
-import "context"
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/chronosdb/chronosdb/groups/coordinator"
+)
 
 // Enter must be called before records of a transaction are appended to partitions that do not know
 // of it yet. With mayAdd, partitions that are not in the transaction are put into it, which is
@@ -11,6 +17,22 @@ import "context"
 // by their epoch, which is behind that of the marker, or, without mayAdd, because a marker has come
 // since it was asked.
 func (c *Coordinator) Enter(ctx context.Context, r PartitionsRequest, mayAdd bool) error {
+	err := c.EnterHere(ctx, r, mayAdd)
+	if errors.Is(err, coordinator.ErrNotCoordinator) {
+		return c.o.EnterElsewhere(ctx, r, mayAdd)
+	}
+	return err
+}
+
+// EnterHere is Enter for a transactional id of this broker. A coordinator that was replaced might
+// say that a transaction is open whose markers are written: nobody would end what comes behind
+// them.
+func (c *Coordinator) EnterHere(ctx context.Context, r PartitionsRequest, mayAdd bool) (err error) {
+	moved := c.run.Confirmed(r.TransactionalID, func() { err = c.enter(ctx, r, mayAdd) })
+	return cmp.Or(moved, err)
+}
+
+func (c *Coordinator) enter(ctx context.Context, r PartitionsRequest, mayAdd bool) error {
 	if err := checkID(r.TransactionalID); err != nil {
 		return err
 	}

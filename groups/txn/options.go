@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -56,8 +57,12 @@ type Options struct {
 	// OpenLog opens one partition of the transaction state topic. It is called from a loader
 	// goroutine, again after a failure, and never twice at the same time for one partition.
 	OpenLog func(partition int32) (coordinator.Log, error)
+	// Moves says that shards come and go with Lead and Resign, as in a cluster.
+	Moves bool
 	// Markers is how transactions end in partitions.
 	Markers Markers
+	// EnterElsewhere is EnterHere of the broker that has a transactional id. It is needed with Moves.
+	EnterElsewhere func(ctx context.Context, r PartitionsRequest, mayAdd bool) error
 	// NewProducerID returns an id that was never returned before.
 	NewProducerID func() (batch.ProducerID, error)
 	// GroupPartition is the partition of the offsets topic that holds a group.

@@ -43,17 +43,30 @@ type Process struct {
 	cmd    *exec.Cmd
 	logs   *logBuffer
 	exited chan struct{} // closed once the process is reaped
+	begun  time.Time
 	ready  time.Duration
 }
 
 // Start runs the program and waits until /health says so. On an error nothing keeps running.
 func (l Launch) Start() (*Process, error) {
+	p, err := l.Begin()
+	if err == nil {
+		err = p.AwaitReady()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// Begin runs the program.
+func (l Launch) Begin() (*Process, error) {
 	p := &Process{launch: l, logs: &logBuffer{}, exited: make(chan struct{})}
 	p.cmd = exec.Command(l.Binary, l.Args...)
 	p.cmd.SysProcAttr = newGroup()
 	p.cmd.Env = append(os.Environ(), l.Env...)
 	p.cmd.Stdout, p.cmd.Stderr = p.logs, p.logs
-	begun := time.Now()
+	p.begun = time.Now()
 	if err := p.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", l.Binary, err)
 	}
@@ -62,12 +75,17 @@ func (l Launch) Start() (*Process, error) {
 		_ = p.cmd.Wait() // the exit state stays in ProcessState
 		close(p.exited)
 	}()
-	if err := p.awaitHealth(begun.Add(readyMax)); err != nil {
-		p.Kill()
-		return nil, fmt.Errorf("%s %s: %w\n%s", l.Binary, strings.Join(l.Args, " "), err, p.logs)
-	}
-	p.ready = time.Since(begun)
 	return p, nil
+}
+
+// AwaitReady waits until /health says so. On an error the program is killed.
+func (p *Process) AwaitReady() error {
+	if err := p.awaitHealth(p.begun.Add(readyMax)); err != nil {
+		p.Kill()
+		return fmt.Errorf("%s %s: %w\n%s", p.launch.Binary, strings.Join(p.launch.Args, " "), err, p.logs)
+	}
+	p.ready = time.Since(p.begun)
+	return nil
 }
 
 // Pid returns the process id.

@@ -34,6 +34,14 @@ type Server struct {
 // server's logs.
 func Start(tb testing.TB, o Options) *Server {
 	tb.Helper()
+	s := Prepare(tb, o)
+	s.Up()
+	return s
+}
+
+// Prepare is Start for a server that stays down.
+func Prepare(tb testing.TB, o Options) *Server {
+	tb.Helper()
 	if o.DataDir == "" {
 		o.DataDir = tb.TempDir()
 	}
@@ -48,7 +56,6 @@ func Start(tb testing.TB, o Options) *Server {
 	}
 	s := &Server{tb: tb, launch: launch, addr: addr, dataDir: o.DataDir}
 	tb.Cleanup(s.cleanup)
-	s.Up()
 	return s
 }
 
@@ -86,10 +93,25 @@ func (s *Server) Process() *Process { return s.process }
 // Up starts the server, which must be down, on its data and addresses.
 func (s *Server) Up() {
 	s.tb.Helper()
+	s.Begin()
+	s.AwaitUp()
+}
+
+// AwaitUp is the second half of Up.
+func (s *Server) AwaitUp() {
+	s.tb.Helper()
+	if err := s.process.AwaitReady(); err != nil {
+		s.tb.Fatalf("start the server: %v", err)
+	}
+}
+
+// Begin is the first: it starts the process.
+func (s *Server) Begin() {
+	s.tb.Helper()
 	if s.process != nil {
 		s.tb.Fatal("the server is up already")
 	}
-	p, err := s.launch.Start()
+	p, err := s.launch.Begin()
 	if err != nil {
 		s.tb.Fatalf("start the server: %v", err)
 	}

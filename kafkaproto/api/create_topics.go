@@ -163,7 +163,7 @@ func (s *Service) describeCreated(out *kmsg.CreateTopicsResponseTopic, t *metada
 	out.TopicID = t.ID
 	out.NumPartitions = int32(len(t.Partitions))
 	if len(t.Partitions) > 0 {
-		out.ReplicationFactor = int16(len(t.Partitions[0].Replicas))
+		out.ReplicationFactor = int16(max(1, len(placeOf(s.view(), t, 0).replicas)))
 	}
 	for _, c := range s.topicConfigs(t) {
 		config := kmsg.NewCreateTopicsResponseTopicConfig()

@@ -1,6 +1,8 @@
 package api
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -11,14 +13,14 @@ const (
 	endpointControllers = 2
 )
 
-// DescribeCluster (key 60): the node, as Metadata has it, for admin clients.
+// DescribeCluster (key 60): the brokers, as Metadata has them, for admin clients.
 //
 // Behavior:
-//   - The only node is broker and controller. Clients find it as a broker: who asks for the
+//   - Controllers are brokers, and clients find them as such: who asks for the
 //     controllers' own addresses gets MISMATCHED_ENDPOINT_TYPE, as from a broker of Kafka.
 //
 // Version notes:
-//   - v1: endpoint type; v2: fenced brokers, of which there are none
+//   - v1: endpoint type; v2: fenced brokers, which are those that are down
 func (s *Service) describeCluster(c *call, r *kmsg.DescribeClusterRequest) (Reply, error) {
 	out := kmsg.NewPtrDescribeClusterResponse()
 	out.Version = c.Version
@@ -28,14 +30,27 @@ func (s *Service) describeCluster(c *call, r *kmsg.DescribeClusterRequest) (Repl
 		out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)
 		return ready{Response: out}, nil
 	}
-	out.ControllerID = s.o.Replicas.NodeID()
-	b := kmsg.NewDescribeClusterResponseBroker()
-	b.NodeID, b.Host, b.Port = s.o.Replicas.NodeID(), s.o.AdvertisedHost, s.o.AdvertisedPort
-	out.Brokers = append(out.Brokers, b)
+	v := s.view()
+	out.ControllerID = s.controller(v)
+	serving := s.brokers(v)
+	for _, b := range serving {
+		out.Brokers = append(out.Brokers, describedBroker(b, false))
+	}
+	for i := 0; r.IncludeFencedBrokers && v != nil && i < len(v.Brokers); i++ {
+		if b := s.brokerOf(v.Brokers[i].Broker); !slices.Contains(serving, b) {
+			out.Brokers = append(out.Brokers, describedBroker(b, true))
+		}
+	}
 	if r.IncludeClusterAuthorizedOperations {
 		out.ClusterAuthorizedOperations = clusterOperations
 	}
 	return ready{Response: out}, nil
+}
+
+func describedBroker(b broker, isFenced bool) kmsg.DescribeClusterResponseBroker {
+	to := kmsg.NewDescribeClusterResponseBroker()
+	to.NodeID, to.Host, to.Port, to.Rack, to.IsFenced = b.node, b.host, b.port, b.rack, isFenced
+	return to
 }
 
 func checkEndpoint(r *kmsg.DescribeClusterRequest) error {

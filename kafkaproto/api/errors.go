@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -87,6 +88,7 @@ var mappings = []mapping{
 	{producers.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
 	{producers.ErrInvalidTxnState, kerr.InvalidTxnState},
 	{producers.ErrTransactionCoordinatorFenced, kerr.TransactionCoordinatorFenced},
+	{groups.ErrNotCoordinator, kerr.NotCoordinator},
 	{groups.ErrCoordinatorNotAvailable, kerr.CoordinatorNotAvailable},
 
 	// Then comes what a disk has done: it wraps what is wrong with the batch that lies there, which is
@@ -133,6 +135,7 @@ var mappings = []mapping{
 	{validator.ErrKeyless, kerr.InvalidRecord},
 	{partition.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
 	{partition.ErrUnknownPartition, kerr.UnknownTopicOrPartition},
+	{partition.ErrNotHereYet, kerr.OffsetNotAvailable},
 	{partition.ErrFencedLeaderEpoch, kerr.FencedLeaderEpoch},
 	{partition.ErrUnknownLeaderEpoch, kerr.UnknownLeaderEpoch},
 	{partition.ErrStorage, kerr.KafkaStorageError},
@@ -155,6 +158,12 @@ var mappings = []mapping{
 	{metadata.ErrCorruptCommand, kerr.KafkaStorageError},
 	{metadata.ErrCorruptSnapshot, kerr.KafkaStorageError},
 	{metadata.ErrClosed, kerr.NotController},
+	{metadata.ErrOvertaken, kerr.RequestTimedOut},
+
+	// replication/cluster. What was asked for may be done all the same.
+	{cluster.ErrNoMajority, kerr.RequestTimedOut},
+	{cluster.ErrUnanswered, kerr.RequestTimedOut},
+	{cluster.ErrRefused, kerr.UnknownServerError},
 
 	// groups.
 	{groups.ErrOffsetMetadataTooLarge, kerr.OffsetMetadataTooLarge},

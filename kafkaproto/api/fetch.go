@@ -57,11 +57,13 @@ const (
 //   - Who reads committed records gets those below the last stable offset, and is told of the
 //     aborted transactions among them. It is woken when a transaction ends, not by what is written
 //     in one.
-//   - There are no followers: a fetch with a replica id gets NOT_LEADER_OR_FOLLOWER.
+//   - A client with a rack is sent to a replica in sync there, which answers with what it knows to
+//     be committed, and OFFSET_NOT_AVAILABLE beyond that (KIP-392).
+//   - Replicas do not fetch here: a fetch with a replica id gets NOT_LEADER_OR_FOLLOWER.
 //
 // Version notes:
 //   - v5: log start offset; v7: sessions; v9: leader epoch; v10: zstd
-//   - v11: rack, which means nothing on one node
+//   - v11: rack
 //   - v12: flexible, diverging epoch; v13: topic ids; v15: replica state as a tag
 //   - v16: current leader and its node with NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH
 func (s *Service) fetch(c *call, r *kmsg.FetchRequest) (Reply, error) {
@@ -77,6 +79,9 @@ func (s *Service) fetch(c *call, r *kmsg.FetchRequest) (Reply, error) {
 		follower: r.ReplicaID >= 0 || r.ReplicaState.ID >= 0,
 		// Anything but read_committed reads what is below the high watermark.
 		committed: r.IsolationLevel == 1,
+	}
+	if s.o.Cluster != nil {
+		f.rack = r.Rack
 	}
 	f.context = fetchContext{id: r.SessionID, epoch: r.SessionEpoch}
 	if c.Version < fetchSessionsSince {
@@ -116,6 +121,7 @@ type fetchReply struct {
 	maxBytes, minBytes int
 	wait               time.Duration
 	follower           bool
+	rack               string // the client's, in a cluster
 	committed          bool
 	err                error // of the whole request
 	topics             []fetchTopic

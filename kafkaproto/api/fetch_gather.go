@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -92,8 +93,12 @@ func (g *gathering) partition(
 		index: p.index, highWatermark: -1, lastStable: -1, logStart: -1, preferred: -1,
 	}
 	var state partition.FetchState
+	nearer := int32(-1)
+	if err == nil && g.f.rack != "" {
+		nearer = g.f.s.nearerReplica(topic, p.index, g.f.rack)
+	}
 	if err == nil {
-		state, err = g.read(p, topic)
+		state, err = g.read(p, topic, nearer >= 0)
 	}
 	if g.err != nil {
 		return
@@ -105,7 +110,8 @@ func (g *gathering) partition(
 		out.highWatermark = int64(state.HighWatermark)
 		out.lastStable = int64(state.LastStable)
 		out.logStart = int64(state.LogStart)
-		out.extent = state.Extent
+		out.extent, out.preferred = state.Extent, nearer
+		g.final = g.final || nearer >= 0
 		if d := state.Diverging; d != nil {
 			out.diverging = &epochOffset{int32(d.Epoch), int64(d.End)}
 			g.final = true
@@ -127,7 +133,7 @@ func (g *gathering) partition(
 	}
 	p.outcome = fetchOutcome{
 		highWatermark: out.highWatermark, logStart: out.logStart, code: out.code, bytes: n,
-		diverging: out.diverging != nil, streamed: out.extent != nil,
+		diverging: out.diverging != nil || out.preferred >= 0, streamed: out.extent != nil,
 	}
 	if g.f.context.session != nil && !p.outcome.news(p.told) {
 		g.e.dst = g.e.dst[:at]
@@ -147,22 +153,28 @@ func (g *gathering) refuse(
 	if !hint || g.f.version < fetchLeaderHint || topic == nil {
 		return
 	}
-	meta := partitionMeta(g.image, topic.Name, topic.ID, out.index)
-	out.leader = &leaderEpoch{meta.Leader, int32(meta.LeaderEpoch)}
-	if len(g.nodes) == 0 {
-		o := &g.f.s.o
-		g.nodes = []endpoint{{o.Replicas.NodeID(), o.AdvertisedHost, o.AdvertisedPort}}
+	leader, epoch, ok := g.f.s.leaderHint(topic, out.index)
+	if !ok {
+		return
+	}
+	out.leader = &leaderEpoch{leader.node, epoch}
+	if !slices.Contains(g.nodes, leader.endpoint) {
+		g.nodes = append(g.nodes, leader.endpoint)
 	}
 }
 
-// read appends a partition's records to the response.
+// read appends a partition's records to the response; none, if the client is to read elsewhere.
 func (g *gathering) read(
-	p *fetchPartition, topic *metadata.Topic,
+	p *fetchPartition, topic *metadata.Topic, isRedirected bool,
 ) (state partition.FetchState, err error) {
 	if g.f.follower {
-		return state, fmt.Errorf("%w: there are no followers", errNotLeader)
+		return state, fmt.Errorf("%w: replicas do not fetch here", errNotLeader)
 	}
-	part, err := g.f.s.o.Replicas.Partition(topic.ID, p.index)
+	find := g.f.s.o.Replicas.Partition
+	if g.f.rack != "" {
+		find = g.f.s.o.Cluster.Replica
+	}
+	part, err := find(topic.ID, p.index)
 	if err != nil {
 		return state, err
 	}
@@ -173,6 +185,10 @@ func (g *gathering) read(
 	}
 	p.found, p.above = part, max(p.read.From, end)
 	r := p.read
+	r.AnyReplica = g.f.rack != ""
+	if isRedirected {
+		end = r.From
+	}
 	r.MaxBytes, r.MinOne = min(r.MaxBytes, g.left), g.bytes == 0
 	// Who takes small answers only would pay for the search of an extent, and an old version must not
 	// get zstd, which only the headers tell.

@@ -1,9 +1,13 @@
 package api
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
 // Kinds of coordinators.
@@ -15,7 +19,8 @@ const (
 // FindCoordinator (key 10): the node that coordinates a group, or a transactional id.
 //
 // Behavior:
-//   - It is this node, for every group and every transactional id. Other kinds get INVALID_REQUEST.
+//   - It is who leads the id's partition of the internal topic, which in a cluster is made by the
+//     first request. Other kinds get INVALID_REQUEST.
 //
 // Version notes:
 //   - v1: kind and error message; v3: flexible; v4: many keys; v6: share groups
@@ -26,13 +31,13 @@ func (s *Service) findCoordinator(c *call, r *kmsg.FindCoordinatorRequest) (Repl
 		out.Version = c.Version
 		err := checkCoordinator(r)
 		if c.Version < 4 {
-			one := s.coordinator(c, r.CoordinatorKey, err)
+			one := s.coordinator(c, r.CoordinatorKey, r.CoordinatorType, &err)
 			out.ErrorCode, out.ErrorMessage = one.ErrorCode, one.ErrorMessage
 			out.NodeID, out.Host, out.Port = one.NodeID, one.Host, one.Port
 			return out, nil
 		}
 		for _, key := range r.CoordinatorKeys {
-			out.Coordinators = append(out.Coordinators, s.coordinator(c, key, err))
+			out.Coordinators = append(out.Coordinators, s.coordinator(c, key, r.CoordinatorType, &err))
 		}
 		return out, nil
 	}), nil
@@ -46,16 +51,28 @@ func checkCoordinator(r *kmsg.FindCoordinatorRequest) error {
 		errInvalidRequest, r.CoordinatorType)
 }
 
+// coordinator answers for one key. An error for all keys stays in shared.
 func (s *Service) coordinator(
-	c *call, key string, err error,
+	c *call, key string, kind int8, shared *error,
 ) kmsg.FindCoordinatorResponseCoordinator {
 	out := kmsg.NewFindCoordinatorResponseCoordinator()
 	out.Key = key
+	node, err := s.o.Replicas.NodeID(), *shared
+	if err == nil && s.o.Cluster != nil {
+		node, err = s.o.Cluster.FindCoordinator(key, kind == coordinatorTransaction)
+	}
+	if errors.Is(err, cluster.ErrNoMajority) {
+		*shared = err // Each key would wait as long.
+	}
+	b, ok := s.findBroker(s.view(), node)
+	if err == nil && !ok {
+		err = groups.ErrCoordinatorNotAvailable
+	}
 	if err != nil {
 		out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)
 		out.NodeID, out.Port = -1, -1
 		return out
 	}
-	out.NodeID, out.Host, out.Port = s.o.Replicas.NodeID(), s.o.AdvertisedHost, s.o.AdvertisedPort
+	out.NodeID, out.Host, out.Port = b.node, b.host, b.port
 	return out
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -29,7 +31,7 @@ const (
 	operationsNotAsked = math.MinInt32
 )
 
-// Metadata (key 3): the node, and topics with their ids, partitions and leaders.
+// Metadata (key 3): the brokers, and topics with their ids, partitions and leaders.
 //
 // Behavior:
 //   - null topics are all topics, an empty list is none (in version 0 it is all).
@@ -48,7 +50,9 @@ func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
 	// In turn, because it may create topics, and because a client expects to see what its own
 	// earlier requests have created.
 	answer := inTurn(func(*Waiter) (kmsg.Response, error) {
-		out := s.cluster(c.Version)
+		out := kmsg.NewPtrMetadataResponse()
+		out.Version, out.AuthorizedOperations = c.Version, operationsNotAsked
+		defer s.describeBrokers(out) // Last, so that it has all whom the topics name.
 		if r.IncludeClusterAuthorizedOperations {
 			out.AuthorizedOperations = clusterOperations
 		}
@@ -95,18 +99,28 @@ func (s *Service) mayCreate(r *kmsg.MetadataRequest) bool {
 	return false
 }
 
-// cluster returns a response without topics.
-func (s *Service) cluster(version int16) *kmsg.MetadataResponse {
-	out := kmsg.NewPtrMetadataResponse()
-	out.Version = version
-	id := s.o.Replicas.Image().ClusterID()
-	out.ClusterID = &id
-	out.ControllerID = s.o.Replicas.NodeID()
-	b := kmsg.NewMetadataResponseBroker()
-	b.NodeID, b.Host, b.Port = s.o.Replicas.NodeID(), s.o.AdvertisedHost, s.o.AdvertisedPort
-	out.Brokers = append(out.Brokers, b)
-	out.AuthorizedOperations = operationsNotAsked
-	return out
+// describeBrokers fills in what a response says of the cluster.
+func (s *Service) describeBrokers(out *kmsg.MetadataResponse) {
+	v := s.view()
+	out.ClusterID, out.ControllerID = new(s.o.Replicas.Image().ClusterID()), s.controller(v)
+	listed := map[int32]bool{-1: true}
+	add := func(b broker) {
+		to := kmsg.NewMetadataResponseBroker()
+		to.NodeID, to.Host, to.Port, to.Rack = b.node, b.host, b.port, b.rack
+		out.Brokers, listed[b.node] = append(out.Brokers, to), true
+	}
+	for _, b := range s.brokers(v) {
+		add(b)
+	}
+	for i := 0; v != nil && i < len(out.Topics); i++ {
+		for k := range out.Topics[i].Partitions {
+			if leader := out.Topics[i].Partitions[k].Leader; !listed[leader] {
+				if b, ok := s.findBroker(v, leader); ok {
+					add(b)
+				}
+			}
+		}
+	}
 }
 
 // checkMetadata refuses what the version does not allow.
@@ -218,6 +232,9 @@ func (c *creator) makeMissing(r *kmsg.MetadataRequest) {
 	}
 	for i, made := range c.s.o.Replicas.CreateTopics(specs, false) {
 		c.failed[specs[i].Name] = made.Err
+		if errors.Is(made.Err, cluster.ErrNoMajority) {
+			c.failed[specs[i].Name] = fmt.Errorf("%w: %w", errLater, made.Err)
+		}
 		if made.Err == nil {
 			c.call.changed("topic created", made.Topic)
 		}
@@ -263,16 +280,23 @@ func (s *Service) describeTopic(t *metadata.Topic) kmsg.MetadataResponseTopic {
 	out := newTopic(kmsg.StringPtr(t.Name), t.ID)
 	out.IsInternal = t.Internal
 	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
+	v, byGroup := s.view(), map[metadata.ReplicaGroupID]placed{}
 	for i := range t.Partitions {
-		meta, p := &t.Partitions[i], &out.Partitions[i]
+		at, ok := byGroup[t.Partitions[i].Group]
+		if !ok {
+			at = placeOf(v, t, int32(i))
+		}
+		if v != nil {
+			byGroup[t.Partitions[i].Group] = at
+		} else if _, err := s.o.Replicas.Partition(t.ID, int32(i)); err != nil {
+			at.leader, at.inSync, at.offline = -1, nil, at.replicas
+		}
+		p := &out.Partitions[i]
 		p.Default()
-		p.Partition = int32(i)
-		p.Leader, p.LeaderEpoch = meta.Leader, int32(meta.LeaderEpoch)
-		p.Replicas, p.ISR = meta.Replicas, meta.ISR
-		if _, err := s.o.Replicas.Partition(t.ID, int32(i)); err != nil {
+		p.Partition, p.Leader, p.LeaderEpoch = int32(i), at.leader, at.epoch
+		p.Replicas, p.ISR, p.OfflineReplicas = at.replicas, at.inSync, at.offline
+		if at.leader == -1 {
 			p.ErrorCode = kerr.LeaderNotAvailable.Code
-			p.Leader, p.ISR = -1, nil
-			p.OfflineReplicas = meta.Replicas
 		}
 	}
 	return out

@@ -28,7 +28,7 @@ import (
 //     the topic; a refusal of a record carries its index and a sentence.
 //   - Records that inflate to more than the batch may hold get MESSAGE_TOO_LARGE: Java splits the
 //     batch, and sends the records in smaller ones.
-//   - acks 1 and -1 both wait for the disk: on one node they promise the same. acks 0 gets no
+//   - acks 1 and -1 both wait for the commit, and promise the same. acks 0 gets no
 //     answer, and an error closes the connection, as in Kafka.
 //   - A staged batch is answered with base offset -1 and no error.
 //   - Internal topics are refused with INVALID_TOPIC_EXCEPTION.
@@ -225,14 +225,21 @@ func (p *produceReply) refuse(at place, err error) {
 	about := aboutPartition(topic.Topic, topic.TopicID, out.Partition)
 	out.ErrorCode, out.ErrorMessage = p.call.codeOf(err, about), textOf(err)
 	p.addRecordErrors(out, err)
-	if out.ErrorCode == kerr.NotLeaderForPartition.Code && len(r.Brokers) == 0 {
-		b := kmsg.NewProduceResponseBroker()
-		b.NodeID, b.Host, b.Port = s.o.Replicas.NodeID(), s.o.AdvertisedHost, s.o.AdvertisedPort
-		r.Brokers = append(r.Brokers, b)
+	if out.ErrorCode != kerr.NotLeaderForPartition.Code {
+		return
 	}
-	if out.ErrorCode == kerr.NotLeaderForPartition.Code {
-		meta := partitionMeta(s.o.Replicas.Image(), topic.Topic, topic.TopicID, out.Partition)
-		out.CurrentLeader.LeaderID, out.CurrentLeader.LeaderEpoch = meta.Leader, int32(meta.LeaderEpoch)
+	image := s.o.Replicas.Image()
+	b, epoch, ok := s.leaderHint(cmp.Or(image.TopicByID(topic.TopicID), image.Topic(topic.Topic)),
+		out.Partition)
+	if !ok {
+		return
+	}
+	out.CurrentLeader.LeaderID, out.CurrentLeader.LeaderEpoch = b.node, epoch
+	if !slices.ContainsFunc(r.Brokers,
+		func(o kmsg.ProduceResponseBroker) bool { return o.NodeID == b.node }) {
+		to := kmsg.NewProduceResponseBroker()
+		to.NodeID, to.Host, to.Port, to.Rack = b.node, b.host, b.port, b.rack
+		r.Brokers = append(r.Brokers, to)
 	}
 }
 
@@ -262,20 +269,6 @@ func (p *produceReply) addRecordErrors(out *kmsg.ProduceResponseTopicPartition, 
 			add(index, keyless.Sentence())
 		}
 	}
-}
-
-// partitionMeta is what the metadata says of a partition, or "no leader".
-func partitionMeta(
-	image Image, name string, id [16]byte, index int32,
-) metadata.PartitionMeta {
-	topic := image.TopicByID(id)
-	if topic == nil {
-		topic = image.Topic(name)
-	}
-	if topic == nil || index < 0 || int(index) >= len(topic.Partitions) {
-		return metadata.PartitionMeta{Leader: -1, LeaderEpoch: -1}
-	}
-	return topic.Partitions[index]
 }
 
 // Ready implements Reply.

@@ -46,6 +46,7 @@ var loudnesses = []loudness{
 	{kafka: kerr.LeaderNotAvailable, level: everyday},
 	{kafka: kerr.FencedLeaderEpoch, level: everyday},
 	{kafka: kerr.UnknownLeaderEpoch, level: everyday},
+	{kafka: kerr.OffsetNotAvailable, level: everyday},
 	{kafka: kerr.NotCoordinator, level: everyday},
 	{kafka: kerr.NotController, level: everyday},
 	{kafka: kerr.CoordinatorNotAvailable, level: everyday},

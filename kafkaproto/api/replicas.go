@@ -7,6 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -43,7 +44,7 @@ type Replicas interface {
 	ChangeGroupConfigs(id string, change replication.ConfigChange, validateOnly bool) error
 	// LogDir is the data directory with those partitions in it that are wanted.
 	LogDir(wanted func(topic string, index int32) bool) replication.LogDir
-	// Partition finds a partition.
+	// Partition finds a partition that this node leads.
 	Partition(id metadata.TopicID, index int32) (Partition, error)
 	// ChangeQuotas changes single quotas of clients, durable when it returns.
 	ChangeQuotas(change metadata.SetQuotas, validateOnly bool) error
@@ -54,6 +55,15 @@ type Replicas interface {
 	// NewWatcher returns a watcher that Partition.Watch accepts: of high watermarks, or, for who
 	// reads committed records, of last stable offsets.
 	NewWatcher(committed bool) Watcher
+}
+
+// Cluster is what a broker knows of the others.
+type Cluster interface {
+	View() *cluster.View
+	// Replica is Replicas.Partition for one that need not lead.
+	Replica(id metadata.TopicID, index int32) (Partition, error)
+	// FindCoordinator returns the broker that has a group, or a transactional id.
+	FindCoordinator(key string, isTransaction bool) (node int32, err error)
 }
 
 // Image is one immutable state of the metadata: a metadata.Image.
@@ -153,11 +163,43 @@ type manager struct{ *replication.Manager }
 func (m manager) Image() Image { return m.Manager.Image() }
 
 func (m manager) Partition(id metadata.TopicID, index int32) (Partition, error) {
-	p, err := m.Manager.Partition(id, index)
+	if b := m.Broker(); b != nil {
+		return narrow(b.Leading(id, index))
+	}
+	return narrow(m.Manager.Partition(id, index))
+}
+
+func narrow(p *partition.Partition, err error) (Partition, error) {
 	if err != nil {
 		return nil, err
 	}
 	return narrowed{p}, nil
+}
+
+// FindCoordinator is that of Cluster.
+type FindCoordinator func(key string, isTransaction bool) (node int32, err error)
+
+// ClusterOf makes a manager fit Cluster; nil for a single node.
+func ClusterOf(m *replication.Manager, find FindCoordinator) Cluster {
+	if m.Broker() == nil {
+		return nil
+	}
+	return inCluster{m, find}
+}
+
+type inCluster struct {
+	m    *replication.Manager
+	find FindCoordinator
+}
+
+func (c inCluster) View() *cluster.View { return c.m.Broker().View() }
+
+func (c inCluster) Replica(id metadata.TopicID, index int32) (Partition, error) {
+	return narrow(c.m.Partition(id, index))
+}
+
+func (c inCluster) FindCoordinator(key string, isTransaction bool) (int32, error) {
+	return c.find(key, isTransaction)
 }
 
 func (m manager) NewWatcher(committed bool) Watcher {

@@ -18,6 +18,8 @@ type Options struct {
 	Replicas     Replicas
 	Groups       Groups
 	Transactions Transactions
+	// Cluster is nil on a single node.
+	Cluster Cluster
 	// AdvertisedHost and AdvertisedPort are where clients are told to connect to.
 	AdvertisedHost string
 	AdvertisedPort int32

@@ -46,6 +46,7 @@ type Config struct {
 	DedupTTL         time.Duration // how long message ids count, unless a topic says otherwise
 	MaxRequestBytes  int64         // of Produce; every other request is bounded by 1 MiB
 	Groups           Groups
+	Cluster          Cluster
 	MaxConnections   int64 // of Kafka clients; the one idle longest goes for a new one
 	MaxPerAddress    int64 // of them from one other machine; 0: any number
 	Consumer         Consumer
@@ -108,6 +109,7 @@ func Default() Config {
 		DedupTTL:         7 * 24 * time.Hour,
 		MaxRequestBytes:  kafkaproto.MaxRequestBytesDefault,
 		Groups:           defaultGroups(),
+		Cluster:          Cluster{Weight: weightDefault},
 		MaxConnections:   kafkaproto.ConnectionsMaxDefault,
 		Consumer:         defaultConsumer(),
 		LogLevel:         "info",
@@ -121,7 +123,7 @@ func (c *Config) Check() error {
 	if err := limits.Validate(); err != nil {
 		return usage.Errorf("%v; see the flags --group-consumer-...", err)
 	}
-	return nil
+	return c.checkCluster()
 }
 
 // Register adds a flag for each field of c, whose current value is the default. The order is
@@ -189,6 +191,7 @@ func (c *Config) Register(f *pflag.FlagSet) {
 			"started anew, deliveries wait until the clock is set right or accepted; 0 is any")
 	f.Var(flagvalue.Duration(&c.DedupTTL, time.Second, dedupTTLMax), "dedup-ttl",
 		"how long message ids are remembered; a topic's chronos.dedup.ttl.ms goes first")
+	c.Cluster.register(f)
 	c.Groups.register(f)
 	c.Consumer.register(f)
 	registerLogFlags(f, c)

@@ -1,0 +1,144 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/coordinator"
+	"github.com/chronosdb/chronosdb/groups/txn"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+)
+
+// A transaction's coordinator and its partitions may be on different brokers.
+
+type (
+	// markerCall has a marker for a partition, whose leader must be in the epoch.
+	markerCall struct {
+		At     txn.TopicPartition
+		Epoch  batch.LeaderEpoch
+		Marker txn.Marker
+	}
+	// enterCall is txn.Coordinator.Enter. A transactional id may have any bytes.
+	enterCall struct {
+		ID         []byte
+		Producer   txn.Producer
+		Partitions []txn.TopicPartition
+		MayAdd     bool
+	}
+)
+
+var (
+	markerVerb = cluster.Verb[markerCall, struct{}]{Name: "write marker", Errors: []error{
+		txn.ErrMarkerRefused, producers.ErrInvalidProducerEpoch,
+		producers.ErrTransactionCoordinatorFenced,
+	}}
+	enterVerb = cluster.Verb[enterCall, struct{}]{Name: "enter transaction", Errors: []error{
+		txn.ErrInvalidID, txn.ErrConcurrentTransactions, txn.ErrProducerFenced, txn.ErrInvalidState,
+		txn.ErrInvalidProducerIDMapping, txn.ErrNotInTransaction, coordinator.ErrLimit,
+	}}
+)
+
+// serveTransactions answers the coordinators and partitions of other brokers.
+func (s *server) serveTransactions() {
+	markerVerb.Serve(s.broker, func(ctx context.Context, q *markerCall) (struct{}, error) {
+		pending, err := clusterMarkers{s}.writeHere(q)
+		if err != nil {
+			return struct{}{}, err
+		}
+		select {
+		case <-pending.Done():
+			return struct{}{}, pending.Err()
+		case <-ctx.Done():
+			return struct{}{}, ctx.Err()
+		}
+	})
+	enterVerb.Serve(s.broker, func(ctx context.Context, q *enterCall) (struct{}, error) {
+		r := txn.PartitionsRequest{
+			TransactionalID: string(q.ID), Producer: q.Producer, Partitions: q.Partitions,
+		}
+		return struct{}{}, s.transactions.EnterHere(ctx, r, q.MayAdd)
+	})
+}
+
+// enterElsewhere is txn.Options.EnterElsewhere.
+func (s *server) enterElsewhere(ctx context.Context, r txn.PartitionsRequest, mayAdd bool) error {
+	leader := s.stateTopics.transactions.leaderFor(r.TransactionalID)
+	_, err := enterVerb.Ask(ctx, s.broker, leader,
+		&enterCall{[]byte(r.TransactionalID), r.Producer, r.Partitions, mayAdd})
+	if errors.Is(err, cluster.ErrUnanswered) {
+		return fmt.Errorf("%w: %w", coordinator.ErrNotAvailable, err)
+	}
+	return err
+}
+
+// clusterMarkers ends transactions in partitions, wherever they are led.
+type clusterMarkers struct{ s *server }
+
+// Write implements txn.Markers.
+func (m clusterMarkers) Write(
+	tp txn.TopicPartition, marker txn.Marker,
+) (coordinator.Pending, error) {
+	v := m.s.broker.View()
+	topic := v.Image.Topic(tp.Topic)
+	if !has(topic, tp.Partition) {
+		// Another broker has put it into the transaction, and may have heard of it first.
+		if err := m.s.broker.Sync(context.Background()); err != nil {
+			return nil, err
+		}
+		if topic = m.s.replicas.Image().Topic(tp.Topic); !has(topic, tp.Partition) {
+			return nil, fmt.Errorf("%w: %w: %q", txn.ErrMarkerRefused, metadata.ErrUnknownTopic, tp.Topic)
+		}
+	}
+	l := v.LeaderOf(topic, tp.Partition)
+	call := &markerCall{tp, batch.LeaderEpoch(l.Term), marker}
+	if l.Node == v.Self {
+		return m.writeHere(call)
+	}
+	return markerVerb.Begin(m.s.broker, l.Node, call), nil
+}
+
+func has(topic *metadata.Topic, index int32) bool {
+	return topic != nil && index >= 0 && int(index) < len(topic.Partitions)
+}
+
+// writeHere writes a marker if this broker leads. That it does not know a topic is no refusal.
+func (m clusterMarkers) writeHere(q *markerCall) (coordinator.Pending, error) {
+	topic := m.s.replicas.Image().Topic(q.At.Topic)
+	if !has(topic, q.At.Partition) {
+		return nil, fmt.Errorf("%w: it does not know topic %q yet", partition.ErrNotLeader, q.At.Topic)
+	}
+	p, err := m.s.broker.Leading(topic.ID, q.At.Partition)
+	if err == nil {
+		err = p.CheckEpoch(q.Epoch)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return markers{m.s.replicas, m.s.groups}.Write(q.At, q.Marker)
+}
+
+// findCoordinator is kafkaproto.Options.FindCoordinator. The first call makes the coordinators'
+// topic.
+func (s *server) findCoordinator(key string, isTransaction bool) (int32, error) {
+	t := s.stateTopics.offsets
+	if isTransaction {
+		t = s.stateTopics.transactions
+	}
+	if s.replicas.Image().Topic(t.name) == nil {
+		if err := t.create(); err != nil {
+			return cluster.NoNode, fmt.Errorf("%w: %w", groups.ErrCoordinatorNotAvailable, err)
+		}
+	}
+	leader := t.leaderFor(key)
+	if leader == cluster.NoNode {
+		return leader, fmt.Errorf("%w: its partition of %s has no leader now; ask again",
+			groups.ErrCoordinatorNotAvailable, t.name)
+	}
+	return leader, nil
+}

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"sync"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/coordinator"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// mover loads and unloads the coordinators' shards as this broker begins and ceases to lead their
+// partitions. One goroutine, which stop ends.
+type mover struct {
+	s     *server
+	sides [2]side
+	image *metadata.Image // of whose deleted topics the groups have heard
+	end   context.CancelFunc
+	done  sync.WaitGroup
+}
+
+// side is one of the two coordinators.
+type side struct {
+	topic  *stateTopic
+	lead   func(index int32, log *stateLog)
+	resign func(index int32)
+	loaded map[int32]*stateLog
+}
+
+func startMover(s *server) *mover {
+	m := &mover{s: s, image: s.replicas.Image(), sides: [2]side{
+		{
+			s.stateTopics.offsets, func(i int32, l *stateLog) { s.groups.Lead(i, offsetsLog{l}) },
+			s.groups.Resign,
+			map[int32]*stateLog{},
+		},
+		{
+			s.stateTopics.transactions, func(i int32, l *stateLog) { s.transactions.Lead(i, l) },
+			s.transactions.Resign,
+			map[int32]*stateLog{},
+		},
+	}}
+	ctx, end := context.WithCancel(context.Background())
+	m.end = end
+	// Stopped and waited for by stop.
+	m.done.Go(func() {
+		for ctx.Err() == nil {
+			changed := s.broker.Changed()
+			m.move(ctx)
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+		}
+	})
+	return m
+}
+
+func (m *mover) stop() {
+	m.end()
+	m.done.Wait()
+}
+
+func (m *mover) move(ctx context.Context) {
+	gained := [2][]*stateLog{m.sides[0].look(), m.sides[1].look()}
+	// Loading drops the offsets of topics that are not there, so it needs all that the leader before
+	// has known of.
+	if len(gained[0]) > 0 && m.s.broker.Sync(ctx) != nil {
+		gained[0] = nil
+	}
+	for i := range m.sides {
+		for _, l := range gained[i] {
+			m.sides[i].loaded[l.index] = l
+			m.sides[i].lead(l.index, l)
+		}
+	}
+	m.forgetDeleted()
+}
+
+// look unloads the shards whose leadership is over, and returns the logs of new ones.
+func (s *side) look() (gained []*stateLog) {
+	topic := s.topic.replicas.Image().Topic(s.topic.name)
+	for i := int32(0); topic != nil && int(i) < len(topic.Partitions); i++ {
+		if l := s.loaded[i]; l != nil && l.IsLed() {
+			continue
+		} else if l != nil {
+			s.resign(i)
+			delete(s.loaded, i)
+		}
+		if p, err := s.topic.replicas.Partition(topic.ID, i); err == nil && p.Leads() {
+			l := &stateLog{topic: s.topic, index: i, epoch: new(p.LeaderEpoch())}
+			l.found.Store(p)
+			gained = append(gained, l)
+		}
+	}
+	return gained
+}
+
+// forgetDeleted tells the groups of topics that were deleted, at whichever broker. A shard that
+// loads meanwhile finds out by itself.
+func (m *mover) forgetDeleted() {
+	image := m.s.replicas.Image()
+	if image == m.image {
+		return
+	}
+	for t := range m.image.EachTopic() {
+		if image.TopicByID(t.ID) == nil {
+			_ = m.s.groups.ForgetTopic(t.Name, groups.TopicID(t.ID))
+		}
+	}
+	m.image = image
+}
+
+// leaderFor returns the broker that coordinates an id.
+func (t *stateTopic) leaderFor(id string) int32 {
+	index := coordinator.PartitionFor(id, t.partitions())
+	return t.replicas.Broker().View().LeaderOf(t.replicas.Image().Topic(t.name), index).Node
+}
+
+// leaderEpoch is that in which the log was loaded.
+func (l *stateLog) leaderEpoch() batch.LeaderEpoch {
+	if l.epoch != nil {
+		return *l.epoch
+	}
+	return l.found.Load().LeaderEpoch()
+}
+
+// IsLed implements coordinator.LedLog.
+func (l *stateLog) IsLed() bool {
+	p := l.found.Load()
+	return p.Leads() && p.LeaderEpoch() == l.leaderEpoch()
+}
+
+// Confirm implements coordinator.LedLog.
+func (l *stateLog) Confirm(ctx context.Context) error {
+	return l.found.Load().In(l.leaderEpoch()).Confirm(ctx)
+}

@@ -1,0 +1,69 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/chronosdb/chronosdb/kafkaproto/peer"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+)
+
+// openPeers listens for other brokers, if this is to be one.
+func (s *server) openPeers() error {
+	c := &s.config.Cluster
+	if !c.IsOn() {
+		return nil
+	}
+	certificates, err := c.LoadTLS()
+	if err != nil {
+		return err
+	}
+	listener, err := net.Listen("tcp", c.PeerAddr)
+	if err != nil {
+		if held := s.heldBy(); held != nil {
+			return held
+		}
+		return fmt.Errorf("%w; choose another address with --peer-addr", err)
+	}
+	peers, err := c.PeerList()
+	if err != nil {
+		return errors.Join(err, listener.Close())
+	}
+	logger := s.logger.Named("cluster")
+	s.peers = peer.New(peer.Options{
+		Listener: listener, TLS: certificates, AllowPlaintext: c.AllowPlaintext, Clock: s.clock,
+		Logger: logger,
+	})
+	s.broker = cluster.New(cluster.Options{
+		Node: int32(s.config.NodeID), PeerAddr: s.config.AdvertisedPeerAddr(),
+		ClientAddr: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr,
+			address(s.config.KafkaAddr)),
+		Rack: c.Rack, Weight: int32(c.Weight), Peers: peers, Join: c.JoinList(),
+		Network: s.peers, Clock: s.clock, Logger: logger,
+	})
+	s.peers.Start(s.broker.Receive, s.broker.Gone)
+	return nil
+}
+
+// address is one that nobody listens on yet.
+type address string
+
+// Network implements net.Addr.
+func (a address) Network() string { return "tcp" }
+
+// String implements net.Addr.
+func (a address) String() string { return string(a) }
+
+// awaitCluster waits until a broker may take clients, and lets its coordinators follow its
+// leaderships.
+func (s *server) awaitCluster(ctx context.Context) {
+	if s.broker == nil {
+		return
+	}
+	s.serveTransactions()
+	s.mover = startMover(s)
+	s.health.NotReady("waiting for most brokers of the cluster")
+	_ = s.broker.AwaitReady(ctx) // It fails only when ctx ends, which the caller sees.
+}

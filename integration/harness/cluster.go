@@ -1,0 +1,93 @@
+package harness
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Cluster is the brokers of one test, with node ids from 1.
+type Cluster struct {
+	tb        testing.TB
+	Brokers   []*Server
+	PeerAddrs []string
+}
+
+// StartCluster starts brokers that begin a cluster together, and stops them when the test ends. In
+// args, {n} stands for the node id.
+func StartCluster(tb testing.TB, size int, args ...string) *Cluster {
+	tb.Helper()
+	c, peers := &Cluster{tb: tb}, []string(nil)
+	for i := range size {
+		c.PeerAddrs = append(c.PeerAddrs, mustFreeAddr(tb))
+		peers = append(peers, fmt.Sprintf("%d@%s", i+1, c.PeerAddrs[i]))
+	}
+	for i := range size {
+		own := BrokerArgs(i+1, c.PeerAddrs[i], "--peers", strings.Join(peers, ","))
+		for _, arg := range args {
+			own = append(own, strings.ReplaceAll(arg, "{n}", fmt.Sprint(i+1)))
+		}
+		c.Brokers = append(c.Brokers, Prepare(tb, Options{Args: own}))
+	}
+	c.UpAll()
+	return c
+}
+
+// BrokerArgs returns the flags that make a server a broker.
+func BrokerArgs(node int, peerAddr string, more ...string) []string {
+	return append([]string{"--node-id", fmt.Sprint(node), "--peer-addr", peerAddr}, more...)
+}
+
+// Grow starts a single node, which is down, as the first broker of a cluster.
+func Grow(tb testing.TB, single *Server) *Cluster {
+	tb.Helper()
+	c := &Cluster{tb: tb, Brokers: []*Server{single}, PeerAddrs: []string{mustFreeAddr(tb)}}
+	single.launch.Args = append(single.launch.Args, "--peer-addr", c.PeerAddrs[0])
+	single.Up()
+	return c
+}
+
+// Join starts one more broker.
+func (c *Cluster) Join(args ...string) *Server {
+	c.tb.Helper()
+	addr := mustFreeAddr(c.tb)
+	args = slices.Concat(BrokerArgs(len(c.Brokers)+1, addr, "--join", c.PeerAddrs[0]), args)
+	s := Start(c.tb, Options{Args: args})
+	c.Brokers, c.PeerAddrs = append(c.Brokers, s), append(c.PeerAddrs, addr)
+	return s
+}
+
+// UpAll starts the brokers that are down, together: none is ready without most others.
+func (c *Cluster) UpAll() {
+	c.tb.Helper()
+	down := slices.DeleteFunc(slices.Clone(c.Brokers), func(s *Server) bool {
+		return s.process != nil
+	})
+	for _, s := range down {
+		s.Begin()
+	}
+	for _, s := range down {
+		s.AwaitUp()
+	}
+}
+
+// Broker returns the one of a node id.
+func (c *Cluster) Broker(node int32) *Server { return c.Brokers[node-1] }
+
+// Addrs returns the Kafka addresses of all.
+func (c *Cluster) Addrs() (addrs []string) {
+	for _, s := range c.Brokers {
+		addrs = append(addrs, s.addr)
+	}
+	return addrs
+}
+
+func mustFreeAddr(tb testing.TB) string {
+	tb.Helper()
+	addr, err := FreeAddr()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return addr
+}
