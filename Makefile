@@ -2,7 +2,7 @@
 # `make run ARGS='--data-dir /tmp/c'`.
 .DEFAULT_GOAL := help
 .PHONY: help run build dist test race lint fuzz bench start chain mutants soak guard compact explore
-.PHONY: race-peers profile locks
+.PHONY: bench-cluster race-peers profile locks
 
 help: ; @sed -n 's/^\([a-z-]*\): *[a-z]* ## /  make \1	/p' Makefile
 
@@ -34,6 +34,9 @@ fuzz: ## run each fuzz target for FUZZTIME (default 10s)
 
 bench: ## measure speed and memory, and print a table
 	go run ./integration/bench $(ARGS)
+
+bench-cluster: ## measure three brokers, also beside three of Kafka; needs Java and Maven
+	go run ./integration/bench -cluster $(ARGS)
 
 race-peers: ## race Apache Kafka and NATS on the same disk; needs Java and Maven
 	go run ./integration/bench -race $(ARGS)

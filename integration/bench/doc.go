@@ -64,6 +64,16 @@
 //	go run ./integration/bench -race -only consume
 //	go run ./integration/bench -race -only "sync produce" -profile perf.data
 //
+// # Three brokers
+//
+// With -cluster the racers are clusters of three, ours and Kafka's, and a single node of ours; some
+// heats kill, stop or restart a broker. A row that fails is shown so, and the others go on.
+//
+//	go run ./integration/bench -cluster -markdown
+//	go run ./integration/bench -cluster -kafka=false -only "SIGSTOP|restart"
+//	go run ./integration/bench -cluster -only pending -cluster-pending 10000000
+//	go run ./integration/bench -cluster -only busy -profile perf.data
+//
 // # Flags
 //
 // -runs and -seconds set how often and how long each case runs, -bin names a built server

@@ -54,3 +54,7 @@ func (b *bench) noteSample(row string, s sample) {
 	b.noteRate(row, figureRate, s.rate())
 	b.noteCost(row, s.used.cpu, s.records)
 }
+
+func (b *bench) noteCount(what string, n int) {
+	b.noteFigure(figure{what: what, value: float64(n), show: count})
+}

@@ -17,19 +17,28 @@ import (
 // kafkaConfig is one node that is broker and controller. It differs from Kafka's defaults in how
 // soon a deleted topic's files go: they would fill the disk, and go during another server's run.
 const kafkaConfig = `process.roles=broker,controller
-node.id=1
+node.id=%[5]d
 listeners=PLAINTEXT://%[1]s,CONTROLLER://%[2]s
 controller.listener.names=CONTROLLER
-controller.quorum.voters=1@%[2]s
+controller.quorum.voters=%[6]s
 log.dirs=%[3]s
 log.segment.delete.delay.ms=100
 log.initial.task.delay.ms=100
 %[4]s
 `
 
-// kafkaJava are the heap and the collector with which Kafka's own scripts start a broker.
-const kafkaJava = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 " +
+// kafkaJava is the collector with which Kafka's own scripts start a broker.
+const kafkaJava = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 " +
 	"-XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15"
+
+// The heap of Kafka's own scripts, and that of each of three brokers on one machine.
+const (
+	kafkaHeap      = "1G"
+	kafkaSmallHeap = "512M"
+)
+
+// kafkaSync is the setting with which Kafka syncs before it acknowledges.
+const kafkaSync = "log.flush.interval.messages=1"
 
 // kafkaJars fetches Kafka, once, and returns its class path.
 func (b *bench) kafkaJars() (string, error) {
@@ -56,18 +65,37 @@ func (b *bench) kafkaJars() (string, error) {
 
 // startKafka starts Apache Kafka on an empty folder, with one more line of configuration.
 func (b *bench) startKafka(name, setting string) (*target, error) {
+	controllers, err := freeAddrs(1)
+	if err != nil {
+		return nil, err
+	}
+	t, err := b.prepareKafka(1, controllers, kafkaHeap, setting)
+	if err != nil {
+		return nil, err
+	}
+	t.name = name
+	if t.Process, err = t.launch.Start(); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// prepareKafka formats the folder of one node, whose id counts from 1 among the controllers.
+func (b *bench) prepareKafka(
+	node int, controllers []string, heap, setting string,
+) (*target, error) {
 	jars, err := b.kafkaJars()
 	if err != nil {
 		return nil, err
 	}
 	dir, dirErr := os.MkdirTemp(b.dir, "kafka-data-")
-	addr, addrErr := harness.FreeAddr()
-	controller, err := harness.FreeAddr()
-	if err = errors.Join(dirErr, addrErr, err); err != nil {
+	addr, err := harness.FreeAddr()
+	if err = errors.Join(dirErr, err); err != nil {
 		return nil, err
 	}
 	config := filepath.Join(dir, "server.properties")
-	text := fmt.Appendf(nil, kafkaConfig, addr, controller, filepath.Join(dir, "logs"), setting)
+	text := fmt.Appendf(nil, kafkaConfig, addr, controllers[node-1], filepath.Join(dir, "logs"),
+		setting, node, votersOf(controllers))
 	if err := os.WriteFile(config, text, 0o644); err != nil {
 		return nil, fmt.Errorf("configure Kafka: %w", err)
 	}
@@ -76,17 +104,13 @@ func (b *bench) startKafka(name, setting string) (*target, error) {
 	if err != nil {
 		return nil, fmt.Errorf("format Kafka's folder: %w\n%s", err, out)
 	}
-	p, err := harness.Launch{
+	return &target{addr: addr, dir: dir, launch: harness.Launch{
 		Binary: "java",
-		Args: append(strings.Fields(kafkaJava), "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-			"-cp", jars, "kafka.Kafka", config),
+		Args: append(strings.Fields(kafkaJava), "-Xmx"+heap, "-Xms"+heap,
+			"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", jars, "kafka.Kafka", config),
 		Ready:    func() error { return namesABroker(addr) },
 		StopCode: 128 + int(syscall.SIGTERM),
-	}.Start()
-	if err != nil {
-		return nil, err
-	}
-	return &target{Process: p, name: name, addr: addr, dir: dir}, nil
+	}}, nil
 }
 
 // namesABroker asks Kafka whether it serves.

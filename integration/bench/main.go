@@ -32,6 +32,7 @@ type options struct {
 	runs      int
 	seconds   float64
 	schedules scheduleSizes
+	cluster   clusterSizes
 	quick     bool
 	markdown  bool
 	dir       string
@@ -129,8 +130,10 @@ func (b *bench) runSections(ctx context.Context) error {
 // runChosen measures what the flags ask for.
 func (b *bench) runChosen(ctx context.Context) error {
 	switch {
+	case b.cluster.on:
+		return b.runCluster(ctx)
 	case b.profile != "":
-		return b.runProfile(ctx)
+		return b.runProfile(ctx, b.heats(), racers[0])
 	case b.race:
 		return b.runRace(ctx)
 	case b.against != "":
@@ -163,14 +166,17 @@ func parseFlags() (options, error) {
 	flag.IntVar(&o.runs, "runs", 5, "runs of each case; the median counts")
 	flag.Float64Var(&o.seconds, "seconds", 2.5, "length of one run in seconds, without warm-up")
 	o.schedules.register()
+	o.cluster.register()
 	flag.BoolVar(&o.quick, "quick", false, "one run of one second each; figures are rough")
 	flag.BoolVar(&o.markdown, "markdown", false, "print the tables as Markdown")
 	flag.StringVar(&o.dir, "dir", "", "folder for the data; default: the temporary folder")
 	flag.StringVar(&o.against, "against", "", "another built server to compare this one with")
-	flag.StringVar(&o.only, "only", "", "with -against or -race: rows that have this in their name")
+	flag.StringVar(&o.only, "only", "",
+		"with -against, -race or -cluster: rows that have this in their name; a|b is either")
 	flag.BoolVar(&o.race, "race", false, "compare this server with Kafka and NATS")
 	flag.StringVar(&o.plot, "plot", "", "with -race: draw the result into this SVG file")
-	flag.StringVar(&o.profile, "profile", "", "with -race: profile one row into this file, with perf")
+	flag.StringVar(&o.profile, "profile", "",
+		"with -race or -cluster: profile one row into this file, with perf")
 	bin := flag.String("bin", "", "a built server; default: build ./cmd/chronos")
 	flag.Parse()
 	if flag.NArg() != 0 {
@@ -184,25 +190,18 @@ func parseFlags() (options, error) {
 	}
 	given := map[string]bool{}
 	flag.Visit(func(f *flag.Flag) { given[f.Name] = true })
-	if o.against != "" && !given["runs"] {
-		o.runs = len(orders)
-	}
-	switch {
-	case o.only != "" && o.against == "" && !o.race:
-		return o, errors.New("-only chooses rows of a comparison: use it with -against or -race")
-	case o.race && (given["against"] || given["sections"]):
-		return o, errors.New("-race has its own servers and rows: choose rows with -only")
-	case !o.race && (given["plot"] || given["profile"]):
-		return o, errors.New("-plot and -profile are of the race: use them with -race")
+	if err := o.fitMode(given); err != nil {
+		return o, err
 	}
 	if o.quick {
 		o.runs, o.seconds = 1, 1
 		o.schedules.shorten()
+		o.cluster.shorten()
 	}
 	if o.runs < 1 || o.seconds <= 0 {
 		return o, errors.New("-runs and -seconds must be above 0")
 	}
-	if err := o.schedules.check(); err != nil {
+	if err := errors.Join(o.schedules.check(), o.cluster.check()); err != nil {
 		return o, err
 	}
 	if *bin != "" {
@@ -211,6 +210,35 @@ func parseFlags() (options, error) {
 		}
 	}
 	return o, nil
+}
+
+// fitMode sets the defaults of a comparison, and refuses flags that belong to another one.
+func (o *options) fitMode(given map[string]bool) error {
+	if o.against != "" && !given["runs"] {
+		o.runs = len(orders)
+	}
+	if o.cluster.on && !given["runs"] {
+		o.runs = clusterRuns
+	}
+	if o.cluster.on && !given["seconds"] {
+		o.seconds = clusterSeconds
+	}
+	races := o.race || o.cluster.on
+	switch {
+	case o.only != "" && o.against == "" && !races:
+		return errors.New("-only chooses rows of a comparison: use it with -against, -race or -cluster")
+	case o.race && o.cluster.on:
+		return errors.New("-race is of one node and -cluster of three: choose one")
+	case races && (given["against"] || given["sections"]):
+		return errors.New("-race and -cluster have their own servers and rows: choose rows with -only")
+	case !o.race && given["plot"]:
+		return errors.New("-plot is of the race: use it with -race")
+	case !races && given["profile"]:
+		return errors.New("-profile is of one row: use it with -race or -cluster")
+	case o.cluster.on && given["pending"]:
+		return errors.New("-pending is of one node: with -cluster, use -cluster-pending")
+	}
+	return nil
 }
 
 // cpuModel is what Linux calls the processor.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -205,9 +206,14 @@ func (b *bench) behindRow(
 }
 
 // killAndRemove ends a server that would take long to stop, and deletes its data.
-func killAndRemove(t *target) error {
-	t.Kill()
-	return os.RemoveAll(t.dir)
+func killAndRemove(t *target) (err error) {
+	for _, n := range t.nodes() {
+		n.Kill()
+	}
+	for _, n := range t.nodes() {
+		err = errors.Join(err, os.RemoveAll(n.dir))
+	}
+	return err
 }
 
 // resting is what a server takes at rest.
@@ -280,11 +286,7 @@ func (b *bench) awaitPending(ctx context.Context, t *target, records int) error 
 	const askEvery = 50 * time.Millisecond
 	most := pendingMax + time.Duration(records)*perRecord
 	for deadline := time.Now().Add(most); ; {
-		m, err := harness.Scrape(t.web)
-		if err != nil {
-			return err
-		}
-		pending, err := m.Sum("chronos_pending_records")
+		pending, err := t.pending()
 		if err != nil {
 			return err
 		}
@@ -298,6 +300,24 @@ func (b *bench) awaitPending(ctx context.Context, t *target, records int) error 
 			return err
 		}
 	}
+}
+
+// pending is how many records wait for their time. Each broker counts all of which it has a copy,
+// so of a cluster it is the least.
+func (t *target) pending() (float64, error) {
+	var counts []float64
+	for _, n := range t.nodes() {
+		m, err := harness.Scrape(n.web)
+		if err != nil {
+			return 0, err
+		}
+		pending, err := m.Sum("chronos_pending_records")
+		if err != nil {
+			return 0, err
+		}
+		counts = append(counts, pending)
+	}
+	return slices.Min(counts), nil
 }
 
 // natsPendingRows measures the same of NATS, which keeps its order in memory.

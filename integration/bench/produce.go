@@ -208,7 +208,7 @@ func (b *bench) produceInto(
 		return sample{}, err
 	}
 	defer p.cl.Close()
-	if b.race {
+	if b.race || b.cluster.on {
 		return b.measureWhole(ctx, t, p)
 	}
 	s, err := b.measure(ctx, t, p.count)

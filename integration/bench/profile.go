@@ -9,31 +9,35 @@ import (
 	"strings"
 )
 
-// runProfile does one row of the race on this server under perf, which sees the kernel too: most of
-// a record's cost is there.
-func (b *bench) runProfile(ctx context.Context) error {
-	heats, err := chooseHeats(b.heats(), b.only)
+// runProfile does one row on this server, or its brokers, under perf, which sees the kernel too:
+// most of a record's cost is there.
+func (b *bench) runProfile(ctx context.Context, all []heat, who racer) error {
+	heats, err := chooseHeats(all, b.only)
 	if err != nil {
 		return err
 	}
 	if len(heats) > 1 {
 		return fmt.Errorf("a profile is of one row; choose one of:%s", namesOf(heats))
 	}
-	t, err := b.startChronos()
+	t, err := who.start(b)
 	if err != nil {
 		return err
 	}
+	var pids []string
+	for _, n := range t.nodes() {
+		pids = append(pids, strconv.Itoa(n.Pid()))
+	}
 	var said strings.Builder
 	perf := exec.CommandContext(ctx, "perf", "record", "-g", "--freq", "999", "--output", b.profile,
-		"--pid", strconv.Itoa(t.Pid()))
+		"--pid", strings.Join(pids, ","))
 	perf.Stderr = &said
 	if err := perf.Start(); err != nil {
-		return errors.Join(fmt.Errorf("start perf (Debian: linux-perf): %w", err), t.end())
+		return errors.Join(fmt.Errorf("start perf (Debian: linux-perf): %w", err), killAndRemove(t))
 	}
 	var figures []figure
 	b.figures = &figures
-	err = heats[0].run(ctx, entrant{racers[0], t})
-	t.Kill() // perf ends with it
+	err = heats[0].run(ctx, entrant{who, t})
+	err = errors.Join(err, killAndRemove(t)) // perf ends with it
 	if perfErr := perf.Wait(); perfErr != nil {
 		err = errors.Join(err, fmt.Errorf("perf record: %w\n%s", perfErr, &said))
 	}
@@ -44,6 +48,9 @@ func (b *bench) runProfile(ctx context.Context) error {
 		if f.row != gaugeRow {
 			fmt.Fprintf(b.out, "%s: %s %s\n", heats[0].name, f.what, f.show(f.value))
 		}
+	}
+	if len(pids) > 1 {
+		fmt.Fprintf(b.out, "The brokers, for perf report --pid: %s\n", strings.Join(pids, ", "))
 	}
 	return b.printProfile(ctx)
 }

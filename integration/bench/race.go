@@ -34,7 +34,7 @@ var racers = []racer{
 		return b.startKafka(kafkaName, "")
 	}},
 	{name: kafkaSyncName, syncs: true, warms: true, start: func(b *bench) (*target, error) {
-		return b.startKafka(kafkaSyncName, "log.flush.interval.messages=1")
+		return b.startKafka(kafkaSyncName, kafkaSync)
 	}},
 	natsRacer(natsModes[0]),
 	natsRacer(natsModes[1]),
@@ -52,8 +52,8 @@ func natsRacer(m natsMode) racer {
 }
 
 // racersOf returns those of a field, each once.
-func racersOf(field []string) []racer {
-	return slices.DeleteFunc(slices.Clone(racers), func(who racer) bool {
+func racersOf(all []racer, field []string) []racer {
+	return slices.DeleteFunc(slices.Clone(all), func(who racer) bool {
 		return !slices.Contains(field, who.name)
 	})
 }
@@ -76,6 +76,7 @@ type entrant struct {
 // is fast only after a while.
 type race struct {
 	*bench
+	racers  []racer
 	servers map[string]*target // by racer
 	results results
 }
@@ -86,7 +87,7 @@ func (b *bench) runRace(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r := &race{bench: b, servers: map[string]*target{}}
+	r := &race{bench: b, racers: racers, servers: map[string]*target{}}
 	for _, h := range heats {
 		fmt.Fprintln(os.Stderr, h.name)
 		if err = r.runHeat(ctx, h); err != nil {
@@ -94,9 +95,7 @@ func (b *bench) runRace(ctx context.Context) error {
 			break
 		}
 	}
-	for _, t := range r.servers {
-		err = errors.Join(err, killAndRemove(t))
-	}
+	err = errors.Join(err, r.endServers())
 	for _, t := range r.results.tables() {
 		b.print(t)
 	}
@@ -106,10 +105,20 @@ func (b *bench) runRace(ctx context.Context) error {
 	return errors.Join(err, os.WriteFile(b.plot, r.results.plot(), 0o644))
 }
 
-// chooseHeats returns those that have a text in their names.
+// endServers ends those that stay from heat to heat.
+func (r *race) endServers() (err error) {
+	for _, t := range r.servers {
+		err = errors.Join(err, killAndRemove(t))
+	}
+	clear(r.servers)
+	return err
+}
+
+// chooseHeats returns those that have a text in their names, or one of several with | between them.
 func chooseHeats(all []heat, part string) (chosen []heat, err error) {
 	for _, h := range all {
-		if strings.Contains(strings.ToLower(h.name), strings.ToLower(part)) {
+		has := func(text string) bool { return strings.Contains(strings.ToLower(h.name), text) }
+		if slices.ContainsFunc(strings.Split(strings.ToLower(part), "|"), has) {
 			chosen = append(chosen, h)
 		}
 	}
@@ -130,7 +139,7 @@ func namesOf(heats []heat) string {
 
 // runHeat gives everybody the same number of turns, in an order that is reversed each time.
 func (r *race) runHeat(ctx context.Context, h heat) error {
-	field := slices.DeleteFunc(racersOf(h.field), func(who racer) bool {
+	field := slices.DeleteFunc(racersOf(r.racers, h.field), func(who racer) bool {
 		return who.nats != nil && !r.schedules.nats
 	})
 	r.results.standstills = append(r.results.standstills, standstill(r.warmUp()))
@@ -142,7 +151,7 @@ func (r *race) runHeat(ctx context.Context, h heat) error {
 			return fmt.Errorf("%s, warming up: %w", who.name, err)
 		}
 	}
-	for turn := 1; turn <= r.runs; turn++ {
+	for turn := 1; turn <= r.runs && (turn == 1 || !h.once); turn++ {
 		if h.size > 0 {
 			gauges, err := r.diskGauges(h.size)
 			if err != nil {

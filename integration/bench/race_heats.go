@@ -17,6 +17,7 @@ type heat struct {
 	field []string // who takes part
 	size  int      // of the values that it writes at full speed; 0: the disk alone is not measured
 	fresh bool     // each turn has a new server
+	once  bool     // one turn is enough
 	// goals say, by figure, how many times as good as Kafka's default this server should be.
 	goals map[string]float64
 	run   func(ctx context.Context, e entrant) error // notes its figures
@@ -134,11 +135,16 @@ func (b *bench) raceSync(ctx context.Context, e entrant) error {
 }
 
 func (b *bench) raceSteady(ctx context.Context, e entrant) error {
+	return b.steadyRun(ctx, e, steadyRate)
+}
+
+// steadyRun times the way from producer to consumer at a rate.
+func (b *bench) steadyRun(ctx context.Context, e entrant, rate int) error {
 	start := startTraffic
 	if e.nats != nil {
 		start = b.startNatsTraffic
 	}
-	traffic, err := start(ctx, e.server, steadyRate)
+	traffic, err := start(ctx, e.server, rate)
 	if err != nil {
 		return err
 	}

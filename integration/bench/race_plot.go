@@ -76,7 +76,7 @@ func (rs *results) plot() []byte {
 		d.text(plotX(lead), plotTop-12, "middle", label)
 	}
 	d.box(plotX(1), plotTop, 1, rows, "#000")
-	peers := racersOf(wholeField)[1:]
+	peers := racersOf(racers, wholeField)[1:]
 	for i, who := range peers {
 		d.mark(margin+i*legendStep, plotLine, who)
 		d.text(margin+i*legendStep+10, plotLine, "start", who.label())

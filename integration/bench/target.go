@@ -25,12 +25,13 @@ const (
 	configSchedules    = "chronos.schedule.enable"
 	configDedup        = "chronos.dedup.enable"
 	configRetention    = "retention.ms"
+	configMinInSync    = "min.insync.replicas"
 )
 
 // chronosName is the name of the target that is measured, not compared with.
 const chronosName = "chronos"
 
-// target is one server process under measurement.
+// target is one server process under measurement, or a cluster of them.
 type target struct {
 	*harness.Process
 	name  string
@@ -38,10 +39,24 @@ type target struct {
 	web   string
 	dir   string // its data; empty for the reference
 	topic int    // counts the topics made on it
+
+	launch  harness.Launch // of chronos and Kafka
+	brokers []*target      // of a cluster, by node id from 1; it has no process of its own
 }
 
 // startChronos starts a server on an empty data directory.
 func (b *bench) startChronos(args ...string) (*target, error) {
+	t, err := b.prepareChronos(args...)
+	if err != nil {
+		return nil, err
+	}
+	if t.Process, err = t.launch.Start(); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+func (b *bench) prepareChronos(args ...string) (*target, error) {
 	dir, err := os.MkdirTemp(b.dir, "data-")
 	if err != nil {
 		return nil, fmt.Errorf("make a data directory: %w", err)
@@ -50,11 +65,15 @@ func (b *bench) startChronos(args ...string) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := launch.Start()
-	if err != nil {
-		return nil, err
+	return &target{launch: launch, name: chronosName, addr: addr, web: launch.HTTPAddr, dir: dir}, nil
+}
+
+// nodes are the brokers of a cluster, or the one server.
+func (t *target) nodes() []*target {
+	if t.brokers == nil {
+		return []*target{t}
 	}
-	return &target{Process: p, name: chronosName, addr: addr, web: launch.HTTPAddr, dir: dir}, nil
+	return t.brokers
 }
 
 // startDrop starts the reference server, which is this program.
@@ -73,8 +92,12 @@ func (t *target) end() error {
 
 // client returns a kgo client with settings for throughput.
 func (t *target) client(opts ...kgo.Opt) (*kgo.Client, error) {
+	var seeds []string
+	for _, n := range t.nodes() {
+		seeds = append(seeds, n.addr)
+	}
 	all := []kgo.Opt{
-		kgo.SeedBrokers(t.addr),
+		kgo.SeedBrokers(seeds...),
 		kgo.ProducerBatchMaxBytes(clientBatchBytes),
 		kgo.ProducerLinger(0),
 		kgo.MaxBufferedBytes(clientBufferedBytes),
@@ -119,11 +142,18 @@ func (t *target) newTopic(ctx context.Context, spec topicSpec) (string, error) {
 	if t.name == chronosName {
 		configs[configSchedules], configs[configDedup] = &enabled, &enabled
 	}
-	_, err = kadm.NewClient(cl).CreateTopic(ctx, int32(spec.partitions), 1, configs, topic)
+	if t.brokers != nil {
+		configs[configMinInSync] = new("2")
+	}
+	copies := int16(len(t.nodes()))
+	_, err = kadm.NewClient(cl).CreateTopic(ctx, int32(spec.partitions), copies, configs, topic)
 	if err != nil {
 		return "", fmt.Errorf("create %s: %w", topic, err)
 	}
-	return topic, nil
+	if t.brokers != nil {
+		_, err = t.awaitSettled(ctx, topic)
+	}
+	return topic, err
 }
 
 // topicName is that of the topic made last.
@@ -166,24 +196,35 @@ func (t *target) usage() (usage, error) {
 	if _, u.idle, err = harness.MachineCPU(); err != nil {
 		return u, err
 	}
-	if u.cpu, err = harness.CPU(t.Pid()); err != nil {
-		return u, err
-	}
 	if u.client, err = harness.CPU(os.Getpid()); err != nil {
 		return u, err
 	}
-	if t.name != chronosName {
-		return u, nil
+	for _, n := range t.nodes() {
+		if err := u.add(n); err != nil {
+			return u, err
+		}
 	}
-	if u.written, err = harness.Written(t.Pid()); err != nil {
-		return u, err
+	return u, nil
+}
+
+// add counts one more process in.
+func (u *usage) add(t *target) error {
+	cpu, err := harness.CPU(t.Pid())
+	u.cpu += cpu
+	if err != nil || t.name != chronosName {
+		return err
+	}
+	written, err := harness.Written(t.Pid())
+	if err != nil {
+		return err
 	}
 	m, err := harness.Scrape(t.web)
 	if err != nil {
-		return u, err
+		return err
 	}
-	u.fsyncs, err = m.Sum("chronos_fsyncs_total")
-	return u, err
+	fsyncs, err := m.Sum("chronos_fsyncs_total")
+	u.written, u.fsyncs = u.written+written, u.fsyncs+fsyncs
+	return err
 }
 
 func (u usage) minus(before usage) usage {

@@ -145,7 +145,12 @@ func consumeWork(ctx context.Context, b *bench, size int) error {
 	})(ctx, b)
 }
 
-func (b *bench) consumeRecords(size int) int { return int(consumeRates[size] * b.seconds) }
+func (b *bench) consumeRecords(size int) int {
+	if b.cluster.on { // three copies take long to write
+		return int(consumeRates[size] * b.seconds / 2)
+	}
+	return int(consumeRates[size] * b.seconds)
+}
 
 // fillAndConsume measures the second reading of a new topic.
 func (b *bench) fillAndConsume(ctx context.Context, t *target, size int) (sample, error) {

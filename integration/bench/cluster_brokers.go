@@ -1,0 +1,186 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// clusterSize is the number of brokers, and of the copies of each partition.
+const clusterSize = 3
+
+// Bounds of waiting for a cluster to settle. Three of Java that start on a busy machine are slow.
+const (
+	settledMax   = 2 * time.Minute
+	settledEvery = 100 * time.Millisecond
+)
+
+func freeAddrs(n int) (addrs []string, err error) {
+	for range n {
+		addr, err := harness.FreeAddr()
+		if err != nil {
+			return nil, err
+		}
+		addrs = append(addrs, addr)
+	}
+	return addrs, nil
+}
+
+// votersOf lists addresses with node ids from 1, as both servers take them.
+func votersOf(addrs []string) string {
+	voters := make([]string, len(addrs))
+	for i, addr := range addrs {
+		voters[i] = fmt.Sprintf("%d@%s", i+1, addr)
+	}
+	return strings.Join(voters, ",")
+}
+
+func (b *bench) startBrokers() (*target, error) {
+	return startCluster(chronosName, func(node int, peers []string) (*target, error) {
+		return b.prepareChronos(harness.BrokerArgs(node, peers[node-1], "--peers", votersOf(peers))...)
+	})
+}
+
+func (b *bench) startKafkaBrokers(name, setting string) (*target, error) {
+	return startCluster(name, func(node int, controllers []string) (*target, error) {
+		return b.prepareKafka(node, controllers, kafkaSmallHeap, setting)
+	})
+}
+
+// startCluster starts brokers together, for none is ready without the others.
+func startCluster(
+	name string, prepare func(node int, peers []string) (*target, error),
+) (*target, error) {
+	peers, err := freeAddrs(clusterSize)
+	if err != nil {
+		return nil, err
+	}
+	brokers := make([]*target, clusterSize)
+	for i := range brokers {
+		if brokers[i], err = prepare(i+1, peers); err != nil {
+			return nil, err
+		}
+	}
+	t := &target{name: name, addr: brokers[0].addr, dir: brokers[0].dir, brokers: []*target{}}
+	for _, n := range brokers {
+		if n.Process, err = n.launch.Begin(); err != nil {
+			return nil, errors.Join(err, killAndRemove(t))
+		}
+		t.brokers = append(t.brokers, n)
+	}
+	if _, err := t.awaitSettled(context.Background()); err != nil {
+		return nil, errors.Join(err, killAndRemove(t))
+	}
+	return t, nil
+}
+
+// awaitSettled waits until each broker names all brokers, and has every partition of the topics in
+// sync and with its preferred leader: copies and hand-overs must not run into a measurement.
+func (t *target) awaitSettled(ctx context.Context, topics ...string) (m leaders, err error) {
+	ctx, cancel := context.WithTimeout(ctx, settledMax)
+	defer cancel()
+	for {
+		for i, n := range t.brokers {
+			select {
+			case <-n.Exited():
+				return m, fmt.Errorf("node %d: %w\n%s", i+1, harness.ErrExited, n.Logs())
+			default:
+			}
+		}
+		for i, n := range t.brokers {
+			if m, err = settledAt(n.addr, topics); err != nil {
+				err = fmt.Errorf("the cluster has not settled: node %d: %w", i+1, err)
+				break
+			}
+		}
+		if err == nil {
+			return m, nil
+		}
+		if waitErr := wait(ctx, settledEvery); waitErr != nil {
+			return m, errors.Join(err, waitErr)
+		}
+	}
+}
+
+// settledAt asks one broker, and returns the controller and the leaders that it names.
+func settledAt(addr string, topics []string) (m leaders, err error) {
+	const version = 9
+	c, err := harness.Dial(addr)
+	if err != nil {
+		return m, err
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	req.Version, req.Topics = version, []kmsg.MetadataRequestTopic{}
+	for _, topic := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
+	}
+	answer, err := c.Do(req)
+	if err = errors.Join(err, c.Close()); err != nil {
+		return m, err
+	}
+	return settled(answer.(*kmsg.MetadataResponse))
+}
+
+func settled(answer *kmsg.MetadataResponse) (l leaders, err error) {
+	if len(answer.Brokers) != clusterSize {
+		return l, fmt.Errorf("it names %d of %d brokers", len(answer.Brokers), clusterSize)
+	}
+	l = leaders{metadata: answer.ControllerID, of: map[int32][]int32{}}
+	for _, topic := range answer.Topics {
+		if err := kerr.ErrorForCode(topic.ErrorCode); err != nil {
+			return l, err
+		}
+		for _, p := range topic.Partitions {
+			if len(p.ISR) != clusterSize || p.Leader != p.Replicas[0] {
+				return l, fmt.Errorf("partition %d has leader %d, replicas %v, in sync %v", p.Partition,
+					p.Leader, p.Replicas, p.ISR)
+			}
+			l.of[p.Leader] = append(l.of[p.Leader], p.Partition)
+		}
+	}
+	return l, nil
+}
+
+// leaders says who leads the metadata, and which partitions of a topic each node leads.
+type leaders struct {
+	metadata int32
+	of       map[int32][]int32
+}
+
+// usedTopic creates a topic and writes a record to each partition, which makes its files.
+func (b *bench) usedTopic(ctx context.Context, t *target, partitions int) (string, error) {
+	topic, err := t.newTopic(ctx, topicSpec{partitions: partitions, schedules: true})
+	if err != nil {
+		return "", err
+	}
+	return topic, fillEvenly(ctx, t, topic, &producing{values: b.contents(hotBytes), limit: partitions})
+}
+
+// evenClient gives each partition of a topic a record in turn.
+func evenClient(t *target, topic string, opts ...kgo.Opt) (*kgo.Client, error) {
+	return t.client(append([]kgo.Opt{
+		kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+	}, opts...)...)
+}
+
+// fillEvenly lets a producer with a limit write to all partitions alike.
+func fillEvenly(ctx context.Context, t *target, topic string, p *producing) (err error) {
+	if p.cl, err = evenClient(t, topic); err != nil {
+		return err
+	}
+	defer p.cl.Close()
+	p.run(ctx)
+	if err := errors.Join(p.finish(ctx), ctx.Err()); err != nil {
+		return fmt.Errorf("fill %s: %w", topic, err)
+	}
+	return nil
+}
