@@ -90,6 +90,14 @@ const (
 	RenewedAlone Name = "renewed-alone"
 	// CoordinatorUnconfirmed lets a coordinator that was replaced say which offsets are committed.
 	CoordinatorUnconfirmed Name = "coordinator-unconfirmed"
+	// UnknownIsDeleted takes a partition that the metadata does not name yet for a deleted one.
+	UnknownIsDeleted Name = "unknown-is-deleted"
+	// MessagesByMarks fills a message by the size of the marks, not of their bytes.
+	MessagesByMarks Name = "messages-by-marks"
+	// HeartbeatsBehindBytes sends heartbeats the way of the marks.
+	HeartbeatsBehindBytes Name = "heartbeats-behind-bytes"
+	// ProposalAnyVersion applies a proposal to another version than it was checked against.
+	ProposalAnyVersion Name = "proposal-any-version"
 )
 
 var ofGroups = []Name{
@@ -101,5 +109,6 @@ var ofGroups = []Name{
 	SnapshotUncommitted, MilestonesUnshared, MarkerRepeatRefused, ClockUnjudged, LeaseCommits,
 	BacklogUnbounded, StalledLeaderStays, GoneOffsetsLoaded, ReadUnconfirmed,
 	ImageVolatile, LookIgnoresLocks, OldWishObeyed, FirstAsOfNow, EpochsGoBack, OvertakenWins,
-	RenewedAlone, CoordinatorUnconfirmed,
+	RenewedAlone, CoordinatorUnconfirmed, UnknownIsDeleted, MessagesByMarks, HeartbeatsBehindBytes,
+	ProposalAnyVersion,
 }

@@ -18,6 +18,13 @@ import (
 // is ahead. A client that is told a lower epoch than it knows keeps the old leader for ever.
 const termsApart = 1 << 16
 
+func termAbove(term int32) int32 {
+	if mutant.On(mutant.EpochsGoBack) {
+		return term + 1
+	}
+	return term + termsApart
+}
+
 // record is what the metadata is to say of this broker.
 func (b *Broker) record(life metadata.Life) metadata.Broker {
 	return metadata.Broker{
@@ -77,9 +84,7 @@ func planFound(image *metadata.Image, self metadata.Broker) metadata.Found {
 			adoptsAt = max(adoptsAt, int32(t.Partitions[i].LeaderEpoch))
 		}
 	}
-	if adoptsAt++; !mutant.On(mutant.EpochsGoBack) {
-		adoptsAt += termsApart
-	}
+	adoptsAt = termAbove(adoptsAt)
 	for id := range metadata.ReplicaGroupID(len(pool) + 1) {
 		g := metadata.ReplicaGroup{ID: id, Members: first, First: first, AdoptsAt: adoptsAt}
 		if id != metadata.MetadataGroup {
@@ -151,7 +156,7 @@ func planAdmission(
 	for _, old := range image.ReplicaGroups() {
 		g := withMember(old, newcomer.Member())
 		if len(g.Members) == 1 && g.Members[0] != old.Members[0] {
-			g.First, g.AdoptsAt = g.Members, g.AdoptsAt+termsApart
+			g.First, g.AdoptsAt = g.Members, termAbove(g.AdoptsAt)
 			lost = append(lost, g.ID)
 		}
 		if pools[g.Copies] == nil {

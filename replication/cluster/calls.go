@@ -76,6 +76,9 @@ func (v Verb[Q, A]) Serve(b *Broker, fn func(ctx context.Context, q *Q) (A, erro
 	b.calls.mu.verbs[v.Name] = func(body []byte) *answer {
 		ctx, cancel := context.WithTimeout(b.life, cmp.Or(v.Patience, callPatience))
 		defer cancel()
+		if b.o.Await != nil {
+			cancel() // It may wait by Await only: nobody else would run meanwhile.
+		}
 		q, a := new(Q), &answer{}
 		err := json.Unmarshal(body, q)
 		var result A

@@ -6,6 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -113,7 +114,7 @@ func (b *Member) IsDeleted(id group.PartitionID) bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	_, has := b.mu.partitions[id]
-	return !has && id < b.mu.known
+	return !has && (id < b.mu.known || mutant.On(mutant.UnknownIsDeleted))
 }
 
 // Partitions implements group.Host.

@@ -6,6 +6,8 @@ import (
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // marks is the group's log in memory, as Raft's storage. Its three points are in order: base,
@@ -96,7 +98,10 @@ func (l *marks) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 	var entries []*pb.Entry
 	size := uint64(0)
 	for _, m := range l.behind(Index(lo) - 1)[:hi-lo] {
-		if size += uint64(m.size()) + uint64(m.bytes); size > maxSize && len(entries) > 0 {
+		if !mutant.On(mutant.MessagesByMarks) {
+			size += uint64(m.bytes)
+		}
+		if size += uint64(m.size()); size > maxSize && len(entries) > 0 {
 			break
 		}
 		entries = append(entries, m.entry)

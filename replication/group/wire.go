@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -29,7 +30,7 @@ const (
 func (m *Message) IsUrgent() bool {
 	switch body := m.Body.(type) {
 	case *Raft:
-		return body.GetType() != pb.MsgApp
+		return body.GetType() != pb.MsgApp && !mutant.On(mutant.HeartbeatsBehindBytes)
 	case *CopyOffer, *Piece:
 		return false
 	default:

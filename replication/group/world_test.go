@@ -29,6 +29,7 @@ type world struct {
 	logs      *observer.ObservedLogs
 	markBytes int
 	isCalm    bool
+	succeeds  func(later, earlier MemberID) bool
 
 	nodes   []*node // by id, from 1
 	wanted  []MemberID
@@ -147,7 +148,11 @@ func (w *world) Send(m *Message) {
 
 func (w *world) deliver(m *Message) {
 	if n := w.node(m.To); n.isUp() && (w.loses == nil || !w.loses(m)) {
-		n.Receive(m)
+		sent, err := overTheWire(m)
+		if err != nil {
+			w.fail("%+v cannot be sent: %v", m, err)
+		}
+		n.Receive(sent)
 	}
 }
 

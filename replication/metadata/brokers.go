@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // FeatureLevel says what this version writes in a cluster, and is the most that it reads.
@@ -104,7 +106,7 @@ type SetReplicaGroups struct {
 }
 
 func applyProposal(m *Image, c Proposal) (*Image, Result, error) {
-	if c.After != m.version {
+	if c.After != m.version && !mutant.On(mutant.ProposalAnyVersion) {
 		return m, Result{}, fmt.Errorf("%w: it is for version %d, and this is %d", ErrOvertaken, c.After,
 			m.version)
 	}

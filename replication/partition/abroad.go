@@ -143,9 +143,14 @@ func (n *Siblings) Answer(ctx context.Context, l *names.Look, mayWait bool) (*na
 	if len(l.MessageIDs) > 0 {
 		how.ids = dedup.NewQuestion(l.MessageIDs)
 	}
-	if l.Manner != names.Unlocked && !mutant.On(mutant.LookIgnoresLocks) &&
-		!n.locks.Pass(ctx, how.allNames(), mayWait || l.Manner == names.Waiting) {
-		return nil, cmp.Or(ctx.Err(), names.ErrBusy)
+	waits := mayWait || l.Manner == names.Waiting
+	switch {
+	case l.Manner == names.Unlocked, mutant.On(mutant.LookIgnoresLocks):
+	case n.locks.Pass(ctx, how.allNames(), waits):
+	case waits:
+		return nil, ctx.Err()
+	default:
+		return nil, names.ErrBusy
 	}
 	if l.Manner == names.Waiting {
 		return &names.Found{}, nil

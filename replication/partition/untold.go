@@ -134,7 +134,11 @@ func (p *Partition) awaitTold(ctx context.Context, end batch.Offset) error {
 	p.awaitLocked(progress.Staging, progress.Waiting{Need: end, Ack: ack})
 	p.mu.Unlock()
 	if p.node.Manual { // Nobody else tells them.
-		return p.Tell(ctx.Done())
+		if !p.telling.TryLock() {
+			return p.uncommitted()
+		}
+		defer p.telling.Unlock()
+		return p.tellOthers(ctx.Done())
 	}
 	select {
 	case <-ack.Done():

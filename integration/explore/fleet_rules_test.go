@@ -1,0 +1,299 @@
+package explore
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/cryptotest"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication"
+	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// inFleet runs a history on three brokers with the main topic, and judges what it leaves.
+func inFleet(t *testing.T, history func(o *office, m []*machine)) {
+	t.Helper()
+	inOffice(t, func(o *office) {
+		o.start(o.add())
+		o.join()
+		o.join()
+		o.converge()
+		o.makeMain(o.machines[0])
+		history(o, o.machines)
+	})
+}
+
+func inOffice(t *testing.T, history func(o *office)) {
+	t.Helper()
+	cryptotest.SetGlobalRandom(t, 1)
+	o := newOffice(1)
+	o.limits.SnapshotEvery = 0
+	if err := o.run(func() { history(o); o.finishAll() }); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// postToAll sends a plain record to each partition of a topic, and waits for the answers.
+func (o *office) postToAll(id metadata.TopicID, partitions int32) {
+	for i := range partitions {
+		o.finish("a record is acknowledged", o.post(&letter{topic: id, index: i}))
+	}
+}
+
+func (o *office) create(m *machine, spec replication.TopicSpec) *metadata.Topic {
+	var made *metadata.Topic
+	if err := o.do(m, func() (err error) { made, err = m.m.CreateTopic(spec, false); return err }); err != nil {
+		o.fail("make %s: %w", spec.Name, err)
+	}
+	o.made = append(o.made, made.ID)
+	return made
+}
+
+// onBrokers is a topic with one partition, led by the first of some brokers.
+func onBrokers(name string, nodes ...int32) replication.TopicSpec {
+	return replication.TopicSpec{Name: name, Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: nodes}}
+}
+
+// said counts the lines of the brokers' logs that have a text.
+func (f *fleet) said(text string) (n int) {
+	f.note("the logs are read")
+	for _, line := range f.trace {
+		if strings.Contains(line, text) {
+			n++
+		}
+	}
+	return n
+}
+
+func TestAllLosePowerRightAfterATopicIsMade(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		o.postToAll(o.create(m[1], replication.TopicSpec{Name: "t", Partitions: 6, ReplicationFactor: -1}).ID, 6)
+		for _, one := range m {
+			one.cutPower(0, o.rng)
+		}
+		if o.converge(); o.said("damaged") > 0 {
+			o.fail("a disk is taken for damaged")
+		}
+	})
+}
+
+func TestBrokersTakeProducerIDsAtOnce(t *testing.T) {
+	inFleet(t, func(o *office, _ []*machine) {
+		for range 12 {
+			o.client(func() { o.producerID() })
+		}
+	})
+}
+
+func TestAProposalThatComesAgainChangesNothing(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		var sent []frame
+		o.loses = func(one *frame) bool {
+			if strings.Contains(string(one.data), `"Verb":"propose"`) {
+				sent = append(sent, *one)
+			}
+			return false
+		}
+		made := o.create(m[1], onBrokers("t", 1, 2, 3))
+		o.loses, o.deleted[made.ID] = nil, true
+		if err := o.do(m[2], func() error { return m[2].m.DeleteTopic(made.ID) }); err != nil || len(sent) == 0 {
+			o.fail("%d proposals were sent; delete the topic: %v", len(sent), err)
+		}
+		o.network = append(o.network, sent...)
+	})
+}
+
+func TestASingleNodeGrowsWithAllItHas(t *testing.T) {
+	inOffice(t, func(o *office) {
+		o.beginSingle(o.add())
+		o.converge()
+		o.postToAll(o.main, 4)
+		o.join()
+		o.join()
+		o.converge()
+		o.wipe(o.machines[0])
+	})
+}
+
+// TestAFollowerThatHasNotHeardOfATopic must not take its marks without their bytes, as of a deleted one.
+func TestAFollowerThatHasNotHeardOfATopic(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		o.create(m[0], onBrokers("first", 1, 2, 3))
+		o.loses = func(one *frame) bool { return one.to == m[2] && one.isOfMetadata() }
+		o.postToAll(o.create(m[0], onBrokers("second", 1, 2, 3)).ID, 1)
+	})
+}
+
+func TestATopicIsDeletedWhileABrokerIsDown(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		old := o.create(m[0], onBrokers("t", 1, 2, 3))
+		o.postToAll(old.ID, 1)
+		o.end(m[2])
+		o.postToAll(old.ID, 1)
+		if o.deleted[old.ID] = true; o.do(m[1], func() error { return m[1].m.DeleteTopic(old.ID) }) != nil {
+			o.fail("the topic is not deleted")
+		}
+		o.postToAll(o.create(m[0], onBrokers("t", 1, 2, 3)).ID, 1)
+		if o.rounds(30); !m[0].m.Image().IsDeleted(old.ID) {
+			o.fail("the topic is forgotten while a broker has its files")
+		}
+	})
+}
+
+func TestEpochsOfAGroupThatBeginsAnew(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		g := o.create(m[0], onBrokers("alone", 3)).Partitions[0].Group
+		for range 3 {
+			o.end(m[2])
+			o.converge()
+		}
+		before := m[0].broker.View().Leadership(g).Term
+		o.wipe(m[2])
+		o.converge()
+		if after := m[0].broker.View().Leadership(g).Term; after <= before || o.said("had the only copy") != 1 {
+			o.fail("the epoch was %d, and is %d; the loss is told %d times", before, after, o.said("had the only copy"))
+		}
+	})
+}
+
+func TestADamagedMemberKeepsItsCopyWhileItIsNeeded(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		made := o.create(m[0], onBrokers("t", 1, 2, 3))
+		o.end(m[2])
+		o.postToAll(made.ID, 1)
+		p, err := m[1].m.Partition(made.ID, 0)
+		m[1].check(err)
+		p.JobFailed("a test", log.ErrUnreadable)
+		renewal := func() metadata.Life { return m[1].broker.Member(made.Partitions[0].Group).Renewal() }
+		if o.rounds(100); renewal() != 0 {
+			o.fail("the copy is dropped, and only one other member has the record")
+		}
+		if o.converge(); renewal() == 0 {
+			o.fail("the member is not renewed")
+		}
+	})
+}
+
+func TestTwoGroupsTakeOneNameAtOnce(t *testing.T) {
+	inFleet(t, func(o *office, _ []*machine) {
+		for range 20 { // Each broker has ids from then on, so that two letters go at the same moment.
+			o.finish("there is an id", o.client(func() { o.producerID() }))
+		}
+		for i := range int32(3) {
+			for k := range int32(2) {
+				o.post(&letter{topic: o.main, index: i + k, id: fmt.Sprint("m", i)})
+				o.post(&letter{topic: o.main, index: i + k, name: fmt.Sprint("n", i), due: o.now.Add(farAhead)})
+			}
+			o.until("all are acknowledged", func() bool { return o.clients == 0 })
+		}
+	})
+}
+
+func TestTheHeirLeadsAtOnceAndGivesTheLeadBack(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		g := o.create(m[0], onBrokers("t", 2, 3, 1)).Partitions[0].Group
+		o.end(m[1])
+		m[0].broker.Gone(addrOf(2))
+		m[2].broker.Gone(addrOf(2))
+		if o.rounds(2); m[0].broker.View().Leadership(g).Node != 3 {
+			o.fail("two ticks after a death, %+v leads", m[0].broker.View().Leadership(g))
+		}
+		o.converge()
+		o.until("the first one leads again", func() bool { return m[0].broker.View().Leadership(g).Node == 2 })
+	})
+}
+
+// TestWhatAStartRefuses: one line says why, and the directory stays as it is.
+func TestWhatAStartRefuses(t *testing.T) {
+	for name, c := range map[string]struct {
+		want    string
+		prepare func(o *office, m *machine)
+	}{
+		"a used id":        {"broker 2 runs already", func(_ *office, m *machine) { m.as = 2 }},
+		"a clock":          {"its clock is 1h0m0s from", func(o *office, m *machine) { m.clock.Set(o.now.Add(time.Hour)) }},
+		"another cluster":  {"and its peers are of cluster", func(o *office, m *machine) { o.serveAlone(m, false) }},
+		"a single's data":  {"joins with an empty directory", func(o *office, m *machine) { o.serveAlone(m, true) }},
+		"another node's":   {"start with --node-id 4", func(o *office, m *machine) { o.serveAlone(m, false); m.as = 5 }},
+		"a periodic fsync": {"fsync mode", func(_ *office, m *machine) { m.options.FsyncMode = log.Periodic }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFleet(t, func(o *office, _ []*machine) {
+				m := o.add()
+				c.prepare(o, m)
+				m.flags.Join, m.mayBeRefused = []string{addrOf(1)}, true
+				before := m.files()
+				o.start(m)
+				o.until("the start ends", func() bool { return !m.isRunning })
+				if after := m.files(); !strings.Contains(fmt.Sprint(m.refusal), c.want) || !slices.Equal(before, after) {
+					o.fail("it ends with %v; the directory had %v, and has %v", m.refusal, before, after)
+				}
+				o.machines = o.machines[:3]
+			})
+		})
+	}
+}
+
+// serveAlone lets a machine be a single node, or a cluster of its own, for a moment.
+func (o *office) serveAlone(m *machine, isSingle bool) {
+	m.isSingle = isSingle
+	o.start(m)
+	o.rounds(5)
+	o.stop(m)
+	m.isSingle = false
+}
+
+// files returns what is in the data directory beside what any start makes.
+func (m *machine) files() (all []string) {
+	names, _ := m.fs.List(dataDir)
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		if data, _ := m.fs.ReadFile(dataDir + "/" + name); name != "LOCK" && string(data) != "chronosdb 4\n" {
+			all = append(all, fmt.Sprintf("%s %x", name, data))
+		}
+	}
+	return all
+}
+
+func TestAClusterWaitsForAllItsFounders(t *testing.T) {
+	inOffice(t, func(o *office) {
+		for range 3 {
+			o.add().flags.Peers = map[int32]string{1: addrOf(1), 2: addrOf(2), 3: addrOf(3)}
+		}
+		o.start(o.machines[0])
+		o.start(o.machines[1])
+		o.rounds(200)
+		if n := o.said("when all of --peers run"); n != 2 || len(o.machines[0].files()) > 0 {
+			o.fail("%d lines say who is missing; the first one has %v", n, o.machines[0].files())
+		}
+	})
+}
+
+func TestADiskThatWasReplacedIsRefused(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		o.end(m[2])
+		old := m[2].fs
+		o.wipe(m[2])
+		o.converge()
+		o.end(m[2])
+		replacing := m[2].fs
+		m[2].mount(old)
+		m[2].mayBeRefused = true
+		o.start(m[2])
+		if o.until("the start ends", func() bool { return !m[2].isRunning }); !errors.Is(m[2].refusal, brokers.ErrRefused) {
+			o.fail("it ends with %v", m[2].refusal)
+		}
+		m[2].mount(replacing)
+	})
+}
+
+func TestAPeerOfANewerFormat(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		if err := m[0].broker.Receive([]byte{2, 1, 0, 1, 1}); err == nil || !strings.Contains(err.Error(), "version 2") {
+			o.fail("its frame gives %v", err)
+		}
+	})
+}

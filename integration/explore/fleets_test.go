@@ -1,0 +1,62 @@
+package explore
+
+import (
+	"flag"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/invariant"
+)
+
+var (
+	fleetSeed  = flag.String("fleet.seed", "", "the seeds of fleets to run, separated by commas; none runs many")
+	fleetSeeds = flag.Int("fleet.seeds", 0, "how many random seeds of fleets to run; 0 runs the same few only")
+	fleetSteps = flag.Int("fleet.ops", 100, "operations per seed of fleets")
+	fleetTrace = flag.Int("fleet.trace", 60, "how many of the last events a failure shows")
+)
+
+// Of fleets.
+const (
+	changes         figure = "changes of the metadata"
+	grownSingles    figure = "single nodes grown"
+	namesJudged     figure = "names judged"
+	damagedReplicas figure = "replicas damaged"
+)
+
+var fleets = exploration{
+	test: "TestFleets", flags: "fleet", history: historyOfAFleet, chunk: 5, fullOps: 100, meanSeeds: 40,
+	minima: []minimum{
+		{acked, 15, 1},
+		{changes, 1, 0},
+		{powerCuts, 2, 0},
+		{copies, 2, 1},
+		{lostDisks, 0.2, 0},
+		{damagedReplicas, 0.2, 0},
+		{grownSingles, 0.1, 0},
+		{namesJudged, 1, 0},
+	},
+}
+
+func historyOfAFleet(seed uint64, ops int) (totals, error) {
+	return newOffice(seed).history([]int{3, 3, 3, 4}[seed%4], ops)
+}
+
+// TestFleets explores random histories of whole brokers.
+func TestFleets(t *testing.T) {
+	switch {
+	case *fleetSeed != "":
+		fleets.runHere(t, *fleetSeed, *fleetSteps)
+	case *fleetSeeds > 0:
+		fleets.explore(t, randomSeeds(*fleetSeeds), *fleetSteps)
+	default:
+		t.Skip("run with -fleet.seeds or -fleet.seed; TestFewFleets runs always")
+	}
+}
+
+// TestFewFleets runs the same few histories every time.
+func TestFewFleets(t *testing.T) {
+	few := 100
+	if invariant.Enabled {
+		few = 6
+	}
+	fleets.explore(t, firstSeeds(few), *fleetSteps)
+}

@@ -1,0 +1,134 @@
+package group
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+)
+
+// overTheWire returns a message as its receiver gets it.
+func overTheWire(m *Message) (*Message, error) {
+	parts, err := m.Encode(nil)
+	if err != nil {
+		return nil, err
+	}
+	return Decode(bytes.Join(parts, nil))
+}
+
+func TestALeaderThatIsCutOffIsNotConfirmed(t *testing.T) {
+	inWorld(t, 1, 3, func(w *world) {
+		leader := w.elect(1)
+		first, follower := leader.Confirm(), w.node(2).Confirm()
+		if w.settle(); !first.IsSo() || follower.IsSo() {
+			w.fail("the leader is confirmed: %v; a follower: %v", first.IsSo(), follower.IsSo())
+		}
+		w.isolate(1)
+		second := leader.Confirm()
+		w.until("the leader gives up", func() bool { return leader.epoch == 0 })
+		select {
+		case <-second.Done():
+		default:
+			w.fail("who has asked still waits")
+		}
+		if second.IsSo() {
+			w.fail("a leader that nobody hears is confirmed")
+		}
+	})
+}
+
+// TestAnOldWishPutsNobodyOut: the leader has heard of the metadata later than the one before it.
+func TestAnOldWishPutsNobodyOut(t *testing.T) {
+	inWorld(t, 1, 1, func(w *world) {
+		w.succeeds = func(later, earlier MemberID) bool { return later == 4 && earlier == 3 }
+		w.cutPower(w.node(1), 1)
+		w.must(w.node(1), w.node(1).open())
+		w.add(nil)
+		w.add(nil)
+		hasVoters := func(ids ...MemberID) func() bool {
+			return func() bool {
+				l := w.leader()
+				return l != nil && !l.Status().Changing && slices.Equal(l.Status().Voters, ids)
+			}
+		}
+		w.want(1, 2, 3)
+		w.until("three vote", hasVoters(1, 2, 3))
+		w.want(1)
+		if w.pass(50); !hasVoters(1, 2, 3)() {
+			w.fail("the voters are %v", w.node(1).Status().Voters)
+		}
+		w.add(nil)
+		w.want(1, 2, 4)
+		w.until("the successor votes", hasVoters(1, 2, 4))
+	})
+}
+
+// TestMessagesAreFilledByTheirBytes, and what has none does not wait behind them.
+func TestMessagesAreFilledByTheirBytes(t *testing.T) {
+	inWorld(t, 1, 3, func(w *world) {
+		leader := w.elect(1)
+		w.isolate(3)
+		w.write(leader, 80)
+		w.loses = func(m *Message) bool {
+			r, ok := m.Body.(*Raft)
+			if m.size() > 2*leader.o.MessageBytes || m.size() > 0 && m.IsUrgent() ||
+				ok && r.GetType() == pb.MsgHeartbeat && !m.IsUrgent() {
+				w.fail("a message with %d bytes is urgent: %v", m.size(), m.IsUrgent())
+			}
+			return false
+		}
+		w.mustMove(1, 2, 3)
+	})
+}
+
+func TestWhoIsInSync(t *testing.T) {
+	inWorld(t, 1, 3, func(w *world) {
+		leader := w.elect(1)
+		want := func(when string, ticks int, ids ...MemberID) {
+			if w.pass(ticks); !slices.Equal(leader.Status().InSync, ids) {
+				w.fail("%s, %v are in sync", when, leader.Status().InSync)
+			}
+		}
+		want("idle", lagTicks+1, 1, 2, 3)
+		w.node(3).fill(true)
+		w.write(leader, 80)
+		want("when one has just begun to lag", silenceTicks+1, 1, 2, 3)
+		want("when it has for long", lagTicks, 1, 2)
+		w.node(3).fill(false)
+		want("when it has room again", 2*electionTicks, 1, 2, 3)
+		w.isolate(2)
+		want("when one is silent", silenceTicks+1, 1, 3)
+	})
+}
+
+// FuzzDecode: what is taken for a message is one that can be sent.
+func FuzzDecode(f *testing.F) {
+	marks := &Raft{
+		Message: &pb.Message{
+			Type: pb.MsgApp.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(3)),
+			Entries: []*pb.Entry{{Index: new(uint64(1)), Data: encodeMark(sampleSteps, 5)}},
+		},
+		Bytes: []MarkBytes{{{[]byte("abc"), nil}, {nil, []byte("de")}}},
+	}
+	for _, body := range []Body{
+		marks, &Hello{SentAt: -1}, &Dismissal{}, &CopyAsk{}, &CopyOffer{State: sampleRecord().base}, &PieceAsk{},
+		&Piece{Batches: []byte("abc")},
+	} {
+		m := &Message{Version: formatVersion, From: 1, To: 2, Body: body}
+		parts, _ := m.Encode(nil)
+		if _, err := overTheWire(m); err != nil {
+			f.Fatal(err)
+		}
+		f.Add(bytes.Join(parts, nil))
+	}
+	f.Fuzz(func(t *testing.T, p []byte) {
+		m, err := Decode(p)
+		if err != nil {
+			return
+		}
+		if again, err := overTheWire(m); err != nil || again.size() != m.size() {
+			t.Errorf("%+v comes back as %+v, %v", m, again, err)
+		}
+	})
+}
