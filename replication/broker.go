@@ -25,10 +25,14 @@ import (
 // Broker returns the node's part in its cluster; nil on a single node.
 func (m *Manager) Broker() *cluster.Broker { return m.broker }
 
+// knowsConfigs is false for a broker that may not have heard of changes while it was down: it must
+// drop nothing by the old ones.
+func (m *Manager) knowsConfigs() bool { return m.broker == nil || m.broker.Serves() }
+
 // enter finds the cluster, or makes one of what a single node has left.
 func (m *Manager) enter(ctx context.Context) error {
-	has := func(names ...string) bool {
-		_, err := m.o.FS.Stat(m.o.FS.PathJoin(append([]string{m.o.DataDir}, names...)...))
+	has := func(name string) bool {
+		_, err := m.o.FS.Stat(m.o.FS.PathJoin(m.o.DataDir, name))
 		return !errors.Is(err, fs.ErrNotExist)
 	}
 	entry, err := m.broker.Enter(ctx, m.disk(), has(datadir.Metadata))
@@ -36,7 +40,7 @@ func (m *Manager) enter(ctx context.Context) error {
 		err = m.settleSingle()
 	}
 	if err != nil ||
-		entry != cluster.Founds && !m.broker.IsFounding(has(datadir.Metadata, metadata.AppliedName)) {
+		entry != cluster.Founds && !m.broker.IsFounding(has(datadir.Groups)) {
 		return err
 	}
 	store, err := metadata.OpenStore(m.storeOptions(false))

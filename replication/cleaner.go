@@ -43,7 +43,9 @@ func (c *cleaner) stop() {
 }
 
 func (c *cleaner) run() {
-	c.sweepIDs()
+	if c.m.knowsConfigs() {
+		c.sweepIDs()
+	}
 	look := c.m.o.Clock.NewTimer(c.m.o.CompactionInterval)
 	defer look.Stop()
 	for {
@@ -51,9 +53,11 @@ func (c *cleaner) run() {
 		case <-c.quit:
 			return
 		case <-look.C():
-			c.sweepIDs()
-			c.cleanStaging()
-			c.cleanAll()
+			if c.m.knowsConfigs() {
+				c.sweepIDs()
+				c.cleanStaging()
+				c.cleanAll()
+			}
 			look.Reset(c.m.o.CompactionInterval)
 		}
 	}

@@ -205,6 +205,9 @@ func (k *housekeeper) flushIndex() {
 func (k *housekeeper) retention() {
 	// What is deleted now, the next start must not take for young.
 	k.m.clocks.saveOrWarn()
+	if !k.m.knowsConfigs() {
+		return
+	}
 	for _, p := range k.m.partitions() {
 		select {
 		case <-k.quit:

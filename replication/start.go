@@ -98,6 +98,7 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	m.cleaner = newCleaner(m)
 	m.saver = newWorker(m, "saving message ids", (*partition.Partition).SaveIDs)
 	m.teller = newWorker(m, "telling other partitions of an id", (*partition.Partition).Tell)
+	m.teller.isApart = m.broker != nil
 	m.reopener = newReopener(m)
 	m.node = m.forPartitions()
 	if err := m.makeTopicsDir(); err != nil {

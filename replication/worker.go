@@ -15,12 +15,15 @@ type worker struct {
 	what string // for the log, as in "saving message ids"
 	job  func(p *partition.Partition, quit <-chan struct{}) error
 	wake chan struct{} // capacity 1
-	quit chan struct{}
-	done sync.WaitGroup
+	// isApart gives each job a goroutine: one that waits for another broker must hold up no other.
+	isApart bool
+	quit    chan struct{}
+	done    sync.WaitGroup
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		wanted map[*partition.Partition]struct{} // bounded by the number of partitions
+		busy   map[*partition.Partition]struct{} // with a goroutine
 	}
 }
 
@@ -31,6 +34,7 @@ func newWorker(
 		m: m, what: what, job: job, wake: make(chan struct{}, 1), quit: make(chan struct{}),
 	}
 	w.mu.wanted = map[*partition.Partition]struct{}{}
+	w.mu.busy = map[*partition.Partition]struct{}{}
 	return w
 }
 
@@ -80,9 +84,53 @@ func (w *worker) run() {
 		case <-w.wake:
 		case <-again.C():
 		}
-		if !w.serveWanted() {
+		if w.isApart {
+			w.serveApart()
+		} else if !w.serveWanted() {
 			again.Reset(workRetry)
 		}
+	}
+}
+
+// serveApart begins the jobs of partitions that are not at one.
+func (w *worker) serveApart() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for p := range w.mu.wanted {
+		if _, isBusy := w.mu.busy[p]; !isBusy {
+			delete(w.mu.wanted, p)
+			w.mu.busy[p] = struct{}{}
+			w.done.Go(func() { w.serveOne(p) }) // It ends with quit, and stop waits for it.
+		}
+	}
+}
+
+// apartRetry is the pause after a job that another broker has not answered.
+const apartRetry = 100 * time.Millisecond
+
+func (w *worker) serveOne(p *partition.Partition) {
+	for failures := 1; ; failures++ {
+		err := w.job(p, w.quit)
+		if err != nil && (!partition.IsTransient(err) || failures == int(workRetry/apartRetry)) {
+			p.JobFailed(w.what, err)
+		}
+		if !partition.IsTransient(err) {
+			break
+		}
+		pause := w.m.o.Clock.NewTimer(apartRetry)
+		select {
+		case <-w.quit:
+			pause.Stop()
+			return
+		case <-pause.C():
+		}
+	}
+	w.mu.Lock()
+	delete(w.mu.busy, p)
+	_, again := w.mu.wanted[p]
+	w.mu.Unlock()
+	if again {
+		w.want(p)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
@@ -20,7 +19,8 @@ import (
 type (
 	// markerCall has a marker for a partition, whose leader must be in the epoch.
 	markerCall struct {
-		At     txn.TopicPartition
+		Topic  metadata.TopicID
+		Index  int32
 		Epoch  batch.LeaderEpoch
 		Marker txn.Marker
 	}
@@ -30,6 +30,9 @@ type (
 		Producer   txn.Producer
 		Partitions []txn.TopicPartition
 		MayAdd     bool
+		// Version is of the metadata in which the partitions were found. Markers go by names, so their
+		// coordinator must not know less.
+		Version metadata.Version
 	}
 )
 
@@ -59,6 +62,9 @@ func (s *server) serveTransactions() {
 		}
 	})
 	enterVerb.Serve(s.broker, func(ctx context.Context, q *enterCall) (struct{}, error) {
+		if err := s.broker.AwaitFollowed(ctx, q.Version); err != nil {
+			return struct{}{}, err
+		}
 		r := txn.PartitionsRequest{
 			TransactionalID: string(q.ID), Producer: q.Producer, Partitions: q.Partitions,
 		}
@@ -70,7 +76,10 @@ func (s *server) serveTransactions() {
 func (s *server) enterElsewhere(ctx context.Context, r txn.PartitionsRequest, mayAdd bool) error {
 	leader := s.stateTopics.transactions.leaderFor(r.TransactionalID)
 	_, err := enterVerb.Ask(ctx, s.broker, leader,
-		&enterCall{[]byte(r.TransactionalID), r.Producer, r.Partitions, mayAdd})
+		&enterCall{
+			[]byte(r.TransactionalID), r.Producer, r.Partitions, mayAdd,
+			s.replicas.Image().Version(),
+		})
 	if errors.Is(err, cluster.ErrUnanswered) {
 		return fmt.Errorf("%w: %w", coordinator.ErrNotAvailable, err)
 	}
@@ -84,43 +93,28 @@ type clusterMarkers struct{ s *server }
 func (m clusterMarkers) Write(
 	tp txn.TopicPartition, marker txn.Marker,
 ) (coordinator.Pending, error) {
-	v := m.s.broker.View()
-	topic := v.Image.Topic(tp.Topic)
-	if !has(topic, tp.Partition) {
-		// Another broker has put it into the transaction, and may have heard of it first.
-		if err := m.s.broker.Sync(context.Background()); err != nil {
-			return nil, err
-		}
-		if topic = m.s.replicas.Image().Topic(tp.Topic); !has(topic, tp.Partition) {
-			return nil, fmt.Errorf("%w: %w: %q", txn.ErrMarkerRefused, metadata.ErrUnknownTopic, tp.Topic)
-		}
+	v, topic := m.s.broker.View(), m.s.replicas.Image().Topic(tp.Topic)
+	if topic == nil || tp.Partition < 0 || int(tp.Partition) >= len(topic.Partitions) {
+		return nil, fmt.Errorf("%w: %w: %q", txn.ErrMarkerRefused, metadata.ErrUnknownTopic, tp.Topic)
 	}
 	l := v.LeaderOf(topic, tp.Partition)
-	call := &markerCall{tp, batch.LeaderEpoch(l.Term), marker}
+	call := &markerCall{topic.ID, tp.Partition, batch.LeaderEpoch(l.Term), marker}
 	if l.Node == v.Self {
 		return m.writeHere(call)
 	}
 	return markerVerb.Begin(m.s.broker, l.Node, call), nil
 }
 
-func has(topic *metadata.Topic, index int32) bool {
-	return topic != nil && index >= 0 && int(index) < len(topic.Partitions)
-}
-
 // writeHere writes a marker if this broker leads. That it does not know a topic is no refusal.
 func (m clusterMarkers) writeHere(q *markerCall) (coordinator.Pending, error) {
-	topic := m.s.replicas.Image().Topic(q.At.Topic)
-	if !has(topic, q.At.Partition) {
-		return nil, fmt.Errorf("%w: it does not know topic %q yet", partition.ErrNotLeader, q.At.Topic)
-	}
-	p, err := m.s.broker.Leading(topic.ID, q.At.Partition)
+	p, err := m.s.broker.Leading(q.Topic, q.Index)
 	if err == nil {
 		err = p.CheckEpoch(q.Epoch)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return markers{m.s.replicas, m.s.groups}.Write(q.At, q.Marker)
+	return markers{m.s.replicas, m.s.groups}.writeTo(p, q.Marker)
 }
 
 // findCoordinator is kafkaproto.Options.FindCoordinator. The first call makes the coordinators'

@@ -22,15 +22,8 @@ type markers struct {
 // Write implements txn.Markers. A topic that was deleted and made again gets the marker too, as in
 // Kafka.
 func (m markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pending, error) {
-	end := groups.Marker{
-		ProducerID:       marker.Producer.ID,
-		ProducerEpoch:    marker.Producer.Epoch,
-		CoordinatorEpoch: marker.CoordinatorEpoch,
-		Commit:           marker.Commit,
-		RaisesEpoch:      marker.RaisesEpoch,
-	}
 	if tp.Topic == offsetsTopicName {
-		return m.endOffsets(tp.Partition, end), nil
+		return m.endOffsets(tp.Partition, forGroups(marker)), nil
 	}
 	topic := m.replicas.Image().Topic(tp.Topic)
 	if topic == nil {
@@ -40,7 +33,24 @@ func (m markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pe
 	if err != nil {
 		return nil, refusedForGood(err)
 	}
-	ack, err := p.EndTransaction(producers.TxnMarker(end))
+	return m.writeTo(p, marker)
+}
+
+func forGroups(marker txn.Marker) groups.Marker {
+	return groups.Marker{
+		ProducerID:       marker.Producer.ID,
+		ProducerEpoch:    marker.Producer.Epoch,
+		CoordinatorEpoch: marker.CoordinatorEpoch,
+		Commit:           marker.Commit,
+		RaisesEpoch:      marker.RaisesEpoch,
+	}
+}
+
+func (m markers) writeTo(p *partition.Partition, marker txn.Marker) (coordinator.Pending, error) {
+	if p.Topic() == offsetsTopicName {
+		return m.endOffsets(p.Index(), forGroups(marker)), nil
+	}
+	ack, err := p.EndTransaction(producers.TxnMarker(forGroups(marker)))
 	if err != nil {
 		return nil, refusedForGood(err)
 	}

@@ -64,10 +64,10 @@ func (m *mover) stop() {
 
 func (m *mover) move(ctx context.Context) {
 	gained := [2][]*stateLog{m.sides[0].look(), m.sides[1].look()}
-	// Loading drops the offsets of topics that are not there, so it needs all that the leader before
-	// has known of.
-	if len(gained[0]) > 0 && m.s.broker.Sync(ctx) != nil {
-		gained[0] = nil
+	// Offsets of topics that are not there are dropped, and their markers given up. So a shard needs
+	// all that the leader before has known of.
+	if len(gained[0])+len(gained[1]) > 0 && m.s.broker.Sync(ctx) != nil {
+		return
 	}
 	for i := range m.sides {
 		for _, l := range gained[i] {

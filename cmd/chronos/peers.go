@@ -41,7 +41,7 @@ func (s *server) openPeers() error {
 		ClientAddr: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr,
 			address(s.config.KafkaAddr)),
 		Rack: c.Rack, Weight: int32(c.Weight), Peers: peers, Join: c.JoinList(),
-		Network: s.peers, Clock: s.clock, Logger: logger,
+		AcceptLoss: c.AcceptLoss, Network: s.peers, Clock: s.clock, Logger: logger,
 	})
 	s.peers.Start(s.broker.Receive, s.broker.Gone)
 	return nil

@@ -34,7 +34,8 @@ type letter struct {
 }
 
 func (l *letter) String() string {
-	return fmt.Sprintf("%s to %x-%d (name %q, cancels %q, id %q, due %s)", l.value, l.topic[:3], l.index, l.name, l.cancels,
+	return fmt.Sprintf("%s to %x-%d (name %q, cancels %q, id %q, due %s)", l.value, l.topic[:3], l.index, l.name,
+		l.cancels,
 		l.id, l.due.Format("04:05.0"))
 }
 

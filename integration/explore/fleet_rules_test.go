@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // inFleet runs a history on three brokers with the main topic, and judges what it leaves.
@@ -56,7 +57,10 @@ func (o *office) create(m *machine, spec replication.TopicSpec) *metadata.Topic 
 
 // onBrokers is a topic with one partition, led by the first of some brokers.
 func onBrokers(name string, nodes ...int32) replication.TopicSpec {
-	return replication.TopicSpec{Name: name, Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: nodes}}
+	return replication.TopicSpec{
+		Name: name, Partitions: -1, ReplicationFactor: -1,
+		Assignment: map[int32][]int32{0: nodes},
+	}
 }
 
 // said counts the lines of the brokers' logs that have a text.
@@ -154,6 +158,13 @@ func TestEpochsOfAGroupThatBeginsAnew(t *testing.T) {
 		}
 		before := m[0].broker.View().Leadership(g).Term
 		o.wipe(m[2])
+		m[2].mayBeRefused = true
+		o.start(m[2])
+		o.until("the start ends", func() bool { return !m[2].isRunning })
+		if !strings.Contains(fmt.Sprint(m[2].refusal), "--accept-loss") {
+			o.fail("an empty disk in the place of the only copy ends with %v", m[2].refusal)
+		}
+		m[2].flags.AcceptLoss = true
 		o.converge()
 		if after := m[0].broker.View().Leadership(g).Term; after <= before || o.said("had the only copy") != 1 {
 			o.fail("the epoch was %d, and is %d; the loss is told %d times", before, after, o.said("had the only copy"))
@@ -294,6 +305,63 @@ func TestAPeerOfANewerFormat(t *testing.T) {
 	inFleet(t, func(o *office, m []*machine) {
 		if err := m[0].broker.Receive([]byte{2, 1, 0, 1, 1}); err == nil || !strings.Contains(err.Error(), "version 2") {
 			o.fail("its frame gives %v", err)
+		}
+	})
+}
+
+// TestASecondEmptyDiskWaits until the first one is filled: the group would have lost most of its voters.
+func TestASecondEmptyDiskWaits(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		o.postToAll(o.main, 4)
+		o.wipe(m[1])
+		o.loses = func(one *frame) bool { return one.to == m[1] && one.data[1] == 1 && !one.isOfMetadata() }
+		o.start(m[1])
+		o.until("it serves", func() bool { return m[1].isUp() && m[1].broker.Serves() })
+		o.end(m[2])
+		old := m[2].fs
+		o.wipe(m[2])
+		o.start(m[2])
+		if o.rounds(100); m[2].isUp() || o.said("without its old disk") != 1 {
+			o.fail("it is admitted: %v; %d lines say why not", m[2].isUp(), o.said("without its old disk"))
+		}
+		o.end(m[2])
+		m[2].mount(old)
+	})
+}
+
+func TestDamageToTheOnlyCopyCostsOnePartition(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		bad, good := o.create(m[0], onBrokers("bad", 1)), o.create(m[0], onBrokers("good", 1))
+		o.postToAll(bad.ID, 1)
+		p, err := m[0].m.Partition(bad.ID, 0)
+		m[0].check(err)
+		p.JobFailed("a test", log.ErrUnreadable)
+		o.postToAll(good.ID, 1)
+		o.stop(m[0])
+		m[0].check(m[0].fs.WriteFileAtomic(dataDir+"/topics/"+bad.ID.String()+"-0/00000000000000000000.log", nil))
+		o.start(m[0])
+		o.postToAll(good.ID, 1)
+		if _, err := m[0].m.Partition(bad.ID, 0); !errors.Is(err, partition.ErrOffline) {
+			o.fail("the damaged partition gives %v", err)
+		}
+		o.deleted[bad.ID] = o.do(m[1], func() error { return m[1].m.DeleteTopic(bad.ID) }) == nil
+	})
+}
+
+func TestALeaderThatWasReplacedSaysNoOffsetIsOutOfRange(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		made := o.create(m[0], onBrokers("t", 1, 2, 3))
+		m[0].isPaused = true
+		o.postToAll(made.ID, 1)
+		m[0].isPaused = false
+		p, err := m[0].m.Partition(made.ID, 0)
+		m[0].check(err)
+		err = o.do(m[0], func() error {
+			_, _, err := p.Read(nil, partition.FetchRead{From: 1, CurrentEpoch: -1, LastFetchedEpoch: -1})
+			return err
+		})
+		if !errors.Is(err, partition.ErrNotLeader) {
+			o.fail("it answers %v", err)
 		}
 	})
 }

@@ -170,7 +170,7 @@ func (m *machine) Send(addr string, _ bool, parts [][]byte) {
 func (m *machine) check(err error) {
 	switch {
 	case err == nil || !m.isLive():
-	case m.mayBeRefused:
+	case m.mayBeRefused, m.f.totals[jumps] > 0 && strings.Contains(err.Error(), "its clock is"):
 		m.refusal, m.isEnding = err, true
 	case partition.IsTransient(err) && m.diskFailed() && m.m == nil:
 		m.isEnding = true

@@ -123,5 +123,6 @@ var hunts = []hunt{
 	{mutant.UnknownIsDeleted, explorer, "TestAFollowerThatHasNotHeardOfATopic"},
 	{mutant.EpochsGoBack, explorer, "TestEpochsOfAGroupThatBeginsAnew"},
 	{mutant.RenewedAlone, explorer, "TestADamagedMemberKeepsItsCopyWhileItIsNeeded"},
+	{mutant.ReplacedAlone, explorer, "TestASecondEmptyDiskWaits"},
 	{mutant.LookIgnoresLocks, explorer, "TestTwoGroupsTakeOneNameAtOnce"},
 }

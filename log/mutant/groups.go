@@ -98,6 +98,8 @@ const (
 	HeartbeatsBehindBytes Name = "heartbeats-behind-bytes"
 	// ProposalAnyVersion applies a proposal to another version than it was checked against.
 	ProposalAnyVersion Name = "proposal-any-version"
+	// ReplacedAlone admits an empty disk, whatever its groups have without the old one.
+	ReplacedAlone Name = "replaced-alone"
 )
 
 var ofGroups = []Name{
@@ -110,5 +112,5 @@ var ofGroups = []Name{
 	BacklogUnbounded, StalledLeaderStays, GoneOffsetsLoaded, ReadUnconfirmed,
 	ImageVolatile, LookIgnoresLocks, OldWishObeyed, FirstAsOfNow, EpochsGoBack, OvertakenWins,
 	RenewedAlone, CoordinatorUnconfirmed, UnknownIsDeleted, MessagesByMarks, HeartbeatsBehindBytes,
-	ProposalAnyVersion,
+	ProposalAnyVersion, ReplacedAlone,
 }

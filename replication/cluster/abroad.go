@@ -128,7 +128,7 @@ func (a *abroad) Look(ctx context.Context, l *names.Look) (all []*names.Found, e
 }
 
 // Obey implements partition.Abroad.
-func (a *abroad) Obey(commands map[int32][]staging.Command) (err error) {
+func (a *abroad) Obey(ctx context.Context, commands map[int32][]staging.Command) (err error) {
 	v := a.b.View()
 	var calls []*Call[struct{}]
 	for _, index := range slices.Sorted(maps.Keys(commands)) {
@@ -136,7 +136,7 @@ func (a *abroad) Obey(commands map[int32][]staging.Command) (err error) {
 			obeyVerb.Begin(a.b, v.LeaderOf(a.topic, index).Node, &order{a.topic.ID, index, commands[index]}))
 	}
 	for _, c := range calls {
-		_, one := c.Wait(a.b.life)
+		_, one := c.Wait(ctx)
 		err = errors.Join(err, one)
 	}
 	return err

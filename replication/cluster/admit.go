@@ -41,8 +41,8 @@ func NewClusterID() string {
 }
 
 // IsFounding says that a crash has interrupted Found. The store is not a replicated one yet.
-func (b *Broker) IsFounding(hasApplied bool) bool {
-	return b.identity().Life == founderLife && !hasApplied
+func (b *Broker) IsFounding(hasGroups bool) bool {
+	return b.identity().Life == founderLife && !hasGroups
 }
 
 // Found makes this broker the first of a cluster, with all that a single node has left in the
@@ -97,8 +97,8 @@ func planFound(image *metadata.Image, self metadata.Broker) metadata.Found {
 
 // judgeNewcomer says whether a broker with an empty disk was admitted, and begins that if it may
 // be.
-func (b *Broker) judgeNewcomer(newcomer *metadata.Broker, s *standing) {
-	image := b.store.Image()
+func (b *Broker) judgeNewcomer(k *knock, s *standing) {
+	image, newcomer := b.store.Image(), &k.Broker
 	known := image.Broker(newcomer.Node)
 	switch {
 	case known != nil && known.Token == newcomer.Token:
@@ -110,12 +110,41 @@ func (b *Broker) judgeNewcomer(newcomer *metadata.Broker, s *standing) {
 		s.Refusal, s.IsFinal = fmt.Sprintf("the cluster has %d brokers, which is the most",
 			BrokersMax), true
 	case known != nil && b.now() < silenceTicks: // It could not have heard that one yet.
+	case known != nil && !k.AcceptsLoss && isNeeded(image, b.View(), known.Node, s):
 	case b.isAdmitting.CompareAndSwap(false, true):
 		b.spawn(func() {
 			defer b.isAdmitting.Store(false)
 			b.admit(*newcomer, known)
 		})
 	}
+}
+
+// isNeeded says whether a group could not go on without the disk that a broker has had, and then
+// tells why. That disk may only not be mounted, and would be refused for ever.
+func isNeeded(image *metadata.Image, v *View, node int32, s *standing) bool {
+	const instead = "; start it with its old data directory, or, if that is lost, with --accept-loss"
+	for _, g := range image.ReplicaGroups() {
+		switch _, isMember := g.MemberOn(node); {
+		case !isMember || mutant.On(mutant.ReplacedAlone):
+		case len(g.Members) == 1 && g.Partitions > 0:
+			s.Refusal = fmt.Sprintf("broker %d has the only copy of %d partitions%s", node, g.Partitions,
+				instead)
+			s.IsFinal = true
+			return true
+		case len(g.Members) > 1 && !v.goesOnWithout(g, node):
+			s.Delay = fmt.Sprintf("without its old disk, most members of group %d are not in sync. If"+
+				" they do not come%s", g.ID, instead)
+		}
+	}
+	return s.Delay != ""
+}
+
+// goesOnWithout says that most members of a group are in sync with a leader, a broker's not
+// counted.
+func (v *View) goesOnWithout(g *metadata.ReplicaGroup, node int32) bool {
+	l := v.Leadership(g.ID)
+	others := slices.DeleteFunc(slices.Clone(l.InSync), func(one int32) bool { return one == node })
+	return l.IsConfirmed && 2*len(others) > len(g.Members)
 }
 
 // admit makes a broker one of the cluster, in the place of one that was known and is silent.

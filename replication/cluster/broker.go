@@ -53,7 +53,7 @@ type Broker struct {
 	pulse, tender, steerer            loop
 	serves, leaves, owesNews          atomic.Bool
 	isAdmitting, isChanging, isUntidy atomic.Bool
-	proposing                         atomic.Pointer[metadata.Proposal] // nil once it counts
+	proposing                         atomic.Pointer[proposing]
 
 	loops, running sync.WaitGroup // the goroutines of Start, and those of spawn
 
@@ -164,7 +164,7 @@ func (b *Broker) countTick() {
 // beat tells the news if it is time, makes the view, and wakes who waits.
 func (b *Broker) beat() {
 	isOwed := b.owesNews.Swap(false)
-	own, now := b.ownNews(), b.now()
+	now, own := b.now(), b.ownNews()
 	b.mu.Lock()
 	all := maps.Clone(b.mu.news)
 	b.mu.Unlock()
@@ -201,7 +201,7 @@ func (b *Broker) AwaitReady(ctx context.Context) error {
 	for isTold := false; ; isTold = true {
 		version, err := b.catchUp(ctx, b.now()+ticks(awaitedKnocks))
 		if err == nil {
-			err = b.awaitFollowed(ctx, version)
+			err = b.AwaitFollowed(ctx, version)
 		}
 		if err == nil && b.isNew {
 			_ = b.until(ctx, b.now()+ticksIn(changePatience), b.isWhole) // One may have died already.
@@ -245,6 +245,9 @@ func (b *Broker) Serve() {
 	b.serves.Store(true)
 	b.setAside()
 }
+
+// Serves says so. Before, its metadata may be of long ago.
+func (b *Broker) Serves() bool { return b.serves.Load() }
 
 // setAside tells all groups whether this broker should lead them.
 func (b *Broker) setAside() {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -34,7 +35,8 @@ var (
 func (b *Broker) serveMetadata() {
 	versionVerb.Serve(b, func(ctx context.Context, _ *struct{}) (metadata.Version, error) {
 		c := b.commands.Confirm()
-		if err := b.wait(ctx, c.Done(), time.Second); err != nil || !c.IsSo() {
+		if err := b.wait(ctx, c.Done(), time.Second); err != nil || !c.IsSo() ||
+			int64(b.store.End()) < b.commands.committed.Load() {
 			return 0, fmt.Errorf("%w: the metadata", partition.ErrNotLeader)
 		}
 		return b.store.Image().Version(), nil
@@ -80,10 +82,11 @@ func (b *Broker) Sync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return b.awaitFollowed(ctx, version)
+	return b.AwaitFollowed(ctx, version)
 }
 
-func (b *Broker) awaitFollowed(ctx context.Context, version metadata.Version) error {
+// AwaitFollowed waits until the host has followed a version.
+func (b *Broker) AwaitFollowed(ctx context.Context, version metadata.Version) error {
 	err := b.until(ctx, b.now()+ticksIn(followPatience), func() bool {
 		return b.host.Image().Version() >= version
 	})
@@ -137,19 +140,33 @@ func orNoMajority(err error, what string) error {
 func (b *Broker) decide(
 	ctx context.Context, p *metadata.Proposal, until ticks,
 ) (won bool, err error) {
-	b.proposing.Store(p)
+	own := &proposing{Proposal: p}
+	b.proposing.Store(own)
+	defer b.proposing.Store(nil)
 	for err = errTimeUp; errors.Is(err, errTimeUp) && b.now() < until; {
 		proposeVerb.Begin(b, b.View().Controller(), p)
 		err = b.until(ctx, b.now()+3, func() bool { return b.store.Image().Version() > p.After })
 	}
-	won = b.proposing.Swap(nil) == nil || mutant.On(mutant.OvertakenWins)
-	return won && err == nil, orNoMajority(err, "the change is not decided, and may still be made,")
+	winner := own.winner.Load()
+	if err == nil && winner == nil { // The version has come within a snapshot.
+		err = errTimeUp
+	}
+	if err != nil {
+		return false, orNoMajority(err, "the change may have been made, and that is not known")
+	}
+	return winner.ID == p.ID || mutant.On(mutant.OvertakenWins), nil
+}
+
+// proposing is the proposal that a broker waits for, and the one that counts for its version.
+type proposing struct {
+	*metadata.Proposal
+	winner atomic.Pointer[metadata.Proposal]
 }
 
 // applied hears of each proposal that counts, before its image is shown.
 func (b *Broker) applied(p *metadata.Proposal) {
-	if own := b.proposing.Load(); own != nil && own.ID == p.ID {
-		b.proposing.CompareAndSwap(own, nil)
+	if own := b.proposing.Load(); own != nil && own.After == p.After {
+		own.winner.Store(p)
 	}
 }
 
@@ -158,7 +175,7 @@ func (b *Broker) applied(p *metadata.Proposal) {
 // anywhere.
 func (b *Broker) Spread(ctx context.Context, older, image *metadata.Image) error {
 	before := metadata.ReplicaGroupID(len(older.ReplicaGroups()))
-	if err := b.awaitFollowed(ctx, image.Version()); err != nil {
+	if err := b.AwaitFollowed(ctx, image.Version()); err != nil {
 		return err
 	}
 	_ = b.until(ctx, b.now()+ticksIn(spreadPatience), func() bool {

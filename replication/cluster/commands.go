@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -23,6 +24,8 @@ type commands struct {
 	// onApplied hears of each proposal that counts, onImage of the image after some.
 	onApplied func(p *metadata.Proposal)
 	onImage   func()
+	// committed is ahead of the store while that lacks a file handle.
+	committed atomic.Int64
 
 	role struct { // held across an append
 		lockorder.Mutex[lockorder.MemberRole]
@@ -66,6 +69,9 @@ func (c *commands) Replica(id group.PartitionID) group.Replica {
 // IsDeleted implements group.Host.
 func (c *commands) IsDeleted(group.PartitionID) bool { return false }
 
+// IsOffline implements group.Host.
+func (c *commands) IsOffline(group.PartitionID) bool { return false }
+
 // Lead implements group.Host.
 func (c *commands) Lead(epoch batch.LeaderEpoch) error {
 	c.role.Lock()
@@ -106,9 +112,18 @@ func (c *commands) Append(kind progress.LogKind, batches []byte, gapsBelow batch
 func (c *commands) Cut(to group.Ends) error { return c.store.Log().Truncate(to[progress.Visible]) }
 
 // Enlist implements group.Replica. Commands are rare, and are read before the journal is: so their
-// log is synced by itself.
+// log is synced by itself. After an error that passes, tend calls it again.
 func (c *commands) Enlist() {
-	if _, err := c.store.Log().Flush(); err != nil && !errors.Is(err, log.ErrClosed) {
+	l := c.store.Log()
+	if l.FlushedEnd() >= l.End() {
+		return
+	}
+	switch _, err := l.Flush(); {
+	case err == nil:
+		c.Flushed()
+	case log.IsTransient(err):
+		c.Report(err)
+	case !errors.Is(err, log.ErrClosed):
 		c.node.OnFailure(fmt.Errorf("sync the metadata log: %w", err))
 	}
 }
@@ -116,6 +131,7 @@ func (c *commands) Enlist() {
 // Commit implements group.Replica.
 func (c *commands) Commit(at group.Position) error {
 	defer c.onImage()
+	c.committed.Store(int64(at.Ends[progress.Visible]))
 	return c.store.Commit(at.Ends[progress.Visible], c.onApplied)
 }
 

@@ -28,7 +28,7 @@ const (
 	// inUseKnocks is how long an id may seem to be in use: a broker that has died is missed by then.
 	inUseKnocks = 2 * int(silenceTicks)
 	// awaitedKnocks is after how many the log says who is missing.
-	awaitedKnocks = 30
+	awaitedKnocks = 50
 	// clockOffMax is how far a new broker's clock may be from all others'.
 	clockOffMax = 10 * time.Second
 )
@@ -37,7 +37,7 @@ const (
 type knock struct {
 	Broker metadata.Broker // without a life
 	// WantsIn asks to be admitted.
-	WantsIn bool
+	WantsIn, AcceptsLoss bool
 }
 
 // standing answers it. The frame says which cluster the broker has, if any.
@@ -49,6 +49,8 @@ type standing struct {
 	Refusal string
 	// IsFinal says that the refusal will not pass.
 	IsFinal bool
+	// Delay says why the one who has knocked has to wait.
+	Delay string
 
 	clusterID string
 	aheadMs   int64
@@ -104,7 +106,8 @@ func (b *Broker) Enter(ctx context.Context, disk Disk, hasData bool) (Entry, err
 // knock knocks at all addresses, and lets a moment pass.
 func (b *Broker) knock(ctx context.Context, wantsIn bool) error {
 	for _, addr := range b.seeds() {
-		b.sendJSON(addr, frameKnock, &knock{Broker: b.record(0), WantsIn: wantsIn})
+		b.sendJSON(addr, frameKnock,
+			&knock{Broker: b.record(0), WantsIn: wantsIn, AcceptsLoss: b.o.AcceptLoss})
 	}
 	return b.pause(ctx, knockEvery)
 }
@@ -220,7 +223,13 @@ func (b *Broker) awaited(heard map[int32]*standing) []int32 {
 }
 
 func (b *Broker) tellAwaited(heard map[int32]*standing) {
+	delay := ""
+	for _, s := range heard {
+		delay = max(delay, s.Delay)
+	}
 	switch awaited := b.awaited(heard); {
+	case delay != "":
+		b.o.Logger.Warn("this broker waits to be admitted: " + delay)
 	case clusterAmong(heard) != "":
 		b.o.Logger.Warn("this broker waits to be admitted, for which most brokers of its cluster must" +
 			" run; nothing is written until then")
@@ -271,7 +280,7 @@ func (b *Broker) takeKnock(from identity, k *knock) {
 		b.isReplaced(metadata.Member{Node: from.Node, Life: from.Life}):
 		s.Refusal, s.IsFinal = replacedText(from.Node), true
 	case from.ClusterID == "" && k.WantsIn:
-		b.judgeNewcomer(&k.Broker, s)
+		b.judgeNewcomer(k, s)
 	}
 	s.Now = clock.ToMs(b.o.Clock.Now())
 	b.sendJSON(k.Broker.PeerAddr, frameStanding, s)

@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -30,7 +32,7 @@ type Member struct {
 		// partitions has nil for one that is not open. Those below known that it lacks are deleted.
 		partitions map[group.PartitionID]*partition.Partition
 		known      group.PartitionID
-		damage     error // of a partition that could not be opened
+		damaged    map[group.PartitionID]error // of those, why they cannot be
 	}
 }
 
@@ -39,13 +41,17 @@ func NewMember(node *partition.Node) *Member {
 	b := &Member{}
 	b.node, b.host = node, b
 	b.mu.partitions = map[group.PartitionID]*partition.Partition{}
+	b.mu.damaged = map[group.PartitionID]error{}
 	return b
 }
 
 // Open opens the group over the partitions that were added.
 func (b *Member) Open(disk Disk, name string, limits Limits, o group.Options) error {
 	b.mu.RLock()
-	damage := b.mu.damage
+	var damage error
+	if ids := slices.Collect(maps.Keys(b.mu.damaged)); len(ids) > 0 {
+		damage = b.mu.damaged[slices.Min(ids)]
+	}
 	b.mu.RUnlock()
 	if damage != nil {
 		o.AdoptsAt = 0
@@ -77,17 +83,15 @@ func (b *Member) Add(p *partition.Partition) {
 	p.Lead()
 }
 
-// Lack notes a partition that could not be opened. damage is nil if that may pass.
+// Lack notes a partition that could not be opened, so that another member leads. damage is nil if
+// that may pass.
 func (b *Member) Lack(number metadata.PartitionNumber, damage error) {
 	b.mu.Lock()
-	b.mu.partitions[group.PartitionID(number)] = nil
-	if damage != nil {
-		b.mu.damage = damage
+	if b.mu.partitions[group.PartitionID(number)] = nil; damage != nil {
+		b.mu.damaged[group.PartitionID(number)] = damage
 	}
 	b.mu.Unlock()
-	if damage != nil {
-		b.Report(damage)
-	}
+	b.Report(cmp.Or(damage, log.ErrNoSpace))
 }
 
 // Delete takes away the partitions of a topic that a command has deleted. The group uses them no
@@ -95,10 +99,12 @@ func (b *Member) Lack(number metadata.PartitionNumber, damage error) {
 func (b *Member) Delete(partitions []metadata.PartitionMeta) {
 	b.owner.Lock()
 	defer b.owner.Unlock()
+	defer b.Flushed() // A round may wait for them.
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i := range partitions {
 		delete(b.mu.partitions, group.PartitionID(partitions[i].Number))
+		delete(b.mu.damaged, group.PartitionID(partitions[i].Number))
 	}
 }
 
@@ -115,6 +121,14 @@ func (b *Member) IsDeleted(id group.PartitionID) bool {
 	defer b.mu.RUnlock()
 	_, has := b.mu.partitions[id]
 	return !has && (id < b.mu.known || mutant.On(mutant.UnknownIsDeleted))
+}
+
+// IsOffline implements group.Host.
+func (b *Member) IsOffline(id group.PartitionID) bool {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	p := b.mu.partitions[id]
+	return b.mu.damaged[id] != nil || p != nil && p.IsClosed()
 }
 
 // Partitions implements group.Host.
@@ -139,10 +153,10 @@ func (b *Member) Replica(id group.PartitionID) group.Replica {
 	return nil
 }
 
-// all returns the partitions that are open, by number.
+// all returns the partitions that are in service, by number.
 func (b *Member) all() (all []*partition.Partition) {
 	for _, id := range b.Partitions() {
-		if p := b.partition(id); p != nil {
+		if p := b.partition(id); p != nil && !p.IsClosed() {
 			all = append(all, p)
 		}
 	}

@@ -30,9 +30,11 @@ type Options struct {
 	Weight               int32
 	// Peers are the brokers that make a new cluster together, this one among them. Join are addresses
 	// of brokers that have one. With neither, a broker that has no cluster makes one alone.
-	Peers   map[int32]string
-	Join    []string
-	Network Network
+	Peers map[int32]string
+	Join  []string
+	// AcceptLoss lets an empty disk take the place of one without which some groups cannot go on.
+	AcceptLoss bool
+	Network    Network
 	// Clock is the machine's; default the real one.
 	Clock  clock.Clock
 	Logger *zap.Logger

@@ -56,14 +56,11 @@ func (b *Broker) planRecord(image *metadata.Image, _ *View) []metadata.Command {
 // best that is left: so only while most others are in sync with a leader.
 func (b *Broker) planRenewals(image *metadata.Image, v *View) []metadata.Command {
 	for _, g := range image.ReplicaGroups() {
-		m, l := b.Member(g.ID), v.Leadership(g.ID)
+		m := b.Member(g.ID)
 		if m == nil || m.Status().Condition < group.Damaged || !slices.Contains(g.Members, m.self) {
 			continue
 		}
-		others := slices.DeleteFunc(slices.Clone(l.InSync), func(node int32) bool {
-			return node == b.o.Node
-		})
-		if l.IsConfirmed && 2*len(others) > len(g.Members) || mutant.On(mutant.RenewedAlone) {
+		if v.goesOnWithout(g, b.o.Node) || mutant.On(mutant.RenewedAlone) {
 			renewed := withMember(g, metadata.Member{Node: b.o.Node, Life: image.NextLife()})
 			set := &metadata.SetReplicaGroups{Groups: []metadata.ReplicaGroup{renewed}}
 			return []metadata.Command{{SetReplicaGroups: set}}

@@ -87,6 +87,7 @@ func (b *Broker) tend() {
 		b.o.Logger.Warn("partitions cannot be opened for want of space or file handles; their groups"+
 			" go on without this broker until there is some", zap.Error(err))
 	}
+	b.commands.Enlist()
 	if err := b.store.Tidy(); err != nil {
 		b.o.Logger.Warn("metadata snapshot was not written; the log stays longer", zap.Error(err))
 	}

@@ -59,7 +59,8 @@ func TestAnOldWishPutsNobodyOut(t *testing.T) {
 			w.fail("the voters are %v", w.node(1).Status().Voters)
 		}
 		w.add(nil)
-		w.want(1, 2, 4)
+		w.cutPower(w.add(nil), 1) // It never comes.
+		w.want(1, 2, 4, 5)
 		w.until("the successor votes", hasVoters(1, 2, 4))
 	})
 }

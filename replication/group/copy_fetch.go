@@ -222,7 +222,7 @@ func (g *Group) takePiece(from MemberID, p *Piece) error {
 		r.Enlist()
 		g.own.member.Dirty()
 		l := r.Log(p.Kind)
-		g.round = &round{isWritten: true, owed: []owedEnd{{l, l.End()}}}
+		g.round = &round{isWritten: true, owed: []owedEnd{{l, l.End(), id}}}
 	case endsOf(r) != to || !to.Covers(p.Snapshot.Ends):
 		return g.putOff()
 	default:

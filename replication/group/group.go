@@ -267,7 +267,8 @@ func (g *Group) newRecord() *record {
 		member: g.o.ID, term: l.term, vote: l.vote, commit: l.commit, whole: g.whole,
 		copying: g.copying,
 	}}
-	if g.health.lost != Out { // It is told again.
+	// Who is out is told again. Who is alone has its logs checked again: they may have been restored.
+	if lost := g.health.lost; lost != Out && (lost != Damaged || !g.isAlone()) {
 		r.lost = g.health.lost
 	}
 	for _, id := range slices.Sorted(maps.Keys(g.peers)) {

@@ -3,6 +3,7 @@ package group
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
@@ -18,9 +19,9 @@ type health struct {
 	fullUntil tick
 	clock     clockVerdict
 	// leaderAt is when it last knew of a leader, warnedAt when it last told of bad bytes.
-	leaderAt, warnedAt tick
-	abstainsUntil      tick // it asks for no votes
-	isAside            bool
+	leaderAt, warnedAt    tick
+	abstainsUntil         tick // it asks for no votes
+	isAside, isDamageTold bool
 }
 
 func (g *Group) condition() Condition {
@@ -72,6 +73,20 @@ func (g *Group) lose(c Condition, why error) {
 	}
 }
 
+// isAlone says that this member is the only voter. Nobody could lead in its place, so damage costs
+// one partition, as on a single node.
+func (g *Group) isAlone() bool {
+	l := &g.marks
+	isChange := func(m *mark) bool { return m.entry.GetType() != pb.EntryNormal }
+	return slices.Equal(l.applied.voters(), []MemberID{g.o.ID}) && !l.applied.isJoint() &&
+		!slices.ContainsFunc(l.behind(l.applied.index), isChange)
+}
+
+// isLeftOut says that nothing is to be done for a partition, and nothing waited for.
+func (g *Group) isLeftOut(id PartitionID) bool {
+	return g.o.Host.IsDeleted(id) || g.o.Host.IsOffline(id) && g.isAlone()
+}
+
 func isDamage(err error) bool {
 	return errors.Is(err, log.ErrCorrupt) || errors.Is(err, log.ErrUnreadable)
 }
@@ -90,6 +105,12 @@ func (g *Group) judge(err error) error {
 		g.health.fullUntil = g.now + fullTicks
 	case errors.Is(err, log.ErrFailed):
 		return err
+	case isDamage(err) && g.isAlone():
+		if !g.health.isDamageTold {
+			g.o.Logger.Error("the only copy of a partition is damaged: the others go on, and no new member"+
+				" gets whole; restore it, or delete its topic", zap.Error(err))
+		}
+		g.health.isDamageTold = true
 	case isDamage(err):
 		g.lose(Damaged, err)
 	case errors.Is(err, log.ErrBadBatch):

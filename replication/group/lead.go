@@ -167,7 +167,7 @@ func (g *Group) stepsOf(partitions []PartitionID) []step {
 	steps := make([]step, 0, len(partitions))
 	for _, id := range partitions {
 		r := g.o.Host.Replica(id)
-		if r == nil {
+		if r == nil || g.isLeftOut(id) {
 			continue
 		}
 		before, now := g.marks.newest[id], r.Position()

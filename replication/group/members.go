@@ -86,6 +86,10 @@ func (g *Group) isOld(all []MemberID) bool {
 func (g *Group) changeVoters(change *pb.ConfChangeV2) {
 	voters, wanted := g.marks.applied.voters(), g.wanted.voters
 	coming, going := without(wanted, voters), without(voters, wanted)
+	if countOf(coming, g.keepsUp) < len(coming) && g.o.Succeeds != nil {
+		coming, going = g.swaps(coming, going)
+		wanted = append(without(voters, going), coming...)
+	}
 	isReady := countOf(coming, g.keepsUp) == len(coming) && isMost(wanted, g.keepsUp)
 	if !isReady && !mutant.On(mutant.VoterBeforeCopy) {
 		return
@@ -99,6 +103,18 @@ func (g *Group) changeVoters(change *pb.ConfChangeV2) {
 	}
 	addChanges(change, pb.ConfChangeAddNode, coming)
 	addChanges(change, pb.ConfChangeRemoveNode, going)
+}
+
+// swaps returns those who keep up and take a voter's place, and those voters. They need not wait
+// for another one that comes, and is down.
+func (g *Group) swaps(coming, going []MemberID) (in, out []MemberID) {
+	for _, later := range coming {
+		i := slices.IndexFunc(going, func(earlier MemberID) bool { return g.o.Succeeds(later, earlier) })
+		if i >= 0 && g.keepsUp(later) {
+			in, out = append(in, later), append(out, going[i])
+		}
+	}
+	return in, out
 }
 
 func (g *Group) proposeChange(change *pb.ConfChangeV2) {

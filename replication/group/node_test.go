@@ -129,6 +129,9 @@ func (n *node) Replica(id PartitionID) Replica { return n.parts[id] }
 // IsDeleted implements Host.
 func (n *node) IsDeleted(PartitionID) bool { return false }
 
+// IsOffline implements Host.
+func (n *node) IsOffline(PartitionID) bool { return false }
+
 // Lead implements Host.
 func (n *node) Lead(epoch batch.LeaderEpoch) error {
 	n.epoch = epoch

@@ -158,7 +158,7 @@ func (g *Group) lastWhole() (Index, error) {
 	lacks := func(id PartitionID, want Ends) error {
 		r := g.o.Host.Replica(id)
 		switch {
-		case g.o.Host.IsDeleted(id):
+		case g.isLeftOut(id):
 		case r == nil:
 			return fmt.Errorf("partition %d is not there", id)
 		case r.IsBlank():

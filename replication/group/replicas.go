@@ -57,7 +57,7 @@ func (g *Group) tendReplicas() error {
 		w.cutAll = false
 	}
 	for _, id := range sortedKeys(w.cut) {
-		if r := g.o.Host.Replica(id); r != nil {
+		if r := g.o.Host.Replica(id); r != nil && !g.isLeftOut(id) {
 			if err := r.Cut(g.marks.newest[id].Ends); err != nil {
 				return g.judge(err)
 			}
@@ -78,7 +78,7 @@ func (g *Group) tellReplicas() error {
 		if err == nil {
 			err = r.Commit(w.untold[id])
 		}
-		if err == nil || g.o.Host.IsDeleted(id) {
+		if err == nil || g.isLeftOut(id) {
 			delete(w.untold, id)
 		} else if err := g.judge(err); err != nil {
 			return err

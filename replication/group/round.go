@@ -24,6 +24,13 @@ type round struct {
 type owedEnd struct {
 	log *log.Log
 	end Offset
+	of  PartitionID // unless it is the own log
+}
+
+// isOwed says whether a round still waits for that. The log of a deleted partition may never get
+// there.
+func (g *Group) isOwed(o owedEnd) bool {
+	return o.log.FlushedEnd() < o.end && (o.log == g.own.Log || !g.o.Host.IsDeleted(o.of))
 }
 
 // beginRound takes what Raft has ready. If there is nothing, it does what needs a quiet moment.
@@ -80,7 +87,7 @@ func (g *Group) finishRound() error {
 			return err
 		}
 	}
-	for len(r.owed) > 0 && r.owed[0].log.FlushedEnd() >= r.owed[0].end {
+	for len(r.owed) > 0 && !g.isOwed(r.owed[0]) {
 		r.owed = r.owed[1:]
 	}
 	if len(r.owed) > 0 {
@@ -129,7 +136,7 @@ func (g *Group) writeRound(r *round) error {
 		r.owe(m, g.o.Host)
 	}
 	if r.syncs {
-		r.owed = append(r.owed, owedEnd{g.own.Log, g.own.End()})
+		r.owed = append(r.owed, owedEnd{log: g.own.Log, end: g.own.End()})
 		g.own.member.Dirty()
 	}
 	// Who waits for older marks need not wait for this sync, too.
@@ -151,7 +158,7 @@ func (r *round) owe(m *mark, host Host) {
 		replica.Enlist()
 		for _, kind := range kinds {
 			if s.to[kind] > s.from[kind] {
-				r.owed = append(r.owed, owedEnd{replica.Log(kind), s.to[kind]})
+				r.owed = append(r.owed, owedEnd{replica.Log(kind), s.to[kind], s.partition})
 			}
 		}
 	}
@@ -163,7 +170,7 @@ func (g *Group) writeAhead(r *record) error {
 		return err
 	}
 	g.own.member.Dirty()
-	g.round = &round{isWritten: true, syncs: true, owed: []owedEnd{{g.own.Log, g.own.End()}}}
+	g.round = &round{isWritten: true, syncs: true, owed: []owedEnd{{g.own.Log, g.own.End(), 0}}}
 	return nil
 }
 

@@ -86,6 +86,8 @@ type Host interface {
 	// IsDeleted says that a command which is committed, and durable here, has deleted a partition.
 	// What marks say of it counts no more. That the node does not know of one says nothing.
 	IsDeleted(id PartitionID) bool
+	// IsOffline says that a partition is out of service for damage.
+	IsOffline(id PartitionID) bool
 	// Lead lets all partitions append and deliver. All that their logs have is committed.
 	Lead(epoch batch.LeaderEpoch) error
 	// Resign ends that, or a Lead that has failed: nothing is appended after it, and whoever waits

@@ -22,7 +22,7 @@ type Abroad interface {
 	// Look is Siblings.Answer in each of those groups.
 	Look(ctx context.Context, l *names.Look) ([]*names.Found, error)
 	// Obey is Partition.Obey in some of them.
-	Obey(commands map[int32][]staging.Command) error
+	Obey(ctx context.Context, commands map[int32][]staging.Command) error
 	// Release is Partition.ReleaseBefore.
 	Release(producer batch.ProducerID, at staging.Elsewhere) error
 }
@@ -199,7 +199,18 @@ func (p *Partition) tellAbroad(tells []staging.Tell) error {
 	if len(by) == 0 {
 		return nil
 	}
-	return p.unanswered((*p.siblings.abroad.Load()).Obey(by))
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	if !p.node.Manual {
+		// It ends with the leadership, which cannot be left while this one tells; or at the return.
+		go func() {
+			_, _ = p.await(ctx.Done(), func() bool { return false })
+			cancel()
+		}()
+	}
+	epoch := p.LeaderEpoch()
+	err := (*p.siblings.abroad.Load()).Obey(ctx, by)
+	return cmp.Or(p.leadsIn(epoch), p.unanswered(err))
 }
 
 func (p *Partition) releaseAbroad(producer batch.ProducerID, at staging.Elsewhere) error {

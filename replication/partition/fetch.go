@@ -2,6 +2,7 @@ package partition
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/log"
@@ -84,6 +85,12 @@ func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 	}
 	if err := p.servesIn(state.LeaderEpoch); err != nil {
 		return dst, state, err
+	}
+	if p.isReplica() && (r.From > p.log.End() || r.LastFetchedEpoch > state.LeaderEpoch) {
+		// Another leader may have gone on, and a client that is told "out of range" begins anew.
+		if err := p.In(state.LeaderEpoch).Confirm(context.Background()); err != nil {
+			return dst, state, err
+		}
 	}
 	if r.LastFetchedEpoch >= 0 {
 		epoch, end := p.EpochEnd(r.LastFetchedEpoch)

@@ -24,7 +24,7 @@ type Cluster struct {
 	Rack                         string
 	Weight                       int64
 	Cert, Key, CA                string // files
-	AllowPlaintext               bool
+	AllowPlaintext, AcceptLoss   bool
 }
 
 const weightDefault, weightMax = 100, 1_000_000
@@ -53,6 +53,10 @@ func (c *Cluster) register(f *pflag.FlagSet) {
 	f.Var(flagvalue.Boolean(&c.AllowPlaintext), "peer-allow-plaintext",
 		"talk to brokers on other machines without TLS: whoever reaches --peer-addr can be one")
 	f.Lookup("peer-allow-plaintext").NoOptDefVal = "true"
+	f.Var(flagvalue.Boolean(&c.AcceptLoss), "accept-loss",
+		"let an empty data directory take this broker's place, though partitions are lost with the old"+
+			" one")
+	f.Lookup("accept-loss").NoOptDefVal = "true"
 }
 
 // items splits a list as people write one.
