@@ -117,8 +117,13 @@ func TestASingleNodeGrowsWithAllItHas(t *testing.T) {
 		o.beginSingle(o.add())
 		o.converge()
 		o.postToAll(o.main, 4)
+		// Those who come hear of their groups long before they hear from them, and must not begin alone.
+		o.loses = func(one *frame) bool { return one.from.id == 1 && one.data[1] == 1 && !one.isOfMetadata() }
 		o.join()
 		o.join()
+		if o.rounds(80); o.said("this member leads map[broker:2")+o.said("this member leads map[broker:3") > 0 {
+			o.fail("a broker that has nothing leads")
+		}
 		o.converge()
 		o.wipe(o.machines[0])
 	})

@@ -117,7 +117,7 @@ var hunts = []hunt{
 	{mutant.HeartbeatsBehindBytes, groups, "TestMessagesAreFilledByTheirBytes"},
 	{mutant.ProposalAnyVersion, "replication/metadata", "TestAProposalCountsForItsVersionOnly"},
 	{mutant.CoordinatorUnconfirmed, "groups", "TestACoordinatorThatWasReplaced"},
-	{mutant.ImageVolatile, explorer, "TestAllLosePowerRightAfterATopicIsMade"},
+	{mutant.ImageVolatile, "replication/metadata", "TestTheImageNeverGoesBack"},
 	{mutant.OvertakenWins, explorer, "TestBrokersTakeProducerIDsAtOnce"},
 	{mutant.FirstAsOfNow, explorer, "TestASingleNodeGrowsWithAllItHas"},
 	{mutant.UnknownIsDeleted, explorer, "TestAFollowerThatHasNotHeardOfATopic"},

@@ -79,6 +79,7 @@ func TestMessagesAreFilledByTheirBytes(t *testing.T) {
 			}
 			return false
 		}
+		w.pass(heartbeatTicks)
 		w.mustMove(1, 2, 3)
 	})
 }
