@@ -161,7 +161,8 @@ func (b *bench) usedTopic(ctx context.Context, t *target, partitions int) (strin
 	if err != nil {
 		return "", err
 	}
-	return topic, fillEvenly(ctx, t, topic, &producing{values: b.contents(hotBytes), limit: partitions})
+	one := &producing{values: b.contents(hotBytes), limit: partitions}
+	return topic, fillEvenly(ctx, t, topic, one)
 }
 
 // evenClient gives each partition of a topic a record in turn.
