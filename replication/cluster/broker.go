@@ -31,6 +31,8 @@ type Broker struct {
 	ticks atomic.Int64
 	calls calls
 
+	elections atomic.Int64 // that it has won; counted by beat
+
 	// Enter sets these.
 	self                 atomic.Pointer[identity]
 	disk                 Disk
@@ -181,7 +183,8 @@ func (b *Broker) beat() {
 		}
 	}
 	all[b.o.Node] = own
-	b.view.Store(viewOf(b.followed.Load(), b.o.Node, all, now))
+	view := viewOf(b.followed.Load(), b.o.Node, all, now)
+	b.elections.Add(view.wonSince(b.view.Swap(view)))
 	b.calls.giveUp(func(w *waiting) bool {
 		n := all[w.node]
 		return now >= w.until || n != nil && now >= n.heardUntil

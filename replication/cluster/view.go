@@ -28,6 +28,7 @@ type news struct {
 	SentAt          clock.UnixMs
 	Version         metadata.Version // that it has followed
 	Serves          bool             // clients
+	Level           int              // the feature level that its program knows
 	IsTidy          bool             // nothing of that version is left to do
 	Groups          []MemberState
 
@@ -66,6 +67,7 @@ type BrokerState struct {
 	// Version is that of the metadata which it has followed; IsTidy says that all of that went well.
 	Version metadata.Version
 	IsTidy  bool
+	Level   int // the feature level that its program knows
 	// Ahead is by how much its clock is ahead of this one's, less the time that news take.
 	Ahead   time.Duration
 	Members []MemberState
@@ -134,7 +136,7 @@ func (b *Broker) ownNews() *news {
 		PeerAddr: b.o.PeerAddr, Token: b.token, SentAt: clock.ToMs(b.o.Clock.Now()),
 		Version: b.followed.Load().Version(), Serves: b.serves.Load(), heardUntil: b.now() + 1,
 	}
-	n.IsTidy = !b.isUntidy.Load()
+	n.IsTidy, n.Level = !b.isUntidy.Load(), metadata.FeatureLevel
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
 		s := r.Status()
 		state := MemberState{
@@ -234,7 +236,7 @@ func viewOf(image *metadata.Image, self int32, all map[int32]*news, now ticks) *
 		s := BrokerState{Broker: known}
 		if n := all[known.Node]; n != nil {
 			s.IsHeard, s.Serves, s.Version, s.Members = now < n.heardUntil, n.Serves, n.Version, n.Groups
-			s.IsTidy = n.IsTidy
+			s.IsTidy, s.Level = n.IsTidy, n.Level
 			s.Ahead = time.Duration(n.aheadMs) * time.Millisecond
 		}
 		v.Brokers = append(v.Brokers, s)

@@ -167,6 +167,15 @@ func (b *Broker) until(ctx context.Context, end ticks, isSo func() bool) error {
 	}
 }
 
+// Retry calls try, and again whenever the view may be another one, until it says that it is done or
+// patience is over. Neither is an error.
+func (b *Broker) Retry(ctx context.Context, patience time.Duration, try func() bool) error {
+	if err := b.until(ctx, b.now()+ticksIn(patience), try); !errors.Is(err, errTimeUp) {
+		return err
+	}
+	return nil
+}
+
 // Changed is closed when the view or the metadata may be another one: at once after a change, and
 // with each tick.
 func (b *Broker) Changed() <-chan struct{} {
