@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -85,12 +87,26 @@ func (m *Manager) AddPartitions(
 func (m *Manager) growInCluster(
 	ctx context.Context, spec GrowSpec, validateOnly bool,
 ) (grown *metadata.Topic, err error) {
+	var from int32
 	err = m.changeCluster(ctx, validateOnly,
 		func(image *metadata.Image) (commands []metadata.Command, err error) {
 			commands, grown, err = m.planGrowth(image, spec)
+			if err == nil {
+				from = int32(len(image.TopicByID(spec.ID).Partitions))
+			}
 			return commands, err
 		})
-	return grown, err
+	if err != nil || validateOnly {
+		return grown, err
+	}
+	// The partitions are there, whether the client still waits or not.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), newcomersMax)
+	defer cancel()
+	if err := m.leaders.PauseNewcomers(ctx, grown.Name, from); err != nil {
+		m.o.Logger.Warn("if the topic is paused, its new partitions may not be: pause it again",
+			zap.String("topic", grown.Name), zap.Error(err))
+	}
+	return grown, nil
 }
 
 // planGrowth refuses what Kafka refuses, in its words (ReplicationControlManager.createPartitions).

@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -44,10 +45,11 @@ type Manager struct {
 	saver     *worker // of message ids, into the index
 	teller    *worker // of names, to other partitions
 	reopener  *reopener
-	broker    *cluster.Broker // nil on a single node
-	member    *cluster.Member // of MemberOptions
-	settled   bool            // the last life has closed every log; set by Open, then constant
-	opened    bool            // Open has come to its end; likewise
+	broker    *cluster.Broker  // nil on a single node
+	leaders   *pending.Cluster // likewise
+	member    *cluster.Member  // of MemberOptions
+	settled   bool             // the last life has closed every log; set by Open, then constant
+	opened    bool             // Open has come to its end; likewise
 
 	// admin is held by whoever creates, deletes or changes topics: one change at a time, each of
 	// them several fsyncs long. A cluster has an order of its own for them.

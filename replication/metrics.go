@@ -104,15 +104,16 @@ func (m *Manager) Metrics() Metrics {
 	c := pending.NewCensus(s.Clock.Now, metricsScanMax, pending.ScanMax)
 	for _, t := range topics {
 		for _, p := range t.parts {
-			c.Expect(p.Schedule())
+			c.Expect(m.countedSchedule(p))
 		}
 	}
 	for _, t := range topics {
 		one := TopicMetrics{Topic: t.topic.Name, Traffic: t.gone}
 		for _, p := range t.parts {
-			addMetrics(&s, &one, p)
+			schedule := m.countedSchedule(p)
+			addMetrics(&s, &one, p, schedule != nil)
 			// Without an index there is nothing to count; what is wrong with it is said elsewhere.
-			_ = c.Take(p.Schedule(), &one.Due)
+			_ = c.Take(schedule, &one.Due)
 		}
 		if t.own {
 			s.Topics = append(s.Topics, one)
@@ -127,6 +128,15 @@ func (m *Manager) Metrics() Metrics {
 	s.RefusedInvalid, s.RefusedLimit = m.node.Refused()
 	s.NextDue, s.HasNextDue = c.FirstDue()
 	return s
+}
+
+// countedSchedule returns a partition's schedule, or nil. In a cluster what is pending counts where
+// it is led, so that a sum over the brokers has it once.
+func (m *Manager) countedSchedule(p *partition.Partition) *timer.Schedule {
+	if m.broker != nil && !p.Leads() {
+		return nil
+	}
+	return p.Schedule()
 }
 
 // topicParts collects the partitions by topic, the oldest topic first, counts them in s, and adds
@@ -166,8 +176,11 @@ func (m *Manager) topicParts(s *Metrics) (all []topicParts, others TopicMetrics)
 }
 
 // addMetrics adds one partition to the node's figures and to those of its topic.
-func addMetrics(s *Metrics, t *TopicMetrics, p *partition.Partition) {
+func addMetrics(s *Metrics, t *TopicMetrics, p *partition.Partition, countsPending bool) {
 	one := p.Stats()
+	if !countsPending {
+		one.Schedule.Pending, one.Schedule.HasNext, one.Schedule.Paused = 0, false, false
+	}
 	t.Traffic.Add(one.Traffic)
 	t.LogBytes += one.Log.Bytes
 	t.Segments += one.Log.Segments

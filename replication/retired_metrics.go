@@ -44,7 +44,7 @@ func byAge(a, b *metadata.Topic) int {
 func (t *retiredMetrics) retire(id metadata.TopicID, p *partition.Partition) {
 	var node Metrics
 	var topic TopicMetrics
-	addMetrics(&node, &topic, p)
+	addMetrics(&node, &topic, p, false)
 	t.counts.add(node.Counts)
 	addCounters(&t.schedules, node.Schedules)
 	if topicSum := t.topics[id]; topicSum != nil {

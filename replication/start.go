@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
@@ -149,6 +150,7 @@ func (m *Manager) serve() {
 	m.keeper.start()
 	m.cleaner.start()
 	if m.opened = true; m.broker != nil {
+		m.leaders = pending.NewCluster(m.broker, m, m.pausesAtOnce())
 		m.broker.Start()
 		return
 	}

@@ -12,4 +12,7 @@ var (
 	ErrBadFilter = errors.New("invalid filter of pending records")
 	// ErrInvalidDue means that a record cannot be moved to a time that far ahead.
 	ErrInvalidDue = errors.New("due time is out of the topic's range")
+	// ErrUnavailable means that a cluster cannot answer for a partition now. Its sentence names no
+	// file.
+	ErrUnavailable = errors.New("not served now")
 )

@@ -18,13 +18,9 @@ type Node interface {
 // partitionsIn returns the partitions of a topic, or of all in the order of their names, that
 // have a schedule. Partitions that are offline are left out unless one of them is asked for.
 func partitionsIn(n Node, topic string, index int32) ([]*partition.Partition, error) {
-	topics := n.Image().Topics()
-	if topic != "" {
-		t := n.Image().Topic(topic)
-		if t == nil {
-			return nil, fmt.Errorf("%w: %.249q", metadata.ErrUnknownTopic, topic)
-		}
-		topics = []*metadata.Topic{t}
+	topics, err := topicsIn(n.Image(), topic, index)
+	if err != nil {
+		return nil, err
 	}
 	var all []*partition.Partition
 	for _, t := range topics {
@@ -40,10 +36,22 @@ func partitionsIn(n Node, topic string, index int32) ([]*partition.Partition, er
 				all = append(all, p)
 			}
 		}
-		if topic != "" && int(index) >= len(t.Partitions) {
-			return nil, fmt.Errorf("%w: topic %s has no partition %d",
-				partition.ErrUnknownPartition, topic, index)
-		}
 	}
 	return all, nil
+}
+
+// topicsIn returns the topic of a name, which must have the partition, or all in their order.
+func topicsIn(image *metadata.Image, topic string, index int32) ([]*metadata.Topic, error) {
+	if topic == "" {
+		return image.Topics(), nil
+	}
+	t := image.Topic(topic)
+	if t == nil {
+		return nil, fmt.Errorf("%w: %.249q", metadata.ErrUnknownTopic, topic)
+	}
+	if int(index) >= len(t.Partitions) {
+		return nil, fmt.Errorf("%w: topic %s has no partition %d",
+			partition.ErrUnknownPartition, topic, index)
+	}
+	return []*metadata.Topic{t}, nil
 }

@@ -1,0 +1,55 @@
+package pending
+
+import "github.com/chronosdb/chronosdb/log/batch"
+
+// Brokers ask each other in JSON, whose strings hold UTF-8 only. Each field here hides the string
+// of its name, which may have any bytes.
+type (
+	wireFilter struct {
+		Filter
+		ID, IDPrefix []byte
+	}
+	wireRecord struct {
+		Record
+		ID, Cron, Tz []byte
+		Headers      []wireHeader
+	}
+	wireHeader struct{ Key, Value []byte }
+	wirePage   struct {
+		Records []wireRecord
+		Next    string
+	}
+)
+
+func filterToWire(f Filter) wireFilter { return wireFilter{f, []byte(f.ID), []byte(f.IDPrefix)} }
+
+func (w *wireFilter) filter() Filter {
+	f := w.Filter
+	f.ID, f.IDPrefix = string(w.ID), string(w.IDPrefix)
+	return f
+}
+
+func recordToWire(r Record) wireRecord {
+	w := wireRecord{Record: r, ID: []byte(r.ID), Cron: []byte(r.Cron), Tz: []byte(r.Tz)}
+	for _, h := range r.Headers {
+		w.Headers = append(w.Headers, wireHeader{[]byte(h.Key), h.Value})
+	}
+	return w
+}
+
+func (w *wireRecord) record() Record {
+	r := w.Record
+	r.ID, r.Cron, r.Tz, r.Headers = string(w.ID), string(w.Cron), string(w.Tz), nil
+	for _, h := range w.Headers {
+		r.Headers = append(r.Headers, batch.Header{Key: string(h.Key), Value: h.Value})
+	}
+	return r
+}
+
+func pageToWire(records []Record, next string) wirePage {
+	page := wirePage{Next: next}
+	for _, r := range records {
+		page.Records = append(page.Records, recordToWire(r))
+	}
+	return page
+}
