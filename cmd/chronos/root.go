@@ -35,7 +35,7 @@ func newRoot() *cobra.Command {
 	c := clock.Real()
 	root.AddCommand(newServe(), commands.NewTopic(c), commands.NewProduce(c),
 		commands.NewConsume(c), schedule.New(c), commands.NewGroup(c), commands.NewTxn(c),
-		commands.NewClock(c), doctor.New(c), logtool.New(), newVersion())
+		commands.NewClock(c), commands.NewCluster(c), doctor.New(c), logtool.New(), newVersion())
 	root.InitDefaultCompletionCmd("serve")
 	return root
 }

@@ -1,5 +1,5 @@
 // Package command has the commands that talk to a running server through Kafka: topic, produce,
-// consume, group and txn; and clock, which asks the HTTP API.
+// consume, group and txn; and clock and cluster, which ask the HTTP API.
 //
 // Each New function returns one of them, for the root command to hold, and nothing else is
 // exported. A command is one run of the program: it asks a few times, prints what a person or a

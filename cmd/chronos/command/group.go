@@ -96,7 +96,8 @@ func (c kafkaClient) groups(ctx context.Context, types, states []string) ([]grou
 		all[i] = groupListed{g.Group, g.GroupType, g.GroupState, g.ProtocolType}
 	}
 	slices.SortFunc(all, func(a, b groupListed) int { return strings.Compare(a.Group, b.Group) })
-	return all, nil
+	// All brokers were asked, and two name a group that is moving between them.
+	return slices.CompactFunc(all, func(a, b groupListed) bool { return a.Group == b.Group }), nil
 }
 
 func (g *groupCommand) newList() *cobra.Command {

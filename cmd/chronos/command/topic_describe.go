@@ -30,9 +30,11 @@ type topicPartition struct {
 	Partition int32   `json:"partition"`
 	Leader    int32   `json:"leader"`
 	Replicas  []int32 `json:"replicas"`
-	Start     int64   `json:"start"` // offset of its first record; -1 with an error
-	End       int64   `json:"end"`   // one past that of its last one; -1 with an error
-	Error     string  `json:"error,omitempty"`
+	// InSync is absent where there is one broker.
+	InSync *[]int32 `json:"in_sync,omitempty"`
+	Start  int64    `json:"start"` // offset of its first record; -1 with an error
+	End    int64    `json:"end"`   // one past that of its last one; -1 with an error
+	Error  string   `json:"error,omitempty"`
 }
 
 func (t *topicCommand) newDescribe() *cobra.Command {
@@ -64,10 +66,11 @@ func (t *topicCommand) newDescribe() *cobra.Command {
 func (c kafkaClient) describeTopics(
 	ctx context.Context, names []string,
 ) (all []topicDescribed, refused []error, err error) {
-	topics, err := c.ListTopicsWithInternal(ctx, names...)
+	found, err := c.Metadata(ctx, names...)
 	if err != nil {
 		return nil, nil, err
 	}
+	topics := found.Topics
 	var there []string
 	for _, one := range topics.Sorted() {
 		if one.Err != nil {
@@ -98,7 +101,12 @@ func (c kafkaClient) describeTopics(
 			Partitions: []topicPartition{}, // no null in JSON
 		}
 		for _, p := range one.Partitions.Sorted() {
-			d.Partitions = append(d.Partitions, describedPartition(p, starts, ends))
+			described := describedPartition(p, starts, ends)
+			if len(found.Brokers) > 1 || one.Partitions.NumReplicas() > 1 {
+				inSync := append([]int32{}, p.ISR...) // no null in JSON
+				described.InSync = &inSync
+			}
+			d.Partitions = append(d.Partitions, described)
 		}
 		all = append(all, d)
 	}
@@ -155,10 +163,25 @@ func printTopic(p *output.Printer, d *topicDescribed) error {
 	}
 	rows := [][]string{{"PARTITION", "LEADER", "START", "END", "ERROR"}}
 	for _, one := range d.Partitions {
-		rows = append(rows, []string{
+		row := []string{
 			strconv.Itoa(int(one.Partition)), strconv.Itoa(int(one.Leader)),
 			strconv.FormatInt(one.Start, 10), strconv.FormatInt(one.End, 10), one.Error,
-		})
+		}
+		if one.InSync != nil {
+			row = slices.Insert(row, 2, nodesCell(one.Replicas), nodesCell(*one.InSync))
+		}
+		rows = append(rows, row)
+	}
+	if len(rows[len(rows)-1]) > len(rows[0]) {
+		rows[0] = slices.Insert(rows[0], 2, "REPLICAS", "IN SYNC")
 	}
 	return p.Table(rows)
+}
+
+func nodesCell(nodes []int32) string {
+	cells := make([]string, len(nodes))
+	for i, node := range nodes {
+		cells[i] = nodeCell(node)
+	}
+	return cmp.Or(strings.Join(cells, ","), "-")
 }

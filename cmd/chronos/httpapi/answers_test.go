@@ -9,6 +9,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -31,6 +34,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 		{"POST", "/v1/schedules/cancel", `{"topic":"orders"}`, "Many"},
 		{"POST", "/v1/topics/orders/pause", "", "Topic"},
 		{"POST", "/v1/topics/orders/resume", "", "Topic"},
+		{"GET", "/v1/cluster", "", "Cluster"},
 		{"GET", "/v1/clock", "", "Clock"},
 		{"POST", "/v1/clock/accept", "", "Clock"},
 		{"GET", "/v1/schedules/orders/0/3.4.0", "", "Problem"},
@@ -44,6 +48,39 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 	y.schedules.FailAfter(1, errFailed)
 	w := y.do(request("POST", "/v1/schedules/cancel", `{"topic":"orders"}`))
 	httpapi.CheckDescribed(t, "Problem", w.Body.Bytes())
+}
+
+// TestClusterIsAsDescribed has a member in each condition, and a group in each state.
+func TestClusterIsAsDescribed(t *testing.T) {
+	x := newNode(t, 0, false)
+	led := cluster.GroupReport{Leadership: cluster.Leadership{Node: 1, IsConfirmed: true}, Partitions: 2}
+	whole, short, risky := led, led, led
+	whole.Members = []cluster.MemberReport{{Node: 1, IsHeard: true, IsInSync: true}}
+	for c := group.Fit; c <= group.Out; c++ {
+		short.Members = append(short.Members, cluster.MemberReport{IsHeard: true, Condition: c, Behind: 3})
+	}
+	risky.IsAtRisk, risky.Members = true, []cluster.MemberReport{{Node: 3}}
+	offline := cluster.GroupReport{Leadership: cluster.Leadership{Node: -1}, Partitions: 5, Members: risky.Members}
+	x.schedules.Report = &cluster.Report{
+		Groups: []cluster.GroupReport{whole, short, risky, offline},
+		Brokers: []cluster.BrokerState{
+			{Broker: &metadata.Broker{Node: 1, Rack: "a"}, IsHeard: true, Serves: true, Level: 1},
+			{Broker: &metadata.Broker{Node: 2}, IsHeard: true},
+			{Broker: &metadata.Broker{Node: 3}},
+		},
+	}
+	body := x.do(request("GET", "/v1/cluster", "")).Body
+	httpapi.CheckDescribed(t, "Cluster", body.Bytes())
+	for _, state := range strings.Fields("up aside down ok under_replicated at_risk offline behind disk_full " +
+		"clock_off copying damaged") {
+		if !strings.Contains(body.String(), `"state":"`+state+`"`) {
+			t.Errorf("nothing is %s in %s", state, body)
+		}
+	}
+	want := `{"all":11,"under_replicated":4,"under_minimum":0,"at_risk":2,"offline":5}`
+	if !strings.Contains(body.String(), want) {
+		t.Errorf("no %s in %s", want, body)
+	}
 }
 
 // TestNoPathIsTold has orders meet faults of the disk, whose texts name files.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -26,4 +27,5 @@ type Schedules interface {
 	PauseTopic(ctx context.Context, topic string, pause bool) error
 	ClockState() replication.ClockState
 	AcceptClock() (jump time.Duration)
+	ClusterReport() *cluster.Report
 }

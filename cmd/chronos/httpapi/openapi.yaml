@@ -270,6 +270,20 @@ paths:
         "200": { $ref: "#/components/responses/Clock" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/cluster:
+    get:
+      operationId: showCluster
+      summary: Show the brokers and replica groups of the cluster, and what is at risk
+      description: As the broker sees it that is asked. It asks no other, so it answers when most are down.
+      responses:
+        "200":
+          description: How the cluster stands
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Cluster" }
+              example: { cluster: false }
+        default: { $ref: "#/components/responses/Problem" }
+
 components:
   parameters:
     topic: { name: topic, in: query, description: Of this topic, schema: { type: string } }
@@ -578,6 +592,69 @@ components:
         at_start: { type: boolean, description: It was found so at a start; absent if not }
         max_jump_ms: { type: integer, description: "--max-clock-jump; 0: it is always trusted" }
         accepted_ms: { type: integer, description: The jump that this order has accepted; negative for a clock that was behind }
+    Cluster:
+      type: object
+      required: [cluster]
+      properties:
+        cluster: { type: boolean, description: "false: a single node, and the other fields are absent" }
+        cluster_id: { type: string }
+        asked: { type: integer, description: The broker whose view this is }
+        controller: { type: integer, description: "The broker that leads the metadata; -1: none" }
+        feature_level: { type: integer, description: What the cluster writes }
+        partitions:
+          type: object
+          description: Counts, of which a partition may be in several
+          required: [all, under_replicated, under_minimum, at_risk, offline]
+          properties:
+            all: { type: integer }
+            under_replicated: { type: integer, description: With a leader and a replica that is not in sync }
+            under_minimum: { type: integer, description: That refuse acks=all for their min.insync.replicas }
+            at_risk: { type: integer, description: That one more death stops }
+            offline: { type: integer, description: Without a leader }
+        brokers: { type: array, items: { $ref: "#/components/schemas/Broker" } }
+        groups: { type: array, items: { $ref: "#/components/schemas/ReplicaGroup" } }
+    Broker:
+      type: object
+      required: [node, state, kafka_addr, peer_addr]
+      properties:
+        node: { type: integer }
+        state:
+          type: string
+          description: One that is aside starts or stops, and takes no clients
+          x-extensible-enum: [up, aside, down]
+        kafka_addr: { type: string }
+        peer_addr: { type: string }
+        rack: { type: string }
+        clock_ahead_ms:
+          type: integer
+          description: Of the clock of the one that was asked, less the time that a message takes; absent if down
+        feature_level: { type: integer, description: The highest that its program knows; absent if down }
+    ReplicaGroup:
+      type: object
+      required: [group, state, leader, term, partitions, members]
+      properties:
+        group: { type: integer, description: "0: that of the metadata" }
+        state:
+          type: string
+          description: The worst that is so
+          x-extensible-enum: [ok, under_replicated, at_risk, offline]
+        leader: { type: integer, description: "-1: none" }
+        term: { type: integer }
+        partitions: { type: integer }
+        members:
+          type: array
+          items:
+            type: object
+            required: [node, in_sync, state, behind_marks]
+            properties:
+              node: { type: integer }
+              in_sync: { type: boolean }
+              state:
+                type: string
+                x-extensible-enum: [ok, behind, aside, disk_full, clock_off, copying, damaged, down]
+              behind_marks:
+                type: integer
+                description: Entries of the group's log that it lacks; 0 if it is in sync, or that is not known
     Problem:
       description: Problem details of RFC 9457
       type: object

@@ -97,7 +97,7 @@ func problemOf(err error) *Problem {
 			"/health says which")
 	case errors.Is(err, partition.ErrClosed), errors.Is(err, timer.ErrClosed):
 		return problemf(kindUnavailable, "the topic is being deleted, or the server stops")
-	case errors.Is(err, partition.ErrNotEnoughReplicas):
+	case errors.Is(err, partition.ErrNotEnoughReplicas), errors.Is(err, pending.ErrUnavailable):
 		return problemf(kindUnavailable, "%v", err)
 	default:
 		return problemf(kindInternal, "the server's log says why")

@@ -46,6 +46,7 @@ var routes = []route{
 	{method: "POST", path: topicPath + "/resume", steers: true, handle: resumeTopic},
 	{method: "GET", path: "/v1/clock", handle: showClock},
 	{method: "POST", path: "/v1/clock/accept", steers: true, handle: acceptClock},
+	{method: "GET", path: "/v1/cluster", handle: showCluster},
 }
 
 // document is an answer that never changes.

@@ -38,7 +38,7 @@ func Produce(ctx context.Context, addr string, m Message) (Accepted, error) {
 	if err := p.begin(ctx); err != nil {
 		return Accepted{}, p.unreached(ctx, addr, err)
 	}
-	if err := p.send(ctx); err != nil {
+	if err := p.deliver(ctx); err != nil {
 		return Accepted{}, p.unreached(ctx, addr, err)
 	}
 	return Accepted{Topic: m.Topic, Partition: p.partition}, nil
@@ -52,6 +52,7 @@ type producer struct {
 	topicID   [16]byte
 	partition int32
 	leader    int32
+	hasOthers bool // replicas, one of which may take over
 	id        batch.ProducerID
 	epoch     batch.ProducerEpoch
 }
@@ -82,13 +83,21 @@ func (p *producer) locate(ctx context.Context) error {
 		if !errors.As(err, &known) || !known.Retriable {
 			return err
 		}
-		pause := clock.Real().NewTimer(metadataRetry)
-		select {
-		case <-ctx.Done():
-			pause.Stop()
+		if !pause(ctx) {
 			return err
-		case <-pause.C():
 		}
+	}
+}
+
+// pause waits before another try, and reports false if the time is up.
+func pause(ctx context.Context) bool {
+	timer := clock.Real().NewTimer(metadataRetry)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-timer.C():
+		return true
 	}
 }
 
@@ -119,7 +128,7 @@ func (p *producer) choose(topic kmsg.MetadataResponseTopic) error {
 	}
 	for _, one := range topic.Partitions {
 		if one.Partition == p.partition {
-			p.leader = one.Leader
+			p.leader, p.hasOthers = one.Leader, len(one.Replicas) > 1
 			return refusalFor(one.ErrorCode, nil)
 		}
 	}
@@ -137,6 +146,25 @@ func (p *producer) begin(ctx context.Context) error {
 	}
 	p.id, p.epoch = batch.ProducerID(response.ProducerID), batch.ProducerEpoch(response.ProducerEpoch)
 	return refusalFor(response.ErrorCode, nil)
+}
+
+// deliver sends the record, and follows a leader that has died or handed over, until ctx ends. By
+// the producer id the next one knows a record that it has already.
+func (p *producer) deliver(ctx context.Context) error {
+	for {
+		err := p.send(ctx)
+		var known *kerr.Error
+		var refused *RefusedError
+		isFinal := errors.As(err, &refused) || errors.As(err, &known)
+		if err == nil || !p.hasOthers || isFinal && !errors.Is(err, kerr.NotLeaderForPartition) ||
+			!pause(ctx) {
+			return err
+		}
+		p.message.Partition = p.partition
+		if err := p.locate(ctx); err != nil {
+			return err
+		}
+	}
 }
 
 func (p *producer) send(ctx context.Context) error {
@@ -169,6 +197,9 @@ func (p *producer) send(ctx context.Context) error {
 		return errors.New("the server does not say what became of the record")
 	}
 	answer := topics[0].Partitions[0]
+	if answer.ErrorCode == kerr.NotLeaderForPartition.Code && p.hasOthers {
+		return kerr.NotLeaderForPartition
+	}
 	message := answer.ErrorMessage
 	if len(answer.ErrorRecords) > 0 {
 		message = answer.ErrorRecords[0].ErrorMessage

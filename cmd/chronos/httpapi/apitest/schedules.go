@@ -14,6 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
@@ -22,6 +23,8 @@ import (
 
 // Schedules are pending records of topics with one partition each.
 type Schedules struct {
+	Report *cluster.Report // nil: those of a single node
+
 	clock clock.Clock
 	mu    struct {
 		sync.Mutex
@@ -279,3 +282,6 @@ func (s *Schedules) PauseTopic(_ context.Context, topic string, pause bool) erro
 	s.mu.topics[topic] = pause
 	return nil
 }
+
+// ClusterReport implements httpapi.Schedules.
+func (s *Schedules) ClusterReport() *cluster.Report { return s.Report }

@@ -1,0 +1,134 @@
+package httpapi
+
+import (
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/group"
+)
+
+// ClusterAnswer says how the cluster stands, as far as the broker knows that was asked.
+type ClusterAnswer struct {
+	IsCluster bool `json:"cluster"` // false: a single node, and there is nothing more
+	*Cluster
+}
+
+// Cluster is the rest of that answer.
+type Cluster struct {
+	ID           string            `json:"cluster_id"`
+	Asked        int32             `json:"asked"`
+	Controller   int32             `json:"controller"` // -1: none
+	FeatureLevel int               `json:"feature_level"`
+	Partitions   ClusterPartitions `json:"partitions"`
+	Brokers      []Broker          `json:"brokers"`
+	Groups       []ReplicaGroup    `json:"groups"`
+}
+
+// ClusterPartitions counts partitions by what is wrong with them.
+type ClusterPartitions struct {
+	All             int `json:"all"`
+	UnderReplicated int `json:"under_replicated"`
+	UnderMinimum    int `json:"under_minimum"`
+	AtRisk          int `json:"at_risk"`
+	Offline         int `json:"offline"`
+}
+
+// Broker is one broker of a cluster.
+type Broker struct {
+	Node      int32  `json:"node"`
+	State     string `json:"state"` // up, aside or down
+	KafkaAddr string `json:"kafka_addr"`
+	PeerAddr  string `json:"peer_addr"`
+	Rack      string `json:"rack,omitempty"`
+	// ClockAheadMs and FeatureLevel are absent of one that is down.
+	ClockAheadMs *int64 `json:"clock_ahead_ms,omitempty"`
+	FeatureLevel int    `json:"feature_level,omitempty"`
+}
+
+// ReplicaGroup is some brokers that have the same partitions.
+type ReplicaGroup struct {
+	Group      uint32   `json:"group"` // 0: that of the metadata
+	State      string   `json:"state"`
+	Leader     int32    `json:"leader"` // -1: none
+	Term       int64    `json:"term"`
+	Partitions int      `json:"partitions"`
+	Members    []Member `json:"members"`
+}
+
+// Member is a broker in a group.
+type Member struct {
+	Node        int32  `json:"node"`
+	InSync      bool   `json:"in_sync"`
+	State       string `json:"state"`
+	BehindMarks int64  `json:"behind_marks"`
+}
+
+// The states that a client has to tell from the others.
+const (
+	StateOK   = "ok"
+	StateDown = "down"
+)
+
+// memberStates are the words for what a member says of itself.
+var memberStates = map[group.Condition]string{
+	group.Fit: StateOK, group.Aside: "aside", group.Full: "disk_full", group.ClockOff: "clock_off",
+	group.Copying: "copying",
+}
+
+func showCluster(c *call) (any, error) {
+	r := c.schedules.ClusterReport()
+	if r == nil {
+		return ClusterAnswer{}, nil
+	}
+	t := r.Tally()
+	answer := &Cluster{
+		ID: r.ClusterID, Asked: r.Self, Controller: r.Controller, FeatureLevel: r.Level,
+		Partitions: ClusterPartitions{t.All, t.UnderReplicated, t.UnderMinimum, t.AtRisk, t.Leaderless},
+	}
+	for _, s := range r.Brokers {
+		answer.Brokers = append(answer.Brokers, brokerOf(s))
+	}
+	for i := range r.Groups {
+		answer.Groups = append(answer.Groups, replicaGroupOf(&r.Groups[i]))
+	}
+	return ClusterAnswer{true, answer}, nil
+}
+
+func brokerOf(s cluster.BrokerState) Broker {
+	b := Broker{
+		Node: s.Node, State: StateDown, KafkaAddr: s.ClientAddr, PeerAddr: s.PeerAddr, Rack: s.Rack,
+	}
+	if s.IsHeard {
+		ahead := s.Ahead.Milliseconds()
+		if b.State, b.ClockAheadMs, b.FeatureLevel = "up", &ahead, s.Level; !s.Serves {
+			b.State = memberStates[group.Aside]
+		}
+	}
+	return b
+}
+
+func replicaGroupOf(g *cluster.GroupReport) ReplicaGroup {
+	one := ReplicaGroup{
+		Group: uint32(g.ID), State: StateOK, Leader: g.Node, Term: int64(g.Term),
+		Partitions: g.Partitions,
+	}
+	switch {
+	case g.Node == cluster.NoNode:
+		one.State = "offline"
+	case g.IsAtRisk:
+		one.State = "at_risk"
+	case g.IsUnderReplicated():
+		one.State = "under_replicated"
+	}
+	for _, m := range g.Members {
+		state := memberStates[m.Condition]
+		switch {
+		case !m.IsHeard:
+			state = StateDown
+		case m.Condition >= group.Damaged:
+			state = "damaged"
+		case m.Condition == group.Fit && !m.IsInSync && g.IsConfirmed:
+			state = "behind"
+		}
+		one.Members = append(one.Members, Member{m.Node, m.IsInSync, state, m.Behind})
+	}
+	return one
+}
