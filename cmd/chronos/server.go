@@ -61,6 +61,7 @@ type server struct {
 	kafka        *kafkaproto.Server
 	watcher      *health.Watcher
 	refused      struct{ space, handles recent } // for want of them; the watcher's
+	leaderless   lasting                         // partitions; likewise
 	served       chan error                      // what kafka.Serve returned
 }
 

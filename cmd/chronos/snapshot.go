@@ -6,7 +6,7 @@ import "github.com/chronosdb/chronosdb/cmd/chronos/metrics"
 func newExporter(s *server) *metrics.Exporter {
 	return metrics.New(func() metrics.Snapshot {
 		replicas, seen := s.replicas.Metrics(), s.watcher.Now()
-		return metrics.Snapshot{
+		all := metrics.Snapshot{
 			Node:    int32(s.config.NodeID),
 			Address: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, s.kafka.Addr()),
 			Kafka:   s.kafka.Metrics(), Replicas: replicas, Groups: s.groups.Metrics(),
@@ -15,5 +15,9 @@ func newExporter(s *server) *metrics.Exporter {
 			Levels:  seen.Levels, Limits: seen.Limits, Disk: seen.Disk,
 			Now: replicas.Clock.Server,
 		}
+		if s.broker != nil {
+			all.Cluster, all.Peers = s.replicas.ClusterReport(), s.peers.Stats()
+		}
+		return all
 	})
 }

@@ -8,8 +8,10 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto"
+	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
 // Snapshot is what all packages have counted, read once for a scrape.
@@ -26,6 +28,8 @@ type Snapshot struct {
 	Limits       []condition.Limit
 	Disk         condition.Space // of the data directory
 	Now          clock.UnixMs
+	Cluster      *cluster.Report // nil on a single node
+	Peers        peer.Stats
 }
 
 // Exporter is a prometheus.Collector over the packages' Metrics. It keeps nothing of its own, so

@@ -3,6 +3,7 @@ package metrics
 import (
 	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -82,7 +83,14 @@ func TestExporterWithNothingPending(t *testing.T) {
 		t.Errorf("there is a next due time while nothing is pending:\n%s", text)
 	}
 	// Families without a label are there from the start, so that an alert on them can be tried.
+	// Those of a cluster are never there on a single node.
 	for _, f := range families {
+		if slices.ContainsFunc(clusterFamilies, func(c family) bool { return c.name == f.name }) {
+			if strings.Contains(text, f.name) {
+				t.Errorf("a single node has %s", f.name)
+			}
+			continue
+		}
 		if f.label == "" && f.name != "chronos_next_due_seconds" && !strings.Contains(text, "\n"+f.name+" ") {
 			t.Errorf("no sample of %s", f.name)
 		}

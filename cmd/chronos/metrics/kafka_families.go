@@ -2,7 +2,6 @@ package metrics
 
 import (
 	"strconv"
-	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -26,8 +25,8 @@ var kafkaFamilies = []family{
 	},
 	{
 		"kafka_topic_partition_leader", "The broker that serves the partition; -1 if it is offline.",
-		prometheus.GaugeValue, "topic,partition", eachPartition(func(s Snapshot, online bool) float64 {
-			if !online {
+		prometheus.GaugeValue, "topic,partition", eachPartition(func(s Snapshot, c copies) float64 {
+			if c.inSync == 0 {
 				return -1
 			}
 			return float64(s.Node)
@@ -35,23 +34,31 @@ var kafkaFamilies = []family{
 	},
 	{
 		"kafka_topic_partition_leader_is_preferred", "1 if that is the first of its replicas.",
-		prometheus.GaugeValue, "topic,partition", eachPartition(ifOnline(1, 0)),
+		prometheus.GaugeValue, "topic,partition",
+		eachPartition(func(_ Snapshot, c copies) float64 { return oneIf(c.isPreferred) }),
 	},
 	{
 		"kafka_topic_partition_replicas", "Replicas of the partition.", prometheus.GaugeValue,
-		"topic,partition", eachPartition(ifOnline(1, 1)),
+		"topic,partition", eachPartition(func(_ Snapshot, c copies) float64 { return float64(c.all) }),
 	},
 	{
 		"kafka_topic_partition_in_sync_replica", "Those that have all of it.", prometheus.GaugeValue,
-		"topic,partition", eachPartition(ifOnline(1, 0)),
+		"topic,partition",
+		eachPartition(func(_ Snapshot, c copies) float64 { return float64(c.inSync) }),
 	},
 	{
 		"kafka_topic_partition_under_replicated_partition", "1 if those are not all.",
-		prometheus.GaugeValue, "topic,partition", eachPartition(ifOnline(0, 1)),
+		prometheus.GaugeValue, "topic,partition",
+		eachPartition(func(_ Snapshot, c copies) float64 { return oneIf(c.inSync < c.all) }),
 	},
 	{
 		"kafka_brokers", "Brokers of the cluster.", prometheus.GaugeValue, "",
-		one(func(Snapshot) float64 { return 1 }),
+		one(func(s Snapshot) float64 {
+			if s.Cluster == nil {
+				return 1
+			}
+			return float64(len(s.Cluster.Brokers) - len(s.Cluster.Down()))
+		}),
 	},
 	{
 		"kafka_broker_info", "1 for each broker.", prometheus.GaugeValue, "id,address",
@@ -87,24 +94,19 @@ var kafkaFamilies = []family{
 
 // eachPartition is the read function of a family that says something of each partition that has
 // series of its own.
-func eachPartition(read func(s Snapshot, online bool) float64) func(s Snapshot) map[string]float64 {
+func eachPartition(read func(s Snapshot, c copies) float64) func(s Snapshot) map[string]float64 {
 	return func(s Snapshot) map[string]float64 {
-		out := make(map[string]float64, len(s.Offsets.online))
-		for partition, online := range s.Offsets.online {
-			if !strings.HasSuffix(partition, labelSeparator+others) {
-				out[partition] = read(s, online == 1)
-			}
+		out := make(map[string]float64, len(s.Offsets.copies))
+		for partition, c := range s.Offsets.copies {
+			out[partition] = read(s, c)
 		}
 		return out
 	}
 }
 
-// ifOnline gives a value for a partition that is served, and one for another.
-func ifOnline(online, offline float64) func(s Snapshot, isOnline bool) float64 {
-	return func(_ Snapshot, isOnline bool) float64 {
-		if isOnline {
-			return online
-		}
-		return offline
+func oneIf(isSo bool) float64 {
+	if isSo {
+		return 1
 	}
+	return 0
 }

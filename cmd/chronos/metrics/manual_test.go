@@ -16,6 +16,8 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
@@ -79,6 +81,12 @@ func everything() Snapshot {
 				},
 			}, {Topic: replication.OtherTopics}},
 		},
+	}
+	s.Cluster = &cluster.Report{
+		Self: 1, Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsHeard: true}},
+		Groups: []cluster.GroupReport{{
+			Leadership: cluster.Leadership{Node: 1, IsConfirmed: true}, Members: []cluster.MemberReport{{Node: 2}},
+		}},
 	}
 	s.Limits = []condition.Limit{{Name: "things", Used: 1, Max: 2}}
 	s.Levels = map[string]condition.Level{"things": condition.Fine}

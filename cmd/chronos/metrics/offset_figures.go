@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -28,9 +29,9 @@ const (
 
 // OffsetFigures are the samples of those families, by their labels: topic, partition, group.
 type OffsetFigures struct {
-	partitions, newest, oldest samples // of topics
-	online                     samples // partitions that are served: each 1, or 0 if it is offline
-	members                    samples // of groups
+	partitions, newest, oldest samples           // of topics
+	copies                     map[string]copies // of the partitions that have series of their own
+	members                    samples           // of groups
 	committed, lag             samples
 	committedSum, lagSum       samples // over the partitions of a topic
 }
@@ -51,8 +52,35 @@ type TopicOffsets struct {
 
 // offsetRange is what consumers can read of a partition. What waits for its time is not in it.
 type offsetRange struct {
-	offline    bool
+	offline    bool // or, in a cluster, other brokers have it
 	start, end batch.Offset
+	// isOthers says that another broker has its series: then a sum over all has it once.
+	isOthers bool
+	copies   copies // zero on a single node
+}
+
+// copies counts the replicas of a partition. None is in sync where none leads.
+type copies struct {
+	all, inSync int
+	isPreferred bool // the first one leads
+}
+
+// place notes how a partition of a group stands in the cluster. Its leader tells of it, and of one
+// without the first broker that is up.
+func (r *offsetRange) place(v *cluster.View, id metadata.ReplicaGroupID) {
+	g, l := v.Image.ReplicaGroup(id), v.Leadership(id)
+	if g == nil { // It is newer than the view.
+		r.isOthers = true
+		return
+	}
+	r.copies.all, r.isOthers = len(g.Members), l.Node != v.Self
+	if l.Node == cluster.NoNode {
+		r.isOthers = slices.ContainsFunc(v.Brokers, func(s cluster.BrokerState) bool {
+			return s.IsHeard && s.Serves && s.Node < v.Self
+		})
+		return
+	}
+	r.copies.inSync, r.copies.isPreferred = len(l.InSync), l.Node == g.Members[0].Node
 }
 
 // OffsetsOf reads them from a node, the oldest topic first.
@@ -63,6 +91,10 @@ func OffsetsOf(replicas *replication.Manager) []TopicOffsets {
 	slices.SortFunc(topics, func(a, b *metadata.Topic) int {
 		return cmp.Compare(a.Partitions[0].Number, b.Partitions[0].Number)
 	})
+	var view *cluster.View
+	if b := replicas.Broker(); b != nil {
+		view = b.View()
+	}
 	all := make([]TopicOffsets, len(topics))
 	for i, t := range topics {
 		all[i] = TopicOffsets{
@@ -70,6 +102,9 @@ func OffsetsOf(replicas *replication.Manager) []TopicOffsets {
 		}
 		for index := range t.Partitions {
 			r := &all[i].partitions[index]
+			if view != nil {
+				r.place(view, t.Partitions[index].Group)
+			}
 			p, err := replicas.Partition(t.ID, int32(index))
 			if err != nil {
 				r.offline = true
@@ -106,7 +141,7 @@ func CountOffsets(
 ) OffsetFigures {
 	c := offsetCount{
 		OffsetFigures: OffsetFigures{
-			partitions: samples{}, newest: samples{}, oldest: samples{}, online: samples{},
+			partitions: samples{}, newest: samples{}, oldest: samples{}, copies: map[string]copies{},
 			members: samples{}, committed: samples{}, lag: samples{},
 			committedSum: samples{}, lagSum: samples{},
 		},
@@ -142,15 +177,23 @@ func (c *offsetCount) addTopics(topics []TopicOffsets) {
 			label = others
 		}
 		c.topics[t.name] = &countedTopic{TopicOffsets: t, label: label}
-		c.partitions.add(float64(len(t.partitions)), label)
 		detailed := label != others && left.take(len(t.partitions))
 		for index, p := range t.partitions {
-			partition := partitionLabel(int32(index), detailed)
-			if p.offline {
-				c.online.add(0, label, partition)
+			if p.isOthers {
 				continue
 			}
-			c.online.add(1, label, partition)
+			c.partitions.add(1, label)
+			partition := partitionLabel(int32(index), detailed)
+			if detailed {
+				alone := copies{all: 1}
+				if !p.offline {
+					alone.inSync, alone.isPreferred = 1, true
+				}
+				c.copies[label+labelSeparator+partition] = cmp.Or(p.copies, alone)
+			}
+			if p.offline {
+				continue
+			}
 			c.newest.add(float64(p.end), label, partition)
 			c.oldest.add(float64(p.start), label, partition)
 		}

@@ -1,0 +1,315 @@
+package integration
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+const (
+	deskPartitions = 6
+	deskRecords    = 4 * deskPartitions
+)
+
+// desk is an operator at a broker that does not lead partition 0 of topic orders.
+type desk struct {
+	t       *testing.T
+	cluster *harness.Cluster
+	at      *harness.Server
+	leader  int32 // of that partition
+}
+
+// TestOperatorAtAnyBroker uses every route and command at one of three brokers, and goes on while the others die.
+func TestOperatorAtAnyBroker(t *testing.T) {
+	t.Parallel()
+	d := &desk{t: t, cluster: harness.StartCluster(t, 3, "--rack", "rack-{n}")}
+	d.at = d.cluster.Broker(1)
+	d.says("6 partitions", "topic create orders --partitions 6 --replicas 3 --config min.insync.replicas=3")
+	d.awaitSays("all replicas are in sync", "cluster status")
+	await(t, "the partitions to have several leaders", func() (string, bool) {
+		var topic struct{ Partitions []struct{ Leader int32 } }
+		out := d.says("", "topic describe orders -o json")
+		d.decode(out, &topic)
+		d.leader = topic.Partitions[0].Leader
+		return out, d.leader > 0 && slices.ContainsFunc(topic.Partitions, func(p struct{ Leader int32 }) bool {
+			return p.Leader != d.leader
+		})
+	})
+	d.at = d.cluster.Broker(d.leader%3 + 1)
+	all := d.fill()
+	d.looks(all)
+	d.steers(all)
+	d.pauses()
+	d.usesKafka()
+	d.losesOne()
+	d.losesMost()
+}
+
+// fill schedules records whose keys and ids are no UTF-8, and returns the list.
+func (d *desk) fill() []httpapi.Schedule {
+	var records []*kgo.Record
+	for i := range deskRecords {
+		records = append(records, &kgo.Record{
+			Topic: "orders", Partition: int32(i % deskPartitions), Key: []byte{0xff, byte(i % 4)}, Value: []byte{0xfe},
+			Headers: []kgo.RecordHeader{
+				{Key: "chronos-schedule-delay", Value: fmt.Appendf(nil, "%dh", 2+deskRecords-i)},
+				{Key: "chronos-schedule-id", Value: fmt.Appendf(nil, "\xff%02d", i)},
+				{Key: "h", Value: []byte{0xfd}},
+			},
+		})
+	}
+	produceSync(d.t, newClient(d.t, d.at.Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner())), records...)
+	d.awaitSum("chronos_pending_records", deskRecords)
+	d.awaitSum("chronos_pending_due_records", deskRecords)
+	d.awaitSum("kafka_topic_partitions", deskPartitions)
+	d.awaitSum("kafka_topic_partition_in_sync_replica", 3*deskPartitions)
+	return d.list("limit=1000", deskRecords)
+}
+
+func (d *desk) looks(all []httpapi.Schedule) {
+	for i, one := range all {
+		if int(one.Partition) != i/4 || i%4 > 0 && one.DueMs < all[i-1].DueMs {
+			d.t.Fatalf("record %d is out of order: %+v", i, all)
+		}
+	}
+	if paged := d.list("topic=orders&limit=5", deskRecords); !reflect.DeepEqual(paged, all) {
+		d.t.Errorf("in pages the list is %+v, at once %+v", paged, all)
+	}
+	d.list("key_base64=%2FwE%3D&limit=2", deskRecords/4)
+	d.list("id_prefix_base64=%2FzE%3D&limit=3", 10)
+	d.list("id_base64=%2FzA2", 1)
+	d.list("topic=orders&partition=0", 4)
+	d.answers(200, `"value_base64":"/g==","headers":[`, "GET", pathOf(all[0]), "")
+	d.answers(200, `{"pending":24,"partitions":[{"topic":"orders","partition":0,`, "GET", "/v1/schedules/count", "")
+	d.answers(200, `"pending":24,"estimated":0`, "GET", "/v1/schedules/histogram?topic=orders", "")
+	d.answers(404, "not-pending", "GET", "/v1/schedules/orders/0/1.999.0", "")
+	d.answers(404, "unknown-topic", "GET", "/v1/schedules/orders/6/1.0.0", "")
+	d.answers(404, "unknown-topic", "POST", "/v1/topics/none/pause", "")
+	d.answers(400, "not a cursor", "GET", "/v1/schedules?cursor=x", "")
+	d.answers(400, "problem:invalid", "POST", pathOf(all[0])+"/move", `{"due":"9000-01-01T00:00:00Z"}`)
+	d.says(all[0].Position, "schedule list --topic orders")
+	d.says("base64:/Q==", "schedule get orders 0 "+all[0].Position)
+	d.says("24", "schedule count --by-due")
+	d.says("go on", "clock")
+	d.says("trusted already", "clock accept")
+	d.says("all is well", "doctor")
+	d.says("rack-3", "cluster status")
+}
+
+func (d *desk) steers(all []httpapi.Schedule) {
+	d.says(`"done":true`, "schedule move orders 0 "+all[0].Position+" --in 90h -o json")
+	d.says(`"done":true`, "schedule now orders 0 "+all[1].Position+" -o json")
+	d.answers(200, `"done":true`, "DELETE", pathOf(all[2]), "")
+	d.answers(200, `"done":false`, "DELETE", pathOf(all[2]), "")
+	d.says("\xfe", "consume orders -n 1")
+	d.answers(200, `"matched":22,"done":22`, "POST", "/v1/schedules/move", `{"topic":"orders","in":"100h"}`)
+	d.says(`"done":4`, "schedule cancel --topic orders --partition 5 --yes -o json")
+	d.says("orders", "schedule put --topic orders --partition 0 --value v --in 1h")
+	d.list("", 19)
+	d.awaitSum("chronos_pending_records", 19)
+}
+
+// pauses has a paused topic grow, and one that is not.
+func (d *desk) pauses() {
+	wantPaused := func(want int) {
+		d.t.Helper()
+		if out := d.answers(200, "", "GET", "/v1/schedules/count", ""); strings.Count(out, `"paused":true`) != want {
+			d.t.Errorf("want %d paused partitions: %s", want, out)
+		}
+	}
+	d.says("paused", "schedule pause orders")
+	d.says("changed", "topic alter orders --partitions 9")
+	wantPaused(9)
+	d.awaitSum("chronos_paused_partitions", 9)
+	d.says("orders", "schedule resume orders")
+	d.says("changed", "topic alter orders --partitions 10")
+	wantPaused(0)
+}
+
+// usesKafka has groups and transactional ids, enough for every broker to coordinate some.
+func (d *desk) usesKafka() {
+	const each = 9
+	d.says("IN SYNC", "topic describe orders")
+	d.says("orders  10          3", "topic list")
+	d.says("sent: 1 record", "produce orders --partition 1 doc.go")
+	admin, offsets := kadm.NewClient(newClient(d.t, d.at.Addr())), kadm.Offsets{}
+	offsets.AddOffset("orders", 0, 0, -1)
+	for i := range each {
+		name := fmt.Sprintf("name-%d", i)
+		if err := admin.CommitAllOffsets(testContext(d.t), name, offsets); err != nil {
+			d.t.Fatal(err)
+		}
+		if _, _, err := newClient(d.t, d.at.Addr(), kgo.TransactionalID(name)).ProducerID(testContext(d.t)); err != nil {
+			d.t.Fatal(err)
+		}
+	}
+	for _, words := range []string{"group list", "txn list"} {
+		await(d.t, words+" to name all", func() (string, bool) {
+			out, _ := d.run(words)
+			return out, strings.Count(out, "name-") == each
+		})
+	}
+	d.awaitSum("kafka_consumergroup_lag", each)
+	d.says(`"lag":1`, "group describe name-0 name-1 name-2 -o json")
+	d.says("orders", "group reset name-0 --topic orders --to-latest")
+	d.says("deleted: name-1", "group delete name-1")
+	d.says("Empty", "txn describe name-0 name-1 name-2")
+	d.says("nothing is open", "txn abort name-0")
+	d.says("no transaction hangs", "txn find-hanging")
+}
+
+func (d *desk) losesOne() {
+	d.says("created", "topic create lenient")
+	d.says("created", fmt.Sprintf("topic create lone --partitions %d --replicas 1", deskPartitions))
+	d.cluster.Broker(d.leader).Kill()
+	d.list("topic=orders", 19) // It waits for the elections.
+	d.says("lenient", "schedule put --topic lenient --value v --in 1h")
+	d.answers(503, "partition lone-", "GET", "/v1/schedules", "")
+	d.awaitSays("10 below min.insync.replicas", "cluster status")
+	d.says(fmt.Sprintf("%d (down", d.leader), "cluster status")
+	d.says("LEADER_NOT_AVAILABLE", "topic describe lone")
+	d.awaitSum("chronos_under_min_insync_partitions", 10)
+	for _, line := range []string{
+		"OK\ndegraded\n", fmt.Sprintf("broker %d is down, of 3", d.leader), "leaderless_partitions: no leader serves",
+	} {
+		awaitHealth(d.t, d.at, line)
+	}
+	awaitLog(d.t, d.at, " is down, of 3")
+	if out, ok := d.run("doctor"); ok || !strings.Contains(out, "near: brokers: ") {
+		d.t.Errorf("the doctor says: %s", out)
+	}
+	if won := d.sum("chronos_elections_won_total"); won == 0 || won < d.sum("chronos_replica_groups_led") {
+		d.t.Errorf("%v elections were won, for %v groups", won, d.sum("chronos_replica_groups_led"))
+	}
+}
+
+func (d *desk) losesMost() {
+	d.cluster.Broker((d.leader+1)%3 + 1).Kill()
+	d.awaitSays("metadata  offline", "cluster status")
+	d.answers(503, "has no leader", "GET", "/v1/schedules/count?topic=orders", "")
+	d.answers(503, "has no leader", "POST", "/v1/topics/orders/pause", "")
+	d.answers(503, "most brokers do not answer", "GET", "/v1/schedules?topic=none", "")
+	awaitHealth(d.t, d.at, "are down, of 3")
+}
+
+func pathOf(s httpapi.Schedule) string {
+	return fmt.Sprintf("/v1/schedules/%s/%d/%s", s.Topic, s.Partition, s.Position)
+}
+
+// list follows the cursors, and wants so many records.
+func (d *desk) list(query string, want int) (all []httpapi.Schedule) {
+	d.t.Helper()
+	for cursor := ""; len(all) <= want; {
+		var page httpapi.Page
+		d.decode(d.answers(200, "", "GET", "/v1/schedules?"+query+cursor, ""), &page)
+		if all, cursor = append(all, page.Schedules...), "&cursor="+page.NextCursor; page.NextCursor == "" {
+			break
+		}
+	}
+	if len(all) != want {
+		d.t.Fatalf("%s lists %d records, want %d: %+v", query, len(all), want, all)
+	}
+	return all
+}
+
+func (d *desk) decode(text string, into any) {
+	d.t.Helper()
+	if err := json.Unmarshal([]byte(text), into); err != nil {
+		d.t.Fatalf("%v in %s", err, text)
+	}
+}
+
+// answers sends a request and wants a status and a text. It asks again after a 503 that it does not want, as the
+// answer tells it to.
+func (d *desk) answers(status int, want, method, path, body string) (got string) {
+	d.t.Helper()
+	code := 0
+	await(d.t, method+" "+path, func() (string, bool) {
+		url := "http://" + d.at.HTTPAddr() + path
+		request, err := http.NewRequestWithContext(d.t.Context(), method, url, strings.NewReader(body))
+		if err != nil {
+			d.t.Fatal(err)
+		}
+		request.Header.Set("Content-Type", "application/json")
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			d.t.Fatal(err)
+		}
+		defer func() { _ = response.Body.Close() }()
+		text, err := io.ReadAll(response.Body)
+		if err != nil {
+			d.t.Fatal(err)
+		}
+		code, got = response.StatusCode, string(text)
+		return got, code != 503 || status == 503 && strings.Contains(got, want)
+	})
+	if code != status || !strings.Contains(got, want) {
+		d.t.Fatalf("%s %s: %d %s; want %d with %s", method, path, code, got, status, want)
+	}
+	return got
+}
+
+// run runs chronos with the address that the command wants.
+func (d *desk) run(words string) (out string, ok bool) {
+	d.t.Helper()
+	binary, err := harness.Binary()
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	args, to := strings.Fields(words), []string{"--bootstrap", d.at.Addr()}
+	if strings.HasPrefix(words, "schedule put") {
+		to[0] = "--kafka"
+	} else if slices.Contains([]string{"schedule", "clock", "cluster", "doctor"}, args[0]) {
+		to = []string{"--http", d.at.HTTPAddr()}
+	}
+	text, err := exec.CommandContext(testContext(d.t), binary, append(args, to...)...).CombinedOutput()
+	return string(text), err == nil
+}
+
+func (d *desk) says(want, words string) string {
+	d.t.Helper()
+	out, ok := d.run(words)
+	if d.t.Logf("chronos %s\n%s", words, out); !ok || !strings.Contains(out, want) {
+		d.t.Fatalf("chronos %s has failed, or does not say %q", words, want)
+	}
+	return out
+}
+
+func (d *desk) awaitSays(want, words string) {
+	d.t.Helper()
+	await(d.t, "chronos "+words+" to say "+want, func() (string, bool) {
+		out, ok := d.run(words)
+		return out, ok && strings.Contains(out, want)
+	})
+}
+
+// sum adds a metric up over the brokers that run.
+func (d *desk) sum(name string) (sum float64) {
+	for _, s := range d.cluster.Brokers {
+		if s.Process() != nil {
+			one, _ := s.Metrics().Sum(name) // One that leads nothing has no sample.
+			sum += one
+		}
+	}
+	return sum
+}
+
+func (d *desk) awaitSum(name string, want float64) {
+	d.t.Helper()
+	await(d.t, fmt.Sprintf("%s to sum up to %v", name, want), func() (string, bool) {
+		sum := d.sum(name)
+		return fmt.Sprint(sum), sum == want
+	})
+}
