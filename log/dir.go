@@ -19,8 +19,8 @@ const (
 	// version of the program could misread what a newer one writes.
 	formatVersion = 5
 	// A single node writes nothing of version 5, and says so: it can go back to an older program.
-	formatText    = formatPrefix + "4\n"
-	clusterText   = formatPrefix + "5\n"
+	formatText  = formatPrefix + "4\n"
+	clusterText = formatPrefix + "5\n"
 )
 
 // Dir is a data directory that this process has locked.

@@ -370,3 +370,12 @@ func TestALeaderThatWasReplacedSaysNoOffsetIsOutOfRange(t *testing.T) {
 		}
 	})
 }
+
+func TestNamesAcrossADeadLink(t *testing.T) {
+	inFleet(t, func(o *office, _ []*machine) {
+		o.loses = func(one *frame) bool { return one.from.id+one.to.id == 3 }
+		for i := range int32(4) {
+			o.finish("a name is taken", o.post(&letter{topic: o.main, index: i, name: "n", due: o.now.Add(farAhead)}))
+		}
+	})
+}

@@ -171,6 +171,9 @@ func (b *Broker) beat() {
 	all := maps.Clone(b.mu.news)
 	b.mu.Unlock()
 	if isOwed {
+		own.Hears = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(node int32) bool {
+			return now >= all[node].heardUntil
+		})
 		nodes := slices.Collect(maps.Keys(all))
 		for _, known := range b.store.Image().Brokers() {
 			nodes = append(nodes, known.Node)
@@ -187,7 +190,7 @@ func (b *Broker) beat() {
 	b.elections.Add(view.wonSince(b.view.Swap(view)))
 	b.calls.giveUp(func(w *waiting) bool {
 		n := all[w.node]
-		return now >= w.until || n != nil && now >= n.heardUntil
+		return now >= w.until || n != nil && (n.isGone || wayAmong(all, b.o.Node, w.node, now) == NoNode)
 	})
 	b.announce()
 }

@@ -190,7 +190,7 @@ func (c *calls) begin(w *waiting, q *question) {
 	case isOwn:
 		c.serve(w.node, q)
 	default:
-		c.b.sendJSON(addr, frameCall, q)
+		c.b.sendCall(w.node, frameCall, q)
 	}
 }
 
@@ -200,7 +200,7 @@ func (c *calls) serve(from int32, q *question) {
 		if a.Serial = q.Serial; from == c.b.o.Node {
 			c.end(from, a)
 		} else {
-			c.b.sendJSON(c.b.addrOf(from), frameAnswer, a)
+			c.b.sendCall(from, frameAnswer, a)
 		}
 	}
 	c.mu.Lock()

@@ -3,6 +3,7 @@ package cluster
 import (
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 
@@ -26,6 +27,7 @@ const (
 	frameAnswer
 	frameKnock
 	frameStanding
+	frameRelay
 )
 
 const (
@@ -50,6 +52,34 @@ func (b *Broker) sendJSON(addr string, kind frameKind, v any) {
 	} else if addr != "" {
 		b.o.Network.Send(addr, len(body) <= urgentBytesMax, [][]byte{b.head(kind), body})
 	}
+}
+
+// sendCall sends a call or an answer, by way of a third broker if the two do not hear each other:
+// they may well keep their leaderships through that one.
+func (b *Broker) sendCall(node int32, kind frameKind, v any) {
+	via := b.wayTo(node)
+	if via == node || via == NoNode {
+		b.sendJSON(b.addrOf(node), kind, v)
+		return
+	}
+	if body, err := json.Marshal(v); err == nil {
+		outer := binary.AppendUvarint(b.head(frameRelay), uint64(node))
+		b.o.Network.Send(b.addrOf(via), len(body) <= urgentBytesMax, [][]byte{outer, b.head(kind), body})
+	}
+}
+
+// relay passes a frame on.
+func (b *Broker) relay(body []byte) error {
+	d := varint.NewReader(body)
+	addr := b.addrOf(int32(d.Unsigned(math.MaxInt32)))
+	inner := body[len(body)-d.Len():]
+	if d.IsBad() || len(inner) < 2 || inner[1] != byte(frameCall) && inner[1] != byte(frameAnswer) {
+		return errors.New("it asks to pass on what is no call")
+	}
+	if addr != "" {
+		b.o.Network.Send(addr, len(inner) <= urgentBytesMax, [][]byte{inner})
+	}
+	return nil
 }
 
 // transport is the network as one group sees it.
@@ -116,6 +146,8 @@ func (b *Broker) takeFrame(
 		return take(body, func(c *question) { b.calls.serve(from, c) })
 	case frameAnswer:
 		return take(body, func(a *answer) { b.calls.end(from, a) })
+	case frameRelay:
+		return b.relay(body)
 	case frameGroup:
 	default:
 		return fmt.Errorf("it sends frames of kind %d, which this program does not know; run the same"+

@@ -31,6 +31,7 @@ type news struct {
 	Level           int              // the feature level that its program knows
 	IsTidy          bool             // nothing of that version is left to do
 	Groups          []MemberState
+	Hears           []int32 // other brokers
 
 	heardUntil ticks
 	isGone     bool // its process has ended
@@ -212,6 +213,30 @@ func (b *Broker) hears(node int32) bool {
 	defer b.mu.Unlock()
 	n := b.mu.news[node]
 	return node == b.o.Node || n != nil && b.now() < n.heardUntil
+}
+
+// wayTo returns the broker to which a call for a node goes; NoNode if nobody hears that.
+func (b *Broker) wayTo(node int32) int32 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return wayAmong(b.mu.news, b.o.Node, node, b.now())
+}
+
+func wayAmong(all map[int32]*news, self, node int32, now ticks) int32 {
+	isHeard := func(n *news) bool { return n != nil && now < n.heardUntil }
+	if n := all[node]; node == self || isHeard(n) && slices.Contains(n.Hears, self) {
+		return node
+	}
+	via := NoNode
+	for other, n := range all {
+		if isHeard(n) && slices.Contains(n.Hears, self) && slices.Contains(n.Hears, node) {
+			via = max(via, other)
+		}
+	}
+	if via == NoNode && isHeard(all[node]) {
+		return node
+	}
+	return via
 }
 
 // addrOf returns where a broker is reached, or nothing. What it has said itself is newer than the

@@ -183,7 +183,9 @@ func (g *Group) takeOrders(in *input) error {
 		g.wanted = in.wanted
 	}
 	if in.aside != nil {
-		g.health.isAside = *in.aside
+		if g.health.isAside = *in.aside; g.health.isAside && g.isLeader() {
+			g.handOver(g.heirs(g.o.ID))
+		}
 	}
 	for _, id := range in.gone {
 		g.miss(id)
