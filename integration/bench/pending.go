@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -302,10 +301,9 @@ func (b *bench) awaitPending(ctx context.Context, t *target, records int) error 
 	}
 }
 
-// pending is how many records wait for their time. Each broker counts all of which it has a copy,
-// so of a cluster it is the least.
+// pending is how many records wait for their time. Each broker counts those that it leads.
 func (t *target) pending() (float64, error) {
-	var counts []float64
+	sum := 0.0
 	for _, n := range t.nodes() {
 		m, err := harness.Scrape(n.web)
 		if err != nil {
@@ -315,9 +313,9 @@ func (t *target) pending() (float64, error) {
 		if err != nil {
 			return 0, err
 		}
-		counts = append(counts, pending)
+		sum += pending
 	}
-	return slices.Min(counts), nil
+	return sum, nil
 }
 
 // natsPendingRows measures the same of NATS, which keeps its order in memory.

@@ -190,7 +190,7 @@ func (b *Broker) beat() {
 	b.elections.Add(view.wonSince(b.view.Swap(view)))
 	b.calls.giveUp(func(w *waiting) bool {
 		n := all[w.node]
-		return now >= w.until || n != nil && (n.isGone || wayAmong(all, b.o.Node, w.node, now) == NoNode)
+		return now >= w.until || n != nil && wayAmong(all, b.o.Node, w.node, now) == NoNode
 	})
 	b.announce()
 }

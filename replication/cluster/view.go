@@ -34,7 +34,7 @@ type news struct {
 	Hears           []int32 // other brokers
 
 	heardUntil ticks
-	isGone     bool // its process has ended
+	goneUntil  ticks // its process seems to have ended; later, followers know better
 	aheadMs    int64
 }
 
@@ -189,9 +189,9 @@ func (b *Broker) Gone(addr string) {
 	gone := NoNode
 	b.mu.Lock()
 	for node, n := range b.mu.news {
-		if n.PeerAddr == addr && !n.isGone {
+		if n.PeerAddr == addr && n.heardUntil > 0 {
 			last := *n
-			last.heardUntil, last.isGone = 0, true
+			last.heardUntil, last.goneUntil = 0, b.now()+silenceTicks
 			b.mu.news[node], gone = &last, node
 		}
 	}
@@ -204,7 +204,7 @@ func (b *Broker) Gone(addr string) {
 			}
 		}
 	})
-	b.pulse.nudge()
+	b.tell()
 }
 
 // hears says whether a broker is this one, or has told news lately.
@@ -271,7 +271,7 @@ func viewOf(image *metadata.Image, self int32, all map[int32]*news, now ticks) *
 			m := &n.Groups[i]
 			l := Leadership{Node: m.Leader, Term: m.Term, IsConfirmed: m.Leads, InSync: m.InSync}
 			// A follower speaks for a leader that this broker cannot hear, but not for a dead one.
-			if leader := all[m.Leader]; m.Leader == NoNode || leader != nil && leader.isGone {
+			if leader := all[m.Leader]; m.Leader == NoNode || leader != nil && now < leader.goneUntil {
 				l.Node = NoNode
 			} else if !m.Leads {
 				l.InSync = []int32{m.Leader}
