@@ -147,11 +147,16 @@ func (b *Broker) Start() {
 
 func (b *Broker) runTicks() {
 	for b.pause(b.life, tick) == nil {
-		b.countTick()
+		b.Tick()
 	}
 }
 
-func (b *Broker) countTick() {
+// Tick lets time pass. Only the owner of a broker without goroutines calls it.
+func (b *Broker) Tick() {
+	if !b.isOpen.Load() {
+		return
+	}
+	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { r.Group().Tick() })
 	now := ticks(b.ticks.Add(1))
 	if now%newsTicks == 0 {
 		b.owesNews.Store(true)

@@ -19,7 +19,8 @@ type runner struct {
 	node  *partition.Node
 	host  group.Host
 	group atomic.Pointer[group.Group] // nil until open
-	// onStatus hears that who leads has changed, or who is in sync. It does not block.
+	// onStatus hears that who leads has changed, or who is in sync. It does not block, and is nil
+	// without a broker.
 	onStatus func()
 	quit     chan struct{}
 	done     sync.WaitGroup
@@ -63,6 +64,9 @@ func (r *runner) Start() {
 func (r *runner) run() {
 	g, timer := r.Group(), r.node.Clock.NewTimer(tick)
 	defer timer.Stop()
+	if r.onStatus != nil {
+		timer.Stop() // A broker ticks all its groups at once: an idle process pays for each waking.
+	}
 	for {
 		select {
 		case <-r.quit:

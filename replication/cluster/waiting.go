@@ -62,14 +62,6 @@ func (b *Broker) spawn(f func()) bool {
 	return true
 }
 
-// Tick lets time pass for a broker without goroutines.
-func (b *Broker) Tick() {
-	if b.isOpen.Load() {
-		b.countTick()
-		b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { r.Group().Tick() })
-	}
-}
-
 // Step lets a broker without goroutines do what they would have to. It may call Await.
 func (b *Broker) Step() (err error) {
 	if !b.isOpen.Load() {
