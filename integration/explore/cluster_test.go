@@ -186,6 +186,7 @@ func (c *cluster) others() []*member {
 // Send implements group.Transport.
 func (c *cluster) Send(m *group.Message) {
 	if from := c.members[m.From-1]; !from.node.isDown() && !from.isCutOff {
+		m.Loans = nil // It may be delivered twice.
 		c.network = append(c.network, m)
 	}
 }

@@ -159,7 +159,10 @@ func (f *fleet) up() []*machine {
 }
 
 // Send implements cluster.Network.
-func (m *machine) Send(addr string, _ bool, parts [][]byte) {
+func (m *machine) Send(addr string, _ bool, parts [][]byte, written func()) {
+	if written != nil {
+		defer written()
+	}
 	i := slices.IndexFunc(m.f.machines, func(to *machine) bool { return addrOf(to.id) == addr })
 	if i >= 0 && m.isLive() {
 		m.f.network = append(m.f.network, frame{m, m.f.machines[i], bytes.Join(parts, nil)})

@@ -78,7 +78,7 @@ func next[T any](t testing.TB, c <-chan T) (v T) {
 	return v
 }
 
-func (n *node) say(addr, text string) { n.Send(addr, false, [][]byte{[]byte(text)}) }
+func (n *node) say(addr, text string) { n.Send(addr, false, [][]byte{[]byte(text)}, nil) }
 
 func (n *node) hears(t testing.TB, want string) {
 	t.Helper()
@@ -158,7 +158,7 @@ func encode(texts ...string) string {
 	var wire bytes.Buffer
 	w := frameWriter{out: func(b *net.Buffers) error { _, err := b.WriteTo(&wire); return err }}
 	for _, text := range texts {
-		w.write([]outgoing{{[][]byte{[]byte(text)}, int64(len(text))}})
+		w.write([]outgoing{{parts: [][]byte{[]byte(text)}, size: int64(len(text))}})
 	}
 	return wire.String()
 }

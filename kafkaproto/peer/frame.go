@@ -8,6 +8,8 @@ import (
 	"hash/crc32"
 	"io"
 	"net"
+
+	"github.com/chronosdb/chronosdb/log/lent"
 )
 
 const (
@@ -30,7 +32,8 @@ var (
 	errCorrupt = errors.New("corrupt frame")
 )
 
-// readFrame returns the next frame in memory of its own.
+// readFrame returns the next frame in memory of its own, which its receiver may give back to
+// package lent.
 func readFrame(r *bufio.Reader) ([]byte, error) {
 	header, err := r.Peek(headerBytes)
 	if err != nil {
@@ -42,7 +45,7 @@ func readFrame(r *bufio.Reader) ([]byte, error) {
 			errCorrupt, claimed, frameBytesMax)
 	}
 	_, _ = r.Discard(headerBytes)
-	frame, have := make([]byte, min(claimed, trustedBytesMax)), 0
+	frame, have := lent.Take(int(min(claimed, trustedBytesMax))), 0
 	for {
 		// A bufio.Reader passes by its buffer for what is larger than that.
 		if _, err := io.ReadFull(r, frame[have:]); err != nil {

@@ -31,8 +31,9 @@ type laneKey struct {
 
 // outgoing is a frame that waits to be written.
 type outgoing struct {
-	parts [][]byte
-	size  int64
+	parts   [][]byte
+	size    int64
+	written func() // may be nil
 }
 
 // lane is the way to one address for one kind of frames.
@@ -220,6 +221,11 @@ func (l *lane) serve(k *link) {
 			if written < len(frames) {
 				l.n.dropped.Add(int64(len(frames) - written))
 				return
+			}
+			for _, f := range frames {
+				if f.written != nil {
+					f.written()
+				}
 			}
 			clear(frames)
 			continue

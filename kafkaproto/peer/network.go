@@ -105,8 +105,10 @@ func (n *Network) Start(receive func(frame []byte) error, gone func(addr string)
 // Send queues the concatenation of parts as one frame, or drops it. It never blocks. Nobody may
 // change parts or their bytes afterwards. Frames with the same addr and urgent arrive in order;
 // urgent ones have a queue and a connection of their own.
-func (n *Network) Send(addr string, urgent bool, parts [][]byte) {
-	f := outgoing{parts: parts}
+//
+// written, if not nil, is called when the parts are needed no more; for a lost frame perhaps never.
+func (n *Network) Send(addr string, urgent bool, parts [][]byte, written func()) {
+	f := outgoing{parts: parts, written: written}
 	for _, part := range parts {
 		f.size += int64(len(part))
 	}

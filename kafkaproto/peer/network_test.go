@@ -28,7 +28,7 @@ func TestFramesArriveWholeAndInOrder(t *testing.T) {
 				frames = append(frames, parts)
 			}
 			for _, parts := range frames {
-				a.Send(b.addr, false, parts)
+				a.Send(b.addr, false, parts, nil)
 			}
 			var total int64
 			for i, parts := range frames {
@@ -57,10 +57,10 @@ func repeated(mib int) (parts [][]byte) {
 func TestStuckBulkLaneLetsUrgentFramesPassAndIsClosed(t *testing.T) {
 	c, l := manual(), listen(t)
 	a, addr := start(t, Options{Clock: c}), l.Addr().String()
-	a.Send(addr, false, repeated(100))
+	a.Send(addr, false, repeated(100), nil)
 	_, err := greeted(t, acceptOne(t, l)).Peek(1)
 	check(t, err)
-	a.Send(addr, true, [][]byte{[]byte("vote")})
+	a.Send(addr, true, [][]byte{[]byte("vote")}, nil)
 	if got, err := readFrame(greeted(t, acceptOne(t, l))); string(got) != "vote" {
 		t.Fatalf("got %q, %v", got, err)
 	}
@@ -92,7 +92,7 @@ func TestQueuesAreBounded(t *testing.T) {
 			silent, parts := listen(t), repeated(c.mib)
 			a := start(t, Options{Clock: manual()})
 			for range c.fits + 3 {
-				a.Send(silent.Addr().String(), c.urgent, parts)
+				a.Send(silent.Addr().String(), c.urgent, parts, nil)
 			}
 			if got := a.Stats().DroppedFrames; got != 3 {
 				t.Errorf("%d frames dropped, want 3", got)
@@ -218,9 +218,9 @@ func BenchmarkRoundTrip(b *testing.B) {
 	parts := [][]byte{make([]byte, 100)}
 	b.ReportAllocs()
 	for b.Loop() {
-		x.Send(y.addr, true, parts)
+		x.Send(y.addr, true, parts, nil)
 		<-y.frames
-		y.Send(x.addr, true, parts)
+		y.Send(x.addr, true, parts, nil)
 		<-x.frames
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/lent"
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer/varint"
@@ -50,7 +51,7 @@ func (b *Broker) sendJSON(addr string, kind frameKind, v any) {
 	if err != nil {
 		b.o.Logger.Error("a frame for another broker cannot be encoded", zap.Error(err))
 	} else if addr != "" {
-		b.o.Network.Send(addr, len(body) <= urgentBytesMax, [][]byte{b.head(kind), body})
+		b.o.Network.Send(addr, len(body) <= urgentBytesMax, [][]byte{b.head(kind), body}, nil)
 	}
 }
 
@@ -64,7 +65,8 @@ func (b *Broker) sendCall(node int32, kind frameKind, v any) {
 	}
 	if body, err := json.Marshal(v); err == nil {
 		outer := binary.AppendUvarint(b.head(frameRelay), uint64(node))
-		b.o.Network.Send(b.addrOf(via), len(body) <= urgentBytesMax, [][]byte{outer, b.head(kind), body})
+		b.o.Network.Send(b.addrOf(via), len(body) <= urgentBytesMax, [][]byte{outer, b.head(kind), body},
+			nil)
 	}
 }
 
@@ -77,7 +79,7 @@ func (b *Broker) relay(body []byte) error {
 		return errors.New("it asks to pass on what is no call")
 	}
 	if addr != "" {
-		b.o.Network.Send(addr, len(inner) <= urgentBytesMax, [][]byte{inner})
+		b.o.Network.Send(addr, len(inner) <= urgentBytesMax, [][]byte{inner}, nil)
 	}
 	return nil
 }
@@ -94,7 +96,7 @@ func (t transport) Send(m *group.Message) {
 	if err != nil {
 		t.b.o.Logger.Error("a frame for another broker cannot be encoded", zap.Error(err))
 	} else if addr := t.b.addrOf(nodeOf(m.To)); addr != "" {
-		t.b.o.Network.Send(addr, m.IsUrgent(), parts)
+		t.b.o.Network.Send(addr, m.IsUrgent(), parts, m.Return)
 	}
 }
 
@@ -134,12 +136,12 @@ func (b *Broker) Receive(frame []byte) error {
 	case b.isReplaced(from):
 		return nil
 	}
-	return b.takeFrame(kind, from.Node, id, body)
+	return b.takeFrame(kind, from.Node, id, body, lent.Of(frame))
 }
 
 // takeFrame takes what a broker of this cluster has sent.
 func (b *Broker) takeFrame(
-	kind frameKind, from int32, id metadata.ReplicaGroupID, body []byte,
+	kind frameKind, from int32, id metadata.ReplicaGroupID, body []byte, loan *lent.Loan,
 ) error {
 	switch kind {
 	case frameCall:
@@ -159,6 +161,10 @@ func (b *Broker) takeFrame(
 	}
 	if nodeOf(m.From) != from {
 		return fmt.Errorf("broker %d sends a message of broker %d", from, nodeOf(m.From))
+	}
+	// Of other bodies, something may be kept.
+	if _, isMarks := m.Body.(*group.Raft); isMarks && loan != nil {
+		m.Loans = []*lent.Loan{loan}
 	}
 	if r := b.runnerOf(id); r != nil && r.Group() != nil {
 		r.Group().Receive(m)

@@ -56,7 +56,8 @@ type Limits struct {
 type Network interface {
 	// Send must not block. The frame is the parts, which nobody changes afterwards. An urgent one does
 	// not wait behind others.
-	Send(addr string, urgent bool, parts [][]byte)
+	// written, if not nil, may be called when they are needed no more.
+	Send(addr string, urgent bool, parts [][]byte, written func())
 }
 
 // Disk is a data directory that is locked.

@@ -20,6 +20,7 @@ func (g *Group) readInbox() error {
 		if errors.Is(err, errLater) {
 			return nil
 		}
+		g.inbox[0].Return()
 		g.inbox[0], g.inbox = nil, g.inbox[1:]
 		if err := g.judge(err); err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/lent"
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
@@ -251,10 +252,13 @@ func (g *Group) restartRaft() error {
 func (g *Group) isQuiet() bool { return g.round == nil && !g.raft.HasReady() }
 
 // send puts a body into a message.
-func (g *Group) send(to MemberID, body Body) {
+func (g *Group) send(to MemberID, body Body, loans ...*lent.Loan) {
+	for _, l := range loans {
+		l.Share()
+	}
 	m := &Message{
 		Version: formatVersion, From: g.o.ID, To: to, Condition: g.condition(),
-		Count: g.own.FlushedEnd(), Body: body,
+		Count: g.own.FlushedEnd(), Body: body, Loans: loans,
 	}
 	if p := g.peers[to]; p != nil {
 		m.Seen = p.count

@@ -15,6 +15,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/lent"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
@@ -283,7 +284,12 @@ func isLeaders(m *pb.Message) bool {
 
 // sendAsLeader sends those messages, each mark with its bytes.
 func (g *Group) sendAsLeader(messages []*pb.Message) error {
-	var read map[Index]MarkBytes // Followers that keep up get the same ones.
+	var read map[Index]readMark // Followers that keep up get the same ones.
+	defer func() {
+		for _, one := range read {
+			one.loan.Return()
+		}
+	}()
 	for _, m := range messages {
 		to := MemberID(m.GetTo())
 		if !isLeaders(m) || !g.isLeader() || Term(m.GetTerm()) != g.marks.term {
@@ -296,11 +302,11 @@ func (g *Group) sendAsLeader(messages []*pb.Message) error {
 			continue
 		}
 		if read == nil && len(m.GetEntries()) > 0 {
-			read = map[Index]MarkBytes{}
+			read = map[Index]readMark{}
 		}
-		bytes, err := g.bytesOf(m.GetEntries(), read)
+		bytes, loans, err := g.bytesOf(m.GetEntries(), read)
 		if err == nil {
-			g.send(to, &Raft{Message: m, Bytes: bytes})
+			g.send(to, &Raft{Message: m, Bytes: bytes}, loans...)
 		} else if err := g.judge(err); err != nil {
 			return err
 		}
@@ -311,36 +317,46 @@ func (g *Group) sendAsLeader(messages []*pb.Message) error {
 // errDropped means that retention, a compaction or a cleaning has been at the bytes of a mark.
 var errDropped = errors.New("the bytes of a mark are not as they were")
 
+// readMark is the bytes of a mark.
+type readMark struct {
+	bytes MarkBytes
+	loan  *lent.Loan
+}
+
 // bytesOf returns the bytes of marks, from read or from the logs.
-func (g *Group) bytesOf(entries []*pb.Entry, read map[Index]MarkBytes) ([]MarkBytes, error) {
-	all := make([]MarkBytes, len(entries))
+func (g *Group) bytesOf(
+	entries []*pb.Entry, read map[Index]readMark,
+) (all []MarkBytes, loans []*lent.Loan, err error) {
+	all = make([]MarkBytes, len(entries))
 	for i, e := range entries {
 		index := Index(e.GetIndex())
-		bytes, ok := read[index]
+		one, ok := read[index]
 		if !ok {
-			var err error
-			if bytes, err = g.readMark(g.marks.at(index)); errors.Is(err, errDropped) {
+			if one, err = g.read(g.marks.at(index)); errors.Is(err, errDropped) {
 				g.metDropped = true
 			}
 			if err != nil {
-				return nil, err
+				return nil, nil, err
 			}
-			read[index] = bytes
+			read[index] = one
 		}
-		all[i] = bytes
+		if all[i] = one.bytes; one.loan != nil {
+			loans = append(loans, one.loan)
+		}
 	}
-	return all, nil
+	return all, loans, nil
 }
 
 // readAheadMin is how much is read of a log at least, in search of a mark's end.
 const readAheadMin = 4 << 10
 
-func (g *Group) readMark(m *mark) (MarkBytes, error) {
+func (g *Group) read(m *mark) (readMark, error) {
 	if len(m.steps) == 0 {
-		return nil, nil
+		return readMark{}, nil
 	}
 	bytes := make(MarkBytes, len(m.steps))
-	buf := make([]byte, 0, m.bytes+readAheadMin)
+	buf := lent.Take(int(m.bytes) + readAheadMin)[:0]
+	loan := lent.Of(buf)
 	usual := max(int(m.bytes)/len(m.steps), readAheadMin)
 	for i := range m.steps {
 		s := &m.steps[i]
@@ -356,10 +372,10 @@ func (g *Group) readMark(m *mark) (MarkBytes, error) {
 			}
 		}
 		if err != nil {
-			return nil, err
+			return readMark{}, err
 		}
 	}
-	return bytes, nil
+	return readMark{bytes, loan}, nil
 }
 
 // readIntact appends the batches between two offsets to dst, if they are as they were appended. A

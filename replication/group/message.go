@@ -4,6 +4,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lent"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -18,6 +19,15 @@ type Message struct {
 	Count, Seen Offset
 	// Body is one of the types below.
 	Body Body
+	// Loans are those of the memory that its bytes lie in.
+	Loans []*lent.Loan
+}
+
+// Return is called once, by whoever is through with the message's bytes.
+func (m *Message) Return() {
+	for _, l := range m.Loans {
+		l.Return()
+	}
 }
 
 // Body is what a message says.
