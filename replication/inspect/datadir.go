@@ -45,9 +45,10 @@ type VerifyOptions struct {
 	OnFolder func(f VerifiedFolder)
 }
 
-// VerifiedFolder is one folder of a data directory: the metadata, a partition, or the index.
+// VerifiedFolder is one folder of a data directory: the metadata, a partition, the own log of a
+// group, or the index.
 type VerifiedFolder struct {
-	Name   string // Name is "metadata", "index", or topic and partition.
+	Name   string // Name is "metadata", "index", "group N", or topic and partition.
 	Dir    string
 	Logs   []log.VerifySummary // Logs are its logs; a partition's staging log comes second.
 	Damage int                 // Damage is how many findings there were, remarks left out.
@@ -151,13 +152,20 @@ func (v *dirVerification) plan() ([]verifyJob, error) {
 	jobs := []verifyJob{{
 		name: datadir.Metadata, dir: meta, logs: []string{path(meta, metadata.LogName)}, read: v.metadata,
 	}}
-	names, known, err := v.topics(meta)
+	names, named, err := v.topics(meta)
 	if err != nil {
 		return nil, err
 	}
+	if named.isBroker {
+		own, err := v.planBroker(&named, names)
+		if err != nil {
+			return nil, err
+		}
+		jobs = append(jobs, own...)
+	}
 	for _, name := range names {
 		dir := path(v.o.DataDir, datadir.Topics, name)
-		job := verifyJob{name: known[name], dir: dir, read: v.partition}
+		job := verifyJob{name: named.partitions[name].name, dir: dir, read: v.partition}
 		job.logs = []string{job.dir, path(job.dir, datadir.Staging)}
 		if job.name == "" {
 			job.name = name
@@ -181,37 +189,40 @@ func (v *dirVerification) plan() ([]verifyJob, error) {
 // topics returns the folders of partitions that are there, sorted, and the topic and partition to
 // which each belongs. A folder that the metadata names and that is not there is reported, and so is
 // one that is being removed, which is left out.
-func (v *dirVerification) topics(meta string) (names []string, known map[string]string, err error) {
+func (v *dirVerification) topics(meta string) (names []string, named folders, err error) {
 	// The metadata first: a server makes the folders of a topic before it names them there.
-	known, removed, err := namedFolders(v.o.FS, v.o.DataDir)
+	named, err = namedFolders(v.o.FS, v.o.DataDir)
 	if err != nil {
 		v.report(log.Finding{Grade: log.GradeDamage, File: meta, Err: err})
 	}
 	dir := v.o.FS.PathJoin(v.o.DataDir, datadir.Topics)
 	names, err = v.o.FS.List(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, err
+		return nil, named, err
 	}
 	slices.Sort(names)
 	names = slices.DeleteFunc(names, func(name string) bool {
-		if removed[name] {
+		if named.isDeleted(name) {
 			v.report(log.Finding{
 				Grade: log.GradeRemark, File: v.o.FS.PathJoin(dir, name),
 				Err: errors.New("its topic was deleted, and it is being removed, or will be at a start"),
 			})
 		}
-		return removed[name]
+		return named.isDeleted(name)
 	})
-	for _, folder := range slices.Sorted(maps.Keys(known)) {
+	if named.isBroker {
+		return names, named, nil // See planBroker.
+	}
+	for _, folder := range slices.Sorted(maps.Keys(named.partitions)) {
 		path := v.o.FS.PathJoin(dir, folder)
 		if !slices.Contains(names, folder) && !IsDeleted(v.o.FS, path) {
 			v.report(log.Finding{
 				Grade: log.GradeDamage, File: path,
-				Err: fmt.Errorf("the folder of partition %s is missing", known[folder]),
+				Err: fmt.Errorf("the folder of partition %s is missing", named.partitions[folder].name),
 			})
 		}
 	}
-	return names, known, nil
+	return names, named, nil
 }
 
 // totalBytes is how many bytes of segments the jobs will read. What cannot be looked at counts
@@ -242,6 +253,11 @@ func (v *dirVerification) metadata(
 	_, _, err := metadata.InspectSnapshot(v.o.FS, snapshot)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		onFinding(log.Finding{Grade: log.GradeDamage, File: snapshot, Err: err})
+	}
+	applied := v.o.FS.PathJoin(dir, metadata.AppliedName)
+	if _, err := metadata.InspectApplied(v.o.FS, applied); err != nil &&
+		!errors.Is(err, fs.ErrNotExist) {
+		onFinding(log.Finding{Grade: log.GradeDamage, File: applied, Err: err})
 	}
 	sum, err := log.Verify(v.o.FS.PathJoin(dir, metadata.LogName), log.VerifyOptions{
 		FS: v.o.FS, OnFinding: onFinding, OnBytes: v.read,

@@ -78,6 +78,7 @@ type partitionVerification struct {
 
 	delivered   entry.Position // the one with the greatest staging offset
 	deliveredAt log.BatchAt    // without its batch
+	deliveredIn batch.Offset   // of that batch
 }
 
 // knownBatch is a batch as the producer snapshot knows it.
@@ -164,7 +165,7 @@ func (v *partitionVerification) checkContent(kind progress.LogKind, b log.BatchA
 		}
 		return staging.EachDelivered(b.Batch, func(d staging.Delivered) error {
 			if v.deliveredAt.File == "" || d.Position.Offset > v.delivered.Offset {
-				v.delivered = d.Position
+				v.delivered, v.deliveredIn = d.Position, b.Batch.BaseOffset()
 				v.deliveredAt = log.BatchAt{File: b.File, Position: b.Position}
 			}
 			return nil
@@ -224,8 +225,12 @@ func (v *partitionVerification) checkDelivered(sums []log.VerifySummary) {
 	if len(sums) > int(progress.Staging) {
 		end = sums[progress.Staging].End
 	}
-	folder := v.o.FS.PathJoin(v.dir, datadir.Staging)
+	fsys, folder := v.o.FS, v.o.FS.PathJoin(v.dir, datadir.Staging)
 	if v.delivered.Offset >= end && v.delivered.Offset >= v.endNow(folder) {
+		// A follower writes a record and its delivery in one commit, of which a crash keeps any part.
+		if isBroker(fsys, fsys.PathDir(fsys.PathDir(v.dir))) && v.deliveredIn >= v.endNow(v.dir) {
+			return
+		}
 		v.report(log.GradeDamage, v.deliveredAt.File, v.deliveredAt.Position, fmt.Errorf("%w: position"+
 			" %s was delivered, the staging log does not have it", datadir.ErrDisagree, v.delivered))
 	}

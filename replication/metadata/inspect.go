@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
@@ -55,9 +56,21 @@ func InspectCommands(b batch.Batch, fn func(o batch.Offset, text []byte) error) 
 	}
 }
 
+// InspectApplied reads a broker's file AppliedName: the commands below the offset are committed.
+func InspectApplied(fsys vfs.FS, path string) (batch.Offset, error) {
+	if _, err := fsys.Stat(path); err != nil {
+		return 0, err
+	}
+	return (&appliedFile{fs: fsys, path: path}).read()
+}
+
 // Inspect reads the state in a metadata folder. It writes nothing and needs no lock; commands that
-// a server is just writing may be missing.
+// a server is just writing may be missing. Of a broker's it takes those that are committed.
 func Inspect(fsys vfs.FS, dir string) (*Image, error) {
+	committed, err := InspectApplied(fsys, fsys.PathJoin(dir, AppliedName))
+	if err != nil { // A single node has no such file. Who verifies names one that is damaged.
+		committed = math.MaxInt64
+	}
 	s := &Store{o: StoreOptions{FS: fsys, Dir: dir}}
 	image, applied, err := s.readSnapshot()
 	if err != nil {
@@ -80,7 +93,7 @@ func Inspect(fsys vfs.FS, dir string) (*Image, error) {
 		_, err := log.InspectSegment(path, log.SegmentInspection{
 			FS: fsys, OnBatch: func(b log.BatchAt) error {
 				return eachCommand(b.Batch, func(o batch.Offset, c Command) {
-					if o >= applied {
+					if o >= applied && o < committed {
 						image = after(image, c)
 					}
 				})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
@@ -13,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/process"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/inspect"
 )
 
@@ -32,11 +34,17 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 	if output.IsTerminal(os.Stderr) {
 		bar.Screen = os.Stderr
 	}
+	_, notBroker := os.Stat(filepath.Join(dataDir, datadir.Broker))
 	_, err := inspect.Verify(ctx, inspect.VerifyOptions{
 		FS: vfs.OS(), DataDir: dataDir, Parallel: runtime.GOMAXPROCS(0),
 		OnTotal: bar.Total, OnBytes: bar.Read,
 		OnFinding: func(f log.Finding) {
-			switch c, ok := fileCondition(f); {
+			c, ok := fileCondition(f)
+			if notBroker == nil && f.Grade == log.GradeDamage {
+				c.Do = "see \"A lost or damaged disk\" in the manual; if other brokers have copies, this" +
+					" one gets them"
+			}
+			switch {
 			case ok && len(found) < foundFilesMax:
 				found = append(found, c)
 			case ok:

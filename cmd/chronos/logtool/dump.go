@@ -24,7 +24,8 @@ const logDumpHelp = `Print files of a data directory as text.
 PATH is a segment (*.log, *.swap), an index (*.index, *.timeindex), a recovery-point note, a
 leader-epochs file, the state of a compaction, a producer snapshot (producers), a metadata snapshot,
 a file of the commit journal or what was put aside of it (unreplayed), or a folder with such files:
-a partition, its staging log, metadata, the journal, or a whole data directory.
+a partition, its staging log, metadata, the journal, or a whole data directory. Of a broker also
+the files broker and metadata/applied, and the logs in groups, with their votes and marks.
 
 Every batch is checked while it is read. What is damaged is printed with file and byte, what follows
 it is printed all the same, and the exit code is 1.`
@@ -210,7 +211,7 @@ func (d *dumper) isPartOfDataDir(dir, name string) bool {
 		return name != "index"
 	}
 	return name == datadir.Staging || name == metadata.LogName ||
-		d.fs.PathBase(dir) == "topics"
+		d.fs.PathBase(dir) == datadir.Topics || d.fs.PathBase(dir) == datadir.Groups
 }
 
 // file dumps one file by what its name says it is.
@@ -246,6 +247,10 @@ func dumperOf(fsys vfs.FS, path string) func(d *dumper, path string) error {
 		return (*dumper).producers
 	case name == txnindex.Name:
 		return (*dumper).txnIndex
+	case name == datadir.Broker:
+		return (*dumper).identity
+	case name == metadata.AppliedName:
+		return (*dumper).applied
 	case name == metadata.SnapshotName:
 		return (*dumper).snapshot
 	case fsys.PathBase(fsys.PathDir(path)) == datadir.Journal:

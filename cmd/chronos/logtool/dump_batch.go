@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -111,6 +112,8 @@ func (d *dumper) batch(b log.BatchAt, commands bool) error {
 		err = dedup.Each(h, d.messageID)
 	case commands:
 		err = d.metadataCommands(b)
+	case d.fs.PathBase(d.fs.PathDir(d.fs.PathDir(b.File))) == datadir.Groups:
+		err = d.groupRecord(h)
 	case d.o.records:
 		err = d.recordsOf(h)
 	}

@@ -1,0 +1,63 @@
+package logtool
+
+import (
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+func (d *dumper) identity(path string) error {
+	id, err := datadir.ReadIdentity(d.fs, path)
+	if err != nil {
+		return d.damaged(path, err)
+	}
+	return d.header("broker", path, kv("cluster", id.ClusterID), kv("node", id.Node),
+		kv("life", id.Life))
+}
+
+func (d *dumper) applied(path string) error {
+	end, err := metadata.InspectApplied(d.fs, path)
+	if err != nil {
+		return d.damaged(path, err)
+	}
+	return d.header("applied", path, kv("end", end))
+}
+
+// groupRecord dumps a batch of a group's own log.
+func (d *dumper) groupRecord(b batch.Batch) error {
+	w, err := group.InspectRecord(b)
+	if err != nil {
+		return err
+	}
+	line := dumpLine{kind: "member", depth: 2, fields: []dumpField{
+		kv("id", w.Member), kv("term", w.Term), kv("vote", w.Vote), kv("commit", w.Commit),
+		kv("whole", w.Whole), kv("copying", w.Copying), kv("keep", w.Keep),
+	}}
+	if w.Lost != group.Fit {
+		line.fields = append(line.fields, kv("lost", w.Lost.String()))
+	}
+	err = d.out.line(line)
+	if err == nil && w.State != nil {
+		err = d.mark("state", w.State)
+	}
+	for i := 0; err == nil && i < len(w.Marks); i++ {
+		err = d.mark("mark", &w.Marks[i])
+	}
+	return err
+}
+
+func (d *dumper) mark(kind string, m *group.WrittenMark) error {
+	err := d.out.line(dumpLine{kind: kind, depth: 2, fields: []dumpField{
+		kv("index", m.Index), kv("term", m.Term), kv("partitions", len(m.Ends)),
+	}})
+	for i := 0; err == nil && d.o.records && i < len(m.Ends); i++ {
+		p := &m.Ends[i]
+		err = d.out.line(dumpLine{kind: "ends", depth: 3, fields: []dumpField{
+			kv("partition", p.Partition), kv("log", p.Ends[progress.Visible]),
+			kv("staging", p.Ends[progress.Staging]),
+		}})
+	}
+	return err
+}

@@ -1,0 +1,41 @@
+package datadir
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// Identity is what the file Broker says: whose a data directory is. It is written once.
+type Identity struct {
+	ClusterID string
+	Node      int32
+	Life      metadata.Life
+}
+
+const identityText = "cluster %s\nnode %d\nlife %d\n"
+
+// Encode returns the bytes of the file.
+func (id Identity) Encode() []byte {
+	text := fmt.Appendf(nil, identityText, id.ClusterID, id.Node, id.Life)
+	return fmt.Appendf(text, "%08x\n", crc32.Checksum(text, crc32.MakeTable(crc32.Castagnoli)))
+}
+
+// ReadIdentity reads the file at a path. A single node has none: fs.ErrNotExist.
+func ReadIdentity(fsys vfs.FS, path string) (id Identity, err error) {
+	data, err := fsys.ReadFile(path)
+	if err != nil {
+		return id, fmt.Errorf("read %s: %w", path, err)
+	}
+	_, err = fmt.Sscanf(string(data), identityText, &id.ClusterID, &id.Node, &id.Life)
+	if err != nil || !bytes.Equal(data, id.Encode()) {
+		return Identity{}, &log.CorruptError{File: path, Err: errors.New("its checksum does not fit;" +
+			" start this broker with an empty data directory")}
+	}
+	return id, nil
+}
