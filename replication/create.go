@@ -31,7 +31,9 @@ type TopicSpec struct {
 // CreatedTopic is what became of a topic that was to be made: Err says why there is none.
 type CreatedTopic struct {
 	Topic *metadata.Topic
-	Err   error
+	// Copies is how many replicas its partitions have in a cluster.
+	Copies int
+	Err    error
 }
 
 // CreateTopic is CreateTopics for one topic.
@@ -180,6 +182,9 @@ func (m *Manager) planTopic(
 	}
 	if err == nil {
 		made.Topic = would.Topic
+	}
+	if err == nil && m.broker != nil {
+		made.Copies = len(next.ReplicaGroup(would.Topic.Partitions[0].Group).Members)
 	}
 	return next, plan, err
 }

@@ -16,7 +16,8 @@ const addBatched = 4
 //
 // Behavior:
 //   - All partitions of a transaction are added or none: with one that does not exist, the others
-//     get OPERATION_NOT_ATTEMPTED. The answer comes when that is durable.
+//     get OPERATION_NOT_ATTEMPTED. The answer comes when that is durable. A broker that cannot ask
+//     the others whether a partition is new says COORDINATOR_LOAD_IN_PROGRESS.
 //   - While the producer's last transaction is being ended, the answer waits, up to a second; Kafka
 //     says CONCURRENT_TRANSACTIONS at once.
 //   - A client that knows transaction version 2 does without: Produce adds partitions.
@@ -31,11 +32,11 @@ func (s *Service) addPartitionsToTxn(c *call, r *kmsg.AddPartitionsToTxnRequest)
 	if c.Version < addBatched {
 		transactions = []kmsg.AddPartitionsToTxnRequestTransaction{onlyTransaction(r)}
 	}
-	image := s.o.Replicas.Image()
+	f := s.newFinder(c.ctx)
 	all := make([]addition, len(transactions))
 	held := int64(elementBytes)
 	for i := range all {
-		all[i] = c.newAddition(image, &transactions[i])
+		all[i] = c.newAddition(&f, &transactions[i])
 		held += elementBytes * int64(1+len(all[i].codes))
 	}
 	p := newPromise(held)
@@ -77,11 +78,15 @@ func onlyTransaction(
 
 // newAddition judges which partitions a client can write to.
 func (c *call) newAddition(
-	image Image, t *kmsg.AddPartitionsToTxnRequestTransaction,
+	f *finder, t *kmsg.AddPartitionsToTxnRequestTransaction,
 ) addition {
 	a := addition{transaction: t}
 	for _, topic := range t.Topics {
-		found, err := writableTopic(image, false, topic.Topic, [16]byte{})
+		last := lastIndex(topic.Partitions, itself)
+		found, err := f.findAtCoordinator(false, topic.Topic, [16]byte{}, last)
+		if err == nil {
+			found, err = writableTopic(f.image, false, topic.Topic, [16]byte{})
+		}
 		for _, index := range topic.Partitions {
 			at := aboutPartition(topic.Topic, [16]byte{}, index)
 			code := c.codeOf(err, at)

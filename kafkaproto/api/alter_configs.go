@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +27,7 @@ import (
 //   - Of this broker, or of all by the empty name, the defaults of topic configs can be changed,
 //     such as log.retention.ms: for topics that do not set their own, at once. All other configs
 //     are read-only: INVALID_REQUEST, as in Kafka for those that are.
+//   - In a cluster those defaults are changed for all brokers only.
 //   - validate_only says what would happen and changes nothing.
 //
 // Version notes:
@@ -46,7 +48,7 @@ func (s *Service) alterConfigs(c *call, r *kmsg.AlterConfigsRequest) (Reply, err
 				wanted[i].ops = append(wanted[i].ops, configOp{name: f.Name, value: f.Value})
 			}
 		}
-		for i, err := range s.alterAll(wanted) {
+		for i, err := range s.alterAll(c.ctx, wanted) {
 			to := kmsg.NewAlterConfigsResponseResource()
 			to.ResourceType, to.ResourceName = wanted[i].at.kind, wanted[i].at.name
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, wanted[i].at.subject()), textOf(err)
@@ -73,10 +75,13 @@ type configOp struct {
 
 // alterAll makes the alterations, and returns why one was refused. A resource that stands twice is
 // not changed at all.
-func (s *Service) alterAll(wanted []alteration) []error {
+func (s *Service) alterAll(ctx context.Context, wanted []alteration) []error {
 	times := map[askedResource]int{}
 	for i := range wanted {
 		times[wanted[i].at]++
+	}
+	if err := s.catchUp(ctx); err != nil {
+		return slices.Repeat([]error{err}, len(wanted))
 	}
 	errs := make([]error, len(wanted))
 	for i, a := range wanted {
@@ -140,15 +145,15 @@ func checkOps(ops []configOp) error {
 	return nil
 }
 
-// replicationRates bound what replicas cost while they are moved. There are none to move, so no
+// replicationRates bound what replicas cost while they are moved. None is ever moved, so no
 // rate can be set; Kafka's tool for that removes them at its end all the same.
 var replicationRates = []string{
 	"leader.replication.throttled.rate", "follower.replication.throttled.rate",
 	"replica.alter.log.dirs.io.max.bytes.per.second",
 }
 
-// alterBroker changes the defaults of topic configs, for this broker or for all by the empty name:
-// there is one. Its other configs are flags of its command line.
+// alterBroker changes the defaults of topic configs, for all brokers by the empty name, or for a
+// single node by its id. Other configs are flags of the command line.
 func (s *Service) alterBroker(a alteration) error {
 	if own := strconv.Itoa(int(s.o.Replicas.NodeID())); a.at.name != "" && a.at.name != own {
 		return refusef(kerr.InvalidRequest,
@@ -157,6 +162,13 @@ func (s *Service) alterBroker(a alteration) error {
 	a.ops = slices.DeleteFunc(a.ops, func(op configOp) bool {
 		return op.op == kmsg.IncrementalAlterConfigOpDelete && slices.Contains(replicationRates, op.name)
 	})
+	if a.at.name != "" && s.o.Cluster != nil {
+		if len(a.ops) == 0 {
+			return nil
+		}
+		return refusef(kerr.InvalidRequest, "no config can be changed for broker %s alone; change the"+
+			" defaults of all (--entity-default), or a flag of chronos serve", a.at.name)
+	}
 	var fixed []string
 	for i := range a.ops {
 		op, text := &a.ops[i], ""

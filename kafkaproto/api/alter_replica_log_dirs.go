@@ -1,6 +1,8 @@
 package api
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -10,13 +12,14 @@ import (
 // Behavior:
 //   - There is one, the data directory: to keep a partition there is done at once, any other place
 //     is refused with LOG_DIR_NOT_FOUND.
+//   - A partition that only other brokers have gets REPLICA_NOT_AVAILABLE.
 //
 // Version notes:
 //   - v2: flexible
 func (s *Service) alterReplicaLogDirs(c *call, r *kmsg.AlterReplicaLogDirsRequest) (Reply, error) {
 	out := kmsg.NewPtrAlterReplicaLogDirsResponse()
 	out.Version = c.Version
-	image := s.o.Replicas.Image()
+	image, v := s.o.Replicas.Image(), s.view()
 	home := absolute(s.o.Replicas.LogDir(func(string, int32) bool { return false }).Path)
 	held := int64(0)
 	for _, dir := range r.Dirs {
@@ -24,6 +27,10 @@ func (s *Service) alterReplicaLogDirs(c *call, r *kmsg.AlterReplicaLogDirsReques
 			to := kmsg.AlterReplicaLogDirsResponseTopic{Topic: t.Topic}
 			for _, index := range t.Partitions {
 				err := findPartition(image.Topic(t.Topic), t.Topic, index)
+				if err == nil && v != nil &&
+					!slices.Contains(placeOf(v, image.Topic(t.Topic), index).replicas, v.Self) {
+					err = refusef(kerr.ReplicaNotAvailable, "broker %d has no replica of it", v.Self)
+				}
 				if err == nil && absolute(dir.Dir) != home {
 					err = refusef(kerr.LogDirNotFound, "the only log dir is %s", home)
 				}

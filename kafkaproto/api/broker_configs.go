@@ -34,7 +34,9 @@ const transactionTimeoutMax = 15 * time.Minute
 // and what the owner says, by name. The later ones go first.
 func (s *Service) brokerConfigs() []shownConfig {
 	byName := map[string]BrokerConfig{}
-	for _, list := range [][]BrokerConfig{synonymConfigs(), s.ownConfigs(), s.o.BrokerConfigs} {
+	for _, list := range [][]BrokerConfig{
+		s.synonymConfigs(), s.ownConfigs(), s.clusterConfigs(), s.o.BrokerConfigs,
+	} {
 		for _, c := range list {
 			byName[c.Name] = c
 		}
@@ -70,19 +72,19 @@ func isTopicDefault(name string) bool {
 }
 
 // synonymConfigs are the broker configs that topic and group configs fall back to.
-func synonymConfigs() (out []BrokerConfig) {
+func (s *Service) synonymConfigs() (out []BrokerConfig) {
 	for _, def := range slices.Concat(metadata.ConfigDefs, metadata.GroupConfigDefs) {
 		for _, synonym := range def.Synonyms {
 			out = append(out, BrokerConfig{
 				Name: synonym.Name, Value: synonym.Default, Type: cmp.Or(synonym.Type, def.Type),
-				Doc: "The default of " + def.Name + ". " + def.Doc,
+				Doc: "The default of " + def.Name + ". " + s.docOf(&def),
 			})
 		}
 	}
 	return out
 }
 
-// ownConfigs are what this package knows of the server.
+// ownConfigs are what this package knows of the server; clusterConfigs go before them.
 func (s *Service) ownConfigs() []BrokerConfig {
 	node := strconv.Itoa(int(s.o.Replicas.NodeID()))
 	number := func(name string, value int64, doc string) BrokerConfig {

@@ -82,6 +82,9 @@ type placed struct {
 	replicas, inSync, offline []int32
 }
 
+// isPreferred says that the first replica leads.
+func (p placed) isPreferred() bool { return len(p.replicas) > 0 && p.leader == p.replicas[0] }
+
 // placeOf returns that of a partition, which need not exist.
 func placeOf(v *cluster.View, t *metadata.Topic, index int32) placed {
 	if t == nil || index < 0 || int(index) >= len(t.Partitions) {

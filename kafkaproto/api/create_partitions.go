@@ -39,9 +39,13 @@ func (s *Service) createPartitions(c *call, r *kmsg.CreatePartitionsRequest) (Re
 		slices.SortStableFunc(asked, func(a, b kmsg.CreatePartitionsRequestTopic) int {
 			return min(named[b.Topic], 2) - min(named[a.Topic], 2)
 		})
+		behind := s.catchUp(c.ctx)
 		for i := range asked {
 			t := &asked[i]
-			err := s.growTopic(mutations{c, w, 3}, t, named[t.Topic], r.ValidateOnly)
+			err := behind
+			if err == nil {
+				err = s.growTopic(mutations{c, w, 3}, t, named[t.Topic], r.ValidateOnly)
+			}
 			to := kmsg.NewCreatePartitionsResponseTopic()
 			to.Topic = t.Topic
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutTopic(t.Topic, [16]byte{})), textOf(err)

@@ -18,6 +18,7 @@ import (
 //   - Names that only the server may use are refused with INVALID_TOPIC_EXCEPTION.
 //   - A name that stands twice in one request gets INVALID_REQUEST, once, and is not created.
 //   - More than 10,000 partitions in one request get POLICY_VIOLATION, as in Kafka.
+//   - In a cluster 2 replicas make 3, and the answer says so; so does a list of two brokers.
 //   - validate_only says what would happen and changes nothing.
 //
 // Version notes:
@@ -45,7 +46,7 @@ func (s *Service) createTopics(c *call, r *kmsg.CreateTopicsRequest) (Reply, err
 				to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutTopic(t.Topic, [16]byte{})), textOf(err)
 				to.NumPartitions, to.ReplicationFactor = -1, -1
 			} else {
-				s.describeCreated(&to, topic)
+				s.describeCreated(&to, topic, made.Copies)
 				if !r.ValidateOnly {
 					c.changed("topic created", topic)
 				}
@@ -159,11 +160,13 @@ func topicConfigsOf(t *kmsg.CreateTopicsRequestTopic) (map[string]string, error)
 	return set, nil
 }
 
-func (s *Service) describeCreated(out *kmsg.CreateTopicsResponseTopic, t *metadata.Topic) {
+func (s *Service) describeCreated(
+	out *kmsg.CreateTopicsResponseTopic, t *metadata.Topic, copies int,
+) {
 	out.TopicID = t.ID
 	out.NumPartitions = int32(len(t.Partitions))
 	if len(t.Partitions) > 0 {
-		out.ReplicationFactor = int16(max(1, len(placeOf(s.view(), t, 0).replicas)))
+		out.ReplicationFactor = int16(max(1, copies))
 	}
 	for _, c := range s.topicConfigs(t) {
 		config := kmsg.NewCreateTopicsResponseTopicConfig()

@@ -12,7 +12,8 @@ import (
 // DeleteRecords (key 21): move the start of partitions forward.
 //
 // Behavior:
-//   - The new start is durable when the answer says so; the timeout is never waited for.
+//   - The new start is durable when the answer says so, in a cluster on most replicas; the timeout
+//     is never waited for.
 //   - Offset -1 is the high watermark; one below the start changes nothing. The low watermark of
 //     the answer is the start that there is now.
 //   - An offset above the high watermark, or below -1, gets OFFSET_OUT_OF_RANGE.

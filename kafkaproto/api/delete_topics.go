@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -32,11 +33,12 @@ func (s *Service) deleteTopics(c *call, r *kmsg.DeleteTopicsRequest) (Reply, err
 				asked[i].Topic = &r.TopicNames[i]
 			}
 		}
+		behind := s.catchUp(c.ctx)
 		asked, found := s.findDoomed(asked)
 		for i := range asked {
 			to := kmsg.NewDeleteTopicsResponseTopic()
 			to.Topic, to.TopicID = asked[i].Topic, asked[i].TopicID
-			err := found[i].err
+			err := cmp.Or(behind, found[i].err)
 			if err == nil {
 				to.TopicID = found[i].topic.ID
 				to.Topic = kmsg.StringPtr(found[i].topic.Name)

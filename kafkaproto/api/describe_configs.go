@@ -29,7 +29,8 @@ var configTypes = map[metadata.ConfigType]kmsg.ConfigType{
 //   - A topic has all configs of the metadata's table, explicitly set or not. So has a group, which
 //     need not exist.
 //   - The broker shows, read-only, the settings that tools look for. The broker "" stands for
-//     dynamic defaults of the whole cluster, of which there are none.
+//     the defaults that were changed for the whole cluster. As in Kafka, each broker tells only of
+//     itself.
 //   - No names, whether null or empty, ask for all configs, as in Kafka; unknown ones for nothing.
 //   - Other resources get INVALID_REQUEST.
 //
@@ -39,11 +40,12 @@ func (s *Service) describeConfigs(c *call, r *kmsg.DescribeConfigsRequest) (Repl
 	return inTurn(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDescribeConfigsResponse()
 		out.Version = c.Version
+		f := s.newFinder(c.ctx)
 		for i := range r.Resources {
 			from := &r.Resources[i]
 			to := kmsg.NewDescribeConfigsResponseResource()
 			to.ResourceType, to.ResourceName = from.ResourceType, from.ResourceName
-			all, err := s.configsOf(from)
+			all, err := s.configsOf(&f, from)
 			about := askedResource{from.ResourceType, from.ResourceName}.subject()
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, about), textOf(err)
 			for j := range all {
@@ -80,10 +82,15 @@ type shownConfig struct {
 	synonyms         []shownSynonym // in the order in which they apply
 }
 
-func (s *Service) configsOf(r *kmsg.DescribeConfigsRequestResource) ([]shownConfig, error) {
+func (s *Service) configsOf(
+	f *finder, r *kmsg.DescribeConfigsRequestResource,
+) ([]shownConfig, error) {
 	switch r.ResourceType {
 	case kmsg.ConfigResourceTypeTopic:
-		topic, err := findNamedTopic(s.o.Replicas.Image(), r.ResourceName)
+		if err := metadata.ValidTopicName(r.ResourceName); err != nil {
+			return nil, err
+		}
+		topic, err := f.find(false, r.ResourceName, [16]byte{}, -1)
 		if err != nil {
 			return nil, err
 		}
@@ -133,7 +140,7 @@ func (s *Service) configsSet(
 			continue
 		}
 		c := shownConfig{
-			name: def.Name, doc: def.Doc, kind: def.Type, readOnly: def.ReadOnly,
+			name: def.Name, doc: s.docOf(def), kind: def.Type, readOnly: def.ReadOnly,
 			synonyms: s.brokerSynonyms(def), value: def.Default,
 			source: kmsg.ConfigSourceDefaultConfig,
 		}
@@ -169,7 +176,7 @@ func (s *Service) changedDefaults() (out []shownConfig) {
 		def := &metadata.ConfigDefs[i]
 		if value, ok := changed[def.Name]; ok {
 			out = append(out, shownConfig{
-				name: brokerName(def), value: value, doc: def.Doc, kind: def.Type,
+				name: brokerName(def), value: value, doc: s.docOf(def), kind: def.Type,
 				source:   kmsg.ConfigSourceDynamicDefaultBrokerConfig,
 				synonyms: s.brokerSynonyms(def),
 			})

@@ -15,6 +15,7 @@ import (
 // Behavior:
 //   - There is one log dir, the data directory. The size of a partition is that of its batches,
 //     those that wait for their due time included; offset_lag is 0, and no replica is a future one.
+//   - A broker lists the partitions of which it has a replica, whether it leads them or not.
 //   - Null topics are all topics. What does not exist is left out, as in Kafka.
 //   - A partition that is offline, such as for damage, is listed in a log dir of its own: its
 //     folder, with KAFKA_STORAGE_ERROR and a size of -1. The protocol has no error for a partition.

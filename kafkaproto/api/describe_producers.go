@@ -14,6 +14,7 @@ import (
 //     timestamp of its last batch, which may be any. After a restart it is that here, too.
 //   - Producers whose only batches wait for their due time are listed as well. A transaction that
 //     has no others has no start offset, and holds up no reader.
+//   - Only the leader answers; in Kafka a follower does, too.
 //   - An answer of more than 64 MiB is refused by closing the connection.
 func (s *Service) describeProducers(c *call, r *kmsg.DescribeProducersRequest) (Reply, error) {
 	return inTurn(func(*Waiter) (kmsg.Response, error) {

@@ -1,10 +1,14 @@
 package api
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // metadataTopic is how Kafka calls the log of its metadata, which no client can read.
@@ -13,8 +17,12 @@ const metadataTopic = "__cluster_metadata"
 // DescribeQuorum (key 55): who decides about the metadata, and how far they are.
 //
 // Behavior:
-//   - The only node is the leader and the only voter. The offsets are those of its command log, the
+//   - A single node is the leader and the only voter. The offsets are those of its command log, the
 //     epoch counts its starts.
+//   - In a cluster any broker answers, with what the others have told it lately. The epoch is the
+//     term of the metadata's group, offsets count its marks, and brokers without a vote are
+//     observers. Of one that is not heard the times are -1. While none leads, the answer is
+//     NOT_LEADER_OR_FOLLOWER.
 //   - Of every other topic or partition: UNKNOWN_TOPIC_OR_PARTITION.
 //
 // Version notes:
@@ -31,12 +39,14 @@ func (s *Service) describeQuorum(c *call, r *kmsg.DescribeQuorumRequest) (Reply,
 			}
 			out.Topics = append(out.Topics, topic)
 		}
-		node := kmsg.NewDescribeQuorumResponseNode()
-		node.NodeID = s.o.Replicas.NodeID()
-		node.Listeners = []kmsg.DescribeQuorumResponseNodeListener{{
-			Name: "CONTROLLER", Host: s.o.AdvertisedHost, Port: uint16(s.o.AdvertisedPort),
-		}}
-		out.Nodes = append(out.Nodes, node)
+		for _, e := range s.quorumEndpoints() {
+			node := kmsg.NewDescribeQuorumResponseNode()
+			node.NodeID = e.node
+			node.Listeners = []kmsg.DescribeQuorumResponseNodeListener{{
+				Name: "CONTROLLER", Host: e.host, Port: uint16(e.port),
+			}}
+			out.Nodes = append(out.Nodes, node)
+		}
 		return out, nil
 	}), nil
 }
@@ -54,6 +64,14 @@ func (s *Service) quorumOf(
 		return to
 	}
 	now := int64(clock.ToMs(s.o.Clock.Now()))
+	if v := s.view(); v != nil {
+		describeVoters(&to, v, now)
+		if to.LeaderID == cluster.NoNode {
+			err := refusef(kerr.NotLeaderForPartition, "no broker leads the metadata now")
+			to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)
+		}
+		return to
+	}
 	end := int64(s.o.Replicas.MetadataEnd())
 	to.LeaderID, to.LeaderEpoch = s.o.Replicas.NodeID(), s.o.Replicas.Image().Starts()
 	to.HighWatermark = end
@@ -61,4 +79,49 @@ func (s *Service) quorumOf(
 		ReplicaID: to.LeaderID, LogEndOffset: end, LastFetchTimestamp: now, LastCaughtUpTimestamp: now,
 	}}
 	return to
+}
+
+// quorumEndpoints are those of clients: each broker takes there what Kafka's controllers do.
+func (s *Service) quorumEndpoints() (all []endpoint) {
+	v := s.view()
+	if v == nil {
+		return []endpoint{s.self().endpoint}
+	}
+	for _, b := range v.Brokers {
+		all = append(all, s.brokerOf(b.Broker).endpoint)
+	}
+	return all
+}
+
+// describeVoters fills in the metadata's group as a view has it.
+func describeVoters(to *kmsg.DescribeQuorumResponseTopicPartition, v *cluster.View, now int64) {
+	l, voters := v.Leadership(metadata.MetadataGroup), v.Image.ReplicaGroup(metadata.MetadataGroup)
+	if voters == nil { // The view is older than this broker's first image.
+		to.LeaderID = cluster.NoNode
+		return
+	}
+	to.LeaderID, to.LeaderEpoch = l.Node, int32(l.Term)
+	var ends []int64 // of the voters
+	for _, b := range v.Brokers {
+		r := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
+		r.ReplicaID, r.LogEndOffset, r.LastFetchTimestamp, r.LastCaughtUpTimestamp = b.Node, -1, -1, -1
+		for _, m := range b.Members {
+			if m.Group == metadata.MetadataGroup {
+				r.LogEndOffset = int64(m.Last) + 1
+			}
+		}
+		if b.IsHeard {
+			r.LastFetchTimestamp = now
+		}
+		if b.IsHeard && b.Version >= v.Image.Version() {
+			r.LastCaughtUpTimestamp = now
+		}
+		if _, votes := voters.MemberOn(b.Node); votes {
+			to.CurrentVoters, ends = append(to.CurrentVoters, r), append(ends, r.LogEndOffset)
+		} else {
+			to.Observers = append(to.Observers, r)
+		}
+	}
+	slices.Sort(ends)
+	to.HighWatermark = ends[(len(ends)-1)/2]
 }

@@ -38,7 +38,7 @@ func (s *Service) incrementalAlterConfigs(
 				wanted[i].ops = append(wanted[i].ops, configOp{name: f.Name, op: f.Op, value: f.Value})
 			}
 		}
-		for i, err := range s.alterAll(wanted) {
+		for i, err := range s.alterAll(c.ctx, wanted) {
 			to := kmsg.NewIncrementalAlterConfigsResponseResource()
 			to.ResourceType, to.ResourceName = wanted[i].at.kind, wanted[i].at.name
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, wanted[i].at.subject()), textOf(err)

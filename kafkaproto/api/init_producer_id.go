@@ -1,12 +1,14 @@
 package api
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups/txn"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
 // InitProducerId (key 22): a producer id, for idempotent producing or for a transactional id.
@@ -38,6 +40,9 @@ func (s *Service) initProducerID(c *call, r *kmsg.InitProducerIDRequest) (Reply,
 	if r.TransactionalID == nil {
 		return inTurn(func(*Waiter) (kmsg.Response, error) {
 			id, err := s.o.Replicas.NextProducerID()
+			if errors.Is(err, cluster.ErrNoMajority) { // Older clients give up after a timeout.
+				err = notYet(err)
+			}
 			if err != nil {
 				return answer(txn.Response{Producer: txn.NoProducer, Err: err}), nil
 			}

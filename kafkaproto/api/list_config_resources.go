@@ -18,8 +18,8 @@ var listedResources = []int8{
 // ListConfigResources (key 74): what has configs, or could have.
 //
 // Behavior:
-//   - Topics, the node, as broker and as logger, and the groups for which something is set. There
-//     are no client metrics.
+//   - Topics, each broker, also as logger, and the groups for which something is set. There are
+//     no client metrics.
 //
 // Version notes:
 //   - v0: client metrics only; v1: resources of the types that are asked for, or of all
@@ -63,7 +63,9 @@ func (s *Service) configured(t kmsg.ConfigResourceType) (names []string) {
 			names = append(names, topic.Name)
 		}
 	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger:
-		names = []string{strconv.Itoa(int(s.o.Replicas.NodeID()))}
+		for _, b := range s.brokers(s.view()) {
+			names = append(names, strconv.Itoa(int(b.node)))
+		}
 	case kmsg.ConfigResourceTypeGroupConfig:
 		for _, g := range image.Groups() {
 			names = append(names, g.ID)

@@ -32,7 +32,7 @@ const (
 //   - There is no tiered storage: the earliest local offset is the earliest, and the tiered ones
 //     are -1.
 //   - A partition that is asked twice in one request gets INVALID_REQUEST.
-//   - The replica id is not looked at: there are no followers.
+//   - Only the leader answers, whatever the replica id is.
 //
 // Version notes:
 //   - v2: isolation level; v4: leader epochs; v6: flexible; v10: timeout (an answer never waits)

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups"
@@ -19,7 +20,8 @@ const (
 //
 // Behavior:
 //   - Topics and partitions that do not exist get UNKNOWN_TOPIC_OR_PARTITION (topics that are named
-//     by id UNKNOWN_TOPIC_ID); the others are committed.
+//     by id UNKNOWN_TOPIC_ID); the others are committed. A broker that cannot ask the others
+//     whether they are new says COORDINATOR_LOAD_IN_PROGRESS.
 //   - A member of a consumer group that comes with a version before 9 gets UNSUPPORTED_VERSION.
 //
 // Version notes:
@@ -47,7 +49,8 @@ func (s *Service) offsetCommit(c *call, r *kmsg.OffsetCommitRequest) (Reply, err
 		t, to := &r.Topics[i], kmsg.NewOffsetCommitResponseTopic()
 		to.Topic, to.TopicID = t.Topic, t.TopicID
 		to.Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
-		all.addTopic(t.Topic, t.TopicID)
+		all.addTopic(t.Topic, t.TopicID, lastIndex(t.Partitions,
+			func(p *kmsg.OffsetCommitRequestTopicPartition) int32 { return p.Partition }))
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			to.Partitions[j].Partition = p.Partition
@@ -75,20 +78,23 @@ type commit struct {
 	codes outcomes // of the partitions in known
 	held  int64    // bytes, until the request is answered
 
-	c     *call
-	image Image
-	byID  bool            // topics are named by id
-	topic *metadata.Topic // the one that was added last
-	code  int16           // why there is no such topic; 0: there is
+	c      *call
+	finder finder
+	byID   bool            // topics are named by id
+	topic  *metadata.Topic // the one that was added last
+	code   int16           // why there is no such topic; 0: there is
 }
 
 func (s *Service) newCommit(c *call, byID bool) commit {
-	return commit{c: c, image: s.o.Replicas.Image(), byID: byID}
+	return commit{c: c, finder: s.newFinder(c.ctx), byID: byID}
 }
 
-func (m *commit) addTopic(name string, id [16]byte) {
-	topic, err := findTopic(m.image, m.byID, name, id)
+func (m *commit) addTopic(name string, id [16]byte, last int32) {
+	topic, err := m.finder.findAtCoordinator(m.byID, name, id, last)
 	m.topic, m.code = topic, m.c.codeOf(err, aboutTopic(name, id))
+	if m.code == kerr.CoordinatorLoadInProgress.Code && m.c.Key == int16(kmsg.TxnOffsetCommit) {
+		m.code = txnCommitCode(err, m.c.Version)
+	}
 	m.held += elementBytes
 	if err == nil {
 		m.known = append(m.known, groups.CommitTopic{

@@ -19,11 +19,12 @@ func (s *Service) offsetDelete(c *call, r *kmsg.OffsetDeleteRequest) (Reply, err
 		out := kmsg.NewPtrOffsetDeleteResponse()
 		out.Version = c.Version
 		in := groups.DeleteOffsetsRequest{GroupID: r.Group}
-		image := s.o.Replicas.Image()
+		f := s.newFinder(c.ctx)
 		var codes outcomes
 		for i := range r.Topics {
 			t := &r.Topics[i]
-			topic, err := findTopic(image, false, t.Topic, [16]byte{})
+			topic, err := f.findAtCoordinator(false, t.Topic, [16]byte{}, lastIndex(t.Partitions,
+				func(p *kmsg.OffsetDeleteRequestTopicPartition) int32 { return p.Partition }))
 			to := deletedTopic(t, c.codeOf(err, aboutTopic(t.Topic, [16]byte{})))
 			out.Topics = append(out.Topics, to)
 			if err != nil {

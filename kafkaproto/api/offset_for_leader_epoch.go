@@ -13,7 +13,7 @@ import (
 // Behavior:
 //   - The answer is the largest epoch not above the asked one, and where it ends; -1, -1 if there
 //     is none.
-//   - The replica id is not looked at: there are no followers.
+//   - Only the leader answers, whatever the replica id is.
 //
 // Version notes:
 //   - v2: current leader epoch; v3: replica id; v4: flexible

@@ -99,6 +99,8 @@ var loudnesses = []loudness{
 	{kafka: kerr.TopicAlreadyExists, level: theirs},
 	{kafka: kerr.InvalidPartitions, level: theirs},
 	{kafka: kerr.ElectionNotNeeded, level: theirs},
+	{kafka: kerr.PreferredLeaderNotAvailable, level: theirs},
+	{kafka: kerr.ReplicaNotAvailable, level: theirs},
 	{kafka: kerr.NoReassignmentInProgress, level: theirs},
 	{kafka: kerr.LogDirNotFound, level: theirs},
 	{kafka: kerr.MismatchedEndpointType, level: theirs},

@@ -60,6 +60,10 @@ type Replicas interface {
 // Cluster is what a broker knows of the others.
 type Cluster interface {
 	View() *cluster.View
+	// Changed is closed when there is a newer view.
+	Changed() <-chan struct{}
+	// Sync waits until Replicas.Image has all changes that were made when it was called.
+	Sync(ctx context.Context) error
 	// Replica is Replicas.Partition for one that need not lead.
 	Replica(id metadata.TopicID, index int32) (Partition, error)
 	// FindCoordinator returns the broker that has a group, or a transactional id.
@@ -193,6 +197,10 @@ type inCluster struct {
 }
 
 func (c inCluster) View() *cluster.View { return c.m.Broker().View() }
+
+func (c inCluster) Changed() <-chan struct{} { return c.m.Broker().Changed() }
+
+func (c inCluster) Sync(ctx context.Context) error { return c.m.Broker().Sync(ctx) }
 
 func (c inCluster) Replica(id metadata.TopicID, index int32) (Partition, error) {
 	return narrow(c.m.Partition(id, index))

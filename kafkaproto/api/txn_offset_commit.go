@@ -46,7 +46,8 @@ func (s *Service) txnOffsetCommit(c *call, r *kmsg.TxnOffsetCommitRequest) (Repl
 		t, to := &r.Topics[i], kmsg.NewTxnOffsetCommitResponseTopic()
 		to.Topic, to.TopicID = t.Topic, t.TopicID
 		to.Partitions = make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(t.Partitions))
-		all.addTopic(t.Topic, t.TopicID)
+		all.addTopic(t.Topic, t.TopicID, lastIndex(t.Partitions,
+			func(p *kmsg.TxnOffsetCommitRequestTopicPartition) int32 { return p.Partition }))
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			to.Partitions[j].Partition = p.Partition

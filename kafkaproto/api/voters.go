@@ -14,6 +14,9 @@ func (s *Service) fixedVoters(cluster *string, complete bool) error {
 	case !complete:
 		return refusef(kerr.InvalidRequest,
 			"a voter needs a node id and a directory id, and a new one a listener too")
+	case s.o.Cluster != nil:
+		return refusef(kerr.UnsupportedVersion,
+			"the cluster chooses its voters by itself; a broker comes in with chronos serve --join")
 	default:
 		return refusef(kerr.UnsupportedVersion, "this server is the only voter; that cannot be changed")
 	}
@@ -43,7 +46,7 @@ func (s *Service) removeRaftVoter(c *call, r *kmsg.RemoveRaftVoterRequest) (Repl
 // UnregisterController (key 94): forget a controller that is gone for good.
 //
 // Behavior:
-//   - The only one is here, and answers: INVALID_REQUEST. Every other id gets
+//   - Every broker is one, and none can be removed: INVALID_REQUEST. Every other id gets
 //     CONTROLLER_ID_NOT_REGISTERED.
 func (s *Service) unregisterController(
 	c *call, r *kmsg.UnregisterControllerRequest,
@@ -51,7 +54,9 @@ func (s *Service) unregisterController(
 	out := kmsg.NewPtrUnregisterControllerResponse()
 	out.Version = c.Version
 	err := refusef(kerr.ControllerIDNotRegistered, "there is no controller %d", r.ControllerID)
-	if r.ControllerID == s.o.Replicas.NodeID() {
+	if v := s.view(); v != nil && v.Broker(r.ControllerID) != nil {
+		err = staysInCluster(r.ControllerID)
+	} else if r.ControllerID == s.o.Replicas.NodeID() {
 		err = refusef(kerr.InvalidRequest, "controller %d is this server, the only one", r.ControllerID)
 	}
 	out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)

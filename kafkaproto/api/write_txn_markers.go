@@ -23,7 +23,7 @@ const markerRaisesEpoch = 2
 // coordinator would end (KIP-664).
 //
 // Behavior:
-//   - The answer comes when the markers are durable.
+//   - The answer comes when the markers are durable. Only a partition's leader takes them.
 //   - A marker is written also where the producer has no transaction open. It fences older epochs.
 //   - What the coordinator knows of transactional ids does not change.
 //   - Of the internal topics only __consumer_offsets takes markers; others get
@@ -99,6 +99,11 @@ func (s *Service) writeMarker(
 	case at.Partition < 0 || int(at.Partition) >= len(topic.Partitions):
 		return nil, errUnknownTopic
 	}
+	if s.o.Cluster != nil {
+		if _, err := s.o.Replicas.Partition(topic.ID, at.Partition); err != nil {
+			return nil, err
+		}
+	}
 	return s.o.Transactions.WriteMarker(at, txn.Marker{
 		Producer:         producerOf(m.ProducerID, m.ProducerEpoch),
 		CoordinatorEpoch: m.CoordinatorEpoch, Commit: m.Committed,
@@ -129,10 +134,11 @@ func (m *writtenMarker) wait(ctx context.Context, c *call) error {
 }
 
 // markerCode is the code of an error for who writes a marker. A group coordinator that is not there
-// yet is to them a partition without a leader.
+// yet, or a lead that has just moved, is to them a partition without a leader.
 func markerCode(err error) int16 {
 	switch code := codeOf(err); code {
-	case kerr.CoordinatorLoadInProgress.Code, kerr.CoordinatorNotAvailable.Code:
+	case kerr.CoordinatorLoadInProgress.Code, kerr.CoordinatorNotAvailable.Code,
+		kerr.NotCoordinator.Code, kerr.FencedLeaderEpoch.Code, kerr.UnknownLeaderEpoch.Code:
 		return kerr.NotLeaderForPartition.Code
 	default:
 		return code

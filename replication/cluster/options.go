@@ -15,6 +15,8 @@ import (
 const (
 	// tick is the unit of time of groups and brokers: an election begins after one to two seconds.
 	tick = 100 * time.Millisecond
+	// LagMax is how long a member may be behind, and in sync.
+	LagMax = time.Duration(group.LagTicks) * tick
 	// BrokersMax bounds the brokers of a cluster: all are members of the metadata's group.
 	BrokersMax = group.MembersMax / 2
 	// GroupsMax bounds its replica groups. Each has a goroutine and a log on its members.

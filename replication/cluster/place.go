@@ -11,6 +11,14 @@ import (
 // defaultCopies is how many a topic gets that does not say, as soon as there are so many brokers.
 const defaultCopies = 3
 
+// DefaultCopies returns how many such a topic has now.
+func (v *View) DefaultCopies() int {
+	if len(v.Brokers) < defaultCopies {
+		return 1
+	}
+	return defaultCopies
+}
+
 // copiesMax is how many voters a group can have.
 const copiesMax = 9
 

@@ -265,7 +265,7 @@ func (g *Group) keepsUp(id MemberID) (ok bool) {
 func (g *Group) countInSync() {
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if MemberID(id) != g.o.ID && Index(p.Match) >= max(g.leader.lastBefore, 1) {
-			g.peer(MemberID(id)).inSyncUntil = g.now + lagTicks
+			g.peer(MemberID(id)).inSyncUntil = g.now + LagTicks
 		}
 	})
 	g.leader.inSync = slices.DeleteFunc(g.marks.applied.voters(), func(id MemberID) bool {

@@ -30,8 +30,8 @@ const (
 	handOverTicks = 2 * electionTicks
 	// patienceTicksMax bounds the time after which a question for a copy is repeated.
 	patienceTicksMax = 4 * electionTicks
-	// lagTicks is how long a member that had the newest mark counts as in sync.
-	lagTicks = 30 * electionTicks
+	// LagTicks is how long a member that had the newest mark counts as in sync.
+	LagTicks = 30 * electionTicks
 	// heirTicks is how long each heir of a leader that is known to be gone has, before the next.
 	heirTicks = 3
 	// returnTicks is how long the preferred member must have been fit to get the lead back.

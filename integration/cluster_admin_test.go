@@ -1,0 +1,448 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// The topics of TestClusterAdmin: one on brokers 3, 1 and 2 that wants all in sync, and one on broker 1 alone.
+const listedTopic, loneTopic = "listed", "lone"
+
+// administered is three brokers, and who asks them.
+type administered struct {
+	*harness.Cluster
+	admin *kadm.Client
+}
+
+// TestClusterAdmin: what Kafka's tools see of three brokers, and ours of their files. Each step builds on those before.
+func TestClusterAdmin(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3, "--rack", "r{n}")
+	a := &administered{c, kadm.NewClient(newClient(t, c.Broker(1).Addr()))}
+	for _, step := range []struct {
+		name string
+		run  func(*testing.T)
+	}{
+		{"factors", a.factors},
+		{"lists", a.lists},
+		{"quorum", a.quorum},
+		{"configs", a.configs},
+		{"follower", a.follower},
+		{"leaders only", a.leadersOnly},
+		{"coordinators", a.coordinators},
+		{"broker down", a.brokerDown},
+		{"files", a.files},
+		{"no majority", a.noMajority},
+	} {
+		if !t.Run(step.name, step.run) {
+			return
+		}
+	}
+}
+
+// askBroker sends a request, in the version that it has, to one broker.
+func askBroker[R kmsg.Response](t *testing.T, s *harness.Server, r kmsg.Request) R {
+	t.Helper()
+	c := dial(t, s.Addr())
+	answer, err := c.Do(r)
+	if err := errors.Join(err, c.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return answer.(R)
+}
+
+func wantAnswer(t *testing.T, what string, code int16, want error) {
+	t.Helper()
+	if got := kerr.ErrorForCode(code); !errors.Is(got, want) {
+		t.Errorf("%s: %v, want %v", what, got, want)
+	}
+}
+
+func (a *administered) await(t *testing.T, what string, isSo func() bool) {
+	t.Helper()
+	for ctx := testContext(t); !isSo(); time.Sleep(10 * time.Millisecond) {
+		if ctx.Err() != nil {
+			t.Fatalf("waited in vain until %s", what)
+		}
+	}
+}
+
+// place returns partition 0 of a topic as broker 1 tells of it.
+func (a *administered) place(t *testing.T, topic string) kmsg.MetadataResponseTopicPartition {
+	t.Helper()
+	r := &kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}
+	return askBroker[*kmsg.MetadataResponse](t, a.Broker(1), r).Topics[0].Partitions[0]
+}
+
+func (a *administered) create(
+	t *testing.T, name string, factor int16, list []int32, validateOnly bool,
+) kmsg.CreateTopicsResponseTopic {
+	t.Helper()
+	topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 1, ReplicationFactor: factor}
+	if list != nil {
+		topic.NumPartitions = -1
+		topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: list}}
+	}
+	r := &kmsg.CreateTopicsRequest{Version: 7, ValidateOnly: validateOnly, Topics: []kmsg.CreateTopicsRequestTopic{topic}}
+	return askBroker[*kmsg.CreateTopicsResponse](t, a.Broker(2), r).Topics[0]
+}
+
+func (a *administered) factors(t *testing.T) {
+	for _, factor := range [][2]int16{{2, 3}, {1, 1}, {-1, 3}} {
+		name, want := fmt.Sprint("factor", factor[0]), factor[1]
+		for _, validateOnly := range []bool{true, false} {
+			if got := a.create(t, name, factor[0], nil, validateOnly); got.ErrorCode != 0 || got.ReplicationFactor != want {
+				t.Fatalf("%s, validate only %v: code %d, %d replicas, want %d", name, validateOnly, got.ErrorCode,
+					got.ReplicationFactor, want)
+			}
+		}
+		if got := a.place(t, name).Replicas; len(got) != int(want) {
+			t.Errorf("%s is on %v", name, got)
+		}
+	}
+	wantAnswer(t, "4 replicas", a.create(t, "four", 4, nil, false).ErrorCode, kerr.InvalidReplicationFactor)
+	grow := &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "factor2", Count: 4}}}
+	wantAnswer(t, "grow", askBroker[*kmsg.CreatePartitionsResponse](t, a.Broker(3), grow).Topics[0].ErrorCode, nil)
+	drop := &kmsg.DeleteTopicsRequest{Version: 4, TopicNames: []string{"factor-1", "four"}}
+	dropped := askBroker[*kmsg.DeleteTopicsResponse](t, a.Broker(1), drop).Topics
+	wantAnswer(t, "delete", dropped[0].ErrorCode, nil)
+	wantAnswer(t, "delete what is not there", dropped[1].ErrorCode, kerr.UnknownTopicOrPartition)
+}
+
+func (a *administered) lists(t *testing.T) {
+	wantAnswer(t, "a stranger", a.create(t, "x", -1, []int32{1, 2, 7}, false).ErrorCode, kerr.InvalidReplicaAssignment)
+	if got := a.create(t, "pair", -1, []int32{2, 3}, true); got.ReplicationFactor != 3 {
+		t.Errorf("a list of two makes %d replicas", got.ReplicationFactor)
+	}
+	for name, list := range map[string][]int32{listedTopic: {3, 1, 2}, loneTopic: {1}} {
+		wantAnswer(t, name, a.create(t, name, -1, list, false).ErrorCode, nil)
+		if got := a.place(t, name).Replicas; !slices.Equal(got, list) {
+			t.Fatalf("%s is on %v, want %v", name, got, list)
+		}
+	}
+	moved, err := a.admin.AlterPartitionAssignments(testContext(t),
+		kadm.AlterPartitionAssignmentsReq{listedTopic: {0: {3, 1, 2}}, loneTopic: {0: {2}}})
+	if lone := moved[loneTopic][0]; err != nil || moved[listedTopic][0].Err != nil ||
+		!errors.Is(lone.Err, kerr.InvalidReplicaAssignment) || !strings.Contains(lone.ErrMessage, "cannot move by itself") {
+		t.Errorf("reassignments: %+v, %v", moved, err)
+	}
+	dirs, err := a.admin.DescribeAllLogDirs(testContext(t), nil)
+	for node := int32(1); node <= 3; node++ {
+		_, hasListed := dirs[node].LookupPartition(listedTopic, 0)
+		if _, hasLone := dirs[node].LookupPartition(loneTopic, 0); err != nil || !hasListed || hasLone != (node == 1) {
+			t.Errorf("log dirs of broker %d: %+v, %v", node, dirs[node], err)
+		}
+	}
+}
+
+func (a *administered) quorum(t *testing.T) {
+	r := &kmsg.DescribeQuorumRequest{Version: 2, Topics: []kmsg.DescribeQuorumRequestTopic{{
+		Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+	}}}
+	for _, s := range a.Brokers {
+		got := askBroker[*kmsg.DescribeQuorumResponse](t, s, r)
+		p := got.Topics[0].Partitions[0]
+		if len(got.Nodes) != 3 || len(p.CurrentVoters) != 3 || p.LeaderID < 1 || p.HighWatermark < 1 {
+			t.Errorf("quorum: %+v", got)
+		}
+	}
+	for node, want := range map[int32]error{2: kerr.InvalidRequest, 9: kerr.BrokerIDNotRegistered} {
+		got := askBroker[*kmsg.UnregisterBrokerResponse](t, a.Broker(1), &kmsg.UnregisterBrokerRequest{BrokerID: node})
+		wantAnswer(t, fmt.Sprint("unregister ", node), got.ErrorCode, want)
+	}
+}
+
+func (a *administered) configs(t *testing.T) {
+	ctx := testContext(t)
+	all, err := a.admin.DescribeBrokerConfigs(ctx, 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	values := map[string]string{}
+	for _, c := range all[0].Configs {
+		values[c.Key] = c.MaybeValue()
+	}
+	if values["broker.rack"] != "r2" || values["default.replication.factor"] != "3" {
+		t.Errorf("configs of broker 2: %v", values)
+	}
+	list := &kmsg.ListConfigResourcesRequest{Version: 1, ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeBroker)}}
+	if got := askBroker[*kmsg.ListConfigResourcesResponse](t, a.Broker(1), list).ConfigResources; len(got) != 3 {
+		t.Errorf("brokers that have configs: %+v", got)
+	}
+	alone, err := a.admin.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: "log.retention.ms", Value: new("1")}}, 2)
+	if err != nil || !errors.Is(alone[0].Err, kerr.InvalidRequest) {
+		t.Errorf("a default for one broker: %+v, %v", alone, err)
+	}
+	set, err := a.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "min.insync.replicas", Value: new("3")}},
+		listedTopic)
+	if err != nil || set[0].Err != nil {
+		t.Fatalf("set the minimum: %+v, %v", set, err)
+	}
+}
+
+// fetchNear reads at a broker as a client of broker 2's rack.
+func (a *administered) fetchNear(t *testing.T, node int32, from int64) kmsg.FetchResponseTopicPartition {
+	t.Helper()
+	r := harness.FetchRequest(listedTopic, from, 1<<20, 0)
+	r.Rack = "r2"
+	return askBroker[*kmsg.FetchResponse](t, a.Broker(node), r).Topics[0].Partitions[0]
+}
+
+func (a *administered) follower(t *testing.T) {
+	a.await(t, "broker 3 leads, with all in sync", func() bool {
+		p := a.place(t, listedTopic)
+		return p.Leader == 3 && len(p.ISR) == 3
+	})
+	if p := a.fetchNear(t, 3, 0); p.PreferredReadReplica != 2 {
+		t.Errorf("the leader sends a client of rack r2 to broker %d", p.PreferredReadReplica)
+	}
+	// A follower that woke nobody would let each fetch wait to its end.
+	const patience = 20 * time.Second
+	producer := newClient(t, a.Broker(1).Addr(), kgo.DefaultProduceTopic(listedTopic))
+	consumer := newClient(t, a.Broker(1).Addr(), kgo.ConsumeTopics(listedTopic), kgo.Rack("r2"), kgo.FetchMaxWait(patience))
+	began := time.Now()
+	for range 5 {
+		produceSync(t, producer, &kgo.Record{Value: []byte("near")})
+		poll(testContext(t), t, consumer, 1)
+	}
+	if took := time.Since(began); took >= patience {
+		t.Errorf("five records took %v", took)
+	}
+	if p := a.fetchNear(t, 2, 4); len(p.RecordBatches) == 0 {
+		t.Error("the follower does not serve what was read in its rack")
+	}
+	wantAnswer(t, "beyond a follower's end", a.fetchNear(t, 2, 99).ErrorCode, kerr.OffsetNotAvailable)
+	wantAnswer(t, "beyond the leader's end", fetchAnswer(t, dial(t, a.Broker(3).Addr()), listedTopic, 99).ErrorCode,
+		kerr.OffsetOutOfRange)
+}
+
+func (a *administered) leadersOnly(t *testing.T) {
+	for node, want := range map[int32]error{1: kerr.NotLeaderForPartition, 3: nil} {
+		s := a.Broker(node)
+		offsets := askBroker[*kmsg.ListOffsetsResponse](t, s, &kmsg.ListOffsetsRequest{
+			Version: 1, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{
+				Topic: listedTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1}},
+			}},
+		})
+		wantAnswer(t, "list offsets", offsets.Topics[0].Partitions[0].ErrorCode, want)
+		producers := askBroker[*kmsg.DescribeProducersResponse](t, s, &kmsg.DescribeProducersRequest{
+			Topics: []kmsg.DescribeProducersRequestTopic{{Topic: listedTopic, Partitions: []int32{0}}},
+		})
+		wantAnswer(t, "describe producers", producers.Topics[0].Partitions[0].ErrorCode, want)
+		deleted := askBroker[*kmsg.DeleteRecordsResponse](t, s, &kmsg.DeleteRecordsRequest{
+			Topics: []kmsg.DeleteRecordsRequestTopic{{
+				Topic: listedTopic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 2}},
+			}},
+		})
+		wantAnswer(t, "delete records", deleted.Topics[0].Partitions[0].ErrorCode, want)
+		marked := askBroker[*kmsg.WriteTxnMarkersResponse](t, s, &kmsg.WriteTxnMarkersRequest{
+			Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{{
+				ProducerID: 777, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: listedTopic, Partitions: []int32{0}}},
+			}},
+		})
+		wantAnswer(t, "write a marker", marked.Markers[0].Topics[0].Partitions[0].ErrorCode, want)
+	}
+	a.await(t, "a follower's log begins at 2", func() bool { return a.fetchNear(t, 2, 4).LogStartOffset == 2 })
+}
+
+func commitOf(topic string) *kmsg.OffsetCommitRequest {
+	return &kmsg.OffsetCommitRequest{Version: 8, Group: "g", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{
+		Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1}},
+	}}}
+}
+
+func additionOf(topic string) *kmsg.AddPartitionsToTxnRequest {
+	return &kmsg.AddPartitionsToTxnRequest{
+		Version: 3, TransactionalID: "g",
+		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: topic, Partitions: []int32{0}}},
+		Transactions: []kmsg.AddPartitionsToTxnRequestTransaction{{
+			TransactionalID: "g",
+			Topics:          []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: topic, Partitions: []int32{0}}},
+		}},
+	}
+}
+
+// forGroupCoordinator are requests about the group g.
+func forGroupCoordinator(topicID [16]byte) []kmsg.Request {
+	commit := commitOf(listedTopic)
+	commit.Topics[0].TopicID = topicID
+	return []kmsg.Request{
+		commit,
+		&kmsg.OffsetFetchRequest{
+			Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: listedTopic, Partitions: []int32{0}}},
+			Groups: []kmsg.OffsetFetchRequestGroup{{Group: "g"}},
+		},
+		&kmsg.JoinGroupRequest{
+			Group: "g", SessionTimeoutMillis: 10000, ProtocolType: "p", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "n"}},
+		},
+		&kmsg.SyncGroupRequest{Group: "g", MemberID: "m"},
+		&kmsg.HeartbeatRequest{Group: "g", MemberID: "m"},
+		&kmsg.LeaveGroupRequest{Group: "g", MemberID: "m", Members: []kmsg.LeaveGroupRequestMember{{MemberID: "m"}}},
+		&kmsg.DescribeGroupsRequest{Groups: []string{"g"}},
+		&kmsg.DeleteGroupsRequest{Groups: []string{"g"}},
+		&kmsg.OffsetDeleteRequest{Group: "g"},
+		&kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}},
+		&kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: "m", MemberEpoch: 1, RebalanceTimeoutMillis: -1},
+	}
+}
+
+// forTxnCoordinator are requests about the transactional id g.
+func forTxnCoordinator() []kmsg.Request {
+	return []kmsg.Request{
+		&kmsg.InitProducerIDRequest{
+			TransactionalID: new("g"), TransactionTimeoutMillis: 1000, ProducerID: -1, ProducerEpoch: -1,
+		},
+		additionOf(listedTopic),
+		&kmsg.AddOffsetsToTxnRequest{TransactionalID: "g", Group: "g"},
+		&kmsg.EndTxnRequest{TransactionalID: "g"},
+		&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{"g"}},
+	}
+}
+
+func (a *administered) coordinators(t *testing.T) {
+	ctx := testContext(t)
+	topics, err := a.admin.ListTopics(ctx, listedTopic)
+	served := askBroker[*kmsg.ApiVersionsResponse](t, a.Broker(1), &kmsg.ApiVersionsRequest{}).ApiKeys
+	group, txn := a.admin.FindGroupCoordinators(ctx, "g")["g"], a.admin.FindTxnCoordinators(ctx, "g")["g"]
+	if err := errors.Join(err, group.Err, txn.Err); err != nil {
+		t.Fatal(err)
+	}
+	for i, all := range [][]kmsg.Request{forGroupCoordinator(topics[listedTopic].ID), forTxnCoordinator()} {
+		other := a.Broker([]int32{group.NodeID, txn.NodeID}[i]%3 + 1)
+		for _, r := range all {
+			k := served[slices.IndexFunc(served, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == r.Key() })]
+			for version := k.MinVersion; version <= k.MaxVersion; version++ {
+				r.SetVersion(version)
+				got := fmt.Sprintf("%+v", askBroker[kmsg.Response](t, other, r))
+				if !strings.Contains(got, fmt.Sprintf("ErrorCode:%d ", kerr.NotCoordinator.Code)) {
+					t.Errorf("%s version %d at another broker: %s", kmsg.NameForKey(r.Key()), version, got)
+				}
+			}
+		}
+	}
+	got := askBroker[*kmsg.OffsetCommitResponse](t, a.Broker(group.NodeID), commitOf("none"))
+	wantAnswer(t, "commit for no topic", got.Topics[0].Partitions[0].ErrorCode, kerr.UnknownTopicOrPartition)
+	a.await(t, "the group has an offset, and is listed once", func() bool {
+		askBroker[*kmsg.OffsetCommitResponse](t, a.Broker(group.NodeID), commitOf(listedTopic))
+		all, err := a.admin.ListGroups(ctx)
+		return err == nil && len(all) == 1
+	})
+}
+
+func (a *administered) elect(t *testing.T, kind int8) int16 {
+	t.Helper()
+	return askBroker[*kmsg.ElectLeadersResponse](t, a.Broker(1), &kmsg.ElectLeadersRequest{
+		Version: 2, ElectionType: kind, TimeoutMillis: 30000,
+		Topics: []kmsg.ElectLeadersRequestTopic{{Topic: listedTopic, Partitions: []int32{0}}},
+	}).Topics[0].Partitions[0].ErrorCode
+}
+
+func (a *administered) brokerDown(t *testing.T) {
+	const preferred, unclean = 0, 1
+	wantAnswer(t, "preferred, which leads", a.elect(t, preferred), kerr.ElectionNotNeeded)
+	a.Broker(3).Kill()
+	var leader int32
+	a.await(t, "the other two are in sync", func() bool {
+		p := a.place(t, listedTopic)
+		leader = p.Leader
+		return slices.Equal(p.ISR, []int32{1, 2}) && slices.Equal(p.OfflineReplicas, []int32{3})
+	})
+	wantAnswer(t, "preferred, which is down", a.elect(t, preferred), kerr.PreferredLeaderNotAvailable)
+	wantAnswer(t, "unclean", a.elect(t, unclean), kerr.PolicyViolation)
+	at := dial(t, a.Broker(leader).Addr())
+	raw := encode(t, harness.PlainBatch(time.Now().UnixMilli(), harness.Record("v", "chronos-schedule-delay", "1ms")))
+	produce := harness.ProduceRequest(listedTopic, raw, testMax)
+	wantAnswer(t, "acks=all with two of three", produceDo(t, at, produce).ErrorCode, kerr.NotEnoughReplicas)
+	produce.Acks = 1
+	wantAnswer(t, "acks=1 with two of three", produceDo(t, at, produce).ErrorCode, nil)
+	a.UpAll()
+	a.await(t, "all are in sync", func() bool { return len(a.place(t, listedTopic).ISR) == 3 })
+	if code := a.elect(t, preferred); code != kerr.ElectionNotNeeded.Code { // It may have returned already.
+		wantAnswer(t, "preferred, which is back", code, nil)
+	}
+	if got := a.place(t, listedTopic).Leader; got != 3 {
+		t.Errorf("broker %d leads after the election", got)
+	}
+}
+
+// inspectFiles runs a command that reads files, and returns what it prints.
+func inspectFiles(t *testing.T, isClean bool, args ...string) string {
+	t.Helper()
+	bin, err := harness.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := exec.CommandContext(t.Context(), bin, args...).CombinedOutput()
+	if (err == nil) != isClean {
+		t.Errorf("chronos %v: %v\n%s", args, err, out[max(0, len(out)-4096):])
+	}
+	return string(out)
+}
+
+func (a *administered) files(t *testing.T) {
+	a.Broker(3).Kill()
+	a.Broker(2).Stop()
+	for _, s := range a.Brokers { // One runs, one has stopped, and one was killed.
+		if out := inspectFiles(t, true, "log", "verify", "--data-dir", s.DataDir()); strings.Contains(out, "no topic") {
+			t.Errorf("a folder is not known:\n%s", out)
+		}
+	}
+	dir := a.Broker(2).DataDir()
+	out := inspectFiles(t, true, "log", "dump", "--records", dir)
+	for _, want := range []string{"node=2 life=", "applied file=", "mark index=", "ends partition="} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the dump has no %q", want)
+		}
+	}
+	segments, err := filepath.Glob(filepath.Join(dir, "groups", "1", "*.log"))
+	if err != nil || len(segments) == 0 {
+		t.Fatalf("segments of group 1: %v, %v", segments, err)
+	}
+	data, err := os.ReadFile(segments[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	data[70] ^= 1 // In the first batch.
+	staged, _ := filepath.Glob(filepath.Join(dir, "topics", "*", "staging"))
+	if err := errors.Join(os.WriteFile(segments[0], data, 0o600), os.RemoveAll(filepath.Dir(staged[0]))); err != nil {
+		t.Fatal(err)
+	}
+	out = inspectFiles(t, false, "log", "verify", "--data-dir", dir)
+	if !strings.Contains(out, segments[0]+" byte=0") || !strings.Contains(out, "folder of a partition is missing") {
+		t.Errorf("the damage is not named:\n%s", out)
+	}
+	out = inspectFiles(t, false, "doctor", "--data-dir", dir)
+	if !strings.Contains(out, segments[0]+" is damaged at byte 0") || !strings.Contains(out, "A lost or damaged disk") {
+		t.Errorf("the doctor says:\n%s", out)
+	}
+}
+
+// noMajority: a broker that is alone cannot know that a topic is missing, and says what clients repeat.
+func (a *administered) noMajority(t *testing.T) {
+	s := a.Broker(1)
+	a.await(t, "nobody leads the metadata", func() bool {
+		return askBroker[*kmsg.DescribeQuorumResponse](t, s, &kmsg.DescribeQuorumRequest{
+			Topics: []kmsg.DescribeQuorumRequestTopic{{
+				Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+			}},
+		}).Topics[0].Partitions[0].ErrorCode == kerr.NotLeaderForPartition.Code
+	})
+	commit := askBroker[*kmsg.OffsetCommitResponse](t, s, commitOf("new"))
+	wantAnswer(t, "commit", commit.Topics[0].Partitions[0].ErrorCode, kerr.CoordinatorLoadInProgress)
+	added := askBroker[*kmsg.AddPartitionsToTxnResponse](t, s, additionOf("new"))
+	wantAnswer(t, "add to a transaction", added.Topics[0].Partitions[0].ErrorCode, kerr.CoordinatorLoadInProgress)
+}

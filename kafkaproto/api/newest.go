@@ -1,0 +1,95 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// A broker's image may be a moment older than what another broker has told the client. Where the
+// leader of a partition is asked, clients expect that and ask again. Of a coordinator or a
+// controller many take "no such topic" for final.
+
+// catchUp waits until the image has all changes that any broker has answered.
+func (s *Service) catchUp(ctx context.Context) error {
+	if s.o.Cluster == nil {
+		return nil
+	}
+	return s.o.Cluster.Sync(ctx)
+}
+
+// finder looks up the topics of one request. It catches up, once, before it says that one is
+// missing.
+type finder struct {
+	s        *Service
+	ctx      context.Context
+	image    Image
+	hasTried bool
+	failed   error
+}
+
+func (s *Service) newFinder(ctx context.Context) finder {
+	return finder{s: s, ctx: ctx, image: s.o.Replicas.Image(), hasTried: s.o.Cluster == nil}
+}
+
+// find is findTopic for who needs the partitions up to an index. The topic may still have fewer.
+func (f *finder) find(byID bool, name string, id [16]byte, last int32) (*metadata.Topic, error) {
+	topic, err := findTopic(f.image, byID, name, id)
+	if err == nil && int(last) < len(topic.Partitions) {
+		return topic, nil
+	}
+	if !f.hasTried {
+		f.hasTried, f.failed = true, f.s.catchUp(f.ctx)
+		f.image = f.s.o.Replicas.Image()
+		topic, err = findTopic(f.image, byID, name, id)
+	}
+	if f.failed != nil {
+		return nil, f.failed
+	}
+	return topic, err
+}
+
+// findAtCoordinator is find with errors that the clients of a coordinator repeat.
+func (f *finder) findAtCoordinator(
+	byID bool, name string, id [16]byte, last int32,
+) (*metadata.Topic, error) {
+	if !f.hasTried && f.s.view().Controller() == cluster.NoNode {
+		// Heartbeats on the same connection would wait, too.
+		f.hasTried, f.failed = true, cluster.ErrNoMajority
+	}
+	topic, err := f.find(byID, name, id, last)
+	if err != nil && errors.Is(err, f.failed) {
+		return nil, notYet(err)
+	}
+	return topic, err
+}
+
+// notYet is the refusal of a coordinator that needs the metadata's majority, and has none.
+func notYet(cause error) error {
+	return fmt.Errorf("%w: %v", groups.ErrCoordinatorLoading, cause.Error())
+}
+
+// lastIndex returns the highest index of some partitions; -1 of none.
+func lastIndex[P any](partitions []P, index func(*P) int32) int32 {
+	last := int32(-1)
+	for i := range partitions {
+		last = max(last, index(&partitions[i]))
+	}
+	return last
+}
+
+// findEach returns a topic, and for each of some partitions why it is not there.
+func (f *finder) findEach(name string, indexes []int32) (*metadata.Topic, []error) {
+	topic, err := f.find(false, name, [16]byte{}, lastIndex(indexes, itself))
+	errs := make([]error, len(indexes))
+	for i, index := range indexes {
+		if errs[i] = err; err == nil || errors.Is(err, errUnknownTopic) {
+			errs[i] = findPartition(topic, name, index)
+		}
+	}
+	return topic, errs
+}
