@@ -2,7 +2,7 @@
 # `make run ARGS='--data-dir /tmp/c'`.
 .DEFAULT_GOAL := help
 .PHONY: help run build dist test race lint fuzz bench start chain mutants soak guard compact explore
-.PHONY: bench-cluster race-peers profile locks
+.PHONY: bench-cluster race-peers profile locks cluster
 
 help: ; @sed -n 's/^\([a-z-]*\): *[a-z]* ## /  make \1	/p' Makefile
 
@@ -14,6 +14,9 @@ dist: ## build archives, packages and checksums into dist/
 
 run: build ## build and start the server on 127.0.0.1:9092
 	exec ./bin/chronos serve $(ARGS)
+
+cluster: build ## build and start three brokers on this machine, the first on 127.0.0.1:9092
+	@exec packaging/cluster $(ARGS)
 
 test: ## run the tests of all modules
 	for module in . integration/clients integration/nats; do \
