@@ -6,6 +6,9 @@
 // clock. A batch does not pass through it: a client's request finds its partition here, and goes on
 // in package partition.
 //
+// In a cluster the Manager is the host of a cluster.Broker: it has the partitions of that broker's
+// groups only, and opens and closes them as the shared metadata says (broker.go).
+//
 // DESIGN.md has the packages below, the order of steps and what a crash after each leaves;
 // FORMAT.md has the bytes of the files that are no logs.
 package replication

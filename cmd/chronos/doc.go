@@ -10,7 +10,8 @@
 // Packages groups and replication do not know each other, and are joined here: state_topic.go and
 // offsets_log.go make partitions the logs of coordinators, markers.go ends transactions in
 // partitions, orphans.go those that a power cut has left, and consumable.go shows groups the
-// topics.
+// topics. For a broker of a cluster, peers.go opens the network, moves.go loads coordinators where
+// their partitions are led, and across.go carries transactions between brokers.
 //
 // What an operator should know has one way: readings.go reads figures of the machine and of all
 // floors, with a line for each limit; package condition judges them; package health does that every

@@ -4,8 +4,8 @@
 //
 // It changes in one way only. A Command is appended to a command log, made durable, and then
 // applied to the one deterministic State; the result is a new immutable Image, which readers load
-// without a lock and may keep as long as they like. On one node the command log is a local log.Log
-// (Store); a replicated log can take its place without touching State or any reader of an Image.
+// without a lock and may keep as long as they like. The command log is a log.Log (Store). In a
+// cluster it is replicated, and the State has brokers and their replica groups, too (brokers.go).
 //
 // Determinism is the rule that makes this work: Apply reads nothing but the State and the Command.
 // Everything random or timed (a new topic id, a cluster id) is chosen by the proposer and travels
