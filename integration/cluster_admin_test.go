@@ -213,7 +213,8 @@ func (a *administered) follower(t *testing.T) {
 	// A follower that woke nobody would let each fetch wait to its end.
 	const patience = 20 * time.Second
 	producer := newClient(t, a.Broker(1).Addr(), kgo.DefaultProduceTopic(listedTopic))
-	consumer := newClient(t, a.Broker(1).Addr(), kgo.ConsumeTopics(listedTopic), kgo.Rack("r2"), kgo.FetchMaxWait(patience))
+	consumer := newClient(t, a.Broker(1).Addr(), kgo.ConsumeTopics(listedTopic), kgo.Rack("r2"),
+		kgo.FetchMaxWait(patience))
 	began := time.Now()
 	for range 5 {
 		produceSync(t, producer, &kgo.Record{Value: []byte("near")})

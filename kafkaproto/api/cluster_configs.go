@@ -47,10 +47,10 @@ const noThrottle = "Accepted without effect: copies are not held to a rate."
 
 // clusterDocs stand for those of the metadata's table that speak of a single node.
 var clusterDocs = map[string]string{
-	metadata.ConfigMinInsyncReplicas: "How many in-sync replicas a write with acks=all needs, at most" +
-		" as many as the partition has. Every write needs a majority of them, whatever this says.",
-	metadata.ConfigUncleanElection: "Whether a replica that is not in sync may lead. Accepted without" +
-		" effect: only a majority elects.",
+	metadata.ConfigMinInsyncReplicas: "How many in-sync replicas a write with acks=all needs, at" +
+		" most as many as the partition has. Every write needs a majority, whatever this says.",
+	metadata.ConfigUncleanElection: "Whether a replica that is not in sync may lead. Accepted" +
+		" without effect: only a majority elects.",
 	"follower.replication.throttled.replicas": noThrottle,
 	"leader.replication.throttled.replicas":   noThrottle,
 }
