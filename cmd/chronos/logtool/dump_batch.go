@@ -3,6 +3,7 @@ package logtool
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"unicode/utf8"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
@@ -112,7 +113,7 @@ func (d *dumper) batch(b log.BatchAt, commands bool) error {
 		err = dedup.Each(h, d.messageID)
 	case commands:
 		err = d.metadataCommands(b)
-	case d.fs.PathBase(d.fs.PathDir(d.fs.PathDir(b.File))) == datadir.Groups:
+	case filepath.Base(filepath.Dir(filepath.Dir(b.File))) == datadir.Groups:
 		err = d.groupRecord(h)
 	case d.o.records:
 		err = d.recordsOf(h)
