@@ -18,20 +18,27 @@ type Cluster struct {
 // args, {n} stands for the node id.
 func StartCluster(tb testing.TB, size int, args ...string) *Cluster {
 	tb.Helper()
-	c, peers := &Cluster{tb: tb}, []string(nil)
-	for i := range size {
+	c := &Cluster{tb: tb}
+	for range size {
 		c.PeerAddrs = append(c.PeerAddrs, mustFreeAddr(tb))
-		peers = append(peers, fmt.Sprintf("%d@%s", i+1, c.PeerAddrs[i]))
 	}
 	for i := range size {
-		own := BrokerArgs(i+1, c.PeerAddrs[i], "--peers", strings.Join(peers, ","))
-		for _, arg := range args {
-			own = append(own, strings.ReplaceAll(arg, "{n}", fmt.Sprint(i+1)))
-		}
-		c.Brokers = append(c.Brokers, Prepare(tb, Options{Args: own}))
+		c.Brokers = append(c.Brokers, Prepare(tb, Options{Args: c.founderArgs(i+1, args)}))
 	}
 	c.UpAll()
 	return c
+}
+
+func (c *Cluster) founderArgs(node int, args []string) []string {
+	var peers []string
+	for i, addr := range c.PeerAddrs {
+		peers = append(peers, fmt.Sprintf("%d@%s", i+1, addr))
+	}
+	own := BrokerArgs(node, c.PeerAddrs[node-1], "--peers", strings.Join(peers, ","))
+	for _, arg := range args {
+		own = append(own, strings.ReplaceAll(arg, "{n}", fmt.Sprint(node)))
+	}
+	return own
 }
 
 // BrokerArgs returns the flags that make a server a broker.

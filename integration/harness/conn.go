@@ -26,19 +26,39 @@ type Conn struct {
 	format  *kmsg.RequestFormatter
 	next    int32          // correlation id of the next request
 	pending []kmsg.Request // sent and not answered, oldest first
+	timeout time.Duration
 }
 
 // Dial connects to a server.
-func Dial(addr string) (*Conn, error) {
-	c, err := net.DialTimeout("tcp", addr, connTimeout)
+func Dial(addr string) (*Conn, error) { return DialWithin(addr, connTimeout) }
+
+// DialWithin is Dial with another bound on each wait, for a server that may be silent.
+func DialWithin(addr string, timeout time.Duration) (*Conn, error) {
+	c, err := net.DialTimeout("tcp", addr, timeout)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
 	return &Conn{
-		net:    c,
-		in:     bufio.NewReaderSize(c, 64<<10),
-		format: kmsg.NewRequestFormatter(kmsg.FormatterClientID("harness")),
+		net:     c,
+		in:      bufio.NewReaderSize(c, 64<<10),
+		format:  kmsg.NewRequestFormatter(kmsg.FormatterClientID("harness")),
+		timeout: timeout,
 	}, nil
+}
+
+// Ask sends one request on a connection of its own. R is the type of its answer.
+func Ask[R kmsg.Response](addr string, req kmsg.Request, timeout time.Duration) (R, error) {
+	var none R
+	c, err := DialWithin(addr, timeout)
+	if err != nil {
+		return none, err
+	}
+	defer func() { _ = c.Close() }() // answered, or failed
+	resp, err := c.Do(req)
+	if err != nil {
+		return none, err
+	}
+	return resp.(R), nil
 }
 
 // Close closes the connection.
@@ -57,7 +77,7 @@ func (c *Conn) Send(req kmsg.Request) error {
 
 // SendFrame writes bytes as they are; nothing expects an answer to them.
 func (c *Conn) SendFrame(frame []byte) error {
-	if err := c.net.SetWriteDeadline(time.Now().Add(connTimeout)); err != nil {
+	if err := c.net.SetWriteDeadline(time.Now().Add(c.timeout)); err != nil {
 		return fmt.Errorf("set the write deadline: %w", err)
 	}
 	if _, err := c.net.Write(frame); err != nil {
@@ -109,7 +129,7 @@ func (c *Conn) Do(req kmsg.Request) (kmsg.Response, error) {
 }
 
 func (c *Conn) readFrame() ([]byte, error) {
-	if err := c.net.SetReadDeadline(time.Now().Add(connTimeout)); err != nil {
+	if err := c.net.SetReadDeadline(time.Now().Add(c.timeout)); err != nil {
 		return nil, fmt.Errorf("set the read deadline: %w", err)
 	}
 	var length [4]byte

@@ -134,7 +134,7 @@ func (p *Process) Stop() error {
 
 // awaitHealth asks until the program answers, ends, or the deadline passes.
 func (p *Process) awaitHealth(deadline time.Time) error {
-	client := &http.Client{Timeout: healthTimeout}
+	client := directClient(healthTimeout)
 	defer client.CloseIdleConnections()
 	last := errors.New("never asked")
 	for time.Now().Before(deadline) {
@@ -167,6 +167,11 @@ func (p *Process) askHealth(client *http.Client) error {
 		return fmt.Errorf("/health answered 200 with %q, want OK", body)
 	}
 	return nil
+}
+
+// directClient knows no proxy: one of the environment would be asked for the brokers of a Network.
+func directClient(timeout time.Duration) *http.Client {
+	return &http.Client{Timeout: timeout, Transport: &http.Transport{}}
 }
 
 // get reads one small page.

@@ -2,7 +2,8 @@ package harness
 
 import (
 	"fmt"
-	"net/http"
+	"os"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -28,6 +29,7 @@ type Server struct {
 	addr     string
 	dataDir  string
 	previous []string // logs of the runs before this one
+	isPaused bool
 }
 
 // Start starts a server and stops it when the test ends. A failing test prints the end of the
@@ -105,7 +107,18 @@ func (s *Server) AwaitUp() {
 	}
 }
 
-// Begin is the first: it starts the process.
+// TryUp is Up for a server that may refuse to start. It is down after an error, which has its logs.
+func (s *Server) TryUp() error {
+	s.tb.Helper()
+	s.Begin()
+	err := s.process.AwaitReady()
+	if err != nil {
+		s.down()
+	}
+	return err
+}
+
+// Begin is the first half of Up: it starts the process.
 func (s *Server) Begin() {
 	s.tb.Helper()
 	if s.process != nil {
@@ -134,6 +147,39 @@ func (s *Server) Stop() {
 	s.down()
 	if err != nil {
 		s.tb.Fatalf("stop the server: %v", err)
+	}
+}
+
+// Pause freezes the server with SIGSTOP. Its connections stay open, and take bytes.
+func (s *Server) Pause() {
+	s.tb.Helper()
+	s.signal(syscall.SIGSTOP)
+	s.isPaused = true
+}
+
+// Resume lets it go on.
+func (s *Server) Resume() {
+	s.tb.Helper()
+	s.signal(syscall.SIGCONT)
+	s.isPaused = false
+}
+
+func (s *Server) signal(signal syscall.Signal) {
+	s.tb.Helper()
+	s.mustBeUp()
+	if err := s.process.cmd.Process.Signal(signal); err != nil {
+		s.tb.Fatalf("send %q to the server: %v", signal, err)
+	}
+}
+
+// Wipe takes the data directory from a server that is down.
+func (s *Server) Wipe() {
+	s.tb.Helper()
+	if s.process != nil {
+		s.tb.Fatal("the server is up")
+	}
+	if err := os.RemoveAll(s.dataDir); err != nil {
+		s.tb.Fatal(err)
 	}
 }
 
@@ -175,7 +221,7 @@ func (s *Server) Metrics() Metrics {
 // Health asks /health once and returns its status code and body.
 func (s *Server) Health() (int, string) {
 	s.tb.Helper()
-	client := &http.Client{Timeout: healthTimeout}
+	client := directClient(healthTimeout)
 	defer client.CloseIdleConnections()
 	code, body, err := get(client, "http://"+s.launch.HTTPAddr+"/health")
 	if err != nil {
@@ -209,7 +255,7 @@ func (s *Server) mustBeUp() {
 
 func (s *Server) down() {
 	s.previous = append(s.previous, s.process.Logs())
-	s.process = nil
+	s.process, s.isPaused = nil, false
 }
 
 func (s *Server) cleanup() {

@@ -1,0 +1,104 @@
+package faults
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/history"
+)
+
+const fetchBytes = 8 << 20
+
+// replica is one broker's copy of a partition, as a consumer of committed records gets it.
+type replica struct {
+	raw     []byte
+	records []*kgo.Record
+}
+
+// readReplica reads as a client in the broker's rack. What is served and is not sound is a breach at once; an error
+// may pass.
+func (w *world) readReplica(node int32, topic string, partition int32) (r replica, err error) {
+	for next, epoch := int64(0), int32(0); ; {
+		req := harness.FetchRequest(topic, next, fetchBytes, 0)
+		req.Rack, req.IsolationLevel, req.Topics[0].Partitions[0].Partition = fmt.Sprint("r", node), 1, partition
+		resp, err := harness.Ask[*kmsg.FetchResponse](w.Broker(node).Addr(), req, *patience)
+		if err != nil {
+			return r, err
+		}
+		p := &resp.Topics[0].Partitions[0]
+		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
+			return r, err
+		}
+		batches, unsound := harness.SplitBatches(p.RecordBatches)
+		got, after := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
+			Offset: next, IsolationLevel: kgo.ReadCommitted(), Topic: topic, Partition: partition,
+		}, p, kgo.DefaultDecompressor(), nil)
+		if err := cmp.Or(unsound, got.Err); err != nil {
+			w.book.breach("P: broker %d serves damage in partition %d of %s: %v", node, partition, topic, err)
+			return r, err
+		}
+		for _, b := range batches {
+			if b.PartitionLeaderEpoch < epoch {
+				w.book.breach("H: broker %d has the epoch %d after %d, at offset %d of partition %d of %s",
+					node, b.PartitionLeaderEpoch, epoch, b.FirstOffset, partition, topic)
+			}
+			epoch, r.raw = b.PartitionLeaderEpoch, b.AppendTo(r.raw)
+		}
+		r.records = append(r.records, got.Records...)
+		if after >= p.HighWatermark {
+			return r, nil
+		}
+		if after == next {
+			return r, fmt.Errorf("nothing comes at %d: the last stable offset is %d, and the end %d",
+				next, p.LastStableOffset, p.HighWatermark)
+		}
+		next = after
+	}
+}
+
+// readAll is oracle C: it returns the records of a topic if all brokers have the same.
+func (w *world) readAll(topic string) (records []*kgo.Record, err error) {
+	for partition := range int32(partitions) {
+		var first replica
+		for _, node := range nodes {
+			r, err := w.readReplica(node, topic, partition)
+			if err != nil {
+				return nil, fmt.Errorf("C: partition %d of %s at broker %d: %w", partition, topic, node, err)
+			}
+			if node == nodes[0] {
+				first = r
+			} else if !bytes.Equal(r.raw, first.raw) || len(r.records) != len(first.records) {
+				return nil, fmt.Errorf("C: partition %d of %s differs: %d records in %d bytes at broker %d, %d in %d at %d",
+					partition, topic, len(first.records), len(first.raw), nodes[0], len(r.records), len(r.raw), node)
+			}
+		}
+		records = append(records, first.records...)
+	}
+	return records, nil
+}
+
+// awaitWritten returns the records of a topic once all brokers have the same, and none that was written is missing.
+func (w *world) awaitWritten(topic string, writes []history.Write) (records []*kgo.Record, reads []history.Read) {
+	w.Helper()
+	w.await(func() (err error) {
+		if records, err = w.readAll(topic); err != nil {
+			return err
+		}
+		reads = readsOf(records)
+		return lettered("L", history.Lost(writes, reads))
+	})
+	return records, reads
+}
+
+func readsOf(records []*kgo.Record) (reads []history.Read) {
+	for _, r := range records {
+		reads = append(reads, readOf(r))
+	}
+	return reads
+}

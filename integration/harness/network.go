@@ -1,0 +1,151 @@
+package harness
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const (
+	// The ports of each broker in a Network, which has an address to itself.
+	kafkaPort, peerPort, httpPort = "9092", "9093", "8080"
+	// testHost is the test's number in the subnet. Nobody has voidHost: what is routed through it is
+	// lost without an error, as on a cable that is cut.
+	testHost, voidHost = 254, 253
+	voidTable          = "7"
+	subnetTries        = 100
+)
+
+// Network is a network namespace for each broker, and a bridge between them and the test. Links
+// between brokers can be cut; the test, and so its clients, always reach all.
+type Network struct {
+	tb     testing.TB
+	name   string // of the bridge's namespace, and of the test's interface
+	subnet string // the first three numbers
+	size   int
+	cuts   [][2]int32
+}
+
+// NewNetwork makes one, and removes it when the test ends. Without the right to, the test is skipped.
+func NewNetwork(tb testing.TB, size int) *Network {
+	tb.Helper()
+	n := &Network{tb: tb, name: fmt.Sprintf("chronos%08x", rand.Uint32()), size: size}
+	n.subnet = freeSubnet(tb)
+	if out, err := exec.Command("ip", "netns", "add", n.name).CombinedOutput(); err != nil {
+		tb.Skipf("this test cuts links between network namespaces, which takes Linux, root and iproute2:"+
+			" ip netns add: %v %s", err, out)
+	}
+	tb.Cleanup(func() { n.ip("netns del %s", n.name) })
+	n.ip("-n %s link add name hub up type bridge", n.name)
+	n.ip("link add name %s type veth peer name test netns %[1]s", n.name)
+	tb.Cleanup(func() { n.ip("link del dev %s", n.name) })
+	n.ip("-n %s link set dev test master hub up", n.name)
+	n.ip("addr add %s/24 dev %s", n.Host(testHost), n.name)
+	n.ip("link set dev %s up", n.name)
+	for node := int32(1); int(node) <= size; node++ {
+		space := n.space(node)
+		n.ip("netns add %s", space)
+		tb.Cleanup(func() { n.ip("netns del %s", space) })
+		n.ip("-n %s link add name port%d type veth peer name eth0 netns %s", n.name, node, space)
+		n.ip("-n %s link set dev port%d master hub up", n.name, node)
+		n.ip("-n %s addr add %s/24 dev eth0", space, n.Host(node))
+		n.ip("-n %s link set dev eth0 up", space)
+		n.ip("-n %s link set dev lo up", space)
+		n.ip("-n %s neigh add %s lladdr 02:00:00:00:00:fd dev eth0 nud permanent", space,
+			n.Host(voidHost))
+		n.ip("-n %s route add default via %s table %s", space, n.Host(voidHost), voidTable)
+	}
+	return n
+}
+
+// freeSubnet returns one of the range for tests of networks (RFC 2544) in which the machine has no
+// address.
+func freeSubnet(tb testing.TB) string {
+	tb.Helper()
+	own, err := net.InterfaceAddrs()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	for range subnetTries {
+		subnet := fmt.Sprintf("198.%d.%d", 18+rand.IntN(2), rand.IntN(256))
+		if !slices.ContainsFunc(own, func(a net.Addr) bool {
+			in, ok := a.(*net.IPNet)
+			return ok && in.Contains(net.ParseIP(subnet+".1"))
+		}) {
+			return subnet
+		}
+	}
+	tb.Skip("this test needs a /24 of 198.18.0.0/15, and the machine is in all that it has tried")
+	return ""
+}
+
+// Host returns the address of a node.
+func (n *Network) Host(node int32) string { return fmt.Sprintf("%s.%d", n.subnet, node) }
+
+func (n *Network) space(node int32) string { return fmt.Sprintf("%s-%d", n.name, node) }
+
+// StartCluster is the function of that name, with each broker in its namespace. args have to give
+// certificates, or --peer-allow-plaintext.
+func (n *Network) StartCluster(args ...string) *Cluster {
+	n.tb.Helper()
+	c := &Cluster{tb: n.tb}
+	for i := range n.size {
+		c.PeerAddrs = append(c.PeerAddrs, net.JoinHostPort(n.Host(int32(i+1)), peerPort))
+	}
+	for i := range n.size {
+		host, s := n.Host(int32(i+1)), Prepare(n.tb, Options{})
+		s.addr, s.launch.HTTPAddr = net.JoinHostPort(host, kafkaPort), net.JoinHostPort(host, httpPort)
+		// ip becomes the server, which so has the process id that is signalled.
+		s.launch.Args = append([]string{
+			"netns", "exec", n.space(int32(i + 1)), s.launch.Binary, "serve", "--data-dir", s.dataDir,
+			"--kafka-addr", s.addr, "--http-addr", s.launch.HTTPAddr,
+		}, c.founderArgs(i+1, args)...)
+		s.launch.Binary = "ip"
+		c.Brokers = append(c.Brokers, s)
+	}
+	c.UpAll()
+	return c
+}
+
+// Mute loses all that one broker sends to another's peer port. The other's connections to it live.
+func (n *Network) Mute(from, to int32) {
+	n.tb.Helper()
+	n.cuts = append(n.cuts, [2]int32{from, to})
+	n.rule("add", from, to)
+}
+
+// Cut is Mute in both directions, between one broker and each of some others.
+func (n *Network) Cut(node int32, others ...int32) {
+	n.tb.Helper()
+	for _, other := range others {
+		n.Mute(node, other)
+		n.Mute(other, node)
+	}
+}
+
+// Heal undoes all of that.
+func (n *Network) Heal() {
+	n.tb.Helper()
+	for _, cut := range n.cuts {
+		n.rule("del", cut[0], cut[1])
+	}
+	n.cuts = nil
+}
+
+func (n *Network) rule(verb string, from, to int32) {
+	n.tb.Helper()
+	n.ip("-n %s rule %s to %s ipproto tcp dport %s table %s", n.space(from), verb, n.Host(to),
+		peerPort, voidTable)
+}
+
+func (n *Network) ip(format string, args ...any) {
+	n.tb.Helper()
+	line := fmt.Sprintf(format, args...)
+	if out, err := exec.Command("ip", strings.Fields(line)...).CombinedOutput(); err != nil {
+		n.tb.Fatalf("ip %s: %v\n%s", line, err, out)
+	}
+}
