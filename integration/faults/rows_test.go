@@ -2,6 +2,8 @@ package faults
 
 import (
 	"flag"
+	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -25,12 +27,33 @@ var rows = []struct {
 }{
 	{name: "01 kill any broker", fault: killAny, isQuick: true},
 	{name: "02 kill all at once", fault: killAll, isQuick: true},
+	{name: "05 torn tail", fault: tearTail},
+	{name: "06 zeroed block", fault: zeroBlock},
+	{name: "07 flipped bit at the next leader", fault: flipThenLead},
+	{name: "08 flipped bits in other files", fault: flipInOtherFiles},
+	{name: "09 flipped bit and a kill", fault: flipAndKill},
 	{name: "19 frozen leader", fault: freezeLeader},
+	{name: "20 leader of the metadata killed and frozen", fault: loseController},
+	{name: "21 leader cut off", fault: cutOffLeader, wired: namespaces},
+	{name: "22 links dead one way", fault: muteOneWay, wired: namespaces},
+	{name: "23 bridge with TLS", fault: bridge, wired: namespacesWithTLS},
 	{name: "25 rolling restart", fault: restartInTurn},
-	{name: "27 wiped disk", fault: wipeDisk, isQuick: true},
+	{name: "27 wiped disk", fault: wipeDisk},
+	{name: "30 topic made again during a cut", fault: remakeTopic, wired: namespaces},
+	{name: "31 repeated and late batches", fault: repeatBatches},
+	{name: "32 late requests of a transaction", fault: repeatTransaction},
+	{name: "33 coordinators killed", fault: loseCoordinators},
+	{name: "34 consumers killed and frozen", fault: loseConsumers},
+	{name: "35 kill in a burst of deliveries", fault: killInBurst},
+	{name: "37 kill while a snapshot comes", fault: killInSnapshot},
 }
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) {
+	if addrs := os.Getenv(consumerEnv); addrs != "" {
+		consume(strings.Split(addrs, ","), os.Args[1])
+	}
+	harness.Main(m)
+}
 
 // TestRows runs one row after the other: their figures are times.
 func TestRows(t *testing.T) {

@@ -1,0 +1,198 @@
+package faults
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// Rows about the metadata.
+
+const creations = "creations" // a kind of work
+
+// topicsAt returns the ids of the topics that a broker knows, by name.
+func (w *world) topicsAt(node int32) (map[string][16]byte, error) {
+	m, err := harness.Metadata(w.Broker(node).Addr())
+	if err != nil {
+		return nil, err
+	}
+	ids := map[string][16]byte{}
+	for _, t := range m.Topics {
+		ids[*t.Topic] = t.TopicID
+	}
+	return ids, nil
+}
+
+// loseController makes topics all the while, each twice. None that a broker has shown ever goes, or gets another id.
+func loseController(w *world) {
+	makers, made, shown := newCrew(), 0, map[int32]map[string][16]byte{}
+	defer makers.stop()
+	makers.repeat(commitEvery, func(n int) {
+		begun, topic := time.Now(), fmt.Sprint("made-", n)
+		if err := errors.Join(w.tryCreate(topic, 1), w.tryCreate(topic, 1)); err != nil {
+			w.book.breach("V: %s is not made: %v", topic, err)
+		}
+		made++
+		w.book.succeed(creations, begun)
+	})
+	for _, node := range nodes {
+		before := map[string][16]byte{}
+		shown[node] = before
+		makers.repeat(watchEvery, func(int) {
+			now, err := w.topicsAt(node)
+			for topic, id := range before {
+				if err == nil && now[topic] != id {
+					w.book.breach("H: broker %d had %s as %x, and has it as %x", node, topic, id, now[topic])
+				}
+			}
+			maps.Copy(before, now)
+		})
+	}
+	w.succeeds(creations)
+	s := w.Broker(w.Controller())
+	w.say("broker %d is killed", w.Controller())
+	s.Kill()
+	w.succeeds(creations)
+	s.Up()
+	w.calm()
+	s = w.Broker(w.Controller())
+	w.say("broker %d is frozen", w.Controller())
+	s.Pause()
+	w.succeeds(creations)
+	s.Resume()
+	w.succeeds(creations)
+	makers.stop()
+	all := w.awaitSameTopics()
+	for n := range made {
+		topic := fmt.Sprint("made-", n)
+		for _, node := range nodes {
+			if id, ok := shown[node][topic]; all[topic] == [16]byte{} || ok && id != all[topic] {
+				w.Errorf("H: %s is %x; broker %d has shown it as %x", topic, all[topic], node, id)
+			}
+		}
+	}
+	w.Logf("%d topics; longest wait: %s", made, w.book.paceOf(creations).longest.Round(time.Millisecond))
+}
+
+func (w *world) awaitSameTopics() (first map[string][16]byte) {
+	w.Helper()
+	w.await(func() (err error) {
+		first, err = w.topicsAt(nodes[0])
+		for _, node := range nodes[1:] {
+			if other, failed := w.topicsAt(node); err != nil || !maps.Equal(first, other) {
+				return errors.Join(fmt.Errorf("H: brokers %d and %d have different topics", nodes[0], node), err, failed)
+			}
+		}
+		return nil
+	})
+	return first
+}
+
+// counters are two configs that each change sets to its number: a state in which they differ is a mix.
+var counters = []string{"retention.bytes", "chronos.schedule.max.pending"}
+
+// killInSnapshot lets a broker miss more commands than the others keep, and kills it at various points of its starts.
+func killInSnapshot(w *world) {
+	const kept, gone, born, killWithin = "counted", "gone", "born", 400 * time.Millisecond
+	w.create(kept)
+	w.create(gone)
+	w.count(kept, 1)
+	node := othersThan(w.Controller())[0]
+	s := w.Broker(node)
+	w.awaitCount(node, kept, 1)
+	s.Kill()
+	w.delete(gone)
+	w.create(born)
+	last := metadata.SnapshotEvery + 10
+	for n := 2; n <= last; n++ {
+		w.count(kept, n)
+	}
+	for _, other := range othersThan(node) {
+		w.await(func() error {
+			first := filepath.Join(w.Broker(other).DataDir(), "metadata/log", fmt.Sprintf("%020d.log", 0))
+			if _, err := os.Stat(first); err == nil {
+				return fmt.Errorf("broker %d has kept its first commands, so no snapshot is needed", other)
+			}
+			return nil
+		})
+	}
+	w.say("broker %d has missed %d commands", node, last)
+	w.killAtSnapshot(s)
+	for range *rounds {
+		s.Begin()
+		time.Sleep(rand.N(killWithin))
+		s.Kill()
+	}
+	s.Up()
+	w.awaitCount(node, kept, last)
+	if all := w.awaitSameTopics(); all[gone] != [16]byte{} || all[born] == [16]byte{} {
+		w.Errorf("H: the topics are %x", all)
+	}
+}
+
+// killAtSnapshot starts a broker, and kills it as soon as it is seen to write a snapshot.
+func (w *world) killAtSnapshot(s *harness.Server) {
+	path := filepath.Join(s.DataDir(), "metadata/snapshot")
+	old, _ := os.ReadFile(path) // it may have none
+	s.Begin()
+	for deadline := time.Now().Add(*patience); time.Now().Before(deadline); time.Sleep(100 * time.Microsecond) {
+		_, noDraft := os.Stat(path + ".tmp")
+		if now, _ := os.ReadFile(path); noDraft == nil || string(now) != string(old) {
+			s.Kill()
+			w.say("killed; the snapshot had its name: %t", noDraft != nil)
+			return
+		}
+	}
+	w.Fatal("V: no snapshot has come")
+}
+
+func (w *world) count(topic string, n int) {
+	w.Helper()
+	value := strconv.Itoa(n)
+	w.must(w.order(nil, func(ctx context.Context) error {
+		answers, err := w.admin.AlterTopicConfigs(ctx,
+			[]kadm.AlterConfig{{Name: counters[0], Value: &value}, {Name: counters[1], Value: &value}}, topic)
+		if err != nil {
+			return err
+		}
+		return answers[0].Err
+	}))
+}
+
+func (w *world) awaitCount(node int32, topic string, n int) {
+	w.Helper()
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Version, req.Resources = 4, []kmsg.DescribeConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: counters},
+	}
+	w.await(func() error {
+		resp, err := harness.Ask[*kmsg.DescribeConfigsResponse](w.Broker(node).Addr(), req, silenceMax)
+		if err != nil {
+			return err
+		}
+		if err := kerr.ErrorForCode(resp.Resources[0].ErrorCode); err != nil {
+			return err
+		}
+		one, other := *resp.Resources[0].Configs[0].Value, *resp.Resources[0].Configs[1].Value
+		if n > 1 && one != other {
+			w.Fatalf("H: broker %d has a mix of the changes %s and %s", node, one, other)
+		}
+		if one != strconv.Itoa(n) {
+			return fmt.Errorf("broker %d has change %s of %d", node, one, n)
+		}
+		return nil
+	})
+}
