@@ -15,6 +15,7 @@ var confluentClient = client{
 	produce:    confluentProduce,
 	consume:    confluentConsume,
 	groupRead:  confluentGroupRead,
+	worker:     confluentWorker,
 	idempotent: true,
 	scheduled:  []int64{-1, 0, 1},
 }

@@ -14,6 +14,7 @@ var kafkaGoClient = client{
 	produce:   kafkaGoProduce,
 	consume:   kafkaGoConsume,
 	groupRead: kafkaGoGroupRead,
+	worker:    kafkaGoWorker,
 	scheduled: []int64{-1, 0, 1},
 }
 

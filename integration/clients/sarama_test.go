@@ -13,6 +13,7 @@ var saramaClient = client{
 	produce:    saramaProduce,
 	consume:    saramaConsume,
 	groupRead:  saramaGroupRead,
+	worker:     saramaWorker,
 	idempotent: true,
 	scheduled:  []int64{-1, 0, 1},
 }

@@ -20,12 +20,12 @@ func saramaTxnProducer(t *testing.T, id string) sarama.SyncProducer {
 	return producer
 }
 
-// saramaTransact writes one transaction to partition 0 of a topic.
-func saramaTransact(p sarama.SyncProducer, topic string, commit bool) error {
+// saramaTransact writes one transaction to a topic.
+func saramaTransact(p sarama.SyncProducer, topic, value string, commit bool) error {
 	if err := p.BeginTxn(); err != nil {
 		return err
 	}
-	m := &sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder("v")}
+	m := &sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder(value)}
 	if _, _, err := p.SendMessage(m); err != nil {
 		return err
 	}
@@ -41,15 +41,15 @@ func TestSaramaTransactions(t *testing.T) {
 	topic := createTopic(t)
 	first := saramaTxnProducer(t, topic)
 	for _, commit := range []bool{true, false, true, true} {
-		if err := saramaTransact(first, topic, commit); err != nil {
+		if err := saramaTransact(first, topic, "v", commit); err != nil {
 			t.Fatalf("commit %v: %v", commit, err)
 		}
 	}
 	second := saramaTxnProducer(t, topic)
-	if err := saramaTransact(second, topic, true); err != nil {
+	if err := saramaTransact(second, topic, "v", true); err != nil {
 		t.Errorf("the next producer: %v", err)
 	}
-	if err := saramaTransact(first, topic, true); err == nil {
+	if err := saramaTransact(first, topic, "v", true); err == nil {
 		t.Error("a producer that was fenced can commit")
 	}
 }

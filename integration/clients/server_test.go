@@ -39,6 +39,8 @@ type server struct {
 	exited chan struct{}
 }
 
+var bootstrap = flag.String("clients.bootstrap", "", "address of a broker to test, in the place of a server of our own")
+
 var theServer = sync.OnceValues(startServer)
 
 // started tells TestMain whether there is a server to stop.
@@ -46,6 +48,9 @@ var started = false
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	if *worker != "" {
+		work(*worker, strings.Split(*bootstrap, ","))
+	}
 	// Most tests wait for a due time or a rebalance, not for a CPU, so more of them run at once than
 	// there are CPUs, unless the command line says otherwise.
 	if flag.Lookup("test.parallel").Value.String() == strconv.Itoa(runtime.GOMAXPROCS(0)) {
@@ -64,6 +69,9 @@ func TestMain(m *testing.M) {
 // serverAddr returns the Kafka address of the server, which starts at the first call.
 func serverAddr(t *testing.T) string {
 	t.Helper()
+	if *bootstrap != "" {
+		return *bootstrap
+	}
 	s, err := theServer()
 	if err != nil {
 		t.Fatalf("start the server: %v", err)

@@ -65,6 +65,8 @@ type client struct {
 	consume func(t *testing.T, topic string, n int) []message
 	// groupRead reads n messages as a member of a group named like the topic, commits, leaves.
 	groupRead func(t *testing.T, topic string, n int) []message
+	// worker is the library as an application has it, which goes on through the death of brokers.
+	worker func(name string, addrs []string) steps
 	// idempotent says that the library has an idempotent producer.
 	idempotent bool
 	// scheduled are the offsets that it reports for three scheduled records of one batch. The
@@ -276,7 +278,7 @@ func createTopic(t *testing.T, configs ...string) string {
 	}
 	defer func() { _ = admin.Close() }() // nothing is buffered in it
 	detail := &sarama.TopicDetail{
-		NumPartitions: 1, ReplicationFactor: 1, ConfigEntries: map[string]*string{},
+		NumPartitions: 1, ReplicationFactor: -1, ConfigEntries: map[string]*string{},
 	}
 	for i := 0; i+1 < len(configs); i += 2 {
 		detail.ConfigEntries[configs[i]] = &configs[i+1]

@@ -74,13 +74,19 @@ func batchesIn(data []byte) (batches [][]byte, end int) {
 // tearTail cuts the last batch of each partition at a byte of its own. The journal or the others have it whole.
 func tearTail(w *world) {
 	pattern := w.segments("*")
+	// Until a start, little but the journal has the records.
+	node := w.Leader(events, 0)
+	w.Broker(node).Restart()
+	w.calm()
 	for range *rounds {
-		node := w.Leader(events, 0)
 		w.Broker(node).Kill()
 		var kept []int
 		for _, path := range w.files(node, pattern) {
 			w.edit(path, func(data []byte) []byte {
 				batches, end := batchesIn(data)
+				if len(batches) == 0 {
+					return data
+				}
 				size := len(batches[len(batches)-1])
 				kept = append(kept, rand.IntN(size))
 				return data[:end-size+kept[len(kept)-1]]
@@ -217,19 +223,39 @@ func flipInOtherFiles(w *world) {
 		for _, path := range w.files(node, class.patterns...) {
 			w.edit(path, flipInMiddle)
 		}
-		err := s.TryUp()
-		w.say("flipped in %q; broker %d starts: %t", class.patterns, node, err == nil)
-		if err != nil {
-			if class.isDerived || !errors.Is(err, harness.ErrExited) || strings.Contains(s.Logs(), "goroutine ") {
-				w.Fatal(err)
+		w.say("flipped in %q at broker %d", class.patterns, node)
+		// Who finds the index damaged ends, and makes it anew at the next start.
+		if starts := w.staysUp(s); !starts && !w.staysUp(s) {
+			if class.isDerived {
+				w.Fatal("V: it does not start, though these files are derived")
 			}
-			lines := strings.Split(strings.TrimSpace(s.Logs()), "\n")
-			w.Log(lines[len(lines)-1])
 			s.Wipe()
 			s.Up()
 		}
 		w.calm()
 	}
+}
+
+// staysUp starts a broker that may end over what it finds, though not by a panic.
+func (w *world) staysUp(s *harness.Server) bool {
+	w.Helper()
+	err := s.TryUp()
+	if err == nil {
+		select {
+		case <-s.Process().Exited():
+			s.AwaitExit(*patience)
+		case <-time.After(silenceMax):
+			return true
+		}
+	} else if !errors.Is(err, harness.ErrExited) {
+		w.Fatal(err)
+	}
+	if strings.Contains(s.Logs(), "\ngoroutine ") {
+		w.Fatalf("it panics:\n%s", s.Logs())
+	}
+	lines := strings.Split(strings.TrimSpace(s.Logs()), "\n")
+	w.Logf("it ends with: %s", strings.ReplaceAll(lines[len(lines)-1], s.DataDir(), "DIR"))
+	return false
 }
 
 // flipInMiddle does so among the bytes that were written, not in reserved space.

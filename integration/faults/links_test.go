@@ -16,14 +16,18 @@ import (
 // electionsMax is how often a partition may change its leader while links stay as they are.
 const electionsMax = 3
 
-// holdCut wants the load to go on while links are cut, without elections for ever, and heals them.
-func (w *world) holdCut() {
+// holdCut wants acknowledgements, commits and some more work to go on while links are cut, without elections for
+// ever, and heals them. Names and transactions need all leaders to reach each other, so only some rows ask for them.
+func (w *world) holdCut(more ...string) {
 	w.Helper()
 	begun := time.Now()
 	w.succeeds()
 	before := w.reigns.newest()
 	time.Sleep(*hold)
-	w.goesOn()
+	w.succeeds(append(more, commits)...)
+	for _, work := range []string{names, transactions} {
+		w.Logf("%s have gone on: %t", work, w.book.paceOf(work).newest.After(begun))
+	}
 	after := w.reigns.newest()
 	for partition := range after {
 		if after[partition] > before[partition]+electionsMax {
@@ -50,7 +54,7 @@ func cutOffLeader(w *world) {
 		}
 		return nil
 	})
-	w.holdCut()
+	w.holdCut(names, transactions)
 }
 
 func muteOneWay(w *world) {
@@ -65,7 +69,7 @@ func muteOneWay(w *world) {
 		w.network.Mute(node, controller)
 	}
 	w.create("made-meanwhile")
-	w.holdCut()
+	w.holdCut(names, transactions)
 }
 
 // bridge parts two brokers, both of which the third reaches.

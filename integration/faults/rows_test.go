@@ -61,14 +61,16 @@ func TestRows(t *testing.T) {
 		if !row.isQuick && !*all {
 			continue
 		}
-		t.Run(row.name, func(t *testing.T) {
-			w := newWorld(t, row.wired)
-			defer w.end()
-			w.startLoad()
-			w.goesOn()
-			w.book.forgetWaits()
-			row.fault(w)
-			w.judge()
-		})
+		t.Run(row.name, func(t *testing.T) { newWorld(t, row.wired).suffer(row.fault) })
 	}
+}
+
+// suffer runs the load through a fault, and judges it.
+func (w *world) suffer(fault func(*world)) {
+	defer w.end()
+	w.startLoad()
+	w.goesOn()
+	w.book.forgetWaits()
+	fault(w)
+	w.judge()
 }

@@ -1,0 +1,90 @@
+package faults
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+var withClients = flag.Bool("faults.clients", false, "run TestClients, as make clients does")
+
+// suites are the tests of ../clients that hold for any number of brokers.
+const suites = "Codecs|Idempotent|GroupResumes|Schedules|Transactions|StaticMembers"
+
+// TestClients runs the suites of the other Go libraries against three brokers, and then kills brokers under a program
+// of each library. The load is that of kgo.
+func TestClients(t *testing.T) {
+	if !*withClients {
+		t.Skip("make clients runs this")
+	}
+	dir := buildClients(t)
+	w := newWorld(t, loopback)
+	goClients, addrs := filepath.Join(dir, "clients.test"), strings.Join(w.Addrs(), ",")
+	w.check(runIn(t, ".", goClients, "-test.run", suites, "-clients.bootstrap", w.Addrs()[1]))
+	w.say("the suites have run")
+	inGo := func(name string) harness.Launch {
+		return harness.Launch{Binary: goClients, Args: []string{"-clients.worker", name, "-clients.bootstrap", addrs}}
+	}
+	workers := []*worker{
+		{name: "sarama", launch: inGo("sarama")},
+		{name: "kafka-go", launch: inGo("kafka-go"), mayRepeat: true, lacksTransactions: true},
+		{name: "confluent-kafka-go", launch: inGo("confluent-kafka-go")},
+		{name: "kcat", launch: harness.Launch{Binary: "sh", Args: []string{"-c", kcatWorker, "sh", addrs, "kcat"}}},
+		{name: "java", launch: harness.Launch{Binary: "java", Args: []string{
+			"-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+			"-cp", dir + "/classes:" + dir + "/lib/*", "com.chronosdb.clients.Worker", addrs, "java",
+		}}},
+	}
+	for _, k := range workers {
+		w.create(k.name)
+		w.create(k.name + "-txn")
+		var err error
+		k.Process, err = k.launch.Begin()
+		w.must(err)
+		t.Cleanup(k.Kill)
+	}
+	w.workersGoOn(workers)
+	w.suffer(func(w *world) {
+		w.killUnderWorkers(workers)
+		w.workersGoOn(workers)
+		for _, k := range workers {
+			w.judgeWorker(k)
+		}
+	})
+}
+
+// buildClients returns a folder with the tests of ../clients and the programs of ../java.
+func buildClients(t *testing.T) string {
+	for _, tool := range []string{"kcat", "java", "javac", "mvn", "cc"} {
+		if _, err := exec.LookPath(tool); err != nil {
+			harness.Missing(t, "%v (Debian: apt-get install kcat default-jdk-headless maven gcc)", err)
+		}
+	}
+	dir := t.TempDir()
+	var builds errgroup.Group
+	// Each ends by itself, and is waited for below.
+	builds.Go(func() error { return runIn(t, "../clients", "go", "test", "-c", "-o", dir+"/clients.test") })
+	builds.Go(func() error { return runIn(t, "../java", "mvn", "-q", "-B", "-Doutput="+dir, "process-classes") })
+	_, err := harness.Binary()
+	if err = errors.Join(err, builds.Wait()); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+func runIn(t *testing.T, dir, program string, args ...string) error {
+	cmd := exec.CommandContext(t.Context(), program, args...)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", cmd, err, out)
+	}
+	return nil
+}
