@@ -59,6 +59,7 @@ func newWorld(t *testing.T, wired wiring) *world {
 		w.Cluster = w.network.StartCluster(append(args, w.certificates()...)...)
 	}
 	w.admin = kadm.NewClient(w.client())
+	w.admin.SetTimeoutMillis(int32(2 * silenceMax.Milliseconds()))
 	w.create(events)
 	w.create(copies)
 	w.AwaitInSync()
