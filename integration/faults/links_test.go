@@ -1,9 +1,11 @@
 package faults
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -16,18 +18,14 @@ import (
 // electionsMax is how often a partition may change its leader while links stay as they are.
 const electionsMax = 3
 
-// holdCut wants acknowledgements, commits and some more work to go on while links are cut, without elections for
-// ever, and heals them. Names and transactions need all leaders to reach each other, so only some rows ask for them.
-func (w *world) holdCut(more ...string) {
+// holdCut wants the load to go on while links are cut, without elections for ever, and heals them.
+func (w *world) holdCut() {
 	w.Helper()
 	begun := time.Now()
 	w.succeeds()
 	before := w.reigns.newest()
 	time.Sleep(*hold)
-	w.succeeds(append(more, commits)...)
-	for _, work := range []string{names, transactions} {
-		w.Logf("%s have gone on: %t", work, w.book.paceOf(work).newest.After(begun))
-	}
+	w.goesOn()
 	after := w.reigns.newest()
 	for partition := range after {
 		if after[partition] > before[partition]+electionsMax {
@@ -54,7 +52,7 @@ func cutOffLeader(w *world) {
 		}
 		return nil
 	})
-	w.holdCut(names, transactions)
+	w.holdCut()
 }
 
 func muteOneWay(w *world) {
@@ -68,8 +66,15 @@ func muteOneWay(w *world) {
 	for _, node := range othersThan(controller) {
 		w.network.Mute(node, controller)
 	}
-	w.create("made-meanwhile")
-	w.holdCut(names, transactions)
+	// Not by kgo, which would stay with the broker that hears nobody and names itself as the controller.
+	create := &kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{
+		{Topic: "made-meanwhile", NumPartitions: 1, ReplicationFactor: -1},
+	}}
+	_, err := w.insist(func() int32 { return othersThan(controller)[0] }, create)
+	if !errors.Is(err, kerr.TopicAlreadyExists) {
+		w.must(err)
+	}
+	w.holdCut()
 }
 
 // bridge parts two brokers, both of which the third reaches.
