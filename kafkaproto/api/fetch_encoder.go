@@ -135,7 +135,7 @@ func (e *fetchEncoder) endTopic(a arrayLength, n int) {
 }
 
 // end closes the response, with the nodes that leaders were named of.
-func (e *fetchEncoder) end(nodes []endpoint) {
+func (e *fetchEncoder) end(nodes []broker) {
 	if !e.flexible {
 		return
 	}
@@ -150,7 +150,13 @@ func (e *fetchEncoder) end(nodes []endpoint) {
 		e.dst = binary.BigEndian.AppendUint32(e.dst, uint32(n.node))
 		e.dst = appendString(e.dst, n.host, true)
 		e.dst = binary.BigEndian.AppendUint32(e.dst, uint32(n.port))
-		e.dst = append(e.dst, 0, 0) // no rack, no tags
+		// Without the rack that Metadata told, Java takes it for another node and stalls.
+		if n.rack == nil {
+			e.dst = append(e.dst, 0)
+		} else {
+			e.dst = appendString(e.dst, *n.rack, true)
+		}
+		e.noTags()
 	}
 	e.insertSize(at)
 }

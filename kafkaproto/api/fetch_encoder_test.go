@@ -88,11 +88,14 @@ func (c chance) both(version int16) (want, got []byte) {
 		e.endTopic(length, n)
 		r.Topics = append(r.Topics, t)
 	}
-	var nodes []endpoint
+	var nodes []broker
 	for range c.upTo(4) * 60 {
 		b := kmsg.NewFetchResponseBroker()
 		b.NodeID, b.Host, b.Port = int32(c.int64()), string(bytes.Repeat([]byte("h"), c.upTo(130))), int32(c.int64())
-		nodes = append(nodes, endpoint{b.NodeID, b.Host, b.Port})
+		if c.upTo(2) == 1 {
+			b.Rack = new(b.Host[:len(b.Host)/2])
+		}
+		nodes = append(nodes, broker{endpoint{b.NodeID, b.Host, b.Port}, b.Rack})
 		r.Brokers = append(r.Brokers, b)
 	}
 	e.end(nodes)

@@ -18,7 +18,7 @@ type gathering struct {
 	w     *Waiter
 	e     fetchEncoder
 	image Image
-	nodes []endpoint
+	nodes []broker
 	bytes int  // of records
 	left  int  // of the response's limit
 	short bool // of memory: there may be more than what is answered
@@ -158,8 +158,8 @@ func (g *gathering) refuse(
 		return
 	}
 	out.leader = &leaderEpoch{leader.node, epoch}
-	if !slices.Contains(g.nodes, leader.endpoint) {
-		g.nodes = append(g.nodes, leader.endpoint)
+	if !slices.ContainsFunc(g.nodes, func(b broker) bool { return b.node == leader.node }) {
+		g.nodes = append(g.nodes, leader)
 	}
 }
 
