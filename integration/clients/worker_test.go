@@ -21,6 +21,8 @@ const (
 	workerRest    = 100 * time.Millisecond
 	workerRetries = 600 // with a rest before each
 	workerSession = 6 * time.Second
+	// transactionMax is when the worker gives up a producer of sarama, whose calls take no deadline.
+	transactionMax = 10 * time.Second
 )
 
 // steps are what a worker does again and again. transact is nil for a library that has no transactions.
@@ -128,9 +130,16 @@ func saramaWorker(name string, addrs []string) steps {
 					return err
 				}
 			}
-			if err = saramaTransact(transactor, name+"-txn", value, commit); err != nil {
-				_ = transactor.Close() // its successor ends what it has begun
-				transactor = nil
+			ended, p := make(chan error, 1), transactor
+			// It ends with its transaction, or is stopped with the process; nobody waits beyond transactionMax.
+			go func() { ended <- saramaTransact(p, name+"-txn", value, commit) }()
+			select {
+			case err = <-ended:
+			case <-time.After(transactionMax):
+				err = fmt.Errorf("sarama has not returned after %s", transactionMax)
+			}
+			if err != nil {
+				transactor = nil // its successor fences it, and ends what it has begun
 			}
 			return err
 		},

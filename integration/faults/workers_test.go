@@ -49,13 +49,16 @@ func (k *worker) told() map[string][]int {
 	return told
 }
 
+const complaintsMax = 4
+
 // complaints returns the last of its other lines.
 func (k *worker) complaints() []string {
 	lines := slices.DeleteFunc(slices.Collect(strings.Lines(k.Logs())), func(line string) bool {
 		word, _, _ := strings.Cut(line, " ")
-		return slices.Contains([]string{"acked", "read", "committed", "aborted", "%"}, word)
+		// With % begin librdkafka's notes on connections.
+		return slices.Contains([]string{"acked", "read", "committed", "aborted"}, word) || line[0] == '%'
 	})
-	return lines[max(0, len(lines)-breachesMax):]
+	return lines[max(0, len(lines)-complaintsMax):]
 }
 
 // workersGoOn waits until each has done more of everything, and has read all that was acknowledged until now.
