@@ -30,7 +30,7 @@ type Network struct {
 	cuts   [][2]int32
 }
 
-// NewNetwork makes one, and removes it when the test ends. Without the right to, the test is skipped.
+// NewNetwork makes one, and removes it when the test ends. Without the right to, it skips.
 func NewNetwork(tb testing.TB, size int) *Network {
 	tb.Helper()
 	n := &Network{tb: tb, name: fmt.Sprintf("chronos%08x", rand.Uint32()), size: size}
