@@ -158,7 +158,7 @@ func flipThenLead(w *world) {
 		}
 		return nil
 	})
-	w.must(w.reread(*patience))
+	w.must(lettered("V", w.reread(*patience)))
 	w.awaitRenewal(node)
 }
 
@@ -190,7 +190,7 @@ func (w *world) reread(within time.Duration) error {
 	for next := int64(0); next < end; {
 		fetches := cl.PollFetches(w.others.ctx)
 		if fetches.IsClientClosed() {
-			return fmt.Errorf("V: it has read %d of %d records after %s", next, end, within)
+			return fmt.Errorf("it has read %d of %d records after %s", next, end, within)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			if r.Offset != next {

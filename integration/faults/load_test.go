@@ -77,6 +77,7 @@ func clientOptions(addrs []string, more ...kgo.Opt) []kgo.Opt {
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }), kgo.RequestRetries(1000),
 		kgo.ProduceRequestTimeout(silenceMax), kgo.RequestTimeoutOverhead(silenceMax), kgo.UnknownTopicRetries(-1),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.DisableClientMetrics(),
+		kgo.AlwaysRetryEOF(), // else it takes a broker that dies over a first request for one that wants SASL
 	}, more...)
 }
 
