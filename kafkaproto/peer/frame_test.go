@@ -42,8 +42,8 @@ func TestSmallPartsAreJoinedAndLargeOnesNotCopied(t *testing.T) {
 		}
 		return nil
 	}}
-	little := outgoing{[][]byte{small}, 5}
-	w.write([]outgoing{little, {[][]byte{small, large}, int64(5 + len(large))}, little, little})
+	little := outgoing{parts: [][]byte{small}, size: 5}
+	w.write([]outgoing{little, {parts: [][]byte{small, large}, size: int64(5 + len(large))}, little, little})
 	if writes != 1 {
 		t.Errorf("%d writes", writes)
 	}
