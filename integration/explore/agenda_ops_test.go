@@ -471,6 +471,8 @@ func (p *planner) setPause(to bool) {
 func (p *planner) gone(name string, f func() error) {
 	if p.commit() {
 		p.act(name, func() error {
+			p.isRemoving = true
+			defer func() { p.isRemoving = false }()
 			err := f()
 			if p.diskFailed() {
 				return nil

@@ -292,6 +292,9 @@ func (c *cluster) await(n *member) error {
 	if n != c.serving {
 		return n.m.AdvanceGroup()
 	}
+	if c.w.isRemoving { // What is committed here may be gone before the step is over.
+		defer c.w.survives(c.w.load.look)
+	}
 	return c.until("the leader's marks are committed", func() bool {
 		if c.w.isDown() {
 			return true

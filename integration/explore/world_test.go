@@ -32,6 +32,8 @@ type world struct {
 	load    workload
 	hazards hazards
 	quiet   bool // nothing goes wrong by chance: the history comes to its end
+	// isRemoving says that the step under way takes records from the logs.
+	isRemoving bool
 
 	topic  metadata.TopicID // of partitionCount partitions; the workload makes it
 	step   int64
