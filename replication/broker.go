@@ -11,6 +11,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -48,6 +50,22 @@ func (m *Manager) enter(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(m.broker.Found(store), store.Close())
+}
+
+// adviseBroker adds to damage that stops a start what a broker does about it. The texts below are
+// for a single node, whose directory it still is if it has not got as far as to found a cluster.
+func (m *Manager) adviseBroker(err error) error {
+	const advice = "empty data directory"
+	isDamage := errors.Is(err, log.ErrCorrupt) || errors.Is(err, journal.ErrCorrupt) ||
+		errors.Is(err, metadata.ErrCorruptSnapshot)
+	if m.broker == nil || !isDamage || strings.Contains(err.Error(), advice) {
+		return err
+	}
+	if _, none := m.o.FS.Stat(m.o.FS.PathJoin(m.o.DataDir, datadir.Broker)); none != nil {
+		return err
+	}
+	return fmt.Errorf("%w; but this is a broker: if others have copies, restore nothing, move the"+
+		" directory away and start it with an %s, which they fill again", err, advice)
 }
 
 // settleSingle starts and stops the node as the single one that it was. Then all that its logs have

@@ -40,7 +40,7 @@ func OpenContext(ctx context.Context, o Options) (*Manager, error) {
 	}
 	m := &Manager{o: o, dir: dir, broker: o.Broker}
 	if err := m.open(ctx); err != nil {
-		return nil, errors.Join(err, m.closeParts())
+		return nil, errors.Join(m.adviseBroker(err), m.closeParts())
 	}
 	return m, nil
 }
