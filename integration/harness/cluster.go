@@ -18,14 +18,22 @@ type Cluster struct {
 // args, {n} stands for the node id.
 func StartCluster(tb testing.TB, size int, args ...string) *Cluster {
 	tb.Helper()
+	c := PrepareCluster(tb, make([]string, size), args...)
+	c.UpAll()
+	return c
+}
+
+// PrepareCluster is StartCluster for brokers that stay down, one for each data directory. An empty
+// name stands for a temporary one.
+func PrepareCluster(tb testing.TB, dirs []string, args ...string) *Cluster {
+	tb.Helper()
 	c := &Cluster{tb: tb}
-	for range size {
+	for range dirs {
 		c.PeerAddrs = append(c.PeerAddrs, mustFreeAddr(tb))
 	}
-	for i := range size {
-		c.Brokers = append(c.Brokers, Prepare(tb, Options{Args: c.founderArgs(i+1, args)}))
+	for i, dir := range dirs {
+		c.Brokers = append(c.Brokers, Prepare(tb, Options{DataDir: dir, Args: c.founderArgs(i+1, args)}))
 	}
-	c.UpAll()
 	return c
 }
 
