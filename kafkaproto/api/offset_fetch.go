@@ -121,7 +121,7 @@ func (s *Service) fetchGroup(
 	out := kmsg.NewOffsetFetchResponseGroup()
 	out.Group = g.Group
 	byID := r.Version >= offsetTopicIDs
-	image := s.o.Replicas.Image()
+	f := s.newFinder(c.ctx)
 	in := groups.FetchRequest{
 		GroupID: g.Group, MemberID: g.MemberID, MemberEpoch: g.MemberEpoch,
 		RequireStable: r.RequireStable,
@@ -135,8 +135,12 @@ func (s *Service) fetchGroup(
 			in.Topics = append(in.Topics, groups.FetchTopic{Topic: t.Topic, Partitions: t.Partitions})
 			continue
 		}
-		topic := image.TopicByID(t.TopicID)
-		if topic == nil {
+		topic, err := f.findAtCoordinator(true, "", t.TopicID, -1)
+		if errors.Is(err, groups.ErrCoordinatorLoading) {
+			out.ErrorCode, out.Topics = c.traced(notFetched(err), err, aboutGroup(g.Group)), nil
+			return out
+		}
+		if err != nil {
 			unknown := noOffsets([]groups.FetchTopic{{TopicID: t.TopicID, Partitions: t.Partitions}})
 			out.Topics = append(out.Topics, fetchedTopic(c, unknown[0], errUnknownTopicID))
 			continue
@@ -152,7 +156,7 @@ func (s *Service) fetchGroup(
 		return out
 	}
 	for _, t := range a.Topics {
-		if byID && !nameToID(image, &t) {
+		if byID && !nameToID(f.image, &t) {
 			continue
 		}
 		out.Topics = append(out.Topics, fetchedTopic(c, t, nil))

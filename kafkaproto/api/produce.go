@@ -53,7 +53,7 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 		batches += len(r.Topics[i].Partitions)
 	}
 	p.acks = make([]placedAck, 0, batches)
-	guards, txnErr := s.join(c, image, r)
+	passes, txnErr := s.join(c, image, r)
 	for i := range r.Topics {
 		t, out := &r.Topics[i], &p.response.Topics[i]
 		out.Topic, out.TopicID = t.Topic, t.TopicID
@@ -68,8 +68,8 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 				Origin: c.session.origin, AllReplicas: r.Acks == acksAll,
 				Transactional: r.TransactionID != nil, EpochPerTxn: c.Version >= produceAdds,
 			}
-			if len(guards) > 0 {
-				o.Guard, guards = guards[0], guards[1:]
+			if len(passes) > 0 {
+				o.Guard, err, passes = passes[0].guard, cmp.Or(err, passes[0].refusal), passes[1:]
 			}
 			if err == nil {
 				ack, err = s.append(c, topic, &t.Partitions[j], o)

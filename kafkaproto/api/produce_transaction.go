@@ -23,16 +23,21 @@ const (
 type joining struct {
 	producer txn.Producer
 	unknown  []txn.TopicPartition // partitions that do not know of the transaction yet
-	// guards are for the partitions of the request, in its order, if the producer's epoch does not
-	// tell its transactions apart.
-	guards []producers.TxnGuard
+	passes   []pass               // for the partitions of the request, in its order
+}
+
+// pass is what the batch for one partition needs in order to be appended.
+type pass struct {
+	// guard is taken if the producer's epoch does not tell its transactions apart.
+	guard producers.TxnGuard
+	// refusal says why the partition was left out of the transaction. It holds even if this broker
+	// begins to lead before the append: no marker would ever follow the batch.
+	refusal error
 }
 
 // join makes sure that the partitions of a request with a transactional id are in the transaction,
-// and returns their guards. One question to the coordinator covers them all.
-func (s *Service) join(
-	c *call, image Image, r *kmsg.ProduceRequest,
-) ([]producers.TxnGuard, error) {
+// and returns their passes. One question to the coordinator covers them all.
+func (s *Service) join(c *call, image Image, r *kmsg.ProduceRequest) ([]pass, error) {
 	if r.TransactionID == nil {
 		return nil, nil
 	}
@@ -42,14 +47,14 @@ func (s *Service) join(
 		topic, err := writableTopic(image, c.Version >= produceTopicIDs, t.Topic, t.TopicID)
 		for k := range t.Partitions {
 			var partition Partition
+			var one pass
 			if err == nil { // what is wrong is told when the batch is appended
-				partition, _ = s.o.Replicas.Partition(topic.ID, t.Partitions[k].Partition)
+				partition, one.refusal = s.o.Replicas.Partition(topic.ID, t.Partitions[k].Partition)
 			}
-			guard := producers.TxnGuard{}
 			if partition != nil && c.Version < produceAdds {
-				guard = partition.GuardTransaction()
+				one.guard = partition.GuardTransaction()
 			}
-			j.guards = append(j.guards, guard)
+			j.passes = append(j.passes, one)
 			raw := batch.Batch(t.Partitions[k].Records)
 			if partition == nil || len(raw) < batch.HeaderBytes || !raw.IsTransactional() {
 				continue
@@ -61,12 +66,12 @@ func (s *Service) join(
 		}
 	}
 	if len(j.unknown) == 0 {
-		return j.guards, nil
+		return j.passes, nil
 	}
 	err := s.o.Transactions.Enter(c.ctx, txn.PartitionsRequest{
 		TransactionalID: *r.TransactionID, Producer: j.producer, Partitions: j.unknown,
 	}, c.Version >= produceAdds)
-	return j.guards, joinError(err, c.Version)
+	return j.passes, joinError(err, c.Version)
 }
 
 func (j *joining) add(at txn.TopicPartition, raw batch.Batch, partition Partition) error {

@@ -41,17 +41,20 @@ type bench struct {
 	drain    chan struct{}
 }
 
-func newBench(t testing.TB) *bench {
+func newBench(t testing.TB, changes ...func(o *api.Options)) *bench {
 	b := &bench{
 		t: t, replicas: apitest.NewReplicas(), groups: &apitest.Groups{},
 		txns: &apitest.Transactions{}, session: api.NewSession("10.0.0.9"), drain: make(chan struct{}),
 	}
-	var err error
-	b.service, err = api.NewService(api.Options{
+	o := api.Options{
 		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns,
 		AdvertisedHost: "broker.test", AdvertisedPort: 9092, AutoCreate: true,
-	})
-	if err != nil {
+	}
+	for _, change := range changes {
+		change(&o)
+	}
+	var err error
+	if b.service, err = api.NewService(o); err != nil {
 		t.Fatal(err)
 	}
 	b.waiter = api.Waiter{

@@ -11,8 +11,11 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
+	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
@@ -285,5 +288,27 @@ func TestProduceOutsideOfTransaction(t *testing.T) {
 	b.replicas.Of("t", 0).Refuse(producers.ErrInvalidTxnState)
 	if codes := b.produceTxn(11, id, raw); codes[0] != kerr.InvalidTxnState.Code {
 		t.Errorf("behind the marker: code %d", codes[0])
+	}
+}
+
+// leadsLater is a broker that begins to lead a partition after it was first asked for it.
+type leadsLater struct {
+	api.Replicas
+	wasAsked bool
+}
+
+func (l *leadsLater) Partition(id metadata.TopicID, index int32) (api.Partition, error) {
+	if index == 1 && !l.wasAsked {
+		l.wasAsked = true
+		return nil, partition.ErrNotLeader
+	}
+	return l.Replicas.Partition(id, index)
+}
+
+func TestAPartitionThatHasNotJoinedTakesNoBatch(t *testing.T) {
+	b := newBench(t, func(o *api.Options) { o.Replicas = &leadsLater{Replicas: o.Replicas} })
+	id, raw := b.topic("t", 2), transactional(t, producer)
+	if codes := b.produceTxn(12, id, raw, raw); !slices.Equal(codes, []int16{0, kerr.NotLeaderForPartition.Code}) {
+		t.Errorf("codes %v; the coordinator has heard %+v", codes, b.txns.Entered())
 	}
 }

@@ -87,6 +87,8 @@ func (s *Service) joinWithGroup(
 	if topic := s.o.Replicas.Image().Topic(at.Topic); topic != nil && c.Version < txnCommitAdds {
 		if partition, err := s.o.Replicas.Partition(topic.ID, at.Partition); err == nil {
 			in.Guard = partition.GuardTransaction()
+		} else if s.o.Cluster != nil { // It may lead by the time of the commit, which needs the guard.
+			return groups.ErrNotCoordinator
 		}
 	}
 	return s.o.Transactions.Enter(c.ctx, txn.PartitionsRequest{
