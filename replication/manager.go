@@ -64,6 +64,8 @@ type Manager struct {
 	ids struct { // producer ids left of the block that was taken last
 		lockorder.Mutex[lockorder.ProducerIDs]
 		next, end batch.ProducerID
+		failure   error        // of the last attempt to take a block
+		failures  atomic.Int64 // read without the lock
 	}
 }
 
@@ -81,12 +83,20 @@ func (m *Manager) NodeID() int32 { return m.o.NodeID }
 
 // NextProducerID hands out an id that was never handed out before, in this life or an earlier one.
 func (m *Manager) NextProducerID() (batch.ProducerID, error) {
+	failures := m.ids.failures.Load()
 	m.ids.Lock()
 	defer m.ids.Unlock()
 	if m.ids.next == m.ids.end {
+		// Without a majority an attempt takes seconds. If each who has waited made its own, the queue
+		// would grow for as long as clients come back.
+		if m.broker != nil && m.ids.failures.Load() != failures {
+			return 0, m.ids.failure
+		}
 		c := metadata.Command{TakeIDs: &metadata.TakeIDs{Count: producerIDBlock}}
 		r, err := m.takeIDs(c)
 		if err != nil {
+			m.ids.failure = err
+			m.ids.failures.Add(1)
 			return 0, err
 		}
 		m.ids.next, m.ids.end = r.FirstID, r.LastIDPlus
