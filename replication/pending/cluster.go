@@ -101,6 +101,8 @@ func (c *Cluster) Steer(ctx context.Context, o Order) (Result, error) {
 	return askOne(ctx, c, steerErrand, o)
 }
 
+func (r Result) isDone() bool { return r.Done }
+
 // askOne asks the leader of an order's partition.
 func askOne[A any](ctx context.Context, c *Cluster, e errand[Order, A], o Order) (a A, err error) {
 	if o.Topic == "" { // which a scope takes for all

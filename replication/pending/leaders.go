@@ -72,6 +72,9 @@ type errand[Q, A any] struct {
 	do   func(ctx context.Context, n *led, what Q) (A, error)
 }
 
+// effect is the answer to an errand that cannot be done twice.
+type effect interface{ isDone() bool }
+
 func (e errand[Q, A]) verb() cluster.Verb[question[Q], A] {
 	return cluster.Verb[question[Q], A]{Name: e.name, Errors: toldErrors, Patience: workPatience}
 }
@@ -107,6 +110,7 @@ type gathering[Q, A any] struct {
 	left     map[metadata.ReplicaGroupID]string // without an answer; each with one of its partitions
 	answers  []A
 	err      error // the first that is final
+	wasCut   bool  // a leader was asked, and what it has done is not known
 }
 
 func (g *gathering[Q, A]) plan(image *metadata.Image) error {
@@ -136,13 +140,17 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 	for i, call := range calls {
 		answer, err := call.Wait(ctx)
 		asked := groups[nodes[i]]
-		switch {
+		switch e, isEffect := any(answer).(effect); {
+		case err == nil && isEffect && !e.isDone() && g.wasCut:
+			g.err = fmt.Errorf("%w: the leader changed meanwhile, and the one before may have done it",
+				ErrUnavailable)
 		case err == nil:
 			g.answers = append(g.answers, answer)
 			for _, id := range asked {
 				delete(g.left, id)
 			}
 		case errors.Is(err, errAgain), errors.Is(err, cluster.ErrUnanswered):
+			g.wasCut = g.wasCut || nodes[i] != cluster.NoNode
 			for _, id := range asked {
 				isOver = isOver && view.IsStranded(id)
 			}
