@@ -195,6 +195,53 @@ func TestADamagedMemberKeepsItsCopyWhileItIsNeeded(t *testing.T) {
 	})
 }
 
+// A coordinator holds on to its partition for as long as that says that it leads.
+func TestAPartitionThatGoesOfflineLeadsNoMore(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		made := o.create(m[0], onBrokers("t", 1, 2, 3))
+		o.postToAll(made.ID, 1)
+		p, err := m[0].m.Partition(made.ID, 0)
+		m[0].check(err)
+		p.JobFailed("a test", log.ErrUnreadable)
+		if o.converge(); p.Leads() {
+			o.fail("it still leads")
+		}
+	})
+}
+
+// alone starts a cluster of one with two topics, and takes the partition of the first offline.
+func (o *office) alone() (m *machine, bad, good *metadata.Topic) {
+	m = o.add()
+	o.start(m)
+	o.converge()
+	o.makeMain(m)
+	spec := func(name string) replication.TopicSpec {
+		return replication.TopicSpec{Name: name, Partitions: 1, ReplicationFactor: -1}
+	}
+	bad, good = o.create(m, spec("bad")), o.create(m, spec("good"))
+	o.postToAll(bad.ID, 1)
+	p, err := m.m.Partition(bad.ID, 0)
+	m.check(err)
+	p.JobFailed("a test", log.ErrUnreadable)
+	return m, bad, good
+}
+
+func TestLearnersDoNotMakeDamageCostMore(t *testing.T) {
+	inOffice(t, func(o *office) {
+		m, bad, good := o.alone()
+		o.stop(m)
+		m.check(m.fs.WriteFileAtomic(dataDir+"/topics/"+bad.ID.String()+"-0/00000000000000000000.log", nil))
+		o.start(m)
+		o.join()
+		o.join()
+		o.rounds(100)
+		o.stop(m)
+		o.start(m)
+		o.postToAll(good.ID, 1)
+		o.deleted[bad.ID] = o.do(m, func() error { return m.m.DeleteTopic(bad.ID) }) == nil
+	})
+}
+
 func TestTwoGroupsTakeOneNameAtOnce(t *testing.T) {
 	inFleet(t, func(o *office, _ []*machine) {
 		for range 20 { // Each broker has ids from then on, so that two letters go at the same moment.

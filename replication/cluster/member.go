@@ -221,8 +221,10 @@ func (b *Member) Resign() {
 	b.role.Lock()
 	defer b.role.Unlock()
 	b.role.leads = false
-	for _, p := range b.all() {
-		p.Resign()
+	for _, id := range b.Partitions() {
+		if p := b.partition(id); p != nil { // Who holds one that is offline must hear of it, too.
+			p.Resign()
+		}
 	}
 }
 

@@ -92,11 +92,11 @@ func TestWhoIsInSync(t *testing.T) {
 				w.fail("%s, %v are in sync", when, leader.Status().InSync)
 			}
 		}
-		want("idle", lagTicks+1, 1, 2, 3)
+		want("idle", LagTicks+1, 1, 2, 3)
 		w.node(3).fill(true)
 		w.write(leader, 80)
 		want("when one has just begun to lag", silenceTicks+1, 1, 2, 3)
-		want("when it has for long", lagTicks, 1, 2)
+		want("when it has for long", LagTicks, 1, 2)
 		w.node(3).fill(false)
 		want("when it has room again", 2*electionTicks, 1, 2, 3)
 		w.isolate(2)

@@ -215,6 +215,7 @@ func (g *Group) tick() error {
 		g.greet()
 		g.judgeClock()
 	}
+	g.recallDamage()
 	g.tickLeader()
 	if g.now%electionTicks == 0 {
 		if err := g.judge(g.own.keepReserve()); err != nil {

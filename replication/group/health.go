@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -76,10 +77,29 @@ func (g *Group) lose(c Condition, why error) {
 // isAlone says that this member is the only voter. Nobody could lead in its place, so damage costs
 // one partition, as on a single node.
 func (g *Group) isAlone() bool {
-	l := &g.marks
-	isChange := func(m *mark) bool { return m.entry.GetType() != pb.EntryNormal }
-	return slices.Equal(l.applied.voters(), []MemberID{g.o.ID}) && !l.applied.isJoint() &&
-		!slices.ContainsFunc(l.behind(l.applied.index), isChange)
+	l, isOther := &g.marks, func(id uint64) bool { return MemberID(id) != g.o.ID }
+	return slices.Equal(l.applied.voters(), []MemberID{g.o.ID}) &&
+		!slices.ContainsFunc(l.applied.members.VotersOutgoing, isOther) &&
+		!slices.ContainsFunc(l.behind(l.applied.index), addsVoter)
+}
+
+// addsVoter says whether a mark does, or may.
+func addsVoter(m *mark) bool {
+	change := &pb.ConfChangeV2{}
+	return m.entry.GetType() != pb.EntryNormal && (proto.Unmarshal(m.entry.GetData(), change) != nil ||
+		slices.ContainsFunc(change.GetChanges(),
+			func(one *pb.ConfChangeSingle) bool { return one.GetType() == pb.ConfChangeAddNode }))
+}
+
+// recallDamage ends the patience with a partition that is offline, once others can serve it.
+func (g *Group) recallDamage() {
+	if !g.health.isDamageTold || g.isAlone() {
+		return
+	}
+	g.health.isDamageTold = false
+	if slices.ContainsFunc(g.o.Host.Partitions(), g.o.Host.IsOffline) {
+		g.lose(Damaged, errors.New("a partition went offline while this member had the only copy"))
+	}
 }
 
 // isLeftOut says that nothing is to be done for a partition, and nothing waited for.
