@@ -68,6 +68,9 @@ func checkMinima(t *testing.T, sum *totals) {
 	}
 	for _, c := range classes {
 		ops, points := c.opsMin*sum.seeds/1000, c.pointsMin*sum.seeds/1000
+		if sum.seeds < 1000 { // A few histories have most power cuts of a rare class.
+			points = (points + 1) / 2
+		}
 		if sum.ops[c.name] < ops || sum.points[c.name] < points || points == 0 {
 			t.Errorf("%s: %d operations and %d power cuts in %d seeds, at least %d and %d must be", c.name,
 				sum.ops[c.name], sum.points[c.name], sum.seeds, ops, points)
