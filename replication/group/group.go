@@ -37,6 +37,8 @@ type Group struct {
 	// whole is up to where the marks are durable with their bytes, durableCommit how much of the
 	// commit index is.
 	whole, durableCommit Index
+	// openedAt is the commit that the start has found. What is applied up to it is no news.
+	openedAt Index
 	// These ask for a round: one that syncs the own log, one that also writes the header.
 	owesSync, owesHeader bool
 	// metDropped says that a follower needs a mark whose bytes are gone.

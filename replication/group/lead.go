@@ -193,7 +193,7 @@ func (g *Group) applied(m *mark) {
 	if g.leader.leads && m.term() == g.leader.term {
 		g.intake.release(m.bytes)
 	}
-	if m.members != nil {
+	if m.members != nil && m.index() > g.openedAt {
 		s := g.marks.applied
 		g.o.Logger.Info("the group has other members", zap.Any("voters", s.voters()),
 			zap.Any("learners", s.learners()), zap.Bool("joint", s.isJoint()))

@@ -77,6 +77,7 @@ func (g *Group) recover() error {
 		g.checkReplicas(max(f.whole, f.base.index))
 	}
 	g.durableCommit = min(l.commit, f.commit)
+	g.openedAt = g.durableCommit
 	g.replicas.tellAll(l.applied)
 	return g.restartRaft()
 }
