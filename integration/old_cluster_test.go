@@ -143,7 +143,9 @@ func TestDamagedBrokerIsToldToStartEmpty(t *testing.T) {
 			t.Fatal(err)
 		}
 		write := func() {
-			data[len(data)/2] ^= 1
+			for i := range 32 { // One byte might be of a batch's leader epoch, which means nothing there.
+				data[len(data)/2+i] ^= 1
+			}
 			if err := os.WriteFile(files[0], data, 0o644); err != nil {
 				t.Fatal(err)
 			}

@@ -28,7 +28,7 @@ type oddFlag struct {
 	shown       string // by DescribeConfigs; empty: it says nothing of the flag
 }
 
-// oddFlags has a line for each flag of `chronos serve`.
+// oddFlags has a line for each flag of a single node's `chronos serve`.
 func oddFlags(dir string) []oddFlag {
 	return []oddFlag{
 		{"data-dir", dir, "replicas.o.DataDir", dir, dir},
@@ -80,11 +80,48 @@ func oddFlags(dir string) []oddFlag {
 	}
 }
 
+// oddBrokerFlags are those of a broker.
+var oddBrokerFlags = []oddFlag{
+	{"peer-addr", "localhost:0", "config.Cluster.PeerAddr", "localhost:0", ""},
+	{"advertised-peer-addr", "b.test:2", "broker.o.PeerAddr", "b.test:2", ""},
+	{"peers", "7@b.test:2", "broker.o.Peers", map[int32]string{7: "b.test:2"}, ""},
+	{"join", "a.test:2", "broker.o.Join", []string{"a.test:2"}, ""},
+	{"rack", "north", "broker.o.Rack", "north", ""},
+	{"weight", "7", "broker.o.Weight", 7, ""},
+	{"peer-allow-plaintext", "true", "peers.o.AllowPlaintext", true, ""},
+	{"accept-loss", "true", "broker.o.AcceptLoss", true, ""},
+}
+
+// TestEveryFlagOfABrokerIsUsed opens no storage, so the broker knocks nowhere.
+func TestEveryFlagOfABrokerIsUsed(t *testing.T) {
+	c, flags := config.Default(), pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	c.Register(flags)
+	for _, odd := range oddBrokerFlags {
+		if err := flags.Set(odd.name, odd.value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := newServer(c, zap.NewNop())
+	if err := s.openPeers(); err != nil {
+		t.Fatal(err)
+	}
+	defer s.peers.Close()
+	for _, odd := range oddBrokerFlags {
+		if got := fieldOf(s, odd.used); !isValue(got, odd.want) {
+			t.Errorf("--%s=%s: %s is %v, want %v", odd.name, odd.value, odd.used, got, odd.want)
+		}
+	}
+}
+
 // TestEveryFlagIsUsed: what is chosen reaches the part of the server that it is for, and Kafka's
 // tools see it. The values come from a configuration file, so --config is used as well.
 func TestEveryFlagIsUsed(t *testing.T) {
 	all, file := oddFlags(t.TempDir()), ""
-	rows := map[string]string{"config": "the file"}
+	const ofTLS = "see TestBrokersWithCertificatesTalkTLS"
+	rows := map[string]string{"config": "the file", "peer-cert": ofTLS, "peer-key": ofTLS, "peer-ca": ofTLS}
+	for _, odd := range oddBrokerFlags {
+		rows[odd.name] = odd.value
+	}
 	for _, odd := range all {
 		rows[odd.name] = odd.value
 		file += fmt.Sprintf("%s: %q\n", odd.name, odd.value)
