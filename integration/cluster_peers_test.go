@@ -2,7 +2,7 @@ package integration
 
 import (
 	"crypto/ed25519"
-	"crypto/rand"
+	crand "crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -31,7 +31,7 @@ func certificateArgs(t *testing.T) []string {
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 	}
 	c.Subject.CommonName = "brokers"
-	cert, certErr := x509.CreateCertificate(rand.Reader, c, c, public, private)
+	cert, certErr := x509.CreateCertificate(crand.Reader, c, c, public, private)
 	key, err := x509.MarshalPKCS8PrivateKey(private)
 	certFile, keyFile := filepath.Join(t.TempDir(), "crt"), filepath.Join(t.TempDir(), "key")
 	if err := errors.Join(keyErr, certErr, err,

@@ -34,6 +34,10 @@
 // and clones of their disks lead alone. TestFewClusters is the first look, and TestClusters takes
 // random seeds (-cluster.seeds).
 //
+// A fleet (fleet*_test.go) is whole brokers with their metadata and placement, whose clients are
+// coroutines. TestFewFleets runs the same histories each time (-fleet.few), and TestFleets takes
+// random seeds (-fleet.seeds).
+//
 // Directed tests use a node alone: they count in the file system what a start reads, and run crons
 // through the days on which clocks change.
 //

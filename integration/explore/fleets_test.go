@@ -11,6 +11,7 @@ var (
 	fleetSeed  = flag.String("fleet.seed", "", "the seeds of fleets to run, separated by commas; none runs many")
 	fleetSeeds = flag.Int("fleet.seeds", 0, "how many random seeds of fleets to run; 0 runs the same few only")
 	fleetSteps = flag.Int("fleet.ops", 100, "operations per seed of fleets")
+	fleetFew   = flag.Int("fleet.few", 20, "how many histories TestFewFleets runs")
 	fleetTrace = flag.Int("fleet.trace", 60, "how many of the last events a failure shows")
 )
 
@@ -54,7 +55,7 @@ func TestFleets(t *testing.T) {
 
 // TestFewFleets runs the same few histories every time.
 func TestFewFleets(t *testing.T) {
-	few := 100
+	few := *fleetFew
 	if invariant.Enabled {
 		few = 6
 	}

@@ -2,7 +2,7 @@ package faults
 
 import (
 	"crypto/ed25519"
-	"crypto/rand"
+	crand "crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -27,12 +27,12 @@ func (w *world) certificates() []string {
 	}
 	public, signer, err := ed25519.GenerateKey(nil)
 	w.must(err)
-	der, err := x509.CreateCertificate(rand.Reader, authority, authority, public, signer)
+	der, err := x509.CreateCertificate(crand.Reader, authority, authority, public, signer)
 	write("ca", "CERTIFICATE", der, err)
 	for _, node := range nodes {
 		public, private, err := ed25519.GenerateKey(nil)
 		w.must(err)
-		der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
+		der, err := x509.CreateCertificate(crand.Reader, &x509.Certificate{
 			Subject: pkix.Name{CommonName: fmt.Sprint("broker ", node)}, NotBefore: from, NotAfter: until,
 			IPAddresses: []net.IP{net.ParseIP(w.network.Host(node))}, KeyUsage: x509.KeyUsageDigitalSignature,
 			ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},

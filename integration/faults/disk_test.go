@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -88,7 +87,7 @@ func tearTail(w *world) {
 					return data
 				}
 				size := len(batches[len(batches)-1])
-				kept = append(kept, rand.IntN(size))
+				kept = append(kept, upTo(w, size))
 				return data[:end-size+kept[len(kept)-1]]
 			})
 		}
@@ -117,10 +116,10 @@ func (w *world) rot(node int32, damage func(data []byte)) {
 	w.Broker(node).Up()
 }
 
-func flipInBatch(data []byte) {
+func (w *world) flipInBatch(data []byte) {
 	batches, _ := batchesIn(data)
 	b := batches[len(batches)/2]
-	b[headBytes+rand.IntN(len(b)-headBytes)] ^= 1 << rand.IntN(8)
+	b[headBytes+upTo(w, len(b)-headBytes)] ^= 1 << upTo(w, 8)
 }
 
 // awaitRenewal reads the damaged copy, as nobody may have, until it is a new one.
@@ -151,7 +150,7 @@ func zeroBlock(w *world) {
 // flipThenLead damages the broker that a partition goes back to after a restart. A consumer gets all the same.
 func flipThenLead(w *world) {
 	node := w.Leader(events, 0)
-	w.rot(node, flipInBatch)
+	w.rot(node, w.flipInBatch)
 	w.await(func() error {
 		if leader := w.Leader(events, 0); leader != node && !strings.Contains(w.Broker(node).Logs(), renewing) {
 			return fmt.Errorf("broker %d leads, not %d", leader, node)
@@ -166,7 +165,7 @@ func flipThenLead(w *world) {
 func flipAndKill(w *world) {
 	killed := w.Leader(events, 0)
 	damaged := othersThan(killed)[0]
-	w.rot(damaged, flipInBatch)
+	w.rot(damaged, w.flipInBatch)
 	w.AwaitInSync()
 	w.Broker(killed).Kill()
 	_, err := w.readReplica(damaged, events, 0)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -31,7 +30,7 @@ func loseCoordinators(w *world) {
 	}
 	node := coordinator()
 	joiner := w.addReader()
-	time.Sleep(rand.N(2 * commitEvery))
+	time.Sleep(upTo(w, 2*commitEvery))
 	w.say("broker %d is killed while a member joins", node)
 	w.Broker(node).Kill()
 	w.await(func() error {
@@ -109,7 +108,7 @@ func loseConsumers(w *world) {
 	for range *rounds {
 		killed.Kill()
 		killed = start()
-		time.Sleep(rand.N(ahead))
+		time.Sleep(upTo(w, ahead))
 	}
 	w.goesOn()
 	catchUp()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strconv"
 	"sync"
 	"time"
@@ -136,8 +135,8 @@ func (w *world) isAcked(err error) bool {
 
 // sendNames cancels, replaces or repeats a record, always from another partition.
 func (w *world) sendNames(cl *kgo.Client, n int) {
-	here := rand.Int32N(partitions)
-	there := (here + 1 + rand.Int32N(partitions-1)) % partitions
+	here := upTo[int32](w, partitions)
+	there := (here + 1 + upTo[int32](w, partitions-1)) % partitions
 	if n%3 == 2 {
 		dueMs := []int64{0, dueIn(ahead)}[n%2]
 		key := w.book.open(twice, dueMs, here, there)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -133,7 +132,7 @@ func killInSnapshot(w *world) {
 	w.killAtSnapshot(s)
 	for range *rounds {
 		s.Begin()
-		time.Sleep(rand.N(killWithin))
+		time.Sleep(upTo(w, killWithin))
 		s.Kill()
 	}
 	s.Up()

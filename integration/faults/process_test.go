@@ -2,7 +2,6 @@ package faults
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"syscall"
 	"time"
 
@@ -16,8 +15,8 @@ import (
 
 func killAny(w *world) {
 	for range *rounds {
-		time.Sleep(rand.N(2 * commitEvery))
-		w.outlive(w.Leader(events, rand.Int32N(partitions)))
+		time.Sleep(upTo(w, 2*commitEvery))
+		w.outlive(w.Leader(events, upTo[int32](w, partitions)))
 	}
 }
 

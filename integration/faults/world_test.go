@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
 var nodes = []int32{1, 2, 3}
@@ -33,6 +36,18 @@ type world struct {
 	producer, reader *kgo.Client
 	// senders make new events; the others go on until those have arrived.
 	senders, others *crew
+
+	dice struct {
+		sync.Mutex
+		*rand.Rand
+	}
+}
+
+// upTo returns a random number below n. The seed gives the same ones again, but not the same timing.
+func upTo[N ~int | ~int32 | ~int64](w *world, n N) N {
+	w.dice.Lock()
+	defer w.dice.Unlock()
+	return N(w.dice.Int64N(int64(n)))
 }
 
 // wiring says how brokers reach each other.
@@ -46,6 +61,7 @@ const (
 
 func newWorld(t *testing.T, wired wiring) *world {
 	w := &world{T: t, book: newBook(), senders: newCrew(), others: newCrew()}
+	w.dice.Rand = rand.New(rand.NewPCG(seeds.New(t), 0))
 	args := []string{"--rack", "r{n}", "--group-initial-rebalance-delay", "0", "--auto-create-topics=false"}
 	if wired != loopback {
 		w.network = harness.NewNetwork(t, len(nodes))

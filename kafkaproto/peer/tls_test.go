@@ -2,7 +2,7 @@ package peer
 
 import (
 	"crypto/ed25519"
-	"crypto/rand"
+	crand "crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -30,7 +30,7 @@ func (by *identity) issue(t testing.TB, change func(*x509.Certificate)) *identit
 	public, private, err := ed25519.GenerateKey(nil)
 	check(t, err)
 	c := &x509.Certificate{
-		Subject: pkix.Name{CommonName: rand.Text()}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		Subject: pkix.Name{CommonName: crand.Text()}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 	}
 	if change != nil {
@@ -39,7 +39,7 @@ func (by *identity) issue(t testing.TB, change func(*x509.Certificate)) *identit
 	if by == nil {
 		by = &identity{parsed: c, private: private}
 	}
-	der, err := x509.CreateCertificate(rand.Reader, c, by.parsed, public, by.private)
+	der, err := x509.CreateCertificate(crand.Reader, c, by.parsed, public, by.private)
 	check(t, err)
 	parsed, err := x509.ParseCertificate(der)
 	check(t, err)
