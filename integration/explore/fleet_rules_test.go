@@ -381,6 +381,22 @@ func TestASecondEmptyDiskWaits(t *testing.T) {
 	})
 }
 
+// A power cut between its admission and its first write leaves a broker that is known, with an empty disk.
+func TestABrokerThatNeverVotedIsAdmittedAgain(t *testing.T) {
+	inOffice(t, func(o *office) {
+		o.start(o.add())
+		o.join()
+		o.converge()
+		second := o.machines[1]
+		o.wipe(second)
+		o.join()
+		o.until("the third one is admitted", func() bool { return o.said("a broker is admitted") == 2 })
+		o.start(second)
+		o.converge()
+		o.makeMain(second)
+	})
+}
+
 func TestDamageToTheOnlyCopyCostsOnePartition(t *testing.T) {
 	inFleet(t, func(o *office, m []*machine) {
 		bad, good := o.create(m[0], onBrokers("bad", 1)), o.create(m[0], onBrokers("good", 1))

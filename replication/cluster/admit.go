@@ -139,12 +139,12 @@ func isNeeded(image *metadata.Image, v *View, node int32, s *standing) bool {
 	return s.Delay != ""
 }
 
-// goesOnWithout says that most members of a group are in sync with a leader, a broker's not
-// counted.
+// goesOnWithout says that most voters of a group are in sync with a leader, a broker's not
+// counted. Those who are only wanted do not count: they may be waiting for that broker.
 func (v *View) goesOnWithout(g *metadata.ReplicaGroup, node int32) bool {
 	l := v.Leadership(g.ID)
 	others := slices.DeleteFunc(slices.Clone(l.InSync), func(one int32) bool { return one == node })
-	return l.IsConfirmed && 2*len(others) > len(g.Members)
+	return l.IsConfirmed && 2*len(others) > len(v.said(l.Node, g.ID).Voters)
 }
 
 // admit makes a broker one of the cluster, in the place of one that was known and is silent.
