@@ -233,7 +233,7 @@ func (b *bench) heartbeatRow(
 	err := wait(ctx, heartbeatEvery)
 	var s sample
 	if err == nil {
-		s, err = measureNow(ctx, chronos, heartbeatWindow,
+		s, err = measureNow(ctx, chronos.usage, heartbeatWindow,
 			func() float64 { return float64(beats.Load()) })
 	}
 	stop()

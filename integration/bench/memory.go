@@ -84,7 +84,7 @@ func (b *bench) loadedRow(ctx context.Context, t *table, chronos *target, size i
 		return sum
 	}
 	length := max(2*time.Second, 2*b.length())
-	s, err := measureNow(ctx, chronos, length, counter)
+	s, err := measureNow(ctx, chronos.usage, length, counter)
 	if err != nil {
 		return err
 	}

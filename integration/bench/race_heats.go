@@ -150,11 +150,12 @@ func (b *bench) steadyRun(ctx context.Context, e entrant, rate int) error {
 	}
 	began := time.Now()
 	before, beforeErr := harness.CPU(traffic.cmd.Process.Pid)
-	s, err := b.measure(ctx, e.server, func() float64 { return 0 })
+	warmErr := wait(ctx, b.warmUp())
+	s, err := measureNow(ctx, e.server.usageFromOutside, b.length(), func() float64 { return 0 })
 	to := time.Now()
 	after, afterErr := harness.CPU(traffic.cmd.Process.Pid)
 	m, endErr := traffic.end()
-	if err = errors.Join(err, beforeErr, afterErr, endErr); err != nil {
+	if err = errors.Join(err, warmErr, beforeErr, afterErr, endErr); err != nil {
 		return err
 	}
 	// The client is a process of its own, and was as busy while the run warmed up.

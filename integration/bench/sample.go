@@ -139,14 +139,14 @@ func (b *bench) measure(
 	if err := wait(ctx, b.warmUp()); err != nil {
 		return sample{}, err
 	}
-	return measureNow(ctx, t, b.length(), counter)
+	return measureNow(ctx, t.usage, b.length(), counter)
 }
 
 // measureNow is measure without a warm-up.
 func measureNow(
-	ctx context.Context, t *target, length time.Duration, counter func() float64,
+	ctx context.Context, used func() (usage, error), length time.Duration, counter func() float64,
 ) (sample, error) {
-	before, err := t.usage()
+	before, err := used()
 	if err != nil {
 		return sample{}, err
 	}
@@ -155,7 +155,7 @@ func measureNow(
 		return sample{}, err
 	}
 	s := sample{records: counter() - first, elapsed: time.Since(begun)}
-	after, err := t.usage()
+	after, err := used()
 	s.used = after.minus(before)
 	return s, err
 }

@@ -67,7 +67,7 @@ func (b *bench) sustainedReference(
 		return sample{}, err
 	}
 	defer p.cl.Close()
-	s, err := measureNow(ctx, drop, sustainedReference, p.count)
+	s, err := measureNow(ctx, drop.usage, sustainedReference, p.count)
 	return s, errors.Join(err, p.finish(ctx))
 }
 
@@ -124,7 +124,7 @@ func (b *bench) sustain(ctx context.Context, s *sustaining) error {
 	defer p.cl.Close()
 	for inLog := int64(0); !s.enough() && err == nil; {
 		var w sample
-		if w, err = measureNow(ctx, s.chronos, sustainedWindow, p.count); err != nil {
+		if w, err = measureNow(ctx, s.chronos.usage, sustainedWindow, p.count); err != nil {
 			break
 		}
 		s.windows = append(s.windows, w)

@@ -191,6 +191,27 @@ type usage struct {
 
 // usage reads what the server and this process used. The reference has no metrics.
 func (t *target) usage() (usage, error) {
+	u, err := t.usageFromOutside()
+	if err != nil || t.name != chronosName {
+		return u, err
+	}
+	for _, n := range t.nodes() {
+		m, err := harness.Scrape(n.web)
+		if err != nil {
+			return u, err
+		}
+		fsyncs, err := m.Sum("chronos_fsyncs_total")
+		if err != nil {
+			return u, err
+		}
+		u.fsyncs += fsyncs
+	}
+	return u, nil
+}
+
+// usageFromOutside is usage without the syncs. It asks the kernel alone: the metrics of thousands
+// of partitions keep a server busy for long enough to show in its latency.
+func (t *target) usageFromOutside() (usage, error) {
 	u := usage{wall: time.Duration(time.Now().UnixNano())}
 	var err error
 	if _, u.idle, err = harness.MachineCPU(); err != nil {
@@ -215,15 +236,7 @@ func (u *usage) add(t *target) error {
 		return err
 	}
 	written, err := harness.Written(t.Pid())
-	if err != nil {
-		return err
-	}
-	m, err := harness.Scrape(t.web)
-	if err != nil {
-		return err
-	}
-	fsyncs, err := m.Sum("chronos_fsyncs_total")
-	u.written, u.fsyncs = u.written+written, u.fsyncs+fsyncs
+	u.written += written
 	return err
 }
 
