@@ -13,9 +13,12 @@ import (
 // errLater leaves a message in the inbox until the next round is over.
 var errLater = errors.New("the message has to wait for a round")
 
-// readInbox takes the messages in their order, up to one that has to wait.
+// readInbox takes the messages in their order, up to one that has to wait. It stops when that has
+// taken long, so that a round answers those so far: the first batch of a log makes its files, and
+// thousands of them would keep a follower silent until its leader gives up.
 func (g *Group) readInbox() error {
-	for len(g.inbox) > 0 && g.round == nil {
+	until := g.intake.ticksWaiting() + heartbeatTicks
+	for len(g.inbox) > 0 && g.round == nil && g.intake.ticksWaiting() < until {
 		err := g.take(g.inbox[0])
 		if errors.Is(err, errLater) {
 			return nil

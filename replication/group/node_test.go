@@ -161,6 +161,7 @@ type replica struct {
 	committed Ends
 	proven    Ends
 	isBlank   bool
+	onAppend  func() // nil, or what happens meanwhile
 }
 
 // item is the value of a record.
@@ -195,6 +196,9 @@ func (r *replica) Position() Position {
 }
 
 func (r *replica) Append(kind progress.LogKind, batches []byte, gapsBelow Offset) error {
+	if r.onAppend != nil {
+		r.onAppend()
+	}
 	_, err := r.logs[kind].AppendAsFollower(batches, gapsBelow)
 	return err
 }

@@ -182,3 +182,31 @@ func TestAnErrorOfAdvanceIsFinal(t *testing.T) {
 		}
 	})
 }
+
+// TestASlowFollowerAnswersInBetween: each of its appends takes a tick, as those do that make a log's files. A leader
+// that hears nothing for an election's time gives up.
+func TestASlowFollowerAnswersInBetween(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		for range 3 * electionTicks {
+			w.produce(leader, 1)
+			w.must(leader, leader.advance(-1))
+		}
+		sent, slow := w.network, w.node(2)
+		w.network = nil
+		for _, m := range sent {
+			w.deliver(m)
+		}
+		appends, answers, silence := 0, 0, 0
+		slow.parts[0].onAppend = func() {
+			if slow.Tick(); len(w.network) > answers {
+				answers, silence = len(w.network), 0
+			}
+			if appends, silence = appends+1, silence+1; silence >= electionTicks/2 {
+				w.fail("it has been silent for %d ticks", silence)
+			}
+		}
+		if w.must(slow, slow.advance(-1)); appends != 3*electionTicks {
+			w.fail("it has taken %d marks", appends)
+		}
+	})
+}
