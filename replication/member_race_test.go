@@ -1,9 +1,11 @@
 package replication
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -188,5 +190,32 @@ func TestRunningMembers(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("%d records came, of which %d differ; %d were acknowledged", len(got), len(slices.Compact(got)),
 			len(want))
+	}
+}
+
+// TestAScheduleStartsOnce: a follower's first scheduled record can come while its topic is still being opened.
+func TestAScheduleStartsOnce(t *testing.T) {
+	m, err := Open(Options{DataDir: "/data", FS: vfs.NewCrash(1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	if _, err := m.CreateTopic(runningTopic, false); err != nil {
+		t.Fatal(err)
+	}
+	p, err := m.Partition(runningTopic.ID, 0)
+	if err == nil {
+		err = appendAndWait(t.Context(), p, stamped(t, time.Now(), 1, 0, rec{"later", at(3_600_000)}))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	loops := func() int {
+		stacks := make([]byte, 1<<20)
+		return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("timer.(*Schedule).Start in goroutine"))
+	}
+	before := loops()
+	if p.Start(); before == 0 || loops() > before {
+		t.Errorf("%d schedules ran, and %d do now", before, loops())
 	}
 }

@@ -309,10 +309,11 @@ func (p *Partition) openStage(l *log.Log, spec *Spec) (*stage, error) {
 	return s, nil
 }
 
-// start arms the schedule: from here on it delivers.
+// start arms the schedule: from here on it delivers. A follower's first scheduled record can come
+// before the partition's Start, and then both call it.
 func (s *stage) start(p *Partition) {
 	p.advanceSchedule(s)
-	s.schedule.Start()
+	s.started.Do(s.schedule.Start)
 }
 
 // Start is called once recovery is complete. What an earlier life left to be read again at

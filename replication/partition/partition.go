@@ -3,6 +3,7 @@ package partition
 import (
 	"fmt"
 	"math"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -108,6 +109,7 @@ type stage struct {
 	member     *log.Member
 	schedule   *timer.Schedule
 	commanding chan struct{} // capacity commandsMax: held by each order that is on its way
+	started    sync.Once
 }
 
 // Name returns "topic-index", for messages to people.
