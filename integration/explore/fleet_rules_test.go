@@ -94,6 +94,25 @@ func TestBrokersTakeProducerIDsAtOnce(t *testing.T) {
 	})
 }
 
+func TestAChangeIsPlannedAgainWhenAnotherComesDuringThePlan(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		plans := 0
+		plan := func(*metadata.Image) (_ []metadata.Command, err error) {
+			if plans++; plans > 1 {
+				return nil, nil
+			}
+			if _, err = m[1].m.NextProducerID(); err == nil {
+				err = m[0].broker.Sync(o.ctx())
+			}
+			return []metadata.Command{{TakeIDs: &metadata.TakeIDs{Count: 1}}}, err
+		}
+		err := o.do(m[0], func() error { _, err := m[0].broker.Change(o.ctx(), plan); return err })
+		if err != nil || plans != 2 {
+			o.fail("after %d plans: %v", plans, err)
+		}
+	})
+}
+
 func TestAProposalThatComesAgainChangesNothing(t *testing.T) {
 	inFleet(t, func(o *office, m []*machine) {
 		var sent []frame

@@ -143,6 +143,10 @@ func (b *Broker) decide(
 	own := &proposing{Proposal: p}
 	b.proposing.Store(own)
 	defer b.proposing.Store(nil)
+	// End waits for a commit that is under way, whose proposal may have been told before.
+	if b.store.End(); b.store.Image().Version() > p.After {
+		return false, nil // Another has come during the plan, and this one was never sent.
+	}
 	for err = errTimeUp; errors.Is(err, errTimeUp) && b.now() < until; {
 		proposeVerb.Begin(b, b.View().Controller(), p)
 		err = b.until(ctx, b.now()+3, func() bool { return b.store.Image().Version() > p.After })
