@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
@@ -45,7 +46,7 @@ func TestOldNodeGrows(t *testing.T) {
 // growOld starts the directory of a single node as a cluster of one.
 func growOld(t *testing.T) *kept {
 	t.Helper()
-	k := readKept(t, unpackFolder(t, lastSingle))
+	k := readKept(t, archivetest.Unpack(t, lastSingle))
 	single := harness.Prepare(t, harness.Options{DataDir: filepath.Join(k.dir, "data"), Args: oldArgs()})
 	k.Cluster = harness.Grow(t, single)
 	k.meet(1)
@@ -95,7 +96,7 @@ func TestOldBrokers(t *testing.T) {
 // prepareOldBrokers gives them new addresses. Those of --peers count before those in the kept metadata.
 func prepareOldBrokers(t *testing.T, file string) *kept {
 	t.Helper()
-	k := readKept(t, unpackFolder(t, file))
+	k := readKept(t, archivetest.Unpack(t, file))
 	k.hasSince = true
 	k.Cluster = harness.PrepareCluster(t, []string{k.dirOf(1), k.dirOf(2), k.dirOf(3)}, oldArgs()...)
 	return k
@@ -119,7 +120,7 @@ func TestWriteOldBrokers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	packFolder(t, "testdata/brokers-"+*oldBrokersCommit+".tar.zst", k.dir)
+	archivetest.Pack(t, "testdata/brokers-"+*oldBrokersCommit+".tar.zst", k.dir)
 }
 
 // TestDamagedBrokerIsToldToStartEmpty: a copy of its directory would be older than what the others know of it.

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/config"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -69,8 +70,7 @@ type oldWorld struct {
 
 func newOldWorld(t *testing.T, file string) *oldWorld {
 	t.Helper()
-	dir := t.TempDir()
-	unpack(t, file, dir)
+	dir := archivetest.Unpack(t, file)
 	w := &oldWorld{dataClient: &dataClient{t: t}, dir: filepath.Join(dir, "data"), want: map[string]int{}}
 	text, err := os.ReadFile(filepath.Join(dir, "written.json"))
 	if err == nil {

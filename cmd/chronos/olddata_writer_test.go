@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -115,7 +116,7 @@ func TestWriteOldData(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !t.Failed() {
-		pack(t, filepath.Join("testdata", "data-"+*oldCommit+".tar.zst"), dir)
+		archivetest.Pack(t, filepath.Join("testdata", "data-"+*oldCommit+".tar.zst"), dir)
 	}
 }
 

@@ -1,4 +1,4 @@
-package main
+package archivetest
 
 import (
 	"archive/tar"
@@ -13,12 +13,12 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// holeBytes is the size of the blocks that unpack leaves out when they hold nothing but zeros. The
+// holeBytes is the size of the blocks that Unpack leaves out when they hold nothing but zeros. The
 // commit journal is 64 MiB of them.
 const holeBytes = 64 << 10
 
-// pack writes a folder as one compressed file.
-func pack(t *testing.T, file, dir string) {
+// Pack writes a folder as one compressed file.
+func Pack(t *testing.T, file, dir string) {
 	t.Helper()
 	var out bytes.Buffer
 	z, err := zstd.NewWriter(&out, zstd.WithEncoderLevel(zstd.SpeedBestCompression))
@@ -35,9 +35,10 @@ func pack(t *testing.T, file, dir string) {
 	t.Logf("%s has %d bytes", file, out.Len())
 }
 
-// unpack writes what pack has packed into a folder.
-func unpack(t *testing.T, file, dir string) {
+// Unpack returns a temporary folder with what Pack has packed.
+func Unpack(t *testing.T, file string) string {
 	t.Helper()
+	dir := t.TempDir()
 	in, err := os.Open(file)
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +53,7 @@ func unpack(t *testing.T, file, dir string) {
 	for {
 		header, err := archive.Next()
 		if errors.Is(err, io.EOF) {
-			return
+			return dir
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -1,0 +1,2 @@
+// Package archivetest packs and unpacks the data directories that tests keep from older releases.
+package archivetest
