@@ -17,8 +17,8 @@ var oldBrokersCommit = flag.String("oldbrokers.commit", "",
 	"commit of the binary in CHRONOS_BIN, which is to write data directories for TestOldBrokers")
 
 const (
-	// lastSingle is a directory of the last format that was written before there were clusters.
-	lastSingle = "../cmd/chronos/testdata/data-10feccf.tar.zst"
+	// lastSingle was written by the last commit before there were clusters.
+	lastSingle = "../cmd/chronos/testdata/data-65959b8.tar.zst"
 	// firstBrokers are three of the first format of a cluster.
 	firstBrokers = "testdata/brokers-75c7acc.tar.zst"
 )

@@ -32,6 +32,9 @@ func TestMain(m *testing.M) {
 	case "storage-failure":
 		s := &server{config: config.Config{DataDir: "./data"}}
 		s.storageFailed(fmt.Errorf("fdatasync of segment 7:\n%w", syscall.EIO))
+	case "in-the-past":
+		fmt.Fprintln(os.Stderr, serveInThePast(os.Args[1], os.Args[2:]))
+		os.Exit(exitFailed)
 	default:
 		main()
 	}
@@ -128,6 +131,7 @@ func TestStorageFailureExitsAtOnceWithOneLine(t *testing.T) {
 type running struct {
 	cmd         *exec.Cmd
 	kafka, http string
+	stdout      *bufio.Reader
 	stderr      bytes.Buffer
 	rest        chan string // what it printed after the banner's addresses, once it has ended
 }
@@ -152,6 +156,14 @@ func serveArgs(dir string, args ...string) []string {
 // startCommand is start for a prepared command.
 func startCommand(t *testing.T, cmd *exec.Cmd) *running {
 	t.Helper()
+	r := beginCommand(t, cmd)
+	r.awaitBanner(t)
+	return r
+}
+
+// beginCommand does not wait for the server.
+func beginCommand(t *testing.T, cmd *exec.Cmd) *running {
+	t.Helper()
 	r := &running{cmd: cmd, rest: make(chan string, 1)}
 	r.cmd.Stderr = &r.stderr
 	stdout, err := r.cmd.StdoutPipe()
@@ -161,10 +173,15 @@ func startCommand(t *testing.T, cmd *exec.Cmd) *running {
 	if err := r.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	lines := bufio.NewReader(stdout)
+	r.stdout = bufio.NewReader(stdout)
+	return r
+}
+
+func (r *running) awaitBanner(t *testing.T) {
+	t.Helper()
 	var text strings.Builder
 	for {
-		line, err := lines.ReadString('\n')
+		line, err := r.stdout.ReadString('\n')
 		text.WriteString(line)
 		if found := bannerAddresses.FindStringSubmatch(text.String()); found != nil {
 			r.kafka, r.http = found[1], found[2]
@@ -177,10 +194,9 @@ func startCommand(t *testing.T, cmd *exec.Cmd) *running {
 	}
 	// The server's exit ends it; stop waits for it.
 	go func() {
-		rest, _ := io.ReadAll(lines)
+		rest, _ := io.ReadAll(r.stdout)
 		r.rest <- string(rest)
 	}()
-	return r
 }
 
 // stop sends a signal and returns the exit code and how long it took.

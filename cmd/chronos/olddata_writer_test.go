@@ -184,13 +184,17 @@ func (w *dataWriter) plain() {
 // produce sends a batch as it is to partition 0 and returns its offset.
 func (c *dataClient) produce(b oldBatch) int64 {
 	c.t.Helper()
+	topics, err := c.admin.ListTopics(c.within(), b.Topic)
+	if err != nil {
+		c.t.Fatal(err)
+	}
 	r := kmsg.NewPtrProduceRequest()
 	r.Acks, r.TimeoutMillis = -1, 10_000
 	r.Topics = []kmsg.ProduceRequestTopic{{
-		Topic: b.Topic, TopicID: c.topicID(b.Topic),
+		Topic: b.Topic, TopicID: topics[b.Topic].ID,
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Bytes}},
 	}}
-	answer, err := r.RequestWith(c.within(), c.client.Broker(1))
+	answer, err := r.RequestWith(c.within(), c.client.Broker(int(topics[b.Topic].Partitions[0].Leader)))
 	if err != nil {
 		c.t.Fatal(err)
 	}
