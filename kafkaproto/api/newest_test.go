@@ -1,0 +1,131 @@
+package api_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// lagging is a broker that is behind the others.
+type lagging struct {
+	api.Replicas
+	api.Cluster
+	view     *cluster.View
+	old      api.Image // what it knows until it has caught up; nil: all
+	syncErr  error
+	leadsNot bool
+}
+
+// newLagging returns a bench that has no view yet, so that topics can be made as on a single node.
+func newLagging(t *testing.T) (*bench, *lagging) {
+	l := &lagging{}
+	return newBench(t, func(o *api.Options) { l.Replicas, o.Replicas, o.Cluster = o.Replicas, l, l }), l
+}
+
+func (l *lagging) View() *cluster.View { return l.view }
+
+func (l *lagging) Sync(context.Context) error {
+	if l.syncErr == nil {
+		l.old = nil
+	}
+	return l.syncErr
+}
+
+func (l *lagging) Image() api.Image {
+	if l.old != nil {
+		return l.old
+	}
+	return l.Replicas.Image()
+}
+
+func (l *lagging) Partition(id metadata.TopicID, index int32) (api.Partition, error) {
+	if l.leadsNot {
+		return nil, partition.ErrNotLeader
+	}
+	return l.Replicas.Partition(id, index)
+}
+
+// nobody is the network of a broker that is alone.
+type nobody struct{}
+
+func (nobody) Send(string, bool, [][]byte, func()) {}
+
+// viewWithController takes one from a cluster of one: only a broker can make it.
+func viewWithController(t *testing.T) *cluster.View {
+	t.Helper()
+	b := cluster.New(cluster.Options{
+		Node: 1, PeerAddr: "broker.test:9093", ClientAddr: "broker.test:9092", Network: nobody{},
+		Clock: clock.Real(), Logger: zap.NewNop(),
+	})
+	m, err := replication.OpenContext(t.Context(), replication.Options{
+		Broker: b, NodeID: 1, DataDir: "/data", FS: vfs.NewCrash(1), Clock: clock.Real(), JournalBytes: 8 * 64 << 10,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	if err := b.AwaitReady(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return b.View()
+}
+
+// TestOffsetFetchCatchesUp: clients take UNKNOWN_TOPIC_ID of a coordinator for final, and another broker may just
+// have told them of the topic.
+func TestOffsetFetchCatchesUp(t *testing.T) {
+	led, loading := viewWithController(t), kerr.CoordinatorLoadInProgress.Code
+	for name, test := range map[string]struct {
+		view    *cluster.View
+		syncErr error
+		want    int16
+	}{
+		"with a controller":   {view: led},
+		"that has no quorum":  {view: led, syncErr: cluster.ErrNoMajority, want: loading},
+		"without one at hand": {view: &cluster.View{}, want: loading},
+	} {
+		b, l := newLagging(t)
+		old := l.Image()
+		id := b.topic("t", 2)
+		l.old, l.view, l.syncErr = old, test.view, test.syncErr
+		g := b.do(populated(t, 9, 10, id)).(*kmsg.OffsetFetchResponse).Groups[0]
+		hasOffset := len(g.Topics) == 1 && g.Topics[0].TopicID == id && g.Topics[0].Partitions[0].Offset == 100
+		if g.ErrorCode != test.want || test.want == 0 && !hasOffset || test.want != 0 && len(g.Topics) > 0 {
+			t.Errorf("%s: %+v, want code %d", name, g, test.want)
+		}
+	}
+}
+
+// TestTxnOffsetCommitNeedsItsGuard: a broker that does not lead the group's partition gets no guard. If it led by the
+// time of the commit, offsets could land behind the marker of their transaction.
+func TestTxnOffsetCommitNeedsItsGuard(t *testing.T) {
+	for version := int16(0); version <= 4; version++ { // Later ones tell transactions apart by the epoch.
+		b, l := newLagging(t)
+		at := b.txns.GroupPartition("g")
+		spec := replication.TopicSpec{Name: at.Topic, Partitions: at.Partition + 1, ReplicationFactor: 1}
+		if _, err := b.replicas.CreateTopic(spec, false); err != nil {
+			t.Fatal(err)
+		}
+		r := populated(t, 28, version, b.topic("t", 2))
+		l.view = &cluster.View{}
+		code := func() int16 { return b.do(r).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode }
+		l.leadsNot = true
+		if got := code(); got != kerr.NotCoordinator.Code || len(b.groups.TxnCommits()) > 0 {
+			t.Errorf("v%d: code %d, and %d commits without a guard", version, got, len(b.groups.TxnCommits()))
+		}
+		l.leadsNot = false
+		if got := code(); got != 0 {
+			t.Errorf("v%d: the leader answers with code %d", version, got)
+		}
+	}
+}
