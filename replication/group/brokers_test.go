@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/chronosdb/chronosdb/log"
 )
 
 // overTheWire returns a message as its receiver gets it.
@@ -101,6 +103,52 @@ func TestWhoIsInSync(t *testing.T) {
 		want("when it has room again", 2*electionTicks, 1, 2, 3)
 		w.isolate(2)
 		want("when one is silent", silenceTicks+1, 1, 3)
+	})
+}
+
+// TestDamageCountsOnceOthersVote: the only voter bears a partition that is offline. If it went on to lead
+// beside others, nobody would serve that partition.
+func TestDamageCountsOnceOthersVote(t *testing.T) {
+	for isStillOffline, want := range map[bool]Condition{true: Damaged, false: Fit} {
+		inWorld(t, 1, 1, func(w *world) {
+			first := w.elect(1)
+			first.offline[1] = true
+			first.Report(log.ErrUnreadable)
+			if w.pass(electionTicks); first.Status().Condition != Fit || first.epoch == 0 {
+				w.fail("the only voter gives up")
+			}
+			first.offline[1] = isStillOffline // Its topic may have been deleted.
+			w.add(nil)
+			w.add(nil)
+			w.want(1, 2, 3)
+			w.until("others vote", func() bool { return len(first.Status().Voters) > 1 })
+			if w.pass(1); first.Status().Condition != want {
+				w.fail("its condition is %v, want %v", first.Status().Condition, want)
+			}
+		})
+	}
+}
+
+// TestAStartTellsOfNoOldMembers: an operator would take the lines for a change that has just happened.
+func TestAStartTellsOfNoOldMembers(t *testing.T) {
+	inWorld(t, 1, 3, func(w *world) {
+		told := func() int { return w.logs.FilterMessage("the group has other members").Len() }
+		w.elect(1)
+		before := told()
+		w.add(nil)
+		w.want(1, 2, 3, 4)
+		w.until("four vote", func() bool { return len(w.node(4).Status().Voters) == 4 && !w.node(1).Status().Changing })
+		w.mustMove(1, 2, 3, 4)
+		w.mustMove(1, 2, 3, 4) // Each has written by now that the change is committed.
+		if told() == before {
+			w.fail("a new change is not told")
+		}
+		before = told()
+		w.cutPower(w.node(2), 1)
+		w.must(w.node(2), w.node(2).open())
+		if w.mustMove(1, 2, 3, 4); told() != before {
+			w.fail("the start tells of %d changes", told()-before)
+		}
 	})
 }
 

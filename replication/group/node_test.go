@@ -39,6 +39,7 @@ type node struct {
 
 	isGone  bool // for good
 	isFull  bool
+	offline [partitionCount]bool
 	clockMs clock.UnixMs      // by how much its clock is off
 	epoch   batch.LeaderEpoch // in which its partitions lead, or 0
 	checked Index             // up to where its marks were compared
@@ -130,7 +131,7 @@ func (n *node) Replica(id PartitionID) Replica { return n.parts[id] }
 func (n *node) IsDeleted(PartitionID) bool { return false }
 
 // IsOffline implements Host.
-func (n *node) IsOffline(PartitionID) bool { return false }
+func (n *node) IsOffline(id PartitionID) bool { return n.offline[id] }
 
 // Lead implements Host.
 func (n *node) Lead(epoch batch.LeaderEpoch) error {
