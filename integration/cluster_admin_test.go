@@ -176,9 +176,13 @@ func (a *administered) configs(t *testing.T) {
 	for _, c := range all[0].Configs {
 		values[c.Key] = c.MaybeValue()
 	}
-	if values["broker.rack"] != "r2" || values["default.replication.factor"] != "3" {
+	if values["broker.rack"] != "r2" || values["default.replication.factor"] != "3" ||
+		values["min.insync.replicas"] != "2" {
 		t.Errorf("configs of broker 2: %v", values)
 	}
+	a.wantMinimum(t, listedTopic, "2")
+	a.wantMinimum(t, loneTopic, "1")
+	produceSync(t, newClient(t, a.Broker(1).Addr()), &kgo.Record{Topic: loneTopic})
 	list := &kmsg.ListConfigResourcesRequest{Version: 1, ResourceTypes: []int8{int8(kmsg.ConfigResourceTypeBroker)}}
 	if got := askBroker[*kmsg.ListConfigResourcesResponse](t, a.Broker(1), list).ConfigResources; len(got) != 3 {
 		t.Errorf("brokers that have configs: %+v", got)
@@ -191,6 +195,19 @@ func (a *administered) configs(t *testing.T) {
 		listedTopic)
 	if err != nil || set[0].Err != nil {
 		t.Fatalf("set the minimum: %+v, %v", set, err)
+	}
+	a.wantMinimum(t, listedTopic, "3")
+}
+
+func (a *administered) wantMinimum(t *testing.T, topic, want string) {
+	t.Helper()
+	got := askBroker[*kmsg.DescribeConfigsResponse](t, a.Broker(2), &kmsg.DescribeConfigsRequest{
+		Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{"min.insync.replicas"},
+		}},
+	}).Resources[0]
+	if len(got.Configs) != 1 || *got.Configs[0].Value != want {
+		t.Errorf("min.insync.replicas of %s is not %s: %+v", topic, want, got)
 	}
 }
 

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 
@@ -9,11 +10,25 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// configOf returns the configs that are in force for a topic: its own, what was changed for all
-// topics, and what the server was started with, in this order. Where the server was started with
-// something that does not go with the others, that is left out.
+// MinInSyncDefault is min.insync.replicas in a cluster where nobody has set it. A partition needs
+// no more replicas than it has, so one with a single copy is not held up by it.
+const MinInSyncDefault = 2
+
+// configOf returns the configs that are in force for a topic.
 func (m *Manager) configOf(t *metadata.Topic) metadata.TopicConfig {
+	const name = metadata.ConfigMinInsyncReplicas
 	changed := m.store.Image().Defaults()
+	c := m.chosenConfig(t, changed)
+	if m.broker != nil && cmp.Or(t.Configs[name], changed[name], m.o.TopicDefaults[name]) == "" {
+		c.MinInsyncReplicas = MinInSyncDefault
+	}
+	return c
+}
+
+// chosenConfig returns a topic's own configs, what was changed for all topics, and what the server
+// was started with, in this order. Where the server was started with something that does not go
+// with the others, that is left out.
+func (m *Manager) chosenConfig(t *metadata.Topic, changed map[string]string) metadata.TopicConfig {
 	if len(changed)+len(m.o.TopicDefaults) == 0 {
 		return t.Config
 	}

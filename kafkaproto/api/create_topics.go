@@ -168,7 +168,7 @@ func (s *Service) describeCreated(
 	if len(t.Partitions) > 0 {
 		out.ReplicationFactor = int16(max(1, copies))
 	}
-	for _, c := range s.topicConfigs(t) {
+	for _, c := range s.topicConfigs(t, copies) {
 		config := kmsg.NewCreateTopicsResponseTopicConfig()
 		config.Name, config.Value, config.Source = c.name, &c.value, int8(c.source)
 		config.ReadOnly = c.readOnly

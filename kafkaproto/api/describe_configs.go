@@ -94,7 +94,7 @@ func (s *Service) configsOf(
 		if err != nil {
 			return nil, err
 		}
-		return s.topicConfigs(topic), nil
+		return s.topicConfigs(topic, len(placeOf(s.view(), topic, 0).replicas)), nil
 	case kmsg.ConfigResourceTypeGroupConfig:
 		if r.ResourceName == "" {
 			return nil, refusef(kerr.InvalidRequest, "Group name must not be empty")
@@ -102,21 +102,24 @@ func (s *Service) configsOf(
 		return s.groupConfigs(s.o.Replicas.Image().Group(r.ResourceName)), nil
 	case kmsg.ConfigResourceTypeBroker:
 		if r.ResourceName == "" {
-			return s.changedDefaults(), nil
+			return s.withMinInSync(s.changedDefaults()), nil
 		}
 		if own := strconv.Itoa(int(s.o.Replicas.NodeID())); r.ResourceName != own {
 			return nil, fmt.Errorf("%w: unexpected broker id, expected %s or empty string, "+
 				"but received %s", errInvalidRequest, own, r.ResourceName)
 		}
-		return s.brokerConfigs(), nil
+		return s.withMinInSync(s.brokerConfigs()), nil
 	default:
 		return nil, fmt.Errorf("%w: configs of %v resources are not supported by this version",
 			errInvalidRequest, r.ResourceType)
 	}
 }
 
-func (s *Service) topicConfigs(t *metadata.Topic) []shownConfig {
-	return s.configsSet(metadata.ConfigDefs, t.Configs, kmsg.ConfigSourceDynamicTopicConfig)
+// topicConfigs are those of a topic whose partitions have so many replicas.
+func (s *Service) topicConfigs(t *metadata.Topic, copies int) []shownConfig {
+	all := s.configsSet(metadata.ConfigDefs, t.Configs, kmsg.ConfigSourceDynamicTopicConfig)
+	showMinInSync(all, copies)
+	return all
 }
 
 // groupConfigs are those of a group, which is nil if nothing is configured for it.
