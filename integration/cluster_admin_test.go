@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -47,6 +48,7 @@ func TestClusterAdmin(t *testing.T) {
 		{"broker down", a.brokerDown},
 		{"files", a.files},
 		{"no majority", a.noMajority},
+		{"timeouts", a.timeouts},
 	} {
 		if !t.Run(step.name, step.run) {
 			return
@@ -463,4 +465,31 @@ func (a *administered) noMajority(t *testing.T) {
 	wantAnswer(t, "commit", commit.Topics[0].Partitions[0].ErrorCode, kerr.CoordinatorLoadInProgress)
 	added := askBroker[*kmsg.AddPartitionsToTxnResponse](t, s, additionOf("new"))
 	wantAnswer(t, "add to a transaction", added.Topics[0].Partitions[0].ErrorCode, kerr.CoordinatorLoadInProgress)
+}
+
+// timeouts: a broker that is alone gives up when the request says, and not after its own ten seconds.
+func (a *administered) timeouts(t *testing.T) {
+	const ms = 100
+	for _, r := range []kmsg.Request{
+		&kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: ms, Topics: []kmsg.CreateTopicsRequestTopic{{
+			Topic: "new", NumPartitions: 1, ReplicationFactor: -1,
+		}}},
+		&kmsg.CreatePartitionsRequest{
+			TimeoutMillis: ms, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: listedTopic, Count: 2}},
+		},
+		&kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: ms, TopicNames: []string{listedTopic}},
+		&kmsg.ElectLeadersRequest{
+			TimeoutMillis: ms, Topics: []kmsg.ElectLeadersRequestTopic{{Topic: "new", Partitions: []int32{0}}},
+		},
+		&kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: ms, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{
+			Topic: "new", Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{1}}},
+		}}},
+	} {
+		began := time.Now()
+		got, err := json.Marshal(askBroker[kmsg.Response](t, a.Broker(1), r))
+		want := fmt.Sprintf(`"ErrorCode":%d,"ErrorMessage":"the brokers have not answered`, kerr.RequestTimedOut.Code)
+		if took := time.Since(began); err != nil || took > 5*time.Second || !strings.Contains(string(got), want) {
+			t.Errorf("%s after %v: %s, %v", kmsg.NameForKey(r.Key()), took, got, err)
+		}
+	}
 }

@@ -47,9 +47,17 @@ func (m *Manager) CreateTopic(spec TopicSpec, validateOnly bool) (*metadata.Topi
 // happen and changes nothing. What one of them is refused for does not touch the others; a want of
 // space or of file handles leaves nothing of any of them, so that they can be made again.
 func (m *Manager) CreateTopics(specs []TopicSpec, validateOnly bool) []CreatedTopic {
+	return m.CreateTopicsContext(context.Background(), specs, validateOnly)
+}
+
+// CreateTopicsContext is CreateTopics whose wait for other brokers ends with ctx. The topics may be
+// made all the same.
+func (m *Manager) CreateTopicsContext(
+	ctx context.Context, specs []TopicSpec, validateOnly bool,
+) []CreatedTopic {
 	made := make([]CreatedTopic, len(specs))
 	if m.broker != nil {
-		m.createInCluster(specs, validateOnly, made)
+		m.createInCluster(ctx, specs, validateOnly, made)
 		return made
 	}
 	plans := m.planTopics(m.store.Image(), specs, made)
@@ -101,8 +109,10 @@ func (m *Manager) CreateTopics(specs []TopicSpec, validateOnly bool) []CreatedTo
 }
 
 // createInCluster is CreateTopics for a broker.
-func (m *Manager) createInCluster(specs []TopicSpec, validateOnly bool, made []CreatedTopic) {
-	err := m.changeCluster(context.Background(), validateOnly,
+func (m *Manager) createInCluster(
+	ctx context.Context, specs []TopicSpec, validateOnly bool, made []CreatedTopic,
+) {
+	err := m.changeCluster(ctx, validateOnly,
 		func(image *metadata.Image) (commands []metadata.Command, _ error) {
 			clear(made)
 			for _, p := range m.planTopics(image, specs, made) {

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -63,16 +64,22 @@ func warnIgnored[V any](m *Manager, topic string, set map[string]V) {
 
 // DeleteTopic deletes a topic with everything that is stored or pending in it.
 func (m *Manager) DeleteTopic(id metadata.TopicID) error {
+	return m.DeleteTopicContext(context.Background(), id)
+}
+
+// DeleteTopicContext is DeleteTopic whose wait for other brokers ends with ctx. The topic may be
+// deleted all the same.
+func (m *Manager) DeleteTopicContext(ctx context.Context, id metadata.TopicID) error {
 	if m.member != nil {
 		return fmt.Errorf("%w: a member of a group cannot delete topics: the others' marks name them",
 			partition.ErrUndeletable)
 	}
 	if m.broker != nil {
-		return m.change(false, func(image *metadata.Image) (metadata.Command, error) {
+		return m.changeCluster(ctx, false, func(image *metadata.Image) ([]metadata.Command, error) {
 			c := metadata.Command{DeleteTopic: &metadata.DeleteTopic{ID: id}}
 			_, _, err := metadata.Apply(image, c)
-			return c, err
-		}, nil)
+			return []metadata.Command{c}, err
+		})
 	}
 	slots, t, err := m.forgetTopic(id)
 	if err != nil {

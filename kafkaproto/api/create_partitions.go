@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,8 +16,8 @@ import (
 // CreatePartitions (key 37): give topics more partitions.
 //
 // Behavior:
-//   - New partitions are durable and ready when the answer says so; the timeout is never waited
-//     for.
+//   - New partitions are durable and ready when the answer says so; the timeout bounds the wait
+//     for other brokers.
 //   - The count is that of all partitions, and only rises. Records stay where they are.
 //   - A name that stands twice in one request gets INVALID_REQUEST, once, and does not grow. Such
 //     names come first in the answer, as in Kafka.
@@ -39,12 +40,14 @@ func (s *Service) createPartitions(c *call, r *kmsg.CreatePartitionsRequest) (Re
 		slices.SortStableFunc(asked, func(a, b kmsg.CreatePartitionsRequestTopic) int {
 			return min(named[b.Topic], 2) - min(named[a.Topic], 2)
 		})
-		behind := s.catchUp(c.ctx)
+		ctx, cancel := s.within(c.ctx, r.TimeoutMillis)
+		defer cancel()
+		behind := s.catchUp(ctx)
 		for i := range asked {
 			t := &asked[i]
 			err := behind
 			if err == nil {
-				err = s.growTopic(mutations{c, w, 3}, t, named[t.Topic], r.ValidateOnly)
+				err = s.growTopic(ctx, mutations{c, w, 3}, t, named[t.Topic], r.ValidateOnly)
 			}
 			to := kmsg.NewCreatePartitionsResponseTopic()
 			to.Topic = t.Topic
@@ -56,7 +59,8 @@ func (s *Service) createPartitions(c *call, r *kmsg.CreatePartitionsRequest) (Re
 }
 
 func (s *Service) growTopic(
-	quota mutations, t *kmsg.CreatePartitionsRequestTopic, named int, validateOnly bool,
+	ctx context.Context, quota mutations, t *kmsg.CreatePartitionsRequestTopic, named int,
+	validateOnly bool,
 ) error {
 	if named > 1 {
 		return refusef(kerr.InvalidRequest, "Duplicate topic name.")
@@ -81,12 +85,12 @@ func (s *Service) growTopic(
 		}
 	}
 	c := quota.c
-	grown, err := s.o.Replicas.AddPartitions(c.ctx, spec, validateOnly)
+	grown, err := s.o.Replicas.AddPartitions(ctx, spec, validateOnly)
 	if errors.Is(err, metadata.ErrUnknownTopicID) { // It was deleted meanwhile.
 		return fmt.Errorf("%w: topic %s", errUnknownTopic, t.Topic)
 	}
 	if err == nil && !validateOnly {
 		c.changed("topic has more partitions", grown)
 	}
-	return err
+	return orOverdue(ctx, err)
 }

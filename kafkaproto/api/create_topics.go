@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -14,7 +15,8 @@ import (
 // CreateTopics (key 19): make topics.
 //
 // Behavior:
-//   - A topic is durable and ready when the answer says so; the timeout is never waited for.
+//   - A topic is durable and ready when the answer says so; the timeout bounds the wait for other
+//     brokers.
 //   - Names that only the server may use are refused with INVALID_TOPIC_EXCEPTION.
 //   - A name that stands twice in one request gets INVALID_REQUEST, once, and is not created.
 //   - More than 10,000 partitions in one request get POLICY_VIOLATION, as in Kafka.
@@ -37,7 +39,10 @@ func (s *Service) createTopics(c *call, r *kmsg.CreateTopicsRequest) (Reply, err
 		tooMany := checkTotal(r)
 		r.Topics = merged(r.Topics,
 			func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }, last)
-		for i, made := range s.createEach(r, named, tooMany, mutations{c, w, 6}) {
+		// A client that does not stay for the answer still gets its topics.
+		ctx, cancel := s.within(context.WithoutCancel(c.ctx), r.TimeoutMillis)
+		defer cancel()
+		for i, made := range s.createEach(ctx, r, named, tooMany, mutations{c, w, 6}) {
 			t := &r.Topics[i]
 			to := kmsg.NewCreateTopicsResponseTopic()
 			to.Topic = t.Topic
@@ -80,7 +85,8 @@ func partitionsOf(t *kmsg.CreateTopicsRequestTopic) int {
 // createEach makes the topics of a request together, but for those that are refused here: all if
 // there are too many.
 func (s *Service) createEach(
-	r *kmsg.CreateTopicsRequest, named map[string]int, tooMany error, quota mutations,
+	ctx context.Context, r *kmsg.CreateTopicsRequest, named map[string]int, tooMany error,
+	quota mutations,
 ) []replication.CreatedTopic {
 	made := make([]replication.CreatedTopic, len(r.Topics))
 	var specs []replication.TopicSpec
@@ -100,7 +106,8 @@ func (s *Service) createEach(
 		}
 		specs, places = append(specs, spec), append(places, i)
 	}
-	for i, one := range s.o.Replicas.CreateTopics(specs, r.ValidateOnly) {
+	for i, one := range s.o.Replicas.CreateTopicsContext(ctx, specs, r.ValidateOnly) {
+		one.Err = orOverdue(ctx, one.Err)
 		made[places[i]] = one
 	}
 	return made

@@ -13,7 +13,7 @@ import (
 //
 // Behavior:
 //   - The new start is durable when the answer says so, in a cluster on most replicas; the timeout
-//     is never waited for.
+//     bounds the wait for those.
 //   - Offset -1 is the high watermark; one below the start changes nothing. The low watermark of
 //     the answer is the start that there is now.
 //   - An offset above the high watermark, or below -1, gets OFFSET_OUT_OF_RANGE.
@@ -28,6 +28,8 @@ func (s *Service) deleteRecords(c *call, r *kmsg.DeleteRecordsRequest) (Reply, e
 	return inTurn(func(w *Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDeleteRecordsResponse()
 		out.Version = c.Version
+		ctx, cancel := s.within(w.Ctx, r.TimeoutMillis)
+		defer cancel()
 		image := s.o.Replicas.Image()
 		for i := range r.Topics {
 			from := &r.Topics[i]
@@ -36,7 +38,7 @@ func (s *Service) deleteRecords(c *call, r *kmsg.DeleteRecordsRequest) (Reply, e
 			for _, p := range from.Partitions {
 				part := kmsg.NewDeleteRecordsResponseTopicPartition()
 				part.Partition = p.Partition
-				low, err := s.deleteBelow(w.Ctx, image, from.Topic, p)
+				low, err := s.deleteBelow(ctx, image, from.Topic, p)
 				if err != nil {
 					low = -1
 				}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,7 +15,8 @@ import (
 // DeleteTopics (key 20): delete topics with everything in them, pending records included.
 //
 // Behavior:
-//   - A topic is gone for every client when the answer says so; the timeout is never waited for.
+//   - A topic is gone for every client when the answer says so; the timeout bounds the wait for
+//     other brokers.
 //   - Offsets that groups have committed for it go, too.
 //   - Internal topics are refused with INVALID_TOPIC_EXCEPTION.
 //   - A topic that stands twice in one request, by name or by id, gets INVALID_REQUEST for each way
@@ -33,7 +35,9 @@ func (s *Service) deleteTopics(c *call, r *kmsg.DeleteTopicsRequest) (Reply, err
 				asked[i].Topic = &r.TopicNames[i]
 			}
 		}
-		behind := s.catchUp(c.ctx)
+		ctx, cancel := s.within(c.ctx, r.TimeoutMillis)
+		defer cancel()
+		behind := s.catchUp(ctx)
 		asked, found := s.findDoomed(asked)
 		for i := range asked {
 			to := kmsg.NewDeleteTopicsResponseTopic()
@@ -43,7 +47,7 @@ func (s *Service) deleteTopics(c *call, r *kmsg.DeleteTopicsRequest) (Reply, err
 				to.TopicID = found[i].topic.ID
 				to.Topic = kmsg.StringPtr(found[i].topic.Name)
 				if err = (mutations{c, w, 5}).take(len(found[i].topic.Partitions)); err == nil {
-					err = s.deleteTopic(found[i].topic)
+					err = s.deleteTopic(ctx, found[i].topic)
 				}
 				if err == nil {
 					c.changed("topic deleted", found[i].topic)
@@ -110,12 +114,12 @@ func findOneDoomed(
 	return findTopic(image, byID, name, t.TopicID)
 }
 
-func (s *Service) deleteTopic(t *metadata.Topic) error {
+func (s *Service) deleteTopic(ctx context.Context, t *metadata.Topic) error {
 	if t.Internal || isReserved(t.Name) {
 		return fmt.Errorf("%w: %s is internal and cannot be deleted", errInvalidTopic, t.Name)
 	}
-	if err := s.o.Replicas.DeleteTopic(t.ID); err != nil {
-		return err
+	if err := s.o.Replicas.DeleteTopicContext(ctx, t.ID); err != nil {
+		return orOverdue(ctx, err)
 	}
 	if err := s.o.Groups.ForgetTopic(t.Name, groups.TopicID(t.ID)); err != nil {
 		// The topic is gone all the same, and its offsets expire.

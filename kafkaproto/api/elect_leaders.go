@@ -36,10 +36,10 @@ func (s *Service) electLeaders(c *call, r *kmsg.ElectLeadersRequest) (Reply, err
 		return ready{Response: electionAnswer(c, s.elections(c, r))}, nil
 	}
 	return inTurn(func(w *Waiter) (kmsg.Response, error) {
-		all := s.elections(c, r)
 		timeout := min(time.Duration(r.TimeoutMillis)*time.Millisecond, electionWaitMax)
 		timer := s.o.Clock.NewTimer(timeout)
 		defer timer.Stop()
+		all := s.elections(c, r)
 		for changed := s.o.Cluster.Changed(); s.areOpen(all); changed = s.o.Cluster.Changed() {
 			select {
 			case <-changed:
@@ -75,7 +75,9 @@ type topicElections struct {
 
 // elections returns how those stand that a request asks for.
 func (s *Service) elections(c *call, r *kmsg.ElectLeadersRequest) (all []topicElections) {
-	f := s.newFinder(c.ctx)
+	ctx, cancel := s.within(c.ctx, r.TimeoutMillis)
+	defer cancel()
+	f := s.newFinder(ctx)
 	for _, t := range r.Topics {
 		topic, errs := f.findEach(t.Topic, t.Partitions)
 		v := s.view()

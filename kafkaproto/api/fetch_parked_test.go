@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/log/compression"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // answered reads what parked has passed on.
@@ -131,7 +132,7 @@ func TestFetchOfDeletedTopic(t *testing.T) {
 			}
 			began, done := time.Now(), b.parked(answer)
 			synctest.Wait()
-			end := b.replicas.DeleteTopic
+			end := func(id metadata.TopicID) error { return b.replicas.DeleteTopicContext(t.Context(), id) }
 			if c.anew {
 				end = b.replicas.RenewTopic
 			}

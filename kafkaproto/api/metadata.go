@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -230,7 +231,7 @@ func (c *creator) makeMissing(r *kmsg.MetadataRequest) {
 	if len(specs) == 0 {
 		return
 	}
-	for i, made := range c.s.o.Replicas.CreateTopics(specs, false) {
+	for i, made := range c.s.o.Replicas.CreateTopicsContext(context.Background(), specs, false) {
 		c.failed[specs[i].Name] = made.Err
 		if errors.Is(made.Err, cluster.ErrNoMajority) {
 			c.failed[specs[i].Name] = fmt.Errorf("%w: %w", errLater, made.Err)

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -19,7 +22,27 @@ func (s *Service) catchUp(ctx context.Context) error {
 	if s.o.Cluster == nil {
 		return nil
 	}
-	return s.o.Cluster.Sync(ctx)
+	return orOverdue(ctx, s.o.Cluster.Sync(ctx))
+}
+
+var errOverdue = refuse(kerr.RequestTimedOut, "the brokers have not answered within the request's"+
+	" timeout; a change may be made all the same. Start those that are down, or allow more time")
+
+// within returns a context that ends with the timeout of an admin request. A single node waits for
+// nobody, so it finishes what it has begun; and clients that send no timeout still want an answer.
+func (s *Service) within(ctx context.Context, ms int32) (context.Context, context.CancelFunc) {
+	if s.o.Cluster == nil || ms <= 0 {
+		return ctx, func() {}
+	}
+	return context.WithTimeoutCause(ctx, time.Duration(ms)*time.Millisecond, errOverdue)
+}
+
+// orOverdue gives a sentence to the error of a wait that the request's timeout has ended.
+func orOverdue(ctx context.Context, err error) error {
+	if errors.Is(err, context.DeadlineExceeded) && errors.Is(context.Cause(ctx), errOverdue) {
+		return errOverdue
+	}
+	return err
 }
 
 // finder looks up the topics of one request. It catches up, once, before it says that one is

@@ -36,7 +36,9 @@ func (s *Service) alterPartitionReassignments(
 	out := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	out.Version = c.Version
 	out.AllowReplicationFactorChange = r.AllowReplicationFactorChange
-	f := s.newFinder(c.ctx)
+	ctx, cancel := s.within(c.ctx, r.TimeoutMillis)
+	defer cancel()
+	f := s.newFinder(ctx)
 	for _, t := range r.Topics {
 		to := kmsg.AlterPartitionAssignmentsResponseTopic{Topic: t.Topic}
 		indexes := make([]int32, len(t.Partitions))

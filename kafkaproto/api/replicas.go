@@ -28,14 +28,16 @@ type Replicas interface {
 	NodeID() int32
 	// CreateTopic makes a topic, durable when it returns.
 	CreateTopic(spec replication.TopicSpec, validateOnly bool) (*metadata.Topic, error)
-	// CreateTopics makes several, at the cost of one.
-	CreateTopics(specs []replication.TopicSpec, validateOnly bool) []replication.CreatedTopic
+	// CreateTopicsContext makes several, at the cost of one. ctx ends a wait for other brokers.
+	CreateTopicsContext(
+		ctx context.Context, specs []replication.TopicSpec, validateOnly bool,
+	) []replication.CreatedTopic
 	// AddPartitions gives a topic more partitions, durable when it returns.
 	AddPartitions(
 		ctx context.Context, spec replication.GrowSpec, validateOnly bool,
 	) (*metadata.Topic, error)
-	// DeleteTopic deletes a topic and all that is in it.
-	DeleteTopic(id metadata.TopicID) error
+	// DeleteTopicContext deletes a topic and all that is in it. ctx ends a wait for other brokers.
+	DeleteTopicContext(ctx context.Context, id metadata.TopicID) error
 	// ChangeConfigs changes a topic's configs, durable when it returns.
 	ChangeConfigs(id metadata.TopicID, change replication.ConfigChange, validateOnly bool) error
 	// ChangeDefaults changes configs that topics have which do not set them, durable when it returns.

@@ -164,9 +164,9 @@ func (r *Replicas) CreateTopic(
 	return t, nil
 }
 
-// CreateTopics implements api.Replicas.
-func (r *Replicas) CreateTopics(
-	specs []replication.TopicSpec, validateOnly bool,
+// CreateTopicsContext implements api.Replicas.
+func (r *Replicas) CreateTopicsContext(
+	_ context.Context, specs []replication.TopicSpec, validateOnly bool,
 ) []replication.CreatedTopic {
 	made := make([]replication.CreatedTopic, len(specs))
 	for i, spec := range specs {
@@ -204,8 +204,8 @@ func (r *Replicas) AddPartitions(
 	return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopicID, spec.ID)
 }
 
-// DeleteTopic implements api.Replicas.
-func (r *Replicas) DeleteTopic(id metadata.TopicID) error {
+// DeleteTopicContext implements api.Replicas.
+func (r *Replicas) DeleteTopicContext(_ context.Context, id metadata.TopicID) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, t := range r.mu.topics {
