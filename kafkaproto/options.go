@@ -36,8 +36,9 @@ type Options struct {
 	Replicas     *replication.Manager
 	Groups       *groups.Coordinator
 	Transactions *txn.Coordinator
-	// FindCoordinator is needed in a cluster.
+	// FindCoordinator and AwaitsShards are needed in a cluster.
 	FindCoordinator api.FindCoordinator
+	AwaitsShards    api.AwaitsShards
 	// Advertised is the "host:port" that clients are told to connect to. Empty means the
 	// listener's own address.
 	Advertised string
@@ -146,7 +147,7 @@ func (o *Options) apiOptions() (api.Options, error) {
 		a = *o.backend
 	} else {
 		a.Replicas = api.ReplicasOf(o.Replicas)
-		a.Cluster = api.ClusterOf(o.Replicas, o.FindCoordinator)
+		a.Cluster = api.ClusterOf(o.Replicas, o.FindCoordinator, o.AwaitsShards)
 		a.Groups, a.Transactions = o.Groups, o.Transactions
 	}
 	a.AdvertisedHost, a.AdvertisedPort = host, port

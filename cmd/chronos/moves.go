@@ -2,11 +2,14 @@ package main
 
 import (
 	"context"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -25,22 +28,26 @@ type side struct {
 	topic  *stateTopic
 	lead   func(index int32, log *stateLog)
 	resign func(index int32)
-	loaded map[int32]*stateLog
+	// loaded has the logs that the coordinator was given, by shard. Only the mover writes it.
+	loaded []atomic.Pointer[stateLog]
 }
 
 func startMover(s *server) *mover {
 	m := &mover{s: s, image: s.replicas.Image(), sides: [2]side{
 		{
-			s.stateTopics.offsets, func(i int32, l *stateLog) { s.groups.Lead(i, offsetsLog{l}) },
-			s.groups.Resign,
-			map[int32]*stateLog{},
+			topic:  s.stateTopics.offsets,
+			lead:   func(i int32, l *stateLog) { s.groups.Lead(i, offsetsLog{l}) },
+			resign: s.groups.Resign,
 		},
 		{
-			s.stateTopics.transactions, func(i int32, l *stateLog) { s.transactions.Lead(i, l) },
-			s.transactions.Resign,
-			map[int32]*stateLog{},
+			topic:  s.stateTopics.transactions,
+			lead:   func(i int32, l *stateLog) { s.transactions.Lead(i, l) },
+			resign: s.transactions.Resign,
 		},
 	}}
+	for i := range m.sides {
+		m.sides[i].loaded = make([]atomic.Pointer[stateLog], m.sides[i].topic.partitions())
+	}
 	ctx, end := context.WithCancel(context.Background())
 	m.end = end
 	// Stopped and waited for by stop.
@@ -71,8 +78,8 @@ func (m *mover) move(ctx context.Context) {
 	}
 	for i := range m.sides {
 		for _, l := range gained[i] {
-			m.sides[i].loaded[l.index] = l
 			m.sides[i].lead(l.index, l)
+			m.sides[i].loaded[l.index].Store(l)
 		}
 	}
 	m.forgetDeleted()
@@ -82,11 +89,11 @@ func (m *mover) move(ctx context.Context) {
 func (s *side) look() (gained []*stateLog) {
 	topic := s.topic.replicas.Image().Topic(s.topic.name)
 	for i := int32(0); topic != nil && int(i) < len(topic.Partitions); i++ {
-		if l := s.loaded[i]; l != nil && l.IsLed() {
+		if l := s.loaded[i].Load(); l != nil && l.IsLed() {
 			continue
 		} else if l != nil {
 			s.resign(i)
-			delete(s.loaded, i)
+			s.loaded[i].Store(nil)
 		}
 		if p, err := s.topic.replicas.Partition(topic.ID, i); err == nil && p.Leads() {
 			l := &stateLog{topic: s.topic, index: i, epoch: new(p.LeaderEpoch())}
@@ -95,6 +102,43 @@ func (s *side) look() (gained []*stateLog) {
 		}
 	}
 	return gained
+}
+
+// awaitsShards implements api.AwaitsShards.
+func (s *server) awaitsShards(ofTransactions bool) bool {
+	if ofTransactions {
+		return s.mover.sides[1].awaits(s.broker.View())
+	}
+	return s.mover.sides[0].awaits(s.broker.View())
+}
+
+// awaits says that the coordinator lacks a shard which this broker leads, or may be about to. It
+// looks for itself, because the mover hears of a leadership later than clients may, and then waits
+// for the metadata. From then on the coordinator says that it loads.
+func (s *side) awaits(v *cluster.View) bool {
+	topic := s.topic.replicas.Image().Topic(s.topic.name)
+	for i := int32(0); topic != nil && int(i) < len(topic.Partitions); i++ {
+		if l := s.loaded[i].Load(); l != nil && l.IsLed() {
+			continue
+		}
+		p, err := s.topic.replicas.Partition(topic.ID, i)
+		if err != nil {
+			continue // Without a copy it cannot lead.
+		}
+		group := topic.Partitions[i].Group
+		leader := v.Leadership(group).Node
+		if p.Leads() || leader == v.Self || leader == cluster.NoNode && canElect(v, group) {
+			return true
+		}
+	}
+	return false
+}
+
+// canElect says that most members of a group run. One that stands still must not keep a broker from
+// listing what the others have.
+func canElect(v *cluster.View, id metadata.ReplicaGroupID) bool {
+	g := v.Image.ReplicaGroup(id)
+	return g != nil && 2*len(slices.DeleteFunc(g.Nodes(), v.Hears)) < len(g.Members)
 }
 
 // forgetDeleted tells the groups of topics that were deleted, at whichever broker. A shard that

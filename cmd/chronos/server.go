@@ -285,6 +285,7 @@ func (s *server) openFrontend() error {
 		Groups:          s.groups,
 		Transactions:    s.transactions,
 		FindCoordinator: s.findCoordinator,
+		AwaitsShards:    s.awaitsShards,
 		Advertised:      advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, listener.Addr()),
 		MaxRequestBytes: int(s.config.MaxRequestBytes),
 		ConnectionsMax:  int(s.config.MaxConnections),

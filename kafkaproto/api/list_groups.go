@@ -14,6 +14,10 @@ func (s *Service) listGroups(c *call, r *kmsg.ListGroupsRequest) (Reply, error) 
 	return inTurn(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrListGroupsResponse()
 		out.Version = c.Version
+		if err := s.checkShards(false); err != nil {
+			out.ErrorCode = c.codeOf(err, aboutAll)
+			return out, nil
+		}
 		all, err := s.o.Groups.List(groups.ListFilter{States: r.StatesFilter, Types: r.TypesFilter})
 		out.ErrorCode = c.codeOf(err, aboutAll)
 		for _, g := range all {

@@ -30,6 +30,10 @@ func (s *Service) listTransactions(c *call, r *kmsg.ListTransactionsRequest) (Re
 				return out, nil
 			}
 		}
+		if err := s.checkShards(true); err != nil {
+			out.ErrorCode = c.codeOf(err, aboutAll)
+			return out, nil
+		}
 		all, unknown, err := s.o.Transactions.List(f)
 		out.ErrorCode, out.UnknownStateFilters = c.codeOf(err, aboutAll), unknown
 		for _, l := range all {

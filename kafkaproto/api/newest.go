@@ -96,6 +96,15 @@ func notYet(cause error) error {
 	return fmt.Errorf("%w: %v", groups.ErrCoordinatorLoading, cause.Error())
 }
 
+// checkShards refuses a list that would lack what is on its way here. Clients add up the lists of
+// all brokers that run, and cannot tell that a part is in none.
+func (s *Service) checkShards(ofTransactions bool) error {
+	if s.o.Cluster != nil && s.o.Cluster.AwaitsShards(ofTransactions) {
+		return fmt.Errorf("%w: partitions are changing their leader", groups.ErrCoordinatorLoading)
+	}
+	return nil
+}
+
 // lastIndex returns the highest index of some partitions; -1 of none.
 func lastIndex[P any](partitions []P, index func(*P) int32) int32 {
 	last := int32(-1)

@@ -70,6 +70,8 @@ type Cluster interface {
 	Replica(id metadata.TopicID, index int32) (Partition, error)
 	// FindCoordinator returns the broker that has a group, or a transactional id.
 	FindCoordinator(key string, isTransaction bool) (node int32, err error)
+	// AwaitsShards says that groups, or transactional ids, may be on their way to this broker.
+	AwaitsShards(ofTransactions bool) bool
 }
 
 // Image is one immutable state of the metadata: a metadata.Image.
@@ -185,17 +187,21 @@ func narrow(p *partition.Partition, err error) (Partition, error) {
 // FindCoordinator is that of Cluster.
 type FindCoordinator func(key string, isTransaction bool) (node int32, err error)
 
+// AwaitsShards is that of Cluster.
+type AwaitsShards func(ofTransactions bool) bool
+
 // ClusterOf makes a manager fit Cluster; nil for a single node.
-func ClusterOf(m *replication.Manager, find FindCoordinator) Cluster {
+func ClusterOf(m *replication.Manager, find FindCoordinator, awaits AwaitsShards) Cluster {
 	if m.Broker() == nil {
 		return nil
 	}
-	return inCluster{m, find}
+	return inCluster{m, find, awaits}
 }
 
 type inCluster struct {
-	m    *replication.Manager
-	find FindCoordinator
+	m      *replication.Manager
+	find   FindCoordinator
+	awaits AwaitsShards
 }
 
 func (c inCluster) View() *cluster.View { return c.m.Broker().View() }
@@ -211,6 +217,8 @@ func (c inCluster) Replica(id metadata.TopicID, index int32) (Partition, error) 
 func (c inCluster) FindCoordinator(key string, isTransaction bool) (int32, error) {
 	return c.find(key, isTransaction)
 }
+
+func (c inCluster) AwaitsShards(ofTransactions bool) bool { return c.awaits(ofTransactions) }
 
 func (m manager) NewWatcher(committed bool) Watcher {
 	if committed {

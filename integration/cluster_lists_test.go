@@ -1,0 +1,89 @@
+package integration
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// TestListsAfterADeath: as soon as clients are not told of a dead broker any more, the others together list all groups
+// and transactional ids, or one says that it loads.
+func TestListsAfterADeath(t *testing.T) {
+	t.Parallel()
+	const ids = 12
+	c := harness.StartCluster(t, 3)
+	ctx, client := testContext(t), newClient(t, c.Broker(1).Addr())
+	topic, offsets := createTopic(t, c.Broker(1).Addr(), 1), kadm.Offsets{}
+	offsets.AddOffset(topic, 0, 1, -1)
+	for i := range ids {
+		id := fmt.Sprint("id", i)
+		if err := harness.Eventually(testMax, func() error {
+			if err := kadm.NewClient(client).CommitAllOffsets(ctx, id, offsets); err != nil {
+				return err
+			}
+			got, err := (&kmsg.InitProducerIDRequest{
+				TransactionalID: &id, TransactionTimeoutMillis: 1000, ProducerID: -1, ProducerEpoch: -1,
+			}).RequestWith(ctx, client)
+			if err != nil {
+				return err
+			}
+			return kerr.ErrorForCode(got.ErrorCode)
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.AwaitInSync()
+	dead := c.Coordinator(harness.OfGroup, "id0")
+	one, other := c.Broker(dead%3+1), c.Broker((dead+1)%3+1)
+	c.Broker(dead).Kill()
+	// No pause: the gap lasts some milliseconds.
+	for began := time.Now(); time.Since(began) < testMax; {
+		if namesBroker(t, one, dead) || namesBroker(t, other, dead) {
+			continue
+		}
+		// The first is asked again, in case a lead has gone to it meanwhile.
+		if names, isLoading := listedBy(t, one, other, one); !isLoading {
+			if len(names) != 2*ids {
+				t.Errorf("%d of %d are listed, without an error: %v", len(names), 2*ids, names)
+			}
+			return
+		}
+	}
+	t.Error("the brokers do not stop loading")
+}
+
+func namesBroker(t *testing.T, s *harness.Server, node int32) bool {
+	t.Helper()
+	return slices.ContainsFunc(askBroker[*kmsg.MetadataResponse](t, s, &kmsg.MetadataRequest{Version: 9}).Brokers,
+		func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == node })
+}
+
+// listedBy returns the groups and transactional ids of some brokers.
+func listedBy(t *testing.T, brokers ...*harness.Server) (names map[string]bool, isLoading bool) {
+	t.Helper()
+	names = map[string]bool{}
+	for _, s := range brokers {
+		groups := askBroker[*kmsg.ListGroupsResponse](t, s, &kmsg.ListGroupsRequest{})
+		txns := askBroker[*kmsg.ListTransactionsResponse](t, s, &kmsg.ListTransactionsRequest{})
+		for _, code := range []int16{groups.ErrorCode, txns.ErrorCode} {
+			if code != 0 {
+				wantAnswer(t, "list", code, kerr.CoordinatorLoadInProgress)
+				isLoading = true
+			}
+		}
+		for _, g := range groups.Groups {
+			names["group "+g.Group] = true
+		}
+		for _, x := range txns.TransactionStates {
+			names["transaction "+x.TransactionalID] = true
+		}
+	}
+	return names, isLoading
+}
