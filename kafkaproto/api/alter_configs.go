@@ -162,6 +162,11 @@ func (s *Service) alterBroker(a alteration) error {
 	a.ops = slices.DeleteFunc(a.ops, func(op configOp) bool {
 		return op.op == kmsg.IncrementalAlterConfigOpDelete && slices.Contains(replicationRates, op.name)
 	})
+	isRate := func(op configOp) bool { return slices.Contains(replicationRates, op.name) }
+	if s.o.Cluster != nil && slices.ContainsFunc(a.ops, isRate) {
+		return refusef(kerr.InvalidRequest,
+			"copies between brokers cannot be held to a rate; leave out --throttle")
+	}
 	if a.at.name != "" && s.o.Cluster != nil {
 		if len(a.ops) == 0 {
 			return nil
