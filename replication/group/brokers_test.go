@@ -122,11 +122,37 @@ func TestDamageCountsOnceOthersVote(t *testing.T) {
 			w.add(nil)
 			w.want(1, 2, 3)
 			w.until("others vote", func() bool { return len(first.Status().Voters) > 1 })
-			if w.pass(1); first.Status().Condition != want {
+			if w.pass(silenceTicks + 1); first.Status().Condition != want {
 				w.fail("its condition is %v, want %v", first.Status().Condition, want)
 			}
 		})
 	}
+}
+
+// TestDamageWaitsForTheEndOfAChange: until then nothing is committed without the one old voter. Each message
+// takes a tick here.
+func TestDamageWaitsForTheEndOfAChange(t *testing.T) {
+	inWorld(t, 1, 1, func(w *world) {
+		first := w.elect(1)
+		first.offline[1] = true
+		first.Report(log.ErrUnreadable)
+		w.add(nil)
+		w.add(nil)
+		w.want(1, 2, 3)
+		for range stallTicks {
+			sent := w.network
+			w.network = nil
+			for _, m := range sent {
+				w.deliver(m)
+			}
+			for _, n := range w.up() {
+				n.Tick()
+				w.must(n, n.advance(-1))
+			}
+		}
+		w.until("another leads", func() bool { return w.leader() != nil && w.leader() != first })
+		w.mustMove(2, 3)
+	})
 }
 
 // TestAStartTellsOfNoOldMembers: an operator would take the lines for a change that has just happened.

@@ -3,6 +3,7 @@ package group
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -22,6 +23,7 @@ type health struct {
 	// leaderAt is when it last knew of a leader, warnedAt when it last told of bad bytes.
 	leaderAt, warnedAt    tick
 	abstainsUntil         tick // it asks for no votes
+	recallAt              tick // from when on damage that was told is final
 	isAside, isDamageTold bool
 }
 
@@ -91,13 +93,24 @@ func addsVoter(m *mark) bool {
 			func(one *pb.ConfChangeSingle) bool { return one.GetType() == pb.ConfChangeAddNode }))
 }
 
-// recallDamage ends the patience with a partition that is offline, once others can serve it.
+// recallDamage ends the patience with a partition that is offline, once others can serve it. Until
+// they have heard that the change is over, they commit nothing without the one old voter, and a
+// damaged member takes no marks.
 func (g *Group) recallDamage() {
-	if !g.health.isDamageTold || g.isAlone() {
+	h, l := &g.health, &g.marks
+	if !h.isDamageTold {
 		return
 	}
-	g.health.isDamageTold = false
-	if slices.ContainsFunc(g.o.Host.Partitions(), g.o.Host.IsOffline) {
+	if l.applied.isJoint() || slices.Equal(l.applied.voters(), []MemberID{g.o.ID}) {
+		h.recallAt = g.now + silenceTicks
+	}
+	if g.now < h.recallAt {
+		return
+	}
+	h.isDamageTold = false
+	// The host does not list what it could not open.
+	if slices.ContainsFunc(slices.AppendSeq(g.o.Host.Partitions(), maps.Keys(l.newest)),
+		func(id PartitionID) bool { return g.o.Host.IsOffline(id) && !g.o.Host.IsDeleted(id) }) {
 		g.lose(Damaged, errors.New("a partition went offline while this member had the only copy"))
 	}
 }
