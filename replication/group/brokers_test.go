@@ -106,6 +106,40 @@ func TestWhoIsInSync(t *testing.T) {
 	})
 }
 
+// TestFollowersThatAnswerLateAreInSync: each message takes three ticks, and all gets committed.
+func TestFollowersThatAnswerLateAreInSync(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		var late [3][]*Message
+		for now := range 2 * LagTicks {
+			for _, m := range late[now%len(late)] {
+				w.deliver(m)
+			}
+			w.produce(leader, 1)
+			for _, n := range w.up() {
+				n.Tick()
+				w.must(n, n.advance(-1))
+			}
+			late[now%len(late)], w.network = w.network, nil
+		}
+		if s := leader.Status(); len(s.InSync) != 3 {
+			w.fail("%v are in sync", s.InSync)
+		}
+	})
+}
+
+func TestNewVotersAreInSyncAtOnce(t *testing.T) {
+	inWorld(t, 1, 1, func(w *world) {
+		first := w.elect(1)
+		w.add(nil)
+		w.add(nil)
+		w.want(1, 2, 3)
+		w.until("others vote", func() bool { return len(first.Status().Voters) == 3 })
+		if s := first.Status(); len(s.InSync) != 3 {
+			w.fail("%v are in sync", s.InSync)
+		}
+	})
+}
+
 // TestDamageCountsOnceOthersVote: the only voter bears a partition that is offline. If it went on to lead
 // beside others, nobody would serve that partition.
 func TestDamageCountsOnceOthersVote(t *testing.T) {

@@ -143,7 +143,7 @@ func (g *Group) judge(err error) error {
 			g.o.Logger.Error("the only copy of a partition is damaged: the others go on, and no new member"+
 				" gets whole; restore it, or delete its topic", zap.Error(err))
 		}
-		g.health.isDamageTold = true
+		g.health.isDamageTold, g.health.recallAt = true, g.now+silenceTicks
 	case isDamage(err):
 		g.lose(Damaged, err)
 	case errors.Is(err, log.ErrBadBatch):

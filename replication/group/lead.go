@@ -193,6 +193,9 @@ func (g *Group) applied(m *mark) {
 	if g.leader.leads && m.term() == g.leader.term {
 		g.intake.release(m.bytes)
 	}
+	if m.members != nil && g.leader.leads {
+		g.countInSync() // Else new voters would count as behind until the next tick.
+	}
 	if m.members != nil && m.index() > g.openedAt {
 		s := g.marks.applied
 		g.o.Logger.Info("the group has other members", zap.Any("voters", s.voters()),
@@ -261,10 +264,12 @@ func (g *Group) keepsUp(id MemberID) (ok bool) {
 	return ok
 }
 
-// countInSync finds out who is.
+// countInSync finds out who is. What is committed is enough: under steady load, followers that
+// answer after a tick never have the newest mark.
 func (g *Group) countInSync() {
+	enough := max(min(g.leader.lastBefore, g.marks.commit), 1)
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		if MemberID(id) != g.o.ID && Index(p.Match) >= max(g.leader.lastBefore, 1) {
+		if MemberID(id) != g.o.ID && Index(p.Match) >= enough {
 			g.peer(MemberID(id)).inSyncUntil = g.now + LagTicks
 		}
 	})
