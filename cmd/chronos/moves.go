@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -126,19 +125,11 @@ func (s *side) awaits(v *cluster.View) bool {
 			continue // Without a copy it cannot lead.
 		}
 		group := topic.Partitions[i].Group
-		leader := v.Leadership(group).Node
-		if p.Leads() || leader == v.Self || leader == cluster.NoNode && canElect(v, group) {
+		if p.Leads() || v.Leadership(group).Node == v.Self || v.IsElecting(group) {
 			return true
 		}
 	}
 	return false
-}
-
-// canElect says that most members of a group run. One that stands still must not keep a broker from
-// listing what the others have.
-func canElect(v *cluster.View, id metadata.ReplicaGroupID) bool {
-	g := v.Image.ReplicaGroup(id)
-	return g != nil && 2*len(slices.DeleteFunc(g.Nodes(), v.Hears)) < len(g.Members)
 }
 
 // forgetDeleted tells the groups of topics that were deleted, at whichever broker. A shard that

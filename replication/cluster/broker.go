@@ -192,6 +192,7 @@ func (b *Broker) beat() {
 	}
 	all[b.o.Node] = own
 	view := viewOf(b.followed.Load(), b.o.Node, all, now)
+	view.noteVacancies(b.View())
 	b.elections.Add(view.wonSince(b.view.Swap(view)))
 	b.calls.giveUp(func(w *waiting) bool {
 		n := all[w.node]

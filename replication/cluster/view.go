@@ -18,6 +18,8 @@ const (
 	newsTicks ticks = 2
 	// silenceTicks is after how long a broker that was not heard counts as down.
 	silenceTicks ticks = 20
+	// vacancyTicks is more than an election takes, also after a split vote.
+	vacancyTicks ticks = 50
 	// newsMax bounds the brokers of which something is kept.
 	newsMax = 2 * BrokersMax
 )
@@ -57,6 +59,8 @@ type View struct {
 	Self    int32
 	Brokers []BrokerState // all of the image, by id
 	leaders map[metadata.ReplicaGroupID]Leadership
+	madeAt  ticks
+	vacant  map[metadata.ReplicaGroupID]ticks // the groups without a leader, and since when
 }
 
 // BrokerState is one broker in a View.
@@ -256,7 +260,9 @@ func (b *Broker) addrOf(node int32) string {
 
 // viewOf returns what the news of all brokers come to.
 func viewOf(image *metadata.Image, self int32, all map[int32]*news, now ticks) *View {
-	v := &View{Image: image, Self: self, leaders: map[metadata.ReplicaGroupID]Leadership{}}
+	v := &View{
+		Image: image, Self: self, leaders: map[metadata.ReplicaGroupID]Leadership{}, madeAt: now,
+	}
 	for _, known := range image.Brokers() {
 		s := BrokerState{Broker: known}
 		if n := all[known.Node]; n != nil {
@@ -282,6 +288,27 @@ func viewOf(image *metadata.Image, self int32, all map[int32]*news, now ticks) *
 		}
 	}
 	return v
+}
+
+// noteVacancies completes a view by the one before, which may be nil.
+func (v *View) noteVacancies(older *View) {
+	v.vacant = map[metadata.ReplicaGroupID]ticks{}
+	for id, l := range v.leaders {
+		if l.Node != NoNode {
+			continue
+		}
+		v.vacant[id] = v.madeAt
+		if older != nil {
+			v.vacant[id] = cmp.Or(older.vacant[id], v.madeAt)
+		}
+	}
+}
+
+// IsElecting says that a group has no leader, and will likely have one in a moment. That most of
+// its brokers run is not enough: they may not have their votes yet.
+func (v *View) IsElecting(id metadata.ReplicaGroupID) bool {
+	since, isVacant := v.vacant[id]
+	return isVacant && v.madeAt-since < vacancyTicks && !v.IsStranded(id)
 }
 
 func (l Leadership) isNewerThan(o Leadership) bool {
