@@ -96,6 +96,13 @@ func (m *Manager) growInCluster(
 			}
 			return commands, err
 		})
+	warn := func(err error) {
+		m.o.Logger.Warn("if the topic is paused, its new partitions may not be: pause it again",
+			zap.String("topic", grown.Name), zap.Error(err))
+	}
+	if err != nil && from > 0 && !validateOnly {
+		warn(err) // It was planned, and may be made all the same.
+	}
 	if err != nil || validateOnly {
 		return grown, err
 	}
@@ -103,8 +110,7 @@ func (m *Manager) growInCluster(
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), newcomersMax)
 	defer cancel()
 	if err := m.leaders.PauseNewcomers(ctx, grown.Name, from); err != nil {
-		m.o.Logger.Warn("if the topic is paused, its new partitions may not be: pause it again",
-			zap.String("topic", grown.Name), zap.Error(err))
+		warn(err)
 	}
 	return grown, nil
 }

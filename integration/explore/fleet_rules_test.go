@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -112,6 +113,35 @@ func TestAChangeIsPlannedAgainWhenAnotherComesDuringThePlan(t *testing.T) {
 		}
 	})
 }
+
+// A request has more topics, which need the rest of its time.
+func TestAFrozenBrokerTakesAPartOfARequestsTime(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		asked := m[m[0].broker.View().Controller()-1]
+		o.isolate(m[int(asked.id)%len(m)])
+		ctx, began := timed{o.ctx(), o.now.Add(2 * time.Second)}, o.now
+		err := o.do(asked, func() error {
+			made := asked.m.CreateTopicsContext(ctx, []replication.TopicSpec{
+				{Name: "t", Partitions: 1, ReplicationFactor: -1},
+			}, false)[0]
+			if made.Err == nil {
+				o.made = append(o.made, made.Topic.ID)
+			}
+			return made.Err
+		})
+		if o.loses = nil; err != nil || o.now.Sub(began) > time.Second {
+			o.fail("after %v: %v", o.now.Sub(began), err)
+		}
+	})
+}
+
+// timed is a context with a deadline by the fleet's clock.
+type timed struct {
+	context.Context
+	deadline time.Time
+}
+
+func (c timed) Deadline() (time.Time, bool) { return c.deadline, true }
 
 func TestAProposalThatComesAgainChangesNothing(t *testing.T) {
 	inFleet(t, func(o *office, m []*machine) {

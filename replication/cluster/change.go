@@ -24,6 +24,8 @@ const (
 	// spreadPatience bounds the wait until other brokers have followed one; followPatience that for
 	// this one, which may have thousands of partitions to open.
 	spreadPatience, followPatience = 5 * time.Second, time.Minute
+	// spreadShare is the part of a request's time that may go to other brokers, one in so many.
+	spreadShare = 4
 )
 
 var (
@@ -176,13 +178,18 @@ func (b *Broker) applied(p *metadata.Proposal) {
 
 // Spread waits until this broker has followed an image, and for a while until the others have, and
 // the groups that an older image lacks have leaders: so a client that has made a topic can use it
-// anywhere.
+// anywhere. The change is made by now, so the end of ctx is no error. The wait for others takes a
+// part of its time only: a request may have more topics.
 func (b *Broker) Spread(ctx context.Context, older, image *metadata.Image) error {
 	before := metadata.ReplicaGroupID(len(older.ReplicaGroups()))
-	if err := b.AwaitFollowed(ctx, image.Version()); err != nil {
+	if err := b.AwaitFollowed(context.WithoutCancel(ctx), image.Version()); err != nil {
 		return err
 	}
-	_ = b.until(ctx, b.now()+ticksIn(spreadPatience), func() bool {
+	patience := spreadPatience
+	if deadline, ok := ctx.Deadline(); ok {
+		patience = min(patience, deadline.Sub(b.o.Clock.Now())/spreadShare)
+	}
+	_ = b.until(ctx, b.now()+ticksIn(patience), func() bool {
 		v := b.View()
 		return !slices.ContainsFunc(v.Brokers, func(s BrokerState) bool {
 			return s.IsHeard && s.Version < image.Version()
