@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"slices"
@@ -76,7 +75,7 @@ func growOld(t *testing.T) *grown {
 // freeAddrs are below the ports of outgoing connections, which could take one while its broker is down.
 func freeAddrs(t *testing.T, n int) (addrs []string) {
 	t.Helper()
-	for port := 10_000 + rand.IntN(9000); len(addrs) < n; port++ {
+	for port := 10_000 + os.Getpid()%9000; len(addrs) < n; port++ {
 		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)); err == nil {
 			addrs = append(addrs, l.Addr().String())
 			defer l.Close()
