@@ -87,11 +87,11 @@ func (m *Manager) AddPartitions(
 func (m *Manager) growInCluster(
 	ctx context.Context, spec GrowSpec, validateOnly bool,
 ) (grown *metadata.Topic, err error) {
-	var from int32
+	var from int32 // 0 unless the last plan was made
 	err = m.changeCluster(ctx, validateOnly,
 		func(image *metadata.Image) (commands []metadata.Command, err error) {
 			commands, grown, err = m.planGrowth(image, spec)
-			if err == nil {
+			if from = 0; err == nil {
 				from = int32(len(image.TopicByID(spec.ID).Partitions))
 			}
 			return commands, err

@@ -114,6 +114,23 @@ func TestAChangeIsPlannedAgainWhenAnotherComesDuringThePlan(t *testing.T) {
 	})
 }
 
+func TestTwoBrokersGrowATopicAtOnce(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		spec := replication.GrowSpec{ID: o.create(m[0], onBrokers("t", 1, 2, 3)).ID, Partitions: 2}
+		var errs [2]error
+		var requests [2]*task
+		for i := range requests {
+			requests[i] = o.spawn(m[i], func() { _, errs[i] = m[i].m.AddPartitions(o.ctx(), spec, false) })
+		}
+		for _, one := range requests {
+			o.finish("a request is answered", one)
+		}
+		if (errs[0] == nil) == (errs[1] == nil) || !errors.Is(errors.Join(errs[:]...), metadata.ErrInvalidPartitions) {
+			o.fail("they end with %v", errs)
+		}
+	})
+}
+
 // A request has more topics, which need the rest of its time.
 func TestAFrozenBrokerTakesAPartOfARequestsTime(t *testing.T) {
 	inFleet(t, func(o *office, m []*machine) {
