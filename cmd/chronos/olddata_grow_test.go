@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -72,10 +73,14 @@ func growOld(t *testing.T) *grown {
 	return g
 }
 
+// portsTried keeps tests that run side by side from the same ports.
+var portsTried atomic.Int32
+
 // freeAddrs are below the ports of outgoing connections, which could take one while its broker is down.
 func freeAddrs(t *testing.T, n int) (addrs []string) {
 	t.Helper()
-	for port := 10_000 + os.Getpid()%9000; len(addrs) < n; port++ {
+	for len(addrs) < n {
+		port := 10_000 + os.Getpid()%900*10 + int(portsTried.Add(1))
 		if l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port)); err == nil {
 			addrs = append(addrs, l.Addr().String())
 			defer l.Close()
