@@ -285,11 +285,23 @@ func (o *office) converge() {
 		if slices.ContainsFunc(o.machines, func(m *machine) bool { return !m.isRunning }) {
 			o.mend()
 		}
+		o.acceptClocks()
 		if steady++; o.clients > 0 || !o.isWhole() {
 			steady = 0
 		}
 		return steady > 3
 	})
+}
+
+// acceptClocks types what a broker asks for that was started after its clock had been wrong: it cannot tell that
+// it is right now.
+func (o *office) acceptClocks() {
+	for _, m := range o.machines {
+		if o.totals[jumps] > 0 && m.isUp() && m.m.ClockState().AtStart {
+			o.note("the clock of %d is accepted", m.id)
+			m.m.AcceptClock()
+		}
+	}
 }
 
 // setClock lets one clock be a little off, or an hour.
