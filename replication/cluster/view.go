@@ -178,6 +178,10 @@ func (b *Broker) takeNews(from metadata.Member, n *news) {
 		b.mu.news[from.Node] = n
 	}
 	b.mu.Unlock()
+	if was != nil && was.Token != n.Token {
+		// It was started again too soon to be missed. What the last process was asked died with it.
+		b.calls.giveUp(func(w *waiting) bool { return w.node == from.Node })
+	}
 	if was == nil || was.Token != n.Token || was.heardUntil <= b.now() {
 		b.owesNews.Store(true) // It has just come, and should not wait to hear of this one.
 	}

@@ -1,0 +1,38 @@
+package cluster
+
+import (
+	"errors"
+	"slices"
+	"testing"
+)
+
+// A broker that is killed and started at once is never missed, so only its news tell that a call is in vain.
+func TestACallEndsWithTheProcessThatWasAsked(t *testing.T) {
+	m := newModel(t, 1, 3)
+	m.start(1)
+	m.receive(m.round())
+	verb := Verb[struct{}, struct{}]{Name: "any"}
+	asked, other := verb.Begin(m.b, 2, &struct{}{}), verb.Begin(m.b, 3, &struct{}{})
+	isDone := func(c *Call[struct{}]) bool {
+		select {
+		case <-c.Done():
+			return true
+		default:
+			return false
+		}
+	}
+	if m.receive(m.round()); isDone(asked) || isDone(other) {
+		t.Fatal("a call was given up, though its receiver is the same")
+	}
+
+	n := m.news()[2]
+	n.Token = "that of the next process"
+	m.newBroker(m.store.Image().Broker(2)).sendJSON(m.b.o.PeerAddr, frameNews, n)
+	m.receive([][]byte{slices.Concat(m.wire.last...)})
+	if !isDone(asked) || !errors.Is(asked.Err(), ErrUnanswered) {
+		t.Error("the call still waits for a process that has ended")
+	}
+	if isDone(other) {
+		t.Error("the call to another broker was given up")
+	}
+}
