@@ -385,11 +385,14 @@ func (o *office) history(size, ops int) (totals, error) {
 	return o.totals, err
 }
 
+// lostCallRounds are more than a broker waits for a call whose frame was lost, and deliveries with it.
+const lostCallRounds = 60
+
 // finishAll lets everything come due, and judges.
 func (o *office) finishAll() {
 	o.converge()
 	o.pass(farAhead + time.Hour)
-	o.rounds(10)
+	o.rounds(lostCallRounds)
 	o.converge()
 	o.until("deleted topics are forgotten", func() bool { return len(o.machines[0].m.Image().Deleted()) == 0 })
 	o.judge()
