@@ -11,11 +11,13 @@ import (
 )
 
 var (
-	all      = flag.Bool("faults.all", false, "run all rows, not only the quick ones")
+	all      = flag.Bool("faults.all", false, "run all rows, not only the quick ones, in network namespaces")
 	rounds   = flag.Int("faults.rounds", 3, "how often a row repeats its kill or restart")
 	hold     = flag.Duration("faults.hold", 3*time.Second, "how long a broker stays frozen or cut off, at least")
 	timers   = flag.Int("faults.timers", 60_000, "how many records are due at one instant in row 35")
 	patience = flag.Duration("faults.patience", 30*time.Second, "how long anything may take to go on, or to arrive")
+
+	onLoopback = flag.Bool("faults.loopback", false, "only rows that cut links get namespaces; the others need no root")
 )
 
 // rows have the numbers of the fault matrix. Each finds the load running, and leaves all brokers up.
@@ -61,7 +63,11 @@ func TestRows(t *testing.T) {
 		if !row.isQuick && !*all {
 			continue
 		}
-		t.Run(row.name, func(t *testing.T) { newWorld(t, row.wired).suffer(row.fault) })
+		wired := row.wired
+		if wired == loopback && *all && !*onLoopback {
+			wired = namespaces
+		}
+		t.Run(row.name, func(t *testing.T) { newWorld(t, wired).suffer(row.fault) })
 	}
 }
 
