@@ -25,6 +25,9 @@ func TestCompactedTopic(t *testing.T) {
 			// Most of these producers are done: compaction keeps their last batches, empty.
 			o := produceOptions{codec: codecNames[round%2], idempotent: c.idempotent}
 			c.produce(t, topic, o, sent)
+			if round == rounds/2 {
+				kill(t, partitionLeader, topic)
+			}
 		}
 		left := awaitCompacted(t, topic, 3*keys)
 		got := c.consume(t, topic, len(left))

@@ -20,6 +20,9 @@ func TestConfluentStaticMembers(t *testing.T) {
 				{value: "0"}, {value: "1"}, {value: "2"}, {value: "3"},
 			})
 			for run := range 2 {
+				if run > 0 {
+					kill(t, groupCoordinator, topic)
+				}
 				c, err := kafka.NewConsumer(&kafka.ConfigMap{
 					"bootstrap.servers": serverAddr(t), "group.id": topic, "group.protocol": protocol,
 					"group.instance.id": "one", "auto.offset.reset": "earliest", "enable.auto.commit": false,

@@ -24,8 +24,8 @@ func confluentTxnProducer(t *testing.T, id string) *kafka.Producer {
 	return p
 }
 
-// confluentTransact writes one transaction to partition 0 of a topic.
-func confluentTransact(t *testing.T, p *kafka.Producer, topic string, commit bool) error {
+// confluentTransact writes one transaction to partition 0 of a topic, and does some things before it ends that.
+func confluentTransact(t *testing.T, p *kafka.Producer, topic string, commit bool, meanwhile ...func()) error {
 	if err := p.BeginTransaction(); err != nil {
 		return err
 	}
@@ -38,6 +38,9 @@ func confluentTransact(t *testing.T, p *kafka.Producer, topic string, commit boo
 	}
 	if err := (<-delivered).(*kafka.Message).TopicPartition.Error; err != nil {
 		return err
+	}
+	for _, do := range meanwhile {
+		do()
 	}
 	if !commit {
 		return p.AbortTransaction(testContext(t))
@@ -55,11 +58,16 @@ func TestConfluentTransactions(t *testing.T) {
 			t.Fatalf("commit %v: %v", commit, err)
 		}
 	}
+	err := confluentTransact(t, first, topic, true, func() { kill(t, transactionCoordinator, topic) })
+	if err != nil {
+		t.Fatalf("commit at another coordinator: %v", err)
+	}
 	second := confluentTxnProducer(t, topic)
-	if err := confluentTransact(t, second, topic, true); err != nil {
+	if err := confluentTransact(t, second, topic, true, func() { kill(t, partitionLeader, topic) }); err != nil {
 		t.Errorf("the next producer: %v", err)
 	}
 	if err := confluentTransact(t, first, topic, true); err == nil {
 		t.Error("a producer that was fenced can commit")
 	}
+	checkCommitted(t, topic, 5)
 }

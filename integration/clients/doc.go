@@ -4,5 +4,6 @@
 // It is a module of its own, so that these clients are no dependencies of the product, and it
 // imports nothing of the server: it builds ./cmd/chronos from the folder above, or runs the binary
 // that CHRONOS_BIN names. Every client goes through the same tests, behind one small adapter each.
-// make clients points them at three brokers, which it then kills under a worker of each library.
+// make clients points them at three brokers, and kills one wherever a test calls kill; then it
+// kills them at any moment under a worker of each library.
 package clients

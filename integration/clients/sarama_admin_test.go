@@ -12,6 +12,7 @@ func TestSaramaAdministersGroups(t *testing.T) {
 	topic := createTopic(t)
 	saramaProduce(t, topic, produceOptions{codec: "none"}, []message{{value: "0"}, {value: "1"}})
 	saramaGroupRead(t, topic, 1)
+	kill(t, groupCoordinator, topic)
 	admin, err := sarama.NewClusterAdmin([]string{serverAddr(t)}, saramaConfig())
 	if err != nil {
 		t.Fatal(err)

@@ -20,14 +20,17 @@ func saramaTxnProducer(t *testing.T, id string) sarama.SyncProducer {
 	return producer
 }
 
-// saramaTransact writes one transaction to a topic.
-func saramaTransact(p sarama.SyncProducer, topic, value string, commit bool) error {
+// saramaTransact writes one transaction to a topic, and does some things before it ends that.
+func saramaTransact(p sarama.SyncProducer, topic, value string, commit bool, meanwhile ...func()) error {
 	if err := p.BeginTxn(); err != nil {
 		return err
 	}
 	m := &sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder(value)}
 	if _, _, err := p.SendMessage(m); err != nil {
 		return err
+	}
+	for _, do := range meanwhile {
+		do()
 	}
 	if !commit {
 		return p.AbortTxn()
@@ -45,11 +48,16 @@ func TestSaramaTransactions(t *testing.T) {
 			t.Fatalf("commit %v: %v", commit, err)
 		}
 	}
+	err := saramaTransact(first, topic, "v", true, func() { kill(t, transactionCoordinator, topic) })
+	if err != nil {
+		t.Fatalf("commit at another coordinator: %v", err)
+	}
 	second := saramaTxnProducer(t, topic)
-	if err := saramaTransact(second, topic, "v", true); err != nil {
+	if err := saramaTransact(second, topic, "v", true, func() { kill(t, partitionLeader, topic) }); err != nil {
 		t.Errorf("the next producer: %v", err)
 	}
 	if err := saramaTransact(first, topic, "v", true); err == nil {
 		t.Error("a producer that was fenced can commit")
 	}
+	checkCommitted(t, topic, 5)
 }

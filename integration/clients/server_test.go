@@ -56,6 +56,9 @@ func TestMain(m *testing.M) {
 	if flag.Lookup("test.parallel").Value.String() == strconv.Itoa(runtime.GOMAXPROCS(0)) {
 		_ = flag.Set("test.parallel", strconv.Itoa(parallelTests)) // a number, so it is taken
 	}
+	if *mayKill {
+		_ = flag.Set("test.parallel", "1") // a number, so it is taken
+	}
 	code := m.Run()
 	if started {
 		if err := stopServer(); err != nil {

@@ -16,6 +16,9 @@ import (
 // testMax bounds one test: each waits for events, and the bound only ends one that would hang.
 const testMax = 60 * time.Second
 
+// markersEvery is the time between two looks for a transaction's marker.
+const markersEvery = 100 * time.Millisecond
+
 // The names that producers send and that deliveries carry.
 const (
 	headerTs           = "chronos-schedule-ts"
@@ -114,6 +117,9 @@ func TestCodecs(t *testing.T) {
 						t.Fatalf("message %d is reported at offset %d", i, at)
 					}
 				}
+				if number == len(codecNames)-1 { // A death takes seconds, and knows no codecs.
+					kill(t, partitionLeader, topic)
+				}
 				for _, b := range storedBatches(t, topic) {
 					if int(b.Codec) != number {
 						t.Errorf("batch at %d is stored with codec %d, want %d",
@@ -136,6 +142,7 @@ func TestIdempotent(t *testing.T) {
 		}
 		topic := createTopic(t)
 		sent := []message{{value: "a"}, {value: "b"}, {value: "c"}}
+		kill(t, metadataLeader, topic)
 		c.produce(t, topic, produceOptions{codec: "none", idempotent: true}, sent)
 		next := int32(0)
 		for _, b := range storedBatches(t, topic) {
@@ -161,6 +168,7 @@ func TestGroupResumes(t *testing.T) {
 		}
 		c.produce(t, topic, produceOptions{codec: "none"}, sent)
 		read := c.groupRead(t, topic, first)
+		kill(t, groupCoordinator, topic)
 		read = append(read, c.groupRead(t, topic, count-first)...)
 		checkSame(t, read, sent)
 	})
@@ -171,6 +179,7 @@ func TestSchedules(t *testing.T) {
 	t.Parallel()
 	each(t, func(t *testing.T, c client) {
 		topic := createTopic(t)
+		mend(t) // so that the leader dies before anything is due
 		before := time.Now()
 		ts := before.Add(2 * time.Second).UnixMilli()
 		own := [2]string{"mine", "kept"}
@@ -191,6 +200,7 @@ func TestSchedules(t *testing.T) {
 		if end := endOffset(t, topic); time.Now().UnixMilli() < ts && end != 0 {
 			t.Errorf("the partition ends at %d before anything is due", end)
 		}
+		kill(t, partitionLeader, topic)
 		read := c.consume(t, topic, len(sent))
 		for i := range sent {
 			checkDelivered(t, read[i], sent[i])
@@ -298,6 +308,31 @@ func endOffset(t *testing.T, topic string) int64 {
 		t.Fatalf("get the end of %s: %v", topic, err)
 	}
 	return end
+}
+
+// checkCommitted waits until partition 0 has the markers of so many committed transactions, and of an aborted one.
+func checkCommitted(t *testing.T, topic string, want int) {
+	t.Helper()
+	for ctx := testContext(t); ; {
+		var commits, aborts int
+		for _, b := range storedBatches(t, topic) {
+			switch {
+			case !b.Control:
+			case b.Records[0].Key[3] == byte(sarama.ControlRecordCommit): // after a version, a type of two bytes
+				commits++
+			default:
+				aborts++
+			}
+		}
+		if commits == want && aborts == 1 {
+			return
+		}
+		select {
+		case <-time.After(markersEvery): // A marker may be written after the answer.
+		case <-ctx.Done():
+			t.Fatalf("%d transactions are committed and %d aborted, want %d and one", commits, aborts, want)
+		}
+	}
 }
 
 // storedBatches fetches partition 0 from its start to its high watermark, batch by batch.

@@ -16,20 +16,16 @@ import (
 
 var withClients = flag.Bool("faults.clients", false, "run TestClients, as make clients does")
 
-// suites are the tests of ../clients that hold for any number of brokers.
-const suites = "Codecs|Idempotent|GroupResumes|Schedules|Transactions|StaticMembers"
-
-// TestClients runs the suites of the other Go libraries against three brokers, and then kills brokers under a program
-// of each library. The load is that of kgo.
+// TestClients kills brokers in the middle of the suites of the other Go libraries, and then under a program of each
+// library. The load is that of kgo.
 func TestClients(t *testing.T) {
 	if !*withClients {
 		t.Skip("make clients runs this")
 	}
 	dir := buildClients(t)
-	w := newWorld(t, loopback)
+	w := newWorld(t, loopback, "--compaction-check-interval", "50ms")
 	goClients, addrs := filepath.Join(dir, "clients.test"), strings.Join(w.Addrs(), ",")
-	w.check(runIn(t, ".", goClients, "-test.run", suites, "-clients.bootstrap", w.Addrs()[1]))
-	w.say("the suites have run")
+	w.runSuites(goClients)
 	inGo := func(name string) harness.Launch {
 		return harness.Launch{Binary: goClients, Args: []string{"-clients.worker", name, "-clients.bootstrap", addrs}}
 	}

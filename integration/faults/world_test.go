@@ -59,10 +59,11 @@ const (
 	namespacesWithTLS
 )
 
-func newWorld(t *testing.T, wired wiring) *world {
+func newWorld(t *testing.T, wired wiring, flags ...string) *world {
 	w := &world{T: t, book: newBook(), senders: newCrew(), others: newCrew()}
 	w.dice.Rand = rand.New(rand.NewPCG(seeds.New(t), 0))
 	args := []string{"--rack", "r{n}", "--group-initial-rebalance-delay", "0", "--auto-create-topics=false"}
+	args = append(args, flags...)
 	if wired != loopback {
 		w.network = harness.NewNetwork(t, len(nodes))
 	}

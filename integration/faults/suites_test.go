@@ -1,0 +1,112 @@
+package faults
+
+import (
+	"bufio"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// runSuites runs all tests of ../clients, and kills the brokers that they ask for: see kill_test.go there.
+func (w *world) runSuites(binary string) {
+	cmd := exec.CommandContext(w.Context(), binary, "-clients.kills", "-clients.bootstrap", w.Addrs()[1])
+	answers, err := cmd.StdinPipe()
+	w.must(err)
+	out, err := cmd.StdoutPipe()
+	w.must(err)
+	cmd.Stderr = cmd.Stdout
+	w.must(cmd.Start())
+	roles := map[string]func(topic string) int32{
+		"metadata":    func(string) int32 { return w.Controller() },
+		"leader":      func(topic string) int32 { return w.Leader(topic, 0) },
+		"group":       func(topic string) int32 { return w.Coordinator(harness.OfGroup, topic) },
+		"transaction": func(topic string) int32 { return w.Coordinator(harness.OfTransaction, topic) },
+	}
+	kills := map[string]int{}
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		wish, isWish := strings.CutPrefix(lines.Text(), "please ")
+		if !isWish {
+			w.Log(lines.Text())
+			continue
+		}
+		w.reviveAll()
+		var role, topic string
+		if wish != "mend" {
+			_, err := fmt.Sscanf(wish, "kill %s %s", &role, &topic)
+			w.must(err)
+			node := roles[role](topic)
+			w.say("broker %d is killed, with the %s of %s", node, role, topic)
+			w.Broker(node).Kill()
+			kills[role]++
+			w.awaitSettled()
+		}
+		_, err := fmt.Fprintln(answers, w.Broker(w.living()[0]).Addr())
+		w.must(err)
+	}
+	w.check(cmd.Wait())
+	if w.say("the suites have run, with these kills: %v", kills); len(kills) < len(roles) {
+		w.Error("not each kind of leader was killed")
+	}
+	w.reviveAll()
+}
+
+func (w *world) living() []int32 {
+	return slices.DeleteFunc(slices.Clone(nodes), func(node int32) bool { return w.Broker(node).Process() == nil })
+}
+
+func (w *world) reviveAll() {
+	for _, s := range w.Brokers {
+		if s.Process() == nil {
+			s.Up()
+		}
+	}
+	w.AwaitInSync()
+	w.awaitSettled()
+}
+
+// awaitSettled waits until no lead will move by itself: the suites fail on any error, and would see that.
+func (w *world) awaitSettled() {
+	w.Helper()
+	living := w.living()
+	w.await(func() error {
+		for _, node := range living {
+			if err := settledAt(w.Broker(node).Addr(), living); err != nil {
+				return fmt.Errorf("V: broker %d: %w", node, err)
+			}
+		}
+		return nil
+	})
+}
+
+// settledAt demands that a broker has loaded its groups, names the living ones only, and the preferred leaders as far
+// as those live.
+func settledAt(addr string, living []int32) error {
+	groups, err := harness.Ask[*kmsg.ListGroupsResponse](addr, kmsg.NewPtrListGroupsRequest(), silenceMax)
+	if err != nil {
+		return err
+	}
+	if err := kerr.ErrorForCode(groups.ErrorCode); err != nil {
+		return err
+	}
+	m, err := harness.Metadata(addr)
+	if err != nil {
+		return err
+	}
+	if len(m.Brokers) != len(living) || !slices.Contains(living, m.ControllerID) {
+		return fmt.Errorf("it names %d brokers and the controller %d, and %v live", len(m.Brokers), m.ControllerID, living)
+	}
+	for _, t := range m.Topics {
+		for _, p := range t.Partitions {
+			if !slices.Contains(living, p.Leader) || p.Leader != p.Replicas[0] && slices.Contains(living, p.Replicas[0]) {
+				return fmt.Errorf("%d leads partition %d of %s, of %v", p.Leader, p.Partition, *t.Topic, p.Replicas)
+			}
+		}
+	}
+	return nil
+}
