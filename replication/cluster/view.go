@@ -179,7 +179,7 @@ func (b *Broker) takeNews(from metadata.Member, n *news) {
 	}
 	b.mu.Unlock()
 	if was != nil && was.Token != n.Token {
-		// It was started again too soon to be missed. What the last process was asked died with it.
+		// It was started again too soon to be missed, and the last process answers nothing.
 		b.calls.giveUp(func(w *waiting) bool { return w.node == from.Node })
 	}
 	if was == nil || was.Token != n.Token || was.heardUntil <= b.now() {
@@ -302,7 +302,7 @@ func (v *View) noteVacancies(older *View) {
 			continue
 		}
 		v.vacant[id] = v.madeAt
-		if older != nil {
+		if older != nil && !older.IsStranded(id) { // Its election begins when its brokers are back.
 			v.vacant[id] = cmp.Or(older.vacant[id], v.madeAt)
 		}
 	}

@@ -27,3 +27,23 @@ func TestAnElectionIsAwaitedForAWhile(t *testing.T) {
 		}
 	}
 }
+
+func TestAnElectionIsAwaitedAfterAnOutage(t *testing.T) {
+	image, g := newModel(t, 1, 3).store.Image(), metadata.MetadataGroup
+	var v *View
+	look := func(now ticks, heard ...int32) {
+		all, older := map[int32]*news{}, v
+		for _, node := range heard {
+			all[node] = &news{heardUntil: now + 1, Groups: []MemberState{{Group: g, Leader: NoNode}}}
+		}
+		v = viewOf(image, 1, all, now)
+		v.noteVacancies(older)
+	}
+	look(1, 1)
+	if look(2*vacancyTicks, 1); v.IsElecting(g) {
+		t.Error("one of three is said to elect")
+	}
+	if look(2*vacancyTicks+1, 1, 2, 3); !v.IsElecting(g) {
+		t.Error("the outage counts as time of the election")
+	}
+}
