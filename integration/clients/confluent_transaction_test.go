@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/confluentinc/confluent-kafka-go/v2/kafka"
@@ -66,8 +67,10 @@ func TestConfluentTransactions(t *testing.T) {
 	if err := confluentTransact(t, second, topic, true, func() { kill(t, partitionLeader, topic) }); err != nil {
 		t.Errorf("the next producer: %v", err)
 	}
-	if err := confluentTransact(t, first, topic, true); err == nil {
-		t.Error("a producer that was fenced can commit")
+	err = confluentTransact(t, first, topic, true)
+	var fatal kafka.Error
+	if err == nil || !errors.As(first.GetFatalError(), &fatal) || fatal.Code() != kafka.ErrFenced {
+		t.Errorf("a producer that was fenced is told: %v, and ends with: %v", err, fatal)
 	}
 	checkCommitted(t, topic, 5)
 }

@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/IBM/sarama"
@@ -56,8 +57,9 @@ func TestSaramaTransactions(t *testing.T) {
 	if err := saramaTransact(second, topic, "v", true, func() { kill(t, partitionLeader, topic) }); err != nil {
 		t.Errorf("the next producer: %v", err)
 	}
-	if err := saramaTransact(first, topic, "v", true); err == nil {
-		t.Error("a producer that was fenced can commit")
+	err = saramaTransact(first, topic, "v", true)
+	if !errors.Is(err, sarama.ErrProducerFenced) && !errors.Is(err, sarama.ErrInvalidProducerEpoch) {
+		t.Errorf("a producer that was fenced is told: %v", err)
 	}
 	checkCommitted(t, topic, 5)
 }

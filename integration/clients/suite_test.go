@@ -310,27 +310,28 @@ func endOffset(t *testing.T, topic string) int64 {
 	return end
 }
 
-// checkCommitted waits until partition 0 has the markers of so many committed transactions, and of an aborted one.
+// checkCommitted waits until partition 0 has so many committed transactions and an aborted one, of a record each.
 func checkCommitted(t *testing.T, topic string, want int) {
 	t.Helper()
 	for ctx := testContext(t); ; {
-		var commits, aborts int
+		var records, commits, aborts int
 		for _, b := range storedBatches(t, topic) {
 			switch {
 			case !b.Control:
+				records += len(b.Records)
 			case b.Records[0].Key[3] == byte(sarama.ControlRecordCommit): // after a version, a type of two bytes
 				commits++
 			default:
 				aborts++
 			}
 		}
-		if commits == want && aborts == 1 {
+		if commits == want && aborts == 1 && records == want+1 {
 			return
 		}
 		select {
 		case <-time.After(markersEvery): // A marker may be written after the answer.
 		case <-ctx.Done():
-			t.Fatalf("%d transactions are committed and %d aborted, want %d and one", commits, aborts, want)
+			t.Fatalf("%d records, %d commits and %d aborts; want %d commits and one abort", records, commits, aborts, want)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,9 +14,13 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
+// suitesMax ends suites that hang, with their stacks.
+const suitesMax = 6 * time.Minute
+
 // runSuites runs all tests of ../clients, and kills the brokers that they ask for: see kill_test.go there.
 func (w *world) runSuites(binary string) {
-	cmd := exec.CommandContext(w.Context(), binary, "-clients.kills", "-clients.bootstrap", w.Addrs()[1])
+	cmd := exec.CommandContext(w.Context(), binary, "-test.timeout", suitesMax.String(), "-clients.kills",
+		"-clients.bootstrap", w.Addrs()[1])
 	answers, err := cmd.StdinPipe()
 	w.must(err)
 	out, err := cmd.StdoutPipe()
@@ -28,8 +33,8 @@ func (w *world) runSuites(binary string) {
 		"group":       func(topic string) int32 { return w.Coordinator(harness.OfGroup, topic) },
 		"transaction": func(topic string) int32 { return w.Coordinator(harness.OfTransaction, topic) },
 	}
-	kills := map[string]int{}
-	for lines := bufio.NewScanner(out); lines.Scan(); {
+	kills, lines := map[string]int{}, bufio.NewScanner(out)
+	for lines.Scan() {
 		wish, isWish := strings.CutPrefix(lines.Text(), "please ")
 		if !isWish {
 			w.Log(lines.Text())
@@ -49,6 +54,7 @@ func (w *world) runSuites(binary string) {
 		_, err := fmt.Fprintln(answers, w.Broker(w.living()[0]).Addr())
 		w.must(err)
 	}
+	w.must(lines.Err())
 	w.check(cmd.Wait())
 	if w.say("the suites have run, with these kills: %v", kills); len(kills) < len(roles) {
 		w.Error("not each kind of leader was killed")
@@ -70,7 +76,7 @@ func (w *world) reviveAll() {
 	w.awaitSettled()
 }
 
-// awaitSettled waits until no lead will move by itself: the suites fail on any error, and would see that.
+// awaitSettled waits until no partition's lead will move by itself: the suites fail on any error.
 func (w *world) awaitSettled() {
 	w.Helper()
 	living := w.living()
