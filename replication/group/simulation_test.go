@@ -196,10 +196,15 @@ func (s *simulation) isStable() bool {
 		if !n.isUp() || n.condition() >= Copying {
 			return true
 		}
-		at := n.marks.stateAt(max(n.marks.base.index, min(n.durableCommit, n.marks.applied.index)))
+		at := n.durableState()
 		return at.isJoint() || !slices.Equal(at.voters(), s.wanted) || len(at.learners()) > 0 ||
 			slices.ContainsFunc(n.marks.behind(at.index), func(m *mark) bool { return m.entry.GetType() != 0 })
 	})
+}
+
+// durableState is the newest one of which the disk says that it is committed.
+func (n *node) durableState() *State {
+	return n.marks.stateAt(max(n.marks.base.index, min(n.durableCommit, n.marks.applied.index)))
 }
 
 // loseDisk lets a disk die, lose a partition, or go back to an image, and has it replaced.
@@ -208,7 +213,8 @@ func (s *simulation) loseDisk(n *node) {
 		return
 	}
 	s.totals["disks lost"]++
-	image, had := s.images[n.id], n.parts[0].committed
+	// A log with bytes of the last write only is not taken away: that looks like a power cut in the write.
+	image, had := s.images[n.id], n.durableState().positions[0].Ends
 	s.cutPower(n, 1)
 	switch {
 	case image != nil && s.oneIn(2):
