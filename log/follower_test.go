@@ -55,6 +55,25 @@ func TestAnEpochWithoutABatchGivesWay(t *testing.T) {
 	}
 }
 
+// TestGapsThatNeverCameAreForgotten: a copy has ended before its first batch, and the next source has no gaps.
+func TestGapsThatNeverCameAreForgotten(t *testing.T) {
+	fs := vfs.NewCrash(1)
+	if err := mustOpen(t, testOptions(fs)).allowGaps(7); err != nil {
+		t.Fatal(err)
+	}
+	fs = fs.Crash(0, nil)
+	l := mustOpen(t, testOptions(fs))
+	if _, err := l.AppendAsFollower(copyAt(t, 0, 9, 1), 0); err != nil {
+		t.Fatal(err)
+	}
+	mustClose(t, l)
+	l = mustOpen(t, testOptions(fs))
+	defer mustClose(t, l)
+	if l.End() != 9 || l.GapsBelow() != 0 {
+		t.Errorf("the log ends at %d, and is said to have gaps below %d", l.End(), l.GapsBelow())
+	}
+}
+
 func TestAppendAsFollowerRefuses(t *testing.T) {
 	damaged := copyAt(t, 2, 1, 3)
 	damaged[len(damaged)-1] ^= 1

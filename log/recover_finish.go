@@ -1,6 +1,7 @@
 package log
 
 import (
+	"errors"
 	"fmt"
 
 	"go.uber.org/zap"
@@ -22,7 +23,27 @@ func (r *recovery) finish() error {
 	if err := r.dropAside(); err != nil {
 		return err
 	}
+	if err := r.lowerGaps(); err != nil {
+		return err
+	}
 	r.publish()
+	return nil
+}
+
+// lowerGaps makes it durable that no gap lies beyond the log's end.
+//
+// A crash between allowGaps and its batches, or within a truncation, leaves a bound beyond the end.
+// Once the log has grown past it, the next start would believe that records are missing which are
+// there. A full disk must not stop a start, so then the bound stays.
+func (r *recovery) lowerGaps() error {
+	state := r.l.swapping.state
+	if !r.l.swapping.stored || state.gapsBelow <= r.next {
+		return nil
+	}
+	state.gapsBelow = r.next
+	if err := r.l.storeCompactionOwned(state); !errors.Is(err, ErrNoSpace) {
+		return err
+	}
 	return nil
 }
 
