@@ -133,6 +133,9 @@ func (r *recovery) create() error {
 	if err := r.createNote(); err != nil {
 		return err
 	}
+	if err := r.lowerGaps(); err != nil {
+		return err
+	}
 	r.publish()
 	return nil
 }

@@ -74,6 +74,54 @@ func TestGapsThatNeverCameAreForgotten(t *testing.T) {
 	}
 }
 
+// TestTheBoundOfGapsIsTheSameInEachLife: what a log says of its gaps, it says after it has grown and started again.
+func TestTheBoundOfGapsIsTheSameInEachLife(t *testing.T) {
+	for name, c := range map[string]struct {
+		isFull, isRotten bool
+		want             Offset
+	}{"a full disk": {isFull: true, want: 7}, "a damaged note": {isRotten: true, want: 2}} {
+		fs := vfs.NewCrash(1)
+		l := mustOpen(t, testOptions(fs))
+		_, err := l.AppendAsFollower(copyAt(t, 0, 2, 1), 0)
+		if err = errors.Join(err, l.allowGaps(7), l.Close()); err == nil && c.isRotten {
+			err = fs.WriteFileAtomic(fs.PathJoin(testDir, compactionName), []byte("rotten"))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		disk := vfs.NewFaulty(fs)
+		if c.isFull {
+			disk.Add(vfs.Fault{Op: vfs.OpWrite, Glob: testDir + "/" + compactionName + "*", Err: vfs.ErrNoSpace})
+		}
+		l = mustOpen(t, testOptions(disk))
+		first := l.GapsBelow()
+		if _, err := l.AppendAsFollower(copyAt(t, 2, 9, 1), 0); err != nil {
+			t.Fatal(err)
+		}
+		mustClose(t, l)
+		l = mustOpen(t, testOptions(fs))
+		if first != c.want || l.GapsBelow() != c.want {
+			t.Errorf("with %s there are gaps below %d, then below %d; want %d", name, first, l.GapsBelow(), c.want)
+		}
+		mustClose(t, l)
+	}
+}
+
+// TestANewLogHasNoGaps: all files of a log were deleted but its note of compaction.
+func TestANewLogHasNoGaps(t *testing.T) {
+	fs := vfs.NewCrash(1)
+	err := errors.Join(fs.MkdirAll(testDir, 0o755),
+		fs.WriteFileAtomic(fs.PathJoin(testDir, compactionName), compactionState{gapsBelow: 7}.encode()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := mustOpen(t, testOptions(fs))
+	defer mustClose(t, l)
+	if l.GapsBelow() != 0 {
+		t.Errorf("an empty log is said to have gaps below %d", l.GapsBelow())
+	}
+}
+
 func TestAppendAsFollowerRefuses(t *testing.T) {
 	damaged := copyAt(t, 2, 1, 3)
 	damaged[len(damaged)-1] ^= 1

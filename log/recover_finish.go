@@ -32,17 +32,22 @@ func (r *recovery) finish() error {
 
 // lowerGaps makes it durable that no gap lies beyond the log's end.
 //
-// A crash between allowGaps and its batches, or within a truncation, leaves a bound beyond the end.
-// Once the log has grown past it, the next start would believe that records are missing which are
-// there. A full disk must not stop a start, so then the bound stays.
+// A crash between allowGaps and its batches, or within a truncation, leaves a bound beyond the end,
+// and so does a damaged note. Once the log has grown past it, the next start would believe that
+// records are missing which are there. A full disk must not stop a start: then this life believes
+// the old bound as the next one will, and a copy empties the log before it goes on.
 func (r *recovery) lowerGaps() error {
-	state := r.l.swapping.state
-	if !r.l.swapping.stored || state.gapsBelow <= r.next {
+	l := r.l
+	state := l.swapping.state
+	if state.gapsBelow <= r.next {
 		return nil
 	}
 	state.gapsBelow = r.next
-	if err := r.l.storeCompactionOwned(state); !errors.Is(err, ErrNoSpace) {
+	if err := l.storeCompactionOwned(state); !errors.Is(err, ErrNoSpace) {
 		return err
+	}
+	if !l.swapping.stored { // A damaged note has no bound that could be believed.
+		l.swapping.state = state
 	}
 	return nil
 }
@@ -188,7 +193,6 @@ func (r *recovery) setMode() bool {
 // publish shows what was recovered.
 func (r *recovery) publish() {
 	l := r.l
-	l.swapping.state.gapsBelow = min(l.swapping.state.gapsBelow, r.next)
 	l.gapsBelow.Store(int64(l.swapping.state.gapsBelow))
 	l.start.Store(int64(r.note.start))
 	l.flushed.Store(int64(r.next))
