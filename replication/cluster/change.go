@@ -178,9 +178,9 @@ func (b *Broker) applied(p *metadata.Proposal) {
 
 // Spread waits until this broker has followed an image, and for a while until the others have, and
 // the groups that an older image lacks have leaders: so a client that has made a topic can use it
-// anywhere. The change is made by now, so the deadline of ctx is no error; a server that stops
-// cancels it, and does not wait. The wait for others takes a part of its time only: a request may
-// have more topics.
+// anywhere. The change is made by now, so the deadline of ctx is no error. A server that stops
+// before that deadline cancels it, and does not wait. The wait for others takes a part of its time
+// only: a request may have more topics.
 func (b *Broker) Spread(ctx context.Context, older, image *metadata.Image) error {
 	before := metadata.ReplicaGroupID(len(older.ReplicaGroups()))
 	err := b.AwaitFollowed(ctx, image.Version())
