@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -50,6 +51,40 @@ func (n *node) restartOver(disk vfs.FS, failures *[]error) {
 		n.t.Fatal(err)
 	}
 	n.openOver(disk, failures)
+}
+
+// TestCleaningKeepsWhatTheProducerWindowNeeds: a stop has moved the recovery points, and found no room for the
+// producer snapshot.
+func TestCleaningKeepsWhatTheProducerWindowNeeds(t *testing.T) {
+	n, disk, failures := startFaulty(t)
+	if err := n.SetConfigs(n.topic.ID, map[string]*string{metadata.ConfigInternalSegmentBytes: new("16384")}); err != nil {
+		t.Fatal(err)
+	}
+	deliver := func(b batch.Batch) {
+		n.append(b)
+		n.clock.Advance(time.Millisecond)
+		n.idle()
+	}
+	first := n.batch(5, 0, rec{"first", at(1)})
+	deliver(first)
+	for i := range 60 { // They fill some segments.
+		deliver(n.batch(6, batch.Sequence(i), rec{strings.Repeat("x", 1000), at(1)}))
+	}
+	deliver(n.batch(5, 1, rec{"second", at(1)}))
+	disk.Add(vfs.Fault{Op: vfs.OpWrite, Glob: n.folder() + "/" + datadir.ProducerSnapshot + "*", Err: vfs.ErrNoSpace})
+	_ = n.Close() // It may tell of the snapshot.
+	disk.Clear()
+	n.openOver(disk, failures)
+	n.idle()
+	before := n.part().Stats().Staging.Bytes
+	n.CleanStaging()
+	if after := n.part().Stats().Staging.Bytes; after > before/2 {
+		t.Fatalf("%d bytes of %d are left, so the test shows nothing", after, before)
+	}
+	n.powerCut()
+	if _, err := n.try(first, nil); err != nil {
+		t.Fatalf("the last batch but one is not known any more: %v", err)
+	}
 }
 
 // TestFailedFsyncIsFinal: Linux reports a failed fsync once and then claims success. Nothing may be

@@ -153,7 +153,7 @@ func (p *Partition) lastRecords(kind progress.LogKind) map[batch.ProducerID]comp
 const stagingSegmentBytesMax = 64 << 20
 
 // CleanStaging frees the staging log of what no pending record needs, if that is about as much as
-// is pending. It makes no checkpoint: what lies behind the last one waits for the next look.
+// is pending. What lies behind the last checkpoint waits for a later look.
 func (p *Partition) CleanStaging(pace Pace, quit <-chan struct{}) error {
 	s := p.stage.Load()
 	if s == nil {
@@ -168,13 +168,11 @@ func (p *Partition) CleanStaging(pace Pace, quit <-chan struct{}) error {
 	if r.KeepFrom == 0 {
 		return nil
 	}
-	clean := s.schedule.Clean
+	clean := p.cleanSingle
 	if p.isReplica() {
-		clean = func(r timer.CleanRequest) (timer.CleanResult, error) {
-			return p.cleanReplica(s, r, quit)
-		}
+		clean = p.cleanReplica
 	}
-	res, err := clean(r)
+	res, err := clean(s, r, quit)
 	if errors.Is(err, errCompactionEnded) {
 		return nil
 	}
@@ -206,6 +204,27 @@ func (p *Partition) cleanRequest(s *stage, pace Pace, quit <-chan struct{}) time
 		IDsFrom:  p.mu.idsFrom[progress.Staging], IDTTLMs: cfg.DedupTTLMs,
 		Pace: p.paced(pace),
 	}
+}
+
+// cleanSingle is the cleaning of a single node.
+//
+// A stop that could not write the producer snapshot, or a start that failed, has closed the log and
+// so moved its recovery point, below which all may be cleaned. The next start would miss those
+// batches in the window. So the snapshot catches up first.
+func (p *Partition) cleanSingle(
+	s *stage, r timer.CleanRequest, quit <-chan struct{},
+) (res timer.CleanResult, err error) {
+	isCovered := func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.mu.checkpointedEnds[progress.Staging] >= s.log.RecoveryPoint()
+	}
+	if !isCovered() {
+		if err := p.Checkpoint(quit); err != nil || !isCovered() {
+			return res, err
+		}
+	}
+	return s.schedule.Clean(r)
 }
 
 // cleanReplica is a cleaning in two. Only a leader can write the record states; each replica frees
