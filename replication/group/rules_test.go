@@ -456,6 +456,36 @@ func TestADiskOfYesterday(t *testing.T) {
 	}
 }
 
+// TestAnOldDiskBehindItsOwnAnswer: the acknowledgement of a mark is still on its way when a disk without that mark
+// starts, and that disk writes as many records again before anybody has seen more.
+func TestAnOldDiskBehindItsOwnAnswer(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		n := w.node(2)
+		old := n.fs.CrashClone(1, w.rng)
+		var answer *Message
+		w.loses = func(m *Message) bool {
+			if r, ok := m.Body.(*Raft); ok && m.From == 2 && Index(r.GetIndex()) == leader.marks.last() {
+				answer = m
+			}
+			return m.From == 2
+		}
+		w.write(leader, 4)
+		w.cutPower(n, 1)
+		n.fs, w.loses = old, nil
+		w.must(n, n.open())
+		for n.own.FlushedEnd() < answer.Count {
+			n.owesHeader = true
+			w.must(n, n.advance(-1))
+		}
+		w.deliver(answer)
+		w.passBusy(2 * heartbeatTicks)
+		w.mustBe(n, Outdated)
+		w.mustSayOnce(2, "older than it was")
+		w.mustMove(1, 3)
+		w.mustNotLead(n)
+	})
+}
+
 func TestAClockThatIsOff(t *testing.T) {
 	for _, off := range []clock.UnixMs{-600, 600} {
 		led(t, 3, func(w *world, leader *node) {

@@ -223,7 +223,7 @@ func (s *simulation) loseDisk(n *node) {
 		delete(s.images, n.id)
 		n.fs, s.isCalm, s.loses = image, true, nil
 		s.must(n, n.open())
-		s.pass(2 * heartbeatTicks)
+		s.passBusy(2 * heartbeatTicks)
 		s.isCalm = false
 		n.isGone = n.Status().Condition != Outdated // Nobody had heard of any.
 	case had[staging] > 0 && s.oneIn(2):

@@ -173,12 +173,19 @@ func (w *world) isolate(ids ...MemberID) {
 
 // settle lets all messages arrive, and all that come of them.
 func (w *world) settle() {
-	for range 10_000 {
+	if !w.exchange(10_000) {
+		w.fail("the messages do not end")
+	}
+}
+
+// exchange is settle for so many trips at most. It says whether the messages have ended.
+func (w *world) exchange(trips int) bool {
+	for range trips {
 		for _, n := range w.up() {
 			w.must(n, n.advance(-1))
 		}
 		if len(w.network) == 0 {
-			return
+			return true
 		}
 		sent := w.network
 		w.network = nil
@@ -186,18 +193,31 @@ func (w *world) settle() {
 			w.deliver(m)
 		}
 	}
-	w.fail("the messages do not end")
+	return false
+}
+
+func (w *world) tick() {
+	w.nowMs += 100
+	for _, n := range w.up() {
+		n.Tick()
+	}
 }
 
 // pass lets time go by for all.
 func (w *world) pass(ticks int) {
 	for range ticks {
-		w.nowMs += 100
-		for _, n := range w.up() {
-			n.Tick()
-		}
+		w.tick()
 		w.settle()
 	}
+}
+
+// passBusy is pass for a leader and a member that refuses what it has acknowledged: they go on until a heartbeat.
+func (w *world) passBusy(ticks int) {
+	for range ticks {
+		w.tick()
+		w.exchange(100)
+	}
+	w.settle()
 }
 
 // until lets time go by until something is so.
