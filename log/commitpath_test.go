@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -343,6 +344,52 @@ func TestConfirmMeetsAFullJournal(t *testing.T) {
 	}
 	if c.confirmIfIdle(idle); idle.armed || j.Stats().Confirms != 1 {
 		t.Errorf("confirmed already: armed %v, %d confirmations", idle.armed, j.Stats().Confirms)
+	}
+}
+
+// TestACutTailStaysCutBehindARoll: a start has cut a tail and died before its sync. The next finds nothing to cut,
+// and the log goes on in a new segment.
+func TestACutTailStaysCutBehindARoll(t *testing.T) {
+	fs := dataDisk(t)
+	open := func(segmentBytes int64) (*Log, *Committer) {
+		j, b := replayedJournal(t, fs), testBuffers(t, 0)
+		return journaledLog(t, fs, j, b, "p0", segmentBytes),
+			NewCommitter(CommitterOptions{Manual: true, Journal: j, Buffers: b})
+	}
+	commit := func(l *Log, c *Committer, batches int) {
+		m := c.Join(l, func(Offset) {})
+		for range batches {
+			mustAppend(t, l, 1)
+		}
+		m.Dirty()
+		if _, err := c.CommitOnce(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l, c := open(1 << 20)
+	commit(l, c, 20)
+	if err := l.Checkpoint(); err != nil {
+		t.Fatal(err)
+	}
+	s := l.set.Load().active()
+	size := s.size.Load()
+	fs = fs.Crash(1, rand.New(rand.NewPCG(1, 1)))
+	f, err := fs.OpenLog(s.path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = f.WriteAt(copyAt(t, 20, 4, 1), size)
+	if err = errors.Join(err, f.SyncData(), f.Truncate(size), f.Close()); err != nil {
+		t.Fatal(err)
+	}
+	l, c = open(size)
+	commit(l, c, 1)
+	if l.Segments() != 2 {
+		t.Fatalf("there are %d segments, so the test shows nothing", l.Segments())
+	}
+	fs = fs.Crash(0, nil)
+	if l, _ = open(size); l.End() != 21 {
+		t.Errorf("the log ends at %d", l.End())
 	}
 }
 

@@ -68,8 +68,9 @@ func (r *recovery) makeDurable() error {
 		}
 		r.changed = true
 	}
-	if !r.l.journaling() && !r.isSettled() {
-		// Nothing vouches for the end of such a log: what comes back behind it would be believed.
+	if !r.isSettled() {
+		// What comes back behind the end would be believed: at once where no journal vouches for the
+		// end, and else as soon as the log has gone on in a new segment.
 		if err := r.keepLength(); err != nil {
 			return err
 		}
@@ -80,9 +81,9 @@ func (r *recovery) makeDurable() error {
 	return r.l.o.FS.SyncDir(r.l.dir)
 }
 
-// keepLength makes the length of the last segment durable, and that nothing follows it. A process
-// that died within a truncation, or whose sync of it failed, leaves a log that looks cut and that a
-// power cut makes longer again, by records that others were to replace.
+// keepLength makes the length of the last segment durable; the folder is synced before the note. A
+// process that died within a truncation or the cut of a tail, or whose sync of it failed, leaves a
+// log that looks cut and that a power cut makes longer again, by records that others replace.
 func (r *recovery) keepLength() error {
 	s := r.segments[len(r.segments)-1]
 	f, err := s.file()
@@ -99,7 +100,6 @@ func (r *recovery) keepLength() error {
 	if err := f.SyncData(); err != nil {
 		return fmt.Errorf("fdatasync segment %s: %w", s.path, err)
 	}
-	r.changed = true
 	return nil
 }
 
