@@ -220,6 +220,9 @@ func (p *Partition) cleanSingle(
 		return p.mu.checkpointedEnds[progress.Staging] >= s.log.RecoveryPoint()
 	}
 	if !isCovered() {
+		if !s.schedule.IsWorthCleaning(r) {
+			return res, nil
+		}
 		if err := p.Checkpoint(quit); err != nil || !isCovered() {
 			return res, err
 		}
