@@ -68,10 +68,13 @@ func (r *recovery) makeDurable() error {
 		}
 		r.changed = true
 	}
-	if !r.isSettled() {
-		// What comes back behind the end would be believed: at once where no journal vouches for the
-		// end, and else as soon as the log has gone on in a new segment.
-		if err := r.keepLength(); err != nil {
+	for _, s := range r.segments {
+		if r.isSettled() || s.base < r.note.recovery.segment {
+			continue
+		}
+		// What comes back behind the last one would be believed where no journal vouches for the end.
+		// Behind any other it would be taken for damage.
+		if err := keepLength(s); err != nil {
 			return err
 		}
 	}
@@ -81,11 +84,10 @@ func (r *recovery) makeDurable() error {
 	return r.l.o.FS.SyncDir(r.l.dir)
 }
 
-// keepLength makes the length of the last segment durable; the folder is synced before the note. A
+// keepLength makes the length of a segment durable; the folder is synced before the note. A
 // process that died within a truncation or the cut of a tail, or whose sync of it failed, leaves a
 // log that looks cut and that a power cut makes longer again, by records that others replace.
-func (r *recovery) keepLength() error {
-	s := r.segments[len(r.segments)-1]
+func keepLength(s *segment) error {
 	f, err := s.file()
 	if err != nil {
 		return err
