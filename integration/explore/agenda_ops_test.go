@@ -132,7 +132,7 @@ func (p *planner) putSome() {
 		p.note("it is refused: %v", err)
 		p.totals[fullDisks]++
 		if w.id < 0 { // Perhaps the part for later is there, and comes: a start tells.
-			p.judge(p.books[i].Append(u.b, p.moment()))
+			p.judge(p.book(i, u, p.moment()))
 			p.restart()
 			return
 		}

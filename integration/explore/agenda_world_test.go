@@ -66,6 +66,9 @@ type put struct {
 	ack    *progress.Ack
 	writer *writer
 	proof  string // id of the record by which one without a producer id is found after a crash
+	// halfTaken is when the part for later may have been taken by a try that found no space for the
+	// plain part. Its delays count from then, not from the retry.
+	halfTaken []agenda.Moment
 }
 
 const (
@@ -310,12 +313,21 @@ func (p *planner) offerAgenda(i int32, u *put) error {
 	})
 	try()
 	if err != nil && !p.isSpoiled(err) && !p.isDown() {
+		if slices.ContainsFunc(u.b.Records, func(r *agenda.Record) bool { return r.Plain }) {
+			u.halfTaken = append(u.halfTaken, tried...)
+		}
 		return err
 	}
-	for _, m := range tried { // If the process ends, it may be there.
+	u.ack = ack
+	return errors.Join(err, p.book(i, u, tried...)) // If the process ends, it may be there.
+}
+
+// book tells the book that a batch was taken at one of these moments, or a part of it before.
+func (p *planner) book(i int32, u *put, tried ...agenda.Moment) (err error) {
+	for _, m := range slices.Concat(u.halfTaken, tried) {
 		err = errors.Join(err, p.books[i].Append(u.b, m))
 	}
-	u.ack = ack
+	u.halfTaken = nil
 	return err
 }
 
