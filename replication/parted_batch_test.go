@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -71,6 +72,30 @@ func TestACrashBetweenTheParts(t *testing.T) {
 			n.wantValues("soon", "a", "b", "c", "later")
 		})
 	}
+}
+
+// TestADelayCountsFromThePartThatWasTaken: the retry that brings the plain part does not put it off.
+func TestADelayCountsFromThePartThatWasTaken(t *testing.T) {
+	n := startNode(t)
+	now := clock.ToMs(n.clock.Now())
+	builder := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now, ProducerID: 5})
+	delay := []batch.Header{{Key: batch.HeaderScheduleDelay, Value: []byte("10s")}}
+	err := errors.Join(
+		builder.Append(batch.RecordFields{TimestampMs: now, Value: []byte("later"), Headers: delay}),
+		builder.Append(batch.RecordFields{TimestampMs: now, Value: []byte("plain")}))
+	b, buildErr := builder.Build(nil)
+	if err := errors.Join(err, buildErr); err != nil {
+		t.Fatal(err)
+	}
+	n.staged(b)
+	n.clock.Advance(6 * time.Second)
+	n.wantAck(n.whole(b), -1)
+	n.clock.Advance(4*time.Second - time.Millisecond)
+	n.idle()
+	n.wantValues("plain")
+	n.clock.Advance(time.Millisecond)
+	n.idle()
+	n.wantValues("plain", "later")
 }
 
 // TestCleaningKeepsWhatThePlainPartLacks: the staged part goes on saying which records are not to

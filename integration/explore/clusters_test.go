@@ -74,11 +74,3 @@ func TestFewClusters(t *testing.T) {
 	}
 	clusters.explore(t, firstSeeds(few), *clusterSteps)
 }
-
-// TestADelayCountsFromThePartThatWasTaken: in this history the plain part of a batch finds no space six seconds
-// after the part for later was taken, and the producer's retry must not put the delay off.
-func TestADelayCountsFromThePartThatWasTaken(t *testing.T) {
-	if _, err := historyOfACluster(2005218, clusters.fullOps); err != nil {
-		t.Fatal(err)
-	}
-}
