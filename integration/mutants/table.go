@@ -95,6 +95,8 @@ var hunts = []hunt{
 	{mutant.LoserKeepsIDs, "replication", "TestWhoLosesTheLeadForgetsWhatWasCut/message_id"},
 	{mutant.UnfitNotTicked, groups, "TestADamagedMemberVotes"},
 	{mutant.OldDiskTrusted, groups, "TestADiskOfYesterday"},
+	{mutant.WitnessesUnheard, groups, "TestAnOldDiskDoesNotVoteTwice"},
+	{mutant.WitnessesUnheard, groups, "TestAnOldDiskDoesNotFollowAFormerLeader"},
 	{mutant.CopyStale, groups, "TestMembersOutliveAStart"},
 	{mutant.CopyDropsMarks, groups, "TestACopyKeepsWhatWasAcknowledged"},
 	{mutant.CopyUnreported, groups, "TestACopyWhoseReceiverDies"},

@@ -40,6 +40,8 @@ const (
 	UnfitNotTicked Name = "unfit-not-ticked"
 	// OldDiskTrusted lets a disk vote that has lost what others have seen of it.
 	OldDiskTrusted Name = "old-disk-trusted"
+	// WitnessesUnheard lets a disk vote before those have spoken that could know it for an old one.
+	WitnessesUnheard Name = "witnesses-unheard"
 	// CopyStale offers a state from before the asker was a member.
 	CopyStale Name = "copy-stale"
 	// CopyDropsMarks lets a copy begin with the loss of marks that were acknowledged.
@@ -109,7 +111,7 @@ var ofGroups = []Name{
 	LoserKeepsIDs, UnfitNotTicked, OldDiskTrusted, CopyStale, CopyDropsMarks, CopyUnreported,
 	VoterBeforeCopy, MarksBesideChange, DismissedEarly, StrangerDismissed, VisibleBeforeStaging,
 	SnapshotUncommitted, MilestonesUnshared, MarkerRepeatRefused, ClockUnjudged, LeaseCommits,
-	BacklogUnbounded, StalledLeaderStays, GoneOffsetsLoaded, ReadUnconfirmed,
+	BacklogUnbounded, StalledLeaderStays, GoneOffsetsLoaded, ReadUnconfirmed, WitnessesUnheard,
 	ImageVolatile, LookIgnoresLocks, OldWishObeyed, FirstAsOfNow, EpochsGoBack, OvertakenWins,
 	RenewedAlone, CoordinatorUnconfirmed, UnknownIsDeleted, MessagesByMarks, HeartbeatsBehindBytes,
 	ProposalAnyVersion, ReplacedAlone,

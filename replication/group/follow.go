@@ -74,6 +74,8 @@ func (g *Group) takeRaft(m *Raft) error {
 	term := g.raft.BasicStatus().GetTerm()
 	switch t := m.GetType(); {
 	case m.GetTerm() < term:
+	case g.witnesses.holdsBack(m.Message):
+		return nil
 	case t == pb.MsgTimeoutNow && g.condition() != Fit:
 		return nil
 	case t == pb.MsgHeartbeat && Index(m.GetCommit()) > g.marks.last():

@@ -50,6 +50,8 @@ type Group struct {
 	peers    map[MemberID]*peer // at most peersMax
 	wanted   *wish              // nil: the members that there are
 	haste    haste
+	// witnesses could know this disk for an old one.
+	witnesses witnesses
 	// confirming is the one question to the others that is open, and confirmations counts them.
 	confirming    *Confirmation
 	confirmations uint64
@@ -173,6 +175,7 @@ func (g *Group) turn() error {
 			return err
 		}
 	}
+	g.releaseVotes()
 	g.standInHaste()
 	if err := g.lead(); err != nil {
 		return err

@@ -179,6 +179,7 @@ func (g *Group) appendTo(r Replica, kind progress.LogKind, batches []byte, gapsB
 
 // hear notes what every message says of its sender, and of this member.
 func (g *Group) hear(m *Message) {
+	g.witnesses.excuse(m.From)
 	p := g.peer(m.From)
 	p.heardUntil, p.condition, p.count = g.now+silenceTicks, m.Condition, max(p.count, m.Count)
 	if own := g.own.FlushedEnd(); m.Seen > own && !mutant.On(mutant.OldDiskTrusted) {

@@ -79,6 +79,7 @@ func (g *Group) recover() error {
 	g.durableCommit = min(l.commit, f.commit)
 	g.openedAt = g.durableCommit
 	g.replicas.tellAll(l.applied)
+	g.awaitWitnesses()
 	return g.restartRaft()
 }
 

@@ -18,6 +18,8 @@ const (
 	electionTicks = 10
 	// heartbeatTicks is the time between heartbeats, and between greetings.
 	heartbeatTicks = 2
+	// witnessTicks is how long a start waits for a word of all other members.
+	witnessTicks = electionTicks
 	// silenceTicks is after how long a member that was not heard counts as away.
 	silenceTicks = 2 * electionTicks
 	// reluctanceTicks is how long a member that had better not lead waits for another one to.
