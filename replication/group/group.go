@@ -175,7 +175,9 @@ func (g *Group) turn() error {
 			return err
 		}
 	}
-	g.releaseVotes()
+	if err := g.releaseHeld(); err != nil {
+		return err
+	}
 	g.standInHaste()
 	if err := g.lead(); err != nil {
 		return err

@@ -41,6 +41,7 @@ func Open(o Options) (*Group, error) {
 	if err := g.recover(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the group in %s: %w", o.Dir, err), own.close())
 	}
+	g.awaitWitnesses()
 	g.publish()
 	g.intake.nudge()
 	return g, nil
@@ -79,7 +80,6 @@ func (g *Group) recover() error {
 	g.durableCommit = min(l.commit, f.commit)
 	g.openedAt = g.durableCommit
 	g.replicas.tellAll(l.applied)
-	g.awaitWitnesses()
 	return g.restartRaft()
 }
 

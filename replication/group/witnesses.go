@@ -8,20 +8,20 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// A member may have started with a disk of yesterday, which has forgotten a vote. Only a peer that
-// has seen more of it can tell, and the one that speaks first may be another. So a start waits for
-// a word of each, before it takes part in an election or acknowledges a mark. Those that are away
-// are not waited for long: the others must go on.
+// A member may have started with a disk of yesterday, or a wiped one, which has forgotten a vote.
+// Only a peer that has seen more of it can tell, and the one that speaks first may be another. So a
+// start waits for a word of each. Meanwhile it answers nothing that counts for a majority, and
+// hears of no term: that would write records, and make up for those that it has lost. Who is away
+// is not waited for long, as the others must go on.
 
 // witnesses are the members that have said nothing since the start.
 type witnesses struct {
 	unheard []MemberID
-	// votes are the requests and answers that came meanwhile, heldVotesMax at most. To lose them would
-	// cost an election timeout.
-	votes []*pb.Message
+	// held came meanwhile, and would be missed for a timeout: heldMax at most, the newest.
+	held []*pb.Message
 }
 
-const heldVotesMax = 2 * MembersMax
+const heldMax = 2 * MembersMax
 
 func (g *Group) awaitWitnesses() {
 	if !mutant.On(mutant.WitnessesUnheard) {
@@ -34,27 +34,33 @@ func (w *witnesses) excuse(id MemberID) {
 	w.unheard = slices.DeleteFunc(w.unheard, func(other MemberID) bool { return other == id })
 }
 
-// holdsBack says that Raft must not have a message now. A leader sends its marks again by itself.
+// holdsBack says that Raft must not have a message now.
 func (w *witnesses) holdsBack(m *pb.Message) bool {
 	t := m.GetType()
-	if len(w.unheard) > 0 && (t == pb.MsgVote || t == pb.MsgVoteResp) {
-		w.votes = appendBounded(w.votes, m, heldVotesMax)
-		return true
+	if len(w.unheard) == 0 || t == pb.MsgPreVote { // That answer promises nothing.
+		return false
 	}
-	return len(w.unheard) > 0 && (t == pb.MsgApp || t == pb.MsgSnap)
+	if t != pb.MsgApp && t != pb.MsgHeartbeat { // These come again at once.
+		w.held = appendBounded(w.held, m, heldMax)
+	}
+	return true
 }
 
-// releaseVotes gives Raft what was held back, once nobody is waited for.
-func (g *Group) releaseVotes() {
+// releaseHeld takes what was held back, once nobody is waited for.
+func (g *Group) releaseHeld() error {
 	w := &g.witnesses
 	if g.now >= witnessTicks {
 		w.unheard = nil
 	}
 	if len(w.unheard) > 0 || g.health.lost >= Outdated {
-		return
+		return nil
 	}
-	for _, m := range w.votes {
-		g.step(m)
+	held := w.held
+	w.held = nil
+	for _, m := range held {
+		if err := g.takeRaft(&Raft{Message: m}); err != nil {
+			return err
+		}
 	}
-	w.votes = nil
+	return nil
 }

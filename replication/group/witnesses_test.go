@@ -1,6 +1,13 @@
 package group
 
-import "testing"
+import (
+	"testing"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
+)
 
 // withAnOldDisk lets 1 and 3 commit records in a new term of which 2 knows nothing, and starts 1 with a disk from
 // before. For a while it is only 2 that talks to it. prepare says what 2 does when it is cut off.
@@ -42,6 +49,48 @@ func TestAnOldDiskDoesNotVoteTwice(t *testing.T) {
 // TestAnOldDiskDoesNotFollowAFormerLeader: together they would commit other records in the place of committed ones.
 func TestAnOldDiskDoesNotFollowAFormerLeader(t *testing.T) {
 	withAnOldDisk(t, 2, func(w *world, other *node) { w.produce(other, 8) })
+}
+
+// TestAStartTakesNoPartBeforeItHasHeardAll: whatever it is sent, and whether its disk is its own or wiped.
+func TestAStartTakesNoPartBeforeItHasHeardAll(t *testing.T) {
+	for _, isWiped := range []bool{false, true} {
+		led(t, 3, func(w *world, leader *node) {
+			n := w.node(2)
+			if w.cutPower(n, 1); isWiped {
+				n.fs = vfs.NewCrash(1)
+			}
+			w.must(n, n.open())
+			w.must(n, n.advance(-1))
+			count, term := n.own.FlushedEnd(), leader.raft.BasicStatus().GetTerm()+1
+			for _, kind := range []pb.MessageType{pb.MsgHeartbeat, pb.MsgApp, pb.MsgTimeoutNow, pb.MsgVote} {
+				n.Receive(&Message{Version: formatVersion, From: 1, To: 2, Body: &Raft{Message: &pb.Message{
+					Type: kind.Enum(), From: proto.Uint64(1), To: proto.Uint64(2), Term: &term,
+				}}})
+			}
+			w.network = nil
+			if w.must(n, n.advance(-1)); len(w.network) > 0 || n.own.FlushedEnd() != count {
+				w.fail("it has sent %d messages and written %d records", len(w.network), n.own.FlushedEnd()-count)
+			}
+		})
+	}
+}
+
+// TestAVoteThatWasHeldBackIsGiven: the candidate need not ask again.
+func TestAVoteThatWasHeldBackIsGiven(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		w.restart(w.node(2))
+		w.isolate(1)
+		w.node(3).Miss(1)
+		w.pass(heirTicks)
+		if s := w.node(3).Status(); s.Term != leader.Status().Term+1 || s.Leads {
+			w.fail("member 3 does not wait for a vote: %+v", s)
+		}
+		leader.greet()
+		w.loses = func(m *Message) bool { return m.To == 1 }
+		if w.settle(); !w.node(3).Status().Leads {
+			w.fail("member 3 does not lead")
+		}
+	})
 }
 
 // TestAStartDoesNotWaitLongForWhoIsAway: two of three are enough.
