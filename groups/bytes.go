@@ -42,6 +42,9 @@ func (g *group) Memory() memory.Usage {
 	if g.consumers != nil {
 		u.Live += g.consumers.Bytes()
 	}
+	if g.shares != nil {
+		u = u.Plus(g.shares.Memory())
+	}
 	return u
 }
 

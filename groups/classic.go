@@ -6,6 +6,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups/coordinator"
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/invariant"
 )
@@ -26,6 +27,8 @@ type group struct {
 	// consumers is set in a group of which a member speaks the protocol of KIP-848. As a
 	// classic one it is Empty then.
 	consumers *consumers
+	// shares is set in a share group, which is Empty as a classic one too.
+	shares *share.Group
 
 	state      State
 	stateSince clock.UnixMs
@@ -92,7 +95,7 @@ func (g *group) ID() string { return g.id }
 // IsVoid says that nothing is lost when the group is forgotten. A group whose record
 // was refused by the log stays: under its name generations must not start anew.
 func (g *group) IsVoid() bool {
-	return g.state == Empty && g.consumers.isVoid() &&
+	return g.state == Empty && g.consumers.isVoid() && (g.shares == nil || g.shares.IsVoid()) &&
 		!g.stored && g.saved == g.revision && g.undecided == 0 &&
 		len(g.pending) == 0 && g.offsets.count == 0
 }

@@ -71,6 +71,8 @@ func (g *group) join(fx *effects, c *joinCall) {
 		// The group's tombstones are on their way; a moment later a new group of that
 		// name can be made.
 		c.refuse(fx, c.MemberID, ErrCoordinatorNotAvailable)
+	case g.shares != nil:
+		c.refuse(fx, "", fmt.Errorf("group %s is a share group: %w", g.id, ErrInconsistentGroupProtocol))
 	case !g.hasRoomFor(c):
 		if m := g.byID[c.MemberID]; m != nil {
 			g.remove(fx, m)

@@ -174,6 +174,9 @@ func (g *group) clearUnsynced() {
 // NextDeadline is when tick has something to do next; zero for never.
 func (g *group) NextDeadline() time.Time {
 	next := earliest(earliest(g.joinDeadline, g.syncDeadline), g.consumersDeadline())
+	if g.shares != nil {
+		next = earliest(next, g.shares.NextDeadline())
+	}
 	for _, m := range g.members {
 		if m.expectsHeartbeat() {
 			next = earliest(next, m.deadline)
@@ -189,6 +192,7 @@ func (g *group) NextDeadline() time.Time {
 // too early, or for a deadline that has moved, does no harm.
 func (g *group) Tick(fx *effects) {
 	g.tickConsumers(fx)
+	g.tickShares(fx)
 	g.expirePending(fx)
 	g.expireSessions(fx)
 	if isDue(g.joinDeadline, fx.Now) && g.state == PreparingRebalance {

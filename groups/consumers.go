@@ -111,6 +111,8 @@ func (c *Coordinator) consumersOf(
 ) (*group, error) {
 	join := r.MemberEpoch == consumer.JoinEpoch
 	switch {
+	case g != nil && g.shares != nil && g.state != Dead:
+		return nil, g.errIsShareGroup()
 	case g == nil && !join, g != nil && g.consumers == nil && g.state == Empty && !join:
 		// Kafka says that there is no such group. The member would give up; so it joins anew.
 		return nil, fmt.Errorf("group %q has no members: %w", groupID, ErrUnknownMember)
@@ -200,11 +202,7 @@ func (g *group) storeConsumers(
 	if endsClassic {
 		records = append(records, groupTombstone(g.id, fx.NowMs()).Record)
 	}
-	for _, r := range changes {
-		records = append(records, coordinator.Record{
-			Key: r.Key, Value: r.Value, Timestamp: fx.NowMs(),
-		})
-	}
+	records = stamped(records, changes, fx)
 	w := &consumersWrite{then: []func(*effects, bool){then}}
 	c.last = w
 	g.storeInParts(fx, records, func(fx *effects, err error) {
@@ -361,6 +359,9 @@ func (g *group) size() int {
 	if g.consumers != nil {
 		return g.consumers.Size()
 	}
+	if g.shares != nil {
+		return g.shares.Size()
+	}
 	return len(g.members)
 }
 
@@ -369,12 +370,18 @@ func (g *group) stateName() string {
 	if g.consumers != nil && g.state != Dead {
 		return string(g.consumers.State())
 	}
+	if g.shares != nil && g.state != Dead {
+		return g.shares.State()
+	}
 	return g.state.String()
 }
 
 func (g *group) typeName() string {
 	if g.consumers != nil {
 		return "consumer"
+	}
+	if g.shares != nil {
+		return shareType
 	}
 	return "classic"
 }

@@ -277,7 +277,7 @@ func holdsFold(list []string, s string) bool {
 // Describe returns a classic group's state, or ErrGroupNotFound.
 func (c *Coordinator) Describe(groupID string) (d Description, err error) {
 	err = c.run.Update(groupID, func(_ *effects, g *group) error {
-		if g == nil || g.consumers != nil {
+		if g == nil || g.consumers != nil || g.shares != nil {
 			return fmt.Errorf("group %q: %w", groupID, ErrGroupNotFound)
 		}
 		d = g.describe()

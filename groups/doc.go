@@ -4,7 +4,8 @@
 //
 // Most of what follows is about classic groups, whose members assign the partitions
 // themselves. Those of KIP-848, which are assigned theirs, are kept by package consumer;
-// consumers.go makes one of them a part of its group here.
+// consumers.go makes one of them a part of its group here. shares.go does the same for share groups
+// (KIP-932), which package share keeps.
 //
 // # Shape
 //

@@ -79,6 +79,9 @@ func (r *replayer) apply(key, value []byte) error {
 		return err
 	}
 	if !rec.known {
+		if isOfShares, err := r.applyShares(key, value); isOfShares {
+			return err
+		}
 		return r.applyConsumers(key, value)
 	}
 	g := r.groups[rec.groupID]
@@ -96,9 +99,9 @@ func (r *replayer) apply(key, value []byte) error {
 		g.offsets.set(rec.key, *rec.offset)
 	case rec.tombstone:
 		// It may stand behind records of the consumer group that the classic one has become.
-		offsets, consumers := g.offsets, g.consumers
+		offsets, consumers, shares := g.offsets, g.consumers, g.shares
 		*g = *newGroup(r.env, rec.groupID, 0)
-		g.offsets, g.consumers = offsets, consumers
+		g.offsets, g.consumers, g.shares = offsets, consumers, shares
 	default:
 		g.restore(rec.metadata, 0)
 	}

@@ -161,6 +161,9 @@ func (g *group) checkCommit(fx *effects, r *CommitRequest) error {
 	if g.state == Dead {
 		return ErrCoordinatorNotAvailable
 	}
+	if g.shares != nil {
+		return g.errIsShareGroup()
+	}
 	if g.consumers != nil {
 		return g.consumers.CheckCommit(&consumer.Commit{
 			MemberID: r.MemberID, Epoch: r.Generation, InstanceID: r.InstanceID,

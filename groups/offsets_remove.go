@@ -12,7 +12,7 @@ import (
 // expire removes the offsets whose retention is over and, when an Empty group has none
 // left, the group (OffsetMetadataManager.java, cleanupExpiredOffsets).
 func (g *group) expire(fx *effects) {
-	if g.state == Dead || !g.mayExpire() {
+	if g.state == Dead || g.shares != nil || !g.mayExpire() {
 		return
 	}
 	var consumes func(topic string) bool // read from the subscriptions only if it matters
@@ -69,7 +69,7 @@ func (g *group) die(fx *effects, then func(fx *effects, err error)) {
 	g.transition(Dead, fx.NowMs())
 	fx.Touch(g)
 	var first error
-	parts := 2 // the records of a consumer group, and all others
+	parts := 3 // the records of a consumer group, of a share group, and all others
 	ended := func(fx *effects, err error) {
 		if first == nil {
 			first = err
@@ -84,6 +84,7 @@ func (g *group) die(fx *effects, then func(fx *effects, err error)) {
 	}
 	hasRecord := g.stored || g.undecided > 0 // it may be on its way to the disk
 	g.endConsumers(fx, ended)
+	g.endShares(fx, ended)
 	every := func(topicPartition) bool { return true }
 	records := g.offsetTombstones(g.offsets.keys(every))
 	if hasRecord {
@@ -171,6 +172,8 @@ func (g *group) deleteOffsets(
 	switch {
 	case g == nil || g.state == Dead:
 		return ErrGroupNotFound
+	case g.shares != nil:
+		return g.errIsShareGroup()
 	case g.state != Empty && g.protocolType != consumerProtocolType:
 		return ErrNonEmptyGroup // we cannot know what such a group consumes
 	}
@@ -231,6 +234,7 @@ func (g *group) forgetTopic(fx *effects, name string, id TopicID) {
 	if g.state == Dead {
 		return
 	}
+	g.forgetGoneShares(fx)
 	keys := g.offsets.keys(func(k topicPartition) bool {
 		c, ok := g.offsets.get(k)
 		return k.topic == name && (!ok || isSameTopic(c.topicID, id))

@@ -98,6 +98,8 @@ func (g *group) checkTxnCommit(r *TxnCommitRequest) error {
 	switch {
 	case g.state == Dead:
 		return ErrCoordinatorNotAvailable
+	case g.shares != nil:
+		return g.errIsShareGroup()
 	case isAnonymous:
 		return nil
 	case g.consumers != nil:

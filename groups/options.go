@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/memory"
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -101,6 +102,8 @@ type Options struct {
 	// ConsumerOf returns the settings of one consumer group, or nil if it has those of all. It is
 	// called for every heartbeat, under the shard's lock.
 	ConsumerOf func(groupID string) *consumer.Options
+	// ShareOf returns the settings of a share group, likewise; without it all have Kafka's.
+	ShareOf func(groupID string) share.Options
 	// NoUpgrade keeps classic groups with members from becoming consumer groups, NoDowngrade consumer
 	// groups with members from becoming classic ones (ConsumerGroupMigrationPolicy).
 	NoUpgrade, NoDowngrade bool
@@ -121,6 +124,9 @@ func (o *Options) EnsureDefaults() {
 	o.Consumer.EnsureDefaults()
 	if o.Topics == nil {
 		o.Topics = func() consumer.Topics { return noTopics{} }
+	}
+	if o.ShareOf == nil {
+		o.ShareOf = func(string) share.Options { return share.DefaultOptions() }
 	}
 	if o.Clock == nil {
 		o.Clock = clock.Real()

@@ -89,6 +89,7 @@ func (g *group) saveAgain(fx *effects) {
 		g.tickConsumers(fx)
 		return
 	}
+	g.tickShares(fx)
 	if g.saved == g.revision || g.undecided > 0 || (g.state != Empty && g.state != Stable) {
 		return
 	}
@@ -256,6 +257,7 @@ func restoreMember(v *kmsg.GroupMetadataValueMember, protocol string) *member {
 // to find us again (GroupMetadataManager.java, onLoaded).
 func (g *group) Loaded(fx *effects) {
 	g.consumersLoaded(fx)
+	g.sharesLoaded(fx)
 	g.forgetGoneTopics(fx)
 	for _, m := range g.members {
 		m.deadline = fx.Now.Add(m.session)

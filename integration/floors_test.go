@@ -63,6 +63,9 @@ var never = map[string][]string{
 
 	"groups":     {"log", "log/vfs", "timer", "replication/metadata"},
 	"groups/txn": {"log", "log/vfs", "timer", "replication/metadata"},
+
+	"groups/ledger":   {"log", "log/vfs", "timer", "replication/progress"},
+	"groups/dispatch": {"log", "log/vfs", "timer", "replication/metadata", "groups"},
 }
 
 const pebble = "github.com/cockroachdb/pebble"
@@ -72,7 +75,7 @@ const pebble = "github.com/cockroachdb/pebble"
 var pure = []string{
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "timer/varint",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/group",
-	"replication/placement",
+	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter",
 }
 
 // packageFilesMax is how many files a package may have, tests not counted: more cannot be held in

@@ -25,6 +25,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -243,7 +244,7 @@ func (n *fuzzNode) open(t *testing.T) {
 	<-g.Ready()
 	<-x.Ready()
 	// So little memory that one connection comes to the end of its share.
-	n.o = Options{Replicas: m, Groups: g, Transactions: x, RequestMemoryBytes: 4 << 20}
+	n.o = Options{Replicas: m, Groups: g, Transactions: x, Shares: apitest.Shares{}, RequestMemoryBytes: 4 << 20}
 }
 
 func (n *fuzzNode) close(tb testing.TB) {

@@ -105,6 +105,7 @@ func TestFetchStorm(t *testing.T) {
 		Listener: listener, AnswerMemoryBytes: api.FetchBytesMax,
 		backend: &api.Options{
 			Replicas: api.ReplicasOf(m), Groups: &apitest.Groups{}, Transactions: &apitest.Transactions{},
+			Shares:            apitest.Shares{},
 			FetchSessionSlots: 12,
 		},
 	})

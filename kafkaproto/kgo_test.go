@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto"
+	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 )
@@ -54,7 +55,7 @@ func startServer(t *testing.T) string {
 		t.Fatal(err)
 	}
 	s, err := kafkaproto.NewServer(kafkaproto.Options{
-		Listener: listener, Replicas: m, Groups: c, Transactions: x,
+		Listener: listener, Replicas: m, Groups: c, Transactions: x, Shares: apitest.Shares{},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -32,10 +32,11 @@ const (
 type Options struct {
 	// Listener is where connections come from. The server closes it.
 	Listener net.Listener
-	// Replicas, Groups and Transactions are what is served.
+	// Replicas, Groups, Transactions and Shares are what is served.
 	Replicas     *replication.Manager
 	Groups       *groups.Coordinator
 	Transactions *txn.Coordinator
+	Shares       api.Shares
 	// FindCoordinator and AwaitsShards are needed in a cluster.
 	FindCoordinator api.FindCoordinator
 	AwaitsShards    api.AwaitsShards
@@ -61,7 +62,7 @@ type Options struct {
 	// Logger is told about refused connections and failures.
 	Logger *zap.Logger
 
-	// backend replaces Replicas, Groups and Transactions in tests.
+	// backend replaces what is served in tests.
 	backend *api.Options
 }
 
@@ -88,8 +89,9 @@ func (o *Options) Validate() error {
 	if o.Listener == nil {
 		return fmt.Errorf("kafkaproto: Listener is nil; it must be open")
 	}
-	if o.backend == nil && (o.Replicas == nil || o.Groups == nil || o.Transactions == nil) {
-		return fmt.Errorf("kafkaproto: Replicas, Groups and Transactions must all be set")
+	if o.backend == nil &&
+		(o.Replicas == nil || o.Groups == nil || o.Transactions == nil || o.Shares == nil) {
+		return fmt.Errorf("kafkaproto: Replicas, Groups, Transactions and Shares must all be set")
 	}
 	if o.MaxRequestBytes < api.HeaderBytesMin || o.MaxRequestBytes > maxRequestBytesMax {
 		return fmt.Errorf("kafkaproto: max-request-bytes is %d; use 0 for the default of %d, or up to %d",
@@ -148,7 +150,7 @@ func (o *Options) apiOptions() (api.Options, error) {
 	} else {
 		a.Replicas = api.ReplicasOf(o.Replicas)
 		a.Cluster = api.ClusterOf(o.Replicas, o.FindCoordinator, o.AwaitsShards)
-		a.Groups, a.Transactions = o.Groups, o.Transactions
+		a.Groups, a.Transactions, a.Shares = o.Groups, o.Transactions, o.Shares
 	}
 	a.AdvertisedHost, a.AdvertisedPort = host, port
 	a.AutoCreate = !o.NoAutoCreate

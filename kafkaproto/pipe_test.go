@@ -111,7 +111,9 @@ func newHarness(t *testing.T, o Options) *harness {
 	}
 	o.Listener = h.listener
 	if o.backend == nil {
-		o.backend = &api.Options{Replicas: h.replicas, Groups: h.groups, Transactions: &apitest.Transactions{}}
+		o.backend = &api.Options{
+			Replicas: h.replicas, Groups: h.groups, Transactions: &apitest.Transactions{}, Shares: apitest.Shares{},
+		}
 	}
 	var err error
 	if h.server, err = NewServer(o); err != nil {

@@ -50,6 +50,7 @@ func whileStreaming(t *testing.T, sizes [][]int, test func(t *testing.T, s *stre
 		core, lines := observer.New(zap.InfoLevel)
 		s.lines, s.harness = lines, newHarness(t, Options{Logger: zap.New(core), backend: &api.Options{
 			Replicas: api.ReplicasOf(s.m), Groups: &apitest.Groups{}, Transactions: &apitest.Transactions{},
+			Shares: apitest.Shares{},
 		}})
 		test(t, s)
 		s.end()

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -61,6 +62,8 @@ type Options struct {
 	PartitionsMax int
 	// GroupLimits bound the configs of groups; default metadata.DefaultGroupLimits.
 	GroupLimits metadata.GroupLimits
+	// ShareLimits do so for share groups; default metadata.DefaultShareLimits.
+	ShareLimits metadata.ShareLimits
 	// RetentionInterval is the pause between looks for segments to delete; default 5 minutes, as
 	// Kafka's log.retention.check.interval.ms.
 	RetentionInterval time.Duration
@@ -110,6 +113,9 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.GroupLimits == (metadata.GroupLimits{}) {
 		o.GroupLimits = metadata.DefaultGroupLimits()
+	}
+	if o.ShareLimits == (metadata.ShareLimits{}) {
+		o.ShareLimits = metadata.DefaultShareLimits()
 	}
 	if o.SegmentBytes == 0 {
 		o.SegmentBytes = 512 << 20
@@ -193,7 +199,7 @@ func (o *Options) Validate() error {
 	if o.Member != nil && o.Manual && o.Member.Await == nil {
 		return fmt.Errorf("replication: Member.Await is nil; a Manual member needs one")
 	}
-	if err := o.GroupLimits.Validate(); err != nil {
+	if err := errors.Join(o.GroupLimits.Validate(), o.ShareLimits.Validate()); err != nil {
 		return fmt.Errorf("replication: %w", err)
 	}
 	if _, err := metadata.ParseConfigs(o.TopicDefaults); err != nil {

@@ -1,6 +1,10 @@
 package replication
 
-import "github.com/chronosdb/chronosdb/replication/metadata"
+import (
+	"cmp"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
 
 // ChangeGroupConfigs changes the configs of a group, whether there is such a group or not, durable
 // when it returns. With validateOnly it says what would happen and changes nothing. What is refused
@@ -18,7 +22,7 @@ func (m *Manager) ChangeGroupConfigs(id string, change ConfigChange, validateOnl
 		}
 		_, next, err := metadata.Apply(image, c)
 		if err == nil {
-			err = m.o.GroupLimits.Check(next.Group.Config)
+			err = cmp.Or(m.o.GroupLimits.Check(next.Group.Config), m.o.ShareLimits.Check(&next.Group.Share))
 		}
 		return c, err
 	}, nil)

@@ -19,11 +19,13 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/httpserver"
 	"github.com/chronosdb/chronosdb/cmd/chronos/process"
+	"github.com/chronosdb/chronosdb/cmd/chronos/shares"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/memory"
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
@@ -58,6 +60,7 @@ type server struct {
 	transactions *txn.Coordinator
 	memory       *memory.Account // of the two
 	mover        *mover
+	shares       *shares.Node
 	kafka        *kafkaproto.Server
 	watcher      *health.Watcher
 	refused      struct{ space, handles recent } // for want of them; the watcher's
@@ -95,6 +98,7 @@ func serve(ctx context.Context, c config.Config, out io.Writer, logger *zap.Logg
 		return err
 	}
 	s.awaitCluster(ctx)
+	s.openShares()
 	if s.config.FsyncMode == log.Periodic.String() {
 		s.endOrphans(ctx)
 	}
@@ -185,6 +189,7 @@ func (s *server) openStorage(ctx context.Context) error {
 		NumPartitions:            int32(s.config.NumPartitions),
 		PartitionsMax:            int(s.config.MaxPartitions),
 		GroupLimits:              s.config.Consumer.Limits(),
+		ShareLimits:              s.config.Share.Limits(),
 		RetentionInterval:        s.config.RetentionCheck,
 		CompactionInterval:       s.config.CompactionCheck,
 		CompactionMapBytes:       s.config.CompactionMemory,
@@ -215,6 +220,7 @@ func (s *server) openCoordinators() (err error) {
 		Topics:     newConsumable(s.replicas).now,
 		Consumer:   s.config.Consumer.Options(),
 		ConsumerOf: s.consumerOptions,
+		ShareOf:    s.shareOptions,
 
 		GroupMaxSize:           int(s.config.Groups.MaxSize),
 		InitialRebalanceDelay:  s.config.Groups.InitialRebalanceDelay(),
@@ -257,6 +263,24 @@ func (s *server) consumerOptions(groupID string) *consumer.Options {
 	return s.config.Consumer.OptionsOf(s.replicas.GroupConfig(groupID))
 }
 
+// shareOptions are the settings of a share group's membership.
+func (s *server) shareOptions(groupID string) share.Options {
+	limits := s.config.Share.Limits()
+	return shares.OptionsOf(s.replicas.Image().ShareConfig(groupID), &limits,
+		int(s.config.Share.MaxSize))
+}
+
+// openShares comes after the mover, which it asks what is on its way.
+func (s *server) openShares() {
+	s.shares = shares.Open(shares.Options{
+		Replicas: s.replicas, Groups: s.groups,
+		Coordinator:  func(group string) (int32, error) { return s.findCoordinator(group, false) },
+		AwaitsShards: func() bool { return s.awaitsShards(false) },
+		Limits:       s.config.Share.Limits(), SessionsMax: int(s.config.Share.MaxSessions),
+		CreatesTopics: s.config.Share.CreateDeadLetters, Logger: s.logger.Named("shares"),
+	})
+}
+
 // recovering lets /health say how far a long recovery is.
 func (s *server) recovering(p replication.OpenProgress) {
 	s.health.NotReady("recovering: " + p.String())
@@ -284,6 +308,7 @@ func (s *server) openFrontend() error {
 		Replicas:        s.replicas,
 		Groups:          s.groups,
 		Transactions:    s.transactions,
+		Shares:          s.shares,
 		FindCoordinator: s.findCoordinator,
 		AwaitsShards:    s.awaitsShards,
 		Advertised:      advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, listener.Addr()),
@@ -333,6 +358,9 @@ func (s *server) announce(out io.Writer, took time.Duration) {
 func (s *server) close() error {
 	s.health.NotReady("draining")
 	s.api.Close()
+	if s.shares != nil {
+		s.shares.Drain()
+	}
 	if s.broker != nil {
 		s.broker.Leave(context.Background())
 	}
@@ -349,6 +377,9 @@ func (s *server) close() error {
 		if s.served != nil {
 			errs = append(errs, <-s.served)
 		}
+	}
+	if s.shares != nil {
+		s.shares.Close()
 	}
 	if s.mover != nil {
 		s.mover.stop()

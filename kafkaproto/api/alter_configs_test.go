@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -255,7 +256,7 @@ func TestDescribeConfigsIsWhole(t *testing.T) {
 	b := newBench(t)
 	var err error
 	b.service, err = api.NewService(api.Options{
-		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns,
+		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
 		AdvertisedHost: "h", AdvertisedPort: 1,
 		BrokerConfigs: []api.BrokerConfig{
 			{Name: "log.segment.bytes", Value: "1234567", Type: metadata.ConfigInt, Set: true},

@@ -94,8 +94,8 @@ func TestApiVersionsList(t *testing.T) {
 			t.Errorf("key %d is listed", key)
 		}
 	}
-	if f := out.FinalizedFeatures; len(f) != 2 || f[0].Name != "group.version" ||
-		f[1].Name != "transaction.version" || out.FinalizedFeaturesEpoch < 0 {
+	if f := out.FinalizedFeatures; len(f) != 3 || f[0].Name != "group.version" || f[1].Name != "share.version" ||
+		f[2].Name != "transaction.version" || out.FinalizedFeaturesEpoch < 0 {
 		t.Errorf("the features are %+v of epoch %d", f, out.FinalizedFeaturesEpoch)
 	}
 }

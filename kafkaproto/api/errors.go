@@ -11,6 +11,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -191,6 +194,20 @@ var mappings = []mapping{
 	{groups.ErrUnreleasedInstanceID, kerr.UnreleasedInstanceID},
 	{groups.ErrUnsupportedAssignor, kerr.UnsupportedAssignor},
 	{groups.ErrInvalidRegex, kerr.InvalidRegularExpression},
+
+	// Share groups.
+	{share.ErrNotShareGroup, kerr.GroupIDNotFound},
+	{ledger.ErrNotHeld, kerr.InvalidRecordState},
+	{ledger.ErrNoRenewal, kerr.InvalidRecordState},
+	{ledger.ErrInvalidAck, kerr.InvalidRequest},
+	{dispatch.ErrNoSession, kerr.ShareSessionNotFound},
+	{dispatch.ErrSessionEpoch, kerr.InvalidShareSessionEpoch},
+	{dispatch.ErrSessionLimit, kerr.ShareSessionLimitReached},
+	{dispatch.ErrInvalidRequest, kerr.InvalidRequest},
+	{dispatch.ErrFenced, kerr.NotLeaderForPartition},
+	{dispatch.ErrUnwanted, kerr.UnknownTopicOrPartition},
+	{dispatch.ErrNotStored, kerr.RequestTimedOut},
+	{dispatch.ErrLetterRefused, kerr.UnknownServerError}, // between a queue and a dead-letter topic
 
 	// groups/txn. Clients that are too old for two of these get others; see txnCode.
 	{txn.ErrInvalidID, kerr.InvalidRequest},

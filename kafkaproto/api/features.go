@@ -14,6 +14,8 @@ type feature struct {
 var features = []feature{
 	// Consumer groups whose members the server assigns partitions to (KIP-848).
 	{name: "group.version", level: 1, apis: map[int16]int16{68: 1, 69: 0}},
+	// Share groups (KIP-932), from level 2 on with dead letters (KIP-1191).
+	{name: "share.version", level: 2, apis: map[int16]int16{76: 1, 77: 1, 78: 2, 79: 2}},
 	// Produce and TxnOffsetCommit put partitions into the transaction, EndTxn raises the epoch.
 	{name: "transaction.version", level: 2, apis: map[int16]int16{0: 12, 26: 5, 28: 5}},
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"errors"
 	"fmt"
+	"regexp"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -14,13 +15,27 @@ import (
 const (
 	coordinatorGroup       = 0
 	coordinatorTransaction = 1
+	coordinatorShare       = 2
 )
+
+const coordinatorShareSince = 6
+
+// shareKey has a group's id, which may have colons, a topic's id in base64, and a partition.
+var shareKey = regexp.MustCompile(`^((?s).+):[\w-]{22}:\d{1,10}$`)
+
+func groupOfShareKey(key string) (string, error) {
+	if parts := shareKey.FindStringSubmatch(key); parts != nil {
+		return parts[1], nil
+	}
+	return "", fmt.Errorf("%w: want the key GROUP:TOPIC_ID:PARTITION", errInvalidRequest)
+}
 
 // FindCoordinator (key 10): the node that coordinates a group, or a transactional id.
 //
 // Behavior:
 //   - It is who leads the id's partition of the internal topic, which in a cluster is made by the
 //     first request. Other kinds get INVALID_REQUEST.
+//   - The state of a share group's partition, GROUP:TOPIC_ID:PARTITION, is with the group.
 //
 // Version notes:
 //   - v1: kind and error message; v3: flexible; v4: many keys; v6: share groups
@@ -44,7 +59,8 @@ func (s *Service) findCoordinator(c *call, r *kmsg.FindCoordinatorRequest) (Repl
 }
 
 func checkCoordinator(r *kmsg.FindCoordinatorRequest) error {
-	if r.CoordinatorType == coordinatorGroup || r.CoordinatorType == coordinatorTransaction {
+	if r.CoordinatorType == coordinatorGroup || r.CoordinatorType == coordinatorTransaction ||
+		r.CoordinatorType == coordinatorShare && r.Version >= coordinatorShareSince {
 		return nil
 	}
 	return fmt.Errorf("%w: coordinators of type %d are not supported by this version",
@@ -58,6 +74,9 @@ func (s *Service) coordinator(
 	out := kmsg.NewFindCoordinatorResponseCoordinator()
 	out.Key = key
 	node, err := s.o.Replicas.NodeID(), *shared
+	if err == nil && kind == coordinatorShare {
+		key, err = groupOfShareKey(key)
+	}
 	if err == nil && s.o.Cluster != nil {
 		node, err = s.o.Cluster.FindCoordinator(key, kind == coordinatorTransaction)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -15,7 +16,7 @@ func TestGroupConfigs(t *testing.T) {
 	b := newBench(t)
 	var err error
 	b.service, err = api.NewService(api.Options{
-		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns,
+		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
 		BrokerConfigs: []api.BrokerConfig{{
 			Name: "group.consumer.heartbeat.interval.ms", Value: "6000", Type: metadata.ConfigInt, Set: true,
 		}},

@@ -166,7 +166,7 @@ func TestMetadataCreatesNotTooMany(t *testing.T) {
 func TestMetadataWithoutCreation(t *testing.T) {
 	b := newBench(t)
 	service, err := api.NewService(api.Options{
-		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns,
+		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
 		AdvertisedHost: "h", AdvertisedPort: 1,
 	})
 	if err != nil {

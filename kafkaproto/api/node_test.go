@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
@@ -85,7 +86,7 @@ func startNode(t testing.TB) *node {
 	<-x.Ready()
 	n.floor = small{api.ReplicasOf(m)}
 	n.service, err = api.NewService(api.Options{
-		Replicas: n.floor, Groups: c, Transactions: x,
+		Replicas: n.floor, Groups: c, Transactions: x, Shares: apitest.Shares{},
 		AdvertisedHost: "broker.test", AdvertisedPort: 9092, AutoCreate: true,
 	})
 	if err != nil {

@@ -11,6 +11,7 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 //   - members that leave a group: the second time they are unknown, in Kafka, too;
 //   - batches of Produce: a second one for a partition is a batch like any other, and Kafka would
 //     lose the first;
+//   - partitions of ShareFetch and ShareAcknowledge: beginShare joins their acknowledgements;
 //   - what is no name, such as the markers of several transactions of one producer.
 
 // nameOnce leaves of everything that a request names one.
@@ -27,6 +28,12 @@ func nameOnce(request kmsg.Request) {
 	case *kmsg.DescribeShareGroupOffsetsRequest:
 		r.Groups = merged(r.Groups,
 			func(g *kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID }, last)
+		for i := range r.Groups {
+			r.Groups[i].Topics = partitionsOnce(r.Groups[i].Topics,
+				func(t *kmsg.DescribeShareGroupOffsetsRequestGroupTopic) (topicKey, *[]int32) {
+					return topicKey{name: t.Topic}, &t.Partitions
+				}, itself)
+		}
 	case *kmsg.DeleteGroupsRequest:
 		r.Groups = distinct(r.Groups)
 	case *kmsg.FindCoordinatorRequest:
@@ -105,6 +112,8 @@ func nameMembersOnce(request kmsg.Request) {
 	case *kmsg.SyncGroupRequest:
 		r.GroupAssignment = merged(r.GroupAssignment,
 			func(a *kmsg.SyncGroupRequestGroupAssignment) string { return a.MemberID }, last)
+	case *kmsg.ShareGroupHeartbeatRequest:
+		r.SubscribedTopicNames = distinct(r.SubscribedTopicNames)
 	case *kmsg.ConsumerGroupHeartbeatRequest:
 		r.SubscribedTopicNames = distinct(r.SubscribedTopicNames)
 		r.Topics = partitionsOnce(r.Topics,
@@ -176,6 +185,15 @@ func nameOffsetsOnce(request kmsg.Request) {
 			func(t *kmsg.TxnOffsetCommitRequestTopic) (topicKey, *[]partition) {
 				return topicKey{t.Topic, t.TopicID}, &t.Partitions
 			}, func(p *partition) int32 { return p.Partition })
+	case *kmsg.AlterShareGroupOffsetsRequest:
+		type partition = kmsg.AlterShareGroupOffsetsRequestTopicPartition
+		r.Topics = partitionsOnce(r.Topics,
+			func(t *kmsg.AlterShareGroupOffsetsRequestTopic) (topicKey, *[]partition) {
+				return topicKey{name: t.Topic}, &t.Partitions
+			}, func(p *partition) int32 { return p.Partition })
+	case *kmsg.DeleteShareGroupOffsetsRequest:
+		r.Topics = merged(r.Topics,
+			func(t *kmsg.DeleteShareGroupOffsetsRequestTopic) string { return t.Topic }, last)
 	case *kmsg.OffsetDeleteRequest:
 		type partition = kmsg.OffsetDeleteRequestTopicPartition
 		r.Topics = partitionsOnce(r.Topics,

@@ -68,6 +68,12 @@ var loudnesses = []loudness{
 	{kafka: kerr.StaleMemberEpoch, level: theirs, expected: memberKeys},
 	{kafka: kerr.FencedMemberEpoch, level: theirs, expected: memberKeys},
 
+	// A member of a share group opens a new session by itself. What it had in hand is done twice.
+	{kafka: kerr.ShareSessionNotFound, level: theirs},
+	{kafka: kerr.InvalidShareSessionEpoch, level: theirs},
+	{kafka: kerr.InvalidRecordState, level: theirs},
+	{kafka: kerr.ShareSessionLimitReached, level: ours},
+
 	// What is asked for before it is made, or in a version that is tried first.
 	{kafka: kerr.UnknownTopicOrPartition, level: theirs, expected: []int16{metadataKey}},
 	{kafka: kerr.UnknownTopicID, level: theirs, expected: []int16{metadataKey, fetchKey}},
@@ -156,11 +162,12 @@ const (
 	describeGroupsKey    = 15
 	consumerHeartbeatKey = 68
 	describeConsumersKey = 69
+	shareHeartbeatKey    = 76
 )
 
 // memberKeys are the APIs by which members learn that they have to join again.
 var memberKeys = []int16{
-	heartbeatKey, joinGroupKey, syncGroupKey, leaveGroupKey, consumerHeartbeatKey,
+	heartbeatKey, joinGroupKey, syncGroupKey, leaveGroupKey, consumerHeartbeatKey, shareHeartbeatKey,
 }
 
 // describeKeys are the APIs that tools try one after the other, for a group may be of either kind.

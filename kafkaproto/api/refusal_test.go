@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -35,7 +36,7 @@ func newLogged(t *testing.T, level zapcore.Level) *logged {
 	l := &logged{bench: b, seen: seen, log: clientlog.New(zap.New(core), clock.Real())}
 	var err error
 	b.service, err = api.NewService(api.Options{
-		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns,
+		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
 		AdvertisedHost: "broker.test", AdvertisedPort: 9092, ClientLog: l.log,
 	})
 	if err != nil {

@@ -4,7 +4,9 @@ import (
 	"context"
 
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -159,6 +161,11 @@ type Groups interface {
 		groupID string, r consumer.HeartbeatRequest, reply func(consumer.HeartbeatResponse),
 	)
 	DescribeConsumers(groupID string) (consumer.Description, error)
+
+	ShareHeartbeat(groupID string, r share.HeartbeatRequest, reply func(share.HeartbeatResponse))
+	DescribeShares(groupID string) (share.Description, error)
+	ResetShares(groupID string, starts []groups.ShareStart, reply func(error))
+	RemoveShares(groupID string, topics []assignor.TopicID, reply func(error))
 }
 
 // ReplicasOf makes a manager fit Replicas.

@@ -18,6 +18,7 @@ type Options struct {
 	Replicas     Replicas
 	Groups       Groups
 	Transactions Transactions
+	Shares       Shares
 	// Cluster is nil on a single node.
 	Cluster Cluster
 	// AdvertisedHost and AdvertisedPort are where clients are told to connect to.
@@ -54,8 +55,8 @@ func (s *Service) FetchSessions() FetchSessionStats { return s.sessions.stats() 
 
 // NewService returns a service over the given floors.
 func NewService(o Options) (*Service, error) {
-	if o.Replicas == nil || o.Groups == nil || o.Transactions == nil {
-		return nil, fmt.Errorf("api: Replicas, Groups and Transactions must all be set")
+	if o.Replicas == nil || o.Groups == nil || o.Transactions == nil || o.Shares == nil {
+		return nil, fmt.Errorf("api: Replicas, Groups, Transactions and Shares must all be set")
 	}
 	if o.Clock == nil {
 		o.Clock = clock.Real()

@@ -47,7 +47,7 @@ func newBench(t testing.TB, changes ...func(o *api.Options)) *bench {
 		txns: &apitest.Transactions{}, session: api.NewSession("10.0.0.9"), drain: make(chan struct{}),
 	}
 	o := api.Options{
-		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns,
+		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
 		AdvertisedHost: "broker.test", AdvertisedPort: 9092, AutoCreate: true,
 	}
 	for _, change := range changes {

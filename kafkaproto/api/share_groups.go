@@ -1,97 +1,125 @@
 package api
 
 import (
+	"context"
+	"strings"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// noShareGroups has the code of a Kafka whose share.version is 0. The code alone would send its
-// reader looking for another version of the client.
-func noShareGroups() error {
-	return refusef(kerr.UnsupportedVersion, "this server has no share groups; use a consumer group")
+// Shares is the side of share groups that is with the partitions.
+type Shares interface {
+	// Begin is that of a dispatch.Dispatcher.
+	Begin(r *dispatch.Request) (*dispatch.Call, error)
+	// Offsets asks the leaders of partitions, at whichever broker, what ListOffsets would. Those that
+	// do not answer are left out.
+	Offsets(
+		ctx context.Context, partitions []share.Partition, time int64,
+	) map[share.Partition]batch.Offset
 }
 
-// ShareGroupHeartbeat (key 76): refused with UNSUPPORTED_VERSION.
+// ShareGroupHeartbeat (key 76): a member of a share group (KIP-932) is alive, says what it
+// subscribes to, and learns its partitions.
+//
+// Behavior:
+//   - One that changes something is answered when that is durable.
+//   - A member of a group that does not exist gets UNKNOWN_MEMBER_ID and joins anew, where Kafka
+//     says GROUP_ID_NOT_FOUND. That is for a group of another type.
+//   - Each partition has two members at least, if there are so many.
 func (s *Service) shareGroupHeartbeat(c *call, r *kmsg.ShareGroupHeartbeatRequest) (Reply, error) {
+	in := share.HeartbeatRequest{
+		MemberID: r.MemberID, MemberEpoch: r.MemberEpoch, RackID: r.RackID,
+		TopicNames: r.SubscribedTopicNames, ClientID: c.ClientID, ClientHost: "/" + c.session.clientHost,
+	}
+	p, group := newPromise(in.Bytes()), r.GroupID
+	answer := func(a share.HeartbeatResponse) { p.keep(shareHeartbeat(c, group, in.MemberID, a)) }
+	if strings.TrimSpace(group) == "" {
+		answer(share.HeartbeatResponse{Err: refusef(kerr.InvalidRequest, "GroupId can't be empty.")})
+	} else {
+		s.o.Groups.ShareHeartbeat(group, in, answer)
+	}
+	return p, nil
+}
+
+func shareHeartbeat(c *call, group, member string, a share.HeartbeatResponse) kmsg.Response {
 	out := kmsg.NewPtrShareGroupHeartbeatResponse()
 	out.Version = c.Version
-	err := noShareGroups()
-	out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutGroup(r.GroupID)), textOf(err)
-	return ready{Response: out}, nil
+	if a.Err != nil {
+		out.ErrorCode, out.ErrorMessage = c.codeOf(a.Err, aboutGroup(group)), textOf(a.Err)
+		return out
+	}
+	out.MemberID, out.MemberEpoch = &member, a.MemberEpoch
+	out.HeartbeatIntervalMillis = int32(a.HeartbeatInterval.Milliseconds())
+	if a.HasAssignment {
+		out.Assignment = new(kmsg.NewShareGroupHeartbeatResponseAssignment())
+		for _, t := range a.Assignment {
+			out.Assignment.TopicPartitions = append(out.Assignment.TopicPartitions,
+				kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition{
+					TopicID: t.Topic, Partitions: t.Partitions,
+				})
+		}
+	}
+	return out
 }
 
-// ShareGroupDescribe (key 77): each group is refused with UNSUPPORTED_VERSION.
+// ShareGroupDescribe (key 77): the state and the members of share groups.
+//
+// Behavior:
+//   - A group that does not exist, or is of another type, is GROUP_ID_NOT_FOUND.
+//   - A member is shown with what it has, or gets with its next heartbeat.
+//   - An answer of more than 64 MiB is refused by closing the connection.
 func (s *Service) shareGroupDescribe(c *call, r *kmsg.ShareGroupDescribeRequest) (Reply, error) {
 	return inTurn(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrShareGroupDescribeResponse()
 		out.Version = c.Version
-		err := noShareGroups()
-		text := textOf(err)
+		size := answerSize(0)
 		for _, id := range r.GroupIDs {
 			g := kmsg.NewShareGroupDescribeResponseGroup()
 			g.GroupID = id
-			g.ErrorCode, g.ErrorMessage = c.codeOf(err, aboutGroup(id)), text
+			if d, err := s.o.Groups.DescribeShares(id); err != nil {
+				g.ErrorCode, g.ErrorMessage = c.codeOf(err, aboutGroup(id)), textOf(err)
+			} else {
+				describeShares(s.o.Replicas.Image(), &g, &d, &size)
+				if r.IncludeAuthorizedOperations {
+					g.AuthorizedOperations = groupOperations
+				}
+			}
+			size.add(elementBytes + len(id))
+			if err := size.check(); err != nil {
+				return nil, err
+			}
 			out.Groups = append(out.Groups, g)
 		}
 		return out, nil
 	}), nil
 }
 
-// ShareFetch (key 78): refused with UNSUPPORTED_VERSION.
-func (s *Service) shareFetch(c *call, r *kmsg.ShareFetchRequest) (Reply, error) {
-	out := kmsg.NewPtrShareFetchResponse()
-	out.Version = c.Version
-	err := noShareGroups()
-	out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutGroup(orEmpty(r.GroupID))), textOf(err)
-	return ready{Response: out}, nil
-}
-
-// ShareAcknowledge (key 79): refused with UNSUPPORTED_VERSION.
-func (s *Service) shareAcknowledge(c *call, r *kmsg.ShareAcknowledgeRequest) (Reply, error) {
-	out := kmsg.NewPtrShareAcknowledgeResponse()
-	out.Version = c.Version
-	err := noShareGroups()
-	out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutGroup(orEmpty(r.GroupID))), textOf(err)
-	return ready{Response: out}, nil
-}
-
-// DescribeShareGroupOffsets (key 90): each group is refused with UNSUPPORTED_VERSION.
-func (s *Service) describeShareGroupOffsets(
-	c *call, r *kmsg.DescribeShareGroupOffsetsRequest,
-) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
-		out := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
-		out.Version = c.Version
-		err := noShareGroups()
-		text := textOf(err)
-		for _, asked := range r.Groups {
-			g := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
-			g.GroupID = asked.GroupID
-			g.ErrorCode, g.ErrorMessage = c.codeOf(err, aboutGroup(asked.GroupID)), text
-			out.Groups = append(out.Groups, g)
+func describeShares(
+	image Image, g *kmsg.ShareGroupDescribeResponseGroup, d *share.Description, size *answerSize,
+) {
+	g.GroupState, g.GroupEpoch, g.AssignmentEpoch = d.State, d.Epoch, d.Epoch
+	g.Assignor = share.Assignor
+	for i := range d.Members {
+		m := &d.Members[i]
+		member := kmsg.NewShareGroupDescribeResponseGroupMember()
+		member.MemberID, member.MemberEpoch = m.MemberID, m.MemberEpoch
+		member.RackID, member.SubscribedTopicNames = textOrNull(m.RackID), m.TopicNames
+		member.ClientID, member.ClientHost = m.ClientID, m.ClientHost
+		for _, t := range describedPartitions(image, m.Assignment).TopicPartitions {
+			member.Assignment.TopicPartitions = append(member.Assignment.TopicPartitions,
+				kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{
+					TopicID: t.TopicID, Topic: t.Topic, Partitions: t.Partitions,
+				})
 		}
-		return out, nil
-	}), nil
-}
-
-// AlterShareGroupOffsets (key 91): refused with UNSUPPORTED_VERSION.
-func (s *Service) alterShareGroupOffsets(
-	c *call, r *kmsg.AlterShareGroupOffsetsRequest,
-) (Reply, error) {
-	out := kmsg.NewPtrAlterShareGroupOffsetsResponse()
-	out.Version = c.Version
-	err := noShareGroups()
-	out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutGroup(r.GroupID)), textOf(err)
-	return ready{Response: out}, nil
-}
-
-// DeleteShareGroupOffsets (key 92): refused with UNSUPPORTED_VERSION.
-func (s *Service) deleteShareGroupOffsets(
-	c *call, r *kmsg.DeleteShareGroupOffsetsRequest,
-) (Reply, error) {
-	out := kmsg.NewPtrDeleteShareGroupOffsetsResponse()
-	out.Version = c.Version
-	err := noShareGroups()
-	out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutGroup(r.GroupID)), textOf(err)
-	return ready{Response: out}, nil
+		g.Members = append(g.Members, member)
+		size.add(elementBytes + len(m.RackID) + len(m.ClientID) + 4*m.Assignment.Count())
+		for _, name := range m.TopicNames {
+			size.add(2 * len(name))
+		}
+	}
 }

@@ -185,7 +185,7 @@ func TestDescribeConfigs(t *testing.T) {
 	b := newBench(t)
 	var err error
 	b.service, err = api.NewService(api.Options{
-		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns,
+		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
 		AdvertisedHost: "h", AdvertisedPort: 1,
 		BrokerConfigs: []api.BrokerConfig{
 			{Name: "log.segment.bytes", Value: "1234567", Type: metadata.ConfigInt, Set: true},

@@ -21,6 +21,10 @@ type (
 	WatcherLook one
 	// FetchSession is fetchSession.mu of kafkaproto/api: a session is entered into the cache with it.
 	FetchSession one
+	// ShareTurn is queue.turn of groups/dispatch: held while a partition is read for one member.
+	ShareTurn one
+	// ShareGroup is group.mu of groups/dispatch: partitions are looked up and watched with it.
+	ShareGroup one
 	// Shard is coordinator.Shard.mu, of groups or of transactions: held while records are appended,
 	// but not until they are durable. Answers are given after it is released.
 	Shard one

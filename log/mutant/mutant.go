@@ -1,5 +1,7 @@
 package mutant
 
+import "slices"
+
 // Name is one deliberate fault.
 type Name string
 
@@ -61,11 +63,11 @@ const (
 
 // All returns every fault, for the test runner that tries each in turn.
 func All() []Name {
-	return append([]Name{
+	return slices.Concat([]Name{
 		NoFsync, AckBeforeFsync, NoDirSync, NoGate, DueNowBeforeStagingHW, NoDedupe, NoMessageIDs,
 		DuplicateBeforeDurable, NoSettlements, IndexAboveHW, EpochNotRaised, ReplayFromZero,
 		DeliverEarly, HWAheadOfFlushed, JournalRecycledEarly, GenerationIgnored, SegmentUnsynced,
 		NoteAheadOfSegment, CompactionUnsynced, CleaningForgets, CleaningTrustsIndex,
 		CleaningTakesTxnStaged, ReleaseForgotten, NamesByPartition, NamesUntold,
-	}, ofGroups...)
+	}, ofGroups, ofShares)
 }

@@ -120,6 +120,9 @@ func (b *Broker) Change(
 		if err != nil || len(commands) == 0 {
 			return image, err
 		}
+		if err := b.View().checkLevel(image, commands); err != nil {
+			return nil, err
+		}
 		p := &metadata.Proposal{ID: rand.Text(), After: image.Version(), Commands: commands}
 		next, _, err := metadata.Apply(image, metadata.Command{Proposal: p})
 		if err != nil {
@@ -129,6 +132,23 @@ func (b *Broker) Change(
 			return next, err
 		}
 	}
+}
+
+// checkLevel refuses commands that would stop a broker with an older program. One that is down may
+// have such a program.
+func (v *View) checkLevel(image *metadata.Image, commands []metadata.Command) error {
+	level, config := metadata.LevelOf(commands)
+	if level <= image.Level() {
+		return nil
+	}
+	for _, known := range image.Brokers() {
+		if s := v.Broker(known.Node); s == nil || !s.IsHeard || s.Level < level {
+			return fmt.Errorf("%w: %s needs feature level %d, and broker %d is down or runs an older"+
+				" chronos; upgrade and start all brokers first", metadata.ErrInvalidConfig, config, level,
+				known.Node)
+		}
+	}
+	return nil
 }
 
 func orNoMajority(err error, what string) error {

@@ -9,9 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// FeatureLevel says what this version writes in a cluster, and is the most that it reads.
-const FeatureLevel = 1
-
 type (
 	// Version counts the proposals that a cluster has applied.
 	Version int64
@@ -112,6 +109,8 @@ func applyProposal(m *Image, c Proposal) (*Image, Result, error) {
 	}
 	next := m.clone()
 	next.version++
+	level, _ := LevelOf(c.Commands)
+	next.level = max(next.level, level)
 	for i, one := range c.Commands {
 		var err error
 		if next, _, err = Apply(next, one); err != nil {
@@ -144,14 +143,6 @@ func applyFound(m *Image, c Found) (*Image, Result, error) {
 		next.countInGroups(t.Partitions, 1)
 	}
 	return next, Result{}, nil
-}
-
-func checkLevel(level int) error {
-	if level > FeatureLevel {
-		return fmt.Errorf("%w: the cluster is at feature level %d, and this program knows up to %d;"+
-			" run a newer chronos", ErrCorruptCommand, level, FeatureLevel)
-	}
-	return nil
 }
 
 func applyBroker(m *Image, c SetBroker) (*Image, Result, error) {

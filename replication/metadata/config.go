@@ -45,6 +45,9 @@ type TopicConfig struct {
 	ScheduleMaxDelayMs int64  // how far ahead a due time may lie
 	ScheduleMaxPending int64  // how many records may wait in each partition
 	ScheduleHeaderTs   string // another name of chronos-schedule-ts; empty: none
+
+	Retry            Retry // of share groups that do not say otherwise
+	TakesDeadLetters bool
 }
 
 // LimitsRecords says whether the records of compressed batches have a limit of their own.

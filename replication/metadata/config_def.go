@@ -50,6 +50,7 @@ type ConfigDef struct {
 	// Ignored configs are accepted for the sake of older clients and mean nothing.
 	Ignored bool
 
+	level int                  // the feature level of a cluster from which on it is known; 0 is any
 	check func(v value) string // why a value is refused, in Kafka's words; "" accepts it
 	store func(c *TopicConfig, v value)
 }

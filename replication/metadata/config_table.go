@@ -75,8 +75,8 @@ const (
 // ConfigDefs is the table of topic configs, ordered by name. Parsing, validation, CreateTopics and
 // DescribeConfigs all derive from it. Defaults and validators are those of Kafka 4.4
 // (org.apache.kafka.storage.internals.log.LogConfig) unless a row says otherwise.
-var ConfigDefs = slices.Concat(chronosConfigs, cleanupConfigs, fileConfigs, messageConfigs,
-	moreCleanupConfigs, remoteConfigs, segmentConfigs)
+var ConfigDefs = slices.Concat(chronosConfigs, retryConfigs, cleanupConfigs, fileConfigs,
+	messageConfigs, moreCleanupConfigs, remoteConfigs, segmentConfigs)
 
 var chronosConfigs = []ConfigDef{
 	{
@@ -178,8 +178,8 @@ var cleanupConfigs = []ConfigDef{
 var fileConfigs = []ConfigDef{
 	{
 		Name: ConfigDeadLetterQueue, Type: ConfigBoolean, Default: "false",
-		Doc: "Whether share groups may write here what they cannot deliver. Accepted without effect: " +
-			"there are no share groups.",
+		Doc:   "Whether share groups may write their dead letters here.",
+		store: func(c *TopicConfig, v value) { c.TakesDeadLetters = v.yes },
 	},
 	{
 		Name: ConfigFileDeleteDelay, Type: ConfigLong, Default: "60000",

@@ -26,6 +26,7 @@ type Group struct {
 	ID      string            `json:"id"`
 	Configs map[string]string `json:"configs"` // only what was set explicitly
 	Config  GroupConfig       `json:"-"`       // Configs, parsed
+	Share   ShareConfig       `json:"-"`       // likewise
 }
 
 // GroupConfig is what is configured for a group. Zero means the server's own setting.
@@ -37,7 +38,11 @@ type GroupConfig struct {
 // GroupConfigDefs is the table of group configs, ordered by name. Defaults and validators are those
 // of Kafka 4.4 (org.apache.kafka.coordinator.group.GroupConfig). The server's bounds are not
 // checked here: they may change, and what was accepted must be accepted by every replay.
-var GroupConfigDefs = []ConfigDef{
+var GroupConfigDefs = slices.SortedFunc(
+	slices.Values(slices.Concat(consumerConfigs, shareConfigs())),
+	func(a, b ConfigDef) int { return strings.Compare(a.Name, b.Name) })
+
+var consumerConfigs = []ConfigDef{
 	{
 		Name: ConfigConsumerHeartbeatInterval, Type: ConfigInt, Default: "5000",
 		Doc:      "How often the members of a consumer group send heartbeats, in milliseconds.",
@@ -93,7 +98,7 @@ func applyGroupConfigs(m *Image, c SetGroupConfigs) (*Image, Result, error) {
 		return m, Result{}, refuseConfig("%d groups have configs already; remove those of others first",
 			len(m.groups))
 	}
-	g.Configs = canonical(GroupConfigDefs, configs)
+	g.Configs, g.Share = canonical(GroupConfigDefs, configs), shareConfigOf(configs)
 	next := m.clone()
 	next.groups = maps.Clone(m.groups)
 	if len(configs) == 0 {
@@ -119,6 +124,6 @@ func (m *Image) restoreGroup(g *Group) (err error) {
 	if g.Config, err = ParseGroupConfigs(g.Configs); err != nil {
 		return fmt.Errorf("group %q: %w", g.ID, err)
 	}
-	m.groups[g.ID] = g
+	g.Share, m.groups[g.ID] = shareConfigOf(g.Configs), g
 	return nil
 }

@@ -16,6 +16,9 @@ func (p *Partition) AppendLocal(b batch.Batch) (*progress.Ack, error) {
 	return p.In(p.LeaderEpoch()).AppendLocal(b)
 }
 
+// Check returns why the partition is not served in the epoch, if that is so. It asks nobody.
+func (l Leadership) Check() error { return l.p.servesIn(l.epoch) }
+
 // AppendLocal is the partition's.
 func (l Leadership) AppendLocal(b batch.Batch) (*progress.Ack, error) {
 	return l.appendLocal(b, &localAppend{})

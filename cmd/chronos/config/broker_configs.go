@@ -14,7 +14,7 @@ import (
 func (c *Config) BrokerConfigs() []api.BrokerConfig {
 	d := Default()
 	return slices.Concat(c.topicBrokerConfigs(), c.Groups.brokerConfigs(), c.Consumer.brokerConfigs(),
-		[]api.BrokerConfig{
+		c.Share.brokerConfigs(), []api.BrokerConfig{
 			{
 				Name: "listeners", Type: metadata.ConfigString, Value: "PLAINTEXT://" + c.KafkaAddr,
 				Set: c.KafkaAddr != d.KafkaAddr, Doc: "Where clients connect (--kafka-addr).",

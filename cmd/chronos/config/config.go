@@ -50,6 +50,7 @@ type Config struct {
 	MaxConnections   int64 // of Kafka clients; the one idle longest goes for a new one
 	MaxPerAddress    int64 // of them from one other machine; 0: any number
 	Consumer         Consumer
+	Share            Share
 	LogLevel         string
 	LogFormat        string
 	ConfigFile       string
@@ -112,6 +113,7 @@ func Default() Config {
 		Cluster:          Cluster{Weight: weightDefault},
 		MaxConnections:   kafkaproto.ConnectionsMaxDefault,
 		Consumer:         defaultConsumer(),
+		Share:            defaultShare(),
 		LogLevel:         "info",
 		LogFormat:        "auto",
 	}
@@ -122,6 +124,10 @@ func (c *Config) Check() error {
 	limits := c.Consumer.Limits()
 	if err := limits.Validate(); err != nil {
 		return usage.Errorf("%v; see the flags --group-consumer-...", err)
+	}
+	shares := c.Share.Limits()
+	if err := shares.Validate(); err != nil {
+		return usage.Errorf("%v; see the flags --group-share-...", err)
 	}
 	return c.checkCluster()
 }
@@ -191,12 +197,17 @@ func (c *Config) Register(f *pflag.FlagSet) {
 			"started anew, deliveries wait until the clock is set right or accepted; 0 is any")
 	f.Var(flagvalue.Duration(&c.DedupTTL, time.Second, dedupTTLMax), "dedup-ttl",
 		"how long message ids are remembered; a topic's chronos.dedup.ttl.ms goes first")
+	c.registerParts(f)
+	f.Var(flagvalue.Optional(flagvalue.Text(&c.ConfigFile, "file")), "config",
+		"YAML file whose keys are the names of these flags")
+}
+
+func (c *Config) registerParts(f *pflag.FlagSet) {
 	c.Cluster.register(f)
 	c.Groups.register(f)
 	c.Consumer.register(f)
+	c.Share.register(f)
 	registerLogFlags(f, c)
-	f.Var(flagvalue.Optional(flagvalue.Text(&c.ConfigFile, "file")), "config",
-		"YAML file whose keys are the names of these flags")
 }
 
 // registerLogFlags adds those of the server's own log.

@@ -1,0 +1,209 @@
+package shares
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/validator"
+)
+
+// call is something that a node does for any broker. A question that is about a group has its id in
+// group.
+type call[Q, A any] struct {
+	name string
+	do   func(n *Node, ctx context.Context, group string, q *Q) (A, error)
+}
+
+// question carries the id of a group, which may have any bytes.
+type question[Q any] struct {
+	Group []byte
+	Q     *Q
+}
+
+// crossing are the errors that are known again at the broker that has asked.
+var crossing = []error{
+	share.ErrNotShareGroup, groups.ErrNonEmptyGroup, groups.ErrInvalidGroupID, groups.ErrLimit,
+	groups.ErrCoordinatorNotAvailable, groups.ErrCoordinatorLoading, dispatch.ErrLetterRefused,
+	ErrRefused, partition.ErrNotLeader, partition.ErrNotEnoughReplicas,
+}
+
+func (c call[Q, A]) verb() cluster.Verb[question[Q], A] {
+	return cluster.Verb[question[Q], A]{Name: c.name, Errors: crossing}
+}
+
+func (c call[Q, A]) serve(n *Node) {
+	c.verb().Serve(n.o.Replicas.Broker(), func(ctx context.Context, q *question[Q]) (a A, _ error) {
+		if q.Q == nil {
+			return a, fmt.Errorf("%q has no question", c.name)
+		}
+		return c.do(n, ctx, string(q.Group), q.Q)
+	})
+}
+
+func (c call[Q, A]) at(ctx context.Context, n *Node, node int32, group string, q *Q) (A, error) {
+	if node == n.o.Replicas.NodeID() {
+		return c.do(n, ctx, group, q)
+	}
+	return c.verb().Ask(ctx, n.o.Replicas.Broker(), node, &question[Q]{[]byte(group), q})
+}
+
+func (c call[Q, A]) atCoordinator(
+	ctx context.Context, n *Node, group string, q *Q,
+) (a A, err error) {
+	node := n.o.Replicas.NodeID()
+	if n.o.Replicas.Broker() != nil {
+		if node, err = n.o.Coordinator(group); err != nil {
+			return a, err
+		}
+	}
+	return c.at(ctx, n, node, group, q)
+}
+
+func (c call[Q, A]) atLeader(ctx context.Context, n *Node, p share.Partition, q *Q) (A, error) {
+	return c.at(ctx, n, n.leaderOf(p), "", q)
+}
+
+func (n *Node) leaderOf(p share.Partition) int32 {
+	b := n.o.Replicas.Broker()
+	if b == nil {
+		return n.o.Replicas.NodeID()
+	}
+	return b.View().LeaderOf(n.o.Replicas.Image().TopicByID(metadata.TopicID(p.Topic)), p.Index).Node
+}
+
+// await returns what begin's callback is given, unless ctx ends first.
+func await[A any](ctx context.Context, begin func(reply func(A, error))) (A, error) {
+	type outcome struct {
+		answer A
+		err    error
+	}
+	done := make(chan outcome, 1)
+	begin(func(a A, err error) { done <- outcome{a, err} })
+	select {
+	case o := <-done:
+		return o.answer, o.err
+	case <-ctx.Done():
+		return outcome{}.answer, ctx.Err()
+	}
+}
+
+// none is a question or an answer that says nothing.
+type none struct{}
+
+var (
+	exchangeCall = call[share.Exchange, share.Answer]{"exchange shares", (*Node).exchangeHere}
+	appendCall   = call[appendQuestion, none]{"append for shares", (*Node).appendHere}
+	offsetsCall  = call[offsetsQuestion, []batch.Offset]{"offsets for shares", (*Node).offsetsHere}
+)
+
+// serve answers the other brokers.
+func (n *Node) serve() {
+	for _, c := range []interface{ serve(*Node) }{
+		exchangeCall, appendCall, offsetsCall, readCall, listCall, describeCall, resetCall, redrivenCall,
+	} {
+		c.serve(n)
+	}
+}
+
+func (n *Node) exchangeHere(
+	ctx context.Context, group string, q *share.Exchange,
+) (share.Answer, error) {
+	return await(ctx, func(reply func(share.Answer, error)) {
+		n.o.Groups.ExchangeShares(group, q, reply)
+	})
+}
+
+// appendQuestion has records with message ids.
+type appendQuestion struct {
+	To        share.Partition
+	Batch     batch.Batch
+	IsLetters bool
+}
+
+// forGood are the refusals of a batch for what is in it.
+var forGood = []error{
+	batch.ErrTooLarge, batch.ErrInvalid, compression.ErrBomb, validator.ErrKeyless,
+	validator.ErrInvalidTimestamp,
+}
+
+func (n *Node) appendHere(ctx context.Context, _ string, q *appendQuestion) (none, error) {
+	p, err := n.leading(q.To)
+	if err != nil {
+		return none{}, err
+	}
+	if c := p.Config(); q.IsLetters && !c.TakesDeadLetters {
+		return none{}, fmt.Errorf("topic %s takes none; set %s=true on it", p.Topic(),
+			metadata.ConfigDeadLetterQueue)
+	}
+	ack, err := p.Append(ctx, q.Batch,
+		partition.AppendOptions{Origin: partition.NewOrigin(), AllReplicas: true})
+	var control *batch.ControlError
+	for _, refusal := range forGood {
+		if errors.Is(err, refusal) || errors.As(err, &control) {
+			return none{}, fmt.Errorf("%w: %w", dispatch.ErrLetterRefused, err)
+		}
+	}
+	if err != nil {
+		return none{}, err
+	}
+	select {
+	case <-ack.Done():
+		_, err = ack.Result()
+		return none{}, err
+	case <-ctx.Done():
+		return none{}, ctx.Err()
+	}
+}
+
+// offsetsQuestion asks for the offset of a time, as ListOffsets has them, in some partitions.
+type offsetsQuestion struct {
+	Partitions []share.Partition
+	Time       int64
+}
+
+// offsetsHere answers batch.NoOffset for a partition that it cannot tell of.
+func (n *Node) offsetsHere(
+	_ context.Context, _ string, q *offsetsQuestion,
+) ([]batch.Offset, error) {
+	offsets := make([]batch.Offset, len(q.Partitions))
+	for i, key := range q.Partitions {
+		p, err := n.leading(key)
+		if err == nil {
+			offsets[i], err = offsetAt(p, q.Time, false)
+		}
+		if err != nil {
+			offsets[i] = batch.NoOffset
+		}
+	}
+	return offsets, nil
+}
+
+// Offsets asks the leaders of partitions for the offsets of a time. Those that do not answer are
+// left out.
+func (n *Node) Offsets(
+	ctx context.Context, partitions []share.Partition, time int64,
+) map[share.Partition]batch.Offset {
+	byLeader, found := map[int32][]share.Partition{}, map[share.Partition]batch.Offset{}
+	for _, p := range partitions {
+		leader := n.leaderOf(p)
+		byLeader[leader] = append(byLeader[leader], p)
+	}
+	for leader, led := range byLeader {
+		offsets, _ := offsetsCall.at(ctx, n, leader, "", &offsetsQuestion{led, time})
+		for i := range min(len(offsets), len(led)) {
+			if offsets[i] != batch.NoOffset {
+				found[led[i]] = offsets[i]
+			}
+		}
+	}
+	return found
+}

@@ -1,0 +1,159 @@
+package shares
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// Options are what a Node is made of. All must be set.
+type Options struct {
+	Replicas *replication.Manager
+	Groups   *groups.Coordinator
+	// Coordinator returns the broker that has a group. It is not called on a single node.
+	Coordinator func(group string) (int32, error)
+	// AwaitsShards says that groups may be on their way to this broker, likewise.
+	AwaitsShards func() bool
+
+	Limits      metadata.ShareLimits
+	SessionsMax int
+	// CreatesTopics says that a dead-letter topic is made when it is missing.
+	CreatesTopics bool
+	Logger        *zap.Logger
+}
+
+// Node is the share groups of one server. Any goroutine may call it.
+type Node struct {
+	*dispatch.Dispatcher
+	o Options
+}
+
+// Open returns one that answers the other brokers, if there are any. Close comes before that of the
+// groups and the replicas.
+func Open(o Options) *Node {
+	n := &Node{o: o}
+	n.Dispatcher = dispatch.New(dispatch.Options{
+		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
+	})
+	if o.Replicas.Broker() != nil {
+		n.serve()
+	}
+	return n
+}
+
+// OptionsOf returns the settings of a group's membership.
+func OptionsOf(c *metadata.ShareConfig, limits *metadata.ShareLimits, maxSize int) share.Options {
+	n := limits.Of(c)
+	return share.Options{
+		SessionTimeout:    milliseconds(n[metadata.ShareSessionTimeout]),
+		HeartbeatInterval: milliseconds(n[metadata.ShareHeartbeatInterval]), MaxSize: maxSize,
+	}
+}
+
+func milliseconds(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+
+func (n *Node) config(group string) *metadata.ShareConfig {
+	return n.o.Replicas.Image().ShareConfig(group)
+}
+
+func (n *Node) now() clock.UnixMs { return clock.ToMs(n.o.Replicas.Clock().Now()) }
+
+// settings returns those of a group in a topic that has these retries.
+func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
+	c := n.config(group)
+	numbers, retry := n.o.Limits.Of(c), c.RetryOver(retry)
+	return dispatch.Settings{
+		Rules: ledger.Rules{
+			Lock:          milliseconds(numbers[metadata.ShareLockDuration]),
+			DeliveryLimit: int16(numbers[metadata.ShareDeliveryLimit]),
+			LocksMax:      int(numbers[metadata.ShareRecordLocks]),
+			CanRenew:      !c.NoRenewal, Buries: c.DeadLetterTopic != "",
+			Backoff: ledger.Backoff{
+				FirstMs: retry.BackoffMs, MaxMs: retry.MaxMs, Factor: retry.Factor, Jitter: retry.Jitter,
+			},
+		},
+		ReadsCommitted: c.ReadsCommitted, DeadLetterTopic: c.DeadLetterTopic,
+		CopiesRecord: !c.OmitsRecord,
+	}
+}
+
+// leading returns a partition that this node leads.
+func (n *Node) leading(p share.Partition) (*partition.Partition, error) {
+	if b := n.o.Replicas.Broker(); b != nil {
+		return b.Leading(metadata.TopicID(p.Topic), p.Index)
+	}
+	return n.o.Replicas.Partition(metadata.TopicID(p.Topic), p.Index)
+}
+
+// host is a Node as package dispatch sees it.
+type host struct{ *Node }
+
+// Open implements dispatch.Host.
+func (h host) Open(key share.Partition) (dispatch.Log, error) {
+	p, err := h.leading(key)
+	if err != nil {
+		return nil, err
+	}
+	l := &ledLog{n: h.Node, p: p, epoch: p.LeaderEpoch()}
+	return l, l.Check()
+}
+
+// Settings implements dispatch.Host.
+func (h host) Settings(group string) dispatch.Settings {
+	return h.settings(group, metadata.Retry{})
+}
+
+// Exchange implements dispatch.Host.
+func (h host) Exchange(ctx context.Context, group string, q *share.Exchange) (share.Answer, error) {
+	return exchangeCall.atCoordinator(ctx, h.Node, group, q)
+}
+
+// Post implements dispatch.Host.
+func (h host) Post(ctx context.Context, name string, about share.Partition, b batch.Batch) error {
+	topic, err := h.deadLetterTopic(ctx, name)
+	if err != nil {
+		return err
+	}
+	to := keyOf(topic, about.Index%int32(len(topic.Partitions)))
+	_, err = appendCall.atLeader(ctx, h.Node, to, &appendQuestion{To: to, Batch: b, IsLetters: true})
+	return err
+}
+
+func keyOf(t *metadata.Topic, index int32) share.Partition {
+	return share.Partition{Topic: [16]byte(t.ID), Index: index}
+}
+
+func (n *Node) deadLetterTopic(ctx context.Context, name string) (*metadata.Topic, error) {
+	if topic := n.o.Replicas.Image().Topic(name); topic != nil {
+		return topic, nil
+	}
+	if !n.o.CreatesTopics {
+		return nil, fmt.Errorf("%w: %s; create it with %s=true", metadata.ErrUnknownTopic, name,
+			metadata.ConfigDeadLetterQueue)
+	}
+	made := n.o.Replicas.CreateTopicsContext(ctx, []replication.TopicSpec{{
+		Name: name, Partitions: -1, ReplicationFactor: -1,
+		Configs: map[string]string{metadata.ConfigDeadLetterQueue: "true"},
+	}}, false)[0]
+	if made.Err == nil {
+		n.o.Logger.Info("topic created", zap.String("topic", name))
+	}
+	if topic := n.o.Replicas.Image().Topic(name); errors.Is(made.Err, metadata.ErrTopicExists) &&
+		topic != nil {
+		return topic, nil
+	}
+	return made.Topic, made.Err
+}

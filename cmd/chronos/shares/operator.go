@@ -1,0 +1,263 @@
+package shares
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// What an operator is refused with, beside the errors of package groups.
+var (
+	// ErrRefused means that the order makes no sense as things are. Its text says what to do.
+	ErrRefused = errors.New("cannot be done")
+	// ErrUnavailable means that a leader or a coordinator is missing now.
+	ErrUnavailable = errors.New("not available now")
+)
+
+// IsPassing says that the same may succeed in a moment.
+func IsPassing(err error) bool {
+	return slices.ContainsFunc([]error{
+		ErrUnavailable, cluster.ErrUnanswered, cluster.ErrNoMajority, partition.ErrNotLeader,
+		groups.ErrCoordinatorNotAvailable, groups.ErrCoordinatorLoading,
+	}, func(passing error) bool { return errors.Is(err, passing) })
+}
+
+var (
+	listCall     = call[none, []listedGroup]{"list share groups", (*Node).listHere}
+	describeCall = call[none, described]{"describe share group", (*Node).describeHere}
+	resetCall    = call[[]groups.ShareStart, none]{"reset share group", (*Node).resetHere}
+)
+
+// Listed is one share group of a list.
+type Listed struct{ Group, State string }
+
+type listedGroup struct {
+	Group []byte
+	State string
+}
+
+func (n *Node) listHere(context.Context, string, *none) (all []listedGroup, err error) {
+	if n.o.Replicas.Broker() != nil && n.o.AwaitsShards() {
+		return nil, fmt.Errorf("%w: partitions are changing their leader", groups.ErrCoordinatorLoading)
+	}
+	listings, err := n.o.Groups.List(groups.ListFilter{Types: []string{"share"}})
+	for _, l := range listings {
+		all = append(all, listedGroup{[]byte(l.GroupID), l.State})
+	}
+	return all, err
+}
+
+// List returns the share groups of all brokers that run, by id.
+func (n *Node) List(ctx context.Context) (all []Listed, _ error) {
+	nodes := []int32{n.o.Replicas.NodeID()}
+	if b := n.o.Replicas.Broker(); b != nil {
+		for _, other := range b.View().Brokers {
+			if other.IsHeard && other.Serves && other.Node != nodes[0] {
+				nodes = append(nodes, other.Node)
+			}
+		}
+	}
+	for _, node := range nodes {
+		some, err := listCall.at(ctx, n, node, "", &none{})
+		if err != nil {
+			return nil, err
+		}
+		for _, l := range some {
+			all = append(all, Listed{string(l.Group), l.State})
+		}
+	}
+	slices.SortFunc(all, func(a, b Listed) int { return strings.Compare(a.Group, b.Group) })
+	// Two brokers name a group that is moving between them.
+	return slices.CompactFunc(all, func(a, b Listed) bool { return a.Group == b.Group }), nil
+}
+
+// described is what a coordinator knows of a group.
+type described struct {
+	share.Description
+	// Redriven is, by partition of the dead-letter topic, from where on nothing was sent back.
+	Redriven map[int32]batch.Offset
+}
+
+func (n *Node) describeHere(_ context.Context, group string, _ *none) (d described, err error) {
+	if d.Description, err = n.o.Groups.DescribeShares(group); err != nil {
+		return d, err
+	}
+	letters := n.o.Replicas.Image().Topic(n.config(group).DeadLetterTopic)
+	if letters == nil {
+		return d, nil
+	}
+	d.Redriven = map[int32]batch.Offset{}
+	offsets, err := n.o.Groups.Redriven(group)
+	for _, offset := range offsets {
+		if offset.TopicID == groups.TopicID(letters.ID) {
+			d.Redriven[offset.Partition] = batch.Offset(offset.Offset)
+		}
+	}
+	return d, err
+}
+
+// Description is a share group for an operator.
+type Description struct {
+	State           string
+	Members         []Member
+	Partitions      []Partition // by topic and index
+	DeadLetterTopic string      // empty if it has none
+}
+
+// Member is one of a Description.
+type Member struct {
+	ID, ClientID, Host string
+	Topics             []string
+	Partitions         int // how many it is assigned
+}
+
+// Partition is how far a group is in one.
+type Partition struct {
+	Topic string
+	Index int32
+	// Start is the first offset that is not done. End and Lag are -1 while there is no leader to ask.
+	Start, End batch.Offset
+	Lag        int64
+	share.Tally
+}
+
+// Describe returns what is durable of a group.
+func (n *Node) Describe(ctx context.Context, group string) (Description, error) {
+	known, err := describeCall.atCoordinator(ctx, n, group, &none{})
+	if err != nil {
+		return Description{}, err
+	}
+	d := Description{State: known.State, DeadLetterTopic: n.config(group).DeadLetterTopic}
+	for _, m := range known.Members {
+		d.Members = append(d.Members,
+			Member{m.MemberID, m.ClientID, m.ClientHost, m.TopicNames, m.Assignment.Count()})
+	}
+	var keys []share.Partition
+	for _, p := range known.Partitions {
+		keys = append(keys, p.Partition)
+	}
+	ends, image, now := n.Offsets(ctx, keys, partition.LatestTimestamp), n.o.Replicas.Image(), n.now()
+	for _, p := range known.Partitions {
+		topic := image.TopicByID(metadata.TopicID(p.Partition.Topic))
+		if topic == nil {
+			continue
+		}
+		one := Partition{topic.Name, p.Partition.Index, p.State.Start(), -1, -1, p.State.Tally(now)}
+		if end, ok := ends[p.Partition]; ok {
+			one.End, one.Lag = end, p.State.Lag(end)
+		}
+		d.Partitions = append(d.Partitions, one)
+	}
+	slices.SortStableFunc(d.Partitions,
+		func(a, b Partition) int { return cmp.Compare(a.Topic, b.Topic) })
+	return d, nil
+}
+
+// Reset says where a group is to begin anew.
+type Reset struct {
+	// Topic is empty for all partitions in which the group has a state. Partition is -1 for all of it.
+	Topic     string
+	Partition int32
+	// Time is as in ListOffsets, unless there is an Offset. One that is not there becomes the nearest.
+	Time   int64
+	Offset *batch.Offset
+	DryRun bool
+}
+
+// Move is the start of one partition before a reset, -1 if there was none, and after it.
+type Move struct {
+	Topic    string
+	Index    int32
+	From, To batch.Offset
+}
+
+func (n *Node) resetHere(ctx context.Context, group string, q *[]groups.ShareStart) (none, error) {
+	return await(ctx, func(reply func(none, error)) {
+		n.o.Groups.ResetShares(group, *q, func(err error) { reply(none{}, err) })
+	})
+}
+
+// Reset moves a group without members, which is made if there is none and a topic is named. It
+// forgets counts and retries there.
+func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error) {
+	known, err := describeCall.atCoordinator(ctx, n, group, &none{})
+	if err != nil && (r.Topic == "" || !errors.Is(err, share.ErrNotShareGroup)) {
+		return nil, err
+	}
+	if len(known.Members) > 0 {
+		return nil, fmt.Errorf("%w: %s has %d members; stop them first", groups.ErrNonEmptyGroup, group,
+			len(known.Members))
+	}
+	image := n.o.Replicas.Image()
+	keys, err := r.partitions(image, known.Partitions)
+	if err != nil {
+		return nil, err
+	}
+	firsts := n.Offsets(ctx, keys, partition.EarliestTimestamp)
+	if r.Offset != nil {
+		r.Time = partition.LatestTimestamp
+	}
+	targets, moves, starts := n.Offsets(ctx, keys, r.Time), []Move{}, []groups.ShareStart{}
+	for _, key := range keys {
+		m := Move{image.TopicByID(metadata.TopicID(key.Topic)).Name, key.Index, batch.NoOffset, 0}
+		first, hasFirst := firsts[key]
+		target, hasTarget := targets[key]
+		if !hasFirst || !hasTarget {
+			return nil, fmt.Errorf("%w: no leader answers for %s-%d", ErrUnavailable, m.Topic, m.Index)
+		}
+		if m.To = target; r.Offset != nil {
+			m.To = max(first, min(*r.Offset, target))
+		}
+		if i, ok := slices.BinarySearchFunc(known.Partitions, key,
+			func(p share.Progress, key share.Partition) int { return p.Partition.Compare(key) }); ok {
+			m.From = known.Partitions[i].State.Start()
+		}
+		moves, starts = append(moves, m), append(starts, groups.ShareStart{Partition: key, Offset: m.To})
+	}
+	slices.SortStableFunc(moves, func(a, b Move) int { return cmp.Compare(a.Topic, b.Topic) })
+	if !r.DryRun {
+		_, err = resetCall.atCoordinator(ctx, n, group, &starts)
+	}
+	return moves, err
+}
+
+// partitions returns those that are meant, all of topics that the image has.
+func (r *Reset) partitions(
+	image *metadata.Image, known []share.Progress,
+) (keys []share.Partition, _ error) {
+	if r.Topic == "" {
+		for _, p := range known {
+			if image.TopicByID(metadata.TopicID(p.Partition.Topic)) != nil {
+				keys = append(keys, p.Partition)
+			}
+		}
+		if len(keys) == 0 {
+			return nil, fmt.Errorf("%w: the group has begun in no partition; name a topic", ErrRefused)
+		}
+		return keys, nil
+	}
+	topic := image.Topic(r.Topic)
+	if topic == nil {
+		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, r.Topic)
+	}
+	for i := range int32(len(topic.Partitions)) {
+		if r.Partition < 0 || r.Partition == i {
+			keys = append(keys, keyOf(topic, i))
+		}
+	}
+	if len(keys) == 0 {
+		return nil, fmt.Errorf("%w: %s has no partition %d", partition.ErrUnknownPartition, r.Topic,
+			r.Partition)
+	}
+	return keys, nil
+}

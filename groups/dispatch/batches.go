@@ -1,0 +1,146 @@
+package dispatch
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/log/batch"
+)
+
+const (
+	// InflatedBytesMax bounds what a stored batch may inflate to.
+	InflatedBytesMax = 256 << 20
+	// thinBytesMin is from which size on a batch is worth cutting down to a member's records.
+	thinBytesMin = 16 << 10
+)
+
+// Batches yields the whole batches that a read of a log has given.
+func Batches(p []byte) iter.Seq[batch.Batch] {
+	return func(yield func(batch.Batch) bool) {
+		for b, rest, err := batch.Next(p); err == nil && yield(b); {
+			b, rest, err = batch.Next(rest)
+		}
+	}
+}
+
+// EachRecord calls f with each record of a stored batch, which is valid during the call.
+func EachRecord(b batch.Batch, f func(offset batch.Offset, r batch.Record)) error {
+	var reader batch.Reader
+	err := reader.Reset(b, InflatedBytesMax)
+	defer reader.Close()
+	for ok := err == nil; ok; {
+		var r batch.Record
+		if r, ok, err = reader.Next(); ok {
+			f(b.BaseOffset()+batch.Offset(r.OffsetDelta), r)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
+	}
+	return nil
+}
+
+// batchEnd returns the offset behind some batches.
+func batchEnd(p []byte) (end batch.Offset) {
+	for b := range Batches(p) {
+		end = b.LastOffset() + 1
+	}
+	return end
+}
+
+// offerOf finds the records in batches that were read from an offset on. Markers, what was aborted
+// and what compaction has taken are left out here, so that no member has to say that they are gaps.
+func offerOf(p []byte, from batch.Offset, aborted []Aborted) (ledger.Offer, error) {
+	o := ledger.Offer{From: from, End: from}
+	for b := range Batches(p) {
+		o.End = b.LastOffset() + 1
+		in := slices.IndexFunc(aborted, func(t Aborted) bool {
+			return b.IsTransactional() && t.ProducerID == b.ProducerID() && t.First < o.End
+		})
+		if in >= 0 && b.IsControl() {
+			aborted = slices.Delete(aborted, in, in+1)
+		}
+		if in >= 0 || b.IsControl() || b.Count() == 0 {
+			continue
+		}
+		if b.Count() == int(b.LastOffsetDelta())+1 {
+			o.Runs = append(o.Runs, ledger.Run{First: b.BaseOffset(), Last: b.LastOffset()})
+		} else if err := EachRecord(b, func(offset batch.Offset, _ batch.Record) {
+			if n := len(o.Runs) - 1; n >= 0 && !o.Runs[n].EndsBatch && o.Runs[n].Last+1 == offset {
+				o.Runs[n].Last++
+			} else {
+				o.Runs = append(o.Runs, ledger.Run{First: offset, Last: offset})
+			}
+		}); err != nil {
+			return o, err
+		}
+		o.Runs[len(o.Runs)-1].EndsBatch = true
+	}
+	return o, nil
+}
+
+// keepAcquired leaves of the batches from start on those with acquired records. Clients pass over
+// the others in them; but who works on one record at a time is not sent a thousand for each.
+func keepAcquired(buffer []byte, start int, acquired []ledger.Range) []byte {
+	end := start
+	for b := range Batches(buffer[start:]) {
+		for len(acquired) > 0 && acquired[0].Last < b.BaseOffset() {
+			acquired = acquired[1:]
+		}
+		records := 0
+		for i := 0; i < len(acquired) && acquired[i].First <= b.LastOffset(); i++ {
+			records += int(min(acquired[i].Last, b.LastOffset())-max(acquired[i].First, b.BaseOffset())) + 1
+		}
+		switch {
+		case records == 0:
+		case 2*records <= b.Count() && len(b) >= thinBytesMin:
+			end += thin(buffer[end:], b, acquired)
+		case &buffer[end] == &b[0]:
+			end += len(b)
+		default:
+			end += copy(buffer[end:], b)
+		}
+	}
+	return buffer[:end]
+}
+
+// thinning is the memory for cutting one batch down.
+type thinning struct {
+	batch.Thinner
+	keep []bool
+	out  []byte
+}
+
+var thinnings = sync.Pool{New: func() any { return new(thinning) }}
+
+// thin copies a batch to dst, which may be where it lies, without the records that are not
+// acquired; or whole, if that does not make it smaller.
+func thin(dst []byte, b batch.Batch, acquired []ledger.Range) int {
+	t := thinnings.Get().(*thinning)
+	defer thinnings.Put(t)
+	var reader batch.Reader
+	err := reader.Reset(b, InflatedBytesMax)
+	defer reader.Close()
+	t.keep = t.keep[:0]
+	for ok := err == nil; ok; {
+		var r batch.Record
+		if r, ok, err = reader.Next(); ok {
+			offset := b.BaseOffset() + batch.Offset(r.OffsetDelta)
+			for len(acquired) > 0 && acquired[0].Last < offset {
+				acquired = acquired[1:]
+			}
+			t.keep = append(t.keep, len(acquired) > 0 && acquired[0].First <= offset)
+		}
+	}
+	if err == nil {
+		horizon, _ := b.DeleteHorizon()
+		t.out, err = t.Append(t.out[:0], &reader, t.keep, horizon)
+	}
+	if err != nil || len(t.out) >= len(b) {
+		return copy(dst, b)
+	}
+	return copy(dst, t.out)
+}

@@ -1,0 +1,118 @@
+package dispatch
+
+import (
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/log/lockorder"
+)
+
+// countedMax bounds the groups that are counted by name. Later ones are counted together, under "".
+const countedMax = 1000
+
+// AckLatencyBounds are the upper bounds of the buckets of Metrics.AckLatency, but for the last.
+var AckLatencyBounds = [...]time.Duration{
+	time.Millisecond, 5 * time.Millisecond, 25 * time.Millisecond, 100 * time.Millisecond,
+	500 * time.Millisecond, time.Second, 5 * time.Second, 15 * time.Second, 30 * time.Second,
+	time.Minute, 5 * time.Minute,
+}
+
+// Metrics is what a dispatcher has counted since its start, and how its ledgers stand.
+type Metrics struct {
+	Sessions, SessionsMax int64
+	Groups                map[string]GroupMetrics // by id
+	// AckLatency counts records by how long they were with the member that acknowledged them.
+	AckLatency    [len(AckLatencyBounds) + 1]int64
+	AckLatencySum time.Duration
+}
+
+// GroupMetrics are those of a group in the partitions that are led here.
+type GroupMetrics struct {
+	ledger.Counts
+	ledger.Figures
+}
+
+type counts struct {
+	name string
+	mu   struct {
+		lockorder.Mutex[lockorder.Leaf]
+		ledger.Counts
+	}
+}
+
+func (d *Dispatcher) countsOf(id string) *counts {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.mu.counts[id] == nil && len(d.mu.counts) >= countedMax {
+		id = ""
+	}
+	if d.mu.counts[id] == nil {
+		d.mu.counts[id] = &counts{name: id}
+	}
+	return d.mu.counts[id]
+}
+
+func (c *counts) add(more ledger.Counts) {
+	if more == (ledger.Counts{}) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.Delivered += more.Delivered
+	c.mu.Redelivered += more.Redelivered
+	c.mu.Accepted += more.Accepted
+	c.mu.Released += more.Released
+	c.mu.Rejected += more.Rejected
+	c.mu.Expired += more.Expired
+	c.mu.Archived += more.Archived
+	c.mu.Buried += more.Buried
+}
+
+type latencies struct {
+	buckets [len(AckLatencyBounds) + 1]atomic.Int64
+	sumMs   atomic.Int64
+}
+
+func (l *latencies) add(d time.Duration, records int) {
+	i, _ := slices.BinarySearch(AckLatencyBounds[:], d)
+	l.buckets[i].Add(int64(records))
+	l.sumMs.Add(d.Milliseconds() * int64(records))
+}
+
+// Metrics takes each group's lock once.
+func (d *Dispatcher) Metrics() Metrics {
+	m := Metrics{
+		Sessions: d.sessions.Load(), SessionsMax: int64(d.o.SessionsMax),
+		Groups:        map[string]GroupMetrics{},
+		AckLatencySum: time.Duration(d.ackLatency.sumMs.Load()) * time.Millisecond,
+	}
+	for i := range m.AckLatency {
+		m.AckLatency[i] = d.ackLatency.buckets[i].Load()
+	}
+	d.mu.Lock()
+	all := slices.Collect(maps.Values(d.mu.counts))
+	d.mu.Unlock()
+	for _, c := range all {
+		c.mu.Lock()
+		m.Groups[c.name] = GroupMetrics{Counts: c.mu.Counts}
+		c.mu.Unlock()
+	}
+	at := d.now()
+	for _, g := range d.groups() {
+		g.mu.Lock()
+		for _, q := range g.mu.queues {
+			if q.ledger == nil || q.log.Check() != nil {
+				continue
+			}
+			sum, f := m.Groups[g.counts.name], q.ledger.Figures(at)
+			sum.Held, sum.Waiting, sum.Dead = sum.Held+f.Held, sum.Waiting+f.Waiting, sum.Dead+f.Dead
+			sum.Oldest = max(sum.Oldest, f.Oldest)
+			m.Groups[g.counts.name] = sum
+		}
+		g.mu.Unlock()
+	}
+	return m
+}

@@ -1,0 +1,191 @@
+package dispatch
+
+import (
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lockorder"
+)
+
+// doubtAfter is after how long without a word from the coordinator a queue asks whether its tenure
+// lasts. One that has nothing to store would not hear of a reset otherwise.
+const doubtAfter = 5 * time.Second
+
+// queue is one partition of one group, from the claim of its state to the end of that tenure. But
+// for its first fields it belongs to the group's lock.
+type queue struct {
+	partition share.Partition
+	log       Log
+	// turn is held by who reads for a member, so that not several read the same records for one.
+	turn lockorder.Mutex[lockorder.ShareTurn]
+	// first is where the group begins if it is new here, once that is found. It is the writer's.
+	first batch.Offset
+
+	places  map[*place]struct{}
+	sharers int // of them, those that are fetched
+
+	// ledger is nil until the claim is granted.
+	ledger        *ledger.Ledger
+	settings      Settings
+	tenure, round share.Token
+	records       int // of the ledger, as the dispatcher has counted them
+	// recordBytes and batchBytes are what a record and a batch took at the last read; 0 before it.
+	recordBytes, batchBytes int
+
+	// serial is that of the last change that was taken from the ledger, and durable that of the last
+	// one that is. After one of unknown fate the next is whole.
+	serial, durable  uint64
+	isWhole          bool
+	isDoubted        bool
+	heardAt          time.Duration // from the coordinator
+	isPending        bool
+	isAsking         bool // it is in the exchange that is under way
+	isBurying        bool
+	hasFailedBurying bool
+
+	timer   clock.Timer
+	armedAt time.Duration // for which the timer is armed, or 0
+	// dropped is why the queue is no more. All its locks are gone then.
+	dropped error
+}
+
+// wake has the fetches look again that wait for the queue.
+func (q *queue) wake() {
+	for p := range q.places {
+		if p.isFetched {
+			p.session.wake()
+		}
+	}
+}
+
+// ticket returns the serial with which all will be durable that has happened so far.
+func (q *queue) ticket() uint64 {
+	if q.ledger.IsDirty() {
+		return q.serial + 1
+	}
+	return q.serial
+}
+
+// attachLocked gives a place the queue of its partition, which is opened if there is none.
+func (g *group) attachLocked(p *place, at ledger.Moment) error {
+	if err := p.refusal; err != nil {
+		p.refusal = nil
+		return err
+	}
+	q := g.mu.queues[p.partition]
+	if q == nil || g.refreshLocked(q, at) != nil {
+		log, err := g.d.o.Host.Open(p.partition)
+		if err != nil {
+			return err
+		}
+		q = &queue{partition: p.partition, log: log, first: batch.NoOffset, places: map[*place]struct{}{}}
+		g.mu.queues[p.partition] = q
+	}
+	if p.queue == nil {
+		p.queue, q.places[p], q.isDoubted = q, struct{}{}, true
+		q.sharers++
+	}
+	if q.isDoubted = q.isDoubted || at.Running-q.heardAt >= doubtAfter; q.isDoubted && !q.isAsking {
+		g.pendLocked(q)
+	}
+	return nil
+}
+
+// refreshLocked brings a queue up to the moment, or drops it if its leader epoch is over.
+func (g *group) refreshLocked(q *queue, at ledger.Moment) error {
+	if q.dropped != nil {
+		return q.dropped
+	}
+	if err := q.log.Check(); err != nil {
+		g.dropLocked(q, err)
+		return err
+	}
+	if q.ledger == nil {
+		return nil
+	}
+	q.settings = q.log.Settings(g.id)
+	q.ledger.Configure(q.settings.Rules)
+	q.ledger.Trim(q.log.Start())
+	if q.ledger.Tick(at) {
+		q.wake()
+		g.tendLocked(q, at)
+	}
+	return q.dropped
+}
+
+// tendLocked does what follows from a change of a queue.
+func (g *group) tendLocked(q *queue, at ledger.Moment) {
+	if q.dropped != nil {
+		return
+	}
+	if l := q.ledger; l != nil {
+		g.counts.add(l.TakeCounts())
+		g.d.records.Add(int64(l.Len() - q.records))
+		q.records = l.Len()
+		if l.IsDirty() {
+			g.pendLocked(q)
+		}
+		if l.HasDead() && !q.isBurying && (len(q.places) > 0 || !q.hasFailedBurying) {
+			q.isBurying = g.d.spawn(func() { g.bury(q) })
+		}
+		g.armLocked(q, at)
+	}
+	// Without members nothing happens in it, and the coordinator has all that there is to know.
+	if len(q.places) == 0 && (q.ledger == nil || q.durable >= q.ticket() && !q.isBurying) {
+		g.dropLocked(q, ErrFenced)
+	}
+}
+
+func (g *group) pendLocked(q *queue) {
+	if !q.isPending {
+		q.isPending, g.mu.pending = true, append(g.mu.pending, q)
+	}
+}
+
+// armLocked has the queue looked at when its next lock or backoff ends. A timer that fires earlier
+// is left as it is.
+func (g *group) armLocked(q *queue, at ledger.Moment) {
+	wait, ok := q.ledger.NextTick(at)
+	wait = min(max(wait, 1), time.Hour)
+	if !ok || q.armedAt != 0 && q.armedAt <= at.Running+wait {
+		return
+	}
+	if q.armedAt = at.Running + wait; q.timer != nil {
+		q.timer.Reset(wait)
+		return
+	}
+	q.timer = g.d.o.Clock.AfterFunc(wait, func() {
+		g.mu.Lock()
+		defer g.unlock()
+		at := g.d.now()
+		q.armedAt = 0
+		_ = g.refreshLocked(q, at) // A queue that is dropped has woken its members.
+		g.tendLocked(q, at)
+	})
+}
+
+// dropLocked ends a queue. Its places get another one with their next fetch, if there can be one.
+func (g *group) dropLocked(q *queue, reason error) {
+	if q.dropped != nil {
+		return
+	}
+	q.dropped = reason
+	q.wake()
+	for p := range q.places {
+		p.queue = nil
+	}
+	if q.timer != nil {
+		q.timer.Stop()
+	}
+	g.d.records.Add(int64(-q.records))
+	delete(g.mu.queues, q.partition)
+	g.settleLocked()
+}
+
+func (g *group) settleLocked() {
+	close(g.mu.settled)
+	g.mu.settled = make(chan struct{})
+}

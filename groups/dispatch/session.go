@@ -1,0 +1,191 @@
+package dispatch
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+// The epochs with which a session is opened and closed. Each request in between has the next one.
+const (
+	OpenEpoch  int32 = 0
+	CloseEpoch int32 = -1
+)
+
+// session is one member at this node. What it holds it loses with the session, which ends when the
+// last of its connections does.
+type session struct {
+	member string
+	holder ledger.Holder
+	epoch  int32 // of the next request
+	// connections have what stops the watch on each.
+	connections map[context.Context]func() bool
+	places      map[share.Partition]*place
+	// order has the same places. Each fetch begins one further, so that none is always last.
+	order  []*place
+	turn   int
+	parked *progress.Watcher // of the fetch that waits, if one does
+	isOver bool
+}
+
+// place is one partition of a session.
+type place struct {
+	session   *session
+	partition share.Partition
+	// isFetched is false once the member has forgotten the partition; it may still hold records.
+	isFetched bool
+	queue     *queue // nil until there is one
+	refusal   error  // of the coordinator, which the member has not heard yet
+}
+
+func (s *session) wake() {
+	if s.parked != nil {
+		s.parked.Wake()
+	}
+}
+
+// enterLocked returns the session of a request, and counts the request.
+func (g *group) enterLocked(r *Request) (s *session, err error) {
+	s = g.mu.sessions[r.Member]
+	switch {
+	case r.Epoch == OpenEpoch && !r.IsFetch:
+		return nil, fmt.Errorf("%w: only a fetch opens one", ErrSessionEpoch)
+	case r.Epoch == OpenEpoch:
+		if s, err = g.openLocked(s, r); err != nil {
+			return nil, err
+		}
+	case s == nil:
+		return nil, fmt.Errorf("%w of member %q; open one with epoch 0", ErrNoSession, r.Member)
+	case r.Epoch != s.epoch && r.Epoch != CloseEpoch:
+		return nil, fmt.Errorf("%w: %d, and member %q is at %d", ErrSessionEpoch, r.Epoch, r.Member,
+			s.epoch)
+	}
+	s.epoch = s.epoch%math.MaxInt32 + 1
+	if s.connections[r.Connection] == nil {
+		connection := r.Connection
+		s.connections[connection] = context.AfterFunc(connection, func() { g.disconnect(s, connection) })
+	}
+	s.wake()
+	s.parked = nil
+	return s, nil
+}
+
+// openLocked lets a member that opens a session on its old connection keep its records, as in
+// Kafka. On another one it has given up the old connection, and all that it had there.
+func (g *group) openLocked(old *session, r *Request) (*session, error) {
+	if old != nil && old.connections[r.Connection] != nil {
+		for _, p := range old.order {
+			p.fetch(false)
+		}
+		old.epoch = OpenEpoch
+		return old, nil
+	}
+	if old != nil {
+		g.endLocked(old)
+	}
+	if most := int64(g.d.o.SessionsMax); g.d.sessions.Add(1) > most || g.d.life.Err() != nil {
+		g.d.sessions.Add(-1)
+		return nil, fmt.Errorf("%w: %d are open; raise --group-share-max-share-sessions",
+			ErrSessionLimit, most)
+	}
+	g.mu.lastHolder = g.mu.lastHolder%math.MaxUint32 + 1
+	s := &session{
+		member: r.Member, holder: g.mu.lastHolder,
+		connections: map[context.Context]func() bool{}, places: map[share.Partition]*place{},
+	}
+	g.mu.sessions[s.member] = s
+	return s, nil
+}
+
+func (g *group) disconnect(s *session, connection context.Context) {
+	g.mu.Lock()
+	defer g.unlock()
+	if delete(s.connections, connection); len(s.connections) == 0 {
+		g.endLocked(s)
+	}
+}
+
+// endLocked ends a session. What it held comes again at once.
+func (g *group) endLocked(s *session) {
+	if s.isOver {
+		return
+	}
+	s.isOver = true
+	s.wake()
+	delete(g.mu.sessions, s.member)
+	g.d.sessions.Add(-1)
+	for _, stop := range s.connections {
+		stop()
+	}
+	at := g.d.now()
+	for _, p := range s.order {
+		if q := p.queue; q != nil && q.ledger != nil && !g.d.isDraining.Load() {
+			q.ledger.Abandon(s.holder, at)
+		}
+		g.leaveLocked(p, at)
+	}
+	s.order = nil
+}
+
+// addLocked makes a session fetch the partitions of a request.
+func (g *group) addLocked(s *session, r *Request) error {
+	for i := range r.Partitions {
+		key := r.Partitions[i].Partition
+		p := s.places[key]
+		if p == nil {
+			if g.d.places.Add(1) > placesMax {
+				g.d.places.Add(-1)
+				return fmt.Errorf("%w: all sessions together have %d partitions", ErrSessionLimit, placesMax)
+			}
+			p = &place{session: s, partition: key}
+			s.places[key], s.order = p, append(s.order, p)
+		}
+		p.fetch(true)
+	}
+	return nil
+}
+
+// forgetLocked ends the fetching of some partitions, and drops those of which nothing is held.
+func (g *group) forgetLocked(s *session, partitions []share.Partition, at ledger.Moment) {
+	for _, key := range partitions {
+		if p := s.places[key]; p != nil {
+			p.fetch(false)
+		}
+	}
+	s.order = slices.DeleteFunc(s.order, func(p *place) bool {
+		q := p.queue
+		if p.isFetched || q != nil && q.ledger != nil && q.ledger.HeldBy(s.holder) > 0 {
+			return false
+		}
+		g.leaveLocked(p, at)
+		return true
+	})
+}
+
+func (p *place) fetch(on bool) {
+	if q := p.queue; q != nil && on && !p.isFetched {
+		q.sharers++
+	} else if q != nil && !on && p.isFetched {
+		q.sharers--
+		q.wake() // The others' shares have grown.
+	}
+	p.isFetched = on
+}
+
+// leaveLocked takes a place out of its session, but for its order.
+func (g *group) leaveLocked(p *place, at ledger.Moment) {
+	p.fetch(false)
+	delete(p.session.places, p.partition)
+	g.d.places.Add(-1)
+	if q := p.queue; q != nil {
+		p.queue = nil
+		delete(q.places, p)
+		q.wake()
+		g.tendLocked(q, at)
+	}
+}

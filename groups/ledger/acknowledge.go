@@ -1,0 +1,147 @@
+package ledger
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+// AckType is what a member says of a record, by Kafka's numbers.
+type AckType = int8
+
+// The types.
+const (
+	Gap AckType = iota // there is no record at the offset
+	Accept
+	Release
+	Reject
+	Renew // the member needs more time
+)
+
+// Ack speaks of offsets in a row: with one type for all, or one for each.
+type Ack struct {
+	First, Last batch.Offset
+	Types       []AckType
+}
+
+func (a *Ack) typeOf(offset batch.Offset) AckType {
+	if len(a.Types) == 1 {
+		return a.Types[0]
+	}
+	return a.Types[offset-a.First]
+}
+
+// CheckAcks refuses what no ledger could take. Renew needs a request that says so.
+func CheckAcks(acks []Ack, mayRenew bool) error {
+	behind := batch.Offset(-1)
+	for _, a := range acks {
+		why := ""
+		switch {
+		case a.First > a.Last || a.First <= behind:
+			why = "offsets must rise from 0 on, and stand there once"
+		case len(a.Types) != 1 && int64(len(a.Types)-1) != int64(a.Last-a.First):
+			why = fmt.Sprintf("%d types; want one, or one for each offset", len(a.Types))
+		}
+		for _, t := range a.Types {
+			if t < Gap || t > Renew || t == Renew && !mayRenew {
+				why = fmt.Sprintf("type %d; want 0 to 3, or 4 in a request that says that it renews", t)
+			}
+		}
+		if why != "" {
+			return fmt.Errorf("%w of %d to %d: %s", ErrInvalidAck, a.First, a.Last, why)
+		}
+		behind = a.Last
+	}
+	return nil
+}
+
+// Acknowledge takes what CheckAcks has passed, all or nothing. took hears how long records were
+// with the member. As in Kafka, offsets below the first record that is not done are passed over:
+// an acknowledgement that is repeated may find that it has counted.
+func (l *Ledger) Acknowledge(
+	h Holder, acks []Ack, at Moment, took func(d time.Duration, records int),
+) error {
+	start := l.next
+	if e := l.first(); e != nil {
+		start = e.offset
+	}
+	for i := range acks {
+		if err := l.checkHeld(h, &acks[i], start); err != nil {
+			return err
+		}
+	}
+	sentMs, records := uint32(0), 0
+	tell := func() {
+		if records > 0 {
+			took(time.Duration(uint32(at.Running/time.Millisecond)-sentMs)*time.Millisecond, records)
+		}
+	}
+	for i := range acks {
+		a := &acks[i]
+		for rest := l.from(a.First); len(rest) > 0 && rest[0].offset <= a.Last; rest = rest[1:] {
+			e := &rest[0]
+			if !e.isWith(h) || !l.apply(e, a.typeOf(e.offset), at) {
+				continue
+			}
+			if e.sentMs != sentMs {
+				tell()
+				sentMs, records = e.sentMs, 0
+			}
+			records++
+		}
+	}
+	tell()
+	return nil
+}
+
+func (l *Ledger) checkHeld(h Holder, a *Ack, start batch.Offset) error {
+	if a.Last >= l.next {
+		return fmt.Errorf("%w of %d to %d: nothing was handed out from %d on", ErrInvalidAck, a.First,
+			a.Last, l.next)
+	}
+	offset := max(a.First, start)
+	for rest := l.from(offset); offset <= a.Last; offset++ {
+		isKnown, t := len(rest) > 0 && rest[0].offset == offset, a.typeOf(offset)
+		switch {
+		case !isKnown && t == Gap && len(a.Types) == 1: // It may be very long.
+			if len(rest) == 0 {
+				return nil
+			}
+			offset = rest[0].offset - 1
+		case !isKnown && t == Gap:
+		case !isKnown || !rest[0].isWith(h):
+			return fmt.Errorf("%w at offset %d: its lock has run out, or it is acknowledged already",
+				ErrNotHeld, offset)
+		case t == Renew && !l.rules.CanRenew:
+			return fmt.Errorf("%w; set share.renew.acknowledge.enable", ErrNoRenewal)
+		default:
+			rest = rest[1:]
+		}
+	}
+	return nil
+}
+
+// apply says whether the delivery has ended.
+func (l *Ledger) apply(e *entry, t AckType, at Moment) bool {
+	switch t {
+	case Accept:
+		l.counts.Accepted++
+		l.move(e, share.Done, 0, 0)
+	case Release:
+		l.counts.Released++
+		l.fail(e, share.Released, at, l.rules.Backoff)
+	case Reject:
+		l.counts.Rejected++
+		l.giveUp(e, share.Rejected)
+	case Renew:
+		if !mutant.On(mutant.ShareRenewalIgnored) {
+			l.renew(e, at)
+		}
+	default:
+		l.archive(e)
+	}
+	return t != Renew
+}

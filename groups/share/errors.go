@@ -1,0 +1,9 @@
+package share
+
+import "errors"
+
+// ErrNotShareGroup is GROUP_ID_NOT_FOUND: no group has the id, or one of another type.
+var ErrNotShareGroup = errors.New("there is no such share group")
+
+// errRecord is wrapped by everything that is wrong with a stored record.
+var errRecord = errors.New("bad record of a share group")

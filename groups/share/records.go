@@ -1,0 +1,201 @@
+package share
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+
+	"github.com/chronosdb/chronosdb/groups/consumer"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+// The kinds of records, which are the first two bytes of their keys. They lie far above Kafka's, so
+// that its tools pass them over.
+const (
+	kindGroup  int16 = 0x4301
+	kindMember int16 = 0x4302
+	kindState  int16 = 0x4303
+)
+
+// valueVersion is the only version of every value so far.
+const valueVersion int16 = 0
+
+func (g *Group) key(kind int16) []byte {
+	return kbin.AppendString(kbin.AppendInt16(make([]byte, 0, 48+len(g.id)), kind), g.id)
+}
+
+// stateKey is that of a partition's snapshot, which has slot 0, or of one of its deltas.
+func (g *Group) stateKey(p Partition, slot int) []byte {
+	return append(kbin.AppendInt32(kbin.AppendUuid(g.key(kindState), p.Topic), p.Index), byte(slot))
+}
+
+func newValue() []byte { return kbin.AppendInt16(make([]byte, 0, 96), valueVersion) }
+
+func (g *Group) memberRecord(id string) consumer.Record {
+	r, m := consumer.Record{Key: kbin.AppendString(g.key(kindMember), id)}, g.members[id]
+	if m == nil {
+		return r
+	}
+	r.Value = kbin.AppendInt32(kbin.AppendInt32(newValue(), m.epoch), m.previousEpoch)
+	for _, text := range []string{m.rackID, m.clientID, m.clientHost} {
+		r.Value = kbin.AppendCompactString(r.Value, text)
+	}
+	r.Value = kbin.AppendCompactArrayLen(r.Value, len(m.topics))
+	for _, name := range m.topics {
+		r.Value = kbin.AppendCompactString(r.Value, name)
+	}
+	return r
+}
+
+func appendTenure(b []byte, tenure Token, serial uint64) []byte {
+	return kbin.AppendInt64(kbin.AppendInt64(b, int64(tenure)), int64(serial))
+}
+
+func (g *Group) snapshotRecord(p Partition, v *version) consumer.Record {
+	value := kbin.AppendInt64(appendTenure(newValue(), v.tenure, v.serial), int64(v.round))
+	value = kbin.AppendInt32(value, int32(v.leaderEpoch))
+	return consumer.Record{Key: g.stateKey(p, 0), Value: v.appendTo(value)}
+}
+
+func (g *Group) deltaRecord(c *Change, slot int) consumer.Record {
+	value := appendTenure(newValue(), c.Tenure, c.Serial)
+	return consumer.Record{Key: g.stateKey(c.Partition, slot), Value: c.State.appendTo(value)}
+}
+
+// Save returns the records of all that has changed of the membership. If they cannot be stored, the
+// caller calls undo, and the next Save has them again. A member that is told of an epoch which the
+// log never gets is fenced after a restart and joins again, which costs it no record.
+func (g *Group) Save() (records []consumer.Record, undo func()) {
+	if g.savedEpoch != g.epoch {
+		records = append(records,
+			consumer.Record{Key: g.key(kindGroup), Value: kbin.AppendInt32(newValue(), g.epoch)})
+	}
+	ids := slices.Sorted(maps.Keys(g.unsaved))
+	for _, id := range ids {
+		records = append(records, g.memberRecord(id))
+	}
+	clear(g.unsaved)
+	g.savedEpoch, g.isStored = g.epoch, true
+	return records, func() {
+		g.savedEpoch = -1
+		for _, id := range ids {
+			g.unsaved[id] = struct{}{}
+		}
+	}
+}
+
+// Tombstone ends a group of which Save and Remove have left nothing else.
+func (g *Group) Tombstone() consumer.Record {
+	g.savedEpoch = -1
+	return consumer.Record{Key: g.key(kindGroup)}
+}
+
+// GroupOf returns the group that a record of the offsets topic is about; false for records of other
+// kinds than those of this package.
+func GroupOf(key []byte) (groupID string, ours bool, err error) {
+	b := kbin.Reader{Src: key}
+	kind := b.Int16()
+	if kind < kindGroup || kind > kindState {
+		return "", false, nil
+	}
+	if groupID = b.String(); !b.Ok() {
+		return "", false, fmt.Errorf("key of kind %d and %d bytes: %w", kind, len(key), errRecord)
+	}
+	return groupID, true, nil
+}
+
+// Replay takes over one record of the group; value is nil for a tombstone. It keeps neither slice.
+func (g *Group) Replay(key, value []byte) (err error) {
+	k := kbin.Reader{Src: key}
+	kind, _ := k.Int16(), k.String()
+	var b *kbin.Reader
+	if value != nil {
+		b = &kbin.Reader{Src: value}
+		if version := b.Int16(); version != valueVersion {
+			return fmt.Errorf("group %q: value of kind %d has version %d, which is not known: %w", g.id,
+				kind, version, errRecord)
+		}
+	}
+	switch kind {
+	case kindGroup:
+		if g.epoch, g.isStored = 0, b != nil; g.isStored {
+			g.epoch = b.Int32()
+		}
+	case kindMember:
+		g.replayMember(k.String(), b)
+	default:
+		err = g.replayState(Partition{k.Uuid(), k.Int32()}, int(uint8(k.Int8())), b)
+	}
+	if err == nil && (!k.Ok() || b != nil && !b.Ok()) {
+		err = fmt.Errorf("it ends early: %w", errRecord)
+	}
+	if err != nil {
+		return fmt.Errorf("group %q: record of kind %d: %w", g.id, kind, err)
+	}
+	return nil
+}
+
+func (g *Group) replayMember(id string, b *kbin.Reader) {
+	if delete(g.members, id); b == nil {
+		return
+	}
+	m := &member{id: id, epoch: b.Int32(), previousEpoch: b.Int32()}
+	m.rackID, m.clientID, m.clientHost = b.CompactString(), b.CompactString(), b.CompactString()
+	for left := b.CompactArrayLen(); left > 0 && b.Ok(); left-- {
+		m.topics = append(m.topics, b.CompactString())
+	}
+	g.members[id] = m
+}
+
+// replayState passes over a delta that does not follow what there is. Compaction has taken its
+// snapshot or a delta before it then, which it only does for a later snapshot.
+func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
+	if slot > deltasMax {
+		return fmt.Errorf("there is no delta %d: %w", slot, errRecord)
+	}
+	s := g.partition(p)
+	if b == nil {
+		if s.deltaKeys &^= 1 << slot; slot == 0 {
+			g.set(s, nil)
+		}
+		return nil
+	}
+	next := version{tenure: Token(b.Int64()), serial: uint64(b.Int64()), deltas: slot}
+	if slot == 0 {
+		next.round, next.leaderEpoch = Token(b.Int64()), batch.LeaderEpoch(b.Int32())
+	}
+	if next.State, err = readState(b.Src); err != nil {
+		return err
+	}
+	if slot > 0 {
+		s.deltaKeys |= 1 << slot
+		if next.tenure != s.tenure || next.serial != s.serial+1 || mutant.On(mutant.ShareDeltasUnread) {
+			return nil
+		}
+		next.State, next.round, next.leaderEpoch = s.With(next.State), s.round, s.leaderEpoch
+	}
+	g.set(s, &next)
+	return nil
+}
+
+// Loaded ends a replay. The members have a session timeout from now to find the group again. It is
+// not known what they were assigned, so all are told again, in a new epoch.
+func (g *Group) Loaded(now time.Time, o Options) {
+	for p, s := range g.partitions {
+		g.forgetIfVoid(p, s)
+	}
+	if g.isStored {
+		g.savedEpoch = g.epoch
+	}
+	for _, m := range g.members {
+		m.deadline, g.epoch = now.Add(o.SessionTimeout), max(g.epoch, m.epoch)
+		g.weigh(m)
+	}
+	if len(g.members) > 0 {
+		g.raiseEpoch()
+	}
+}

@@ -1,0 +1,180 @@
+package groups
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/groups/assignor"
+	"github.com/chronosdb/chronosdb/groups/coordinator"
+	"github.com/chronosdb/chronosdb/groups/memory"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+)
+
+func newToken() share.Token { return share.Token(1 + rand.Uint64N(math.MaxUint64)) }
+
+func everyTopic(assignor.TopicID) bool { return true }
+
+// ExchangeShares is what the leaders of partitions ask. The answer comes when all that it grants is
+// durable. After an error any part of it may have been done.
+func (c *Coordinator) ExchangeShares(
+	groupID string, q *share.Exchange, reply func(share.Answer, error),
+) {
+	if err := c.update(groupID, func(fx *effects, g *group) error {
+		if g != nil && g.state == Dead {
+			return ErrCoordinatorNotAvailable
+		}
+		if g == nil || g.shares == nil {
+			// A group of its own has no state and no member, and refuses everything.
+			answer, _ := share.NewGroup(groupID).Exchange(q, c.o.Topics(), newToken, true)
+			fx.Answer(func() { reply(answer, nil) })
+			return nil
+		}
+		isFull := fx.Grow(g, memory.Usage{Kept: g.shares.Growth(q)}) != nil
+		answer, writes := g.shares.Exchange(q, c.o.Topics(), newToken, isFull)
+		g.storeShares(fx, writes, func(fx *effects, err error) {
+			fx.Answer(func() { reply(answer, err) })
+		})
+		return nil
+	}); err != nil {
+		reply(share.Answer{}, err)
+	}
+}
+
+// storeShares stores writes in as few appends as their size allows, none of them in two, and calls
+// then with the first error.
+func (g *group) storeShares(
+	fx *effects, writes []share.Write, then func(fx *effects, err error),
+) {
+	if fx.Touch(g); len(writes) == 0 {
+		then(fx, nil)
+		return
+	}
+	var first error
+	shares, left := g.shares, len(writes)
+	for len(writes) > 0 {
+		var records []coordinator.Record
+		n := 0
+		// No write comes near the half that is left.
+		for bytes := int64(0); n < len(writes) && bytes < appendBytesMax/2; n++ {
+			before := len(records)
+			records = stamped(records, writes[n].Records, fx)
+			bytes += recordBytes(records[before:])
+		}
+		part := writes[:n]
+		writes = writes[n:]
+		g.store(fx, coordinator.Write{Records: records, Decided: func(fx *effects, err error) {
+			for _, w := range part {
+				shares.Decide(w, err == nil)
+			}
+			if first, left = cmp.Or(first, err), left-len(part); left == 0 {
+				then(fx, first)
+			}
+		}})
+	}
+}
+
+// ShareStart is where a share group is to begin in a partition.
+type ShareStart struct {
+	Partition share.Partition
+	Offset    batch.Offset
+}
+
+// ResetShares makes a share group without members begin anew in some partitions, each named once.
+// The group is made if there is none. ErrNonEmptyGroup, share.ErrNotShareGroup.
+func (c *Coordinator) ResetShares(groupID string, starts []ShareStart, reply func(error)) {
+	if err := c.update(groupID, func(fx *effects, g *group) (err error) {
+		if g, err = c.sharesOf(fx, g, groupID); err != nil {
+			return err
+		}
+		q := share.Exchange{}
+		for _, s := range starts {
+			q.Claims = append(q.Claims, share.Claim{Partition: s.Partition})
+		}
+		err = cmp.Or(g.checkNoSharers(), fx.Grow(g, memory.Usage{Kept: g.shares.Growth(&q)}))
+		if err != nil {
+			return err
+		}
+		var unsaved error
+		g.saveShares(fx, func(_ *effects, err error) { unsaved = err })
+		writes := make([]share.Write, len(starts))
+		for i, s := range starts {
+			writes[i] = g.shares.Reset(s.Partition, s.Offset, newToken)
+		}
+		g.storeShares(fx, writes, func(fx *effects, err error) {
+			fx.Answer(func() { reply(cmp.Or(unsaved, err)) })
+		})
+		return nil
+	}); err != nil {
+		reply(err)
+	}
+}
+
+func (g *group) checkNoSharers() error {
+	if n := g.shares.Size(); n > 0 {
+		return fmt.Errorf("%w: %s has %d members; stop them first", ErrNonEmptyGroup, g.id, n)
+	}
+	return nil
+}
+
+// RemoveShares makes a share group without members forget some topics. ErrNonEmptyGroup,
+// share.ErrNotShareGroup.
+func (c *Coordinator) RemoveShares(groupID string, topics []assignor.TopicID, reply func(error)) {
+	if err := c.update(groupID, func(fx *effects, g *group) error {
+		if err := g.checkShares(groupID); err != nil {
+			return err
+		}
+		if err := g.checkNoSharers(); err != nil {
+			return err
+		}
+		writes := g.shares.Remove(func(id assignor.TopicID) bool { return slices.Contains(topics, id) })
+		g.storeShares(fx, writes, func(fx *effects, err error) { fx.Answer(func() { reply(err) }) })
+		return nil
+	}); err != nil {
+		reply(err)
+	}
+}
+
+// forgetGoneShares removes the state in topics that are not there any more.
+func (g *group) forgetGoneShares(fx *effects) {
+	topics := g.env.o.Topics()
+	if g.shares == nil || topics == (noTopics{}) {
+		return
+	}
+	g.storeShares(fx, g.shares.Remove(func(id assignor.TopicID) bool {
+		_, exists := topics.Name(id)
+		return !exists
+	}), func(*effects, error) {})
+}
+
+// CommitRedriven stores how far a share group's dead letters were sent back. It is an offset of the
+// group like any other, which no client can commit.
+func (c *Coordinator) CommitRedriven(groupID string, o CommittedOffset, reply func(error)) {
+	r := CommitRequest{GroupID: groupID, RetentionMs: -1, Topics: []CommitTopic{{
+		Topic: o.Topic, TopicID: o.TopicID,
+		Partitions: []CommitPartition{{Partition: o.Partition, Offset: o.Offset, LeaderEpoch: -1}},
+	}}}
+	if err := c.update(groupID, func(fx *effects, g *group) error {
+		if err := g.checkShares(groupID); err != nil {
+			return err
+		}
+		return g.storeCommit(fx, &r, nil, func(a CommitResponse) { reply(a.Topics[0].Partitions[0].Err) })
+	}); err != nil {
+		reply(err)
+	}
+}
+
+// Redriven returns what CommitRedriven has stored.
+func (c *Coordinator) Redriven(groupID string) (all []CommittedOffset, err error) {
+	err = c.update(groupID, func(_ *effects, g *group) error {
+		if err := g.checkShares(groupID); err != nil {
+			return err
+		}
+		all = slices.Collect(g.offsets.all)
+		return nil
+	})
+	return all, err
+}

@@ -1,0 +1,240 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/assignor"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// shareLagSince is the first version of DescribeShareGroupOffsets that tells the lag.
+const shareLagSince = 1
+
+// DescribeShareGroupOffsets (key 90): where share groups start, which is the first offset that is
+// neither accepted nor archived.
+//
+// Behavior:
+//   - Null topics ask for all partitions in which the group has begun.
+//   - Where it has not, the start is -1 and no error, as in Kafka: also in a topic or of a group
+//     that does not exist.
+//
+// Version notes:
+//   - v1: the lag, which leaves out what is done behind the start; -1 while there is no leader to
+//     ask
+func (s *Service) describeShareGroupOffsets(
+	c *call, r *kmsg.DescribeShareGroupOffsetsRequest,
+) (Reply, error) {
+	return inTurn(func(w *Waiter) (kmsg.Response, error) {
+		out := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
+		out.Version = c.Version
+		size := answerSize(0)
+		for _, asked := range r.Groups {
+			g := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
+			g.GroupID = asked.GroupID
+			d, err := s.o.Groups.DescribeShares(asked.GroupID)
+			if err != nil && !errors.Is(err, share.ErrNotShareGroup) {
+				g.ErrorCode, g.ErrorMessage = c.codeOf(err, aboutGroup(asked.GroupID)), textOf(err)
+			} else {
+				g.Topics = s.shareOffsets(w.Ctx, c, d.Partitions, asked.Topics)
+			}
+			for _, t := range g.Topics {
+				size.add(len(t.Topic) + scalarBytes*len(t.Partitions))
+			}
+			if err := size.check(); err != nil {
+				return nil, err
+			}
+			out.Groups = append(out.Groups, g)
+		}
+		return out, nil
+	}), nil
+}
+
+func (s *Service) shareOffsets(
+	ctx context.Context, c *call, known []share.Progress,
+	asked []kmsg.DescribeShareGroupOffsetsRequestGroupTopic,
+) (out []kmsg.DescribeShareGroupOffsetsResponseGroupTopic) {
+	image, states := s.o.Replicas.Image(), map[share.Partition]share.State{}
+	var keys []share.Partition
+	for _, p := range known {
+		states[p.Partition], keys = p.State, append(keys, p.Partition)
+	}
+	if asked == nil {
+		asked = sharedTopics(image, keys)
+	}
+	var ends map[share.Partition]batch.Offset
+	if c.Version >= shareLagSince && len(keys) > 0 {
+		ends = s.o.Shares.Offsets(ctx, keys, partition.LatestTimestamp)
+	}
+	for _, t := range asked {
+		to := kmsg.NewDescribeShareGroupOffsetsResponseGroupTopic()
+		to.Topic = t.Topic
+		topic := image.Topic(t.Topic)
+		if topic != nil {
+			to.TopicID = topic.ID
+		}
+		for _, index := range t.Partitions {
+			p := kmsg.NewDescribeShareGroupOffsetsResponseGroupTopicPartition()
+			p.Partition, p.StartOffset, p.LeaderEpoch = index, -1, -1
+			key := share.Partition{Topic: to.TopicID, Index: index}
+			if state, ok := states[key]; ok {
+				p.StartOffset, p.LeaderEpoch = int64(state.Start()), placeOf(s.view(), topic, index).epoch
+				if end, ok := ends[key]; ok {
+					p.Lag = state.Lag(end)
+				}
+			}
+			to.Partitions = append(to.Partitions, p)
+		}
+		out = append(out, to)
+	}
+	return out
+}
+
+// sharedTopics asks for partitions that are ordered by topic.
+func sharedTopics(
+	image Image, keys []share.Partition,
+) (all []kmsg.DescribeShareGroupOffsetsRequestGroupTopic) {
+	for _, key := range keys {
+		topic := image.TopicByID(metadata.TopicID(key.Topic))
+		if topic == nil {
+			continue
+		}
+		if len(all) == 0 || all[len(all)-1].Topic != topic.Name {
+			all = append(all, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: topic.Name})
+		}
+		all[len(all)-1].Partitions = append(all[len(all)-1].Partitions, key.Index)
+	}
+	return all
+}
+
+// awaitOutcome waits for what begin's callback is given. The second error ends the connection.
+func awaitOutcome(w *Waiter, begin func(reply func(error))) (outcome, err error) {
+	done := make(chan error, 1)
+	begin(func(err error) { done <- err })
+	select {
+	case outcome := <-done:
+		return outcome, nil
+	case <-w.Ctx.Done():
+		return nil, w.Ctx.Err()
+	}
+}
+
+// AlterShareGroupOffsets (key 91): let a share group without members start elsewhere.
+//
+// Behavior:
+//   - Counts, retries and what was done behind the start are forgotten. It is durable when the
+//     answer says so.
+//   - A group that does not exist is made. One with members gets NON_EMPTY_GROUP.
+//   - An offset that is not there when a member comes stands for the nearest one that is. A
+//     negative one is INVALID_REQUEST.
+func (s *Service) alterShareGroupOffsets(
+	c *call, r *kmsg.AlterShareGroupOffsetsRequest,
+) (Reply, error) {
+	return inTurn(func(w *Waiter) (kmsg.Response, error) {
+		out := kmsg.NewPtrAlterShareGroupOffsetsResponse()
+		out.Version = c.Version
+		f := s.newFinder(c.ctx)
+		var starts []groups.ShareStart
+		for i := range r.Topics {
+			to, more := alteredShares(c, &f, &r.Topics[i])
+			out.Topics, starts = append(out.Topics, to), append(starts, more...)
+		}
+		if len(starts) == 0 {
+			return out, nil
+		}
+		refusal, err := awaitOutcome(w, func(reply func(error)) {
+			s.o.Groups.ResetShares(r.GroupID, starts, reply)
+		})
+		if refusal != nil {
+			out.ErrorCode, out.ErrorMessage = c.codeOf(refusal, aboutGroup(r.GroupID)), textOf(refusal)
+			out.Topics = nil
+		}
+		return out, err
+	}), nil
+}
+
+func alteredShares(
+	c *call, f *finder, t *kmsg.AlterShareGroupOffsetsRequestTopic,
+) (out kmsg.AlterShareGroupOffsetsResponseTopic, starts []groups.ShareStart) {
+	out.Topic = t.Topic
+	topic, missing := f.findAtCoordinator(false, t.Topic, [16]byte{}, lastIndex(t.Partitions,
+		func(p *kmsg.AlterShareGroupOffsetsRequestTopicPartition) int32 { return p.Partition }))
+	if missing == nil {
+		out.TopicID = topic.ID
+	}
+	for _, p := range t.Partitions {
+		err := missing
+		if err == nil {
+			err = findPartition(topic, t.Topic, p.Partition)
+		}
+		if err == nil && p.StartOffset < 0 {
+			err = fmt.Errorf("%w: the start offset is %d; offsets count from 0", errInvalidRequest,
+				p.StartOffset)
+		}
+		if err == nil {
+			starts = append(starts, groups.ShareStart{
+				Partition: share.Partition{Topic: out.TopicID, Index: p.Partition},
+				Offset:    batch.Offset(p.StartOffset),
+			})
+		}
+		out.Partitions = append(out.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{
+			Partition: p.Partition, ErrorMessage: textOf(err),
+			ErrorCode: c.codeOf(err, aboutPartition(t.Topic, [16]byte{}, p.Partition)),
+		})
+	}
+	return out, starts
+}
+
+// DeleteShareGroupOffsets (key 92): let a share group without members forget topics.
+//
+// Behavior:
+//   - It begins there by share.auto.offset.reset when it comes back.
+//   - A topic that does not exist, or in which the group has not begun, is
+//     UNKNOWN_TOPIC_OR_PARTITION.
+//   - A group with members gets NON_EMPTY_GROUP, one that does not exist GROUP_ID_NOT_FOUND.
+func (s *Service) deleteShareGroupOffsets(
+	c *call, r *kmsg.DeleteShareGroupOffsetsRequest,
+) (Reply, error) {
+	return inTurn(func(w *Waiter) (kmsg.Response, error) {
+		out := kmsg.NewPtrDeleteShareGroupOffsetsResponse()
+		out.Version = c.Version
+		d, refusal := s.o.Groups.DescribeShares(r.GroupID)
+		f := s.newFinder(c.ctx)
+		var ids []assignor.TopicID
+		for i := 0; i < len(r.Topics) && refusal == nil; i++ {
+			to := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: r.Topics[i].Topic}
+			topic, err := f.findAtCoordinator(false, to.Topic, [16]byte{}, -1)
+			if err == nil {
+				to.TopicID = topic.ID
+				if slices.ContainsFunc(d.Partitions,
+					func(p share.Progress) bool { return p.Partition.Topic == to.TopicID }) {
+					ids = append(ids, to.TopicID)
+				} else {
+					err = refusef(kerr.UnknownTopicOrPartition, "There is no offset information to delete.")
+				}
+			}
+			to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutTopic(to.Topic, [16]byte{})), textOf(err)
+			out.Topics = append(out.Topics, to)
+		}
+		var err error
+		if refusal == nil {
+			refusal, err = awaitOutcome(w, func(reply func(error)) {
+				s.o.Groups.RemoveShares(r.GroupID, ids, reply)
+			})
+		}
+		if refusal != nil {
+			out.ErrorCode, out.ErrorMessage = c.codeOf(refusal, aboutGroup(r.GroupID)), textOf(refusal)
+			out.Topics = nil
+		}
+		return out, err
+	}), nil
+}

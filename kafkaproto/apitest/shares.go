@@ -1,0 +1,57 @@
+package apitest
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/assignor"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+)
+
+// Shares has no room for any session. What one does is tested with a whole server.
+type Shares struct{}
+
+// Begin implements api.Shares.
+func (Shares) Begin(*dispatch.Request) (*dispatch.Call, error) {
+	return nil, dispatch.ErrSessionLimit
+}
+
+// Offsets implements api.Shares: no leader answers.
+func (Shares) Offsets(context.Context, []share.Partition, int64) map[share.Partition]batch.Offset {
+	return nil
+}
+
+// ShareHeartbeat implements api.Groups: every member is in epoch 1, with partition 0 of Topic.
+func (g *Groups) ShareHeartbeat(
+	_ string, r share.HeartbeatRequest, reply func(share.HeartbeatResponse),
+) {
+	reply(share.HeartbeatResponse{
+		Err: cmp.Or(g.failure(), r.Validate()), MemberEpoch: 1, HeartbeatInterval: time.Second,
+		HasAssignment: true, Assignment: assignor.Assignment{{Topic: g.Topic, Partitions: []int32{0}}},
+	})
+}
+
+// DescribeShares implements api.Groups: "g" has no members, and starts at 0 in partition 0 of
+// Topic.
+func (g *Groups) DescribeShares(groupID string) (share.Description, error) {
+	if groupID != "g" {
+		return share.Description{}, cmp.Or(g.failure(), share.ErrNotShareGroup)
+	}
+	return share.Description{
+		State: "Empty", Partitions: []share.Progress{{Partition: share.Partition{Topic: g.Topic}}},
+	}, g.failure()
+}
+
+// ResetShares implements api.Groups.
+func (g *Groups) ResetShares(_ string, _ []groups.ShareStart, reply func(error)) {
+	reply(g.failure())
+}
+
+// RemoveShares implements api.Groups.
+func (g *Groups) RemoveShares(_ string, _ []assignor.TopicID, reply func(error)) {
+	reply(g.failure())
+}
