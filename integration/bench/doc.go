@@ -9,7 +9,9 @@
 // batch from its memory again and again. Started with "kfake" it is the peer: the Kafka of franz-go
 // for tests, on disk, with fsync. CPU time is that of the processes, from /proc.
 //
-// The sections "groups", "transactions" and "rebalance" have goals, but no reference.
+// The sections "groups", "transactions" and "rebalance" have goals, but no reference. Nor have
+// those about share groups: "share" is the rate of one, "redelivery" the time from the end of a
+// lock to the next member, and "locked" the memory of a million locked records.
 //
 // The sections about schedules ("schedule", "lateness", "burst", "spread", "pending", some six
 // minutes) have two more in turn with the server. Started with "timer" this program is the floor of

@@ -40,6 +40,13 @@ const (
 // kafkaSync is the setting with which Kafka syncs before it acknowledges.
 const kafkaSync = "log.flush.interval.messages=1"
 
+// kafkaAlone lets a single node have groups, whose topics want three by default. Share groups are
+// switched on by the formatting.
+const kafkaAlone = `offsets.topic.replication.factor=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+`
+
 // kafkaJars fetches Kafka, once, and returns its class path.
 func (b *bench) kafkaJars() (string, error) {
 	if b.kafka != "" {
@@ -69,7 +76,7 @@ func (b *bench) startKafka(name, setting string) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	t, err := b.prepareKafka(1, controllers, kafkaHeap, setting)
+	t, err := b.prepareKafka(1, controllers, kafkaHeap, kafkaAlone+setting)
 	if err != nil {
 		return nil, err
 	}

@@ -82,12 +82,18 @@ type filling struct {
 	records int
 	size    int
 	headers func() headerList
+	evenly  bool // each partition gets as many as every other
 }
 
 // fill writes a number of records and waits for all acknowledgements.
 func (b *bench) fill(ctx context.Context, t *target, topic string, f filling) error {
-	cl, err := t.client(kgo.DefaultProduceTopic(topic),
-		kgo.ProducerBatchCompression(kgo.NoCompression()))
+	opts := []kgo.Opt{
+		kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()),
+	}
+	if f.evenly {
+		opts = append(opts, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+	}
+	cl, err := t.client(opts...)
 	if err != nil {
 		return err
 	}

@@ -48,6 +48,9 @@ func (b *bench) works() []work {
 		return err
 	}))
 	add("rebalance", "rebalance", rebalanceSection)
+	add("share", "share group", onServer(shareWork))
+	add("redelivery", "redelivery", redeliverySection)
+	add("locked", "locked records", lockedSection)
 	for _, c := range scheduleCases() {
 		add("schedule", "schedule "+c.String(), c.work)
 	}
