@@ -19,6 +19,9 @@ const (
 	fewPoints     = "TestFewPoints"
 
 	groups = "replication/group"
+
+	dispatch       = "groups/dispatch"
+	shareHistories = "TestHistories"
 )
 
 // hunts names a test for every fault of mutant.All. A fault without a row fails the run.
@@ -127,4 +130,28 @@ var hunts = []hunt{
 	{mutant.RenewedAlone, explorer, "TestADamagedMemberKeepsItsCopyWhileItIsNeeded"},
 	{mutant.ReplacedAlone, explorer, "TestASecondEmptyDiskWaits"},
 	{mutant.LookIgnoresLocks, explorer, "TestTwoGroupsTakeOneNameAtOnce"},
+
+	{mutant.ShareLockIgnored, dispatch, shareHistories},
+	{mutant.ShareAnybodyAcks, dispatch, shareHistories},
+	{mutant.ShareRenewalIgnored, dispatch, shareHistories},
+	{mutant.ShareLimitIgnored, dispatch, shareHistories},
+	{mutant.ShareUnsentCounts, dispatch, shareHistories},
+	{mutant.ShareLocksUnbounded, dispatch, shareHistories},
+	{mutant.ShareBackoffSkipped, dispatch, shareHistories},
+	{mutant.ShareAbortedSent, dispatch, shareHistories},
+	{mutant.ShareAckBeforeDurable, dispatch, shareHistories},
+	{mutant.ShareSentBeforeDurable, dispatch, shareHistories},
+	{mutant.ShareLostChangeForgotten, dispatch, shareHistories},
+	{mutant.ShareTenureIgnored, dispatch, shareHistories},
+	{mutant.ShareOldLeaderClaims, dispatch, shareHistories},
+	{mutant.ShareCountForgotten, dispatch, shareHistories},
+	{mutant.ShareBackoffForgotten, dispatch, shareHistories},
+	{mutant.ShareLetterSkipped, dispatch, shareHistories},
+	{mutant.ShareLetterBeforeDeath, dispatch, shareHistories},
+	{mutant.ShareLetterByTenure, dispatch, shareHistories},
+	{mutant.ShareGoneKeeps, dispatch, "TestWhatAMemberHadComesAtOnceWhenItIsGone"},
+	{mutant.ShareSuspectInCompany, dispatch, "TestAKillerDiesAlone"},
+	{mutant.ShareCreditUnshared, dispatch, "TestASlowMemberHasOnlyItsShare"},
+	{mutant.ShareSerialIgnored, "groups/share", "TestWhoMayChangeAState"},
+	{mutant.ShareDeltasUnread, "groups/share", "TestAReplayFindsTheState"},
 }

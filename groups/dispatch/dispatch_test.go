@@ -1,0 +1,344 @@
+package dispatch_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/deadletter"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+)
+
+func exactly(records int) dispatch.Limits {
+	return dispatch.Limits{Records: records, IsExact: true, MaxBytes: 1 << 20}
+}
+
+// joined returns members whose sessions are open at the first node, which has claimed both partitions.
+func (w *world) joined(n int) (all []*member) {
+	for i := range n {
+		m := w.member(fmt.Sprint("member ", i), w.nodes[0])
+		m.want(m.do(ask{limits: exactly(1)}), "")
+		all = append(all, m)
+	}
+	return all
+}
+
+// want holds an answer against ranges of partition 0 with their counts, such as "0-4:1 7-7:2".
+func (m *member) want(r result, want string) {
+	m.w.t.Helper()
+	got := ""
+	for all := r.deliveries; len(all) > 0; {
+		n := 1
+		for n < len(all) && all[n] == (delivery{all[0].part, all[0].offset + batch.Offset(n), all[0].count}) {
+			n++
+		}
+		got, all = got+fmt.Sprintf(" %d-%d:%d", all[0].offset, all[n-1].offset, all[0].count), all[n:]
+	}
+	if err := errors.Join(r.err, r.errs[0], r.ackErrs[0]); err != nil || got != " "+want && got != want {
+		m.w.t.Fatalf("%s has got %q, %v; want %q", m.id, got, err, want)
+	}
+}
+
+func (m *member) fetch(records int, want string) {
+	m.w.t.Helper()
+	m.want(m.do(ask{limits: exactly(records)}), want)
+}
+
+func saying(t ledger.AckType, first, last batch.Offset) ask {
+	return ask{acks: [2][]ledger.Ack{{{First: first, Last: last, Types: []ledger.AckType{t}}}}}
+}
+
+func (m *member) say(t ledger.AckType, first, last batch.Offset) {
+	m.w.t.Helper()
+	m.want(m.do(saying(t, first, last)), "")
+}
+
+// park begins a fetch that waits, and returns where its answer and the time of that will be.
+func (m *member) park(l dispatch.Limits) (r *result, at *time.Time) {
+	r, at = new(result), new(time.Time)
+	m.begin(ask{limits: l, parks: true}, func(got result) { *r, *at = got, time.Now() })
+	return r, at
+}
+
+func TestARetryComesAtItsTimeAndOthersGoOn(t *testing.T) {
+	s := defaults()
+	s.Backoff = ledger.Backoff{FirstMs: 1000, Factor: 10, MaxMs: 60_000}
+	inWorld(t, s, func(w *world) {
+		m := w.joined(1)[0]
+		w.parts[0].produce(1)
+		m.fetch(1, "0-0:1")
+		for i, wait := range []time.Duration{time.Second, 10 * time.Second, time.Minute, time.Minute} {
+			m.say(ledger.Release, 0, 0)
+			released, next := time.Now(), batch.Offset(i+1)
+			w.parts[0].produce(1)
+			m.fetch(5, fmt.Sprintf("%d-%d:1", next, next))
+			m.say(ledger.Accept, next, next)
+			r, at := m.park(exactly(5))
+			w.pass(wait + time.Second)
+			if m.want(*r, fmt.Sprint("0-0:", i+2)); at.Sub(released) != wait+time.Millisecond {
+				t.Errorf("delivery %d has come after %v, want %v", i+2, at.Sub(released), wait)
+			}
+		}
+		m.say(ledger.Release, 0, 0)
+		if got := w.state(w.parts[0]); got.Start() != 5 {
+			t.Errorf("at the limit the state is %+v", got)
+		}
+	})
+}
+
+func TestALockEndsAtItsTimeUnlessRenewed(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		m := w.joined(2)
+		w.parts[0].produce(2)
+		m[0].fetch(2, "0-1:1")
+		sent := time.Now()
+		w.pass(20 * time.Second)
+		m[0].say(ledger.Renew, 1, 1)
+		for i, after := range []time.Duration{30 * time.Second, 50 * time.Second} {
+			r, at := m[1].park(exactly(5))
+			w.pass(20 * time.Second)
+			if m[1].want(*r, fmt.Sprintf("%d-%d:2", i, i)); at.Sub(sent) != after {
+				t.Errorf("record %d has come again after %v, want %v", i, at.Sub(sent), after)
+			}
+		}
+		if err := m[0].do(saying(ledger.Accept, 1, 1)).ackErrs[0]; !errors.Is(err, ledger.ErrNotHeld) {
+			t.Errorf("a late acknowledgement has come to %v", err)
+		}
+	})
+}
+
+func TestASlowMemberHasOnlyItsShare(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		m := w.joined(3)
+		w.parts[0].produce(500)
+		m[0].want(m[0].do(ask{limits: dispatch.Limits{Records: 1, MaxBytes: 1 << 20}}), "0-32:1")
+		m[0].fetch(500, "")
+		m[1].fetch(500, "33-65:1")
+		for first := batch.Offset(66); first < 400; first += 33 {
+			m[2].fetch(500, fmt.Sprintf("%d-%d:1", first, first+32))
+			m[2].say(ledger.Accept, first, first+32)
+		}
+	})
+}
+
+func TestWhatAMemberHadComesAtOnceWhenItIsGone(t *testing.T) {
+	s := defaults()
+	s.Backoff = ledger.Backoff{FirstMs: 60_000, Factor: 1}
+	for name, leave := range map[string]func(m *member){
+		"its connection breaks": (*member).disconnect,
+		"it closes":             func(m *member) { m.want(m.do(ask{closes: true}), "") },
+		"it opens a session elsewhere": func(m *member) {
+			again := m.w.member(m.id, m.n)
+			again.do(ask{limits: exactly(1)})
+			again.disconnect()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, s, func(w *world) {
+				m := w.joined(2)
+				w.parts[0].produce(3)
+				m[0].fetch(3, "0-2:1")
+				leave(m[0])
+				w.flush()
+				if r := m[1].do(ask{limits: exactly(3)}); len(r.deliveries) != 3 {
+					t.Errorf("the other member gets %+v", r)
+				}
+			})
+		})
+	}
+}
+
+// TestAStopIsNoFailure: connections close because the server does, on the record's last delivery.
+func TestAStopIsNoFailure(t *testing.T) {
+	s := defaults()
+	s.DeliveryLimit = 1
+	inWorld(t, s, func(w *world) {
+		m := w.joined(1)[0]
+		w.parts[0].produce(1)
+		m.fetch(1, "0-0:1")
+		w.nodes[0].d.Drain()
+		m.disconnect()
+		w.flush()
+		w.nodes[0].crash()
+		w.joined(1)[0].fetch(1, "0-0:1")
+	})
+}
+
+// TestAKillerDiesAlone: record 1 kills whoever gets it.
+func TestAKillerDiesAlone(t *testing.T) {
+	s := defaults()
+	s.Buries, s.DeliveryLimit = true, 2
+	inWorld(t, s, func(w *world) {
+		m := w.joined(2)
+		w.parts[0].produce(3)
+		m[0].fetch(10, "0-2:1")
+		m[0].disconnect()
+		m[0].fetch(10, "0-0:2")
+		m[0].say(ledger.Accept, 0, 0)
+		m[0].fetch(10, "1-1:2")
+		m[0].disconnect()
+		m[1].fetch(10, "2-2:2")
+		if l := w.letters; len(l) != 1 || l[0].Offset != 1 || l[0].Message != deadletter.Exhausted {
+			t.Errorf("the letters are %+v", l)
+		}
+	})
+}
+
+func TestWhatCannotBeStoredIsNotSentAndNotCounted(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		m := w.joined(1)[0]
+		w.parts[0].produce(4)
+		m.fetch(2, "0-1:1")
+		w.log.Refuse(errors.New("the disk is full"))
+		a := saying(ledger.Accept, 0, 0)
+		a.limits = exactly(2)
+		if r := m.do(a); !errors.Is(r.ackErrs[0], dispatch.ErrNotStored) || len(r.deliveries) > 0 {
+			t.Errorf("on a full disk the answer is %+v", r)
+		}
+		w.log.Free()
+		m.say(ledger.Accept, 0, 1)
+		m.fetch(2, "2-3:1")
+	})
+}
+
+func TestLettersWaitForTheirTopic(t *testing.T) {
+	s := defaults()
+	s.Buries = true
+	inWorld(t, s, func(w *world) {
+		m := w.joined(1)[0]
+		w.parts[0].produce(4)
+		w.refuse = func(batch.Batch) error { return errors.New("there is no such topic") }
+		m.fetch(4, "0-3:1")
+		m.say(ledger.Reject, 0, 3)
+		w.pass(time.Minute)
+		m.disconnect()
+		w.nodes[0].crash()
+		if got := w.state(w.parts[0]).Tally(0); got != (share.Tally{Dead: 4}) {
+			t.Fatalf("without the topic the state is %+v", got)
+		}
+		w.parts[0].compact(3)
+		w.refuse = func(letters batch.Batch) (err error) {
+			_ = dispatch.EachRecord(letters, func(_ batch.Offset, r batch.Record) {
+				if string(r.Value) == valueOf(1) {
+					err = dispatch.ErrLetterRefused
+				}
+			})
+			return err
+		}
+		w.joined(1)
+		var values []string
+		for _, l := range w.letters {
+			if values = append(values, l.value); (l.value == "") != (l.Omitted != "") {
+				t.Errorf("a letter is %+v", l)
+			}
+		}
+		if !slices.Equal(values, []string{"job 0", "", "job 2", ""}) || w.state(w.parts[0]).Start() != 4 {
+			t.Errorf("the letters have %q, and the state is %+v", values, w.state(w.parts[0]))
+		}
+	})
+}
+
+func TestRecordsThatHaveLeftTheLogAreArchived(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		m, p := w.joined(1)[0], w.parts[0]
+		for range 4 {
+			p.produce(3)
+		}
+		m.fetch(9, "0-8:1")
+		m.say(ledger.Release, 1, 8)
+		p.start = 2
+		p.compact(3, 4, 5, 7, 9, 10, 11)
+		m.fetch(20, "2-2:2 6-6:2 8-8:2")
+		m.say(ledger.Accept, 0, 0)
+		if got := w.state(p); got.Next != 12 || got.Tally(0) != (share.Tally{Held: 3}) {
+			t.Errorf("the state is %+v", got)
+		}
+		if got := w.nodes[0].d.Metrics().Groups[groupID]; got.Archived != 5 || got.Held != 3 || got.Redelivered != 3 {
+			t.Errorf("the metrics are %+v", got)
+		}
+	})
+}
+
+// TestAResetReachesAQueueThatHasNothingToStore: the session of a member that was thrown out lives on.
+func TestAResetReachesAQueueThatHasNothingToStore(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		m := w.joined(1)[0]
+		w.parts[0].produce(2)
+		m.fetch(2, "0-1:1")
+		m.say(ledger.Accept, 0, 1)
+		w.heartbeat(share.LeaveEpoch)
+		w.coordinator.ResetShares(groupID, []groups.ShareStart{{Partition: w.parts[0].key, Offset: 1}},
+			func(err error) { must(0, err) })
+		w.pass(time.Minute)
+		r, _ := m.park(exactly(5))
+		w.flush()
+		m.want(*r, "1-1:1")
+	})
+}
+
+func TestOneRecordOfALargeBatchComesWithoutTheOthers(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.add(p.build(100, 1000, batch.BuilderOptions{}.NoProducer()))
+		m.fetch(1, "0-0:1")
+		r := m.do(ask{limits: exactly(2)})
+		if m.want(r, "1-2:1"); r.bytes > 2200 {
+			t.Errorf("two records have come in %d bytes", r.bytes)
+		}
+	})
+}
+
+func TestAFetchWaitsForItsMinimumAndKeepsToItsMaximum(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		m, p := w.joined(1)[0], w.parts[0]
+		large := func() { p.add(p.build(1, 1000, batch.BuilderOptions{}.NoProducer())) }
+		large()
+		m.want(m.do(ask{limits: dispatch.Limits{Records: 9, MaxBytes: 1}}), "0-0:1")
+		r, at := m.park(dispatch.Limits{Records: 9, MinBytes: 2500, MaxBytes: 2500})
+		for range 3 {
+			if w.flush(); !at.IsZero() {
+				t.Fatalf("it is answered early, with %+v", *r)
+			}
+			large()
+		}
+		w.flush()
+		m.want(*r, "1-2:1")
+	})
+}
+
+func TestSessions(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		all := w.joined(sessionsMax)
+		m, late := all[0], w.member("late", w.nodes[0])
+		w.parts[0].produce(1)
+		m.fetch(1, "0-0:1")
+		wantErr := func(m *member, epoch int32, a ask, want error) {
+			t.Helper()
+			if m.epoch = epoch; !errors.Is(m.do(a).err, want) {
+				t.Errorf("%s in epoch %d with %+v does not get %v", m.id, epoch, a, want)
+			}
+		}
+		accept := saying(ledger.Accept, 0, 0)
+		wantErr(late, 0, ask{limits: exactly(1)}, dispatch.ErrSessionLimit)
+		wantErr(late, 1, accept, dispatch.ErrNoSession)
+		wantErr(m, 1, accept, dispatch.ErrSessionEpoch)
+		wantErr(m, 0, accept, dispatch.ErrSessionEpoch)
+		wantErr(m, 0, ask{acks: accept.acks, limits: exactly(1)}, dispatch.ErrInvalidRequest)
+		m.fetch(1, "") // It opens a session on the same connection, and keeps its record.
+		m.say(ledger.Accept, 0, 0)
+		for _, m := range all {
+			m.disconnect()
+		}
+		w.flush()
+		if got := w.nodes[0].d.Metrics(); got.Sessions != 0 || got.Groups[groupID].Accepted != 1 {
+			t.Errorf("without connections the metrics are %+v", got)
+		}
+		late.fetch(1, "")
+	})
+}

@@ -1,0 +1,149 @@
+package dispatch_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+// partition is one in memory, of which all nodes have the same. It changes only while nothing runs.
+type partition struct {
+	key        share.Partition
+	batches    []batch.Batch
+	aborted    []abortedTxn
+	start, end batch.Offset
+	leader     *node
+	epoch      batch.LeaderEpoch
+	watchers   progress.Watchers
+	reads      atomic.Int64
+}
+
+type abortedTxn struct {
+	dispatch.Aborted
+	marker batch.Offset
+}
+
+func valueOf(offset batch.Offset) string { return fmt.Sprint("job ", offset) }
+
+// build returns a batch of so many records at the end, with values of so many bytes more.
+func (p *partition) build(records, padding int, o batch.BuilderOptions) batch.Batch {
+	o.BaseOffset = p.end
+	b := batch.NewBuilder(o)
+	for i := range batch.Offset(records) {
+		if err := b.Append(batch.RecordFields{
+			Value: []byte(valueOf(p.end + i)), Key: make([]byte, padding),
+		}); err != nil {
+			panic(err)
+		}
+	}
+	return must(b.Build(nil))
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func (p *partition) add(b batch.Batch) {
+	p.batches, p.end = append(p.batches, b), b.LastOffset()+1
+	p.watchers.Advance(func() [progress.Isolations]batch.Offset { return [...]batch.Offset{p.end, p.end} })
+}
+
+func (p *partition) produce(records int) {
+	p.add(p.build(records, 0, batch.BuilderOptions{}.NoProducer()))
+}
+
+// transact appends a transaction and its marker.
+func (p *partition) transact(records int, commits bool) {
+	first := p.end
+	p.add(p.build(records, 0, batch.BuilderOptions{
+		Attributes: batch.AttrTransactional, ProducerID: 7, Codec: compression.Snappy,
+	}))
+	marker := batch.BuildMarker(batch.Marker{Commit: commits}, 7, 0, 0)
+	if marker.SetBaseOffset(p.end); !commits {
+		p.aborted = append(p.aborted, abortedTxn{dispatch.Aborted{ProducerID: 7, First: first}, p.end})
+	}
+	p.add(marker)
+}
+
+// compact takes records out of the batches that have them.
+func (p *partition) compact(gone ...batch.Offset) {
+	var kept []batch.Batch
+	for _, b := range p.batches {
+		var keep []bool
+		_ = dispatch.EachRecord(b, func(offset batch.Offset, _ batch.Record) {
+			keep = append(keep, !slices.Contains(gone, offset))
+		})
+		if slices.Contains(keep, true) {
+			r := must(batch.NewReader(b, 1<<20))
+			kept = append(kept, must(new(batch.Thinner).Append(nil, r, keep, batch.NoTimestamp)))
+			r.Close()
+		}
+	}
+	p.batches = kept
+}
+
+var errNotLeader = errors.New("not the leader")
+
+// ledLog is a partition as one node has it in one epoch.
+type ledLog struct {
+	p     *partition
+	n     *node
+	epoch batch.LeaderEpoch
+}
+
+func (l *ledLog) Topic() string                      { return topicName }
+func (l *ledLog) LeaderEpoch() batch.LeaderEpoch     { return l.epoch }
+func (l *ledLog) Settings(string) dispatch.Settings  { return l.n.w.settings }
+func (l *ledLog) First(string) (batch.Offset, error) { return l.p.start, nil }
+func (l *ledLog) Start() batch.Offset                { return l.p.start }
+func (l *ledLog) End(bool) batch.Offset              { return l.p.end }
+func (l *ledLog) Served(int, int)                    {}
+func (l *ledLog) Unwatch(w *progress.Watcher)        { l.p.watchers.Remove(w) }
+
+func (l *ledLog) Watch(w *progress.Watcher, above batch.Offset) {
+	if l.p.watchers.Add(w, above); l.p.end > above {
+		w.Wake()
+	}
+}
+
+func (l *ledLog) Check() error {
+	if l.n.leads[l.p.key.Index] != l.epoch {
+		return errNotLeader
+	}
+	return nil
+}
+
+func (l *ledLog) Read(
+	dst []byte, from batch.Offset, maxBytes int, isCommitted bool,
+) (_ []byte, aborted []dispatch.Aborted, _ error) {
+	l.p.reads.Add(1)
+	if from < l.p.start {
+		return dst, nil, errors.New("out of range")
+	}
+	before := len(dst)
+	for _, b := range l.p.batches {
+		if b.LastOffset() < from {
+			continue
+		}
+		if len(dst) > before && len(dst)-before+len(b) > maxBytes {
+			break
+		}
+		dst = append(dst, b...)
+	}
+	for _, t := range l.p.aborted {
+		if isCommitted && t.marker >= from {
+			aborted = append(aborted, t.Aborted)
+		}
+	}
+	return dst, aborted, l.Check()
+}

@@ -1,0 +1,236 @@
+package share
+
+import (
+	"encoding/hex"
+	"errors"
+	"iter"
+	"maps"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups/assignor"
+	"github.com/chronosdb/chronosdb/groups/consumer"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/seeds"
+)
+
+// flat is a state with one span for each record.
+type flat map[batch.Offset]Span
+
+func (f flat) state(next batch.Offset) State {
+	s := State{Next: next}
+	for _, offset := range slices.Sorted(maps.Keys(f)) {
+		s.Add(f[offset])
+	}
+	return s
+}
+
+// change makes one up below next, and applies it to f.
+func (f flat) change(rng *rand.Rand, next batch.Offset) State {
+	change := flat{}
+	for range rng.IntN(4) {
+		span := Span{Phase: Phase(rng.IntN(6)), Count: int16(rng.IntN(2)), Due: clock.UnixMs(rng.IntN(2) << 41)}
+		for offset, n := batch.Offset(rng.Int64N(int64(next))), rng.IntN(6); n >= 0 && offset < next; n-- {
+			span.First, span.Last = offset, offset
+			if change[offset], f[offset] = span, span; span.Phase == Done {
+				delete(f, offset)
+			}
+			offset++
+		}
+	}
+	return change.state(next)
+}
+
+type oneTopic struct{}
+
+func (oneTopic) Version() int64                         { return 1 }
+func (oneTopic) Name(assignor.TopicID) (string, bool)   { return "t", true }
+func (oneTopic) All() iter.Seq2[string, assignor.Topic] { return nil }
+func (oneTopic) Topic(string) (assignor.Topic, bool)    { return assignor.Topic{Partitions: 1}, true }
+
+// stand is a group with one member, a tenure in one partition, and the log of all that.
+type stand struct {
+	*Group
+	log    []consumer.Record
+	tokens Token
+	tenure Token
+}
+
+func newStand() *stand {
+	s := &stand{Group: NewGroup("g")}
+	s.Heartbeat(consumer.Moment{Topics: oneTopic{}}, DefaultOptions(),
+		&HeartbeatRequest{MemberID: "m", TopicNames: []string{"t"}, ClientID: "c", ClientHost: "/h"})
+	s.log, _ = s.Save()
+	s.tenure = s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 3}}}).Claims[0].Tenure
+	return s
+}
+
+func (s *stand) exchange(q Exchange) Answer {
+	a, writes := s.Exchange(&q, oneTopic{}, func() Token { s.tokens++; return s.tokens }, false)
+	s.store(writes)
+	return a
+}
+
+func (s *stand) store(writes []Write) {
+	for _, w := range writes {
+		s.log = append(s.log, w.Records...)
+		s.Decide(w, true)
+	}
+}
+
+// compacted leaves of the first records the last one of each key.
+func compacted(log []consumer.Record, first int) (kept []consumer.Record) {
+	last := map[string]int{}
+	for i, r := range log[:first] {
+		last[string(r.Key)] = i
+	}
+	for i, r := range log {
+		if i >= first || last[string(r.Key)] == i {
+			kept = append(kept, r)
+		}
+	}
+	return kept
+}
+
+func replayed(t *testing.T, log []consumer.Record) *Group {
+	t.Helper()
+	g := NewGroup("g")
+	for _, r := range log {
+		if id, ours, err := GroupOf(r.Key); id != "g" || !ours || err != nil {
+			t.Fatalf("key %x is of %q, %v, %v", r.Key, id, ours, err)
+		}
+		if err := g.Replay(r.Key, r.Value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	g.Loaded(time.Time{}, DefaultOptions())
+	return g
+}
+
+// TestAReplayFindsTheState, wherever compaction has come to; and that leaves few records.
+func TestAReplayFindsTheState(t *testing.T) {
+	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
+	s, model, deltas := newStand(), flat{}, 0
+	for serial := uint64(1); serial <= 400; serial++ {
+		next := batch.Offset(50 + serial)
+		c := Change{Tenure: s.tenure, Serial: serial, State: model.change(rng, next)}
+		if a := s.exchange(Exchange{Changes: []Change{c}}); a.Changes[0] != Granted {
+			t.Fatalf("change %d is refused: %v", serial, a)
+		}
+		want, deltasNow := model.state(next), s.partitions[Partition{}].deltas
+		deltas = max(deltas, deltasNow)
+		for _, g := range []*Group{s.Group, replayed(t, compacted(s.log, rng.IntN(len(s.log)+1)))} {
+			if got := g.Describe(oneTopic{}).Partitions[0].State; !reflect.DeepEqual(got, want) {
+				t.Fatalf("after change %d the state is\n%+v, want\n%+v", serial, got, want)
+			}
+		}
+	}
+	s.log = compacted(s.log, len(s.log))
+	if deltas != deltasMax || len(s.log) != 2+1+deltasMax {
+		t.Errorf("up to %d deltas in a row leave %d records", deltas, len(s.log))
+	}
+	s.Group = replayed(t, s.log)
+	s.store(s.Remove(func(assignor.TopicID) bool { return true }))
+	live := slices.DeleteFunc(compacted(s.log, len(s.log)), func(r consumer.Record) bool { return r.Value == nil })
+	if len(live) != 2 || len(replayed(t, s.log).partitions) > 0 || s.stateBytes != 0 {
+		t.Errorf("a removal leaves %d records and %d bytes", len(live), s.stateBytes)
+	}
+}
+
+func TestWhoMayChangeAState(t *testing.T) {
+	s := newStand()
+	change := func(tenure Token, serial uint64, isWhole bool, want Verdict) {
+		t.Helper()
+		c := Change{Tenure: tenure, Serial: serial, IsWhole: isWhole, State: State{Next: batch.Offset(serial)}}
+		if got := s.exchange(Exchange{Changes: []Change{c}}).Changes[0]; got != want {
+			t.Errorf("%+v has come to %d, want %d", c, got, want)
+		}
+	}
+	change(s.tenure, 1, false, Granted)
+	change(s.tenure, 1, false, Again) // twice
+	change(s.tenure, 3, false, Again) // after one that is lost
+	change(s.tenure, 4, true, Granted)
+	change(s.tenure, 2, true, Again) // late
+	change(s.tenure, 0, false, Granted)
+	if got := s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 2}}}).Claims[0]; got.Verdict != Fenced {
+		t.Errorf("an older leader gets %+v", got)
+	}
+	if got := s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 4}}}).Claims[0]; got.State.Next != 4 {
+		t.Errorf("a newer leader gets %+v", got)
+	}
+	change(s.tenure, 5, true, Fenced)
+	change(s.tenure, 0, false, Fenced)
+}
+
+// frozen are records as FORMAT.md has them: a group, a member, a snapshot and a delta.
+var frozen = [][2]string{
+	{"4301000167", "000000000001"},
+	{"430200016700016d", "0000000000010000000001026303" + "2f68020274"},
+	{
+		"4303000167" + "00000000000000000000000000000000" + "0000000000",
+		"0000" + "0000000000000002" + "0000000000000001" + "0000000000000001" + "00000003" +
+			"0a02" + "02010101" + "00" + "01000203" + "d00f",
+	},
+	{
+		"4303000167" + "00000000000000000000000000000000" + "0000000001",
+		"0000" + "0000000000000002" + "0000000000000002" + "0b02" + "02000000" + "00" + "07000402" + "00",
+	},
+}
+
+func TestTheFormatStays(t *testing.T) {
+	var log []consumer.Record
+	for _, r := range frozen {
+		key, _ := hex.DecodeString(r[0])
+		value, _ := hex.DecodeString(r[1])
+		log = append(log, consumer.Record{Key: key, Value: value})
+	}
+	due := Span{First: 5, Last: 5, Phase: Released, Count: 3, Due: 1000}
+	want := State{Next: 11, Spans: []Span{
+		{First: 3, Last: 3, Phase: Held, Count: 1}, due, {First: 10, Last: 10, Phase: Rejected, Count: 2},
+	}}
+	d := replayed(t, log).Describe(oneTopic{})
+	if !reflect.DeepEqual(d.Partitions[0].State, want) || d.Members[0].ClientHost != "/h" {
+		t.Errorf("the group is %+v", d)
+	}
+	s := newStand()
+	s.exchange(Exchange{Changes: []Change{{
+		Tenure: s.tenure, Serial: 1, State: State{10, []Span{{First: 2, Last: 3, Phase: Held, Count: 1}, due}},
+	}}})
+	if got := compacted(s.log, len(s.log)); !reflect.DeepEqual(got, log[:3]) {
+		t.Errorf("the records are\n%x, want\n%x", got, log[:3])
+	}
+	for _, r := range log {
+		for n := range len(r.Value) {
+			if err := NewGroup("g").Replay(r.Key, r.Value[:n:n]); !errors.Is(err, errRecord) {
+				t.Errorf("%d bytes of the value of %x come to %v", n, r.Key, err)
+			}
+		}
+	}
+}
+
+// FuzzState: what is read is sound, and travels between brokers unchanged.
+func FuzzState(f *testing.F) {
+	f.Add(State{9, []Span{{First: 1, Last: 4, Phase: Lapsed, Count: 2, Due: 77}}}.appendTo(nil))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		s, err := readState(b)
+		if err != nil {
+			return
+		}
+		from := batch.Offset(0)
+		for _, span := range s.Spans {
+			if span.First < from || span.Last < span.First || span.Last >= s.Next {
+				t.Fatalf("%x is read as %+v", b, s)
+			}
+			from = span.Last + 1
+		}
+		var again State
+		text, _ := s.MarshalText()
+		if err := again.UnmarshalText(text); err != nil || !reflect.DeepEqual(again, s) {
+			t.Fatalf("%+v arrives as %+v, %v", s, again, err)
+		}
+	})
+}
