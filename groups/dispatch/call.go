@@ -240,6 +240,7 @@ func (c *Call) concludeLocked(o *Outcome, isHeard bool, at ledger.Moment) {
 	isDurable := q.durable >= o.taken.serial || mutant.On(mutant.ShareSentBeforeDurable)
 	if c.g.refreshLocked(q, at) == nil && isDurable && isHeard && !c.session.isOver {
 		q.ledger.Send(c.session.holder, o.Acquired, at)
+		c.session.sentAt = at.Running
 		q.log.Served(o.To-o.From, recordsIn(o.Acquired))
 	} else {
 		q.ledger.Unsend(c.session.holder, o.Acquired)

@@ -312,6 +312,33 @@ func TestAFetchWaitsForItsMinimumAndKeepsToItsMaximum(t *testing.T) {
 	})
 }
 
+// TestAMemberThatFetchesAheadIsLetGoSoon, for it cannot acknowledge before.
+func TestAMemberThatFetchesAheadIsLetGoSoon(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		m := w.joined(1)[0]
+		wantPatience := func(want time.Duration) {
+			t.Helper()
+			call := must(m.n.d.Begin(&dispatch.Request{
+				Group: groupID, Member: m.id, Epoch: m.epoch, Connection: m.connection, IsFetch: true,
+			}))
+			if got := call.Poll(exactly(1)).Patience; got != want {
+				t.Errorf("the fetch may wait for %v, want %v", got, want)
+			}
+			m.epoch++
+			must(call.Finish(t.Context()))
+		}
+		w.parts[0].produce(1)
+		m.fetch(1, "0-0:1")
+		wantPatience(time.Millisecond)
+		w.pass(100 * time.Millisecond)
+		wantPatience(50 * time.Millisecond)
+		w.pass(10 * time.Second)
+		wantPatience(500 * time.Millisecond)
+		m.say(ledger.Accept, 0, 0)
+		wantPatience(0)
+	})
+}
+
 func TestSessions(t *testing.T) {
 	inWorld(t, defaults(), func(w *world) {
 		all := w.joined(sessionsMax)

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"math"
 	"slices"
+	"time"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -13,6 +14,9 @@ import (
 // readsMax bounds the reads of one partition for one answer. Records that come again may each lie
 // in another batch.
 const readsMax = 256
+
+// patienceMin and patienceMax bound Prospect.Patience.
+const patienceMin, patienceMax = time.Millisecond, 500 * time.Millisecond
 
 // Limits are what a fetch asks for.
 type Limits struct {
@@ -36,6 +40,11 @@ type Prospect struct {
 	HasSome, HasEnough bool
 	// IsUrgent says that the call is to be answered now, with what there is.
 	IsUrgent bool
+	// Patience, unless it is 0, is how long the call may wait at most. A member that holds records has
+	// fetched ahead, and its client sends their acknowledgements only after this answer: perhaps the
+	// very ones that would give it credit. So it is let go soon, and the later the longer its work
+	// takes.
+	Patience time.Duration
 	// Woken receives when another Poll may find more.
 	Woken <-chan struct{}
 }
@@ -59,6 +68,9 @@ func (c *Call) Poll(l Limits) (found Prospect) {
 	}
 	w, at, bytes, records := c.want(l), g.d.now(), 0, 0
 	for _, p := range s.order {
+		if p.holds() {
+			found.Patience = min(max((at.Running-s.sentAt)/2, patienceMin), patienceMax)
+		}
 		if !p.isFetched {
 			continue
 		}

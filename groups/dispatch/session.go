@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
@@ -30,6 +31,7 @@ type session struct {
 	order  []*place
 	turn   int
 	parked *progress.Watcher // of the fetch that waits, if one does
+	sentAt time.Duration     // when it was last given records
 	isOver bool
 }
 
@@ -158,13 +160,17 @@ func (g *group) forgetLocked(s *session, partitions []share.Partition, at ledger
 		}
 	}
 	s.order = slices.DeleteFunc(s.order, func(p *place) bool {
-		q := p.queue
-		if p.isFetched || q != nil && q.ledger != nil && q.ledger.HeldBy(s.holder) > 0 {
+		if p.isFetched || p.holds() {
 			return false
 		}
 		g.leaveLocked(p, at)
 		return true
 	})
+}
+
+// holds says that the member has records of the partition.
+func (p *place) holds() bool {
+	return p.queue != nil && p.queue.ledger != nil && p.queue.ledger.HeldBy(p.session.holder) > 0
 }
 
 func (p *place) fetch(on bool) {

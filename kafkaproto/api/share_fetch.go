@@ -20,7 +20,8 @@ const acquireByBatch, acquireByRecord = 0, 1
 //
 // Behavior:
 //   - Acknowledgements are those of ShareAcknowledge. A request that has any is not parked, so that
-//     the member hears at once that they are durable.
+//     the member hears at once that they are durable. One of a member that holds records is parked
+//     for half a second at most, as its acknowledgements wait in the client meanwhile.
 //   - What is acquired is durable with its delivery count before it is sent. Locks run from then
 //     on.
 //   - max_records may be passed to finish a batch; the group's locks never are, nor the member's
@@ -139,11 +140,11 @@ func (f *shareFetchReply) take(w *Waiter) (records []byte, err error) {
 		f.call.ClientID); found {
 		f.limits.MaxBytes = int(min(float64(f.limits.MaxBytes), most))
 	}
+	found := f.begun.Poll(f.limits)
 	isOver := f.wait <= 0
-	up := w.arm(f.wait)
+	up := w.arm(min(f.wait, cmp.Or(found.Patience, f.wait)))
 	defer w.disarm()
-	for {
-		found := f.begun.Poll(f.limits)
+	for ; ; found = f.begun.Poll(f.limits) {
 		isLast := isOver || found.IsUrgent
 		if found.HasEnough || found.HasSome && isLast {
 			if records, err = f.read(w); len(records) > 0 || err != nil {
