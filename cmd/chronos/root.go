@@ -34,8 +34,9 @@ func newRoot() *cobra.Command {
 	root.SetFlagErrorFunc(usage.CommandFlagError)
 	c := clock.Real()
 	root.AddCommand(newServe(), commands.NewTopic(c), commands.NewProduce(c),
-		commands.NewConsume(c), schedule.New(c), commands.NewGroup(c), commands.NewTxn(c),
-		commands.NewClock(c), commands.NewCluster(c), doctor.New(c), logtool.New(), newVersion())
+		commands.NewConsume(c), schedule.New(c), commands.NewGroup(c), commands.NewShare(c),
+		commands.NewTxn(c), commands.NewClock(c), commands.NewCluster(c), doctor.New(c), logtool.New(),
+		newVersion())
 	root.InitDefaultCompletionCmd("serve")
 	return root
 }

@@ -60,8 +60,8 @@ func printCluster(p *output.Printer, a httpapi.ClusterAnswer) error {
 			up, ahead, level = up+1, fmt.Sprintf("%+dms", *b.ClockAheadMs), strconv.Itoa(b.FeatureLevel)
 		}
 		brokers = append(brokers, []string{
-			nodeCell(b.Node), b.State, graphic(b.KafkaAddr), graphic(b.PeerAddr),
-			cmp.Or(graphic(b.Rack), "-"), ahead, level,
+			nodeCell(b.Node), b.State, output.Graphic(b.KafkaAddr), output.Graphic(b.PeerAddr),
+			cmp.Or(output.Graphic(b.Rack), "-"), ahead, level,
 		})
 	}
 	groups := [][]string{{"GROUP", "STATE", "LEADER", "TERM", "PARTITIONS", "MEMBERS"}}

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -64,20 +63,10 @@ func topicRefusal(topic string, err error, said string) error {
 	case errors.Is(err, kerr.TopicAlreadyExists):
 		return foundErrorf("topic %s is there already; chronos topic alter changes it", name)
 	case said != "" && errors.As(err, &known):
-		return foundErrorf("topic %s: %s (%s)", name, graphic(said), known.Message)
+		return foundErrorf("topic %s: %s (%s)", name, output.Graphic(said), known.Message)
 	default:
 		return fmt.Errorf("topic %s: %w", name, err)
 	}
-}
-
-// graphic leaves out of a sentence what would do something to a terminal.
-func graphic(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsGraphic(r) {
-			return r
-		}
-		return -1
-	}, text)
 }
 
 // topicDone is how create and alter answer for one topic.

@@ -102,6 +102,16 @@ func Visible(text, base64 *string) string {
 	}
 }
 
+// Graphic leaves out of a sentence what would do something to a terminal.
+func Graphic(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsGraphic(r) {
+			return r
+		}
+		return -1
+	}, text)
+}
+
 // oddRune tells what cannot stand in a table as it is.
 func oddRune(r rune) bool { return !unicode.IsGraphic(r) || r == '"' }
 

@@ -1,0 +1,171 @@
+package command
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+)
+
+const shareConfigHelp = `Set the configs of a share group, or show them if no flag sets any.
+
+The group need not exist: set share.auto.offset.reset before its first member joins. All changes of
+one command count together, or none does. A config of retries that has no value is that of each
+topic.`
+
+// shareConfigPrefixes tell the configs of share groups from those of other groups.
+var shareConfigPrefixes = []string{"share.", "chronos.share.", "errors.deadletterqueue."}
+
+// shareConfig is one config of a group.
+type shareConfig struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
+	IsSet bool   `json:"set"` // for this group; else it is the default
+}
+
+// shareChanged is how config answers a change.
+type shareChanged struct {
+	Changed string `json:"changed"`
+}
+
+func (s *shareCommand) newConfig() *cobra.Command {
+	var configs, defaults []string
+	cmd := s.newAsking(&cobra.Command{
+		Use:   "config GROUP",
+		Short: "Set or show the configs of a share group",
+		Long:  shareConfigHelp,
+		Example: "  chronos share config mailers\n" +
+			"  chronos share config mailers --config share.auto.offset.reset=earliest \\\n" +
+			"    --config chronos.share.retry.backoff.ms=1000 --default share.delivery.count.limit",
+		Args: oneGroup,
+	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
+		if len(configs)+len(defaults) == 0 {
+			all, err := admin.shareConfigs(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return printShareConfigs(p, all)
+		}
+		set, err := parseConfigs(configs)
+		if err != nil {
+			return err
+		}
+		if err := admin.alterGroup(ctx, args[0], set, defaults); err != nil {
+			return err
+		}
+		return p.Sentence(shareChanged{args[0]}, "changed: %s", output.Visible(&args[0], nil))
+	})
+	cmd.Flags().StringArrayVar(&configs, "config", nil,
+		"a config to set, as name=value; may be repeated")
+	cmd.Flags().StringArrayVar(&defaults, "default", nil,
+		"a config to return to its default; may be repeated")
+	return cmd
+}
+
+// configRefusal says a server's refusal in its own sentence, if it has sent one.
+func configRefusal(group string, code int16, said *string) error {
+	known := kerr.TypedErrorForCode(code)
+	switch {
+	case known == nil:
+		return nil
+	case said == nil || *said == "":
+		return groupRefusal(group, known)
+	default:
+		return foundErrorf("group %s: %s (%s)", output.Visible(&group, nil), output.Graphic(*said),
+			known.Message)
+	}
+}
+
+func (c kafkaClient) alterGroup(
+	ctx context.Context, group string, set map[string]*string, defaults []string,
+) error {
+	var changes []kmsg.IncrementalAlterConfigsRequestResourceConfig
+	for name, value := range set {
+		changes = append(changes, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			Name: name, Op: kmsg.IncrementalAlterConfigOpSet, Value: value,
+		})
+	}
+	for _, name := range defaults {
+		changes = append(changes, kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			Name: name, Op: kmsg.IncrementalAlterConfigOpDelete,
+		})
+	}
+	r := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	r.Resources = []kmsg.IncrementalAlterConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group, Configs: changes},
+	}
+	answer, err := r.RequestWith(ctx, c.kgo)
+	if err != nil {
+		return err
+	}
+	for _, one := range answer.Resources {
+		if err := configRefusal(group, one.ErrorCode, one.ErrorMessage); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// shareConfigs returns those of a group, by name.
+func (c kafkaClient) shareConfigs(ctx context.Context, group string) (all []shareConfig, _ error) {
+	r := kmsg.NewPtrDescribeConfigsRequest()
+	r.Resources = []kmsg.DescribeConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group},
+	}
+	answer, err := r.RequestWith(ctx, c.kgo)
+	if err != nil {
+		return nil, err
+	}
+	for _, resource := range answer.Resources {
+		if err := configRefusal(group, resource.ErrorCode, resource.ErrorMessage); err != nil {
+			return nil, err
+		}
+		for _, one := range resource.Configs {
+			begins := func(prefix string) bool { return strings.HasPrefix(one.Name, prefix) }
+			if !slices.ContainsFunc(shareConfigPrefixes, begins) {
+				continue
+			}
+			shown := shareConfig{Name: one.Name, IsSet: one.Source == kmsg.ConfigSourceGroupConfig}
+			if one.Value != nil {
+				shown.Value = *one.Value
+			}
+			all = append(all, shown)
+		}
+	}
+	slices.SortFunc(all, func(a, b shareConfig) int { return strings.Compare(a.Name, b.Name) })
+	return all, nil
+}
+
+func printShareConfigs(p *output.Printer, all []shareConfig) error {
+	return printRows(p, all, []string{"CONFIG", "VALUE", "SOURCE"}, func(c shareConfig) []string {
+		row := []string{c.Name, "-", "default"}
+		if c.Value != "" {
+			row[1] = output.Visible(&c.Value, nil)
+		}
+		if c.IsSet {
+			row[2] = "group"
+		}
+		return row
+	})
+}
+
+// printRows prints a table, or one JSON object for each of its rows.
+func printRows[T any](p *output.Printer, all []T, head []string, row func(T) []string) error {
+	rows := [][]string{head}
+	for _, one := range all {
+		if !p.JSON {
+			rows = append(rows, row(one))
+		} else if err := p.Object(one); err != nil {
+			return err
+		}
+	}
+	if p.JSON {
+		return nil
+	}
+	return p.Table(rows)
+}

@@ -1,0 +1,76 @@
+package worker
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strconv"
+	"time"
+)
+
+const (
+	// keyBytesMax is well below what Linux takes for one variable, 128 KiB.
+	keyBytesMax = 64 << 10
+	// headBytes is what Linux reads of a program to tell its kind.
+	headBytes = 256
+	// pipesMax is how long the children of a command that has ended may keep its pipes open.
+	pipesMax = time.Second
+)
+
+// CheckCommand says why a program cannot be started, as far as that shows without starting it. To
+// find out with a record in hand costs that one of its deliveries.
+func CheckCommand(name string) error {
+	path, err := exec.LookPath(name)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrCannotStart, err)
+	}
+	head := headOf(path)
+	line, _, _ := bytes.Cut(head, []byte("\n"))
+	line, isScript := bytes.CutPrefix(line, []byte("#!"))
+	words := bytes.FieldsFunc(line, func(r rune) bool { return r == ' ' || r == '\t' })
+	switch {
+	case isScript && len(words) > 0:
+		if _, err := exec.LookPath(string(words[0])); err != nil {
+			return fmt.Errorf("%w: the interpreter of %s: %w", ErrCannotStart, name, err)
+		}
+	case head != nil && bytes.IndexByte(head, 0) < 0:
+		return fmt.Errorf("%w: %s is text; begin it with a line such as #!/bin/sh", ErrCannotStart, name)
+	}
+	return nil
+}
+
+// headOf is nil for a program that may be run, but not read.
+func headOf(path string) []byte {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = f.Close() }() // only read
+	head, err := io.ReadAll(io.LimitReader(f, headBytes))
+	if err != nil {
+		return nil
+	}
+	return head
+}
+
+func (w *worker) commandFor(j *job) *exec.Cmd {
+	key := j.Key
+	if len(key) > keyBytesMax || bytes.IndexByte(key, 0) >= 0 {
+		// Or the command could not be started, and one record would stop every worker.
+		w.sayf("%s: CHRONOS_JOB_KEY is empty: no variable holds a zero byte, or more than %d", j,
+			keyBytesMax)
+		key = nil
+	}
+	cmd := exec.Command(w.Command[0], w.Command[1:]...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(j.Value), w.Out, w.Err
+	cmd.WaitDelay = pipesMax
+	cmd.Env = append(os.Environ(),
+		"CHRONOS_JOB_TOPIC="+j.Topic,
+		"CHRONOS_JOB_PARTITION="+strconv.Itoa(int(j.Partition)),
+		"CHRONOS_JOB_OFFSET="+strconv.FormatInt(j.Offset, 10),
+		"CHRONOS_JOB_KEY="+string(key),
+		"CHRONOS_JOB_DELIVERY="+strconv.Itoa(int(j.delivery)))
+	return cmd
+}

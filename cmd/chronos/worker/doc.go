@@ -1,0 +1,7 @@
+// Package worker runs a program for each record that a share group hands it: chronos share work.
+//
+// It holds one record at a time, and none ahead. A record that is fetched ahead has a lock that
+// runs and a delivery that is counted while nobody works on it, and kgo's share consumer decides
+// for itself when it fetches. So member.go speaks the protocol through kgo's brokers, in one
+// goroutine: a request is sent only when run.go asks for it.
+package worker

@@ -1,0 +1,197 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+const (
+	// exitReject is the exit code that rejects a record: EX_DATAERR of sysexits.h.
+	exitReject = 65
+	// renewMax keeps the connection from being closed as idle, which would end the lock with it.
+	renewMax = 10 * time.Second
+)
+
+// Options say what a worker does. All but Count must be set.
+type Options struct {
+	Client       *kgo.Client
+	Clock        clock.Clock
+	Group, Topic string
+	Command      []string // has passed CheckCommand
+	Count        int64    // of deliveries after which it ends; 0: never
+	// Signals end the work: the first after the job that runs, another one at once.
+	Signals <-chan os.Signal
+	// Out and Err are those of the command. The worker writes to Err too, also meanwhile.
+	Out, Err io.Writer
+}
+
+// ErrCannotStart means that the command did not run. Its record was released.
+var ErrCannotStart = errors.New("the command cannot be started")
+
+type worker struct {
+	Options
+	m          *member
+	isStopping bool
+	trouble    string // that was said last, and is not over
+}
+
+// Run works until it is told to end, and leaves the group. Once it has reached a server it outlasts
+// whatever may pass. ctx is for the requests; Signals end it in order.
+func Run(ctx context.Context, o Options) error {
+	w := &worker{Options: o, m: newMember(&o)}
+	if _, err := w.m.lookUp(ctx); err != nil {
+		return err
+	}
+	err := w.work(ctx)
+	if unleft := w.m.leave(ctx); unleft != nil {
+		w.sayf("the group was not left, and keeps this member until its session is over: %v", unleft)
+	}
+	return err
+}
+
+func (w *worker) sayf(format string, args ...any) {
+	fmt.Fprintf(w.Err, "chronos: %s\n", output.Graphic(fmt.Sprintf(format, args...)))
+}
+
+func (w *worker) work(ctx context.Context) error {
+	for done := int64(0); (w.Count == 0 || done < w.Count) && !w.stopsWithin(0); {
+		var known *kerr.Error
+		unheard := w.m.beat(ctx)
+		if errors.As(unheard, &known) && !known.Retriable {
+			return unheard
+		}
+		j, err := w.m.take(ctx)
+		switch {
+		case j != nil:
+			if err := w.do(ctx, j); err != nil {
+				return err
+			}
+			done++
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case unheard != nil:
+			w.bear(unheard)
+		case err != nil:
+			w.bear(err)
+		case w.m.empty > len(w.m.sessions):
+			w.trouble = ""
+		}
+	}
+	return nil
+}
+
+// bear pauses after an error, and says it once unless it is everyday business.
+func (w *worker) bear(err error) {
+	if hasCode(err, kerr.ShareSessionNotFound, kerr.InvalidShareSessionEpoch) {
+		return // It was closed as idle during a job from another broker, and is opened anew.
+	}
+	isUsual := errors.Is(err, errUnassigned) || hasCode(err, kerr.NotLeaderForPartition,
+		kerr.NotCoordinator, kerr.CoordinatorLoadInProgress)
+	if !isUsual && err.Error() != w.trouble {
+		w.trouble = err.Error()
+		w.sayf("%v; trying again", err)
+	}
+	w.stopsWithin(troublePause)
+}
+
+// stopsWithin waits so long for a signal, unless one has come.
+func (w *worker) stopsWithin(d time.Duration) bool {
+	if w.isStopping = w.isStopping || len(w.Signals) > 0; w.isStopping || d == 0 {
+		return w.isStopping
+	}
+	timer := w.Clock.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-w.Signals:
+		w.isStopping = true
+	case <-timer.C():
+	}
+	return w.isStopping
+}
+
+func (j *job) String() string {
+	return fmt.Sprintf("%s-%d offset %d, delivery %d", j.Topic, j.Partition, j.Offset, j.delivery)
+}
+
+// do runs the command for a record, and acknowledges it.
+func (w *worker) do(ctx context.Context, j *job) error {
+	cmd := w.commandFor(j)
+	if err := cmd.Start(); err != nil {
+		w.settle(ctx, j, kgo.AckRelease, "released", "nothing has run")
+		return fmt.Errorf("%w: %w", ErrCannotStart, err)
+	}
+	ended := make(chan struct{})
+	// It ends with the process, and attend waits for that.
+	go func() {
+		defer close(ended)
+		_ = cmd.Wait() // The exit code decides, not whether the value was read.
+	}()
+	w.attend(ctx, j, cmd.Process, ended)
+	switch state := cmd.ProcessState; state.ExitCode() {
+	case 0:
+		w.settle(ctx, j, kgo.AckAccept, "accepted", "")
+	case exitReject:
+		w.settle(ctx, j, kgo.AckReject, "rejected", state.String())
+	default:
+		w.settle(ctx, j, kgo.AckRelease, "released", state.String())
+	}
+	return nil
+}
+
+// attend keeps the lock and the membership until the command has ended.
+func (w *worker) attend(ctx context.Context, j *job, p *os.Process, ended <-chan struct{}) {
+	renewal := func() time.Duration {
+		return w.Clock.Elapsed() + min(max(j.lock/3, time.Millisecond), renewMax)
+	}
+	for renewAt, hasFailed := renewal(), false; ; {
+		timer := w.Clock.NewTimer(min(renewAt, w.m.nextBeat) - w.Clock.Elapsed())
+		select {
+		case <-ended:
+			timer.Stop()
+			return
+		case <-w.Signals:
+			if w.isStopping {
+				_ = p.Kill() // It may just have ended.
+			} else {
+				w.sayf("%s: stopping after this job; another signal kills it", j)
+			}
+			w.isStopping = true
+		case <-timer.C():
+		}
+		if timer.Stop(); w.Clock.Elapsed() >= renewAt {
+			err := w.m.acknowledge(ctx, j, kgo.AckRenew)
+			if err != nil && !hasFailed {
+				w.sayf("%s: the lock was not renewed, and another worker may get the record: %v", j, err)
+			}
+			renewAt, hasFailed = renewal(), err != nil
+		}
+		// A coordinator that is silent must not cost the lock. work meets an error that lasts.
+		bounded, cancel := context.WithTimeout(ctx, renewAt-w.Clock.Elapsed())
+		_ = w.m.beat(bounded)
+		cancel()
+	}
+}
+
+// settle acknowledges, and says so if there is a why, or if it does not count.
+func (w *worker) settle(ctx context.Context, j *job, how kgo.AckStatus, what, why string) {
+	var known *kerr.Error
+	switch err := w.m.acknowledge(ctx, j, how); {
+	case errors.As(err, &known) && !hasCode(err, kerr.RequestTimedOut):
+		w.sayf("%s: not %s: the acknowledgement was refused, and the record may come again: %v", j,
+			what, err)
+	case err != nil:
+		w.sayf("%s: perhaps not %s, and the record may come again: %v", j, what, err)
+	case why != "":
+		w.sayf("%s: %s (%s)", j, what, why)
+	}
+}
