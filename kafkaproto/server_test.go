@@ -14,6 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
+	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -157,7 +158,7 @@ func TestOptions(t *testing.T) {
 		want string
 	}{
 		"no listener":   {Options{}, "Listener is nil"},
-		"no floors":     {Options{Listener: listener}, "Replicas, Groups and Transactions"},
+		"no floors":     {Options{Listener: listener}, "Replicas, Groups, Transactions and Shares"},
 		"no port":       {Options{Listener: listener, Advertised: "host"}, "not host:port"},
 		"port 0":        {Options{Listener: listener, Advertised: "host:0"}, "no port"},
 		"port name":     {Options{Listener: listener, Advertised: "host:kafka"}, "no port"},
@@ -168,7 +169,7 @@ func TestOptions(t *testing.T) {
 	} {
 		if !strings.Contains(name, "floors") {
 			c.o.Replicas, c.o.Groups = new(replication.Manager), new(groups.Coordinator)
-			c.o.Transactions = new(txn.Coordinator)
+			c.o.Transactions, c.o.Shares = new(txn.Coordinator), apitest.Shares{}
 		}
 		if _, err := NewServer(c.o); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want something about %q", name, err, c.want)

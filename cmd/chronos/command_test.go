@@ -307,6 +307,7 @@ func openServer(t *testing.T, s *server) *server {
 	}
 	<-s.groups.Ready()
 	<-s.transactions.Ready()
+	s.openShares()
 	s.clock = clock.Real()
 	if err := s.openFrontend(); err != nil {
 		t.Fatal(err)

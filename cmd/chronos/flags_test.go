@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/config"
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // oddFlag is a flag with a value that nobody has by default, and where that must be seen.
@@ -30,7 +32,7 @@ type oddFlag struct {
 
 // oddFlags has a line for each flag of a single node's `chronos serve`.
 func oddFlags(dir string) []oddFlag {
-	return []oddFlag{
+	return append([]oddFlag{
 		{"data-dir", dir, "replicas.o.DataDir", dir, dir},
 		{"kafka-addr", "localhost:0", "config.KafkaAddr", "localhost:0", "PLAINTEXT://localhost:0"},
 		{"http-addr", "localhost:0", "config.HTTPAddr", "localhost:0", ""},
@@ -77,7 +79,38 @@ func oddFlags(dir string) []oddFlag {
 		{"offset-metadata-max-bytes", "99", "groups.o.OffsetMetadataMaxBytes", 99, "99"},
 		{"log-level", "warn", "config.LogLevel", "warn", ""}, // TestLogFlags sees more of these two
 		{"log-format", "console", "config.LogFormat", "console", ""},
+	}, oddShareFlags()...)
+}
+
+// oddShareFlags are those of share groups.
+func oddShareFlags() []oddFlag {
+	const prefixes = "replicas.o.ShareLimits.DeadLetterPrefix shares.o.Limits.DeadLetterPrefix"
+	all := []oddFlag{
+		{"group-share-max-size", "33", "config.Share.MaxSize", 33, "33"}, // integration.TestShareLimits sees more
+		{"group-share-max-share-sessions", "44", "shares.o.SessionsMax", 44, "44"},
+		{"errors-deadletterqueue-topic-name-prefix", "dead-", prefixes, "dead-", "dead-"},
+		{"errors-deadletterqueue-auto-create-topics", "true", "shares.o.CreatesTopics", true, "true"},
 	}
+	for _, n := range []struct {
+		number     metadata.ShareNumber
+		stem, unit string
+		values     [3]int // default, minimum and maximum
+	}{
+		{metadata.ShareSessionTimeout, "session-timeout", "ms", [3]int{51_000, 41_000, 71_000}},
+		{metadata.ShareHeartbeatInterval, "heartbeat-interval", "ms", [3]int{7000, 3000, 17_000}},
+		{metadata.ShareLockDuration, "record-lock-duration", "ms", [3]int{20_000, 2000, 90_000}},
+		{metadata.ShareDeliveryLimit, "delivery-count-limit", "", [3]int{6, 1, 12}},
+		{metadata.ShareRecordLocks, "partition-max-record-locks", "", [3]int{500, 50, 5000}},
+	} {
+		for i, value := range n.values {
+			field := fmt.Sprintf("Limits.Numbers.%d.%s", n.number, []string{"Default", "Min", "Max"}[i])
+			all = append(all, oddFlag{
+				"group-share-" + []string{"", "min-", "max-"}[i] + n.stem, fmt.Sprint(value, n.unit),
+				"replicas.o.Share" + field + " shares.o." + field, value, fmt.Sprint(value),
+			})
+		}
+	}
+	return all
 }
 
 // oddBrokerFlags are those of a broker.
@@ -173,14 +206,16 @@ func TestEveryFlagIsUsed(t *testing.T) {
 	}
 }
 
-// fieldOf follows a path of fields, through pointers. They may be those of other packages.
+// fieldOf follows a path of fields and indexes, through pointers. They may be those of other packages.
 func fieldOf(s *server, path string) reflect.Value {
 	v := reflect.ValueOf(s)
 	for name := range strings.SplitSeq(path, ".") {
 		if v.Kind() == reflect.Pointer {
 			v = v.Elem()
 		}
-		if v = v.FieldByName(name); !v.IsValid() {
+		if i, err := strconv.Atoi(name); err == nil {
+			v = v.Index(i)
+		} else if v = v.FieldByName(name); !v.IsValid() {
 			break
 		}
 	}

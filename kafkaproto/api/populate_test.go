@@ -69,6 +69,7 @@ func populate(t testing.TB, request kmsg.Request, id [16]byte) {
 	default:
 		populateAdmin(request)
 		populateForOneNode(request)
+		populateShares(request, id)
 		populateSwitchedOff(request)
 		populateGroup(request, id)
 		populateTransaction(request, id)
@@ -183,13 +184,32 @@ func populateForOneNode(request kmsg.Request) {
 	}
 }
 
+func populateShares(request kmsg.Request, id [16]byte) {
+	switch r := request.(type) {
+	case *kmsg.ShareGroupHeartbeatRequest:
+		r.GroupID, r.MemberID, r.RackID, r.SubscribedTopicNames = "g", "m", new("r"), []string{"t"}
+	case *kmsg.ShareGroupDescribeRequest:
+		r.GroupIDs, r.IncludeAuthorizedOperations = []string{"g"}, true
+	case *kmsg.ShareFetchRequest:
+		fill(reflect.ValueOf(r).Elem())
+		r.IsRenewAck, r.Topics[0].TopicID = false, id
+	case *kmsg.ShareAcknowledgeRequest:
+		fill(reflect.ValueOf(r).Elem())
+		r.Topics[0].TopicID = id
+	case *kmsg.DescribeShareGroupOffsetsRequest:
+		fill(reflect.ValueOf(r).Elem())
+		r.Groups[0].GroupID, r.Groups[0].Topics[0].Partitions = "g", []int32{0, 1}
+	case *kmsg.AlterShareGroupOffsetsRequest:
+		fill(reflect.ValueOf(r).Elem())
+	case *kmsg.DeleteShareGroupOffsetsRequest:
+		r.GroupID, r.Topics = "g", []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}}
+	}
+}
+
 // populateSwitchedOff asks for kinds of groups that there are not, and for other voters.
 func populateSwitchedOff(request kmsg.Request) {
 	switch r := request.(type) {
-	case *kmsg.ShareGroupHeartbeatRequest, *kmsg.ShareGroupDescribeRequest, *kmsg.ShareFetchRequest,
-		*kmsg.ShareAcknowledgeRequest, *kmsg.DescribeShareGroupOffsetsRequest,
-		*kmsg.AlterShareGroupOffsetsRequest, *kmsg.DeleteShareGroupOffsetsRequest,
-		*kmsg.StreamsGroupHeartbeatRequest, *kmsg.StreamsGroupDescribeRequest,
+	case *kmsg.StreamsGroupHeartbeatRequest, *kmsg.StreamsGroupDescribeRequest,
 		*kmsg.StreamsGroupTopologyDescriptionUpdateRequest:
 		fill(reflect.ValueOf(r).Elem())
 	case *kmsg.AddRaftVoterRequest:

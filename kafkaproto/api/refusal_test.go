@@ -175,6 +175,7 @@ func TestEverydayTrafficIsNoNews(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	l.groups.Topic = [16]byte(topic.ID)
 	news := []string{"CreateTopics", "CreatePartitions", "DeleteTopics"}
 	for _, a := range l.service.List() {
 		if !slices.Contains(news, a.Name) && offCodes[a.Name] == 0 {

@@ -185,17 +185,14 @@ var offCodes = map[string]int16{
 	"UnregisterBroker":             kerr.BrokerIDNotRegistered.Code,
 	"UnregisterController":         kerr.ControllerIDNotRegistered.Code,
 
-	"ShareGroupHeartbeat":                   kerr.UnsupportedVersion.Code,
-	"ShareGroupDescribe":                    kerr.UnsupportedVersion.Code,
-	"ShareFetch":                            kerr.UnsupportedVersion.Code,
-	"ShareAcknowledge":                      kerr.UnsupportedVersion.Code,
+	// apitest.Shares has no room for a session.
+	"ShareFetch":       kerr.ShareSessionLimitReached.Code,
+	"ShareAcknowledge": kerr.ShareSessionLimitReached.Code,
+
 	"AddRaftVoter":                          kerr.UnsupportedVersion.Code,
 	"RemoveRaftVoter":                       kerr.UnsupportedVersion.Code,
 	"StreamsGroupHeartbeat":                 kerr.UnsupportedVersion.Code,
 	"StreamsGroupDescribe":                  kerr.UnsupportedVersion.Code,
-	"DescribeShareGroupOffsets":             kerr.UnsupportedVersion.Code,
-	"AlterShareGroupOffsets":                kerr.UnsupportedVersion.Code,
-	"DeleteShareGroupOffsets":               kerr.UnsupportedVersion.Code,
 	"StreamsGroupTopologyDescriptionUpdate": kerr.UnsupportedVersion.Code,
 }
 
@@ -205,6 +202,7 @@ func TestEveryVersionAnswers(t *testing.T) {
 		for version := a.ServedFrom; version <= a.Max; version++ {
 			b := newBench(t)
 			id := b.topic("t", 2)
+			b.groups.Topic = id
 			r := populated(t, a.Key, version, id)
 			out := b.do(r)
 			if code := firstError(out); code != offCodes[a.Name] {

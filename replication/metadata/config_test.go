@@ -224,6 +224,14 @@ func TestConfigValues(t *testing.T) {
 		{"chronos.schedule.max.delay.ms", "-1", "Value must be at least 0"},
 		{"chronos.schedule.max.delay.ms", maxLong, "Value must be no more than 2305843009213693951"},
 		{"chronos.schedule.max.delay.ms", "0", ok},
+		{"chronos.share.retry.backoff.factor", "0.99", "Value must be from 1 to 1000"},
+		{"chronos.share.retry.backoff.factor", "1000", ok},
+		{"chronos.share.retry.backoff.jitter", "1.01", "Value must be no more than 1"},
+		{"chronos.share.retry.backoff.jitter", "1", ok},
+		{"chronos.share.retry.backoff.max.ms", "-1", "Value must be at least 0"},
+		{"chronos.share.retry.backoff.max.ms", "0", ok},
+		{"chronos.share.retry.backoff.ms", "31536000001", "Value must be no more than 31536000000"},
+		{"chronos.share.retry.backoff.ms", "31536000000", ok},
 	}
 	seen := map[string][2]bool{}
 	for _, c := range tests {
@@ -310,6 +318,9 @@ func otherValue(def *ConfigDef) string {
 		}
 		return "7"
 	case ConfigDouble:
+		if def.Name == ConfigRetryFactor {
+			return "1.25"
+		}
 		return "0.25"
 	default:
 		return map[string]string{
