@@ -1,0 +1,58 @@
+package cluster
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+func TestANewConfigWaitsForEveryBroker(t *testing.T) {
+	set := func(name string) []metadata.Command {
+		return []metadata.Command{
+			{SetGroupConfigs: &metadata.SetGroupConfigs{ID: "g", Set: map[string]*string{name: new("5")}}},
+		}
+	}
+	for _, c := range []struct {
+		name      string
+		level     int // of the cluster
+		second    *news
+		isRefused bool
+	}{
+		{"all are upgraded", 1, &news{heardUntil: 9, Level: 2}, false},
+		{"one is older", 1, &news{heardUntil: 9, Level: 1}, true},
+		{"one is silent", 1, &news{heardUntil: 1, Level: 2}, true},
+		{"one was never heard", 1, nil, true},
+		{"the cluster has risen", 2, nil, false},
+	} {
+		image, all := twoBrokersAt(t, c.level), map[int32]*news{1: {heardUntil: 9, Level: 2}}
+		if c.second != nil {
+			all[2] = c.second
+		}
+		v := viewOf(image, 1, all, 5)
+		err := v.checkLevel(image, set(metadata.ConfigRetryBackoff))
+		if errors.Is(err, metadata.ErrInvalidConfig) != c.isRefused ||
+			err != nil && !strings.Contains(err.Error(), metadata.ConfigRetryBackoff+" needs feature level 2, and broker 2") {
+			t.Errorf("%s: %v", c.name, err)
+		}
+		if err := v.checkLevel(image, set(metadata.ConfigConsumerSessionTimeout)); err != nil {
+			t.Errorf("%s: a config that all know is refused: %v", c.name, err)
+		}
+	}
+}
+
+func twoBrokersAt(t *testing.T, level int) *metadata.Image {
+	t.Helper()
+	image := &metadata.Image{}
+	for _, c := range []metadata.Command{
+		{Found: &metadata.Found{Level: level, Broker: metadata.Broker{Node: 1, Life: 1}}},
+		{SetBroker: &metadata.SetBroker{Broker: metadata.Broker{Node: 2, Life: 2}}},
+	} {
+		var err error
+		if image, _, err = metadata.Apply(image, c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return image
+}
