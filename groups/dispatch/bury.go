@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -49,7 +50,7 @@ func (g *group) bury(q *queue) {
 			buried, err = b.post()
 		}
 		g.mu.Lock()
-		q.hasFailedBurying = err != nil
+		q.hasFailedBurying = err != nil && pause == buryPauseMax
 		q.ledger.Archive(b.dead[:buried], b.settings.Buries)
 		q.wake()
 		g.tendLocked(q, g.d.now())
@@ -96,31 +97,35 @@ func (g *group) nextBurial(q *queue) *burial {
 }
 
 // post sends letters for the first of the dead, and returns for how many. One that is too large, or
-// is refused for what is in it, goes without its record rather than hold up all behind it.
+// is refused for what is in it, is found by halves. It goes without its record, rather than hold up
+// all behind it.
 func (b *burial) post() (posted int, err error) {
 	omitted := ""
 	if !b.settings.CopiesRecord {
 		omitted = omittedByConfig
 	}
-	posted, err = b.postSome(b.dead, omitted)
-	if errors.Is(err, ErrLetterRefused) && len(b.dead) > 1 {
-		posted, err = b.postSome(b.dead[:1], omitted)
-	}
-	if errors.Is(err, ErrLetterRefused) && omitted == "" {
-		refusal := err
-		if posted, err = b.postSome(b.dead[:1], omittedRefused); err == nil {
-			b.g.d.o.Logger.Warn("a dead letter has gone without its record", zap.String("group", b.g.id),
-				zap.String("topic", b.q.log.Topic()), zap.Int32("partition", b.q.partition.Index),
-				zap.Int64("offset", int64(b.dead[0].Offset)), zap.Error(refusal))
+	for n := len(b.dead); n > 0; n = posted / 2 {
+		if posted, err = b.postSome(b.dead[:n], omitted, false); err == nil {
+			return posted, nil
+		} else if !errors.Is(err, ErrLetterRefused) {
+			return 0, err
 		}
 	}
-	return posted, err
+	refusal := err
+	if _, err = b.postSome(b.dead[:1], cmp.Or(omitted, omittedRefused), true); err != nil {
+		return 0, err
+	}
+	b.g.d.o.Logger.Warn("a dead letter has gone without its record", zap.String("group", b.g.id),
+		zap.String("topic", b.q.log.Topic()), zap.Int32("partition", b.q.partition.Index),
+		zap.Int64("offset", int64(b.dead[0].Offset)), zap.Error(refusal))
+	return 1, nil
 }
 
-func (b *burial) postSome(dead []ledger.Dead, omitted string) (posted int, err error) {
+// postSome returns how many letters it has tried. A compacted topic wants them to have keys.
+func (b *burial) postSome(dead []ledger.Dead, omitted string, isKeyed bool) (tried int, err error) {
 	now := b.g.d.now().Now
 	w := letters{
-		burial: b, dead: dead, now: now,
+		burial: b, dead: dead, now: now, isKeyed: isKeyed,
 		builder: batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer()),
 	}
 	for w.isOpen() {
@@ -134,11 +139,8 @@ func (b *burial) postSome(dead []ledger.Dead, omitted string) (posted int, err e
 	if err = errors.Join(w.err, err); err != nil {
 		return 0, err
 	}
-	err = b.g.d.o.Host.Post(b.g.d.life, b.settings.DeadLetterTopic, b.q.partition, built)
-	if err != nil {
-		return 0, err
-	}
-	return w.builder.Count(), nil
+	return w.builder.Count(),
+		b.g.d.o.Host.Post(b.g.d.life, b.settings.DeadLetterTopic, b.q.partition, built)
 }
 
 // letters builds one batch of them.
@@ -146,6 +148,7 @@ type letters struct {
 	*burial
 	dead    []ledger.Dead // that have none yet
 	now     batch.UnixMs
+	isKeyed bool // by their ids
 	builder *batch.Builder
 	buffer  []byte
 	err     error
@@ -190,6 +193,11 @@ func (w *letters) add(r batch.Record, omitted string) {
 	if mutant.On(mutant.ShareLetterByTenure) {
 		round = w.q.tenure
 	}
-	w.err = w.builder.Append(l.Fields(r, deadletter.ID(round, d.Offset), w.now))
+	id := deadletter.ID(round, d.Offset)
+	fields := l.Fields(r, id, w.now)
+	if w.isKeyed {
+		fields.Key = []byte(id)
+	}
+	w.err = w.builder.Append(fields)
 	w.dead = w.dead[1:]
 }

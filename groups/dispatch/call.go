@@ -118,7 +118,6 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 	}
 	if r.IsFetch && r.Epoch != CloseEpoch {
 		if err := g.addLocked(c.session, r); err != nil {
-			g.endLocked(c.session)
 			return nil, err
 		}
 	}
@@ -171,8 +170,8 @@ func (c *Call) acknowledgeLocked(
 }
 
 // Finish waits until all that the call has done is durable, and says what has come of it. Records
-// that cannot be locked durably in time are taken back without a word: the member asks again. An
-// error refuses the whole request.
+// that cannot be locked durably in time are taken back without a word: the member asks again. The
+// error is that of ctx.
 func (c *Call) Finish(ctx context.Context) ([]Outcome, error) {
 	for log := range c.watched {
 		log.Unwatch(c.watcher)
@@ -197,13 +196,9 @@ func (c *Call) Finish(ctx context.Context) ([]Outcome, error) {
 				o.taken.isOpen() && !mutant.On(mutant.ShareSentBeforeDurable)
 		})
 	})
-	hasTaken, at := false, g.d.now()
+	at = g.d.now()
 	for i := range c.outcomes {
-		hasTaken = hasTaken || c.outcomes[i].taken.queue != nil
 		c.concludeLocked(&c.outcomes[i], ctx.Err() == nil, at)
-	}
-	if hasTaken && c.session.isOver {
-		return nil, fmt.Errorf("%w any more: it has ended during the request", ErrNoSession)
 	}
 	return c.outcomes, ctx.Err()
 }

@@ -170,22 +170,73 @@ func TestAStopIsNoFailure(t *testing.T) {
 	})
 }
 
-// TestAKillerDiesAlone: record 1 kills whoever gets it.
+// TestAKillerDiesAlone: the first record kills whoever works on it, who has fetched others ahead by then.
 func TestAKillerDiesAlone(t *testing.T) {
 	s := defaults()
 	s.Buries, s.DeliveryLimit = true, 2
 	inWorld(t, s, func(w *world) {
-		m := w.joined(2)
-		w.parts[0].produce(3)
-		m[0].fetch(10, "0-2:1")
-		m[0].disconnect()
-		m[0].fetch(10, "0-0:2")
-		m[0].say(ledger.Accept, 0, 0)
-		m[0].fetch(10, "1-1:2")
-		m[0].disconnect()
-		m[1].fetch(10, "2-2:2")
-		if l := w.letters; len(l) != 1 || l[0].Offset != 1 || l[0].Message != deadletter.Exhausted {
-			t.Errorf("the letters are %+v", l)
+		m := w.joined(1)[0]
+		w.parts[0].produce(2)
+		w.parts[1].produce(2)
+		fetch := func(want int) []delivery {
+			t.Helper()
+			w.pass(time.Millisecond)
+			got := m.do(ask{limits: exactly(10), parks: true}).deliveries
+			if len(got) != want {
+				t.Fatalf("the member gets %v, want %d records", got, want)
+			}
+			return got
+		}
+		fetch(4)
+		m.disconnect()
+		killer := fetch(1)[0]
+		for range 3 {
+			fetch(1)
+		}
+		m.disconnect()
+		for range 3 {
+			if got := fetch(1)[0]; got.count != 2 || got == killer {
+				t.Errorf("after %v has killed, %v comes", killer, got)
+			}
+		}
+		if l := w.letters; len(l) != 1 || killer != (delivery{l[0].Partition, l[0].Offset, l[0].Count}) ||
+			l[0].Message != deadletter.Exhausted {
+			t.Errorf("%v has killed, and the letters are %+v", killer, l)
+		}
+	})
+}
+
+func TestALateClaimTakesNoLocks(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		m := w.member("early", w.nodes[0])
+		m.begin(ask{limits: exactly(1)}, func(result) {})
+		w.giveUp(0)
+		late := w.network[0]
+		w.network = nil
+		w.pass(time.Second)
+		w.parts[0].produce(1)
+		m.fetch(1, "0-0:1")
+		w.network = append(w.network, late)
+		w.pass(10 * time.Second)
+		w.joined(1)[0].fetch(1, "")
+		m.say(ledger.Accept, 0, 0)
+	})
+}
+
+func TestALetterIsTriedAgainWhenItsMemberHasLeft(t *testing.T) {
+	s := defaults()
+	s.Buries = true
+	inWorld(t, s, func(w *world) {
+		m := w.joined(1)[0]
+		w.parts[0].produce(1)
+		m.fetch(1, "0-0:1")
+		w.refuse = func(batch.Batch) error { return errNotLeader }
+		m.say(ledger.Reject, 0, 0)
+		m.disconnect()
+		w.pass(5 * time.Second)
+		w.refuse = nil
+		if w.pass(10 * time.Second); len(w.letters) != 1 {
+			t.Errorf("the letters are %+v", w.letters)
 		}
 	})
 }

@@ -20,9 +20,9 @@ import (
 const SessionsMaxDefault = 2000
 
 const (
-	// placesMax bounds the partitions of all sessions together.
-	placesMax = 500_000
-	// recordsMax bounds the records of all ledgers together, at 32 bytes each. Beyond it only those
+	// sessionPlacesMax bounds the partitions of a session, placesMax those of all together.
+	sessionPlacesMax, placesMax = 20_000, 500_000
+	// recordsMax bounds the records of all ledgers together, at 40 bytes each. Beyond it only those
 	// are handed out that come again.
 	recordsMax = 4 << 20
 )
@@ -43,7 +43,8 @@ type Dispatcher struct {
 	running sync.WaitGroup
 
 	sessions, places, records atomic.Int64
-	isDraining                atomic.Bool
+	claims                    atomic.Uint64 // how many were sent
+	isDraining, isFull        atomic.Bool
 	ackLatency                latencies
 
 	mu struct {
@@ -177,6 +178,18 @@ func (d *Dispatcher) sleep(pause time.Duration) bool {
 	case <-d.life.Done():
 		return false
 	}
+}
+
+// hasNoRoom says whether the ledgers are at their bound, and tells the log when they get there.
+func (d *Dispatcher) hasNoRoom() bool {
+	records := d.records.Load()
+	if records >= recordsMax && !d.isFull.Swap(true) {
+		d.o.Logger.Warn("share groups get no new records, for too many are held or wait for a retry;"+
+			" chronos share describe says whose", zap.Int64("records", records))
+	} else if records < recordsMax/2 && d.isFull.Load() {
+		d.isFull.Store(false)
+	}
+	return records >= recordsMax
 }
 
 func (d *Dispatcher) now() ledger.Moment {

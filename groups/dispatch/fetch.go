@@ -30,7 +30,7 @@ type Limits struct {
 func (c *Call) want(l Limits) ledger.Want {
 	return ledger.Want{
 		Holder: c.session.holder, Records: l.Records, IsExact: l.IsExact,
-		NoNew: c.g.d.records.Load() >= recordsMax,
+		NoNew: c.g.d.hasNoRoom(),
 	}
 }
 
@@ -196,7 +196,7 @@ func (t *taking) plan(q *queue) (r read, ok bool) {
 	g.mu.Lock()
 	defer g.unlock()
 	left := t.maxBytes - len(t.buffer)
-	if g.refreshLocked(q, g.d.now()) != nil || t.c.session.isOver ||
+	if g.refreshLocked(q, g.d.now()) != nil || !t.c.session.fetches(q) ||
 		len(t.buffer) > 0 && left < q.batchBytes {
 		return r, false
 	}
@@ -232,7 +232,7 @@ func (t *taking) lock(q *queue, o ledger.Offer, bytes int) (got []ledger.Range, 
 	g := t.c.g
 	g.mu.Lock()
 	defer g.unlock()
-	if q.dropped != nil || t.c.session.isOver {
+	if !t.c.session.fetches(q) {
 		return nil, 0
 	}
 	records, batches := 0, 0

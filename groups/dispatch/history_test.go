@@ -62,6 +62,7 @@ type record struct {
 	isFirm              bool
 
 	mayBeAccepted, mayBeRejected bool // since its last delivery
+	mayBeSpared                  bool // its member went, and it has its last delivery again
 	isOver, isAccepted           bool // as a member or its letter has said
 	letters                      int
 }
@@ -220,6 +221,7 @@ func (h *history) doubt(part int32) {
 // lose says that a member's session ends. What it has held is to come again at once.
 func (h *history) lose(m *member) {
 	for d := range h.hands[m] {
+		h.of(d).mayBeSpared = h.of(d).mayBeSpared || d.count == h.settings.DeliveryLimit
 		if r := h.of(d); r.holder == m && r.isHeld() {
 			if r.holder, r.notBefore = nil, (time.Time{}); r.isSure {
 				r.notAfter = time.Now()
@@ -417,7 +419,7 @@ func (h *history) delivered(m *member, d delivery, era, claims int) {
 		h.fail(d, "%s gets it while %s holds it", m.id, r.holder.id)
 	case time.Now().Before(r.notBefore):
 		h.fail(d, "it comes %v early", time.Until(r.notBefore))
-	case d.count > h.settings.DeliveryLimit, r.era == era && d.count != r.count+1,
+	case d.count > h.settings.DeliveryLimit, r.era == era && d.count != r.count+1 && !r.mayBeSpared,
 		d.count < least, int(d.count) > int(r.count)+1+era-r.era:
 		// Each leader that went may have counted one delivery whose answer it has not sent.
 		h.fail(d, "its count is %d in era %d", d.count, era)
@@ -426,7 +428,7 @@ func (h *history) delivered(m *member, d delivery, era, claims int) {
 		h.seen["redelivered"]++
 	}
 	r.count, r.era, r.isSure = d.count, era, claims == b.claims && m.n == h.parts[d.part].leader
-	r.mayBeAccepted, r.mayBeRejected = false, false
+	r.mayBeAccepted, r.mayBeRejected, r.mayBeSpared = false, false, false
 	if h.lockFor(r, m); b.held(nil) > h.settings.LocksMax {
 		h.fail(d, "%d records are held", b.held(nil))
 	}

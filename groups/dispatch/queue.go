@@ -44,7 +44,7 @@ type queue struct {
 	isPending        bool
 	isAsking         bool // it is in the exchange that is under way
 	isBurying        bool
-	hasFailedBurying bool
+	hasFailedBurying bool // for so long that it is left until a member comes
 
 	timer   clock.Timer
 	armedAt time.Duration // for which the timer is armed, or 0

@@ -124,14 +124,28 @@ func (g *group) endLocked(s *session) {
 	for _, stop := range s.connections {
 		stop()
 	}
-	at := g.d.now()
+	at, oldest := g.d.now(), s.oldest()
 	for _, p := range s.order {
-		if q := p.queue; q != nil && q.ledger != nil && !g.d.isDraining.Load() {
-			q.ledger.Abandon(s.holder, at)
+		if p.holds() && !g.d.isDraining.Load() {
+			p.queue.ledger.Abandon(s.holder, at, p == oldest)
 		}
 		g.leaveLocked(p, at)
 	}
 	s.order = nil
+}
+
+// oldest returns the place of the record that the member has had longest, or nil.
+func (s *session) oldest() (found *place) {
+	var first time.Duration
+	for _, p := range s.order {
+		if !p.holds() {
+			continue
+		}
+		if sentAt, ok := p.queue.ledger.FirstSent(s.holder); ok && (found == nil || sentAt < first) {
+			found, first = p, sentAt
+		}
+	}
+	return found
 }
 
 // addLocked makes a session fetch the partitions of a request.
@@ -140,9 +154,10 @@ func (g *group) addLocked(s *session, r *Request) error {
 		key := r.Partitions[i].Partition
 		p := s.places[key]
 		if p == nil {
-			if g.d.places.Add(1) > placesMax {
+			if g.d.places.Add(1) > placesMax || len(s.order) >= sessionPlacesMax {
 				g.d.places.Add(-1)
-				return fmt.Errorf("%w: all sessions together have %d partitions", ErrSessionLimit, placesMax)
+				return fmt.Errorf("%w: one may have %d partitions, and all together %d", ErrSessionLimit,
+					sessionPlacesMax, placesMax)
 			}
 			p = &place{session: s, partition: key}
 			s.places[key], s.order = p, append(s.order, p)
@@ -166,6 +181,12 @@ func (g *group) forgetLocked(s *session, partitions []share.Partition, at ledger
 		g.leaveLocked(p, at)
 		return true
 	})
+}
+
+// fetches says whether the session still does so from a queue: a later request may have ended that.
+func (s *session) fetches(q *queue) bool {
+	p := s.places[q.partition]
+	return p != nil && p.isFetched && p.queue == q
 }
 
 // holds says that the member has records of the partition.

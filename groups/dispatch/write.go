@@ -104,8 +104,10 @@ func (g *group) findFirsts(x *exchange) {
 			q.first = first
 		}
 		claiming = append(claiming, q)
-		x.Claims = append(x.Claims,
-			share.Claim{Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: q.first})
+		x.Claims = append(x.Claims, share.Claim{
+			Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: q.first,
+			Number: g.d.claims.Add(1),
+		})
 	}
 	x.claiming = claiming
 }

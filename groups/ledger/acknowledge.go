@@ -73,10 +73,10 @@ func (l *Ledger) Acknowledge(
 			return err
 		}
 	}
-	sentMs, records := uint32(0), 0
+	sentAt, records := time.Duration(0), 0
 	tell := func() {
 		if records > 0 {
-			took(time.Duration(uint32(at.Running/time.Millisecond)-sentMs)*time.Millisecond, records)
+			took(at.Running-sentAt, records)
 		}
 	}
 	for i := range acks {
@@ -86,9 +86,9 @@ func (l *Ledger) Acknowledge(
 			if !e.isWith(h) || !l.apply(e, a.typeOf(e.offset), at) {
 				continue
 			}
-			if e.sentMs != sentMs {
+			if e.sentAt != sentAt {
 				tell()
-				sentMs, records = e.sentMs, 0
+				sentAt, records = e.sentAt, 0
 			}
 			records++
 		}

@@ -29,12 +29,13 @@ type entry struct {
 	// until is, of a held record, the running time at which its lock ends: never, while its member has
 	// not been answered. Of one that comes again it is the due time, 0 once that has come.
 	until   int64
-	firstS  uint32 // the running time at which this ledger has first had it
-	sentMs  uint32 // that of its last delivery, which wraps
+	sentAt  time.Duration // the running time of its last delivery
+	firstS  uint32        // that at which this ledger has first had it, in seconds
 	holder  Holder
 	count   int16
 	phase   share.Phase
-	isDirty bool // it has changed since the last Change
+	before  share.Phase // from which it was taken
+	isDirty bool        // it has changed since the last Change
 }
 
 func (e *entry) isReady() bool { return e.phase.ComesAgain() && e.until == 0 }
@@ -201,15 +202,34 @@ func (l *Ledger) NextTick(at Moment) (time.Duration, bool) {
 	return wait, l.lockEnd != never || l.firstDue != never
 }
 
+// FirstSent returns when a holder has got the record that it has had longest; false if it has none.
+func (l *Ledger) FirstSent(h Holder) (first time.Duration, ok bool) {
+	for i := 0; i < len(l.entries) && l.held[h] > 0; i++ {
+		if e := &l.entries[i]; e.isWith(h) && (!ok || e.sentAt < first) {
+			first, ok = e.sentAt, true
+		}
+	}
+	return first, ok
+}
+
 // Abandon takes back all that a holder has: it is gone. Its records come again at once.
-func (l *Ledger) Abandon(h Holder, at Moment) {
+//
+// Perhaps one of them has killed it. That would be the one which it has had longest, for the others
+// were only fetched ahead. So that one alone can lose its last delivery, if isBlamed says that the
+// holder had nothing older in another partition.
+func (l *Ledger) Abandon(h Holder, at Moment, isBlamed bool) {
+	first, _ := l.FirstSent(h)
 	for i := 0; i < len(l.entries) && l.held[h] > 0 && !mutant.On(mutant.ShareGoneKeeps); i++ {
 		switch e := &l.entries[i]; {
 		case e.phase != share.Held || e.holder != h:
 		case e.until == never:
 			l.unsend(e)
-		default:
+		case isBlamed && e.sentAt == first, mutant.On(mutant.ShareAllBlamed):
 			l.fail(e, share.Lapsed, at, Backoff{})
+			isBlamed = false
+		default:
+			e.count = min(e.count, l.rules.DeliveryLimit-1)
+			l.move(e, share.Lapsed, 0, 0)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func TestAMillionFailuresTakeBoundedMemory(t *testing.T) {
 		}
 		l.Change(false)
 	}
-	if bytes := uintptr(cap(l.entries)) * unsafe.Sizeof(entry{}); l.Len() != r.LocksMax+WaitingMax || bytes > 1<<20 {
+	if bytes := uintptr(cap(l.entries)) * unsafe.Sizeof(entry{}); l.Len() != r.LocksMax+WaitingMax || bytes > 5<<18 {
 		t.Errorf("%d records take %d bytes", l.Len(), bytes)
 	}
 	var dues []int64

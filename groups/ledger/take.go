@@ -1,8 +1,6 @@
 package ledger
 
 import (
-	"time"
-
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -177,7 +175,7 @@ func (t *taking) anew(last batch.Offset) bool {
 		if room <= 0 || !t.hasRoom() {
 			return false
 		}
-		l.entries = append(l.entries, entry{offset: l.next, firstS: seconds(t.at)})
+		l.entries = append(l.entries, entry{offset: l.next, firstS: seconds(t.at), phase: share.Released})
 		l.next++
 		t.lock(&l.entries[len(l.entries)-1])
 	}
@@ -188,6 +186,7 @@ func (t *taking) hasRoom() bool { return t.credit > 0 && (t.w.Records > 0 || !t.
 
 // lock takes an entry that is not counted.
 func (t *taking) lock(e *entry) {
+	e.before = e.phase
 	e.phase, e.holder, e.until, e.count = share.Held, t.w.Holder, never, e.count+1
 	e.isDirty, t.l.isDirty = true, true
 	t.l.tally(e, 1)
@@ -216,7 +215,7 @@ func (l *Ledger) eachUnsent(h Holder, ranges []Range, f func(e *entry)) {
 func (l *Ledger) Send(h Holder, ranges []Range, at Moment) {
 	l.eachUnsent(h, ranges, func(e *entry) {
 		l.renew(e, at)
-		e.sentMs = uint32(at.Running / time.Millisecond)
+		e.sentAt = at.Running
 		if l.counts.Delivered++; e.count > 1 {
 			l.counts.Redelivered++
 		}
@@ -235,5 +234,5 @@ func (l *Ledger) unsend(e *entry) {
 	if !mutant.On(mutant.ShareUnsentCounts) {
 		e.count--
 	}
-	l.move(e, share.Lapsed, 0, 0)
+	l.move(e, e.before, 0, 0)
 }

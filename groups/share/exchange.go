@@ -38,7 +38,9 @@ type Exchange struct {
 type Claim struct {
 	Partition   Partition
 	LeaderEpoch batch.LeaderEpoch
-	Start       batch.Offset // for a group that has no state there yet
+	// Number rises with each claim in a leader epoch, so that one which comes late is known.
+	Number uint64
+	Start  batch.Offset // for a group that has no state there yet
 }
 
 // Change is what has become of a state in a tenure.
@@ -99,6 +101,7 @@ type version struct {
 	State
 	round, tenure Token
 	leaderEpoch   batch.LeaderEpoch
+	claim         uint64 // the number of the one that began the tenure; it is not stored
 	serial        uint64
 	deltas        int // since the last snapshot
 }
@@ -166,12 +169,15 @@ func (g *Group) claim(c Claim, topics consumer.Topics, newToken func() Token) (v
 	case s == nil:
 		return version{
 			State: State{Next: c.Start}, round: newToken(), tenure: newToken(), leaderEpoch: c.LeaderEpoch,
+			claim: c.Number,
 		}, Granted
 	case c.LeaderEpoch < s.leaderEpoch && !mutant.On(mutant.ShareOldLeaderClaims):
 		return version{}, Fenced
+	case c.LeaderEpoch == s.leaderEpoch && c.Number < s.claim && !mutant.On(mutant.ShareLateClaimWins):
+		return version{}, Again
 	default:
 		return version{
-			State: s.State, round: s.round, tenure: newToken(), leaderEpoch: c.LeaderEpoch,
+			State: s.State, round: s.round, tenure: newToken(), leaderEpoch: c.LeaderEpoch, claim: c.Number,
 		}, Granted
 	}
 }

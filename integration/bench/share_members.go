@@ -68,9 +68,7 @@ type shareGroup struct {
 func joinShareGroup(t *target, topic string, members int) (*shareGroup, error) {
 	g := &shareGroup{topic: topic}
 	for range members {
-		// A fetch at each poll, as Java's consumer has it. One that is sent ahead has no
-		// acknowledgements, and keeps them back if it waits for the locks that they would free.
-		cl, err := t.client(kgo.ShareGroup(topic), kgo.ConsumeTopics(topic), kgo.MaxConcurrentFetches(0),
+		cl, err := t.client(kgo.ShareGroup(topic), kgo.ConsumeTopics(topic),
 			kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 				if err := results.Error(); err != nil {
 					g.refused.CompareAndSwap(nil, &err)

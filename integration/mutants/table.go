@@ -151,6 +151,8 @@ var hunts = []hunt{
 	{mutant.ShareLetterByTenure, dispatch, shareHistories},
 	{mutant.ShareGoneKeeps, dispatch, "TestWhatAMemberHadComesAtOnceWhenItIsGone"},
 	{mutant.ShareSuspectInCompany, dispatch, "TestAKillerDiesAlone"},
+	{mutant.ShareAllBlamed, dispatch, "TestAKillerDiesAlone"},
+	{mutant.ShareLateClaimWins, dispatch, "TestALateClaimTakesNoLocks"},
 	{mutant.ShareCreditUnshared, dispatch, "TestASlowMemberHasOnlyItsShare"},
 	{mutant.ShareSerialIgnored, "groups/share", "TestWhoMayChangeAState"},
 	{mutant.ShareDeltasUnread, "groups/share", "TestAReplayFindsTheState"},

@@ -16,6 +16,10 @@ const (
 	ShareUnsentCounts Name = "share-unsent-counts"
 	// ShareSuspectInCompany hands out a record that may kill its worker together with others.
 	ShareSuspectInCompany Name = "share-suspect-in-company"
+	// ShareAllBlamed archives all that a worker which dies has had on their last delivery.
+	ShareAllBlamed Name = "share-all-blamed"
+	// ShareLateClaimWins lets a claim that was given up on end the tenure of the next one.
+	ShareLateClaimWins Name = "share-late-claim-wins"
 	// ShareLocksUnbounded locks more records than the group may.
 	ShareLocksUnbounded Name = "share-locks-unbounded"
 	// ShareCreditUnshared lets one member have the others' shares of the locks.
@@ -56,5 +60,5 @@ var ofShares = []Name{
 	ShareBackoffSkipped, ShareAbortedSent, ShareAckBeforeDurable, ShareSentBeforeDurable,
 	ShareLostChangeForgotten, ShareSerialIgnored, ShareTenureIgnored, ShareOldLeaderClaims,
 	ShareDeltasUnread, ShareCountForgotten, ShareBackoffForgotten, ShareLetterSkipped,
-	ShareLetterBeforeDeath, ShareLetterByTenure,
+	ShareLetterBeforeDeath, ShareLetterByTenure, ShareAllBlamed, ShareLateClaimWins,
 }
