@@ -26,6 +26,9 @@ const (
 	redriveReadBytes  = 1 << 20
 	redriveBatchBytes = 256 << 10
 	redriveStepsMax   = 64
+	// redriveHeldBytes bounds the records of one step. A read of letters may stand for far more than
+	// its size, if they are compressed or have no copies.
+	redriveHeldBytes = 8 << 20
 )
 
 var (
@@ -146,6 +149,16 @@ func (r *redriving) step(key share.Partition, from, end batch.Offset) (batch.Off
 	if err != nil {
 		return from, err
 	}
+	if len(batches) == 0 {
+		// Retention may have passed from since it was asked for, and what follows is still there.
+		first, ok := r.n.Offsets(r.ctx, []share.Partition{key}, partition.EarliestTimestamp)[key]
+		if !ok {
+			return from, fmt.Errorf("%w: no leader answers for %s-%d", ErrUnavailable, r.Topic, key.Index)
+		}
+		if first > from {
+			return min(first, end), nil
+		}
+	}
 	s, next := sending{redriving: r, parcels: map[share.Partition][]batch.RecordFields{}}, end
 	for b := range dispatch.Batches(batches) {
 		if next = min(b.LastOffset()+1, end); b.IsControl() {
@@ -155,7 +168,7 @@ func (r *redriving) step(key share.Partition, from, end batch.Offset) (batch.Off
 		err = errors.Join(err, dispatch.EachRecord(b, func(offset batch.Offset, record batch.Record) {
 			switch {
 			case offset < from || offset >= end || isCut || s.err != nil:
-			case r.limit == 0:
+			case r.limit == 0 || s.bytes >= redriveHeldBytes:
 				next, isCut = offset, true
 			default:
 				r.limit--
@@ -184,6 +197,7 @@ type sending struct {
 	*redriving
 	parcels            map[share.Partition][]batch.RecordFields
 	sent, others, lost int64
+	bytes              int
 	err                error
 }
 
@@ -208,6 +222,7 @@ func (s *sending) add(record batch.Record, id string) {
 		return
 	}
 	to := keyOf(topic, l.Partition)
+	s.bytes += len(record.Key) + len(record.Value) + len(record.Headers.Bytes)
 	s.parcels[to] = append(s.parcels[to], deadletter.Copy(owned(record), id, s.n.now()))
 }
 
