@@ -331,7 +331,7 @@ func (s *server) openFrontend() error {
 	if s.broker != nil {
 		s.broker.Serve()
 	}
-	s.api.Open(s.replicas)
+	s.api.Open(s.replicas, s.shares)
 	s.health.Serves(s.watcher)
 	return nil
 }

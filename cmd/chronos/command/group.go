@@ -19,7 +19,8 @@ import (
 const groupHelp = `See consumer groups and their lag, and change where they go on.
 
 It asks through Kafka (--bootstrap), as any Kafka client could. Lag counts what consumers can read,
-so never a record that waits for its time.
+so never a record that waits for its time. Share groups are listed and deleted here; for the rest,
+see chronos share.
 
 Exit codes: 0 when it is done, 1 when the server refuses or cannot be reached, 2 when the command
 line is wrong.`
@@ -74,7 +75,7 @@ func someGroups(cmd *cobra.Command, args []string) error {
 // groupListed is one group of a list.
 type groupListed struct {
 	Group        string `json:"group"`
-	Type         string `json:"type"` // classic or consumer
+	Type         string `json:"type"` // classic, consumer or share
 	State        string `json:"state"`
 	ProtocolType string `json:"protocol_type"`
 }
@@ -137,7 +138,7 @@ func (g *groupCommand) newList() *cobra.Command {
 		}
 	})
 	cmd.Flags().StringSliceVar(&types, "type", nil,
-		"only of this type: classic, or consumer, whose partitions the server assigns")
+		"only of this type: classic, consumer (the server assigns the partitions) or share")
 	cmd.Flags().StringSliceVar(&states, "state", nil,
 		"only in this state: Empty, Stable, "+
 			"PreparingRebalance, CompletingRebalance, Assigning or Reconciling")

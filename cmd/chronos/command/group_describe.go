@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,7 +69,8 @@ func (g *groupCommand) newDescribe() *cobra.Command {
 		var refused []error
 		for i, one := range lags.Sorted() {
 			if err := one.Error(); err != nil {
-				refused = append(refused, groupRefusal(one.Group, err))
+				refused = append(refused,
+					cmp.Or(admin.ifShareGroup(ctx, one.Group, err, "describe"), groupRefusal(one.Group, err)))
 				continue
 			}
 			if i > len(refused) && !p.JSON {

@@ -3,9 +3,12 @@ package command
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
 )
 
 // Kafka has one request to describe groups whose members assign the partitions themselves, and
@@ -25,6 +28,19 @@ func (c kafkaClient) groupMembers(ctx context.Context, group string) (int, error
 		return 0, err
 	}
 	return len(consumers[group].Members), consumers[group].Err
+}
+
+// ifShareGroup names the command for a group that was not found because it is a share group; nil
+// for any other error.
+func (c kafkaClient) ifShareGroup(ctx context.Context, group string, err error, verb string) error {
+	if !errors.Is(err, kerr.GroupIDNotFound) {
+		return nil
+	}
+	all, _ := c.groups(ctx, []string{"share"}, nil) // Without them the first error stands.
+	if !slices.ContainsFunc(all, func(g groupListed) bool { return g.Group == group }) {
+		return nil
+	}
+	return foundErrorf("%s is a share group; use chronos share %s", output.Visible(&group, nil), verb)
 }
 
 // groupLags describes groups of either kind, with their lag.

@@ -77,30 +77,38 @@ func (g *groupCommand) newReset() *cobra.Command {
 		}
 		return printMoves(p, moves, r.dryRun)
 	})
-	r.register(cmd.Flags())
+	r.register(cmd.Flags(), true)
 	return cmd
 }
 
-func (r *groupReset) register(flags *pflag.FlagSet) {
+func (r *groupReset) register(flags *pflag.FlagSet, canShift bool) {
 	r.flags = flags
 	flags.Bool("to-earliest", false, "to the first record that still exists")
 	flags.Bool("to-latest", false, "to the end: only what is still to come")
 	flags.Int64Var(&r.offset, "to-offset", 0, "to this offset")
 	flags.StringVar(&r.datetime, "to-datetime", "",
 		"to the first record of that time or later: RFC 3339 or Unix milliseconds")
-	flags.Int64Var(&r.shift, "shift-by", 0, "by so many records, back if it is negative")
+	if canShift {
+		flags.Int64Var(&r.shift, "shift-by", 0, "by so many records, back if it is negative")
+	}
 	flags.StringVar(&r.topic, "topic", "", "in this topic")
 	flags.Int32Var(&r.partition, "partition", remote.PartitionAny, "in this partition of the topic")
 	flags.Lookup("partition").DefValue = "0" // which --help takes for none
 	flags.BoolVar(&r.dryRun, "dry-run", false, "show what would change, and change nothing")
 }
 
-// check judges the flags.
-func (r *groupReset) check() error {
-	given := slices.DeleteFunc(slices.Clone(resetTargets), func(name string) bool {
+// targets returns those of resetTargets that are given.
+func (r *groupReset) targets() []string {
+	return slices.DeleteFunc(slices.Clone(resetTargets), func(name string) bool {
 		return !r.flags.Changed(name) || r.flags.Lookup(name).Value.String() == "false"
 	})
-	switch {
+}
+
+// check judges the flags.
+func (r *groupReset) check() error {
+	switch given := r.targets(); {
+	case len(given) == 0 && r.flags.Lookup("shift-by") == nil:
+		return usage.Errorf("say where to: --to-earliest, --to-latest, --to-offset or --to-datetime")
 	case len(given) == 0:
 		return usage.Errorf("say where to: --to-earliest, --to-latest, --to-offset, --to-datetime or " +
 			"--shift-by")
@@ -120,6 +128,9 @@ func (r *groupReset) plan(
 	ctx context.Context, admin kafkaClient, group string,
 ) ([]groupMove, error) {
 	members, err := admin.groupMembers(ctx, group)
+	if instead := admin.ifShareGroup(ctx, group, err, "reset"); instead != nil {
+		return nil, instead
+	}
 	switch {
 	case errors.Is(err, kerr.GroupIDNotFound) && r.topic != "":
 	case err != nil:

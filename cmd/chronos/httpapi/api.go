@@ -44,6 +44,7 @@ type API struct {
 	serving struct {
 		lockorder.RWMutex[lockorder.HTTPServing]
 		schedules Schedules // nil while there are none to ask
+		shares    Shares
 	}
 	closing context.Context // ends when Close begins
 	close   context.CancelFunc
@@ -69,13 +70,15 @@ func New(o Options) *API {
 }
 
 // ServeHTTP answers a request for a path under /v1/.
-func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) { a.mux.ServeHTTP(w, r) }
+func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	a.mux.ServeHTTP(w, keepGroupEscaped(r))
+}
 
-// Open begins to answer for the schedules.
-func (a *API) Open(s Schedules) {
+// Open begins to answer for the schedules and the share groups.
+func (a *API) Open(s Schedules, groups Shares) {
 	a.serving.Lock()
 	defer a.serving.Unlock()
-	a.serving.schedules = s
+	a.serving.schedules, a.serving.shares = s, groups
 }
 
 // Close answers 503 from now on. Requests in work are cancelled and waited for, so the schedules
@@ -84,7 +87,7 @@ func (a *API) Close() {
 	a.close()
 	a.serving.Lock()
 	defer a.serving.Unlock()
-	a.serving.schedules = nil
+	a.serving.schedules, a.serving.shares = nil, nil
 }
 
 // otherMethod answers for a path that is served, but not in this way.
@@ -157,7 +160,8 @@ func (a *API) answer(w http.ResponseWriter, r *http.Request, rt route) (any, err
 		return nil, problemf(kindUnavailable, "the server starts or stops; /health says how far it is")
 	}
 	answer, err := rt.handle(&call{
-		api: a, schedules: a.serving.schedules, ctx: ctx, request: r, query: query,
+		api: a, schedules: a.serving.schedules, shares: a.serving.shares, ctx: ctx, request: r,
+		query: query,
 	})
 	if errors.Is(err, context.Canceled) && a.closing.Err() != nil {
 		return nil, problemf(kindUnavailable, "the server stops, and %s", perhaps)
@@ -177,6 +181,7 @@ func (a *API) waitedInVain() error {
 type call struct {
 	api       *API
 	schedules Schedules
+	shares    Shares
 	ctx       context.Context // ends with the client's patience, ours, or the server
 	request   *http.Request
 	query     query

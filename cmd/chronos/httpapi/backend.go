@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/shares"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/pending"
@@ -28,4 +29,12 @@ type Schedules interface {
 	ClockState() replication.ClockState
 	AcceptClock() (jump time.Duration)
 	ClusterReport() *cluster.Report
+}
+
+// Shares are the share groups: a *shares.Node, whose methods say more.
+type Shares interface {
+	List(ctx context.Context) ([]shares.Listed, error)
+	Describe(ctx context.Context, group string) (shares.Description, error)
+	Reset(ctx context.Context, group string, r shares.Reset) ([]shares.Move, error)
+	Redrive(ctx context.Context, group string, order shares.Redrive) (shares.Redriven, error)
 }

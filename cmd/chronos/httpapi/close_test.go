@@ -33,7 +33,7 @@ func TestCloseEndsAndAwaitsRequests(t *testing.T) {
 	x := newNode(t, 1, false)
 	s := &slow{Schedules: x.schedules, begun: make(chan struct{})}
 	s.ended.Add(places)
-	x.api.Open(s)
+	x.api.Open(s, x.shares)
 	order := func() *httptest.ResponseRecorder {
 		return x.do(request("DELETE", "/v1/schedules/orders/0/3.0.0", ""))
 	}

@@ -21,6 +21,8 @@ func FuzzOrders(f *testing.F) {
 		{"", `{"topic":"orders","key_base64":"a2V5LTA=","partition":0,"id":"id-0"}`},
 		{"topic=orders&key=key-1&due_from=1795539600000", ""},
 		{"topic=orders&topic=parcels", `{"topic":7}`},
+		{"", `{"topic":"mails","partition":1,"to_offset":3}`},
+		{"", `{"limit":2,"until":[]}`},
 		{"cursor=%ff", "{\"topic\":\"\xff\"}"},
 	} {
 		f.Add(seed.query, seed.body)
@@ -29,6 +31,7 @@ func FuzzOrders(f *testing.F) {
 		for _, target := range []string{
 			"POST /v1/schedules/orders/0/3.0.0/move", "POST /v1/schedules/cancel",
 			"POST /v1/schedules/move", "POST /v1/schedules/orders/0/3.0.0/now", "GET /v1/schedules",
+			"POST /v1/shares/idle/reset", "POST /v1/shares/idle/redrive",
 		} {
 			x := newNode(t, 3, false)
 			before := fmt.Sprint(x.schedules.Pending())

@@ -27,6 +27,7 @@ type node struct {
 	t         *testing.T
 	api       *httpapi.API
 	schedules *apitest.Schedules
+	shares    *apitest.Shares
 	clock     *clock.Manual
 }
 
@@ -35,7 +36,7 @@ func newNode(t *testing.T, n int, allowRemote bool) *node {
 	t.Helper()
 	c := clock.NewManual(epoch)
 	x := &node{
-		t: t, clock: c, schedules: apitest.New(c, "orders", "parcels"),
+		t: t, clock: c, schedules: apitest.New(c, "orders", "parcels"), shares: apitest.NewShares(),
 		api: httpapi.New(httpapi.Options{AllowRemoteWrites: allowRemote, Logger: zap.NewNop()}),
 	}
 	for i := range n {
@@ -47,7 +48,8 @@ func newNode(t *testing.T, n int, allowRemote bool) *node {
 			Bytes: 10, Value: []byte("value"), Headers: []batch.Header{{Key: "h", Value: []byte{0xff}}},
 		})
 	}
-	x.api.Open(x.schedules)
+	x.shares.Fill()
+	x.api.Open(x.schedules, x.shares)
 	return x
 }
 

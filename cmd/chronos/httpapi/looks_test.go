@@ -28,7 +28,7 @@ func TestListsLeaveRoomForOrders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lists = 40
 		x := newNode(t, 1, false)
-		x.api.Open(large{x.schedules})
+		x.api.Open(large{x.schedules}, x.shares)
 		answers := make(chan *httptest.ResponseRecorder, lists)
 		for range lists {
 			go func() { answers <- x.do(request("GET", "/v1/schedules", "")) }()

@@ -4,7 +4,8 @@ info:
   version: "1"
   license: { name: Apache-2.0, identifier: Apache-2.0 }
   description: >-
-    See what is scheduled, and steer it. There is no authentication. What changes something is
+    See what is scheduled and how share groups stand, and steer both.
+    There is no authentication. What changes something is
     taken from this machine only, unless the server was started with --http-allow-remote-writes,
     and never from a page of another site in a browser. An answer of 4xx has done nothing. Every
     order may be repeated. Times are Unix milliseconds, or RFC 3339 with a zone where they are sent.
@@ -284,8 +285,112 @@ paths:
               example: { cluster: false }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/shares:
+    get:
+      operationId: listShares
+      summary: List the share groups of all brokers that run
+      responses:
+        "200":
+          description: The groups, by id
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ShareList" }
+              example: { groups: [{ group: mailers, state: Stable }] }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/shares/{group}:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    get:
+      operationId: describeShare
+      summary: Show the members of a share group, and how far it is in each partition
+      responses:
+        "200":
+          description: What is durable of the group
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Share" }
+              example:
+                group: mailers
+                state: Stable
+                dead_letter_topic: dlq.mails
+                lag: 52
+                members:
+                  - { member_id: m-1, client_id: kgo, client_host: /192.0.2.7, topics: [mails], partitions: 1 }
+                partitions:
+                  - topic: mails
+                    partition: 0
+                    start: 40
+                    end: 100
+                    lag: 52
+                    in_flight: 4
+                    ready: 0
+                    waiting: 2
+                    dead: 0
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/shares/{group}/reset:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    post:
+      operationId: resetShare
+      summary: Change where a share group without members begins
+      description: >-
+        All from there on is delivered as if for the first time. A group that does not exist is made,
+        if a topic is named.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/Reset" }
+            examples:
+              all: { value: { to: earliest, dry_run: true } }
+              one: { value: { topic: mails, partition: 3, to_offset: 1042 } }
+              time: { value: { to_time: "2026-11-24T18:00:00Z" } }
+      responses:
+        "200":
+          description: What was changed, which is durable, or what would be
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ShareMoves" }
+              example: { moves: [{ topic: mails, partition: 3, from: 2000, to: 1042 }] }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/shares/{group}/redrive:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    post:
+      operationId: redriveShare
+      summary: Send the records of a share group's dead letters back, a step at a time
+      description: >-
+        They become new records of the partitions that they are from. The group remembers how far it
+        is, so each request goes on where the last one has ended. Ask until left is 0, with the until
+        of the first answer: without it, a record that dies again at once goes round for ever.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/Redrive" }
+            examples:
+              count: { value: { dry_run: true } }
+              next: { value: { limit: 500, until: [1200, 34] } }
+      responses:
+        "200":
+          description: What this step has done. It is durable.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Redriven" }
+              example: { topic: dlq.mails, sent: 498, others: 2, lost: 0, left: 734, until: [1200, 34] }
+        default: { $ref: "#/components/responses/Problem" }
+
 components:
   parameters:
+    groupInPath:
+      name: group
+      in: path
+      required: true
+      description: Percent-encoded, slashes too; the ids . and .. are %2E and %2E%2E
+      schema: { type: string, minLength: 1 }
     topic: { name: topic, in: query, description: Of this topic, schema: { type: string } }
     partition:
       name: partition
@@ -348,7 +453,7 @@ components:
 
   responses:
     Problem:
-      description: Nothing was done, unless progress says so
+      description: Nothing was done, unless progress or redriven says so
       content:
         application/problem+json:
           schema: { $ref: "#/components/schemas/Problem" }
@@ -655,6 +760,104 @@ components:
               behind_marks:
                 type: integer
                 description: Entries of the group's log that it lacks; 0 if it is in sync, or that is not known
+    ShareList:
+      type: object
+      required: [groups]
+      properties:
+        groups:
+          type: array
+          items:
+            type: object
+            required: [state]
+            properties:
+              group: { type: string }
+              group_base64: { type: string, description: Instead of group where that is not UTF-8 }
+              state: { type: string, x-extensible-enum: [Empty, Stable] }
+    Share:
+      type: object
+      required: [state, lag, members, partitions]
+      properties:
+        group: { type: string }
+        group_base64: { type: string, description: Instead of group where that is not UTF-8 }
+        state: { type: string, x-extensible-enum: [Empty, Stable] }
+        dead_letter_topic: { type: string, description: Absent if it has none }
+        lag: { type: integer, description: The sum of the partitions that have one }
+        members:
+          type: array
+          items:
+            type: object
+            required: [member_id, client_id, client_host, topics, partitions]
+            properties:
+              member_id: { type: string }
+              client_id: { type: string }
+              client_host: { type: string }
+              topics: { type: array, items: { type: string }, description: That it subscribes to }
+              partitions: { type: integer, description: How many it is assigned }
+        partitions:
+          type: array
+          description: Those in which the group has begun, by topic and number
+          items:
+            type: object
+            required: [topic, partition, start, in_flight, ready, waiting, dead]
+            properties:
+              topic: { type: string }
+              partition: { type: integer }
+              start: { type: integer, description: The first offset that is not done }
+              end: { type: integer, description: The offset of the next record; absent without a leader }
+              lag: { type: integer, description: Offsets still to be worked on; absent without a leader }
+              in_flight: { type: integer, description: Records that are with a member }
+              ready: { type: integer, description: That come again as soon as a member asks }
+              waiting: { type: integer, description: That wait for the time of their retry }
+              dead: { type: integer, description: That wait for their dead letter to be written }
+    Reset:
+      type: object
+      additionalProperties: false
+      oneOf:
+        - { required: [to] }
+        - { required: [to_offset] }
+        - { required: [to_time] }
+      properties:
+        topic: { type: string, minLength: 1, description: "Without it: all partitions in which the group has begun" }
+        partition: { type: integer, minimum: 0 }
+        to: { type: string, enum: [earliest, latest] }
+        to_offset: { type: integer, minimum: 0, description: One that is not there becomes the nearest }
+        to_time: { $ref: "#/components/schemas/Moment" }
+        dry_run: { type: boolean, description: Change nothing }
+    ShareMoves:
+      type: object
+      required: [moves]
+      properties:
+        moves:
+          type: array
+          items:
+            type: object
+            required: [topic, partition, from, to]
+            properties:
+              topic: { type: string }
+              partition: { type: integer }
+              from: { type: [integer, "null"], description: null where the group had not begun }
+              to: { type: integer }
+    Redrive:
+      type: object
+      additionalProperties: false
+      properties:
+        limit: { type: integer, minimum: 1, maximum: 10000, default: 100, description: Most letters to look at }
+        until:
+          type: array
+          minItems: 1
+          items: { type: integer, minimum: 0 }
+          description: "Where to stop, by partition of the dead-letter topic; without it: at its end now"
+        dry_run: { type: boolean, description: Only say what is left }
+    Redriven:
+      type: object
+      required: [topic, sent, others, lost, left, until]
+      properties:
+        topic: { type: string, description: That of the dead letters }
+        sent: { type: integer, description: Records that are back in their partitions }
+        others: { type: integer, description: Records that are no letters of this group }
+        lost: { type: integer, description: Letters whose record or topic is gone }
+        left: { type: integer, description: Offsets that are still to be looked at }
+        until: { type: array, items: { type: integer }, description: Send it with the next step }
     Problem:
       description: Problem details of RFC 9457
       type: object
@@ -676,9 +879,15 @@ components:
             - urn:chronosdb:problem:unavailable
             - urn:chronosdb:problem:timed-out
             - urn:chronosdb:problem:internal
+            - urn:chronosdb:problem:unknown-group
+            - urn:chronosdb:problem:has-members
+            - urn:chronosdb:problem:refused
         title: { type: string }
         status: { type: integer }
         detail: { type: string, description: "A sentence: what, which, and what to do" }
         progress:
           description: What an order about many records had done; its cursor leads to the same page
           $ref: "#/components/schemas/Many"
+        redriven:
+          description: What a redrive had done
+          $ref: "#/components/schemas/Redriven"

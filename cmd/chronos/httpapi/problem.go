@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/shares"
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -21,6 +24,8 @@ type Problem struct {
 	Detail string `json:"detail"` // a sentence for a person: what, which, and what to do
 	// Progress is what an order on many records had done before it met the problem.
 	Progress *ManyAnswer `json:"progress,omitempty"`
+	// Redriven is the same of a redrive.
+	Redriven *Redriven `json:"redriven,omitempty"`
 }
 
 // Error is the sentence.
@@ -53,9 +58,14 @@ var (
 	kindTimedOut    = problemKind{"timed-out", "Not durable in time", http.StatusServiceUnavailable}
 	kindInternal    = problemKind{"internal", "The server failed", http.StatusInternalServerError}
 
+	kindUnknownGroup = problemKind{"unknown-group", "No such share group", http.StatusNotFound}
+	kindHasMembers   = problemKind{"has-members", "The group has members", http.StatusConflict}
+	kindRefused      = problemKind{"refused", "Not as things are", http.StatusConflict}
+
 	problemKinds = []problemKind{
 		kindInvalid, kindForbidden, kindUnknownPath, kindNotPending, kindUnknown, kindMethod,
 		kindTooLarge, kindMediaType, kindBusy, kindUnavailable, kindTimedOut, kindInternal,
+		kindUnknownGroup, kindHasMembers, kindRefused,
 	}
 )
 
@@ -85,8 +95,15 @@ func problemOf(err error) *Problem {
 		errors.Is(err, partition.ErrUnknownPartition):
 		return problemf(kindUnknown, "%v", err)
 	case errors.Is(err, pending.ErrBadCursor), errors.Is(err, pending.ErrBadFilter),
-		errors.Is(err, pending.ErrInvalidDue):
+		errors.Is(err, pending.ErrInvalidDue), errors.Is(err, groups.ErrInvalidGroupID):
 		return problemf(kindInvalid, "%v", err)
+	case errors.Is(err, share.ErrNotShareGroup):
+		return problemf(kindUnknownGroup, "%v", err)
+	case errors.Is(err, groups.ErrNonEmptyGroup):
+		return problemf(kindHasMembers, "%v", err)
+	case errors.Is(err, shares.ErrRefused), errors.Is(err, groups.ErrLimit),
+		errors.Is(err, groups.ErrGroupMaxSizeReached):
+		return problemf(kindRefused, "%v", err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return problemf(kindTimedOut, perhaps)
 	case errors.As(err, &offline):
@@ -97,7 +114,8 @@ func problemOf(err error) *Problem {
 			"/health says which")
 	case errors.Is(err, partition.ErrClosed), errors.Is(err, timer.ErrClosed):
 		return problemf(kindUnavailable, "the topic is being deleted, or the server stops")
-	case errors.Is(err, partition.ErrNotEnoughReplicas), errors.Is(err, pending.ErrUnavailable):
+	case errors.Is(err, partition.ErrNotEnoughReplicas), errors.Is(err, pending.ErrUnavailable),
+		shares.IsPassing(err):
 		return problemf(kindUnavailable, "%v", err)
 	default:
 		return problemf(kindInternal, "the server's log says why")

@@ -20,6 +20,7 @@ type route struct {
 const (
 	schedulePath = "/v1/schedules/{topic}/{partition}/{position}"
 	topicPath    = "/v1/topics/{topic}"
+	sharePath    = sharesPrefix + "{group}"
 )
 
 // filterQuery are the parameters that say which records are meant.
@@ -47,6 +48,10 @@ var routes = []route{
 	{method: "GET", path: "/v1/clock", handle: showClock},
 	{method: "POST", path: "/v1/clock/accept", steers: true, handle: acceptClock},
 	{method: "GET", path: "/v1/cluster", handle: showCluster},
+	{method: "GET", path: "/v1/shares", handle: listShares},
+	{method: "GET", path: sharePath, handle: describeShare},
+	{method: "POST", path: sharePath + "/reset", body: true, steers: true, handle: resetShare},
+	{method: "POST", path: sharePath + "/redrive", body: true, steers: true, handle: redriveShare},
 }
 
 // document is an answer that never changes.

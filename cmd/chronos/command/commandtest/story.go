@@ -35,6 +35,7 @@ type Story struct {
 	T         *testing.T
 	Clock     clock.Clock
 	Schedules *apitest.Schedules
+	Shares    *apitest.Shares
 	Addr      string
 	Text      bytes.Buffer
 }
@@ -45,9 +46,9 @@ func New(t *testing.T) *Story {
 	s := &Story{
 		T: t, Clock: clock.NewManual(time.Date(2026, 11, 24, 17, 0, 0, 0, time.UTC)),
 	}
-	s.Schedules = apitest.New(s.Clock, "orders", "parcels")
+	s.Schedules, s.Shares = apitest.New(s.Clock, "orders", "parcels"), apitest.NewShares()
 	api := httpapi.New(httpapi.Options{Logger: zap.NewNop()})
-	api.Open(s.Schedules)
+	api.Open(s.Schedules, s.Shares)
 	server := httptest.NewServer(api)
 	t.Cleanup(server.Close)
 	s.Addr = strings.TrimPrefix(server.URL, "http://")
@@ -72,6 +73,13 @@ func (s *Story) Run(root *cobra.Command, line ...string) error {
 	if len(line) > 0 && root.Name() == "schedule" && line[0] != "put" &&
 		slices.Contains(usage.CommandNames(root), line[0]) {
 		args = append([]string{line[0], "--http", s.Addr}, line[1:]...)
+	}
+	if len(line) > 0 && root.Name() == "share" && slices.Contains(usage.CommandNames(root), line[0]) {
+		address := "--http"
+		if line[0] == "config" || line[0] == "work" {
+			address = "--bootstrap"
+		}
+		args = append([]string{line[0], address, s.Addr}, line[1:]...)
 	}
 	root.SetArgs(args)
 	root.SetOut(&s.Text)

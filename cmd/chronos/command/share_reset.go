@@ -1,0 +1,76 @@
+package command
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+)
+
+const shareResetHelp = `Change where a share group begins: in all partitions in which it has begun,
+or in those of --topic. All from there on is delivered as if for the first time, also what was
+accepted; counts, retries and dead letters that are not written yet are forgotten there.
+
+The group must have no members. An offset that is not there becomes the nearest one that is.
+--dry-run shows what would change, and changes nothing. A group that does not exist is made, if
+--topic says for what.`
+
+func (s *shareCommand) newReset() *cobra.Command {
+	var r groupReset
+	cmd := s.NewHTTPCommand(&cobra.Command{
+		Use:   "reset GROUP",
+		Short: "Change where a share group without members begins",
+		Long:  shareResetHelp,
+		Example: "  chronos share reset mailers --to-earliest --dry-run\n" +
+			"  chronos share reset mailers --topic mails --to-datetime 2026-12-24T18:00:00Z\n" +
+			"  chronos share reset mailers --topic mails --partition 3 --to-offset 1042",
+		Args: cobra.MatchAll(oneGroup, namedGroups),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			body, err := r.shareBody()
+			if err != nil {
+				return err
+			}
+			var a httpapi.ShareMoves
+			err = s.ask(cmd.Context(), "POST", httpapi.SharePath(args[0])+"/reset", body, &a)
+			if err != nil {
+				return err
+			}
+			moves := make([]groupMove, len(a.Moves))
+			for i, m := range a.Moves {
+				moves[i] = groupMove{args[0], m.Topic, m.Partition, m.From, m.To}
+			}
+			return printMoves(s.Printer(cmd), moves, r.dryRun)
+		},
+	})
+	r.register(cmd.Flags(), false)
+	return cmd
+}
+
+// shareBody says the flags as the API wants them.
+func (r *groupReset) shareBody() (map[string]any, error) {
+	if err := r.check(); err != nil {
+		return nil, err
+	}
+	body := map[string]any{"dry_run": r.dryRun}
+	if r.flags.Changed("topic") {
+		body["topic"] = r.topic
+	}
+	if r.flags.Changed("partition") {
+		body["partition"] = r.partition
+	}
+	switch r.targets()[0] {
+	case "to-earliest":
+		body["to"] = "earliest"
+	case "to-latest":
+		body["to"] = "latest"
+	case "to-offset":
+		body["to_offset"] = max(r.offset, 0)
+	default:
+		ms, err := httpapi.ParseMoment(r.datetime)
+		if err != nil {
+			return nil, usage.Errorf("--to-datetime: %v", err)
+		}
+		body["to_time"] = ms
+	}
+	return body, nil
+}
