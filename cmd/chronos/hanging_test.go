@@ -26,6 +26,7 @@ func (s *server) asked(t *testing.T) *kadm.Client {
 	if err := s.openWeb(); err != nil {
 		t.Fatal(err)
 	}
+	s.openShares()
 	if err := s.openFrontend(); err != nil {
 		t.Fatal(err)
 	}

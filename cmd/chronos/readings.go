@@ -79,6 +79,7 @@ func (s *server) figures() health.Figures {
 func (s *server) limits() []condition.Limit {
 	coordinators, clients := s.memory.Metrics(), s.kafka.Metrics()
 	webOpen, webMax := s.web.Connections()
+	sharers := s.shareMetrics()
 	return []condition.Limit{
 		{
 			Name: "connections", Used: clients.Connections, Max: clients.ConnectionsMax,
@@ -99,6 +100,11 @@ func (s *server) limits() []condition.Limit {
 			Name: "coordinator_memory", Used: coordinators.Used.Total(), Max: coordinators.Limit,
 			Bytes: true, Of: "for consumer groups, their offsets and transactional ids are in use",
 			Do: "delete groups that nobody uses any more, or raise --coordinator-memory",
+		},
+		{
+			Name: "share_sessions", Used: sharers.Sessions, Max: sharers.SessionsMax,
+			Of: "sessions of share groups' members are open",
+			Do: "run fewer members, or raise --group-share-max-share-sessions",
 		},
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto"
@@ -21,6 +22,7 @@ type Snapshot struct {
 	Kafka        kafkaproto.Snapshot
 	Replicas     replication.Metrics
 	Groups       groups.Metrics
+	Shares       dispatch.Metrics
 	Transactions txn.Metrics
 	Memory       memory.Metrics
 	Offsets      OffsetFigures

@@ -38,7 +38,8 @@ func one(read func(s Snapshot) float64) func(s Snapshot) map[string]float64 {
 }
 
 // families lists every metric but the histograms and those of the Go runtime and the process.
-var families = slices.Concat(chronosFamilies, clusterFamilies, conditionFamilies, kafkaFamilies)
+var families = slices.Concat(chronosFamilies, clusterFamilies, conditionFamilies, shareFamilies,
+	kafkaFamilies)
 
 // chronosFamilies have names of their own.
 var chronosFamilies = []family{

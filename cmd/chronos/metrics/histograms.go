@@ -38,6 +38,13 @@ var histograms = []histogram{
 		},
 	},
 	{
+		"chronos_share_acknowledgement_seconds",
+		"Time that a record was with the member of a share group that acknowledged it.", "",
+		func(s Snapshot) map[string]buckets {
+			return map[string]buckets{"": acknowledgementBuckets(&s.Shares)}
+		},
+	},
+	{
 		"chronos_fsync_seconds", "Time that a commit or the flush of one log spent in fdatasync.", "",
 		func(s Snapshot) map[string]buckets {
 			return map[string]buckets{"": latencyBuckets(s.Replicas.Commits.FsyncLatency)}

@@ -1,0 +1,118 @@
+package metrics
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+)
+
+// shareFamilies are about share groups, in the partitions that are led here.
+var shareFamilies = []family{
+	{
+		"chronos_share_in_flight_records", "Records that members of a share group hold. The first 100" +
+			" groups by name have a series of their own, the rest is (other).", prometheus.GaugeValue,
+		"group", eachShare(func(g *dispatch.GroupMetrics) int64 { return int64(g.Held) }),
+	},
+	{
+		"chronos_share_waiting_records", "Records that have failed and come again, now or after their" +
+			" backoff.", prometheus.GaugeValue, "group",
+		eachShare(func(g *dispatch.GroupMetrics) int64 { return int64(g.Waiting) }),
+	},
+	{
+		"chronos_share_dead_records", "Records that were given up, and whose dead letter is not written" +
+			" yet.", prometheus.GaugeValue, "group",
+		eachShare(func(g *dispatch.GroupMetrics) int64 { return int64(g.Dead) }),
+	},
+	{
+		"chronos_share_oldest_unacknowledged_seconds", "Time since this leader first handed out the" +
+			" oldest record that is not done; 0 if there is none.", prometheus.GaugeValue, "group",
+		func(s Snapshot) map[string]float64 {
+			out := map[string]float64{}
+			visitShares(&s, func(label string, g *dispatch.GroupMetrics) {
+				out[label] = max(out[label], g.Oldest.Seconds())
+			})
+			return out
+		},
+	},
+	{
+		"chronos_share_delivered_records_total", "Deliveries of records to members of a share group.",
+		prometheus.CounterValue, "group",
+		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Delivered }),
+	},
+	{
+		"chronos_share_redelivered_records_total", "Those of them that were not a record's first.",
+		prometheus.CounterValue, "group",
+		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Redelivered }),
+	},
+	{
+		"chronos_share_acknowledged_records_total", "Records that members have acknowledged, by how:" +
+			" accepted, released or rejected.", prometheus.CounterValue, "how,group",
+		func(s Snapshot) map[string]float64 {
+			out := map[string]float64{}
+			visitShares(&s, func(label string, g *dispatch.GroupMetrics) {
+				out["accepted"+labelSeparator+label] += float64(g.Accepted)
+				out["released"+labelSeparator+label] += float64(g.Released)
+				out["rejected"+labelSeparator+label] += float64(g.Rejected)
+			})
+			return out
+		},
+	},
+	{
+		"chronos_share_expired_locks_total", "Locks of records that ran out without an acknowledgement.",
+		prometheus.CounterValue, "group",
+		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Expired }),
+	},
+	{
+		"chronos_share_archived_records_total", "Records that were given up: rejected, at their" +
+			" delivery limit, or gone from the log.", prometheus.CounterValue, "group",
+		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Archived }),
+	},
+	{
+		"chronos_share_dead_letters_total", "Dead letters that were written.", prometheus.CounterValue,
+		"group", eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Buried }),
+	},
+	{
+		"chronos_share_sessions", "Open share sessions: one for each member that fetches here.",
+		prometheus.GaugeValue, "", one(func(s Snapshot) float64 { return float64(s.Shares.Sessions) }),
+	},
+	{
+		"chronos_share_sessions_limit", "How many of them may be open.", prometheus.GaugeValue, "",
+		one(func(s Snapshot) float64 { return float64(s.Shares.SessionsMax) }),
+	},
+}
+
+// visitShares calls f for each share group. Several may have the same label.
+func visitShares(s *Snapshot, f func(label string, g *dispatch.GroupMetrics)) {
+	left := seriesLeft(groupSeriesMax)
+	for _, id := range slices.Sorted(maps.Keys(s.Shares.Groups)) {
+		label, g := others, s.Shares.Groups[id]
+		if id != "" && left.take(1) { // Under "" are those that were not counted by name.
+			label = groupLabel(id)
+		}
+		f(label, &g)
+	}
+}
+
+// eachShare is the read function of a family that has a sum for each share group.
+func eachShare(read func(g *dispatch.GroupMetrics) int64) func(s Snapshot) map[string]float64 {
+	return func(s Snapshot) map[string]float64 {
+		out := map[string]float64{}
+		visitShares(&s, func(label string, g *dispatch.GroupMetrics) { out[label] += float64(read(g)) })
+		return out
+	}
+}
+
+// acknowledgementBuckets turns counts per bucket into running sums.
+func acknowledgementBuckets(m *dispatch.Metrics) buckets {
+	b := buckets{sum: m.AckLatencySum.Seconds(), bounds: map[float64]uint64{}}
+	for i, n := range m.AckLatency {
+		b.count += uint64(n)
+		if i < len(dispatch.AckLatencyBounds) {
+			b.bounds[dispatch.AckLatencyBounds[i].Seconds()] = b.count
+		}
+	}
+	return b
+}

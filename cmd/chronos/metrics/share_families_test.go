@@ -1,0 +1,29 @@
+package metrics
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/ledger"
+)
+
+// TestShareSeriesAreBoundedAndSummed: ids that come to the same label are one series, or the scrape
+// would fail.
+func TestShareSeriesAreBoundedAndSummed(t *testing.T) {
+	s, each := everything(), dispatch.GroupMetrics{Figures: ledger.Figures{Held: 1}}
+	s.Shares.Groups = map[string]dispatch.GroupMetrics{"": each, "a,\xfe": each, "a,\xff": each}
+	for i := range groupSeriesMax {
+		s.Shares.Groups[fmt.Sprint("g", i)] = each
+	}
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(New(func() Snapshot { return s }))
+	if _, err := registry.Gather(); err != nil {
+		t.Fatal(err)
+	}
+	if held := shareFamilies[0].read(s); len(held) != groupSeriesMax || held["a,\uFFFD"] != 2 || held[others] != 3 {
+		t.Errorf("in flight: %v", held)
+	}
+}
