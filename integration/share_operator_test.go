@@ -1,0 +1,385 @@
+package integration
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// shareDesk is an operator at one share group, which has a topic of jobs and one of dead letters.
+type shareDesk struct {
+	t            *testing.T
+	brokers      []*harness.Server
+	turn         int // each command goes to the next broker
+	client       *kgo.Client
+	group, topic string
+}
+
+func newShareDesk(t *testing.T, brokers []*harness.Server, configs ...string) *shareDesk {
+	t.Helper()
+	d := &shareDesk{t: t, brokers: brokers, group: t.Name(), topic: topicName(t)}
+	d.client = newClient(t, brokers[0].Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	d.must("topic", "create", d.topic, "--partitions", "3")
+	d.must("topic", "create", "dlq."+d.topic, "--partitions", "2", "--config", "errors.deadletterqueue.group.enable=true")
+	d.configure(append(configs, "share.auto.offset.reset=earliest", "errors.deadletterqueue.topic.name=dlq."+d.topic)...)
+	return d
+}
+
+// configure returns when all brokers know of it, and so of all that was done before.
+func (d *shareDesk) configure(configs ...string) {
+	d.t.Helper()
+	line := []string{"share", "config", d.group}
+	for _, config := range configs {
+		line = append(line, "--config", config)
+	}
+	d.must(line...)
+	name, value, _ := strings.Cut(configs[len(configs)-1], "=")
+	for range d.brokers {
+		d.await(fmt.Sprintf(`{"name":%q,"value":%q,"set":true}`, name, value), "share", "config", d.group, "-o", "json")
+	}
+}
+
+func (d *shareDesk) command(line ...string) *exec.Cmd {
+	d.t.Helper()
+	binary, err := harness.Binary()
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	d.turn++
+	broker := d.brokers[d.turn%len(d.brokers)]
+	address := []string{"--http", broker.HTTPAddr()}
+	if line[0] != "share" || line[1] == "config" || line[1] == "work" {
+		address = []string{"--bootstrap", broker.Addr()}
+	}
+	return exec.CommandContext(testContext(d.t), binary, slices.Concat(line[:2], address, line[2:])...)
+}
+
+// must returns standard output.
+func (d *shareDesk) must(line ...string) string {
+	d.t.Helper()
+	cmd, said := d.command(line...), new(strings.Builder)
+	cmd.Stderr = said
+	out, err := cmd.Output()
+	if err != nil || strings.Contains(said.String(), "may come again") {
+		d.t.Fatalf("%q: %v: %s%s", line, err, out, said)
+	}
+	return string(out)
+}
+
+// says compares what a command prints, with a space for each run of them.
+func (d *shareDesk) says(want string, line ...string) error {
+	out, err := d.command(line...).CombinedOutput()
+	if !strings.Contains(strings.Join(strings.Fields(string(out)), " "), want) {
+		return fmt.Errorf("%q: want %q in (exit: %v)\n%s", line, want, fmt.Sprint(err), out)
+	}
+	return nil
+}
+
+func (d *shareDesk) want(want string, line ...string) {
+	d.t.Helper()
+	if err := d.says(want, line...); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+func (d *shareDesk) eventually(try func() error) {
+	d.t.Helper()
+	if err := harness.Eventually(10*time.Second, try); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+func (d *shareDesk) await(want string, line ...string) {
+	d.t.Helper()
+	d.eventually(func() error { return d.says(want, line...) })
+}
+
+// put sends jobs, each to the next partition. Their values are their keys and message ids, too.
+func (d *shareDesk) put(values ...string) {
+	d.t.Helper()
+	var records []*kgo.Record
+	for i, value := range values {
+		records = append(records, &kgo.Record{
+			Topic: d.topic, Partition: int32(i % 3), Key: []byte(value), Value: []byte(value),
+			Headers: []kgo.RecordHeader{{Key: "chronos-message-id", Value: fmt.Appendf(nil, "%x", value)}},
+		})
+	}
+	produceSync(d.t, d.client, records...)
+}
+
+// work has a script run for as many deliveries as lines are wanted of it, in any order.
+func (d *shareDesk) work(script string, want ...string) {
+	d.t.Helper()
+	out := d.must("share", "work", d.group, d.topic, "--count", fmt.Sprint(len(want)), "--", "sh", "-c", script)
+	if got := slices.Sorted(strings.SplitSeq(strings.TrimSpace(out), "\n")); !slices.Equal(got, want) {
+		d.t.Fatalf("the jobs have printed %q; want %q", got, want)
+	}
+}
+
+// metric waits for the sum of a series over all brokers. %q stands for the group.
+func (d *shareDesk) metric(series string, want float64) {
+	d.t.Helper()
+	series = "chronos_share_" + fmt.Sprintf(series, d.group)
+	d.eventually(func() error {
+		sum := 0.0
+		for _, broker := range d.brokers {
+			sum += broker.Metrics()[series]
+		}
+		if sum != want {
+			return fmt.Errorf("%s is %v; want %v", series, sum, want)
+		}
+		return nil
+	})
+}
+
+func (d *shareDesk) awaitLetters(n int) {
+	d.t.Helper()
+	d.metric("dead_letters_total{group=%q}", float64(n))
+}
+
+func TestShareOperator(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{1, 3} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			t.Parallel()
+			args := []string{"--group-share-min-record-lock-duration", "1s"}
+			var brokers []*harness.Server
+			if size == 1 {
+				brokers = append(brokers, harness.Start(t, harness.Options{Args: args}))
+			} else {
+				brokers = harness.StartCluster(t, size, args...).Brokers
+			}
+			for name, test := range map[string]func(*testing.T, []*harness.Server){
+				"day": shareDeskDay, "long": shareDeskLongJob, "lost": shareDeskLostLetters, "large": shareDeskLargeLetters,
+				"lock":      shareDeskLostLock,
+				"copies":    func(t *testing.T, all []*harness.Server) { shareDeskRedrive(t, all, true) },
+				"no-copies": func(t *testing.T, all []*harness.Server) { shareDeskRedrive(t, all, false) },
+			} {
+				t.Run(name, func(t *testing.T) { test(t, brokers) })
+			}
+			t.Run("crash", func(t *testing.T) { shareDeskCrash(t, brokers) }) // Last: a broker stays down.
+		})
+	}
+}
+
+// shareDeskDay works, looks and resets.
+func shareDeskDay(t *testing.T, brokers []*harness.Server) {
+	d := newShareDesk(t, brokers, "share.delivery.count.limit=2")
+	d.want("there is no such share group", "share", "describe", d.group)
+	d.put("0", "1", "65")
+	const job = `v=$(cat); echo $CHRONOS_JOB_PARTITION $CHRONOS_JOB_OFFSET $CHRONOS_JOB_KEY $CHRONOS_JOB_DELIVERY; `
+	d.want("cannot be started", "share", "work", d.group, d.topic, "--", "no-such-program")
+	d.want("there is no topic", "share", "work", d.group, "no-such-topic", "--", "cat")
+	d.work(job+`test $CHRONOS_JOB_TOPIC = `+d.topic+` && exit $v`, "0 0 0 1", "1 0 1 1", "1 0 1 2", "2 0 65 1")
+	d.awaitLetters(2)
+	for series, want := range map[string]float64{
+		"delivered_records_total{group=%q}": 4, "redelivered_records_total{group=%q}": 1,
+		"archived_records_total{group=%q}": 2, `acknowledged_records_total{group=%q,how="accepted"}`: 1,
+		`acknowledged_records_total{group=%q,how="released"}`: 2, `acknowledged_records_total{group=%q,how="rejected"}`: 1,
+	} {
+		d.metric(series, want)
+	}
+	d.await("Empty, 0 members, lag 0; dead letters go to dlq."+d.topic, "share", "describe", d.group)
+	for range brokers {
+		d.want(d.group+" Empty", "share", "list")
+	}
+	d.want("use chronos share describe", "group", "describe", d.group)
+	d.want("use chronos share reset", "group", "reset", d.group, "--topic", d.topic, "--to-latest")
+
+	d.want(d.topic+" 2 1 0 nothing was changed", "share", "reset", d.group, "--to-earliest", "--dry-run")
+	d.want("lag 0", "share", "describe", d.group)
+	d.want(d.topic+" 2 1 0", "share", "reset", d.group, "--to-datetime", "2020-01-01T00:00:00Z")
+	d.want(d.topic+" 2 0 1", "share", "reset", d.group, "--topic", d.topic, "--partition", "2", "--to-offset", "99")
+	d.want("has no partition 3", "share", "reset", d.group, "--topic", d.topic, "--partition", "3", "--to-latest")
+	d.configure("chronos.share.retry.backoff.ms=600000")
+	d.work(job+"exit $v", "0 0 0 1", "1 0 1 1")
+	d.want(d.topic+" 1 0 1 1 0 0 1 0", "share", "describe", d.group)
+	d.want(d.topic+" 1 0 1", "share", "reset", d.group, "--to-latest")
+	d.put("no\x00variable")
+	d.work(`echo "[$CHRONOS_JOB_KEY]" $(wc -c)`, "[] 11")
+
+	d.must("share", "config", d.group, "--default", "errors.deadletterqueue.topic.name")
+	d.await("has no dead letters", "share", "redrive", d.group, "--dry-run")
+	d.want(d.topic+" 0 - 0", "share", "reset", d.group+"-new", "--topic", d.topic, "--to-earliest")
+}
+
+// shareDeskLongJob: a job that outlasts its lock keeps it, nothing is taken ahead, and a signal lets it finish.
+func shareDeskLongJob(t *testing.T, brokers []*harness.Server) {
+	d := newShareDesk(t, brokers, "share.record.lock.duration.ms=1000")
+	d.put("a", "b", "c", "d")
+	cmd, lines, gate := d.beginJob()
+	d.want("has 1 members", "share", "reset", d.group, "--to-latest")
+	d.metric("oldest_unacknowledged_seconds{group=%q}", 3)
+	d.metric("in_flight_records{group=%q}", 1)
+	var described struct {
+		State   string
+		Members []struct{ Topics []string }
+	}
+	if out := d.must("share", "describe", d.group, "-o", "json"); json.Unmarshal([]byte(out), &described) != nil ||
+		fmt.Sprint(described) != "{Stable [{["+d.topic+"]}]}" || strings.Count(out, `"in_flight":1`) != 1 {
+		t.Errorf("described as %s", out)
+	}
+	d.signal(cmd)
+	d.awaitLine(lines, "stopping")
+	_ = gate.Close()
+	if lines.Scan() || cmd.Wait() != nil {
+		t.Fatalf("the worker says %q, and ends with %v", lines.Text(), cmd.ProcessState)
+	}
+	d.metric("expired_locks_total{group=%q}", 0)
+	d.want("Empty, 0 members", "share", "describe", d.group)
+	d.work("echo $CHRONOS_JOB_DELIVERY", "1", "1", "1")
+	d.want("lag 0", "share", "describe", d.group)
+}
+
+// beginJob returns a worker whose first job runs until gate is closed, and its standard error.
+func (d *shareDesk) beginJob(flags ...string) (cmd *exec.Cmd, lines *bufio.Scanner, gate io.Closer) {
+	d.t.Helper()
+	r, w, err := os.Pipe()
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	d.t.Cleanup(func() { _, _ = r.Close(), w.Close() })
+	cmd = d.command(slices.Concat([]string{"share", "work", d.group, d.topic}, flags,
+		[]string{"--", "sh", "-c", "echo begun >&2; exec cat <&3"})...)
+	cmd.ExtraFiles = []*os.File{r}
+	said, err := cmd.StderrPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	lines = bufio.NewScanner(said)
+	d.awaitLine(lines, "begun")
+	return cmd, lines, w
+}
+
+func (d *shareDesk) awaitLine(lines *bufio.Scanner, want string) {
+	d.t.Helper()
+	for lines.Scan() {
+		if d.t.Log(lines.Text()); strings.Contains(lines.Text(), want) {
+			return
+		}
+	}
+	d.t.Fatalf("the worker has not said %q", want)
+}
+
+func (d *shareDesk) signal(worker *exec.Cmd) {
+	d.t.Helper()
+	if err := worker.Process.Signal(syscall.SIGTERM); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+// shareDeskLostLock: a worker says that its lock is gone, and a second signal ends its job.
+func shareDeskLostLock(t *testing.T, brokers []*harness.Server) {
+	d := newShareDesk(t, brokers, "share.record.lock.duration.ms=1000", "share.renew.acknowledge.enable=false")
+	d.put("a")
+	cmd, lines, _ := d.beginJob()
+	d.awaitLine(lines, "the lock was not renewed")
+	d.metric("expired_locks_total{group=%q}", 1)
+	d.metric("waiting_records{group=%q}", 1)
+	d.signal(cmd)
+	d.awaitLine(lines, "stopping")
+	d.signal(cmd)
+	d.awaitLine(lines, "the acknowledgement was refused")
+	if err := cmd.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	d.work("echo $CHRONOS_JOB_DELIVERY", "2")
+}
+
+// shareDeskCrash: a worker outlasts the leader whose record it holds, and gets that again.
+func shareDeskCrash(t *testing.T, brokers []*harness.Server) {
+	d := newShareDesk(t, brokers)
+	d.put("a")
+	cmd, lines, gate := d.beginJob("--count", "2")
+	leader := slices.IndexFunc(brokers, func(b *harness.Server) bool {
+		return b.Metrics()[fmt.Sprintf("chronos_share_in_flight_records{group=%q}", d.group)] == 1
+	})
+	brokers[leader].Kill()
+	_ = gate.Close()
+	d.awaitLine(lines, "not accepted")
+	if len(brokers) == 1 {
+		brokers[0].Up()
+	} else {
+		d.brokers = slices.Delete(slices.Clone(brokers), leader, leader+1)
+	}
+	d.awaitLine(lines, "begun")
+	if err := cmd.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	d.await("Empty, 0 members, lag 0", "share", "describe", d.group)
+}
+
+// shareDeskRedrive: records with message ids of their own die twice, and are sent back twice.
+func shareDeskRedrive(t *testing.T, brokers []*harness.Server, copies bool) {
+	d := newShareDesk(t, brokers, fmt.Sprint("errors.deadletterqueue.copy.record.enable=", copies))
+	d.put("a", "b", "c", "d")
+	produceSync(t, d.client, &kgo.Record{Topic: "dlq." + d.topic, Value: []byte("no letter")})
+	const job = "echo $(cat) $CHRONOS_JOB_KEY $CHRONOS_JOB_PARTITION $CHRONOS_JOB_DELIVERY"
+	all := []string{"a a 0 1", "b b 1 1", "c c 2 1", "d d 0 1"}
+	d.work(job+"; exit 65", all...)
+	d.awaitLetters(4)
+	d.want("5 letters to look at", "share", "redrive", d.group, "--dry-run")
+	d.want("sent back: 1 record from dlq."+d.topic+"; of other groups: 1; lost: 0; left: 3",
+		"share", "redrive", d.group, "--limit", "1")
+	d.want("sent back: 3 records", "share", "redrive", d.group)
+	d.want("sent back: 0 records", "share", "redrive", d.group)
+	d.work(job+"; exit 65", all...)
+	d.awaitLetters(8)
+	d.want(`"sent":4,"others":0,"lost":0,"left":0`, "share", "redrive", d.group, "-o", "json")
+	d.work(job, all...)
+	d.want("sent back: 0 records", "share", "redrive", d.group)
+
+	// A group that has forgotten how far it is stands for a crash before that was noted.
+	d.await("lag 0", "share", "describe", d.group)
+	d.must("group", "delete", d.group)
+	d.must("share", "reset", d.group, "--topic", d.topic, "--to-latest")
+	d.configure(fmt.Sprint("errors.deadletterqueue.topic.name=dlq.", d.topic))
+	d.want("sent back: 8 records", "share", "redrive", d.group)
+	d.want("lag 0", "share", "describe", d.group)
+}
+
+// shareDeskLostLetters: a letter without a copy is lost with its record.
+func shareDeskLostLetters(t *testing.T, brokers []*harness.Server) {
+	d := newShareDesk(t, brokers, "errors.deadletterqueue.copy.record.enable=false")
+	d.put("a", "b")
+	d.work("echo $(cat); exit 65", "a", "b")
+	d.awaitLetters(2)
+	var gone kadm.Offsets
+	gone.AddOffset(d.topic, 0, 1, -1)
+	if answers, err := kadm.NewClient(d.client).DeleteRecords(testContext(t), gone); err != nil || answers.Error() != nil {
+		t.Fatal(err, answers.Error())
+	}
+	d.want(`"sent":1,"others":0,"lost":1,"left":0`, "share", "redrive", d.group, "-o", "json")
+	d.work("echo $(cat)", "b")
+}
+
+// shareDeskLargeLetters: a few small letters stand for more than the server holds in one step.
+func shareDeskLargeLetters(t *testing.T, brokers []*harness.Server) {
+	d := newShareDesk(t, brokers, "errors.deadletterqueue.copy.record.enable=false")
+	const n, size = 12, 900_000
+	for range n {
+		produceSync(t, d.client, &kgo.Record{Topic: d.topic, Value: make([]byte, size)})
+	}
+	all := slices.Repeat([]string{fmt.Sprint(size)}, n)
+	d.work("echo $(wc -c); exit 65", all...)
+	d.awaitLetters(n)
+	d.want("sent back: 12 records", "share", "redrive", d.group)
+	d.work("echo $(wc -c)", all...)
+	d.want("lag 0", "share", "describe", d.group)
+}
