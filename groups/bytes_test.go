@@ -46,5 +46,8 @@ func weigh(g *group) int64 {
 	if g.consumers != nil {
 		n += g.consumers.Bytes()
 	}
+	if g.shares != nil {
+		n += g.shares.Memory().Total()
+	}
 	return n
 }

@@ -1,0 +1,292 @@
+package groups
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/groups/assignor"
+	"github.com/chronosdb/chronosdb/groups/consumer"
+	"github.com/chronosdb/chronosdb/groups/coordinator"
+	"github.com/chronosdb/chronosdb/groups/coordinatortest"
+	"github.com/chronosdb/chronosdb/groups/memory"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+)
+
+func ordersAt(index int32) share.Partition { return share.Partition{Topic: orders.ID, Index: index} }
+
+func (w *world) exchange(q share.Exchange) (a share.Answer, err error) {
+	c := coordinatortest.NewAnswer[error](w.T)
+	w.C.ExchangeShares("g", &q, func(got share.Answer, err error) {
+		a = got
+		c.Reply(err)
+	})
+	err = c.Get()
+	return a, err
+}
+
+// claim begins at offset 1.
+func (w *world) claim(p share.Partition) share.Grant {
+	w.T.Helper()
+	a, err := w.exchange(share.Exchange{Claims: []share.Claim{{Partition: p, Start: 1}}})
+	wantErr(w.T, err, nil)
+	return a.Claims[0]
+}
+
+// hold is a change by which every other record is held, of so many behind those of the change before.
+func (w *world) hold(p share.Partition, tenure share.Token, serial uint64, records int) share.Verdict {
+	w.T.Helper()
+	c := share.Change{Partition: p, Tenure: tenure, Serial: serial}
+	for i := range records {
+		at := batch.Offset(int(serial)*1000 + 2*i)
+		c.State.Add(share.Span{First: at, Last: at, Count: 1, Phase: share.Held})
+		c.State.Next = at + 1
+	}
+	a, err := w.exchange(share.Exchange{Changes: []share.Change{c}})
+	wantErr(w.T, err, nil)
+	return a.Changes[0]
+}
+
+// work leaves a snapshot and deltas of a partition, which starts at 1000.
+func (w *world) work(p share.Partition) share.Token {
+	w.T.Helper()
+	tenure := w.claim(p).Tenure
+	for serial := range uint64(4) {
+		if v := w.hold(p, tenure, serial+1, 30); v != share.Granted {
+			w.T.Fatalf("change %d has the verdict %d", serial+1, v)
+		}
+	}
+	return tenure
+}
+
+func (w *world) resetShares(offset batch.Offset, partitions ...share.Partition) error {
+	var starts []ShareStart
+	for _, p := range partitions {
+		starts = append(starts, ShareStart{p, offset})
+	}
+	c := coordinatortest.NewAnswer[error](w.T)
+	w.C.ResetShares("g", starts, c.Reply)
+	return c.Get()
+}
+
+func (w *world) removeShares(topics ...assignor.TopicID) error {
+	c := coordinatortest.NewAnswer[error](w.T)
+	w.C.RemoveShares("g", topics, c.Reply)
+	return c.Get()
+}
+
+// wantStarts checks those of all partitions, before and after a restart.
+func (w *world) wantStarts(want ...batch.Offset) {
+	w.T.Helper()
+	for _, when := range []string{"before", "after"} {
+		var got []batch.Offset
+		for _, p := range w.describeShares().Partitions {
+			got = append(got, p.State.Start())
+		}
+		if w.checkMemory(); !slices.Equal(got, want) {
+			w.T.Fatalf("%s a restart the starts are %v, want %v", when, got, want)
+		}
+		w.Restart()
+	}
+}
+
+// wantLiveKeys checks how many records compaction would leave.
+func (w *world) wantLiveKeys(want int) {
+	w.T.Helper()
+	live := map[string]bool{}
+	records, _ := w.log.Records()
+	for _, r := range records {
+		if live[string(r.Key)] = true; r.Value == nil {
+			delete(live, string(r.Key))
+		}
+	}
+	if len(live) != want {
+		w.T.Fatalf("the log has the keys %q, want %d", slices.Collect(maps.Keys(live)), want)
+	}
+}
+
+func (w *world) wantNothingLeft() {
+	w.T.Helper()
+	w.wantLiveKeys(0)
+	if used := w.o.Memory.Metrics().Used.Total(); used != 0 || len(w.groups()) > 0 {
+		w.T.Fatalf("%d groups and %d bytes are left", len(w.groups()), used)
+	}
+}
+
+func TestSharesAreResetAndRemoved(t *testing.T) {
+	inSharing(t, nil, func(w *sharing) {
+		w.setTopic("jobs", jobs)
+		wantErr(t, w.removeShares(orders.ID), share.ErrNotShareGroup)
+		wantErr(t, w.resetShares(7, share.Partition{Topic: jobs.ID}), nil)
+		w.wantStarts(7)
+		w.shares("a", 0, "orders")
+		first, second := w.work(ordersAt(0)), w.work(ordersAt(1))
+		wantErr(t, w.resetShares(5, ordersAt(0)), ErrNonEmptyGroup)
+		wantErr(t, w.removeShares(orders.ID), ErrNonEmptyGroup)
+		w.shares("a", share.LeaveEpoch)
+
+		w.log.Refuse(errors.New("no space"))
+		wantErr(t, w.resetShares(5, ordersAt(0)), ErrCoordinatorNotAvailable)
+		wantErr(t, w.removeShares(orders.ID), ErrCoordinatorNotAvailable)
+		w.log.Free()
+		w.wantStarts(1000, 1000, 7)
+
+		wantErr(t, w.resetShares(5, ordersAt(0)), nil)
+		w.wantStarts(5, 1000, 7)
+		if w.hold(ordersAt(0), first, 5, 1) != share.Fenced || w.hold(ordersAt(1), second, 5, 1) != share.Granted {
+			t.Error("the reset has not ended its own partition's tenure, and that alone")
+		}
+		wantErr(t, w.removeShares(orders.ID), nil)
+		w.wantStarts(7)
+		if w.hold(ordersAt(1), second, 6, 1) != share.Fenced || w.claim(ordersAt(1)).Verdict != share.Unwanted {
+			t.Error("a leader brings back what was removed")
+		}
+		w.wantLiveKeys(2)
+	})
+}
+
+func TestSharesOfDeletedTopicsGo(t *testing.T) {
+	inSharing(t, nil, func(w *sharing) {
+		w.setTopic("jobs", jobs)
+		w.shares("a", 0, "orders", "jobs")
+		w.work(ordersAt(0))
+		w.work(share.Partition{Topic: jobs.ID})
+		w.setTopic("jobs", assignor.Topic{})
+		wantErr(t, w.C.ForgetTopic("jobs", TopicID(jobs.ID)), nil)
+		w.Settle()
+		w.wantStarts(1000)
+
+		w.Close()
+		w.setTopic("orders", assignor.Topic{ID: assignor.TopicID{9}, Partitions: 1}) // another one of that name
+		w.Open()
+		w.wantStarts()
+		w.wantLiveKeys(2) // the group and its member
+	})
+}
+
+// busyGroup leaves an empty share group with records of every kind.
+func (w *world) busyGroup() {
+	w.T.Helper()
+	w.shares("a", 0, "orders")
+	w.work(ordersAt(0))
+	w.work(ordersAt(1))
+	w.claim(ordersAt(1)) // Its deltas are outdated, and still in the log.
+	c := coordinatortest.NewAnswer[error](w.T)
+	w.C.CommitRedriven("g", CommittedOffset{Topic: "orders", Offset: 3}, c.Reply)
+	wantErr(w.T, c.Get(), nil)
+	w.shares("a", share.LeaveEpoch)
+}
+
+func TestADeletedShareGroupLeavesNothing(t *testing.T) {
+	for name, before := range map[string]func(w *world){
+		"at once": func(*world) {}, "after a restart": (*world).Restart,
+		"after a failure": func(w *world) {
+			w.log.Lose(errors.New("no space"))
+			wantErr(w.T, w.deleteGroup("g"), ErrCoordinatorNotAvailable)
+			w.log.Free()
+			w.wantListed("g", "Empty", "share")
+		},
+		"after a member's end was lost": func(w *world) {
+			w.shares("b", 0, "orders")
+			w.log.Lose(errors.New("no space"))
+			w.shareBeat("g", "b", share.LeaveEpoch)
+			w.log.Free()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSharing(t, nil, func(w *sharing) {
+				w.busyGroup()
+				before(w.world)
+				w.log.Hold()
+				deleted := deleteGroup(w.world, "g")
+				deleted.WantParked()
+				wantErr(t, w.shareBeat("g", "c", 0, "orders").Get().Err, ErrCoordinatorNotAvailable)
+				_, err := w.exchange(share.Exchange{Claims: []share.Claim{{Partition: ordersAt(0)}}})
+				wantErr(t, err, ErrCoordinatorNotAvailable)
+				w.log.Free()
+				wantErr(t, deleted.Get(), nil)
+				w.wantNothingLeft()
+				w.Restart()
+				w.wantNothingLeft()
+			})
+		})
+	}
+}
+
+// TestADeletionOfSharesIsCutShort after each of its records: what is left can be deleted.
+func TestADeletionOfSharesIsCutShort(t *testing.T) {
+	inSharing(t, nil, func(w *sharing) {
+		w.busyGroup()
+		from := w.log.size()
+		wantErr(t, w.deleteGroup("g"), nil)
+		stored, _ := w.log.Records()
+		var all []coordinator.Record
+		for _, r := range stored {
+			all = append(all, r.Record)
+		}
+		for end := from; end < len(all); end++ {
+			if end > from && len(all[end].Key) > 20 && all[end].Key[len(all[end].Key)-1] != 0 {
+				continue // The tombstones of one partition are one append.
+			}
+			w.Close()
+			w.log.Fill(all[:end]...)
+			w.Open()
+			w.wantListed("g", "Empty", "share")
+			wantErr(t, w.deleteGroup("g"), nil)
+			w.wantNothingLeft()
+		}
+	})
+}
+
+// TestSharesOnAFullServer: who is there goes on, and who is new is told.
+func TestSharesOnAFullServer(t *testing.T) {
+	inSharing(t, func(o *Options) { o.Memory = memory.NewAccount(100_000, nil) }, func(w *sharing) {
+		epoch := w.shares("a", 0, "orders").MemberEpoch
+		tenure := w.claim(ordersAt(0)).Tenure
+		made := 0
+		for ; w.shareBeat(fmt.Sprint("g", made), "a", 0, "orders").Get().Err == nil && made < 1000; made++ {
+			w.checkMemory()
+		}
+		wantErr(t, w.shareBeat("new", "a", 0, "orders").Get().Err, ErrGroupMaxSizeReached)
+		if n := len(w.groups()); n != made+1 {
+			t.Errorf("%d groups are there, and %d were accepted", n, made+1)
+		}
+		for index := int32(1); w.claim(ordersAt(index)).Verdict != share.Again; index++ {
+			if index == 1000 {
+				t.Fatal("no claim is refused")
+			}
+		}
+		if m := w.o.Memory.Metrics(); m.Used.Total() > m.Limit {
+			t.Errorf("more is used than allowed: %+v", m)
+		}
+		w.shares("a", epoch)
+		w.shares("a", 0, "orders")
+		if w.hold(ordersAt(0), tenure, 1, 400) != share.Granted || w.claim(ordersAt(0)).Verdict != share.Granted {
+			t.Error("a partition that has begun does not go on")
+		}
+		w.Advance(share.DefaultOptions().SessionTimeout)
+		for id := range w.groups() {
+			wantErr(t, w.deleteGroup(id), nil)
+		}
+		w.wantNothingLeft()
+	})
+}
+
+// TestARefusedShareRequestMakesNoGroup, which would never expire.
+func TestARefusedShareRequestMakesNoGroup(t *testing.T) {
+	inSharing(t, func(o *Options) { o.Memory = memory.NewAccount(100_000, nil) }, func(w *sharing) {
+		var topics []string
+		var partitions []share.Partition
+		for i := range int32(5000) {
+			topics, partitions = append(topics, fmt.Sprint("topic-", i)), append(partitions, ordersAt(i))
+		}
+		wantErr(t, w.shareBeat("g", "a", 0, topics...).Get().Err, ErrGroupMaxSizeReached)
+		wantErr(t, w.resetShares(0, partitions...), ErrLimit)
+		wantErr(t, w.shareBeat("g", "a", 0).Get().Err, consumer.ErrInvalidRequest)
+		wantErr(t, w.shareBeat("", "a", 0, "orders").Get().Err, ErrInvalidGroupID)
+		w.wantNothingLeft()
+	})
+}
