@@ -193,7 +193,7 @@ func deadLetterTopic(v value) string {
 }
 
 // byDuration has the durations of ISO 8601 that Java reads, with numbers too short to overflow.
-var byDuration = regexp.MustCompile(`^by_duration:p(?:(\d{1,6})d)?` +
+var byDuration = regexp.MustCompile(`^by_duration:\+?p(?:(\d{1,6})d)?` +
 	`(?:t(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9}(?:[.,]\d{0,9})?)s)?)?$`)
 
 // How far a share group goes back that begins at the latest or the earliest record.

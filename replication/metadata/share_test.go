@@ -68,7 +68,7 @@ func TestShareOffsetReset(t *testing.T) {
 	for value, want := range map[string]int64{
 		"latest": BackToLatest, "LATEST": BackToLatest, " Earliest ": BackToEarliest,
 		"by_duration:PT0S": 0, "by_duration:PT1H": 3_600_000, "BY_DURATION:pt2m": 120_000,
-		"by_duration:P2DT3H4M5.5S": 183_845_500, "by_duration:PT0,25S": 250, "by_duration:PT1.S": 1000,
+		"by_duration:P2DT3H4M5.5S": 183_845_500, "by_duration:PT0,25S": 250, "by_duration:+PT1.S": 1000,
 		"by_duration:P999999DT999999999H": 999_999*dayMs + 999_999_999*3_600_000,
 	} {
 		if got := shareWith(t, ConfigShareOffsetReset, value).BackMs(); got != want {
