@@ -2,8 +2,9 @@ package api_test
 
 import "github.com/twmb/franz-go/pkg/kerr"
 
-// The codes are those of one node of Kafka 4.4.0 with a static quorum, share.version and
-// streams.version 0, and a topic "t" of two partitions, in the order of the versions that bring them.
+// The codes are those of one node of Kafka 4.4.0 with a static quorum, streams.version 0, and a topic
+// "t" of two partitions, in the order of the versions that bring them. Those of share groups are what
+// package apitest leads to; integration/share_protocol_test.go has them from a whole server.
 // An API that is not named has no error. Left out are timeouts, and what came of earlier requests.
 // The differences that are noted here stand in kafkaproto/DESIGN.md too.
 
