@@ -27,7 +27,7 @@ func (q *rawQueue) wantLetters(want ...string) {
 			name, isOfLetter := strings.CutPrefix(h.Key, "__dlq.errors.")
 			if alike[name] == string(h.Value) {
 				found++
-			} else if isOfLetter {
+			} else if isOfLetter && name != "topic.id" {
 				words += fmt.Sprintf(" %s=%s", name, h.Value)
 			}
 		}

@@ -197,8 +197,7 @@ func TestShareRequestsForWhatIsNotThere(t *testing.T) {
 		partition  int32
 		fetch, ack string
 	}{
-		// Kafka: UNKNOWN_TOPIC_ID.
-		{"topic", [16]byte{1, 2, 3}, 0, "fetch UNKNOWN_TOPIC_OR_PARTITION", "UNKNOWN_TOPIC_OR_PARTITION"},
+		{"topic", [16]byte{1, 2, 3}, 0, "fetch UNKNOWN_TOPIC_ID", "UNKNOWN_TOPIC_ID"},
 		{"partition", a.id, 1, "fetch UNKNOWN_TOPIC_OR_PARTITION", "UNKNOWN_TOPIC_OR_PARTITION"},
 		{"negative partition", a.id, -1, "fetch UNKNOWN_TOPIC_OR_PARTITION", "UNKNOWN_TOPIC_OR_PARTITION"},
 		{"subscription", other, 0, "fetch UNKNOWN_TOPIC_OR_PARTITION", notHeld},

@@ -258,6 +258,7 @@ func serveInThePast(behind string, args []string) error {
 		return err
 	}
 	s.awaitCluster(context.Background())
+	s.openShares()
 	s.clock = clock.Real()
 	if err := s.openFrontend(); err != nil {
 		return err

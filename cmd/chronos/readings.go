@@ -79,7 +79,7 @@ func (s *server) figures() health.Figures {
 func (s *server) limits() []condition.Limit {
 	coordinators, clients := s.memory.Metrics(), s.kafka.Metrics()
 	webOpen, webMax := s.web.Connections()
-	sharers := s.shareMetrics()
+	sharers := s.shares.Metrics()
 	return []condition.Limit{
 		{
 			Name: "connections", Used: clients.Connections, Max: clients.ConnectionsMax,

@@ -1,17 +1,6 @@
 package main
 
-import (
-	"github.com/chronosdb/chronosdb/cmd/chronos/metrics"
-	"github.com/chronosdb/chronosdb/groups/dispatch"
-)
-
-// shareMetrics are zero while share groups are not open.
-func (s *server) shareMetrics() dispatch.Metrics {
-	if s.shares == nil {
-		return dispatch.Metrics{}
-	}
-	return s.shares.Metrics()
-}
+import "github.com/chronosdb/chronosdb/cmd/chronos/metrics"
 
 // newExporter returns one over what the server has open.
 func newExporter(s *server) *metrics.Exporter {
@@ -21,7 +10,7 @@ func newExporter(s *server) *metrics.Exporter {
 			Node:    int32(s.config.NodeID),
 			Address: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, s.kafka.Addr()),
 			Kafka:   s.kafka.Metrics(), Replicas: replicas, Groups: s.groups.Metrics(),
-			Transactions: s.transactions.Metrics(), Memory: s.memory.Metrics(), Shares: s.shareMetrics(),
+			Transactions: s.transactions.Metrics(), Memory: s.memory.Metrics(), Shares: s.shares.Metrics(),
 			Offsets: metrics.CountOffsets(metrics.OffsetsOf(s.replicas), s.groups.EachGroup),
 			Levels:  seen.Levels, Limits: seen.Limits, Disk: seen.Disk,
 			Now: replicas.Clock.Server,

@@ -3,6 +3,7 @@ package deadletter
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/base64"
 	"fmt"
 	"strconv"
 	"strings"
@@ -19,7 +20,9 @@ const (
 	HeaderGroup     = headerPrefix + "group"
 	HeaderCount     = headerPrefix + "delivery.count"
 	HeaderMessage   = headerPrefix + "message"
-	// HeaderOmitted says why a letter does not have its record. Kafka has no such header.
+	// HeaderOmitted says why a letter does not have its record, and HeaderTopicID then in which topic
+	// of that name it is. Kafka has no such headers.
+	HeaderTopicID = headerPrefix + "topic.id"
 	HeaderOmitted = headerPrefix + "record.omitted"
 )
 
@@ -43,6 +46,9 @@ func ID(parts ...any) string {
 	return fmt.Sprintf("%s%x", idPrefix, digest.Sum(nil)[:16])
 }
 
+// TopicID writes one as Kafka's tools do.
+func TopicID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
+
 // Letter says from where a record is, and how often and why it has failed.
 type Letter struct {
 	Group, Topic string
@@ -52,6 +58,7 @@ type Letter struct {
 	Message      string
 	// Omitted is why the record itself is not in it; empty if it is.
 	Omitted string
+	TopicID string // counts only then
 }
 
 // Fields returns the letter as a record. r is not looked at if it is omitted.
@@ -71,6 +78,7 @@ func (l *Letter) Fields(r batch.Record, id string, now batch.UnixMs) batch.Recor
 	add(HeaderMessage, l.Message)
 	if l.Omitted != "" {
 		add(HeaderOmitted, l.Omitted)
+		add(HeaderTopicID, l.TopicID)
 	}
 	return f
 }
@@ -113,7 +121,7 @@ func Read(r batch.Record) (l Letter, ok bool) {
 	l = Letter{
 		Group: values[HeaderGroup], Topic: values[HeaderTopic], Partition: int32(partition),
 		Offset: batch.Offset(offset), Count: int16(count), Message: values[HeaderMessage],
-		Omitted: values[HeaderOmitted],
+		Omitted: values[HeaderOmitted], TopicID: values[HeaderTopicID],
 	}
 	return l, badPartition == nil && badOffset == nil && l.Topic != ""
 }

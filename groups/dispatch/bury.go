@@ -184,7 +184,7 @@ func (w *letters) add(r batch.Record, omitted string) {
 	d, p := w.dead[0], w.q.partition
 	l := deadletter.Letter{
 		Group: w.g.id, Topic: w.q.log.Topic(), Partition: p.Index, Offset: d.Offset, Count: d.Count,
-		Message: deadletter.Exhausted, Omitted: omitted,
+		Message: deadletter.Exhausted, Omitted: omitted, TopicID: deadletter.TopicID(p.Topic),
 	}
 	if d.Phase == share.Rejected {
 		l.Message = deadletter.Rejected

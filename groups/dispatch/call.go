@@ -159,7 +159,7 @@ func (c *Call) acknowledgeLocked(
 			fmt.Errorf("%w: this node has handed out none of the partition lately", ledger.ErrNotHeld))
 	}
 	if err := q.ledger.Acknowledge(c.session.holder, acks, at, g.d.ackLatency.add); err != nil {
-		return receipt{}, err
+		return receipt{}, fmt.Errorf("share group %q: %w", g.id, err)
 	}
 	r := receipt{q, q.ticket()}
 	q.wake()

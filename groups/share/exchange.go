@@ -253,6 +253,8 @@ func (g *Group) Decide(w Write, isDurable bool) {
 	s := g.partitions[w.partition]
 	if s.undecided--; isDurable {
 		g.set(s, w.next)
+	} else {
+		s.deltas = deltasMax // A replay may find it all the same, and no delta would follow that.
 	}
 	g.forgetIfVoid(w.partition, s)
 }

@@ -141,6 +141,22 @@ func TestAReplayFindsTheState(t *testing.T) {
 	}
 }
 
+// TestAClaimThatFailsMayBeInTheLog, and must not hide the changes of the tenure that goes on.
+func TestAClaimThatFailsMayBeInTheLog(t *testing.T) {
+	s, many := newStand(), State{Next: 100}
+	for i := range batch.Offset(2 * spansFew) {
+		many.Add(Span{First: 2 * i, Last: 2 * i, Phase: Held, Count: 1})
+	}
+	s.exchange(Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 1, State: many}}})
+	_, writes := s.Exchange(&Exchange{Claims: []Claim{{LeaderEpoch: 4}}}, oneTopic{}, func() Token { return 99 }, false)
+	s.log = append(s.log, writes[0].Records...)
+	s.Decide(writes[0], false)
+	s.exchange(Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 2, State: State{Next: 200}}}})
+	if got := replayed(t, s.log).Describe(oneTopic{}).Partitions[0].State.Next; got != 200 {
+		t.Errorf("a replay finds the group at %d", got)
+	}
+}
+
 func TestWhoMayChangeAState(t *testing.T) {
 	s := newStand()
 	change := func(tenure Token, serial uint64, isWhole bool, want Verdict) {

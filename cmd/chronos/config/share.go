@@ -124,6 +124,12 @@ func (s *Share) brokerConfigs() []api.BrokerConfig {
 			Doc: "Whether dead-letter topics are created (--errors-deadletterqueue-auto-create-topics).",
 		},
 	}
+	for bound, ms := range map[string]string{"": "1000", "min.": "0", "max.": "15000"} {
+		out = append(out, api.BrokerConfig{
+			Name: "group.share." + bound + "assignment.interval.ms", Type: metadata.ConfigInt, Value: ms,
+			Doc: "Without effect: the partitions of share groups are assigned at once.",
+		})
+	}
 	eachNumber(func(i, j int, name, flag, doc string) {
 		out = append(out, api.BrokerConfig{
 			Name: name, Type: metadata.ConfigInt, Value: strconv.FormatInt(s.Numbers[i][j].value(), 10),

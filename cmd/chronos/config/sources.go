@@ -27,8 +27,9 @@ const envPrefix = "CHRONOS_"
 const configFileMax = 1 << 20
 
 // envElsewhere matches variables that begin with CHRONOS_ and are not ours to judge: what the tests
-// read, and what Kubernetes sets in every pod beside a service whose name begins with chronos.
-var envElsewhere = regexp.MustCompile(`^CHRONOS_(REQUIRE_.*|TEST_.*|BIN|MUTANT)$` +
+// read, what chronos share work tells a job, and what Kubernetes sets in every pod beside a service
+// whose name begins with chronos.
+var envElsewhere = regexp.MustCompile(`^CHRONOS_(REQUIRE_.*|TEST_.*|JOB_.*|BIN|MUTANT)$` +
 	`|^CHRONOS_(.+_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT|PORT_\d+_(TCP|UDP)(_.*)?)$`)
 
 // ApplySources completes the flags that the command line left alone: first from the environment,

@@ -103,6 +103,9 @@ type host struct{ *Node }
 
 // Open implements dispatch.Host.
 func (h host) Open(key share.Partition) (dispatch.Log, error) {
+	if id := metadata.TopicID(key.Topic); h.o.Replicas.Image().TopicByID(id) == nil {
+		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopicID, id)
+	}
 	p, err := h.leading(key)
 	if err != nil {
 		return nil, err

@@ -209,6 +209,8 @@ func (s *sending) add(record batch.Record, id string) {
 	}
 	topic := s.n.o.Replicas.Image().Topic(l.Topic)
 	isThere := topic != nil && !topic.Internal && int(l.Partition) < len(topic.Partitions)
+	// In a topic that was made anew, another record has the offset.
+	isThere = isThere && (l.Omitted == "" || l.TopicID == deadletter.TopicID(topic.ID))
 	if isThere && l.Omitted != "" {
 		record, isThere = s.original(keyOf(topic, l.Partition), l.Offset)
 	}
