@@ -36,6 +36,9 @@ chronos() {
 	schedule\ put) "$CHRONOS" "$@" --kafka "$KAFKA" ;;
 	schedule\ cancel) "$CHRONOS" "$@" --http "$HTTP" --yes ;;
 	schedule*|clock*|doctor*) "$CHRONOS" "$@" --http "$HTTP" ;;
+	share\ work) "$CHRONOS" share work --bootstrap "$KAFKA" "${@:3}" ;;
+	share\ config) "$CHRONOS" "$@" --bootstrap "$KAFKA" ;;
+	share*) "$CHRONOS" "$@" --http "$HTTP" ;;
 	consume*) "$CHRONOS" consume -n 1 "${@:2}" --bootstrap "$KAFKA" ;; # a later -n counts
 	*) "$CHRONOS" "$@" --bootstrap "$KAFKA" ;;
 	esac
@@ -88,7 +91,7 @@ func manualPages(t *testing.T) []string {
 func shellExamples(page string) []string {
 	var lines []string
 	inside := false
-	for line := range strings.Lines(page) {
+	for line := range strings.Lines(strings.ReplaceAll(page, "\\\n", "")) {
 		line = strings.TrimSpace(line)
 		switch {
 		case strings.HasPrefix(line, "```"):
@@ -112,6 +115,10 @@ func TestManualExamples(t *testing.T) {
 			}
 			lines := shellExamples(string(page))
 			if len(lines) == 0 {
+				return
+			}
+			if filepath.Base(path) == "work-queues.md" {
+				checkWorkQueue(t, string(page), lines)
 				return
 			}
 			out := runExamples(t, harness.Start(t, harness.Options{}), lines)

@@ -1,0 +1,205 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/log/seeds"
+)
+
+var shareKills = flag.Int("share.kills", 4, "how often TestKillUnderRetriesAndLetters kills")
+
+// What becomes of a job goes by its number.
+const (
+	jobSucceeds = iota
+	jobSucceedsLate
+	jobIsRejected
+	jobNeverWorks
+	jobKinds
+
+	jobLimit     = 3
+	jobsPerKill  = 2000
+	jobTopic     = "jobs"
+	jobDeadTopic = "dlq.jobs"
+)
+
+// jobBooks are what the workers have seen.
+type jobBooks struct {
+	sync.Mutex
+	counts   map[int]int32 // the highest
+	accepted map[int]bool  // or tried to
+	lettered map[int]int
+	faults   []string
+}
+
+// TestKillUnderRetriesAndLetters: whatever is killed when, every job that works is accepted, and every
+// other one has exactly one letter.
+func TestKillUnderRetriesAndLetters(t *testing.T) {
+	t.Run("one node", func(t *testing.T) { killUnderJobs(t, []*harness.Server{harness.Start(t, harness.Options{})}) })
+	t.Run("three brokers", func(t *testing.T) { killUnderJobs(t, harness.StartCluster(t, 3).Brokers) })
+}
+
+func killUnderJobs(t *testing.T, servers []*harness.Server) {
+	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
+	var addrs []string
+	for _, s := range servers {
+		addrs = append(addrs, s.Addr())
+	}
+	connect := func(options ...kgo.Opt) *kgo.Client {
+		client, err := kgo.NewClient(append(options, kgo.SeedBrokers(addrs...), kgo.MetadataMinAge(100*time.Millisecond),
+			kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(client.Close)
+		return client
+	}
+	producer := connect(kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.UnknownTopicRetries(-1))
+	prepareJobs(t, servers[0], kadm.NewClient(producer))
+	b := &jobBooks{counts: map[int]int32{}, accepted: map[int]bool{}, lettered: map[int]int{}}
+	ctx, stop := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer func() { stop(); running.Wait() }()
+	for range 3 {
+		client := connect(kgo.ShareGroup(jobTopic), kgo.ConsumeTopics(jobTopic), kgo.ShareMaxRecords(50),
+			kgo.ShareMaxRecordsStrict())
+		running.Go(func() { b.each(ctx, client, b.work) })
+	}
+	reader := connect(kgo.ConsumeTopics(jobDeadTopic))
+	running.Go(func() { b.each(ctx, reader, func(job int, _ *kgo.Record) { b.lettered[job]++ }) })
+	jobs := 0
+	for range *shareKills {
+		var records []*kgo.Record
+		for ; len(records) < jobsPerKill; jobs++ {
+			records = append(records, &kgo.Record{Topic: jobTopic, Value: []byte(strconv.Itoa(jobs))})
+		}
+		if err := producer.ProduceSync(ctx, records...).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		letters := (jobs - jobsPerKill + rng.IntN(jobsPerKill*3/4)) / 2 // in the middle of the work
+		b.await(t, func() error { return wantAtLeast("letters", len(b.lettered), letters) })
+		s := servers[rng.IntN(len(servers))]
+		s.Kill()
+		s.Up()
+	}
+	if err := harness.Eventually(90*time.Second, func() error { return b.isFinished(ctx, producer, jobs) }); err != nil {
+		t.Error(err)
+	}
+	stop()
+	running.Wait()
+	if err := b.account(jobs); err != nil || len(b.faults) > 0 {
+		t.Errorf("%v %q", err, b.faults)
+	}
+}
+
+func prepareJobs(t *testing.T, s *harness.Server, admin *kadm.Client) {
+	t.Helper()
+	enabled := map[string]*string{"errors.deadletterqueue.group.enable": new("true")}
+	for topic, partitions := range map[string]int32{jobTopic: 6, jobDeadTopic: 4} {
+		if _, err := admin.CreateTopic(t.Context(), partitions, -1, enabled, topic); err != nil {
+			t.Fatal(err)
+		}
+	}
+	runExamples(t, s, []string{fmt.Sprintf("chronos share config %s --config share.auto.offset.reset=earliest"+
+		" --config share.delivery.count.limit=%d --config chronos.share.retry.backoff.ms=20"+
+		" --config errors.deadletterqueue.topic.name=%s", jobTopic, jobLimit, jobDeadTopic)})
+}
+
+func wantAtLeast(what string, got, want int) error {
+	if got < want {
+		return fmt.Errorf("%d %s, want %d", got, what, want)
+	}
+	return nil
+}
+
+// each calls f for the records of a client, with the books locked.
+func (b *jobBooks) each(ctx context.Context, client *kgo.Client, f func(job int, r *kgo.Record)) {
+	for ctx.Err() == nil {
+		for r := range client.PollFetches(ctx).RecordsAll() {
+			job, err := strconv.Atoi(string(r.Value))
+			b.Lock()
+			if f(job, r); err != nil {
+				b.faults = append(b.faults, err.Error())
+			}
+			b.Unlock()
+		}
+	}
+}
+
+func (b *jobBooks) work(job int, r *kgo.Record) {
+	count := r.DeliveryCount()
+	if b.counts[job] = max(b.counts[job], count); count > jobLimit {
+		b.faults = append(b.faults, fmt.Sprintf("job %d has come with count %d", job, count))
+	}
+	switch kind := job % jobKinds; {
+	case kind == jobSucceeds, kind == jobSucceedsLate && count > 1:
+		b.accepted[job] = true
+		r.Ack(kgo.AckAccept)
+	case kind == jobIsRejected:
+		r.Ack(kgo.AckReject)
+	default:
+		r.Ack(kgo.AckRelease)
+	}
+}
+
+// account allows a letter for a job that works, if its last acceptance was lost with a session.
+func (b *jobBooks) account(jobs int) error {
+	for job := range jobs {
+		kind, letters, isSpent := job%jobKinds, b.lettered[job], b.counts[job] == jobLimit
+		works := kind == jobSucceeds || kind == jobSucceedsLate
+		if letters > 1 || works && !b.accepted[job] || !works && letters == 0 ||
+			letters == 1 && kind != jobIsRejected && !isSpent {
+			return fmt.Errorf("job %d has come %d times, and has %d letters", job, b.counts[job], letters)
+		}
+	}
+	return nil
+}
+
+func (b *jobBooks) await(t *testing.T, check func() error) {
+	t.Helper()
+	if err := harness.Eventually(90*time.Second, func() error {
+		b.Lock()
+		defer b.Unlock()
+		return check()
+	}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// isFinished says whether the group starts at the ends, so that no more letters come, and all of them
+// are read.
+func (b *jobBooks) isFinished(ctx context.Context, client *kgo.Client, jobs int) error {
+	r := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+	r.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: jobTopic}}
+	answer, err := r.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	ends, err := kadm.NewClient(client).ListEndOffsets(ctx, jobDeadTopic)
+	done, written, read := 0, 0, 0
+	for _, topic := range answer.Groups[0].Topics {
+		for _, p := range topic.Partitions {
+			done += int(p.StartOffset)
+		}
+	}
+	ends.Each(func(end kadm.ListedOffset) { written += int(end.Offset) })
+	b.Lock()
+	defer b.Unlock()
+	for _, n := range b.lettered {
+		read += n
+	}
+	return errors.Join(err, ends.Error(), wantAtLeast("jobs are done", done, jobs),
+		wantAtLeast("letters are read", read, written))
+}

@@ -1,0 +1,97 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+func work(ctx context.Context, addr string, send func(to []byte) error) error {
+	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ShareGroup("mailer"), kgo.ConsumeTopics("mails"))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	for ctx.Err() == nil {
+		for job := range client.PollFetches(ctx).RecordsAll() {
+			if err := send(job.Value); err != nil {
+				job.Ack(kgo.AckRelease) // again after its backoff; kgo.AckReject gives up at once
+			} else {
+				job.Ack(kgo.AckAccept)
+			}
+		}
+	}
+	return nil
+}
+
+// shellTries is what the example prints, in its order.
+var shellTries = regexp.MustCompile(`(?s)try 1\n.*try 1\n.*try 2\n.*try 3\n.*try 4\n.*\nnobody\n.*sent back: 1 `)
+
+// retryWaits are those of the manual's queue of jobs.
+var retryWaits = []time.Duration{time.Second, 10 * time.Second, time.Minute}
+
+// retrySlack is by how much a retry may be late on a busy machine.
+const retrySlack = 3 * time.Second
+
+// checkWorkQueue runs the manual's queue of jobs in the shell, and meanwhile, at another server, with the
+// worker above, which has to be the page's.
+func checkWorkQueue(t *testing.T, page string, lines []string) {
+	source, err := os.ReadFile("work_queue_test.go")
+	_, code, _ := strings.Cut(page, "```go\n")
+	if code, _, _ = strings.Cut(code, "```"); err != nil || !strings.Contains(string(source), "\n\n"+code+"\n") {
+		t.Fatalf("the page's worker is not the one that is tested (%v):\n%s", err, code)
+	}
+	worker := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, "chronos share work") })
+	other := harness.Start(t, harness.Options{})
+	runExamples(t, other, lines[:worker])
+	ctx, stop := context.WithCancel(t.Context())
+	tries, ended := map[string][]time.Time{}, make(chan error, 1)
+	go func() {
+		ended <- work(ctx, other.Addr(), func(to []byte) error {
+			if tries[string(to)] = append(tries[string(to)], time.Now()); !slices.Contains(to, '@') {
+				return errors.New("no address")
+			}
+			return nil
+		})
+	}()
+	began := time.Now()
+	out := runExamples(t, harness.Start(t, harness.Options{}), lines)
+	if took := time.Since(began); took < 71*time.Second || strings.Count(out, "ann@example.org\n") != 1 ||
+		!shellTries.MatchString(out) {
+		t.Errorf("in %v the shell has printed:\n%s", took, out)
+	}
+	letterCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	letter, err := exec.CommandContext(letterCtx, mustBinary(t), "consume", "dlq.mails", "-n", "1",
+		"--bootstrap", other.Addr()).Output()
+	stop()
+	if err = errors.Join(err, <-ended); err != nil || string(letter) != "nobody\n" ||
+		len(tries["ann@example.org"]) != 1 || len(tries["nobody"]) != 1+len(retryWaits) {
+		t.Fatalf("the worker has tried %v, and the letter is %q: %v", tries, letter, err)
+	}
+	for i, want := range retryWaits {
+		waited := tries["nobody"][i+1].Sub(tries["nobody"][i])
+		if t.Logf("retry %d after %v", i+1, waited); waited < want || waited > want+retrySlack {
+			t.Errorf("retry %d has come after %v, want %v", i+1, waited, want)
+		}
+	}
+}
+
+func mustBinary(t *testing.T) string {
+	t.Helper()
+	bin, err := harness.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return bin
+}
