@@ -59,6 +59,7 @@ compact: ## compact 2 GB of log with a bound on the heap; needs 5 GB of disk
 
 clients: ## run six client libraries against three brokers, which are killed in turn
 	go test ./integration/faults -count=1 -timeout 15m -v -run TestClients -faults.clients $(ARGS)
+	go test ./integration/sharers -count=1 -timeout 15m -v -sharers.all $(ARGS)
 
 faults: ## kill, freeze, damage and part three brokers in network namespaces; needs root
 	go test ./integration/faults -count=1 -timeout 60m -v -run TestRows -faults.all $(ARGS)

@@ -1,0 +1,105 @@
+package sharers
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"os/exec"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+var withAll = flag.Bool("sharers.all", false, "also run older clients, and kill brokers, as make clients does")
+
+// programMax bounds a build, with its downloads, and one run of a program.
+const programMax = 5 * time.Minute
+
+// The topic probe has partitions enough for each order of replicas, so it shows all leaders before a test has topics.
+const (
+	probe           = "probe"
+	probePartitions = 12
+)
+
+// serverFlags shorten waits. The limit of deliveries is high, so that kills alone bring no record to it.
+var serverFlags = []string{
+	"--group-share-min-record-lock-duration", "1s",
+	"--group-share-min-heartbeat-interval", "200ms", "--group-share-heartbeat-interval", "200ms",
+	// A member that closes while its coordinator dies stays in the group, with its partitions, for so long.
+	"--group-share-min-session-timeout", "6s", "--group-share-session-timeout", "6s",
+	"--group-share-delivery-count-limit", "10",
+}
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+func needAll(t *testing.T) {
+	t.Helper()
+	if !*withAll {
+		t.Skip("make clients runs this")
+	}
+}
+
+func startOne(t *testing.T) []string {
+	t.Helper()
+	return []string{harness.Start(t, harness.Options{Args: serverFlags}).Addr()}
+}
+
+func startThree(t *testing.T) *harness.Cluster {
+	t.Helper()
+	needAll(t)
+	c := harness.StartCluster(t, 3, serverFlags...)
+	_, err := kadm.NewClient(newProducer(t, c.Addrs())).CreateTopic(t.Context(), probePartitions, -1, nil, probe)
+	must(t, err)
+	settle(t, c)
+	return c
+}
+
+// settle waits until each broker says that the preferred replicas lead. Then no lead moves but by a kill.
+func settle(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	c.AwaitInSync()
+	for _, addr := range c.Addrs() {
+		must(t, harness.Eventually(workMax, func() error {
+			m, err := harness.Metadata(addr)
+			if err != nil {
+				return err
+			}
+			for _, topic := range m.Topics {
+				for _, p := range topic.Partitions {
+					if p.Leader != p.Replicas[0] {
+						return fmt.Errorf("%d leads a partition of %s on %v", p.Leader, *topic.Topic, p.Replicas)
+					}
+				}
+			}
+			return nil
+		}))
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// command returns one that ends with the test at the latest.
+func command(t *testing.T, program string, args ...string) *exec.Cmd {
+	ctx, cancel := context.WithTimeout(t.Context(), programMax)
+	t.Cleanup(cancel)
+	return exec.CommandContext(ctx, program, args...)
+}
+
+// run wants a program to end with 0, and returns what it has printed.
+func run(t *testing.T, program string, args ...string) string {
+	t.Helper()
+	cmd := command(t, program, args...)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+	return string(out)
+}

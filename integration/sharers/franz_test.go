@@ -1,0 +1,118 @@
+package sharers
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+var franzTests = []string{
+	"TestShareGroupETL", "TestShareGroup", "TestShareGroupAckOnClose", "TestShareGroupOffsetsAdmin",
+}
+
+// What TestShareGroupETL prints when a fifth of its records has been read, and when two thirds have passed both groups.
+const (
+	franzEarly = "level 1 phase 2"
+	franzLate  = "level 2 rebalance 2"
+)
+
+// TestFranz runs the share tests that come with franz-go.
+func TestFranz(t *testing.T) {
+	t.Parallel()
+	binary := filepath.Join(t.TempDir(), "kgo.test")
+	run(t, "go", "test", "-c", "-vet=off", "-ldflags=-w", "-o", binary, "github.com/twmb/franz-go/pkg/kgo")
+	t.Run("one broker", func(t *testing.T) { runFranz(t, binary, startOne(t), franzTests, nil) })
+	t.Run("three brokers", func(t *testing.T) {
+		c := startThree(t)
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...))
+		must(t, err)
+		defer client.Close()
+		admin := kadm.NewClient(client)
+		for _, choose := range []func(*testing.T, *kadm.Client) int32{busiestCoordinator, busiestLeader} {
+			runFranz(t, binary, c.Addrs(), franzTests[:1], map[string]func(){
+				franzEarly: func() { c.Broker(choose(t, admin)).Kill() },
+				franzLate:  c.UpAll,
+			})
+			settle(t, c)
+		}
+		// The others are over in a moment, and take any error for a failure. So their broker dies before.
+		c.Broker(c.Controller()).Kill()
+		for partition := range int32(probePartitions) {
+			c.Leader(probe, partition)
+		}
+		runFranz(t, binary, c.Addrs(), franzTests[1:], nil)
+	})
+}
+
+// busiestCoordinator returns the broker that has the most share groups with members.
+func busiestCoordinator(t *testing.T, admin *kadm.Client) int32 {
+	groups, err := admin.ListGroups(t.Context(), "Stable")
+	must(t, err)
+	weights := map[int32]int64{}
+	for _, g := range groups {
+		weights[g.Coordinator]++
+	}
+	return heaviest(t, weights)
+}
+
+// busiestLeader returns the broker that leads the most records.
+func busiestLeader(t *testing.T, admin *kadm.Client) int32 {
+	topics, err := admin.ListTopics(t.Context())
+	must(t, err)
+	ends, err := admin.ListEndOffsets(t.Context(), topics.Names()...)
+	must(t, err)
+	weights := map[int32]int64{}
+	ends.Each(func(end kadm.ListedOffset) { weights[topics[end.Topic].Partitions[end.Partition].Leader] += end.Offset })
+	return heaviest(t, weights)
+}
+
+func heaviest(t *testing.T, weights map[int32]int64) (node int32) {
+	for other, weight := range weights {
+		if weight > weights[node] {
+			node = other
+		}
+	}
+	if node == 0 {
+		t.Fatalf("no broker has work: %v", weights)
+	}
+	t.Logf("broker %d is killed, by the weights %v", node, weights)
+	return node
+}
+
+// runFranz wants each test to pass, not to skip. It does each act when its text is printed.
+func runFranz(t *testing.T, binary string, addrs, tests []string, acts map[string]func()) {
+	t.Helper()
+	cmd := command(t, binary, "-test.v", "-test.parallel=4", "-test.run=^("+strings.Join(tests, "|")+")$")
+	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(addrs, ","), fmt.Sprint("KGO_TEST_RF=", len(addrs)),
+		"KGO_TEST_RECORDS=50000", "KGO_LOG_LEVEL=none")
+	out, err := cmd.StdoutPipe()
+	must(t, err)
+	cmd.Stderr = cmd.Stdout
+	must(t, cmd.Start())
+	var printed strings.Builder
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		fmt.Fprintln(&printed, lines.Text())
+		for text, act := range acts {
+			if strings.Contains(lines.Text(), text) {
+				delete(acts, text)
+				act()
+			}
+		}
+	}
+	t.Log(&printed)
+	must(t, cmd.Wait())
+	for _, name := range tests {
+		if !strings.Contains(printed.String(), "--- PASS: "+name+" ") {
+			t.Errorf("%s has not passed", name)
+		}
+	}
+	for text := range acts {
+		t.Errorf("%q was never printed", text)
+	}
+}

@@ -1,0 +1,222 @@
+package sharers
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+const (
+	queueName       = "jobs" // of the topic and of the group
+	queuePartitions = 3
+	// roundRecords take the members a second, at a millisecond for each.
+	roundRecords = 2400
+	workMax      = time.Minute
+)
+
+// queue is a topic, a program whose members work on it, and what they have said.
+type queue struct {
+	t                    *testing.T
+	producer, transactor *kgo.Client
+	jobs                 map[place]string // what is committed
+	sent                 int
+	book                 *book
+	ended                chan struct{} // closed when the program's output ends
+}
+
+// program returns the command of members, Sharer.java or sharer.py.
+type program func(t *testing.T, addrs string) *exec.Cmd
+
+// workOnOne has the members work on one broker, where none of them may hear of an error.
+func workOnOne(t *testing.T, p program) {
+	q := startQueue(t, startOne(t), p)
+	q.feed()
+	q.finish()
+	q.book.mu.Lock()
+	defer q.book.mu.Unlock()
+	for event := range q.book.tally {
+		if !strings.Contains("accept release reject renew drop confirmed", event) {
+			t.Errorf("an acknowledgement was refused with %s", event)
+		}
+	}
+}
+
+// workUnderKills kills the coordinator and then two leaders, each while records are held and more wait. The work has
+// to end without the dead broker, and goes on while that one comes back.
+func workUnderKills(t *testing.T, p program) {
+	c := startThree(t)
+	q := startQueue(t, c.Addrs(), p)
+	for round := range int32(3) {
+		c.AwaitInSync()
+		confirmed := q.book.count("confirmed")
+		q.feed()
+		q.await("confirmations", func() bool { return q.book.count("confirmed") >= confirmed+roundRecords/4 })
+		victim := victimOf(c, round)
+		c.Broker(victim).Kill()
+		killed, open := time.Now(), len(q.book.open(q.jobs))
+		q.send(q.producer, roundRecords/8, true)
+		q.await("the round's end", func() bool { return len(q.book.open(q.jobs)) == 0 })
+		t.Logf("broker %d was killed with %d records open; they took %s", victim, open, time.Since(killed))
+		q.send(q.producer, roundRecords/2, true)
+		c.UpAll()
+	}
+	q.finish()
+}
+
+// victimOf returns the coordinator in round 0, and later the leader of a partition: if possible, not the coordinator.
+func victimOf(c *harness.Cluster, round int32) int32 {
+	coordinator := c.Coordinator(harness.OfGroup, queueName)
+	if round == 0 {
+		return coordinator
+	}
+	for i := range int32(queuePartitions) {
+		if leader := c.Leader(queueName, (round+i)%queuePartitions); leader != coordinator {
+			return leader
+		}
+	}
+	return coordinator
+}
+
+func startQueue(t *testing.T, addrs []string, p program) *queue {
+	q := &queue{t: t, jobs: map[place]string{}, book: newBook(), ended: make(chan struct{})}
+	q.producer, q.transactor = newProducer(t, addrs), newProducer(t, addrs, kgo.TransactionalID(queueName))
+	_, err := kadm.NewClient(q.producer).CreateTopic(t.Context(), queuePartitions, -1, nil, queueName)
+	must(t, err)
+	q.configure("share.auto.offset.reset", "earliest")
+	q.configure("share.isolation.level", "read_committed")
+	q.configure("share.record.lock.duration.ms", "8000")
+	cmd := p(t, strings.Join(addrs, ","))
+	var logs strings.Builder
+	cmd.Stderr = &logs
+	out, err := cmd.StdoutPipe()
+	must(t, err)
+	must(t, cmd.Start())
+	go func() {
+		defer close(q.ended)
+		for lines := bufio.NewScanner(out); lines.Scan(); {
+			q.book.note(lines.Text())
+		}
+	}()
+	t.Cleanup(func() { // The end of the test's context has killed it.
+		<-q.ended
+		if err := cmd.Wait(); t.Failed() {
+			t.Logf("%s: %v\n%s", cmd, err, &logs)
+		}
+	})
+	return q
+}
+
+func newProducer(t *testing.T, addrs []string, more ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(append(more, kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic(queueName),
+		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchMaxBytes(1024),
+		kgo.MetadataMinAge(100*time.Millisecond))...)
+	must(t, err)
+	t.Cleanup(client.Close)
+	return client
+}
+
+func (q *queue) configure(name, value string) {
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: queueName,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
+	}}
+	resp, err := req.RequestWith(q.t.Context(), q.producer)
+	must(q.t, err)
+	must(q.t, kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+}
+
+// feed appends a round: transactions that are committed and aborted by turns, with plain records in and behind them.
+func (q *queue) feed() {
+	const transactions, records = 4, 30
+	for i := range transactions {
+		commits := i%2 == 0
+		must(q.t, q.transactor.BeginTransaction())
+		q.send(q.transactor, records, commits)
+		if i == transactions-1 { // These wait behind the open transaction, and so come all at once.
+			q.send(q.producer, roundRecords, true)
+			q.send(q.transactor, records, commits)
+		}
+		must(q.t, q.transactor.EndTransaction(q.t.Context(), kgo.TransactionEndTry(commits)))
+	}
+	q.send(q.producer, records, true)
+}
+
+func (q *queue) send(client *kgo.Client, count int, isJob bool) {
+	records := make([]*kgo.Record, count)
+	for i := range records {
+		q.sent++
+		records[i] = kgo.StringRecord(fmt.Sprint("job-", q.sent))
+	}
+	ctx, cancel := context.WithTimeout(q.t.Context(), workMax)
+	defer cancel()
+	must(q.t, client.ProduceSync(ctx, records...).FirstErr())
+	for _, r := range records {
+		if isJob {
+			q.jobs[place{r.Partition, r.Offset}] = string(r.Value)
+		}
+	}
+}
+
+func (q *queue) await(what string, holds func() bool) {
+	q.t.Helper()
+	err := harness.Eventually(workMax, func() error {
+		select {
+		case <-q.ended:
+			q.t.Fatal("the program has ended")
+		default:
+		}
+		if holds() {
+			return nil
+		}
+		return fmt.Errorf("waited in vain for %s", what)
+	})
+	if err != nil {
+		q.t.Fatalf("%v\n%v", err, q.book.judge(q.jobs))
+	}
+}
+
+// finish waits until the server says too that all is done, so that nothing more can come, and judges.
+func (q *queue) finish() {
+	q.await("all records", func() bool { return len(q.book.open(q.jobs)) == 0 })
+	q.await("the start offsets to pass all records", q.isDrained)
+	q.book.mu.Lock()
+	q.t.Logf("%d records: %v", len(q.jobs), q.book.tally)
+	q.book.mu.Unlock()
+	must(q.t, q.book.judge(q.jobs))
+	for _, event := range []string{"accept", "release", "reject", "confirmed"} {
+		if q.book.count(event) == 0 {
+			q.t.Errorf("no member has said %q", event)
+		}
+	}
+}
+
+func (q *queue) isDrained() bool {
+	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+	req.Groups = []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: queueName}}
+	resp, err := req.RequestWith(q.t.Context(), q.producer)
+	if err != nil || len(resp.Groups[0].Topics) == 0 {
+		return false
+	}
+	starts := map[int32]int64{}
+	for _, p := range resp.Groups[0].Topics[0].Partitions {
+		starts[p.Partition] = p.StartOffset
+	}
+	for at := range q.jobs {
+		if at.offset >= starts[at.partition] {
+			return false
+		}
+	}
+	return true
+}
