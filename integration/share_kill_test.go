@@ -74,7 +74,7 @@ func killUnderJobs(t *testing.T, servers []*harness.Server) {
 	defer func() { stop(); running.Wait() }()
 	for range 3 {
 		client := connect(kgo.ShareGroup(jobTopic), kgo.ConsumeTopics(jobTopic), kgo.ShareMaxRecords(50),
-			kgo.ShareMaxRecordsStrict())
+			kgo.ShareMaxRecordsStrict(), kgo.FetchMaxWait(20*time.Millisecond)) // It asks the brokers in turn.
 		running.Go(func() { b.each(ctx, client, b.work) })
 	}
 	reader := connect(kgo.ConsumeTopics(jobDeadTopic))

@@ -91,14 +91,14 @@ func New(state share.State, end batch.Offset, rules Rules, at Moment, seed uint6
 }
 
 // restore begins with a crash or a change of leader, which has taken all locks. That was no fault
-// of the records: one that was on its last delivery has that again.
+// of the records: none is a suspect for it, and one that was on its last delivery has that again.
 func (l *Ledger) restore(e *entry, span share.Span) {
 	e.phase, e.count = span.Phase, span.Count
 	if mutant.On(mutant.ShareCountForgotten) {
 		e.count = 0
 	}
 	if e.phase == share.Held {
-		e.phase, e.count = share.Lapsed, min(e.count, l.rules.DeliveryLimit-1)
+		e.phase, e.count = share.Released, min(e.count, l.rules.DeliveryLimit-1)
 		e.isDirty, l.isDirty = true, true
 	}
 	if e.phase.ComesAgain() && !mutant.On(mutant.ShareBackoffForgotten) {

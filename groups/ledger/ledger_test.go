@@ -96,6 +96,15 @@ func TestAnAcknowledgementCountsWholeOrNotAtAll(t *testing.T) {
 	}
 }
 
+// TestACrashOfTheLeaderMakesNoSuspects: one by one they would take a client that asks its brokers in
+// turn a second each.
+func TestACrashOfTheLeaderMakesNoSuspects(t *testing.T) {
+	held := share.State{Next: 9, Spans: []share.Span{{First: 0, Last: 8, Phase: share.Held, Count: 5}}}
+	if got := take(New(held, end, rules, Moment{}, 1), 1, 9); !slices.Equal(got, []Range{{0, 8, 5}}) {
+		t.Errorf("a member gets %v", got)
+	}
+}
+
 // TestAStateBeyondTheEndIsCut: a power cut in the mode periodic has taken records, or a reset has named
 // an offset that is not there. The records that get those offsets are new ones.
 func TestAStateBeyondTheEndIsCut(t *testing.T) {

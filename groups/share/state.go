@@ -19,7 +19,7 @@ const (
 	Done Phase = iota
 	// Held is locked for a member.
 	Held
-	// Released was given back by its member, and comes again.
+	// Released was given back by its member, or its leader has gone. It comes again.
 	Released
 	// Lapsed comes again because its member said nothing: the lock ran out, or the member went.
 	Lapsed
