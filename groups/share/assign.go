@@ -2,6 +2,7 @@ package share
 
 import (
 	"encoding/binary"
+	"time"
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
@@ -14,6 +15,23 @@ const Assignor = "simple"
 // is slow or dead would hold the partition up.
 const sharersMin = 2
 
+// overdueBeats is after how many intervals without a heartbeat a member's seats are dealt to others
+// as well. Workers that were killed would else keep a partition from the living for a whole
+// session.
+const overdueBeats = 2
+
+func (g *Group) noteOverdue(now time.Time) {
+	hasChanged := false
+	for _, m := range g.members {
+		if isOverdue := now.After(m.overdueAt); isOverdue != m.isOverdue {
+			m.isOverdue, hasChanged = isOverdue, true
+		}
+	}
+	if hasChanged && g.assignedFor != 0 {
+		g.raiseEpoch()
+	}
+}
+
 // assign brings the targets up to date. Nothing has to be handed over in a share group, so they are
 // in force at once, and are not stored: they follow from members and topics.
 func (g *Group) assign(topics consumer.Topics) {
@@ -23,7 +41,9 @@ func (g *Group) assign(topics consumer.Topics) {
 	members, subscribers := g.sorted(), map[string][]int{}
 	for i, m := range members {
 		for _, name := range m.topics {
-			subscribers[name] = append(subscribers[name], i)
+			if !m.isOverdue {
+				subscribers[name] = append(subscribers[name], i)
+			}
 		}
 	}
 	lists := make([][]assignor.TopicPartitions, len(members))
@@ -36,6 +56,9 @@ func (g *Group) assign(topics consumer.Topics) {
 	}
 	hasChanged := false
 	for i, m := range members {
+		if m.isOverdue {
+			continue // It may still work on what it has.
+		}
 		target := assignor.NewAssignment(lists[i])
 		hasChanged = hasChanged || !target.Equal(m.target)
 		m.target = target

@@ -70,7 +70,10 @@ type member struct {
 	epoch, previousEpoch int32
 	target               assignor.Assignment
 	deadline             time.Time
-	bytes                int64
+	// overdueAt is when it has missed so many heartbeats that nobody counts on it.
+	overdueAt time.Time
+	isOverdue bool
+	bytes     int64
 }
 
 // NewGroup returns a group without members.
@@ -186,8 +189,9 @@ func (g *Group) Heartbeat(at consumer.Moment, o Options, r *HeartbeatRequest) He
 		g.remove(m)
 		return HeartbeatResponse{MemberEpoch: LeaveEpoch}
 	}
-	m.deadline = at.Now.Add(o.SessionTimeout)
+	m.hear(at.Now, o)
 	g.update(m, r)
+	g.noteOverdue(at.Now)
 	g.assign(at.Topics)
 	if m.epoch != g.epoch {
 		m.epoch, m.previousEpoch = g.epoch, r.MemberEpoch
@@ -198,6 +202,10 @@ func (g *Group) Heartbeat(at consumer.Moment, o Options, r *HeartbeatRequest) He
 		answer.HasAssignment, answer.Assignment = true, m.target
 	}
 	return answer
+}
+
+func (m *member) hear(now time.Time, o Options) {
+	m.deadline, m.overdueAt = now.Add(o.SessionTimeout), now.Add(overdueBeats*o.HeartbeatInterval)
 }
 
 // admit finds the member of a request, or takes it in.

@@ -192,7 +192,8 @@ func (g *Group) Loaded(now time.Time, o Options) {
 		g.savedEpoch = g.epoch
 	}
 	for _, m := range g.members {
-		m.deadline, g.epoch = now.Add(o.SessionTimeout), max(g.epoch, m.epoch)
+		m.hear(now, o)
+		g.epoch = max(g.epoch, m.epoch)
 		g.weigh(m)
 	}
 	if len(g.members) > 0 {
