@@ -151,10 +151,10 @@ func TestShareSessionsAndSize(t *testing.T) {
 		}
 	}, func(w *sharing) {
 		w.shares("a", 0, "orders")
-		b := w.shares("b", 0, "orders")
+		w.shares("b", 0, "orders")
 		wantErr(t, w.shareBeat("g", "c", 0, "orders").Get().Err, consumer.ErrGroupMaxSizeReached)
 		w.Advance(session - time.Millisecond)
-		w.shares("b", 0, "orders") // A member may join again in a full group.
+		b := w.shares("b", 0, "orders") // A member may join again in a full group.
 		wantErr(t, w.shareBeat("g", "a", 99).Get().Err, consumer.ErrFencedMemberEpoch)
 		w.wantSharers("a", "b")
 		w.Advance(time.Millisecond)
