@@ -57,7 +57,8 @@ func (b *bench) heats() []heat {
 			goals: map[string]float64{figureP50: 10},
 		},
 		{name: fmt.Sprintf("%d idle consumers", idleFetches), field: defaultField, run: b.raceIdle},
-		b.shareHeat(), // after the others: it leaves Kafka with a hundred partitions of its own
+		// After the others: they leave Kafka with a hundred partitions of its own.
+		b.shareHeat(readBefore), b.shareHeat(justWritten),
 		{name: "new server", field: defaultField, fresh: true, run: b.raceFootprint},
 	}, b.scheduleHeats())
 }

@@ -20,6 +20,15 @@ const (
 	shareRecordsMin = 200_000
 )
 
+// backlog says what has been done with the records that a group finds. It matters because writing
+// leaves them in Kafka's page cache and not in ours.
+type backlog string
+
+const (
+	readBefore  backlog = "read before"
+	justWritten backlog = "just written"
+)
+
 // shareSection measures the records that the members of one share group get and accept.
 func shareSection(ctx context.Context, b *bench) error {
 	title := fmt.Sprintf("Share group: %d members, %s, %s, each record acknowledged by itself",
@@ -34,7 +43,7 @@ func shareSection(ctx context.Context, b *bench) error {
 		return err
 	}
 	all, err := b.takeTurns(contender{name: chronosName, run: func() (sample, error) {
-		return b.shareRun(ctx, chronos)
+		return b.shareRun(ctx, chronos, readBefore)
 	}})
 	if err != nil {
 		return errors.Join(err, chronos.end())
@@ -52,18 +61,18 @@ func shareSection(ctx context.Context, b *bench) error {
 }
 
 func shareWork(ctx context.Context, b *bench, t *target) error {
-	s, err := b.shareRun(ctx, t)
+	s, err := b.shareRun(ctx, t, readBefore)
 	b.noteSample("share group", s)
 	return err
 }
 
 // shareHeat is without NATS, whose consumers have no partitions to share.
-func (b *bench) shareHeat() heat {
+func (b *bench) shareHeat(records backlog) heat {
 	return heat{
-		name:  fmt.Sprintf("share group, %d members", shareMembers),
+		name:  fmt.Sprintf("share group, records %s", records),
 		field: kafkaField, goals: map[string]float64{figureRate: 1},
 		run: func(ctx context.Context, e entrant) error {
-			s, err := b.shareRun(ctx, e.server)
+			s, err := b.shareRun(ctx, e.server, records)
 			b.noteLoad(s)
 			return err
 		},
@@ -71,20 +80,22 @@ func (b *bench) shareHeat() heat {
 }
 
 // shareRun fills a new topic, and lets a new group work it off.
-func (b *bench) shareRun(ctx context.Context, t *target) (sample, error) {
+func (b *bench) shareRun(ctx context.Context, t *target, records backlog) (sample, error) {
 	each := max(int(2*shareRateGoal*b.seconds), shareRecordsMin) / sharePartitions
 	topic, err := t.newShareTopic(ctx, sharePartitions, 0)
 	if err != nil {
 		return sample{}, err
 	}
-	s, err := b.shareInto(ctx, t, topic, each)
+	s, err := b.shareInto(ctx, t, topic, each, records)
 	if err != nil {
 		return s, err
 	}
 	return s, t.dropTopic(ctx, topic)
 }
 
-func (b *bench) shareInto(ctx context.Context, t *target, topic string, each int) (sample, error) {
+func (b *bench) shareInto(
+	ctx context.Context, t *target, topic string, each int, records backlog,
+) (sample, error) {
 	g, err := joinShareGroup(t, topic, shareMembers)
 	if err != nil {
 		return sample{}, err
@@ -95,6 +106,11 @@ func (b *bench) shareInto(ctx context.Context, t *target, topic string, each int
 		return sample{}, err
 	}
 	flushDisk()
+	if records == readBefore {
+		if _, err := consumeRun(ctx, t, topic, f.records); err != nil {
+			return sample{}, fmt.Errorf("warm the page cache: %w", err)
+		}
+	}
 	if err := g.awaitAssigned(ctx, sharePartitions); err != nil {
 		return sample{}, err
 	}

@@ -68,7 +68,8 @@ type shareGroup struct {
 func joinShareGroup(t *target, topic string, members int) (*shareGroup, error) {
 	g := &shareGroup{topic: topic}
 	for range members {
-		cl, err := t.client(kgo.ShareGroup(topic), kgo.ConsumeTopics(topic),
+		// A fetch at each poll, as Java's consumer has it. Else they would begin before the clock does.
+		cl, err := t.client(kgo.ShareGroup(topic), kgo.ConsumeTopics(topic), kgo.MaxConcurrentFetches(0),
 			kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 				if err := results.Error(); err != nil {
 					g.refused.CompareAndSwap(nil, &err)
