@@ -223,6 +223,59 @@ func TestALateClaimTakesNoLocks(t *testing.T) {
 	})
 }
 
+// TestASlowClaimTakesNoLocks: it is still searching when its member has gone, and another has come.
+func TestASlowClaimTakesNoLocks(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		found := make(chan struct{})
+		w.parts[0].onFirst = func() { <-found }
+		early := w.member("early", w.nodes[0])
+		early.begin(ask{limits: exactly(1)}, func(result) {})
+		early.disconnect()
+		w.parts[0].onFirst = nil
+		m := w.joined(1)[0]
+		w.parts[0].produce(1)
+		m.fetch(1, "0-0:1")
+		close(found)
+		w.pass(time.Second)
+		m.say(ledger.Accept, 0, 0)
+	})
+}
+
+// TestSessionsBeginWithAnyPartition, or a killer in the second would always be fetched ahead.
+func TestSessionsBeginWithAnyPartition(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		w.joined(1)
+		w.parts[0].produce(64)
+		w.parts[1].produce(64)
+		var first [2]int
+		for i := range 64 {
+			m := w.member(fmt.Sprint("new ", i), w.nodes[0])
+			first[m.do(ask{limits: exactly(1), parks: true}).deliveries[0].part]++
+			m.disconnect()
+		}
+		if first[0] == 0 || first[1] == 0 {
+			t.Errorf("the first records were of the partitions %v times", first)
+		}
+	})
+}
+
+// TestALargeBatchIsNotReadAgainAtOnce for a member that has little credit left, but soon.
+func TestALargeBatchIsNotReadAgainAtOnce(t *testing.T) {
+	s := defaults()
+	s.LocksMax = 100
+	inWorld(t, s, func(w *world) {
+		m, p := w.joined(1)[0], w.parts[0]
+		for range 2 {
+			p.add(p.build(90, 1000, batch.BuilderOptions{}.NoProducer()))
+		}
+		fetch := ask{limits: dispatch.Limits{Records: 50, MaxBytes: 1 << 20}}
+		m.want(m.do(fetch), "0-89:1")
+		m.want(m.do(fetch), "")
+		w.pass(20 * time.Millisecond)
+		m.want(m.do(fetch), "90-99:1")
+	})
+}
+
 func TestALetterIsTriedAgainWhenItsMemberHasLeft(t *testing.T) {
 	s := defaults()
 	s.Buries = true

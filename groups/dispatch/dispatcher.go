@@ -43,7 +43,7 @@ type Dispatcher struct {
 	running sync.WaitGroup
 
 	sessions, places, records atomic.Int64
-	claims                    atomic.Uint64 // how many were sent
+	claims                    atomic.Uint64 // the last number of any
 	isDraining, isFull        atomic.Bool
 	ackLatency                latencies
 

@@ -15,6 +15,13 @@ import (
 // in another batch.
 const readsMax = 256
 
+// readSlack is the part of a batch, one in so many, by which the next may be larger than the last.
+const readSlack = 16
+
+// A batch of largeBatchBytes or more is not read again for a few records, if their member was given
+// others within portionWait. Its acknowledgements are then about to make room for more.
+const largeBatchBytes, portionWait = 64 << 10, 20 * time.Millisecond
+
 // patienceMin and patienceMax bound Prospect.Patience.
 const patienceMin, patienceMax = time.Millisecond, 500 * time.Millisecond
 
@@ -32,6 +39,17 @@ func (c *Call) want(l Limits) ledger.Want {
 		Holder: c.session.holder, Records: l.Records, IsExact: l.IsExact,
 		NoNew: c.g.d.hasNoRoom(),
 	}
+}
+
+func (s *session) supply(
+	q *queue, w *ledger.Want, end batch.Offset, at ledger.Moment,
+) ledger.Supply {
+	w.Sharers, w.Portion = q.sharers, 0
+	isServed := w.HasSome || at.Running-s.sentAt < portionWait
+	if isServed && !w.IsExact && q.batchBytes >= largeBatchBytes {
+		w.Portion = q.batchBytes / q.recordBytes
+	}
+	return q.ledger.Supply(w, end)
 }
 
 // Prospect is what Poll has found.
@@ -84,8 +102,7 @@ func (c *Call) Poll(l Limits) (found Prospect) {
 		}
 		end := q.log.End(q.settings.ReadsCommitted)
 		c.isUrgent = c.isUrgent || q.settings.ReadsCommitted != c.isCommitted // It was just changed.
-		w.Sharers = q.sharers
-		supply := q.ledger.Supply(&w, end)
+		supply := s.supply(q, &w, end, at)
 		bytes, records = bytes+supply.Records*q.recordBytes, records+supply.Records
 		if supply.Records > 0 {
 			found.HasSome = true
@@ -195,16 +212,21 @@ func (t *taking) plan(q *queue) (r read, ok bool) {
 	g := t.c.g
 	g.mu.Lock()
 	defer g.unlock()
-	left := t.maxBytes - len(t.buffer)
-	if g.refreshLocked(q, g.d.now()) != nil || !t.c.session.fetches(q) ||
+	left, at := t.maxBytes-len(t.buffer), g.d.now()
+	if g.refreshLocked(q, at) != nil || !t.c.session.fetches(q) ||
 		len(t.buffer) > 0 && left < q.batchBytes {
 		return r, false
 	}
 	r.isCommitted = q.settings.ReadsCommitted
-	r.end, t.want.Sharers = q.log.End(r.isCommitted), q.sharers
-	supply := q.ledger.Supply(&t.want, r.end)
-	r.from, r.bytes = supply.From, max(min(left, supply.InRow*q.recordBytes), 1)
-	r.roomBytes = max(r.bytes, q.batchBytes)
+	r.end = q.log.End(r.isCommitted)
+	supply := t.c.session.supply(q, &t.want, r.end, at)
+	// A log reads all that it is asked for, also a part of a batch. Asked for a byte, it reads one
+	// batch.
+	r.from, r.bytes = supply.From, 1
+	if batches := min(left, supply.InRow*q.recordBytes) / max(q.batchBytes, 1); batches > 1 {
+		r.bytes = min(left, batches*q.batchBytes+q.batchBytes/readSlack)
+	}
+	r.roomBytes = max(r.bytes, q.batchBytes+q.batchBytes/readSlack)
 	// An answer ascends. What has come free meanwhile before its end is for the next one.
 	return r, supply.Records > 0 && r.from >= t.behind
 }

@@ -62,7 +62,7 @@ type record struct {
 	isFirm              bool
 
 	mayBeAccepted, mayBeRejected bool // since its last delivery
-	mayBeSpared                  bool // its member went, and it has its last delivery again
+	mayBeSpared                  bool // its member or a leader went, and it has its last delivery again
 	isOver, isAccepted           bool // as a member or its letter has said
 	letters                      int
 }
@@ -427,8 +427,9 @@ func (h *history) delivered(m *member, d delivery, era, claims int) {
 	if d.count > 1 {
 		h.seen["redelivered"]++
 	}
+	r.mayBeAccepted, r.mayBeRejected = false, false
+	r.mayBeSpared = r.era != era && d.count == h.settings.DeliveryLimit
 	r.count, r.era, r.isSure = d.count, era, claims == b.claims && m.n == h.parts[d.part].leader
-	r.mayBeAccepted, r.mayBeRejected, r.mayBeSpared = false, false, false
 	if h.lockFor(r, m); b.held(nil) > h.settings.LocksMax {
 		h.fail(d, "%d records are held", b.held(nil))
 	}

@@ -23,6 +23,7 @@ type partition struct {
 	epoch      batch.LeaderEpoch
 	watchers   progress.Watchers
 	reads      atomic.Int64
+	onFirst    func() // is called in a search for the first offset
 }
 
 type abortedTxn struct {
@@ -101,14 +102,20 @@ type ledLog struct {
 	epoch batch.LeaderEpoch
 }
 
-func (l *ledLog) Topic() string                      { return topicName }
-func (l *ledLog) LeaderEpoch() batch.LeaderEpoch     { return l.epoch }
-func (l *ledLog) Settings(string) dispatch.Settings  { return l.n.w.settings }
-func (l *ledLog) First(string) (batch.Offset, error) { return l.p.start, nil }
-func (l *ledLog) Start() batch.Offset                { return l.p.start }
-func (l *ledLog) End(bool) batch.Offset              { return l.p.end }
-func (l *ledLog) Served(int, int)                    {}
-func (l *ledLog) Unwatch(w *progress.Watcher)        { l.p.watchers.Remove(w) }
+func (l *ledLog) Topic() string                     { return topicName }
+func (l *ledLog) LeaderEpoch() batch.LeaderEpoch    { return l.epoch }
+func (l *ledLog) Settings(string) dispatch.Settings { return l.n.w.settings }
+func (l *ledLog) First(string) (batch.Offset, error) {
+	if l.p.onFirst != nil {
+		l.p.onFirst()
+	}
+	return l.p.start, nil
+}
+
+func (l *ledLog) Start() batch.Offset         { return l.p.start }
+func (l *ledLog) End(bool) batch.Offset       { return l.p.end }
+func (l *ledLog) Served(int, int)             {}
+func (l *ledLog) Unwatch(w *progress.Watcher) { l.p.watchers.Remove(w) }
 
 func (l *ledLog) Watch(w *progress.Watcher, above batch.Offset) {
 	if l.p.watchers.Add(w, above); l.p.end > above {

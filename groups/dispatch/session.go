@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -27,7 +28,9 @@ type session struct {
 	// connections have what stops the watch on each.
 	connections map[context.Context]func() bool
 	places      map[share.Partition]*place
-	// order has the same places. Each fetch begins one further, so that none is always last.
+	// order has the same places. Each fetch begins one further, so that none is always last. The
+	// first begins anywhere: a job that kills each session must not always be the one fetched ahead,
+	// for which another is blamed.
 	order  []*place
 	turn   int
 	parked *progress.Watcher // of the fetch that waits, if one does
@@ -97,7 +100,7 @@ func (g *group) openLocked(old *session, r *Request) (*session, error) {
 	}
 	g.mu.lastHolder = g.mu.lastHolder%math.MaxUint32 + 1
 	s := &session{
-		member: r.Member, holder: g.mu.lastHolder,
+		member: r.Member, holder: g.mu.lastHolder, turn: rand.IntN(sessionPlacesMax),
 		connections: map[context.Context]func() bool{}, places: map[share.Partition]*place{},
 	}
 	g.mu.sessions[s.member] = s

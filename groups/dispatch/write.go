@@ -26,6 +26,9 @@ const (
 type exchange struct {
 	share.Exchange
 	claiming, changing []*queue
+	// number is that of its claims. It is drawn while their queues are alive, so that those of their
+	// successors have higher ones, however long it takes to send them.
+	number uint64
 }
 
 // write is the one goroutine of a group that talks to its coordinator. While it waits for an
@@ -86,6 +89,9 @@ func (g *group) collect() *exchange {
 		g.mu.isWriting = false
 		return nil
 	}
+	if len(x.claiming) > 0 {
+		x.number = g.d.claims.Add(1)
+	}
 	return x
 }
 
@@ -105,8 +111,7 @@ func (g *group) findFirsts(x *exchange) {
 		}
 		claiming = append(claiming, q)
 		x.Claims = append(x.Claims, share.Claim{
-			Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: q.first,
-			Number: g.d.claims.Add(1),
+			Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: q.first, Number: x.number,
 		})
 	}
 	x.claiming = claiming

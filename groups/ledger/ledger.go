@@ -36,6 +36,9 @@ type entry struct {
 	phase   share.Phase
 	before  share.Phase // from which it was taken
 	isDirty bool        // it has changed since the last Change
+	// isSpared says that silence does not end the record yet. A crash has hidden how its last
+	// delivery went, so it comes in company although it might be a suspect.
+	isSpared bool
 }
 
 func (e *entry) isReady() bool { return e.phase.ComesAgain() && e.until == 0 }
@@ -99,7 +102,7 @@ func (l *Ledger) restore(e *entry, span share.Span) {
 	}
 	if e.phase == share.Held {
 		e.phase, e.count = share.Released, min(e.count, l.rules.DeliveryLimit-1)
-		e.isDirty, l.isDirty = true, true
+		e.isDirty, l.isDirty, e.isSpared = true, true, true
 	}
 	if e.phase.ComesAgain() && !mutant.On(mutant.ShareBackoffForgotten) {
 		e.until = int64(span.Due)
@@ -142,14 +145,18 @@ func (l *Ledger) move(e *entry, to share.Phase, h Holder, until int64) {
 // fail ends a delivery without success. The record comes again in the given phase, unless that was
 // its last one.
 func (l *Ledger) fail(e *entry, as share.Phase, at Moment, backoff Backoff) {
-	switch {
+	count := e.count
+	if e.isSpared && as == share.Lapsed {
+		e.count = min(count, l.rules.DeliveryLimit-1)
+	}
+	switch e.isSpared = false; {
 	case e.count >= l.rules.DeliveryLimit && !mutant.On(mutant.ShareLimitIgnored):
 		l.giveUp(e, share.Exhausted)
 	case backoff.FirstMs == 0 || mutant.On(mutant.ShareBackoffSkipped):
 		l.move(e, as, 0, 0)
 	default:
 		// Now is rounded down, and nothing may come early.
-		l.move(e, as, 0, int64(at.Now)+1+backoff.afterMs(e.count, l.rand.Float64()))
+		l.move(e, as, 0, int64(at.Now)+1+backoff.afterMs(count, l.rand.Float64()))
 	}
 }
 
@@ -228,7 +235,7 @@ func (l *Ledger) Abandon(h Holder, at Moment, isBlamed bool) {
 			l.fail(e, share.Lapsed, at, Backoff{})
 			isBlamed = false
 		default:
-			e.count = min(e.count, l.rules.DeliveryLimit-1)
+			e.count, e.isSpared = min(e.count, l.rules.DeliveryLimit-1), false
 			l.move(e, share.Lapsed, 0, 0)
 		}
 	}

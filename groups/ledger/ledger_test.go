@@ -96,12 +96,30 @@ func TestAnAcknowledgementCountsWholeOrNotAtAll(t *testing.T) {
 	}
 }
 
+func TestAMemberThatHoldsMuchWaitsForAPortion(t *testing.T) {
+	for held, want := range map[int]int{0: 1000, 250: 750, 251: 0} {
+		l := New(share.State{}, end, rules, Moment{}, 1)
+		take(l, 1, held)
+		if got := l.Supply(&Want{Holder: 1, Sharers: 2, Records: 5000, Portion: 900}, end); got.Records != want {
+			t.Errorf("who holds %d can have %d, want %d", held, got.Records, want)
+		}
+	}
+}
+
 // TestACrashOfTheLeaderMakesNoSuspects: one by one they would take a client that asks its brokers in
 // turn a second each.
 func TestACrashOfTheLeaderMakesNoSuspects(t *testing.T) {
 	held := share.State{Next: 9, Spans: []share.Span{{First: 0, Last: 8, Phase: share.Held, Count: 5}}}
-	if got := take(New(held, end, rules, Moment{}, 1), 1, 9); !slices.Equal(got, []Range{{0, 8, 5}}) {
+	l := New(held, end, rules, Moment{}, 1)
+	if got := take(l, 1, 9); !slices.Equal(got, []Range{{0, 8, 5}}) {
 		t.Errorf("a member gets %v", got)
+	}
+	// The first one hangs its worker, and takes no other with it.
+	for _, want := range []Range{{0, 0, 5}, {1, 1, 5}} {
+		l.Tick(Moment{Running: rules.Lock})
+		if got := take(l, 1, 9); !slices.Equal(got, []Range{want}) {
+			t.Errorf("after its silence a member gets %v, want %v", got, want)
+		}
 	}
 }
 

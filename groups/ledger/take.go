@@ -14,6 +14,8 @@ type Want struct {
 	// Records is how many it still wants. Unless that IsExact, it also takes the rest of a batch.
 	Records int
 	IsExact bool
+	// Portion is the least credit that is worth a read. A member that holds much waits for that.
+	Portion int
 	// HasSome says that its answer has records already, from whichever partition.
 	HasSome bool
 	// NoNew leaves out records that were never handed out: there is no memory for more.
@@ -22,7 +24,11 @@ type Want struct {
 
 // credit is how many more records the member may hold.
 func (l *Ledger) credit(w *Want) int {
-	own := max(l.rules.LocksMax/max(w.Sharers, 1), 1) - l.held[w.Holder]
+	whole := max(l.rules.LocksMax/max(w.Sharers, 1), 1)
+	own := whole - l.held[w.Holder]
+	if own < min(w.Portion, whole*3/4) {
+		return 0
+	}
 	if mutant.On(mutant.ShareCreditUnshared) {
 		own = l.rules.LocksMax
 	}
