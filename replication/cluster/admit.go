@@ -101,6 +101,7 @@ func (b *Broker) judgeNewcomer(k *knock, s *standing) {
 	image, newcomer := b.store.Image(), &k.Broker
 	known := image.Broker(newcomer.Node)
 	switch {
+	case isTooOld(image, k, s):
 	case known != nil && known.Token == newcomer.Token:
 		s.Life = known.Life
 	case known != nil && b.hears(known.Node):
@@ -117,6 +118,17 @@ func (b *Broker) judgeNewcomer(k *knock, s *standing) {
 			b.admit(*newcomer, known)
 		})
 	}
+}
+
+// isTooOld says whether a newcomer would stop at the metadata, and then tells why. It would stay a
+// member of its groups.
+func isTooOld(image *metadata.Image, k *knock, s *standing) bool {
+	if level := max(k.Level, 1); level < image.Level() {
+		s.Refusal = fmt.Sprintf("the cluster has feature level %d, and this chronos knows %d; upgrade it",
+			image.Level(), level)
+		s.IsFinal = true
+	}
+	return s.IsFinal
 }
 
 // isNeeded says whether a group could not go on without the disk that a broker has had, and then

@@ -38,6 +38,7 @@ type knock struct {
 	Broker metadata.Broker // without a life
 	// WantsIn asks to be admitted.
 	WantsIn, AcceptsLoss bool
+	Level                int // the feature level of its program; one of level 1 says none
 }
 
 // standing answers it. The frame says which cluster the broker has, if any.
@@ -106,8 +107,9 @@ func (b *Broker) Enter(ctx context.Context, disk Disk, hasData bool) (Entry, err
 // knock knocks at all addresses, and lets a moment pass.
 func (b *Broker) knock(ctx context.Context, wantsIn bool) error {
 	for _, addr := range b.seeds() {
-		b.sendJSON(addr, frameKnock,
-			&knock{Broker: b.record(0), WantsIn: wantsIn, AcceptsLoss: b.o.AcceptLoss})
+		b.sendJSON(addr, frameKnock, &knock{
+			Broker: b.record(0), WantsIn: wantsIn, AcceptsLoss: b.o.AcceptLoss, Level: metadata.FeatureLevel,
+		})
 	}
 	return b.pause(ctx, knockEvery)
 }

@@ -42,6 +42,19 @@ func TestANewConfigWaitsForEveryBroker(t *testing.T) {
 	}
 }
 
+func TestANewcomerHasToKnowTheLevel(t *testing.T) {
+	for _, c := range []struct {
+		cluster, knock int
+		isRefused      bool
+	}{{1, 0, false}, {1, 2, false}, {2, 0, true}, {2, 2, false}} {
+		var s standing
+		if got := isTooOld(twoBrokersAt(t, c.cluster), &knock{Level: c.knock}, &s); got != c.isRefused ||
+			strings.Contains(s.Refusal, "upgrade") != got {
+			t.Errorf("%+v: %+v", c, s)
+		}
+	}
+}
+
 func twoBrokersAt(t *testing.T, level int) *metadata.Image {
 	t.Helper()
 	image := &metadata.Image{}
