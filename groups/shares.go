@@ -32,7 +32,7 @@ func (g *group) checkShares(id string) error {
 	case g.state == Dead:
 		return ErrCoordinatorNotAvailable // a moment later the name is free
 	case g.shares == nil:
-		return fmt.Errorf("%w: %s is a %s group", share.ErrNotShareGroup, id, g.typeName())
+		return fmt.Errorf("%w: %s is a %s group", share.ErrOtherType, id, g.typeName())
 	}
 	return nil
 }
@@ -201,8 +201,12 @@ func (r *replayer) applyShares(key, value []byte) (bool, error) {
 	return true, nil
 }
 
-// sharesLoaded is called once after the replay.
+// sharesLoaded is called once after the replay. An older release, which passes the records of share
+// groups over, may have given the id to a consumer group. That one keeps it, as a classic one does.
 func (g *group) sharesLoaded(fx *effects) {
+	if g.consumers != nil {
+		g.shares = nil
+	}
 	if g.shares == nil {
 		return
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
+	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 	"github.com/chronosdb/chronosdb/groups/share"
 )
@@ -339,6 +340,31 @@ func TestOtherGroupsAreNoShareGroups(t *testing.T) {
 				w.Restart()
 				w.wantListed("g", "Stable", "share")
 			})
+		})
+	}
+}
+
+// TestAnOlderReleaseHasGivenTheIDAway, for it has not seen the share group.
+func TestAnOlderReleaseHasGivenTheIDAway(t *testing.T) {
+	for kind, begin := range map[string]func(w *world){
+		"classic":  func(w *world) { w.stable("g", 1) },
+		"consumer": func(w *world) { w.consuming("g", "a") },
+	} {
+		var records []coordinator.Record
+		for _, story := range []func(w *world){func(w *world) { w.shares("a", 0, "orders") }, begin} {
+			inSharing(t, nil, func(w *sharing) {
+				story(w.world)
+				stored, _ := w.log.Records()
+				for _, s := range stored {
+					records = append(records, s.Record)
+				}
+			})
+		}
+		inSharing(t, nil, func(w *sharing) {
+			w.log.Fill(records...)
+			w.Restart()
+			w.wantListed("g", "Stable", kind)
+			wantErr(t, w.shareBeat("g", "b", 0, "orders").Get().Err, share.ErrOtherType)
 		})
 	}
 }

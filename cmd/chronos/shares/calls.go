@@ -31,9 +31,9 @@ type question[Q any] struct {
 
 // crossing are the errors that are known again at the broker that has asked.
 var crossing = []error{
-	share.ErrNotShareGroup, groups.ErrNonEmptyGroup, groups.ErrInvalidGroupID, groups.ErrLimit,
-	groups.ErrCoordinatorNotAvailable, groups.ErrCoordinatorLoading, dispatch.ErrLetterRefused,
-	ErrRefused, partition.ErrNotLeader, partition.ErrNotEnoughReplicas,
+	share.ErrOtherType, share.ErrNotShareGroup, groups.ErrNonEmptyGroup, groups.ErrInvalidGroupID,
+	groups.ErrLimit, groups.ErrCoordinatorNotAvailable, groups.ErrCoordinatorLoading,
+	dispatch.ErrLetterRefused, ErrRefused, partition.ErrNotLeader, partition.ErrNotEnoughReplicas,
 }
 
 func (c call[Q, A]) verb() cluster.Verb[question[Q], A] {

@@ -191,7 +191,8 @@ func (n *Node) resetHere(ctx context.Context, group string, q *[]groups.ShareSta
 // forgets counts and retries there.
 func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error) {
 	known, err := describeCall.atCoordinator(ctx, n, group, &none{})
-	if err != nil && (r.Topic == "" || !errors.Is(err, share.ErrNotShareGroup)) {
+	isNew := errors.Is(err, share.ErrNotShareGroup) && !errors.Is(err, share.ErrOtherType)
+	if err != nil && (r.Topic == "" || !isNew) {
 		return nil, err
 	}
 	if len(known.Members) > 0 {
