@@ -2,7 +2,11 @@ package groups
 
 import (
 	"iter"
+	"slices"
 	"sync/atomic"
+
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // Metrics is a snapshot of what the coordinator counts. Counters start at zero with
@@ -78,10 +82,47 @@ type CommittedOffset struct {
 // group's shard meanwhile, so visit must be quick and must not call the coordinator.
 func (c *Coordinator) EachGroup(visit func(g GroupFigures)) {
 	c.run.Visit(func(g *group) {
-		visit(GroupFigures{
+		figures := GroupFigures{
 			ID: g.id, Members: g.size(), OffsetCount: g.offsets.count, Offsets: g.offsets.all,
-		})
+		}
+		if g.shares != nil {
+			offsets := g.shareOffsets()
+			figures.OffsetCount, figures.Offsets = len(offsets), slices.Values(offsets)
+		}
+		visit(figures)
 	})
+}
+
+// shareOffsets returns those at which a consumer group would have a share group's lag.
+func (g *group) shareOffsets() (all []CommittedOffset) {
+	topics := g.env.o.Topics()
+	for _, p := range g.shares.Progress() {
+		if name, ok := topics.Name(p.Partition.Topic); ok {
+			all = append(all, CommittedOffset{
+				name, TopicID(p.Partition.Topic), p.Partition.Index,
+				int64(p.State.Next) - p.State.Lag(p.State.Next),
+			})
+		}
+	}
+	return all
+}
+
+// ShareTallies counts, by share group, the stored records that are not done.
+func (c *Coordinator) ShareTallies(now clock.UnixMs) map[string]share.Tally {
+	all := map[string]share.Tally{}
+	c.run.Visit(func(g *group) {
+		if g.shares == nil {
+			return
+		}
+		var sum share.Tally
+		for _, p := range g.shares.Progress() {
+			t := p.State.Tally(now)
+			sum.Held, sum.Ready = sum.Held+t.Held, sum.Ready+t.Ready
+			sum.Waiting, sum.Dead = sum.Waiting+t.Waiting, sum.Dead+t.Dead
+		}
+		all[g.id] = sum
+	})
+	return all
 }
 
 // all yields the durable offsets.

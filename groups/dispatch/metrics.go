@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
@@ -33,6 +34,9 @@ type Metrics struct {
 type GroupMetrics struct {
 	ledger.Counts
 	ledger.Figures
+	// Stored is of all its partitions, if its coordinator is here. A dispatcher leaves that to its
+	// host, for it has no ledgers while a group has no members.
+	Stored share.Tally
 }
 
 type counts struct {
@@ -108,8 +112,7 @@ func (d *Dispatcher) Metrics() Metrics {
 				continue
 			}
 			sum, f := m.Groups[g.counts.name], q.ledger.Figures(at)
-			sum.Held, sum.Waiting, sum.Dead = sum.Held+f.Held, sum.Waiting+f.Waiting, sum.Dead+f.Dead
-			sum.Oldest = max(sum.Oldest, f.Oldest)
+			sum.Held, sum.Oldest = sum.Held+f.Held, max(sum.Oldest, f.Oldest)
 			m.Groups[g.counts.name] = sum
 		}
 		g.mu.Unlock()

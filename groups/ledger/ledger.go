@@ -324,14 +324,14 @@ func (l *Ledger) Archive(dead []Dead, haveLetters bool) {
 
 // Figures are how a ledger stands.
 type Figures struct {
-	Held, Waiting, Dead int // those that wait come again, now or later
+	Held int
 	// Oldest is for how long the ledger has had the first record that is not done.
 	Oldest time.Duration
 }
 
 // Figures returns them.
 func (l *Ledger) Figures(at Moment) Figures {
-	f := Figures{Held: l.locks, Dead: l.dead, Waiting: l.Len() - l.locks - l.dead}
+	f := Figures{Held: l.locks}
 	if e := l.first(); e != nil {
 		f.Oldest = time.Duration(seconds(at)-e.firstS) * time.Second
 	}

@@ -37,10 +37,16 @@ func (g *Group) Describe(topics consumer.Topics) Description {
 			MemberEpoch: m.epoch, TopicNames: m.topics, Assignment: m.target,
 		})
 	}
+	d.Partitions = g.Progress()
+	return d
+}
+
+// Progress returns that of all partitions, by topic id and index.
+func (g *Group) Progress() (all []Progress) {
 	for _, p := range g.sortedPartitions() {
 		if s := g.partitions[p]; s.exists {
-			d.Partitions = append(d.Partitions, Progress{p, s.State})
+			all = append(all, Progress{p, s.State})
 		}
 	}
-	return d
+	return all
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 )
 
-// shareFamilies are about share groups, in the partitions that are led here.
+// shareFamilies are about share groups, in the partitions that are led here. What waits or is dead
+// is counted by the coordinator, which knows it without members too.
 var shareFamilies = []family{
 	{
 		"chronos_share_in_flight_records", "Records that members of a share group hold. The first 100" +
@@ -19,16 +20,17 @@ var shareFamilies = []family{
 	{
 		"chronos_share_waiting_records", "Records that have failed and come again, now or after their" +
 			" backoff.", prometheus.GaugeValue, "group",
-		eachShare(func(g *dispatch.GroupMetrics) int64 { return int64(g.Waiting) }),
+		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Stored.Ready + g.Stored.Waiting }),
 	},
 	{
 		"chronos_share_dead_records", "Records that were given up, and whose dead letter is not written" +
 			" yet.", prometheus.GaugeValue, "group",
-		eachShare(func(g *dispatch.GroupMetrics) int64 { return int64(g.Dead) }),
+		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Stored.Dead }),
 	},
 	{
 		"chronos_share_oldest_unacknowledged_seconds", "Time since this leader first handed out the" +
-			" oldest record that is not done; 0 if there is none.", prometheus.GaugeValue, "group",
+			" oldest record that is not done; 0 if there is none, or no member.",
+		prometheus.GaugeValue, "group",
 		func(s Snapshot) map[string]float64 {
 			out := map[string]float64{}
 			visitShares(&s, func(label string, g *dispatch.GroupMetrics) {
