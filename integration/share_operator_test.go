@@ -132,7 +132,11 @@ func (d *shareDesk) work(script string, want ...string) {
 // metric waits for the sum of a series over all brokers. %q stands for the group.
 func (d *shareDesk) metric(series string, want float64) {
 	d.t.Helper()
-	series = "chronos_share_" + fmt.Sprintf(series, d.group)
+	d.sum("chronos_share_"+fmt.Sprintf(series, d.group), want)
+}
+
+func (d *shareDesk) sum(series string, want float64) {
+	d.t.Helper()
 	d.eventually(func() error {
 		sum := 0.0
 		for _, broker := range d.brokers {
@@ -165,6 +169,8 @@ func TestShareOperator(t *testing.T) {
 			for name, test := range map[string]func(*testing.T, []*harness.Server){
 				"day": shareDeskDay, "long": shareDeskLongJob, "lost": shareDeskLostLetters, "large": shareDeskLargeLetters,
 				"lock":      shareDeskLostLock,
+				"broken":    shareDeskBrokenWorker,
+				"refused":   shareDeskRefusedLetter,
 				"copies":    func(t *testing.T, all []*harness.Server) { shareDeskRedrive(t, all, true) },
 				"no-copies": func(t *testing.T, all []*harness.Server) { shareDeskRedrive(t, all, false) },
 			} {
@@ -207,6 +213,8 @@ func shareDeskDay(t *testing.T, brokers []*harness.Server) {
 	d.configure("chronos.share.retry.backoff.ms=600000")
 	d.work(job+"exit $v", "0 0 0 1", "1 0 1 1")
 	d.want(d.topic+" 1 0 1 1 0 0 1 0", "share", "describe", d.group)
+	d.metric("waiting_records{group=%q}", 1) // without a member
+	d.sum(fmt.Sprintf("kafka_consumergroup_lag_sum{consumergroup=%q,topic=%q}", d.group, d.topic), 1)
 	d.want(d.topic+" 1 0 1", "share", "reset", d.group, "--to-latest")
 	d.put("no\x00variable")
 	d.work(`echo "[$CHRONOS_JOB_KEY]" $(wc -c)`, "[] 11")
@@ -214,6 +222,11 @@ func shareDeskDay(t *testing.T, brokers []*harness.Server) {
 	d.must("share", "config", d.group, "--default", "errors.deadletterqueue.topic.name")
 	d.await("has no dead letters", "share", "redrive", d.group, "--dry-run")
 	d.want(d.topic+" 0 - 0", "share", "reset", d.group+"-new", "--topic", d.topic, "--to-earliest")
+	d.want("want 0 or more", "share", "reset", d.group, "--to-offset", "-1")
+	d.must("group", "reset", d.group+"-plain", "--topic", d.topic, "--to-earliest")
+	for range brokers {
+		d.want("is a classic group", "share", "reset", d.group+"-plain", "--topic", d.topic, "--to-latest", "--dry-run")
+	}
 }
 
 // shareDeskLongJob: a job that outlasts its lock keeps it, nothing is taken ahead, and a signal lets it finish.
@@ -253,8 +266,8 @@ func (d *shareDesk) beginJob(flags ...string) (cmd *exec.Cmd, lines *bufio.Scann
 	}
 	d.t.Cleanup(func() { _, _ = r.Close(), w.Close() })
 	cmd = d.command(slices.Concat([]string{"share", "work", d.group, d.topic}, flags,
-		[]string{"--", "sh", "-c", "echo begun >&2; exec cat <&3"})...)
-	cmd.ExtraFiles = []*os.File{r}
+		[]string{"--", "sh", "-c", "cat <&3 & echo begun >&2; wait $!"})...)
+	cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{r}, &syscall.SysProcAttr{Setpgid: true}
 	said, err := cmd.StderrPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -277,9 +290,10 @@ func (d *shareDesk) awaitLine(lines *bufio.Scanner, want string) {
 	d.t.Fatalf("the worker has not said %q", want)
 }
 
+// signal does what Ctrl-C does.
 func (d *shareDesk) signal(worker *exec.Cmd) {
 	d.t.Helper()
-	if err := worker.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := syscall.Kill(-worker.Process.Pid, syscall.SIGINT); err != nil {
 		d.t.Fatal(err)
 	}
 }
@@ -296,10 +310,30 @@ func shareDeskLostLock(t *testing.T, brokers []*harness.Server) {
 	d.awaitLine(lines, "stopping")
 	d.signal(cmd)
 	d.awaitLine(lines, "the acknowledgement was refused")
-	if err := cmd.Wait(); err != nil {
-		t.Fatal(err)
+	// The job's child would keep standard error open.
+	if lines.Scan() || cmd.Wait() != nil {
+		t.Fatalf("the worker says %q, and ends with %v", lines.Text(), cmd.ProcessState)
 	}
 	d.work("echo $CHRONOS_JOB_DELIVERY", "2")
+}
+
+// shareDeskBrokenWorker: one in which no job can succeed ends at the first.
+func shareDeskBrokenWorker(t *testing.T, brokers []*harness.Server) {
+	d := newShareDesk(t, brokers)
+	d.put("a")
+	d.want("it ends with 127", "share", "work", d.group, d.topic, "--", "sh", "-c", "./no-such-program")
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = r.Close()
+	defer w.Close()
+	cmd, said := d.command("share", "work", d.group, d.topic, "--", "cat"), new(strings.Builder)
+	cmd.Stdout, cmd.Stderr = w, said
+	if _ = cmd.Run(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(said.String(), "nobody reads") {
+		t.Fatalf("the worker says %q, and ends with %v", said, cmd.ProcessState)
+	}
+	d.work("echo $CHRONOS_JOB_DELIVERY", "3")
 }
 
 // shareDeskCrash: a worker outlasts the leader whose record it holds, and gets that again.
@@ -351,6 +385,24 @@ func shareDeskRedrive(t *testing.T, brokers []*harness.Server, copies bool) {
 	d.must("share", "reset", d.group, "--topic", d.topic, "--to-latest")
 	d.configure(fmt.Sprint("errors.deadletterqueue.topic.name=dlq.", d.topic))
 	d.want("sent back: 8 records", "share", "redrive", d.group)
+	d.want("lag 0", "share", "describe", d.group)
+}
+
+// shareDeskRefusedLetter: a record that its topic takes no more is named, and nothing is sent twice for it.
+func shareDeskRefusedLetter(t *testing.T, brokers []*harness.Server) {
+	d := newShareDesk(t, brokers)
+	for _, size := range []int{1, 2000, 3} {
+		produceSync(t, d.client, &kgo.Record{Topic: d.topic, Value: make([]byte, size)})
+	}
+	d.work("echo $(wc -c); exit 65", "1", "2000", "3")
+	d.awaitLetters(3)
+	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=1000")
+	d.configure("share.delivery.count.limit=3")
+	d.want("the record that was at offset 1 of "+d.topic+"-0 cannot go back", "share", "redrive", d.group)
+	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=100000")
+	d.configure("share.delivery.count.limit=4")
+	d.want("left: 0", "share", "redrive", d.group)
+	d.work("echo $(wc -c)", "1", "2000", "3")
 	d.want("lag 0", "share", "describe", d.group)
 }
 

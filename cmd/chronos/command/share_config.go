@@ -42,7 +42,7 @@ func (s *shareCommand) newConfig() *cobra.Command {
 		Example: "  chronos share config mailers\n" +
 			"  chronos share config mailers --config share.auto.offset.reset=earliest \\\n" +
 			"    --config chronos.share.retry.backoff.ms=1000 --default share.delivery.count.limit",
-		Args: oneGroup,
+		Args: cobra.MatchAll(oneGroup, namedGroups),
 	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
 		if len(configs)+len(defaults) == 0 {
 			all, err := admin.shareConfigs(ctx, args[0])

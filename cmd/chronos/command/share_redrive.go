@@ -19,8 +19,9 @@ they are from. They are new records there, with a delivery count that begins ane
 that reads the topic gets them.
 
 The group remembers how far it is. So the command may be interrupted and given again, and sends
-nothing twice. It ends at the letters that are there when it begins: a record that dies again waits
-for the next time. The letters stay in their topic.
+nothing twice, unless a step fails in a topic whose message ids are off. It ends at the letters that
+are there when it begins: a record that dies again waits for the next time. The letters stay in
+their topic.
 
 Letters of other groups are passed over. A letter is lost if its topic is gone, or if it has no copy
 of its record and that is gone; the server's log names each.`

@@ -64,7 +64,10 @@ func (r *groupReset) shareBody() (map[string]any, error) {
 	case "to-latest":
 		body["to"] = "latest"
 	case "to-offset":
-		body["to_offset"] = max(r.offset, 0)
+		if r.offset < 0 { // In Kafka -1 is the end, and the nearest offset is the beginning.
+			return nil, usage.Errorf("--to-offset is %d; want 0 or more, or --to-latest", r.offset)
+		}
+		body["to_offset"] = r.offset
 	default:
 		ms, err := httpapi.ParseMoment(r.datetime)
 		if err != nil {

@@ -31,7 +31,8 @@ from 1. Its exit code says what becomes of the record:
 The record's lock is renewed for as long as the command runs, and no record is fetched ahead. The
 next one is taken when the acknowledgement is durable; one that is refused is told on standard
 error. At a signal the worker lets the command finish and leaves the group; a second signal kills
-the command.
+the command with its children. The worker ends, too, when all other jobs would fail as one has: with
+a shell's 126 or 127, or with nobody left to read their output.
 
 A new group begins at the end of the topic, unless chronos share config has given it
 share.auto.offset.reset=earliest.`
@@ -39,7 +40,7 @@ share.auto.offset.reset=earliest.`
 // workArguments wants the dashes, or the command's flags would be taken for ours.
 func workArguments(cmd *cobra.Command, args []string) error {
 	if cmd.ArgsLenAtDash() == 2 && len(args) > 2 {
-		return nil
+		return namedGroups(cmd, args[:1])
 	}
 	return usage.Errorf("%s wants GROUP TOPIC -- COMMAND", cmd.CommandPath())
 }
@@ -67,6 +68,9 @@ func (s *shareCommand) newWork() *cobra.Command {
 			defer client.Close()
 			signals := make(chan os.Signal, 2)
 			signal.Notify(signals, syscall.SIGTERM, os.Interrupt)
+			if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+				signal.Notify(signals, syscall.SIGHUP)
+			}
 			defer signal.Stop(signals)
 			return s.workRefusal(args[0], args[1], worker.Run(cmd.Context(), worker.Options{
 				Client: client, Clock: s.clock, Group: args[0], Topic: args[1], Command: args[2:],
@@ -84,7 +88,7 @@ func (s *shareCommand) newWork() *cobra.Command {
 func (s *shareCommand) workRefusal(group, topic string, err error) error {
 	var known *kerr.Error
 	switch {
-	case errors.Is(err, worker.ErrCannotStart):
+	case errors.Is(err, worker.ErrCannotStart), errors.Is(err, worker.ErrNoReader):
 		return err
 	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.InvalidTopicException):
 		return topicRefusal(topic, err, "")

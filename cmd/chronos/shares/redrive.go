@@ -159,7 +159,7 @@ func (r *redriving) step(key share.Partition, from, end batch.Offset) (batch.Off
 			return min(first, end), nil
 		}
 	}
-	s, next := sending{redriving: r, parcels: map[share.Partition][]batch.RecordFields{}}, end
+	s, next := sending{redriving: r, parcels: map[share.Partition][]parcel{}}, end
 	for b := range dispatch.Batches(batches) {
 		if next = min(b.LastOffset()+1, end); b.IsControl() {
 			continue
@@ -180,10 +180,7 @@ func (r *redriving) step(key share.Partition, from, end batch.Offset) (batch.Off
 		}
 	}
 	if err = errors.Join(err, s.err); err == nil {
-		err = s.send()
-	}
-	if err == nil {
-		_, err = redrivenCall.atCoordinator(r.ctx, r.n, r.group, &redrivenQuestion{r.Topic, key, next})
+		err = s.sendAndNote(&redrivenQuestion{r.Topic, key, next})
 	}
 	if err != nil {
 		return from, err
@@ -195,10 +192,18 @@ func (r *redriving) step(key share.Partition, from, end batch.Offset) (batch.Off
 // sending is the records of one step.
 type sending struct {
 	*redriving
-	parcels            map[share.Partition][]batch.RecordFields
+	parcels            map[share.Partition][]parcel
 	sent, others, lost int64
 	bytes              int
+	withoutIDs         string // a topic of the parcels that would take them twice
 	err                error
+}
+
+// parcel is a record on its way back.
+type parcel struct {
+	batch.RecordFields
+	topic string
+	was   batch.Offset
 }
 
 func (s *sending) add(record batch.Record, id string) {
@@ -225,7 +230,11 @@ func (s *sending) add(record batch.Record, id string) {
 	}
 	to := keyOf(topic, l.Partition)
 	s.bytes += len(record.Key) + len(record.Value) + len(record.Headers.Bytes)
-	s.parcels[to] = append(s.parcels[to], deadletter.Copy(owned(record), id, s.n.now()))
+	s.parcels[to] = append(s.parcels[to],
+		parcel{deadletter.Copy(owned(record), id, s.n.now()), l.Topic, l.Offset})
+	if !topic.Config.DedupEnable {
+		s.withoutIDs = l.Topic
+	}
 }
 
 // owned returns a record that outlives its reader.
@@ -249,13 +258,27 @@ func (s *sending) original(p share.Partition, at batch.Offset) (found batch.Reco
 	return found, ok
 }
 
+// sendAndNote ends a step. If to repeat it could double records, its error is none that passes: a
+// person decides then.
+func (s *sending) sendAndNote(q *redrivenQuestion) error {
+	err := s.send()
+	if err == nil {
+		_, err = redrivenCall.atCoordinator(s.ctx, s.n, s.group, q)
+	}
+	if err != nil && s.withoutIDs != "" {
+		return fmt.Errorf("%w: %s; %s has no message ids, so another try may send some records twice",
+			ErrRefused, err.Error(), s.withoutIDs)
+	}
+	return err
+}
+
 // send appends the parcels. One whose batch is refused goes on record by record.
 func (s *sending) send() error {
 	for to, records := range s.parcels {
 		for bytesMax := redriveBatchBytes; len(records) > 0; {
 			builder := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: s.n.now()}.NoProducer())
 			for n := 0; n < len(records) && (n == 0 || builder.Len() < bytesMax); n++ {
-				if err := builder.Append(records[n]); err != nil {
+				if err := builder.Append(records[n].RecordFields); err != nil {
 					return err
 				}
 			}
@@ -267,8 +290,8 @@ func (s *sending) send() error {
 			case isRefused && builder.Count() > 1:
 				bytesMax = 0
 			case isRefused:
-				return fmt.Errorf("%w: a record cannot go back; change its topic so that it can: %w",
-					ErrRefused, err)
+				return fmt.Errorf("%w: the record that was at offset %d of %s-%d cannot go back; change its"+
+					" topic so that it can: %w", ErrRefused, records[0].was, records[0].topic, to.Index, err)
 			case err != nil:
 				return err
 			default:

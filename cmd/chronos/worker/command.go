@@ -7,7 +7,10 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
+	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -66,6 +69,8 @@ func (w *worker) commandFor(j *job) *exec.Cmd {
 	cmd := exec.Command(w.Command[0], w.Command[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(j.Value), w.Out, w.Err
 	cmd.WaitDelay = pipesMax
+	// In a process group of its own the terminal's Ctrl-C spares it, and its children can be killed.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Env = append(os.Environ(),
 		"CHRONOS_JOB_TOPIC="+j.Topic,
 		"CHRONOS_JOB_PARTITION="+strconv.Itoa(int(j.Partition)),
@@ -73,4 +78,15 @@ func (w *worker) commandFor(j *job) *exec.Cmd {
 		"CHRONOS_JOB_KEY="+string(key),
 		"CHRONOS_JOB_DELIVERY="+strconv.Itoa(int(j.delivery)))
 	return cmd
+}
+
+// hasNoReader says that w is a pipe whose other end is closed.
+func hasNoReader(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	fds := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLOUT}}
+	_, err := unix.Poll(fds, 0)
+	return err == nil && fds[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0
 }

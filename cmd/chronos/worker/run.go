@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,6 +19,8 @@ import (
 const (
 	// exitReject is the exit code that rejects a record: EX_DATAERR of sysexits.h.
 	exitReject = 65
+	// exitCannotRun and exitNotFound are what a shell says of a command that it could not start.
+	exitCannotRun, exitNotFound = 126, 127
 	// renewMax keeps the connection from being closed as idle, which would end the lock with it.
 	renewMax = 10 * time.Second
 )
@@ -37,6 +40,9 @@ type Options struct {
 
 // ErrCannotStart means that the command did not run. Its record was released.
 var ErrCannotStart = errors.New("the command cannot be started")
+
+// ErrNoReader means that a command has failed, and that its output goes into a closed pipe.
+var ErrNoReader = errors.New("nobody reads the output of the command any more")
 
 type worker struct {
 	Options
@@ -144,6 +150,20 @@ func (w *worker) do(ctx context.Context, j *job) error {
 		w.settle(ctx, j, kgo.AckReject, "rejected", state.String())
 	default:
 		w.settle(ctx, j, kgo.AckRelease, "released", state.String())
+		return w.checkFailure(state.ExitCode())
+	}
+	return nil
+}
+
+// checkFailure returns an error if a failure was not the record's. To go on would use up the
+// deliveries of the whole queue.
+func (w *worker) checkFailure(exitCode int) error {
+	switch {
+	case exitCode == exitCannotRun || exitCode == exitNotFound:
+		return fmt.Errorf("%w: it ends with %d, as a shell does that cannot find or run a program",
+			ErrCannotStart, exitCode)
+	case hasNoReader(w.Out) || hasNoReader(w.Err):
+		return ErrNoReader
 	}
 	return nil
 }
@@ -161,7 +181,7 @@ func (w *worker) attend(ctx context.Context, j *job, p *os.Process, ended <-chan
 			return
 		case <-w.Signals:
 			if w.isStopping {
-				_ = p.Kill() // It may just have ended.
+				_ = syscall.Kill(-p.Pid, syscall.SIGKILL) // It may just have ended.
 			} else {
 				w.sayf("%s: stopping after this job; another signal kills it", j)
 			}
