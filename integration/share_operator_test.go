@@ -334,6 +334,18 @@ func shareDeskBrokenWorker(t *testing.T, brokers []*harness.Server) {
 		t.Fatalf("the worker says %q, and ends with %v", said, cmd.ProcessState)
 	}
 	d.work("echo $CHRONOS_JOB_DELIVERY", "3")
+
+	// One record that names a missing program ends no worker that has done others. Two do.
+	for _, programs := range [][]string{{"true", "./none", "true"}, {"true", "./none", "./none"}} {
+		d.configure("chronos.share.retry.backoff.ms=600000")
+		for _, program := range programs {
+			produceSync(t, d.client, &kgo.Record{Topic: d.topic, Value: []byte(program)})
+		}
+		out, err := d.command("share", "work", d.group, d.topic, "--count", "3", "--", "sh").CombinedOutput()
+		if (err == nil) != (programs[2] == "true") {
+			t.Errorf("%v: %v: %s", programs, err, out)
+		}
+	}
 }
 
 // shareDeskCrash: a worker outlasts the leader whose record it holds, and gets that again.

@@ -31,8 +31,10 @@ from 1. Its exit code says what becomes of the record:
 The record's lock is renewed for as long as the command runs, and no record is fetched ahead. The
 next one is taken when the acknowledgement is durable; one that is refused is told on standard
 error. At a signal the worker lets the command finish and leaves the group; a second signal kills
-the command with its children. The worker ends, too, when all other jobs would fail as one has: with
-a shell's 126 or 127, or with nobody left to read their output.
+the command with its children. The command has no terminal.
+
+The worker ends rather than fail the whole queue: when its first job, or two records in a row, end
+with a shell's 126 or 127, and when a job fails whose output nobody reads any more.
 
 A new group begins at the end of the topic, unless chronos share config has given it
 share.auto.offset.reset=earliest.`
@@ -72,6 +74,11 @@ func (s *shareCommand) newWork() *cobra.Command {
 				signal.Notify(signals, syscall.SIGHUP)
 			}
 			defer signal.Stop(signals)
+			// Ctrl-C also ends a tee behind the worker, which still has a job to acknowledge. Ignored, the
+			// signal would be so in the jobs too.
+			pipes := make(chan os.Signal, 1)
+			signal.Notify(pipes, syscall.SIGPIPE)
+			defer signal.Stop(pipes)
 			return s.workRefusal(args[0], args[1], worker.Run(cmd.Context(), worker.Options{
 				Client: client, Clock: s.clock, Group: args[0], Topic: args[1], Command: args[2:],
 				Count: count, Signals: signals, Out: cmd.OutOrStdout(), Err: cmd.ErrOrStderr(),

@@ -259,13 +259,13 @@ func (s *sending) original(p share.Partition, at batch.Offset) (found batch.Reco
 }
 
 // sendAndNote ends a step. If to repeat it could double records, its error is none that passes: a
-// person decides then.
+// person decides then. Other errors are not tried again anyway, and may name files.
 func (s *sending) sendAndNote(q *redrivenQuestion) error {
 	err := s.send()
 	if err == nil {
 		_, err = redrivenCall.atCoordinator(s.ctx, s.n, s.group, q)
 	}
-	if err != nil && s.withoutIDs != "" {
+	if s.withoutIDs != "" && (IsPassing(err) || errors.Is(err, ErrRefused)) {
 		return fmt.Errorf("%w: %s; %s has no message ids, so another try may send some records twice",
 			ErrRefused, err.Error(), s.withoutIDs)
 	}

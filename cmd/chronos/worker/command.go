@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -68,9 +67,7 @@ func (w *worker) commandFor(j *job) *exec.Cmd {
 	}
 	cmd := exec.Command(w.Command[0], w.Command[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(j.Value), w.Out, w.Err
-	cmd.WaitDelay = pipesMax
-	// In a process group of its own the terminal's Ctrl-C spares it, and its children can be killed.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.WaitDelay, cmd.SysProcAttr = pipesMax, apart()
 	cmd.Env = append(os.Environ(),
 		"CHRONOS_JOB_TOPIC="+j.Topic,
 		"CHRONOS_JOB_PARTITION="+strconv.Itoa(int(j.Partition)),

@@ -49,6 +49,10 @@ type worker struct {
 	m          *member
 	isStopping bool
 	trouble    string // that was said last, and is not over
+	// hasRun says that some job's program could be started, and unstarted is the last job if its
+	// program could not.
+	hasRun    bool
+	unstarted *job
 }
 
 // Run works until it is told to end, and leaves the group. Once it has reached a server it outlasts
@@ -150,20 +154,25 @@ func (w *worker) do(ctx context.Context, j *job) error {
 		w.settle(ctx, j, kgo.AckReject, "rejected", state.String())
 	default:
 		w.settle(ctx, j, kgo.AckRelease, "released", state.String())
-		return w.checkFailure(state.ExitCode())
 	}
-	return nil
+	return w.check(j, cmd.ProcessState.ExitCode())
 }
 
-// checkFailure returns an error if a failure was not the record's. To go on would use up the
-// deliveries of the whole queue.
-func (w *worker) checkFailure(exitCode int) error {
-	switch {
-	case exitCode == exitCannotRun || exitCode == exitNotFound:
+// check returns an error if a job has failed, and not for its record. To go on would use up the
+// deliveries of the whole queue. But one record that names a missing program is not to end all
+// workers.
+func (w *worker) check(j *job, exitCode int) error {
+	last := w.unstarted
+	switch w.unstarted = nil; {
+	case exitCode != 0 && (hasNoReader(w.Out) || hasNoReader(w.Err)):
+		return ErrNoReader
+	case exitCode != exitCannotRun && exitCode != exitNotFound:
+		w.hasRun = true
+	case !w.hasRun || last != nil && (last.Partition != j.Partition || last.Offset != j.Offset):
 		return fmt.Errorf("%w: it ends with %d, as a shell does that cannot find or run a program",
 			ErrCannotStart, exitCode)
-	case hasNoReader(w.Out) || hasNoReader(w.Err):
-		return ErrNoReader
+	default:
+		w.unstarted = j
 	}
 	return nil
 }

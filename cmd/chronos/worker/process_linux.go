@@ -1,0 +1,10 @@
+package worker
+
+import "syscall"
+
+// apart gives a job a session of its own. The terminal's Ctrl-C spares it there, it cannot wait for
+// an answer from the terminal, and its children can be killed with it. It dies with the worker,
+// whose record another one gets then. Linux means the thread by that, and the worker ends none.
+func apart() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
+}
