@@ -44,6 +44,7 @@ type Dispatcher struct {
 
 	sessions, places, records atomic.Int64
 	claims                    atomic.Uint64 // the last number of any
+	opened                    atomic.Uint64 // how many sessions were
 	isDraining, isFull        atomic.Bool
 	ackLatency                latencies
 

@@ -99,8 +99,9 @@ func (g *group) openLocked(old *session, r *Request) (*session, error) {
 			ErrSessionLimit, most)
 	}
 	g.mu.lastHolder = g.mu.lastHolder%math.MaxUint32 + 1
+	turn := rand.New(rand.NewPCG(g.d.opened.Add(1), 0)).IntN(sessionPlacesMax)
 	s := &session{
-		member: r.Member, holder: g.mu.lastHolder, turn: rand.IntN(sessionPlacesMax),
+		member: r.Member, holder: g.mu.lastHolder, turn: turn,
 		connections: map[context.Context]func() bool{}, places: map[share.Partition]*place{},
 	}
 	g.mu.sessions[s.member] = s

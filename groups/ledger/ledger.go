@@ -102,8 +102,9 @@ func (l *Ledger) restore(e *entry, span share.Span) {
 	}
 	if e.phase == share.Held {
 		e.phase, e.count = share.Released, min(e.count, l.rules.DeliveryLimit-1)
-		e.isDirty, l.isDirty, e.isSpared = true, true, true
+		e.isDirty, l.isDirty = true, true
 	}
+	e.isSpared = e.phase == share.Released // That may have been done by an earlier leader.
 	if e.phase.ComesAgain() && !mutant.On(mutant.ShareBackoffForgotten) {
 		e.until = int64(span.Due)
 	}

@@ -110,7 +110,7 @@ func TestAMemberThatHoldsMuchWaitsForAPortion(t *testing.T) {
 // turn a second each.
 func TestACrashOfTheLeaderMakesNoSuspects(t *testing.T) {
 	held := share.State{Next: 9, Spans: []share.Span{{First: 0, Last: 8, Phase: share.Held, Count: 5}}}
-	l := New(held, end, rules, Moment{}, 1)
+	l := New(New(held, end, rules, Moment{}, 1).Change(true), end, rules, Moment{}, 1) // two in a row
 	if got := take(l, 1, 9); !slices.Equal(got, []Range{{0, 8, 5}}) {
 		t.Errorf("a member gets %v", got)
 	}
