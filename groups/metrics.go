@@ -2,11 +2,7 @@ package groups
 
 import (
 	"iter"
-	"slices"
 	"sync/atomic"
-
-	"github.com/chronosdb/chronosdb/groups/share"
-	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // Metrics is a snapshot of what the coordinator counts. Counters start at zero with
@@ -86,39 +82,44 @@ func (c *Coordinator) EachGroup(visit func(g GroupFigures)) {
 			ID: g.id, Members: g.size(), OffsetCount: g.offsets.count, Offsets: g.offsets.all,
 		}
 		if g.shares != nil {
-			offsets := g.shareOffsets()
-			figures.OffsetCount, figures.Offsets = len(offsets), slices.Values(offsets)
+			figures.OffsetCount, figures.Offsets = g.shares.PartitionCount(), g.shareOffsets
 		}
 		visit(figures)
 	})
 }
 
-// shareOffsets returns those at which a consumer group would have a share group's lag.
-func (g *group) shareOffsets() (all []CommittedOffset) {
+// shareOffsets yields those at which a consumer group would have a share group's lag.
+func (g *group) shareOffsets(yield func(CommittedOffset) bool) {
 	topics := g.env.o.Topics()
 	for _, p := range g.shares.Progress() {
-		if name, ok := topics.Name(p.Partition.Topic); ok {
-			all = append(all, CommittedOffset{
-				name, TopicID(p.Partition.Topic), p.Partition.Index,
-				int64(p.State.Next) - p.State.Lag(p.State.Next),
-			})
+		name, ok := topics.Name(p.Partition.Topic)
+		offset := int64(p.State.Next) - p.State.Lag(p.State.Next)
+		if ok && !yield(CommittedOffset{name, TopicID(p.Partition.Topic), p.Partition.Index, offset}) {
+			return
 		}
 	}
-	return all
 }
 
-// ShareTallies counts, by share group, the stored records that are not done.
-func (c *Coordinator) ShareTallies(now clock.UnixMs) map[string]share.Tally {
-	all := map[string]share.Tally{}
+// ShareTally counts stored records of a share group.
+type ShareTally struct {
+	Waiting int64 // come again, now or later
+	Dead    int64 // wait for their letters
+}
+
+// ShareTallies returns those of all share groups, by id.
+func (c *Coordinator) ShareTallies() map[string]ShareTally {
+	all := map[string]ShareTally{}
 	c.run.Visit(func(g *group) {
 		if g.shares == nil {
 			return
 		}
-		var sum share.Tally
+		var sum ShareTally
 		for _, p := range g.shares.Progress() {
-			t := p.State.Tally(now)
-			sum.Held, sum.Ready = sum.Held+t.Held, sum.Ready+t.Ready
-			sum.Waiting, sum.Dead = sum.Waiting+t.Waiting, sum.Dead+t.Dead
+			t := p.State.Tally(0)
+			if sum.Waiting += t.Ready + t.Waiting; g.shares.Size() == 0 {
+				sum.Waiting += t.Held // A leader has crashed, and nobody has come since.
+			}
+			sum.Dead += t.Dead
 		}
 		all[g.id] = sum
 	})

@@ -13,7 +13,7 @@ func newExporter(s *server) *metrics.Exporter {
 			Transactions: s.transactions.Metrics(), Memory: s.memory.Metrics(), Shares: s.shares.Metrics(),
 			Offsets: metrics.CountOffsets(metrics.OffsetsOf(s.replicas), s.groups.EachGroup),
 			Levels:  seen.Levels, Limits: seen.Limits, Disk: seen.Disk,
-			Now: replicas.Clock.Server,
+			Now: replicas.Clock.Server, ShareTallies: s.groups.ShareTallies(),
 		}
 		if s.broker != nil {
 			all.Cluster, all.Peers = s.replicas.ClusterReport(), s.peers.Stats()

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
-	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
@@ -34,9 +33,6 @@ type Metrics struct {
 type GroupMetrics struct {
 	ledger.Counts
 	ledger.Figures
-	// Stored is of all its partitions, if its coordinator is here. A dispatcher leaves that to its
-	// host, for it has no ledgers while a group has no members.
-	Stored share.Tally
 }
 
 type counts struct {

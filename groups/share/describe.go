@@ -41,6 +41,9 @@ func (g *Group) Describe(topics consumer.Topics) Description {
 	return d
 }
 
+// PartitionCount is no less than the length of Progress.
+func (g *Group) PartitionCount() int { return len(g.partitions) }
+
 // Progress returns that of all partitions, by topic id and index.
 func (g *Group) Progress() (all []Progress) {
 	for _, p := range g.sortedPartitions() {

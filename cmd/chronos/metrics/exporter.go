@@ -25,6 +25,7 @@ type Snapshot struct {
 	Shares       dispatch.Metrics
 	Transactions txn.Metrics
 	Memory       memory.Metrics
+	ShareTallies map[string]groups.ShareTally
 	Offsets      OffsetFigures
 	Levels       map[string]condition.Level // of every condition, as the last look has found them
 	Limits       []condition.Limit

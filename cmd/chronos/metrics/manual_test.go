@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
+	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/log"
@@ -93,6 +94,7 @@ func everything() Snapshot {
 	s.Levels = map[string]condition.Level{"things": condition.Fine}
 	s.Groups.Groups = map[string]int64{"Stable": 1}
 	s.Shares.Groups = map[string]dispatch.GroupMetrics{"g": {}}
+	s.ShareTallies = map[string]groups.ShareTally{"g": {}}
 	s.Transactions.Transactions = map[string]int64{"Ongoing": 1}
 	s.Offsets = CountOffsets([]TopicOffsets{{name: "t", partitions: []offsetRange{{end: 5}}}},
 		groupsOf(groupWith("g", 1, at("t", 0, 2))))

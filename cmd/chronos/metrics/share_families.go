@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 )
 
@@ -20,12 +21,12 @@ var shareFamilies = []family{
 	{
 		"chronos_share_waiting_records", "Records that have failed and come again, now or after their" +
 			" backoff.", prometheus.GaugeValue, "group",
-		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Stored.Ready + g.Stored.Waiting }),
+		eachTally(func(t *groups.ShareTally) int64 { return t.Waiting }),
 	},
 	{
 		"chronos_share_dead_records", "Records that were given up, and whose dead letter is not written" +
 			" yet.", prometheus.GaugeValue, "group",
-		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Stored.Dead }),
+		eachTally(func(t *groups.ShareTally) int64 { return t.Dead }),
 	},
 	{
 		"chronos_share_oldest_unacknowledged_seconds", "Time since this leader first handed out the" +
@@ -33,7 +34,7 @@ var shareFamilies = []family{
 		prometheus.GaugeValue, "group",
 		func(s Snapshot) map[string]float64 {
 			out := map[string]float64{}
-			visitShares(&s, func(label string, g *dispatch.GroupMetrics) {
+			visitShares(s.Shares.Groups, func(label string, g *dispatch.GroupMetrics) {
 				out[label] = max(out[label], g.Oldest.Seconds())
 			})
 			return out
@@ -54,7 +55,7 @@ var shareFamilies = []family{
 			" accepted, released or rejected.", prometheus.CounterValue, "how,group",
 		func(s Snapshot) map[string]float64 {
 			out := map[string]float64{}
-			visitShares(&s, func(label string, g *dispatch.GroupMetrics) {
+			visitShares(s.Shares.Groups, func(label string, g *dispatch.GroupMetrics) {
 				out["accepted"+labelSeparator+label] += float64(g.Accepted)
 				out["released"+labelSeparator+label] += float64(g.Released)
 				out["rejected"+labelSeparator+label] += float64(g.Rejected)
@@ -87,10 +88,10 @@ var shareFamilies = []family{
 }
 
 // visitShares calls f for each share group. Several may have the same label.
-func visitShares(s *Snapshot, f func(label string, g *dispatch.GroupMetrics)) {
+func visitShares[G any](all map[string]G, f func(label string, g *G)) {
 	left := seriesLeft(groupSeriesMax)
-	for _, id := range slices.Sorted(maps.Keys(s.Shares.Groups)) {
-		label, g := others, s.Shares.Groups[id]
+	for _, id := range slices.Sorted(maps.Keys(all)) {
+		label, g := others, all[id]
 		if id != "" && left.take(1) { // Under "" are those that were not counted by name.
 			label = groupLabel(id)
 		}
@@ -100,11 +101,18 @@ func visitShares(s *Snapshot, f func(label string, g *dispatch.GroupMetrics)) {
 
 // eachShare is the read function of a family that has a sum for each share group.
 func eachShare(read func(g *dispatch.GroupMetrics) int64) func(s Snapshot) map[string]float64 {
-	return func(s Snapshot) map[string]float64 {
-		out := map[string]float64{}
-		visitShares(&s, func(label string, g *dispatch.GroupMetrics) { out[label] += float64(read(g)) })
-		return out
-	}
+	return func(s Snapshot) map[string]float64 { return sumShares(s.Shares.Groups, read) }
+}
+
+// eachTally is the same for what the coordinator counts.
+func eachTally(read func(t *groups.ShareTally) int64) func(s Snapshot) map[string]float64 {
+	return func(s Snapshot) map[string]float64 { return sumShares(s.ShareTallies, read) }
+}
+
+func sumShares[G any](all map[string]G, read func(g *G) int64) map[string]float64 {
+	out := map[string]float64{}
+	visitShares(all, func(label string, g *G) { out[label] += float64(read(g)) })
+	return out
 }
 
 // acknowledgementBuckets turns counts per bucket into running sums.

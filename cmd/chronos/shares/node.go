@@ -54,17 +54,6 @@ func Open(o Options) *Node {
 	return n
 }
 
-// Metrics adds what the coordinator has stored to those of the dispatcher.
-func (n *Node) Metrics() dispatch.Metrics {
-	m := n.Dispatcher.Metrics()
-	for id, tally := range n.o.Groups.ShareTallies(n.now()) {
-		g := m.Groups[id]
-		g.Stored = tally
-		m.Groups[id] = g
-	}
-	return m
-}
-
 // OptionsOf returns the settings of a group's membership.
 func OptionsOf(c *metadata.ShareConfig, limits *metadata.ShareLimits, maxSize int) share.Options {
 	n := limits.Of(c)
