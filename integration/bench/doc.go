@@ -19,7 +19,7 @@
 // module, is the NATS server with message schedules, as it comes and with a sync before each
 // acknowledgement.
 //
-//	go run ./integration/bench                       everything, some 28 minutes and 60 GB of disk
+//	go run ./integration/bench                       everything, half an hour and 60 GB of disk
 //	go run ./integration/bench -quick                short runs, four minutes: figures are rough
 //	go run ./integration/bench -sections sync,hot
 //	go run ./integration/bench -markdown             tables to paste
