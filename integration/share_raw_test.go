@@ -1,8 +1,8 @@
 package integration
 
 import (
+	"crypto/sha256"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -102,7 +102,7 @@ func (q *rawQueue) batchOf(records, padding int) harness.Batch {
 	for range records {
 		value := fmt.Append(nil, q.next, ":")
 		for range padding {
-			value = append(value, byte('a'+rand.IntN(26))) // No codec makes them small.
+			value = append(value, 'a'+sha256.Sum256(value[max(len(value)-32, 0):])[0]%26) // No codec shrinks it.
 		}
 		b.Records = append(b.Records, kmsg.Record{Value: value})
 		q.next++
