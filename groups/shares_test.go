@@ -220,6 +220,20 @@ func TestShareAssignmentsAreEven(t *testing.T) {
 	})
 }
 
+// TestShareMembersKeepTheirPartitionsInARestart: the first two have all, which no fresh deal gives them.
+func TestShareMembersKeepTheirPartitionsInARestart(t *testing.T) {
+	inSharing(t, nil, func(w *sharing) {
+		for _, id := range []string{"a", "b", "c", "d"} {
+			w.shares(id, 0, "orders")
+		}
+		before := w.describeShares().Members
+		w.Restart()
+		if after := w.describeShares().Members; !reflect.DeepEqual(after, before) || after[0].Assignment.Count() != 4 {
+			t.Errorf("got %+v, want %+v", after, before)
+		}
+	})
+}
+
 func TestShareMembersOutliveARestart(t *testing.T) {
 	inSharing(t, nil, func(w *sharing) {
 		r := share.HeartbeatRequest{

@@ -122,7 +122,7 @@ func orNull(s string) *string {
 }
 
 func (g *Group) targetRecord(m *member) Record {
-	value := appendAssignment(kbin.AppendInt16(nil, valueVersion), m.target)
+	value := AppendAssignment(kbin.AppendInt16(nil, valueVersion), m.target)
 	return Record{memberKey(kindTarget, g.id, m.id), noTags(value)}
 }
 
@@ -130,11 +130,12 @@ func (g *Group) currentRecord(m *member) Record {
 	value := kbin.AppendInt32(kbin.AppendInt16(nil, valueVersion), m.epoch)
 	value = kbin.AppendInt32(value, m.previousEpoch)
 	value = kbin.AppendInt8(value, int8(m.state))
-	value = appendAssignment(appendAssignment(value, m.assigned), m.revoking)
+	value = AppendAssignment(AppendAssignment(value, m.assigned), m.revoking)
 	return Record{memberKey(kindCurrent, g.id, m.id), noTags(value)}
 }
 
-func appendAssignment(b []byte, a assignor.Assignment) []byte {
+// AppendAssignment appends a set of partitions as the records of groups have it.
+func AppendAssignment(b []byte, a assignor.Assignment) []byte {
 	b = kbin.AppendCompactArrayLen(b, len(a))
 	for _, t := range a {
 		b = kbin.AppendUuid(b, t.Topic)
@@ -156,7 +157,8 @@ func (g *Group) tombstones(memberID string) []Record {
 	}
 }
 
-func readAssignment(b *kbin.Reader) assignor.Assignment {
+// ReadAssignment reads what AppendAssignment has written.
+func ReadAssignment(b *kbin.Reader) assignor.Assignment {
 	// The lengths are not believed: a list grows by what is really there.
 	var list []assignor.TopicPartitions
 	for range b.CompactArrayLen() {

@@ -103,11 +103,11 @@ func (g *Group) replayValue(kind int16, memberID string, b *kbin.Reader) {
 	case kindMember:
 		g.replayMember(m, b)
 	case kindTarget:
-		m.target = readAssignment(b)
+		m.target = ReadAssignment(b)
 	case kindCurrent:
 		m.epoch, m.previousEpoch = b.Int32(), b.Int32()
 		m.state = memberState(b.Int8())
-		m.assigned, m.revoking = readAssignment(b), readAssignment(b)
+		m.assigned, m.revoking = ReadAssignment(b), ReadAssignment(b)
 	}
 }
 

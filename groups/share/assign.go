@@ -1,7 +1,7 @@
 package share
 
 import (
-	"encoding/binary"
+	"slices"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
@@ -10,10 +10,6 @@ import (
 
 // Assignor is Kafka's name of its only one for share groups.
 const Assignor = "simple"
-
-// sharersMin is how many members have each partition, if there are so many: with one, a member that
-// is slow or dead would hold the partition up.
-const sharersMin = 2
 
 // overdueBeats is after how many intervals without a heartbeat a member's seats are dealt to others
 // as well. Workers that were killed would else keep a partition from the living for a whole
@@ -33,7 +29,7 @@ func (g *Group) noteOverdue(now time.Time) {
 }
 
 // assign brings the targets up to date. Nothing has to be handed over in a share group, so they are
-// in force at once, and are not stored: they follow from members and topics.
+// in force at once. A member's is stored when it is told.
 func (g *Group) assign(topics consumer.Topics) {
 	if g.assignedFor == topics.Version() {
 		return
@@ -49,9 +45,16 @@ func (g *Group) assign(topics consumer.Topics) {
 	lists := make([][]assignor.TopicPartitions, len(members))
 	for name, all := range subscribers {
 		t, exists := topics.Topic(name)
-		for place := 0; exists && place < len(all); place++ {
-			lists[all[place]] = append(lists[all[place]],
-				assignor.TopicPartitions{Topic: t.ID, Partitions: partitionsOf(t, place, len(all))})
+		if !exists {
+			continue
+		}
+		had := make([][]int32, len(all))
+		for place, i := range all {
+			had[place] = members[i].partitionsOf(t.ID)
+		}
+		for place, own := range seat(t, had) {
+			i := all[place]
+			lists[i] = append(lists[i], assignor.TopicPartitions{Topic: t.ID, Partitions: own})
 		}
 	}
 	hasChanged := false
@@ -70,18 +73,12 @@ func (g *Group) assign(topics consumer.Topics) {
 	g.assignedFor = topics.Version()
 }
 
-// partitionsOf returns what one of a topic's subscribers has. Each partition has equally many
-// seats, enough for everybody, and they are dealt out in turn: from another member on for each
-// topic, so that not the same ones get what is left over.
-func partitionsOf(t assignor.Topic, place, subscribers int) (own []int32) {
-	partitions := int(t.Partitions)
-	if partitions == 0 {
+// partitionsOf returns what a member has of a topic.
+func (m *member) partitionsOf(topic assignor.TopicID) []int32 {
+	at, found := slices.BinarySearchFunc(m.target, topic,
+		func(t assignor.TopicPartitions, id assignor.TopicID) int { return t.Topic.Compare(id) })
+	if !found {
 		return nil
 	}
-	seats := min(subscribers, max(sharersMin, (subscribers+partitions-1)/partitions))
-	first := (place + int(binary.BigEndian.Uint16(t.ID[:]))) % subscribers
-	for seat := first; seat < partitions*seats; seat += subscribers {
-		own = append(own, int32(seat/seats))
-	}
-	return own
+	return m.target[at].Partitions
 }

@@ -15,7 +15,7 @@ func (eightPartitions) Topic(string) (assignor.Topic, bool) {
 	return assignor.Topic{Partitions: 8}, true
 }
 
-// TestTheLivingGetThePartitionsOfTheSilent long before their sessions end, and share them again after.
+// TestTheLivingGetThePartitionsOfTheSilent long before their sessions end.
 func TestTheLivingGetThePartitionsOfTheSilent(t *testing.T) {
 	g, epochs, has := NewGroup("g"), map[int]int32{}, map[int]int{}
 	beat := func(at time.Duration, members ...int) {
@@ -33,7 +33,7 @@ func TestTheLivingGetThePartitionsOfTheSilent(t *testing.T) {
 			}
 		}
 	}
-	beat(0, 0, 1, 2, 3)
+	beat(0, 3, 2, 1, 0)
 	for _, step := range []struct {
 		at      time.Duration
 		members []int
@@ -41,7 +41,7 @@ func TestTheLivingGetThePartitionsOfTheSilent(t *testing.T) {
 	}{
 		{10 * time.Second, []int{0}, 4},
 		{11 * time.Second, []int{0}, 8},
-		{12 * time.Second, []int{1, 2, 3, 0}, 4},
+		{12 * time.Second, []int{1, 2, 3, 0}, 8},
 	} {
 		if beat(step.at, step.members...); has[0] != step.want || g.Size() != 4 {
 			t.Errorf("after %v a member of %d has %d partitions, want %d", step.at, g.Size(), has[0], step.want)

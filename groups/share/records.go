@@ -48,6 +48,7 @@ func (g *Group) memberRecord(id string) consumer.Record {
 	for _, name := range m.topics {
 		r.Value = kbin.AppendCompactString(r.Value, name)
 	}
+	r.Value = consumer.AppendAssignment(r.Value, m.target)
 	return r
 }
 
@@ -148,6 +149,9 @@ func (g *Group) replayMember(id string, b *kbin.Reader) {
 	for left := b.CompactArrayLen(); left > 0 && b.Ok(); left-- {
 		m.topics = append(m.topics, b.CompactString())
 	}
+	if len(b.Src) > 0 {
+		m.target = consumer.ReadAssignment(b)
+	}
 	g.members[id] = m
 }
 
@@ -182,8 +186,8 @@ func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
 	return nil
 }
 
-// Loaded ends a replay. The members have a session timeout from now to find the group again. It is
-// not known what they were assigned, so all are told again, in a new epoch.
+// Loaded ends a replay. The members have a session timeout from now to find the group again. Topics
+// may have changed meanwhile, so all are told their partitions again, in a new epoch.
 func (g *Group) Loaded(now time.Time, o Options) {
 	for p, s := range g.partitions {
 		g.forgetIfVoid(p, s)

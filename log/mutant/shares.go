@@ -52,6 +52,8 @@ const (
 	ShareLetterBeforeDeath Name = "share-letter-before-death"
 	// ShareLetterByTenure gives a letter another message id under each leader.
 	ShareLetterByTenure Name = "share-letter-by-tenure"
+	// ShareSeatsDealtAnew assigns partitions without regard to who has had them.
+	ShareSeatsDealtAnew Name = "share-seats-dealt-anew"
 )
 
 var ofShares = []Name{
@@ -61,4 +63,5 @@ var ofShares = []Name{
 	ShareLostChangeForgotten, ShareSerialIgnored, ShareTenureIgnored, ShareOldLeaderClaims,
 	ShareDeltasUnread, ShareCountForgotten, ShareBackoffForgotten, ShareLetterSkipped,
 	ShareLetterBeforeDeath, ShareLetterByTenure, ShareAllBlamed, ShareLateClaimWins,
+	ShareSeatsDealtAnew,
 }
