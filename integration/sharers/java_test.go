@@ -40,6 +40,7 @@ func TestJava(t *testing.T) {
 	for _, version := range []string{"4.2.2", "4.3.2"} {
 		t.Run(version+" cases", func(t *testing.T) { run(t, "java", java(version, "Shares", startOne(t)[0], version)...) })
 		t.Run(version+" one broker", func(t *testing.T) { workOnOne(t, members(version)) })
+		t.Run(version+" three brokers", func(t *testing.T) { workUnderKills(t, members(version)) })
 	}
 	t.Run("cases on three brokers", func(t *testing.T) {
 		run(t, "java", java(newestJava, "Shares", strings.Join(startThree(t).Addrs(), ","), newestJava)...)

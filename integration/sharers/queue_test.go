@@ -21,8 +21,8 @@ const (
 	queueName       = "jobs" // of the topic and of the group
 	queuePartitions = 3
 	// roundRecords take the members a second, at a millisecond for each.
-	roundRecords = 2400
-	workMax      = time.Minute
+	roundRecords, transactionRecords = 2400, 30
+	workMax                          = time.Minute
 )
 
 // queue is a topic, a program whose members work on it, and what they have said.
@@ -52,8 +52,8 @@ func workOnOne(t *testing.T, p program) {
 	}
 }
 
-// workUnderKills kills the coordinator and then two leaders, each while records are held and more wait. The work has
-// to end without the dead broker, and goes on while that one comes back.
+// workUnderKills kills the coordinator and then two leaders, each while records are held, more wait, and a transaction
+// is open. The work has to end without the dead broker, and goes on while that one comes back.
 func workUnderKills(t *testing.T, p program) {
 	c := startThree(t)
 	q := startQueue(t, c.Addrs(), p)
@@ -61,11 +61,15 @@ func workUnderKills(t *testing.T, p program) {
 		c.AwaitInSync()
 		confirmed := q.book.count("confirmed")
 		q.feed()
+		commits := round != 1
+		must(t, q.transactor.BeginTransaction())
+		q.send(q.transactor, transactionRecords, commits)
 		q.await("confirmations", func() bool { return q.book.count("confirmed") >= confirmed+roundRecords/4 })
 		victim := victimOf(c, round)
 		c.Broker(victim).Kill()
 		killed, open := time.Now(), len(q.book.open(q.jobs))
 		q.send(q.producer, roundRecords/8, true)
+		must(t, q.transactor.EndTransaction(t.Context(), kgo.TransactionEndTry(commits)))
 		q.await("the round's end", func() bool { return len(q.book.open(q.jobs)) == 0 })
 		t.Logf("broker %d was killed with %d records open; they took %s", victim, open, time.Since(killed))
 		q.send(q.producer, roundRecords/2, true)
@@ -139,7 +143,7 @@ func (q *queue) configure(name, value string) {
 
 // feed appends a round: transactions that are committed and aborted by turns, with plain records in and behind them.
 func (q *queue) feed() {
-	const transactions, records = 4, 30
+	const transactions, records = 4, transactionRecords
 	for i := range transactions {
 		commits := i%2 == 0
 		must(q.t, q.transactor.BeginTransaction())

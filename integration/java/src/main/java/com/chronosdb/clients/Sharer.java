@@ -80,6 +80,9 @@ public final class Sharer {
             if (records.isEmpty()) {
                 continue;
             }
+            if (records.count() > POLL_RECORDS) {
+                throw new IllegalStateException(records.count() + " records are more than max.poll.records");
+            }
             polls--;
             Map<Integer, List<Long>> ended = new HashMap<>();
             for (var record : records) {
