@@ -113,6 +113,21 @@ func TestALockEndsAtItsTimeUnlessRenewed(t *testing.T) {
 	})
 }
 
+func TestALeaderThatWasReplacedRenewsNothing(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		m := w.joined(1)[0]
+		w.parts[0].produce(1)
+		m.fetch(1, "0-0:1")
+		w.lead(w.parts[0], w.nodes[1])
+		other := w.member("other", w.nodes[1])
+		other.do(ask{limits: exactly(1)})
+		other.fetch(1, "0-0:2")
+		if err := m.do(saying(ledger.Renew, 0, 0)).ackErrs[0]; !errors.Is(err, dispatch.ErrFenced) {
+			t.Errorf("the renewal has come to %v", err)
+		}
+	})
+}
+
 func TestASlowMemberHasOnlyItsShare(t *testing.T) {
 	inWorld(t, defaults(), func(w *world) {
 		m := w.joined(3)
@@ -167,6 +182,23 @@ func TestAStopIsNoFailure(t *testing.T) {
 		w.flush()
 		w.nodes[0].crash()
 		w.joined(1)[0].fetch(1, "0-0:1")
+	})
+}
+
+// TestAMemberThatComesAgainBringsNoDeliveryMore: its partitions are claimed anew, as after a crash.
+func TestAMemberThatComesAgainBringsNoDeliveryMore(t *testing.T) {
+	s := defaults()
+	s.DeliveryLimit = 2
+	inWorld(t, s, func(w *world) {
+		m := w.joined(1)[0]
+		w.parts[0].produce(1)
+		m.fetch(1, "0-0:1")
+		m.say(ledger.Release, 0, 0)
+		m.disconnect()
+		w.flush()
+		m.want(m.do(ask{limits: exactly(1), parks: true}), "0-0:2")
+		w.pass(s.Lock)
+		m.fetch(1, "")
 	})
 }
 
@@ -366,6 +398,52 @@ func TestRecordsThatHaveLeftTheLogAreArchived(t *testing.T) {
 		if got := w.nodes[0].d.Metrics().Groups[groupID]; got.Archived != 5 || got.Held != 3 || got.Redelivered != 3 {
 			t.Errorf("the metrics are %+v", got)
 		}
+	})
+}
+
+// TestRecordsInThePlaceOfLostOnesAreNew: a crash has taken the log's end, and more has come before any member.
+func TestRecordsInThePlaceOfLostOnesAreNew(t *testing.T) {
+	s := defaults()
+	s.Buries = true
+	inWorld(t, s, func(w *world) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.produce(5)
+		p.produce(5)
+		m.fetch(10, "0-9:1")
+		m.say(ledger.Accept, 0, 3)
+		m.say(ledger.Reject, 6, 6)
+		p.cut(5)
+		w.nodes[0].crash()
+		p.produce(7)
+		m.disconnect()
+		m.want(m.do(ask{limits: exactly(20), parks: true}), "4-4:2 5-11:1")
+		if m.say(ledger.Reject, 6, 6); len(w.letters) != 2 {
+			t.Errorf("two records have died at one offset, and the letters are %+v", w.letters)
+		}
+	})
+}
+
+// TestAClaimThatWaitsHoldsUpNoOtherPartition, and is granted in the end.
+func TestAClaimThatWaitsHoldsUpNoOtherPartition(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		later := share.Exchange{Claims: []share.Claim{{Partition: w.parts[1].key, LeaderEpoch: 1, Number: 30}}}
+		w.coordinator.ExchangeShares(groupID, &later, func(share.Answer, error) {})
+		w.settle()
+		m := w.joined(1)[0]
+		w.pass(time.Second)
+		w.parts[0].produce(10)
+		began := time.Now()
+		for offset := range batch.Offset(10) {
+			m.fetch(1, fmt.Sprintf("%d-%d:1", offset, offset))
+			m.say(ledger.Accept, offset, offset)
+		}
+		if took := time.Since(began); took > 0 {
+			t.Errorf("ten jobs have taken %v", took)
+		}
+		w.parts[1].produce(1)
+		m.fetch(1, "")
+		w.pass(10 * time.Second)
+		m.fetch(1, "0-0:1")
 	})
 }
 

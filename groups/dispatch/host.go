@@ -27,6 +27,8 @@ type Host interface {
 type Log interface {
 	Topic() string
 	LeaderEpoch() batch.LeaderEpoch
+	// EpochEnd returns where the records of an earlier one end; a negative offset if it cannot tell.
+	EpochEnd(e batch.LeaderEpoch) batch.Offset
 	// Check returns why the partition is not served in that epoch any more.
 	Check() error
 	// Settings returns those of a group in this topic.

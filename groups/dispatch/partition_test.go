@@ -21,6 +21,7 @@ type partition struct {
 	start, end batch.Offset
 	leader     *node
 	epoch      batch.LeaderEpoch
+	epochEnds  []batch.Offset // by epoch
 	watchers   progress.Watchers
 	reads      atomic.Int64
 	onFirst    func() // is called in a search for the first offset
@@ -93,6 +94,11 @@ func (p *partition) compact(gone ...batch.Offset) {
 	p.batches = kept
 }
 
+// cut loses the batches from an offset on.
+func (p *partition) cut(end batch.Offset) {
+	p.batches, p.end = slices.DeleteFunc(p.batches, func(b batch.Batch) bool { return b.BaseOffset() >= end }), end
+}
+
 var errNotLeader = errors.New("not the leader")
 
 // ledLog is a partition as one node has it in one epoch.
@@ -112,13 +118,22 @@ func (l *ledLog) First(string) (batch.Offset, error) {
 	return l.p.start, nil
 }
 
+func (l *ledLog) EpochEnd(e batch.LeaderEpoch) batch.Offset { return l.p.epochEnds[e] }
+
 func (l *ledLog) Start() batch.Offset         { return l.p.start }
-func (l *ledLog) End(bool) batch.Offset       { return l.p.end }
 func (l *ledLog) Served(int, int)             {}
 func (l *ledLog) Unwatch(w *progress.Watcher) { l.p.watchers.Remove(w) }
 
+// End stays where it was for a leader that was replaced: it gets no more records.
+func (l *ledLog) End(bool) batch.Offset {
+	if l.epoch < l.p.epoch {
+		return l.EpochEnd(l.epoch)
+	}
+	return l.p.end
+}
+
 func (l *ledLog) Watch(w *progress.Watcher, above batch.Offset) {
-	if l.p.watchers.Add(w, above); l.p.end > above {
+	if l.p.watchers.Add(w, above); l.End(false) > above {
 		w.Wake()
 	}
 }
@@ -142,7 +157,7 @@ func (l *ledLog) Read(
 		if b.LastOffset() < from {
 			continue
 		}
-		if len(dst) > before && len(dst)-before+len(b) > maxBytes {
+		if b.BaseOffset() >= l.End(false) || len(dst) > before && len(dst)-before+len(b) > maxBytes {
 			break
 		}
 		dst = append(dst, b...)

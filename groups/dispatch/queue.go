@@ -27,6 +27,10 @@ type queue struct {
 	places  map[*place]struct{}
 	sharers int // of them, those that are fetched
 
+	// former is what the claim is to say of an earlier epoch, and claimPause how long it waited last.
+	former     *share.EpochEnd
+	claimPause time.Duration
+
 	// ledger is nil until the claim is granted.
 	ledger        *ledger.Ledger
 	settings      Settings
@@ -145,12 +149,17 @@ func (g *group) pendLocked(q *queue) {
 	}
 }
 
-// armLocked has the queue looked at when its next lock or backoff ends. A timer that fires earlier
-// is left as it is.
+// armLocked has the queue looked at when its next lock or backoff ends.
 func (g *group) armLocked(q *queue, at ledger.Moment) {
-	wait, ok := q.ledger.NextTick(at)
-	wait = min(max(wait, 1), time.Hour)
-	if !ok || q.armedAt != 0 && q.armedAt <= at.Running+wait {
+	if wait, ok := q.ledger.NextTick(at); ok {
+		g.setTimerLocked(q, at, min(max(wait, 1), time.Hour))
+	}
+}
+
+// setTimerLocked has a queue looked at after a time, or claimed then if it has no ledger. A timer
+// that fires earlier is left as it is.
+func (g *group) setTimerLocked(q *queue, at ledger.Moment, wait time.Duration) {
+	if q.armedAt != 0 && q.armedAt <= at.Running+wait {
 		return
 	}
 	if q.armedAt = at.Running + wait; q.timer != nil {
@@ -162,7 +171,10 @@ func (g *group) armLocked(q *queue, at ledger.Moment) {
 		defer g.unlock()
 		at := g.d.now()
 		q.armedAt = 0
-		_ = g.refreshLocked(q, at) // A queue that is dropped has woken its members.
+		// A queue that is dropped has woken its members.
+		if g.refreshLocked(q, at) == nil && q.ledger == nil && !q.isAsking {
+			g.pendLocked(q)
+		}
 		g.tendLocked(q, at)
 	})
 }

@@ -165,7 +165,7 @@ func (w *world) state(p *partition) share.State {
 
 // lead makes a node the leader. The one before does not hear of it.
 func (w *world) lead(p *partition, n *node) {
-	p.epoch++
+	p.epoch, p.epochEnds = p.epoch+1, append(p.epochEnds, p.end)
 	p.leader, n.leads[p.key.Index] = n, p.epoch
 }
 

@@ -26,6 +26,7 @@ const (
 type exchange struct {
 	share.Exchange
 	claiming, changing []*queue
+	formers            []*share.EpochEnd // of claiming
 	// number is that of its claims. It is drawn while their queues are alive, so that those of their
 	// successors have higher ones, however long it takes to send them.
 	number uint64
@@ -71,7 +72,7 @@ func (g *group) collect() *exchange {
 		case err != nil:
 			continue
 		case q.ledger == nil:
-			x.claiming = append(x.claiming, q)
+			x.claiming, x.formers = append(x.claiming, q), append(x.formers, q.former)
 		case q.ledger.IsDirty() || q.isWhole || q.isDoubted:
 			c := share.Change{Partition: q.partition, Tenure: q.tenure, IsWhole: q.isWhole}
 			if q.ledger.IsDirty() || q.isWhole {
@@ -98,7 +99,7 @@ func (g *group) collect() *exchange {
 // findFirsts makes the claims. A search by time reads the disk, so no lock is held.
 func (g *group) findFirsts(x *exchange) {
 	claiming := x.claiming[:0]
-	for _, q := range x.claiming {
+	for i, q := range x.claiming {
 		if q.first == batch.NoOffset {
 			first, err := q.log.First(g.id)
 			if err != nil {
@@ -112,23 +113,24 @@ func (g *group) findFirsts(x *exchange) {
 		claiming = append(claiming, q)
 		x.Claims = append(x.Claims, share.Claim{
 			Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: q.first, Number: x.number,
+			Former: x.formers[i],
 		})
 	}
 	x.claiming = claiming
 }
 
-// conclude takes the answer, if there is one, and says whether nothing has to be asked again.
+// conclude takes the answer, if there is one, and says whether the next exchange may follow at once.
+// A claim that has to wait, as for memory, holds up no other partition.
 func (g *group) conclude(x *exchange, a share.Answer, isAnswered bool) (isDone bool) {
 	g.mu.Lock()
 	defer g.unlock()
-	isDone = true
+	isDone = isAnswered
 	at := g.d.now()
 	for i, q := range x.claiming {
 		grant := share.Grant{Verdict: share.Again}
 		if isAnswered {
 			grant = a.Claims[i]
 		}
-		isDone = isDone && grant.Verdict != share.Again
 		g.claimedLocked(q, grant, at)
 	}
 	for i, q := range x.changing {
@@ -152,9 +154,19 @@ func (g *group) claimedLocked(q *queue, grant share.Grant, at ledger.Moment) {
 		}
 		q.settings, q.tenure, q.round = q.log.Settings(g.id), grant.Tenure, grant.Round
 		q.ledger = ledger.New(grant.State, q.log.End(false), q.settings.Rules, at, uint64(q.tenure))
+		if grant.Lost > 0 {
+			g.d.o.Logger.Warn("a partition has lost records that a share group had; the group goes back",
+				zap.String("group", g.id), zap.String("topic", q.log.Topic()),
+				zap.Int32("partition", q.partition.Index), zap.Int64("offset", int64(grant.State.Next)),
+				zap.Int64("lost", grant.Lost))
+		}
 		q.wake()
 		g.tendLocked(q, at)
 	case grant.Verdict == share.Again:
+		q.claimPause = min(max(2*q.claimPause, exchangePauseMin), exchangePauseMax)
+		g.setTimerLocked(q, at, q.claimPause)
+	case grant.Verdict == share.NeedsEnd:
+		q.former = &share.EpochEnd{Epoch: grant.Former, End: q.log.EpochEnd(grant.Former)}
 		g.pendLocked(q)
 	case grant.Verdict == share.Unwanted:
 		g.refuseLocked(q, fmt.Errorf("%w: group %q, topic %s", ErrUnwanted, g.id, q.log.Topic()))

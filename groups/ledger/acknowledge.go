@@ -140,6 +140,7 @@ func (l *Ledger) apply(e *entry, t AckType, at Moment) bool {
 		if !mutant.On(mutant.ShareRenewalIgnored) {
 			l.renew(e, at)
 		}
+		l.isDirty = true // Locks are not stored, but a leader that was replaced must find that out.
 	default:
 		l.archive(e)
 	}

@@ -36,9 +36,6 @@ type entry struct {
 	phase   share.Phase
 	before  share.Phase // from which it was taken
 	isDirty bool        // it has changed since the last Change
-	// isSpared says that silence does not end the record yet. A crash has hidden how its last
-	// delivery went, so it comes in company although it might be a suspect.
-	isSpared bool
 }
 
 func (e *entry) isReady() bool { return e.phase.ComesAgain() && e.until == 0 }
@@ -101,10 +98,9 @@ func (l *Ledger) restore(e *entry, span share.Span) {
 		e.count = 0
 	}
 	if e.phase == share.Held {
-		e.phase, e.count = share.Released, min(e.count, l.rules.DeliveryLimit-1)
+		e.phase, e.count = share.Orphaned, min(e.count, l.rules.DeliveryLimit-1)
 		e.isDirty, l.isDirty = true, true
 	}
-	e.isSpared = e.phase == share.Released // That may have been done by an earlier leader.
 	if e.phase.ComesAgain() && !mutant.On(mutant.ShareBackoffForgotten) {
 		e.until = int64(span.Due)
 	}
@@ -147,10 +143,10 @@ func (l *Ledger) move(e *entry, to share.Phase, h Holder, until int64) {
 // its last one.
 func (l *Ledger) fail(e *entry, as share.Phase, at Moment, backoff Backoff) {
 	count := e.count
-	if e.isSpared && as == share.Lapsed {
+	if e.before == share.Orphaned && as == share.Lapsed {
 		e.count = min(count, l.rules.DeliveryLimit-1)
 	}
-	switch e.isSpared = false; {
+	switch {
 	case e.count >= l.rules.DeliveryLimit && !mutant.On(mutant.ShareLimitIgnored):
 		l.giveUp(e, share.Exhausted)
 	case backoff.FirstMs == 0 || mutant.On(mutant.ShareBackoffSkipped):
@@ -236,7 +232,7 @@ func (l *Ledger) Abandon(h Holder, at Moment, isBlamed bool) {
 			l.fail(e, share.Lapsed, at, Backoff{})
 			isBlamed = false
 		default:
-			e.count, e.isSpared = min(e.count, l.rules.DeliveryLimit-1), false
+			e.count = min(e.count, l.rules.DeliveryLimit-1)
 			l.move(e, share.Lapsed, 0, 0)
 		}
 	}

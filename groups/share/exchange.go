@@ -41,6 +41,14 @@ type Claim struct {
 	// Number rises with each claim in a leader epoch, so that one which comes late is known.
 	Number uint64
 	Start  batch.Offset // for a group that has no state there yet
+	// Former answers NeedsEnd.
+	Former *EpochEnd
+}
+
+// EpochEnd is where the records of a leader epoch, and of those before it, end in the leader's log.
+type EpochEnd struct {
+	Epoch batch.LeaderEpoch
+	End   batch.Offset // negative if that is not known
 }
 
 // Change is what has become of a state in a tenure.
@@ -69,6 +77,9 @@ const (
 	Fenced
 	// Unwanted means that the group has no state there, and no member that subscribes to the topic.
 	Unwanted
+	// NeedsEnd means that the state is from an earlier leader epoch. The claim has to say where that
+	// ends, for the log may have lost records since, and given their offsets to others.
+	NeedsEnd
 )
 
 // Answer has an element for each of an Exchange.
@@ -81,9 +92,13 @@ type Answer struct {
 type Grant struct {
 	Verdict Verdict
 	Tenure  Token
-	// Round is the same from one reset to the next: within it a record dies once at most.
+	// Round is the same from one reset or loss to the next: within it an offset dies once at most.
 	Round Token
 	State State
+	// Former is the epoch that NeedsEnd asks for.
+	Former batch.LeaderEpoch
+	// Lost is how many offsets the group had come beyond its end.
+	Lost int64
 }
 
 // stored is what is durable of a partition.
@@ -127,14 +142,12 @@ func (g *Group) Exchange(
 	q *Exchange, topics consumer.Topics, newToken func() Token, isFull bool,
 ) (a Answer, writes []Write) {
 	for _, c := range q.Claims {
-		next, verdict := g.claim(c, topics, newToken)
-		if verdict == Granted && isFull && g.partitions[c.Partition] == nil {
-			verdict = Again
-		}
-		grant := Grant{Verdict: verdict}
-		if verdict == Granted {
-			grant.Tenure, grant.Round, grant.State = next.tenure, next.round, next.State
-			writes = append(writes, g.snapshot(c.Partition, next))
+		grant := g.claim(c, topics, newToken, isFull)
+		if grant.Verdict == Granted {
+			writes = append(writes, g.snapshot(c.Partition, version{
+				State: grant.State, round: grant.Round, tenure: grant.Tenure, leaderEpoch: c.LeaderEpoch,
+				claim: c.Number,
+			}))
 		}
 		a.Claims = append(a.Claims, grant)
 	}
@@ -160,25 +173,33 @@ func (g *Group) Growth(q *Exchange) (bytes int64) {
 	return bytes
 }
 
-func (g *Group) claim(c Claim, topics consumer.Topics, newToken func() Token) (version, Verdict) {
+func (g *Group) claim(c Claim, topics consumer.Topics, newToken func() Token, isFull bool) Grant {
 	switch s := g.partitions[c.Partition]; {
 	case s != nil && s.undecided > 0:
-		return version{}, Again
+		return Grant{Verdict: Again}
 	case s == nil && !g.isSubscribed(topics, c.Partition.Topic):
-		return version{}, Unwanted
+		return Grant{Verdict: Unwanted}
+	case s == nil && isFull:
+		return Grant{Verdict: Again}
 	case s == nil:
-		return version{
-			State: State{Next: c.Start}, round: newToken(), tenure: newToken(), leaderEpoch: c.LeaderEpoch,
-			claim: c.Number,
-		}, Granted
+		return Grant{State: State{Next: c.Start}, Round: newToken(), Tenure: newToken()}
 	case c.LeaderEpoch < s.leaderEpoch && !mutant.On(mutant.ShareOldLeaderClaims):
-		return version{}, Fenced
+		return Grant{Verdict: Fenced}
 	case c.LeaderEpoch == s.leaderEpoch && c.Number < s.claim && !mutant.On(mutant.ShareLateClaimWins):
-		return version{}, Again
+		return Grant{Verdict: Again}
+	case c.LeaderEpoch <= s.leaderEpoch, s.leaderEpoch == batch.NoLeaderEpoch:
+		return Grant{State: s.State, Round: s.round, Tenure: newToken()}
+	case c.Former == nil || c.Former.Epoch != s.leaderEpoch:
+		return Grant{Verdict: NeedsEnd, Former: s.leaderEpoch}
+	case c.Former.End < 0, c.Former.End >= s.Next, mutant.On(mutant.ShareLossUnseen):
+		return Grant{State: s.State, Round: s.round, Tenure: newToken()}
 	default:
-		return version{
-			State: s.State, round: s.round, tenure: newToken(), leaderEpoch: c.LeaderEpoch, claim: c.Number,
-		}, Granted
+		// A power cut in the mode periodic, or the loss of its only disk, has taken the log's end. Other
+		// records have those offsets, and their letters need other ids: so it is another round.
+		return Grant{
+			State: s.With(State{Next: c.Former.End}), Round: newToken(), Tenure: newToken(),
+			Lost: int64(s.Next - c.Former.End),
+		}
 	}
 }
 

@@ -19,20 +19,23 @@ const (
 	Done Phase = iota
 	// Held is locked for a member.
 	Held
-	// Released was given back by its member, or its leader has gone. It comes again.
+	// Released was given back by its member. It comes again.
 	Released
 	// Lapsed comes again because its member said nothing: the lock ran out, or the member went.
 	Lapsed
 	// Rejected and Exhausted never come again, and are archived once they have a dead letter.
 	Rejected
 	Exhausted
+	// Orphaned comes again because its leader has gone. That hides how its last delivery went, so it
+	// comes in company, and silence on the next one does not end it.
+	Orphaned
 )
 
 // IsDead says that the record only waits for its dead letter.
 func (p Phase) IsDead() bool { return p == Rejected || p == Exhausted }
 
 // ComesAgain says that the record waits for a member, or for its time.
-func (p Phase) ComesAgain() bool { return p == Released || p == Lapsed }
+func (p Phase) ComesAgain() bool { return p == Released || p == Lapsed || p == Orphaned }
 
 // Span is records in a row that stand alike.
 type Span struct {
@@ -165,7 +168,7 @@ func readState(b []byte) (s State, err error) {
 	for left := number(uint64(len(b))); left > 0 && !isBad; left-- {
 		span := Span{First: from + batch.Offset(number(uint64(s.Next-from)))}
 		span.Last = span.First + batch.Offset(number(uint64(s.Next-span.First)))
-		span.Phase, span.Count = Phase(number(uint64(Exhausted))), int16(number(math.MaxInt16))
+		span.Phase, span.Count = Phase(number(uint64(Orphaned))), int16(number(math.MaxInt16))
 		zigzag := number(math.MaxUint64)
 		span.Due = due + clock.UnixMs(int64(zigzag>>1)^-int64(zigzag&1))
 		records += min(span.Len(), recordsMax+1)

@@ -33,7 +33,7 @@ func (f flat) state(next batch.Offset) State {
 func (f flat) change(rng *rand.Rand, next batch.Offset) State {
 	change := flat{}
 	for range rng.IntN(4) {
-		span := Span{Phase: Phase(rng.IntN(6)), Count: int16(rng.IntN(2)), Due: clock.UnixMs(rng.IntN(2) << 41)}
+		span := Span{Phase: Phase(rng.IntN(int(Orphaned) + 1)), Count: int16(rng.IntN(2)), Due: clock.UnixMs(rng.IntN(2) << 41)}
 		for offset, n := batch.Offset(rng.Int64N(int64(next))), rng.IntN(6); n >= 0 && offset < next; n-- {
 			span.First, span.Last = offset, offset
 			if change[offset], f[offset] = span, span; span.Phase == Done {
@@ -148,7 +148,7 @@ func TestAClaimThatFailsMayBeInTheLog(t *testing.T) {
 		many.Add(Span{First: 2 * i, Last: 2 * i, Phase: Held, Count: 1})
 	}
 	s.exchange(Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 1, State: many}}})
-	_, writes := s.Exchange(&Exchange{Claims: []Claim{{LeaderEpoch: 4}}}, oneTopic{}, func() Token { return 99 }, false)
+	_, writes := s.Exchange(&Exchange{Claims: []Claim{{LeaderEpoch: 3}}}, oneTopic{}, func() Token { return 99 }, false)
 	s.log = append(s.log, writes[0].Records...)
 	s.Decide(writes[0], false)
 	s.exchange(Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 2, State: State{Next: 200}}}})
@@ -175,17 +175,25 @@ func TestWhoMayChangeAState(t *testing.T) {
 	if got := s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 2}}}).Claims[0]; got.Verdict != Fenced {
 		t.Errorf("an older leader gets %+v", got)
 	}
-	if got := s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 4}}}).Claims[0]; got.State.Next != 4 {
+	newer := Claim{LeaderEpoch: 4, Former: &EpochEnd{Epoch: 2}}
+	if got := s.exchange(Exchange{Claims: []Claim{newer}}).Claims[0]; got.Verdict != NeedsEnd || got.Former != 3 {
+		t.Errorf("one that names the end of another epoch gets %+v", got)
+	}
+	newer.Former = &EpochEnd{Epoch: 3, End: batch.NoOffset}
+	if got := s.exchange(Exchange{Claims: []Claim{newer}}).Claims[0]; got.State.Next != 4 {
 		t.Errorf("a newer leader gets %+v", got)
 	}
 	change(s.tenure, 5, true, Fenced)
 	change(s.tenure, 0, false, Fenced)
 }
 
+// frozenMember is the value of a member without its partitions, with which it may end.
+const frozenMember = "0000000000010000000001026303" + "2f68020274"
+
 // frozen are records as FORMAT.md has them: a group, a member, a snapshot and a delta.
 var frozen = [][2]string{
 	{"4301000167", "000000000001"},
-	{"430200016700016d", "0000000000010000000001026303" + "2f68020274"},
+	{"430200016700016d", frozenMember + "02" + "00000000000000000000000000000000" + "0200000000" + "00"},
 	{
 		"4303000167" + "00000000000000000000000000000000" + "0000000000",
 		"0000" + "0000000000000002" + "0000000000000001" + "0000000000000001" + "00000003" +
@@ -221,7 +229,8 @@ func TestTheFormatStays(t *testing.T) {
 	}
 	for _, r := range log {
 		for n := range len(r.Value) {
-			if err := NewGroup("g").Replay(r.Key, r.Value[:n:n]); !errors.Is(err, errRecord) {
+			if err := NewGroup("g").Replay(r.Key, r.Value[:n:n]); errors.Is(err, errRecord) ==
+				(hex.EncodeToString(r.Value[:n]) == frozenMember) {
 				t.Errorf("%d bytes of the value of %x come to %v", n, r.Key, err)
 			}
 		}

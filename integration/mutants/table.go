@@ -154,6 +154,7 @@ var hunts = []hunt{
 	{mutant.ShareAllBlamed, dispatch, "TestAKillerDiesAlone"},
 	{mutant.ShareLateClaimWins, dispatch, "TestALateClaimTakesNoLocks"},
 	{mutant.ShareCreditUnshared, dispatch, "TestASlowMemberHasOnlyItsShare"},
+	{mutant.ShareLossUnseen, dispatch, "TestRecordsInThePlaceOfLostOnesAreNew"},
 	{mutant.ShareSeatsDealtAnew, "groups/share", "TestMembersKeepTheirPartitions"},
 	{mutant.ShareSerialIgnored, "groups/share", "TestWhoMayChangeAState"},
 	{mutant.ShareDeltasUnread, "groups/share", "TestAReplayFindsTheState"},

@@ -52,6 +52,8 @@ const (
 	ShareLetterBeforeDeath Name = "share-letter-before-death"
 	// ShareLetterByTenure gives a letter another message id under each leader.
 	ShareLetterByTenure Name = "share-letter-by-tenure"
+	// ShareLossUnseen keeps the state of offsets whose records a log has lost.
+	ShareLossUnseen Name = "share-loss-unseen"
 	// ShareSeatsDealtAnew assigns partitions without regard to who has had them.
 	ShareSeatsDealtAnew Name = "share-seats-dealt-anew"
 )
@@ -63,5 +65,5 @@ var ofShares = []Name{
 	ShareLostChangeForgotten, ShareSerialIgnored, ShareTenureIgnored, ShareOldLeaderClaims,
 	ShareDeltasUnread, ShareCountForgotten, ShareBackoffForgotten, ShareLetterSkipped,
 	ShareLetterBeforeDeath, ShareLetterByTenure, ShareAllBlamed, ShareLateClaimWins,
-	ShareSeatsDealtAnew,
+	ShareSeatsDealtAnew, ShareLossUnseen,
 }

@@ -19,6 +19,14 @@ func (l *ledLog) Topic() string { return l.p.Topic() }
 
 func (l *ledLog) LeaderEpoch() batch.LeaderEpoch { return l.epoch }
 
+func (l *ledLog) EpochEnd(e batch.LeaderEpoch) batch.Offset {
+	_, end := l.p.EpochEnd(e)
+	if l.Check() != nil { // A log that is not led may be cut, or not be whole.
+		return batch.NoOffset
+	}
+	return end
+}
+
 func (l *ledLog) Check() error { return l.p.In(l.epoch).Check() }
 
 func (l *ledLog) Settings(group string) dispatch.Settings {
