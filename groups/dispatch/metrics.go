@@ -13,6 +13,10 @@ import (
 // countedMax bounds the groups that are counted by name. Later ones are counted together, under "".
 const countedMax = 1000
 
+// Of more than countedFew groups, those are forgotten that have not been here for countedIdle. Else
+// deleted ones would keep the living from their series for good.
+const countedFew, countedIdle = 100, 10 * time.Minute
+
 // AckLatencyBounds are the upper bounds of the buckets of Metrics.AckLatency, but for the last.
 var AckLatencyBounds = [...]time.Duration{
 	time.Millisecond, 5 * time.Millisecond, 25 * time.Millisecond, 100 * time.Millisecond,
@@ -36,8 +40,9 @@ type GroupMetrics struct {
 }
 
 type counts struct {
-	name string
-	mu   struct {
+	name   string
+	seenAt time.Duration // when its group was last known to be here; it is the dispatcher's
+	mu     struct {
 		lockorder.Mutex[lockorder.Leaf]
 		ledger.Counts
 	}
@@ -52,7 +57,23 @@ func (d *Dispatcher) countsOf(id string) *counts {
 	if d.mu.counts[id] == nil {
 		d.mu.counts[id] = &counts{name: id}
 	}
+	d.mu.counts[id].seenAt = d.o.Clock.Elapsed()
 	return d.mu.counts[id]
+}
+
+// counted returns the counts of all groups but those that it forgets.
+func (d *Dispatcher) counted() []*counts {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now, isCrowded := d.o.Clock.Elapsed(), len(d.mu.counts) > countedFew
+	for id, c := range d.mu.counts {
+		if id == "" || d.mu.groups[id] != nil {
+			c.seenAt = now
+		} else if isCrowded && now-c.seenAt >= countedIdle {
+			delete(d.mu.counts, id)
+		}
+	}
+	return slices.Collect(maps.Values(d.mu.counts))
 }
 
 func (c *counts) add(more ledger.Counts) {
@@ -92,10 +113,7 @@ func (d *Dispatcher) Metrics() Metrics {
 	for i := range m.AckLatency {
 		m.AckLatency[i] = d.ackLatency.buckets[i].Load()
 	}
-	d.mu.Lock()
-	all := slices.Collect(maps.Values(d.mu.counts))
-	d.mu.Unlock()
-	for _, c := range all {
+	for _, c := range d.counted() {
 		c.mu.Lock()
 		m.Groups[c.name] = GroupMetrics{Counts: c.mu.Counts}
 		c.mu.Unlock()

@@ -15,7 +15,8 @@ import (
 var shareFamilies = []family{
 	{
 		"chronos_share_in_flight_records", "Records that members of a share group hold. The first 100" +
-			" groups by name have a series of their own, the rest is (other).", prometheus.GaugeValue,
+			" groups by name have a series of their own, the rest is (other). Of more than 100, those" +
+			" without members for 10 minutes are forgotten.", prometheus.GaugeValue,
 		"group", eachShare(func(g *dispatch.GroupMetrics) int64 { return int64(g.Held) }),
 	},
 	{
@@ -46,7 +47,7 @@ var shareFamilies = []family{
 		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Delivered }),
 	},
 	{
-		"chronos_share_redelivered_records_total", "Those of them that were not a record's first.",
+		"chronos_share_redelivered_records_total", "Deliveries that were not a record's first.",
 		prometheus.CounterValue, "group",
 		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Redelivered }),
 	},

@@ -1,0 +1,38 @@
+package dispatch
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+func TestOfManyGroupsTheIdleOnesAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := New(Options{Clock: bubble{clock.Real(), time.Now()}})
+		defer d.Close()
+		wantAfter := func(wait time.Duration, want int) {
+			t.Helper()
+			if <-time.After(wait); len(d.Metrics().Groups) != want {
+				t.Fatalf("%d groups are counted, want %d", len(d.Metrics().Groups), want)
+			}
+		}
+		for i := range countedFew {
+			d.countsOf(fmt.Sprint(i))
+		}
+		wantAfter(time.Hour, countedFew)
+		d.find("0")
+		d.countsOf("new")
+		wantAfter(countedIdle-1, 2)
+	})
+}
+
+// bubble is a clock whose running time is that of the bubble.
+type bubble struct {
+	clock.Clock
+	began time.Time
+}
+
+func (b bubble) Elapsed() time.Duration { return time.Since(b.began) }
