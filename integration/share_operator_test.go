@@ -2,11 +2,13 @@ package integration
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -79,10 +81,10 @@ func (d *shareDesk) must(line ...string) string {
 	return string(out)
 }
 
-// says compares what a command prints, with a space for each run of them.
-func (d *shareDesk) says(want string, line ...string) error {
+// says compares what a command prints, with a space for each run of them, and whether it fails.
+func (d *shareDesk) says(fails bool, want string, line ...string) error {
 	out, err := d.command(line...).CombinedOutput()
-	if !strings.Contains(strings.Join(strings.Fields(string(out)), " "), want) {
+	if (err != nil) != fails || !strings.Contains(strings.Join(strings.Fields(string(out)), " "), want) {
 		return fmt.Errorf("%q: want %q in (exit: %v)\n%s", line, want, fmt.Sprint(err), out)
 	}
 	return nil
@@ -90,7 +92,14 @@ func (d *shareDesk) says(want string, line ...string) error {
 
 func (d *shareDesk) want(want string, line ...string) {
 	d.t.Helper()
-	if err := d.says(want, line...); err != nil {
+	if err := d.says(false, want, line...); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+func (d *shareDesk) refuses(want string, line ...string) {
+	d.t.Helper()
+	if err := d.says(true, want, line...); err != nil {
 		d.t.Fatal(err)
 	}
 }
@@ -104,7 +113,7 @@ func (d *shareDesk) eventually(try func() error) {
 
 func (d *shareDesk) await(want string, line ...string) {
 	d.t.Helper()
-	d.eventually(func() error { return d.says(want, line...) })
+	d.eventually(func() error { return d.says(false, want, line...) })
 }
 
 // put sends jobs, each to the next partition. Their values are their keys and message ids, too.
@@ -137,13 +146,18 @@ func (d *shareDesk) metric(series string, want float64) {
 
 func (d *shareDesk) sum(series string, want float64) {
 	d.t.Helper()
+	d.within(series, want, want)
+}
+
+func (d *shareDesk) within(series string, least, most float64) {
+	d.t.Helper()
 	d.eventually(func() error {
 		sum := 0.0
 		for _, broker := range d.brokers {
 			sum += broker.Metrics()[series]
 		}
-		if sum != want {
-			return fmt.Errorf("%s is %v; want %v", series, sum, want)
+		if sum < least || sum > most {
+			return fmt.Errorf("%s is %v; want %v to %v", series, sum, least, most)
 		}
 		return nil
 	})
@@ -170,7 +184,9 @@ func TestShareOperator(t *testing.T) {
 				"day": shareDeskDay, "long": shareDeskLongJob, "lost": shareDeskLostLetters, "large": shareDeskLargeLetters,
 				"lock":      shareDeskLostLock,
 				"broken":    shareDeskBrokenWorker,
+				"killed":    shareDeskKilledWorker,
 				"refused":   shareDeskRefusedLetter,
+				"retention": shareDeskRetention,
 				"copies":    func(t *testing.T, all []*harness.Server) { shareDeskRedrive(t, all, true) },
 				"no-copies": func(t *testing.T, all []*harness.Server) { shareDeskRedrive(t, all, false) },
 			} {
@@ -184,11 +200,11 @@ func TestShareOperator(t *testing.T) {
 // shareDeskDay works, looks and resets.
 func shareDeskDay(t *testing.T, brokers []*harness.Server) {
 	d := newShareDesk(t, brokers, "share.delivery.count.limit=2")
-	d.want("there is no such share group", "share", "describe", d.group)
+	d.refuses("there is no such share group", "share", "describe", d.group)
 	d.put("0", "1", "65")
 	const job = `v=$(cat); echo $CHRONOS_JOB_PARTITION $CHRONOS_JOB_OFFSET $CHRONOS_JOB_KEY $CHRONOS_JOB_DELIVERY; `
-	d.want("cannot be started", "share", "work", d.group, d.topic, "--", "no-such-program")
-	d.want("there is no topic", "share", "work", d.group, "no-such-topic", "--", "cat")
+	d.refuses("cannot be started", "share", "work", d.group, d.topic, "--", "no-such-program")
+	d.refuses("there is no topic", "share", "work", d.group, "no-such-topic", "--", "cat")
 	d.work(job+`test $CHRONOS_JOB_TOPIC = `+d.topic+` && exit $v`, "0 0 0 1", "1 0 1 1", "1 0 1 2", "2 0 65 1")
 	d.awaitLetters(2)
 	for series, want := range map[string]float64{
@@ -202,14 +218,14 @@ func shareDeskDay(t *testing.T, brokers []*harness.Server) {
 	for range brokers {
 		d.want(d.group+" Empty", "share", "list")
 	}
-	d.want("use chronos share describe", "group", "describe", d.group)
-	d.want("use chronos share reset", "group", "reset", d.group, "--topic", d.topic, "--to-latest")
+	d.refuses("use chronos share describe", "group", "describe", d.group)
+	d.refuses("use chronos share reset", "group", "reset", d.group, "--topic", d.topic, "--to-latest")
 
 	d.want(d.topic+" 2 1 0 nothing was changed", "share", "reset", d.group, "--to-earliest", "--dry-run")
 	d.want("lag 0", "share", "describe", d.group)
 	d.want(d.topic+" 2 1 0", "share", "reset", d.group, "--to-datetime", "2020-01-01T00:00:00Z")
 	d.want(d.topic+" 2 0 1", "share", "reset", d.group, "--topic", d.topic, "--partition", "2", "--to-offset", "99")
-	d.want("has no partition 3", "share", "reset", d.group, "--topic", d.topic, "--partition", "3", "--to-latest")
+	d.refuses("has no partition 3", "share", "reset", d.group, "--topic", d.topic, "--partition", "3", "--to-latest")
 	d.configure("chronos.share.retry.backoff.ms=600000")
 	d.work(job+"exit $v", "0 0 0 1", "1 0 1 1")
 	d.want(d.topic+" 1 0 1 1 0 0 1 0", "share", "describe", d.group)
@@ -220,22 +236,22 @@ func shareDeskDay(t *testing.T, brokers []*harness.Server) {
 	d.work(`echo "[$CHRONOS_JOB_KEY]" $(wc -c)`, "[] 11")
 
 	d.must("share", "config", d.group, "--default", "errors.deadletterqueue.topic.name")
-	d.await("has no dead letters", "share", "redrive", d.group, "--dry-run")
+	d.eventually(func() error { return d.says(true, "has no dead letters", "share", "redrive", d.group, "--dry-run") })
 	d.want(d.topic+" 0 - 0", "share", "reset", d.group+"-new", "--topic", d.topic, "--to-earliest")
-	d.want("want 0 or more", "share", "reset", d.group, "--to-offset", "-1")
+	d.refuses("want 0 or more", "share", "reset", d.group, "--to-offset", "-1")
 	d.must("group", "reset", d.group+"-plain", "--topic", d.topic, "--to-earliest")
 	for range brokers {
-		d.want("is a classic group", "share", "reset", d.group+"-plain", "--topic", d.topic, "--to-latest", "--dry-run")
+		d.refuses("is a classic group", "share", "reset", d.group+"-plain", "--topic", d.topic, "--to-latest", "--dry-run")
 	}
 }
 
 // shareDeskLongJob: a job that outlasts its lock keeps it, nothing is taken ahead, and a signal lets it finish.
 func shareDeskLongJob(t *testing.T, brokers []*harness.Server) {
-	d := newShareDesk(t, brokers, "share.record.lock.duration.ms=1000")
+	d := newShareDesk(t, brokers, "share.record.lock.duration.ms=3000")
 	d.put("a", "b", "c", "d")
-	cmd, lines, gate := d.beginJob()
-	d.want("has 1 members", "share", "reset", d.group, "--to-latest")
-	d.metric("oldest_unacknowledged_seconds{group=%q}", 3)
+	cmd, lines, gate := d.beginJob(nil)
+	d.refuses("has 1 members", "share", "reset", d.group, "--to-latest")
+	d.within(fmt.Sprintf("chronos_share_oldest_unacknowledged_seconds{group=%q}", d.group), 5, 60)
 	d.metric("in_flight_records{group=%q}", 1)
 	var described struct {
 		State   string
@@ -257,8 +273,9 @@ func shareDeskLongJob(t *testing.T, brokers []*harness.Server) {
 	d.want("lag 0", "share", "describe", d.group)
 }
 
-// beginJob returns a worker whose first job runs until gate is closed, and its standard error.
-func (d *shareDesk) beginJob(flags ...string) (cmd *exec.Cmd, lines *bufio.Scanner, gate io.Closer) {
+// beginJob returns a worker whose first job runs until gate is closed, and its standard error behind
+// some lines that it has to say.
+func (d *shareDesk) beginJob(flags []string, says ...string) (cmd *exec.Cmd, lines *bufio.Scanner, gate io.Closer) {
 	d.t.Helper()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -276,14 +293,17 @@ func (d *shareDesk) beginJob(flags ...string) (cmd *exec.Cmd, lines *bufio.Scann
 		d.t.Fatal(err)
 	}
 	lines = bufio.NewScanner(said)
-	d.awaitLine(lines, "begun")
+	d.awaitLine(lines, append(says, "begun")...)
 	return cmd, lines, w
 }
 
-func (d *shareDesk) awaitLine(lines *bufio.Scanner, want string) {
+// awaitLine reads until each text has stood in a line, in any order.
+func (d *shareDesk) awaitLine(lines *bufio.Scanner, want ...string) {
 	d.t.Helper()
 	for lines.Scan() {
-		if d.t.Log(lines.Text()); strings.Contains(lines.Text(), want) {
+		d.t.Log(lines.Text())
+		want = slices.DeleteFunc(want, func(text string) bool { return strings.Contains(lines.Text(), text) })
+		if len(want) == 0 {
 			return
 		}
 	}
@@ -302,8 +322,7 @@ func (d *shareDesk) signal(worker *exec.Cmd) {
 func shareDeskLostLock(t *testing.T, brokers []*harness.Server) {
 	d := newShareDesk(t, brokers, "share.record.lock.duration.ms=1000", "share.renew.acknowledge.enable=false")
 	d.put("a")
-	cmd, lines, _ := d.beginJob()
-	d.awaitLine(lines, "the lock was not renewed")
+	cmd, lines, _ := d.beginJob(nil, "the lock was not renewed")
 	d.metric("expired_locks_total{group=%q}", 1)
 	d.metric("waiting_records{group=%q}", 1)
 	d.signal(cmd)
@@ -314,6 +333,30 @@ func shareDeskLostLock(t *testing.T, brokers []*harness.Server) {
 	if lines.Scan() || cmd.Wait() != nil {
 		t.Fatalf("the worker says %q, and ends with %v", lines.Text(), cmd.ProcessState)
 	}
+	d.configure("share.record.lock.duration.ms=30000")
+	d.work("echo $CHRONOS_JOB_DELIVERY", "2")
+}
+
+// shareDeskKilledWorker: its job would else go on beside the one that gets the record next.
+func shareDeskKilledWorker(t *testing.T, brokers []*harness.Server) {
+	if runtime.GOOS != "linux" {
+		return
+	}
+	d := newShareDesk(t, brokers)
+	d.put("a")
+	cmd := d.command("share", "work", d.group, d.topic, "--", "sh", "-c", "echo begun; exec tail -f /dev/null")
+	out, err := cmd.StdoutPipe()
+	if err = cmp.Or(err, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	lines := bufio.NewScanner(out)
+	d.awaitLine(lines, "begun")
+	_ = cmd.Process.Kill()
+	_ = out.(*os.File).SetReadDeadline(time.Now().Add(30 * time.Second))
+	if lines.Scan() || lines.Err() != nil {
+		t.Errorf("the job still has its output: %v", lines.Err())
+	}
+	_ = cmd.Wait()
 	d.work("echo $CHRONOS_JOB_DELIVERY", "2")
 }
 
@@ -321,7 +364,7 @@ func shareDeskLostLock(t *testing.T, brokers []*harness.Server) {
 func shareDeskBrokenWorker(t *testing.T, brokers []*harness.Server) {
 	d := newShareDesk(t, brokers)
 	d.put("a")
-	d.want("it ends with 127", "share", "work", d.group, d.topic, "--", "sh", "-c", "./no-such-program")
+	d.refuses("it ends with 127", "share", "work", d.group, d.topic, "--", "sh", "-c", "./no-such-program")
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -352,7 +395,7 @@ func shareDeskBrokenWorker(t *testing.T, brokers []*harness.Server) {
 func shareDeskCrash(t *testing.T, brokers []*harness.Server) {
 	d := newShareDesk(t, brokers)
 	d.put("a")
-	cmd, lines, gate := d.beginJob("--count", "2")
+	cmd, lines, gate := d.beginJob([]string{"--count", "2"})
 	leader := slices.IndexFunc(brokers, func(b *harness.Server) bool {
 		return b.Metrics()[fmt.Sprintf("chronos_share_in_flight_records{group=%q}", d.group)] == 1
 	})
@@ -369,6 +412,9 @@ func shareDeskCrash(t *testing.T, brokers []*harness.Server) {
 		t.Fatal(err)
 	}
 	d.await("Empty, 0 members, lag 0", "share", "describe", d.group)
+	if len(brokers) > 1 {
+		d.redriveWithoutIDs()
+	}
 }
 
 // shareDeskRedrive: records with message ids of their own die twice, and are sent back twice.
@@ -410,7 +456,7 @@ func shareDeskRefusedLetter(t *testing.T, brokers []*harness.Server) {
 	d.awaitLetters(3)
 	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=1000")
 	d.configure("share.delivery.count.limit=3")
-	d.want("the record that was at offset 1 of "+d.topic+"-0 cannot go back", "share", "redrive", d.group)
+	d.refuses("the record that was at offset 1 of "+d.topic+"-0 cannot go back", "share", "redrive", d.group)
 	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=100000")
 	d.configure("share.delivery.count.limit=4")
 	d.want("left: 0", "share", "redrive", d.group)
@@ -424,13 +470,46 @@ func shareDeskLostLetters(t *testing.T, brokers []*harness.Server) {
 	d.put("a", "b")
 	d.work("echo $(cat); exit 65", "a", "b")
 	d.awaitLetters(2)
-	var gone kadm.Offsets
-	gone.AddOffset(d.topic, 0, 1, -1)
-	if answers, err := kadm.NewClient(d.client).DeleteRecords(testContext(t), gone); err != nil || answers.Error() != nil {
-		t.Fatal(err, answers.Error())
-	}
+	d.deleteBelow(d.topic, 1)
 	d.want(`"sent":1,"others":0,"lost":1,"left":0`, "share", "redrive", d.group, "-o", "json")
 	d.work("echo $(cat)", "b")
+}
+
+// shareDeskRetention: what the topics have lost is neither lag nor a letter to send back.
+func shareDeskRetention(t *testing.T, brokers []*harness.Server) {
+	d := newShareDesk(t, brokers, "chronos.share.retry.backoff.ms=600000")
+	for _, value := range []string{"65", "65", "1"} {
+		d.put(value + strings.Repeat(" ", d.turn)) // Each has another message id.
+		d.work("v=$(cat); echo $v; exit $v", value)
+	}
+	d.awaitLetters(2)
+	d.put("a", "b")
+	d.deleteBelow(d.topic, 4)
+	d.deleteBelow("dlq."+d.topic, 1)
+	d.want(d.topic+" 0 4 4 0 0 0 0 0", "share", "describe", d.group)
+	d.want(`"sent":1,"others":0,"lost":0,"left":0`, "share", "redrive", d.group, "-o", "json")
+}
+
+// deleteBelow cuts partition 0 of a topic.
+func (d *shareDesk) deleteBelow(topic string, offset int64) {
+	d.t.Helper()
+	var gone kadm.Offsets
+	gone.AddOffset(topic, 0, offset, -1)
+	answers, err := kadm.NewClient(d.client).DeleteRecords(testContext(d.t), gone)
+	if err != nil || answers.Error() != nil {
+		d.t.Fatal(err, answers.Error())
+	}
+}
+
+// redriveWithoutIDs needs a dead broker. A step that fails where it could double records is not tried again.
+func (d *shareDesk) redriveWithoutIDs() {
+	d.client = newClient(d.t, d.brokers[0].Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	d.put("b")
+	d.work("echo $(cat); exit 65", "b")
+	d.awaitLetters(1)
+	d.must("topic", "alter", d.topic, "--config", "chronos.dedup.enable=false", "--config", "min.insync.replicas=3")
+	d.configure("share.delivery.count.limit=3")
+	d.refuses("has no message ids", "share", "redrive", d.group)
 }
 
 // shareDeskLargeLetters: a few small letters stand for more than the server holds in one step.

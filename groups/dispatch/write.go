@@ -119,8 +119,8 @@ func (g *group) findFirsts(x *exchange) {
 	x.claiming = claiming
 }
 
-// conclude takes the answer, if there is one, and says whether the next exchange may follow at once.
-// A claim that has to wait, as for memory, holds up no other partition.
+// conclude takes the answer, if there is one, and says whether the next exchange may follow at
+// once. A claim that has to wait, as for memory, holds up no other partition.
 func (g *group) conclude(x *exchange, a share.Answer, isAnswered bool) (isDone bool) {
 	g.mu.Lock()
 	defer g.unlock()

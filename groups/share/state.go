@@ -103,6 +103,21 @@ func (s State) With(change State) State {
 	return next
 }
 
+// Since returns the state without what would be handed out below an offset: the log has lost that
+// to retention, and its leader finds that out only when a member fetches.
+func (s State) Since(first batch.Offset) State {
+	rest := State{Next: max(s.Next, first)}
+	for _, span := range s.Spans {
+		if span.Phase.ComesAgain() {
+			span.First = max(span.First, first)
+		}
+		if span.First <= span.Last {
+			rest.Add(span)
+		}
+	}
+	return rest
+}
+
 // Tally counts the records of a State that are not done.
 type Tally struct {
 	Held    int64

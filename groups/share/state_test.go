@@ -33,7 +33,8 @@ func (f flat) state(next batch.Offset) State {
 func (f flat) change(rng *rand.Rand, next batch.Offset) State {
 	change := flat{}
 	for range rng.IntN(4) {
-		span := Span{Phase: Phase(rng.IntN(int(Orphaned) + 1)), Count: int16(rng.IntN(2)), Due: clock.UnixMs(rng.IntN(2) << 41)}
+		phase := Phase(rng.IntN(int(Orphaned) + 1))
+		span := Span{Phase: phase, Count: int16(rng.IntN(2)), Due: clock.UnixMs(rng.IntN(2) << 41)}
 		for offset, n := batch.Offset(rng.Int64N(int64(next))), rng.IntN(6); n >= 0 && offset < next; n-- {
 			span.First, span.Last = offset, offset
 			if change[offset], f[offset] = span, span; span.Phase == Done {

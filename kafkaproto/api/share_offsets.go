@@ -71,8 +71,9 @@ func (s *Service) shareOffsets(
 	if asked == nil {
 		asked = sharedTopics(image, keys)
 	}
-	var ends map[share.Partition]batch.Offset
+	var firsts, ends map[share.Partition]batch.Offset
 	if c.Version >= shareLagSince && len(keys) > 0 {
+		firsts = s.o.Shares.Offsets(ctx, keys, partition.EarliestTimestamp)
 		ends = s.o.Shares.Offsets(ctx, keys, partition.LatestTimestamp)
 	}
 	for _, t := range asked {
@@ -89,7 +90,7 @@ func (s *Service) shareOffsets(
 			if state, ok := states[key]; ok {
 				p.StartOffset, p.LeaderEpoch = int64(state.Start()), placeOf(s.view(), topic, index).epoch
 				if end, ok := ends[key]; ok {
-					p.Lag = state.Lag(end)
+					p.Lag = state.Since(firsts[key]).Lag(end)
 				}
 			}
 			to.Partitions = append(to.Partitions, p)

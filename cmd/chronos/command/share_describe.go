@@ -22,7 +22,8 @@ const shareDescribeHelp = `Show the members of share groups, and how far they ar
   READY      have failed, and come again as soon as a member asks
   WAITING    have failed, and wait for the time of their retry
   DEAD       given up, and their dead letter is not written yet: if this stays above 0, the
-             server's log says what is wrong with the dead-letter topic`
+             server's log says what is wrong with the dead-letter topic. Once that is mended, a
+             member has to run for the letters to be written`
 
 func (s *shareCommand) newList() *cobra.Command {
 	return s.NewHTTPCommand(&cobra.Command{

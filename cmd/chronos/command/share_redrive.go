@@ -30,7 +30,7 @@ const (
 	// redriveRate is slow enough for a queue's other records to get through meanwhile.
 	redriveRate = 1000
 	// redriveSteps is how many requests a second's records are spread over, and redriveStepMax what
-	// one of them looks at, at most: few enough that the bar moves, and that a signal is heeded soon.
+	// one of them sends, at most: few enough that the bar moves, and that a signal is heeded soon.
 	redriveSteps, redriveStepMax = 10, 1000
 )
 

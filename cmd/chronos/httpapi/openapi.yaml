@@ -841,7 +841,7 @@ components:
       type: object
       additionalProperties: false
       properties:
-        limit: { type: integer, minimum: 1, maximum: 10000, default: 100, description: Most letters to look at }
+        limit: { type: integer, minimum: 1, maximum: 10000, default: 100, description: Most letters of this group }
         until:
           type: array
           minItems: 1

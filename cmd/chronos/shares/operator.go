@@ -146,15 +146,17 @@ func (n *Node) Describe(ctx context.Context, group string) (Description, error) 
 	for _, p := range known.Partitions {
 		keys = append(keys, p.Partition)
 	}
+	firsts := n.Offsets(ctx, keys, partition.EarliestTimestamp)
 	ends, image, now := n.Offsets(ctx, keys, partition.LatestTimestamp), n.o.Replicas.Image(), n.now()
 	for _, p := range known.Partitions {
 		topic := image.TopicByID(metadata.TopicID(p.Partition.Topic))
 		if topic == nil {
 			continue
 		}
-		one := Partition{topic.Name, p.Partition.Index, p.State.Start(), -1, -1, p.State.Tally(now)}
+		state := p.State.Since(firsts[p.Partition])
+		one := Partition{topic.Name, p.Partition.Index, state.Start(), -1, -1, state.Tally(now)}
 		if end, ok := ends[p.Partition]; ok {
-			one.End, one.Lag = end, p.State.Lag(end)
+			one.End, one.Lag = end, state.Lag(end)
 		}
 		d.Partitions = append(d.Partitions, one)
 	}

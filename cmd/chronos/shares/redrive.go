@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// RedriveMax bounds the letters that one Redrive looks at.
+	// RedriveMax bounds the letters of its group that one Redrive takes.
 	RedriveMax = 10_000
 	// redriveReadBytes is how much of the dead-letter topic is read at once, redriveBatchBytes about
 	// how large a batch of records is that are sent back, and redriveStepsMax how often that is done.
@@ -73,7 +73,7 @@ func (n *Node) redrivenHere(ctx context.Context, group string, q *redrivenQuesti
 
 // Redrive says which dead letters are to be sent back.
 type Redrive struct {
-	Limit int // how many are looked at; 0 only counts
+	Limit int // of the group's own letters; 0 only counts
 	// Until has, by partition of the dead-letter topic, the offset at which to stop. Without it that
 	// is the end now. Who goes on passes what the first answer had, or a record that dies again at
 	// once would go round for ever.
@@ -171,7 +171,6 @@ func (r *redriving) step(key share.Partition, from, end batch.Offset) (batch.Off
 			case r.limit == 0 || s.bytes >= redriveHeldBytes:
 				next, isCut = offset, true
 			default:
-				r.limit--
 				s.add(record, deadletter.ID(r.group, key, offset))
 			}
 		}))
@@ -212,6 +211,7 @@ func (s *sending) add(record batch.Record, id string) {
 		s.others++
 		return
 	}
+	s.limit--
 	topic := s.n.o.Replicas.Image().Topic(l.Topic)
 	isThere := topic != nil && !topic.Internal && int(l.Partition) < len(topic.Partitions)
 	// In a topic that was made anew, another record has the offset.
@@ -259,17 +259,23 @@ func (s *sending) original(p share.Partition, at batch.Offset) (found batch.Reco
 }
 
 // sendAndNote ends a step. If to repeat it could double records, its error is none that passes: a
-// person decides then. Other errors are not tried again anyway, and may name files.
+// person decides then.
 func (s *sending) sendAndNote(q *redrivenQuestion) error {
 	err := s.send()
 	if err == nil {
 		_, err = redrivenCall.atCoordinator(s.ctx, s.n, s.group, q)
 	}
-	if s.withoutIDs != "" && (IsPassing(err) || errors.Is(err, ErrRefused)) {
-		return fmt.Errorf("%w: %s; %s has no message ids, so another try may send some records twice",
-			ErrRefused, err.Error(), s.withoutIDs)
+	if err == nil || s.withoutIDs == "" {
+		return err
 	}
-	return err
+	cause := err.Error()
+	if !IsPassing(err) && !errors.Is(err, ErrRefused) { // It may name files.
+		cause = "a step has failed, and the server's log says why"
+		s.n.o.Logger.Warn("a redrive has failed", zap.String("group", s.group),
+			zap.String("topic", s.withoutIDs), zap.Error(err))
+	}
+	return fmt.Errorf("%w: %s; %s has no message ids, so another try may send some records twice",
+		ErrRefused, cause, s.withoutIDs)
 }
 
 // send appends the parcels. One whose batch is refused goes on record by record.
