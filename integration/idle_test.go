@@ -34,10 +34,12 @@ func TestIdleCostsNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// A round trip on the last connection cannot come back before its fetch does, so the server
-	// gets a moment to park them all; what it still does after it, the bound allows for.
-	<-time.After(window / 4)
+	// A round trip on the last connection cannot come back before its fetch does, so nothing says when all
+	// are parked. A server that still does that is quiet in a later window; one that polls never is.
 	used := cpuOver(t, s, window)
+	for tries := 1; used > allowed && tries < 4; tries++ {
+		used = cpuOver(t, s, window)
+	}
 	t.Logf("%s of CPU in %s with %d parked fetches", used, window, fetches)
 	if used > allowed {
 		t.Errorf("idle, the server used %s of CPU in %s, want %s at most", used, window, allowed)

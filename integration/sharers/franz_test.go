@@ -41,13 +41,12 @@ func TestFranz(t *testing.T) {
 			})
 			settle(t, c)
 		}
-		// The others are over in a moment. So the controller dies as two of them begin, and they meet the elections.
-		// The last comes after those, for franz-go does not repeat its requests when a coordinator has moved.
-		runFranz(t, binary, c.Addrs(), franzTests[1:3], map[string]func(){"=== CONT": c.Broker(c.Controller()).Kill})
+		// The others take any error for a failure, also the NOT_COORDINATOR of an election. So they begin after that.
+		c.Broker(c.Controller()).Kill()
 		for partition := range int32(probePartitions) {
 			c.Leader(probe, partition)
 		}
-		runFranz(t, binary, c.Addrs(), franzTests[3:], nil)
+		runFranz(t, binary, c.Addrs(), franzTests[1:], nil)
 	})
 }
 
