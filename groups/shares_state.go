@@ -81,6 +81,8 @@ func (g *group) storeShares(
 type ShareStart struct {
 	Partition share.Partition
 	Offset    batch.Offset
+	// LeaderEpoch is one in which the log has reached the offset, or batch.NoLeaderEpoch.
+	LeaderEpoch batch.LeaderEpoch
 }
 
 // ResetShares makes a share group without members begin anew in some partitions, each named once.
@@ -102,7 +104,7 @@ func (c *Coordinator) ResetShares(groupID string, starts []ShareStart, reply fun
 		g.saveShares(fx, func(_ *effects, err error) { unsaved = err })
 		writes := make([]share.Write, len(starts))
 		for i, s := range starts {
-			writes[i] = g.shares.Reset(s.Partition, s.Offset, newToken)
+			writes[i] = g.shares.Reset(s.Partition, s.Offset, s.LeaderEpoch, newToken)
 		}
 		g.storeShares(fx, writes, func(fx *effects, err error) {
 			fx.Answer(func() { reply(cmp.Or(unsaved, err)) })

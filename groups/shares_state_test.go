@@ -65,7 +65,7 @@ func (w *world) work(p share.Partition) share.Token {
 func (w *world) resetShares(offset batch.Offset, partitions ...share.Partition) error {
 	var starts []ShareStart
 	for _, p := range partitions {
-		starts = append(starts, ShareStart{p, offset})
+		starts = append(starts, ShareStart{p, offset, batch.NoLeaderEpoch})
 	}
 	c := coordinatortest.NewAnswer[error](w.T)
 	w.C.ResetShares("g", starts, c.Reply)

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -44,13 +43,14 @@ func TestShareGroupStaysWhereItIs(t *testing.T) {
 		m = q.stranger("m")
 		q.is("the next record", m.take(1), want)
 		q.is("the answer", m.says(ofOffsets(int64(i+1), int64(i+1), saysAccept)), "ok")
-	}
-	if strings.Contains(s.Logs(), sharesGoBack) {
-		t.Error("the log speaks of a loss")
+		if strings.Contains(s.Logs(), sharesGoBack) {
+			t.Error("the log speaks of a loss")
+		}
 	}
 }
 
 // TestShareGroupGoesBackWithItsPartition, which has lost its only disk, and has more records than before by then.
+// So does a group that was only reset.
 func TestShareGroupGoesBackWithItsPartition(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3, "--accept-loss")
@@ -59,14 +59,10 @@ func TestShareGroupGoesBackWithItsPartition(t *testing.T) {
 	q.addr = leader.Addr()
 	q.putPatiently(0, 3)
 	// With a reset the group needs no member, and no config of which the leader may not have heard yet.
-	binary, err := harness.Binary()
-	if err == nil {
-		err = exec.CommandContext(testContext(t), binary, "share", "reset", q.name, "--http", leader.HTTPAddr(),
-			"--topic", q.name, "--to-earliest").Run()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	d, reset := &shareDesk{t: t, brokers: c.Brokers}, *q
+	reset.name += "-reset"
+	d.await(q.name+" 0 ", "share", "reset", q.name, "--topic", q.name, "--to-earliest")
+	d.await(q.name+" 0 ", "share", "reset", reset.name, "--topic", q.name, "--to-latest")
 	m := q.stranger("m")
 	q.is("the fetch", m.take(9), "0-2#1")
 	q.is("the answer", m.says(ofOffsets(0, 2, saysAccept)), "ok")
@@ -76,5 +72,6 @@ func TestShareGroupGoesBackWithItsPartition(t *testing.T) {
 	leader.Up()
 	q.putPatiently(0, 5)
 	q.is("the records of the new disk", q.stranger("m").take(9), "0-4#1")
+	q.is("the same for the other group", reset.stranger("m").take(9), "0-4#1")
 	await(t, "a line about the loss", func() (string, bool) { return "", strings.Contains(leader.Logs(), sharesGoBack) })
 }

@@ -423,6 +423,30 @@ func TestRecordsInThePlaceOfLostOnesAreNew(t *testing.T) {
 	})
 }
 
+// TestAGapIsNoLoss: in a copy of a compacted log, an epoch ends with its last record that is left.
+func TestAGapIsNoLoss(t *testing.T) {
+	inWorld(t, defaults(), func(w *world) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.produce(2)
+		p.produce(2)
+		m.fetch(4, "0-3:1")
+		m.say(ledger.Accept, 0, 3)
+		p.compact(2, 3)
+		w.nodes[0].crash()
+		p.epochEnds[1] = 2
+		p.produce(1)
+		w.onExchange = func(_ *node, q *share.Exchange) func(share.Answer) {
+			return func(a share.Answer) {
+				if slices.ContainsFunc(a.Claims, func(g share.Grant) bool { return g.Lost > 0 }) {
+					t.Errorf("%+v has come to %+v", q.Claims, a.Claims)
+				}
+			}
+		}
+		m.disconnect()
+		m.want(m.do(ask{limits: exactly(9), parks: true}), "4-4:1")
+	})
+}
+
 // TestAClaimThatWaitsHoldsUpNoOtherPartition, and is granted in the end.
 func TestAClaimThatWaitsHoldsUpNoOtherPartition(t *testing.T) {
 	inWorld(t, defaults(), func(w *world) {
@@ -455,7 +479,7 @@ func TestAResetReachesAQueueThatHasNothingToStore(t *testing.T) {
 		m.fetch(2, "0-1:1")
 		m.say(ledger.Accept, 0, 1)
 		w.heartbeat(share.LeaveEpoch)
-		w.coordinator.ResetShares(groupID, []groups.ShareStart{{Partition: w.parts[0].key, Offset: 1}},
+		w.coordinator.ResetShares(groupID, []groups.ShareStart{{Partition: w.parts[0].key, Offset: 1, LeaderEpoch: 1}},
 			func(err error) { must(0, err) })
 		w.pass(time.Minute)
 		r, _ := m.park(exactly(5))

@@ -27,8 +27,8 @@ type queue struct {
 	places  map[*place]struct{}
 	sharers int // of them, those that are fetched
 
-	// former is what the claim is to say of an earlier epoch, and claimPause how long it waited last.
-	former     *share.EpochEnd
+	// former is the epoch whose end the claim is to name, and claimPause how long it waited last.
+	former     batch.LeaderEpoch
 	claimPause time.Duration
 
 	// ledger is nil until the claim is granted.
@@ -85,7 +85,10 @@ func (g *group) attachLocked(p *place, at ledger.Moment) error {
 		if err != nil {
 			return err
 		}
-		q = &queue{partition: p.partition, log: log, first: batch.NoOffset, places: map[*place]struct{}{}}
+		q = &queue{
+			partition: p.partition, log: log, first: batch.NoOffset, former: batch.NoLeaderEpoch,
+			places: map[*place]struct{}{},
+		}
 		g.mu.queues[p.partition] = q
 	}
 	if p.queue == nil {

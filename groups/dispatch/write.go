@@ -26,7 +26,7 @@ const (
 type exchange struct {
 	share.Exchange
 	claiming, changing []*queue
-	formers            []*share.EpochEnd // of claiming
+	formers            []batch.LeaderEpoch // of claiming
 	// number is that of its claims. It is drawn while their queues are alive, so that those of their
 	// successors have higher ones, however long it takes to send them.
 	number uint64
@@ -113,10 +113,27 @@ func (g *group) findFirsts(x *exchange) {
 		claiming = append(claiming, q)
 		x.Claims = append(x.Claims, share.Claim{
 			Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: q.first, Number: x.number,
-			Former: x.formers[i],
+			Former: endOf(q.log, x.formers[i]),
 		})
 	}
 	x.claiming = claiming
+}
+
+// endOf returns where an epoch ends, if there is one. Offsets that retention or compaction have
+// emptied behind it count to it: a copy does not know whose they were, and they are no loss.
+func endOf(log Log, epoch batch.LeaderEpoch) *share.EpochEnd {
+	if epoch == batch.NoLeaderEpoch {
+		return nil
+	}
+	end := log.EpochEnd(epoch)
+	if end >= 0 {
+		end = max(end, log.Start())
+		next, _, _ := log.Read(nil, end, 1, false) // Who reads for a member tells of an error.
+		for b := range Batches(next) {
+			end = max(end, b.BaseOffset())
+		}
+	}
+	return &share.EpochEnd{Epoch: epoch, End: end}
 }
 
 // conclude takes the answer, if there is one, and says whether the next exchange may follow at
@@ -127,11 +144,11 @@ func (g *group) conclude(x *exchange, a share.Answer, isAnswered bool) (isDone b
 	isDone = isAnswered
 	at := g.d.now()
 	for i, q := range x.claiming {
-		grant := share.Grant{Verdict: share.Again}
-		if isAnswered {
-			grant = a.Claims[i]
+		if q.isAsking = false; isAnswered {
+			g.claimedLocked(q, a.Claims[i], at)
+		} else {
+			g.pendLocked(q)
 		}
-		g.claimedLocked(q, grant, at)
 	}
 	for i, q := range x.changing {
 		verdict := share.Again
@@ -146,7 +163,7 @@ func (g *group) conclude(x *exchange, a share.Answer, isAnswered bool) (isDone b
 }
 
 func (g *group) claimedLocked(q *queue, grant share.Grant, at ledger.Moment) {
-	switch q.isAsking = false; {
+	switch {
 	case q.dropped != nil:
 	case grant.Verdict == share.Granted:
 		if g.counts == nil {
@@ -166,7 +183,7 @@ func (g *group) claimedLocked(q *queue, grant share.Grant, at ledger.Moment) {
 		q.claimPause = min(max(2*q.claimPause, exchangePauseMin), exchangePauseMax)
 		g.setTimerLocked(q, at, q.claimPause)
 	case grant.Verdict == share.NeedsEnd:
-		q.former = &share.EpochEnd{Epoch: grant.Former, End: q.log.EpochEnd(grant.Former)}
+		q.former = grant.Former
 		g.pendLocked(q)
 	case grant.Verdict == share.Unwanted:
 		g.refuseLocked(q, fmt.Errorf("%w: group %q, topic %s", ErrUnwanted, g.id, q.log.Topic()))

@@ -280,11 +280,13 @@ func (g *Group) Decide(w Write, isDurable bool) {
 	g.forgetIfVoid(w.partition, s)
 }
 
-// Reset makes the group begin anew at an offset. It ends the tenure.
-func (g *Group) Reset(p Partition, start batch.Offset, newToken func() Token) Write {
+// Reset makes the group begin anew at an offset, which the log has reached in a leader epoch, or in
+// none that is known. It ends the tenure.
+func (g *Group) Reset(
+	p Partition, start batch.Offset, in batch.LeaderEpoch, newToken func() Token,
+) Write {
 	return g.snapshot(p, version{
-		State: State{Next: start}, round: newToken(), tenure: newToken(),
-		leaderEpoch: batch.NoLeaderEpoch,
+		State: State{Next: start}, round: newToken(), tenure: newToken(), leaderEpoch: in,
 	})
 }
 

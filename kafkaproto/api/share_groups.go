@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -21,6 +22,8 @@ type Shares interface {
 	Offsets(
 		ctx context.Context, partitions []share.Partition, time int64,
 	) map[share.Partition]batch.Offset
+	// Date asks them for the leader epochs of starts.
+	Date(ctx context.Context, starts []groups.ShareStart)
 }
 
 // ShareGroupHeartbeat (key 76): a member of a share group (KIP-932) is alive, says what it

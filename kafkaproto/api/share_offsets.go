@@ -152,6 +152,7 @@ func (s *Service) alterShareGroupOffsets(
 		if len(starts) == 0 {
 			return out, nil
 		}
+		s.o.Shares.Date(w.Ctx, starts)
 		refusal, err := awaitOutcome(w, func(reply func(error)) {
 			s.o.Groups.ResetShares(r.GroupID, starts, reply)
 		})

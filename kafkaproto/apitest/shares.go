@@ -55,3 +55,10 @@ func (g *Groups) ResetShares(_ string, _ []groups.ShareStart, reply func(error))
 func (g *Groups) RemoveShares(_ string, _ []assignor.TopicID, reply func(error)) {
 	reply(g.failure())
 }
+
+// Date implements api.Shares: no leader answers.
+func (Shares) Date(_ context.Context, starts []groups.ShareStart) {
+	for i := range starts {
+		starts[i].LeaderEpoch = batch.NoLeaderEpoch
+	}
+}

@@ -234,10 +234,11 @@ func (p *Partition) EpochEnd(e batch.LeaderEpoch) (batch.LeaderEpoch, batch.Offs
 	if e > p.LeaderEpoch() {
 		return -1, -1
 	}
-	if e > p.log.LastEpoch() {
+	// The end is read first: what is appended after that may be of a later epoch.
+	if end := p.log.End(); e > p.log.LastEpoch() {
 		// This node has led in that epoch and written nothing in it, nor since. A client may know
 		// it all the same, from ListOffsets; to be told "unknown" would make it begin anew.
-		return e, p.log.End()
+		return e, end
 	}
 	return p.log.EpochEnd(e)
 }

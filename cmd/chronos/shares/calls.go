@@ -103,12 +103,14 @@ var (
 	exchangeCall = call[share.Exchange, share.Answer]{"exchange shares", (*Node).exchangeHere}
 	appendCall   = call[appendQuestion, none]{"append for shares", (*Node).appendHere}
 	offsetsCall  = call[offsetsQuestion, []batch.Offset]{"offsets for shares", (*Node).offsetsHere}
+	endsCall     = call[[]share.Partition, []share.EpochEnd]{"ends for shares", (*Node).endsHere}
 )
 
 // serve answers the other brokers.
 func (n *Node) serve() {
 	for _, c := range []interface{ serve(*Node) }{
-		exchangeCall, appendCall, offsetsCall, readCall, listCall, describeCall, resetCall, redrivenCall,
+		exchangeCall, appendCall, offsetsCall, endsCall, readCall, listCall, describeCall, resetCall,
+		redrivenCall,
 	} {
 		c.serve(n)
 	}
@@ -192,12 +194,8 @@ func (n *Node) offsetsHere(
 func (n *Node) Offsets(
 	ctx context.Context, partitions []share.Partition, time int64,
 ) map[share.Partition]batch.Offset {
-	byLeader, found := map[int32][]share.Partition{}, map[share.Partition]batch.Offset{}
-	for _, p := range partitions {
-		leader := n.leaderOf(p)
-		byLeader[leader] = append(byLeader[leader], p)
-	}
-	for leader, led := range byLeader {
+	found := map[share.Partition]batch.Offset{}
+	for leader, led := range n.byLeader(partitions) {
 		offsets, _ := offsetsCall.at(ctx, n, leader, "", &offsetsQuestion{led, time})
 		for i := range min(len(offsets), len(led)) {
 			if offsets[i] != batch.NoOffset {
@@ -206,4 +204,48 @@ func (n *Node) Offsets(
 		}
 	}
 	return found
+}
+
+func (n *Node) byLeader(partitions []share.Partition) map[int32][]share.Partition {
+	led := map[int32][]share.Partition{}
+	for _, p := range partitions {
+		leader := n.leaderOf(p)
+		led[leader] = append(led[leader], p)
+	}
+	return led
+}
+
+// endsHere answers batch.NoLeaderEpoch for a partition that it does not lead.
+func (n *Node) endsHere(
+	_ context.Context, _ string, q *[]share.Partition,
+) ([]share.EpochEnd, error) {
+	ends := make([]share.EpochEnd, len(*q))
+	for i, key := range *q {
+		ends[i].Epoch = batch.NoLeaderEpoch
+		if l, err := (host{n}).Open(key); err == nil {
+			if end := l.End(false); l.Check() == nil {
+				ends[i] = share.EpochEnd{Epoch: l.LeaderEpoch(), End: end}
+			}
+		}
+	}
+	return ends, nil
+}
+
+// Date gives starts the epochs of their leaders, where those answer and have reached them. By that
+// a later leader finds out whether the log has lost records before a start.
+func (n *Node) Date(ctx context.Context, starts []groups.ShareStart) {
+	var keys []share.Partition
+	byKey := map[share.Partition]*groups.ShareStart{}
+	for i := range starts {
+		s := &starts[i]
+		s.LeaderEpoch, keys, byKey[s.Partition] = batch.NoLeaderEpoch, append(keys, s.Partition), s
+	}
+	for leader, led := range n.byLeader(keys) {
+		ends, _ := endsCall.at(ctx, n, leader, "", &led)
+		for i := range min(len(ends), len(led)) {
+			if s := byKey[led[i]]; s.Offset <= ends[i].End {
+				s.LeaderEpoch = ends[i].Epoch
+			}
+		}
+	}
 }

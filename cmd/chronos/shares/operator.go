@@ -229,6 +229,7 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 	}
 	slices.SortStableFunc(moves, func(a, b Move) int { return cmp.Compare(a.Topic, b.Topic) })
 	if !r.DryRun {
+		n.Date(ctx, starts)
 		_, err = resetCall.atCoordinator(ctx, n, group, &starts)
 	}
 	return moves, err
