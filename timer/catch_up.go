@@ -25,9 +25,9 @@ const (
 // catchUp brings an index that has followed the logs as far as found says up to the high
 // watermarks.
 func (s *Schedule) catchUp(found index.Applied, to ends) error {
-	// A cleaning may have been cut off: entries must point at their records before one is read. One
-	// that still runs sees to that itself.
-	if s.step.touched == nil {
+	// A crash may have cut a cleaning off: entries must point at their records before one is read. A
+	// pass since the start still runs, or may have failed in a swap that only the next start finishes.
+	if !s.step.hasCleaned {
 		if err := s.finishRelocation(&found); err != nil {
 			return err
 		}

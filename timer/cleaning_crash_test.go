@@ -109,7 +109,8 @@ func TestCleaningAfterAnError(t *testing.T) {
 }
 
 // TestARelocationOutlivesAFailedSwap: the next start may finish a swap whose directory sync has failed. No
-// pass before it takes the relocation for done because it still finds the records where they were.
+// pass before it, and no loss of the lead, takes the relocation for done because it still finds the records where
+// they were.
 func TestARelocationOutlivesAFailedSwap(t *testing.T) {
 	shifting := 0
 	for nth := 1; ; nth++ {
@@ -121,6 +122,9 @@ func TestARelocationOutlivesAFailedSwap(t *testing.T) {
 		if relocation := tl.s.Applied().Relocation; !relocation.IsNone() {
 			shifting++
 			_, _ = tl.s.Clean(tl.cleaning(func() {})) // It fails, or finds nothing worth doing.
+			if err := tl.s.Follow(tl.s.Applied().Staging, tl.s.Applied().Visible); err != nil {
+				t.Fatal(err)
+			}
 			if now := tl.s.Applied().Relocation; now != relocation {
 				t.Errorf("sync %d has failed: the relocation %v has become %v", nth, relocation, now)
 			}

@@ -22,7 +22,7 @@ func (s *Schedule) noteRelocation(moving index.Relocation) error {
 	if s.step.failed != nil {
 		return s.step.failed
 	}
-	s.step.applied.Relocation = moving
+	s.step.applied.Relocation, s.step.hasCleaned = moving, true
 	applied := s.step.awaiting.replayed(s.step.applied)
 	if err := s.index.Apply(s.partition, &index.Change{Applied: &applied}); err != nil {
 		return s.failLocked(err)

@@ -231,6 +231,8 @@ type Schedule struct {
 		drops     []entry.Entry     // doomed entries that a load has met
 		touched   *touched          // while the staging log is cleaned; else nil
 		command   []staging.Command // scratch
+		// hasCleaned says that a relocation which the index has is of a pass since the start.
+		hasCleaned bool
 
 		doubted   bool   // the clock is not trusted
 		suspended bool   // nothing is delivered
