@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -42,11 +43,14 @@ func TestFranz(t *testing.T) {
 			settle(t, c)
 		}
 		// The others take any error for a failure, also the NOT_COORDINATOR of an election. So they begin after that.
-		c.Broker(c.Controller()).Kill()
+		dead := c.Broker(c.Controller())
+		dead.Kill()
 		for partition := range int32(probePartitions) {
 			c.Leader(probe, partition)
 		}
-		runFranz(t, binary, c.Addrs(), franzTests[1:], nil)
+		// With a dead seed they would fail as dialPatiently tells.
+		living := slices.DeleteFunc(c.Addrs(), func(addr string) bool { return addr == dead.Addr() })
+		runFranz(t, binary, living, franzTests[1:], nil)
 	})
 }
 

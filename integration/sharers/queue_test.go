@@ -121,15 +121,6 @@ func startQueue(t *testing.T, addrs []string, p program) *queue {
 	return q
 }
 
-func newProducer(t *testing.T, addrs []string, more ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(more, kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic(queueName),
-		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchMaxBytes(1024),
-		kgo.MetadataMinAge(100*time.Millisecond))...)
-	must(t, err)
-	t.Cleanup(client.Close)
-	return client
-}
-
 func (q *queue) configure(name, value string) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{

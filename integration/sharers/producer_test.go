@@ -1,0 +1,59 @@
+package sharers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// newProducer returns a client that no death of a broker makes give up: a test has to know what became of its records.
+func newProducer(t *testing.T, addrs []string, more ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(append(more, kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic(queueName),
+		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchMaxBytes(1024),
+		kgo.MetadataMinAge(100*time.Millisecond), kgo.Dialer(dialPatiently), kgo.AlwaysRetryEOF())...)
+	must(t, err)
+	t.Cleanup(client.Close)
+	return client
+}
+
+// dialPatiently reports a refusal as a closed connection, which kgo tries again. Of refusals it bears only one when it
+// looks for a coordinator, and it may ask a dead broker twice in a row: by its node id, and as a seed. The error
+// stays one of dialing, since only that makes kgo forget a dead coordinator.
+func dialPatiently(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := (&net.Dialer{}).DialContext(ctx, network, addr)
+	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET) {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: fmt.Errorf("%s is down: %w", addr, net.ErrClosed)}
+	}
+	return conn, err
+}
+
+// TestProducerOutlastsABroker asks coordinators after a kill, known ones and new ones. With kgo's own dialer, one
+// lookup in fifteen fails.
+func TestProducerOutlastsABroker(t *testing.T) {
+	const known, all, retries, backoff = 20, 120, 1000, 10 * time.Millisecond
+	c := startThree(t)
+	client := newProducer(t, c.Addrs(), kgo.RequestRetries(retries),
+		kgo.RetryBackoffFn(func(int) time.Duration { return backoff }))
+	ask := func(ids int) {
+		for i := range ids {
+			req := kmsg.NewPtrInitProducerIDRequest()
+			req.TransactionalID, req.TransactionTimeoutMillis = new(fmt.Sprint("id-", i)), int32(workMax.Milliseconds())
+			resp, err := req.RequestWith(t.Context(), client)
+			must(t, err)
+			must(t, kerr.ErrorForCode(resp.ErrorCode))
+		}
+	}
+	ask(known)
+	c.Broker(c.Coordinator(harness.OfTransaction, "id-0")).Kill()
+	ask(all)
+}
