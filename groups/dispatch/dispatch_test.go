@@ -425,6 +425,11 @@ func TestRecordsInThePlaceOfLostOnesAreNew(t *testing.T) {
 
 // TestAGapIsNoLoss: in a copy of a compacted log, an epoch ends with its last record that is left.
 func TestAGapIsNoLoss(t *testing.T) {
+	t.Run("before a record", func(t *testing.T) { claimOverGap(t, true) })
+	t.Run("at the end", func(t *testing.T) { claimOverGap(t, false) })
+}
+
+func claimOverGap(t *testing.T, hasRecordBehind bool) {
 	inWorld(t, defaults(), func(w *world) {
 		m, p := w.joined(1)[0], w.parts[0]
 		p.produce(2)
@@ -434,7 +439,9 @@ func TestAGapIsNoLoss(t *testing.T) {
 		p.compact(2, 3)
 		w.nodes[0].crash()
 		p.epochEnds[1] = 2
-		p.produce(1)
+		if hasRecordBehind {
+			p.produce(1)
+		}
 		w.onExchange = func(_ *node, q *share.Exchange) func(share.Answer) {
 			return func(a share.Answer) {
 				if slices.ContainsFunc(a.Claims, func(g share.Grant) bool { return g.Lost > 0 }) {
@@ -443,6 +450,11 @@ func TestAGapIsNoLoss(t *testing.T) {
 			}
 		}
 		m.disconnect()
+		if !hasRecordBehind {
+			m.fetch(9, "")
+			w.pass(time.Second)
+			p.produce(1)
+		}
 		m.want(m.do(ask{limits: exactly(9), parks: true}), "4-4:1")
 	})
 }

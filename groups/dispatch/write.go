@@ -128,7 +128,11 @@ func endOf(log Log, epoch batch.LeaderEpoch) *share.EpochEnd {
 	end := log.EpochEnd(epoch)
 	if end >= 0 {
 		end = max(end, log.Start())
-		next, _, _ := log.Read(nil, end, 1, false) // Who reads for a member tells of an error.
+		readable := log.End(false)
+		next, _, err := log.Read(nil, end, 1, false) // Who reads for a member tells of an error.
+		if err == nil && len(next) == 0 {
+			end = max(end, readable)
+		}
 		for b := range Batches(next) {
 			end = max(end, b.BaseOffset())
 		}
