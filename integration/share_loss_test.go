@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -74,4 +75,32 @@ func TestShareGroupGoesBackWithItsPartition(t *testing.T) {
 	q.is("the records of the new disk", q.stranger("m").take(9), "0-4#1")
 	q.is("the same for the other group", reset.stranger("m").take(9), "0-4#1")
 	await(t, "a line about the loss", func() (string, bool) { return "", strings.Contains(leader.Logs(), sharesGoBack) })
+}
+
+// TestShareResetNeedsTheLeader: without its epoch, a loss before the new start would not be seen.
+func TestShareResetNeedsTheLeader(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	q := newRawQueue(t, c.Broker(1).Addr())
+	findCoordinator := func() { q.c = dial(t, c.Broker(c.Coordinator(harness.OfGroup, q.name)).Addr()) }
+	isDone := func() (string, bool) {
+		findCoordinator()
+		got := q.reset(q.name, q.name, 0, 0)
+		return got, got == "ok"
+	}
+	await(t, "a reset", isDone)
+	leader := c.Broker(c.Leader(q.name, 0))
+	leader.Kill()
+	await(t, "a refusal that names the partition", func() (string, bool) {
+		findCoordinator()
+		out := q.alter(q.name, q.name, 0, 0)
+		if out.ErrorCode == 0 {
+			t.Fatal("a reset was done without the only replica")
+		}
+		got := codeWord(out.ErrorCode) + ": " + *cmp.Or(out.ErrorMessage, new(""))
+		return got, strings.HasPrefix(got, "COORDINATOR_LOAD_IN_PROGRESS") &&
+			strings.Contains(got, "no leader answers for "+q.name+"-0")
+	})
+	leader.Up()
+	await(t, "a reset with the replica", isDone)
 }

@@ -10,14 +10,19 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-func (q *rawQueue) reset(group, topic string, partition int32, offset int64) string {
+func (q *rawQueue) alter(group, topic string, partition int32, offset int64) *kmsg.AlterShareGroupOffsetsResponse {
 	q.t.Helper()
-	out := rawAnswer[*kmsg.AlterShareGroupOffsetsResponse](q.t, q.c, &kmsg.AlterShareGroupOffsetsRequest{
+	return rawAnswer[*kmsg.AlterShareGroupOffsetsResponse](q.t, q.c, &kmsg.AlterShareGroupOffsetsRequest{
 		GroupID: group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
 			Topic:      topic,
 			Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: partition, StartOffset: offset}},
 		}},
 	})
+}
+
+func (q *rawQueue) reset(group, topic string, partition int32, offset int64) string {
+	q.t.Helper()
+	out := q.alter(group, topic, partition, offset)
 	if out.ErrorCode != 0 {
 		return "group " + codeWord(out.ErrorCode)
 	}

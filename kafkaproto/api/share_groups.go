@@ -22,8 +22,8 @@ type Shares interface {
 	Offsets(
 		ctx context.Context, partitions []share.Partition, time int64,
 	) map[share.Partition]batch.Offset
-	// Date asks them for the leader epochs of starts.
-	Date(ctx context.Context, starts []groups.ShareStart)
+	// Date asks them for the leader epochs of starts. It fails if one does not answer.
+	Date(ctx context.Context, starts []groups.ShareStart) error
 }
 
 // ShareGroupHeartbeat (key 76): a member of a share group (KIP-932) is alive, says what it

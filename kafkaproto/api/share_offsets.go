@@ -137,6 +137,8 @@ func awaitOutcome(w *Waiter, begin func(reply func(error))) (outcome, err error)
 //   - A group that does not exist is made. One with members gets NON_EMPTY_GROUP.
 //   - An offset that is not there when a member comes stands for the nearest one that is. A
 //     negative one is INVALID_REQUEST.
+//   - Unlike Kafka it needs the partitions' leaders. If one does not answer for three seconds,
+//     nothing is changed, and the group gets COORDINATOR_LOAD_IN_PROGRESS.
 func (s *Service) alterShareGroupOffsets(
 	c *call, r *kmsg.AlterShareGroupOffsetsRequest,
 ) (Reply, error) {
@@ -152,8 +154,11 @@ func (s *Service) alterShareGroupOffsets(
 		if len(starts) == 0 {
 			return out, nil
 		}
-		s.o.Shares.Date(w.Ctx, starts)
 		refusal, err := awaitOutcome(w, func(reply func(error)) {
+			if err := s.o.Shares.Date(w.Ctx, starts); err != nil {
+				reply(err)
+				return
+			}
 			s.o.Groups.ResetShares(r.GroupID, starts, reply)
 		})
 		if refusal != nil {

@@ -56,9 +56,10 @@ func (g *Groups) RemoveShares(_ string, _ []assignor.TopicID, reply func(error))
 	reply(g.failure())
 }
 
-// Date implements api.Shares: no leader answers.
-func (Shares) Date(_ context.Context, starts []groups.ShareStart) {
+// Date implements api.Shares: no leader has reached its start.
+func (Shares) Date(_ context.Context, starts []groups.ShareStart) error {
 	for i := range starts {
 		starts[i].LeaderEpoch = batch.NoLeaderEpoch
 	}
+	return nil
 }

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"time"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
@@ -231,21 +234,55 @@ func (n *Node) endsHere(
 	return ends, nil
 }
 
-// Date gives starts the epochs of their leaders, where those answer and have reached them. By that
-// a later leader finds out whether the log has lost records before a start.
-func (n *Node) Date(ctx context.Context, starts []groups.ShareStart) {
-	var keys []share.Partition
-	byKey := map[share.Partition]*groups.ShareStart{}
+// How long Date waits for a leader, as for an election or a new partition, and how often it asks.
+const (
+	dateWaitMax = 3 * time.Second
+	datePause   = 50 * time.Millisecond
+)
+
+// Date gives starts the epochs of their leaders, where those have reached them. By that a later
+// leader finds out whether the log has lost records before a start. So each leader has to answer.
+func (n *Node) Date(ctx context.Context, starts []groups.ShareStart) error {
+	ctx, cancel := context.WithTimeout(ctx, dateWaitMax)
+	defer cancel()
+	open := map[share.Partition]*groups.ShareStart{}
 	for i := range starts {
-		s := &starts[i]
-		s.LeaderEpoch, keys, byKey[s.Partition] = batch.NoLeaderEpoch, append(keys, s.Partition), s
+		starts[i].LeaderEpoch, open[starts[i].Partition] = batch.NoLeaderEpoch, &starts[i]
 	}
-	for leader, led := range n.byLeader(keys) {
-		ends, _ := endsCall.at(ctx, n, leader, "", &led)
-		for i := range min(len(ends), len(led)) {
-			if s := byKey[led[i]]; s.Offset <= ends[i].End {
-				s.LeaderEpoch = ends[i].Epoch
-			}
+	for n.dateOnce(ctx, open); len(open) > 0; n.dateOnce(ctx, open) {
+		pause := n.o.Replicas.Clock().NewTimer(datePause)
+		select {
+		case <-pause.C():
+		case <-ctx.Done():
+			pause.Stop()
+			return n.undated(slices.MinFunc(slices.Collect(maps.Keys(open)), share.Partition.Compare))
 		}
 	}
+	return nil
+}
+
+// dateOnce takes out of open those whose leaders answer.
+func (n *Node) dateOnce(ctx context.Context, open map[share.Partition]*groups.ShareStart) {
+	for leader, led := range n.byLeader(slices.Collect(maps.Keys(open))) {
+		ends, _ := endsCall.at(ctx, n, leader, "", &led)
+		for i := range min(len(ends), len(led)) {
+			if ends[i].Epoch == batch.NoLeaderEpoch {
+				continue
+			}
+			if s := open[led[i]]; s.Offset <= ends[i].End {
+				s.LeaderEpoch = ends[i].Epoch
+			}
+			delete(open, led[i])
+		}
+	}
+}
+
+// undated is an error that Kafka's clients take for a passing one, also from a coordinator.
+func (n *Node) undated(p share.Partition) error {
+	name := "a deleted topic"
+	if topic := n.o.Replicas.Image().TopicByID(metadata.TopicID(p.Topic)); topic != nil {
+		name = fmt.Sprintf("%s-%d", topic.Name, p.Index)
+	}
+	return fmt.Errorf("%w: no leader answers for %s; nothing was reset, so ask again",
+		groups.ErrCoordinatorLoading, name)
 }

@@ -228,10 +228,13 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 		moves, starts = append(moves, m), append(starts, groups.ShareStart{Partition: key, Offset: m.To})
 	}
 	slices.SortStableFunc(moves, func(a, b Move) int { return cmp.Compare(a.Topic, b.Topic) })
-	if !r.DryRun {
-		n.Date(ctx, starts)
-		_, err = resetCall.atCoordinator(ctx, n, group, &starts)
+	if r.DryRun {
+		return moves, nil
 	}
+	if err := n.Date(ctx, starts); err != nil {
+		return nil, err
+	}
+	_, err = resetCall.atCoordinator(ctx, n, group, &starts)
 	return moves, err
 }
 
