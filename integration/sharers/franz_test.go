@@ -92,8 +92,12 @@ func heaviest(t *testing.T, weights map[int32]int64) (node int32) {
 // runFranz wants each test to pass, not to skip. It does each act when its text is printed.
 func runFranz(t *testing.T, binary string, addrs, tests []string, acts map[string]func()) {
 	t.Helper()
+	copies := "1"
+	if len(addrs) > 1 {
+		copies = "3" // also when only two brokers are left
+	}
 	cmd := command(t, binary, "-test.v", "-test.parallel=4", "-test.run=^("+strings.Join(tests, "|")+")$")
-	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(addrs, ","), fmt.Sprint("KGO_TEST_RF=", len(addrs)),
+	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(addrs, ","), "KGO_TEST_RF="+copies,
 		"KGO_TEST_RECORDS=50000", "KGO_LOG_LEVEL=none")
 	out, err := cmd.StdoutPipe()
 	must(t, err)

@@ -94,7 +94,8 @@ func victimOf(c *harness.Cluster, round int32) int32 {
 
 func startQueue(t *testing.T, addrs []string, p program) *queue {
 	q := &queue{t: t, jobs: map[place]string{}, book: newBook(), ended: make(chan struct{})}
-	q.producer, q.transactor = newProducer(t, addrs), newProducer(t, addrs, kgo.TransactionalID(queueName))
+	q.producer = newProducer(t, addrs)
+	q.transactor = newProducer(t, addrs, kgo.TransactionalID(queueName), kgo.TransactionTimeout(programMax))
 	_, err := kadm.NewClient(q.producer).CreateTopic(t.Context(), queuePartitions, -1, nil, queueName)
 	must(t, err)
 	q.configure("share.auto.offset.reset", "earliest")

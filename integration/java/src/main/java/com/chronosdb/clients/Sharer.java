@@ -35,7 +35,9 @@ public final class Sharer {
         this.name = name;
         Map<String, Object> config = Map.of(
                 "bootstrap.servers", args[0], "group.id", args[1], "max.poll.records", POLL_RECORDS,
-                "share.acknowledgement.mode", mode, "share.acquire.mode", acquire);
+                "share.acknowledgement.mode", mode, "share.acquire.mode", acquire,
+                // With a record limit it asks its brokers in turn, and waits at each that has nothing.
+                "fetch.max.wait.ms", acquire.equals("record_limit") ? 50 : 500);
         consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(List.of(args[1]));
     }
