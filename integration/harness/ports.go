@@ -15,27 +15,26 @@ const (
 	portTries = 1000
 )
 
-// ports remembers what this process gave out: a port is free to the kernel until its server
-// listens, and two parallel tests must not get the same one.
+// ports holds the UDP port of each number that this process gave out, until it ends. The TCP port
+// is free to the kernel while its server is down, and no other test must get it then, not even one
+// of another package's process.
 var ports struct {
 	sync.Mutex
-	given map[int]bool
+	held []net.PacketConn // at most portMax - portMin
 }
 
-// FreeAddr returns a loopback address that nothing listens on and that this process has not given
-// out before.
+// FreeAddr returns a loopback address that nothing listens on and that no running process has got
+// from it before.
 func FreeAddr() (string, error) {
 	ports.Lock()
 	defer ports.Unlock()
-	if ports.given == nil {
-		ports.given = map[int]bool{}
-	}
 	for range portTries {
-		port := portMin + rand.IntN(portMax-portMin)
-		if ports.given[port] {
+		addr := fmt.Sprintf("127.0.0.1:%d", portMin+rand.IntN(portMax-portMin))
+		hold, err := net.ListenPacket("udp", addr)
+		if err != nil {
 			continue
 		}
-		addr := fmt.Sprintf("127.0.0.1:%d", port)
+		ports.held = append(ports.held, hold)
 		l, err := net.Listen("tcp", addr)
 		if err != nil {
 			continue
@@ -43,7 +42,6 @@ func FreeAddr() (string, error) {
 		if err := l.Close(); err != nil {
 			return "", fmt.Errorf("close the probe of %s: %w", addr, err)
 		}
-		ports.given[port] = true
 		return addr, nil
 	}
 	return "", fmt.Errorf("no free port of 127.0.0.1 between %d and %d in %d tries",
