@@ -239,8 +239,7 @@ func (w *world) startCopier() {
 	w.others.repeat(commitEvery, func(n int) {
 		var err error
 		if session == nil {
-			session, err = kgo.NewGroupTransactSession(clientOptions(w.Addrs(), memberOptions(copier,
-				kgo.TransactionalID(copier), kgo.InstanceID(copier), kgo.WithContext(ctx))...)...)
+			session, err = w.newCopier(ctx)
 		}
 		isCommitted := false
 		if err == nil {
@@ -255,6 +254,17 @@ func (w *world) startCopier() {
 			end()
 		}
 	})
+}
+
+// newCopier ends the transaction that the one before has left open, whose offsets would keep it from reading until that
+// times out. kgo by itself ends it only with the first record that it writes.
+func (w *world) newCopier(ctx context.Context) (*kgo.GroupTransactSession, error) {
+	session, err := kgo.NewGroupTransactSession(clientOptions(w.Addrs(), memberOptions(copier,
+		kgo.TransactionalID(copier), kgo.InstanceID(copier), kgo.WithContext(ctx))...)...)
+	if err == nil {
+		_, _, err = session.Client().ProducerID(ctx)
+	}
+	return session, err
 }
 
 func (w *world) copyOnce(session *kgo.GroupTransactSession, n int) (isCommitted bool, err error) {

@@ -42,6 +42,8 @@ func codeOf(resp kmsg.Response) int16 {
 		return r.Topics[0].Partitions[0].ErrorCode
 	case *kmsg.OffsetCommitResponse:
 		return r.Topics[0].Partitions[0].ErrorCode
+	case *kmsg.TxnOffsetCommitResponse:
+		return r.Topics[0].Partitions[0].ErrorCode
 	case *kmsg.CreateTopicsResponse:
 		return r.Topics[0].ErrorCode
 	case *kmsg.EndTxnResponse:

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
@@ -69,6 +71,23 @@ func TestRows(t *testing.T) {
 		}
 		t.Run(row.name, func(t *testing.T) { newWorld(t, wired).suffer(row.fault) })
 	}
+}
+
+// TestCopierEndsWhatWasLeftOpen starts from what a kill leaves now and then: a transaction with offsets, and no client.
+func TestCopierEndsWhatWasLeftOpen(t *testing.T) {
+	w := newWorld(t, loopback)
+	former := w.initProducer(func() int32 { return w.Coordinator(harness.OfTransaction, copier) }, new(copier))
+	_, err := w.insist(func() int32 { return w.Coordinator(harness.OfGroup, copier) }, &kmsg.TxnOffsetCommitRequest{
+		Version: 5, TransactionalID: copier, Group: copier, Generation: -1,
+		ProducerID: former.ProducerID, ProducerEpoch: former.ProducerEpoch,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{
+			{Topic: events, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{LeaderEpoch: -1}}},
+		},
+	})
+	w.must(err)
+	defer w.end()
+	w.startLoad()
+	w.goesOn()
 }
 
 // suffer runs the load through a fault, and judges it.
