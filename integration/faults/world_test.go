@@ -127,10 +127,13 @@ func (w *world) order(done error, request func(ctx context.Context) error) error
 	return harness.Eventually(*patience, func() error {
 		ctx, cancel := context.WithTimeout(w.others.ctx, 5*silenceMax)
 		defer cancel()
-		if err := request(ctx); !errors.Is(err, done) {
-			return err
+		err := request(ctx)
+		if err == nil || errors.Is(err, done) {
+			return nil
 		}
-		return nil
+		// kgo stays with a controller that is cut off until it reads the metadata, which it asks of the brokers in turn.
+		_, unread := w.admin.ListTopics(ctx)
+		return errors.Join(err, unread)
 	})
 }
 
