@@ -1,7 +1,9 @@
 package integration
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"strconv"
 	"testing"
@@ -31,6 +33,10 @@ const (
 // once, none early, in due order within its partition, and a last restart delivers none again.
 func TestKillWhileDue(t *testing.T) {
 	t.Parallel()
+	stretched(t, killWhileDue)
+}
+
+func killWhileDue(t *testing.T, stretch time.Duration) (tooLate error) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -39,13 +45,13 @@ func TestKillWhileDue(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), dueLoopMax)
 	defer cancel()
 
-	first := time.Now().Add(dueLead)
+	first := time.Now().Add(stretch * dueLead)
 	writer := dueWriter{addr: s.Addr(), topic: topic}
-	acked := writer.schedule(ctx, t, dueTimes(rng, first))
-	if late := time.Since(first); late > 0 {
-		t.Fatalf("invalid run: the records were accepted %s after the first due time", late)
+	acked := writer.schedule(ctx, t, dueTimes(rng, first, stretch*dueWindow))
+	if err := acceptedBefore(first); err != nil {
+		return err
 	}
-	reads := readUnderKills(ctx, t, s, rng, topic)
+	reads, tooLate := readUnderKills(ctx, t, s, rng, topic)
 	judge(t, history.Lost(acked, reads), history.Duplicate(reads), history.Phantom(acked, reads),
 		history.Early(reads), history.DueOrder(reads), history.Dense(reads))
 
@@ -56,13 +62,14 @@ func TestKillWhileDue(t *testing.T) {
 	all := append(acked, fences...)
 	judge(t, history.Lost(all, again), history.Duplicate(again), history.Phantom(all, again),
 		history.DueOrder(again), history.Dense(again))
+	return tooLate
 }
 
 // dueTimes draws the due times, in no order.
-func dueTimes(rng *rand.Rand, first time.Time) []int64 {
+func dueTimes(rng *rand.Rand, first time.Time, window time.Duration) []int64 {
 	dues := make([]int64, dueRecords)
 	for i := range dues {
-		dues[i] = first.UnixMilli() + rng.Int64N(dueWindow.Milliseconds())
+		dues[i] = first.UnixMilli() + rng.Int64N(window.Milliseconds())
 	}
 	return dues
 }
@@ -101,14 +108,13 @@ func (d dueWriter) schedule(ctx context.Context, t *testing.T, dues []int64) []h
 }
 
 // readUnderKills reads everything with one consumer, killing the server in between; each kill must
-// find enough records pending and enough delivered since the last one, or the run is invalid.
+// find enough records pending and enough delivered since the last one, or it came too late.
 func readUnderKills(
 	ctx context.Context, t *testing.T, s *harness.Server, rng *rand.Rand, topic string,
-) []history.Read {
+) (reads []history.Read, tooLate error) {
 	t.Helper()
 	cl := newClient(t, s.Addr(), kgo.ConsumeTopics(topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	reads := make([]history.Read, 0, dueRecords)
 	kills, since := 0, 0
 	goal := func() int { return dueReadMin + rng.IntN(dueReadMax-dueReadMin) }
 	next := goal()
@@ -124,20 +130,20 @@ func readUnderKills(
 			since++
 		})
 		if kills < dueKills && since >= next {
-			checkKillCounts(t, s, since, dueRecords-len(reads))
+			tooLate = cmp.Or(tooLate, checkKillCounts(t, s, since, dueRecords-len(reads)))
 			s.Restart()
 			kills, since, next = kills+1, 0, goal()
 		}
 	}
 	if kills != dueKills {
-		t.Fatalf("invalid run: %d kills, want %d", kills, dueKills)
+		return reads, fmt.Errorf("%d kills, want %d", kills, dueKills)
 	}
-	return reads
+	return reads, tooLate
 }
 
 // checkKillCounts asks the server itself what is pending: what is in the log and not yet read
 // counts as delivered. The bound on unread records holds whatever the server says.
-func checkKillCounts(t *testing.T, s *harness.Server, read, unread int) {
+func checkKillCounts(t *testing.T, s *harness.Server, read, unread int) (tooLate error) {
 	t.Helper()
 	pending, err := s.Metrics().Sum("chronos_pending_records")
 	if err != nil {
@@ -145,9 +151,10 @@ func checkKillCounts(t *testing.T, s *harness.Server, read, unread int) {
 	}
 	t.Logf("kill with %d read since the last, %.0f pending, %d unread", read, pending, unread)
 	if read < dueKillMin || pending < dueKillMin || int(pending) > unread {
-		t.Fatalf("invalid run: %d read since the last kill, %.0f pending and %d unread, "+
+		return fmt.Errorf("%d read since the last kill, %.0f pending and %d unread, "+
 			"want at least %d read and pending", read, pending, unread, dueKillMin)
 	}
+	return nil
 }
 
 // fence schedules one more record on each partition and waits for all of them: anything that a

@@ -57,17 +57,21 @@ func killLoop(t *testing.T) (context.Context, *rand.Rand, *harness.Server) {
 // same millisecond. Each record is delivered once, none early.
 func TestKillDuringBursts(t *testing.T) {
 	t.Parallel()
+	stretched(t, killDuringBursts)
+}
+
+func killDuringBursts(t *testing.T, stretch time.Duration) (tooLate error) {
 	ctx, _, s := killLoop(t)
 	topic := createTopic(t, s.Addr(), duePartitions)
-	first := time.Now().Add(dueLead)
+	first := time.Now().Add(stretch * dueLead)
 	var dues []int64
 	for i := range burstKills {
 		due := first.Add(time.Duration(i) * burstApart).UnixMilli()
 		dues = append(dues, slices.Repeat([]int64{due}, burstRecords)...)
 	}
 	acked := dueWriter{addr: s.Addr(), topic: topic}.schedule(ctx, t, dues)
-	if late := time.Since(first); late > 0 {
-		t.Fatalf("invalid run: the records were accepted %s after the first due time", late)
+	if err := acceptedBefore(first); err != nil {
+		return err
 	}
 	var kills [burstKills]int64 // when, Unix ms
 	for i := range kills {
@@ -91,6 +95,7 @@ func TestKillDuringBursts(t *testing.T) {
 		}
 		t.Logf("kill %d ms after the burst was due, with %d of %d delivered", at-due, before, burstRecords)
 	}
+	return nil
 }
 
 // awaitBurst returns as soon as something of a burst is in the log, behind the records before it.

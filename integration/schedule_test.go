@@ -152,11 +152,15 @@ func TestPastIsDueNow(t *testing.T) {
 // TestDueOrder writes due times in reverse: they are read in due order, with dense offsets.
 func TestDueOrder(t *testing.T) {
 	t.Parallel()
+	stretched(t, readInDueOrder)
+}
+
+func readInDueOrder(t *testing.T, stretch time.Duration) (tooLate error) {
 	const count = 200
 	addr := sharedAddr(t)
 	topic := createTopic(t, addr, 1)
 	cl := newClient(t, addr, kgo.DefaultProduceTopic(topic))
-	base := time.Now().Add(2 * ahead).UnixMilli()
+	base := time.Now().Add(2 * stretch * ahead).UnixMilli()
 	records := make([]*kgo.Record, count)
 	for i := range records {
 		due := strconv.FormatInt(base+int64(count-i), 10)
@@ -166,8 +170,8 @@ func TestDueOrder(t *testing.T) {
 		}
 	}
 	produceSync(t, cl, records...)
-	if now := time.Now().UnixMilli(); now >= base {
-		t.Fatalf("invalid run: the machine took until %d ms after the first due time", now-base)
+	if err := acceptedBefore(time.UnixMilli(base)); err != nil {
+		return err
 	}
 	positions := map[string]bool{}
 	for i, r := range consume(t, addr, topic, count) {
@@ -183,4 +187,5 @@ func TestDueOrder(t *testing.T) {
 	if len(positions) != count {
 		t.Errorf("%d different positions for %d records", len(positions), count)
 	}
+	return nil
 }
