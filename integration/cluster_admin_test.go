@@ -335,6 +335,9 @@ func forTxnCoordinator() []kmsg.Request {
 
 func (a *administered) coordinators(t *testing.T) {
 	ctx := testContext(t)
+	a.Coordinator(harness.OfGroup, "g") // These two make the topics.
+	a.Coordinator(harness.OfTransaction, "g")
+	a.AwaitPreferred()
 	topics, err := a.admin.ListTopics(ctx, listedTopic)
 	served := askBroker[*kmsg.ApiVersionsResponse](t, a.Broker(1), &kmsg.ApiVersionsRequest{}).ApiKeys
 	group, txn := a.admin.FindGroupCoordinators(ctx, "g")["g"], a.admin.FindTxnCoordinators(ctx, "g")["g"]

@@ -178,7 +178,10 @@ func TestShareOperator(t *testing.T) {
 			if size == 1 {
 				brokers = append(brokers, harness.Start(t, harness.Options{Args: args}))
 			} else {
-				brokers = harness.StartCluster(t, size, args...).Brokers
+				c := harness.StartCluster(t, size, args...)
+				c.Coordinator(harness.OfGroup, "any") // Its topic is the first, and makes the groups of replicas.
+				c.AwaitPreferred()                    // A lead that moves ends its locks.
+				brokers = c.Brokers
 			}
 			for name, test := range map[string]func(*testing.T, []*harness.Server){
 				"day": shareDeskDay, "long": shareDeskLongJob, "lost": shareDeskLostLetters, "large": shareDeskLargeLetters,

@@ -19,6 +19,7 @@ const suitesMax = 6 * time.Minute
 
 // runSuites runs all tests of ../clients, and kills the brokers that they ask for: see kill_test.go there.
 func (w *world) runSuites(binary string) {
+	w.awaitSettled()
 	cmd := exec.CommandContext(w.Context(), binary, "-test.timeout", suitesMax.String(), "-clients.kills",
 		"-clients.bootstrap", w.Addrs()[1])
 	answers, err := cmd.StdinPipe()

@@ -3,6 +3,7 @@ package harness
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -116,10 +117,24 @@ func (c *Cluster) agreed(what string, ask func(addr string) (int32, error)) (nod
 // AwaitInSync waits until each broker says of each partition that all its replicas are in sync.
 func (c *Cluster) AwaitInSync() {
 	c.tb.Helper()
+	c.awaitInSync(func(p *kmsg.MetadataResponseTopicPartition) bool { return p.Leader >= 0 })
+}
+
+// AwaitPreferred also waits until the preferred replicas lead. Then no lead moves but by a fault.
+// Before that one may, in a new cluster too: the first election of a group can go to any member.
+func (c *Cluster) AwaitPreferred() {
+	c.tb.Helper()
+	c.awaitInSync(func(p *kmsg.MetadataResponseTopicPartition) bool {
+		return slices.Index(p.Replicas, p.Leader) == 0
+	})
+}
+
+func (c *Cluster) awaitInSync(isLedWell func(*kmsg.MetadataResponseTopicPartition) bool) {
+	c.tb.Helper()
 	err := Eventually(agreeMax, func() error {
 		for _, s := range c.Brokers {
 			s.mustBeUp()
-			if err := allInSync(s.addr); err != nil {
+			if err := allInSync(s.addr, isLedWell); err != nil {
 				return err
 			}
 		}
@@ -130,14 +145,14 @@ func (c *Cluster) AwaitInSync() {
 	}
 }
 
-func allInSync(addr string) error {
+func allInSync(addr string, isLedWell func(*kmsg.MetadataResponseTopicPartition) bool) error {
 	m, err := Metadata(addr)
 	if err != nil {
 		return err
 	}
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
-			if p.Leader < 0 || len(p.ISR) < len(p.Replicas) {
+			if !isLedWell(&p) || len(p.ISR) < len(p.Replicas) {
 				return fmt.Errorf("%s says that partition %d of %s has the leader %d, and %v of %v in sync",
 					addr, p.Partition, *t.Topic, p.Leader, p.ISR, p.Replicas)
 			}

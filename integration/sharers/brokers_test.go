@@ -3,7 +3,6 @@ package sharers
 import (
 	"context"
 	"flag"
-	"fmt"
 	"os/exec"
 	"testing"
 	"time"
@@ -53,30 +52,8 @@ func startThree(t *testing.T) *harness.Cluster {
 	c := harness.StartCluster(t, 3, serverFlags...)
 	_, err := kadm.NewClient(newProducer(t, c.Addrs())).CreateTopic(t.Context(), probePartitions, -1, nil, probe)
 	must(t, err)
-	settle(t, c)
+	c.AwaitPreferred()
 	return c
-}
-
-// settle waits until each broker says that the preferred replicas lead. Then no lead moves but by a kill.
-func settle(t *testing.T, c *harness.Cluster) {
-	t.Helper()
-	c.AwaitInSync()
-	for _, addr := range c.Addrs() {
-		must(t, harness.Eventually(workMax, func() error {
-			m, err := harness.Metadata(addr)
-			if err != nil {
-				return err
-			}
-			for _, topic := range m.Topics {
-				for _, p := range topic.Partitions {
-					if p.Leader != p.Replicas[0] {
-						return fmt.Errorf("%d leads a partition of %s on %v", p.Leader, *topic.Topic, p.Replicas)
-					}
-				}
-			}
-			return nil
-		}))
-	}
 }
 
 func must(t *testing.T, err error) {

@@ -40,7 +40,7 @@ func TestFranz(t *testing.T) {
 				franzEarly: func() { c.Broker(choose(t, admin)).Kill() },
 				franzLate:  c.UpAll,
 			})
-			settle(t, c)
+			c.AwaitPreferred()
 		}
 		// The others take any error for a failure, also the NOT_COORDINATOR of an election. So they begin after that.
 		dead := c.Broker(c.Controller())
