@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -41,9 +42,10 @@ type member struct {
 	clock            clock.Clock
 	group, topic, id string
 
-	epoch    int32
-	nextBeat time.Duration // by the time elapsed
-	assigned []kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition
+	coordinator *kgo.Broker // nil before the first heartbeat, and after one that has failed
+	epoch       int32
+	nextBeat    time.Duration // by the time elapsed
+	assigned    []kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition
 
 	topicID  [16]byte
 	isRouted bool // whether the sessions are by the newest assignment and leaders
@@ -124,11 +126,34 @@ func (m *member) heartbeat(
 	if epoch == 0 {
 		r.SubscribedTopicNames = []string{m.topic}
 	}
-	a, err := r.RequestWith(ctx, m.client)
-	if err != nil {
-		return nil, err
+	to := kmsg.Requestor(m.client) // It takes a leave to the coordinator, and tries again.
+	if epoch != lastEpoch {
+		if err := m.findCoordinator(ctx); err != nil {
+			return nil, err
+		}
+		to = m.coordinator
 	}
-	return a, refusal(a.ErrorCode, a.ErrorMessage)
+	a, err := r.RequestWith(ctx, to)
+	if err == nil {
+		err = refusal(a.ErrorCode, a.ErrorMessage)
+	}
+	if err != nil {
+		m.coordinator = nil
+	}
+	return a, err
+}
+
+// findCoordinator asks unless it is known. kgo would go on sending heartbeats to a broker that has
+// handed the group over, for as long as that lives.
+func (m *member) findCoordinator(ctx context.Context) error {
+	if m.coordinator != nil {
+		return nil
+	}
+	found := kadm.NewClient(m.client).FindGroupCoordinators(ctx, m.group)[m.group]
+	if found.Err == nil {
+		m.coordinator = m.client.Broker(int(found.NodeID))
+	}
+	return found.Err
 }
 
 // lookUp asks who leads the partitions of the topic.

@@ -1,0 +1,61 @@
+package integration
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"syscall"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// TestShareWorkerFollowsItsCoordinator when that dies, and when the next one hands the group back. Only a heartbeat
+// tells a worker of a new partition.
+func TestShareWorkerFollowsItsCoordinator(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3, "--group-share-min-heartbeat-interval", "200ms",
+		"--group-share-heartbeat-interval", "200ms")
+	d := newShareDesk(t, c.Brokers)
+	c.AwaitPreferred()
+	node := c.Coordinator(harness.OfGroup, d.group)
+	const job = "echo job of partition $CHRONOS_JOB_PARTITION >&2"
+	cmd := d.command("share", "work", d.group, d.topic, "--", "sh", "-c", job)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	said, err := cmd.StderrPipe()
+	if err := errors.Join(err, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	lines, partition := bufio.NewScanner(said), int32(3)
+	for _, move := range []func(){func() {}, c.Broker(node).Kill, func() { c.Broker(node).Up(); c.AwaitPreferred() }} {
+		move()
+		d.putInNewPartition(c.Broker(node%3+1), partition)
+		d.awaitLine(lines, fmt.Sprint("job of partition ", partition))
+		partition++
+	}
+	d.signal(cmd)
+	if err := cmd.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	d.await("Empty, 0 members", "share", "describe", d.group)
+}
+
+func (d *shareDesk) putInNewPartition(at *harness.Server, partition int32) {
+	d.t.Helper()
+	ctx, client := testContext(d.t), newClient(d.t, at.Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	err := harness.Eventually(testMax, func() error {
+		client.ForceMetadataRefresh()
+		grown, err := kadm.NewClient(client).UpdatePartitions(ctx, int(partition)+1, d.topic)
+		if err := errors.Join(err, grown.Error()); err != nil && !errors.Is(err, kerr.InvalidPartitions) {
+			return err
+		}
+		return client.ProduceSync(ctx, &kgo.Record{Topic: d.topic, Partition: partition}).FirstErr()
+	})
+	if err != nil {
+		d.t.Fatal(err)
+	}
+}
