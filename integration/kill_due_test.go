@@ -150,9 +150,11 @@ func checkKillCounts(t *testing.T, s *harness.Server, read, unread int) (tooLate
 		t.Fatal(err)
 	}
 	t.Logf("kill with %d read since the last, %.0f pending, %d unread", read, pending, unread)
-	if read < dueKillMin || pending < dueKillMin || int(pending) > unread {
-		return fmt.Errorf("%d read since the last kill, %.0f pending and %d unread, "+
-			"want at least %d read and pending", read, pending, unread, dueKillMin)
+	if int(pending) > unread {
+		t.Fatalf("%.0f records are pending, and only %d unread", pending, unread)
+	}
+	if read < dueKillMin || pending < dueKillMin {
+		return fmt.Errorf("%d read since the last kill and %.0f pending, want at least %d", read, pending, dueKillMin)
 	}
 	return nil
 }

@@ -78,22 +78,39 @@ func (m *rawSharer) renew(byFetch bool, first, last int64) string {
 // TestShareLocksRunOut but for those that are renewed.
 func TestShareLocksRunOut(t *testing.T) {
 	t.Parallel()
+	stretched(t, renewSomeLocks)
+}
+
+func renewSomeLocks(t *testing.T, stretch time.Duration) (tooLate error) {
+	lock := 2 * stretch * time.Second
 	s := harness.Start(t, harness.Options{Args: []string{"--group-share-min-record-lock-duration", "1s"}})
-	q := newRawQueue(t, s.Addr(), "share.record.lock.duration.ms", "2000")
+	q := newRawQueue(t, s.Addr(), "share.record.lock.duration.ms", fmt.Sprint(lock.Milliseconds()))
 	q.put(6)
 	a, b := q.join("a"), q.join("b")
+	// The locks that are to hold were given or renewed in this round, or in the one before.
+	round, before := time.Now(), time.Now()
+	is := func(what, got, want string) {
+		t.Helper()
+		if took := time.Since(before); got != want && took >= lock {
+			tooLate = fmt.Errorf("%s: %s, after two rounds of %v", what, got, took)
+		} else if tooLate == nil {
+			q.is(what, got, want)
+		}
+	}
 	q.is("a takes", a.take(6), "0-5#1")
 	got := "ok"
 	for deadline := time.Now().Add(testMax); got == "ok" && time.Now().Before(deadline); {
-		q.is("renewing", a.renew(false, 0, 1)+a.renew(true, 2, 3), "okok")
+		round, before = time.Now(), round
+		is("renewing", a.renew(false, 0, 1)+a.renew(true, 2, 3), "okok")
 		r := b.waiting(6)
 		r.MaxWaitMillis = 200
 		got = b.do(r)
 	}
-	q.is("b gets", got, "4-5#2")
-	q.is("accepting too late", a.says(ofOffsets(4, 5, saysAccept)), notHeld)
-	q.is("renewing too late", a.renew(false, 4, 5), notHeld)
-	q.is("accepting in time", a.says(ofOffsets(0, 3, saysAccept))+b.says(ofOffsets(4, 5, saysAccept)), "okok")
+	is("b gets", got, "4-5#2")
+	is("accepting too late", a.says(ofOffsets(4, 5, saysAccept)), notHeld)
+	is("renewing too late", a.renew(false, 4, 5), notHeld)
+	is("accepting in time", a.says(ofOffsets(0, 3, saysAccept))+b.says(ofOffsets(4, 5, saysAccept)), "okok")
+	return tooLate
 }
 
 func TestShareRenewalIsSwitchedOff(t *testing.T) {

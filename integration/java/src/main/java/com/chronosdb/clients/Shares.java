@@ -177,6 +177,8 @@ public final class Shares {
         try (var slow = join(EXPLICIT); var other = join(EXPLICIT)) {
             slow.setAcknowledgementCommitCallback((offsets, error) -> heard.add(error));
             same("the record", take(slow, 1, slow::acknowledge), List.of("0#1"));
+            // The other's lock has to outlast two commits, each behind a fetch.
+            configure("share.record.lock.duration.ms", "" + 4 * SHORT_LOCK_MS);
             // The slow one's client may fetch ahead, once, and so have the second delivery too.
             String again = take(other, 1, other::acknowledge).get(0);
             same("the other has " + again, List.of("0#2", "0#3").contains(again), true);
