@@ -93,14 +93,23 @@ func TestShareResetNeedsTheLeader(t *testing.T) {
 	leader.Kill()
 	await(t, "a refusal that names the partition", func() (string, bool) {
 		findCoordinator()
-		out := q.alter(q.name, q.name, 0, 0)
+		began := time.Now()
+		out := q.alter(q.name, q.name, 0, 7)
 		if out.ErrorCode == 0 {
 			t.Fatal("a reset was done without the only replica")
 		}
 		got := codeWord(out.ErrorCode) + ": " + *cmp.Or(out.ErrorMessage, new(""))
-		return got, strings.HasPrefix(got, "COORDINATOR_LOAD_IN_PROGRESS") &&
-			strings.Contains(got, "no leader answers for "+q.name+"-0")
+		isNamed := strings.Contains(got, "no leader answers for "+q.name+"-0")
+		if took := time.Since(began); isNamed && took < 3*time.Second {
+			t.Fatalf("the leader was given %v", took)
+		}
+		return got, isNamed && strings.HasPrefix(got, "COORDINATOR_LOAD_IN_PROGRESS")
 	})
 	leader.Up()
+	await(t, "the old start", func() (string, bool) {
+		findCoordinator()
+		got := q.offsets()
+		return got, got == "start 0 lag 0"
+	})
 	await(t, "a reset with the replica", isDone)
 }

@@ -277,7 +277,7 @@ func (n *Node) dateOnce(ctx context.Context, open map[share.Partition]*groups.Sh
 	}
 }
 
-// undated is an error that Kafka's clients take for a passing one, also from a coordinator.
+// undated has a retriable code that a coordinator may give. franz-go leaves the retry to its user.
 func (n *Node) undated(p share.Partition) error {
 	name := "a deleted topic"
 	if topic := n.o.Replicas.Image().TopicByID(metadata.TopicID(p.Topic)); topic != nil {
