@@ -257,7 +257,7 @@ func (w *world) startCopier() {
 }
 
 // newCopier ends the transaction that the one before has left open, whose offsets would keep it from reading until that
-// times out. kgo by itself ends it only with the first record that it writes.
+// times out. kgo by itself ends it only at Begin, which comes after the first read.
 func (w *world) newCopier(ctx context.Context) (*kgo.GroupTransactSession, error) {
 	session, err := kgo.NewGroupTransactSession(clientOptions(w.Addrs(), memberOptions(copier,
 		kgo.TransactionalID(copier), kgo.InstanceID(copier), kgo.WithContext(ctx))...)...)

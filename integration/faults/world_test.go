@@ -132,6 +132,8 @@ func (w *world) order(done error, request func(ctx context.Context) error) error
 			return nil
 		}
 		// kgo stays with a controller that is cut off until it reads the metadata, which it asks of the brokers in turn.
+		ctx, cancel = context.WithTimeout(w.others.ctx, 5*silenceMax)
+		defer cancel()
 		_, unread := w.admin.ListTopics(ctx)
 		return errors.Join(err, unread)
 	})
