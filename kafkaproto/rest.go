@@ -2,6 +2,7 @@ package kafkaproto
 
 import (
 	"bufio"
+	"errors"
 	"io"
 	"net"
 	"sync"
@@ -57,6 +58,9 @@ func (r *rest) wait() error {
 	return r.raw.Read(func(fd uintptr) (done bool) {
 		poll := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
 		n, err := unix.Poll(poll, 0)
+		for errors.Is(err, unix.EINTR) { // A signal interrupts even a poll that does not wait.
+			n, err = unix.Poll(poll, 0)
+		}
 		return n > 0 || err != nil // What is wrong is found by the read that follows.
 	})
 }
