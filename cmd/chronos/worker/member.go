@@ -28,6 +28,8 @@ const (
 	idleRound = 300 * time.Millisecond
 	// troublePause is the time between two tries of what has failed.
 	troublePause = 200 * time.Millisecond
+	// leaveTriesMin is how often a leave is tried even if no coordinator answers at all.
+	leaveTriesMin = 3
 	// fetchBytes is what a fetch asks for. A larger batch comes all the same.
 	fetchBytes = 1 << 20
 	// lastEpoch ends a membership or a session; acquireExactly makes max_records a strict limit.
@@ -126,14 +128,10 @@ func (m *member) heartbeat(
 	if epoch == 0 {
 		r.SubscribedTopicNames = []string{m.topic}
 	}
-	to := kmsg.Requestor(m.client) // It takes a leave to the coordinator, and tries again.
-	if epoch != lastEpoch {
-		if err := m.findCoordinator(ctx); err != nil {
-			return nil, err
-		}
-		to = m.coordinator
+	if err := m.findCoordinator(ctx); err != nil {
+		return nil, err
 	}
-	a, err := r.RequestWith(ctx, to)
+	a, err := r.RequestWith(ctx, m.coordinator)
 	if err == nil {
 		err = refusal(a.ErrorCode, a.ErrorMessage)
 	}
@@ -178,15 +176,14 @@ func (m *member) route(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	led, isWhole := map[int32][]int32{}, true
+	// The broker that has answered may not know yet of all that the coordinator has assigned.
+	led, unled := map[int32][]int32{}, 0
 	for _, t := range m.assigned {
+		unled += len(t.Partitions)
 		for _, p := range topic.Partitions {
-			switch {
-			case t.TopicID != topic.TopicID || !slices.Contains(t.Partitions, p.Partition):
-			case p.Leader < 0:
-				isWhole = false
-			default:
+			if t.TopicID == topic.TopicID && slices.Contains(t.Partitions, p.Partition) && p.Leader >= 0 {
 				led[p.Leader] = append(led[p.Leader], p.Partition)
+				unled--
 			}
 		}
 	}
@@ -201,7 +198,7 @@ func (m *member) route(ctx context.Context) error {
 	for _, node := range slices.Sorted(maps.Keys(led)) {
 		m.sessions = append(m.sessions, &session{node: node, partitions: led[node]})
 	}
-	m.topicID, m.isRouted = topic.TopicID, isWhole
+	m.topicID, m.isRouted = topic.TopicID, unled == 0
 	return nil
 }
 
@@ -363,8 +360,24 @@ func (m *member) leave(ctx context.Context) error {
 	if m.epoch == 0 {
 		return nil
 	}
-	if _, err := m.heartbeat(ctx, lastEpoch); !hasCode(err, kerr.UnknownMemberID) {
-		return err
+	ctx, cancel := context.WithTimeout(ctx, askMax)
+	defer cancel()
+	for tries := 1; ; tries++ {
+		_, err := m.heartbeat(ctx, lastEpoch)
+		if err == nil || hasCode(err, kerr.UnknownMemberID) {
+			return nil
+		}
+		isMoving := hasCode(err, kerr.NotCoordinator, kerr.CoordinatorLoadInProgress,
+			kerr.CoordinatorNotAvailable)
+		if !isMoving && tries >= leaveTriesMin {
+			return err
+		}
+		pause := m.clock.NewTimer(troublePause)
+		select {
+		case <-pause.C():
+		case <-ctx.Done():
+			pause.Stop()
+			return err
+		}
 	}
-	return nil
 }

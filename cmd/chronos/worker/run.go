@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,8 @@ const (
 	exitCannotRun, exitNotFound = 126, 127
 	// renewMax keeps the connection from being closed as idle, which would end the lock with it.
 	renewMax = 10 * time.Second
+	// usualMax is how long the errors of a change of leader may last before they are told.
+	usualMax = 10 * time.Second
 )
 
 // Options say what a worker does. All but Count must be set.
@@ -49,6 +52,8 @@ type worker struct {
 	m          *member
 	isStopping bool
 	trouble    string // that was said last, and is not over
+	// tellAt is when usual errors have lasted too long, by the time elapsed; 0 while all is well.
+	tellAt time.Duration
 	// hasRun says that some job's program could be started, and unstarted is the last job if its
 	// program could not.
 	hasRun    bool
@@ -81,6 +86,9 @@ func (w *worker) work(ctx context.Context) error {
 			return unheard
 		}
 		j, err := w.m.take(ctx)
+		if err == nil && w.m.coordinator != nil {
+			w.tellAt = 0
+		}
 		switch {
 		case j != nil:
 			if err := w.do(ctx, j); err != nil {
@@ -100,14 +108,15 @@ func (w *worker) work(ctx context.Context) error {
 	return nil
 }
 
-// bear pauses after an error, and says it once unless it is everyday business.
+// bear pauses after an error, and says it once unless it is everyday business and passes.
 func (w *worker) bear(err error) {
 	if hasCode(err, kerr.ShareSessionNotFound, kerr.InvalidShareSessionEpoch) {
 		return // It was closed as idle during a job from another broker, and is opened anew.
 	}
 	isUsual := errors.Is(err, errUnassigned) || hasCode(err, kerr.NotLeaderForPartition,
 		kerr.NotCoordinator, kerr.CoordinatorLoadInProgress)
-	if !isUsual && err.Error() != w.trouble {
+	w.tellAt = cmp.Or(w.tellAt, w.Clock.Elapsed()+usualMax)
+	if (!isUsual || w.Clock.Elapsed() >= w.tellAt) && err.Error() != w.trouble {
 		w.trouble = err.Error()
 		w.sayf("%v; trying again", err)
 	}

@@ -1,0 +1,81 @@
+package worker
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// memberAtMock returns a member for a topic with one partition.
+func memberAtMock(t *testing.T) (*member, *kfake.Cluster) {
+	t.Helper()
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "jobs"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(cluster.Close)
+	client, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...), kgo.RequestRetries(0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(client.Close)
+	return newMember(&Options{Client: client, Clock: clock.Real(), Group: "workers", Topic: "jobs"}), cluster
+}
+
+// TestRouteAwaitsABrokerThatIsBehind its coordinator, which names an assignment only once.
+func TestRouteAwaitsABrokerThatIsBehind(t *testing.T) {
+	m, _ := memberAtMock(t)
+	topic, err := m.lookUp(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	type assigned = kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition
+	for name, one := range map[string]assigned{
+		"known":             {TopicID: topic.TopicID, Partitions: []int32{0}},
+		"a new partition":   {TopicID: topic.TopicID, Partitions: []int32{0, 1}},
+		"a topic made anew": {TopicID: [16]byte{1}, Partitions: []int32{0}},
+	} {
+		m.assigned = []assigned{one}
+		if err := m.route(t.Context()); err != nil || m.isRouted != (name == "known") {
+			t.Errorf("%s: routed: %v, error: %v", name, m.isRouted, err)
+		}
+	}
+}
+
+func TestLeaveOutlastsAHandOver(t *testing.T) {
+	const refusals = leaveTriesMin + 1
+	m, cluster := memberAtMock(t)
+	var asked atomic.Int32
+	cluster.ControlKey(kmsg.ShareGroupHeartbeat.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		cluster.KeepControl()
+		a := &kmsg.ShareGroupHeartbeatResponse{Version: r.GetVersion()}
+		if asked.Add(1) <= refusals {
+			a.ErrorCode = kerr.CoordinatorLoadInProgress.Code
+		}
+		return a, nil, true
+	})
+	m.epoch = 1
+	if err := m.leave(t.Context()); err != nil || asked.Load() != refusals+1 {
+		t.Errorf("after %d tries: %v", asked.Load(), err)
+	}
+}
+
+func TestAUsualErrorIsSaidOnceItLasts(t *testing.T) {
+	var said strings.Builder
+	now := clock.NewManual(time.Unix(0, 0))
+	w := &worker{Options: Options{Clock: now, Err: &said}, isStopping: true} // so that it makes no pause
+	for _, want := range []int{0, 0, 1, 1} {
+		if w.bear(errUnassigned); strings.Count(said.String(), errUnassigned.Error()) != want {
+			t.Fatalf("after %v it has said %q", now.Elapsed(), &said)
+		}
+		now.Advance(usualMax / 2)
+	}
+}
