@@ -13,18 +13,21 @@ const stretchMax = 4
 // has all of them twice as far away. A run that finds a fault fails the test, and is the last.
 func stretched(t *testing.T, run func(t *testing.T, stretch time.Duration) (tooLate error)) {
 	t.Helper()
+	var tooLate error
 	for stretch := time.Duration(1); stretch <= stretchMax; stretch *= 2 {
-		var tooLate error
-		hasRun := false // The flag -run may name a later one.
-		hasPassed := t.Run(fmt.Sprintf("x%d", stretch), func(t *testing.T) { hasRun, tooLate = true, run(t, stretch) })
-		switch {
-		case !hasPassed, hasRun && tooLate == nil:
+		hasRun := false // The flag -run may name another one.
+		hasPassed := t.Run(fmt.Sprintf("x%d", stretch), func(t *testing.T) {
+			hasRun = true
+			if tooLate = run(t, stretch); tooLate != nil {
+				t.Logf("too late: %v", tooLate)
+			}
+		})
+		if !hasPassed || hasRun && tooLate == nil {
 			return
-		case hasRun && stretch == stretchMax:
-			t.Fatalf("invalid run: %v", tooLate)
-		case hasRun:
-			t.Logf("once more, with more time: %v", tooLate)
 		}
+	}
+	if tooLate != nil {
+		t.Fatalf("invalid run: %v", tooLate)
 	}
 }
 
