@@ -59,7 +59,7 @@ func killUnderJobs(t *testing.T, servers []*harness.Server) {
 	}
 	connect := func(options ...kgo.Opt) *kgo.Client {
 		client, err := kgo.NewClient(append(options, kgo.SeedBrokers(addrs...), kgo.MetadataMinAge(100*time.Millisecond),
-			kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))...)
+			kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }), kgo.AlwaysRetryEOF())...)
 		if err != nil {
 			t.Fatal(err)
 		}

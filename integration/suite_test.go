@@ -128,6 +128,7 @@ func newClient(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 		kgo.RetryBackoffFn(func(int) time.Duration { return clientRetry }),
 		kgo.FetchMaxWait(fetchWaitMs * time.Millisecond),
 		kgo.UnknownTopicRetries(-1),
+		kgo.AlwaysRetryEOF(), // Else it takes a server that is killed over a first request for one that wants SASL.
 	}
 	cl, err := kgo.NewClient(append(all, opts...)...)
 	if err != nil {
