@@ -146,13 +146,16 @@ func TestABatchThatIsSentAgainToANewLeader(t *testing.T) {
 	n.wantValues("a")
 }
 
+// recognizable builds a batch "x" for each way to know one again.
+var recognizable = map[string]func(n *node) batch.Batch{
+	"sequence":   func(n *node) batch.Batch { return n.batch(5, 1, rec{value: "x"}) },
+	"message id": func(n *node) batch.Batch { return n.known("x") },
+}
+
 // TestWhoLosesTheLeadForgetsWhatWasCut: neither sequence nor message id makes a duplicate of a batch
 // that is sent again.
 func TestWhoLosesTheLeadForgetsWhatWasCut(t *testing.T) {
-	for name, build := range map[string]func(n *node) batch.Batch{
-		"sequence":   func(n *node) batch.Batch { return n.batch(5, 1, rec{value: "x"}) },
-		"message id": func(n *node) batch.Batch { return n.known("x") },
-	} {
+	for name, build := range recognizable {
 		t.Run(name, func(t *testing.T) {
 			c := startTrio(t)
 			old := c.leader
@@ -184,20 +187,77 @@ func TestAFollowerForgetsWhatWasCut(t *testing.T) {
 	f.wantValues("other", "cut")
 }
 
-// TestNoSnapshotOfWhatMayBeCut: a start would take it for proof of a commit.
+// TestNoSnapshotOfWhatMayBeCut: a start would take it for proof of a commit, and the batch for a duplicate.
 func TestNoSnapshotOfWhatMayBeCut(t *testing.T) {
+	for name, build := range recognizable {
+		t.Run(name, func(t *testing.T) {
+			c := startTrio(t)
+			old := c.leader
+			old.append(old.batch(5, 0, rec{value: "committed"}))
+			old.idle()
+			c.putUnheard(build(old), func() { c.must(old.CheckpointAll()) }).put(rec{value: "other"})
+			c.catchUp()
+			c.powerCut(old)
+			c.handTo(old)
+			old.append(build(old))
+			old.idle()
+			old.wantValues("committed", "other", "x")
+		})
+	}
+}
+
+// TestWhoLosesTheLeadEndsWaitsAtTheGate: no mark of a leader that is cut off moves any more.
+func TestWhoLosesTheLeadEndsWaitsAtTheGate(t *testing.T) {
 	c := startTrio(t)
 	old := c.leader
-	old.append(old.batch(5, 0, rec{value: "committed"}))
-	old.idle()
-	b := old.batch(5, 1, rec{value: "x"})
-	c.putUnheard(b, func() { c.must(old.CheckpointAll()) }).put(rec{value: "other"})
-	c.catchUp()
-	c.powerCut(old)
-	c.handTo(old)
-	old.append(b)
-	old.idle()
-	old.wantValues("committed", "other", "x")
+	old.put(rec{"makes the staging log", at(60_000)})
+	c.away = old
+	_, err := old.try(old.batch(5, 0, rec{"staged", at(1000)}), nil)
+	c.must(err)
+	p, behind, answered := old.part(), old.batch(5, 1, rec{value: "plain"}), make(chan error, 1)
+	go func() {
+		_, err := p.Append(t.Context(), behind, partition.AppendOptions{})
+		answered <- err
+	}()
+	for probe := partition.NewProbe(p); !probe.IsWaitedFor(); runtime.Gosched() {
+		if len(answered) > 0 {
+			t.Fatalf("the gate is open: %v", <-answered)
+		}
+	}
+	c.until("it leads no more", func() bool { return !old.status().Leads })
+	if partition.NewProbe(p).IsWaitedFor() {
+		t.Fatal("a producer still waits at the gate of a member that leads no more")
+	}
+	if err := <-answered; !errors.Is(err, partition.ErrNotLeader) {
+		t.Fatalf("who waited at the gate is answered with %v", err)
+	}
+}
+
+// TestProducersWaitForABacklog: until it is committed, or the leadership ends.
+func TestProducersWaitForABacklog(t *testing.T) {
+	const backlogBytes = 1 << 10
+	c := startTrioBy(t, 1, TopicSpec{Partitions: 1}, func(n *node) {
+		n.asMember.BacklogBytes = backlogBytes
+		n.open()
+	})
+	n := c.leader
+	large, small := n.batch(-1, -1, rec{value: strings.Repeat("x", backlogBytes)}), n.batch(-1, -1, rec{value: "y"})
+	fill := func() {
+		t.Helper()
+		_, err := n.try(large, nil)
+		c.must(err)
+		if _, err := n.try(small, nil); !errors.Is(err, errGate) {
+			t.Fatalf("a batch behind a full backlog gives %v, and should wait", err)
+		}
+	}
+	fill()
+	n.idle()
+	c.away = n
+	fill()
+	c.until("it leads no more", func() bool { return !n.status().Leads })
+	if _, err := n.try(small, nil); !errors.Is(err, partition.ErrNotLeader) {
+		t.Fatalf("when the leadership has ended, a batch gives %v", err)
+	}
 }
 
 // TestADeliveryThatAgedOutIsNotRepeatedByAFollower: whether it has heard of the delivery, or was away

@@ -456,6 +456,20 @@ func TestStrayFoldersOfACrashAreRemoved(t *testing.T) {
 	}
 }
 
+// TestAFolderThatNobodyNamesIsKept: only a topic's deletion removes records.
+func TestAFolderThatNobodyNamesIsKept(t *testing.T) {
+	n := startNode(t)
+	stray := n.partitionDir(metadata.TopicID{1}, 0)
+	file := n.fs.PathJoin(stray, "00000000000000000000.log")
+	if err := errors.Join(n.fs.MkdirAll(stray, 0o755), n.fs.WriteFileAtomic(file, []byte("records"))); err != nil {
+		t.Fatal(err)
+	}
+	n.restart()
+	if _, err := n.fs.Stat(file); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestWindowSurvivesARestartAcrossTheWrap(t *testing.T) {
 	n := startNode(t)
 	n.append(n.batch(5, math.MaxInt32-1, rec{value: "a"}, rec{value: "b"}, rec{value: "c"}))

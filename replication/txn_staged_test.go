@@ -347,6 +347,38 @@ func TestHalfAMarker(t *testing.T) {
 	}
 }
 
+// TestHalfAMarkerThatRaisesTheEpoch: the half that is there does not fence the marker's repeat, and the
+// producer's next transaction has a fate of its own.
+func TestHalfAMarkerThatRaisesTheEpoch(t *testing.T) {
+	for _, kind := range []progress.LogKind{progress.Visible, progress.Staging} {
+		for commit, want := range map[bool][]string{true: {"plain", "soon", "second"}, false: {"second"}} {
+			t.Run(fmt.Sprintf("log %d, commit %v", kind, commit), func(t *testing.T) {
+				n := startNode(t)
+				end := func(epoch batch.ProducerEpoch, commit bool) {
+					t.Helper()
+					marker := producers.TxnMarker{ProducerID: 5, ProducerEpoch: epoch, Commit: commit, RaisesEpoch: true}
+					if _, err := n.part().EndTransaction(marker); err != nil {
+						t.Fatal(err)
+					}
+				}
+				n.inTxn(n.txn(5, 0, 0, rec{"soon", at(1000)}))
+				n.inTxn(n.txn(5, 0, 1, rec{value: "plain"}))
+				n.idle()
+				end(1, commit)
+				n.flushOne(kind)
+				n.powerCut()
+				end(1, commit)
+				n.pass(time.Second)
+				n.inTxn(n.txn(5, 1, 0, rec{value: "second"}))
+				n.idle()
+				end(2, true)
+				n.pass(time.Second)
+				n.wantCommitted(want...)
+			})
+		}
+	}
+}
+
 // TestARepeatedMarkerWaitsForBothLogs: the coordinator forgets the transaction when it is answered,
 // so all that the first marker did must be durable.
 func TestARepeatedMarkerWaitsForBothLogs(t *testing.T) {

@@ -4,6 +4,8 @@ package mutant
 const (
 	// StartKeepsTail leaves bytes behind the newest mark in the logs at a start.
 	StartKeepsTail Name = "start-keeps-tail"
+	// StartKeepsMarks leaves a start the marks whose bytes were never durable.
+	StartKeepsMarks Name = "start-keeps-marks"
 	// RotTakenForTail drops marks whose bytes are missing, though they were durable.
 	RotTakenForTail Name = "rot-taken-for-tail"
 	// CommitVolatile forgets the commit index at a start.
@@ -36,6 +38,8 @@ const (
 	LoserKeepsWindow Name = "loser-keeps-window"
 	// LoserKeepsIDs leaves it the message ids of what was cut.
 	LoserKeepsIDs Name = "loser-keeps-ids"
+	// LoserKeepsWaiters leaves producers waiting at its gates.
+	LoserKeepsWaiters Name = "loser-keeps-waiters"
 	// UnfitNotTicked lets no time pass for a member that must not lead.
 	UnfitNotTicked Name = "unfit-not-ticked"
 	// OldDiskTrusted lets a disk vote that has lost what others have seen of it.
@@ -52,6 +56,8 @@ const (
 	VoterBeforeCopy Name = "voter-before-copy"
 	// MarksBesideChange proposes marks while the members change.
 	MarksBesideChange Name = "marks-beside-change"
+	// JointLeftToRaft lets Raft end the joint step of a change.
+	JointLeftToRaft Name = "joint-left-to-raft"
 	// DismissedEarly lets a former member go before most have applied that it is out.
 	DismissedEarly Name = "dismissed-early"
 	// StrangerDismissed takes a member that is not in yet for one that is out.
@@ -60,6 +66,8 @@ const (
 	VisibleBeforeStaging Name = "visible-before-staging"
 	// SnapshotUncommitted writes a producer snapshot of what may still be cut.
 	SnapshotUncommitted Name = "snapshot-uncommitted"
+	// IDsUncommitted saves the message ids of what may still be cut.
+	IDsUncommitted Name = "ids-uncommitted"
 	// MilestonesUnshared keeps the times of message ids from the other members.
 	MilestonesUnshared Name = "milestones-unshared"
 	// MarkerRepeatRefused refuses a transaction marker that comes again.
@@ -114,5 +122,6 @@ var ofGroups = []Name{
 	BacklogUnbounded, StalledLeaderStays, GoneOffsetsLoaded, ReadUnconfirmed, WitnessesUnheard,
 	ImageVolatile, LookIgnoresLocks, OldWishObeyed, FirstAsOfNow, EpochsGoBack, OvertakenWins,
 	RenewedAlone, CoordinatorUnconfirmed, UnknownIsDeleted, MessagesByMarks, HeartbeatsBehindBytes,
-	ProposalAnyVersion, ReplacedAlone,
+	ProposalAnyVersion, ReplacedAlone, StartKeepsMarks, LoserKeepsWaiters, JointLeftToRaft,
+	IDsUncommitted,
 }

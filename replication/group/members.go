@@ -41,7 +41,9 @@ func (g *Group) changeMembers() {
 	}
 	if s.isJoint() {
 		// Raft can leave the joint step by itself, but forgets it while the lead is handed over.
-		g.proposeChange(&pb.ConfChangeV2{})
+		if !mutant.On(mutant.JointLeftToRaft) {
+			g.proposeChange(&pb.ConfChangeV2{})
+		}
 		return
 	}
 	if g.wanted == nil || g.wanted.isMetBy == s.members {
@@ -56,6 +58,9 @@ func (g *Group) changeMembers() {
 		return
 	}
 	change := &pb.ConfChangeV2{Transition: pb.ConfChangeTransitionJointExplicit.Enum()}
+	if mutant.On(mutant.JointLeftToRaft) {
+		change.Transition = pb.ConfChangeTransitionJointImplicit.Enum()
+	}
 	if !mutant.On(mutant.VoterBeforeCopy) {
 		addChanges(change, pb.ConfChangeAddLearnerNode, without(all, s.all()))
 	}

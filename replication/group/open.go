@@ -138,7 +138,7 @@ func (g *Group) checkReplicas(whole Index) {
 		g.lose(Damaged, lack)
 		return
 	}
-	if keep = max(keep, l.base.index); keep < l.last() {
+	if keep = max(keep, l.base.index); keep < l.last() && !mutant.On(mutant.StartKeepsMarks) {
 		g.o.Logger.Info("dropping marks whose bytes were never durable",
 			zap.Uint64("from", uint64(keep+1)), zap.Uint64("to", uint64(l.last())))
 		l.cut(keep)

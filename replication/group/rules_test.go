@@ -359,6 +359,24 @@ func TestNothingIsProposedDuringAChange(t *testing.T) {
 	})
 }
 
+// TestAChangeEndsThoughAHandOverFails: Raft drops the end of the joint step while it waits for the heir,
+// and would propose it again only with a mark, of which there are none meanwhile.
+func TestAChangeEndsThoughAHandOverFails(t *testing.T) {
+	led(t, 5, func(w *world, leader *node) {
+		w.loses = lostIf(pb.MsgAppResp, func(*Message) bool { return true })
+		w.want(1, 2, 3, 4)
+		w.settle()
+		leader.HandOver(2)
+		w.loses = lostIf(pb.MsgTimeoutNow, func(*Message) bool { return true })
+		w.until("the joint step has begun", func() bool { return leader.Status().Changing })
+		w.pass(3 * electionTicks)
+		if s := leader.Status(); s.Changing || !s.Leads {
+			w.fail("the leader's status is %+v", s)
+		}
+		w.mustMove(1, 2, 3, 4)
+	})
+}
+
 // TestWhoIsPutOutStaysUntilMostKnow: only the leader knows that the change is over. If it dies, the
 // others need the votes of the old voters.
 func TestWhoIsPutOutStaysUntilMostKnow(t *testing.T) {

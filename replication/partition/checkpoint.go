@@ -89,6 +89,11 @@ func (p *Partition) checkpointLogs(quit <-chan struct{}) error {
 	if data == nil {
 		return nil
 	}
+	if mutant.On(mutant.IDsUncommitted) {
+		if err := p.ids.Save(dedup.Ends(at.Ends)); err != nil {
+			return err
+		}
+	}
 	// What the snapshot names must be durable before the snapshot is, and in a group committed: it
 	// cannot be cut.
 	if p.isReplica() && !p.highWatermarks().Covers(at.Ends) && !mutant.On(mutant.SnapshotUncommitted) {

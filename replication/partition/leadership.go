@@ -189,7 +189,9 @@ func (p *Partition) Resign() {
 	led := p.leads.Swap(false)
 	if led {
 		p.resigned.Store(true)
-		p.wakeWaitersLocked()
+		if !mutant.On(mutant.LoserKeepsWaiters) {
+			p.wakeWaitersLocked()
+		}
 	}
 	p.mu.Unlock()
 	if !led {
