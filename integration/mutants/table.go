@@ -102,6 +102,8 @@ var hunts = []hunt{
 	{mutant.OldDiskTrusted, groups, "TestADiskOfYesterday"},
 	{mutant.WitnessesUnheard, groups, "TestAnOldDiskDoesNotVoteTwice"},
 	{mutant.WitnessesUnheard, groups, "TestAnOldDiskDoesNotFollowAFormerLeader"},
+	{mutant.WitnessesOfBase, groups, "TestAnOldDiskDoesNotVoteTwice/grown_from_one"},
+	{mutant.WitnessesOfBase, groups, "TestFewSimulations"},
 	{mutant.CopyStale, groups, "TestMembersOutliveAStart"},
 	{mutant.CopyDropsMarks, groups, "TestACopyKeepsWhatWasAcknowledged"},
 	{mutant.CopyUnreported, groups, "TestACopyWhoseReceiverDies"},

@@ -46,6 +46,8 @@ const (
 	OldDiskTrusted Name = "old-disk-trusted"
 	// WitnessesUnheard lets a disk vote before those have spoken that could know it for an old one.
 	WitnessesUnheard Name = "witnesses-unheard"
+	// WitnessesOfBase waits only for the members that a start's state names, and not its marks.
+	WitnessesOfBase Name = "witnesses-of-base"
 	// CopyStale offers a state from before the asker was a member.
 	CopyStale Name = "copy-stale"
 	// CopyDropsMarks lets a copy begin with the loss of marks that were acknowledged.
@@ -123,5 +125,5 @@ var ofGroups = []Name{
 	ImageVolatile, LookIgnoresLocks, OldWishObeyed, FirstAsOfNow, EpochsGoBack, OvertakenWins,
 	RenewedAlone, CoordinatorUnconfirmed, UnknownIsDeleted, MessagesByMarks, HeartbeatsBehindBytes,
 	ProposalAnyVersion, ReplacedAlone, StartKeepsMarks, LoserKeepsWaiters, JointLeftToRaft,
-	IDsUncommitted,
+	IDsUncommitted, WitnessesOfBase,
 }

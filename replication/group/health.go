@@ -8,7 +8,6 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -87,10 +86,9 @@ func (g *Group) isAlone() bool {
 
 // addsVoter says whether a mark does, or may.
 func addsVoter(m *mark) bool {
-	change := &pb.ConfChangeV2{}
-	return m.entry.GetType() != pb.EntryNormal && (proto.Unmarshal(m.entry.GetData(), change) != nil ||
-		slices.ContainsFunc(change.GetChanges(),
-			func(one *pb.ConfChangeSingle) bool { return one.GetType() == pb.ConfChangeAddNode }))
+	change, err := m.change()
+	return err != nil || slices.ContainsFunc(change.GetChanges(),
+		func(one *pb.ConfChangeSingle) bool { return one.GetType() == pb.ConfChangeAddNode })
 }
 
 // recallDamage ends the patience with a partition that is offline, once others can serve it. Until

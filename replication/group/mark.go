@@ -7,6 +7,7 @@ import (
 	"math"
 
 	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/chronosdb/chronosdb/timer/varint"
 )
@@ -31,6 +32,15 @@ type mark struct {
 
 	members *pb.ConfState // that follow from a change, once it is applied
 	written Offset        // of its record in the own log
+}
+
+// change returns the change of members that a mark is, or nil.
+func (m *mark) change() (*pb.ConfChangeV2, error) {
+	if m.entry.GetType() == pb.EntryNormal {
+		return nil, nil
+	}
+	change := &pb.ConfChangeV2{}
+	return change, proto.Unmarshal(m.entry.GetData(), change)
 }
 
 // step is how far a mark moves one partition.

@@ -5,7 +5,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -183,8 +182,8 @@ func (g *Group) apply(entries []*pb.Entry) error {
 		}
 		m := l.at(Index(e.GetIndex()))
 		if e.GetType() == pb.EntryConfChangeV2 {
-			change := &pb.ConfChangeV2{}
-			if err := proto.Unmarshal(e.GetData(), change); err != nil {
+			change, err := m.change()
+			if err != nil {
 				return fmt.Errorf("%w: the change of members at %d: %w", ErrFormat, m.index(), err)
 			}
 			m.members = g.raft.ApplyConfChange(change)

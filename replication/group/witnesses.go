@@ -25,8 +25,36 @@ const heldMax = 2 * MembersMax
 
 func (g *Group) awaitWitnesses() {
 	if !mutant.On(mutant.WitnessesUnheard) {
-		g.witnesses.unheard = without(g.marks.applied.all(), []MemberID{g.o.ID})
+		g.witnesses.unheard = without(g.marks.possibleMembers(), []MemberID{g.o.ID})
 	}
+}
+
+// possibleMembers returns all who may be members now. A start has applied no mark, and its base can
+// be as old as the group. A change may be committed without this member knowing, so who comes counts
+// at once, and who goes until the end of the joint step is known to be committed.
+func (l *marks) possibleMembers() []MemberID {
+	ids := l.base.all()
+	if mutant.On(mutant.WitnessesOfBase) {
+		return ids
+	}
+	going := without(ids, slices.Concat(l.base.voters(), l.base.learners()))
+	for _, m := range l.list {
+		change, err := m.change()
+		if change == nil || err != nil { // Applying it says what is wrong.
+			continue
+		}
+		if change.LeaveJoint() && m.index() <= l.commit {
+			ids, going = without(ids, going), nil
+		}
+		for _, one := range change.GetChanges() {
+			if id := MemberID(one.GetNodeId()); one.GetType() == pb.ConfChangeRemoveNode {
+				going = append(going, id)
+			} else if !slices.Contains(ids, id) {
+				ids = append(ids, id)
+			}
+		}
+	}
+	return ids
 }
 
 // excuse stops waiting for one member.

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"slices"
 	"testing"
 
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -9,11 +10,26 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
+// grown is led for a group that has begun with one voter, as a cluster does. Only marks name the others.
+func grown(t *testing.T, members int, history func(w *world, leader *node)) {
+	t.Helper()
+	led(t, 1, func(w *world, leader *node) {
+		voters := []MemberID{leader.id}
+		for len(voters) < members {
+			voters = append(voters, w.add(nil).id)
+		}
+		w.want(voters...)
+		w.until("all vote", func() bool { return len(leader.Status().Voters) == members && !leader.Status().Changing })
+		w.pass(witnessTicks)
+		history(w, leader)
+	})
+}
+
 // withAnOldDisk lets 1 and 3 commit records in a new term of which 2 knows nothing, and starts 1 with a disk from
 // before. For a while it is only 2 that talks to it. prepare says what 2 does when it is cut off.
 func withAnOldDisk(t *testing.T, first MemberID, prepare func(w *world, other *node)) {
 	t.Helper()
-	led(t, 3, func(w *world, _ *node) {
+	history := func(w *world, _ *node) {
 		w.elect(first)
 		w.pass(2 * heartbeatTicks)
 		n, other := w.node(1), w.node(2)
@@ -38,7 +54,9 @@ func withAnOldDisk(t *testing.T, first MemberID, prepare func(w *world, other *n
 		w.passBusy(2 * heartbeatTicks)
 		w.mustBe(n, Outdated)
 		w.mustMove(2, 3)
-	})
+	}
+	t.Run("three from the first", func(t *testing.T) { led(t, 3, history) })
+	t.Run("grown from one", func(t *testing.T) { grown(t, 3, history) })
 }
 
 // TestAnOldDiskDoesNotVoteTwice: it has led the term for which it is asked.
@@ -103,6 +121,33 @@ func TestAStartDoesNotWaitLongForWhoIsAway(t *testing.T) {
 		w.pass(witnessTicks + 2*heartbeatTicks)
 		if w.book[0].ends == before {
 			w.fail("nothing is committed")
+		}
+	})
+}
+
+// TestAStartDoesNotWaitForWhoIsOut: it will never speak again.
+func TestAStartDoesNotWaitForWhoIsOut(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		w.node(3).isGone = true
+		w.want(1, 2, w.add(nil).id)
+		w.until("3 is out", func() bool { return !leader.marks.applied.has(3) })
+		w.pass(witnessTicks)
+		w.restart(w.node(2))
+		if got := w.node(2).witnesses.unheard; !slices.Equal(got, []MemberID{1, 4}) {
+			w.fail("it waits for %v", got)
+		}
+	})
+}
+
+// TestAStartWaitsForWhoMayHaveCome: others may have committed a change that it only has.
+func TestAStartWaitsForWhoMayHaveCome(t *testing.T) {
+	led(t, 3, func(w *world, _ *node) {
+		w.loses = lostIf(pb.MsgAppResp, func(*Message) bool { return true })
+		w.want(1, 2, 3, w.add(nil).id)
+		w.settle()
+		w.restart(w.node(2))
+		if got := w.node(2).witnesses.unheard; !slices.Equal(got, []MemberID{1, 3, 4}) {
+			w.fail("it waits for %v", got)
 		}
 	})
 }

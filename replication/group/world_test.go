@@ -301,8 +301,26 @@ func (w *world) checkMarks(n *node) {
 			w.fail("member %d applies %s at %d, which was %s", n.id, text, i, was)
 		}
 		w.marks[i], w.newest = text, max(w.newest, i)
+		if l.at(i).members != nil {
+			w.checkWitnesses(n)
+		}
 	}
 	n.checked = l.applied.index
+}
+
+// checkWitnesses demands that a start would wait for the members that Raft has come to, and for no others
+// unless a change is under way.
+func (w *world) checkWitnesses(n *node) {
+	l := &n.marks
+	if l.applied.index != l.commit {
+		return
+	}
+	got, want := l.possibleMembers(), l.applied.all()
+	isChanging := l.applied.isJoint() ||
+		slices.ContainsFunc(l.behind(l.commit), func(m *mark) bool { return m.entry.GetType() != 0 })
+	if len(without(want, got)) > 0 || !isChanging && len(got) > len(want) {
+		w.fail("a start of member %d would wait for %v, and the members are %v", n.id, got, want)
+	}
 }
 
 // checkLeader demands one leader in a term, who is fit, and has all that is committed and no more.
