@@ -104,6 +104,8 @@ var hunts = []hunt{
 	{mutant.WitnessesUnheard, groups, "TestAnOldDiskDoesNotFollowAFormerLeader"},
 	{mutant.WitnessesOfBase, groups, "TestAnOldDiskDoesNotVoteTwice/grown_from_one"},
 	{mutant.WitnessesOfBase, groups, "TestFewSimulations"},
+	{mutant.SoleVoterHurries, groups, "TestAnOldDiskDoesNotElectItself"},
+	{mutant.JoinerVotes, groups, "TestADiskFromBeforeItsCopyDoesNotVote"},
 	{mutant.CopyStale, groups, "TestMembersOutliveAStart"},
 	{mutant.CopyDropsMarks, groups, "TestACopyKeepsWhatWasAcknowledged"},
 	{mutant.CopyUnreported, groups, "TestACopyWhoseReceiverDies"},

@@ -48,6 +48,10 @@ const (
 	WitnessesUnheard Name = "witnesses-unheard"
 	// WitnessesOfBase waits only for the members that a start's state names, and not its marks.
 	WitnessesOfBase Name = "witnesses-of-base"
+	// SoleVoterHurries lets the only voter elect itself before its learners have spoken.
+	SoleVoterHurries Name = "sole-voter-hurries"
+	// JoinerVotes lets a disk vote that is from before its first copy.
+	JoinerVotes Name = "joiner-votes"
 	// CopyStale offers a state from before the asker was a member.
 	CopyStale Name = "copy-stale"
 	// CopyDropsMarks lets a copy begin with the loss of marks that were acknowledged.
@@ -125,5 +129,5 @@ var ofGroups = []Name{
 	ImageVolatile, LookIgnoresLocks, OldWishObeyed, FirstAsOfNow, EpochsGoBack, OvertakenWins,
 	RenewedAlone, CoordinatorUnconfirmed, UnknownIsDeleted, MessagesByMarks, HeartbeatsBehindBytes,
 	ProposalAnyVersion, ReplacedAlone, StartKeepsMarks, LoserKeepsWaiters, JointLeftToRaft,
-	IDsUncommitted, WitnessesOfBase,
+	IDsUncommitted, WitnessesOfBase, SoleVoterHurries, JoinerVotes,
 }

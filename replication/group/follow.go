@@ -74,7 +74,7 @@ func (g *Group) takeRaft(m *Raft) error {
 	term := g.raft.BasicStatus().GetTerm()
 	switch t := m.GetType(); {
 	case m.GetTerm() < term:
-	case g.witnesses.holdsBack(m.Message):
+	case g.asksJoinerToVote(m.Message), g.witnesses.holdsBack(m.Message):
 		return nil
 	case t == pb.MsgTimeoutNow && g.condition() != Fit:
 		return nil

@@ -84,6 +84,7 @@ func (n *node) open() error {
 		ID: n.id, First: n.first, Dir: "/d/group", Log: o, Committer: n.committer, Host: n, Transport: n.w,
 		Now: func() clock.UnixMs { return n.w.nowMs + n.clockMs }, Logger: n.w.logger, Succeeds: n.w.succeeds,
 		MarkBytes: n.w.markBytes, MessageBytes: 4 << 10, ReserveBytes: 16 << 10, BacklogBytes: 32 << 10,
+		Prefers: n.w.prefers,
 	})
 	if err == nil && n.w.wanted != nil {
 		err = n.Want(n.w.wanted)

@@ -54,6 +54,7 @@ func simulate(t *testing.T, seed uint64) map[string]int {
 	return inWorld(t, seed, []int{3, 3, 3, 5, 1}[seed%5], func(w *world) {
 		s := &simulation{world: w, images: map[MemberID]*vfs.Crash{}, upsets: 40 << w.rng.IntN(3)}
 		w.isCalm, w.markBytes = false, []int{4 << 10, 16 << 10, 1 << 20}[w.rng.IntN(3)]
+		w.prefers = seed%3 == 0
 		w.want(w.nodes[0].first...)
 		for range 4000 {
 			s.step()

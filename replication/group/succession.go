@@ -44,7 +44,7 @@ func (g *Group) hurry(gone MemberID) {
 // That changes no term.
 func (g *Group) standInHaste() {
 	h := &g.haste
-	if g.now < h.next || g.now >= h.until {
+	if g.now < h.next || g.now >= h.until || g.wouldWinUnheard() {
 		return
 	}
 	switch s := g.raft.BasicStatus(); {

@@ -74,6 +74,21 @@ func (w *witnesses) holdsBack(m *pb.Message) bool {
 	return true
 }
 
+// wouldWinUnheard says that this member needs no vote but its own, while learners have not spoken.
+// Raft's own timeout is no shorter than the wait for them.
+func (g *Group) wouldWinUnheard() bool {
+	return len(g.witnesses.unheard) > 0 && slices.Equal(g.marks.applied.voters(), []MemberID{g.o.ID}) &&
+		!mutant.On(mutant.SoleVoterHurries)
+}
+
+// asksJoinerToVote says that a message wants the vote of a member without marks. Nobody becomes a voter
+// before it has some, so the disk is from before its first copy, and knows of no witness.
+func (g *Group) asksJoinerToVote(m *pb.Message) bool {
+	t := m.GetType()
+	return (t == pb.MsgPreVote || t == pb.MsgVote) && g.marks.last() == 0 &&
+		!mutant.On(mutant.JoinerVotes)
+}
+
 // releaseHeld takes what was held back, once nobody is waited for.
 func (g *Group) releaseHeld() error {
 	w := &g.witnesses

@@ -69,6 +69,55 @@ func TestAnOldDiskDoesNotFollowAFormerLeader(t *testing.T) {
 	withAnOldDisk(t, 2, func(w *world, other *node) { w.produce(other, 8) })
 }
 
+// TestAnOldDiskDoesNotElectItself: the only voter needs no answer, and its records would make up for those that it
+// has lost before its learner speaks. Two brokers are that for their metadata.
+func TestAnOldDiskDoesNotElectItself(t *testing.T) {
+	led(t, 1, func(w *world, n *node) {
+		learner := w.add(nil)
+		w.must(n, n.Want([]MemberID{1}, learner.id))
+		w.until("the learner has all", func() bool { return learner.Status().Applied == n.Status().Last })
+		w.pass(witnessTicks)
+		old := n.fs.CrashClone(1, w.rng)
+		w.write(n, 4)
+		w.pass(heartbeatTicks)
+		w.cutPower(n, 1)
+		n.fs, w.prefers = old, true
+		w.must(n, n.open())
+		w.must(n, n.Want([]MemberID{1}, learner.id))
+		w.isolate(1)
+		w.pass(witnessTicks / 2)
+		w.loses = nil
+		w.passBusy(2 * heartbeatTicks)
+		w.mustBe(n, Outdated)
+	})
+}
+
+// TestADiskFromBeforeItsCopyDoesNotVote: it knows of no member to wait for, and any log is ahead of its own.
+func TestADiskFromBeforeItsCopyDoesNotVote(t *testing.T) {
+	led(t, 1, func(w *world, leader *node) {
+		other, n := w.add(nil), w.add(nil)
+		old := n.fs.CrashClone(1, w.rng)
+		w.loses = func(m *Message) bool { return m.From == n.id && m.To == other.id }
+		w.want(1, 2, 3)
+		w.until("all vote", func() bool { return len(other.Status().Voters) == 3 && !other.Status().Changing })
+		w.isolate(other.id)
+		w.write(leader, 8)
+		w.cutPower(n, 1)
+		n.fs = old
+		w.must(n, n.open())
+		w.isolate(leader.id)
+		other.Miss(leader.id)
+		w.passBusy(witnessTicks / 2)
+		if s := other.Status(); s.Term != leader.Status().Term {
+			w.fail("member 2 has found votes: %+v", s)
+		}
+		w.loses = nil
+		w.passBusy(2 * heartbeatTicks)
+		w.mustBe(n, Outdated)
+		w.mustMove(1, 2)
+	})
+}
+
 // TestAStartTakesNoPartBeforeItHasHeardAll: whatever it is sent, and whether its disk is its own or wiped.
 func TestAStartTakesNoPartBeforeItHasHeardAll(t *testing.T) {
 	for _, isWiped := range []bool{false, true} {

@@ -30,6 +30,7 @@ type world struct {
 	markBytes int
 	isCalm    bool
 	succeeds  func(later, earlier MemberID) bool
+	prefers   bool // Options.Prefers of those that start
 
 	nodes   []*node // by id, from 1
 	wanted  []MemberID
