@@ -173,7 +173,7 @@ func (m *Manager) forPartitions() *partition.Node {
 		OnTouched: m.keeper.noteTouched, OnTail: m.keeper.noteTail,
 		WantCheckpoint: m.keeper.wantCheckpoint,
 		WantIDsSaved:   m.saver.want, WantTelling: m.teller.want,
-		CommitOnce: m.CommitOnce,
+		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs,
 	}
 	if m.o.Member != nil {
 		m.member = cluster.NewMember(node)

@@ -76,6 +76,10 @@ const (
 	IDsUncommitted Name = "ids-uncommitted"
 	// MilestonesUnshared keeps the times of message ids from the other members.
 	MilestonesUnshared Name = "milestones-unshared"
+	// IDsByOldTTL lets a member skip message ids by a config that it has from before an outage.
+	IDsByOldTTL Name = "ids-by-old-ttl"
+	// IDsSetBack lets a follower put an id's earlier append in the place of a later one.
+	IDsSetBack Name = "ids-set-back"
 	// MarkerRepeatRefused refuses a transaction marker that comes again.
 	MarkerRepeatRefused Name = "marker-repeat-refused"
 	// GoneOffsetsLoaded keeps the committed offsets of a topic that was deleted meanwhile.
@@ -129,5 +133,5 @@ var ofGroups = []Name{
 	ImageVolatile, LookIgnoresLocks, OldWishObeyed, FirstAsOfNow, EpochsGoBack, OvertakenWins,
 	RenewedAlone, CoordinatorUnconfirmed, UnknownIsDeleted, MessagesByMarks, HeartbeatsBehindBytes,
 	ProposalAnyVersion, ReplacedAlone, StartKeepsMarks, LoserKeepsWaiters, JointLeftToRaft,
-	IDsUncommitted, WitnessesOfBase, SoleVoterHurries, JoinerVotes,
+	IDsUncommitted, WitnessesOfBase, SoleVoterHurries, JoinerVotes, IDsByOldTTL, IDsSetBack,
 }

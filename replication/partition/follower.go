@@ -6,6 +6,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/bounds"
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -244,17 +245,22 @@ func (p *Partition) followBatch(
 	return nil
 }
 
-// followIDs notes the message ids of a batch, as its leader has.
+// followIDs notes the message ids of a batch, as its leader has. It also notes those that seem to
+// have expired: a mark can come before the news that they count longer.
 func (p *Partition) followIDs(kind progress.LogKind, b batch.Batch) error {
 	f, end, isFull := &p.following.following, b.LastOffset()+1, false
 	p.mu.Lock()
 	l := idLearner{times: p.idTimesLocked(), found: p.mu.idsFrom}
 	p.mu.Unlock()
+	l.skipsExpired = mutant.On(mutant.IDsByOldTTL)
 	if f.appendedBy != 0 && kind == progress.Visible {
 		l.times.now = min(l.times.now, f.appendedBy)
 	}
 	l.learn = func(id []byte, appended clock.UnixMs) error {
 		one := []string{string(batch.WithoutQuotes(id))}
+		if isOld, err := p.isOldAppend(kind, b, one[0], appended); isOld || err != nil {
+			return err
+		}
 		isFull = p.ids.Note(one, dedup.Log(kind), end, appended) || isFull
 		return nil
 	}
@@ -276,4 +282,19 @@ func (p *Partition) followIDs(kind progress.LogKind, b batch.Batch) error {
 	sealed[kind] = end
 	p.ids.Seal(sealed)
 	return p.ids.Save(sealed)
+}
+
+// isOldAppend says that a batch must not set the time of an id, which may have come back since. The
+// staging log is taken in after the partition log, and the ids of deleted records are known: from
+// the records, or from below the snapshot that came before their deletion.
+func (p *Partition) isOldAppend(
+	kind progress.LogKind, b batch.Batch, id string, appended clock.UnixMs,
+) (bool, error) {
+	switch {
+	case kind == progress.Visible || mutant.On(mutant.IDsSetBack):
+		return false, nil
+	case b.Kind() == batch.KindMessageIDs:
+		return true, nil
+	}
+	return p.ids.HasLater(id, appended)
 }

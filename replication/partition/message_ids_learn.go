@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/validator"
@@ -59,7 +60,9 @@ func (p *Partition) learnIDs(r *producers.Replay, stagingLog *log.Log, to dedup.
 	if !ahead && from[visible] >= ends[visible] && from[staged] >= ends[staged] {
 		return nil
 	}
-	from[visible] = max(from[visible], l.times.expired())
+	if p.node.KnowsConfigs() || mutant.On(mutant.IDsByOldTTL) { // Else they may count longer by now.
+		l.skipsExpired, from[visible] = true, max(from[visible], l.times.expired())
+	}
 	learner, err := p.ids.Learn(!kept)
 	if err != nil {
 		return err
@@ -95,13 +98,15 @@ type idLearner struct {
 	learn func(id []byte, appended clock.UnixMs) error
 	times idTimes
 	found [2]batch.Offset // by LogKind: the first batch that has some
+	// skipsExpired saves the work for ids that a sweep would remove.
+	skipsExpired bool
 }
 
 func (l *idLearner) add(
 	kind progress.LogKind, b batch.Batch, id []byte, appended clock.UnixMs,
 ) error {
 	l.found[kind] = min(l.found[kind], b.BaseOffset())
-	if int64(l.times.agedBy-appended) >= l.times.ttlMs {
+	if l.skipsExpired && int64(l.times.agedBy-appended) >= l.times.ttlMs {
 		return nil
 	}
 	return l.learn(id, min(appended, l.times.now)) // a clock that had jumped is not believed

@@ -39,6 +39,9 @@ type Node struct {
 	// CommitOnce is how a Manual node lets appends be committed for which it has to wait.
 	CommitOnce func() error
 
+	// KnowsConfigs is false while topics may have configs of which the node has not heard.
+	KnowsConfigs func() bool
+
 	// OnFailure takes a write or fsync error: the data directory is lost to this process.
 	OnFailure func(error)
 	// OnOffline takes a partition that is to be taken out of service.

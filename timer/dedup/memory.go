@@ -230,6 +230,22 @@ func (m *Memory) findHeldLocked(id string, hash uint64) (place, bool) {
 	return place{}, false
 }
 
+// HasLater says whether an id is known to have been appended after a time. It may read the disk.
+func (m *Memory) HasLater(id string, than UnixMs) (bool, error) {
+	hash, mayBeStored := idfilter.Hash(id), [1]bool{}
+	m.mu.Lock()
+	p, ok := m.findLocked(id, hash)
+	m.mu.Unlock()
+	if ok || !m.filter.mayHave([]uint64{hash}, mayBeStored[:]) {
+		return ok && p.appended > than, nil
+	}
+	found, err := m.store.Get([]byte(idPrefix+id), func(v []byte) (err error) {
+		p.appended, err = timeOf(v)
+		return err
+	})
+	return found && p.appended > than, err
+}
+
 // Note takes the ids that Judge has found to be new: Question.New. The batch was appended to a log,
 // up to end. It reports whether it is time to Seal.
 func (m *Memory) Note(ids []string, log Log, end batch.Offset, now UnixMs) (full bool) {
