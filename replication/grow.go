@@ -193,7 +193,7 @@ func (m *Manager) openMore(t *metadata.Topic, first int) error {
 // holds admin, by which others make room on a full disk.
 const newcomersMax = 5 * time.Second
 
-// pauseNewcomers pauses those partitions of a paused topic that never had a schedule: they came
+// pauseNewcomers pauses those partitions of a paused topic that never staged anything: they came
 // later. The next start or leader does it if a crash or a full disk keeps it from that.
 func (m *Manager) pauseNewcomers(all, newcomers []*partition.Partition) {
 	if !slices.ContainsFunc(all, (*partition.Partition).IsPaused) || len(newcomers) > 0 &&
@@ -203,7 +203,7 @@ func (m *Manager) pauseNewcomers(all, newcomers []*partition.Partition) {
 	ctx, cancel := context.WithTimeout(context.Background(), newcomersMax)
 	defer cancel()
 	for _, p := range newcomers {
-		if p.Schedule() == nil {
+		if p.IsNewcomer() {
 			p.FailsToPause(p.Pause(ctx, true))
 		}
 	}

@@ -70,6 +70,18 @@ func TestNewPartitionsOfAPausedTopicArePaused(t *testing.T) {
 	n.wantAll("later", "later", "later")
 }
 
+// TestACrashBeforeANewcomersPause leaves its staging log, without anything in it.
+func TestACrashBeforeANewcomersPause(t *testing.T) {
+	n := startWide(t, 2)
+	if err := errors.Join(n.at(0).Pause(t.Context(), true), n.at(1).MakeSchedule()); err != nil {
+		t.Fatal(err)
+	}
+	n.powerCut()
+	n.sentTo(1, "held", inAMinute)
+	n.pass(time.Hour)
+	n.wantAll()
+}
+
 // TestAGrowthWaitsForNamesThatAreNotLocked: a batch on its way to the only partition has looked for
 // nobody else.
 func TestAGrowthWaitsForNamesThatAreNotLocked(t *testing.T) {

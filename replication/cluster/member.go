@@ -202,7 +202,7 @@ func (b *Member) Lead(epoch batch.LeaderEpoch) error {
 	return nil
 }
 
-// unpausedNewcomers returns the partitions of paused topics that never had a schedule: they came
+// unpausedNewcomers returns the partitions of paused topics that never staged anything: they came
 // later, and the leader before has not come to pause them.
 func unpausedNewcomers(all []*partition.Partition) []*partition.Partition {
 	paused := map[string]bool{}
@@ -212,7 +212,7 @@ func unpausedNewcomers(all []*partition.Partition) []*partition.Partition {
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(p *partition.Partition) bool {
-		return !paused[p.Topic()] || p.Schedule() != nil
+		return !paused[p.Topic()] || !p.IsNewcomer()
 	})
 }
 

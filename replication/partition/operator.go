@@ -40,6 +40,13 @@ func (p *Partition) IsPaused() bool {
 	return s != nil && s.IsPaused()
 }
 
+// IsNewcomer says that its staging log never had anything: neither a record nor a pause. A crash or
+// a cut can leave such a log.
+func (p *Partition) IsNewcomer() bool {
+	s := p.stage.Load()
+	return s == nil || s.log.End() == 0
+}
+
 // FailsToPause says whether there is an error, and tells the operator of it.
 func (p *Partition) FailsToPause(err error) bool {
 	if err != nil {
