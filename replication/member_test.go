@@ -471,6 +471,42 @@ func TestANewLeaderPausesNewcomers(t *testing.T) {
 	f.wantAll("held")
 }
 
+// TestANewcomersPauseThatWasCut: its schedule has stayed, and is empty.
+func TestANewcomersPauseThatWasCut(t *testing.T) {
+	c := startTrio(t)
+	n := c.leader
+	c.must(n.part().Pause(t.Context(), true))
+	c.away = n
+	n.grow(2)
+	c.elect()
+	c.catchUp()
+	c.handTo(n)
+	for _, other := range c.followers() {
+		other.grow(2)
+	}
+	n.sentTo(1, "held", inAMinute)
+	n.pass(2 * time.Minute)
+	n.wantAll()
+}
+
+// TestALeaderThatGoesOfflineMarksNothingMore: the partition forgets whom it had to tell of a name. With its batch
+// and without that knowledge, the next leader would deliver the record that was replaced, too.
+func TestALeaderThatGoesOfflineMarksNothingMore(t *testing.T) {
+	c := startTrioWith(t, 1, TopicSpec{Partitions: 2})
+	n := c.leader
+	n.sentTo(0, "old", inAMinute, named)
+	broken, ack := n.at(1), n.sendTo(1, "new", inAMinute, named)
+	n.node.OnOffline = func(*partition.Partition) { c.carry() } // The group has a turn meanwhile.
+	takeOffline(broken)
+	if _, err := ack.Result(); err == nil {
+		t.Fatal("the batch is acknowledged")
+	}
+	c.away = n
+	heir := c.elect()
+	heir.pass(2 * time.Minute)
+	heir.wantAll("old")
+}
+
 // TestIDsThatOnlyTheIndexKnowsOf: after a start, the producer snapshot of a follower says that its log has none.
 // When it deletes that log, it must keep them for the others.
 func TestIDsThatOnlyTheIndexKnowsOf(t *testing.T) {

@@ -85,6 +85,8 @@ var hunts = []hunt{
 	{mutant.MembersNotReplayed, groups, "TestMembersOutliveAStart"},
 	{mutant.ProofIgnored, groups, "TestASnapshotProvesACommit"},
 	{mutant.PairTorn, groups, "TestAMarkHasBothEndsOfOneMoment"},
+	{mutant.BrokenMarked, groups, "TestNoMarkOfAPartitionThatJustBroke"},
+	{mutant.BrokenMarked, "replication", "TestALeaderThatGoesOfflineMarksNothingMore"},
 	{mutant.RaftBeforeBytes, groups, "TestAFullFollowerAcknowledgesNothing"},
 	{mutant.ReserveUnused, groups, "TestAFullDiskVotes"},
 	{mutant.MarksOutliveBytes, groups, "TestWhoWasAwayHearsOfEveryCancel"},

@@ -16,6 +16,8 @@ const (
 	ProofIgnored Name = "proof-ignored"
 	// PairTorn marks the two logs of a partition one after the other.
 	PairTorn Name = "pair-torn"
+	// BrokenMarked lets a leader propose the bounds of a partition that has just gone offline.
+	BrokenMarked Name = "broken-marked"
 	// RaftBeforeBytes acknowledges a mark whose bytes have found no room.
 	RaftBeforeBytes Name = "raft-before-bytes"
 	// ReserveUnused has no space for a vote on a full disk.
@@ -134,4 +136,5 @@ var ofGroups = []Name{
 	RenewedAlone, CoordinatorUnconfirmed, UnknownIsDeleted, MessagesByMarks, HeartbeatsBehindBytes,
 	ProposalAnyVersion, ReplacedAlone, StartKeepsMarks, LoserKeepsWaiters, JointLeftToRaft,
 	IDsUncommitted, WitnessesOfBase, SoleVoterHurries, JoinerVotes, IDsByOldTTL, IDsSetBack,
+	BrokenMarked,
 }

@@ -169,6 +169,13 @@ func (in *intake) ticksWaiting() int {
 	return in.mu.ticks
 }
 
+// hasDamage says that some was reported which the owner has not taken.
+func (in *intake) hasDamage() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return isDamage(in.mu.trouble)
+}
+
 // takeGrown appends the partitions that have grown to dst, and returns by how much.
 func (in *intake) takeGrown(dst []PartitionID) (_ []PartitionID, bytes int64) {
 	in.mu.Lock()

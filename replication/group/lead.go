@@ -155,6 +155,9 @@ func (g *Group) propose() {
 		return
 	}
 	steps := g.stepsOf(st.unmarked)
+	if g.intake.hasDamage() && !mutant.On(mutant.BrokenMarked) {
+		return // The bounds may be those of a partition that has gone offline. The next turn judges it.
+	}
 	if len(steps) == 0 { // The mark before has caught what they had appended.
 		g.intake.release(st.unmarkedBytes)
 	} else if g.raft.Propose(encodeMark(steps, st.unmarkedBytes)) != nil {

@@ -163,7 +163,8 @@ type replica struct {
 	committed Ends
 	proven    Ends
 	isBlank   bool
-	onAppend  func() // nil, or what happens meanwhile
+	// These are nil, or what happens meanwhile.
+	onAppend, onPosition func()
 }
 
 // item is the value of a record.
@@ -194,6 +195,9 @@ func (r *replica) Proven() Ends                       { return r.proven }
 func (r *replica) IsBlank() bool                      { return r.isBlank }
 
 func (r *replica) Position() Position {
+	if r.onPosition != nil {
+		r.onPosition()
+	}
 	return Position{Ends: endsOf(r), Bounds: fmt.Sprint(r.logs[visible].End() / 16)}
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -208,5 +209,20 @@ func TestASlowFollowerAnswersInBetween(t *testing.T) {
 		if w.must(slow, slow.advance(-1)); appends != 3*electionTicks {
 			w.fail("it has taken %d marks", appends)
 		}
+	})
+}
+
+// TestNoMarkOfAPartitionThatJustBroke: it has forgotten what its bounds have to say, and the turn has taken its
+// input already.
+func TestNoMarkOfAPartitionThatJustBroke(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		before := w.book[0].ends
+		leader.parts[0].onPosition = func() { leader.Report(log.ErrUnreadable) }
+		w.produce(leader, 4)
+		w.until("another member leads", func() bool { return w.leader() != nil && w.leader() != leader })
+		if w.book[0].ends != before {
+			w.fail("partition 0 is committed up to %d, and was up to %d", w.book[0].ends, before)
+		}
+		w.mustMove(2, 3)
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -94,9 +95,14 @@ func (p *Partition) failWaiting(err error) {
 func (p *Partition) goOffline(err error) {
 	offline := &OfflineError{Partition: p.Name(), Err: err}
 	p.Logger().Error("partition goes offline", zap.Error(err))
+	// The group hears first: without those who wait, the bounds would say that nothing is untold.
+	if mutant.On(mutant.BrokenMarked) {
+		defer p.report(err)
+	} else {
+		p.report(err)
+	}
 	p.fail(offline)
 	p.node.OnOffline(p)
-	p.report(err)
 }
 
 // Offline returns why the partition has gone offline, nil if it has not.
