@@ -405,8 +405,10 @@ func (b *Buffers) drop(s *segment, c *chunk) {
 		b.mu.recent -= int64(len(c.buf))
 		b.mu.dropped++
 	case placeDropped:
+		// Whoever did it may not have come to the segment yet, and a truncation appends right away.
 		b.mu.Unlock()
-		return // whoever did it takes it out of the segment
+		s.dropChunk(c)
+		return
 	}
 	c.place = placeDropped
 	if 2*b.mu.dropped > len(b.mu.kept) {

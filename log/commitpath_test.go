@@ -246,7 +246,7 @@ func TestKeptChunksOfSegmentsThatWent(t *testing.T) {
 	}
 }
 
-// Truncate while another goroutine is about to drop a chunk that keep() has given it.
+// Truncate while another goroutine is about to drop the chunks that keep() has given it.
 func TestTruncateBesideADrop(t *testing.T) {
 	l, b := bufferedLog(t)
 	mustAppend(t, l, 1)
@@ -254,11 +254,11 @@ func TestTruncateBesideADrop(t *testing.T) {
 	mustAppend(t, l, 1)
 	mustFlush(t, l)
 	s := l.set.Load().active()
-	list := s.chunks()
-	last := list[len(list)-1]
 	b.mu.Lock()
-	last.place = placeDropped
-	b.mu.recent -= int64(len(last.buf))
+	for _, c := range s.chunks() {
+		c.place = placeDropped
+		b.mu.recent -= int64(len(c.buf))
+	}
 	b.mu.Unlock()
 	if err := l.Truncate(0); err != nil {
 		t.Fatal(err)
