@@ -12,6 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/bounds"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -110,6 +111,31 @@ const (
 	cancel    = "chronos-schedule-cancel=reminder-7"
 	known     = "chronos-message-id=m-1"
 )
+
+// TestANameIsHeardAfterItsPartitionWasOffline: a clean stop writes its snapshot, by which a start looks for what is
+// untold.
+func TestANameIsHeardAfterItsPartitionWasOffline(t *testing.T) {
+	n := startWide(t, 2)
+	n.sentTo(0, "old", inAMinute, named)
+	n.sendTo(1, "new", inAMinute, named)
+	takeOffline(n.at(1))
+	n.restart()
+	n.idle()
+	n.pass(time.Minute)
+	n.wantAll("new")
+}
+
+// TestTheBoundsOfAnOfflinePartitionSayWhatIsUntold: the only voter goes on leading, and may still mark its batch.
+func TestTheBoundsOfAnOfflinePartitionSayWhatIsUntold(t *testing.T) {
+	n := startTrioWith(t, 1, TopicSpec{Partitions: 2}).leader
+	n.sentTo(0, "old", inAMinute, named)
+	n.sendTo(1, "new", inAMinute, named)
+	p := n.at(1)
+	takeOffline(p)
+	if b, err := bounds.Read([]byte(p.Replica().Position().Bounds)); err != nil || !b.Untold || b.UntoldFrom != 0 {
+		t.Errorf("they are %+v, %v", b, err)
+	}
+}
 
 func TestANameHoldsInItsTopic(t *testing.T) {
 	n := startWide(t, 3)

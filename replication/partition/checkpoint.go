@@ -155,7 +155,7 @@ func (p *Partition) takeSnapshot() (at producers.Point, data []byte) {
 	p.ids.Seal(dedup.Ends(at.Ends))
 	at.IDsFrom, at.Milestones = p.mu.idsFrom, p.milestonesLocked(at.Ends[progress.Visible])
 	at.AbortedEnd = p.aborted.Load().End()
-	at.TxnStagedFrom = min(p.mu.window.TxnStaged.From(), p.untoldFromLocked())
+	at.TxnStagedFrom = min(p.mu.window.TxnStaged.From(), p.owedFromLocked())
 	return at, producers.EncodeSnapshot(p.mu.window, at)
 }
 

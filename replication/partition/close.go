@@ -83,6 +83,9 @@ func (p *Partition) failWaiting(err error) {
 	for i := range p.mu.untold {
 		all = append(all, p.mu.untold[i].w)
 	}
+	if len(p.mu.untold) > 0 && p.mu.closed != nil && p.mu.forsaken == nil {
+		p.mu.forsaken = &untold{base: p.mu.untold[0].base}
+	}
 	p.mu.untold = nil
 	p.mu.Unlock()
 	for _, w := range all {
@@ -95,7 +98,8 @@ func (p *Partition) failWaiting(err error) {
 func (p *Partition) goOffline(err error) {
 	offline := &OfflineError{Partition: p.Name(), Err: err}
 	p.Logger().Error("partition goes offline", zap.Error(err))
-	// The group hears first: without those who wait, the bounds would say that nothing is untold.
+	// The group hears first. Other partitions give up telling one that is shut, and their bounds must
+	// not say so to members that have it whole.
 	if mutant.On(mutant.BrokenMarked) {
 		defer p.report(err)
 	} else {

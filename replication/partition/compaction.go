@@ -200,7 +200,7 @@ func (p *Partition) cleanRequest(s *stage, pace Pace, quit <-chan struct{}) time
 		OpenFrom: p.txnStagedFrom,
 		// What other partitions must hear would be gone after it. Where ids are taken all the time, some
 		// of it is always on its way, so the rest does not wait for that.
-		KeepFrom: min(p.untoldFromLocked(), s.log.End()),
+		KeepFrom: min(p.owedFromLocked(), s.log.End()),
 		IDsFrom:  p.mu.idsFrom[progress.Staging], IDTTLMs: cfg.DedupTTLMs,
 		Pace: p.paced(pace),
 	}

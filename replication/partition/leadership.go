@@ -270,7 +270,8 @@ func (p *Partition) position() group.Position {
 	if !p.leads.Load() { // A group adopts what a single node has left.
 		s.wanted.Start = p.log.Start()
 	}
-	s.wanted.Untold, s.wanted.UntoldFrom = len(p.mu.untold) > 0, p.untoldFromLocked()
+	s.wanted.UntoldFrom = p.owedFromLocked()
+	s.wanted.Untold = s.wanted.UntoldFrom != staging.NoneOpen
 	if !mutant.On(mutant.MilestonesUnshared) {
 		s.wanted.Milestones = p.mu.milestones
 		s.wanted.AppendedBy = p.appendedByLocked(s.wanted.AppendedBy)

@@ -87,6 +87,7 @@ type Partition struct {
 		sizes          progress.Sizes       // of the partition log's appends above the last stable offset
 		nowAcks        progress.AckQueue    // staged batches whose due-now records are not delivered yet
 		untold         []untold             // staged batches of which other partitions have not heard yet
+		forsaken       *untold              // the first of those that were left when it closed
 		moved          chan struct{}        // closed when a mark moves, if anyone waits at the gate
 		arriving       progress.Arriving    // what was staged and is not followed by the schedule yet
 		lastDeliveryMs clock.UnixMs

@@ -35,8 +35,17 @@ type untold struct {
 	w     progress.Waiting // its answer; after a start there is nobody who waits for one
 }
 
-// untoldFromLocked returns the staging offset from which on a start has to look for batches of
-// which other partitions have not heard, staging.NoneOpen if there are none.
+// owedFromLocked returns the staging offset from which on a start or the next leader has to look
+// for batches of which other partitions have not heard. A partition that has closed tells nothing
+// more, and owes it still.
+func (p *Partition) owedFromLocked() batch.Offset {
+	if p.mu.forsaken != nil {
+		return p.mu.forsaken.base
+	}
+	return p.untoldFromLocked()
+}
+
+// untoldFromLocked returns the first batch that waits to be told, staging.NoneOpen if none does.
 func (p *Partition) untoldFromLocked() batch.Offset {
 	if len(p.mu.untold) == 0 {
 		return staging.NoneOpen
