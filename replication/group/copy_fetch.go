@@ -261,7 +261,8 @@ func (f *fetch) emptyWhatCannotGoOn(id PartitionID, r Replica, p *Piece) (emptie
 		// the source has dropped, and for no more; its gaps do not for a missing beginning.
 		l := r.Log(kind)
 		lacks := r.IsBlank() && !isBegun && l != nil &&
-			(droppedBelow(l) > source.droppedBelow() || l.Start() > source.Start)
+			(droppedBelow(l) > source.droppedBelow() || l.Start() > source.Start ||
+				l.Size() == 0 && l.Start() > source.First)
 		if !misses && !lacks && ends[kind] >= source.First {
 			continue
 		}

@@ -226,3 +226,18 @@ func TestNoMarkOfAPartitionThatJustBroke(t *testing.T) {
 		w.mustMove(2, 3)
 	})
 }
+
+// TestALogThatACrashLeftWithinABatch: the source's start has since come to lie there, too, and it sends the
+// whole batch.
+func TestALogThatACrashLeftWithinABatch(t *testing.T) {
+	led(t, 3, func(w *world, _ *node) {
+		n := w.node(2)
+		r, f, piece := n.parts[0], &fetch{begun: map[logName]int64{}}, &Piece{}
+		w.must(n, r.Reset(visible, 101))
+		piece.Logs[visible] = SourceLog{First: 100, Start: 102}
+		_, err := f.emptyWhatCannotGoOn(0, r, piece)
+		if w.must(n, err); r.logs[visible].End() != 100 {
+			w.fail("the log ends at %d, where the source's first batch does not begin", r.logs[visible].End())
+		}
+	})
+}

@@ -30,8 +30,8 @@ func (g *Group) awaitWitnesses() {
 }
 
 // possibleMembers returns all who may be members now. A start has applied no mark, and its base can
-// be as old as the group. A change may be committed without this member knowing, so who comes counts
-// at once, and who goes until the end of the joint step is known to be committed.
+// be as old as the group. A change may be committed without this member knowing, so who comes
+// counts at once, and who goes until the end of the joint step is known to be committed.
 func (l *marks) possibleMembers() []MemberID {
 	ids := l.base.all()
 	if mutant.On(mutant.WitnessesOfBase) {
@@ -77,12 +77,12 @@ func (w *witnesses) holdsBack(m *pb.Message) bool {
 // wouldWinUnheard says that this member needs no vote but its own, while learners have not spoken.
 // Raft's own timeout is no shorter than the wait for them.
 func (g *Group) wouldWinUnheard() bool {
-	return len(g.witnesses.unheard) > 0 && slices.Equal(g.marks.applied.voters(), []MemberID{g.o.ID}) &&
-		!mutant.On(mutant.SoleVoterHurries)
+	return len(g.witnesses.unheard) > 0 && !mutant.On(mutant.SoleVoterHurries) &&
+		slices.Equal(g.marks.applied.voters(), []MemberID{g.o.ID})
 }
 
-// asksJoinerToVote says that a message wants the vote of a member without marks. Nobody becomes a voter
-// before it has some, so the disk is from before its first copy, and knows of no witness.
+// asksJoinerToVote says that a message wants the vote of a member without marks. Nobody becomes a
+// voter before it has some, so the disk is from before its first copy, and knows of no witness.
 func (g *Group) asksJoinerToVote(m *pb.Message) bool {
 	t := m.GetType()
 	return (t == pb.MsgPreVote || t == pb.MsgVote) && g.marks.last() == 0 &&
