@@ -224,6 +224,8 @@ func (s *simulation) loseDisk(n *node) {
 		delete(s.images, n.id)
 		n.fs, s.isCalm, s.loses = image, true, nil
 		s.must(n, n.open())
+		// The image may be of a voter that was alone, and knows of nobody to wait for: see Bad disks in DESIGN.md.
+		n.o.Prefers = false
 		s.passBusy(2 * heartbeatTicks)
 		s.isCalm = false
 		n.isGone = n.Status().Condition != Outdated // Nobody had heard of any.
