@@ -247,21 +247,6 @@ func wayAmong(all map[int32]*news, self, node int32, now ticks) int32 {
 	return via
 }
 
-// addrOf returns where a broker is reached, or nothing. What it has said itself is newer than the
-// flags, and those than the metadata.
-func (b *Broker) addrOf(node int32) string {
-	b.mu.Lock()
-	n := b.mu.news[node]
-	b.mu.Unlock()
-	if n != nil {
-		return n.PeerAddr
-	}
-	if known := b.store.Image().Broker(node); known != nil {
-		return cmp.Or(b.o.Peers[node], known.PeerAddr)
-	}
-	return b.o.Peers[node]
-}
-
 // viewOf returns what the news of all brokers come to.
 func viewOf(image *metadata.Image, self int32, all map[int32]*news, now ticks) *View {
 	v := &View{
