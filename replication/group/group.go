@@ -79,6 +79,10 @@ type Status struct {
 	// IsSource says that another member copies from this one. What is compacted meanwhile, it has to
 	// copy again.
 	IsSource bool
+	// AwaitsVoters is not empty while this member may not vote, because its last write before a crash
+	// was torn or corrupt. It lists the voters that have yet to report their last entry, or that hold
+	// entries which this member may have acknowledged.
+	AwaitsVoters []MemberID
 }
 
 // Status returns that as of the last Advance. Nobody changes its lists.
