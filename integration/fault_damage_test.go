@@ -67,7 +67,6 @@ func TestReadError(t *testing.T) {
 		t.Fatalf("no read was spoiled: %v", err)
 	}
 	d.readOthers()
-	d.isOffline()
 }
 
 // damaged is a server with one topic of which a partition is to be damaged.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -21,8 +22,8 @@ var (
 	ErrClosed = errors.New("log is closed")
 	// ErrCorrupt is wrapped by every CorruptError.
 	ErrCorrupt = errors.New("log is corrupt")
-	// ErrUnreadable: the disk refused to read bytes of a segment. What they are is unknown.
-	ErrUnreadable = errors.New("log cannot be read")
+	// ErrUnreadable: the disk returned an error for a read. That is no corruption, and may pass.
+	ErrUnreadable = vfs.ErrUnreadable
 	// ErrTruncated: the log was cut after an Extent was found, which may have other bytes now.
 	ErrTruncated = errors.New("log was truncated during the read")
 	// ErrStaleEpoch: an append under a leader epoch older than one that the log has seen.
@@ -44,10 +45,18 @@ var (
 )
 
 // IsTransient reports whether an error may go away by itself: a want of space or of file handles,
-// which has done nothing. A log that has failed does not come back, not even if a full disk was
-// what failed its fsync.
+// which has done nothing, or a read error. A log that has failed does not come back, not even if a
+// full disk was what failed its fsync.
 func IsTransient(err error) bool {
-	return !errors.Is(err, ErrFailed) && (vfs.IsShortage(err) || errors.Is(err, ErrNoSpace))
+	return !errors.Is(err, ErrFailed) &&
+		(vfs.IsShortage(err) || errors.Is(err, ErrNoSpace) || IsReadError(err))
+}
+
+// IsReadError reports whether an error is the disk's refusal to read, and nothing worse. The
+// caller tries again later.
+func IsReadError(err error) bool {
+	return errors.Is(err, ErrUnreadable) && !errors.Is(err, ErrCorrupt) &&
+		!errors.Is(err, ErrFailed) && !vfs.IsShortage(err) && !mutant.On(mutant.ReadErrorIsFinal)
 }
 
 // CorruptError says which bytes of which file are not what was once written and synced. It wraps

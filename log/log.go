@@ -138,9 +138,9 @@ func (l *Log) Close() error {
 		return err
 	}
 	safe := err == nil
-	if errors.Is(err, ErrNoSpace) && !errors.Is(err, ErrFailed) {
-		// The indexes found no room, so the next Open reads more. What the journal holds must find
-		// its way into the segments all the same: nobody drains the log any more.
+	if IsTransient(err) {
+		// The indexes found no room or could not be read, so the next Open reads more. What the journal
+		// holds must find its way into the segments all the same: nobody drains the log any more.
 		_, flushErr := l.flush(flushOptions{vouch: true})
 		safe = flushErr == nil
 	}

@@ -71,7 +71,7 @@ func (m *Manager) adviseBroker(err error) error {
 // settleSingle starts and stops the node as the single one that it was. Then all that its logs have
 // is durable, and each partition has a producer snapshot of all of it, as a replica needs.
 func (m *Manager) settleSingle() error {
-	single := &Manager{o: m.o}
+	single := &Manager{o: m.o, reads: m.reads}
 	single.o.Broker = nil
 	err := single.open(context.Background())
 	if offline := single.OfflinePartitions(); err == nil && offline.Count > 0 {

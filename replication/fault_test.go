@@ -241,10 +241,10 @@ func TestAWriteErrorOfADeletionIsFinal(t *testing.T) {
 	}
 }
 
-// TestAnAppendThatCannotReadTakesOnePartitionOffline: the first append after a start carries on the last
-// block of the segment. A disk that refuses to read it takes that partition out of service and not the
-// node, which would end at each start anew.
-func TestAnAppendThatCannotReadTakesOnePartitionOffline(t *testing.T) {
+// TestAnAppendThatCannotReadIsRefusedForNow: the first append after a start carries on the last
+// block of the segment. While the disk refuses to read it, appends to that partition are refused with
+// an error that passes.
+func TestAnAppendThatCannotReadIsRefusedForNow(t *testing.T) {
 	n, disk, failures := startFaulty(t)
 	other, err := n.CreateTopic(TopicSpec{Name: "other", Partitions: 1, ReplicationFactor: -1}, false)
 	if err != nil {
@@ -254,11 +254,8 @@ func TestAnAppendThatCannotReadTakesOnePartitionOffline(t *testing.T) {
 	n.idle()
 	n.restartOver(disk, failures)
 	disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: n.partitionDir(n.topic.ID, 0) + "/*.log", Err: vfs.ErrIO})
-	if _, err := n.try(n.batch(5, 1, rec{value: "refused"}), nil); !errors.Is(err, partition.ErrOffline) {
-		t.Fatalf("the append gave %v, want an offline partition", err)
-	}
-	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, partition.ErrOffline) {
-		t.Fatalf("the partition is still in service: %v", err)
+	if _, err := n.try(n.batch(5, 1, rec{value: "refused"}), nil); !errors.Is(err, partition.ErrStorage) {
+		t.Fatalf("the append gave %v, want an error that passes", err)
 	}
 	p, err := n.Partition(other.ID, 0)
 	if err != nil {
@@ -270,11 +267,14 @@ func TestAnAppendThatCannotReadTakesOnePartitionOffline(t *testing.T) {
 	}
 	n.idle()
 	n.wantAck(ack, 0)
+	disk.Clear()
+	n.append(n.batch(5, 1, rec{value: "later"}))
+	n.idle()
 	if len(*failures) != 0 {
 		t.Fatalf("the process was told to end: %v", *failures)
 	}
 	n.powerCut()
-	n.wantValues("kept")
+	n.wantValues("kept", "later")
 }
 
 // TestAnOfflineTopicCanBeDeleted: that, and making it anew, is what is left without a copy.
@@ -285,14 +285,12 @@ func TestAnOfflineTopicCanBeDeleted(t *testing.T) {
 		n.append(n.batch(6, 0, rec{value: "staged", delay: at(1 << 20)}))
 		n.idle()
 		dir := n.partitionDir(n.topic.ID, 0)
-		op := vfs.Fault{Op: vfs.OpRead, Glob: dir + "/*.log", Err: vfs.ErrIO}
 		if early {
-			op.Glob = dir + "/recovery-point"
-			disk.Add(op)
+			disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: dir + "/recovery-point", Err: vfs.ErrIO})
 			n.restartOver(disk, failures)
 		} else {
 			n.restartOver(disk, failures)
-			disk.Add(op)
+			flipAt(t, disk, dir+"/00000000000000000000.log", "lost", 0)
 			read := partition.FetchRead{MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1}
 			if _, _, err := n.part().Read(nil, read); !errors.Is(err, partition.ErrOffline) {
 				t.Fatalf("the read gave %v", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -30,6 +31,7 @@ const producerIDBlock = 1000
 type Manager struct {
 	o         Options
 	dir       *log.Dir
+	reads     *vfs.ReadWatch // o.FS
 	store     *metadata.Store
 	index     *index.Pebble
 	journal   *journal.Journal // nil in periodic mode

@@ -90,7 +90,7 @@ func (m *Manager) disk() cluster.Disk {
 // must end a start: the group would take it for lost, and the member would have to be replaced.
 func damageOf(offline error) error {
 	is := func(target error) bool { return errors.Is(offline, target) }
-	if is(log.ErrCorrupt) || is(log.ErrUnreadable) || is(datadir.ErrDisagree) || is(fs.ErrNotExist) {
+	if is(log.ErrCorrupt) || is(datadir.ErrDisagree) || is(fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", log.ErrCorrupt, offline)
 	}
 	return nil

@@ -15,6 +15,8 @@ type OfflinePartitions struct {
 	// ForWant says how many of them could not be opened because space or file handles had run out for
 	// a while: their files are whole.
 	ForWant int
+	// Unreadable says how many could not be opened because of a read error. They are tried again.
+	Unreadable int
 }
 
 // offlineNamesMax bounds the names that are kept of many.
@@ -31,7 +33,9 @@ func (m *Manager) OfflinePartitions() OfflinePartitions {
 			}
 			all.Count++
 			all.Names = append(all.Names, s.offline.Partition)
-			if log.IsTransient(s.offline) {
+			if log.IsReadError(s.offline) {
+				all.Unreadable++
+			} else if log.IsTransient(s.offline) {
 				all.ForWant++
 			}
 		}

@@ -20,7 +20,7 @@ func TestOfflinePartitions(t *testing.T) {
 		{2}: {{}, {}, offline("a-2", log.ErrNoSpace)},
 	}
 	got := m.OfflinePartitions()
-	if want := (OfflinePartitions{3, []string{"a-2", "b-1", "b-2"}, 2}); fmt.Sprint(got) != fmt.Sprint(want) {
+	if want := (OfflinePartitions{3, []string{"a-2", "b-1", "b-2"}, 2, 0}); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 	var many []slot

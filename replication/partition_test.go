@@ -83,7 +83,7 @@ func (n *node) part() *partition.Partition {
 func (n *node) folder() string { return n.partitionDir(n.topic.ID, 0) }
 
 // takeOffline has a partition meet bytes that its disk refuses to read.
-func takeOffline(p *partition.Partition) { p.JobFailed("a test", log.ErrUnreadable) }
+func takeOffline(p *partition.Partition) { p.JobFailed("a test", log.ErrCorrupt) }
 
 func (n *node) idle() {
 	n.t.Helper()

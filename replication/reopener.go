@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -15,8 +16,8 @@ import (
 // what it lacks, the others lack as well.
 const reopenPause = time.Second
 
-// reopener opens partitions that a moment without free space or file handles has kept from being
-// opened. One with real damage stays offline until a start. One goroutine, owned by Manager.
+// reopener opens partitions that a full disk, a want of file handles or a read error has kept from
+// being opened. A corrupt one stays offline until a start. One goroutine, owned by Manager.
 type reopener struct {
 	m    *Manager
 	wake chan struct{} // capacity 1
@@ -72,6 +73,8 @@ func (r *reopener) run() {
 type place struct {
 	topic metadata.TopicID
 	index int32
+	// isUnreadable says that a read error is the cause.
+	isUnreadable bool
 }
 
 // reopen opens what it can, and reports whether nothing is left to be opened. It says once that
@@ -79,10 +82,11 @@ type place struct {
 func (r *reopener) reopen() (done bool) {
 	missing, why := r.missing()
 	if len(missing) > 0 && r.told == 0 {
-		r.m.o.Logger.Warn("partitions are offline for want of space or file handles; they are opened as"+
-			" soon as there is some", zap.Int("partitions", len(missing)), zap.Error(why))
+		r.m.o.Logger.Warn("partitions are offline for want of space or file handles, or because reads"+
+			" fail; they are opened as soon as possible", zap.Int("partitions", len(missing)), zap.Error(why))
 		r.told = len(missing)
 	}
+	done = true
 	for _, at := range missing {
 		select {
 		case <-r.quit:
@@ -90,8 +94,13 @@ func (r *reopener) reopen() (done bool) {
 		default:
 		}
 		if !r.m.reopenSlot(at) {
-			return false
+			if done = false; !at.isUnreadable { // A read error may be of that one partition.
+				return false
+			}
 		}
+	}
+	if !done {
+		return false
 	}
 	if r.told > 0 {
 		r.m.o.Logger.Info("partitions that were offline for want of space or file handles are open again",
@@ -108,7 +117,7 @@ func (r *reopener) missing() (all []place, why error) {
 	for id, slots := range r.m.mu.slots {
 		for i, s := range slots {
 			if s.isMissing() {
-				all, why = append(all, place{id, int32(i)}), s.offline
+				all, why = append(all, place{id, int32(i), log.IsReadError(s.offline)}), s.offline
 			}
 		}
 	}

@@ -76,7 +76,7 @@ func TestAPartitionIsToldBeforeItComesBack(t *testing.T) {
 	n.idle()
 	disk.Clear()
 	disk.Add(vfs.Fault{Op: vfs.OpList, Glob: n.partitionDir(n.topic.ID, 1), Err: unix.EMFILE})
-	if !n.reopenSlot(place{n.topic.ID, 0}) {
+	if !n.reopenSlot(place{topic: n.topic.ID}) {
 		t.Fatal("the partition does not come back")
 	}
 	n.idle()
@@ -95,7 +95,7 @@ func TestAPartitionFailsWhileItComesBack(t *testing.T) {
 	disk.Clear()
 	s := n.openSlot(n.topic, 0, partition.Spec{Siblings: partition.NewSiblings()})
 	takeOffline(s.partition)
-	n.putIntoService(place{n.topic.ID, 0}, s)
+	n.putIntoService(place{topic: n.topic.ID}, s)
 	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, partition.ErrOffline) || !n.reopener.reopen() {
 		t.Errorf("a partition that has failed is served: %v", err)
 	}

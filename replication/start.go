@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -38,7 +39,8 @@ func OpenContext(ctx context.Context, o Options) (*Manager, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Manager{o: o, dir: dir, broker: o.Broker}
+	m := &Manager{o: o, dir: dir, broker: o.Broker, reads: vfs.WatchReads(o.FS)}
+	m.o.FS = m.reads
 	if err := m.open(ctx); err != nil {
 		return nil, errors.Join(m.adviseBroker(err), m.closeParts())
 	}

@@ -1,7 +1,6 @@
 package timer
 
 import (
-	"errors"
 	"fmt"
 
 	"go.uber.org/zap"
@@ -134,7 +133,7 @@ func (s *Schedule) sendCommands() (worked bool, err error) {
 	}
 	if len(st.command) > 0 {
 		_, err := s.o.Sink.Command(staging.BuildCommands(now, st.command))
-		if errors.Is(err, log.ErrNoSpace) {
+		if log.IsTransient(err) {
 			s.retryLater(now, err)
 			return false, nil
 		}

@@ -68,7 +68,7 @@ func (s *Schedule) deliver() (worked bool, err error) {
 	end, err := s.o.Sink.Deliver(b, s.allowed)
 	st.sending = nil
 	switch {
-	case errors.Is(err, log.ErrNoSpace):
+	case log.IsTransient(err):
 		s.retryLater(now, err)
 		return false, nil
 	case errors.Is(err, ErrFenced):
@@ -222,7 +222,7 @@ func (s *Schedule) retryLater(now UnixMs, err error) {
 	st.backoff = min(max(2*st.backoff, retryFirstMs), retryMaxMs)
 	st.retryAt = now + st.backoff
 	s.stats.retries.Add(1)
-	s.logger.Warn("no space or no file handle for a delivery; it stays armed",
+	s.logger.Warn("no space or no file handle for a delivery, or a read error; it stays armed",
 		zap.Int64("retryInMs", int64(st.backoff)), zap.Error(err))
 }
 

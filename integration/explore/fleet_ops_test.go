@@ -341,7 +341,7 @@ func (o *office) spoil() {
 	} else if p, err := m.m.Partition(o.main, o.rng.Int32N(4)); err == nil {
 		o.note("%s of broker %d is damaged", p.Name(), m.id)
 		o.totals[damagedReplicas]++
-		p.JobFailed("a test", log.ErrUnreadable)
+		p.JobFailed("a test", log.ErrCorrupt)
 	}
 	for range 3 {
 		o.send()

@@ -250,7 +250,7 @@ func TestADamagedMemberKeepsItsCopyWhileItIsNeeded(t *testing.T) {
 		o.postToAll(made.ID, 1)
 		p, err := m[1].m.Partition(made.ID, 0)
 		m[1].check(err)
-		p.JobFailed("a test", log.ErrUnreadable)
+		p.JobFailed("a test", log.ErrCorrupt)
 		renewal := func() metadata.Life { return m[1].broker.Member(made.Partitions[0].Group).Renewal() }
 		if o.rounds(100); renewal() != 0 {
 			o.fail("the copy is dropped, and only one other member has the record")
@@ -268,7 +268,7 @@ func TestAPartitionThatGoesOfflineLeadsNoMore(t *testing.T) {
 		o.postToAll(made.ID, 1)
 		p, err := m[0].m.Partition(made.ID, 0)
 		m[0].check(err)
-		p.JobFailed("a test", log.ErrUnreadable)
+		p.JobFailed("a test", log.ErrCorrupt)
 		if o.converge(); p.Leads() {
 			o.fail("it still leads")
 		}
@@ -288,7 +288,7 @@ func (o *office) alone() (m *machine, bad, good *metadata.Topic) {
 	o.postToAll(bad.ID, 1)
 	p, err := m.m.Partition(bad.ID, 0)
 	m.check(err)
-	p.JobFailed("a test", log.ErrUnreadable)
+	p.JobFailed("a test", log.ErrCorrupt)
 	return m, bad, good
 }
 
@@ -469,7 +469,7 @@ func TestDamageToTheOnlyCopyCostsOnePartition(t *testing.T) {
 		o.postToAll(bad.ID, 1)
 		p, err := m[0].m.Partition(bad.ID, 0)
 		m[0].check(err)
-		p.JobFailed("a test", log.ErrUnreadable)
+		p.JobFailed("a test", log.ErrCorrupt)
 		o.postToAll(good.ID, 1)
 		o.stop(m[0])
 		m[0].check(m[0].fs.WriteFileAtomic(dataDir+"/topics/"+bad.ID.String()+"-0/00000000000000000000.log", nil))

@@ -207,6 +207,8 @@ func withoutFiles(err error, e *kerr.Error) string {
 		return "partition " + offline.Partition + " is offline; the server's log says why"
 	case !log.IsTransient(err):
 		return e.Description
+	case log.IsReadError(err):
+		return "the server cannot read from its disk; try again later"
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
 		return "the server has no file handle left; try again later"
 	default:

@@ -21,7 +21,7 @@ type shortages struct{ space, handles atomic.Int64 }
 // note looks at the cause of a refusal.
 func (s *shortages) note(err error) {
 	switch {
-	case !log.IsTransient(err):
+	case !log.IsTransient(err), log.IsReadError(err):
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
 		s.handles.Add(1)
 	default:

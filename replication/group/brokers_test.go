@@ -147,7 +147,7 @@ func TestDamageCountsOnceOthersVote(t *testing.T) {
 		inWorld(t, 1, 1, func(w *world) {
 			first := w.elect(1)
 			first.offline[1] = true
-			first.Report(log.ErrUnreadable)
+			first.Report(log.ErrCorrupt)
 			if w.pass(electionTicks); first.Status().Condition != Fit || first.epoch == 0 {
 				w.fail("the only voter gives up")
 			}
@@ -169,7 +169,7 @@ func TestDamageWaitsForTheEndOfAChange(t *testing.T) {
 	inWorld(t, 1, 1, func(w *world) {
 		first := w.elect(1)
 		first.offline[1] = true
-		first.Report(log.ErrUnreadable)
+		first.Report(log.ErrCorrupt)
 		w.add(nil)
 		w.add(nil)
 		w.want(1, 2, 3)

@@ -18,6 +18,8 @@ import (
 type health struct {
 	lost      Condition // Damaged, Outdated or Out; else Fit
 	fullUntil tick
+	// unreadableUntil is how long it stands aside because a read has failed.
+	unreadableUntil tick
 	clock     clockVerdict
 	// leaderAt is when it last knew of a leader, warnedAt when it last told of bad bytes.
 	leaderAt, warnedAt    tick
@@ -36,7 +38,7 @@ func (g *Group) condition() Condition {
 		return ClockOff
 	case g.now < h.fullUntil:
 		return Full
-	case h.isAside:
+	case h.isAside, g.now < h.unreadableUntil && !mutant.On(mutant.UnreadableLeaderStays):
 		return Aside
 	}
 	return Fit
@@ -118,9 +120,8 @@ func (g *Group) isLeftOut(id PartitionID) bool {
 	return g.o.Host.IsDeleted(id) || g.o.Host.IsOffline(id) && g.isAlone()
 }
 
-func isDamage(err error) bool {
-	return errors.Is(err, log.ErrCorrupt) || errors.Is(err, log.ErrUnreadable)
-}
+// isDamage is true for a wrong checksum or structure, and false for a read error.
+func isDamage(err error) bool { return errors.Is(err, log.ErrCorrupt) }
 
 // judge takes the error of a step that can be tried again or left out. It returns one that is
 // final.
@@ -128,6 +129,8 @@ func (g *Group) judge(err error) error {
 	switch {
 	case err == nil, errors.Is(err, ErrBusy), errors.Is(err, errNoReplica),
 		errors.Is(err, errDropped), errors.Is(err, log.ErrOffsetOutOfRange):
+	case log.IsReadError(err): // The node logs it.
+		g.health.unreadableUntil = g.now + unreadableTicks
 	case log.IsTransient(err):
 		if g.now >= g.health.fullUntil {
 			g.o.Logger.Warn("this member's disk is full, or it has no file handles: it lags, and leads"+

@@ -72,6 +72,10 @@ func (g *Group) recover() error {
 	for _, c := range f.counts {
 		g.peers[c.id] = &peer{count: c.count}
 	}
+	if f.lost == Damaged && (g.o.IsVerified && !mutant.On(mutant.VerdictKept) ||
+		mutant.On(mutant.VerdictDropped)) {
+		f.lost, g.owesHeader = Fit, true
+	}
 	if f.lost != Fit {
 		g.lose(f.lost, errors.New("an earlier start has found it so"))
 	} else if g.copying == 0 { // A copy has put bytes behind the marks, and taken others from them.

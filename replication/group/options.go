@@ -40,6 +40,8 @@ const (
 	returnTicks = 2 * electionTicks
 	// fullTicks is how long a disk counts as full after it has refused something.
 	fullTicks = 10 * electionTicks
+	// unreadableTicks is how long a member stands aside after a read has failed.
+	unreadableTicks = 3 * electionTicks
 )
 
 // tick counts the calls of Tick.
@@ -47,6 +49,9 @@ type tick int64
 
 // Options configure one member of a group. A zero number means its default.
 type Options struct {
+	// IsVerified says that all batches of the host's logs have just been read and found intact. Open
+	// then clears a stored verdict Damaged, if the logs also have all that the marks name.
+	IsVerified bool
 	// ID is this member's. A folder that has nothing of a group needs one that was never used.
 	ID MemberID
 	// First are the voters with which the group is made, the same on each of them. Who joins later

@@ -217,7 +217,7 @@ func TestASlowFollowerAnswersInBetween(t *testing.T) {
 func TestNoMarkOfAPartitionThatJustBroke(t *testing.T) {
 	led(t, 3, func(w *world, leader *node) {
 		before := w.book[0].ends
-		leader.parts[0].onPosition = func() { leader.Report(log.ErrUnreadable) }
+		leader.parts[0].onPosition = func() { leader.Report(log.ErrCorrupt) }
 		w.produce(leader, 4)
 		w.until("another member leads", func() bool { return w.leader() != nil && w.leader() != leader })
 		if w.book[0].ends != before {

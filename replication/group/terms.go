@@ -47,8 +47,8 @@ type Snapshot struct {
 
 // Replica is one partition on this member. Only the group's owner calls it.
 //
-// An error that log.IsTransient passes is tried again. log.ErrCorrupt and log.ErrUnreadable make
-// the member Damaged. Any other one is Advance's.
+// An error that log.IsTransient passes is tried again. log.ErrCorrupt makes the member Damaged.
+// Any other one is Advance's.
 type Replica interface {
 	// Log returns one of the logs, for reading; nil if it has never had anything.
 	Log(kind progress.LogKind) *log.Log
@@ -113,7 +113,8 @@ type Condition uint8
 const (
 	// Fit may lead.
 	Fit Condition = iota
-	// Aside takes no clients: its broker starts, or stops. It leads only if nobody else does.
+	// Aside takes no clients: its broker starts or stops, or its reads fail. It leads only if nobody
+	// else does.
 	Aside
 	// Full has found no room on its disk lately. It leads only if nobody else does.
 	Full

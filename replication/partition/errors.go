@@ -69,9 +69,9 @@ func IsTransient(err error) bool {
 	return log.IsTransient(err) || errors.Is(err, ErrStorage) && !errors.Is(err, log.ErrFailed)
 }
 
-// appendError sorts a log's write error: a full disk passes, a partition that is being closed is
-// no fault at all, bytes of the log that cannot be read take the partition offline, and anything
-// else ends the process.
+// appendError sorts a log's write error: a full disk and a read error pass, a partition that is
+// being closed is no fault at all, corruption takes the partition offline, and anything else ends
+// the process.
 func (p *Partition) appendError(err error) error {
 	switch {
 	case p.closed.Load():
@@ -79,8 +79,7 @@ func (p *Partition) appendError(err error) error {
 	case IsTransient(err):
 		p.report(err)
 		return fmt.Errorf("%w: partition %s: %w", ErrStorage, p.Name(), err)
-	case !errors.Is(err, log.ErrFailed) &&
-		(errors.Is(err, log.ErrCorrupt) || errors.Is(err, log.ErrUnreadable)):
+	case !errors.Is(err, log.ErrFailed) && errors.Is(err, log.ErrCorrupt):
 		// A segment's last block is read before it is carried on; nothing was written.
 		return p.readError(err)
 	}
@@ -95,13 +94,13 @@ func (p *Partition) report(err error) {
 	}
 }
 
-// readError takes a partition offline in which a read found damage, or which the disk refuses to
-// read: a batch that cannot be read is never skipped. A want of file handles passes.
+// readError takes a partition offline in which a read found corruption: a corrupt batch is never
+// skipped. A read error and a want of file handles pass.
 func (p *Partition) readError(err error) error {
 	if IsTransient(err) {
 		return fmt.Errorf("%w: partition %s: %w", ErrStorage, p.Name(), err)
 	}
-	if errors.Is(err, log.ErrCorrupt) || errors.Is(err, log.ErrUnreadable) {
+	if errors.Is(err, log.ErrCorrupt) {
 		p.goOffline(err)
 		return &OfflineError{Partition: p.Name(), Err: err}
 	}
@@ -120,6 +119,9 @@ func (p *Partition) ScheduleError(err error) error {
 func (p *Partition) askFailed(err error) error {
 	if err == nil {
 		return nil
+	}
+	if log.IsReadError(err) {
+		return p.readError(err)
 	}
 	if !p.closed.Load() {
 		p.scheduleFailed(err)

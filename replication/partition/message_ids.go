@@ -5,6 +5,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/group"
@@ -154,7 +155,7 @@ func (p *Partition) leaveIDs(to batch.Offset, quit <-chan struct{}) (bool, error
 		return true, nil
 	}
 	left, err := p.copyIDs(from, to, times, quit)
-	if err != nil && IsTransient(err) && p.idsFlushed.Load() >= int64(to) {
+	if IsTransient(err) && !log.IsReadError(err) && p.idsFlushed.Load() >= int64(to) {
 		p.Logger().Warn("no space to keep the message ids of deleted records in the staging log; they "+
 			"are lost if the schedule index is", zap.Int64("from", int64(from)), zap.Int64("to", int64(to)),
 			zap.Error(err))

@@ -1,6 +1,7 @@
 package index
 
 import (
+	"errors"
 	"runtime"
 	"time"
 
@@ -46,7 +47,7 @@ func (f retryFS) Create(
 	return retryFile{file, f.d, name}, nil
 }
 
-// Open is FS.Open, waiting for a handle.
+// Open is FS.Open, waiting for a handle. Reads of the file are tried again when they fail.
 func (f retryFS) Open(name string, opts ...pebblevfs.OpenOption) (file pebblevfs.File, err error) {
 	err = f.d.retry(name, func() error {
 		file, err = f.FS.Open(name, opts...)
@@ -55,7 +56,7 @@ func (f retryFS) Open(name string, opts ...pebblevfs.OpenOption) (file pebblevfs
 	if err != nil {
 		return nil, err
 	}
-	return file, nil
+	return retryFile{file, f.d, name}, nil
 }
 
 // OpenDir is FS.OpenDir, waiting for a handle, for syncs that must not fail: see syncedDir.
@@ -105,7 +106,7 @@ func (f retryFS) ReuseForWrite(
 	return retryFile{file, f.d, to}, nil
 }
 
-// retryFile is a file that Pebble writes.
+// retryFile is a file that Pebble writes or reads.
 type retryFile struct {
 	pebblevfs.File
 	d    *database
@@ -122,14 +123,32 @@ func (f retryFile) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// retry calls op until it meets no full disk, and no want of file handles.
+// ReadAt is File.ReadAt, waiting while the disk returns errors.
+func (f retryFile) ReadAt(p []byte, off int64) (n int, err error) {
+	err = f.d.retry(f.name, func() error {
+		n, err = f.File.ReadAt(p, off)
+		return err
+	})
+	return n, err
+}
+
+// readRetriesMax bounds the retries of a read, to a minute. Then a bad sector is likely, and the
+// index fails and is rebuilt from the logs at the next start.
+const readRetriesMax = int(time.Minute / spaceRetry)
+
+// retry calls op until it meets no full disk, no want of file handles and no read error.
 func (d *database) retry(name string, op func() error) error {
-	for warned := false; ; warned = true {
+	for retries := 0; ; retries++ {
 		err := op()
-		if err == nil || !vfs.IsShortage(err) {
+		switch {
+		case errors.Is(err, vfs.ErrUnreadable): // Whoever marks the error also logs it.
+			if retries >= readRetriesMax {
+				d.noteDamage()
+				return err
+			}
+		case err == nil || !vfs.IsShortage(err):
 			return err
-		}
-		if !warned {
+		case retries == 0:
 			d.ix.logger.Warn("no space or no file handle; the schedule index waits for it",
 				zap.String("file", name), zap.Error(err))
 		}

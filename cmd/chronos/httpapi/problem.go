@@ -109,6 +109,8 @@ func problemOf(err error) *Problem {
 	case errors.As(err, &offline):
 		return problemf(kindUnavailable, "partition %s is offline; the server's log says why",
 			offline.Partition)
+	case log.IsReadError(err):
+		return problemf(kindUnavailable, "the server cannot read from its disk; /health names the file")
 	case errors.Is(err, partition.ErrStorage), log.IsTransient(err):
 		return problemf(kindUnavailable, "the server has run out of disk space or file handles; "+
 			"/health says which")

@@ -1,0 +1,28 @@
+package mutant
+
+// The faults of read errors, the scrub and repairs. Each leaves out a rule of
+// replication/scrub/DESIGN.md.
+const (
+	// ReadErrorIsFinal treats a read error as a failure that never passes.
+	ReadErrorIsFinal Name = "read-error-is-final"
+	// UnreadableLeaderStays lets a member lead although its reads fail.
+	UnreadableLeaderStays Name = "unreadable-leader-stays"
+	// UnreadableIsMissing opens a group without the partitions that could not be read.
+	UnreadableIsMissing Name = "unreadable-is-missing"
+	// VerdictKept keeps a member damaged although its logs were verified.
+	VerdictKept Name = "verdict-kept"
+	// VerdictDropped clears the verdict of a member whose logs were not verified.
+	VerdictDropped Name = "verdict-dropped"
+	// ScrubIgnoresEpochs does not check the leader epochs, which no CRC covers.
+	ScrubIgnoresEpochs Name = "scrub-ignores-epochs"
+	// ScrubStartsOver begins the scrub again at each start.
+	ScrubStartsOver Name = "scrub-starts-over"
+	// PatchOfOtherHistory repairs a segment with batches of another leader epoch.
+	PatchOfOtherHistory Name = "patch-of-other-history"
+	// PatchOfOtherCompaction repairs a compacted segment with batches that were compacted otherwise.
+	PatchOfOtherCompaction Name = "patch-of-other-compaction"
+	// PatchOverruns repairs a segment with batches that do not end where the corruption does.
+	PatchOverruns Name = "patch-overruns"
+	// SourceUnverified drops a damaged replica before another replica has been verified.
+	SourceUnverified Name = "source-unverified"
+)

@@ -1,0 +1,193 @@
+package vfs
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"maps"
+	"slices"
+
+	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
+)
+
+// ErrUnreadable means that the disk returned an error for a read. That says nothing about the
+// bytes, and the read may succeed later.
+var ErrUnreadable = errors.New("log cannot be read")
+
+const (
+	// readFailuresMax bounds the files whose failed reads are remembered.
+	readFailuresMax = 1024
+	// retryBytesMax bounds how much of a failed read is read again.
+	retryBytesMax = 4 << 20
+	// LastingRetries is the number of failed retries after which a read error counts as permanent.
+	LastingRetries = 60
+)
+
+// ReadFailure is a read that failed, and has not succeeded since.
+type ReadFailure struct {
+	Path     string
+	Position int64
+	Err      error
+	Retries  int // calls of Retry that failed, too
+	length   int
+}
+
+// IsLasting reports whether the read has failed for so long that a bad sector is likely.
+func (f ReadFailure) IsLasting() bool { return f.Retries >= LastingRetries }
+
+// ReadWatch is a file system that wraps the errors of reads in ErrUnreadable, and remembers the
+// first failed read of each file until Retry finds that it succeeds.
+type ReadWatch struct {
+	FS
+	failed chan struct{} // capacity 1
+
+	mu struct {
+		lockorder.Mutex[lockorder.Leaf]
+		failures map[string]ReadFailure
+		count    int64
+	}
+}
+
+// WatchReads returns a ReadWatch over a file system.
+func WatchReads(below FS) *ReadWatch {
+	w := &ReadWatch{FS: below, failed: make(chan struct{}, 1)}
+	w.mu.failures = map[string]ReadFailure{}
+	return w
+}
+
+// Failed receives a value when a read of another file has failed.
+func (w *ReadWatch) Failed() <-chan struct{} { return w.failed }
+
+// Count returns how many reads have failed, without the retries.
+func (w *ReadWatch) Count() int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.count
+}
+
+// Failures returns the reads that still fail, sorted by path.
+func (w *ReadWatch) Failures() (all []ReadFailure) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, path := range slices.Sorted(maps.Keys(w.mu.failures)) {
+		all = append(all, w.mu.failures[path])
+	}
+	return all
+}
+
+// Retry repeats the failed reads, and forgets those that succeed or whose files are gone. It has
+// one caller at a time.
+func (w *ReadWatch) Retry() {
+	for _, f := range w.Failures() {
+		err := w.readAgain(f)
+		w.mu.Lock()
+		if isReadError(err) {
+			f.Err, f.Retries = err, f.Retries+1
+			w.mu.failures[f.Path] = f
+		} else if !IsShortage(err) {
+			delete(w.mu.failures, f.Path)
+		}
+		w.mu.Unlock()
+	}
+}
+
+func (w *ReadWatch) readAgain(failure ReadFailure) error {
+	f, err := w.FS.Open(failure.Path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = f.ReadAt(make([]byte, min(failure.length, retryBytesMax)), failure.Position)
+	return err
+}
+
+// isReadError reports whether an error of a read is the fault of the disk.
+func isReadError(err error) bool {
+	return err != nil && !IsShortage(err) && !slices.ContainsFunc(
+		[]error{io.EOF, fs.ErrNotExist, fs.ErrClosed, fs.ErrInvalid, ErrCrashed, ErrTooLarge},
+		func(harmless error) bool { return errors.Is(err, harmless) })
+}
+
+// note remembers the error of a read if it is the fault of the disk, and returns it marked.
+func (w *ReadWatch) note(path string, position int64, length int, err error) error {
+	if !isReadError(err) {
+		return err
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.count++
+	if _, isKnown := w.mu.failures[path]; !isKnown && len(w.mu.failures) < readFailuresMax {
+		w.mu.failures[path] = ReadFailure{Path: path, Position: position, Err: err, length: length}
+		select {
+		case w.failed <- struct{}{}:
+		default:
+		}
+	}
+	return unreadableError{err}
+}
+
+// unreadableError has the text of the error of a read, and is also ErrUnreadable.
+type unreadableError struct{ error }
+
+// Unwrap returns ErrUnreadable and the error of the read.
+func (e unreadableError) Unwrap() []error { return []error{ErrUnreadable, e.error} }
+
+// Unwrap returns the file system below.
+func (w *ReadWatch) Unwrap() pebblevfs.FS { return w.FS }
+
+// ReadFile implements FS.
+func (w *ReadWatch) ReadFile(name string) ([]byte, error) {
+	data, err := w.FS.ReadFile(name)
+	return data, w.note(name, 0, retryBytesMax, err)
+}
+
+// Open implements FS.
+func (w *ReadWatch) Open(name string, opts ...pebblevfs.OpenOption) (pebblevfs.File, error) {
+	f, err := w.FS.Open(name, opts...)
+	if err != nil {
+		return nil, w.note(name, 0, 1, err)
+	}
+	return &watchedFile{f, w, name}, nil
+}
+
+// OpenLog implements FS. Its own error stays unmarked, because the caller may be about to write.
+func (w *ReadWatch) OpenLog(name string) (LogFile, error) {
+	f, err := w.FS.OpenLog(name)
+	if err != nil {
+		_ = w.note(name, 0, 1, err)
+		return nil, err
+	}
+	return &watchedLog{f, w, name}, nil
+}
+
+type watchedFile struct {
+	pebblevfs.File
+	watch *ReadWatch
+	path  string
+}
+
+// Read implements io.Reader.
+func (f *watchedFile) Read(p []byte) (int, error) {
+	n, err := f.File.Read(p)
+	return n, f.watch.note(f.path, 0, retryBytesMax, err)
+}
+
+// ReadAt implements io.ReaderAt.
+func (f *watchedFile) ReadAt(p []byte, off int64) (int, error) {
+	n, err := f.File.ReadAt(p, off)
+	return n, f.watch.note(f.path, off+int64(n), len(p)-n, err)
+}
+
+type watchedLog struct {
+	LogFile
+	watch *ReadWatch
+	path  string
+}
+
+// ReadAt implements io.ReaderAt.
+func (f *watchedLog) ReadAt(p []byte, off int64) (int, error) {
+	n, err := f.LogFile.ReadAt(p, off)
+	return n, f.watch.note(f.path, off+int64(n), len(p)-n, err)
+}

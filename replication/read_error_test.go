@@ -1,0 +1,83 @@
+package replication
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// flipAt flips a bit of a file, some bytes after the first occurrence of a text, and returns its position.
+func flipAt(t *testing.T, fs vfs.FS, path, text string, after int) int64 {
+	t.Helper()
+	data, err := fs.ReadFile(path)
+	at := bytes.Index(data, []byte(text))
+	if err != nil || at < 0 {
+		t.Fatalf("%s has no %q: %v", path, text, err)
+	}
+	at += after
+	f, err := fs.OpenLog(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = f.WriteAt([]byte{data[at] ^ 1}, int64(at))
+	if err := errors.Join(err, f.SyncData(), f.Close()); err != nil {
+		t.Fatal(err)
+	}
+	return int64(at)
+}
+
+// The delivery reads the staging log, and the last block of the partition log.
+func TestFetchAndDeliveryResumeAfterReadErrors(t *testing.T) {
+	for _, glob := range []string{"/*.log", "/staging/*.log"} {
+		n, disk, failures := startFaulty(t)
+		n.append(n.batch(5, 0, rec{value: "plain"}))
+		n.append(n.batch(6, 0, rec{value: "staged", delay: at(60_000)}))
+		n.idle()
+		n.restartOver(disk, failures)
+		disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: n.folder() + glob, Err: vfs.ErrIO})
+		read := partition.FetchRead{MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1}
+		if _, _, err := n.part().Read(nil, read); glob == "/*.log" && !errors.Is(err, partition.ErrStorage) {
+			t.Fatalf("the fetch returned %v, want an error that passes", err)
+		}
+		n.clock.Advance(time.Hour)
+		if n.idle(); n.part().HighWatermark() != 1 {
+			t.Fatalf("%s: the delivery met no read error", glob)
+		}
+		disk.Clear()
+		n.clock.Advance(time.Minute)
+		n.idle()
+		if n.wantValues("plain", "staged"); len(*failures) > 0 {
+			t.Fatal(*failures)
+		}
+	}
+}
+
+// The records are in the journal only, so the start has to put them aside.
+func TestAPartitionThatAStartCannotReadComesBack(t *testing.T) {
+	for _, file := range []string{"/recovery-point", "/producer*", "/*.log", "/staging/*.log"} {
+		n, _, failures := startFaulty(t)
+		n.append(n.batch(5, 0, rec{value: "old"}))
+		n.idle()
+		if err := n.CheckpointAll(); err != nil {
+			t.Fatal(err)
+		}
+		n.append(n.batch(5, 1, rec{value: "new"}))
+		n.append(n.batch(6, 0, rec{value: "staged", delay: at(60_000)}))
+		n.idle()
+		n.fs = n.fs.Crash(1, nil)
+		disk := vfs.NewFaulty(n.fs, vfs.Fault{Op: vfs.OpRead, Glob: n.folder() + file, Err: vfs.ErrIO})
+		if n.openOver(disk, failures); n.reopener.reopen() || n.OfflinePartitions().Unreadable != 1 {
+			t.Fatalf("%s: offline are %+v", file, n.OfflinePartitions())
+		}
+		if disk.Clear(); !n.reopener.reopen() {
+			t.Fatalf("%s: the partition does not come back", file)
+		}
+		n.clock.Advance(time.Hour)
+		n.idle()
+		n.wantValues("old", "new", "staged")
+	}
+}
