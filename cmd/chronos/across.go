@@ -33,6 +33,7 @@ type (
 		// Version is of the metadata in which the partitions were found. Markers go by names, so their
 		// coordinator must not know less.
 		Version metadata.Version
+		Stages  bool `json:",omitempty"`
 	}
 )
 
@@ -66,7 +67,7 @@ func (s *server) serveTransactions() {
 			return struct{}{}, err
 		}
 		r := txn.PartitionsRequest{
-			TransactionalID: string(q.ID), Producer: q.Producer, Partitions: q.Partitions,
+			TransactionalID: string(q.ID), Producer: q.Producer, Partitions: q.Partitions, Stages: q.Stages,
 		}
 		return struct{}{}, s.transactions.EnterHere(ctx, r, q.MayAdd)
 	})
@@ -78,7 +79,7 @@ func (s *server) enterElsewhere(ctx context.Context, r txn.PartitionsRequest, ma
 	_, err := enterVerb.Ask(ctx, s.broker, leader,
 		&enterCall{
 			[]byte(r.TransactionalID), r.Producer, r.Partitions, mayAdd,
-			s.replicas.Image().Version(),
+			s.replicas.Image().Version(), r.Stages,
 		})
 	if errors.Is(err, cluster.ErrUnanswered) {
 		return fmt.Errorf("%w: %w", coordinator.ErrNotAvailable, err)

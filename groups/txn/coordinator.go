@@ -217,7 +217,9 @@ func (c *Coordinator) Verify(r PartitionsRequest) []error {
 	return all
 }
 
-// End decides the open transaction and answers when that is durable; markers follow.
+// End decides the open transaction and answers when that is durable; markers follow. A commit
+// also waits for the markers of partitions with staged batches. If they take longer than
+// Options.Patience, it gets ErrConcurrentTransactions: the decision stands, and the client retries.
 func (c *Coordinator) End(r EndRequest, reply func(Response)) {
 	refuse := func(err error) { reply(Response{Producer: NoProducer, Err: err}) }
 	e := ending{producer: r.Producer, commit: r.Commit, bump: r.BumpEpoch, newID: batch.NoProducerID}
@@ -229,28 +231,32 @@ func (c *Coordinator) End(r EndRequest, reply func(Response)) {
 		refuse(err)
 		return
 	}
-	c.serve(r.TransactionalID, false, &call{
-		refuse: refuse,
-		judge: func(fx *effects, t *transaction) error {
-			next, changed, err := t.end(e, fx.NowMs())
-			if err != nil {
-				return err
-			}
-			told := next.told()
-			if !changed {
-				fx.Answer(func() { reply(Response{Producer: told}) })
-				return nil
-			}
-			t.store(fx, next, func(fx *effects, err error) {
-				if err != nil {
-					fx.Answer(func() { refuse(err) })
-					return
-				}
-				fx.Answer(func() { reply(Response{Producer: told}) })
-			})
+	var judge func(fx *effects, t *transaction) error
+	judge = func(fx *effects, t *transaction) error {
+		next, changed, err := t.end(e, fx.NowMs())
+		told := next.told()
+		switch {
+		case err != nil:
+			return err
+		case !changed && t.awaitsMarkers():
+			return errBusy
+		case !changed:
+			fx.Answer(func() { reply(Response{Producer: told}) })
 			return nil
-		},
-	})
+		}
+		t.store(fx, next, func(fx *effects, err error) {
+			switch {
+			case err != nil:
+				fx.Answer(func() { refuse(err) })
+			case t.awaitsMarkers(): // From here on the request is treated like its own retry.
+				t.park(fx, &call{judge: judge, refuse: refuse})
+			default:
+				fx.Answer(func() { reply(Response{Producer: told}) })
+			}
+		})
+		return nil
+	}
+	c.serve(r.TransactionalID, false, &call{judge: judge, refuse: refuse})
 }
 
 // List returns the transactional ids that pass the filter, by name, and the states of the filter

@@ -230,7 +230,7 @@ func (w *world) enter(
 ) *answer[error] {
 	a := coordinatortest.NewAnswer[error](w.T)
 	// It ends with its answer, which the test waits for, or with the context.
-	go func() { a.Reply(w.C.Enter(ctx, PartitionsRequest{id, p, all}, mayAdd)) }()
+	go func() { a.Reply(w.C.Enter(ctx, PartitionsRequest{id, p, all, false}, mayAdd)) }()
 	w.Settle()
 	return a
 }
@@ -274,12 +274,12 @@ func TestVerifyEach(t *testing.T) {
 	inWorld(t, nil, func(w *world) {
 		p := w.mustInit("x")
 		wantErr(t, w.add("x", p, tp(0)).Get(), nil)
-		errs := w.C.Verify(PartitionsRequest{"x", p, []TopicPartition{tp(0), tp(1)}})
+		errs := w.C.Verify(PartitionsRequest{"x", p, []TopicPartition{tp(0), tp(1)}, false})
 		wantErr(t, errs[0], nil)
 		wantErr(t, errs[1], ErrNotInTransaction)
-		errs = w.C.Verify(PartitionsRequest{"x", Producer{p.ID, p.Epoch + 1}, []TopicPartition{tp(0)}})
+		errs = w.C.Verify(PartitionsRequest{"x", Producer{p.ID, p.Epoch + 1}, []TopicPartition{tp(0)}, false})
 		wantErr(t, errs[0], ErrProducerFenced)
-		errs = w.C.Verify(PartitionsRequest{"y", p, []TopicPartition{tp(0)}})
+		errs = w.C.Verify(PartitionsRequest{"y", p, []TopicPartition{tp(0)}, false})
 		wantErr(t, errs[0], ErrInvalidProducerIDMapping)
 	})
 }

@@ -26,7 +26,9 @@
 // # The end of a transaction
 //
 // EndTxn is answered once the decision is durable; the markers follow. They are repeated until each
-// partition has answered, also by the next start.
+// partition has answered, also by the next start. A commit that has staged batches (scheduled
+// records, cancellations, message ids) succeeds only when the partitions that hold them have their
+// markers, so that no later operation on an id can overtake it; see staged.go.
 //
 // A record that comes behind its transaction's marker would begin another one, which nobody ends.
 // Where the epoch rises with every end (KIP-890), the marker carries the new one, and the partition

@@ -11,7 +11,8 @@ import (
 // Enter must be called before records of a transaction are appended to partitions that do not know
 // of it yet. With mayAdd, partitions that are not in the transaction are put into it, which is
 // durable when Enter returns (KIP-890); else they are refused with ErrNotInTransaction. It waits
-// for the end of the last transaction, but not for longer than Options.Patience.
+// for the end of the last transaction, but not for longer than Options.Patience. A request
+// with Stages never adds partitions.
 //
 // The transaction may end before the records are appended. Then the partition has to refuse them:
 // by their epoch, which is behind that of the marker, or, without mayAdd, because a marker has come
@@ -41,7 +42,7 @@ func (c *Coordinator) enter(ctx context.Context, r PartitionsRequest, mayAdd boo
 	}
 	answered := make(chan error, 1) // has room for the one answer, also if nobody waits for it
 	reply := func(err error) { answered <- err }
-	if mayAdd {
+	if mayAdd && !r.Stages {
 		c.AddPartitions(r, reply)
 	} else {
 		c.serve(r.TransactionalID, false, &call{
@@ -49,6 +50,7 @@ func (c *Coordinator) enter(ctx context.Context, r PartitionsRequest, mayAdd boo
 			judge: func(fx *effects, t *transaction) error {
 				err := t.verify(r.Producer, r.Partitions)
 				if err == nil {
+					t.noteStaged(fx, &r)
 					fx.Answer(func() { reply(nil) })
 				}
 				return err
@@ -66,9 +68,12 @@ func (c *Coordinator) enter(ctx context.Context, r PartitionsRequest, mayAdd boo
 // isEntered is the common case: the partitions are in the transaction, and it is open.
 func (c *Coordinator) isEntered(r *PartitionsRequest) (is bool) {
 	// Who cannot be served is told so on the long way.
-	_ = c.run.Update(r.TransactionalID, func(_ *effects, t *transaction) error {
+	_ = c.run.Update(r.TransactionalID, func(fx *effects, t *transaction) error {
 		is = t != nil && t.state == Ongoing && r.Producer == t.producer &&
 			t.partitions.hasAll(r.Partitions)
+		if is {
+			t.noteStaged(fx, r)
+		}
 		return nil
 	})
 	return is

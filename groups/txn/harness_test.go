@@ -59,7 +59,7 @@ func (w *world) checkMemory() {
 	w.Settle()
 	want := int64(0)
 	w.C.run.Visit(func(t *transaction) {
-		want += memory.TransactionalID + memory.Text(len(t.id)) + t.partitions.bytes()
+		want += memory.TransactionalID + memory.Text(len(t.id)) + t.partitions.bytes() + t.staged.bytes()
 		if t.storing {
 			want += t.coming
 		}
@@ -94,7 +94,7 @@ func (w *world) mustInit(id string) Producer {
 }
 
 func (w *world) add(id string, p Producer, all ...TopicPartition) *answer[error] {
-	return coordinatortest.Ask(w.T, w.C.AddPartitions, PartitionsRequest{id, p, all})
+	return coordinatortest.Ask(w.T, w.C.AddPartitions, PartitionsRequest{TransactionalID: id, Producer: p, Partitions: all})
 }
 
 func (w *world) end(id string, p Producer, commit, bump bool) *answer[Response] {

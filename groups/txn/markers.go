@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"errors"
 
 	"go.uber.org/zap"
@@ -37,11 +38,11 @@ func (c *Coordinator) WriteMarker(tp TopicPartition, m Marker) (coordinator.Pend
 // mark writes the markers of the decided transaction, again and again with growing pauses, until
 // every partition has answered; then the transaction is over. At most one marker for each partition
 // is under way.
-func (t *transaction) mark(left []TopicPartition, m Marker) {
+func (t *transaction) mark(left []TopicPartition, staged partitionSet, m Marker) {
 	pause := markRetryMin
 	for attempt := 1; ; attempt++ {
 		var err error
-		if left, err = t.markOnce(left, m); err == nil {
+		if left, err = t.markOnce(left, staged, m); err == nil {
 			err = t.complete()
 		}
 		if err == nil {
@@ -59,26 +60,50 @@ func (t *transaction) mark(left []TopicPartition, m Marker) {
 	}
 }
 
+// markerWrite is a marker on its way to a partition, or the error that kept it from being written.
+type markerWrite struct {
+	to      TopicPartition
+	pending coordinator.Pending
+	err     error
+}
+
 // markOnce writes a marker into each partition and returns those that have not taken it, with the
-// last reason.
+// last reason. It waits for the staged partitions first, because the commit waits only for them.
 func (t *transaction) markOnce(
-	all []TopicPartition, m Marker,
+	all []TopicPartition, staged partitionSet, m Marker,
 ) (left []TopicPartition, reason error) {
-	pending := make([]coordinator.Pending, len(all))
-	errs := make([]error, len(all))
-	for i, tp := range all {
-		pending[i], errs[i] = t.c.o.Markers.Write(tp, m)
+	var awaited []markerWrite
+	others := make([]markerWrite, 0, len(all))
+	for _, tp := range all {
+		w := markerWrite{to: tp}
+		if w.pending, w.err = t.c.o.Markers.Write(tp, m); staged.has(tp) {
+			awaited = append(awaited, w)
+		} else {
+			others = append(others, w)
+		}
 	}
-	for i, tp := range all {
-		err := errs[i]
+	left, reason = t.markStaged(awaited)
+	more, _, err := t.awaitMarkers(others)
+	return append(left, more...), cmp.Or(reason, err)
+}
+
+// awaitMarkers returns the partitions whose markers must be repeated, with the last reason, and
+// whether any partition has refused its marker for good.
+func (t *transaction) awaitMarkers(
+	writes []markerWrite,
+) (left []TopicPartition, refused bool, reason error) {
+	for _, w := range writes {
+		err := w.err
 		if err == nil {
-			err = t.shard.Outcome(pending[i])
+			err = t.shard.Outcome(w.pending)
 		}
-		if err != nil && !errors.Is(err, ErrMarkerRefused) {
-			left, reason = append(left, tp), err
+		if errors.Is(err, ErrMarkerRefused) {
+			refused = true
+		} else if err != nil {
+			left, reason = append(left, w.to), err
 		}
 	}
-	return left, reason
+	return left, refused, reason
 }
 
 // complete stores that the transaction is over, and does not wait for the disk: whatever comes

@@ -184,7 +184,7 @@ func (m *model) produce(a *actor) {
 		a.tag, a.added = m.tags, make(map[TopicPartition]bool)
 	}
 	a.at = tp(int32(m.rng.IntN(modelPartitions)))
-	r := PartitionsRequest{a.id, a.who, []TopicPartition{a.at}}
+	r := PartitionsRequest{a.id, a.who, []TopicPartition{a.at}, false}
 	if !a.bump && !a.added[a.at] && m.rng.IntN(20) > 0 {
 		a.add = coordinatortest.NewAnswer[error](m.w.T)
 		m.w.C.AddPartitions(r, a.add.Reply)

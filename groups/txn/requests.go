@@ -28,6 +28,9 @@ type PartitionsRequest struct {
 	TransactionalID string
 	Producer        Producer
 	Partitions      []TopicPartition
+	// Stages tells Enter that the partitions are about to stage a batch of the transaction. The commit
+	// then waits for their markers.
+	Stages bool
 }
 
 // EndRequest ends the transaction that is open.

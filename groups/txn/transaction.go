@@ -25,6 +25,9 @@ type transaction struct {
 	coming int64
 	// marking: a goroutine writes the markers.
 	marking bool
+	// staged are the partitions that may hold staged batches of the transaction. It is emptied when
+	// all of them have their markers.
+	staged partitionSet
 	// waiting are requests that could not be judged yet, in their order.
 	waiting []*call
 	// seen is when a check has first met the transaction that began at startedAt.
@@ -58,7 +61,8 @@ func (t *transaction) IsVoid() bool {
 // Memory is what the transactional id takes.
 func (t *transaction) Memory() memory.Usage {
 	return memory.Usage{
-		Kept: memory.TransactionalID + memory.Text(len(t.id)), Live: t.partitions.bytes() + t.coming,
+		Kept: memory.TransactionalID + memory.Text(len(t.id)),
+		Live: t.partitions.bytes() + t.staged.bytes() + t.coming,
 	}
 }
 
@@ -78,7 +82,10 @@ func (t *transaction) Abandon(fx *effects, reason error) { t.giveUp(fx, reason) 
 
 // Loaded has markers written if the transaction was decided, whether or not some were written
 // before the restart.
-func (t *transaction) Loaded(fx *effects) { t.goOn(fx) }
+func (t *transaction) Loaded(fx *effects) {
+	t.assumeStaged()
+	t.goOn(fx)
+}
 
 // goOn does what a change has made possible: markers are written for a transaction that is decided,
 // and those who wait are judged.
@@ -89,9 +96,9 @@ func (t *transaction) goOn(fx *effects) {
 		m := Marker{
 			Producer: t.producer, CoordinatorEpoch: t.shard.Epoch(), Commit: t.state == PrepareCommit,
 		}
-		partitions := t.partitions
+		partitions, staged := t.partitions, t.staged
 		// It ends when every partition has answered, or is stopped by Close, which waits for it.
-		t.shard.Go(func() { t.mark(partitions, m) })
+		t.shard.Go(func() { t.mark(partitions, staged, m) })
 	}
 	t.resume(fx)
 }

@@ -34,7 +34,7 @@ import (
 //   - Internal topics are refused with INVALID_TOPIC_EXCEPTION.
 //   - A partition that does not know of the batch's transaction yet has to be in it: the
 //     coordinator is asked, once for the whole request, and reading the connection waits for its
-//     answer.
+//     answer. It is asked again before a partition stages its first batch of a transaction.
 //
 // Version notes:
 //   - v0-2 are advertised for old librdkafka and refused when used
@@ -70,6 +70,9 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 			}
 			if len(passes) > 0 {
 				o.Guard, err, passes = passes[0].guard, cmp.Or(err, passes[0].refusal), passes[1:]
+			}
+			if err == nil && r.TransactionID != nil {
+				o.BeforeStaging = s.reportStaging(c, *r.TransactionID, topic.Name, t.Partitions[j].Partition)
 			}
 			if err == nil {
 				ack, err = s.append(c, topic, &t.Partitions[j], o)

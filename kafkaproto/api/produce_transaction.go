@@ -86,6 +86,18 @@ func (j *joining) add(at txn.TopicPartition, raw batch.Batch, partition Partitio
 	return nil
 }
 
+// reportStaging returns the AppendOptions.BeforeStaging of one partition.
+func (s *Service) reportStaging(
+	c *call, transactionalID, topic string, index int32,
+) func(batch.ProducerID, batch.ProducerEpoch) error {
+	return func(id batch.ProducerID, epoch batch.ProducerEpoch) error {
+		return joinError(s.o.Transactions.Enter(c.ctx, txn.PartitionsRequest{
+			TransactionalID: transactionalID, Producer: txn.Producer{ID: id, Epoch: epoch},
+			Partitions: []txn.TopicPartition{{Topic: topic, Partition: index}}, Stages: true,
+		}, false), c.Version)
+	}
+}
+
 // joinError is what a client makes the best of when it gets it for a batch. What passes is
 // NOT_ENOUGH_REPLICAS: clients repeat the batch then, without asking for metadata first, and old
 // ones do not expect errors of a coordinator here (Kafka's ReplicaManager).

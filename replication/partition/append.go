@@ -32,6 +32,9 @@ type AppendOptions struct {
 	// EpochPerTxn says that the producer gets a new epoch with each transaction (transaction.version
 	// 2): so it begins every one at sequence 0, also where it is not known any more.
 	EpochPerTxn bool
+	// BeforeStaging is called, without locks, before the partition stages its first batch of a
+	// transaction. It reports that to the coordinator, and its error refuses the batch. It may be nil.
+	BeforeStaging func(batch.ProducerID, batch.ProducerEpoch) error
 }
 
 // Append takes one batch from a producer: it is checked by the topic's rules, judged by the
@@ -60,6 +63,9 @@ func (p *Partition) Append(
 		defer p.siblings.begin()()
 	}
 	if err := p.checkRecords(raw, &how); err != nil {
+		return nil, err
+	}
+	if err := p.reportStaging(raw, &how); err != nil {
 		return nil, err
 	}
 	b, err := p.prepare(raw, &how)

@@ -351,6 +351,21 @@ func (p *Partition) releaseBefore(
 	return err
 }
 
+// reportStaging makes sure that the commit of a batch's transaction will wait for this partition's
+// marker, if the batch is to be txn-staged. An earlier batch of the transaction has done that, too.
+func (p *Partition) reportStaging(b batch.Batch, how *produced) error {
+	if !how.txnStaged || how.options.BeforeStaging == nil || mutant.On(mutant.StagedUnreported) {
+		return nil
+	}
+	p.mu.Lock()
+	_, _, isReported := p.mu.window.TxnStaged.Find(b, nil)
+	p.mu.Unlock()
+	if isReported {
+		return nil
+	}
+	return how.options.BeforeStaging(b.ProducerID(), b.ProducerEpoch())
+}
+
 // appendTxnStagedLocked appends the txn-staged part of a new batch, and releases mu. The ack is nil
 // if the plain part is still to come.
 func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) (*progress.Ack, error) {
