@@ -146,6 +146,14 @@ var hunts = []hunt{
 	{mutant.ReplacedAlone, explorer, "TestASecondEmptyDiskWaits"},
 	{mutant.LookIgnoresLocks, explorer, "TestTwoGroupsTakeOneNameAtOnce"},
 
+	{mutant.CommitBeforeMarkers, "groups/txn", "TestCommitWaitsOnlyForStagedPartitions"},
+	{mutant.CommitBeforeMarkers, "cmd/chronos", "TestOperationsOnOneIDKeepTheirOrder"},
+	{mutant.StagedUnreported, "replication", "TestTheFirstStagedBatchOfATransactionIsReported"},
+	{mutant.StagedUnreported, "cmd/chronos", "TestOperationsOnOneIDKeepTheirOrder"},
+	{mutant.StagedForgottenOnLoad, "groups/txn", "TestCommitWaitsAfterAFailover"},
+	{mutant.FencedMarkerTrusted, "groups/txn", "TestOnlyTheCurrentCoordinatorTrustsARefusedMarker"},
+	{mutant.ListsStaleIndex, "replication", "TestLookupsSeeAcknowledgedBatches"},
+
 	{mutant.ShareLockIgnored, dispatch, shareHistories},
 	{mutant.ShareAnybodyAcks, dispatch, shareHistories},
 	{mutant.ShareRenewalIgnored, dispatch, shareHistories},

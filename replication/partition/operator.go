@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -38,6 +39,20 @@ func (p *Partition) Pause(ctx context.Context, pause bool) error {
 func (p *Partition) IsPaused() bool {
 	s := p.Schedule()
 	return s != nil && s.IsPaused()
+}
+
+// UpdateIndex makes lookups in the schedule see every acknowledged batch; with an id, every such
+// batch that names it. There must be a schedule. See timer.Schedule.UpdateIndex.
+func (p *Partition) UpdateIndex(ctx context.Context, id string) error {
+	s := p.stage.Load()
+	if p.node.FsyncMode == log.Periodic && int64(s.log.FlushedEnd()) < p.hw[progress.Staging].Load() {
+		// The index applies only what is durable, and the next fsync may be far.
+		if err := p.flushLogs(); err != nil {
+			return err
+		}
+	}
+	p.advanceSchedule(s) // Producers get their responses before the schedule is told.
+	return s.schedule.UpdateIndex(ctx, id)
 }
 
 // IsNewcomer says that its staging log never had anything: neither a record nor a pause. A crash or

@@ -34,6 +34,9 @@ type Filter struct {
 	DueTo     timer.UnixMs // and before this; 0: no end
 	Limit     int          // 1 to LimitMax
 	Cursor    string       // where the last page ended; empty: from the beginning
+	// ForOrder says that the records are looked up in order to be cancelled or moved. Then List fails
+	// with ErrUnavailable rather than miss an acknowledged one, as it does with an ID.
+	ForOrder bool `json:",omitempty"`
 }
 
 // List returns one page of what is pending, in the order of topics' names, partitions and
@@ -51,6 +54,8 @@ func List(
 		return nil, "", err
 	}
 	l := lister{ctx: ctx, f: &f, reads: pageScanMax, bytes: pageScanBytesMax}
+	patience, cancel := f.patience(ctx)
+	defer cancel()
 	for _, in := range parts {
 		begin := cursor{topic: in.Topic(), partition: in.Index(), byID: f.IDPrefix != ""}
 		begin.key, begin.id = f.first()
@@ -59,6 +64,9 @@ func List(
 			continue
 		case c == 0 && begin.less(after):
 			begin = after
+		}
+		if err := f.updateIndex(patience, in); err != nil {
+			return nil, "", err
 		}
 		full, err := l.list(in, begin)
 		if err != nil {

@@ -78,6 +78,9 @@ func read(in *partition.Partition, e entry.Entry) (Record, staging.Record, error
 func Get(
 	n Node, topic string, index int32, p entry.Position,
 ) (Record, error) {
+	if err := updateIndexOf(n, topic, index); err != nil {
+		return Record{}, err
+	}
 	in, e, err := find(n, topic, index, p)
 	if err != nil {
 		return Record{}, err

@@ -64,6 +64,7 @@ func (c *call) orderMany(
 	if f.Topic == "" {
 		return nil, invalidf("say of which topic")
 	}
+	f.ForOrder = true
 	records, next, err := c.schedules.ListPending(c.ctx, f)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,64 @@
+package timer
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// ErrIndexBehind means that the index could not be brought up to date in time.
+var ErrIndexBehind = errors.New("the schedule index has not applied all acknowledged records yet")
+
+// updateRetry is the pause before UpdateIndex tries again.
+const updateRetry = 5 * time.Millisecond
+
+// UpdateIndex applies the staging log to the index up to the high watermark, so that a lookup sees
+// every acknowledged batch. With an id, it applies only as much as a lookup of that id needs. It
+// delivers nothing. While the index cannot take more, it waits until ctx ends, and then returns
+// ErrIndexBehind. A Manual schedule does not wait.
+func (s *Schedule) UpdateIndex(ctx context.Context, id string) error {
+	to := s.marks().staging
+	if id != "" {
+		named, _ := s.fence.blocked(staging.HashName(id))
+		to = min(to, named)
+	}
+	if _, applied := s.Waiting(); applied >= to {
+		return nil
+	}
+	for {
+		done, advanced, err := s.followOnce(to)
+		switch {
+		case done || err != nil:
+			return err
+		case ctx.Err() != nil, !advanced && s.o.Manual:
+			return ErrIndexBehind
+		case !advanced:
+			pause := s.o.Clock.NewTimer(updateRetry)
+			select {
+			case <-pause.C():
+			case <-ctx.Done():
+			}
+			pause.Stop()
+		}
+	}
+}
+
+// followOnce applies the next part of the staging log, unless the index has it up to an offset. A
+// schedule that does not lead is done at once, because nobody may trust a lookup there.
+func (s *Schedule) followOnce(to Offset) (done, advanced bool, err error) {
+	s.step.Lock()
+	defer s.step.Unlock()
+	st := &s.step
+	before := st.applied.Staging
+	if st.failed != nil || st.role != leads || before >= to {
+		return true, false, st.failed
+	}
+	defer s.nudge() // The loop delivers what has become due, or reports the failure.
+	if _, err := s.follow(); err != nil {
+		return false, false, s.failLocked(err)
+	}
+	s.publishPending()
+	return st.applied.Staging >= to, st.applied.Staging > before, nil
+}
