@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -45,6 +46,10 @@ func (m *Manager) OfflinePartitions() OfflinePartitions {
 	all.Names = all.Names[:min(len(all.Names), offlineNamesMax)]
 	return all
 }
+
+// StallTimer returns the timer of the node's disk operations. A broker ticks it. On a single node,
+// the owner of the Manager does.
+func (m *Manager) StallTimer() *vfs.StallTimer { return vfs.TimerOf(m.o.FS) }
 
 // hasOffline says whether a partition is out of service.
 func (m *Manager) hasOffline() bool {

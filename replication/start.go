@@ -40,7 +40,7 @@ func OpenContext(ctx context.Context, o Options) (*Manager, error) {
 		return nil, err
 	}
 	m := &Manager{o: o, dir: dir, broker: o.Broker, reads: vfs.WatchReads(o.FS)}
-	m.o.FS = m.reads
+	m.o.FS = vfs.WithStallTimer(m.reads)
 	if err := m.open(ctx); err != nil {
 		return nil, errors.Join(m.adviseBroker(err), m.closeParts())
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -44,6 +45,7 @@ type Broker struct {
 	store    *metadata.Store
 	host     Host
 	commands *commands
+	stalls   *vfs.StallTimer // of the node's disk; nil if that is not timed
 	isOpen   atomic.Bool
 
 	// members is replaced by tend, like followed, which is the last image that it is through with.
@@ -51,6 +53,7 @@ type Broker struct {
 	followed atomic.Pointer[metadata.Image]
 	tending  tending
 	view     atomic.Pointer[View] // stored by beat
+	leading  map[metadata.ReplicaGroupID]leading
 
 	pulse, tender, steerer            loop
 	serves, leaves, owesNews          atomic.Bool
@@ -86,6 +89,7 @@ func New(o Options) *Broker {
 	b := &Broker{o: o, token: rand.Text(), pulse: newLoop(), tender: newLoop(), steerer: newLoop()}
 	b.life, b.end = context.WithCancel(context.Background())
 	b.self.Store(&identity{})
+	b.leading = map[metadata.ReplicaGroupID]leading{}
 	b.members.Store(&map[metadata.ReplicaGroupID]*Member{})
 	b.mu.standings, b.mu.news = map[int32]*standing{}, map[int32]*news{}
 	b.mu.changed = make(chan struct{})
@@ -156,6 +160,9 @@ func (b *Broker) Tick() {
 	if !b.isOpen.Load() {
 		return
 	}
+	if b.stalls != nil {
+		b.stalls.Tick(tick)
+	}
 	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { r.Group().Tick() })
 	now := ticks(b.ticks.Add(1))
 	if now%newsTicks == 0 {
@@ -192,7 +199,7 @@ func (b *Broker) beat() {
 	}
 	all[b.o.Node] = own
 	view := viewOf(b.followed.Load(), b.o.Node, all, now)
-	view.noteVacancies(b.View())
+	view.succeed(b.View())
 	b.elections.Add(view.wonSince(b.view.Swap(view)))
 	b.calls.giveUp(func(w *waiting) bool {
 		n := all[w.node]

@@ -16,6 +16,8 @@ type Report struct {
 	Groups           []GroupReport // by id: that of the metadata first
 	// Elections counts how often this broker has begun to lead a group since its start.
 	Elections int64
+	// CatchingUp are the groups that keep this broker from being ready after its start.
+	CatchingUp []metadata.ReplicaGroupID
 }
 
 // GroupReport is one replica group in a Report.
@@ -30,22 +32,36 @@ type GroupReport struct {
 	IsStranded bool
 	// UnderMinimum counts the partitions that refuse acks=all for their min.insync.replicas.
 	UnderMinimum int
+	// Problem says why partitions of the group cannot take writes.
+	Problem Problem
+
+	isUnconfirmed bool
 }
 
 // MemberReport is one member of a group.
 type MemberReport struct {
 	Node              int32
 	IsHeard, IsInSync bool
+	DiskHangs         bool
 	Condition         group.Condition // as it has said last
 	// Behind is how many of its leader's marks it lacks. It is 0 for one that is in sync, as their
 	// news are of different moments, and where either has not told any.
 	Behind int64
 }
 
+// IsLeaderless says that the group has no leader, or one that is known not to have committed yet.
+func (g *GroupReport) IsLeaderless() bool { return g.Node == NoNode || g.isUnconfirmed }
+
 // IsUnderReplicated says that the group has a leader, and a member that is not in sync.
 func (g *GroupReport) IsUnderReplicated() bool {
-	return g.Node != NoNode &&
+	return !g.IsLeaderless() &&
 		slices.ContainsFunc(g.Members, func(m MemberReport) bool { return !m.IsInSync })
+}
+
+// Problems returns the groups that have a lasting Problem.
+func (r *Report) Problems() []GroupReport {
+	return slices.DeleteFunc(slices.Clone(r.Groups),
+		func(g GroupReport) bool { return !g.Problem.IsLasting() })
 }
 
 // Down returns the brokers that are not heard.
@@ -61,6 +77,8 @@ func (r *Report) Down() (nodes []int32) {
 // Tally counts partitions by what is wrong with them. One may be in several counts.
 type Tally struct {
 	All, UnderReplicated, UnderMinimum, AtRisk, Leaderless, Stranded int
+	// Unwritable counts those with a lasting Problem.
+	Unwritable int
 }
 
 // Tally counts the partitions of the cluster.
@@ -89,8 +107,11 @@ func (t *Tally) add(g *GroupReport) {
 	if g.IsAtRisk {
 		t.AtRisk += g.Partitions
 	}
-	if g.Node == NoNode {
+	if g.IsLeaderless() {
 		t.Leaderless += g.Partitions
+	}
+	if g.Problem.IsLasting() {
+		t.Unwritable += g.Problem.Partitions
 	}
 	if g.IsStranded {
 		t.Stranded += g.Partitions
@@ -107,7 +128,7 @@ func (b *Broker) Report(minInSync func(t *metadata.Topic) int) *Report {
 func (v *View) report(minInSync func(t *metadata.Topic) int) *Report {
 	r := &Report{
 		Self: v.Self, Controller: v.Controller(), ClusterID: v.Image.ClusterID(), Level: v.Image.Level(),
-		Brokers: v.Brokers,
+		Brokers: v.Brokers, CatchingUp: v.CatchingUp(),
 	}
 	short := map[metadata.ReplicaGroupID]int{} // where in r.Groups those are that lack a voter
 	for i, g := range v.Image.ReplicaGroups() {
@@ -116,9 +137,18 @@ func (v *View) report(minInSync func(t *metadata.Topic) int) *Report {
 			short[g.ID] = i
 		}
 	}
-	if len(short) == 0 {
-		return r
+	if len(short) > 0 {
+		v.countUnderMinimum(r, short, minInSync)
 	}
+	for i, g := range v.Image.ReplicaGroups() {
+		r.Groups[i].Problem = v.problemOf(g, r.Groups[i].UnderMinimum)
+	}
+	return r
+}
+
+func (v *View) countUnderMinimum(
+	r *Report, short map[metadata.ReplicaGroupID]int, minInSync func(t *metadata.Topic) int,
+) {
 	for t := range v.Image.EachTopic() {
 		least := minInSync(t)
 		for i := range t.Partitions {
@@ -127,20 +157,22 @@ func (v *View) report(minInSync func(t *metadata.Topic) int) *Report {
 			}
 		}
 	}
-	return r
 }
 
 func (v *View) reportGroup(g *metadata.ReplicaGroup) GroupReport {
 	r := GroupReport{
 		Leadership: v.Leadership(g.ID), ID: g.ID, Partitions: g.Partitions,
-		IsStranded: v.IsStranded(g.ID),
+		IsStranded: v.IsStranded(g.ID), isUnconfirmed: v.leaderCause(g.ID) == CauseUnconfirmed,
 	}
 	leader, alive := v.said(r.Node, g.ID), 0
 	for _, node := range g.Nodes() {
 		said := v.said(node, g.ID)
-		m := MemberReport{Node: node, IsHeard: v.Hears(node), Condition: said.Condition}
+		m := MemberReport{
+			Node: node, IsHeard: v.Hears(node), DiskHangs: v.Hangs(node), Condition: said.Condition,
+		}
 		// A leader takes a moment longer than this broker to miss one that has died.
-		if m.IsInSync = m.IsHeard && r.Node != NoNode && slices.Contains(r.InSync, node); m.IsInSync {
+		m.IsInSync = m.IsHeard && !m.DiskHangs && r.Node != NoNode && slices.Contains(r.InSync, node)
+		if m.IsInSync {
 			alive++
 		} else if said.Term != 0 {
 			m.Behind = max(0, int64(leader.Last)-int64(said.Last))
@@ -151,7 +183,7 @@ func (v *View) reportGroup(g *metadata.ReplicaGroup) GroupReport {
 	if voters == 0 {
 		voters = len(g.Members)
 	}
-	r.IsAtRisk = r.Node != NoNode && 2*(alive-1) <= voters
+	r.IsAtRisk = !r.IsLeaderless() && 2*(alive-1) <= voters
 	return r
 }
 

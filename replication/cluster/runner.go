@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -22,8 +23,10 @@ type runner struct {
 	// onStatus hears that who leads has changed, or who is in sync. It does not block, and is nil
 	// without a broker.
 	onStatus func()
-	quit     chan struct{}
-	done     sync.WaitGroup
+	// hasFailed says that a partition has reported an error, so some may be offline.
+	hasFailed atomic.Bool
+	quit      chan struct{}
+	done      sync.WaitGroup
 
 	owner struct { // held during Advance, and by who takes a partition away
 		lockorder.Mutex[lockorder.MemberOwner]
@@ -42,6 +45,9 @@ func (r *runner) open(disk Disk, name string, limits Limits, o group.Options) er
 	o.Now = func() clock.UnixMs { return clock.ToMs(n.Clock.Now()) }
 	o.BacklogBytes, o.MarkBytes = limits.BacklogBytes, limits.MarkBytes
 	o.MessageBytes, o.ReserveBytes = limits.MessageBytes, limits.ReserveBytes
+	if stalls := vfs.TimerOf(n.FS); stalls != nil {
+		o.Transport = silentInStall{o.Transport, stalls}
+	}
 	g, err := group.Open(o)
 	r.group.Store(g)
 	return err
@@ -134,8 +140,14 @@ func (r *runner) Close() error {
 // Grown implements partition.Group. Like AwaitRoom and Confirm it is called by who leads, or has.
 func (r *runner) Grown(id group.PartitionID, bytes int) { r.Group().Grown(id, bytes) }
 
-// AwaitRoom implements partition.Group.
-func (r *runner) AwaitRoom(ctx context.Context) error { return r.Group().AwaitRoom(ctx) }
+// AwaitRoom implements partition.Group. It refuses writes while the disk hangs, because the group's
+// goroutine may be blocked and unable to resign.
+func (r *runner) AwaitRoom(ctx context.Context) error {
+	if vfs.TimerOf(r.node.FS).Stall() > 0 {
+		return fmt.Errorf("%w: this broker's disk hangs; ask for the new leader", partition.ErrNotLeader)
+	}
+	return r.Group().AwaitRoom(ctx)
+}
 
 // Confirm implements partition.Group.
 func (r *runner) Confirm() *group.Confirmation { return r.Group().Confirm() }
@@ -149,6 +161,7 @@ func (r *runner) Flushed() {
 
 // Report implements partition.Group.
 func (r *runner) Report(err error) {
+	r.hasFailed.Store(true)
 	if g := r.Group(); g != nil {
 		g.Report(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -28,6 +29,7 @@ func (b *Broker) Open(
 	node *partition.Node, store *metadata.Store, host Host, isSettled bool,
 ) error {
 	b.node, b.store, b.host, b.disk.Settled = node, store, host, isSettled
+	b.stalls = vfs.TimerOf(node.FS)
 	c := &commands{store: store, onApplied: b.applied}
 	c.node, c.host, c.onStatus = node, c, b.tell
 	c.onImage = func() {

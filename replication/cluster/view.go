@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -11,7 +12,8 @@ import (
 )
 
 // Who leads is not in the metadata: each broker tells all others how its groups stand, and of each
-// group the highest term is right. So a death changes nothing that has to be agreed on.
+// group the leader with the highest term is right. So a death changes nothing that has to be agreed
+// on.
 
 const (
 	// newsTicks is the time between two news, unless something happens.
@@ -33,6 +35,7 @@ type news struct {
 	Level           int              // the feature level that its program knows
 	IsTidy          bool             // nothing of that version is left to do
 	Groups          []MemberState
+	DiskHangs       bool    `json:",omitempty"`
 	Hears           []int32 // other brokers
 
 	heardUntil ticks
@@ -50,6 +53,13 @@ type MemberState struct {
 	// Last is its newest mark; Voters and InSync are known to who leads.
 	Last           group.Index
 	Voters, InSync []int32 `json:",omitempty"`
+	// AwaitsVoters are the brokers that must respond before this member votes again.
+	AwaitsVoters []int32 `json:",omitempty"`
+	// CommitsNothing says that it leads, and has had entries for a while of which none got committed.
+	CommitsNothing bool `json:",omitempty"`
+	// OfflineCount counts a leader's partitions that are not in service. Offline names the first ones.
+	OfflineCount int                        `json:",omitempty"`
+	Offline      []metadata.PartitionNumber `json:",omitempty"`
 }
 
 // View is how the cluster stands, as far as a broker knows. It is immutable.
@@ -61,14 +71,20 @@ type View struct {
 	leaders map[metadata.ReplicaGroupID]Leadership
 	madeAt  ticks
 	vacant  map[metadata.ReplicaGroupID]ticks // the groups without a leader, and since when
+	// impaired has the groups without a working leader, and lowerSince those whose leader has a lower
+	// term than was shown before. Both say since when.
+	impaired, lowerSince map[metadata.ReplicaGroupID]ticks
+	// goals has the groups in which this broker has not caught up. It is nil until the broker serves.
+	goals map[metadata.ReplicaGroupID]catchUpGoal
 }
 
 // BrokerState is one broker in a View.
 type BrokerState struct {
 	*metadata.Broker
 	// IsHeard says that it has told news lately. The rest is of the last ones.
-	IsHeard bool
-	Serves  bool
+	IsHeard   bool
+	Serves    bool
+	DiskHangs bool
 	// Version is that of the metadata which it has followed; IsTidy says that all of that went well.
 	Version metadata.Version
 	IsTidy  bool
@@ -100,7 +116,8 @@ func (v *View) Controller() int32 { return v.Leadership(metadata.MetadataGroup).
 
 // Broker returns the state of a broker; nil if there is none of that id.
 func (v *View) Broker(node int32) *BrokerState {
-	if i := slices.IndexFunc(v.Brokers, func(s BrokerState) bool { return s.Node == node }); i >= 0 {
+	i := sort.Search(len(v.Brokers), func(i int) bool { return v.Brokers[i].Node >= node })
+	if i < len(v.Brokers) && v.Brokers[i].Node == node {
 		return &v.Brokers[i]
 	}
 	return nil
@@ -123,13 +140,17 @@ func (v *View) ForClients() []BrokerState {
 	if voters == nil || !v.hearsMost(voters) {
 		return v.Brokers
 	}
-	leads := map[int32]bool{v.Self: true}
+	leads := map[int32]bool{v.Self: !v.Hangs(v.Self)}
 	for _, l := range v.leaders {
 		leads[l.Node] = true
 	}
-	return slices.DeleteFunc(slices.Clone(v.Brokers), func(s BrokerState) bool {
+	usable := slices.DeleteFunc(slices.Clone(v.Brokers), func(s BrokerState) bool {
 		return !leads[s.Node] && (!s.IsHeard || !s.Serves)
 	})
+	if len(usable) == 0 { // All disks hang. Clients need somebody to ask again.
+		return v.Brokers
+	}
+	return usable
 }
 
 // View returns the newest one.
@@ -148,11 +169,13 @@ func (b *Broker) ownNews() *news {
 			Group: id, Condition: s.Condition, Term: s.Term, Leader: nodeOf(s.Leader), Leads: s.Leads,
 			Last: s.Last,
 		}
-		if s.Leads {
-			state.Voters, state.InSync = nodesOf(s.Voters), nodesOf(s.InSync)
-		}
+		state.AwaitsVoters = nodesOf(s.AwaitsVoters)
+		b.describeLeading(&state, &s)
 		n.Groups = append(n.Groups, state)
 	})
+	if b.hangs() {
+		n.withdraw(b.o.Node)
+	}
 	return n
 }
 
@@ -182,6 +205,9 @@ func (b *Broker) takeNews(from metadata.Member, n *news) {
 		// It was started again too soon to be missed, and the last process answers nothing.
 		b.calls.giveUp(func(w *waiting) bool { return w.node == from.Node })
 	}
+	if n.DiskHangs && (was == nil || !was.DiskHangs) {
+		b.miss(from.Node)
+	}
 	if was == nil || was.Token != n.Token || was.heardUntil <= b.now() {
 		b.owesNews.Store(true) // It has just come, and should not wait to hear of this one.
 	}
@@ -204,14 +230,7 @@ func (b *Broker) Gone(addr string) {
 		}
 	}
 	b.mu.Unlock()
-	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) {
-		s := r.Status()
-		for _, id := range slices.Concat(s.Voters, s.Learners) {
-			if nodeOf(id) == gone {
-				r.Group().Miss(id)
-			}
-		}
-	})
+	b.miss(gone)
 	b.tell()
 }
 
@@ -256,7 +275,7 @@ func viewOf(image *metadata.Image, self int32, all map[int32]*news, now ticks) *
 		s := BrokerState{Broker: known}
 		if n := all[known.Node]; n != nil {
 			s.IsHeard, s.Serves, s.Version, s.Members = now < n.heardUntil, n.Serves, n.Version, n.Groups
-			s.IsTidy, s.Level = n.IsTidy, n.Level
+			s.IsTidy, s.Level, s.DiskHangs = n.IsTidy, n.Level, n.DiskHangs
 			s.Ahead = time.Duration(n.aheadMs) * time.Millisecond
 		}
 		v.Brokers = append(v.Brokers, s)
@@ -266,12 +285,14 @@ func viewOf(image *metadata.Image, self int32, all map[int32]*news, now ticks) *
 			m := &n.Groups[i]
 			l := Leadership{Node: m.Leader, Term: m.Term, IsConfirmed: m.Leads, InSync: m.InSync}
 			// A follower speaks for a leader that this broker cannot hear, but not for a dead one.
-			if leader := all[m.Leader]; m.Leader == NoNode || leader != nil && now < leader.goneUntil {
-				l.Node = NoNode
+			// A member whose disk hangs may name a leader of long ago.
+			if leader := all[m.Leader]; m.Leader == NoNode || n.DiskHangs || leader != nil &&
+				(now < leader.goneUntil || now < leader.heardUntil && leader.DiskHangs) {
+				l = Leadership{Node: NoNode, Term: m.Term}
 			} else if !m.Leads {
 				l.InSync = []int32{m.Leader}
 			}
-			if was, ok := v.leaders[m.Group]; !ok || l.isNewerThan(was) {
+			if was, ok := v.leaders[m.Group]; !ok || l.isBetterThan(was) {
 				v.leaders[m.Group] = l
 			}
 		}
@@ -279,7 +300,15 @@ func viewOf(image *metadata.Image, self int32, all map[int32]*news, now ticks) *
 	return v
 }
 
-// noteVacancies completes a view by the one before, which may be nil.
+// succeed completes a view with what depends on the one before, which may be nil.
+func (v *View) succeed(older *View) {
+	v.keepEpochs(older)
+	v.noteVacancies(older)
+	v.noteImpaired(older)
+	v.noteCatchUp(older)
+}
+
+// noteVacancies records since when each group has had no leader.
 func (v *View) noteVacancies(older *View) {
 	v.vacant = map[metadata.ReplicaGroupID]ticks{}
 	for id, l := range v.leaders {
@@ -298,11 +327,4 @@ func (v *View) noteVacancies(older *View) {
 func (v *View) IsElecting(id metadata.ReplicaGroupID) bool {
 	since, isVacant := v.vacant[id]
 	return isVacant && v.madeAt-since < vacancyTicks && !v.IsStranded(id)
-}
-
-func (l Leadership) isNewerThan(o Leadership) bool {
-	if l.Term != o.Term {
-		return l.Term > o.Term
-	}
-	return l.IsConfirmed || o.Node == NoNode
 }

@@ -1,0 +1,92 @@
+package explore
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
+	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+)
+
+// untilHealthy waits until every broker is ready and reports no problem.
+func (o *office) untilHealthy() {
+	o.until("all brokers are ready and report no problem", func() bool {
+		return !slices.ContainsFunc(o.machines, func(m *machine) bool {
+			return !m.isUp() || !m.broker.View().IsReady() || len(m.m.ClusterReport().Problems()) > 0
+		})
+	})
+}
+
+func TestABrokerWhoseDiskHangsGivesUpItsLeaderships(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		o.untilHealthy()
+		controller := m[0].broker.View().Controller()
+		hung, other := m[controller-1], m[controller%3]
+		operation := hung.m.StallTimer().Begin()
+		o.rounds(70)
+		for range 100 { // It must not get a leadership back either.
+			o.round()
+			r := other.m.ClusterReport()
+			for _, g := range r.Groups {
+				if g.Node == hung.id || !g.IsConfirmed || g.Problem.Cause != brokers.CauseNone {
+					o.fail("beside a hung disk: %+v", g)
+				}
+			}
+			if hung.broker.View().IsReady() || !other.broker.View().Hangs(hung.id) {
+				o.fail("the hung disk is not reported")
+			}
+		}
+		o.create(other, onBrokers("later", other.id))
+		operation.End()
+		o.untilHealthy()
+		o.until("it is the controller again", func() bool { return other.broker.View().Controller() == hung.id })
+	})
+}
+
+func TestAllDisksHangAndComeBack(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		var operations []vfs.Operation
+		for _, one := range m {
+			operations = append(operations, one.m.StallTimer().Begin())
+		}
+		o.rounds(100)
+		for _, g := range m[0].m.ClusterReport().Groups {
+			if g.Problem.Cause != brokers.CauseDiskHangs || !g.Problem.IsLasting() {
+				o.fail("with all disks hung: %+v", g)
+			}
+		}
+		for _, operation := range operations {
+			operation.End()
+		}
+		o.untilHealthy()
+		o.postToAll(o.main, 3)
+	})
+}
+
+func TestABrokerWithAnEmptyDiskIsReadyOnlyWithItsReplicas(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		o.postToAll(o.main, 3)
+		o.wipe(m[2])
+		o.start(m[2])
+		o.until("it is ready", func() bool { return m[2].isUp() && m[2].broker.View().IsReady() })
+		for _, g := range m[2].m.ClusterReport().Groups {
+			if i := slices.IndexFunc(g.Members, func(r brokers.MemberReport) bool { return r.Node == 3 }); i >= 0 &&
+				!g.Members[i].IsInSync {
+				o.fail("it is ready without its replica: %+v", g)
+			}
+		}
+	})
+}
+
+func TestAColdStartBecomesReady(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		for _, one := range m {
+			o.end(one)
+		}
+		o.start(m[0])
+		o.start(m[1])
+		o.until("two of three are ready", func() bool {
+			return m[0].isUp() && m[0].broker.View().IsReady() && m[1].isUp() && m[1].broker.View().IsReady()
+		})
+	})
+}

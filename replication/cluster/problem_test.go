@@ -1,0 +1,187 @@
+package cluster
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// scene is what broker 3 hears of the metadata's group, which broker 1 leads in term 5.
+type scene struct {
+	image *metadata.Image
+	all   map[int32]*news
+	now   ticks
+	view  *View
+}
+
+func newScene(image *metadata.Image) *scene {
+	s := &scene{image: image, all: map[int32]*news{}}
+	for node := int32(1); node <= 3; node++ {
+		s.all[node] = &news{Serves: true, heardUntil: 1 << 40, Groups: []MemberState{{}}}
+	}
+	s.elect(1, 5)
+	return s
+}
+
+func (s *scene) member(node int32) *MemberState { return &s.all[node].Groups[0] }
+
+func (s *scene) elect(leader int32, term group.Term) {
+	for node := range s.all {
+		m := s.member(node)
+		*m = MemberState{Term: term, Leader: leader, Leads: node == leader, Last: 100, Condition: m.Condition}
+		if m.Leads {
+			m.Voters, m.InSync = []int32{1, 2, 3}, []int32{1, 2, 3}
+		}
+	}
+}
+
+func (s *scene) set(c group.Condition, nodes ...int32) {
+	for _, node := range nodes {
+		s.member(node).Condition = c
+	}
+}
+
+// after returns the view some ticks later.
+func (s *scene) after(d ticks) *View {
+	older := s.view
+	s.now += d
+	s.view = viewOf(s.image, 3, s.all, s.now)
+	s.view.succeed(older)
+	return s.view
+}
+
+func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
+	image := newModel(t, 1, 3).store.Image()
+	vacant := func(then func(s *scene)) func(*scene) {
+		return func(s *scene) { s.elect(NoNode, 5); then(s) }
+	}
+	for name, c := range map[string]struct {
+		prepare      func(s *scene)
+		want         Cause
+		text         string
+		atOnce, hide bool // it is reported without delay; clients are told of no leader
+	}{
+		"healthy":          {prepare: func(*scene) {}},
+		"one follower bad": {prepare: func(s *scene) { s.set(group.Damaged, 2) }},
+		"leader unheard":   {prepare: func(s *scene) { s.all[1].heardUntil = 0 }},
+		"no leader":        {vacant(func(*scene) {}), CauseNoLeader, "network", false, true},
+		"two down": {
+			vacant(func(s *scene) { s.all[1].heardUntil, s.all[2].heardUntil = 0, 0 }),
+			CauseBrokersDown, "chronos cluster recover", true, true,
+		},
+		"unconfirmed": {func(s *scene) { s.member(1).Leads = false }, CauseUnconfirmed, "broker 1 is elected", false, true},
+		"stuck":       {func(s *scene) { s.member(1).CommitsNothing = true }, CauseCommitsNothing, "broker 1", true, true},
+		"corrupt followers of an idle leader": {
+			func(s *scene) { s.set(group.Damaged, 2, 3) }, CauseCorrupt, "broker 2 is corrupt", false, false,
+		},
+		"followers behind": {func(s *scene) { s.member(1).InSync = []int32{1} }, CauseCommitsNothing, "", false, false},
+		"outdated":         {vacant(func(s *scene) { s.set(group.Outdated, 1, 2) }), CauseOutdated, "recover", false, true},
+		"copying":          {vacant(func(s *scene) { s.set(group.Copying, 1, 2) }), CauseCopying, "wait", false, true},
+		"full leader":      {func(s *scene) { s.set(group.Full, 1) }, CauseDiskFull, "make room", false, false},
+		"full followers":   {func(s *scene) { s.set(group.Full, 2, 3) }, CauseDiskFull, "make room", false, false},
+		"hung": {
+			func(s *scene) { s.all[1].withdraw(1); s.all[2].withdraw(2) }, CauseDiskHangs, "broker 2 hangs", false, true,
+		},
+		"clocks": {
+			func(s *scene) { s.set(group.ClockOff, 1, 2, 3); s.member(1).Leads = false }, CauseClock, "synchronize", false, true,
+		},
+		"waits for a voter": {
+			vacant(func(s *scene) { s.all[1].heardUntil, s.member(2).AwaitsVoters = 0, []int32{1} }),
+			CauseAwaitsVoters, "hears from broker 1", false, true,
+		},
+		"offline partition": {func(s *scene) { s.member(1).OfflineCount = 1 }, CausePartitionOffline, "broker 1", true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScene(image)
+			s.after(1)
+			c.prepare(s)
+			g := image.ReplicaGroup(metadata.MetadataGroup)
+			if p := s.after(1).problemOf(g, 0); p.Cause != c.want || p.IsLasting() != c.atOnce {
+				t.Errorf("at first: %+v", p)
+			}
+			v := s.after(electionTicksMax)
+			p := v.report(nil).Groups[0].Problem
+			if p.Cause != c.want || p.IsLasting() != (c.want != CauseNone) || !strings.Contains(p.What+p.Remedy, c.text) {
+				t.Errorf("later: %+v", p)
+			}
+			if leader, _ := v.Writable(g.ID); (leader == NoNode) != c.hide {
+				t.Errorf("clients are told of leader %d", leader)
+			}
+			s.all = newScene(image).all
+			if p := s.after(1).problemOf(g, 0); p != (Problem{}) {
+				t.Errorf("after the repair: %+v", p)
+			}
+		})
+	}
+	if p := newScene(image).after(1).problemOf(image.ReplicaGroup(0), 2); p.Cause != CauseTooFewInSync || p.Partitions != 2 {
+		t.Errorf("below min.insync.replicas: %+v", p)
+	}
+	for _, c := range Causes {
+		if remedies[c] == "" {
+			t.Errorf("%s has no remedy", c)
+		}
+	}
+}
+
+func TestTheLeaderEpochNeverGoesBack(t *testing.T) {
+	s := newScene(newModel(t, 1, 3).store.Image())
+	want := func(when string, d ticks, node int32, term group.Term) {
+		t.Helper()
+		if l := s.after(d).Leadership(metadata.MetadataGroup); l.Node != node || l.Term != term {
+			t.Fatalf("%s: %+v, want leader %d in term %d", when, l, node, term)
+		}
+	}
+	want("at first", 1, 1, 5)
+	*s.member(2) = MemberState{Term: 9, Leader: NoNode}
+	want("beside a candidate", 1, 1, 5)
+	*s.member(1), s.member(3).Leader = MemberState{Term: 5, Leader: NoNode}, NoNode
+	want("without a leader", 1, NoNode, 5)
+	s.elect(3, 6)
+	want("after the election", 1, 3, 6)
+	s.elect(1, 5)
+	want("with a deposed leader", 1, NoNode, 6)
+	want("with a leader that stays", lowerTermTicks, 1, 5)
+}
+
+func TestABrokerIsReadyOnceItHasCaughtUp(t *testing.T) {
+	s := newScene(newModel(t, 1, 3).store.Image())
+	want := func(when string, d ticks, isReady bool) {
+		t.Helper()
+		if v := s.after(d); v.IsReady() != isReady {
+			t.Fatalf("%s: ready is %v, waiting for %v", when, v.IsReady(), v.CatchingUp())
+		}
+	}
+	s.all[3].Serves = false
+	want("before it serves", 1, false)
+	s.all[3].Serves = true
+	s.elect(NoNode, 5)
+	want("during an election", 1, false)
+	want("in a group that elects nobody", vacancyTicks, true)
+	s.elect(1, 6)
+	s.member(3).Last = 0
+	want("while the leader lists its previous disk", 1, false)
+	s.member(3).Last, s.member(1).Last, s.member(1).InSync = 100, 200, []int32{1, 2}
+	if want("while it is not in sync", 1, false); !slices.Equal(s.view.CatchingUp(), []metadata.ReplicaGroupID{0}) {
+		t.Fatalf("it waits for %v", s.view.CatchingUp())
+	}
+	s.member(1).InSync = []int32{1, 2, 3}
+	want("in sync under load", 1, true)
+	s.member(1).InSync = []int32{1, 2}
+	want("when it falls behind later", 1, true)
+	s.all[3].withdraw(3)
+	want("while its disk hangs", 1, false)
+}
+
+func TestAHungBrokerKnowsThatItsMetadataIsStale(t *testing.T) {
+	s := newScene(newModel(t, 1, 3).store.Image())
+	s.all[3].withdraw(3)
+	if v := s.after(1); v.IsStale() || len(v.ForClients()) != 2 {
+		t.Fatalf("stale: %v; brokers for clients: %d", v.IsStale(), len(v.ForClients()))
+	}
+	if s.all[1].Version = s.image.Version() + 1; !s.after(1).IsStale() {
+		t.Fatal("it takes its metadata for current")
+	}
+}

@@ -1,0 +1,67 @@
+package cluster
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// After a start, a broker is not ready until it has been in sync once in each of its groups. A
+// rolling restart can then stop the next broker. Readiness is only reported: the broker takes
+// clients and leads meanwhile. A group that cannot elect a leader is not waited for.
+
+// catchUpGoal is the entry that a replica must have: its leader's newest when this broker first
+// heard that leader. The leader's list of in-sync replicas alone may still refer to the broker's
+// previous process or disk.
+type catchUpGoal struct {
+	term group.Term
+	last group.Index
+}
+
+// noteCatchUp finds the groups in which this broker has not been in sync since it began to serve.
+// older may be nil.
+func (v *View) noteCatchUp(older *View) {
+	switch self := v.Broker(v.Self); {
+	case older != nil && older.goals != nil:
+		v.goals = maps.Clone(older.goals)
+	case self == nil || !self.Serves:
+		return
+	default:
+		v.goals = map[metadata.ReplicaGroupID]catchUpGoal{}
+		for _, g := range v.Image.ReplicaGroups() {
+			v.goals[g.ID] = catchUpGoal{}
+		}
+	}
+	for id, goal := range v.goals {
+		g, l, own := v.Image.ReplicaGroup(id), v.Leadership(id), v.said(v.Self, id)
+		if l.IsConfirmed && l.Term != goal.term {
+			goal = catchUpGoal{l.Term, v.said(l.Node, id).Last}
+			v.goals[id] = goal
+		}
+		isInSync := l.IsConfirmed && slices.Contains(l.InSync, v.Self) && own.Term == l.Term &&
+			own.Last >= goal.last && own.Condition < group.Copying
+		if isInSync || g == nil || !slices.Contains(g.Nodes(), v.Self) {
+			delete(v.goals, id)
+		}
+	}
+}
+
+// CatchingUp returns the groups, in order, that keep this broker from being ready after its start.
+func (v *View) CatchingUp() (groups []metadata.ReplicaGroupID) {
+	for _, id := range slices.Sorted(maps.Keys(v.goals)) {
+		isLed := v.Leadership(id).Node != NoNode || v.IsElecting(id)
+		if isLed && !mutant.On(mutant.ReadyBeforeInSync) {
+			groups = append(groups, id)
+		}
+	}
+	return groups
+}
+
+// IsReady reports whether this broker serves clients, has a disk that responds, and has caught up.
+func (v *View) IsReady() bool {
+	self := v.Broker(v.Self)
+	return self != nil && self.Serves && len(v.CatchingUp()) == 0
+}
