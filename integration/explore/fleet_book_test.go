@@ -31,6 +31,9 @@ type letter struct {
 	id      string // its message id
 	// sent and acked count events, so that letters can be put in order.
 	sent, acked int
+	// mayBeLost says that no intact copy of it was left. isInDoubt says that something else was lost after it was
+	// sent, which may have been its effect on another record. The client gives up a letter that isAbandoned.
+	mayBeLost, isInDoubt, isAbandoned bool
 }
 
 func (l *letter) String() string {
@@ -52,7 +55,11 @@ func (l *letter) batch(now time.Time, producer batch.ProducerID) batch.Batch {
 	add(batch.HeaderScheduleID, l.name)
 	add(batch.HeaderScheduleCancel, l.cancels)
 	add(batch.HeaderMessageID, l.id)
-	b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: r.TimestampMs, ProducerID: producer})
+	options := batch.BuilderOptions{BaseTimestamp: r.TimestampMs, ProducerID: producer}
+	if producer == batch.NoProducerID {
+		options = options.NoProducer()
+	}
+	b := batch.NewBuilder(options)
 	err := b.Append(r)
 	raw, buildErr := b.Build(nil)
 	if err := errors.Join(err, buildErr); err != nil {
@@ -72,9 +79,18 @@ type office struct {
 	deleted map[metadata.TopicID]bool
 	made    []metadata.TopicID // acknowledged
 	ids     map[batch.ProducerID]bool
-	seen    map[offsetIn]uint32 // checksums of all that any replica has shown
+	seen    map[offsetIn]sighting // all that any replica has shown
 	// skew is by how much the clocks differ that are not far off.
 	skew time.Duration
+
+	incident *incident // nil between incidents
+	watched  watched
+}
+
+// sighting is a batch that a replica has shown.
+type sighting struct {
+	header   string
+	checksum uint32
 }
 
 type offsetIn struct {
@@ -86,7 +102,7 @@ type offsetIn struct {
 func newOffice(seed uint64) *office {
 	return &office{
 		fleet: newFleet(seed), deleted: map[metadata.TopicID]bool{}, ids: map[batch.ProducerID]bool{},
-		seen: map[offsetIn]uint32{},
+		seen: map[offsetIn]sighting{},
 	}
 }
 
@@ -101,7 +117,7 @@ func (o *office) client(do func()) *task {
 
 // ask lets a client use a broker that is up, and says whether that has lived to answer.
 func (o *office) ask(m *machine, do func(r *replication.Manager)) bool {
-	if m == nil || !m.isLive() || m.m == nil || m.isPaused {
+	if m == nil || !m.isLive() || m.m == nil || !m.isResponsive() {
 		return false
 	}
 	r := m.m
@@ -144,14 +160,14 @@ func (o *office) producerID() batch.ProducerID {
 
 // post sends a letter until it is acknowledged, or its topic is deleted.
 func (o *office) post(l *letter) *task {
-	o.letters, l.value = append(o.letters, l), fmt.Sprint("r", len(o.letters))
+	o.letters, l.value = append(o.letters, l), fmt.Sprint("r", len(o.letters), ".")
 	return o.client(func() {
 		raw := l.batch(o.now, o.producerID())
 		o.events++
 		l.sent = o.events
 		o.note("sends %s", l)
-		for !o.offer(l, raw) {
-			if _, isDoomed := o.deleted[l.topic]; isDoomed {
+		for l.isAbandoned || !o.offer(l, raw) {
+			if _, isDoomed := o.deleted[l.topic]; isDoomed || l.isAbandoned {
 				return
 			}
 			for range 1 + o.rng.IntN(30) { // A look cannot wait for a lock here: two could meet for ever.
@@ -166,7 +182,10 @@ func (o *office) post(l *letter) *task {
 
 // offer sends a letter once.
 func (o *office) offer(l *letter, raw batch.Batch) bool {
-	m := o.leaderOf(l.topic, l.index)
+	return o.offerTo(o.leaderOf(l.topic, l.index), l, raw)
+}
+
+func (o *office) offerTo(m *machine, l *letter, raw batch.Batch) bool {
 	var ack *progress.Ack
 	var err error
 	lived := o.ask(m, func(r *replication.Manager) {
@@ -207,7 +226,7 @@ func (o *office) read(m *machine, t *metadata.Topic, index int32) (values []stri
 		return nil
 	}
 	err = p.ReadAll(p.LogStart(), func(b batch.Batch) error {
-		at, sum := offsetIn{t.ID, index, b.BaseOffset()}, crc32.ChecksumIEEE(b)
+		at, sum := offsetIn{t.ID, index, b.BaseOffset()}, sighting{string(b[:batch.HeaderBytes]), crc32.ChecksumIEEE(b)}
 		if was, ok := o.seen[at]; ok && was != sum {
 			o.fail("broker %d has another batch at offset %d of %s", m.id, at.offset, p.Name())
 		}
@@ -221,7 +240,9 @@ func (o *office) read(m *machine, t *metadata.Topic, index int32) (values []stri
 		}
 		return err
 	})
-	m.check(err)
+	if o.incident == nil || !m.mayExit() { // During an incident a consumer may get an error.
+		m.check(err)
+	}
 	return values
 }
 
@@ -245,7 +266,7 @@ func (o *office) look(m *machine) map[string]int {
 
 // isWhole says that all brokers run, have the same metadata, and all members vote and have all marks.
 func (f *fleet) isWhole() bool {
-	if len(f.up()) < len(f.machines) {
+	if len(f.up()) < len(f.machines) || slices.ContainsFunc(f.machines, (*machine).hangs) {
 		return false
 	}
 	v := f.machines[0].broker.View()
@@ -307,21 +328,23 @@ func (o *office) judge() {
 
 func (o *office) judgeLetters(shown map[string]int, image *metadata.Image) {
 	byName, byID := map[string][]*letter{}, map[string]int{}
-	for _, l := range o.letters {
+	lostIDs := map[string]bool{}
+	for _, l := range slices.Concat(o.letters, o.watched.probes) {
+		lostIDs[l.id] = lostIDs[l.id] || l.mayBeLost
 		switch name := l.name + l.cancels; {
-		case image.TopicByID(l.topic) == nil || l.acked == 0:
+		case image.TopicByID(l.topic) == nil || l.acked == 0 && !l.isAbandoned:
 		case name != "":
 			byName[name] = append(byName[name], l)
 		case l.id != "":
 			byID[l.id] += shown[l.value]
-		case shown[l.value] != 1:
+		case shown[l.value] > 1 || shown[l.value] == 0 && !l.mayBeLost:
 			o.fail("%s is shown %d times", l, shown[l.value])
 		case !l.due.IsZero():
 			o.totals[deliveries]++
 		}
 	}
 	for id, n := range byID {
-		if n != 1 {
+		if n > 1 || n == 0 && !lostIDs[id] {
 			o.fail("message id %s is shown %d times", id, n)
 		}
 	}
@@ -332,6 +355,10 @@ func (o *office) judgeLetters(shown map[string]int, image *metadata.Image) {
 		})
 		came := slices.DeleteFunc(slices.Clone(all), func(l *letter) bool { return shown[l.value] == 0 })
 		isCancelled := slices.ContainsFunc(last, func(l *letter) bool { return l.cancels != "" })
+		if slices.ContainsFunc(all, func(l *letter) bool { return l.isInDoubt }) {
+			o.judgeNameInDoubt(name, all, last, came, isCancelled)
+			continue
+		}
 		if len(came) > 1 || len(came) == 0 && !isCancelled || len(came) == 1 && !slices.Contains(last, came[0]) {
 			o.fail("under %s %d records came, of %d that may be the last; cancelled: %v", name, len(came), len(last),
 				isCancelled)

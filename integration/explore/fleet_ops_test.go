@@ -34,6 +34,8 @@ var fleetOps = []op[*office]{
 	{"keep house", 15, (*office).keepHouse},
 	{"spoil", 12, (*office).spoil},
 	{"join", 4, (*office).join},
+	{"back up", 10, (*office).backUpOne},
+	{"incident", 16, (*office).runIncident},
 }
 
 // begin makes a cluster in one of the ways that there are, with the hazards of any start.
@@ -190,7 +192,7 @@ func (o *office) grow() {
 }
 
 func (o *office) lookAtOne() {
-	if m := oneOf(o.rng, o.machines...); m.isUp() {
+	if m := oneOf(o.rng, o.machines...); m.isUp() && m.blocked == nil {
 		o.look(m)
 	}
 }
@@ -271,7 +273,7 @@ func (o *office) mend() {
 			o.end(m)
 		}
 		if !m.isRunning {
-			o.start(m)
+			o.restart(m)
 		}
 		m.mendDisk()
 	}
@@ -365,6 +367,7 @@ func (o *office) join() {
 // history runs random operations, and judges what they have left.
 func (o *office) history(size, ops int) (totals, error) {
 	err := o.run(func() {
+		o.afterRound = o.watch
 		o.begin(size)
 		weights := 0
 		for _, one := range fleetOps {

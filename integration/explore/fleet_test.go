@@ -24,6 +24,9 @@ import (
 // roundsMax is after how many ticks a fleet counts as standing still.
 const roundsMax = 1500
 
+// roundTime is the time that a round takes: one tick of the brokers.
+const roundTime = 100 * time.Millisecond
+
 // fleet is whole brokers, with their metadata and placement, and the network between them. Whatever has to
 // wait is a task; one runs at a time, so a seed says all that happens.
 type fleet struct {
@@ -35,6 +38,10 @@ type fleet struct {
 	// loses is asked about each frame; isLossy lets some be lost, late and repeated besides.
 	loses   func(f *frame) bool
 	isLossy bool
+	// staleNames has the addresses that lead to another machine than the one that advertises them.
+	staleNames map[string]*machine
+	// afterRound, if set, checks what must always hold.
+	afterRound func()
 
 	tasks   []*task
 	running *task
@@ -54,6 +61,8 @@ type machine struct {
 	clock    *clock.Manual
 	flags    brokers.Options // Peers or Join
 	isSingle bool
+	addr     string
+	troubles
 
 	// Of one process, which has no manager until it is open.
 	broker                    *brokers.Broker
@@ -61,6 +70,7 @@ type machine struct {
 	isPaused, isDelivering    bool
 	isTakingIDs, mayBeRefused bool
 	refusal                   error
+	blocked                   *task // waits in a write that hangs, and may hold any lock
 }
 
 type frame struct {
@@ -139,6 +149,7 @@ func (f *fleet) describe() (text string) {
 // add makes a machine with an empty disk and no process.
 func (f *fleet) add() *machine {
 	m := &machine{f: f, id: int32(len(f.machines) + 1), clock: clock.NewManual(f.now)}
+	m.addr = addrOf(m.id)
 	m.node = newNode(f.rng.Uint64(), replication.Options{
 		NodeID: m.id, Clock: m.clock, JournalBytes: 8 * 64 << 10, WheelSize: 512, MaxClockJump: time.Minute,
 		Logger: f.logger.With(zap.Int32("broker", m.id)),
@@ -163,17 +174,30 @@ func (m *machine) Send(addr string, _ bool, parts [][]byte, written func()) {
 	if written != nil {
 		defer written()
 	}
-	i := slices.IndexFunc(m.f.machines, func(to *machine) bool { return addrOf(to.id) == addr })
-	if i >= 0 && m.isLive() {
-		m.f.network = append(m.f.network, frame{m, m.f.machines[i], bytes.Join(parts, nil)})
+	if to := m.f.resolve(addr); to != nil && m.isLive() {
+		m.f.network = append(m.f.network, frame{m, to, bytes.Join(parts, nil)})
 	}
 }
 
-// check takes an error of a process, for which there is no excuse but its end or a full disk.
+// resolve returns the machine that an address leads to, or nil.
+func (f *fleet) resolve(addr string) *machine {
+	if i := slices.IndexFunc(f.machines, func(m *machine) bool { return m.addr == addr }); i >= 0 {
+		return cmp.Or(f.staleNames[addr], f.machines[i])
+	}
+	return nil
+}
+
+// isResponsive reports whether a machine's process may run anything beside its heartbeat.
+func (m *machine) isResponsive() bool { return !m.isPaused && m.blocked == nil }
+
+// check takes an error of a process. Only its end or a fault of its disk excuses one.
 func (m *machine) check(err error) {
 	switch {
 	case err == nil || !m.isLive():
 	case m.mayBeRefused, m.f.totals[jumps] > 0 && strings.Contains(err.Error(), "its clock is"):
+		m.refusal, m.isEnding = err, true
+	case m.mayExit():
+		m.f.note("broker %d exits: %v", m.id, err)
 		m.refusal, m.isEnding = err, true
 	case partition.IsTransient(err) && m.diskFailed() && m.m == nil:
 		m.isEnding = true
@@ -186,10 +210,11 @@ func (m *machine) check(err error) {
 func (f *fleet) start(m *machine) {
 	f.note("broker %d starts", m.id)
 	m.beginProcess()
+	m.armTroubles()
 	m.isRunning, m.broker, m.refusal, m.options.OnFailure = true, nil, nil, m.check
 	if !m.isSingle {
 		o := m.flags
-		o.Node, o.PeerAddr, o.ClientAddr, o.Network = cmp.Or(m.as, m.id), addrOf(m.id), addrOf(m.id), m
+		o.Node, o.PeerAddr, o.ClientAddr, o.Network = cmp.Or(m.as, m.id), m.addr, m.addr, m
 		o.Clock, o.Logger, o.Limits, o.Await = m.clock, m.options.Logger, f.limits, func() error { return f.await(m) }
 		m.broker = brokers.New(o)
 	}
@@ -238,7 +263,7 @@ func (f *fleet) await(m *machine) error {
 		on := t.on
 		t.on = m // A client is inside the machine.
 		t.yield(struct{}{})
-		if t.on = on; m == nil || !m.isPaused {
+		if t.on = on; m == nil || m.isResponsive() || m.blocked == t {
 			break
 		}
 	}
@@ -264,12 +289,15 @@ func (f *fleet) end(m *machine) {
 	m.isRunning, m.isEnding, m.isPaused, m.broker = false, false, false, nil
 	for _, other := range f.up() {
 		if f.oneIn(2) {
-			other.broker.Gone(addrOf(m.id))
+			other.broker.Gone(m.addr)
 		}
 	}
 }
 
 func (f *fleet) drain(m *machine) {
+	for m.blocked != nil {
+		f.resume(m.blocked)
+	}
 	for _, t := range slices.Clone(f.tasks) {
 		for !t.isDone && t.on == m {
 			f.resume(t)
@@ -286,7 +314,7 @@ func (f *fleet) stop(m *machine) {
 	if m.isLive() && m.m != nil {
 		m.isEnding = true
 		f.drain(m)
-		if err := m.m.Close(); err != nil && !m.isDown() && !m.diskFailed() {
+		if err := m.m.Close(); err != nil && !m.isDown() && !m.diskFailed() && !m.mayExit() {
 			f.fail("broker %d stops with %w", m.id, err)
 		}
 		m.m = nil
@@ -301,18 +329,23 @@ func (f *fleet) wipe(m *machine) {
 	f.end(m)
 	m.disarmCut()
 	m.mount(vfs.NewCrash(f.rng.Uint64()))
-	m.flags = brokers.Options{}
+	m.flags, m.flipped, m.isRestored, m.refusal = brokers.Options{Join: f.addrsBeside(m)}, nil, false, nil
+	f.totals[lostDisks]++
+}
+
+// addrsBeside returns the addresses of all other machines.
+func (f *fleet) addrsBeside(m *machine) (addrs []string) {
 	for _, other := range f.machines {
 		if other != m {
-			m.flags.Join = append(m.flags.Join, addrOf(other.id))
+			addrs = append(addrs, other.addr)
 		}
 	}
-	f.totals[lostDisks]++
+	return addrs
 }
 
 // round lets a tick go by.
 func (f *fleet) round() {
-	f.pass(100 * time.Millisecond)
+	f.pass(roundTime)
 	for _, m := range f.up() {
 		if !m.isPaused {
 			m.broker.Tick()
@@ -320,8 +353,10 @@ func (f *fleet) round() {
 	}
 	for range 50 {
 		for _, m := range f.up() {
-			if !m.isPaused {
+			if m.isResponsive() {
 				f.spawn(m, func() { m.check(m.broker.Step()) })
+			} else if !m.isPaused {
+				m.broker.StepHeartbeat()
 			}
 		}
 		if !f.carry() {
@@ -337,9 +372,12 @@ func (f *fleet) round() {
 	for _, m := range f.machines {
 		if m.isRunning && !m.isLive() {
 			f.end(m)
-		} else if m.isUp() && !m.isPaused && !m.isDelivering {
+		} else if m.isUp() && m.isResponsive() && !m.isDelivering {
 			f.spawn(m, m.deliver)
 		}
+	}
+	if f.afterRound != nil {
+		f.afterRound()
 	}
 }
 

@@ -57,6 +57,8 @@ func (o Op) String() string {
 type Fault struct {
 	Op   Op
 	Glob string // for path.Match: with a slash for the cleaned path, else its last part; "" for all
+	// If narrows the fault further, by the cleaned path. It must not block or use the file system.
+	If func(path string) bool
 
 	Nth   int // the first of the matching operations that is hit, from 1; 0 means 1
 	Times int // how many are hit; 0 means all from the Nth on
@@ -69,7 +71,7 @@ type Fault struct {
 
 // matches reports whether the fault is about such an operation.
 func (f *Fault) matches(op Op, name string) bool {
-	if f.Op != OpAny && f.Op != op {
+	if f.Op != OpAny && f.Op != op || f.If != nil && !f.If(name) {
 		return false
 	}
 	if f.Glob == "" {

@@ -20,6 +20,8 @@ type inode struct {
 	live, durable content
 	pending       []fileOp
 
+	lastWriteAt, lastWriteBytes int64
+
 	// A directory:
 	names, durableNames map[string]*inode
 	pendingNames        []*nameOp
@@ -44,6 +46,7 @@ func (n *inode) record(op fileOp) {
 // write changes the live content.
 func (n *inode) write(p []byte, off int64) {
 	n.live.writeAt(p, off)
+	n.lastWriteAt, n.lastWriteBytes = off, int64(len(p))
 	n.record(fileOp{
 		off: off, data: append([]byte{}, p...),
 		lo: off, hi: off + int64(len(p)),

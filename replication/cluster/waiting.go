@@ -84,6 +84,14 @@ func (b *Broker) Step() (err error) {
 	return nil
 }
 
+// StepHeartbeat is the part of Step that never waits for the disk. The owner of a broker without
+// goroutines calls it instead of Step while an earlier Step is blocked in a write.
+func (b *Broker) StepHeartbeat() {
+	if b.isOpen.Load() {
+		b.pulse.step(b.beat)
+	}
+}
+
 func (b *Broker) nextJob() (job func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -1,0 +1,452 @@
+package explore
+
+import (
+	"bytes"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// fault is one kind of trouble that an incident brings to a fleet.
+type fault struct {
+	name    string // for -fleet.faults
+	counted figure
+	weight  int
+	// begin brings the fault to a machine, and perhaps to others. It returns what ends a fault that passes.
+	begin func(o *office, m *machine) (end func())
+}
+
+// Of faults.
+const (
+	flippedBits       figure = "bits flipped"
+	flippedLastWrites figure = "last writes flipped"
+	readErrorsOnOne   figure = "read errors on one broker"
+	readErrorsOnAll   figure = "read errors on all brokers"
+	failedReads       figure = "reads failed"
+	hungDisks         figure = "disks hung"
+	hungWrites        figure = "writes hung"
+	emptyDisks        figure = "disks emptied"
+	emptyFirstDisks   figure = "empty disks without a join address"
+	restoredDisks     figure = "single disks restored"
+	restoredClusters  figure = "clusters restored"
+	lostMajorities    figure = "majorities lost"
+	swappedAddresses  figure = "addresses swapped"
+	staleNames        figure = "names stale"
+	outages           figure = "outages"
+)
+
+var faults = []fault{
+	{"flip", flippedBits, 8, (*office).flipBit},
+	{"last-write", flippedLastWrites, 2, (*office).flipLastWrite},
+	{"read", readErrorsOnOne, 1, func(o *office, m *machine) func() { return o.failReads(m) }},
+	{"read-all", readErrorsOnAll, 1, func(o *office, _ *machine) func() { return o.failReads(o.machines...) }},
+	{"hang", hungDisks, 2, (*office).hangWrites},
+	{"empty", emptyDisks, 3, (*office).emptyDisk},
+	{"restore", restoredDisks, 2, (*office).restoreOne},
+	{"restore-all", restoredClusters, 1, (*office).restoreAll},
+	{"majority", lostMajorities, 1, (*office).loseMajority},
+	{"swap", swappedAddresses, 1, (*office).swapAddresses},
+	{"stale", staleNames, 1, (*office).staleAddresses},
+	{"outage", outages, 1, (*office).outage},
+}
+
+// troubles is what faults have done to a machine. It outlasts the machine's processes.
+type troubles struct {
+	flipped    []string // the files of this disk in which a bit was flipped
+	isRestored bool
+	backup     *vfs.Crash
+	// These count the faults that are in force. The index reads on goroutines of its own.
+	readFaults, indexReadFaults atomic.Int32
+	hangFaults, keptDown        int
+	hasFailedReads              atomic.Bool // in this process
+}
+
+// mayExit reports whether a fault of the disk explains that the process ends with an error.
+func (m *machine) mayExit() bool {
+	return len(m.flipped) > 0 || m.isRestored || m.hasFailedReads.Load()
+}
+
+func (m *machine) hangs() bool { return m.blocked != nil }
+
+// armTroubles lets the disk of the process obey troubles.
+func (m *machine) armTroubles() {
+	m.hasFailedReads.Store(false)
+	m.disk.Add(vfs.Fault{Op: vfs.OpRead, If: m.refusesRead, Err: vfs.ErrIO})
+	for _, op := range []vfs.Op{vfs.OpWrite, vfs.OpSync, vfs.OpSyncDir} {
+		// The index writes on goroutines of its own, which the simulation cannot suspend.
+		hangs := func(path string) bool { return otherPath(path) && m.hangFaults > 0 }
+		m.disk.Add(vfs.Fault{Op: op, If: hangs, Before: m.hang})
+	}
+}
+
+// refusesRead decides whether a read fails. The index retries by the real clock, so it gets single errors only.
+func (m *machine) refusesRead(path string) bool {
+	if m.readFaults.Load() == 0 || indexPath(path) && m.indexReadFaults.Add(-1) < 0 {
+		return false
+	}
+	if !m.hasFailedReads.Swap(true) && otherPath(path) {
+		m.f.totals[failedReads]++
+	}
+	return true
+}
+
+// hang suspends the task that writes. It may hold locks, so only the broker's heartbeat runs meanwhile.
+func (m *machine) hang(path string) {
+	if m.f.running == nil || m.blocked != nil || !m.isLive() {
+		return
+	}
+	m.f.note("broker %d hangs in a write to %s", m.id, path)
+	m.f.totals[hungWrites]++
+	m.blocked = m.f.running
+	for m.hangFaults > 0 && m.f.await(m) == nil {
+	}
+	m.blocked = nil
+}
+
+func (o *office) hangWrites(m *machine) func() {
+	o.note("the disk of broker %d hangs", m.id)
+	m.hangFaults++
+	return func() { m.hangFaults-- }
+}
+
+// failReads lets all reads of some machines fail. Consumers, a restart or a follower that catches up meet them.
+func (o *office) failReads(machines ...*machine) func() {
+	for _, m := range machines {
+		o.note("reads fail on broker %d", m.id)
+		m.indexReadFaults.Store(o.rng.Int32N(2))
+		m.readFaults.Add(1)
+		if o.consume(m); o.oneIn(4) {
+			o.interrupt(m)
+		}
+	}
+	return func() {
+		for _, m := range machines {
+			m.readFaults.Add(-1)
+		}
+	}
+}
+
+// interrupt ends a process by a stop, a kill or a power cut.
+func (o *office) interrupt(m *machine) {
+	switch lot := o.rng.IntN(3); {
+	case lot == 0 && m.isUp() && m.hangFaults == 0 && m.isResponsive():
+		o.stop(m)
+	case lot == 1 && m.isLive():
+		m.cutPower(o.rng.Float64(), o.rng)
+	case m.isLive():
+		o.note("broker %d is killed", m.id)
+	}
+	o.end(m)
+}
+
+// keepDown keeps the operator from starting a machine until the function that it returns is called.
+func (m *machine) keepDown() func() {
+	m.keptDown++
+	return func() { m.keptDown-- }
+}
+
+// outage is an ordinary failure, as a partner for other faults.
+func (o *office) outage(m *machine) func() {
+	if o.oneIn(3) {
+		o.isolate(m)
+		return func() { o.loses = nil }
+	}
+	o.interrupt(m)
+	return m.keepDown()
+}
+
+// fileKinds divides a data directory, so that small files are hit as often as large ones. The first match counts.
+var fileKinds = []struct {
+	counted  figure
+	weight   int
+	patterns []string // regular parts of a path
+}{
+	{"flips in Raft logs", 2, []string{"/groups/"}},
+	{"flips in the metadata", 2, []string{"/metadata/"}},
+	{"flips in the journal", 2, []string{".journal"}},
+	{"flips in indexes", 2, []string{"index"}},
+	{"flips in segments", 6, []string{".log"}},
+	{"flips in snapshots", 2, []string{"/producers"}},
+	{"flips in other files", 2, []string{"/"}},
+}
+
+func kindOfFile(name string) int {
+	for i, kind := range fileKinds {
+		if slices.ContainsFunc(kind.patterns, func(part string) bool { return strings.Contains(name, part) }) {
+			return i
+		}
+	}
+	return len(fileKinds) - 1
+}
+
+// filesOf returns the content of all files below a directory.
+func filesOf(disk *vfs.Crash, dir string) map[string][]byte {
+	files := map[string][]byte{}
+	names, _ := disk.List(dir) // An empty disk has none.
+	for _, name := range names {
+		name = path.Join(dir, name)
+		if info, err := disk.Stat(name); err == nil && info.IsDir() {
+			maps.Copy(files, filesOf(disk, name))
+		} else if path.Base(name) != "ballast" {
+			files[name], _ = disk.ReadFile(name) // The index may just have removed it.
+		}
+	}
+	return files
+}
+
+// usedBytes returns the positions in data that are not padding at the end of a block.
+func usedBytes(data []byte) (positions []int) {
+	for at := 0; at < len(data); at += vfs.DirectAlign {
+		for i := range bytes.TrimRight(data[at:min(len(data), at+vfs.DirectAlign)], "\x00") {
+			positions = append(positions, at+i)
+		}
+	}
+	return positions
+}
+
+// flipBit flips a bit anywhere in a data directory, under a running broker or a stopped one.
+func (o *office) flipBit(m *machine) func() {
+	if o.oneIn(2) || !m.isLive() {
+		o.interrupt(m)
+	}
+	files, byKind := filesOf(m.fs, dataDir), map[int][]string{}
+	var lots []int
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		kind := kindOfFile(name)
+		if len(bytes.TrimRight(files[name], "\x00")) == 0 || path.Base(name) == "LOCK" {
+			continue
+		}
+		if byKind[kind] = append(byKind[kind], name); len(byKind[kind]) == 1 {
+			lots = append(lots, slices.Repeat([]int{kind}, fileKinds[kind].weight)...)
+		}
+	}
+	if len(lots) == 0 {
+		return nil // The other fault has emptied the disk.
+	}
+	slices.Sort(lots)
+	kind := oneOf(o.rng, lots...)
+	name := oneOf(o.rng, byKind[kind]...)
+	o.totals[fileKinds[kind].counted]++
+	o.flip(m, name, oneOf(o.rng, usedBytes(files[name])...))
+	if o.oneIn(2) {
+		o.consume(m)
+	}
+	return nil
+}
+
+func (o *office) flip(m *machine, name string, position int) {
+	bit := o.rng.IntN(8)
+	o.note("bit %d of byte %d flips in %s of broker %d", bit, position, name, m.id)
+	m.flipped = append(m.flipped, name)
+	o.incident.flipped[m] = true
+	if err := m.fs.FlipBit(name, int64(position), bit); err != nil && otherPath(name) {
+		o.fail("flip a bit: %w", err)
+	}
+}
+
+// flipLastWrite has a bare majority acknowledge a record and lose power, and flips a bit in the write by which m
+// made the record durable. The broker with the intact copy is the last to return.
+func (o *office) flipLastWrite(m *machine) func() {
+	l, others := o.letterFor(m)
+	if l == nil {
+		return nil
+	}
+	absent, witness := others[0], others[1]
+	o.interrupt(absent)
+	returns := absent.keepDown()
+	defer returns()
+	o.post(l)
+	for i := 0; i < 60 && l.acked == 0; i++ { // The other fault may keep it from being acknowledged.
+		o.round()
+	}
+	if !m.isLive() {
+		return nil
+	}
+	name, position, length := lastJournalWrite(m.fs)
+	for _, one := range []*machine{m, witness} {
+		if one.isLive() {
+			one.cutPower(0, o.rng)
+		}
+	}
+	o.end(m)
+	o.end(witness)
+	data, _ := m.fs.ReadFile(name) // The power cut may have taken it.
+	written := data[min(int64(len(data)), position):min(int64(len(data)), position+length)]
+	if used := usedBytes(written); len(used) > 0 {
+		o.destroy(func() {
+			o.incident.torn[m] = append(o.incident.torn[m], withoutZeros(written)...)
+			o.flip(m, name, int(position)+oneOf(o.rng, used...))
+		})
+	}
+	return witness.keepDown()
+}
+
+// letterFor returns a letter for a partition of the main topic that m has a replica of, and the machines of the other
+// replicas in random order. It returns nil if m has no such partition.
+func (o *office) letterFor(m *machine) (*letter, []*machine) {
+	image := o.incident.image
+	partitions := image.TopicByID(o.main).Partitions
+	for _, i := range o.rng.Perm(len(partitions)) {
+		members := o.shuffled(image.ReplicaGroup(partitions[i].Group))
+		if others := slices.DeleteFunc(members, func(one *machine) bool { return one == m }); len(others) == 2 {
+			return &letter{topic: o.main, index: int32(i)}, others
+		}
+	}
+	return nil, nil
+}
+
+// shuffled returns the machines of a group in random order.
+func (o *office) shuffled(g *metadata.ReplicaGroup) (machines []*machine) {
+	for _, i := range o.rng.Perm(len(g.Members)) {
+		machines = append(machines, o.machines[g.Members[i].Node-1])
+	}
+	return machines
+}
+
+// lastJournalWrite finds the newest write to the journal.
+func lastJournalWrite(disk *vfs.Crash) (name string, position, length int64) {
+	names, _ := disk.List(dataDir + "/journal") // A broker that waits for admission has none.
+	var newest int64
+	for _, one := range names {
+		one = dataDir + "/journal/" + one
+		if info, err := disk.Stat(one); err == nil && path.Ext(one) == ".journal" && info.ModTime().UnixNano() > newest {
+			name, newest = one, info.ModTime().UnixNano()
+		}
+	}
+	position, length = disk.LastWrite(name)
+	return name, position, length
+}
+
+// emptyDisk replaces a disk. The first broker of a grown cluster, which has no address to join, is preferred.
+func (o *office) emptyDisk(m *machine) func() {
+	if first := o.machines[0]; !first.hasSeeds() && o.oneIn(2) {
+		m = first
+	}
+	o.replaceDisk(m)
+	return nil
+}
+
+func (m *machine) hasSeeds() bool { return len(m.flags.Join)+len(m.flags.Peers) > 0 }
+
+// loseMajority destroys the disks of a majority of some group.
+func (o *office) loseMajority(*machine) func() {
+	members := o.shuffled(oneOf(o.rng, o.incident.image.ReplicaGroups()...))
+	if len(members) < 3 {
+		return nil
+	}
+	for _, m := range members[:len(members)/2+1] {
+		o.replaceDisk(m)
+		release := m.keepDown()
+		defer release()
+		if o.oneIn(3) {
+			o.work(o.rng.IntN(10))
+		}
+	}
+	return nil
+}
+
+// backUpOne copies the disk of a running broker, as a snapshot of its volume does.
+func (o *office) backUpOne() {
+	if m := oneOf(o.rng, o.machines...); m.isUp() {
+		o.backUp(m)
+	}
+}
+
+func (o *office) backUp(m *machine) {
+	if m.isDown() {
+		o.end(m)
+	}
+	o.note("broker %d is backed up", m.id)
+	m.backup = m.fs.CrashClone(oneOf(o.rng, 0, 1.0), o.rng)
+}
+
+func (o *office) restore(m *machine) {
+	o.note("broker %d is restored from its backup", m.id)
+	o.end(m)
+	m.mount(m.backup)
+	m.backup, m.isRestored, m.refusal = nil, true, nil
+	o.incident.ruined[m] = true
+}
+
+// restoreOne puts an earlier copy in the place of a disk.
+func (o *office) restoreOne(m *machine) func() {
+	if m.backup == nil {
+		o.backUp(m)
+		o.work(1 + o.rng.IntN(30))
+	}
+	o.destroy(func() { o.restore(m) })
+	return nil
+}
+
+// restoreAll restores all disks from copies that were taken one after the other.
+func (o *office) restoreAll(*machine) func() {
+	epochs, ids := maps.Clone(o.watched.epochs), maps.Clone(o.ids)
+	for _, i := range o.rng.Perm(len(o.machines)) {
+		o.backUp(o.machines[i])
+		ids = maps.Clone(o.ids)
+		o.work(1 + o.rng.IntN(10))
+	}
+	o.destroy(func() {
+		for _, m := range o.machines {
+			o.restore(m)
+		}
+	})
+	// No disk knows of the epochs and producer ids that came later, so clients must start afresh.
+	o.watched.epochs, o.ids = epochs, ids
+	o.abandon(func(*letter) bool { return true })
+	o.doubtAll()
+	o.network = nil
+	return nil
+}
+
+// someWith returns m and at least one other machine.
+func (o *office) someWith(m *machine) []*machine {
+	some := []*machine{m}
+	for _, i := range o.rng.Perm(len(o.machines)) {
+		if other := o.machines[i]; other != m && (len(some) == 1 || o.oneIn(2)) {
+			some = append(some, other)
+		}
+	}
+	return some
+}
+
+// swapAddresses restarts some brokers at each other's addresses, and corrects the configuration of all.
+func (o *office) swapAddresses(m *machine) func() {
+	some := o.someWith(m)
+	for _, one := range some {
+		o.interrupt(one)
+	}
+	for i, one := range some[1:] {
+		one.addr, some[i].addr = some[i].addr, one.addr
+	}
+	for _, one := range o.machines {
+		o.note("broker %d has the address %s", one.id, one.addr)
+		one.flags.Peers = maps.Clone(one.flags.Peers)
+		for id := range one.flags.Peers {
+			one.flags.Peers[id] = o.machines[id-1].addr
+		}
+		if len(one.flags.Join) > 0 {
+			one.flags.Join = o.addrsBeside(one)
+		}
+	}
+	return nil
+}
+
+// staleAddresses lets the names of some brokers lead to each other's machines for a while.
+func (o *office) staleAddresses(m *machine) func() {
+	some := o.someWith(m)
+	o.staleNames = map[string]*machine{}
+	for i, one := range some {
+		o.staleNames[one.addr] = some[(i+1)%len(some)]
+		o.note("the name of broker %d leads to broker %d", one.id, o.staleNames[one.addr].id)
+		if o.oneIn(2) {
+			o.interrupt(one)
+		}
+	}
+	return func() { o.staleNames = nil }
+}

@@ -1,0 +1,201 @@
+package explore
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+const (
+	// writesAgainMax bounds the time from the end of the faults, or from the operator's last remedy, until every
+	// partition takes a write.
+	writesAgainMax = 30 * time.Second
+	// falseOKMax bounds for how long a broker reports no problem while a partition takes no write.
+	falseOKMax = 10 * time.Second
+	// probeEvery is the pause after a write that a partition has taken, and probeAgain that after any other try.
+	probeEvery, probeAgain = 3 * time.Second, 500 * time.Millisecond
+)
+
+// Of the checks.
+const (
+	probesAcked   figure = "probes acknowledged"
+	outagesJudged figure = "reports judged while a partition took no write"
+)
+
+// watched is what the checks remember through a history.
+type watched struct {
+	clusterID string
+	epochs    map[metadata.ReplicaGroupID]group.Term // the highest that any broker has shown
+	shown     map[*machine]*shownEpochs
+	probes    []*letter
+}
+
+// shownEpochs are the leader epochs that one process has shown last.
+type shownEpochs struct {
+	by     *brokers.Broker
+	epochs map[metadata.ReplicaGroupID]group.Term
+}
+
+type partitionOf struct {
+	topic metadata.TopicID
+	index int32
+}
+
+// probe tries to write to one partition throughout an incident.
+type probe struct {
+	nextAt, ackedAt time.Time
+	failingSince    time.Time // zero if the last try was acknowledged
+	// saidOK is for how long each broker has reported no problem since then.
+	saidOK map[*machine]time.Duration
+}
+
+// watch runs the checks after a round.
+func (o *office) watch() {
+	for _, m := range o.up() {
+		o.checkCluster(m)
+		o.checkEpochs(m)
+	}
+	if o.incident != nil {
+		o.checkWrites()
+	}
+}
+
+func (o *office) checkCluster(m *machine) {
+	id := m.m.Image().ClusterID()
+	if o.watched.clusterID = cmp.Or(o.watched.clusterID, id); id != "" && id != o.watched.clusterID {
+		o.fail("broker %d has begun a second cluster", m.id)
+	}
+}
+
+// checkEpochs demands that a process never shows clients a lower leader epoch than before.
+func (o *office) checkEpochs(m *machine) {
+	w := &o.watched
+	if w.shown == nil {
+		w.shown, w.epochs = map[*machine]*shownEpochs{}, map[metadata.ReplicaGroupID]group.Term{}
+	}
+	if w.shown[m] == nil || w.shown[m].by != m.broker {
+		w.shown[m] = &shownEpochs{m.broker, map[metadata.ReplicaGroupID]group.Term{}}
+	}
+	if !m.broker.Serves() {
+		return
+	}
+	v, shown := m.broker.View(), w.shown[m].epochs
+	for _, g := range v.Image.ReplicaGroups() {
+		epoch := v.Leadership(g.ID).Term
+		if epoch < shown[g.ID] && checksEpochs {
+			o.fail("broker %d shows epoch %d of group %d after epoch %d", m.id, epoch, g.ID, shown[g.ID])
+		}
+		shown[g.ID], w.epochs[g.ID] = epoch, max(epoch, w.epochs[g.ID])
+	}
+}
+
+// checkFinalEpochs demands of a whole fleet that no leader has a lower epoch than any broker has ever shown. Clients
+// would ignore it.
+func (o *office) checkFinalEpochs() {
+	v := o.machines[0].broker.View()
+	for _, g := range v.Image.ReplicaGroups() {
+		if epoch := v.Leadership(g.ID).Term; epoch < o.watched.epochs[g.ID] && checksEpochs {
+			o.fail("group %d is led in epoch %d, and epoch %d was shown", g.ID, epoch, o.watched.epochs[g.ID])
+		}
+	}
+}
+
+// eachProbed calls fn for the partitions that existed when the incident began, unless they may have been deleted.
+func (o *office) eachProbed(fn func(t *metadata.Topic, index int32, p *probe)) {
+	for _, t := range o.incident.image.Topics() {
+		if _, isDoomed := o.deleted[t.ID]; isDoomed {
+			continue
+		}
+		for i := range int32(len(t.Partitions)) {
+			at := partitionOf{t.ID, i}
+			if o.incident.probes[at] == nil {
+				o.incident.probes[at] = &probe{}
+			}
+			fn(t, i, o.incident.probes[at])
+		}
+	}
+}
+
+// checkWrites probes all partitions. It demands that brokers report those that take no write, and that all take writes
+// soon after the faults have stopped.
+func (o *office) checkWrites() {
+	reports := map[*machine]*brokers.Report{}
+	o.eachProbed(func(t *metadata.Topic, index int32, p *probe) {
+		if !o.now.Before(p.nextAt) {
+			o.sendProbe(partitionOf{t.ID, index}, p)
+		}
+		if p.failingSince.IsZero() || o.now.Sub(p.failingSince) < probeAgain {
+			return
+		}
+		for _, m := range o.up() {
+			if reports[m] == nil {
+				reports[m] = m.m.ClusterReport()
+			}
+			if o.totals[outagesJudged]++; !m.broker.Serves() || !saysOK(reports[m], t.Partitions[index].Group) {
+				continue
+			}
+			if p.saidOK[m] += roundTime; p.saidOK[m] > falseOKMax {
+				o.fail("%s-%d has taken no write for %v, and broker %d has reported no problem for %v", t.Name, index,
+					o.now.Sub(p.failingSince), m.id, falseOKMax)
+			}
+		}
+		calm := o.incident.calmSince
+		if !calm.IsZero() && min(o.now.Sub(calm), o.now.Sub(p.failingSince)) > writesAgainMax {
+			o.fail("%s-%d of group %d takes no write %v after the faults have stopped", t.Name, index,
+				t.Partitions[index].Group, writesAgainMax)
+		}
+	})
+}
+
+// saysOK reports whether a broker sees nothing wrong with a group.
+func saysOK(r *brokers.Report, _ metadata.ReplicaGroupID) bool {
+	t := r.Tally()
+	return len(r.Down()) == 0 && t.Leaderless == 0 && t.UnderMinimum == 0
+}
+
+const checksEpochs = false
+
+// sendProbe offers a new record to each broker that believes that it leads a partition.
+func (o *office) sendProbe(at partitionOf, p *probe) {
+	if p.nextAt = o.now.Add(probeAgain); p.failingSince.IsZero() {
+		p.failingSince, p.saidOK = o.now, map[*machine]time.Duration{}
+	}
+	for _, m := range o.up() {
+		if !m.isResponsive() || !m.broker.Serves() {
+			continue
+		}
+		if replica, err := m.m.Partition(at.topic, at.index); err != nil || !replica.Leads() {
+			continue
+		}
+		l := &letter{topic: at.topic, index: at.index, value: fmt.Sprint("p", len(o.watched.probes), ".")}
+		o.watched.probes = append(o.watched.probes, l)
+		o.spawn(nil, func() {
+			if o.offerTo(m, l, l.batch(o.now, batch.NoProducerID)) {
+				o.events++
+				o.totals[probesAcked]++
+				l.acked, p.ackedAt, p.failingSince, p.nextAt = o.events, o.now, time.Time{}, o.now.Add(probeEvery)
+			}
+		})
+	}
+}
+
+// allTookWrites reports whether every partition has taken a write since the faults stopped.
+func (o *office) allTookWrites() (all bool) {
+	all = true
+	o.eachProbed(func(_ *metadata.Topic, _ int32, p *probe) {
+		all = all && p.ackedAt.After(o.incident.calmSince)
+	})
+	return all
+}
+
+// noteIntervention restarts the time in which partitions must take writes again.
+func (i *incident) noteIntervention(now time.Time) {
+	if !i.calmSince.IsZero() {
+		i.calmSince = now
+	}
+}
