@@ -3,6 +3,7 @@ package explore
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -87,7 +88,7 @@ func (o *office) checkEpochs(m *machine) {
 	v, shown := m.broker.View(), w.shown[m].epochs
 	for _, g := range v.Image.ReplicaGroups() {
 		epoch := v.Leadership(g.ID).Term
-		if epoch < shown[g.ID] && checksEpochs {
+		if epoch < shown[g.ID] {
 			o.fail("broker %d shows epoch %d of group %d after epoch %d", m.id, epoch, g.ID, shown[g.ID])
 		}
 		shown[g.ID], w.epochs[g.ID] = epoch, max(epoch, w.epochs[g.ID])
@@ -99,7 +100,7 @@ func (o *office) checkEpochs(m *machine) {
 func (o *office) checkFinalEpochs() {
 	v := o.machines[0].broker.View()
 	for _, g := range v.Image.ReplicaGroups() {
-		if epoch := v.Leadership(g.ID).Term; epoch < o.watched.epochs[g.ID] && checksEpochs {
+		if epoch := v.Leadership(g.ID).Term; epoch < o.watched.epochs[g.ID] {
 			o.fail("group %d is led in epoch %d, and epoch %d was shown", g.ID, epoch, o.watched.epochs[g.ID])
 		}
 	}
@@ -152,13 +153,12 @@ func (o *office) checkWrites() {
 	})
 }
 
-// saysOK reports whether a broker sees nothing wrong with a group.
-func saysOK(r *brokers.Report, _ metadata.ReplicaGroupID) bool {
-	t := r.Tally()
-	return len(r.Down()) == 0 && t.Leaderless == 0 && t.UnderMinimum == 0
+// saysOK reports whether a broker sees no problem with a group. A broker that does not hear the leader cannot know
+// more than it says, which is that the leader is down.
+func saysOK(r *brokers.Report, id metadata.ReplicaGroupID) bool {
+	i := slices.IndexFunc(r.Groups, func(g brokers.GroupReport) bool { return g.ID == id })
+	return i >= 0 && !r.Groups[i].Problem.IsLasting() && !slices.Contains(r.Down(), r.Groups[i].Node)
 }
-
-const checksEpochs = false
 
 // sendProbe offers a new record to each broker that believes that it leads a partition.
 func (o *office) sendProbe(at partitionOf, p *probe) {
