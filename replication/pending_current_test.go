@@ -50,6 +50,9 @@ func TestLookupsSeeACommit(t *testing.T) {
 	n := startNode(t)
 	n.acknowledge(n.inTxn(n.txn(5, 0, 0, rec{"later", at(1000)})))
 	n.acknowledge(n.end(5, 0, true))
+	if got, err := n.CountPending(t.Context(), ""); err != nil || got[0].Pending != 1 {
+		t.Fatalf("after the commit marker, the counts are %v: %v", got, err)
+	}
 	if got := n.list(pending.Filter{}, 10); len(got) != 1 {
 		t.Fatalf("after the commit marker, the list is %v", positions(got))
 	}

@@ -75,7 +75,7 @@ func (h *Histogram) Add(o Histogram) {
 // CountByPartition counts what is pending by partition, of one topic or, if it is empty, of all. It
 // reads counters, and of each partition the first entry of the index.
 func CountByPartition(ctx context.Context, n Node, topic string) ([]Count, error) {
-	parts, err := partitionsIn(n, topic, -1)
+	parts, err := updatedPartitions(ctx, n, topic, -1)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func CountByDue(
 	ctx context.Context, n Node, topic string, now timer.UnixMs, scans int,
 ) (Histogram, error) {
 	h := newHistogram()
-	parts, err := partitionsIn(n, topic, -1)
+	parts, err := updatedPartitions(ctx, n, topic, -1)
 	if err != nil {
 		return h, err
 	}

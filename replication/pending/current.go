@@ -52,15 +52,23 @@ func (f *Filter) updateIndex(ctx context.Context, in *partition.Partition) error
 	}
 }
 
-// updateIndexOf is updateIndex for a lookup by position. Steer does not need it: a position comes
-// from a list, and the order of the staging log decides what a command does.
-func updateIndexOf(n Node, topic string, index int32) error {
-	parts, err := partitionsIn(n, topic, max(index, 0))
-	if err != nil || len(parts) == 0 {
-		return err
+// updatedPartitions is partitionsIn for counts and lookups by position, with their indexes updated.
+// Steer does not need it: a position comes from a list, and the order of the staging log decides
+// what a command does.
+func updatedPartitions(
+	ctx context.Context, n Node, topic string, index int32,
+) ([]*partition.Partition, error) {
+	parts, err := partitionsIn(n, topic, index)
+	if err != nil {
+		return nil, err
 	}
 	var browse Filter
-	ctx, cancel := browse.patience(context.Background())
+	patience, cancel := browse.patience(ctx)
 	defer cancel()
-	return browse.updateIndex(ctx, parts[0])
+	for _, in := range parts {
+		if err := browse.updateIndex(patience, in); err != nil {
+			return nil, err
+		}
+	}
+	return parts, nil
 }

@@ -2,6 +2,7 @@ package pending
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -78,7 +79,7 @@ func read(in *partition.Partition, e entry.Entry) (Record, staging.Record, error
 func Get(
 	n Node, topic string, index int32, p entry.Position,
 ) (Record, error) {
-	if err := updateIndexOf(n, topic, index); err != nil {
+	if _, err := updatedPartitions(context.Background(), n, topic, max(index, 0)); err != nil {
 		return Record{}, err
 	}
 	in, e, err := find(n, topic, index, p)
