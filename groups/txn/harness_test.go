@@ -94,7 +94,8 @@ func (w *world) mustInit(id string) Producer {
 }
 
 func (w *world) add(id string, p Producer, all ...TopicPartition) *answer[error] {
-	return coordinatortest.Ask(w.T, w.C.AddPartitions, PartitionsRequest{TransactionalID: id, Producer: p, Partitions: all})
+	r := PartitionsRequest{TransactionalID: id, Producer: p, Partitions: all}
+	return coordinatortest.Ask(w.T, w.C.AddPartitions, r)
 }
 
 func (w *world) end(id string, p Producer, commit, bump bool) *answer[Response] {

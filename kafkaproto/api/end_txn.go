@@ -17,8 +17,8 @@ const endBumpsEpoch = 5
 //   - A commit with scheduled records, cancellations or message ids also waits for the markers of
 //     the partitions that hold them. After a second it gets CONCURRENT_TRANSACTIONS, and clients
 //     retry.
-//   - A request that is repeated because its answer got lost succeeds under the same conditions, and
-//     says the same. Kafka has CONCURRENT_TRANSACTIONS for it until all markers are written.
+//   - A request that is repeated because its answer got lost succeeds under the same conditions,
+//     and says the same. Kafka has CONCURRENT_TRANSACTIONS for it until all markers are written.
 //
 // Version notes:
 //   - v2: PRODUCER_FENCED, before that INVALID_PRODUCER_EPOCH; v3: flexible
