@@ -150,6 +150,7 @@ func (o *Options) apiOptions() (api.Options, error) {
 	} else {
 		a.Replicas = api.ReplicasOf(o.Replicas)
 		a.Cluster = api.ClusterOf(o.Replicas, o.FindCoordinator, o.AwaitsShards)
+		a.Stalls = o.Replicas.StallTimer()
 		a.Groups, a.Transactions, a.Shares = o.Groups, o.Transactions, o.Shares
 	}
 	a.AdvertisedHost, a.AdvertisedPort = host, port

@@ -10,7 +10,6 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/health"
 	"github.com/chronosdb/chronosdb/cmd/chronos/process"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
 // refusedFor is how long a refusal for want of something counts as one of now: clients that are
@@ -33,22 +32,24 @@ func (r *recent) grows(count int64, now time.Duration, explained bool) bool {
 	return r.at > 0 && now-r.at < refusedFor
 }
 
-// lasting says how long something has been so at every look.
-type lasting struct {
-	isSo  bool
-	began time.Duration
+// startWatcher starts to read everything that the operator is told about. The stall timer and the
+// cluster's report are read apart from the rest, which a hung disk can block.
+func (s *server) startWatcher() *health.Watcher {
+	stalls := s.replicas.StallTimer()
+	sampler := health.NewSampler(s.figures, s.clock, stalls.Stalled)
+	_, began := s.clock.Read()
+	return health.StartWatcher(func() health.Figures {
+		f := sampler.Get()
+		f.Others = append([]condition.Reading{stallReading(stalls.Stall())}, f.Others...)
+		if r := s.replicas.ClusterReport(); r != nil {
+			_, now := s.clock.Read()
+			f.Others = append(f.Others, clusterReadings(r, now-began)...)
+		}
+		return f
+	}, s.clock, s.logger.Named("health"))
 }
 
-func (l *lasting) since(isSo bool, now time.Duration) time.Duration {
-	if !isSo || !l.isSo {
-		l.began = now
-	}
-	l.isSo = isSo
-	return now - l.began
-}
-
-// figures reads everything that the operator is told about. It takes locks for moments only. The
-// watcher calls it, one call at a time.
+// figures reads the state of this server's parts. It is called one call at a time.
 func (s *server) figures() health.Figures {
 	f := health.Figures{
 		Disk:   process.DiskSpace(s.config.DataDir),
@@ -65,11 +66,6 @@ func (s *server) figures() health.Figures {
 	f.Others = []condition.Reading{
 		clockReading(s.replicas.ClockState()),
 		offlineReading(s.replicas.OfflinePartitions()),
-	}
-	if r := s.replicas.ClusterReport(); r != nil {
-		t := r.Tally()
-		f.Others = append(f.Others, brokersReading(r), inSyncReading(t),
-			leaderlessReading(t, s.leaderless.since(t.Leaderless > 0, now)))
 	}
 	return f
 }
@@ -146,58 +142,6 @@ func offlineReading(p replication.OfflinePartitions) condition.Reading {
 	}
 	if more := p.Count - len(p.Names); more > 0 {
 		r.What += fmt.Sprintf(" and %d more", more)
-	}
-	return r
-}
-
-// brokersReading says which brokers are down. That refuses nothing while most are up. No reading of
-// a cluster is ever Stuck: a restart of this broker brings no other one back.
-func brokersReading(c *cluster.Report) condition.Reading {
-	r := condition.Reading{
-		Name: "brokers",
-		Do:   "start what is down, or mend the network; chronos cluster status says what is at risk",
-	}
-	down := c.Down()
-	if len(down) == 0 {
-		return r
-	}
-	r.Level, r.What = condition.Near, fmt.Sprintf("broker %d is down", down[0])
-	if len(down) > 1 {
-		r.What = fmt.Sprintf("brokers %s are down",
-			strings.ReplaceAll(strings.Trim(fmt.Sprint(down), "[]"), " ", ", "))
-	}
-	r.What += fmt.Sprintf(", of %d", len(c.Brokers))
-	if 2*len(down) >= len(c.Brokers) {
-		r.Level = condition.Failing
-	}
-	return r
-}
-
-// electionMax is how long partitions may lack a leader before anybody is told.
-const electionMax = 4 * time.Second
-
-// leaderlessReading says how many partitions have no leader, unless they are just electing one.
-func leaderlessReading(t cluster.Tally, lasts time.Duration) condition.Reading {
-	r := condition.Reading{
-		Name: "leaderless_partitions",
-		What: fmt.Sprintf("no leader serves %d of %d partitions", t.Leaderless, t.All),
-		Do:   "bring back most brokers of their replica groups, which chronos cluster status names",
-	}
-	if t.Stranded > 0 || lasts >= electionMax {
-		r.Level = condition.Failing
-	}
-	return r
-}
-
-func inSyncReading(t cluster.Tally) condition.Reading {
-	r := condition.Reading{
-		Name: "insync_replicas",
-		What: fmt.Sprintf("too few replicas are in sync for acks=all in %d of %d partitions",
-			t.UnderMinimum, t.All),
-		Do: "bring back the replicas that chronos cluster status names, or lower min.insync.replicas",
-	}
-	if t.UnderMinimum > 0 {
-		r.Level = condition.Failing
 	}
 	return r
 }

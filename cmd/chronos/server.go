@@ -64,7 +64,7 @@ type server struct {
 	kafka        *kafkaproto.Server
 	watcher      *health.Watcher
 	refused      struct{ space, handles recent } // for want of them; the watcher's
-	leaderless   lasting                         // partitions; likewise
+	stopTicking  func()                          // of the stall timer; nil on a broker
 	served       chan error                      // what kafka.Serve returned
 }
 
@@ -323,7 +323,10 @@ func (s *server) openFrontend() error {
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
-	s.watcher = health.StartWatcher(s.figures, s.clock, s.logger.Named("health"))
+	if s.broker == nil {
+		s.stopTicking = s.tickStallTimer()
+	}
+	s.watcher = s.startWatcher()
 	s.registry.MustRegister(newExporter(s))
 	s.served = make(chan error, 1)
 	// close stops it through Drain and waits for what it sends.
@@ -332,6 +335,7 @@ func (s *server) openFrontend() error {
 		s.broker.Serve()
 	}
 	s.api.Open(s.replicas, s.shares)
+	s.health.UnreadyWhile(s.unready)
 	s.health.Serves(s.watcher)
 	return nil
 }
@@ -366,6 +370,9 @@ func (s *server) close() error {
 	}
 	if s.watcher != nil {
 		s.watcher.Close()
+	}
+	if s.stopTicking != nil {
+		s.stopTicking()
 	}
 	var errs []error
 	if s.kafka != nil {

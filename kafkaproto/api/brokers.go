@@ -1,6 +1,7 @@
 package api
 
 import (
+	"errors"
 	"net"
 	"slices"
 	"strconv"
@@ -82,6 +83,18 @@ type placed struct {
 	replicas, inSync, offline []int32
 }
 
+// errStaleMetadata closes the connection. Clients then ask another broker, as after a failure.
+var errStaleMetadata = errors.New("this broker's disk hangs and its metadata is out of date; ask" +
+	" another broker")
+
+// checkCurrent refuses to describe topics from metadata that is known to be stale.
+func (s *Service) checkCurrent() error {
+	if v := s.view(); v != nil && v.IsStale() {
+		return errStaleMetadata
+	}
+	return nil
+}
+
 // isPreferred says that the first replica leads.
 func (p placed) isPreferred() bool { return len(p.replicas) > 0 && p.leader == p.replicas[0] }
 
@@ -99,11 +112,14 @@ func placeOf(v *cluster.View, t *metadata.Topic, index int32) placed {
 		return placed{leader: -1, epoch: -1}
 	}
 	p := placed{leader: l.Node, epoch: int32(l.Term), replicas: g.Nodes()}
+	if l.Node == cluster.NoNode && l.Term == 0 {
+		p.epoch = -1 // No leader has been heard of since the start.
+	}
 	for _, node := range p.replicas {
 		switch {
-		case slices.Contains(l.InSync, node):
+		case slices.Contains(l.InSync, node) && !v.Hangs(node):
 			p.inSync = append(p.inSync, node)
-		case !v.Hears(node):
+		case !v.Hears(node) || v.Hangs(node):
 			p.offline = append(p.offline, node)
 		}
 	}

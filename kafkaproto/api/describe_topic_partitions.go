@@ -20,6 +20,9 @@ const describedPartitionsMax = 2000
 func (s *Service) describeTopicPartitions(
 	c *call, r *kmsg.DescribeTopicPartitionsRequest,
 ) (Reply, error) {
+	if err := s.checkCurrent(); err != nil {
+		return nil, err
+	}
 	out := kmsg.NewPtrDescribeTopicPartitionsResponse()
 	out.Version = c.Version
 	image := s.o.Replicas.Image()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -41,7 +42,9 @@ const (
 //     LEADER_NOT_AVAILABLE; names that only the server may use are not created.
 //   - Topics come in the order of the request, each once, or by name.
 //   - An offline partition has no leader, LEADER_NOT_AVAILABLE and its replica among the offline
-//     ones, as after a failed log directory in Kafka.
+//     ones, as after a failed log directory in Kafka. So has every partition of a single node
+//     whose disk hangs. A leader that fails to commit is not named.
+//   - A broker whose metadata is stale because its disk hangs closes the connection.
 //
 // Version notes:
 //   - v1: controller, internal; v2: cluster id; v5: offline replicas; v7: leader epoch
@@ -51,6 +54,9 @@ func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
 	// In turn, because it may create topics, and because a client expects to see what its own
 	// earlier requests have created.
 	answer := inTurn(func(*Waiter) (kmsg.Response, error) {
+		if err := s.checkCurrent(); err != nil {
+			return nil, err
+		}
 		out := kmsg.NewPtrMetadataResponse()
 		out.Version, out.AuthorizedOperations = c.Version, operationsNotAsked
 		defer s.describeBrokers(out) // Last, so that it has all whom the topics name.
@@ -277,19 +283,39 @@ func newTopic(name *string, id [16]byte) kmsg.MetadataResponseTopic {
 	return out
 }
 
+// groupPlace is what the partitions of one replica group share.
+type groupPlace struct {
+	placed
+	outOfService []metadata.PartitionNumber // at the leader; sorted
+}
+
+// isServedAlone reports whether a partition of a single node takes writes.
+func (s *Service) isServedAlone(id metadata.TopicID, index int32) bool {
+	if s.o.Stalls.Stall() > 0 {
+		return false
+	}
+	_, err := s.o.Replicas.Partition(id, index)
+	return err == nil
+}
+
 func (s *Service) describeTopic(t *metadata.Topic) kmsg.MetadataResponseTopic {
 	out := newTopic(kmsg.StringPtr(t.Name), t.ID)
 	out.IsInternal = t.Internal
 	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
-	v, byGroup := s.view(), map[metadata.ReplicaGroupID]placed{}
+	v, byGroup := s.view(), map[metadata.ReplicaGroupID]groupPlace{}
 	for i := range t.Partitions {
 		at, ok := byGroup[t.Partitions[i].Group]
 		if !ok {
-			at = placeOf(v, t, int32(i))
+			at.placed = placeOf(v, t, int32(i))
 		}
-		if v != nil {
+		if v != nil && !ok {
+			if at.leader != -1 {
+				at.leader, at.outOfService = v.Writable(t.Partitions[i].Group)
+			}
 			byGroup[t.Partitions[i].Group] = at
-		} else if _, err := s.o.Replicas.Partition(t.ID, int32(i)); err != nil {
+		}
+		_, isOffline := slices.BinarySearch(at.outOfService, t.Partitions[i].Number)
+		if isOffline || v == nil && !s.isServedAlone(t.ID, int32(i)) {
 			at.leader, at.inSync, at.offline = -1, nil, at.replicas
 		}
 		p := &out.Partitions[i]

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 // Options are what a Service is built from. The floors below are required.
@@ -24,6 +25,8 @@ type Options struct {
 	// AdvertisedHost and AdvertisedPort are where clients are told to connect to.
 	AdvertisedHost string
 	AdvertisedPort int32
+	// Stalls says whether the node's disk hangs. It may be nil.
+	Stalls *vfs.StallTimer
 	// AutoCreate makes topics that a client asks for and that do not exist.
 	AutoCreate bool
 	// BrokerConfigs are shown by DescribeConfigs beside what this package knows.

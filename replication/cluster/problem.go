@@ -57,8 +57,8 @@ var remedies = map[Cause]string{
 	CauseNoLeader:       remedyLook,
 	CauseUnconfirmed:    remedyLook,
 	CauseCommitsNothing: remedyLook,
-	CausePartitionOffline: "see chronos doctor on that broker; restore the partition's files, or" +
-		" delete its topic",
+	CausePartitionOffline: "run chronos doctor on that broker, which names the partitions and says" +
+		" what to do",
 	CauseTooFewInSync: "bring back the replicas that are not in sync, or lower min.insync.replicas",
 }
 
@@ -251,6 +251,14 @@ func NameBrokers(nodes []int32) string {
 		return "broker " + list
 	}
 	return "brokers " + list
+}
+
+// NameGroup returns "group 1" or "the metadata group".
+func NameGroup(id metadata.ReplicaGroupID) string {
+	if id == metadata.MetadataGroup {
+		return "the metadata group"
+	}
+	return fmt.Sprintf("group %d", id)
 }
 
 var obstacleTexts = map[Cause]string{

@@ -74,6 +74,16 @@ func (r *Report) Down() (nodes []int32) {
 	return nodes
 }
 
+// Hung returns the brokers that report a disk that hangs.
+func (r *Report) Hung() (nodes []int32) {
+	for _, s := range r.Brokers {
+		if s.IsHeard && s.DiskHangs {
+			nodes = append(nodes, s.Node)
+		}
+	}
+	return nodes
+}
+
 // Tally counts partitions by what is wrong with them. One may be in several counts.
 type Tally struct {
 	All, UnderReplicated, UnderMinimum, AtRisk, Leaderless, Stranded int

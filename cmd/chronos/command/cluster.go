@@ -19,7 +19,8 @@ const clusterStatusHelp = `Show the brokers and replica groups of a cluster, as 
 that --http names. It asks no other, so it answers also when most are down.
 
 A group is at risk if one more death stops it, and offline if it has no leader. A member that is
-behind lacks so many marks, which are the entries of its group's log.
+behind lacks so many marks, which are the entries of its group's log. For each group that cannot
+take writes, the last lines give the cause and the remedy.
 
 Exit codes: 0 when the broker has answered, whatever it says; chronos doctor judges.`
 
@@ -60,7 +61,7 @@ func printCluster(p *output.Printer, a httpapi.ClusterAnswer) error {
 			up, ahead, level = up+1, fmt.Sprintf("%+dms", *b.ClockAheadMs), strconv.Itoa(b.FeatureLevel)
 		}
 		brokers = append(brokers, []string{
-			nodeCell(b.Node), b.State, output.Graphic(b.KafkaAddr), output.Graphic(b.PeerAddr),
+			nodeCell(b.Node), inWords(b.State), output.Graphic(b.KafkaAddr), output.Graphic(b.PeerAddr),
 			cmp.Or(output.Graphic(b.Rack), "-"), ahead, level,
 		})
 	}
@@ -86,7 +87,26 @@ func printCluster(p *output.Printer, a httpapi.ClusterAnswer) error {
 	if err == nil {
 		err = printSection(p, groups)
 	}
+	if problems := problemRows(a.Groups); err == nil && len(problems) > 0 {
+		err = printSection(p, problems)
+	}
 	return err
+}
+
+// problemRows gives the cause and the remedy for each group that cannot take writes.
+func problemRows(groups []httpapi.ReplicaGroup) (rows [][]string) {
+	for _, g := range groups {
+		if g.Problem == nil {
+			continue
+		}
+		name := fmt.Sprintf("group %d", g.Group)
+		if g.Group == 0 {
+			name = "metadata"
+		}
+		rows = append(rows, []string{name, output.Graphic(g.Problem.What)},
+			[]string{"  to do", output.Graphic(g.Problem.Do)})
+	}
+	return rows
 }
 
 func inWords(state string) string { return strings.ReplaceAll(state, "_", " ") }
@@ -124,6 +144,7 @@ func partitionsCell(n httpapi.ClusterPartitions) string {
 		}
 	}
 	note(n.Offline, "offline")
+	note(n.Unwritable, "cannot take writes")
 	note(n.UnderMinimum, "below min.insync.replicas")
 	note(n.AtRisk, "at risk: one more death stops them")
 	note(n.UnderReplicated, "under-replicated")

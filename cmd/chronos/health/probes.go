@@ -16,8 +16,9 @@ import (
 // is on its way; all else that is wrong comes with 200, as text.
 type Probes struct {
 	ready   atomic.Bool
-	state   atomic.Pointer[string]  // why it is not ready
-	watcher atomic.Pointer[Watcher] // nil before it serves
+	state   atomic.Pointer[string]        // why it is not ready
+	watcher atomic.Pointer[Watcher]       // nil before it serves
+	unready atomic.Pointer[func() string] // see UnreadyWhile
 }
 
 // NewProbes returns those of a server that is starting.
@@ -38,6 +39,10 @@ func (p *Probes) Serves(w *Watcher) {
 	p.watcher.Store(w)
 	p.ready.Store(true)
 }
+
+// UnreadyWhile makes /health/ready, and only that route, respond with 503 while reason returns a
+// text. reason must not block.
+func (p *Probes) UnreadyWhile(reason func() string) { p.unready.Store(&reason) }
 
 // Register adds the routes.
 func (p *Probes) Register(mux *http.ServeMux) {
@@ -81,11 +86,17 @@ func Line(c condition.Condition) string {
 	return fmt.Sprintf("%s: %s; %s", c.Name, c.What, c.Do)
 }
 
-// serveReady answers whether clients are served.
+// serveReady answers whether clients should be sent here, and another broker may be stopped.
 func (p *Probes) serveReady(w http.ResponseWriter, _ *http.Request) {
 	if ready := p.ready.Load(); !ready {
 		answerProbe(w, false, *p.state.Load())
 		return
+	}
+	if unready := p.unready.Load(); unready != nil {
+		if reason := (*unready)(); reason != "" {
+			answerProbe(w, false, reason)
+			return
+		}
 	}
 	answerProbe(w, true, wordOK)
 }

@@ -67,8 +67,15 @@ func TestClusterIsAsDescribed(t *testing.T) {
 	}
 	risky.IsAtRisk, risky.Members = true, []cluster.MemberReport{{Node: 3}}
 	offline := cluster.GroupReport{Leadership: cluster.Leadership{Node: -1}, Partitions: 5, Members: risky.Members}
+	groups := []cluster.GroupReport{whole, short, risky, offline}
+	for _, cause := range cluster.Causes {
+		groups = append(groups, cluster.GroupReport{
+			Problem: cluster.Problem{Cause: cause, Partitions: 1, What: "what", Remedy: "remedy"},
+			Members: []cluster.MemberReport{{IsHeard: true, DiskHangs: true}},
+		})
+	}
 	x.schedules.Report = &cluster.Report{
-		Groups: []cluster.GroupReport{whole, short, risky, offline},
+		Groups: groups,
 		Brokers: []cluster.BrokerState{
 			{Broker: &metadata.Broker{Node: 1, Rack: "a"}, IsHeard: true, Serves: true, Level: 1},
 			{Broker: &metadata.Broker{Node: 2}, IsHeard: true},
@@ -78,12 +85,12 @@ func TestClusterIsAsDescribed(t *testing.T) {
 	body := x.do(request("GET", "/v1/cluster", "")).Body
 	httpapi.CheckDescribed(t, "Cluster", body.Bytes())
 	for _, state := range strings.Fields("up aside down ok under_replicated at_risk offline behind disk_full " +
-		"clock_off copying damaged") {
+		"clock_off copying damaged disk_hangs unwritable") {
 		if !strings.Contains(body.String(), `"state":"`+state+`"`) {
 			t.Errorf("nothing is %s in %s", state, body)
 		}
 	}
-	want := `{"all":11,"under_replicated":4,"under_minimum":0,"at_risk":2,"offline":5}`
+	want := `{"all":11,"under_replicated":4,"under_minimum":0,"at_risk":2,"offline":5,"unwritable":13}`
 	if !strings.Contains(body.String(), want) {
 		t.Errorf("no %s in %s", want, body)
 	}

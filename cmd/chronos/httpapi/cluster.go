@@ -29,12 +29,13 @@ type ClusterPartitions struct {
 	UnderMinimum    int `json:"under_minimum"`
 	AtRisk          int `json:"at_risk"`
 	Offline         int `json:"offline"`
+	Unwritable      int `json:"unwritable"`
 }
 
 // Broker is one broker of a cluster.
 type Broker struct {
 	Node      int32  `json:"node"`
-	State     string `json:"state"` // up, aside or down
+	State     string `json:"state"` // up, aside, disk_hangs or down
 	KafkaAddr string `json:"kafka_addr"`
 	PeerAddr  string `json:"peer_addr"`
 	Rack      string `json:"rack,omitempty"`
@@ -45,12 +46,21 @@ type Broker struct {
 
 // ReplicaGroup is some brokers that have the same partitions.
 type ReplicaGroup struct {
-	Group      uint32   `json:"group"` // 0: that of the metadata
-	State      string   `json:"state"`
-	Leader     int32    `json:"leader"` // -1: none
-	Term       int64    `json:"term"`
-	Partitions int      `json:"partitions"`
-	Members    []Member `json:"members"`
+	Group      uint32        `json:"group"` // 0: that of the metadata
+	State      string        `json:"state"`
+	Leader     int32         `json:"leader"` // -1: none
+	Term       int64         `json:"term"`
+	Partitions int           `json:"partitions"`
+	Members    []Member      `json:"members"`
+	Problem    *GroupProblem `json:"problem,omitempty"`
+}
+
+// GroupProblem says why partitions of a group cannot take writes.
+type GroupProblem struct {
+	Cause      string `json:"cause"`
+	Partitions int    `json:"partitions"`
+	What       string `json:"what"`
+	Do         string `json:"do"`
 }
 
 // Member is a broker in a group.
@@ -67,6 +77,9 @@ const (
 	StateDown = "down"
 )
 
+// stateDiskHangs is the state of a broker whose disk hangs, and of its members.
+const stateDiskHangs = "disk_hangs"
+
 // memberStates are the words for what a member says of itself.
 var memberStates = map[group.Condition]string{
 	group.Fit: StateOK, group.Aside: "aside", group.Full: "disk_full", group.ClockOff: "clock_off",
@@ -81,7 +94,9 @@ func showCluster(c *call) (any, error) {
 	t := r.Tally()
 	answer := &Cluster{
 		ID: r.ClusterID, Asked: r.Self, Controller: r.Controller, FeatureLevel: r.Level,
-		Partitions: ClusterPartitions{t.All, t.UnderReplicated, t.UnderMinimum, t.AtRisk, t.Leaderless},
+		Partitions: ClusterPartitions{
+			t.All, t.UnderReplicated, t.UnderMinimum, t.AtRisk, t.Leaderless, t.Unwritable,
+		},
 	}
 	for _, s := range r.Brokers {
 		answer.Brokers = append(answer.Brokers, brokerOf(s))
@@ -98,7 +113,9 @@ func brokerOf(s cluster.BrokerState) Broker {
 	}
 	if s.IsHeard {
 		ahead := s.Ahead.Milliseconds()
-		if b.State, b.ClockAheadMs, b.FeatureLevel = "up", &ahead, s.Level; !s.Serves {
+		if b.State, b.ClockAheadMs, b.FeatureLevel = "up", &ahead, s.Level; s.DiskHangs {
+			b.State = stateDiskHangs
+		} else if !s.Serves {
 			b.State = memberStates[group.Aside]
 		}
 	}
@@ -110,9 +127,14 @@ func replicaGroupOf(g *cluster.GroupReport) ReplicaGroup {
 		Group: uint32(g.ID), State: StateOK, Leader: g.Node, Term: int64(g.Term),
 		Partitions: g.Partitions,
 	}
+	if p := g.Problem; p.IsLasting() {
+		one.Problem = &GroupProblem{string(p.Cause), p.Partitions, p.What, p.Remedy}
+	}
 	switch {
-	case g.Node == cluster.NoNode:
+	case g.IsLeaderless():
 		one.State = "offline"
+	case one.Problem != nil && g.Problem.Cause != cluster.CauseTooFewInSync:
+		one.State = "unwritable"
 	case g.IsAtRisk:
 		one.State = "at_risk"
 	case g.IsUnderReplicated():
@@ -123,6 +145,8 @@ func replicaGroupOf(g *cluster.GroupReport) ReplicaGroup {
 		switch {
 		case !m.IsHeard:
 			state = StateDown
+		case m.DiskHangs:
+			state = stateDiskHangs
 		case m.Condition >= group.Damaged:
 			state = "damaged"
 		case m.Condition == group.Fit && !m.IsInSync && g.IsConfirmed:

@@ -709,13 +709,14 @@ components:
         partitions:
           type: object
           description: Counts, of which a partition may be in several
-          required: [all, under_replicated, under_minimum, at_risk, offline]
+          required: [all, under_replicated, under_minimum, at_risk, offline, unwritable]
           properties:
             all: { type: integer }
             under_replicated: { type: integer, description: With a leader and a replica that is not in sync }
             under_minimum: { type: integer, description: That refuse acks=all for their min.insync.replicas }
             at_risk: { type: integer, description: That one more death stops }
-            offline: { type: integer, description: Without a leader }
+            offline: { type: integer, description: Without a leader that has committed an entry }
+            unwritable: { type: integer, description: That cannot take writes for any cause; see the groups' problems }
         brokers: { type: array, items: { $ref: "#/components/schemas/Broker" } }
         groups: { type: array, items: { $ref: "#/components/schemas/ReplicaGroup" } }
     Broker:
@@ -726,7 +727,7 @@ components:
         state:
           type: string
           description: One that is aside starts or stops, and takes no clients
-          x-extensible-enum: [up, aside, down]
+          x-extensible-enum: [up, aside, disk_hangs, down]
         kafka_addr: { type: string }
         peer_addr: { type: string }
         rack: { type: string }
@@ -742,10 +743,23 @@ components:
         state:
           type: string
           description: The worst that is so
-          x-extensible-enum: [ok, under_replicated, at_risk, offline]
+          x-extensible-enum: [ok, under_replicated, at_risk, unwritable, offline]
         leader: { type: integer, description: "-1: none" }
         term: { type: integer }
         partitions: { type: integer }
+        problem:
+          type: object
+          description: Why the group cannot take writes; absent if it can, and during an ordinary election
+          required: [cause, partitions, what, do]
+          properties:
+            cause:
+              type: string
+              x-extensible-enum: [awaits_voters, brokers_down, disk_hangs, replica_corrupt, replica_outdated,
+                disk_full, clock_off, replica_copying, no_leader, leader_unconfirmed, commits_nothing,
+                partition_offline, too_few_in_sync]
+            partitions: { type: integer, description: How many are affected }
+            what: { type: string, description: The cause in words }
+            do: { type: string, description: The remedy }
         members:
           type: array
           items:
@@ -756,7 +770,7 @@ components:
               in_sync: { type: boolean }
               state:
                 type: string
-                x-extensible-enum: [ok, behind, aside, disk_full, clock_off, copying, damaged, down]
+                x-extensible-enum: [ok, behind, aside, disk_full, clock_off, copying, damaged, disk_hangs, down]
               behind_marks:
                 type: integer
                 description: Entries of the group's log that it lacks; 0 if it is in sync, or that is not known

@@ -24,6 +24,24 @@ var clusterFamilies = []family{
 		ofBroker(func(s Snapshot) int64 { return int64(s.Cluster.Tally().Leaderless) }),
 	},
 	{
+		"chronos_cluster_unwritable_partitions", "Partitions of the whole cluster that cannot take" +
+			" writes, by cause. Ordinary elections are not counted.", prometheus.GaugeValue, "cause",
+		inCluster(func(r *cluster.Report) map[string]float64 {
+			out := make(map[string]float64, len(cluster.Causes))
+			for _, cause := range cluster.Causes {
+				out[string(cause)] = 0
+			}
+			for _, g := range r.Problems() {
+				out[string(g.Problem.Cause)] += float64(g.Problem.Partitions)
+			}
+			return out
+		}),
+	},
+	{
+		"chronos_cluster_hung_disks", "Brokers that report a disk that hangs.", prometheus.GaugeValue, "",
+		ofBroker(func(s Snapshot) int64 { return int64(len(s.Cluster.Hung())) }),
+	},
+	{
 		"chronos_cluster_clock_ahead_seconds", "By how much another broker's clock is ahead of this" +
 			" one's, less the time that a message takes.", prometheus.GaugeValue, "broker",
 		inCluster(func(r *cluster.Report) map[string]float64 {

@@ -20,6 +20,10 @@ var conditionFamilies = []family{
 		one(func(s Snapshot) float64 { return float64(s.Disk.Free) }),
 	},
 	{
+		"chronos_disk_stall_seconds", "How long the disk of the data directory has been hanging, or 0.",
+		prometheus.GaugeValue, "", one(func(s Snapshot) float64 { return s.Stall.Seconds() }),
+	},
+	{
 		"chronos_limit_used_ratio", "How much of a limit is used; 1 is all of it. Limits that are not" +
 			" set have no sample.", prometheus.GaugeValue, "limit",
 		func(s Snapshot) map[string]float64 {

@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"time"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
@@ -30,6 +32,7 @@ type Snapshot struct {
 	Levels       map[string]condition.Level // of every condition, as the last look has found them
 	Limits       []condition.Limit
 	Disk         condition.Space // of the data directory
+	Stall        time.Duration   // how long that disk has been hanging
 	Now          clock.UnixMs
 	Cluster      *cluster.Report // nil on a single node
 	Peers        peer.Stats

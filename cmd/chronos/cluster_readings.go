@@ -1,0 +1,144 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// clusterReadings turns a report into conditions. serving is how long the broker has accepted
+// clients. No reading of a cluster is ever Stuck: a restart of this broker repairs no other one.
+func clusterReadings(r *cluster.Report, serving time.Duration) []condition.Reading {
+	byName := map[string][]cluster.GroupReport{}
+	for _, g := range r.Problems() {
+		byName[conditionOf(&g)] = append(byName[conditionOf(&g)], g)
+	}
+	readings, all := []condition.Reading{}, r.Tally().All
+	for _, c := range problemConditions {
+		readings = append(readings, problemReading(c.name, c.summary, byName[c.name], all))
+	}
+	return append(readings, brokersReading(r), brokerDisksReading(r),
+		catchingUpReading(r.CatchingUp, serving))
+}
+
+// The conditions that report a cluster.Problem.
+const (
+	leaderlessCondition = "leaderless_partitions"
+	unwritableCondition = "unwritable_partitions"
+	inSyncCondition     = "insync_replicas"
+	metadataCondition   = "metadata_quorum"
+)
+
+// problemConditions has their summaries, in which COUNT stands for the number of partitions.
+var problemConditions = []struct{ name, summary string }{
+	{leaderlessCondition, "no leader serves COUNT"},
+	{unwritableCondition, "writes fail in COUNT"},
+	{inSyncCondition, "too few replicas are in sync for acks=all in COUNT"},
+	{metadataCondition, "topics and configs cannot be changed"},
+}
+
+// conditionOf returns the condition that reports a group's problem.
+func conditionOf(g *cluster.GroupReport) string {
+	switch {
+	case g.ID == metadata.MetadataGroup:
+		return metadataCondition
+	case g.Problem.Cause == cluster.CauseTooFewInSync:
+		return inSyncCondition
+	case g.IsLeaderless():
+		return leaderlessCondition
+	}
+	return unwritableCondition
+}
+
+// problemReading describes the first group of each cause. chronos cluster status lists all groups.
+func problemReading(name, summary string, groups []cluster.GroupReport, all int) condition.Reading {
+	var causes []cluster.Cause
+	var examples, steps []string
+	affected := 0
+	for _, g := range groups {
+		affected += g.Problem.Partitions
+		if slices.Contains(causes, g.Problem.Cause) || g.Partitions == 0 && name != metadataCondition {
+			continue
+		}
+		causes = append(causes, g.Problem.Cause)
+		examples = append(examples, fmt.Sprintf("in %s, %s", cluster.NameGroup(g.ID), g.Problem.What))
+		for step := range strings.SplitSeq(g.Problem.Remedy, "; ") {
+			if !slices.Contains(steps, step) {
+				steps = append(steps, step)
+			}
+		}
+	}
+	if len(causes) == 0 {
+		return condition.Reading{Name: name}
+	}
+	summary = strings.Replace(summary, "COUNT", fmt.Sprintf("%d of %d partitions", affected, all), 1)
+	return condition.Reading{
+		Name: name, Level: condition.Failing, What: summary + ": " + strings.Join(examples, ", and "),
+		Do: strings.Join(append(steps, "chronos cluster status shows every group"), "; "),
+	}
+}
+
+// brokersReading says which brokers are down. That refuses nothing while most are up.
+func brokersReading(c *cluster.Report) condition.Reading {
+	r := condition.Reading{
+		Name: "brokers",
+		Do:   "start what is down, or mend the network; chronos cluster status says what is at risk",
+	}
+	down := c.Down()
+	if len(down) == 0 {
+		return r
+	}
+	verb := "are"
+	if len(down) == 1 {
+		verb = "is"
+	}
+	r.Level = condition.Near
+	r.What = fmt.Sprintf("%s %s down, of %d", cluster.NameBrokers(down), verb, len(c.Brokers))
+	if 2*len(down) >= len(c.Brokers) {
+		r.Level = condition.Failing
+	}
+	return r
+}
+
+// brokerDisksReading says which other brokers have a disk that hangs.
+func brokerDisksReading(c *cluster.Report) condition.Reading {
+	r := condition.Reading{
+		Name: "broker_disks",
+		Do:   "check the disk there; a broker leads nothing until its disk responds again",
+	}
+	hung := slices.DeleteFunc(c.Hung(), func(node int32) bool { return node == c.Self })
+	if len(hung) > 0 {
+		r.Level, r.What = condition.Near, "the disk hangs on "+cluster.NameBrokers(hung)
+	}
+	return r
+}
+
+// catchUpUsual is how long a broker may catch up after its start before that is a condition.
+const catchUpUsual = 10 * time.Second
+
+func catchingUpReading(groups []metadata.ReplicaGroupID, serving time.Duration) condition.Reading {
+	r := condition.Reading{
+		Name: "catching_up", What: catchingUpText(groups),
+		Do: "wait before you stop another broker; chronos cluster status shows how far behind it is",
+	}
+	if len(groups) > 0 && serving >= catchUpUsual {
+		r.Level = condition.Near
+	}
+	return r
+}
+
+func catchingUpText(groups []metadata.ReplicaGroupID) string {
+	const text = "catching up: this broker is not in sync yet"
+	switch len(groups) {
+	case 0:
+		return text
+	case 1:
+		return fmt.Sprintf("%s in %s", text, cluster.NameGroup(groups[0]))
+	}
+	return fmt.Sprintf("%s in %s and %d more", text, cluster.NameGroup(groups[0]), len(groups)-1)
+}

@@ -1,0 +1,67 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
+	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
+)
+
+// stallTick is how often a single node checks whether its disk hangs. A broker does so in its tick.
+const stallTick = time.Second
+
+// tickStallTimer ticks the stall timer of a single node until stop is called.
+func (s *server) tickStallTimer() (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	done, timer := make(chan struct{}), s.clock.NewTimer(stallTick)
+	// stop ends this goroutine and waits for it.
+	go func() {
+		defer close(done)
+		defer timer.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-timer.C():
+				s.replicas.StallTimer().Tick(stallTick)
+				timer.Reset(stallTick)
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+// stallReading reports this server's own disk. stall is how long it has been hanging, or 0.
+func stallReading(stall time.Duration) condition.Reading {
+	r := condition.Reading{
+		Name: "disk_stall",
+		What: fmt.Sprintf("the disk hangs: an operation has not returned for %s, and no writes are taken",
+			flagvalue.ShortDuration(stall.Round(time.Second))),
+		Do: "check the device and the file system of the data directory, and the kernel's log; the" +
+			" server resumes when the disk responds",
+	}
+	if stall > 0 {
+		r.Level = condition.Failing
+	}
+	return r
+}
+
+// unready returns why a server that accepts clients is not ready, or nothing. It takes no lock that
+// a hung disk could block.
+func (s *server) unready() string {
+	if stall := s.replicas.StallTimer().Stall(); stall > 0 {
+		return stallReading(stall).What
+	}
+	if s.broker == nil {
+		return ""
+	}
+	if v := s.broker.View(); !v.IsReady() {
+		return catchingUpText(v.CatchingUp())
+	}
+	return ""
+}
