@@ -43,6 +43,8 @@ type Journal struct {
 
 		index     map[string][]ref // until Recovered
 		confirmed Sequence         // the newest record without entries of an earlier life
+		isTorn    bool             // the previous run left a record that is not intact at the end
+		lastRefs  []string         // the logs whose bytes its last intact record only refers to
 
 		next       Sequence
 		released   Sequence

@@ -81,6 +81,7 @@ func (j *Journal) open() (err error) {
 			return err
 		}
 		j.mu.next = max(j.mu.next, s.next)
+		j.noteTorn(s.torn)
 		if err := s.redo(); err != nil {
 			return err
 		}
@@ -149,7 +150,11 @@ func (j *Journal) indexRecord(f *file, h recordHeader, body []byte) error {
 	if h.entries == 0 {
 		j.mu.confirmed = h.sequence
 	}
+	j.mu.lastRefs = nil
 	return eachEntry(f, h, body, func(at int, e Entry) error {
+		if e.Kind == Ref {
+			j.mu.lastRefs = append(j.mu.lastRefs, e.Log)
+		}
 		j.mu.index[e.Log] = append(j.mu.index[e.Log],
 			ref{file: f, record: uint32(h.position / blockBytes), entry: uint32(at)})
 		return nil

@@ -36,6 +36,8 @@ type scan struct {
 	end     place // behind the newest record
 	empty   *file // the first one behind it without any record
 	gaps    []gap // bounded by the records that there are
+	// torn is where a record behind the newest one was begun and is not intact, if anywhere.
+	torn place
 }
 
 // place is a byte of a file.
@@ -78,6 +80,9 @@ func (s *scan) scanFile(f *file) error {
 			return err
 		}
 		if !ok {
+			if s.torn.file == nil && resemblesRecord(s.buf, f.header, max(s.next, f.header.atLeast), pos) {
+				s.torn = place{f, pos}
+			}
 			pos += blockBytes
 			continue
 		}
@@ -92,7 +97,7 @@ func (s *scan) scanFile(f *file) error {
 		f.last, s.next = h.sequence, h.sequence+1
 		s.newest, s.holder = h, f
 		pos += recordBytes(h.bodyBytes)
-		s.end, s.empty = place{f, pos}, nil
+		s.end, s.empty, s.torn = place{f, pos}, nil, place{}
 	}
 	if s.end.file != f && s.empty == nil {
 		s.empty = f
