@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 )
 
@@ -52,6 +53,9 @@ func (m *Manager) openJournal() error {
 		return j.Close()
 	}
 	m.journal = j
+	if err := cluster.MarkTornWrites(cluster.Disk{FS: m.o.FS, Dir: m.o.DataDir}, j); err != nil {
+		return err
+	}
 	if err := j.Recovered(); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package bounds
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -51,6 +52,16 @@ func (b *Bounds) Append(p []byte) []byte {
 		p = binary.AppendVarint(binary.AppendUvarint(p, uint64(m.End)), int64(m.At))
 	}
 	return binary.AppendVarint(p, int64(b.AppendedBy))
+}
+
+// Check validates bounds that a peer has sent together with the ends of a partition's logs.
+func Check(p []byte, logEnd, stagingEnd batch.Offset) error {
+	b, err := Read(p)
+	if err == nil && (max(b.Start, b.Settled) > logEnd || b.Stated > stagingEnd) {
+		return fmt.Errorf("%w: the bounds %d, %d and %d lie beyond the log ends %d and %d", ErrFormat,
+			b.Start, b.Settled, b.Stated, logEnd, stagingEnd)
+	}
+	return err
 }
 
 // Read returns what Append wrote.

@@ -106,6 +106,9 @@ func (g *Group) takeOffer(from MemberID, offer *CopyOffer) error {
 	if !g.takeAnswer(from, offer.Serial) || g.fetch.offer != nil || s.index < g.copying {
 		return nil
 	}
+	if g.health.lost == Damaged {
+		return g.takeStateAsTiebreaker(s)
+	}
 	if g.copying == 0 && (!g.lacks(s.index, s.term()) || !s.has(g.o.ID)) {
 		g.fetch = nil
 		return nil
@@ -280,8 +283,16 @@ func (g *Group) endCopy() error {
 	if f == nil || f.offer == nil || len(f.todo) > 0 || f.again || !g.isQuiet() {
 		return nil
 	}
-	r := g.newRecord()
-	r.base, r.keep, r.commit, r.whole, r.copying = f.offer, 0, f.offer.index, f.offer.index, 0
+	return g.installOffer()
+}
+
+// installOffer replaces all marks by the offered state. Raft must have nothing ready.
+func (g *Group) installOffer() error {
+	f, r := g.fetch, g.newRecord()
+	r.base, r.keep, r.commit, r.whole = f.offer, 0, f.offer.index, f.offer.index
+	if !g.tiebreak.lacksBytes {
+		r.copying = 0
+	}
 	start := g.own.End()
 	if err := g.writeAhead(r); err != nil {
 		return g.judgeOwn(err)
@@ -289,7 +300,9 @@ func (g *Group) endCopy() error {
 	g.marks.beginWith(f.offer)
 	g.whole, g.copying, g.fetch = f.offer.index, 0, nil
 	g.replicas.tellAll(f.offer)
-	g.o.Logger.Info("this member's copy is whole", zap.Uint64("up_to_mark", uint64(f.offer.index)))
+	if !g.tiebreak.lacksBytes {
+		g.o.Logger.Info("this member's copy is whole", zap.Uint64("up_to_mark", uint64(f.offer.index)))
+	}
 	g.round.then = func() error {
 		// To marks that begin below its commit index Raft answers with that: so the leader hears of it.
 		g.step(&pb.Message{

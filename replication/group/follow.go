@@ -3,6 +3,7 @@ package group
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
@@ -23,6 +24,10 @@ func (g *Group) readInbox() error {
 		if errors.Is(err, errLater) {
 			return nil
 		}
+		if errors.Is(err, errInvalidMessage) {
+			g.logInvalid(g.inbox[0].From, err)
+			err = nil
+		}
 		g.inbox[0].Return()
 		g.inbox[0], g.inbox = nil, g.inbox[1:]
 		if err := g.judge(err); err != nil {
@@ -41,6 +46,9 @@ func (g *Group) take(m *Message) error {
 		return fmt.Errorf("%w: member %d sends messages of version %d; run the same version everywhere",
 			ErrFormat, m.From, m.Version)
 	}
+	if err := g.validate(m); err != nil && !mutant.On(mutant.MessagesUnchecked) {
+		return err
+	}
 	g.hear(m)
 	switch body := m.Body.(type) {
 	case *Hello:
@@ -49,12 +57,21 @@ func (g *Group) take(m *Message) error {
 	case *Dismissal:
 		g.lose(Out, fmt.Errorf("member %d says so", m.From))
 		return nil
+	case *LastEntryRequest:
+		return g.handleLastEntryRequest(m.From, body)
+	case *LastEntryResponse:
+		g.handleLastEntryResponse(m.From, body)
+		return nil
 	}
 	if g.health.lost >= Outdated {
 		return nil
 	}
 	switch body := m.Body.(type) {
 	case *Raft:
+		if body.GetType() == pb.MsgAppResp && m.Condition >= Damaged && !g.usesTiebreakers() &&
+			Term(body.GetTerm()) <= g.marks.term {
+			return nil // A damaged member does not hold the bytes that it acknowledges.
+		}
 		return g.takeRaft(body)
 	case *CopyAsk:
 		return g.offerCopy(m.From, body)
@@ -74,11 +91,14 @@ func (g *Group) takeRaft(m *Raft) error {
 	term := g.raft.BasicStatus().GetTerm()
 	switch t := m.GetType(); {
 	case m.GetTerm() < term:
-	case g.asksJoinerToVote(m.Message), g.witnesses.holdsBack(m.Message):
+	case g.asksJoinerToVote(m.Message), g.witnesses.holdsBack(m.Message), g.refusesVote(m.Message):
 		return nil
 	case t == pb.MsgTimeoutNow && g.condition() != Fit:
 		return nil
 	case t == pb.MsgHeartbeat && Index(m.GetCommit()) > g.marks.last():
+		if g.torn != nil && g.peerKind(MemberID(m.GetFrom())) != PeerExempt {
+			return nil // The next LastEntryRequest makes that leader start a new term.
+		}
 		g.lose(Outdated, fmt.Errorf("member %d knows that it had mark %d, and it has %d", m.GetFrom(),
 			m.GetCommit(), g.marks.last()))
 		return nil
@@ -87,7 +107,9 @@ func (g *Group) takeRaft(m *Raft) error {
 			// Whatever becomes of the message, its sender leads; and this member does not.
 			g.step(&pb.Message{Type: pb.MsgHeartbeat.Enum(), From: m.From, To: m.To, Term: m.Term})
 		}
-		if g.condition() >= Copying {
+		if g.acceptsAsTiebreaker(m) {
+			g.fetch = nil // A damaged member repeats its request only when the leader does.
+		} else if g.condition() >= Copying {
 			return nil
 		}
 		if t == pb.MsgApp {
@@ -129,10 +151,14 @@ func (g *Group) takeMarks(m *Raft) error {
 	for known < len(entries) && l.has(before+1+Index(known), Term(entries[known].GetTerm())) {
 		known++
 	}
+	fresh, err := g.decodeMarks(before+Index(known), entries[known:])
+	if err != nil {
+		return err
+	}
 	if known < len(entries) && before+Index(known) < l.last() {
 		return g.cutMarks(before + Index(known))
 	}
-	taken, err := g.appendMarks(entries[known:], m.Bytes[known:])
+	taken, err := g.appendMarks(fresh, m.Bytes[known:])
 	if err != nil && len(taken) == 0 {
 		return err
 	}
@@ -147,8 +173,13 @@ func (g *Group) takeMarks(m *Raft) error {
 }
 
 // appendMarks appends the bytes of marks, and returns those of which all are there.
-func (g *Group) appendMarks(entries []*pb.Entry, bytes []MarkBytes) (taken []*mark, err error) {
-	if len(entries) > 0 && !g.replicas.areCut() {
+func (g *Group) appendMarks(list []*mark, bytes []MarkBytes) (taken []*mark, err error) {
+	if g.health.lost == Damaged {
+		g.tiebreak.lacksBytes = g.tiebreak.lacksBytes ||
+			slices.ContainsFunc(list, func(m *mark) bool { return len(m.steps) > 0 })
+		return list, nil
+	}
+	if len(list) > 0 && !g.replicas.areCut() {
 		if err := g.tendReplicas(); err != nil {
 			return nil, err
 		}
@@ -156,14 +187,10 @@ func (g *Group) appendMarks(entries []*pb.Entry, bytes []MarkBytes) (taken []*ma
 			return nil, ErrBusy
 		}
 	}
-	for i, e := range entries {
-		m, err := decodeMark(e)
-		if err != nil {
-			return taken, err
-		}
+	for i, m := range list {
 		if err := g.appendBytes(m, bytes[i]); err != nil {
 			if mutant.On(mutant.RaftBeforeBytes) {
-				return append(taken, &mark{entry: e}), nil
+				return append(taken, &mark{entry: m.entry}), nil
 			}
 			for k := range m.steps {
 				g.replicas.cut[m.steps[k].partition] = struct{}{}
@@ -189,6 +216,10 @@ func (g *Group) appendBytes(m *mark, bytes MarkBytes) error {
 			return errDeletedThere
 		}
 		r, err := g.replica(s.partition)
+		if err == nil && endsOf(r) != s.from {
+			return fmt.Errorf("%w: mark %d continues partition %d at %d, and it ends at %d", log.ErrBadBatch,
+				m.index(), s.partition, s.from, endsOf(r))
+		}
 		for _, kind := range kinds {
 			if err == nil && s.from[kind] < s.to[kind] {
 				err = g.appendTo(r, kind, bytes[i][kind], 0)

@@ -37,6 +37,8 @@ type Group struct {
 	// whole is up to where the marks are durable with their bytes, durableCommit how much of the
 	// commit index is.
 	whole, durableCommit Index
+	// durableVote is the term and vote that two separate writes hold: see repeatHeader.
+	durableVote ballot
 	// openedAt is the commit that the start has found. What is applied up to it is no news.
 	openedAt Index
 	// These ask for a round: one that syncs the own log, one that also writes the header.
@@ -52,6 +54,12 @@ type Group struct {
 	haste    haste
 	// witnesses could know this disk for an old one.
 	witnesses witnesses
+	// torn is not nil while a torn last write restricts this member's votes.
+	torn     *tornWrite
+	tiebreak tiebreak
+	// heartbeats and logsInvalidAt belong to the validation of messages.
+	heartbeats    heartbeatContexts
+	logsInvalidAt tick
 	// confirming is the one question to the others that is open, and confirmations counts them.
 	confirming    *Confirmation
 	confirmations uint64
@@ -63,7 +71,8 @@ type Group struct {
 // Status is what a member says of itself.
 type Status struct {
 	Condition Condition
-	Term      Term
+	// Term is the newest durable term. No crash lowers it.
+	Term Term
 	// Leader is who leads as far as this member knows, or 0. Leads says that its own partitions do.
 	Leader MemberID
 	Leads  bool
@@ -83,6 +92,9 @@ type Status struct {
 	// was torn or corrupt. It lists the voters that have yet to report their last entry, or that hold
 	// entries which this member may have acknowledged.
 	AwaitsVoters []MemberID
+	// IsDispensable says that this member is damaged, and that it can be replaced although no majority
+	// is in sync: an intact leader commits with the help of other damaged voters.
+	IsDispensable bool
 }
 
 // Status returns that as of the last Advance. Nobody changes its lists.
@@ -98,7 +110,14 @@ func (g *Group) publish() {
 		Condition: g.condition(), Term: Term(s.GetTerm()), Leader: MemberID(s.Lead),
 		Leads: g.leader.leads, Applied: applied.index, Last: g.marks.last(),
 		Voters: applied.voters(), Learners: applied.learners(), Changing: applied.isJoint(),
-		InSync: g.leader.inSync,
+		InSync: g.leader.inSync, IsDispensable: g.isDispensable(),
+	}
+	if status.Term != g.durableVote.term && !mutant.On(mutant.TermToldEarly) {
+		// Clients remember the highest leader epoch that they have seen, and ignore lower ones.
+		status.Term, status.Leader = g.durableVote.term, 0
+	}
+	if g.torn != nil {
+		status.AwaitsVoters = g.torn.awaited
 	}
 	for id, p := range g.peers {
 		if (p.condition == Damaged || p.condition == Outdated) && applied.has(id) {
@@ -135,7 +154,7 @@ func (g *Group) advance() (wantsCommit bool, err error) {
 		}
 		if g.round != nil {
 			g.resignIfStuck()
-			return g.round.isWritten, nil
+			return g.round.isWritten && len(g.round.owed) > 0, nil
 		}
 		if err := g.turn(); err != nil {
 			return false, err
@@ -179,8 +198,10 @@ func (g *Group) turn() error {
 			return err
 		}
 	}
-	if err := g.releaseHeld(); err != nil {
-		return err
+	for _, step := range []func() error{g.checkTornWrite, g.releaseHeld} {
+		if err := step(); err != nil {
+			return err
+		}
 	}
 	g.standInHaste()
 	if err := g.lead(); err != nil {
@@ -225,7 +246,9 @@ func (g *Group) tick() error {
 	if g.now%heartbeatTicks == 0 {
 		g.greet()
 		g.judgeClock()
+		g.requestLastEntries()
 	}
+	g.tickTiebreak()
 	g.recallDamage()
 	g.tickLeader()
 	if g.now%electionTicks == 0 {
@@ -288,6 +311,10 @@ func (g *Group) newRecord() *record {
 	// Who is out is told again. Who is alone has its logs checked again: they may have been restored.
 	if lost := g.health.lost; lost != Out && (lost != Damaged || !g.isAlone()) {
 		r.lost = g.health.lost
+	}
+	if g.tiebreak.lacksBytes {
+		// As during a copy, a start must not compare the marks with the logs.
+		r.copying = max(r.copying, 1)
 	}
 	for _, id := range slices.Sorted(maps.Keys(g.peers)) {
 		r.counts = append(r.counts, memberCount{id, g.peers[id].count})

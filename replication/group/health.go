@@ -20,12 +20,13 @@ type health struct {
 	fullUntil tick
 	// unreadableUntil is how long it stands aside because a read has failed.
 	unreadableUntil tick
-	clock     clockVerdict
+	clock           clockVerdict
 	// leaderAt is when it last knew of a leader, warnedAt when it last told of bad bytes.
 	leaderAt, warnedAt    tick
 	abstainsUntil         tick // it asks for no votes
 	recallAt              tick // from when on damage that was told is final
 	isAside, isDamageTold bool
+	isWaitLogged          bool // the wait after a torn write
 }
 
 func (g *Group) condition() Condition {
@@ -38,7 +39,8 @@ func (g *Group) condition() Condition {
 		return ClockOff
 	case g.now < h.fullUntil:
 		return Full
-	case h.isAside, g.now < h.unreadableUntil && !mutant.On(mutant.UnreadableLeaderStays):
+	case h.isAside, g.torn != nil,
+		g.now < h.unreadableUntil && !mutant.On(mutant.UnreadableLeaderStays):
 		return Aside
 	}
 	return Fit
@@ -52,7 +54,7 @@ func (g *Group) maySend(m *pb.Message) bool {
 	if t := m.GetType(); t != pb.MsgPreVote && t != pb.MsgVote {
 		return c < Outdated
 	}
-	if g.now < g.health.abstainsUntil {
+	if g.now < g.health.abstainsUntil || g.torn != nil {
 		return false
 	}
 	return c == Fit || c < Copying && g.now-g.health.leaderAt > reluctanceTicks

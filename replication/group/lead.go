@@ -74,7 +74,8 @@ func (g *Group) lead() error {
 		return g.giveUp()
 	case !g.isInCharge():
 		return nil
-	case !g.leader.leads && c != ClockOff && g.replicas.areCut() && len(g.replicas.untold) == 0:
+	case !g.leader.leads && c != ClockOff && g.replicas.areCut() && len(g.replicas.untold) == 0 &&
+		g.hasIntactQuorum(term):
 		if err := g.beginLeading(term); err != nil {
 			return err
 		}
@@ -93,7 +94,7 @@ func (g *Group) giveUp() error {
 }
 
 func (g *Group) beginLeading(term Term) error {
-	if term > math.MaxInt32 {
+	if term > termMax {
 		return fmt.Errorf("term %d is beyond Kafka's leader epochs", term)
 	}
 	g.leader.leads, g.leader.term, g.leader.movedAt = true, term, g.now
@@ -272,8 +273,14 @@ func (g *Group) keepsUp(id MemberID) (ok bool) {
 func (g *Group) countInSync() {
 	enough := max(min(g.leader.lastBefore, g.marks.commit), 1)
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		if MemberID(id) != g.o.ID && Index(p.Match) >= enough {
-			g.peer(MemberID(id)).inSyncUntil = g.now + LagTicks
+		if MemberID(id) == g.o.ID {
+			return
+		}
+		switch other := g.peer(MemberID(id)); {
+		case Index(p.Match) >= enough:
+			other.inSyncUntil = g.now + LagTicks
+		case (!other.isHere(g.now) || other.condition == Aside) && !mutant.On(mutant.ReturnerInSync):
+			other.inSyncUntil = 0 // The grace is for a slow follower, not for one that has been away.
 		}
 	})
 	g.leader.inSync = slices.DeleteFunc(g.marks.applied.voters(), func(id MemberID) bool {
@@ -303,10 +310,15 @@ func (g *Group) sendAsLeader(messages []*pb.Message) error {
 		if !isLeaders(m) || !g.isLeader() || Term(m.GetTerm()) != g.marks.term {
 			continue
 		}
-		if m.GetType() == pb.MsgSnap && g.peer(to).condition < Damaged {
-			g.peer(to).copiesUntil = g.now + silenceTicks
-		}
-		if m.GetType() == pb.MsgApp && g.peer(to).condition >= Copying {
+		switch p := g.peer(to); {
+		case m.GetType() == pb.MsgHeartbeat:
+			g.heartbeats.record(m)
+		case p.condition >= Damaged:
+			g.sendToTiebreaker(m)
+			continue
+		case m.GetType() == pb.MsgSnap:
+			p.copiesUntil = g.now + silenceTicks
+		case p.condition == Copying:
 			continue
 		}
 		if read == nil && len(m.GetEntries()) > 0 {
@@ -355,17 +367,22 @@ func (g *Group) bytesOf(
 	return all, loans, nil
 }
 
-// readAheadMin is how much is read of a log at least, in search of a mark's end.
-const readAheadMin = 4 << 10
+const (
+	// readAheadMin is how much is read of a log at least, in search of a mark's end.
+	readAheadMin = 4 << 10
+	// readBufferMax bounds the buffer that is allocated on the word of a mark's size. It can grow.
+	readBufferMax = 64 << 20
+)
 
 func (g *Group) read(m *mark) (readMark, error) {
 	if len(m.steps) == 0 {
 		return readMark{}, nil
 	}
 	bytes := make(MarkBytes, len(m.steps))
-	buf := lent.Take(int(m.bytes) + readAheadMin)[:0]
+	size := int(min(m.bytes, readBufferMax))
+	buf := lent.Take(size + readAheadMin)[:0]
 	loan := lent.Of(buf)
-	usual := max(int(m.bytes)/len(m.steps), readAheadMin)
+	usual := max(size/len(m.steps), readAheadMin)
 	for i := range m.steps {
 		s := &m.steps[i]
 		if g.o.Host.IsDeleted(s.partition) {

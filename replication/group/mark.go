@@ -34,9 +34,11 @@ type mark struct {
 	written Offset        // of its record in the own log
 }
 
+func (m *mark) isChange() bool { return m.entry.GetType() != pb.EntryNormal }
+
 // change returns the change of members that a mark is, or nil.
 func (m *mark) change() (*pb.ConfChangeV2, error) {
-	if m.entry.GetType() == pb.EntryNormal {
+	if !m.isChange() {
 		return nil, nil
 	}
 	change := &pb.ConfChangeV2{}

@@ -2,6 +2,7 @@ package group
 
 import (
 	"maps"
+	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -22,6 +23,9 @@ type marks struct {
 	term   Term
 	vote   MemberID
 	commit Index
+
+	// isWindowFull holds back the marks for a follower that has too many bytes in flight.
+	isWindowFull func(next Index) bool
 }
 
 // beginWith leaves a state and no marks.
@@ -44,6 +48,14 @@ func (l *marks) has(i Index, t Term) bool {
 	found, err := l.Term(uint64(i))
 	return err == nil && Term(found) == t
 }
+
+// termOf returns the term of a mark that is there, or of the base.
+func (l *marks) termOf(i Index) Term {
+	term, _ := l.Term(uint64(i))
+	return Term(term)
+}
+
+func (l *marks) idOf(i Index) EntryID { return EntryID{l.termOf(i), i} }
 
 func (l *marks) add(m *mark) {
 	l.list = append(l.list, m)
@@ -94,6 +106,10 @@ func (l *marks) InitialState() (*pb.HardState, *pb.ConfState, error) {
 func (l *marks) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 	if Index(lo) <= l.base.index {
 		return nil, raft.ErrCompacted
+	}
+	// Raft passes a size only when it reads for a follower. Given no entries, it sends none.
+	if maxSize != math.MaxUint64 && l.isWindowFull(Index(lo)) {
+		return nil, nil
 	}
 	var entries []*pb.Entry
 	size := uint64(0)

@@ -96,6 +96,27 @@ type SourceLog struct {
 	Rewrites     int64
 }
 
+// LastEntryRequest asks a member for the last entry of its Raft log. A member sends it after a torn
+// write, and only to peers of the kind PeerCurrent.
+type LastEntryRequest struct {
+	Nonce uint64
+	// Last is the sender's last mark.
+	Last Index
+}
+
+// LastEntryResponse is the response to it.
+type LastEntryResponse struct {
+	Nonce uint64
+	Last  EntryID
+	// LeaderTerm is the term in which the sender is Raft's leader, or 0.
+	LeaderTerm Term
+	// Voters are those that decide on the next entry, according to the sender's log.
+	Voters []MemberID
+}
+
+func (*LastEntryRequest) isBody()  {}
+func (*LastEntryResponse) isBody() {}
+
 func (*Raft) isBody()      {}
 func (*Hello) isBody()     {}
 func (*Dismissal) isBody() {}

@@ -37,12 +37,13 @@ type node struct {
 	committer *log.Committer
 	parts     []*replica
 
-	isGone  bool // for good
-	isFull  bool
-	offline [partitionCount]bool
-	clockMs clock.UnixMs      // by how much its clock is off
-	epoch   batch.LeaderEpoch // in which its partitions lead, or 0
-	checked Index             // up to where its marks were compared
+	isGone     bool // for good
+	isFull     bool
+	wasFlipped bool
+	offline    [partitionCount]bool
+	clockMs    clock.UnixMs      // by how much its clock is off
+	epoch      batch.LeaderEpoch // in which its partitions lead, or 0
+	checked    Index             // up to where its marks were compared
 }
 
 // open starts the process.
@@ -65,6 +66,11 @@ func (n *node) open() error {
 			return err
 		}
 	}
+	if _, err := n.fs.Stat("/d/group"); err == nil && j.MayHaveLostLastWrite("group") {
+		if err := MarkTornWrite(n.disk, "/d/group"); err != nil {
+			return err
+		}
+	}
 	buffers, err := log.NewBuffers(log.BuffersOptions{UndrainedBytesMax: 256 << 10, RecentBytesMax: 64 << 10})
 	if err := errors.Join(err, j.Recovered()); err != nil {
 		return err
@@ -84,7 +90,7 @@ func (n *node) open() error {
 		ID: n.id, First: n.first, Dir: "/d/group", Log: o, Committer: n.committer, Host: n, Transport: n.w,
 		Now: func() clock.UnixMs { return n.w.nowMs + n.clockMs }, Logger: n.w.logger, Succeeds: n.w.succeeds,
 		MarkBytes: n.w.markBytes, MessageBytes: 4 << 10, ReserveBytes: 16 << 10, BacklogBytes: 32 << 10,
-		Prefers: n.w.prefers,
+		Prefers: n.w.prefers, PeerKind: n.w.peerKind,
 	})
 	if err == nil && n.w.wanted != nil {
 		err = n.Want(n.w.wanted)
@@ -126,13 +132,18 @@ func (n *node) advance(commits int) error {
 func (n *node) Partitions() []PartitionID { return []PartitionID{0, 1} }
 
 // Replica implements Host.
-func (n *node) Replica(id PartitionID) Replica { return n.parts[id] }
+func (n *node) Replica(id PartitionID) Replica {
+	if id >= partitionCount {
+		return nil
+	}
+	return n.parts[id]
+}
 
 // IsDeleted implements Host.
 func (n *node) IsDeleted(PartitionID) bool { return false }
 
 // IsOffline implements Host.
-func (n *node) IsOffline(id PartitionID) bool { return n.offline[id] }
+func (n *node) IsOffline(id PartitionID) bool { return id < partitionCount && n.offline[id] }
 
 // Lead implements Host.
 func (n *node) Lead(epoch batch.LeaderEpoch) error {
@@ -210,7 +221,7 @@ func (r *replica) Append(kind progress.LogKind, batches []byte, gapsBelow Offset
 }
 
 func (r *replica) Cut(to Ends) error {
-	if !to.Covers(r.committed) {
+	if !to.Covers(r.committed) && !r.n.w.isUnchecked {
 		r.n.w.fail("member %d cuts partition %d to %d, and %d is committed", r.n.id, r.id, to, r.committed)
 	}
 	return errors.Join(r.logs[0].Truncate(to[0]), r.logs[1].Truncate(to[1]))
@@ -222,15 +233,17 @@ func (r *replica) Enlist() {
 }
 
 func (r *replica) Commit(at Position) error {
-	if r.isBlank || r.committed.Covers(at.Ends) {
+	if r.isBlank || r.committed.Covers(at.Ends) || r.n.w.isUnchecked {
 		return nil
 	}
 	if want := fmt.Sprint(at.Ends[visible] / 16); at.Bounds != want {
 		r.n.w.fail("member %d hears of the bounds %q at %d", r.n.id, at.Bounds, at.Ends)
 	}
-	err := r.n.w.checkCommit(r, at.Ends)
+	if err := r.n.w.checkCommit(r, at.Ends); err != nil {
+		return err
+	}
 	r.committed = at.Ends
-	return err
+	return nil
 }
 
 func (r *replica) Snapshot() (s Snapshot, err error) {

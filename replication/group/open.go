@@ -31,6 +31,7 @@ func Open(o Options) (*Group, error) {
 		}
 	}
 	g := &Group{o: o, peers: map[MemberID]*peer{}, replicas: newReplicaWork()}
+	g.marks.isWindowFull, g.tiebreak.from = g.isWindowFull, silenceTicks
 	g.intake.wake = make(chan struct{}, 1)
 	g.intake.mu.grown = map[PartitionID]struct{}{}
 	own, err := openOwnLog(&o, g.Flushed)
@@ -38,7 +39,10 @@ func Open(o Options) (*Group, error) {
 		return nil, err
 	}
 	g.own = own
-	if err := g.recover(); err != nil {
+	if err = g.recover(); err == nil {
+		err = g.loadTornWrite()
+	}
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open the group in %s: %w", o.Dir, err), own.close())
 	}
 	g.awaitWitnesses()
@@ -64,7 +68,9 @@ func (g *Group) recover() error {
 	for _, m := range f.marks {
 		l.add(m)
 	}
-	l.term, l.vote = f.term, f.vote
+	l.term, l.vote, g.durableVote = f.term, f.vote, f.previousVote
+	g.witnesses.expectsStrangers = true
+	g.tiebreak.lacksBytes = f.lost == Damaged && f.copying > 0
 	if !mutant.On(mutant.CommitVolatile) {
 		l.commit = max(l.commit, f.commit)
 	}
@@ -72,14 +78,17 @@ func (g *Group) recover() error {
 	for _, c := range f.counts {
 		g.peers[c.id] = &peer{count: c.count}
 	}
-	if f.lost == Damaged && (g.o.IsVerified && !mutant.On(mutant.VerdictKept) ||
-		mutant.On(mutant.VerdictDropped)) {
+	// A tiebreaker's logs may end where its marks say, and hold other records.
+	if f.lost == Damaged && !g.tiebreak.lacksBytes &&
+		(g.o.IsVerified && !mutant.On(mutant.VerdictKept) || mutant.On(mutant.VerdictDropped)) {
 		f.lost, g.owesHeader = Fit, true
 	}
 	if f.lost != Fit {
 		g.lose(f.lost, errors.New("an earlier start has found it so"))
 	} else if g.copying == 0 { // A copy has put bytes behind the marks, and taken others from them.
-		g.checkReplicas(max(f.whole, f.base.index))
+		if err := g.checkReplicas(max(f.whole, f.base.index)); err != nil {
+			return err
+		}
 	}
 	g.durableCommit = min(l.commit, f.commit)
 	g.openedAt = g.durableCommit
@@ -101,7 +110,7 @@ func (g *Group) create() error {
 		g.replicas.tellAll(first)
 	}
 	g.marks.beginWith(first)
-	g.marks.term, g.whole = first.term(), first.index
+	g.marks.term, g.durableVote.term, g.whole = first.term(), first.term(), first.index
 	r := g.newRecord()
 	r.base = first
 	if err := g.writeAhead(r); err != nil {
@@ -133,17 +142,21 @@ func checkFirst(o *Options) error {
 // checkReplicas holds the marks against the logs.
 //
 // A power cut may keep any part of a commit that was not finished: bytes without a mark, which are
-// cut, and marks without their bytes, which are dropped. Nobody was told of either. But what is
-// missing of the marks up to whole was there, and others may count on it.
-func (g *Group) checkReplicas(whole Index) {
+// cut, and marks without their bytes, which are dropped. Corruption of a finished commit looks the
+// same, so dropped marks are recorded as a torn write. What is missing of the marks up to whole was
+// certainly there, and others may count on it.
+func (g *Group) checkReplicas(whole Index) error {
 	l := &g.marks
 	keep, lack := g.lastWhole()
 	if lack != nil && keep < whole && !mutant.On(mutant.RotTakenForTail) {
 		g.lose(Damaged, lack)
-		return
+		return nil
 	}
 	if keep = max(keep, l.base.index); keep < l.last() && !mutant.On(mutant.StartKeepsMarks) {
-		g.o.Logger.Info("dropping marks whose bytes were never durable",
+		if err := markTornBytes(g.o.Log.FS, g.o.Dir, l.idOf(l.last())); err != nil {
+			return err
+		}
+		g.o.Logger.Info("dropping marks whose bytes a crash has torn",
 			zap.Uint64("from", uint64(keep+1)), zap.Uint64("to", uint64(l.last())))
 		l.cut(keep)
 		// They must be gone for good before other bytes come in the place of theirs.
@@ -151,11 +164,12 @@ func (g *Group) checkReplicas(whole Index) {
 	}
 	if err := g.raiseCommit(); err != nil {
 		g.lose(Damaged, err)
-		return
+		return nil
 	}
 	if !mutant.On(mutant.StartKeepsTail) {
 		g.replicas.cutAll = true
 	}
+	return nil
 }
 
 // lastWhole returns the newest mark up to which the logs have all bytes, and what the next lacks.

@@ -66,6 +66,10 @@ type Options struct {
 	// Succeeds, if not nil, says whether one member is there in the place of another. Nobody loses a
 	// place or a vote then but to such a one: a wish that asks for it is from before that member came.
 	Succeeds func(later, earlier MemberID) bool
+	// PeerKind, if not nil, says whether a member can be asked for its last entry. By default all can.
+	PeerKind func(id MemberID) PeerKind
+	// CheckPosition, if not nil, validates a position with bounds that a peer has sent.
+	CheckPosition func(at Position) error
 	// IsQuiet leaves it to another group of the node to tell of a wrong clock.
 	IsQuiet bool
 	// Dir is the folder of the group's own log, and Log its options: with a journal and buffers.

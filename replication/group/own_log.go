@@ -85,8 +85,10 @@ func (l *ownLog) keepReserve() error {
 // found is what the own log has.
 type found struct {
 	header
-	base  *State  // nil: it has no record
-	marks []*mark // behind it
+	// previousVote is that of the last record but one, or of the only record.
+	previousVote ballot
+	base         *State  // nil: it has no record
+	marks        []*mark // behind it
 }
 
 // read reads all records. The first ones may have marks of which only a later base says that they
@@ -121,7 +123,10 @@ func (l *ownLog) read() (f found, err error) {
 }
 
 func (f *found) take(r *record, at Offset) error {
-	f.header = r.header
+	if f.member == 0 {
+		f.header = r.header
+	}
+	f.previousVote, f.header = ballot{f.term, f.vote}, r.header
 	for n := len(f.marks); n > 0 && f.marks[n-1].index() > r.keep; n-- {
 		f.marks = f.marks[:n-1]
 	}

@@ -48,8 +48,6 @@ func (p *peer) aheadMs() int64 {
 	return slices.Min(p.ahead)
 }
 
-func (p *peer) hasOtherTime() bool { return min(p.aheadMs(), p.theirAheadMs) < -clockOffMaxMs }
-
 func (g *Group) peer(id MemberID) *peer {
 	if p := g.peers[id]; p != nil {
 		return p
@@ -94,30 +92,32 @@ type clockVerdict uint8
 
 const (
 	clockRight clockVerdict = iota
-	// clockDisputed differs from that of the only other member that is here. Neither can be outvoted.
+	// clockDisputed differs from the others' clocks, but no majority is on one side of it. It is the
+	// median, which is the best guess.
 	clockDisputed
 	clockOff
 )
 
-// judgeClock compares the time of day with that of the members that are here. A fast clock delivers
+// judgeClock compares the time of day with that of the voters that are here. A fast clock delivers
 // early, and a slow one makes the delays early that it has counted, once another member leads.
 func (g *Group) judgeClock() {
-	here, others := 0, 0
-	for _, id := range g.marks.applied.all() {
+	here, faster, slower := 0, 0, 0
+	for _, id := range g.marks.applied.voters() {
 		if p := g.peers[id]; p != nil && p.isHere(g.now) && len(p.ahead) > 0 {
-			here++
-			if p.hasOtherTime() {
-				others++
+			if here++; p.aheadMs() < -clockOffMaxMs {
+				faster++
+			} else if p.theirAheadMs < -clockOffMaxMs {
+				slower++
 			}
 		}
 	}
 	verdict := clockRight
 	switch {
-	case 2*others <= here || mutant.On(mutant.ClockUnjudged):
-	case here == 1:
-		verdict = clockDisputed
-	default:
+	case 2*(faster+slower) <= here || mutant.On(mutant.ClockUnjudged):
+	case 2*max(faster, slower) > here+1:
 		verdict = clockOff
+	default:
+		verdict = clockDisputed
 	}
 	if verdict == g.health.clock {
 		return
@@ -131,8 +131,8 @@ func (g *Group) judgeClock() {
 		g.o.Logger.Error("this member's clock differs from most others': it decides no due times,"+
 			" delivers nothing and hands over; set the clock", bound)
 	case clockDisputed:
-		g.o.Logger.Warn("this member's clock differs from that of the only other one that is here; both"+
-			" go on, and records may come early or late: set the clocks", bound)
+		g.o.Logger.Warn("the clocks of the members disagree, and no majority outvotes this one; it may"+
+			" lead, and records may be delivered early or late: set the clocks", bound)
 	default:
 		g.o.Logger.Info("this member's clock agrees with the others' again")
 	}

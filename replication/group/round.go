@@ -15,8 +15,10 @@ type round struct {
 	ready     *raft.Ready // nil: the write is none of Raft's
 	isWritten bool
 	syncs     bool
-	owed      []owedEnd // must be durable
-	then      func() error
+	// repeats says that the header has to be written a second time, and isRepeated that it was.
+	repeats, isRepeated bool
+	owed                []owedEnd // must be durable
+	then                func() error
 }
 
 // owedEnd is up to where a log must be durable.
@@ -37,7 +39,7 @@ func (g *Group) beginRound() error {
 	if g.round != nil {
 		return nil
 	}
-	r := &round{syncs: g.owesSync || g.owesHeader}
+	r := &round{syncs: g.owesSync || g.owesHeader, repeats: g.owesHeader}
 	switch {
 	case g.raft.HasReady():
 		r.ready = new(g.raft.Ready())
@@ -92,10 +94,14 @@ func (g *Group) finishRound() error {
 	if len(r.owed) > 0 {
 		return nil
 	}
-	g.round = nil
 	if r.syncs {
 		g.whole, g.durableCommit = g.marks.last(), g.marks.commit
 	}
+	vote := ballot{g.marks.term, g.marks.vote}
+	if (r.repeats || vote != g.durableVote) && !r.isRepeated && !mutant.On(mutant.VoteWrittenOnce) {
+		return g.repeatHeader(r)
+	}
+	g.round, g.durableVote = nil, vote
 	if r.then != nil {
 		return r.then()
 	}
@@ -111,6 +117,24 @@ func (g *Group) finishRound() error {
 		return err
 	}
 	g.raft.Advance(*r.ready)
+	return nil
+}
+
+// ballot is a term, and the vote that was cast in it.
+type ballot struct {
+	term Term
+	vote MemberID
+}
+
+// repeatHeader extends a round by a second write. A start drops a corrupt last write as a torn one.
+// Peers can return the marks that it held, but not a vote, nor a record that allowed this member to
+// delete something. Rounds that only append or commit marks are never repeated.
+func (g *Group) repeatHeader(r *round) error {
+	if _, err := g.own.write(g.newRecord()); err != nil {
+		return g.judgeOwn(err)
+	}
+	r.isRepeated, r.owed = true, []owedEnd{{log: g.own.Log, end: g.own.End()}}
+	g.own.member.Dirty()
 	return nil
 }
 
@@ -131,8 +155,9 @@ func (g *Group) writeRound(r *round) error {
 	}
 	r.isWritten, g.owesHeader = true, false
 	for _, m := range g.marks.behind(record.keep) {
-		m.written = at
-		r.owe(m, g.o.Host)
+		if m.written = at; !g.tiebreak.lacksBytes {
+			r.owe(m, g.o.Host)
+		}
 	}
 	if r.syncs {
 		r.owed = append(r.owed, owedEnd{log: g.own.Log, end: g.own.End()})
@@ -169,7 +194,9 @@ func (g *Group) writeAhead(r *record) error {
 		return err
 	}
 	g.own.member.Dirty()
-	g.round = &round{isWritten: true, syncs: true, owed: []owedEnd{{g.own.Log, g.own.End(), 0}}}
+	g.round = &round{
+		isWritten: true, syncs: true, repeats: true, owed: []owedEnd{{g.own.Log, g.own.End(), 0}},
+	}
 	return nil
 }
 

@@ -85,7 +85,7 @@ func TestAStartDropsMarksWithoutBytes(t *testing.T) {
 		_, err := leader.own.Flush()
 		w.must(leader, err)
 		w.restart(leader)
-		if s := leader.Status(); s.Last != last-1 || s.Condition != Fit {
+		if s := leader.Status(); s.Last != last-1 || s.Condition >= Copying {
 			w.fail("of %d marks there are %d", last, s.Last)
 		}
 		w.loses = nil
@@ -520,7 +520,7 @@ func TestAClockThatIsOff(t *testing.T) {
 			// Two that are left alone cannot judge each other.
 			w.node(5 - w.leader().id).isGone = true
 			w.pass(2 * silenceTicks)
-			w.mustSayOnce(1, "only other one")
+			w.mustSayOnce(1, "no majority outvotes")
 			w.elect(1)
 		})
 	}

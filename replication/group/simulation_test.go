@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"flag"
 	"maps"
 	"slices"
@@ -14,7 +15,8 @@ import (
 var simulations = flag.Int("group.seeds", 60, "how many histories TestSimulation runs")
 
 // TestSimulation runs groups through power cuts at any sync, a network that loses, repeats and reorders,
-// full, dead, damaged and old disks, wrong clocks, cleanings and members that come and go.
+// full, dead, damaged and old disks (also two at once), corrupt last writes, read errors, wrong clocks, cleanings
+// and members that come and go.
 func TestSimulation(t *testing.T) {
 	totals := map[string]int{}
 	for seed := range seeds.Fresh(*simulations) {
@@ -27,7 +29,7 @@ func TestSimulation(t *testing.T) {
 	}
 	for name, least := range map[string]float64{
 		"marks": 40, "power cuts": 3, "this member leads": 2, "this member's copy is whole": 1, "logs emptied": 1,
-		"the group has other members": 2, "disks lost": 0.1,
+		"the group has other members": 2, "disks lost": 0.1, "last writes flipped": 0.5, "pairs of disks lost": 0.02,
 	} {
 		if *simulations >= 50 && float64(totals[name]) < least*float64(*simulations) {
 			t.Errorf("%d histories had %d of %q: they are too tame", *simulations, totals[name], name)
@@ -103,6 +105,16 @@ func (s *simulation) step() {
 		s.note("%d deletes what it has", n.id)
 		n.isGone = true
 	}
+	s.replaceIfDamaged(n)
+}
+
+// replaceIfDamaged does what a broker does for a member whose corrupt last write was more than a torn one: a snapshot
+// had been written for the marks in it. No other member may call itself damaged without the simulation's doing.
+func (s *simulation) replaceIfDamaged(n *node) {
+	if n.isUp() && n.Status().Condition == Damaged && n.wasFlipped && slices.Contains(s.wanted, n.id) {
+		s.totals["damaged by a flip"]++
+		s.want(append(without(s.wanted, []MemberID{n.id}), s.add(nil).id)...)
+	}
 }
 
 // start starts a node, whose power may go at any sync.
@@ -140,9 +152,11 @@ func (s *simulation) upset(n *node) {
 	switch k := s.rng.IntN(100); {
 	case k < 8:
 		s.cutPower(n, s.keep())
-	case k < 20:
+	case k < 14:
+		s.corruptLastWrite(n)
+	case k < 24:
 		n.HandOver(MemberID(1 + s.rng.IntN(len(s.nodes))))
-	case k < 30:
+	case k < 32:
 		s.isolate(n.id)
 	case k < 46:
 		s.note("all can talk")
@@ -153,16 +167,60 @@ func (s *simulation) upset(n *node) {
 	case k < 76:
 		n.fill(s.oneIn(2))
 		s.note("the disk of %d is full: %v", n.id, n.isFull)
-	case k < 80:
+	case k < 78:
+		s.note("some reads of %d fail", n.id)
+		s.totals["read faults"]++
+		n.disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: "/d/p*/*.log", Times: 1 + s.rng.IntN(20), Err: vfs.ErrIO})
+	case k < 81:
 		n.clockMs = clock.UnixMs(s.rng.IntN(3)-1) * 60_000
 		s.note("the clock of %d is off by %d ms", n.id, n.clockMs)
 	case k < 85:
 		s.images[n.id] = n.fs.CrashClone(1, s.rng)
 	case k < 92:
 		s.changeVoters()
-	default:
+	case k < 97:
 		s.loseDisk(n)
+	default:
+		s.loseTwoDisks(n)
 	}
+}
+
+// corruptLastWrite flips a bit in the last write of a member, if an intact copy of everything committed remains.
+func (s *simulation) corruptLastWrite(n *node) {
+	committed := s.newest
+	for _, other := range s.up() {
+		committed = max(committed, other.marks.commit)
+	}
+	at := n.durableState()
+	hasCopy := slices.ContainsFunc(s.up(), func(other *node) bool {
+		return other != n && other.condition() < Copying && min(other.whole, other.marks.commit) >= committed &&
+			slices.Contains(at.voters(), other.id) && slices.Contains(s.wanted, other.id)
+	})
+	if s.cutPower(n, 0); hasCopy && !at.isJoint() {
+		n.wasFlipped = s.flipLastWrite(n) || n.wasFlipped
+	}
+}
+
+// loseTwoDisks leaves one of three voters intact. One of the others is damaged, and one is damaged or dead.
+func (s *simulation) loseTwoDisks(intact *node) {
+	others := without(s.wanted, []MemberID{intact.id})
+	if len(s.wanted) != 3 || len(others) != 2 || !s.isStable() || slices.ContainsFunc(others, func(id MemberID) bool {
+		n := s.node(id) // A damaged member must not vote for a log that lacks its marks.
+		return intact.marks.idOf(intact.whole).isBefore(n.marks.idOf(n.marks.last())) ||
+			n.durableState().positions[0].Ends[staging] == 0
+	}) {
+		return
+	}
+	s.totals["pairs of disks lost"]++
+	s.rng.Shuffle(2, func(i, k int) { others[i], others[k] = others[k], others[i] })
+	for i, id := range others {
+		n := s.node(id)
+		s.cutPower(n, 1)
+		n.isGone = i == 0 && s.oneIn(2)
+		s.note("%d loses a staging log, or all: %v", id, n.isGone)
+		s.must(n, errors.Join(n.fs.RemoveAll("/d/p0s"), n.fs.SyncDir("/d")))
+	}
+	s.want(intact.id, s.add(nil).id, s.add(nil).id)
 }
 
 // changeVoters wants one more, one less, or another one, also while the last wish is being worked at.
@@ -184,7 +242,7 @@ func (s *simulation) changeVoters() {
 // hasLostDisk says whether any member still counts on one that will never take a mark again.
 func (s *simulation) hasLostDisk() bool {
 	return slices.ContainsFunc(s.nodes, func(n *node) bool {
-		return !slices.Contains(s.wanted, n.id) && (n.isGone || n.isUp() && n.Status().Condition >= Damaged) &&
+		return !slices.Contains(s.wanted, n.id) && (!n.isUp() || n.Status().Condition >= Damaged) &&
 			!s.isStable()
 	})
 }
@@ -194,7 +252,7 @@ func (s *simulation) hasLostDisk() bool {
 func (s *simulation) isStable() bool {
 	return !slices.ContainsFunc(s.wanted, func(id MemberID) bool {
 		n := s.node(id)
-		if !n.isUp() || n.condition() >= Copying {
+		if !n.isUp() || n.condition() >= Copying || n.torn != nil {
 			return true
 		}
 		at := n.durableState()
@@ -214,8 +272,7 @@ func (s *simulation) loseDisk(n *node) {
 		return
 	}
 	s.totals["disks lost"]++
-	// A log with bytes of the last write only is not taken away: that looks like a power cut in the write.
-	image, had := s.images[n.id], n.durableState().positions[0].Ends
+	image, had := s.images[n.id], endsOf(n.parts[0])
 	s.cutPower(n, 1)
 	switch {
 	case image != nil && s.oneIn(2):
@@ -224,8 +281,6 @@ func (s *simulation) loseDisk(n *node) {
 		delete(s.images, n.id)
 		n.fs, s.isCalm, s.loses = image, true, nil
 		s.must(n, n.open())
-		// The image may be of a voter that was alone, and knows of nobody to wait for: see Bad disks in DESIGN.md.
-		n.o.Prefers = false
 		s.passBusy(2 * heartbeatTicks)
 		s.isCalm = false
 		n.isGone = n.Status().Condition != Outdated // Nobody had heard of any.
@@ -250,6 +305,7 @@ func (s *simulation) end() {
 			s.start(n)
 		}
 		n.fill(false)
+		s.replaceIfDamaged(n)
 	}
 	s.until("the voters are those that are wanted", func() bool {
 		l := s.leader()

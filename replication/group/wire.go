@@ -23,6 +23,8 @@ const (
 	kindCopyOffer
 	kindPieceAsk
 	kindPiece
+	kindLastEntryRequest
+	kindLastEntryResponse
 )
 
 // IsUrgent says that a message must not wait behind bytes: it is small, and its order among those
@@ -89,6 +91,14 @@ func (m *Message) Encode(head []byte) (parts [][]byte, err error) {
 		}
 		p = appendNumbers(appendText(p, b.Snapshot.Data), uint64(len(b.Batches)))
 		parts = append(parts, b.Batches)
+	case *LastEntryRequest:
+		p = begin(kindLastEntryRequest, b.Nonce, uint64(b.Last))
+	case *LastEntryResponse:
+		p = begin(kindLastEntryResponse, b.Nonce, uint64(b.Last.Term), uint64(b.Last.Index),
+			uint64(b.LeaderTerm), uint64(len(b.Voters)))
+		for _, id := range b.Voters {
+			p = appendNumbers(p, uint64(id))
+		}
 	}
 	parts[0] = p
 	return parts, nil
@@ -120,7 +130,7 @@ func Decode(p []byte) (*Message, error) {
 		return nil, fmt.Errorf("%w: a message of %d bytes", ErrFormat, len(p))
 	}
 	kind := p[1]
-	d, err := beginReading(p, min(max(kind, kindRaft), kindPiece))
+	d, err := beginReading(p, min(max(kind, kindRaft), kindLastEntryResponse))
 	if err != nil {
 		return nil, err
 	}
@@ -144,8 +154,12 @@ func Decode(p []byte) (*Message, error) {
 			Serial: d.number(), Term: Term(d.number()), Partition: PartitionID(d.number()),
 			From: d.ends(), To: d.ends(),
 		}
-	default:
+	case kindPiece:
 		m.Body = readPiece(d)
+	case kindLastEntryRequest:
+		m.Body = &LastEntryRequest{Nonce: d.number(), Last: Index(d.number())}
+	default:
+		m.Body = readLastEntryResponse(d)
 	}
 	if !d.IsDone() {
 		return nil, fmt.Errorf("%w: a message of kind %d is broken", ErrFormat, kind)
@@ -163,6 +177,17 @@ func readPiece(d *reader) *Piece {
 		}
 	}
 	b.Snapshot.Data, b.Batches = d.text(), d.text()
+	return b
+}
+
+func readLastEntryResponse(d *reader) *LastEntryResponse {
+	b := &LastEntryResponse{
+		Nonce: d.number(), Last: EntryID{Term(d.Unsigned(termMax)), Index(d.Unsigned(indexMax))},
+		LeaderTerm: Term(d.Unsigned(termMax)),
+	}
+	for range d.Unsigned(peersMax) {
+		b.Voters = append(b.Voters, MemberID(d.number()))
+	}
 	return b
 }
 

@@ -17,6 +17,9 @@ import (
 // witnesses are the members that have said nothing since the start.
 type witnesses struct {
 	unheard []MemberID
+	// expectsStrangers says that the disk may be from before other members joined. Only a sole voter
+	// has to wait for those: any other member needs a peer's vote, and that peer knows them.
+	expectsStrangers bool
 	// held came meanwhile, and would be missed for a timeout: heldMax at most, the newest.
 	held []*pb.Message
 }
@@ -74,10 +77,11 @@ func (w *witnesses) holdsBack(m *pb.Message) bool {
 	return true
 }
 
-// wouldWinUnheard says that this member needs no vote but its own, while learners have not spoken.
-// Raft's own timeout is no shorter than the wait for them.
+// wouldWinUnheard says that this member needs no vote but its own, while other members may still
+// speak. Raft's own timeout is no shorter than the wait for them.
 func (g *Group) wouldWinUnheard() bool {
-	return len(g.witnesses.unheard) > 0 && !mutant.On(mutant.SoleVoterHurries) &&
+	w := &g.witnesses
+	return (len(w.unheard) > 0 || w.expectsStrangers) && !mutant.On(mutant.SoleVoterHurries) &&
 		slices.Equal(g.marks.applied.voters(), []MemberID{g.o.ID})
 }
 
@@ -93,7 +97,7 @@ func (g *Group) asksJoinerToVote(m *pb.Message) bool {
 func (g *Group) releaseHeld() error {
 	w := &g.witnesses
 	if g.now >= witnessTicks {
-		w.unheard = nil
+		w.unheard, w.expectsStrangers = nil, false
 	}
 	if len(w.unheard) > 0 || g.health.lost >= Outdated {
 		return nil

@@ -29,8 +29,10 @@ type world struct {
 	logs      *observer.ObservedLogs
 	markBytes int
 	isCalm    bool
-	succeeds  func(later, earlier MemberID) bool
-	prefers   bool // Options.Prefers of those that start
+	// isUnchecked turns the book off: members get wrong messages that they cannot tell from right ones.
+	isUnchecked bool
+	succeeds    func(later, earlier MemberID) bool
+	prefers     bool // Options.Prefers of those that start
 
 	nodes   []*node // by id, from 1
 	wanted  []MemberID
@@ -101,6 +103,9 @@ func (w *world) note(format string, args ...any) {
 
 func (w *world) describe() (text string) {
 	w.note("the end")
+	for _, line := range w.logs.FilterMessageSnippet("this member's disk is ").FilterLevelExact(zap.ErrorLevel).All() {
+		text += fmt.Sprintln(line.Message[:30], line.ContextMap())
+	}
 	for _, n := range w.nodes {
 		if n.isUp() {
 			text += fmt.Sprintf("member %d: %+v, %v\n", n.id, n.Status(), n.raft.BasicStatus().RaftState)
@@ -118,6 +123,14 @@ func (w *world) add(first []MemberID) *node {
 }
 
 func (w *world) node(id MemberID) *node { return w.nodes[id-1] }
+
+// peerKind exempts a member that is gone for good and has been replaced.
+func (w *world) peerKind(id MemberID) PeerKind {
+	if int(id) <= len(w.nodes) && w.node(id).isGone && w.wanted != nil && !slices.Contains(w.wanted, id) {
+		return PeerExempt
+	}
+	return PeerCurrent
+}
 
 func (w *world) up() []*node {
 	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return !n.isUp() })
@@ -142,7 +155,7 @@ func (w *world) cutPower(n *node, keep float64) {
 
 // Send implements Transport.
 func (w *world) Send(m *Message) {
-	if w.node(m.From).left == nil {
+	if w.node(m.From).left == nil && (!w.isUnchecked || m.To > 0 && m.To <= MemberID(len(w.nodes))) {
 		w.network = append(w.network, m)
 	}
 }
@@ -296,7 +309,7 @@ func (w *world) mustMove(members ...MemberID) {
 // checkMarks demands that an index has one mark, on all members and for ever.
 func (w *world) checkMarks(n *node) {
 	l := &n.marks
-	for i := max(n.checked, l.base.index) + 1; i <= l.applied.index; i++ {
+	for i := max(n.checked, l.base.index) + 1; i <= l.applied.index && !w.isUnchecked; i++ {
 		text := fmt.Sprint(l.at(i).term(), l.at(i).entry.GetType(), l.at(i).entry.GetData())
 		if was, ok := w.marks[i]; ok && was != text {
 			w.fail("member %d applies %s at %d, which was %s", n.id, text, i, was)
@@ -326,7 +339,9 @@ func (w *world) checkWitnesses(n *node) {
 
 // checkLeader demands one leader in a term, who is fit, and has all that is committed and no more.
 func (w *world) checkLeader(n *node) {
-	w.note("%d leads in %d", n.id, n.epoch)
+	if w.note("%d leads in %d", n.id, n.epoch); w.isUnchecked {
+		return
+	}
 	if other, ok := w.leaders[n.epoch]; ok {
 		w.fail("members %d and %d both lead in %d", other, n.id, n.epoch)
 	}

@@ -1,0 +1,61 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// lastEntryLevel is the lowest feature level of a program that knows group.LastEntryRequest.
+const lastEntryLevel = 3
+
+// MarkTornWrites records, for each Raft log in a data directory, whether the journal may have lost
+// its last write. It must run before the journal is reused.
+func MarkTornWrites(disk Disk, j *journal.Journal) error {
+	dir := disk.FS.PathJoin(disk.Dir, datadir.Groups)
+	names, err := disk.FS.List(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("list the Raft logs in %s: %w", dir, err)
+	}
+	for _, name := range names {
+		path := disk.FS.PathJoin(dir, name)
+		if !j.MayHaveLostLastWrite(datadir.Groups + "/" + name) {
+			continue
+		}
+		info, err := disk.FS.Stat(path)
+		if err == nil && info.IsDir() {
+			err = group.MarkTornWrite(disk.FS, path)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// peerKind says whether a member of a replica group can be asked for its last entry.
+func (b *Broker) peerKind(id metadata.ReplicaGroupID, peer group.MemberID) group.PeerKind {
+	image, node := b.store.Image(), nodeOf(peer)
+	if g := image.ReplicaGroup(id); g != nil {
+		if current, ok := g.MemberOn(node); ok && succeeds(memberID(current), peer) {
+			return group.PeerExempt
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch n := b.mu.news[node]; {
+	case image.Level() >= lastEntryLevel || n != nil && n.Level >= lastEntryLevel:
+		return group.PeerCurrent
+	case n == nil:
+		return group.PeerUnknown
+	default:
+		return group.PeerExempt
+	}
+}

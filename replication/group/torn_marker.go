@@ -1,0 +1,75 @@
+package group
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
+)
+
+// tornMarkerName is the file, in the directory of the Raft log, that records a torn last write. It
+// is durable before the start destroys the evidence. It is empty unless it holds a bound.
+const tornMarkerName = "torn"
+
+const tornMarkerFormat = "term %d index %d\n"
+
+// MarkTornWrite records that the Raft log in dir may have lost its last write. The owner of the
+// commit journal calls it before the journal is reused, and before Open.
+func MarkTornWrite(fsys vfs.FS, dir string) error { return writeTornMarker(fsys, dir, nil) }
+
+func writeTornMarker(fsys vfs.FS, dir string, content []byte) error {
+	if err := fsys.WriteFileAtomic(fsys.PathJoin(dir, tornMarkerName), content); err != nil {
+		return fmt.Errorf("record a torn write in %s: %w", dir, err)
+	}
+	return nil
+}
+
+// markTornBytes records that the marks up to last are about to be dropped, because their bytes are
+// torn.
+func markTornBytes(fsys vfs.FS, dir string, last EntryID) error {
+	isMarked, bound, err := readTornMarker(fsys, dir)
+	if err != nil || isMarked && (bound == nil || !bound.isBefore(last)) {
+		return err
+	}
+	if writeTornMarker(fsys, dir, encodeTornMarker(last)) == nil {
+		return nil
+	}
+	return MarkTornWrite(fsys, dir) // An empty file needs no space on a full disk.
+}
+
+func encodeTornMarker(bound EntryID) []byte {
+	p := fmt.Appendf(nil, tornMarkerFormat, bound.Term, bound.Index)
+	return fmt.Appendf(p, "crc32 %08x\n", crc32.ChecksumIEEE(p))
+}
+
+// readTornMarker treats a corrupt file like an empty one, which is the safe choice.
+func readTornMarker(fsys vfs.FS, dir string) (isMarked bool, bound *EntryID, err error) {
+	p, err := fsys.ReadFile(fsys.PathJoin(dir, tornMarkerName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil, nil
+	} else if err != nil {
+		return false, nil, fmt.Errorf("look for a torn write in %s: %w", dir, err)
+	}
+	var e EntryID
+	_, err = fmt.Sscanf(string(p), tornMarkerFormat, &e.Term, &e.Index)
+	if err != nil || !bytes.Equal(p, encodeTornMarker(e)) {
+		return true, nil, nil
+	}
+	return true, &e, nil
+}
+
+// removeTornMarker syncs the removal. A marker that came back could hold a bound that is too low
+// for a later torn write, or make the member wait for a voter without need.
+func removeTornMarker(fsys vfs.FS, dir string) error {
+	err := fsys.Remove(fsys.PathJoin(dir, tornMarkerName))
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		err = fsys.SyncDir(dir)
+	}
+	if err != nil {
+		return fmt.Errorf("remove the record of a torn write in %s: %w", dir, err)
+	}
+	return nil
+}

@@ -1,0 +1,160 @@
+package group
+
+import (
+	"errors"
+	"flag"
+	"math"
+	"math/rand/v2"
+	"testing"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/chronosdb/chronosdb/log/seeds"
+)
+
+// raftMessage is a message of the leader's term from one member to another.
+func raftMessage(leader *node, from, to MemberID, t pb.MessageType, change func(m *Raft)) *Message {
+	m := &Raft{Message: &pb.Message{
+		Type: t.Enum(), From: new(uint64(from)), To: new(uint64(to)), Term: new(uint64(leader.epoch)),
+	}}
+	change(m)
+	return &Message{Version: formatVersion, From: from, To: to, Body: m}
+}
+
+// TestInvalidMessagesAreDropped: the group goes on in the same term, and also after a restart.
+func TestInvalidMessagesAreDropped(t *testing.T) {
+	response := func(t pb.MessageType, change func(m *Raft)) func(*node) *Message {
+		return func(leader *node) *Message { return raftMessage(leader, 3, 1, t, change) }
+	}
+	entry := func(change func(e *pb.Entry)) func(*node) *Message {
+		return func(leader *node) *Message {
+			last, term := uint64(leader.marks.last()), uint64(leader.epoch)
+			e := &pb.Entry{Index: new(last + 1), Term: &term}
+			change(e)
+			return raftMessage(leader, 1, 2, pb.MsgApp, func(m *Raft) {
+				m.Index, m.LogTerm, m.Commit = &last, &term, new(last+1)
+				m.Entries, m.Bytes = []*pb.Entry{e}, []MarkBytes{nil}
+			})
+		}
+	}
+	membership := func(t pb.ConfChangeType, ids ...MemberID) func(*node) *Message {
+		change := &pb.ConfChangeV2{}
+		addChanges(change, t, ids)
+		data, _ := proto.Marshal(change)
+		return entry(func(e *pb.Entry) { e.Type, e.Data = pb.EntryConfChangeV2.Enum(), data })
+	}
+	for name, message := range map[string]func(leader *node) *Message{
+		"a short context":        response(pb.MsgHeartbeatResp, func(m *Raft) { m.Context = []byte("x") }),
+		"a context never sent":   response(pb.MsgHeartbeatResp, func(m *Raft) { m.Context = []byte("12345678") }),
+		"a term beyond int32":    response(pb.MsgHeartbeatResp, func(m *Raft) { m.Term = new(uint64(1 << 31)) }),
+		"the last term of int32": response(pb.MsgHeartbeatResp, func(m *Raft) { m.Term = new(uint64(math.MaxInt32)) }),
+		"a mark that is not yet": response(pb.MsgAppResp, func(m *Raft) { m.Index = new(uint64(1000)) }),
+		"an entry of term 0":     entry(func(e *pb.Entry) { e.Term = nil }),
+		"an entry of no format":  entry(func(e *pb.Entry) { e.Data = []byte("abc") }),
+		"an old kind of change":  entry(func(e *pb.Entry) { e.Type = pb.EntryConfChange.Enum() }),
+		"a change of no format":  entry(func(e *pb.Entry) { e.Type, e.Data = pb.EntryConfChangeV2.Enum(), []byte("abc") }),
+		"a mark of an exabyte":   entry(func(e *pb.Entry) { e.Data = encodeMark(nil, 1<<60) }),
+		"invalid bounds":         entry(func(e *pb.Entry) { e.Data = encodeMark([]step{{bounds: "invalid"}}, 0) }),
+		"the end of no change":   membership(pb.ConfChangeAddNode),
+		"no voters are left":     membership(pb.ConfChangeRemoveNode, 1, 2, 3),
+		"a state without voters": func(leader *node) *Message {
+			s := leader.marks.applied.clone()
+			s.members = &pb.ConfState{Learners: []uint64{2}}
+			return &Message{Version: formatVersion, From: 1, To: 2, Body: &CopyOffer{State: s}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			led(t, 3, func(w *world, leader *node) {
+				m, term := message(leader), leader.Status().Term
+				n := w.node(m.To)
+				n.o.CheckPosition = func(at Position) error {
+					if at.Bounds == "invalid" {
+						return errors.New("invalid bounds")
+					}
+					return nil
+				}
+				w.deliver(m)
+				w.mustMove(1, 2, 3)
+				if w.mustSayOnce(n.id, "dropped an invalid message"); n.Status().Term != term {
+					w.fail("the term has changed from %d to %d", term, n.Status().Term)
+				}
+				w.restart(n)
+				w.elect(n.id)
+			})
+		})
+	}
+}
+
+var wrongHistories = flag.Int("group.wrong", 30, "how many histories TestWrongFields runs")
+
+// TestWrongFields changes single bytes and numbers in real messages, during elections, membership changes and copies.
+// A wrong message can be indistinguishable from a right one, so nothing is demanded of the group's progress. But no
+// member may panic or fail, neither at once nor when it starts with what it has stored.
+func TestWrongFields(t *testing.T) {
+	for seed := range seeds.Fresh(*wrongHistories) {
+		inWorld(t, seed, 3, func(w *world) {
+			w.want(1, 2, 3)
+			w.write(w.elect(1), 8)
+			w.isUnchecked, w.markBytes = true, 4<<10
+			w.loses = func(m *Message) bool {
+				if wrong := withWrongField(m, w.rng); wrong != nil && w.rng.IntN(8) == 0 {
+					w.note("%d gets %+v", m.To, wrong.Body)
+					w.node(m.To).Receive(wrong)
+				}
+				return false
+			}
+			for range 300 {
+				up := w.up()
+				switch n, k := up[w.rng.IntN(len(up))], w.rng.IntN(100); {
+				case k < 3:
+					w.restart(n)
+				case k < 6:
+					n.HandOver(up[w.rng.IntN(len(up))].id)
+				case k < 8 && len(w.nodes) < 6:
+					w.want(w.wanted[1], w.wanted[2], w.add(nil).id)
+				case n.epoch > 0:
+					n.Confirm()
+					w.produce(n, 4)
+				}
+				w.tick()
+				w.exchange(10)
+			}
+		})
+	}
+}
+
+// withWrongField returns a well-formed copy of a message with one wrong field, or nil.
+func withWrongField(m *Message, rng *rand.Rand) *Message {
+	wrong, _ := overTheWire(m)
+	number := func(n uint64) *uint64 {
+		return &[]uint64{0, n - 1, n + 1, n + 100, 1 << 31, 1 << 63, math.MaxUint64}[rng.IntN(7)]
+	}
+	if r, ok := wrong.Body.(*Raft); ok && rng.IntN(2) == 0 {
+		fields := []**uint64{&r.Term, &r.LogTerm, &r.Index, &r.Commit, &r.RejectHint}
+		switch k := rng.IntN(len(fields) + 3); {
+		case k < len(fields) && *fields[k] != nil:
+			*fields[k] = number(**fields[k])
+		case k == len(fields):
+			r.Type = sentTypes[rng.IntN(len(sentTypes))].Enum()
+		case k == len(fields)+1:
+			r.Reject = new(!r.GetReject())
+		default:
+			r.Context = append(make([]byte, 0, 9), byte(rng.IntN(5)))[:1+rng.IntN(9)]
+		}
+		wrong, _ = overTheWire(wrong)
+		return wrong
+	}
+	parts, _ := wrong.Encode(nil)
+	const headerBytes = 7 // A wrong count or condition makes a member outdated, which would end the history early.
+	if len(parts[0]) <= headerBytes {
+		return nil
+	}
+	parts[0][headerBytes+rng.IntN(len(parts[0])-headerBytes)] = byte(rng.IntN(128) >> rng.IntN(7))
+	var p []byte
+	for _, part := range parts {
+		p = append(p, part...)
+	}
+	wrong, _ = Decode(p)
+	return wrong
+}
