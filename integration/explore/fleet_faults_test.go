@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -63,7 +64,8 @@ type troubles struct {
 	// These count the faults that are in force. The index reads on goroutines of its own.
 	readFaults, indexReadFaults atomic.Int32
 	hangFaults, keptDown        int
-	hasFailedReads              atomic.Bool // in this process
+	hungFor                     time.Duration // in this write
+	hasFailedReads              atomic.Bool   // in this process
 }
 
 // mayExit reports whether a fault of the disk explains that the process ends with an error.
@@ -102,7 +104,7 @@ func (m *machine) hang(path string) {
 	}
 	m.f.note("broker %d hangs in a write to %s", m.id, path)
 	m.f.totals[hungWrites]++
-	m.blocked = m.f.running
+	m.blocked, m.hungFor = m.f.running, 0
 	for m.hangFaults > 0 && m.f.await(m) == nil {
 	}
 	m.blocked = nil
@@ -211,6 +213,9 @@ func usedBytes(data []byte) (positions []int) {
 
 // flipBit flips a bit anywhere in a data directory, under a running broker or a stopped one.
 func (o *office) flipBit(m *machine) func() {
+	if o.leavesNothing(nil, m) {
+		return nil
+	}
 	if o.oneIn(2) || !m.isLive() {
 		o.interrupt(m)
 	}
@@ -243,7 +248,6 @@ func (o *office) flip(m *machine, name string, position int) {
 	bit := o.rng.IntN(8)
 	o.note("bit %d of byte %d flips in %s of broker %d", bit, position, name, m.id)
 	m.flipped = append(m.flipped, name)
-	o.incident.flipped[m] = true
 	if err := m.fs.FlipBit(name, int64(position), bit); err != nil && otherPath(name) {
 		o.fail("flip a bit: %w", err)
 	}
@@ -253,7 +257,7 @@ func (o *office) flip(m *machine, name string, position int) {
 // made the record durable. The broker with the intact copy is the last to return.
 func (o *office) flipLastWrite(m *machine) func() {
 	l, others := o.letterFor(m)
-	if l == nil {
+	if l == nil || o.leavesNothing(nil, m) {
 		return nil
 	}
 	absent, witness := others[0], others[1]
@@ -327,8 +331,23 @@ func (o *office) emptyDisk(m *machine) func() {
 	if first := o.machines[0]; !first.hasSeeds() && o.oneIn(2) {
 		m = first
 	}
-	o.replaceDisk(m)
+	if !o.leavesNothing([]*machine{m}, nil) {
+		o.replaceDisk(m)
+	}
 	return nil
+}
+
+// leavesNothing reports whether emptying some disks, or flipping a bit on one, would leave the cluster no disk to go on
+// with, or a group nothing but corrupt ones. Such a fault does not happen: nothing is promised after it.
+func (o *office) leavesNothing(emptied []*machine, flipped *machine) bool {
+	return slices.ContainsFunc(o.incident.image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
+		left := slices.DeleteFunc(slices.Clone(o.machines), func(m *machine) bool {
+			_, isMember := g.MemberOn(m.id)
+			return !isMember && g.ID != metadata.MetadataGroup || o.incident.emptied[m] || slices.Contains(emptied, m)
+		})
+		return (len(left) > 0 || g.ID == metadata.MetadataGroup) &&
+			!slices.ContainsFunc(left, func(m *machine) bool { return m != flipped && len(m.flipped) == 0 })
+	})
 }
 
 func (m *machine) hasSeeds() bool { return len(m.flags.Join)+len(m.flags.Peers) > 0 }
@@ -336,10 +355,11 @@ func (m *machine) hasSeeds() bool { return len(m.flags.Join)+len(m.flags.Peers) 
 // loseMajority destroys the disks of a majority of some group.
 func (o *office) loseMajority(*machine) func() {
 	members := o.shuffled(oneOf(o.rng, o.incident.image.ReplicaGroups()...))
-	if len(members) < 3 {
+	lost := members[:len(members)/2+1]
+	if o.leavesNothing(lost, nil) {
 		return nil
 	}
-	for _, m := range members[:len(members)/2+1] {
+	for _, m := range lost {
 		o.replaceDisk(m)
 		release := m.keepDown()
 		defer release()
@@ -434,6 +454,7 @@ func (o *office) swapAddresses(m *machine) func() {
 			one.flags.Join = o.addrsBeside(one)
 		}
 	}
+	o.incident.hasMoved = true
 	return nil
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-var fleetFaults = flag.String("fleet.faults", "outage",
+var fleetFaults = flag.String("fleet.faults", "outage,read,read-all,hang,stale",
 	"the kinds of fault that incidents draw from, separated by commas; none means all")
 
 // Of incidents.
@@ -23,9 +23,12 @@ const (
 // incident is one fault or two that hit a whole fleet, and the time until the fleet is whole again.
 type incident struct {
 	image *metadata.Image // at the beginning
-	// ruined are the machines whose disks were emptied or restored, and flipped those in which a bit was flipped.
-	ruined, flipped map[*machine]bool
-	torn            map[*machine][]byte // last writes that were flipped, without their zeros
+	// ruined are the machines whose disks were emptied or restored, and emptied the first of those.
+	ruined, emptied map[*machine]bool
+	hasMoved        bool // brokers have changed their addresses
+	// now is the time of the rounds so far. It does not count the jumps of the clocks.
+	now  time.Time
+	torn map[*machine][]byte // last writes that were flipped, without their zeros
 	// calmSince is when the faults stopped, or when the operator last replaced a disk or ran a recovery after that.
 	// It is zero while faults are in force.
 	calmSince time.Time
@@ -70,7 +73,7 @@ func (o *office) during(bringFaults func()) {
 	o.converge()
 	o.totals[incidents]++
 	o.incident = &incident{
-		image: o.machines[0].m.Image(), ruined: map[*machine]bool{}, flipped: map[*machine]bool{},
+		image: o.machines[0].m.Image(), ruined: map[*machine]bool{}, emptied: map[*machine]bool{}, now: o.now,
 		torn: map[*machine][]byte{}, probes: map[partitionOf]*probe{},
 	}
 	for _, m := range o.machines {
@@ -81,9 +84,7 @@ func (o *office) during(bringFaults func()) {
 	o.note("the faults stop")
 	o.heal()
 	for _, m := range o.machines {
-		if o.incident.flipped[m] {
-			o.uncover(m)
-		}
+		o.uncover(m)
 	}
 	for _, m := range o.machines {
 		m.flipped, m.isRestored = nil, false
@@ -106,9 +107,9 @@ func (o *office) work(rounds int) {
 
 // heal waits until every partition has taken a write and the fleet is whole. checkWrites bounds the first.
 func (o *office) heal() {
-	o.incident.calmSince = o.now
+	o.incident.calmSince = o.incident.now
 	for _, p := range o.incident.probes {
-		p.nextAt = o.now
+		p.nextAt = o.incident.now
 	}
 	steady := 0
 	o.until("the cluster is whole after the incident", func() bool {

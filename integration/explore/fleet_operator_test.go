@@ -25,6 +25,7 @@ var (
 func (o *office) operate() {
 	o.acceptClocks()
 	for _, m := range o.machines {
+		o.giveJoinIfUnheard(m)
 		if !m.isRunning && m.keptDown == 0 && (m.refusal == nil || o.oneIn(10)) {
 			o.restart(m)
 		}
@@ -40,7 +41,7 @@ func (o *office) restart(m *machine) {
 		}
 		o.totals[advisedWipes]++
 		o.replaceDisk(m)
-		o.incident.noteIntervention(o.now)
+		o.incident.noteIntervention()
 	}
 	o.start(m)
 }
@@ -49,10 +50,23 @@ func (o *office) restart(m *machine) {
 func (o *office) replaceDisk(m *machine) {
 	flags := m.flags
 	o.destroy(func() { o.wipe(m) })
-	o.incident.ruined[m] = true
+	o.incident.ruined[m], o.incident.emptied[m] = true, true
 	delete(o.incident.torn, m)
 	if m.flags = flags; !m.hasSeeds() {
 		o.totals[emptyFirstDisks]++
+	}
+}
+
+// giveJoinIfUnheard adds --join to a broker without seeds whose disk is empty, if the other brokers may not reach it.
+// It could not tell then that it has had a cluster.
+func (o *office) giveJoinIfUnheard(m *machine) {
+	if m.hasSeeds() || !o.incident.emptied[m] || m.isUp() {
+		return
+	}
+	if len(o.up()) == 0 || o.loses != nil || o.staleNames != nil || o.incident.hasMoved {
+		o.note("broker %d is given --join", m.id)
+		o.end(m)
+		m.flags.Join = o.addrsBeside(m)
 	}
 }
 

@@ -18,6 +18,8 @@ const (
 	writesAgainMax = 30 * time.Second
 	// falseOKMax bounds for how long a broker reports no problem while a partition takes no write.
 	falseOKMax = 10 * time.Second
+	// hungLeaderMax bounds for how long a broker whose disk hangs is shown as a leader, or as healthy.
+	hungLeaderMax = 10 * time.Second
 	// probeEvery is the pause after a write that a partition has taken, and probeAgain that after any other try.
 	probeEvery, probeAgain = 3 * time.Second, 500 * time.Millisecond
 )
@@ -62,7 +64,9 @@ func (o *office) watch() {
 		o.checkEpochs(m)
 	}
 	if o.incident != nil {
+		o.incident.now = o.incident.now.Add(roundTime)
 		o.checkWrites()
+		o.checkHungDisks()
 	}
 }
 
@@ -127,10 +131,10 @@ func (o *office) eachProbed(fn func(t *metadata.Topic, index int32, p *probe)) {
 func (o *office) checkWrites() {
 	reports := map[*machine]*brokers.Report{}
 	o.eachProbed(func(t *metadata.Topic, index int32, p *probe) {
-		if !o.now.Before(p.nextAt) {
+		if !o.incident.now.Before(p.nextAt) {
 			o.sendProbe(partitionOf{t.ID, index}, p)
 		}
-		if p.failingSince.IsZero() || o.now.Sub(p.failingSince) < probeAgain {
+		if p.failingSince.IsZero() || o.incident.now.Sub(p.failingSince) < probeAgain {
 			return
 		}
 		for _, m := range o.up() {
@@ -142,11 +146,11 @@ func (o *office) checkWrites() {
 			}
 			if p.saidOK[m] += roundTime; p.saidOK[m] > falseOKMax {
 				o.fail("%s-%d has taken no write for %v, and broker %d has reported no problem for %v", t.Name, index,
-					o.now.Sub(p.failingSince), m.id, falseOKMax)
+					o.incident.now.Sub(p.failingSince), m.id, falseOKMax)
 			}
 		}
 		calm := o.incident.calmSince
-		if !calm.IsZero() && min(o.now.Sub(calm), o.now.Sub(p.failingSince)) > writesAgainMax {
+		if !calm.IsZero() && min(o.incident.now.Sub(calm), o.incident.now.Sub(p.failingSince)) > writesAgainMax {
 			o.fail("%s-%d of group %d takes no write %v after the faults have stopped", t.Name, index,
 				t.Partitions[index].Group, writesAgainMax)
 		}
@@ -160,10 +164,26 @@ func saysOK(r *brokers.Report, id metadata.ReplicaGroupID) bool {
 	return i >= 0 && !r.Groups[i].Problem.IsLasting() && !slices.Contains(r.Down(), r.Groups[i].Node)
 }
 
+// checkHungDisks demands that every broker reports one whose disk hangs, and does not send clients there.
+func (o *office) checkHungDisks() {
+	for _, hung := range o.up() {
+		if hung.hungFor += roundTime; !hung.hangs() || hung.hungFor <= hungLeaderMax {
+			continue
+		}
+		for _, m := range o.up() {
+			v := m.broker.View()
+			if v.Hears(hung.id) && (!v.Hangs(hung.id) || slices.ContainsFunc(v.Image.ReplicaGroups(),
+				func(g *metadata.ReplicaGroup) bool { return v.Leadership(g.ID).Node == hung.id })) {
+				o.fail("the disk of broker %d has hung for %v, and broker %d does not show it", hung.id, hung.hungFor, m.id)
+			}
+		}
+	}
+}
+
 // sendProbe offers a new record to each broker that believes that it leads a partition.
 func (o *office) sendProbe(at partitionOf, p *probe) {
-	if p.nextAt = o.now.Add(probeAgain); p.failingSince.IsZero() {
-		p.failingSince, p.saidOK = o.now, map[*machine]time.Duration{}
+	if p.nextAt = o.incident.now.Add(probeAgain); p.failingSince.IsZero() {
+		p.failingSince, p.saidOK = o.incident.now, map[*machine]time.Duration{}
 	}
 	for _, m := range o.up() {
 		if !m.isResponsive() || !m.broker.Serves() {
@@ -174,11 +194,13 @@ func (o *office) sendProbe(at partitionOf, p *probe) {
 		}
 		l := &letter{topic: at.topic, index: at.index, value: fmt.Sprint("p", len(o.watched.probes), ".")}
 		o.watched.probes = append(o.watched.probes, l)
+		during := o.incident // The response may come after its end.
 		o.spawn(nil, func() {
 			if o.offerTo(m, l, l.batch(o.now, batch.NoProducerID)) {
 				o.events++
 				o.totals[probesAcked]++
-				l.acked, p.ackedAt, p.failingSince, p.nextAt = o.events, o.now, time.Time{}, o.now.Add(probeEvery)
+				l.acked, p.failingSince = o.events, time.Time{}
+				p.ackedAt, p.nextAt = during.now, during.now.Add(probeEvery)
 			}
 		})
 	}
@@ -194,8 +216,8 @@ func (o *office) allTookWrites() (all bool) {
 }
 
 // noteIntervention restarts the time in which partitions must take writes again.
-func (i *incident) noteIntervention(now time.Time) {
+func (i *incident) noteIntervention() {
 	if !i.calmSince.IsZero() {
-		i.calmSince = now
+		i.calmSince = i.now
 	}
 }
