@@ -3,6 +3,7 @@ package log
 import (
 	"errors"
 	"fmt"
+	"sort"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -122,10 +123,8 @@ func InspectEpochs(fs vfs.FS, path string) ([]EpochStart, error) {
 // at returns the epoch in which a batch at an offset was written; known is false before the oldest
 // start in the history, which forgets.
 func (e epochs) at(o Offset) (epoch LeaderEpoch, known bool) {
-	for i := len(e) - 1; i >= 0; i-- {
-		if e[i].start <= o {
-			return e[i].epoch, true
-		}
+	if n := sort.Search(len(e), func(i int) bool { return e[i].start > o }); n > 0 {
+		return e[n-1].epoch, true
 	}
 	return -1, false
 }

@@ -1,9 +1,12 @@
 package vfs
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"unsafe"
 
+	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -40,4 +43,42 @@ func checkDirect(name string, p []byte, off int64) error {
 			" %d bytes: %w", len(p), off, DirectAlign, unix.EINVAL))
 	}
 	return nil
+}
+
+// Uncached is a file that is read past the page cache where the system can. Its reads reach the
+// disk, and evict nothing.
+type Uncached struct{ file pebblevfs.File }
+
+// OpenUncached opens a file for such reads.
+func OpenUncached(fs FS, name string) (*Uncached, error) {
+	f, err := fs.Open(name, bypassCache{})
+	if err != nil {
+		return nil, err
+	}
+	return &Uncached{f}, nil
+}
+
+// Read returns n bytes at a position, or fewer if the file ends.
+func (u *Uncached) Read(pos, n int64) ([]byte, error) {
+	from := pos &^ (DirectAlign - 1)
+	p := AlignedBuffer(int((pos + n - from + DirectAlign - 1) &^ (DirectAlign - 1)))
+	got, err := u.file.ReadAt(p, from)
+	end := min(int64(got), pos+n-from)
+	if end < pos+n-from && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	return p[min(pos-from, end):end], nil
+}
+
+// Close closes the file.
+func (u *Uncached) Close() error { return u.file.Close() }
+
+// bypassCache is the option of Open for an Uncached file.
+type bypassCache struct{}
+
+// Apply implements pebblevfs.OpenOption.
+func (bypassCache) Apply(f pebblevfs.File) {
+	if fd := f.Fd(); fd != pebblevfs.InvalidFd {
+		readDirect(fd)
+	}
 }

@@ -93,3 +93,14 @@ func mapHuge() (page, mapping []byte) {
 
 // unmap gives a mapping back. It cannot fail for one that mapHuge has made.
 func unmap(mapping []byte) { _ = unix.Munmap(mapping) }
+
+// readDirect makes the reads of a read-only handle bypass the page cache. It leaves the handle as
+// it is if the file system refuses that, or wants another alignment than DirectAlign.
+func readDirect(fd uintptr) {
+	if _, err := unix.FcntlInt(fd, unix.F_SETFL, unix.O_DIRECT); err != nil {
+		return
+	}
+	if _, err := unix.Pread(int(fd), AlignedBuffer(DirectAlign), 0); errors.Is(err, unix.EINVAL) {
+		_, _ = unix.FcntlInt(fd, unix.F_SETFL, 0)
+	}
+}

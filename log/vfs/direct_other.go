@@ -20,3 +20,6 @@ func reserves(string) (bool, error) { return false, nil }
 func mapHuge() (page, mapping []byte) { return nil, nil }
 
 func unmap([]byte) {}
+
+// readDirect is for Linux; elsewhere all reads go through the page cache.
+func readDirect(uintptr) {}
