@@ -31,7 +31,7 @@ var floors = map[string]int{
 	"timer":           5,
 
 	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6,
-	"replication/placement": 6,
+	"replication/placement": 6, "replication/scrub": 6,
 	"replication/producers": 7, "replication/validator": 7, "replication/names": 7, "replication/datadir": 7,
 	"replication/group":     7,
 	"replication/partition": 8, "replication/inspect": 8,

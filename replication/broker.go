@@ -72,7 +72,7 @@ func (m *Manager) adviseBroker(err error) error {
 // is durable, and each partition has a producer snapshot of all of it, as a replica needs.
 func (m *Manager) settleSingle() error {
 	single := &Manager{o: m.o, reads: m.reads}
-	single.o.Broker = nil
+	single.o.Broker, single.o.ScrubInterval = nil, 0
 	err := single.open(context.Background())
 	if offline := single.OfflinePartitions(); err == nil && offline.Count > 0 {
 		err = fmt.Errorf("%w: %d partitions are offline (%s); restore them or delete their topics before"+
@@ -125,7 +125,9 @@ func (h *host) Follow(image *metadata.Image, isAll bool) error {
 	}
 	for _, o := range todo {
 		if s := o.slot; s.offline != nil && (s.isMissing() || damageOf(s.offline) == nil) {
-			err = s.offline
+			if err == nil || partition.IsTransient(err) { // The worst one counts.
+				err = s.offline
+			}
 		} else if s.offline == nil && h.opened {
 			s.partition.Start()
 		}
@@ -158,7 +160,7 @@ func (h *host) planSlots(t *metadata.Topic, todo []opening) ([]slot, []opening) 
 		}
 		if s.partition != nil {
 			h.retire(t.ID, int32(i))
-			h.closeDeleted([]slot{*s})
+			h.closeReplaced(*s, member)
 		}
 		if siblings[member] == nil {
 			siblings[member] = partition.NewGroupSiblings()
@@ -169,7 +171,18 @@ func (h *host) planSlots(t *metadata.Topic, todo []opening) ([]slot, []opening) 
 	return slots, todo
 }
 
-// retire takes a partition out of service whose copy is dropped.
+// closeReplaced closes a partition whose member another one replaces. A later life drops the files.
+// The same life opens them again, so they must have all that the commit journal has.
+func (h *host) closeReplaced(s slot, next *cluster.Member) {
+	if next == nil || next.Renewal() != s.member.Renewal() {
+		h.closeDeleted([]slot{s})
+	} else if err := s.partition.Close(); err != nil && s.offline == nil ||
+		errors.Is(err, log.ErrFailed) {
+		h.fail(err)
+	}
+}
+
+// retire takes a partition out of service that is to be closed.
 func (h *host) retire(id metadata.TopicID, index int32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -14,11 +14,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/lockorder"
-	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/replication/scrub"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -31,7 +31,7 @@ const producerIDBlock = 1000
 type Manager struct {
 	o         Options
 	dir       *log.Dir
-	reads     *vfs.ReadWatch // o.FS
+	reads     *scrub.ReadWatch // o.FS
 	store     *metadata.Store
 	index     *index.Pebble
 	journal   *journal.Journal // nil in periodic mode
@@ -47,6 +47,7 @@ type Manager struct {
 	saver     *worker // of message ids, into the index
 	teller    *worker // of names, to other partitions
 	reopener  *reopener
+	scrubber  *scrub.Scrubber
 	broker    *cluster.Broker  // nil on a single node
 	leaders   *pending.Cluster // likewise
 	member    *cluster.Member  // of MemberOptions

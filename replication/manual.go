@@ -28,9 +28,11 @@ func (m *Manager) CommitOnce() error {
 func (m *Manager) AdvanceGroup() error { return m.member.Step() }
 
 // DeliverOnce runs one step of every schedule, tells partitions of names that others have taken,
-// and reports whether any did something. Only for a Manual manager.
+// and reports whether any did something. It also lets the scrub do what is due by the clock. Only
+// for a Manual manager.
 func (m *Manager) DeliverOnce() (worked bool, err error) {
 	m.clocks.tendIfWoken()
+	m.scrubber.Step()
 	for _, p := range m.partitions() {
 		s := p.Schedule()
 		if s == nil {

@@ -83,7 +83,7 @@ func (m *Manager) openMember() error {
 }
 
 func (m *Manager) disk() cluster.Disk {
-	return cluster.Disk{FS: m.o.FS, Dir: m.o.DataDir, Settled: m.settled}
+	return cluster.Disk{FS: m.o.FS, Dir: m.o.DataDir, Settled: m.settled, Scrub: m.scrubber}
 }
 
 // damageOf returns why a replica is offline for good, or nil. What else keeps one from being opened

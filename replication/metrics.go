@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/replication/scrub"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
@@ -33,8 +34,10 @@ type Metrics struct {
 	PartitionsMax     int // Options.PartitionsMax
 	OfflinePartitions int
 	Offline           []string // names of the first OfflineMetricsMax of them, sorted
-	LogBytes          int64    // of all partition logs
-	StagingBytes      int64    // of all staging logs
+	Scrub             scrub.Report
+	Repairs           int64 // of corrupt batches, from other replicas
+	LogBytes          int64 // of all partition logs
+	StagingBytes      int64 // of all staging logs
 	LogSegments       int
 	StagingSegments   int
 	Topics            []TopicMetrics // at most TopicMetricsMax, and one of the others
@@ -93,6 +96,9 @@ func (m *Manager) Metrics() Metrics {
 	s := Metrics{
 		PartitionsMax: m.o.PartitionsMax, Commits: m.committer.Stats(), Clock: m.ClockState(),
 		IndexBytes: m.index.DiskBytes(),
+	}
+	if s.Scrub = m.ScrubReport(); m.broker != nil {
+		s.Repairs = m.broker.Repairs()
 	}
 	if m.buffers != nil {
 		s.Buffers = m.buffers.Stats()

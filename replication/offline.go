@@ -2,10 +2,13 @@ package replication
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/scrub"
 )
 
 // OfflinePartitions is what is not served while the rest of the node is.
@@ -79,4 +82,33 @@ func (m *Manager) takeOffline(p *partition.Partition) {
 			}
 		}
 	}
+}
+
+// ScrubReport says which files are corrupt or cannot be read. It is cheap.
+func (m *Manager) ScrubReport() scrub.Report { return m.scrubber.Report() }
+
+func (m *Manager) newScrubber() *scrub.Scrubber {
+	return scrub.New(scrub.Options{
+		FS: m.reads, Dir: m.o.DataDir, Clock: m.o.Clock, Logger: m.o.Logger, Logs: m.openLogs,
+		Interval: m.o.ScrubInterval, BytesPerSecond: m.o.ScrubBytesPerSecond,
+	})
+}
+
+// openLogs returns the metadata log, the Raft logs, and the logs of the partitions in service.
+func (m *Manager) openLogs() []*log.Log {
+	all := []*log.Log{m.store.Log()}
+	if m.broker != nil {
+		all = append(all, m.broker.RaftLogs()...)
+	}
+	for _, p := range m.partitions() {
+		all = append(all, p.Replica().Log(progress.Visible), p.Replica().Log(progress.Staging))
+	}
+	return slices.DeleteFunc(all, func(l *log.Log) bool { return l == nil })
+}
+
+// hasBadSector reports whether reads of a file in a folder, or below it, have failed for long.
+func (m *Manager) hasBadSector(dir string) bool {
+	return slices.ContainsFunc(m.reads.Failures(), func(f scrub.ReadFailure) bool {
+		return f.IsLasting() && strings.HasPrefix(f.Path, dir+"/")
+	})
 }

@@ -80,6 +80,11 @@ type Options struct {
 	// CompactionBytesPerSecond bounds what compactions read and write, on average; 0 for no bound, the
 	// default, as that of log.cleaner.io.max.bytes.per.second.
 	CompactionBytesPerSecond int64
+	// ScrubInterval is the time from the start of one scrub of all logs to that of the next. It has no
+	// default: 0 turns the scrub off.
+	ScrubInterval time.Duration
+	// ScrubBytesPerSecond bounds what the scrub reads; default ScrubRateDefault.
+	ScrubBytesPerSecond int64
 	// Broker makes the node one of a cluster; nil: it is single. Open enters, opens and starts it, and
 	// Close closes it.
 	Broker *cluster.Broker
@@ -99,6 +104,9 @@ type Options struct {
 
 // PartitionsMaxDefault is Options.PartitionsMax when it is 0.
 const PartitionsMaxDefault = 50_000
+
+// ScrubRateDefault is Options.ScrubBytesPerSecond when it is 0. It covers 5 TB in a week.
+const ScrubRateDefault = 8 << 20
 
 // EnsureDefaults fills every zero field that stands for a default.
 func (o *Options) EnsureDefaults() {
@@ -150,6 +158,9 @@ func (o *Options) EnsureDefaults() {
 	if o.CompactionMapBytes == 0 {
 		o.CompactionMapBytes = compaction.MapBytesDefault
 	}
+	if o.ScrubBytesPerSecond == 0 {
+		o.ScrubBytesPerSecond = ScrubRateDefault
+	}
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
 	}
@@ -185,6 +196,9 @@ func (o *Options) Validate() error {
 	case o.CompactionBytesPerSecond < 0:
 		return fmt.Errorf("replication: CompactionBytesPerSecond is %d; use 0 for no bound",
 			o.CompactionBytesPerSecond)
+	case o.ScrubInterval < 0 || o.ScrubBytesPerSecond < 0:
+		return fmt.Errorf("replication: ScrubInterval is %s and ScrubBytesPerSecond %d; use no negative"+
+			" value", o.ScrubInterval, o.ScrubBytesPerSecond)
 	case o.MaxClockJump < 0:
 		return fmt.Errorf("replication: MaxClockJump is %s; use 0 to trust the clock", o.MaxClockJump)
 	case o.MaxDowntime < 0:

@@ -82,8 +82,9 @@ type place struct {
 func (r *reopener) reopen() (done bool) {
 	missing, why := r.missing()
 	if len(missing) > 0 && r.told == 0 {
-		r.m.o.Logger.Warn("partitions are offline for want of space or file handles, or because reads"+
-			" fail; they are opened as soon as possible", zap.Int("partitions", len(missing)), zap.Error(why))
+		r.m.o.Logger.Warn("partitions are offline for want of space or file handles, or because"+
+			" reads fail; they are opened as soon as possible",
+			zap.Int("partitions", len(missing)), zap.Error(why))
 		r.told = len(missing)
 	}
 	done = true

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -93,12 +94,16 @@ func (m *Manager) openInto(o opening, spec partition.Spec) {
 // lack notes why a partition could not be opened.
 func (m *Manager) lack(o opening, err error) {
 	name := fmt.Sprintf("%s-%d", o.topic.Name, o.index)
+	if o.slot.member != nil && log.IsReadError(err) && m.hasBadSector(m.dirOf(o)) {
+		// Its group must not wait any longer. It repairs or rebuilds the replica.
+		err = fmt.Errorf("%w: reads keep failing: %w", log.ErrCorrupt, err)
+	}
 	if !partition.IsTransient(err) { // of the others whoever tries them again tells, once for all
 		m.o.Logger.Error("partition is offline", zap.String("partition", name), zap.Error(err))
 	}
 	o.slot.offline = &partition.OfflineError{Partition: name, Err: err}
 	if o.slot.member != nil {
-		o.slot.member.Lack(o.topic.Partitions[o.index].Number, damageOf(o.slot.offline))
+		o.slot.member.Lack(o.topic.Partitions[o.index].Number, m.dirOf(o), damageOf(o.slot.offline))
 	}
 }
 

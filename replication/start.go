@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/replication/scrub"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
@@ -39,7 +40,7 @@ func OpenContext(ctx context.Context, o Options) (*Manager, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Manager{o: o, dir: dir, broker: o.Broker, reads: vfs.WatchReads(o.FS)}
+	m := &Manager{o: o, dir: dir, broker: o.Broker, reads: scrub.WatchReads(o.FS)}
 	m.o.FS = vfs.WithStallTimer(m.reads)
 	if err := m.open(ctx); err != nil {
 		return nil, errors.Join(m.adviseBroker(err), m.closeParts())
@@ -83,6 +84,7 @@ func (m *Manager) openMetadata(ctx context.Context) (err error) {
 func (m *Manager) open(ctx context.Context) (err error) {
 	path := m.o.FS.PathJoin
 	m.mu.slots = map[metadata.TopicID][]slot{}
+	m.scrubber = m.newScrubber()
 	if err := m.openMetadata(ctx); err != nil {
 		return err
 	}
@@ -151,6 +153,9 @@ func (m *Manager) serve() {
 	m.clocks.start()
 	m.keeper.start()
 	m.cleaner.start()
+	if !m.o.Manual {
+		m.scrubber.Start()
+	}
 	if m.opened = true; m.broker != nil {
 		m.leaders = pending.NewCluster(m.broker, m, m.pausesAtOnce())
 		m.broker.Start()

@@ -34,6 +34,9 @@ func (m *Manager) closeParts() error {
 	if m.index != nil {
 		m.index.Interrupt() // first: on a full disk, who is to stop may wait for the index
 	}
+	if m.scrubber != nil {
+		m.scrubber.Stop()
+	}
 	// Groups before the jobs: those may wait for a commit.
 	if m.broker != nil {
 		errs = append(errs, m.broker.Close())

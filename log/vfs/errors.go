@@ -12,6 +12,10 @@ var ErrNoSpace error = unix.ENOSPC
 // ErrIO is the operating system's EIO, for a Fault: the disk did not do it.
 var ErrIO error = unix.EIO
 
+// ErrUnreadable means that the disk returned an error for a read. That says nothing about the
+// bytes, and the read may succeed later.
+var ErrUnreadable = errors.New("log cannot be read")
+
 // ErrLocked is wrapped by the error of Lock when the file is locked already, by this process or by
 // another one.
 var ErrLocked = errors.New("file is locked")

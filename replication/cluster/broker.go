@@ -52,6 +52,7 @@ type Broker struct {
 	members  atomic.Pointer[map[metadata.ReplicaGroupID]*Member]
 	followed atomic.Pointer[metadata.Image]
 	tending  tending
+	repairs  repairs
 	view     atomic.Pointer[View] // stored by beat
 	leading  map[metadata.ReplicaGroupID]leading
 
@@ -87,6 +88,7 @@ func New(o Options) *Broker {
 	o.Logger, o.Weight = cmp.Or(o.Logger, zap.NewNop()), cmp.Or(o.Weight, 100)
 	o.Limits.ReserveBytes = cmp.Or(o.Limits.ReserveBytes, 1<<20)
 	b := &Broker{o: o, token: rand.Text(), pulse: newLoop(), tender: newLoop(), steerer: newLoop()}
+	b.repairs.loop = newLoop()
 	b.life, b.end = context.WithCancel(context.Background())
 	b.self.Store(&identity{})
 	b.leading = map[metadata.ReplicaGroupID]leading{}
@@ -136,6 +138,7 @@ func (b *Broker) eachRunner(fn func(id metadata.ReplicaGroupID, r *runner)) {
 func (b *Broker) Start() {
 	b.serveMetadata()
 	b.serveNames()
+	b.serveRepairs()
 	b.beat()
 	b.isOpen.Store(true)
 	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { r.Start() })
@@ -147,6 +150,7 @@ func (b *Broker) Start() {
 	b.loops.Go(func() { b.pulse.run(b.life, b.beat) })
 	b.loops.Go(func() { b.tender.run(b.life, b.tend) })
 	b.loops.Go(func() { b.steerer.run(b.life, b.steer) })
+	b.loops.Go(func() { b.repairs.run(b.life, b.repair) })
 }
 
 func (b *Broker) runTicks() {
@@ -169,9 +173,11 @@ func (b *Broker) Tick() {
 		b.owesNews.Store(true)
 	}
 	b.pulse.nudge()
-	if now%10 == 0 { // Both try again what has failed.
+	if now%10 == 0 { // These try again what has failed.
 		b.tender.nudge()
 		b.steerer.nudge()
+		b.repairs.nudge()
+		b.reportReadErrors()
 	}
 }
 

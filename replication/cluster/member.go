@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 
@@ -32,8 +33,14 @@ type Member struct {
 		// partitions has nil for one that is not open. Those below known that it lacks are deleted.
 		partitions map[group.PartitionID]*partition.Partition
 		known      group.PartitionID
-		damaged    map[group.PartitionID]error // of those, why they cannot be
+		damaged    map[group.PartitionID]unopened // those of them that cannot be
 	}
+}
+
+// unopened is a partition that damage keeps from being opened.
+type unopened struct {
+	dir string
+	why error
 }
 
 // NewMember returns one without partitions, whose group is not open.
@@ -41,7 +48,7 @@ func NewMember(node *partition.Node) *Member {
 	b := &Member{}
 	b.node, b.host = node, b
 	b.mu.partitions = map[group.PartitionID]*partition.Partition{}
-	b.mu.damaged = map[group.PartitionID]error{}
+	b.mu.damaged = map[group.PartitionID]unopened{}
 	return b
 }
 
@@ -50,7 +57,7 @@ func (b *Member) Open(disk Disk, name string, limits Limits, o group.Options) er
 	b.mu.RLock()
 	var damage error
 	if ids := slices.Collect(maps.Keys(b.mu.damaged)); len(ids) > 0 {
-		damage = b.mu.damaged[slices.Min(ids)]
+		damage = b.mu.damaged[slices.Min(ids)].why
 	}
 	b.mu.RUnlock()
 	if damage != nil {
@@ -58,6 +65,7 @@ func (b *Member) Open(disk Disk, name string, limits Limits, o group.Options) er
 	}
 	err := b.open(disk, name, limits, o)
 	if damage != nil {
+		b.healing.wasDamagedAtOpen.Store(true)
 		b.Report(damage)
 	}
 	return err
@@ -85,10 +93,10 @@ func (b *Member) Add(p *partition.Partition) {
 
 // Lack notes a partition that could not be opened, so that another member leads. damage is nil if
 // that may pass.
-func (b *Member) Lack(number metadata.PartitionNumber, damage error) {
+func (b *Member) Lack(number metadata.PartitionNumber, dir string, damage error) {
 	b.mu.Lock()
 	if b.mu.partitions[group.PartitionID(number)] = nil; damage != nil {
-		b.mu.damaged[group.PartitionID(number)] = damage
+		b.mu.damaged[group.PartitionID(number)] = unopened{dir, damage}
 	}
 	b.mu.Unlock()
 	b.Report(cmp.Or(damage, log.ErrNoSpace))
@@ -128,7 +136,39 @@ func (b *Member) IsOffline(id group.PartitionID) bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	p := b.mu.partitions[id]
-	return b.mu.damaged[id] != nil || p != nil && p.IsClosed()
+	return b.mu.damaged[id].why != nil || p != nil && p.IsClosed()
+}
+
+// awaitsPartition says that a partition could not be opened for a reason that may pass. A group
+// that was opened now would take it for lost.
+func (b *Member) awaitsPartition() bool {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	for id, p := range b.mu.partitions {
+		if p == nil && b.mu.damaged[id].why == nil {
+			return !mutant.On(mutant.UnreadableIsMissing)
+		}
+	}
+	return false
+}
+
+// hasUnreadable says that a partition is offline because reads of its files kept failing.
+func (b *Member) hasUnreadable() bool {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	for _, p := range b.mu.damaged {
+		if errors.Is(p.why, log.ErrUnreadable) {
+			return true
+		}
+	}
+	return false
+}
+
+// unopenedPartitions returns the partitions that damage keeps from being opened.
+func (b *Member) unopenedPartitions() map[group.PartitionID]unopened {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return maps.Clone(b.mu.damaged)
 }
 
 // Partitions implements group.Host.

@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/scrub"
 )
 
 const (
@@ -68,6 +69,8 @@ type Disk struct {
 	Dir string
 	// Settled says that an earlier life has closed every log.
 	Settled bool
+	// Scrub reports what is corrupt or cannot be read.
+	Scrub *scrub.Scrubber
 }
 
 // Host is the node whose partitions a broker replicates.

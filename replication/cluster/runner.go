@@ -27,6 +27,7 @@ type runner struct {
 	hasFailed atomic.Bool
 	quit      chan struct{}
 	done      sync.WaitGroup
+	healing   healing
 
 	owner struct { // held during Advance, and by who takes a partition away
 		lockorder.Mutex[lockorder.MemberOwner]
@@ -48,9 +49,14 @@ func (r *runner) open(disk Disk, name string, limits Limits, o group.Options) er
 	if stalls := vfs.TimerOf(n.FS); stalls != nil {
 		o.Transport = silentInStall{o.Transport, stalls}
 	}
+	o.IsVerified = r.healing.isVerified.Load()
 	g, err := group.Open(o)
+	if err != nil {
+		return err
+	}
+	r.healing.wasDamagedAtOpen.Store(g.Status().Condition == group.Damaged)
 	r.group.Store(g)
-	return err
+	return nil
 }
 
 // Group returns the group, for messages, orders and its status; nil until it is open. Advance and
@@ -130,6 +136,7 @@ func (r *runner) Close() error {
 	if r.quit != nil {
 		close(r.quit)
 		r.done.Wait()
+		r.quit = nil
 	}
 	if g := r.Group(); g != nil {
 		return g.Close()

@@ -7,13 +7,12 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
-	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // steer proposes what nobody asks for. What fails is found again the next time.
 func (b *Broker) steer() {
-	if c := b.commands.Status().Condition; c >= group.Damaged {
+	if c := b.commands.Status().Condition; b.commands.isLost() {
 		b.node.OnFailure(fmt.Errorf("%w: its copy of the metadata is %s; start it with an empty data"+
 			" directory, which the others fill again", ErrRefused, c))
 		return
@@ -57,7 +56,7 @@ func (b *Broker) planRecord(image *metadata.Image, _ *View) []metadata.Command {
 func (b *Broker) planRenewals(image *metadata.Image, v *View) []metadata.Command {
 	for _, g := range image.ReplicaGroups() {
 		m := b.Member(g.ID)
-		if m == nil || m.Status().Condition < group.Damaged || !slices.Contains(g.Members, m.self) {
+		if m == nil || !m.isLost() || !slices.Contains(g.Members, m.self) {
 			continue
 		}
 		if v.goesOnWithout(g, b.o.Node) || mutant.On(mutant.RenewedAlone) {

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/datadir"
@@ -44,7 +45,9 @@ func (b *Broker) Open(
 		return err
 	}
 	err := b.follow(image, true)
-	b.disk.Settled = false
+	if b.disk.Settled = false; log.IsReadError(err) {
+		b.tending.failed, err = err, nil // The other groups start meanwhile.
+	}
 	return err
 }
 
@@ -78,16 +81,20 @@ func (b *Broker) groupOptions(
 
 // tend follows the store's image. It is the only one that opens and closes partitions and members.
 func (b *Broker) tend() {
+	if err := b.reopenCommands(); err != nil {
+		b.node.OnFailure(err)
+		return
+	}
 	image, before := b.store.Image(), b.tending.failed
-	if image != b.followed.Load() || before != nil {
+	if image != b.followed.Load() || before != nil || b.hasMemberToReopen() {
 		b.tending.failed = b.follow(image, before != nil)
 	}
 	switch err := b.tending.failed; {
 	case err != nil && !partition.IsTransient(err):
 		b.node.OnFailure(err)
 	case err != nil && before == nil:
-		b.o.Logger.Warn("partitions cannot be opened for want of space or file handles; their groups"+
-			" go on without this broker until there is some", zap.Error(err))
+		b.o.Logger.Warn("partitions cannot be opened for want of space or file handles, or because"+
+			" reads fail; their groups go on without this broker meanwhile", zap.Error(err))
 	}
 	b.commands.Enlist()
 	if err := b.store.Tidy(); err != nil {
@@ -102,7 +109,7 @@ func (b *Broker) follow(image *metadata.Image, isAll bool) error {
 		return err
 	}
 	err = b.host.Follow(image, isAll || isOther)
-	if err != nil && !b.isOpen.Load() {
+	if err != nil && !b.isOpen.Load() && !log.IsReadError(err) {
 		return err // At a start, a group would take a partition that is not there for lost.
 	}
 	errs := []error{err}
@@ -124,7 +131,7 @@ func (b *Broker) follow(image *metadata.Image, isAll bool) error {
 }
 
 // makeMembers gives the broker a member for each group that names it, and says whether one is new.
-// One that a later life takes the place of is closed.
+// One that a later life takes the place of is closed, and so is one that is to be opened again.
 func (b *Broker) makeMembers(image *metadata.Image) (isOther bool, err error) {
 	self := b.identity()
 	if known := image.Broker(self.Node); known != nil && known.Life > self.Life {
@@ -136,14 +143,14 @@ func (b *Broker) makeMembers(image *metadata.Image) (isOther bool, err error) {
 		old := members[g.ID]
 		// An image from before this disk's admission names the one before it.
 		if !ok || own.Life < self.Life || g.ID == metadata.MetadataGroup || old != nil &&
-			old.self == own {
+			old.self == own && !old.healing.reopens.Load() {
 			continue
 		}
+		m := NewMember(b.node)
 		if old != nil {
 			delete(b.tending.wanted, &old.runner)
-			err = errors.Join(err, old.Close())
+			err = errors.Join(err, m.succeed(old, own))
 		}
-		m := NewMember(b.node)
 		if m.self, m.onStatus = own, b.tell; own.Life != self.Life {
 			m.renewal = own.Life
 		}
@@ -155,7 +162,7 @@ func (b *Broker) makeMembers(image *metadata.Image) (isOther bool, err error) {
 
 // openMember opens a member's group, unless it is open.
 func (b *Broker) openMember(m *Member, g *metadata.ReplicaGroup, image *metadata.Image) error {
-	if m.Group() != nil {
+	if m.Group() != nil || m.awaitsPartition() {
 		return nil
 	}
 	if err := b.removeEarlierLives(g.ID, m.renewal); err != nil {

@@ -78,6 +78,7 @@ func (b *Broker) Step() (err error) {
 	b.tender.step(b.tend)
 	b.pulse.step(b.beat)
 	b.steerer.step(b.steer)
+	b.repairs.step(b.repair)
 	for job := b.nextJob(); job != nil; job = b.nextJob() {
 		job()
 	}

@@ -7,7 +7,12 @@ import "maps"
 func (g *Group) forgetMarks() error {
 	l := &g.marks
 	to := max(g.oldHalf(), g.lastDropped())
-	if to <= l.base.index {
+	if g.intake.rewrites.Swap(false) {
+		if err := g.own.Roll(); err != nil {
+			return g.judgeOwn(err)
+		}
+		to = l.applied.index
+	} else if to <= l.base.index {
 		return nil
 	}
 	r := g.newRecord()
@@ -30,8 +35,12 @@ func (g *Group) forgetMarks() error {
 }
 
 // oldHalf returns where the older half of the marks ends, if they are too many and it is applied.
+// For a rewrite of the own log it returns the end of all that are applied.
 func (g *Group) oldHalf() (end Index) {
 	l := &g.marks
+	if g.intake.rewrites.Load() {
+		return l.applied.index
+	}
 	if l.size <= g.o.MarkBytes {
 		return 0
 	}

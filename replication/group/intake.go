@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -16,6 +17,8 @@ const inboxMax, inboxBytesMax = 4096, 64 << 20
 // intake is where anybody leaves input for the group's owner.
 type intake struct {
 	wake chan struct{} // capacity 1
+	// rewrites says that RewriteOwnLog was called, and forgetMarks has not seen that yet.
+	rewrites atomic.Bool
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]

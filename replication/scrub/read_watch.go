@@ -1,4 +1,4 @@
-package vfs
+package scrub
 
 import (
 	"errors"
@@ -10,19 +10,16 @@ import (
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/vfs"
 )
-
-// ErrUnreadable means that the disk returned an error for a read. That says nothing about the
-// bytes, and the read may succeed later.
-var ErrUnreadable = errors.New("log cannot be read")
 
 const (
 	// readFailuresMax bounds the files whose failed reads are remembered.
 	readFailuresMax = 1024
 	// retryBytesMax bounds how much of a failed read is read again.
 	retryBytesMax = 4 << 20
-	// LastingRetries is the number of failed retries after which a read error counts as permanent.
-	LastingRetries = 60
+	// lastingRetries is the number of failed retries after which a read error counts as permanent.
+	lastingRetries = 60
 )
 
 // ReadFailure is a read that failed, and has not succeeded since.
@@ -35,12 +32,12 @@ type ReadFailure struct {
 }
 
 // IsLasting reports whether the read has failed for so long that a bad sector is likely.
-func (f ReadFailure) IsLasting() bool { return f.Retries >= LastingRetries }
+func (f ReadFailure) IsLasting() bool { return f.Retries >= lastingRetries }
 
-// ReadWatch is a file system that wraps the errors of reads in ErrUnreadable, and remembers the
-// first failed read of each file until Retry finds that it succeeds.
+// ReadWatch is a file system that wraps the errors of reads in vfs.ErrUnreadable, and remembers
+// the first failed read of each file until Retry finds that it succeeds.
 type ReadWatch struct {
-	FS
+	vfs.FS
 	failed chan struct{} // capacity 1
 
 	mu struct {
@@ -51,7 +48,7 @@ type ReadWatch struct {
 }
 
 // WatchReads returns a ReadWatch over a file system.
-func WatchReads(below FS) *ReadWatch {
+func WatchReads(below vfs.FS) *ReadWatch {
 	w := &ReadWatch{FS: below, failed: make(chan struct{}, 1)}
 	w.mu.failures = map[string]ReadFailure{}
 	return w
@@ -86,7 +83,7 @@ func (w *ReadWatch) Retry() {
 		if isReadError(err) {
 			f.Err, f.Retries = err, f.Retries+1
 			w.mu.failures[f.Path] = f
-		} else if !IsShortage(err) {
+		} else if !vfs.IsShortage(err) {
 			delete(w.mu.failures, f.Path)
 		}
 		w.mu.Unlock()
@@ -105,8 +102,8 @@ func (w *ReadWatch) readAgain(failure ReadFailure) error {
 
 // isReadError reports whether an error of a read is the fault of the disk.
 func isReadError(err error) bool {
-	return err != nil && !IsShortage(err) && !slices.ContainsFunc(
-		[]error{io.EOF, fs.ErrNotExist, fs.ErrClosed, fs.ErrInvalid, ErrCrashed, ErrTooLarge},
+	return err != nil && !vfs.IsShortage(err) && !slices.ContainsFunc(
+		[]error{io.EOF, fs.ErrNotExist, fs.ErrClosed, fs.ErrInvalid, vfs.ErrCrashed, vfs.ErrTooLarge},
 		func(harmless error) bool { return errors.Is(err, harmless) })
 }
 
@@ -128,22 +125,22 @@ func (w *ReadWatch) note(path string, position int64, length int, err error) err
 	return unreadableError{err}
 }
 
-// unreadableError has the text of the error of a read, and is also ErrUnreadable.
+// unreadableError has the text of the error of a read, and is also vfs.ErrUnreadable.
 type unreadableError struct{ error }
 
-// Unwrap returns ErrUnreadable and the error of the read.
-func (e unreadableError) Unwrap() []error { return []error{ErrUnreadable, e.error} }
+// Unwrap returns vfs.ErrUnreadable and the error of the read.
+func (e unreadableError) Unwrap() []error { return []error{vfs.ErrUnreadable, e.error} }
 
 // Unwrap returns the file system below.
 func (w *ReadWatch) Unwrap() pebblevfs.FS { return w.FS }
 
-// ReadFile implements FS.
+// ReadFile implements vfs.FS.
 func (w *ReadWatch) ReadFile(name string) ([]byte, error) {
 	data, err := w.FS.ReadFile(name)
 	return data, w.note(name, 0, retryBytesMax, err)
 }
 
-// Open implements FS.
+// Open implements vfs.FS.
 func (w *ReadWatch) Open(name string, opts ...pebblevfs.OpenOption) (pebblevfs.File, error) {
 	f, err := w.FS.Open(name, opts...)
 	if err != nil {
@@ -152,8 +149,8 @@ func (w *ReadWatch) Open(name string, opts ...pebblevfs.OpenOption) (pebblevfs.F
 	return &watchedFile{f, w, name}, nil
 }
 
-// OpenLog implements FS. Its own error stays unmarked, because the caller may be about to write.
-func (w *ReadWatch) OpenLog(name string) (LogFile, error) {
+// OpenLog implements vfs.FS. Its own error stays unmarked: the caller may be about to write.
+func (w *ReadWatch) OpenLog(name string) (vfs.LogFile, error) {
 	f, err := w.FS.OpenLog(name)
 	if err != nil {
 		_ = w.note(name, 0, 1, err)
@@ -181,7 +178,7 @@ func (f *watchedFile) ReadAt(p []byte, off int64) (int, error) {
 }
 
 type watchedLog struct {
-	LogFile
+	vfs.LogFile
 	watch *ReadWatch
 	path  string
 }

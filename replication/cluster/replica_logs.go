@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+// logID names a log of a replica group on all of its brokers.
+type logID struct {
+	Partition group.PartitionID
+	Kind      progress.LogKind
+	IsOwn     bool `json:"-"`
+}
+
+// ownLogID names the Raft log, which differs from member to member.
+var ownLogID = logID{IsOwn: true}
+
+// replicaLog is one log of a member.
+type replicaLog struct {
+	log.Stored
+	id   logID
+	open *log.Log // nil if its partition could not be opened
+}
+
+// logsOf returns the logs of this broker's member of a group, in a fixed order.
+func (b *Broker) logsOf(id metadata.ReplicaGroupID) (all []replicaLog) {
+	r := b.runnerOf(id)
+	if r == nil || r.Group() == nil {
+		return nil
+	}
+	add := func(id logID, l *log.Log) {
+		if l != nil {
+			all = append(all, replicaLog{l.Stored(), id, l})
+		}
+	}
+	add(ownLogID, r.Group().OwnLog())
+	for _, number := range r.host.Partitions() {
+		if replica := r.host.Replica(number); replica != nil {
+			add(logID{Partition: number, Kind: progress.Visible}, replica.Log(progress.Visible))
+			add(logID{Partition: number, Kind: progress.Staging}, replica.Log(progress.Staging))
+		}
+	}
+	m, ok := r.host.(*Member)
+	if !ok {
+		return all
+	}
+	closed, fs := m.unopenedPartitions(), b.disk.FS
+	for _, number := range slices.Sorted(maps.Keys(closed)) {
+		dir := closed[number].dir
+		staging := fs.PathJoin(dir, datadir.Staging)
+		all = append(all,
+			replicaLog{log.StoredIn(fs, dir), logID{number, progress.Visible, false}, nil},
+			replicaLog{log.StoredIn(fs, staging), logID{number, progress.Staging, false}, nil})
+	}
+	return all
+}
+
+// RaftLogs returns the own logs of the groups that are open.
+func (b *Broker) RaftLogs() (all []*log.Log) {
+	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { all = append(all, r.Group().OwnLog()) })
+	return all
+}
+
+// reportReadErrors tells the members whose files cannot be read, so that others lead meanwhile. The
+// index belongs to all members that have partitions.
+func (b *Broker) reportReadErrors() {
+	failures := b.disk.Scrub.Report().Unreadable
+	if len(failures) == 0 {
+		return
+	}
+	fs, dirs := b.disk.FS, map[string]bool{}
+	index, isIndex := fs.PathJoin(b.disk.Dir, datadir.Index), false
+	for _, f := range failures {
+		if f.Retries > 0 { // A single error is not worth an election.
+			dirs[fs.PathDir(f.Path)], isIndex = true, isIndex || strings.HasPrefix(f.Path, index)
+		}
+	}
+	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
+		if isIndex && id != metadata.MetadataGroup ||
+			slices.ContainsFunc(b.logsOf(id), func(l replicaLog) bool { return dirs[l.Dir()] }) {
+			r.Report(log.ErrUnreadable)
+		}
+	})
+}

@@ -1,0 +1,190 @@
+package scrub
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+const (
+	// stepBytes is how much one step reads. A step is charged at least stepBytesMin, so that many
+	// small logs are not opened in a burst.
+	stepBytes, stepBytesMin = 1 << 20, 64 << 10
+	// startPause leaves the disk to a server that has just started.
+	startPause = time.Minute
+	// savePause is how much reading a crash can make the scrub repeat.
+	savePause = time.Minute
+	// spotPause is the time between two looks at a spot.
+	spotPause = 5 * time.Second
+	// spotsMax bounds the spots. With so many the pass waits.
+	spotsMax = 256
+)
+
+// pass reads all logs in the order of their folders, each up to the end that it had when its turn
+// came.
+type pass struct {
+	o         *Options
+	saved     progress
+	isLoaded  bool
+	isUnsaved bool
+	queue     []*log.Log // the logs behind saved.At; nil if they have to be listed
+	bytes     int64
+
+	// No step reads before readAt, and the pass does not before resumeAt.
+	readAt, resumeAt, saveAt time.Duration
+}
+
+// step reads one piece, of a spot if one is due, and returns the pause until the next one.
+func (p *pass) step(now time.Duration) time.Duration {
+	if !p.isLoaded {
+		if p.isLoaded = p.load(); !p.isLoaded {
+			return retryPause
+		}
+		p.resumeAt = now + min(startPause, p.o.Interval)
+	}
+	if now < p.readAt {
+		return p.readAt - now
+	}
+	pause := max(p.untilDue(), p.resumeAt-now)
+	if len(p.saved.Spots) >= spotsMax {
+		pause = idleMax
+	}
+	var spot *span
+	for _, s := range p.saved.Spots {
+		if s.dueAt-now <= pause {
+			spot, pause = s, s.dueAt-now
+		}
+	}
+	if pause > 0 {
+		return min(pause, idleMax)
+	}
+	before := p.bytes
+	if spot != nil {
+		p.revisit(spot, now)
+	} else {
+		p.advance(now)
+	}
+	if p.isUnsaved && now >= p.saveAt {
+		p.save()
+		p.saveAt = now + savePause
+	}
+	charged := max(p.bytes-before, stepBytesMin)
+	pause = time.Duration(float64(charged) / float64(p.o.BytesPerSecond) * float64(time.Second))
+	p.readAt = now + pause
+	return pause
+}
+
+// untilDue returns the time until the pass has something to read.
+func (p *pass) untilDue() time.Duration {
+	age := p.o.Clock.Now().Sub(p.saved.Began.Time())
+	if p.saved.At != nil || age < 0 { // The clock was wrong then, or is now.
+		return 0
+	}
+	return max(p.o.Interval-age, 0)
+}
+
+// advance reads the next piece of the pass. An error leaves the rest of its segment to a spot.
+func (p *pass) advance(now time.Duration) {
+	if p.isUnsaved = true; p.saved.At == nil {
+		p.saved.Began, p.saved.At, p.queue = clock.ToMs(p.o.Clock.Now()), &span{}, nil
+	}
+	if p.saved.At.From >= p.saved.At.End && !p.nextLog() {
+		p.saved.At, p.saved.Finished, p.saveAt = nil, clock.ToMs(p.o.Clock.Now()), 0
+		p.o.Logger.Info("the scrub has read all logs", zap.Int("bad_segments", len(p.saved.Spots)),
+			zap.Duration("took", p.saved.Finished.Time().Sub(p.saved.Began.Time())))
+		return
+	}
+	at := p.saved.At
+	segmentEnd, err := p.read(at)
+	if err == nil {
+		return
+	}
+	spot := &span{Log: at.Log, From: at.From, End: min(segmentEnd, at.End), log: at.log}
+	at.From, p.resumeAt = spot.End, now+retryPause
+	if !slices.ContainsFunc(p.saved.Spots, func(s *span) bool {
+		return s.Log == spot.Log && s.From == spot.From
+	}) {
+		p.saved.Spots, p.saveAt = append(p.saved.Spots, spot), 0
+		p.note(spot, err, now)
+	}
+}
+
+// nextLog turns to the next log that has records, and reports false if there is none.
+func (p *pass) nextLog() bool {
+	if p.queue == nil {
+		p.queue = slices.DeleteFunc(p.o.Logs(), func(l *log.Log) bool {
+			return p.nameOf(l) <= p.saved.At.Log
+		})
+		slices.SortFunc(p.queue, func(a, b *log.Log) int { return cmp.Compare(p.nameOf(a), p.nameOf(b)) })
+	}
+	for len(p.queue) > 0 {
+		l := p.queue[0]
+		if p.queue[0], p.queue = nil, p.queue[1:]; l.Start() < l.End() {
+			p.saved.At = &span{Log: p.nameOf(l), From: l.Start(), End: l.End(), log: l}
+			return true
+		}
+	}
+	return false
+}
+
+func (p *pass) nameOf(l *log.Log) string {
+	return strings.TrimPrefix(l.Stored().Dir(), p.o.FS.PathJoin(p.o.Dir))
+}
+
+// revisit reads the next piece of a spot, which may have been repaired, restored or deleted.
+func (p *pass) revisit(spot *span, now time.Duration) {
+	_, err := p.read(spot)
+	p.note(spot, err, now)
+	if err == nil && spot.From >= spot.End {
+		p.saved.Spots = slices.DeleteFunc(p.saved.Spots, func(s *span) bool { return s == spot })
+		p.isUnsaved = true
+	}
+}
+
+// note takes the result of a read in a spot.
+func (p *pass) note(spot *span, err error, now time.Duration) {
+	var corrupt *log.CorruptError
+	switch {
+	case err == nil:
+		spot.finding, spot.dueAt = nil, now
+		return
+	case errors.As(err, &corrupt):
+		found := &Finding{corrupt.File, corrupt.Position, spot.From, corrupt.Err.Error()}
+		if spot.finding == nil || *spot.finding != *found {
+			p.o.Logger.Error("the scrub has found a corrupt batch", zap.String("file", found.File),
+				zap.Int64("position", found.Position), zap.Int64("offset", int64(found.Offset)),
+				zap.String("problem", found.Problem))
+		}
+		spot.finding = found
+	}
+	spot.dueAt = now + spotPause
+}
+
+// read checks one piece of a span, and moves From behind the intact batches.
+func (p *pass) read(s *span) (segmentEnd log.Offset, err error) {
+	var done log.Scrubbed
+	if err = log.ErrClosed; s.log != nil {
+		done, err = s.log.Stored().Scrub(s.From, stepBytes)
+	}
+	if errors.Is(err, log.ErrClosed) { // It may have been opened again.
+		logs := p.o.Logs()
+		if i := slices.IndexFunc(logs, func(l *log.Log) bool { return p.nameOf(l) == s.Log }); i >= 0 {
+			s.log, p.queue = logs[i], nil
+			done, err = s.log.Stored().Scrub(s.From, stepBytes)
+		}
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, log.ErrClosed) {
+		s.From = s.End
+		return s.End, nil
+	}
+	s.From, p.bytes = done.Next, p.bytes+done.Bytes
+	return done.SegmentEnd, err
+}

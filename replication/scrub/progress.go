@@ -1,0 +1,74 @@
+package scrub
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+// progressName is the file in the data directory that holds the progress, as JSON. It is a hint:
+// without it a pass begins.
+const progressName = "scrub"
+
+// progress is what survives a restart.
+type progress struct {
+	// Began is when the newest pass began, and Finished when the last whole one ended.
+	Began, Finished clock.UnixMs
+	// At is what is left of the log that the pass reads. It is nil between two passes.
+	At *span
+	// Spots are what is left of the segments at which the pass has met an error. At most spotsMax.
+	Spots []*span
+}
+
+// span is a range of offsets of one log.
+type span struct {
+	Log       string // its folder, relative to the data directory
+	From, End log.Offset
+
+	log     *log.Log // nil: it has to be looked up
+	finding *Finding // at From; nil after a read error, or before the first look
+	dueAt   time.Duration
+}
+
+func (p *pass) path() string { return p.o.FS.PathJoin(p.o.Dir, progressName) }
+
+// load reads the progress, and reports false if that is to be tried again.
+func (p *pass) load() bool {
+	data, err := p.o.FS.ReadFile(p.path())
+	if log.IsTransient(err) && !slices.ContainsFunc(p.o.FS.Failures(), ReadFailure.IsLasting) {
+		return false
+	}
+	if err == nil && !mutant.On(mutant.ScrubStartsOver) {
+		err = json.Unmarshal(data, &p.saved)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		p.o.Logger.Warn("the progress of the scrub cannot be read; a new pass begins",
+			zap.String("file", p.path()), zap.Error(err))
+		p.saved = progress{}
+	}
+	spots := slices.DeleteFunc(p.saved.Spots, func(s *span) bool { return s == nil })
+	p.saved.Spots = spots[:min(len(spots), spotsMax)]
+	return true
+}
+
+// save writes the progress if it has changed. A failure costs reading some logs again.
+func (p *pass) save() {
+	if !p.isUnsaved {
+		return
+	}
+	data, err := json.Marshal(p.saved)
+	if err == nil {
+		err = p.o.FS.WriteFileAtomic(p.path(), data)
+	}
+	if p.isUnsaved = false; err != nil {
+		p.o.Logger.Warn("the progress of the scrub was not saved", zap.Error(err))
+	}
+}
