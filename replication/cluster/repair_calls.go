@@ -133,13 +133,13 @@ type sourceCheck struct {
 func (c *sourceCheck) isIntact(now ticks) bool { return now < c.intactUntil }
 
 // checkSources asks the other members to verify their logs. That also makes them repair what keeps
-// them from serving batches. Only the response of a member that is in sync counts.
+// them from serving batches. The response of a member that is known to lag does not count.
 func (b *Broker) checkSources(id metadata.ReplicaGroupID, c *sourceCheck) {
 	inSync := b.View().Leadership(id).InSync
 	var isIntact, hasResponse, hasRefusal bool
 	for _, node := range b.peersIn(id) {
 		ok, err := verifyVerb.Ask(b.life, b, node, &verifyRequest{id})
-		if slices.Contains(inSync, node) {
+		if len(inSync) == 0 || slices.Contains(inSync, node) {
 			isIntact, hasResponse = isIntact || ok, hasResponse || err == nil
 			hasRefusal = hasRefusal || err != nil
 		}
