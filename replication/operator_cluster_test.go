@@ -29,8 +29,9 @@ type threeBrokers [3]*peerBroker
 
 type peerBroker struct {
 	*cluster.Broker
-	all *threeBrokers
-	m   *replication.Manager
+	all  *threeBrokers
+	m    *replication.Manager
+	disk *vfs.Faulty
 	// diesAtAnswer cuts it off for good when it tells another broker that an order is done.
 	diesAtAnswer, isDead atomic.Bool
 }
@@ -57,7 +58,7 @@ func startThreeBrokers(ctx context.Context, t *testing.T) *threeBrokers {
 	t.Helper()
 	all, peers := &threeBrokers{}, map[int32]string{1: addrOf(1), 2: addrOf(2), 3: addrOf(3)}
 	for node, addr := range peers {
-		b := &peerBroker{all: all}
+		b := &peerBroker{all: all, disk: vfs.NewFaulty(vfs.NewCrash(1))}
 		b.Broker = cluster.New(cluster.Options{
 			Node: node, PeerAddr: addr, ClientAddr: addr, Peers: peers, Network: b, Clock: clock.Real(), Logger: zap.NewNop(),
 		})
@@ -68,7 +69,7 @@ func startThreeBrokers(ctx context.Context, t *testing.T) *threeBrokers {
 	for i, b := range all {
 		starts.Go(func() {
 			b.m, errs[i] = replication.OpenContext(ctx, replication.Options{
-				Broker: b.Broker, NodeID: b.Node(), DataDir: "/data", FS: vfs.NewCrash(1), Clock: clock.Real(),
+				Broker: b.Broker, NodeID: b.Node(), DataDir: "/data", FS: b.disk, Clock: clock.Real(),
 				JournalBytes: 8 * 64 << 10,
 			})
 			if errs[i] == nil {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
 )
@@ -88,5 +89,27 @@ func TestAColdStartBecomesReady(t *testing.T) {
 		o.until("two of three are ready", func() bool {
 			return m[0].isUp() && m[0].broker.View().IsReady() && m[1].isUp() && m[1].broker.View().IsReady()
 		})
+	})
+}
+
+func TestAnOfflinePartitionOnASoleReplicaIsReportedEverywhere(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		bad := o.create(m[0], onBrokers("bad", 1))
+		o.create(m[0], onBrokers("good", 1))
+		o.untilHealthy()
+		p, err := m[0].m.Partition(bad.ID, 0)
+		m[0].check(err)
+		p.JobFailed("a test", log.ErrCorrupt)
+		o.rounds(10)
+		problems := m[1].m.ClusterReport().Problems()
+		if len(problems) != 1 || problems[0].Problem.Cause != brokers.CausePartitionOffline || problems[0].Problem.Partitions != 1 {
+			o.fail("another broker reports %+v", problems)
+		}
+		meta := bad.Partitions[0]
+		if leader, offline := m[1].broker.View().Writable(meta.Group); leader != 1 || len(offline) != 1 || offline[0] != meta.Number {
+			o.fail("clients are told of leader %d, and that %v are offline", leader, offline)
+		}
+		o.deleted[bad.ID] = o.do(m[1], func() error { return m[1].m.DeleteTopic(bad.ID) }) == nil
+		o.untilHealthy()
 	})
 }
