@@ -46,10 +46,9 @@ func (r *runner) open(disk Disk, name string, limits Limits, o group.Options) er
 	o.Now = func() clock.UnixMs { return clock.ToMs(n.Clock.Now()) }
 	o.BacklogBytes, o.MarkBytes = limits.BacklogBytes, limits.MarkBytes
 	o.MessageBytes, o.ReserveBytes = limits.MessageBytes, limits.ReserveBytes
-	if stalls := vfs.TimerOf(n.FS); stalls != nil {
-		o.Transport = silentInStall{o.Transport, stalls}
-	}
 	o.IsVerified = r.healing.isVerified.Load()
+	o.Stalls = vfs.TimerOf(n.FS)
+	o.Transport = silentInStall{o.Transport, o.Stalls}
 	g, err := group.Open(o)
 	if err != nil {
 		return err

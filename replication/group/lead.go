@@ -137,7 +137,7 @@ func (g *Group) resign(why string) {
 
 // resignIfStuck is for a round that does not end. Others will have elected by now.
 func (g *Group) resignIfStuck() {
-	if g.intake.ticksWaiting() > stallTicks {
+	if g.intake.ticksWaiting() > stallTicks || g.o.Stalls.Stall() > 0 {
 		g.resign("its disk takes nothing")
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 // Times, in ticks. A tick is meant to be 100 ms.
@@ -75,6 +76,8 @@ type Options struct {
 	// Dir is the folder of the group's own log, and Log its options: with a journal and buffers.
 	Dir string
 	Log log.Options
+	// Stalls says whether the disk hangs. It may be nil.
+	Stalls *vfs.StallTimer
 	// Committer is the group commit of the own log, and of those of the replicas.
 	Committer *log.Committer
 
