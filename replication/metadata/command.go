@@ -1,10 +1,10 @@
 package metadata
 
 import (
-	"encoding/json"
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/exactjson"
 )
 
 // Command is one change of the metadata. Exactly one of its fields is set.
@@ -106,11 +106,11 @@ type Result struct {
 }
 
 // encode writes the command as JSON: commands are rare, and a readable log helps who debugs it.
-func (c Command) encode() ([]byte, error) { return json.Marshal(c) }
+func (c Command) encode() ([]byte, error) { return exactjson.Marshal(c) }
 
 func decodeCommand(p []byte) (Command, error) {
 	var c Command
-	if err := json.Unmarshal(p, &c); err != nil {
+	if err := exactjson.Unmarshal(p, &c); err != nil {
 		return c, fmt.Errorf("%w: %w", ErrCorruptCommand, err)
 	}
 	return c, nil

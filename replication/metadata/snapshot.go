@@ -2,11 +2,11 @@ package metadata
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"hash/crc32"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/exactjson"
 )
 
 // snapshot is the JSON form of an Image and the command offset up to which it holds everything.
@@ -35,7 +35,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // encodeSnapshot writes a line of JSON and a line with its CRC-32C in eight hexadecimal digits:
 // JSON alone would read a flipped bit in a number as another number.
 func encodeSnapshot(s snapshot) ([]byte, error) {
-	data, err := json.Marshal(s)
+	data, err := exactjson.Marshal(s)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func decodeSnapshot(p []byte) (s snapshot, err error) {
 		return s, fmt.Errorf("%w: its %d bytes do not have the checksum %q", ErrCorruptSnapshot,
 			len(data), sum[:min(len(sum), 10)])
 	}
-	if err := json.Unmarshal(data, &s); err != nil {
+	if err := exactjson.Unmarshal(data, &s); err != nil {
 		return s, fmt.Errorf("%w: %w", ErrCorruptSnapshot, err)
 	}
 	return s, nil
