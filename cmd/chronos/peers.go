@@ -16,7 +16,7 @@ func (s *server) openPeers() error {
 	if !c.IsOn() {
 		return nil
 	}
-	certificates, err := c.LoadTLS()
+	certificates, err := c.LoadTLS(s.clock.Now())
 	if err != nil {
 		return err
 	}
@@ -36,13 +36,20 @@ func (s *server) openPeers() error {
 		Listener: listener, TLS: certificates, AllowPlaintext: c.AllowPlaintext, Clock: s.clock,
 		Logger: logger,
 	})
+	clientAddr := advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr,
+		address(s.config.KafkaAddr))
+	if s.config.AdvertisedAddr == "" && isLocalAddr(clientAddr) &&
+		!isLocalAddr(s.config.AdvertisedPeerAddr()) {
+		logger.Warn(fmt.Sprintf("other brokers reach this one at %s, but it advertises %s to clients,"+
+			" which works only on this machine; set --kafka-addr or --advertised-addr",
+			s.config.AdvertisedPeerAddr(), clientAddr))
+	}
 	s.broker = cluster.New(cluster.Options{
-		Node: int32(s.config.NodeID), PeerAddr: s.config.AdvertisedPeerAddr(),
-		ClientAddr: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr,
-			address(s.config.KafkaAddr)),
+		Node: int32(s.config.NodeID), PeerAddr: s.config.AdvertisedPeerAddr(), ClientAddr: clientAddr,
 		Rack: c.Rack, Weight: int32(c.Weight), Peers: peers, Join: c.JoinList(),
 		AcceptLoss: c.AcceptLoss, Network: s.peers, Clock: s.clock, Logger: logger,
 	})
+	s.peers.Identify(s.broker)
 	s.peers.Start(s.broker.Receive, s.broker.Gone)
 	return nil
 }

@@ -44,6 +44,7 @@ func (s *server) startWatcher() *health.Watcher {
 		if r := s.replicas.ClusterReport(); r != nil {
 			_, now := s.clock.Read()
 			f.Others = append(f.Others, clusterReadings(r, now-began)...)
+			f.Others = append(f.Others, s.peerReadings()...)
 		}
 		return f
 	}, s.clock, s.logger.Named("health"))

@@ -24,6 +24,7 @@ func newExporter(s *server) *metrics.Exporter {
 		all.Levels, all.Limits, all.Disk, all.Stall = seen.Levels, seen.Limits, seen.Disk, stalls.Stall()
 		if s.broker != nil {
 			all.Cluster, all.Peers = s.replicas.ClusterReport(), s.peers.Stats()
+			all.Certificates = s.peers.Certificates()
 		}
 		return all
 	})

@@ -371,6 +371,7 @@ func TestWhatAStartRefuses(t *testing.T) {
 func (o *office) serveAlone(m *machine, isSingle bool) {
 	m.isSingle = isSingle
 	o.start(m)
+	o.until("it has opened its directory", func() bool { return m.m != nil })
 	o.rounds(5)
 	o.stop(m)
 	m.isSingle = false

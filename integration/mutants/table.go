@@ -154,6 +154,12 @@ var hunts = []hunt{
 	{mutant.FencedMarkerTrusted, "groups/txn", "TestOnlyTheCurrentCoordinatorTrustsARefusedMarker"},
 	{mutant.ListsStaleIndex, "replication", "TestLookupsSeeAcknowledgedBatches"},
 
+	{mutant.BootstrapUnheard, "replication/cluster", "TestTheFirstBrokerRejoinsWithAnEmptyDisk"},
+	{mutant.WrongBrokerKept, "kafkaproto/peer", "TestAConnectionToTheWrongBrokerIsDialledAgain"},
+	{mutant.AddressShared, "replication/cluster", "TestAnAddressIsNotAdvertisedTwice"},
+	{mutant.PlacedWithoutQuorum, "replication/cluster", "TestNewPartitionsGoToGroupsWithAQuorum"},
+	{mutant.ProposalUnchecked, "replication/cluster", "TestWhichProposalsAreRefused"},
+
 	{mutant.ShareLockIgnored, dispatch, shareHistories},
 	{mutant.ShareAnybodyAcks, dispatch, shareHistories},
 	{mutant.ShareRenewalIgnored, dispatch, shareHistories},

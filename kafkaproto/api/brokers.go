@@ -77,6 +77,15 @@ func (s *Service) controller(v *cluster.View) int32 {
 	return s.o.Replicas.NodeID()
 }
 
+// respondingController is controller for a client that is probably about to connect to it. A client
+// waits 10 s or more for a frozen broker, so another broker is named only if it responds now.
+func (s *Service) respondingController(c *call, node int32) int32 {
+	if self := s.o.Replicas.NodeID(); node != self && !s.o.Cluster.Responds(c.ctx, node) {
+		return self
+	}
+	return node
+}
+
 // placed is where a partition is, and who leads it: -1 if none does.
 type placed struct {
 	leader, epoch             int32

@@ -167,6 +167,7 @@ var mappings = []mapping{
 	{cluster.ErrNoMajority, kerr.RequestTimedOut},
 	{cluster.ErrUnanswered, kerr.RequestTimedOut},
 	{cluster.ErrRefused, kerr.UnknownServerError},
+	{cluster.ErrNoQuorum, kerr.InvalidReplicationFactor}, // as Kafka, with too few live brokers
 
 	// groups.
 	{groups.ErrOffsetMetadataTooLarge, kerr.OffsetMetadataTooLarge},

@@ -59,7 +59,11 @@ func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
 		}
 		out := kmsg.NewPtrMetadataResponse()
 		out.Version, out.AuthorizedOperations = c.Version, operationsNotAsked
-		defer s.describeBrokers(out) // Last, so that it has all whom the topics name.
+		defer func() { // Last, so that it has all whom the topics name.
+			if s.describeBrokers(out); len(out.Topics) == 0 { // as admin clients ask
+				out.ControllerID = s.respondingController(c, out.ControllerID)
+			}
+		}()
 		if r.IncludeClusterAuthorizedOperations {
 			out.AuthorizedOperations = clusterOperations
 		}
@@ -239,7 +243,7 @@ func (c *creator) makeMissing(r *kmsg.MetadataRequest) {
 	}
 	for i, made := range c.s.o.Replicas.CreateTopicsContext(context.Background(), specs, false) {
 		c.failed[specs[i].Name] = made.Err
-		if errors.Is(made.Err, cluster.ErrNoMajority) {
+		if errors.Is(made.Err, cluster.ErrNoMajority) || errors.Is(made.Err, cluster.ErrNoQuorum) {
 			c.failed[specs[i].Name] = fmt.Errorf("%w: %w", errLater, made.Err)
 		}
 		if made.Err == nil {

@@ -68,6 +68,8 @@ type Cluster interface {
 	Changed() <-chan struct{}
 	// Sync waits until Replicas.Image has all changes that were made when it was called.
 	Sync(ctx context.Context) error
+	// Responds says whether another broker responds right now. It waits for a moment only.
+	Responds(ctx context.Context, node int32) bool
 	// Replica is Replicas.Partition for one that need not lead.
 	Replica(id metadata.TopicID, index int32) (Partition, error)
 	// FindCoordinator returns the broker that has a group, or a transactional id.
@@ -216,6 +218,10 @@ func (c inCluster) View() *cluster.View { return c.m.Broker().View() }
 func (c inCluster) Changed() <-chan struct{} { return c.m.Broker().Changed() }
 
 func (c inCluster) Sync(ctx context.Context) error { return c.m.Broker().Sync(ctx) }
+
+func (c inCluster) Responds(ctx context.Context, node int32) bool {
+	return c.m.Broker().Responds(ctx, node)
+}
 
 func (c inCluster) Replica(id metadata.TopicID, index int32) (Partition, error) {
 	return narrow(c.m.Partition(id, index))

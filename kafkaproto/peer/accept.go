@@ -101,6 +101,9 @@ func (n *Network) welcome(raw net.Conn) (net.Conn, ticket) {
 	if err == nil {
 		var t ticket
 		if t, err = readTicket(conn); err == nil {
+			err = n.introduce(conn, t)
+		}
+		if err == nil {
 			return conn, t
 		}
 	}
@@ -132,7 +135,8 @@ func (n *Network) answer(raw net.Conn) (net.Conn, error) {
 			}
 			return nil, judgePreface(got)
 		}
-		conn = tls.Server(&replayed{raw, io.MultiReader(strings.NewReader(got), raw)}, n.o.TLS)
+		conn = tls.Server(&replayed{raw, io.MultiReader(strings.NewReader(got), raw)},
+			n.Certificates().config)
 		if got, err = readPreface(conn); hungUp(err) {
 			return nil, err
 		} else if err != nil {

@@ -104,7 +104,7 @@ func TestPlaintextStaysOnLoopback(t *testing.T) {
 	open := start(t, Options{Listener: farListener{listen(t)}, AllowPlaintext: true})
 	strict.say(open.addr, "allowed")
 	open.hears(t, "allowed")
-	if strict.beforeConnect("tcp", "192.0.2.1:7", nil) == nil {
+	if strict.beforeConnect("192.0.2.1:7", nil) == nil {
 		t.Error("a dial to another machine is allowed")
 	}
 	for addr, want := range map[string]bool{

@@ -8,13 +8,22 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
 
-// dialWithin bounds resolving, connecting, TLS and the preface together. It is short because a new
-// dial finds a healed network sooner than the retransmissions of an old one.
-const dialWithin = 2 * time.Second
+const (
+	// resolveWithin bounds resolving a name. The resolver waits 5 s for a dead name server before it
+	// asks the next one, and does so for each search domain.
+	resolveWithin = 30 * time.Second
+	// dialWithin bounds connecting, TLS and the preface together. It is short because a new dial finds
+	// a healed network sooner than the retransmissions of an old one.
+	dialWithin = 2 * time.Second
+)
+
+var errUnresolved = fmt.Errorf("its name was not resolved within %v; check the name servers",
+	resolveWithin)
 
 var errNoAnswer = fmt.Errorf("no answer within %v: it is down, stopped or cut off, or the address "+
 	"is not a peer port", dialWithin)
@@ -23,14 +32,25 @@ var errNoAnswer = fmt.Errorf("no answer within %v: it is down, stopped or cut of
 func (n *Network) dial(ctx context.Context, addr string, t ticket) (*link, error) {
 	attempt, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer n.o.Clock.AfterFunc(dialWithin, cancel).Stop()
-	dialer := net.Dialer{KeepAliveConfig: keepAlive, Control: n.beforeConnect}
-	raw, err := dialer.DialContext(attempt, "tcp", addr)
-	if err != nil {
-		if attempt.Err() != nil {
-			return nil, errNoAnswer
+	deadline := n.o.Clock.AfterFunc(resolveWithin, cancel)
+	defer deadline.Stop()
+	var isResolved atomic.Bool
+	dialer := net.Dialer{KeepAliveConfig: keepAlive, Resolver: n.o.Resolver}
+	dialer.Control = func(_, resolved string, socket syscall.RawConn) error {
+		if !isResolved.Swap(true) {
+			deadline.Reset(dialWithin)
 		}
+		return n.beforeConnect(resolved, socket)
+	}
+	raw, err := dialer.DialContext(attempt, "tcp", addr)
+	switch {
+	case err == nil:
+	case attempt.Err() == nil:
 		return nil, err
+	case isResolved.Load():
+		return nil, errNoAnswer
+	default:
+		return nil, errUnresolved
 	}
 	keep := context.AfterFunc(attempt, func() { _ = raw.Close() })
 	conn, err := n.greet(raw, addr, t)
@@ -45,7 +65,7 @@ func (n *Network) dial(ctx context.Context, addr string, t ticket) (*link, error
 }
 
 // beforeConnect sees the address that a host name was resolved to.
-func (n *Network) beforeConnect(_, resolved string, socket syscall.RawConn) error {
+func (n *Network) beforeConnect(resolved string, socket syscall.RawConn) error {
 	if err := n.checkPlaintext(resolved); err != nil {
 		return err
 	}
@@ -56,7 +76,7 @@ func (n *Network) beforeConnect(_, resolved string, socket syscall.RawConn) erro
 func (n *Network) greet(raw net.Conn, addr string, t ticket) (net.Conn, error) {
 	conn := raw
 	if n.o.TLS != nil {
-		config := n.o.TLS.Clone()
+		config := n.Certificates().config.Clone()
 		config.ServerName, _, _ = net.SplitHostPort(addr)
 		conn = tls.Client(raw, config)
 	}

@@ -8,6 +8,7 @@
 // for urgent frames or for the others: a queue, a goroutine that dials and writes, and at most one
 // connection. That connection has two more goroutines: one waits for its end, one for a write that
 // is stuck. An accepted connection has one goroutine, which reads. Close waits for them all.
+// With TLS, one more goroutine reloads the certificates.
 //
 // # Bounds
 //
@@ -15,7 +16,8 @@
 // that it is writing, and there are lanesMax lanes (lane.go). acceptedMax connections are read,
 // greetingMax of them before the end of their preface (accept.go). A length that is merely claimed
 // costs trustedBytesMax (frame.go). The log remembers complaintsMax causes (complaints.go). The
-// time for a dial, a preface and a write is bounded by dialWithin, prefaceWithin and stallMax.
+// time for a name, a dial, a preface and a write is bounded by resolveWithin, dialWithin,
+// prefaceWithin and stallMax.
 //
 // # Bytes on the wire
 //
@@ -24,12 +26,17 @@
 //
 //	"CHRPEER"  version (1 byte, now 1)  "\r\n"
 //
-// From here on only the dialler writes, and numbers are big-endian. It ends its preface with a
-// ticket, which keeps the frames of a lane in order from one connection to the next:
+// From here on numbers are big-endian. The dialler ends its preface with a ticket,
+// which keeps the frames of a lane in order from one connection to the next:
 //
 //	lane (8 random bytes)  number of the dial (8 bytes)
 //
-// Then come the frames:
+// If the top bit of that number is set, the other side may introduce itself, and then writes no
+// more. The dialler does not wait for that:
+//
+//	length (2 bytes)  bytes of Identity.Introduction
+//
+// Then come the dialler's frames:
 //
 //	length (4 bytes, below 2 GiB)  CRC-32C of the bytes (4 bytes)  bytes
 package peer

@@ -70,7 +70,7 @@ func (n *Network) enqueue(key laneKey, f outgoing) bool {
 		}
 		l = &lane{laneKey: key, n: n, wake: make(chan struct{}, 1)}
 		l.ctx, l.cancel = context.WithCancel(n.ctx)
-		l.ticket.lane = rand.Uint64()
+		l.ticket = ticket{lane: rand.Uint64(), number: wantsIntroduction}
 		n.lanes[key] = l
 		// It ends when it is idle or evicted, or Close stops it and waits for it.
 		n.senders.Go(l.run)
@@ -163,14 +163,18 @@ func (l *lane) run() {
 	defer l.cancel()
 	defer l.dropQueue()
 	pause := redialMin
+frames:
 	for l.awaitFrames() {
 		k, err := l.dial()
 		gone := false
 		for err == nil {
 			pause = redialMin
-			l.serve(k)
+			isAstray := l.serve(k)
 			if l.stopping() {
 				return
+			}
+			if isAstray {
+				continue frames
 			}
 			k, gone, err = l.probe()
 		}
@@ -205,8 +209,9 @@ func (l *lane) probe() (k *link, gone bool, err error) {
 	return k, err != nil && clock.Elapsed()-began < atOnce, err
 }
 
-// serve writes frames until the connection ends, or Close has begun and the queue is empty.
-func (l *lane) serve(k *link) {
+// serve writes frames until the connection ends, or Close has begun and the queue is empty, or the
+// connection turns out to be astray.
+func (l *lane) serve(k *link) (isAstray bool) {
 	defer k.close()
 	if l.complained {
 		l.complained = false
@@ -220,7 +225,7 @@ func (l *lane) serve(k *link) {
 			l.n.sent.Add(bytes)
 			if written < len(frames) {
 				l.n.dropped.Add(int64(len(frames) - written))
-				return
+				return false
 			}
 			for _, f := range frames {
 				if f.written != nil {
@@ -228,16 +233,23 @@ func (l *lane) serve(k *link) {
 				}
 			}
 			clear(frames)
-			continue
+			select {
+			case <-k.astray:
+				return true
+			default:
+				continue
+			}
 		}
 		if last {
-			return
+			return false
 		}
 		select {
 		case <-l.wake:
 		case <-l.n.closing:
+		case <-k.astray:
+			return true
 		case <-k.ended:
-			return
+			return false
 		}
 	}
 }

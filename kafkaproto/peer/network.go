@@ -2,7 +2,6 @@ package peer
 
 import (
 	"context"
-	"crypto/tls"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -21,11 +20,13 @@ const closeGrace = 200 * time.Millisecond
 type Options struct {
 	// Listener is where the other brokers connect. It is required, and Close closes it.
 	Listener net.Listener
-	// TLS comes from LoadTLS. If it is nil, frames travel in plain text.
-	TLS *tls.Config
+	// TLS comes from LoadCertificates. If it is nil, frames travel in plain text.
+	TLS *Certificates
 	// AllowPlaintext lets a Network without TLS accept from, and dial to, addresses that are not
 	// loopback.
 	AllowPlaintext bool
+	// Resolver resolves host names. The default is net.DefaultResolver.
+	Resolver *net.Resolver
 	// Clock times dials, pauses and writes. The default is clock.Real().
 	Clock clock.Clock
 	// Logger is told about peers that cannot be reached and about strangers. Nil logs nothing.
@@ -44,6 +45,7 @@ type Stats struct {
 // goroutine.
 type Network struct {
 	o          Options
+	identity   Identity // may be nil
 	complaints complaints
 	gone       atomic.Pointer[func(addr string)] // lanes may run before Start
 
@@ -100,6 +102,10 @@ func (n *Network) Start(receive func(frame []byte) error, gone func(addr string)
 		// Close stops it by closing the listener, and waits for it.
 		n.receivers.Go(func() { n.accept(receive) })
 	}
+	if !n.closed && n.o.TLS != nil {
+		// Close stops it, and does not wait for it: a read of the files may hang.
+		go n.reloadCertificates()
+	}
 }
 
 // Send queues the concatenation of parts as one frame, or drops it. It never blocks. Nobody may
@@ -116,6 +122,9 @@ func (n *Network) Send(addr string, urgent bool, parts [][]byte, written func())
 		n.dropped.Add(1)
 	}
 }
+
+// Certificates returns the state of the certificates; nil without TLS.
+func (n *Network) Certificates() *CertificateState { return n.o.TLS.State() }
 
 // Stats returns the counters.
 func (n *Network) Stats() Stats {

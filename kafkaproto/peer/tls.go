@@ -9,15 +9,13 @@ import (
 	"fmt"
 	"strings"
 	"time"
-
-	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// LoadTLS makes the configuration for mutual TLS 1.3 from the contents of three PEM files: this
+// loadTLS makes the configuration for mutual TLS 1.3 from the contents of three PEM files: this
 // broker's certificate, followed by any intermediate ones, its key, and one or more authorities.
 // A peer is whoever has a certificate that leads to one of those; the dialler also verifies the
 // host that it has dialled. An error names the flag of the file that is wrong.
-func LoadTLS(cert, key, ca []byte) (*tls.Config, error) {
+func loadTLS(cert, key, ca []byte, now time.Time) (*CertificateState, error) {
 	cert, key, ca = withoutBOM(cert), withoutBOM(key), withoutBOM(ca)
 	chain, err := parseCertificates(cert)
 	if err != nil {
@@ -35,11 +33,12 @@ func LoadTLS(cert, key, ca []byte) (*tls.Config, error) {
 		return nil, fmt.Errorf("--peer-key is not the key of the first certificate in --peer-cert "+
 			"(%w); give the key that the certificate was made for", err)
 	}
-	if err := checkChain(chain, authorities, clock.Real().Now()); err != nil {
+	verified, err := checkChain(chain, authorities, now)
+	if err != nil {
 		return nil, err
 	}
-	pool := poolOf(authorities)
-	return &tls.Config{
+	state, pool := expiryOf(verified), poolOf(authorities)
+	state.config = &tls.Config{
 		MinVersion:   tls.VersionTLS13,
 		Certificates: []tls.Certificate{pair},
 		RootCAs:      pool,
@@ -49,7 +48,8 @@ func LoadTLS(cert, key, ca []byte) (*tls.Config, error) {
 		SessionTicketsDisabled: true,
 		// Small first records help browsers; here they would only cost system calls.
 		DynamicRecordSizingDisabled: true,
-	}, nil
+	}
+	return &state, nil
 }
 
 // withoutBOM removes them all: files that were put together may have several.
@@ -111,11 +111,14 @@ func checkKey(text []byte) error {
 	return nil
 }
 
-// checkChain finds at the start what the other brokers would refuse at each connection.
-func checkChain(chain, authorities []*x509.Certificate, now time.Time) error {
+// checkChain finds what the other brokers would refuse at each connection, and returns the chains
+// that they would accept.
+func checkChain(
+	chain, authorities []*x509.Certificate, now time.Time,
+) ([][]*x509.Certificate, error) {
 	for _, c := range chain {
 		if err := checkDates("--peer-cert", c, now); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	leaf := chain[0]
@@ -123,28 +126,30 @@ func checkChain(chain, authorities []*x509.Certificate, now time.Time) error {
 		Roots: poolOf(authorities), Intermediates: poolOf(chain[1:]), CurrentTime: now,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	}
-	if _, err := leaf.Verify(o); err != nil {
+	verified, err := leaf.Verify(o)
+	if err != nil {
 		for _, c := range authorities {
 			dates := checkDates("--peer-ca", c, now)
 			if dates != nil && chain[len(chain)-1].CheckSignatureFrom(c) == nil {
-				return dates
+				return nil, dates
 			}
 		}
-		return fmt.Errorf("--peer-cert is not signed by --peer-ca (%w); give the certificate of its "+
-			"issuer %q as --peer-ca, or append the intermediate ones to --peer-cert", err, leaf.Issuer)
+		return nil, fmt.Errorf("--peer-cert is not signed by --peer-ca (%w); give the certificate "+
+			"of its issuer %q as --peer-ca, or append the intermediate ones to --peer-cert", err,
+			leaf.Issuer)
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		o.KeyUsages = []x509.ExtKeyUsage{usage}
 		if _, err := leaf.Verify(o); err != nil {
-			return fmt.Errorf("--peer-cert must serve both to accept and to dial (%w); issue it with "+
-				"extendedKeyUsage=serverAuth,clientAuth", err)
+			return nil, fmt.Errorf("--peer-cert must serve both to accept and to dial (%w); issue it "+
+				"with extendedKeyUsage=serverAuth,clientAuth", err)
 		}
 	}
 	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 {
-		return errors.New("--peer-cert names no host; issue it with a subjectAltName for the host " +
-			"name or IP address at which the other brokers dial this one")
+		return nil, errors.New("--peer-cert names no host; issue it with a subjectAltName for the " +
+			"host name or IP address at which the other brokers dial this one")
 	}
-	return nil
+	return verified, nil
 }
 
 func checkDates(flag string, c *x509.Certificate, now time.Time) error {

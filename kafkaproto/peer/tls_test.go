@@ -3,7 +3,6 @@ package peer
 import (
 	"crypto/ed25519"
 	crand "crypto/rand"
-	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -53,10 +52,10 @@ func expired(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }
 
 func newAuthority(t testing.TB) *identity { return (*identity)(nil).issue(t, signs) }
 
-func (by *identity) config(t testing.TB, change func(*x509.Certificate)) *tls.Config {
+func (by *identity) config(t testing.TB, change func(*x509.Certificate)) *Certificates {
 	t.Helper()
 	id := by.issue(t, change)
-	config, err := LoadTLS(id.cert, id.key, by.cert)
+	config, err := LoadCertificates(func() (Files, error) { return Files{id.cert, id.key, by.cert}, nil }, time.Now())
 	check(t, err)
 	return config
 }
@@ -89,7 +88,7 @@ func TestLoadTLS(t *testing.T) {
 		{nameless.cert, nameless.key, ca.cert, "--peer-cert", "subjectAltName"},
 		{server.cert, server.key, ca.cert, "--peer-cert", "clientAuth"},
 	} {
-		_, err := LoadTLS(c.cert, c.key, c.ca)
+		_, err := loadTLS(c.cert, c.key, c.ca, time.Now())
 		if c.want == "" {
 			check(t, err)
 		} else if err == nil || !strings.HasPrefix(err.Error(), c.flag) || !strings.Contains(err.Error(), c.want) {
@@ -101,10 +100,10 @@ func TestLoadTLS(t *testing.T) {
 func TestTLSRefusals(t *testing.T) {
 	ca := newAuthority(t)
 	good, foreign, outsider := ca.config(t, nil), newAuthority(t).config(t, nil), newAuthority(t).config(t, nil)
-	outsider.RootCAs = good.RootCAs
+	outsider.State().config.RootCAs = good.State().config.RootCAs
 	elsewhere := ca.config(t, func(c *x509.Certificate) { c.IPAddresses, c.DNSNames = nil, []string{"b.invalid"} })
 	for name, c := range map[string]struct {
-		from, to          *tls.Config
+		from, to          *Certificates
 		dialler, acceptor string
 	}{
 		"other authority": {good, foreign, "unknown authority", "TLS failed"},

@@ -40,9 +40,10 @@ type (
 var (
 	lookVerb = Verb[look, *names.Found]{
 		Name: "look for names", Errors: []error{names.ErrBusy, partition.ErrMessageIDClaimed},
+		CheckAnswer: validFound,
 	}
-	obeyVerb    = Verb[order, struct{}]{Name: "end names"}
-	releaseVerb = Verb[release, struct{}]{Name: "release"}
+	obeyVerb    = Verb[order, struct{}]{Name: "end names", CheckQuestion: validOrder}
+	releaseVerb = Verb[release, struct{}]{Name: "release", CheckQuestion: validRelease}
 )
 
 // serveNames answers the partitions of other groups.
@@ -107,7 +108,7 @@ func (b *Broker) Abroad(t *metadata.Topic, home metadata.ReplicaGroupID) partiti
 
 // Has implements partition.Abroad.
 func (a *abroad) Has(index int32) bool {
-	return int(index) >= len(a.topic.Partitions) || a.topic.Partitions[index].Group != a.home
+	return uint(index) >= uint(len(a.topic.Partitions)) || a.topic.Partitions[index].Group != a.home
 }
 
 // Look implements partition.Abroad.

@@ -1,6 +1,26 @@
 package cluster
 
-import "cmp"
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/chronosdb/chronosdb/log/lockorder"
+)
+
+// contacts is what a broker remembers of others that are not, or not yet, members of its cluster.
+type contacts struct {
+	peerAddrOwner atomic.Pointer[int32]   // another broker that responds at this one's peer address
+	foreign       atomic.Pointer[Foreign] // the latest contact with another cluster
+
+	mu       lockorder.Mutex[lockorder.Leaf]
+	speakers map[int32]string // peer addresses, from noteSpeaker; at most newsMax
+	knocks   map[int32]ticks  // from noteKnock; at most newsMax
+}
 
 // addrOf returns where a broker is reached, or nothing. What it has said itself is newer than the
 // flags, and those than the metadata.
@@ -15,4 +35,57 @@ func (b *Broker) addrOf(node int32) string {
 		return cmp.Or(b.o.Peers[node], known.PeerAddr)
 	}
 	return b.o.Peers[node]
+}
+
+// nodesAt returns the other brokers whose frames go to an address.
+func (b *Broker) nodesAt(addr string) (nodes []int32) {
+	if !b.isOpen.Load() {
+		for node, at := range b.o.Peers {
+			if at == addr && node != b.o.Node {
+				nodes = append(nodes, node)
+			}
+		}
+		return nodes
+	}
+	b.mu.Lock()
+	nodes = slices.Collect(maps.Keys(b.mu.news))
+	b.mu.Unlock()
+	for _, known := range b.store.Image().Brokers() {
+		nodes = append(nodes, known.Node)
+	}
+	slices.Sort(nodes)
+	return slices.DeleteFunc(slices.Compact(nodes), func(node int32) bool {
+		return node == b.o.Node || b.addrOf(node) != addr
+	})
+}
+
+// introduction is what a broker says about itself on each connection that it accepts.
+type introduction struct {
+	Node            int32
+	Token, PeerAddr string
+}
+
+// Introduction returns the bytes that Reached gets on the broker that has dialled this one.
+func (b *Broker) Introduction() []byte {
+	text, _ := json.Marshal(introduction{b.o.Node, b.token, b.o.PeerAddr}) // These types cannot fail.
+	return text
+}
+
+// Reached says whether a connection to addr leads to the broker that it is meant for. If it does
+// not, or if no broker is expected there, the network dials again and so resolves the name again.
+// The error names a wrong broker, for the log.
+func (b *Broker) Reached(addr string, introduced []byte) (isMeant bool, err error) {
+	var who introduction
+	if json.Unmarshal(introduced, &who) != nil {
+		return false, errors.New("its introduction cannot be read")
+	}
+	if addr == b.o.PeerAddr && who.PeerAddr == addr && who.Token != b.token {
+		b.calls.contacts.peerAddrOwner.Store(&who.Node)
+	}
+	expected := b.nodesAt(addr)
+	if isMeant = slices.Contains(expected, who.Node); isMeant || len(expected) == 0 {
+		return isMeant, nil
+	}
+	return false, fmt.Errorf("broker %d responds there, and broker %d is expected; if this lasts,"+
+		" correct the DNS record or --peers", who.Node, expected[0])
 }

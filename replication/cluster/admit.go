@@ -99,7 +99,8 @@ func planFound(image *metadata.Image, self metadata.Broker) metadata.Found {
 // be.
 func (b *Broker) judgeNewcomer(k *knock, s *standing) {
 	image, newcomer := b.store.Image(), &k.Broker
-	known := image.Broker(newcomer.Node)
+	known, taken := image.Broker(newcomer.Node), b.addressTaken(image, newcomer)
+	b.noteKnock(newcomer.Node)
 	switch {
 	case isTooOld(image, k, s):
 	case known != nil && known.Token == newcomer.Token:
@@ -107,6 +108,12 @@ func (b *Broker) judgeNewcomer(k *knock, s *standing) {
 	case known != nil && b.hears(known.Node):
 		s.Refusal = fmt.Sprintf("broker %d runs already, at %s; give this one another --node-id",
 			known.Node, known.PeerAddr)
+	case known == nil && k.OnlyReplaces:
+		s.Refusal = fmt.Sprintf("cluster %s sends heartbeats to %s and has no broker %d; give --join to"+
+			" join it, the --node-id of the broker that this one replaces, or another --peer-addr",
+			image.ClusterID(), newcomer.PeerAddr, newcomer.Node)
+	case taken != "":
+		s.Refusal = taken
 	case known == nil && len(image.Brokers()) >= BrokersMax:
 		s.Refusal, s.IsFinal = fmt.Sprintf("the cluster has %d brokers, which is the most",
 			BrokersMax), true
@@ -165,7 +172,8 @@ func (b *Broker) admit(newcomer metadata.Broker, known *metadata.Broker) {
 	isPlanned := false
 	_, err := b.Change(b.life, func(image *metadata.Image) (commands []metadata.Command, _ error) {
 		now := image.Broker(newcomer.Node)
-		if isPlanned = now == nil || known != nil && now.Life == known.Life; isPlanned {
+		isPlanned = now == nil || known != nil && now.Life == known.Life
+		if isPlanned = isPlanned && b.addressTaken(image, &newcomer) == ""; isPlanned {
 			commands, lost = planAdmission(image, newcomer)
 		}
 		return commands, nil

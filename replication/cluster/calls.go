@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/exactjson"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
@@ -31,6 +32,9 @@ type Verb[Q, A any] struct {
 	// Errors are those that errors.Is finds on the caller's side, too.
 	Errors   []error
 	Patience time.Duration
+	// CheckQuestion and CheckAnswer, if not nil, refuse what another broker must not send.
+	CheckQuestion func(q *Q) error
+	CheckAnswer   func(a A) error
 }
 
 // question and answer are the frames of a call.
@@ -50,6 +54,8 @@ type (
 
 // calls are those of one broker, both ways.
 type calls struct {
+	contacts contacts
+
 	b  *Broker
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -80,13 +86,16 @@ func (v Verb[Q, A]) Serve(b *Broker, fn func(ctx context.Context, q *Q) (A, erro
 			cancel() // It may wait by Await only: nobody else would run meanwhile.
 		}
 		q, a := new(Q), &answer{}
-		err := json.Unmarshal(body, q)
+		err := exactjson.Unmarshal(body, q)
+		if err == nil && v.CheckQuestion != nil {
+			err = v.CheckQuestion(q)
+		}
 		var result A
 		if err == nil {
 			result, err = fn(ctx, q)
 		}
 		if err == nil {
-			a.Body, err = json.Marshal(result)
+			a.Body, err = exactjson.Marshal(result)
 		}
 		if err != nil {
 			a.Error = err.Error()
@@ -105,19 +114,20 @@ type Call[A any] struct {
 	b      *Broker
 	w      *waiting
 	errors []error
+	check  func(a A) error // may be nil
 }
 
 // Begin asks a broker, which may be this one. It never blocks.
 func (v Verb[Q, A]) Begin(b *Broker, node int32, q *Q) *Call[A] {
 	w := &waiting{node: node, done: make(chan struct{})}
 	w.until = b.now() + ticksIn(cmp.Or(v.Patience, callPatience)+time.Second)
-	if body, err := json.Marshal(q); err != nil {
+	if body, err := exactjson.Marshal(q); err != nil {
 		w.answer = &answer{Error: err.Error()}
 		close(w.done)
 	} else {
 		b.calls.begin(w, &question{Verb: v.Name, Body: body})
 	}
-	return &Call[A]{b, w, v.Errors}
+	return &Call[A]{b, w, v.Errors, v.CheckAnswer}
 }
 
 // Ask is Begin and Wait.
@@ -156,8 +166,11 @@ func (c *Call[A]) Wait(ctx context.Context) (result A, err error) {
 	if err := c.Err(); err != nil {
 		return result, err
 	}
-	if err := json.Unmarshal(c.w.answer.Body, &result); err != nil {
-		return result, fmt.Errorf("%w: that of broker %d cannot be read: %v", ErrUnanswered, c.w.node,
+	if err = exactjson.Unmarshal(c.w.answer.Body, &result); err == nil && c.check != nil {
+		err = c.check(result)
+	}
+	if err != nil {
+		return *new(A), fmt.Errorf("%w: that of broker %d cannot be read: %v", ErrUnanswered, c.w.node,
 			err.Error())
 	}
 	return result, nil

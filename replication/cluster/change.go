@@ -26,11 +26,14 @@ const (
 	spreadPatience, followPatience = 5 * time.Second, time.Minute
 	// spreadShare is the part of a request's time that may go to other brokers, one in so many.
 	spreadShare = 4
+	// pingPatience bounds Responds.
+	pingPatience = 500 * time.Millisecond
 )
 
 var (
 	versionVerb = Verb[struct{}, metadata.Version]{Name: "metadata version", Patience: time.Second}
 	proposeVerb = Verb[metadata.Proposal, struct{}]{Name: "propose"}
+	pingVerb    = Verb[struct{}, struct{}]{Name: "ping", Patience: tick}
 )
 
 // serveMetadata answers for the metadata while this broker leads it.
@@ -44,13 +47,20 @@ func (b *Broker) serveMetadata() {
 		return b.store.Image().Version(), nil
 	})
 	proposeVerb.Serve(b, func(_ context.Context, p *metadata.Proposal) (struct{}, error) {
-		// What could not be applied would stop all brokers.
-		_, _, err := metadata.Apply(b.store.Image(), metadata.Command{Proposal: p})
+		err := validProposal(b.store.Image(), p)
 		if err == nil {
 			err = b.commands.propose(p)
 		}
 		return struct{}{}, err
 	})
+}
+
+// Responds says whether a broker responds right now. A frozen broker counts as heard for two more
+// seconds, and a client that is sent there waits for its own timeout. No broker serves the verb:
+// the error response of any version is proof enough.
+func (b *Broker) Responds(ctx context.Context, node int32) bool {
+	c := pingVerb.Begin(b, node, &struct{}{})
+	return b.wait(ctx, c.Done(), pingPatience) == nil && c.w.answer != nil
 }
 
 func noMajority(what string) error {
@@ -125,6 +135,9 @@ func (b *Broker) Change(
 		}
 		p := &metadata.Proposal{ID: rand.Text(), After: image.Version(), Commands: commands}
 		next, _, err := metadata.Apply(image, metadata.Command{Proposal: p})
+		if err == nil {
+			err = validProposal(image, p)
+		}
 		if err != nil {
 			return nil, err
 		}

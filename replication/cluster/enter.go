@@ -11,12 +11,14 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // Before a broker writes anything, it knocks at the addresses that it was given. So one with an
 // empty disk never makes a cluster beside the one that it had, and a directory in the wrong place
-// is left as it is.
+// is left as it is. A broker that is about to bootstrap a cluster also listens for a while: if it
+// had a cluster, the other brokers still send heartbeats to its address.
 
 // ErrRefused means that a broker must not start with these flags and this data directory.
 var ErrRefused = errors.New("this broker cannot take part")
@@ -29,6 +31,9 @@ const (
 	inUseKnocks = 2 * int(silenceTicks)
 	// awaitedKnocks is after how many the log says who is missing.
 	awaitedKnocks = 50
+	// listenKnocks is how long a broker without seeds listens before it bootstraps a cluster. That is
+	// enough for a peer to give up a dial to the machine that was down, dial again, and send.
+	listenKnocks = 30
 	// clockOffMax is how far a new broker's clock may be from all others'.
 	clockOffMax = 10 * time.Second
 )
@@ -39,6 +44,8 @@ type knock struct {
 	// WantsIn asks to be admitted.
 	WantsIn, AcceptsLoss bool
 	Level                int // the feature level of its program; one of level 1 says none
+	// OnlyReplaces says that no flag names this cluster, so the broker must not become a new member.
+	OnlyReplaces bool `json:",omitempty"`
 }
 
 // standing answers it. The frame says which cluster the broker has, if any.
@@ -88,6 +95,13 @@ func (b *Broker) Enter(ctx context.Context, disk Disk, hasData bool) (Entry, err
 		if errors.Is(err, errInUse) && inUse < inUseKnocks {
 			inUse, err = inUse+1, nil
 		}
+		if owner := b.calls.contacts.peerAddrOwner.Load(); owner != nil {
+			return 0, fmt.Errorf("%w: %s", ErrRefused,
+				addressTakenText(*owner, "peer", b.o.PeerAddr, "--advertised-peer-addr"))
+		}
+		if entry == Founds && !b.mayBootstrap(round) {
+			entry = Returns
+		}
 		if entry == Joins && err == nil {
 			err = self.write(disk)
 			b.self.Store(&self)
@@ -98,17 +112,61 @@ func (b *Broker) Enter(ctx context.Context, disk Disk, hasData bool) (Entry, err
 		if round == awaitedKnocks {
 			b.tellAwaited(heard)
 		}
+		if round >= memberKnocks && len(heard) == 0 && len(b.seeds()) > 0 {
+			// The responses may go to another broker with this address. A connection shows who has it.
+			b.sendJSON(b.o.PeerAddr, frameKnock, &knock{Broker: b.record(0)})
+		}
 		if err := b.knock(ctx, !hasData && clusterAmong(heard) != ""); err != nil {
 			return 0, err
 		}
 	}
 }
 
+// mayBootstrap says that the broker has listened for long enough, and that no cluster has spoken.
+// Seeds that have all responded are evidence too, so the wait is short then.
+func (b *Broker) mayBootstrap(round int) bool {
+	rounds := listenKnocks
+	if len(b.seeds()) > 0 {
+		rounds = memberKnocks
+	}
+	return round >= rounds && len(b.speakers()) == 0
+}
+
+// noteSpeaker remembers a broker of some cluster that has contacted this one, which has no cluster.
+// With --join the operator has said which cluster is meant.
+func (b *Broker) noteSpeaker(from identity, addr string) {
+	if from.ClusterID == "" || b.identity().ClusterID != "" || len(b.o.Join) > 0 ||
+		mutant.On(mutant.BootstrapUnheard) {
+		return
+	}
+	b.calls.contacts.mu.Lock()
+	defer b.calls.contacts.mu.Unlock()
+	if b.calls.contacts.speakers == nil {
+		b.calls.contacts.speakers = map[int32]string{}
+	}
+	if b.calls.contacts.speakers[from.Node] != "" || len(b.calls.contacts.speakers) < newsMax {
+		b.calls.contacts.speakers[from.Node] = addr
+	}
+}
+
+func (b *Broker) speakers() []string {
+	b.calls.contacts.mu.Lock()
+	defer b.calls.contacts.mu.Unlock()
+	return slices.Sorted(maps.Values(b.calls.contacts.speakers))
+}
+
 // knock knocks at all addresses, and lets a moment pass.
 func (b *Broker) knock(ctx context.Context, wantsIn bool) error {
-	for _, addr := range b.seeds() {
+	isNamed := len(b.o.Join) > 0
+	for node, s := range b.standings() {
+		isNamed = isNamed || b.o.Peers[node] != "" && s.clusterID != ""
+	}
+	addrs := append(b.seeds(), b.speakers()...)
+	slices.Sort(addrs)
+	for _, addr := range slices.Compact(addrs) {
 		b.sendJSON(addr, frameKnock, &knock{
 			Broker: b.record(0), WantsIn: wantsIn, AcceptsLoss: b.o.AcceptLoss, Level: metadata.FeatureLevel,
+			OnlyReplaces: wantsIn && !isNamed,
 		})
 	}
 	return b.pause(ctx, knockEvery)
@@ -151,7 +209,9 @@ func (b *Broker) checkReturn(ctx context.Context, self identity) error {
 		return nil
 	}
 	return fmt.Errorf("%w: its data directory is of cluster %s, and its peers are of cluster %s;"+
-		" give it the right directory, or an empty one", ErrRefused, self.ClusterID, foreign)
+		" if a peer has lost its disk and bootstrapped a second cluster, stop that peer and keep this"+
+		" directory; otherwise give this broker the right directory, or an empty one",
+		ErrRefused, self.ClusterID, foreign)
 }
 
 var errInUse = fmt.Errorf("%w", ErrRefused)
@@ -235,6 +295,9 @@ func (b *Broker) tellAwaited(heard map[int32]*standing) {
 	case clusterAmong(heard) != "":
 		b.o.Logger.Warn("this broker waits to be admitted, for which most brokers of its cluster must" +
 			" run; nothing is written until then")
+	case len(b.speakers()) > 0:
+		b.o.Logger.Warn("brokers of a cluster have contacted this one, and do not respond now; nothing is"+
+			" written until they do", zap.Strings("peers", b.speakers()))
 	case len(b.o.Join) > 0:
 		b.o.Logger.Warn("no broker of a cluster answers; nothing is written until one does",
 			zap.Strings("join", b.o.Join))
@@ -250,11 +313,13 @@ func (b *Broker) standings() map[int32]*standing {
 	return maps.Clone(b.mu.standings)
 }
 
-func (b *Broker) takeStanding(clusterID string, from int32, s *standing) {
+func (b *Broker) takeStanding(sender identity, s *standing) {
 	if s.Token != b.token {
 		return
 	}
+	clusterID, from := sender.ClusterID, sender.Node
 	if b.isOpen.Load() {
+		b.noteForeign(sender)
 		if s.IsFinal && clusterID == b.identity().ClusterID {
 			b.node.OnFailure(fmt.Errorf("%w: %s", ErrRefused, s.Refusal))
 		}
@@ -271,18 +336,21 @@ func (b *Broker) takeStanding(clusterID string, from int32, s *standing) {
 
 // takeKnock answers a knock, and admits who asks for it.
 func (b *Broker) takeKnock(from identity, k *knock) {
-	if !b.isAnswering.Load() {
+	if !b.isAnswering.Load() || k.Broker.Token == b.token {
 		return
 	}
 	s := &standing{Token: k.Broker.Token, HasData: b.hasData.Load()}
 	k.Broker.Node = from.Node
 	switch {
 	case !b.isOpen.Load():
+		b.noteSpeaker(from, k.Broker.PeerAddr)
 	case from.ClusterID == b.identity().ClusterID &&
 		b.isReplaced(metadata.Member{Node: from.Node, Life: from.Life}):
 		s.Refusal, s.IsFinal = replacedText(from.Node), true
 	case from.ClusterID == "" && k.WantsIn:
 		b.judgeNewcomer(k, s)
+	default:
+		b.noteForeign(from)
 	}
 	s.Now = clock.ToMs(b.o.Clock.Now())
 	b.sendJSON(k.Broker.PeerAddr, frameStanding, s)

@@ -70,18 +70,26 @@ func (b *Broker) sendCall(node int32, kind frameKind, v any) {
 	}
 }
 
-// relay passes a frame on.
-func (b *Broker) relay(body []byte) error {
+// relay passes a frame on. It is checked here, or its receiver would hang up on this broker.
+func (b *Broker) relay(from identity, body []byte) error {
 	d := varint.NewReader(body)
 	addr := b.addrOf(int32(d.Unsigned(math.MaxInt32)))
 	inner := body[len(body)-d.Len():]
-	if d.IsBad() || len(inner) < 2 || inner[1] != byte(frameCall) && inner[1] != byte(frameAnswer) {
+	kind, sender, call, err := readHead(inner)
+	switch {
+	case d.IsBad() || err != nil || kind != frameCall && kind != frameAnswer:
 		return errors.New("it asks to pass on what is no call")
+	case sender != from:
+		return fmt.Errorf("broker %d asks to pass on a call of broker %d", from.Node, sender.Node)
+	case kind == frameCall:
+		err = take(from, call, func(*question) {})
+	default:
+		err = take(from, call, func(*answer) {})
 	}
-	if addr != "" {
+	if err == nil && addr != "" {
 		b.o.Network.Send(addr, len(inner) <= urgentBytesMax, [][]byte{inner}, nil)
 	}
-	return nil
+	return err
 }
 
 // transport is the network as one group sees it.
@@ -100,62 +108,81 @@ func (t transport) Send(m *group.Message) {
 	}
 }
 
+// readHead splits a frame.
+func readHead(frame []byte) (kind frameKind, from identity, body []byte, err error) {
+	d := varint.NewReader(frame)
+	if version := d.Byte(); version != frameVersion {
+		return 0, from, nil, fmt.Errorf("it sends frames of version %d, and this program knows version"+
+			" %d; run the same version of chronos everywhere", version, frameVersion)
+	}
+	kind, from.ClusterID = frameKind(d.Byte()), string(d.Text(clusterIDBytesMax))
+	from.Node, from.Life = int32(d.Unsigned(math.MaxInt32)), metadata.Life(d.Unsigned(math.MaxUint32))
+	if d.IsBad() {
+		return 0, from, nil, fmt.Errorf("a frame of %d bytes does not say whose it is", len(frame))
+	}
+	return kind, from, frame[len(frame)-d.Len():], from.validate()
+}
+
 // Receive takes a frame of another broker, and keeps it. It never blocks. An error says why nothing
 // more should be taken from that one.
 func (b *Broker) Receive(frame []byte) error {
-	d := varint.NewReader(frame)
-	if version := d.Byte(); version != frameVersion {
-		return fmt.Errorf("it sends frames of version %d, and this program knows version %d;"+
-			" run the same version of chronos everywhere", version, frameVersion)
-	}
-	kind, clusterID := frameKind(d.Byte()), d.Text(clusterIDBytesMax)
-	from := metadata.Member{
-		Node: int32(d.Unsigned(math.MaxInt32)), Life: metadata.Life(d.Unsigned(math.MaxUint32)),
-	}
-	var id metadata.ReplicaGroupID
-	if kind == frameGroup {
-		id = metadata.ReplicaGroupID(d.Unsigned(math.MaxUint32))
-	}
-	body, own := frame[len(frame)-d.Len():], b.identity().ClusterID
+	kind, from, body, err := readHead(frame)
+	member, isOpen := metadata.Member{Node: from.Node, Life: from.Life}, b.isOpen.Load()
 	switch {
-	case d.IsBad():
-		return fmt.Errorf("a frame of %d bytes does not say whose it is", len(frame))
+	case err != nil:
+		return err
 	case kind == frameKnock:
-		return take(body, func(k *knock) {
-			b.takeKnock(identity{string(clusterID), from.Node, from.Life}, k)
-		})
+		return take(from, body, func(k *knock) { b.takeKnock(from, k) })
 	case kind == frameStanding:
-		return take(body, func(s *standing) { b.takeStanding(string(clusterID), from.Node, s) })
-	case !b.isOpen.Load():
+		return take(from, body, func(s *standing) { b.takeStanding(from, s) })
+	case !isOpen && kind == frameNews:
+		return take(from, body, func(n *news) { b.noteSpeaker(from, n.PeerAddr) })
+	case !isOpen:
 		return nil
-	case string(clusterID) != own:
-		return fmt.Errorf("it is broker %d of cluster %q, and this is cluster %q; correct its --peers or"+
-			" --join, or give it the right data directory", from.Node, clusterID, own)
+	case from.ClusterID != b.identity().ClusterID:
+		return b.refuseForeign(kind, from, body)
+	case from.Node == b.o.Node: // It has taken over another's address, and would respond to itself.
+		return nil
 	case kind == frameNews:
-		return take(body, func(n *news) { b.takeNews(from, n) })
-	case b.isReplaced(from):
+		return take(from, body, func(n *news) { b.takeNews(member, n) })
+	case b.isReplaced(member):
 		return nil
 	}
-	return b.takeFrame(kind, from.Node, id, body, lent.Of(frame))
+	return b.takeFrame(kind, from, body, lent.Of(frame))
+}
+
+// refuseForeign responds to a heartbeat from another cluster, so that both sides report it.
+func (b *Broker) refuseForeign(kind frameKind, from identity, body []byte) error {
+	if b.noteForeign(from); kind == frameNews {
+		_ = take(from, body, func(n *news) { // The frame is refused anyway.
+			b.sendJSON(n.PeerAddr, frameStanding, &standing{Token: n.Token, Now: n.SentAt})
+		})
+	}
+	return fmt.Errorf("it is broker %d of cluster %q, and this is cluster %q; correct its --peers or"+
+		" --join, or give it the right data directory", from.Node, from.ClusterID, b.identity().ClusterID)
 }
 
 // takeFrame takes what a broker of this cluster has sent.
-func (b *Broker) takeFrame(
-	kind frameKind, from int32, id metadata.ReplicaGroupID, body []byte, loan *lent.Loan,
-) error {
+func (b *Broker) takeFrame(kind frameKind, sender identity, body []byte, loan *lent.Loan) error {
+	from := sender.Node
 	switch kind {
 	case frameCall:
-		return take(body, func(c *question) { b.calls.serve(from, c) })
+		return take(sender, body, func(c *question) { b.calls.serve(from, c) })
 	case frameAnswer:
-		return take(body, func(a *answer) { b.calls.end(from, a) })
+		return take(sender, body, func(a *answer) { b.calls.end(from, a) })
 	case frameRelay:
-		return b.relay(body)
+		return b.relay(sender, body)
 	case frameGroup:
 	default:
 		return fmt.Errorf("it sends frames of kind %d, which this program does not know; run the same"+
 			" version of chronos everywhere", kind)
 	}
-	m, err := group.Decode(body)
+	d := varint.NewReader(body)
+	id := metadata.ReplicaGroupID(d.Unsigned(math.MaxUint32))
+	if d.IsBad() {
+		return fmt.Errorf("broker %d sends a message that names no group", from)
+	}
+	m, err := group.Decode(body[len(body)-d.Len():])
 	if err != nil {
 		return err
 	}
@@ -172,11 +199,17 @@ func (b *Broker) takeFrame(
 	return nil
 }
 
-// take decodes a body for fn.
-func take[T any](body []byte, fn func(v *T)) error {
-	v := new(T)
+// take decodes and validates a body for fn.
+func take[T any, P interface {
+	*T
+	validated
+}](from identity, body []byte, fn func(v P)) error {
+	v := P(new(T))
 	if err := json.Unmarshal(body, v); err != nil {
 		return fmt.Errorf("a frame cannot be read: %w", err)
+	}
+	if err := v.validate(from); err != nil {
+		return fmt.Errorf("a frame of broker %d is invalid: %w", from.Node, err)
 	}
 	fn(v)
 	return nil

@@ -87,12 +87,21 @@ func (m *model) planTopic(name string, partitions int) (commands []metadata.Comm
 	binary.BigEndian.PutUint64(c.ID[:], m.rng.Uint64())
 	p := &placing{image: image, brokers: weighed(image.Brokers())}
 	var err error
-	c.Groups, err = p.byHashing(Wish{Topic: c.ID, Count: partitions, Copies: -1}, nil)
+	c.Groups, err = p.byHashing(Wish{Topic: c.ID, Count: partitions, Copies: -1}, hearingAll(image))
 	m.must(err)
 	if len(p.made) > 0 {
 		commands = []metadata.Command{{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: p.made}}}
 	}
 	return append(commands, metadata.Command{CreateTopic: c})
+}
+
+// hearingAll returns a view in which every broker runs.
+func hearingAll(image *metadata.Image) *View {
+	all := map[int32]*news{}
+	for _, known := range image.Brokers() {
+		all[known.Node] = &news{heardUntil: 1}
+	}
+	return viewOf(image, 1, all, 0)
 }
 
 func (m *model) newBroker(known *metadata.Broker) *Broker {

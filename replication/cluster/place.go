@@ -1,12 +1,17 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
+
+// ErrNoQuorum means that new partitions would have no leader. Nothing was changed.
+var ErrNoQuorum = errors.New("too few brokers can take writes")
 
 // defaultCopies is how many a topic gets that does not say, as soon as there are so many brokers.
 const defaultCopies = 3
@@ -39,7 +44,7 @@ func (b *Broker) Place(
 ) (groups []metadata.ReplicaGroupID, before []metadata.Command, err error) {
 	p := &placing{image: image, brokers: weighed(image.Brokers())}
 	if len(w.Lists) > 0 {
-		groups, err = p.byLists(w.Lists)
+		groups, err = p.byLists(w.Lists, b.View())
 	} else {
 		groups, err = p.byHashing(w, b.View())
 	}
@@ -107,17 +112,43 @@ func (p *placing) byHashing(w Wish, view *View) (_ []metadata.ReplicaGroupID, er
 		p.makeGroup(g.Members, copies)
 		pool = append(pool, g)
 	}
-	brokers := p.brokers
-	if len(pool[0].Members) == 1 { // Nobody else could lead in the place of one that is down.
-		brokers = slices.DeleteFunc(slices.Clone(brokers), func(b placement.Broker) bool {
-			return !view.Hears(b.ID)
-		})
+	pool = slices.DeleteFunc(pool, func(g placement.Group) bool {
+		return !view.canPlaceIn(metadata.ReplicaGroupID(g.ID), g.Members)
+	})
+	if len(pool) == 0 {
+		return nil, fmt.Errorf("%w: no replica group with replication factor %d has a quorum; chronos"+
+			" cluster status shows which brokers to start or repair", ErrNoQuorum, copies)
 	}
-	return spread(w.Topic, has, w.Count, pool, brokers), nil
+	return spread(w.Topic, has, w.Count, pool, p.brokers), nil
+}
+
+// canPlaceIn says whether a group takes writes, or will after an election. The group may be too new
+// for the view, so the caller names its members.
+func (v *View) canPlaceIn(id metadata.ReplicaGroupID, voters []int32) bool {
+	if mutant.On(mutant.PlacedWithoutQuorum) {
+		return true
+	}
+	if v.isImpairedForLong(id) {
+		return false
+	}
+	// While a group grows, its new members do not vote yet.
+	if actual := v.said(v.Leadership(id).Node, id).Voters; len(actual) > 0 {
+		voters = actual
+	}
+	able := 0
+	for _, node := range voters {
+		// The members of a new group count as copying.
+		if cause := v.obstacle(node, id); v.Hears(node) && (cause == CauseNone || cause == CauseCopying) {
+			able++
+		}
+	}
+	return 2*able > len(voters)
 }
 
 // byLists gives each list a group of its own, unless there is one with these members.
-func (p *placing) byLists(lists [][]int32) (groups []metadata.ReplicaGroupID, err error) {
+func (p *placing) byLists(
+	lists [][]int32, view *View,
+) (groups []metadata.ReplicaGroupID, err error) {
 	known := map[string]metadata.ReplicaGroupID{}
 	for _, g := range p.image.ReplicaGroups()[1:] {
 		if len(g.Members) >= g.Copies {
@@ -136,6 +167,10 @@ func (p *placing) byLists(lists [][]int32) (groups []metadata.ReplicaGroupID, er
 		key := fmt.Sprint(list)
 		if _, ok := known[key]; !ok {
 			known[key] = p.makeGroup(list, 0)
+		}
+		if !view.canPlaceIn(known[key], list) {
+			return nil, fmt.Errorf("%w: list %d: most of the brokers %v are down or cannot take writes;"+
+				" start them, or name others", metadata.ErrInvalidReplicaAssignment, i, list)
 		}
 		groups = append(groups, known[key])
 	}

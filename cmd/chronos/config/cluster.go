@@ -2,11 +2,12 @@ package config
 
 import (
 	"cmp"
-	"crypto/tls"
+	"fmt"
 	"net"
 	"os"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/spf13/pflag"
@@ -27,7 +28,7 @@ type Cluster struct {
 	AllowPlaintext, AcceptLoss   bool
 }
 
-const weightDefault, weightMax = 100, 1_000_000
+const weightDefault = 100
 
 // IsOn says whether the server is a broker of a cluster.
 func (c *Cluster) IsOn() bool { return c.PeerAddr != "" }
@@ -45,7 +46,7 @@ func (c *Cluster) register(f *pflag.FlagSet) {
 		"address that other brokers are told (default: this one's in --peers, or --peer-addr)")
 	f.Var(text(&c.Rack, "name"), "rack",
 		"rack or zone: copies go to different ones, and consumers with this client.rack read here")
-	f.Var(flagvalue.Integer(&c.Weight, 1, weightMax), "weight",
+	f.Var(flagvalue.Integer(&c.Weight, 1, cluster.WeightMax), "weight",
 		"this broker's share of new partitions, beside the others'")
 	f.Var(text(&c.Cert, "file"), "peer-cert", "this broker's certificate for mutual TLS, in PEM")
 	f.Var(text(&c.Key, "file"), "peer-key", "its private key")
@@ -161,20 +162,22 @@ func (c *Config) checkPlaintext() error {
 }
 
 // LoadTLS reads the certificates; nil if none are given.
-func (c *Cluster) LoadTLS() (*tls.Config, error) {
+func (c *Cluster) LoadTLS(now time.Time) (*peer.Certificates, error) {
 	if c.Cert == "" {
 		return nil, nil //nolint:nilnil // No certificates are no error.
 	}
-	var pem [3][]byte
-	for i, file := range [][2]string{{"cert", c.Cert}, {"key", c.Key}, {"ca", c.CA}} {
-		var err error
-		if pem[i], err = os.ReadFile(file[1]); err != nil {
-			return nil, usage.Errorf("--peer-%s: %v", file[0], err)
-		}
-	}
-	certificates, err := peer.LoadTLS(pem[0], pem[1], pem[2])
+	certificates, err := peer.LoadCertificates(c.readTLS, now)
 	if err != nil {
 		return nil, usage.Errorf("%v", err)
 	}
 	return certificates, nil
+}
+
+func (c *Cluster) readTLS() (files peer.Files, err error) {
+	for i, file := range [][2]string{{"cert", c.Cert}, {"key", c.Key}, {"ca", c.CA}} {
+		if files[i], err = os.ReadFile(file[1]); err != nil {
+			return files, fmt.Errorf("--peer-%s: %w", file[0], err)
+		}
+	}
+	return files, nil
 }

@@ -119,6 +119,16 @@ var clusterFamilies = []family{
 			" they had shown to be a broker's.", prometheus.CounterValue, "",
 		ofBroker(func(s Snapshot) int64 { return s.Peers.RefusedConnections }),
 	},
+	{
+		"chronos_peer_certificate_expiry_timestamp_seconds", "When the first certificate in this" +
+			" broker's chain expires, the authority's included.", prometheus.GaugeValue, "",
+		func(s Snapshot) map[string]float64 {
+			if s.Certificates == nil {
+				return nil
+			}
+			return map[string]float64{"": float64(s.Certificates.Expires.Unix())}
+		},
+	},
 }
 
 // inCluster is the read function of such a family with a label.

@@ -36,6 +36,7 @@ type Snapshot struct {
 	Now          clock.UnixMs
 	Cluster      *cluster.Report // nil on a single node
 	Peers        peer.Stats
+	Certificates *peer.CertificateState // nil without TLS between brokers
 }
 
 // Exporter is a prometheus.Collector over the packages' Metrics. It keeps nothing of its own, so

@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/kafkaproto"
+	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -84,6 +85,7 @@ func everything() Snapshot {
 			}, {Topic: replication.OtherTopics}},
 		},
 	}
+	s.Certificates = &peer.CertificateState{}
 	s.Cluster = &cluster.Report{
 		Self: 1, Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsHeard: true}},
 		Groups: []cluster.GroupReport{{

@@ -1,0 +1,95 @@
+package main
+
+import (
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
+	"github.com/chronosdb/chronosdb/kafkaproto/peer"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+)
+
+// certificateWarnsFor is how long before its end a certificate is reported.
+const certificateWarnsFor = 14 * 24 * time.Hour
+
+// peerReadings are the conditions about a broker's addresses and certificates.
+func (s *server) peerReadings() []condition.Reading {
+	return []condition.Reading{
+		addressesReading(s.broker.Clashes(), s.broker.View().Brokers),
+		otherClusterReading(s.broker.Foreign()),
+		certificateReading(s.peers.Certificates(), s.clock.Now()),
+	}
+}
+
+// addressesReading reports an address that two brokers share, and a loopback address beside others.
+// Loopback addresses on all brokers are usual for containers on one machine.
+func addressesReading(clashes []cluster.Clash, brokers []cluster.BrokerState) condition.Reading {
+	r := condition.Reading{Name: "addresses"}
+	if len(clashes) > 0 {
+		c := clashes[0]
+		r.Level = condition.Failing
+		r.What = fmt.Sprintf("brokers %d and %d both advertise the %s address %s", c.Nodes[0], c.Nodes[1],
+			c.Kind, c.Addr)
+		r.Do = "restart one of them with its own " + c.Flag
+		return r
+	}
+	var local, remote *cluster.BrokerState
+	for i, b := range brokers {
+		if isLocalAddr(b.ClientAddr) {
+			local = &brokers[i]
+		} else {
+			remote = &brokers[i]
+		}
+	}
+	if local != nil && remote != nil {
+		r.Level = condition.Near
+		r.What = fmt.Sprintf("broker %d advertises the address %s, which clients on other machines"+
+			" cannot reach, while broker %d advertises %s", local.Node, local.ClientAddr, remote.Node,
+			remote.ClientAddr)
+		r.Do = fmt.Sprintf("restart broker %d with a --kafka-addr or an --advertised-addr that all"+
+			" clients can reach", local.Node)
+	}
+	return r
+}
+
+func isLocalAddr(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	return isLocalHost(host)
+}
+
+// otherClusterReading fails only on the broker that seems to be the second cluster: a misconfigured
+// broker elsewhere must not make a healthy cluster fail its checks.
+func otherClusterReading(f *cluster.Foreign) condition.Reading {
+	r := condition.Reading{Name: "other_cluster"}
+	if f != nil {
+		r.Level, r.What, r.Do = condition.Near, f.What(), f.Do()
+		if f.IsSecond {
+			r.Level = condition.Failing
+		}
+	}
+	return r
+}
+
+// certificateReading takes nil for a broker without TLS.
+func certificateReading(c *peer.CertificateState, now time.Time) condition.Reading {
+	r := condition.Reading{
+		Name: "peer_certificate",
+		Do:   "replace the certificate files; the broker reloads them without a restart",
+	}
+	if c == nil {
+		return r
+	}
+	which := fmt.Sprintf("the certificate %q in %s", c.Subject, c.Flag)
+	switch left, end := c.Expires.Sub(now), c.Expires.UTC().Format(time.RFC3339); {
+	case left < 0:
+		r.Level = condition.Failing
+		r.What = fmt.Sprintf("%s expired at %s, so new connections between brokers fail", which, end)
+	case left < certificateWarnsFor || c.ReloadErr != nil:
+		r.Level, r.What = condition.Near, fmt.Sprintf("%s expires at %s", which, end)
+	}
+	if c.ReloadErr != nil {
+		r.What += fmt.Sprintf(", and the files on disk cannot be used: %v", c.ReloadErr)
+	}
+	return r
+}

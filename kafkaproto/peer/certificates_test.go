@@ -1,0 +1,71 @@
+package peer
+
+import (
+	"crypto/x509"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+func TestAChainExpiresWithItsFirstCertificate(t *testing.T) {
+	soon := time.Now().Add(time.Minute).Truncate(time.Second)
+	for short, flag := range []string{"--peer-ca", "--peer-cert", "--peer-cert"} {
+		chain := []*identity{nil}
+		for i := range 3 {
+			chain = append(chain, chain[i].issue(t, func(c *x509.Certificate) {
+				if signs(c); i == short {
+					c.NotAfter = soon
+				}
+			}))
+		}
+		unused := (*identity)(nil).issue(t, func(c *x509.Certificate) { signs(c); expired(c) })
+		state, err := loadTLS(slices.Concat(chain[3].cert, chain[2].cert), chain[3].key,
+			slices.Concat(unused.cert, chain[1].cert), time.Now())
+		check(t, err)
+		if !state.Expires.Equal(soon) || state.Flag != flag || state.Subject != chain[short+1].parsed.Subject.String() {
+			t.Errorf("certificate %d expires first, and the state is %+v", short, state)
+		}
+	}
+}
+
+func TestCertificatesAreReloaded(t *testing.T) {
+	oldCA, newCA := newAuthority(t), newAuthority(t)
+	old, renewed := oldCA.issue(t, nil), newCA.issue(t, nil)
+	var files atomic.Pointer[Files]
+	files.Store(&Files{old.cert, old.key, oldCA.cert})
+	certificates, err := LoadCertificates(func() (Files, error) { return *files.Load(), nil }, time.Now())
+	check(t, err)
+	before, stale := certificates.State().config, oldCA.issue(t, expired)
+	for want, bad := range map[string]Files{
+		"not the key":        {renewed.cert, old.key, newCA.cert},
+		"no whole PEM":       {nil, renewed.key, newCA.cert},
+		"within a PEM block": {renewed.cert, renewed.key, slices.Concat(newCA.cert, oldCA.cert[:100])},
+		"expired":            {stale.cert, stale.key, oldCA.cert},
+	} {
+		files.Store(&bad)
+		certificates.reload(time.Now(), zap.NewNop())
+		if s := certificates.State(); s.config != before || s.ReloadErr == nil || !strings.Contains(s.ReloadErr.Error(), want) {
+			t.Errorf("want the old certificates and %q, got %+v", want, s)
+		}
+	}
+
+	c := clock.NewManual(time.Now())
+	a, b := start(t, Options{TLS: certificates, Clock: c}), start(t, Options{TLS: newCA.config(t, nil)})
+	files.Store(&Files{renewed.cert, renewed.key, newCA.cert})
+	for a.Certificates().config == before {
+		advanceUntil(t, c, a.logged)
+	}
+	a.say(b.addr, "dialled")
+	b.hears(t, "dialled")
+	b.say(a.addr, "accepted")
+	a.hears(t, "accepted")
+	if err := a.Certificates().ReloadErr; err != nil {
+		t.Error(err)
+	}
+}

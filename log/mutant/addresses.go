@@ -1,0 +1,20 @@
+package mutant
+
+// The faults of joining, addresses and placement.
+const (
+	// BootstrapUnheard bootstraps a cluster although the brokers of another one send heartbeats.
+	BootstrapUnheard Name = "bootstrap-unheard"
+	// WrongBrokerKept keeps a connection on which another broker responds than the expected one.
+	WrongBrokerKept Name = "wrong-broker-kept"
+	// AddressShared lets two running brokers advertise one address.
+	AddressShared Name = "address-shared"
+	// PlacedWithoutQuorum puts new partitions into groups that cannot take writes.
+	PlacedWithoutQuorum Name = "placed-without-quorum"
+	// ProposalUnchecked stores every proposal that can be applied.
+	ProposalUnchecked Name = "proposal-unchecked"
+)
+
+var ofAddresses = []Name{
+	BootstrapUnheard, WrongBrokerKept, AddressShared, PlacedWithoutQuorum,
+	ProposalUnchecked,
+}

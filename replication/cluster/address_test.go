@@ -1,0 +1,195 @@
+package cluster_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+func TestTheFirstBrokerRejoinsWithAnEmptyDisk(t *testing.T) {
+	onSite(t, func(s *site) {
+		b := s.grow(3)
+		s.must(b[0].create("t", 3, -1))
+		s.stop(b[0])
+		again := s.start(flags(1, 1), nil)
+		if s.must(nil, s.outcome(again)); again.m.ClusterID() != b[1].m.ClusterID() || again.m.Image().Topic("t") == nil {
+			s.t.Fatalf("it is in cluster %s, and the others are in %s", again.m.ClusterID(), b[1].m.ClusterID())
+		}
+		s.whole(again, b[1], b[2])
+	})
+}
+
+func TestEmptiedFoundersDoNotBootstrapBesideALaterBroker(t *testing.T) {
+	onSite(t, func(s *site) {
+		founders := func() (all []*process) {
+			for n := 1; n <= 2; n++ {
+				o := flags(int32(n), n)
+				o.Peers = map[int32]string{1: peerAt(1), 2: peerAt(2)}
+				all = append(all, s.start(o, nil))
+			}
+			return all
+		}
+		b := append(founders(), s.start(flags(3, 3, 1), nil))
+		s.whole(b...)
+		s.stop(b[:2]...)
+		b = founders()
+		if s.pass(20 * time.Second); b[0].Serves() || b[1].Serves() {
+			s.t.Error("there is a second cluster")
+		}
+	})
+}
+
+func TestABrokerWithoutSeedsDoesNotBecomeANewMember(t *testing.T) {
+	onSite(t, func(s *site) {
+		b := s.grow(3)
+		s.stop(b[2])
+		s.refused(s.start(flags(7, 3), nil), "has no broker 7; give --join")
+	})
+}
+
+func TestASecondClusterIsReportedOnBothSides(t *testing.T) {
+	onSite(t, func(s *site) {
+		b := s.grow(3)
+		s.stop(b...)
+		second := s.start(flags(1, 1), nil)
+		s.whole(second)
+		s.refused(s.start(flags(2, 2, 1), b[1]), "bootstrapped a second cluster, stop that peer")
+		if f := second.Foreign(); f == nil || !f.IsSecond || f.Node != 2 || s.logs.FilterLevelExact(zap.ErrorLevel).Len() != 1 {
+			s.t.Fatalf("the second cluster reports %+v", f)
+		}
+		two, three := s.start(flags(2, 2), b[1]), s.start(flags(3, 3), b[2])
+		s.until("the first cluster reports it", func() bool { return two.Foreign() != nil && !two.Foreign().IsSecond })
+		s.stop(second)
+		s.whole(s.start(flags(1, 1), nil), two, three)
+		s.until("the report has ended", func() bool { return two.Foreign() == nil })
+	})
+}
+
+func TestBrokersSwapAddresses(t *testing.T) {
+	onSite(t, func(s *site) {
+		b := s.grow(3)
+		s.stop(b[1:]...)
+		b[1], b[2] = s.start(flags(2, 3, 1), b[1]), s.start(flags(3, 2, 1), b[2])
+		s.whole(b...)
+		s.until("no clash is left", func() bool { return len(b[0].Clashes()) == 0 })
+		if isMeant, err := b[0].Reached(peerAt(3), b[1].Introduction()); !isMeant || err != nil {
+			s.t.Errorf("broker 2 is not expected at its new address: %v", err)
+		}
+		if isMeant, err := b[0].Reached(peerAt(2), b[1].Introduction()); isMeant || err == nil {
+			s.t.Error("broker 2 is expected at its old address")
+		}
+	})
+}
+
+func TestAnAddressIsNotAdvertisedTwice(t *testing.T) {
+	onSite(t, func(s *site) {
+		b := s.grow(3)
+		o := flags(4, 4, 1)
+		o.ClientAddr = clientAt(2)
+		s.refused(s.start(o, nil), "broker 2 already advertises the client address "+clientAt(2))
+
+		o = flags(4, 4, 1)
+		o.PeerAddr = peerAt(2) // All responses go to broker 2.
+		deaf := s.start(o, nil)
+		_, _ = deaf.Reached(peerAt(2), b[1].Introduction())
+		s.refused(deaf, "broker 2 already advertises the peer address "+peerAt(2))
+
+		s.stop(b[2])
+		o = flags(3, 3, 1)
+		o.ClientAddr = clientAt(2)
+		returned := s.start(o, b[2])
+		s.until("the clash is reported", func() bool {
+			c := b[0].Clashes()
+			return len(c) == 1 && c[0].Nodes == [2]int32{2, 3} && c[0].Addr == clientAt(2)
+		})
+
+		s.stop(returned) // The addresses of a dead broker are free.
+		s.must(nil, s.outcome(s.start(flags(4, 3, 1), nil)))
+	})
+}
+
+func TestOfTwoNewcomersWithOneAddressOneIsRefused(t *testing.T) {
+	onSite(t, func(s *site) {
+		s.grow(1)
+		o := flags(3, 3, 1)
+		o.ClientAddr = clientAt(2)
+		two, three := s.start(flags(2, 2, 1), nil), s.start(o, nil)
+		if a, b := s.outcome(two), s.outcome(three); (a == nil) == (b == nil) {
+			s.t.Errorf("they start with %v and %v", a, b)
+		}
+	})
+}
+
+func TestNewPartitionsGoToGroupsWithAQuorum(t *testing.T) {
+	onSite(t, func(s *site) {
+		b := s.grow(5)
+		v := b[0].View()
+		s.stop(b[3:]...)
+		s.until("two brokers are missed", func() bool { v = b[0].View(); return !v.Hears(4) && !v.Hears(5) })
+		for name, copies := range map[string]int16{"three": 3, "one": 1, "five": 5} {
+			topic, err := b[0].create(name, 24, copies)
+			s.must(nil, err)
+			for i := range int32(24) {
+				s.until("a partition of "+name+" has a leader", func() bool { return b[0].View().LeaderOf(topic, i).IsConfirmed })
+			}
+		}
+		_, err := b[0].m.CreateTopic(replication.TopicSpec{
+			Name: "listed", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1, 4, 5}},
+		}, false)
+		if !errors.Is(err, metadata.ErrInvalidReplicaAssignment) || !strings.Contains(err.Error(), "are down") {
+			s.t.Errorf("a list of dead brokers gives %v", err)
+		}
+		s.stop(b[2])
+		s.until("a third broker is missed", func() bool { return !b[0].View().Hears(3) })
+		if _, _, err := b[0].Place(b[0].m.Image(), cluster.Wish{Count: 1, Copies: 5}); !errors.Is(err, cluster.ErrNoQuorum) {
+			s.t.Errorf("without any quorum the placement gives %v", err)
+		}
+	})
+}
+
+func TestAFrozenBrokerIsHeardAndDoesNotRespond(t *testing.T) {
+	onSite(t, func(s *site) {
+		b := s.grow(3)
+		s.mu.Lock()
+		delete(s.at, peerAt(3))
+		s.mu.Unlock()
+		ctx := s.t.Context()
+		if !b[0].Responds(ctx, 2) || b[0].Responds(ctx, 3) || !b[0].View().Hears(3) {
+			s.t.Error("a broker that receives nothing is not told from one that runs")
+		}
+	})
+}
+
+func TestStringsOfClientsKeepTheirBytes(t *testing.T) {
+	onSite(t, func(s *site) {
+		const id = "g\xff\xfe"
+		b := s.grow(3)
+		asked := b[b[0].View().Controller()%3]
+		s.must(asked.Change(s.t.Context(), func(*metadata.Image) ([]metadata.Command, error) {
+			return []metadata.Command{
+				{SetGroupConfigs: &metadata.SetGroupConfigs{
+					ID: id, Set: map[string]*string{metadata.ConfigConsumerSessionTimeout: new("50000")},
+				}},
+				{SetQuotas: &metadata.SetQuotas{
+					Owner: map[string]*string{metadata.QuotaClientID: new(id)},
+					Set:   map[string]*float64{metadata.QuotaProduced: new(1e6)},
+				}},
+			}, nil
+		}))
+		b = append(b, s.start(flags(4, 4, 1), nil))
+		s.whole(b...)
+		owner := metadata.QuotaOwner{ClientID: metadata.QuotaPart{Given: true, Name: id}}
+		for _, p := range b {
+			if image := p.m.Image(); image.Group(id) == nil || image.Quotas()[owner] == nil {
+				s.t.Errorf("broker %d has the groups %v and the quotas %v", p.Node(), image.Groups(), image.Quotas())
+			}
+		}
+	})
+}

@@ -1,0 +1,95 @@
+package cluster
+
+import (
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// Two running brokers must not share an address. The address of a broker that is down is free: its
+// replacement may take it, and brokers may swap addresses.
+
+// clashBetween returns the kind of address that two brokers share, the address, and the flag that
+// sets it. All are empty if they share none.
+func clashBetween(a, b *metadata.Broker) (kind, addr, flag string) {
+	switch {
+	case a.Node == b.Node || mutant.On(mutant.AddressShared):
+	case a.PeerAddr == b.PeerAddr:
+		return "peer", a.PeerAddr, "--advertised-peer-addr"
+	case a.ClientAddr == b.ClientAddr:
+		return "client", a.ClientAddr, "--advertised-addr"
+	}
+	return "", "", ""
+}
+
+func addressTakenText(owner int32, kind, addr, flag string) string {
+	return fmt.Sprintf("broker %d already advertises the %s address %s; give this broker its own %s",
+		owner, kind, addr, flag)
+}
+
+// addressTaken says why a newcomer cannot have its addresses, or nothing if it can. The refusal is
+// not final, because the other broker may just be recording a new address.
+func (b *Broker) addressTaken(image *metadata.Image, newcomer *metadata.Broker) string {
+	for _, known := range image.Brokers() {
+		if kind, addr, flag := clashBetween(known, newcomer); kind != "" && b.mayRun(known.Node) {
+			return addressTakenText(known.Node, kind, addr, flag)
+		}
+	}
+	return ""
+}
+
+// mayRun is false only for a broker that has been silent for a while. A broker that has just been
+// admitted has knocked, but sends no heartbeats yet.
+func (b *Broker) mayRun(node int32) bool {
+	b.calls.contacts.mu.Lock()
+	knocked := b.calls.contacts.knocks[node] // 0 if it never has: this broker must have listened long enough.
+	b.calls.contacts.mu.Unlock()
+	return b.hears(node) || b.now() < knocked+silenceTicks
+}
+
+// noteKnock remembers when a newcomer has last knocked.
+func (b *Broker) noteKnock(node int32) {
+	b.calls.contacts.mu.Lock()
+	defer b.calls.contacts.mu.Unlock()
+	for other, at := range b.calls.contacts.knocks {
+		if b.now() >= at+silenceTicks {
+			delete(b.calls.contacts.knocks, other)
+		}
+	}
+	if b.calls.contacts.knocks == nil {
+		b.calls.contacts.knocks = map[int32]ticks{}
+	}
+	if len(b.calls.contacts.knocks) < newsMax {
+		b.calls.contacts.knocks[node] = b.now()
+	}
+}
+
+// Clash is an address that two running brokers advertise.
+type Clash struct {
+	Nodes      [2]int32
+	Kind, Addr string // Kind is "peer" or "client"
+	Flag       string // that sets the address
+}
+
+// Clashes returns the addresses that running brokers share.
+func (b *Broker) Clashes() (all []Clash) {
+	var running []*metadata.Broker
+	for _, known := range b.store.Image().Brokers() {
+		if !b.hears(known.Node) {
+			continue
+		}
+		// A broker with another's peer address receives nothing, so it cannot update the metadata.
+		now := *known
+		if now.PeerAddr = b.addrOf(now.Node); now.Node == b.o.Node {
+			now = b.record(now.Life)
+		}
+		for _, other := range running {
+			if kind, addr, flag := clashBetween(other, &now); kind != "" {
+				all = append(all, Clash{[2]int32{other.Node, now.Node}, kind, addr, flag})
+			}
+		}
+		running = append(running, &now)
+	}
+	return all
+}

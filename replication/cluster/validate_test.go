@@ -1,0 +1,102 @@
+package cluster
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+func TestWhichProposalsAreRefused(t *testing.T) {
+	m := newModel(t, 1, 3)
+	m.commit(m.planTopic("t", 1))
+	image := m.store.Image()
+	broker := func(change func(b *metadata.Broker)) metadata.Command {
+		b := *image.Broker(2)
+		change(&b)
+		return metadata.Command{SetBroker: &metadata.SetBroker{Broker: b}}
+	}
+	group := func(change func(g *metadata.ReplicaGroup)) metadata.Command {
+		g := *image.ReplicaGroup(1)
+		g.Members = slices.Clone(g.Members)
+		change(&g)
+		return metadata.Command{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: []metadata.ReplicaGroup{g}}}
+	}
+	for want, c := range map[string]metadata.Command{
+		"running cluster":   {Found: &metadata.Found{Level: 1, GroupsOf: map[metadata.TopicID][]metadata.ReplicaGroupID{image.Topic("t").ID: {1}}}},
+		"not a command":     {CreateTopic: &metadata.CreateTopic{Name: "u", ID: metadata.TopicID{1}, Assignment: [][]int32{{1}}}},
+		"is not free":       {CreateTopic: &metadata.CreateTopic{Name: "u", ID: image.Topic("t").ID, Groups: []metadata.ReplicaGroupID{1}}},
+		"producer ids":      {TakeIDs: &metadata.TakeIDs{Count: math.MaxInt64}},
+		"node id":           broker(func(b *metadata.Broker) { b.Node = -1 }),
+		"life is 1,":        broker(func(b *metadata.Broker) { b.Life = 1 }),
+		"client address":    broker(func(b *metadata.Broker) { b.ClientAddr = "" }),
+		"weight":            broker(func(b *metadata.Broker) { b.Weight = -1 }),
+		"id is 99":          group(func(g *metadata.ReplicaGroup) { g.ID = 99 }),
+		"copies":            group(func(g *metadata.ReplicaGroup) { g.ID = metadata.MetadataGroup }),
+		"no broker 9":       group(func(g *metadata.ReplicaGroup) { g.Members[0].Node = 9 }),
+		"list of members":   group(func(g *metadata.ReplicaGroup) { g.Members[0] = g.Members[1] }),
+		"life is 4294":      group(func(g *metadata.ReplicaGroup) { g.Members[0].Life = math.MaxUint32 }),
+		"number of members": group(func(g *metadata.ReplicaGroup) { g.First = nil }),
+		"first term":        group(func(g *metadata.ReplicaGroup) { g.AdoptsAt = -1 }),
+	} {
+		err := validProposal(image, &metadata.Proposal{After: image.Version(), Commands: []metadata.Command{c}})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("want %q, got %v", want, err)
+		}
+	}
+}
+
+func TestWhichFramesAreRefused(t *testing.T) {
+	m := newModel(t, 1, 3)
+	m.start(1)
+	sender := m.newBroker(m.store.Image().Broker(2))
+	heartbeat := func(s MemberState) *news { return &news{PeerAddr: "a:1", Token: "t", Groups: []MemberState{s}} }
+	for want, c := range map[string]struct {
+		kind frameKind
+		body any
+	}{
+		"peer address":  {frameNews, &news{Token: "t"}},
+		"term":          {frameNews, heartbeat(MemberState{Term: 1 << 31})},
+		"leader":        {frameNews, heartbeat(MemberState{Leader: -2})},
+		"group id":      {frameNews, heartbeat(MemberState{Group: GroupsMax})},
+		"in-sync":       {frameNews, heartbeat(MemberState{InSync: []int32{1, 1}})},
+		"token":         {frameKnock, &knock{}},
+		"with life 1":   {frameStanding, &standing{Life: founderLife}},
+		"with life 429": {frameStanding, &standing{Life: math.MaxUint32}},
+		"verb":          {frameCall, &question{}},
+		"is no call":    {frameRelay, 1},
+	} {
+		sender.sendJSON("there", c.kind, c.body)
+		if err := m.b.Receive(slices.Concat(m.wire.last...)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("want %q, got %v", want, err)
+		}
+	}
+	if m.b.hears(2) {
+		t.Error("an invalid heartbeat was kept")
+	}
+}
+
+// A negative number would be written to a staging log, and could not be read back.
+func TestPlacesAndCommandsOfOtherGroupsAreChecked(t *testing.T) {
+	command := staging.Command{Verb: staging.VerbCancelledElsewhere}
+	if err := obeyVerb.CheckQuestion(&order{Commands: []staging.Command{command}}); err != nil {
+		t.Error(err)
+	}
+	command.Key.Offset = -1
+	bad := []staging.Elsewhere{{Partition: -1}}
+	for i, err := range []error{
+		obeyVerb.CheckQuestion(&order{Commands: []staging.Command{command}}),
+		releaseVerb.CheckQuestion(&release{At: bad[0]}),
+		lookVerb.CheckAnswer(&names.Found{Elsewhere: map[int][]staging.Elsewhere{0: bad}}),
+		lookVerb.CheckAnswer(&names.Found{InTxn: map[int][]staging.Elsewhere{0: bad}}),
+		lookVerb.CheckAnswer(&names.Found{Unasked: []int32{-1}}),
+	} {
+		if err == nil {
+			t.Errorf("case %d is accepted", i)
+		}
+	}
+}

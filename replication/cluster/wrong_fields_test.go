@@ -1,0 +1,137 @@
+package cluster_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
+)
+
+// withWrongField replaces one value somewhere in a JSON value.
+func withWrongField(rng *rand.Rand, v any) any {
+	pick := func(choices ...any) any { return choices[rng.IntN(len(choices))] }
+	switch v := v.(type) {
+	case map[string]any:
+		if keys := slices.Sorted(maps.Keys(v)); len(keys) > 0 && rng.IntN(20) > 0 {
+			key := keys[rng.IntN(len(keys))]
+			if v["Body"] != nil && rng.IntN(4) > 0 {
+				key = "Body"
+			}
+			v[key] = withWrongField(rng, v[key])
+			return v
+		}
+	case []any:
+		if len(v) > 0 && rng.IntN(5) > 0 {
+			i := rng.IntN(len(v))
+			v[i] = withWrongField(rng, v[i])
+			return v
+		}
+		return pick(nil, slices.Concat(v, v), append(v, nil))
+	case json.Number:
+		return pick(0, -1, -2, 255, 1<<31-1, 1<<32-1, 1<<63-1, -1<<31, -1<<63)
+	case string:
+		return pick("", "\x00\n", "AAAA", strings.Repeat("A", 5000))
+	case bool:
+		return !v
+	case nil:
+		return pick(map[string]any{}, []any{nil})
+	}
+	return nil
+}
+
+// garble gives some of the JSON frames one wrong field. They stay well-formed.
+func garble(rng *rand.Rand) func(frame []byte) []byte {
+	const kindGroup, kindHeartbeat, kindStanding = 1, 2, 6
+	return func(frame []byte) []byte {
+		at, oneIn := bytes.Index(frame, []byte(`{"`)), 3
+		if frame[1] == kindHeartbeat {
+			oneIn = 10
+		}
+		// A valid response to a knock can refuse a broker, or give it any life.
+		if frame[1] == kindGroup || frame[1] == kindStanding || at < 0 || rng.IntN(oneIn) > 0 {
+			return frame
+		}
+		var v any
+		d := json.NewDecoder(bytes.NewReader(frame[at:]))
+		if d.UseNumber(); d.Decode(&v) != nil {
+			return frame
+		}
+		body, _ := json.Marshal(withWrongField(rng, v))
+		return append(frame[:at], body...)
+	}
+}
+
+// work makes a broker call the others in all the ways that it can. Each step may fail.
+func (p *process) work(ctx context.Context, round int) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	topic, id := p.m.Image().Topic("t"), fmt.Appendf(nil, "id%d", round%3)
+	for i := range int32(len(topic.Partitions)) {
+		led, err := p.Leading(topic.ID, i)
+		if err != nil {
+			continue
+		}
+		now := clock.ToMs(time.Now())
+		b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer())
+		_ = b.Append(batch.RecordFields{TimestampMs: now, Headers: []batch.Header{
+			{Key: batch.HeaderScheduleDelay, Value: []byte("1h")}, {Key: batch.HeaderScheduleID, Value: id},
+		}})
+		raw, _ := b.Build(nil)
+		_, _ = led.Append(ctx, raw, partition.AppendOptions{})
+	}
+	records, _, _ := p.m.ListPending(ctx, pending.Filter{Topic: "t", Partition: -1, Limit: 2})
+	for _, r := range records {
+		_, _ = p.m.Steer(ctx, pending.Order{Verb: pending.Cancel, Topic: "t", Partition: r.Partition, Position: r.Position})
+	}
+	if round%4 == 0 {
+		_, _ = p.create(fmt.Sprint("u", round), 1, int16(1+round%3))
+	}
+	_, _ = p.Change(ctx, func(*metadata.Image) ([]metadata.Command, error) {
+		return []metadata.Command{{TakeIDs: &metadata.TakeIDs{Count: 1}}}, nil
+	})
+	p.Clashes()
+	p.m.ClusterReport().Tally()
+}
+
+// FuzzWrongFields garbles the frames between working brokers. None may panic or exit, and all must start again from
+// what they have stored.
+func FuzzWrongFields(f *testing.F) {
+	for seed := range uint64(3) {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, seed uint64) {
+		onSite(t, func(s *site) {
+			b := s.grow(3)
+			s.must(b[0].create("t", 6, -1))
+			s.mu.Lock()
+			s.change = garble(rand.New(rand.NewPCG(seed, 0)))
+			s.mu.Unlock()
+			for round := range 40 {
+				b[round%3].work(s.t.Context(), round)
+			}
+			s.stop(b...)
+			s.change = nil
+			for i := range b {
+				b[i] = s.start(flags(int32(i+1), i+1), b[i])
+			}
+			s.whole(b...)
+			for _, p := range b {
+				if offline := p.m.OfflinePartitions(); offline.Count > 0 {
+					s.t.Errorf("broker %d has offline partitions: %v", p.Node(), offline.Names)
+				}
+			}
+		})
+	})
+}
