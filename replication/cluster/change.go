@@ -100,7 +100,7 @@ func (b *Broker) Sync(ctx context.Context) error {
 // AwaitFollowed waits until the host has followed a version.
 func (b *Broker) AwaitFollowed(ctx context.Context, version metadata.Version) error {
 	err := b.until(ctx, b.now()+ticksIn(followPatience), func() bool {
-		return b.host.Image().Version() >= version
+		return b.host.Image().Version() >= version && b.followed.Load().Version() >= version
 	})
 	if errors.Is(err, errTimeUp) {
 		return fmt.Errorf("%w: this broker is still opening partitions", context.DeadlineExceeded)
