@@ -66,7 +66,7 @@ func (h *Histogram) Add(o Histogram) {
 	}
 	h.Pending += o.Pending
 	h.Estimated += o.Estimated
-	for i := range h.Buckets {
+	for i := range min(len(h.Buckets), len(o.Buckets)) { // o may come from another broker.
 		h.Buckets[i].Pending += o.Buckets[i].Pending
 		h.Buckets[i].Estimated += o.Buckets[i].Estimated
 	}

@@ -49,7 +49,7 @@ type scope struct {
 func (s scope) each(image *metadata.Image, visit func(t *metadata.Topic, index int32)) error {
 	topics, err := topicsIn(image, s.Topic, s.Partition)
 	for _, t := range topics {
-		for i := s.From; int(i) < len(t.Partitions); i++ {
+		for i := max(s.From, 0); int(i) < len(t.Partitions); i++ {
 			if s.Partition < 0 || i == s.Partition {
 				visit(t, i)
 			}
