@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-var fleetFaults = flag.String("fleet.faults", "outage,read,read-all,hang,stale",
+var fleetFaults = flag.String("fleet.faults", "outage,read,read-all,hang,stale,last-write",
 	"the kinds of fault that incidents draw from, separated by commas; none means all")
 
 // Of incidents.
@@ -127,16 +127,28 @@ func (o *office) heal() {
 func (o *office) uncover(m *machine) {
 	for _, look := range []func(*machine){o.scrub, o.interrupt} {
 		if len(m.flipped) > 0 {
-			o.incident.ruined = map[*machine]bool{}
+			clear(o.incident.ruined)
+			clear(o.incident.emptied)
 			look(m)
 			o.heal()
 		}
 	}
 }
 
-// scrub has a broker read all that it stores.
+// scrubInterval is that of the brokers in random histories. Other faults often meet a flipped bit first.
+const scrubInterval = 2 * time.Minute
+
+// scrub lets the time come for the next scrub, and waits until a broker has been through it and has repaired all.
 func (o *office) scrub(m *machine) {
-	o.consume(m)
+	o.pass(scrubInterval)
+	due := o.now
+	o.until("the scrub finds nothing corrupt", func() bool {
+		if o.operate(); !m.isUp() {
+			return len(m.flipped) == 0
+		}
+		r := m.m.ScrubReport()
+		return !r.Finished.Time().Before(due) && len(r.Corrupt) == 0
+	})
 }
 
 // consume fetches every partition from a broker, whether it leads or not.

@@ -35,7 +35,7 @@ var fleetOps = []op[*office]{
 	{"spoil", 12, (*office).spoil},
 	{"join", 4, (*office).join},
 	{"back up", 10, (*office).backUpOne},
-	{"incident", 16, (*office).runIncident},
+	{"incident", 13, (*office).runIncident},
 }
 
 // begin makes a cluster in one of the ways that there are, with the hazards of any start.
@@ -367,7 +367,7 @@ func (o *office) join() {
 // history runs random operations, and judges what they have left.
 func (o *office) history(size, ops int) (totals, error) {
 	err := o.run(func() {
-		o.afterRound = o.watch
+		o.afterRound, o.scrubEvery = o.watch, scrubInterval
 		o.begin(size)
 		weights := 0
 		for _, one := range fleetOps {

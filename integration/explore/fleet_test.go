@@ -42,9 +42,11 @@ type fleet struct {
 	staleNames map[string]*machine
 	// afterRound, if set, checks what must always hold.
 	afterRound func()
+	scrubEvery time.Duration // 0: brokers do not scrub
 
 	tasks   []*task
 	running *task
+	idle    []*coroutine
 
 	logger *zap.Logger
 	logs   *observer.ObservedLogs
@@ -81,9 +83,16 @@ type frame struct {
 // task is something that a machine or a client does, and that lets others go on while it waits.
 type task struct {
 	on     *machine // nil: a client
+	isDone bool
+	*coroutine
+}
+
+// coroutine runs one task after another. A new one for each task would spend much time on growing its stack.
+type coroutine struct {
+	job    func()
 	resume func() (struct{}, bool)
 	yield  func(struct{}) bool
-	isDone bool
+	stop   func()
 }
 
 func newFleet(seed uint64) *fleet {
@@ -133,6 +142,9 @@ func (f *fleet) run(history func()) (err error) {
 	for _, m := range f.machines {
 		f.end(m)
 	}
+	for _, c := range f.idle {
+		c.stop()
+	}
 	return nil
 }
 
@@ -152,7 +164,7 @@ func (f *fleet) add() *machine {
 	m.addr = addrOf(m.id)
 	m.node = newNode(f.rng.Uint64(), replication.Options{
 		NodeID: m.id, Clock: m.clock, JournalBytes: 8 * 64 << 10, WheelSize: 512, MaxClockJump: time.Minute,
-		Logger: f.logger.With(zap.Int32("broker", m.id)),
+		Logger: f.logger.With(zap.Int32("broker", m.id)), ScrubInterval: f.scrubEvery,
 	})
 	f.machines = append(f.machines, m)
 	return m
@@ -229,24 +241,39 @@ func (f *fleet) start(m *machine) {
 
 // spawn begins a task, and lets it run until it waits.
 func (f *fleet) spawn(on *machine, do func()) *task {
-	t := &task{on: on}
-	t.resume, _ = iter.Pull(func(yield func(struct{}) bool) {
+	if len(f.idle) == 0 {
+		f.idle = append(f.idle, newCoroutine())
+	}
+	t := &task{on: on, coroutine: f.idle[len(f.idle)-1]}
+	f.idle = f.idle[:len(f.idle)-1]
+	t.job = func() {
+		do()
+		t.isDone, f.idle = true, append(f.idle, t.coroutine)
+	}
+	if f.resume(t); !t.isDone {
+		f.tasks = append(f.tasks, t)
+	}
+	return t
+}
+
+func newCoroutine() *coroutine {
+	c := &coroutine{}
+	c.resume, c.stop = iter.Pull(func(yield func(struct{}) bool) {
 		defer func() {
 			r := recover()
 			if _, isOurs := r.(failure); r != nil && !isOurs {
 				r = fmt.Sprintf("%v\n%s", r, debug.Stack())
 			}
-			if t.isDone = true; r != nil {
+			if r != nil {
 				panic(r)
 			}
 		}()
-		t.yield = yield
-		do()
+		c.yield = yield
+		for c.job(); yield(struct{}{}); {
+			c.job()
+		}
 	})
-	if f.resume(t); !t.isDone {
-		f.tasks = append(f.tasks, t)
-	}
-	return t
+	return c
 }
 
 func (f *fleet) resume(t *task) {

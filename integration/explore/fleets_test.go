@@ -2,6 +2,7 @@ package explore
 
 import (
 	"flag"
+	"runtime/debug"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/invariant"
@@ -45,6 +46,7 @@ func historyOfAFleet(seed uint64, ops int) (totals, error) {
 func TestFleets(t *testing.T) {
 	switch {
 	case *fleetSeed != "":
+		defer debug.SetGCPercent(debug.SetGCPercent(400)) // The heap is small, and brokers allocate much.
 		fleets.runHere(t, *fleetSeed, *fleetSteps)
 	case *fleetSeeds > 0:
 		fleets.explore(t, randomSeeds(*fleetSeeds), *fleetSteps)
