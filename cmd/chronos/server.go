@@ -97,6 +97,9 @@ func serve(ctx context.Context, c config.Config, out io.Writer, logger *zap.Logg
 	} else if err != nil {
 		return err
 	}
+	if s.broker != nil {
+		s.api.OpenEarly(s.replicas)
+	}
 	s.awaitCluster(ctx)
 	s.openShares()
 	if s.config.FsyncMode == log.Periodic.String() {

@@ -26,6 +26,7 @@ type commands struct {
 	onImage   func()
 	// committed is ahead of the store while that lacks a file handle.
 	committed atomic.Int64
+	steering  steering
 
 	role struct { // held across an append
 		lockorder.Mutex[lockorder.MemberRole]

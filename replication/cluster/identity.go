@@ -6,6 +6,7 @@ import (
 	"io/fs"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -41,3 +42,16 @@ func (id identity) write(disk Disk) error {
 
 // identity is the zero value until the broker has entered.
 func (b *Broker) identity() identity { return *b.self.Load() }
+
+// banOf says why the disk of a broker may no longer take part, or returns "" if it may.
+func banOf(image *metadata.Image, disk metadata.Member) string {
+	switch known := image.Broker(disk.Node); {
+	case image.IsRemoved(disk) && (known == nil || known.Life >= image.RecoveryLife()) &&
+		!mutant.On(mutant.RemovedBrokerReturns):
+		return fmt.Sprintf("broker %d was declared lost and removed from the cluster; move its data"+
+			" directory away, and start it with an empty one and --join", disk.Node)
+	case known != nil && known.Life > disk.Life:
+		return replacedText(disk.Node)
+	}
+	return ""
+}

@@ -10,13 +10,20 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
+// steering is what steer remembers.
+type steering struct {
+	// followedAt is when the replica of the metadata was last found usable.
+	followedAt   ticks
+	isStayLogged bool
+}
+
 // steer proposes what nobody asks for. What fails is found again the next time.
 func (b *Broker) steer() {
-	if c := b.commands.Status().Condition; b.commands.isLost() {
-		b.node.OnFailure(fmt.Errorf("%w: its copy of the metadata is %s; start it with an empty data"+
-			" directory, which the others fill again", ErrRefused, c))
+	if b.commands.isLost() {
+		b.stopUnlessNeeded()
 		return
 	}
+	b.commands.steering = steering{followedAt: b.now()}
 	v := b.View()
 	if v.Controller() == NoNode {
 		return
@@ -39,6 +46,26 @@ func (b *Broker) steer() {
 	}
 }
 
+// stopUnlessNeeded ends a broker whose replica of the metadata is damaged or outdated, so that it is
+// started with an empty disk. While any group needs this disk, the broker stays for a recovery.
+func (b *Broker) stopUnlessNeeded() {
+	s, v, image := b.commands.Status(), b.View(), b.store.Image()
+	own := image.ReplicaGroup(metadata.MetadataGroup)
+	// A member that a recovery has suspended is in a higher term than any leader.
+	isSpare := own == nil || v.goesOnWithout(own, b.o.Node) && v.Leadership(own.ID).Term >= s.Term &&
+		!isNeeded(image, v, b.o.Node, &standing{})
+	switch {
+	case isSpare || mutant.On(mutant.NeededBrokerExits):
+		b.node.OnFailure(fmt.Errorf("%w: its copy of the metadata is %s; start it with an empty data"+
+			" directory, which the others fill again", ErrRefused, s.Condition))
+	case !b.commands.steering.isStayLogged && b.now() >= b.commands.steering.followedAt+electionTicks:
+		b.commands.steering.isStayLogged = true
+		b.o.Logger.Error("this broker cannot follow the metadata, and the other brokers cannot do without"+
+			" its data; keep its data directory, start the brokers that are down, and run chronos cluster"+
+			" recover if that does not help", zap.Stringer("metadata_replica", s.Condition))
+	}
+}
+
 // planRecord brings what the metadata says of this broker up to its flags.
 func (b *Broker) planRecord(image *metadata.Image, _ *View) []metadata.Command {
 	known, own := image.Broker(b.o.Node), b.record(b.identity().Life)
@@ -57,6 +84,9 @@ func (b *Broker) planRenewals(image *metadata.Image, v *View) []metadata.Command
 	for _, g := range image.ReplicaGroups() {
 		m := b.Member(g.ID)
 		if m == nil || !m.isLost() || !slices.Contains(g.Members, m.self) {
+			continue
+		}
+		if awaitsForce(g, m.Status()) {
 			continue
 		}
 		if v.goesOnWithout(g, b.o.Node) || mutant.On(mutant.RenewedAlone) {

@@ -38,6 +38,7 @@ func (b *Broker) Open(
 		b.announce()
 	}
 	b.commands, b.tending.wanted = c, map[*runner]string{}
+	b.serveRecovery()
 	image, self := store.Image(), b.identity()
 	o := b.groupOptions(metadata.MetadataGroup, image,
 		metadata.Member{Node: self.Node, Life: self.Life})
@@ -59,7 +60,7 @@ func (b *Broker) groupOptions(
 	id metadata.ReplicaGroupID, image *metadata.Image, self metadata.Member,
 ) group.Options {
 	o := group.Options{
-		ID: memberID(self), Transport: transport{b, id}, Prefers: true, Succeeds: succeeds,
+		ID: memberID(self), Transport: transport{b, id}, Prefers: true, Succeeds: b.supersedes,
 		IsQuiet: id != metadata.MetadataGroup, Logger: b.o.Logger.With(zap.Uint32("group", uint32(id))),
 	}
 	g := image.ReplicaGroup(id)
@@ -96,6 +97,7 @@ func (b *Broker) tend() {
 		b.o.Logger.Warn("partitions cannot be opened for want of space or file handles, or because"+
 			" reads fail; their groups go on without this broker meanwhile", zap.Error(err))
 	}
+	b.finishRecovery(b.followed.Load())
 	b.commands.Enlist()
 	if err := b.store.Tidy(); err != nil {
 		b.o.Logger.Warn("metadata snapshot was not written; the log stays longer", zap.Error(err))
@@ -134,8 +136,8 @@ func (b *Broker) follow(image *metadata.Image, isAll bool) error {
 // One that a later life takes the place of is closed, and so is one that is to be opened again.
 func (b *Broker) makeMembers(image *metadata.Image) (isOther bool, err error) {
 	self := b.identity()
-	if known := image.Broker(self.Node); known != nil && known.Life > self.Life {
-		return false, fmt.Errorf("%w: %s", ErrRefused, replacedText(self.Node))
+	if why := banOf(image, metadata.Member{Node: self.Node, Life: self.Life}); why != "" {
+		return false, fmt.Errorf("%w: %s", ErrRefused, why)
 	}
 	members := maps.Clone(*b.members.Load())
 	for _, g := range image.ReplicaGroups() {

@@ -189,9 +189,8 @@ func nodesOf(ids []group.MemberID) []int32 {
 }
 
 func (b *Broker) takeNews(from metadata.Member, n *news) {
-	if b.isReplaced(from) {
-		b.sendJSON(n.PeerAddr, frameStanding,
-			&standing{Token: n.Token, Refusal: replacedText(from.Node), IsFinal: true})
+	if why := banOf(b.store.Image(), from); why != "" {
+		b.sendJSON(n.PeerAddr, frameStanding, &standing{Token: n.Token, Refusal: why, IsFinal: true})
 		return
 	}
 	n.heardUntil, n.aheadMs = b.now()+silenceTicks, int64(n.SentAt-clock.ToMs(b.o.Clock.Now()))

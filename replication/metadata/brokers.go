@@ -53,6 +53,9 @@ type ReplicaGroup struct {
 	First []Member `json:"first"`
 	// AdoptsAt, if not 0, is the term at which the only first member begins with what it has.
 	AdoptsAt int32 `json:"adopts_at,omitempty"`
+	// IsForced says that a recovery has made the only first member the only voter, at the term
+	// AdoptsAt. The member keeps its logs.
+	IsForced bool `json:"forced,omitempty"`
 	// Copies is how many members it gets as brokers come. It is 0 for a list that a user has given.
 	Copies     int `json:"copies,omitempty"`
 	Partitions int `json:"partitions,omitempty"` // counted by Apply

@@ -25,6 +25,8 @@ type Command struct {
 	Proposal         *Proposal         `json:"proposal,omitempty"`
 	SetBroker        *SetBroker        `json:"set_broker,omitempty"`
 	SetReplicaGroups *SetReplicaGroups `json:"set_replica_groups,omitempty"`
+	RaiseLevel       *RaiseLevel       `json:"raise_level,omitempty"`
+	Recover          *Recover          `json:"recover,omitempty"`
 }
 
 // FormatCluster gives the cluster its id and the data directory its node, once.

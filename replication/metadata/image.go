@@ -28,6 +28,7 @@ type Image struct {
 	level         int
 	version       Version
 	lastLife      Life
+	recoveryLife  Life // the first life after the last Recover, or 0
 	brokers       map[int32]*Broker
 	replicaGroups map[ReplicaGroupID]*ReplicaGroup
 }

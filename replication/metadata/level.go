@@ -2,10 +2,28 @@ package metadata
 
 import "fmt"
 
-// FeatureLevel is the most that this version reads and writes in a cluster. Level 2 has the configs
-// of share groups. A new cluster begins there; an older one rises with the first change that needs
-// it.
-const FeatureLevel = 2
+// FeatureLevel is the highest level that this version reads and writes. A new cluster starts at it.
+// Level 2 has the configs of share groups, and a cluster rises to it with the first change that
+// sets one. A cluster rises to a higher level only by an operator's command.
+const FeatureLevel = RecoveryLevel
+
+// RecoveryLevel is the feature level that has the commands RaiseLevel and Recover.
+const RecoveryLevel = 3
+
+// RaiseLevel raises the feature level. It is a command of its own because an older program stops at
+// an unknown command, but ignores an unknown field of a known one.
+type RaiseLevel struct {
+	Level int `json:"level"`
+}
+
+func applyRaiseLevel(m *Image, c RaiseLevel) (*Image, Result, error) {
+	if err := checkLevel(c.Level); err != nil {
+		return m, Result{}, err
+	}
+	next := m.clone()
+	next.level = max(next.level, c.Level)
+	return next, Result{}, nil
+}
 
 func checkLevel(level int) error {
 	if level > FeatureLevel {

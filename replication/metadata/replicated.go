@@ -68,6 +68,16 @@ func (s *Store) Commit(end batch.Offset, counts func(p *Proposal)) error {
 	return nil
 }
 
+// Preview returns the image that would result if the commands below an offset were committed.
+func (s *Store) Preview(end batch.Offset) (*Image, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isBlankLocked() {
+		return s.Image(), nil
+	}
+	return s.replay(s.Image(), s.mu.applied, end, func(*Proposal) {})
+}
+
 // IsBlank says that the log does not have the commands that follow the image.
 func (s *Store) IsBlank() bool {
 	s.mu.Lock()

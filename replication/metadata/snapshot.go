@@ -26,6 +26,7 @@ type snapshot struct {
 	Level         int             `json:"level,omitempty"`
 	Version       Version         `json:"version,omitempty"`
 	LastLife      Life            `json:"last_life,omitempty"`
+	RecoveryLife  Life            `json:"recovery_life,omitempty"`
 	Brokers       []*Broker       `json:"brokers,omitempty"`
 	ReplicaGroups []*ReplicaGroup `json:"replica_groups,omitempty"`
 }
@@ -72,6 +73,7 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 
 		Level: image.level, Version: image.version, LastLife: image.lastLife,
 		Brokers: image.Brokers(), ReplicaGroups: image.ReplicaGroups(),
+		RecoveryLife: image.recoveryLife,
 	})
 }
 
@@ -113,6 +115,7 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 		image.deleted = image.deleted.with(t.ID, t)
 	}
 	image.level, image.version, image.lastLife = snap.Level, snap.Version, snap.LastLife
+	image.recoveryLife = snap.RecoveryLife
 	image.brokers, image.replicaGroups = map[int32]*Broker{}, map[ReplicaGroupID]*ReplicaGroup{}
 	for _, b := range snap.Brokers {
 		image.brokers[b.Node] = b

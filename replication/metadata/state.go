@@ -45,6 +45,10 @@ func Apply(m *Image, c Command) (*Image, Result, error) {
 		return applyBroker(m, *c.SetBroker)
 	case c.SetReplicaGroups != nil:
 		return applyReplicaGroups(m, *c.SetReplicaGroups)
+	case c.RaiseLevel != nil:
+		return applyRaiseLevel(m, *c.RaiseLevel)
+	case c.Recover != nil:
+		return applyRecover(m, *c.Recover)
 	default:
 		return m, Result{}, fmt.Errorf("%w: it holds no known change", ErrCorruptCommand)
 	}

@@ -28,7 +28,7 @@ Exit codes: 0 when the broker has answered, whatever it says; chronos doctor jud
 func NewCluster(c clock.Clock) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "See the brokers of a cluster, and what is at risk: status",
+		Short: "See and operate the brokers of a cluster: status, upgrade, recover",
 		Args:  cobra.ArbitraryArgs, // an unknown command is answered below, in one line
 		RunE:  usage.HelpOrNearest,
 	}
@@ -46,7 +46,7 @@ func NewCluster(c clock.Clock) *cobra.Command {
 			}
 			return printCluster(s.Printer(cmd), answer)
 		},
-	}))
+	}), newClusterUpgrade(&s), newClusterRecover(&s))
 	return cmd
 }
 

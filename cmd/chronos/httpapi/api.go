@@ -45,6 +45,7 @@ type API struct {
 		lockorder.RWMutex[lockorder.HTTPServing]
 		schedules Schedules // nil while there are none to ask
 		shares    Shares
+		isEarly   bool // only the early routes are served
 	}
 	closing context.Context // ends when Close begins
 	close   context.CancelFunc
@@ -78,7 +79,14 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (a *API) Open(s Schedules, groups Shares) {
 	a.serving.Lock()
 	defer a.serving.Unlock()
-	a.serving.schedules, a.serving.shares = s, groups
+	a.serving.schedules, a.serving.shares, a.serving.isEarly = s, groups, false
+}
+
+// OpenEarly begins to serve the routes that an operator needs while a broker waits for a quorum.
+func (a *API) OpenEarly(s Schedules) {
+	a.serving.Lock()
+	defer a.serving.Unlock()
+	a.serving.schedules, a.serving.isEarly = s, true
 }
 
 // Close answers 503 from now on. Requests in work are cancelled and waited for, so the schedules
@@ -156,7 +164,7 @@ func (a *API) answer(w http.ResponseWriter, r *http.Request, rt route) (any, err
 	}
 	a.serving.RLock()
 	defer a.serving.RUnlock()
-	if a.serving.schedules == nil {
+	if a.serving.schedules == nil || a.serving.isEarly && !rt.early {
 		return nil, problemf(kindUnavailable, "the server starts or stops; /health says how far it is")
 	}
 	answer, err := rt.handle(&call{

@@ -29,6 +29,7 @@ type Schedules interface {
 	ClockState() replication.ClockState
 	AcceptClock() (jump time.Duration)
 	ClusterReport() *cluster.Report
+	Broker() *cluster.Broker
 }
 
 // Shares are the share groups: a *shares.Node, whose methods say more.

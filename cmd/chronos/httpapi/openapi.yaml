@@ -285,6 +285,53 @@ paths:
               example: { cluster: false }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/cluster/upgrade:
+    post:
+      operationId: upgradeCluster
+      summary: Raise the feature level of the cluster to that of this version
+      description: >-
+        Every broker that is not named as lost must run this version. Older versions cannot start
+        afterwards.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/Upgrade" }
+            example: {}
+      responses:
+        "200":
+          description: The cluster is at the new level
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Upgraded" }
+              example: { from_feature_level: 2, feature_level: 3 }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/cluster/recover:
+    post:
+      operationId: recoverCluster
+      summary: Plan or carry out the recovery of replica groups that have lost their quorum
+      description: >-
+        Without plan_id it returns the plan and changes nothing. With the id of that plan it carries
+        the plan out. It is refused if a lost broker can be reached, or if another broker cannot. After
+        a 503, ask for the plan again and carry that out. A broker serves this route also while it
+        waits for a quorum.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/Recovery" }
+            examples:
+              plan: { value: { lost: [2, 3] } }
+              confirm: { value: { lost: [2, 3], plan_id: 80712c6d02bfb069, accept_loss: true } }
+      responses:
+        "200":
+          description: The plan
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/RecoveryPlan" }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/shares:
     get:
       operationId: listShares
@@ -719,6 +766,69 @@ components:
             unwritable: { type: integer, description: That cannot take writes for any cause; see the groups' problems }
         brokers: { type: array, items: { $ref: "#/components/schemas/Broker" } }
         groups: { type: array, items: { $ref: "#/components/schemas/ReplicaGroup" } }
+    Upgrade:
+      type: object
+      additionalProperties: false
+      properties:
+        lost: { $ref: "#/components/schemas/LostBrokers" }
+    LostBrokers:
+      type: array
+      description: Brokers whose disks are gone for good. They are removed from the cluster
+      items: { type: integer, minimum: 0 }
+    Upgraded:
+      type: object
+      required: [from_feature_level, feature_level]
+      properties:
+        from_feature_level: { type: integer }
+        feature_level: { type: integer }
+    Recovery:
+      type: object
+      additionalProperties: false
+      properties:
+        lost: { $ref: "#/components/schemas/LostBrokers" }
+        plan_id: { type: string, description: Confirms the plan with this id }
+        accept_loss: { type: boolean, description: Required if the plan says may_lose }
+        accept_empty: { type: boolean, description: Required if the plan says empties_partitions }
+    RecoveryPlan:
+      type: object
+      required:
+        [plan_id, done, lost, survivors, from_feature_level, feature_level, may_lose, empties_partitions, groups]
+      properties:
+        plan_id: { type: string, description: Changes when the losses that the plan states change }
+        done: { type: boolean, description: The plan has been carried out }
+        lost: { $ref: "#/components/schemas/LostBrokers" }
+        survivors: { type: array, items: { type: integer } }
+        from_feature_level: { type: integer }
+        feature_level: { type: integer, description: After the recovery }
+        may_lose: { type: boolean, description: Acknowledged records or metadata changes may be lost }
+        empties_partitions: { type: boolean, description: Some partitions have no surviving replica }
+        groups:
+          type: array
+          description: The replica groups that cannot go on by themselves
+          items: { $ref: "#/components/schemas/GroupRecovery" }
+    GroupRecovery:
+      type: object
+      required: [group, source, rebuilt, may_lose, partitions]
+      properties:
+        group: { type: integer, description: "0: the metadata" }
+        source: { type: integer, description: "The broker whose replica it restarts from; -1: it restarts empty" }
+        rebuilt: { type: array, description: Survivors that drop their replicas, items: { type: integer } }
+        may_lose: { type: boolean }
+        partitions:
+          type: array
+          items:
+            type: object
+            required: [topic, partition, end_offset, staging_end_offset, offline]
+            properties:
+              topic: { type: string }
+              partition: { type: integer }
+              end_offset: { type: integer, description: At the source }
+              staging_end_offset: { type: integer, description: Of the log of scheduled records at the source }
+              offline: { type: boolean, description: The replica at the source is corrupt }
+              discarded_on:
+                type: array
+                description: Survivors that have records which the source lacks
+                items: { type: integer }
     Broker:
       type: object
       required: [node, state, kafka_addr, peer_addr]

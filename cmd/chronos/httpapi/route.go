@@ -13,6 +13,7 @@ type route struct {
 	body         bool     // takes JSON
 	steers       bool     // changes something; see guard
 	scans        bool     // looks at many records, which is work for a processor
+	early        bool     // is also served by a broker that still waits for a quorum
 	document     document // answered as it is, without asking anyone
 	handle       func(*call) (any, error)
 }
@@ -47,7 +48,12 @@ var routes = []route{
 	{method: "POST", path: topicPath + "/resume", steers: true, handle: resumeTopic},
 	{method: "GET", path: "/v1/clock", handle: showClock},
 	{method: "POST", path: "/v1/clock/accept", steers: true, handle: acceptClock},
-	{method: "GET", path: "/v1/cluster", handle: showCluster},
+	{method: "GET", path: "/v1/cluster", early: true, handle: showCluster},
+	{method: "POST", path: "/v1/cluster/upgrade", body: true, steers: true, handle: upgradeCluster},
+	{
+		method: "POST", path: "/v1/cluster/recover", body: true, steers: true, early: true,
+		handle: recoverCluster,
+	},
 	{method: "GET", path: "/v1/shares", handle: listShares},
 	{method: "GET", path: sharePath, handle: describeShare},
 	{method: "POST", path: sharePath + "/reset", body: true, steers: true, handle: resetShare},

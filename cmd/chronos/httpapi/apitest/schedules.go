@@ -285,3 +285,6 @@ func (s *Schedules) PauseTopic(_ context.Context, topic string, pause bool) erro
 
 // ClusterReport implements httpapi.Schedules.
 func (s *Schedules) ClusterReport() *cluster.Report { return s.Report }
+
+// Broker implements httpapi.Schedules, as a single node does.
+func (s *Schedules) Broker() *cluster.Broker { return nil }

@@ -1,0 +1,248 @@
+package command
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+)
+
+const clusterUpgradeHelp = `Raise the cluster to the feature level of this version of chronos.
+
+Run it after every broker has been restarted with the new version. Until then a broker can go back
+to the previous version. Afterwards the previous version refuses to start.
+
+Every broker must be running. Name brokers that are gone for good in --lost: they are removed from
+the cluster, and cannot return with their data directories.`
+
+const clusterRecoverHelp = `Restart the replica groups that have lost their quorum for good.
+
+Name the brokers whose disks are gone in --lost, and start all other brokers. After a restore of all
+brokers from backups, leave --lost out. The broker that --http names does not have to be ready.
+
+The command shows a plan first. Each group restarts from its best surviving replica, so records that
+only the lost brokers had are lost. The lost brokers are removed, and stop if they return. If the
+command is interrupted, run it again.
+
+At a terminal it asks for confirmation. Elsewhere --accept-loss or --yes confirms the plan.`
+
+// lostFlag adds --lost, which may be repeated.
+func lostFlag(cmd *cobra.Command, lost *[]int32) {
+	cmd.Flags().Var(&flagvalue.Value[[]int32]{
+		Target: lost, Kind: "ids", Format: nodeList,
+		Parse: func(text string) ([]int32, error) {
+			nodes := slices.Clone(*lost)
+			for word := range strings.SplitSeq(text, ",") {
+				node, err := strconv.ParseUint(strings.TrimSpace(word), 10, 31)
+				if err != nil {
+					return nil, errors.New("want node ids separated by commas, such as 2,3")
+				}
+				nodes = append(nodes, int32(node))
+			}
+			return nodes, nil
+		},
+	}, "lost", "node ids of the brokers that are gone for good, such as 2,3")
+}
+
+func nodeList(nodes []int32) string {
+	words := make([]string, len(nodes))
+	for i, node := range nodes {
+		words[i] = nodeCell(node)
+	}
+	return strings.Join(words, ", ")
+}
+
+func newClusterUpgrade(s *remote.Command) *cobra.Command {
+	var r httpapi.UpgradeRequest
+	cmd := &cobra.Command{
+		Use:     "upgrade",
+		Short:   "Raise the feature level, after all brokers have been upgraded",
+		Long:    clusterUpgradeHelp,
+		Example: "  chronos cluster upgrade\n  chronos cluster upgrade --lost 3",
+		Args:    usage.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			var u httpapi.Upgraded
+			if err := s.Client().Ask(cmd.Context(), "POST", "/v1/cluster/upgrade", r, &u); err != nil {
+				return err
+			}
+			if u.From == u.To {
+				return s.Printer(cmd).Sentence(u, "the cluster is at feature level %d", u.To)
+			}
+			return s.Printer(cmd).Sentence(u, "raised the feature level from %d to %d", u.From, u.To)
+		},
+	}
+	lostFlag(cmd, &r.Lost)
+	return s.NewHTTPCommand(cmd)
+}
+
+func newClusterRecover(s *remote.Command) *cobra.Command {
+	var r httpapi.RecoveryRequest
+	yes := false
+	cmd := &cobra.Command{
+		Use:   "recover",
+		Short: "Bring back a cluster that has lost a majority of its disks",
+		Long:  clusterRecoverHelp,
+		Example: "  chronos cluster recover --lost 2,3\n" +
+			"  chronos cluster recover --lost 2,3 --accept-loss",
+		Args: usage.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			var plan httpapi.RecoveryPlan
+			send := func() error {
+				return s.Client().Ask(cmd.Context(), "POST", "/v1/cluster/recover", r, &plan)
+			}
+			p := s.Printer(cmd)
+			if err := send(); err != nil {
+				return err
+			}
+			if plan.IsEmpty() {
+				return p.Sentence(plan, "nothing to recover: no replica group has lost its quorum")
+			}
+			if err := printRecoveryPlan(p, &plan); err != nil {
+				return err
+			}
+			if err := confirmRecovery(cmd, &plan, &r, yes); err != nil {
+				return err
+			}
+			r.PlanID = plan.ID
+			if err := send(); err != nil {
+				return err
+			}
+			return p.Sentence(plan, "\nThe cluster is recovered. See chronos cluster status.")
+		},
+	}
+	lostFlag(cmd, &r.Lost)
+	cmd.Flags().BoolVar(&r.AcceptLoss, "accept-loss", false,
+		"accept that acknowledged records may be lost")
+	cmd.Flags().BoolVar(&r.AcceptEmpty, "accept-empty", false,
+		"restart partitions that have no surviving replica, without their records")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	return s.NewHTTPCommand(cmd)
+}
+
+// confirmRecovery returns nil if the operator has agreed to a plan.
+func confirmRecovery(
+	cmd *cobra.Command, plan *httpapi.RecoveryPlan, r *httpapi.RecoveryRequest, yes bool,
+) error {
+	in, isFile := cmd.InOrStdin().(*os.File)
+	asks := !yes && isFile && output.IsTerminal(in)
+	switch {
+	case plan.EmptiesPartitions && !r.AcceptEmpty:
+		return errors.New("nothing was changed: some partitions have no surviving replica; add" +
+			" --accept-loss and --accept-empty to restart them without their records")
+	case !asks && plan.MayLose && !r.AcceptLoss:
+		return errors.New("nothing was changed: add --accept-loss to carry out this plan")
+	case !asks && !yes && !r.AcceptLoss:
+		return errors.New("nothing was changed: add --yes to carry out this plan")
+	case !asks:
+		return nil
+	}
+	question := "Carry out this plan?"
+	if plan.MayLose {
+		question = "Accept the loss and carry out this plan?"
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "\n%s [y/N] ", question)
+	// The signals of the command are caught, so the read must not keep it from ending.
+	typed := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(in).ReadString('\n') // Without a line, nothing is confirmed.
+		typed <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case line := <-typed:
+		if line == "y" || line == "yes" {
+			r.AcceptLoss = plan.MayLose
+			return nil
+		}
+	case <-cmd.Context().Done():
+	}
+	return errors.New("nothing was changed: the plan was not confirmed")
+}
+
+func printRecoveryPlan(p *output.Printer, plan *httpapi.RecoveryPlan) error {
+	if p.JSON {
+		return p.Object(plan)
+	}
+	summary := [][]string{{"surviving brokers", nodeList(plan.Survivors)}}
+	if len(plan.Lost) > 0 {
+		summary = append(summary, []string{"brokers to remove", nodeList(plan.Lost)})
+	}
+	if plan.To > plan.From {
+		summary = append(summary, []string{"feature level", fmt.Sprintf(
+			"raised from %d to %d; older versions of chronos can no longer start", plan.From, plan.To)})
+	}
+	groups := [][]string{{"GROUP", "RESTARTS FROM", "PARTITIONS", "REBUILT ON", "ACKNOWLEDGED WRITES"}}
+	partitions := [][]string{{"TOPIC", "PARTITION", "GROUP", "END OFFSET", "STAGING END", "NOTE"}}
+	for _, g := range plan.Groups {
+		groups = append(groups, groupRecoveryRow(g))
+		for _, one := range g.Partitions {
+			partitions = append(partitions, []string{
+				one.Topic, fmt.Sprint(one.Index), fmt.Sprint(g.Group), fmt.Sprint(one.End),
+				fmt.Sprint(one.StagingEnd), partitionRecoveryNote(g, one),
+			})
+		}
+	}
+	slices.SortStableFunc(partitions[1:], func(a, b []string) int {
+		if a[0] != b[0] {
+			return strings.Compare(a[0], b[0])
+		}
+		return strings.Compare(fmt.Sprintf("%10s", a[1]), fmt.Sprintf("%10s", b[1]))
+	})
+	err := p.Table(summary)
+	for _, rows := range [][][]string{groups, partitions} {
+		if err == nil && len(rows) > 1 {
+			err = printSection(p, rows)
+		}
+	}
+	if err == nil && plan.MayLose {
+		_, err = fmt.Fprintln(p.Out, "\nRecords beyond these offsets may have been acknowledged. They"+
+			" are lost, and their offsets are used again.")
+	}
+	return err
+}
+
+func groupRecoveryRow(g httpapi.GroupRecovery) []string {
+	row := []string{
+		fmt.Sprint(g.Group), "broker " + nodeCell(g.Source), strconv.Itoa(len(g.Partitions)), "-",
+		"all kept",
+	}
+	if g.Group == 0 {
+		row[0], row[2] = "metadata", "-"
+	}
+	if len(g.Rebuilt) > 0 {
+		row[3] = nodeList(g.Rebuilt)
+	}
+	if g.MayLose {
+		row[4] = "the newest may be lost"
+	}
+	if g.Source < 0 {
+		if row[1] = "nothing"; g.MayLose {
+			row[4] = "all lost"
+		}
+	}
+	return row
+}
+
+func partitionRecoveryNote(g httpapi.GroupRecovery, p httpapi.PartitionRecovery) string {
+	var notes []string
+	if g.Source < 0 {
+		notes = append(notes, "restarts empty")
+	}
+	if p.IsOffline {
+		notes = append(notes, "corrupt, stays offline")
+	}
+	for _, node := range p.DiscardedOn {
+		notes = append(notes, fmt.Sprintf("broker %d has other records, which are discarded", node))
+	}
+	return strings.Join(notes, "; ")
+}

@@ -1,0 +1,158 @@
+package httpapi
+
+import (
+	"errors"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// UpgradeRequest is the body of POST /v1/cluster/upgrade.
+type UpgradeRequest struct {
+	Lost []int32 `json:"lost,omitempty"`
+}
+
+// Upgraded is the response to it.
+type Upgraded struct {
+	From int `json:"from_feature_level"`
+	To   int `json:"feature_level"`
+}
+
+// RecoveryRequest is the body of POST /v1/cluster/recover. Without a PlanID it asks for the plan,
+// and changes nothing.
+type RecoveryRequest struct {
+	Lost        []int32 `json:"lost,omitempty"`
+	PlanID      string  `json:"plan_id,omitempty"`
+	AcceptLoss  bool    `json:"accept_loss,omitempty"`
+	AcceptEmpty bool    `json:"accept_empty,omitempty"`
+}
+
+// RecoveryPlan is the response to it.
+type RecoveryPlan struct {
+	ID        string  `json:"plan_id"`
+	IsDone    bool    `json:"done"`
+	Lost      []int32 `json:"lost"`
+	Survivors []int32 `json:"survivors"`
+	Upgraded
+	MayLose           bool            `json:"may_lose"`
+	EmptiesPartitions bool            `json:"empties_partitions"`
+	Groups            []GroupRecovery `json:"groups"`
+}
+
+// IsEmpty reports whether there is nothing to recover.
+func (p *RecoveryPlan) IsEmpty() bool { return len(p.Lost)+len(p.Groups) == 0 }
+
+// GroupRecovery says how one replica group is restarted.
+type GroupRecovery struct {
+	Group      uint32              `json:"group"`
+	Source     int32               `json:"source"` // -1: it restarts empty
+	Rebuilt    []int32             `json:"rebuilt"`
+	MayLose    bool                `json:"may_lose"`
+	Partitions []PartitionRecovery `json:"partitions"`
+}
+
+// PartitionRecovery says what remains of one partition.
+type PartitionRecovery struct {
+	Topic       string  `json:"topic"`
+	Index       int32   `json:"partition"`
+	End         int64   `json:"end_offset"`
+	StagingEnd  int64   `json:"staging_end_offset"`
+	IsOffline   bool    `json:"offline"`
+	DiscardedOn []int32 `json:"discarded_on,omitempty"`
+}
+
+// brokerFor returns this node's broker, once the ids of lost brokers have been checked.
+func (c *call) brokerFor(lost []int32) (*cluster.Broker, error) {
+	if len(lost) > cluster.BrokersMax {
+		return nil, invalidf("lost names %d brokers, and a cluster has at most %d", len(lost),
+			cluster.BrokersMax)
+	}
+	for _, node := range lost {
+		if node < 0 {
+			return nil, invalidf("lost names broker %d, and node ids count from 0", node)
+		}
+	}
+	b := c.schedules.Broker()
+	if b == nil {
+		return nil, problemf(kindRefused, "this is a single node, and not a broker of a cluster")
+	}
+	return b, nil
+}
+
+func upgradeCluster(c *call) (any, error) {
+	var r UpgradeRequest
+	if err := readBody(c.request, &r); err != nil {
+		return nil, err
+	}
+	b, err := c.brokerFor(r.Lost)
+	if err != nil {
+		return nil, err
+	}
+	from, err := b.Upgrade(c.ctx, r.Lost)
+	if err != nil {
+		return nil, recoveryProblem(err)
+	}
+	c.note("cluster upgraded", zap.Int("feature_level", metadata.FeatureLevel),
+		zap.Int32s("lost", r.Lost))
+	return Upgraded{from, metadata.FeatureLevel}, nil
+}
+
+func recoverCluster(c *call) (any, error) {
+	var r RecoveryRequest
+	if err := readBody(c.request, &r); err != nil {
+		return nil, err
+	}
+	b, err := c.brokerFor(r.Lost)
+	if err != nil {
+		return nil, err
+	}
+	var plan *cluster.RecoveryPlan
+	if r.PlanID == "" {
+		plan, err = b.PlanRecovery(c.ctx, r.Lost)
+	} else {
+		plan, err = b.Recover(c.ctx, cluster.RecoveryRequest(r))
+	}
+	if err != nil {
+		return nil, recoveryProblem(err)
+	}
+	response := recoveryPlanOf(plan)
+	if response.IsDone = r.PlanID != ""; response.IsDone && !plan.IsEmpty() {
+		c.note("cluster recovered", zap.Int32s("lost", plan.Lost), zap.String("plan_id", plan.ID))
+	}
+	return response, nil
+}
+
+func recoveryProblem(err error) error {
+	switch {
+	case errors.Is(err, cluster.ErrRecoveryInterrupted), errors.Is(err, cluster.ErrUnanswered),
+		errors.Is(err, cluster.ErrNoMajority):
+		return problemf(kindUnavailable, "%v", err)
+	case errors.Is(err, cluster.ErrRecoveryRefused):
+		return problemf(kindRefused, "%v", err)
+	}
+	return err
+}
+
+func recoveryPlanOf(p *cluster.RecoveryPlan) *RecoveryPlan {
+	plan := &RecoveryPlan{
+		ID: p.ID, Lost: append([]int32{}, p.Lost...), Survivors: p.Survivors,
+		Upgraded: Upgraded{p.Level, p.Level}, MayLose: p.MayLose(),
+		EmptiesPartitions: p.EmptiesPartitions(), Groups: []GroupRecovery{},
+	}
+	if !p.IsEmpty() {
+		plan.To = max(p.Level, metadata.RecoveryLevel)
+	}
+	for _, g := range p.Groups {
+		one := GroupRecovery{
+			Group: uint32(g.ID), Source: g.Source, Rebuilt: append([]int32{}, g.Rebuilt...),
+			MayLose: g.MayLose, Partitions: []PartitionRecovery{},
+		}
+		for _, partition := range g.Partitions {
+			one.Partitions = append(one.Partitions, PartitionRecovery(partition))
+		}
+		plan.Groups = append(plan.Groups, one)
+	}
+	return plan
+}

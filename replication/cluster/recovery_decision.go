@@ -1,0 +1,110 @@
+package cluster
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/placement"
+)
+
+// decision is a confirmed plan, in the form in which it changes the metadata.
+type decision struct {
+	// Term is the term at which all forced groups restart.
+	Term            int32
+	Lost, Survivors []int32
+	Groups          map[metadata.ReplicaGroupID]*groupDecision
+}
+
+// groupDecision says how a stuck group restarts.
+type groupDecision struct {
+	Source  metadata.Member // the zero value: the group restarts empty
+	Rebuilt []int32
+}
+
+func memberOf(id group.MemberID) metadata.Member {
+	return metadata.Member{Node: nodeOf(id), Life: metadata.Life(id / lifeFactor)}
+}
+
+// commands removes the lost brokers from an image, restarts the stuck groups, and gives all groups
+// as many members again as the survivors allow.
+func (d *decision) commands(image *metadata.Image) ([]metadata.Command, error) {
+	removal := metadata.Command{Recover: &metadata.Recover{Lost: d.Lost}}
+	image, _, _ = metadata.Apply(image, removal)
+	isSame := func(b *metadata.Broker, node int32) bool { return b.Node == node }
+	if len(d.Survivors) == 0 || !slices.EqualFunc(image.Brokers(), d.Survivors, isSame) {
+		return nil, errMetadataChanged
+	}
+	set := &metadata.SetReplicaGroups{}
+	for _, old := range image.ReplicaGroups() {
+		g, err := d.shrink(image, old)
+		if err != nil {
+			return nil, err
+		}
+		set.Groups = append(set.Groups, g)
+	}
+	image, _, _ = metadata.Apply(image, metadata.Command{SetReplicaGroups: set})
+	widen(image, set.Groups)
+	return []metadata.Command{removal, {SetReplicaGroups: set}}, nil
+}
+
+var errMetadataChanged = errors.New("the brokers or replica groups have changed during the recovery")
+
+// shrink returns a group without its lost members, and restarts it if it is stuck.
+func (d *decision) shrink(
+	image *metadata.Image, old *metadata.ReplicaGroup,
+) (metadata.ReplicaGroup, error) {
+	g, stuck := *old, d.Groups[old.ID]
+	g.Members, g.IsForced = slices.DeleteFunc(slices.Clone(old.Members), image.IsRemoved), false
+	if g.ID != metadata.MetadataGroup && g.Copies == 0 && len(g.Members) < len(old.Members) {
+		g.Copies = len(old.Members) // A user's list cannot be kept, but its length can.
+	}
+	if stuck == nil && len(g.Members) > 0 {
+		return g, nil
+	}
+	if stuck == nil || old.AdoptsAt >= d.Term {
+		return g, errMetadataChanged
+	}
+	source := stuck.Source
+	if g.IsForced = source.Life != 0; !g.IsForced && len(g.Members) == 0 {
+		g.Members = membersOn(image, &g, placement.Fill(uint32(g.ID), nil, 1, weighed(image.Brokers())))
+	}
+	for i, m := range g.Members {
+		if !g.IsForced || slices.Contains(stuck.Rebuilt, m.Node) {
+			g.Members[i].Life = image.NextLife()
+		}
+	}
+	switch {
+	case !g.IsForced:
+		source = g.Members[0]
+	case slices.Contains(g.Members, source):
+	case g.ID == metadata.MetadataGroup: // The source was a learner.
+		g.Members = append(g.Members, source)
+	default:
+		return g, errMetadataChanged
+	}
+	g.First, g.AdoptsAt = []metadata.Member{source}, d.Term
+	return g, nil
+}
+
+// widen adds members to those groups of an image that have too few.
+func widen(image *metadata.Image, groups []metadata.ReplicaGroup) {
+	brokers, pools := weighed(image.Brokers()), map[int][]placement.Group{}
+	for i := range groups {
+		g := &groups[i]
+		if pools[g.Copies] == nil {
+			pools[g.Copies] = poolOf(image, g.Copies)
+		}
+		switch pool := pools[g.Copies]; {
+		case g.ID == metadata.MetadataGroup:
+			voters := min((len(brokers)-1)/2*2+1, metadataVotersMax)
+			g.Members = membersOn(image, g, placement.Fill(0, g.Nodes(), voters, brokers))
+		case len(g.Members) < g.Copies:
+			one := &pool[slices.IndexFunc(pool,
+				func(p placement.Group) bool { return p.ID == uint32(g.ID) })]
+			one.Members = placement.Widen(*one, pool, g.Copies, brokers)
+			g.Members = membersOn(image, g, one.Members)
+		}
+	}
+}

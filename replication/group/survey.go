@@ -1,0 +1,181 @@
+package group
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"maps"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+// A forced recovery compares the survivors by their records, and not only by their marks: disks
+// that were restored from different times may have used one term for different entries.
+//
+// The methods in this file are for the group's owner. Their results travel as JSON.
+
+// Survey describes a member for a forced recovery.
+type Survey struct {
+	Member    MemberID
+	Condition Condition
+	Term      Term
+	Leads     bool
+	// Last and LastTerm identify its last mark.
+	Last     Index
+	LastTerm Term
+	// Quorums has the voters, and during a joint change also the outgoing voters.
+	Quorums [][]MemberID
+	// HasPendingChange says that a membership change is in its log, and not applied.
+	HasPendingChange bool
+	// CanVote says that it can take part in an election and store new records.
+	CanVote bool
+	// IsUsable says that a leader can start from its logs. IsIntact says that they also have the bytes
+	// of all committed marks. IsComplete says that they have everything the member has acknowledged.
+	IsUsable, IsIntact, IsComplete bool
+}
+
+// Tail identifies a log up to an offset.
+type Tail struct {
+	End Offset
+	// Sum is a checksum of the batch that ends there. It is 0 if that batch is not available.
+	Sum uint32
+}
+
+// Holding describes the logs of one partition, by progress.LogKind.
+type Holding struct {
+	// Committed is as far as the member knows. Newest is what it would keep as the leader.
+	Committed, Newest [2]Tail
+	IsOffline         bool
+}
+
+// Shortfall lists the partitions in which a member lacks records of another member.
+type Shortfall struct {
+	Partitions []PartitionID
+	// IsCommitted says that the other member knows some of those records to be committed.
+	IsCommitted bool
+}
+
+// Survey describes this member.
+func (g *Group) Survey() Survey {
+	l, status := &g.marks, g.Status()
+	s := Survey{
+		Member: g.o.ID, Condition: g.condition(), Term: l.term, Leads: g.leader.leads, Last: l.last(),
+		LastTerm: l.termOf(l.last()), Quorums: [][]MemberID{l.applied.voters()},
+		HasPendingChange: slices.ContainsFunc(l.behind(l.applied.index), addsVoter),
+	}
+	if l.applied.isJoint() && !mutant.On(mutant.RecoveryIgnoresOutgoing) {
+		s.Quorums = append(s.Quorums, memberIDs(l.applied.members.VotersOutgoing))
+	}
+	hasRecords, isBlank := false, false
+	for _, id := range g.o.Host.Partitions() {
+		if r := g.onlineReplica(id); r != nil {
+			hasRecords, isBlank = hasRecords || endsOf(r) != Ends{}, isBlank || r.IsBlank()
+		}
+	}
+	keep, _ := g.lastWhole()
+	s.CanVote = s.Condition < Damaged && len(status.AwaitsVoters) == 0
+	s.IsUsable = !isBlank && (l.last() > 0 || hasRecords)
+	s.IsIntact = s.IsUsable && keep >= l.commit && g.copying == 0 && s.Condition != Damaged
+	s.IsComplete = s.IsIntact && s.CanVote && g.torn == nil
+	return s
+}
+
+// onlineReplica returns nil for a partition whose logs cannot be used.
+func (g *Group) onlineReplica(id PartitionID) Replica {
+	if g.o.Host.IsOffline(id) {
+		return nil
+	}
+	return g.o.Host.Replica(id)
+}
+
+// heldPositions returns what the logs really have of the marks up to an index. A member that is not
+// intact keeps as much of each partition as it can.
+func (g *Group) heldPositions(upTo Index) map[PartitionID]Position {
+	l := &g.marks
+	if keep, _ := g.lastWhole(); keep >= l.commit {
+		upTo = min(upTo, keep)
+	}
+	held := maps.Clone(l.base.positions)
+	for _, m := range l.list[:upTo-l.base.index] {
+		covered := slices.DeleteFunc(slices.Clone(m.steps), func(s step) bool {
+			r := g.onlineReplica(s.partition)
+			return r != nil && !endsOf(r).Covers(s.to)
+		})
+		(&mark{steps: covered}).moves(held)
+	}
+	maps.DeleteFunc(held, func(id PartitionID, _ Position) bool { return g.o.Host.IsDeleted(id) })
+	for _, id := range g.o.Host.Partitions() {
+		switch r, at := g.onlineReplica(id), held[id]; {
+		case r == nil:
+		case !endsOf(r).Covers(at.Ends):
+			held[id] = Position{Ends: endsOf(r)} // The bounds may lie beyond the logs.
+		case g.copying > 0 || !at.Ends.Covers(r.Proven()):
+			held[id] = Position{Ends: endsOf(r), Bounds: at.Bounds}
+		}
+	}
+	return held
+}
+
+// Holdings describes the logs of all partitions that have records.
+func (g *Group) Holdings() map[PartitionID]Holding {
+	committed, all := g.heldPositions(g.marks.commit), map[PartitionID]Holding{}
+	for id, at := range g.heldPositions(g.marks.last()) {
+		r := g.onlineReplica(id)
+		known := committed[id].Ends
+		if r != nil && known == endsOf(r) && !known.Covers(r.Proven()) {
+			known = r.Proven() // A copy has emptied the logs.
+		}
+		all[id] = Holding{Committed: tailsAt(r, known), Newest: tailsAt(r, at.Ends), IsOffline: r == nil}
+	}
+	return all
+}
+
+// Shortfall compares this member's logs with the Holdings of another member.
+func (g *Group) Shortfall(other map[PartitionID]Holding) (s Shortfall) {
+	held := g.heldPositions(g.marks.last())
+	has := func(id PartitionID, tails [2]Tail) bool {
+		r, ends := g.onlineReplica(id), Ends{tails[0].End, tails[1].End}
+		if r == nil || !held[id].Ends.Covers(ends) {
+			return ends == Ends{}
+		}
+		for kind, own := range tailsAt(r, ends) {
+			if own.Sum != tails[kind].Sum && own.Sum != 0 && tails[kind].Sum != 0 {
+				return false
+			}
+		}
+		return true
+	}
+	for _, id := range sortedKeys(other) {
+		if h := other[id]; !g.o.Host.IsDeleted(id) && !(has(id, h.Newest) && has(id, h.Committed)) {
+			s.Partitions = append(s.Partitions, id)
+			s.IsCommitted = s.IsCommitted || !has(id, h.Committed)
+		}
+	}
+	return s
+}
+
+// tailsAt identifies the logs of a replica, which may be nil, up to some ends.
+func tailsAt(r Replica, ends Ends) (tails [2]Tail) {
+	for _, kind := range kinds {
+		if tails[kind].End = ends[kind]; r != nil {
+			tails[kind].Sum = batchSum(r.Log(kind), ends[kind]-1)
+		}
+	}
+	return tails
+}
+
+// batchSum returns a checksum of the batch that holds an offset. It returns 0 if retention or
+// compaction may have changed that batch, or if the batch cannot be read.
+func batchSum(l *log.Log, offset Offset) (sum uint32) {
+	if l == nil || offset < droppedBelow(l) || mutant.On(mutant.RecoveryComparesEnds) {
+		return 0
+	}
+	_ = l.Headers(offset, offset+1, func(h batch.Batch, _ int) error {
+		p := appendNumbers(nil, uint64(h.BaseOffset()), uint64(h.LeaderEpoch()))
+		sum = crc32.ChecksumIEEE(binary.BigEndian.AppendUint32(p, h.CRC())) | 1
+		return nil
+	})
+	return sum
+}
