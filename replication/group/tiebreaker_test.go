@@ -72,7 +72,9 @@ func TestATiebreakerGetsOnlyDurableMarks(t *testing.T) {
 	led(t, 3, func(w *world, leader *node) {
 		w.damage(w.node(2))
 		w.damage(w.node(3))
-		w.until("2 may be replaced", func() bool { return w.node(2).Status().IsDispensable })
+		w.until("the leader commits with them", func() bool {
+			return leader.isInCharge() && leader.tiebreak.usedIn == leader.Status().Term
+		})
 		w.want(1, w.add(nil).id, w.add(nil).id)
 		w.must(leader, leader.advance(0))
 		w.cutPower(leader, 0)

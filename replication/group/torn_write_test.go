@@ -136,23 +136,26 @@ func TestATornMemberVotesOnlyForTheNewestLog(t *testing.T) {
 	})
 }
 
-// TestBothFollowersLoseTheirLastWrite: the leader still counts on their acknowledgements. Neither is replaced.
-func TestBothFollowersLoseTheirLastWrite(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
-		w.commitSmall(leader)
-		w.loseLastWrite(w.node(2))
-		w.loseLastWrite(w.node(3))
-		for range 3 * reluctanceTicks {
-			w.tick()
-			w.exchange(100)
-		}
-		for _, n := range w.up() {
-			if w.mustBe(n, Fit); n.parts[0].committed != w.book[0].ends {
-				w.fail("member %d has %d of %d", n.id, n.parts[0].committed, w.book[0].ends)
+// TestFollowersLoseTheirLastWrite: the leader still counts on their acknowledgements. None is replaced.
+func TestFollowersLoseTheirLastWrite(t *testing.T) {
+	for _, followers := range [][]MemberID{{2}, {2, 3}} {
+		led(t, 3, func(w *world, leader *node) {
+			w.commitSmall(leader)
+			for _, id := range followers {
+				w.loseLastWrite(w.node(id))
 			}
-		}
-		w.mustMove(1, 2, 3)
-	})
+			for range 3 * reluctanceTicks {
+				w.tick()
+				w.exchange(100)
+			}
+			for _, n := range w.up() {
+				if w.mustBe(n, Fit); n.parts[0].committed != w.book[0].ends {
+					w.fail("member %d has %d of %d", n.id, n.parts[0].committed, w.book[0].ends)
+				}
+			}
+			w.mustMove(1, 2, 3)
+		})
+	}
 }
 
 // TestALeaderEndsTheWaitAfterATornWrite: one of five voters stays down.
