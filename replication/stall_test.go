@@ -3,12 +3,14 @@ package replication_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -49,6 +51,11 @@ func TestAControllerThatIsBlockedInItsDisk(t *testing.T) {
 	awaitView(ctx, t, other, func() bool { return other.View().LeaderOf(topic, 0).Node > 1 })
 	if err := hung.Member(topic.Partitions[0].Group).AwaitRoom(ctx); !errors.Is(err, partition.ErrNotLeader) {
 		t.Errorf("a write at the hung broker gets %v", err)
+	}
+	spec.Name = "refused"
+	if _, err := hung.m.CreateTopic(spec, false); !errors.Is(err, cluster.ErrNoMajority) ||
+		!strings.Contains(err.Error(), "disk hangs") {
+		t.Errorf("a change at the hung broker gets %v", err)
 	}
 
 	thaw()

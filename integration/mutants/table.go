@@ -175,6 +175,12 @@ var hunts = []hunt{
 	{mutant.MessagesUnchecked, groups, "TestInvalidMessagesAreDropped"},
 	{mutant.SoleVoterHurries, groups, "TestADiskFromWhenItWasTheOnlyVoter"},
 
+	{mutant.SlowDiskHangs, "log/vfs", "TestASlowDiskDoesNotHang"},
+	{mutant.HungBrokerLeads, explorer, "TestABrokerWhoseDiskHangsGivesUpItsLeaderships"},
+	{mutant.ReadyBeforeInSync, explorer, "TestABrokerWithAnEmptyDiskIsReadyOnlyWithItsReplicas"},
+	{mutant.CandidateTermShown, "replication/cluster", "TestTheLeaderEpochNeverGoesBack"},
+	{mutant.IdleLeaderTrusted, "replication/cluster", "TestEveryCauseOfRefusedWritesIsReported"},
+
 	{mutant.ShareLockIgnored, dispatch, shareHistories},
 	{mutant.ShareAnybodyAcks, dispatch, shareHistories},
 	{mutant.ShareRenewalIgnored, dispatch, shareHistories},

@@ -122,6 +122,9 @@ func (b *Broker) Change(
 	defer b.announce()
 	defer b.isChanging.Store(false)
 	for {
+		if b.hangs() {
+			return nil, errDiskHangs
+		}
 		if _, err := b.catchUp(ctx, until); err != nil {
 			return nil, err
 		}
@@ -183,6 +186,9 @@ func (b *Broker) decide(
 		return false, nil // Another has come during the plan, and this one was never sent.
 	}
 	for err = errTimeUp; errors.Is(err, errTimeUp) && b.now() < until; {
+		if b.hangs() {
+			return false, errDiskHangs
+		}
 		proposeVerb.Begin(b, b.View().Controller(), p)
 		err = b.until(ctx, b.now()+3, func() bool { return b.store.Image().Version() > p.After })
 	}
@@ -230,12 +236,12 @@ func (b *Broker) Spread(ctx context.Context, older, image *metadata.Image) error
 	_ = b.until(ctx, b.now()+ticksIn(patience), func() bool {
 		v := b.View()
 		return !slices.ContainsFunc(v.Brokers, func(s BrokerState) bool {
-			return s.IsHeard && s.Version < image.Version()
+			return s.IsHeard && !s.DiskHangs && s.Version < image.Version()
 		}) && !slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
 			l := v.Leadership(g.ID)
 			isNew := g.ID >= before && v.hearsMost(g)
 			return isNew && (!l.IsConfirmed || slices.ContainsFunc(g.Nodes(), func(node int32) bool {
-				return v.Hears(node) && !slices.Contains(l.InSync, node)
+				return v.Hears(node) && !v.Hangs(node) && !slices.Contains(l.InSync, node)
 			}))
 		})
 	})

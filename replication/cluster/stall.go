@@ -17,6 +17,20 @@ import (
 // hangs reports whether this broker's disk hangs.
 func (b *Broker) hangs() bool { return b.stalls.Stall() > 0 }
 
+// errDiskHangs ends a change of the metadata, whose result this broker could not apply. Callers
+// treat it like ErrNoMajority: the change may have been made, and can be tried again.
+var errDiskHangs error = diskHangsError{}
+
+type diskHangsError struct{}
+
+// Error implements error.
+func (diskHangsError) Error() string {
+	return "this broker's disk hangs, so it cannot tell whether the change was made; ask another broker"
+}
+
+// Unwrap returns ErrNoMajority.
+func (diskHangsError) Unwrap() error { return ErrNoMajority }
+
 // silentInStall is a group's transport that drops all messages while the disk hangs.
 type silentInStall struct {
 	group.Transport
