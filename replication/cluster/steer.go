@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -79,7 +80,7 @@ func (b *Broker) planRecord(image *metadata.Image, _ *View) []metadata.Command {
 }
 
 // planRenewals gives a member that is lost a new life, which begins empty. What it has may be the
-// best that is left: so only while most others are in sync with a leader.
+// best that is left: so only while an intact leader can commit without it.
 func (b *Broker) planRenewals(image *metadata.Image, v *View) []metadata.Command {
 	for _, g := range image.ReplicaGroups() {
 		m := b.Member(g.ID)
@@ -89,13 +90,20 @@ func (b *Broker) planRenewals(image *metadata.Image, v *View) []metadata.Command
 		if awaitsForce(g, m.Status()) {
 			continue
 		}
-		if v.goesOnWithout(g, b.o.Node) || mutant.On(mutant.RenewedAlone) {
+		if v.goesOnWithout(g, b.o.Node) || isNextToRenew(g, m.Status()) ||
+			mutant.On(mutant.RenewedAlone) {
 			renewed := withMember(g, metadata.Member{Node: b.o.Node, Life: image.NextLife()})
 			set := &metadata.SetReplicaGroups{Groups: []metadata.ReplicaGroup{renewed}}
 			return []metadata.Command{{SetReplicaGroups: set}}
 		}
 	}
 	return nil
+}
+
+// isNextToRenew reports whether a damaged member may be replaced while another voter is damaged too.
+// The other one has to stay as a tiebreaker, so only one replacement may be under way.
+func isNextToRenew(g *metadata.ReplicaGroup, s group.Status) bool {
+	return s.IsDispensable && slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(g.Members))))
 }
 
 // purgesMax bounds the topics that one proposal forgets.

@@ -43,6 +43,9 @@ func MarkTornWrites(disk Disk, j *journal.Journal) error {
 // peerKind says whether a member of a replica group can be asked for its last entry.
 func (b *Broker) peerKind(id metadata.ReplicaGroupID, peer group.MemberID) group.PeerKind {
 	image, node := b.store.Image(), nodeOf(peer)
+	if image.IsRemoved(memberOf(peer)) {
+		return group.PeerExempt
+	}
 	if g := image.ReplicaGroup(id); g != nil {
 		if current, ok := g.MemberOn(node); ok && succeeds(memberID(current), peer) {
 			return group.PeerExempt

@@ -10,9 +10,11 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/chronosdb/chronosdb/replication/bounds"
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -166,4 +168,9 @@ func validPlace(at staging.Elsewhere) error {
 	return cmp.Or(validRange("partition", at.Partition, 0, metadata.MaxPartitionsPerTopic-1),
 		validRange("leader epoch", at.Before.Epoch, 0, math.MaxInt32),
 		validRange("offset", at.Before.Offset, 0, math.MaxInt64))
+}
+
+// checkPosition validates the bounds of a partition that a peer has sent in a mark or a state.
+func checkPosition(at group.Position) error {
+	return bounds.Check([]byte(at.Bounds), at.Ends[progress.Visible], at.Ends[progress.Staging])
 }
