@@ -41,12 +41,30 @@ var (
 	markerVerb = cluster.Verb[markerCall, struct{}]{Name: "write marker", Errors: []error{
 		txn.ErrMarkerRefused, producers.ErrInvalidProducerEpoch,
 		producers.ErrTransactionCoordinatorFenced,
-	}}
+	}, CheckQuestion: (*markerCall).validate}
 	enterVerb = cluster.Verb[enterCall, struct{}]{Name: "enter transaction", Errors: []error{
 		txn.ErrInvalidID, txn.ErrConcurrentTransactions, txn.ErrProducerFenced, txn.ErrInvalidState,
 		txn.ErrInvalidProducerIDMapping, txn.ErrNotInTransaction, coordinator.ErrLimit,
-	}}
+	}, CheckQuestion: (*enterCall).validate}
 )
+
+func (q *markerCall) validate() error {
+	if p := q.Marker.Producer; p.ID < 0 || p.Epoch < 0 {
+		return fmt.Errorf("%w: there is no producer %d with epoch %d", txn.ErrMarkerRefused, p.ID,
+			p.Epoch)
+	}
+	return nil
+}
+
+// validate checks the partitions, which the coordinator stores.
+func (q *enterCall) validate() error {
+	for _, p := range q.Partitions {
+		if p.Partition < 0 || metadata.ValidTopicName(p.Topic) != nil {
+			return fmt.Errorf("there is no partition %d of a topic %.64q", p.Partition, p.Topic)
+		}
+	}
+	return nil
+}
 
 // serveTransactions answers the coordinators and partitions of other brokers.
 func (s *server) serveTransactions() {

@@ -40,14 +40,13 @@ var crossing = []error{
 }
 
 func (c call[Q, A]) verb() cluster.Verb[question[Q], A] {
-	return cluster.Verb[question[Q], A]{Name: c.name, Errors: crossing}
+	return cluster.Verb[question[Q], A]{
+		Name: c.name, Errors: crossing, CheckQuestion: validQuestion[Q],
+	}
 }
 
 func (c call[Q, A]) serve(n *Node) {
-	c.verb().Serve(n.o.Replicas.Broker(), func(ctx context.Context, q *question[Q]) (a A, _ error) {
-		if q.Q == nil {
-			return a, fmt.Errorf("%q has no question", c.name)
-		}
+	c.verb().Serve(n.o.Replicas.Broker(), func(ctx context.Context, q *question[Q]) (A, error) {
 		return c.do(n, ctx, string(q.Group), q.Q)
 	})
 }

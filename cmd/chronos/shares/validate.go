@@ -1,0 +1,39 @@
+package shares
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// validQuestion checks the requests of other brokers that a coordinator stores. A state with a
+// negative offset could be written, but not loaded again. A share.State checks itself when decoded.
+func validQuestion[Q any](q *question[Q]) (err error) {
+	if q.Q == nil {
+		return fmt.Errorf("%w: the request is empty", ErrRefused)
+	}
+	switch q := any(q.Q).(type) {
+	case *share.Exchange:
+		for _, c := range q.Claims {
+			err = cmp.Or(err, validStart(c.Partition, c.Start))
+		}
+	case *[]groups.ShareStart:
+		for _, s := range *q {
+			err = cmp.Or(err, validStart(s.Partition, s.Offset))
+		}
+	case *redrivenQuestion:
+		err = cmp.Or(metadata.ValidTopicName(q.Topic), validStart(q.Partition, q.Next))
+	}
+	return err
+}
+
+func validStart(p share.Partition, offset batch.Offset) error {
+	if p.Index < 0 || offset < 0 {
+		return fmt.Errorf("%w: there is no offset %d in partition %d", ErrRefused, offset, p.Index)
+	}
+	return nil
+}
