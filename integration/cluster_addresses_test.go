@@ -1,0 +1,81 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// A client that is sent to the frozen controller waits for its own timeout of ten seconds.
+func TestATopicIsCreatedWhileTheControllerIsFrozen(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	frozen := c.Controller()
+	c.Broker(frozen).Pause()
+	defer c.Broker(frozen).Resume()
+	admin, ctx := kadm.NewClient(newClient(t, c.Broker(frozen%3+1).Addr())), testContext(t)
+	if m, err := admin.BrokerMetadata(ctx); err != nil || m.Controller == frozen {
+		t.Fatalf("the controller is %d, which is frozen: %v", m.Controller, err)
+	}
+	if _, err := admin.CreateTopic(ctx, 1, 3, nil, "t"); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestCertificatesAreReportedAndReloaded(t *testing.T) {
+	t.Parallel()
+	args, renewed := certificateArgs(t), certificateArgs(t) // They expire in an hour.
+	s := harness.StartCluster(t, 2, args...).Broker(1)
+	await := func(what func() string, text string) {
+		t.Helper()
+		if err := harness.Eventually(30*time.Second, func() error {
+			if got := what(); !strings.Contains(got, text) {
+				return fmt.Errorf("no %q in:\n%s", text, got)
+			}
+			return nil
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	health := func() string { _, text := s.Health(); return text }
+	replace := func(arg int) {
+		text, err := os.ReadFile(renewed[arg])
+		if err := errors.Join(err, os.WriteFile(args[arg], text, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	await(health, "peer_certificate")
+	end, err := s.Metrics().Sum("chronos_peer_certificate_expiry_timestamp_seconds")
+	if left := time.Until(time.Unix(int64(end), 0)); err != nil || left <= 0 || left > time.Hour {
+		t.Errorf("the metric gives the certificate %v: %v", left, err)
+	}
+	replace(1)
+	await(health, "--peer-key is not the key")
+	replace(3)
+	await(s.Logs, "certificates were reloaded")
+}
+
+// All responses to such a broker go to the other one, so it has to find out by itself.
+func TestANewBrokerWithTheAdvertisedPeerAddressOfAnotherIsRefused(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 2)
+	addr, err := harness.FreeAddr()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := harness.Prepare(t, harness.Options{
+		Args: harness.BrokerArgs(3, addr, "--join", c.PeerAddrs[0], "--advertised-peer-addr", c.PeerAddrs[1]),
+	})
+	s.Begin()
+	if code, _ := s.AwaitExit(30 * time.Second); code == 0 ||
+		!strings.Contains(s.Logs(), "broker 2 already advertises the peer address") {
+		t.Errorf("it exits with %d:\n%s", code, s.Logs())
+	}
+}
