@@ -30,8 +30,21 @@ func validProposal(image *metadata.Image, p *metadata.Proposal) error {
 			image, _, err = metadata.Apply(image, p.Commands[i])
 		}
 	}
-	if err != nil {
+	if err = cmp.Or(err, validMembership(image)); err != nil {
 		return fmt.Errorf("a change of the metadata is invalid: %w", err)
+	}
+	return nil
+}
+
+// validMembership checks that all members are known brokers once a whole proposal is applied. The
+// first members of a group need not be: a recovery may have removed them.
+func validMembership(image *metadata.Image) error {
+	for _, g := range image.ReplicaGroups() {
+		for _, m := range g.Members {
+			if image.Broker(m.Node) == nil {
+				return fmt.Errorf("group %d: there is no broker %d", g.ID, m.Node)
+			}
+		}
 	}
 	return nil
 }
@@ -74,7 +87,7 @@ func validSetBroker(image *metadata.Image, b *metadata.Broker) error {
 	return cmp.Or(validBroker(b), validLife(image, b.Life, image.NextLife()))
 }
 
-// validGroups keeps group ids free of gaps, and lets only known brokers be members.
+// validGroups keeps group ids free of gaps.
 func validGroups(image *metadata.Image, groups []metadata.ReplicaGroup) error {
 	next := metadata.ReplicaGroupID(len(image.ReplicaGroups()))
 	for i := range groups {
@@ -98,9 +111,6 @@ func validMembers(image *metadata.Image, members []metadata.Member) error {
 	err := cmp.Or(validRange("number of members", len(members), 1, copiesMax),
 		validNodes("members", (&metadata.ReplicaGroup{Members: members}).Nodes()))
 	for _, m := range members {
-		if image.Broker(m.Node) == nil {
-			return fmt.Errorf("there is no broker %d", m.Node)
-		}
 		err = cmp.Or(err, validLife(image, m.Life, founderLife))
 	}
 	return err
