@@ -154,10 +154,11 @@ var hunts = []hunt{
 	{mutant.FencedMarkerTrusted, "groups/txn", "TestOnlyTheCurrentCoordinatorTrustsARefusedMarker"},
 	{mutant.ListsStaleIndex, "replication", "TestLookupsSeeAcknowledgedBatches"},
 
-	{mutant.BootstrapUnheard, "replication/cluster", "TestTheFirstBrokerRejoinsWithAnEmptyDisk"},
+	{mutant.BootstrapUnheard, "replication", "TestTheFirstBrokerRejoinsWithAnEmptyDisk"},
+	{mutant.MovedNotSought, "replication", "TestAWholeClusterMoves"},
 	{mutant.WrongBrokerKept, "kafkaproto/peer", "TestAConnectionToTheWrongBrokerIsDialledAgain"},
-	{mutant.AddressShared, "replication/cluster", "TestAnAddressIsNotAdvertisedTwice"},
-	{mutant.PlacedWithoutQuorum, "replication/cluster", "TestNewPartitionsGoToGroupsWithAQuorum"},
+	{mutant.AddressShared, "replication", "TestAnAddressIsNotAdvertisedTwice"},
+	{mutant.PlacedWithoutQuorum, "replication", "TestNewPartitionsGoToGroupsWithAQuorum"},
 	{mutant.ProposalUnchecked, "replication/cluster", "TestWhichProposalsAreRefused"},
 
 	{mutant.TornWriteForgotten, groups, "TestACorruptLastWriteLosesNothing"},

@@ -50,7 +50,8 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	} {
 		files.Store(&bad)
 		certificates.reload(time.Now(), zap.NewNop())
-		if s := certificates.State(); s.config != before || s.ReloadErr == nil || !strings.Contains(s.ReloadErr.Error(), want) {
+		s := certificates.State()
+		if s.config != before || s.ReloadErr == nil || !strings.Contains(s.ReloadErr.Error(), want) {
 			t.Errorf("want the old certificates and %q, got %+v", want, s)
 		}
 	}

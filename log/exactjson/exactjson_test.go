@@ -21,13 +21,19 @@ type sample struct {
 
 func sampleOf(s string) *sample {
 	return &sample{
-		inner{s}, []string{s, "x"}, [2]string{s}, map[string]*string{s: new(s)}, []byte(s + "."),
+		inner{s},
+		[]string{s, "x"},
+		[2]string{s},
+		map[string]*string{s: new(s)},
+		[]byte(s + "."),
 		&sample{List: []string{}, inner: inner{s + s}},
 	}
 }
 
 func FuzzStringsKeepTheirBytes(f *testing.F) {
-	for _, s := range []string{"", "g\xff", "\ufffd", `\udcff`, `\ufffd`, "\\\xfe\\udc80", "\xed\xb2\x80", "é\xc3", "😀\x80"} {
+	for _, s := range []string{
+		"", "g\xff", "\ufffd", `\udcff`, `\ufffd`, "\\\xfe\\udc80", "\xed\xb2\x80", "é\xc3", "😀\x80",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {

@@ -4,6 +4,8 @@ package mutant
 const (
 	// BootstrapUnheard bootstraps a cluster although the brokers of another one send heartbeats.
 	BootstrapUnheard Name = "bootstrap-unheard"
+	// MovedNotSought sends heartbeats only to the last known address of a broker.
+	MovedNotSought Name = "moved-not-sought"
 	// WrongBrokerKept keeps a connection on which another broker responds than the expected one.
 	WrongBrokerKept Name = "wrong-broker-kept"
 	// AddressShared lets two running brokers advertise one address.
@@ -15,6 +17,6 @@ const (
 )
 
 var ofAddresses = []Name{
-	BootstrapUnheard, WrongBrokerKept, AddressShared, PlacedWithoutQuorum,
+	BootstrapUnheard, MovedNotSought, WrongBrokerKept, AddressShared, PlacedWithoutQuorum,
 	ProposalUnchecked,
 }

@@ -10,12 +10,20 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/mutant"
 )
+
+// A heartbeat carries the peer address of its sender. So a broker that has moved is found again as
+// soon as one heartbeat passes in either direction, and this file makes sure that one does.
+
+// searchTicks is the time between two searches for brokers that are not heard.
+const searchTicks ticks = 5
 
 // contacts is what a broker remembers of others that are not, or not yet, members of its cluster.
 type contacts struct {
 	peerAddrOwner atomic.Pointer[int32]   // another broker that responds at this one's peer address
 	foreign       atomic.Pointer[Foreign] // the latest contact with another cluster
+	nextSearch    ticks                   // owned by beat
 
 	mu       lockorder.Mutex[lockorder.Leaf]
 	speakers map[int32]string // peer addresses, from noteSpeaker; at most newsMax
@@ -35,6 +43,52 @@ func (b *Broker) addrOf(node int32) string {
 		return cmp.Or(b.o.Peers[node], known.PeerAddr)
 	}
 	return b.o.Peers[node]
+}
+
+// search sends a heartbeat to every other address at which a missing broker might be: the seeds,
+// the address in the metadata, and the addresses that other brokers report. It also fills in the
+// addresses that this broker reports. Only beat calls it.
+func (b *Broker) search(own *news, all map[int32]*news, now ticks) {
+	heard := maps.Clone(all)
+	maps.DeleteFunc(heard, func(_ int32, n *news) bool { return now >= n.heardUntil })
+	own.Addrs = addrsToReport(heard)
+	if now < b.contacts.nextSearch || mutant.On(mutant.MovedNotSought) {
+		return
+	}
+	b.contacts.nextSearch = now + searchTicks
+	missing := b.missing()
+	if len(missing) == 0 && len(heard) > 0 {
+		return
+	}
+	image, addrs := b.store.Image(), b.seeds()
+	for _, node := range missing {
+		if known := image.Broker(node); known != nil {
+			addrs = append(addrs, known.PeerAddr)
+		}
+		for _, n := range heard {
+			addrs = append(addrs, n.Addrs[node])
+		}
+	}
+	slices.Sort(addrs)
+	for _, addr := range slices.Compact(addrs) {
+		if addr != b.o.PeerAddr && len(b.nodesAt(addr)) == 0 {
+			b.sendJSON(addr, frameNews, own)
+		}
+	}
+}
+
+// addrsToReport returns the addresses of the heard brokers that another heard broker does not hear.
+// It is empty in a healthy cluster.
+func addrsToReport(heard map[int32]*news) map[int32]string {
+	addrs := map[int32]string{}
+	for other, n := range heard {
+		for node, missed := range heard {
+			if node != other && !slices.Contains(n.Hears, node) {
+				addrs[node] = missed.PeerAddr
+			}
+		}
+	}
+	return addrs
 }
 
 // nodesAt returns the other brokers whose frames go to an address.
@@ -80,7 +134,7 @@ func (b *Broker) Reached(addr string, introduced []byte) (isMeant bool, err erro
 		return false, errors.New("its introduction cannot be read")
 	}
 	if addr == b.o.PeerAddr && who.PeerAddr == addr && who.Token != b.token {
-		b.calls.contacts.peerAddrOwner.Store(&who.Node)
+		b.contacts.peerAddrOwner.Store(&who.Node)
 	}
 	expected := b.nodesAt(addr)
 	if isMeant = slices.Contains(expected, who.Node); isMeant || len(expected) == 0 {

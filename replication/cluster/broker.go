@@ -32,6 +32,8 @@ type Broker struct {
 	ticks atomic.Int64
 	calls calls
 
+	contacts contacts
+
 	elections atomic.Int64 // that it has won; counted by beat
 
 	// Enter sets these.
@@ -192,6 +194,7 @@ func (b *Broker) beat() {
 		own.Hears = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(node int32) bool {
 			return now >= all[node].heardUntil
 		})
+		b.search(own, all, now)
 		nodes := slices.Collect(maps.Keys(all))
 		for _, known := range b.store.Image().Brokers() {
 			nodes = append(nodes, known.Node)

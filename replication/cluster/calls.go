@@ -54,8 +54,6 @@ type (
 
 // calls are those of one broker, both ways.
 type calls struct {
-	contacts contacts
-
 	b  *Broker
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]

@@ -42,26 +42,26 @@ func (b *Broker) addressTaken(image *metadata.Image, newcomer *metadata.Broker) 
 // mayRun is false only for a broker that has been silent for a while. A broker that has just been
 // admitted has knocked, but sends no heartbeats yet.
 func (b *Broker) mayRun(node int32) bool {
-	b.calls.contacts.mu.Lock()
-	knocked := b.calls.contacts.knocks[node] // 0 if it never has: this broker must have listened long enough.
-	b.calls.contacts.mu.Unlock()
+	b.contacts.mu.Lock()
+	knocked := b.contacts.knocks[node] // If it is 0, this broker must have listened for long.
+	b.contacts.mu.Unlock()
 	return b.hears(node) || b.now() < knocked+silenceTicks
 }
 
 // noteKnock remembers when a newcomer has last knocked.
 func (b *Broker) noteKnock(node int32) {
-	b.calls.contacts.mu.Lock()
-	defer b.calls.contacts.mu.Unlock()
-	for other, at := range b.calls.contacts.knocks {
+	b.contacts.mu.Lock()
+	defer b.contacts.mu.Unlock()
+	for other, at := range b.contacts.knocks {
 		if b.now() >= at+silenceTicks {
-			delete(b.calls.contacts.knocks, other)
+			delete(b.contacts.knocks, other)
 		}
 	}
-	if b.calls.contacts.knocks == nil {
-		b.calls.contacts.knocks = map[int32]ticks{}
+	if b.contacts.knocks == nil {
+		b.contacts.knocks = map[int32]ticks{}
 	}
-	if len(b.calls.contacts.knocks) < newsMax {
-		b.calls.contacts.knocks[node] = b.now()
+	if len(b.contacts.knocks) < newsMax {
+		b.contacts.knocks[node] = b.now()
 	}
 }
 

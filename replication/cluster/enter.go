@@ -95,7 +95,7 @@ func (b *Broker) Enter(ctx context.Context, disk Disk, hasData bool) (Entry, err
 		if errors.Is(err, errInUse) && inUse < inUseKnocks {
 			inUse, err = inUse+1, nil
 		}
-		if owner := b.calls.contacts.peerAddrOwner.Load(); owner != nil {
+		if owner := b.contacts.peerAddrOwner.Load(); owner != nil {
 			return 0, fmt.Errorf("%w: %s", ErrRefused,
 				addressTakenText(*owner, "peer", b.o.PeerAddr, "--advertised-peer-addr"))
 		}
@@ -139,20 +139,20 @@ func (b *Broker) noteSpeaker(from identity, addr string) {
 		mutant.On(mutant.BootstrapUnheard) {
 		return
 	}
-	b.calls.contacts.mu.Lock()
-	defer b.calls.contacts.mu.Unlock()
-	if b.calls.contacts.speakers == nil {
-		b.calls.contacts.speakers = map[int32]string{}
+	b.contacts.mu.Lock()
+	defer b.contacts.mu.Unlock()
+	if b.contacts.speakers == nil {
+		b.contacts.speakers = map[int32]string{}
 	}
-	if b.calls.contacts.speakers[from.Node] != "" || len(b.calls.contacts.speakers) < newsMax {
-		b.calls.contacts.speakers[from.Node] = addr
+	if b.contacts.speakers[from.Node] != "" || len(b.contacts.speakers) < newsMax {
+		b.contacts.speakers[from.Node] = addr
 	}
 }
 
 func (b *Broker) speakers() []string {
-	b.calls.contacts.mu.Lock()
-	defer b.calls.contacts.mu.Unlock()
-	return slices.Sorted(maps.Values(b.calls.contacts.speakers))
+	b.contacts.mu.Lock()
+	defer b.contacts.mu.Unlock()
+	return slices.Sorted(maps.Values(b.contacts.speakers))
 }
 
 // knock knocks at all addresses, and lets a moment pass.
@@ -296,8 +296,8 @@ func (b *Broker) tellAwaited(heard map[int32]*standing) {
 		b.o.Logger.Warn("this broker waits to be admitted, for which most brokers of its cluster must" +
 			" run; nothing is written until then")
 	case len(b.speakers()) > 0:
-		b.o.Logger.Warn("brokers of a cluster have contacted this one, and do not respond now; nothing is"+
-			" written until they do", zap.Strings("peers", b.speakers()))
+		b.o.Logger.Warn("brokers of a cluster have contacted this one, and do not respond now;"+
+			" nothing is written until they do", zap.Strings("peers", b.speakers()))
 	case len(b.o.Join) > 0:
 		b.o.Logger.Warn("no broker of a cluster answers; nothing is written until one does",
 			zap.Strings("join", b.o.Join))

@@ -40,15 +40,15 @@ func (f *Foreign) What() string {
 
 // Do says what an operator should do about it.
 func (f *Foreign) Do() string {
-	return "if a broker has lost its disk and bootstrapped a second cluster, copy the records that it" +
-		" has accepted since, and restart it with an empty data directory and --join; otherwise" +
+	return "if a broker has lost its disk and bootstrapped a second cluster, copy the records that" +
+		" it has accepted since, and restart it with an empty data directory and --join; otherwise" +
 		" correct --peers or --join"
 }
 
 // Foreign returns the latest contact with another cluster; nil if there was none lately, or if that
 // broker has since become part of this cluster.
 func (b *Broker) Foreign() *Foreign {
-	f := b.calls.contacts.foreign.Load()
+	f := b.contacts.foreign.Load()
 	if f == nil || b.now() >= f.at+ticksIn(foreignLasts) ||
 		f.Node != b.o.Node && b.now() >= f.at+silenceTicks && b.hears(f.Node) {
 		return nil
@@ -64,10 +64,10 @@ func (b *Broker) noteForeign(from identity) {
 	}
 	f := &Foreign{ClusterID: from.ClusterID, Node: from.Node, at: b.now(), loggedAt: b.now()}
 	f.IsSecond = self.Life == founderLife && len(b.store.Image().Brokers()) == 1
-	if was := b.calls.contacts.foreign.Load(); was != nil && f.at < was.loggedAt+ticksIn(foreignLogEvery) {
+	if was := b.contacts.foreign.Load(); was != nil && f.at < was.loggedAt+ticksIn(foreignLogEvery) {
 		f.loggedAt = was.loggedAt
 	} else {
 		b.o.Logger.Error(f.What(), zap.String("do", f.Do()), zap.String("cluster_id", self.ClusterID))
 	}
-	b.calls.contacts.foreign.Store(f)
+	b.contacts.foreign.Store(f)
 }

@@ -230,7 +230,7 @@ func (b *Broker) appendDecision(d *decision, after group.Ends) error {
 	if p.Commands, err = d.commands(image); err != nil {
 		return err
 	}
-	if _, _, err := metadata.Apply(image, metadata.Command{Proposal: p}); err != nil {
+	if err := validProposal(image, p); err != nil {
 		return err
 	}
 	if err := b.commands.Cut(after); err != nil {

@@ -105,7 +105,11 @@ func (n *news) validate(from identity) error {
 		validToken(n.Token), validNodes("heard brokers", n.Hears),
 		validRange("metadata version", n.Version, 0, math.MaxInt64),
 		validRange("feature level", n.Level, 0, math.MaxInt32),
-		validRange("number of groups", len(n.Groups), 0, GroupsMax))
+		validRange("number of groups", len(n.Groups), 0, GroupsMax),
+		validRange("number of addresses", len(n.Addrs), 0, newsMax))
+	for _, addr := range n.Addrs {
+		err = cmp.Or(err, validWord("peer address", addr))
+	}
 	for i := 0; err == nil && i < len(n.Groups); i++ {
 		if err = n.Groups[i].validate(); err != nil {
 			err = fmt.Errorf("group %d: %w", n.Groups[i].Group, err)

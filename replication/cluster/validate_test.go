@@ -26,10 +26,13 @@ func TestWhichProposalsAreRefused(t *testing.T) {
 		change(&g)
 		return metadata.Command{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: []metadata.ReplicaGroup{g}}}
 	}
+	type ids = metadata.ReplicaGroupID
+	type create = metadata.CreateTopic
+	used := image.Topic("t").ID
 	for want, c := range map[string]metadata.Command{
-		"running cluster":   {Found: &metadata.Found{Level: 1, GroupsOf: map[metadata.TopicID][]metadata.ReplicaGroupID{image.Topic("t").ID: {1}}}},
-		"not a command":     {CreateTopic: &metadata.CreateTopic{Name: "u", ID: metadata.TopicID{1}, Assignment: [][]int32{{1}}}},
-		"is not free":       {CreateTopic: &metadata.CreateTopic{Name: "u", ID: image.Topic("t").ID, Groups: []metadata.ReplicaGroupID{1}}},
+		"running cluster":   {Found: &metadata.Found{Level: 1, GroupsOf: map[metadata.TopicID][]ids{used: {1}}}},
+		"not a command":     {CreateTopic: &create{Name: "u", ID: metadata.TopicID{1}, Assignment: [][]int32{{1}}}},
+		"is not free":       {CreateTopic: &create{Name: "u", ID: used, Groups: []ids{1}}},
 		"producer ids":      {TakeIDs: &metadata.TakeIDs{Count: math.MaxInt64}},
 		"node id":           broker(func(b *metadata.Broker) { b.Node = -1 }),
 		"life is 1,":        broker(func(b *metadata.Broker) { b.Life = 1 }),
@@ -38,6 +41,7 @@ func TestWhichProposalsAreRefused(t *testing.T) {
 		"id is 99":          group(func(g *metadata.ReplicaGroup) { g.ID = 99 }),
 		"copies":            group(func(g *metadata.ReplicaGroup) { g.ID = metadata.MetadataGroup }),
 		"no broker 9":       group(func(g *metadata.ReplicaGroup) { g.Members[0].Node = 9 }),
+		"no broker 3":       {Recover: &metadata.Recover{Lost: []int32{3}}},
 		"list of members":   group(func(g *metadata.ReplicaGroup) { g.Members[0] = g.Members[1] }),
 		"life is 4294":      group(func(g *metadata.ReplicaGroup) { g.Members[0].Life = math.MaxUint32 }),
 		"number of members": group(func(g *metadata.ReplicaGroup) { g.First = nil }),
@@ -48,6 +52,8 @@ func TestWhichProposalsAreRefused(t *testing.T) {
 			t.Errorf("want %q, got %v", want, err)
 		}
 	}
+	removed := group(func(g *metadata.ReplicaGroup) { g.First = []metadata.Member{{Node: 9, Life: 1}} })
+	m.must(validProposal(image, &metadata.Proposal{After: image.Version(), Commands: []metadata.Command{removed}}))
 }
 
 func TestWhichFramesAreRefused(t *testing.T) {

@@ -37,6 +37,8 @@ type news struct {
 	Groups          []MemberState
 	DiskHangs       bool    `json:",omitempty"`
 	Hears           []int32 // other brokers
+	// Addrs are the peer addresses of those of them that some other broker does not hear.
+	Addrs map[int32]string `json:",omitempty"`
 
 	heardUntil ticks
 	goneUntil  ticks // its process seems to have ended; later, followers know better

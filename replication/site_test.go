@@ -1,4 +1,4 @@
-package cluster_test
+package replication_test
 
 import (
 	"bytes"

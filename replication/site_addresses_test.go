@@ -1,4 +1,4 @@
-package cluster_test
+package replication_test
 
 import (
 	"errors"
@@ -61,7 +61,8 @@ func TestASecondClusterIsReportedOnBothSides(t *testing.T) {
 		second := s.start(flags(1, 1), nil)
 		s.whole(second)
 		s.refused(s.start(flags(2, 2, 1), b[1]), "bootstrapped a second cluster, stop that peer")
-		if f := second.Foreign(); f == nil || !f.IsSecond || f.Node != 2 || s.logs.FilterLevelExact(zap.ErrorLevel).Len() != 1 {
+		f := second.Foreign()
+		if f == nil || !f.IsSecond || f.Node != 2 || s.logs.FilterLevelExact(zap.ErrorLevel).Len() != 1 {
 			s.t.Fatalf("the second cluster reports %+v", f)
 		}
 		two, three := s.start(flags(2, 2), b[1]), s.start(flags(3, 3), b[2])
@@ -70,6 +71,35 @@ func TestASecondClusterIsReportedOnBothSides(t *testing.T) {
 		s.whole(s.start(flags(1, 1), nil), two, three)
 		s.until("the report has ended", func() bool { return two.Foreign() == nil })
 	})
+}
+
+func TestAWholeClusterMoves(t *testing.T) {
+	for name, join := range map[string]func(n int) []int{
+		"all name all":      func(int) []int { return []int{11, 12, 13, 14, 15} },
+		"all name one":      func(int) []int { return []int{15} },
+		"each names a next": func(n int) []int { return []int{11 + n%5} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, func(s *site) {
+				b := s.grow(5)
+				s.must(b[0].create("t", 5, -1))
+				s.stop(b...)
+				for i := range b {
+					b[i] = s.start(flags(int32(i+1), i+11, join(i+1)...), b[i])
+					s.pass(time.Second) // Its knocks are over before the next one listens.
+				}
+				s.whole(b...)
+				s.until("clients are told the new addresses", func() bool {
+					for i := range b {
+						if b[0].View().Brokers[i].ClientAddr != clientAt(i+11) {
+							return false
+						}
+					}
+					return true
+				})
+			})
+		})
+	}
 }
 
 func TestBrokersSwapAddresses(t *testing.T) {
