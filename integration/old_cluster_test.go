@@ -127,7 +127,7 @@ func TestWriteOldBrokers(t *testing.T) {
 func TestDamagedBrokerIsToldToStartEmpty(t *testing.T) {
 	t.Parallel()
 	k := prepareOldBrokers(t, firstBrokers)
-	for i, pattern := range []string{"metadata/snapshot", "groups/0/*.log", "groups/1/*.log"} {
+	for i, pattern := range []string{"metadata/snapshot", "groups/0/*.log"} {
 		s := k.Brokers[i]
 		files, err := filepath.Glob(filepath.Join(s.DataDir(), pattern))
 		if err != nil || len(files) == 0 {

@@ -3,7 +3,10 @@ package explore
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/log/batch"
 )
 
 // truncate stops a broker and cuts the end off its replica, which cannot be repaired in place.
@@ -28,5 +31,44 @@ func TestTwoReplicasAreBeyondRepair(t *testing.T) {
 		})
 		v.postToAll(v.topic.ID, 1)
 		v.converge()
+	})
+}
+
+// corruptRaftLog stops a broker and flips a bit in the Raft log of the victim's replica group.
+func (v victim) corruptRaftLog(m *machine) {
+	v.stop(m)
+	dir := fmt.Sprint(dataDir, "/groups/", v.topic.Partitions[0].Group)
+	flipInBatch(m, newestSegment(m, dir), 1, batch.HeaderBytes+3)
+}
+
+// The broker starts, and keeps its replicas of other groups.
+func TestACorruptRaftLogCostsOneReplica(t *testing.T) {
+	withVictim(t, func(v victim, m []*machine) {
+		v.corruptRaftLog(m[0])
+		v.start(m[0])
+		v.until("the replica is rebuilt", func() bool { return m[0].isUp() && v.isRebuilt(m[0]) })
+		if v.converge(); v.said("Raft log is corrupt") != 1 {
+			v.fail("the corruption is logged %d times", v.said("Raft log is corrupt"))
+		}
+		v.postToAll(v.topic.ID, 1)
+	})
+}
+
+// No replica has a Raft log any more, but each has all records.
+func TestARecoveryNeedsNoRaftLog(t *testing.T) {
+	withVictim(t, func(v victim, m []*machine) {
+		for _, one := range m {
+			v.corruptRaftLog(one)
+		}
+		for _, one := range m {
+			v.start(one)
+		}
+		v.rounds(100)
+		v.stop(m[0])
+		v.start(m[0])
+		v.rounds(100)
+		v.mustRecover(m[0])
+		v.converge()
+		v.postToAll(v.topic.ID, 1)
 	})
 }

@@ -213,7 +213,7 @@ func flipInOtherFiles(w *world) {
 		{[]string{"topics/*/*.index", "topics/*/*.timeindex", "topics/*/producers"}, true},
 		{[]string{"index/*.sst"}, true},
 		{[]string{"index/MANIFEST-*", "index/*.log"}, true},
-		{[]string{"groups/[1-9]*/*.log"}, false},
+		{[]string{"groups/[1-9]*/*.log"}, true},
 		{[]string{"groups/0/*.log"}, false},
 		{[]string{"metadata/log/*.log", "metadata/snapshot"}, false},
 	} {

@@ -17,19 +17,31 @@ var ErrOtherMember = errors.New("the disk is another member's")
 // Open recovers a member, or makes one. The host's partitions are open, and follow. The first
 // Advance cuts their logs to the newest mark, and tells them what is committed.
 //
-// A member whose own log is damaged cannot be opened, and is to be replaced. One that has lost
-// bytes of its partitions is opened, and is Damaged.
+// A member whose own log is corrupt cannot be opened, except with Options.SurvivesCorruptLog. One
+// that has lost bytes of its partitions is opened, and is Damaged.
 func Open(o Options) (*Group, error) {
 	o.ensureDefaults()
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
+	if o.SurvivesCorruptLog {
+		return openDespiteCorruption(o)
+	}
+	return openIntact(o)
+}
+
+func openIntact(o Options) (*Group, error) {
 	// Before there is a folder, by which a single node's disk would pass for a member's.
 	if _, err := o.Log.FS.Stat(o.Dir); errors.Is(err, fs.ErrNotExist) {
 		if err := checkFirst(&o); err != nil {
 			return nil, fmt.Errorf("make the group in %s: %w", o.Dir, err)
 		}
 	}
+	return open(o, (*Group).recover)
+}
+
+// open opens the own log, and lets load fill the member from it.
+func open(o Options, load func(g *Group) error) (*Group, error) {
 	g := &Group{o: o, peers: map[MemberID]*peer{}, replicas: newReplicaWork()}
 	g.marks.isWindowFull, g.tiebreak.from = g.isWindowFull, silenceTicks
 	g.intake.wake = make(chan struct{}, 1)
@@ -39,7 +51,7 @@ func Open(o Options) (*Group, error) {
 		return nil, err
 	}
 	g.own = own
-	if err = g.recover(); err == nil {
+	if err = load(g); err == nil {
 		err = g.loadTornWrite()
 	}
 	if err != nil {

@@ -67,6 +67,9 @@ type Options struct {
 	// Succeeds, if not nil, says whether one member is there in the place of another. Nobody loses a
 	// place or a vote then but to such a one: a wish that asks for it is from before that member came.
 	Succeeds func(later, earlier MemberID) bool
+	// SurvivesCorruptLog lets Open replace a corrupt own log by one that says Outdated. The journal
+	// must hold no entries of that log, which is so when the process starts.
+	SurvivesCorruptLog bool
 	// PeerKind, if not nil, says whether a member can be asked for its last entry. By default all can.
 	PeerKind func(id MemberID) PeerKind
 	// CheckPosition, if not nil, validates a position with bounds that a peer has sent.
