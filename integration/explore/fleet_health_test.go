@@ -64,11 +64,21 @@ func TestAllDisksHangAndComeBack(t *testing.T) {
 	})
 }
 
+// isOfPartitionGroup reports whether a frame is for a replica group other than the metadata's. The sender's node
+// id and life must be below 128.
+func isOfPartitionGroup(frame []byte) bool { return frame[1] == 1 && frame[3+int(frame[2])+2] != 0 }
+
 func TestABrokerWithAnEmptyDiskIsReadyOnlyWithItsReplicas(t *testing.T) {
 	inFleet(t, func(o *office, m []*machine) {
 		o.postToAll(o.main, 3)
 		o.wipe(m[2])
+		o.loses = func(f *frame) bool { return f.to == m[2] && isOfPartitionGroup(f.data) }
 		o.start(m[2])
+		o.until("it serves", func() bool { return m[2].isUp() && m[2].broker.Serves() })
+		if o.rounds(100); m[2].broker.View().IsReady() {
+			o.fail("it is ready although it cannot copy its replicas")
+		}
+		o.loses = nil
 		o.until("it is ready", func() bool { return m[2].isUp() && m[2].broker.View().IsReady() })
 		for _, g := range m[2].m.ClusterReport().Groups {
 			if i := slices.IndexFunc(g.Members, func(r brokers.MemberReport) bool { return r.Node == 3 }); i >= 0 &&

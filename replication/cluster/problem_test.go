@@ -185,3 +185,26 @@ func TestAHungBrokerKnowsThatItsMetadataIsStale(t *testing.T) {
 		t.Fatal("it takes its metadata for current")
 	}
 }
+
+func TestALeaderSaysWhenItCommitsNothing(t *testing.T) {
+	b := New(Options{Node: 1})
+	for _, step := range []struct {
+		after         ticks
+		applied, last group.Index
+		want          bool
+	}{
+		{0, 5, 5, false},
+		{10 * commitPatience, 5, 5, false}, // idle
+		{commitPatience - 1, 5, 6, false},
+		{1, 5, 7, true},
+		{1, 6, 9, false}, // slow, but it commits
+		{commitPatience - 1, 6, 9, false},
+	} {
+		var state MemberState
+		b.ticks.Add(int64(step.after))
+		b.describeLeading(&state, &group.Status{Leads: true, Term: 1, Applied: step.applied, Last: step.last})
+		if state.CommitsNothing != step.want {
+			t.Errorf("%+v: it says otherwise", step)
+		}
+	}
+}
