@@ -33,8 +33,14 @@ type incident struct {
 	// It is zero while faults are in force.
 	calmSince time.Time
 	probes    map[partitionOf]*probe
-	recovery  *task
+
+	// advisedSince is since when a broker has advised a recovery. mayForce has the groups that one was planned for.
+	advisedSince time.Time
+	recovery     *task
+	mayForce     map[metadata.ReplicaGroupID]bool
 }
+
+func (i *incident) isRecovering() bool { return i.recovery != nil && !i.recovery.isDone }
 
 // runIncident draws one fault or two, and demands that the fleet gets over them.
 func (o *office) runIncident() {
@@ -74,7 +80,7 @@ func (o *office) during(bringFaults func()) {
 	o.totals[incidents]++
 	o.incident = &incident{
 		image: o.machines[0].m.Image(), ruined: map[*machine]bool{}, emptied: map[*machine]bool{}, now: o.now,
-		torn: map[*machine][]byte{}, probes: map[partitionOf]*probe{},
+		torn: map[*machine][]byte{}, probes: map[partitionOf]*probe{}, mayForce: map[metadata.ReplicaGroupID]bool{},
 	}
 	for _, m := range o.machines {
 		m.disk.Clear()
@@ -114,7 +120,7 @@ func (o *office) heal() {
 	steady := 0
 	o.until("the cluster is whole after the incident", func() bool {
 		o.operate()
-		if steady++; o.clients > 0 || !o.isWhole() || !o.allTookWrites() {
+		if steady++; o.clients > 0 || o.incident.isRecovering() || !o.isWhole() || !o.allTookWrites() {
 			steady = 0
 		}
 		return steady > 3
@@ -129,6 +135,7 @@ func (o *office) uncover(m *machine) {
 		if len(m.flipped) > 0 {
 			clear(o.incident.ruined)
 			clear(o.incident.emptied)
+			clear(o.incident.mayForce)
 			look(m)
 			o.heal()
 		}

@@ -3,6 +3,13 @@ package explore
 import (
 	"regexp"
 	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/chronosdb/chronosdb/replication"
+	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // The operator does only what the manual and the error messages say. The simulation knows what has really happened,
@@ -70,5 +77,99 @@ func (o *office) giveJoinIfUnheard(m *machine) {
 	}
 }
 
+// operatorPatience is for how long a health report must have advised a recovery before the operator plans one.
+const operatorPatience = 8 * time.Second
+
+// asksToStop matches the refusals of a recovery that tell the operator to do without one more broker.
+var asksToStop = regexp.MustCompile(`does not know the disk of broker (\d+)|broker (\d+) has committed metadata`)
+
+// recoverIfLost begins a forced recovery if a broker has advised it for a while, after the faults have stopped.
 func (o *office) recoverIfLost() {
+	i := o.incident
+	if i.calmSince.IsZero() || len(i.ruined) == 0 || i.isRecovering() {
+		return
+	}
+	advisers := slices.DeleteFunc(o.up(), func(m *machine) bool {
+		return !slices.ContainsFunc(m.m.ClusterReport().Problems(), func(g brokers.GroupReport) bool {
+			return strings.Contains(g.Problem.Remedy, "chronos cluster recover") && o.hasLostMajority(g.ID)
+		})
+	})
+	if len(advisers) == 0 {
+		i.advisedSince = i.now
+	} else if i.now.Sub(i.advisedSince) >= operatorPatience && i.now.Sub(i.calmSince) >= operatorPatience {
+		at := oneOf(o.rng, advisers...)
+		i.recovery = o.spawn(nil, func() {
+			o.ask(at, func(r *replication.Manager) { o.recoverAt(r.Broker()) })
+			i.advisedSince = i.now.Add(time.Second - operatorPatience)
+		})
+	}
+}
+
+// hasLostMajority reports whether a group is beyond healing by itself: the disks of a majority are lost for good. A
+// member also counts that must hear from a lost one before it votes, because its last write was torn.
+func (o *office) hasLostMajority(id metadata.ReplicaGroupID) bool {
+	i := o.incident
+	return slices.ContainsFunc(o.up(), func(at *machine) bool {
+		g, lost := at.m.Image().ReplicaGroup(id), 0
+		if g == nil {
+			return false
+		}
+		for _, node := range g.Nodes() {
+			if m := o.machines[node-1]; i.ruined[m] || o.awaitsRuined(m, id) {
+				lost++
+			}
+		}
+		return 2*lost >= len(g.Members)
+	})
+}
+
+func (o *office) awaitsRuined(m *machine, id metadata.ReplicaGroupID) bool {
+	if !m.isUp() || m.broker.View().Broker(m.id) == nil {
+		return false
+	}
+	return slices.ContainsFunc(m.broker.View().Broker(m.id).Members, func(s brokers.MemberState) bool {
+		return s.Group == id &&
+			slices.ContainsFunc(s.AwaitsVoters, func(node int32) bool { return o.incident.ruined[o.machines[node-1]] })
+	})
+}
+
+// recoverAt runs chronos cluster recover. The lost brokers are those whose empty disks were not admitted. Afterwards
+// they join as new ones.
+func (o *office) recoverAt(b *brokers.Broker) {
+	i := o.incident
+	lost := slices.DeleteFunc(slices.Clone(o.machines), func(m *machine) bool { return m.isUp() || !i.emptied[m] })
+	for _, m := range lost {
+		defer m.keepDown()()
+		o.end(m)
+		m.flags = brokers.Options{Join: o.addrsBeside(m)}
+	}
+	plan, err := b.PlanRecovery(o.ctx(), idsOf(lost))
+	o.note("the plan of a recovery without %v is %+v, %v", idsOf(lost), plan, err)
+	if named := asksToStop.FindStringSubmatch(fmt.Sprint(err)); named != nil {
+		id, _ := strconv.Atoi(named[1] + named[2])
+		o.replaceDisk(o.machines[id-1])
+		i.noteIntervention()
+	}
+	if err != nil || len(plan.Groups) == 0 {
+		return
+	}
+	for _, g := range plan.Groups {
+		if !i.mayForce[g.ID] && !o.hasLostMajority(g.ID) {
+			o.fail("the recovery would force group %d, which should heal by itself", g.ID)
+		}
+		i.mayForce[g.ID] = true
+	}
+	o.doubtAll()
+	_, err = b.Recover(o.ctx(), brokers.RecoveryRequest{
+		Lost: plan.Lost, PlanID: plan.ID, AcceptLoss: plan.MayLose(), AcceptEmpty: plan.EmptiesPartitions(),
+	})
+	if o.note("the recovery ends with %v", err); err == nil {
+		o.totals[recoveries]++
+		i.noteIntervention()
+		image := b.View().Image
+		o.abandon(func(l *letter) bool {
+			t := image.TopicByID(l.topic)
+			return t == nil || int(l.index) >= len(t.Partitions)
+		})
+	}
 }

@@ -110,10 +110,16 @@ func newFleet(seed uint64) *fleet {
 
 func (f *fleet) oneIn(n int) bool { return f.rng.IntN(n) == 0 }
 
+// noise marks the log lines that the trace leaves out, such as the last errors of a process that was ended.
+var noise = []string{
+	"deleted segments below the log's start", "replayed the commit journal", errKilled.Error(), vfs.ErrCrashed.Error(),
+}
+
 func (f *fleet) note(format string, args ...any) {
 	for _, line := range f.logs.TakeAll() {
-		if line.Message != "deleted segments below the log's start" && line.Message != "replayed the commit journal" {
-			f.trace = append(f.trace, fmt.Sprint("    ", line.Message, " ", line.ContextMap()))
+		text := fmt.Sprint("    ", line.Message, " ", line.ContextMap())
+		if !slices.ContainsFunc(noise, func(part string) bool { return strings.Contains(text, part) }) {
+			f.trace = append(f.trace, text)
 		}
 		if line.Message == "this member's copy is whole" {
 			f.totals[copies]++
