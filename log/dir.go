@@ -20,7 +20,9 @@ const (
 	formatVersion = 5
 	// A single node writes nothing of version 5, and says so: it can go back to an older program.
 	formatText  = formatPrefix + "4\n"
-	clusterText = formatPrefix + "5\n"
+	clusterText = BrokerFormat + "\n"
+	// BrokerFormat is the line in the file FORMAT of a broker.
+	BrokerFormat = formatPrefix + "5"
 )
 
 // Dir is a data directory that this process has locked.

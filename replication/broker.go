@@ -68,6 +68,19 @@ func (m *Manager) adviseBroker(err error) error {
 		" directory away and start it with an %s, which they fill again", err, advice)
 }
 
+// adviseFormat adds the remedy to an error about the file FORMAT of a broker. That file has no
+// checksum, so a flipped bit looks like another version.
+func adviseFormat(o *Options, err error) error {
+	if !errors.Is(err, log.ErrFormatUnknown) && !errors.Is(err, log.ErrFormatNewer) {
+		return err
+	}
+	if _, none := datadir.ReadIdentity(o.FS, o.FS.PathJoin(o.DataDir, datadir.Broker)); none != nil {
+		return err
+	}
+	return fmt.Errorf("%w; if no newer chronos has used this broker's directory, FORMAT is corrupt:"+
+		" replace its content with the line %q", err, log.BrokerFormat)
+}
+
 // settleSingle starts and stops the node as the single one that it was. Then all that its logs have
 // is durable, and each partition has a producer snapshot of all of it, as a replica needs.
 func (m *Manager) settleSingle() error {

@@ -38,7 +38,7 @@ func OpenContext(ctx context.Context, o Options) (*Manager, error) {
 	}
 	dir, err := log.OpenDir(o.FS, o.DataDir, o.Clock.Now())
 	if err != nil {
-		return nil, err
+		return nil, adviseFormat(&o, err)
 	}
 	m := &Manager{o: o, dir: dir, broker: o.Broker, reads: scrub.WatchReads(o.FS)}
 	m.o.FS = vfs.WithStallTimer(m.reads)

@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -25,7 +26,9 @@ var (
 	// asksForEmptyDisk matches the errors that tell the operator to start a broker with an empty directory.
 	asksForEmptyDisk = regexp.MustCompile(`an empty (data directory|directory|disk|one)`)
 	// vitalFile matches the files without which, as the manual says, a broker cannot start.
-	vitalFile = regexp.MustCompile(`^` + dataDir + `/(groups/|metadata/|journal/|broker$|FORMAT$)`)
+	vitalFile = regexp.MustCompile(`^` + dataDir + `/(groups/|metadata/|journal/|broker$)`)
+	// asksForFormat matches the error that tells the operator what to write into the file FORMAT.
+	asksForFormat = regexp.MustCompile(`FORMAT is corrupt: replace its content with the line "(.*)"`)
 )
 
 // operate is the operator's turn in a round of an incident.
@@ -49,6 +52,11 @@ func (o *office) restart(m *machine) {
 		o.totals[advisedWipes]++
 		o.replaceDisk(m)
 		o.incident.noteIntervention()
+	}
+	if line := asksForFormat.FindStringSubmatch(fmt.Sprint(m.refusal)); line != nil {
+		if err := m.fs.WriteFileAtomic(dataDir+"/FORMAT", []byte(line[1]+"\n")); err != nil {
+			o.fail("repair FORMAT: %w", err)
+		}
 	}
 	o.start(m)
 }
