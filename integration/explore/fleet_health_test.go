@@ -64,15 +64,12 @@ func TestAllDisksHangAndComeBack(t *testing.T) {
 	})
 }
 
-// isOfPartitionGroup reports whether a frame is for a replica group other than the metadata's. The sender's node
-// id and life must be below 128.
-func isOfPartitionGroup(frame []byte) bool { return frame[1] == 1 && frame[3+int(frame[2])+2] != 0 }
-
 func TestABrokerWithAnEmptyDiskIsReadyOnlyWithItsReplicas(t *testing.T) {
 	inFleet(t, func(o *office, m []*machine) {
 		o.postToAll(o.main, 3)
 		o.wipe(m[2])
-		o.loses = func(f *frame) bool { return f.to == m[2] && isOfPartitionGroup(f.data) }
+		const ofGroup = 1 // the kind of frame
+		o.loses = func(f *frame) bool { return f.to == m[2] && f.data[1] == ofGroup && !f.isOfMetadata() }
 		o.start(m[2])
 		o.until("it serves", func() bool { return m[2].isUp() && m[2].broker.Serves() })
 		if o.rounds(100); m[2].broker.View().IsReady() {
@@ -112,11 +109,13 @@ func TestAnOfflinePartitionOnASoleReplicaIsReportedEverywhere(t *testing.T) {
 		p.JobFailed("a test", log.ErrCorrupt)
 		o.rounds(10)
 		problems := m[1].m.ClusterReport().Problems()
-		if len(problems) != 1 || problems[0].Problem.Cause != brokers.CausePartitionOffline || problems[0].Problem.Partitions != 1 {
+		if len(problems) != 1 || problems[0].Problem.Cause != brokers.CausePartitionOffline ||
+			problems[0].Problem.Partitions != 1 {
 			o.fail("another broker reports %+v", problems)
 		}
 		meta := bad.Partitions[0]
-		if leader, offline := m[1].broker.View().Writable(meta.Group); leader != 1 || len(offline) != 1 || offline[0] != meta.Number {
+		leader, offline := m[1].broker.View().Writable(meta.Group)
+		if leader != 1 || len(offline) != 1 || offline[0] != meta.Number {
 			o.fail("clients are told of leader %d, and that %v are offline", leader, offline)
 		}
 		o.deleted[bad.ID] = o.do(m[1], func() error { return m[1].m.DeleteTopic(bad.ID) }) == nil

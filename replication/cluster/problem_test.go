@@ -86,7 +86,8 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 			func(s *scene) { s.all[1].withdraw(1); s.all[2].withdraw(2) }, CauseDiskHangs, "broker 2 hangs", false, true,
 		},
 		"clocks": {
-			func(s *scene) { s.set(group.ClockOff, 1, 2, 3); s.member(1).Leads = false }, CauseClock, "synchronize", false, true,
+			func(s *scene) { s.set(group.ClockOff, 1, 2, 3); s.member(1).Leads = false },
+			CauseClock, "synchronize", false, true,
 		},
 		"waits for a voter": {
 			vacant(func(s *scene) { s.all[1].heardUntil, s.member(2).AwaitsVoters = 0, []int32{1} }),
@@ -116,7 +117,8 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 			}
 		})
 	}
-	if p := newScene(image).after(1).problemOf(image.ReplicaGroup(0), 2); p.Cause != CauseTooFewInSync || p.Partitions != 2 {
+	p := newScene(image).after(1).problemOf(image.ReplicaGroup(0), 2)
+	if p.Cause != CauseTooFewInSync || p.Partitions != 2 {
 		t.Errorf("below min.insync.replicas: %+v", p)
 	}
 	for _, c := range Causes {

@@ -25,7 +25,8 @@ type diskHangsError struct{}
 
 // Error implements error.
 func (diskHangsError) Error() string {
-	return "this broker's disk hangs, so it cannot tell whether the change was made; ask another broker"
+	return "this broker's disk hangs, so it cannot tell whether the change was made; ask" +
+		" another broker"
 }
 
 // Unwrap returns ErrNoMajority.
@@ -119,7 +120,8 @@ func (b *Broker) describeLeading(state *MemberState, s *group.Status) {
 	b.leading[state.Group] = l
 	state.Voters, state.InSync = nodesOf(s.Voters), nodesOf(s.InSync)
 	state.CommitsNothing = now-l.movedAt >= commitPatience
-	state.Offline, state.OfflineCount = l.offline[:min(len(l.offline), offlineNamedMax)], len(l.offline)
+	state.Offline = l.offline[:min(len(l.offline), offlineNamedMax)]
+	state.OfflineCount = len(l.offline)
 }
 
 // offlinePartitions returns the member's partitions that are not in service, in order.
