@@ -27,6 +27,7 @@ type clusterSizes struct {
 	beside     int // idle partitions beside steady traffic
 	idle       int
 	pending    int
+	missedMiB  int // by a follower that is stopped
 	tmpfs      string
 }
 
@@ -37,12 +38,14 @@ func (s *clusterSizes) register() {
 	flag.IntVar(&s.beside, "beside-partitions", 3000, "with -cluster: idle ones beside traffic")
 	flag.IntVar(&s.idle, "idle-partitions", 10_000, "with -cluster: partitions of idle brokers")
 	flag.IntVar(&s.pending, "cluster-pending", 200_000, "with -cluster: records pending at a death")
+	flag.IntVar(&s.missedMiB, "missed-mib", 1024, "with -cluster: what a follower has to catch up on")
 	flag.StringVar(&s.tmpfs, "tmpfs", "/dev/shm", "with -cluster: a folder that is in memory")
 }
 
 // shorten makes the sizes those of a quick run.
 func (s *clusterSizes) shorten() {
 	s.partitions, s.beside, s.idle = min(s.partitions, 60), min(s.beside, 100), min(s.idle, 100)
+	s.missedMiB = min(s.missedMiB, 16)
 	s.pending = min(s.pending, 10_000)
 }
 
@@ -51,8 +54,9 @@ func (s *clusterSizes) check() error {
 		return fmt.Errorf("-partitions must be %d at least, so that each broker leads some",
 			spreadPartitions)
 	}
-	if min(s.beside, s.idle, s.pending) < 1 {
-		return errors.New("-beside-partitions, -idle-partitions and -cluster-pending must be above 0")
+	if min(s.beside, s.idle, s.pending, s.missedMiB) < 1 {
+		return errors.New("-beside-partitions, -idle-partitions, -cluster-pending and -missed-mib must" +
+			" be above 0")
 	}
 	return nil
 }

@@ -30,18 +30,11 @@ func (b *bench) rollingRun(ctx context.Context, e entrant) error {
 		return err
 	}
 	var a answers
-	var producer sync.WaitGroup
-	load, stop := context.WithCancel(ctx)
-	// stop, below, ends this goroutine.
-	producer.Go(func() {
-		const step = time.Second / trafficRate
-		for next := time.Now(); wait(load, time.Until(next)) == nil; next = next.Add(step) {
-			cl.Produce(ctx, &kgo.Record{Value: value}, a.since(next))
-		}
-	})
-	stopping, err := b.restartEach(ctx, e.server, topic)
-	stop()
-	producer.Wait()
+	var stopping time.Duration
+	err = atTrafficRate(ctx, func() (err error) {
+		stopping, err = b.restartEach(ctx, e.server, topic)
+		return err
+	}, func(due time.Time) { cl.Produce(ctx, &kgo.Record{Value: value}, a.since(due)) })
 	if err != nil {
 		return err
 	}
@@ -55,6 +48,22 @@ func (b *bench) rollingRun(ctx context.Context, e entrant) error {
 	b.noteTime("", figurePause, slices.Max(a.took))
 	b.noteTime("", "longest stop", stopping)
 	return nil
+}
+
+// atTrafficRate calls send at the ordinary rate while do runs.
+func atTrafficRate(ctx context.Context, do func() error, send func(due time.Time)) error {
+	var producer sync.WaitGroup
+	defer producer.Wait()
+	load, stop := context.WithCancel(ctx)
+	defer stop()
+	// stop ends this goroutine.
+	producer.Go(func() {
+		const step = time.Second / trafficRate
+		for next := time.Now(); wait(load, time.Until(next)) == nil; next = next.Add(step) {
+			send(next)
+		}
+	})
+	return do()
 }
 
 // restartEach goes on to the next broker once the cluster has settled. It returns the longest time

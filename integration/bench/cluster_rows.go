@@ -95,6 +95,10 @@ func (b *bench) clusterRows() []clusterRow {
 		{bounds: []clusterGoal{{figureFailed, 0, ""}, {figurePause, 0.2, ""}}, heat: heat{
 			name: "restart of each in turn", field: ours, fresh: true, run: b.rollingRun,
 		}},
+		{bounds: []clusterGoal{{figureP99Ratio, 5, ""}, {figureGrowth, 64e6, ""}}, heat: heat{
+			name:  fmt.Sprintf("a follower catches up on %d MiB", s.missedMiB),
+			field: ours, fresh: true, run: b.catchUpRun,
+		}},
 		{tmpfs: true, bounds: []clusterGoal{{figureIdleCPU, 0.02, ""}}, heat: heat{
 			name: "idle, " + partitionCount(s.idle), field: ours, fresh: true, once: true, run: b.idleRun,
 		}},

@@ -1,0 +1,110 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+const (
+	figureP99Ratio = "p99, times the usual"
+	figureGrowth   = "growth of the leader"
+
+	catchUpRecordBytes = 1024
+	// residentEvery is after how many records the leader's memory is sampled.
+	residentEvery = 10
+)
+
+// catchUpRun measures a steady producer while a follower fetches what it has missed.
+func (b *bench) catchUpRun(ctx context.Context, e entrant) error {
+	t := e.server
+	topic, err := b.usedTopic(ctx, t, 1)
+	if err != nil {
+		return err
+	}
+	led, err := t.awaitSettled(ctx, topic)
+	if err != nil {
+		return err
+	}
+	var leader, follower *target
+	for id := range led.of {
+		leader, follower = t.brokers[id-1], t.brokers[id%clusterSize]
+	}
+	usual, _, err := b.steadyDuring(ctx, t, topic, leader, func() error { return wait(ctx, b.length()) })
+	if err != nil {
+		return err
+	}
+	if err := follower.Stop(); err != nil {
+		return err
+	}
+	missed := &producing{values: b.contents(catchUpRecordBytes), limit: b.cluster.missedMiB << 10}
+	if err := fillEvenly(ctx, t, topic, missed); err != nil {
+		return err
+	}
+	flushDisk()
+	begun := time.Now()
+	during, growth, err := b.steadyDuring(ctx, t, topic, leader, func() error {
+		p, err := follower.launch.Start()
+		if err != nil {
+			return fmt.Errorf("start the follower again: %w", err)
+		}
+		follower.Process = p
+		_, err = t.awaitSettled(ctx, topic)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	b.noteTime("", "until in sync", time.Since(begun))
+	b.noteTime("", "usual p99", usual)
+	b.noteTime("", figureP99, during)
+	b.noteFigure(figure{
+		what: figureP99Ratio, value: during.Seconds() / usual.Seconds(),
+		show: func(v float64) string { return fmt.Sprintf("%.1f", v) },
+	})
+	b.noteBytes("", figureGrowth, growth)
+	return nil
+}
+
+// steadyDuring produces at the ordinary rate while a function runs. It returns the p99 of the
+// acknowledgements, and by how much the resident memory of a broker has grown at most.
+func (b *bench) steadyDuring(
+	ctx context.Context, t *target, topic string, watched *target, do func() error,
+) (p99 time.Duration, growth int64, err error) {
+	cl, err := evenClient(t, topic, quickClient()...)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer cl.Close()
+	value := b.contents(trafficBytes)[0]
+	if err := cl.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr(); err != nil {
+		return 0, 0, err
+	}
+	before, err := harness.Resident(watched.Pid())
+	if err != nil {
+		return 0, 0, err
+	}
+	var a answers
+	sent := 0
+	err = atTrafficRate(ctx, do, func(due time.Time) {
+		cl.Produce(ctx, &kgo.Record{Value: value}, a.since(due))
+		if sent++; sent%residentEvery == 0 {
+			now, _ := harness.Resident(watched.Pid()) // A broker that has ended fails the records.
+			growth = max(growth, now-before)
+		}
+	})
+	if err == nil {
+		err = cl.Flush(ctx)
+	}
+	if err != nil || a.failure != nil {
+		return 0, 0, cmp.Or(err, a.failure)
+	}
+	slices.Sort(a.took)
+	return quantile(a.took, 0.99), growth, nil
+}
