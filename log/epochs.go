@@ -135,6 +135,12 @@ func loadEpochs(fs vfs.FS, dir string) (e epochs, known bool, err error) {
 // LastEpoch returns the newest leader epoch that the log has seen, or -1.
 func (l *Log) LastEpoch() LeaderEpoch { return l.epochs.Load().last() }
 
+// EpochAt returns the leader epoch in which an offset below the end was written, or -1.
+func (l *Log) EpochAt(o Offset) LeaderEpoch {
+	epoch, _ := l.epochs.Load().at(o)
+	return epoch
+}
+
 // EpochEnd answers OffsetForLeaderEpoch: the newest epoch that is not above e, and the first
 // offset behind its records. Both are -1 when e is negative or newer than every known epoch.
 func (l *Log) EpochEnd(e LeaderEpoch) (LeaderEpoch, Offset) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // rereadsMax bounds how often one read starts again because Truncate changed bytes under it, or
@@ -116,7 +117,7 @@ func (l *Log) readSegment(dst []byte, r ReadRequest) (segmentRead, error) {
 		}
 		n = batch.HeaderBytes
 	}
-	run := batchRun{seg: s, at: at, bound: min(r.Bound, end)}
+	run := l.newBatchRun(s, at, min(r.Bound, end))
 	p, err := run.read(dst, n)
 	if err != nil {
 		return segmentRead{}, err
@@ -170,6 +171,18 @@ type batchRun struct {
 	seg   *segment
 	at    place // behind the batches that are checked
 	bound Offset
+	// epochs are what the leader epochs of the batches must be; nil if they are not checked.
+	epochs epochs
+}
+
+// newBatchRun begins a run. In a replicated log it checks the leader epochs, which no CRC covers:
+// a replica that took a wrong one would refuse all later batches.
+func (l *Log) newBatchRun(s *segment, at place, bound Offset) batchRun {
+	run := batchRun{seg: s, at: at, bound: bound}
+	if l.o.EpochsWithBatches && !mutant.On(mutant.WrongEpochSent) {
+		run.epochs = *l.epochs.Load()
+	}
+	return run
 }
 
 // read appends up to n bytes of the segment to dst, of which those up to the run's place are whole
@@ -215,10 +228,18 @@ func (r *batchRun) check(p []byte) (ended bool, err error) {
 		if b.LastOffset() >= r.bound {
 			break
 		}
+		if epoch, isKnown := r.epochs.at(b.BaseOffset()); isKnown && epoch != b.LeaderEpoch() {
+			return false, wrongEpoch(b)
+		}
 		p = rest
 		r.at = place{offset: b.LastOffset() + 1, pos: r.at.pos + int64(len(b))}
 	}
 	return true, nil
+}
+
+func wrongEpoch(b batch.Batch) error {
+	return fmt.Errorf("%w: leader epoch %d is not that of offset %d", batch.ErrCorrupt,
+		b.LeaderEpoch(), b.BaseOffset())
 }
 
 // checkBatch makes sure that b is an intact batch and the one expected at an offset.

@@ -179,8 +179,7 @@ func (t *storedSegment) batchAt(at place) (batch.Batch, error) {
 		err = t.check(b, at)
 	}
 	if err == nil && t.contradictsEpochs(b) && !mutant.On(mutant.ScrubIgnoresEpochs) {
-		err = fmt.Errorf("%w: leader epoch %d is not that of offset %d", batch.ErrCorrupt,
-			batch.Batch(b).LeaderEpoch(), batch.Batch(b).BaseOffset())
+		err = wrongEpoch(b)
 	}
 	if err != nil {
 		return nil, scanError(t.segment, at.pos, err)

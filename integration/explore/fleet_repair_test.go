@@ -147,6 +147,34 @@ func TestStartsMeetCorruptionOnAllReplicas(t *testing.T) {
 	})
 }
 
+func TestACorruptLeaderEpochIsNotCopied(t *testing.T) {
+	withVictim(t, func(v victim, m []*machine) {
+		flipInBatch(m[0], v.segment(), 2, 13)
+		v.wipe(m[2])
+		v.start(m[2])
+		v.until("it is repaired", func() bool { return m[0].broker.Repairs() == 1 })
+	})
+}
+
+func TestAStartDoesNotBelieveACorruptLeaderEpoch(t *testing.T) {
+	withVictim(t, func(v victim, m []*machine) {
+		v.postToAll(v.topic.ID, 1)
+		v.converge()
+		p, err := m[1].m.Partition(v.topic.ID, 0)
+		m[1].check(err)
+		_, err = p.Replica().Log(0).Flush()
+		m[1].check(err)
+		v.end(m[1])
+		flipInBatch(m[1], v.segment(), -1, 13)
+		v.converge()
+		v.postToAll(v.topic.ID, 1)
+		v.converge()
+		if p, err = m[1].m.Partition(v.topic.ID, 0); err != nil || p.Replica().Log(0).EpochAt(5) >= 1<<16 {
+			v.fail("the replica has kept the epoch, or is offline: %v", err)
+		}
+	})
+}
+
 func TestAScrubFindingIsRepairedWhileThePartitionLeads(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		v.scrubOften(m[0])

@@ -15,6 +15,10 @@ const (
 	VerdictDropped Name = "verdict-dropped"
 	// ScrubIgnoresEpochs does not check the leader epochs, which no CRC covers.
 	ScrubIgnoresEpochs Name = "scrub-ignores-epochs"
+	// WrongEpochSent lets a read of a replicated log return a batch with a corrupt leader epoch.
+	WrongEpochSent Name = "wrong-epoch-sent"
+	// WrongEpochLearned lets a start believe a corrupt leader epoch behind the recovery point.
+	WrongEpochLearned Name = "wrong-epoch-learned"
 	// ScrubStartsOver begins the scrub again at each start.
 	ScrubStartsOver Name = "scrub-starts-over"
 	// PatchOfOtherHistory repairs a segment with batches of another leader epoch.

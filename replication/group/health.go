@@ -69,8 +69,8 @@ func (g *Group) lose(c Condition, why error) {
 	g.checkLeadership()
 	switch c {
 	case Damaged:
-		g.o.Logger.Error("this member's disk is damaged: it votes, and takes and leads nothing; replace"+
-			" it by a new member with an empty disk", zap.Error(why))
+		g.o.Logger.Error("this member's disk is damaged: it votes, and takes and leads nothing until it"+
+			" is repaired or rebuilt", zap.Error(why))
 	case Outdated:
 		g.o.Logger.Error("this member's disk is older than it was, or was emptied: it takes no part;"+
 			" replace it by a new member with an empty disk", zap.Error(why))

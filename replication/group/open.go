@@ -187,7 +187,7 @@ func (g *Group) checkReplicas(whole Index) error {
 // lastWhole returns the newest mark up to which the logs have all bytes, and what the next lacks.
 func (g *Group) lastWhole() (Index, error) {
 	l := &g.marks
-	lacks := func(id PartitionID, want Ends) error {
+	lacks := func(id PartitionID, want Ends, term Term) error {
 		r := g.o.Host.Replica(id)
 		switch {
 		case g.isLeftOut(id):
@@ -197,22 +197,36 @@ func (g *Group) lastWhole() (Index, error) {
 			return fmt.Errorf("partition %d has lost its producer snapshot", id)
 		case !endsOf(r).Covers(want):
 			return fmt.Errorf("the logs of partition %d end at %d, and did at %d", id, endsOf(r), want)
+		case hasLaterEpoch(r, want, term) && !mutant.On(mutant.WrongEpochLearned):
+			return fmt.Errorf("a batch of partition %d below %d has a corrupt leader epoch", id, want)
 		}
 		return nil
 	}
 	for id, at := range l.base.positions {
-		if err := lacks(id, at.Ends); err != nil {
+		if err := lacks(id, at.Ends, l.base.term()); err != nil {
 			return l.base.index - 1, err
 		}
 	}
 	for _, m := range l.list {
 		for i := range m.steps {
-			if err := lacks(m.steps[i].partition, m.steps[i].to); err != nil {
+			if err := lacks(m.steps[i].partition, m.steps[i].to, m.term()); err != nil {
 				return m.index() - 1, err
 			}
 		}
 	}
 	return l.last(), nil
+}
+
+// hasLaterEpoch says whether a log has an epoch after a term below the ends of a mark of that term.
+// A start learns the newest epochs from the batches, and no CRC covers that field.
+func hasLaterEpoch(r Replica, ends Ends, term Term) bool {
+	for _, kind := range kinds {
+		if l := r.Log(kind); l != nil && ends[kind] > l.Start() &&
+			int64(l.EpochAt(ends[kind]-1)) > int64(term) {
+			return true
+		}
+	}
+	return false
 }
 
 // raiseCommit believes the replicas' snapshots. The commit index is not synced when it moves, so a
