@@ -67,6 +67,19 @@ func TestReadError(t *testing.T) {
 		t.Fatalf("no read was spoiled: %v", err)
 	}
 	d.readOthers()
+	awaitHealth(t, d.s, "disk_reads: "+d.segment+" cannot be read at byte")
+}
+
+// TestScrubFindsCorruption flips a bit that no client reads. The server names it, and serves on.
+func TestScrubFindsCorruption(t *testing.T) {
+	t.Parallel()
+	d := newDamaged(t, "--scrub-interval", "1s")
+	d.flip(70)
+	awaitHealth(t, d.s, "corruption: "+d.segment+" is corrupt at byte 0")
+	if found, err := d.s.Metrics().Sum("chronos_scrub_corrupt_segments"); err != nil || found != 1 {
+		t.Errorf("%v segments are corrupt, want 1: %v", found, err)
+	}
+	d.write(damagePartitions)
 }
 
 // damaged is a server with one topic of which a partition is to be damaged.
@@ -77,9 +90,9 @@ type damaged struct {
 	segment string // of the partition that is hit
 }
 
-func newDamaged(t *testing.T) *damaged {
+func newDamaged(t *testing.T, flags ...string) *damaged {
 	t.Helper()
-	d := &damaged{t: t, s: harness.Start(t, harness.Options{})}
+	d := &damaged{t: t, s: harness.Start(t, harness.Options{Args: flags})}
 	d.topic = createTopic(t, d.s.Addr(), damagePartitions)
 	d.write(damagePartitions)
 	d.s.Stop() // until then the records may be in the commit journal only

@@ -58,6 +58,8 @@ func oddFlags(dir string) []oddFlag {
 		{"compaction-memory", "3MiB", "replicas.o.CompactionMapBytes", 3 << 20, "3145728"},
 		{"max-downtime", "30h", "replicas.o.MaxDowntime", 30 * time.Hour, "108000000"},
 		{"compaction-bytes-per-second", "5MB", "replicas.o.CompactionBytesPerSecond", 5_000_000, "5000000.0"},
+		{"scrub-interval", "30h", "replicas.o.ScrubInterval", 30 * time.Hour, ""},
+		{"scrub-bytes-per-second", "3MB", "replicas.o.ScrubBytesPerSecond", 3_000_000, ""},
 		{"max-request-bytes", "2MiB", "kafka.o.MaxRequestBytes", 2 << 20, "2097152"},
 		{"max-connections", "99", "kafka.o.ConnectionsMax", 99, "99"},
 		{"max-connections-per-ip", "9", "kafka.o.PerAddressMax", 9, "9"},

@@ -64,7 +64,9 @@ func (s *server) figures() health.Figures {
 	for i := range f.Limits {
 		f.Limits[i].Refused = handles && f.Limits[i].Name == process.FileHandles
 	}
+	scrubbed := s.replicas.ScrubReport()
 	f.Others = []condition.Reading{
+		readErrorsReading(scrubbed), corruptionReading(scrubbed, s.replicas.Broker() != nil),
 		clockReading(s.replicas.ClockState()),
 		offlineReading(s.replicas.OfflinePartitions()),
 	}
@@ -136,6 +138,9 @@ func offlineReading(p replication.OfflinePartitions) condition.Reading {
 	if p.ForWant == p.Count {
 		r.Do = "make room on the disk, also in quotas, or raise the limit of file handles: their files " +
 			"are whole, and are opened as soon as there is what they lack"
+	}
+	if p.Unreadable == p.Count {
+		r.Do = "check the disk: reads fail, and the partitions are opened as soon as reads succeed"
 	}
 	r.What = fmt.Sprintf("%d partitions are offline: %s", p.Count, strings.Join(p.Names, ", "))
 	if p.Count == 1 {

@@ -198,6 +198,9 @@ func (s *server) openStorage(ctx context.Context) error {
 		CompactionMapBytes:       s.config.CompactionMemory,
 		CompactionBytesPerSecond: s.config.CompactionRate,
 
+		ScrubInterval:       s.config.ScrubInterval,
+		ScrubBytesPerSecond: s.config.ScrubRate,
+
 		Logger:         s.logger.Named("replication"),
 		OnFailure:      s.storageFailed,
 		OnOpenProgress: s.recovering,

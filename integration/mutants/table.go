@@ -209,4 +209,18 @@ var hunts = []hunt{
 	{mutant.ShareSeatsDealtAnew, "groups/share", "TestMembersKeepTheirPartitions"},
 	{mutant.ShareSerialIgnored, "groups/share", "TestWhoMayChangeAState"},
 	{mutant.ShareDeltasUnread, "groups/share", "TestAReplayFindsTheState"},
+
+	{mutant.ReadErrorIsFinal, "replication", "TestFetchAndDeliveryResumeAfterReadErrors"},
+	{mutant.UnreadableLeaderStays, explorer, "TestALeaderWhoseReadsFailHandsOver"},
+	{mutant.UnreadableIsMissing, explorer, "TestAReadErrorAtAStartIsRetried"},
+	{mutant.VerdictKept, explorer, "TestAStartClearsAVerdictOnlyIfTheBytesAreIntact"},
+	{mutant.VerdictDropped, explorer, "TestAStartClearsAVerdictOnlyIfTheBytesAreIntact"},
+	{mutant.ScrubIgnoresEpochs, "log", "TestEveryFlippedByteIsFoundAndPatched"},
+	{mutant.WrongEpochSent, explorer, "TestACorruptLeaderEpochIsNotCopied"},
+	{mutant.WrongEpochLearned, explorer, "TestAStartDoesNotBelieveACorruptLeaderEpoch"},
+	{mutant.ScrubStartsOver, "replication/scrub", "TestAPassFinishesOnAServerThatRestartsOften"},
+	{mutant.PatchOfOtherHistory, "log", "TestAPatchThatDoesNotFitIsRefused"},
+	{mutant.PatchOfOtherCompaction, "log", "TestACompactedBatchIsPatchedOnlyWithTheSameRecords"},
+	{mutant.PatchOverruns, "log", "TestAHoleOfSeveralBatchesIsFilledFromSeveralReplicas"},
+	{mutant.SourceUnverified, explorer, "TestASourceIsVerifiedBeforeAReplicaIsDropped"},
 }

@@ -30,3 +30,9 @@ const (
 	// SourceUnverified drops a damaged replica before another replica has been verified.
 	SourceUnverified Name = "source-unverified"
 )
+
+var ofRepairs = []Name{
+	ReadErrorIsFinal, UnreadableLeaderStays, UnreadableIsMissing, VerdictKept, VerdictDropped,
+	ScrubIgnoresEpochs, ScrubStartsOver, PatchOfOtherHistory, PatchOfOtherCompaction, PatchOverruns,
+	SourceUnverified, WrongEpochSent, WrongEpochLearned,
+}

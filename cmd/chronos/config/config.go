@@ -43,6 +43,8 @@ type Config struct {
 	CompactionCheck  time.Duration // pause between looks for what is to be compacted
 	CompactionMemory int64         // for the keys of a compaction
 	CompactionRate   int64         // bytes a second; 0 is no limit
+	ScrubInterval    time.Duration // between the starts of two scrubs; 0 is none
+	ScrubRate        int64         // bytes a second
 	DedupTTL         time.Duration // how long message ids count, unless a topic says otherwise
 	MaxRequestBytes  int64         // of Produce; every other request is bounded by 1 MiB
 	Groups           Groups
@@ -79,6 +81,9 @@ const (
 	compactionMapMin = 1 << 20
 	compactionMapMax = 1 << 40
 	compactionRate   = 1 << 40
+	scrubIntervalMax = 365 * 24 * time.Hour
+	scrubRateMin     = 64 << 10
+	scrubRateMax     = 1 << 40
 	dedupTTLMax      = 10 * 365 * 24 * time.Hour
 	connectionsMax   = 1 << 20
 	requestBytesMin  = 1 << 20
@@ -105,6 +110,8 @@ func Default() Config {
 		MaxClockJump:     time.Minute,
 		MaxDowntime:      7 * 24 * time.Hour,
 		RetentionCheck:   5 * time.Minute,
+		ScrubInterval:    7 * 24 * time.Hour,
+		ScrubRate:        8 << 20,
 		CompactionCheck:  15 * time.Second,
 		CompactionMemory: compaction.MapBytesDefault,
 		DedupTTL:         7 * 24 * time.Hour,
@@ -197,9 +204,17 @@ func (c *Config) Register(f *pflag.FlagSet) {
 			"started anew, deliveries wait until the clock is set right or accepted; 0 is any")
 	f.Var(flagvalue.Duration(&c.DedupTTL, time.Second, dedupTTLMax), "dedup-ttl",
 		"how long message ids are remembered; a topic's chronos.dedup.ttl.ms goes first")
+	c.registerScrub(f)
 	c.registerParts(f)
 	f.Var(flagvalue.Optional(flagvalue.Text(&c.ConfigFile, "file")), "config",
 		"YAML file whose keys are the names of these flags")
+}
+
+func (c *Config) registerScrub(f *pflag.FlagSet) {
+	f.Var(flagvalue.Duration(&c.ScrubInterval, 0, scrubIntervalMax), "scrub-interval",
+		"how often all logs are read in the background to find corruption; 0 turns the scrub off")
+	f.Var(flagvalue.Size(&c.ScrubRate, scrubRateMin, scrubRateMax), "scrub-bytes-per-second",
+		"limit on what the scrub reads")
 }
 
 func (c *Config) registerParts(f *pflag.FlagSet) {

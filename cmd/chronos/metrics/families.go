@@ -256,6 +256,31 @@ var chronosFamilies = []family{
 		one(func(s Snapshot) float64 { return float64(s.Replicas.OfflinePartitions) }),
 	},
 	{
+		"chronos_disk_read_errors_total", "Reads for which the disk returned an error.",
+		prometheus.CounterValue, "",
+		one(func(s Snapshot) float64 { return float64(s.Replicas.Scrub.ReadErrors) }),
+	},
+	{
+		"chronos_scrub_bytes_total", "Bytes that the scrub has read and found intact.",
+		prometheus.CounterValue, "",
+		one(func(s Snapshot) float64 { return float64(s.Replicas.Scrub.Bytes) }),
+	},
+	{
+		"chronos_scrub_corrupt_segments", "Segments in which the scrub has found corruption that is" +
+			" still there.", prometheus.GaugeValue, "",
+		one(func(s Snapshot) float64 { return float64(len(s.Replicas.Scrub.Corrupt)) }),
+	},
+	{
+		"chronos_scrub_finished_timestamp_seconds", "When the scrub last finished reading all logs;" +
+			" 0 if it never has.", prometheus.GaugeValue, "",
+		one(func(s Snapshot) float64 { return float64(s.Replicas.Scrub.Finished) / 1000 }),
+	},
+	{
+		"chronos_repairs_total", "Corrupt or unreadable ranges of segments that were repaired from" +
+			" another replica.", prometheus.CounterValue, "",
+		one(func(s Snapshot) float64 { return float64(s.Replicas.Repairs) }),
+	},
+	{
 		"chronos_partition_offline", "1 for each partition that is offline, of the first " +
 			"100 by name.", prometheus.GaugeValue, "partition",
 		func(s Snapshot) map[string]float64 {
