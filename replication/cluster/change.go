@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -79,7 +80,10 @@ func (b *Broker) catchUp(ctx context.Context, until ticks) (metadata.Version, er
 			}
 			continue
 		}
-		err = b.until(ctx, until, func() bool { return b.store.Image().Version() >= version })
+		err = b.until(ctx, until, func() bool {
+			// An outdated member would miss the next change.
+			return b.store.Image().Version() >= version && b.commands.Status().Condition < group.Outdated
+		})
 		if !errors.Is(err, errTimeUp) {
 			return version, err
 		}

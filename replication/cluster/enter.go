@@ -346,7 +346,8 @@ func (b *Broker) takeKnock(from identity, k *knock) {
 		b.noteSpeaker(from, k.Broker.PeerAddr)
 	case from.ClusterID == b.identity().ClusterID &&
 		b.isReplaced(metadata.Member{Node: from.Node, Life: from.Life}):
-		s.Refusal, s.IsFinal = replacedText(from.Node), true
+		s.Refusal = banOf(b.store.Image(), metadata.Member{Node: from.Node, Life: from.Life})
+		s.IsFinal = true
 	case from.ClusterID == "" && k.WantsIn:
 		b.judgeNewcomer(k, s)
 	default:

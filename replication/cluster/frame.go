@@ -215,8 +215,7 @@ func take[T any, P interface {
 	return nil
 }
 
-// isReplaced says that another disk was admitted in the place of a sender's.
+// isReplaced says that a sender's disk was replaced by another one, or removed by a recovery.
 func (b *Broker) isReplaced(sender metadata.Member) bool {
-	known := b.store.Image().Broker(sender.Node)
-	return known != nil && known.Life > sender.Life
+	return banOf(b.store.Image(), sender) != ""
 }

@@ -43,6 +43,12 @@ func (id identity) write(disk Disk) error {
 // identity is the zero value until the broker has entered.
 func (b *Broker) identity() identity { return *b.self.Load() }
 
+// member returns this broker's disk as a member of the metadata's group.
+func (b *Broker) member() metadata.Member {
+	self := b.identity()
+	return metadata.Member{Node: self.Node, Life: self.Life}
+}
+
 // banOf says why the disk of a broker may no longer take part, or returns "" if it may.
 func banOf(image *metadata.Image, disk metadata.Member) string {
 	switch known := image.Broker(disk.Node); {

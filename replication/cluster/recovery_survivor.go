@@ -145,9 +145,8 @@ func (b *Broker) highestTerm() (term group.Term) {
 }
 
 func (b *Broker) inventory() (*inventory, error) {
-	self := b.identity()
 	inv := &inventory{
-		Self: metadata.Member{Node: self.Node, Life: self.Life}, HighestTerm: b.highestTerm(),
+		Self: b.member(), HighestTerm: b.highestTerm(),
 		Groups: map[metadata.ReplicaGroupID]*group.Survey{},
 	}
 	for _, s := range b.View().Brokers {
@@ -157,7 +156,7 @@ func (b *Broker) inventory() (*inventory, error) {
 	}
 	for id, m := range *b.members.Load() {
 		if m.Group() == nil { // The plan would take its replicas for lost.
-			return nil, refusef("broker %d cannot open replica group %d; see its log", self.Node, id)
+			return nil, refusef("broker %d cannot open replica group %d; see its log", b.o.Node, id)
 		}
 	}
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
@@ -207,7 +206,10 @@ func (b *Broker) forceMetadata(ctx context.Context, d *decision) error {
 	}
 	f := group.Forcing{Term: group.Term(d.Term), Leader: memberID(own.Source)}
 	f.Amend = func(positions map[group.PartitionID]group.Position) error {
-		if own.Source.Node != b.o.Node {
+		if b.commands.Status().Condition < group.Damaged {
+			return errors.New("the replica of the metadata is not suspended")
+		}
+		if own.Source != b.member() {
 			positions[commandsID] = group.Position{Ends: b.commands.Proven()}
 			return nil
 		}

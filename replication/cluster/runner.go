@@ -137,6 +137,8 @@ func (r *runner) Close() error {
 		r.done.Wait()
 		r.quit = nil
 	}
+	r.owner.Lock() // A request of a forced recovery may be using the group.
+	defer r.owner.Unlock()
 	if g := r.Group(); g != nil {
 		return g.Close()
 	}

@@ -138,7 +138,7 @@ func (b *Broker) follow(image *metadata.Image, isAll bool) error {
 // One that a later life takes the place of is closed, and so is one that is to be opened again.
 func (b *Broker) makeMembers(image *metadata.Image) (isOther bool, err error) {
 	self := b.identity()
-	if why := banOf(image, metadata.Member{Node: self.Node, Life: self.Life}); why != "" {
+	if why := banOf(image, b.member()); why != "" {
 		return false, fmt.Errorf("%w: %s", ErrRefused, why)
 	}
 	members := maps.Clone(*b.members.Load())

@@ -63,6 +63,9 @@ func validCommand(image *metadata.Image, c metadata.Command) (err error) {
 	if c.TakeIDs != nil {
 		err = validRange("number of producer ids", c.TakeIDs.Count, 1, producerIDsMax)
 	}
+	if c.Recover != nil { // It skips lives.
+		err = cmp.Or(err, validRange("life", image.NextLife(), founderLife, lifeMax/2))
+	}
 	if c.SetBroker != nil {
 		err = cmp.Or(err, validSetBroker(image, &c.SetBroker.Broker))
 	}

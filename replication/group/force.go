@@ -22,6 +22,10 @@ import (
 // log was before its disk was restored, and would report the member as outdated again.
 const countSkipped = 1 << 30
 
+// marksSkipped puts the leader's state beyond the marks of every other survivor. Those may have more
+// marks without records, and one that was not forced would take its own for the leader's.
+const marksSkipped = 1 << 16
+
 // ErrSuperseded means that a member is already in a later term than a recovery has planned for.
 var ErrSuperseded = errors.New("another recovery has come in between")
 
@@ -104,7 +108,7 @@ func (g *Group) forcedState(f Forcing) *State {
 		s.members = &pb.ConfState{Voters: s.members.Voters, Learners: []uint64{uint64(g.o.ID)}}
 		return s
 	}
-	s.index = max(g.marks.last(), s.index) + 1
+	s.index = g.marks.last() + marksSkipped
 	s.terms = []termStart{{f.Term, s.index}}
 	return s
 }

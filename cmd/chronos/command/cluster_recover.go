@@ -169,6 +169,9 @@ func confirmRecovery(
 	return errors.New("nothing was changed: the plan was not confirmed")
 }
 
+// internalTopics have many partitions, whose offsets tell an operator nothing.
+var internalTopics = []string{"__consumer_offsets", "__transaction_state"}
+
 func printRecoveryPlan(p *output.Printer, plan *httpapi.RecoveryPlan) error {
 	if p.JSON {
 		return p.Object(plan)
@@ -186,9 +189,13 @@ func printRecoveryPlan(p *output.Printer, plan *httpapi.RecoveryPlan) error {
 	for _, g := range plan.Groups {
 		groups = append(groups, groupRecoveryRow(g))
 		for _, one := range g.Partitions {
+			note := partitionRecoveryNote(g, one)
+			if note == "" && slices.Contains(internalTopics, one.Topic) {
+				continue
+			}
 			partitions = append(partitions, []string{
 				one.Topic, fmt.Sprint(one.Index), fmt.Sprint(g.Group), fmt.Sprint(one.End),
-				fmt.Sprint(one.StagingEnd), partitionRecoveryNote(g, one),
+				fmt.Sprint(one.StagingEnd), note,
 			})
 		}
 	}
