@@ -49,6 +49,8 @@ type simulation struct {
 	*world
 	images map[MemberID]*vfs.Crash // of disks, from earlier
 	upsets int                     // one step in so many goes wrong
+	// undecidedTicks is for how long the group has been waiting for an operator.
+	undecidedTicks int
 }
 
 func simulate(t *testing.T, seed uint64) map[string]int {
@@ -295,6 +297,41 @@ func (s *simulation) loseDisk(n *node) {
 	s.want(append(without(s.wanted, []MemberID{n.id}), s.add(nil).id)...)
 }
 
+// recoverIfUndecidable plays the operator in the one case that no member can decide: only a damaged voter has some
+// marks, and a member with a torn write says that it waits for that voter, because it may have acknowledged them.
+// The book still demands every committed record afterwards.
+func (s *simulation) recoverIfUndecidable() {
+	var best *node
+	isUndecidable := false
+	for _, n := range s.up() {
+		if n.condition() < Copying && (best == nil || best.marks.idOf(best.whole).isBefore(n.marks.idOf(n.whole))) {
+			best = n
+		}
+	}
+	for _, n := range s.up() {
+		for _, id := range n.Status().AwaitsVoters {
+			holder := s.node(id)
+			isUndecidable = isUndecidable || holder.isUp() && holder.condition() == Damaged &&
+				best.marks.idOf(best.whole).isBefore(holder.marks.idOf(holder.whole))
+		}
+	}
+	if s.undecidedTicks++; !isUndecidable {
+		s.undecidedTicks = 0
+	}
+	if s.undecidedTicks < stallTicks {
+		return
+	}
+	s.note("a forced recovery restarts the group from %d", best.id)
+	s.totals["forced recoveries"]++
+	for _, n := range s.nodes {
+		n.isGone = n != best
+	}
+	for f := (Forcing{Term: best.marks.term + 1000, Leader: best.id}); best.Force(f) != nil; {
+		s.pass(1)
+	}
+	s.want(best.id, s.add(nil).id, s.add(nil).id)
+}
+
 // end lets nothing go wrong any more, and demands that the group gets where it should.
 func (s *simulation) end() {
 	s.note("all is calm")
@@ -308,6 +345,7 @@ func (s *simulation) end() {
 		s.replaceIfDamaged(n)
 	}
 	s.until("the voters are those that are wanted", func() bool {
+		s.recoverIfUndecidable()
 		l := s.leader()
 		return l != nil && slices.Equal(l.marks.applied.all(), s.wanted) && slices.Equal(l.Status().Voters, s.wanted)
 	})

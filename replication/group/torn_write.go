@@ -193,7 +193,7 @@ func (g *Group) checkTornWrite() error {
 		return g.endTornWrite()
 	}
 	for id, r := range t.responses {
-		if own.isBefore(r.Last) && !g.peer(id).isHere(g.now) {
+		if own.isBefore(r.Last) && (!g.isReachable(id) || g.isDamaged(id)) { // It cannot be elected.
 			awaited = append(awaited, id)
 		}
 	}
@@ -203,8 +203,8 @@ func (g *Group) checkTornWrite() error {
 	if t.awaited = awaited; len(awaited) > 0 && g.now >= reluctanceTicks && !g.health.isWaitLogged {
 		g.health.isWaitLogged = true
 		g.o.Logger.Warn("this member's last write before a crash was torn or corrupt, and may have been"+
-			" acknowledged; it does not vote until these members respond. Start their brokers, or run"+
-			" chronos cluster recover if they are lost for good", zap.Any("members", awaited))
+			" acknowledged; it does not vote until these members are back and intact. Start their"+
+			" brokers, or run chronos cluster recover if their disks are lost", zap.Any("members", awaited))
 	}
 	return nil
 }
