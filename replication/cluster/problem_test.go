@@ -93,7 +93,7 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 			vacant(func(s *scene) { s.all[1].heardUntil, s.member(2).AwaitsVoters = 0, []int32{1} }),
 			CauseAwaitsVoters, "hears from broker 1", false, true,
 		},
-		"offline partition": {func(s *scene) { s.member(1).OfflineCount = 1 }, CausePartitionOffline, "broker 1", true, false},
+		"offline": {func(s *scene) { s.member(1).OfflineCount = 1 }, CausePartitionOffline, "broker 1", true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScene(image)
