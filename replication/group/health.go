@@ -72,8 +72,8 @@ func (g *Group) lose(c Condition, why error) {
 		g.o.Logger.Error("this member's disk is damaged: it votes, and takes and leads nothing until it"+
 			" is repaired or rebuilt", zap.Error(why))
 	case Outdated:
-		g.o.Logger.Error("this member's disk is older than it was, or was emptied: it takes no part;"+
-			" replace it by a new member with an empty disk", zap.Error(why))
+		g.o.Logger.Error("this member's disk is older than it was, or a recovery was interrupted: it"+
+			" takes no part until it is rebuilt, or until chronos cluster recover has run", zap.Error(why))
 	default:
 		g.o.Logger.Info("this member is out of the group; its data may be deleted", zap.Error(why))
 	}
