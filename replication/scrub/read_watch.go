@@ -90,13 +90,14 @@ func (w *ReadWatch) Retry() {
 	}
 }
 
+// readAgain bypasses the page cache, which may still have the bytes of a bad sector.
 func (w *ReadWatch) readAgain(failure ReadFailure) error {
-	f, err := w.FS.Open(failure.Path)
+	f, err := vfs.OpenUncached(w.FS, failure.Path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	_, err = f.ReadAt(make([]byte, min(failure.length, retryBytesMax)), failure.Position)
+	_, err = f.Read(failure.Position, int64(min(failure.length, retryBytesMax)))
 	return err
 }
 
