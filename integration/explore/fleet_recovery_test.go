@@ -215,7 +215,10 @@ func TestRecoveryFromTwoOfFiveDisks(t *testing.T) {
 		o.wipeAll(m[2:]...)
 		o.start(m[0])
 		o.until("the broker is open", m[0].isUp)
-		plan, _ := o.tryPlan(m[0], m[2:]...)
+		plan, err := o.tryPlan(m[0], m[2:]...)
+		if err != nil {
+			o.fail("plan: %w", err)
+		}
 		o.wantRefusal(o.do(m[0], func() error {
 			r := brokers.RecoveryRequest{Lost: plan.Lost, PlanID: plan.ID, AcceptLoss: true}
 			_, err := m[0].broker.Recover(o.ctx(), r)
@@ -364,19 +367,24 @@ func (o *office) restoreBackups(start ...*machine) {
 func TestRecoveryFromBackupsOfDifferentTimes(t *testing.T) {
 	inFleet(t, func(o *office, m []*machine) {
 		for i, one := range []*machine{m[0], m[2], m[1]} {
-			o.fillMain()
+			for range 4 {
+				o.fillMain()
+			}
 			o.postToAll(o.create(one, onBrokers(fmt.Sprint("t", i), 1, 2, 3)).ID, 1)
 			o.rounds(10)
 			o.backUp(one)
 		}
 		o.restoreBackups(m...)
 		o.rounds(100)
+		outdated := o.said("older than it was")
 		for _, g := range o.mustRecover(m[0]).Groups {
 			if g.Rebuilt != nil || len(g.Partitions) > 0 && g.Source != 2 {
 				o.fail("the plan says %+v", g)
 			}
 		}
-		o.wantThreeReplicas()
+		if o.wantThreeReplicas(); o.said("older than it was") > outdated {
+			o.fail("a member is outdated again after the recovery")
+		}
 	})
 }
 

@@ -74,7 +74,7 @@ func (g *Group) Survey() Survey {
 			hasRecords, isBlank = hasRecords || endsOf(r) != Ends{}, isBlank || r.IsBlank()
 		}
 	}
-	keep, _ := g.lastWhole()
+	keep := g.lastHeld()
 	s.CanVote = s.Condition < Damaged && len(status.AwaitsVoters) == 0
 	s.IsUsable = !isBlank && (l.last() > 0 || hasRecords)
 	s.IsIntact = s.IsUsable && keep >= l.commit && g.copying == 0 && s.Condition != Damaged
@@ -90,15 +90,27 @@ func (g *Group) onlineReplica(id PartitionID) Replica {
 	return g.o.Host.Replica(id)
 }
 
+// lastHeld is lastWhole, without a walk through the marks in the usual case that nothing is missing.
+func (g *Group) lastHeld() Index {
+	for id, at := range g.marks.newest {
+		r := g.onlineReplica(id)
+		if !g.isLeftOut(id) && (r == nil || r.IsBlank() || !endsOf(r).Covers(at.Ends)) {
+			keep, _ := g.lastWhole()
+			return keep
+		}
+	}
+	return g.marks.last()
+}
+
 // heldPositions returns what the logs really have of the marks up to an index. A member that is not
 // intact keeps as much of each partition as it can.
 func (g *Group) heldPositions(upTo Index) map[PartitionID]Position {
-	l := &g.marks
-	if keep, _ := g.lastWhole(); keep >= l.commit {
-		upTo = min(upTo, keep)
+	l, from := &g.marks, g.marks.base
+	if keep := g.lastHeld(); keep >= l.commit {
+		from, upTo = l.applied, min(upTo, keep)
 	}
-	held := maps.Clone(l.base.positions)
-	for _, m := range l.list[:upTo-l.base.index] {
+	held := maps.Clone(from.positions)
+	for _, m := range l.behind(from.index)[:upTo-from.index] {
 		covered := slices.DeleteFunc(slices.Clone(m.steps), func(s step) bool {
 			r := g.onlineReplica(s.partition)
 			return r != nil && !endsOf(r).Covers(s.to)
