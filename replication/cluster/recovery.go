@@ -117,7 +117,9 @@ func (b *Broker) carryOut(ctx context.Context, c *census, planID string) (*Recov
 	if err := b.commitRecovery(ctx, d); err != nil {
 		return nil, interrupted(err)
 	}
-	isCommitted := func(image *metadata.Image) bool { return image.RecoveryLife() > c.image.RecoveryLife }
+	isCommitted := func(image *metadata.Image) bool {
+		return image.RecoveryLife() > c.image.RecoveryLife
+	}
 	// A committed recovery finishes by itself, so a slow election is no error.
 	_ = b.until(ctx, b.now()+ticksIn(recoveryPatience), func() bool {
 		v := b.View()

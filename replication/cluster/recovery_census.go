@@ -17,8 +17,8 @@ import (
 const (
 	// refusalTicks is how long a census waits for a broker to fall silent, or to be heard.
 	refusalTicks = silenceTicks + 5
-	// electionTicks is how long it waits for groups that should elect a leader by themselves. A broker
-	// that is not ready lets five seconds pass before it stands.
+	// electionTicks is how long it waits for groups that should elect a leader by themselves. A
+	// broker that is not ready lets five seconds pass before it stands.
 	electionTicks ticks = 80
 	// censusPause is the time between two attempts.
 	censusPause = 300 * time.Millisecond

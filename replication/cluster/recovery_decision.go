@@ -49,7 +49,7 @@ func (d *decision) commands(image *metadata.Image) ([]metadata.Command, error) {
 	return []metadata.Command{removal, {SetReplicaGroups: set}}, nil
 }
 
-var errMetadataChanged = errors.New("the brokers or replica groups have changed during the recovery")
+var errMetadataChanged = errors.New("the brokers or replica groups have changed meanwhile")
 
 // shrink returns a group without its lost members, and restarts it if it is stuck.
 func (d *decision) shrink(

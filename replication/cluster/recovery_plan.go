@@ -30,7 +30,8 @@ type GroupRecovery struct {
 	ID metadata.ReplicaGroupID
 	// Source is the broker whose replica the group restarts from. With NoNode it restarts empty.
 	Source int32
-	// Rebuilt are the survivors that drop their replicas, which are damaged or differ from the source.
+	// Rebuilt are the survivors that drop their replicas, which are damaged or differ from the
+	// source.
 	Rebuilt []int32
 	// MayLose says that acknowledged records or metadata changes may be missing at the source.
 	MayLose    bool

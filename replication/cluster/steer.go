@@ -47,8 +47,8 @@ func (b *Broker) steer() {
 	}
 }
 
-// stopUnlessNeeded ends a broker whose replica of the metadata is damaged or outdated, so that it is
-// started with an empty disk. While any group needs this disk, the broker stays for a recovery.
+// stopUnlessNeeded ends a broker whose replica of the metadata is damaged or outdated, so that it
+// is started with an empty disk. While any group needs this disk, the broker stays for a recovery.
 func (b *Broker) stopUnlessNeeded() {
 	s, v, image := b.commands.Status(), b.View(), b.store.Image()
 	own := image.ReplicaGroup(metadata.MetadataGroup)
@@ -61,9 +61,9 @@ func (b *Broker) stopUnlessNeeded() {
 			" directory, which the others fill again", ErrRefused, s.Condition))
 	case !b.commands.steering.isStayLogged && b.now() >= b.commands.steering.followedAt+electionTicks:
 		b.commands.steering.isStayLogged = true
-		b.o.Logger.Error("this broker cannot follow the metadata, and the other brokers cannot do without"+
-			" its data; keep its data directory, start the brokers that are down, and run chronos cluster"+
-			" recover if that does not help", zap.Stringer("metadata_replica", s.Condition))
+		b.o.Logger.Error("this broker cannot follow the metadata, and the other brokers cannot do"+
+			" without its data; keep its data directory, start the brokers that are down, and run chronos"+
+			" cluster recover if that does not help", zap.Stringer("metadata_replica", s.Condition))
 	}
 }
 
@@ -100,10 +100,11 @@ func (b *Broker) planRenewals(image *metadata.Image, v *View) []metadata.Command
 	return nil
 }
 
-// isNextToRenew reports whether a damaged member may be replaced while another voter is damaged too.
-// The other one has to stay as a tiebreaker, so only one replacement may be under way.
+// isNextToRenew reports whether a damaged member may be replaced while another voter is damaged
+// too. The other one has to stay as a tiebreaker, so only one replacement may be under way.
 func isNextToRenew(g *metadata.ReplicaGroup, s group.Status) bool {
-	return s.IsDispensable && slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(g.Members))))
+	return s.IsDispensable &&
+		slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(g.Members))))
 }
 
 // purgesMax bounds the topics that one proposal forgets.

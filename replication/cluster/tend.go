@@ -62,8 +62,9 @@ func (b *Broker) groupOptions(
 	o := group.Options{
 		ID: memberID(self), Transport: transport{b, id}, Prefers: true, Succeeds: b.supersedes,
 		IsQuiet: id != metadata.MetadataGroup, Logger: b.o.Logger.With(zap.Uint32("group", uint32(id))),
-		PeerKind:      func(peer group.MemberID) group.PeerKind { return b.peerKind(id, peer) },
-		CheckPosition: checkPosition, SurvivesCorruptLog: id != metadata.MetadataGroup && !b.isOpen.Load(),
+		PeerKind:           func(peer group.MemberID) group.PeerKind { return b.peerKind(id, peer) },
+		CheckPosition:      checkPosition,
+		SurvivesCorruptLog: id != metadata.MetadataGroup && !b.isOpen.Load(),
 	}
 	g := image.ReplicaGroup(id)
 	if g == nil {

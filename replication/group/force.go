@@ -13,17 +13,18 @@ import (
 )
 
 // A forced recovery to a term T has two steps on each surviving member. Suspend makes the member
-// outdated in term T-1, so that its logs no longer change. Force gives it a state in term T in which
-// one survivor is the only voter. The term says which steps are done, so both may be repeated.
+// outdated in term T-1, so that its logs no longer change. Force gives it a state in term T in
+// which one survivor is the only voter. The term says which steps are done, so both may be
+// repeated.
 //
 // Both methods are for the group's owner. They return ErrBusy until their write is durable.
 
-// countSkipped is how many offsets of the Raft log a forced state takes. Peers remember how long the
-// log was before its disk was restored, and would report the member as outdated again.
+// countSkipped is how many offsets of the Raft log a forced state takes. Peers remember how long
+// the log was before its disk was restored, and would report the member as outdated again.
 const countSkipped = 1 << 30
 
-// marksSkipped puts the leader's state beyond the marks of every other survivor. Those may have more
-// marks without records, and one that was not forced would take its own for the leader's.
+// marksSkipped puts the leader's state beyond the marks of every other survivor. Those may have
+// more marks without records, and one that was not forced would take its own for the leader's.
 const marksSkipped = 1 << 16
 
 // ErrSuperseded means that a member is already in a later term than a recovery has planned for.

@@ -31,8 +31,9 @@ type Survey struct {
 	HasPendingChange bool
 	// CanVote says that it can take part in an election and store new records.
 	CanVote bool
-	// IsUsable says that a leader can start from its logs. IsIntact says that they also have the bytes
-	// of all committed marks. IsComplete says that they have everything the member has acknowledged.
+	// IsUsable says that a leader can start from its logs. IsIntact says that they also have the
+	// bytes of all committed marks. IsComplete says that they have everything the member has
+	// acknowledged.
 	IsUsable, IsIntact, IsComplete bool
 }
 
@@ -90,7 +91,8 @@ func (g *Group) onlineReplica(id PartitionID) Replica {
 	return g.o.Host.Replica(id)
 }
 
-// lastHeld is lastWhole, without a walk through the marks in the usual case that nothing is missing.
+// lastHeld is lastWhole, without a walk through the marks in the usual case that nothing is
+// missing.
 func (g *Group) lastHeld() Index {
 	for id, at := range g.marks.newest {
 		r := g.onlineReplica(id)

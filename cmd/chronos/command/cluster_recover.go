@@ -154,6 +154,7 @@ func confirmRecovery(
 	fmt.Fprintf(cmd.ErrOrStderr(), "\n%s [y/N] ", question)
 	// The signals of the command are caught, so the read must not keep it from ending.
 	typed := make(chan string, 1)
+	// It ends with the line, or with the process. Nobody waits for it after a signal.
 	go func() {
 		line, _ := bufio.NewReader(in).ReadString('\n') // Without a line, nothing is confirmed.
 		typed <- strings.ToLower(strings.TrimSpace(line))
