@@ -235,6 +235,9 @@ func (o *office) read(m *machine, t *metadata.Topic, index int32) (values []stri
 		for ok := err == nil; ok; {
 			var record batch.Record
 			if record, ok, err = r.Next(); ok {
+				if slices.Contains(values, string(record.Value)) {
+					o.note("offset %d of %s repeats %s in epoch %d", b.BaseOffset(), p.Name(), record.Value, b.LeaderEpoch())
+				}
 				values = append(values, string(record.Value))
 			}
 		}
