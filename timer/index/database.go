@@ -37,7 +37,10 @@ func openDatabase(ix *Pebble) (*database, error) {
 	}
 	var db *pebble.DB
 	err := d.guard(func() (err error) {
-		db, err = pebble.Open(ix.dir, d.options())
+		o := d.options()
+		if err = checkManifest(o.FS, ix.dir); err == nil {
+			db, err = pebble.Open(ix.dir, o)
+		}
 		return err
 	})
 	if err == nil {

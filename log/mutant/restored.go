@@ -1,0 +1,13 @@
+package mutant
+
+// The faults of disks that return with an earlier state than they had.
+const (
+	// VoteIgnoresCommit votes for a candidate that lacks an entry which a peer knows to be committed.
+	VoteIgnoresCommit Name = "vote-ignores-commit"
+	// OtherHistoryFollows lets a member follow a leader that has replaced its committed entries.
+	OtherHistoryFollows Name = "other-history-follows"
+	// ManifestUnchecked opens a schedule index whose manifest has a corrupt record.
+	ManifestUnchecked Name = "manifest-unchecked"
+)
+
+var ofRestoredDisks = []Name{VoteIgnoresCommit, OtherHistoryFollows, ManifestUnchecked}

@@ -1,0 +1,43 @@
+package index
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/record"
+	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+// checkManifest returns an error unless every record of the database's manifest is intact.
+//
+// Pebble takes a corrupt record for the end of the manifest, and opens without an error. It then
+// has undone flushes, or uses sequence numbers again, so that deleted entries stay and are delivered
+// twice. A record that a crash has torn cannot be told from a corrupt one, and costs a rebuild too.
+func checkManifest(fs pebblevfs.FS, dir string) error {
+	found, err := pebble.Peek(dir, fs)
+	if err != nil || !found.Exists || mutant.On(mutant.ManifestUnchecked) {
+		return err
+	}
+	f, err := fs.Open(found.ManifestFilename)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	for records := record.NewReader(f, 0); ; {
+		at := records.Offset()
+		one, err := records.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil {
+			_, err = io.Copy(io.Discard, one)
+		}
+		if err != nil {
+			return fmt.Errorf("read the record at byte %d of %s: %w", at, found.ManifestFilename, err)
+		}
+	}
+}
