@@ -106,6 +106,9 @@ func (g *Group) takeOffer(from MemberID, offer *CopyOffer) error {
 	if !g.takeAnswer(from, offer.Serial) || g.fetch.offer != nil || s.index < g.copying {
 		return nil
 	}
+	if g.leavesOtherHistory(from, EntryID{s.termAt(g.marks.commit), g.marks.commit}) {
+		return nil
+	}
 	if g.health.lost == Damaged {
 		return g.takeStateAsTiebreaker(s)
 	}

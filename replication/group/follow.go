@@ -91,7 +91,8 @@ func (g *Group) takeRaft(m *Raft) error {
 	term := g.raft.BasicStatus().GetTerm()
 	switch t := m.GetType(); {
 	case m.GetTerm() < term:
-	case g.asksJoinerToVote(m.Message), g.witnesses.holdsBack(m.Message), g.refusesVote(m.Message):
+	case g.asksJoinerToVote(m.Message), g.witnesses.holdsBack(m.Message), g.refusesVote(m.Message),
+		g.candidateLacksCommit(m.Message):
 		return nil
 	case t == pb.MsgTimeoutNow && g.condition() != Fit:
 		return nil
@@ -139,6 +140,9 @@ func (g *Group) lacks(i Index, t Term) bool {
 // them back. So a mark whose bytes find no room is a lost message.
 func (g *Group) takeMarks(m *Raft) error {
 	l, entries, before := &g.marks, m.GetEntries(), Index(m.GetIndex())
+	if g.leavesOtherHistory(MemberID(m.GetFrom()), EntryID{Term(m.GetLogTerm()), before}) {
+		return nil
+	}
 	if m.GetIndex() < g.raft.BasicStatus().GetCommit() || !l.has(before, Term(m.GetLogTerm())) {
 		g.step(m.Message) // It takes nothing, and says where it is.
 		return nil
