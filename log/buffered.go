@@ -52,7 +52,8 @@ func (l *Log) addChunkLocked(s *segment, pos, n int64) (*chunk, error) {
 	c := l.o.Buffers.newChunk(max(pos-from+n, l.undrained.Load()/chunkShare))
 	c.pos, c.from, c.fill = from, pos, pos
 	if carry := c.buf[:pos-from]; len(carry) > 0 {
-		if err := readFull(s, carry, from); err != nil {
+		err := readFull(s, carry, from)
+		if l.lastBlockFails.Store(err != nil); err != nil {
 			l.o.Buffers.drop(s, c)
 			c.release()
 			return nil, fmt.Errorf("append to segment %s: read its last block: %w", s.path, err)
@@ -63,6 +64,9 @@ func (l *Log) addChunkLocked(s *segment, pos, n int64) (*chunk, error) {
 	l.undrained.Add(int64(len(c.buf)))
 	return c, nil
 }
+
+// CannotAppend reports whether appends fail because the log's last block cannot be read.
+func (l *Log) CannotAppend() bool { return l.lastBlockFails.Load() }
 
 // reserveLocked makes sure that the segment's file has space up to a position.
 func (l *Log) reserveLocked(s *segment, to int64) error {

@@ -17,15 +17,17 @@ type Log struct {
 	o   Options // set by Open, then constant, but for the segment limits, which mu has
 
 	// Loaded by anyone, stored by the owner of the lock in the comment.
-	start     atomic.Int64               // flushing
-	recovery  atomic.Pointer[point]      // flushing
-	undrained atomic.Int64               // memory of chunks that are not in their segments
-	flushed   atomic.Int64               // raised by raiseFlushed, lowered by Truncate only
-	cleanTo   atomic.Int64               // swapping
-	gapsBelow atomic.Int64               // swapping
-	end       atomic.Int64               // mu
-	set       atomic.Pointer[segmentSet] // mu
-	epochs    atomic.Pointer[epochs]     // mu
+	start     atomic.Int64          // flushing
+	recovery  atomic.Pointer[point] // flushing
+	undrained atomic.Int64          // memory of chunks that are not in their segments
+	// lastBlockFails says that the last append has failed because the disk did not return a block.
+	lastBlockFails atomic.Bool
+	flushed        atomic.Int64               // raised by raiseFlushed, lowered by Truncate only
+	cleanTo        atomic.Int64               // swapping
+	gapsBelow      atomic.Int64               // swapping
+	end            atomic.Int64               // mu
+	set            atomic.Pointer[segmentSet] // mu
+	epochs         atomic.Pointer[epochs]     // mu
 
 	// truncations is odd while Truncate changes bytes that readers may see.
 	truncations atomic.Int64

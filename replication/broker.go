@@ -71,14 +71,19 @@ func (m *Manager) adviseBroker(err error) error {
 // adviseFormat adds the remedy to an error about the file FORMAT of a broker. That file has no
 // checksum, so a flipped bit looks like another version.
 func adviseFormat(o *Options, err error) error {
-	if !errors.Is(err, log.ErrFormatUnknown) && !errors.Is(err, log.ErrFormatNewer) {
+	isOfFormat := errors.Is(err, log.ErrFormatUnknown) || errors.Is(err, log.ErrFormatNewer)
+	if o.Broker == nil || !isOfFormat {
 		return err
 	}
-	if _, none := datadir.ReadIdentity(o.FS, o.FS.PathJoin(o.DataDir, datadir.Broker)); none != nil {
-		return err
+	if _, none := datadir.ReadIdentity(o.FS, o.FS.PathJoin(o.DataDir, datadir.Broker)); none == nil {
+		return fmt.Errorf("%w; if no newer chronos has used this broker's directory, FORMAT is corrupt:"+
+			" replace its content with the line %q", err, log.BrokerFormat)
 	}
-	return fmt.Errorf("%w; if no newer chronos has used this broker's directory, FORMAT is corrupt:"+
-		" replace its content with the line %q", err, log.BrokerFormat)
+	_, none := o.FS.Stat(o.FS.PathJoin(o.DataDir, datadir.Metadata))
+	if errors.Is(none, fs.ErrNotExist) {
+		return fmt.Errorf("%w; it has no metadata, so start this broker with an empty directory", err)
+	}
+	return err
 }
 
 // settleSingle starts and stops the node as the single one that it was. Then all that its logs have

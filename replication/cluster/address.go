@@ -26,8 +26,8 @@ type contacts struct {
 	nextSearch    ticks                   // owned by beat
 
 	mu       lockorder.Mutex[lockorder.Leaf]
-	speakers map[int32]string // peer addresses, from noteSpeaker; at most newsMax
-	knocks   map[int32]ticks  // from noteKnock; at most newsMax
+	speakers map[int32]string  // peer addresses, from noteSpeaker; at most newsMax
+	knocks   map[int32]knocked // from noteKnock; at most newsMax
 }
 
 // addrOf returns where a broker is reached, or nothing. What it has said itself is newer than the

@@ -100,7 +100,7 @@ func planFound(image *metadata.Image, self metadata.Broker) metadata.Found {
 func (b *Broker) judgeNewcomer(k *knock, s *standing) {
 	image, newcomer := b.store.Image(), &k.Broker
 	known, taken := image.Broker(newcomer.Node), b.addressTaken(image, newcomer)
-	b.noteKnock(newcomer.Node)
+	b.noteKnock(newcomer)
 	switch {
 	case isTooOld(image, k, s):
 	case known != nil && known.Token == newcomer.Token:

@@ -32,36 +32,48 @@ func addressTakenText(owner int32, kind, addr, flag string) string {
 // not final, because the other broker may just be recording a new address.
 func (b *Broker) addressTaken(image *metadata.Image, newcomer *metadata.Broker) string {
 	for _, known := range image.Brokers() {
-		if kind, addr, flag := clashBetween(known, newcomer); kind != "" && b.mayRun(known.Node) {
+		if kind, addr, flag := clashBetween(known, newcomer); kind != "" && b.mayUse(known) {
 			return addressTakenText(known.Node, kind, addr, flag)
 		}
 	}
 	return ""
 }
 
-// mayRun is false only for a broker that has been silent for a while. A broker that has just been
-// admitted has knocked, but sends no heartbeats yet.
-func (b *Broker) mayRun(node int32) bool {
+// mayUse reports whether a broker may be running at the addresses that the metadata has for it. A
+// broker that has just been admitted has knocked, but sends no heartbeats yet. The knock of another
+// process says nothing about those addresses: it may have swapped them with the newcomer.
+func (b *Broker) mayUse(known *metadata.Broker) bool {
+	if b.hears(known.Node) {
+		return known.Node == b.o.Node && known.PeerAddr == b.o.PeerAddr ||
+			known.Node != b.o.Node && known.PeerAddr == b.addrOf(known.Node)
+	}
 	b.contacts.mu.Lock()
-	knocked := b.contacts.knocks[node] // If it is 0, this broker must have listened for long.
-	b.contacts.mu.Unlock()
-	return b.hears(node) || b.now() < knocked+silenceTicks
+	defer b.contacts.mu.Unlock()
+	last := b.contacts.knocks[known.Node]
+	// A broker that has just started has not listened for long enough.
+	return b.now() < silenceTicks || last.token == known.Token && b.now() < last.at+silenceTicks
+}
+
+// knocked is the last knock of a newcomer.
+type knocked struct {
+	token string
+	at    ticks
 }
 
 // noteKnock remembers when a newcomer has last knocked.
-func (b *Broker) noteKnock(node int32) {
+func (b *Broker) noteKnock(newcomer *metadata.Broker) {
 	b.contacts.mu.Lock()
 	defer b.contacts.mu.Unlock()
-	for other, at := range b.contacts.knocks {
-		if b.now() >= at+silenceTicks {
+	for other, last := range b.contacts.knocks {
+		if b.now() >= last.at+silenceTicks {
 			delete(b.contacts.knocks, other)
 		}
 	}
 	if b.contacts.knocks == nil {
-		b.contacts.knocks = map[int32]ticks{}
+		b.contacts.knocks = map[int32]knocked{}
 	}
 	if len(b.contacts.knocks) < newsMax {
-		b.contacts.knocks[node] = b.now()
+		b.contacts.knocks[newcomer.Node] = knocked{newcomer.Token, b.now()}
 	}
 }
 

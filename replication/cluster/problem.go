@@ -115,7 +115,7 @@ func (v *View) leaderCause(id metadata.ReplicaGroupID) Cause {
 		return CauseNone // Its followers hear it. This broker reports it as down.
 	case !l.IsConfirmed:
 		return CauseUnconfirmed
-	case leader.CommitsNothing:
+	case leader.CommitsNothing, leader.CannotAppend:
 		return CauseCommitsNothing
 	case leader.Condition == group.Full:
 		return CauseDiskFull
@@ -229,7 +229,12 @@ func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Probl
 		steps = append(steps, remedies[c])
 	}
 	// A full disk, a wrong clock and a copy lose no data, so they never call for a recovery.
-	if p.Cause = found[0]; slices.Index(Causes, p.Cause) < slices.Index(Causes, CauseDiskFull) {
+	isLoss := func(c Cause) bool {
+		return slices.Index(Causes, c) < slices.Index(Causes, CauseDiskFull)
+	}
+	// One lost member is enough to prevent an election if others are not voters yet, or were restored.
+	p.Cause = found[0]
+	if isLoss(p.Cause) || p.Cause == CauseNoLeader && slices.ContainsFunc(found, isLoss) {
 		steps = append(steps, remedyLost)
 	}
 	p.Remedy = strings.Join(steps, "; ")

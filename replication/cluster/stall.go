@@ -3,10 +3,13 @@ package cluster
 import (
 	"slices"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // The goroutine of a replica group may be blocked in a system call, so a broker whose disk hangs
@@ -121,7 +124,19 @@ func (b *Broker) describeLeading(state *MemberState, s *group.Status) {
 	state.Voters, state.InSync = nodesOf(s.Voters), nodesOf(s.InSync)
 	state.CommitsNothing = now-l.movedAt >= commitPatience
 	state.Offline = l.offline[:min(len(l.offline), offlineNamedMax)]
+	// A member stands aside while its reads fail, and leads on only if no other member can.
+	if m := b.Member(state.Group); m != nil && s.Condition == group.Aside {
+		state.CannotAppend = m.cannotAppend()
+	}
 	state.OfflineCount = len(l.offline)
+}
+
+// cannotAppend reports whether read errors make a log of this member refuse appends.
+func (b *Member) cannotAppend() bool {
+	refuses := func(l *log.Log) bool { return l != nil && l.CannotAppend() }
+	return slices.ContainsFunc(b.all(), func(p *partition.Partition) bool {
+		return refuses(p.Replica().Log(progress.Visible)) || refuses(p.Replica().Log(progress.Staging))
+	})
 }
 
 // offlinePartitions returns the member's partitions that are not in service, in order.

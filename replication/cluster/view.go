@@ -59,6 +59,8 @@ type MemberState struct {
 	AwaitsVoters []int32 `json:",omitempty"`
 	// CommitsNothing says that it leads, and has had entries for a while of which none got committed.
 	CommitsNothing bool `json:",omitempty"`
+	// CannotAppend says that it leads, and that read errors make some partition refuse writes.
+	CannotAppend bool `json:",omitempty"`
 	// OfflineCount counts a leader's partitions that are not in service. Offline names the first ones.
 	OfflineCount int                        `json:",omitempty"`
 	Offline      []metadata.PartitionNumber `json:",omitempty"`
