@@ -43,7 +43,7 @@ const (
 
 var faults = []fault{
 	{"flip", flippedBits, 8, (*office).flipBit},
-	{"last-write", flippedLastWrites, 2, (*office).flipLastWrite},
+	{"last-write", "bare majorities crashed", 2, (*office).flipLastWrite},
 	{"read", readErrorsOnOne, 1, func(o *office, m *machine) func() { return o.failReads(m) }},
 	{"read-all", readErrorsOnAll, 1, func(o *office, _ *machine) func() { return o.failReads(o.machines...) }},
 	{"hang", hungDisks, 2, (*office).hangWrites},
@@ -164,26 +164,50 @@ func (o *office) outage(m *machine) func() {
 
 // fileKinds divides a data directory, so that small files are hit as often as large ones. The first match counts.
 var fileKinds = []struct {
-	counted  figure
-	weight   int
-	patterns []string // regular parts of a path
+	counted figure
+	weight  int
+	part    string // of a path
 }{
-	{"flips in Raft logs", 2, []string{"/groups/"}},
-	{"flips in the metadata", 2, []string{"/metadata/"}},
-	{"flips in the journal", 2, []string{".journal"}},
-	{"flips in indexes", 2, []string{"index"}},
-	{"flips in segments", 6, []string{".log"}},
-	{"flips in snapshots", 2, []string{"/producers"}},
-	{"flips in other files", 2, []string{"/"}},
+	{"flips in Raft logs", 2, "/groups/"},
+	{"flips in the metadata", 2, "/metadata/"},
+	{"flips in the journal", 2, ".journal"},
+	{"flips in indexes", 2, "index"},
+	{"flips in segments", 6, ".log"},
+	{"flips in snapshots", 2, "/producers"},
+	{"flips in other files", 2, "/"},
 }
 
 func kindOfFile(name string) int {
 	for i, kind := range fileKinds {
-		if slices.ContainsFunc(kind.patterns, func(part string) bool { return strings.Contains(name, part) }) {
+		if strings.Contains(name, kind.part) {
 			return i
 		}
 	}
 	return len(fileKinds) - 1
+}
+
+// faultMinima says how often each kind of fault, and what it should lead to, must occur in a history on average. Each
+// mean is about a fifth of the usual one, because these events are rare.
+func faultMinima() []minimum {
+	all := []minimum{
+		{pairsOnOne, 0.03, 0},
+		{pairsOnTwo, 0.08, 0},
+		{flippedLastWrites, 0.02, 0},
+		{failedReads, 0.02, 0},
+		{hungWrites, 0.02, 0},
+		{emptyFirstDisks, 0.01, 0},
+		{advisedWipes, 0.02, 0},
+		{recoveries, 0.02, 0},
+		{probesAcked, 5, 0},
+		{outagesJudged, 100, 0},
+	}
+	for _, one := range faults {
+		all = append(all, minimum{one.counted, 0.01 * float64(one.weight), 0})
+	}
+	for _, kind := range fileKinds {
+		all = append(all, minimum{kind.counted, 0.005 * float64(kind.weight), 0})
+	}
+	return all
 }
 
 // filesOf returns the content of all files below a directory.
@@ -282,6 +306,7 @@ func (o *office) flipLastWrite(m *machine) func() {
 	data, _ := m.fs.ReadFile(name) // The power cut may have taken it.
 	written := data[min(int64(len(data)), position):min(int64(len(data)), position+length)]
 	if used := usedBytes(written); len(used) > 0 {
+		o.totals[flippedLastWrites]++
 		o.destroy(func() {
 			o.incident.torn[m] = append(o.incident.torn[m], withoutZeros(written)...)
 			o.flip(m, name, int(position)+oneOf(o.rng, used...))
@@ -420,7 +445,7 @@ func (o *office) restoreAll(*machine) func() {
 	o.watched.epochs, o.ids = epochs, ids
 	o.abandon(func(*letter) bool { return true })
 	o.doubtAll()
-	o.network = nil
+	o.network, o.incident.isRestoringAll = nil, true
 	return nil
 }
 

@@ -1,18 +1,28 @@
 package explore
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
 
 // These are the shortest histories of faults that random incidents have found.
 
 // inIncident runs faults on three brokers with records in the main topic, under all checks and with the operator.
 func inIncident(t *testing.T, bringFaults func(o *office, m []*machine)) {
 	t.Helper()
+	inIncidentOf(t, 3, bringFaults)
+}
+
+func inIncidentOf(t *testing.T, size int, bringFaults func(o *office, m []*machine)) {
+	t.Helper()
 	inOffice(t, func(o *office) {
 		o.afterRound, o.scrubEvery = o.watch, scrubInterval
 		o.start(o.add())
-		o.join()
-		o.join()
-		o.converge()
+		for len(o.machines) < size {
+			o.join()
+			o.converge()
+		}
 		o.makeMain(o.machines[0])
 		o.postToAll(o.main, 4)
 		o.during(func() { bringFaults(o, o.machines) })
@@ -23,5 +33,78 @@ func TestABrokerSaysHowToRepairItsFormatFile(t *testing.T) {
 	inIncident(t, func(o *office, m []*machine) {
 		o.stop(m[1])
 		o.flip(m[1], dataDir+"/FORMAT", 0)
+	})
+}
+
+func TestAnEmptyDirectoryWithACorruptFormatFile(t *testing.T) {
+	inIncident(t, func(o *office, m []*machine) {
+		o.replaceDisk(m[1])
+		o.start(m[1])
+		o.end(m[1])
+		o.flip(m[1], dataDir+"/FORMAT", 0)
+	})
+}
+
+// restoreVotersBehindALearner restores the three voters of the metadata from before a topic was created. Only a fourth
+// broker, which stays down until the function that is returned is called, still has the topic.
+func (o *office) restoreVotersBehindALearner() (made *metadata.Topic, release func()) {
+	m := o.machines
+	leader := m[m[0].broker.View().Controller()-1]
+	for _, voter := range m[:3] {
+		o.backUp(voter)
+	}
+	// The learner hears nothing of the followers, and so cannot tell that their Raft logs have become shorter.
+	o.loses = func(one *frame) bool { return one.to == m[3] && one.from != leader }
+	made = o.create(leader, onBrokers("t", 1, 2, 3))
+	o.rounds(5)
+	o.end(m[3])
+	o.destroy(func() {
+		for _, voter := range m[:3] {
+			o.restore(voter)
+		}
+	})
+	o.loses, o.network = nil, nil
+	return made, m[3].keepDown()
+}
+
+func TestRestoredVotersElectNobodyWhoLacksWhatALearnerHasApplied(t *testing.T) {
+	inIncidentOf(t, 4, func(o *office, _ []*machine) {
+		_, release := o.restoreVotersBehindALearner()
+		release()
+	})
+}
+
+func TestAMemberDoesNotFollowAnotherHistory(t *testing.T) {
+	inIncidentOf(t, 4, func(o *office, m []*machine) {
+		made, release := o.restoreVotersBehindALearner()
+		o.deleted[made.ID], m[3].isRestored = false, true // The others go on without it, so its disk is of no use.
+		o.until("the voters serve", func() bool { o.operate(); return m[0].isUp() && m[0].broker.Serves() })
+		o.create(m[0], onBrokers("other", 1, 2, 3))
+		release()
+		o.until("its directory is replaced", func() bool { o.operate(); return o.incident.emptied[m[3]] })
+	})
+}
+
+func TestTwoEmptyBrokersJoinAtEachOthersAddresses(t *testing.T) {
+	inIncident(t, func(o *office, m []*machine) {
+		o.replaceDisk(m[1])
+		o.replaceDisk(m[2])
+		m[1].addr, m[2].addr = m[2].addr, m[1].addr
+	})
+}
+
+// A restarted broker has to read the last block of a log before it can append.
+func TestALeaderThatCannotReadItsLastBlockIsReported(t *testing.T) {
+	inIncident(t, func(o *office, m []*machine) {
+		o.stop(m[1])
+		o.stop(m[2])
+		o.until("the cluster is whole", func() bool { o.operate(); return o.isWhole() })
+		o.end(m[0])
+		defer m[0].keepDown()()
+		for _, one := range m[1:] {
+			one.readFaults.Add(1)
+			defer one.readFaults.Add(-1)
+		}
+		o.rounds(int(2 * falseOKMax / roundTime))
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-var fleetFaults = flag.String("fleet.faults", "outage,read,read-all,hang,stale,last-write",
+var fleetFaults = flag.String("fleet.faults", "",
 	"the kinds of fault that incidents draw from, separated by commas; none means all")
 
 // Of incidents.
@@ -26,6 +26,7 @@ type incident struct {
 	// ruined are the machines whose disks were emptied or restored, and emptied the first of those.
 	ruined, emptied map[*machine]bool
 	hasMoved        bool // brokers have changed their addresses
+	isRestoringAll  bool
 	// now is the time of the rounds so far. It does not count the jumps of the clocks.
 	now  time.Time
 	torn map[*machine][]byte // last writes that were flipped, without their zeros

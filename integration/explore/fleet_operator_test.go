@@ -33,6 +33,9 @@ var (
 
 // operate is the operator's turn in a round of an incident.
 func (o *office) operate() {
+	if o.incident.isRestoringAll && o.incident.calmSince.IsZero() {
+		return // As the manual says, the broker with the newest backup must be there when the others start.
+	}
 	o.acceptClocks()
 	for _, m := range o.machines {
 		o.giveJoinIfUnheard(m)
@@ -46,7 +49,7 @@ func (o *office) operate() {
 // restart starts a broker that has exited, with an empty directory if its last error asks for one.
 func (o *office) restart(m *machine) {
 	if o.incident != nil && m.refusal != nil && asksForEmptyDisk.MatchString(m.refusal.Error()) {
-		if !m.isRestored && !slices.ContainsFunc(m.flipped, vitalFile.MatchString) {
+		if !m.isRestored && !o.incident.emptied[m] && !slices.ContainsFunc(m.flipped, vitalFile.MatchString) {
 			o.fail("broker %d asks for an empty directory, although it could heal by itself: %w", m.id, m.refusal)
 		}
 		o.totals[advisedWipes]++
@@ -162,7 +165,10 @@ func (o *office) recoverAt(b *brokers.Broker) {
 		return
 	}
 	for _, g := range plan.Groups {
-		if !i.mayForce[g.ID] && !o.hasLostMajority(g.ID) {
+		// A restored broker that other groups need can rejoin the metadata only in this way, which loses nothing.
+		takesBack := g.ID == metadata.MetadataGroup && !g.MayLose &&
+			slices.ContainsFunc(o.up(), func(m *machine) bool { return m.isRestored })
+		if !takesBack && !i.mayForce[g.ID] && !o.hasLostMajority(g.ID) {
 			o.fail("the recovery would force group %d, which should heal by itself", g.ID)
 		}
 		i.mayForce[g.ID] = true

@@ -38,6 +38,15 @@ var fleets = exploration{
 	},
 }
 
+// fleetsWithFaults also demands each kind of fault, unless -fleet.faults has chosen some.
+func fleetsWithFaults() *exploration {
+	e := fleets
+	if *fleetFaults == "" {
+		e.minima = append(faultMinima(), e.minima...)
+	}
+	return &e
+}
+
 func historyOfAFleet(seed uint64, ops int) (totals, error) {
 	return newOffice(seed).history([]int{3, 3, 3, 4}[seed%4], ops)
 }
@@ -49,7 +58,7 @@ func TestFleets(t *testing.T) {
 		defer debug.SetGCPercent(debug.SetGCPercent(400)) // The heap is small, and brokers allocate much.
 		fleets.runHere(t, *fleetSeed, *fleetSteps)
 	case *fleetSeeds > 0:
-		fleets.explore(t, randomSeeds(*fleetSeeds), *fleetSteps)
+		fleetsWithFaults().explore(t, randomSeeds(*fleetSeeds), *fleetSteps)
 	default:
 		t.Skip("run with -fleet.seeds or -fleet.seed; TestFewFleets runs always")
 	}
@@ -61,5 +70,5 @@ func TestFewFleets(t *testing.T) {
 	if invariant.Enabled {
 		few = 6
 	}
-	fleets.explore(t, firstSeeds(few), *fleetSteps)
+	fleetsWithFaults().explore(t, firstSeeds(few), *fleetSteps)
 }
