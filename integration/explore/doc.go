@@ -37,16 +37,16 @@
 // A fleet (fleet*_test.go) is whole brokers with their metadata and placement, whose clients are
 // coroutines. TestFewFleets runs the same histories each time (-fleet.few), and TestFleets takes
 // random seeds (-fleet.seeds). Beside crashes and network faults, a history has incidents. An
-// incident brings one fault or two (fleet_faults_test.go; -fleet.faults chooses some): a flipped bit
-// in any file or in the last write before a crash, read errors, hung writes, empty disks, restored
-// disks, a lost majority, swapped addresses or stale names. No fault leaves a replica group with
-// nothing but corrupt replicas.
+// incident brings one fault or two (fleet_faults_test.go; -fleet.faults chooses some): a flipped
+// bit in any file or in the last write before a crash, read errors, hung writes, empty disks,
+// restored disks, a lost majority, swapped addresses or stale names. No fault leaves a replica
+// group with nothing but corrupt replicas.
 //
 // An operator (fleet_operator_test.go) does what the manual and the error messages say. It restarts
-// brokers, gives them empty directories, and runs the forced recovery. The history fails if a broker
-// asks for an empty directory although it could have healed, and the operator recovers only groups
-// that have really lost a majority. An acknowledged record may be missing only if a search of all
-// disks found no intact copy of it (fleet_loss_test.go).
+// brokers, gives them empty directories, and runs the forced recovery. The history fails if a
+// broker asks for an empty directory although it could have healed, and the operator recovers only
+// groups that have really lost a majority. An acknowledged record may be missing only if a search
+// of all disks found no intact copy of it (fleet_loss_test.go).
 //
 // After each round, fleet_watch_test.go checks that there is one cluster and that leader epochs do
 // not go back. During an incident it also writes to every partition: each must take a write within

@@ -67,7 +67,7 @@ func (o *office) restoreVotersBehindALearner() (made *metadata.Topic, release fu
 	return made, m[3].keepDown()
 }
 
-func TestRestoredVotersElectNobodyWhoLacksWhatALearnerHasApplied(t *testing.T) {
+func TestRestoredVotersKeepWhatALearnerHasApplied(t *testing.T) {
 	inIncidentOf(t, 4, func(o *office, _ []*machine) {
 		_, release := o.restoreVotersBehindALearner()
 		release()

@@ -226,7 +226,7 @@ var hunts = []hunt{
 	{mutant.UnreadableIsMissing, explorer, "TestAReadErrorAtAStartIsRetried"},
 	{mutant.VerdictKept, explorer, "TestAStartClearsAVerdictOnlyIfTheBytesAreIntact"},
 	{mutant.VerdictDropped, explorer, "TestAStartClearsAVerdictOnlyIfTheBytesAreIntact"},
-	{mutant.VoteIgnoresCommit, explorer, "TestRestoredVotersElectNobodyWhoLacksWhatALearnerHasApplied"},
+	{mutant.VoteIgnoresCommit, explorer, "TestRestoredVotersKeepWhatALearnerHasApplied"},
 	{mutant.OtherHistoryFollows, explorer, "TestAMemberDoesNotFollowAnotherHistory"},
 	{mutant.ManifestUnchecked, "timer/index", "TestAFlippedBitInTheManifestNeverLeavesAnOlderIndex"},
 	{mutant.ScrubIgnoresEpochs, "log", "TestEveryFlippedByteIsFoundAndPatched"},

@@ -35,7 +35,8 @@ func (g *Group) leavesOtherHistory(leader MemberID, theirs EntryID) bool {
 		mutant.On(mutant.OtherHistoryFollows) {
 		return false
 	}
-	g.lose(Outdated, fmt.Errorf("entry %d is committed here in term %d, and member %d leads with one of"+
-		" term %d: the other disks were restored from backups", theirs.Index, own, leader, theirs.Term))
+	g.lose(Outdated, fmt.Errorf("entry %d is committed here in term %d, and member %d leads with"+
+		" one of term %d: the other disks were restored from backups",
+		theirs.Index, own, leader, theirs.Term))
 	return true
 }
