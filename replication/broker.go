@@ -321,6 +321,12 @@ func (h *host) removeDeleted(image, old *metadata.Image, gone map[metadata.Topic
 	deleted := slices.DeleteFunc(image.Deleted(), func(t *metadata.Topic) bool {
 		return h.purged[t.ID]
 	})
+	// A restored disk may skip from an image with a topic to one that has forgotten its deletion.
+	for id := range gone {
+		if !image.IsDeleted(id) {
+			deleted = append(deleted, old.TopicByID(id))
+		}
+	}
 	slices.SortFunc(deleted, byAge)
 	var all []opening
 	for _, t := range deleted {

@@ -108,3 +108,20 @@ func TestALeaderThatCannotReadItsLastBlockIsReported(t *testing.T) {
 		o.rounds(int(2 * falseOKMax / roundTime))
 	})
 }
+
+// The restored brokers get the newest metadata as a snapshot, which has forgotten the topic.
+func TestRestoredBrokersRemoveATopicThatWasDeletedAndForgotten(t *testing.T) {
+	inIncident(t, func(o *office, m []*machine) {
+		made := o.create(m[0], onBrokers("t", 1, 2, 3))
+		o.backUp(m[1])
+		o.backUp(m[2])
+		o.deleted[made.ID] = o.do(m[0], func() error { return m[0].m.DeleteTopic(made.ID) }) == nil
+		o.until("the topic is forgotten", func() bool { return !m[0].m.Image().IsDeleted(made.ID) })
+		o.limits.SnapshotEvery = 2
+		o.stop(m[0])
+		o.destroy(func() {
+			o.restore(m[1])
+			o.restore(m[2])
+		})
+	})
+}
