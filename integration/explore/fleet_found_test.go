@@ -81,7 +81,10 @@ func TestAMemberDoesNotFollowAnotherHistory(t *testing.T) {
 		o.until("the voters serve", func() bool { o.operate(); return m[0].isUp() && m[0].broker.Serves() })
 		o.create(m[0], onBrokers("other", 1, 2, 3))
 		release()
-		o.until("its directory is replaced", func() bool { o.operate(); return o.incident.emptied[m[3]] })
+		o.start(m[3])
+		if o.rounds(15); o.said("the other disks were restored from backups") == 0 {
+			o.fail("the learner has not noticed that the leader has another history")
+		}
 	})
 }
 
