@@ -167,6 +167,8 @@ var mappings = []mapping{
 	{cluster.ErrNoMajority, kerr.RequestTimedOut},
 	{cluster.ErrUnanswered, kerr.RequestTimedOut},
 	{cluster.ErrRefused, kerr.UnknownServerError},
+	{cluster.ErrRecoveryRefused, kerr.UnknownServerError},
+	{cluster.ErrRecoveryInterrupted, kerr.UnknownServerError},
 	{cluster.ErrNoQuorum, kerr.InvalidReplicationFactor}, // as Kafka, with too few live brokers
 
 	// groups.
@@ -226,6 +228,7 @@ var mappings = []mapping{
 	{log.ErrTooLarge, kerr.RecordListTooLarge},
 	{log.ErrNoSpace, kerr.KafkaStorageError},
 	{log.ErrNotReplayed, kerr.KafkaStorageError},
+	{log.ErrNoPatch, kerr.KafkaStorageError},
 	{log.ErrFailed, kerr.KafkaStorageError},
 	{log.ErrClosed, kerr.NotLeaderForPartition},
 	// The last ones are for the owner of the process; a client that sees one sees our mistake.

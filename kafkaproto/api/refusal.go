@@ -184,7 +184,7 @@ var passing = []error{
 var ofFiles = []error{
 	log.ErrOffsetOutOfRange, log.ErrNoSpace, log.ErrFailed, log.ErrClosed, log.ErrCorrupt,
 	log.ErrUnreadable, log.ErrStaleEpoch, log.ErrTooLarge, log.ErrBadBatch, log.ErrBadFilter,
-	log.ErrNotReplayed, log.ErrFormatNewer, log.ErrFormatUnknown, log.ErrTruncated,
+	log.ErrNotReplayed, log.ErrFormatNewer, log.ErrFormatUnknown, log.ErrTruncated, log.ErrNoPatch,
 	journal.ErrClosed, journal.ErrFailed, journal.ErrNoSpace, journal.ErrFull, journal.ErrTooLarge,
 	journal.ErrCorrupt, journal.ErrNotRecovered,
 	metadata.ErrCorruptCommand, metadata.ErrCorruptSnapshot,
