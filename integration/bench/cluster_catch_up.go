@@ -36,7 +36,8 @@ func (b *bench) catchUpRun(ctx context.Context, e entrant) error {
 	for id := range led.of {
 		leader, follower = t.brokers[id-1], t.brokers[id%clusterSize]
 	}
-	usual, _, err := b.steadyDuring(ctx, t, topic, leader, func() error { return wait(ctx, b.length()) })
+	idle := func() error { return wait(ctx, b.length()) }
+	usual, _, err := b.steadyDuring(ctx, t, topic, leader, idle)
 	if err != nil {
 		return err
 	}

@@ -24,8 +24,8 @@ func (j *Journal) noteTorn(at place) {
 }
 
 // MayHaveLostLastWrite reports whether a log may lack the last commit of the previous run. That is
-// so if the last record is not intact, or if it refers to bytes of the log that lie in a segment and
-// may be torn there. Whether that commit had finished cannot be known. Recovered destroys the
+// so if the last record is not intact, or if it refers to bytes of the log that lie in a segment
+// and may be torn there. Whether that commit had finished cannot be known. Recovered destroys the
 // evidence.
 func (j *Journal) MayHaveLostLastWrite(log string) bool {
 	j.mu.Lock()

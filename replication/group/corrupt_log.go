@@ -27,7 +27,8 @@ func openDespiteCorruption(o Options) (*Group, error) {
 			return g, err
 		}
 		o.Logger.Error("this member's Raft log is corrupt; the member takes no part, and is rebuilt from"+
-			" the other replicas. If they cannot elect a leader, run chronos cluster recover", zap.Error(err))
+			" the other replicas. If they cannot elect a leader, run chronos cluster recover",
+			zap.Error(err))
 		if err := fs.Rename(o.Dir, aside); err != nil {
 			return nil, fmt.Errorf("move a corrupt Raft log aside: %w", err)
 		}

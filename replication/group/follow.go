@@ -144,6 +144,10 @@ func (g *Group) takeMarks(m *Raft) error {
 		return nil
 	}
 	if m.GetIndex() < g.raft.BasicStatus().GetCommit() || !l.has(before, Term(m.GetLogTerm())) {
+		if before > l.last() {
+			// A leader that counts on marks which a torn write has lost would repeat this message at once.
+			g.requestLastEntries()
+		}
 		g.step(m.Message) // It takes nothing, and says where it is.
 		return nil
 	}

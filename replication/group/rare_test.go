@@ -241,3 +241,8 @@ func TestALogThatACrashLeftWithinABatch(t *testing.T) {
 		}
 	})
 }
+
+// TestALeaderProbesAFollowerThatHasLostMarks: in this history the two repeated an append and its rejection without end.
+func TestALeaderProbesAFollowerThatHasLostMarks(t *testing.T) {
+	simulate(t, 12423117365212246528)
+}

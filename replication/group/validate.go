@@ -19,8 +19,8 @@ import (
 const (
 	// termMax is the highest term: a term is the leader epoch of partitions, which is an int32.
 	termMax = math.MaxInt32
-	// termJumpMax is how far a peer's term may be ahead. An election adds 1, and a forced recovery adds
-	// 65,536. Without this bound, one wrong message could use up all remaining terms.
+	// termJumpMax is how far a peer's term may be ahead. An election adds 1, and a forced recovery
+	// adds 65,536. Without this bound, one wrong message could use up all remaining terms.
 	termJumpMax = 1 << 24
 	// indexMax and markBytesMax keep sums of indexes and of sizes from overflowing.
 	indexMax, markBytesMax = 1 << 62, 1 << 40
