@@ -69,6 +69,6 @@ func All() []Name {
 		DeliverEarly, HWAheadOfFlushed, JournalRecycledEarly, GenerationIgnored, SegmentUnsynced,
 		NoteAheadOfSegment, CompactionUnsynced, CleaningForgets, CleaningTrustsIndex,
 		CleaningTakesTxnStaged, ReleaseForgotten, NamesByPartition, NamesUntold,
-	}, ofGroups, ofRecovery, ofReplicaFaults, ofIDs, ofHealth, ofRepairs, ofShares,
-		ofRestoredDisks)
+	}, ofGroups, ofRecovery, ofReplicaFaults, ofIDs, ofHealth,
+		ofRepairs, ofShares, ofRestoredDisks, ofAddresses)
 }
