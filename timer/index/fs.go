@@ -3,6 +3,7 @@ package index
 import (
 	"errors"
 	"runtime"
+	"syscall"
 	"time"
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
@@ -141,7 +142,8 @@ func (d *database) retry(name string, op func() error) error {
 	for retries := 0; ; retries++ {
 		err := op()
 		switch {
-		case errors.Is(err, vfs.ErrUnreadable): // Whoever marks the error also logs it.
+		// Only an error of the operating system may pass. Whoever marks it also logs it.
+		case errors.Is(err, vfs.ErrUnreadable) && errors.As(err, new(syscall.Errno)):
 			if retries >= readRetriesMax {
 				d.noteDamage()
 				return err
