@@ -56,7 +56,8 @@ func IsTransient(err error) bool {
 // caller tries again later.
 func IsReadError(err error) bool {
 	return errors.Is(err, ErrUnreadable) && !errors.Is(err, ErrCorrupt) &&
-		!errors.Is(err, ErrFailed) && !vfs.IsShortage(err) && !mutant.On(mutant.ReadErrorIsFinal)
+		!errors.Is(err, ErrFailed) && !errors.Is(err, vfs.ErrCrashed) && !vfs.IsShortage(err) &&
+		!mutant.On(mutant.ReadErrorIsFinal)
 }
 
 // CorruptError says which bytes of which file are not what was once written and synced. It wraps

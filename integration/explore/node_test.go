@@ -2,6 +2,7 @@ package explore
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -18,7 +19,7 @@ const (
 	scratchDir = "/scratch"
 )
 
-var errKilled = errors.New("the process was killed")
+var errKilled = fmt.Errorf("the process was killed%.0w", vfs.ErrCrashed) // No retry may wait for it to pass.
 
 // node is one machine: a disk, its power, and a server without goroutines of its own. It draws no
 // lots and judges nothing; what happens to it, and when, is for its owner to say.
