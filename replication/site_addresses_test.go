@@ -2,7 +2,6 @@ package replication_test
 
 import (
 	"errors"
-	"strings"
 	"testing"
 	"time"
 
@@ -173,9 +172,7 @@ func TestNewPartitionsGoToGroupsWithAQuorum(t *testing.T) {
 		_, err := b[0].m.CreateTopic(replication.TopicSpec{
 			Name: "listed", Partitions: -1, ReplicationFactor: -1, Assignment: map[int32][]int32{0: {1, 4, 5}},
 		}, false)
-		if !errors.Is(err, metadata.ErrInvalidReplicaAssignment) || !strings.Contains(err.Error(), "are down") {
-			s.t.Errorf("a list of dead brokers gives %v", err)
-		}
+		s.must(nil, err) // A list is taken as given, even if most of its brokers are down.
 		s.stop(b[2])
 		s.until("a third broker is missed", func() bool { return !b[0].View().Hears(3) })
 		if _, _, err := b[0].Place(b[0].m.Image(), cluster.Wish{Count: 1, Copies: 5}); !errors.Is(err, cluster.ErrNoQuorum) {

@@ -44,7 +44,7 @@ func (b *Broker) Place(
 ) (groups []metadata.ReplicaGroupID, before []metadata.Command, err error) {
 	p := &placing{image: image, brokers: weighed(image.Brokers())}
 	if len(w.Lists) > 0 {
-		groups, err = p.byLists(w.Lists, b.View())
+		groups, err = p.byLists(w.Lists)
 	} else {
 		groups, err = p.byHashing(w, b.View())
 	}
@@ -145,10 +145,9 @@ func (v *View) canPlaceIn(id metadata.ReplicaGroupID, voters []int32) bool {
 	return 2*able > len(voters)
 }
 
-// byLists gives each list a group of its own, unless there is one with these members.
-func (p *placing) byLists(
-	lists [][]int32, view *View,
-) (groups []metadata.ReplicaGroupID, err error) {
+// byLists gives each list a group of its own, unless there is one with these members. A list may
+// name brokers that are down: its partition then has no leader until a majority of them is back.
+func (p *placing) byLists(lists [][]int32) (groups []metadata.ReplicaGroupID, err error) {
 	known := map[string]metadata.ReplicaGroupID{}
 	for _, g := range p.image.ReplicaGroups()[1:] {
 		if len(g.Members) >= g.Copies {
@@ -167,10 +166,6 @@ func (p *placing) byLists(
 		key := fmt.Sprint(list)
 		if _, ok := known[key]; !ok {
 			known[key] = p.makeGroup(list, 0)
-		}
-		if !view.canPlaceIn(known[key], list) {
-			return nil, fmt.Errorf("%w: list %d: most of the brokers %v are down or cannot take writes;"+
-				" start them, or name others", metadata.ErrInvalidReplicaAssignment, i, list)
 		}
 		groups = append(groups, known[key])
 	}
