@@ -1,6 +1,8 @@
 package group
 
 import (
+	"math"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
@@ -11,41 +13,44 @@ import (
 // that travel beside the marks. The leader reads those bytes on the goroutine that also commits its
 // producers' records. So a follower that catches up has a window of bytes as well.
 
-const (
-	// windowMessages is the size of that window, in multiples of Options.MessageBytes.
-	windowMessages = 2
-	// windowMarksMin is how many marks fit the window whatever their size, so that one mark travels
-	// while the follower syncs another.
-	windowMarksMin = 2
-)
+// minWindowDivisor gives the smallest window as a part of Options.MessageBytes: 512 KiB by default.
+const minWindowDivisor = 8
 
-// isWindowFull reports whether the follower that needs the mark at next has to acknowledge earlier
-// marks first. Raft does not say which follower it reads for, so its position identifies it.
-func (g *Group) isWindowFull(next Index) bool {
+// catchUpWindow returns how many bytes may be in flight to a follower that is behind. The window is
+// small while producers write little, because then they would notice a large read. It grows by what
+// they wrote in the last one or two ticks, so that the follower gains on them under any load.
+func (g *Group) catchUpWindow() int64 {
+	l, window := &g.marks, int64(g.o.MessageBytes/minWindowDivisor)
+	for i := l.last(); i > max(g.leader.commitBefore, l.base.index) && window < g.o.BacklogBytes; i-- {
+		window += l.at(i).sentBytes()
+	}
+	return window
+}
+
+// windowRoom returns how many bytes the follower that needs the mark at next may be sent now. Raft
+// does not say which follower it reads for, so its position identifies it.
+func (g *Group) windowRoom(next Index) (room int64) {
 	if next > g.marks.commit || mutant.On(mutant.CatchUpUnbounded) {
-		return false // BacklogBytes bounds the marks that are not committed.
+		return math.MaxInt64 // BacklogBytes bounds the marks that are not committed.
 	}
-	full, open := false, false
+	window, found := g.catchUpWindow(), false
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		switch {
-		case MemberID(id) == g.o.ID || Index(p.Next) != next:
-		case p.State == tracker.StateReplicate && g.fillsWindow(Index(p.Match), next):
-			full = true
-		default:
-			open = true
+		if MemberID(id) == g.o.ID || Index(p.Next) != next {
+			return
 		}
+		left := window
+		if p.State == tracker.StateReplicate {
+			for i := max(Index(p.Match), g.marks.base.index) + 1; i < next && left > 0; i++ {
+				left -= g.marks.at(i).sentBytes()
+			}
+		}
+		room, found = max(room, left), true
 	})
-	return full && !open
+	if !found {
+		return window
+	}
+	return room
 }
 
-// fillsWindow reports whether the marks between two indexes, both excluded, fill the window.
-func (g *Group) fillsWindow(acknowledged, next Index) bool {
-	l, room := &g.marks, int64(windowMessages*g.o.MessageBytes)
-	for i := max(acknowledged, l.base.index) + 1; i < next; i++ {
-		room -= l.at(i).bytes + int64(l.at(i).size())
-		if room <= 0 && i-acknowledged >= windowMarksMin {
-			return true
-		}
-	}
-	return false
-}
+// sentBytes returns the size of a mark together with the batches that travel beside it.
+func (m *mark) sentBytes() int64 { return m.bytes + int64(m.size()) }

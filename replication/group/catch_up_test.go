@@ -12,6 +12,7 @@ func TestACatchUpHasAWindowOfBytes(t *testing.T) {
 	led(t, 3, func(w *world, leader *node) {
 		w.isolate(3)
 		w.write(leader, 800)
+		w.pass(2) // The producers have stopped.
 		w.loses = nil
 		for trips := 0; w.node(3).Status().Last < leader.Status().Last; trips++ {
 			if trips > 1000 {
@@ -25,10 +26,39 @@ func TestACatchUpHasAWindowOfBytes(t *testing.T) {
 			for _, m := range w.network {
 				inFlight += m.size()
 			}
-			if inFlight > (windowMessages+1)*leader.o.MessageBytes {
+			if inFlight > 2*leader.o.MessageBytes {
 				w.fail("the leader has read %d bytes at once", inFlight)
 			}
 			w.exchange(1)
+		}
+	})
+}
+
+// TestADistantFollowerGainsOnBusyProducers: it responds once a tick, and in that time the producers write many
+// times the smallest window.
+func TestADistantFollowerGainsOnBusyProducers(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		const recordsPerTick = 20
+		w.isolate(3)
+		w.write(leader, 3*recordsPerTick)
+		var delayed []*Message
+		for ticks := 0; ticks < 2 || w.node(3).Status().Last+recordsPerTick/4 < leader.Status().Last; ticks++ {
+			if ticks > 20 {
+				w.fail("the follower has %d of %d marks", w.node(3).Status().Last, leader.Status().Last)
+			}
+			w.loses = nil
+			for _, m := range delayed {
+				w.deliver(m)
+			}
+			delayed = nil
+			w.loses = func(m *Message) bool {
+				if m.From == 3 {
+					delayed = append(delayed, m)
+				}
+				return m.From == 3
+			}
+			w.pass(1)
+			w.write(leader, recordsPerTick)
 		}
 	})
 }

@@ -24,8 +24,8 @@ type marks struct {
 	vote   MemberID
 	commit Index
 
-	// isWindowFull holds back the marks for a follower that has too many bytes in flight.
-	isWindowFull func(next Index) bool
+	// windowRoom limits the bytes in flight to a follower that is behind.
+	windowRoom func(next Index) int64
 }
 
 // beginWith leaves a state and no marks.
@@ -108,8 +108,10 @@ func (l *marks) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 		return nil, raft.ErrCompacted
 	}
 	// Raft passes a size only when it reads for a follower. Given no entries, it sends none.
-	if maxSize != math.MaxUint64 && l.isWindowFull(Index(lo)) {
-		return nil, nil
+	if maxSize != math.MaxUint64 {
+		if maxSize = min(maxSize, uint64(l.windowRoom(Index(lo)))); maxSize == 0 {
+			return nil, nil
+		}
 	}
 	var entries []*pb.Entry
 	size := uint64(0)

@@ -43,7 +43,7 @@ func openIntact(o Options) (*Group, error) {
 // open opens the own log, and lets load fill the member from it.
 func open(o Options, load func(g *Group) error) (*Group, error) {
 	g := &Group{o: o, peers: map[MemberID]*peer{}, replicas: newReplicaWork()}
-	g.marks.isWindowFull, g.tiebreak.from = g.isWindowFull, silenceTicks
+	g.marks.windowRoom, g.tiebreak.from = g.windowRoom, silenceTicks
 	g.intake.wake = make(chan struct{}, 1)
 	g.intake.mu.grown = map[PartitionID]struct{}{}
 	own, err := openOwnLog(&o, g.Flushed)
