@@ -176,7 +176,7 @@ func TestPartitionsComeBack(t *testing.T) {
 	if _, err := n.Partition(damaged.ID, 0); !errors.Is(err, partition.ErrOffline) {
 		t.Errorf("a partition without its folder is served: %v", err)
 	}
-	for _, line := range []string{"partitions are offline for want of", "are open again"} {
+	for _, line := range []string{"partitions are offline because", "are open again"} {
 		if got := lines.FilterMessageSnippet(line).Len(); got != 1 {
 			t.Errorf("%d lines say that %s", got, line)
 		}

@@ -16,8 +16,8 @@ import (
 // what it lacks, the others lack as well.
 const reopenPause = time.Second
 
-// reopener opens partitions that a full disk, a want of file handles or a read error has kept from
-// being opened. A corrupt one stays offline until a start. One goroutine, owned by Manager.
+// reopener opens partitions that a full disk, a lack of file descriptors or a read error has kept
+// from being opened. A corrupt one stays offline until a start. One goroutine, owned by Manager.
 type reopener struct {
 	m    *Manager
 	wake chan struct{} // capacity 1
@@ -82,8 +82,8 @@ type place struct {
 func (r *reopener) reopen() (done bool) {
 	missing, why := r.missing()
 	if len(missing) > 0 && r.told == 0 {
-		r.m.o.Logger.Warn("partitions are offline for want of space or file handles, or because"+
-			" reads fail; they are opened as soon as possible",
+		r.m.o.Logger.Warn("partitions are offline because disk space or file descriptors have run out,"+
+			" or reads fail; they are opened as soon as possible",
 			zap.Int("partitions", len(missing)), zap.Error(why))
 		r.told = len(missing)
 	}

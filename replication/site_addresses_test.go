@@ -85,7 +85,7 @@ func TestAWholeClusterMoves(t *testing.T) {
 				s.stop(b...)
 				for i := range b {
 					b[i] = s.start(flags(int32(i+1), i+11, join(i+1)...), b[i])
-					s.pass(time.Second) // Its knocks are over before the next one listens.
+					s.pass(time.Second) // Its join requests are over before the next one listens.
 				}
 				s.whole(b...)
 				s.until("clients are told the new addresses", func() bool {

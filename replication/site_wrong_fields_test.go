@@ -59,7 +59,7 @@ func garble(rng *rand.Rand) func(frame []byte) []byte {
 		if frame[1] == kindHeartbeat {
 			oneIn = 10
 		}
-		// A valid response to a knock can refuse a broker, or give it any life.
+		// A valid response to a join request can refuse a broker, or give it any life.
 		if frame[1] == kindGroup || frame[1] == kindStanding || at < 0 || rng.IntN(oneIn) > 0 {
 			return frame
 		}

@@ -83,11 +83,12 @@ func problemReading(name, summary string, groups []cluster.GroupReport, all int)
 	}
 }
 
-// brokersReading says which brokers are down. That refuses nothing while most are up.
+// brokersReading says which brokers are down. Writes go on while a majority is up.
 func brokersReading(c *cluster.Report) condition.Reading {
 	r := condition.Reading{
 		Name: "brokers",
-		Do:   "start what is down, or mend the network; chronos cluster status says what is at risk",
+		Do: "start the brokers that are down, or repair the network; chronos cluster status shows what" +
+			" is at risk",
 	}
 	down := c.Down()
 	if len(down) == 0 {

@@ -40,8 +40,9 @@ func (b *Broker) addressTaken(image *metadata.Image, newcomer *metadata.Broker) 
 }
 
 // mayUse reports whether a broker may be running at the addresses that the metadata has for it. A
-// broker that has just been admitted has knocked, but sends no heartbeats yet. The knock of another
-// process says nothing about those addresses: it may have swapped them with the newcomer.
+// broker that has just been admitted has sent a join request, but no heartbeats yet. The join
+// request of another process says nothing about those addresses: it may have swapped them with the
+// newcomer.
 func (b *Broker) mayUse(known *metadata.Broker) bool {
 	if b.hears(known.Node) {
 		return known.Node == b.o.Node && known.PeerAddr == b.o.PeerAddr ||
@@ -54,13 +55,13 @@ func (b *Broker) mayUse(known *metadata.Broker) bool {
 	return b.now() < silenceTicks || last.token == known.Token && b.now() < last.at+silenceTicks
 }
 
-// knocked is the last knock of a newcomer.
+// knocked is the last join request of a newcomer.
 type knocked struct {
 	token string
 	at    ticks
 }
 
-// noteKnock remembers when a newcomer has last knocked.
+// noteKnock remembers the time of a newcomer's last join request.
 func (b *Broker) noteKnock(newcomer *metadata.Broker) {
 	b.contacts.mu.Lock()
 	defer b.contacts.mu.Unlock()

@@ -170,8 +170,8 @@ func (v *View) Writable(id metadata.ReplicaGroupID) (int32, []metadata.Partition
 	return l.Node, leader.Offline
 }
 
-// problemOf judges a group. underMinimum is how many of its partitions have fewer replicas in sync
-// than their min.insync.replicas.
+// problemOf returns a group's problem. underMinimum is how many of its partitions have fewer
+// replicas in sync than their min.insync.replicas.
 func (v *View) problemOf(g *metadata.ReplicaGroup, underMinimum int) Problem {
 	l := v.Leadership(g.ID)
 	p := Problem{Cause: v.leaderCause(g.ID), Partitions: g.Partitions}

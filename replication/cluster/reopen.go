@@ -37,8 +37,8 @@ func (b *Broker) hasMemberToReopen() bool {
 	return false
 }
 
-// succeed closes the member whose place this one takes. If that is the same life, its own log has
-// to be whole without the commit journal, so no error passes.
+// succeed closes the member whose place this one takes. If both are the same member, its Raft log
+// has to be complete without the commit journal, so every error is fatal.
 func (b *Member) succeed(old *Member, self metadata.Member) error {
 	err := old.Close()
 	if old.self != self {

@@ -270,7 +270,7 @@ func (b *Broker) fallBack(id metadata.ReplicaGroupID, r *runner, w *repairWork) 
 	i := slices.IndexFunc(w.suspects, func(s suspect) bool {
 		return s.err != nil && (s.log.id != ownLogID || w.pause == ticksIn(repairPauseMax))
 	})
-	if i < 0 && len(w.suspects) > 0 { // Read errors may pass, and the own log is being rewritten.
+	if i < 0 && len(w.suspects) > 0 { // Read errors may pass, and the Raft log is being rewritten.
 		return
 	}
 	// The source may have repaired itself, so one more attempt follows its verification.

@@ -124,7 +124,7 @@ func (b *Broker) describeLeading(state *MemberState, s *group.Status) {
 	state.Voters, state.InSync = nodesOf(s.Voters), nodesOf(s.InSync)
 	state.CommitsNothing = now-l.movedAt >= commitPatience
 	state.Offline = l.offline[:min(len(l.offline), offlineNamedMax)]
-	// A member stands aside while its reads fail, and leads on only if no other member can.
+	// A member avoids leadership while its reads fail, and keeps leading only if no other member can.
 	if m := b.Member(state.Group); m != nil && s.Condition == group.Aside {
 		state.CannotAppend = m.cannotAppend()
 	}

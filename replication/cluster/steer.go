@@ -57,8 +57,8 @@ func (b *Broker) stopUnlessNeeded() {
 		!isNeeded(image, v, b.o.Node, &standing{})
 	switch {
 	case isSpare || mutant.On(mutant.NeededBrokerExits):
-		b.node.OnFailure(fmt.Errorf("%w: its copy of the metadata is %s; start it with an empty data"+
-			" directory, which the others fill again", ErrRefused, s.Condition))
+		b.node.OnFailure(fmt.Errorf("%w: its replica of the metadata is %s; start it with an empty data"+
+			" directory, which is rebuilt from the other brokers", ErrRefused, s.Condition))
 	case !b.commands.steering.isStayLogged && b.now() >= b.commands.steering.followedAt+electionTicks:
 		b.commands.steering.isStayLogged = true
 		b.o.Logger.Error("this broker cannot follow the metadata, and the other brokers cannot do"+

@@ -97,8 +97,8 @@ func (b *Broker) tend() {
 	case err != nil && !partition.IsTransient(err):
 		b.node.OnFailure(err)
 	case err != nil && before == nil:
-		b.o.Logger.Warn("partitions cannot be opened for want of space or file handles, or because"+
-			" reads fail; their groups go on without this broker meanwhile", zap.Error(err))
+		b.o.Logger.Warn("partitions cannot be opened because disk space or file descriptors have run"+
+			" out, or reads fail; their groups go on without this broker meanwhile", zap.Error(err))
 	}
 	b.finishRecovery(b.followed.Load())
 	b.commands.Enlist()
@@ -136,7 +136,7 @@ func (b *Broker) follow(image *metadata.Image, isAll bool) error {
 }
 
 // makeMembers gives the broker a member for each group that names it, and says whether one is new.
-// One that a later life takes the place of is closed, and so is one that is to be opened again.
+// A member that has been replaced is closed, and so is one that is to be opened again.
 func (b *Broker) makeMembers(image *metadata.Image) (isOther bool, err error) {
 	self := b.identity()
 	if why := banOf(image, b.member()); why != "" {

@@ -12,8 +12,8 @@ import (
 )
 
 // Who leads is not in the metadata: each broker tells all others how its groups stand, and of each
-// group the leader with the highest term is right. So a death changes nothing that has to be agreed
-// on.
+// group the leader with the highest term is right. So a broker failure changes nothing that needs
+// consensus.
 
 const (
 	// newsTicks is the time between two news, unless something happens.

@@ -35,7 +35,7 @@ func (g *Group) forgetMarks() error {
 }
 
 // oldHalf returns where the older half of the marks ends, if they are too many and it is applied.
-// For a rewrite of the own log it returns the end of all that are applied.
+// For a rewrite of the Raft log it returns the end of all that are applied.
 func (g *Group) oldHalf() (end Index) {
 	l := &g.marks
 	if g.intake.rewrites.Load() {

@@ -18,7 +18,7 @@ import (
 type health struct {
 	lost      Condition // Damaged, Outdated or Out; else Fit
 	fullUntil tick
-	// unreadableUntil is how long it stands aside because a read has failed.
+	// unreadableUntil is how long it avoids leadership because a read has failed.
 	unreadableUntil tick
 	clock           clockVerdict
 	// leaderAt is when it last knew of a leader, warnedAt when it last told of bad bytes.

@@ -17,7 +17,7 @@ var ErrOtherMember = errors.New("the disk is another member's")
 // Open recovers a member, or makes one. The host's partitions are open, and follow. The first
 // Advance cuts their logs to the newest mark, and tells them what is committed.
 //
-// A member whose own log is corrupt cannot be opened, except with Options.SurvivesCorruptLog. One
+// A member whose Raft log is corrupt cannot be opened, except with Options.SurvivesCorruptLog. One
 // that has lost bytes of its partitions is opened, and is Damaged.
 func Open(o Options) (*Group, error) {
 	o.ensureDefaults()
@@ -40,7 +40,7 @@ func openIntact(o Options) (*Group, error) {
 	return open(o, (*Group).recover)
 }
 
-// open opens the own log, and lets load fill the member from it.
+// open opens the Raft log, and lets load fill the member from it.
 func open(o Options, load func(g *Group) error) (*Group, error) {
 	g := &Group{o: o, peers: map[MemberID]*peer{}, replicas: newReplicaWork()}
 	g.marks.windowRoom, g.tiebreak.from = g.windowRoom, silenceTicks

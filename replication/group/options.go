@@ -41,7 +41,7 @@ const (
 	returnTicks = 2 * electionTicks
 	// fullTicks is how long a disk counts as full after it has refused something.
 	fullTicks = 10 * electionTicks
-	// unreadableTicks is how long a member stands aside after a read has failed.
+	// unreadableTicks is how long a member avoids leadership after a read has failed.
 	unreadableTicks = 3 * electionTicks
 )
 
@@ -67,7 +67,7 @@ type Options struct {
 	// Succeeds, if not nil, says whether one member is there in the place of another. Nobody loses a
 	// place or a vote then but to such a one: a wish that asks for it is from before that member came.
 	Succeeds func(later, earlier MemberID) bool
-	// SurvivesCorruptLog lets Open replace a corrupt own log by one that says Outdated. The journal
+	// SurvivesCorruptLog lets Open replace a corrupt Raft log by one that says Outdated. The journal
 	// must hold no entries of that log, which is so when the process starts.
 	SurvivesCorruptLog bool
 	// PeerKind, if not nil, says whether a member can be asked for its last entry. By default all can.

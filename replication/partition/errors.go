@@ -95,7 +95,7 @@ func (p *Partition) report(err error) {
 }
 
 // readError takes a partition offline in which a read found corruption: a corrupt batch is never
-// skipped. A read error and a want of file handles pass.
+// skipped. A read error and a lack of file descriptors are transient.
 func (p *Partition) readError(err error) error {
 	if IsTransient(err) {
 		return fmt.Errorf("%w: partition %s: %w", ErrStorage, p.Name(), err)

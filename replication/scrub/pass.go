@@ -22,7 +22,7 @@ const (
 	startPause = time.Minute
 	// savePause is how much reading a crash can make the scrub repeat.
 	savePause = time.Minute
-	// spotPause is the time between two looks at a spot.
+	// spotPause is the time between two checks of a spot.
 	spotPause = 5 * time.Second
 	// spotsMax bounds the spots. With so many the pass waits.
 	spotsMax = 256

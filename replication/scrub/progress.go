@@ -34,7 +34,7 @@ type span struct {
 	From, End log.Offset
 
 	log     *log.Log // nil: it has to be looked up
-	finding *Finding // at From; nil after a read error, or before the first look
+	finding *Finding // at From; nil after a read error, or before the first check
 	dueAt   time.Duration
 }
 

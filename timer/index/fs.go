@@ -137,7 +137,7 @@ func (f retryFile) ReadAt(p []byte, off int64) (n int, err error) {
 // index fails and is rebuilt from the logs at the next start.
 const readRetriesMax = int(time.Minute / spaceRetry)
 
-// retry calls op until it meets no full disk, no want of file handles and no read error.
+// retry calls op until it meets no full disk, no lack of file descriptors and no read error.
 func (d *database) retry(name string, op func() error) error {
 	for retries := 0; ; retries++ {
 		err := op()

@@ -86,7 +86,7 @@ func Line(c condition.Condition) string {
 	return fmt.Sprintf("%s: %s; %s", c.Name, c.What, c.Do)
 }
 
-// serveReady answers whether clients should be sent here, and another broker may be stopped.
+// serveReady reports whether clients should be sent here, and another broker may be stopped.
 func (p *Probes) serveReady(w http.ResponseWriter, _ *http.Request) {
 	if ready := p.ready.Load(); !ready {
 		answerProbe(w, false, *p.state.Load())
