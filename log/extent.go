@@ -87,7 +87,7 @@ func (e *Extent) Bytes() int { return int(e.end.pos - e.at.pos) }
 // to be in the processor's cache. After an error, which is ErrTruncated if the log was cut since
 // the batches were found, it returns dst as it was.
 func (e *Extent) Next(dst []byte) ([]byte, error) {
-	run := e.log.newBatchRun(e.seg, e.at, e.end.offset)
+	run := batchRun{seg: e.seg, at: e.at, bound: e.end.offset, epochs: e.log.epochsToCheck()}
 	p, err := e.read(&run, dst)
 	if e.log.truncations.Load() != e.truncations {
 		return dst, fmt.Errorf("read %s at byte %d: %w", e.seg.path, e.at.pos, ErrTruncated)

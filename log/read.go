@@ -117,7 +117,7 @@ func (l *Log) readSegment(dst []byte, r ReadRequest) (segmentRead, error) {
 		}
 		n = batch.HeaderBytes
 	}
-	run := l.newBatchRun(s, at, min(r.Bound, end))
+	run := batchRun{seg: s, at: at, bound: min(r.Bound, end), epochs: l.epochsToCheck()}
 	p, err := run.read(dst, n)
 	if err != nil {
 		return segmentRead{}, err
@@ -175,14 +175,21 @@ type batchRun struct {
 	epochs epochs
 }
 
-// newBatchRun begins a run. In a replicated log it checks the leader epochs, which no CRC covers:
-// a replica that took a wrong one would refuse all later batches.
-func (l *Log) newBatchRun(s *segment, at place, bound Offset) batchRun {
-	run := batchRun{seg: s, at: at, bound: bound}
-	if l.o.EpochsWithBatches && !mutant.On(mutant.WrongEpochSent) {
-		run.epochs = *l.epochs.Load()
+// epochsToCheck returns the leader epochs of a replicated log, and otherwise nil. No CRC covers the
+// epoch of a batch, and a replica that took a wrong one would refuse all later batches.
+func (l *Log) epochsToCheck() epochs {
+	if !l.o.EpochsWithBatches || mutant.On(mutant.WrongEpochSent) {
+		return nil
 	}
-	return run
+	return *l.epochs.Load()
+}
+
+// check returns an error if a batch has another leader epoch than its offset was written in.
+func (e epochs) check(b batch.Batch) error {
+	if epoch, isKnown := e.at(b.BaseOffset()); isKnown && epoch != b.LeaderEpoch() {
+		return wrongEpoch(b)
+	}
+	return nil
 }
 
 // read appends up to n bytes of the segment to dst, of which those up to the run's place are whole
@@ -228,8 +235,8 @@ func (r *batchRun) check(p []byte) (ended bool, err error) {
 		if b.LastOffset() >= r.bound {
 			break
 		}
-		if epoch, isKnown := r.epochs.at(b.BaseOffset()); isKnown && epoch != b.LeaderEpoch() {
-			return false, wrongEpoch(b)
+		if err := r.epochs.check(b); err != nil {
+			return false, err
 		}
 		p = rest
 		r.at = place{offset: b.LastOffset() + 1, pos: r.at.pos + int64(len(b))}

@@ -15,10 +15,14 @@ import (
 func (l *Log) Batches(from, to Offset, fn func(b batch.Batch) error) error {
 	return l.eachSegment(from, to, func(s *segment, at place, end Offset) (Offset, error) {
 		sc := &scanner{seg: s, pos: at.pos, size: s.size.Load()}
+		epochs := l.epochsToCheck()
 		for at.offset < end {
 			b, err := sc.next()
 			if err == nil {
 				err = checkBatch(s, b, at.offset)
+			}
+			if err == nil && b.BaseOffset() < end {
+				err = epochs.check(b)
 			}
 			if err != nil {
 				return at.offset, scanError(s, at.pos, err)

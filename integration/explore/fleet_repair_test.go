@@ -150,6 +150,11 @@ func TestStartsMeetCorruptionOnAllReplicas(t *testing.T) {
 func TestACorruptLeaderEpochIsNotCopied(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		flipInBatch(m[0], v.segment(), 2, 13)
+		p, err := m[0].m.Partition(v.topic.ID, 0)
+		m[0].check(err)
+		if err := p.ReadAll(0, func(batch.Batch) error { return nil }); !errors.Is(err, log.ErrCorrupt) {
+			v.fail("a scan ends with %v", err)
+		}
 		v.wipe(m[2])
 		v.start(m[2])
 		v.until("it is repaired", func() bool { return m[0].broker.Repairs() == 1 })
