@@ -45,6 +45,20 @@ func TestEmptiedFoundersDoNotBootstrapBesideALaterBroker(t *testing.T) {
 	})
 }
 
+func TestTheRefusalOfABrokerThatWentDownIsForgotten(t *testing.T) {
+	onSite(t, func(s *site) {
+		b := s.grow(3)
+		s.stop(b[1])
+		again := s.start(flags(2, 2, 3), nil)
+		s.pass(500 * time.Millisecond) // Broker 3 does not miss broker 2 yet, and refuses its id.
+		s.stop(b[2])
+		s.pass(10 * time.Second)
+		third := s.start(flags(3, 3, 1), b[2])
+		s.must(nil, s.outcome(again))
+		s.whole(b[0], again, third)
+	})
+}
+
 func TestABrokerWithoutSeedsDoesNotBecomeANewMember(t *testing.T) {
 	onSite(t, func(s *site) {
 		b := s.grow(3)

@@ -90,7 +90,7 @@ func (b *Broker) Enter(ctx context.Context, disk Disk, hasData bool) (Entry, err
 	}
 	b.isNew = true
 	for round, inUse := 0, 0; ; round++ {
-		heard := b.standings()
+		heard := b.takeStandings()
 		entry, self, err := b.judgeStandings(heard, hasData)
 		if errors.Is(err, errInUse) && inUse < inUseKnocks {
 			inUse, err = inUse+1, nil
@@ -311,6 +311,22 @@ func (b *Broker) standings() map[int32]*standing {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return maps.Clone(b.mu.standings)
+}
+
+// takeStandings is standings, but it returns a refusal that may pass only once. Its sender may go
+// down, and would then never take it back.
+func (b *Broker) takeStandings() map[int32]*standing {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	heard := maps.Clone(b.mu.standings)
+	for node, s := range heard {
+		if s.Refusal != "" && !s.IsFinal {
+			rest := *s
+			rest.Refusal = ""
+			b.mu.standings[node] = &rest
+		}
+	}
+	return heard
 }
 
 func (b *Broker) takeStanding(sender identity, s *standing) {
