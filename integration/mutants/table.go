@@ -226,6 +226,7 @@ var hunts = []hunt{
 	{mutant.UnreadableIsMissing, explorer, "TestAReadErrorAtAStartIsRetried"},
 	{mutant.VerdictKept, explorer, "TestAStartClearsAVerdictOnlyIfTheBytesAreIntact"},
 	{mutant.VerdictDropped, explorer, "TestAStartClearsAVerdictOnlyIfTheBytesAreIntact"},
+	{mutant.FirstVoteToAnyLog, groups, "TestTheNewestBackupWinsTheFirstElection"},
 	{mutant.VoteIgnoresCommit, explorer, "TestRestoredVotersKeepWhatALearnerHasApplied"},
 	{mutant.OtherHistoryFollows, explorer, "TestAMemberDoesNotFollowAnotherHistory"},
 	{mutant.ManifestUnchecked, "timer/index", "TestAFlippedBitInTheManifestNeverLeavesAnOlderIndex"},

@@ -4,10 +4,14 @@ package mutant
 const (
 	// VoteIgnoresCommit votes for a candidate that lacks an entry which a peer knows to be committed.
 	VoteIgnoresCommit Name = "vote-ignores-commit"
+	// FirstVoteToAnyLog votes after a start although a third voter has a newer log.
+	FirstVoteToAnyLog Name = "first-vote-to-any-log"
 	// OtherHistoryFollows lets a member follow a leader that has replaced its committed entries.
 	OtherHistoryFollows Name = "other-history-follows"
 	// ManifestUnchecked opens a schedule index whose manifest has a corrupt record.
 	ManifestUnchecked Name = "manifest-unchecked"
 )
 
-var ofRestoredDisks = []Name{VoteIgnoresCommit, OtherHistoryFollows, ManifestUnchecked}
+var ofRestoredDisks = []Name{
+	VoteIgnoresCommit, FirstVoteToAnyLog, OtherHistoryFollows, ManifestUnchecked,
+}

@@ -61,6 +61,7 @@ func (g *Group) take(m *Message) error {
 		return g.handleLastEntryRequest(m.From, body)
 	case *LastEntryResponse:
 		g.handleLastEntryResponse(m.From, body)
+		g.noteLastEntry(m.From, body.Last)
 		return nil
 	}
 	if g.health.lost >= Outdated {
@@ -92,7 +93,7 @@ func (g *Group) takeRaft(m *Raft) error {
 	switch t := m.GetType(); {
 	case m.GetTerm() < term:
 	case g.asksJoinerToVote(m.Message), g.witnesses.holdsBack(m.Message), g.refusesVote(m.Message),
-		g.candidateLacksCommit(m.Message):
+		g.candidateLacksCommit(m.Message), g.awaitsNewerLog(m.Message):
 		return nil
 	case t == pb.MsgTimeoutNow && g.condition() != Fit:
 		return nil

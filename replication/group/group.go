@@ -54,6 +54,8 @@ type Group struct {
 	haste    haste
 	// witnesses could know this disk for an old one.
 	witnesses witnesses
+	// firstElection prefers the newest log after a start.
+	firstElection firstElection
 	// torn is not nil while a torn last write restricts this member's votes.
 	torn     *tornWrite
 	tiebreak tiebreak

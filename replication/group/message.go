@@ -97,10 +97,10 @@ type SourceLog struct {
 }
 
 // LastEntryRequest asks a member for the last entry of its Raft log. A member sends it after a torn
-// write, and only to peers of the kind PeerCurrent.
+// write and before its first vote, and only to peers of the kind PeerCurrent.
 type LastEntryRequest struct {
 	Nonce uint64
-	// Last is the sender's last mark.
+	// Last is the sender's last mark if it may have lost some, and otherwise math.MaxInt64.
 	Last Index
 }
 

@@ -85,6 +85,7 @@ func (g *Group) takeHello(from MemberID, h *Hello) {
 	if g.mayGo(from) {
 		g.send(from, &Dismissal{})
 	}
+	g.askBeforeFirstVote(from)
 }
 
 // clockVerdict is what a member thinks of its clock.

@@ -2,7 +2,10 @@ package group
 
 import (
 	"fmt"
+	"math"
+	"slices"
 
+	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -21,6 +24,82 @@ func (g *Group) candidateLacksCommit(m *pb.Message) bool {
 	}
 	for id, p := range g.peers {
 		if p.isHere(g.now) && p.applied > Index(m.GetIndex()) && g.marks.applied.has(id) {
+			return true
+		}
+	}
+	return false
+}
+
+// firstElection is what a member keeps from its start until it knows a leader. The newest backup
+// may hold an acknowledged entry that none of the restored disks knows to be committed. So the
+// first vote after a start goes only to the newest log among the voters that can lead.
+type firstElection struct {
+	isOver bool
+	// since is the tick after the first request for a vote; 0 before it.
+	since tick
+	last  map[MemberID]EntryID // of the other voters
+}
+
+// firstElectionTicks bounds the preference, in case that voter does not win. It leaves a reluctant
+// member the time to stand more than once.
+const firstElectionTicks = 2 * reluctanceTicks
+
+// canLead reports whether a peer is a voter that could be elected now, and can be asked.
+func (g *Group) canLead(id MemberID) bool {
+	p := g.peers[id]
+	return p != nil && p.isHere(g.now) && p.condition < Copying &&
+		slices.Contains(g.marks.applied.voters(), id) && g.peerKind(id) == PeerCurrent
+}
+
+// askBeforeFirstVote asks a peer for its last entry. The request claims no loss of entries.
+func (g *Group) askBeforeFirstVote(id MemberID) {
+	f := &g.firstElection
+	if g.raft.BasicStatus().Lead != raft.None || f.since > 0 && g.now >= f.since+firstElectionTicks {
+		*f = firstElection{isOver: true}
+	}
+	if !f.isOver && g.health.lost < Outdated && g.canLead(id) {
+		g.send(id, &LastEntryRequest{Last: math.MaxInt64})
+	}
+}
+
+// noteLastEntry records a response. A member whose log is newer than a peer's stands at once,
+// because the preferred leader may be refused.
+func (g *Group) noteLastEntry(from MemberID, last EntryID) {
+	f := &g.firstElection
+	if f.isOver || !g.canLead(from) {
+		return
+	}
+	if f.last == nil {
+		f.last = map[MemberID]EntryID{}
+	}
+	_, isKnown := f.last[from]
+	if f.last[from] = last; !isKnown && g.o.Prefers && last.isBefore(g.marks.idOf(g.marks.last())) &&
+		g.now >= g.haste.until {
+		g.hurry(0)
+	}
+}
+
+// awaitsNewerLog reports whether a message asks for this member's first vote, while a third voter
+// has a newer log than the candidate, or has not said yet what it has. A vote, unlike a pre-vote,
+// is not requested again soon, so it is held.
+func (g *Group) awaitsNewerLog(m *pb.Message) bool {
+	f, t := &g.firstElection, m.GetType()
+	if f.isOver || t != pb.MsgPreVote && t != pb.MsgVote || mutant.On(mutant.FirstVoteToAnyLog) {
+		return false
+	}
+	if f.since == 0 {
+		f.since = g.now + 1
+	}
+	candidate := EntryID{Term(m.GetLogTerm()), Index(m.GetIndex())}
+	for _, id := range sortedKeys(g.peers) {
+		switch last, isKnown := f.last[id]; {
+		case id == MemberID(m.GetFrom()) || !g.canLead(id):
+		case isKnown && candidate.isBefore(last):
+			return true
+		case !isKnown && g.now < f.since+witnessTicks:
+			if t == pb.MsgVote {
+				g.witnesses.held = appendBounded(g.witnesses.held, m, heldMax)
+			}
 			return true
 		}
 	}

@@ -153,7 +153,7 @@ func TestAVoteThatWasHeldBackIsGiven(t *testing.T) {
 			w.fail("member 3 does not wait for a vote: %+v", s)
 		}
 		leader.greet()
-		w.loses = func(m *Message) bool { return m.To == 1 }
+		w.loses = func(m *Message) bool { _, isRaft := m.Body.(*Raft); return isRaft && m.To == 1 }
 		if w.settle(); !w.node(3).Status().Leads {
 			w.fail("member 3 does not lead")
 		}
