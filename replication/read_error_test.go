@@ -6,8 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // flipAt flips a bit of a file, some bytes after the first occurrence of a text, and returns its position.
@@ -79,5 +82,31 @@ func TestAPartitionThatAStartCannotReadComesBack(t *testing.T) {
 		n.clock.Advance(time.Hour)
 		n.idle()
 		n.wantValues("old", "new", "staged")
+	}
+}
+
+func TestAnIndexThatFailsFromAReadErrorFailsTheNode(t *testing.T) {
+	n, disk, failures := startFaulty(t)
+	for i := range 40 {
+		recs := make([]rec, 500)
+		for k := range recs {
+			recs[k] = rec{value: "v", delay: at(86_400_000 + i*1000 + k)}
+		}
+		n.append(n.batch(batch.ProducerID(i+5), 0, recs...))
+		n.idle()
+	}
+	n.restartOver(disk, failures)
+	n.idle()
+	// Without an error number the read is not retried, which would take a minute.
+	disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: "*.sst", Err: errors.New("the sector is bad")})
+	err := n.part().Schedule().Dump(func(entry.Entry) bool { return true })
+	if !errors.Is(err, index.ErrFailed) || partition.IsTransient(err) {
+		t.Fatalf("the scan returned %v, want a failure that is not transient", err)
+	}
+	disk.Clear()
+	_, err = n.part().Append(t.Context(), n.record("v", "chronos-schedule-id=a", inAMinute), partition.AppendOptions{})
+	err = errors.Join(err, n.CommitOnce())
+	if _, stepErr := n.DeliverOnce(); len(*failures) == 0 && !errors.Is(stepErr, index.ErrFailed) {
+		t.Fatalf("the failure is not reported: %v", errors.Join(err, stepErr))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 // database is one Pebble database: what is opened, and what serves if that succeeds. Pebble
@@ -131,10 +132,30 @@ func (d *database) fail(err error) {
 	if pebble.IsCorruptionError(err) || errors.Is(err, ErrFailed) {
 		d.noteDamage()
 	}
+	// The failure is final, so callers must not find a cause in it for which they would try again.
+	// Only Open and Close report a shortage as such.
+	if errors.Is(err, vfs.ErrUnreadable) || vfs.IsShortage(err) && d.ix.isServing() {
+		err = errors.New(err.Error())
+	}
 	if !d.failOnce(fmt.Errorf("%w: %s: %w; restart to open or rebuild it", ErrFailed, d.ix.dir, err)) {
 		return
 	}
 	d.ix.logger.Error("schedule index failed", zap.String("dir", d.ix.dir), zap.Error(err))
+}
+
+// isServing reports whether the index has been opened, and is not being closed.
+func (ix *Pebble) isServing() bool {
+	select {
+	case <-ix.closing:
+		return false
+	default:
+	}
+	select {
+	case <-ix.serving:
+		return true
+	default:
+		return false
+	}
 }
 
 // failOnce says whether it is the first failure.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
@@ -24,5 +25,23 @@ func TestTheIndexRetriesAFailedRead(t *testing.T) {
 	}
 	if err := ix.Close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestTheErrorOfAFailedIndexIsNotTransient(t *testing.T) {
+	for name, fault := range map[string]vfs.Fault{
+		// Without an error number the read is not retried, which would take a minute.
+		"read": {Op: vfs.OpRead, Glob: "*.sst", Err: vfs.ErrUnreadable},
+		"sync": {Op: vfs.OpSync, Glob: "*.sst", Err: vfs.ErrNoSpace},
+	} {
+		faulty := vfs.NewFaulty(vfs.NewCrash(1))
+		ix, e := openTestIndex(t, faulty), entryAt(1, 1, 1)
+		faulty.Add(fault)
+		applied := ix.Apply(1, &Change{Add: []entry.Entry{e}, Applied: &Applied{}})
+		flushed := ix.Flush()
+		_, _, read := ix.Get(1, e.Key)
+		if err := errors.Join(applied, flushed, read, ix.Close()); !errors.Is(read, ErrFailed) || log.IsTransient(err) {
+			t.Errorf("%s: got %v, want a failure that is not transient", name, err)
+		}
 	}
 }
