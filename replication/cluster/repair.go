@@ -99,7 +99,13 @@ func (b *Broker) repairMember(id metadata.ReplicaGroupID, r *runner, report *scr
 	b.findSuspects(id, r, w, report)
 	var left []suspect
 	for _, s := range w.suspects {
-		left = append(left, b.mend(id, r, w, s)...)
+		rest := b.mend(id, r, w, s)
+		// A log that was closed for another reason is not known to be intact, and stays a suspect.
+		if s.log.id != ownLogID && r.host.IsDeleted(s.log.id.Partition) {
+			w.hasRepaired = w.hasRepaired || s.err != nil // The corruption has gone with the topic.
+			continue
+		}
+		left = append(left, rest...)
 	}
 	if w.suspects = left; b.life.Err() != nil {
 		return

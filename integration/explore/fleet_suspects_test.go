@@ -1,0 +1,55 @@
+package explore
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/replication/group"
+)
+
+// damageAll corrupts the same batch on some brokers, so that none of them can repair another.
+func (v victim) damageAll(m []*machine) {
+	for _, one := range m {
+		v.flip(one, 2)
+		v.meet(one)
+	}
+	v.rounds(50)
+}
+
+func TestDeletingACorruptTopicEndsItsRepair(t *testing.T) {
+	withVictim(t, func(v victim, m []*machine) {
+		good := v.create(m[0], onBrokers("good", 1, 2, 3))
+		if good.Partitions[0].Group != v.topic.Partitions[0].Group {
+			v.fail("the topics are in different groups")
+		}
+		v.damageAll(m)
+		m[0].check(v.do(m[0], func() error { return m[0].m.DeleteTopic(v.topic.ID) }))
+		v.deleted[v.topic.ID] = true
+		v.until("all members are fit", func() bool {
+			return !slices.ContainsFunc(m, func(one *machine) bool { return v.member(one).Condition != group.Fit })
+		})
+		v.postToAll(good.ID, 1)
+	})
+}
+
+func TestAClosedLogDoesNotCountAsIntact(t *testing.T) {
+	withVictim(t, func(v victim, m []*machine) {
+		closed := m[0].broker.Member(v.topic.Partitions[0].Group).Replica(group.PartitionID(v.topic.Partitions[0].Number))
+		m[0].check(closed.Log(0).Close())
+		v.flip(m[0], 2) // This member stays in service. A damaged one never reports intact logs.
+		isVerified := false
+		v.loses = func(f *frame) bool { // The other brokers keep asking for a verification.
+			isVerified = isVerified || f.from == m[0] && bytes.Contains(f.data, []byte(`"Body":true`))
+			return false
+		}
+		v.damageAll(m[1:])
+		if v.rounds(600); isVerified {
+			v.fail("a corrupt log was taken for intact")
+		}
+		for _, one := range m {
+			v.end(one)
+			v.flip(one, 2)
+		}
+	})
+}
