@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 // truncate stops a broker and cuts the end off its replica, which cannot be repaired in place.
@@ -68,6 +69,22 @@ func TestARecoveryNeedsNoRaftLog(t *testing.T) {
 		v.start(m[0])
 		v.rounds(100)
 		v.mustRecover(m[0])
+		v.converge()
+		v.postToAll(v.topic.ID, 1)
+	})
+}
+
+func TestARaftLogWhoseReadsKeepFailingCostsOneReplica(t *testing.T) {
+	withVictim(t, func(v victim, m []*machine) {
+		v.stop(m[1])
+		v.start(m[1])
+		segments := fmt.Sprint(dataDir, "/groups/", v.topic.Partitions[0].Group, "/*.log")
+		m[1].disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: segments, Err: vfs.ErrIO})
+		v.until("the start ends", m[1].isUp)
+		if v.rounds(100); v.said("Raft log is corrupt") > 0 {
+			v.fail("the Raft log was given up before the error had lasted")
+		}
+		v.until("the replica is rebuilt", func() bool { return v.isRebuilt(m[1]) })
 		v.converge()
 		v.postToAll(v.topic.ID, 1)
 	})

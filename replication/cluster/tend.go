@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/scrub"
 )
 
 // tending is what tend remembers.
@@ -62,9 +63,8 @@ func (b *Broker) groupOptions(
 	o := group.Options{
 		ID: memberID(self), Transport: transport{b, id}, Prefers: true, Succeeds: b.supersedes,
 		IsQuiet: id != metadata.MetadataGroup, Logger: b.o.Logger.With(zap.Uint32("group", uint32(id))),
-		PeerKind:           func(peer group.MemberID) group.PeerKind { return b.peerKind(id, peer) },
-		CheckPosition:      checkPosition,
-		SurvivesCorruptLog: id != metadata.MetadataGroup && !b.isOpen.Load(),
+		PeerKind:      func(peer group.MemberID) group.PeerKind { return b.peerKind(id, peer) },
+		CheckPosition: checkPosition,
 	}
 	g := image.ReplicaGroup(id)
 	if g == nil {
@@ -173,8 +173,12 @@ func (b *Broker) openMember(m *Member, g *metadata.ReplicaGroup, image *metadata
 	if err := b.removeEarlierLives(g.ID, m.renewal); err != nil {
 		return err
 	}
-	err := m.Open(b.disk, ownFolder(g.ID, m.renewal), b.o.Limits, b.groupOptions(g.ID, image, m.self))
-	if err != nil {
+	folder, o := ownFolder(g.ID, m.renewal), b.groupOptions(g.ID, image, m.self)
+	// Only a member that is opened again after a repair has been open in this process.
+	o.SurvivesCorruptLog = !m.healing.isVerified.Load()
+	raftLog := replicaLog{Stored: log.StoredIn(b.disk.FS, b.disk.FS.PathJoin(b.disk.Dir, folder))}
+	o.HasBadSector = slices.ContainsFunc(b.failuresIn(raftLog), scrub.ReadFailure.IsLasting)
+	if err := m.Open(b.disk, folder, b.o.Limits, o); err != nil {
 		return err
 	}
 	// Twice, for Serve or Leave may come in between.

@@ -23,7 +23,8 @@ func openDespiteCorruption(o Options) (*Group, error) {
 	if _, none := fs.Stat(aside); none != nil {
 		_, isNew := fs.Stat(o.Dir)
 		g, err := openIntact(o)
-		if isNew != nil || !errors.Is(err, log.ErrCorrupt) {
+		isLost := errors.Is(err, log.ErrCorrupt) || o.HasBadSector && log.IsReadError(err)
+		if isNew != nil || !isLost {
 			return g, err
 		}
 		o.Logger.Error("this member's Raft log is corrupt; the member takes no part, and is rebuilt from"+

@@ -68,8 +68,10 @@ type Options struct {
 	// place or a vote then but to such a one: a wish that asks for it is from before that member came.
 	Succeeds func(later, earlier MemberID) bool
 	// SurvivesCorruptLog lets Open replace a corrupt Raft log by one that says Outdated. The journal
-	// must hold no entries of that log, which is so when the process starts.
+	// must hold no entries of that log, which is so until this process has opened it.
 	SurvivesCorruptLog bool
+	// HasBadSector says that a read in Dir keeps failing. A read error then counts as corruption.
+	HasBadSector bool
 	// PeerKind, if not nil, says whether a member can be asked for its last entry. By default all can.
 	PeerKind func(id MemberID) PeerKind
 	// CheckPosition, if not nil, validates a position with bounds that a peer has sent.
