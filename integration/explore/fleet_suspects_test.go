@@ -3,8 +3,11 @@ package explore
 import (
 	"bytes"
 	"slices"
+	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/group"
 )
 
@@ -51,5 +54,29 @@ func TestAClosedLogDoesNotCountAsIntact(t *testing.T) {
 			v.end(one)
 			v.flip(one, 2)
 		}
+	})
+}
+
+func TestAReplicaWhoseIndexFileStaysUnreadableIsRebuilt(t *testing.T) {
+	withVictim(t, func(v victim, m []*machine) {
+		visible := func() *log.Log {
+			p, err := m[1].m.Partition(v.topic.ID, 0)
+			m[1].check(err)
+			return p.Replica().Log(0)
+		}
+		for range 100 { // A segment of a few batches has no index entries.
+			v.postToAll(v.topic.ID, 1)
+		}
+		v.converge()
+		m[1].check(visible().Roll())
+		v.postToAll(v.topic.ID, 1)
+		v.stop(m[1])
+		v.converge()
+		m[1].disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: strings.TrimSuffix(v.segment(), "log") + "index", Err: vfs.ErrIO})
+		_, _ = visible().Stored().Scrub(3, 1)
+		if got := m[1].m.ScrubReport().Unreadable; len(got) != 1 {
+			v.fail("the failed reads are %v", got)
+		}
+		v.until("the replica is rebuilt", func() bool { return v.isRebuilt(m[1]) })
 	})
 }

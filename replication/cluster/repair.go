@@ -61,10 +61,12 @@ type repairWork struct {
 	source         sourceCheck
 }
 
-// suspect is a range of offsets of one log.
+// suspect is a range of offsets of one log, or one of its files.
 type suspect struct {
 	log       replicaLog
 	from, end log.Offset
+	// file, if not empty, is no segment and has a bad sector. Only a rebuild replaces it.
+	file string
 	// err says why the range could not be repaired. It is nil before the first attempt, and after an
 	// error that passes.
 	err error
@@ -142,20 +144,26 @@ func (b *Broker) findSuspects(
 	if len(report.Corrupt)+len(report.Unreadable) == 0 {
 		return
 	}
-	add := func(l replicaLog, from, end log.Offset) {
-		if !slices.ContainsFunc(w.suspects, func(s suspect) bool { return s.log.id == l.id }) {
-			w.suspects = append(w.suspects, suspect{log: l, from: from, end: end})
+	add := func(found suspect) {
+		if !slices.ContainsFunc(w.suspects, func(s suspect) bool {
+			return s.log.id == found.log.id && s.file == found.file
+		}) {
+			w.suspects = append(w.suspects, found)
 		}
 	}
 	for _, l := range b.logsOf(id) {
 		for _, f := range report.Corrupt {
 			if _, ok := l.Holds(f.File); ok {
-				add(l, f.Offset, f.Offset+1)
+				add(suspect{log: l, from: f.Offset, end: f.Offset + 1})
 			}
 		}
 		for _, f := range report.Unreadable {
-			if base, ok := l.Holds(f.Path); ok && base >= 0 && f.IsLasting() {
-				add(l, base, l.end())
+			switch base, ok := l.Holds(f.Path); {
+			case !ok || !f.IsLasting():
+			case base >= 0:
+				add(suspect{log: l, from: base, end: l.end()})
+			default:
+				add(suspect{log: l, file: f.Path, err: f.Err})
 			}
 		}
 	}
@@ -166,6 +174,11 @@ func (b *Broker) findSuspects(
 func (b *Broker) mend(
 	id metadata.ReplicaGroupID, r *runner, w *repairWork, s suspect,
 ) (left []suspect) {
+	if slices.ContainsFunc(b.failuresIn(s.log), func(f scrub.ReadFailure) bool {
+		return f.Path == s.file
+	}) {
+		return []suspect{s}
+	}
 	for s.from < s.end && b.life.Err() == nil {
 		done, err := s.log.Scrub(s.from, checkBytes)
 		if errors.Is(err, io.EOF) {
@@ -183,7 +196,7 @@ func (b *Broker) mend(
 		} else {
 			err = nil
 		}
-		left = append(left, suspect{s.log, s.from, min(done.SegmentEnd, s.end), err})
+		left = append(left, suspect{log: s.log, from: s.from, end: min(done.SegmentEnd, s.end), err: err})
 		s.from = done.SegmentEnd
 	}
 	return left
