@@ -1,12 +1,15 @@
 package timer
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -93,5 +96,28 @@ func TestABusyIndexLetsNamedRecordsGo(t *testing.T) {
 	w.idle()
 	if got := len(w.delivered()); got != 1 {
 		t.Fatalf("%d delivered, want the one that is due", got)
+	}
+}
+
+func TestUpdateIndexDoesNotWaitForAStepBeyondItsDeadline(t *testing.T) {
+	w := newWorld(t, Options{})
+	w.stage(5000)
+	w.commit()
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
+	defer cancel()
+	lockorder.Apart(w.s.step.Lock)
+	result := make(chan error, 1)
+	go func() { result <- w.s.UpdateIndex(ctx, "") }()
+	select {
+	case err := <-result:
+		if !errors.Is(err, ErrIndexBehind) {
+			t.Errorf("got %v, want ErrIndexBehind", err)
+		}
+	case <-time.After(10 * time.Second):
+		t.Error("UpdateIndex still waits for the step")
+	}
+	lockorder.Apart(w.s.step.Unlock)
+	if err := w.s.UpdateIndex(t.Context(), ""); err != nil || w.s.Pending() != 1 {
+		t.Errorf("after the step, %d records are pending: %v", w.s.Pending(), err)
 	}
 }

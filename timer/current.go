@@ -5,14 +5,19 @@ import (
 	"errors"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // ErrIndexBehind means that the index could not be brought up to date in time.
 var ErrIndexBehind = errors.New("the schedule index has not applied all acknowledged records yet")
 
-// updateRetry is the pause before UpdateIndex tries again.
-const updateRetry = 5 * time.Millisecond
+const (
+	// updateRetry is the pause before UpdateIndex tries again.
+	updateRetry = 5 * time.Millisecond
+	// lockRetry is the pause before it tries again to take the step's lock.
+	lockRetry = time.Millisecond
+)
 
 // UpdateIndex applies the staging log to the index up to the high watermark, so that a lookup sees
 // every acknowledged batch. With an id, it applies only as much as a lookup of that id needs. It
@@ -24,11 +29,18 @@ func (s *Schedule) UpdateIndex(ctx context.Context, id string) error {
 		named, _ := s.fence.blocked(staging.HashName(id))
 		to = min(to, named)
 	}
-	if _, applied := s.Waiting(); applied >= to {
+	if s.hasApplied(to) {
 		return nil
 	}
 	for {
-		done, advanced, err := s.followOnce(to)
+		if !s.lockStep(ctx, to) {
+			if s.hasApplied(to) {
+				return nil
+			}
+			return ErrIndexBehind
+		}
+		done, advanced, err := s.followLocked(to)
+		s.step.Unlock()
 		switch {
 		case done || err != nil:
 			return err
@@ -45,11 +57,27 @@ func (s *Schedule) UpdateIndex(ctx context.Context, id string) error {
 	}
 }
 
-// followOnce applies the next part of the staging log, unless the index has it up to an offset. A
+func (s *Schedule) hasApplied(to Offset) bool {
+	_, applied := s.Waiting()
+	return applied >= to
+}
+
+// lockStep takes the step's lock, which a step may hold for as long as the disk makes it wait. It
+// gives up when ctx ends, or when the steps have applied the staging log up to an offset.
+func (s *Schedule) lockStep(ctx context.Context, to Offset) (isLocked bool) {
+	for !s.step.TryLock() {
+		if ctx.Err() != nil || s.hasApplied(to) {
+			return false
+		}
+		// The wait is for another goroutine, which does not depend on the schedule's clock.
+		<-clock.Real().NewTimer(lockRetry).C()
+	}
+	return true
+}
+
+// followLocked applies the next part of the staging log, unless the index has it up to an offset. A
 // schedule that does not lead is done at once, because nobody may trust a lookup there.
-func (s *Schedule) followOnce(to Offset) (done, advanced bool, err error) {
-	s.step.Lock()
-	defer s.step.Unlock()
+func (s *Schedule) followLocked(to Offset) (done, advanced bool, err error) {
 	st := &s.step
 	before := st.applied.Staging
 	if st.failed != nil || st.role != leads || before >= to {
