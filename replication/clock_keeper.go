@@ -27,7 +27,7 @@ func newClockKeeper(m *Manager) *clockKeeper {
 	return &clockKeeper{m: m, wake: make(chan struct{}, 1), quit: make(chan struct{})}
 }
 
-// clockRetry is the pause after something could not be put off: all deliveries wait for it.
+// clockRetry is the pause after something could not be put off: its partition waits for it.
 const clockRetry = time.Second
 
 // nudge never blocks.
@@ -94,19 +94,20 @@ func (k *clockKeeper) tend() bool {
 	}
 	// The crash that comes here leaves a step in the file that is not settled: the next start begins
 	// with it. Without that in the file, it would not know what was put off already.
-	everywhere := true
+	everywhere, isDone := true, true
 	for _, p := range k.m.partitions() {
-		err := p.PutOff(k.quit)
+		err := p.PutOff(mark, k.quit)
 		if errors.Is(err, context.Canceled) {
 			return false
 		}
 		if err != nil {
 			p.JobFailed("putting off what was scheduled while the clock was in doubt", err)
 		}
-		if err != nil && !p.IsClosed() {
-			return false
-		}
+		isDone = isDone && (err == nil || p.IsClosed())
 		everywhere = everywhere && err == nil
+	}
+	if !isDone { // The step stays unsettled, which holds back only the partitions that have failed.
+		return false
 	}
 	// A partition that is out of service comes back with the next start, and has put off nothing.
 	k.m.guard.Settle(mark, everywhere && !k.m.hasOffline())

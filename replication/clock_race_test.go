@@ -9,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -220,4 +223,72 @@ func TestAStepWhileDelaysArePutOff(t *testing.T) {
 		n.pass(time.Minute)
 		n.wantValues("first", "second")
 	}
+}
+
+// The commands of the first topic are not committed while the journal hangs. The second topic needs none.
+func TestAStalledPartitionHoldsBackOnlyItsOwnDeliveries(t *testing.T) {
+	c, disk := clock.NewManual(time.UnixMilli(1_800_000_000_000)), vfs.NewFaulty(vfs.NewCrash(1))
+	core, logs := observer.New(zap.WarnLevel)
+	m, err := Open(Options{
+		DataDir: "/data", FS: disk, Clock: c, MaxClockJump: time.Minute, BootID: "this", Logger: zap.New(core),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	hangs, resume := context.WithCancel(t.Context())
+	defer func() {
+		resume()
+		if err := m.Close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	await := func(what string, isSo func() bool) {
+		t.Helper()
+		for began := time.Now(); !isSo(); runtime.Gosched() {
+			if time.Since(began) > 20*time.Second {
+				t.Fatalf("timed out waiting until %s", what)
+			}
+		}
+	}
+	send := func(n *node, value string) {
+		ack, err := n.part().Append(t.Context(), n.delayed(value, time.Hour), partition.AppendOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		<-ack.Done()
+	}
+	create := func(name string) *node {
+		n := &node{t: t, Manager: m}
+		if n.topic, err = m.CreateTopic(TopicSpec{Name: name, Partitions: 1, ReplicationFactor: -1}, false); err != nil {
+			t.Fatal(err)
+		}
+		send(n, "before")
+		return n
+	}
+	stalled, other := create("a"), create("b")
+	c.Set(c.Now().Add(year))
+	send(stalled, "in doubt")
+	staged := stalled.part().Replica().Log(progress.Staging)
+	end := staged.End()
+	disk.Add(vfs.Fault{Op: vfs.OpWrite, Glob: "/data/journal/*", Before: func(string) { <-hangs.Done() }})
+	m.AcceptClock()
+	await("the commands are appended", func() bool { return staged.End() > end })
+	end = staged.End()
+	c.Advance(5 * time.Second)
+	await("the wait ends", func() bool { return logs.FilterMessageSnippet("was put off").Len() > 0 })
+	await("the other topic delivers", func() bool { return other.part().LogEnd() == 1 })
+	if m.clocks.tend() || staged.End() != end || stalled.part().LogEnd() != 0 {
+		t.Fatal("the stalled partition counts as done, has repeated its commands, or has delivered")
+	}
+	resume()
+	await("the stalled partition delivers", func() bool {
+		m.clocks.nudge()
+		return stalled.part().HighWatermark() > 0
+	})
+	stalled.wantValues("before")
+	c.Advance(time.Hour)
+	await("the delay is over", func() bool {
+		m.wakeSchedules()
+		return stalled.part().HighWatermark() == 2
+	})
 }

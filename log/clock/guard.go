@@ -42,6 +42,7 @@ type GuardOptions struct {
 type view struct {
 	apart  time.Duration // time of day minus running time, at the last look
 	server time.Duration // the server's time minus the running time
+	made   int           // steps so far
 	history
 }
 
@@ -112,7 +113,9 @@ func (g *Guard) look(then func(t *trust, at reading)) *view {
 	if then != nil {
 		then(t, at)
 	}
-	v := &view{apart: at.running, server: t.followed + at.running - at.apart, history: t.history}
+	v := &view{
+		apart: at.running, server: t.followed + at.running - at.apart, made: t.made, history: t.history,
+	}
 	g.view.Store(v)
 	g.mu.Unlock()
 	if change != Unchanged {
@@ -158,9 +161,13 @@ func (g *Guard) NowFor(keep time.Duration) UnixMs {
 
 // Trusts says whether what is due by Now may be delivered: the clock is believed, and what a step
 // of it would have brought forward was put off.
-func (g *Guard) Trusts() bool {
+func (g *Guard) Trusts() bool { return g.TrustsAfter(0) }
+
+// TrustsAfter is Trusts for a caller that has put off its own records for a mark of Unsettled. It
+// need not wait for the others.
+func (g *Guard) TrustsAfter(mark int) bool {
 	_, _, v := g.glance()
-	return v.doubt == NoDoubt && v.settled == len(v.steps)
+	return v.doubt == NoDoubt && (v.settled == len(v.steps) || mark != 0 && mark == v.made)
 }
 
 // Elapsed implements Clock.
@@ -254,8 +261,7 @@ func (g *Guard) Late(line uint8, stamp UnixMs) (all time.Duration, before []time
 }
 
 // Unsettled returns a mark of the steps so far if there are some of which nobody has put off yet
-// what they would bring forward; 0 if there are none. Nothing is delivered before Settle has got
-// it.
+// what they would bring forward; 0 if there are none. Trusts is false until Settle has got it.
 func (g *Guard) Unsettled() (mark int) {
 	if v := g.view.Load(); v == nil || v.settled == len(v.steps) {
 		return 0

@@ -288,7 +288,7 @@ func (p *Partition) openStage(l *log.Log, spec *Spec) (*stage, error) {
 		Partition: index.PartitionNumber(p.number),
 		Staging:   l, Visible: p.log,
 		Index: p.node.Index, Clock: p.node.Clock,
-		Sink: sink{p}, Trusts: p.node.Clock.Trusts,
+		Sink: sink{p}, Trusts: p.trustsClock,
 		TickMs: p.node.TickMs, WheelSlots: p.node.WheelSize,
 		MaxBatchBytes: func() int { return int(p.config.Load().MaxMessageBytes) },
 		Codec: func() (compression.Codec, compression.Level, bool) {

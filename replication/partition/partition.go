@@ -64,6 +64,8 @@ type Partition struct {
 	closed     atomic.Bool   // mu.closed is set
 	ended      chan struct{} // closed when closed is set
 	traffic    traffic
+	// putOffFor is the last mark of the clock's steps for which PutOff has succeeded.
+	putOffFor atomic.Int64
 
 	// compacting is held during a compaction, which lasts.
 	compacting lockorder.Mutex[lockorder.PartitionCompacting]

@@ -131,7 +131,7 @@ func (p *Partition) route(b batch.Batch, sum *batch.ControlSummary, how *produce
 	how.hasScheduleHeaders = sum.Schedules > 0
 	how.txnStaged = b.IsTransactional() && sum.Control > 0
 	how.mixed = how.hasScheduleHeaders && sum.Schedules < sum.Records
-	how.showDue = how.mixed && !how.txnStaged && p.node.Clock.Trusts()
+	how.showDue = how.mixed && !how.txnStaged && p.trustsClock()
 	if how.hasScheduleHeaders || how.txnStaged {
 		how.kind = progress.Staging
 	}

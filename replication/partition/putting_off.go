@@ -3,6 +3,8 @@ package partition
 import (
 	"context"
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -14,6 +16,8 @@ import (
 type doubted struct {
 	from batch.Offset // of the first batch that may have some
 	to   batch.Offset // one past the base of the last one
+	// overdue is the end of the staging log at the time when PutOff last gave up waiting.
+	overdue batch.Offset
 }
 
 // noteDoubtedLocked takes a batch that is about to be appended to the staging log.
@@ -31,9 +35,34 @@ func (p *Partition) noteDoubtedLocked(info *staging.Info) {
 // putOffMax bounds the commands of one batch.
 const putOffMax = 4096
 
+// putOffPatience bounds the wait for one batch of commands.
+const putOffPatience = 5 * time.Second
+
+// errPutOffStalled is transient: the partition delivers nothing, and is asked again.
+var errPutOffStalled = fmt.Errorf("%w: the schedule has not applied its commands within %v",
+	ErrStorage, putOffPatience)
+
+// trustsClock reports whether this partition may deliver what is due.
+func (p *Partition) trustsClock() bool { return p.node.Clock.TrustsAfter(int(p.putOffFor.Load())) }
+
 // PutOff puts off what the staging log has of records that would come too early, as the clock has
-// stepped ahead since. Deliveries are held back until all partitions have done it.
-func (p *Partition) PutOff(quit <-chan struct{}) error {
+// stepped ahead since. mark comes from the guard's Unsettled. The partition's deliveries are held
+// back until it has succeeded.
+func (p *Partition) PutOff(mark int, quit <-chan struct{}) error {
+	if p.putOffFor.Load() == int64(mark) {
+		return nil
+	}
+	if err := p.putOff(quit); err != nil {
+		return err
+	}
+	p.putOffFor.Store(int64(mark))
+	if s := p.Schedule(); s != nil {
+		s.Wake()
+	}
+	return nil
+}
+
+func (p *Partition) putOff(quit <-chan struct{}) error {
 	s := p.stage.Load()
 	if s == nil || !p.leads.Load() {
 		return nil
@@ -44,6 +73,9 @@ func (p *Partition) PutOff(quit <-chan struct{}) error {
 	p.mu.Unlock()
 	if todo.to == 0 {
 		return nil
+	}
+	if _, applied := s.schedule.Waiting(); applied < todo.overdue {
+		return errPutOffStalled // More commands would only pile up behind the earlier ones.
 	}
 	// Before the walk: a step that comes during it has not put off what the walk has passed.
 	_, line := p.node.Clock.Stamp()
@@ -66,7 +98,7 @@ func (p *Partition) PutOff(quit <-chan struct{}) error {
 		}
 		for len(commands) > 0 {
 			n := min(len(commands), putOffMax)
-			if _, err := p.Command(ctx, commands[:n]); err != nil {
+			if err := p.commandInTime(ctx, s, commands[:n]); err != nil {
 				return err
 			}
 			commands = commands[n:]
@@ -79,6 +111,25 @@ func (p *Partition) PutOff(quit <-chan struct{}) error {
 		p.mu.doubted = doubted{} // else another step may follow, for which they are looked at again
 	}
 	return nil
+}
+
+// commandInTime is Command, and waits for putOffPatience at most.
+func (p *Partition) commandInTime(ctx context.Context, s *stage, commands []staging.Command) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if !p.node.Manual { // There the caller makes the steps itself.
+		defer p.node.Clock.AfterFunc(putOffPatience, func() { cancel(errPutOffStalled) }).Stop()
+	}
+	_, err := p.Command(ctx, commands)
+	if !errors.Is(err, context.Canceled) || !errors.Is(context.Cause(ctx), errPutOffStalled) {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.leads.Load() { // A follower's log may be cut.
+		p.mu.doubted.overdue = s.log.End()
+	}
+	return errPutOffStalled
 }
 
 // errPutOffEnough ends a walk whose commands are a batch full.
