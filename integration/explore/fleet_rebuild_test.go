@@ -89,3 +89,29 @@ func TestARaftLogWhoseReadsKeepFailingCostsOneReplica(t *testing.T) {
 		v.postToAll(v.topic.ID, 1)
 	})
 }
+
+func TestOnlyAnOlderVersionCountsAsVerifiedWithoutAResponse(t *testing.T) {
+	withVictim(t, func(v victim, m []*machine) {
+		replace := func(f *frame, old, with string) { f.data = bytes.Replace(f.data, []byte(old), []byte(with), 1) }
+		wantKept := func(why string) {
+			if v.rounds(600); v.isRebuilt(m[0]) {
+				v.fail("the replica was dropped although %s", why)
+			}
+		}
+		v.truncate(m[0])
+		v.start(m[0])
+		v.loses = func(f *frame) bool { return bytes.Contains(f.data, []byte(`"verify"`)) }
+		wantKept("the requests were lost")
+		v.loses = func(f *frame) bool {
+			replace(f, `"verify"`, `"absent"`)
+			return false
+		}
+		wantKept("the peers were busy")
+		v.loses = func(f *frame) bool {
+			replace(f, `"verify"`, `"absent"`)
+			replace(f, "and refuses", "and takes no")
+			return false
+		}
+		v.until("the replica is rebuilt", func() bool { return v.isRebuilt(m[0]) })
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/exactjson"
@@ -156,6 +157,19 @@ func (c *Call[A]) Err() error {
 	}
 }
 
+// olderRefusal begins the response of an older version to a verb that it does not know.
+const olderRefusal = "it starts, stops or is busy, and takes no "
+
+// isRefusedByOlderVersion reports whether the call has ended with olderRefusal.
+func (c *Call[A]) isRefusedByOlderVersion() bool {
+	select {
+	case <-c.w.done:
+		return c.w.answer != nil && strings.HasPrefix(c.w.answer.Error, olderRefusal)
+	default:
+		return false
+	}
+}
+
 // Wait returns the answer.
 func (c *Call[A]) Wait(ctx context.Context) (result A, err error) {
 	if err := c.b.wait(ctx, c.w.done, time.Hour); err != nil {
@@ -227,7 +241,8 @@ func (c *calls) serve(from int32, q *question) {
 		defer c.mu.Unlock()
 		c.mu.serving--
 	}) {
-		reply(&answer{Error: fmt.Sprintf("it starts, stops or is busy, and takes no %.40q now", q.Verb)})
+		// The text must differ from olderRefusal.
+		reply(&answer{Error: fmt.Sprintf("it starts, stops or is busy, and refuses %.40q now", q.Verb)})
 	}
 }
 

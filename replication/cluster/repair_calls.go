@@ -38,8 +38,8 @@ const (
 	// intactFor is how long a broker reports a verification, and sourceIntactFor how long the one
 	// that has asked relies on it.
 	intactFor, sourceIntactFor = 3 * repairPauseMax, time.Hour
-	// refusalsMax is after how many refused requests a source counts as unable to verify, as one with
-	// an older version is.
+	// refusalsMax is after how many refused requests a source with an older version counts as
+	// verified, because it cannot verify.
 	refusalsMax = 3
 )
 
@@ -138,10 +138,11 @@ func (b *Broker) checkSources(id metadata.ReplicaGroupID, c *sourceCheck) {
 	inSync := b.View().Leadership(id).InSync
 	var isIntact, hasResponse, hasRefusal bool
 	for _, node := range b.peersIn(id) {
-		ok, err := verifyVerb.Ask(b.life, b, node, &verifyRequest{id})
+		call := verifyVerb.Begin(b, node, &verifyRequest{id})
+		ok, err := call.Wait(b.life)
 		if len(inSync) == 0 || slices.Contains(inSync, node) {
 			isIntact, hasResponse = isIntact || ok, hasResponse || err == nil
-			hasRefusal = hasRefusal || err != nil
+			hasRefusal = hasRefusal || call.isRefusedByOlderVersion()
 		}
 	}
 	if c.refusals++; hasResponse || !hasRefusal {
