@@ -60,7 +60,10 @@ var faults = []fault{
 type troubles struct {
 	flipped    []string // the files of this disk in which a bit was flipped
 	isRestored bool
-	backup     *vfs.Crash
+	// flippedIndex has such files of the index from all incidents. Nothing scrubs the index, so a bit is met when its
+	// block is read, however late that is.
+	flippedIndex []string
+	backup       *vfs.Crash
 	// These count the faults that are in force. The index reads on goroutines of its own.
 	readFaults, indexReadFaults atomic.Int32
 	hangFaults, keptDown        int
@@ -71,6 +74,12 @@ type troubles struct {
 // mayExit reports whether a fault of the disk explains that the process ends with an error.
 func (m *machine) mayExit() bool {
 	return len(m.flipped) > 0 || m.isRestored || m.hasFailedReads.Load()
+}
+
+// isOfFlippedIndex reports whether an error names a file of the index in which a bit was flipped. The broker then
+// exits, and its next start rebuilds the index.
+func (m *machine) isOfFlippedIndex(err error) bool {
+	return slices.ContainsFunc(m.flippedIndex, func(name string) bool { return strings.Contains(err.Error(), name) })
 }
 
 func (m *machine) hangs() bool { return m.blocked != nil }
@@ -272,6 +281,9 @@ func (o *office) flip(m *machine, name string, position int) {
 	bit := o.rng.IntN(8)
 	o.note("bit %d of byte %d flips in %s of broker %d", bit, position, name, m.id)
 	m.flipped = append(m.flipped, name)
+	if strings.HasPrefix(name, dataDir+"/index/") {
+		m.flippedIndex = append(m.flippedIndex, name)
+	}
 	if err := m.fs.FlipBit(name, int64(position), bit); err != nil && otherPath(name) {
 		o.fail("flip a bit: %w", err)
 	}

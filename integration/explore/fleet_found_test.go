@@ -1,8 +1,10 @@
 package explore
 
 import (
+	"fmt"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -126,5 +128,15 @@ func TestRestoredBrokersRemoveATopicThatWasDeletedAndForgotten(t *testing.T) {
 			o.restore(m[1])
 			o.restore(m[2])
 		})
+	})
+}
+
+// The third broker may lack records that the other two had acknowledged, so the group waits for a recovery.
+func TestAnEmptyDiskBesideACorruptRaftLog(t *testing.T) {
+	inIncident(t, func(o *office, m []*machine) {
+		id := m[0].m.Image().TopicByID(o.main).Partitions[0].Group
+		o.replaceDisk(m[0])
+		o.stop(m[2])
+		o.flip(m[2], newestSegment(m[2], fmt.Sprintf("%s/groups/%d", dataDir, id)), batch.HeaderBytes+1)
 	})
 }

@@ -97,7 +97,8 @@ var asksToStop = regexp.MustCompile(`does not know the disk of broker (\d+)|brok
 // recoverIfLost begins a forced recovery if a broker has advised it for a while, after the faults have stopped.
 func (o *office) recoverIfLost() {
 	i := o.incident
-	if i.calmSince.IsZero() || len(i.ruined) == 0 || i.isRecovering() {
+	hasFlips := slices.ContainsFunc(o.machines, func(m *machine) bool { return len(m.flipped) > 0 })
+	if i.calmSince.IsZero() || len(i.ruined) == 0 && !hasFlips || i.isRecovering() {
 		return
 	}
 	advisers := slices.DeleteFunc(o.up(), func(m *machine) bool {
@@ -117,7 +118,8 @@ func (o *office) recoverIfLost() {
 }
 
 // hasLostMajority reports whether a group is beyond healing by itself: the disks of a majority are lost for good. A
-// member also counts that must hear from a lost one before it votes, because its last write was torn.
+// member also counts that must hear from a lost one before it votes, because its last write was torn, and
+// one that has lost its vote with a corrupt Raft log.
 func (o *office) hasLostMajority(id metadata.ReplicaGroupID) bool {
 	i := o.incident
 	return slices.ContainsFunc(o.up(), func(at *machine) bool {
@@ -126,11 +128,17 @@ func (o *office) hasLostMajority(id metadata.ReplicaGroupID) bool {
 			return false
 		}
 		for _, node := range g.Nodes() {
-			if m := o.machines[node-1]; i.ruined[m] || o.awaitsRuined(m, id) {
+			if m := o.machines[node-1]; i.ruined[m] || o.awaitsRuined(m, id) || m.hasLostRaftLog(id) {
 				lost++
 			}
 		}
 		return 2*lost >= len(g.Members)
+	})
+}
+
+func (m *machine) hasLostRaftLog(id metadata.ReplicaGroupID) bool {
+	return slices.ContainsFunc(m.flipped, func(name string) bool {
+		return strings.HasPrefix(name, fmt.Sprintf("%s/groups/%d/", dataDir, id))
 	})
 }
 

@@ -214,7 +214,7 @@ func (m *machine) check(err error) {
 	case err == nil || !m.isLive():
 	case m.mayBeRefused, m.f.totals[jumps] > 0 && strings.Contains(err.Error(), "its clock is"):
 		m.refusal, m.isEnding = err, true
-	case m.mayExit():
+	case m.mayExit(), m.isOfFlippedIndex(err):
 		m.f.note("broker %d exits: %v", m.id, err)
 		m.refusal, m.isEnding = err, true
 	case partition.IsTransient(err) && m.diskFailed() && m.m == nil:
@@ -347,7 +347,7 @@ func (f *fleet) stop(m *machine) {
 	if m.isLive() && m.m != nil {
 		m.isEnding = true
 		f.drain(m)
-		if err := m.m.Close(); err != nil && !m.isDown() && !m.diskFailed() && !m.mayExit() {
+		if err := m.m.Close(); err != nil && !m.isDown() && !m.diskFailed() && !m.mayExit() && !m.isOfFlippedIndex(err) {
 			f.fail("broker %d stops with %w", m.id, err)
 		}
 		m.m = nil
