@@ -149,7 +149,9 @@ func (c *census) isImpaired(s *stuckGroup) bool {
 	return !hasReplica
 }
 
-func canVote(s *group.Survey) bool    { return s.CanVote }
+// canVote is false for a member without marks: its disk is from before its first copy.
+func canVote(s *group.Survey) bool { return s.CanVote && s.Last > 0 }
+
 func isComplete(s *group.Survey) bool { return s.IsComplete }
 
 // countOf counts the voters that survive and meet a condition.
