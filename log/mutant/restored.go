@@ -4,6 +4,8 @@ package mutant
 const (
 	// VoteIgnoresCommit votes for a candidate that lacks an entry which a peer knows to be committed.
 	VoteIgnoresCommit Name = "vote-ignores-commit"
+	// OutdatedIndispensable never replaces an outdated voter while another voter is damaged.
+	OutdatedIndispensable Name = "outdated-indispensable"
 	// FirstVoteToAnyLog votes after a start although a third voter has a newer log.
 	FirstVoteToAnyLog Name = "first-vote-to-any-log"
 	// OtherHistoryFollows lets a member follow a leader that has replaced its committed entries.
@@ -14,4 +16,5 @@ const (
 
 var ofRestoredDisks = []Name{
 	VoteIgnoresCommit, FirstVoteToAnyLog, OtherHistoryFollows, ManifestUnchecked,
+	OutdatedIndispensable,
 }

@@ -100,8 +100,8 @@ func (b *Broker) planRenewals(image *metadata.Image, v *View) []metadata.Command
 	return nil
 }
 
-// isNextToRenew reports whether a damaged member may be replaced while another voter is damaged
-// too. The other one has to stay as a tiebreaker, so only one replacement may be under way.
+// isNextToRenew reports whether a lost member may be replaced while another voter is damaged.
+// The other one has to stay as a tiebreaker, so only one replacement may be under way.
 func isNextToRenew(g *metadata.ReplicaGroup, s group.Status) bool {
 	return s.IsDispensable &&
 		slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(g.Members))))

@@ -65,6 +65,9 @@ func (g *Group) take(m *Message) error {
 		return nil
 	}
 	if g.health.lost >= Outdated {
+		if body, ok := m.Body.(*Raft); ok && body.GetType() == pb.MsgHeartbeat {
+			g.tiebreak.leader, g.tiebreak.leaderUntil = m.From, g.now+silenceTicks
+		}
 		return nil
 	}
 	switch body := m.Body.(type) {

@@ -26,3 +26,21 @@ func TestTheNewestBackupWinsTheFirstElection(t *testing.T) {
 		}
 	})
 }
+
+func TestAnOutdatedVoterIsReplacedBesideADamagedOne(t *testing.T) {
+	led(t, 3, func(w *world, leader *node) {
+		restored := w.node(2)
+		backup := restored.fs.CrashClone(1, w.rng)
+		w.want(1, 2, 3)
+		w.write(leader, 8)
+		w.cutPower(restored, 1)
+		restored.fs = backup
+		w.must(restored, restored.open())
+		w.damage(w.node(3))
+		w.until("2 may be replaced", func() bool { return restored.Status().IsDispensable })
+		w.mustBe(restored, Outdated)
+		restored.isGone = true
+		w.want(1, 3, w.add(nil).id)
+		w.mustMove(1, 4)
+	})
+}

@@ -24,6 +24,10 @@ type tiebreak struct {
 	usedIn Term
 	// lacksBytes says that this member has stored marks without their bytes. It can only be replaced.
 	lacksBytes bool
+	// leader has sent the last heartbeat to this outdated member, whose Raft hears nothing. That
+	// counts until leaderUntil.
+	leader      MemberID
+	leaderUntil tick
 }
 
 func (g *Group) isDamaged(id MemberID) bool {
@@ -111,18 +115,26 @@ func (g *Group) takeStateAsTiebreaker(s *State) error {
 	return g.installOffer()
 }
 
-// isDispensable reports whether this damaged member can drop its replica although the intact voters
-// are no majority: an intact leader has committed with a quorum that does not need this member.
+// isDispensable reports whether this damaged or outdated member can drop its replica although the
+// intact voters are no majority: an intact leader has committed with a quorum that does not need
+// this member.
 func (g *Group) isDispensable() bool {
 	status, s := g.raft.BasicStatus(), g.marks.applied
-	leader := MemberID(status.Lead)
-	if g.health.lost != Damaged || g.now < g.tiebreak.from || leader == 0 || leader == g.o.ID ||
-		g.peer(leader).condition >= ClockOff || s.term() != Term(status.GetTerm()) || s.isJoint() {
+	leader, needed := MemberID(0), s.index
+	switch {
+	case g.health.lost == Damaged && s.term() == Term(status.GetTerm()):
+		leader = MemberID(status.Lead)
+	case g.health.lost == Outdated && g.now < g.tiebreak.leaderUntil &&
+		!mutant.On(mutant.OutdatedIndispensable):
+		leader, needed = g.tiebreak.leader, g.marks.last()
+	}
+	if g.now < g.tiebreak.from || leader == 0 || leader == g.o.ID ||
+		g.peer(leader).condition >= ClockOff || s.isJoint() {
 		return false
 	}
 	return s.hasQuorum(func(id MemberID) bool {
 		p := g.peers[id]
-		return p != nil && p.isHere(g.now) && p.applied >= s.index &&
+		return p != nil && p.isHere(g.now) && p.applied >= needed &&
 			(p.condition < Copying || p.condition == Damaged && g.peerKind(id) == PeerCurrent)
 	})
 }
