@@ -140,3 +140,11 @@ func TestAnEmptyDiskBesideACorruptRaftLog(t *testing.T) {
 		o.flip(m[2], newestSegment(m[2], fmt.Sprintf("%s/groups/%d", dataDir, id)), batch.HeaderBytes+1)
 	})
 }
+
+func TestALeaderDoesNotSendACorruptMetadataSnapshot(t *testing.T) {
+	inIncident(t, func(o *office, m []*machine) {
+		leader := m[0].broker.View().Controller() - 1
+		o.flip(m[leader], dataDir+"/metadata/snapshot", 88)
+		o.replaceDisk(m[(leader+1)%3])
+	})
+}

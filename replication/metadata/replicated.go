@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 
+	"go.uber.org/zap"
+
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -87,13 +89,24 @@ func (s *Store) IsBlank() bool {
 
 func (s *Store) isBlankLocked() bool { return s.mu.log.Start() > s.mu.applied }
 
-// Snapshot returns the newest one, and the offset up to which it has the commands.
+// Snapshot returns the newest one, and the offset up to which it has the commands. It replaces a
+// corrupt file by the image in memory.
 func (s *Store) Snapshot() (end batch.Offset, data []byte, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	data, err = s.o.FS.ReadFile(s.snapshotPath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil, nil
+	}
+	if err != nil {
+		return 0, nil, err
+	}
+	if _, corruption := checkedJSON(data); corruption != nil {
+		s.o.Logger.Warn("the metadata snapshot is corrupt, and is written again; check the disk",
+			zap.String("file", s.snapshotPath()), zap.Error(corruption))
+		if data, err = encodeImage(s.Image(), s.mu.applied); err == nil {
+			err = s.writeSnapshotLocked(data, s.mu.applied)
+		}
 	}
 	return s.mu.snapshotEnd, data, err
 }

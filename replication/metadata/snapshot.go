@@ -43,12 +43,21 @@ func encodeSnapshot(s snapshot) ([]byte, error) {
 	return fmt.Appendf(data, "\n%08x\n", crc32.Checksum(data, castagnoli)), nil
 }
 
-// decodeSnapshot reads what encodeSnapshot wrote; anything else is ErrCorruptSnapshot.
-func decodeSnapshot(p []byte) (s snapshot, err error) {
+// checkedJSON returns the JSON of a snapshot if it has its checksum.
+func checkedJSON(p []byte) ([]byte, error) {
 	data, sum, ok := bytes.Cut(p, []byte("\n"))
 	if want := fmt.Sprintf("%08x\n", crc32.Checksum(data, castagnoli)); !ok || string(sum) != want {
-		return s, fmt.Errorf("%w: its %d bytes do not have the checksum %q", ErrCorruptSnapshot,
+		return nil, fmt.Errorf("%w: its %d bytes do not have the checksum %q", ErrCorruptSnapshot,
 			len(data), sum[:min(len(sum), 10)])
+	}
+	return data, nil
+}
+
+// decodeSnapshot reads what encodeSnapshot wrote; anything else is ErrCorruptSnapshot.
+func decodeSnapshot(p []byte) (s snapshot, err error) {
+	data, err := checkedJSON(p)
+	if err != nil {
+		return s, err
 	}
 	if err := exactjson.Unmarshal(data, &s); err != nil {
 		return s, fmt.Errorf("%w: %w", ErrCorruptSnapshot, err)
