@@ -55,3 +55,8 @@ func (r *recovery) epochsFromBatches() error {
 	}
 	return nil
 }
+
+// learnsEpochs reports whether a batch may have a newer epoch than the file. If the file is written
+// before the first batch of each epoch, such a batch is corrupt instead: no CRC covers that field.
+// The log would refuse every append if it believed the batch.
+func (r *recovery) learnsEpochs() bool { return r.l.o.EpochsWithBatches || len(r.epochs) == 0 }

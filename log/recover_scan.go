@@ -244,8 +244,8 @@ func (r *recovery) take(s *segment, b batch.Batch, pos int64) error {
 	if _, ok := r.redo[s.base]; !ok && (!r.noted || b.LastOffset() >= r.note.flushed) {
 		r.redo[s.base] = pos
 	}
-	if e := b.LeaderEpoch(); r.epochsKnown && e > r.epochs.last() {
-		// The epoch was durable with its batch only, or an older file was put back.
+	if e := b.LeaderEpoch(); r.epochsKnown && e > r.epochs.last() && r.learnsEpochs() {
+		// The epoch was durable with its batch only.
 		r.epochs, r.newEpochs = r.epochs.lowerTo(r.next).with(e, r.next), true
 	}
 	s.size.Store(pos + int64(len(b)))

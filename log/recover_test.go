@@ -145,7 +145,14 @@ func TestBitRotInScannedRegion(t *testing.T) {
 		patch(t, at, segmentName(0), pos, []byte{all[pos] ^ 0x10})
 		l, err := Open(testDir, testOptions(at))
 		if isEpochByte(starts, pos) {
-			continue // outside the CRC, and any epoch is possible: recovery cannot tell
+			// The field is outside the CRC, so the batch is kept. Its epoch must not stop later appends.
+			if err != nil {
+				t.Fatalf("byte %d: %v", pos, err)
+			}
+			if want := batch.Batch(all).LeaderEpoch(); l.LastEpoch() != want {
+				t.Fatalf("byte %d: the newest epoch is %d, want %d", pos, l.LastEpoch(), want)
+			}
+			continue
 		}
 		if pos < flushed {
 			wantCorrupt(t, err, segmentName(0), batchStart(starts, pos))
