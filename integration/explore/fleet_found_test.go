@@ -148,3 +148,18 @@ func TestALeaderDoesNotSendACorruptMetadataSnapshot(t *testing.T) {
 		o.replaceDisk(m[(leader+1)%3])
 	})
 }
+
+// Broker 3 has been admitted, and has no metadata yet. It must not tell broker 1 that the cluster does not know it.
+func TestABrokerWithoutMetadataRefusesNoReplacement(t *testing.T) {
+	inIncidentOf(t, 5, func(o *office, m []*machine) {
+		o.loses = func(f *frame) bool { return f.to == m[2] && f.isOfMetadata() }
+		o.replaceDisk(m[2])
+		o.start(m[2])
+		o.until("it is admitted", func() bool { return o.said("a broker is admitted") == 5 })
+		o.loses = func(f *frame) bool { return f.to == m[2] && f.isOfMetadata() || f.to == m[0] && f.from != m[2] }
+		o.replaceDisk(m[0])
+		o.start(m[0])
+		o.rounds(60)
+		o.loses = nil
+	})
+}

@@ -108,6 +108,7 @@ func (b *Broker) judgeNewcomer(k *knock, s *standing) {
 	case known != nil && b.hears(known.Node):
 		s.Refusal = fmt.Sprintf("broker %d runs already, at %s; give this one another --node-id",
 			known.Node, known.PeerAddr)
+	case known == nil && k.OnlyReplaces && !b.Serves(): // Its metadata may be old, or still empty.
 	case known == nil && k.OnlyReplaces:
 		s.Refusal = fmt.Sprintf("cluster %s sends heartbeats to %s and has no broker %d; give --join to"+
 			" join it, the --node-id of the broker that this one replaces, or another --peer-addr",
