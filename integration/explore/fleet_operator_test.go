@@ -176,7 +176,9 @@ func (o *office) recoverAt(b *brokers.Broker) {
 		// A restored broker that other groups need can rejoin the metadata only in this way, which loses nothing.
 		takesBack := g.ID == metadata.MetadataGroup && !g.MayLose &&
 			slices.ContainsFunc(o.up(), func(m *machine) bool { return m.isRestored })
-		if !takesBack && !i.mayForce[g.ID] && !o.hasLostMajority(g.ID) {
+		// A follower takes no records of a partition that its metadata lacks, so its group waits for the metadata.
+		awaitsMetadata := !g.MayLose && o.hasLostMajority(metadata.MetadataGroup)
+		if !takesBack && !awaitsMetadata && !i.mayForce[g.ID] && !o.hasLostMajority(g.ID) {
 			o.fail("the recovery would force group %d, which should heal by itself", g.ID)
 		}
 		i.mayForce[g.ID] = true
