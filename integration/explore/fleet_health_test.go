@@ -122,3 +122,23 @@ func TestAnOfflinePartitionOnASoleReplicaIsReportedEverywhere(t *testing.T) {
 		o.untilHealthy()
 	})
 }
+
+func TestALeaderThatAcceptsNoClientsIsReported(t *testing.T) {
+	inFleet(t, func(o *office, m []*machine) {
+		o.postToAll(o.main, 1)
+		o.loses = (*frame).isOfMetadata
+		for _, one := range m {
+			o.end(one)
+		}
+		for _, one := range m {
+			o.start(one)
+		}
+		o.until("the groups are reported", func() bool {
+			return m[0].isUp() && slices.ContainsFunc(m[0].m.ClusterReport().Problems(), func(g brokers.GroupReport) bool {
+				return g.IsConfirmed && g.Problem.Cause == brokers.CauseLeaderStarting
+			})
+		})
+		o.loses = nil
+		o.untilHealthy()
+	})
+}

@@ -28,6 +28,7 @@ const (
 	CauseNoLeader         Cause = "no_leader"
 	CauseUnconfirmed      Cause = "leader_unconfirmed"
 	CauseCommitsNothing   Cause = "commits_nothing"
+	CauseLeaderStarting   Cause = "leader_starting"
 	CausePartitionOffline Cause = "partition_offline"
 	CauseTooFewInSync     Cause = "too_few_in_sync"
 )
@@ -36,7 +37,7 @@ const (
 var Causes = []Cause{
 	CauseAwaitsVoters, CauseBrokersDown, CauseDiskHangs, CauseCorrupt, CauseOutdated, CauseDiskFull,
 	CauseClock, CauseCopying, CauseNoLeader, CauseUnconfirmed, CauseCommitsNothing,
-	CausePartitionOffline, CauseTooFewInSync,
+	CauseLeaderStarting, CausePartitionOffline, CauseTooFewInSync,
 }
 
 const (
@@ -57,6 +58,7 @@ var remedies = map[Cause]string{
 	CauseNoLeader:       remedyLook,
 	CauseUnconfirmed:    remedyLook,
 	CauseCommitsNothing: remedyLook,
+	CauseLeaderStarting: "restore the quorum of the metadata, which a starting broker waits for",
 	CausePartitionOffline: "run chronos doctor on that broker, which names the partitions and says" +
 		" what to do",
 	CauseTooFewInSync: "bring back the replicas that are not in sync, or lower min.insync.replicas",
@@ -132,6 +134,9 @@ func (v *View) leaderCause(id metadata.ReplicaGroupID) Cause {
 	if 2*able <= len(leader.Voters) {
 		return CauseCommitsNothing
 	}
+	if id != metadata.MetadataGroup && !v.Broker(l.Node).Serves {
+		return CauseLeaderStarting
+	}
 	return CauseNone
 }
 
@@ -198,6 +203,8 @@ func leaderText(c Cause, leader int32) string {
 		return "there is no leader"
 	case CauseUnconfirmed:
 		return fmt.Sprintf("broker %d is elected but has not committed an entry", leader)
+	case CauseLeaderStarting:
+		return fmt.Sprintf("the leader, broker %d, accepts no clients yet", leader)
 	default:
 		return fmt.Sprintf("the leader, broker %d, cannot commit writes", leader)
 	}
