@@ -446,6 +446,7 @@ func (o *office) restoreAll(*machine) func() {
 	for _, i := range o.rng.Perm(len(o.machines)) {
 		o.backUp(o.machines[i])
 		ids = maps.Clone(o.ids)
+		o.incident.idsOfBackup[o.machines[i]] = maps.Clone(o.ids)
 		o.work(1 + o.rng.IntN(10))
 	}
 	o.destroy(func() {

@@ -2,12 +2,14 @@ package explore
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -70,9 +72,20 @@ func (o *office) replaceDisk(m *machine) {
 	o.destroy(func() { o.wipe(m) })
 	o.incident.ruined[m], o.incident.emptied[m] = true, true
 	delete(o.incident.torn, m)
+	o.forgetIDsOf(m)
 	if m.flags = flags; !m.hasSeeds() {
 		o.totals[emptyFirstDisks]++
 	}
+}
+
+// forgetIDsOf lets the producer ids be handed out again that only the backup of an emptied machine knew.
+func (o *office) forgetIDsOf(m *machine) {
+	only := o.incident.idsOfBackup[m]
+	delete(o.incident.idsOfBackup, m)
+	for _, others := range o.incident.idsOfBackup {
+		maps.DeleteFunc(only, func(id batch.ProducerID, _ bool) bool { return others[id] })
+	}
+	maps.DeleteFunc(o.ids, func(id batch.ProducerID, _ bool) bool { return only[id] })
 }
 
 // giveJoinIfUnheard adds --join to a broker without seeds whose disk is empty, if the other brokers may not reach it.
