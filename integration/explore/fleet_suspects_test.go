@@ -5,10 +5,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // damageAll corrupts the same batch on some brokers, so that none of them can repair another.
@@ -78,5 +81,24 @@ func TestAReplicaWhoseIndexFileStaysUnreadableIsRebuilt(t *testing.T) {
 			v.fail("the failed reads are %v", got)
 		}
 		v.until("the replica is rebuilt", func() bool { return v.isRebuilt(m[1]) })
+	})
+}
+
+// A read has returned a wrong bit once, so the check finds nothing to repair. The group needs this replica.
+func TestANeededReplicaWithoutCorruptionReturnsSoon(t *testing.T) {
+	withVictim(t, func(v victim, m []*machine) {
+		v.stop(m[2])
+		defer m[2].keepDown()()
+		flipInBatch(m[0], v.segment(), 2, batch.HeaderBytes+3)
+		p, err := m[0].m.Partition(v.topic.ID, 0)
+		m[0].check(err)
+		_, _, _ = p.Read(nil, partition.FetchRead{MaxBytes: 1 << 20, CurrentEpoch: -1, LastFetchedEpoch: -1})
+		flipInBatch(m[0], v.segment(), 2, batch.HeaderBytes+3)
+		if v.rounds(2); v.member(m[0]).Condition != group.Damaged {
+			v.fail("the read has not met the bit, or it was repaired")
+		}
+		if v.rounds(int(20 * time.Second / roundTime)); !v.member(m[0]).Leads && !v.member(m[1]).Leads {
+			v.fail("the group has no leader: %+v", v.member(m[0]))
+		}
 	})
 }

@@ -30,6 +30,8 @@ const (
 	// unexplainedPause is how long a member stays damaged if its logs turn out to be intact and no
 	// rebuild is possible. After a reopening that has not helped it is reopenedPause.
 	unexplainedPause, reopenedPause = 30 * time.Second, 10 * time.Minute
+	// neededPause replaces unexplainedPause while the group takes no writes.
+	neededPause = 5 * time.Second
 )
 
 // repairs is the state of a broker's repairs.
@@ -260,6 +262,8 @@ func (b *Broker) mayReopen(id metadata.ReplicaGroupID, r *runner, w *repairWork)
 	m, pause := b.Member(id), unexplainedPause
 	if r.healing.isVerified.Load() {
 		pause = reopenedPause
+	} else if b.View().isImpairedForLong(id) {
+		pause = neededPause
 	}
 	return w.hasRepaired || m != nil && m.hasUnreadable() || b.now() >= w.damagedAt+ticksIn(pause) ||
 		r.healing.wasDamagedAtOpen.Load() && !r.healing.isVerified.Load()
