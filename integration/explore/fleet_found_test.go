@@ -163,3 +163,18 @@ func TestABrokerWithoutMetadataRefusesNoReplacement(t *testing.T) {
 		o.loses = nil
 	})
 }
+
+// The new broker is still a learner when the second voter loses its Raft log.
+func TestARecoveryIsAdvisedWhileALearnerNamesTheLastLeader(t *testing.T) {
+	inIncident(t, func(o *office, m []*machine) {
+		id := m[0].m.Image().TopicByID(o.main).Partitions[0].Group
+		leader := m[0].broker.View().Leadership(id).Node
+		emptied, corrupt := m[leader%3], m[(leader+1)%3]
+		o.loses = func(f *frame) bool { return f.to == emptied && f.data[1] == 1 && !f.isOfMetadata() }
+		o.replaceDisk(emptied)
+		o.until("it serves", func() bool { o.operate(); return emptied.isUp() && emptied.broker.Serves() })
+		o.end(corrupt)
+		o.flip(corrupt, newestSegment(corrupt, fmt.Sprintf("%s/groups/%d", dataDir, id)), batch.HeaderBytes+1)
+		o.loses = nil
+	})
+}

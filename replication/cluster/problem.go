@@ -240,8 +240,10 @@ func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Probl
 		return slices.Index(Causes, c) < slices.Index(Causes, CauseDiskFull)
 	}
 	// One lost member is enough to prevent an election if others are not voters yet, or were restored.
+	// A learner goes on naming the last leader, which then counts as unconfirmed.
 	p.Cause = found[0]
-	if isLoss(p.Cause) || p.Cause == CauseNoLeader && slices.ContainsFunc(found, isLoss) {
+	hasNoLeader := p.Cause == CauseNoLeader || p.Cause == CauseUnconfirmed
+	if isLoss(p.Cause) || hasNoLeader && slices.ContainsFunc(found, isLoss) {
 		steps = append(steps, remedyLost)
 	}
 	p.Remedy = strings.Join(steps, "; ")
