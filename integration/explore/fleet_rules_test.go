@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -244,19 +245,16 @@ func TestEpochsOfAGroupThatBeginsAnew(t *testing.T) {
 }
 
 func TestADamagedMemberKeepsItsCopyWhileItIsNeeded(t *testing.T) {
-	inFleet(t, func(o *office, m []*machine) {
-		made := o.create(m[0], onBrokers("t", 1, 2, 3))
-		o.end(m[2])
-		o.postToAll(made.ID, 1)
-		p, err := m[1].m.Partition(made.ID, 0)
-		m[1].check(err)
-		p.JobFailed("a test", log.ErrCorrupt)
-		renewal := func() metadata.Life { return m[1].broker.Member(made.Partitions[0].Group).Renewal() }
-		if o.rounds(100); renewal() != 0 {
-			o.fail("the copy is dropped, and only one other member has the record")
+	withVictim(t, func(v victim, m []*machine) {
+		v.end(m[2])
+		v.postToAll(v.topic.ID, 1)
+		v.truncate(m[1])
+		v.start(m[1])
+		if v.rounds(200); v.member(m[1]).Condition != group.Damaged || v.isRebuilt(m[1]) {
+			v.fail("the copy is dropped, and only one other member has the record")
 		}
-		if o.converge(); renewal() == 0 {
-			o.fail("the member is not renewed")
+		if v.converge(); !v.isRebuilt(m[1]) {
+			v.fail("the member is not renewed")
 		}
 	})
 }

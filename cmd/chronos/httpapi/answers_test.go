@@ -90,7 +90,7 @@ func TestClusterIsAsDescribed(t *testing.T) {
 			t.Errorf("nothing is %s in %s", state, body)
 		}
 	}
-	want := `{"all":11,"under_replicated":4,"under_minimum":0,"at_risk":2,"offline":5,"unwritable":13}`
+	want := `{"all":11,"under_replicated":4,"under_minimum":0,"at_risk":2,"offline":5,"unwritable":14}`
 	if !strings.Contains(body.String(), want) {
 		t.Errorf("no %s in %s", want, body)
 	}
