@@ -442,11 +442,12 @@ func (o *office) restoreOne(m *machine) func() {
 
 // restoreAll restores all disks from copies that were taken one after the other.
 func (o *office) restoreAll(*machine) func() {
-	epochs, ids := maps.Clone(o.watched.epochs), maps.Clone(o.ids)
+	epochs := maps.Clone(o.watched.epochs)
 	for _, i := range o.rng.Perm(len(o.machines)) {
-		o.backUp(o.machines[i])
-		ids = maps.Clone(o.ids)
-		o.incident.idsOfBackup[o.machines[i]] = maps.Clone(o.ids)
+		m := o.machines[i]
+		if o.backUp(m); m.isUp() {
+			o.incident.imageOfBackup[m] = m.m.Image()
+		}
 		o.work(1 + o.rng.IntN(10))
 	}
 	o.destroy(func() {
@@ -455,7 +456,8 @@ func (o *office) restoreAll(*machine) func() {
 		}
 	})
 	// No disk knows of the epochs and producer ids that came later, so clients must start afresh.
-	o.watched.epochs, o.ids = epochs, ids
+	o.watched.epochs = epochs
+	o.forgetUnknownIDs()
 	o.abandon(func(*letter) bool { return true })
 	o.doubtAll()
 	o.network, o.incident.isRestoringAll = nil, true

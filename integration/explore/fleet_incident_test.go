@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -28,8 +27,8 @@ type incident struct {
 	ruined, emptied map[*machine]bool
 	hasMoved        bool // brokers have changed their addresses
 	isRestoringAll  bool
-	// idsOfBackup has the producer ids that had been handed out when each backup of a whole fleet was taken.
-	idsOfBackup map[*machine]map[batch.ProducerID]bool
+	// imageOfBackup has the metadata in each backup of a whole fleet.
+	imageOfBackup map[*machine]*metadata.Image
 	// now is the time of the rounds so far. It does not count the jumps of the clocks.
 	now  time.Time
 	torn map[*machine][]byte // last writes that were flipped, without their zeros
@@ -85,7 +84,7 @@ func (o *office) during(bringFaults func()) {
 	o.incident = &incident{
 		image: o.machines[0].m.Image(), ruined: map[*machine]bool{}, emptied: map[*machine]bool{}, now: o.now,
 		torn: map[*machine][]byte{}, probes: map[partitionOf]*probe{}, mayForce: map[metadata.ReplicaGroupID]bool{},
-		idsOfBackup: map[*machine]map[batch.ProducerID]bool{},
+		imageOfBackup: map[*machine]*metadata.Image{},
 	}
 	for _, m := range o.machines {
 		m.disk.Clear()

@@ -72,20 +72,23 @@ func (o *office) replaceDisk(m *machine) {
 	o.destroy(func() { o.wipe(m) })
 	o.incident.ruined[m], o.incident.emptied[m] = true, true
 	delete(o.incident.torn, m)
-	o.forgetIDsOf(m)
+	if o.incident.isRestoringAll {
+		delete(o.incident.imageOfBackup, m)
+		o.forgetUnknownIDs()
+	}
 	if m.flags = flags; !m.hasSeeds() {
 		o.totals[emptyFirstDisks]++
 	}
 }
 
-// forgetIDsOf lets the producer ids be handed out again that only the backup of an emptied machine knew.
-func (o *office) forgetIDsOf(m *machine) {
-	only := o.incident.idsOfBackup[m]
-	delete(o.incident.idsOfBackup, m)
-	for _, others := range o.incident.idsOfBackup {
-		maps.DeleteFunc(only, func(id batch.ProducerID, _ bool) bool { return others[id] })
+// forgetUnknownIDs lets the producer ids be handed out again that no remaining backup knows of.
+func (o *office) forgetUnknownIDs() {
+	known := batch.ProducerID(0)
+	for _, image := range append(slices.Collect(maps.Values(o.incident.imageOfBackup)), o.incident.image) {
+		_, next, _ := metadata.Apply(image, metadata.Command{TakeIDs: &metadata.TakeIDs{Count: 1}})
+		known = max(known, next.FirstID)
 	}
-	maps.DeleteFunc(o.ids, func(id batch.ProducerID, _ bool) bool { return only[id] })
+	maps.DeleteFunc(o.ids, func(id batch.ProducerID, _ bool) bool { return id >= known })
 }
 
 // giveJoinIfUnheard adds --join to a broker without seeds whose disk is empty, if the other brokers may not reach it.
