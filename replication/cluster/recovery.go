@@ -49,7 +49,7 @@ type RecoveryRequest struct {
 // The error is ErrRecoveryRefused if a lost broker is still heard, or if another broker is silent.
 // On a broker without goroutines both methods wait through Options.Await.
 func (b *Broker) PlanRecovery(ctx context.Context, lost []int32) (*RecoveryPlan, error) {
-	c, err := b.takeCensus(ctx, lost)
+	c, err := b.takeCensus(ctx, lost, false)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (b *Broker) PlanRecovery(ctx context.Context, lost []int32) (*RecoveryPlan,
 // Afterwards the lost brokers are no longer part of the cluster, and stop if they return. Brokers
 // with empty disks can join under any free id.
 func (b *Broker) Recover(ctx context.Context, r RecoveryRequest) (*RecoveryPlan, error) {
-	c, err := b.takeCensus(ctx, r.Lost)
+	c, err := b.takeCensus(ctx, r.Lost, true)
 	if err != nil {
 		return nil, err
 	}
@@ -166,7 +166,7 @@ func (b *Broker) commitRecovery(ctx context.Context, d *decision) error {
 func (b *Broker) Upgrade(ctx context.Context, lost []int32) (from int, err error) {
 	from = b.store.Image().Level()
 	if len(lost) > 0 {
-		c, err := b.takeCensus(ctx, lost)
+		c, err := b.takeCensus(ctx, lost, false)
 		if err != nil {
 			return from, err
 		}

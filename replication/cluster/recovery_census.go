@@ -67,7 +67,13 @@ func askAll[Q, A any](
 }
 
 // takeCensus finds the groups that are stuck without some brokers, and compares their members.
-func (b *Broker) takeCensus(ctx context.Context, lost []int32) (*census, error) {
+// isPlanned says that a plan has already waited for the elections of the groups that it names.
+func (b *Broker) takeCensus(ctx context.Context, lost []int32, isPlanned bool) (*census, error) {
+	isAwaited := func(s *stuckGroup) bool {
+		v := b.View()
+		since, isImpaired := v.impaired[s.ID]
+		return mayElect(s) && (!isPlanned || !isImpaired || v.madeAt-since < electionTicks)
+	}
 	lost = slices.Compact(slices.Sorted(slices.Values(lost)))
 	// A broker that has just started has not heard the others yet.
 	if err := b.until(ctx, silenceTicks, func() bool { return false }); !errors.Is(err, errTimeUp) {
@@ -80,7 +86,7 @@ func (b *Broker) takeCensus(ctx context.Context, lost []int32) (*census, error) 
 		switch {
 		case err != nil && (!mayPass || waited >= refusalTicks):
 			return nil, err
-		case err == nil && (waited >= electionTicks || !slices.ContainsFunc(c.stuck, mayElect)):
+		case err == nil && (waited >= electionTicks || !slices.ContainsFunc(c.stuck, isAwaited)):
 			for _, s := range c.stuck {
 				if err == nil && s.holdings == nil {
 					err = b.compare(ctx, s, c.survivors())
