@@ -81,7 +81,10 @@ func TestMessagesAreFilledByTheirBytes(t *testing.T) {
 			}
 			return false
 		}
-		w.pass(heartbeatTicks)
+		for range heartbeatTicks { // Busy producers open the follower's window beyond one message.
+			w.write(leader, 40)
+			w.pass(1)
+		}
 		w.mustMove(1, 2, 3)
 	})
 }
