@@ -43,6 +43,8 @@ var Causes = []Cause{
 const (
 	remedyLost = "if a majority of the replicas is lost for good, run chronos cluster recover"
 	remedyLook = "check the network between the brokers, their disks and their logs"
+
+	remedyRestored = "if the brokers were restored from backups, run chronos cluster recover"
 )
 
 var remedies = map[Cause]string{
@@ -245,6 +247,9 @@ func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Probl
 	hasNoLeader := p.Cause == CauseNoLeader || p.Cause == CauseUnconfirmed
 	if isLoss(p.Cause) || hasNoLeader && slices.ContainsFunc(found, isLoss) {
 		steps = append(steps, remedyLost)
+	} else if hasNoLeader && len(found) == 1 {
+		// Restored voters elect nobody while a learner has an entry that they all lack.
+		steps = append(steps, remedyRestored)
 	}
 	p.Remedy = strings.Join(steps, "; ")
 	return p

@@ -68,6 +68,7 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 		"one follower bad": {prepare: func(s *scene) { s.set(group.Damaged, 2) }},
 		"leader unheard":   {prepare: func(s *scene) { s.all[1].heardUntil = 0 }},
 		"no leader":        {vacant(func(*scene) {}), CauseNoLeader, "network", false, true},
+		"restored voters":  {vacant(func(*scene) {}), CauseNoLeader, "restored from backups", false, true},
 		"two down": {
 			vacant(func(s *scene) { s.all[1].heardUntil, s.all[2].heardUntil = 0, 0 }),
 			CauseBrokersDown, "chronos cluster recover", true, true,
