@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -13,10 +14,11 @@ import (
 
 // AppliedName is the file in a broker's metadata folder that says up to where the commands are
 // committed. It has two slots, which are overwritten in turns: so a torn write leaves the other
-// one, and a topic can be deleted on a full disk.
+// one, and a topic can be deleted on a full disk. A slot has its record twice, or a flipped bit
+// would take the image back to the other slot's.
 const AppliedName = "applied"
 
-const appliedSlotBytes = 4096
+const appliedSlotBytes, appliedRecordBytes = 4096, 12
 
 // appliedFile is that file. Store.mu has it.
 type appliedFile struct {
@@ -36,10 +38,12 @@ func (f *appliedFile) read() (end batch.Offset, err error) {
 	}
 	end = -1
 	for i := 0; i < 2 && len(data) == 2*appliedSlotBytes; i++ {
-		slot := data[i*appliedSlotBytes:]
-		found := batch.Offset(binary.BigEndian.Uint64(slot))
-		if crc32.Checksum(slot[:8], castagnoli) == binary.BigEndian.Uint32(slot[8:]) && found > end {
-			end, f.next = found, 1-i
+		slot := data[i*appliedSlotBytes:][:2*appliedRecordBytes]
+		for r := range slices.Chunk(slot, appliedRecordBytes) {
+			found := batch.Offset(binary.BigEndian.Uint64(r))
+			if crc32.Checksum(r[:8], castagnoli) == binary.BigEndian.Uint32(r[8:]) && found > end {
+				end, f.next = found, 1-i
+			}
 		}
 	}
 	if end < 0 {
@@ -53,6 +57,7 @@ func (f *appliedFile) read() (end batch.Offset, err error) {
 func (f *appliedFile) write(end batch.Offset) error {
 	slot := binary.BigEndian.AppendUint64(nil, uint64(end))
 	slot = binary.BigEndian.AppendUint32(slot, crc32.Checksum(slot, castagnoli))
+	slot = slices.Repeat(slot, 2)
 	if _, err := f.fs.Stat(f.path); errors.Is(err, fs.ErrNotExist) {
 		f.next = 1
 		return f.fs.WriteFileAtomic(f.path, append(slot, make([]byte, 2*appliedSlotBytes-len(slot))...))
