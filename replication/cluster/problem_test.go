@@ -84,7 +84,7 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 		"full leader":      {func(s *scene) { s.set(group.Full, 1) }, CauseDiskFull, "make room", false, false},
 		"full followers":   {func(s *scene) { s.set(group.Full, 2, 3) }, CauseDiskFull, "make room", false, false},
 		"hung": {
-			func(s *scene) { s.all[1].withdraw(1); s.all[2].withdraw(2) }, CauseDiskHangs, "broker 2 hangs", false, true,
+			func(s *scene) { s.all[1].withdraw(1); s.all[2].withdraw(2) }, CauseDiskHangs, "broker 2 hangs", true, true,
 		},
 		"clocks": {
 			func(s *scene) { s.set(group.ClockOff, 1, 2, 3); s.member(1).Leads = false },
