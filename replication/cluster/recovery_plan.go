@@ -141,7 +141,10 @@ func (c *census) isImpaired(s *stuckGroup) bool {
 	hasReplica := len(s.surveys) < len(s.Members) // Some broker has yet to open the group.
 	for _, survey := range s.surveys {
 		voters := slices.Concat(survey.Quorums...)
-		if !survey.CanVote || countOf(voters, s.surveys, canVote) < len(voters) {
+		// Restored voters elect nobody while a learner has applied an entry that they all lack.
+		hasApplied := func(other *group.Survey) bool { return other.Last >= survey.Applied }
+		if !survey.CanVote || countOf(voters, s.surveys, canVote) < len(voters) ||
+			len(voters) > 0 && countOf(voters, s.surveys, hasApplied) == 0 {
 			return true
 		}
 		hasReplica = hasReplica || survey.IsUsable

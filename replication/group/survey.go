@@ -25,6 +25,8 @@ type Survey struct {
 	// Last and LastTerm identify its last mark.
 	Last     Index
 	LastTerm Term
+	// Applied is its last mark that it knows to be committed, and has applied.
+	Applied Index
 	// Quorums has the voters, and during a joint change also the outgoing voters.
 	Quorums [][]MemberID
 	// HasPendingChange says that a membership change is in its log, and not applied.
@@ -64,6 +66,7 @@ func (g *Group) Survey() Survey {
 	s := Survey{
 		Member: g.o.ID, Condition: g.condition(), Term: l.term, Leads: g.leader.leads, Last: l.last(),
 		LastTerm: l.termOf(l.last()), Quorums: [][]MemberID{l.applied.voters()},
+		Applied:          l.applied.index,
 		HasPendingChange: slices.ContainsFunc(l.behind(l.applied.index), addsVoter),
 	}
 	if l.applied.isJoint() && !mutant.On(mutant.RecoveryIgnoresOutgoing) {
