@@ -229,8 +229,8 @@ func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Probl
 	slices.SortFunc(found, func(a, b Cause) int {
 		return cmp.Compare(slices.Index(Causes, a), slices.Index(Causes, b))
 	})
-	// A disk counts as hung only after seconds, so there is no reason to wait for more.
-	p.IsBrief = p.IsBrief && (!lacksMajority || !slices.Contains(found, CauseDiskHangs))
+	// A disk counts as hung only after seconds, in which the group may have taken no writes already.
+	p.IsBrief = p.IsBrief && !slices.Contains(found, CauseDiskHangs)
 	if !lacksMajority {
 		found = slices.Insert(slices.DeleteFunc(found, func(c Cause) bool { return c == p.Cause }), 0,
 			p.Cause)

@@ -83,6 +83,7 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 		"copying":          {vacant(func(s *scene) { s.set(group.Copying, 1, 2) }), CauseCopying, "wait", false, true},
 		"full leader":      {func(s *scene) { s.set(group.Full, 1) }, CauseDiskFull, "make room", false, false},
 		"full followers":   {func(s *scene) { s.set(group.Full, 2, 3) }, CauseDiskFull, "make room", false, false},
+		"hung leader":      {func(s *scene) { s.all[1].withdraw(1) }, CauseNoLeader, "broker 1 hangs", true, true},
 		"hung": {
 			func(s *scene) { s.all[1].withdraw(1); s.all[2].withdraw(2) }, CauseDiskHangs, "broker 2 hangs", true, true,
 		},
