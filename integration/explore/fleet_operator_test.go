@@ -189,9 +189,10 @@ func (o *office) recoverAt(b *brokers.Broker) {
 		return
 	}
 	for _, g := range plan.Groups {
-		// A restored broker that other groups need can rejoin the metadata only in this way, which loses nothing.
+		// A broker that other groups need, and whose metadata was restored or lost its last write, can rejoin the
+		// metadata only in this way, which loses nothing.
 		takesBack := g.ID == metadata.MetadataGroup && !g.MayLose &&
-			slices.ContainsFunc(o.up(), func(m *machine) bool { return m.isRestored })
+			slices.ContainsFunc(o.up(), func(m *machine) bool { return m.isRestored || i.torn[m] != nil })
 		// A follower takes no records of a partition that its metadata lacks, so its group waits for the metadata.
 		awaitsMetadata := !g.MayLose && o.hasLostMajority(metadata.MetadataGroup)
 		if !takesBack && !awaitsMetadata && !i.mayForce[g.ID] && !o.hasLostMajority(g.ID) {
