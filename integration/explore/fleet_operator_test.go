@@ -152,10 +152,9 @@ func (o *office) hasLostMajority(id metadata.ReplicaGroupID) bool {
 	})
 }
 
+// hasLostRaftLog reports whether a bit was flipped in groups/ID, or in groups/ID.N of a rebuilt member.
 func (m *machine) hasLostRaftLog(id metadata.ReplicaGroupID) bool {
-	return slices.ContainsFunc(m.flipped, func(name string) bool {
-		return strings.HasPrefix(name, fmt.Sprintf("%s/groups/%d/", dataDir, id))
-	})
+	return slices.ContainsFunc(m.flipped, regexp.MustCompile(fmt.Sprintf(`^%s/groups/%d[./]`, dataDir, id)).MatchString)
 }
 
 func (o *office) awaitsRuined(m *machine, id metadata.ReplicaGroupID) bool {
