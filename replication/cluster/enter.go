@@ -313,8 +313,8 @@ func (b *Broker) standings() map[int32]*standing {
 	return maps.Clone(b.mu.standings)
 }
 
-// takeStandings is standings, but it returns a refusal that may pass only once. Its sender may go
-// down, and would then never take it back.
+// takeStandings returns the responses to the join requests, and then forgets the refusals that are
+// not final. A sender that goes down could never withdraw its refusal.
 func (b *Broker) takeStandings() map[int32]*standing {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -866,8 +866,7 @@ components:
               type: string
               x-extensible-enum: [awaits_voters, brokers_down, disk_hangs, replica_corrupt, replica_outdated,
                 disk_full, clock_off, replica_copying, no_leader, leader_unconfirmed, commits_nothing,
-                leader_starting,
-                partition_offline, too_few_in_sync]
+                leader_starting, partition_offline, too_few_in_sync]
             partitions: { type: integer, description: How many are affected }
             what: { type: string, description: The cause in words }
             do: { type: string, description: The remedy }
