@@ -3,6 +3,7 @@ package harness
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -33,6 +34,20 @@ func CPU(pid int) (time.Duration, error) {
 		ticks += n
 	}
 	return time.Duration(ticks) * time.Second / ticksPerSecond, nil
+}
+
+// checkStopped returns an error while a thread of the process still runs. Without /proc it finds no
+// thread, and succeeds.
+func checkStopped(pid int) error {
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
+	for _, path := range threads {
+		raw, _ := os.ReadFile(path) // A thread that has ended is gone at the next try.
+		_, state, _ := strings.Cut(string(raw), ") ")
+		if !strings.HasPrefix(strings.ToUpper(state), "T") {
+			return fmt.Errorf("%s has the state %.1q", path, state)
+		}
+	}
+	return err
 }
 
 // MachineCPU returns for how long all processors together have worked, and have had nothing to do,

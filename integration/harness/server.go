@@ -150,11 +150,17 @@ func (s *Server) Stop() {
 	}
 }
 
-// Pause freezes the server with SIGSTOP. Its connections stay open, and take bytes.
+// Pause freezes the server with SIGSTOP. Its connections stay open, and take bytes. Pause returns
+// when all threads have stopped: on a busy machine they go on responding for some milliseconds
+// after the signal was sent.
 func (s *Server) Pause() {
 	s.tb.Helper()
 	s.signal(syscall.SIGSTOP)
 	s.isPaused = true
+	pid := s.process.cmd.Process.Pid
+	if err := Eventually(time.Minute, func() error { return checkStopped(pid) }); err != nil {
+		s.tb.Fatalf("freeze the server: %v", err)
+	}
 }
 
 // Resume lets it go on.
