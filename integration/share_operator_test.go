@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -321,17 +320,12 @@ func (d *shareDesk) signal(worker *exec.Cmd) {
 	}
 }
 
-// shareDeskLostLock: a worker says that its lock is gone, and a second signal ends its job.
+// shareDeskLostLock: a worker that may not renew its lock kills the job when the lock expires.
 func shareDeskLostLock(t *testing.T, brokers []*harness.Server) {
-	d := newShareDesk(t, brokers, "share.record.lock.duration.ms=1000", "share.renew.acknowledge.enable=false")
+	d := newShareDesk(t, brokers, "share.record.lock.duration.ms=3000", "share.renew.acknowledge.enable=false")
 	d.put("a")
-	cmd, lines, _ := d.beginJob(nil, "the lock was not renewed")
-	d.metric("expired_locks_total{group=%q}", 1)
-	d.metric("waiting_records{group=%q}", 1)
-	d.signal(cmd)
-	d.awaitLine(lines, "stopping")
-	d.signal(cmd)
-	d.awaitLine(lines, "the acknowledgement was refused")
+	cmd, lines, _ := d.beginJob([]string{"--count", "1"}, "the lock was not renewed")
+	d.awaitLine(lines, "killed and not accepted, because the lock is lost: it was not renewed in time")
 	// The job's child would keep standard error open.
 	if lines.Scan() || cmd.Wait() != nil {
 		t.Fatalf("the worker says %q, and ends with %v", lines.Text(), cmd.ProcessState)
@@ -342,12 +336,9 @@ func shareDeskLostLock(t *testing.T, brokers []*harness.Server) {
 
 // shareDeskKilledWorker: its job would else go on beside the one that gets the record next.
 func shareDeskKilledWorker(t *testing.T, brokers []*harness.Server) {
-	if runtime.GOOS != "linux" {
-		return
-	}
 	d := newShareDesk(t, brokers)
 	d.put("a")
-	cmd := d.command("share", "work", d.group, d.topic, "--", "sh", "-c", "echo begun; exec tail -f /dev/null")
+	cmd := d.command("share", "work", d.group, d.topic, "--", "sh", "-c", "cat; tail -f /dev/null & echo begun; wait")
 	out, err := cmd.StdoutPipe()
 	if err = cmp.Or(err, cmd.Start()); err != nil {
 		t.Fatal(err)

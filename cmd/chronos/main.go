@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/cmd/chronos/worker"
 )
 
 // Exit codes of the command. A supervisor may restart after exitFailed; after exitUsage a restart
@@ -16,6 +17,10 @@ const (
 )
 
 func main() {
+	if os.Args[0] == worker.WatchdogName {
+		worker.RunWatchdog()
+		return
+	}
 	err := newRoot().Execute()
 	if err == nil {
 		return

@@ -33,6 +33,10 @@ next one is taken when the acknowledgement is durable; one that is refused is to
 error. At a signal the worker lets the command finish and leaves the group; a second signal kills
 the command with its children. The command has no terminal.
 
+The command's process group is killed when the lock is lost, because another worker then gets the
+record. That happens when the worker dies, when its connection breaks, when the partition's leader
+changes, and when the lock expires without a renewal.
+
 The worker ends rather than fail the whole queue: when its first job, or two records in a row, end
 with a shell's 126 or 127, and when a job fails whose output nobody reads any more.
 

@@ -57,7 +57,20 @@ func headOf(path string) []byte {
 	return head
 }
 
-func (w *worker) commandFor(j *job) *exec.Cmd {
+// gatedReader blocks until open is closed.
+type gatedReader struct {
+	io.Reader
+	open <-chan struct{}
+}
+
+func (r gatedReader) Read(p []byte) (int, error) {
+	<-r.open
+	return r.Reader.Read(p)
+}
+
+// commandFor returns a command that gets the record's value once guarded is closed. If the worker
+// dies before the watchdog knows the command, the command has not received its job.
+func (w *worker) commandFor(j *job, guarded <-chan struct{}) *exec.Cmd {
 	key := j.Key
 	if len(key) > keyBytesMax || bytes.IndexByte(key, 0) >= 0 {
 		// Or the command could not be started, and one record would stop every worker.
@@ -66,7 +79,7 @@ func (w *worker) commandFor(j *job) *exec.Cmd {
 		key = nil
 	}
 	cmd := exec.Command(w.Command[0], w.Command[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(j.Value), w.Out, w.Err
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = gatedReader{bytes.NewReader(j.Value), guarded}, w.Out, w.Err
 	cmd.WaitDelay, cmd.SysProcAttr = pipesMax, apart()
 	cmd.Env = append(os.Environ(),
 		"CHRONOS_JOB_TOPIC="+j.Topic,

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// askMax bounds a request. It is short, for a lock may have to be renewed behind it.
+	// askMax bounds a request.
 	askMax = 5 * time.Second
 	// durableMax bounds a request whose answer waits for disks, and that would be lost with it.
 	durableMax = 30 * time.Second
@@ -54,6 +54,10 @@ type member struct {
 	sessions []*session
 	turn     int // the session that was asked last
 	empty    int // fetches in a row that brought nothing
+
+	// lookUp sets these.
+	brokers      []int32
+	leaderEpochs map[int32]int32 // by partition
 }
 
 // session is that with one broker.
@@ -68,7 +72,7 @@ type job struct {
 	*kgo.Record
 	from     *session
 	delivery int16
-	lock     time.Duration
+	lease    lease
 }
 
 func newMember(o *Options) *member {
@@ -158,16 +162,32 @@ func (m *member) findCoordinator(ctx context.Context) error {
 func (m *member) lookUp(ctx context.Context) (*kmsg.MetadataResponseTopic, error) {
 	ctx, cancel := context.WithTimeout(ctx, askMax)
 	defer cancel()
+	a, err := m.metadata(ctx, m.client)
+	if err != nil {
+		return nil, err
+	}
+	m.brokers, m.leaderEpochs = nil, map[int32]int32{}
+	for _, b := range a.Brokers {
+		m.brokers = append(m.brokers, b.NodeID)
+	}
+	for _, p := range a.Topics[0].Partitions {
+		m.leaderEpochs[p.Partition] = p.LeaderEpoch
+	}
+	return &a.Topics[0], nil
+}
+
+// metadata returns a response with exactly one topic, or an error.
+func (m *member) metadata(ctx context.Context, at kmsg.Requestor) (*kmsg.MetadataResponse, error) {
 	r := kmsg.NewPtrMetadataRequest()
 	r.Topics = []kmsg.MetadataRequestTopic{{Topic: &m.topic}}
-	a, err := r.RequestWith(ctx, m.client)
+	a, err := r.RequestWith(ctx, at)
 	if err != nil {
 		return nil, err
 	}
 	if len(a.Topics) != 1 {
 		return nil, kerr.UnknownTopicOrPartition
 	}
-	return &a.Topics[0], refusal(a.Topics[0].ErrorCode, nil)
+	return a, refusal(a.Topics[0].ErrorCode, nil)
 }
 
 // route gives each assigned partition to the session with its leader. Nothing may be held.
@@ -247,6 +267,7 @@ func (m *member) fetch(ctx context.Context, s *session, wait time.Duration) (j *
 	}
 	bounded, cancel := context.WithTimeout(ctx, durableMax)
 	defer cancel()
+	sentAt := m.clock.Elapsed()
 	a, err := r.RequestWith(bounded, m.client.Broker(int(s.node)))
 	if err == nil {
 		err = refusal(a.ErrorCode, a.ErrorMessage)
@@ -262,7 +283,7 @@ func (m *member) fetch(ctx context.Context, s *session, wait time.Duration) (j *
 			for _, acquired := range p.AcquiredRecords {
 				for offset := acquired.FirstOffset; offset <= acquired.LastOffset; offset++ {
 					record, unread := m.recordAt(p, offset)
-					one := &job{record, s, acquired.DeliveryCount, lock}
+					one := &job{record, s, acquired.DeliveryCount, lease{sentAt, lock}}
 					switch {
 					case errors.Is(unread, errGap):
 						err = cmp.Or(err, m.acknowledge(ctx, one, ackGap))
@@ -324,6 +345,7 @@ func (m *member) acknowledge(ctx context.Context, j *job, how kgo.AckStatus) err
 			},
 		}},
 	}}
+	sentAt := m.clock.Elapsed()
 	a, err := r.RequestWith(ctx, m.client.Broker(int(j.from.node)))
 	if err == nil {
 		err = refusal(a.ErrorCode, a.ErrorMessage)
@@ -331,16 +353,20 @@ func (m *member) acknowledge(ctx context.Context, j *job, how kgo.AckStatus) err
 	if j.from.count(err); err != nil {
 		return err
 	}
-	j.lock = cmp.Or(time.Duration(a.AcquisitionLockTimeoutMillis)*time.Millisecond, j.lock)
 	for _, t := range a.Topics {
 		for _, p := range t.Partitions {
 			err = cmp.Or(err, refusal(p.ErrorCode, p.ErrorMessage))
 		}
 	}
+	if err == nil && how == kgo.AckRenew {
+		length := time.Duration(a.AcquisitionLockTimeoutMillis) * time.Millisecond
+		j.lease = lease{sentAt, cmp.Or(length, j.lease.length)}
+	}
 	return err
 }
 
-// close ends a session that holds nothing.
+// close ends a session that holds nothing. It carries no acknowledgement, because the server does
+// not take a release in a closing request for a failure of the job.
 func (m *member) close(ctx context.Context, s *session) {
 	if s.epoch == 0 {
 		return
@@ -372,11 +398,7 @@ func (m *member) leave(ctx context.Context) error {
 		if !isMoving && tries >= leaveTriesMin {
 			return err
 		}
-		pause := m.clock.NewTimer(troublePause)
-		select {
-		case <-pause.C():
-		case <-ctx.Done():
-			pause.Stop()
+		if !m.pause(troublePause, ctx.Done()) {
 			return err
 		}
 	}

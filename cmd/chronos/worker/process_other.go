@@ -2,7 +2,12 @@
 
 package worker
 
-import "syscall"
+import (
+	"os"
+	"syscall"
+)
 
-// apart is as on Linux, but here a job outlives a worker that is killed.
+// apart is as on Linux, but here only the watchdog ends the job of a worker that is killed.
 func apart() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
+
+func ownProgram() (string, error) { return os.Executable() }

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"syscall"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -22,8 +22,6 @@ const (
 	exitReject = 65
 	// exitCannotRun and exitNotFound are what a shell says of a command that it could not start.
 	exitCannotRun, exitNotFound = 126, 127
-	// renewMax keeps the connection from being closed as idle, which would end the lock with it.
-	renewMax = 10 * time.Second
 	// usualMax is how long the errors of a change of leader may last before they are told.
 	usualMax = 10 * time.Second
 )
@@ -50,6 +48,7 @@ var ErrNoReader = errors.New("nobody reads the output of the command any more")
 type worker struct {
 	Options
 	m          *member
+	watchdog   watchdog
 	isStopping bool
 	trouble    string // that was said last, and is not over
 	// tellAt is when usual errors have lasted too long, by the time elapsed; 0 while all is well.
@@ -66,6 +65,10 @@ func Run(ctx context.Context, o Options) error {
 	w := &worker{Options: o, m: newMember(&o)}
 	if _, err := w.m.lookUp(ctx); err != nil {
 		return err
+	}
+	defer w.watchdog.stop()
+	if err := w.watchdog.idle(); err != nil {
+		return fmt.Errorf("%w: %w", ErrCannotStart, err)
 	}
 	err := w.work(ctx)
 	if unleft := w.m.leave(ctx); unleft != nil {
@@ -144,27 +147,64 @@ func (j *job) String() string {
 
 // do runs the command for a record, and acknowledges it.
 func (w *worker) do(ctx context.Context, j *job) error {
-	cmd := w.commandFor(j)
+	if lost := w.confirmLock(ctx, j); lost != nil {
+		w.sayf("%s: not started, because the lock is lost: %v", j, lost)
+		return nil
+	}
+	guarded := make(chan struct{})
+	cmd := w.commandFor(j, guarded)
 	if err := cmd.Start(); err != nil {
 		w.settle(ctx, j, kgo.AckRelease, "released", "nothing has run")
 		return fmt.Errorf("%w: %w", ErrCannotStart, err)
 	}
+	group := processGroup(cmd.Process.Pid)
+	w.guard(group, j.lease)
+	close(guarded)
 	ended := make(chan struct{})
-	// It ends with the process, and attend waits for that.
+	// It ends with the process, and supervise waits for that.
 	go func() {
 		defer close(ended)
 		_ = cmd.Wait() // The exit code decides, not whether the value was read.
 	}()
-	w.attend(ctx, j, cmd.Process, ended)
-	switch state := cmd.ProcessState; state.ExitCode() {
+	var heartbeats sync.WaitGroup
+	heartbeats.Go(func() {
+		for w.m.pause(w.m.nextBeat-w.Clock.Elapsed(), ended) {
+			_ = w.m.beat(ctx) // work reports an error that lasts.
+		}
+	})
+	lost := w.supervise(ctx, j, group, ended)
+	wasKilled := !cmd.ProcessState.Exited()
+	if wasKilled {
+		group.kill() // Its children must not run beside the next attempt.
+	}
+	_ = w.watchdog.idle() // The next job tries again, and reports a failure.
+	if wasKilled && lost != nil {
+		w.sayf("%s: killed and not accepted, because the lock is lost: %v", j, lost)
+	} else {
+		w.report(ctx, j, cmd.ProcessState, lost)
+	}
+	heartbeats.Wait()
+	w.m.isRouted = w.m.isRouted && lost == nil
+	return w.check(j, cmd.ProcessState.ExitCode())
+}
+
+// report acknowledges a job according to the exit code of its command.
+func (w *worker) report(ctx context.Context, j *job, state *os.ProcessState, lost error) {
+	switch state.ExitCode() {
 	case 0:
-		w.settle(ctx, j, kgo.AckAccept, "accepted", "")
+		if lost == nil {
+			w.settle(ctx, j, kgo.AckAccept, "accepted", "")
+			return
+		}
+		// The server may still take it. But it also reports no error for a record that is archived.
+		_ = w.m.acknowledge(ctx, j, kgo.AckAccept)
+		w.sayf("%s: finished, but probably not accepted, so the record may come again or be a dead"+
+			" letter; the lock is lost: %v", j, lost)
 	case exitReject:
 		w.settle(ctx, j, kgo.AckReject, "rejected", state.String())
 	default:
 		w.settle(ctx, j, kgo.AckRelease, "released", state.String())
 	}
-	return w.check(j, cmd.ProcessState.ExitCode())
 }
 
 // check returns an error if a job has failed, and not for its record. To go on would use up the
@@ -184,40 +224,6 @@ func (w *worker) check(j *job, exitCode int) error {
 		w.unstarted = j
 	}
 	return nil
-}
-
-// attend keeps the lock and the membership until the command has ended.
-func (w *worker) attend(ctx context.Context, j *job, p *os.Process, ended <-chan struct{}) {
-	renewal := func() time.Duration {
-		return w.Clock.Elapsed() + min(max(j.lock/3, time.Millisecond), renewMax)
-	}
-	for renewAt, hasFailed := renewal(), false; ; {
-		timer := w.Clock.NewTimer(min(renewAt, w.m.nextBeat) - w.Clock.Elapsed())
-		select {
-		case <-ended:
-			timer.Stop()
-			return
-		case <-w.Signals:
-			if w.isStopping {
-				_ = syscall.Kill(-p.Pid, syscall.SIGKILL) // It may just have ended.
-			} else {
-				w.sayf("%s: stopping after this job; another signal kills it", j)
-			}
-			w.isStopping = true
-		case <-timer.C():
-		}
-		if timer.Stop(); w.Clock.Elapsed() >= renewAt {
-			err := w.m.acknowledge(ctx, j, kgo.AckRenew)
-			if err != nil && !hasFailed {
-				w.sayf("%s: the lock was not renewed, and another worker may get the record: %v", j, err)
-			}
-			renewAt, hasFailed = renewal(), err != nil
-		}
-		// A coordinator that is silent must not cost the lock. work meets an error that lasts.
-		bounded, cancel := context.WithTimeout(ctx, renewAt-w.Clock.Elapsed())
-		_ = w.m.beat(bounded)
-		cancel()
-	}
 }
 
 // settle acknowledges, and says so if there is a why, or if it does not count.

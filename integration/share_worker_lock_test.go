@@ -1,0 +1,141 @@
+package integration
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// runningJob is a worker whose only job has started a child process that never ends by itself.
+type runningJob struct {
+	*shareDesk
+	worker *exec.Cmd
+	stderr *bufio.Scanner
+	fifo   *os.File // Only the child has it open for writing.
+}
+
+func startEndlessJob(d *shareDesk) *runningJob {
+	d.t.Helper()
+	path := d.t.TempDir() + "/fifo"
+	err := syscall.Mkfifo(path, 0o600)
+	fifo, openErr := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err := errors.Join(err, openErr); err != nil {
+		d.t.Fatal(err)
+	}
+	d.t.Cleanup(func() { _ = fifo.Close() })
+	j := startScript(d, "(echo begun >&2; exec sleep 600) >"+path+" & wait")
+	j.fifo = fifo
+	return j
+}
+
+// startScript runs one job, and returns when the script has printed "begun".
+func startScript(d *shareDesk, script string) *runningJob {
+	d.t.Helper()
+	d.put("a")
+	cmd := d.command("share", "work", d.group, d.topic, "--count", "1", "--", "sh", "-c", "cat; "+script)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	stderr, err := cmd.StderrPipe()
+	if err := errors.Join(err, cmd.Start()); err != nil {
+		d.t.Fatal(err)
+	}
+	d.t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	j := &runningJob{shareDesk: d, worker: cmd, stderr: bufio.NewScanner(stderr)}
+	d.awaitLine(j.stderr, "begun")
+	return j
+}
+
+func (j *runningJob) send(signal syscall.Signal) {
+	j.t.Helper()
+	if err := syscall.Kill(-j.worker.Process.Pid, signal); err != nil {
+		j.t.Fatal(err)
+	}
+}
+
+// awaitKilled waits much less long than the default lock lasts.
+func (j *runningJob) awaitKilled() {
+	j.t.Helper()
+	j.eventually(func() error {
+		_ = j.fifo.SetReadDeadline(time.Now().Add(time.Second)) // On macOS the read does not block.
+		_, err := io.ReadAll(j.fifo)
+		return err
+	})
+}
+
+func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
+	t.Parallel()
+	const shortLock, killed = "share.record.lock.duration.ms=3000", "killed and not accepted"
+	for name, test := range map[string]func(*shareDesk){
+		"killed-worker": func(d *shareDesk) {
+			j := startEndlessJob(d)
+			j.send(syscall.SIGKILL)
+			j.awaitKilled()
+		},
+		"suspended-worker": func(d *shareDesk) {
+			d.configure(shortLock)
+			j := startEndlessJob(d)
+			j.send(syscall.SIGSTOP)
+			j.awaitKilled()
+			d.metric("expired_locks_total{group=%q}", 1)
+			d.metric("waiting_records{group=%q}", 1)
+			j.send(syscall.SIGCONT)
+			d.awaitLine(j.stderr, killed)
+		},
+		"second-signal": func(d *shareDesk) {
+			j := startEndlessJob(d)
+			j.send(syscall.SIGINT)
+			d.awaitLine(j.stderr, "stopping")
+			j.send(syscall.SIGINT)
+			j.awaitKilled()
+			d.metric(`acknowledged_records_total{group=%q,how="released"}`, 1)
+		},
+		"restarted-server": func(d *shareDesk) {
+			j := startEndlessJob(d)
+			d.brokers[0].Stop()
+			d.brokers[0].Up()
+			j.awaitKilled()
+			d.awaitLine(j.stderr, killed)
+		},
+		"frozen-server": func(d *shareDesk) {
+			d.configure(shortLock)
+			j := startEndlessJob(d)
+			d.brokers[0].Pause()
+			defer d.brokers[0].Resume()
+			j.awaitKilled()
+			d.awaitLine(j.stderr, killed)
+		},
+		"late-finish": func(d *shareDesk) {
+			d.configure(shortLock)
+			j := startScript(d, "kill -STOP $PPID; echo begun >&2")
+			d.work("echo $CHRONOS_JOB_DELIVERY", "2")
+			j.send(syscall.SIGCONT)
+			d.awaitLine(j.stderr, "finished, but probably not accepted")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := harness.Start(t, harness.Options{Args: []string{"--group-share-min-record-lock-duration", "1s"}})
+			test(newShareDesk(t, []*harness.Server{s}))
+		})
+	}
+}
+
+// A frozen leader keeps its connections open while its successor hands out the record again.
+func TestShareWorkerNoticesThatAFrozenLeaderWasReplaced(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	d := newShareDesk(t, c.Brokers)
+	c.AwaitPreferred()
+	j := startEndlessJob(d)
+	leader := c.Broker(c.Leader(d.topic, 0))
+	leader.Pause()
+	defer leader.Resume()
+	d.awaitLine(j.stderr, "has become the partition's leader")
+	j.awaitKilled()
+}
