@@ -188,6 +188,7 @@ func TestShareOperator(t *testing.T) {
 				"broken":    shareDeskBrokenWorker,
 				"killed":    shareDeskKilledWorker,
 				"refused":   shareDeskRefusedLetter,
+				"one-group": shareDeskRedriveForOneGroup,
 				"retention": shareDeskRetention,
 				"copies":    func(t *testing.T, all []*harness.Server) { shareDeskRedrive(t, all, true) },
 				"no-copies": func(t *testing.T, all []*harness.Server) { shareDeskRedrive(t, all, false) },

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
@@ -53,7 +54,8 @@ func batchEnd(p []byte) (end batch.Offset) {
 
 // offerOf finds the records in batches that were read from an offset on. Markers, what was aborted
 // and what compaction has taken are left out here, so that no member has to say that they are gaps.
-func offerOf(p []byte, from batch.Offset, aborted []Aborted) (ledger.Offer, error) {
+// So are records that were redriven for another group.
+func offerOf(p []byte, from batch.Offset, aborted []Aborted, group string) (ledger.Offer, error) {
 	o := ledger.Offer{From: from, End: from}
 	for b := range Batches(p) {
 		o.End = b.LastOffset() + 1
@@ -66,9 +68,12 @@ func offerOf(p []byte, from batch.Offset, aborted []Aborted) (ledger.Offer, erro
 		if in >= 0 || b.IsControl() || b.Count() == 0 {
 			continue
 		}
-		if b.Count() == int(b.LastOffsetDelta())+1 {
+		if b.Count() == int(b.LastOffsetDelta())+1 && !b.IsForOneShareGroup() {
 			o.Runs = append(o.Runs, ledger.Run{First: b.BaseOffset(), Last: b.LastOffset()})
-		} else if err := EachRecord(b, func(offset batch.Offset, _ batch.Record) {
+		} else if err := EachRecord(b, func(offset batch.Offset, r batch.Record) {
+			if deadletter.IsForOtherGroup(b, r, group) {
+				return
+			}
 			if n := len(o.Runs) - 1; n >= 0 && !o.Runs[n].EndsBatch && o.Runs[n].Last+1 == offset {
 				o.Runs[n].Last++
 			} else {
@@ -77,7 +82,9 @@ func offerOf(p []byte, from batch.Offset, aborted []Aborted) (ledger.Offer, erro
 		}); err != nil {
 			return o, err
 		}
-		o.Runs[len(o.Runs)-1].EndsBatch = true
+		if len(o.Runs) > 0 {
+			o.Runs[len(o.Runs)-1].EndsBatch = true
+		}
 	}
 	return o, nil
 }

@@ -246,7 +246,7 @@ func (t *taking) read(q *queue, r read) (o ledger.Offer, err error) {
 	if mutant.On(mutant.ShareAbortedSent) {
 		aborted = nil
 	}
-	return offerOf(t.buffer[before:], r.from, aborted)
+	return offerOf(t.buffer[before:], r.from, aborted, t.c.g.id)
 }
 
 // lock takes of an offer that was read in so many bytes.

@@ -67,3 +67,21 @@ func (k Kind) Attributes() int16 { return int16(k) << kindShift & kindMask }
 
 // KindOf returns the kind that attribute bits hold.
 func KindOf(attributes int16) Kind { return Kind(attributes & kindMask >> kindShift) }
+
+// redriveSequence is the base sequence of a batch that was redriven for one share group. The field
+// has no meaning in a batch without a producer id, where clients write -1 or 0. Unlike a new
+// attribute bit, it is accepted and preserved by brokers of every release.
+const redriveSequence Sequence = -0x52445256
+
+// ForOneShareGroup returns o for a batch whose records each name the share group that they are for.
+func (o BuilderOptions) ForOneShareGroup() BuilderOptions {
+	o = o.NoProducer()
+	o.BaseSequence = redriveSequence
+	return o
+}
+
+// IsForOneShareGroup says whether the batch was built with ForOneShareGroup. A client that copies
+// its records builds a new batch, which is for all groups.
+func (b Batch) IsForOneShareGroup() bool {
+	return b.BaseSequence() == redriveSequence && b.ProducerID() == NoProducerID
+}

@@ -27,6 +27,7 @@
 // partition log, bit 13 (AttrMessageIDs, records with message ids) and 14 (AttrMark, a
 // delivery of the scheduler), and in a staging log bits 8-10 (Kind) and 12 (AttrParted).
 // CheckFromClient refuses all of them, so that only our own appends can set them.
+// A batch that was redriven for one share group has producerId -1 and baseSequence -0x52445256.
 //
 // The package is also the only reader of the control headers that schedule a record
 // (ParseControl). It keeps no state but pools of buffers and codecs, knows no clock,

@@ -30,10 +30,12 @@ func NewMapper(m *OffsetMap, from batch.Offset, aborted []AbortedTxn) *Mapper {
 //
 // An aborted record is none: it must not remove the committed one before it. Nor is a record of a
 // batch that cannot be read to its end: it came in like that, and no client can read it either.
+//
+// A record that is for one share group replaces no other: the other groups would get neither.
 func (p *Mapper) Add(b batch.Batch) (full bool, err error) {
 	if b.IsControl() {
 		_, err = p.txns.Control(b)
-	} else if !p.txns.Data(b) && b.Count() > 0 {
+	} else if !p.txns.Data(b) && b.Count() > 0 && !b.IsForOneShareGroup() {
 		full, err = p.records(b)
 	}
 	if err != nil && !Unreadable(err) {

@@ -15,8 +15,8 @@ import (
 )
 
 const redriveHelp = `Send the records of a share group's dead letters back to the partitions that
-they are from. They are new records there, with a delivery count that begins anew, and every group
-that reads the topic gets them.
+they are from. They are new records there, with a delivery count that begins anew. Other share
+groups skip them, unless --all-groups is given. Consumers outside share groups always see them.
 
 The group remembers how far it is. So the command may be interrupted and given again, and sends
 nothing twice, unless a step fails in a topic whose message ids are off. It ends at the letters that
@@ -40,6 +40,7 @@ type redrive struct {
 	path        string
 	rate, limit int64
 	dryRun      bool
+	allGroups   bool
 	bar         *progressbar.Bar
 	sum         httpapi.Redriven
 }
@@ -59,6 +60,8 @@ func (s *shareCommand) newRedrive() *cobra.Command {
 	cmd.Flags().Int64Var(&r.rate, "rate", redriveRate, "most records a second; 0: as fast as it goes")
 	cmd.Flags().Int64Var(&r.limit, "limit", 0, "end when so many are sent")
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "count the letters, and send nothing")
+	cmd.Flags().BoolVar(&r.allGroups, "all-groups", false,
+		"deliver the records to every share group of their topic")
 	return cmd
 }
 
@@ -124,7 +127,7 @@ func (r *redrive) step(ctx context.Context) error {
 	}
 	limit, a := int(most), &httpapi.Redriven{}
 	err := r.Client().Ask(context.WithoutCancel(ctx), "POST", r.path,
-		httpapi.Redrive{Limit: &limit, Until: r.sum.Until}, a)
+		httpapi.Redrive{Limit: &limit, Until: r.sum.Until, AllGroups: r.allGroups}, a)
 	var problem *httpapi.Problem
 	if errors.As(err, &problem) && problem.Redriven != nil {
 		a = problem.Redriven

@@ -413,6 +413,7 @@ paths:
         They become new records of the partitions that they are from. The group remembers how far it
         is, so each request goes on where the last one has ended. Ask until left is 0, with the until
         of the first answer: without it, a record that dies again at once goes round for ever.
+        Other share groups skip the records, unless all_groups is true.
       requestBody:
         required: true
         content:
@@ -972,6 +973,7 @@ components:
           items: { type: integer, minimum: 0 }
           description: "Where to stop, by partition of the dead-letter topic; without it: at its end now"
         dry_run: { type: boolean, description: Only say what is left }
+        all_groups: { type: boolean, default: false, description: Deliver the records to every share group of their topic }
     Redriven:
       type: object
       required: [topic, sent, others, lost, left, until]

@@ -213,9 +213,10 @@ func resetShare(c *call) (any, error) {
 
 // Redrive is one step of sending dead letters back.
 type Redrive struct {
-	Limit  *int           `json:"limit,omitempty"`
-	Until  []batch.Offset `json:"until,omitempty"`
-	DryRun bool           `json:"dry_run,omitempty"`
+	Limit     *int           `json:"limit,omitempty"`
+	Until     []batch.Offset `json:"until,omitempty"`
+	DryRun    bool           `json:"dry_run,omitempty"`
+	AllGroups bool           `json:"all_groups,omitempty"`
 }
 
 // Redriven is what has come of it; see shares.Redriven.
@@ -229,7 +230,7 @@ type Redriven struct {
 }
 
 func (b *Redrive) order() (shares.Redrive, error) {
-	o := shares.Redrive{Limit: limitDefault, Until: b.Until}
+	o := shares.Redrive{Limit: limitDefault, Until: b.Until, AllGroups: b.AllGroups}
 	if b.Limit != nil {
 		if o.Limit = *b.Limit; o.Limit < 1 || o.Limit > shares.RedriveMax {
 			return o, invalidf("limit is %d; want 1 to %d", o.Limit, shares.RedriveMax)
@@ -264,7 +265,7 @@ func redriveShare(c *call) (any, error) {
 		return a, err
 	}
 	c.note("dead letters sent back", zap.String("group", c.group()), zap.Int64("sent", a.Sent),
-		zap.Int64("lost", a.Lost), zap.Int64("left", a.Left))
+		zap.Int64("lost", a.Lost), zap.Int64("left", a.Left), zap.Bool("all_groups", body.AllGroups))
 	if err != nil {
 		p := *problemOf(err)
 		p.Redriven = &a

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.uber.org/zap"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
 const (
@@ -78,6 +80,8 @@ type Redrive struct {
 	// is the end now. Who goes on passes what the first answer had, or a record that dies again at
 	// once would go round for ever.
 	Until []batch.Offset
+	// AllGroups delivers the records to every share group of their topic, not only to this one.
+	AllGroups bool
 }
 
 // Redriven is what has come of it.
@@ -98,6 +102,7 @@ type redriving struct {
 	group string
 	Redriven
 	limit, steps int
+	allGroups    bool
 }
 
 // Redrive appends the records of a group's dead letters to the partitions that they are from, as
@@ -127,7 +132,7 @@ func (n *Node) Redrive(ctx context.Context, group string, order Redrive) (Redriv
 		return Redriven{}, fmt.Errorf("%w: not all partitions of %s have a leader", ErrUnavailable, name)
 	}
 	r := redriving{n: n, ctx: ctx, group: group, limit: min(order.Limit, RedriveMax)}
-	r.Topic = name
+	r.Topic, r.allGroups = name, order.AllGroups
 	for i, key := range keys {
 		from, end := max(firsts[key], known.Redriven[key.Index]), ends[key]
 		if order.Until != nil {
@@ -230,11 +235,23 @@ func (s *sending) add(record batch.Record, id string) {
 	}
 	to := keyOf(topic, l.Partition)
 	s.bytes += len(record.Key) + len(record.Value) + len(record.Headers.Bytes)
-	s.parcels[to] = append(s.parcels[to],
-		parcel{deadletter.Copy(owned(record), id, s.n.now()), l.Topic, l.Offset})
+	fields := deadletter.Copy(owned(record), id, s.n.now())
+	if !s.allGroups {
+		fields.Headers = s.addressed(fields.Headers, topic)
+	}
+	s.parcels[to] = append(s.parcels[to], parcel{fields, l.Topic, l.Offset})
 	if !topic.Config.DedupEnable {
 		s.withoutIDs = l.Topic
 	}
+}
+
+// addressed adds the header that names the group. It removes the topic's own header for a due time,
+// because the scheduler would deliver the record in a new batch, which is for all groups.
+func (s *sending) addressed(headers []batch.Header, topic *metadata.Topic) []batch.Header {
+	if names := validator.ControlNames(&topic.Config); names.Ts != "" && !names.NoSchedules {
+		headers = slices.DeleteFunc(headers, func(h batch.Header) bool { return h.Key == names.Ts })
+	}
+	return append(headers, batch.Header{Key: deadletter.HeaderRedriveGroup, Value: []byte(s.group)})
 }
 
 // owned returns a record that outlives its reader.
@@ -280,9 +297,13 @@ func (s *sending) sendAndNote(q *redrivenQuestion) error {
 
 // send appends the parcels. One whose batch is refused goes on record by record.
 func (s *sending) send() error {
+	options := batch.BuilderOptions{BaseTimestamp: s.n.now()}.NoProducer()
+	if !s.allGroups {
+		options = options.ForOneShareGroup()
+	}
 	for to, records := range s.parcels {
 		for bytesMax := redriveBatchBytes; len(records) > 0; {
-			builder := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: s.n.now()}.NoProducer())
+			builder := batch.NewBuilder(options)
 			for n := 0; n < len(records) && (n == 0 || builder.Len() < bytesMax); n++ {
 				if err := builder.Append(records[n].RecordFields); err != nil {
 					return err

@@ -6,5 +6,5 @@
 // only when run.go asks for it.
 //
 // A command runs only while its record is locked. lock.go renews the lock, and kills the command's
-// process group when the lock is lost. watchdog.go does that for a worker that is dead or suspended.
+// process group when the lock is lost. watchdog.go does that if the worker is dead or suspended.
 package worker

@@ -146,7 +146,8 @@ func (m *member) renew(ctx context.Context, j *job) error {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	defer cancel(nil)
-	others := slices.DeleteFunc(slices.Clone(m.brokers), func(n int32) bool { return n == j.from.node })
+	others := slices.DeleteFunc(slices.Clone(m.brokers),
+		func(n int32) bool { return n == j.from.node })
 	asking.Go(func() {
 		for i := 0; len(others) > 0 && m.pause(troublePause, ctx.Done()); i++ {
 			if err := m.checkLeader(ctx, j, others[i%len(others)]); err != nil {
