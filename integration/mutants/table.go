@@ -227,6 +227,7 @@ var hunts = []hunt{
 	{mutant.VerdictKept, explorer, "TestAStartClearsAVerdictOnlyIfTheBytesAreIntact"},
 	{mutant.VerdictDropped, explorer, "TestAStartClearsAVerdictOnlyIfTheBytesAreIntact"},
 	{mutant.FirstVoteToAnyLog, groups, "TestTheNewestBackupWinsTheFirstElection"},
+	{mutant.NewestLogResigns, groups, "TestTheNewestBackupWaitsForVotersWithoutMetadata"},
 	{mutant.OutdatedIndispensable, groups, "TestAnOutdatedVoterIsReplacedBesideADamagedOne"},
 	{mutant.VoteIgnoresCommit, explorer, "TestRestoredVotersKeepWhatALearnerHasApplied"},
 	{mutant.OtherHistoryFollows, explorer, "TestAMemberDoesNotFollowAnotherHistory"},

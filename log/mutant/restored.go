@@ -8,6 +8,8 @@ const (
 	OutdatedIndispensable Name = "outdated-indispensable"
 	// FirstVoteToAnyLog votes after a start although a third voter has a newer log.
 	FirstVoteToAnyLog Name = "first-vote-to-any-log"
+	// NewestLogResigns lets a new leader resign while its followers wait for their metadata.
+	NewestLogResigns Name = "newest-log-resigns"
 	// OtherHistoryFollows lets a member follow a leader that has replaced its committed entries.
 	OtherHistoryFollows Name = "other-history-follows"
 	// ManifestUnchecked opens a schedule index whose manifest has a corrupt record.
@@ -15,6 +17,6 @@ const (
 )
 
 var ofRestoredDisks = []Name{
-	VoteIgnoresCommit, FirstVoteToAnyLog, OtherHistoryFollows, ManifestUnchecked,
+	VoteIgnoresCommit, FirstVoteToAnyLog, OtherHistoryFollows, ManifestUnchecked, NewestLogResigns,
 	OutdatedIndispensable,
 }

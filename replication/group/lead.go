@@ -68,6 +68,9 @@ func (g *Group) lead() error {
 	switch {
 	case c >= Copying, !g.leader.leads && g.leader.term == term && c != ClockOff:
 		return g.giveUp() // An election follows, which it may win.
+	case !g.isInCharge() && g.awaitsStartingVoters():
+		g.leader.movedAt = g.now
+		return nil
 	case !g.isInCharge() && g.now-g.leader.movedAt > stallTicks:
 		// Most have no room for the marks that it was elected with. One of them can lead without those.
 		g.health.abstainsUntil = g.now + abstentionTicks

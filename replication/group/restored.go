@@ -106,6 +106,21 @@ func (g *Group) awaitsNewerLog(m *pb.Message) bool {
 	return false
 }
 
+// awaitsStartingVoters reports whether a new leader that cannot commit must keep its office. A voter
+// stands aside until its broker has the current metadata, and until then it refuses the entries of
+// partitions that it does not know. If the leader resigned, those voters would elect one of their
+// own and discard the entries, which may have been acknowledged before their disks were restored.
+func (g *Group) awaitsStartingVoters() bool {
+	hasVoter := func(c Condition) bool {
+		return slices.ContainsFunc(g.marks.applied.voters(), func(id MemberID) bool {
+			p := g.peers[id]
+			return p != nil && p.isHere(g.now) && p.condition == c
+		})
+	}
+	return hasVoter(Aside) && !hasVoter(Full) && g.now >= g.health.unreadableUntil &&
+		!mutant.On(mutant.NewestLogResigns)
+}
+
 // leavesOtherHistory makes this member outdated, and says so, if the current leader has another
 // entry in the place of one that is committed here. A term of 0 is not known.
 func (g *Group) leavesOtherHistory(leader MemberID, theirs EntryID) bool {
