@@ -178,3 +178,20 @@ func TestARecoveryIsAdvisedWhileALearnerNamesTheLastLeader(t *testing.T) {
 		o.loses = nil
 	})
 }
+
+// TestAnEmptyDiskJoinsPastAStuckSeed: the only broker that --join names cannot change the metadata.
+func TestAnEmptyDiskJoinsPastAStuckSeed(t *testing.T) {
+	inOffice(t, func(o *office) {
+		o.start(o.add())
+		for len(o.machines) < 5 {
+			o.join()
+			o.converge()
+		}
+		seed, empty := o.machines[0], o.machines[4]
+		o.loses = func(f *frame) bool { return (f.from == seed || f.to == seed) && f.from != empty && f.to != empty }
+		o.wipe(empty)
+		empty.flags.Join = []string{seed.addr}
+		o.start(empty)
+		o.until("the empty disk is admitted", empty.isUp)
+	})
+}

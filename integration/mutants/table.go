@@ -228,6 +228,7 @@ var hunts = []hunt{
 	{mutant.VerdictDropped, explorer, "TestAStartClearsAVerdictOnlyIfTheBytesAreIntact"},
 	{mutant.FirstVoteToAnyLog, groups, "TestTheNewestBackupWinsTheFirstElection"},
 	{mutant.NewestLogResigns, groups, "TestTheNewestBackupWaitsForVotersWithoutMetadata"},
+	{mutant.JoinAsksSeedsOnly, "integration/explore", "TestAnEmptyDiskJoinsPastAStuckSeed"},
 	{mutant.OutdatedIndispensable, groups, "TestAnOutdatedVoterIsReplacedBesideADamagedOne"},
 	{mutant.VoteIgnoresCommit, explorer, "TestRestoredVotersKeepWhatALearnerHasApplied"},
 	{mutant.OtherHistoryFollows, explorer, "TestAMemberDoesNotFollowAnotherHistory"},

@@ -10,6 +10,8 @@ const (
 	FirstVoteToAnyLog Name = "first-vote-to-any-log"
 	// NewestLogResigns lets a new leader resign while its followers wait for their metadata.
 	NewestLogResigns Name = "newest-log-resigns"
+	// JoinAsksSeedsOnly lets an empty disk ask no broker but those of --join for admission.
+	JoinAsksSeedsOnly Name = "join-asks-seeds-only"
 	// OtherHistoryFollows lets a member follow a leader that has replaced its committed entries.
 	OtherHistoryFollows Name = "other-history-follows"
 	// ManifestUnchecked opens a schedule index whose manifest has a corrupt record.
@@ -18,5 +20,6 @@ const (
 
 var ofRestoredDisks = []Name{
 	VoteIgnoresCommit, FirstVoteToAnyLog, OtherHistoryFollows, ManifestUnchecked, NewestLogResigns,
+	JoinAsksSeedsOnly,
 	OutdatedIndispensable,
 }

@@ -133,10 +133,14 @@ func (b *Broker) mayBootstrap(round int) bool {
 }
 
 // noteSpeaker remembers a broker of some cluster that has contacted this one, which has no cluster.
-// With --join the operator has said which cluster is meant.
+// With --join the operator has said which cluster is meant. Its other brokers are asked too,
+// because the named ones may be unable to change the metadata.
 func (b *Broker) noteSpeaker(from identity, addr string) {
-	if from.ClusterID == "" || b.identity().ClusterID != "" || len(b.o.Join) > 0 ||
-		mutant.On(mutant.BootstrapUnheard) {
+	if from.ClusterID == "" || b.identity().ClusterID != "" || mutant.On(mutant.BootstrapUnheard) {
+		return
+	}
+	if len(b.o.Join) > 0 &&
+		(from.ClusterID != clusterAmong(b.standings()) || mutant.On(mutant.JoinAsksSeedsOnly)) {
 		return
 	}
 	b.contacts.mu.Lock()
