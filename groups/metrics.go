@@ -91,7 +91,7 @@ func (c *Coordinator) EachGroup(visit func(g GroupFigures)) {
 // shareOffsets yields those at which a consumer group would have a share group's lag.
 func (g *group) shareOffsets(yield func(CommittedOffset) bool) {
 	topics := g.env.o.Topics()
-	for _, p := range g.shares.Progress() {
+	for _, p := range g.shares.Progress(topics) {
 		name, ok := topics.Name(p.Partition.Topic)
 		offset := int64(p.State.Next) - p.State.Lag(p.State.Next)
 		if ok && !yield(CommittedOffset{name, TopicID(p.Partition.Topic), p.Partition.Index, offset}) {
@@ -114,7 +114,7 @@ func (c *Coordinator) ShareTallies() map[string]ShareTally {
 			return
 		}
 		var sum ShareTally
-		for _, p := range g.shares.Progress() {
+		for _, p := range g.shares.Progress(g.env.o.Topics()) {
 			t := p.State.Tally(0)
 			if sum.Waiting += t.Ready + t.Waiting; g.shares.Size() == 0 {
 				sum.Waiting += t.Held // A leader has crashed, and nobody has come since.

@@ -216,4 +216,5 @@ func (g *group) sharesLoaded(fx *effects) {
 	}
 	g.protocolType = shareType
 	g.forgetGoneShares(fx)
+	g.storeShares(fx, g.shares.Migrate(g.env.o.Topics()), func(*effects, error) {})
 }

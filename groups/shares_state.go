@@ -7,7 +7,10 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"go.uber.org/zap"
+
 	"github.com/chronosdb/chronosdb/groups/assignor"
+	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/groups/share"
@@ -29,12 +32,13 @@ func (c *Coordinator) ExchangeShares(
 		}
 		if g == nil || g.shares == nil {
 			// A group of its own has no state and no member, and refuses everything.
-			answer, _ := share.NewGroup(groupID).Exchange(q, c.o.Topics(), newToken, true)
+			answer, _ := share.NewGroup(groupID).Exchange(q, consumer.Moment{Topics: c.o.Topics()}, newToken,
+				true)
 			fx.Answer(func() { reply(answer, nil) })
 			return nil
 		}
 		isFull := fx.Grow(g, memory.Usage{Kept: g.shares.Growth(q)}) != nil
-		answer, writes := g.shares.Exchange(q, c.o.Topics(), newToken, isFull)
+		answer, writes := g.shares.Exchange(q, g.env.moment(fx), newToken, isFull)
 		g.storeShares(fx, writes, func(fx *effects, err error) {
 			fx.Answer(func() { reply(answer, err) })
 		})
@@ -58,11 +62,12 @@ func (g *group) storeShares(
 	for len(writes) > 0 {
 		var records []coordinator.Record
 		n := 0
-		// No write comes near the half that is left.
-		for bytes := int64(0); n < len(writes) && bytes < appendBytesMax/2; n++ {
-			before := len(records)
-			records = stamped(records, writes[n].Records, fx)
-			bytes += recordBytes(records[before:])
+		for bytes := int64(0); n < len(writes); n++ {
+			more := stamped(records, writes[n].Records, fx)
+			if bytes += recordBytes(more[len(records):]); n > 0 && bytes > appendBytesMax/2 {
+				break
+			}
+			records = more
 		}
 		part := writes[:n]
 		writes = writes[n:]
@@ -102,16 +107,30 @@ func (c *Coordinator) ResetShares(groupID string, starts []ShareStart, reply fun
 		}
 		var unsaved error
 		g.saveShares(fx, func(_ *effects, err error) { unsaved = err })
-		writes := make([]share.Write, len(starts))
+		writes, dropped := make([]share.Write, len(starts)), make([]int64, len(starts))
 		for i, s := range starts {
-			writes[i] = g.shares.Reset(s.Partition, s.Offset, s.LeaderEpoch, newToken)
+			writes[i], dropped[i] = g.shares.Reset(s.Partition, s.Offset, s.LeaderEpoch, g.env.moment(fx),
+				newToken)
 		}
 		g.storeShares(fx, writes, func(fx *effects, err error) {
+			for i := 0; err == nil && i < len(starts); i++ {
+				g.logReset(starts[i], dropped[i])
+			}
 			fx.Answer(func() { reply(cmp.Or(unsaved, err)) })
 		})
 		return nil
 	}); err != nil {
 		reply(err)
+	}
+}
+
+func (g *group) logReset(s ShareStart, dropped int64) {
+	if dropped > 0 {
+		topic, _ := g.env.o.Topics().Name(s.Partition.Topic)
+		g.env.log.Warn("a share group has dropped jobs", zap.String("group", g.id),
+			zap.String("topic", topic), zap.Int32("partition", s.Partition.Index),
+			zap.String("offsets", fmt.Sprint("all unfinished below ", s.Offset)),
+			zap.Int64("records", dropped), zap.Stringer("reason", share.DropReset))
 	}
 }
 

@@ -42,8 +42,7 @@ func (w *world) hold(p share.Partition, tenure share.Token, serial uint64, recor
 	c := share.Change{Partition: p, Tenure: tenure, Serial: serial}
 	for i := range records {
 		at := batch.Offset(int(serial)*1000 + 2*i)
-		c.State.Add(share.Span{First: at, Last: at, Count: 1, Phase: share.Held})
-		c.State.Next = at + 1
+		c.State = c.State.With(share.NewState(at+1, share.Span{First: at, Last: at, Count: 1, Phase: share.Held}))
 	}
 	a, err := w.exchange(share.Exchange{Changes: []share.Change{c}})
 	wantErr(w.T, err, nil)
@@ -144,7 +143,7 @@ func TestSharesAreResetAndRemoved(t *testing.T) {
 		if w.hold(ordersAt(1), second, 6, 1) != share.Fenced || w.claim(ordersAt(1)).Verdict != share.Unwanted {
 			t.Error("a leader brings back what was removed")
 		}
-		w.wantLiveKeys(2)
+		w.wantLiveKeys(3)
 	})
 }
 

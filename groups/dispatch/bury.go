@@ -51,7 +51,7 @@ func (g *group) bury(q *queue) {
 		}
 		g.mu.Lock()
 		q.hasFailedBurying = err != nil && pause == buryPauseMax
-		q.ledger.Archive(b.dead[:buried], b.settings.Buries)
+		q.ledger.Archive(b.dead[:buried], b.settings.Buries, g.d.now())
 		q.wake()
 		g.tendLocked(q, g.d.now())
 		g.unlock()

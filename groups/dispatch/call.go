@@ -85,11 +85,11 @@ type Call struct {
 	// Lock is for how long the member has what it gets.
 	Lock time.Duration
 
-	g        *group
-	session  *session
-	outcomes []Outcome
-	index    map[share.Partition]int // of outcomes
-	isFetch  bool
+	g                  *group
+	session            *session
+	outcomes           []Outcome
+	index              map[share.Partition]int // of outcomes
+	isFetch, isClosing bool
 	// isUrgent says that there is something to tell, so that records are not waited for.
 	isUrgent bool
 	watcher  *progress.Watcher
@@ -106,6 +106,7 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 	}
 	c := &Call{
 		Lock: d.o.Host.Settings(r.Group).Lock, index: map[share.Partition]int{}, isFetch: r.IsFetch,
+		isClosing: r.Epoch == CloseEpoch,
 	}
 	if c.g = d.lock(r.Group); c.g == nil {
 		return nil, fmt.Errorf("%w: the server stops", ErrNoSession)
@@ -116,7 +117,7 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 	if c.session, err = g.enterLocked(r); err != nil {
 		return nil, err
 	}
-	if r.IsFetch && r.Epoch != CloseEpoch {
+	if c.session.heardAt = at.Running; r.IsFetch && !c.isClosing {
 		if err := g.addLocked(c.session, r); err != nil {
 			return nil, err
 		}
@@ -130,8 +131,8 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 			}
 		}
 	}
-	if r.Epoch == CloseEpoch {
-		g.endLocked(c.session)
+	if c.isClosing {
+		g.endLocked(c.session, true)
 	} else {
 		g.forgetLocked(c.session, r.Forgotten, at)
 	}
@@ -158,8 +159,17 @@ func (c *Call) acknowledgeLocked(
 		return receipt{}, cmp.Or(err,
 			fmt.Errorf("%w: this node has handed out none of the partition lately", ledger.ErrNotHeld))
 	}
-	if err := q.ledger.Acknowledge(c.session.holder, acks, at, g.d.ackLatency.add); err != nil {
+	s, heldFor := c.session, time.Duration(-1)
+	if err := q.ledger.Acknowledge(s.holder, acks, c.isClosing, at, func(d time.Duration, n int) {
+		g.d.ackLatency.add(d, n)
+		heldFor = max(heldFor, d)
+	}); err != nil {
+		g.tendLocked(q, at)
 		return receipt{}, fmt.Errorf("share group %q: %w", g.id, err)
+	}
+	if own := s.places[p]; own != nil && heldFor >= 0 {
+		own.hasAcked, s.lastAcked = true, own
+		g.progressLocked(s, heldFor, c.Lock, at)
 	}
 	r := receipt{q, q.ticket()}
 	q.wake()

@@ -142,6 +142,7 @@ func TestASlowMemberHasOnlyItsShare(t *testing.T) {
 	})
 }
 
+// TestWhatAMemberHadComesAtOnceWhenItIsGone, but for the one record that may have crashed it.
 func TestWhatAMemberHadComesAtOnceWhenItIsGone(t *testing.T) {
 	s := defaults()
 	s.Backoff = ledger.Backoff{FirstMs: 60_000, Factor: 1}
@@ -151,7 +152,7 @@ func TestWhatAMemberHadComesAtOnceWhenItIsGone(t *testing.T) {
 		"it opens a session elsewhere": func(m *member) {
 			again := m.w.member(m.id, m.n)
 			again.do(ask{limits: exactly(1)})
-			again.disconnect()
+			again.say(ledger.Accept, 1, 1)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -161,9 +162,9 @@ func TestWhatAMemberHadComesAtOnceWhenItIsGone(t *testing.T) {
 				m[0].fetch(3, "0-2:1")
 				leave(m[0])
 				w.flush()
-				if r := m[1].do(ask{limits: exactly(3)}); len(r.deliveries) != 3 {
-					t.Errorf("the other member gets %+v", r)
-				}
+				m[1].fetch(3, map[string]string{
+					"its connection breaks": "1-2:2", "it closes": "0-2:2", "it opens a session elsewhere": "2-2:2",
+				}[name])
 			})
 		})
 	}
@@ -208,8 +209,7 @@ func TestAKillerDiesAlone(t *testing.T) {
 	s.Buries, s.DeliveryLimit = true, 2
 	inWorld(t, s, func(w *world) {
 		m := w.joined(1)[0]
-		w.parts[0].produce(2)
-		w.parts[1].produce(2)
+		w.parts[0].produce(4)
 		fetch := func(want int) []delivery {
 			t.Helper()
 			w.pass(time.Millisecond)
@@ -222,9 +222,7 @@ func TestAKillerDiesAlone(t *testing.T) {
 		fetch(4)
 		m.disconnect()
 		killer := fetch(1)[0]
-		for range 3 {
-			fetch(1)
-		}
+		fetch(3)
 		m.disconnect()
 		for range 3 {
 			if got := fetch(1)[0]; got.count != 2 || got == killer {

@@ -22,9 +22,9 @@ const SessionsMaxDefault = 2000
 const (
 	// sessionPlacesMax bounds the partitions of a session, placesMax those of all together.
 	sessionPlacesMax, placesMax = 20_000, 500_000
-	// recordsMax bounds the records of all ledgers together, at 40 bytes each. Beyond it only those
-	// are handed out that come again.
-	recordsMax = 4 << 20
+	// ledgerBytesMax bounds the memory of all ledgers together. Beyond it only those records are handed
+	// out that come again.
+	ledgerBytesMax = 160 << 20
 )
 
 // Options are what a Dispatcher is made of. All must be set.
@@ -42,11 +42,12 @@ type Dispatcher struct {
 	end     context.CancelFunc
 	running sync.WaitGroup
 
-	sessions, places, records atomic.Int64
-	claims                    atomic.Uint64 // the last number of any
-	opened                    atomic.Uint64 // how many sessions were
-	isDraining, isFull        atomic.Bool
-	ackLatency                latencies
+	sessions, places, bytes atomic.Int64
+	claims                  atomic.Uint64 // the last number of any
+	opened                  atomic.Uint64 // how many sessions were
+	isDraining, isFull      atomic.Bool
+	quiesced                atomic.Pointer[[]*quiescence] // replaced under mu
+	ackLatency              latencies
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -82,6 +83,7 @@ func New(o Options) *Dispatcher {
 	d := &Dispatcher{o: o}
 	d.life, d.end = context.WithCancel(context.Background())
 	d.mu.groups, d.mu.counts = map[string]*group{}, map[string]*counts{}
+	d.quiesced.Store(new([]*quiescence))
 	return d
 }
 
@@ -99,7 +101,7 @@ func (d *Dispatcher) Close() {
 	for _, g := range d.groups() {
 		g.mu.Lock()
 		for _, s := range g.mu.sessions {
-			g.endLocked(s)
+			g.endLocked(s, false)
 		}
 		for _, q := range g.mu.queues {
 			g.dropLocked(q, ErrFenced)
@@ -183,14 +185,14 @@ func (d *Dispatcher) sleep(pause time.Duration) bool {
 
 // hasNoRoom says whether the ledgers are at their bound, and tells the log when they get there.
 func (d *Dispatcher) hasNoRoom() bool {
-	records := d.records.Load()
-	if records >= recordsMax && !d.isFull.Swap(true) {
+	bytes := d.bytes.Load()
+	if bytes >= ledgerBytesMax && !d.isFull.Swap(true) {
 		d.o.Logger.Warn("share groups get no new records, for too many are held or wait for a retry;"+
-			" chronos share describe says whose", zap.Int64("records", records))
-	} else if records < recordsMax/2 && d.isFull.Load() {
+			" chronos share describe says whose", zap.Int64("bytes", bytes))
+	} else if bytes < ledgerBytesMax/2 && d.isFull.Load() {
 		d.isFull.Store(false)
 	}
-	return records >= recordsMax
+	return bytes >= ledgerBytesMax
 }
 
 func (d *Dispatcher) now() ledger.Moment {

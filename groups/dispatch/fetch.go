@@ -41,11 +41,12 @@ func (c *Call) want(l Limits) ledger.Want {
 	}
 }
 
-func (s *session) supply(
-	q *queue, w *ledger.Want, end batch.Offset, at ledger.Moment,
-) ledger.Supply {
+func (c *Call) supply(q *queue, w *ledger.Want, end batch.Offset, at ledger.Moment) ledger.Supply {
+	if c.g.d.isQuiesced(q.partition) {
+		return ledger.Supply{}
+	}
 	w.Sharers, w.Portion = q.sharers, 0
-	isServed := w.HasSome || at.Running-s.sentAt < portionWait
+	isServed := w.HasSome || at.Running-c.session.sentAt < portionWait
 	if isServed && !w.IsExact && q.batchBytes >= largeBatchBytes {
 		w.Portion = q.batchBytes / q.recordBytes
 	}
@@ -102,7 +103,7 @@ func (c *Call) Poll(l Limits) (found Prospect) {
 		}
 		end := q.log.End(q.settings.ReadsCommitted)
 		c.isUrgent = c.isUrgent || q.settings.ReadsCommitted != c.isCommitted // It was just changed.
-		supply := s.supply(q, &w, end, at)
+		supply := c.supply(q, &w, end, at)
 		bytes, records = bytes+supply.Records*q.recordBytes, records+supply.Records
 		if supply.Records > 0 {
 			found.HasSome = true
@@ -219,7 +220,7 @@ func (t *taking) plan(q *queue) (r read, ok bool) {
 	}
 	r.isCommitted = q.settings.ReadsCommitted
 	r.end = q.log.End(r.isCommitted)
-	supply := t.c.session.supply(q, &t.want, r.end, at)
+	supply := t.c.supply(q, &t.want, r.end, at)
 	// A log reads all that it is asked for, also a part of a batch. Asked for a byte, it reads one
 	// batch.
 	r.from, r.bytes = supply.From, 1
@@ -254,7 +255,7 @@ func (t *taking) lock(q *queue, o ledger.Offer, bytes int) (got []ledger.Range, 
 	g := t.c.g
 	g.mu.Lock()
 	defer g.unlock()
-	if !t.c.session.fetches(q) {
+	if !t.c.session.fetches(q) || g.d.isQuiesced(q.partition) {
 		return nil, 0
 	}
 	records, batches := 0, 0

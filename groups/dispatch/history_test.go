@@ -22,7 +22,8 @@ import (
 var histories = flag.Int("share.histories", 150, "how many random histories TestHistories plays")
 
 // TestHistories: members fetch, acknowledge, dawdle and vanish while messages are lost or come late,
-// leaders change without knowing it, and nodes and the coordinator crash. The books know only what
+// leaders change without knowing it, and nodes and the coordinator crash. Workers also stop in order, or
+// all leave; retention deletes records, and a partition is added. The books know only what
 // members, the coordinator's door and the dead-letter topic have seen. A seed says what is done, but
 // not how goroutines meet.
 func TestHistories(t *testing.T) {
@@ -39,7 +40,8 @@ func TestHistories(t *testing.T) {
 	})
 	t.Logf("%d histories: %v", played, seen)
 	for _, what := range []string{
-		"accepted", "redelivered", "rejected", "exhausted", "refused", "timed out", "leader changes",
+		"accepted", "redelivered", "rejected", "exhausted", "refused", "timed out", "leader changes", "deleted",
+		"orderly stops", "added partitions", "periods without workers",
 	} {
 		if played >= 100 && seen[what] == 0 {
 			t.Errorf("no history has %s", what)
@@ -49,22 +51,26 @@ func TestHistories(t *testing.T) {
 
 // record is one in the books.
 type record struct {
-	isWanted bool // by the group: neither a marker, nor aborted, nor compacted away
-	count    int16
-	era      int // of its last delivery
+	isWanted  bool  // by the group: neither a marker, nor aborted, nor compacted away
+	isDeleted bool  // by retention
+	count     int16 // as its last delivery said
+	// attempt is the least and the most that the number of that attempt can be: a count of 2 may stand for 1.
+	attempt [2]int16
+	era     int // of its last delivery
 
-	holder  *member // nil once it is known to have given the record up or lost it
-	lockEnd time.Time
-	isSure  bool // nothing has happened that could have taken the lock unseen
+	holder *member // nil once it is known to have given the record up or lost it
+	// Progress of the holder may have renewed the lock, up to renewedTo.
+	lockEnd, renewedTo time.Time
+	isSure             bool // nothing has happened that could have taken the lock unseen
 
 	// It comes again between these two. The first is kept across leaders only if it isFirm.
 	notBefore, notAfter time.Time
 	isFirm              bool
 
 	mayBeAccepted, mayBeRejected bool // since its last delivery
-	mayBeSpared                  bool // its member or a leader went, and it has its last delivery again
+	mayBeSpared                  bool // its last delivery may not count as an attempt
 	isOver, isAccepted           bool // as a member or its letter has said
-	letters                      int
+	deliveries, letters          int
 }
 
 // book is that of a partition. An era is the time from one granted claim to the next.
@@ -114,13 +120,17 @@ func (r *record) isHeld() bool { return r.holder != nil && time.Now().Before(r.l
 
 func (h *history) play() {
 	faults := h.rng.IntN(12) // in a hundred steps
+	h.partitions = 1 + h.rng.Int32N(2)
+	h.call(h.members[0], ask{limits: exactly(1)}, true) // The group begins.
 	for range 250 {
 		m := h.members[h.rng.IntN(len(h.members))]
 		switch n := h.rng.IntN(100); {
 		case n < faults:
 			h.fault(m)
 		case n < 20:
-			h.produce()
+			h.produce(h.somePartition())
+		case n < 23:
+			h.operate(m)
 		case n < 60 && !m.isCalling:
 			h.call(m, h.ask(m), false)
 		case n < 62 && !m.isCalling:
@@ -137,13 +147,13 @@ func (h *history) play() {
 				}
 			}
 		}
+		h.checkAccounts()
 	}
 	h.finish()
 }
 
-func (h *history) produce() {
-	i, n := h.rng.IntN(2), 1+h.rng.IntN(25)
-	p, b, isWanted := h.parts[i], h.books[i], true
+func (h *history) produce(p *partition) {
+	n, b, isWanted := 1+h.rng.IntN(25), h.books[p.key.Index], true
 	first, kind := p.end, h.rng.IntN(6)
 	if kind < 2 {
 		p.transact(n, kind == 0)
@@ -218,13 +228,14 @@ func (h *history) doubt(part int32) {
 	}
 }
 
-// lose says that a member's session ends. What it has held is to come again at once.
+// lose says that a member's session ends. Its records come again at once, or after their backoff.
 func (h *history) lose(m *member) {
 	for d := range h.hands[m] {
-		h.of(d).mayBeSpared = h.of(d).mayBeSpared || d.count == h.settings.DeliveryLimit
-		if r := h.of(d); r.holder == m && r.isHeld() {
+		r := h.of(d)
+		r.mayBeSpared = r.mayBeSpared || d.count == r.count
+		if _, most := h.backoff(r.count); r.holder == m && time.Now().Before(r.renewedTo) {
 			if r.holder, r.notBefore = nil, (time.Time{}); r.isSure {
-				r.notAfter = time.Now()
+				r.notAfter = time.Now().Add(most)
 			}
 		}
 	}
@@ -298,9 +309,21 @@ func (h *history) backoff(count int16) (least, most time.Duration) {
 }
 
 func (h *history) lockFor(r *record, m *member) {
-	least, most := h.backoff(r.count)
+	least, _ := h.backoff(r.attempt[0])
+	_, most := h.backoff(r.count)
 	r.holder, r.lockEnd, r.isFirm = m, time.Now().Add(h.settings.Lock), false
-	r.notBefore, r.notAfter = r.lockEnd.Add(least), r.lockEnd.Add(most)
+	r.renewedTo, r.notBefore, r.notAfter = r.lockEnd, r.lockEnd.Add(least), r.lockEnd.Add(most)
+}
+
+// mayRenew books that an acknowledgement may renew all locks of a member.
+func (h *history) mayRenew(m *member) {
+	for d := range h.hands[m] {
+		if r := h.of(d); time.Now().Before(r.renewedTo) && (r.holder == m || r.holder == nil) {
+			_, most := h.backoff(r.count)
+			r.renewedTo = time.Now().Add(h.settings.Lock)
+			r.notAfter = r.renewedTo.Add(most)
+		}
+	}
 }
 
 func eachAck(part int, acks []ledger.Ack, f func(d delivery, t ledger.AckType)) {
@@ -314,10 +337,13 @@ func eachAck(part int, acks []ledger.Ack, f func(d delivery, t ledger.AckType)) 
 // call sends a request, and books it and its answer. It says how many records have come, if it waits.
 func (h *history) call(m *member, a ask, waits bool) (delivered [2]int) {
 	h.tell("%s asks %+v", m.id, a)
+	if len(a.acks[0])+len(a.acks[1]) > 0 {
+		h.mayRenew(m)
+	}
 	var eras, claims [2]int
 	var confirm [2]func(err error)
 	for i, b := range h.books {
-		eras[i], claims[i], confirm[i] = b.eraOf[m.n], b.claims, h.acknowledge(m, i, a.acks[i])
+		eras[i], claims[i], confirm[i] = b.eraOf[m.n], b.claims, h.acknowledge(m, i, a.acks[i], a.closes)
 		if eras[i] != b.era {
 			eras[i] = -1 // Another node has claimed it since.
 		}
@@ -347,18 +373,18 @@ func (h *history) call(m *member, a ask, waits bool) (delivered [2]int) {
 }
 
 // acknowledge books what a member says of a partition, and returns who books the answer.
-func (h *history) acknowledge(m *member, part int, acks []ledger.Ack) func(err error) {
+func (h *history) acknowledge(m *member, part int, acks []ledger.Ack, closes bool) func(err error) {
 	mustCount, mustFail, began := true, false, time.Now()
 	eachAck(part, acks, func(d delivery, _ ledger.AckType) {
 		r := h.of(d)
 		mustCount = mustCount && r.isHeld() && r.holder == m && r.isSure
 		mustFail = mustFail || r.isHeld() && r.holder != m && r.isSure && r.holder.n == m.n
 	})
-	counts := map[delivery]int16{}
+	deliveries := map[delivery]int{}
 	eachAck(part, acks, func(d delivery, t ledger.AckType) {
 		r := h.of(d)
 		_, most := h.backoff(h.settings.DeliveryLimit)
-		switch counts[d] = r.count; {
+		switch deliveries[d] = r.deliveries; {
 		case mustFail:
 		case t == ledger.Renew && mustCount:
 			h.lockFor(r, m)
@@ -373,7 +399,7 @@ func (h *history) acknowledge(m *member, part int, acks []ledger.Ack) func(err e
 			if r.notAfter.Before(began.Add(most)) {
 				r.notAfter = began.Add(most)
 			}
-			if r.holder == m && r.isHeld() {
+			if r.holder == m && began.Before(r.renewedTo) {
 				r.holder, r.notBefore = nil, time.Time{}
 			}
 		}
@@ -381,7 +407,7 @@ func (h *history) acknowledge(m *member, part int, acks []ledger.Ack) func(err e
 	return func(err error) {
 		eachAck(part, acks, func(d delivery, t ledger.AckType) {
 			r, isRefused := h.of(d), errors.Is(err, ledger.ErrNotHeld) || errors.Is(err, ledger.ErrInvalidAck)
-			switch least, _ := h.backoff(counts[d]); {
+			switch least, _ := h.backoff(r.attempt[0]); {
 			case mustCount && isRefused, mustFail && err == nil:
 				h.fail(d, "the acknowledgement of %s has come to %v", m.id, err)
 			case isRefused:
@@ -394,7 +420,7 @@ func (h *history) acknowledge(m *member, part int, acks []ledger.Ack) func(err e
 					h.fail(d, "it ends a second time")
 				}
 				r.isOver, r.isAccepted = true, r.isAccepted || mustCount && t == ledger.Accept
-			case t == ledger.Release && mustCount && r.count == counts[d]:
+			case t == ledger.Release && mustCount && !closes && r.deliveries == deliveries[d]:
 				r.notBefore, r.isFirm = began.Add(least), true
 			}
 		})
@@ -405,7 +431,10 @@ func (h *history) acknowledge(m *member, part int, acks []ledger.Ack) func(err e
 func (h *history) delivered(m *member, d delivery, era, claims int) {
 	b, r := h.books[d.part], h.of(d)
 	h.hands[m][d] = true
-	least := min(r.count+1, h.settings.DeliveryLimit)
+	least, most := r.attempt[0]+1, min(r.attempt[1]+1, h.settings.DeliveryLimit)
+	if !r.isFirm && (r.mayBeSpared || r.era != era) {
+		least = max(r.attempt[0], 1)
+	}
 	switch {
 	case !r.isWanted:
 		h.fail(d, "it is no record for this group")
@@ -419,16 +448,19 @@ func (h *history) delivered(m *member, d delivery, era, claims int) {
 		h.fail(d, "%s gets it while %s holds it", m.id, r.holder.id)
 	case time.Now().Before(r.notBefore):
 		h.fail(d, "it comes %v early", time.Until(r.notBefore))
-	case d.count > h.settings.DeliveryLimit, r.era == era && d.count != r.count+1 && !r.mayBeSpared,
-		d.count < least, int(d.count) > int(r.count)+1+era-r.era:
-		// Each leader that went may have counted one delivery whose answer it has not sent.
+	case d.count < max(least, min(r.count+1, 2)), d.count > max(most, 2), d.count > most && r.era == era:
+		// A leader that went may have stored a first delivery whose response it has not sent.
 		h.fail(d, "its count is %d in era %d", d.count, era)
 	}
 	if d.count > 1 {
 		h.seen["redelivered"]++
 	}
 	r.mayBeAccepted, r.mayBeRejected = false, false
-	r.mayBeSpared = r.era != era && d.count == h.settings.DeliveryLimit
+	r.mayBeSpared = (r.era != era || r.mayBeSpared) && d.count == h.settings.DeliveryLimit
+	if r.attempt = [2]int16{d.count, min(d.count, most)}; d.count == 2 {
+		r.attempt[0] = least
+	}
+	r.deliveries++
 	r.count, r.era, r.isSure = d.count, era, claims == b.claims && m.n == h.parts[d.part].leader
 	if h.lockFor(r, m); b.held(nil) > h.settings.LocksMax {
 		h.fail(d, "%d records are held", b.held(nil))
@@ -450,8 +482,9 @@ func (h *history) lettered(l letter) {
 	h.tell("a letter: %+v", l)
 	r := h.of(d)
 	isDue := l.Message == deadletter.Rejected && r.mayBeRejected ||
-		l.Message == deadletter.Exhausted && r.count == h.settings.DeliveryLimit
-	if r.letters++; !isDue || r.letters > 1 || r.isAccepted || l.Count != r.count || l.value != valueOf(d.offset) {
+		l.Message == deadletter.Exhausted && r.attempt[1] == h.settings.DeliveryLimit
+	if r.letters++; !isDue || r.letters > 1 || r.isAccepted || l.Count < r.attempt[0] || l.Count > r.attempt[1] ||
+		l.value != valueOf(d.offset) && !r.isDeleted {
 		h.fail(d, "it has the letter %+v", l)
 	}
 	r.isOver = true
@@ -480,7 +513,7 @@ func (h *history) probe(m *member) {
 	for i, b := range h.books {
 		for offset, r := range b.records {
 			if h.parts[i].leader == m.n && b.held(nil) == 0 && r.isWanted && !r.isOver && !r.mayBeAccepted &&
-				!r.mayBeRejected && r.count < h.settings.DeliveryLimit && r.notAfter.Before(began) {
+				!r.isDeleted && !r.mayBeRejected && r.count < h.settings.DeliveryLimit && r.notAfter.Before(began) {
 				h.fail(delivery{part: int32(i), offset: batch.Offset(offset)}, "%s does not get it", m.id)
 			}
 		}
@@ -496,14 +529,7 @@ func (h *history) finish() {
 	}
 	for idle := 0; idle < 8; idle++ {
 		for _, m := range h.members[:2] {
-			a := ask{limits: dispatch.Limits{Records: 100, MaxBytes: 1 << 20}}
-			for i, b := range h.books {
-				for offset, r := range b.records {
-					if at := batch.Offset(offset); r.holder == m && r.isHeld() {
-						a.acks[i] = append(a.acks[i], ledger.Ack{First: at, Last: at, Types: []ledger.AckType{ledger.Accept}})
-					}
-				}
-			}
+			a := ask{limits: dispatch.Limits{Records: 100, MaxBytes: 1 << 20}, acks: h.acksOfAll(m, ledger.Accept)}
 			if h.call(m, a, true) != [2]int{} {
 				idle = 0
 			}
@@ -512,21 +538,28 @@ func (h *history) finish() {
 			h.pass(6 * time.Second)
 		}
 	}
+	h.checkAccounts()
+	logged := h.loggedDrops()
 	for i, b := range h.books {
 		for offset, r := range b.records {
-			h.account(delivery{part: int32(i), offset: batch.Offset(offset)}, r)
+			d := delivery{part: int32(i), offset: batch.Offset(offset)}
+			h.account(d, r, logged[d])
 		}
-		if s := h.state(h.parts[i]); len(s.Spans) > 0 || s.Next != h.parts[i].end {
+		if s := h.state(h.parts[i]); s.Len() > 0 || s.Next != h.parts[i].end {
 			h.t.Fatalf("partition %d ends at %d, and its state is %+v", i, h.parts[i].end, s)
 		}
 	}
 }
 
-func (h *history) account(d delivery, r *record) {
+func (h *history) account(d delivery, r *record, isLogged bool) {
 	switch {
 	case !r.isWanted:
 	case r.letters == 0 && r.mayBeAccepted:
 		h.seen["accepted"]++
+	case r.letters == 0 && !isLogged:
+		h.fail(d, "it is gone, and the log does not say so")
+	case r.letters == 0 && r.isDeleted:
+		h.seen["deleted"]++
 	case r.letters == 0 && h.settings.Buries:
 		h.fail(d, "it is neither accepted nor has a letter")
 	case r.mayBeRejected:

@@ -37,6 +37,8 @@ type Metrics struct {
 type GroupMetrics struct {
 	ledger.Counts
 	ledger.Figures
+	// Full counts the partitions in which a limit of unfinished records holds fresh ones back.
+	Full int
 }
 
 type counts struct {
@@ -90,6 +92,10 @@ func (c *counts) add(more ledger.Counts) {
 	c.mu.Expired += more.Expired
 	c.mu.Archived += more.Archived
 	c.mu.Buried += more.Buried
+	c.mu.Late += more.Late
+	for reason, n := range more.Dropped {
+		c.mu.Dropped[reason] += n
+	}
 }
 
 type latencies struct {
@@ -127,6 +133,9 @@ func (d *Dispatcher) Metrics() Metrics {
 			}
 			sum, f := m.Groups[g.counts.name], q.ledger.Figures(at)
 			sum.Held, sum.Oldest = sum.Held+f.Held, max(sum.Oldest, f.Oldest)
+			if q.ledger.IsFull() || d.bytes.Load() >= ledgerBytesMax {
+				sum.Full++
+			}
 			m.Groups[g.counts.name] = sum
 		}
 		g.mu.Unlock()

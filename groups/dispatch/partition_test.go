@@ -15,16 +15,17 @@ import (
 
 // partition is one in memory, of which all nodes have the same. It changes only while nothing runs.
 type partition struct {
-	key        share.Partition
-	batches    []batch.Batch
-	aborted    []abortedTxn
-	start, end batch.Offset
-	leader     *node
-	epoch      batch.LeaderEpoch
-	epochEnds  []batch.Offset // by epoch
-	watchers   progress.Watchers
-	reads      atomic.Int64
-	onFirst    func() // is called in a search for the first offset
+	key         share.Partition
+	batches     []batch.Batch
+	aborted     []abortedTxn
+	start, end  batch.Offset
+	leader      *node
+	epoch       batch.LeaderEpoch
+	epochEnds   []batch.Offset // by epoch
+	watchers    progress.Watchers
+	reads       atomic.Int64
+	startsAtEnd bool   // for a group that is new here
+	onFirst     func() // is called in a search for the first offset
 }
 
 type abortedTxn struct {
@@ -114,6 +115,9 @@ func (l *ledLog) Settings(string) dispatch.Settings { return l.n.w.settings }
 func (l *ledLog) First(string) (batch.Offset, error) {
 	if l.p.onFirst != nil {
 		l.p.onFirst()
+	}
+	if l.p.startsAtEnd {
+		return l.p.end, nil
 	}
 	return l.p.start, nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
 // doubtAfter is after how long without a word from the coordinator a queue asks whether its tenure
@@ -35,7 +36,8 @@ type queue struct {
 	ledger        *ledger.Ledger
 	settings      Settings
 	tenure, round share.Token
-	records       int // of the ledger, as the dispatcher has counted them
+	hasTotals     bool  // the coordinator keeps them
+	bytes         int64 // of the ledger, as the dispatcher has counted them
 	// recordBytes and batchBytes are what a record and a batch took at the last read; 0 before it.
 	recordBytes, batchBytes int
 
@@ -48,7 +50,10 @@ type queue struct {
 	isPending        bool
 	isAsking         bool // it is in the exchange that is under way
 	isBurying        bool
-	hasFailedBurying bool // for so long that it is left until a member comes
+	hasFailedBurying bool // for so long that it is left until a member or a visit comes
+	isVisited        bool // it is to be claimed even without members
+
+	reportAt, fullLogAt time.Duration // from when on the next such log line may be written
 
 	timer   clock.Timer
 	armedAt time.Duration // for which the timer is armed, or 0
@@ -79,26 +84,59 @@ func (g *group) attachLocked(p *place, at ledger.Moment) error {
 		p.refusal = nil
 		return err
 	}
-	q := g.mu.queues[p.partition]
-	if q == nil || g.refreshLocked(q, at) != nil {
-		log, err := g.d.o.Host.Open(p.partition)
-		if err != nil {
-			return err
-		}
-		q = &queue{
-			partition: p.partition, log: log, first: batch.NoOffset, former: batch.NoLeaderEpoch,
-			places: map[*place]struct{}{},
-		}
-		g.mu.queues[p.partition] = q
+	q, err := g.queueLocked(p.partition, at)
+	if err != nil {
+		return err
 	}
 	if p.queue == nil {
 		p.queue, q.places[p], q.isDoubted = q, struct{}{}, true
 		q.sharers++
 	}
+	g.confirmLocked(q, at)
+	return nil
+}
+
+// Visit does the work of a partition that needs no member: it writes the dead letters, drops the
+// records that retention has deleted, and frees those that a former leader had handed out. It does
+// not wait, and is cheap to repeat.
+func (d *Dispatcher) Visit(group string, p share.Partition) error {
+	g := d.lock(group)
+	if g == nil {
+		return ErrFenced
+	}
+	defer g.unlock()
+	at := d.now()
+	q, err := g.queueLocked(p, at)
+	if err != nil {
+		return err
+	}
+	q.isVisited, q.hasFailedBurying = !mutant.On(mutant.ShareVisitIgnored), false
+	g.confirmLocked(q, at)
+	g.tendLocked(q, at)
+	return nil
+}
+
+// queueLocked returns the refreshed queue of a partition, or a new one.
+func (g *group) queueLocked(p share.Partition, at ledger.Moment) (*queue, error) {
+	if q := g.mu.queues[p]; q != nil && g.refreshLocked(q, at) == nil {
+		return q, nil
+	}
+	log, err := g.d.o.Host.Open(p)
+	if err != nil {
+		return nil, err
+	}
+	g.mu.queues[p] = &queue{
+		partition: p, log: log, first: batch.NoOffset, former: batch.NoLeaderEpoch,
+		places: map[*place]struct{}{}, isDoubted: true,
+	}
+	return g.mu.queues[p], nil
+}
+
+// confirmLocked has a queue claimed, or its claim confirmed if that is in doubt.
+func (g *group) confirmLocked(q *queue, at ledger.Moment) {
 	if q.isDoubted = q.isDoubted || at.Running-q.heardAt >= doubtAfter; q.isDoubted && !q.isAsking {
 		g.pendLocked(q)
 	}
-	return nil
 }
 
 // refreshLocked brings a queue up to the moment, or drops it if its leader epoch is over.
@@ -115,8 +153,7 @@ func (g *group) refreshLocked(q *queue, at ledger.Moment) error {
 	}
 	q.settings = q.log.Settings(g.id)
 	q.ledger.Configure(q.settings.Rules)
-	q.ledger.Trim(q.log.Start())
-	if q.ledger.Tick(at) {
+	if hasFreed := q.ledger.Tick(at); q.ledger.Trim(q.log.Start(), at) || hasFreed {
 		q.wake()
 		g.tendLocked(q, at)
 	}
@@ -130,8 +167,9 @@ func (g *group) tendLocked(q *queue, at ledger.Moment) {
 	}
 	if l := q.ledger; l != nil {
 		g.counts.add(l.TakeCounts())
-		g.d.records.Add(int64(l.Len() - q.records))
-		q.records = l.Len()
+		g.d.bytes.Add(l.Bytes() - q.bytes)
+		q.bytes = l.Bytes()
+		g.reportLocked(q, at)
 		if l.IsDirty() {
 			g.pendLocked(q)
 		}
@@ -141,7 +179,11 @@ func (g *group) tendLocked(q *queue, at ledger.Moment) {
 		g.armLocked(q, at)
 	}
 	// Without members nothing happens in it, and the coordinator has all that there is to know.
-	if len(q.places) == 0 && (q.ledger == nil || q.durable >= q.ticket() && !q.isBurying) {
+	hasWork := q.isVisited
+	if q.ledger != nil {
+		hasWork = q.durable < q.ticket() || q.isBurying
+	}
+	if len(q.places) == 0 && !hasWork {
 		g.dropLocked(q, ErrFenced)
 	}
 }
@@ -195,7 +237,8 @@ func (g *group) dropLocked(q *queue, reason error) {
 	if q.timer != nil {
 		q.timer.Stop()
 	}
-	g.d.records.Add(int64(-q.records))
+	g.flushReportLocked(q)
+	g.d.bytes.Add(-q.bytes)
 	delete(g.mu.queues, q.partition)
 	g.settleLocked()
 }

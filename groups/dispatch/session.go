@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -36,6 +37,13 @@ type session struct {
 	parked *progress.Watcher // of the fetch that waits, if one does
 	sentAt time.Duration     // when it was last given records
 	isOver bool
+
+	heardAt   time.Duration // of its last request
+	renewedAt time.Duration // when its progress here last renewed locks
+	// busyUntil is until when the member counts as working on older records from another broker.
+	busyUntil time.Duration
+	lingering clock.Timer // ends a session without connections
+	lastAcked *place
 }
 
 // place is one partition of a session.
@@ -46,6 +54,8 @@ type place struct {
 	isFetched bool
 	queue     *queue // nil until there is one
 	refusal   error  // of the coordinator, which the member has not heard yet
+	// hasAcked says that the member has finished a record of the partition.
+	hasAcked bool
 }
 
 func (s *session) wake() {
@@ -91,7 +101,7 @@ func (g *group) openLocked(old *session, r *Request) (*session, error) {
 		return old, nil
 	}
 	if old != nil {
-		g.endLocked(old)
+		g.endLocked(old, false)
 	}
 	if most := int64(g.d.o.SessionsMax); g.d.sessions.Add(1) > most || g.d.life.Err() != nil {
 		g.d.sessions.Add(-1)
@@ -111,13 +121,12 @@ func (g *group) openLocked(old *session, r *Request) (*session, error) {
 func (g *group) disconnect(s *session, connection context.Context) {
 	g.mu.Lock()
 	defer g.unlock()
-	if delete(s.connections, connection); len(s.connections) == 0 {
-		g.endLocked(s)
-	}
+	delete(s.connections, connection)
+	g.endUnlessBusyLocked(s)
 }
 
-// endLocked ends a session. What it held comes again at once.
-func (g *group) endLocked(s *session) {
+// endLocked ends a session. isOrderly says that the member has closed it.
+func (g *group) endLocked(s *session, isOrderly bool) {
 	if s.isOver {
 		return
 	}
@@ -128,24 +137,33 @@ func (g *group) endLocked(s *session) {
 	for _, stop := range s.connections {
 		stop()
 	}
-	at, oldest := g.d.now(), s.oldest()
+	s.stopLingering()
+	at, oldest, d := g.d.now(), s.oldest(), ledger.Departure{IsOrderly: isOrderly}
+	for _, p := range s.order {
+		if p.holds() {
+			d.Records += p.queue.ledger.HeldBy(s.holder)
+		}
+	}
 	for _, p := range s.order {
 		if p.holds() && !g.d.isDraining.Load() {
-			p.queue.ledger.Abandon(s.holder, at, p == oldest)
+			d.WasWorkingHere, d.HasAcknowledged = p == oldest && at.Running >= s.busyUntil, p.hasAcked
+			p.queue.ledger.Abandon(s.holder, at, d)
 		}
 		g.leaveLocked(p, at)
 	}
 	s.order = nil
 }
 
-// oldest returns the place of the record that the member has had longest, or nil.
+// oldest returns the place of the record that the member has had longest, or nil. Among the
+// partitions of one response, the member is probably still in the one that it acknowledged last.
 func (s *session) oldest() (found *place) {
 	var first time.Duration
 	for _, p := range s.order {
 		if !p.holds() {
 			continue
 		}
-		if sentAt, ok := p.queue.ledger.FirstSent(s.holder); ok && (found == nil || sentAt < first) {
+		sentAt, ok := p.queue.ledger.FirstSent(s.holder)
+		if ok && (found == nil || sentAt < first || sentAt == first && p == s.lastAcked) {
 			found, first = p, sentAt
 		}
 	}

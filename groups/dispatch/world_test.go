@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/assignor"
@@ -33,11 +34,14 @@ var topicID = assignor.TopicID{1}
 // world is two nodes, a real coordinator on a log in memory, and a network between them in which
 // nothing moves until the test says so. It lives in a synctest bubble.
 type world struct {
-	t        *testing.T
-	clock    bubbleClock
-	settings dispatch.Settings
-	parts    [2]*partition
-	nodes    [2]*node
+	t          *testing.T
+	clock      bubbleClock
+	settings   dispatch.Settings
+	parts      [2]*partition
+	partitions int32 // how many of them the topic has
+	nodes      [2]*node
+	logger     *zap.Logger
+	logs       *observer.ObservedLogs
 
 	log         *coordinatortest.Log
 	coordinator *groups.Coordinator
@@ -70,7 +74,9 @@ func (c bubbleClock) Read() (time.Time, time.Duration) {
 
 func defaults() dispatch.Settings {
 	return dispatch.Settings{
-		Rules:           ledger.Rules{Lock: 30 * time.Second, DeliveryLimit: 5, LocksMax: 100, CanRenew: true},
+		Rules: ledger.Rules{
+			Lock: 30 * time.Second, DeliveryLimit: 5, LocksMax: 100, WaitingMax: ledger.WaitingMax, CanRenew: true,
+		},
 		DeadLetterTopic: "dlq", CopiesRecord: true,
 	}
 }
@@ -81,8 +87,10 @@ func inWorld(t *testing.T, s dispatch.Settings, test func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{
 			t: t, clock: bubbleClock{clock.Real(), time.Now()}, settings: s, log: &coordinatortest.Log{},
-			sent: make(chan *message, 1000), events: make(chan func(), 1000),
+			sent: make(chan *message, 1000), events: make(chan func(), 1000), partitions: 2,
 		}
+		core, logs := observer.New(zap.WarnLevel)
+		w.logger, w.logs = zap.New(core), logs
 		for i := range w.nodes {
 			w.nodes[i] = &node{w: w, name: fmt.Sprint("node ", i)}
 			w.nodes[i].start()
@@ -115,18 +123,18 @@ func (w *world) heartbeat(epoch int32) {
 	w.settle()
 }
 
-type oneTopic struct{}
+type oneTopic struct{ partitions int32 }
 
-func (oneTopic) Version() int64                         { return 1 }
+func (t oneTopic) Version() int64                       { return int64(t.partitions) }
 func (oneTopic) Name(assignor.TopicID) (string, bool)   { return topicName, true }
 func (oneTopic) All() iter.Seq2[string, assignor.Topic] { return nil }
-func (oneTopic) Topic(string) (assignor.Topic, bool) {
-	return assignor.Topic{ID: topicID, Partitions: 2}, true
+func (t oneTopic) Topic(string) (assignor.Topic, bool) {
+	return assignor.Topic{ID: topicID, Partitions: t.partitions}, true
 }
 
 func (w *world) openCoordinator() {
 	w.coordinator = must(groups.Open(groups.Options{
-		Partitions: 1, Clock: w.clock, Topics: func() consumer.Topics { return oneTopic{} },
+		Partitions: 1, Clock: w.clock, Topics: func() consumer.Topics { return oneTopic{w.partitions} },
 		OpenLog: func(int32) (coordinator.Log, error) { return w.log, nil },
 		ShareOf: func(string) share.Options { return share.Options{SessionTimeout: 1000 * time.Hour, MaxSize: 1} },
 	}))
@@ -154,13 +162,15 @@ func (w *world) crashCoordinator(rng *rand.Rand) {
 }
 
 // state is what is durable of a partition.
-func (w *world) state(p *partition) share.State {
+func (w *world) state(p *partition) share.State { return w.progress(p).State }
+
+func (w *world) progress(p *partition) share.Progress {
 	for _, known := range must(w.coordinator.DescribeShares(groupID)).Partitions {
 		if known.Partition == p.key {
-			return known.State
+			return known
 		}
 	}
-	return share.State{}
+	return share.Progress{}
 }
 
 // lead makes a node the leader. The one before does not hear of it.
@@ -180,7 +190,7 @@ type node struct {
 const sessionsMax = 8
 
 func (n *node) start() {
-	n.d = dispatch.New(dispatch.Options{Host: n, SessionsMax: sessionsMax, Clock: n.w.clock, Logger: zap.NewNop()})
+	n.d = dispatch.New(dispatch.Options{Host: n, SessionsMax: sessionsMax, Clock: n.w.clock, Logger: n.w.logger})
 }
 
 // crash starts the node again, as the leader of what it has led.
@@ -197,13 +207,23 @@ func (n *node) crash() {
 }
 
 func (n *node) Open(key share.Partition) (dispatch.Log, error) {
-	if n.leads[key.Index] == 0 {
+	if n.leads[key.Index] == 0 || key.Index >= n.w.partitions {
 		return nil, errNotLeader
 	}
 	return &ledLog{n.w.parts[key.Index], n, n.leads[key.Index]}, nil
 }
 
 func (n *node) Settings(string) dispatch.Settings { return n.w.settings }
+
+func (n *node) Announce(group string, p dispatch.Progress) {
+	n.w.events <- func() {
+		for _, other := range n.w.nodes {
+			if other != n {
+				other.d.NoteProgress(group, p)
+			}
+		}
+	}
+}
 
 // message is an exchange or some letters on their way.
 type message struct {

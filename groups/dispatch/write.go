@@ -13,9 +13,11 @@ import (
 )
 
 const (
-	// exchangeClaimsMax and exchangeSpansMax bound an exchange and its answer to some megabytes.
+	// exchangeClaimsMax and exchangeBytesMax bound an exchange and its answer to some megabytes.
 	exchangeClaimsMax = 64
-	exchangeSpansMax  = 100_000
+	exchangeBytesMax  = 1 << 20
+	// changeBytes is about the size of a change without its state.
+	changeBytes = 128
 	// exchangePauseMin and exchangePauseMax bound the pause after one that has failed.
 	exchangePauseMin, exchangePauseMax = 5 * time.Millisecond, 200 * time.Millisecond
 	// complainAfter is how long a coordinator may be away before the log hears of it, and again.
@@ -63,8 +65,8 @@ func (g *group) write() {
 func (g *group) collect() *exchange {
 	g.mu.Lock()
 	defer g.unlock()
-	x, spans, at := &exchange{}, 0, g.d.now()
-	for len(g.mu.pending) > 0 && len(x.claiming) < exchangeClaimsMax && spans < exchangeSpansMax {
+	x, bytes, at := &exchange{}, int64(0), g.d.now()
+	for len(g.mu.pending) > 0 && len(x.claiming) < exchangeClaimsMax && bytes < exchangeBytesMax {
 		q := g.mu.pending[0]
 		err := g.refreshLocked(q, at)
 		g.mu.pending[0], g.mu.pending, q.isPending = nil, g.mu.pending[1:], false
@@ -74,13 +76,16 @@ func (g *group) collect() *exchange {
 		case q.ledger == nil:
 			x.claiming, x.formers = append(x.claiming, q), append(x.formers, q.former)
 		case q.ledger.IsDirty() || q.isWhole || q.isDoubted:
-			c := share.Change{Partition: q.partition, Tenure: q.tenure, IsWhole: q.isWhole}
+			c := share.Change{Partition: q.partition, Tenure: q.tenure}
 			if q.ledger.IsDirty() || q.isWhole {
 				q.serial++
-				c.Serial, c.State = q.serial, q.ledger.Change(q.isWhole)
+				c.Serial = q.serial
+				if c.State, c.IsWhole = q.ledger.Change(q.isWhole); q.hasTotals {
+					c.Totals = new(q.ledger.Totals())
+				}
 			}
 			x.Changes, x.changing = append(x.Changes, c), append(x.changing, q)
-			spans += 1 + len(c.State.Spans)
+			bytes += changeBytes + c.State.Bytes()
 		default:
 			continue
 		}
@@ -174,7 +179,9 @@ func (g *group) claimedLocked(q *queue, grant share.Grant, at ledger.Moment) {
 			g.counts = g.d.countsOf(g.id)
 		}
 		q.settings, q.tenure, q.round = q.log.Settings(g.id), grant.Tenure, grant.Round
-		q.ledger = ledger.New(grant.State, q.log.End(false), q.settings.Rules, at, uint64(q.tenure))
+		q.ledger = ledger.New(&grant, q.log.End(false), q.settings.Rules, at)
+		q.hasTotals = grant.Totals != nil
+		q.ledger.Trim(q.log.Start(), at)
 		if grant.Lost > 0 {
 			g.d.o.Logger.Warn("a partition has lost records that a share group had; the group goes back",
 				zap.String("group", g.id), zap.String("topic", q.log.Topic()),

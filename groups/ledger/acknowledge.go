@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -61,18 +62,22 @@ func CheckAcks(acks []Ack, mayRenew bool) error {
 // Acknowledge takes what CheckAcks has passed, all or nothing. took hears how long records were
 // with the member. As in Kafka, offsets below the first record that is not done are passed over:
 // an acknowledgement that is repeated may find that it has counted.
+//
+// isClosing says that Abandon follows, which decides about the released records: a client that
+// closes also releases those that it has never started.
 func (l *Ledger) Acknowledge(
-	h Holder, acks []Ack, at Moment, took func(d time.Duration, records int),
+	h Holder, acks []Ack, isClosing bool, at Moment, took func(d time.Duration, records int),
 ) error {
-	start := l.next
-	if e := l.first(); e != nil {
-		start = e.offset
-	}
+	start := l.start()
 	for i := range acks {
-		if err := l.checkHeld(h, &acks[i], start); err != nil {
+		if err := l.checkHeld(h, &acks[i], start); errors.Is(err, ErrNotHeld) {
+			l.noteLate(acks, l.next)
+			return err
+		} else if err != nil {
 			return err
 		}
 	}
+	l.noteLate(acks, start)
 	sentAt, records := time.Duration(0), 0
 	tell := func() {
 		if records > 0 {
@@ -83,7 +88,7 @@ func (l *Ledger) Acknowledge(
 		a := &acks[i]
 		for rest := l.from(a.First); len(rest) > 0 && rest[0].offset <= a.Last; rest = rest[1:] {
 			e := &rest[0]
-			if !e.isWith(h) || !l.apply(e, a.typeOf(e.offset), at) {
+			if !e.isWith(h) || !l.apply(e, a.typeOf(e.offset), isClosing, at) {
 				continue
 			}
 			if e.sentAt != sentAt {
@@ -95,6 +100,23 @@ func (l *Ledger) Acknowledge(
 	}
 	tell()
 	return nil
+}
+
+// noteLate reports the acceptances below an offset, which have no effect.
+func (l *Ledger) noteLate(acks []Ack, end batch.Offset) {
+	for _, a := range acks {
+		for i := 0; i < len(a.Types) && a.First+batch.Offset(i) < end; i++ {
+			first := a.First + batch.Offset(i)
+			last := first
+			if len(a.Types) == 1 {
+				last = min(a.Last, end-1)
+			}
+			if a.Types[i] == Accept {
+				l.counts.Late += int64(last-first) + 1
+				l.openReport().Late.add(first, last)
+			}
+		}
+	}
 }
 
 func (l *Ledger) checkHeld(h Holder, a *Ack, start batch.Offset) error {
@@ -125,24 +147,29 @@ func (l *Ledger) checkHeld(h Holder, a *Ack, start batch.Offset) error {
 }
 
 // apply says whether the delivery has ended.
-func (l *Ledger) apply(e *entry, t AckType, at Moment) bool {
+func (l *Ledger) apply(e *entry, t AckType, isClosing bool, at Moment) bool {
 	switch t {
 	case Accept:
 		l.counts.Accepted++
+		l.totals.Accepted++
 		l.move(e, share.Done, 0, 0)
 	case Release:
 		l.counts.Released++
-		l.fail(e, share.Released, at, l.rules.Backoff)
+		if isClosing && !mutant.On(mutant.ShareCloseCounts) {
+			e.isReturned, l.isDirty = true, true
+			return false
+		}
+		l.fail(e, share.Released, at)
 	case Reject:
 		l.counts.Rejected++
-		l.giveUp(e, share.Rejected)
+		l.giveUp(e, share.Rejected, at)
 	case Renew:
 		if !mutant.On(mutant.ShareRenewalIgnored) {
 			l.renew(e, at)
 		}
 		l.isDirty = true // Locks are not stored, but a leader that was replaced must find that out.
 	default:
-		l.archive(e)
+		l.drop(e, share.DropRejected, at)
 	}
 	return t != Renew
 }

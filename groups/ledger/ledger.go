@@ -13,9 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// WaitingMax is how many records a ledger keeps beside the locked ones: those that wait for a retry
-// or a dead letter. With so many, no new ones are handed out.
-const WaitingMax = 20_000
+// entryBytes is the size of an entry.
+const entryBytes = 40
 
 // never is behind all times.
 const never = math.MaxInt64
@@ -30,12 +29,14 @@ type entry struct {
 	// not been answered. Of one that comes again it is the due time, 0 once that has come.
 	until   int64
 	sentAt  time.Duration // the running time of its last delivery
-	firstS  uint32        // that at which this ledger has first had it, in seconds
 	holder  Holder
 	count   int16
 	phase   share.Phase
 	before  share.Phase // from which it was taken
 	isDirty bool        // it has changed since the last Change
+	// isReturned says that its member has released it in the request that closes the session.
+	isReturned bool
+	isPosting  bool // its dead letter is being written
 }
 
 func (e *entry) isReady() bool { return e.phase.ComesAgain() && e.until == 0 }
@@ -53,61 +54,55 @@ type Ledger struct {
 
 	next    batch.Offset // from here on nothing was handed out
 	entries []entry      // by offset; those that are done stay until the next Change
-	isDirty bool
+	// needsWhole says that parked records have changed, which a delta would not show.
+	isDirty, needsWhole bool
+
+	// parked has the unfinished records that have no entry.
+	parked     share.State
+	parkedDue  clock.UnixMs // the first
+	parkedDead int64
+	trimmedTo  batch.Offset
+	ages       []age // ascending, and never empty
 
 	held              map[Holder]int
 	locks, ready      int
 	dead, done        int
 	lockEnd, firstDue int64 // no lock ends and no record is due before
 
+	totals share.Totals
 	counts Counts
+	report *Report
 }
 
-// Counts are what has happened to records.
-type Counts struct {
-	Delivered, Redelivered int64 // the first includes the second
-	Accepted, Released     int64
-	Rejected, Expired      int64 // the latter are locks that ran out
-	// Archived were given up: rejected, at their limit, or gone from the log. Buried have a dead
-	// letter.
-	Archived, Buried int64
-}
-
-// New returns the ledger of a stored state, cut to a partition that ends at end. seed is for the
-// jitter.
-func New(state share.State, end batch.Offset, rules Rules, at Moment, seed uint64) *Ledger {
+// New returns the ledger of a granted state, cut to a partition that ends at end.
+func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
+	state := grant.State
 	l := &Ledger{
-		rules: rules, rand: rand.New(rand.NewPCG(seed, 0)), held: map[Holder]int{},
+		rules: rules, rand: rand.New(rand.NewPCG(uint64(grant.Tenure), 0)), held: map[Holder]int{},
 		next: min(state.Next, end), isDirty: state.Next > end, lockEnd: never, firstDue: never,
+		ages: []age{{0, at.Running}},
 	}
-	for _, span := range state.Spans {
-		for offset := span.First; offset <= span.Last && offset < end; offset++ {
-			l.entries = append(l.entries, entry{offset: offset, firstS: seconds(at)})
-			l.restore(&l.entries[len(l.entries)-1], span)
+	if grant.Totals != nil && !mutant.On(mutant.ShareTotalsForgotten) {
+		l.totals = *grant.Totals
+	}
+	l.setParked(state.With(share.State{Next: l.next}))
+	// A crash or a change of leader has ended all locks. That was no fault of the records.
+	l.load(l.parked.Held())
+	for i := range l.entries {
+		e := &l.entries[i]
+		if mutant.On(mutant.ShareCountForgotten) {
+			e.count = 0
+		} else if mutant.On(mutant.ShareHandoverCounts) {
+			e.count++
 		}
+		l.interrupt(e, share.Orphaned)
+	}
+	if mutant.On(mutant.ShareBackoffForgotten) {
+		l.load(l.parked.Due(never, readyMax))
 	}
 	l.Tick(at)
 	return l
 }
-
-// restore begins with a crash or a change of leader, which has taken all locks. That was no fault
-// of the records: none is a suspect for it, and one that was on its last delivery has that again.
-func (l *Ledger) restore(e *entry, span share.Span) {
-	e.phase, e.count = span.Phase, span.Count
-	if mutant.On(mutant.ShareCountForgotten) {
-		e.count = 0
-	}
-	if e.phase == share.Held {
-		e.phase, e.count = share.Orphaned, min(e.count, l.rules.DeliveryLimit-1)
-		e.isDirty, l.isDirty = true, true
-	}
-	if e.phase.ComesAgain() && !mutant.On(mutant.ShareBackoffForgotten) {
-		e.until = int64(span.Due)
-	}
-	l.tally(e, 1)
-}
-
-func seconds(at Moment) uint32 { return uint32(at.Running / time.Second) }
 
 // Configure gives the ledger other rules, for what happens from now on.
 func (l *Ledger) Configure(rules Rules) { l.rules = rules }
@@ -134,53 +129,25 @@ func (l *Ledger) tally(e *entry, by int) {
 // move is every change of a record that is stored.
 func (l *Ledger) move(e *entry, to share.Phase, h Holder, until int64) {
 	l.tally(e, -1)
-	e.phase, e.holder, e.until = to, h, until
+	e.phase, e.holder, e.until, e.isReturned = to, h, until, false
 	e.isDirty, l.isDirty = true, true
 	l.tally(e, 1)
 }
 
-// fail ends a delivery without success. The record comes again in the given phase, unless that was
-// its last one.
-func (l *Ledger) fail(e *entry, as share.Phase, at Moment, backoff Backoff) {
-	count := e.count
-	if e.before == share.Orphaned && as == share.Lapsed {
-		e.count = min(count, l.rules.DeliveryLimit-1)
-	}
-	switch {
-	case e.count >= l.rules.DeliveryLimit && !mutant.On(mutant.ShareLimitIgnored):
-		l.giveUp(e, share.Exhausted)
-	case backoff.FirstMs == 0 || mutant.On(mutant.ShareBackoffSkipped):
-		l.move(e, as, 0, 0)
-	default:
-		// Now is rounded down, and nothing may come early.
-		l.move(e, as, 0, int64(at.Now)+1+backoff.afterMs(count, l.rand.Float64()))
-	}
-}
-
-func (l *Ledger) giveUp(e *entry, as share.Phase) {
-	if l.rules.Buries && !mutant.On(mutant.ShareLetterSkipped) {
-		l.move(e, as, 0, 0)
-	} else {
-		l.archive(e)
-	}
-}
-
-func (l *Ledger) archive(e *entry) {
-	l.move(e, share.Done, 0, 0)
-	l.counts.Archived++
-}
-
 // Tick ends the locks and the backoffs whose time has come, and says whether there were any.
 func (l *Ledger) Tick(at Moment) (hasFreed bool) {
+	if hasFreed = l.loadAt() <= at.Now; hasFreed {
+		l.load(l.parked.Due(at.Now, readyMax))
+	}
 	if l.lockEnd > int64(at.Running) && l.firstDue > int64(at.Now) {
-		return false
+		return hasFreed
 	}
 	lockEnd, firstDue := int64(never), int64(never)
 	for i := range l.entries {
 		e := &l.entries[i]
 		if e.phase == share.Held && e.until <= int64(at.Running) {
 			l.counts.Expired++
-			l.fail(e, share.Lapsed, at, l.rules.Backoff)
+			l.failSilently(e, at)
 			hasFreed = true
 		}
 		switch {
@@ -199,59 +166,11 @@ func (l *Ledger) Tick(at Moment) (hasFreed bool) {
 
 // NextTick returns how long Tick has nothing to do at least; false if that is for good.
 func (l *Ledger) NextTick(at Moment) (time.Duration, bool) {
-	wait := time.Duration(l.lockEnd) - at.Running
-	if l.firstDue != never {
-		wait = min(wait, clock.UnixMs(l.firstDue).Sub(at.Now))
+	wait, due := time.Duration(l.lockEnd)-at.Running, min(clock.UnixMs(l.firstDue), l.loadAt())
+	if due != never {
+		wait = min(wait, due.Sub(at.Now))
 	}
-	return wait, l.lockEnd != never || l.firstDue != never
-}
-
-// FirstSent returns when a holder has got the record that it has had longest; false if it has none.
-func (l *Ledger) FirstSent(h Holder) (first time.Duration, ok bool) {
-	for i := 0; i < len(l.entries) && l.held[h] > 0; i++ {
-		if e := &l.entries[i]; e.isWith(h) && (!ok || e.sentAt < first) {
-			first, ok = e.sentAt, true
-		}
-	}
-	return first, ok
-}
-
-// Abandon takes back all that a holder has: it is gone. Its records come again at once.
-//
-// Perhaps one of them has killed it. That would be the one which it has had longest, for the others
-// were only fetched ahead. So that one alone can lose its last delivery, if isBlamed says that the
-// holder had nothing older in another partition.
-func (l *Ledger) Abandon(h Holder, at Moment, isBlamed bool) {
-	first, _ := l.FirstSent(h)
-	for i := 0; i < len(l.entries) && l.held[h] > 0 && !mutant.On(mutant.ShareGoneKeeps); i++ {
-		switch e := &l.entries[i]; {
-		case e.phase != share.Held || e.holder != h:
-		case e.until == never:
-			l.unsend(e)
-		case isBlamed && e.sentAt == first, mutant.On(mutant.ShareAllBlamed):
-			l.fail(e, share.Lapsed, at, Backoff{})
-			isBlamed = false
-		default:
-			e.count = min(e.count, l.rules.DeliveryLimit-1)
-			l.move(e, share.Lapsed, 0, 0)
-		}
-	}
-}
-
-// Trim archives what would come again and lies below the start of the partition.
-func (l *Ledger) Trim(start batch.Offset) {
-	for i := 0; i < len(l.entries) && l.entries[i].offset < start; i++ {
-		if e := &l.entries[i]; e.phase.ComesAgain() {
-			l.archive(e)
-		}
-	}
-	l.skipTo(start)
-}
-
-func (l *Ledger) skipTo(offset batch.Offset) {
-	if offset > l.next {
-		l.next, l.isDirty = offset, true
-	}
+	return wait, l.lockEnd != never || due != never
 }
 
 // from returns the entries from an offset on.
@@ -265,58 +184,44 @@ func (l *Ledger) from(offset batch.Offset) []entry {
 // IsDirty says that Change has something to store.
 func (l *Ledger) IsDirty() bool { return l.isDirty }
 
-// Change returns what has changed since it was last called, or the whole state.
-func (l *Ledger) Change(isWhole bool) share.State {
-	change, kept := share.State{Next: l.next}, l.entries[:0]
+// Change returns what has changed since it was last called, or the whole state. It parks the
+// records that wait.
+func (l *Ledger) Change(wantsWhole bool) (_ share.State, isWhole bool) {
+	var change, parking share.Builder
+	isWhole, kept := wantsWhole || l.needsWhole, l.entries[:0]
 	for _, e := range l.entries {
-		if isWhole && e.phase != share.Done || !isWhole && e.isDirty {
-			span := share.Span{First: e.offset, Last: e.offset, Phase: e.phase}
-			if e.phase != share.Done {
-				span.Count = e.count
-			}
-			if e.phase.ComesAgain() {
-				span.Due = clock.UnixMs(e.until)
-			}
-			change.Add(span)
+		if isWhole || e.isDirty {
+			change.Add(e.span())
 		}
-		if e.isDirty = false; e.phase != share.Done {
+		if e.isDirty = false; e.shouldPark() {
+			parking.Add(e.span())
+			l.tally(&e, -1)
+		} else if e.phase != share.Done {
 			kept = append(kept, e)
 		}
 	}
 	if cap(kept) > 2*(len(kept)+l.rules.LocksMax) { // A time of failures is over.
 		kept = slices.Clone(kept)
 	}
-	l.entries, l.done, l.isDirty = kept, 0, false
-	return change
-}
-
-// Dead is a record that waits for its dead letter.
-type Dead struct {
-	Offset batch.Offset
-	Count  int16
-	Phase  share.Phase
-}
-
-// HasDead says that there are any.
-func (l *Ledger) HasDead() bool { return l.dead > 0 }
-
-// Dead returns the first of them.
-func (l *Ledger) Dead(most int) (first []Dead) {
-	for i := 0; i < len(l.entries) && len(first) < min(most, l.dead); i++ {
-		if e := &l.entries[i]; e.phase.IsDead() {
-			first = append(first, Dead{e.offset, e.count, e.phase})
-		}
+	l.entries, l.done, l.firstDue, l.isDirty, l.needsWhole = kept, 0, never, false, false
+	if more := parking.State(l.next); more.Len() > 0 {
+		l.setParked(l.parked.With(more))
 	}
-	return first
+	if isWhole {
+		return l.parked.With(change.State(l.next)), true
+	}
+	return change.State(l.next), false
 }
 
-// Archive is the end of records that Dead has returned: they have their letters, or need none.
-func (l *Ledger) Archive(dead []Dead, haveLetters bool) {
-	for _, d := range dead {
-		if l.archive(&l.from(d.Offset)[0]); haveLetters {
-			l.counts.Buried++
-		}
+func (e *entry) span() share.Span {
+	span := share.Span{First: e.offset, Last: e.offset, Phase: e.phase}
+	if e.phase != share.Done {
+		span.Count = e.count
 	}
+	if e.phase.ComesAgain() {
+		span.Due = clock.UnixMs(e.until)
+	}
+	return span
 }
 
 // Figures are how a ledger stands.
@@ -329,30 +234,37 @@ type Figures struct {
 // Figures returns them.
 func (l *Ledger) Figures(at Moment) Figures {
 	f := Figures{Held: l.locks}
-	if e := l.first(); e != nil {
-		f.Oldest = time.Duration(seconds(at)-e.firstS) * time.Second
+	if l.Len() > 0 {
+		f.Oldest = (at.Running - l.ages[l.ageOf(l.start())].since).Truncate(time.Second)
 	}
 	return f
 }
 
-// first returns the first entry that is not done, or nil.
-func (l *Ledger) first() *entry {
+// start returns the first offset that is not done.
+func (l *Ledger) start() batch.Offset {
+	start := l.next
+	if l.parked.Len() > 0 {
+		start = l.parked.Start()
+	}
 	for i := range l.entries {
-		if l.entries[i].phase != share.Done {
-			return &l.entries[i]
+		if e := &l.entries[i]; e.phase != share.Done {
+			return min(start, e.offset)
 		}
 	}
-	return nil
+	return start
 }
 
 // Len is the number of records that were handed out and are not done.
-func (l *Ledger) Len() int { return len(l.entries) - l.done }
+func (l *Ledger) Len() int { return len(l.entries) - l.done + int(l.parked.Len()) }
+
+// Bytes is about the memory that those records take.
+func (l *Ledger) Bytes() int64 { return int64(len(l.entries)-l.done)*entryBytes + l.parked.Bytes() }
+
+// IsFull says that no new records are handed out, because too many wait.
+func (l *Ledger) IsFull() bool { return l.room(&Want{}) <= 0 }
+
+// Held returns how many records all holders have.
+func (l *Ledger) Held() int { return l.locks }
 
 // HeldBy returns how many records a holder has.
 func (l *Ledger) HeldBy(h Holder) int { return l.held[h] }
-
-// TakeCounts returns what has happened since it was last called.
-func (l *Ledger) TakeCounts() (c Counts) {
-	c, l.counts = l.counts, Counts{}
-	return c
-}

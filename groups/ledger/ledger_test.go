@@ -14,7 +14,16 @@ import (
 
 const end = batch.Offset(1 << 40)
 
-var rules = Rules{Lock: time.Minute, DeliveryLimit: 5, LocksMax: 2000}
+var rules = Rules{Lock: time.Minute, DeliveryLimit: 5, LocksMax: 2000, WaitingMax: WaitingMax}
+
+func open(s share.State, end batch.Offset, r Rules) *Ledger {
+	return New(&share.Grant{State: s, Tenure: 1}, end, r, Moment{})
+}
+
+func whole(l *Ledger) share.State {
+	s, _ := l.Change(true)
+	return s
+}
 
 // take hands out as many as it can of a partition without an end.
 func take(l *Ledger, h Holder, records int) (got []Range) {
@@ -31,14 +40,14 @@ func say(l *Ledger, h Holder, first, last batch.Offset, types ...AckType) error 
 	if err := CheckAcks(acks, true); err != nil {
 		return err
 	}
-	return l.Acknowledge(h, acks, Moment{}, func(time.Duration, int) {})
+	return l.Acknowledge(h, acks, false, Moment{}, func(time.Duration, int) {})
 }
 
 // TestAMillionFailuresTakeBoundedMemory: all records fail, and wait for an hour.
 func TestAMillionFailuresTakeBoundedMemory(t *testing.T) {
 	r := rules
 	r.Backoff = Backoff{FirstMs: 3_600_000, Factor: 1, Jitter: 1}
-	l := New(share.State{}, end, r, Moment{}, 1)
+	l := open(share.State{}, end, r)
 	for range 1_000_000 / r.LocksMax {
 		for _, got := range take(l, 1, math.MaxInt32) {
 			if err := say(l, 1, got.First, got.Last, Release); err != nil {
@@ -47,21 +56,47 @@ func TestAMillionFailuresTakeBoundedMemory(t *testing.T) {
 		}
 		l.Change(false)
 	}
-	if bytes := uintptr(cap(l.entries)) * unsafe.Sizeof(entry{}); l.Len() != r.LocksMax+WaitingMax || bytes > 5<<18 {
-		t.Errorf("%d records take %d bytes", l.Len(), bytes)
+	if l.Len() != 1_000_000 || l.Bytes() > 10<<20 || cap(l.entries) > 2*r.LocksMax ||
+		unsafe.Sizeof(entry{}) != entryBytes {
+		t.Errorf("%d records take %d bytes and %d entries", l.Len(), l.Bytes(), cap(l.entries))
 	}
-	var dues []int64
-	for _, e := range l.entries {
-		dues = append(dues, e.until)
+	if got := take(l, 1, 1); !slices.Equal(got, []Range{{1_000_000, 1_000_000, 1}}) {
+		t.Errorf("in the place of a fresh record comes %v", got)
 	}
-	if first, last := slices.Min(dues), slices.Max(dues); first <= 3_600_000 || first > 3_700_000 ||
-		last < 7_100_000 || last > 7_200_001 {
-		t.Errorf("they are due from %d to %d", first, last)
+	s := whole(l)
+	if first := s.FirstDue(); first <= 3_600_000 || first > 3_700_000 || s.Tally(7_100_000).Waiting == 0 ||
+		s.Tally(7_200_001).Waiting > 0 {
+		t.Errorf("they are due from %d on, and %+v two hours later", first, s.Tally(7_200_001))
+	}
+	// All come due at once. They are loaded in portions, and each comes once.
+	for next := batch.Offset(0); next < 1_000_000; next += 1000 {
+		l.Tick(Moment{Now: 7_200_001})
+		got := take(l, 1, 1000)
+		if !slices.Equal(got, []Range{{next, next + 999, 2}}) || say(l, 1, next, next+999, Accept) != nil ||
+			len(l.entries) > 2*readyMax {
+			t.Fatalf("at offset %d comes %v, of %d entries", next, got, len(l.entries))
+		}
+		l.Change(false)
+	}
+}
+
+func TestTheAgeOfTheOldestRecordOutlastsManyOthers(t *testing.T) {
+	l := open(share.State{}, end, rules)
+	for i := range batch.Offset(3 * agesMax) {
+		at, w := Moment{Running: time.Duration(i) * time.Second}, Want{Holder: 1, Records: 1}
+		l.Send(1, l.Take(nil, &w, Offer{From: i, End: i + 1, Runs: []Run{{i, i, true}}}, at), at)
+		if i != 100 && say(l, 1, i, i, Accept) != nil {
+			t.Fatalf("offset %d cannot be accepted", i)
+		}
+		l.Change(false)
+		if got := l.Figures(at).Oldest; got != max(at.Running-100*time.Second, 0) || len(l.ages) > agesMax {
+			t.Fatalf("after %v the age is %v, with %d ages", at.Running, got, len(l.ages))
+		}
 	}
 }
 
 func TestAnAcknowledgementCountsWholeOrNotAtAll(t *testing.T) {
-	l := New(share.State{Next: 10}, end, rules, Moment{}, 1)
+	l := open(share.State{Next: 10}, end, rules)
 	take(l, 1, 5)
 	take(l, 2, 5)
 	if err := say(l, 1, 12, 12, Accept); err != nil {
@@ -88,7 +123,7 @@ func TestAnAcknowledgementCountsWholeOrNotAtAll(t *testing.T) {
 		{12, 12, []AckType{Gap}, nil},
 	} {
 		if err := say(l, 1, c.first, c.last, c.types...); !errors.Is(err, c.want) || l.IsDirty() {
-			t.Errorf("%+v has come to %v, and to the change %+v", c, err, l.Change(false))
+			t.Errorf("%+v has come to %v, and to the state %v", c, err, whole(l))
 		}
 	}
 	if err := CheckAcks([]Ack{{5, 6, []AckType{1}}, {6, 7, []AckType{1}}}, false); !errors.Is(err, ErrInvalidAck) {
@@ -98,7 +133,7 @@ func TestAnAcknowledgementCountsWholeOrNotAtAll(t *testing.T) {
 
 func TestAMemberThatHoldsMuchWaitsForAPortion(t *testing.T) {
 	for held, want := range map[int]int{0: 1000, 250: 750, 251: 0} {
-		l := New(share.State{}, end, rules, Moment{}, 1)
+		l := open(share.State{}, end, rules)
 		take(l, 1, held)
 		if got := l.Supply(&Want{Holder: 1, Sharers: 2, Records: 5000, Portion: 900}, end); got.Records != want {
 			t.Errorf("who holds %d can have %d, want %d", held, got.Records, want)
@@ -109,8 +144,8 @@ func TestAMemberThatHoldsMuchWaitsForAPortion(t *testing.T) {
 // TestACrashOfTheLeaderMakesNoSuspects: one by one they would take a client that asks its brokers in
 // turn a second each.
 func TestACrashOfTheLeaderMakesNoSuspects(t *testing.T) {
-	held := share.State{Next: 9, Spans: []share.Span{{First: 0, Last: 8, Phase: share.Held, Count: 5}}}
-	l := New(New(held, end, rules, Moment{}, 1).Change(true), end, rules, Moment{}, 1) // two in a row
+	held := share.NewState(9, share.Span{First: 0, Last: 8, Phase: share.Held, Count: 5})
+	l := open(whole(open(held, end, rules)), end, rules) // two in a row
 	if got := take(l, 1, 9); !slices.Equal(got, []Range{{0, 8, 5}}) {
 		t.Errorf("a member gets %v", got)
 	}
@@ -126,8 +161,7 @@ func TestACrashOfTheLeaderMakesNoSuspects(t *testing.T) {
 // TestAStateBeyondTheEndIsCut: a power cut in the mode periodic has taken records, or a reset has named
 // an offset that is not there. The records that get those offsets are new ones.
 func TestAStateBeyondTheEndIsCut(t *testing.T) {
-	l := New(share.State{Next: 20, Spans: []share.Span{{First: 8, Last: 15, Phase: share.Held, Count: 1}}}, 10,
-		rules, Moment{}, 1)
+	l := open(share.NewState(20, share.Span{First: 8, Last: 15, Phase: share.Held, Count: 1}), 10, rules)
 	if got := take(l, 1, 4); !slices.Equal(got, []Range{{8, 9, 2}, {10, 11, 1}}) {
 		t.Errorf("a member gets %v", got)
 	}

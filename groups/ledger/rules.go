@@ -7,12 +7,19 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
+// WaitingMax is the usual Rules.WaitingMax. WaitingMaxSmall is for a group whose coordinator cannot
+// store large states.
+const WaitingMax, WaitingMaxSmall = 2_000_000, 20_000
+
 // Rules are what is configured for a group in a topic.
 type Rules struct {
 	Lock          time.Duration // for which a member has a record
 	DeliveryLimit int16
 	LocksMax      int // of all members together
-	CanRenew      bool
+	// WaitingMax is how many records may wait for a retry or a dead letter. With so many, no new ones
+	// are handed out.
+	WaitingMax int
+	CanRenew   bool
 	// Buries says that a record gets a dead letter before it is archived.
 	Buries  bool
 	Backoff Backoff

@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"time"
+
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -43,15 +45,13 @@ func (l *Ledger) room(w *Want) int {
 	if w.NoNew {
 		return 0
 	}
-	return l.rules.LocksMax + WaitingMax - l.Len()
+	return l.rules.LocksMax + l.rules.WaitingMax - l.Len()
 }
 
-// isSuspect says that the record has one delivery left, and that nobody has answered for the last
-// one. If it is one that kills its worker, all that come with it would be archived as well. So it
-// comes alone.
-func (l *Ledger) isSuspect(e *entry) bool {
-	return e.phase == share.Lapsed && e.count+1 >= l.rules.DeliveryLimit && e.count > 0 &&
-		!mutant.On(mutant.ShareSuspectInCompany)
+// isSuspect says that the record may be one that crashes or hangs its worker. It comes alone, so
+// that no other record is blamed for that.
+func (e *entry) isSuspect() bool {
+	return e.phase == share.Lapsed && !mutant.On(mutant.ShareSuspectInCompany)
 }
 
 // Supply is what a member could have now.
@@ -81,7 +81,7 @@ func (l *Ledger) Supply(w *Want, end batch.Offset) Supply {
 		if !e.isReady() {
 			continue
 		}
-		if l.isSuspect(e) && w.HasSome {
+		if e.isSuspect() && w.HasSome {
 			return Supply{}
 		}
 		s.From, s.InRow, s.Records = e.offset, 1, min(s.Records+l.ready, most)
@@ -118,7 +118,6 @@ type Range struct {
 type taking struct {
 	l      *Ledger
 	w      *Want
-	at     Moment
 	credit int
 	ranges []Range
 }
@@ -126,32 +125,36 @@ type taking struct {
 // Take locks records of an offer for a member, appends them to ranges, and takes them off what it
 // wants. The locks do not run before Send, and are undone by Unsend: one of the two must follow.
 func (l *Ledger) Take(ranges []Range, w *Want, o Offer, at Moment) []Range {
-	t := taking{l: l, w: w, at: at, credit: l.credit(w), ranges: ranges}
+	t := taking{l: l, w: w, credit: l.credit(w), ranges: ranges}
 	from := o.From
+	l.noteAge(at)
 	for _, run := range o.Runs {
-		l.passOver(from, run.First)
+		l.passOver(from, run.First, at)
 		from = max(from, run.First)
 		if !t.again(from, run.Last) || !t.anew(run.Last) || run.EndsBatch && w.Records <= 0 {
 			return t.ranges
 		}
 		from = max(from, run.Last+1)
 	}
-	l.passOver(from, o.End)
+	l.passOver(from, o.End, at)
 	return t.ranges
 }
 
 // passOver takes note that there are no records between two offsets. Those that should have come
 // again there were compacted away.
-func (l *Ledger) passOver(from, end batch.Offset) {
+func (l *Ledger) passOver(from, end batch.Offset, at Moment) {
 	if from >= end {
 		return
 	}
 	for rest := l.from(from); len(rest) > 0 && rest[0].offset < end; rest = rest[1:] {
 		if rest[0].phase.ComesAgain() {
-			l.archive(&rest[0])
+			l.drop(&rest[0], share.DropCompaction, at)
 		}
 	}
-	l.skipTo(end)
+	if end > l.next {
+		l.totals.Skipped += int64(end - l.next)
+		l.next, l.isDirty = end, true
+	}
 }
 
 // again takes the records between two offsets that come again, and says whether it would go on.
@@ -161,7 +164,7 @@ func (t *taking) again(first, last batch.Offset) bool {
 		if !e.isReady() && (e.phase != share.Held || !mutant.On(mutant.ShareLockIgnored)) {
 			continue
 		}
-		isSuspect := t.l.isSuspect(e)
+		isSuspect := e.isSuspect()
 		if !t.hasRoom() || isSuspect && t.w.HasSome {
 			return false
 		}
@@ -181,7 +184,7 @@ func (t *taking) anew(last batch.Offset) bool {
 		if room <= 0 || !t.hasRoom() {
 			return false
 		}
-		l.entries = append(l.entries, entry{offset: l.next, firstS: seconds(t.at), phase: share.Released})
+		l.entries = append(l.entries, entry{offset: l.next, phase: share.Released})
 		l.next++
 		t.lock(&l.entries[len(l.entries)-1])
 	}
@@ -197,12 +200,12 @@ func (t *taking) lock(e *entry) {
 	e.isDirty, t.l.isDirty = true, true
 	t.l.tally(e, 1)
 	t.credit, t.w.Records, t.w.HasSome = t.credit-1, t.w.Records-1, true
-	i := len(t.ranges) - 1
-	if i >= 0 && t.ranges[i].Last+1 == e.offset && t.ranges[i].Count == e.count {
+	i, count := len(t.ranges)-1, t.l.deliveryCount(e)
+	if i >= 0 && t.ranges[i].Last+1 == e.offset && t.ranges[i].Count == count {
 		t.ranges[i].Last++
 		return
 	}
-	t.ranges = append(t.ranges, Range{e.offset, e.offset, e.count})
+	t.ranges = append(t.ranges, Range{e.offset, e.offset, count})
 }
 
 // eachUnsent calls f for what Take has locked and the holder still has.
@@ -222,7 +225,7 @@ func (l *Ledger) Send(h Holder, ranges []Range, at Moment) {
 	l.eachUnsent(h, ranges, func(e *entry) {
 		l.renew(e, at)
 		e.sentAt = at.Running
-		if l.counts.Delivered++; e.count > 1 {
+		if l.counts.Delivered++; l.deliveryCount(e) > 1 {
 			l.counts.Redelivered++
 		}
 	})
@@ -231,6 +234,18 @@ func (l *Ledger) Send(h Holder, ranges []Range, at Moment) {
 func (l *Ledger) renew(e *entry, at Moment) {
 	e.until = int64(at.Running + l.rules.Lock)
 	l.lockEnd = min(l.lockEnd, e.until)
+}
+
+// RenewSince starts the locks again that a holder has got at a running time or later, and says
+// whether there were any.
+func (l *Ledger) RenewSince(h Holder, since time.Duration, at Moment) (hasRenewed bool) {
+	for i := 0; i < len(l.entries) && l.rules.CanRenew; i++ {
+		if e := &l.entries[i]; e.isWith(h) && e.sentAt >= since {
+			l.renew(e, at)
+			hasRenewed = true
+		}
+	}
+	return hasRenewed
 }
 
 // Unsend takes back what Take has returned: the member never hears of it, so it does not count.

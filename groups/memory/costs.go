@@ -22,10 +22,10 @@ const (
 	AssignedPartition = 4
 	HeldPartition     = 40
 	// ShareGroup is what a share group takes besides, SharePartition a partition in which it has a
-	// state, and ShareSpan records in a row that are not done there.
+	// state, and SharePage a page of its unfinished records, without their bytes.
 	ShareGroup     = 400
-	SharePartition = 200
-	ShareSpan      = 32
+	SharePartition = 320
+	SharePage      = 104
 	// OpenTransaction is a transaction in which offsets of a group are committed.
 	OpenTransaction = 400
 	// TransactionalID is a transactional id without a transaction.

@@ -1,6 +1,8 @@
 package share
 
 import (
+	"slices"
+
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
 )
@@ -25,6 +27,7 @@ type MemberDescription struct {
 type Progress struct {
 	Partition Partition
 	State     State
+	Totals    Totals
 }
 
 // Describe returns the group, with what its members have or get with their next heartbeats.
@@ -37,19 +40,25 @@ func (g *Group) Describe(topics consumer.Topics) Description {
 			MemberEpoch: m.epoch, TopicNames: m.topics, Assignment: m.target,
 		})
 	}
-	d.Partitions = g.Progress()
+	d.Partitions = g.Progress(topics)
 	return d
 }
 
-// PartitionCount is no less than the length of Progress.
+// PartitionCount is no less than the number of partitions that have a stored state.
 func (g *Group) PartitionCount() int { return len(g.partitions) }
 
-// Progress returns that of all partitions, by topic id and index.
-func (g *Group) Progress() (all []Progress) {
-	for _, p := range g.sortedPartitions() {
-		if s := g.partitions[p]; s.exists {
-			all = append(all, Progress{p, s.State})
+// Progress returns that of all partitions in which the group has a position, by topic id and index.
+// Those are the partitions with a stored state, and those that were added to their topics.
+func (g *Group) Progress(topics consumer.Topics) (all []Progress) {
+	isListed := map[assignor.TopicID]bool{}
+	for p, s := range g.partitions {
+		if !s.exists {
+			continue
+		}
+		if all = append(all, Progress{p, s.State, s.Totals}); !isListed[p.Topic] {
+			all, isListed[p.Topic] = append(all, g.added(topics, p.Topic)...), true
 		}
 	}
+	slices.SortFunc(all, func(a, b Progress) int { return a.Partition.Compare(b.Partition) })
 	return all
 }

@@ -3,13 +3,12 @@ package share
 import (
 	"bytes"
 	"cmp"
-	"maps"
-	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
@@ -61,6 +60,8 @@ type Change struct {
 	// IsWhole says that State is all of it. Else it builds on the change before.
 	IsWhole bool
 	State   State
+	// Totals replace the stored ones. An older leader sends none.
+	Totals *Totals `json:",omitempty"`
 }
 
 // Verdict is what has become of a claim or a change.
@@ -95,71 +96,68 @@ type Grant struct {
 	// Round is the same from one reset or loss to the next: within it an offset dies once at most.
 	Round Token
 	State State
+	// Totals is nil if the coordinator is too old to keep them.
+	Totals *Totals `json:",omitempty"`
 	// Former is the epoch that NeedsEnd asks for.
 	Former batch.LeaderEpoch
 	// Lost is how many offsets the group had come beyond its end.
 	Lost int64
 }
 
-// stored is what is durable of a partition.
-type stored struct {
-	version
-	exists bool // Until then the rest is empty.
-	// deltaKeys has a bit for each key of a delta that the log may have.
-	deltaKeys uint32
-	// undecided counts its writes whose outcome is not known. Nothing builds on them.
-	undecided int
-}
-
-// version is one state of a partition with who may change it.
-type version struct {
-	State
-	round, tenure Token
-	leaderEpoch   batch.LeaderEpoch
-	claim         uint64 // the number of the one that began the tenure; it is not stored
-	serial        uint64
-	deltas        int // since the last snapshot
-}
-
 const (
-	// deltasMax is how many deltas follow a snapshot at most. Their keys are used again after the next
-	// one, so compaction leaves no more than so many.
-	deltasMax = 31
-	// spansFew is up to how many spans a snapshot costs no more than a delta.
-	spansFew = 16
+	// answerBytesMax bounds the states in one Answer, but for the first.
+	answerBytesMax = 2 << 20
+	// changeBytesMax bounds the spans that one write stores, so that it fits into an append. A leader
+	// stays far below it.
+	changeBytesMax = 8 << 20
 )
-
-// Write is records about one partition, to be appended all or none. Its outcome is for Decide.
-type Write struct {
-	Records   []consumer.Record
-	partition Partition
-	next      *version // nil removes the state
-}
 
 // Exchange judges. The answer may be given once all writes are durable. isFull says that there is
 // no memory for its Growth.
 func (g *Group) Exchange(
-	q *Exchange, topics consumer.Topics, newToken func() Token, isFull bool,
+	q *Exchange, at consumer.Moment, newToken func() Token, isFull bool,
 ) (a Answer, writes []Write) {
+	bytes := int64(0)
 	for _, c := range q.Claims {
-		grant := g.claim(c, topics, newToken, isFull)
+		writes = g.repeatFailed(writes, c.Partition)
+		grant := Grant{Verdict: Again}
+		if bytes < answerBytesMax {
+			grant = g.claim(c, at.Topics, newToken, isFull)
+		}
 		if grant.Verdict == Granted {
-			writes = append(writes, g.snapshot(c.Partition, version{
-				State: grant.State, round: grant.Round, tenure: grant.Tenure, leaderEpoch: c.LeaderEpoch,
-				claim: c.Number,
-			}))
+			writes, bytes = append(writes, g.grant(c, &grant, at)), bytes+grant.State.bytes
 		}
 		a.Claims = append(a.Claims, grant)
 	}
 	for i := range q.Changes {
 		c := &q.Changes[i]
+		writes = g.repeatFailed(writes, c.Partition)
 		verdict := g.judge(c)
 		if verdict == Granted && c.Serial > 0 {
-			writes = append(writes, g.change(c))
+			if w, fits := g.change(c); fits {
+				writes = append(writes, w)
+			} else {
+				verdict = Fenced
+			}
 		}
 		a.Changes = append(a.Changes, verdict)
 	}
 	return a, writes
+}
+
+// grant stores a new tenure, and gives the grant its totals.
+func (g *Group) grant(c Claim, grant *Grant, at consumer.Moment) Write {
+	s := g.partition(c.Partition)
+	next := version{
+		State: grant.State, round: grant.Round, tenure: grant.Tenure, leaderEpoch: c.LeaderEpoch,
+		claim: c.Number, account: g.accountOf(c.Partition, at.Topics),
+	}
+	next.AddDropped(s.Len()-next.Len(), Drop{clock.ToMs(at.Now), s.Next - 1, DropTruncation})
+	grant.Totals = new(next.Totals)
+	if s.isLarge() && next.isLarge() {
+		return g.begin(c.Partition, &next, g.sweepRecord(c.Partition, &next, State{Next: next.Next}))
+	}
+	return g.snapshot(c.Partition, next)
 }
 
 // Growth is the memory that an exchange is to make sure of: that of partitions that are new.
@@ -177,10 +175,12 @@ func (g *Group) claim(c Claim, topics consumer.Topics, newToken func() Token, is
 	switch s := g.partitions[c.Partition]; {
 	case s != nil && s.undecided > 0:
 		return Grant{Verdict: Again}
-	case s == nil && !g.isSubscribed(topics, c.Partition.Topic):
+	case s == nil && !g.isAdded(c.Partition) && !g.isSubscribed(topics, c.Partition.Topic):
 		return Grant{Verdict: Unwanted}
 	case s == nil && isFull:
 		return Grant{Verdict: Again}
+	case s == nil && g.isAdded(c.Partition):
+		return Grant{Round: newToken(), Tenure: newToken()}
 	case s == nil:
 		return Grant{State: State{Next: c.Start}, Round: newToken(), Tenure: newToken()}
 	case c.LeaderEpoch < s.leaderEpoch && !mutant.On(mutant.ShareOldLeaderClaims):
@@ -217,96 +217,47 @@ func (g *Group) judge(c *Change) Verdict {
 	}
 }
 
-func (g *Group) change(c *Change) Write {
+// change returns the write of a change that was granted, unless it is too large to store.
+func (g *Group) change(c *Change) (_ Write, fits bool) {
 	s := g.partitions[c.Partition]
-	next, base := s.version, s.State
+	next, base, change := s.version, s.State, c.State
 	if c.IsWhole {
 		base = State{}
 	}
-	next.State, next.serial = base.With(c.State), c.Serial
-	if c.IsWhole || next.deltas == deltasMax || len(next.Spans) <= spansFew+len(c.State.Spans) {
-		return g.snapshot(c.Partition, next)
+	next.State, next.serial = base.With(change), c.Serial
+	if c.Totals != nil {
+		next.Totals = *c.Totals
+	}
+	sweeps := s.isLarge() && next.isLarge()
+	if sweeps && c.IsWhole {
+		change = s.changeTo(next.State)
+	}
+	switch {
+	case change.bytes > changeBytesMax || next.records > recordsMax:
+		return Write{}, false
+	case sweeps:
+		return g.begin(c.Partition, &next, g.sweepRecord(c.Partition, &next, change)), true
+	case c.IsWhole, s.isLarge(), s.sweepKeys > 0, s.isInDoubt, next.deltas == deltasMax,
+		next.spans <= spansFew+change.spans:
+		return g.snapshot(c.Partition, next), true
 	}
 	next.deltas++
 	s.deltaKeys |= 1 << next.deltas
-	return g.begin(c.Partition, &next, g.deltaRecord(c, next.deltas))
-}
-
-func (g *Group) snapshot(p Partition, next version) Write {
-	next.deltas = 0
-	return g.begin(p, &next, g.snapshotRecord(p, &next))
-}
-
-func (g *Group) begin(p Partition, next *version, records ...consumer.Record) Write {
-	g.partition(p).undecided++
-	return Write{Records: records, partition: p, next: next}
-}
-
-// partition returns what is kept of one, which is made if there is nothing.
-func (g *Group) partition(p Partition) *stored {
-	s := g.partitions[p]
-	if s == nil {
-		s = &stored{}
-		g.partitions[p] = s
-		g.stateBytes += memory.SharePartition
-	}
-	return s
-}
-
-// set makes a version the durable one; nil is none.
-func (g *Group) set(s *stored, next *version) {
-	g.stateBytes -= int64(cap(s.Spans)) * memory.ShareSpan
-	if s.version, s.exists = (version{}), next != nil; s.exists {
-		s.version = *next
-	}
-	g.stateBytes += int64(cap(s.Spans)) * memory.ShareSpan
-}
-
-func (g *Group) forgetIfVoid(p Partition, s *stored) {
-	if !s.exists && s.undecided == 0 {
-		delete(g.partitions, p)
-		g.stateBytes -= memory.SharePartition
-	}
-}
-
-// Decide takes the outcome of a write. Those of one partition come in the order of the log.
-func (g *Group) Decide(w Write, isDurable bool) {
-	s := g.partitions[w.partition]
-	if s.undecided--; isDurable {
-		g.set(s, w.next)
-	} else {
-		s.deltas = deltasMax // A replay may find it all the same, and no delta would follow that.
-	}
-	g.forgetIfVoid(w.partition, s)
+	return g.begin(c.Partition, &next, g.deltaRecord(c, next.deltas)), true
 }
 
 // Reset makes the group begin anew at an offset, which the log has reached in a leader epoch, or in
-// none that is known. It ends the tenure.
+// none that is known. It ends the tenure. The unfinished records below start count as dropped.
 func (g *Group) Reset(
-	p Partition, start batch.Offset, in batch.LeaderEpoch, newToken func() Token,
-) Write {
-	return g.snapshot(p, version{
+	p Partition, start batch.Offset, in batch.LeaderEpoch, at consumer.Moment, newToken func() Token,
+) (_ Write, dropped int64) {
+	next := version{
 		State: State{Next: start}, round: newToken(), tenure: newToken(), leaderEpoch: in,
-	})
-}
-
-// Remove ends the state of all partitions of the topics that are picked.
-func (g *Group) Remove(pick func(assignor.TopicID) bool) (writes []Write) {
-	for _, p := range g.sortedPartitions() {
-		if !pick(p.Topic) {
-			continue
-		}
-		var tombstones []consumer.Record
-		for slot, keys := 0, g.partitions[p].deltaKeys|1; keys != 0; slot, keys = slot+1, keys>>1 {
-			if keys&1 != 0 {
-				tombstones = append(tombstones, consumer.Record{Key: g.stateKey(p, slot)})
-			}
-		}
-		writes = append(writes, g.begin(p, nil, tombstones...))
+		account: g.accountOf(p, at.Topics),
 	}
-	return writes
-}
-
-func (g *Group) sortedPartitions() []Partition {
-	return slices.SortedFunc(maps.Keys(g.partitions), Partition.Compare)
+	if s := g.partition(p); s.exists || g.isAdded(p) {
+		dropped = s.With(next.State).Len() + int64(max(start-s.Next, 0))
+		next.AddDropped(dropped, Drop{clock.ToMs(at.Now), start - 1, DropReset})
+	}
+	return g.snapshot(p, next), dropped
 }

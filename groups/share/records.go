@@ -16,9 +16,10 @@ import (
 // The kinds of records, which are the first two bytes of their keys. They lie far above Kafka's, so
 // that its tools pass them over.
 const (
-	kindGroup  int16 = 0x4301
-	kindMember int16 = 0x4302
-	kindState  int16 = 0x4303
+	kindGroup   int16 = 0x4301
+	kindMember  int16 = 0x4302
+	kindState   int16 = 0x4303
+	kindAccount int16 = 0x4304
 )
 
 // valueVersion is the only version of every value so far.
@@ -30,7 +31,11 @@ func (g *Group) key(kind int16) []byte {
 
 // stateKey is that of a partition's snapshot, which has slot 0, or of one of its deltas.
 func (g *Group) stateKey(p Partition, slot int) []byte {
-	return append(kbin.AppendInt32(kbin.AppendUuid(g.key(kindState), p.Topic), p.Index), byte(slot))
+	return append(g.partitionKey(kindState, p), byte(slot))
+}
+
+func (g *Group) partitionKey(kind int16, p Partition) []byte {
+	return kbin.AppendInt32(kbin.AppendUuid(g.key(kind), p.Topic), p.Index)
 }
 
 func newValue() []byte { return kbin.AppendInt16(make([]byte, 0, 96), valueVersion) }
@@ -56,10 +61,27 @@ func appendTenure(b []byte, tenure Token, serial uint64) []byte {
 	return kbin.AppendInt64(kbin.AppendInt64(b, int64(tenure)), int64(serial))
 }
 
-func (g *Group) snapshotRecord(p Partition, v *version) consumer.Record {
+// header begins the value of a snapshot or a slice.
+func (v *version) header() []byte {
 	value := kbin.AppendInt64(appendTenure(newValue(), v.tenure, v.serial), int64(v.round))
-	value = kbin.AppendInt32(value, int32(v.leaderEpoch))
-	return consumer.Record{Key: g.stateKey(p, 0), Value: v.appendTo(value)}
+	return kbin.AppendInt32(value, int32(v.leaderEpoch))
+}
+
+// readHeader returns the successor of v, without a state.
+func (v *version) readHeader(b *kbin.Reader) version {
+	return version{
+		account: v.account, tenure: Token(b.Int64()), serial: uint64(b.Int64()), round: Token(b.Int64()),
+		leaderEpoch: batch.LeaderEpoch(b.Int32()),
+	}
+}
+
+func (g *Group) snapshotRecord(p Partition, v *version) consumer.Record {
+	return consumer.Record{Key: g.stateKey(p, 0), Value: v.State.appendTo(v.header())}
+}
+
+func (g *Group) accountRecord(p Partition, v *version) consumer.Record {
+	value := v.Totals.appendTo(kbin.AppendInt32(newValue(), v.initial))
+	return consumer.Record{Key: g.partitionKey(kindAccount, p), Value: value}
 }
 
 func (g *Group) deltaRecord(c *Change, slot int) consumer.Record {
@@ -100,7 +122,7 @@ func (g *Group) Tombstone() consumer.Record {
 func GroupOf(key []byte) (groupID string, ours bool, err error) {
 	b := kbin.Reader{Src: key}
 	kind := b.Int16()
-	if kind < kindGroup || kind > kindState {
+	if kind < kindGroup || kind > kindAccount {
 		return "", false, nil
 	}
 	if groupID = b.String(); !b.Ok() {
@@ -128,8 +150,14 @@ func (g *Group) Replay(key, value []byte) (err error) {
 		}
 	case kindMember:
 		g.replayMember(k.String(), b)
+	case kindAccount:
+		err = g.replayAccount(Partition{k.Uuid(), k.Int32()}, b)
 	default:
-		err = g.replayState(Partition{k.Uuid(), k.Int32()}, int(uint8(k.Int8())), b)
+		if p, slot := (Partition{k.Uuid(), k.Int32()}), int(uint8(k.Int8())); slot == sweepSlot {
+			err = g.replaySweep(p, k.Int32(), b)
+		} else {
+			err = g.replayState(p, slot, b)
+		}
 	}
 	if err == nil && (!k.Ok() || b != nil && !b.Ok()) {
 		err = fmt.Errorf("it ends early: %w", errRecord)
@@ -155,6 +183,15 @@ func (g *Group) replayMember(id string, b *kbin.Reader) {
 	g.members[id] = m
 }
 
+func (g *Group) replayAccount(p Partition, b *kbin.Reader) (err error) {
+	s := g.partition(p)
+	if s.account = (account{}); b != nil {
+		s.initial = b.Int32()
+		s.Totals, err = readTotals(b.Src)
+	}
+	return err
+}
+
 // replayState passes over a delta that does not follow what there is. Compaction has taken its
 // snapshot or a delta before it then, which it only does for a later snapshot.
 func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
@@ -168,9 +205,11 @@ func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
 		}
 		return nil
 	}
-	next := version{tenure: Token(b.Int64()), serial: uint64(b.Int64()), deltas: slot}
+	next := s.version
 	if slot == 0 {
-		next.round, next.leaderEpoch = Token(b.Int64()), batch.LeaderEpoch(b.Int32())
+		next = s.readHeader(b)
+	} else {
+		next.tenure, next.serial, next.deltas = Token(b.Int64()), uint64(b.Int64()), slot
 	}
 	if next.State, err = readState(b.Src); err != nil {
 		return err
@@ -180,7 +219,7 @@ func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
 		if next.tenure != s.tenure || next.serial != s.serial+1 || mutant.On(mutant.ShareDeltasUnread) {
 			return nil
 		}
-		next.State, next.round, next.leaderEpoch = s.With(next.State), s.round, s.leaderEpoch
+		next.State = s.With(next.State)
 	}
 	g.set(s, &next)
 	return nil

@@ -22,11 +22,11 @@ import (
 type flat map[batch.Offset]Span
 
 func (f flat) state(next batch.Offset) State {
-	s := State{Next: next}
+	var s Builder
 	for _, offset := range slices.Sorted(maps.Keys(f)) {
 		s.Add(f[offset])
 	}
-	return s
+	return s.State(next)
 }
 
 // change makes one up below next, and applies it to f.
@@ -46,12 +46,14 @@ func (f flat) change(rng *rand.Rand, next batch.Offset) State {
 	return change.state(next)
 }
 
-type oneTopic struct{}
+type oneTopic struct{ added int32 }
 
 func (oneTopic) Version() int64                         { return 1 }
 func (oneTopic) Name(assignor.TopicID) (string, bool)   { return "t", true }
 func (oneTopic) All() iter.Seq2[string, assignor.Topic] { return nil }
-func (oneTopic) Topic(string) (assignor.Topic, bool)    { return assignor.Topic{Partitions: 1}, true }
+func (t oneTopic) Topic(string) (assignor.Topic, bool) {
+	return assignor.Topic{Partitions: 1 + t.added}, true
+}
 
 // stand is a group with one member, a tenure in one partition, and the log of all that.
 type stand struct {
@@ -59,7 +61,13 @@ type stand struct {
 	log    []consumer.Record
 	tokens Token
 	tenure Token
+	topics oneTopic
 }
+
+func (s *stand) moment() consumer.Moment {
+	return consumer.Moment{Now: time.UnixMilli(7), Topics: s.topics}
+}
+func (s *stand) newToken() Token { s.tokens++; return s.tokens }
 
 func newStand() *stand {
 	s := &stand{Group: NewGroup("g")}
@@ -71,7 +79,7 @@ func newStand() *stand {
 }
 
 func (s *stand) exchange(q Exchange) Answer {
-	a, writes := s.Exchange(&q, oneTopic{}, func() Token { s.tokens++; return s.tokens }, false)
+	a, writes := s.Exchange(&q, s.moment(), s.newToken, false)
 	s.store(writes)
 	return a
 }
@@ -125,13 +133,13 @@ func TestAReplayFindsTheState(t *testing.T) {
 		want, deltasNow := model.state(next), s.partitions[Partition{}].deltas
 		deltas = max(deltas, deltasNow)
 		for _, g := range []*Group{s.Group, replayed(t, compacted(s.log, rng.IntN(len(s.log)+1)))} {
-			if got := g.Describe(oneTopic{}).Partitions[0].State; !reflect.DeepEqual(got, want) {
+			if got := g.Describe(oneTopic{}).Partitions[0].State; got.String() != want.String() {
 				t.Fatalf("after change %d the state is\n%+v, want\n%+v", serial, got, want)
 			}
 		}
 	}
 	s.log = compacted(s.log, len(s.log))
-	if deltas != deltasMax || len(s.log) != 2+1+deltasMax {
+	if deltas != deltasMax || len(s.log) != 2+2+deltasMax {
 		t.Errorf("up to %d deltas in a row leave %d records", deltas, len(s.log))
 	}
 	s.Group = replayed(t, s.log)
@@ -144,12 +152,12 @@ func TestAReplayFindsTheState(t *testing.T) {
 
 // TestAClaimThatFailsMayBeInTheLog, and must not hide the changes of the tenure that goes on.
 func TestAClaimThatFailsMayBeInTheLog(t *testing.T) {
-	s, many := newStand(), State{Next: 100}
+	s, many := newStand(), Builder{}
 	for i := range batch.Offset(2 * spansFew) {
 		many.Add(Span{First: 2 * i, Last: 2 * i, Phase: Held, Count: 1})
 	}
-	s.exchange(Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 1, State: many}}})
-	_, writes := s.Exchange(&Exchange{Claims: []Claim{{LeaderEpoch: 3}}}, oneTopic{}, func() Token { return 99 }, false)
+	s.exchange(Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 1, State: many.State(100)}}})
+	_, writes := s.Exchange(&Exchange{Claims: []Claim{{LeaderEpoch: 3}}}, s.moment(), s.newToken, false)
 	s.log = append(s.log, writes[0].Records...)
 	s.Decide(writes[0], false)
 	s.exchange(Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 2, State: State{Next: 200}}}})
@@ -191,7 +199,7 @@ func TestWhoMayChangeAState(t *testing.T) {
 // frozenMember is the value of a member without its partitions, with which it may end.
 const frozenMember = "0000000000010000000001026303" + "2f68020274"
 
-// frozen are records as FORMAT.md has them: a group, a member, a snapshot and a delta.
+// frozen are records as FORMAT.md has them: a group, a member, a snapshot, totals and a delta.
 var frozen = [][2]string{
 	{"4301000167", "000000000001"},
 	{"430200016700016d", frozenMember + "02" + "00000000000000000000000000000000" + "0200000000" + "00"},
@@ -200,6 +208,7 @@ var frozen = [][2]string{
 		"0000" + "0000000000000002" + "0000000000000001" + "0000000000000001" + "00000003" +
 			"0a02" + "02010101" + "00" + "01000203" + "d00f",
 	},
+	{"4304000167" + "00000000000000000000000000000000" + "00000000", "0000" + "00000001" + "01020304050602"},
 	{
 		"4303000167" + "00000000000000000000000000000000" + "0000000001",
 		"0000" + "0000000000000002" + "0000000000000002" + "0b02" + "02000000" + "00" + "07000402" + "00",
@@ -214,19 +223,19 @@ func TestTheFormatStays(t *testing.T) {
 		log = append(log, consumer.Record{Key: key, Value: value})
 	}
 	due := Span{First: 5, Last: 5, Phase: Released, Count: 3, Due: 1000}
-	want := State{Next: 11, Spans: []Span{
-		{First: 3, Last: 3, Phase: Held, Count: 1}, due, {First: 10, Last: 10, Phase: Rejected, Count: 2},
-	}}
+	want := NewState(11, Span{First: 3, Last: 3, Phase: Held, Count: 1}, due,
+		Span{First: 10, Last: 10, Phase: Rejected, Count: 2})
 	d := replayed(t, log).Describe(oneTopic{})
 	if !reflect.DeepEqual(d.Partitions[0].State, want) || d.Members[0].ClientHost != "/h" {
 		t.Errorf("the group is %+v", d)
 	}
 	s := newStand()
 	s.exchange(Exchange{Changes: []Change{{
-		Tenure: s.tenure, Serial: 1, State: State{10, []Span{{First: 2, Last: 3, Phase: Held, Count: 1}, due}},
+		Tenure: s.tenure, Serial: 1, State: NewState(10, Span{First: 2, Last: 3, Phase: Held, Count: 1}, due),
+		Totals: &Totals{1, 2, 3, 4, Drop{5, 6, DropRetention}},
 	}}})
-	if got := compacted(s.log, len(s.log)); !reflect.DeepEqual(got, log[:3]) {
-		t.Errorf("the records are\n%x, want\n%x", got, log[:3])
+	if got := compacted(s.log, len(s.log)); !reflect.DeepEqual(got, log[:4]) {
+		t.Errorf("the records are\n%x, want\n%x", got, log[:4])
 	}
 	for _, r := range log {
 		for n := range len(r.Value) {
@@ -240,14 +249,14 @@ func TestTheFormatStays(t *testing.T) {
 
 // FuzzState: what is read is sound, and travels between brokers unchanged.
 func FuzzState(f *testing.F) {
-	f.Add(State{9, []Span{{First: 1, Last: 4, Phase: Lapsed, Count: 2, Due: 77}}}.appendTo(nil))
+	f.Add(NewState(9, Span{First: 1, Last: 4, Phase: Lapsed, Count: 2, Due: 77}).appendTo(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := readState(b)
 		if err != nil {
 			return
 		}
 		from := batch.Offset(0)
-		for _, span := range s.Spans {
+		for span := range s.All() {
 			if span.First < from || span.Last < span.First || span.Last >= s.Next {
 				t.Fatalf("%x is read as %+v", b, s)
 			}

@@ -56,6 +56,26 @@ const (
 	ShareLossUnseen Name = "share-loss-unseen"
 	// ShareSeatsDealtAnew assigns partitions without regard to who has had them.
 	ShareSeatsDealtAnew Name = "share-seats-dealt-anew"
+	// ShareSweepKeysShared lets a sweep over a large state overwrite the sweep before it.
+	ShareSweepKeysShared Name = "share-sweep-keys-shared"
+	// ShareFailedSliceForgotten builds on a large state although a failed write may be in the log.
+	ShareFailedSliceForgotten Name = "share-failed-slice-forgotten"
+	// ShareAddedStartsLate applies share.auto.offset.reset to a partition that was added.
+	ShareAddedStartsLate Name = "share-added-starts-late"
+	// ShareRetentionUncounted passes over the records that retention has deleted without counting.
+	ShareRetentionUncounted Name = "share-retention-uncounted"
+	// ShareTotalsForgotten lets a new leader count its totals from 0.
+	ShareTotalsForgotten Name = "share-totals-forgotten"
+	// ShareCloseCounts counts each release of a closing request as a failed attempt.
+	ShareCloseCounts Name = "share-close-counts"
+	// ShareHandoverCounts counts a delivery that a leader change has interrupted.
+	ShareHandoverCounts Name = "share-handover-counts"
+	// ShareCrashSkipsBackoff redelivers at once the record that may have crashed its worker.
+	ShareCrashSkipsBackoff Name = "share-crash-skips-backoff"
+	// ShareProgressIgnored lets the locks of a member expire although it acknowledges records.
+	ShareProgressIgnored Name = "share-progress-ignored"
+	// ShareVisitIgnored does nothing in a partition without members.
+	ShareVisitIgnored Name = "share-visit-ignored"
 )
 
 var ofShares = []Name{
@@ -66,4 +86,8 @@ var ofShares = []Name{
 	ShareDeltasUnread, ShareCountForgotten, ShareBackoffForgotten, ShareLetterSkipped,
 	ShareLetterBeforeDeath, ShareLetterByTenure, ShareAllBlamed, ShareLateClaimWins,
 	ShareSeatsDealtAnew, ShareLossUnseen,
+	ShareSweepKeysShared, ShareFailedSliceForgotten, ShareAddedStartsLate,
+	ShareRetentionUncounted, ShareTotalsForgotten, ShareCloseCounts,
+	ShareHandoverCounts, ShareCrashSkipsBackoff, ShareProgressIgnored,
+	ShareVisitIgnored,
 }

@@ -112,7 +112,7 @@ var (
 func (n *Node) serve() {
 	for _, c := range []interface{ serve(*Node) }{
 		exchangeCall, appendCall, offsetsCall, endsCall, readCall, listCall, describeCall, resetCall,
-		redrivenCall,
+		redrivenCall, progressCall,
 	} {
 		c.serve(n)
 	}

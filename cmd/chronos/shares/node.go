@@ -80,6 +80,7 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 			Lock:          milliseconds(numbers[metadata.ShareLockDuration]),
 			DeliveryLimit: int16(numbers[metadata.ShareDeliveryLimit]),
 			LocksMax:      int(numbers[metadata.ShareRecordLocks]),
+			WaitingMax:    n.waitingMax(group),
 			CanRenew:      !c.NoRenewal, Buries: c.DeadLetterTopic != "",
 			Backoff: ledger.Backoff{
 				FirstMs: retry.BackoffMs, MaxMs: retry.MaxMs, Factor: retry.Factor, Jitter: retry.Jitter,
@@ -88,6 +89,16 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 		ReadsCommitted: c.ReadsCommitted, DeadLetterTopic: c.DeadLetterTopic,
 		CopiesRecord: !c.OmitsRecord,
 	}
+}
+
+// waitingMax is small until the cluster is upgraded, because the first release cannot read large
+// states.
+func (n *Node) waitingMax(group string) int {
+	if len(group) > share.LargeStateIDBytesMax ||
+		n.o.Replicas.Broker() != nil && n.o.Replicas.Image().Level() < metadata.RecoveryLevel {
+		return ledger.WaitingMaxSmall
+	}
+	return ledger.WaitingMax
 }
 
 // leading returns a partition that this node leads.

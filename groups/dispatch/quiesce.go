@@ -1,0 +1,58 @@
+package dispatch
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups/share"
+)
+
+// quiescePoll is how often Quiesce checks for outstanding acknowledgements.
+const quiescePoll = 5 * time.Millisecond
+
+// quiescence is one call of Quiesce.
+type quiescence struct{ pick func(share.Partition) bool }
+
+// Quiesce prepares an orderly change of leader, which ends all locks. Until resume is called, no
+// records of the picked partitions are handed out. Quiesce returns when none of them is held and
+// all acknowledgements are durable, or when ctx ends. pick must not block.
+func (d *Dispatcher) Quiesce(ctx context.Context, pick func(share.Partition) bool) (resume func()) {
+	own := &quiescence{pick}
+	d.editQuiesced(func(all []*quiescence) []*quiescence { return append(all, own) })
+	for isBusy := true; isBusy; isBusy = isBusy && ctx.Err() == nil && d.sleep(quiescePoll) {
+		isBusy = false
+		d.eachQueue(pick, func(q *queue) {
+			isBusy = isBusy || q.log.Check() == nil && (q.ledger.Held() > 0 || q.durable < q.ticket())
+		})
+	}
+	return func() {
+		d.editQuiesced(func(all []*quiescence) []*quiescence {
+			return slices.DeleteFunc(all, func(one *quiescence) bool { return one == own })
+		})
+		d.eachQueue(pick, (*queue).wake)
+	}
+}
+
+func (d *Dispatcher) editQuiesced(edit func([]*quiescence) []*quiescence) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.quiesced.Store(new(edit(slices.Clone(*d.quiesced.Load()))))
+}
+
+func (d *Dispatcher) isQuiesced(p share.Partition) bool {
+	return slices.ContainsFunc(*d.quiesced.Load(), func(one *quiescence) bool { return one.pick(p) })
+}
+
+// eachQueue calls f, under the group's lock, for each picked queue that has a ledger.
+func (d *Dispatcher) eachQueue(pick func(share.Partition) bool, f func(*queue)) {
+	for _, g := range d.groups() {
+		g.mu.Lock()
+		for p, q := range g.mu.queues {
+			if q.ledger != nil && pick(p) {
+				f(q)
+			}
+		}
+		g.mu.Unlock()
+	}
+}

@@ -1,0 +1,93 @@
+package ledger
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// A record that waits for its retry or its dead letter is parked: it leaves the entries, and takes
+// about eight bytes in a share.State. It gets an entry again when its turn has come. So the work of
+// a request depends on the locks, and hardly on the number of waiting records.
+
+const (
+	// readyMax is how many due records are loaded at once. The next ones follow when fewer than half
+	// of that are ready.
+	readyMax = 2048
+	// agesMax bounds Ledger.ages.
+	agesMax = 4096
+)
+
+// shouldPark says that nothing is about to happen to the record.
+func (e *entry) shouldPark() bool {
+	return e.phase.ComesAgain() && e.until != 0 || e.phase.IsDead() && !e.isPosting
+}
+
+func (l *Ledger) setParked(s share.State) {
+	l.parked, l.parkedDue, l.parkedDead = s, s.FirstDue(), s.Tally(never).Dead
+}
+
+// load gives parked records entries. A retry among them must be due.
+func (l *Ledger) load(spans []share.Span) {
+	if len(spans) == 0 {
+		return
+	}
+	var loaded []entry
+	var gone share.Builder
+	for _, span := range spans {
+		gone.Add(share.Span{First: span.First, Last: span.Last})
+		for offset := span.First; offset <= span.Last; offset++ {
+			loaded = append(loaded, entry{offset: offset, phase: span.Phase, count: span.Count})
+			l.tally(&loaded[len(loaded)-1], 1)
+		}
+	}
+	l.setParked(l.parked.With(gone.State(l.next)))
+	// The two sorted lists are merged in place, from their ends.
+	old := len(l.entries)
+	l.entries = append(l.entries, loaded...)
+	for rest := len(loaded); rest > 0; {
+		if to := &l.entries[old+rest-1]; old > 0 && l.entries[old-1].offset > loaded[rest-1].offset {
+			*to, old = l.entries[old-1], old-1
+		} else {
+			*to, rest = loaded[rest-1], rest-1
+		}
+	}
+}
+
+// loadAt returns when the next parked retries are to be loaded.
+func (l *Ledger) loadAt() clock.UnixMs {
+	if l.ready >= readyMax/2 {
+		return never
+	}
+	return l.parkedDue
+}
+
+// age says when the ledger first had the records from an offset on.
+type age struct {
+	from  batch.Offset
+	since time.Duration
+}
+
+// noteAge is called before records are handed out for the first time.
+func (l *Ledger) noteAge(at Moment) {
+	if at.Running-l.ages[len(l.ages)-1].since < time.Second {
+		return
+	}
+	if l.ages = l.ages[l.ageOf(l.start()):]; len(l.ages) == agesMax {
+		// The oldest records stay for long, so their ages may become less exact.
+		step := (at.Running - l.ages[0].since) / (agesMax / 2)
+		l.ages = slices.CompactFunc(l.ages, func(a, b age) bool { return a.since/step == b.since/step })
+	}
+	l.ages = append(l.ages, age{l.next, at.Running})
+}
+
+func (l *Ledger) ageOf(offset batch.Offset) int {
+	i, _ := slices.BinarySearchFunc(l.ages, offset+1, func(a age, offset batch.Offset) int {
+		return cmp.Compare(a.from, offset)
+	})
+	return max(i-1, 0)
+}

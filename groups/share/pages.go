@@ -1,0 +1,197 @@
+package share
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/chronosdb/chronosdb/groups/memory"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// pageSpans is the usual number of spans in a page. A page is split at twice that number, and is
+// merged with a neighbor below half of it.
+const pageSpans = 256
+
+// page is consecutive spans of a State in their stored encoding, about eight bytes each. A page
+// never changes, so a state shares with its successor all pages that a change does not touch.
+type page struct {
+	data        []byte
+	spans       int
+	first, last batch.Offset
+
+	held, retries, dead int64        // numbers of records
+	firstDue, lastDue   clock.UnixMs // of the retries
+}
+
+// spanCodec encodes or decodes spans, each relative to the one before.
+type spanCodec struct {
+	from batch.Offset
+	due  clock.UnixMs
+}
+
+func (c *spanCodec) append(b []byte, span Span) []byte {
+	b = binary.AppendUvarint(b, uint64(span.First-c.from))
+	b = binary.AppendUvarint(b, uint64(span.Last-span.First))
+	b = binary.AppendUvarint(append(b, byte(span.Phase)), uint64(span.Count))
+	b = binary.AppendVarint(b, int64(span.Due-c.due))
+	c.from, c.due = span.Last+1, span.Due
+	return b
+}
+
+// read decodes a span that must lie below end.
+func (c *spanCodec) read(r *numbers, end batch.Offset) Span {
+	span := Span{First: c.from + batch.Offset(r.next(uint64(end-c.from)))}
+	span.Last = span.First + batch.Offset(r.next(uint64(end-span.First)))
+	span.Phase, span.Count = Phase(r.next(uint64(Orphaned))), int16(r.next(math.MaxInt16))
+	zigzag := r.next(math.MaxUint64)
+	span.Due = c.due + clock.UnixMs(int64(zigzag>>1)^-int64(zigzag&1))
+	r.isBad = r.isBad || span.Last >= end
+	c.from, c.due = span.Last+1, span.Due
+	return span
+}
+
+// numbers reads unsigned varints.
+type numbers struct {
+	rest  []byte
+	isBad bool // a number was missing or too large
+}
+
+func (r *numbers) next(most uint64) uint64 {
+	v, n := binary.Uvarint(r.rest)
+	if n <= 0 || v > most {
+		r.isBad = true
+		return 0
+	}
+	r.rest = r.rest[n:]
+	return v
+}
+
+func (p *page) all(yield func(Span) bool) {
+	var codec spanCodec
+	for r := (numbers{rest: p.data}); len(r.rest) > 0 && !r.isBad; {
+		if !yield(codec.read(&r, math.MaxInt64)) {
+			return
+		}
+	}
+}
+
+func newPage(spans []Span) *page {
+	p := &page{
+		spans: len(spans), first: spans[0].First, last: spans[len(spans)-1].Last,
+		firstDue: math.MaxInt64,
+	}
+	var codec spanCodec
+	data := make([]byte, 0, 16*pageSpans)
+	for _, span := range spans {
+		switch data = codec.append(data, span); {
+		case span.Phase == Held:
+			p.held += span.Len()
+		case span.Phase.IsDead():
+			p.dead += span.Len()
+		case span.Phase.ComesAgain():
+			p.retries += span.Len()
+			p.firstDue, p.lastDue = min(p.firstDue, span.Due), max(p.lastDue, span.Due)
+		}
+	}
+	p.data = append(p.data, data...)
+	return p
+}
+
+// Builder makes a State from ascending spans.
+type Builder struct {
+	pages []*page
+	open  []Span // follow the pages
+}
+
+// Add appends a span that lies behind all others.
+func (b *Builder) Add(span Span) {
+	if n := len(b.pages) - 1; len(b.open) == 0 && n >= 0 && b.pages[n].spans < pageSpans/2 {
+		for old := range b.pages[n].all {
+			b.open = append(b.open, old)
+		}
+		b.pages = b.pages[:n]
+	}
+	if n := len(b.open) - 1; n >= 0 && b.open[n].Last+1 == span.First && b.open[n].isLike(span) {
+		b.open[n].Last = span.Last
+		return
+	}
+	if b.open = append(b.open, span); len(b.open) == 2*pageSpans {
+		b.pages = append(b.pages, newPage(b.open[:pageSpans]))
+		b.open = append(b.open[:0], b.open[pageSpans:]...)
+	}
+}
+
+func (b *Builder) addPage(p *page) {
+	if len(b.open) == 0 || min(len(b.open), p.spans) >= pageSpans/2 {
+		b.closePage()
+		b.pages = append(b.pages, p)
+		return
+	}
+	for span := range p.all {
+		b.Add(span)
+	}
+}
+
+func (b *Builder) closePage() {
+	if len(b.open) > 0 {
+		b.pages, b.open = append(b.pages, newPage(b.open)), b.open[:0]
+	}
+}
+
+// State returns the spans, which all lie below next. The Builder must not be used afterwards.
+func (b *Builder) State(next batch.Offset) State {
+	b.closePage()
+	s := State{Next: next, pages: b.pages}
+	for _, p := range s.pages {
+		s.spans += p.spans
+		s.records += p.held + p.retries + p.dead
+		s.bytes += memory.SharePage + int64(cap(p.data))
+	}
+	return s
+}
+
+// cursor consumes the spans of a State in order. It decodes only the pages that it has to split.
+type cursor struct {
+	pages   []*page
+	codec   spanCodec
+	data    numbers // the rest of the page that is being read
+	head    Span    // the rest of the span that is being read
+	hasHead bool
+}
+
+// next consumes the next span, or its part below end.
+func (c *cursor) next(end batch.Offset) (Span, bool) {
+	if !c.hasHead {
+		if len(c.data.rest) == 0 {
+			if len(c.pages) == 0 || c.pages[0].first >= end {
+				return Span{}, false
+			}
+			c.codec, c.data, c.pages = spanCodec{}, numbers{rest: c.pages[0].data}, c.pages[1:]
+		}
+		c.head, c.hasHead = c.codec.read(&c.data, math.MaxInt64), true
+	}
+	span := c.head
+	if span.First >= end {
+		return Span{}, false
+	}
+	c.head.First, c.hasHead, span.Last = end, span.Last >= end, min(span.Last, end-1)
+	return span, true
+}
+
+// moveBelow consumes all records below end, and adds them to b unless that is nil. It says whether
+// there were any.
+func (c *cursor) moveBelow(end batch.Offset, b *Builder) (hasMoved bool) {
+	for ; ; hasMoved = true {
+		if !c.hasHead && len(c.data.rest) == 0 && len(c.pages) > 0 && c.pages[0].last < end {
+			if b != nil {
+				b.addPage(c.pages[0])
+			}
+			c.pages = c.pages[1:]
+		} else if span, ok := c.next(end); !ok {
+			return hasMoved
+		} else if b != nil {
+			b.Add(span)
+		}
+	}
+}

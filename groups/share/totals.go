@@ -1,0 +1,106 @@
+package share
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"math"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// DropReason says why a record ended with neither an acceptance nor a dead letter. The numbers are
+// stored.
+type DropReason uint8
+
+// The reasons.
+const (
+	// DropRejected means that a member rejected the record in a group without a dead-letter topic, or
+	// acknowledged it as a gap.
+	DropRejected DropReason = iota
+	// DropDeliveryLimit means that the final attempt failed in a group without a dead-letter topic.
+	DropDeliveryLimit
+	// DropRetention means that retention or DeleteRecords deleted the record.
+	DropRetention
+	// DropCompaction means that compaction removed the record before its retry.
+	DropCompaction
+	// DropReset means that an operator moved the group past the record.
+	DropReset
+	// DropTruncation means that the partition lost the end of its log.
+	DropTruncation
+)
+
+// DropReasons is the number of reasons.
+const DropReasons = int(DropTruncation) + 1
+
+// String returns the name that logs, metrics and the HTTP API use.
+func (r DropReason) String() string {
+	return [DropReasons]string{
+		"rejected", "delivery_limit", "retention", "compaction", "reset", "truncation",
+	}[r]
+}
+
+// Totals count how the offsets of a partition have ended for a group. They are stored together with
+// the State, so each offset that the group has passed is in exactly one of the two.
+type Totals struct {
+	Accepted, DeadLettered, Dropped int64
+	// Skipped offsets had no record for the group: transaction markers, aborted records, redrives for
+	// other groups, and records that compaction removed before their first delivery.
+	Skipped int64
+	// LastDrop is zero while Dropped is.
+	LastDrop Drop
+}
+
+// Drop names a dropped record.
+type Drop struct {
+	At     clock.UnixMs
+	Offset batch.Offset
+	Reason DropReason
+}
+
+// AddDropped counts dropped records, given the last of them.
+func (t *Totals) AddDropped(records int64, last Drop) {
+	if records > 0 {
+		t.Dropped, t.LastDrop = t.Dropped+min(records, math.MaxInt64-t.Dropped), last
+	}
+}
+
+func (t Totals) appendTo(b []byte) []byte {
+	for _, n := range [...]int64{
+		t.Accepted, t.DeadLettered, t.Dropped, t.Skipped,
+		int64(t.LastDrop.At), int64(t.LastDrop.Offset), int64(t.LastDrop.Reason),
+	} {
+		b = binary.AppendUvarint(b, uint64(max(n, 0)))
+	}
+	return b
+}
+
+// readTotals ignores bytes behind the known fields, so that a later version can add some.
+func readTotals(b []byte) (t Totals, err error) {
+	r := numbers{rest: b}
+	for _, n := range [...]*int64{
+		&t.Accepted, &t.DeadLettered, &t.Dropped, &t.Skipped,
+		(*int64)(&t.LastDrop.At), (*int64)(&t.LastDrop.Offset),
+	} {
+		*n = int64(r.next(math.MaxInt64))
+	}
+	if t.LastDrop.Reason = DropReason(r.next(uint64(DropReasons - 1))); r.isBad {
+		return Totals{}, fmt.Errorf("the totals of a partition cannot be read: %w", errRecord)
+	}
+	return t, nil
+}
+
+// MarshalText lets totals travel between brokers in their stored form.
+func (t Totals) MarshalText() ([]byte, error) {
+	return base64.StdEncoding.AppendEncode(nil, t.appendTo(nil)), nil
+}
+
+// UnmarshalText reads and checks what MarshalText has written.
+func (t *Totals) UnmarshalText(text []byte) error {
+	b, err := base64.StdEncoding.AppendDecode(nil, text)
+	if err == nil {
+		*t, err = readTotals(b)
+	}
+	return err
+}
