@@ -17,6 +17,8 @@ type env struct {
 	log         *zap.Logger
 	count       *counters
 	newMemberID func(prefix string) string
+	// shareGroupAdded has room for one signal.
+	shareGroupAdded chan struct{}
 }
 
 // group is one classic group: a plain value, owned by whoever holds its shard's lock.

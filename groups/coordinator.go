@@ -41,6 +41,7 @@ func Open(o Options) (*Coordinator, error) {
 	c := &Coordinator{o: o, open: make([]openTransactions, o.Partitions)}
 	c.env = &env{
 		o: &c.o, log: o.Logger.Named("groups"), count: &c.count, newMemberID: newMemberID,
+		shareGroupAdded: make(chan struct{}, 1),
 	}
 	c.run = coordinator.Open(coordinator.Options[*group]{
 		Partitions: o.Partitions, OpenLog: o.OpenLog, Moves: o.Moves, Replay: c.replay,

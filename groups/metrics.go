@@ -63,6 +63,10 @@ type GroupFigures struct {
 	// OffsetCount is how many offsets the group has committed; Offsets yields them, in no order.
 	OffsetCount int
 	Offsets     iter.Seq[CommittedOffset]
+	// The lag of a share group does not follow from Offsets. Whoever has asked the partitions' leaders
+	// fills in ShareLags.
+	IsShare   bool
+	ShareLags []ShareLag
 }
 
 // CommittedOffset is one durable offset of a group.
@@ -80,6 +84,7 @@ func (c *Coordinator) EachGroup(visit func(g GroupFigures)) {
 	c.run.Visit(func(g *group) {
 		figures := GroupFigures{
 			ID: g.id, Members: g.size(), OffsetCount: g.offsets.count, Offsets: g.offsets.all,
+			IsShare: g.shares != nil,
 		}
 		if g.shares != nil {
 			figures.OffsetCount, figures.Offsets = g.shares.PartitionCount(), g.shareOffsets

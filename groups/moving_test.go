@@ -74,3 +74,20 @@ func TestACoordinatorThatWasReplaced(t *testing.T) {
 		wantErr(t, w.C.Fetch(FetchRequest{GroupID: "g"}).Err, ErrNotCoordinator)
 	})
 }
+
+// Retention deletes records by these overviews, so a shard that may miss a group must not give any.
+func TestShareOverviewsNeedTheConfirmedLeader(t *testing.T) {
+	inWorld(t, shardsMove, func(w *world) {
+		ask := func(shard int32) error {
+			_, err := w.C.ConfirmedShareOverviews(t.Context(), shard)
+			return err
+		}
+		wantErr(t, ask(0), ErrNotCoordinator)
+		l := w.lead()
+		wantErr(t, ask(0), nil)
+		wantErr(t, ask(-1), ErrNotCoordinator)
+		wantErr(t, ask(w.o.Partitions), ErrNotCoordinator)
+		l.isReplaced.Store(true)
+		wantErr(t, ask(0), ErrNotCoordinator)
+	})
+}

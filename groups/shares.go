@@ -47,6 +47,7 @@ func (c *Coordinator) sharesOf(fx *effects, g *group, id string) (*group, error)
 		return nil, refuseAs(ErrGroupMaxSizeReached, err)
 	}
 	g.shares, g.protocolType = share.NewGroup(id), shareType
+	g.env.signalShareGroup()
 	return g, nil
 }
 
@@ -217,4 +218,5 @@ func (g *group) sharesLoaded(fx *effects) {
 	g.protocolType = shareType
 	g.forgetGoneShares(fx)
 	g.storeShares(fx, g.shares.Migrate(g.env.o.Topics()), func(*effects, error) {})
+	g.env.signalShareGroup()
 }

@@ -208,13 +208,14 @@ func (k *housekeeper) retention() {
 	if !k.m.knowsConfigs() {
 		return
 	}
+	limits := k.m.retentionLimits()
 	for _, p := range k.m.partitions() {
 		select {
 		case <-k.quit:
 			return
 		default:
 		}
-		if err := p.EnforceRetention(k.quit); err != nil {
+		if err := p.EnforceRetention(limits[p], k.quit); err != nil {
 			p.JobFailed("retention", err)
 		}
 	}

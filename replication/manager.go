@@ -54,6 +54,8 @@ type Manager struct {
 	settled   bool             // the last life has closed every log; set by Open, then constant
 	opened    bool             // Open has come to its end; likewise
 
+	retentionGuard atomic.Pointer[RetentionGuard]
+
 	// admin is held by whoever creates, deletes or changes topics: one change at a time, each of
 	// them several fsyncs long. A cluster has an order of its own for them.
 	admin lockorder.Mutex[lockorder.ManagerAdmin]

@@ -72,8 +72,9 @@ func (m *Manager) RunUntilIdle() error {
 // manager.
 func (m *Manager) Retain() error {
 	m.clocks.saveOrWarn()
+	limits := m.retentionLimits()
 	for _, p := range m.partitions() {
-		if err := p.EnforceRetention(nil); err != nil {
+		if err := p.EnforceRetention(limits[p], nil); err != nil {
 			return err
 		}
 	}

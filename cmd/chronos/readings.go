@@ -41,6 +41,7 @@ func (s *server) startWatcher() *health.Watcher {
 	return health.StartWatcher(func() health.Figures {
 		f := sampler.Get()
 		f.Others = append([]condition.Reading{stallReading(stalls.Stall())}, f.Others...)
+		f.Others = append(f.Others, s.shares.Readings()...)
 		if r := s.replicas.ClusterReport(); r != nil {
 			_, now := s.clock.Read()
 			f.Others = append(f.Others, clusterReadings(r, now-began)...)

@@ -279,7 +279,7 @@ func (s *server) shareOptions(groupID string) share.Options {
 // openShares comes after the mover, which it asks what is on its way.
 func (s *server) openShares() {
 	s.shares = shares.Open(shares.Options{
-		Replicas: s.replicas, Groups: s.groups,
+		Replicas: s.replicas, Groups: s.groups, OffsetsTopic: offsetsTopicName,
 		Coordinator:  func(group string) (int32, error) { return s.findCoordinator(group, false) },
 		AwaitsShards: func() bool { return s.awaitsShards(false) },
 		Limits:       s.config.Share.Limits(), SessionsMax: int(s.config.Share.MaxSessions),

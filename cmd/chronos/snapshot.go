@@ -15,7 +15,7 @@ func newExporter(s *server) *metrics.Exporter {
 			Address: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, s.kafka.Addr()),
 			Kafka:   s.kafka.Metrics(), Replicas: replicas, Groups: s.groups.Metrics(),
 			Transactions: s.transactions.Metrics(), Memory: s.memory.Metrics(), Shares: s.shares.Metrics(),
-			Offsets: metrics.CountOffsets(metrics.OffsetsOf(s.replicas), s.groups.EachGroup),
+			Offsets: metrics.CountOffsets(metrics.OffsetsOf(s.replicas), s.shares.EachGroup),
 			Now:     replicas.Clock.Server, ShareTallies: s.groups.ShareTallies(),
 		}
 	}, s.clock, stalls.Stalled)

@@ -49,3 +49,22 @@ func (r *Runtime[E]) Confirmed(id string, read func()) error {
 	}
 	return nil
 }
+
+// VisitConfirmed calls visit for every entity of one shard, under the shard's lock. It returns an
+// error if the shard is not loaded, or if another node may have led it meanwhile.
+func (r *Runtime[E]) VisitConfirmed(ctx context.Context, partition int32, visit func(e E)) error {
+	if partition < 0 || int(partition) >= len(r.shards) {
+		return fmt.Errorf("there is no shard %d: %w", partition, ErrNotCoordinator)
+	}
+	s := r.Shard(partition)
+	err := s.Update(func(*Effects) error {
+		for e := range s.All() {
+			visit(e)
+		}
+		return nil
+	})
+	if err == nil && r.o.Moves && (s.led == nil || s.led.Confirm(ctx) != nil) {
+		return fmt.Errorf("shard %d: %w", partition, ErrNotCoordinator)
+	}
+	return err
+}

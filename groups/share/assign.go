@@ -50,7 +50,7 @@ func (g *Group) assign(topics consumer.Topics) {
 		}
 		had := make([][]int32, len(all))
 		for place, i := range all {
-			had[place] = members[i].partitionsOf(t.ID)
+			had[place] = partitionsOf(members[i].regular(), t.ID)
 		}
 		for place, own := range seat(t, had) {
 			i := all[place]
@@ -62,7 +62,7 @@ func (g *Group) assign(topics consumer.Topics) {
 		if m.isOverdue {
 			continue // It may still work on what it has.
 		}
-		target := assignor.NewAssignment(lists[i])
+		target := m.setSeats(topics, assignor.NewAssignment(lists[i]))
 		hasChanged = hasChanged || !target.Equal(m.target)
 		m.target = target
 		g.weigh(m)
@@ -73,12 +73,20 @@ func (g *Group) assign(topics consumer.Topics) {
 	g.assignedFor = topics.Version()
 }
 
-// partitionsOf returns what a member has of a topic.
-func (m *member) partitionsOf(topic assignor.TopicID) []int32 {
-	at, found := slices.BinarySearchFunc(m.target, topic,
+// regular returns a member's partitions without those that are known to be extra.
+func (m *member) regular() assignor.Assignment {
+	if m.isSeated {
+		return m.seats
+	}
+	return m.target
+}
+
+// partitionsOf returns what an assignment has of a topic.
+func partitionsOf(a assignor.Assignment, topic assignor.TopicID) []int32 {
+	at, found := slices.BinarySearchFunc(a, topic,
 		func(t assignor.TopicPartitions, id assignor.TopicID) int { return t.Topic.Compare(id) })
 	if !found {
 		return nil
 	}
-	return m.target[at].Partitions
+	return a[at].Partitions
 }

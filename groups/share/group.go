@@ -74,6 +74,12 @@ type member struct {
 	overdueAt time.Time
 	isOverdue bool
 	bytes     int64
+
+	// Once isSeated is set, target is the union of seats, which are the member's regular partitions,
+	// and of extras, which AssignIdle has added, the oldest first. Only target is stored.
+	seats    assignor.Assignment
+	extras   []Partition
+	isSeated bool
 }
 
 // NewGroup returns a group without members.
@@ -286,11 +292,27 @@ func (g *Group) Tick(now time.Time) (removed []string) {
 }
 
 func (g *Group) isSubscribed(topics consumer.Topics, id assignor.TopicID) bool {
-	name, exists := topics.Name(id)
 	for _, m := range g.members {
-		if _, found := slices.BinarySearch(m.topics, name); found && exists {
+		if m.subscribesTo(topics, id) {
 			return true
 		}
 	}
 	return false
+}
+
+func (m *member) subscribesTo(topics consumer.Topics, id assignor.TopicID) bool {
+	name, exists := topics.Name(id)
+	_, found := slices.BinarySearch(m.topics, name)
+	return exists && found
+}
+
+// Subscribed returns the topics that members subscribe to, in no order.
+func (g *Group) Subscribed() []string {
+	names := map[string]struct{}{}
+	for _, m := range g.members {
+		for _, name := range m.topics {
+			names[name] = struct{}{}
+		}
+	}
+	return slices.Collect(maps.Keys(names))
 }

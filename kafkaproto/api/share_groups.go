@@ -10,18 +10,14 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
-	"github.com/chronosdb/chronosdb/log/batch"
 )
 
 // Shares is the side of share groups that is with the partitions.
 type Shares interface {
 	// Begin is that of a dispatch.Dispatcher.
 	Begin(r *dispatch.Request) (*dispatch.Call, error)
-	// Offsets asks the leaders of partitions, at whichever broker, what ListOffsets would. Those that
-	// do not answer are left out.
-	Offsets(
-		ctx context.Context, partitions []share.Partition, time int64,
-	) map[share.Partition]batch.Offset
+	// Lags asks the leaders of all partitions of a group's topics, at whichever broker, for its lag.
+	Lags(ctx context.Context, group string, d *share.Description) []groups.ShareLag
 	// Date asks them for the leader epochs of starts. It fails if one does not answer.
 	Date(ctx context.Context, starts []groups.ShareStart) error
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -14,7 +15,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // shareLagSince is the first version of DescribeShareGroupOffsets that tells the lag.
@@ -30,7 +30,8 @@ const shareLagSince = 1
 //
 // Version notes:
 //   - v1: the lag, which leaves out what is done behind the start; -1 while there is no leader to
-//     ask
+//     ask. Unlike in Kafka, it covers the partitions of the group's topics that no member has
+//     fetched yet. If records wait in such a partition, its start is where the group would begin.
 func (s *Service) describeShareGroupOffsets(
 	c *call, r *kmsg.DescribeShareGroupOffsetsRequest,
 ) (Reply, error) {
@@ -45,7 +46,7 @@ func (s *Service) describeShareGroupOffsets(
 			if err != nil && !errors.Is(err, share.ErrNotShareGroup) {
 				g.ErrorCode, g.ErrorMessage = c.codeOf(err, aboutGroup(asked.GroupID)), textOf(err)
 			} else {
-				g.Topics = s.shareOffsets(w.Ctx, c, d.Partitions, asked.Topics)
+				g.Topics = s.shareOffsets(s.shareLags(w.Ctx, c, asked.GroupID, &d), asked.Topics)
 			}
 			for _, t := range g.Topics {
 				size.add(len(t.Topic) + scalarBytes*len(t.Partitions))
@@ -59,22 +60,34 @@ func (s *Service) describeShareGroupOffsets(
 	}), nil
 }
 
+// shareLags returns the start and the lag of each partition, as the response has them.
+func (s *Service) shareLags(
+	ctx context.Context, c *call, group string, d *share.Description,
+) map[share.Partition]groups.ShareLag {
+	all := map[share.Partition]groups.ShareLag{}
+	for _, p := range d.Partitions {
+		all[p.Partition] = groups.ShareLag{Start: p.State.Start(), Lag: -1}
+	}
+	if c.Version < shareLagSince || len(d.Partitions)+len(d.Members) == 0 {
+		return all
+	}
+	for _, l := range s.o.Shares.Lags(ctx, group, d) {
+		if stored, ok := all[l.Partition]; ok {
+			l.Start = stored.Start
+		} else if l.Lag <= 0 {
+			l.Start = batch.NoOffset // Clients take a start as the sign that no later record is missed.
+		}
+		all[l.Partition] = l
+	}
+	return all
+}
+
 func (s *Service) shareOffsets(
-	ctx context.Context, c *call, known []share.Progress,
-	asked []kmsg.DescribeShareGroupOffsetsRequestGroupTopic,
+	lags map[share.Partition]groups.ShareLag, asked []kmsg.DescribeShareGroupOffsetsRequestGroupTopic,
 ) (out []kmsg.DescribeShareGroupOffsetsResponseGroupTopic) {
-	image, states := s.o.Replicas.Image(), map[share.Partition]share.State{}
-	var keys []share.Partition
-	for _, p := range known {
-		states[p.Partition], keys = p.State, append(keys, p.Partition)
-	}
+	image := s.o.Replicas.Image()
 	if asked == nil {
-		asked = sharedTopics(image, keys)
-	}
-	var firsts, ends map[share.Partition]batch.Offset
-	if c.Version >= shareLagSince && len(keys) > 0 {
-		firsts = s.o.Shares.Offsets(ctx, keys, partition.EarliestTimestamp)
-		ends = s.o.Shares.Offsets(ctx, keys, partition.LatestTimestamp)
+		asked = sharedTopics(image, slices.SortedFunc(maps.Keys(lags), share.Partition.Compare))
 	}
 	for _, t := range asked {
 		to := kmsg.NewDescribeShareGroupOffsetsResponseGroupTopic()
@@ -87,10 +100,9 @@ func (s *Service) shareOffsets(
 			p := kmsg.NewDescribeShareGroupOffsetsResponseGroupTopicPartition()
 			p.Partition, p.StartOffset, p.LeaderEpoch = index, -1, -1
 			key := share.Partition{Topic: to.TopicID, Index: index}
-			if state, ok := states[key]; ok {
-				p.StartOffset, p.LeaderEpoch = int64(state.Start()), placeOf(s.view(), topic, index).epoch
-				if end, ok := ends[key]; ok {
-					p.Lag = state.Since(firsts[key]).Lag(end)
+			if l, ok := lags[key]; ok {
+				if p.StartOffset, p.Lag = int64(l.Start), l.Lag; l.Start >= 0 {
+					p.LeaderEpoch = placeOf(s.view(), topic, index).epoch
 				}
 			}
 			to.Partitions = append(to.Partitions, p)

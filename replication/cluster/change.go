@@ -161,6 +161,11 @@ func (v *View) checkLevel(image *metadata.Image, commands []metadata.Command) er
 	if level <= image.Level() {
 		return nil
 	}
+	if level >= metadata.RecoveryLevel { // Only an operator ends the way back to an older version.
+		return fmt.Errorf("%w: %s needs feature level %d, and the cluster is at level %d; upgrade all"+
+			" brokers, then run chronos cluster upgrade", metadata.ErrInvalidConfig, config, level,
+			image.Level())
+	}
 	for _, known := range image.Brokers() {
 		if s := v.Broker(known.Node); s == nil || !s.IsHeard || s.Level < level {
 			return fmt.Errorf("%w: %s needs feature level %d, and broker %d is down or runs an older"+

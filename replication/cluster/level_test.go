@@ -42,6 +42,20 @@ func TestANewConfigWaitsForEveryBroker(t *testing.T) {
 	}
 }
 
+func TestAConfigDoesNotRaiseTheClusterToLevel3(t *testing.T) {
+	set := []metadata.Command{
+		{SetConfigs: &metadata.SetConfigs{Set: map[string]*string{metadata.ConfigRetentionWaits: new("true")}}},
+	}
+	upgraded := map[int32]*news{1: {heardUntil: 9, Level: 3}, 2: {heardUntil: 9, Level: 3}}
+	for level := 1; level <= 3; level++ {
+		image := twoBrokersAt(t, level)
+		err := viewOf(image, 1, upgraded, 5).checkLevel(image, set)
+		if (err == nil) != (level == 3) || err != nil && !strings.Contains(err.Error(), "chronos cluster upgrade") {
+			t.Errorf("at level %d: %v", level, err)
+		}
+	}
+}
+
 func TestANewcomerHasToKnowTheLevel(t *testing.T) {
 	for _, c := range []struct {
 		cluster, knock int

@@ -48,6 +48,8 @@ type TopicConfig struct {
 
 	Retry            Retry // of share groups that do not say otherwise
 	TakesDeadLetters bool
+	// RetentionWaitsForShares makes retention keep the records that a share group has not finished.
+	RetentionWaitsForShares bool
 }
 
 // LimitsRecords says whether the records of compressed batches have a limit of their own.

@@ -45,6 +45,7 @@ const (
 	ConfigRemoteStorageEnable  = "remote.storage.enable"
 	ConfigRetentionBytes       = "retention.bytes"
 	ConfigRetentionMs          = "retention.ms"
+	ConfigRetentionWaits       = "chronos.share.retention.wait"
 	ConfigSegmentBytes         = "segment.bytes"
 	ConfigSegmentIndexBytes    = "segment.index.bytes"
 	ConfigSegmentJitter        = "segment.jitter.ms"
@@ -118,6 +119,12 @@ var chronosConfigs = []ConfigDef{
 			"would make it more is refused with POLICY_VIOLATION; one that replaces what waits is not.",
 		check: atLeast(0),
 		store: func(c *TopicConfig, v value) { c.ScheduleMaxPending = v.num },
+	},
+	{
+		Name: ConfigRetentionWaits, Type: ConfigBoolean, Default: "false", level: RecoveryLevel,
+		Doc: "Whether retention.ms and retention.bytes keep the records that a share group of the " +
+			"topic has not finished. DeleteRecords and compaction do not wait.",
+		store: func(c *TopicConfig, v value) { c.RetentionWaitsForShares = v.yes },
 	},
 }
 

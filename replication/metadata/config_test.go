@@ -224,6 +224,8 @@ func TestConfigValues(t *testing.T) {
 		{"chronos.schedule.max.delay.ms", "-1", "Value must be at least 0"},
 		{"chronos.schedule.max.delay.ms", maxLong, "Value must be no more than 2305843009213693951"},
 		{"chronos.schedule.max.delay.ms", "0", ok},
+		{"chronos.share.retention.wait", "1", "Expected value to be either true or false"},
+		{"chronos.share.retention.wait", "true", ok},
 		{"chronos.share.retry.backoff.factor", "0.99", "Value must be from 1 to 1000"},
 		{"chronos.share.retry.backoff.factor", "1000", ok},
 		{"chronos.share.retry.backoff.jitter", "1.01", "Value must be no more than 1"},

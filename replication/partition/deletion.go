@@ -4,22 +4,25 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/mutant"
 	"github.com/chronosdb/chronosdb/replication/bounds"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // EnforceRetention forgets idle producers, closes segments that nobody uses, and deletes those of
-// the partition log that retention.ms and retention.bytes no longer keep.
+// the partition log that retention.ms and retention.bytes no longer keep. If the topic waits for
+// its share groups, records from shareLimit on are kept.
 //
 // Before a delivered batch goes, its settlement is durable in the staging log. A delivery is the
 // only proof that its pending record is done; if it went first, an index rebuilt from the two logs
 // would find the record pending and deliver it again.
-func (p *Partition) EnforceRetention(quit <-chan struct{}) error {
+func (p *Partition) EnforceRetention(shareLimit batch.Offset, quit <-chan struct{}) error {
 	p.work.Lock()
 	defer p.work.Unlock()
 	if p.closed.Load() {
@@ -36,14 +39,10 @@ func (p *Partition) EnforceRetention(quit <-chan struct{}) error {
 	if !p.leads.Load() { // The leader says where the log begins.
 		return unlessUnproven(p.forgetOwned(p.LogStart(), quit))
 	}
-	policy := log.RetentionPolicy{Ms: -1, Bytes: -1}
-	if cfg.CleanupDelete {
-		policy = log.RetentionPolicy{Ms: cfg.RetentionMs, Bytes: cfg.RetentionBytes}
+	if !cfg.RetentionWaitsForShares {
+		shareLimit = math.MaxInt64
 	}
-	// Only what is durable may be settled: a settlement that outlived its delivery would be the end
-	// of the record.
-	now := p.node.Clock.NowFor(delay(max(policy.Ms, 0)))
-	to := p.log.RetentionPoint(policy, now, p.scheduleMark(progress.Visible, p.log))
+	to := p.retentionPointOwned(cfg, shareLimit)
 	if to = max(to, p.LogStart()); to <= p.log.Start() {
 		return nil
 	}
@@ -51,6 +50,29 @@ func (p *Partition) EnforceRetention(quit <-chan struct{}) error {
 		return err
 	}
 	return unlessUnproven(p.forgetOwned(to, quit))
+}
+
+// RetentionPoint returns the offset below which retention would delete if it waited for no share
+// group. It returns 0 unless this node leads the partition.
+func (p *Partition) RetentionPoint() batch.Offset {
+	p.work.Lock()
+	defer p.work.Unlock()
+	if p.closed.Load() || !p.leads.Load() {
+		return 0
+	}
+	return p.retentionPointOwned(p.config.Load(), math.MaxInt64)
+}
+
+// retentionPointOwned keeps the records from limit on. The caller holds work.
+func (p *Partition) retentionPointOwned(c *metadata.TopicConfig, limit batch.Offset) batch.Offset {
+	policy := log.RetentionPolicy{Ms: -1, Bytes: -1}
+	if c.CleanupDelete {
+		policy = log.RetentionPolicy{Ms: c.RetentionMs, Bytes: c.RetentionBytes}
+	}
+	// Only what is durable may be settled: a settlement that outlived its delivery would be the end
+	// of the record.
+	now := p.node.Clock.NowFor(delay(max(policy.Ms, 0)))
+	return p.log.RetentionPoint(policy, now, min(limit, p.scheduleMark(progress.Visible, p.log)))
 }
 
 // settleBelow makes sure that nothing depends on what lies below to: no pending record on a

@@ -15,15 +15,24 @@ import (
 
 const shareDescribeHelp = `Show the members of share groups, and how far they are in each partition:
 
-  START      the first offset that is not done
-  END        the offset that the next record gets
-  LAG        records between the two that are still to be worked on
-  IN FLIGHT  with a member now
-  READY      have failed, and come again as soon as a member asks
-  WAITING    have failed, and wait for the time of their retry
-  DEAD       given up, and their dead letter is not written yet: if this stays above 0, the
-             server's log says what is wrong with the dead-letter topic. Once that is mended, a
-             member has to run for the letters to be written`
+  START          the first offset that is not done
+  END            the offset that the next record gets
+  LAG            still to be worked on: UNDELIVERED + IN FLIGHT + READY + WAITING
+
+Each offset since the group began in the partition is counted in one of these columns:
+
+  IN FLIGHT      with a member now
+  READY          have failed, and come again as soon as a member asks
+  WAITING        have failed, and wait for the time of their retry
+  DEAD           given up, and their dead letter is not written yet: if this stays above 0, run
+                 chronos doctor
+  UNDELIVERED    no member has had them yet
+  ACCEPTED       done
+  DEAD-LETTERED  given up, and their dead letter is written
+  DROPPED        given up or deleted without a dead letter
+  SKIPPED        offsets without a job for the group, such as transaction markers
+
+A dash stands for a figure that is unknown because the partition's leader does not respond.`
 
 func (s *shareCommand) newList() *cobra.Command {
 	return s.NewHTTPCommand(&cobra.Command{
@@ -87,19 +96,28 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 	if d.DeadLetterTopic != "" {
 		letters = "dead letters go to " + output.Graphic(d.DeadLetterTopic)
 	}
-	err := p.Sentence(d, "%s: %s, %s, lag %d; %s", output.Visible(&group, nil), d.State,
-		countOf(int64(len(d.Members)), "member"), d.Lag, letters)
+	lag := fmt.Sprint(d.Lag)
+	if n := d.UnknownLagPartitions; n > 0 {
+		lag = fmt.Sprintf("%d or more (unknown in %s)", d.Lag, countOf(int64(n), "partition"))
+	}
+	err := p.Sentence(d, "%s: %s, %s, lag %s; %s", output.Visible(&group, nil), d.State,
+		countOf(int64(len(d.Members)), "member"), lag, letters)
 	if err != nil || p.JSON {
 		return err
 	}
 	if len(d.Partitions) > 0 {
 		err = printRows(p, d.Partitions, []string{
 			"TOPIC", "PARTITION", "START", "END", "LAG", "IN FLIGHT", "READY", "WAITING", "DEAD",
+			"UNDELIVERED", "ACCEPTED", "DEAD-LETTERED", "DROPPED", "SKIPPED",
 		}, func(one httpapi.SharePartition) []string {
 			row := []string{output.NameCell(one.Topic), fmt.Sprint(one.Partition)}
 			for _, n := range []*int64{
 				&one.Start, one.End, one.Lag, &one.InFlight, &one.Ready, &one.Waiting, &one.Dead,
+				one.Undelivered, &one.Accepted, &one.DeadLettered, &one.Dropped, &one.Skipped,
 			} {
+				if n != nil && *n < 0 {
+					n = nil
+				}
 				row = append(row, offsetCell(n))
 			}
 			return row

@@ -907,6 +907,9 @@ components:
         state: { type: string, x-extensible-enum: [Empty, Stable] }
         dead_letter_topic: { type: string, description: Absent if it has none }
         lag: { type: integer, description: The sum of the partitions that have one }
+        unknown_lag_partitions:
+          type: integer
+          description: Partitions whose leader has not responded. If this is above 0, lag is only a lower bound
         members:
           type: array
           items:
@@ -920,20 +923,37 @@ components:
               partitions: { type: integer, description: How many it is assigned }
         partitions:
           type: array
-          description: Those in which the group has begun, by topic and number
+          description: All partitions of the group's topics, by topic and number
           items:
             type: object
             required: [topic, partition, start, in_flight, ready, waiting, dead]
             properties:
               topic: { type: string }
               partition: { type: integer }
-              start: { type: integer, description: The first offset that is not done }
+              start:
+                type: integer
+                description: >-
+                  The first offset that is not done. Where no member has fetched yet, it is the offset at which the
+                  group would start now, or -1 without a leader
               end: { type: integer, description: The offset of the next record; absent without a leader }
               lag: { type: integer, description: Offsets still to be worked on; absent without a leader }
               in_flight: { type: integer, description: Records that are with a member }
               ready: { type: integer, description: That come again as soon as a member asks }
               waiting: { type: integer, description: That wait for the time of their retry }
               dead: { type: integer, description: That wait for their dead letter to be written }
+              undelivered: { type: integer, description: Offsets that no member has had yet; absent without a leader }
+              accepted: { type: integer, description: Records that members have accepted }
+              dead_lettered: { type: integer, description: Records whose dead letter was written }
+              dropped: { type: integer, description: Records that were given up or deleted without a dead letter }
+              skipped: { type: integer, description: "Offsets without a job for the group, such as transaction markers" }
+              last_drop:
+                type: object
+                description: The record that was dropped last; absent if there is none
+                required: [offset, reason, at_ms]
+                properties:
+                  offset: { type: integer }
+                  reason: { type: string }
+                  at_ms: { type: integer, description: Milliseconds since 1970 }
     Reset:
       type: object
       additionalProperties: false

@@ -77,6 +77,8 @@ type Share struct {
 	Lag             int64            `json:"lag"` // of the partitions that have one
 	Members         []ShareMember    `json:"members"`
 	Partitions      []SharePartition `json:"partitions"`
+	// UnknownLagPartitions counts the partitions that Lag leaves out.
+	UnknownLagPartitions int `json:"unknown_lag_partitions"`
 }
 
 // ShareMember is one of its members.
@@ -99,6 +101,33 @@ type SharePartition struct {
 	Ready     int64  `json:"ready"`
 	Waiting   int64  `json:"waiting"`
 	Dead      int64  `json:"dead"`
+
+	Undelivered  *int64     `json:"undelivered,omitempty"` // absent like Lag
+	Accepted     int64      `json:"accepted"`
+	DeadLettered int64      `json:"dead_lettered"`
+	Dropped      int64      `json:"dropped"`
+	Skipped      int64      `json:"skipped"`
+	LastDrop     *ShareDrop `json:"last_drop,omitempty"`
+}
+
+// ShareDrop is a record that was neither accepted nor written as a dead letter.
+type ShareDrop struct {
+	Offset int64  `json:"offset"`
+	Reason string `json:"reason"`
+	AtMs   int64  `json:"at_ms"`
+}
+
+func sharePartitionOf(p *shares.Partition) SharePartition {
+	out := SharePartition{
+		Topic: p.Topic, Partition: p.Index, Start: int64(p.Start), End: ifKnown(int64(p.End)),
+		Lag: ifKnown(p.Lag), InFlight: p.Held, Ready: p.Ready, Waiting: p.Waiting, Dead: p.Dead,
+		Undelivered: ifKnown(p.Undelivered), Accepted: p.Totals.Accepted,
+		DeadLettered: p.Totals.DeadLettered, Dropped: p.Totals.Dropped, Skipped: p.Totals.Skipped,
+	}
+	if last := p.Totals.LastDrop; p.Totals.Dropped > 0 {
+		out.LastDrop = &ShareDrop{int64(last.Offset), last.Reason.String(), int64(last.At)}
+	}
+	return out
 }
 
 func describeShare(c *call) (any, error) {
@@ -116,10 +145,10 @@ func describeShare(c *call) (any, error) {
 	}
 	for _, p := range d.Partitions {
 		s.Lag += max(p.Lag, 0)
-		s.Partitions = append(s.Partitions, SharePartition{
-			Topic: p.Topic, Partition: p.Index, Start: int64(p.Start), End: ifKnown(int64(p.End)),
-			Lag: ifKnown(p.Lag), InFlight: p.Held, Ready: p.Ready, Waiting: p.Waiting, Dead: p.Dead,
-		})
+		if p.Lag < 0 {
+			s.UnknownLagPartitions++
+		}
+		s.Partitions = append(s.Partitions, sharePartitionOf(&p))
 	}
 	return s, nil
 }

@@ -99,7 +99,8 @@ func everything() Snapshot {
 	s.ShareTallies = map[string]groups.ShareTally{"g": {}}
 	s.Transactions.Transactions = map[string]int64{"Ongoing": 1}
 	s.Offsets = CountOffsets([]TopicOffsets{{name: "t", partitions: []offsetRange{{end: 5}}}},
-		groupsOf(groupWith("g", 1, at("t", 0, 2))))
+		groupsOf(groupWith("g", 1, at("t", 0, 2)),
+			groups.GroupFigures{ID: "s", IsShare: true, Offsets: groupWith("s", 0).Offsets}))
 	s.Replicas.Commits.FsyncLatency = l.Snapshot()
 	return s
 }

@@ -34,6 +34,7 @@ type OffsetFigures struct {
 	members                    samples           // of groups
 	committed, lag             samples
 	committedSum, lagSum       samples // over the partitions of a topic
+	unknownLags                samples // partitions, by share group
 }
 
 // samples sums up values by joined labels.
@@ -143,7 +144,7 @@ func CountOffsets(
 		OffsetFigures: OffsetFigures{
 			partitions: samples{}, newest: samples{}, oldest: samples{}, copies: map[string]copies{},
 			members: samples{}, committed: samples{}, lag: samples{},
-			committedSum: samples{}, lagSum: samples{},
+			committedSum: samples{}, lagSum: samples{}, unknownLags: samples{},
 		},
 		topics: make(map[string]*countedTopic, len(topics)),
 	}
@@ -229,6 +230,9 @@ func (c *offsetCount) addGroup(g groups.GroupFigures) {
 		label, detailed = groupLabel(g.ID), c.own[at].detailed
 	}
 	c.members.add(float64(g.Members), label)
+	if g.IsShare {
+		c.addShareLags(g, label, detailed)
+	}
 	for o := range g.Offsets {
 		t := c.topics[o.Topic]
 		if t == nil || int(o.Partition) >= len(t.partitions) || o.Partition < 0 ||
@@ -239,7 +243,7 @@ func (c *offsetCount) addGroup(g groups.GroupFigures) {
 		c.committed.add(float64(o.Offset), t.label, partition, label)
 		c.committedSum.add(float64(o.Offset), t.label, label)
 		p := t.partitions[o.Partition]
-		if p.offline {
+		if p.offline || g.IsShare {
 			continue
 		}
 		// The group may have committed since the end was read, which is no lag below zero.
@@ -248,6 +252,21 @@ func (c *offsetCount) addGroup(g groups.GroupFigures) {
 		c.lag.add(lag, t.label, partition, label)
 		c.lagSum.add(lag, t.label, label)
 	}
+}
+
+// addShareLags adds no sample for a lag that is not known, and counts its partition instead.
+func (c *offsetCount) addShareLags(g groups.GroupFigures, label string, detailed bool) {
+	unknown := g.OffsetCount - len(g.ShareLags) // These have not been measured yet.
+	for _, l := range g.ShareLags {
+		if l.Lag < 0 {
+			unknown++
+		} else if t := c.topics[l.Topic]; t != nil {
+			partition := partitionLabel(l.Partition.Index, detailed && t.label != others)
+			c.lag.add(float64(l.Lag), t.label, partition, label)
+			c.lagSum.add(float64(l.Lag), t.label, label)
+		}
+	}
+	c.unknownLags.add(float64(unknown), label)
 }
 
 // groupLabel makes a label of an id, which may have any bytes.

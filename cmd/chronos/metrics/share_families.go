@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/share"
 )
 
 // shareFamilies are about share groups, in the partitions that are led here. What waits or is dead
@@ -77,6 +78,34 @@ var shareFamilies = []family{
 	{
 		"chronos_share_dead_letters_total", "Dead letters that were written.", prometheus.CounterValue,
 		"group", eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Buried }),
+	},
+	{
+		"chronos_share_dropped_records_total", "Records that were neither accepted nor written as a" +
+			" dead letter, by reason.", prometheus.CounterValue, "reason,group",
+		func(s Snapshot) map[string]float64 {
+			out := samples{}
+			visitShares(s.Shares.Groups, func(label string, g *dispatch.GroupMetrics) {
+				for reason, count := range g.Dropped {
+					out.add(float64(count), share.DropReason(reason).String(), label)
+				}
+			})
+			return out
+		},
+	},
+	{
+		"chronos_share_late_accepts_total", "Records that a member accepted after its lock had ended." +
+			" Their jobs may have run twice.", prometheus.CounterValue, "group",
+		eachShare(func(g *dispatch.GroupMetrics) int64 { return g.Late }),
+	},
+	{
+		"chronos_share_full_partitions", "Partitions in which a limit of unfinished records holds new" +
+			" records back.", prometheus.GaugeValue, "group",
+		eachShare(func(g *dispatch.GroupMetrics) int64 { return int64(g.Full) }),
+	},
+	{
+		"chronos_share_unknown_lag_partitions", "Partitions that are missing from a share group's lag" +
+			" because their leader has not responded.", prometheus.GaugeValue, "group",
+		func(s Snapshot) map[string]float64 { return s.Offsets.unknownLags },
 	},
 	{
 		"chronos_share_sessions", "Open share sessions: one for each member that fetches here.",

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups"
@@ -112,7 +113,7 @@ var (
 func (n *Node) serve() {
 	for _, c := range []interface{ serve(*Node) }{
 		exchangeCall, appendCall, offsetsCall, endsCall, readCall, listCall, describeCall, resetCall,
-		redrivenCall, progressCall,
+		redrivenCall, progressCall, holdsCall, visitCall, reportCall,
 	} {
 		c.serve(n)
 	}
@@ -196,11 +197,22 @@ func (n *Node) offsetsHere(
 func (n *Node) Offsets(
 	ctx context.Context, partitions []share.Partition, time int64,
 ) map[share.Partition]batch.Offset {
+	byLeader := n.byLeader(partitions)
+	leaders := slices.Collect(maps.Keys(byLeader))
+	responses := make([][]batch.Offset, len(leaders))
+	var calls sync.WaitGroup
+	for i, leader := range leaders {
+		// It is waited for below. A leader that hangs must not use up the time of the others.
+		calls.Go(func() {
+			responses[i], _ = offsetsCall.at(ctx, n, leader, "", &offsetsQuestion{byLeader[leader], time})
+		})
+	}
+	calls.Wait()
 	found := map[share.Partition]batch.Offset{}
-	for leader, led := range n.byLeader(partitions) {
-		offsets, _ := offsetsCall.at(ctx, n, leader, "", &offsetsQuestion{led, time})
+	for at, offsets := range responses {
+		led := byLeader[leaders[at]]
 		for i := range min(len(offsets), len(led)) {
-			if offsets[i] != batch.NoOffset {
+			if offsets[i] >= 0 {
 				found[led[i]] = offsets[i]
 			}
 		}

@@ -3,7 +3,6 @@ package shares
 import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
@@ -38,14 +37,7 @@ func (l *ledLog) Settings(group string) dispatch.Settings {
 
 func (l *ledLog) First(group string) (batch.Offset, error) {
 	c := l.n.config(group)
-	switch back := c.BackMs(); back {
-	case metadata.BackToLatest:
-		return offsetAt(l.p, partition.LatestTimestamp, c.ReadsCommitted)
-	case metadata.BackToEarliest:
-		return offsetAt(l.p, partition.EarliestTimestamp, c.ReadsCommitted)
-	default:
-		return offsetAt(l.p, max(int64(l.n.now())-back, 0), c.ReadsCommitted)
-	}
+	return offsetAt(l.p, resetTime(c, l.n.now()), c.ReadsCommitted)
 }
 
 // offsetAt is Partition.OffsetForTime with the end in the place of none.
@@ -53,6 +45,9 @@ func offsetAt(p *partition.Partition, time int64, isCommitted bool) (batch.Offse
 	end, err := p.OffsetForTime(partition.LatestTimestamp, isCommitted) // before any more can come
 	if err != nil || time == partition.LatestTimestamp {
 		return end.Offset, err
+	}
+	if time == partition.EarliestTimestamp {
+		return p.LogStart(), nil // OffsetForTime would read the disk for the leader epoch.
 	}
 	found, err := p.OffsetForTime(time, isCommitted)
 	if found.Offset < 0 {

@@ -27,6 +27,8 @@ type Options struct {
 	Coordinator func(group string) (int32, error)
 	// AwaitsShards says that groups may be on their way to this broker, likewise.
 	AwaitsShards func() bool
+	// OffsetsTopic names the topic whose partitions are the shards of Groups.
+	OffsetsTopic string
 
 	Limits      metadata.ShareLimits
 	SessionsMax int
@@ -38,20 +40,29 @@ type Options struct {
 // Node is the share groups of one server. Any goroutine may call it.
 type Node struct {
 	*dispatch.Dispatcher
-	o Options
+	o       Options
+	monitor *monitor
 }
 
 // Open returns one that answers the other brokers, if there are any. Close comes before that of the
 // groups and the replicas.
 func Open(o Options) *Node {
 	n := &Node{o: o}
+	n.monitor = newMonitor(n)
 	n.Dispatcher = dispatch.New(dispatch.Options{
 		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
 	})
 	if o.Replicas.Broker() != nil {
 		n.serve()
 	}
+	n.monitor.start()
 	return n
+}
+
+// Close stops the monitor and the dispatcher.
+func (n *Node) Close() {
+	n.monitor.stop()
+	n.Dispatcher.Close()
 }
 
 // OptionsOf returns the settings of a group's membership.
@@ -121,6 +132,7 @@ func (h host) Open(key share.Partition) (dispatch.Log, error) {
 	if err != nil {
 		return nil, err
 	}
+	h.monitor.wake() // It reports the limits that are reached in led partitions.
 	l := &ledLog{n: h.Node, p: p, epoch: p.LeaderEpoch()}
 	return l, l.Check()
 }

@@ -34,7 +34,7 @@ func IsPassing(err error) bool {
 
 var (
 	listCall     = call[none, []listedGroup]{"list share groups", (*Node).listHere}
-	describeCall = call[none, described]{"describe share group", (*Node).describeHere}
+	describeCall = call[describeRequest, described]{"describe share group", (*Node).describeHere}
 	resetCall    = call[[]groups.ShareStart, none]{"reset share group", (*Node).resetHere}
 )
 
@@ -57,8 +57,8 @@ func (n *Node) listHere(context.Context, string, *none) (all []listedGroup, err 
 	return all, err
 }
 
-// List returns the share groups of all brokers that run, by id.
-func (n *Node) List(ctx context.Context) (all []Listed, _ error) {
+// runningNodes returns this node and the other brokers that serve.
+func (n *Node) runningNodes() []int32 {
 	nodes := []int32{n.o.Replicas.NodeID()}
 	if b := n.o.Replicas.Broker(); b != nil {
 		for _, other := range b.View().Brokers {
@@ -67,7 +67,12 @@ func (n *Node) List(ctx context.Context) (all []Listed, _ error) {
 			}
 		}
 	}
-	for _, node := range nodes {
+	return nodes
+}
+
+// List returns the share groups of all brokers that run, by id.
+func (n *Node) List(ctx context.Context) (all []Listed, _ error) {
+	for _, node := range n.runningNodes() {
 		some, err := listCall.at(ctx, n, node, "", &none{})
 		if err != nil {
 			return nil, err
@@ -81,16 +86,43 @@ func (n *Node) List(ctx context.Context) (all []Listed, _ error) {
 	return slices.CompactFunc(all, func(a, b Listed) bool { return a.Group == b.Group }), nil
 }
 
+// describeRequest avoids the transfer of states, which may be large. An older version neither sends
+// nor reads its fields.
+type describeRequest struct {
+	StartsOnly bool // reduces each state to its start offset
+	Figures    bool // asks for described.Figures in the place of the states
+}
+
 // described is what a coordinator knows of a group.
 type described struct {
 	share.Description
 	// Redriven is, by partition of the dead-letter topic, from where on nothing was sent back.
 	Redriven map[int32]batch.Offset
+	Figures  []Partition `json:",omitempty"`
 }
 
-func (n *Node) describeHere(_ context.Context, group string, _ *none) (d described, err error) {
+func (n *Node) figures(ctx context.Context, group string, d *share.Description) (all []Partition) {
+	for _, m := range n.measureOne(ctx, group, d) {
+		all = append(all, m.Partition)
+	}
+	return all
+}
+
+func (n *Node) describeHere(
+	ctx context.Context, group string, q *describeRequest,
+) (d described, err error) {
 	if d.Description, err = n.o.Groups.DescribeShares(group); err != nil {
 		return d, err
+	}
+	if q.Figures {
+		d.Figures = n.figures(ctx, group, &d.Description)
+		d.Partitions = nil
+	}
+	if q.StartsOnly {
+		d.Partitions = slices.Clone(d.Partitions)
+		for i, p := range d.Partitions {
+			d.Partitions[i].State = share.State{Next: p.State.Start()}
+		}
 	}
 	letters := n.o.Replicas.Image().Topic(n.config(group).DeadLetterTopic)
 	if letters == nil {
@@ -121,19 +153,9 @@ type Member struct {
 	Partitions         int // how many it is assigned
 }
 
-// Partition is how far a group is in one.
-type Partition struct {
-	Topic string
-	Index int32
-	// Start is the first offset that is not done. End and Lag are -1 while there is no leader to ask.
-	Start, End batch.Offset
-	Lag        int64
-	share.Tally
-}
-
 // Describe returns what is durable of a group.
 func (n *Node) Describe(ctx context.Context, group string) (Description, error) {
-	known, err := describeCall.atCoordinator(ctx, n, group, &none{})
+	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{Figures: true})
 	if err != nil {
 		return Description{}, err
 	}
@@ -142,26 +164,9 @@ func (n *Node) Describe(ctx context.Context, group string) (Description, error) 
 		d.Members = append(d.Members,
 			Member{m.MemberID, m.ClientID, m.ClientHost, m.TopicNames, m.Assignment.Count()})
 	}
-	var keys []share.Partition
-	for _, p := range known.Partitions {
-		keys = append(keys, p.Partition)
+	if d.Partitions = known.Figures; d.Partitions == nil { // An older coordinator sends states.
+		d.Partitions = n.figures(ctx, group, &known.Description)
 	}
-	firsts := n.Offsets(ctx, keys, partition.EarliestTimestamp)
-	ends, image, now := n.Offsets(ctx, keys, partition.LatestTimestamp), n.o.Replicas.Image(), n.now()
-	for _, p := range known.Partitions {
-		topic := image.TopicByID(metadata.TopicID(p.Partition.Topic))
-		if topic == nil {
-			continue
-		}
-		state := p.State.Since(firsts[p.Partition])
-		one := Partition{topic.Name, p.Partition.Index, state.Start(), -1, -1, state.Tally(now)}
-		if end, ok := ends[p.Partition]; ok {
-			one.End, one.Lag = end, state.Lag(end)
-		}
-		d.Partitions = append(d.Partitions, one)
-	}
-	slices.SortStableFunc(d.Partitions,
-		func(a, b Partition) int { return cmp.Compare(a.Topic, b.Topic) })
 	return d, nil
 }
 
@@ -192,7 +197,7 @@ func (n *Node) resetHere(ctx context.Context, group string, q *[]groups.ShareSta
 // Reset moves a group without members, which is made if there is none and a topic is named. It
 // forgets counts and retries there.
 func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error) {
-	known, err := describeCall.atCoordinator(ctx, n, group, &none{})
+	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
 	isNew := errors.Is(err, share.ErrNotShareGroup) && !errors.Is(err, share.ErrOtherType)
 	if err != nil && (r.Topic == "" || !isNew) {
 		return nil, err

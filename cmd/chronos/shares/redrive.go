@@ -109,7 +109,7 @@ type redriving struct {
 // new records, and notes with the group how far it is. A crash in between has them sent again, and
 // their message ids keep them out.
 func (n *Node) Redrive(ctx context.Context, group string, order Redrive) (Redriven, error) {
-	known, err := describeCall.atCoordinator(ctx, n, group, &none{})
+	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
 	if err != nil {
 		return Redriven{}, err
 	}

@@ -62,16 +62,21 @@ func (s *Shares) Fill() {
 		},
 		Partitions: []shares.Partition{
 			{
-				Topic: "mails", Start: 40, End: 100, Lag: 52,
+				Topic: "mails", Start: 40, End: 100, Lag: 52, Undelivered: 43,
 				Tally: share.Tally{Held: 4, Ready: 3, Waiting: 2, Dead: 1},
+				Totals: share.Totals{
+					Accepted: 29, DeadLettered: 7, Dropped: 6, Skipped: 5,
+					LastDrop: share.Drop{At: TimeZero, Offset: 5, Reason: share.DropRetention},
+				},
 			},
-			{Topic: "mails", Index: 1, Start: 7, End: -1, Lag: -1},
+			{Topic: "mails", Index: 1, Start: 7, End: -1, Lag: -1, Undelivered: -1},
 		},
 	}, "")
 	s.Add("idle", shares.Description{
 		State: "Empty", DeadLetterTopic: "dlq.mails",
 		Partitions: []shares.Partition{
-			{Topic: "mails", Start: 40, End: 100, Lag: 60}, {Topic: "mails", Index: 1, Start: 9, End: 9},
+			{Topic: "mails", Start: 40, End: 100, Lag: 60, Undelivered: 60},
+			{Topic: "mails", Index: 1, Start: 9, End: 9},
 		},
 	}, "ssosslssso")
 	s.Add("a/b \xff", shares.Description{State: "Empty"}, "")
@@ -149,6 +154,7 @@ func (s *Shares) Reset(_ context.Context, group string, r shares.Reset) ([]share
 		moves = append(moves, shares.Move{Topic: p.Topic, Index: p.Index, From: p.Start, To: to})
 		if !r.DryRun {
 			g.Partitions[i].Start, g.Partitions[i].Lag = to, int64(p.End-to)
+			g.Partitions[i].Undelivered = g.Partitions[i].Lag
 		}
 	}
 	if len(moves) == 0 {

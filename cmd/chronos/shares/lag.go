@@ -1,0 +1,187 @@
+package shares
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// peerTimeout bounds the wait for other brokers' figures. It is shorter than the timeout of a call,
+// so a coordinator can still respond when a partition's leader does not.
+const peerTimeout = 3 * time.Second
+
+// Partition is the progress of a group in one partition.
+type Partition struct {
+	Topic string
+	Index int32
+	// Start is the first offset that is not done. End, Lag and Undelivered are -1 while the leader
+	// does not respond. So is Start, if no member has fetched from the partition yet.
+	Start, End  batch.Offset
+	Lag         int64
+	Undelivered int64 // offsets that no member has had yet
+	share.Tally
+	Totals share.Totals
+}
+
+// measurement is a Partition with what only this package needs.
+type measurement struct {
+	Partition
+	key share.Partition
+	// hasDeleted says that the stored state has unfinished offsets below the start of the log.
+	hasDeleted bool
+}
+
+func topicOf(image *metadata.Image, p share.Partition) *metadata.Topic {
+	return image.TopicByID(metadata.TopicID(p.Topic))
+}
+
+// keysOf returns the partitions of a topic, which may be nil.
+func keysOf(t *metadata.Topic) (keys []share.Partition) {
+	for i := 0; t != nil && i < len(t.Partitions); i++ {
+		keys = append(keys, keyOf(t, int32(i)))
+	}
+	return keys
+}
+
+// unfetched returns the partitions of a group's topics in which its reset policy has yet to decide
+// where it starts. Its topics are those that it has a state in, or that a member subscribes to.
+func unfetched(image *metadata.Image, g *groups.ShareOverview) (keys []share.Partition) {
+	topics, hasState := map[*metadata.Topic]bool{}, map[share.Partition]bool{}
+	for _, p := range g.Partitions {
+		topics[topicOf(image, p.Partition)], hasState[p.Partition] = true, true
+	}
+	for _, name := range g.Subscribed {
+		topics[image.Topic(name)] = true
+	}
+	for t := range topics {
+		keys = append(keys, keysOf(t)...)
+	}
+	return slices.DeleteFunc(keys, func(p share.Partition) bool { return hasState[p] })
+}
+
+// resetTime returns the ListOffsets timestamp at which a group's reset policy starts.
+func resetTime(c *metadata.ShareConfig, now clock.UnixMs) int64 {
+	switch back := c.BackMs(); back {
+	case metadata.BackToLatest:
+		return partition.LatestTimestamp
+	case metadata.BackToEarliest:
+		return partition.EarliestTimestamp
+	default:
+		return max(int64(now)-back, 0)
+	}
+}
+
+// offsetTable has offsets by ListOffsets timestamp and partition. Unknown ones are batch.NoOffset.
+type offsetTable map[int64]map[share.Partition]batch.Offset
+
+func (t offsetTable) want(p share.Partition, times ...int64) {
+	for _, time := range times {
+		if t[time] == nil {
+			t[time] = map[share.Partition]batch.Offset{}
+		}
+		t[time][p] = batch.NoOffset
+	}
+}
+
+// fill asks each leader once for each timestamp.
+func (n *Node) fill(ctx context.Context, t offsetTable) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	for time, offsets := range t {
+		// It ends with ctx, and is waited for below.
+		calls.Go(func() { maps.Copy(offsets, n.Offsets(ctx, slices.Collect(maps.Keys(offsets)), time)) })
+	}
+	calls.Wait()
+}
+
+func (t offsetTable) measure(topic string, p share.Progress, now clock.UnixMs) measurement {
+	first := t[partition.EarliestTimestamp][p.Partition]
+	end := t[partition.LatestTimestamp][p.Partition]
+	m, state := measurement{key: p.Partition, hasDeleted: p.State.Start() < first}, p.State
+	if m.hasDeleted {
+		state = state.Since(first)
+	}
+	m.Partition = unknownPartition(topic, p.Partition.Index)
+	m.Start, m.Tally, m.Totals = state.Start(), state.Tally(now), p.Totals
+	if first >= 0 && end >= 0 {
+		m.End, m.Lag, m.Undelivered = end, state.Lag(end), int64(max(end-state.Next, 0))
+	}
+	return m
+}
+
+func (t offsetTable) measureUnfetched(topic string, p share.Partition, time int64) measurement {
+	m := measurement{Partition: unknownPartition(topic, p.Index), key: p}
+	if start, end := t[time][p], t[partition.LatestTimestamp][p]; start >= 0 && end >= 0 {
+		m.Start, m.End = min(start, end), end
+		m.Lag, m.Undelivered = int64(end-m.Start), int64(end-m.Start)
+	}
+	return m
+}
+
+func unknownPartition(topic string, index int32) Partition {
+	return Partition{Topic: topic, Index: index, Start: -1, End: -1, Lag: -1, Undelivered: -1}
+}
+
+// measure returns all partitions of each group's topics, ordered by topic and index.
+func (n *Node) measure(ctx context.Context, all ...groups.ShareOverview) [][]measurement {
+	image, now, table := n.o.Replicas.Image(), n.now(), offsetTable{}
+	others := make([][]share.Partition, len(all))
+	for i, g := range all {
+		for _, p := range g.Partitions {
+			table.want(p.Partition, partition.LatestTimestamp, partition.EarliestTimestamp)
+		}
+		others[i] = unfetched(image, &g)
+		for _, p := range others[i] {
+			table.want(p, partition.LatestTimestamp, resetTime(image.ShareConfig(g.ID), now))
+		}
+	}
+	n.fill(ctx, table)
+	out := make([][]measurement, len(all))
+	for i, g := range all {
+		for _, p := range g.Partitions {
+			if topic := topicOf(image, p.Partition); topic != nil {
+				out[i] = append(out[i], table.measure(topic.Name, p, now))
+			}
+		}
+		time := resetTime(image.ShareConfig(g.ID), now)
+		for _, p := range others[i] {
+			out[i] = append(out[i], table.measureUnfetched(topicOf(image, p).Name, p, time))
+		}
+		slices.SortFunc(out[i], func(a, b measurement) int {
+			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
+		})
+	}
+	return out
+}
+
+func (n *Node) measureOne(ctx context.Context, group string, d *share.Description) []measurement {
+	g := groups.ShareOverview{ID: group, Members: len(d.Members), Partitions: d.Partitions}
+	for _, m := range d.Members {
+		g.Subscribed = append(g.Subscribed, m.TopicNames...)
+	}
+	return n.measure(ctx, g)[0]
+}
+
+// Lags returns a group's lag in all partitions of its topics.
+func (n *Node) Lags(ctx context.Context, group string, d *share.Description) []groups.ShareLag {
+	return lagsOf(n.measureOne(ctx, group, d))
+}
+
+func lagsOf(all []measurement) []groups.ShareLag {
+	lags := make([]groups.ShareLag, len(all))
+	for i, m := range all {
+		lags[i] = groups.ShareLag{Topic: m.Topic, Partition: m.key, Start: m.Start, Lag: m.Lag}
+	}
+	return lags
+}

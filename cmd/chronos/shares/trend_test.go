@@ -1,0 +1,38 @@
+package shares
+
+import (
+	"testing"
+
+	"github.com/chronosdb/chronosdb/groups/share"
+)
+
+func TestTrend(t *testing.T) {
+	dead, ready, waiting := share.Tally{Dead: 2}, share.Tally{Ready: 3}, share.Tally{Waiting: 3}
+	for name, test := range map[string]struct {
+		before, after  Partition
+		backlog, stuck int64
+	}{
+		"members keep up":     {Partition{End: 10, Undelivered: 5}, Partition{End: 20, Undelivered: 10}, 0, 0},
+		"members fall behind": {Partition{End: 10, Undelivered: 5}, Partition{End: 20, Undelivered: 11}, 11, 0},
+		"retries are due":     {Partition{Tally: ready}, Partition{Tally: ready}, 3, 0},
+		"retries are not due": {Partition{Tally: waiting}, Partition{Tally: waiting}, 0, 0},
+		"no leader":           {Partition{Tally: ready}, Partition{End: -1, Undelivered: -1, Tally: ready}, 0, 0},
+		"letters are new":     {Partition{}, Partition{Tally: dead}, 0, 0},
+		"letters are stuck":   {Partition{Tally: dead}, Partition{Tally: dead}, 0, 2},
+		"letters flow":        {Partition{Tally: dead}, Partition{Tally: dead, Totals: share.Totals{DeadLettered: 2}}, 0, 0},
+	} {
+		got := trend{}.next([]measurement{{Partition: test.before}}, 0).
+			next([]measurement{{Partition: test.after}}, lettersStuckAfter)
+		if got.backlogs[share.Partition{}] != test.backlog || got.stuckLetters != test.stuck {
+			t.Errorf("%s: backlogs %v and %d stuck letters, want %d and %d", name, got.backlogs, got.stuckLetters,
+				test.backlog, test.stuck)
+		}
+	}
+}
+
+func TestANewBacklogKeepsItsMembersAndAttractsNone(t *testing.T) {
+	got := trend{}.next([]measurement{{}}, 0).next([]measurement{{Partition: Partition{End: 9, Undelivered: 9}}}, 1)
+	if backlog, isListed := got.backlogs[share.Partition{}]; !isListed || backlog != 0 {
+		t.Errorf("the backlogs are %v", got.backlogs)
+	}
+}
