@@ -193,8 +193,23 @@ func (l *Log) Fill(records ...coordinator.Record) {
 // Crash leaves what a restart finds: everything durable, and some of what was not. The coordinator
 // has to be closed.
 func (l *Log) Crash(rng *rand.Rand) {
+	l.crash(func() int { return l.mu.durable + rng.IntN(len(l.mu.records)-l.mu.durable+1) })
+}
+
+// CrashBetweenAppends is Crash in a log that keeps each append whole or not at all, as a real one
+// does.
+func (l *Log) CrashBetweenAppends(rng *rand.Rand) {
+	l.crash(func() int {
+		if i := rng.IntN(len(l.mu.waiting) + 1); i > 0 {
+			return l.mu.waiting[i-1].end
+		}
+		return l.mu.durable
+	})
+}
+
+func (l *Log) crash(kept func() int) {
 	l.mu.Lock()
-	keep := l.mu.durable + rng.IntN(len(l.mu.records)-l.mu.durable+1)
+	keep := kept()
 	l.mu.records, l.mu.durable, l.mu.waiting = l.mu.records[:keep:keep], keep, nil
 	l.mu.epoch++
 	l.mu.Unlock()

@@ -145,7 +145,7 @@ func (w *world) openCoordinator() {
 func (w *world) crashCoordinator(rng *rand.Rand) {
 	_ = w.coordinator.Close()
 	w.settle()
-	w.log.Crash(rng)
+	w.log.CrashBetweenAppends(rng)
 	all, _ := w.log.Records()
 	last, cleanTo := map[string]int{}, rng.IntN(len(all)+1)
 	for i, r := range all[:cleanTo] {
