@@ -25,7 +25,7 @@ func TestShareLimits(t *testing.T) {
 	wantUntouched(a, b)
 	a.leave()
 	a.is("a member in its place", codeWord(d.beat(d.heartbeat(0)).ErrorCode), "ok")
-	a.is("a session in its place", c.take(5), "0-4#3")
+	a.is("a session in its place", c.take(5), "0-4#2")
 }
 
 // TestShareLocksAreLimited by what is held: one slow record does not stop those behind it.

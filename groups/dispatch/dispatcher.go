@@ -22,8 +22,8 @@ const SessionsMaxDefault = 2000
 const (
 	// sessionPlacesMax bounds the partitions of a session, placesMax those of all together.
 	sessionPlacesMax, placesMax = 20_000, 500_000
-	// ledgerBytesMax bounds the memory of all ledgers together. Beyond it only those records are handed
-	// out that come again.
+	// ledgerBytesMax bounds the memory of all ledgers together. Beyond it only those records are
+	// handed out that come again.
 	ledgerBytesMax = 160 << 20
 )
 

@@ -21,8 +21,8 @@ type Host interface {
 	// Post appends dead letters about a partition to a topic, always to the same partition of it, and
 	// returns when they are durable. After an error they may be there all the same.
 	Post(ctx context.Context, topic string, about share.Partition, letters batch.Batch) error
-	// Announce passes progress to Dispatcher.NoteProgress of all other nodes. It does not wait, and may
-	// lose the message.
+	// Announce passes progress to Dispatcher.NoteProgress of all other nodes. It does not wait, and
+	// may lose the message.
 	Announce(group string, p Progress)
 }
 

@@ -9,8 +9,8 @@ import (
 
 // Clients fetch hundreds of records at once, from several brokers, and work through them in order.
 // So when a member finishes a record, the locks start again of the records that it got at the same
-// time or later. Older locks are not renewed: a job that hangs must expire, although its worker goes
-// on with newer ones.
+// time or later. Older locks are not renewed: a job that hangs must expire, although its worker
+// goes on with newer ones.
 
 const (
 	// renewalsPerLock is how often in one lock duration the progress of a member is acted on. A member
@@ -66,8 +66,8 @@ func (s *session) renew(heldFor time.Duration, at ledger.Moment) (hasRenewed boo
 }
 
 // endUnlessBusyLocked ends a session without connections, unless the client has probably closed
-// them as idle while it works through the records of another broker. Such a session lasts as long as
-// that work is announced.
+// them as idle while it works through the records of another broker. Such a session lasts as long
+// as that work is announced.
 func (g *group) endUnlessBusyLocked(s *session) {
 	switch now := g.d.now().Running; {
 	case s.isOver || len(s.connections) > 0:

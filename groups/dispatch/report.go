@@ -11,8 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 )
 
-// reportEvery limits the log lines of a queue about dropped and late records. The records in between
-// are gathered for the next line. fullEvery limits the lines about a reached limit.
+// reportEvery limits the log lines of a queue about dropped and late records. The records in
+// between are gathered for the next line. fullEvery limits the lines about a reached limit.
 const reportEvery, fullEvery = time.Second, time.Minute
 
 // reportLocked logs what an operator should know of a queue, or arms its timer for that.

@@ -32,8 +32,8 @@ const (
 	LargeStateIDBytesMax = 512
 )
 
-// sweep says where the next slice starts and which key it gets. Sweeps use the even and the odd keys
-// in turn.
+// sweep says where the next slice starts and which key it gets. Sweeps use the even and the odd
+// keys in turn.
 type sweep struct {
 	from batch.Offset
 	key  int32

@@ -106,10 +106,11 @@ func (g *Group) awaitsNewerLog(m *pb.Message) bool {
 	return false
 }
 
-// awaitsStartingVoters reports whether a new leader that cannot commit must keep its office. A voter
-// stands aside until its broker has the current metadata, and until then it refuses the entries of
-// partitions that it does not know. If the leader resigned, those voters would elect one of their
-// own and discard the entries, which may have been acknowledged before their disks were restored.
+// awaitsStartingVoters reports whether a new leader that cannot commit must keep its office. A
+// voter stands aside until its broker has the current metadata, and until then it refuses the
+// entries of partitions that it does not know. If the leader resigned, those voters would elect one
+// of their own and discard the entries, which may have been acknowledged before their disks were
+// restored.
 func (g *Group) awaitsStartingVoters() bool {
 	hasVoter := func(c Condition) bool {
 		return slices.ContainsFunc(g.marks.applied.voters(), func(id MemberID) bool {
