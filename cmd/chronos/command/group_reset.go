@@ -66,6 +66,9 @@ func (g *groupCommand) newReset() *cobra.Command {
 		if err := r.check(); err != nil {
 			return err
 		}
+		if r.flags.Changed("topic") && r.topic == "" {
+			return usage.Errorf("--topic is empty; name a topic, or leave the flag out to reset all topics")
+		}
 		moves, err := r.plan(ctx, admin, args[0])
 		if err != nil {
 			return err
@@ -169,12 +172,12 @@ func (r *groupReset) list(
 	if l.end, err = admin.ListEndOffsets(ctx, topics...); err != nil {
 		return l, err
 	}
-	switch {
-	case r.flags.Changed("to-earliest"):
+	switch r.targets()[0] {
+	case "to-earliest":
 		l.target = l.start
-	case r.flags.Changed("to-latest"):
+	case "to-latest":
 		l.target = l.end
-	case r.flags.Changed("to-datetime"):
+	case "to-datetime":
 		ms, err := httpapi.ParseMoment(r.datetime)
 		if err != nil {
 			return l, usage.Errorf("--to-datetime: %v", err)

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
@@ -36,7 +37,8 @@ func readBody(r *http.Request, into any) error {
 	if err != nil || media != "application/json" {
 		return problemf(kindMediaType, "send a body of Content-Type application/json")
 	}
-	decoder := json.NewDecoder(r.Body)
+	var text bytes.Buffer
+	decoder := json.NewDecoder(io.TeeReader(r.Body, &text))
 	decoder.DisallowUnknownFields()
 	err = decoder.Decode(into)
 	var large *http.MaxBytesError
@@ -55,7 +57,7 @@ func readBody(r *http.Request, into any) error {
 	case !errors.Is(err, io.EOF):
 		return invalidf("there is something behind the JSON object of the body")
 	}
-	return nil
+	return checkFields(text.Bytes(), into)
 }
 
 // Bounds of one page.
