@@ -40,6 +40,8 @@ type Options struct {
 	// FindCoordinator and AwaitsShards are needed in a cluster.
 	FindCoordinator api.FindCoordinator
 	AwaitsShards    api.AwaitsShards
+	// CreateOffsetsTopic is api.Options.CreateOffsetsTopic.
+	CreateOffsetsTopic func() error
 	// Advertised is the "host:port" that clients are told to connect to. Empty means the
 	// listener's own address.
 	Advertised string
@@ -154,6 +156,7 @@ func (o *Options) apiOptions() (api.Options, error) {
 		a.Groups, a.Transactions, a.Shares = o.Groups, o.Transactions, o.Shares
 	}
 	a.AdvertisedHost, a.AdvertisedPort = host, port
+	a.CreateOffsetsTopic = o.CreateOffsetsTopic
 	a.AutoCreate = !o.NoAutoCreate
 	a.BrokerConfigs = o.BrokerConfigs
 	a.Clock, a.Logger = o.Clock, o.Logger

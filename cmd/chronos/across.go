@@ -143,10 +143,8 @@ func (s *server) findCoordinator(key string, isTransaction bool) (int32, error) 
 	if isTransaction {
 		t = s.stateTopics.transactions
 	}
-	if s.replicas.Image().Topic(t.name) == nil {
-		if err := t.create(); err != nil {
-			return cluster.NoNode, fmt.Errorf("%w: %w", groups.ErrCoordinatorNotAvailable, err)
-		}
+	if err := t.create(); err != nil {
+		return cluster.NoNode, fmt.Errorf("%w: %w", groups.ErrCoordinatorNotAvailable, err)
 	}
 	leader := t.leaderFor(key)
 	if leader == cluster.NoNode {

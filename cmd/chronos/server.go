@@ -310,21 +310,22 @@ func (s *server) openFrontend() error {
 		return fmt.Errorf("%w; choose another address with --kafka-addr", err)
 	}
 	s.kafka, err = kafkaproto.NewServer(kafkaproto.Options{
-		Listener:        listener,
-		Replicas:        s.replicas,
-		Groups:          s.groups,
-		Transactions:    s.transactions,
-		Shares:          s.shares,
-		FindCoordinator: s.findCoordinator,
-		AwaitsShards:    s.awaitsShards,
-		Advertised:      advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, listener.Addr()),
-		MaxRequestBytes: int(s.config.MaxRequestBytes),
-		ConnectionsMax:  int(s.config.MaxConnections),
-		PerAddressMax:   int(s.config.MaxPerAddress),
-		NoAutoCreate:    !s.config.AutoCreateTopics,
-		BrokerConfigs:   s.config.BrokerConfigs(),
-		Clock:           s.clock,
-		Logger:          s.logger,
+		Listener:           listener,
+		Replicas:           s.replicas,
+		Groups:             s.groups,
+		Transactions:       s.transactions,
+		Shares:             s.shares,
+		CreateOffsetsTopic: s.stateTopics.offsets.create,
+		FindCoordinator:    s.findCoordinator,
+		AwaitsShards:       s.awaitsShards,
+		Advertised:         advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, listener.Addr()),
+		MaxRequestBytes:    int(s.config.MaxRequestBytes),
+		ConnectionsMax:     int(s.config.MaxConnections),
+		PerAddressMax:      int(s.config.MaxPerAddress),
+		NoAutoCreate:       !s.config.AutoCreateTopics,
+		BrokerConfigs:      s.config.BrokerConfigs(),
+		Clock:              s.clock,
+		Logger:             s.logger,
 	})
 	if err != nil {
 		return errors.Join(err, listener.Close())

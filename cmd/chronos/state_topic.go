@@ -27,7 +27,7 @@ const (
 const stateBatchMax = 64 << 20
 
 // stateTopic gives a coordinator its logs: the partitions of an internal topic. The topic is made
-// when something is written, so that a server without groups or transactions does not carry it.
+// when it is first needed, so that a server without groups or transactions does not carry it.
 type stateTopic struct {
 	replicas *replication.Manager
 	name     string
@@ -120,6 +120,9 @@ func (l *stateLog) Exists() bool {
 func (l *stateLog) Create() error { return l.topic.create() }
 
 func (t *stateTopic) create() error {
+	if t.replicas.Image().Topic(t.name) != nil {
+		return nil
+	}
 	_, err := t.replicas.CreateTopic(replication.TopicSpec{
 		Name: t.name, Partitions: t.count, ReplicationFactor: -1, Configs: t.configs, Internal: true,
 	}, false)

@@ -6,6 +6,7 @@ import (
 	"regexp"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -35,6 +36,7 @@ func groupOfShareKey(key string) (string, error) {
 // Behavior:
 //   - It is who leads the id's partition of the internal topic, which in a cluster is made by the
 //     first request. Other kinds get INVALID_REQUEST.
+//   - On a single node too, the first request for a group creates __consumer_offsets.
 //   - The state of a share group's partition, GROUP:TOPIC_ID:PARTITION, is with the group.
 //
 // Version notes:
@@ -45,6 +47,9 @@ func (s *Service) findCoordinator(c *call, r *kmsg.FindCoordinatorRequest) (Repl
 		out := kmsg.NewPtrFindCoordinatorResponse()
 		out.Version = c.Version
 		err := checkCoordinator(r)
+		if r.CoordinatorType == coordinatorGroup {
+			s.createOffsetsTopic()
+		}
 		if c.Version < 4 {
 			one := s.coordinator(c, r.CoordinatorKey, r.CoordinatorType, &err)
 			out.ErrorCode, out.ErrorMessage = one.ErrorCode, one.ErrorMessage
@@ -56,6 +61,17 @@ func (s *Service) findCoordinator(c *call, r *kmsg.FindCoordinatorRequest) (Repl
 		}
 		return out, nil
 	}), nil
+}
+
+// createOffsetsTopic does not fail the request. A single node is the coordinator in any case, and a
+// group's first write tries again and reports the error.
+func (s *Service) createOffsetsTopic() {
+	if s.o.Cluster != nil || s.o.CreateOffsetsTopic == nil {
+		return
+	}
+	if err := s.o.CreateOffsetsTopic(); err != nil {
+		s.log.Debug("the offsets topic cannot be created yet", zap.Error(err))
+	}
 }
 
 func checkCoordinator(r *kmsg.FindCoordinatorRequest) error {

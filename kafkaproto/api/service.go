@@ -22,6 +22,8 @@ type Options struct {
 	Shares       Shares
 	// Cluster is nil on a single node.
 	Cluster Cluster
+	// CreateOffsetsTopic creates __consumer_offsets on a single node, unless it exists. It may be nil.
+	CreateOffsetsTopic func() error
 	// AdvertisedHost and AdvertisedPort are where clients are told to connect to.
 	AdvertisedHost string
 	AdvertisedPort int32

@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
@@ -32,6 +33,7 @@ const acquireByBatch, acquireByRecord = 0, 1
 //   - batch_size is a hint for a server that keeps its locks by batches; here each record has its
 //     own.
 //   - A session ends with the last of its connections, and what it held comes again at once.
+//   - SHARE_SESSION_LIMIT_REACHED is returned after max_wait_ms, as in Kafka.
 //
 // Version notes:
 //   - v2: max_records as a strict limit; renewal, in a request that asks for nothing
@@ -119,6 +121,8 @@ func (f *shareFetchReply) AppendBody(w *Waiter, dst []byte) (_ []byte, err error
 		}
 		out.AcquisitionLockTimeoutMillis = int32(f.begun.Lock.Milliseconds())
 		outcomes, f.err = f.begun.Finish(w.Ctx)
+	} else if errors.Is(f.err, dispatch.ErrSessionLimit) && f.wait > 0 {
+		f.delayRefusal(w)
 	}
 	if err = cmp.Or(err, w.Ctx.Err()); err != nil {
 		return dst, err
@@ -132,6 +136,18 @@ func (f *shareFetchReply) AppendBody(w *Waiter, dst []byte) (_ []byte, err error
 	w.Throttle(f.s.take(metadata.QuotaFetched, f.call.ClientID, float64(len(records))))
 	w.tellThrottle(out)
 	return w.fit(out.AppendTo(w.Grow(dst, encodedBytes(out))), before), nil
+}
+
+// delayRefusal parks the request for its wait, because clients ask again without a pause.
+func (f *shareFetchReply) delayRefusal(w *Waiter) {
+	began := w.Clock.Now()
+	defer w.disarm()
+	select {
+	case <-w.arm(f.wait):
+	case <-w.Drain:
+	case <-w.Ctx.Done():
+	}
+	w.parked += w.Clock.Now().Sub(began)
 }
 
 // take returns the batches of what is acquired, once there is enough or the wait is over.
