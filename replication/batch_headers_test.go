@@ -1,10 +1,8 @@
 package replication
 
 import (
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -32,32 +30,21 @@ func (n *node) sameHeaders(c compression.Codec, records int, headers []batch.Hea
 	return b
 }
 
-// TestHeadersAreBoundByBytesSent, and the bound is for producers only.
-func TestHeadersAreBoundByBytesSent(t *testing.T) {
+// TestManyHeadersInFewBytesAreAccepted, as in Kafka.
+func TestManyHeadersInFewBytesAreAccepted(t *testing.T) {
 	for name, count := range map[string]int{
-		"": 520_000, "chronos-x": 90_000, "chronos-schedulx-delay": 42_000,
-		"chronos-something": 4000, // Too many only because each is searched for a slip.
+		"": 520_000, "chronos-x": 90_000,
+		"chronos-something": 4000, // Beyond the allowance only because each is searched for a slip.
 	} {
 		n := startNode(t)
 		b := n.sameHeaders(compression.Zstd, 1, slices.Repeat([]batch.Header{{Key: name}}, count))
-		err := n.produce(b)
-		if !errors.Is(err, compression.ErrBomb) {
+		if err := n.produce(b); err != nil {
 			t.Fatalf("%d times %q in %d bytes: %v", count, name, len(b), err)
 		}
-		for _, part := range []string{"headers", fmt.Sprint(64 * len(b)), "uncompressed"} {
-			if !strings.Contains(err.Error(), part) {
-				t.Errorf("%q does not say %q", err, part)
-			}
-		}
-		n.lookInside("false")
-		if err := n.produce(b); err != nil {
-			t.Fatal(err)
-		}
-		n.lookInside("true")
 		n.idle()
 		n.restart()
 		stored := 0
-		err = n.part().ReadAll(0, func(b batch.Batch) error {
+		err := n.part().ReadAll(0, func(b batch.Batch) error {
 			r, err := batch.NewReader(b, validator.InflatedBytesMax)
 			if err != nil {
 				return err

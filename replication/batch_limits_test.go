@@ -7,12 +7,14 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/seeds"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
 var compressing = []compression.Codec{compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd}
@@ -54,7 +56,7 @@ func (n *node) lookInside(value string) {
 
 // TestBombIsRefusedWithItsCause, also where nothing but the topic's codec has it inflated.
 func TestBombIsRefusedWithItsCause(t *testing.T) {
-	zeros := make([]byte, 34<<20)
+	zeros := make([]byte, validator.InflatedBytesMax)
 	// Snappy saves too little.
 	for _, codec := range []compression.Codec{compression.Gzip, compression.Lz4, compression.Zstd} {
 		b := startNode(t).packed(codec, 0, zeros)
@@ -85,7 +87,7 @@ func TestBombIsRefusedWithItsCause(t *testing.T) {
 // nothing looked into them.
 func TestStoredBombStaysReadable(t *testing.T) {
 	n := startNode(t)
-	b := n.packed(compression.Zstd, 0, make([]byte, 5<<20), []byte("last"))
+	b := n.packed(compression.Zstd, 0, make([]byte, validator.InflatedBytesMax), []byte("last"))
 	n.lookInside("false")
 	if err := n.produce(b); err != nil {
 		t.Fatal(err)
@@ -168,5 +170,53 @@ func TestLargestRecordOfACompressedBatch(t *testing.T) {
 				t.Errorf("looking %s, %s: %v, want %q", looks, c.codec, err, c.want)
 			}
 		}
+	}
+}
+
+// TestWellCompressedBatchIsAccepted sends such a batch down each path that decompresses it again.
+func TestWellCompressedBatchIsAccepted(t *testing.T) {
+	for name, c := range map[string]struct {
+		codec   compression.Codec
+		size    int
+		headers []string
+		recode  bool
+	}{
+		"gzip":       {codec: compression.Gzip, size: 3 << 20},
+		"lz4":        {codec: compression.Lz4, size: 5 << 20},
+		"largest":    {codec: compression.Zstd, size: validator.InflatedBytesMax - 64, headers: []string{known}},
+		"scheduled":  {codec: compression.Zstd, size: 5 << 20, headers: []string{inAMinute, known}},
+		"not walked": {codec: compression.Gzip, size: 5 << 20, recode: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := startNode(t)
+			if c.recode {
+				n.lookInside("false")
+				n.set(metadata.ConfigCompressionType, "zstd")
+			}
+			b, err := batch.Recompress(n.record(strings.Repeat("x", c.size), c.headers...), c.codec, 0, 0)
+			if err == nil {
+				err = n.produce(b)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			n.idle()
+			n.restart()
+			n.pass(time.Minute)
+			stored := 0
+			err = n.part().ReadAll(0, func(b batch.Batch) error {
+				r, err := batch.NewReader(b, validator.StoredBytesMax)
+				if err != nil {
+					return err
+				}
+				defer r.Close()
+				rec, _, err := r.Next()
+				stored += len(rec.Value)
+				return err
+			})
+			if err != nil || stored != c.size {
+				t.Errorf("%d of %d bytes are stored: %v", stored, c.size, err)
+			}
+		})
 	}
 }

@@ -175,7 +175,7 @@ func (m *Manager) forPartitions() *partition.Node {
 		FsyncMode: m.o.FsyncMode, SegmentBytes: m.o.SegmentBytes, DedupTTL: m.o.DedupTTL,
 		TickMs: m.o.TickMs, WheelSize: m.o.WheelSize, Manual: m.o.Manual,
 		Committer: m.committer, Journal: m.journal, Buffers: m.buffers, Index: m.index,
-		Validator: validator.New(),
+		Validator: validator.New(m.o.Clock),
 		OnFailure: m.fail, OnOffline: m.takeOffline,
 		OnTouched: m.keeper.noteTouched, OnTail: m.keeper.noteTail,
 		WantCheckpoint: m.keeper.wantCheckpoint,

@@ -29,7 +29,7 @@ func bombs() (all []row) {
 		{kgo.CodecZstd, "zstd", 60},
 	} {
 		all = append(all, row{
-			name: "bomb-" + b.name, clients: 8,
+			name: "bomb-" + b.name, clients: 8, strict: b.mb == 60,
 			does: fmt.Sprintf("eight clients write batches of %d MB of zeros, packed by %s, over and over",
 				b.mb, b.name),
 			client: func(ctx context.Context, c *crowd) (each, error) {
@@ -50,7 +50,7 @@ func bombs() (all []row) {
 	return all
 }
 
-// write writes the same batch to a topic over and over.
+// write writes the same batch to a topic over and over, and wants it accepted.
 func (c *crowd) write(topic string, raw []byte) each {
 	return func(ctx context.Context, _ int) error {
 		for ; ctx.Err() == nil; pause(ctx, againAfter) {
@@ -60,11 +60,10 @@ func (c *crowd) write(topic string, raw []byte) each {
 				if code, err = produce(s, topic, raw); err != nil {
 					break
 				}
-				if code == 0 {
-					c.count("batches accepted")
-				} else {
-					c.count("batches refused")
+				if code != 0 {
+					return fmt.Errorf("a valid batch was refused: %w", kerr.ErrorForCode(code))
 				}
+				c.count("batches accepted")
 			}
 		}
 		return nil

@@ -67,6 +67,7 @@ type outcome struct {
 	peakBytes        atomic.Int64 // resident memory of the server
 	cores, others    float64      // kept busy meanwhile, by the server and by other programs
 	did              string       // by the clumsy clients
+	strict           bool         // victimFloor does not apply
 	broken           error        // service or data: the server ended, a record is lost
 }
 
@@ -74,7 +75,11 @@ type outcome struct {
 func (o *outcome) slow() error {
 	var errs []error
 	was, is := p99(o.victim.quiet), p99(o.victim.hurt)
-	if most := max(slowerMax*was, victimFloor); is > most {
+	most := slowerMax * was
+	if !o.strict {
+		most = max(most, victimFloor)
+	}
+	if is > most {
 		errs = append(errs, fmt.Errorf("the victim's p99 is %s, at most %s is right", ms(is), ms(most)))
 	}
 	was, is = longest(o.newcomer.quiet), longest(o.newcomer.hurt)

@@ -45,6 +45,7 @@ type row struct {
 	files    int   // limit of file handles for the server; 0 leaves the system's
 	// steps, where it is set, is all that the row does: it has no victim, and prints times of its own.
 	steps  func(ctx context.Context, out io.Writer) error
+	strict bool // the victim's p99 may rise by slowerMax, however far below victimFloor it is
 	finish bool // the clients come to an end by themselves; wait for it, for finishMax at most
 }
 
@@ -64,7 +65,7 @@ type trial struct {
 
 // run runs the row. The context's end ends it early.
 func (r row) run(ctx context.Context, lasts time.Duration) *outcome {
-	t := &trial{row: r, lasts: lasts, outcome: &outcome{}}
+	t := &trial{row: r, lasts: lasts, outcome: &outcome{strict: r.strict}}
 	t.outcome.broken = t.run(ctx)
 	if t.crowd != nil {
 		t.outcome.did = t.crowd.did()

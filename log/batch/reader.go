@@ -55,6 +55,19 @@ func (r *Reader) Reset(b Batch, limit int) error {
 	return nil
 }
 
+// ResetInto is Reset with the caller's buffer for the decompressed records.
+func (r *Reader) ResetInto(buf []byte, b Batch, limit int) error {
+	if b.Codec() == compression.None || b.Codec() > compression.Zstd {
+		return r.Reset(b, limit)
+	}
+	r.Close()
+	records, err := compression.Decompress(buf[:0], b.Codec(), b.Records(), limit)
+	if r.err = err; err == nil {
+		r.b, r.records = b, records
+	}
+	return err
+}
+
 // Close gives the buffer back. It may be called twice.
 func (r *Reader) Close() {
 	if r.buf != nil {

@@ -59,6 +59,7 @@ func (p *Partition) Append(
 	if err := p.checkHeader(raw, &how); err != nil {
 		return nil, err
 	}
+	defer p.node.Validator.Charge(ctx, &how.limits, p.ended) // after everything has been released
 	if how.readsRecords() {
 		defer p.siblings.begin()()
 	}
@@ -87,7 +88,11 @@ func (p *Partition) Append(
 	}
 
 	// Wait for memory, still without the lock, which those need that free some.
-	done, err := p.reserve(ctx, len(b))
+	size := len(b)
+	if how.kind == progress.Staging {
+		size = max(size, how.limits.Holds) // The staging log stores records uncompressed.
+	}
+	done, err := p.reserve(ctx, size)
 	if err != nil {
 		return nil, err
 	}
@@ -327,7 +332,7 @@ func (p *Partition) queueAnswerLocked(
 func (p *Partition) stageLocked(
 	b batch.Batch, how *produced, now clock.UnixMs,
 ) (batch.Batch, staging.Info, error) {
-	defer p.node.Validator.Inflate(b, how.limits.Holds)()
+	defer p.node.Validator.Inflate(b, how.limits)()
 	cfg := how.cfg
 	plan := staging.Plan{
 		Now:           now,

@@ -180,8 +180,8 @@ func (p *Partition) dropKnownLocked(plain batch.Batch, part *produced) (batch.Ba
 		return dropped, nil
 	}
 	part.kind = progress.Visible
-	defer p.node.Validator.Inflate(plain, part.limits.Holds)()
-	return staging.Plain(plain, dropped, validator.InflatedBytesMax)
+	defer p.node.Validator.Inflate(plain, part.limits)()
+	return staging.Plain(plain, dropped, validator.StoredBytesMax)
 }
 
 // makePlain makes the plain part of a batch whose staged part is in the staging log, at base.
@@ -194,7 +194,7 @@ func (p *Partition) makePlain(
 			return p.readError(err)
 		}
 	}
-	plain, err := p.plainOf(b, staged, how.limits.Holds)
+	plain, err := p.plainOf(b, staged, how.limits)
 	if err != nil {
 		return err
 	}
@@ -223,14 +223,13 @@ func (p *Partition) makePlain(
 	}
 	how.rest.ids = part.ids
 	hasIDs := part.ids != nil || b.IsTransactional() && how.ids != nil
-	how.rest.plain, err = p.node.Validator.Convert(plain, how.cfg, hasIDs, part.limits)
+	how.rest.plain, err = p.node.Validator.Convert(plain, how.cfg, hasIDs, &part.limits)
 	return err
 }
 
-// plainOf returns the records of b, which holds so many bytes inflated, that are not in its staged
-// part.
-func (p *Partition) plainOf(b, staged batch.Batch, holds int) (batch.Batch, error) {
-	defer p.node.Validator.Inflate(b, holds)()
+// plainOf returns the records of b that are not in its staged part.
+func (p *Partition) plainOf(b, staged batch.Batch, limits validator.Limits) (batch.Batch, error) {
+	defer p.node.Validator.Inflate(b, limits)()
 	plain, err := staging.Plain(b, staged, validator.InflatedBytesMax)
 	if err != nil {
 		return nil, p.readError(err)

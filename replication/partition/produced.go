@@ -85,7 +85,7 @@ func (p *Partition) checkRecords(b batch.Batch, how *produced) error {
 		if err != nil {
 			return err
 		}
-		if err := p.node.Validator.CheckRecords(b, how.cfg, sum, p.Name); err != nil {
+		if err := p.node.Validator.CheckRecords(b, how.cfg, sum, how.limits, p.Name); err != nil {
 			return err
 		}
 		times = [2]clock.UnixMs{sum.MinTimestamp, sum.MaxTimestamp}
@@ -141,7 +141,7 @@ func (p *Partition) route(b batch.Batch, sum *batch.ControlSummary, how *produce
 // which consumers read it, and one for the staging log gets that log.
 func (p *Partition) prepare(b batch.Batch, how *produced) (batch.Batch, error) {
 	if how.kind == progress.Visible {
-		return p.node.Validator.Convert(b, how.cfg, how.ids != nil, how.limits)
+		return p.node.Validator.Convert(b, how.cfg, how.ids != nil, &how.limits)
 	}
 	_, err := p.stageOf()
 	return b, err

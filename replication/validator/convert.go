@@ -1,9 +1,11 @@
 package validator
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -16,6 +18,17 @@ import (
 // The limit of its bytes holds if the codec changes. It is about what was sent, not about what is
 // added.
 func (v *Validator) Convert(
+	b batch.Batch, cfg *metadata.TopicConfig, hasIDs bool, limits *Limits,
+) (batch.Batch, error) {
+	shown, err := v.convert(b, cfg, hasIDs, *limits)
+	if limits.cost == nil && errors.Is(err, compression.ErrBomb) { // No Walk has measured the batch.
+		limits.exceed(new(cost))
+		return v.convert(b, cfg, hasIDs, *limits)
+	}
+	return shown, err
+}
+
+func (v *Validator) convert(
 	b batch.Batch, cfg *metadata.TopicConfig, hasIDs bool, limits Limits,
 ) (shown batch.Batch, err error) {
 	codec, level, fixed := cfg.Codec()
@@ -25,7 +38,7 @@ func (v *Validator) Convert(
 	if !hasIDs && codec == b.Codec() {
 		return b, nil
 	}
-	defer v.Inflate(b, limits.Holds)()
+	defer v.Inflate(b, limits)()
 	added := 0
 	if hasIDs {
 		o := batch.AcceptOptions{Codec: codec, Level: level, InflateLimit: StoredBytesMax}

@@ -1,11 +1,14 @@
 package validator
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
+	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -20,15 +23,25 @@ const inflatedUsualBytes = 4 << 20
 // Validator applies the rules of a topic to batches. All partitions of a node share one: it bounds
 // how many compressed batches are inflated at once, and so the memory that small frames full of
 // zeros can take.
-type Validator struct{ usual, large chan struct{} }
+type Validator struct {
+	clock   clock.Clock
+	usual   chan struct{}   // has an element for each slot in use
+	large   chan *largeSlot // the free slots
+	charged atomic.Int64    // senders that wait in Charge
+}
 
 // New has places for large batches on half of the processors: each is work for one of
 // them, and the other half is for those who send little.
-func New() *Validator {
-	return &Validator{
+func New(c clock.Clock) *Validator {
+	v := &Validator{
+		clock: c,
 		usual: make(chan struct{}, inflatingMax),
-		large: make(chan struct{}, max(1, runtime.NumCPU()/2)),
+		large: make(chan *largeSlot, max(1, runtime.NumCPU()/2)),
 	}
+	for range cap(v.large) {
+		v.large <- new(largeSlot)
+	}
+	return v
 }
 
 // Walk opens a batch in r and looks at every record once; limits learns what it holds. The caller
@@ -36,8 +49,15 @@ func New() *Validator {
 func (v *Validator) Walk(
 	r *batch.Reader, b batch.Batch, cfg *metadata.TopicConfig, limits *Limits,
 ) (sum batch.ControlSummary, release func(), err error) {
-	if release, err = v.inflateFirst(r, b, limits.inflated); err == nil {
+	usual := min(limits.inflated, inflatedUsualBytes)
+	release = v.Inflate(b, Limits{Holds: usual})
+	if err = r.Reset(b, usual); err == nil {
 		sum, err = r.Walk(ControlNames(cfg), limits.headers)
+	}
+	if errors.Is(err, compression.ErrBomb) {
+		r.Close()
+		release()
+		sum, release, err = v.walkLarge(r, b, cfg, limits)
 	}
 	if err != nil {
 		return sum, release, limits.explain(b, err)
@@ -46,10 +66,31 @@ func (v *Validator) Walk(
 	return sum, release, nil
 }
 
+// walkLarge is Walk for a batch that has turned out to be too much work for a usual slot.
+func (v *Validator) walkLarge(
+	r *batch.Reader, b batch.Batch, cfg *metadata.TopicConfig, limits *Limits,
+) (sum batch.ControlSummary, release func(), err error) {
+	c := cmp.Or(limits.cost, new(cost))
+	slot, release := v.acquireLarge(c)
+	if err = r.ResetInto(slot.buffer(), b, max(limits.inflated, InflatedBytesMax)); err != nil {
+		limits.exceed(c)
+		return sum, release, err
+	}
+	if len(r.Records()) <= limits.inflated {
+		if sum, err = r.Walk(ControlNames(cfg), limits.headers); !errors.Is(err, compression.ErrBomb) {
+			return sum, release, err
+		}
+	}
+	limits.exceed(c)
+	sum, err = r.Walk(ControlNames(cfg), limits.headers)
+	return sum, release, err
+}
+
 // CheckRecords applies those rules of the topic that are about single records. to names the
 // partition in a *KeylessError.
 func (v *Validator) CheckRecords(
-	b batch.Batch, cfg *metadata.TopicConfig, sum batch.ControlSummary, to func() string,
+	b batch.Batch, cfg *metadata.TopicConfig, sum batch.ControlSummary, limits Limits,
+	to func() string,
 ) error {
 	if b.Codec() != compression.None && int64(sum.Largest) > cfg.MaxDecompressedBytes {
 		return &batch.RecordError{Index: sum.LargestAt, Err: fmt.Errorf(
@@ -57,15 +98,17 @@ func (v *Validator) CheckRecords(
 			metadata.ConfigMaxDecompressedBytes, cfg.MaxDecompressedBytes)}
 	}
 	if sum.NullKeys > 0 && cfg.CleanupCompact {
-		return v.keyless(b, sum, to())
+		return v.keyless(b, sum, limits, to())
 	}
 	return nil
 }
 
 // keyless finds the records without a key, for the answer.
-func (v *Validator) keyless(b batch.Batch, sum batch.ControlSummary, to string) error {
+func (v *Validator) keyless(
+	b batch.Batch, sum batch.ControlSummary, limits Limits, to string,
+) error {
 	e := &KeylessError{Partition: to, Count: sum.NullKeys}
-	defer v.Inflate(b, sum.Bytes)()
+	defer v.Inflate(b, limits)()
 	r, err := batch.NewReader(b, InflatedBytesMax)
 	if err != nil {
 		return err
@@ -81,35 +124,6 @@ func (v *Validator) keyless(b batch.Batch, sum batch.ControlSummary, to string) 
 		}
 	}
 	return e
-}
-
-// Inflate holds a place among those that may inflate a compressed batch at the same time, which
-// holds so many bytes at most.
-func (v *Validator) Inflate(b batch.Batch, bytes int) (release func()) {
-	if b.Codec() == compression.None {
-		return func() {}
-	}
-	places := v.usual
-	if bytes > inflatedUsualBytes {
-		places = v.large
-	}
-	places <- struct{}{}
-	return func() { <-places }
-}
-
-// inflateFirst opens a batch of which nobody knows yet what it holds, while it has a place as
-// Inflate gives them. One that turns out to be large begins again among its like.
-func (v *Validator) inflateFirst(
-	r *batch.Reader, b batch.Batch, limit int,
-) (release func(), err error) {
-	first := min(limit, inflatedUsualBytes)
-	release = v.Inflate(b, first)
-	if err = r.Reset(b, first); first == limit || !errors.Is(err, compression.ErrBomb) {
-		return release, err
-	}
-	release()
-	release = v.Inflate(b, limit)
-	return release, r.Reset(b, limit)
 }
 
 // ControlNames are the topic's own control headers.
