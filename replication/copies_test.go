@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -116,7 +117,7 @@ func TestCopiesAreStored(t *testing.T) {
 }
 
 // TestCopiesOfEveryDelivery: what consumers see of a message id is known as a copy, whichever way its
-// record took into the partition log; what was scheduled has none.
+// record took into the partition log.
 func TestCopiesOfEveryDelivery(t *testing.T) {
 	n := startNode(t)
 	none := batch.BuilderOptions{}.NoProducer()
@@ -141,12 +142,8 @@ func TestCopiesOfEveryDelivery(t *testing.T) {
 				accepted++
 			}
 		}
-		want := 1
-		if value == "later!" || value == "5.1" {
-			want = 0
-		}
-		if ids != want || accepted != want {
-			t.Errorf("%s has %d message ids and %d accepted headers, want %d of each", value, ids, accepted, want)
+		if ids != 1 || accepted != 1 {
+			t.Errorf("%s has %d message ids and %d accepted headers, want 1 of each", value, ids, accepted)
 		}
 	}
 	all := []string{"plain", "staged", "5.0", "5.1", "later!", "plain", "staged", "5.0"}
@@ -156,7 +153,7 @@ func TestCopiesOfEveryDelivery(t *testing.T) {
 }
 
 // TestCopiesAreScheduled: a program sends what it has read into a topic for retries. Each copy comes
-// when it is due, without the message id, as ever.
+// when it is due, with its message id and the accepted header.
 func TestCopiesAreScheduled(t *testing.T) {
 	n := startNode(t)
 	n.sendKnown(0, "a")
@@ -172,10 +169,8 @@ func TestCopiesAreScheduled(t *testing.T) {
 	n.clock.Advance(time.Second)
 	n.idle()
 	n.wantValues("a", "8.0", "8.2", "7.0", "7.1", "8.1")
-	for _, h := range n.headersByValue()["7.1"] {
-		if h.Key == batch.HeaderMessageID || h.Key == batch.HeaderMessageAccepted {
-			t.Errorf("a delivered record has %s", h.Key)
-		}
+	if got := n.headersByValue()["7.1"]; !reflect.DeepEqual(got[:len(read)], read) {
+		t.Errorf("a delivered record has %q, want %q first", got, read)
 	}
 	n.sendKnown(-1, "a")
 }

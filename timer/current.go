@@ -29,6 +29,11 @@ func (s *Schedule) UpdateIndex(ctx context.Context, id string) error {
 		named, _ := s.fence.blocked(staging.HashName(id))
 		to = min(to, named)
 	}
+	return s.updateTo(ctx, to)
+}
+
+// updateTo is UpdateIndex up to a staging offset.
+func (s *Schedule) updateTo(ctx context.Context, to Offset) error {
 	if s.hasApplied(to) {
 		return nil
 	}

@@ -222,6 +222,7 @@ type Schedule struct {
 		change         index.Change // scratch
 		applier        *applier
 		awaiting       *awaiting
+		holds          holds
 		found          Offset // the end of the partition log at the start
 		lives          lives  // before the start
 		// inFlight are the deliveries in flight of records with terms, withTerms those in builder.

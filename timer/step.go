@@ -38,6 +38,7 @@ func (s *Schedule) stepLocked() (worked bool, err error) {
 	if err != nil {
 		return worked, err
 	}
+	s.releaseHolds()
 	s.checkSuspended()
 	if st.rewinding {
 		if st.window.InFlight() > 0 {
@@ -151,6 +152,9 @@ func (s *Schedule) nextWake(now UnixMs) UnixMs {
 	wake := entry.Never
 	if pause := s.followPause(); pause > 0 {
 		wake = now + UnixMs(pause.Milliseconds()) + 1
+	}
+	if len(s.step.holds.ends) > 0 {
+		wake = min(wake, now.Add(holdSweep))
 	}
 	if s.step.rewinding {
 		return wake // the landing of the last flight wakes, too

@@ -55,6 +55,10 @@ func (s *Schedule) judge(
 			return r, fenceIt, nil
 		}
 	}
+	if _, isHeld := s.step.holds.ends[e.Position]; isHeld {
+		r.until = untilHoldEnds
+		return r, fenceIt, nil
+	}
 	if now > terms.Expire {
 		return r, expireIt, nil
 	}

@@ -36,7 +36,7 @@ const (
 	headerPosition     = "chronos-position"
 )
 
-// The headers that a record with a message id and without a schedule has.
+// The headers that a record with a message id has.
 const (
 	headerMessageID       = "chronos-message-id"
 	headerMessageAccepted = "chronos-message-accepted"
@@ -147,6 +147,11 @@ func (k *Book) Append(b *Batch, m Moment) error {
 		b.grace = end
 		k.retell()
 	}
+	for _, r := range b.Records {
+		if err := r.inherit(); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -199,6 +204,7 @@ func (k *Book) take(b *Batch) {
 		if id := r.ID + r.Cancel; id != "" {
 			if held := k.holders[id]; held != nil {
 				k.kill(held, b.grace)
+				r.mayContinue(held)
 			}
 			delete(k.holders, id)
 			if r.ID != "" {
@@ -425,7 +431,7 @@ func (k *Book) See(d Delivery, m Moment) error {
 // compare checks content and headers, and returns the position and when it was scheduled for.
 func (r *Record) compare(d *Delivery) (position string, due int64, err error) {
 	want := slices.Clone(r.Headers)
-	if r.Plain && r.MessageID != "" {
+	if r.MessageID != "" {
 		want = append(want, Header{headerMessageID, r.MessageID}, Accepted(r.MessageID))
 	}
 	if n := len(d.Headers); n > 0 && d.Headers[n-1].Key == headerPosition {
@@ -475,7 +481,7 @@ func (r *Record) judge(d *Delivery, cell Moment, occurrence, due int64) (int64, 
 	case (cell.Paused || cell.Held) && !(d.Among && r.batch.showable):
 		return 0, fmt.Errorf("%w: %.20q, paused %v, clock distrusted %v", ErrHeldBack, d.Value,
 			cell.Paused, cell.Held)
-	case !slices.Contains(dues, due) && !r.isBetween(due):
+	case !slices.Contains(dues, due) && !r.isBetween(due) && !r.isInherited(due):
 		return 0, fmt.Errorf("%w: occurrence %d of %.20q was due at %d, it can be %v", ErrTime,
 			occurrence, d.Value, due, dues)
 	case now < due, d.StampMs < due && !r.Plain:
@@ -504,41 +510,6 @@ func (k *Book) judgeOrder(r *Record, o order) error {
 	}
 	k.orders = append(k.orders, o)
 	return nil
-}
-
-// advance turns to the next occurrence.
-func (r *Record) advance(due, deliveredMs int64) error {
-	if r.shown == 0 {
-		r.origin = due
-		if r.moved || len(r.moves) > 0 {
-			r.origin = r.times[0]
-		}
-	}
-	unmoved := !r.moved && slices.Contains(r.times, due)
-	r.bases = r.times
-	if unmoved {
-		r.bases = []int64{due}
-	}
-	r.shown++
-	r.times, r.moves, r.moved, r.armedAt, r.asked = nil, nil, false, 0, false
-	r.stalled = false
-	if r.recurs() {
-		r.waiting = true
-		return r.next(deliveredMs)
-	}
-	return nil
-}
-
-// isBetween says whether a time lies between those at which the next occurrence can be scheduled.
-func (r *Record) isBetween(due int64) bool {
-	if !r.recurs() || r.shown == 0 || len(r.times) == 0 {
-		return false
-	}
-	last := slices.Max(r.times)
-	if r.mayEnd && r.UntilMs > 0 {
-		last = r.UntilMs
-	}
-	return due > slices.Min(r.times) && due <= last
 }
 
 // Find returns the record of a value that is listed as pending.

@@ -53,6 +53,8 @@ type Record struct {
 	origin   int64   // the first time, where the grid of EveryMs begins
 	armedAt  int64   // step by whose end the server knew of the occurrence; 0: not said
 	isCancel bool
+
+	continues []*Record // earlier declarations of the job, whose runs it may have taken over
 }
 
 // recurs says whether the record has more than one delivery.
@@ -110,13 +112,13 @@ func (r *Record) next(nowMs int64) error {
 		r.mayEnd = true
 		return nil
 	}
+	if r.Count > 0 && r.shown+r.earlierRuns() >= r.Count {
+		r.mayEnd = true
+	}
 	for _, base := range r.bases {
-		at := NextEvery(r.origin, max(r.EveryMs, 1), max(base, nowMs))
-		if r.Cron != "" {
-			var err error
-			if at, err = NextCron(r.Cron, r.Zone, max(base, nowMs)); err != nil {
-				return err
-			}
+		at, err := r.after(r.origin, max(base, nowMs))
+		if err != nil {
+			return err
 		}
 		if r.UntilMs > 0 && at > r.UntilMs {
 			r.mayEnd = true
@@ -205,4 +207,42 @@ func (r *Record) PerhapsMoved(occurrence int32, m Moment) {
 	if occurrence == r.shown {
 		r.armedAt = m.Step
 	}
+}
+
+// advance turns to the next occurrence.
+func (r *Record) advance(due, deliveredMs int64) error {
+	if r.isInherited(due) {
+		r.times = with(r.times, due)
+	}
+	if r.shown == 0 {
+		r.origin = due
+		if r.moved || len(r.moves) > 0 {
+			r.origin = r.times[0]
+		}
+	}
+	unmoved := !r.moved && slices.Contains(r.times, due)
+	r.bases = r.times
+	if unmoved {
+		r.bases = []int64{due}
+	}
+	r.shown++
+	r.times, r.moves, r.moved, r.armedAt, r.asked = nil, nil, false, 0, false
+	r.stalled = false
+	if r.recurs() {
+		r.waiting = true
+		return r.next(deliveredMs)
+	}
+	return nil
+}
+
+// isBetween says whether a time lies between those at which the next occurrence can be scheduled.
+func (r *Record) isBetween(due int64) bool {
+	if !r.recurs() || r.shown == 0 || len(r.times) == 0 {
+		return false
+	}
+	last := slices.Max(r.times)
+	if r.mayEnd && r.UntilMs > 0 {
+		last = r.UntilMs
+	}
+	return due > slices.Min(r.times) && due <= last
 }

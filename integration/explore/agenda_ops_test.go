@@ -208,6 +208,9 @@ func (p *planner) someRecord(i int32) *agenda.Record {
 			r.UntilMs = r.DueMs + r.EveryMs*int64(p.rng.IntN(4))
 		}
 	}
+	if r.Cron != "" && r.ID != "" && p.values%2 == 0 { // One job is declared again and again.
+		r.ID, r.Cron, r.Zone, r.Count = fmt.Sprint("job of ", i), agendaCrons[0], "", 4
+	}
 	return r
 }
 

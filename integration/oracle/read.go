@@ -14,7 +14,6 @@ const (
 	headerCreatedAt    = "chronos-created-at"
 	headerPosition     = "chronos-position"
 	prefixControl      = "chronos-schedule-"
-	headerMessageID    = "chronos-message-id"
 )
 
 // Read hands over what a fetch from an offset of a partition returned. It returns the offset behind
@@ -155,7 +154,7 @@ func (o *Oracle) seeDelivery(p *partition, r *Record, s *shownRecord, marked boo
 // judgeDue checks what a delivery says of times, and returns when it was due.
 func (r *Record) judgeDue(s *shownRecord) (due int64, err error) {
 	kept := func(key string) bool {
-		return !strings.HasPrefix(key, prefixControl) && key != headerMessageID &&
+		return !strings.HasPrefix(key, prefixControl) &&
 			key != headerScheduledFor && key != headerCreatedAt && key != headerPosition
 	}
 	if err := r.compare(s, kept, 3); err != nil {

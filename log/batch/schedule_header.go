@@ -40,8 +40,8 @@ const (
 
 // IsControlHeader says whether a header of that name is an order to the server, in whatever
 // spelling: any chronos-schedule- header, known or not, the short names of two of them, and
-// chronos-message-id. Such headers are removed at delivery, so that a copy of the record is not
-// scheduled again.
+// chronos-message-id. All but the message id are removed at delivery, so that a copy of the record
+// is not scheduled again.
 func IsControlHeader(name []byte) bool {
 	_, isControl := classify(name)
 	return isControl

@@ -26,6 +26,8 @@ type ControlSummary struct {
 	// Named counts the records with a chronos-schedule-id, Cancels those with a
 	// chronos-schedule-cancel.
 	Named, Cancels int
+	// Recurring counts the headers that make a record recur.
+	Recurring int
 	// Doubtful is the first plain header whose name looks like a slip of a control header's, if
 	// there is one: its record does not wait, which its producer may have wanted.
 	Doubtful NameGuess
@@ -238,13 +240,15 @@ func (w *walker) headers(p []byte, at, index int) bool {
 	return at == len(p)
 }
 
-// name counts a control header that names a pending record.
+// name counts a control header that names a pending record, or makes it recur.
 func (w *walker) name(header []byte) {
 	switch w.names.kindOf(header) {
 	case kindID:
 		w.sum.Named++
 	case kindCancel:
 		w.sum.Cancels++
+	case kindCron, kindEvery:
+		w.sum.Recurring++
 	default:
 	}
 }

@@ -150,7 +150,7 @@ func validOrder(q *order) error {
 
 func validRelease(q *release) error { return validPlace(q.At) }
 
-// validFound checks the places that will be stored with a record.
+// validFound checks the places and times that will be stored with a record.
 func validFound(f *names.Found) (err error) {
 	if f == nil {
 		return nil
@@ -159,6 +159,13 @@ func validFound(f *names.Found) (err error) {
 		for _, places := range byID {
 			for _, at := range places {
 				err = cmp.Or(err, validPlace(at))
+			}
+		}
+	}
+	if f.Continued != nil {
+		for _, jobs := range f.Continued.Jobs {
+			for _, job := range jobs {
+				err = cmp.Or(err, job.Check())
 			}
 		}
 	}

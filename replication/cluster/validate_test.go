@@ -99,6 +99,8 @@ func TestPlacesAndCommandsOfOtherGroupsAreChecked(t *testing.T) {
 		releaseVerb.CheckQuestion(&release{At: bad[0]}),
 		lookVerb.CheckAnswer(&names.Found{Elsewhere: map[int][]staging.Elsewhere{0: bad}}),
 		lookVerb.CheckAnswer(&names.Found{InTxn: map[int][]staging.Elsewhere{0: bad}}),
+		lookVerb.CheckAnswer(&names.Found{Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Left: -1}}}}}),
+		lookVerb.CheckAnswer(&names.Found{Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Cron: "x"}}}}}),
 		lookVerb.CheckAnswer(&names.Found{Unasked: []int32{-1}}),
 	} {
 		if err == nil {

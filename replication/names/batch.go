@@ -17,6 +17,9 @@ type Batch struct {
 	InTxn   map[string][]staging.Elsewhere
 	Idle    []string // cancelled ids under which nothing waits
 	Unasked []int32  // partitions that are offline
+	// Declarations is nil unless a record recurs. Running has the jobs that they continue.
+	Declarations staging.Declarations
+	Running      map[string]staging.Running
 }
 
 // All returns the ids that are taken or cancelled.
@@ -27,14 +30,21 @@ func (n *Batch) All() []string {
 	return append(n.Taken[:len(n.Taken):len(n.Taken)], n.Cancelled...)
 }
 
-// OfRecords reads which ids the records of a batch take and cancel.
-func OfRecords(r *batch.Reader, cfg *metadata.TopicConfig) (n Batch, err error) {
+// OfRecords reads which ids the records of a batch take and cancel. recurs says that one of the
+// records recurs.
+func OfRecords(r *batch.Reader, cfg *metadata.TopicConfig, recurs bool) (n Batch, err error) {
+	if recurs {
+		n.Declarations = staging.Declarations{}
+	}
 	for {
 		rec, ok, err := r.Next()
 		if err != nil || !ok {
 			return n, err
 		}
 		control, _, err := batch.ParseControl(rec, validator.ControlNames(cfg))
+		if err == nil && recurs {
+			err = n.Declarations.Add(rec, &control, cfg.ScheduleHeaderTs)
+		}
 		if err != nil {
 			return n, &batch.RecordError{Index: r.Index(), Err: err}
 		}
@@ -48,7 +58,7 @@ func OfRecords(r *batch.Reader, cfg *metadata.TopicConfig) (n Batch, err error) 
 }
 
 // OfStaged reads them from a staged batch.
-func OfStaged(b batch.Batch) (n Batch, err error) {
+func OfStaged(b batch.Batch, recurs bool) (n Batch, err error) {
 	err = staging.EachName(b, func(id []byte, cancels bool) {
 		if cancels {
 			n.Cancelled = append(n.Cancelled, string(id))
@@ -56,6 +66,9 @@ func OfStaged(b batch.Batch) (n Batch, err error) {
 			n.Taken = append(n.Taken, string(id))
 		}
 	})
+	if err == nil && recurs {
+		n.Declarations, err = staging.DeclarationsOf(b)
+	}
 	return n, err
 }
 

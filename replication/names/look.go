@@ -35,6 +35,8 @@ type Look struct {
 	Header                       []byte // of the batch
 	IsTxnStaged                  bool
 	Taken, Cancelled, MessageIDs IDs
+	// Declared is asked in place of the names. An older broker ignores it.
+	Declared *Declared `json:",omitempty"`
 }
 
 // Found answers it. Its maps go by the index in Taken and Cancelled, one behind the other.
@@ -42,6 +44,7 @@ type Found struct {
 	Elsewhere, InTxn map[int][]staging.Elsewhere `json:",omitempty"`
 	Duplicates       []int                       `json:",omitempty"` // indexes in MessageIDs
 	Unasked          []int32                     `json:",omitempty"`
+	Continued        *Continued                  `json:",omitempty"`
 }
 
 // IDs are ids in a message. They may have any bytes, which a JSON string cannot.

@@ -70,16 +70,20 @@ func (p *Partition) lockEverywhere(
 func (p *Partition) lookAbroad(
 	ctx context.Context, b batch.Batch, how *produced, manner names.Manner,
 ) ([]*names.Found, error) {
-	a := p.siblings.abroad.Load()
-	if a == nil {
-		return nil, nil
-	}
 	l := &names.Look{
 		Manner: manner, Header: b[:batch.HeaderBytes], IsTxnStaged: how.txnStaged,
 		Taken: how.names.Taken, Cancelled: how.names.Cancelled,
 	}
 	if how.ids != nil {
 		l.MessageIDs = how.ids.IDs()
+	}
+	return p.sendLook(ctx, l)
+}
+
+func (p *Partition) sendLook(ctx context.Context, l *names.Look) ([]*names.Found, error) {
+	a := p.siblings.abroad.Load()
+	if a == nil {
+		return nil, nil
 	}
 	found, err := (*a).Look(ctx, l)
 	if err == nil || errors.Is(err, names.ErrBusy) || errors.Is(err, ErrMessageIDClaimed) {
@@ -138,6 +142,13 @@ func (n *Siblings) Answer(ctx context.Context, l *names.Look, mayWait bool) (*na
 		}
 	}
 	confirmation := first.p.group.Confirm()
+	if l.Declared != nil {
+		continued, err := respondToDeclared(ctx, parts, l.Declared)
+		if err != nil {
+			return nil, err
+		}
+		return &names.Found{Continued: continued}, first.await(ctx, confirmation)
+	}
 	how := &produced{cfg: first.p.config.Load(), txnStaged: l.IsTxnStaged}
 	how.names.Taken, how.names.Cancelled = l.Taken, l.Cancelled
 	if len(l.MessageIDs) > 0 {

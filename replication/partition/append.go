@@ -345,6 +345,7 @@ func (p *Partition) stageLocked(
 		QuotedIDs:     p.stage.Load().schedule.HasQuotedIDs(),
 		Transactional: how.txnStaged,
 		Elsewhere:     names.PlacesOf(how.names.Elsewhere),
+		Running:       how.names.Running,
 		Parted:        true,
 		ShowDue:       how.showDue && !p.stage.Load().schedule.IsPaused(),
 	}

@@ -50,7 +50,8 @@ func Open(node *Node, spec Spec) (*Partition, error) {
 	p := &Partition{
 		topic: spec.Topic, index: spec.Index, number: spec.Meta.Number,
 		dir: spec.Dir, node: node, ended: make(chan struct{}), siblings: spec.Siblings,
-		group: spec.Group,
+		declaring: make(chan struct{}, 1),
+		group:     spec.Group,
 	}
 	p.epoch.Store(int32(spec.Meta.LeaderEpoch))
 	p.leads.Store(!p.isReplica())

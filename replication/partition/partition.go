@@ -63,6 +63,7 @@ type Partition struct {
 	watchers   progress.Watchers
 	closed     atomic.Bool   // mu.closed is set
 	ended      chan struct{} // closed when closed is set
+	declaring  chan struct{} // has an element while a batch declares recurring jobs
 	traffic    traffic
 	// putOffFor is the last mark of the clock's steps for which PutOff has succeeded.
 	putOffFor atomic.Int64

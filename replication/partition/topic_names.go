@@ -14,10 +14,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// lockNames looks into the other partitions of the topic for what a batch names, and keeps them
+// lockAndLookUp looks into the other partitions of the topic for what a batch names, and keeps them
 // from accepting its names until release is called. It may wait, and read the disk: the caller
 // holds no lock and no memory that another batch could wait for.
-func (p *Partition) lockNames(
+func (p *Partition) lockAndLookUp(
 	ctx context.Context, b batch.Batch, how *produced,
 ) (release func(), err error) {
 	release = func() {}

@@ -121,17 +121,18 @@ func (p *Partition) releaseNamed(
 		return r, nil, p.readError(err)
 	}
 	others := p.siblings.all()
-	if others == nil || len(r.info.IDs) == 0 {
+	if others == nil && !r.info.Recurs || len(r.info.IDs) == 0 {
 		return r, func() {}, nil
 	}
 	how := &produced{}
-	if how.names, err = names.OfStaged(r.batch); err != nil {
+	if how.names, err = names.OfStaged(r.batch, r.info.Recurs); err != nil {
 		return r, nil, p.readError(err)
 	}
 	if unlock, err = p.lockNames(context.Background(), r.batch, how); err != nil {
 		return r, nil, err
 	}
-	if c.Elsewhere = names.PlacesOf(how.names.Elsewhere); c.Elsewhere != nil {
+	c.Elsewhere, c.Running = names.PlacesOf(how.names.Elsewhere), how.names.Running
+	if c.Elsewhere != nil || len(c.Running) > 0 {
 		if r, err = releaseOf(p.logOf(progress.Staging), base, c); err != nil {
 			unlock()
 			return r, nil, p.readError(err)

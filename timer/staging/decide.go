@@ -43,12 +43,15 @@ func decide(rec batch.Record, src batch.Batch, p *Plan) (Decision, error) {
 		d.Action = ActionCancel
 		return d, d.setTerms(termsFrom(&control, p.Elsewhere))
 	}
-	if err := control.Check(p.Now); err != nil {
-		return d, err
-	}
 	terms := termsFrom(&control, p.Elsewhere)
 	if p.Names.Ts != "" && control.HasTs {
 		terms.TimeHeader = []byte(p.Names.Ts)
+	}
+	if job, ok := p.Running[string(control.ID)]; ok {
+		return d, d.continueJob(job, &terms)
+	}
+	if err := control.Check(p.Now); err != nil {
+		return d, err
 	}
 	if d.Due, err = firstDue(&control, &terms.Recur, p.Now); err != nil {
 		return d, err

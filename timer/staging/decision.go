@@ -27,7 +27,8 @@ const (
 	// ActionCancel: drop the pending record of the id in Terms.Cancel; the record itself is never
 	// shown.
 	ActionCancel Action = 1
-	// ActionDrop: its message id came before. The record is never shown and has no effect.
+	// ActionDrop: its message id came before, or it declares a pending job again without a change.
+	// The record is never shown and has no effect.
 	ActionDrop Action = 2
 )
 
@@ -64,6 +65,7 @@ type Decision struct {
 	Timestamp UnixMs // the producer's timestamp, or Appended where the topic asks for that
 	terms     []byte // encoded Terms; empty: none
 	id        []byte // that it takes or cancels; only while it is made
+	unchanged bool   // it is dropped as an unchanged declaration; only while it is made
 }
 
 // setTerms adds the terms to a decision that is made.

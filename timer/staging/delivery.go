@@ -100,7 +100,7 @@ func (d *DeliveryBuilder) headers(
 	if err != nil {
 		return nil, 0, err
 	}
-	accepted := !control && terms.MessageID != nil // What is scheduled loses its message id.
+	accepted := terms.MessageID != nil
 	err = r.EachHeader(func(key, value []byte) bool {
 		if left == 0 {
 			return false
@@ -118,14 +118,14 @@ func (d *DeliveryBuilder) headers(
 	if err != nil {
 		return nil, 0, err
 	}
+	if accepted {
+		out = batch.AppendAccepted(out, r.Headers, terms.MessageID)
+		count++
+	}
 	if control {
 		out = appendNumberHeader(out, batch.HeaderScheduledFor, int64(dec.Due))
 		out = appendNumberHeader(out, batch.HeaderCreatedAt, int64(dec.Timestamp))
 		count += 2
-	}
-	if accepted {
-		out = batch.AppendAccepted(out, r.Headers, terms.MessageID)
-		count++
 	}
 	var text [48]byte
 	out = appendText(out, batch.HeaderPosition)
@@ -139,7 +139,9 @@ func dropHeader(key []byte, control bool) bool {
 	if !control {
 		return string(key) == batch.HeaderPosition
 	}
-	return batch.IsControlHeader(key) || batch.IsServerHeader(key)
+	// A message id stays, and so does the header that marks it as a forwarded one.
+	return batch.ControlNames{NoMessageIDs: true}.Match(key) ||
+		batch.IsServerHeader(key) && !batch.IsAcceptedHeader(key)
 }
 
 func appendNumberHeader(dst []byte, key string, n int64) []byte {

@@ -80,7 +80,7 @@ func TestDeliveredRecord(t *testing.T) {
 	}
 	want := []readRecord{
 		{Key: "k", Value: "v", Timestamp: due + 3, Headers: []string{
-			"before=1", "Chronos-Scheduled-For=own", "after=2", "null=<null>",
+			"before=1", "Chronos-Message-Id=m", "Chronos-Scheduled-For=own", "after=2", "null=<null>",
 			fmt.Sprintf("chronos-scheduled-for=%d", due),
 			fmt.Sprintf("chronos-created-at=%d", testNow-777),
 			"chronos-position=56.1234.0",

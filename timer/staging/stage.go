@@ -27,6 +27,8 @@ type Plan struct {
 	// Elsewhere says in which other partitions of the topic a record may wait under an id. nil: there
 	// are no others.
 	Elsewhere func(id string) []Elsewhere
+	// Running has the pending jobs that the batch declares again, by id.
+	Running map[string]Running
 	// QuotedIDs is that of the schedule: Schedule.HasQuotedIDs.
 	QuotedIDs bool
 	// Line is the number of the clock.Line that Now is on: if it is not 0, due times that are counted
@@ -50,6 +52,8 @@ type Info struct {
 	// Cancels are the records that cancel another, Duplicates those whose message id came before.
 	// Neither is ever shown.
 	Cancels, Duplicates int
+	Unchanged           int    // declarations that leave a pending job as it is
+	Recurs              bool   // a record recurs; only Release sets it
 	Doubted             int    // records whose due time may have to be put off
 	Plain               int    // those that go to the partition log at once
 	MaxDue              UnixMs // latest due time
@@ -63,7 +67,9 @@ type Info struct {
 }
 
 // Waits returns how many records wait for their time, or for the end of their transaction.
-func (i *Info) Waits() int64 { return int64(i.Count - i.Cancels - i.Duplicates - i.Plain) }
+func (i *Info) Waits() int64 {
+	return int64(i.Count - i.Cancels - i.Duplicates - i.Unchanged - i.Plain)
+}
 
 // Stage appends to dst the staged batch that src becomes: the same records, not compressed, each
 // with the decision about it as its last header. Producer, sequence, timestamps and count are kept.
@@ -164,6 +170,8 @@ func (i *Info) name(d *Decision, p *Plan) {
 	switch {
 	case d.Action == ActionCancel:
 		i.Cancels++
+	case d.unchanged:
+		i.Unchanged++
 	case d.Action == ActionDrop:
 		i.Duplicates++
 	case d.id != nil && p.WantNames:

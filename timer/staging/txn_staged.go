@@ -59,6 +59,7 @@ type Commit struct {
 	// Late puts off what was counted while the clock was off; nil: nothing was.
 	Late      Lateness
 	Elsewhere func(id string) []Elsewhere // that of Plan
+	Running   map[string]Running          // that of Plan
 }
 
 // Release appends to dst the staged batch that a txn-staged one becomes when its transaction
@@ -80,8 +81,8 @@ func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, er
 		if err != nil {
 			return nil, info, err
 		}
-		rec.Headers.Count-- // the decision that was made when it was sent
-		rec.Headers.Bytes = rec.Headers.Bytes[:len(rec.Headers.Bytes)-d.headerBytes()]
+		rec = withoutDecision(rec, &d)
+		info.Recurs = info.Recurs || e.Flags.Has(entry.Recurs)
 		rec.OffsetDelta = int32(info.Count)
 		if err := info.released(&d, &c); err != nil {
 			return nil, info, err
@@ -106,6 +107,11 @@ func (i *Info) released(d *Decision, c *Commit) error {
 		d.countedOn(c.Line) // as if it had been sent now, with what is left of the delay
 	}
 	d.Appended, d.Due = c.Now, max(d.Due, c.Now)
+	if job, ok := c.Running[string(terms.ID)]; ok {
+		if err := d.continueJob(job, &terms); err != nil {
+			return err
+		}
+	}
 	i.doubt(d)
 	terms.Elsewhere = nil // Those of a txn-staged record are done with: see EarlierInTxn.
 	if terms.lookElsewhere(c.Elsewhere); len(terms.Elsewhere) > 0 || d.endsElsewhere() {

@@ -1,0 +1,54 @@
+package integration
+
+import (
+	"encoding/json"
+	"fmt"
+	"os/exec"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+func TestJobIsDeclaredAgainAtEachBroker(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	d := newShareDesk(t, c.Brokers)
+	binary, err := harness.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	declare := func(partition int32, value string) (job httpapi.Schedule) {
+		err := d.client.ProduceSync(testContext(t), &kgo.Record{
+			Topic: d.topic, Partition: partition, Value: []byte(value), Headers: []kgo.RecordHeader{
+				{Key: "chronos-schedule-every", Value: []byte("1h")}, {Key: "chronos-schedule-id", Value: []byte("job")},
+			},
+		}).FirstErr()
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = harness.Eventually(time.Minute, func() error { // A leader may be moving.
+			out, err := exec.CommandContext(testContext(t), binary, "schedule", "list", "--topic", d.topic, "--id=job",
+				"-o=json", "--http", c.Broker(1).HTTPAddr()).Output()
+			if err != nil {
+				return err
+			}
+			return json.Unmarshal(out, &job) // This fails unless exactly one job is listed.
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return job
+	}
+	first := declare(2, "first")
+	for i := range int32(3) {
+		changed := declare(i, fmt.Sprint(i))
+		same := declare((i+1)%3, fmt.Sprint(i))
+		if changed.DueMs != first.DueMs || same.Partition != i || same.Position != changed.Position {
+			t.Errorf("first %+v, then changed %+v, then the same %+v", first, changed, same)
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package replication
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
+)
+
+const everyMinute = "chronos-schedule-every=1m"
+
+// job returns the one pending record of the topic.
+func (n *node) job() pending.Record {
+	n.t.Helper()
+	all := n.list(pending.Filter{Topic: n.topic.Name, Partition: -1}, 10)
+	if len(all) != 1 {
+		n.t.Fatalf("%d records are pending, want 1", len(all))
+	}
+	return all[0]
+}
+
+func TestRedeclaredJobKeepsItsTimesAndItsCount(t *testing.T) {
+	const day = 24 * time.Hour
+	for rule, period := range map[string]time.Duration{
+		everyMinute:                       time.Minute,
+		"chronos-schedule-cron=* * * * *": time.Minute,
+		"chronos-schedule-every=P1D;chronos-schedule-tz=Asia/Tokyo": day,
+		everyMinute + ";chronos-schedule-ts=2001-01-01T00:00:07Z":   time.Minute,
+	} {
+		for _, partitions := range []int32{1, 3} {
+			t.Run(fmt.Sprint(rule, " ", partitions), func(t *testing.T) {
+				headers := append(strings.Split(rule, ";"), named, "chronos-schedule-count=4")
+				once, n := startWide(t, 1), startWide(t, partitions)
+				once.sentTo(0, "once", headers...)
+				for i := int32(0); len(once.all()) < 4; i++ {
+					n.sentTo(i%partitions, fmt.Sprint("version ", i), headers...)
+					before := n.job()
+					n.sentTo((i+1)%partitions, fmt.Sprint("version ", i), headers...)
+					n.restart()
+					n.idle()
+					if job := n.job(); job.Position != before.Position || job.Due != once.job().Due {
+						t.Fatalf("deployment %d: %+v, want position %v and due time %d", i, job, before.Position, once.job().Due)
+					}
+					once.pass(period * 2 / 5)
+					n.pass(period * 2 / 5)
+				}
+				if n.pass(period); len(n.all()) != 4 || n.Metrics().Pending != 0 {
+					t.Errorf("the runs are %q, and %d records are pending", n.all(), n.Metrics().Pending)
+				}
+			})
+		}
+	}
+}
+
+func TestChangedRecurrenceStartsAfresh(t *testing.T) {
+	for _, header := range []string{inAMinute, "chronos-schedule-count=9", "chronos-schedule-until=2100-01-01T00:00:00Z"} {
+		n := startWide(t, 2)
+		n.sentTo(0, "job", everyMinute, named)
+		want := n.job().Due.Add(time.Second)
+		n.pass(time.Second)
+		if n.sentTo(1, "job", everyMinute, named, header); n.job().Due != want {
+			t.Errorf("with %s the job is due at %d, want %d", header, n.job().Due, want)
+		}
+	}
+}
+
+func TestDeclarationAfterAnUnacknowledgedCancelIsKept(t *testing.T) {
+	for i := range int32(9) {
+		n := startWide(t, 3)
+		n.sentTo(0, "job", everyMinute, named)
+		n.sendTo(i/3, "", cancel)
+		n.sentTo(i%3, "job", everyMinute, named)
+		n.pass(time.Minute)
+		n.wantAll("job")
+	}
+}
+
+func TestOverdueRunIsTakenOverOnce(t *testing.T) {
+	for index := range int32(2) {
+		n := startWide(t, 2)
+		n.sentTo(0, "old", everyMinute, named)
+		want := n.job().Due.Add(time.Minute)
+		n.clock.Advance(70 * time.Second)
+		n.sentTo(index, "new", everyMinute, named)
+		n.restart()
+		n.idle()
+		if n.wantAll("new"); n.job().Due != want {
+			t.Errorf("the next run is at %d, want %d", n.job().Due, want)
+		}
+	}
+}
+
+func TestHeldRunIsDeliveredIfNothingTakesItOver(t *testing.T) {
+	n := startWide(t, 1)
+	n.sentTo(0, "old", everyMinute, named, known)
+	n.pass(59 * time.Second)
+	n.sentTo(0, "duplicate", everyMinute, named, known)
+	n.pass(time.Second)
+	n.wantAll()
+	n.pass(5 * time.Second)
+	n.wantAll("old")
+}
+
+func TestTransactionDeclaresAtItsCommit(t *testing.T) {
+	job := []string{batch.HeaderScheduleEvery, "1m", batch.HeaderScheduleID, "job"}
+	for _, partitions := range []int32{1, 2} {
+		n := startWide(t, partitions)
+		sequences := map[int32]batch.Sequence{}
+		commit := func(index int32, records ...[]batch.Header) pending.Record {
+			n.pass(time.Second)
+			n.sendInTxn(index, n.headed(5, sequences[index], records...))
+			sequences[index] += batch.Sequence(len(records))
+			n.commitIn(int(index))
+			n.idle()
+			return n.job()
+		}
+		first := commit(0, headers(job...))
+		if got := commit(partitions-1, headers(job...)); got.Due != first.Due || got.Partition != 0 {
+			t.Errorf("declared again: %+v, want %+v", got, first)
+		}
+		if got := commit(partitions-1, headers(job...), headers(append(job, "trace", "2")...)); got.Due != first.Due {
+			t.Errorf("with a new header it is due at %d, want %d", got.Due, first.Due)
+		}
+		if got := commit(0, headers(batch.HeaderScheduleCancel, "job"), headers(job...)); got.Due <= first.Due {
+			t.Errorf("after a cancellation it is still due at %d", got.Due)
+		}
+	}
+}
+
+func (n *node) sendInTxn(index int32, b batch.Batch) {
+	n.t.Helper()
+	if _, err := n.at(index).Append(n.t.Context(), b, partition.AppendOptions{Transactional: true}); err != nil {
+		n.t.Fatal(err)
+	}
+	n.idle()
+}
+
+func TestScheduledRecordKeepsItsMessageID(t *testing.T) {
+	n := startWide(t, 1)
+	delivered := func() (all [][]string) {
+		n.eachRecord(n.at(0), func(r batch.Record) {
+			var ids []string
+			_ = r.EachHeader(func(name, value []byte) bool {
+				if strings.HasPrefix(string(name), "chronos-message-") {
+					ids = append(ids, string(name)+"="+string(value))
+				}
+				return true
+			})
+			all = append(all, ids)
+		})
+		return all
+	}
+	n.sentTo(0, "run", everyMinute, known)
+	n.pass(time.Minute)
+	n.restart()
+	first := delivered()[0]
+	n.sentTo(0, "forwarded", first...)
+	n.sentTo(0, "forwarded for later", append(slices.Clone(first), inAMinute)...)
+	n.sentTo(0, "duplicate", known)
+	n.pass(time.Minute)
+	n.wantAll("forwarded", "forwarded for later", "run", "run")
+	for _, ids := range delivered() {
+		if len(ids) != 2 || ids[0] != known || !slices.Equal(ids, first) {
+			t.Errorf("a record has %q, want the id and its accepted header", ids)
+		}
+	}
+}

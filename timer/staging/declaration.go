@@ -1,0 +1,173 @@
+package staging
+
+import (
+	"crypto/sha256"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/recur"
+)
+
+// Declaration describes a recurring record that has an id, as its producer sent it. Brokers
+// exchange it as JSON. DESIGN.md explains what happens when a job is declared again.
+type Declaration struct {
+	// Rule is a digest of the interval or cron, the zone, the count and the end.
+	Rule string `json:"rule"`
+	// First is the time of chronos-schedule-ts, or entry.Never.
+	First UnixMs `json:"first"`
+	// Content is a digest of the key, the value and the headers that are delivered. It is empty if a
+	// batch declares the id with different contents.
+	Content string `json:"content"`
+}
+
+// Continues reports whether d keeps the times of an earlier declaration.
+func (d Declaration) Continues(earlier Declaration) bool {
+	return d.Rule == earlier.Rule && (d.First == entry.Never || d.First == earlier.First)
+}
+
+func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Declaration, error) {
+	rule := fmt.Appendf(nil, "%d %q %q %d %t %d", c.Every, c.Cron, c.Tz, c.Count, c.HasUntil, c.Until)
+	d := Declaration{Rule: fmt.Sprintf("%x", sha256.Sum256(rule)), First: entry.Never}
+	if c.HasTs {
+		d.First = c.Due
+	}
+	content := sha256.New()
+	add := func(key, value []byte) {
+		for _, p := range [...][]byte{key, value} {
+			content.Write(fmt.Appendf(nil, "%t %d ", p == nil, len(p)))
+			content.Write(p)
+		}
+	}
+	add(rec.Key, rec.Value)
+	err := rec.EachHeader(func(name, value []byte) bool {
+		if !dropHeader(name, true) && (timeHeader == "" || string(name) != timeHeader) {
+			add(name, value)
+		}
+		return true
+	})
+	d.Content = fmt.Sprintf("%x", content.Sum(nil))
+	return d, err
+}
+
+// Declaration returns the declaration of a staged recurring record, whose terms are given.
+func (r *Record) Declaration(terms *Terms) (Declaration, error) {
+	rec := withoutDecision(r.Record, &r.Decision)
+	c, _, err := batch.ParseControl(rec, terms.controlNames())
+	if err != nil {
+		return Declaration{}, err
+	}
+	return declarationOf(rec, &c, string(terms.TimeHeader))
+}
+
+// controlNames are the names under which the record's schedule headers were read.
+func (t *Terms) controlNames() batch.ControlNames {
+	return batch.ControlNames{Ts: string(t.TimeHeader), NoMessageIDs: true}
+}
+
+// withoutDecision returns a staged record as its producer sent it.
+func withoutDecision(rec batch.Record, d *Decision) batch.Record {
+	rec.Headers.Count--
+	rec.Headers.Bytes = rec.Headers.Bytes[:len(rec.Headers.Bytes)-d.headerBytes()]
+	return rec
+}
+
+// Declarations has the declarations of one batch by id. An id has the zero Declaration if the batch
+// ends the job that runs under it: by a cancellation, a delay, or records with different rules.
+type Declarations map[string]Declaration
+
+// Add takes the next record of the batch.
+func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader string) error {
+	switch {
+	case c.Cancel != nil:
+		all[string(c.Cancel)] = Declaration{}
+	case c.ID == nil:
+	case !c.Recurs() || c.HasDelay:
+		all[string(c.ID)] = Declaration{}
+	default:
+		d, err := declarationOf(rec, c, timeHeader)
+		if err != nil {
+			return err
+		}
+		if before, ok := all[string(c.ID)]; ok && (d.Rule != before.Rule || d.First != before.First) {
+			d = Declaration{}
+		} else if ok && d.Content != before.Content {
+			d.Content = ""
+		}
+		all[string(c.ID)] = d
+	}
+	return nil
+}
+
+// DeclarationsOf returns the declarations of a staged batch.
+func DeclarationsOf(b batch.Batch) (Declarations, error) {
+	all := Declarations{}
+	for w := Walk(b); ; {
+		e, d, ok, err := w.Next()
+		if err != nil || !ok {
+			return all, err
+		}
+		terms, err := d.Terms()
+		if err != nil {
+			return nil, err
+		}
+		rec, _, err := batch.ParseRecord(b[e.At : e.At+e.Length])
+		if err != nil {
+			return nil, err
+		}
+		rec = withoutDecision(rec, &d)
+		c := batch.Control{ID: terms.ID, Cancel: terms.Cancel}
+		if e.Flags.Has(entry.Recurs) {
+			// A record with headers that only an earlier version accepted just replaces the job.
+			if parsed, _, err := batch.ParseControl(rec, terms.controlNames()); err == nil {
+				c = parsed
+			}
+		}
+		if err := all.Add(rec, &c, string(terms.TimeHeader)); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// Running is the state of the pending job that a declaration continues. Brokers exchange it as
+// JSON.
+type Running struct {
+	// IsSame says that the content is unchanged too. The other fields are then unset.
+	IsSame bool `json:"same,omitempty"`
+	// Due is the time of the next run.
+	Due UnixMs `json:"due,omitempty"`
+	// Left is the number of remaining runs, or 0 if there is no count.
+	Left int32 `json:"left,omitempty"`
+	// Cron and Tz are those of the Recurrence, where an interval of calendar days has its origin.
+	Cron string `json:"cron,omitempty"`
+	Tz   string `json:"tz,omitempty"`
+}
+
+// Check validates a Running that another broker has sent.
+func (r Running) Check() error {
+	if r.Left < 0 || r.Due < 0 || r.Due == entry.Never || len(r.Cron)+len(r.Tz) > termTextMax {
+		return fmt.Errorf("a recurring job is out of range: due at %d, %d runs left", r.Due, r.Left)
+	}
+	if r.Cron == "" {
+		return nil
+	}
+	_, err := recur.Parse(r.Cron, r.Tz)
+	return err
+}
+
+// continueJob turns the decision and the terms of a declaration into those that continue a job.
+func (d *Decision) continueJob(job Running, terms *Terms) error {
+	d.Flags &^= flagsLine
+	if job.IsSame {
+		messageID := terms.MessageID
+		*terms = noTerms
+		terms.MessageID = messageID
+		d.Action, d.Due, d.terms, d.unchanged = ActionDrop, d.Appended, nil, true
+		return d.setTerms(*terms)
+	}
+	d.Due, terms.Recur.Count = job.Due, job.Left
+	if job.Cron != "" {
+		terms.Recur.Cron, terms.Recur.Tz, terms.Recur.Every = job.Cron, job.Tz, 0
+	}
+	return d.setTerms(*terms)
+}
