@@ -3,6 +3,7 @@ package shares
 import (
 	"cmp"
 	"fmt"
+	"math"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/share"
@@ -24,6 +25,12 @@ func validQuestion[Q any](q *question[Q]) (err error) {
 	case *[]groups.ShareStart:
 		for _, s := range *q {
 			err = cmp.Or(err, validStart(s.Partition, s.Offset))
+		}
+	case *[]visit:
+		for _, v := range *q {
+			if v.Group == "" || len(v.Group) > math.MaxInt16 {
+				return fmt.Errorf("%w: it has %d bytes", groups.ErrInvalidGroupID, len(v.Group))
+			}
 		}
 	case *redrivenQuestion:
 		err = cmp.Or(metadata.ValidTopicName(q.Topic), validStart(q.Partition, q.Next))

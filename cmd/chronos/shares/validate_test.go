@@ -18,6 +18,8 @@ func TestRequestsThatCouldNotBeLoadedAgainAreRefused(t *testing.T) {
 		!refuses(exchangeCall, &share.Exchange{Claims: []share.Claim{{}}}),
 		refuses(resetCall, &[]groups.ShareStart{{Offset: -1}}),
 		refuses(resetCall, &[]groups.ShareStart{{Partition: share.Partition{Index: -1}}}),
+		refuses(visitCall, &[]visit{{}}),
+		!refuses(visitCall, &[]visit{{Group: "g"}}),
 		refuses(redrivenCall, &redrivenQuestion{}),
 		!refuses(redrivenCall, &redrivenQuestion{Topic: "letters"}),
 	} {
