@@ -20,10 +20,8 @@ func (Shares) Begin(*dispatch.Request) (*dispatch.Call, error) {
 	return nil, dispatch.ErrSessionLimit
 }
 
-// Offsets implements api.Shares: no leader answers.
-func (Shares) Offsets(context.Context, []share.Partition, int64) map[share.Partition]batch.Offset {
-	return nil
-}
+// Lags implements api.Shares. No leader responds.
+func (Shares) Lags(context.Context, string, *share.Description) []groups.ShareLag { return nil }
 
 // ShareHeartbeat implements api.Groups: every member is in epoch 1, with partition 0 of Topic.
 func (g *Groups) ShareHeartbeat(
