@@ -66,6 +66,11 @@ func (p *Partition) Append(
 	if err := p.checkRecords(raw, &how); err != nil {
 		return nil, err
 	}
+	if how.kind == progress.Staging {
+		if err := p.node.Validator.AwaitStaging(ctx, &how.limits); err != nil {
+			return nil, err
+		}
+	}
 	if err := p.reportStaging(raw, &how); err != nil {
 		return nil, err
 	}

@@ -11,23 +11,49 @@ import (
 const (
 	// delayFactor keeps all charged batches together at about a quarter of one core.
 	delayFactor = 4
+	// stagedByteCost stands for the later work on a scheduled byte: it is stored, read and delivered.
+	stagedByteCost = 5 * time.Nanosecond
 	// delayMax is well below the request timeouts of clients, which would send the batch again.
 	delayMax = 5 * time.Second
 )
 
 // cost is the time that has been spent on a charged batch, without the waits for a slot.
-type cost struct{ spent time.Duration }
+type cost struct {
+	spent     time.Duration
+	isStaging bool // the batch has the turn that AwaitStaging gives
+}
 
 // delay returns how long the sender waits while so many batches are charged, this one included.
 func (c *cost) delay(charged int64) time.Duration {
 	return min(c.spent*time.Duration(delayFactor*charged-1), delayMax)
 }
 
+// AwaitStaging makes charged batches take turns at the staging logs, which store them uncompressed.
+// A turn lasts until Charge returns, so that one batch can leave memory before the next arrives.
+func (v *Validator) AwaitStaging(ctx context.Context, limits *Limits) error {
+	if limits.cost == nil {
+		return nil
+	}
+	select {
+	case v.staging <- struct{}{}:
+		limits.cost.isStaging = true
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // Charge delays the sender of a batch that has exceeded its allowance, whether the batch was
 // accepted or not. It returns early when ctx ends or quit is closed. The caller holds no lock.
 func (v *Validator) Charge(ctx context.Context, limits *Limits, quit <-chan struct{}) {
+	if limits.cost != nil && limits.cost.isStaging {
+		defer func() { <-v.staging }()
+	}
 	if limits.cost == nil || limits.cost.spent <= 0 {
 		return
+	}
+	if limits.cost.isStaging {
+		limits.cost.spent += time.Duration(limits.Holds) * stagedByteCost
 	}
 	timer := v.clock.NewTimer(limits.cost.delay(v.charged.Add(1)))
 	defer v.charged.Add(-1)

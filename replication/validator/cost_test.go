@@ -1,6 +1,7 @@
 package validator
 
 import (
+	"context"
 	"sync"
 	"testing"
 	"time"
@@ -53,7 +54,7 @@ func TestSendersWaitByTheirCostAndTheirNumber(t *testing.T) {
 	v := New(now)
 	var senders sync.WaitGroup
 	for i, spent := range []time.Duration{time.Millisecond, time.Millisecond, time.Hour} {
-		senders.Go(func() { v.Charge(t.Context(), &Limits{cost: &cost{spent}}, nil) })
+		senders.Go(func() { v.Charge(t.Context(), &Limits{cost: &cost{spent: spent}}, nil) })
 		now.WaitArmed(i + 1)
 	}
 	began := now.Elapsed()
@@ -67,8 +68,23 @@ func TestSendersWaitByTheirCostAndTheirNumber(t *testing.T) {
 	senders.Wait()
 	quit := make(chan struct{})
 	close(quit)
-	v.Charge(t.Context(), &Limits{cost: &cost{time.Hour}}, quit)
+	v.Charge(t.Context(), &Limits{cost: &cost{spent: time.Hour}}, quit)
 	if n := v.charged.Load(); n != 0 {
 		t.Errorf("%d senders are still counted", n)
+	}
+}
+
+func TestChargedBatchesAreStagedInTurns(t *testing.T) {
+	v, first := New(clock.NewManual(time.Unix(0, 0))), &Limits{cost: new(cost)}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if v.AwaitStaging(t.Context(), first) != nil || v.AwaitStaging(ended, &Limits{}) != nil {
+		t.Fatal("the first charged batch, or an ordinary batch, had to wait")
+	}
+	if v.AwaitStaging(ended, &Limits{cost: new(cost)}) == nil {
+		t.Error("two charged batches are staged at once")
+	}
+	if v.Charge(ended, first, nil); len(v.staging) != 0 {
+		t.Error("the turn has not ended")
 	}
 }

@@ -27,6 +27,7 @@ type Validator struct {
 	clock   clock.Clock
 	usual   chan struct{}   // has an element for each slot in use
 	large   chan *largeSlot // the free slots
+	staging chan struct{}   // has an element while a charged batch is staged
 	charged atomic.Int64    // senders that wait in Charge
 }
 
@@ -34,9 +35,10 @@ type Validator struct {
 // them, and the other half is for those who send little.
 func New(c clock.Clock) *Validator {
 	v := &Validator{
-		clock: c,
-		usual: make(chan struct{}, inflatingMax),
-		large: make(chan *largeSlot, max(1, runtime.NumCPU()/2)),
+		clock:   c,
+		staging: make(chan struct{}, 1),
+		usual:   make(chan struct{}, inflatingMax),
+		large:   make(chan *largeSlot, max(1, runtime.NumCPU()/2)),
 	}
 	for range cap(v.large) {
 		v.large <- new(largeSlot)
