@@ -69,11 +69,13 @@ func TestManyRetriesBlockNoFreshJob(t *testing.T) {
 // TestAMillionRetries measures the memory of jobs that wait in one partition, and how late they are redelivered.
 func TestAMillionRetries(t *testing.T) {
 	if *retriesBackoff == 0 {
-		t.Skip("this is a measurement; run it with -retries.backoff 2m")
+		t.Skip("this is a measurement; run it with -retries.backoff 4m")
 	}
 	const jobs = 1_000_000
 	s := harness.Start(t, harness.Options{})
 	q := queueOfJobs(t, s.Addr(), jobs, *retriesBackoff)
+	s.Restart() // The buffers of the producer would hide the growth.
+	q.c = dial(t, s.Addr())
 	megabytes := func(of func(pid int) (int64, error)) int64 {
 		bytes, err := of(s.Process().Pid())
 		if err != nil {

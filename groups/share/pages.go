@@ -11,7 +11,7 @@ import (
 
 // pageSpans is the usual number of spans in a page. A page is split at twice that number, and is
 // merged with a neighbor below half of it.
-const pageSpans = 256
+const pageSpans = 128
 
 // page is consecutive spans of a State in their stored encoding, about eight bytes each. A page
 // never changes, so a state shares with its successor all pages that a change does not touch.
