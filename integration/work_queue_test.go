@@ -17,13 +17,20 @@ import (
 )
 
 func work(ctx context.Context, addr string, send func(to []byte) error) error {
-	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ShareGroup("mailer"), kgo.ConsumeTopics("mails"))
+	client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ShareGroup("mailer"), kgo.ConsumeTopics("mails"),
+		kgo.ShareMaxRecords(10), kgo.ShareMaxRecordsStrict(), // leave the other jobs to other workers
+		kgo.FetchMaxWait(200*time.Millisecond), // this mode asks the brokers in turn
+		kgo.ConnIdleTimeout(10*time.Minute),    // a connection that closes gives its jobs back
+	)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
 	for ctx.Err() == nil {
 		for job := range client.PollFetches(ctx).RecordsAll() {
+			if ctx.Err() != nil {
+				return nil // Close gives back the jobs that were not started.
+			}
 			if err := send(job.Value); err != nil {
 				job.Ack(kgo.AckRelease) // again after its backoff; kgo.AckReject gives up at once
 			} else {
