@@ -3,6 +3,8 @@ package sharers
 import (
 	"context"
 	"flag"
+	"fmt"
+	"os"
 	"os/exec"
 	"testing"
 	"time"
@@ -32,7 +34,14 @@ var serverFlags = []string{
 	"--group-share-delivery-count-limit", "10",
 }
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) {
+	if addrs := os.Getenv(workerVariable); addrs == "" {
+		harness.Main(m)
+	} else if err := runFranzWorker(addrs); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
 
 func needAll(t *testing.T) {
 	t.Helper()

@@ -4,6 +4,7 @@
 // By itself it runs franz-go and librdkafka against one broker; ../java has the newest Java client
 // and Kafka's tools. With -sharers.all, as `make clients` passes it, it adds the older Java
 // clients, and runs each library against three brokers that are killed in the middle of the work.
+// It also runs TestADayOfAQueue, whose length -sharers.day sets.
 //
 // It needs Python 3 with pip, and for Java a JDK and Maven. The tests fetch the libraries.
 package sharers

@@ -3,6 +3,7 @@ package sharers
 import (
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
@@ -11,10 +12,15 @@ import (
 // newestJava is the client that ../java/pom.xml builds with; its profile "older" has the others.
 const newestJava = "4.4.0"
 
-// TestJava runs the cases of Shares.java, and has the members of Sharer.java work on a queue.
-func TestJava(t *testing.T) {
-	needAll(t)
-	t.Parallel()
+// javaArguments returns the arguments of java that run a class with a version of the client.
+type javaArguments func(version, class string, args ...string) []string
+
+// maven keeps two builds from downloading into the same repository at once.
+var maven sync.Mutex
+
+func buildJava(t *testing.T) javaArguments {
+	maven.Lock()
+	defer maven.Unlock()
 	for _, tool := range []string{"java", "javac", "mvn"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			harness.Missing(t, "%v (Debian: apt-get install default-jdk-headless maven)", err)
@@ -22,7 +28,7 @@ func TestJava(t *testing.T) {
 	}
 	dir := t.TempDir()
 	run(t, "mvn", "-q", "-B", "-f", "../java", "-Polder", "-Doutput="+dir, "process-classes")
-	java := func(version, class string, args ...string) []string {
+	return func(version, class string, args ...string) []string {
 		path := dir + "/classes:" + dir + "/lib/*"
 		if version != newestJava {
 			path = dir + "/older/kafka-clients-" + version + ".jar:" + path
@@ -32,6 +38,13 @@ func TestJava(t *testing.T) {
 			"-cp", path, "com.chronosdb.clients." + class,
 		}, args...)
 	}
+}
+
+// TestJava runs the cases of Shares.java, and has the members of Sharer.java work on a queue.
+func TestJava(t *testing.T) {
+	needAll(t)
+	t.Parallel()
+	java := buildJava(t)
 	members := func(version string) program {
 		return func(t *testing.T, addrs string) *exec.Cmd {
 			return command(t, "java", java(version, "Sharer", addrs, queueName)...)

@@ -18,9 +18,11 @@ import (
 
 // newProducer returns a client that no death of a broker makes give up: a test has to know what became of its records.
 func newProducer(t *testing.T, addrs []string, more ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(more, kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic(queueName),
+	client, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(addrs...), kgo.DefaultProduceTopic(queueName),
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchMaxBytes(1024),
-		kgo.MetadataMinAge(100*time.Millisecond), kgo.Dialer(dialPatiently), kgo.AlwaysRetryEOF())...)
+		kgo.MetadataMinAge(100 * time.Millisecond), kgo.Dialer(dialPatiently), kgo.AlwaysRetryEOF(),
+	}, more...)...)
 	must(t, err)
 	t.Cleanup(client.Close)
 	return client

@@ -1,0 +1,276 @@
+package sharers
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+var dayLength = flag.Duration("sharers.day", 10*time.Second,
+	"least length of TestADayOfAQueue; its events repeat once for each full minute")
+
+const (
+	deadLetterTopic = "dlq." + queueName
+	deliveryLimit   = 5
+	// These make 200 jobs a second, half of what the four workers can do.
+	jobsPerBurst, burstInterval = 10, 50 * time.Millisecond
+	jobsPerFailingJob           = 100
+)
+
+// day is a queue in everyday operation.
+type day struct {
+	t        *testing.T
+	cluster  *harness.Cluster
+	java     javaArguments
+	producer *kgo.Client
+	workers  []*dayWorker
+	log      runLog
+
+	// While the traffic runs, its goroutine owns jobs and partitions.
+	stopTraffic func()
+	jobs        []string
+	partitions  int
+}
+
+// TestADayOfAQueue checks that everyday operation loses no job and dead-letters only the jobs that fail. It prints
+// how many jobs ran twice, and why.
+func TestADayOfAQueue(t *testing.T) {
+	needAll(t)
+	t.Parallel()
+	d := startDay(t)
+	events := []struct {
+		name string
+		run  func()
+	}{
+		{"an orderly deployment", func() { d.deploy(syscall.SIGTERM) }},
+		{"a rolling restart", d.restartBrokers},
+		{"the addition of a partition", func() { d.addPartition(); d.startTraffic() }},
+		{"a deployment that kills", func() { d.deploy(syscall.SIGKILL) }},
+		{"scaling to zero and back", d.scaleToZeroAndBack},
+	}
+	events = slices.Repeat(events, max(int(*dayLength/time.Minute), 1))
+	began := time.Now()
+	for i, event := range events {
+		t.Logf("%5.1f s: %s", time.Since(began).Seconds(), event.name)
+		d.log.locked(func() { d.log.event = event.name })
+		event.run()
+		<-time.After(*dayLength*time.Duration(i+1)/time.Duration(len(events)) - time.Since(began))
+	}
+	d.scaleToZero()
+	d.checkDeadLetters()
+	d.report(time.Since(began))
+}
+
+func startDay(t *testing.T) *day {
+	d := &day{t: t, java: buildJava(t), cluster: startThree(t), partitions: queuePartitions}
+	d.log = runLog{event: "the start", runs: map[string][]*dayWorker{}, repeats: map[string]int{}}
+	d.producer = newProducer(t, d.cluster.Addrs(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	admin := kadm.NewClient(d.producer)
+	_, err := admin.CreateTopic(t.Context(), queuePartitions, -1, nil, queueName)
+	must(t, err)
+	_, err = admin.CreateTopic(t.Context(), 1, -1,
+		map[string]*string{"errors.deadletterqueue.group.enable": new("true")}, deadLetterTopic)
+	must(t, err)
+	group := queue{t: t, producer: d.producer}
+	group.configure("errors.deadletterqueue.topic.name", deadLetterTopic)
+	group.configure("share.delivery.count.limit", fmt.Sprint(deliveryLimit))
+	group.configure("share.record.lock.duration.ms", "10000")
+	group.configure("chronos.share.retry.backoff.ms", "100")
+	// The group keeps share.auto.offset.reset=latest, which must not skip the jobs of added partitions.
+	binary, err := harness.Binary()
+	must(t, err)
+	run(t, binary, "share", "reset", queueName, "--topic", queueName, "--to-earliest",
+		"--http", d.cluster.Broker(1).HTTPAddr())
+	d.startTraffic()
+	d.scaleUp()
+	return d
+}
+
+func (d *day) produce(partition int) {
+	job := fmt.Sprint("sound-", len(d.jobs))
+	if len(d.jobs)%jobsPerFailingJob == 0 {
+		job = fmt.Sprint(failingPrefix, len(d.jobs))
+	}
+	d.jobs = append(d.jobs, job)
+	ctx := d.t.Context()
+	d.producer.Produce(ctx, &kgo.Record{Partition: int32(partition), Value: []byte(job)}, func(_ *kgo.Record, err error) {
+		if err != nil && ctx.Err() == nil {
+			d.t.Errorf("producing %s: %v", job, err)
+		}
+	})
+}
+
+func (d *day) flush() {
+	ctx, cancel := context.WithTimeout(d.t.Context(), workMax)
+	defer cancel()
+	must(d.t, d.producer.Flush(ctx))
+}
+
+func (d *day) startTraffic() {
+	ctx, cancel := context.WithCancel(d.t.Context())
+	var running sync.WaitGroup
+	running.Go(func() {
+		for bursts := time.Tick(burstInterval); ctx.Err() == nil; <-bursts {
+			for range jobsPerBurst {
+				d.produce(len(d.jobs) % d.partitions)
+			}
+		}
+	})
+	d.stopTraffic = func() { cancel(); running.Wait() }
+	d.t.Cleanup(d.stopTraffic)
+}
+
+// startPair starts a worker of each library.
+func (d *day) startPair() {
+	d.workers = append(d.workers, d.startWorker(javaLibrary), d.startWorker(franzLibrary))
+}
+
+func (d *day) awaitWorking() {
+	for _, w := range d.workers {
+		d.await(w.working, "the first job of a "+w.library+" worker")
+	}
+}
+
+func (d *day) scaleUp() {
+	d.startPair()
+	d.startPair()
+	d.awaitWorking()
+}
+
+// deploy replaces all workers, two at a time.
+func (d *day) deploy(how syscall.Signal) {
+	for range len(d.workers) / 2 {
+		d.startPair()
+		d.stopWorkers(d.workers[:2], how)
+		d.workers = d.workers[2:]
+		d.awaitWorking()
+	}
+}
+
+func (d *day) restartBrokers() {
+	for _, broker := range d.cluster.Brokers {
+		broker.Stop()
+		broker.Up()
+		d.cluster.AwaitInSync()
+	}
+	d.cluster.AwaitPreferred()
+}
+
+// addPartition stops the traffic, and replaces the producer by one that knows the new partition.
+func (d *day) addPartition() {
+	d.stopTraffic()
+	d.flush()
+	d.partitions++
+	added, err := kadm.NewClient(d.producer).UpdatePartitions(d.t.Context(), d.partitions, queueName)
+	must(d.t, errors.Join(err, added.Error()))
+	for _, addr := range d.cluster.Addrs() {
+		must(d.t, harness.Eventually(workMax, func() error {
+			known, err := harness.Metadata(addr, queueName)
+			if err == nil && len(known.Topics[0].Partitions) < d.partitions {
+				return fmt.Errorf("%s does not know the added partition", addr)
+			}
+			return err
+		}))
+	}
+	d.producer = newProducer(d.t, d.cluster.Addrs(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+}
+
+// scaleToZero stops all workers when the reported lag is 0, as an autoscaler does. Every job must have run by then.
+func (d *day) scaleToZero() {
+	d.stopTraffic()
+	d.flush()
+	d.awaitLag(0)
+	d.stopWorkers(d.workers, syscall.SIGTERM)
+	d.workers = nil
+	for _, job := range d.jobs {
+		if len(d.log.runs[job]) == 0 {
+			d.t.Fatalf("the lag is 0, but %s has never run", job)
+		}
+	}
+}
+
+// scaleToZeroAndBack sends the first new jobs to a partition that no worker has seen.
+func (d *day) scaleToZeroAndBack() {
+	d.scaleToZero()
+	d.checkDeadLetters()
+	d.addPartition()
+	for range jobsPerBurst {
+		d.produce(d.partitions - 1)
+	}
+	d.awaitLag(jobsPerBurst)
+	d.startTraffic()
+	d.scaleUp()
+}
+
+func (d *day) awaitLag(want int) {
+	must(d.t, harness.Eventually(workMax, func() error {
+		response, err := http.Get("http://" + d.cluster.Broker(1).HTTPAddr() + "/v1/shares/" + queueName)
+		if err != nil {
+			return err
+		}
+		defer response.Body.Close()
+		var group map[string]any
+		if err = json.NewDecoder(response.Body).Decode(&group); err == nil && group["lag"] != float64(want) {
+			return fmt.Errorf("want a lag of %d in %v", want, group)
+		}
+		return err
+	}))
+}
+
+// checkDeadLetters wants one dead letter for each failing job, and no others.
+func (d *day) checkDeadLetters() {
+	want := slices.DeleteFunc(slices.Clone(d.jobs), func(job string) bool { return !isFailing(job) })
+	ctx, cancel := context.WithTimeout(d.t.Context(), workMax)
+	defer cancel()
+	reader := newProducer(d.t, d.cluster.Addrs(), kgo.ConsumeTopics(deadLetterTopic))
+	defer reader.PurgeTopicsFromConsuming(deadLetterTopic)
+	for read, end := int64(0), int64(0); len(want) > 0 || read < end; {
+		if ctx.Err() != nil {
+			d.t.Fatalf("these jobs have no dead letter: %v", want)
+		}
+		reader.PollFetches(ctx).EachPartition(func(p kgo.FetchTopicPartition) {
+			end = max(end, p.HighWatermark)
+			for _, r := range p.Records {
+				i := slices.Index(want, string(r.Value))
+				if i < 0 {
+					d.t.Fatalf("unexpected dead letter for %s: %s", r.Value, r.Headers)
+				}
+				want, read = slices.Delete(want, i, i+1), r.Offset+1
+			}
+		})
+	}
+}
+
+func (d *day) report(took time.Duration) {
+	failing, repeated, byAttempts := 0, 0, map[int]int{}
+	for job, runs := range d.log.runs {
+		if isFailing(job) {
+			failing++
+			byAttempts[len(runs)]++
+		} else if len(runs) > 1 {
+			repeated++
+		}
+	}
+	d.t.Logf("%d jobs in %.0f s: %d accepted, %d dead letters", len(d.jobs), took.Seconds(), len(d.jobs)-failing, failing)
+	for _, attempts := range slices.Sorted(maps.Keys(byAttempts)) {
+		d.t.Logf("%6d failing jobs ran %d times; the limit is %d", byAttempts[attempts], attempts, deliveryLimit)
+	}
+	d.t.Logf("%d sound jobs ran more than once", repeated)
+	for _, cause := range slices.Sorted(maps.Keys(d.log.repeats)) {
+		d.t.Logf("%6d %s", d.log.repeats[cause], cause)
+	}
+}
