@@ -370,7 +370,7 @@ func (s *server) close() error {
 	s.health.NotReady("draining")
 	s.api.Close()
 	if s.shares != nil {
-		s.shares.Drain()
+		s.shares.PrepareShutdown()
 	}
 	if s.broker != nil {
 		s.broker.Leave(context.Background())

@@ -62,6 +62,7 @@ type Broker struct {
 	serves, leaves, owesNews          atomic.Bool
 	isAdmitting, isChanging, isUntidy atomic.Bool
 	proposing                         atomic.Pointer[proposing]
+	transferHook                      atomic.Pointer[TransferHook]
 
 	loops, running sync.WaitGroup // the goroutines of Start, and those of spawn
 
@@ -288,6 +289,12 @@ func (b *Broker) setAside() {
 func (b *Broker) isAside(id metadata.ReplicaGroupID) bool {
 	return b.leaves.Load() || !b.serves.Load() && id != metadata.MetadataGroup
 }
+
+// TransferHook is group.Options.PrepareTransfer for all groups of a broker.
+type TransferHook func(id metadata.ReplicaGroupID, term group.Term) (isReady bool)
+
+// SetTransferHook lets a hook delay each return of leadership to a preferred leader.
+func (b *Broker) SetTransferHook(hook TransferHook) { b.transferHook.Store(&hook) }
 
 // leavePatience bounds Leave.
 const leavePatience = 3 * time.Second

@@ -65,6 +65,10 @@ func (b *Broker) groupOptions(
 		IsQuiet: id != metadata.MetadataGroup, Logger: b.o.Logger.With(zap.Uint32("group", uint32(id))),
 		PeerKind:      func(peer group.MemberID) group.PeerKind { return b.peerKind(id, peer) },
 		CheckPosition: checkPosition,
+		PrepareTransfer: func(term group.Term) bool {
+			hook := b.transferHook.Load()
+			return hook == nil || (*hook)(id, term)
+		},
 	}
 	g := image.ReplicaGroup(id)
 	if g == nil {

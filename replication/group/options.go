@@ -64,6 +64,9 @@ type Options struct {
 	AdoptsAt Term
 	// Prefers says that the order of Want is that in which the voters are to lead.
 	Prefers bool
+	// PrepareTransfer, if not nil, is called at each tick when leadership is about to return to the
+	// preferred member. The transfer waits until it returns true. It must not block.
+	PrepareTransfer func(term Term) (isReady bool)
 	// Succeeds, if not nil, says whether one member is there in the place of another. Nobody loses a
 	// place or a vote then but to such a one: a wish that asks for it is from before that member came.
 	Succeeds func(later, earlier MemberID) bool

@@ -68,6 +68,11 @@ func (g *Group) returnLead() {
 		!slices.Contains(g.marks.applied.voters(), first) {
 		p.unfitAt = g.now
 	}
+	// The first call comes a tick early, so that a quick preparation delays nothing.
+	if prepare := g.o.PrepareTransfer; prepare != nil && g.now-p.unfitAt >= returnTicks-1 &&
+		!prepare(g.leader.term) {
+		return
+	}
 	if g.now-p.unfitAt >= returnTicks && g.handOver([]MemberID{first}) {
 		p.unfitAt = g.now + stallTicks // Producers wait during each attempt.
 	}

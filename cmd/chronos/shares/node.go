@@ -40,28 +40,31 @@ type Options struct {
 // Node is the share groups of one server. Any goroutine may call it.
 type Node struct {
 	*dispatch.Dispatcher
-	o       Options
-	monitor *monitor
+	o         Options
+	monitor   *monitor
+	transfers *transfers
 }
 
 // Open returns one that answers the other brokers, if there are any. Close comes before that of the
 // groups and the replicas.
 func Open(o Options) *Node {
-	n := &Node{o: o}
+	n := &Node{o: o, transfers: newTransfers()}
 	n.monitor = newMonitor(n)
 	n.Dispatcher = dispatch.New(dispatch.Options{
 		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
 	})
 	if o.Replicas.Broker() != nil {
 		n.serve()
+		o.Replicas.Broker().SetTransferHook(n.prepareTransfer)
 	}
 	n.monitor.start()
 	return n
 }
 
-// Close stops the monitor and the dispatcher.
+// Close fails all calls and waits for the node's goroutines.
 func (n *Node) Close() {
 	n.monitor.stop()
+	n.transfers.close()
 	n.Dispatcher.Close()
 }
 

@@ -1,0 +1,121 @@
+package shares
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// A leader change ends all locks, and clients drop their acknowledgements for the old leader. So
+// before an orderly change, the leader stops handing out records and waits for those that are held.
+const (
+	// acknowledgementWaitMax bounds that wait.
+	acknowledgementWaitMax = 3 * time.Second
+	// transferPause is how long no records are handed out afterwards. Raft gives up a transfer sooner.
+	transferPause = 1500 * time.Millisecond
+	// transferCooldown is the least time between two pauses in one term. It keeps an unstable
+	// preferred leader from stalling the queue.
+	transferCooldown = 8 * time.Second
+)
+
+// transfer is the planned end of one term of a replica group.
+type transfer struct {
+	group metadata.ReplicaGroupID
+	term  group.Term
+}
+
+// transfers are the leadership transfers that this broker prepares. Each is forgotten after
+// transferCooldown.
+type transfers struct {
+	ctx     context.Context // Close cancels it.
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	mu struct {
+		lockorder.Mutex[lockorder.Leaf]
+		isReady map[transfer]bool
+	}
+}
+
+func newTransfers() *transfers {
+	t := &transfers{}
+	t.ctx, t.cancel = context.WithCancel(context.Background())
+	t.mu.isReady = map[transfer]bool{}
+	return t
+}
+
+func (t *transfers) close() {
+	t.mu.Lock()
+	t.cancel()
+	t.mu.Unlock()
+	t.running.Wait()
+}
+
+// PrepareShutdown stops handing out records for good, and waits a bounded time for the outstanding
+// acknowledgements. The server must still serve its clients meanwhile.
+func (n *Node) PrepareShutdown() {
+	n.awaitAcknowledgements(func(share.Partition) bool { return true })
+	n.Drain()
+}
+
+func (n *Node) awaitAcknowledgements(pick func(share.Partition) bool) (resume func()) {
+	ctx, cancel := context.WithTimeout(n.transfers.ctx, acknowledgementWaitMax)
+	defer cancel()
+	resume = n.Quiesce(ctx, pick)
+	if ctx.Err() != nil {
+		n.o.Logger.Info("giving up leadership while share group members still hold records; those"+
+			" records will be delivered again", zap.Duration("waited", acknowledgementWaitMax))
+	}
+	return resume
+}
+
+// prepareTransfer is a cluster.TransferHook.
+func (n *Node) prepareTransfer(id metadata.ReplicaGroupID, term group.Term) bool {
+	t, key := n.transfers, transfer{id, term}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.ctx.Err() != nil || id == metadata.MetadataGroup {
+		return true
+	}
+	isReady, isKnown := t.mu.isReady[key]
+	if !isKnown {
+		t.mu.isReady[key] = false
+		// Close stops this goroutine and waits for it.
+		t.running.Go(func() { n.pauseForTransfer(key) })
+	}
+	return isReady
+}
+
+func (n *Node) pauseForTransfer(key transfer) {
+	t := n.transfers
+	resume := n.awaitAcknowledgements(func(p share.Partition) bool {
+		topic := n.o.Replicas.Image().TopicByID(metadata.TopicID(p.Topic))
+		return topic != nil && int(p.Index) < len(topic.Partitions) &&
+			topic.Partitions[p.Index].Group == key.group
+	})
+	t.mu.Lock()
+	t.mu.isReady[key] = true
+	t.mu.Unlock()
+	n.waitUnlessClosed(transferPause)
+	resume()
+	n.waitUnlessClosed(transferCooldown)
+	t.mu.Lock()
+	delete(t.mu.isReady, key)
+	t.mu.Unlock()
+}
+
+func (n *Node) waitUnlessClosed(d time.Duration) {
+	timer := n.o.Replicas.Clock().NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+	case <-n.transfers.ctx.Done():
+	}
+}

@@ -1,0 +1,72 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// TestOrderlyLeaderChangesRepeatNoJob keeps a worker busy, so that it holds a record at almost every moment.
+func TestOrderlyLeaderChangesRepeatNoJob(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	d := newShareDesk(t, c.Brokers)
+	c.Coordinator(harness.OfGroup, d.group)
+	c.AwaitPreferred()
+	backlog := make([]*kgo.Record, 1000)
+	for i := range backlog {
+		backlog[i] = &kgo.Record{Topic: d.topic}
+	}
+	produceSync(t, d.client, backlog...)
+	cmd := d.command("share", "work", d.group, d.topic, "--", "sh", "-c", "echo $CHRONOS_JOB_OFFSET; sleep 0.3")
+	var offsets, warnings strings.Builder
+	cmd.Stdout, cmd.Stderr = &offsets, &warnings
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	accepted := fmt.Sprintf(`chronos_share_acknowledged_records_total{group=%q,how="accepted"}`, d.group)
+	awaitWork := func() *harness.Server {
+		leader := c.Broker(c.Leader(d.topic, 0))
+		d.brokers = []*harness.Server{leader}
+		d.within(accepted, 1, float64(len(backlog)))
+		return leader
+	}
+	preferred := awaitWork()
+	preferred.Stop()
+	awaitWork()
+	preferred.Up()
+	c.AwaitPreferred()
+	awaitWork()
+	if err := errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait()); err != nil {
+		t.Fatal(err)
+	}
+	for i, offset := range strings.Fields(offsets.String()) {
+		if offset != fmt.Sprint(i) {
+			t.Fatalf("run %d was for offset %s; the worker says:\n%s", i, offset, &warnings)
+		}
+	}
+}
+
+// TestALongJobDoesNotHoldUpThePreferredLeader, and its worker notices the change on a connection that stays open.
+func TestALongJobDoesNotHoldUpThePreferredLeader(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	d := newShareDesk(t, c.Brokers)
+	c.Coordinator(harness.OfGroup, d.group)
+	c.AwaitPreferred()
+	node := c.Leader(d.topic, 0)
+	c.Broker(node).Stop()
+	d.brokers = []*harness.Server{c.Broker(node%3 + 1)}
+	d.client = newClient(t, d.brokers[0].Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	j := startEndlessJob(d)
+	c.Broker(node).Up()
+	c.AwaitPreferred()
+	j.awaitKilled()
+	d.awaitLine(j.stderr, "killed and not accepted")
+}
