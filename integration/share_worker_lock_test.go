@@ -30,23 +30,16 @@ func startEndlessJob(d *shareDesk) *runningJob {
 		d.t.Fatal(err)
 	}
 	d.t.Cleanup(func() { _ = fifo.Close() })
-	j := startScript(d, "(echo begun >&2; exec sleep 600) >"+path+" & wait")
-	j.fifo = fifo
-	return j
-}
-
-// startScript runs one job, and returns when the script has printed "begun".
-func startScript(d *shareDesk, script string) *runningJob {
-	d.t.Helper()
+	script := "cat; (echo begun >&2; exec sleep 600) >" + path + " & wait"
 	d.put("a")
-	cmd := d.command("share", "work", d.group, d.topic, "--count", "1", "--", "sh", "-c", "cat; "+script)
+	cmd := d.command("share", "work", d.group, d.topic, "--count", "1", "--", "sh", "-c", script)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	stderr, err := cmd.StderrPipe()
 	if err := errors.Join(err, cmd.Start()); err != nil {
 		d.t.Fatal(err)
 	}
 	d.t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
-	j := &runningJob{shareDesk: d, worker: cmd, stderr: bufio.NewScanner(stderr)}
+	j := &runningJob{shareDesk: d, worker: cmd, stderr: bufio.NewScanner(stderr), fifo: fifo}
 	d.awaitLine(j.stderr, "begun")
 	return j
 }
@@ -56,6 +49,16 @@ func (j *runningJob) send(signal syscall.Signal) {
 	if err := syscall.Kill(-j.worker.Process.Pid, signal); err != nil {
 		j.t.Fatal(err)
 	}
+}
+
+// suspend returns when all threads of the worker have stopped, which is some time after the signal.
+func (j *runningJob) suspend() {
+	j.t.Helper()
+	j.send(syscall.SIGSTOP)
+	j.eventually(func() error {
+		_, err := syscall.Wait4(j.worker.Process.Pid, nil, syscall.WUNTRACED, nil)
+		return err
+	})
 }
 
 // awaitKilled waits much less long than the default lock lasts.
@@ -80,7 +83,7 @@ func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 		"suspended-worker": func(d *shareDesk) {
 			d.configure(shortLock)
 			j := startEndlessJob(d)
-			j.send(syscall.SIGSTOP)
+			j.suspend()
 			j.awaitKilled()
 			d.metric("expired_locks_total{group=%q}", 1)
 			d.metric("waiting_records{group=%q}", 1)
@@ -112,7 +115,12 @@ func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 		},
 		"late-finish": func(d *shareDesk) {
 			d.configure(shortLock)
-			j := startScript(d, "kill -STOP $PPID; echo begun >&2")
+			d.put("a")
+			cmd, stderr, gate := d.beginJob([]string{"--count", "1"})
+			defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
+			j := &runningJob{shareDesk: d, worker: cmd, stderr: stderr}
+			j.suspend()
+			_ = gate.Close()
 			d.work("echo $CHRONOS_JOB_DELIVERY", "2")
 			j.send(syscall.SIGCONT)
 			d.awaitLine(j.stderr, "finished, but probably not accepted")
