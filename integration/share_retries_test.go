@@ -75,7 +75,6 @@ func TestAMillionRetries(t *testing.T) {
 	s := harness.Start(t, harness.Options{})
 	q := queueOfJobs(t, s.Addr(), jobs, *retriesBackoff)
 	s.Restart() // The buffers of the producer would hide the growth.
-	q.c = dial(t, s.Addr())
 	megabytes := func(of func(pid int) (int64, error)) int64 {
 		bytes, err := of(s.Process().Pid())
 		if err != nil {
@@ -97,6 +96,7 @@ func TestAMillionRetries(t *testing.T) {
 			t.Fatalf("offset %d comes with count %d, %v after its time", offset, count, late[len(late)-1])
 		}
 	})
+	q.c = dial(t, s.Addr())
 	q.awaitOffsets("start 1000000 lag 0")
 	slices.Sort(late)
 	inTime, _ := slices.BinarySearch(late, 50*time.Millisecond)

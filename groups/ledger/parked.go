@@ -18,6 +18,9 @@ const (
 	// readyMax is how many due records are loaded at once. The next ones follow when fewer than half
 	// of that are ready.
 	readyMax = 2048
+	// parkedPerMs parked records lengthen the time between two loads by a millisecond, because a load
+	// looks at the summaries of all pages.
+	parkedPerMs = 250_000
 	// agesMax bounds Ledger.ages.
 	agesMax = 4096
 )
@@ -60,10 +63,11 @@ func (l *Ledger) load(spans []share.Span) {
 
 // loadAt returns when the next parked retries are to be loaded.
 func (l *Ledger) loadAt() clock.UnixMs {
-	if l.ready >= readyMax/2 {
+	if l.ready >= readyMax/2 || l.parkedDue == never {
 		return never
 	}
-	return l.parkedDue
+	step := clock.UnixMs(1 + l.parked.Len()/parkedPerMs)
+	return (l.parkedDue + step - 1) / step * step
 }
 
 // age says when the ledger first had the records from an offset on.
