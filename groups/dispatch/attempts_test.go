@@ -66,7 +66,7 @@ func TestAPoisonJobIsFound(t *testing.T) {
 			s.Buries = true
 			inWorld(t, s, func(w *world) {
 				m, crashes := w.joined(1)[0], 0
-				for w.parts[0].produce(50); w.state(w.parts[0]).Start() < 50 && crashes < 20; w.flush() {
+				for w.parts[0].produce(50); w.state(w.parts[0]).Start() < 50 && crashes < 20; w.pass(s.Lock) {
 					got := m.await(50).deliveries
 					if slices.ContainsFunc(got, func(d delivery) bool { return d.offset == 30 }) {
 						crashes++
@@ -104,17 +104,71 @@ func TestAJobThatEndsItsWorkerGetsItsBackoff(t *testing.T) {
 	}
 }
 
+// holdAtBothNodes returns the two sessions of a worker that holds so many jobs of each node.
+func (w *world) holdAtBothNodes(jobs int) (here, there *member) {
+	w.lead(w.parts[1], w.nodes[1])
+	w.nodes[0].leads[1] = 0
+	here, there = w.member("worker", w.nodes[0]), w.member("worker", w.nodes[1])
+	for i, m := range []*member{here, there} {
+		m.do(ask{limits: exactly(1)})
+		w.parts[i].produce(jobs)
+		m.do(ask{limits: exactly(jobs)})
+	}
+	return here, there
+}
+
+// TestACrashCountsWhereTheWorkerWas: it gets to the second broker's jobs when it has finished those of the first.
+func TestACrashCountsWhereTheWorkerWas(t *testing.T) {
+	s := defaults()
+	s.Backoff = ledger.Backoff{FirstMs: 60_000, Factor: 1}
+	for finished, want := range map[batch.Offset]int64{1: 0, 2: 1} {
+		inWorld(t, s, func(w *world) {
+			here, there := w.holdAtBothNodes(2)
+			w.pass(3 * time.Second)
+			for offset := range finished {
+				here.say(ledger.Accept, offset, offset)
+			}
+			there.disconnect()
+			if w.flush(); w.state(w.parts[1]).Tally(0).Waiting != want {
+				t.Errorf("after %d jobs the second broker has %v", finished, w.state(w.parts[1]))
+			}
+		})
+	}
+}
+
+// TestAJobOutlastsADeploymentOfManyWorkers, each of which fetches it ahead and stops before it gets to it.
+func TestAJobOutlastsADeploymentOfManyWorkers(t *testing.T) {
+	for _, stop := range []ask{{}, saying(ledger.Release, 0, 0)} {
+		inWorld(t, defaults(), func(w *world) {
+			m := w.joined(2)
+			w.parts[0].produce(1)
+			for range 20 {
+				m[0].do(ask{limits: exactly(1)})
+				w.pass(time.Second)
+				m[0].do(ask{acks: stop.acks, closes: true})
+			}
+			m[1].want(m[1].await(1), "0-0:5")
+		})
+	}
+}
+
+func TestAReleaseBeforeAnAcceptCountsInAClosingRequest(t *testing.T) {
+	s := defaults()
+	s.Backoff = ledger.Backoff{FirstMs: 60_000, Factor: 1}
+	inWorld(t, s, func(w *world) {
+		m := w.joined(2)
+		w.parts[0].produce(5)
+		m[0].fetch(5, "0-4:1")
+		types := []ledger.AckType{ledger.Release, ledger.Release, ledger.Accept, ledger.Release, ledger.Release}
+		m[0].want(m[0].do(ask{acks: [2][]ledger.Ack{{{Last: 4, Types: types}}}, closes: true}), "")
+		m[1].fetch(5, "3-4:2")
+	})
+}
+
 // TestSteadyProgressKeepsTheLocks at all brokers, even where the client closes its idle connection.
 func TestSteadyProgressKeepsTheLocks(t *testing.T) {
 	inWorld(t, defaults(), func(w *world) {
-		w.lead(w.parts[1], w.nodes[1])
-		w.nodes[0].leads[1] = 0
-		here, there := w.member("worker", w.nodes[0]), w.member("worker", w.nodes[1])
-		for i, m := range []*member{here, there} {
-			m.do(ask{limits: exactly(1)})
-			w.parts[i].produce(20)
-			m.do(ask{limits: exactly(20)})
-		}
+		here, there := w.holdAtBothNodes(20)
 		for offset := range batch.Offset(20) {
 			if w.pass(20 * time.Second); offset == 3 {
 				there.hangUp()

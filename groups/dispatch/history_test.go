@@ -234,7 +234,10 @@ func (h *history) lose(m *member) {
 		r := h.of(d)
 		r.mayBeSpared = r.mayBeSpared || d.count == r.count
 		if _, most := h.backoff(r.count); r.holder == m && time.Now().Before(r.renewedTo) {
-			if r.holder, r.notBefore = nil, (time.Time{}); r.isSure {
+			if r.holder, r.notBefore = nil, (time.Time{}); r.count+1 >= h.settings.DeliveryLimit {
+				most = max(most, h.settings.Lock)
+			}
+			if r.isSure || r.notAfter.Before(time.Now().Add(most)) {
 				r.notAfter = time.Now().Add(most)
 			}
 		}
@@ -384,6 +387,9 @@ func (h *history) acknowledge(m *member, part int, acks []ledger.Ack, closes boo
 	eachAck(part, acks, func(d delivery, t ledger.AckType) {
 		r := h.of(d)
 		_, most := h.backoff(h.settings.DeliveryLimit)
+		if closes {
+			most = max(most, h.settings.Lock)
+		}
 		switch deliveries[d] = r.deliveries; {
 		case mustFail:
 		case t == ledger.Renew && mustCount:

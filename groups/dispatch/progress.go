@@ -26,18 +26,32 @@ const (
 type Progress struct {
 	Member  string        `json:"member"`
 	HeldFor time.Duration `json:"held_for"`
+	// HasMore says that the member still holds records of the sender that are at least as old.
+	HasMore bool `json:"has_more"`
 }
 
 // progressLocked acts on an acknowledgement at this node.
 func (g *group) progressLocked(s *session, heldFor, lock time.Duration, at ledger.Moment) {
 	s.busyUntil = 0
-	if min(heldFor, at.Running-s.renewedAt) < lock/renewalsPerLock ||
-		mutant.On(mutant.ShareProgressIgnored) {
+	isDue := min(heldFor, at.Running-s.renewedAt) >= lock/renewalsPerLock
+	if !isDue && !s.hasMoreHere || mutant.On(mutant.ShareProgressIgnored) {
 		return
 	}
-	s.renewedAt = at.Running
-	s.renew(heldFor, at)
-	g.d.o.Host.Announce(g.id, Progress{s.member, heldFor})
+	if s.hasMoreHere = s.holdsSince(at.Running - heldFor); isDue || !s.hasMoreHere {
+		s.renewedAt = at.Running
+		s.renew(heldFor, at)
+		g.d.o.Host.Announce(g.id, Progress{s.member, heldFor, s.hasMoreHere})
+	}
+}
+
+// holdsSince says whether the member has a record that it got at a running time or earlier.
+func (s *session) holdsSince(since time.Duration) bool {
+	p := s.oldest()
+	if p == nil {
+		return false
+	}
+	first, _ := p.queue.ledger.FirstSent(s.holder)
+	return first <= since
 }
 
 // NoteProgress acts on an acknowledgement at another node.
@@ -51,7 +65,7 @@ func (d *Dispatcher) NoteProgress(group string, p Progress) {
 	at := d.now()
 	if s := g.mu.sessions[p.Member]; s != nil && s.renew(min(max(p.HeldFor, 0), at.Running), at) {
 		// This ends before the renewed locks do, whose expiry would count as a failure.
-		s.busyUntil = at.Running + lock - lock/renewalsPerLock
+		s.busyUntil, s.hasMoreElsewhere = at.Running+lock-lock/renewalsPerLock, p.HasMore
 	}
 }
 

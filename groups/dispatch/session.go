@@ -42,6 +42,9 @@ type session struct {
 	renewedAt time.Duration // when its progress here last renewed locks
 	// busyUntil is until when the member counts as working on older records from another broker.
 	busyUntil time.Duration
+	// hasMoreHere and hasMoreElsewhere are the last Progress.HasMore that was sent and received.
+	hasMoreHere, hasMoreElsewhere bool
+
 	lingering clock.Timer // ends a session without connections
 	lastAcked *place
 }
@@ -139,6 +142,7 @@ func (g *group) endLocked(s *session, isOrderly bool) {
 	}
 	s.stopLingering()
 	at, oldest, d := g.d.now(), s.oldest(), ledger.Departure{IsOrderly: isOrderly}
+	d.WasBusyElsewhere = s.hasMoreElsewhere && at.Running < s.busyUntil
 	for _, p := range s.order {
 		if p.holds() {
 			d.Records += p.queue.ledger.HeldBy(s.holder)
@@ -146,7 +150,7 @@ func (g *group) endLocked(s *session, isOrderly bool) {
 	}
 	for _, p := range s.order {
 		if p.holds() && !g.d.isDraining.Load() {
-			d.WasWorkingHere, d.HasAcknowledged = p == oldest && at.Running >= s.busyUntil, p.hasAcked
+			d.HasOldest, d.HasAcknowledged = p == oldest, p.hasAcked
 			p.queue.ledger.Abandon(s.holder, at, d)
 		}
 		g.leaveLocked(p, at)

@@ -64,7 +64,7 @@ func CheckAcks(acks []Ack, mayRenew bool) error {
 // an acknowledgement that is repeated may find that it has counted.
 //
 // isClosing says that Abandon follows, which decides about the released records: a client that
-// closes also releases those that it has never started.
+// closes also releases those that it has never started. Those lie behind its last finished record.
 func (l *Ledger) Acknowledge(
 	h Holder, acks []Ack, isClosing bool, at Moment, took func(d time.Duration, records int),
 ) error {
@@ -78,6 +78,10 @@ func (l *Ledger) Acknowledge(
 		}
 	}
 	l.noteLate(acks, start)
+	returnedFrom := batch.Offset(never)
+	if isClosing {
+		returnedFrom = finishedEnd(acks)
+	}
 	sentAt, records := time.Duration(0), 0
 	tell := func() {
 		if records > 0 {
@@ -88,7 +92,7 @@ func (l *Ledger) Acknowledge(
 		a := &acks[i]
 		for rest := l.from(a.First); len(rest) > 0 && rest[0].offset <= a.Last; rest = rest[1:] {
 			e := &rest[0]
-			if !e.isWith(h) || !l.apply(e, a.typeOf(e.offset), isClosing, at) {
+			if !e.isWith(h) || !l.apply(e, a.typeOf(e.offset), e.offset >= returnedFrom, at) {
 				continue
 			}
 			if e.sentAt != sentAt {
@@ -100,6 +104,18 @@ func (l *Ledger) Acknowledge(
 	}
 	tell()
 	return nil
+}
+
+// finishedEnd returns the offset behind the last record that is accepted or rejected, or 0.
+func finishedEnd(acks []Ack) (end batch.Offset) {
+	for _, a := range acks {
+		for i, t := range a.Types {
+			if t == Accept || t == Reject {
+				end = a.Last + 1 - batch.Offset(len(a.Types)-1-i)
+			}
+		}
+	}
+	return end
 }
 
 // noteLate reports the acceptances below an offset, which have no effect.
@@ -147,7 +163,7 @@ func (l *Ledger) checkHeld(h Holder, a *Ack, start batch.Offset) error {
 }
 
 // apply says whether the delivery has ended.
-func (l *Ledger) apply(e *entry, t AckType, isClosing bool, at Moment) bool {
+func (l *Ledger) apply(e *entry, t AckType, mayBeUnstarted bool, at Moment) bool {
 	switch t {
 	case Accept:
 		l.counts.Accepted++
@@ -155,7 +171,7 @@ func (l *Ledger) apply(e *entry, t AckType, isClosing bool, at Moment) bool {
 		l.move(e, share.Done, 0, 0)
 	case Release:
 		l.counts.Released++
-		if isClosing && !mutant.On(mutant.ShareCloseCounts) {
+		if mayBeUnstarted && !mutant.On(mutant.ShareCloseCounts) {
 			e.isReturned, l.isDirty = true, true
 			return false
 		}

@@ -75,12 +75,20 @@ func (l *Ledger) FirstSent(h Holder) (first time.Duration, ok bool) {
 type Departure struct {
 	// IsOrderly says that the member closed the session.
 	IsOrderly bool
-	// WasWorkingHere says that its current record was probably one of this partition.
-	WasWorkingHere bool
+	// HasOldest says that this partition has the record that the session has held longest.
+	HasOldest bool
+	// WasBusyElsewhere says that the member was last seen with older records of another broker left.
+	WasBusyElsewhere bool
 	// HasAcknowledged says that the session has finished some record of this partition.
 	HasAcknowledged bool
 	// Records is how many it held in all partitions of the session.
 	Records int
+}
+
+// mayHaveStarted is also true for a suspect whose worker has crashed, because the last
+// acknowledgements for the other broker may have been lost in that crash.
+func (d Departure) mayHaveStarted(e *entry) bool {
+	return !d.WasBusyElsewhere || !d.IsOrderly && e.before == share.Lapsed
 }
 
 // Abandon takes back all records of a holder that has left.
@@ -96,9 +104,9 @@ func (l *Ledger) Abandon(h Holder, at Moment, d Departure) {
 		case e.phase != share.Held || e.holder != h:
 		case e.until == never:
 			l.unsend(e)
-		case d.WasWorkingHere && e.sentAt == first, mutant.On(mutant.ShareAllBlamed):
+		case d.HasOldest && e.sentAt == first && d.mayHaveStarted(e), mutant.On(mutant.ShareAllBlamed):
 			l.abandonCurrent(e, at, d)
-			d.WasWorkingHere = false
+			d.HasOldest = false
 		case e.before == share.Lapsed,
 			e.before == share.Orphaned && !e.isReturned && !(d.IsOrderly && d.HasAcknowledged):
 			l.interrupt(e, share.Lapsed)
@@ -115,9 +123,15 @@ func (l *Ledger) abandonCurrent(e *entry, at Moment, d Departure) {
 		l.fail(e, share.Released, at)
 	case d.IsOrderly && e.before == share.Released: // The first time, this is a deployment.
 		l.interrupt(e, share.Orphaned)
+		return
 	default:
 		if l.failSilently(e, at); e.phase.ComesAgain() && mutant.On(mutant.ShareCrashSkipsBackoff) {
 			l.move(e, e.phase, 0, 0)
 		}
+	}
+	// In a deployment, an unstarted record may pass from one stopping worker to the next. Its final
+	// attempt waits for that to be over.
+	if d.IsOrderly && e.phase.ComesAgain() && e.count+1 >= l.rules.DeliveryLimit {
+		l.move(e, e.phase, 0, max(e.until, int64(at.Now)+l.rules.Lock.Milliseconds()))
 	}
 }
