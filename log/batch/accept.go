@@ -62,7 +62,7 @@ func appendAcceptedRecords(dst []byte, r *Reader) ([]byte, error) {
 		if err != nil || !ok {
 			return dst, err
 		}
-		id, ok := rec.ownMessageID()
+		id, ok := rec.OwnMessageID()
 		if !ok {
 			dst = append(dst, r.Raw()...)
 			continue

@@ -125,9 +125,9 @@ func (a *acceptedIDs) add(d digest) {
 	a.count++
 }
 
-// ownMessageID returns the value of the first message id that is no copy. Whether it is sound is
+// OwnMessageID returns the value of the first message id that is no copy. Whether it is sound is
 // for ParseControl to say.
-func (r Record) ownMessageID() (id []byte, ok bool) {
+func (r Record) OwnMessageID() (id []byte, ok bool) {
 	var accepted acceptedIDs
 	at := 0
 	for range r.Headers.Count {

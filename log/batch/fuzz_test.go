@@ -103,12 +103,12 @@ func checkAccepted(t *testing.T, b Batch, recs []Record) {
 		t.Fatalf("%d of %d records after their message ids were accepted: %v", len(accepted), len(recs), err)
 	}
 	for i, r := range accepted {
-		id, counts := recs[i].ownMessageID()
-		if got, ok := r.ownMessageID(); ok != counts || !bytes.Equal(got, id) {
+		id, counts := recs[i].OwnMessageID()
+		if got, ok := r.OwnMessageID(); ok != counts || !bytes.Equal(got, id) {
 			t.Errorf("%q counted, not %q", got, id)
 		}
 		r.Attributes = 0
-		if again, ok := r.ownMessageID(); ok {
+		if again, ok := r.OwnMessageID(); ok {
 			t.Errorf("%q counts again in a copy", again)
 		}
 	}

@@ -232,7 +232,7 @@ func (w *walker) headers(p []byte, at, index int) bool {
 		// That of a copy is a plain header.
 		_, messageID = Record{
 			Attributes: int8(p[0]), Headers: RawHeaders{Count: int(n), Bytes: p[headers:]},
-		}.ownMessageID()
+		}.OwnMessageID()
 	}
 	if schedules || messageID {
 		w.control(index, schedules, messageID)

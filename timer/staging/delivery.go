@@ -100,6 +100,11 @@ func (d *DeliveryBuilder) headers(
 	if err != nil {
 		return nil, 0, err
 	}
+	if terms.MessageID == nil && (terms.Recur.Cron != "" || terms.Recur.Every != 0) {
+		// The topic has no deduplication. Unmarked, the runs would be duplicates where they are
+		// forwarded.
+		terms.MessageID, _ = r.OwnMessageID()
+	}
 	accepted := terms.MessageID != nil
 	err = r.EachHeader(func(key, value []byte) bool {
 		if left == 0 {

@@ -39,6 +39,21 @@ func delivered(t testing.TB, b batch.Batch, entries []entry.Entry, now UnixMs) b
 	return out
 }
 
+// TestTheIDOfARecurringRecordIsMarkedWithoutDeduplication, or a topic to which its runs are forwarded would drop them.
+func TestTheIDOfARecurringRecordIsMarkedWithoutDeduplication(t *testing.T) {
+	b, _, err := Stage(nil, clientBatch(t, compression.None, clientRecord{Headers: []batch.Header{
+		header("chronos-schedule-every", "1m"), header("chronos-schedule-id", "x"), header(batch.HeaderMessageID, "m"),
+	}}), plan())
+	if err != nil {
+		t.Fatal(err)
+	}
+	entries, _ := staged(t, b)
+	got := readAll(t, delivered(t, b, entries, testNow+60_000))[0].Headers
+	if got[0] != "chronos-message-id=m" || !strings.HasPrefix(got[1], batch.HeaderMessageAccepted) {
+		t.Errorf("the headers are %q", got)
+	}
+}
+
 func TestDeliveredRecord(t *testing.T) {
 	const due = testNow + 60_000
 	src := clientBatch(t, compression.Gzip,
