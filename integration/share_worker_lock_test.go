@@ -134,6 +134,22 @@ func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 	}
 }
 
+// The server is silent for longer than franz-go's default timeout of 10 s.
+func TestShareWorkerOutlastsASlowServer(t *testing.T) {
+	t.Parallel()
+	s := harness.Start(t, harness.Options{})
+	d := newShareDesk(t, []*harness.Server{s})
+	d.put("a")
+	cmd, _, gate := d.beginJob([]string{"--count", "1"})
+	s.Pause()
+	<-time.After(12 * time.Second)
+	s.Resume()
+	if err := errors.Join(gate.Close(), cmd.Wait()); err != nil {
+		t.Fatal(err)
+	}
+	d.metric(`acknowledged_records_total{group=%q,how="accepted"}`, 1)
+}
+
 // A frozen leader keeps its connections open while its successor hands out the record again.
 func TestShareWorkerNoticesThatAFrozenLeaderWasReplaced(t *testing.T) {
 	t.Parallel()

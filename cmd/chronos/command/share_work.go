@@ -67,7 +67,7 @@ func (s *shareCommand) newWork() *cobra.Command {
 			if err := worker.CheckCommand(args[2]); err != nil {
 				return err
 			}
-			client, err := remote.NewKafkaClient(s.bootstrap, "chronos-share-work")
+			client, err := remote.NewKafkaClient(s.bootstrap, "chronos-share-work", worker.ClientOption())
 			if err != nil {
 				return err
 			}

@@ -13,7 +13,9 @@ const metadataRetry = 50 * time.Millisecond
 const RequestRetries = 3
 
 // NewKafkaClient returns a client for a command, which does not try for long.
-func NewKafkaClient(addr, id string) (*kgo.Client, error) {
-	return kgo.NewClient(kgo.SeedBrokers(addr), kgo.ClientID(id), kgo.RequestRetries(RequestRetries),
-		kgo.RetryBackoffFn(func(int) time.Duration { return metadataRetry }))
+func NewKafkaClient(addr, id string, more ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(addr), kgo.ClientID(id), kgo.RequestRetries(RequestRetries),
+		kgo.RetryBackoffFn(func(int) time.Duration { return metadataRetry }),
+	}, more...)...)
 }

@@ -108,11 +108,14 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 // waitingMax is small until the cluster is upgraded, because the first release cannot read large
 // states.
 func (n *Node) waitingMax(group string) int {
-	if len(group) > share.LargeStateIDBytesMax ||
-		n.o.Replicas.Broker() != nil && n.o.Replicas.Image().Level() < metadata.RecoveryLevel {
+	if len(group) > share.LargeStateIDBytesMax || n.mayHaveOldBrokers() {
 		return ledger.WaitingMaxSmall
 	}
 	return ledger.WaitingMax
+}
+
+func (n *Node) mayHaveOldBrokers() bool {
+	return n.o.Replicas.Broker() != nil && n.o.Replicas.Image().Level() < metadata.RecoveryLevel
 }
 
 // leading returns a partition that this node leads.

@@ -24,6 +24,10 @@ const (
 	renewalConfig = "share.renew.acknowledge.enable"
 )
 
+// ClientOption keeps the client from closing the connection to a slow broker while the lock is
+// still valid. The worker bounds each request itself.
+func ClientOption() kgo.Opt { return kgo.RequestTimeoutOverhead(time.Minute) }
+
 var errLockExpired = errors.New("it was not renewed in time")
 
 // lease is the worker's view of a lock. It counts from when the request was sent, so it never ends
@@ -76,11 +80,14 @@ func (w *worker) supervise(
 	held, renewals := j.lease, make(chan renewal)
 	// The end of the command stops this goroutine.
 	go w.keepRenewing(ctx, j, ended, renewals)
-	for hasWarned := false; lost == nil; {
+	for hasWarned, running := false, ended; lost == nil; {
 		timer := w.Clock.NewTimer(held.end() - w.Clock.Elapsed())
 		select {
 		case <-w.Signals:
 			w.handleSignal(j, group)
+		case <-running: // A renewal may still be in flight, but there is nothing left to kill.
+			running, group = nil, 0
+			w.guard(group, held)
 		case <-timer.C():
 			lost = errLockExpired
 		case r, isRunning := <-renewals:

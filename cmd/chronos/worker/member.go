@@ -332,7 +332,7 @@ func (m *member) acknowledge(ctx context.Context, j *job, how kgo.AckStatus) err
 	if j.from.epoch == 0 {
 		return kerr.ShareSessionNotFound
 	}
-	ctx, cancel := context.WithTimeout(ctx, durableMax)
+	ctx, cancel := context.WithTimeout(ctx, max(durableMax, j.lease.length))
 	defer cancel()
 	r := kmsg.NewPtrShareAcknowledgeRequest()
 	r.GroupID, r.MemberID, r.ShareSessionEpoch = &m.group, &m.id, j.from.epoch
