@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -56,15 +57,20 @@ func TestChainIsExactlyOnce(t *testing.T) {
 		topic = c.to
 	}
 
+	// franz-go takes its leader epoch from the last record that it returns. If it skipped a marker of a newer epoch, it
+	// would report that offset as lost at the next restart.
 	out := newClient(t, s.Addr(), kgo.ConsumeTopics(topic),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
+	pollData := func() []arrival {
+		return slices.DeleteFunc(poll(ctx, t, out, 1), func(r arrival) bool { return r.Attrs.IsControl() })
+	}
 	next := map[string]int{} // by key
 	for read, kills := 0, 0; read < *chainRecords; {
 		if kills < *chainKills && read >= *chainRecords*(kills+1)/(*chainKills+1) {
 			s.Restart()
 			kills++
 		}
-		for _, r := range poll(ctx, t, out, 1) {
+		for _, r := range pollData() {
 			checkNext(t, next, r)
 			read++
 		}
@@ -77,7 +83,11 @@ func TestChainIsExactlyOnce(t *testing.T) {
 	for i := range int32(chainPartitions) {
 		produceSync(t, ends, &kgo.Record{Partition: i, Value: []byte("end")})
 	}
-	for _, r := range poll(ctx, t, out, chainPartitions) {
+	var last []arrival
+	for len(last) < chainPartitions {
+		last = append(last, pollData()...)
+	}
+	for _, r := range last {
 		if string(r.Value) != "end" {
 			t.Errorf("record %s of %s arrived again", r.Value, r.Key)
 		}

@@ -7,13 +7,14 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
+// TestLimitsOfABatch checks the allowance. A larger batch is accepted too, but its sender is charged.
 func TestLimitsOfABatch(t *testing.T) {
 	const kib, mib = 1 << 10, 1 << 20
 	for _, c := range []struct{ max, size, want int }{
 		{1048588, 100, 1048588}, // what fits uncompressed
 		{1048588, 10 * kib, 1048588},
 		{1048588, 20 * kib, 2000 * kib},
-		{1048588, mib, 64 * mib},
+		{1048588, mib, 32 * mib},
 		{1000, 100, 100 * 100},
 		{1000, 10, 1000},
 		{32 * mib, 100, 32 * mib}, // also one record, which nobody could send in parts

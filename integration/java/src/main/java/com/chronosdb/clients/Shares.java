@@ -266,7 +266,8 @@ public final class Shares {
             same("after an explicit member", take(member, 6, r -> {}), range(4, 10, 2));
         }
         try (var member = join(Map.of())) {
-            same("after an implicit member", take(member, 6, r -> {}), range(4, 10, 3));
+            // Kafka says 3. Here a delivery that a close has interrupted is no attempt.
+            same("after an implicit member", take(member, 6, r -> {}), range(4, 10, 2));
             commit(member);
         }
         awaitStart(10);
