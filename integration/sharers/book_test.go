@@ -23,8 +23,9 @@ func (d delivery) ends() bool { return d.verdict == "accept" || d.verdict == "re
 
 // story is what became of one record.
 type story struct {
-	deliveries []delivery
-	confirmed  int // the count of the delivery whose acceptance or rejection was confirmed; 0 if none was
+	deliveries  []delivery
+	confirmed   int    // the count of the delivery whose acceptance or rejection was confirmed; 0 if none was
+	confirmedTo string // the member that heard it
 }
 
 // book has what the members of a program print, a line for each event:
@@ -34,7 +35,8 @@ type story struct {
 //	refused MEMBER PARTITION OFFSET 0 ERROR       with one, so it may count or not
 //
 // Members are threads, and their clients fetch ahead. So the order of lines holds only for each member, and between
-// members the counts say which delivery was the later one.
+// members the counts say which delivery was the later one. A redelivery that is interrupted is no attempt, so the next
+// one has the same count.
 type book struct {
 	mu      sync.Mutex
 	stories map[place]*story
@@ -74,7 +76,9 @@ func (s *story) deliver(d delivery) (err error) {
 		switch isSame := before.member == d.member; {
 		case isSame && d.count < before.count:
 			err = errors.New("the count has fallen")
-		case d.count == before.count && (!isSame || before.verdict != "renew"):
+		case d.member == s.confirmedTo:
+			err = errors.New("it came again to the member that has its confirmation")
+		case d.count == 1 && before.count == 1 && (!isSame || before.verdict != "renew"):
 			err = errors.New("two deliveries have one count")
 		}
 	}
@@ -98,7 +102,7 @@ func (s *story) confirm(member string) error {
 			count = max(count, d.count)
 		}
 	}
-	s.confirmed = cmp.Or(s.confirmed, count)
+	s.confirmed, s.confirmedTo = cmp.Or(s.confirmed, count), member
 	return nil
 }
 
@@ -115,7 +119,7 @@ func (s *story) checkEnd() error {
 func (s *story) isEnded() bool {
 	var last delivery
 	for _, d := range s.deliveries {
-		if d.count >= last.count {
+		if d.count > last.count || d.count == last.count && (d.ends() || d.member == last.member) {
 			last = d
 		}
 	}
@@ -167,13 +171,14 @@ func (b *book) judge(jobs map[place]string) error {
 // TestBookFindsFaults gives the book a story against each rule.
 func TestBookFindsFaults(t *testing.T) {
 	for want, lines := range map[string]string{
-		"<nil>":       "release a 0 0 1 v,renew b 0 0 2 v,accept b 0 0 2 v,confirmed b 0 0",
-		"is lost":     "accept a 0 0 1 v,release b 0 0 2 v",
-		"came again":  "accept a 0 0 1 v,confirmed a 0 0,accept b 0 0 2 v",
-		"has fallen":  "release a 0 0 2 v,accept a 0 0 1 v",
-		"one count":   "renew a 0 0 1 v,accept b 0 0 1 v",
-		"never had":   "accept a 0 0 1 v,confirmed b 0 0",
-		`as "undone"`: "accept a 0 0 1 v,accept a 0 1 1 undone",
+		"<nil>":        "release a 0 0 1 v,renew b 0 0 2 v,accept b 0 0 2 v,confirmed b 0 0",
+		"is lost":      "accept a 0 0 1 v,release b 0 0 2 v",
+		"came again":   "accept a 0 0 1 v,confirmed a 0 0,accept b 0 0 2 v",
+		"again to the": "accept a 0 0 2 v,confirmed a 0 0,accept a 0 0 2 v",
+		"has fallen":   "release a 0 0 2 v,accept a 0 0 1 v",
+		"one count":    "renew a 0 0 1 v,accept b 0 0 1 v",
+		"never had":    "accept a 0 0 1 v,confirmed b 0 0",
+		`as "undone"`:  "accept a 0 0 1 v,accept a 0 1 1 undone",
 	} {
 		b := newBook()
 		for line := range strings.SplitSeq(lines, ",") {
