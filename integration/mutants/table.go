@@ -195,7 +195,7 @@ var hunts = []hunt{
 
 	{mutant.ShareLockIgnored, dispatch, shareHistories},
 	{mutant.ShareAnybodyAcks, dispatch, shareHistories},
-	{mutant.ShareRenewalIgnored, dispatch, shareHistories},
+	{mutant.ShareRenewalIgnored, dispatch, "TestALockEndsAtItsTimeUnlessRenewed"},
 	{mutant.ShareLimitIgnored, dispatch, shareHistories},
 	{mutant.ShareUnsentCounts, dispatch, shareHistories},
 	{mutant.ShareLocksUnbounded, dispatch, shareHistories},
