@@ -143,6 +143,7 @@ func (l *ledLog) Watch(w *progress.Watcher, above batch.Offset) {
 }
 
 func (l *ledLog) Check() error {
+	l.n.w.fence.Load()
 	if l.n.leads[l.p.key.Index] != l.epoch {
 		return errNotLeader
 	}

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,6 +46,9 @@ type world struct {
 
 	log         *coordinatortest.Log
 	coordinator *groups.Coordinator
+
+	// fence orders the test's changes of the partitions before the reads of goroutines that a timer wakes.
+	fence atomic.Int64
 
 	sent    chan *message // by the nodes
 	network []*message
@@ -337,6 +341,7 @@ func (w *world) flush() {
 
 // wait lets time pass, in which no message arrives.
 func (w *world) wait(d time.Duration) {
+	w.fence.Add(1)
 	until := w.clock.NewTimer(d)
 	for {
 		select {
@@ -351,6 +356,7 @@ func (w *world) wait(d time.Duration) {
 
 // pass lets time pass, in which all do.
 func (w *world) pass(d time.Duration) {
+	w.fence.Add(1)
 	until := w.clock.NewTimer(d)
 	for w.flush(); ; w.flush() {
 		select {

@@ -32,7 +32,7 @@ const acquireByBatch, acquireByRecord = 0, 1
 //     batch of which few records are is cut down to those.
 //   - batch_size is a hint for a server that keeps its locks by batches; here each record has its
 //     own.
-//   - A session ends with the last of its connections, and what it held comes again at once.
+//   - A session ends with the last of its connections, and its records are redelivered.
 //   - SHARE_SESSION_LIMIT_REACHED is returned after max_wait_ms, as in Kafka.
 //
 // Version notes:
