@@ -161,8 +161,6 @@ type taking struct {
 	buffer   []byte
 	grow     Grow
 	maxBytes int
-	// behind is the end of the last batch in the buffer, of the partition that is being read.
-	behind batch.Offset
 }
 
 // from takes of one queue.
@@ -192,10 +190,10 @@ func (t *taking) from(q *queue) {
 		got, serial := t.lock(q, offer, len(t.buffer)-before)
 		if t.buffer = keepAcquired(t.buffer, before, got); len(got) > 0 {
 			acquired, taken = append(acquired, got...), receipt{q, serial}
-			t.behind = batchEnd(t.buffer[before:])
+			t.want.From = batchEnd(t.buffer[before:])
 		}
 	}
-	if t.behind = 0; len(acquired) > 0 {
+	if t.want.From = 0; len(acquired) > 0 {
 		o := t.c.outcome(q.partition)
 		o.Acquired, o.From, o.To, o.taken, o.Err = acquired, start, len(t.buffer), taken, nil
 	}
@@ -228,8 +226,7 @@ func (t *taking) plan(q *queue) (r read, ok bool) {
 		r.bytes = min(left, batches*q.batchBytes+q.batchBytes/readSlack)
 	}
 	r.roomBytes = max(r.bytes, q.batchBytes+q.batchBytes/readSlack)
-	// An answer ascends. What has come free meanwhile before its end is for the next one.
-	return r, supply.Records > 0 && r.from >= t.behind
+	return r, supply.Records > 0 && r.from >= t.want.From
 }
 
 // read appends batches to the buffer, and says which records they have for the group.

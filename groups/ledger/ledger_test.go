@@ -131,6 +131,15 @@ func TestAnAcknowledgementCountsWholeOrNotAtAll(t *testing.T) {
 	}
 }
 
+// TestAResponseGoesOnPastAnEarlierRetry, or a steady stream of those would starve the later offsets.
+func TestAResponseGoesOnPastAnEarlierRetry(t *testing.T) {
+	l := open(share.NewState(100, share.Span{First: 1, Last: 1, Phase: share.Released, Count: 1},
+		share.Span{First: 70, Last: 70, Phase: share.Released, Count: 1}), end, rules)
+	if got := l.Supply(&Want{Holder: 1, Records: 9, HasSome: true, From: 50}, end); got.From != 70 {
+		t.Errorf("the response goes on with %+v", got)
+	}
+}
+
 func TestAMemberThatHoldsMuchWaitsForAPortion(t *testing.T) {
 	for held, want := range map[int]int{0: 1000, 250: 750, 251: 0} {
 		l := open(share.State{}, end, rules)

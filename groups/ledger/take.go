@@ -20,6 +20,9 @@ type Want struct {
 	Portion int
 	// HasSome says that its answer has records already, from whichever partition.
 	HasSome bool
+	// From is where the batches end that its response already has of this partition. A response
+	// ascends, so a record that becomes ready below that is left for the next one.
+	From batch.Offset
 	// NoNew leaves out records that were never handed out: there is no memory for more.
 	NoNew bool
 }
@@ -83,6 +86,9 @@ func (l *Ledger) Supply(w *Want, end batch.Offset) Supply {
 		}
 		if e.isSuspect() && w.HasSome {
 			return Supply{}
+		}
+		if e.offset < w.From {
+			continue
 		}
 		s.From, s.InRow, s.Records = e.offset, 1, min(s.Records+l.ready, most)
 		for rest := l.entries[i:]; s.InRow < min(most, len(rest)) && rest[s.InRow].isReady() &&
