@@ -38,14 +38,24 @@ type (
 )
 
 var (
-	markerVerb = cluster.Verb[markerCall, struct{}]{Name: "write marker", Errors: []error{
-		txn.ErrMarkerRefused, producers.ErrInvalidProducerEpoch,
-		producers.ErrTransactionCoordinatorFenced,
+	markerVerb = cluster.Verb[markerCall, struct{}]{Name: "write marker", Errors: []cluster.WireError{
+		{Name: "marker refused", Err: txn.ErrMarkerRefused},
+		{Name: "producer epoch is older than the current one", Err: producers.ErrInvalidProducerEpoch},
+		{Name: "transaction coordinator is fenced", Err: producers.ErrTransactionCoordinatorFenced},
 	}, CheckQuestion: (*markerCall).validate}
-	enterVerb = cluster.Verb[enterCall, struct{}]{Name: "enter transaction", Errors: []error{
-		txn.ErrInvalidID, txn.ErrConcurrentTransactions, txn.ErrProducerFenced, txn.ErrInvalidState,
-		txn.ErrInvalidProducerIDMapping, txn.ErrNotInTransaction, coordinator.ErrLimit,
-	}, CheckQuestion: (*enterCall).validate}
+	enterVerb = cluster.Verb[enterCall, struct{}]{
+		Name: "enter transaction",
+		Errors: []cluster.WireError{
+			{Name: "invalid transactional id", Err: txn.ErrInvalidID},
+			{Name: "the last transaction is still being ended", Err: txn.ErrConcurrentTransactions},
+			{Name: "producer is fenced", Err: txn.ErrProducerFenced},
+			{Name: "not possible in this state of the transaction", Err: txn.ErrInvalidState},
+			{Name: "not the producer id of this transactional id", Err: txn.ErrInvalidProducerIDMapping},
+			{Name: "partition is not in the transaction", Err: txn.ErrNotInTransaction},
+			{Name: "coordinator limit reached", Err: coordinator.ErrLimit},
+		},
+		CheckQuestion: (*enterCall).validate,
+	}
 )
 
 func (q *markerCall) validate() error {

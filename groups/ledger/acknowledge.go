@@ -154,6 +154,8 @@ func (l *Ledger) checkHeld(h Holder, a *Ack, start batch.Offset) error {
 			return fmt.Errorf("%w at offset %d: its lock has run out, or it is acknowledged already",
 				ErrNotHeld, offset)
 		case t == Renew && !l.rules.CanRenew:
+			// The config key in this message is part of the protocol and must not be reworded: chronos
+			// share work searches for it to distinguish this error from a lost lock.
 			return fmt.Errorf("%w; set share.renew.acknowledge.enable", ErrNoRenewal)
 		default:
 			rest = rest[1:]

@@ -39,7 +39,10 @@ type (
 
 var (
 	lookVerb = Verb[look, *names.Found]{
-		Name: "look for names", Errors: []error{names.ErrBusy, partition.ErrMessageIDClaimed},
+		Name: "look for names", Errors: []WireError{
+			{Name: "a batch of another partition is about to take the same name", Err: names.ErrBusy},
+			{Name: "a message id is in an open transaction", Err: partition.ErrMessageIDClaimed},
+		},
 		CheckAnswer: validFound,
 	}
 	obeyVerb    = Verb[order, struct{}]{Name: "end names", CheckQuestion: validOrder}

@@ -29,13 +29,22 @@ const (
 // as JSON. A call may be lost, and may have been done although it fails: it must bear being
 // repeated.
 type Verb[Q, A any] struct {
+	// Name is part of the protocol and must not be reworded.
 	Name string
 	// Errors are those that errors.Is finds on the caller's side, too.
-	Errors   []error
+	Errors   []WireError
 	Patience time.Duration
 	// CheckQuestion and CheckAnswer, if not nil, refuse what another broker must not send.
 	CheckQuestion func(q *Q) error
 	CheckAnswer   func(a A) error
+}
+
+// WireError gives a sentinel error the name by which brokers identify it in an RPC response.
+type WireError struct {
+	// Name is part of the protocol and must not be reworded. It is independent of the message of Err,
+	// which may change freely.
+	Name string
+	Err  error
 }
 
 // question and answer are the frames of a call.
@@ -49,7 +58,7 @@ type (
 		Serial uint64
 		Body   json.RawMessage `json:",omitempty"`
 		Error  string          `json:",omitempty"`
-		Kinds  []string        `json:",omitempty"` // the texts of the verb's errors that it is
+		Kinds  []string        `json:",omitempty"` // the wire names of the matching errors
 	}
 )
 
@@ -100,8 +109,8 @@ func (v Verb[Q, A]) Serve(b *Broker, fn func(ctx context.Context, q *Q) (A, erro
 			a.Error = err.Error()
 		}
 		for _, kind := range v.Errors {
-			if errors.Is(err, kind) {
-				a.Kinds = append(a.Kinds, kind.Error())
+			if errors.Is(err, kind.Err) {
+				a.Kinds = append(a.Kinds, kind.Name)
 			}
 		}
 		return a
@@ -112,7 +121,7 @@ func (v Verb[Q, A]) Serve(b *Broker, fn func(ctx context.Context, q *Q) (A, erro
 type Call[A any] struct {
 	b      *Broker
 	w      *waiting
-	errors []error
+	errors []WireError
 	check  func(a A) error // may be nil
 }
 
@@ -147,9 +156,12 @@ func (c *Call[A]) Err() error {
 	case a.Error == "":
 		return nil
 	default:
-		kinds := slices.DeleteFunc(slices.Clone(c.errors), func(kind error) bool {
-			return !slices.Contains(a.Kinds, kind.Error())
-		})
+		var kinds []error
+		for _, kind := range c.errors {
+			if slices.Contains(a.Kinds, kind.Name) {
+				kinds = append(kinds, kind.Err)
+			}
+		}
 		if len(kinds) == 0 {
 			return fmt.Errorf("%w: broker %d says: %s", ErrUnanswered, c.w.node, a.Error)
 		}
@@ -158,6 +170,7 @@ func (c *Call[A]) Err() error {
 }
 
 // olderRefusal begins the response of an older version to a verb that it does not know.
+// The text is part of the protocol and must not be reworded.
 const olderRefusal = "it starts, stops or is busy, and takes no "
 
 // isRefusedByOlderVersion reports whether the call has ended with olderRefusal.

@@ -18,7 +18,9 @@ import (
 
 var (
 	inventoryVerb = Verb[struct{}, *inventory]{
-		Name: "recovery inventory", Errors: []error{ErrRecoveryRefused},
+		Name: "recovery inventory", Errors: []WireError{
+			{Name: "refused", Err: ErrRecoveryRefused},
+		},
 	}
 	holdingsVerb  = Verb[metadata.ReplicaGroupID, holdings]{Name: "recovery holdings"}
 	shortfallVerb = Verb[comparison, map[int32]group.Shortfall]{Name: "recovery shortfall"}

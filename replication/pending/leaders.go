@@ -31,10 +31,18 @@ var (
 	errFault = errors.New("a broker has failed")
 
 	// toldErrors keep their kind and their sentence on the way back from a leader.
-	toldErrors = []error{
-		ErrNotPending, ErrBadCursor, ErrBadFilter, ErrInvalidDue, ErrUnavailable, errAgain, errFault,
-		metadata.ErrUnknownTopic, partition.ErrUnknownPartition, partition.ErrNotEnoughReplicas,
-		context.DeadlineExceeded,
+	toldErrors = []cluster.WireError{
+		{Name: "not pending", Err: ErrNotPending},
+		{Name: "not a cursor of this server", Err: ErrBadCursor},
+		{Name: "invalid filter of pending records", Err: ErrBadFilter},
+		{Name: "due time is out of the topic's range", Err: ErrInvalidDue},
+		{Name: "not served now", Err: ErrUnavailable},
+		{Name: "ask the leader again", Err: errAgain},
+		{Name: "a broker has failed", Err: errFault},
+		{Name: "unknown topic", Err: metadata.ErrUnknownTopic},
+		{Name: "unknown partition", Err: partition.ErrUnknownPartition},
+		{Name: "not enough in-sync replicas", Err: partition.ErrNotEnoughReplicas},
+		{Name: "context deadline exceeded", Err: context.DeadlineExceeded},
 	}
 )
 
@@ -179,8 +187,9 @@ func (e errand[Q, A]) serve(c *Cluster) {
 // told gives an error a kind that travels. Only that of errFault may name files.
 func (c *Cluster) told(err error) error {
 	is := func(kind error) bool { return errors.Is(err, kind) }
+	matches := func(kind cluster.WireError) bool { return is(kind.Err) }
 	switch {
-	case err == nil, slices.ContainsFunc(toldErrors, is):
+	case err == nil, slices.ContainsFunc(toldErrors, matches):
 		return err
 	case is(partition.ErrNotLeader), is(partition.ErrOffline), is(partition.ErrClosed),
 		is(timer.ErrClosed), is(context.Canceled):

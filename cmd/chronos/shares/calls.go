@@ -34,10 +34,18 @@ type question[Q any] struct {
 }
 
 // crossing are the errors that are known again at the broker that has asked.
-var crossing = []error{
-	share.ErrOtherType, share.ErrNotShareGroup, groups.ErrNonEmptyGroup, groups.ErrInvalidGroupID,
-	groups.ErrLimit, groups.ErrCoordinatorNotAvailable, groups.ErrCoordinatorLoading,
-	dispatch.ErrLetterRefused, ErrRefused, partition.ErrNotLeader, partition.ErrNotEnoughReplicas,
+var crossing = []cluster.WireError{
+	{Name: "there is no such share group, and the id is taken", Err: share.ErrOtherType},
+	{Name: "there is no such share group", Err: share.ErrNotShareGroup},
+	{Name: "group is not empty", Err: groups.ErrNonEmptyGroup},
+	{Name: "invalid group id", Err: groups.ErrInvalidGroupID},
+	{Name: "coordinator limit reached", Err: groups.ErrLimit},
+	{Name: "coordinator not available", Err: groups.ErrCoordinatorNotAvailable},
+	{Name: "coordinator is loading", Err: groups.ErrCoordinatorLoading},
+	{Name: "the dead-letter topic refuses the record", Err: dispatch.ErrLetterRefused},
+	{Name: "cannot be done", Err: ErrRefused},
+	{Name: "this node does not lead the partition", Err: partition.ErrNotLeader},
+	{Name: "not enough in-sync replicas", Err: partition.ErrNotEnoughReplicas},
 }
 
 func (c call[Q, A]) verb() cluster.Verb[question[Q], A] {
