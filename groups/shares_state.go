@@ -84,10 +84,10 @@ func (g *group) storeShares(
 
 // ShareStart is where a share group is to begin in a partition.
 type ShareStart struct {
-	Partition share.Partition
-	Offset    batch.Offset
+	Partition share.Partition `json:"Partition"`
+	Offset    batch.Offset    `json:"Offset"`
 	// LeaderEpoch is one in which the log has reached the offset, or batch.NoLeaderEpoch.
-	LeaderEpoch batch.LeaderEpoch
+	LeaderEpoch batch.LeaderEpoch `json:"LeaderEpoch"`
 }
 
 // ResetShares makes a share group without members begin anew in some partitions, each named once.

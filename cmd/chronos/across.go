@@ -19,21 +19,21 @@ import (
 type (
 	// markerCall has a marker for a partition, whose leader must be in the epoch.
 	markerCall struct {
-		Topic  metadata.TopicID
-		Index  int32
-		Epoch  batch.LeaderEpoch
-		Marker txn.Marker
+		Topic  metadata.TopicID  `json:"Topic"`
+		Index  int32             `json:"Index"`
+		Epoch  batch.LeaderEpoch `json:"Epoch"`
+		Marker txn.Marker        `json:"Marker"`
 	}
 	// enterCall is txn.Coordinator.Enter. A transactional id may have any bytes.
 	enterCall struct {
-		ID         []byte
-		Producer   txn.Producer
-		Partitions []txn.TopicPartition
-		MayAdd     bool
+		ID         []byte               `json:"ID"`
+		Producer   txn.Producer         `json:"Producer"`
+		Partitions []txn.TopicPartition `json:"Partitions"`
+		MayAdd     bool                 `json:"MayAdd"`
 		// Version is of the metadata in which the partitions were found. Markers go by names, so their
 		// coordinator must not know less.
-		Version metadata.Version
-		Stages  bool `json:",omitempty"`
+		Version metadata.Version `json:"Version"`
+		Stages  bool             `json:"Stages,omitempty"`
 	}
 )
 

@@ -15,8 +15,8 @@ func (id TopicID) Compare(other TopicID) int { return bytes.Compare(id[:], other
 
 // TopicPartitions are partitions of one topic.
 type TopicPartitions struct {
-	Topic      TopicID
-	Partitions []int32
+	Topic      TopicID `json:"Topic"`
+	Partitions []int32 `json:"Partitions"`
 }
 
 // Assignment is a set of partitions. Topics and partitions ascend without repetition, and no topic

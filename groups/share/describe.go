@@ -9,25 +9,28 @@ import (
 
 // Description is a group as it is shown. Nobody changes what its slices hold.
 type Description struct {
-	State      string
-	Epoch      int32
-	Members    []MemberDescription // by id
-	Partitions []Progress          // by topic id and index
+	State      string              `json:"State"`
+	Epoch      int32               `json:"Epoch"`
+	Members    []MemberDescription `json:"Members"`    // by id
+	Partitions []Progress          `json:"Partitions"` // by topic id and index
 }
 
 // MemberDescription is one member.
 type MemberDescription struct {
-	MemberID, RackID, ClientID, ClientHost string
-	MemberEpoch                            int32
-	TopicNames                             []string
-	Assignment                             assignor.Assignment
+	MemberID    string              `json:"MemberID"`
+	RackID      string              `json:"RackID"`
+	ClientID    string              `json:"ClientID"`
+	ClientHost  string              `json:"ClientHost"`
+	MemberEpoch int32               `json:"MemberEpoch"`
+	TopicNames  []string            `json:"TopicNames"`
+	Assignment  assignor.Assignment `json:"Assignment"`
 }
 
 // Progress is the durable state of one partition.
 type Progress struct {
-	Partition Partition
-	State     State
-	Totals    Totals
+	Partition Partition `json:"Partition"`
+	State     State     `json:"State"`
+	Totals    Totals    `json:"Totals"`
 }
 
 // Describe returns the group, with what its members have or get with their next heartbeats.

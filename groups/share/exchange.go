@@ -14,8 +14,8 @@ import (
 
 // Partition names one.
 type Partition struct {
-	Topic assignor.TopicID
-	Index int32
+	Topic assignor.TopicID `json:"Topic"`
+	Index int32            `json:"Index"`
 }
 
 // Compare orders by topic and index.
@@ -29,39 +29,39 @@ type Token uint64
 // Exchange is what the leader of some partitions asks of a group's coordinator. It names each
 // partition once, and bears being repeated, delayed or lost.
 type Exchange struct {
-	Claims  []Claim
-	Changes []Change
+	Claims  []Claim  `json:"Claims"`
+	Changes []Change `json:"Changes"`
 }
 
 // Claim asks for the state of a partition, and for a tenure: the sole right to change it.
 type Claim struct {
-	Partition   Partition
-	LeaderEpoch batch.LeaderEpoch
+	Partition   Partition         `json:"Partition"`
+	LeaderEpoch batch.LeaderEpoch `json:"LeaderEpoch"`
 	// Number rises with each claim in a leader epoch, so that one which comes late is known.
-	Number uint64
-	Start  batch.Offset // for a group that has no state there yet
+	Number uint64       `json:"Number"`
+	Start  batch.Offset `json:"Start"` // for a group that has no state there yet
 	// Former answers NeedsEnd.
-	Former *EpochEnd
+	Former *EpochEnd `json:"Former"`
 }
 
 // EpochEnd is where the records of a leader epoch, and of those before it, end in the leader's log.
 type EpochEnd struct {
-	Epoch batch.LeaderEpoch
-	End   batch.Offset // negative if that is not known
+	Epoch batch.LeaderEpoch `json:"Epoch"`
+	End   batch.Offset      `json:"End"` // negative if that is not known
 }
 
 // Change is what has become of a state in a tenure.
 type Change struct {
-	Partition Partition
-	Tenure    Token
+	Partition Partition `json:"Partition"`
+	Tenure    Token     `json:"Tenure"`
 	// Serial counts the changes of the tenure from 1. With 0 nothing is changed: it only asks whether
 	// the tenure lasts.
-	Serial uint64
+	Serial uint64 `json:"Serial"`
 	// IsWhole says that State is all of it. Else it builds on the change before.
-	IsWhole bool
-	State   State
+	IsWhole bool  `json:"IsWhole"`
+	State   State `json:"State"`
 	// Totals replace the stored ones. An older leader sends none.
-	Totals *Totals `json:",omitempty"`
+	Totals *Totals `json:"Totals,omitempty"`
 }
 
 // Verdict is what has become of a claim or a change.
@@ -85,23 +85,23 @@ const (
 
 // Answer has an element for each of an Exchange.
 type Answer struct {
-	Claims  []Grant
-	Changes []Verdict
+	Claims  []Grant   `json:"Claims"`
+	Changes []Verdict `json:"Changes"`
 }
 
 // Grant answers a claim.
 type Grant struct {
-	Verdict Verdict
-	Tenure  Token
+	Verdict Verdict `json:"Verdict"`
+	Tenure  Token   `json:"Tenure"`
 	// Round is the same from one reset or loss to the next: within it an offset dies once at most.
-	Round Token
-	State State
+	Round Token `json:"Round"`
+	State State `json:"State"`
 	// Totals is nil if the coordinator is too old to keep them.
-	Totals *Totals `json:",omitempty"`
+	Totals *Totals `json:"Totals,omitempty"`
 	// Former is the epoch that NeedsEnd asks for.
-	Former batch.LeaderEpoch
+	Former batch.LeaderEpoch `json:"Former"`
 	// Lost is how many offsets the group had come beyond its end.
-	Lost int64
+	Lost int64 `json:"Lost"`
 }
 
 const (

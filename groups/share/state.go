@@ -209,10 +209,10 @@ func (s State) Since(first batch.Offset) State {
 
 // Tally counts the records of a State that are not done.
 type Tally struct {
-	Held    int64
-	Ready   int64 // come again as soon as a member asks
-	Waiting int64 // for the end of their backoff
-	Dead    int64 // wait for their dead letters
+	Held    int64 `json:"Held"`
+	Ready   int64 `json:"Ready"`   // come again as soon as a member asks
+	Waiting int64 `json:"Waiting"` // for the end of their backoff
+	Dead    int64 `json:"Dead"`    // wait for their dead letters
 }
 
 // Tally counts at a time.

@@ -22,11 +22,12 @@ type Markers interface {
 type Marker struct {
 	// Producer is whose transaction ends. Its epoch is above that of the transaction's records, but
 	// for a client that does not know that epochs rise: then it is the same.
-	Producer Producer
+	Producer Producer `json:"Producer"`
 	// CoordinatorEpoch rises with each new owner of the transactional id's shard.
-	CoordinatorEpoch int32
-	Commit           bool
-	RaisesEpoch      bool // it is refused unless its epoch is above the producer's
+	CoordinatorEpoch int32 `json:"CoordinatorEpoch"`
+	Commit           bool  `json:"Commit"`
+	// RaisesEpoch means that the marker is refused unless its epoch is above the producer's
+	RaisesEpoch bool `json:"RaisesEpoch"`
 }
 
 // WriteMarker writes a marker that somebody else has decided on. What is known of transactional ids

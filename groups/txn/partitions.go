@@ -11,8 +11,8 @@ import (
 
 // Producer is a producer id and an epoch of it.
 type Producer struct {
-	ID    batch.ProducerID
-	Epoch batch.ProducerEpoch
+	ID    batch.ProducerID    `json:"ID"`
+	Epoch batch.ProducerEpoch `json:"Epoch"`
 }
 
 // NoProducer is nobody.
@@ -20,8 +20,8 @@ var NoProducer = Producer{batch.NoProducerID, batch.NoProducerEpoch}
 
 // TopicPartition names a partition.
 type TopicPartition struct {
-	Topic     string
-	Partition int32
+	Topic     string `json:"Topic"`
+	Partition int32  `json:"Partition"`
 }
 
 func (tp TopicPartition) compare(o TopicPartition) int {

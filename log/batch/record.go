@@ -22,8 +22,8 @@ func (r Record) EachHeader(fn func(key, value []byte) bool) error { return r.Hea
 
 // Header is a header to be written. A nil Value is null.
 type Header struct {
-	Key   string
-	Value []byte
+	Key   string `json:"Key"`
+	Value []byte `json:"Value"`
 }
 
 // RawHeaders are the encoded headers of a record, without the count before them.

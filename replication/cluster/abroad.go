@@ -18,22 +18,23 @@ import (
 type (
 	// look is a names.Look from one group to another, which must know of as many partitions.
 	look struct {
-		Topic      metadata.TopicID
-		Partitions int
-		From, To   metadata.ReplicaGroupID
-		Look       *names.Look
+		Topic      metadata.TopicID        `json:"Topic"`
+		Partitions int                     `json:"Partitions"`
+		From       metadata.ReplicaGroupID `json:"From"`
+		To         metadata.ReplicaGroupID `json:"To"`
+		Look       *names.Look             `json:"Look"`
 	}
 	// order has commands for a partition.
 	order struct {
-		Topic     metadata.TopicID
-		Partition int32
-		Commands  []staging.Command
+		Topic     metadata.TopicID  `json:"Topic"`
+		Partition int32             `json:"Partition"`
+		Commands  []staging.Command `json:"Commands"`
 	}
 	// release names what a transaction has staged in a partition.
 	release struct {
-		Topic    metadata.TopicID
-		Producer batch.ProducerID
-		At       staging.Elsewhere
+		Topic    metadata.TopicID  `json:"Topic"`
+		Producer batch.ProducerID  `json:"Producer"`
+		At       staging.Elsewhere `json:"At"`
 	}
 )
 

@@ -115,8 +115,9 @@ func (b *Broker) nodesAt(addr string) (nodes []int32) {
 
 // introduction is what a broker says about itself on each connection that it accepts.
 type introduction struct {
-	Node            int32
-	Token, PeerAddr string
+	Node     int32  `json:"Node"`
+	Token    string `json:"Token"`
+	PeerAddr string `json:"PeerAddr"`
 }
 
 // Introduction returns the bytes that Reached gets on the broker that has dialled this one.

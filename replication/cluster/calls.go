@@ -50,15 +50,15 @@ type WireError struct {
 // question and answer are the frames of a call.
 type (
 	question struct {
-		Serial uint64
-		Verb   string
-		Body   json.RawMessage
+		Serial uint64          `json:"Serial"`
+		Verb   string          `json:"Verb"`
+		Body   json.RawMessage `json:"Body"`
 	}
 	answer struct {
-		Serial uint64
-		Body   json.RawMessage `json:",omitempty"`
-		Error  string          `json:",omitempty"`
-		Kinds  []string        `json:",omitempty"` // the wire names of the matching errors
+		Serial uint64          `json:"Serial"`
+		Body   json.RawMessage `json:"Body,omitempty"`
+		Error  string          `json:"Error,omitempty"`
+		Kinds  []string        `json:"Kinds,omitempty"` // the wire names of the matching errors
 	}
 )
 

@@ -40,25 +40,26 @@ const (
 
 // knock asks a broker how it stands.
 type knock struct {
-	Broker metadata.Broker // without a life
+	Broker metadata.Broker `json:"Broker"` // without a life
 	// WantsIn asks to be admitted.
-	WantsIn, AcceptsLoss bool
-	Level                int // the feature level of its program; one of level 1 says none
+	WantsIn     bool `json:"WantsIn"`
+	AcceptsLoss bool `json:"AcceptsLoss"`
+	Level       int  `json:"Level"` // the feature level of its program; one of level 1 says none
 	// OnlyReplaces says that no flag names this cluster, so the broker must not become a new member.
-	OnlyReplaces bool `json:",omitempty"`
+	OnlyReplaces bool `json:"OnlyReplaces,omitempty"`
 }
 
 // standing answers it. The frame says which cluster the broker has, if any.
 type standing struct {
-	Token   string // of the knock
-	Now     clock.UnixMs
-	HasData bool          // of a single node
-	Life    metadata.Life // as which the one who has knocked was admitted
-	Refusal string
+	Token   string        `json:"Token"` // of the knock
+	Now     clock.UnixMs  `json:"Now"`
+	HasData bool          `json:"HasData"` // of a single node
+	Life    metadata.Life `json:"Life"`    // as which the one who has knocked was admitted
+	Refusal string        `json:"Refusal"`
 	// IsFinal says that the refusal will not pass.
-	IsFinal bool
+	IsFinal bool `json:"IsFinal"`
 	// Delay says why the one who has knocked has to wait.
-	Delay string
+	Delay string `json:"Delay"`
 
 	clusterID string
 	aheadMs   int64

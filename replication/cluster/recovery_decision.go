@@ -12,15 +12,16 @@ import (
 // decision is a confirmed plan, in the form in which it changes the metadata.
 type decision struct {
 	// Term is the term at which all forced groups restart.
-	Term            int32
-	Lost, Survivors []int32
-	Groups          map[metadata.ReplicaGroupID]*groupDecision
+	Term      int32                                      `json:"Term"`
+	Lost      []int32                                    `json:"Lost"`
+	Survivors []int32                                    `json:"Survivors"`
+	Groups    map[metadata.ReplicaGroupID]*groupDecision `json:"Groups"`
 }
 
 // groupDecision says how a stuck group restarts.
 type groupDecision struct {
-	Source  metadata.Member // the zero value: the group restarts empty
-	Rebuilt []int32
+	Source  metadata.Member `json:"Source"` // the zero value: the group restarts empty
+	Rebuilt []int32         `json:"Rebuilt"`
 }
 
 func memberOf(id group.MemberID) metadata.Member {

@@ -30,44 +30,44 @@ var (
 
 // inventory is a survivor's first report.
 type inventory struct {
-	Self  metadata.Member
-	Hears []int32
+	Self  metadata.Member `json:"Self"`
+	Hears []int32         `json:"Hears"`
 	// HighestTerm includes the terms that other brokers have reported.
-	HighestTerm group.Term
+	HighestTerm group.Term `json:"HighestTerm"`
 	// Image is the metadata with all changes in this broker's log, committed or not.
-	Image  outline
-	Groups map[metadata.ReplicaGroupID]*group.Survey
+	Image  outline                                   `json:"Image"`
+	Groups map[metadata.ReplicaGroupID]*group.Survey `json:"Groups"`
 }
 
 // outline is the part of an image that a plan needs.
 type outline struct {
-	Level        int
-	RecoveryLife metadata.Life
-	Brokers      []metadata.Member
-	Groups       []*metadata.ReplicaGroup
+	Level        int                      `json:"Level"`
+	RecoveryLife metadata.Life            `json:"RecoveryLife"`
+	Brokers      []metadata.Member        `json:"Brokers"`
+	Groups       []*metadata.ReplicaGroup `json:"Groups"`
 }
 
 // holdings is what a survivor has of one group. It knows the names also if it is no member.
 type holdings struct {
-	Holdings map[group.PartitionID]group.Holding
-	Names    map[group.PartitionID]partitionName
+	Holdings map[group.PartitionID]group.Holding `json:"Holdings"`
+	Names    map[group.PartitionID]partitionName `json:"Names"`
 }
 
 type partitionName struct {
-	Topic string
-	Index int32
+	Topic string `json:"Topic"`
+	Index int32  `json:"Index"`
 }
 
 // comparison asks what a survivor lacks of the holdings of each broker.
 type comparison struct {
-	Group    metadata.ReplicaGroupID
-	Holdings map[int32]map[group.PartitionID]group.Holding
+	Group    metadata.ReplicaGroupID                       `json:"Group"`
+	Holdings map[int32]map[group.PartitionID]group.Holding `json:"Holdings"`
 }
 
 // suspension asks a survivor to suspend its members of some groups for a recovery to a term.
 type suspension struct {
-	Term   int32
-	Groups []metadata.ReplicaGroupID
+	Term   int32                     `json:"Term"`
+	Groups []metadata.ReplicaGroupID `json:"Groups"`
 }
 
 // serveRecovery registers the RPCs of a forced recovery.

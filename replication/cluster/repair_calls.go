@@ -17,13 +17,15 @@ import (
 type (
 	// batchesRequest asks for the intact batches of a log from an offset on.
 	batchesRequest struct {
-		Group metadata.ReplicaGroupID
-		Log   logID
-		From  log.Offset
+		Group metadata.ReplicaGroupID `json:"Group"`
+		Log   logID                   `json:"Log"`
+		From  log.Offset              `json:"From"`
 	}
 	// verifyRequest asks a broker to check all its logs of a group. The response says whether it has
 	// done so lately and found them intact.
-	verifyRequest struct{ Group metadata.ReplicaGroupID }
+	verifyRequest struct {
+		Group metadata.ReplicaGroupID `json:"Group"`
+	}
 )
 
 var (

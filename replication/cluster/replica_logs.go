@@ -14,9 +14,9 @@ import (
 
 // logID names a log of a replica group on all of its brokers.
 type logID struct {
-	Partition group.PartitionID
-	Kind      progress.LogKind
-	IsOwn     bool `json:"-"`
+	Partition group.PartitionID `json:"Partition"`
+	Kind      progress.LogKind  `json:"Kind"`
+	IsOwn     bool              `json:"-"`
 }
 
 // ownLogID names the Raft log, which differs from member to member.

@@ -28,17 +28,18 @@ const (
 
 // news is what a broker tells all others.
 type news struct {
-	PeerAddr, Token string
-	SentAt          clock.UnixMs
-	Version         metadata.Version // that it has followed
-	Serves          bool             // clients
-	Level           int              // the feature level that its program knows
-	IsTidy          bool             // nothing of that version is left to do
-	Groups          []MemberState
-	DiskHangs       bool    `json:",omitempty"`
-	Hears           []int32 // other brokers
+	PeerAddr  string           `json:"PeerAddr"`
+	Token     string           `json:"Token"`
+	SentAt    clock.UnixMs     `json:"SentAt"`
+	Version   metadata.Version `json:"Version"` // that it has followed
+	Serves    bool             `json:"Serves"`  // clients
+	Level     int              `json:"Level"`   // the feature level that its program knows
+	IsTidy    bool             `json:"IsTidy"`  // nothing of that version is left to do
+	Groups    []MemberState    `json:"Groups"`
+	DiskHangs bool             `json:"DiskHangs,omitempty"`
+	Hears     []int32          `json:"Hears"` // other brokers
 	// Addrs are the peer addresses of those of them that some other broker does not hear.
-	Addrs map[int32]string `json:",omitempty"`
+	Addrs map[int32]string `json:"Addrs,omitempty"`
 
 	heardUntil ticks
 	goneUntil  ticks // its process seems to have ended; later, followers know better
@@ -47,23 +48,24 @@ type news struct {
 
 // MemberState is what a member says of itself.
 type MemberState struct {
-	Group     metadata.ReplicaGroupID
-	Condition group.Condition
-	Term      group.Term
-	Leader    int32
-	Leads     bool
+	Group     metadata.ReplicaGroupID `json:"Group"`
+	Condition group.Condition         `json:"Condition"`
+	Term      group.Term              `json:"Term"`
+	Leader    int32                   `json:"Leader"`
+	Leads     bool                    `json:"Leads"`
 	// Last is its newest mark; Voters and InSync are known to who leads.
-	Last           group.Index
-	Voters, InSync []int32 `json:",omitempty"`
+	Last   group.Index `json:"Last"`
+	Voters []int32     `json:"Voters,omitempty"`
+	InSync []int32     `json:"InSync,omitempty"`
 	// AwaitsVoters are the brokers that must respond before this member votes again.
-	AwaitsVoters []int32 `json:",omitempty"`
+	AwaitsVoters []int32 `json:"AwaitsVoters,omitempty"`
 	// CommitsNothing says that it leads, and has had entries for a while of which none got committed.
-	CommitsNothing bool `json:",omitempty"`
+	CommitsNothing bool `json:"CommitsNothing,omitempty"`
 	// CannotAppend says that it leads, and that read errors make some partition refuse writes.
-	CannotAppend bool `json:",omitempty"`
+	CannotAppend bool `json:"CannotAppend,omitempty"`
 	// OfflineCount counts a leader's partitions that are not in service. Offline names the first ones.
-	OfflineCount int                        `json:",omitempty"`
-	Offline      []metadata.PartitionNumber `json:",omitempty"`
+	OfflineCount int                        `json:"OfflineCount,omitempty"`
+	Offline      []metadata.PartitionNumber `json:"Offline,omitempty"`
 }
 
 // View is how the cluster stands, as far as a broker knows. It is immutable.

@@ -18,46 +18,49 @@ import (
 
 // Survey describes a member for a forced recovery.
 type Survey struct {
-	Member    MemberID
-	Condition Condition
-	Term      Term
-	Leads     bool
+	Member    MemberID  `json:"Member"`
+	Condition Condition `json:"Condition"`
+	Term      Term      `json:"Term"`
+	Leads     bool      `json:"Leads"`
 	// Last and LastTerm identify its last mark.
-	Last     Index
-	LastTerm Term
+	Last     Index `json:"Last"`
+	LastTerm Term  `json:"LastTerm"`
 	// Applied is its last mark that it knows to be committed, and has applied.
-	Applied Index
+	Applied Index `json:"Applied"`
 	// Quorums has the voters, and during a joint change also the outgoing voters.
-	Quorums [][]MemberID
+	Quorums [][]MemberID `json:"Quorums"`
 	// HasPendingChange says that a membership change is in its log, and not applied.
-	HasPendingChange bool
+	HasPendingChange bool `json:"HasPendingChange"`
 	// CanVote says that it can take part in an election and store new records.
-	CanVote bool
+	CanVote bool `json:"CanVote"`
 	// IsUsable says that a leader can start from its logs. IsIntact says that they also have the
 	// bytes of all committed marks. IsComplete says that they have everything the member has
 	// acknowledged.
-	IsUsable, IsIntact, IsComplete bool
+	IsUsable   bool `json:"IsUsable"`
+	IsIntact   bool `json:"IsIntact"`
+	IsComplete bool `json:"IsComplete"`
 }
 
 // Tail identifies a log up to an offset.
 type Tail struct {
-	End Offset
+	End Offset `json:"End"`
 	// Sum is a checksum of the batch that ends there. It is 0 if that batch is not available.
-	Sum uint32
+	Sum uint32 `json:"Sum"`
 }
 
 // Holding describes the logs of one partition, by progress.LogKind.
 type Holding struct {
 	// Committed is as far as the member knows. Newest is what it would keep as the leader.
-	Committed, Newest [2]Tail
-	IsOffline         bool
+	Committed [2]Tail `json:"Committed"`
+	Newest    [2]Tail `json:"Newest"`
+	IsOffline bool    `json:"IsOffline"`
 }
 
 // Shortfall lists the partitions in which a member lacks records of another member.
 type Shortfall struct {
-	Partitions []PartitionID
+	Partitions []PartitionID `json:"Partitions"`
 	// IsCommitted says that the other member knows some of those records to be committed.
-	IsCommitted bool
+	IsCommitted bool `json:"IsCommitted"`
 }
 
 // Survey describes this member.

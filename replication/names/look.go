@@ -31,20 +31,23 @@ var ErrBusy = errors.New("a batch of another partition is about to take the same
 
 // Look asks the partitions of a group what they have under the names of a batch.
 type Look struct {
-	Manner                       Manner
-	Header                       []byte // of the batch
-	IsTxnStaged                  bool
-	Taken, Cancelled, MessageIDs IDs
+	Manner      Manner `json:"Manner"`
+	Header      []byte `json:"Header"` // of the batch
+	IsTxnStaged bool   `json:"IsTxnStaged"`
+	Taken       IDs    `json:"Taken"`
+	Cancelled   IDs    `json:"Cancelled"`
+	MessageIDs  IDs    `json:"MessageIDs"`
 	// Declared is asked in place of the names. An older broker ignores it.
-	Declared *Declared `json:",omitempty"`
+	Declared *Declared `json:"Declared,omitempty"`
 }
 
 // Found answers it. Its maps go by the index in Taken and Cancelled, one behind the other.
 type Found struct {
-	Elsewhere, InTxn map[int][]staging.Elsewhere `json:",omitempty"`
-	Duplicates       []int                       `json:",omitempty"` // indexes in MessageIDs
-	Unasked          []int32                     `json:",omitempty"`
-	Continued        *Continued                  `json:",omitempty"`
+	Elsewhere  map[int][]staging.Elsewhere `json:"Elsewhere,omitempty"`
+	InTxn      map[int][]staging.Elsewhere `json:"InTxn,omitempty"`
+	Duplicates []int                       `json:"Duplicates,omitempty"` // indexes in MessageIDs
+	Unasked    []int32                     `json:"Unasked,omitempty"`
+	Continued  *Continued                  `json:"Continued,omitempty"`
 }
 
 // IDs are ids in a message. They may have any bytes, which a JSON string cannot.

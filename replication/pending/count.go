@@ -19,27 +19,29 @@ const (
 
 // Count counts one partition.
 type Count struct {
-	Topic     string
-	Partition int32
-	Pending   int64
-	NextDue   timer.UnixMs // of what is not on its way yet; means nothing when nothing is pending
-	Paused    bool
+	Topic     string `json:"Topic"`
+	Partition int32  `json:"Partition"`
+	Pending   int64  `json:"Pending"`
+	// NextDue ignores records that are being delivered. It is undefined if no record is pending.
+	NextDue timer.UnixMs `json:"NextDue"`
+	Paused  bool         `json:"Paused"`
 }
 
 // Histogram says how soon what is pending is due. What is due soonest is counted, entry by entry;
 // behind a bound the rest is estimated by the size of the index.
 type Histogram struct {
-	Pending   int64 // in all: a counter says so, it is exact
-	Estimated int64 // of them: not counted, so that their buckets are an estimate
-	Buckets   []Bucket
+	Pending int64 `json:"Pending"` // in all: a counter says so, it is exact
+	// Estimated is how many of the records were assigned to buckets by estimate, not by counting.
+	Estimated int64    `json:"Estimated"`
+	Buckets   []Bucket `json:"Buckets"`
 }
 
 // Bucket has what is due within a time from now, and not within that of the bucket
 // before. The last one has the rest.
 type Bucket struct {
-	Within    time.Duration
-	Pending   int64
-	Estimated int64 // of them
+	Within    time.Duration `json:"Within"`
+	Pending   int64         `json:"Pending"`
+	Estimated int64         `json:"Estimated"` // of them
 }
 
 // histogramBounds are the buckets' bounds; what is overdue is within 0.

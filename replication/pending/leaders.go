@@ -48,9 +48,9 @@ var (
 
 // scope says which partitions a question is about.
 type scope struct {
-	Topic     string // empty: all
-	Partition int32  // -1: all
-	From      int32  // the first index that counts
+	Topic     string `json:"Topic"`     // empty: all
+	Partition int32  `json:"Partition"` // -1: all
+	From      int32  `json:"From"`      // the first index that counts
 }
 
 // each calls visit for those that an image has.
@@ -68,10 +68,10 @@ func (s scope) each(image *metadata.Image, visit func(t *metadata.Topic, index i
 
 // question is for the leader of some groups, about their partitions in a scope.
 type question[Q any] struct {
-	Scope   scope
-	Version metadata.Version // of the image by which the groups were chosen
-	Groups  []metadata.ReplicaGroupID
-	What    Q
+	Scope   scope                     `json:"Scope"`
+	Version metadata.Version          `json:"Version"` // of the image by which the groups were chosen
+	Groups  []metadata.ReplicaGroupID `json:"Groups"`
+	What    Q                         `json:"What"`
 }
 
 // errand is something that each leader does with its own partitions.

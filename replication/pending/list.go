@@ -25,18 +25,20 @@ const (
 
 // Filter says which pending records are meant.
 type Filter struct {
-	Topic     string       // empty: all topics
-	Partition int32        // -1: all
-	Key       []byte       // nil: any; records are read to find it, so a page may be short
-	ID        string       // empty: any
-	IDPrefix  string       // empty: any; else pages are in the order of the ids. Not with ID
-	DueFrom   timer.UnixMs // due from here on; 0 with a DueTo of 0: whenever
-	DueTo     timer.UnixMs // and before this; 0: no end
-	Limit     int          // 1 to LimitMax
-	Cursor    string       // where the last page ended; empty: from the beginning
+	Topic     string `json:"Topic"`     // empty: all topics
+	Partition int32  `json:"Partition"` // -1: all
+	// Key matches all records if nil. Matching a key reads the records, so a page may be short.
+	Key []byte `json:"Key"`
+	ID  string `json:"ID"` // empty: any
+	// IDPrefix matches all records if empty. Otherwise pages are sorted by ID, and ID must be unset.
+	IDPrefix string       `json:"IDPrefix"`
+	DueFrom  timer.UnixMs `json:"DueFrom"` // due from here on; 0 with a DueTo of 0: whenever
+	DueTo    timer.UnixMs `json:"DueTo"`   // and before this; 0: no end
+	Limit    int          `json:"Limit"`   // 1 to LimitMax
+	Cursor   string       `json:"Cursor"`  // where the last page ended; empty: from the beginning
 	// ForOrder says that the records are looked up in order to be cancelled or moved. Then List fails
 	// with ErrUnavailable rather than miss an acknowledged one, as it does with an ID.
-	ForOrder bool `json:",omitempty"`
+	ForOrder bool `json:"ForOrder,omitempty"`
 }
 
 // List returns one page of what is pending, in the order of topics' names, partitions and

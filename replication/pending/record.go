@@ -22,23 +22,24 @@ const (
 
 // Record is a record that waits.
 type Record struct {
-	Topic     string
-	Partition int32
-	Position  entry.Position // names it, with topic and partition
-	Due       timer.UnixMs   // when it is due next
-	ID        string         // empty: it has none
-	Key       []byte
-	State     string
-	Appended  timer.UnixMs // when it was accepted
-	Created   timer.UnixMs // its producer's timestamp
-	Expire    timer.UnixMs // 0: never
-	Cron, Tz  string
-	Every     time.Duration // 0: it does not recur, or by Cron
-	Count     int32         // most deliveries; 0: no limit
-	Until     timer.UnixMs  // 0: no end
-	Bytes     int32         // of key and value
-	Value     []byte        // from GetPending only
-	Headers   []batch.Header
+	Topic     string         `json:"Topic"`
+	Partition int32          `json:"Partition"`
+	Position  entry.Position `json:"Position"` // names it, with topic and partition
+	Due       timer.UnixMs   `json:"Due"`      // when it is due next
+	ID        string         `json:"ID"`       // empty: it has none
+	Key       []byte         `json:"Key"`
+	State     string         `json:"State"`
+	Appended  timer.UnixMs   `json:"Appended"` // when it was accepted
+	Created   timer.UnixMs   `json:"Created"`  // its producer's timestamp
+	Expire    timer.UnixMs   `json:"Expire"`   // 0: never
+	Cron      string         `json:"Cron"`
+	Tz        string         `json:"Tz"`
+	Every     time.Duration  `json:"Every"` // 0: it does not recur, or by Cron
+	Count     int32          `json:"Count"` // most deliveries; 0: no limit
+	Until     timer.UnixMs   `json:"Until"` // 0: no end
+	Bytes     int32          `json:"Bytes"` // of key and value
+	Value     []byte         `json:"Value"` // from GetPending only
+	Headers   []batch.Header `json:"Headers"`
 }
 
 // errSettledMeanwhile: the record was settled, and its segment is gone.

@@ -25,17 +25,17 @@ const (
 
 // Order is what an operator wants of one pending record.
 type Order struct {
-	Verb      Verb
-	Topic     string
-	Partition int32
-	Position  entry.Position
-	Due       timer.UnixMs // of a Move; a time in the past is now
+	Verb      Verb           `json:"Verb"`
+	Topic     string         `json:"Topic"`
+	Partition int32          `json:"Partition"`
+	Position  entry.Position `json:"Position"`
+	Due       timer.UnixMs   `json:"Due"` // of a Move; a time in the past is now
 }
 
 // Result says whether an order has changed anything.
 type Result struct {
-	Done   bool
-	WhyNot string // a sentence that says why not
+	Done   bool   `json:"Done"`
+	WhyNot string `json:"WhyNot"` // a sentence that says why not
 }
 
 // steerTriesMax bounds how often an order looks for its record again, because that was moved or

@@ -7,17 +7,23 @@ import "github.com/chronosdb/chronosdb/log/batch"
 type (
 	wireFilter struct {
 		Filter
-		ID, IDPrefix []byte
+		ID       []byte `json:"ID"`
+		IDPrefix []byte `json:"IDPrefix"`
 	}
 	wireRecord struct {
 		Record
-		ID, Cron, Tz []byte
-		Headers      []wireHeader
+		ID      []byte       `json:"ID"`
+		Cron    []byte       `json:"Cron"`
+		Tz      []byte       `json:"Tz"`
+		Headers []wireHeader `json:"Headers"`
 	}
-	wireHeader struct{ Key, Value []byte }
-	wirePage   struct {
-		Records []wireRecord
-		Next    string
+	wireHeader struct {
+		Key   []byte `json:"Key"`
+		Value []byte `json:"Value"`
+	}
+	wirePage struct {
+		Records []wireRecord `json:"Records"`
+		Next    string       `json:"Next"`
 	}
 )
 

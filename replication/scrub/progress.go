@@ -21,17 +21,19 @@ const progressName = "scrub"
 // progress is what survives a restart.
 type progress struct {
 	// Began is when the newest pass began, and Finished when the last whole one ended.
-	Began, Finished clock.UnixMs
+	Began    clock.UnixMs `json:"Began"`
+	Finished clock.UnixMs `json:"Finished"`
 	// At is what is left of the log that the pass reads. It is nil between two passes.
-	At *span
+	At *span `json:"At"`
 	// Spots are what is left of the segments at which the pass has met an error. At most spotsMax.
-	Spots []*span
+	Spots []*span `json:"Spots"`
 }
 
 // span is a range of offsets of one log.
 type span struct {
-	Log       string // its folder, relative to the data directory
-	From, End log.Offset
+	Log  string     `json:"Log"` // its folder, relative to the data directory
+	From log.Offset `json:"From"`
+	End  log.Offset `json:"End"`
 
 	log     *log.Log // nil: it has to be looked up
 	finding *Finding // at From; nil after a read error, or before the first check

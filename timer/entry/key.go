@@ -16,7 +16,7 @@ type Offset = batch.Offset
 
 // Key is the place of a pending record in due order: due time first, then position.
 type Key struct {
-	Due UnixMs
+	Due UnixMs `json:"Due"`
 	Position
 }
 

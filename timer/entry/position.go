@@ -15,9 +15,9 @@ type Occurrence int32
 // Position names one delivery and is never used twice: the leader epoch rises at every start, and
 // an epoch gives an offset of the staging log only once.
 type Position struct {
-	Epoch      batch.LeaderEpoch // leader epoch of the staged batch
-	Offset     batch.Offset      // offset in the staging log
-	Occurrence Occurrence
+	Epoch      batch.LeaderEpoch `json:"Epoch"`  // leader epoch of the staged batch
+	Offset     batch.Offset      `json:"Offset"` // offset in the staging log
+	Occurrence Occurrence        `json:"Occurrence"`
 }
 
 // First returns the position of the record's first delivery, under which the index keeps its place.

@@ -82,10 +82,11 @@ func (v Verb) String() string {
 // is not there any more does nothing: it was cancelled or replaced while the command was on its
 // way.
 type Command struct {
-	Verb Verb
-	Key  entry.Key // of the record, as the index has it
-	Due  UnixMs    // VerbNext: when the next occurrence is due; VerbMove: when the record is
-	ID   []byte    // of the record; empty: it has none
+	Verb Verb      `json:"Verb"`
+	Key  entry.Key `json:"Key"` // of the record, as the index has it
+	// Due is the due time of the next occurrence for VerbNext, and of the record for VerbMove.
+	Due UnixMs `json:"Due"`
+	ID  []byte `json:"ID"` // of the record; empty: it has none
 }
 
 const (

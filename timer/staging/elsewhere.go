@@ -18,8 +18,8 @@ import (
 // Elsewhere names another partition of the topic in which a record may wait under the ID of this
 // one, or under the id that it cancels. It goes if it was staged there before a position.
 type Elsewhere struct {
-	Partition int32
-	Before    entry.Position // an epoch and an offset; the occurrence is 0
+	Partition int32          `json:"Partition"`
+	Before    entry.Position `json:"Before"` // an epoch and an offset; the occurrence is 0
 }
 
 // Tell is a command that another partition of the topic has to get.

@@ -29,8 +29,8 @@ type call[Q, A any] struct {
 
 // question carries the id of a group, which may have any bytes.
 type question[Q any] struct {
-	Group []byte
-	Q     *Q
+	Group []byte `json:"Group"`
+	Q     *Q     `json:"Q"`
 }
 
 // crossing are the errors that are known again at the broker that has asked.
@@ -137,9 +137,9 @@ func (n *Node) exchangeHere(
 
 // appendQuestion has records with message ids.
 type appendQuestion struct {
-	To        share.Partition
-	Batch     batch.Batch
-	IsLetters bool
+	To        share.Partition `json:"To"`
+	Batch     batch.Batch     `json:"Batch"`
+	IsLetters bool            `json:"IsLetters"`
 }
 
 // forGood are the refusals of a batch for what is in it.
@@ -179,8 +179,8 @@ func (n *Node) appendHere(ctx context.Context, _ string, q *appendQuestion) (non
 
 // offsetsQuestion asks for the offset of a time, as ListOffsets has them, in some partitions.
 type offsetsQuestion struct {
-	Partitions []share.Partition
-	Time       int64
+	Partitions []share.Partition `json:"Partitions"`
+	Time       int64             `json:"Time"`
 }
 
 // offsetsHere answers batch.NoOffset for a partition that it cannot tell of.

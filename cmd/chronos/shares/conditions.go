@@ -18,8 +18,11 @@ var reportCall = call[report, none]{"report on shares", (*Node).reportHere}
 
 // report has the findings of one broker. All brokers get it, so chronos doctor can ask any of them.
 type report struct {
-	Node                              int32
-	Drops, Letters, Limits, Retention finding
+	Node      int32   `json:"Node"`
+	Drops     finding `json:"Drops"`
+	Letters   finding `json:"Letters"`
+	Limits    finding `json:"Limits"`
+	Retention finding `json:"Retention"`
 }
 
 type receivedReport struct {

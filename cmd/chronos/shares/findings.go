@@ -24,8 +24,8 @@ const (
 
 // finding counts the cases of one health condition, and describes the first few.
 type finding struct {
-	Count    uint32
-	Examples []string
+	Count    uint32   `json:"Count"`
+	Examples []string `json:"Examples"`
 }
 
 func (f *finding) add(example string) { f.merge(finding{1, []string{example}}) }

@@ -22,15 +22,16 @@ const peerTimeout = 3 * time.Second
 
 // Partition is the progress of a group in one partition.
 type Partition struct {
-	Topic string
-	Index int32
+	Topic string `json:"Topic"`
+	Index int32  `json:"Index"`
 	// Start is the first offset that is not done. End, Lag and Undelivered are -1 while the leader
 	// does not respond. So is Start, if no member has fetched from the partition yet.
-	Start, End  batch.Offset
-	Lag         int64
-	Undelivered int64 // offsets that no member has had yet
+	Start       batch.Offset `json:"Start"`
+	End         batch.Offset `json:"End"`
+	Lag         int64        `json:"Lag"`
+	Undelivered int64        `json:"Undelivered"` // offsets that no member has had yet
 	share.Tally
-	Totals share.Totals
+	Totals share.Totals `json:"Totals"`
 }
 
 // measurement is a Partition with what only this package needs.

@@ -170,8 +170,8 @@ var visitCall = call[[]visit, none]{"visit for shares", (*Node).visitHere}
 
 // visit asks a leader to open partitions of a group although no member may fetch them.
 type visit struct {
-	Group      string
-	Partitions []share.Partition
+	Group      string            `json:"Group"`
+	Partitions []share.Partition `json:"Partitions"`
 }
 
 func (n *Node) visitHere(_ context.Context, _ string, q *[]visit) (none, error) {

@@ -42,8 +42,8 @@ var (
 type Listed struct{ Group, State string }
 
 type listedGroup struct {
-	Group []byte
-	State string
+	Group []byte `json:"Group"`
+	State string `json:"State"`
 }
 
 func (n *Node) listHere(context.Context, string, *none) (all []listedGroup, err error) {
@@ -89,16 +89,16 @@ func (n *Node) List(ctx context.Context) (all []Listed, _ error) {
 // describeRequest avoids the transfer of states, which may be large. An older version neither sends
 // nor reads its fields.
 type describeRequest struct {
-	StartsOnly bool // reduces each state to its start offset
-	Figures    bool // asks for described.Figures in the place of the states
+	StartsOnly bool `json:"StartsOnly"` // reduces each state to its start offset
+	Figures    bool `json:"Figures"`    // asks for described.Figures in the place of the states
 }
 
 // described is what a coordinator knows of a group.
 type described struct {
 	share.Description
 	// Redriven is, by partition of the dead-letter topic, from where on nothing was sent back.
-	Redriven map[int32]batch.Offset
-	Figures  []Partition `json:",omitempty"`
+	Redriven map[int32]batch.Offset `json:"Redriven"`
+	Figures  []Partition            `json:"Figures,omitempty"`
 }
 
 func (n *Node) figures(ctx context.Context, group string, d *share.Description) (all []Partition) {

@@ -39,9 +39,9 @@ var (
 )
 
 type readQuestion struct {
-	Partition share.Partition
-	From      batch.Offset
-	MaxBytes  int
+	Partition share.Partition `json:"Partition"`
+	From      batch.Offset    `json:"From"`
+	MaxBytes  int             `json:"MaxBytes"`
 }
 
 // readHere gives nothing for an offset that is not there.
@@ -59,9 +59,9 @@ func (n *Node) readHere(_ context.Context, _ string, q *readQuestion) ([]byte, e
 }
 
 type redrivenQuestion struct {
-	Topic     string
-	Partition share.Partition
-	Next      batch.Offset
+	Topic     string          `json:"Topic"`
+	Partition share.Partition `json:"Partition"`
+	Next      batch.Offset    `json:"Next"`
 }
 
 func (n *Node) redrivenHere(ctx context.Context, group string, q *redrivenQuestion) (none, error) {

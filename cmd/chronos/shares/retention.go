@@ -18,17 +18,17 @@ var holdsCall = call[holdsRequest, []hold]{"retention holds of shares", (*Node).
 
 // holdsRequest asks which records the share groups of some coordinator shards still need.
 type holdsRequest struct {
-	Shards     []int32
-	Partitions []share.Partition
+	Shards     []int32           `json:"Shards"`
+	Partitions []share.Partition `json:"Partitions"`
 	// Version is that of the sender's metadata. A coordinator that is behind may miss a partition.
-	Version metadata.Version
+	Version metadata.Version `json:"Version"`
 }
 
 // hold says that a group needs the records of a partition from an offset on.
 type hold struct {
-	Partition share.Partition
-	Group     string
-	From      batch.Offset
+	Partition share.Partition `json:"Partition"`
+	Group     string          `json:"Group"`
+	From      batch.Offset    `json:"From"`
 }
 
 // holds has the lowest hold of each partition.
