@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 )
@@ -34,5 +36,25 @@ func TestACallEndsWithTheProcessThatWasAsked(t *testing.T) {
 	}
 	if isDone(other) {
 		t.Error("the call to another broker was given up")
+	}
+}
+
+func TestErrorsAreIdentifiedByWireName(t *testing.T) {
+	m := newModel(t, 1, 3)
+	m.start(1)
+	sent, received, unrelated := errors.New("one wording"), errors.New("another wording"), errors.New("fixed")
+	method := Verb[struct{}, struct{}]{Name: "any", Errors: []WireError{{Name: "fixed", Err: sent}}}
+	method.Serve(m.b, func(context.Context, *struct{}) (struct{}, error) {
+		return struct{}{}, fmt.Errorf("context: %w", sent)
+	})
+	reply := m.b.calls.mu.verbs[method.Name]([]byte("{}"))
+	if !slices.Equal(reply.Kinds, []string{"fixed"}) {
+		t.Errorf("sent %q, want the wire name", reply.Kinds)
+	}
+
+	known := []WireError{{Name: "fixed", Err: received}, {Name: "other", Err: unrelated}}
+	err := (&Call[struct{}]{w: &waiting{answer: reply}, errors: known}).Err()
+	if !errors.Is(err, received) || errors.Is(err, unrelated) || err.Error() != "context: one wording" {
+		t.Errorf("received %#v, want the sender's message and only the error with the same wire name", err)
 	}
 }
