@@ -41,6 +41,7 @@ var legalPrevious = [...][]State{
 }
 
 // String returns Kafka's name of the state.
+// The text is part of the Kafka protocol and must not be reworded.
 func (s State) String() string { return stateNames[s] }
 
 func (s State) mayFollow(previous State) bool {

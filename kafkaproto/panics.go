@@ -20,6 +20,8 @@ const stackFramesMax = 512
 // guard runs f and turns a panic into an error, unless one of the floors below had been entered:
 // that panic goes on and ends the process, because their state may be half changed, and starting
 // again from disk is what is tested.
+//
+// floorOnStack finds this function by its name, so the two must be changed together.
 func guard(f func() error) (err error) {
 	returned := false
 	defer func() {

@@ -26,6 +26,7 @@ const (
 )
 
 // String returns the stage's name.
+// The text is part of the metric labels and must not be reworded.
 func (s ProduceStage) String() string {
 	return [...]string{"queue", "append", "commit", "send"}[s]
 }
@@ -47,6 +48,7 @@ const (
 )
 
 // String returns the stage's name.
+// The text is part of the metric labels and must not be reworded.
 func (s FetchStage) String() string {
 	return [...]string{"queue", "wait", "read", "send"}[s]
 }

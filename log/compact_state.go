@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	compactionName   = "compaction"
+	compactionName = "compaction"
+	// compactionFormat is part of the on-disk format and must not be reworded.
 	compactionFormat = "chronosdb compaction 1\ngaps-below %d\nclean-to %d\n"
 )
 

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	formatName   = "FORMAT"
+	formatName = "FORMAT"
+	// formatPrefix is part of the on-disk format and must not be reworded.
 	formatPrefix = "chronosdb "
 	// formatVersion is the version of everything below a data directory. It rises when an older
 	// version of the program could misread what a newer one writes.

@@ -23,6 +23,7 @@ const (
 )
 
 // String returns the grade as the tools print it.
+// The text is part of the output format of chronos log and must not be reworded.
 func (g Grade) String() string {
 	switch g {
 	case GradeRemark:

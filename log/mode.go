@@ -18,6 +18,7 @@ const (
 var modeNames = [...]string{Batch: "batch", EveryEvent: "every_event", Periodic: "periodic"}
 
 // String returns the mode's name, as ParseMode reads it.
+// The text is part of the configuration format and must not be reworded.
 func (m Mode) String() string {
 	if m < 0 || int(m) >= len(modeNames) {
 		return fmt.Sprintf("mode(%d)", int8(m))

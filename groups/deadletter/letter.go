@@ -28,6 +28,7 @@ const (
 
 // Kafka's words for why a record has died.
 const (
+	// These texts are part of the protocol and must not be reworded.
 	Rejected  = "Offset rejected by client."
 	Exhausted = "Offset delivery count exceeded the threshold."
 )

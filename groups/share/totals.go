@@ -35,6 +35,7 @@ const (
 const DropReasons = int(DropTruncation) + 1
 
 // String returns the name that logs, metrics and the HTTP API use.
+// The text is part of the HTTP API and the metric labels and must not be reworded.
 func (r DropReason) String() string {
 	return [DropReasons]string{
 		"rejected", "delivery_limit", "retention", "compaction", "reset", "truncation",

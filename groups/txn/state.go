@@ -48,6 +48,7 @@ var legalPrevious = [...][]State{
 }
 
 // String returns Kafka's name of the state.
+// The text is part of the Kafka protocol and must not be reworded.
 func (s State) String() string { return stateNames[s] }
 
 // Prepared says that a transaction is decided and has not ended everywhere.

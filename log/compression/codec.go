@@ -16,6 +16,7 @@ const (
 )
 
 // String returns Kafka's name of the codec, as in compression.type.
+// The text is part of the output format of chronos log and must not be reworded.
 func (c Codec) String() string {
 	switch c {
 	case None:

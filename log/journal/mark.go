@@ -19,6 +19,7 @@ type mark struct {
 }
 
 const (
+	// markFormat is part of the on-disk format and must not be reworded.
 	markFormat    = "chronos journal 1, next sequence %d, generation %d\n"
 	markSumFormat = "crc32c %08x\n"
 )

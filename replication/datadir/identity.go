@@ -18,6 +18,7 @@ type Identity struct {
 	Life      metadata.Life
 }
 
+// identityText is part of the on-disk format and must not be reworded.
 const identityText = "cluster %s\nnode %d\nlife %d\n"
 
 // Encode returns the bytes of the file.

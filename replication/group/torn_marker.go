@@ -14,6 +14,7 @@ import (
 // is durable before the start destroys the evidence. It is empty unless it holds a bound.
 const tornMarkerName = "torn"
 
+// tornMarkerFormat is part of the on-disk format and must not be reworded.
 const tornMarkerFormat = "term %d index %d\n"
 
 // MarkTornWrite records that the Raft log in dir may have lost its last write. The owner of the

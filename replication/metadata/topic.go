@@ -11,6 +11,7 @@ import (
 type TopicID [16]byte
 
 // String returns the id as 32 hexadecimal digits, the form that directory names use.
+// The text is part of the protocol and the on-disk format and must not be reworded.
 func (id TopicID) String() string { return hex.EncodeToString(id[:]) }
 
 // IsZero reports whether the id is the all-zero one, which the protocol uses for "none".

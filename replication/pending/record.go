@@ -16,6 +16,7 @@ import (
 
 // States of a pending record.
 const (
+	// These texts are part of the protocol and the HTTP API and must not be reworded.
 	StatePending    = "pending"
 	StateDelivering = "delivering" // on its way to the partition log: too late to be steered
 )

@@ -38,6 +38,7 @@ func (p Position) Compare(o Position) int {
 }
 
 // String returns the position as the header chronos-position has it.
+// The text is part of the protocol and must not be reworded.
 func (p Position) String() string { return string(p.AppendText(nil)) }
 
 // AppendText appends what String returns to dst.

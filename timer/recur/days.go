@@ -9,6 +9,7 @@ import (
 const (
 	// The text of an interval of days: "@every P1D from 2026-10-20T09:00:00". No cron looks like it,
 	// and it says the first time as the clock on the wall showed it.
+	// The text is part of the on-disk format and must not be reworded.
 	daysPrefix = "@every P"
 	daysMiddle = "D from "
 	wallLayout = "2006-01-02T15:04:05.999"

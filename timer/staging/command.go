@@ -52,6 +52,7 @@ func (v Verb) IsOperatorVerb() bool { return v >= VerbCancel && v <= VerbResume 
 func (v Verb) HasDue() bool { return v == VerbNext || v == VerbMove }
 
 // String returns the verb's name.
+// The text is part of the output format of chronos log and must not be reworded.
 func (v Verb) String() string {
 	switch v {
 	case VerbNext:

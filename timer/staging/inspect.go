@@ -9,6 +9,7 @@ import (
 )
 
 // String returns the action's name.
+// The text is part of the output format of chronos log and must not be reworded.
 func (a Action) String() string {
 	switch a {
 	case ActionDeliver:
@@ -23,6 +24,7 @@ func (a Action) String() string {
 }
 
 // String returns the flags' names.
+// The text is part of the output format of chronos log and must not be reworded.
 func (f DecisionFlags) String() string {
 	var names []string
 	for _, flag := range []struct {
@@ -45,6 +47,7 @@ func (f DecisionFlags) String() string {
 }
 
 // String returns the fate's name.
+// The text is part of the output format of chronos log and must not be reworded.
 func (f Fate) String() string {
 	switch f {
 	case FateDelivered:

@@ -17,6 +17,7 @@ const (
 )
 
 // String returns the level's name, as people and programs are told it.
+// The text is part of the HTTP API and must not be reworded.
 func (l Level) String() string {
 	return [...]string{"fine", "near", "failing", "stuck"}[l]
 }

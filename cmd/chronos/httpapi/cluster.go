@@ -81,6 +81,7 @@ const (
 const stateDiskHangs = "disk_hangs"
 
 // memberStates are the words for what a member says of itself.
+// These texts are part of the HTTP API and must not be reworded.
 var memberStates = map[group.Condition]string{
 	group.Fit: StateOK, group.Aside: "aside", group.Full: "disk_full", group.ClockOff: "clock_off",
 	group.Copying: "copying",

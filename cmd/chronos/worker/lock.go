@@ -21,6 +21,7 @@ const (
 	lockMargin = 50 * time.Millisecond
 	// renewalConfig is named in the refusal of a group that does not allow renewals. The error code is
 	// the same as for a lost lock.
+	// The text is part of the protocol and must not be reworded.
 	renewalConfig = "share.renew.acknowledge.enable"
 )
 
