@@ -60,3 +60,15 @@ func TestASurrogatePairIsNoEscapedByte(t *testing.T) {
 		t.Errorf("%q, %v", s, err)
 	}
 }
+
+func TestTagsNameTheKeys(t *testing.T) {
+	type tagged struct {
+		Value string `json:"Key"`
+		Empty string `json:"Other,omitempty"`
+	}
+	in, out := tagged{Value: "\xff"}, tagged{}
+	text, err := Marshal(in)
+	if err != nil || string(text) != `{"Key":"\udcff"}` || Unmarshal(text, &out) != nil || out != in {
+		t.Errorf("%s decodes to %+v: %v", text, out, err)
+	}
+}
