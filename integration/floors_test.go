@@ -84,11 +84,12 @@ const packageFilesMax = 30
 
 // flatPackages have more, each for its reason.
 var flatPackages = map[string]string{
-	"log":                 "its parts share the locks and reference counts of one Log",
-	"kafkaproto/api":      "one file for each API",
-	"integration/bench":   "one file for each kind of load",
-	"replication/group":   "its parts share the state of one Raft member, which has one owner",
-	"replication/cluster": "its parts share the view and the RPCs of one Broker",
+	"log":                   "its parts share the locks and reference counts of one Log",
+	"kafkaproto/api":        "one file for each API",
+	"integration/bench":     "one file for each kind of load",
+	"replication/group":     "its parts share the state of one Raft member, which has one owner",
+	"replication/cluster":   "its parts share the view and the RPCs of one Broker",
+	"replication/partition": "its parts share the mutex of one Partition",
 }
 
 // checkPlan holds the packages against never, pure and packageFilesMax.

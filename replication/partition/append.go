@@ -131,11 +131,9 @@ func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error)
 	return done, err
 }
 
-// judgeAndAppend is the part of Append that holds mu. Whenever a step has to wait it releases mu,
-// and a retry on another connection may come first: so after each wait the batch is judged again.
-//
-// Its two steps, judgeLocked and passGateLocked, are called with mu held. With an ack or an error
-// they have released it; with neither it is held.
+// judgeAndAppend is the part of Append that takes mu. It repeats attempts until the batch is
+// appended or rejected, or ctx ends. Between two attempts the producer's retry on another
+// connection may get ahead, so each attempt checks the batch from the start.
 func (p *Partition) judgeAndAppend(
 	ctx context.Context, b batch.Batch, how *produced,
 ) (*progress.Ack, error) {
@@ -144,41 +142,37 @@ func (p *Partition) judgeAndAppend(
 	if b.ProducerID() < 0 && how.options.Origin != nil {
 		gate = how.options.Origin.gate(p, how.epoch)
 	}
-	p.mu.Lock()
 	for {
-		ack, isNew, err := p.judgeLocked(ctx, b, how)
-		if isNew {
-			gate = cmp.Or(p.mu.window.Gate(b.ProducerID()), gate)
-			ack, err = p.passGateLocked(ctx, b, how, gate)
-		}
-		if ack != nil || err != nil {
+		p.mu.Lock()
+		a := p.tryAppendLocked(b, how, gate)
+		p.mu.Unlock()
+		if ack, err := p.finishAttempt(ctx, b, how, &a); ack != nil || err != nil {
 			return ack, err
+		}
+		if b.ProducerID() < 0 && how.rest.entry.Parted {
+			return p.appendRest(ctx, b, how, gate)
 		}
 	}
 }
 
-// judgeLocked says whether a batch is new, by its sequence and its message ids. One that came
-// before gets its answer, or what is missing of it is appended.
-func (p *Partition) judgeLocked(
-	ctx context.Context, b batch.Batch, how *produced,
-) (ack *progress.Ack, isNew bool, err error) {
+// tryAppendLocked checks the sequence number and the message IDs of a batch, and appends the batch
+// if it is new. A duplicate gets the ack of its original. If only the staged part of the batch is
+// stored, the plain part is appended. gate applies if the producer state has none for the batch.
+func (p *Partition) tryAppendLocked(b batch.Batch, how *produced, gate *producers.Gate) attempt {
 	known, err := p.judgeSequenceLocked(b, how)
 	switch {
 	case err != nil:
-		p.mu.Unlock()
-		return nil, false, err
+		return attempt{err: err}
 	case known != nil && known.Parted:
-		ack, err = p.completeLocked(ctx, b, how, known)
-		return ack, false, err
+		return p.completeLocked(b, how, known)
 	case known != nil:
-		ack = p.answerKnownLocked(known)
-		p.mu.Unlock()
-		return ack, false, nil
+		return attempt{ack: p.answerKnownLocked(known)}
 	case how.ids != nil:
-		again, err := p.judgeIDsLocked(ctx, b.ProducerID(), how)
-		return nil, !again && err == nil, err
+		if a, ok := p.judgeIDsLocked(b.ProducerID(), how); !ok {
+			return a
+		}
 	}
-	return nil, true, nil
+	return p.passGateLocked(b, how, cmp.Or(p.mu.window.Gate(b.ProducerID()), gate))
 }
 
 // judgeSequenceLocked returns the entry of a batch that came before, nil for a new one.
@@ -193,31 +187,20 @@ func (p *Partition) judgeSequenceLocked(b batch.Batch, how *produced) (*producer
 	return nil, p.judgeBeginLocked(b, how.options.Guard, how.options.EpochPerTxn)
 }
 
-// passGateLocked appends a new batch if its producer's gate is open, and else waits for a mark to
-// move.
-func (p *Partition) passGateLocked(
-	ctx context.Context, b batch.Batch, how *produced, gate *producers.Gate,
-) (ack *progress.Ack, err error) {
+// passGateLocked appends a new batch if its producer's gate is open.
+func (p *Partition) passGateLocked(b batch.Batch, how *produced, gate *producers.Gate) attempt {
 	isOpen := gate.IsOpen(how.kind, p.marksLocked()) || mutant.On(mutant.NoGate)
 	if how.mixed && b.ProducerID() < 0 {
 		isOpen = isOpen && gate.IsOpen(progress.Visible, p.marksLocked()) // One commit has both parts.
 	}
 	switch {
 	case !isOpen:
-		return nil, p.awaitMove(ctx)
+		return p.blockedLocked()
 	case how.txnStaged:
-		ack, err = p.appendTxnStagedLocked(b, how)
+		return p.appendTxnStagedLocked(b, how)
 	default:
-		ack, err = p.appendNewLocked(b, how, gate)
+		return p.appendNewLocked(b, how, gate)
 	}
-	if err = p.askReplaced(err, how); ack != nil || err != nil {
-		return ack, err
-	}
-	if b.ProducerID() < 0 && how.rest.entry.Parted {
-		return p.appendRest(ctx, b, how, gate)
-	}
-	p.mu.Lock() // Its plain part follows, or it is known now how many records it replaces.
-	return nil, nil
 }
 
 // written is what the append of a new batch has come to.
@@ -229,31 +212,26 @@ type written struct {
 	now       clock.UnixMs
 }
 
-// appendNewLocked appends a batch that is neither known nor refused, and releases mu. The ack is
-// nil if its plain part is still to come.
-func (p *Partition) appendNewLocked(
-	b batch.Batch, how *produced, gate *producers.Gate,
-) (*progress.Ack, error) {
+// appendNewLocked appends a batch that is not a duplicate. The result has no ack if the batch was
+// split and its plain part has yet to be appended.
+func (p *Partition) appendNewLocked(b batch.Batch, how *produced, gate *producers.Gate) attempt {
 	var w written
 	if err := p.stampLocked(b, how, &w); err != nil {
-		p.mu.Unlock()
-		return nil, p.refuse(err, &w.info, how)
+		return p.refuse(err, &w.info, how)
 	}
 	var err error
 	if w.base, w.end, err = p.logOf(how.kind).Append(w.stored, p.LeaderEpoch()); err != nil {
-		p.mu.Unlock()
-		return nil, p.appendError(err)
+		return attempt{next: stepHandleWriteError, err: err}
 	}
 	p.noteRecordsLocked(how, &w)
 	ack := p.noteProducerLocked(b, how, &w, gate)
 	p.traffic.appended(len(b), b.Count())
 	reached := p.queueAnswerLocked(ack, how.kind, &w)
 	reached = append(reached, p.appendedLocked(how.kind, len(w.stored), w.end)...)
-	p.mu.Unlock()
-	if len(reached) > 0 || !how.isOneCommit(b) {
-		p.tellAppended(how.kind, reached)
+	if len(reached) == 0 && how.isOneCommit(b) {
+		return attempt{} // appendRest requests one group commit for both parts.
 	}
-	return ack, nil
+	return attempt{ack: ack, next: stepAnnounce, kind: how.kind, reached: reached}
 }
 
 // stampLocked reads the clock, and makes what is stored of a batch. It does so under the lock, so

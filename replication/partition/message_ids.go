@@ -82,44 +82,31 @@ func (p *Partition) SaveIDs(quit <-chan struct{}) error {
 }
 
 // judgeIDsLocked finds out which ids of a batch came before, and so to which log it goes: one
-// without schedules and duplicates is a plain batch. again says that mu was released meanwhile, and
-// everything is to be judged anew; after an error it is released.
-func (p *Partition) judgeIDsLocked(
-	ctx context.Context, id batch.ProducerID, how *produced,
-) (again bool, err error) {
+// without schedules and duplicates is a plain batch. If ok is false, the batch cannot be appended
+// now, and a says why.
+func (p *Partition) judgeIDsLocked(id batch.ProducerID, how *produced) (a attempt, ok bool) {
 	how.judged = clock.ToMs(p.node.Clock.Now())
 	ttlMs := how.cfg.DedupTTLMs
 	v := p.ids.Judge(how.ids, id, p.node.Clock.NowFor(delay(ttlMs)), ttlMs)
 	if v.Claimed != "" {
-		p.mu.Unlock()
-		return false, p.claimed(v.Claimed)
+		return attempt{err: p.claimed(v.Claimed)}, false
 	}
 	if v.Stale {
-		p.mu.Unlock()
-		if err := p.askIDs(ctx, how.ids); err != nil {
-			return false, err
-		}
-		p.mu.Lock()
-		return true, nil
+		return attempt{next: stepLookUpIDs, ids: how.ids}, false
 	}
 	if int64(v.Originals[progress.Visible]) > p.hw[progress.Visible].Load() {
 		// The duplicate goes to the staging log. There it could survive a crash that takes the original
 		// from the partition log, and the record would be lost.
-		return true, p.awaitMove(ctx)
+		return p.blockedLocked(), false
 	}
 	how.kind = progress.Visible
 	if how.hasScheduleHeaders || how.txnStaged || v.Duplicates > 0 {
 		how.kind = progress.Staging
 	}
-	if how.kind == progress.Visible || p.stage.Load() != nil {
-		return false, nil
+	if how.kind == progress.Staging && p.stage.Load() == nil {
+		return attempt{next: stepOpenStaging}, false
 	}
-	p.mu.Unlock()
-	if _, err := p.stageOf(); err != nil {
-		return false, err
-	}
-	p.mu.Lock()
-	return true, nil
+	return attempt{}, true
 }
 
 // noteIDsLocked remembers the new ids of a batch that was appended.

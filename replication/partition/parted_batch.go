@@ -62,16 +62,14 @@ func (how *produced) newIDs(stored batch.Batch) (ids []string) {
 	return ids
 }
 
-// completeLocked appends the plain part of a batch whose staged part is there, and releases mu. If
-// it returns neither an ack nor an error, mu is held, and the batch is to be judged again.
-func (p *Partition) completeLocked(
-	ctx context.Context, b batch.Batch, how *produced, e *producers.Entry,
-) (*progress.Ack, error) {
+// completeLocked appends the plain part of an idempotent producer's batch, once its staged part,
+// which e describes, is committed.
+func (p *Partition) completeLocked(b batch.Batch, how *produced, e *producers.Entry) attempt {
 	gate := p.mu.window.Gate(b.ProducerID())
 	if !gate.IsOpen(progress.Visible, p.marksLocked()) {
-		return nil, p.awaitMove(ctx)
+		return p.blockedLocked()
 	}
-	return p.appendPlainLocked(ctx, b, how, e, gate)
+	return p.appendPlainLocked(b, how, e, gate)
 }
 
 // appendRest appends the plain part of a batch without a producer id, whose staged part this call
@@ -85,31 +83,29 @@ func (p *Partition) appendRest(
 	if how.rest.dueNow {
 		waitsFor = gate
 	}
-	p.mu.Lock()
 	for ack == nil && err == nil {
-		switch err = p.refusalInLocked(how.epoch); {
+		var a attempt
+		p.mu.Lock()
+		switch err := p.refusalInLocked(how.epoch); {
 		case err != nil:
-			p.mu.Unlock()
+			a = attempt{err: err}
 		case !waitsFor.IsOpen(progress.Visible, p.marksLocked()):
-			err = p.awaitMove(ctx)
+			a = p.blockedLocked()
 		default:
-			ack, err = p.appendPlainLocked(ctx, b, how, &how.rest.entry, gate)
+			a = p.appendPlainLocked(b, how, &how.rest.entry, gate)
 		}
+		p.mu.Unlock()
+		ack, err = p.finishAttempt(ctx, b, how, &a)
 	}
 	return ack, err
 }
 
-// appendPlainLocked appends the plain part of a batch. It returns as completeLocked does.
+// appendPlainLocked appends the plain part of a split batch. e describes the staged part.
 func (p *Partition) appendPlainLocked(
-	ctx context.Context, b batch.Batch, how *produced, e *producers.Entry, gate *producers.Gate,
-) (*progress.Ack, error) {
+	b batch.Batch, how *produced, e *producers.Entry, gate *producers.Gate,
+) attempt {
 	if how.rest.plain == nil {
-		p.mu.Unlock()
-		if err := p.makePlain(ctx, b, how, e.Base); err != nil {
-			return nil, err
-		}
-		p.mu.Lock()
-		return nil, nil //nolint:nilnil // Judge again.
+		return attempt{next: stepBuildPlainPart, stagedBase: e.Base}
 	}
 	part := produced{
 		kind: progress.Visible, options: how.options, cfg: how.cfg, ids: how.rest.ids,
@@ -117,14 +113,13 @@ func (p *Partition) appendPlainLocked(
 	}
 	stored, staged := how.rest.plain, e.End
 	if part.ids != nil {
-		again, err := p.judgeIDsLocked(ctx, b.ProducerID(), &part)
-		if again || err != nil {
-			return nil, err
+		if a, ok := p.judgeIDsLocked(b.ProducerID(), &part); !ok {
+			return a
 		}
 		if part.kind == progress.Staging {
+			var err error
 			if stored, err = p.dropKnownLocked(stored, &part); err != nil {
-				p.mu.Unlock()
-				return nil, err
+				return attempt{err: err}
 			}
 			staged = p.logOf(progress.Staging).End() // The originals may be there.
 		}
@@ -135,8 +130,7 @@ func (p *Partition) appendPlainLocked(
 	}
 	base, end, err := p.logOf(part.kind).Append(stored, p.LeaderEpoch())
 	if err != nil {
-		p.mu.Unlock()
-		return nil, p.appendError(err)
+		return attempt{next: stepHandleWriteError, err: err}
 	}
 	if part.ids != nil {
 		p.noteIDsLocked(part.ids.New(), part.kind, base, end, part.judged)
@@ -162,9 +156,7 @@ func (p *Partition) appendPlainLocked(
 	}
 	reached := p.awaitLocked(queue, w)
 	reached = append(reached, p.appendedLocked(part.kind, len(stored), end)...)
-	p.mu.Unlock()
-	p.tellAppended(part.kind, reached)
-	return w.Ack, nil
+	return attempt{ack: w.Ack, next: stepAnnounce, kind: part.kind, reached: reached}
 }
 
 // dropKnownLocked leaves out of a plain part the records whose message ids have come since its

@@ -212,25 +212,22 @@ func (p *Partition) admitLocked(info *staging.Info, how *produced) (waits int64,
 		metadata.ConfigScheduleMaxPending, most)
 }
 
-// errAskNames asks for askReplaced, without the lock.
+// errAskNames asks for countReplaced, without the lock.
 var errAskNames = errors.New("how many records a batch replaces is not known yet")
 
-// refuse counts a refusal, unless it only asks for more.
-func (p *Partition) refuse(err error, info *staging.Info, how *produced) error {
+// refuse counts a rejected batch. errAskNames is not a rejection: the decision depends on how many
+// pending records the batch replaces, so the attempt is repeated once that is known.
+func (p *Partition) refuse(err error, info *staging.Info, how *produced) attempt {
 	if errors.Is(err, errAskNames) {
 		how.asks = info.Names
-		return err
+		return attempt{next: stepCountReplaced}
 	}
 	p.node.refused.count(err)
-	return err
+	return attempt{err: err}
 }
 
-// askReplaced finds out how many records wait under the ids that a batch takes, if err asks for
-// that. Then the batch is to be judged again; any other error is returned.
-func (p *Partition) askReplaced(err error, how *produced) error {
-	if !errors.Is(err, errAskNames) {
-		return err
-	}
+// countReplaced counts the pending records that have one of the batch's schedule IDs.
+func (p *Partition) countReplaced(how *produced) error {
 	how.replaces, how.asked = 0, true
 	for id := range how.asks {
 		replaced, err := p.stage.Load().schedule.WaitingUnder(id)

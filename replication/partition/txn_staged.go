@@ -367,9 +367,9 @@ func (p *Partition) reportStaging(b batch.Batch, how *produced) error {
 	return how.options.BeforeStaging(b.ProducerID(), b.ProducerEpoch())
 }
 
-// appendTxnStagedLocked appends the txn-staged part of a new batch, and releases mu. The ack is nil
+// appendTxnStagedLocked appends the txn-staged part of a new batch. The ack is nil
 // if the plain part is still to come.
-func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) (*progress.Ack, error) {
+func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) attempt {
 	now, line := p.node.Clock.Stamp()
 	how.line = line
 	stored, info, err := p.stageLocked(b, how, now)
@@ -377,13 +377,11 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) (*progre
 		err = p.admitTxnStagedLocked(b, &info, how)
 	}
 	if err != nil {
-		p.mu.Unlock()
-		return nil, p.refuse(err, &info, how)
+		return p.refuse(err, &info, how)
 	}
 	base, end, err := p.logOf(progress.Staging).Append(stored, p.LeaderEpoch())
 	if err != nil {
-		p.mu.Unlock()
-		return nil, p.appendError(err)
+		return attempt{next: stepHandleWriteError, err: err}
 	}
 	p.mu.window.TxnStaged.Add(stored, info.Waits())
 	p.mu.window.TxnStaged.Name(b.ProducerID(), info.IDs)
@@ -403,9 +401,7 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) (*progre
 	p.mu.window.Accept(b, entry, false, now)
 	p.traffic.appended(len(b), b.Count())
 	reached = append(reached, p.appendedLocked(progress.Staging, len(stored), end)...)
-	p.mu.Unlock()
-	p.tellAppended(progress.Staging, reached)
-	return entry.Ack, nil
+	return attempt{ack: entry.Ack, next: stepAnnounce, kind: progress.Staging, reached: reached}
 }
 
 // admitTxnStagedLocked refuses what would be too much if the transaction commits. Then it is too

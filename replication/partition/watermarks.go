@@ -1,8 +1,6 @@
 package partition
 
 import (
-	"context"
-
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/mutant"
@@ -192,23 +190,6 @@ func (p *Partition) wakeWaitersLocked() {
 	if p.mu.moved != nil {
 		close(p.mu.moved)
 		p.mu.moved = nil
-	}
-}
-
-// awaitMove is called with mu held. It releases it until a mark moves, and returns with it
-// held, or with an error and released.
-func (p *Partition) awaitMove(ctx context.Context) error {
-	if p.mu.moved == nil {
-		p.mu.moved = make(chan struct{})
-	}
-	moved := p.mu.moved
-	p.mu.Unlock()
-	select {
-	case <-moved:
-		p.mu.Lock()
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 

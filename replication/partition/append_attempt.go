@@ -1,0 +1,78 @@
+package partition
+
+import (
+	"context"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer/dedup"
+)
+
+// attempt is the result of one try to append a produced batch while Partition.mu is held. The
+// functions that run under the lock never release it. When they need something that blocks, they
+// name it in next and return, and finishAttempt does it after the caller has unlocked.
+//
+// An attempt without an ack and without an error means that the caller must try again.
+type attempt struct {
+	ack  *progress.Ack
+	err  error
+	next unlockedStep
+
+	kind       progress.LogKind   // for stepAnnounce: the log that grew
+	reached    []progress.Waiting // for stepAnnounce: the acks that can be completed at once
+	moved      <-chan struct{}    // for stepAwaitWatermark: closed when a watermark moves
+	ids        *dedup.Question    // for stepLookUpIDs: the message IDs to look up
+	stagedBase batch.Offset       // for stepBuildPlainPart: the offset of the batch's staged part
+}
+
+// unlockedStep is the work that follows an attempt, and that must run without Partition.mu.
+type unlockedStep uint8
+
+const (
+	stepNone             unlockedStep = iota
+	stepAnnounce                      // request a group commit for the appended batch
+	stepAwaitWatermark                // wait until an earlier append is committed or delivered
+	stepLookUpIDs                     // repeat a lookup of message IDs that has become stale
+	stepOpenStaging                   // create the staging log, which a duplicate needs
+	stepBuildPlainPart                // extract the unscheduled records of a split batch
+	stepCountReplaced                 // count the pending records that the batch replaces
+	stepHandleWriteError              // classify err, which may take the partition offline
+)
+
+// finishAttempt runs the unlocked step of a. The caller must not hold mu. If the result is neither
+// an ack nor an error, the caller makes another attempt.
+func (p *Partition) finishAttempt(
+	ctx context.Context, b batch.Batch, how *produced, a *attempt,
+) (*progress.Ack, error) {
+	err := a.err
+	switch a.next {
+	case stepNone:
+	case stepAnnounce:
+		p.tellAppended(a.kind, a.reached)
+	case stepAwaitWatermark:
+		select {
+		case <-a.moved:
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	case stepLookUpIDs:
+		err = p.askIDs(ctx, a.ids)
+	case stepOpenStaging:
+		_, err = p.stageOf()
+	case stepBuildPlainPart:
+		err = p.makePlain(ctx, b, how, a.stagedBase)
+	case stepCountReplaced:
+		err = p.countReplaced(how)
+	case stepHandleWriteError:
+		err = p.appendError(err)
+	}
+	return a.ack, err
+}
+
+// blockedLocked returns an attempt that is repeated after the next change of a watermark.
+func (p *Partition) blockedLocked() attempt {
+	if p.mu.moved == nil {
+		p.mu.moved = make(chan struct{})
+	}
+	return attempt{next: stepAwaitWatermark, moved: p.mu.moved}
+}
