@@ -119,6 +119,22 @@ type source struct {
 
 func (s *source) line(p token.Pos) int { return s.set.Position(p).Line }
 
+// linesOf counts the lines of n that are not comments.
+func (s *source) linesOf(n ast.Node) int {
+	return countWithoutComments(s.bytes[n.Pos()-s.file.FileStart : n.End()-s.file.FileStart])
+}
+
+// countWithoutComments counts the lines of text that are not comments. The size limits ignore
+// comments, so that they never force an author to shorten an explanation.
+func countWithoutComments(text []byte) (n int) {
+	for line := range bytes.Lines(text) {
+		if !bytes.HasPrefix(bytes.TrimSpace(line), []byte("//")) {
+			n++
+		}
+	}
+	return n
+}
+
 // report is a finding: where, and what to do.
 type report func(where, format string, args ...any)
 
@@ -241,8 +257,8 @@ func checkName(s *source, report report) {
 
 func checkLines(s *source, report report) {
 	lines := bytes.Split(bytes.TrimSuffix(s.bytes, []byte("\n")), []byte("\n"))
-	if len(lines) > fileLinesMax && !ast.IsGenerated(s.file) {
-		report(s.name, "has %d lines; split it by noun at %d", len(lines), fileLinesMax)
+	if n := countWithoutComments(s.bytes); n > fileLinesMax && !ast.IsGenerated(s.file) {
+		report(s.name, "has %d lines; split it by noun at %d", n, fileLinesMax)
 	}
 	limit := lineColumnsMax
 	if s.test {
@@ -262,7 +278,7 @@ func checkFunctions(s *source, report report) {
 		if !ok || f.Body == nil {
 			continue
 		}
-		if n := s.line(f.End()) - s.line(f.Pos()) + 1 - s.tableLines(f); n > functionLinesMax {
+		if n := s.linesOf(f) - s.tableLines(f); n > functionLinesMax {
 			report(s.name+" "+f.Name.Name, "has %d lines; one function decides, small ones compute: "+
 				"%d at most", n, functionLinesMax)
 		}
@@ -275,7 +291,7 @@ func (s *source) tableLines(f *ast.FuncDecl) (lines int) {
 	ast.Inspect(f, func(n ast.Node) bool {
 		table, ok := n.(*ast.CompositeLit)
 		if ok {
-			lines += s.line(table.End()) - s.line(table.Pos())
+			lines += s.linesOf(table) - 1
 		}
 		return !ok // what is inside is counted already
 	})
