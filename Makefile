@@ -2,7 +2,7 @@
 # `make run ARGS='--data-dir /tmp/c'`.
 .DEFAULT_GOAL := help
 .PHONY: help run build dist test race lint fuzz bench start chain mutants soak guard compact explore
-.PHONY: bench-cluster race-peers profile locks cluster
+.PHONY: bench-cluster race-peers profile locks cluster test-all clients faults
 
 help: ; @sed -n 's/^\([a-z-]*\): *[a-z]* ## /  make \1	/p' Makefile
 
@@ -18,9 +18,14 @@ run: build ## build and start the server on 127.0.0.1:9092
 cluster: build ## build and start three brokers on this machine, the first on 127.0.0.1:9092
 	@exec packaging/cluster $(ARGS)
 
-test: ## run the tests of all modules
-	for module in . integration/clients integration/nats; do \
-		(cd $$module && go test -count=1 -timeout 10m $(ARGS) ./...) || exit 1; done
+# These suites take minutes, or need Java or root, so only test-all runs them.
+LONG_SUITES := $(addprefix ./integration/,explore packages java crash faults guard sharers)
+
+test: ## run the quick tests; needs only Go, and lists what it skips
+	@LONG_SUITES='$(LONG_SUITES)' .ci/test quick $(ARGS)
+
+test-all: test ## also run the long suites: simulations, crashes, Java, packages
+	@LONG_SUITES='$(LONG_SUITES)' .ci/test long $(ARGS)
 
 race: ## run the tests under the race detector
 	go test -race -count=1 -timeout 30m $(ARGS) ./...

@@ -1,6 +1,8 @@
 package harness
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"testing"
 )
@@ -16,5 +18,23 @@ func Missing(tb testing.TB, format string, args ...any) {
 	if os.Getenv(RequireClientsEnv) == "1" {
 		tb.Fatalf(RequireClientsEnv+"=1 forbids this skip: "+format, args...)
 	}
+	if err := recordSkip(tb.Name(), fmt.Sprintf(format, args...)); err != nil {
+		tb.Errorf("record the skipped test: %v", err)
+	}
 	tb.Skipf(format, args...)
+}
+
+// recordSkip adds a line to the file that `make test` prints at its end. Without -v, `go test` does
+// not mention skipped tests.
+func recordSkip(test, reason string) error {
+	path := os.Getenv("SKIPPED_TESTS_FILE")
+	if path == "" {
+		return nil
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(f, "  %s: %s\n", test, reason)
+	return errors.Join(err, f.Close())
 }
