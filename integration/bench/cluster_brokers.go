@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
@@ -43,33 +42,19 @@ func votersOf(addrs []string) string {
 	return strings.Join(voters, ",")
 }
 
-func (b *bench) startBrokers() (*target, error) {
-	return startCluster(chronosName, func(node int, peers []string) (*target, error) {
-		return b.prepareChronos(harness.BrokerArgs(node, peers[node-1], "--peers", votersOf(peers))...)
-	})
-}
-
-func (b *bench) startKafkaBrokers(name, setting string) (*target, error) {
-	return startCluster(name, func(node int, controllers []string) (*target, error) {
-		return b.prepareKafka(node, controllers, kafkaSmallHeap, setting)
-	})
-}
-
 // startCluster starts brokers together, for none is ready without the others.
-func startCluster(
-	name string, prepare func(node int, peers []string) (*target, error),
-) (*target, error) {
+func (b *bench) startCluster(s server, r row) (*target, error) {
 	peers, err := freeAddrs(clusterSize)
 	if err != nil {
 		return nil, err
 	}
 	brokers := make([]*target, clusterSize)
 	for i := range brokers {
-		if brokers[i], err = prepare(i+1, peers); err != nil {
+		if brokers[i], err = b.prepare(s, r, i+1, peers); err != nil {
 			return nil, err
 		}
 	}
-	t := &target{name: name, addr: brokers[0].addr, dir: brokers[0].dir, brokers: []*target{}}
+	t := &target{server: s, addr: brokers[0].addr, dir: brokers[0].dir, brokers: []*target{}}
 	for _, n := range brokers {
 		if n.Process, err = n.launch.Begin(); err != nil {
 			return nil, errors.Join(err, killAndRemove(t))
@@ -153,35 +138,4 @@ func settled(answer *kmsg.MetadataResponse) (l leaders, err error) {
 type leaders struct {
 	metadata int32
 	of       map[int32][]int32
-}
-
-// usedTopic creates a topic and writes a record to each partition, which makes its files.
-func (b *bench) usedTopic(ctx context.Context, t *target, partitions int) (string, error) {
-	topic, err := t.newTopic(ctx, topicSpec{partitions: partitions, schedules: true})
-	if err != nil {
-		return "", err
-	}
-	one := &producing{values: b.contents(hotBytes), limit: partitions}
-	return topic, fillEvenly(ctx, t, topic, one)
-}
-
-// evenClient gives each partition of a topic a record in turn.
-func evenClient(t *target, topic string, opts ...kgo.Opt) (*kgo.Client, error) {
-	return t.client(append([]kgo.Opt{
-		kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
-		kgo.ProducerBatchCompression(kgo.NoCompression()),
-	}, opts...)...)
-}
-
-// fillEvenly lets a producer with a limit write to all partitions alike.
-func fillEvenly(ctx context.Context, t *target, topic string, p *producing) (err error) {
-	if p.cl, err = evenClient(t, topic); err != nil {
-		return err
-	}
-	defer p.cl.Close()
-	p.run(ctx)
-	if err := errors.Join(p.finish(ctx), ctx.Err()); err != nil {
-		return fmt.Errorf("fill %s: %w", topic, err)
-	}
-	return nil
 }

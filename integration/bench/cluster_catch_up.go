@@ -13,17 +13,13 @@ import (
 )
 
 const (
-	figureP99Ratio = "p99, times the usual"
-	figureGrowth   = "growth of the leader"
-
 	catchUpRecordBytes = 1024
 	// residentEvery is after how many records the leader's memory is sampled.
 	residentEvery = 10
 )
 
 // catchUpRun measures a steady producer while a follower fetches what it has missed.
-func (b *bench) catchUpRun(ctx context.Context, e entrant) error {
-	t := e.server
+func (b *bench) catchUpRun(ctx context.Context, t *target) error {
 	topic, err := b.usedTopic(ctx, t, 1)
 	if err != nil {
 		return err
@@ -51,25 +47,20 @@ func (b *bench) catchUpRun(ctx context.Context, e entrant) error {
 	flushDisk()
 	begun := time.Now()
 	during, growth, err := b.steadyDuring(ctx, t, topic, leader, func() error {
-		p, err := follower.launch.Start()
-		if err != nil {
+		if err := follower.start(); err != nil {
 			return fmt.Errorf("start the follower again: %w", err)
 		}
-		follower.Process = p
-		_, err = t.awaitSettled(ctx, topic)
+		_, err := t.awaitSettled(ctx, topic)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	b.noteTime("", "until in sync", time.Since(begun))
-	b.noteTime("", "usual p99", usual)
-	b.noteTime("", figureP99, during)
-	b.noteFigure(figure{
-		what: figureP99Ratio, value: during.Seconds() / usual.Seconds(),
-		show: func(v float64) string { return fmt.Sprintf("%.1f", v) },
-	})
-	b.noteBytes("", figureGrowth, growth)
+	b.recordTime("until in sync", time.Since(begun))
+	b.recordTime("usual p99", usual)
+	b.recordTime(metricP99, during)
+	b.record(metricP99Ratio, during.Seconds()/usual.Seconds(), unitRatio)
+	b.recordSize(metricGrowth, growth)
 	return nil
 }
 

@@ -15,21 +15,8 @@ import (
 
 // death is how a broker ends, and whether it is the one that leads the metadata.
 type death struct {
-	name     string
 	signal   syscall.Signal
 	metadata bool
-}
-
-func (b *bench) deathRow(d death, secondsMax float64) clusterRow {
-	whom := "a leader"
-	if d.metadata {
-		whom = "the metadata's leader"
-	}
-	return clusterRow{bounds: []clusterGoal{{figureAcked, secondsMax, ""}}, heat: heat{
-		name:  fmt.Sprintf("%s of %s, %s", d.name, whom, partitionCount(b.cluster.partitions)),
-		field: []string{chronosName}, fresh: true,
-		run: func(ctx context.Context, e entrant) error { return b.deathRun(ctx, e.server, d) },
-	}}
 }
 
 // victim is the metadata's leader, or of the others the one that leads most.
@@ -95,14 +82,14 @@ func (b *bench) deathRun(ctx context.Context, t *target, d death) error {
 	}
 	begun := time.Now()
 	if err := syscall.Kill(victim.Pid(), d.signal); err != nil {
-		return fmt.Errorf("send %s: %w", d.name, err)
+		return fmt.Errorf("send signal %d: %w", d.signal, err)
 	}
 	took, err := b.acknowledged(ctx, cl, l.of[node], begun)
 	if err != nil {
 		return err
 	}
-	b.noteTime("", "until the first acknowledges", slices.Min(took))
-	b.noteTime("", figureAcked, slices.Max(took))
+	b.recordTime("until the first acknowledges", slices.Min(took))
+	b.recordTime(metricAcked, slices.Max(took))
 	return nil
 }
 

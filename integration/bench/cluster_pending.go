@@ -100,8 +100,8 @@ func (a *arrivals) read(ctx context.Context, cl *kgo.Client) error {
 }
 
 // pendingDeathRun kills a leader while records become due and many more wait.
-func (b *bench) pendingDeathRun(ctx context.Context, e entrant) error {
-	t, s := e.server, b.cluster
+func (b *bench) pendingDeathRun(ctx context.Context, t *target) error {
+	s := b.cluster
 	topic, err := b.usedTopic(ctx, t, s.partitions)
 	if err != nil {
 		return err
@@ -172,9 +172,9 @@ func (b *bench) killAmidDeliveries(
 	}
 	left := &target{brokers: slices.Delete(slices.Clone(t.brokers), int(node-1), int(node))}
 	pending, err := left.pending()
-	b.noteTime("", figureDelivered, took)
-	b.noteCount(figureLost, len(a.due)-a.unique+max(0, b.cluster.pending-int(pending)))
-	b.noteCount(figureTwice, a.twice)
-	b.noteCount(figureEarly, a.early)
+	b.recordTime(metricDelivered, took)
+	b.recordCount(metricLost, len(a.due)-a.unique+max(0, b.cluster.pending-int(pending)))
+	b.recordCount(metricTwice, a.twice)
+	b.recordCount(metricEarly, a.early)
 	return err
 }

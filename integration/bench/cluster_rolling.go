@@ -15,12 +15,12 @@ import (
 const rollingPartitions = 100
 
 // rollingRun stops and starts each broker beside a steady producer.
-func (b *bench) rollingRun(ctx context.Context, e entrant) error {
-	topic, err := b.usedTopic(ctx, e.server, rollingPartitions)
+func (b *bench) rollingRun(ctx context.Context, t *target) error {
+	topic, err := b.usedTopic(ctx, t, rollingPartitions)
 	if err != nil {
 		return err
 	}
-	cl, err := evenClient(e.server, topic, quickClient()...)
+	cl, err := evenClient(t, topic, quickClient()...)
 	if err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func (b *bench) rollingRun(ctx context.Context, e entrant) error {
 	var a answers
 	var stopping time.Duration
 	err = atTrafficRate(ctx, func() (err error) {
-		stopping, err = b.restartEach(ctx, e.server, topic)
+		stopping, err = b.restartEach(ctx, t, topic)
 		return err
 	}, func(due time.Time) { cl.Produce(ctx, &kgo.Record{Value: value}, a.since(due)) })
 	if err != nil {
@@ -44,9 +44,9 @@ func (b *bench) rollingRun(ctx context.Context, e entrant) error {
 	if a.failure != nil {
 		fmt.Fprintf(os.Stderr, "a record failed during the restarts: %v\n", a.failure)
 	}
-	b.noteCount(figureFailed, a.failed)
-	b.noteTime("", figurePause, slices.Max(a.took))
-	b.noteTime("", "longest stop", stopping)
+	b.recordCount(metricFailed, a.failed)
+	b.recordTime(metricPause, slices.Max(a.took))
+	b.recordTime("longest stop", stopping)
 	return nil
 }
 
@@ -80,11 +80,9 @@ func (b *bench) restartEach(
 			return 0, fmt.Errorf("stop node %d: %w", i+1, err)
 		}
 		stopping = max(stopping, time.Since(begun))
-		p, err := n.launch.Start()
-		if err != nil {
+		if err := n.start(); err != nil {
 			return 0, fmt.Errorf("start node %d again: %w", i+1, err)
 		}
-		n.Process = p
 		if _, err := t.awaitSettled(ctx, topic); err != nil {
 			return 0, err
 		}

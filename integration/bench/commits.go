@@ -45,9 +45,7 @@ func (c *groupConn) commit(m *groupMember) error {
 
 // commitRow measures offset commits, one in flight on each connection, and goes on until there are
 // as many as the restart is to find.
-func (b *bench) commitRow(
-	ctx context.Context, t *table, chronos *target, conns []*groupConn,
-) error {
+func (b *bench) commitRow(ctx context.Context, t *target, conns []*groupConn) error {
 	var acked atomic.Int64
 	var failed error
 	var running sync.WaitGroup
@@ -62,65 +60,22 @@ func (b *bench) commitRow(
 			return ctx.Err()
 		})
 	})
-	s, err := b.measure(ctx, chronos, func() float64 { return float64(acked.Load()) })
+	s, err := b.measure(ctx, t, func() float64 { return float64(acked.Load()) })
 	running.Wait()
-	if err := errors.Join(err, failed); err != nil {
-		return err
-	}
-	resident, err := harness.Resident(chronos.Pid())
-	if err != nil {
-		return err
-	}
-	t.add(fmt.Sprintf("commits, %d in flight", len(conns)), count(s.rate())+"/s",
-		micros(s.used.cpu, s.records)+"/commit", megabytes(float64(resident)), count(s.used.fsyncs),
-		seconds(s.elapsed))
-	b.noteSample("offset commits", s)
-	b.addFloor(s.rate() >= commitRateGoal, "offset commits: 20 k/s", "%s/s", count(s.rate()))
-	return nil
+	b.recordThroughput(s)
+	return errors.Join(err, failed)
 }
 
-// replayRow kills the server and starts it on the same data, until it knows all offsets.
-func (b *bench) replayRow(
-	ctx context.Context, t *table, old *target, conns []*groupConn,
-) (*target, error) {
-	before, err := harness.Written(old.Pid())
-	if err != nil {
-		return nil, errors.Join(err, old.end())
-	}
-	old.Kill()
-	launch, addr, err := harness.ServeLaunch(old.dir)
-	if err != nil {
-		return nil, err
-	}
+// measureReplay kills the server, restarts it, and measures the time until it serves all offsets.
+func (b *bench) measureReplay(ctx context.Context, t *target, conns []*groupConn) error {
+	t.Kill()
 	begun := time.Now()
-	p, err := launch.Start()
-	if err != nil {
-		return nil, err
+	if err := t.start(); err != nil {
+		return err
 	}
-	server := &target{Process: p, name: old.name, addr: addr, web: launch.HTTPAddr, dir: old.dir}
-	ready := time.Since(begun)
-	if err := awaitOffsets(ctx, server, conns); err != nil {
-		return nil, errors.Join(err, server.end())
-	}
-	took := time.Since(begun)
-	used, err := server.usage()
-	if err != nil {
-		return nil, errors.Join(err, server.end())
-	}
-	resident, err := harness.Resident(server.Pid())
-	if err != nil {
-		return nil, errors.Join(err, server.end())
-	}
-	t.add(fmt.Sprintf("offsets after SIGKILL and %s commits", count(float64(b.commits()))),
-		seconds(took), millis(used.cpu), megabytes(float64(resident)), count(used.fsyncs), "1")
-	t.note("The server was up after %s. Before the kill it had written %s.", seconds(ready),
-		megabytes(float64(before)))
-	b.noteTime("offsets after SIGKILL", "known after", took)
-	if !b.quick {
-		b.addFloor(took <= replayGoal, "1 M commits: offsets known 3 s after SIGKILL", "%s",
-			seconds(took))
-	}
-	return server, nil
+	err := awaitOffsets(ctx, t, conns)
+	b.recordTime(metricRecovery, time.Since(begun))
+	return err
 }
 
 // awaitOffsets asks for the offsets of all groups until the server has loaded them, and compares.

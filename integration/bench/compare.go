@@ -14,20 +14,6 @@ const (
 	contendersMax
 )
 
-var contenderNames = [contendersMax]string{"this server", "the other one", "the other one again"}
-
-// orders are the sequences in which the three take their turns. Each is followed by its mirror
-// image, so that what drifts evenly cancels, and after all six everybody has been in each place
-// twice.
-var orders = [...][contendersMax]int{
-	{thisServer, otherServer, otherAgain},
-	{otherAgain, otherServer, thisServer},
-	{otherServer, otherAgain, thisServer},
-	{thisServer, otherAgain, otherServer},
-	{otherAgain, thisServer, otherServer},
-	{otherServer, thisServer, otherAgain},
-}
-
 // comparedRunsMin is from how many turns on there is a verdict.
 const comparedRunsMin = 5
 
@@ -82,10 +68,10 @@ func compare(turns [][contendersMax]float64, more bool) comparison {
 			c.ahead++
 		}
 	}
-	c.this, c.other = medianFloat(this), medianFloat(other)
-	c.ratio, c.itself = medianFloat(ratios), medianFloat(itself)
+	c.this, c.other = median(this), median(other)
+	c.ratio, c.itself = median(ratios), median(itself)
 	c.itselfLow, c.itselfHigh = slices.Min(itself), slices.Max(itself)
-	distance, gain := medianFloat(distances), medianFloat(gains)
+	distance, gain := median(distances), median(gains)
 	c.apart = math.Exp(distance) - 1
 	c.verdict = c.judge(gain, distance)
 	return c
@@ -122,4 +108,24 @@ func (c *comparison) cells(show func(float64) string) []string {
 		fmt.Sprintf("%.1f %%", 100*c.apart),
 		fmt.Sprintf("%d, %d of %d", c.behind, c.ahead, c.turns), c.verdict,
 	}
+}
+
+// verdictTable compares the binary under test with the one given by -against.
+func (rs *report) verdictTable() *table {
+	t := newTable("Comparison with the other binary", "row", "chronos", "other", "chronos/other",
+		"other/itself", "noise", "worst, best", "verdict")
+	for _, r := range rs.all {
+		var rounds [][contendersMax]float64
+		for i, other := range r.turns[otherName] {
+			ours, again := r.turns[chronosName][i], r.turns[otherAgainName][i]
+			rounds = append(rounds, [contendersMax]float64{ours, other, again})
+		}
+		if len(rounds) > 0 {
+			c := compare(rounds, r.unit == unitRate)
+			t.add(append([]string{r.name()}, c.cells(r.unit.format)...)...)
+		}
+	}
+	t.note("A verdict needs %d runs. About one metric in twenty is WORSE by chance; to confirm it, "+
+		"repeat its row with more -runs.", comparedRunsMin)
+	return t
 }

@@ -11,7 +11,7 @@ func turnsOf(rng *rand.Rand, n int, noise, factor float64) [][contendersMax]floa
 	turns := make([][contendersMax]float64, n)
 	speed := 1e6
 	for i := range turns {
-		for _, who := range orders[i%len(orders)] {
+		for _, who := range runOrder([]int{thisServer, otherServer, otherAgain}, i) {
 			speed *= 0.99
 			turns[i][who] = speed * (1 + noise*rng.NormFloat64())
 			if who == thisServer {
@@ -77,6 +77,10 @@ func TestCompare(t *testing.T) {
 
 // TestOrders: everybody is in each place equally often, and each order is followed by its mirror.
 func TestOrders(t *testing.T) {
+	var orders [2 * contendersMax][]int
+	for i := range orders {
+		orders[i] = runOrder([]int{0, 1, 2}, i)
+	}
 	var places [contendersMax][contendersMax]int
 	for i, order := range orders {
 		for place, who := range order {

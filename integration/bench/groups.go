@@ -22,51 +22,32 @@ const (
 	heartbeatWindow = 3 * heartbeatEvery
 	committingConns = 500 // each with one commit in flight
 	// groupSession is the members' session timeout: the section needs no heartbeats but the measured.
-	groupSession = 10 * time.Minute
-	replayMax    = time.Minute // until all groups have their offsets again
-)
-
-// The goals of groups.
-const (
-	heartbeatCPUGoal = 0.1 // of one core
-	groupMemoryGoal  = 300e6
-	commitRateGoal   = 20_000
-	replayCommits    = 1_000_000
-	replayGoal       = 3 * time.Second
+	groupSession  = 10 * time.Minute
+	replayCommits = 1_000_000   // offset commits before the server is killed
+	replayMax     = time.Minute // until all groups have their offsets again
 )
 
 // groupsSection measures many small groups: what their heartbeats cost, how fast they commit, and
 // how soon a server that was killed knows their offsets again.
-func groupsSection(ctx context.Context, b *bench) error {
-	chronos, err := b.startChronos()
+func (b *bench) runGroups(ctx context.Context, t *target) error {
+	topic, err := t.newTopic(ctx, topicSpec{partitions: 1})
 	if err != nil {
 		return err
 	}
-	t := newTable(fmt.Sprintf("Groups: %d of one member each", groupCount), "", "result", "server CPU",
-		"memory", "fdatasyncs", "run")
-	topic, err := chronos.newTopic(ctx, topicSpec{partitions: 1})
-	if err != nil {
-		return errors.Join(err, chronos.end())
-	}
-	conns, err := joinGroups(chronos, topic)
+	conns, err := joinGroups(t, topic)
 	if err == nil {
-		err = b.heartbeatRow(ctx, t, chronos, conns)
+		err = b.heartbeatRow(ctx, t, conns)
 	}
 	if err == nil {
-		err = b.commitRow(ctx, t, chronos, conns[:committingConns])
+		err = b.commitRow(ctx, t, conns[:committingConns])
 	}
 	for _, c := range conns {
 		err = errors.Join(err, c.Close())
 	}
 	if err != nil {
-		return errors.Join(err, chronos.end())
-	}
-	chronos, err = b.replayRow(ctx, t, chronos, conns[:committingConns])
-	if err != nil {
 		return err
 	}
-	b.print(t)
-	return chronos.end()
+	return b.measureReplay(ctx, t, conns[:committingConns])
 }
 
 // groupMember is the only member of its group.
@@ -205,9 +186,7 @@ func (c *groupConn) heartbeat(m *groupMember) error {
 }
 
 // heartbeatRow measures the heartbeats of all members, at the pace of clients.
-func (b *bench) heartbeatRow(
-	ctx context.Context, t *table, chronos *target, conns []*groupConn,
-) error {
+func (b *bench) heartbeatRow(ctx context.Context, t *target, conns []*groupConn) error {
 	beating, stop := context.WithCancel(ctx)
 	defer stop()
 	var beats atomic.Int64
@@ -233,7 +212,7 @@ func (b *bench) heartbeatRow(
 	err := wait(ctx, heartbeatEvery)
 	var s sample
 	if err == nil {
-		s, err = measureNow(ctx, chronos.usage, heartbeatWindow,
+		s, err = measureNow(ctx, t.usage, heartbeatWindow,
 			func() float64 { return float64(beats.Load()) })
 	}
 	stop()
@@ -241,20 +220,8 @@ func (b *bench) heartbeatRow(
 	if err := errors.Join(err, failed); err != nil {
 		return err
 	}
-	resident, err := harness.Resident(chronos.Pid())
-	if err != nil {
-		return err
-	}
-	core := s.used.cpu.Seconds() / s.elapsed.Seconds()
-	t.add("heartbeats", count(s.rate())+"/s", fmt.Sprintf("%.1f %% of a core", core*100),
-		megabytes(float64(resident)), count(s.used.fsyncs), seconds(s.elapsed))
-	b.noteCost("heartbeats", s.used.cpu, s.records)
-	b.noteBytes("heartbeats", "resident", resident)
-	b.addFloor(core < heartbeatCPUGoal, "10,000 groups: heartbeats take 10 % of a core", "%.1f %%",
-		core*100)
-	b.addFloor(resident < groupMemoryGoal, "10,000 groups: 300 MB", "%s",
-		megabytes(float64(resident)))
-	return nil
+	b.record(metricHeartbeatCPU, s.used.cpu.Seconds()/s.elapsed.Seconds(), unitPercent)
+	return b.recordMemory(t, "")
 }
 
 // makeOffsetsTopic commits an offset of a group without members.

@@ -2,10 +2,9 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -13,102 +12,52 @@ import (
 
 // The load of the hot section: many partitions that all get a little.
 const (
-	hotPartitions = 1000
-	hotRate       = 10_000 // records per second in all
-	hotBytes      = 100
-	hotTick       = time.Millisecond
-	hotGoal       = 25 * time.Millisecond // p99
+	hotRate  = 10_000 // records per second in all
+	hotBytes = 100
+	hotTick  = time.Millisecond
 )
 
-// hotSection measures how long a produced record waits for its acknowledgement while a thousand
-// partitions are written to at once.
-func hotSection(ctx context.Context, b *bench) error {
-	title := fmt.Sprintf("Produce to %d hot partitions: %d records/s of %d B in all, acks=all",
-		hotPartitions, hotRate, hotBytes)
-	t := newTable(title, "", "p50", "p99", "p99.9", "max", "server CPU/rec", "fdatasyncs", "records",
-		"run")
-	t.note("Latency counts from the moment at which a record was due to be sent. The row of a " +
-		"server is its run with the median p99.")
-	runs := newRunsTable(title, "duration")
-	p, err := b.startPair()
+// batchCount counts the batches that a client has had acknowledged.
+type batchCount struct{ atomic.Int64 }
+
+// OnProduceBatchWritten is the client's hook.
+func (c *batchCount) OnProduceBatchWritten(
+	kgo.BrokerMetadata, string, int32, kgo.ProduceBatchMetrics,
+) {
+	c.Add(1)
+}
+
+// busyRun puts the load of the hot section on a server. Each broker has to keep every batch.
+func (b *bench) runHot(ctx context.Context, t *target, partitions int) error {
+	topic, err := b.usedTopic(ctx, t, partitions)
 	if err != nil {
 		return err
 	}
-	results := make([][]hotRun, 2)
-	for range b.runs {
-		for i, target := range []*target{p.drop, p.chronos} {
-			r, err := b.hotRun(ctx, target)
-			if err != nil {
-				return errors.Join(fmt.Errorf("%s: %w", target.name, err), p.end())
-			}
-			results[i] = append(results[i], r)
-		}
-	}
-	for i, name := range []string{"drop", "chronos"} {
-		var p50, p99 []time.Duration
-		for _, r := range results[i] {
-			p50, p99 = append(p50, quantile(r.took, 0.5)), append(p99, quantile(r.took, 0.99))
-		}
-		m := middleHot(results[i])
-		t.add(name, millis(quantile(m.took, 0.5)), millis(quantile(m.took, 0.99)),
-			millis(quantile(m.took, 0.999)), millis(m.took[len(m.took)-1]),
-			micros(m.used.cpu, float64(len(m.took))), count(m.used.fsyncs),
-			count(float64(len(m.took))), fmt.Sprintf("%d x %.0f s", b.runs, b.length().Seconds()))
-		runs.addDurations("p50", name, p50)
-		runs.addDurations("p99", name, p99)
-	}
-	got := quantile(middleHot(results[1]).took, 0.99)
-	b.addFloor(got <= hotGoal, "1,000 hot partitions, 10 k/s: p99 25 ms", "%s", millis(got))
-	b.print(t)
-	b.print(runs.table)
-	return p.end()
-}
-
-// hotRun is one run: the sorted latencies.
-type hotRun struct {
-	took []time.Duration
-	used usage
-}
-
-// middleHot returns the run with the median p99.
-func middleHot(runs []hotRun) hotRun {
-	sorted := slices.Clone(runs)
-	slices.SortFunc(sorted, func(a, b hotRun) int {
-		return int(quantile(a.took, 0.99) - quantile(b.took, 0.99))
-	})
-	return sorted[len(sorted)/2]
-}
-
-func (b *bench) hotRun(ctx context.Context, t *target) (hotRun, error) {
-	topic, err := t.newTopic(ctx, topicSpec{partitions: hotPartitions, schedules: true})
+	var batches batchCount
+	cl, err := evenClient(t, topic, kgo.WithHooks(&batches))
 	if err != nil {
-		return hotRun{}, err
-	}
-	flushDisk()
-	cl, err := t.client(kgo.DefaultProduceTopic(topic),
-		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
-		kgo.ProducerBatchCompression(kgo.NoCompression()))
-	if err != nil {
-		return hotRun{}, err
+		return err
 	}
 	defer cl.Close()
-	// The first records find out about the partitions and open them all.
-	if _, err := b.paced(ctx, cl, time.Second); err != nil {
-		return hotRun{}, err
+	flushDisk()
+	if _, err := b.paced(ctx, cl, b.warmUp()); err != nil {
+		return err
 	}
-	before, err := t.usage()
+	batches.Store(0)
+	var took []time.Duration
+	cpu, err := busiest(t, func() (err error) {
+		took, err = b.paced(ctx, cl, b.length())
+		return err
+	})
 	if err != nil {
-		return hotRun{}, err
+		return err
 	}
-	took, err := b.paced(ctx, cl, b.length())
-	if err != nil {
-		return hotRun{}, err
-	}
-	after, err := t.usage()
-	if err != nil {
-		return hotRun{}, err
-	}
-	return hotRun{took: took, used: after.minus(before)}, t.dropTopic(ctx, topic)
+	n := float64(batches.Load())
+	b.record(metricBatchCPU, cpu.Seconds()/n, unitMicros)
+	// A slower server gets fewer and larger batches.
+	b.record("batches", n/b.seconds, unitRate)
+	b.recordLatency(latesOf(took))
+	return t.dropTopic(ctx, topic)
 }
 
 // paced sends records at the rate for a while and returns the sorted latencies. It never waits for

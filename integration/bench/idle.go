@@ -1,83 +1,98 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
+	"sync"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// idleFetches is the number of parked fetches, each on a connection of its own.
-const idleFetches = 1000
+// idleCase describes a server that receives no records.
+type idleCase struct {
+	partitions int
+	consumers  int  // each has its own connection and fetches at the end of the log
+	parked     bool // each consumer sends one long fetch instead of polling
+}
 
-// idleSection measures the CPU of a server that has nothing to do: first with nobody connected,
-// then with a thousand fetches that wait for data that does not come.
-func idleSection(ctx context.Context, b *bench) error {
-	chronos, err := b.startChronos()
-	if err != nil {
-		return err
+// runIdle measures the CPU usage of an idle server. In a cluster it reports the busiest broker.
+func (b *bench) runIdle(ctx context.Context, t *target, c idleCase) (err error) {
+	pause := time.Second // excludes the connection setup and the first fetches
+	if c.partitions > 1 {
+		pause = 2 * b.settle()
 	}
-	topic, err := chronos.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
-	if err != nil {
-		return err
+	window := max(2*time.Second, pause, b.length()) // CPU time has a resolution of 10 ms.
+	measure := func() error {
+		pauseErr := wait(ctx, pause)
+		cpu, err := busiest(t, func() error { return wait(ctx, window) })
+		b.record(metricCPU, cpu.Seconds()/window.Seconds(), unitPercent)
+		return cmp.Or(pauseErr, err)
 	}
-	window := max(2*time.Second, b.length())
-	t := newTable("Idle: CPU of a server with nothing to do", "", "CPU", "window")
-	nobody, err := idleCPU(ctx, chronos, window)
-	if err != nil {
-		return err
-	}
-	t.add("nobody connected", millis(nobody), window.String())
-	var conns []*harness.Conn
-	defer func() {
-		for _, c := range conns {
-			_ = c.Close()
-		}
-	}()
-	for range idleFetches {
-		c, err := park(chronos.addr, topic)
+	if t.kind == kindNATS {
+		idle, err := startBeside(ctx, b.nats, "idle", t.addr, "-consumers", strconv.Itoa(c.consumers))
 		if err != nil {
 			return err
 		}
-		conns = append(conns, c)
+		err = measure()
+		_, endErr := idle.end()
+		return errors.Join(err, endErr)
 	}
-	// The last request is sent, not parked yet: let the server come to rest.
-	if err := wait(ctx, time.Second); err != nil {
+
+	topic, err := b.usedTopic(ctx, t, c.partitions)
+	if err != nil {
 		return err
 	}
-	parked, err := idleCPU(ctx, chronos, window)
-	if err != nil {
-		return err
+	fetching, stop := context.WithCancel(ctx)
+	var consumers sync.WaitGroup
+	failures := make([]error, c.consumers)
+	defer func() {
+		stop()
+		consumers.Wait()
+		err = cmp.Or(err, cmp.Or(failures...))
+	}()
+	fetch := fetchInVain
+	if c.parked {
+		fetch = parkFetch
 	}
-	t.add(fmt.Sprintf("%d parked fetches", idleFetches), millis(parked), window.String())
-	b.print(t)
-	var closeErr error
-	for _, c := range conns {
-		closeErr = errors.Join(closeErr, c.Close())
+	for i := range failures {
+		conn, err := harness.Dial(t.addr)
+		if err != nil {
+			return err
+		}
+		consumers.Go(func() { failures[i] = errors.Join(fetch(fetching, conn, topic), conn.Close()) })
 	}
-	conns = nil
-	return errors.Join(closeErr, chronos.end())
+	return measure()
 }
 
-func idleCPU(ctx context.Context, t *target, window time.Duration) (time.Duration, error) {
-	before, err := harness.CPU(t.Pid())
-	if err != nil {
-		return 0, err
-	}
-	if err := wait(ctx, window); err != nil {
-		return 0, err
-	}
-	after, err := harness.CPU(t.Pid())
-	return after - before, err
+// parkFetch sends one fetch that waits a minute for a second record, and blocks until ctx ends.
+func parkFetch(ctx context.Context, c *harness.Conn, topic string) error {
+	err := c.Send(harness.FetchRequest(topic, 1, 1<<20, time.Minute))
+	<-ctx.Done()
+	return err
 }
 
-// park sends a fetch that waits for a minute.
-func park(addr, topic string) (*harness.Conn, error) {
-	c, err := harness.Dial(addr)
-	if err != nil {
-		return nil, err
+// fetchInVain asks for the second record of a topic as often as Java's consumer does.
+func fetchInVain(ctx context.Context, c *harness.Conn, topic string) error {
+	req := harness.FetchRequest(topic, 1, 1<<20, 500*time.Millisecond)
+	for ctx.Err() == nil {
+		answer, err := c.Do(req)
+		if err != nil {
+			return err
+		}
+		f, ok := answer.(*kmsg.FetchResponse)
+		if !ok || len(f.Topics) != 1 || len(f.Topics[0].Partitions) != 1 {
+			return fmt.Errorf("a fetch of %s is answered with %+v", topic, answer)
+		}
+		if err := kerr.ErrorForCode(f.Topics[0].Partitions[0].ErrorCode); err != nil {
+			return fmt.Errorf("fetch %s: %w", topic, err)
+		}
 	}
-	return c, c.Send(harness.FetchRequest(topic, 0, 1<<20, time.Minute))
+	return nil
 }

@@ -70,54 +70,39 @@ func (b *bench) kafkaJars() (string, error) {
 	return b.kafka, nil
 }
 
-// startKafka starts Apache Kafka on an empty folder, with one more line of configuration.
-func (b *bench) startKafka(name, setting string) (*target, error) {
-	controllers, err := freeAddrs(1)
-	if err != nil {
-		return nil, err
-	}
-	t, err := b.prepareKafka(1, controllers, kafkaHeap, kafkaAlone+setting)
-	if err != nil {
-		return nil, err
-	}
-	t.name = name
-	if t.Process, err = t.launch.Start(); err != nil {
-		return nil, err
-	}
-	return t, nil
-}
-
 // prepareKafka formats the folder of one node, whose id counts from 1 among the controllers.
-func (b *bench) prepareKafka(
-	node int, controllers []string, heap, setting string,
-) (*target, error) {
+func (b *bench) prepareKafka(t *target, node int, controllers []string) error {
 	jars, err := b.kafkaJars()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	dir, dirErr := os.MkdirTemp(b.dir, "kafka-data-")
-	addr, err := harness.FreeAddr()
-	if err = errors.Join(dirErr, err); err != nil {
-		return nil, err
+	heap, setting := kafkaHeap, kafkaAlone
+	if len(controllers) > 1 {
+		heap, setting = kafkaSmallHeap, ""
 	}
+	if t.syncs {
+		setting += kafkaSync
+	}
+	addr, dir := t.addr, t.dir
 	config := filepath.Join(dir, "server.properties")
 	text := fmt.Appendf(nil, kafkaConfig, addr, controllers[node-1], filepath.Join(dir, "logs"),
 		setting, node, votersOf(controllers))
 	if err := os.WriteFile(config, text, 0o644); err != nil {
-		return nil, fmt.Errorf("configure Kafka: %w", err)
+		return fmt.Errorf("configure Kafka: %w", err)
 	}
 	out, err := exec.Command("java", "-cp", jars, "kafka.tools.StorageTool", "format",
 		"--cluster-id", "cmFjZS1vZi10aGUtcGVlcg", "--config", config).CombinedOutput()
 	if err != nil {
-		return nil, fmt.Errorf("format Kafka's folder: %w\n%s", err, out)
+		return fmt.Errorf("format Kafka's folder: %w\n%s", err, out)
 	}
-	return &target{addr: addr, dir: dir, launch: harness.Launch{
+	t.launch = harness.Launch{
 		Binary: "java",
 		Args: append(strings.Fields(kafkaJava), "-Xmx"+heap, "-Xms"+heap,
 			"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", jars, "kafka.Kafka", config),
 		Ready:    func() error { return namesABroker(addr) },
 		StopCode: 128 + int(syscall.SIGTERM),
-	}}, nil
+	}
+	return nil
 }
 
 // namesABroker asks Kafka whether it serves.

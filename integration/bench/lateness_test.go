@@ -70,26 +70,6 @@ func TestAhead(t *testing.T) {
 	}
 }
 
-func TestTurns(t *testing.T) {
-	var order []string
-	of := func(name string, every int) turn[string] {
-		return turn[string]{name: name, every: every, run: func() (string, error) {
-			order = append(order, name)
-			return name, nil
-		}}
-	}
-	all, err := takeTurns(3, []turn[string]{of("a", 0), of("b", 2)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if want := []string{"a", "b", "a", "a", "b"}; !slices.Equal(order, want) {
-		t.Errorf("order %v, want %v", order, want)
-	}
-	if len(all[0]) != 3 || len(all[1]) != 2 {
-		t.Errorf("results %v, want 3 and 2", all)
-	}
-}
-
 func TestBetween(t *testing.T) {
 	at := time.UnixMilli(1_000_000)
 	m := []moment{

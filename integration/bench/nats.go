@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -14,27 +13,17 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// natsMode is one way in which NATS is run.
-type natsMode struct {
-	name   string
-	sync   string // as integration/nats calls it
-	window int    // messages in flight; with a sync for each, more make its client give up
-	rate   int    // records due per second that it is asked for at most
-}
-
-// natsModes are both: as it comes, acknowledging what the disk gets within two minutes, and with a
-// sync before each acknowledgement, as chronos does it.
-var natsModes = []natsMode{
-	{name: "NATS default", sync: "default", window: 4000, rate: 50_000},
-	{name: "NATS always", sync: "always", window: 1000, rate: 1_000},
-}
+// The number of messages that the NATS client keeps in flight. When the server syncs every
+// message, the client times out with the larger window.
+const (
+	natsWindow     = 4000
+	natsSyncWindow = 1000
+)
 
 // natsAccepted and natsDelivered are answers of integration/nats.
 type natsAccepted struct {
 	Records int64         `json:"records"`
 	Elapsed time.Duration `json:"elapsed"`
-	Total   int64         `json:"total"`
-	Whole   time.Duration `json:"whole"`
 }
 
 type natsDelivered struct {
@@ -42,7 +31,6 @@ type natsDelivered struct {
 	Min     time.Duration `json:"min"`
 	P50     time.Duration `json:"p50"`
 	P99     time.Duration `json:"p99"`
-	P999    time.Duration `json:"p999"`
 	Max     time.Duration `json:"max"`
 	Took    time.Duration `json:"took"`
 	Overran time.Duration `json:"overran"`
@@ -67,29 +55,6 @@ func (b *bench) natsBinary() (string, error) {
 	return path, nil
 }
 
-// startNats starts NATS on an empty folder.
-func (b *bench) startNats(m natsMode) (*target, error) {
-	dir, err := os.MkdirTemp(b.dir, "nats-data-")
-	if err != nil {
-		return nil, fmt.Errorf("make a folder for NATS: %w", err)
-	}
-	return b.startNatsOn(m, dir)
-}
-
-// startNatsOn starts NATS on a folder.
-func (b *bench) startNatsOn(m natsMode, dir string) (*target, error) {
-	binary, err := b.natsBinary()
-	if err != nil {
-		return nil, err
-	}
-	t, err := startRole(binary, "serve", dir, m.sync)
-	if err != nil {
-		return nil, err
-	}
-	t.name, t.dir = m.name, dir
-	return t, nil
-}
-
 // askNats runs one client command against a server, decodes its answer, and returns what CPU the
 // two of them took.
 func (b *bench) askNats(
@@ -99,7 +64,12 @@ func (b *bench) askNats(
 	if err != nil {
 		return usage{}, err
 	}
-	cmd := exec.CommandContext(ctx, b.nats, append([]string{command, t.addr}, args...)...)
+	window := natsWindow
+	if t.syncs {
+		window = natsSyncWindow
+	}
+	args = append([]string{command, t.addr, "-window", strconv.Itoa(window)}, args...)
+	cmd := exec.CommandContext(ctx, b.nats, args...)
 	var said bytes.Buffer
 	cmd.Stderr = &said
 	out, err := cmd.Output()
@@ -116,32 +86,42 @@ func (b *bench) askNats(
 	}, err
 }
 
-// part is the usage that goes to some of all records.
-func (u usage) part(some, all int64) usage {
-	of := float64(some) / float64(max(all, 1))
-	return usage{
-		cpu: time.Duration(float64(u.cpu) * of), client: time.Duration(float64(u.client) * of),
-	}
-}
-
-// natsAccept lets NATS accept schedules, or what the flags say, for the length of a run.
-func (b *bench) natsAccept(
-	ctx context.Context, t *target, m natsMode, flags ...string,
-) (sample, error) {
-	flushDisk()
+// natsProduce publishes to NATS at full speed for as long as measureProduce does.
+func (b *bench) natsProduce(ctx context.Context, t *target, c produceCase) (sample, error) {
 	var a natsAccepted
-	u, err := b.askNats(ctx, t, &a, "accept", append(flags, "-window", strconv.Itoa(m.window),
-		"-seconds", fmt.Sprint(b.seconds), "-warm", fmt.Sprint(b.warmUp().Seconds()))...)
-	if err == nil { // Deleting what it has accepted is not part of the work.
+	u, err := b.askNats(ctx, t, &a, "accept", "-size", strconv.Itoa(c.size),
+		"-plain="+strconv.FormatBool(c.headers == nil),
+		"-seconds", fmt.Sprint((b.warmUp() + b.length()).Seconds()))
+	if err == nil { // An empty fill deletes the messages, outside the measurement.
 		_, err = b.askNats(ctx, t, &natsAccepted{}, "fill", "-records", "0")
 	}
-	if err != nil {
-		return sample{}, err
+	return sample{records: float64(a.Records), elapsed: a.Elapsed, used: u}, err
+}
+
+// natsConsume fills a stream, with less than the others get for it takes longer, and reads it
+// twice as they do.
+func (b *bench) natsConsume(ctx context.Context, t *target, size int) (sample, error) {
+	const perSecond = 100_000
+	var a natsAccepted
+	records := strconv.Itoa(int(perSecond * b.seconds))
+	u, err := b.askNats(ctx, t, &a, "fill", "-plain", "-records", records, "-size", strconv.Itoa(size))
+	flushDisk()
+	for pass := 0; pass < 2 && err == nil; pass++ {
+		u, err = b.askNats(ctx, t, &a, "consume", "-records", records)
 	}
-	if b.race { // as measureWhole
-		a.Records, a.Elapsed = a.Total, a.Whole
+	return sample{records: float64(a.Records), elapsed: a.Elapsed, used: u}, err
+}
+
+// natsLateness measures a load on NATS.
+func (b *bench) natsLateness(ctx context.Context, t *target, l dueLoad) (lates, error) {
+	var d natsDelivered
+	u, err := b.askNats(ctx, t, &d, "deliver",
+		"-records", strconv.Itoa(l.records), "-rate", strconv.Itoa(l.rate), "-lead", l.lead.String())
+	if err == nil && d.Overran > 0 {
+		err = overrun{d.Overran}
 	}
-	return sample{
-		records: float64(a.Records), elapsed: a.Elapsed, used: u.part(a.Records, a.Total),
-	}, nil
+	return lates{
+		records: d.Records, least: d.Min, p50: d.P50, p99: d.P99, most: d.Max,
+		took: d.Took, used: u,
+	}, err
 }

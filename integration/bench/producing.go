@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -129,4 +131,50 @@ func content(rng *rand.Rand, size int) string {
 		fmt.Fprintf(&s, "%q:%d,", names[rng.IntN(len(names))], rng.IntN(100_000_000))
 	}
 	return s.String()[:size-1] + "}"
+}
+
+// fillNew creates a topic with one partition, fills it and returns its name. On NATS it fills a
+// new stream, with scheduled messages if f has headers.
+func (b *bench) fillNew(ctx context.Context, t *target, f filling) (string, error) {
+	if t.kind == kindNATS {
+		_, err := b.askNats(ctx, t, &natsAccepted{}, "fill", "-size", strconv.Itoa(f.size),
+			"-records", strconv.Itoa(f.records), "-plain="+strconv.FormatBool(f.headers == nil))
+		return "", err
+	}
+	topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
+	if err != nil {
+		return "", err
+	}
+	return topic, b.fill(ctx, t, topic, f)
+}
+
+// usedTopic creates a topic and writes a record to each partition, which makes its files.
+func (b *bench) usedTopic(ctx context.Context, t *target, partitions int) (string, error) {
+	topic, err := t.newTopic(ctx, topicSpec{partitions: partitions, schedules: true})
+	if err != nil {
+		return "", err
+	}
+	one := &producing{values: b.contents(hotBytes), limit: partitions}
+	return topic, fillEvenly(ctx, t, topic, one)
+}
+
+// evenClient gives each partition of a topic a record in turn.
+func evenClient(t *target, topic string, opts ...kgo.Opt) (*kgo.Client, error) {
+	return t.client(append([]kgo.Opt{
+		kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+	}, opts...)...)
+}
+
+// fillEvenly lets a producer with a limit write to all partitions alike.
+func fillEvenly(ctx context.Context, t *target, topic string, p *producing) (err error) {
+	if p.cl, err = evenClient(t, topic); err != nil {
+		return err
+	}
+	defer p.cl.Close()
+	p.run(ctx)
+	if err := errors.Join(p.finish(ctx), ctx.Err()); err != nil {
+		return fmt.Errorf("fill %s: %w", topic, err)
+	}
+	return nil
 }

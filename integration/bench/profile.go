@@ -9,49 +9,28 @@ import (
 	"strings"
 )
 
-// runProfile does one row on this server, or its brokers, under perf, which sees the kernel too:
-// most of a record's cost is there.
-func (b *bench) runProfile(ctx context.Context, all []heat, who racer) error {
-	heats, err := chooseHeats(all, b.only)
-	if err != nil {
-		return err
-	}
-	if len(heats) > 1 {
-		return fmt.Errorf("a profile is of one row; choose one of:%s", namesOf(heats))
-	}
-	t, err := who.start(b)
-	if err != nil {
-		return err
-	}
+// runProfiled runs a workload while perf records the server, and then kills the server. Unlike
+// pprof, perf also samples the kernel, where most of a record's CPU time is spent.
+func (b *bench) runProfiled(ctx context.Context, r row, t *target) error {
 	var pids []string
 	for _, n := range t.nodes() {
 		pids = append(pids, strconv.Itoa(n.Pid()))
 	}
-	var said strings.Builder
+	var stderr strings.Builder
 	perf := exec.CommandContext(ctx, "perf", "record", "-g", "--freq", "999", "--output", b.profile,
 		"--pid", strings.Join(pids, ","))
-	perf.Stderr = &said
+	perf.Stderr = &stderr
 	if err := perf.Start(); err != nil {
-		return errors.Join(fmt.Errorf("start perf (Debian: linux-perf): %w", err), killAndRemove(t))
+		return fmt.Errorf("start perf (Debian: linux-perf): %w", err)
 	}
-	var figures []figure
-	b.figures = &figures
-	err = heats[0].run(ctx, entrant{who, t})
-	err = errors.Join(err, killAndRemove(t)) // perf ends with it
+	err := errors.Join(b.runWorkload(ctx, r, t), killAndRemove(t)) // perf exits with the server.
 	if perfErr := perf.Wait(); perfErr != nil {
-		err = errors.Join(err, fmt.Errorf("perf record: %w\n%s", perfErr, &said))
+		err = errors.Join(err, fmt.Errorf("perf record: %w\n%s", perfErr, &stderr))
 	}
 	if err != nil {
 		return err
 	}
-	for _, f := range figures {
-		if f.row != gaugeRow {
-			fmt.Fprintf(b.out, "%s: %s %s\n", heats[0].name, f.what, f.show(f.value))
-		}
-	}
-	if len(pids) > 1 {
-		fmt.Fprintf(b.out, "The brokers, for perf report --pid: %s\n", strings.Join(pids, ", "))
-	}
+	fmt.Fprintf(b.out, "Server processes, for perf report --pid: %s\n", strings.Join(pids, ", "))
 	return b.printProfile(ctx)
 }
 

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -18,40 +17,23 @@ const (
 	// rebalanceHeartbeat is how soon members notice that the group rebalances, which a cooperative one
 	// does twice for one new member.
 	rebalanceHeartbeat = 500 * time.Millisecond
-	rebalanceGoal      = 3 * time.Second
 	rebalanceMax       = 2 * time.Minute // until all members have joined
 )
 
 // rebalanceSection measures how long a new member of a large group waits for its partitions.
-func rebalanceSection(ctx context.Context, b *bench) error {
-	chronos, err := b.startChronos()
+func (b *bench) runRebalance(ctx context.Context, t *target) error {
+	topic, err := t.newTopic(ctx, topicSpec{partitions: rebalancePartitions})
 	if err != nil {
 		return err
 	}
-	topic, err := chronos.newTopic(ctx, topicSpec{partitions: rebalancePartitions})
-	if err != nil {
-		return errors.Join(err, chronos.end())
-	}
 	ctx, cancel := context.WithTimeout(ctx, rebalanceMax)
 	defer cancel()
-	g := &largeGroup{server: chronos, topic: topic, changed: make(chan struct{}, 1)}
+	g := &largeGroup{server: t, topic: topic, changed: make(chan struct{}, 1)}
 	joined, err := g.measure(ctx)
 	g.close()
-	if err != nil {
-		return errors.Join(err, chronos.end())
-	}
-	t := newTable(fmt.Sprintf("Rebalance: %d members over %d partitions, and one more joins",
-		rebalanceMembers, rebalancePartitions), "", "took", "server CPU", "client CPU")
-	t.add("cooperative-sticky", seconds(joined.elapsed), millis(joined.used.cpu),
-		millis(joined.used.client))
-	t.note("The members are clients of franz-go in one process, with a heartbeat every %v.",
-		rebalanceHeartbeat)
-	b.print(t)
-	b.noteTime("one more joins", "took", joined.elapsed)
-	b.noteCost("one more joins", joined.used.cpu, 1)
-	b.addFloor(joined.elapsed <= rebalanceGoal, "one joins 500 members over 1,000 partitions: 3 s",
-		"%s", seconds(joined.elapsed))
-	return chronos.end()
+	b.recordTime(metricTime, joined.elapsed)
+	b.recordTime(metricCPU, joined.used.cpu)
+	return err
 }
 
 // largeGroup is a group of many clients.

@@ -2,14 +2,11 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
 // Facts of what is asked of a restarted server.
@@ -17,7 +14,6 @@ const (
 	overdueAfter = 100 * time.Millisecond // due that long after it was produced; the server is down
 	probeLead    = 50 * time.Millisecond
 	onTime       = 10 * time.Millisecond // that late at most is on time
-	pendingTail  = 10                    // one in so many is accepted just before the kill
 	probeMax     = 5 * time.Minute       // until one is on time
 )
 
@@ -26,62 +22,51 @@ const overdueValue = "overdue"
 
 // again is what a restarted server did, each from the start of its process.
 type again struct {
-	ready, served, overdue, onTime time.Duration
-	lateness                       time.Duration // of the record that was on time
+	served, overdue, onTime time.Duration
+	lateness                time.Duration // of the record that was on time
 }
 
-// restartRow kills the server while a record waits for a time that comes before the next start, and
-// starts it on the same data.
-func (b *bench) restartRow(
-	ctx context.Context, t *table, old *target, c pendingCase, topic string,
-) (server *target, pending int, err error) {
-	ordinary, err := old.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
+// crashChronos writes the tail to the topic, kills the server and measures its recovery. One record
+// becomes due while the server is down.
+func (b *bench) crashChronos(ctx context.Context, t *target, topic string, tail filling) error {
+	ordinary, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
 	if err != nil {
-		return nil, 0, errors.Join(err, old.end())
+		return err
 	}
-	tail := max(1, c.records/pendingTail)
-	err = b.fill(ctx, old, topic, filling{
-		records: tail, size: scheduleBytes, headers: c.headers(c.records),
-	})
-	if err != nil {
-		return nil, 0, errors.Join(err, old.end())
+	if err := b.fill(ctx, t, topic, tail); err != nil {
+		return err
 	}
-	pending = c.records + tail
-	if err := produceDue(ctx, old, topic, overdueValue, overdueAfter); err != nil {
-		return nil, 0, errors.Join(err, old.end())
+	if err := produceDue(ctx, t, topic, overdueValue, overdueAfter); err != nil {
+		return err
 	}
-	old.Kill()
+	t.Kill()
 	if err := wait(ctx, overdueAfter); err != nil {
-		return nil, 0, err
-	}
-	launch, addr, err := harness.ServeLaunch(old.dir)
-	if err != nil {
-		return nil, 0, err
+		return err
 	}
 	begun := time.Now()
-	p, err := launch.Start()
-	if err != nil {
-		return nil, 0, err
+	if err := t.start(); err != nil {
+		return err
 	}
-	server = &target{Process: p, name: old.name, addr: addr, web: launch.HTTPAddr, dir: old.dir}
-	a := again{ready: time.Since(begun)}
-	if err := a.ask(ctx, server, topic, ordinary, begun); err != nil {
-		return nil, 0, errors.Join(err, server.end())
+	b.recordTime("ready after SIGKILL", time.Since(begun))
+	var a again
+	err = a.ask(ctx, t, topic, ordinary, begun)
+	b.recordTime(metricRecovery, a.served)
+	b.recordTime("overdue record after SIGKILL", a.overdue)
+	b.recordTime("on time after SIGKILL", a.onTime)
+	return err
+}
+
+// crashNATS kills NATS and measures the time until it delivers a new scheduled message.
+func (b *bench) crashNATS(ctx context.Context, t *target) error {
+	t.Kill()
+	begun := time.Now()
+	if err := t.start(); err != nil {
+		return err
 	}
-	if err := b.awaitPending(ctx, server, pending); err != nil {
-		return nil, 0, errors.Join(err, server.end())
-	}
-	var r resting
-	if err := b.rest(ctx, server, &r); err != nil {
-		return nil, 0, errors.Join(err, server.end())
-	}
-	t.add(c.String(), seconds(a.ready), seconds(a.served), seconds(a.overdue), seconds(a.onTime),
-		millis(a.lateness), megabytes(float64(r.resident)), megabytes(float64(r.peak)))
-	b.noteTime(c.String()+", after SIGKILL", "served after", a.served)
-	b.noteTime(c.String()+", after SIGKILL", "on time after", a.onTime)
-	b.addFloor(a.served <= restartGoal, c.String()+" pending: serves 5 s after SIGKILL", "%s",
-		seconds(a.served))
-	return server, pending, nil
+	b.recordTime("ready after SIGKILL", time.Since(begun))
+	_, err := b.askNats(ctx, t, &natsDelivered{}, "probe", "-lead", probeLead.String())
+	b.recordTime(metricRecovery, time.Since(begun))
+	return err
 }
 
 // produceDue produces one record that is due after some time.

@@ -29,68 +29,16 @@ const (
 	justWritten backlog = "just written"
 )
 
-// shareSection measures the records that the members of one share group get and accept.
-func shareSection(ctx context.Context, b *bench) error {
-	title := fmt.Sprintf("Share group: %d members, %s, %s, each record acknowledged by itself",
-		shareMembers, partitionCount(sharePartitions), bytesOf(shareBytes))
-	t := newTable(title, "confirmed", "server CPU/rec", "client CPU/rec", "fdatasyncs", "written",
-		"records", "run")
-	t.note("The records are in the page cache. A member's acknowledgements go with its next fetch, " +
-		"and count when the server has confirmed them. The first and the last tenth do not count.")
-	runs := newRunsTable(title, "records/s")
-	chronos, err := b.startChronos()
-	if err != nil {
-		return err
-	}
-	all, err := b.takeTurns(contender{name: chronosName, run: func() (sample, error) {
-		return b.shareRun(ctx, chronos, readBefore)
-	}})
-	if err != nil {
-		return errors.Join(err, chronos.end())
-	}
-	m := middle(all[0])
-	t.add(count(m.rate())+"/s", micros(m.used.cpu, m.records), micros(m.used.client, m.records),
-		count(m.used.fsyncs), megabytes(float64(m.used.written)), count(m.records),
-		fmt.Sprintf("%d x %.1f s", b.runs, m.elapsed.Seconds()))
-	runs.addRates("", chronosName, all[0])
-	b.print(t)
-	b.print(runs.table)
-	b.addFloor(m.rate() >= shareRateGoal, "share group of 16 members, 1 KiB: 200 k/s", "%s/s",
-		count(m.rate()))
-	return chronos.end()
-}
-
-func shareWork(ctx context.Context, b *bench, t *target) error {
-	s, err := b.shareRun(ctx, t, readBefore)
-	b.noteSample("share group", s)
-	return err
-}
-
-// shareHeat is without NATS, whose consumers have no partitions to share.
-func (b *bench) shareHeat(records backlog) heat {
-	return heat{
-		name:  fmt.Sprintf("share group, records %s", records),
-		field: kafkaField, goals: map[string]float64{figureRate: 1},
-		run: func(ctx context.Context, e entrant) error {
-			s, err := b.shareRun(ctx, e.server, records)
-			b.noteLoad(s)
-			return err
-		},
-	}
-}
-
 // shareRun fills a new topic, and lets a new group work it off.
-func (b *bench) shareRun(ctx context.Context, t *target, records backlog) (sample, error) {
+func (b *bench) runShare(ctx context.Context, t *target, records backlog) error {
 	each := max(int(2*shareRateGoal*b.seconds), shareRecordsMin) / sharePartitions
 	topic, err := t.newShareTopic(ctx, sharePartitions, 0)
 	if err != nil {
-		return sample{}, err
+		return err
 	}
 	s, err := b.shareInto(ctx, t, topic, each, records)
-	if err != nil {
-		return s, err
-	}
-	return s, t.dropTopic(ctx, topic)
+	b.recordThroughput(s)
+	return errors.Join(err, t.dropTopic(ctx, topic))
 }
 
 func (b *bench) shareInto(

@@ -11,7 +11,7 @@ func TestMedian(t *testing.T) {
 		values []float64
 		want   float64
 	}{{[]float64{3}, 3}, {[]float64{9, 1, 5}, 5}, {[]float64{4, 1, 9, 2}, 3}} {
-		if got := medianFloat(test.values); got != test.want {
+		if got := median(test.values); got != test.want {
 			t.Errorf("median of %v is %v, want %v", test.values, got, test.want)
 		}
 	}
@@ -32,16 +32,6 @@ func TestQuantile(t *testing.T) {
 	}
 	if got := quantile(nil, 0.5); got != 0 {
 		t.Errorf("quantile of nothing is %v", got)
-	}
-}
-
-func TestMiddleRun(t *testing.T) {
-	var samples []sample
-	for _, rate := range []float64{10, 30, 20} {
-		samples = append(samples, sample{records: rate, elapsed: time.Second})
-	}
-	if got := middle(samples).rate(); got != 20 {
-		t.Errorf("the middle run has %v/s, want 20", got)
 	}
 }
 

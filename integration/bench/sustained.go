@@ -1,184 +1,106 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 )
 
-// What makes a run a sustained one.
+// A sustained run ends when it has reached both sustainedLength and sustainedBytes.
 const (
 	sustainedLength = 60 * time.Second
-	sustainedBytes  = int64(20e9)
+	sustainedBytes  = 20e9
 	sustainedWindow = 5 * time.Second
-	// sustainedReference is how long the reference runs, before and after.
-	sustainedReference = 10 * time.Second
-	// sustainedMax ends a run on a machine that is too slow to write that much.
-	sustainedMax = 5 * time.Minute
-	// sustainedRatio is how much of the reference must be held.
-	sustainedRatio = 0.75
+	sustainedMax    = 5 * time.Minute  // ends the run on a slow machine
+	sustainedDrop   = 20 * time.Second // ends the run on the drop server
 )
 
-// journalDir is the folder of the commit journal in the data directory.
-const journalDir = "journal"
+var retainedTopic = topicSpec{partitions: 1, schedules: true, forever: true}
 
-// sustainedSection writes without a pause, long enough to see what a short run hides: writeback,
-// segments that roll, a disk whose cache is full.
-func sustainedSection(ctx context.Context, b *bench) error {
-	if b.quick {
-		return nil
+// runLongLog grows a log to at least size bytes, and then measures a producer that appends to it.
+// Runs on the same server reuse the log.
+func (b *bench) runLongLog(ctx context.Context, t *target, size int64) error {
+	c := plainCase(1024, 1)
+	if t.kind == kindDrop {
+		return b.runProduce(ctx, t, c)
 	}
-	p, err := b.startPair()
+	free, freeErr := freeBytes(b.dir)
+	written, err := t.diskBytes()
+	if err = errors.Join(freeErr, err); err != nil {
+		return err
+	}
+	if free+written < 2*size {
+		return fmt.Errorf("%w: needs %d GB of free space", errSkipped, 2*size/1e9)
+	}
+	if t.longTopic == "" {
+		t.longTopic, err = t.newTopic(ctx, retainedTopic)
+		written = 0
+	}
+	if missing := int(size-written) / c.size; err == nil && missing > 0 {
+		err = b.fill(ctx, t, t.longTopic, filling{records: missing, size: c.size})
+	}
 	if err != nil {
 		return err
 	}
-	c := produceCase{size: 1024, partitions: 1, codec: plain, schedules: true}
-	before, err := b.sustainedReference(ctx, p.drop, c)
-	if err != nil {
-		return errors.Join(err, p.end())
-	}
-	s := &sustaining{pair: p, produce: c}
-	if err := b.sustain(ctx, s); err != nil {
-		return errors.Join(err, p.end())
-	}
-	after, err := b.sustainedReference(ctx, p.drop, c)
-	if err != nil {
-		return errors.Join(err, p.end())
-	}
-	if err := b.printSustained(s, (before.rate()+after.rate())/2); err != nil {
-		return errors.Join(err, p.end())
-	}
-	return p.end()
+	return b.measureProduce(ctx, t, t.longTopic, c)
 }
 
-func (b *bench) sustainedReference(
-	ctx context.Context, drop *target, c produceCase,
-) (sample, error) {
-	topic, err := drop.newTopic(ctx, topicSpec{partitions: 1})
-	if err != nil {
-		return sample{}, err
-	}
-	p, err := b.startProducing(ctx, drop, topic, c)
-	if err != nil {
-		return sample{}, err
-	}
-	defer p.cl.Close()
-	s, err := measureNow(ctx, drop.usage, sustainedReference, p.count)
-	return s, errors.Join(err, p.finish(ctx))
-}
-
-// sustaining is the long run.
-type sustaining struct {
-	pair
-	produce produceCase
-	windows []sample
-	total   sample   // its usage is the process's from its start on
-	logs    []string // topics written to, one after the other
-}
-
-// logParts is how many logs fill the disk: one that is full, one that is written, and room.
-const logParts = 3
-
-var sustainedTopic = topicSpec{partitions: 1, schedules: true, forever: true}
-
-// nextLog lets the producer go on in a new topic, and deletes the one before the last: the client
-// may still hold records for that.
-func (s *sustaining) nextLog(ctx context.Context, p *producing) error {
-	topic, err := s.chronos.newTopic(ctx, sustainedTopic)
-	if err != nil {
-		return err
-	}
-	s.logs = append(s.logs, topic)
-	p.topic.Store(&topic)
-	if n := len(s.logs); n >= logParts {
-		return s.chronos.dropTopic(ctx, s.logs[n-logParts])
-	}
-	return nil
-}
-
-// sustain writes until the run is long and large enough. A log that takes a third of the free disk
-// is followed by another one.
-func (b *bench) sustain(ctx context.Context, s *sustaining) error {
+// runSustained produces for long enough to show what a short run hides: write-back, segment rolls
+// and a full disk cache. When a topic takes a third of the free space, the producer moves to a new
+// one. The full topic is deleted at the next move, because the client may still buffer its records.
+func (b *bench) runSustained(ctx context.Context, t *target) error {
 	free, err := freeBytes(b.dir)
+	if err != nil || free < 2*sustainedBytes {
+		return cmp.Or(err, fmt.Errorf("%w: needs %g GB of free space", errSkipped, 2*sustainedBytes/1e9))
+	}
+	c, limit := plainCase(1024, 1), sustainedMax
+	if t.kind == kindDrop {
+		limit = sustainedDrop
+	}
+	topic, err := t.newTopic(ctx, retainedTopic)
 	if err != nil {
 		return err
 	}
-	if free < 2*sustainedBytes {
-		return fmt.Errorf("%d bytes are free, a sustained run needs %d", free, 2*sustainedBytes)
-	}
-	topic, err := s.chronos.newTopic(ctx, sustainedTopic)
-	if err != nil {
-		return err
-	}
-	s.logs = []string{topic}
-	flushDisk()
 	begun := time.Now()
-	p, err := b.startProducing(ctx, s.chronos, topic, s.produce)
+	p, err := b.startProducing(ctx, t, topic, c)
 	if err != nil {
 		return err
 	}
 	defer p.cl.Close()
-	for inLog := int64(0); !s.enough() && err == nil; {
-		var w sample
-		if w, err = measureNow(ctx, s.chronos.usage, sustainedWindow, p.count); err != nil {
-			break
+	var total, window sample
+	var rates []float64
+	var written, inTopic int64
+	topics := []string{topic}
+	for err == nil && total.elapsed < limit &&
+		(total.elapsed < sustainedLength || written < sustainedBytes) {
+		if inTopic > free/3 {
+			if topic, err = t.newTopic(ctx, retainedTopic); err != nil {
+				break
+			}
+			p.topic.Store(new(topic))
+			if topics, inTopic = append(topics, topic), 0; len(topics) > 2 {
+				err = t.dropTopic(ctx, topics[len(topics)-3])
+			}
+			continue
 		}
-		s.windows = append(s.windows, w)
-		s.total.records, s.total.elapsed = p.count(), time.Since(begun)
-		inLog += int64(w.records) * int64(s.produce.size)
-		if inLog > free/logParts && !s.enough() {
-			err = s.nextLog(ctx, p)
-			inLog = 0
-		}
+		window, err = measureNow(ctx, t.usage, sustainedWindow, p.count)
+		rates = append(rates, window.rate())
+		total.records, total.elapsed = p.count(), time.Since(begun)
+		written = int64(total.records) * int64(c.size)
+		inTopic += int64(window.records) * int64(c.size)
 	}
 	if err = errors.Join(err, p.finish(ctx)); err != nil {
 		return err
 	}
-	s.total.used, err = s.chronos.usage()
+	fmt.Fprintf(b.out, "sustained writes: %s received %d GB in %.0f s\n", t.name, written/1e9,
+		total.elapsed.Seconds())
+	total.used, err = t.usage()
+	b.record(metricRate, total.rate(), unitRate)
+	b.record("slowest 5 s", slices.Min(rates), unitRate)
+	b.record("fastest 5 s", slices.Max(rates), unitRate)
+	b.recordCPU(total.used, total.records)
 	return err
-}
-
-func (s *sustaining) enough() bool {
-	bytes := int64(s.total.records) * int64(s.produce.size)
-	return s.total.elapsed >= sustainedLength && bytes >= sustainedBytes ||
-		s.total.elapsed >= sustainedMax
-}
-
-func (b *bench) printSustained(s *sustaining, reference float64) error {
-	const title = "Sustained: produce 1 KiB, 1 partition, acks=all, retention off, one run"
-	t := newTable(title, "length", "values", "records", "chronos", "drop", "of drop", "value bytes/s",
-		"slowest and fastest 5 s", "server CPU/rec", "fdatasyncs", "written by the process")
-	m, size := s.total, float64(s.produce.size)
-	byRate := slices.Clone(s.windows)
-	slices.SortFunc(byRate, func(x, y sample) int { return int(x.rate() - y.rate()) })
-	t.add(fmt.Sprintf("%.1f s", m.elapsed.Seconds()), megabytes(m.records*size), count(m.records),
-		count(m.rate())+"/s", count(reference)+"/s", ratio(m.rate(), reference),
-		megabytes(m.rate()*size),
-		count(byRate[0].rate())+"/s, "+count(byRate[len(byRate)-1].rate())+"/s",
-		micros(m.used.cpu, m.records), count(m.used.fsyncs), megabytes(float64(m.used.written)))
-	zeroed, err := folderBytes(filepath.Join(s.chronos.dir, journalDir))
-	if err != nil && !os.IsNotExist(err) {
-		return err
-	}
-	t.note("Written is write_bytes of /proc/<pid>/io from the start of the process, so what was "+
-		"filled with zeros is counted: %s of commit journal, which is recycled. Segments are never "+
-		"filled with zeros.", megabytes(float64(zeroed)))
-	if n := len(s.logs); n > 1 {
-		t.note("The disk is too small for one log: %d were written one after the other, and %d of them "+
-			"deleted during the run.", n, max(0, n-logParts+1))
-	}
-	b.print(t)
-	runs := newRunsTable(title, "records/s in windows of 5 s")
-	runs.addRates("1 run", "chronos", s.windows)
-	b.print(runs.table)
-	bytes := m.records * size
-	b.addFloor(m.elapsed >= sustainedLength && bytes >= float64(sustainedBytes),
-		"sustained: 60 s and 20 GB", "%.1f s, %s", m.elapsed.Seconds(), megabytes(bytes))
-	b.addFloor(m.rate()/reference >= sustainedRatio, "sustained 1 KiB: 0.75 of drop", "%s/s, %.2f",
-		count(m.rate()), m.rate()/reference)
-	return nil
 }

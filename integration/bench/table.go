@@ -5,7 +5,6 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
-	"time"
 )
 
 // table prints aligned rows under a title.
@@ -60,32 +59,6 @@ func (t *table) printPlain(out io.Writer) {
 	}
 }
 
-// floor is a figure that must not be fallen below, as design.md section 7 or an issue states it.
-type floor struct {
-	what string
-	got  string
-	met  bool
-}
-
-func (b *bench) addFloor(met bool, what, format string, args ...any) {
-	b.floors = append(b.floors, floor{what: what, got: fmt.Sprintf(format, args...), met: met})
-}
-
-func (b *bench) printFloors() {
-	if len(b.floors) == 0 {
-		return
-	}
-	t := newTable("Floors", "floor", "measured", "")
-	for _, f := range b.floors {
-		verdict := "met"
-		if !f.met {
-			verdict = "MISSED"
-		}
-		t.add(f.what, f.got, verdict)
-	}
-	b.print(t)
-}
-
 // Cells.
 
 func count(n float64) string {
@@ -112,28 +85,3 @@ func partitionCount(n int) string {
 	}
 	return fmt.Sprintf("%d partitions", n)
 }
-
-func onOff(on bool) string {
-	if on {
-		return "on"
-	}
-	return "off"
-}
-
-func megabytes(bytes float64) string { return fmt.Sprintf("%.0f MB", bytes/1e6) }
-
-func ratio(a, b float64) string {
-	if b == 0 {
-		return "-"
-	}
-	return fmt.Sprintf("%.2f", a/b)
-}
-
-func micros(d time.Duration, per float64) string {
-	if per == 0 {
-		return "-"
-	}
-	return fmt.Sprintf("%.2f us", float64(d.Nanoseconds())/1e3/per)
-}
-
-func millis(d time.Duration) string { return fmt.Sprintf("%.2f ms", d.Seconds()*1e3) }

@@ -28,44 +28,27 @@ const (
 	configMinInSync    = "min.insync.replicas"
 )
 
-// chronosName is the name of the target that is measured, not compared with.
-const chronosName = "chronos"
-
-// target is one server process under measurement, or a cluster of them.
+// target is a running server: either one process, or a cluster with no process of its own.
 type target struct {
 	*harness.Process
-	name  string
-	addr  string
-	web   string
-	dir   string // its data; empty for the reference
-	topic int    // counts the topics made on it
+	server
+	launch  harness.Launch
+	addr    string    // address for clients
+	web     string    // HTTP address
+	dir     string    // data directory
+	brokers []*target // a cluster's brokers, indexed by node ID minus 1
 
-	launch  harness.Launch // of chronos and Kafka
-	brokers []*target      // of a cluster, by node id from 1; it has no process of its own
+	topic     int    // number of topics created so far
+	longTopic string // the topic that the long log rows keep growing
 }
 
-// startChronos starts a server on an empty data directory.
-func (b *bench) startChronos(args ...string) (*target, error) {
-	t, err := b.prepareChronos(args...)
-	if err != nil {
-		return nil, err
+// start starts or restarts the process and waits until it is ready.
+func (t *target) start() error {
+	p, err := t.launch.Start()
+	if err == nil {
+		t.Process = p
 	}
-	if t.Process, err = t.launch.Start(); err != nil {
-		return nil, err
-	}
-	return t, nil
-}
-
-func (b *bench) prepareChronos(args ...string) (*target, error) {
-	dir, err := os.MkdirTemp(b.dir, "data-")
-	if err != nil {
-		return nil, fmt.Errorf("make a data directory: %w", err)
-	}
-	launch, addr, err := harness.ServeLaunch(dir, args...)
-	if err != nil {
-		return nil, err
-	}
-	return &target{launch: launch, name: chronosName, addr: addr, web: launch.HTTPAddr, dir: dir}, nil
+	return err
 }
 
 // nodes are the brokers of a cluster, or the one server.
@@ -76,16 +59,13 @@ func (t *target) nodes() []*target {
 	return t.brokers
 }
 
-// startDrop starts the reference server, which is this program.
-func startDrop() (*target, error) { return startSelf(dropArgument) }
-
-// end stops the server and deletes its data.
-func (t *target) end() error {
-	err := t.Stop()
-	if t.dir != "" {
-		if rmErr := os.RemoveAll(t.dir); err == nil && rmErr != nil {
-			err = fmt.Errorf("delete the data: %w", rmErr)
-		}
+// killAndRemove ends a server that would take long to stop, and deletes its data.
+func killAndRemove(t *target) (err error) {
+	for _, n := range t.nodes() {
+		n.Kill()
+	}
+	for _, n := range t.nodes() {
+		err = errors.Join(err, os.RemoveAll(n.dir))
 	}
 	return err
 }
@@ -126,7 +106,7 @@ type topicSpec struct {
 func (t *target) newTopic(ctx context.Context, spec topicSpec) (string, error) {
 	t.topic++
 	topic := t.topicName(spec.partitions)
-	if t.dir == "" {
+	if t.kind == kindDrop {
 		return topic, nil
 	}
 	cl, err := t.client()
@@ -139,7 +119,7 @@ func (t *target) newTopic(ctx context.Context, spec topicSpec) (string, error) {
 	if spec.forever {
 		configs[configRetention] = &never
 	}
-	if t.name == chronosName {
+	if t.kind == kindChronos {
 		configs[configSchedules], configs[configDedup] = &enabled, &enabled
 	}
 	if t.brokers != nil {
@@ -163,7 +143,7 @@ func (t *target) topicName(partitions int) string {
 
 // dropTopic deletes a topic, so that the next run finds the disk as this one did.
 func (t *target) dropTopic(ctx context.Context, topic string) error {
-	if t.dir == "" {
+	if t.kind == kindDrop {
 		return nil
 	}
 	cl, err := t.client()
@@ -192,7 +172,7 @@ type usage struct {
 // usage reads what the server and this process used. The reference has no metrics.
 func (t *target) usage() (usage, error) {
 	u, err := t.usageFromOutside()
-	if err != nil || t.name != chronosName {
+	if err != nil || t.kind != kindChronos {
 		return u, err
 	}
 	for _, n := range t.nodes() {
@@ -232,7 +212,7 @@ func (t *target) usageFromOutside() (usage, error) {
 func (u *usage) add(t *target) error {
 	cpu, err := harness.CPU(t.Pid())
 	u.cpu += cpu
-	if err != nil || t.name != chronosName {
+	if err != nil || t.kind != kindChronos {
 		return err
 	}
 	written, err := harness.Written(t.Pid())

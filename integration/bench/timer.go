@@ -115,20 +115,6 @@ func (s *timerServer) write(out []byte) error {
 	return dataSync(s.file)
 }
 
-// startTimer starts the floor.
-func (b *bench) startTimer() (*target, error) {
-	dir, err := os.MkdirTemp(b.dir, "timer-")
-	if err != nil {
-		return nil, fmt.Errorf("make a folder for the timer: %w", err)
-	}
-	t, err := startSelf(timerArgument, dir)
-	if err != nil {
-		return nil, err
-	}
-	t.dir = dir
-	return t, nil
-}
-
 // timerRecordBytes is about what one delivered record takes in a log.
 const timerRecordBytes = 200
 

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
 // trafficArgument as the first argument turns this program into an ordinary producer and consumer.
@@ -286,4 +288,48 @@ func startTraffic(ctx context.Context, t *target, rate int) (*beside, error) {
 // startNatsTraffic is the same on NATS.
 func (b *bench) startNatsTraffic(ctx context.Context, t *target, rate int) (*beside, error) {
 	return startBeside(ctx, b.nats, trafficArgument, t.addr, "-rate", strconv.Itoa(rate))
+}
+
+// steadyRun times the way from producer to consumer at a rate.
+func (b *bench) steadyRun(ctx context.Context, t *target, rate int) error {
+	start := startTraffic
+	if t.kind == kindNATS {
+		start = b.startNatsTraffic
+	}
+	traffic, err := start(ctx, t, rate)
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	before, beforeErr := harness.CPU(traffic.cmd.Process.Pid)
+	warmErr := wait(ctx, b.warmUp())
+	s, err := measureNow(ctx, t.usageFromOutside, b.length(), func() float64 { return 0 })
+	to := time.Now()
+	after, afterErr := harness.CPU(traffic.cmd.Process.Pid)
+	m, endErr := traffic.end()
+	if err = errors.Join(err, warmErr, beforeErr, afterErr, endErr); err != nil {
+		return err
+	}
+	// The client is a process of its own, and was as busy while the run warmed up.
+	cores := (after - before).Seconds() / to.Sub(began).Seconds()
+	s.used.client = time.Duration(cores * float64(s.used.wall))
+	late, ok := between(m.Received, to.Add(-s.elapsed), to)
+	if !ok {
+		return errors.New("no record was produced")
+	}
+	b.recordLatency(late)
+	b.recordCPU(s.used, float64(late.records))
+	b.recordUsage(s.used)
+	return nil
+}
+
+// runSteadyBesideIdle is runSteady on a server that also has many idle partitions.
+func (b *bench) runSteadyBesideIdle(ctx context.Context, t *target) error {
+	if _, err := b.usedTopic(ctx, t, b.cluster.beside); err != nil {
+		return err
+	}
+	if _, err := awaitQuiet(ctx, 4*b.length()); err != nil {
+		return err
+	}
+	return b.steadyRun(ctx, t, trafficRate)
 }

@@ -14,14 +14,13 @@ type accepted struct {
 	Records int64         `json:"records"` // acknowledged while it counted
 	Elapsed time.Duration `json:"elapsed"`
 	Total   int64         `json:"total"` // with those before and after it counted
-	Whole   time.Duration `json:"whole"` // what all of them took (accept)
-}
+	}
 
 // load are the flags that client commands share.
 type load struct {
 	*flag.FlagSet
 	size, window, records int
-	seconds, warm         float64
+	seconds         float64
 	rate, consumers       int
 	plain                 bool
 	lead                  time.Duration
@@ -34,8 +33,7 @@ func parse(name string, args []string) (string, load, error) {
 	l.IntVar(&l.window, "window", 4000, "messages in flight")
 	l.IntVar(&l.records, "records", 1000, "schedules to publish (fill, deliver)")
 	l.Float64Var(&l.seconds, "seconds", 1, "length of the run (accept)")
-	l.Float64Var(&l.warm, "warm", 0.25, "length of what goes before it (accept)")
-	l.IntVar(&l.rate, "rate", 1000, "due per second; 0: all in one millisecond; messages (traffic)")
+		l.IntVar(&l.rate, "rate", 1000, "due per second; 0: all in one millisecond; messages (traffic)")
 	l.DurationVar(&l.lead, "lead", time.Second, "from the start to the first due (deliver)")
 	l.IntVar(&l.consumers, "consumers", 1, "how many wait (idle)")
 	l.BoolVar(&l.plain, "plain", false, "ordinary messages in place of schedules (accept, fill)")
@@ -64,31 +62,18 @@ func accept(ctx context.Context, c *client, l load) error {
 		return err
 	}
 	publish, start := c.publisher(l), time.Now()
-	warm := start.Add(time.Duration(l.warm * float64(time.Second)))
-	if err := publishUntil(warm, publish); err != nil {
-		return err
-	}
-	begun, first := time.Now(), c.acked.Load()
-	err := publishUntil(begun.Add(time.Duration(l.seconds*float64(time.Second))), publish)
-	if err != nil {
-		return err
-	}
-	a := accepted{Records: c.acked.Load() - first, Elapsed: time.Since(begun)}
+	for time.Since(start).Seconds() < l.seconds {
+if err := publish(); err != nil {
+return err
+}
+}
 	if err := c.settle(ctx); err != nil {
 		return err
 	}
-	a.Total, a.Whole = c.acked.Load(), time.Since(start)
-	return answer(a)
+	n := c.acked.Load()
+return answer(accepted{Records: n, Elapsed: time.Since(start), Total: n})
 }
 
-func publishUntil(end time.Time, publish func() error) error {
-	for time.Now().Before(end) {
-		if err := publish(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // fill publishes a number of schedules within a day and leaves them.
 func fill(ctx context.Context, c *client, l load) error {

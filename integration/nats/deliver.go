@@ -15,8 +15,7 @@ type delivered struct {
 	Min      time.Duration `json:"min"` // lateness at the consumer
 	P50      time.Duration `json:"p50"`
 	P99      time.Duration `json:"p99"`
-	P999     time.Duration `json:"p999"`
-	Max      time.Duration `json:"max"`
+		Max      time.Duration `json:"max"`
 	Took     time.Duration `json:"took"`     // from the first due time to the last arrival
 	Overran  time.Duration `json:"overran"`  // accepting took longer than the lead, by that much
 	Accepted time.Duration `json:"accepted"` // how long accepting took
@@ -68,7 +67,7 @@ func (d *delivered) sum(late []time.Duration) {
 		return late[min(int(q*float64(len(late))), len(late)-1)]
 	}
 	d.Records, d.Min, d.Max = len(late), late[0], late[len(late)-1]
-	d.P50, d.P99, d.P999 = at(0.5), at(0.99), at(0.999)
+	d.P50, d.P99  = at(0.5), at(0.99) 
 }
 
 // read waits for that many due messages and returns how late each came, and when the last did.

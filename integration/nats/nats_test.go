@@ -32,7 +32,7 @@ func TestDeliver(t *testing.T) {
 				t.Fatalf("probed %+v, want one record that is not early", p)
 			}
 			a := measured[accepted](t, func() error {
-				return commands["accept"]([]string{addr, "-warm", "0.05", "-seconds", "0.2"})
+				return commands["accept"]([]string{addr,   "-seconds", "0.2"})
 			})
 			if a.Records == 0 || a.Total < a.Records {
 				t.Fatalf("accepted %+v, want some records", a)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"html"
 	"math"
+	"slices"
+	"strings"
 )
 
 // The layout of the plot, in pixels, and the powers of two at the ends of its axis.
@@ -35,9 +37,9 @@ func (d *drawing) box(x, y, width, height int, colour string) {
 }
 
 // mark is filled for a racer that syncs.
-func (d *drawing) mark(x, y int, who racer) {
+func (d *drawing) mark(x, y int, who server) {
 	colour, fill := "#0060b0", "none"
-	if who.nats != nil {
+	if who.kind == kindNATS {
 		colour = "#d07000"
 	}
 	if who.syncs {
@@ -49,7 +51,7 @@ func (d *drawing) mark(x, y int, who racer) {
 
 // plot draws this server's lead over each peer in every figure. The axis is logarithmic, so that
 // half as good is as far from the middle as twice as good.
-func (rs *results) plot() []byte {
+func (rs *report) plot() []byte {
 	const margin, legendStep = 30, 210
 	var d drawing
 	rows := len(rs.all) * plotLine
@@ -76,7 +78,9 @@ func (rs *results) plot() []byte {
 		d.text(plotX(lead), plotTop-12, "middle", label)
 	}
 	d.box(plotX(1), plotTop, 1, rows, "#000")
-	peers := racersOf(racers, wholeField)[1:]
+	peers := slices.DeleteFunc(slices.Clone(servers), func(s server) bool {
+		return s.kind != kindKafka && s.kind != kindNATS
+	})
 	for i, who := range peers {
 		d.mark(margin+i*legendStep, plotLine, who)
 		d.text(margin+i*legendStep+10, plotLine, "start", who.label())
@@ -84,7 +88,7 @@ func (rs *results) plot() []byte {
 	for i, r := range rs.all {
 		y := plotTop + i*plotLine + plotLine/2
 		d.box(plotLeft, y, plotRight-plotLeft, 1, "#eee")
-		d.text(plotLeft-10, y, "end", r.name())
+		d.text(plotLeft-10, y, "end", strings.TrimPrefix(r.name(), suitePeers))
 		for _, who := range peers {
 			if lead, ok := r.lead(who.name); ok {
 				d.mark(plotX(lead), y, who)

@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func newTestBench(t *testing.T, args ...string) *bench {
+	t.Helper()
+	b := &bench{shared: map[string]*target{}}
+	if err := b.parse(args); err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+func TestRowsAreConsistent(t *testing.T) {
+	all := newTestBench(t).rows()
+	for _, r := range all {
+		only := newTestBench(t, "-only", "^"+r.suite, "-only", strings.ToUpper(r.name)).only
+		if got, err := selectRows(all, only); err != nil || len(got) != 1 {
+			t.Errorf("%q selects %q, %v; want one row", r.name, rowNames(got), err)
+		}
+		if (r.tmpfs || r.args != nil) && !r.fresh {
+			t.Errorf("%s configures its server, so it must set fresh", r.name)
+		}
+		for _, g := range r.goals {
+			hasRow := slices.ContainsFunc(all, func(r row) bool { return r.name == g.row })
+			if g.server != "" && !hasRow && !slices.Contains(r.with, g.server) {
+				t.Errorf("%s: the baseline of goal %+v is never measured", r.name, g)
+			}
+		}
+	}
+	_, err := selectRows(all, newTestBench(t, "-only", "none").only)
+	if !strings.Contains(fmt.Sprint(err), "sync produce") {
+		t.Errorf("an unknown row returns %v, want a list of all rows", err)
+	}
+}
+
+// TestDriver runs fake workloads on targets without processes. It checks the order of the runs, and
+// that a run without records fails its row but keeps the other results.
+func TestDriver(t *testing.T) {
+	b := newTestBench(t, "-kafka", "-runs=2", "-seconds=1e-12")
+	for _, s := range servers {
+		b.shared[s.name] = &target{server: s, brokers: []*target{}}
+	}
+	var order []string
+	run := func(_ context.Context, t *target, records float64) error {
+		order = append(order, t.name)
+		b.recordCPU(usage{cpu: time.Second}, records)
+		return nil
+	}
+	err := b.runRows(t.Context(), []row{
+		{name: "large", run: func(context.Context, *target) error { return errSkipped }},
+		{name: "good", run: bind(run, 1), with: withDefaults},
+		{name: "empty", run: bind(run, 0)},
+	})
+	want := `empty: chronos, run 1: the run was too short to measure "server CPU": raise -seconds`
+	if fmt.Sprint(err) != want {
+		t.Errorf("got error %v, want %s", err, want)
+	}
+	wantOrder := []string{kafkaName, chronosName, kafkaName, kafkaName, chronosName, chronosName}
+	if !slices.Equal(order, wantOrder) {
+		t.Errorf("got order %q, want %q", order, wantOrder)
+	}
+	if rs := b.report; len(rs.all) != 1 || len(rs.all[0].turns[kafkaName]) != 2 || len(rs.discarded) != 2 {
+		t.Errorf("got %+v, want one result without the warm-up run, and two discarded rows", rs)
+	}
+}

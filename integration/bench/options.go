@@ -1,0 +1,128 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// options holds the command-line flags, which register describes.
+type options struct {
+	only                  []*regexp.Regexp
+	bin, against          string
+	withKafka, withNATS   bool
+	runs                  int
+	seconds               float64
+	list, quick, markdown bool
+	dir, tmpfs            string
+	plot, profile         string
+
+	schedules struct {
+		pending, rates intList
+		length, spread time.Duration
+		burst, batches int
+	}
+	cluster struct{ partitions, beside, idle, pending, missedMiB int }
+}
+
+func (o *options) register(f *flag.FlagSet) {
+	f.Func("only", "run the rows whose names match this `regexp`; if repeated, all must match",
+		func(text string) error {
+			pattern, err := regexp.Compile("(?i)" + text)
+			o.only = append(o.only, pattern)
+			return err
+		})
+	f.BoolVar(&o.list, "list", false, "print the names of the selected rows and exit")
+	f.StringVar(&o.bin, "bin", "", "the chronos binary to measure (default: build ./cmd/chronos)")
+	f.StringVar(&o.against, "against", "", "compare with this chronos binary and no other server")
+	f.BoolVar(&o.withKafka, "kafka", false, "include Apache Kafka; needs Java and Maven")
+	f.BoolVar(&o.withNATS, "nats", false, "include NATS, built from integration/nats")
+	f.IntVar(&o.runs, "runs", 0, "runs per row and server (default 5, or 6 with -against)")
+	f.Float64Var(&o.seconds, "seconds", 2.5, "length of one run in seconds, without the warm-up")
+	f.BoolVar(&o.quick, "quick", false, "one run of at most 1 s at small sizes; results are rough")
+	f.BoolVar(&o.markdown, "markdown", false, "print the tables as Markdown")
+	f.StringVar(&o.dir, "dir", "", "a directory on the disk to measure (default: $TMPDIR)")
+	f.StringVar(&o.tmpfs, "tmpfs", "/dev/shm", "a directory in memory, for the tmpfs rows")
+	f.StringVar(&o.plot, "plot", "", "draw the comparison with Kafka and NATS into this SVG file")
+	f.StringVar(&o.profile, "profile", "", "profile one run of one row with perf, into this file")
+
+	s, c := &o.schedules, &o.cluster
+	s.pending, s.rates = intList{1_000_000, 10_000_000}, intList{1_000, 50_000}
+	f.Var(&s.pending, "pending", "comma-separated record counts of the node/pending rows")
+	f.Var(&s.rates, "rates", "comma-separated records due per second in the node/lateness rows")
+	f.DurationVar(&s.length, "due-for", 3*time.Second, "length of a run of the lateness rows")
+	f.IntVar(&s.burst, "burst", 1_000_000, "records due in one millisecond in the node/burst row")
+	f.DurationVar(&s.spread, "spread", 6*time.Second, "range of due times in the spread rows")
+	f.IntVar(&s.batches, "batches", 300, "batches of 1,000 records in the spread rows")
+	f.IntVar(&c.partitions, "partitions", 1000, "partitions in the cluster's busy and failover rows")
+	f.IntVar(&c.beside, "beside-partitions", 3000, "idle partitions beside the cluster's traffic")
+	f.IntVar(&c.idle, "idle-partitions", 10_000, "partitions in the cluster/idle row")
+	f.IntVar(&c.pending, "cluster-pending", 200_000, "records pending when a leader is killed")
+	f.IntVar(&c.missedMiB, "missed-mib", 1024, "MiB that a follower has to catch up on")
+}
+
+// parse sets the options from command-line arguments and validates them.
+func (o *options) parse(args []string) error {
+	f := flag.NewFlagSet("bench", flag.ExitOnError)
+	o.register(f)
+	_ = f.Parse(args) // Parse exits on an error.
+	if o.against != "" {
+		o.runs = cmp.Or(o.runs, 2*contendersMax) // one full cycle of runOrder
+	}
+	o.runs = cmp.Or(o.runs, 5)
+	if o.quick || o.profile != "" {
+		o.runs = 1
+	}
+	s, c := &o.schedules, &o.cluster
+	if o.quick {
+		o.seconds = min(o.seconds, 1)
+		s.pending = intList{min(s.pending[0], 100_000)}
+		s.burst, s.batches = min(s.burst, 100_000), min(s.batches, 50)
+		s.length, s.spread = min(s.length, time.Second), min(s.spread, 2*time.Second)
+		c.partitions, c.beside, c.idle = min(c.partitions, 60), min(c.beside, 100), min(c.idle, 100)
+		c.pending, c.missedMiB = min(c.pending, 10_000), min(c.missedMiB, 16)
+	}
+	switch {
+	case f.NArg() != 0:
+		return fmt.Errorf("unexpected argument %q", f.Arg(0))
+	case min(o.runs, s.burst, s.batches, c.beside, c.idle, c.pending, c.missedMiB) < 1,
+		o.seconds <= 0, min(s.length, s.spread) <= 0:
+		return errors.New("counts, sizes and durations must be greater than 0")
+	case c.partitions < clusterPartitions:
+		return fmt.Errorf("-partitions must be at least %d, so that every broker is a leader",
+			clusterPartitions)
+	case o.against != "" && (o.profile != "" || o.plot != ""):
+		return errors.New("-against cannot be combined with -profile or -plot")
+	}
+	return nil
+}
+
+// intList is a flag of numbers above 0, separated by commas.
+type intList []int
+
+// String returns the numbers as Set takes them.
+func (l *intList) String() string {
+	cells := make([]string, len(*l))
+	for i, n := range *l {
+		cells[i] = strconv.Itoa(n)
+	}
+	return strings.Join(cells, ",")
+}
+
+// Set replaces the numbers.
+func (l *intList) Set(text string) error {
+	*l = nil
+	for cell := range strings.SplitSeq(text, ",") {
+		n, err := strconv.Atoi(cell)
+		if err != nil || n < 1 {
+			return fmt.Errorf("%q is not a number above 0", cell)
+		}
+		*l = append(*l, n)
+	}
+	return nil
+}

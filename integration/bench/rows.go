@@ -1,0 +1,367 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// The suites. A row's name starts with its suite, so -only can select a whole suite.
+const (
+	suitePeers   = "peers/"   // one node, compared with Kafka and NATS
+	suiteNode    = "node/"    // the remaining workloads on one node
+	suiteCluster = "cluster/" // three brokers
+)
+
+// clusterPartitions makes each of three brokers the leader of two partitions.
+const clusterPartitions = 6
+
+// workload puts a load on a running server once, checks the outcome, and records metrics.
+type workload func(ctx context.Context, t *target) error
+
+// bind turns a function with a parameter into a workload.
+func bind[T any](run func(context.Context, *target, T) error, arg T) workload {
+	return func(ctx context.Context, t *target) error { return run(ctx, t, arg) }
+}
+
+// row is a workload together with the servers that run it and the goals for its metrics.
+type row struct {
+	suite, name string
+	run         workload
+	with        []string // the servers to compare chronos with
+	goals       []goal
+
+	fresh     bool          // every run gets a new server; otherwise consecutive rows share one
+	once      bool          // the row is slow, and runs only once
+	tmpfs     bool          // the data directories are in memory; requires fresh
+	args      []string      // extra flags for chronos; requires fresh
+	extraTime time.Duration // added to the timeout of a run
+	// diskValueBytes, if set, makes each round measure the bare disk, in values of this size.
+	diskValueBytes int
+}
+
+// Common values of row.with.
+var (
+	withDrop     = []string{dropName}
+	withKafka    = []string{kafkaName, kafkaSyncName}
+	withNATS     = []string{natsName, natsSyncName}
+	withDefaults = []string{kafkaName, natsName} // for workloads in which syncs play no part
+)
+
+// rows returns all rows in the order in which they run.
+func (b *bench) rows() (all []row) {
+	add := func(suite string, rows ...[]row) {
+		for _, r := range slices.Concat(rows...) {
+			r.suite, r.name = suite, suite+r.name
+			all = append(all, r)
+		}
+	}
+	add(suitePeers, b.peerLogRows(), b.peerScheduleRows())
+	add(suiteNode, b.produceRows(), b.resourceRows(), b.groupRows(), b.scheduleRows())
+	add(suiteCluster, b.clusterLoadRows(), b.clusterFaultRows())
+	return all
+}
+
+func (b *bench) produceRow(c produceCase, with []string, goals ...goal) row {
+	r := row{name: "produce " + c.String(), run: bind(b.runProduce, c), with: with, goals: goals}
+	if slices.Contains(with, kafkaName) {
+		r.diskValueBytes = c.size
+	}
+	return r
+}
+
+func (b *bench) consumeRow(size int, with []string, goals ...goal) row {
+	run := bind(b.runConsume, size)
+	return row{name: "consume " + bytesOf(size), run: run, with: with, goals: goals}
+}
+
+func (b *bench) peerLogRows() []row {
+	produce := func(size, partitions int, factor float64, goals ...goal) row {
+		with := slices.Concat(withDrop, withKafka)
+		goals = append(goals, beatsKafka(metricRate, factor))
+		if partitions == 1 { // A NATS stream has no partitions.
+			with, goals = append(with, withNATS...), append(goals, beatsKafka(metricCPU, 4))
+		} else {
+			goals = append(goals, rateOfRow(0.8, suitePeers+"produce "+plainCase(size, 1).String()))
+		}
+		return b.produceRow(plainCase(size, partitions), with, goals...)
+	}
+	share := func(records backlog) row {
+		return row{
+			name: "share group, records " + string(records), run: bind(b.runShare, records),
+			with: withKafka, goals: []goal{beatsKafka(metricRate, 1), absolute(metricRate, shareRateGoal)},
+		}
+	}
+	nearDrop, readers := relative(metricRate, 0.75, dropName), slices.Concat(withDrop, withDefaults)
+	return []row{
+		produce(1024, 1, 2, nearDrop), produce(1024, 8, 2, nearDrop),
+		produce(1024, 100, 2), produce(1024, 1000, 2),
+		produce(100, 1, 1.5, nearDrop, absolute(metricCPU, 0.25e-6)),
+		produce(100, 8, 1.5), produce(100, 100, 1.5),
+		b.consumeRow(1024, readers, beatsKafka(metricRate, 2), absolute(metricRate, 1e6),
+			absolute(metricCPU, 1024*0.35e-9)), // 0.35 s per GB
+		b.consumeRow(100, readers, beatsKafka(metricRate, 1.5), absolute(metricRate, 3e6)),
+		{
+			name: "sync produce", run: b.runSync,
+			with: slices.Concat(withKafka, withNATS, []string{dropSyncName}),
+			goals: []goal{
+				relative(metricP50, 1.3, dropSyncName), relative(metricP99, 1.5, dropSyncName),
+				absolute(metricP99, 0.01),
+			},
+		},
+		{
+			name: "produce to consume at 5000/s", run: bind(b.steadyRun, 5000),
+			// NATS cannot sustain this rate when it syncs every message.
+			with:  []string{periodicName, kafkaName, kafkaSyncName, natsName},
+			goals: []goal{beatsKafka(metricP50, 10)},
+		},
+		{
+			name: "1000 idle consumers", with: withDefaults,
+			run: bind(b.runIdle, idleCase{partitions: 1, consumers: 1000}),
+		},
+		// These rows come late because they leave Kafka with a hundred internal partitions.
+		share(readBefore), share(justWritten),
+		{name: "new server", run: b.runFootprint, with: withDefaults, fresh: true},
+	}
+}
+
+// peerScheduleRows omits Kafka, which has no scheduled delivery. Most rows also omit the syncing
+// NATS, which would take minutes to accept the records.
+func (b *bench) peerScheduleRows() []row {
+	const burst = 100_000
+	pending, nats := int(100_000*b.seconds), []string{natsName}
+	return []row{
+		{
+			name: "schedules accepted", with: withNATS, fresh: true,
+			run:   bind(b.runProduce, plainCase(scheduleBytes, 1).withHeaders("", dueAhead)),
+			goals: []goal{absolute(metricRate, 400_000)},
+		},
+		{
+			name: "lateness at 10 k/s", run: bind(b.runLateness, b.dueAt(10_000)), fresh: true,
+			with:  []string{natsName, timerName},
+			goals: []goal{absolute(metricP50, 0.001), absolute(metricP99, 0.005)},
+		},
+		{
+			name: "burst of " + count(burst), with: nats, fresh: true,
+			run: bind(b.runLateness, dueLoad{records: burst}),
+		},
+		{
+			name: count(float64(pending)) + " pending", with: nats, fresh: true,
+			run: bind(b.runPendingPeak, pending),
+		},
+	}
+}
+
+func (b *bench) produceRows() (rows []row) {
+	add := func(c produceCase, goals ...goal) {
+		r := b.produceRow(c, withDrop, goals...)
+		r.fresh = c.headers != nil // Indexing continues after the run.
+		rows = append(rows, r)
+	}
+	add(plainCase(100, 1000), rateOfRow(0.8, suitePeers+"produce "+plainCase(100, 1).String()))
+	for _, size := range []int{100, 1024} {
+		add(produceCase{size: size, partitions: 1, codec: plain})
+		for _, codec := range benchCodecs[1:] {
+			add(produceCase{size: size, partitions: 1, codec: codec, schedules: true})
+		}
+	}
+	for _, partitions := range []int{1, 8} {
+		c := plainCase(scheduleBytes, partitions)
+		add(c.withHeaders("message IDs", messageIDs))
+		add(c.withHeaders("half scheduled", halfScheduled))
+		add(c.withHeaders("scheduled with IDs", func() func() headerList { return scheduleIDs(0) }))
+	}
+	c := plainCase(scheduleBytes, 8).withHeaders("scheduled", dueAhead)
+	add(c)
+	c.partitions, c.codec = 1, benchCodecs[1]
+	add(c, absolute(metricRate, 400_000))
+
+	for _, size := range []int64{1e9, 10e9, 30e9} {
+		rows = append(rows, row{
+			name: fmt.Sprintf("long log, %d GB", size/1e9), run: bind(b.runLongLog, size), with: withDrop,
+			goals: []goal{rateOfRow(0.8, suiteNode+"long log, 1 GB")}, extraTime: 15 * time.Minute,
+		})
+		if b.quick {
+			return rows
+		}
+	}
+	return append(rows, row{
+		name: "sustained writes", run: b.runSustained, with: withDrop, fresh: true, once: true,
+		goals: []goal{relative(metricRate, 0.75, dropName)}, extraTime: sustainedMax,
+	})
+}
+
+func (b *bench) resourceRows() []row {
+	loaded := func(size int) row {
+		return row{
+			name: fmt.Sprintf("memory with %d producers of %s", loadedClients, bytesOf(size)),
+			run:  bind(b.runManyProducers, size), fresh: true, once: true,
+			goals: []goal{absolute(metricPeak, 400e6)},
+		}
+	}
+	return []row{
+		{
+			name: "1000 hot partitions", run: bind(b.runHot, 1000), with: withDrop,
+			goals: []goal{absolute(metricP99, 0.025)},
+		},
+		{
+			name: "memory at rest", run: b.runAtRest, fresh: true, once: true,
+			goals: []goal{absolute(metricResident, 60e6)},
+		},
+		loaded(100), loaded(1024),
+		{name: "idle, no clients", run: bind(b.runIdle, idleCase{partitions: 1}), once: true},
+		{
+			name: "idle, 1000 parked fetches", once: true,
+			run: bind(b.runIdle, idleCase{partitions: 1, consumers: 1000, parked: true}),
+		},
+	}
+}
+
+func (b *bench) groupRows() []row {
+	locked := lockedPartitions
+	if b.quick {
+		locked /= 10
+	}
+	return []row{
+		{name: "transactions", run: b.runTransactions, goals: []goal{absolute(metricRate, 1000)}},
+		{
+			name: fmt.Sprintf("%d groups, %s offset commits", groupCount, count(float64(b.commits()))),
+			run:  b.runGroups, fresh: true, once: true, extraTime: groupSession,
+			goals: []goal{
+				absolute(metricHeartbeatCPU, 0.1), absolute(metricResident, 300e6),
+				absolute(metricRate, 20_000), absolute(metricRecovery, 3),
+			},
+		},
+		{
+			name: fmt.Sprintf("rebalance of %d members", rebalanceMembers), run: b.runRebalance,
+			fresh: true, once: true, goals: []goal{absolute(metricTime, 3)},
+		},
+		{
+			name: "redelivery", run: b.runRedelivery, fresh: true,
+			args:  []string{"--group-share-min-record-lock-duration", redeliveryLock.String()},
+			goals: []goal{inEveryRun(metricMax, 0.05)},
+		},
+		{
+			name: count(float64(locked*lockedEach)) + " locked records", run: bind(b.runLocked, locked),
+			args:  []string{"--group-share-max-record-lock-duration", lockedFor.String()},
+			fresh: true, once: true, goals: []goal{absolute(metricResident, 200e6)},
+		},
+	}
+}
+
+func (b *bench) scheduleRows() []row {
+	rows := []row{{
+		name: "burst of " + count(float64(b.schedules.burst)) + " beside traffic",
+		run:  b.runBurst, fresh: true, goals: []goal{
+			absolute(metricRate, 300_000), absolute(metricAckP99, 0.05), absolute(metricReceiveP99, 0.05),
+		},
+	}}
+	for _, rate := range b.schedules.rates {
+		r := row{
+			name: "lateness at " + unitRate.format(float64(rate)), with: []string{timerName},
+			run: bind(b.runLateness, b.dueAt(rate)), fresh: true, extraTime: 10 * b.schedules.length,
+		}
+		for name, rateMax := range map[string]int{natsName: 50_000, natsSyncName: 1000} {
+			if rate <= rateMax {
+				r.with = append(r.with, name)
+			}
+		}
+		rows = append(rows, r)
+	}
+	for _, codec := range benchCodecs {
+		rows = append(rows, row{
+			name: "spread, " + codec.name, run: bind(b.runSpread, codec.id), fresh: true, once: true,
+			goals: []goal{rateOfRow(0.9, suiteNode+"spread, plain")}, extraTime: b.schedules.spread,
+		})
+	}
+	for _, records := range b.schedules.pending {
+		rows = append(rows, b.pendingRow(records, false), b.pendingRow(records, true))
+	}
+	return rows
+}
+
+// timeoutPerPending extends the timeout of a run for each pending record that it writes.
+const timeoutPerPending = 50 * time.Microsecond
+
+func (b *bench) pendingRow(records int, ids bool) row {
+	r := row{
+		run: bind(b.runPending, pendingCase{records, ids}), fresh: true, once: true,
+		extraTime: probeMax + time.Duration(records)*timeoutPerPending,
+	}
+	kind, entryBytes := "plain", 24.0
+	if ids {
+		kind, entryBytes = "with IDs", 40+pendingNameBytes
+	} else if records <= 1e6 { // NATS keeps all schedules in memory.
+		r.with = []string{natsName}
+	}
+	r.name = fmt.Sprintf("pending %s, %s", kind, count(float64(records)))
+	r.goals = []goal{absolute(metricIndexEntry, entryBytes), absolute(metricRecovery, 5)}
+	if limit, ok := map[int]float64{1e6: 100e6, 10e6: 250e6, 100e6: 512e6}[records]; ok {
+		r.goals = append(r.goals, absolute(metricResident, limit))
+	}
+	return r
+}
+
+func (b *bench) clusterLoadRows() []row {
+	s, single := b.cluster, []string{singleName}
+	ahead := relative(metricRate, 1, kafkaName)
+	near := []goal{relative(metricP50, 1.5, singleName), relative(metricP99, 2, singleName)}
+	steady, name := bind(b.steadyRun, trafficRate), fmt.Sprintf("%d records/s on ", trafficRate)
+	return []row{
+		b.produceRow(plainCase(1024, clusterPartitions), withKafka, ahead,
+			relative(metricRate, 2, kafkaSyncName)),
+		b.produceRow(plainCase(100, clusterPartitions), withKafka, ahead),
+		b.consumeRow(1024, withKafka, ahead), b.consumeRow(100, withKafka, ahead),
+		{
+			name: name + "disk", run: steady, with: withKafka,
+			goals: []goal{relative(metricP50, 1, kafkaName), relative(metricP99, 1, kafkaName)},
+		},
+		{name: name + "tmpfs, alone", run: steady, with: single, fresh: true, tmpfs: true, goals: near},
+		{
+			name: name + "tmpfs, beside " + partitionCount(s.beside), run: b.runSteadyBesideIdle,
+			with: single, fresh: true, tmpfs: true, goals: near,
+		},
+		{
+			name: "busy, " + partitionCount(s.partitions), run: bind(b.runHot, s.partitions),
+			with: single, fresh: true, goals: []goal{relative(metricBatchCPU, 1.5, singleName)},
+		},
+		{
+			name: "idle, " + partitionCount(s.idle), run: bind(b.runIdle, idleCase{partitions: s.idle}),
+			fresh: true, once: true, tmpfs: true, goals: []goal{absolute(metricCPU, 0.02)},
+		},
+	}
+}
+
+func (b *bench) clusterFaultRows() []row {
+	s := b.cluster
+	failover := func(name string, f death, seconds float64) row {
+		return row{
+			name: name + ", " + partitionCount(s.partitions), run: bind(b.deathRun, f), fresh: true,
+			goals: []goal{absolute(metricAcked, seconds)},
+		}
+	}
+	return []row{
+		failover("SIGKILL of a leader", death{syscall.SIGKILL, false}, 1),
+		failover("SIGKILL of the metadata leader", death{syscall.SIGKILL, true}, 1),
+		failover("SIGSTOP of a leader", death{syscall.SIGSTOP, false}, 3),
+		failover("SIGSTOP of the metadata leader", death{syscall.SIGSTOP, true}, 3),
+		{
+			name: "leader killed, " + count(float64(s.pending)) + " pending", run: b.pendingDeathRun,
+			fresh: true, once: true, extraTime: time.Duration(s.pending) * timeoutPerPending,
+			goals: []goal{
+				absolute(metricDelivered, 2),
+				inEveryRun(metricLost, 0), inEveryRun(metricTwice, 0), inEveryRun(metricEarly, 0),
+			},
+		},
+		{
+			name: "rolling restart", run: b.rollingRun, fresh: true,
+			goals: []goal{inEveryRun(metricFailed, 0), absolute(metricPause, 0.2)},
+		},
+		{
+			name: fmt.Sprintf("a follower catches up on %d MiB", s.missedMiB), run: b.catchUpRun,
+			fresh: true, goals: []goal{absolute(metricP99Ratio, 5), absolute(metricGrowth, 64e6)},
+		},
+	}
+}

@@ -1,0 +1,191 @@
+package main
+
+import (
+	"bytes"
+	"debug/buildinfo"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// The names of the servers, as the rows and the report use them.
+const (
+	chronosName    = "chronos"     // the binary under test
+	otherName      = "other"       // the binary given by -against
+	otherAgainName = "other again" // the same, to measure the noise
+	singleName     = "one node"    // the binary under test as a single node, in cluster rows
+	periodicName   = "chronos periodic"
+	kafkaName      = "Kafka default"
+	kafkaSyncName  = "Kafka flush"
+	natsName       = "NATS default"
+	natsSyncName   = "NATS always"
+	dropName       = "drop"
+	dropSyncName   = "drop + fdatasync" // the lower bound of a synchronous produce
+	timerName      = "bare timer"       // the lower bound of lateness
+)
+
+// serverKind identifies the program that a server runs.
+type serverKind int
+
+const (
+	kindChronos serverKind = iota + 1
+	kindKafka
+	kindNATS
+	kindDrop
+	kindTimer
+)
+
+// server is a program in one configuration. A running server is a target.
+type server struct {
+	name  string
+	kind  serverKind
+	syncs bool // whether it syncs to disk before it acknowledges
+}
+
+// servers lists all servers in the order of the report's columns.
+var servers = []server{
+	{chronosName, kindChronos, true},
+	{otherName, kindChronos, true},
+	{otherAgainName, kindChronos, true},
+	{singleName, kindChronos, true},
+	{kafkaName, kindKafka, false},
+	{kafkaSyncName, kindKafka, true},
+	{natsName, kindNATS, false},
+	{natsSyncName, kindNATS, true},
+	{dropName, kindDrop, false},
+	{periodicName, kindChronos, false},
+	{dropSyncName, kindDrop, true},
+	{timerName, kindTimer, true},
+}
+
+func (s server) label() string {
+	if s.syncs {
+		return s.name + " (synced)"
+	}
+	return s.name + " (not synced)"
+}
+
+// serversFor returns the servers that run a row under the given flags.
+func (b *bench) serversFor(r row) []server {
+	switch {
+	case b.profile != "":
+		r.with = nil
+	case b.against != "":
+		r.with = []string{otherName, otherAgainName}
+	}
+	return slices.DeleteFunc(slices.Clone(servers), func(s server) bool {
+		return s.name != chronosName && !slices.Contains(r.with, s.name) ||
+			s.kind == kindKafka && !b.withKafka || s.kind == kindNATS && !b.withNATS
+	})
+}
+
+// start starts a server for a row on empty data directories, as one node or as three brokers.
+func (b *bench) start(s server, r row) (*target, error) {
+	if r.suite == suiteCluster && s.name != singleName {
+		return b.startCluster(s, r)
+	}
+	peers, err := freeAddrs(1)
+	if err != nil {
+		return nil, err
+	}
+	t, err := b.prepare(s, r, 1, peers)
+	if err != nil {
+		return nil, err
+	}
+	return t, t.start()
+}
+
+// prepare creates the data directory and the command line of one node. Node IDs start at 1, and
+// peers holds the Raft addresses of all nodes.
+func (b *bench) prepare(s server, r row, node int, peers []string) (*target, error) {
+	dir, dirErr := os.MkdirTemp(b.dir, "data-")
+	addrs, err := freeAddrs(2)
+	if err = errors.Join(dirErr, err); err != nil {
+		return nil, err
+	}
+	t := &target{server: s, addr: addrs[0], web: addrs[1], dir: dir}
+	l := &t.launch
+	l.HTTPAddr = t.web
+	switch s.kind {
+	case kindChronos:
+		if l.Binary = b.bin; s.name == otherName || s.name == otherAgainName {
+			l.Binary = b.against
+		}
+		l.Args = []string{"serve", "--data-dir", dir, "--kafka-addr", t.addr, "--http-addr", t.web}
+		l.Args = append(l.Args, r.args...)
+		if !s.syncs {
+			l.Args = append(l.Args, "--fsync-mode", "periodic")
+		}
+		if len(peers) > 1 {
+			l.Args = append(l.Args, harness.BrokerArgs(node, peers[node-1], "--peers", votersOf(peers))...)
+		}
+	case kindKafka:
+		err = b.prepareKafka(t, node, peers)
+	case kindNATS:
+		mode := "default"
+		if s.syncs {
+			mode = "always"
+		}
+		l.Binary, err = b.natsBinary()
+		l.Args = []string{"serve", t.addr, t.web, dir, mode}
+	case kindDrop:
+		l.Binary, err = os.Executable()
+		l.Args = []string{dropArgument, t.addr, t.web}
+	case kindTimer:
+		l.Binary, err = os.Executable()
+		l.Args = []string{timerArgument, t.addr, t.web, dir}
+	}
+	return t, err
+}
+
+// prepareBinaries builds the binary under test unless -bin names one. With -against, it copies
+// both binaries into the working directory, so that they load from the same disk and a concurrent
+// build cannot replace them.
+func (b *bench) prepareBinaries() (err error) {
+	if b.bin == "" {
+		b.bin, err = harness.Binary()
+	} else {
+		b.bin, err = filepath.Abs(b.bin)
+	}
+	if err != nil || b.against == "" {
+		return err
+	}
+	ours, err := b.copyBinary(&b.bin, chronosName)
+	if err != nil {
+		return err
+	}
+	theirs, err := b.copyBinary(&b.against, otherName)
+	if err == nil && ours != theirs {
+		fmt.Fprintln(b.out, "The binaries have different build settings, which can affect the results.")
+	}
+	return err
+}
+
+// copyBinary copies the binary at *path and points *path to the copy. It prints the binary's
+// revision and build settings, and returns the settings.
+func (b *bench) copyBinary(path *string, name string) (settings string, err error) {
+	raw, err := os.ReadFile(*path)
+	if err != nil {
+		return "", err
+	}
+	info, err := buildinfo.Read(bytes.NewReader(raw))
+	if err != nil {
+		return "", fmt.Errorf("%s is not a Go binary: %w", *path, err)
+	}
+	settings, revision := info.GoVersion, "unknown revision"
+	for _, s := range info.Settings {
+		switch s.Key {
+		case "vcs.revision":
+			revision = s.Value
+		case "-race", "-gcflags", "-tags", "GOAMD64", "GOARM64", "GOEXPERIMENT", "CGO_ENABLED":
+			settings += " " + s.Key + "=" + s.Value
+		}
+	}
+	fmt.Fprintf(b.out, "%s: %s, %s\n", name, revision, settings)
+	*path = filepath.Join(b.dir, name)
+	return settings, os.WriteFile(*path, raw, 0o755)
+}
