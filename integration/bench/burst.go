@@ -21,14 +21,14 @@ func (b *bench) runBurst(ctx context.Context, t *target) error {
 	l := dueLoad{records: b.schedules.burst}
 	l.lead = burstQuiet + leadFor(l.records, burstAcceptMin)
 	var due time.Time
-	topic, err := ahead(l, func(l dueLoad) (string, error) {
+	topic, err := retryOverrun(l, func(l dueLoad) (string, error) {
 		due = time.Now().Add(l.lead)
-		topic, err := b.fillNew(ctx, t, filling{
+		topic, err := b.fillNew(ctx, t, fillSpec{
 			records: l.records, size: scheduleBytes,
 			headers: func() headerList { return dueHeader(due.UnixMilli()) },
 		})
 		if by := time.Since(due.Add(-burstQuiet)); err == nil && by > 0 {
-			err = cmp.Or[error](t.dropTopic(ctx, topic), overrun{by})
+			err = cmp.Or[error](t.deleteTopic(ctx, topic), overrun{by})
 		}
 		return topic, err
 	})
@@ -39,8 +39,8 @@ func (b *bench) runBurst(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	begun := time.Now()
-	late, err := readLates(ctx, t, topic, l.records)
+	began := time.Now()
+	late, err := readLateness(ctx, t, topic, l.records)
 	if err != nil {
 		return errors.Join(err, traffic.abandon())
 	}
@@ -50,8 +50,8 @@ func (b *bench) runBurst(ctx context.Context, t *target) error {
 		return err
 	}
 	b.record(metricRate, late.rate(), unitRate)
-	record := func(name string, all []moment) error {
-		before, okBefore := between(all, begun, due)
+	record := func(name string, all []timing) error {
+		before, okBefore := between(all, began, due)
 		during, okDuring := between(all, due, ended)
 		if !okBefore || !okDuring {
 			return errors.New("the steady traffic sent no record before or during the burst")

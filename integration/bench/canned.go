@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// cannedPrefix begins the name of a topic that the reference serves records of; the size of
-	// their values follows.
+	// cannedPrefix starts the names of the topics that can be fetched from the drop server. The value
+	// size follows the prefix.
 	cannedPrefix = "canned-"
-	// cannedBatchBytes is about what the values of the canned batch take, as in a batch of a client.
+	// cannedBatchBytes is the approximate size of a canned batch. It matches the producers' batches.
 	cannedBatchBytes = clientBatchBytes
-	// cannedEnd is the high watermark of every canned topic: no consumer comes near it.
+	// cannedEnd is the high watermark of every canned topic. No consumer reaches it.
 	cannedEnd = int64(1) << 40
-	// baseOffsetBytes is what differs between two copies of a batch.
+	// baseOffsetBytes is the size of the base offset, the only field that differs between batches.
 	baseOffsetBytes = 8
 )
 
-// cannedTopic is the topic of the reference whose values have that size.
+// cannedTopic returns the drop server's topic with values of the given size.
 func cannedTopic(size int) string { return cannedPrefix + strconv.Itoa(size) }
 
-// canned makes the batches that the reference sends to consumers, one for each size of values. All
-// connections send the same bytes: only the base offset before them is made for each answer.
+// canned caches the batches that the drop server sends to consumers, one per value size. All
+// connections share these bytes; only the base offset is encoded for each response.
 type canned struct {
 	mu struct {
 		sync.Mutex
@@ -41,11 +41,11 @@ type cannedBatch struct {
 	records int64
 }
 
-// of returns the batch for a topic.
-func (c *canned) of(topic string) (cannedBatch, error) {
+// batchFor returns the batch for a topic, and builds it on first use.
+func (c *canned) batchFor(topic string) (cannedBatch, error) {
 	size, err := strconv.Atoi(strings.TrimPrefix(topic, cannedPrefix))
 	if err != nil || size < 1 || size > cannedBatchBytes {
-		return cannedBatch{}, fmt.Errorf("topic %q names no size of canned values", topic)
+		return cannedBatch{}, fmt.Errorf("topic name %q does not end in a valid value size", topic)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,7 +58,7 @@ func (c *canned) of(topic string) (cannedBatch, error) {
 	}
 	raw, err := harness.PlainBatch(0, records...).Encode()
 	if err != nil {
-		return cannedBatch{}, fmt.Errorf("make a batch: %w", err)
+		return cannedBatch{}, fmt.Errorf("encode a batch: %w", err)
 	}
 	if c.mu.batches == nil {
 		c.mu.batches = map[int]cannedBatch{}
@@ -68,15 +68,16 @@ func (c *canned) of(topic string) (cannedBatch, error) {
 	return b, nil
 }
 
-// fetch answers for one partition with as many batches as it asks for.
-func (c *canned) fetch(a *dropAnswer, req *kmsg.FetchRequest) (kmsg.Response, error) {
+// fetch responds to a single-partition fetch with as many batches as fit its size limits.
+func (c *canned) fetch(a *dropResponse, req *kmsg.FetchRequest) (kmsg.Response, error) {
 	if len(req.Topics) != 1 || len(req.Topics[0].Partitions) != 1 {
-		return nil, fmt.Errorf("a fetch of %d topics; the reference serves one partition",
+		return nil, fmt.Errorf(
+			"fetch of %d topics: the drop server supports only one partition per fetch",
 			len(req.Topics))
 	}
 	rt := &req.Topics[0]
 	rp := &rt.Partitions[0]
-	b, err := c.of(rt.Topic)
+	b, err := c.batchFor(rt.Topic)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +98,7 @@ func (c *canned) fetch(a *dropAnswer, req *kmsg.FetchRequest) (kmsg.Response, er
 	return resp, nil
 }
 
-// listStart says that every partition begins at 0.
+// listStart responds to ListOffsets with offset 0 for every partition.
 func listStart(req *kmsg.ListOffsetsRequest) kmsg.Response {
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for _, rt := range req.Topics {

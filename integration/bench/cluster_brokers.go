@@ -13,13 +13,14 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// clusterSize is the number of brokers, and of the copies of each partition.
+// clusterSize is both the number of brokers and the replication factor.
 const clusterSize = 3
 
-// Bounds of waiting for a cluster to settle. Three of Java that start on a busy machine are slow.
+// The timeout and polling interval for a cluster or group to become stable. The timeout allows for
+// three JVMs starting on a busy machine.
 const (
-	settledMax   = 2 * time.Minute
-	settledEvery = 100 * time.Millisecond
+	stableTimeout   = 2 * time.Minute
+	stablePollEvery = 100 * time.Millisecond
 )
 
 func freeAddrs(n int) (addrs []string, err error) {
@@ -33,7 +34,7 @@ func freeAddrs(n int) (addrs []string, err error) {
 	return addrs, nil
 }
 
-// votersOf lists addresses with node ids from 1, as both servers take them.
+// votersOf formats addresses as "1@addr,2@addr", which both chronos and Kafka accept.
 func votersOf(addrs []string) string {
 	voters := make([]string, len(addrs))
 	for i, addr := range addrs {
@@ -42,7 +43,7 @@ func votersOf(addrs []string) string {
 	return strings.Join(voters, ",")
 }
 
-// startCluster starts brokers together, for none is ready without the others.
+// startCluster starts all brokers concurrently, because none becomes ready without a quorum.
 func (b *bench) startCluster(s server, r row) (*target, error) {
 	peers, err := freeAddrs(clusterSize)
 	if err != nil {
@@ -61,16 +62,17 @@ func (b *bench) startCluster(s server, r row) (*target, error) {
 		}
 		t.brokers = append(t.brokers, n)
 	}
-	if _, err := t.awaitSettled(context.Background()); err != nil {
+	if _, err := t.awaitStable(context.Background()); err != nil {
 		return nil, errors.Join(err, killAndRemove(t))
 	}
 	return t, nil
 }
 
-// awaitSettled waits until each broker names all brokers, and has every partition of the topics in
-// sync and with its preferred leader: copies and hand-overs must not run into a measurement.
-func (t *target) awaitSettled(ctx context.Context, topics ...string) (m leaders, err error) {
-	ctx, cancel := context.WithTimeout(ctx, settledMax)
+// awaitStable waits until every broker reports all brokers, and a full ISR and the preferred leader
+// for every partition of the topics. This keeps replica catch-up and leadership transfers out of
+// the measurements.
+func (t *target) awaitStable(ctx context.Context, topics ...string) (m leaders, err error) {
+	ctx, cancel := context.WithTimeout(ctx, stableTimeout)
 	defer cancel()
 	for {
 		for i, n := range t.brokers {
@@ -81,22 +83,23 @@ func (t *target) awaitSettled(ctx context.Context, topics ...string) (m leaders,
 			}
 		}
 		for i, n := range t.brokers {
-			if m, err = settledAt(n.addr, topics); err != nil {
-				err = fmt.Errorf("the cluster has not settled: node %d: %w", i+1, err)
+			if m, err = queryLeaders(n.addr, topics); err != nil {
+				err = fmt.Errorf("the cluster is not stable: node %d: %w", i+1, err)
 				break
 			}
 		}
 		if err == nil {
 			return m, nil
 		}
-		if waitErr := wait(ctx, settledEvery); waitErr != nil {
+		if waitErr := wait(ctx, stablePollEvery); waitErr != nil {
 			return m, errors.Join(err, waitErr)
 		}
 	}
 }
 
-// settledAt asks one broker, and returns the controller and the leaders that it names.
-func settledAt(addr string, topics []string) (m leaders, err error) {
+// queryLeaders returns the leaders in one broker's metadata, or an error if the cluster is not
+// stable.
+func queryLeaders(addr string, topics []string) (m leaders, err error) {
 	const version = 9
 	c, err := harness.Dial(addr)
 	if err != nil {
@@ -107,35 +110,35 @@ func settledAt(addr string, topics []string) (m leaders, err error) {
 	for _, topic := range topics {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
 	}
-	answer, err := c.Do(req)
+	resp, err := c.Do(req)
 	if err = errors.Join(err, c.Close()); err != nil {
 		return m, err
 	}
-	return settled(answer.(*kmsg.MetadataResponse))
+	return stableLeaders(resp.(*kmsg.MetadataResponse))
 }
 
-func settled(answer *kmsg.MetadataResponse) (l leaders, err error) {
-	if len(answer.Brokers) != clusterSize {
-		return l, fmt.Errorf("it names %d of %d brokers", len(answer.Brokers), clusterSize)
+func stableLeaders(resp *kmsg.MetadataResponse) (l leaders, err error) {
+	if len(resp.Brokers) != clusterSize {
+		return l, fmt.Errorf("the metadata lists %d of %d brokers", len(resp.Brokers), clusterSize)
 	}
-	l = leaders{metadata: answer.ControllerID, of: map[int32][]int32{}}
-	for _, topic := range answer.Topics {
+	l = leaders{metadata: resp.ControllerID, byNode: map[int32][]int32{}}
+	for _, topic := range resp.Topics {
 		if err := kerr.ErrorForCode(topic.ErrorCode); err != nil {
 			return l, err
 		}
 		for _, p := range topic.Partitions {
 			if len(p.ISR) != clusterSize || p.Leader != p.Replicas[0] {
-				return l, fmt.Errorf("partition %d has leader %d, replicas %v, in sync %v", p.Partition,
+				return l, fmt.Errorf("partition %d has leader %d, replicas %v, ISR %v", p.Partition,
 					p.Leader, p.Replicas, p.ISR)
 			}
-			l.of[p.Leader] = append(l.of[p.Leader], p.Partition)
+			l.byNode[p.Leader] = append(l.byNode[p.Leader], p.Partition)
 		}
 	}
 	return l, nil
 }
 
-// leaders says who leads the metadata, and which partitions of a topic each node leads.
+// leaders holds the node ID of the metadata leader, and the partitions that each node leads.
 type leaders struct {
 	metadata int32
-	of       map[int32][]int32
+	byNode   map[int32][]int32
 }

@@ -14,22 +14,22 @@ import (
 
 const (
 	catchUpRecordBytes = 1024
-	// residentEvery is after how many records the leader's memory is sampled.
+	// residentEvery is the number of records between two samples of the leader's memory.
 	residentEvery = 10
 )
 
-// catchUpRun measures a steady producer while a follower fetches what it has missed.
-func (b *bench) catchUpRun(ctx context.Context, t *target) error {
-	topic, err := b.usedTopic(ctx, t, 1)
+// runCatchUp measures a steady producer while a restarted follower catches up with the leader.
+func (b *bench) runCatchUp(ctx context.Context, t *target) error {
+	topic, err := b.newWarmTopic(ctx, t, 1)
 	if err != nil {
 		return err
 	}
-	led, err := t.awaitSettled(ctx, topic)
+	led, err := t.awaitStable(ctx, topic)
 	if err != nil {
 		return err
 	}
 	var leader, follower *target
-	for id := range led.of {
+	for id := range led.byNode {
 		leader, follower = t.brokers[id-1], t.brokers[id%clusterSize]
 	}
 	idle := func() error { return wait(ctx, b.length()) }
@@ -40,36 +40,36 @@ func (b *bench) catchUpRun(ctx context.Context, t *target) error {
 	if err := follower.Stop(); err != nil {
 		return err
 	}
-	missed := &producing{values: b.contents(catchUpRecordBytes), limit: b.cluster.missedMiB << 10}
+	missed := &producer{values: b.contents(catchUpRecordBytes), limit: b.cluster.missedMiB << 10}
 	if err := fillEvenly(ctx, t, topic, missed); err != nil {
 		return err
 	}
 	flushDisk()
-	begun := time.Now()
+	began := time.Now()
 	during, growth, err := b.steadyDuring(ctx, t, topic, leader, func() error {
 		if err := follower.start(); err != nil {
-			return fmt.Errorf("start the follower again: %w", err)
+			return fmt.Errorf("restart the follower: %w", err)
 		}
-		_, err := t.awaitSettled(ctx, topic)
+		_, err := t.awaitStable(ctx, topic)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	b.recordTime("until in sync", time.Since(begun))
-	b.recordTime("usual p99", usual)
+	b.recordTime("until in sync", time.Since(began))
+	b.recordTime("baseline p99", usual)
 	b.recordTime(metricP99, during)
 	b.record(metricP99Ratio, during.Seconds()/usual.Seconds(), unitRatio)
 	b.recordSize(metricGrowth, growth)
 	return nil
 }
 
-// steadyDuring produces at the ordinary rate while a function runs. It returns the p99 of the
-// acknowledgements, and by how much the resident memory of a broker has grown at most.
+// steadyDuring produces at trafficRate while do runs. It returns the p99 acknowledgement latency
+// and the largest growth of the watched broker's resident memory.
 func (b *bench) steadyDuring(
 	ctx context.Context, t *target, topic string, watched *target, do func() error,
 ) (p99 time.Duration, growth int64, err error) {
-	cl, err := evenClient(t, topic, quickClient()...)
+	cl, err := roundRobinClient(t, topic, fastRetryOpts()...)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -82,12 +82,13 @@ func (b *bench) steadyDuring(
 	if err != nil {
 		return 0, 0, err
 	}
-	var a answers
+	var a ackStats
 	sent := 0
 	err = atTrafficRate(ctx, do, func(due time.Time) {
 		cl.Produce(ctx, &kgo.Record{Value: value}, a.since(due))
 		if sent++; sent%residentEvery == 0 {
-			now, _ := harness.Resident(watched.Pid()) // A broker that has ended fails the records.
+			// The error can be ignored: if the broker has exited, the records fail.
+			now, _ := harness.Resident(watched.Pid())
 			growth = max(growth, now-before)
 		}
 	})

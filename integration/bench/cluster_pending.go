@@ -11,43 +11,45 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// What becomes due around a death: records at a steady rate, so that deliveries are under way, and
-// soon after it a probe in each partition, which shows when that one delivers again.
+// The schedule around a failover. Records become due at a steady rate, so that deliveries are in
+// flight when the broker is killed. Shortly afterwards one probe record becomes due in each
+// partition, and its arrival shows when that partition delivers again.
 const (
-	aroundRate   = 2000 // a second
-	aroundLength = 4 * time.Second
-	aroundLead   = 3 * time.Second // from the first that is produced to the first that is due
-	deathAfter   = time.Second     // the first is due
-	probeAfter   = 100 * time.Millisecond
-	missingAfter = time.Minute // the last is due
-	doubleWithin = time.Second // of the last arrival
+	failoverRate   = 2000 // records per second
+	failoverLength = 4 * time.Second
+	failoverLead   = 3 * time.Second // from the first produce to the first due time
+	killAfter      = time.Second     // from the first due time
+	probeAfter     = 100 * time.Millisecond
+	missingAfter   = time.Minute // from the last due time
+	duplicateWait  = time.Second // from the last arrival
 )
 
-// arrivals is what a consumer has seen of the records that become due around a death.
+// arrivals tracks the consumption of the records that become due around a failover.
 type arrivals struct {
-	first  int64   // the earliest due time; it tells these records from those of an earlier try
-	due    []int64 // Unix ms, by a record's number; the probes come first
-	came   []time.Time
-	from   []int32 // the partition
-	unique int
+	// first is the earliest due time. It distinguishes these records from those of an earlier attempt.
+	first     int64
+	due       []int64 // Unix ms, by record number; the probes come first
+	arrived   []time.Time
+	partition []int32 // partition, by record number
+	unique    int
 
-	twice, early int
+	duplicates, early int
 }
 
 func newArrivals(l dueLoad, first time.Time, partitions int) *arrivals {
 	a := &arrivals{first: first.UnixMilli()}
-	a.due = slices.Repeat([]int64{first.Add(deathAfter + probeAfter).UnixMilli()}, partitions)
+	a.due = slices.Repeat([]int64{first.Add(killAfter + probeAfter).UnixMilli()}, partitions)
 	for i := range l.records {
 		a.due = append(a.due, l.due(a.first, i))
 	}
-	a.came, a.from = make([]time.Time, len(a.due)), make([]int32, len(a.due))
+	a.arrived, a.partition = make([]time.Time, len(a.due)), make([]int32, len(a.due))
 	return a
 }
 
-// producer writes them, each with its number.
-func (a *arrivals) producer() *producing {
+// producer returns a producer for the records. Each value holds a.first and the record's number.
+func (a *arrivals) producer() *producer {
 	next := 0
-	p := &producing{limit: len(a.due), headers: func() headerList {
+	p := &producer{limit: len(a.due), headers: func() headerList {
 		next++
 		return dueHeader(a.due[next-1])
 	}}
@@ -60,9 +62,9 @@ func (a *arrivals) producer() *producing {
 	return p
 }
 
-func (a *arrivals) take(r *kgo.Record, now time.Time) {
+func (a *arrivals) observe(r *kgo.Record, now time.Time) {
 	if int64(binary.BigEndian.Uint64(r.Value)) != a.first {
-		// It may be one of those that wait, which are due in an hour or later.
+		// This may be a record of the backlog, which is not due for at least an hour.
 		if _, err := lateness(r, now); err != nil && len(r.Headers) > 0 {
 			a.early++
 		}
@@ -72,15 +74,16 @@ func (a *arrivals) take(r *kgo.Record, now time.Time) {
 	if now.UnixMilli() < a.due[i] {
 		a.early++
 	}
-	if !a.came[i].IsZero() {
-		a.twice++
+	if !a.arrived[i].IsZero() {
+		a.duplicates++
 		return
 	}
-	a.came[i], a.from[i] = now, r.Partition
+	a.arrived[i], a.partition[i] = now, r.Partition
 	a.unique++
 }
 
-// read consumes until all have come and no double has followed, or the rest counts as lost.
+// read consumes until all records have arrived and duplicateWait has passed, or until the missing
+// records count as lost.
 func (a *arrivals) read(ctx context.Context, cl *kgo.Client) error {
 	end := time.UnixMilli(slices.Max(a.due)).Add(missingAfter)
 	for time.Now().Before(end) && ctx.Err() == nil {
@@ -91,22 +94,22 @@ func (a *arrivals) read(ctx context.Context, cl *kgo.Client) error {
 		if err := fetches.Err(); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 			return fmt.Errorf("read %d of %d: %w", a.unique, len(a.due), err)
 		}
-		fetches.EachRecord(func(r *kgo.Record) { a.take(r, now) })
+		fetches.EachRecord(func(r *kgo.Record) { a.observe(r, now) })
 		if before < a.unique && a.unique == len(a.due) {
-			end = now.Add(doubleWithin)
+			end = now.Add(duplicateWait)
 		}
 	}
 	return ctx.Err()
 }
 
-// pendingDeathRun kills a leader while records become due and many more wait.
-func (b *bench) pendingDeathRun(ctx context.Context, t *target) error {
+// runPendingFailover kills a leader while some records become due and many more are pending.
+func (b *bench) runPendingFailover(ctx context.Context, t *target) error {
 	s := b.cluster
-	topic, err := b.usedTopic(ctx, t, s.partitions)
+	topic, err := b.newWarmTopic(ctx, t, s.partitions)
 	if err != nil {
 		return err
 	}
-	waiting := &producing{values: b.contents(scheduleBytes), headers: dueAhead(), limit: s.pending}
+	waiting := &producer{values: b.contents(scheduleBytes), headers: dueAhead(), limit: s.pending}
 	if err := fillEvenly(ctx, t, topic, waiting); err != nil {
 		return err
 	}
@@ -114,8 +117,10 @@ func (b *bench) pendingDeathRun(ctx context.Context, t *target) error {
 		return err
 	}
 	flushDisk()
-	l := dueLoad{records: int(aroundRate * aroundLength.Seconds()), rate: aroundRate, lead: aroundLead}
-	a, err := ahead(l, func(l dueLoad) (*arrivals, error) {
+	l := dueLoad{
+		records: int(failoverRate * failoverLength.Seconds()), rate: failoverRate, lead: failoverLead,
+	}
+	a, err := retryOverrun(l, func(l dueLoad) (*arrivals, error) {
 		a := newArrivals(l, time.Now().Add(l.lead), s.partitions)
 		if err := fillEvenly(ctx, t, topic, a.producer()); err != nil {
 			return nil, err
@@ -131,11 +136,13 @@ func (b *bench) pendingDeathRun(ctx context.Context, t *target) error {
 	return b.killAmidDeliveries(ctx, t, topic, a)
 }
 
+// killAmidDeliveries kills a leader on schedule, and records the time until its partitions deliver
+// again and the numbers of lost, duplicated and early records.
 func (b *bench) killAmidDeliveries(
 	ctx context.Context, t *target, topic string, a *arrivals,
 ) error {
-	const fetchWait = 50 * time.Millisecond // a partition that moves joins the next fetch
-	l, err := t.awaitSettled(ctx, topic)
+	const fetchWait = 50 * time.Millisecond // A moved partition joins only the next fetch.
+	l, err := t.awaitStable(ctx, topic)
 	if err != nil {
 		return err
 	}
@@ -143,16 +150,16 @@ func (b *bench) killAmidDeliveries(
 	if err != nil {
 		return err
 	}
-	cl, err := t.client(quickClient(kgo.ConsumeTopics(topic), kgo.FetchMaxWait(fetchWait),
+	cl, err := t.client(fastRetryOpts(kgo.ConsumeTopics(topic), kgo.FetchMaxWait(fetchWait),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	read := make(chan error, 1)
-	// It ends by itself or with the context, and is waited for below.
+	// The goroutine ends at its deadline or with ctx, and is awaited below.
 	go func() { read <- a.read(ctx, cl) }()
-	planned := time.UnixMilli(a.first).Add(deathAfter)
+	planned := time.UnixMilli(a.first).Add(killAfter)
 	err = wait(ctx, time.Until(planned))
 	killed := time.Now()
 	t.brokers[node-1].Kill()
@@ -160,21 +167,21 @@ func (b *bench) killAmidDeliveries(
 		return err
 	}
 	if by := killed.Sub(planned); by >= probeAfter {
-		return fmt.Errorf("the kill came %s late, after the probes: the machine is too busy", by)
+		return fmt.Errorf("the kill was %s late and missed the probes: the machine is too busy", by)
 	}
 	var took time.Duration
-	for i, came := range a.came[:b.cluster.partitions] {
-		if came.IsZero() {
+	for i, arrived := range a.arrived[:b.cluster.partitions] {
+		if arrived.IsZero() {
 			took = max(took, time.Since(killed))
-		} else if slices.Contains(l.of[node], a.from[i]) {
-			took = max(took, came.Sub(killed))
+		} else if slices.Contains(l.byNode[node], a.partition[i]) {
+			took = max(took, arrived.Sub(killed))
 		}
 	}
 	left := &target{brokers: slices.Delete(slices.Clone(t.brokers), int(node-1), int(node))}
 	pending, err := left.pending()
 	b.recordTime(metricDelivered, took)
 	b.recordCount(metricLost, len(a.due)-a.unique+max(0, b.cluster.pending-int(pending)))
-	b.recordCount(metricTwice, a.twice)
+	b.recordCount(metricDuplicated, a.duplicates)
 	b.recordCount(metricEarly, a.early)
 	return err
 }

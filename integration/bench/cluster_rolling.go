@@ -11,16 +11,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// rollingPartitions get the ordinary rate between them while brokers restart.
+// rollingPartitions is the number of partitions that share the traffic during a rolling restart.
 const rollingPartitions = 100
 
-// rollingRun stops and starts each broker beside a steady producer.
-func (b *bench) rollingRun(ctx context.Context, t *target) error {
-	topic, err := b.usedTopic(ctx, t, rollingPartitions)
+// runRollingRestart restarts each broker in turn while a producer sends at a steady rate.
+func (b *bench) runRollingRestart(ctx context.Context, t *target) error {
+	topic, err := b.newWarmTopic(ctx, t, rollingPartitions)
 	if err != nil {
 		return err
 	}
-	cl, err := evenClient(t, topic, quickClient()...)
+	cl, err := roundRobinClient(t, topic, fastRetryOpts()...)
 	if err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func (b *bench) rollingRun(ctx context.Context, t *target) error {
 	if err := cl.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr(); err != nil {
 		return err
 	}
-	var a answers
+	var a ackStats
 	var stopping time.Duration
 	err = atTrafficRate(ctx, func() (err error) {
 		stopping, err = b.restartEach(ctx, t, topic)
@@ -50,7 +50,7 @@ func (b *bench) rollingRun(ctx context.Context, t *target) error {
 	return nil
 }
 
-// atTrafficRate calls send at the ordinary rate while do runs.
+// atTrafficRate calls send trafficRate times per second while do runs.
 func atTrafficRate(ctx context.Context, do func() error, send func(due time.Time)) error {
 	var producer sync.WaitGroup
 	defer producer.Wait()
@@ -66,8 +66,8 @@ func atTrafficRate(ctx context.Context, do func() error, send func(due time.Time
 	return do()
 }
 
-// restartEach goes on to the next broker once the cluster has settled. It returns the longest time
-// from SIGTERM to an exit.
+// restartEach restarts the brokers one at a time, and waits for a stable cluster after each. It
+// returns the longest time from SIGTERM to exit.
 func (b *bench) restartEach(
 	ctx context.Context, t *target, topic string,
 ) (stopping time.Duration, err error) {
@@ -75,15 +75,15 @@ func (b *bench) restartEach(
 		if err := wait(ctx, b.warmUp()); err != nil {
 			return 0, err
 		}
-		begun := time.Now()
+		began := time.Now()
 		if err := n.Stop(); err != nil {
 			return 0, fmt.Errorf("stop node %d: %w", i+1, err)
 		}
-		stopping = max(stopping, time.Since(begun))
+		stopping = max(stopping, time.Since(began))
 		if err := n.start(); err != nil {
-			return 0, fmt.Errorf("start node %d again: %w", i+1, err)
+			return 0, fmt.Errorf("restart node %d: %w", i+1, err)
 		}
-		if _, err := t.awaitSettled(ctx, topic); err != nil {
+		if _, err := t.awaitStable(ctx, topic); err != nil {
 			return 0, err
 		}
 	}

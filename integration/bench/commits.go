@@ -14,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// commits is how many there are before the restart.
+// commits returns the number of offset commits to make before the server is killed.
 func (b *bench) commits() int64 {
 	if b.quick {
 		return replayCommits / 10
@@ -43,16 +43,16 @@ func (c *groupConn) commit(m *groupMember) error {
 	return nil
 }
 
-// commitRow measures offset commits, one in flight on each connection, and goes on until there are
-// as many as the restart is to find.
-func (b *bench) commitRow(ctx context.Context, t *target, conns []*groupConn) error {
+// measureCommits measures offset commits with one in flight per connection. After the measurement
+// it keeps committing until the total reaches b.commits().
+func (b *bench) measureCommits(ctx context.Context, t *target, conns []*groupConn) error {
 	var acked atomic.Int64
 	var failed error
 	var running sync.WaitGroup
 	running.Go(func() {
 		failed = eachConn(conns, func(c *groupConn) error {
 			for acked.Load() < b.commits() && ctx.Err() == nil {
-				if err := c.commit(c.turn()); err != nil {
+				if err := c.commit(c.nextMember()); err != nil {
 					return err
 				}
 				acked.Add(1)
@@ -69,16 +69,17 @@ func (b *bench) commitRow(ctx context.Context, t *target, conns []*groupConn) er
 // measureReplay kills the server, restarts it, and measures the time until it serves all offsets.
 func (b *bench) measureReplay(ctx context.Context, t *target, conns []*groupConn) error {
 	t.Kill()
-	begun := time.Now()
+	began := time.Now()
 	if err := t.start(); err != nil {
 		return err
 	}
 	err := awaitOffsets(ctx, t, conns)
-	b.recordTime(metricRecovery, time.Since(begun))
+	b.recordTime(metricRecovery, time.Since(began))
 	return err
 }
 
-// awaitOffsets asks for the offsets of all groups until the server has loaded them, and compares.
+// awaitOffsets polls the offsets of all groups until the coordinator has loaded them, and checks
+// them against the acknowledged commits.
 func awaitOffsets(ctx context.Context, t *target, conns []*groupConn) error {
 	ctx, cancel := context.WithTimeout(ctx, replayMax)
 	defer cancel()
@@ -115,14 +116,14 @@ func awaitOffsets(ctx context.Context, t *target, conns []*groupConn) error {
 
 func compareOffsets(resp *kmsg.OffsetFetchResponse, want map[string]int64) error {
 	if len(resp.Groups) != len(want) {
-		return fmt.Errorf("the offsets of %d groups, want %d", len(resp.Groups), len(want))
+		return fmt.Errorf("got the offsets of %d groups, want %d", len(resp.Groups), len(want))
 	}
 	for _, g := range resp.Groups {
 		if err := kerr.ErrorForCode(g.ErrorCode); err != nil {
 			return fmt.Errorf("offsets of %s: %w", g.Group, err)
 		}
 		if got := g.Topics[0].Partitions[0].Offset; got != want[g.Group] {
-			return fmt.Errorf("%s stands at %d, it had committed %d", g.Group, got, want[g.Group])
+			return fmt.Errorf("%s has offset %d, but committed %d", g.Group, got, want[g.Group])
 		}
 	}
 	return nil

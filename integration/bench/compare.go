@@ -6,58 +6,58 @@ import (
 	"slices"
 )
 
-// who takes part in a comparison: this server, the other one, and the other one again.
+// The indexes of the three runs in a round of -against.
 const (
 	thisServer = iota
 	otherServer
 	otherAgain
-	contendersMax
+	comparedRuns
 )
 
-// comparedRunsMin is from how many turns on there is a verdict.
-const comparedRunsMin = 5
+// verdictRoundsMin is the number of rounds that a verdict needs.
+const verdictRoundsMin = 5
 
-// comparedShareMin is the least difference that is called one, as a share: of what hardly varies,
-// such as a size on disk, every byte would be one.
-const comparedShareMin = 0.01
+// differenceMin is the smallest relative difference that counts. Without it, a single byte would
+// decide a metric that has no noise, such as a size on disk.
+const differenceMin = 0.01
 
-// Verdicts.
+// The verdicts on a metric.
 const (
-	verdictSame   = "no further from it than it is from itself"
+	verdictSame   = "within the noise"
 	verdictWorse  = "WORSE"
 	verdictBetter = "better"
-	verdictFew    = "too few turns to say"
+	verdictFew    = "too few runs"
 )
 
-// comparison is one figure of both servers over all turns.
+// comparison summarizes one metric of both binaries over all rounds.
 type comparison struct {
 	this, other float64 // medians
-	// ratio is the median of this server's figure over the other's in the same turn, itself that of
-	// the other one's second run over its first.
+	// ratio is the median, over the rounds, of this binary's value divided by the other binary's.
+	// itself is the same for the other binary's second run divided by its first.
 	ratio, itself         float64
 	itselfLow, itselfHigh float64
-	// apart is how far the two runs of the other server typically are from each other in a turn, as a
-	// share.
-	apart float64
-	// behind and ahead count the turns in which this server was the worst and the best of the three.
-	behind, ahead, turns int
-	verdict              string
+	// noise is the median relative difference between the other binary's two runs.
+	noise float64
+	// behind and ahead count the rounds in which this binary had the worst and the best of the three
+	// runs.
+	behind, ahead, rounds int
+	verdict               string
 }
 
-// compare judges one figure. Each turn has it of this server, of the other, and of the other again.
-func compare(turns [][contendersMax]float64, more bool) comparison {
-	c := comparison{turns: len(turns)}
+// compare computes the comparison of one metric from its three values in each round.
+func compare(rounds [][comparedRuns]float64, higherIsBetter bool) comparison {
+	c := comparison{rounds: len(rounds)}
 	var this, other, ratios, itself, distances, gains []float64
-	for _, t := range turns {
+	for _, t := range rounds {
 		this, other = append(this, t[thisServer]), append(other, t[otherServer], t[otherAgain])
 		ratios = append(ratios, quotient(t[thisServer], t[otherServer]))
 		itself = append(itself, quotient(t[otherAgain], t[otherServer]))
 		distances = append(distances, math.Abs(math.Log(quotient(t[otherAgain], t[otherServer]))))
-		// Both of its runs are what this server is held against.
+		// The baseline is the geometric mean of the other binary's two runs.
 		gain := math.Log(quotient(t[thisServer], math.Sqrt(t[otherServer]*t[otherAgain])))
 		low, high := t[thisServer] < min(t[otherServer], t[otherAgain]),
 			t[thisServer] > max(t[otherServer], t[otherAgain])
-		if !more {
+		if !higherIsBetter {
 			gain, low, high = -gain, high, low
 		}
 		gains = append(gains, gain)
@@ -72,28 +72,28 @@ func compare(turns [][contendersMax]float64, more bool) comparison {
 	c.ratio, c.itself = median(ratios), median(itself)
 	c.itselfLow, c.itselfHigh = slices.Min(itself), slices.Max(itself)
 	distance, gain := median(distances), median(gains)
-	c.apart = math.Exp(distance) - 1
-	c.verdict = c.judge(gain, distance)
+	c.noise = math.Exp(distance) - 1
+	c.verdict = c.classify(gain, distance)
 	return c
 }
 
-// judge calls a difference one if it is larger than that of the other server with itself, by the
-// median, and if it shows in two of three turns.
-func (c *comparison) judge(gain, distance float64) string {
-	distance = max(distance, comparedShareMin)
+// classify reports a difference only if the median gain or loss exceeds the noise, and at least two
+// thirds of the rounds agree.
+func (c *comparison) classify(gain, distance float64) string {
+	distance = max(distance, differenceMin)
 	switch {
-	case c.turns < comparedRunsMin:
+	case c.rounds < verdictRoundsMin:
 		return verdictFew
-	case gain < -distance && 3*c.behind >= 2*c.turns:
+	case gain < -distance && 3*c.behind >= 2*c.rounds:
 		return verdictWorse
-	case gain > distance && 3*c.ahead >= 2*c.turns:
+	case gain > distance && 3*c.ahead >= 2*c.rounds:
 		return verdictBetter
 	default:
 		return verdictSame
 	}
 }
 
-// quotient is a / b where two that are both nothing are alike.
+// quotient returns a / b, and treats 0 / 0 as 1.
 func quotient(a, b float64) float64 {
 	if a == b {
 		return 1
@@ -105,8 +105,8 @@ func (c *comparison) cells(show func(float64) string) []string {
 	return []string{
 		show(c.this), show(c.other), fmt.Sprintf("%.3f", c.ratio),
 		fmt.Sprintf("%.3f (%.2f to %.2f)", c.itself, c.itselfLow, c.itselfHigh),
-		fmt.Sprintf("%.1f %%", 100*c.apart),
-		fmt.Sprintf("%d, %d of %d", c.behind, c.ahead, c.turns), c.verdict,
+		fmt.Sprintf("%.1f %%", 100*c.noise),
+		fmt.Sprintf("%d, %d of %d", c.behind, c.ahead, c.rounds), c.verdict,
 	}
 }
 
@@ -115,10 +115,10 @@ func (rs *report) verdictTable() *table {
 	t := newTable("Comparison with the other binary", "row", "chronos", "other", "chronos/other",
 		"other/itself", "noise", "worst, best", "verdict")
 	for _, r := range rs.all {
-		var rounds [][contendersMax]float64
-		for i, other := range r.turns[otherName] {
-			ours, again := r.turns[chronosName][i], r.turns[otherAgainName][i]
-			rounds = append(rounds, [contendersMax]float64{ours, other, again})
+		var rounds [][comparedRuns]float64
+		for i, other := range r.values[otherName] {
+			ours, again := r.values[chronosName][i], r.values[otherAgainName][i]
+			rounds = append(rounds, [comparedRuns]float64{ours, other, again})
 		}
 		if len(rounds) > 0 {
 			c := compare(rounds, r.unit == unitRate)
@@ -126,6 +126,6 @@ func (rs *report) verdictTable() *table {
 		}
 	}
 	t.note("A verdict needs %d runs. About one metric in twenty is WORSE by chance; to confirm it, "+
-		"repeat its row with more -runs.", comparedRunsMin)
+		"repeat its row with more -runs.", verdictRoundsMin)
 	return t
 }

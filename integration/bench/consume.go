@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// consumeRates are about the records that a consumer reads in a second: a work has as many as it
-// reads in the length of a run.
+// consumeRates estimates the records consumed per second, by value size. It sizes the topic so that
+// reading it takes about the length of a run.
 var consumeRates = map[int]float64{1024: 500_000, 100: 2_000_000}
 
 // runConsume measures one consumer that reads values of the given size from the page cache.
@@ -24,7 +24,7 @@ func (b *bench) runConsume(ctx context.Context, t *target, size int) (err error)
 	case kindNATS:
 		s, err = b.natsConsume(ctx, t, size)
 	case kindDrop:
-		s, err = consumeRun(ctx, t, cannedTopic(size), records)
+		s, err = consume(ctx, t, cannedTopic(size), records)
 	default:
 		s, err = b.fillAndConsume(ctx, t, size, records)
 	}
@@ -32,26 +32,27 @@ func (b *bench) runConsume(ctx context.Context, t *target, size int) (err error)
 	return err
 }
 
-// fillAndConsume measures the second reading of a new topic.
+// fillAndConsume fills a new topic, reads it once to warm the page cache, and measures a second
+// read.
 func (b *bench) fillAndConsume(ctx context.Context, t *target, size, records int) (sample, error) {
 	topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true, forever: true})
 	if err != nil {
 		return sample{}, err
 	}
-	if err := b.fill(ctx, t, topic, filling{records: records, size: size}); err != nil {
+	if err := b.fill(ctx, t, topic, fillSpec{records: records, size: size}); err != nil {
 		return sample{}, err
 	}
 	flushDisk()
-	if _, err := consumeRun(ctx, t, topic, records); err != nil {
+	if _, err := consume(ctx, t, topic, records); err != nil {
 		return sample{}, fmt.Errorf("warm the page cache: %w", err)
 	}
-	s, err := consumeRun(ctx, t, topic, records)
-	return s, errors.Join(err, t.dropTopic(ctx, topic))
+	s, err := consume(ctx, t, topic, records)
+	return s, errors.Join(err, t.deleteTopic(ctx, topic))
 }
 
-// consumeRun reads that many records once; it counts from the first record on, so that connecting
-// does not.
-func consumeRun(ctx context.Context, t *target, topic string, records int) (sample, error) {
+// consume reads the given number of records from the start of a topic. Timing starts after the
+// first fetch, which excludes the connection setup.
+func consume(ctx context.Context, t *target, topic string, records int) (sample, error) {
 	cl, err := t.client(kgo.ConsumeTopics(topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
@@ -62,7 +63,7 @@ func consumeRun(ctx context.Context, t *target, topic string, records int) (samp
 	if err != nil {
 		return sample{}, err
 	}
-	var begun time.Time
+	var began time.Time
 	read, first := 0, 0
 	for read < records {
 		fetches := cl.PollFetches(ctx)
@@ -70,11 +71,11 @@ func consumeRun(ctx context.Context, t *target, topic string, records int) (samp
 			return sample{}, fmt.Errorf("read %d of %d: %w", read, records, err)
 		}
 		read += fetches.NumRecords()
-		if begun.IsZero() {
-			begun, first = time.Now(), read
+		if began.IsZero() {
+			began, first = time.Now(), read
 		}
 	}
-	s := sample{records: float64(read - first), elapsed: time.Since(begun)}
+	s := sample{records: float64(read - first), elapsed: time.Since(began)}
 	after, err := t.usage()
 	s.used = after.minus(before)
 	return s, err

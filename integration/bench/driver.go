@@ -44,14 +44,14 @@ func (b *bench) runRows(ctx context.Context, rows []row) (err error) {
 		if r.fresh || i > 0 && r.suite != rows[i-1].suite {
 			err = errors.Join(err, b.stopShared())
 		}
-		begun := time.Now()
+		began := time.Now()
 		if failure := b.runRow(ctx, r, b.serversFor(r)); errors.Is(failure, errSkipped) {
 			b.report.discard(r, failure.Error())
 		} else if failure != nil {
 			b.report.discard(r, "FAILED")
 			err = errors.Join(err, fmt.Errorf("%s: %w", r.name, failure), b.stopShared())
 		}
-		fmt.Fprintf(os.Stderr, "%s: took %s\n", r.name, time.Since(begun).Round(time.Second))
+		fmt.Fprintf(os.Stderr, "%s: took %s\n", r.name, time.Since(began).Round(time.Second))
 	}
 	return errors.Join(err, ctx.Err(), b.stopShared())
 }
@@ -91,7 +91,7 @@ func (b *bench) runRow(ctx context.Context, r row, servers []server) (err error)
 			return fmt.Errorf("create a directory under -tmpfs: %w", err)
 		}
 	}
-	b.report.stalls = append(b.report.stalls, standstill(b.warmUp()))
+	b.report.stalls = append(b.report.stalls, stallFraction(b.warmUp()))
 	for _, s := range servers {
 		if s.kind == kindKafka && !r.fresh { // The JVM needs a run to compile the hot paths.
 			if err := b.runOnce(ctx, r, s); err != nil {

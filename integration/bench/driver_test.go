@@ -67,7 +67,7 @@ func TestDriver(t *testing.T) {
 	if !slices.Equal(order, wantOrder) {
 		t.Errorf("got order %q, want %q", order, wantOrder)
 	}
-	if rs := b.report; len(rs.all) != 1 || len(rs.all[0].turns[kafkaName]) != 2 || len(rs.discarded) != 2 {
+	if rs := b.report; len(rs.all) != 1 || len(rs.all[0].values[kafkaName]) != 2 || len(rs.discarded) != 2 {
 		t.Errorf("got %+v, want one result without the warm-up run, and two discarded rows", rs)
 	}
 }

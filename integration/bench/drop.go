@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Bounds and facts of the reference server.
+// Limits of the drop server, and byte positions in a record batch.
 const (
 	dropFrameMax   = 128 << 20
 	dropReadBuffer = 64 << 10
@@ -30,25 +30,24 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// dropVersions are the APIs of the reference, each from version 0: what a producer and a consumer
-// ask for. The newest versions name topics, so that the reference needs no topic ids; that of Fetch
-// is the last one whose answer ends with the records.
+// dropVersions maps each API key that the drop server supports to its highest version. These
+// versions identify topics by name, so the server needs no topic IDs. Fetch v11 is the last version
+// whose response ends with the records.
 var dropVersions = map[int16]int16{0: 12, 1: 11, 2: 5, 3: 9, 18: 3, 22: 4}
 
-// partitionsMark stands before the number of partitions in the name of a topic: the reference knows
-// nothing else of a topic.
+// partitionsMark precedes the partition count in a topic name, because the drop server stores no
+// metadata.
 const partitionsMark = "-p"
 
-// dropServer accepts produced batches, checks them, and forgets them. To consumers it sends one
-// canned batch again and again.
+// dropServer is a no-op Kafka server. It verifies produced batches and discards them, and it sends
+// consumers the same canned batch repeatedly.
 type dropServer struct {
 	host   string
 	port   int32
 	canned canned
 }
 
-// dropMain runs the reference server until SIGTERM. Its arguments are the Kafka and the HTTP
-// address.
+// dropMain runs the drop server until SIGTERM. Its arguments are the Kafka and HTTP addresses.
 func dropMain(args []string) error {
 	if len(args) != 2 {
 		return fmt.Errorf("want a Kafka and an HTTP address, got %q", args)
@@ -68,14 +67,14 @@ func dropMain(args []string) error {
 	return (&dropServer{host: host, port: int32(n)}).accept(l)
 }
 
-// listenUntilStopped listens on addr, and answers /health on web. A signal to stop closes the
+// listenUntilStopped listens on addr and serves /health on web. SIGTERM or SIGINT closes the
 // listener.
 func listenUntilStopped(addr, web string) (net.Listener, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen: %w", err)
 	}
-	answerHealth(web)
+	serveHealth(web)
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM, os.Interrupt)
 	// The signal, or the end of the process, ends this goroutine.
@@ -86,11 +85,11 @@ func listenUntilStopped(addr, web string) (net.Listener, error) {
 	return l, nil
 }
 
-// answerHealth serves /health as long as the process lives.
-func answerHealth(addr string) {
+// serveHealth serves /health until the process exits.
+func serveHealth(addr string) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/health", func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, "OK\n") // the harness asks again
+		_, _ = io.WriteString(w, "OK\n") // The harness retries.
 	})
 	// The exit of the process ends this goroutine, and those of the connections.
 	go func() { _ = http.ListenAndServe(addr, mux) }()
@@ -106,25 +105,25 @@ func (d *dropServer) accept(l net.Listener) error {
 		if err != nil {
 			return fmt.Errorf("accept: %w", err)
 		}
-		// The client's close, or a broken frame, ends this goroutine.
+		// The goroutine ends when the client disconnects or sends an invalid frame.
 		go d.serve(c)
 	}
 }
 
-// serve answers one connection. Its buffers live as long as the connection: a fresh megabyte for
-// each request would measure the allocator.
+// serve handles one connection. It reuses its buffers, because allocating a megabyte per request
+// would measure the allocator.
 func (d *dropServer) serve(c net.Conn) {
 	defer func() { _ = c.Close() }()
 	in := bufio.NewReaderSize(c, dropReadBuffer)
 	var frame []byte
-	var a dropAnswer
+	var a dropResponse
 	for {
 		var err error
 		if frame, err = readFrame(in, frame); err != nil {
 			return
 		}
 		a.bytes, a.records = a.bytes[:0], nil
-		if err = d.answer(&a, frame); err != nil {
+		if err = d.handle(&a, frame); err != nil {
 			fmt.Fprintf(os.Stderr, "drop: %v\n", err)
 			return
 		}
@@ -134,13 +133,13 @@ func (d *dropServer) serve(c net.Conn) {
 	}
 }
 
-// dropAnswer is a response frame: its bytes, and the records behind them, which are not copied.
-type dropAnswer struct {
+// dropResponse is a response frame: the encoded fields, followed by records that are not copied.
+type dropResponse struct {
 	bytes   []byte
 	records net.Buffers
 }
 
-func (a *dropAnswer) write(c net.Conn) error {
+func (a *dropResponse) write(c net.Conn) error {
 	if len(a.records) == 0 {
 		_, err := c.Write(a.bytes)
 		return err
@@ -157,7 +156,7 @@ func readFrame(in io.Reader, reuse []byte) ([]byte, error) {
 	}
 	n := int(int32(binary.BigEndian.Uint32(length[:])))
 	if n < 8 || n > dropFrameMax {
-		return nil, fmt.Errorf("frame of %d bytes", n)
+		return nil, fmt.Errorf("invalid frame size %d", n)
 	}
 	if cap(reuse) < n {
 		reuse = make([]byte, n)
@@ -167,11 +166,11 @@ func readFrame(in io.Reader, reuse []byte) ([]byte, error) {
 	return frame, err
 }
 
-// answer decodes one request and makes the response frame.
-func (d *dropServer) answer(a *dropAnswer, frame []byte) error {
+// handle decodes one request and builds the response frame.
+func (d *dropServer) handle(a *dropResponse, frame []byte) error {
 	r := kbin.Reader{Src: frame}
 	key, version, correlation := r.Int16(), r.Int16(), r.Int32()
-	_ = r.NullableString() // client id
+	_ = r.NullableString() // client ID
 	newest, known := dropVersions[key]
 	if !known || version < 0 || (version > newest && key != 18) {
 		return fmt.Errorf("key %d version %d is not served", key, version)
@@ -202,19 +201,19 @@ func (d *dropServer) answer(a *dropAnswer, frame []byte) error {
 		dst = append(dst, 0)
 	}
 	dst = resp.AppendTo(dst)
-	behind := 0
+	recordBytes := 0
 	for _, p := range a.records {
-		behind += len(p)
+		recordBytes += len(p)
 	}
-	if behind > 0 { // The last four bytes are the length of the records.
-		binary.BigEndian.PutUint32(dst[len(dst)-4:], uint32(behind))
+	if recordBytes > 0 { // The last four bytes are the length of the records.
+		binary.BigEndian.PutUint32(dst[len(dst)-4:], uint32(recordBytes))
 	}
-	binary.BigEndian.PutUint32(dst, uint32(len(dst)+behind-4))
+	binary.BigEndian.PutUint32(dst, uint32(len(dst)+recordBytes-4))
 	a.bytes = dst
 	return nil
 }
 
-func (d *dropServer) respond(a *dropAnswer, req kmsg.Request) (kmsg.Response, error) {
+func (d *dropServer) respond(a *dropResponse, req kmsg.Request) (kmsg.Response, error) {
 	switch req := req.(type) {
 	case *kmsg.FetchRequest:
 		return d.canned.fetch(a, req)
@@ -231,7 +230,7 @@ func (d *dropServer) respond(a *dropAnswer, req kmsg.Request) (kmsg.Response, er
 	case *kmsg.ProduceRequest:
 		return produce(req)
 	}
-	return nil, fmt.Errorf("no answer to %T", req)
+	return nil, fmt.Errorf("unsupported request %T", req)
 }
 
 func dropVersionsResponse() *kmsg.ApiVersionsResponse {
@@ -244,7 +243,8 @@ func dropVersionsResponse() *kmsg.ApiVersionsResponse {
 	return resp
 }
 
-// metadata says that every topic exists, with as many partitions as its name says, here.
+// metadata reports that every requested topic exists on this server, with the partition count in
+// its name.
 func (d *dropServer) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	resp := kmsg.NewPtrMetadataResponse()
 	broker := kmsg.NewMetadataResponseBroker()
@@ -264,7 +264,7 @@ func (d *dropServer) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse 
 	return resp
 }
 
-// partitionsOf reads a topic's number of partitions from its name; a name without one has one.
+// partitionsOf parses the partition count from a topic name. The default is 1.
 func partitionsOf(topic string) int32 {
 	_, number, _ := strings.Cut(topic, partitionsMark)
 	n, err := strconv.ParseInt(number, 10, 32)
@@ -274,7 +274,8 @@ func partitionsOf(topic string) int32 {
 	return int32(n)
 }
 
-// produce checks every batch as a broker must and answers with offset 0: no client minds.
+// produce verifies the checksum of every batch. It always responds with offset 0, which clients
+// accept.
 func produce(req *kmsg.ProduceRequest) (kmsg.Response, error) {
 	resp := kmsg.NewPtrProduceResponse()
 	for _, rt := range req.Topics {
@@ -295,11 +296,11 @@ func produce(req *kmsg.ProduceRequest) (kmsg.Response, error) {
 
 func checkBatch(raw []byte) error {
 	if len(raw) < batchHeader {
-		return fmt.Errorf("batch of %d bytes", len(raw))
+		return fmt.Errorf("a batch of %d bytes is shorter than its header", len(raw))
 	}
 	sum := crc32.Checksum(raw[batchCRCFrom:], castagnoli)
 	if want := binary.BigEndian.Uint32(raw[batchCRCAt:]); sum != want {
-		return fmt.Errorf("checksum %08x, the batch says %08x", sum, want)
+		return fmt.Errorf("computed checksum %08x, but the batch has %08x", sum, want)
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// startTestDrop serves the reference in this process and returns its address.
+// startTestDrop runs the drop server in this process and returns its address.
 func startTestDrop(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -31,8 +31,7 @@ func startTestDrop(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// TestDropServesProducers lets a real client produce to the reference, in every way the benchmark
-// does.
+// TestDropServesProducers produces with a real client and every codec that the benchmark uses.
 func TestDropServesProducers(t *testing.T) {
 	addr := startTestDrop(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -53,7 +52,7 @@ func TestDropServesProducers(t *testing.T) {
 	}
 }
 
-// TestDropSpreads lets a client write to every partition that the topic's name promises.
+// TestDropPartitionCount checks that a topic has the partition count given in its name.
 func TestDropSpreads(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -77,7 +76,7 @@ func TestDropSpreads(t *testing.T) {
 	}
 }
 
-// TestDropServesConsumers reads canned records: whole, in order, without a gap between batches.
+// TestDropServesConsumers checks that canned records have the right size and contiguous offsets.
 func TestDropServesConsumers(t *testing.T) {
 	addr := startTestDrop(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -105,8 +104,7 @@ func TestDropServesConsumers(t *testing.T) {
 	}
 }
 
-// TestDropChecksBatches sends a wrong checksum: a reference that did not look would be no
-// reference.
+// TestDropChecksBatches checks that the drop server verifies checksums, as a real broker must.
 func TestDropChecksBatches(t *testing.T) {
 	raw, err := harness.PlainBatch(1, harness.Record("a")).Encode()
 	if err != nil {
@@ -120,6 +118,6 @@ func TestDropChecksBatches(t *testing.T) {
 	}
 	defer func() { _ = c.Close() }()
 	if resp, err := c.Do(req); err == nil {
-		t.Fatalf("answered %+v to a wrong checksum, want the connection closed", resp)
+		t.Fatalf("got response %+v to a wrong checksum, want the connection closed", resp)
 	}
 }

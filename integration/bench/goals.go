@@ -6,43 +6,46 @@ import (
 	"slices"
 )
 
-// The gauges: figures of this server's runs that say what bounded them, and are compared with
-// nobody's.
+// The names of the gauges. A gauge is a resource measurement that helps to find the bottleneck of
+// the binary under test. Gauges are not compared between servers.
 const (
-	gaugeSyncs     = "fdatasyncs/s"
-	gaugeServer    = "server's cores"
-	gaugeClient    = "client's cores"
-	gaugeIdle      = "idle cores"
-	gaugeWritten   = "written, MB/s"
-	gaugeDisk      = "disk alone, new blocks"
-	gaugeDiskAgain = "blocks written before"
-	gaugeDiskRate  = "values a second that the disk alone takes"
+	gaugeSyncs         = "fdatasyncs/s"
+	gaugeServer        = "server's cores"
+	gaugeClient        = "client's cores"
+	gaugeIdle          = "idle cores"
+	gaugeWritten       = "written, MB/s"
+	gaugeDisk          = "disk alone, new blocks"
+	gaugeDiskOverwrite = "blocks written before"
+	gaugeDiskRate      = "disk alone, values/s"
 )
 
-// reach is the share of a bound from which on a row counts as held by it. No goal lies above it.
-const reach = 0.9
+// saturation is the fraction of a machine limit at which that limit counts as the bottleneck.
+// kafkaGoal never asks for more.
+const saturation = 0.9
 
-// diskGauges measures what the disk alone takes just now, also in values of a size.
+// diskGauges measures the current throughput of the bare disk, in MB/s and in values of the given
+// size.
 func (b *bench) diskGauges(size int) ([]metric, error) {
 	flushDisk()
-	fresh, again, err := b.diskAlone()
+	fresh, overwrite, err := b.measureDisk()
 	return []metric{
 		{gaugeDisk, fresh / 1e6, unitGauge},
-		{gaugeDiskAgain, again / 1e6, unitGauge},
+		{gaugeDiskOverwrite, overwrite / 1e6, unitGauge},
 		{gaugeDiskRate, fresh / float64(size), unitGauge},
 	}, err
 }
 
-// bound names what held this server back.
-func (r *result) bound() string {
+// bottleneck names the resource that limited the binary under test.
+func (r *result) bottleneck() string {
 	const idleCoresMin = 0.3
-	ours, drop := r.turns.median(chronosName), r.turns.median(dropName)
-	// Each value needs new blocks once; the journal writes over old ones.
-	fresh, again := r.gauges.median(gaugeDiskRate), r.gauges.median(gaugeDiskAgain)
+	ours, drop := r.values.median(chronosName), r.values.median(dropName)
+	// Each value is written to new blocks once, whereas the commit journal overwrites existing blocks.
+	fresh, overwrite := r.gauges.median(gaugeDiskRate), r.gauges.median(gaugeDiskOverwrite)
 	switch {
-	case drop > 0 && ours >= reach*drop:
+	case drop > 0 && ours >= saturation*drop:
 		return "the client"
-	case fresh > 0 && ours >= reach*fresh, again > 0 && r.gauges.median(gaugeWritten) >= reach*again:
+	case fresh > 0 && ours >= saturation*fresh,
+		overwrite > 0 && r.gauges.median(gaugeWritten) >= saturation*overwrite:
 		return "the disk"
 	case r.gauges.median(gaugeIdle) >= idleCoresMin:
 		return "waits: cores are idle"
@@ -52,8 +55,9 @@ func (r *result) bound() string {
 	return "CPU, most of it the server's"
 }
 
-// goal returns the value that this server should reach, and where it comes from: a multiple of
-// Kafka's, unless that is more than the machine allows.
+// kafkaGoal returns a threshold that is factor times as good as Kafka's result, and a description
+// of it. The threshold is relaxed if the drop server, the bare disk or the periodic fsync mode
+// shows that the machine cannot reach it.
 func (r *result) kafkaGoal(factor float64) (value float64, from string) {
 	const syncAllowance = 0.0002 // seconds
 	times := func(v, factor float64) float64 {
@@ -62,17 +66,17 @@ func (r *result) kafkaGoal(factor float64) (value float64, from string) {
 		}
 		return v / factor
 	}
-	value, from = times(r.turns.median(kafkaName), factor), fmt.Sprintf("%g x Kafka", factor)
+	value, from = times(r.values.median(kafkaName), factor), fmt.Sprintf("%g x Kafka", factor)
 	limit := func(v float64, name string) {
 		if v > 0 && r.better(value, v) > 1 {
 			value, from = v, name
 		}
 	}
-	limit(times(r.turns.median(dropName), reach), fmt.Sprintf("%g x drop", reach))
+	limit(times(r.values.median(dropName), saturation), fmt.Sprintf("%g x drop", saturation))
 	if r.metric == metricRate {
-		limit(reach*r.gauges.median(gaugeDiskRate), fmt.Sprintf("%g x the disk", reach))
+		limit(saturation*r.gauges.median(gaugeDiskRate), fmt.Sprintf("%g x the disk", saturation))
 	}
-	if periodic := r.turns.median(periodicName); periodic > 0 {
+	if periodic := r.values.median(periodicName); periodic > 0 {
 		limit(periodic+syncAllowance, "periodic + 0.2 ms")
 	}
 	return value, from
@@ -110,17 +114,17 @@ func beatsKafka(metric string, factor float64) goal {
 
 // checkGoal returns the line of the goal table for one goal of a result.
 func (rs *report) checkGoal(r *result, g goal) []string {
-	ours, threshold, basis := r.turns.median(chronosName), g.value, "median"
+	ours, threshold, basis := r.values.median(chronosName), g.value, "median"
 	if g.worst {
-		ours, basis = slices.Max(r.turns[chronosName]), "worst run"
+		ours, basis = slices.Max(r.values[chronosName]), "worst run"
 	}
 	if g.server != "" {
 		basis = fmt.Sprintf("%g x %s", g.value, cmp.Or(g.row, g.server))
 		base := rs.find(cmp.Or(g.row, r.row), g.metric)
-		if base == nil || len(base.turns[g.server]) == 0 {
+		if base == nil || len(base.values[g.server]) == 0 {
 			return []string{r.name(), r.unit.format(ours), basis, "", "not measured"}
 		}
-		threshold *= base.turns.median(g.server)
+		threshold *= base.values.median(g.server)
 	}
 	if g.capped {
 		threshold, basis = r.kafkaGoal(g.value)

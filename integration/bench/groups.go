@@ -14,21 +14,22 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// The load of the section about groups.
+// Parameters of the consumer group workload.
 const (
 	groupCount      = 10_000 // each with one member
 	groupsPerConn   = 5
-	heartbeatEvery  = 3 * time.Second // as Kafka's clients do by default
+	heartbeatEvery  = 3 * time.Second // the default of Kafka's clients
 	heartbeatWindow = 3 * heartbeatEvery
 	committingConns = 500 // each with one commit in flight
-	// groupSession is the members' session timeout: the section needs no heartbeats but the measured.
+	// groupSession is the session timeout. It is long so that members need heartbeats only while those
+	// are measured.
 	groupSession  = 10 * time.Minute
 	replayCommits = 1_000_000   // offset commits before the server is killed
-	replayMax     = time.Minute // until all groups have their offsets again
+	replayMax     = time.Minute // timeout for loading the offsets after the restart
 )
 
-// groupsSection measures many small groups: what their heartbeats cost, how fast they commit, and
-// how soon a server that was killed knows their offsets again.
+// runGroups measures many small consumer groups: the cost of their heartbeats, their commit rate,
+// and the time to reload their offsets after SIGKILL.
 func (b *bench) runGroups(ctx context.Context, t *target) error {
 	topic, err := t.newTopic(ctx, topicSpec{partitions: 1})
 	if err != nil {
@@ -36,10 +37,10 @@ func (b *bench) runGroups(ctx context.Context, t *target) error {
 	}
 	conns, err := joinGroups(t, topic)
 	if err == nil {
-		err = b.heartbeatRow(ctx, t, conns)
+		err = b.measureHeartbeats(ctx, t, conns)
 	}
 	if err == nil {
-		err = b.commitRow(ctx, t, conns[:committingConns])
+		err = b.measureCommits(ctx, t, conns[:committingConns])
 	}
 	for _, c := range conns {
 		err = errors.Join(err, c.Close())
@@ -58,22 +59,23 @@ type groupMember struct {
 	committed  int64 // the last offset that was acknowledged
 }
 
-// groupConn is a connection that some members share. It is for one goroutine at a time.
+// groupConn is a connection that several members share. It is not safe for concurrent use.
 type groupConn struct {
 	*harness.Conn
-	topic   string // what all members read
+	topic   string // the topic that all members subscribe to
 	members []groupMember
-	next    int // the member whose turn it is
+	next    int // round-robin counter of nextMember
 }
 
-// turn returns the members one after the other.
-func (c *groupConn) turn() *groupMember {
+// nextMember returns the members in round-robin order.
+func (c *groupConn) nextMember() *groupMember {
 	m := &c.members[c.next%len(c.members)]
 	c.next++
 	return m
 }
 
-// joinGroups connects and lets all members join.
+// joinGroups opens the connections and joins every member to its group. The caller closes the
+// returned connections, even after an error.
 func joinGroups(t *target, topic string) ([]*groupConn, error) {
 	conns := make([]*groupConn, groupCount/groupsPerConn)
 	for i := range conns {
@@ -87,15 +89,15 @@ func joinGroups(t *target, topic string) ([]*groupConn, error) {
 			conns[i].members = append(conns[i].members, m)
 		}
 	}
-	// The topic of the offsets is made first. An older server that makes it while thousands of groups
-	// write may send some of them away, and this client does not come again.
+	// Create the offsets topic first. An older binary may reject some groups if it creates the topic
+	// while thousands of them write, and this client does not retry.
 	if err := conns[0].makeOffsetsTopic(); err != nil {
 		return conns, err
 	}
 	return conns, eachConn(conns, (*groupConn).join)
 }
 
-// eachConn runs something for each connection at the same time and waits for all.
+// eachConn calls run for all connections concurrently and waits for the calls.
 func eachConn(conns []*groupConn, run func(*groupConn) error) error {
 	errs := make([]error, len(conns))
 	var running sync.WaitGroup
@@ -103,7 +105,7 @@ func eachConn(conns []*groupConn, run func(*groupConn) error) error {
 		running.Go(func() { errs[i] = run(c) })
 	}
 	running.Wait()
-	for _, err := range errs { // One tells enough about thousands.
+	for _, err := range errs { // Report only the first of possibly thousands.
 		if err != nil {
 			return err
 		}
@@ -111,7 +113,8 @@ func eachConn(conns []*groupConn, run func(*groupConn) error) error {
 	return nil
 }
 
-// join sends the requests of all members at once: each waits for the initial rebalance delay.
+// join joins and syncs all members. It pipelines the JoinGroup requests, because each one waits for
+// the initial rebalance delay.
 func (c *groupConn) join() error {
 	for _, m := range c.members {
 		if err := c.Send(c.joinRequest(m)); err != nil {
@@ -144,7 +147,7 @@ func (c *groupConn) join() error {
 
 func (c *groupConn) joinRequest(m groupMember) *kmsg.JoinGroupRequest {
 	req := kmsg.NewPtrJoinGroupRequest()
-	req.SetVersion(3) // the last that takes a new member without a second request
+	req.SetVersion(3) // the last version without the MEMBER_ID_REQUIRED round trip
 	req.Group, req.ProtocolType = m.group, "consumer"
 	req.SessionTimeoutMillis = int32(groupSession.Milliseconds())
 	req.RebalanceTimeoutMillis = req.SessionTimeoutMillis
@@ -185,8 +188,8 @@ func (c *groupConn) heartbeat(m *groupMember) error {
 	return nil
 }
 
-// heartbeatRow measures the heartbeats of all members, at the pace of clients.
-func (b *bench) heartbeatRow(ctx context.Context, t *target, conns []*groupConn) error {
+// measureHeartbeats measures the server while all members send heartbeats at the default interval.
+func (b *bench) measureHeartbeats(ctx context.Context, t *target, conns []*groupConn) error {
 	beating, stop := context.WithCancel(ctx)
 	defer stop()
 	var beats atomic.Int64
@@ -197,7 +200,7 @@ func (b *bench) heartbeatRow(ctx context.Context, t *target, conns []*groupConn)
 			pace := time.NewTicker(heartbeatEvery / groupsPerConn)
 			defer pace.Stop()
 			for {
-				if err := c.heartbeat(c.turn()); err != nil {
+				if err := c.heartbeat(c.nextMember()); err != nil {
 					return err
 				}
 				beats.Add(1)
@@ -224,7 +227,7 @@ func (b *bench) heartbeatRow(ctx context.Context, t *target, conns []*groupConn)
 	return b.recordMemory(t, "")
 }
 
-// makeOffsetsTopic commits an offset of a group without members.
+// makeOffsetsTopic triggers the creation of the offsets topic by committing for an empty group.
 func (c *groupConn) makeOffsetsTopic() error {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.SetVersion(7)

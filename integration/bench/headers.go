@@ -10,18 +10,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// headerTs is the control header that names a due time, headerID the one that names a record.
+// The record headers that carry the due time, the schedule ID and the message ID.
 const (
-	headerTs = "chronos-schedule-ts"
-	headerID = "chronos-schedule-id"
-	// headerMessageID names a sending.
+	headerTs        = "chronos-schedule-ts"
+	headerID        = "chronos-schedule-id"
 	headerMessageID = "chronos-message-id"
 )
 
-// scheduleBytes is the value of each scheduled record.
+// scheduleBytes is the value size of a scheduled record.
 const scheduleBytes = 100
 
-// dueAhead returns headers with due times at random within a day, from an hour ahead on.
+// dueAhead returns a generator of headers with random due times between 1 and 25 hours from now.
 func dueAhead() func() headerList {
 	rng := rand.New(rand.NewPCG(2, 3))
 	from := time.Now().Add(time.Hour).UnixMilli()
@@ -32,26 +31,27 @@ func dueHeader(ms int64) headerList {
 	return headerList{{Key: headerTs, Value: strconv.AppendInt(nil, ms, 10)}}
 }
 
-// pendingNameBytes is the length of a record's name.
-const pendingNameBytes = 16
+// idBytes is the length of a schedule ID or message ID.
+const idBytes = 16
 
-// nameOf is a name of pendingNameBytes for each number, in no order: names are often random.
-func nameOf(i uint64) []byte {
-	var raw [pendingNameBytes / 2]byte
+// recordID maps a number to a unique ID. It scrambles the order, because real IDs are often random.
+func recordID(i uint64) []byte {
+	var raw [idBytes / 2]byte
 	binary.BigEndian.PutUint64(raw[:], i*0x9e3779b97f4a7c15)
 	return hex.AppendEncode(nil, raw[:])
 }
 
-// messageIDs gives each record an id of its own, as long as those of names.
+// messageIDs returns a generator that gives each record a unique message ID.
 func messageIDs() func() headerList {
 	i := uint64(0)
 	return func() headerList {
 		i++
-		return headerList{{Key: headerMessageID, Value: nameOf(i)}}
+		return headerList{{Key: headerMessageID, Value: recordID(i)}}
 	}
 }
 
-// halfScheduled lets every other record wait, so that each batch has both kinds.
+// halfScheduled returns a generator that schedules every other record, so that each batch mixes
+// scheduled and immediate records.
 func halfScheduled() func() headerList {
 	due, odd := dueAhead(), false
 	return func() headerList {
@@ -67,6 +67,6 @@ func scheduleIDs(last int) func() headerList {
 	due := dueAhead()
 	return func() headerList {
 		last++
-		return append(due(), kgo.RecordHeader{Key: headerID, Value: nameOf(uint64(last))})
+		return append(due(), kgo.RecordHeader{Key: headerID, Value: recordID(uint64(last))})
 	}
 }

@@ -26,17 +26,17 @@ type idleCase struct {
 func (b *bench) runIdle(ctx context.Context, t *target, c idleCase) (err error) {
 	pause := time.Second // excludes the connection setup and the first fetches
 	if c.partitions > 1 {
-		pause = 2 * b.settle()
+		pause = 2 * b.settleTime()
 	}
 	window := max(2*time.Second, pause, b.length()) // CPU time has a resolution of 10 ms.
 	measure := func() error {
 		pauseErr := wait(ctx, pause)
-		cpu, err := busiest(t, func() error { return wait(ctx, window) })
+		cpu, err := busiestCPU(t, func() error { return wait(ctx, window) })
 		b.record(metricCPU, cpu.Seconds()/window.Seconds(), unitPercent)
 		return cmp.Or(pauseErr, err)
 	}
 	if t.kind == kindNATS {
-		idle, err := startBeside(ctx, b.nats, "idle", t.addr, "-consumers", strconv.Itoa(c.consumers))
+		idle, err := startClient(ctx, b.nats, "idle", t.addr, "-consumers", strconv.Itoa(c.consumers))
 		if err != nil {
 			return err
 		}
@@ -45,7 +45,7 @@ func (b *bench) runIdle(ctx context.Context, t *target, c idleCase) (err error) 
 		return errors.Join(err, endErr)
 	}
 
-	topic, err := b.usedTopic(ctx, t, c.partitions)
+	topic, err := b.newWarmTopic(ctx, t, c.partitions)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (b *bench) runIdle(ctx context.Context, t *target, c idleCase) (err error) 
 		consumers.Wait()
 		err = cmp.Or(err, cmp.Or(failures...))
 	}()
-	fetch := fetchInVain
+	fetch := pollAtEnd
 	if c.parked {
 		fetch = parkFetch
 	}
@@ -78,17 +78,17 @@ func parkFetch(ctx context.Context, c *harness.Conn, topic string) error {
 	return err
 }
 
-// fetchInVain asks for the second record of a topic as often as Java's consumer does.
-func fetchInVain(ctx context.Context, c *harness.Conn, topic string) error {
+// pollAtEnd repeatedly fetches offset 1, the end of the log, with the Java consumer's default wait.
+func pollAtEnd(ctx context.Context, c *harness.Conn, topic string) error {
 	req := harness.FetchRequest(topic, 1, 1<<20, 500*time.Millisecond)
 	for ctx.Err() == nil {
-		answer, err := c.Do(req)
+		resp, err := c.Do(req)
 		if err != nil {
 			return err
 		}
-		f, ok := answer.(*kmsg.FetchResponse)
+		f, ok := resp.(*kmsg.FetchResponse)
 		if !ok || len(f.Topics) != 1 || len(f.Topics[0].Partitions) != 1 {
-			return fmt.Errorf("a fetch of %s is answered with %+v", topic, answer)
+			return fmt.Errorf("unexpected response to a fetch of %s: %+v", topic, resp)
 		}
 		if err := kerr.ErrorForCode(f.Topics[0].Partitions[0].ErrorCode); err != nil {
 			return fmt.Errorf("fetch %s: %w", topic, err)

@@ -14,8 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// kafkaConfig is one node that is broker and controller. It differs from Kafka's defaults in how
-// soon a deleted topic's files go: they would fill the disk, and go during another server's run.
+// kafkaConfig configures a combined broker and controller. It removes the files of deleted topics
+// sooner than Kafka's default, or they would fill the disk and be deleted during another server's
+// run.
 const kafkaConfig = `process.roles=broker,controller
 node.id=%[5]d
 listeners=PLAINTEXT://%[1]s,CONTROLLER://%[2]s
@@ -27,27 +28,28 @@ log.initial.task.delay.ms=100
 %[4]s
 `
 
-// kafkaJava is the collector with which Kafka's own scripts start a broker.
+// kafkaJava holds the JVM options that Kafka's start scripts use.
 const kafkaJava = "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 " +
 	"-XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15"
 
-// The heap of Kafka's own scripts, and that of each of three brokers on one machine.
+// kafkaHeap is the default of Kafka's start scripts. kafkaSmallHeap is for three brokers on one
+// machine.
 const (
 	kafkaHeap      = "1G"
 	kafkaSmallHeap = "512M"
 )
 
-// kafkaSync is the setting with which Kafka syncs before it acknowledges.
+// kafkaSync makes Kafka sync before it acknowledges.
 const kafkaSync = "log.flush.interval.messages=1"
 
-// kafkaAlone lets a single node have groups, whose topics want three by default. Share groups are
-// switched on by the formatting.
-const kafkaAlone = `offsets.topic.replication.factor=1
+// kafkaSingleNode lowers the replication factor of the internal group topics, which defaults to 3.
+// Formatting the storage enables share groups.
+const kafkaSingleNode = `offsets.topic.replication.factor=1
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 `
 
-// kafkaJars fetches Kafka, once, and returns its class path.
+// kafkaJars returns Kafka's class path, and fetches the jars on first use.
 func (b *bench) kafkaJars() (string, error) {
 	if b.kafka != "" {
 		return b.kafka, nil
@@ -58,7 +60,7 @@ func (b *bench) kafkaJars() (string, error) {
 	}
 	dir, err := filepath.Abs(filepath.Join(b.dir, "kafka"))
 	if err != nil {
-		return "", fmt.Errorf("find a folder for Kafka's jars: %w", err)
+		return "", fmt.Errorf("resolve the directory for Kafka's jars: %w", err)
 	}
 	cmd := exec.Command("mvn", "--quiet", "--batch-mode", "-DoutputDirectory="+dir,
 		"org.apache.maven.plugins:maven-dependency-plugin:3.9.0:copy-dependencies")
@@ -70,13 +72,13 @@ func (b *bench) kafkaJars() (string, error) {
 	return b.kafka, nil
 }
 
-// prepareKafka formats the folder of one node, whose id counts from 1 among the controllers.
+// prepareKafka configures and formats one Kafka node, and sets t.launch. Node IDs start at 1.
 func (b *bench) prepareKafka(t *target, node int, controllers []string) error {
 	jars, err := b.kafkaJars()
 	if err != nil {
 		return err
 	}
-	heap, setting := kafkaHeap, kafkaAlone
+	heap, setting := kafkaHeap, kafkaSingleNode
 	if len(controllers) > 1 {
 		heap, setting = kafkaSmallHeap, ""
 	}
@@ -93,27 +95,27 @@ func (b *bench) prepareKafka(t *target, node int, controllers []string) error {
 	out, err := exec.Command("java", "-cp", jars, "kafka.tools.StorageTool", "format",
 		"--cluster-id", "cmFjZS1vZi10aGUtcGVlcg", "--config", config).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("format Kafka's folder: %w\n%s", err, out)
+		return fmt.Errorf("format Kafka's storage: %w\n%s", err, out)
 	}
 	t.launch = harness.Launch{
 		Binary: "java",
 		Args: append(strings.Fields(kafkaJava), "-Xmx"+heap, "-Xms"+heap,
 			"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", jars, "kafka.Kafka", config),
-		Ready:    func() error { return namesABroker(addr) },
+		Ready:    func() error { return kafkaReady(addr) },
 		StopCode: 128 + int(syscall.SIGTERM),
 	}
 	return nil
 }
 
-// namesABroker asks Kafka whether it serves.
-func namesABroker(addr string) error {
+// kafkaReady returns nil once Kafka's metadata lists a broker.
+func kafkaReady(addr string) error {
 	c, err := harness.Dial(addr)
 	if err != nil {
 		return err
 	}
-	answer, err := c.Do(kmsg.NewPtrMetadataRequest())
-	if m, ok := answer.(*kmsg.MetadataResponse); ok && len(m.Brokers) == 0 {
-		err = errors.Join(err, errors.New("its metadata names no broker"))
+	resp, err := c.Do(kmsg.NewPtrMetadataRequest())
+	if m, ok := resp.(*kmsg.MetadataResponse); ok && len(m.Brokers) == 0 {
+		err = errors.Join(err, errors.New("the metadata lists no broker"))
 	}
 	return errors.Join(err, c.Close())
 }

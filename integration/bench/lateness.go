@@ -12,19 +12,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// The rates at which records are accepted even by a busy machine: they decide how far ahead a load
-// begins to become due.
+// Produce rates, in records per second, that even a busy machine reaches. They determine the lead
+// time of a load.
 const (
-	acceptMin     = 30_000
-	natsAlwaysMin = 2_500
+	acceptMin         = 30_000
+	natsSyncAcceptMin = 2_500
 )
 
-// dueLoad says what becomes due: at a rate for a while, or all at once.
+// dueLoad describes scheduled records that become due either at a steady rate or all at once.
 type dueLoad struct {
 	records int
-	rate    int // per second; 0: all in the same millisecond
+	rate    int // records due per second; 0 means all in the same millisecond
 	length  time.Duration
-	lead    time.Duration // from the first produced record to the first due one
+	lead    time.Duration // from the first produce to the first due time
 }
 
 // dueAt returns a load in which the given number of records become due per second.
@@ -38,7 +38,7 @@ func leadFor(records, rate int) time.Duration {
 	return time.Second + time.Duration(records)*time.Second/time.Duration(rate)
 }
 
-// due is when the i-th record is due, in Unix milliseconds.
+// due returns the due time of record i, in Unix milliseconds.
 func (l dueLoad) due(first int64, i int) int64 {
 	if l.rate == 0 {
 		return first
@@ -46,17 +46,17 @@ func (l dueLoad) due(first int64, i int) int64 {
 	return first + int64(i)*1000/int64(l.rate)
 }
 
-// overrun is an error of a run that accepted its records more slowly than was planned, so that
-// they were late before they were there.
+// overrun is the error for a run whose records were not all produced within the lead time. Their
+// lateness would include the delay of the producer.
 type overrun struct{ by time.Duration }
 
-// Error says by how much.
+// Error implements error.
 func (o overrun) Error() string {
-	return fmt.Sprintf("accepting took %s longer than planned", o.by)
+	return fmt.Sprintf("producing took %s longer than the lead time", o.by)
 }
 
-// ahead makes a run again, further ahead, when it overran.
-func ahead[T any](l dueLoad, run func(l dueLoad) (T, error)) (T, error) {
+// retryOverrun calls run, and retries with a longer lead time if it returns an overrun.
+func retryOverrun[T any](l dueLoad, run func(l dueLoad) (T, error)) (T, error) {
 	const tries = 4
 	for try := 1; ; try++ {
 		result, err := run(l)
@@ -74,16 +74,16 @@ func ahead[T any](l dueLoad, run func(l dueLoad) (T, error)) (T, error) {
 func (b *bench) runLateness(ctx context.Context, t *target, l dueLoad) error {
 	l.lead = leadFor(l.records, acceptMin)
 	if t.name == natsSyncName {
-		l.lead = leadFor(l.records, natsAlwaysMin)
+		l.lead = leadFor(l.records, natsSyncAcceptMin)
 	}
-	late, err := ahead(l, func(l dueLoad) (lates, error) {
+	late, err := retryOverrun(l, func(l dueLoad) (latencyStats, error) {
 		switch t.kind {
 		case kindTimer:
-			return timerRun(t, l)
+			return timerLateness(t, l)
 		case kindNATS:
 			return b.natsLateness(ctx, t, l)
 		default:
-			return latenessRun(ctx, t, l, func(topic string, first int64) error {
+			return measureLateness(ctx, t, l, func(topic string, first int64) error {
 				return b.fillDue(ctx, t, topic, l, first)
 			})
 		}
@@ -99,26 +99,27 @@ func (b *bench) runLateness(ctx context.Context, t *target, l dueLoad) error {
 	return err
 }
 
-// latenessRun schedules all records ahead, then waits for them.
-func latenessRun(
+// measureLateness creates a topic, calls fill to schedule all records, and then consumes them. fill
+// receives the first due time in Unix milliseconds.
+func measureLateness(
 	ctx context.Context, t *target, l dueLoad, fill func(topic string, first int64) error,
-) (lates, error) {
+) (latencyStats, error) {
 	topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
 	if err != nil {
-		return lates{}, err
+		return latencyStats{}, err
 	}
 	first := time.Now().Add(l.lead).UnixMilli()
 	if err := fill(topic, first); err != nil {
-		return lates{}, err
+		return latencyStats{}, err
 	}
 	if by := time.Since(time.UnixMilli(first)); by > 0 {
-		return lates{}, cmp.Or[error](t.dropTopic(ctx, topic), overrun{by})
+		return latencyStats{}, cmp.Or[error](t.deleteTopic(ctx, topic), overrun{by})
 	}
 	before, err := t.usage()
 	if err != nil {
-		return lates{}, err
+		return latencyStats{}, err
 	}
-	late, err := readLates(ctx, t, topic, l.records)
+	late, err := readLateness(ctx, t, topic, l.records)
 	if err != nil {
 		return late, err
 	}
@@ -132,7 +133,7 @@ func (b *bench) fillDue(
 	ctx context.Context, t *target, topic string, l dueLoad, first int64,
 ) error {
 	i := 0
-	return b.fill(ctx, t, topic, filling{
+	return b.fill(ctx, t, topic, fillSpec{
 		records: l.records, size: scheduleBytes,
 		headers: func() headerList {
 			i++
@@ -141,12 +142,13 @@ func (b *bench) fillDue(
 	})
 }
 
-// readLates reads that many due records of a topic from its start.
-func readLates(ctx context.Context, t *target, topic string, records int) (lates, error) {
+// readLateness consumes the given number of records from the start of a topic and summarizes their
+// lateness.
+func readLateness(ctx context.Context, t *target, topic string, records int) (latencyStats, error) {
 	cl, err := t.client(kgo.ConsumeTopics(topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
-		return lates{}, err
+		return latencyStats{}, err
 	}
 	defer cl.Close()
 	late := make([]time.Duration, 0, records)
@@ -155,12 +157,12 @@ func readLates(ctx context.Context, t *target, topic string, records int) (lates
 		fetches := cl.PollFetches(ctx)
 		last = time.Now()
 		if err := fetches.Err(); err != nil {
-			return lates{}, fmt.Errorf("read %d of %d: %w", len(late), records, err)
+			return latencyStats{}, fmt.Errorf("read %d of %d: %w", len(late), records, err)
 		}
 		for it := fetches.RecordIter(); !it.Done(); {
 			d, err := lateness(it.Next(), last)
 			if err != nil {
-				return lates{}, err
+				return latencyStats{}, err
 			}
 			if due := last.Add(-d); first.IsZero() || due.Before(first) {
 				first = due
@@ -169,12 +171,13 @@ func readLates(ctx context.Context, t *target, topic string, records int) (lates
 		}
 	}
 	slices.Sort(late)
-	l := latesOf(late)
+	l := summarize(late)
 	l.took = last.Sub(first)
 	return l, nil
 }
 
-// lateness is how long after its due time a record arrived; the due time is the server's header.
+// lateness returns how long after its due time a record arrived, or an error if it arrived early.
+// The due time comes from a header that the server adds.
 func lateness(r *kgo.Record, at time.Time) (time.Duration, error) {
 	for _, h := range r.Headers {
 		if h.Key != "chronos-scheduled-for" {
@@ -186,9 +189,9 @@ func lateness(r *kgo.Record, at time.Time) (time.Duration, error) {
 		}
 		d := at.Sub(time.UnixMilli(ms))
 		if d < 0 {
-			return 0, fmt.Errorf("record at %d is %s early", r.Offset, -d)
+			return 0, fmt.Errorf("the record at offset %d arrived %s early", r.Offset, -d)
 		}
 		return d, nil
 	}
-	return 0, fmt.Errorf("record at %d carries no due time", r.Offset)
+	return 0, fmt.Errorf("the record at offset %d has no due time", r.Offset)
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// TestTimer wants the floor never early, in order, and all of it.
+// TestTimer checks that the timer server sends every tick, and none early.
 func TestTimer(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -21,7 +21,7 @@ func TestTimer(t *testing.T) {
 		t.Fatal(err)
 	}
 	served := make(chan error, 1)
-	// The end of the one request ends this goroutine; the test waits for it.
+	// The goroutine ends after one request, and the test waits for it.
 	go func() {
 		c, err := l.Accept()
 		if err == nil {
@@ -29,19 +29,19 @@ func TestTimer(t *testing.T) {
 		}
 		served <- err
 	}()
-	late, err := timerRun(&target{addr: l.Addr().String()}, dueLoad{rate: 10_000, length: 50 * time.Millisecond})
+	late, err := timerLateness(&target{addr: l.Addr().String()}, dueLoad{rate: 10_000, length: 50 * time.Millisecond})
 	if err = errors.Join(err, <-served, l.Close(), file.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if late.records != 50 || late.least < 0 || late.most < late.p50 {
-		t.Fatalf("floor %+v, want 50 ticks, none early", late)
+	if late.records != 50 || late.min < 0 || late.max < late.p50 {
+		t.Fatalf("got %+v, want 50 ticks, none early", late)
 	}
 }
 
-// TestAhead wants a run that overran made again, further ahead each time, and other errors not.
+// TestRetryOverrun checks that only overruns are retried, with a growing lead time and a limit.
 func TestAhead(t *testing.T) {
 	var leads []time.Duration
-	n, err := ahead(dueLoad{lead: time.Second}, func(l dueLoad) (int, error) {
+	n, err := retryOverrun(dueLoad{lead: time.Second}, func(l dueLoad) (int, error) {
 		leads = append(leads, l.lead)
 		if len(leads) < 3 {
 			return 0, overrun{time.Second}
@@ -53,7 +53,7 @@ func TestAhead(t *testing.T) {
 		t.Errorf("got %d, %v with leads %v, want 7 with %v", n, err, leads, want)
 	}
 	runs := 0
-	_, err = ahead(dueLoad{}, func(dueLoad) (int, error) {
+	_, err = retryOverrun(dueLoad{}, func(dueLoad) (int, error) {
 		runs++
 		return 0, os.ErrInvalid
 	})
@@ -61,7 +61,7 @@ func TestAhead(t *testing.T) {
 		t.Errorf("got %v after %d runs, want the error of the first", err, runs)
 	}
 	runs = 0
-	_, err = ahead(dueLoad{}, func(dueLoad) (int, error) {
+	_, err = retryOverrun(dueLoad{}, func(dueLoad) (int, error) {
 		runs++
 		return 0, overrun{time.Second}
 	})
@@ -72,18 +72,18 @@ func TestAhead(t *testing.T) {
 
 func TestBetween(t *testing.T) {
 	at := time.UnixMilli(1_000_000)
-	m := []moment{
+	m := []timing{
 		{At: at.Add(-1).UnixNano(), Took: time.Hour},
 		{At: at.UnixNano(), Took: 3},
 		{At: at.Add(9).UnixNano(), Took: 1},
 		{At: at.Add(10).UnixNano(), Took: time.Hour},
 	}
 	l, ok := between(m, at, at.Add(10))
-	if !ok || l.records != 2 || l.least != 1 || l.most != 3 {
-		t.Errorf("got %+v, %t, want two moments", l, ok)
+	if !ok || l.records != 2 || l.min != 1 || l.max != 3 {
+		t.Errorf("got %+v, %t, want two timings", l, ok)
 	}
 	if _, ok := between(m, at.Add(time.Hour), at.Add(2*time.Hour)); ok {
-		t.Error("an empty time has moments")
+		t.Error("got timings for an interval without records")
 	}
 }
 

@@ -16,12 +16,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// The disk alone gets 256 MiB, in commits as large as the client's requests.
+// diskCommits is the number of synced writes in measureDisk. Each is as large as a produce request,
+// which makes 256 MiB in total.
 const diskCommits = 16
 
-// diskAlone measures the bytes a second that the disk takes without a server, past the page cache
-// and with a sync for each commit: into new blocks, and into the same ones again.
-func (b *bench) diskAlone() (fresh, again float64, err error) {
+// measureDisk returns the bytes per second of synced direct writes without a server, first to newly
+// allocated blocks and then to the same blocks again.
+func (b *bench) measureDisk() (fresh, overwrite float64, err error) {
 	path := filepath.Join(b.dir, "disk-alone")
 	file, err := vfs.OS().OpenLog(path)
 	if err != nil {
@@ -30,7 +31,7 @@ func (b *bench) diskAlone() (fresh, again float64, err error) {
 	defer func() { err = errors.Join(err, file.Close(), os.Remove(path)) }()
 	memory := vfs.NewHugeBuffer()
 	defer runtime.KeepAlive(memory)
-	// A virtual disk need not store zeros.
+	// Write real data, because a virtual disk may skip zeros.
 	for rest, all := memory.Bytes(), slices.Concat(b.contents(1024)...); len(rest) > 0; {
 		rest = rest[copy(rest, all):]
 	}
@@ -38,50 +39,51 @@ func (b *bench) diskAlone() (fresh, again float64, err error) {
 	if err := file.Allocate(0, diskCommits*clientRequestBytes); err != nil {
 		return 0, 0, err
 	}
-	for _, rate := range []*float64{&fresh, &again} {
-		begun := time.Now()
+	for _, rate := range []*float64{&fresh, &overwrite} {
+		began := time.Now()
 		for i := range int64(diskCommits) {
 			err := errors.Join(file.WriteDirectAll(commit, i*clientRequestBytes), file.SyncData())
 			if err != nil {
 				return 0, 0, fmt.Errorf("measure the disk: %w", err)
 			}
 		}
-		*rate = diskCommits * clientRequestBytes / time.Since(begun).Seconds()
+		*rate = diskCommits * clientRequestBytes / time.Since(began).Seconds()
 	}
-	return fresh, again, nil
+	return fresh, overwrite, nil
 }
 
-// standstillMin is a longer gap than sharing a processor with a busy neighbour makes.
-const standstillMin = 10 * time.Millisecond
+// stallMin is the shortest gap that counts as a stall. Sharing a CPU with a busy process causes
+// shorter gaps.
+const stallMin = 10 * time.Millisecond
 
-// standstill spins on every processor and returns for what share of the time they did not run.
-// Under a quota of CPU time all stand still for the rest of each period once it is used up.
-func standstill(length time.Duration) float64 {
-	var stood atomic.Int64
+// stallFraction spins a thread on every CPU and returns the fraction of the time in which the
+// threads did not run. This detects a CPU quota, which stops all threads until its next period.
+func stallFraction(length time.Duration) float64 {
+	var stalled atomic.Int64
 	var spinners sync.WaitGroup
 	threads := runtime.NumCPU()
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(threads)) // Go itself heeds a quota
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(threads)) // Go lowers GOMAXPROCS under a quota.
 	for range threads {
 		spinners.Go(func() {
-			for begun, last := time.Now(), time.Duration(0); last < length; {
-				now := time.Since(begun)
-				if now-last > standstillMin {
-					stood.Add(int64(now - last))
+			for began, last := time.Now(), time.Duration(0); last < length; {
+				now := time.Since(began)
+				if now-last > stallMin {
+					stalled.Add(int64(now - last))
 				}
 				last = now
 			}
 		})
 	}
 	spinners.Wait()
-	return float64(stood.Load()) / float64(length) / float64(threads)
+	return float64(stalled.Load()) / float64(length) / float64(threads)
 }
 
-// awaitQuiet waits for the end of what the last run has left to do, such as deleting its files. It
-// reports false of a machine that has other work.
-func awaitQuiet(ctx context.Context, most time.Duration) (bool, error) {
+// awaitQuiet waits for background work from the previous run to finish, such as file deletion. It
+// returns false if the machine is still busy after the timeout.
+func awaitQuiet(ctx context.Context, timeout time.Duration) (bool, error) {
 	const window, busyCoresMax = 200 * time.Millisecond, 0.25
 	runtime.GC()
-	for end := time.Now().Add(most); time.Now().Before(end); {
+	for end := time.Now().Add(timeout); time.Now().Before(end); {
 		flushDisk()
 		before, _, err := harness.MachineCPU()
 		if err = errors.Join(err, wait(ctx, window)); err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// dropArgument as the first argument turns this program into the reference server.
+// dropArgument, as the first argument, makes this program run the drop server.
 const dropArgument = "drop"
 
 // roles are the helper processes that this program can act as, selected by its first argument.
@@ -71,18 +71,18 @@ func run() error {
 		return fmt.Errorf("create the working directory: %w", err)
 	}
 
-	begun := time.Now()
+	began := time.Now()
 	fmt.Fprintf(b.out, "chronos bench, %s, %s, %s, %d CPUs, %d runs of %g s each\n",
-		begun.UTC().Format("2006-01-02 15:04 MST"), runtime.Version(), cpuModel(), runtime.NumCPU(),
+		began.UTC().Format("2006-01-02 15:04 MST"), runtime.Version(), cpuModel(), runtime.NumCPU(),
 		b.runs, b.seconds)
 	if err = b.prepareBinaries(); err == nil {
 		err = errors.Join(b.runRows(ctx, rows), b.printReport())
-		fmt.Fprintf(b.out, "\nThe benchmark took %s.\n", time.Since(begun).Round(time.Second))
+		fmt.Fprintf(b.out, "\nThe benchmark took %s.\n", time.Since(began).Round(time.Second))
 	}
 	return errors.Join(err, os.RemoveAll(b.dir), harness.RemoveBinary())
 }
 
-// cpuModel is what Linux calls the processor.
+// cpuModel returns the CPU's model name, or the architecture if /proc is unavailable.
 func cpuModel() string {
 	raw, err := os.ReadFile("/proc/cpuinfo")
 	if err != nil {
@@ -93,16 +93,16 @@ func cpuModel() string {
 	return strings.Trim(model, "\t: ")
 }
 
-// length is how long one run lasts.
+// length returns the duration of one run.
 func (b *bench) length() time.Duration {
 	return time.Duration(b.seconds * float64(time.Second))
 }
 
-// warmUp is how long a run goes before it counts.
+// warmUp returns the duration of the warm-up before a run.
 func (b *bench) warmUp() time.Duration { return b.length() / 4 }
 
-// settle is how long a server may come to rest before its memory is read.
-func (b *bench) settle() time.Duration {
+// settleTime returns how long to leave a server idle before reading its memory usage.
+func (b *bench) settleTime() time.Duration {
 	if b.quick {
 		return 2 * time.Second
 	}

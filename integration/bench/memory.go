@@ -9,46 +9,46 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// The bounds of resident memory, and the load under which it is measured.
+// Parameters of runManyProducers.
 const (
 	loadedClients    = 100
 	loadedPartitions = 100
-	// loadedClientBytes is what each client holds: several full requests, so that none of them ever
-	// waits for records to send.
+	// loadedClientBytes is the buffer size of each client. It holds several full requests, so that the
+	// client always has records to send.
 	loadedClientBytes = 4 << 20
 )
 
-// raceFootprint measures what a new server takes: time to start, memory, and disk.
+// runFootprint measures the start-up time, memory and disk usage of a new server.
 func (b *bench) runFootprint(ctx context.Context, t *target) error {
 	const records = 200_000
 	b.recordTime("start", t.ReadyAfter())
 	if err := b.recordPeak(t, ""); err != nil {
 		return err
 	}
-	if _, err := b.fillNew(ctx, t, filling{records: records, size: 100}); err != nil {
+	if _, err := b.fillNew(ctx, t, fillSpec{records: records, size: 100}); err != nil {
 		return err
 	}
-	// An orderly stop writes what is in memory, and gives back what is reserved.
-	if err := errors.Join(b.recordPeak(t, " after "+count(records)+" of 100 B"),
+	// A clean shutdown flushes buffered data and releases preallocated space.
+	if err := errors.Join(b.recordPeak(t, " after "+formatCount(records)+" of 100 B"),
 		t.Stop()); err != nil {
 		return err
 	}
 	all, allErr := t.diskBytes()
-	b.recordSize("all on disk then", all)
-	folder := "topics"
+	b.recordSize("disk usage", all)
+	dir := "topics"
 	if t.kind == kindNATS {
-		folder = "jetstream"
+		dir = "jetstream"
 	} else if t.kind == kindKafka {
-		folder = filepath.Join("logs", t.topicName(1)+"-0")
+		dir = filepath.Join("logs", t.topicName(1)+"-0")
 	}
-	bytes, err := folderBytes(filepath.Join(t.dir, folder))
+	bytes, err := dirBytes(filepath.Join(t.dir, dir))
 	b.record("log size per record", float64(bytes)/records, unitBytes)
 	return errors.Join(allErr, err)
 }
 
 // runAtRest measures the memory of an empty server.
 func (b *bench) runAtRest(ctx context.Context, t *target) error {
-	return errors.Join(wait(ctx, b.settle()), b.recordMemory(t, ""))
+	return errors.Join(wait(ctx, b.settleTime()), b.recordMemory(t, ""))
 }
 
 // runManyProducers measures the memory of a server while many producers write at full speed.
@@ -57,7 +57,7 @@ func (b *bench) runManyProducers(ctx context.Context, t *target, size int) error
 	if err != nil {
 		return err
 	}
-	producers := make([]*producing, loadedClients)
+	producers := make([]*producer, loadedClients)
 	for i := range producers {
 		cl, err := t.client(kgo.DefaultProduceTopic(topic),
 			kgo.MaxBufferedBytes(loadedClientBytes),
@@ -66,7 +66,7 @@ func (b *bench) runManyProducers(ctx context.Context, t *target, size int) error
 			return err
 		}
 		defer cl.Close()
-		producers[i] = &producing{cl: cl, values: b.contents(size)}
+		producers[i] = &producer{cl: cl, values: b.contents(size)}
 		producers[i].start(ctx)
 	}
 	counter := func() (sum float64) {

@@ -28,7 +28,7 @@ const (
 	metricAcked        = "until all acknowledge"
 	metricDelivered    = "until all deliver"
 	metricLost         = "lost"
-	metricTwice        = "duplicated"
+	metricDuplicated   = "duplicated"
 	metricEarly        = "early"
 	metricFailed       = "failed records"
 	metricPause        = "longest pause"
@@ -55,7 +55,7 @@ const (
 func (u unit) format(v float64) string {
 	switch u {
 	case unitRate:
-		return count(v) + "/s"
+		return formatCount(v) + "/s"
 	case unitTime:
 		return fmt.Sprintf("%.2f ms", v*1e3)
 	case unitMicros:
@@ -69,7 +69,7 @@ func (u unit) format(v float64) string {
 	case unitRatio:
 		return fmt.Sprintf("%.2f", v)
 	default:
-		return count(v)
+		return formatCount(v)
 	}
 }
 
@@ -107,7 +107,7 @@ func (b *bench) recordCPU(u usage, operations float64) {
 	b.record(metricCPU, u.cpu.Seconds()/operations, unitMicros)
 }
 
-func (b *bench) recordLatency(l lates) {
+func (b *bench) recordLatency(l latencyStats) {
 	b.recordTime(metricP50, l.p50)
 	b.recordTime(metricP99, l.p99)
 }

@@ -20,7 +20,7 @@ const (
 	natsSyncWindow = 1000
 )
 
-// natsAccepted and natsDelivered are answers of integration/nats.
+// natsAccepted and natsDelivered mirror the JSON output of integration/nats.
 type natsAccepted struct {
 	Records int64         `json:"records"`
 	Elapsed time.Duration `json:"elapsed"`
@@ -36,7 +36,7 @@ type natsDelivered struct {
 	Overran time.Duration `json:"overran"`
 }
 
-// natsBinary builds integration/nats, once.
+// natsBinary returns the path of the integration/nats binary, and builds it on first use.
 func (b *bench) natsBinary() (string, error) {
 	if b.nats != "" {
 		return b.nats, nil
@@ -55,9 +55,9 @@ func (b *bench) natsBinary() (string, error) {
 	return path, nil
 }
 
-// askNats runs one client command against a server, decodes its answer, and returns what CPU the
-// two of them took.
-func (b *bench) askNats(
+// callNATS runs one command of the NATS client and decodes its output. It returns the CPU time that
+// the server and the client used.
+func (b *bench) callNATS(
 	ctx context.Context, t *target, into any, command string, args ...string,
 ) (usage, error) {
 	before, err := harness.CPU(t.Pid())
@@ -70,14 +70,14 @@ func (b *bench) askNats(
 	}
 	args = append([]string{command, t.addr, "-window", strconv.Itoa(window)}, args...)
 	cmd := exec.CommandContext(ctx, b.nats, args...)
-	var said bytes.Buffer
-	cmd.Stderr = &said
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return usage{}, fmt.Errorf("nats %s: %w\n%s", command, err, &said)
+		return usage{}, fmt.Errorf("nats %s: %w\n%s", command, err, &stderr)
 	}
 	if err := json.Unmarshal(out, into); err != nil {
-		return usage{}, fmt.Errorf("answer of nats %s: %w", command, err)
+		return usage{}, fmt.Errorf("decode the output of nats %s: %w", command, err)
 	}
 	after, err := harness.CPU(t.Pid())
 	return usage{
@@ -89,39 +89,40 @@ func (b *bench) askNats(
 // natsProduce publishes to NATS at full speed for as long as measureProduce does.
 func (b *bench) natsProduce(ctx context.Context, t *target, c produceCase) (sample, error) {
 	var a natsAccepted
-	u, err := b.askNats(ctx, t, &a, "accept", "-size", strconv.Itoa(c.size),
+	u, err := b.callNATS(ctx, t, &a, "accept", "-size", strconv.Itoa(c.size),
 		"-plain="+strconv.FormatBool(c.headers == nil),
 		"-seconds", fmt.Sprint((b.warmUp() + b.length()).Seconds()))
 	if err == nil { // An empty fill deletes the messages, outside the measurement.
-		_, err = b.askNats(ctx, t, &natsAccepted{}, "fill", "-records", "0")
+		_, err = b.callNATS(ctx, t, &natsAccepted{}, "fill", "-records", "0")
 	}
 	return sample{records: float64(a.Records), elapsed: a.Elapsed, used: u}, err
 }
 
-// natsConsume fills a stream, with less than the others get for it takes longer, and reads it
-// twice as they do.
+// natsConsume fills a stream, reads it twice and measures the second read. It uses fewer records
+// than runConsume gives other servers, because NATS is slower.
 func (b *bench) natsConsume(ctx context.Context, t *target, size int) (sample, error) {
 	const perSecond = 100_000
 	var a natsAccepted
 	records := strconv.Itoa(int(perSecond * b.seconds))
-	u, err := b.askNats(ctx, t, &a, "fill", "-plain", "-records", records, "-size", strconv.Itoa(size))
+	u, err := b.callNATS(ctx, t, &a, "fill", "-plain", "-records", records, "-size",
+		strconv.Itoa(size))
 	flushDisk()
 	for pass := 0; pass < 2 && err == nil; pass++ {
-		u, err = b.askNats(ctx, t, &a, "consume", "-records", records)
+		u, err = b.callNATS(ctx, t, &a, "consume", "-records", records)
 	}
 	return sample{records: float64(a.Records), elapsed: a.Elapsed, used: u}, err
 }
 
-// natsLateness measures a load on NATS.
-func (b *bench) natsLateness(ctx context.Context, t *target, l dueLoad) (lates, error) {
+// natsLateness measures the lateness of a load on NATS.
+func (b *bench) natsLateness(ctx context.Context, t *target, l dueLoad) (latencyStats, error) {
 	var d natsDelivered
-	u, err := b.askNats(ctx, t, &d, "deliver",
+	u, err := b.callNATS(ctx, t, &d, "deliver",
 		"-records", strconv.Itoa(l.records), "-rate", strconv.Itoa(l.rate), "-lead", l.lead.String())
 	if err == nil && d.Overran > 0 {
 		err = overrun{d.Overran}
 	}
-	return lates{
-		records: d.Records, least: d.Min, p50: d.P50, p99: d.P99, most: d.Max,
+	return latencyStats{
+		records: d.Records, min: d.Min, p50: d.P50, p99: d.P99, max: d.Max,
 		took: d.Took, used: u,
 	}, err
 }

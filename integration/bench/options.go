@@ -72,7 +72,7 @@ func (o *options) parse(args []string) error {
 	o.register(f)
 	_ = f.Parse(args) // Parse exits on an error.
 	if o.against != "" {
-		o.runs = cmp.Or(o.runs, 2*contendersMax) // one full cycle of runOrder
+		o.runs = cmp.Or(o.runs, 2*comparedRuns) // one full cycle of runOrder
 	}
 	o.runs = cmp.Or(o.runs, 5)
 	if o.quick || o.profile != "" {
@@ -102,10 +102,10 @@ func (o *options) parse(args []string) error {
 	return nil
 }
 
-// intList is a flag of numbers above 0, separated by commas.
+// intList is a flag.Value for comma-separated positive integers.
 type intList []int
 
-// String returns the numbers as Set takes them.
+// String implements flag.Value.
 func (l *intList) String() string {
 	cells := make([]string, len(*l))
 	for i, n := range *l {
@@ -114,13 +114,13 @@ func (l *intList) String() string {
 	return strings.Join(cells, ",")
 }
 
-// Set replaces the numbers.
+// Set implements flag.Value. It replaces the list.
 func (l *intList) Set(text string) error {
 	*l = nil
 	for cell := range strings.SplitSeq(text, ",") {
 		n, err := strconv.Atoi(cell)
 		if err != nil || n < 1 {
-			return fmt.Errorf("%q is not a number above 0", cell)
+			return fmt.Errorf("%q is not a positive integer", cell)
 		}
 		*l = append(*l, n)
 	}

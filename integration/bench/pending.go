@@ -17,8 +17,8 @@ type pendingCase struct {
 }
 
 // spec describes n such records. Their IDs are numbered from last+1.
-func (c pendingCase) spec(n, last int) filling {
-	f := filling{records: n, size: scheduleBytes, headers: dueAhead()}
+func (c pendingCase) spec(n, last int) fillSpec {
+	f := fillSpec{records: n, size: scheduleBytes, headers: dueAhead()}
 	if c.ids {
 		f.headers = scheduleIDs(last)
 	}
@@ -43,13 +43,13 @@ func (b *bench) runPendingPeak(ctx context.Context, t *target, records int) erro
 // runPending measures the memory and disk usage of an idle server with many pending records, and
 // its recovery from SIGKILL.
 func (b *bench) runPending(ctx context.Context, t *target, c pendingCase) error {
-	begun := time.Now()
+	began := time.Now()
 	topic, err := b.fillPending(ctx, t, c)
 	if err != nil {
 		return err
 	}
-	b.recordTime("accepted and indexed in", time.Since(begun))
-	idleErr := b.idle(ctx, t)
+	b.recordTime("accepted and indexed in", time.Since(began))
+	idleErr := b.awaitIdle(ctx, t)
 	disk, err := t.diskBytes()
 	b.recordSize("disk usage", disk)
 	if err = errors.Join(idleErr, err, b.recordMemory(t, "")); err != nil {
@@ -69,35 +69,35 @@ func (b *bench) runPending(ctx context.Context, t *target, c pendingCase) error 
 		return err
 	}
 	// A clean shutdown flushes the rest of the index.
-	err = errors.Join(b.idle(ctx, t), b.recordMemory(t, " after SIGKILL"), t.Stop())
-	index, indexErr := folderBytes(filepath.Join(t.dir, "index"))
+	err = errors.Join(b.awaitIdle(ctx, t), b.recordMemory(t, " after SIGKILL"), t.Stop())
+	index, indexErr := dirBytes(filepath.Join(t.dir, "index"))
 	b.record(metricIndexEntry, float64(index)/float64(total), unitBytes)
 	return errors.Join(err, indexErr)
 }
 
-// idle waits until a server uses little CPU, for an index goes on merging for a while, and then
-// until it has settled: it gives memory back after some seconds of rest.
-func (b *bench) idle(ctx context.Context, t *target) error {
-	const triesMax, little = 120, 50 * time.Millisecond
+// awaitIdle waits until a server uses little CPU, because index compactions continue after a load.
+// It then waits for settleTime, because the server releases memory only after some idle seconds.
+func (b *bench) awaitIdle(ctx context.Context, t *target) error {
+	const triesMax, idleCPUMax = 120, 50 * time.Millisecond
 	for range triesMax {
-		cpu, err := busiest(t, func() error { return wait(ctx, time.Second) })
+		cpu, err := busiestCPU(t, func() error { return wait(ctx, time.Second) })
 		if err != nil {
 			return err
 		}
-		if cpu < little {
+		if cpu < idleCPUMax {
 			break
 		}
 	}
-	return wait(ctx, b.settle())
+	return wait(ctx, b.settleTime())
 }
 
-// awaitPending waits until the server counts every record as pending: it answers a producer once
-// a record is durable and orders it by due time behind that. One that takes too long is behind.
+// awaitPending waits until the server reports exactly the given number of pending records. The
+// server acknowledges a record once it is durable, and indexes it by due time afterwards.
 func (b *bench) awaitPending(ctx context.Context, t *target, records int) error {
 	const pendingMax, perRecord = 30 * time.Second, 5 * time.Microsecond
-	const askEvery = 50 * time.Millisecond
-	most := pendingMax + time.Duration(records)*perRecord
-	for deadline := time.Now().Add(most); ; {
+	const pollEvery = 50 * time.Millisecond
+	timeout := pendingMax + time.Duration(records)*perRecord
+	for deadline := time.Now().Add(timeout); ; {
 		pending, err := t.pending()
 		if err != nil {
 			return err
@@ -106,15 +106,15 @@ func (b *bench) awaitPending(ctx context.Context, t *target, records int) error 
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("%.0f records are pending after %s, want %d", pending, most, records)
+			return fmt.Errorf("%.0f records are pending after %s, want %d", pending, timeout, records)
 		}
-		if err := wait(ctx, askEvery); err != nil {
+		if err := wait(ctx, pollEvery); err != nil {
 			return err
 		}
 	}
 }
 
-// pending is how many records wait for their time. Each broker counts those that it leads.
+// pending returns the number of pending records. Each broker reports the partitions that it leads.
 func (t *target) pending() (float64, error) {
 	sum := 0.0
 	for _, n := range t.nodes() {

@@ -17,13 +17,13 @@ const (
 	plotRight                  = plotLeft + (plotPowerMax-plotPowerMin)*plotPower
 )
 
-// plotX is where a lead lies on the axis; what is beyond it lies at its end.
+// plotX returns the x coordinate of an advantage, clamped to the axis.
 func plotX(lead float64) int {
 	power := min(max(math.Log2(lead), plotPowerMin), plotPowerMax)
 	return plotLeft + int((power-plotPowerMin)*plotPower)
 }
 
-// drawing is an SVG picture.
+// drawing builds an SVG image.
 type drawing struct{ bytes.Buffer }
 
 func (d *drawing) text(x, y int, anchor, text string) {
@@ -31,26 +31,26 @@ func (d *drawing) text(x, y int, anchor, text string) {
 		html.EscapeString(text))
 }
 
-func (d *drawing) box(x, y, width, height int, colour string) {
+func (d *drawing) box(x, y, width, height int, color string) {
 	fmt.Fprintf(d, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"/>`+"\n", x, y, width, height,
-		colour)
+		color)
 }
 
-// mark is filled for a racer that syncs.
-func (d *drawing) mark(x, y int, who server) {
-	colour, fill := "#0060b0", "none"
-	if who.kind == kindNATS {
-		colour = "#d07000"
+// mark draws a server's circle, which is filled if the server syncs.
+func (d *drawing) mark(x, y int, peer server) {
+	color, fill := "#0060b0", "none"
+	if peer.kind == kindNATS {
+		color = "#d07000"
 	}
-	if who.syncs {
-		fill = colour
+	if peer.syncs {
+		fill = color
 	}
 	fmt.Fprintf(d, `<circle cx="%d" cy="%d" r="4" stroke="%s" stroke-width="2" fill="%s"/>`+"\n",
-		x, y, colour, fill)
+		x, y, color, fill)
 }
 
-// plot draws this server's lead over each peer in every figure. The axis is logarithmic, so that
-// half as good is as far from the middle as twice as good.
+// plot draws the advantage of chronos over Kafka and NATS in every metric. The axis is logarithmic,
+// so half as good and twice as good are equally far from 1.
 func (rs *report) plot() []byte {
 	const margin, legendStep = 30, 210
 	var d drawing
@@ -81,17 +81,17 @@ func (rs *report) plot() []byte {
 	peers := slices.DeleteFunc(slices.Clone(servers), func(s server) bool {
 		return s.kind != kindKafka && s.kind != kindNATS
 	})
-	for i, who := range peers {
-		d.mark(margin+i*legendStep, plotLine, who)
-		d.text(margin+i*legendStep+10, plotLine, "start", who.label())
+	for i, peer := range peers {
+		d.mark(margin+i*legendStep, plotLine, peer)
+		d.text(margin+i*legendStep+10, plotLine, "start", peer.label())
 	}
 	for i, r := range rs.all {
 		y := plotTop + i*plotLine + plotLine/2
 		d.box(plotLeft, y, plotRight-plotLeft, 1, "#eee")
 		d.text(plotLeft-10, y, "end", strings.TrimPrefix(r.name(), suitePeers))
-		for _, who := range peers {
-			if lead, ok := r.lead(who.name); ok {
-				d.mark(plotX(lead), y, who)
+		for _, peer := range peers {
+			if lead, ok := r.advantage(peer.name); ok {
+				d.mark(plotX(lead), y, peer)
 			}
 		}
 	}

@@ -30,7 +30,7 @@ func (c produceCase) withHeaders(label string, headers func() func() headerList)
 }
 
 func (c produceCase) String() string {
-	s := bytesOf(c.size) + ", "
+	s := formatBytes(c.size) + ", "
 	if c.codec != plain {
 		s += c.codec.name + ", "
 	}
@@ -52,7 +52,9 @@ type codec struct {
 var (
 	plain       = codec{"plain", kgo.NoCompression(), kgo.CodecNone}
 	benchCodecs = []codec{
-		plain, {"lz4", kgo.Lz4Compression(), kgo.CodecLz4}, {"zstd", kgo.ZstdCompression(), kgo.CodecZstd},
+		plain, {
+			"lz4", kgo.Lz4Compression(), kgo.CodecLz4,
+		}, {"zstd", kgo.ZstdCompression(), kgo.CodecZstd},
 	}
 )
 
@@ -71,7 +73,7 @@ func (b *bench) runProduce(ctx context.Context, t *target, c produceCase) error 
 	if err != nil {
 		return err
 	}
-	return errors.Join(b.measureProduce(ctx, t, topic, c), t.dropTopic(ctx, topic))
+	return errors.Join(b.measureProduce(ctx, t, topic, c), t.deleteTopic(ctx, topic))
 }
 
 // measureProduce measures from the first record to the last acknowledgement. A fixed window would
@@ -83,33 +85,34 @@ func (b *bench) measureProduce(ctx context.Context, t *target, topic string, c p
 		return err
 	}
 	defer p.cl.Close()
-	begun := time.Now()
+	began := time.Now()
 	before, err := t.usage()
 	err = errors.Join(err, wait(ctx, b.warmUp()+b.length()), p.finish(ctx))
-	s := sample{records: p.count(), elapsed: time.Since(begun)}
+	s := sample{records: p.count(), elapsed: time.Since(began)}
 	after, afterErr := t.usage()
 	s.used = after.minus(before)
 	b.recordThroughput(s)
 	return errors.Join(err, afterErr)
 }
 
-// startProducing makes a client and lets it produce. The caller finishes it and closes the client.
+// startProducing starts a producer with a new client. The caller calls finish and closes the
+// client.
 func (b *bench) startProducing(
 	ctx context.Context, t *target, topic string, c produceCase,
-) (*producing, error) {
+) (*producer, error) {
 	cl, err := t.client(kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(c.codec.kgo),
-		// Every partition gets as much as every other.
+		// Spread the records evenly over the partitions.
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	if err != nil {
 		return nil, err
 	}
-	p := &producing{cl: cl, values: b.contents(c.size)}
+	p := &producer{cl: cl, values: b.contents(c.size)}
 	if c.headers != nil {
 		p.headers = c.headers()
 	}
-	// A partition's first record opens its files, which a run of seconds must not count a thousand
-	// times.
-	first := &producing{cl: cl, values: p.values, headers: p.headers, limit: c.partitions}
+	// Write to each partition before the measurement. The first record opens the partition's files,
+	// which would dominate a short run with many partitions.
+	first := &producer{cl: cl, values: p.values, headers: p.headers, limit: c.partitions}
 	first.run(ctx)
 	if err := first.finish(ctx); err != nil {
 		cl.Close()

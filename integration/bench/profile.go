@@ -34,7 +34,7 @@ func (b *bench) runProfiled(ctx context.Context, r row, t *target) error {
 	return b.printProfile(ctx)
 }
 
-// printProfile prints where the time went: by program, and by function.
+// printProfile prints the CPU profile by binary and by function.
 func (b *bench) printProfile(ctx context.Context) error {
 	for _, by := range []string{"dso", "symbol"} {
 		out, err := exec.CommandContext(ctx, "perf", "report", "--input", b.profile, "--stdio", "--quiet",
@@ -44,9 +44,9 @@ func (b *bench) printProfile(ctx context.Context) error {
 		}
 		fmt.Fprintln(b.out)
 		for line := range strings.Lines(strings.TrimRight(string(out), "\n")) {
-			fmt.Fprintln(b.out, strings.TrimRight(line, " -\n")) // without its empty columns
+			fmt.Fprintln(b.out, strings.TrimRight(line, " -\n")) // Trim empty columns.
 		}
 	}
-	fmt.Fprintf(b.out, "\nWho calls whom: perf report --input %s\n", b.profile)
+	fmt.Fprintf(b.out, "\nFor the call graph, run: perf report --input %s\n", b.profile)
 	return nil
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// The group that the rebalance section is about.
+// Parameters of the rebalance workload.
 const (
 	rebalanceMembers    = 500
 	rebalancePartitions = 1000
-	// rebalanceHeartbeat is how soon members notice that the group rebalances, which a cooperative one
-	// does twice for one new member.
+	// rebalanceHeartbeat is the heartbeat interval, which bounds how soon members notice a rebalance.
+	// A cooperative group rebalances twice for one new member.
 	rebalanceHeartbeat = 500 * time.Millisecond
-	rebalanceMax       = 2 * time.Minute // until all members have joined
+	rebalanceMax       = 2 * time.Minute // timeout for all members to join
 )
 
-// rebalanceSection measures how long a new member of a large group waits for its partitions.
+// runRebalance measures how long a new member of a large group waits for its partitions.
 func (b *bench) runRebalance(ctx context.Context, t *target) error {
 	topic, err := t.newTopic(ctx, topicSpec{partitions: rebalancePartitions})
 	if err != nil {
@@ -36,17 +36,17 @@ func (b *bench) runRebalance(ctx context.Context, t *target) error {
 	return err
 }
 
-// largeGroup is a group of many clients.
+// largeGroup is a consumer group with one client per member.
 type largeGroup struct {
 	server  *target
 	topic   string
 	clients []*kgo.Client
 	polling sync.WaitGroup
-	owned   atomic.Int64  // partitions of all members together
-	changed chan struct{} // gets one after a change of owned
+	owned   atomic.Int64  // partitions assigned, summed over all members
+	changed chan struct{} // signaled when owned changes
 }
 
-// measure lets all members join, and then one more, which it waits for.
+// measure forms the group, adds one more member, and times the resulting rebalance.
 func (g *largeGroup) measure(ctx context.Context) (sample, error) {
 	for range rebalanceMembers {
 		if err := g.join(ctx, new(atomic.Int64)); err != nil {
@@ -56,7 +56,7 @@ func (g *largeGroup) measure(ctx context.Context) (sample, error) {
 	if err := g.await(ctx, func() bool { return g.owned.Load() == rebalancePartitions }); err != nil {
 		return sample{}, err
 	}
-	// The last to join may still cause a rebalance.
+	// The last member to join may still trigger a rebalance.
 	if err := wait(ctx, 10*rebalanceHeartbeat); err != nil {
 		return sample{}, err
 	}
@@ -64,7 +64,7 @@ func (g *largeGroup) measure(ctx context.Context) (sample, error) {
 	if err != nil {
 		return sample{}, err
 	}
-	begun, last := time.Now(), new(atomic.Int64)
+	began, last := time.Now(), new(atomic.Int64)
 	if err := g.join(ctx, last); err != nil {
 		return sample{}, err
 	}
@@ -72,12 +72,12 @@ func (g *largeGroup) measure(ctx context.Context) (sample, error) {
 	if err != nil {
 		return sample{}, err
 	}
-	took := time.Since(begun)
+	took := time.Since(began)
 	after, err := g.server.usage()
 	return sample{elapsed: took, used: after.minus(before)}, err
 }
 
-// join adds a member, which counts its own partitions.
+// join adds a member, which keeps the count of its assigned partitions in own.
 func (g *largeGroup) join(ctx context.Context, own *atomic.Int64) error {
 	change := func(by int) func(context.Context, *kgo.Client, map[string][]int32) {
 		return func(_ context.Context, _ *kgo.Client, parts map[string][]int32) {
@@ -106,9 +106,9 @@ func (g *largeGroup) join(ctx context.Context, own *atomic.Int64) error {
 	return nil
 }
 
-// await waits until the members own what they should.
-func (g *largeGroup) await(ctx context.Context, enough func() bool) error {
-	for !enough() {
+// await waits until done returns true. It checks after every change of assignment.
+func (g *largeGroup) await(ctx context.Context, done func() bool) error {
+	for !done() {
 		select {
 		case <-g.changed:
 		case <-ctx.Done():
@@ -118,7 +118,7 @@ func (g *largeGroup) await(ctx context.Context, enough func() bool) error {
 	return nil
 }
 
-// close ends all clients at once: one by one, each would let the others rebalance.
+// close closes all clients concurrently. Closing them one by one would cause a rebalance each time.
 func (g *largeGroup) close() {
 	var closing sync.WaitGroup
 	for _, cl := range g.clients {

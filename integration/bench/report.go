@@ -7,10 +7,10 @@ import (
 	"slices"
 )
 
-// series are the values of all turns, by racer or gauge.
+// series maps the name of a server or gauge to its values in all runs.
 type series map[string][]float64
 
-// median is 0 of what was not measured.
+// median returns the median for a name, or 0 if the name has no values.
 func (s series) median(of string) float64 {
 	if len(s[of]) == 0 {
 		return 0
@@ -22,14 +22,14 @@ func (s series) median(of string) float64 {
 type result struct {
 	row, metric string
 	unit        unit
-	turns       series // by server
+	values      series // by server
 	goals       []goal // all goals of the row
 	gauges      series // the row's gauges, by name
 }
 
 func (r *result) name() string { return r.row + ": " + r.metric }
 
-// better says how many times as good one value is as another.
+// better returns how many times as good one value is as another.
 func (r *result) better(one, other float64) float64 {
 	switch {
 	case one == other:
@@ -40,16 +40,17 @@ func (r *result) better(one, other float64) float64 {
 	return other / one
 }
 
-// lead says how many times as good this server is as a racer, by their medians. There is none
-// without both. CPU time too little to count makes a racer the winner, and never this server.
-func (r *result) lead(who string) (float64, bool) {
-	ours, theirs := r.turns.median(chronosName), r.turns.median(who)
-	return r.better(ours, theirs), who != chronosName && ours > 0 && len(r.turns[who]) > 0
+// advantage returns how many times as good the median of chronos is as that of another server. It
+// returns false if either is missing, or if the median of chronos is 0, so that a CPU time below
+// the clock's resolution never counts in favor of chronos.
+func (r *result) advantage(server string) (float64, bool) {
+	ours, theirs := r.values.median(chronosName), r.values.median(server)
+	return r.better(ours, theirs), server != chronosName && ours > 0 && len(r.values[server]) > 0
 }
 
-// cell is a racer's median, how far its turns were from that, and this server's lead.
-func (r *result) cell(who string) string {
-	values, middle := r.turns[who], r.turns.median(who)
+// cell formats a server's median, the range of its runs, and the advantage of chronos.
+func (r *result) cell(server string) string {
+	values, middle := r.values[server], r.values.median(server)
 	if len(values) == 0 {
 		return ""
 	}
@@ -58,14 +59,14 @@ func (r *result) cell(who string) string {
 		text += fmt.Sprintf(" (-%.0f +%.0f %%)", 100*(1-slices.Min(values)/middle),
 			100*(slices.Max(values)/middle-1))
 	}
-	if lead, ok := r.lead(who); ok {
-		text += " " + factorOf(lead)
+	if lead, ok := r.advantage(server); ok {
+		text += " " + formatFactor(lead)
 	}
 	return text
 }
 
-// factorOf shows three digits of a ratio at most.
-func factorOf(v float64) string {
+// formatFactor formats a ratio with about three significant digits.
+func formatFactor(v float64) string {
 	return fmt.Sprintf("x%.*f", 2-int(math.Log10(min(max(v, 1), 100))), v)
 }
 
@@ -95,8 +96,8 @@ func (rs *report) discard(row row, reason string) {
 	rs.discarded = append(rs.discarded, row.name+": "+reason)
 }
 
-// add takes the figures of one turn.
-func (rs *report) add(row row, who string, metrics []metric) {
+// add stores the metrics of one run. It keeps gauges only for the binary under test.
+func (rs *report) add(row row, server string, metrics []metric) {
 	if rs.gauges == nil {
 		rs.gauges = map[string]series{}
 	}
@@ -106,7 +107,7 @@ func (rs *report) add(row row, who string, metrics []metric) {
 	gauges := rs.gauges[row.name]
 	for _, m := range metrics {
 		if m.unit == unitGauge {
-			if who == chronosName {
+			if server == chronosName {
 				gauges[m.name] = append(gauges[m.name], m.value)
 			}
 			continue
@@ -116,14 +117,16 @@ func (rs *report) add(row row, who string, metrics []metric) {
 			r = &result{row.name, m.name, m.unit, series{}, row.goals, gauges}
 			rs.all = append(rs.all, r)
 		}
-		r.turns[who] = append(r.turns[who], m.value)
+		r.values[server] = append(r.values[server], m.value)
 	}
 }
 
 // printReport prints the tables that are not empty, and writes the plot if -plot is set.
 func (b *bench) printReport() error {
 	rs := &b.report
-	for _, t := range []*table{rs.goalTable(), rs.boundTable(), rs.metricTable(), rs.verdictTable()} {
+	for _, t := range []*table{
+		rs.goalTable(), rs.bottleneckTable(), rs.metricTable(), rs.verdictTable(),
+	} {
 		if len(t.rows) > 1 {
 			b.print(t)
 		}
@@ -146,7 +149,7 @@ func (rs *report) metricTable() *table {
 	t.note("Each cell has the median, the lowest and highest run relative to it, and how many times " +
 		"as good chronos is; below x1 it is behind. Server CPU is per record, or a share of one core.")
 	for _, s := range servers {
-		if !slices.ContainsFunc(rs.all, func(r *result) bool { return len(r.turns[s.name]) > 0 }) {
+		if !slices.ContainsFunc(rs.all, func(r *result) bool { return len(r.values[s.name]) > 0 }) {
 			continue
 		}
 		t.rows[0] = append(t.rows[0], s.label())
@@ -178,22 +181,22 @@ func (rs *report) goalTable() *table {
 	return t
 }
 
-func (rs *report) boundTable() *table {
+func (rs *report) bottleneckTable() *table {
 	cores := []string{gaugeServer, gaugeClient, gaugeIdle}
-	disk := []string{gaugeWritten, gaugeDisk, gaugeDiskAgain, gaugeSyncs}
+	disk := []string{gaugeWritten, gaugeDisk, gaugeDiskOverwrite, gaugeSyncs}
 	t := newTable("What bounded chronos", slices.Concat([]string{"row", "bound"}, cores, disk)...)
 	for _, r := range rs.all {
 		if r.metric != metricRate && r.metric != metricP50 || len(r.gauges) == 0 {
 			continue
 		}
-		cells := []string{r.row, r.bound()}
+		cells := []string{r.row, r.bottleneck()}
 		for _, gauge := range cores {
 			cells = append(cells, fmt.Sprintf("%.2f", r.gauges.median(gauge)))
 		}
 		for _, gauge := range disk {
 			cell := ""
 			if len(r.gauges[gauge]) > 0 {
-				cell = count(r.gauges.median(gauge))
+				cell = formatCount(r.gauges.median(gauge))
 			}
 			cells = append(cells, cell)
 		}

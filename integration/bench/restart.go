@@ -9,26 +9,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Facts of what is asked of a restarted server.
+// Parameters for probing a restarted server.
 const (
-	overdueAfter = 100 * time.Millisecond // due that long after it was produced; the server is down
+	overdueAfter = 100 * time.Millisecond // delay of the record that is due during downtime
 	probeLead    = 50 * time.Millisecond
-	onTime       = 10 * time.Millisecond // that late at most is on time
-	probeMax     = 5 * time.Minute       // until one is on time
+	onTime       = 10 * time.Millisecond // the highest lateness that counts as on time
+	probeMax     = 5 * time.Minute       // timeout for a probe to arrive on time
 )
 
-// The values of the records that are not only pending.
+// overdueValue identifies the record that becomes due while the server is down.
 const overdueValue = "overdue"
 
-// again is what a restarted server did, each from the start of its process.
-type again struct {
+// recovery holds the times from the start of the process to each stage of probe.
+type recovery struct {
 	served, overdue, onTime time.Duration
-	lateness                time.Duration // of the record that was on time
+	lateness                time.Duration // of the most recent probe record
 }
 
 // crashChronos writes the tail to the topic, kills the server and measures its recovery. One record
 // becomes due while the server is down.
-func (b *bench) crashChronos(ctx context.Context, t *target, topic string, tail filling) error {
+func (b *bench) crashChronos(ctx context.Context, t *target, topic string, tail fillSpec) error {
 	ordinary, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
 	if err != nil {
 		return err
@@ -43,13 +43,13 @@ func (b *bench) crashChronos(ctx context.Context, t *target, topic string, tail 
 	if err := wait(ctx, overdueAfter); err != nil {
 		return err
 	}
-	begun := time.Now()
+	began := time.Now()
 	if err := t.start(); err != nil {
 		return err
 	}
-	b.recordTime("ready after SIGKILL", time.Since(begun))
-	var a again
-	err = a.ask(ctx, t, topic, ordinary, begun)
+	b.recordTime("ready after SIGKILL", time.Since(began))
+	var a recovery
+	err = a.probe(ctx, t, topic, ordinary, began)
 	b.recordTime(metricRecovery, a.served)
 	b.recordTime("overdue record after SIGKILL", a.overdue)
 	b.recordTime("on time after SIGKILL", a.onTime)
@@ -59,17 +59,17 @@ func (b *bench) crashChronos(ctx context.Context, t *target, topic string, tail 
 // crashNATS kills NATS and measures the time until it delivers a new scheduled message.
 func (b *bench) crashNATS(ctx context.Context, t *target) error {
 	t.Kill()
-	begun := time.Now()
+	began := time.Now()
 	if err := t.start(); err != nil {
 		return err
 	}
-	b.recordTime("ready after SIGKILL", time.Since(begun))
-	_, err := b.askNats(ctx, t, &natsDelivered{}, "probe", "-lead", probeLead.String())
-	b.recordTime(metricRecovery, time.Since(begun))
+	b.recordTime("ready after SIGKILL", time.Since(began))
+	_, err := b.callNATS(ctx, t, &natsDelivered{}, "probe", "-lead", probeLead.String())
+	b.recordTime(metricRecovery, time.Since(began))
 	return err
 }
 
-// produceDue produces one record that is due after some time.
+// produceDue produces one record that is due after the given delay.
 func produceDue(ctx context.Context, t *target, topic, value string, after time.Duration) error {
 	cl, err := t.client(kgo.DefaultProduceTopic(topic))
 	if err != nil {
@@ -81,10 +81,10 @@ func produceDue(ctx context.Context, t *target, topic, value string, after time.
 	}).FirstErr()
 }
 
-// ask makes the server serve: an ordinary record there and back, then the delivery of the overdue
-// record, then records that are due soon until one comes on time.
-func (a *again) ask(
-	ctx context.Context, t *target, topic, ordinary string, begun time.Time,
+// probe times three stages of recovery: an unscheduled record is produced and consumed, the overdue
+// record is delivered, and a newly scheduled record is delivered on time.
+func (a *recovery) probe(
+	ctx context.Context, t *target, topic, ordinary string, began time.Time,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, probeMax)
 	defer cancel()
@@ -107,7 +107,7 @@ func (a *again) ask(
 		for it := fetches.RecordIter(); !it.Done(); {
 			r := it.Next()
 			if r.Topic == ordinary {
-				a.served = at.Sub(begun)
+				a.served = at.Sub(began)
 				continue
 			}
 			late, err := lateness(r, at)
@@ -115,9 +115,9 @@ func (a *again) ask(
 				return err
 			}
 			if string(r.Value) == overdueValue {
-				a.overdue = at.Sub(begun)
+				a.overdue = at.Sub(began)
 			} else if a.lateness = late; late <= onTime {
-				a.onTime = at.Sub(begun)
+				a.onTime = at.Sub(began)
 			}
 		}
 		if a.served == 0 || a.overdue == 0 {

@@ -74,7 +74,7 @@ func (b *bench) produceRow(c produceCase, with []string, goals ...goal) row {
 
 func (b *bench) consumeRow(size int, with []string, goals ...goal) row {
 	run := bind(b.runConsume, size)
-	return row{name: "consume " + bytesOf(size), run: run, with: with, goals: goals}
+	return row{name: "consume " + formatBytes(size), run: run, with: with, goals: goals}
 }
 
 func (b *bench) peerLogRows() []row {
@@ -112,7 +112,7 @@ func (b *bench) peerLogRows() []row {
 			},
 		},
 		{
-			name: "produce to consume at 5000/s", run: bind(b.steadyRun, 5000),
+			name: "produce to consume at 5000/s", run: bind(b.runSteady, 5000),
 			// NATS cannot sustain this rate when it syncs every message.
 			with:  []string{periodicName, kafkaName, kafkaSyncName, natsName},
 			goals: []goal{beatsKafka(metricP50, 10)},
@@ -144,11 +144,11 @@ func (b *bench) peerScheduleRows() []row {
 			goals: []goal{absolute(metricP50, 0.001), absolute(metricP99, 0.005)},
 		},
 		{
-			name: "burst of " + count(burst), with: nats, fresh: true,
+			name: "burst of " + formatCount(burst), with: nats, fresh: true,
 			run: bind(b.runLateness, dueLoad{records: burst}),
 		},
 		{
-			name: count(float64(pending)) + " pending", with: nats, fresh: true,
+			name: formatCount(float64(pending)) + " pending", with: nats, fresh: true,
 			run: bind(b.runPendingPeak, pending),
 		},
 	}
@@ -196,7 +196,7 @@ func (b *bench) produceRows() (rows []row) {
 func (b *bench) resourceRows() []row {
 	loaded := func(size int) row {
 		return row{
-			name: fmt.Sprintf("memory with %d producers of %s", loadedClients, bytesOf(size)),
+			name: fmt.Sprintf("memory with %d producers of %s", loadedClients, formatBytes(size)),
 			run:  bind(b.runManyProducers, size), fresh: true, once: true,
 			goals: []goal{absolute(metricPeak, 400e6)},
 		}
@@ -227,7 +227,7 @@ func (b *bench) groupRows() []row {
 	return []row{
 		{name: "transactions", run: b.runTransactions, goals: []goal{absolute(metricRate, 1000)}},
 		{
-			name: fmt.Sprintf("%d groups, %s offset commits", groupCount, count(float64(b.commits()))),
+			name: fmt.Sprintf("%d groups, %s offset commits", groupCount, formatCount(float64(b.commits()))),
 			run:  b.runGroups, fresh: true, once: true, extraTime: groupSession,
 			goals: []goal{
 				absolute(metricHeartbeatCPU, 0.1), absolute(metricResident, 300e6),
@@ -244,7 +244,8 @@ func (b *bench) groupRows() []row {
 			goals: []goal{inEveryRun(metricMax, 0.05)},
 		},
 		{
-			name: count(float64(locked*lockedEach)) + " locked records", run: bind(b.runLocked, locked),
+			name:  formatCount(float64(locked*locksPerPartition)) + " locked records",
+			run:   bind(b.runLocked, locked),
 			args:  []string{"--group-share-max-record-lock-duration", lockedFor.String()},
 			fresh: true, once: true, goals: []goal{absolute(metricResident, 200e6)},
 		},
@@ -253,7 +254,7 @@ func (b *bench) groupRows() []row {
 
 func (b *bench) scheduleRows() []row {
 	rows := []row{{
-		name: "burst of " + count(float64(b.schedules.burst)) + " beside traffic",
+		name: "burst of " + formatCount(float64(b.schedules.burst)) + " beside traffic",
 		run:  b.runBurst, fresh: true, goals: []goal{
 			absolute(metricRate, 300_000), absolute(metricAckP99, 0.05), absolute(metricReceiveP99, 0.05),
 		},
@@ -292,11 +293,11 @@ func (b *bench) pendingRow(records int, ids bool) row {
 	}
 	kind, entryBytes := "plain", 24.0
 	if ids {
-		kind, entryBytes = "with IDs", 40+pendingNameBytes
+		kind, entryBytes = "with IDs", 40+idBytes
 	} else if records <= 1e6 { // NATS keeps all schedules in memory.
 		r.with = []string{natsName}
 	}
-	r.name = fmt.Sprintf("pending %s, %s", kind, count(float64(records)))
+	r.name = fmt.Sprintf("pending %s, %s", kind, formatCount(float64(records)))
 	r.goals = []goal{absolute(metricIndexEntry, entryBytes), absolute(metricRecovery, 5)}
 	if limit, ok := map[int]float64{1e6: 100e6, 10e6: 250e6, 100e6: 512e6}[records]; ok {
 		r.goals = append(r.goals, absolute(metricResident, limit))
@@ -308,7 +309,7 @@ func (b *bench) clusterLoadRows() []row {
 	s, single := b.cluster, []string{singleName}
 	ahead := relative(metricRate, 1, kafkaName)
 	near := []goal{relative(metricP50, 1.5, singleName), relative(metricP99, 2, singleName)}
-	steady, name := bind(b.steadyRun, trafficRate), fmt.Sprintf("%d records/s on ", trafficRate)
+	steady, name := bind(b.runSteady, trafficRate), fmt.Sprintf("%d records/s on ", trafficRate)
 	return []row{
 		b.produceRow(plainCase(1024, clusterPartitions), withKafka, ahead,
 			relative(metricRate, 2, kafkaSyncName)),
@@ -336,31 +337,32 @@ func (b *bench) clusterLoadRows() []row {
 
 func (b *bench) clusterFaultRows() []row {
 	s := b.cluster
-	failover := func(name string, f death, seconds float64) row {
+	failover := func(name string, f brokerFault, seconds float64) row {
 		return row{
-			name: name + ", " + partitionCount(s.partitions), run: bind(b.deathRun, f), fresh: true,
+			name: name + ", " + partitionCount(s.partitions), run: bind(b.runFailover, f), fresh: true,
 			goals: []goal{absolute(metricAcked, seconds)},
 		}
 	}
 	return []row{
-		failover("SIGKILL of a leader", death{syscall.SIGKILL, false}, 1),
-		failover("SIGKILL of the metadata leader", death{syscall.SIGKILL, true}, 1),
-		failover("SIGSTOP of a leader", death{syscall.SIGSTOP, false}, 3),
-		failover("SIGSTOP of the metadata leader", death{syscall.SIGSTOP, true}, 3),
+		failover("SIGKILL of a leader", brokerFault{syscall.SIGKILL, false}, 1),
+		failover("SIGKILL of the metadata leader", brokerFault{syscall.SIGKILL, true}, 1),
+		failover("SIGSTOP of a leader", brokerFault{syscall.SIGSTOP, false}, 3),
+		failover("SIGSTOP of the metadata leader", brokerFault{syscall.SIGSTOP, true}, 3),
 		{
-			name: "leader killed, " + count(float64(s.pending)) + " pending", run: b.pendingDeathRun,
+			name:  "leader killed, " + formatCount(float64(s.pending)) + " pending",
+			run:   b.runPendingFailover,
 			fresh: true, once: true, extraTime: time.Duration(s.pending) * timeoutPerPending,
 			goals: []goal{
 				absolute(metricDelivered, 2),
-				inEveryRun(metricLost, 0), inEveryRun(metricTwice, 0), inEveryRun(metricEarly, 0),
+				inEveryRun(metricLost, 0), inEveryRun(metricDuplicated, 0), inEveryRun(metricEarly, 0),
 			},
 		},
 		{
-			name: "rolling restart", run: b.rollingRun, fresh: true,
+			name: "rolling restart", run: b.runRollingRestart, fresh: true,
 			goals: []goal{inEveryRun(metricFailed, 0), absolute(metricPause, 0.2)},
 		},
 		{
-			name: fmt.Sprintf("a follower catches up on %d MiB", s.missedMiB), run: b.catchUpRun,
+			name: fmt.Sprintf("a follower catches up on %d MiB", s.missedMiB), run: b.runCatchUp,
 			fresh: true, goals: []goal{absolute(metricP99Ratio, 5), absolute(metricGrowth, 64e6)},
 		},
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// sample is what one run measured.
+// sample holds the records completed and the resources used during an interval.
 type sample struct {
 	records float64
 	elapsed time.Duration
@@ -17,7 +17,7 @@ type sample struct {
 
 func (s sample) rate() float64 { return s.records / s.elapsed.Seconds() }
 
-// measure waits for the warm-up, then takes the difference of a counter and of all usage over the
+// measure waits for the warm-up, and then samples the counter and the resource usage over the
 // length of a run.
 func (b *bench) measure(
 	ctx context.Context, t *target, counter func() float64,
@@ -36,17 +36,17 @@ func measureNow(
 	if err != nil {
 		return sample{}, err
 	}
-	begun, first := time.Now(), counter()
+	began, first := time.Now(), counter()
 	if err := wait(ctx, length); err != nil {
 		return sample{}, err
 	}
-	s := sample{records: counter() - first, elapsed: time.Since(begun)}
+	s := sample{records: counter() - first, elapsed: time.Since(began)}
 	after, err := used()
 	s.used = after.minus(before)
 	return s, err
 }
 
-// wait lets the measured processes work for a while.
+// wait sleeps for d, or until ctx ends.
 func wait(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
@@ -56,8 +56,8 @@ func wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// busiest calls a function, and returns the most CPU time that any node took meanwhile.
-func busiest(t *target, do func() error) (time.Duration, error) {
+// busiestCPU calls do and returns the highest CPU time that any node used during the call.
+func busiestCPU(t *target, do func() error) (time.Duration, error) {
 	used := make([]time.Duration, len(t.nodes()))
 	read := func() error {
 		for i, n := range t.nodes() {

@@ -10,18 +10,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// The load of the section about the rate of a share group.
+// Parameters of the share group throughput workload.
 const (
 	shareMembers    = 16
 	sharePartitions = 8
 	shareBytes      = 1024
 	shareRateGoal   = 200_000
-	// shareRecordsMin keeps what all members hold at once within the tenth that does not count.
+	// shareRecordsMin is large enough that the records that all members hold at one time fit in the
+	// tenth that shareWindow excludes.
 	shareRecordsMin = 200_000
 )
 
-// backlog says what has been done with the records that a group finds. It matters because writing
-// leaves them in Kafka's page cache and not in ours.
+// backlog states whether the records were read before the share group starts. This matters because
+// Kafka's writes fill the page cache, and large writes of chronos bypass it.
 type backlog string
 
 const (
@@ -29,33 +30,34 @@ const (
 	justWritten backlog = "just written"
 )
 
-// shareRun fills a new topic, and lets a new group work it off.
+// runShare fills a new topic and measures how fast a new share group consumes it. Every record must
+// be delivered exactly once.
 func (b *bench) runShare(ctx context.Context, t *target, records backlog) error {
-	each := max(int(2*shareRateGoal*b.seconds), shareRecordsMin) / sharePartitions
+	perPartition := max(int(2*shareRateGoal*b.seconds), shareRecordsMin) / sharePartitions
 	topic, err := t.newShareTopic(ctx, sharePartitions, 0)
 	if err != nil {
 		return err
 	}
-	s, err := b.shareInto(ctx, t, topic, each, records)
+	s, err := b.measureShare(ctx, t, topic, perPartition, records)
 	b.recordThroughput(s)
-	return errors.Join(err, t.dropTopic(ctx, topic))
+	return errors.Join(err, t.deleteTopic(ctx, topic))
 }
 
-func (b *bench) shareInto(
-	ctx context.Context, t *target, topic string, each int, records backlog,
+func (b *bench) measureShare(
+	ctx context.Context, t *target, topic string, perPartition int, records backlog,
 ) (sample, error) {
 	g, err := joinShareGroup(t, topic, shareMembers)
 	if err != nil {
 		return sample{}, err
 	}
 	defer g.close()
-	f := filling{records: each * sharePartitions, size: shareBytes, evenly: true}
+	f := fillSpec{records: perPartition * sharePartitions, size: shareBytes, evenly: true}
 	if err := b.fill(ctx, t, topic, f); err != nil {
 		return sample{}, err
 	}
 	flushDisk()
 	if records == readBefore {
-		if _, err := consumeRun(ctx, t, topic, f.records); err != nil {
+		if _, err := consume(ctx, t, topic, f.records); err != nil {
 			return sample{}, fmt.Errorf("warm the page cache: %w", err)
 		}
 	}
@@ -63,10 +65,10 @@ func (b *bench) shareInto(
 		return sample{}, err
 	}
 	w := &shareWindow{t: t, records: f.records}
-	seen := newSeenOnce(sharePartitions, each)
-	err = g.work(ctx, f.records, func(r *kgo.Record) error {
+	seen := newSeenOnce(sharePartitions, perPartition)
+	err = g.consume(ctx, f.records, func(r *kgo.Record) error {
 		if r.DeliveryCount() != 1 {
-			return fmt.Errorf("offset %d of partition %d comes for time number %d", r.Offset,
+			return fmt.Errorf("offset %d of partition %d has delivery count %d, want 1", r.Offset,
 				r.Partition, r.DeliveryCount())
 		}
 		return seen.add(r.Partition, r.Offset)
@@ -74,15 +76,15 @@ func (b *bench) shareInto(
 	return w.sample, err
 }
 
-// shareWindow measures from the first tenth of the confirmed records to the last. Before it
-// sessions are opened; after it members wait in fetches of partitions that are at their end.
+// shareWindow measures from 10 % to 90 % of the confirmed acknowledgements. Earlier, members are
+// still opening sessions. Later, they wait in fetches on exhausted partitions.
 type shareWindow struct {
 	t       *target
 	records int
 
 	mu               sync.Mutex
 	confirmed, first int
-	begun            time.Time
+	began            time.Time
 	before           usage
 	sample           sample
 }
@@ -93,10 +95,10 @@ func (w *shareWindow) confirm(records int) (err error) {
 	w.confirmed += records
 	switch {
 	case w.first == 0 && w.confirmed >= w.records/10:
-		w.first, w.begun = w.confirmed, time.Now()
+		w.first, w.began = w.confirmed, time.Now()
 		w.before, err = w.t.usage()
 	case w.sample.records == 0 && w.confirmed >= w.records-w.records/10:
-		w.sample = sample{records: float64(w.confirmed - w.first), elapsed: time.Since(w.begun)}
+		w.sample = sample{records: float64(w.confirmed - w.first), elapsed: time.Since(w.began)}
 		var after usage
 		after, err = w.t.usage()
 		w.sample.used = after.minus(w.before)

@@ -13,56 +13,57 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// shareFetchVersion is the first in which a member can ask for an exact number of records.
+// shareFetchVersion is the first ShareFetch version that can request an exact number of records.
 const shareFetchVersion = 2
 
-// holder is a member of a share group that takes records and keeps them. It speaks the protocol
-// itself, for franz-go accepts what it has at the next poll.
+// holder is a share group member that acquires records and keeps them locked. It sends raw
+// requests, because franz-go accepts outstanding records at the next poll.
 type holder struct {
-	conn       *harness.Conn
-	topic      string // and group
-	topicID    [16]byte
-	partitions []int32
-	epoch      int32 // in the group
-	session    int32 // the epoch of its share session
-	nextBeat   time.Time
+	conn          *harness.Conn
+	topic         string // also the group ID
+	topicID       [16]byte
+	partitions    []int32
+	epoch         int32 // member epoch
+	session       int32 // share session epoch
+	nextHeartbeat time.Time
 }
 
 const holderID = "holder"
 
-// joinHolder returns a member that has so many partitions. The caller closes its connection.
+// joinHolder joins the group and waits until the given number of partitions is assigned. The caller
+// closes the connection.
 func joinHolder(ctx context.Context, t *target, topic string, partitions int) (*holder, error) {
 	conn, err := harness.Dial(t.addr)
 	if err != nil {
 		return nil, err
 	}
 	h := &holder{conn: conn, topic: topic}
-	for deadline := time.Now().Add(settledMax); ; {
-		if err = h.beat(); err == nil && len(h.partitions) == partitions {
+	for deadline := time.Now().Add(stableTimeout); ; {
+		if err = h.heartbeat(); err == nil && len(h.partitions) == partitions {
 			return h, nil
 		}
 		if err != nil && !kerr.IsRetriable(err) || time.Now().After(deadline) ||
-			wait(ctx, settledEvery) != nil {
+			wait(ctx, stablePollEvery) != nil {
 			return nil, errors.Join(err, ctx.Err(), conn.Close(),
 				fmt.Errorf("the holder has %d of %d partitions", len(h.partitions), partitions))
 		}
 	}
 }
 
-func (h *holder) beat() error {
+func (h *holder) heartbeat() error {
 	req := kmsg.NewPtrShareGroupHeartbeatRequest()
 	req.Version, req.GroupID, req.MemberID, req.MemberEpoch = 1, h.topic, holderID, h.epoch
 	req.SubscribedTopicNames = []string{h.topic}
-	answer, err := h.conn.Do(req)
+	resp, err := h.conn.Do(req)
 	if err != nil {
 		return err
 	}
-	a := answer.(*kmsg.ShareGroupHeartbeatResponse)
+	a := resp.(*kmsg.ShareGroupHeartbeatResponse)
 	if err := kerr.ErrorForCode(a.ErrorCode); err != nil {
 		return fmt.Errorf("heartbeat: %w", err)
 	}
 	h.epoch = a.MemberEpoch
-	h.nextBeat = time.Now().Add(time.Duration(a.HeartbeatIntervalMillis) * time.Millisecond)
+	h.nextHeartbeat = time.Now().Add(time.Duration(a.HeartbeatIntervalMillis) * time.Millisecond)
 	if a.Assignment != nil {
 		for _, t := range a.Assignment.TopicPartitions {
 			h.topicID, h.partitions = t.TopicID, t.Partitions
@@ -71,12 +72,12 @@ func (h *holder) beat() error {
 	return nil
 }
 
-// take locks so many records at most, marks them as seen, and says how many they were.
-func (h *holder) take(most int, seen seenOnce) (int, error) {
+// acquire acquires up to limit records, adds them to seen, and returns their number.
+func (h *holder) acquire(limit int, seen seenOnce) (int, error) {
 	const exact = 1
 	req := kmsg.NewPtrShareFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 5000, 1, 50<<20
-	req.MaxRecords, req.BatchSize, req.ShareAcquireMode = int32(most), int32(most), exact
+	req.MaxRecords, req.BatchSize, req.ShareAcquireMode = int32(limit), int32(limit), exact
 	if h.session == 0 {
 		req.Topics = h.topics(nil)
 	}
@@ -96,18 +97,19 @@ func (h *holder) take(most int, seen seenOnce) (int, error) {
 		}
 	}
 	if taken == 0 {
-		return 0, errors.New("the holder gets no more records")
+		return 0, errors.New("the holder acquired no records")
 	}
 	return taken, nil
 }
 
-// acceptAll accepts the first records of each partition, which only who holds them may do.
-func (h *holder) acceptAll(each int) error {
+// acceptAll accepts the first perPartition records of every partition. It fails unless this member
+// still holds their locks.
+func (h *holder) acceptAll(perPartition int) error {
 	const accept = 1
 	req := kmsg.NewPtrShareFetchRequest()
 	req.MaxRecords, req.BatchSize = 1, 1
 	req.Topics = h.topics([]kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
-		{LastOffset: int64(each - 1), AcknowledgeTypes: []int8{accept}},
+		{LastOffset: int64(perPartition - 1), AcknowledgeTypes: []int8{accept}},
 	})
 	partitions, err := h.fetch(req)
 	if err == nil && len(partitions) != len(h.partitions) {
@@ -116,7 +118,7 @@ func (h *holder) acceptAll(each int) error {
 	return err
 }
 
-// topics names all of its partitions, each with the same acknowledgements.
+// topics lists all assigned partitions for a request, each with the same acknowledgements.
 func (h *holder) topics(
 	acks []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch,
 ) []kmsg.ShareFetchRequestTopic {
@@ -132,19 +134,19 @@ func (h *holder) topics(
 func (h *holder) fetch(
 	req *kmsg.ShareFetchRequest,
 ) (partitions []kmsg.ShareFetchResponseTopicPartition, err error) {
-	if time.Now().After(h.nextBeat) {
-		if err := h.beat(); err != nil {
+	if time.Now().After(h.nextHeartbeat) {
+		if err := h.heartbeat(); err != nil {
 			return nil, err
 		}
 	}
 	req.Version, req.GroupID, req.MemberID = shareFetchVersion, &h.topic, new(holderID)
 	req.ShareSessionEpoch = h.session
 	h.session++
-	answer, err := h.conn.Do(req)
+	resp, err := h.conn.Do(req)
 	if err != nil {
 		return nil, err
 	}
-	a := answer.(*kmsg.ShareFetchResponse)
+	a := resp.(*kmsg.ShareFetchResponse)
 	code := a.ErrorCode
 	for _, t := range a.Topics {
 		partitions = append(partitions, t.Partitions...)

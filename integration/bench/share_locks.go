@@ -10,23 +10,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// The load of the section about redelivery. A lock outlasts the taking of all records, so that the
-// member who waits can get none but those whose locks have run out.
+// Parameters of runRedelivery. The lock lasts longer than it takes to acquire all records, so the
+// second member can receive only records whose locks have expired.
 const (
 	redeliveryRecords = 200
 	redeliveryEvery   = 5 * time.Millisecond
 	redeliveryLock    = 3 * time.Second
 )
 
-// The load of the section about locked records.
+// Parameters of runLocked.
 const (
-	lockedPartitions = 500
-	lockedEach       = 2000 // as many as a partition has locks
-	lockedFetch      = 500  // records, as clients ask for
-	lockedFor        = time.Hour
+	lockedPartitions  = 500
+	locksPerPartition = 2000 // the lock limit of a partition
+	lockedFetch       = 500  // records per fetch, as in common clients
+	lockedFor         = time.Hour
 )
 
-// redeliveryRun returns how late each record of a new topic has come again.
+// runRedelivery measures the time from the expiry of a lock until another member receives the
+// record. It assumes that a lock starts when the holder receives the response, which is slightly
+// late. It fails if a record is redelivered before its lock can have expired.
 func (b *bench) runRedelivery(ctx context.Context, t *target) (err error) {
 	topic, err := t.newShareTopic(ctx, 1, redeliveryLock)
 	if err != nil {
@@ -37,7 +39,9 @@ func (b *bench) runRedelivery(ctx context.Context, t *target) (err error) {
 		return err
 	}
 	defer g.close()
-	if err := errors.Join(b.fill(ctx, t, topic, filling{records: redeliveryRecords, size: shareBytes}),
+	if err := errors.Join(b.fill(ctx, t, topic, fillSpec{
+		records: redeliveryRecords, size: shareBytes,
+	}),
 		g.awaitAssigned(ctx, 1)); err != nil {
 		return err
 	}
@@ -45,39 +49,39 @@ func (b *bench) runRedelivery(ctx context.Context, t *target) (err error) {
 	if err != nil {
 		return err
 	}
-	// Its connection stays: with that its locks would end at once.
+	// Keep the connection open, because closing it would release the locks.
 	defer func() { err = errors.Join(err, h.conn.Close()) }()
-	var asked, answered [redeliveryRecords]time.Time // by offset
-	taken, begun := newSeenOnce(1, redeliveryRecords), time.Now()
-	for i := range asked {
-		if err := wait(ctx, time.Until(begun.Add(time.Duration(i)*redeliveryEvery))); err != nil {
+	var requested, responded [redeliveryRecords]time.Time // by offset
+	taken, began := newSeenOnce(1, redeliveryRecords), time.Now()
+	for i := range requested {
+		if err := wait(ctx, time.Until(began.Add(time.Duration(i)*redeliveryEvery))); err != nil {
 			return err
 		}
-		asked[i] = time.Now()
-		_, err := h.take(1, taken)
-		answered[i] = time.Now()
-		if took := time.Since(begun); err != nil || took > redeliveryLock {
-			return errors.Join(err, fmt.Errorf("%d records were taken in %s", i, took))
+		requested[i] = time.Now()
+		_, err := h.acquire(1, taken)
+		responded[i] = time.Now()
+		if took := time.Since(began); err != nil || took > redeliveryLock {
+			return errors.Join(err, fmt.Errorf("acquired only %d records in %s", i, took))
 		}
 	}
 	var late []time.Duration
-	again := newSeenOnce(1, redeliveryRecords)
-	err = g.work(ctx, redeliveryRecords, func(r *kgo.Record) error {
-		if err := again.add(r.Partition, r.Offset); err != nil {
+	redelivered := newSeenOnce(1, redeliveryRecords)
+	err = g.consume(ctx, redeliveryRecords, func(r *kgo.Record) error {
+		if err := redelivered.add(r.Partition, r.Offset); err != nil {
 			return err
 		}
-		if after := time.Since(asked[r.Offset]); after < redeliveryLock || r.DeliveryCount() != 2 {
-			return fmt.Errorf("offset %d comes for time number %d after %s", r.Offset,
+		if after := time.Since(requested[r.Offset]); after < redeliveryLock || r.DeliveryCount() != 2 {
+			return fmt.Errorf("offset %d arrived with delivery count %d after %s", r.Offset,
 				r.DeliveryCount(), after)
 		}
-		late = append(late, time.Since(answered[r.Offset])-redeliveryLock)
+		late = append(late, time.Since(responded[r.Offset])-redeliveryLock)
 		return nil
 	}, func(int) error { return nil })
 	if err != nil {
 		return err
 	}
 	slices.Sort(late)
-	b.recordLatency(latesOf(late))
+	b.recordLatency(summarize(late))
 	b.recordTime(metricMax, slices.Max(late))
 	return nil
 }
@@ -89,12 +93,12 @@ func (b *bench) runLocked(ctx context.Context, t *target, partitions int) (err e
 	if err != nil {
 		return err
 	}
-	f := filling{records: partitions * lockedEach, size: shareBytes, evenly: true}
-	// A new process: locks would fit unseen into the memory that producing has left.
+	f := fillSpec{records: partitions * locksPerPartition, size: shareBytes, evenly: true}
+	// Restart the server. Otherwise the locks would reuse memory left from producing and not show up.
 	if err := errors.Join(b.fill(ctx, t, topic, f), t.Stop()); err != nil {
 		return err
 	}
-	err = errors.Join(t.start(), wait(ctx, b.settle()), b.recordMemory(t, " before locking"))
+	err = errors.Join(t.start(), wait(ctx, b.settleTime()), b.recordMemory(t, " before locking"))
 	if err != nil {
 		return err
 	}
@@ -103,16 +107,16 @@ func (b *bench) runLocked(ctx context.Context, t *target, partitions int) (err e
 		return err
 	}
 	defer func() { err = errors.Join(err, h.conn.Close()) }()
-	seen, begun := newSeenOnce(partitions, lockedEach), time.Now()
+	seen, began := newSeenOnce(partitions, locksPerPartition), time.Now()
 	for held := 0; held < f.records; {
-		n, err := h.take(lockedFetch, seen)
+		n, err := h.acquire(lockedFetch, seen)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return fmt.Errorf("with %d of %d locked: %w", held, f.records, err)
 		}
 		held += n
 	}
-	b.recordTime("time to lock", time.Since(begun))
-	err = errors.Join(wait(ctx, b.settle()), b.recordMemory(t, ""))
-	// That they can be accepted shows that all were still locked when the memory was read.
-	return errors.Join(err, h.acceptAll(lockedEach))
+	b.recordTime("time to lock", time.Since(began))
+	err = errors.Join(wait(ctx, b.settleTime()), b.recordMemory(t, ""))
+	// Accepting the records proves that all were still locked when the memory was read.
+	return errors.Join(err, h.acceptAll(locksPerPartition))
 }

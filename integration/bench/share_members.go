@@ -16,11 +16,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// shareWorkMax bounds a group's work, which a lost record would keep from ending.
-const shareWorkMax = 5 * time.Minute
+// shareTimeout bounds shareGroup.consume, which would never end if a record were lost.
+const shareTimeout = 5 * time.Minute
 
-// newShareTopic creates a topic, and has the share group of the same name begin at its start. A
-// lock of 0 is the server's default.
+// newShareTopic creates a topic, and configures the share group of the same name to start at the
+// earliest offset. A lock duration of 0 selects the server's default.
 func (t *target) newShareTopic(
 	ctx context.Context, partitions int, lock time.Duration,
 ) (string, error) {
@@ -45,9 +45,9 @@ func (t *target) newShareTopic(
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{
 		{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: topic, Configs: configs},
 	}
-	answer, err := req.RequestWith(ctx, cl)
+	resp, err := req.RequestWith(ctx, cl)
 	if err == nil {
-		for _, r := range answer.Resources {
+		for _, r := range resp.Resources {
 			err = errors.Join(err, kerr.ErrorForCode(r.ErrorCode))
 		}
 	}
@@ -57,22 +57,23 @@ func (t *target) newShareTopic(
 	return topic, nil
 }
 
-// shareGroup is the members of the group that is named as its topic.
+// shareGroup holds the members of a share group whose ID is the name of its topic.
 type shareGroup struct {
 	topic   string
 	members []*kgo.Client
-	refused atomic.Pointer[error] // the first acknowledgement that was
+	ackErr  atomic.Pointer[error] // the first acknowledgement error
 }
 
-// joinShareGroup makes members that fetch nothing until they work. The caller closes them.
+// joinShareGroup creates members that fetch nothing until consume is called. The caller closes the
+// group.
 func joinShareGroup(t *target, topic string, members int) (*shareGroup, error) {
 	g := &shareGroup{topic: topic}
 	for range members {
-		// A fetch at each poll, as Java's consumer has it. Else they would begin before the clock does.
+		// Fetch only when polled, like the Java consumer. Prefetching would start before the measurement.
 		cl, err := t.client(kgo.ShareGroup(topic), kgo.ConsumeTopics(topic), kgo.MaxConcurrentFetches(0),
 			kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 				if err := results.Error(); err != nil {
-					g.refused.CompareAndSwap(nil, &err)
+					g.ackErr.CompareAndSwap(nil, &err)
 				}
 			}))
 		if err != nil {
@@ -92,9 +93,9 @@ func (g *shareGroup) close() {
 	closing.Wait()
 }
 
-// awaitAssigned waits until all members have joined and each has been told its last assignment.
+// awaitAssigned waits until all members have joined and received their current assignments.
 func (g *shareGroup) awaitAssigned(ctx context.Context, partitions int) error {
-	for deadline := time.Now().Add(settledMax); ; {
+	for deadline := time.Now().Add(stableTimeout); ; {
 		all, err := kadm.NewClient(g.members[0]).DescribeShareGroups(ctx, g.topic)
 		d, assigned := all[g.topic], 0
 		for _, m := range d.Members {
@@ -107,20 +108,21 @@ func (g *shareGroup) awaitAssigned(ctx context.Context, partitions int) error {
 		}
 		if time.Now().After(deadline) {
 			return errors.Join(err, d.Err, fmt.Errorf("%d of %d members have partitions after %s",
-				assigned, len(g.members), settledMax))
+				assigned, len(g.members), stableTimeout))
 		}
-		if err := wait(ctx, settledEvery); err != nil {
+		if err := wait(ctx, stablePollEvery); err != nil {
 			return err
 		}
 	}
 }
 
-// work has the members accept so many records. Each is shown to check first, and confirm hears how
-// many more acknowledgements the server has confirmed. All members call both at the same time.
-func (g *shareGroup) work(
+// consume makes the members accept the given number of records. It calls check before accepting a
+// record, and confirm with the number of newly confirmed acknowledgements. Both are called
+// concurrently.
+func (g *shareGroup) consume(
 	ctx context.Context, records int, check func(*kgo.Record) error, confirm func(records int) error,
 ) error {
-	ctx, cancel := context.WithTimeout(ctx, shareWorkMax)
+	ctx, cancel := context.WithTimeout(ctx, shareTimeout)
 	defer cancel()
 	polling, stop := context.WithCancel(ctx)
 	defer stop()
@@ -128,7 +130,7 @@ func (g *shareGroup) work(
 	member := func(cl *kgo.Client) error {
 		for sent := 0; ; {
 			fetches := cl.PollFetches(polling)
-			// The last poll's acknowledgements went with this fetch: that waits for their callback.
+			// This fetch carried the acknowledgements of the previous poll. flush waits for their callback.
 			if err := cmp.Or(g.flush(ctx, cl), confirm(sent)); err != nil || polling.Err() != nil {
 				return err
 			}
@@ -165,30 +167,31 @@ func (g *shareGroup) work(
 // flush returns when the server has confirmed all acknowledgements of a member.
 func (g *shareGroup) flush(ctx context.Context, cl *kgo.Client) error {
 	err := cl.FlushAcks(ctx)
-	if refused := g.refused.Load(); refused != nil {
-		return fmt.Errorf("acknowledge: %w", *refused)
+	if ackErr := g.ackErr.Load(); ackErr != nil {
+		return fmt.Errorf("acknowledge: %w", *ackErr)
 	}
 	return err
 }
 
-// seenOnce has a mark for each offset of each partition.
+// seenOnce has a flag for each offset of each partition.
 type seenOnce [][]atomic.Bool
 
-func newSeenOnce(partitions, each int) seenOnce {
+func newSeenOnce(partitions, perPartition int) seenOnce {
 	s := make(seenOnce, partitions)
 	for i := range s {
-		s[i] = make([]atomic.Bool, each)
+		s[i] = make([]atomic.Bool, perPartition)
 	}
 	return s
 }
 
-// add refuses what is not a new one of the records, so that who has added as many has seen all.
+// add rejects duplicate and out-of-range offsets, so counting the successful calls proves that
+// every record was seen.
 func (s seenOnce) add(partition int32, offset int64) error {
 	switch {
 	case partition < 0 || int(partition) >= len(s) || offset < 0 || int(offset) >= len(s[partition]):
 		return fmt.Errorf("offset %d of partition %d was never produced", offset, partition)
 	case s[partition][offset].Swap(true):
-		return fmt.Errorf("offset %d of partition %d has come twice", offset, partition)
+		return fmt.Errorf("offset %d of partition %d was delivered twice", offset, partition)
 	}
 	return nil
 }

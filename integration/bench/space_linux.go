@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// freeBytes is what the file system of a folder has free.
+// freeBytes returns the available space in the file system of dir.
 func freeBytes(dir string) (int64, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {

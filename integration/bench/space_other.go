@@ -2,5 +2,5 @@
 
 package main
 
-// freeBytes says that nobody knows: nothing that needs much space is measured then.
+// freeBytes returns 0 on this platform, so the rows that need much space are skipped.
 func freeBytes(string) (int64, error) { return 0, nil }

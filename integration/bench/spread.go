@@ -16,7 +16,7 @@ import (
 // spreadRecords is the number of records in each batch.
 const spreadRecords = 1000
 
-// spreadInFlight is how many batches wait for their answers at once.
+// spreadInFlight is the maximum number of produce requests in flight.
 const spreadInFlight = 5
 
 // runSpread measures the delivery of batches whose records have widely spread due times. Each
@@ -26,8 +26,8 @@ func (b *bench) runSpread(ctx context.Context, t *target, codec kgo.CompressionC
 	l := dueLoad{records: b.schedules.batches * spreadRecords, length: b.schedules.spread}
 	l.lead = leadFor(l.records, burstAcceptMin)
 	var readBefore int64
-	late, err := ahead(l, func(l dueLoad) (lates, error) {
-		return latenessRun(ctx, t, l, func(topic string, first int64) (err error) {
+	late, err := retryOverrun(l, func(l dueLoad) (latencyStats, error) {
+		return measureLateness(ctx, t, l, func(topic string, first int64) (err error) {
 			if err = b.produceSpread(t.addr, topic, codec, l, first); err == nil {
 				readBefore, err = harness.Read(t.Pid())
 			}
@@ -42,8 +42,8 @@ func (b *bench) runSpread(ctx context.Context, t *target, codec kgo.CompressionC
 	return errors.Join(err, readErr)
 }
 
-// produceSpread sends the batches as they are made here: a client library would cut them by its
-// own lights.
+// produceSpread encodes and sends the batches itself, because a client library would choose its own
+// batch boundaries.
 func (b *bench) produceSpread(
 	addr, topic string, codec kgo.CompressionCodecType, l dueLoad, first int64,
 ) error {
@@ -51,15 +51,15 @@ func (b *bench) produceSpread(
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close() }() // all answers are read, or it failed
+	defer func() { _ = c.Close() }() // No response is outstanding unless the run failed.
 	values := b.contents(scheduleBytes)
-	open := 0
+	inFlight := 0
 	for i := range l.records / spreadRecords {
 		records := make([]kmsg.Record, spreadRecords)
 		for j := range records {
-			// The batches take turns, so that records become due at a steady rate.
-			turn := int64(j*b.schedules.batches + i)
-			due := first + turn*l.length.Milliseconds()/int64(l.records)
+			// Interleave the due times of the batches, so that records become due at a steady rate.
+			rank := int64(j*b.schedules.batches + i)
+			due := first + rank*l.length.Milliseconds()/int64(l.records)
 			records[j] = harness.Record(string(values[(i*spreadRecords+j)%len(values)]),
 				headerTs, strconv.FormatInt(due, 10))
 		}
@@ -72,15 +72,15 @@ func (b *bench) produceSpread(
 		if err := c.Send(harness.ProduceRequest(topic, raw, 30*time.Second)); err != nil {
 			return err
 		}
-		if open++; open < spreadInFlight {
+		if inFlight++; inFlight < spreadInFlight {
 			continue
 		}
 		if err := receiveProduced(c); err != nil {
 			return err
 		}
-		open--
+		inFlight--
 	}
-	for range open {
+	for range inFlight {
 		if err := receiveProduced(c); err != nil {
 			return err
 		}

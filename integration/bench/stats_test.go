@@ -31,11 +31,11 @@ func TestQuantile(t *testing.T) {
 		}
 	}
 	if got := quantile(nil, 0.5); got != 0 {
-		t.Errorf("quantile of nothing is %v", got)
+		t.Errorf("the quantile of an empty slice is %v, want 0", got)
 	}
 }
 
-// TestContents wants values of the exact size that differ from one another.
+// TestContents checks that generated values have the exact size and are distinct.
 func TestContents(t *testing.T) {
 	b := &bench{values: map[int][][]byte{}}
 	for _, size := range []int{100, 1024} {

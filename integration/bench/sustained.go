@@ -40,7 +40,7 @@ func (b *bench) runLongLog(ctx context.Context, t *target, size int64) error {
 		written = 0
 	}
 	if missing := int(size-written) / c.size; err == nil && missing > 0 {
-		err = b.fill(ctx, t, t.longTopic, filling{records: missing, size: c.size})
+		err = b.fill(ctx, t, t.longTopic, fillSpec{records: missing, size: c.size})
 	}
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func (b *bench) runSustained(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	begun := time.Now()
+	began := time.Now()
 	p, err := b.startProducing(ctx, t, topic, c)
 	if err != nil {
 		return err
@@ -82,13 +82,13 @@ func (b *bench) runSustained(ctx context.Context, t *target) error {
 			}
 			p.topic.Store(new(topic))
 			if topics, inTopic = append(topics, topic), 0; len(topics) > 2 {
-				err = t.dropTopic(ctx, topics[len(topics)-3])
+				err = t.deleteTopic(ctx, topics[len(topics)-3])
 			}
 			continue
 		}
 		window, err = measureNow(ctx, t.usage, sustainedWindow, p.count)
 		rates = append(rates, window.rate())
-		total.records, total.elapsed = p.count(), time.Since(begun)
+		total.records, total.elapsed = p.count(), time.Since(began)
 		written = int64(total.records) * int64(c.size)
 		inTopic += int64(window.records) * int64(c.size)
 	}

@@ -22,15 +22,15 @@ const (
 func (b *bench) runSync(ctx context.Context, t *target) error {
 	if t.kind == kindNATS {
 		var d natsDelivered
-		_, err := b.askNats(ctx, t, &d, "sync", "-seconds", fmt.Sprint(b.seconds))
-		b.recordLatency(lates{p50: d.P50, p99: d.P99})
+		_, err := b.callNATS(ctx, t, &d, "sync", "-seconds", fmt.Sprint(b.seconds))
+		b.recordLatency(latencyStats{p50: d.P50, p99: d.P99})
 		return err
 	}
 	topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
 	if err != nil {
 		return err
 	}
-	cl, err := evenClient(t, topic)
+	cl, err := roundRobinClient(t, topic)
 	if err != nil {
 		return err
 	}
@@ -42,20 +42,20 @@ func (b *bench) runSync(ctx context.Context, t *target) error {
 		return cl.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr()
 	})
 	after, afterErr := t.usage()
-	var disk lates
+	var disk latencyStats
 	if err == nil && t.kind == kindDrop {
 		disk, err = b.timeAppends(t.dir)
 	}
-	b.recordLatency(lates{p50: l.p50 + disk.p50, p99: l.p99 + disk.p99})
+	b.recordLatency(latencyStats{p50: l.p50 + disk.p50, p99: l.p99 + disk.p99})
 	b.recordUsage(after.minus(before))
 	return errors.Join(err, beforeErr, afterErr)
 }
 
 // timeAppends measures synced appends to a new file in dir.
-func (b *bench) timeAppends(dir string) (lates, error) {
+func (b *bench) timeAppends(dir string) (latencyStats, error) {
 	file, err := os.CreateTemp(dir, "append-")
 	if err != nil {
-		return lates{}, err
+		return latencyStats{}, err
 	}
 	page := make([]byte, syncAppendBytes)
 	l, err := b.timeCalls(func() error {
@@ -66,16 +66,16 @@ func (b *bench) timeAppends(dir string) (lates, error) {
 }
 
 // timeCalls repeats call for the length of a run, and returns its latency after the warm-up.
-func (b *bench) timeCalls(call func() error) (lates, error) {
+func (b *bench) timeCalls(call func() error) (latencyStats, error) {
 	var took []time.Duration
 	for end := time.Now().Add(b.length()); time.Now().Before(end) || len(took) < 2*syncCallsMin; {
 		start := time.Now()
 		if err := call(); err != nil {
-			return lates{}, err
+			return latencyStats{}, err
 		}
 		took = append(took, time.Since(start))
 	}
 	took = took[syncCallsMin:]
 	slices.Sort(took)
-	return latesOf(took), nil
+	return summarize(took), nil
 }

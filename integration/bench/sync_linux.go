@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// dataSync makes the bytes of a file durable, as the server does it.
+// dataSync calls fdatasync, as the server does.
 func dataSync(f *os.File) error { return syscall.Fdatasync(int(f.Fd())) }
 
-// flushDisk waits until nothing dirty is left: the writes of one run must not slow the next.
+// flushDisk writes back all dirty pages, so that one run's writes do not slow down the next run.
 func flushDisk() { syscall.Sync() }

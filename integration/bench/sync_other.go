@@ -7,5 +7,5 @@ import "os"
 // dataSync makes the bytes of a file durable.
 func dataSync(f *os.File) error { return f.Sync() }
 
-// flushDisk does nothing: the figures of other systems are not the ones that count.
+// flushDisk does nothing on this platform. Only results from Linux are published.
 func flushDisk() {}

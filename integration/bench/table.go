@@ -11,7 +11,7 @@ import (
 type table struct {
 	title string
 	rows  [][]string
-	notes []string // printed below it
+	notes []string // printed below the rows
 }
 
 func newTable(title string, columns ...string) *table {
@@ -25,7 +25,7 @@ func (t *table) note(format string, args ...any) {
 	t.notes = append(t.notes, fmt.Sprintf(format, args...))
 }
 
-// print writes a table, as Markdown if that was asked for.
+// print writes a table as plain text, or as Markdown with -markdown.
 func (b *bench) print(t *table) {
 	if b.markdown {
 		t.printMarkdown(b.out)
@@ -53,15 +53,15 @@ func (t *table) printPlain(out io.Writer) {
 	for _, row := range t.rows {
 		fmt.Fprintf(w, "  %s\n", strings.Join(row, "\t"))
 	}
-	_ = w.Flush() // writes to a terminal or a file; a lost table is seen
+	_ = w.Flush() // A write error cannot be reported anywhere useful.
 	for _, note := range t.notes {
 		fmt.Fprintf(out, "  %s\n", note)
 	}
 }
 
-// Cells.
+// formatCount abbreviates a large number with k or M.
 
-func count(n float64) string {
+func formatCount(n float64) string {
 	switch {
 	case n >= 1e6:
 		return fmt.Sprintf("%.2f M", n/1e6)
@@ -71,8 +71,8 @@ func count(n float64) string {
 	return fmt.Sprintf("%.0f", n)
 }
 
-// bytesOf names a size as people do.
-func bytesOf(n int) string {
+// formatBytes formats a size in B or KiB.
+func formatBytes(n int) string {
 	if n >= 1024 && n%1024 == 0 {
 		return fmt.Sprintf("%d KiB", n/1024)
 	}

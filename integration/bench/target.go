@@ -16,11 +16,12 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// clientBuffered bounds what a producing client holds: enough for several full requests in flight.
+// Client limits and topic configuration keys. The client buffers enough for several full requests.
 const (
 	clientBufferedBytes = 64 << 20
 	clientBatchBytes    = 1_000_000
-	// clientRequestBytes bounds a request for many partitions, so that several are in flight.
+	// clientRequestBytes limits the size of a request, so that several are in flight even with many
+	// partitions.
 	clientRequestBytes = 16 << 20
 	configSchedules    = "chronos.schedule.enable"
 	configDedup        = "chronos.dedup.enable"
@@ -51,7 +52,7 @@ func (t *target) start() error {
 	return err
 }
 
-// nodes are the brokers of a cluster, or the one server.
+// nodes returns the brokers of a cluster, or the single server itself.
 func (t *target) nodes() []*target {
 	if t.brokers == nil {
 		return []*target{t}
@@ -59,7 +60,7 @@ func (t *target) nodes() []*target {
 	return t.brokers
 }
 
-// killAndRemove ends a server that would take long to stop, and deletes its data.
+// killAndRemove kills all nodes, because a clean shutdown can be slow, and deletes their data.
 func killAndRemove(t *target) (err error) {
 	for _, n := range t.nodes() {
 		n.Kill()
@@ -82,27 +83,27 @@ func (t *target) client(opts ...kgo.Opt) (*kgo.Client, error) {
 		kgo.ProducerLinger(0),
 		kgo.MaxBufferedBytes(clientBufferedBytes),
 		kgo.BrokerMaxWriteBytes(clientRequestBytes),
-		kgo.MaxBufferedRecords(1 << 20), // the bound in bytes counts
+		kgo.MaxBufferedRecords(1 << 20), // high enough that the byte limit applies
 		kgo.MetadataMinAge(50 * time.Millisecond),
 		kgo.FetchMaxBytes(64 << 20),
 		kgo.FetchMaxPartitionBytes(8 << 20),
 	}
 	cl, err := kgo.NewClient(append(all, opts...)...)
 	if err != nil {
-		return nil, fmt.Errorf("make a client: %w", err)
+		return nil, fmt.Errorf("create a client: %w", err)
 	}
 	return cl, nil
 }
 
-// topicSpec says what a topic is like.
+// topicSpec describes a topic to create.
 type topicSpec struct {
 	partitions int
 	schedules  bool
-	forever    bool // nothing is deleted by age
+	forever    bool // disables time-based retention
 }
 
-// newTopic creates a topic. The reference has every topic already, and knows the number of its
-// partitions from the name.
+// newTopic creates a topic and returns its name. The drop server needs only the name, which
+// includes the partition count.
 func (t *target) newTopic(ctx context.Context, spec topicSpec) (string, error) {
 	t.topic++
 	topic := t.topicName(spec.partitions)
@@ -125,24 +126,24 @@ func (t *target) newTopic(ctx context.Context, spec topicSpec) (string, error) {
 	if t.brokers != nil {
 		configs[configMinInSync] = new("2")
 	}
-	copies := int16(len(t.nodes()))
-	_, err = kadm.NewClient(cl).CreateTopic(ctx, int32(spec.partitions), copies, configs, topic)
+	replicas := int16(len(t.nodes()))
+	_, err = kadm.NewClient(cl).CreateTopic(ctx, int32(spec.partitions), replicas, configs, topic)
 	if err != nil {
 		return "", fmt.Errorf("create %s: %w", topic, err)
 	}
 	if t.brokers != nil {
-		_, err = t.awaitSettled(ctx, topic)
+		_, err = t.awaitStable(ctx, topic)
 	}
 	return topic, err
 }
 
-// topicName is that of the topic made last.
+// topicName returns the name of the most recently created topic.
 func (t *target) topicName(partitions int) string {
 	return fmt.Sprintf("bench-%d%s%d", t.topic, partitionsMark, partitions)
 }
 
-// dropTopic deletes a topic, so that the next run finds the disk as this one did.
-func (t *target) dropTopic(ctx context.Context, topic string) error {
+// deleteTopic deletes a topic, so that every run starts with the same free space.
+func (t *target) deleteTopic(ctx context.Context, topic string) error {
 	if t.kind == kindDrop {
 		return nil
 	}
@@ -151,7 +152,7 @@ func (t *target) dropTopic(ctx context.Context, topic string) error {
 		return err
 	}
 	defer cl.Close()
-	// A busy server may take so long that the client asks again, for a topic that is gone.
+	// If the server is slow, the client may retry after the topic has been deleted.
 	_, err = kadm.NewClient(cl).DeleteTopic(ctx, topic)
 	if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return fmt.Errorf("delete %s: %w", topic, err)
@@ -159,19 +160,19 @@ func (t *target) dropTopic(ctx context.Context, topic string) error {
 	return nil
 }
 
-// usage is what a server has used up to now.
+// usage holds cumulative resource counters, or the difference between two readings.
 type usage struct {
-	cpu     time.Duration // of the server
-	client  time.Duration // CPU of this process
-	idle    time.Duration // of all processors
+	cpu     time.Duration // CPU time of the server
+	client  time.Duration // CPU time of the client
+	idle    time.Duration // idle time of all CPUs
 	wall    time.Duration
 	fsyncs  float64
-	written int64 // bytes that it caused to be written to the disk
+	written int64 // bytes that the server wrote to disk
 }
 
-// usage reads what the server and this process used. The reference has no metrics.
+// usage reads the resource counters. Syncs and written bytes are read only for chronos.
 func (t *target) usage() (usage, error) {
-	u, err := t.usageFromOutside()
+	u, err := t.procUsage()
 	if err != nil || t.kind != kindChronos {
 		return u, err
 	}
@@ -189,9 +190,9 @@ func (t *target) usage() (usage, error) {
 	return u, nil
 }
 
-// usageFromOutside is usage without the syncs. It asks the kernel alone: the metrics of thousands
-// of partitions keep a server busy for long enough to show in its latency.
-func (t *target) usageFromOutside() (usage, error) {
+// procUsage is like usage, but reads only /proc and omits the syncs. Scraping the metrics of
+// thousands of partitions would affect the server's latency.
+func (t *target) procUsage() (usage, error) {
 	u := usage{wall: time.Duration(time.Now().UnixNano())}
 	var err error
 	if _, u.idle, err = harness.MachineCPU(); err != nil {
@@ -208,7 +209,7 @@ func (t *target) usageFromOutside() (usage, error) {
 	return u, nil
 }
 
-// add counts one more process in.
+// add adds the counters of one process.
 func (u *usage) add(t *target) error {
 	cpu, err := harness.CPU(t.Pid())
 	u.cpu += cpu
@@ -228,18 +229,18 @@ func (u usage) minus(before usage) usage {
 	}
 }
 
-// diskBytes adds up the files of the data directory.
-func (t *target) diskBytes() (int64, error) { return folderBytes(t.dir) }
+// diskBytes returns the size of the data directory.
+func (t *target) diskBytes() (int64, error) { return dirBytes(t.dir) }
 
-// folderBytes adds up the files below a folder.
-func folderBytes(dir string) (int64, error) {
+// dirBytes returns the total size of the files under dir.
+func dirBytes(dir string) (int64, error) {
 	if _, err := os.Stat(dir); err != nil {
 		return 0, err
 	}
 	var sum int64
 	err := filepath.Walk(dir, func(_ string, info os.FileInfo, err error) error {
 		if os.IsNotExist(err) {
-			return nil // deleted meanwhile, such as a compacted table
+			return nil // The file was deleted during the walk, for example by a compaction.
 		}
 		if err == nil && info.Mode().IsRegular() {
 			sum += info.Size()
@@ -247,7 +248,7 @@ func folderBytes(dir string) (int64, error) {
 		return err
 	})
 	if err != nil {
-		return 0, fmt.Errorf("add up %s: %w", dir, err)
+		return 0, fmt.Errorf("measure the size of %s: %w", dir, err)
 	}
 	return sum, nil
 }

@@ -12,35 +12,34 @@ import (
 	"time"
 )
 
-// timerArgument as the first argument turns this program into the floor of lateness.
+// timerArgument, as the first argument, makes this program run the timer server.
 const timerArgument = "timer"
 
-// Facts of the timer. Its file is written once before it counts, as a commit journal is: blocks
-// that are there already take the least time to sync.
+// Sizes of the timer server, in bytes. Its file is written in advance like the commit journal,
+// because overwritten blocks are the fastest to sync.
 const (
-	timerFileBytes = 16 << 20
-	timerAsked     = 24 // bytes of a request: first due, number of ticks, bytes of each
-	timerTickMin   = 8
-	timerTickMax   = 1 << 20
+	timerFileBytes    = 16 << 20
+	timerRequestBytes = 24 // first due time, tick count and bytes per tick
+	timerTickMin      = 8
+	timerTickMax      = 1 << 20
 )
 
-// timerServer waits for each millisecond of a request, appends that millisecond's bytes to its
-// file, syncs it, and sends them: what a server cannot do without before a consumer sees a due
-// record.
+// timerServer does the minimum work needed to deliver due records durably. At every millisecond
+// tick, it writes the tick's bytes to a file, syncs the file, and sends the bytes.
 type timerServer struct {
 	file *os.File
 	at   int64
 }
 
-// timerMain runs the floor until SIGTERM. Its arguments are its address, the HTTP address and a
-// folder.
+// timerMain runs the timer server until SIGTERM. Its arguments are the client address, the HTTP
+// address and a directory.
 func timerMain(args []string) error {
 	if len(args) != 3 {
-		return fmt.Errorf("want two addresses and a folder, got %q", args)
+		return fmt.Errorf("want two addresses and a directory, got %q", args)
 	}
 	file, err := os.Create(filepath.Join(args[2], "timer"))
 	if err != nil {
-		return fmt.Errorf("make the file: %w", err)
+		return fmt.Errorf("create the file: %w", err)
 	}
 	s := &timerServer{file: file}
 	for range timerFileBytes / timerTickMax {
@@ -69,24 +68,24 @@ func timerMain(args []string) error {
 	}
 }
 
-// serve answers one request.
+// serve handles one request.
 func (s *timerServer) serve(c net.Conn) error {
 	defer func() { _ = c.Close() }()
-	var asked [timerAsked]byte
-	if _, err := io.ReadFull(c, asked[:]); err != nil {
+	var request [timerRequestBytes]byte
+	if _, err := io.ReadFull(c, request[:]); err != nil {
 		return fmt.Errorf("read a request: %w", err)
 	}
-	first := int64(binary.BigEndian.Uint64(asked[:]))
-	ticks := int64(binary.BigEndian.Uint64(asked[8:]))
-	size := int(binary.BigEndian.Uint64(asked[16:]))
+	first := int64(binary.BigEndian.Uint64(request[:]))
+	ticks := int64(binary.BigEndian.Uint64(request[8:]))
+	size := int(binary.BigEndian.Uint64(request[16:]))
 	if size < timerTickMin || size > timerTickMax {
-		return fmt.Errorf("ticks of %d bytes", size)
+		return fmt.Errorf("invalid tick size %d", size)
 	}
 	for next := first; next < first+ticks; {
 		if err := sleepUntil(time.UnixMilli(next)); err != nil {
 			return err
 		}
-		// All that is due by now shares a sync.
+		// All ticks that are already due share one sync.
 		due := min(time.Now().UnixMilli(), first+ticks-1)
 		var out []byte
 		for ; next <= due; next++ {
@@ -103,7 +102,7 @@ func (s *timerServer) serve(c net.Conn) error {
 	return nil
 }
 
-// write appends and syncs; at the end of the file it begins again.
+// write writes and syncs the next bytes of the file, and wraps around at its end.
 func (s *timerServer) write(out []byte) error {
 	if s.at+int64(len(out)) > timerFileBytes {
 		s.at = 0
@@ -115,34 +114,34 @@ func (s *timerServer) write(out []byte) error {
 	return dataSync(s.file)
 }
 
-// timerRecordBytes is about what one delivered record takes in a log.
+// timerRecordBytes is the approximate size of a delivered record in a log.
 const timerRecordBytes = 200
 
-// timerRun asks the floor for as many bytes as the records of a load take, and measures when they
-// come.
-func timerRun(t *target, l dueLoad) (lates, error) {
+// timerLateness requests as many bytes per tick as the load would deliver, and measures how late
+// the ticks arrive.
+func timerLateness(t *target, l dueLoad) (latencyStats, error) {
 	c, err := net.Dial("tcp", t.addr)
 	if err != nil {
-		return lates{}, fmt.Errorf("dial the timer: %w", err)
+		return latencyStats{}, fmt.Errorf("dial the timer: %w", err)
 	}
 	defer func() { _ = c.Close() }()
 	ticks := l.length.Milliseconds()
 	size := max(timerTickMin, min(l.rate*timerRecordBytes/1000, timerTickMax))
 	first := time.Now().Add(100 * time.Millisecond).UnixMilli()
-	asked := binary.BigEndian.AppendUint64(nil, uint64(first))
-	asked = binary.BigEndian.AppendUint64(asked, uint64(ticks))
-	asked = binary.BigEndian.AppendUint64(asked, uint64(size))
-	if _, err := c.Write(asked); err != nil {
-		return lates{}, fmt.Errorf("ask the timer: %w", err)
+	request := binary.BigEndian.AppendUint64(nil, uint64(first))
+	request = binary.BigEndian.AppendUint64(request, uint64(ticks))
+	request = binary.BigEndian.AppendUint64(request, uint64(size))
+	if _, err := c.Write(request); err != nil {
+		return latencyStats{}, fmt.Errorf("send the timer request: %w", err)
 	}
 	tick := make([]byte, size)
 	all := make([]time.Duration, 0, ticks)
 	for range ticks {
 		if _, err := io.ReadFull(c, tick); err != nil {
-			return lates{}, fmt.Errorf("read from the timer: %w", err)
+			return latencyStats{}, fmt.Errorf("read from the timer: %w", err)
 		}
 		all = append(all, time.Since(time.UnixMilli(int64(binary.BigEndian.Uint64(tick)))))
 	}
 	slices.Sort(all)
-	return latesOf(all), nil
+	return summarize(all), nil
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// sleepUntil sleeps as exactly as the kernel does it. The timers of Go's runtime wait in whole
-// milliseconds when nothing else runs, which is up to one too late, and no floor.
+// sleepUntil sleeps with nanosleep. An idle Go runtime rounds timers to milliseconds, which would
+// add up to 1 ms to the measurements.
 func sleepUntil(t time.Time) error {
 	for d := time.Until(t); d > 0; d = time.Until(t) {
 		ts := syscall.NsecToTimespec(d.Nanoseconds())

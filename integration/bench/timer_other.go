@@ -4,7 +4,7 @@ package main
 
 import "time"
 
-// sleepUntil sleeps as exactly as Go does it.
+// sleepUntil sleeps with the precision of Go's timers.
 func sleepUntil(t time.Time) error {
 	time.Sleep(time.Until(t))
 	return nil

@@ -21,39 +21,38 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// trafficArgument as the first argument turns this program into an ordinary producer and consumer.
+// trafficArgument, as the first argument, makes this program generate steady traffic.
 const trafficArgument = "traffic"
 
-// What ordinary traffic is.
+// The default rate and the value size of steady traffic, which consists of unscheduled records.
 const (
 	trafficRate  = 1000 // records per second
 	trafficBytes = 100
 )
 
-// moment is one ordinary record: when it should have been produced, and how long after that the
-// producer had its answer, or the consumer the record.
-type moment struct {
+// timing holds a record's planned send time, and the delay until it was acknowledged or consumed.
+type timing struct {
 	At   int64         `json:"at"` // Unix ns
 	Took time.Duration `json:"took"`
 }
 
-// moments is what traffic measured.
-type moments struct {
-	Acked    []moment `json:"acked"`
-	Received []moment `json:"received"`
+// timings is the output of a traffic process.
+type timings struct {
+	Acked    []timing `json:"acked"`
+	Received []timing `json:"received"`
 }
 
-// trafficMain produces to a topic and consumes from it at a steady rate until its input is closed;
-// its arguments are a Kafka address, the topic and the rate. It prints a line once both run, and
-// what it measured at the end. A record counts from the time at which it should have been
-// produced, so that a stall counts for all that it held up.
+// trafficMain produces to a topic at a steady rate and consumes from it, until stdin is closed. Its
+// arguments are a Kafka address, the topic and the rate. It prints one line when it is ready, and
+// the timings at the end. Latency is measured from the planned send time, so a stall counts for
+// every record that it delays.
 func trafficMain(args []string) error {
 	if len(args) != 3 {
 		return fmt.Errorf("want a Kafka address, a topic and a rate, got %q", args)
 	}
 	rate, err := strconv.Atoi(args[2])
 	if err != nil || rate < 1 {
-		return fmt.Errorf("the rate %q is not a number above 0", args[2])
+		return fmt.Errorf("the rate %q is not a positive integer", args[2])
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -66,7 +65,7 @@ func trafficMain(args []string) error {
 	}
 	defer cl.Close()
 	closed := make(chan struct{})
-	// The end of the input, which is that of the parent at the latest, ends this goroutine.
+	// The goroutine ends when the parent closes stdin or exits.
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		close(closed)
@@ -76,7 +75,7 @@ func trafficMain(args []string) error {
 		return err
 	}
 	if err := json.NewEncoder(os.Stdout).Encode("ready"); err != nil {
-		return fmt.Errorf("say that it runs: %w", err)
+		return fmt.Errorf("report readiness: %w", err)
 	}
 	sent, err := tr.pace(ctx, closed)
 	if err := errors.Join(err, cl.Flush(ctx)); err != nil {
@@ -90,23 +89,23 @@ func trafficMain(args []string) error {
 	if tr.mu.failed != nil {
 		return fmt.Errorf("produce: %w", tr.mu.failed)
 	}
-	return json.NewEncoder(os.Stdout).Encode(tr.mu.moments)
+	return json.NewEncoder(os.Stdout).Encode(tr.mu.timings)
 }
 
 // traffic is one producer and one consumer.
 type traffic struct {
 	cl   *kgo.Client
-	step time.Duration // from one record to the next
+	step time.Duration // interval between records
 	mu   struct {
 		sync.Mutex
-		moments
+		timings
 		failed error
 	}
 	reading sync.WaitGroup
 }
 
-// begin produces records until the first one is consumed: the consumer begins at the end, and no
-// later record may pass it by.
+// begin produces untimed records until one is consumed. The consumer starts at the end of the log,
+// so this ensures that it misses no timed record.
 func (tr *traffic) begin(ctx context.Context) error {
 	const beginMax, every = time.Minute, 20 * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, beginMax)
@@ -138,13 +137,13 @@ func trafficRecord(at time.Time) *kgo.Record {
 	return &kgo.Record{Value: value}
 }
 
-// pace produces at the rate until it is told to stop, and returns how many records it sent.
+// pace produces and consumes until the channel is closed, and returns the number of records sent.
 func (tr *traffic) pace(ctx context.Context, closed <-chan struct{}) (sent int, err error) {
 	poll, stop := context.WithCancel(ctx)
-	// stop, below, ends this goroutine, and reading waits for it.
+	// The deferred calls below stop this goroutine and wait for it.
 	tr.reading.Go(func() {
 		for poll.Err() == nil {
-			tr.take(tr.cl.PollFetches(poll))
+			tr.observe(tr.cl.PollFetches(poll))
 		}
 	})
 	defer tr.reading.Wait()
@@ -166,23 +165,23 @@ func (tr *traffic) pace(ctx context.Context, closed <-chan struct{}) (sent int, 
 				tr.mu.failed = err
 				return
 			}
-			tr.mu.Acked = append(tr.mu.Acked, moment{At: next.UnixNano(), Took: took})
+			tr.mu.Acked = append(tr.mu.Acked, timing{At: next.UnixNano(), Took: took})
 		})
 		sent++
 	}
 }
 
-// receive waits for the rest of what was sent.
+// receive consumes until all sent records have arrived.
 func (tr *traffic) receive(ctx context.Context, sent int) error {
-	const restMax = 30 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, restMax)
+	const timeout = 30 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for tr.received() < sent {
 		fetches := tr.cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
 			return fmt.Errorf("%d of %d records consumed: %w", tr.received(), sent, err)
 		}
-		tr.take(fetches)
+		tr.observe(fetches)
 	}
 	return nil
 }
@@ -193,30 +192,30 @@ func (tr *traffic) received() int {
 	return len(tr.mu.Received)
 }
 
-func (tr *traffic) take(fetches kgo.Fetches) {
+func (tr *traffic) observe(fetches kgo.Fetches) {
 	now := time.Now().UnixNano()
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	for it := fetches.RecordIter(); !it.Done(); {
 		if at := int64(binary.BigEndian.Uint64(it.Next().Value)); at != 0 {
-			m := moment{At: at, Took: time.Duration(now - at)}
+			m := timing{At: at, Took: time.Duration(now - at)}
 			tr.mu.Received = append(tr.mu.Received, m)
 		}
 	}
 }
 
-// beside is ordinary traffic in a process of its own.
-type beside struct {
-	cmd  *exec.Cmd
-	in   io.WriteCloser
-	out  *bufio.Reader
-	said *bytes.Buffer
+// clientProcess is a child process that generates load until its stdin is closed.
+type clientProcess struct {
+	cmd    *exec.Cmd
+	in     io.WriteCloser
+	out    *bufio.Reader
+	stderr *bytes.Buffer
 }
 
-// startBeside starts traffic and waits until it runs.
-func startBeside(ctx context.Context, binary string, args ...string) (*beside, error) {
-	b := &beside{cmd: exec.CommandContext(ctx, binary, args...), said: &bytes.Buffer{}}
-	b.cmd.Stderr = b.said
+// startClient starts a client process and waits until it is ready.
+func startClient(ctx context.Context, binary string, args ...string) (*clientProcess, error) {
+	b := &clientProcess{cmd: exec.CommandContext(ctx, binary, args...), stderr: &bytes.Buffer{}}
+	b.cmd.Stderr = b.stderr
 	var err error
 	if b.in, err = b.cmd.StdinPipe(); err != nil {
 		return nil, fmt.Errorf("start traffic: %w", err)
@@ -230,35 +229,37 @@ func startBeside(ctx context.Context, binary string, args ...string) (*beside, e
 		return nil, fmt.Errorf("start traffic: %w", err)
 	}
 	if _, err := b.out.ReadString('\n'); err != nil {
-		return nil, errors.Join(fmt.Errorf("traffic does not run: %w\n%s", err, b.said), b.abandon())
+		return nil, errors.Join(fmt.Errorf("the traffic process did not start: %w\n%s", err, b.stderr),
+			b.abandon())
 	}
 	return b, nil
 }
 
-// abandon ends traffic whose figures nobody wants any more.
-func (b *beside) abandon() error {
-	_ = b.cmd.Process.Kill() // gone already is what is wanted
-	_ = b.cmd.Wait()         // says only that it was killed
+// abandon kills the process and discards its results.
+func (b *clientProcess) abandon() error {
+	_ = b.cmd.Process.Kill() // The process may have exited already.
+	_ = b.cmd.Wait()         // Wait would only report the kill.
 	return nil
 }
 
-// end ends traffic and returns what it measured.
-func (b *beside) end() (m moments, err error) {
+// end stops the process and returns its timings.
+func (b *clientProcess) end() (m timings, err error) {
 	if err := b.in.Close(); err != nil {
 		return m, errors.Join(fmt.Errorf("end traffic: %w", err), b.abandon())
 	}
 	raw, err := io.ReadAll(b.out)
 	if err = errors.Join(err, b.cmd.Wait()); err != nil {
-		return m, fmt.Errorf("traffic: %w\n%s", err, b.said)
+		return m, fmt.Errorf("traffic: %w\n%s", err, b.stderr)
 	}
 	if err := json.Unmarshal(raw, &m); err != nil {
-		return m, fmt.Errorf("answer of traffic: %w", err)
+		return m, fmt.Errorf("decode the output of the traffic process: %w", err)
 	}
 	return m, nil
 }
 
-// between sums up what should have been produced in some time; false without any.
-func between(all []moment, from, to time.Time) (lates, bool) {
+// between summarizes the records with a planned send time in [from, to). It returns false if there
+// are none.
+func between(all []timing, from, to time.Time) (latencyStats, bool) {
 	var took []time.Duration
 	for _, m := range all {
 		if m.At >= from.UnixNano() && m.At < to.UnixNano() {
@@ -266,14 +267,14 @@ func between(all []moment, from, to time.Time) (lates, bool) {
 		}
 	}
 	if len(took) == 0 {
-		return lates{}, false
+		return latencyStats{}, false
 	}
 	slices.Sort(took)
-	return latesOf(took), true
+	return summarize(took), true
 }
 
-// startTraffic starts ordinary traffic on a topic of its own.
-func startTraffic(ctx context.Context, t *target, rate int) (*beside, error) {
+// startTraffic starts steady traffic on a new topic.
+func startTraffic(ctx context.Context, t *target, rate int) (*clientProcess, error) {
 	topic, err := t.newTopic(ctx, topicSpec{partitions: 1, schedules: true})
 	if err != nil {
 		return nil, err
@@ -282,16 +283,16 @@ func startTraffic(ctx context.Context, t *target, rate int) (*beside, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find this program: %w", err)
 	}
-	return startBeside(ctx, self, trafficArgument, t.addr, topic, strconv.Itoa(rate))
+	return startClient(ctx, self, trafficArgument, t.addr, topic, strconv.Itoa(rate))
 }
 
-// startNatsTraffic is the same on NATS.
-func (b *bench) startNatsTraffic(ctx context.Context, t *target, rate int) (*beside, error) {
-	return startBeside(ctx, b.nats, trafficArgument, t.addr, "-rate", strconv.Itoa(rate))
+// startNatsTraffic starts steady traffic on NATS.
+func (b *bench) startNatsTraffic(ctx context.Context, t *target, rate int) (*clientProcess, error) {
+	return startClient(ctx, b.nats, trafficArgument, t.addr, "-rate", strconv.Itoa(rate))
 }
 
-// steadyRun times the way from producer to consumer at a rate.
-func (b *bench) steadyRun(ctx context.Context, t *target, rate int) error {
+// runSteady measures the latency from producer to consumer at the given records per second.
+func (b *bench) runSteady(ctx context.Context, t *target, rate int) error {
 	start := startTraffic
 	if t.kind == kindNATS {
 		start = b.startNatsTraffic
@@ -303,14 +304,14 @@ func (b *bench) steadyRun(ctx context.Context, t *target, rate int) error {
 	began := time.Now()
 	before, beforeErr := harness.CPU(traffic.cmd.Process.Pid)
 	warmErr := wait(ctx, b.warmUp())
-	s, err := measureNow(ctx, t.usageFromOutside, b.length(), func() float64 { return 0 })
+	s, err := measureNow(ctx, t.procUsage, b.length(), func() float64 { return 0 })
 	to := time.Now()
 	after, afterErr := harness.CPU(traffic.cmd.Process.Pid)
 	m, endErr := traffic.end()
 	if err = errors.Join(err, warmErr, beforeErr, afterErr, endErr); err != nil {
 		return err
 	}
-	// The client is a process of its own, and was as busy while the run warmed up.
+	// The client process was sampled over the warm-up too, so scale its CPU time to the run.
 	cores := (after - before).Seconds() / to.Sub(began).Seconds()
 	s.used.client = time.Duration(cores * float64(s.used.wall))
 	late, ok := between(m.Received, to.Add(-s.elapsed), to)
@@ -325,11 +326,11 @@ func (b *bench) steadyRun(ctx context.Context, t *target, rate int) error {
 
 // runSteadyBesideIdle is runSteady on a server that also has many idle partitions.
 func (b *bench) runSteadyBesideIdle(ctx context.Context, t *target) error {
-	if _, err := b.usedTopic(ctx, t, b.cluster.beside); err != nil {
+	if _, err := b.newWarmTopic(ctx, t, b.cluster.beside); err != nil {
 		return err
 	}
 	if _, err := awaitQuiet(ctx, 4*b.length()); err != nil {
 		return err
 	}
-	return b.steadyRun(ctx, t, trafficRate)
+	return b.runSteady(ctx, t, trafficRate)
 }

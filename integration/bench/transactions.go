@@ -10,15 +10,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// The load of the section about transactions.
+// Parameters of the transaction workload. Records and partitions are per transaction.
 const (
 	txnProducers  = 16
 	txnRecords    = 10
 	txnPartitions = 3
 )
 
-// transactionsSection measures committed transactions: each producer has one under way, and waits
-// for its records before it commits.
+// runTransactions measures the rate of committed transactions. Each producer has one open
+// transaction, and waits for its records to be acknowledged before it commits.
 func (b *bench) runTransactions(ctx context.Context, t *target) error {
 	topic, err := t.newTopic(ctx, topicSpec{partitions: txnPartitions, schedules: true})
 	if err != nil {
@@ -40,10 +40,10 @@ func (b *bench) runTransactions(ctx context.Context, t *target) error {
 		return err
 	}
 	b.recordThroughput(s)
-	return t.dropTopic(ctx, topic)
+	return t.deleteTopic(ctx, topic)
 }
 
-// transact commits one transaction after the other until it is stopped.
+// transact commits transactions in a loop until stopped is set.
 func (b *bench) transact(
 	ctx context.Context, t *target, topic, id string, stopped *atomic.Bool, committed *atomic.Int64,
 ) error {

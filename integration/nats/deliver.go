@@ -9,29 +9,29 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// delivered is what deliver and probe measured.
+// delivered is the output of deliver, probe and sync.
 type delivered struct {
 	Records  int           `json:"records"`
 	Min      time.Duration `json:"min"` // lateness at the consumer
 	P50      time.Duration `json:"p50"`
 	P99      time.Duration `json:"p99"`
-		Max      time.Duration `json:"max"`
+	Max      time.Duration `json:"max"`
 	Took     time.Duration `json:"took"`     // from the first due time to the last arrival
-	Overran  time.Duration `json:"overran"`  // accepting took longer than the lead, by that much
-	Accepted time.Duration `json:"accepted"` // how long accepting took
+	Overran  time.Duration `json:"overran"`  // by how much publishing exceeded the lead time
+	Accepted time.Duration `json:"accepted"` // how long publishing took
 }
 
-// arrivalMax bounds the wait for the next message.
+// arrivalMax is the timeout for receiving messages.
 const arrivalMax = time.Minute
 
-// deliver publishes schedules that become due at a rate, and measures when they come.
+// deliver schedules messages that become due at l.rate, and measures their lateness.
 func deliver(ctx context.Context, c *client, l load) error {
-	s, err := c.makeStream(ctx)
+	s, err := c.resetStream(ctx)
 	if err != nil {
 		return err
 	}
-	begun := time.Now()
-	first := begun.Add(l.lead).UnixMilli()
+	began := time.Now()
+	first := began.Add(l.lead).UnixMilli()
 	for i := range l.records {
 		due := first
 		if l.rate > 0 {
@@ -41,36 +41,37 @@ func deliver(ctx context.Context, c *client, l load) error {
 			return err
 		}
 	}
-	if err := c.settle(ctx); err != nil {
+	if err := c.flush(ctx); err != nil {
 		return err
 	}
-	d := delivered{Accepted: time.Since(begun)}
+	d := delivered{Accepted: time.Since(began)}
 	if d.Overran = time.Since(time.UnixMilli(first)); d.Overran > 0 {
-		return answer(d) // what it would measure is not lateness
+		return printJSON(d) // The lateness would include the publisher's delay.
 	}
 	d.Overran = 0
 	late, last, err := read(ctx, s, l.records)
 	if err != nil {
 		return err
 	}
-	d.sum(late)
+	d.summarize(late)
 	d.Took = last.Sub(time.UnixMilli(first))
-	if err := c.dropStream(ctx); err != nil {
+	if err := c.deleteStream(ctx); err != nil {
 		return err
 	}
-	return answer(d)
+	return printJSON(d)
 }
 
-func (d *delivered) sum(late []time.Duration) {
+func (d *delivered) summarize(late []time.Duration) {
 	slices.Sort(late)
 	at := func(q float64) time.Duration {
 		return late[min(int(q*float64(len(late))), len(late)-1)]
 	}
 	d.Records, d.Min, d.Max = len(late), late[0], late[len(late)-1]
-	d.P50, d.P99  = at(0.5), at(0.99) 
+	d.P50, d.P99 = at(0.5), at(0.99)
 }
 
-// read waits for that many due messages and returns how late each came, and when the last did.
+// read consumes the given number of due messages. It returns the lateness of each and the time of
+// the last arrival.
 func read(
 	ctx context.Context, s jetstream.Stream, records int,
 ) (late []time.Duration, last time.Time, err error) {
@@ -78,7 +79,7 @@ func read(
 		FilterSubjects: []string{dueSubject}, DeliverPolicy: jetstream.DeliverAllPolicy,
 	})
 	if err != nil {
-		return nil, last, fmt.Errorf("make a consumer: %w", err)
+		return nil, last, fmt.Errorf("create a consumer: %w", err)
 	}
 	messages, err := consumer.Messages()
 	if err != nil {
@@ -100,8 +101,8 @@ func read(
 	return late, last, nil
 }
 
-// probe publishes one schedule beside those that are there and waits for it: a server that answers
-// it serves.
+// probe schedules one message in the existing stream and waits for its delivery, which shows that
+// the server has recovered.
 func probe(ctx context.Context, c *client, l load) error {
 	s, err := c.js.Stream(ctx, scheduleStream)
 	if err != nil {
@@ -112,7 +113,7 @@ func probe(ctx context.Context, c *client, l load) error {
 	if err := c.schedule(due.UnixMilli()); err != nil {
 		return err
 	}
-	if err := c.settle(ctx); err != nil {
+	if err := c.flush(ctx); err != nil {
 		return err
 	}
 	late, last, err := read(ctx, s, 1)
@@ -120,6 +121,6 @@ func probe(ctx context.Context, c *client, l load) error {
 		return err
 	}
 	d := delivered{Took: last.Sub(due)}
-	d.sum(late)
-	return answer(d)
+	d.summarize(late)
+	return printJSON(d)
 }

@@ -6,12 +6,12 @@ import (
 	"os"
 )
 
-// commands are by first argument.
+// commands maps the first argument to its command.
 var commands = map[string]func(args []string) error{
 	"serve": serve, "accept": withClient("accept", accept), "fill": withClient("fill", fill),
 	"deliver": withClient("deliver", deliver), "probe": withClient("probe", probe),
 	"traffic": traffic, "consume": withClient("consume", consume),
-	"sync": withClient("sync", oneByOne), "idle": withClient("idle", idle),
+	"sync": withClient("sync", publishSync), "idle": withClient("idle", idle),
 }
 
 func main() {
@@ -26,10 +26,10 @@ func main() {
 	}
 }
 
-// answer prints what a client command measured.
-func answer(v any) error {
+// printJSON writes v to stdout as one line of JSON.
+func printJSON(v any) error {
 	if err := json.NewEncoder(os.Stdout).Encode(v); err != nil {
-		return fmt.Errorf("print the answer: %w", err)
+		return fmt.Errorf("print the result: %w", err)
 	}
 	return nil
 }

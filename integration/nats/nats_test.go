@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// TestDeliver puts a small load on a server in each mode, as the benchmark does with a large one.
+// TestDeliver runs the scheduling commands with a small load in each sync mode.
 func TestDeliver(t *testing.T) {
 	for _, sync := range []string{syncDefault, syncAlways} {
 		t.Run(sync, func(t *testing.T) {
@@ -32,7 +32,7 @@ func TestDeliver(t *testing.T) {
 				t.Fatalf("probed %+v, want one record that is not early", p)
 			}
 			a := measured[accepted](t, func() error {
-				return commands["accept"]([]string{addr,   "-seconds", "0.2"})
+				return commands["accept"]([]string{addr, "-seconds", "0.2"})
 			})
 			if a.Records == 0 || a.Total < a.Records {
 				t.Fatalf("accepted %+v, want some records", a)
@@ -41,7 +41,7 @@ func TestDeliver(t *testing.T) {
 	}
 }
 
-// TestPlain wants ordinary messages stored, read and timed.
+// TestPlain checks that unscheduled messages are stored, consumed and timed.
 func TestPlain(t *testing.T) {
 	addr := run(t, syncDefault)
 	for _, args := range [][]string{{"fill", "-plain"}, {"consume", "-window=7"}} {
@@ -58,18 +58,18 @@ func TestPlain(t *testing.T) {
 	}
 }
 
-// TestOverrun wants a run told apart in which accepting took longer than was planned.
+// TestOverrun checks that deliver reports when publishing exceeds the lead time.
 func TestOverrun(t *testing.T) {
 	addr := run(t, syncDefault)
 	d := measured[delivered](t, func() error {
 		return commands["deliver"]([]string{addr, "-records", "50", "-lead", "1ns"})
 	})
 	if d.Overran <= 0 {
-		t.Fatalf("delivered %+v, want it to say that it overran", d)
+		t.Fatalf("delivered %+v, want an overrun", d)
 	}
 }
 
-// TestArguments wants bad ones refused.
+// TestArguments checks that invalid arguments are rejected.
 func TestArguments(t *testing.T) {
 	if _, err := start("127.0.0.1:0", t.TempDir(), "sometimes"); err == nil {
 		t.Error("an unknown sync mode is accepted")
@@ -115,11 +115,11 @@ func measured[T any](t *testing.T, command func() error) (v T) {
 	}
 	stdout := os.Stdout
 	os.Stdout = w
-	begun := time.Now()
+	began := time.Now()
 	err = command()
 	os.Stdout = stdout
 	if err = errors.Join(err, w.Close()); err != nil {
-		t.Fatalf("after %s: %v", time.Since(begun), err)
+		t.Fatalf("after %s: %v", time.Since(began), err)
 	}
 	raw, err := io.ReadAll(r)
 	if err == nil {

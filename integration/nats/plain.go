@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// withClient makes a command of what needs a connection.
+// withClient returns a command that parses its arguments, connects, and calls run.
 func withClient(
 	name string, run func(ctx context.Context, c *client, l load) error,
 ) func([]string) error {
@@ -29,7 +29,7 @@ func withClient(
 	}
 }
 
-// publisher returns what publishes the next message of a load, without waiting for the answer.
+// publisher returns a function that asynchronously publishes the next message of a load.
 func (c *client) publisher(l load) func() error {
 	if !l.plain {
 		due := dueWithinADay()
@@ -42,45 +42,45 @@ func (c *client) publisher(l load) func() error {
 	}
 }
 
-// consume reads what fill has left, and counts from the first message on.
+// consume reads the messages that fill published. Timing starts at the first message.
 func consume(ctx context.Context, c *client, l load) error {
 	messages, err := c.messages(ctx, l.window)
 	if err != nil {
 		return err
 	}
 	defer messages.Stop()
-	// One timer for all: one for each message would slow the client down.
+	// Use a single timeout, because a timer per message would slow the client down.
 	defer time.AfterFunc(arrivalMax, messages.Stop).Stop()
-	var begun time.Time
+	var began time.Time
 	for i := range l.records {
 		if _, err := messages.Next(); err != nil {
 			return fmt.Errorf("message %d of %d: %w", i, l.records, err)
 		}
 		if i == 0 {
-			begun = time.Now()
+			began = time.Now()
 		}
 	}
 	n := int64(l.records)
-	return answer(accepted{Records: n - 1, Elapsed: time.Since(begun), Total: n})
+	return printJSON(accepted{Records: n - 1, Elapsed: time.Since(began), Total: n})
 }
 
-// messages begins to read the stream from its start.
+// messages returns an iterator over the stream from its start.
 func (c *client) messages(ctx context.Context, window int) (jetstream.MessagesContext, error) {
 	consumer, err := c.js.OrderedConsumer(ctx, scheduleStream, jetstream.OrderedConsumerConfig{})
 	if err != nil {
-		return nil, fmt.Errorf("make a consumer: %w", err)
+		return nil, fmt.Errorf("create a consumer: %w", err)
 	}
 	return consumer.Messages(jetstream.PullMaxMessages(window))
 }
 
-// oneByOne publishes with one message in flight, and measures how long each takes.
-func oneByOne(ctx context.Context, c *client, l load) error {
-	if _, err := c.makeStream(ctx); err != nil {
+// publishSync measures the publish latency with one message in flight.
+func publishSync(ctx context.Context, c *client, l load) error {
+	if _, err := c.resetStream(ctx); err != nil {
 		return err
 	}
 	var took []time.Duration
 	value := []byte(c.filler)
-	for begun := time.Now(); len(took) == 0 || time.Since(begun).Seconds() < l.seconds; {
+	for began := time.Now(); len(took) == 0 || time.Since(began).Seconds() < l.seconds; {
 		sent := time.Now()
 		if _, err := c.js.Publish(ctx, dueSubject, value); err != nil {
 			return fmt.Errorf("publish: %w", err)
@@ -88,14 +88,14 @@ func oneByOne(ctx context.Context, c *client, l load) error {
 		took = append(took, time.Since(sent))
 	}
 	var d delivered
-	d.sum(took)
-	return answer(d)
+	d.summarize(took)
+	return printJSON(d)
 }
 
-// idle lets consumers wait at an empty stream, each on its own connection, until its input is
-// closed. It prints what traffic prints.
+// idle keeps consumers waiting on an empty stream until stdin is closed. Each has its own
+// connection. The output has the same format as that of traffic.
 func idle(ctx context.Context, c *client, l load) error {
-	if _, err := c.makeStream(ctx); err != nil {
+	if _, err := c.resetStream(ctx); err != nil {
 		return err
 	}
 	for range l.consumers {
@@ -110,9 +110,9 @@ func idle(ctx context.Context, c *client, l load) error {
 		// The exit of the process ends this goroutine, and the connection.
 		go func() { _, _ = messages.Next() }()
 	}
-	if err := answer("ready"); err != nil {
+	if err := printJSON("ready"); err != nil {
 		return err
 	}
 	_, err := io.Copy(io.Discard, os.Stdin)
-	return errors.Join(err, c.dropStream(ctx), answer(moments{}))
+	return errors.Join(err, c.deleteStream(ctx), printJSON(timings{}))
 }

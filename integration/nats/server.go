@@ -15,19 +15,19 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// How the server syncs: the second word of each is what its configuration file calls it.
+// The sync modes of the serve command.
 const (
 	syncDefault = "default"
 	syncAlways  = "always"
 )
 
-// readyMax bounds the start: with millions of schedules it reads them all.
+// readyMax is the start-up timeout. It is long because the server may load millions of schedules.
 const readyMax = 5 * time.Minute
 
 // serve runs a server until SIGTERM.
 func serve(args []string) error {
 	if len(args) != 4 {
-		return fmt.Errorf("want a NATS and an HTTP address, a folder and a sync mode, got %q", args)
+		return fmt.Errorf("want a NATS and an HTTP address, a directory and a sync mode, got %q", args)
 	}
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM, os.Interrupt)
@@ -43,14 +43,14 @@ func serve(args []string) error {
 	return nil
 }
 
-// health answers OK: the server is up before it listens.
+// health always responds with OK, because the HTTP listener opens only after NATS is ready.
 type health struct{}
 
 func (health) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	_, _ = io.WriteString(w, "OK\n") // the benchmark asks again
+	_, _ = io.WriteString(w, "OK\n") // The benchmark retries.
 }
 
-// start starts a server with JetStream on a folder.
+// start starts a server that stores its JetStream data in dir.
 func start(addr, dir, sync string) (*server.Server, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -64,16 +64,16 @@ func start(addr, dir, sync string) (*server.Server, error) {
 		Host: host, Port: n, JetStream: true, StoreDir: dir, NoSigs: true, NoLog: true,
 	}
 	switch sync {
-	case syncDefault: // a server without a configuration file takes its own default
+	case syncDefault: // The zero options select the server's default.
 	case syncAlways:
-		// These two are what "sync_interval: always" sets.
+		// This is equivalent to "sync_interval: always".
 		o.SyncAlways, o.SyncInterval = true, 2*time.Minute
 	default:
 		return nil, fmt.Errorf("sync mode %q is neither %s nor %s", sync, syncDefault, syncAlways)
 	}
 	s, err := server.NewServer(o)
 	if err != nil {
-		return nil, fmt.Errorf("make a server: %w", err)
+		return nil, fmt.Errorf("create the server: %w", err)
 	}
 	s.Start()
 	if !s.ReadyForConnections(readyMax) {

@@ -13,31 +13,32 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// Names on the server. A schedule has a subject of its own, else it would replace another.
+// Stream and subject names. Each schedule needs its own subject, or it would replace the previous
+// one.
 const (
 	scheduleStream = "schedules"
 	schedulePrefix = "schedule."
 	dueSubject     = "due"
-	valueBytesMin  = 20 // the due time stands in the value
+	valueBytesMin  = 20 // A value must be able to hold its due time.
 )
 
-// stallMax is how long a publisher waits for room in its window.
+// stallMax is how long a publisher waits when its in-flight window is full.
 const stallMax = 30 * time.Second
 
-// client is a connection with one stream for schedules.
+// client is a JetStream connection that publishes to scheduleStream.
 type client struct {
 	nc     *nats.Conn
 	js     jetstream.JetStream
 	acked  atomic.Int64
 	failed atomic.Pointer[error]
 	filler string
-	next   int // counts the schedules
+	next   int // number of the next schedule's subject
 }
 
-// connect makes a client whose values have that size and that has a number of messages in flight.
+// connect returns a client with the given value size and maximum number of messages in flight.
 func connect(addr string, size, window int) (*client, error) {
 	if size < valueBytesMin {
-		return nil, fmt.Errorf("values of %d bytes; they hold at least %d", size, valueBytesMin)
+		return nil, fmt.Errorf("value size %d is below the minimum of %d", size, valueBytesMin)
 	}
 	nc, err := nats.Connect("nats://" + addr)
 	if err != nil {
@@ -57,9 +58,9 @@ func connect(addr string, size, window int) (*client, error) {
 	return c, nil
 }
 
-// makeStream makes the stream for schedules anew.
-func (c *client) makeStream(ctx context.Context) (jetstream.Stream, error) {
-	if err := c.dropStream(ctx); err != nil {
+// resetStream deletes scheduleStream and creates it again.
+func (c *client) resetStream(ctx context.Context) (jetstream.Stream, error) {
+	if err := c.deleteStream(ctx); err != nil {
 		return nil, err
 	}
 	s, err := c.js.CreateStream(ctx, jetstream.StreamConfig{
@@ -67,13 +68,13 @@ func (c *client) makeStream(ctx context.Context) (jetstream.Stream, error) {
 		Storage: jetstream.FileStorage, AllowMsgSchedules: true,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make the stream: %w", err)
+		return nil, fmt.Errorf("create the stream: %w", err)
 	}
 	return s, nil
 }
 
-// dropStream deletes the stream for schedules, if there is one.
-func (c *client) dropStream(ctx context.Context) error {
+// deleteStream deletes scheduleStream if it exists.
+func (c *client) deleteStream(ctx context.Context) error {
 	err := c.js.DeleteStream(ctx, scheduleStream)
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return fmt.Errorf("delete the stream: %w", err)
@@ -81,13 +82,13 @@ func (c *client) dropStream(ctx context.Context) error {
 	return nil
 }
 
-// schedule publishes one message that is due at that time, without waiting for the answer.
+// schedule asynchronously publishes one message that is due at dueMs, in Unix milliseconds.
 func (c *client) schedule(dueMs int64) error {
 	due := strconv.FormatInt(dueMs, 10)
 	m := nats.NewMsg(schedulePrefix + strconv.Itoa(c.next))
 	c.next++
 	m.Data = []byte(due + " " + c.filler[len(due)+1:])
-	// The library's own option for it keeps whole seconds only.
+	// Set the header directly, because the library's option truncates to seconds.
 	m.Header.Set("Nats-Schedule",
 		"@at "+time.UnixMilli(dueMs).UTC().Format(time.RFC3339Nano))
 	m.Header.Set("Nats-Schedule-Target", dueSubject)
@@ -98,8 +99,8 @@ func (c *client) schedule(dueMs int64) error {
 	return nil
 }
 
-// settle waits for the answers to all that was published.
-func (c *client) settle(ctx context.Context) error {
+// flush waits until all published messages are acknowledged.
+func (c *client) flush(ctx context.Context) error {
 	select {
 	case <-c.js.PublishAsyncComplete():
 	case <-ctx.Done():

@@ -13,28 +13,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Names of the ordinary messages.
+// The stream and subject of the steady, unscheduled traffic.
 const (
 	trafficStream  = "traffic"
 	trafficSubject = "traffic.a"
 )
 
-// moment is one ordinary message: when it should have been published, and how long after that the
-// publisher had its answer, or the consumer the message.
-type moment struct {
+// timing holds a message's planned send time, and the delay until it was acknowledged or consumed.
+type timing struct {
 	At   int64         `json:"at"` // Unix ns
 	Took time.Duration `json:"took"`
 }
 
-// moments is what traffic measured.
-type moments struct {
-	Acked    []moment `json:"acked"`
-	Received []moment `json:"received"`
+// timings is the output of traffic.
+type timings struct {
+	Acked    []timing `json:"acked"`
+	Received []timing `json:"received"`
 }
 
-// traffic publishes and consumes ordinary messages at a steady rate until its input is closed. It
-// prints a line once both run, and what it measured at the end. A message counts from the time at
-// which it should have been published, so that a stall counts for all that it held up.
+// traffic publishes and consumes at a steady rate until stdin is closed. It prints one line when it
+// is ready, and the timings at the end. Latency is measured from the planned send time, so a stall
+// counts for every message that it delays.
 func traffic(args []string) error {
 	addr, l, err := parse("traffic", args)
 	if err != nil {
@@ -42,8 +41,8 @@ func traffic(args []string) error {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	var m moments
-	acks := make(chan moment, 1<<20)
+	var m timings
+	acks := make(chan timing, 1<<20)
 	nc, err := nats.Connect("nats://" + addr)
 	if err != nil {
 		return fmt.Errorf("connect: %w", err)
@@ -60,20 +59,20 @@ func traffic(args []string) error {
 		Name: trafficStream, Subjects: []string{trafficSubject}, Storage: jetstream.FileStorage,
 	})
 	if err != nil {
-		return fmt.Errorf("make the stream: %w", err)
+		return fmt.Errorf("create the stream: %w", err)
 	}
-	got := make(chan moment, 1<<20)
+	got := make(chan timing, 1<<20)
 	stop, err := receive(ctx, s, got)
 	if err != nil {
 		return err
 	}
 	closed := make(chan struct{})
-	// The end of the input, which is that of the parent at the latest, ends this goroutine.
+	// The goroutine ends when the parent closes stdin or exits.
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		close(closed)
 	}()
-	if err := answer("ready"); err != nil {
+	if err := printJSON("ready"); err != nil {
 		return err
 	}
 	sent, err := pace(js, l, closed)
@@ -92,18 +91,18 @@ func traffic(args []string) error {
 		}
 	}
 	stop.Stop()
-	return answer(m)
+	return printJSON(m)
 }
 
-// receive consumes the ordinary messages that are published from now on.
+// receive consumes newly published messages and sends their timings to got.
 func receive(
-	ctx context.Context, s jetstream.Stream, got chan<- moment,
+	ctx context.Context, s jetstream.Stream, got chan<- timing,
 ) (jetstream.ConsumeContext, error) {
 	consumer, err := s.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{
 		DeliverPolicy: jetstream.DeliverNewPolicy,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make a consumer: %w", err)
+		return nil, fmt.Errorf("create a consumer: %w", err)
 	}
 	stop, err := consumer.Consume(func(m jetstream.Msg) { got <- since(m.Data()) })
 	if err != nil {
@@ -112,7 +111,7 @@ func receive(
 	return stop, nil
 }
 
-// pace publishes at the rate until it is told to stop, and returns how many messages it sent.
+// pace publishes at l.rate until the channel is closed, and returns the number of messages sent.
 func pace(js jetstream.JetStream, l load, closed <-chan struct{}) (sent int, err error) {
 	step := time.Second / time.Duration(l.rate)
 	for next := time.Now(); ; next = next.Add(step) {
@@ -121,10 +120,10 @@ func pace(js jetstream.JetStream, l load, closed <-chan struct{}) (sent int, err
 			return sent, nil
 		default:
 		}
-		// Go's timers wait in whole milliseconds, which would count as the server's.
+		// Go's timers round to milliseconds, which would be counted as server latency.
 		for d := time.Until(next); d > 0; d = time.Until(next) {
 			rest := unix.NsecToTimeval(d.Nanoseconds())
-			_, _ = unix.Select(0, nil, nil, nil, &rest) // the loop makes up for an early end
+			_, _ = unix.Select(0, nil, nil, nil, &rest) // The loop retries after an interruption.
 		}
 		data := make([]byte, l.size)
 		copy(data, strconv.FormatInt(next.UnixNano(), 10)+" ")
@@ -137,11 +136,11 @@ func pace(js jetstream.JetStream, l load, closed <-chan struct{}) (sent int, err
 	}
 }
 
-// since tells how long ago a message should have been published.
-func since(data []byte) moment {
+// since returns the timing of a message from the planned send time in its value.
+func since(data []byte) timing {
 	at, err := dueOf(data)
 	if err != nil {
-		return moment{} // nobody else publishes here
+		return timing{} // Only pace publishes to this subject, so the value always parses.
 	}
-	return moment{At: at, Took: time.Duration(time.Now().UnixNano() - at)}
+	return timing{At: at, Took: time.Duration(time.Now().UnixNano() - at)}
 }

@@ -1,8 +1,8 @@
-// Command reseed runs every test that takes a seed, with fresh ones, until its time is over or one
-// fails. Then it prints how to run that one again. A run for which the machine was too busy is
-// counted apart.
+// Command reseed runs every seeded test with fresh random seeds until the time limit or the first
+// failure. After a failure it prints the command that reproduces it. Runs that were invalid because
+// the machine was too busy are counted separately.
 //
-// It finds the tests by reading them: whoever comes to a flag whose name ends in "seed", or to
-// package log/seeds, takes one. A test of this package fails where a test makes its randomness in
-// another way.
+// It finds the tests by parsing their source. A test is seeded if it uses package log/seeds or a
+// flag whose name ends in "seed", directly or through a helper. TestEveryRandomTestTakesASeed fails
+// if any test is random without a seed.
 package main

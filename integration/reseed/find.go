@@ -15,26 +15,26 @@ import (
 
 // seeded is a test that takes a seed.
 type seeded struct {
-	dir  string // from the root of the module
+	dir  string // relative to the module root
 	name string
 	flag string
 }
 
 func (s seeded) String() string { return s.dir + " " + s.name }
 
-// sharedFlag is that of package log/seeds.
+// sharedFlag is the flag that package log/seeds defines.
 const sharedFlag = "random.seed"
 
-// suite is what the test files of one package have.
+// suite indexes the test files of one package.
 type suite struct {
-	flags map[string]string   // of variables whose value is a seed, by the variable's name
-	calls map[string][]string // what each function and method names, by its own name
-	tests []string            // in the order of the files
-	wild  map[string]bool     // functions that make randomness without a seed
+	flags    map[string]string   // seed flag names, by variable name
+	calls    map[string][]string // identifiers used, by function or method name
+	tests    []string            // in source order
+	unseeded map[string]bool     // functions that use the global random generator
 }
 
-// find returns the tests below a folder that take seeds, and those that are random without one.
-func find(root string) (found []seeded, wild []string, err error) {
+// find returns the seeded tests under root, and the tests that are random without a seed.
+func find(root string) (found []seeded, unseeded []string, err error) {
 	suites := map[string]*suite{}
 	err = fs.WalkDir(os.DirFS(root), ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -58,7 +58,7 @@ func find(root string) (found []seeded, wild []string, err error) {
 		dir := path.Dir(name)
 		if suites[dir] == nil {
 			suites[dir] = &suite{
-				flags: map[string]string{}, calls: map[string][]string{}, wild: map[string]bool{},
+				flags: map[string]string{}, calls: map[string][]string{}, unseeded: map[string]bool{},
 			}
 		}
 		suites[dir].add(file)
@@ -66,27 +66,27 @@ func find(root string) (found []seeded, wild []string, err error) {
 	})
 	for dir, s := range suites {
 		for _, test := range s.tests {
-			flag, isWild := s.seedOf(test)
+			flag, isUnseeded := s.seedOf(test)
 			switch {
 			case flag != "":
 				found = append(found, seeded{dir: dir, name: test, flag: flag})
-			case isWild:
-				wild = append(wild, dir+" "+test)
+			case isUnseeded:
+				unseeded = append(unseeded, dir+" "+test)
 			}
 		}
 	}
 	slices.SortFunc(found, func(a, b seeded) int { return strings.Compare(a.String(), b.String()) })
-	slices.Sort(wild)
-	return found, wild, err
+	slices.Sort(unseeded)
+	return found, unseeded, err
 }
 
-// hasModule says whether a folder is a module of its own, whose tests need more than Go.
+// hasModule reports whether a directory is a separate module, whose tests may need more than Go.
 func hasModule(root, name string) bool {
 	_, err := os.Stat(path.Join(root, name, "go.mod"))
 	return err == nil
 }
 
-// add takes in a file.
+// add indexes one file.
 func (s *suite) add(file *ast.File) {
 	for _, decl := range file.Decls {
 		switch d := decl.(type) {
@@ -104,7 +104,7 @@ func (s *suite) add(file *ast.File) {
 	}
 }
 
-// addFlags takes in variables that are flags for seeds.
+// addFlags records the variables that define seed flags.
 func (s *suite) addFlags(v *ast.ValueSpec) {
 	for i, value := range v.Values {
 		call, ok := value.(*ast.CallExpr)
@@ -121,7 +121,7 @@ func (s *suite) addFlags(v *ast.ValueSpec) {
 	}
 }
 
-// selected returns what an expression takes of a package.
+// selected returns Name if e has the form pkg.Name, and "" otherwise.
 func selected(e ast.Expr, pkg string) string {
 	if s, ok := e.(*ast.SelectorExpr); ok {
 		if x, ok := s.X.(*ast.Ident); ok && x.Name == pkg {
@@ -139,7 +139,7 @@ func (s *suite) addFunction(d *ast.FuncDecl) {
 	ast.Inspect(d.Body, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.FuncLit:
-			if givesSeed(n) {
+			if hasSeedParam(n) {
 				s.calls[name] = append(s.calls[name], sharedFlag)
 			}
 		case *ast.Ident:
@@ -149,31 +149,33 @@ func (s *suite) addFunction(d *ast.FuncDecl) {
 				s.calls[name] = append(s.calls[name], sharedFlag)
 			}
 			if f := selected(n, "rand"); f != "" && !strings.HasPrefix(f, "New") && ast.IsExported(f) {
-				s.wild[name] = s.wild[name] || !isType(f)
+				s.unseeded[name] = s.unseeded[name] || !isType(f)
 			}
 		}
 		return true
 	})
 }
 
-// givesSeed says whether a function is one that somebody calls with seeds, as coordinatortest does.
-func givesSeed(f *ast.FuncLit) bool {
+// hasSeedParam reports whether a function literal has a parameter named seed. Helpers such as
+// coordinatortest call such functions with seeds from log/seeds.
+func hasSeedParam(f *ast.FuncLit) bool {
 	return slices.ContainsFunc(f.Type.Params.List, func(p *ast.Field) bool {
 		return slices.ContainsFunc(p.Names, func(n *ast.Ident) bool { return n.Name == "seed" })
 	})
 }
 
-// isType says whether a name of math/rand/v2 is no function.
+// isType reports whether name is a type in math/rand/v2.
 func isType(name string) bool {
 	return slices.Contains([]string{"Rand", "Source", "PCG", "ChaCha8", "Zipf"}, name)
 }
 
-// seedOf returns the flag that a test's seed comes from, or whether it is random without one. It
-// goes by names, so a method counts for all of its name.
-func (s *suite) seedOf(test string) (flag string, isWild bool) {
+// seedOf searches the functions reachable from a test. It returns the test's seed flag, or whether
+// the test is random without one. Calls are resolved by name only, so methods with the same name
+// are merged.
+func (s *suite) seedOf(test string) (flag string, isUnseeded bool) {
 	seen := map[string]bool{test: true}
 	for next := []string{test}; len(next) > 0; next = next[1:] {
-		isWild = isWild || s.wild[next[0]]
+		isUnseeded = isUnseeded || s.unseeded[next[0]]
 		for _, name := range s.calls[next[0]] {
 			if name == sharedFlag {
 				return sharedFlag, false
@@ -187,5 +189,5 @@ func (s *suite) seedOf(test string) (flag string, isWild bool) {
 			}
 		}
 	}
-	return "", isWild
+	return "", isUnseeded
 }

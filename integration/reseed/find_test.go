@@ -5,16 +5,16 @@ import (
 	"testing"
 )
 
-// TestEveryRandomTestTakesASeed reads all tests: one that is random in a way of its own cannot be run
-// again with what has made it fail, nor with fresh seeds.
+// TestEveryRandomTestTakesASeed checks all tests of the module. The failure of a random test
+// without a seed could not be reproduced.
 func TestEveryRandomTestTakesASeed(t *testing.T) {
-	found, wild, err := find("../..")
+	found, unseeded, err := find("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, test := range wild {
-		t.Errorf("%s takes its randomness from math/rand/v2 itself; take seeds.New(t) of log/seeds, or a flag whose"+
-			" name ends in seed", test)
+	for _, test := range unseeded {
+		t.Errorf("%s uses the global generator of math/rand/v2; use seeds.New(t) from log/seeds, or a flag whose name ends "+
+			"in seed", test)
 	}
 	for _, want := range []seeded{
 		{"log", "TestModel", "model.seed"},
@@ -23,7 +23,7 @@ func TestEveryRandomTestTakesASeed(t *testing.T) {
 		{"log", "TestReadPieces", sharedFlag},
 	} {
 		if !slices.Contains(found, want) {
-			t.Errorf("%+v is not found; found are %v", want, found)
+			t.Errorf("%+v is missing from %v", want, found)
 		}
 	}
 	t.Logf("%d tests take seeds: %v", len(found), found)

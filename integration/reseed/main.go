@@ -15,9 +15,9 @@ import (
 )
 
 func main() {
-	span := flag.Duration("for", 10*time.Minute, "how long to go on")
+	span := flag.Duration("for", 10*time.Minute, "how long to run")
 	only := flag.String("only", "",
-		"run only tests with this in their folder and name, as 'explore TestAgenda'")
+		"run only tests whose directory and name contain this text, as in 'explore TestAgenda'")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -27,14 +27,14 @@ func main() {
 	}
 }
 
-// run tries fresh seeds, and prints how many each test has done.
+// run runs the selected tests with fresh seeds, and prints the number of seeds per test.
 func run(ctx context.Context, span time.Duration, only string) error {
-	found, wild, err := find(".")
+	found, unseeded, err := find(".")
 	if err != nil {
 		return err
 	}
-	for _, test := range wild {
-		fmt.Printf("%s is left out: it is random without a seed\n", test)
+	for _, test := range unseeded {
+		fmt.Printf("skipping %s: it is random without a seed\n", test)
 	}
 	var tests []*trial
 	for _, test := range found {
@@ -55,13 +55,13 @@ func run(ctx context.Context, span time.Duration, only string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, span)
 	defer cancel()
-	r := newRounds(bin, tests)
+	r := newRunner(bin, tests)
 	err = r.run(ctx, runtime.GOMAXPROCS(0))
 	r.print(os.Stdout)
 	return err
 }
 
-// build makes one test binary for each folder, and the server for those that start it.
+// build compiles one test binary per package, and the server binary for the tests that start it.
 func build(ctx context.Context, bin string, tests []*trial) error {
 	if err := goCommand(ctx, "build", "-o", server(bin), "./cmd/chronos"); err != nil {
 		return err

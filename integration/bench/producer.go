@@ -13,30 +13,30 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// valueKinds is how many different contents a run cycles through: enough that a codec cannot win
-// by seeing the same record again at once.
-const valueKinds = 1024
+// distinctValues is the number of values that a producer cycles through. It is large enough that
+// compression does not benefit from immediate repeats.
+const distinctValues = 1024
 
 type headerList = []kgo.RecordHeader
 
-// producing is one goroutine that produces as fast as the client takes records.
-type producing struct {
+// producer sends records from one goroutine, as fast as the client accepts them.
+type producer struct {
 	cl      *kgo.Client
 	values  [][]byte
 	headers func() headerList
-	topic   atomic.Pointer[string] // nil: the client's own
-	limit   int                    // records in all; 0: until stop
+	topic   atomic.Pointer[string] // nil means the client's default topic
+	limit   int                    // total records; 0 means until stopped
 	stop    atomic.Bool
 	done    sync.WaitGroup
 	acked   atomic.Int64
 	failed  atomic.Pointer[error]
 }
 
-// start runs it on a goroutine of its own, which finish ends and waits for.
-func (p *producing) start(ctx context.Context) { p.done.Go(func() { p.run(ctx) }) }
+// start runs the producer in a goroutine, which finish stops and waits for.
+func (p *producer) start(ctx context.Context) { p.done.Go(func() { p.run(ctx) }) }
 
 // finish stops producing and waits for the last acknowledgement.
-func (p *producing) finish(ctx context.Context) error {
+func (p *producer) finish(ctx context.Context) error {
 	p.stop.Store(true)
 	p.done.Wait()
 	if err := p.cl.Flush(ctx); err != nil {
@@ -48,7 +48,7 @@ func (p *producing) finish(ctx context.Context) error {
 	return nil
 }
 
-func (p *producing) run(ctx context.Context) {
+func (p *producer) run(ctx context.Context) {
 	promise := func(_ *kgo.Record, err error) {
 		if err != nil {
 			p.failed.CompareAndSwap(nil, &err)
@@ -56,7 +56,7 @@ func (p *producing) run(ctx context.Context) {
 		}
 		p.acked.Add(1)
 	}
-	// Records are made by the slab: one allocation for many, as a fast client does it.
+	// Allocate records in slabs to keep the client's overhead low.
 	const slabRecords = 512
 	var slab []kgo.Record
 	for i := 0; (p.limit == 0 || i < p.limit) && !p.stop.Load() && ctx.Err() == nil; i++ {
@@ -76,19 +76,19 @@ func (p *producing) run(ctx context.Context) {
 	}
 }
 
-// count is how many records have been acknowledged.
-func (p *producing) count() float64 { return float64(p.acked.Load()) }
+// count returns the number of acknowledged records.
+func (p *producer) count() float64 { return float64(p.acked.Load()) }
 
-// filling says what to write into a topic.
-type filling struct {
+// fillSpec describes the records to write to a topic.
+type fillSpec struct {
 	records int
 	size    int
 	headers func() headerList
-	evenly  bool // each partition gets as many as every other
+	evenly  bool // use round-robin partitioning
 }
 
 // fill writes a number of records and waits for all acknowledgements.
-func (b *bench) fill(ctx context.Context, t *target, topic string, f filling) error {
+func (b *bench) fill(ctx context.Context, t *target, topic string, f fillSpec) error {
 	opts := []kgo.Opt{
 		kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()),
 	}
@@ -100,7 +100,7 @@ func (b *bench) fill(ctx context.Context, t *target, topic string, f filling) er
 		return err
 	}
 	defer cl.Close()
-	p := &producing{cl: cl, values: b.contents(f.size), headers: f.headers, limit: f.records}
+	p := &producer{cl: cl, values: b.contents(f.size), headers: f.headers, limit: f.records}
 	p.run(ctx)
 	if err := p.finish(ctx); err != nil {
 		return fmt.Errorf("fill %s: %w", topic, err)
@@ -111,12 +111,12 @@ func (b *bench) fill(ctx context.Context, t *target, topic string, f filling) er
 	return nil
 }
 
-// contents returns values of one size that look like small JSON documents: a codec makes them
-// about three times smaller.
+// contents returns values of the given size that resemble small JSON documents. They compress to
+// about a third.
 func (b *bench) contents(size int) [][]byte {
 	if b.values[size] == nil {
 		rng := rand.New(rand.NewPCG(1, uint64(size)))
-		for range valueKinds {
+		for range distinctValues {
 			b.values[size] = append(b.values[size], []byte(content(rng, size)))
 		}
 	}
@@ -135,9 +135,9 @@ func content(rng *rand.Rand, size int) string {
 
 // fillNew creates a topic with one partition, fills it and returns its name. On NATS it fills a
 // new stream, with scheduled messages if f has headers.
-func (b *bench) fillNew(ctx context.Context, t *target, f filling) (string, error) {
+func (b *bench) fillNew(ctx context.Context, t *target, f fillSpec) (string, error) {
 	if t.kind == kindNATS {
-		_, err := b.askNats(ctx, t, &natsAccepted{}, "fill", "-size", strconv.Itoa(f.size),
+		_, err := b.callNATS(ctx, t, &natsAccepted{}, "fill", "-size", strconv.Itoa(f.size),
 			"-records", strconv.Itoa(f.records), "-plain="+strconv.FormatBool(f.headers == nil))
 		return "", err
 	}
@@ -148,27 +148,27 @@ func (b *bench) fillNew(ctx context.Context, t *target, f filling) (string, erro
 	return topic, b.fill(ctx, t, topic, f)
 }
 
-// usedTopic creates a topic and writes a record to each partition, which makes its files.
-func (b *bench) usedTopic(ctx context.Context, t *target, partitions int) (string, error) {
+// newWarmTopic creates a topic and writes one record to each partition, so that all files exist.
+func (b *bench) newWarmTopic(ctx context.Context, t *target, partitions int) (string, error) {
 	topic, err := t.newTopic(ctx, topicSpec{partitions: partitions, schedules: true})
 	if err != nil {
 		return "", err
 	}
-	one := &producing{values: b.contents(hotBytes), limit: partitions}
+	one := &producer{values: b.contents(hotBytes), limit: partitions}
 	return topic, fillEvenly(ctx, t, topic, one)
 }
 
-// evenClient gives each partition of a topic a record in turn.
-func evenClient(t *target, topic string, opts ...kgo.Opt) (*kgo.Client, error) {
+// roundRobinClient returns a client that produces uncompressed records to all partitions in turn.
+func roundRobinClient(t *target, topic string, opts ...kgo.Opt) (*kgo.Client, error) {
 	return t.client(append([]kgo.Opt{
 		kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
 	}, opts...)...)
 }
 
-// fillEvenly lets a producer with a limit write to all partitions alike.
-func fillEvenly(ctx context.Context, t *target, topic string, p *producing) (err error) {
-	if p.cl, err = evenClient(t, topic); err != nil {
+// fillEvenly runs p, which must have a limit, with a round-robin client.
+func fillEvenly(ctx context.Context, t *target, topic string, p *producer) (err error) {
+	if p.cl, err = roundRobinClient(t, topic); err != nil {
 		return err
 	}
 	defer p.cl.Close()

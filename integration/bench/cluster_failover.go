@@ -13,34 +13,36 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// death is how a broker ends, and whether it is the one that leads the metadata.
-type death struct {
+// brokerFault selects the signal to send, and whether the metadata leader receives it.
+type brokerFault struct {
 	signal   syscall.Signal
 	metadata bool
 }
 
-// victim is the metadata's leader, or of the others the one that leads most.
+// victim returns the metadata leader if metadata is set. Otherwise it returns the other broker that
+// leads the most partitions.
 func (l leaders) victim(metadata bool) (victim int32, err error) {
 	for node := int32(1); node <= clusterSize; node++ {
-		if (node == l.metadata) == metadata && len(l.of[node]) > len(l.of[victim]) {
+		if (node == l.metadata) == metadata && len(l.byNode[node]) > len(l.byNode[victim]) {
 			victim = node
 		}
 	}
-	if victim == 0 || len(l.of) < 2 {
+	if victim == 0 || len(l.byNode) < 2 {
 		return 0, errors.New("too few brokers lead a partition: use more -partitions")
 	}
 	return victim, nil
 }
 
-// quickClient are options with which a client adds little to the time that a new leader takes.
-func quickClient(more ...kgo.Opt) []kgo.Opt {
+// fastRetryOpts adds short retry intervals, so that the client adds little to the failover time.
+func fastRetryOpts(more ...kgo.Opt) []kgo.Opt {
 	const backoff, metadataEvery = 10 * time.Millisecond, 25 * time.Millisecond
 	return append(more, kgo.MetadataMinAge(metadataEvery),
 		kgo.RetryBackoffFn(func(int) time.Duration { return backoff }))
 }
 
-// shunning lets a client fail at once where it would wait for a silent broker until a timeout.
-func shunning(addr string) kgo.Opt {
+// refuseDials makes connections to addr fail immediately. Without it, the client would wait for a
+// frozen broker until a timeout.
+func refuseDials(addr string) kgo.Opt {
 	return kgo.Dialer(func(ctx context.Context, network, to string) (net.Conn, error) {
 		if to == addr {
 			return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
@@ -49,14 +51,15 @@ func shunning(addr string) kgo.Opt {
 	})
 }
 
-// deathRun times from a signal to an acknowledgement by each partition that the broker led.
-func (b *bench) deathRun(ctx context.Context, t *target, d death) error {
-	topic, err := b.usedTopic(ctx, t, b.cluster.partitions)
+// runFailover measures the time from signaling a broker until every partition that it led has
+// acknowledged a new record.
+func (b *bench) runFailover(ctx context.Context, t *target, d brokerFault) error {
+	topic, err := b.newWarmTopic(ctx, t, b.cluster.partitions)
 	if err != nil {
 		return err
 	}
 	flushDisk()
-	l, err := t.awaitSettled(ctx, topic)
+	l, err := t.awaitStable(ctx, topic)
 	if err != nil {
 		return err
 	}
@@ -65,26 +68,26 @@ func (b *bench) deathRun(ctx context.Context, t *target, d death) error {
 		return err
 	}
 	victim := t.brokers[node-1]
-	cl, err := evenClient(t, topic,
-		quickClient(shunning(victim.addr), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+	cl, err := roundRobinClient(t, topic,
+		fastRetryOpts(refuseDials(victim.addr), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	// The client has its producer id and its connections before the clock runs.
-	for other, partitions := range l.of {
+	// Obtain the producer ID and open the connections before the measurement starts.
+	for other, partitions := range l.byNode {
 		if other == node {
 			continue
 		}
-		if _, err := b.acknowledged(ctx, cl, partitions[:1], time.Now()); err != nil {
+		if _, err := b.timeAcks(ctx, cl, partitions[:1], time.Now()); err != nil {
 			return err
 		}
 	}
-	begun := time.Now()
+	began := time.Now()
 	if err := syscall.Kill(victim.Pid(), d.signal); err != nil {
 		return fmt.Errorf("send signal %d: %w", d.signal, err)
 	}
-	took, err := b.acknowledged(ctx, cl, l.of[node], begun)
+	took, err := b.timeAcks(ctx, cl, l.byNode[node], began)
 	if err != nil {
 		return err
 	}
@@ -93,11 +96,12 @@ func (b *bench) deathRun(ctx context.Context, t *target, d death) error {
 	return nil
 }
 
-// acknowledged sends a record to each partition, and returns how long after a moment it answered.
-func (b *bench) acknowledged(
+// timeAcks sends one record to each partition and returns the time of each acknowledgement,
+// relative to since.
+func (b *bench) timeAcks(
 	ctx context.Context, cl *kgo.Client, partitions []int32, since time.Time,
 ) ([]time.Duration, error) {
-	var a answers
+	var a ackStats
 	for _, p := range partitions {
 		cl.Produce(ctx, &kgo.Record{Partition: p, Value: b.contents(hotBytes)[0]}, a.since(since))
 	}
@@ -107,16 +111,16 @@ func (b *bench) acknowledged(
 	return a.took, a.failure
 }
 
-// answers collects what becomes of records. It is read after a flush.
-type answers struct {
+// ackStats collects the outcomes of produced records. Read it only after flushing the client.
+type ackStats struct {
 	mu      sync.Mutex
 	took    []time.Duration
 	failed  int
-	failure error // the last
+	failure error // the most recent error
 }
 
-// since returns the promise of a record whose wait counts from a moment.
-func (a *answers) since(at time.Time) func(*kgo.Record, error) {
+// since returns a produce callback that records the latency relative to at.
+func (a *ackStats) since(at time.Time) func(*kgo.Record, error) {
 	return func(_ *kgo.Record, err error) {
 		a.mu.Lock()
 		defer a.mu.Unlock()

@@ -14,18 +14,18 @@ import (
 	"time"
 )
 
-// trial is a test and how many seeds it has done.
+// trial holds a test and the statistics of its runs.
 type trial struct {
 	seeded
 	seeds   int
-	invalid int  // runs that the machine was too busy for
-	skipped bool // it wants more than a seed
+	invalid int  // runs that printed invalidRun
+	skipped bool // the test skipped itself and is not run again
 	spent   time.Duration
 }
 
-// rounds run tests with fresh seeds, at each time the one that has had the least time.
-type rounds struct {
-	bin string // folder of the binaries
+// runner runs tests with fresh seeds, and gives each test about the same total time.
+type runner struct {
+	bin string // directory of the binaries
 	mu  struct {
 		sync.Mutex
 		trials []*trial
@@ -33,18 +33,18 @@ type rounds struct {
 	}
 }
 
-func newRounds(bin string, trials []*trial) *rounds {
-	r := &rounds{bin: bin}
+func newRunner(bin string, trials []*trial) *runner {
+	r := &runner{bin: bin}
 	r.mu.trials, r.mu.busy = trials, map[*trial]bool{}
 	return r
 }
 
-// invalidRun is what tests print that want the server killed in the middle of something, when it
-// was over too soon or began too late. That says nothing about the server.
+// invalidRun is printed by a crash test whose kills missed the work that they should interrupt.
+// Such a failure does not indicate a bug in the server.
 const invalidRun = "invalid run: "
 
-// next returns the test that has had the least time, and is not running; nil if there is none.
-func (r *rounds) next() (t *trial) {
+// next reserves the idle test with the lowest total run time. It returns nil if there is none.
+func (r *runner) next() (t *trial) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, other := range r.mu.trials {
@@ -58,13 +58,13 @@ func (r *rounds) next() (t *trial) {
 	return t
 }
 
-// run tries seeds in so many processes at a time until ctx ends, or until one fails.
-func (r *rounds) run(ctx context.Context, processes int) error {
+// run runs the given number of test processes in parallel, until ctx ends or a test fails.
+func (r *runner) run(ctx context.Context, processes int) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
 	for range processes {
-		// Each ends with ctx; Wait below waits for it.
+		// Each goroutine ends with ctx, and is awaited below.
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				t := r.next()
@@ -84,13 +84,13 @@ func (r *rounds) run(ctx context.Context, processes int) error {
 	return nil
 }
 
-// try runs a test with one seed. The end of ctx is no failure.
-func (r *rounds) try(ctx context.Context, t *trial, seed uint64) error {
+// try runs a test with one seed. A run that ctx interrupts is not a failure.
+func (r *runner) try(ctx context.Context, t *trial, seed uint64) error {
 	began := time.Now()
 	test, value := "^"+t.name+"$", fmt.Sprintf("-%s=%d", t.flag, seed)
 	cmd := exec.CommandContext(ctx, binary(r.bin, t.dir), "-test.run="+test,
 		"-test.v", "-test.timeout=10m", value)
-	cmd.Dir = t.dir // Its testdata is there.
+	cmd.Dir = t.dir // Tests expect to run in their package directory.
 	cmd.Env = append(os.Environ(), "CHRONOS_BIN="+server(r.bin))
 	out, err := cmd.CombinedOutput()
 	r.mu.Lock()
@@ -103,7 +103,7 @@ func (r *rounds) try(ctx context.Context, t *trial, seed uint64) error {
 	case err != nil && bytes.Contains(out, []byte(invalidRun)):
 		t.invalid++
 	case err != nil:
-		return fmt.Errorf("%s failed: %w\n%s\nagain: go test ./%s -count=1 -run '%s' %s",
+		return fmt.Errorf("%s failed: %w\n%s\nto reproduce: go test ./%s -count=1 -run '%s' %s",
 			t, err, out, t.dir, test, value)
 	case bytes.Contains(out, []byte("--- SKIP: "+t.name+" ")):
 		t.skipped = true
@@ -113,8 +113,8 @@ func (r *rounds) try(ctx context.Context, t *trial, seed uint64) error {
 	return nil
 }
 
-// print says how many seeds each test has done.
-func (r *rounds) print(w io.Writer) {
+// print writes the statistics of each test.
+func (r *runner) print(w io.Writer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
@@ -128,6 +128,6 @@ func (r *rounds) print(w io.Writer) {
 		fmt.Fprintf(table, "%s\t%s\t%d\t%v\t\n", t, seeds, t.invalid, t.spent.Round(time.Millisecond))
 		sum += t.seeds
 	}
-	_ = table.Flush() // to a terminal, or a buffer
+	_ = table.Flush() // A write error cannot be reported anywhere useful.
 	fmt.Fprintf(w, "reseed: %d seeds in %d tests\n", sum, len(r.mu.trials))
 }
