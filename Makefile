@@ -40,17 +40,17 @@ lint: ## check formatting and house rules
 fuzz: ## run each fuzz target for FUZZTIME (default 10s)
 	.ci/fuzz
 
-bench: ## measure speed and memory, and print a table
+bench: ## run the benchmark; ARGS=-list names its rows, ARGS='-only REGEXP' selects some
 	go run ./integration/bench $(ARGS)
 
-bench-cluster: ## measure three brokers, also beside three of Kafka; needs Java and Maven
-	go run ./integration/bench -cluster $(ARGS)
+bench-cluster: ## benchmark three brokers against three Kafka brokers; needs Java and Maven
+	go run ./integration/bench -only ^cluster/ -kafka -runs 3 -seconds 2 $(ARGS)
 
-race-peers: ## race Apache Kafka and NATS on the same disk; needs Java and Maven
-	go run ./integration/bench -race $(ARGS)
+race-peers: ## benchmark one node against Apache Kafka and NATS; needs Java and Maven
+	go run ./integration/bench -only ^peers/ -kafka -nats $(ARGS)
 
-profile: build ## profile the server in one row of the race, as ROW='sync produce'; needs perf
-	go run ./integration/bench -race -bin bin/chronos -profile bin/perf.data -only '$(ROW)' $(ARGS)
+profile: build ## profile the server in one benchmark row, as ROW='sync produce'; needs perf
+	go run ./integration/bench -bin bin/chronos -profile bin/perf.data -only '$(ROW)' $(ARGS)
 
 start: ## time starts over 20 GB of log in 200 partitions; needs 25 GB of disk
 	go test ./integration -count=1 -timeout 30m -v -run TestStartServes -start.mib 20480 $(ARGS)
