@@ -57,6 +57,10 @@ func (b *bench) runManyProducers(ctx context.Context, t *target, size int) error
 	if err != nil {
 		return err
 	}
+	before, err := t.usage()
+	if err != nil {
+		return err
+	}
 	producers := make([]*producer, loadedClients)
 	for i := range producers {
 		cl, err := t.client(kgo.DefaultProduceTopic(topic),
@@ -69,25 +73,22 @@ func (b *bench) runManyProducers(ctx context.Context, t *target, size int) error
 		producers[i] = &producer{cl: cl, values: b.contents(size)}
 		producers[i].start(ctx)
 	}
-	counter := func() (sum float64) {
-		for _, p := range producers {
-			sum += p.count()
-		}
-		return sum
-	}
-	length := max(2*time.Second, 2*b.length())
-	s, err := measureNow(ctx, t.usage, length, counter)
-	if err != nil {
+	if err := wait(ctx, max(2*time.Second, 2*b.length())); err != nil {
 		return err
 	}
 	for _, p := range producers {
 		p.stop.Store(true)
 	}
+	// Count up to the last acknowledgement. With so many clients, the first can take seconds.
+	var records float64
 	for _, p := range producers {
 		if err := p.finish(ctx); err != nil {
 			return err
 		}
+		records += p.count()
 	}
-	b.recordThroughput(s)
-	return b.recordPeak(t, "")
+	after, err := t.usage()
+	used := after.minus(before)
+	b.recordThroughput(sample{records: records, elapsed: used.wall, used: used})
+	return errors.Join(err, b.recordPeak(t, ""))
 }

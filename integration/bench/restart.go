@@ -65,7 +65,7 @@ func (b *bench) crashNATS(ctx context.Context, t *target) error {
 	}
 	b.recordTime("ready after SIGKILL", time.Since(began))
 	_, err := b.callNATS(ctx, t, &natsDelivered{}, "probe", "-lead", probeLead.String())
-	b.recordTime(metricRecovery, time.Since(began))
+	b.recordTime("on time after SIGKILL", time.Since(began))
 	return err
 }
 
