@@ -82,7 +82,7 @@ var bans = []ban{
 		instead: "take a lockorder.Mutex, whose rank says where it stands in the one order",
 		allowed: []string{ // The others have doubles for tests.
 			"log/lockorder", "integration", "log/clock", "log/vfs", "groups/coordinatortest",
-			"kafkaproto/apitest", "cmd/chronos/httpapi/apitest",
+			"kafkaproto/apitest", "cmd/chronos/server/httpapi/apitest",
 		},
 	},
 	{

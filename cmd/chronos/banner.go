@@ -5,7 +5,7 @@ import (
 	"io"
 	"net"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/httpserver"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpserver"
 )
 
 // banner is what a person sees first: where the server listens, where its data is, and a command to

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/config"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 

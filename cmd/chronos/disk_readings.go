@@ -3,7 +3,7 @@ package main
 import (
 	"fmt"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/replication/scrub"
 )
 

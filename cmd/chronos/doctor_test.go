@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/health"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 )
 
 // TestDoctor asks the command about servers and data directories that are well, and about some that

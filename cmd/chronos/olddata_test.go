@@ -22,7 +22,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
-	"github.com/chronosdb/chronosdb/cmd/chronos/config"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )

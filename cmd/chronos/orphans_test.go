@@ -6,9 +6,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/config"
-	"github.com/chronosdb/chronosdb/cmd/chronos/health"
-	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/txn"

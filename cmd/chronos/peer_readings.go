@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )

@@ -12,8 +12,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/config"
-	"github.com/chronosdb/chronosdb/cmd/chronos/health"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log"

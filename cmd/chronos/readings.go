@@ -5,10 +5,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
-	"github.com/chronosdb/chronosdb/cmd/chronos/health"
-	"github.com/chronosdb/chronosdb/cmd/chronos/process"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
 	"github.com/chronosdb/chronosdb/replication"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
-	"github.com/chronosdb/chronosdb/cmd/chronos/health"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/replication"
 )
 

@@ -1,8 +1,8 @@
 package main
 
 import (
-	"github.com/chronosdb/chronosdb/cmd/chronos/health"
-	"github.com/chronosdb/chronosdb/cmd/chronos/metrics"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/metrics"
 )
 
 // newExporter returns one over what the server has open.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/condition"
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 )
 
 // stallTick is how often a single node checks whether its disk hangs. A broker does so in its tick.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
-	"github.com/chronosdb/chronosdb/cmd/chronos/shares"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 

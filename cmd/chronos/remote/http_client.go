@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"unicode"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/flagvalue"
-	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 )
 
 // printCounts prints how much is pending in each partition, and in all.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
-	"github.com/chronosdb/chronosdb/cmd/chronos/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"

@@ -1,0 +1,70 @@
+package config
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// configurationPage is the page of the manual that lists flags and topic configs.
+func configurationPage(t *testing.T) string {
+	t.Helper()
+	page, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "configuration.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(page)
+}
+
+// TestManualListsTheFlags holds the manual's table against the flags with their defaults.
+func TestManualListsTheFlags(t *testing.T) {
+	page := configurationPage(t)
+	c := Default()
+	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	c.Register(flags)
+	flags.VisitAll(func(flag *pflag.Flag) {
+		row := "| `--" + flag.Name + "` | "
+		if flag.DefValue != "" {
+			row += "`" + flag.DefValue + "` |"
+		}
+		if !strings.Contains(page, row) {
+			t.Errorf("docs/configuration.md has no row %q", row)
+		}
+	})
+}
+
+// TestManualTellsWhatConfigsDo: every topic config stands in one row of the manual's table, and what
+// has no effect, or cannot be changed, in the row that says so.
+func TestManualTellsWhatConfigsDo(t *testing.T) {
+	page := configurationPage(t)
+	rows := map[string]string{} // by config
+	for line := range strings.Lines(page) {
+		cells := strings.Split(line, "|")
+		if len(cells) != 4 {
+			continue
+		}
+		for name := range strings.SplitSeq(cells[2], "`") {
+			if _, ok := metadata.LookupConfig(name); ok {
+				if rows[name] != "" {
+					t.Errorf("%s stands in two rows", name)
+				}
+				rows[name] = strings.TrimSpace(cells[1])
+			}
+		}
+	}
+	for _, def := range metadata.ConfigDefs {
+		idle := strings.Contains(def.Doc, "without effect")
+		switch row := rows[def.Name]; {
+		case row == "":
+			t.Errorf("%s is not in the table", def.Name)
+		case strings.HasPrefix(row, "accepted without effect") != idle,
+			strings.HasPrefix(row, "read-only") != def.ReadOnly:
+			t.Errorf("%s stands under %q; read-only: %v, without effect: %v", def.Name, row, def.ReadOnly, idle)
+		}
+	}
+}

@@ -1,0 +1,133 @@
+package health
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// ask asks one of the routes.
+func ask(t *testing.T, h *Probes, path string) (code int, body string) {
+	t.Helper()
+	mux := http.NewServeMux()
+	h.Register(mux)
+	w := httptest.NewRecorder()
+	mux.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+	return w.Code, strings.TrimSpace(w.Body.String())
+}
+
+func TestARecoveryIsAliveAndNotReady(t *testing.T) {
+	const state = "recovering: partition 12 of 200"
+	h := NewProbes()
+	h.NotReady(state)
+	for path, want := range map[string]struct {
+		code int
+		body string
+	}{
+		"/health":       {503, state},
+		"/health/ready": {503, state},
+		"/health/live":  {200, "OK"}, // a probe would end the recovery, again and again
+		"/health/details": {
+			200, `{"status":"unready","state":"` + state + `","conditions":[]}`,
+		},
+	} {
+		if code, body := ask(t, h, path); code != want.code || body != want.body {
+			t.Errorf("%s: %d %q, want %d %q", path, code, body, want.code, want.body)
+		}
+	}
+}
+
+// watched are probes whose readings a test gives.
+type watched struct {
+	*Probes
+	clock    *clock.Manual
+	readings []condition.Reading
+	log      *observer.ObservedLogs
+}
+
+func newWatched(t *testing.T) *watched {
+	core, log := observer.New(zap.InfoLevel)
+	h := &watched{Probes: NewProbes(), clock: clock.NewManual(time.Unix(1_700_000_000, 0)), log: log}
+	w := StartWatcher(func() Figures { return Figures{Others: h.readings} }, h.clock, zap.New(core))
+	t.Cleanup(w.Close)
+	h.Serves(w)
+	return h
+}
+
+func TestHealthSaysWhatIsWrong(t *testing.T) {
+	h := newWatched(t)
+	defer func() {
+		h.NotReady("draining")
+		if code, body := ask(t, h.Probes, "/health"); code != 503 || body != "draining" {
+			t.Errorf("/health at the end: %d %q", code, body)
+		}
+	}()
+	for _, path := range []string{"/health", "/health/ready", "/health/live"} {
+		if code, body := ask(t, h.Probes, path); code != 200 || body != "OK" {
+			t.Errorf("%s of a server that is well: %d %q", path, code, body)
+		}
+	}
+	h.readings = []condition.Reading{
+		{Name: "slow", Level: condition.Near, What: "it is slow", Do: "wait"},
+		{Name: "torn", Level: condition.Stuck, What: "it is torn", Do: "start it again"},
+	}
+	for _, want := range []struct {
+		after                    time.Duration
+		health, ready, live, log int
+	}{
+		{time.Second, 200, 200, 200, 2},
+		{2 * time.Minute, 503, 200, 503, 3}, // only a restart helps
+	} {
+		h.clock.Advance(want.after)
+		code, body := ask(t, h.Probes, "/health")
+		if code == 200 {
+			body = strings.TrimPrefix(body, "OK\n")
+		}
+		if code != want.health || body != "degraded\ntorn: it is torn; start it again\nslow: it is slow; wait" {
+			t.Errorf("after %v /health: %d %q", want.after, code, body)
+		}
+		if code, body := ask(t, h.Probes, "/health/ready"); code != want.ready {
+			t.Errorf("after %v /health/ready: %d %q", want.after, code, body)
+		}
+		if code, body := ask(t, h.Probes, "/health/live"); code != want.live {
+			t.Errorf("after %v /health/live: %d %q", want.after, code, body)
+		}
+		if n := h.log.Len(); n != want.log {
+			t.Errorf("after %v the log has %d lines: %v", want.after, n, h.log.All())
+		}
+	}
+	_, body := ask(t, h.Probes, "/health/details")
+	var details Details
+	if err := json.Unmarshal([]byte(body), &details); err != nil {
+		t.Fatal(err)
+	}
+	first := details.Conditions[0]
+	if details.Status != "degraded" || first.Name != "torn" || first.Level != condition.Stuck || first.Seconds != 120 {
+		t.Errorf("/health/details: %s", body)
+	}
+}
+
+// TestLiveSeesAServerThatIsStuck holds the lock that every look takes.
+func TestLiveSeesAServerThatIsStuck(t *testing.T) {
+	h := newWatched(t)
+	w := h.watcher.Load()
+	w.look.Lock()
+	defer w.look.Unlock()
+	h.clock.Advance(watchStuck)
+	if code, body := ask(t, h.Probes, "/health/live"); code != 200 {
+		t.Errorf("at the bound: %d %q", code, body)
+	}
+	h.clock.Advance(time.Second)
+	if code, body := ask(t, h.Probes, "/health/live"); code != 503 || !strings.HasPrefix(body, "stuck") {
+		t.Errorf("behind it: %d %q", code, body)
+	}
+}

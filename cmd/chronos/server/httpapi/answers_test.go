@@ -1,0 +1,116 @@
+package httpapi_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+var errFailed = errors.New("the disk is on fire")
+
+// TestAnswersAreAsDescribed holds what the routes answer against the description.
+func TestAnswersAreAsDescribed(t *testing.T) {
+	x := newNode(t, 12, false)
+	for _, test := range []struct{ method, target, body, component string }{
+		{"GET", "/v1/schedules?limit=5", "", "Page"},
+		{"GET", "/v1/schedules?topic=parcels", "", "Page"},
+		{"GET", "/v1/schedules/count", "", "Counts"},
+		{"GET", "/v1/schedules/histogram", "", "Histogram"},
+		{"GET", "/v1/schedules/orders/0/3.4.0", "", "Schedule"},
+		{"DELETE", "/v1/schedules/orders/0/3.4.0", "", "Order"},
+		{"DELETE", "/v1/schedules/orders/0/3.4.0", "", "Order"},
+		{"POST", "/v1/schedules/orders/0/3.5.0/move", `{"in":"1h"}`, "Order"},
+		{"POST", "/v1/schedules/orders/0/3.5.0/now", "", "Order"},
+		{"POST", "/v1/schedules/move", `{"topic":"orders","in":"1h","limit":2}`, "Many"},
+		{"POST", "/v1/schedules/cancel", `{"topic":"orders"}`, "Many"},
+		{"POST", "/v1/topics/orders/pause", "", "Topic"},
+		{"POST", "/v1/topics/orders/resume", "", "Topic"},
+		{"GET", "/v1/cluster", "", "Cluster"},
+		{"GET", "/v1/shares", "", "ShareList"},
+		{"GET", "/v1/shares/mailers", "", "Share"},
+		{"GET", "/v1/shares/a%2Fb%20%FF", "", "Share"},
+		{"POST", "/v1/shares/idle/reset", `{"to":"latest"}`, "ShareMoves"},
+		{"POST", "/v1/shares/idle/redrive", `{}`, "Redriven"},
+		{"POST", "/v1/shares/mailers/reset", `{"to":"latest"}`, "Problem"},
+		{"GET", "/v1/clock", "", "Clock"},
+		{"POST", "/v1/clock/accept", "", "Clock"},
+		{"GET", "/v1/schedules/orders/0/3.4.0", "", "Problem"},
+		{"POST", "/v1/topics/orders/pause", "{", "Problem"},
+		{"PUT", "/v1/topics", "", "Problem"},
+	} {
+		w := x.do(request(test.method, test.target, test.body))
+		httpapi.CheckDescribed(t, test.component, w.Body.Bytes())
+	}
+	y := newNode(t, 3, false)
+	y.schedules.FailAfter(1, errFailed)
+	w := y.do(request("POST", "/v1/schedules/cancel", `{"topic":"orders"}`))
+	httpapi.CheckDescribed(t, "Problem", w.Body.Bytes())
+}
+
+// TestClusterIsAsDescribed has a member in each condition, and a group in each state.
+func TestClusterIsAsDescribed(t *testing.T) {
+	x := newNode(t, 0, false)
+	led := cluster.GroupReport{Leadership: cluster.Leadership{Node: 1, IsConfirmed: true}, Partitions: 2}
+	whole, short, risky := led, led, led
+	whole.Members = []cluster.MemberReport{{Node: 1, IsHeard: true, IsInSync: true}}
+	for c := group.Fit; c <= group.Out; c++ {
+		short.Members = append(short.Members, cluster.MemberReport{IsHeard: true, Condition: c, Behind: 3})
+	}
+	risky.IsAtRisk, risky.Members = true, []cluster.MemberReport{{Node: 3}}
+	offline := cluster.GroupReport{Leadership: cluster.Leadership{Node: -1}, Partitions: 5, Members: risky.Members}
+	groups := []cluster.GroupReport{whole, short, risky, offline}
+	for _, cause := range cluster.Causes {
+		groups = append(groups, cluster.GroupReport{
+			Problem: cluster.Problem{Cause: cause, Partitions: 1, What: "what", Remedy: "remedy"},
+			Members: []cluster.MemberReport{{IsHeard: true, DiskHangs: true}},
+		})
+	}
+	x.schedules.Report = &cluster.Report{
+		Groups: groups,
+		Brokers: []cluster.BrokerState{
+			{Broker: &metadata.Broker{Node: 1, Rack: "a"}, IsHeard: true, Serves: true, Level: 1},
+			{Broker: &metadata.Broker{Node: 2}, IsHeard: true},
+			{Broker: &metadata.Broker{Node: 3}},
+		},
+	}
+	body := x.do(request("GET", "/v1/cluster", "")).Body
+	httpapi.CheckDescribed(t, "Cluster", body.Bytes())
+	for _, state := range strings.Fields("up aside down ok under_replicated at_risk offline behind disk_full " +
+		"clock_off copying damaged disk_hangs unwritable") {
+		if !strings.Contains(body.String(), `"state":"`+state+`"`) {
+			t.Errorf("nothing is %s in %s", state, body)
+		}
+	}
+	want := `{"all":11,"under_replicated":4,"under_minimum":0,"at_risk":2,"offline":5,"unwritable":14}`
+	if !strings.Contains(body.String(), want) {
+		t.Errorf("no %s in %s", want, body)
+	}
+}
+
+// TestNoPathIsTold has orders meet faults of the disk, whose texts name files.
+func TestNoPathIsTold(t *testing.T) {
+	const path = "/var/lib/secret/topics/0-0/00000000000000000000.log"
+	for _, cause := range []error{syscall.ENOSPC, syscall.EIO, log.ErrCorrupt, log.ErrClosed} {
+		named := fmt.Errorf("append to segment %s: %w", path, cause)
+		for _, err := range []error{
+			named, fmt.Errorf("%w: %w", partition.ErrStorage, named), fmt.Errorf("%w: %w", partition.ErrClosed, named),
+			&partition.OfflineError{Partition: "orders-0", Err: named},
+		} {
+			x := newNode(t, 3, false)
+			x.schedules.FailAfter(0, err)
+			w := x.do(request("DELETE", "/v1/schedules/orders/0/3.1.0", ""))
+			if w.Code < 500 || strings.Contains(w.Body.String(), "secret") {
+				t.Errorf("%v is told as %d %s", err, w.Code, w.Body)
+			}
+		}
+	}
+}

@@ -1,0 +1,193 @@
+package apitest
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// Shares are share groups in memory. A record's time is its offset, in seconds from TimeZero.
+type Shares struct {
+	mu struct {
+		sync.Mutex
+		groups  map[string]*shareGroup
+		failure error
+		failing int
+	}
+}
+
+// TimeZero is the time of offset 0, in Unix milliseconds.
+const TimeZero = 1_795_539_600_000
+
+type shareGroup struct {
+	shares.Description
+	letters string
+	next    batch.Offset
+}
+
+// NewShares returns those of a server that has none.
+func NewShares() *Shares {
+	s := &Shares{}
+	s.mu.groups = map[string]*shareGroup{}
+	return s
+}
+
+// Add makes a group. letters has a byte for each record of its dead-letter topic: s can be sent
+// back, o is of another group, l is lost.
+func (s *Shares) Add(group string, d shares.Description, letters string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.groups[group] = &shareGroup{Description: d, letters: letters}
+}
+
+// Fill adds groups that have everything an answer can show: mailers has members, and idle has
+// letters.
+func (s *Shares) Fill() {
+	s.Add("mailers", shares.Description{
+		State: "Stable", DeadLetterTopic: "dlq.mails",
+		Members: []shares.Member{
+			{
+				ID: "m-1", ClientID: "\x1b[31mred", Host: "/192.0.2.7", Topics: []string{"mails"},
+				Partitions: 2,
+			},
+		},
+		Partitions: []shares.Partition{
+			{
+				Topic: "mails", Start: 40, End: 100, Lag: 52, Undelivered: 43,
+				Tally: share.Tally{Held: 4, Ready: 3, Waiting: 2, Dead: 1},
+				Totals: share.Totals{
+					Accepted: 29, DeadLettered: 7, Dropped: 6, Skipped: 5,
+					LastDrop: share.Drop{At: TimeZero, Offset: 5, Reason: share.DropRetention},
+				},
+			},
+			{Topic: "mails", Index: 1, Start: 7, End: -1, Lag: -1, Undelivered: -1},
+		},
+	}, "")
+	s.Add("idle", shares.Description{
+		State: "Empty", DeadLetterTopic: "dlq.mails",
+		Partitions: []shares.Partition{
+			{Topic: "mails", Start: 40, End: 100, Lag: 60, Undelivered: 60},
+			{Topic: "mails", Index: 1, Start: 9, End: 9},
+		},
+	}, "ssosslssso")
+	s.Add("a/b \xff", shares.Description{State: "Empty"}, "")
+}
+
+// Fail makes the next n calls fail. A redrive that does has looked at one letter before.
+func (s *Shares) Fail(n int, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.failing, s.mu.failure = n, err
+}
+
+func (s *Shares) failureLocked() error {
+	if s.mu.failing == 0 {
+		return nil
+	}
+	s.mu.failing--
+	return s.mu.failure
+}
+
+func (s *Shares) groupLocked(id string) (*shareGroup, error) {
+	if g := s.mu.groups[id]; g != nil {
+		return g, s.failureLocked()
+	}
+	return nil, fmt.Errorf("%w: %s", share.ErrNotShareGroup, id)
+}
+
+// List implements httpapi.Shares.
+func (s *Shares) List(context.Context) (all []shares.Listed, _ error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(s.mu.groups)) {
+		all = append(all, shares.Listed{Group: id, State: s.mu.groups[id].State})
+	}
+	return all, s.failureLocked()
+}
+
+// Describe implements httpapi.Shares.
+func (s *Shares) Describe(_ context.Context, group string) (shares.Description, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	g, err := s.groupLocked(group)
+	if err != nil {
+		return shares.Description{}, err
+	}
+	d := g.Description
+	d.Partitions = slices.Clone(d.Partitions)
+	return d, nil
+}
+
+// Reset implements httpapi.Shares, for the partitions in which a group has begun.
+func (s *Shares) Reset(_ context.Context, group string, r shares.Reset) ([]shares.Move, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	g, err := s.groupLocked(group)
+	if err != nil {
+		return nil, err
+	}
+	if n := len(g.Members); n > 0 {
+		return nil, fmt.Errorf("%w: %s has %d members; stop them first", groups.ErrNonEmptyGroup,
+			group, n)
+	}
+	var moves []shares.Move
+	for i, p := range g.Partitions {
+		if r.Topic != "" && r.Topic != p.Topic || r.Partition >= 0 && r.Partition != p.Index {
+			continue
+		}
+		to := batch.Offset((r.Time - TimeZero) / 1000)
+		if r.Offset != nil {
+			to = *r.Offset
+		} else if r.Time == partition.LatestTimestamp {
+			to = p.End
+		}
+		to = max(0, min(to, p.End))
+		moves = append(moves, shares.Move{Topic: p.Topic, Index: p.Index, From: p.Start, To: to})
+		if !r.DryRun {
+			g.Partitions[i].Start, g.Partitions[i].Lag = to, int64(p.End-to)
+			g.Partitions[i].Undelivered = g.Partitions[i].Lag
+		}
+	}
+	if len(moves) == 0 {
+		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, r.Topic)
+	}
+	return moves, nil
+}
+
+// Redrive implements httpapi.Shares.
+func (s *Shares) Redrive(
+	_ context.Context, group string, order shares.Redrive,
+) (shares.Redriven, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	g, err := s.groupLocked(group)
+	switch {
+	case g == nil:
+		return shares.Redriven{}, err
+	case g.DeadLetterTopic == "":
+		return shares.Redriven{}, fmt.Errorf("%w: the group has no dead letters", shares.ErrRefused)
+	case err != nil:
+		order.Limit = min(order.Limit, 1)
+	}
+	end := batch.Offset(len(g.letters))
+	if order.Until != nil {
+		end = min(end, order.Until[0])
+	}
+	r := shares.Redriven{Topic: g.DeadLetterTopic, Until: []batch.Offset{end}}
+	counts := map[byte]*int64{'s': &r.Sent, 'o': &r.Others, 'l': &r.Lost}
+	for ; g.next < end && order.Limit > 0; g.next++ {
+		*counts[g.letters[g.next]]++
+		order.Limit--
+	}
+	r.Left = int64(max(end-g.next, 0))
+	return r, err
+}

@@ -1,0 +1,41 @@
+package httpapi
+
+import (
+	"context"
+	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+// Schedules is what the API shows and steers: a *replication.Manager, whose methods say more.
+type Schedules interface {
+	ListPending(
+		context.Context, pending.Filter,
+	) (page []pending.Record, next string, err error)
+	GetPending(
+		topic string, partition int32, p entry.Position,
+	) (pending.Record, error)
+	CountPending(ctx context.Context, topic string) ([]pending.Count, error)
+	PendingHistogram(
+		ctx context.Context, topic string, now timer.UnixMs,
+	) (pending.Histogram, error)
+	Steer(ctx context.Context, o pending.Order) (pending.Result, error)
+	PauseTopic(ctx context.Context, topic string, pause bool) error
+	ClockState() replication.ClockState
+	AcceptClock() (jump time.Duration)
+	ClusterReport() *cluster.Report
+	Broker() *cluster.Broker
+}
+
+// Shares are the share groups: a *shares.Node, whose methods say more.
+type Shares interface {
+	List(ctx context.Context) ([]shares.Listed, error)
+	Describe(ctx context.Context, group string) (shares.Description, error)
+	Reset(ctx context.Context, group string, r shares.Reset) ([]shares.Move, error)
+	Redrive(ctx context.Context, group string, order shares.Redrive) (shares.Redriven, error)
+}

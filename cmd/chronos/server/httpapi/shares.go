@@ -1,0 +1,304 @@
+package httpapi
+
+import (
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+const sharesPrefix = "/v1/shares/"
+
+// SharePath is where the API has a share group, whose id may have any bytes.
+func SharePath(group string) string {
+	if group == "." || group == ".." { // They would be steps in the path.
+		return sharesPrefix + strings.Repeat("%2E", len(group))
+	}
+	return sharesPrefix + url.PathEscape(group)
+}
+
+// keepGroupEscaped has the id of a group routed as it was sent: a ServeMux takes one that is a
+// slash for the end of the path.
+func keepGroupEscaped(r *http.Request) *http.Request {
+	if path := r.URL.EscapedPath(); strings.HasPrefix(path, sharesPrefix) {
+		r = r.Clone(r.Context())
+		r.URL.Path, r.URL.RawPath = path, ""
+	}
+	return r
+}
+
+// group returns the id in the path.
+func (c *call) group() string {
+	id, _ := url.PathUnescape(c.request.PathValue("group")) // It is of EscapedPath.
+	return id
+}
+
+// GroupID is the id of a group: one of the two is there.
+type GroupID struct {
+	Group       *string `json:"group,omitempty"`
+	GroupBase64 *string `json:"group_base64,omitempty"`
+}
+
+func groupIDOf(id string) GroupID {
+	o := octetsOf(append([]byte{}, id...))
+	return GroupID{o.Text, o.Base64}
+}
+
+// ShareList is all share groups, by id.
+type ShareList struct {
+	Groups []ShareListed `json:"groups"`
+}
+
+// ShareListed is one of them.
+type ShareListed struct {
+	GroupID
+	State string `json:"state"`
+}
+
+func listShares(c *call) (any, error) {
+	all, err := c.shares.List(c.ctx)
+	list := ShareList{Groups: []ShareListed{}}
+	for _, one := range all {
+		list.Groups = append(list.Groups, ShareListed{groupIDOf(one.Group), one.State})
+	}
+	return list, err
+}
+
+// Share is one share group.
+type Share struct {
+	ShareListed
+	DeadLetterTopic string           `json:"dead_letter_topic,omitempty"`
+	Lag             int64            `json:"lag"` // of the partitions that have one
+	Members         []ShareMember    `json:"members"`
+	Partitions      []SharePartition `json:"partitions"`
+	// UnknownLagPartitions counts the partitions that Lag leaves out.
+	UnknownLagPartitions int `json:"unknown_lag_partitions"`
+}
+
+// ShareMember is one of its members.
+type ShareMember struct {
+	MemberID   string   `json:"member_id"`
+	ClientID   string   `json:"client_id"`
+	ClientHost string   `json:"client_host"`
+	Topics     []string `json:"topics"`
+	Partitions int      `json:"partitions"`
+}
+
+// SharePartition is how far it is in a partition. End and Lag are absent while that has no leader.
+type SharePartition struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Start     int64  `json:"start"`
+	End       *int64 `json:"end,omitempty"`
+	Lag       *int64 `json:"lag,omitempty"`
+	InFlight  int64  `json:"in_flight"`
+	Ready     int64  `json:"ready"`
+	Waiting   int64  `json:"waiting"`
+	Dead      int64  `json:"dead"`
+
+	Undelivered  *int64     `json:"undelivered,omitempty"` // absent like Lag
+	Accepted     int64      `json:"accepted"`
+	DeadLettered int64      `json:"dead_lettered"`
+	Dropped      int64      `json:"dropped"`
+	Skipped      int64      `json:"skipped"`
+	LastDrop     *ShareDrop `json:"last_drop,omitempty"`
+}
+
+// ShareDrop is a record that was neither accepted nor written as a dead letter.
+type ShareDrop struct {
+	Offset int64  `json:"offset"`
+	Reason string `json:"reason"`
+	AtMs   int64  `json:"at_ms"`
+}
+
+func sharePartitionOf(p *shares.Partition) SharePartition {
+	out := SharePartition{
+		Topic: p.Topic, Partition: p.Index, Start: int64(p.Start), End: ifKnown(int64(p.End)),
+		Lag: ifKnown(p.Lag), InFlight: p.Held, Ready: p.Ready, Waiting: p.Waiting, Dead: p.Dead,
+		Undelivered: ifKnown(p.Undelivered), Accepted: p.Totals.Accepted,
+		DeadLettered: p.Totals.DeadLettered, Dropped: p.Totals.Dropped, Skipped: p.Totals.Skipped,
+	}
+	if last := p.Totals.LastDrop; p.Totals.Dropped > 0 {
+		out.LastDrop = &ShareDrop{int64(last.Offset), last.Reason.String(), int64(last.At)}
+	}
+	return out
+}
+
+func describeShare(c *call) (any, error) {
+	d, err := c.shares.Describe(c.ctx, c.group())
+	if err != nil {
+		return nil, err
+	}
+	s := Share{
+		ShareListed: ShareListed{groupIDOf(c.group()), d.State}, DeadLetterTopic: d.DeadLetterTopic,
+		Members: []ShareMember{}, Partitions: []SharePartition{},
+	}
+	for _, m := range d.Members {
+		s.Members = append(s.Members,
+			ShareMember{m.ID, m.ClientID, m.Host, append([]string{}, m.Topics...), m.Partitions})
+	}
+	for _, p := range d.Partitions {
+		s.Lag += max(p.Lag, 0)
+		if p.Lag < 0 {
+			s.UnknownLagPartitions++
+		}
+		s.Partitions = append(s.Partitions, sharePartitionOf(&p))
+	}
+	return s, nil
+}
+
+func ifKnown(n int64) *int64 {
+	if n < 0 {
+		return nil
+	}
+	return &n
+}
+
+// resetBody says where a group is to begin anew: by one of To, ToOffset and ToTime.
+type resetBody struct {
+	Topic     *string       `json:"topic"`
+	Partition *int32        `json:"partition"`
+	To        *string       `json:"to"`
+	ToOffset  *batch.Offset `json:"to_offset"`
+	ToTime    *moment       `json:"to_time"`
+	DryRun    bool          `json:"dry_run"`
+}
+
+func (b *resetBody) reset() (shares.Reset, error) {
+	r := shares.Reset{Partition: -1, Offset: b.ToOffset, DryRun: b.DryRun}
+	if b.Topic != nil {
+		if r.Topic = *b.Topic; r.Topic == "" {
+			return r, invalidf("topic is empty; leave it out to mean all in which the group has begun")
+		}
+	}
+	if b.Partition != nil {
+		switch r.Partition = *b.Partition; {
+		case r.Partition < 0:
+			return r, invalidf("partition is %d; partitions count from 0", r.Partition)
+		case r.Topic == "":
+			return r, invalidf("a partition is of a topic; give both")
+		}
+	}
+	switch {
+	case b.To != nil && b.ToOffset == nil && b.ToTime == nil:
+		times := map[string]int64{
+			"earliest": partition.EarliestTimestamp, "latest": partition.LatestTimestamp,
+		}
+		if r.Time = times[*b.To]; r.Time == 0 {
+			return r, invalidf("to is %.40q; want earliest or latest", *b.To)
+		}
+	case b.To != nil || (b.ToOffset == nil) == (b.ToTime == nil):
+		return r, invalidf("say where to with one of to, to_offset and to_time")
+	case b.ToTime != nil:
+		r.Time = int64(*b.ToTime)
+	case *b.ToOffset < 0:
+		return r, invalidf("to_offset is %d; offsets count from 0", *b.ToOffset)
+	}
+	return r, nil
+}
+
+// ShareMoves is what a reset has changed, or would.
+type ShareMoves struct {
+	Moves []ShareMove `json:"moves"`
+}
+
+// ShareMove is the start of one partition before and after it.
+type ShareMove struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	From      *int64 `json:"from"` // nil where the group had not begun
+	To        int64  `json:"to"`
+}
+
+func resetShare(c *call) (any, error) {
+	var body resetBody
+	if err := readBody(c.request, &body); err != nil {
+		return nil, err
+	}
+	r, err := body.reset()
+	if err != nil {
+		return nil, err
+	}
+	moves, err := c.shares.Reset(c.ctx, c.group(), r)
+	if err != nil {
+		return nil, err
+	}
+	a := ShareMoves{Moves: []ShareMove{}}
+	for _, m := range moves {
+		a.Moves = append(a.Moves, ShareMove{m.Topic, m.Index, ifKnown(int64(m.From)), int64(m.To)})
+	}
+	if !r.DryRun {
+		c.note("share group reset", zap.String("group", c.group()), zap.String("topic", r.Topic),
+			zap.Int("partitions", len(moves)))
+	}
+	return a, nil
+}
+
+// Redrive is one step of sending dead letters back.
+type Redrive struct {
+	Limit     *int           `json:"limit,omitempty"`
+	Until     []batch.Offset `json:"until,omitempty"`
+	DryRun    bool           `json:"dry_run,omitempty"`
+	AllGroups bool           `json:"all_groups,omitempty"`
+}
+
+// Redriven is what has come of it; see shares.Redriven.
+type Redriven struct {
+	Topic  string         `json:"topic"`
+	Sent   int64          `json:"sent"`
+	Others int64          `json:"others"`
+	Lost   int64          `json:"lost"`
+	Left   int64          `json:"left"`
+	Until  []batch.Offset `json:"until"`
+}
+
+func (b *Redrive) order() (shares.Redrive, error) {
+	o := shares.Redrive{Limit: limitDefault, Until: b.Until, AllGroups: b.AllGroups}
+	if b.Limit != nil {
+		if o.Limit = *b.Limit; o.Limit < 1 || o.Limit > shares.RedriveMax {
+			return o, invalidf("limit is %d; want 1 to %d", o.Limit, shares.RedriveMax)
+		}
+	}
+	for _, offset := range b.Until {
+		if offset < 0 {
+			return o, invalidf("until has %d; pass it as the first answer had it", offset)
+		}
+	}
+	if b.Until != nil && len(b.Until) == 0 {
+		return o, invalidf("until is empty; leave it out, or pass it as the first answer had it")
+	}
+	if b.DryRun {
+		o.Limit = 0
+	}
+	return o, nil
+}
+
+func redriveShare(c *call) (any, error) {
+	var body Redrive
+	if err := readBody(c.request, &body); err != nil {
+		return nil, err
+	}
+	order, err := body.order()
+	if err != nil {
+		return nil, err
+	}
+	r, err := c.shares.Redrive(c.ctx, c.group(), order)
+	a := Redriven{r.Topic, r.Sent, r.Others, r.Lost, r.Left, r.Until}
+	if a.Sent+a.Others+a.Lost == 0 {
+		return a, err
+	}
+	c.note("dead letters sent back", zap.String("group", c.group()), zap.Int64("sent", a.Sent),
+		zap.Int64("lost", a.Lost), zap.Int64("left", a.Left), zap.Bool("all_groups", body.AllGroups))
+	if err != nil {
+		p := *problemOf(err)
+		p.Redriven = &a
+		return nil, errors.Join(&p, err) // The second is for the log.
+	}
+	return a, nil
+}

@@ -1,0 +1,114 @@
+package httpapi_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+func TestShareGroupsMayHaveAnyID(t *testing.T) {
+	x := newNode(t, 0, false)
+	ids := []string{"/", "//", ".", "..", "../clock", "idle/reset", "%2F", "100%", "a+b c?#", "\xff\x00", "é"}
+	for _, id := range ids {
+		x.shares.Add(id, shares.Description{State: "Empty", DeadLetterTopic: "dlq.x"}, "s")
+		var d httpapi.Share
+		var r httpapi.Redriven
+		x.ask("GET", httpapi.SharePath(id), "", &d)
+		x.ask("POST", httpapi.SharePath(id)+"/redrive", "{}", &r)
+		if got, _ := (httpapi.Octets{Text: d.Group, Base64: d.GroupBase64}).Bytes("group"); string(got) != id || r.Sent != 1 {
+			t.Errorf("%q is answered as %q, and has sent %d", id, got, r.Sent)
+		}
+	}
+}
+
+// untouched says whether the group idle is as it was made.
+func (x *node) untouched() bool {
+	var d httpapi.Share
+	var r httpapi.Redriven
+	x.ask("GET", "/v1/shares/idle", "", &d)
+	x.ask("POST", "/v1/shares/idle/redrive", `{"dry_run":true}`, &r)
+	return d.Lag == 60 && r.Left == 10
+}
+
+func TestShareOrdersThatAreRefused(t *testing.T) {
+	x := newNode(t, 0, false)
+	for _, test := range []struct{ path, body, kind string }{
+		{"nobody/reset", `{"to":"latest"}`, "unknown-group"},
+		{"nobody/redrive", `{}`, "unknown-group"},
+		{"mailers/reset", `{"to":"latest"}`, "has-members"},
+		{"a%2Fb%20%FF/redrive", `{}`, "refused"},
+		{"idle/reset", `{"to":"latest","topic":"nothing"}`, "unknown-topic"},
+		{"idle/reset", `{}`, "invalid"},
+		{"idle/reset", `{"to":"soon"}`, "invalid"},
+		{"idle/reset", `{"to":"latest","to_offset":1}`, "invalid"},
+		{"idle/reset", `{"to_time":1795539600000,"to_offset":1}`, "invalid"},
+		{"idle/reset", `{"to_time":-1}`, "invalid"},
+		{"idle/reset", `{"to_offset":-1}`, "invalid"},
+		{"idle/reset", `{"to":"latest","topic":""}`, "invalid"},
+		{"idle/reset", `{"to":"latest","partition":0}`, "invalid"},
+		{"idle/reset", `{"to":"latest","topic":"mails","partition":-1}`, "invalid"},
+		{"idle/reset", `{"to":"latest","dryrun":true}`, "invalid"},
+		{"idle/redrive", `{"limit":0}`, "invalid"},
+		{"idle/redrive", `{"limit":10001}`, "invalid"},
+		{"idle/redrive", `{"until":[]}`, "invalid"},
+		{"idle/redrive", `{"until":[-1]}`, "invalid"},
+		{"idle/redrive", ``, "media-type"},
+		{"idle", `{}`, "method"},
+	} {
+		if p := x.refused(request("POST", "/v1/shares/"+test.path, test.body)); !strings.HasSuffix(p.Type, ":"+test.kind) {
+			t.Errorf("%s %s: %+v; want %s", test.path, test.body, p, test.kind)
+		}
+	}
+	for path, body := range map[string]string{"reset": `{"to":"latest"}`, "redrive": `{}`} {
+		r := request("POST", "/v1/shares/idle/"+path, body)
+		r.RemoteAddr = "192.0.2.7:5000"
+		if p := x.refused(r); p.Status != http.StatusForbidden {
+			t.Errorf("%s from another machine: %+v", path, p)
+		}
+	}
+	x.ask("POST", "/v1/shares/idle/reset", `{"to":"latest","dry_run":true}`, new(httpapi.ShareMoves))
+	if !x.untouched() {
+		t.Error("a refusal or a dry run has changed something")
+	}
+}
+
+func TestShareErrorsThatPass(t *testing.T) {
+	x := newNode(t, 0, false)
+	for _, err := range []error{
+		shares.ErrUnavailable, cluster.ErrUnanswered, groups.ErrCoordinatorLoading, partition.ErrNotLeader,
+		context.DeadlineExceeded,
+	} {
+		x.shares.Fail(1, fmt.Errorf("wrapped: %w", err))
+		if p := x.refused(request("GET", "/v1/shares", "")); p.Status != http.StatusServiceUnavailable {
+			t.Errorf("%v: %+v", err, p)
+		}
+	}
+}
+
+func TestRedriveGoesOnAndSaysWhatItHadDone(t *testing.T) {
+	x := newNode(t, 0, false)
+	x.shares.Fail(1, errFailed)
+	w := x.do(request("POST", "/v1/shares/idle/redrive", "{}"))
+	httpapi.CheckDescribed(t, "Problem", w.Body.Bytes())
+	if text := w.Body.String(); !strings.Contains(text, `"sent":1,`) || strings.Contains(text, errFailed.Error()) {
+		t.Errorf("a failure in the middle is answered %s", text)
+	}
+	for _, step := range []struct{ body, want string }{
+		{`{"limit":3}`, "{dlq.mails 2 1 0 6 [10]}"},
+		{`{"until":[7]}`, "{dlq.mails 2 0 1 0 [7]}"},
+		{`{"until":[7]}`, "{dlq.mails 0 0 0 0 [7]}"},
+	} {
+		var r httpapi.Redriven
+		if x.ask("POST", "/v1/shares/idle/redrive", step.body, &r); fmt.Sprint(r) != step.want {
+			t.Errorf("%s: %v; want %s", step.body, r, step.want)
+		}
+	}
+}

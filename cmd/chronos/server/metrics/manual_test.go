@@ -1,0 +1,131 @@
+package metrics
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/kafkaproto"
+	"github.com/chronosdb/chronosdb/kafkaproto/peer"
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/timer"
+)
+
+// metricsTable is the manual's table of metrics, made from the families.
+func metricsTable() string {
+	var rows []string
+	row := func(name, label, kind, help string) {
+		if label != "" {
+			name += "{" + label + "}"
+		}
+		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", name, kind, strings.TrimSuffix(help, ".")))
+	}
+	for _, f := range families {
+		kind := "gauge"
+		if f.kind == prometheus.CounterValue {
+			kind = "counter"
+		}
+		row(f.name, f.label, kind, f.help)
+	}
+	for _, h := range histograms {
+		row(h.name, h.label, "histogram", h.help)
+	}
+	slices.Sort(rows)
+	return "| metric | kind | meaning |\n|---|---|---|\n" + strings.Join(rows, "")
+}
+
+// TestManualListsTheMetrics holds the manual's table to what is exported.
+func TestManualListsTheMetrics(t *testing.T) {
+	data, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "metrics.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	page, table := string(data), metricsTable()
+	if !strings.Contains(page, table) {
+		t.Errorf("docs/metrics.md does not hold the table of metrics; it is now:\n%s", table)
+	}
+	for _, name := range regexp.MustCompile("`((?:chronos|kafka)_[a-z_]+)").FindAllStringSubmatch(page, -1) {
+		if !strings.Contains(table, "`"+name[1]) {
+			t.Errorf("docs/metrics.md names %s, which is not exported", name[1])
+		}
+	}
+}
+
+// everything is a snapshot in which every family has a sample.
+func everything() Snapshot {
+	var l log.Latency
+	l.Observe(1)
+	var stats timer.Stats
+	stats.LatenessCount[0] = 1
+	s := Snapshot{
+		Kafka: kafkaproto.Snapshot{
+			Requests:       map[string]int64{"Produce": 1},
+			RequestLatency: map[string]log.LatencySnapshot{"Produce": l.Snapshot()},
+		},
+		Replicas: replication.Metrics{
+			Schedules: stats, HasNextDue: true, Offline: []string{"t-0"}, OfflinePartitions: 1,
+			Topics: []replication.TopicMetrics{{
+				Topic: "t", Due: pending.Histogram{
+					Pending: 3, Buckets: []pending.Bucket{{Pending: 1}, {Pending: 2}},
+				},
+			}, {Topic: replication.OtherTopics}},
+		},
+	}
+	s.Certificates = &peer.CertificateState{}
+	s.Cluster = &cluster.Report{
+		Self: 1, Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsHeard: true}},
+		Groups: []cluster.GroupReport{{
+			Leadership: cluster.Leadership{Node: 1, IsConfirmed: true}, Members: []cluster.MemberReport{{Node: 2}},
+		}},
+	}
+	s.Limits = []condition.Limit{{Name: "things", Used: 1, Max: 2}}
+	s.Levels = map[string]condition.Level{"things": condition.Fine}
+	s.Groups.Groups = map[string]int64{"Stable": 1}
+	s.Shares.Groups = map[string]dispatch.GroupMetrics{"g": {}}
+	s.ShareTallies = map[string]groups.ShareTally{"g": {}}
+	s.Transactions.Transactions = map[string]int64{"Ongoing": 1}
+	s.Offsets = CountOffsets([]TopicOffsets{{name: "t", partitions: []offsetRange{{end: 5}}}},
+		groupsOf(groupWith("g", 1, at("t", 0, 2)),
+			groups.GroupFigures{ID: "s", IsShare: true, Offsets: groupWith("s", 0).Offsets}))
+	s.Replicas.Commits.FsyncLatency = l.Snapshot()
+	return s
+}
+
+// TestMetricsLint runs what `promtool check metrics` runs over an exporter with a sample of each.
+func TestMetricsLint(t *testing.T) {
+	registry := prometheus.NewPedanticRegistry()
+	if err := registry.Register(New(everything)); err != nil {
+		t.Fatal(err)
+	}
+	got, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(got) != len(families)+len(histograms) {
+		t.Errorf("%d families have a sample, there are %d", len(got), len(families)+len(histograms))
+	}
+	problems, err := promlint.NewWithMetricFamilies(got).Lint()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range problems {
+		if strings.HasPrefix(p.Metric, "kafka_") && strings.HasSuffix(p.Metric, "_sum") {
+			continue // kafka_exporter calls them so, and alerts ask for them by that name
+		}
+		t.Errorf("%s: %s", p.Metric, p.Text)
+	}
+}

@@ -1,0 +1,94 @@
+package shares
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// reportLifetime is how long a report counts if its broker sends no other.
+const reportLifetime = 2 * monitorIntervalMax
+
+var reportCall = call[report, none]{"report on shares", (*Node).reportHere}
+
+// report has the findings of one broker. All brokers get it, so chronos doctor can ask any of them.
+type report struct {
+	Node      int32   `json:"Node"`
+	Drops     finding `json:"Drops"`
+	Letters   finding `json:"Letters"`
+	Limits    finding `json:"Limits"`
+	Retention finding `json:"Retention"`
+}
+
+type receivedReport struct {
+	report
+	at time.Duration
+}
+
+func (r *report) hasFindings() bool {
+	return max(r.Drops.Count, r.Letters.Count, r.Limits.Count, r.Retention.Count) > 0
+}
+
+func (r *report) merge(other *report) {
+	r.Drops.merge(other.Drops)
+	r.Letters.merge(other.Letters)
+	r.Limits.merge(other.Limits)
+	r.Retention.merge(other.Retention)
+}
+
+func (n *Node) reportHere(_ context.Context, _ string, q *report) (none, error) {
+	if q.Node != n.o.Replicas.NodeID() && n.o.Replicas.Image().Broker(q.Node) == nil {
+		return none{}, fmt.Errorf("%w: there is no broker %d", ErrRefused, q.Node)
+	}
+	received := receivedReport{at: n.o.Replicas.Clock().Elapsed()}
+	received.merge(q)
+	n.monitor.mu.Lock()
+	defer n.monitor.mu.Unlock()
+	n.monitor.mu.reports[q.Node] = received
+	return none{}, nil
+}
+
+// Readings returns the health conditions of all share groups in the cluster. It does not block.
+func (n *Node) Readings() []condition.Reading {
+	now := n.o.Replicas.Clock().Elapsed()
+	n.monitor.mu.Lock()
+	defer n.monitor.mu.Unlock()
+	return readingsOf(n.monitor.mu.reports, now)
+}
+
+// readingsOf never returns the level Stuck, because a restart ends none of these conditions.
+func readingsOf(reports map[int32]receivedReport, now time.Duration) []condition.Reading {
+	var all report
+	for _, node := range slices.Sorted(maps.Keys(reports)) {
+		if r := reports[node]; now-r.at < reportLifetime {
+			all.merge(&r.report)
+		}
+	}
+	return []condition.Reading{
+		all.Drops.reading("share_dropped_jobs", condition.Near, "jobs were dropped in the last hour",
+			"to keep failed jobs, set "+metadata.ConfigDeadLetterTopic+" on the group; to keep waiting"+
+				" jobs, set "+metadata.ConfigRetentionWaits+"=true on the topic"),
+		all.Letters.reading("share_dead_letters", condition.Failing, "dead letters cannot be written",
+			"make sure that the topic exists, has "+metadata.ConfigDeadLetterQueue+"=true and accepts"+
+				" writes; the log of the broker that leads the jobs' partition has the error"),
+		all.Limits.reading("share_unfinished_jobs", condition.Failing,
+			"the limit of unfinished jobs is reached",
+			"fix what makes the jobs fail, or lower the group's retry backoff or delivery limit; chronos"+
+				" share describe shows what the jobs wait for"),
+		all.Retention.reading("share_retention", condition.Near, "retention is held back",
+			"run the group's workers, skip its jobs with chronos share reset, or remove an unused group"+
+				" with chronos group delete; if a coordinator cannot be asked, start its broker"),
+	}
+}
+
+func (f *finding) reading(name string, level condition.Level, what, do string) condition.Reading {
+	if f.Count == 0 {
+		return condition.Reading{Name: name}
+	}
+	return condition.Reading{Name: name, Level: level, What: what + ": " + f.text(), Do: do}
+}
