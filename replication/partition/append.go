@@ -16,86 +16,94 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// AppendOptions go with one produced batch.
+// AppendOptions are the properties of the produce request that a batch arrived in.
 type AppendOptions struct {
-	// Origin is the connection that the batch came from; it orders producers without an id.
+	// Origin is the client connection. It orders the batches of producers that have no producer ID.
 	Origin *Origin
-	// AllReplicas says that the batch is to be refused if fewer replicas than min.insync.replicas
-	// would get it (acks=all). As in Kafka, no more are asked for than the partition has.
+	// AllReplicas (acks=all) rejects the batch if the ISR is smaller than min.insync.replicas. As in
+	// Kafka, the requirement is capped at the number of replicas.
 	AllReplicas bool
-	// Transactional says that the request names a transactional id. A transactional batch needs one;
-	// other batches may come with one, as in Kafka.
+	// Transactional is set if the request has a transactional ID. A transactional batch requires one.
+	// As in Kafka, other batches may have one too.
 	Transactional bool
-	// Guard is from before the coordinator was asked whether the transaction has this partition, if
-	// it was asked.
+	// Guard was taken before the caller verified with the coordinator that the partition belongs to
+	// the transaction. It detects a transaction marker written since. It is zero if there was no
+	// verification.
 	Guard producers.TxnGuard
-	// EpochPerTxn says that the producer gets a new epoch with each transaction (transaction.version
-	// 2): so it begins every one at sequence 0, also where it is not known any more.
+	// EpochPerTxn is set if the producer gets a new epoch for each transaction (transaction.version
+	// 2). Each transaction must then start at sequence 0, even if the partition no longer knows the
+	// producer.
 	EpochPerTxn bool
 	// BeforeStaging is called, without locks, before the partition stages its first batch of a
-	// transaction. It reports that to the coordinator, and its error refuses the batch. It may be nil.
+	// transaction. It notifies the coordinator, and an error from it rejects the batch. It may be nil.
 	BeforeStaging func(batch.ProducerID, batch.ProducerEpoch) error
 }
 
-// Append takes one batch from a producer: it is checked by the topic's rules, judged by the
-// producer window, and appended to the partition log. Records that carry a control header, or have
-// a message id that came before, go to the staging log: see parted_batch.go. The Ack is done once
-// the batch is durable and, for records due at once, delivered.
+// Append validates a produced batch against the topic's config and the producer state, and appends
+// it. Plain records go to the partition log. Records with a schedule header or a duplicate message
+// ID go to the staging log (see append_split.go). The Ack completes when the batch is committed and
+// its due-now records have been delivered.
 //
-// It blocks at the gate, for a producer that changes logs, and while more comes in than the disk
-// takes, until ctx ends. raw is stamped in place and may be used again once Append has returned.
+// Append blocks while the producer's previous batch is uncommitted in the other log (the gate), and
+// while the write buffers are full. ctx ends these waits. Append modifies the header of raw in
+// place. The caller may reuse raw after Append returns.
 //
-// Errors: those of batch.CheckFromClient, staging.Stage and the packages validator and producers,
-// ErrNotEnoughReplicas, ErrNoTransactionalID, ErrStorage, ErrNotLeader, ErrClosed, *OfflineError,
-// ctx's.
+// The error is ErrNotEnoughReplicas, ErrNoTransactionalID, ErrStorage, ErrNotLeader, ErrClosed or
+// *OfflineError, or it comes from ctx, batch.CheckFromClient, staging.Stage or the packages
+// validator and producers.
 func (p *Partition) Append(
 	ctx context.Context, raw batch.Batch, o AppendOptions,
 ) (*progress.Ack, error) {
-	// Check it by the topic's rules, and find out which log it is for.
-	how := produced{kind: progress.Visible, epoch: p.LeaderEpoch(), options: &o, cfg: p.config.Load()}
-	if err := p.leadsIn(how.epoch); err != nil {
+	// Validate the batch and choose its log.
+	st := appendState{
+		kind: progress.Visible, epoch: p.LeaderEpoch(), options: &o, cfg: p.config.Load(),
+	}
+	if err := p.checkLeader(st.epoch); err != nil {
 		return nil, err
 	}
-	if err := p.checkHeader(raw, &how); err != nil {
+	if err := p.checkHeader(raw, &st); err != nil {
 		return nil, err
 	}
-	defer p.node.Validator.Charge(ctx, &how.limits, p.ended) // after everything has been released
-	if how.readsRecords() {
+	// Charge may throttle the client, so it is deferred first and runs after all resources are
+	// released.
+	defer p.node.Validator.Charge(ctx, &st.limits, p.ended)
+	if st.readsRecords() {
 		defer p.siblings.begin()()
 	}
-	if err := p.checkRecords(raw, &how); err != nil {
+	if err := p.checkRecords(raw, &st); err != nil {
 		return nil, err
 	}
-	if how.kind == progress.Staging {
-		if err := p.node.Validator.AwaitStaging(ctx, &how.limits); err != nil {
+	if st.kind == progress.Staging {
+		if err := p.node.Validator.AwaitStaging(ctx, &st.limits); err != nil {
 			return nil, err
 		}
 	}
-	if err := p.reportStaging(raw, &how); err != nil {
+	if err := p.reportStaging(raw, &st); err != nil {
 		return nil, err
 	}
-	b, err := p.prepare(raw, &how)
+	b, err := p.prepare(raw, &st)
 	if err != nil {
 		return nil, err
 	}
 
-	// Look up what it names, in the whole topic. This may read the disk, so no lock of the partition
-	// is held, and no memory: who has some must not wait for names.
-	release, err := p.lockNames(ctx, b, &how)
+	// Look up the batch's IDs in the whole topic. The lookup may read the disk, so it runs without mu.
+	// Buffer memory is reserved afterwards, because an append must not hold memory while it waits for
+	// ID locks.
+	release, err := p.lockIDs(ctx, b, &st)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	if how.ids != nil {
-		if err := p.askIDs(ctx, how.ids); err != nil {
+	if st.messageIDs != nil {
+		if err := p.lookUpMessageIDs(ctx, st.messageIDs); err != nil {
 			return nil, err
 		}
 	}
 
-	// Wait for memory, still without the lock, which those need that free some.
+	// Reserve buffer memory before taking mu, because the goroutines that free memory need mu.
 	size := len(b)
-	if how.kind == progress.Staging {
-		size = max(size, how.limits.Holds) // The staging log stores records uncompressed.
+	if st.kind == progress.Staging {
+		size = max(size, st.limits.Holds) // The staging log stores records uncompressed.
 	}
 	done, err := p.reserve(ctx, size)
 	if err != nil {
@@ -103,11 +111,12 @@ func (p *Partition) Append(
 	}
 	defer done()
 
-	return p.judgeAndAppend(ctx, b, &how)
+	return p.checkAndAppend(ctx, b, &st)
 }
 
-// reserve waits until memory is free for an append of n bytes; done gives back what the append has
-// not used. In periodic mode nothing is kept in memory. A group has a bound of its own.
+// reserve waits until n bytes of write buffer are available. done returns the unused part of the
+// reservation. Periodic fsync mode has no write buffers. A replicated partition also waits for the
+// flow control of its Raft group.
 func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error) {
 	if p.isReplica() {
 		if err := p.group.AwaitRoom(ctx); err != nil {
@@ -118,8 +127,8 @@ func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error)
 		return func() {}, nil
 	}
 	if p.node.Manual && !p.node.Buffers.Fits(n) {
-		// Nobody drains but the next commit. What then has no room goes without a reservation: there is
-		// nobody who would wait for its memory either.
+		// In manual mode only a group commit frees buffers, so run one. If the batch still does not fit,
+		// append it without a reservation, because no other goroutine competes for the memory.
 		if _, err := p.node.Committer.CommitOnce(); err != nil || !p.node.Buffers.Fits(n) {
 			return func() {}, err
 		}
@@ -131,26 +140,26 @@ func (p *Partition) reserve(ctx context.Context, n int) (done func(), err error)
 	return done, err
 }
 
-// judgeAndAppend is the part of Append that takes mu. It repeats attempts until the batch is
+// checkAndAppend is the part of Append that takes mu. It repeats attempts until the batch is
 // appended or rejected, or ctx ends. Between two attempts the producer's retry on another
 // connection may get ahead, so each attempt checks the batch from the start.
-func (p *Partition) judgeAndAppend(
-	ctx context.Context, b batch.Batch, how *produced,
+func (p *Partition) checkAndAppend(
+	ctx context.Context, b batch.Batch, st *appendState,
 ) (*progress.Ack, error) {
-	// The connection's gate is looked up before the lock: tidying it looks at other partitions.
+	// Get the connection's gate before taking mu, because evicting old gates locks other partitions.
 	gate := &producers.Gate{}
-	if b.ProducerID() < 0 && how.options.Origin != nil {
-		gate = how.options.Origin.gate(p, how.epoch)
+	if b.ProducerID() < 0 && st.options.Origin != nil {
+		gate = st.options.Origin.gate(p, st.epoch)
 	}
 	for {
 		p.mu.Lock()
-		a := p.tryAppendLocked(b, how, gate)
+		a := p.tryAppendLocked(b, st, gate)
 		p.mu.Unlock()
-		if ack, err := p.finishAttempt(ctx, b, how, &a); ack != nil || err != nil {
+		if ack, err := p.finishAttempt(ctx, b, st, &a); ack != nil || err != nil {
 			return ack, err
 		}
-		if b.ProducerID() < 0 && how.rest.entry.Parted {
-			return p.appendRest(ctx, b, how, gate)
+		if b.ProducerID() < 0 && st.split.entry.Parted {
+			return p.appendPlainPart(ctx, b, st, gate)
 		}
 	}
 }
@@ -158,196 +167,203 @@ func (p *Partition) judgeAndAppend(
 // tryAppendLocked checks the sequence number and the message IDs of a batch, and appends the batch
 // if it is new. A duplicate gets the ack of its original. If only the staged part of the batch is
 // stored, the plain part is appended. gate applies if the producer state has none for the batch.
-func (p *Partition) tryAppendLocked(b batch.Batch, how *produced, gate *producers.Gate) attempt {
-	known, err := p.judgeSequenceLocked(b, how)
+func (p *Partition) tryAppendLocked(b batch.Batch, st *appendState, gate *producers.Gate) attempt {
+	original, err := p.checkSequenceLocked(b, st)
 	switch {
 	case err != nil:
 		return attempt{err: err}
-	case known != nil && known.Parted:
-		return p.completeLocked(b, how, known)
-	case known != nil:
-		return attempt{ack: p.answerKnownLocked(known)}
-	case how.ids != nil:
-		if a, ok := p.judgeIDsLocked(b.ProducerID(), how); !ok {
+	case original != nil && original.Parted:
+		return p.completeSplitLocked(b, st, original)
+	case original != nil:
+		return attempt{ack: p.duplicateAckLocked(original)}
+	case st.messageIDs != nil:
+		if a, ok := p.deduplicateLocked(b.ProducerID(), st); !ok {
 			return a
 		}
 	}
-	return p.passGateLocked(b, how, cmp.Or(p.mu.window.Gate(b.ProducerID()), gate))
+	return p.passGateLocked(b, st, cmp.Or(p.mu.producerState.Gate(b.ProducerID()), gate))
 }
 
-// judgeSequenceLocked returns the entry of a batch that came before, nil for a new one.
-func (p *Partition) judgeSequenceLocked(b batch.Batch, how *produced) (*producers.Entry, error) {
-	if err := p.refusalInLocked(how.epoch); err != nil || b.ProducerID() < 0 {
+// checkSequenceLocked validates a batch against the producer state. It returns the original's entry
+// if the batch is a retry, and nil if the batch is new.
+func (p *Partition) checkSequenceLocked(b batch.Batch, st *appendState) (*producers.Entry, error) {
+	if err := p.checkWritableInLocked(st.epoch); err != nil || b.ProducerID() < 0 {
 		return nil, err
 	}
-	known, err := p.mu.window.Judge(b)
-	if known != nil || err != nil || !b.IsTransactional() {
-		return known, err
+	original, err := p.mu.producerState.Judge(b)
+	if original != nil || err != nil || !b.IsTransactional() {
+		return original, err
 	}
-	return nil, p.judgeBeginLocked(b, how.options.Guard, how.options.EpochPerTxn)
+	return nil, p.checkTxnBeginLocked(b, st.options.Guard, st.options.EpochPerTxn)
 }
 
 // passGateLocked appends a new batch if its producer's gate is open.
-func (p *Partition) passGateLocked(b batch.Batch, how *produced, gate *producers.Gate) attempt {
-	isOpen := gate.IsOpen(how.kind, p.marksLocked()) || mutant.On(mutant.NoGate)
-	if how.mixed && b.ProducerID() < 0 {
-		isOpen = isOpen && gate.IsOpen(progress.Visible, p.marksLocked()) // One commit has both parts.
+func (p *Partition) passGateLocked(b batch.Batch, st *appendState, gate *producers.Gate) attempt {
+	isOpen := gate.IsOpen(st.kind, p.watermarksLocked()) || mutant.On(mutant.NoGate)
+	if st.mixed && b.ProducerID() < 0 {
+		// Both parts of the batch share one group commit, so the gate must be open for both logs.
+		isOpen = isOpen && gate.IsOpen(progress.Visible, p.watermarksLocked())
 	}
 	switch {
 	case !isOpen:
 		return p.blockedLocked()
-	case how.txnStaged:
-		return p.appendTxnStagedLocked(b, how)
+	case st.txnStaged:
+		return p.appendTxnStagedLocked(b, st)
 	default:
-		return p.appendNewLocked(b, how, gate)
+		return p.appendNewLocked(b, st, gate)
 	}
 }
 
-// written is what the append of a new batch has come to.
+// written describes a new batch as it was appended.
 type written struct {
 	stored    batch.Batch  // the batch, or its staged part
-	info      staging.Info // of that part
-	waits     int64        // how many of its records will wait
-	base, end batch.Offset // in its log
+	info      staging.Info // describes the staged part
+	pending   int64        // the number of records that become pending
+	base, end batch.Offset // the offsets in the log that received the batch
 	now       clock.UnixMs
 }
 
 // appendNewLocked appends a batch that is not a duplicate. The result has no ack if the batch was
 // split and its plain part has yet to be appended.
-func (p *Partition) appendNewLocked(b batch.Batch, how *produced, gate *producers.Gate) attempt {
+func (p *Partition) appendNewLocked(b batch.Batch, st *appendState, gate *producers.Gate) attempt {
 	var w written
-	if err := p.stampLocked(b, how, &w); err != nil {
-		return p.refuse(err, &w.info, how)
+	if err := p.stampLocked(b, st, &w); err != nil {
+		return p.reject(err, &w.info, st)
 	}
 	var err error
-	if w.base, w.end, err = p.logOf(how.kind).Append(w.stored, p.LeaderEpoch()); err != nil {
+	if w.base, w.end, err = p.logOf(st.kind).Append(w.stored, p.LeaderEpoch()); err != nil {
 		return attempt{next: stepHandleWriteError, err: err}
 	}
-	p.noteRecordsLocked(how, &w)
-	ack := p.noteProducerLocked(b, how, &w, gate)
+	p.trackRecordsLocked(st, &w)
+	ack := p.trackProducerLocked(b, st, &w, gate)
 	p.traffic.appended(len(b), b.Count())
-	reached := p.queueAnswerLocked(ack, how.kind, &w)
-	reached = append(reached, p.appendedLocked(how.kind, len(w.stored), w.end)...)
-	if len(reached) == 0 && how.isOneCommit(b) {
-		return attempt{} // appendRest requests one group commit for both parts.
+	reached := p.queueBatchAckLocked(ack, st.kind, &w)
+	reached = append(reached, p.appendedLocked(st.kind, len(w.stored), w.end)...)
+	if len(reached) == 0 && st.isOneCommit(b) {
+		return attempt{} // appendPlainPart requests one group commit for both parts.
 	}
-	return attempt{ack: ack, next: stepAnnounce, kind: how.kind, reached: reached}
+	return attempt{ack: ack, next: stepAnnounce, kind: st.kind, reached: reached}
 }
 
-// stampLocked reads the clock, and makes what is stored of a batch. It does so under the lock, so
-// that append times rise with offsets.
-func (p *Partition) stampLocked(b batch.Batch, how *produced, w *written) (err error) {
-	w.now, how.line = p.node.Clock.Stamp()
-	if how.kind == progress.Visible {
-		if how.cfg.LogAppendTime {
+// stampLocked reads the clock and builds the stored form of a batch. It runs under mu, so that
+// append times increase with offsets.
+func (p *Partition) stampLocked(b batch.Batch, st *appendState, w *written) (err error) {
+	w.now, st.clockEpoch = p.node.Clock.Stamp()
+	if st.kind == progress.Visible {
+		if st.cfg.LogAppendTime {
 			b.SetLogAppendTime(w.now)
 		}
 		w.stored = b
 		return nil
 	}
-	if w.stored, w.info, err = p.stageLocked(b, how, w.now); err == nil {
-		w.waits, err = p.admitLocked(&w.info, how)
+	if w.stored, w.info, err = p.stageLocked(b, st, w.now); err == nil {
+		w.pending, err = p.admitLocked(&w.info, st)
 	}
 	return err
 }
 
-// noteRecordsLocked makes the names, the waiting records and the message ids of a batch count.
-func (p *Partition) noteRecordsLocked(how *produced, w *written) {
+// trackRecordsLocked makes an appended batch visible to later checks. It fences the batch's
+// schedule IDs, which stops the delivery of older records with those IDs. It also counts the new
+// pending records and remembers the message IDs.
+func (p *Partition) trackRecordsLocked(st *appendState, w *written) {
 	if len(w.info.IDs) > 0 {
-		p.stage.Load().schedule.Fence(w.end, w.info.IDs)
+		p.staging.Load().schedule.Fence(w.end, w.info.IDs)
 	}
-	if w.waits > 0 {
-		p.mu.arriving.Add(w.end, w.waits)
+	if w.pending > 0 {
+		p.mu.unapplied.Add(w.end, w.pending)
 	}
-	if how.ids != nil {
-		p.noteIDsLocked(how.newIDs(w.stored), how.kind, w.base, w.end, how.judged)
+	if st.messageIDs != nil {
+		p.trackMessageIDsLocked(st.newIDs(w.stored), st.kind, w.base, w.end, st.checkedAt)
 		p.traffic.duplicates.Add(int64(w.info.Duplicates))
 	}
 }
 
-// noteProducerLocked remembers a batch in its producer's gate, window and transaction. It returns
-// the ack that a retry will share, nil if the plain part is still to come.
-func (p *Partition) noteProducerLocked(
-	b batch.Batch, how *produced, w *written, gate *producers.Gate,
+// trackProducerLocked records an appended batch in its producer's gate, state and transaction. It
+// returns the ack, which retries share, or nil if the plain part has yet to be appended.
+func (p *Partition) trackProducerLocked(
+	b batch.Batch, st *appendState, w *written, gate *producers.Gate,
 ) *progress.Ack {
 	e := producers.Entry{
 		First: b.BaseSequence(), Last: b.LastSequence(),
-		Kind: how.kind, Base: w.base, End: w.end, AppendMs: -1, Parted: w.stored.IsParted(),
+		Kind: st.kind, Base: w.base, End: w.end, AppendMs: -1, Parted: w.stored.IsParted(),
 	}
-	if how.kind == progress.Visible && how.cfg.LogAppendTime {
+	if st.kind == progress.Visible && st.cfg.LogAppendTime {
 		e.AppendMs = w.stored.MaxTimestamp()
 	}
 	dueNow := w.info.DueNow > 0
 	if e.Parted {
-		how.rest = rest{staged: w.stored, entry: e, dueNow: dueNow, before: *gate}
+		st.split = splitBatch{staged: w.stored, entry: e, dueNow: dueNow, before: *gate}
 	} else {
-		e.Ack = progress.NewAck(how.result(&e, p.LogStart()))
+		e.Ack = progress.NewAck(st.result(&e, p.LogStart()))
 	}
-	gate.Note(how.kind, w.end, dueNow)
+	gate.Note(st.kind, w.end, dueNow)
 	if b.ProducerID() >= 0 {
-		p.mu.window.Accept(b, e, dueNow, w.now)
+		p.mu.producerState.Accept(b, e, dueNow, w.now)
 		if b.IsTransactional() {
-			p.beginLocked(b.ProducerID(), w.base)
+			p.beginTxnLocked(b.ProducerID(), w.base)
 		}
 	}
 	return e.Ack
 }
 
-// queueAnswerLocked makes an ack wait: for its high watermark, and for other partitions where they
-// have to hear of something first. It returns the acks that wait for nothing.
-func (p *Partition) queueAnswerLocked(
+// queueBatchAckLocked queues an ack until the high watermark passes its batch. If the batch
+// replaces or cancels records in other partitions, the ack also waits for that propagation. The
+// result has the acks that can be completed at once.
+func (p *Partition) queueBatchAckLocked(
 	ack *progress.Ack, kind progress.LogKind, w *written,
 ) (reached []progress.Waiting) {
 	waiting := progress.Waiting{Need: w.end, DueNow: w.info.DueNow > 0, Ack: ack}
 	switch {
 	case w.info.Elsewhere:
-		p.tellLaterLocked(w.stored, w.base, waiting)
+		p.queuePropagationLocked(w.stored, w.base, waiting)
 		return nil
-	case ack == nil: // The plain part has the answer.
+	case ack == nil: // The batch is acknowledged with its plain part.
 		return nil
-	case w.info.Duplicates > 0: // Their originals may still be untold.
-		return p.awaitLocked(kind, waiting)
+	case w.info.Duplicates > 0: // The originals may not have been propagated yet.
+		return p.queueAfterPropagationLocked(kind, waiting)
 	}
-	return p.queueLocked(kind, waiting)
+	return p.queueAckLocked(kind, waiting)
 }
 
-// stageLocked decides on each record of a batch, once and for good.
+// stageLocked builds the staged part of a batch. It decides the due time and the effect of each
+// record. These decisions are stored, so a replay does not make them again.
 func (p *Partition) stageLocked(
-	b batch.Batch, how *produced, now clock.UnixMs,
+	b batch.Batch, st *appendState, now clock.UnixMs,
 ) (batch.Batch, staging.Info, error) {
-	defer p.node.Validator.Inflate(b, how.limits)()
-	cfg := how.cfg
+	defer p.node.Validator.Inflate(b, st.limits)()
+	cfg := st.cfg
 	plan := staging.Plan{
 		Now:           now,
-		Line:          how.line,
-		MaxDelay:      max(delay(cfg.ScheduleMaxDelayMs), 1), // To package timer, 0 is no limit.
+		Line:          st.clockEpoch,
+		MaxDelay:      max(durationOfMs(cfg.ScheduleMaxDelayMs), 1), // 0 would mean no limit
 		InflateLimit:  validator.StoredBytesMax,
 		LogAppendTime: cfg.LogAppendTime,
 		Names:         validator.ControlNames(cfg),
 		WantNames:     cfg.ScheduleMaxPending < math.MaxInt64,
-		QuotedIDs:     p.stage.Load().schedule.HasQuotedIDs(),
-		Transactional: how.txnStaged,
-		Elsewhere:     names.PlacesOf(how.names.Elsewhere),
-		Running:       how.names.Running,
+		QuotedIDs:     p.staging.Load().schedule.HasQuotedIDs(),
+		Transactional: st.txnStaged,
+		Elsewhere:     names.PlacesOf(st.scheduleIDs.Elsewhere),
+		Running:       st.scheduleIDs.Running,
 		Parted:        true,
-		ShowDue:       how.showDue && !p.stage.Load().schedule.IsPaused(),
+		ShowDue:       st.inlineDueNow && !p.staging.Load().schedule.IsPaused(),
 	}
-	if how.txnStaged {
-		plan.Elsewhere = names.PlacesOf(how.names.InTxn) // What waits is looked for at the commit.
+	if st.txnStaged {
+		// Pending records in other partitions are looked up when the transaction commits.
+		plan.Elsewhere = names.PlacesOf(st.scheduleIDs.InTxn)
 	}
-	if how.ids != nil {
-		plan.IsDuplicate = how.ids.IsDuplicate
+	if st.messageIDs != nil {
+		plan.IsDuplicate = st.messageIDs.IsDuplicate
 	}
 	staged, info, err := staging.Stage(nil, b, plan)
-	p.noteDoubtedLocked(&info)
+	p.trackUntrustedLocked(&info)
 	return staged, info, err
 }
 
-// answerKnownLocked gives a duplicate the answer of its original, and not before the original's: a
-// duplicate that is answered early tells a producer that a batch is durable which is not.
-func (p *Partition) answerKnownLocked(e *producers.Entry) *progress.Ack {
+// duplicateAckLocked returns the ack for a retried batch. It must not complete before the
+// original's ack, or the producer would take an uncommitted batch for durable.
+func (p *Partition) duplicateAckLocked(e *producers.Entry) *progress.Ack {
 	if e.Ack == nil && e.Kind == progress.Staging && e.Replayed {
-		e.Ack = p.awaitReplayedLocked(e)
+		e.Ack = p.replayedAckLocked(e)
 	}
 	if e.Ack != nil && !mutant.On(mutant.DuplicateBeforeDurable) {
 		return e.Ack
@@ -357,21 +373,24 @@ func (p *Partition) answerKnownLocked(e *producers.Entry) *progress.Ack {
 	return ack
 }
 
-// awaitReplayedLocked makes the ack of a staged batch that an earlier life of this process
-// accepted. A crash may have come before its due-now records were delivered, and a replay does not
-// know whether it had any: it waits until NowDone has passed the batch and what that delivered is
-// durable. It is nil if that is so already.
-func (p *Partition) awaitReplayedLocked(e *producers.Entry) *progress.Ack {
+// replayedAckLocked creates the ack for a retry of a staged batch that was recovered from the log.
+// The replay does not know whether the batch had due-now records, and a crash may have prevented
+// their delivery. The ack therefore waits until NowDone has passed the batch and the deliveries are
+// committed. The result is nil if there is nothing to wait for.
+func (p *Partition) replayedAckLocked(e *producers.Entry) *progress.Ack {
 	if p.node.FsyncMode == log.Periodic {
 		return nil
 	}
 	ack := progress.NewAck(e.Result(p.LogStart()))
 	switch end := p.log.End(); {
-	case len(p.mu.untold) > 0: // A full disk has kept the start from telling other partitions of it.
-		p.awaitLocked(progress.Staging, progress.Waiting{Need: e.End, DueNow: true, Ack: ack})
+	case len(p.mu.unpropagated) > 0:
+		// A full disk prevented the propagation to other partitions at startup.
+		p.queueAfterPropagationLocked(progress.Staging, progress.Waiting{
+			Need: e.End, DueNow: true, Ack: ack,
+		})
 	case e.End > p.mu.nowDone:
 		p.mu.nowAcks.Push(progress.Waiting{Need: e.End, Ack: ack})
-	case end > p.HighWatermark(): // Its delivery may be on its way to the disk.
+	case end > p.HighWatermark(): // The delivery may not be committed yet.
 		p.mu.acks[progress.Visible].Push(progress.Waiting{Need: end, Ack: ack})
 	default:
 		return nil

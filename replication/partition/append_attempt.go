@@ -42,13 +42,13 @@ const (
 // finishAttempt runs the unlocked step of a. The caller must not hold mu. If the result is neither
 // an ack nor an error, the caller makes another attempt.
 func (p *Partition) finishAttempt(
-	ctx context.Context, b batch.Batch, how *produced, a *attempt,
+	ctx context.Context, b batch.Batch, st *appendState, a *attempt,
 ) (*progress.Ack, error) {
 	err := a.err
 	switch a.next {
 	case stepNone:
 	case stepAnnounce:
-		p.tellAppended(a.kind, a.reached)
+		p.notifyAppended(a.kind, a.reached)
 	case stepAwaitWatermark:
 		select {
 		case <-a.moved:
@@ -56,13 +56,13 @@ func (p *Partition) finishAttempt(
 			err = ctx.Err()
 		}
 	case stepLookUpIDs:
-		err = p.askIDs(ctx, a.ids)
+		err = p.lookUpMessageIDs(ctx, a.ids)
 	case stepOpenStaging:
-		_, err = p.stageOf()
+		_, err = p.ensureStaging()
 	case stepBuildPlainPart:
-		err = p.makePlain(ctx, b, how, a.stagedBase)
+		err = p.buildPlainPart(ctx, b, st, a.stagedBase)
 	case stepCountReplaced:
-		err = p.countReplaced(how)
+		err = p.countReplaced(st)
 	case stepHandleWriteError:
 		err = p.appendError(err)
 	}

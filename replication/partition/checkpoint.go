@@ -10,19 +10,20 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
-// checkpointBytes is how much may be appended to a partition's two logs before its recovery points
-// move. It bounds what a start after a crash reads of each partition.
+// checkpointBytes is the number of bytes appended to a partition's two logs that triggers a
+// checkpoint. It bounds the replay of each partition after a crash.
 const checkpointBytes = 64 << 20
 
-// askCheckpointLocked asks for a checkpoint, once until there is one.
-func (p *Partition) askCheckpointLocked() {
-	if !p.mu.checkpointAsked {
-		p.mu.checkpointAsked = true
+// requestCheckpointLocked asks the node for a checkpoint, unless one is already requested.
+func (p *Partition) requestCheckpointLocked() {
+	if !p.mu.checkpointRequested {
+		p.mu.checkpointRequested = true
 		p.node.WantCheckpoint(p)
 	}
 }
 
-// countTailLocked counts bytes that a start after a crash would read.
+// countTailLocked adds to the size of the tail, which is the part of the logs that recovery would
+// replay after a crash.
 func (p *Partition) countTailLocked(bytes int) {
 	if p.mu.sinceCheckpoint == 0 {
 		p.node.OnTouched(p)
@@ -30,26 +31,26 @@ func (p *Partition) countTailLocked(bytes int) {
 	p.mu.sinceCheckpoint += int64(bytes)
 	p.node.OnTail(int64(bytes))
 	if p.mu.sinceCheckpoint >= checkpointBytes {
-		p.askCheckpointLocked()
+		p.requestCheckpointLocked()
 	}
 }
 
-// resetTailLocked forgets what was appended since the last checkpoint.
+// resetTailLocked sets the size of the tail to zero.
 func (p *Partition) resetTailLocked() {
 	p.node.OnTail(-p.mu.sinceCheckpoint)
 	p.mu.sinceCheckpoint = 0
 }
 
-// TailBytes is what was appended since the last checkpoint.
+// TailBytes returns the number of bytes appended since the last checkpoint.
 func (p *Partition) TailBytes() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.sinceCheckpoint
 }
 
-// Checkpoint moves everything that a start after a crash begins from up to now: how far the
-// schedule index follows the logs, the producer snapshot, and both recovery points. A follower also
-// deletes what its leader has.
+// Checkpoint shortens the recovery after a crash. It saves the progress of the schedule index,
+// writes the producer snapshot and advances the recovery points of both logs. A follower also
+// deletes the segments that its leader has deleted.
 func (p *Partition) Checkpoint(quit <-chan struct{}) error {
 	p.work.Lock()
 	defer p.work.Unlock()
@@ -57,14 +58,14 @@ func (p *Partition) Checkpoint(quit <-chan struct{}) error {
 		return nil
 	}
 	if p.LogStart() > p.log.Start() {
-		return unlessUnproven(p.forgetOwned(p.LogStart(), quit))
+		return ignoreNotCheckpointed(p.advanceStartOwned(p.LogStart(), quit))
 	}
 	return p.checkpointOwned(quit)
 }
 
-// checkpointOwned is checkpoint for the owner of work.
+// checkpointOwned writes a checkpoint. The caller holds work.
 func (p *Partition) checkpointOwned(quit <-chan struct{}) error {
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		if err := s.schedule.Checkpoint(false); err != nil {
 			return err
 		}
@@ -80,11 +81,12 @@ func (p *Partition) checkpointOwned(quit <-chan struct{}) error {
 	return p.trimAborted()
 }
 
-// checkpointLogs writes the producer snapshot and moves both recovery points up to it. The order
-// is what a crash needs: a snapshot may name batches that the recovery points do not cover yet,
-// which are then shown twice and skipped once; the reverse would lose them from the window.
+// checkpointLogs writes the producer snapshot, and then advances both recovery points to it. A
+// crash between the two steps is harmless: recovery reads some batches that the snapshot already
+// covers, and skips them. In the opposite order those batches would be missing from the producer
+// state.
 func (p *Partition) checkpointLogs(quit <-chan struct{}) error {
-	s := p.stage.Load()
+	s := p.staging.Load()
 	at, data := p.takeSnapshot()
 	if data == nil {
 		return nil
@@ -94,8 +96,8 @@ func (p *Partition) checkpointLogs(quit <-chan struct{}) error {
 			return err
 		}
 	}
-	// What the snapshot names must be durable before the snapshot is, and in a group committed: it
-	// cannot be cut.
+	// The batches that the snapshot covers must be durable before the snapshot is. In a Raft group
+	// they must also be committed, so that they are never truncated.
 	if p.isReplica() && !p.highWatermarks().Covers(at.Ends) && !mutant.On(mutant.SnapshotUncommitted) {
 		if ok, err := p.awaitCommit(at.Ends, quit); !ok || err != nil {
 			return err
@@ -132,19 +134,20 @@ func (p *Partition) checkpointLogs(quit <-chan struct{}) error {
 	return nil
 }
 
-// takeSnapshot encodes the producer window, which is as of the logs' ends on a leader, and of the
-// high watermarks on a follower. data is nil if there is nothing new, or no such state.
+// takeSnapshot encodes the producer state. On a leader that state reflects the log end offsets, and
+// on a follower the high watermarks. data is nil if nothing has changed, or if a follower's state
+// does not match its high watermarks at the moment.
 func (p *Partition) takeSnapshot() (at producers.Point, data []byte) {
 	p.following.Lock()
 	defer p.following.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	at = producers.Point{Ends: p.endsLocked(), LastDeliveryMs: p.mu.lastDeliveryMs}
-	p.mu.checkpointAsked = false
+	p.mu.checkpointRequested = false
 	p.resetTailLocked()
-	if !p.leads.Load() {
-		at.Ends = p.marksLocked().HighWatermarks
-		f := &p.following.following
+	if !p.isLeader.Load() {
+		at.Ends = p.watermarksLocked().HighWatermarks
+		f := &p.following.followerState
 		if p.resigned.Load() || f.replay == nil || f.at != at.Ends {
 			return at, nil
 		}
@@ -153,10 +156,10 @@ func (p *Partition) takeSnapshot() (at producers.Point, data []byte) {
 		return at, nil
 	}
 	p.ids.Seal(dedup.Ends(at.Ends))
-	at.IDsFrom, at.Milestones = p.mu.idsFrom, p.milestonesLocked(at.Ends[progress.Visible])
+	at.IDsFrom, at.Milestones = p.mu.idsFrom, p.sampleAppendTimeLocked(at.Ends[progress.Visible])
 	at.AbortedEnd = p.aborted.Load().End()
-	at.TxnStagedFrom = min(p.mu.window.TxnStaged.From(), p.owedFromLocked())
-	return at, producers.EncodeSnapshot(p.mu.window, at)
+	at.TxnStagedFrom = min(p.mu.producerState.TxnStaged.From(), p.resumeOffsetLocked())
+	return at, producers.EncodeSnapshot(p.mu.producerState, at)
 }
 
 func (p *Partition) snapshotPath() string {

@@ -11,51 +11,53 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// Close stops the partition cleanly: what was appended is flushed and answered first. It waits for
-// a checkpoint or a look at retention that is under way.
+// Close stops the partition cleanly. It flushes and acknowledges the appended batches first. It
+// waits for a checkpoint or retention check in progress.
 func (p *Partition) Close() error {
-	p.shut(fmt.Errorf("%w: %s", ErrClosed, p.Name()))
-	p.compacting.Lock() // the compaction that holds it has seen that the partition is shut
+	p.markClosed(fmt.Errorf("%w: %s", ErrClosed, p.Name()))
+	p.compacting.Lock() // A running compaction sees the closed flag and stops.
 	defer p.compacting.Unlock()
 	p.work.Lock()
 	defer p.work.Unlock()
-	var all []error // each counts: a full disk at the checkpoint does not hide a failed log
-	keep := func(what string, err error) {
+	// All errors are returned, so that a full disk during the checkpoint does not hide a failed log.
+	var all []error
+	keep := func(operation string, err error) {
 		if err != nil {
-			all = append(all, fmt.Errorf("close %s of partition %s: %w", what, p.Name(), err))
+			all = append(all, fmt.Errorf("close %s of partition %s: %w", operation, p.Name(), err))
 		}
 	}
-	s := p.stage.Load()
+	s := p.staging.Load()
 	if s != nil {
 		keep("schedule", s.schedule.Close())
 	}
 	keep("checkpoint", p.checkpointLogs(nil))
-	p.flushed(progress.Visible, p.log.FlushedEnd())
+	p.onFlushed(progress.Visible, p.log.FlushedEnd())
 	if s != nil {
-		p.flushed(progress.Staging, s.log.FlushedEnd())
+		p.onFlushed(progress.Staging, s.log.FlushedEnd())
 	}
-	p.member.Leave()
+	p.participant.Leave()
 	keep("log", p.log.Close())
 	if s != nil {
-		s.member.Leave()
+		s.participant.Leave()
 		keep("staging log", s.log.Close())
 	}
 	p.fail(ErrClosed)
 	return errors.Join(all...)
 }
 
-// CloseDeleted is close for a partition whose topic is deleted, durably.
+// CloseDeleted closes a partition of a deleted topic. The deletion must already be durable in the
+// metadata.
 func (p *Partition) CloseDeleted() error {
 	err := p.Close()
 	p.log.Forget()
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		s.log.Forget()
 	}
 	return err
 }
 
-// shut refuses appends from now on; the first reason stays.
-func (p *Partition) shut(reason error) {
+// markClosed rejects all further appends. The first reason is kept.
+func (p *Partition) markClosed(reason error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.closed == nil {
@@ -67,26 +69,26 @@ func (p *Partition) shut(reason error) {
 	p.wakeWaitersLocked()
 }
 
-// fail is shut that also fails what waits.
+// fail marks the partition as closed and fails all outstanding acks.
 func (p *Partition) fail(err error) {
-	p.shut(err)
+	p.markClosed(err)
 	p.failWaiting(err)
 }
 
-// failWaiting answers all who wait with an error.
+// failWaiting completes all outstanding acks with err, and wakes the waiting fetches.
 func (p *Partition) failWaiting(err error) {
 	p.mu.Lock()
 	var all []progress.Waiting
 	all = p.mu.acks[progress.Visible].PopAll(all)
 	all = p.mu.acks[progress.Staging].PopAll(all)
 	all = p.mu.nowAcks.PopAll(all)
-	for i := range p.mu.untold {
-		all = append(all, p.mu.untold[i].w)
+	for i := range p.mu.unpropagated {
+		all = append(all, p.mu.unpropagated[i].w)
 	}
-	if len(p.mu.untold) > 0 && p.mu.closed != nil && p.mu.forsaken == nil {
-		p.mu.forsaken = &untold{base: p.mu.untold[0].base}
+	if len(p.mu.unpropagated) > 0 && p.mu.closed != nil && p.mu.firstAbandoned == nil {
+		p.mu.firstAbandoned = &unpropagated{base: p.mu.unpropagated[0].base}
 	}
-	p.mu.untold = nil
+	p.mu.unpropagated = nil
 	p.mu.Unlock()
 	for _, w := range all {
 		w.Ack.Complete(err)
@@ -94,12 +96,13 @@ func (p *Partition) failWaiting(err error) {
 	p.watchers.WakeAll()
 }
 
-// goOffline takes this partition out of service; the rest of the node goes on.
+// goOffline takes this partition out of service. The node keeps serving its other partitions.
 func (p *Partition) goOffline(err error) {
 	offline := &OfflineError{Partition: p.Name(), Err: err}
-	p.Logger().Error("partition goes offline", zap.Error(err))
-	// The group hears first. Other partitions give up telling one that is shut, and their bounds must
-	// not say so to members that have it whole.
+	p.Logger().Error("taking partition offline", zap.Error(err))
+	// Report to the Raft group before closing. Siblings abandon their propagation to a closed
+	// partition. Their bounds must not declare that propagation complete to other members, whose
+	// replicas are intact.
 	if mutant.On(mutant.BrokenMarked) {
 		defer p.report(err)
 	} else {
@@ -109,17 +112,17 @@ func (p *Partition) goOffline(err error) {
 	p.node.OnOffline(p)
 }
 
-// Offline returns why the partition has gone offline, nil if it has not.
+// Offline returns the reason why the partition is offline, or nil if it is not.
 func (p *Partition) Offline() (reason *OfflineError) {
-	errors.As(p.inService(), &reason)
+	errors.As(p.checkOpen(), &reason)
 	return reason
 }
 
-// IsClosed says that the partition is served no more: it was closed, or has gone offline.
+// IsClosed reports whether the partition is closed or offline.
 func (p *Partition) IsClosed() bool { return p.closed.Load() }
 
-// inService returns why a partition is not served, if it is not.
-func (p *Partition) inService() error {
+// checkOpen returns an error if the partition is closed or offline.
+func (p *Partition) checkOpen() error {
 	if !p.closed.Load() {
 		return nil
 	}
@@ -128,12 +131,12 @@ func (p *Partition) inService() error {
 	return p.mu.closed
 }
 
-// ending returns why a wait has ended.
-func (p *Partition) ending(ctx context.Context) error {
+// interruptedError returns the reason why a wait ended early.
+func (p *Partition) interruptedError(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if err := p.inService(); err != nil {
+	if err := p.checkOpen(); err != nil {
 		return err
 	}
 	return p.notLeader()

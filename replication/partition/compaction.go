@@ -16,38 +16,41 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
-// errCompactionEnded ends a compaction whose partition or node is being closed.
-var errCompactionEnded = errors.New("compaction was told to end")
+// errCompactionEnded aborts a compaction because its partition or node is closing, or its logs are
+// about to be replaced.
+var errCompactionEnded = errors.New("compaction was aborted")
 
-// PlanCompaction says what there is to compact of the partition log, and whether it is time: enough
-// of it has not been looked at yet, or some of that for too long. The rules are those of Kafka's
+// PlanCompaction returns the compactable range of the partition log. due is set if the dirty ratio
+// or the maximum compaction lag is exceeded. The rules are those of Kafka's
 // LogCleanerManager.grabFilthiestCompactedLog.
 func (p *Partition) PlanCompaction() (plan log.CompactionPlan, due bool) {
 	cfg := p.config.Load()
-	if !cfg.CleanupCompact || p.closed.Load() || p.isCopied() {
+	if !cfg.CleanupCompact || p.closed.Load() || p.inSnapshotTransfer() {
 		return plan, false
 	}
-	// What may not be settled yet may not go either; see EnforceRetention.
-	bound := min(p.LastStable(), p.scheduleMark(progress.Visible, p.log))
-	if !p.leads.Load() {
-		bound = min(bound, p.agreed().Settled)
+	// A delivery must be settled before it is removed, and only a durable delivery can be settled. See
+	// EnforceRetention.
+	bound := min(p.LastStable(), p.durableEnd(progress.Visible, p.log))
+	if !p.isLeader.Load() {
+		bound = min(bound, p.committedBounds().Settled)
 	}
 	plan = p.log.PlanCompaction(log.CompactionPolicy{
 		Bound: bound, MinLagMs: cfg.MinCompactionLagMs, MaxLagMs: cfg.MaxCompactionLagMs,
-	}, p.node.Clock.NowFor(delay(cfg.MinCompactionLagMs)))
+	}, p.node.Clock.NowFor(durationOfMs(cfg.MinCompactionLagMs)))
 	due = plan.DirtyBytes > 0 && (plan.Overdue || plan.Ratio() > cfg.MinCleanableDirtyRatio)
 	return plan, due
 }
 
-// endCompacting releases compacting. Whoever has asked it to yield may never come again.
+// endCompacting releases the compacting lock. It clears the abort request too, because Reset, which
+// made the request, may never be retried.
 func (p *Partition) endCompacting() {
-	p.yielding.Store(false)
+	p.abortCompaction.Store(false)
 	p.compacting.Unlock()
 }
 
-// isCopied says that a copy is under way from this member or to it. What is compacted or cleaned
-// meanwhile would have to be copied again.
-func (p *Partition) isCopied() bool {
+// inSnapshotTransfer reports whether this member is sending or receiving a snapshot. Segments that
+// were rewritten during a transfer would have to be transferred again.
+func (p *Partition) inSnapshotTransfer() bool {
 	if !p.isReplica() {
 		return false
 	}
@@ -55,29 +58,29 @@ func (p *Partition) isCopied() bool {
 	return s.IsSource || s.Condition >= group.Copying
 }
 
-// Pace pays for bytes that a compaction has read or written, by waiting. It reports false if the
-// compaction is to end, which it is at the latest when ended is closed.
-type Pace func(bytes int, ended <-chan struct{}) (goOn bool)
+// Throttle limits the I/O rate of a compaction by waiting in proportion to the bytes read or
+// written. It returns false to abort the compaction, at the latest when ended is closed.
+type Pace func(bytes int, ended <-chan struct{}) (proceed bool)
 
-// paced ends a compaction when its pace says so, or the partition is shut.
-func (p *Partition) paced(pace Pace) func(bytes int) error {
+// throttled returns a callback that throttles a compaction, and aborts it if the partition closes.
+func (p *Partition) throttled(throttle Pace) func(bytes int) error {
 	return func(bytes int) error {
-		if p.closed.Load() || p.yielding.Load() || !pace(bytes, p.ended) {
+		if p.closed.Load() || p.abortCompaction.Load() || !throttle(bytes, p.ended) {
 			return errCompactionEnded
 		}
 		return nil
 	}
 }
 
-// CompactionRequest is what a compaction needs to know beside the partition.
+// CompactionRequest holds the node's limits for one compaction.
 type CompactionRequest struct {
-	MapBytes int64 // bounds the memory for keys
+	MapBytes int64 // bounds the memory of the key map
 	Pace     Pace
 	Quit     <-chan struct{} // closed when the node stops
 }
 
-// Compact removes from the partition log up to an offset, PlanCompaction's, what a later record of
-// the same key has replaced. It reports whether anything was looked at that was not before.
+// Compact removes the records below to that a later record with the same key supersedes. to comes
+// from PlanCompaction. advanced reports whether the compacted range has grown.
 func (p *Partition) Compact(to batch.Offset, o CompactionRequest) (advanced bool, err error) {
 	p.compacting.Lock()
 	defer p.endCompacting()
@@ -92,9 +95,9 @@ func (p *Partition) Compact(to batch.Offset, o CompactionRequest) (advanced bool
 	keepMs := p.config.Load().DeleteRetentionMs
 	res, err := p.log.Compact(log.CompactionRequest{
 		To: to, Now: clock.ToMs(p.node.Clock.Now()), DeleteRetentionMs: keepMs,
-		ExpiredBy: p.node.Clock.NowFor(delay(keepMs)),
+		ExpiredBy: p.node.Clock.NowFor(durationOfMs(keepMs)),
 		MapBytes:  o.MapBytes, Producers: p.lastRecords(progress.Visible), Aborted: aborted,
-		Pace: p.paced(o.Pace),
+		Pace: p.throttled(o.Pace),
 	})
 	if errors.Is(err, errCompactionEnded) {
 		return false, nil
@@ -105,66 +108,72 @@ func (p *Partition) Compact(to batch.Offset, o CompactionRequest) (advanced bool
 	return res.To > res.From, nil
 }
 
-// beforeCompaction makes durable what is still to be known of the batches below an offset when
-// some of their records are gone: the settlements of deliveries, and what the producer snapshot
-// holds. It reports false if the former cannot be said yet, or it was told to quit.
+// beforeCompaction persists the information that compacting below an offset would destroy: the
+// settlements of deliveries, and the producer snapshot. It returns false if the deliveries cannot
+// be settled yet, or if quit is closed.
 func (p *Partition) beforeCompaction(to batch.Offset, quit <-chan struct{}) (bool, error) {
 	p.work.Lock()
 	defer p.work.Unlock()
 	if p.closed.Load() {
 		return false, nil
 	}
-	if !p.isReplica() || to > p.agreed().Settled {
-		if settled, err := p.settleForAll(to, quit); err != nil || !settled {
+	if !p.isReplica() || to > p.committedBounds().Settled {
+		if settled, err := p.settleAndPublish(to, quit); err != nil || !settled {
 			return false, err
 		}
 	}
-	// The checkpoint also moves the recovery point, below which compaction stays.
+	// The checkpoint also advances the recovery point. Compaction only works below that point.
 	if !p.isReplica() {
 		return true, p.checkpointOwned(quit)
 	}
 	upTo := p.highWatermarks()
-	upTo[progress.Visible] = max(upTo[progress.Visible], to) // It may be blank since it was planned.
-	err := p.proveOwned(quit, upTo)
-	return err == nil, unlessUnproven(err)
+	// The replica may have been reset since the compaction was planned, which zeroes its watermarks.
+	upTo[progress.Visible] = max(upTo[progress.Visible], to)
+	err := p.checkpointUpToOwned(quit, upTo)
+	return err == nil, ignoreNotCheckpointed(err)
 }
 
-// settleForAll is settleBelow that tells the other replicas, if there are any.
-func (p *Partition) settleForAll(to batch.Offset, quit <-chan struct{}) (bool, error) {
-	if !p.leads.Load() {
+// settleAndPublish calls settleBelow, and then allows the followers to compact up to the same
+// offset.
+func (p *Partition) settleAndPublish(to batch.Offset, quit <-chan struct{}) (bool, error) {
+	if !p.isLeader.Load() {
 		return false, nil
 	}
 	if settled, err := p.settleBelow(to, quit); err != nil || !settled {
 		return false, err
 	}
-	return true, p.want(p.LeaderEpoch(), func(b *bounds.Bounds) { b.Settled = max(b.Settled, to) })
+	return true, p.proposeBounds(p.LeaderEpoch(), func(b *bounds.Bounds) {
+		b.Settled = max(b.Settled, to)
+	})
 }
 
-// lastRecords returns what must stay of each producer in one of the logs. A batch that is written
-// after this call lies beyond what is compacted.
+// lastRecords returns the last record of each producer in one log, whose batch compaction must
+// keep. Batches appended after this call are beyond the compacted range.
 func (p *Partition) lastRecords(kind progress.LogKind) map[batch.ProducerID]compaction.LastRecord {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.window.LastRecords(kind)
+	return p.mu.producerState.LastRecords(kind)
 }
 
-// stagingSegmentBytesMax bounds the segments of a staging log, whatever segment.bytes is: the
-// active one is never cleaned, so it is what may lie there for nothing, in each partition.
+// stagingSegmentBytesMax caps segment.bytes for a staging log. The active segment is never cleaned,
+// so its size is disk space that each partition may waste.
 const stagingSegmentBytesMax = 64 << 20
 
-// CleanStaging frees the staging log of what no pending record needs, if that is about as much as
-// is pending. What lies behind the last checkpoint waits for a later look.
-func (p *Partition) CleanStaging(pace Pace, quit <-chan struct{}) error {
-	s := p.stage.Load()
+// CleanStaging removes the data that no pending record needs from the staging log, once that data
+// is about as large as the pending records. Batches after the last checkpoint are left for a later
+// pass.
+func (p *Partition) CleanStaging(throttle Pace, quit <-chan struct{}) error {
+	s := p.staging.Load()
 	if s == nil {
 		return nil
 	}
-	p.compacting.Lock() // closing waits for it, after it has ended pace and awaitStaging
+	// Close waits for this lock, after it has interrupted the throttle and awaitStaging.
+	p.compacting.Lock()
 	defer p.endCompacting()
-	if p.closed.Load() || p.isCopied() {
+	if p.closed.Load() || p.inSnapshotTransfer() {
 		return nil
 	}
-	r := p.cleanRequest(s, pace, quit)
+	r := p.cleanRequest(s, throttle, quit)
 	if r.KeepFrom == 0 {
 		return nil
 	}
@@ -180,39 +189,42 @@ func (p *Partition) CleanStaging(pace Pace, quit <-chan struct{}) error {
 		return fmt.Errorf("clean the staging log of partition %s: %w", p.Name(), err)
 	}
 	if res.Worth {
-		p.Logger().Info("freed the staging log of settled records", zap.Int64("bytes", res.Bytes),
+		p.Logger().Info("removed settled records from the staging log", zap.Int64("bytes", res.Bytes),
 			zap.Int64("left", s.log.Size()), zap.Bool("done", res.Done), zap.Duration("took", res.Took))
 	}
 	return nil
 }
 
-func (p *Partition) cleanRequest(s *stage, pace Pace, quit <-chan struct{}) timer.CleanRequest {
+func (p *Partition) cleanRequest(
+	s *stagingState, throttle Pace, quit <-chan struct{},
+) timer.CleanRequest {
 	cfg := p.config.Load()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return timer.CleanRequest{
 		SlackBytes: segmentBytes(progress.Staging, cfg),
-		Append:     func(b batch.Batch) (batch.Offset, error) { return p.appendOwn(s, b) },
+		Append:     func(b batch.Batch) (batch.Offset, error) { return p.appendBookkeeping(s, b) },
 		Await:      func(end batch.Offset) (bool, error) { return p.awaitStaging(s, end, quit) },
 		Producers: func() map[batch.ProducerID]compaction.LastRecord {
 			return p.lastRecords(progress.Staging)
 		},
 		OpenFrom: p.txnStagedFrom,
-		// What other partitions must hear would be gone after it. Where ids are taken all the time, some
-		// of it is always on its way, so the rest does not wait for that.
-		KeepFrom: min(p.owedFromLocked(), s.log.End()),
+		// Keep the batches whose cancellations and replacements have not reached other partitions yet. A
+		// busy topic always has some, so the cleaning stops before them and does not wait.
+		KeepFrom: min(p.resumeOffsetLocked(), s.log.End()),
 		IDsFrom:  p.mu.idsFrom[progress.Staging], IDTTLMs: cfg.DedupTTLMs,
-		Pace: p.paced(pace),
+		Pace: p.throttled(throttle),
 	}
 }
 
-// cleanSingle is the cleaning of a single node.
+// cleanSingle cleans the staging log on a single node.
 //
-// A stop that could not write the producer snapshot, or a start that failed, has closed the log and
-// so moved its recovery point, below which all may be cleaned. The next start would miss those
-// batches in the window. So the snapshot catches up first.
+// Cleaning may remove any batch below the recovery point. That point can be ahead of the producer
+// snapshot if the log was closed by a failed startup, or by a shutdown that could not write the
+// snapshot. The removed batches would then be missing from the recovered producer state, so a new
+// snapshot is written first.
 func (p *Partition) cleanSingle(
-	s *stage, r timer.CleanRequest, quit <-chan struct{},
+	s *stagingState, r timer.CleanRequest, quit <-chan struct{},
 ) (res timer.CleanResult, err error) {
 	isCovered := func() bool {
 		p.mu.Lock()
@@ -230,54 +242,57 @@ func (p *Partition) cleanSingle(
 	return s.schedule.Clean(r)
 }
 
-// cleanReplica is a cleaning in two. Only a leader can write the record states; each replica frees
-// its own log, as far as committed ones speak for it.
+// cleanReplica cleans a replicated staging log in two phases. First the leader appends record
+// states, which summarize the entries that will be removed. Then each replica cleans its own log,
+// as far as committed record states cover it.
 func (p *Partition) cleanReplica(
-	s *stage, r timer.CleanRequest, quit <-chan struct{},
+	s *stagingState, r timer.CleanRequest, quit <-chan struct{},
 ) (res timer.CleanResult, err error) {
-	if epoch := p.LeaderEpoch(); p.leads.Load() {
-		if err := p.stateForAll(s, r, epoch, quit); err != nil {
+	if epoch := p.LeaderEpoch(); p.isLeader.Load() {
+		if err := p.publishRecordStates(s, r, epoch, quit); err != nil {
 			return res, err
 		}
 	}
-	r.Append, r.Await, r.KeepFrom = nil, nil, p.agreed().Stated
+	r.Append, r.Await, r.KeepFrom = nil, nil, p.committedBounds().Stated
 	if r.KeepFrom == 0 || !s.schedule.IsWorthCleaning(r) {
 		return res, nil
 	}
-	if err := p.proveCleaning(&r, quit); err != nil {
-		return res, unlessUnproven(err)
+	if err := p.checkpointForCleaning(&r, quit); err != nil {
+		return res, ignoreNotCheckpointed(err)
 	}
 	return s.schedule.Clean(r)
 }
 
-// stateForAll writes the record states, and tells the replicas up to where they speak.
-func (p *Partition) stateForAll(
-	s *stage, r timer.CleanRequest, epoch batch.LeaderEpoch, quit <-chan struct{},
+// publishRecordStates appends the record states, and waits until the bounds that allow replicas to
+// clean are committed.
+func (p *Partition) publishRecordStates(
+	s *stagingState, r timer.CleanRequest, epoch batch.LeaderEpoch, quit <-chan struct{},
 ) error {
 	r.StatesOnly = true
 	res, err := s.schedule.Clean(r)
 	if err != nil || !res.Worth {
 		return err
 	}
-	err = p.want(epoch, func(b *bounds.Bounds) { b.Stated = max(b.Stated, res.Stated) })
+	err = p.proposeBounds(epoch, func(b *bounds.Bounds) { b.Stated = max(b.Stated, res.Stated) })
 	if err == nil {
-		_, err = p.await(quit, func() bool { return p.mu.shared.agreed.Stated >= res.Stated })
+		_, err = p.await(quit, func() bool { return p.mu.bounds.committed.Stated >= res.Stated })
 	}
 	return err
 }
 
-// proveCleaning fixes which batches stay for producers and open transactions, and then proves the
-// commit of all that this goes by: a leader's window knows of markers that may still be cut.
-func (p *Partition) proveCleaning(r *timer.CleanRequest, quit <-chan struct{}) error {
+// checkpointForCleaning freezes the set of batches that are kept for producers and open
+// transactions, and then checkpoints the state that this choice was based on. A leader's producer
+// state includes uncommitted transaction markers, which could otherwise still be truncated.
+func (p *Partition) checkpointForCleaning(r *timer.CleanRequest, quit <-chan struct{}) error {
 	p.work.Lock()
 	defer p.work.Unlock()
 	last, openFrom := r.Producers(), r.OpenFrom()
 	r.Producers = func() map[batch.ProducerID]compaction.LastRecord { return last }
 	r.OpenFrom = func() batch.Offset { return openFrom }
 	upTo := p.highWatermarks()
-	if p.leads.Load() || p.resigned.Load() {
+	if p.isLeader.Load() || p.resigned.Load() {
 		upTo = p.position().Ends
 	}
 	upTo[progress.Staging] = max(upTo[progress.Staging], r.KeepFrom)
-	return p.proveOwned(quit, upTo)
+	return p.checkpointUpToOwned(quit, upTo)
 }

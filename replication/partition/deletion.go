@@ -15,13 +15,13 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// EnforceRetention forgets idle producers, closes segments that nobody uses, and deletes those of
-// the partition log that retention.ms and retention.bytes no longer keep. If the topic waits for
-// its share groups, records from shareLimit on are kept.
+// EnforceRetention expires idle producers, closes the files of unused segments, and deletes the
+// segments of the partition log that exceed retention.ms or retention.bytes. If the topic's
+// retention waits for its share groups, records from shareLimit on are kept.
 //
-// Before a delivered batch goes, its settlement is durable in the staging log. A delivery is the
-// only proof that its pending record is done; if it went first, an index rebuilt from the two logs
-// would find the record pending and deliver it again.
+// Before a delivered batch is deleted, a settlement for it is made durable in the staging log.
+// Until then the batch is the only evidence of the delivery. Without either, an index rebuilt from
+// the two logs would consider the record pending and deliver it again.
 func (p *Partition) EnforceRetention(shareLimit batch.Offset, quit <-chan struct{}) error {
 	p.work.Lock()
 	defer p.work.Unlock()
@@ -29,15 +29,15 @@ func (p *Partition) EnforceRetention(shareLimit batch.Offset, quit <-chan struct
 		return nil
 	}
 	p.log.CloseUnused()
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		s.log.CloseUnused()
 	}
 	cfg := p.config.Load()
 	p.mu.Lock()
-	p.mu.window.Expire(p.node.Clock.NowFor(delay(producers.ExpirationMs)))
+	p.mu.producerState.Expire(p.node.Clock.NowFor(durationOfMs(producers.ExpirationMs)))
 	p.mu.Unlock()
-	if !p.leads.Load() { // The leader says where the log begins.
-		return unlessUnproven(p.forgetOwned(p.LogStart(), quit))
+	if !p.isLeader.Load() { // The leader decides the log start offset.
+		return ignoreNotCheckpointed(p.advanceStartOwned(p.LogStart(), quit))
 	}
 	if !cfg.RetentionWaitsForShares {
 		shareLimit = math.MaxInt64
@@ -49,7 +49,7 @@ func (p *Partition) EnforceRetention(shareLimit batch.Offset, quit <-chan struct
 	if settled, err := p.settleBelow(to, quit); err != nil || !settled {
 		return err
 	}
-	return unlessUnproven(p.forgetOwned(to, quit))
+	return ignoreNotCheckpointed(p.advanceStartOwned(to, quit))
 }
 
 // RetentionPoint returns the offset below which retention would delete if it waited for no share
@@ -57,47 +57,49 @@ func (p *Partition) EnforceRetention(shareLimit batch.Offset, quit <-chan struct
 func (p *Partition) RetentionPoint() batch.Offset {
 	p.work.Lock()
 	defer p.work.Unlock()
-	if p.closed.Load() || !p.leads.Load() {
+	if p.closed.Load() || !p.isLeader.Load() {
 		return 0
 	}
 	return p.retentionPointOwned(p.config.Load(), math.MaxInt64)
 }
 
-// retentionPointOwned keeps the records from limit on. The caller holds work.
+// retentionPointOwned returns the offset below which retention may delete, which is at most limit.
+// The caller holds work.
 func (p *Partition) retentionPointOwned(c *metadata.TopicConfig, limit batch.Offset) batch.Offset {
 	policy := log.RetentionPolicy{Ms: -1, Bytes: -1}
 	if c.CleanupDelete {
 		policy = log.RetentionPolicy{Ms: c.RetentionMs, Bytes: c.RetentionBytes}
 	}
-	// Only what is durable may be settled: a settlement that outlived its delivery would be the end
-	// of the record.
-	now := p.node.Clock.NowFor(delay(max(policy.Ms, 0)))
-	return p.log.RetentionPoint(policy, now, min(limit, p.scheduleMark(progress.Visible, p.log)))
+	// Only durable deliveries may be settled. If a crash kept a settlement and lost its delivery, the
+	// record would be lost.
+	now := p.node.Clock.NowFor(durationOfMs(max(policy.Ms, 0)))
+	return p.log.RetentionPoint(policy, now, min(limit, p.durableEnd(progress.Visible, p.log)))
 }
 
-// settleBelow makes sure that nothing depends on what lies below to: no pending record on a
-// delivery, and no message id. It reports false when that cannot be said yet, or it was told to
-// quit. The caller holds work.
+// settleBelow prepares the removal of the partition log below to. It writes the settlements of the
+// deliveries and the unexpired message IDs in that range to the staging log. It returns false if
+// the deliveries cannot be settled yet, or if quit is closed. The caller holds work.
 func (p *Partition) settleBelow(to batch.Offset, quit <-chan struct{}) (bool, error) {
-	if left, err := p.leaveIDs(to, quit); !left || err != nil {
+	if preserved, err := p.preserveIDs(to, quit); !preserved || err != nil {
 		return false, err
 	}
-	s := p.stage.Load()
+	s := p.staging.Load()
 	if s == nil || mutant.On(mutant.NoSettlements) {
 		return true, nil
 	}
 	return p.settle(s, to, quit)
 }
 
-// forgetOwned makes to, a settled offset, the log's start. The caller holds work.
-func (p *Partition) forgetOwned(to batch.Offset, quit <-chan struct{}) error {
+// advanceStartOwned moves the log start offset to to, below which all deliveries are settled. The
+// caller holds work.
+func (p *Partition) advanceStartOwned(to batch.Offset, quit <-chan struct{}) error {
 	if to <= p.log.Start() {
 		return nil
 	}
-	if err := p.beforeForgetting(to, quit); err != nil {
+	if err := p.beforeAdvancingStart(to, quit); err != nil {
 		return err
 	}
-	// Appends go on meanwhile, so that a deletion may be counted for less than it was.
+	// Concurrent appends can make the deletion metrics too low.
 	bytes, segments := p.log.Size(), p.log.Segments()
 	if err := p.log.AdvanceStart(to); err != nil {
 		return fmt.Errorf("delete old segments of partition %s: %w", p.Name(), err)
@@ -106,12 +108,14 @@ func (p *Partition) forgetOwned(to batch.Offset, quit <-chan struct{}) error {
 	return nil
 }
 
-// beforeForgetting makes durable what is still to be known of the batches below an offset. In a
-// group the new start is committed first: no leader brings the records back.
-func (p *Partition) beforeForgetting(to batch.Offset, quit <-chan struct{}) error {
+// beforeAdvancingStart makes sure that a producer snapshot covers the batches below to. In a Raft
+// group it first commits the new log start offset, so that no later leader serves the deleted
+// records.
+func (p *Partition) beforeAdvancingStart(to batch.Offset, quit <-chan struct{}) error {
 	if !p.isReplica() {
-		// A batch that is deleted before a producer snapshot knows it would leave a hole in the window
-		// that the next start rebuilds: its retry would be new, its successor out of order.
+		// A batch that is deleted before a snapshot covers it would be missing from the recovered
+		// producer state. Its retry would be accepted as new, and the next batch rejected as out of
+		// order.
 		p.mu.Lock()
 		covered := p.mu.checkpointedEnds[progress.Visible] >= to
 		p.mu.Unlock()
@@ -121,41 +125,42 @@ func (p *Partition) beforeForgetting(to batch.Offset, quit <-chan struct{}) erro
 		return p.checkpointOwned(quit)
 	}
 	if to > p.LogStart() {
-		err := p.want(p.LeaderEpoch(), func(b *bounds.Bounds) { b.Start = max(b.Start, to) })
+		err := p.proposeBounds(p.LeaderEpoch(), func(b *bounds.Bounds) { b.Start = max(b.Start, to) })
 		if err != nil {
 			return err
 		}
-		if ok, err := p.await(quit, func() bool { return p.mu.shared.agreed.Start >= to }); !ok {
-			return cmp.Or(err, errUnproven)
+		if ok, err := p.await(quit, func() bool { return p.mu.bounds.committed.Start >= to }); !ok {
+			return cmp.Or(err, errNotCheckpointed)
 		}
 	}
 	upTo := p.highWatermarks()
-	upTo[progress.Visible] = max(upTo[progress.Visible], to) // A blank one has none.
-	return p.proveOwned(quit, upTo)
+	// The watermarks of a replica that has been reset are zero.
+	upTo[progress.Visible] = max(upTo[progress.Visible], to)
+	return p.checkpointUpToOwned(quit, upTo)
 }
 
-// settle writes settlements for every delivery below to, and waits until they are below the staging
-// log's high watermark. It reports false when it was told to quit.
-func (p *Partition) settle(s *stage, to batch.Offset, quit <-chan struct{}) (bool, error) {
+// settle appends settlements for every delivery below to, and waits until they are committed. It
+// returns false if that is not possible yet, or if quit is closed.
+func (p *Partition) settle(s *stagingState, to batch.Offset, quit <-chan struct{}) (bool, error) {
 	for s.schedule.SettledTo() < to {
 		b, upTo, err := s.schedule.Settle(to)
 		if err != nil {
 			return false, fmt.Errorf("settle deliveries of partition %s: %w", p.Name(), err)
 		}
 		if b == nil {
-			// Nothing was delivered in the rest of that range, or it cannot be said yet: then
-			// retention waits for its next turn.
+			// Either the rest of the range has no deliveries, or they cannot be settled yet. In the second
+			// case the next retention check tries again.
 			return s.schedule.SettledTo() >= to, nil
 		}
-		end, err := p.appendOwn(s, b)
+		end, err := p.appendBookkeeping(s, b)
 		if err != nil {
 			return false, err
 		}
 		if ok, err := p.awaitStaging(s, end, quit); !ok || err != nil {
 			return false, err
 		}
-		// The schedule's next steps read the settlement and move SettledTo; taking them here saves
-		// waiting for the runner. One that is too full to take it in does so later.
+		// The schedule advances SettledTo when it applies the settlement. Running its steps here avoids
+		// waiting for its goroutine. A schedule that is too full to apply the settlement does so later.
 		p.advanceSchedule(s)
 		for s.schedule.SettledTo() < upTo {
 			worked, err := s.schedule.Step()
@@ -170,22 +175,21 @@ func (p *Partition) settle(s *stage, to batch.Offset, quit <-chan struct{}) (boo
 // BeforeHighWatermark stands for the high watermark in DeleteRecords.
 const BeforeHighWatermark batch.Offset = -1
 
-// settleTriesMax bounds how often a deletion asks the schedule to settle: a step takes in a bounded
-// part of the log.
+// settleTriesMax bounds the attempts of one deletion to settle. Several may be needed, because each
+// step of the schedule reads a bounded part of the log.
 const settleTriesMax = 256
 
-// DeleteRecords makes before the first offset of the partition log, durably, and returns the first
-// one that there is then: before, or a later one if there was less already. Segments that lie
-// wholly below it are deleted; what is pending is never touched.
+// DeleteRecords durably advances the log start offset to before, and returns the resulting start
+// offset, which may already have been higher. It deletes the segments that lie entirely below the
+// start. Pending records are not affected. As with retention, a delivery is deleted only after its
+// settlement is durable.
 //
-// As with retention, a delivery goes only when its settlement is durable (design 2.4).
-//
-// Errors: log.ErrOffsetOutOfRange above the high watermark, ErrUndeletable, ErrNotSettled,
-// ErrStorage, ErrNotLeader, ErrClosed, *OfflineError, ctx's.
+// The error is log.ErrOffsetOutOfRange for an offset above the high watermark, ErrUndeletable,
+// ErrNotSettled, ErrStorage, ErrNotLeader, ErrClosed, *OfflineError or ctx.Err().
 func (p *Partition) DeleteRecords(ctx context.Context, before batch.Offset) (batch.Offset, error) {
 	p.work.Lock()
 	defer p.work.Unlock()
-	if err := p.servesIn(p.LeaderEpoch()); err != nil {
+	if err := p.checkServing(p.LeaderEpoch()); err != nil {
 		return 0, err
 	}
 	if c := p.config.Load(); c.CleanupCompact && !c.CleanupDelete {
@@ -213,49 +217,51 @@ func (p *Partition) DeleteRecords(ctx context.Context, before batch.Offset) (bat
 	return p.LogStart(), nil
 }
 
-// deleteOwned is DeleteRecords for an offset between the start and the high watermark. The caller
-// holds work.
+// deleteOwned deletes the records below an offset between the log start and the high watermark. The
+// caller holds work.
 func (p *Partition) deleteOwned(ctx context.Context, before batch.Offset) error {
-	// A batch of which only a part goes is settled as a whole.
-	whole := before
+	// If the offset is inside a batch, the entire batch is settled.
+	batchEnd := before
 	if before < p.log.End() {
 		err := p.log.Headers(before, before+1, func(b batch.Batch, _ int) error {
 			if b.BaseOffset() < before {
-				whole = b.LastOffset() + 1
+				batchEnd = b.LastOffset() + 1
 			}
 			return nil
 		})
 		if err != nil {
-			return p.workFailed("look up what to delete", err)
+			return p.operationError("find the batch at the deletion offset", err)
 		}
 	}
-	// In periodic mode the high watermark is ahead of the disk; only what is durable is settled.
-	if ok, err := p.awaitDurable(progress.Visible, p.log, whole, ctx.Done()); !ok || err != nil {
-		return p.cutShort(ctx, err)
+	// Only durable deliveries can be settled, and in periodic fsync mode the high watermark is ahead
+	// of the disk.
+	if ok, err := p.awaitDurable(progress.Visible, p.log, batchEnd, ctx.Done()); !ok || err != nil {
+		return p.deletionError(ctx, err)
 	}
 	settled, err := false, error(nil)
 	for try := 0; !settled && err == nil && try < settleTriesMax && ctx.Err() == nil; try++ {
-		settled, err = p.settleBelow(whole, ctx.Done())
+		settled, err = p.settleBelow(batchEnd, ctx.Done())
 	}
 	if !settled || err != nil {
-		return p.cutShort(ctx, err)
+		return p.deletionError(ctx, err)
 	}
-	if err := unlessUnproven(p.forgetOwned(before, ctx.Done())); err != nil || p.LogStart() < before {
-		return p.cutShort(ctx, err)
+	if err := ignoreNotCheckpointed(p.advanceStartOwned(before, ctx.Done())); err != nil ||
+		p.LogStart() < before {
+		return p.deletionError(ctx, err)
 	}
 	return nil
 }
 
-// cutShort says why a deletion did not come to its end.
-func (p *Partition) cutShort(ctx context.Context, err error) error {
+// deletionError returns the reason why a deletion did not complete.
+func (p *Partition) deletionError(ctx context.Context, err error) error {
 	if err != nil {
-		return p.workFailed("delete records", err)
+		return p.operationError("delete records", err)
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := p.servesIn(p.LeaderEpoch()); err != nil {
+	if err := p.checkServing(p.LeaderEpoch()); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: partition %s; ask again", ErrNotSettled, p.Name())
+	return fmt.Errorf("%w: partition %s; retry the request", ErrNotSettled, p.Name())
 }

@@ -10,49 +10,52 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 )
 
-// Refusals of a partition. Those of the packages below pass through wrapped.
+// A partition rejects requests with these errors. Errors from lower packages are passed on wrapped.
 var (
-	// ErrUnknownPartition means that the topic has no partition of that index here.
+	// ErrUnknownPartition means that this node has no such partition.
 	ErrUnknownPartition = errors.New("unknown partition")
-	// ErrNotLeader means that another member of the partition's group leads, or none does. What was
-	// appended before may be committed all the same.
+	// ErrNotLeader means that this node is not the leader of the partition. A batch that was already
+	// appended may still be committed by the next leader.
 	ErrNotLeader = timer.ErrNotLeader
-	// ErrNoTransactionalID means that a request with a transactional batch names no transactional id.
+	// ErrNoTransactionalID means that a request has a transactional batch but no transactional ID.
 	ErrNoTransactionalID = errors.New("transactional batch without a transactional id")
 	// ErrFencedLeaderEpoch means that the client knows an older leader epoch than this one.
 	ErrFencedLeaderEpoch = errors.New("leader epoch is older than the partition's")
 	// ErrUnknownLeaderEpoch means that the client knows a newer leader epoch than this node.
 	ErrUnknownLeaderEpoch = errors.New("leader epoch is newer than the partition's")
-	// ErrNotHereYet means that a follower is asked for an offset of whose commit it has not heard.
-	ErrNotHereYet = errors.New("the offset is not at this replica yet")
-	// ErrNotEnoughReplicas means that fewer replicas are in sync than the topic wants.
+	// ErrOffsetNotAvailable means that a client fetched from a follower above that follower's high
+	// watermark.
+	ErrNotHereYet = errors.New("the offset is not available on this replica yet")
+	// ErrNotEnoughReplicas means that the ISR is smaller than min.insync.replicas, or that an ID
+	// lookup could not reach another Raft group.
 	ErrNotEnoughReplicas = errors.New("not enough in-sync replicas")
-	// ErrUndeletable means that the topic is compacted and nothing else: its records go only when
-	// newer ones replace them.
-	ErrUndeletable = errors.New("the topic's policy does not delete records")
-	// ErrTooManyPending means that as many records wait in the partition as the topic lets.
-	ErrTooManyPending = errors.New("too many records wait")
-	// ErrMessageIDClaimed means that a record with the same message id is in another producer's open
-	// transaction: whether the new one is a duplicate is known when that ends.
+	// ErrUndeletable means that the topic's cleanup.policy is compact only, which does not allow
+	// DeleteRecords.
+	ErrUndeletable = errors.New("the topic's cleanup policy does not allow deleting records")
+	// ErrTooManyPending means that the partition has reached a limit on pending records.
+	ErrTooManyPending = errors.New("too many pending records")
+	// ErrMessageIDClaimed means that another producer's open transaction has a record with the same
+	// message ID. The outcome of that transaction decides whether the new record is a duplicate.
 	ErrMessageIDClaimed = errors.New("a message id is in an open transaction")
-	// ErrReleasing means that a transaction has more records for later than are staged in one go. The
-	// marker that commits it is to be repeated, and goes on from there.
+	// ErrReleasing means that a committing transaction has more scheduled records than one call can
+	// release. The coordinator must retry the commit marker, which resumes the work.
 	ErrReleasing = errors.New("the transaction is being committed")
-	// ErrNotSettled means that deliveries below an offset are not settled yet. It passes.
+	// ErrNotSettled means that the deliveries below an offset are not settled yet. The error is
+	// transient.
 	ErrNotSettled = errors.New("deliveries are not settled yet")
-	// ErrStorage means that the disk refused a write in a way that may pass, such as being full.
-	// The batch was cut off again and may be sent again.
-	ErrStorage = errors.New("storage cannot take the batch now")
+	// ErrStorage reports a transient failure, such as a full disk. A partial write has been rolled
+	// back, and the client may retry the batch.
+	ErrStorage = errors.New("storage is temporarily unavailable")
 	// ErrClosed means that the partition or the whole manager is closed.
 	ErrClosed = errors.New("partition is closed")
 	// ErrOffline is wrapped by OfflineError.
 	ErrOffline = errors.New("partition is offline")
 )
 
-// OfflineError says why one partition is not served while the rest of the node is.
+// OfflineError explains why one partition is out of service while the node keeps running.
 type OfflineError struct {
-	Partition string // topic name and index, for a person
-	Err       error  // names file and position where there is one
+	Partition string // "topic-index"
+	Err       error  // the cause, with file and byte position if known
 }
 
 // Error says which partition is offline and why.
@@ -63,15 +66,14 @@ func (e *OfflineError) Error() string {
 // Unwrap gives both the sentinel and the cause.
 func (e *OfflineError) Unwrap() []error { return []error{ErrOffline, e.Err} }
 
-// IsTransient reports whether an error may go away by itself, as one of the log's or of this
-// package's.
+// IsTransient reports whether an error of this package or of package log may go away on a retry.
 func IsTransient(err error) bool {
 	return log.IsTransient(err) || errors.Is(err, ErrStorage) && !errors.Is(err, log.ErrFailed)
 }
 
-// appendError sorts a log's write error: a full disk and a read error pass, a partition that is
-// being closed is no fault at all, corruption takes the partition offline, and anything else ends
-// the process.
+// appendError handles a failed log append, and returns the error for the client. A full disk and a
+// read error are transient. An error from a closing partition is expected. Corruption takes the
+// partition offline. Any other error is fatal to the process. The caller must not hold mu.
 func (p *Partition) appendError(err error) error {
 	switch {
 	case p.closed.Load():
@@ -80,22 +82,24 @@ func (p *Partition) appendError(err error) error {
 		p.report(err)
 		return fmt.Errorf("%w: partition %s: %w", ErrStorage, p.Name(), err)
 	case !errors.Is(err, log.ErrFailed) && errors.Is(err, log.ErrCorrupt):
-		// A segment's last block is read before it is carried on; nothing was written.
+		// The log reads a segment's last block before it appends to it. That read failed, so nothing was
+		// written.
 		return p.readError(err)
 	}
 	p.node.OnFailure(err)
 	return fmt.Errorf("append to partition %s: %w", p.Name(), err)
 }
 
-// report tells the partition's group of a full disk or of damage, so that another member leads.
+// report notifies the Raft group of a full disk or of corruption, so that another member becomes
+// the leader.
 func (p *Partition) report(err error) {
 	if p.isReplica() {
 		p.group.Report(err)
 	}
 }
 
-// readError takes a partition offline in which a read found corruption: a corrupt batch is never
-// skipped. A read error and a lack of file descriptors are transient.
+// readError handles a failed read. Corruption takes the partition offline, because a corrupt batch
+// is never skipped. An I/O error and a shortage of file descriptors are transient.
 func (p *Partition) readError(err error) error {
 	if IsTransient(err) {
 		return fmt.Errorf("%w: partition %s: %w", ErrStorage, p.Name(), err)
@@ -107,7 +111,7 @@ func (p *Partition) readError(err error) error {
 	return err
 }
 
-// ScheduleError says which partition's schedule could not be read.
+// ScheduleError adds the partition's name to an error from its schedule.
 func (p *Partition) ScheduleError(err error) error {
 	if p.closed.Load() {
 		return fmt.Errorf("%w: %s: %w", ErrClosed, p.Name(), err)
@@ -115,8 +119,8 @@ func (p *Partition) ScheduleError(err error) error {
 	return fmt.Errorf("schedule of partition %s: %w", p.Name(), err)
 }
 
-// askFailed sorts the error of a look into the index.
-func (p *Partition) askFailed(err error) error {
+// lookupError handles a failed lookup in the schedule index. err may be nil.
+func (p *Partition) lookupError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -129,43 +133,43 @@ func (p *Partition) askFailed(err error) error {
 	return p.ScheduleError(err)
 }
 
-// workFailed sorts an error as JobFailed does: a full disk passes, anything else has its
-// consequences before the client is told.
-func (p *Partition) workFailed(what string, err error) error {
+// operationError handles the failure of an operation that a client requested, as JobFailed does for
+// background jobs, and returns the error for the client.
+func (p *Partition) operationError(operation string, err error) error {
 	switch {
 	case p.closed.Load():
 		return fmt.Errorf("%w: %s: %w", ErrClosed, p.Name(), err)
 	case errors.Is(err, ErrNotLeader):
 		return err
 	case IsTransient(err):
-		return fmt.Errorf("%w: %s in partition %s: %w", ErrStorage, what, p.Name(), err)
+		return fmt.Errorf("%w: %s in partition %s: %w", ErrStorage, operation, p.Name(), err)
 	}
 	p.scheduleFailed(err)
-	return fmt.Errorf("%s in partition %s: %w", what, p.Name(), err)
+	return fmt.Errorf("%s in partition %s: %w", operation, p.Name(), err)
 }
 
-// scheduleFailed is the schedule's call when it cannot go on: damage below it, or what the disk
-// refuses to read, takes this partition offline, anything else is a fault of the data directory.
+// scheduleFailed handles a permanent error of the schedule. Corrupt or unreadable data takes this
+// partition offline. Any other error counts as a failure of the data directory, which is fatal to
+// the process.
 func (p *Partition) scheduleFailed(err error) {
 	if errors.Is(err, log.ErrCorrupt) || errors.Is(err, log.ErrUnreadable) {
 		p.goOffline(err)
 		return
 	}
 	if p.closed.Load() {
-		return // Whoever closed it knows why.
+		return // Errors are expected while the partition closes.
 	}
 	p.node.OnFailure(fmt.Errorf("schedule of partition %s: %w", p.Name(), err))
 }
 
-// JobFailed takes the error of a job, such as "retention", that the node has had the partition do.
-// A full disk passes, damage takes the partition offline, and what is left is a fault of the data
-// directory.
-func (p *Partition) JobFailed(what string, err error) {
+// JobFailed handles the error of a background job, such as "retention". A transient error is
+// logged, and corruption takes the partition offline. Any other error is fatal to the process.
+func (p *Partition) JobFailed(operation string, err error) {
 	if p.closed.Load() || errors.Is(err, ErrNotLeader) {
 		return
 	}
 	if IsTransient(err) {
-		p.Logger().Warn(what+" was put off", zap.Error(err))
+		p.Logger().Warn(operation+" failed and will be retried", zap.Error(err))
 		return
 	}
 	p.scheduleFailed(err)

@@ -12,11 +12,11 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// FetchRead is what one Fetch asks of one partition.
+// FetchRead is the part of a Fetch request that concerns one partition.
 type FetchRead struct {
 	From     batch.Offset
 	MaxBytes int
-	// MinOne returns a first batch whole even if it is larger than MaxBytes.
+	// MinOne returns the first batch even if it is larger than MaxBytes.
 	MinOne bool
 	// CurrentEpoch is the leader epoch that the client knows, or -1.
 	CurrentEpoch batch.LeaderEpoch
@@ -24,42 +24,43 @@ type FetchRead struct {
 	LastFetchedEpoch batch.LeaderEpoch
 	// ReadCommitted bounds the read by the last stable offset.
 	ReadCommitted bool
-	// AnyReplica lets a follower answer, with what it knows to be committed.
+	// AnyReplica allows a follower to serve the fetch, up to its own high watermark.
 	AnyReplica bool
-	// ExtentBytesMin is from how many bytes on the batches may come as an Extent; 0 is never.
+	// ExtentBytesMin is the size from which the batches may be returned as an Extent, to be read
+	// later. 0 disables extents.
 	ExtentBytesMin int
 }
 
-// EpochEnd is where a leader epoch ends in this log.
+// EpochEnd is the end offset of a leader epoch in this log.
 type EpochEnd struct {
 	Epoch batch.LeaderEpoch
 	End   batch.Offset
 }
 
-// FetchState is what a Fetch answer says of a partition beside its records.
+// FetchState is the partition metadata of a Fetch response.
 type FetchState struct {
 	HighWatermark batch.Offset
 	LastStable    batch.Offset
 	LogStart      batch.Offset
 	LeaderEpoch   batch.LeaderEpoch
-	// Diverging is set when the client's log and this one part before the asked offset.
+	// Diverging is set if the client's log diverges from this log before the fetch offset.
 	Diverging *EpochEnd
-	// Aborted are the aborted transactions that reach into what was read, in the order of their
-	// markers; only for ReadCommitted.
+	// Aborted lists the aborted transactions that overlap the returned batches, in the order of their
+	// markers. It is set only for ReadCommitted.
 	Aborted []AbortedTxn
-	// Extent has the batches, if they are not appended. The caller releases it.
+	// Extent is set if the batches were not copied to dst. The caller must release it.
 	Extent *Extent
 }
 
-// Extent is batches of a partition that are still to be read.
+// Extent is a range of batches that is read from the log only while the response is sent.
 type Extent struct {
 	*log.Extent
 	p *Partition
 }
 
-// Next appends the next batches to dst. Damage takes the partition offline, as in Read.
+// Next appends the next batches to dst. Corruption takes the partition offline, as in Read.
 func (e *Extent) Next(dst []byte) ([]byte, error) {
-	if err := e.p.inService(); err != nil {
+	if err := e.p.checkOpen(); err != nil {
 		return dst, err
 	}
 	out, err := e.Extent.Next(dst)
@@ -69,25 +70,27 @@ func (e *Extent) Next(dst []byte) ([]byte, error) {
 	return out, nil
 }
 
-// Read appends whole batches from an offset on to dst, up to the high watermark. At the high
-// watermark and up to the log's end it returns nothing; beyond, or below the log's start, it is
-// log.ErrOffsetOutOfRange. The state is valid with that error, too.
+// Read appends complete batches to dst, from r.From up to the high watermark. An offset between the
+// high watermark and the log end returns no batches. An offset outside the log returns
+// log.ErrOffsetOutOfRange, together with a valid FetchState.
 func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
-	if r.AnyReplica && p.isReplica() && !p.leads.Load() {
+	if r.AnyReplica && p.isReplica() && !p.isLeader.Load() {
 		return p.readAsFollower(dst, r)
 	}
-	// All three only rise: in this order, and with the bound, they are never above each other.
+	// The three offsets only increase. Reading them in this order keeps LogStart <= LastStable <=
+	// HighWatermark without a lock.
 	state := FetchState{LogStart: p.LogStart(), LeaderEpoch: p.LeaderEpoch()}
 	state.HighWatermark = p.HighWatermark()
 	state.LastStable = min(p.LastStable(), state.HighWatermark)
 	if err := p.CheckEpoch(r.CurrentEpoch); err != nil {
 		return dst, state, err
 	}
-	if err := p.servesIn(state.LeaderEpoch); err != nil {
+	if err := p.checkServing(state.LeaderEpoch); err != nil {
 		return dst, state, err
 	}
 	if p.isReplica() && (r.From > p.log.End() || r.LastFetchedEpoch > state.LeaderEpoch) {
-		// Another leader may have gone on, and a client that is told "out of range" begins anew.
+		// The client may be ahead because a newer leader exists. Confirm the leadership first, because
+		// "out of range" makes a client reset its position.
 		if err := p.In(state.LeaderEpoch).Confirm(context.Background()); err != nil {
 			return dst, state, err
 		}
@@ -95,7 +98,7 @@ func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 	if r.LastFetchedEpoch >= 0 {
 		epoch, end := p.EpochEnd(r.LastFetchedEpoch)
 		if epoch < 0 {
-			return dst, state, fmt.Errorf("%w: nothing is known of leader epoch %d of partition %s",
+			return dst, state, fmt.Errorf("%w: leader epoch %d is unknown in partition %s",
 				log.ErrOffsetOutOfRange, r.LastFetchedEpoch, p.Name())
 		}
 		if epoch < r.LastFetchedEpoch || end < r.From {
@@ -107,22 +110,23 @@ func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 		return dst, state, fmt.Errorf("%w: %d is not within %d to %d of partition %s",
 			log.ErrOffsetOutOfRange, r.From, state.LogStart, p.log.End(), p.Name())
 	}
-	// Who loses the lead makes its aborted transactions anew.
-	return p.readBelow(dst, r, state, func() error { return p.leadsIn(state.LeaderEpoch) })
+	// Check the leadership again after the read, because a deposed leader rebuilds its index of
+	// aborted transactions.
+	return p.readBelow(dst, r, state, func() error { return p.checkLeader(state.LeaderEpoch) })
 }
 
-// readAsFollower is Read for a client that is nearer to this replica than to the leader. One that
-// is ahead of it must not be told that it is out of range: it would begin anew.
+// readAsFollower serves a client that prefers this replica to the leader. A client that is ahead of
+// the replica gets a retriable error, because "out of range" would make it reset its position.
 func (p *Partition) readAsFollower(dst []byte, r FetchRead) ([]byte, FetchState, error) {
-	remade, s := p.remade.Load(), p.group.Status()
+	rebuildSeq, s := p.rebuildSeq.Load(), p.group.Status()
 	state := FetchState{LogStart: p.LogStart(), LeaderEpoch: batch.LeaderEpoch(s.Term)}
 	state.HighWatermark = p.HighWatermark()
 	state.LastStable = min(p.LastStable(), state.HighWatermark)
 	check := func() error {
-		if remade%2 != 0 || p.remade.Load() != remade || p.resigned.Load() {
+		if rebuildSeq%2 != 0 || p.rebuildSeq.Load() != rebuildSeq || p.resigned.Load() {
 			return p.notLeader()
 		}
-		return p.inService()
+		return p.checkOpen()
 	}
 	switch err := cmp.Or(check(), p.compareEpochs(r.CurrentEpoch, state.LeaderEpoch)); {
 	case err != nil:
@@ -131,13 +135,15 @@ func (p *Partition) readAsFollower(dst []byte, r FetchRead) ([]byte, FetchState,
 		r.LastFetchedEpoch >= 0:
 		return dst, state, p.notLeader()
 	case r.From > state.HighWatermark:
-		return dst, state, fmt.Errorf("%w: %d of partition %s; ask again", ErrNotHereYet, r.From,
+		return dst, state, fmt.Errorf("%w: offset %d of partition %s; retry the fetch", ErrNotHereYet,
+			r.From,
 			p.Name())
 	}
 	return p.readBelow(dst, r, state, check)
 }
 
-// readBelow reads as far as a state lets. check says afterwards whether that still held.
+// readBelow reads up to the high watermark or last stable offset in state. It calls check after the
+// read, to verify that state is still valid.
 func (p *Partition) readBelow(
 	dst []byte, r FetchRead, state FetchState, check func() error,
 ) ([]byte, FetchState, error) {
@@ -163,15 +169,15 @@ func (p *Partition) readBelow(
 	return found.dst, state, nil
 }
 
-// foundBatches is what a read of the log has given: bytes appended to dst, or an extent.
+// foundBatches is the result of a log read: either bytes appended to dst, or an extent.
 type foundBatches struct {
 	dst     []byte
-	start   int // of the batches in dst
+	start   int // the index in dst at which the batches begin
 	extent  *log.Extent
 	aborted []AbortedTxn
 }
 
-// findBatches reads whole batches below a bound, or finds their extent.
+// findBatches reads complete batches below bound, or returns their extent.
 func (p *Partition) findBatches(dst []byte, r FetchRead, bound batch.Offset) (foundBatches, error) {
 	found, err := foundBatches{dst: dst, start: len(dst)}, error(nil)
 	request := log.ReadRequest{
@@ -186,7 +192,7 @@ func (p *Partition) findBatches(dst []byte, r FetchRead, bound batch.Offset) (fo
 	return found, err
 }
 
-// end returns the offset behind the batches, which is from if there are none.
+// end returns the offset after the last batch, or from if there are no batches.
 func (f foundBatches) end(from batch.Offset) (batch.Offset, error) {
 	if f.extent != nil {
 		_, end := f.extent.Offsets()
@@ -196,7 +202,7 @@ func (f foundBatches) end(from batch.Offset) (batch.Offset, error) {
 	for rest := f.dst[f.start:]; len(rest) > 0; {
 		b, after, err := batch.Next(rest)
 		if err != nil {
-			return end, fmt.Errorf("read gave no whole batches: %w", err)
+			return end, fmt.Errorf("log read returned an incomplete batch: %w", err)
 		}
 		end, rest = b.LastOffset()+1, after
 	}
@@ -209,7 +215,7 @@ func (f foundBatches) release() {
 	}
 }
 
-// CheckEpoch compares the leader epoch that a client knows with this one; -1 checks nothing.
+// CheckEpoch compares the client's leader epoch with the partition's. An epoch of -1 always passes.
 func (p *Partition) CheckEpoch(current batch.LeaderEpoch) error {
 	return p.compareEpochs(current, p.LeaderEpoch())
 }
@@ -225,19 +231,20 @@ func (p *Partition) compareEpochs(current, own batch.LeaderEpoch) error {
 	}
 }
 
-// EpochEnd returns the largest epoch not above e that this log has, and where it ends: the start of
-// the next one, or the log's end for the current one (KIP-320). It is -1, -1 if there is none.
+// EpochEnd returns the largest leader epoch in the log that is at most e, and its end offset
+// (KIP-320). The end offset is the start of the next epoch, or the log end for the current epoch.
+// Both results are -1 if there is no such epoch.
 func (p *Partition) EpochEnd(e batch.LeaderEpoch) (batch.LeaderEpoch, batch.Offset) {
 	if e == p.LeaderEpoch() {
-		return e, p.log.End() // The current epoch, with or without a record in it yet.
+		return e, p.log.End() // The current epoch may have no records yet.
 	}
 	if e > p.LeaderEpoch() {
 		return -1, -1
 	}
-	// The end is read first: what is appended after that may be of a later epoch.
+	// Read the log end first, because a concurrent append may belong to a later epoch.
 	if end := p.log.End(); e > p.log.LastEpoch() {
-		// This node has led in that epoch and written nothing in it, nor since. A client may know
-		// it all the same, from ListOffsets; to be told "unknown" would make it begin anew.
+		// No record has been written in epoch e or later. A client can still know the epoch from
+		// ListOffsets, and "unknown" would make it reset its position.
 		return e, end
 	}
 	return p.log.EpochEnd(e)
@@ -250,34 +257,36 @@ const (
 	MaxTimestamp      = -3
 )
 
-// FoundOffset answers ListOffsets. Offset is -1 if there is no such record.
+// FoundOffset is the result of ListOffsets. Offset is -1 if no record matches.
 type FoundOffset struct {
 	Offset    batch.Offset
-	Timestamp clock.UnixMs // -1 for the special timestamps that name a position only
+	Timestamp clock.UnixMs // -1 for LatestTimestamp and EarliestTimestamp
 	Epoch     batch.LeaderEpoch
 }
 
 var nothingFound = FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}
 
-// OffsetForTime finds the first record at or after a time, or what a special timestamp names.
+// OffsetForTime finds the first record at or after a timestamp. ts may also be one of the special
+// timestamps.
 func (p *Partition) OffsetForTime(ts int64, readCommitted bool) (FoundOffset, error) {
 	bound := p.HighWatermark()
 	if readCommitted {
 		bound = p.LastStable()
 	}
-	if err := p.servesIn(p.LeaderEpoch()); err != nil {
+	if err := p.checkServing(p.LeaderEpoch()); err != nil {
 		return nothingFound, err
 	}
 	var found FoundOffset
 	err := p.log.FromStart(func() (err error) {
-		found, err = p.lookUp(ts, bound)
+		found, err = p.findOffset(ts, bound)
 		return err
 	})
 	return found, err
 }
 
-// lookUp is OffsetForTime once: what a deletion takes in between is log.ErrOffsetOutOfRange.
-func (p *Partition) lookUp(ts int64, bound batch.Offset) (FoundOffset, error) {
+// findOffset makes one attempt for OffsetForTime. A concurrent deletion causes
+// log.ErrOffsetOutOfRange.
+func (p *Partition) findOffset(ts int64, bound batch.Offset) (FoundOffset, error) {
 	switch ts {
 	case LatestTimestamp:
 		return FoundOffset{Offset: bound, Timestamp: -1, Epoch: p.LeaderEpoch()}, nil
@@ -286,13 +295,13 @@ func (p *Partition) lookUp(ts int64, bound batch.Offset) (FoundOffset, error) {
 		epoch, err := p.epochAt(start)
 		return FoundOffset{Offset: start, Timestamp: -1, Epoch: epoch}, err
 	case MaxTimestamp:
-		return p.found(p.log.MaxTimestamp(bound))
+		return p.withEpoch(p.log.MaxTimestamp(bound))
 	}
-	return p.found(p.log.OffsetForTime(clock.UnixMs(ts), bound))
+	return p.withEpoch(p.log.OffsetForTime(clock.UnixMs(ts), bound))
 }
 
-// found completes what a look-up by time gave.
-func (p *Partition) found(
+// withEpoch adds the leader epoch to the result of a search by timestamp.
+func (p *Partition) withEpoch(
 	offset batch.Offset, at clock.UnixMs, ok bool, err error,
 ) (FoundOffset, error) {
 	if err != nil {
@@ -308,7 +317,7 @@ func (p *Partition) found(
 	return FoundOffset{Offset: offset, Timestamp: at, Epoch: epoch}, nil
 }
 
-// epochAt returns the leader epoch of the batch at an offset; past the last one, the current epoch.
+// epochAt returns the leader epoch of the batch at an offset, or the current epoch at the log end.
 func (p *Partition) epochAt(offset batch.Offset) (batch.LeaderEpoch, error) {
 	epoch := p.LeaderEpoch()
 	if offset >= p.log.End() {
@@ -329,23 +338,22 @@ func (p *Partition) ReadAll(from batch.Offset, fn func(b batch.Batch) error) err
 	return p.log.Batches(from, p.HighWatermark(), fn)
 }
 
-// readable returns up to where each kind of reader reads.
+// readable returns the end of the readable range for each isolation level.
 func (p *Partition) readable() [progress.Isolations]batch.Offset {
 	return [progress.Isolations]batch.Offset{p.HighWatermark(), p.LastStable()}
 }
 
-// Watch tells w of the bytes that the high watermark passes above the given offset, or the last
-// stable offset, if that is what w is for. If it is above already, nobody knows by how much: then w
-// is woken at once, and looks; so it is if the partition has closed. A second Watch of the same
-// pair replaces the first.
+// Watch registers w for the bytes that become readable above an offset, at w's isolation level. If
+// such bytes already exist, their number is unknown, so w is woken at once. It is also woken if the
+// partition has closed or lost its leadership. A second call for the same watcher replaces the
+// first.
 func (p *Partition) Watch(w *progress.Watcher, above batch.Offset) {
 	p.watchers.Add(w, above)
-	// Looked at after it is registered, so that an advance in between, or the end, wakes it one way
-	// or the other.
+	// Check after registering, so that a concurrent advance or close cannot be missed.
 	if w.CanRead(p.readable(), above) || p.closed.Load() || p.resigned.Load() {
 		w.Wake()
 	}
 }
 
-// Unwatch ends a Watch; it is a no-op for a pair that is not watched.
+// Unwatch removes a watcher. It does nothing if the watcher is not registered.
 func (p *Partition) Unwatch(w *progress.Watcher) { p.watchers.Remove(w) }

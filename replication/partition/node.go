@@ -15,14 +15,15 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-// Node is what all partitions of a node share, and how they reach it. The node fills it in before
-// it opens the first one; it is constant from then on.
+// Node holds the services and callbacks that all partitions of a node share. The node fills it in
+// before it opens the first partition, and does not change it afterwards.
 type Node struct {
 	FS     vfs.FS
 	Clock  *clock.Guard
 	Logger *zap.Logger
 
-	// These are the node's options of the same names.
+	// These fields copy the node's options of the same names. Manual mode is for deterministic tests:
+	// no background goroutines run, and the caller drives commits and schedule steps.
 	FsyncMode    log.Mode
 	SegmentBytes int64
 	DedupTTL     time.Duration
@@ -31,34 +32,35 @@ type Node struct {
 	Manual       bool
 
 	Committer *log.Committer
-	Journal   *journal.Journal // of the committer; nil in periodic mode
-	Buffers   *log.Buffers     // of the committer; nil in periodic mode
+	Journal   *journal.Journal // shared with Committer; nil in periodic fsync mode
+	Buffers   *log.Buffers     // shared with Committer; nil in periodic fsync mode
 	Index     *index.Pebble
 	Validator *validator.Validator
 
-	// CommitOnce is how a Manual node lets appends be committed for which it has to wait.
+	// CommitOnce runs one commit in manual mode, where a wait for a commit would otherwise never end.
 	CommitOnce func() error
 
-	// KnowsConfigs is false while topics may have configs of which the node has not heard.
+	// KnowsConfigs returns false while the node's topic configs may be out of date.
 	KnowsConfigs func() bool
 
-	// OnFailure takes a write or fsync error: the data directory is lost to this process.
+	// OnFailure receives a fatal write or fsync error. The process must stop using the data directory.
 	OnFailure func(error)
-	// OnOffline takes a partition that is to be taken out of service.
+	// OnOffline receives a partition that must be taken out of service.
 	OnOffline func(*Partition)
 
-	// What follows may be called with the partition's lock held, and must not block.
+	// The following callbacks may run with Partition.mu held, and must not block.
 
-	OnTouched      func(*Partition) // its first append since a checkpoint: it needs one in a while
-	OnTail         func(int64)      // a start after a crash reads so many bytes more, or less
-	WantCheckpoint func(*Partition) // asks for a call of Checkpoint
-	WantIDsSaved   func(*Partition) // asks for a call of SaveIDs
-	WantTelling    func(*Partition) // asks for a call of Tell
+	OnTouched      func(*Partition) // the first append since the last checkpoint
+	OnTail         func(int64)      // a change in the bytes that recovery would replay
+	WantCheckpoint func(*Partition) // requests a call of Checkpoint
+	WantIDsSaved   func(*Partition) // requests a call of SaveIDs
+	WantTelling    func(*Partition) // requests a call of Propagate
 
-	refused refusals
+	rejected rejections
 }
 
-// Group is what a partition asks of its group.Group. Only AwaitRoom blocks.
+// RaftGroup is the part of raftgroup.Group that a partition uses. Only the method with a context
+// blocks.
 type Group interface {
 	Grown(id group.PartitionID, bytes int)
 	AwaitRoom(ctx context.Context) error
@@ -68,8 +70,8 @@ type Group interface {
 	Confirm() *group.Confirmation
 }
 
-// Refused returns how many batches of scheduled records were not taken: for control headers that
-// make no sense, and for chronos.schedule.max.pending.
+// Rejected returns the numbers of batches that were rejected for invalid control headers, and for
+// exceeding chronos.schedule.max.pending.
 func (n *Node) Refused() (invalid, limit int64) {
-	return n.refused.invalid.Load(), n.refused.limit.Load()
+	return n.rejected.invalid.Load(), n.rejected.limit.Load()
 }

@@ -18,34 +18,34 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-// Spec says which partition to open.
+// Spec describes the partition to open.
 type Spec struct {
 	Topic    string
 	Index    int32
 	Meta     metadata.PartitionMeta
-	Config   metadata.TopicConfig // as it is in force
-	Dir      string               // exists already, durably
+	Config   metadata.TopicConfig // the effective config
+	Dir      string               // must already exist durably
 	Siblings *Siblings
-	// Group replicates the partition; nil on a single node.
+	// Group replicates the partition. It is nil on a single node.
 	Group Group
-	// Empty says that there is nothing in the partition's folder: it was never used.
+	// Empty is set if the partition's directory is empty because it was never written to.
 	Empty bool
-	// Settled says that an earlier life has closed its logs, and nobody has opened them since.
+	// CleanShutdown is set if the previous run closed the logs, and they have not been opened since.
 	Settled bool
-	// OnRead, if not nil, hears of bytes that the opening has read. ahead are bytes that it will read
-	// beside the tails of the logs: those of which an index is made anew.
+	// OnRead, if not nil, reports the progress of recovery. done is a number of bytes that were read.
+	// ahead announces bytes that will be read in addition to the log tails, to rebuild an index.
 	OnRead func(ahead, done int)
 }
 
-func (s *Spec) noteRead(ahead, done int) {
+func (s *Spec) reportRead(ahead, done int) {
 	if s.OnRead != nil {
 		s.OnRead(ahead, done)
 	}
 }
 
-// Open recovers a partition: both logs to their ends, with the producer window; what else
-// follows from them; then the schedule with what was delivered. It delivers nothing before Start.
-// Under a group it follows.
+// Open recovers a partition. It opens both logs, rebuilds the producer state and the other derived
+// state, and then opens the schedule. No record is delivered before Start. A replicated partition
+// opens as a follower.
 func Open(node *Node, spec Spec) (*Partition, error) {
 	p := &Partition{
 		topic: spec.Topic, index: spec.Index, number: spec.Meta.Number,
@@ -54,7 +54,7 @@ func Open(node *Node, spec Spec) (*Partition, error) {
 		group:     spec.Group,
 	}
 	p.epoch.Store(int32(spec.Meta.LeaderEpoch))
-	p.leads.Store(!p.isReplica())
+	p.isLeader.Store(!p.isReplica())
 	p.SetConfig(spec.Config)
 	r, err := p.beginReplay(spec.Empty)
 	if err != nil {
@@ -69,8 +69,8 @@ func Open(node *Node, spec Spec) (*Partition, error) {
 	case p.isReplica():
 		err = p.openAsFollower(r, stagingLog, &spec)
 	default:
-		if err = p.learn(r, stagingLog); err == nil {
-			err = p.join(stagingLog, &spec)
+		if err = p.recoverState(r, stagingLog); err == nil {
+			err = p.joinGroupCommit(stagingLog, &spec)
 		}
 	}
 	if err == nil {
@@ -82,48 +82,49 @@ func Open(node *Node, spec Spec) (*Partition, error) {
 	return nil, errors.Join(err, p.log.Close())
 }
 
-// learn derives from both logs, which were replayed to their ends, all that the partition keeps in
-// memory. stagingLog is nil if there is none.
-func (p *Partition) learn(r *producers.Replay, stagingLog *log.Log) error {
+// recoverState builds the in-memory state after both logs have been replayed to their ends.
+// stagingLog is nil if the partition has none.
+func (p *Partition) recoverState(r *producers.Replay, stagingLog *log.Log) error {
 	r.Finish()
-	p.mu.window, p.mu.lastDeliveryMs = r.Window, r.LastDeliveryMs
-	p.mu.checkpointedEnds, p.mu.milestones = r.Snapshot.Ends, r.Snapshot.Milestones
-	if err := p.learnTransactions(r); err != nil {
+	p.mu.producerState, p.mu.lastDeliveryMs = r.Window, r.LastDeliveryMs
+	p.mu.checkpointedEnds, p.mu.appendTimes = r.Snapshot.Ends, r.Snapshot.Milestones
+	if err := p.recoverTransactions(r); err != nil {
 		return err
 	}
 	if err := p.openIDs(); err != nil {
 		return err
 	}
-	if err := p.learnIDs(r, stagingLog, p.endsWith(stagingLog)); err != nil {
+	if err := p.recoverIDs(r, stagingLog, p.endsWith(stagingLog)); err != nil {
 		return err
 	}
-	if err := p.learnTxnStaged(stagingLog, r.TxnStagedFrom); err != nil {
+	if err := p.recoverTxnStaged(stagingLog, r.TxnStagedFrom); err != nil {
 		return err
 	}
-	return p.learnUntold(stagingLog, r.TxnStagedFrom)
+	return p.recoverUnpropagated(stagingLog, r.TxnStagedFrom)
 }
 
-// join puts the logs under the group commit, and the schedule over the staging log if there is one.
-func (p *Partition) join(stagingLog *log.Log, spec *Spec) error {
+// joinGroupCommit registers the logs with the group commit, and opens the schedule if there is a
+// staging log.
+func (p *Partition) joinGroupCommit(stagingLog *log.Log, spec *Spec) error {
 	if !p.isReplica() {
 		p.hw[progress.Visible].Store(int64(p.log.FlushedEnd()))
 	}
-	p.member = p.node.Committer.Join(p.log, func(end batch.Offset) {
-		p.flushed(progress.Visible, end)
+	p.participant = p.node.Committer.Join(p.log, func(end batch.Offset) {
+		p.onFlushed(progress.Visible, end)
 	})
 	if stagingLog == nil {
 		return nil
 	}
-	s, err := p.openStage(stagingLog, spec)
+	s, err := p.openSchedule(stagingLog, spec)
 	if err != nil {
-		p.member.Leave()
+		p.participant.Leave()
 		return err
 	}
-	p.stage.Store(s)
+	p.staging.Store(s)
 	if p.node.Clock.IsOff() {
-		// An earlier life may have taken something in while the clock was in doubt; it has not left
-		// where.
-		p.mu.doubted = doubted{from: stagingLog.Start(), to: stagingLog.End()}
+		// The previous run may have staged records while the clock was untrusted. It did not store their
+		// offsets, so the whole log is suspect.
+		p.mu.untrusted = untrustedRange{from: stagingLog.Start(), to: stagingLog.End()}
 	}
 	p.mu.nowDone = max(p.mu.nowDone, s.schedule.NowDone())
 	return nil
@@ -144,8 +145,8 @@ func (p *Partition) beginReplay(empty bool) (*producers.Replay, error) {
 	return producers.ResumeReplay(data), nil
 }
 
-// openLog opens one of the two logs, feeds the window, and makes everything that was recovered
-// durable, so that the high watermark may begin at the log's end.
+// openLog opens one of the two logs and replays its tail into the producer state. It syncs the
+// recovered batches, so that the high watermark can start at the log end.
 func (p *Partition) openLog(
 	kind progress.LogKind, r *producers.Replay, spec *Spec,
 ) (*log.Log, error) {
@@ -153,24 +154,24 @@ func (p *Partition) openLog(
 	if kind == progress.Staging {
 		dir, name = p.node.FS.PathJoin(p.dir, datadir.Staging), name+"/"+datadir.Staging
 	}
-	folder := log.FolderUnknown // of a staging log: a crash may have left it
+	dirState := log.FolderUnknown // A crash may have interrupted the creation of a staging directory.
 	switch {
 	case spec.Empty:
-		folder = log.FolderEmpty
+		dirState = log.FolderEmpty
 	case kind == progress.Visible:
-		folder = log.FolderKept
+		dirState = log.FolderKept
 	}
 	cfg := p.config.Load()
-	first := batch.Offset(math.MaxInt64) // the first offset that Open itself has shown
+	first := batch.Offset(math.MaxInt64) // the first offset that log.Open has replayed
 	l, err := log.Open(dir, log.Options{
 		FS: p.node.FS, Clock: p.node.Clock, Logger: p.Logger(),
 		SegmentBytes: segmentBytes(kind, cfg), SegmentMs: segmentMs(cfg),
 		Journal: p.node.Journal, Buffers: p.node.Buffers,
-		Name: name, Folder: folder, Settled: spec.Settled, EpochsWithBatches: p.isReplica(),
+		Name: name, Folder: dirState, Settled: spec.Settled, EpochsWithBatches: p.isReplica(),
 		OnRecover: func(b batch.Batch) error {
 			first = min(first, b.BaseOffset())
-			spec.noteRead(0, len(b))
-			if !p.isReplica() { // which has yet to hear what of it is committed
+			spec.reportRead(0, len(b))
+			if !p.isReplica() { // A replica does not know yet which batches are committed.
 				r.Add(kind, b)
 			}
 			return nil
@@ -183,25 +184,26 @@ func (p *Partition) openLog(
 	if err := p.catchUp(kind, l, first, r); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	// A crash can leave batches in the page cache that no fsync has covered. They are valid, so
-	// they are kept; they must be durable before the high watermark says so.
+	// A process crash can leave unsynced batches in the page cache. They are valid and are kept, but
+	// they must be durable before the high watermark covers them.
 	if _, err := l.Flush(); err != nil {
 		return nil, errors.Join(fmt.Errorf("flush log of partition %s: %w", p.Name(), err), l.Close())
 	}
 	return l, nil
 }
 
-// catchUp replays the batches between the snapshot and the recovery point. There are some when a
-// crash came between a log's checkpoint and the snapshot that goes with it, or if there is no
-// snapshot; only their headers are read.
+// catchUp replays the headers of the batches between the producer snapshot and the recovery point.
+// Such batches exist if there is no snapshot, or if a crash came between a log's checkpoint and the
+// matching snapshot.
 func (p *Partition) catchUp(
-	kind progress.LogKind, l *log.Log, shown batch.Offset, r *producers.Replay,
+	kind progress.LogKind, l *log.Log, replayedFrom batch.Offset, r *producers.Replay,
 ) error {
 	if r.Snapshot.Ends[kind] > l.End() {
-		return fmt.Errorf("%w: producer snapshot of partition %s names offset %d, its log ends at %d",
+		return fmt.Errorf(
+			"%w: the producer snapshot of partition %s is at offset %d, but its log ends at %d",
 			datadir.ErrDisagree, p.Name(), r.Snapshot.Ends[kind], l.End())
 	}
-	from, to := max(r.Snapshot.Ends[kind], l.Start()), min(shown, l.End())
+	from, to := max(r.Snapshot.Ends[kind], l.Start()), min(replayedFrom, l.End())
 	if from >= to || p.isReplica() {
 		return nil
 	}
@@ -223,62 +225,64 @@ func (p *Partition) openExistingStaging(r *producers.Replay, spec *Spec) (*log.L
 	_, err := fsys.Stat(fsys.PathJoin(p.dir, datadir.Staging))
 	if errors.Is(err, fs.ErrNotExist) {
 		if r.Snapshot.Ends[progress.Staging] > 0 {
-			return nil, fmt.Errorf("%w: partition %s has staged batches but no folder %s",
+			return nil, fmt.Errorf("%w: partition %s has staged batches, but directory %s is missing",
 				datadir.ErrDisagree, p.Name(), fsys.PathJoin(p.dir, datadir.Staging))
 		}
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("look for staging log of partition %s: %w", p.Name(), err)
+		return nil, fmt.Errorf("check for the staging log of partition %s: %w", p.Name(), err)
 	}
 	return p.openLog(progress.Staging, r, spec)
 }
 
-// stageOf returns the staging half, making it at first use: most topics never need one.
-func (p *Partition) stageOf() (*stage, error) {
-	if s := p.stage.Load(); s != nil {
+// ensureStaging returns the staging log and its schedule. It creates them on first use, because
+// most topics never need them.
+func (p *Partition) ensureStaging() (*stagingState, error) {
+	if s := p.staging.Load(); s != nil {
 		return s, nil
 	}
-	// Closing takes work, too: no folder is made behind it.
+	// Close also takes work, so no directory is created after the partition has closed.
 	p.work.Lock()
 	defer p.work.Unlock()
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		return s, nil
 	}
-	return p.makeStage()
+	return p.createStaging()
 }
 
-// makeStage makes the staging half, which is not there. The caller holds work.
-func (p *Partition) makeStage() (*stage, error) {
-	if err := p.inService(); err != nil {
+// createStaging creates the staging log and its schedule. The caller holds work.
+func (p *Partition) createStaging() (*stagingState, error) {
+	if err := p.checkOpen(); err != nil {
 		return nil, err
 	}
-	// The log makes its folder, and makes the name durable before it takes anything.
+	// The log creates its directory, and syncs the directory entry before the first append.
 	l, err := p.openLog(progress.Staging, producers.NewReplay(), &Spec{})
 	if err != nil {
 		return nil, p.appendError(err)
 	}
-	s, err := p.openStage(l, &Spec{})
+	s, err := p.openSchedule(l, &Spec{})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	if p.isReplica() && !(replica{p}).IsBlank() {
 		if err := s.schedule.Follow(0, p.HighWatermark()); err != nil {
-			s.member.Leave()
+			s.participant.Leave()
 			return nil, errors.Join(err, l.Close())
 		}
-		if p.leads.Load() {
+		if p.isLeader.Load() {
 			s.schedule.Lead(0)
 		}
 	}
-	p.stage.Store(s)
-	p.limit(progress.Staging, s.log) // A change since it was opened has not found it.
+	p.staging.Store(s)
+	// SetConfig could not see this log until now, so apply any config change that it missed.
+	p.applySegmentConfig(progress.Staging, s.log)
 	s.start(p)
 	return s, nil
 }
 
-// openStage opens the schedule over an open staging log; it delivers nothing yet.
-func (p *Partition) openStage(l *log.Log, spec *Spec) (*stage, error) {
+// openSchedule opens the schedule of an open staging log. The schedule does not deliver yet.
+func (p *Partition) openSchedule(l *log.Log, spec *Spec) (*stagingState, error) {
 	if !p.isReplica() {
 		p.hw[progress.Staging].Store(int64(l.FlushedEnd()))
 	}
@@ -296,8 +300,8 @@ func (p *Partition) openStage(l *log.Log, spec *Spec) (*stage, error) {
 			return p.config.Load().Codec()
 		},
 		LastDeliveryMs: last,
-		OnNowDone:      p.nowDone,
-		OnRebuild:      spec.noteRead,
+		OnNowDone:      p.onNowDone,
+		OnRebuild:      spec.reportRead,
 		OnFailure:      p.scheduleFailed,
 		Replicated:     p.isReplica(),
 		Logger:         p.Logger(), Manual: p.node.Manual,
@@ -305,23 +309,25 @@ func (p *Partition) openStage(l *log.Log, spec *Spec) (*stage, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open schedule of partition %s: %w", p.Name(), err)
 	}
-	s := &stage{log: l, schedule: schedule, commanding: make(chan struct{}, commandsMax)}
-	s.member = p.node.Committer.Join(l, func(end batch.Offset) { p.flushed(progress.Staging, end) })
+	s := &stagingState{log: l, schedule: schedule, commandSlots: make(chan struct{}, commandsMax)}
+	s.participant = p.node.Committer.Join(l, func(end batch.Offset) {
+		p.onFlushed(progress.Staging, end)
+	})
 	return s, nil
 }
 
-// start arms the schedule: from here on it delivers. A follower's first scheduled record can come
-// before the partition's Start, and then both call it.
-func (s *stage) start(p *Partition) {
+// start starts the schedule. It may be called twice, because a follower can receive its first
+// scheduled record before Partition.Start.
+func (s *stagingState) start(p *Partition) {
 	p.advanceSchedule(s)
 	s.started.Do(s.schedule.Start)
 }
 
-// Start is called once recovery is complete. What an earlier life left to be read again at
-// the next start counts towards the next checkpoint, so that crashes in a row do not add up.
+// Start begins delivery once recovery is complete. The replayed tail counts towards the next
+// checkpoint, so that repeated crashes do not make recovery longer and longer.
 func (p *Partition) Start() {
 	tail := p.log.TailBytes()
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		tail += s.log.TailBytes()
 	}
 	if tail > 0 {
@@ -329,19 +335,19 @@ func (p *Partition) Start() {
 		p.countTailLocked(int(tail))
 		p.mu.Unlock()
 	}
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		s.start(p)
 	}
 }
 
-// learnTransactions finds out which transactions are open at the end of the partition log: those of
-// the producer snapshot, and what has become of them and of others since. All of the log is
-// durable. The window is complete but for its transactions.
-func (p *Partition) learnTransactions(r *producers.Replay) error {
+// recoverTransactions finds the transactions that are open at the end of the partition log. It
+// starts from the producer snapshot and replays the later transactional batches. The log must be
+// durable, and the rest of the producer state must already be recovered.
+func (p *Partition) recoverTransactions(r *producers.Replay) error {
 	if err := p.openAborted(r.Snapshot.AbortedEnd); err != nil {
 		return err
 	}
-	for _, first := range p.mu.window.OpenTransactions() {
+	for _, first := range p.mu.producerState.OpenTransactions() {
 		p.mu.unstable.Begin(first)
 	}
 	if r.Transactional {
@@ -350,7 +356,8 @@ func (p *Partition) learnTransactions(r *producers.Replay) error {
 			if unsaved, err := p.replayTransactional(b); err != nil || unsaved < abortedUnsavedMax {
 				return err
 			}
-			return p.aborted.Load().Save() // Without a snapshot, this may be all that the log has had.
+			// Save in between to bound memory. Without a snapshot, the replay covers the whole log.
+			return p.aborted.Load().Save()
 		})
 		if err != nil {
 			return fmt.Errorf("replay transactions of partition %s: %w", p.Name(), err)
@@ -373,20 +380,20 @@ func (p *Partition) openAborted(end batch.Offset) error {
 	return err
 }
 
-// replayTransactional takes the next transactional batch of the partition log; of one with records,
-// only the header. It returns what endLocked does.
+// replayTransactional applies the next transactional batch of the partition log. b is a complete
+// marker, or the header of a data batch. The result is that of endTxnLocked.
 func (p *Partition) replayTransactional(b batch.Batch) (unsaved int, err error) {
 	id := b.ProducerID()
-	if !p.mu.window.Knows(id) {
-		return 0, nil // of nobody
+	if !p.mu.producerState.Knows(id) {
+		return 0, nil // The producer is unknown.
 	}
 	if !b.IsControl() {
-		p.beginLocked(id, b.BaseOffset())
+		p.beginTxnLocked(id, b.BaseOffset())
 		return 0, nil
 	}
 	m, ok, err := batch.ReadMarker(b)
 	if err != nil || !ok {
 		return 0, err
 	}
-	return p.endLocked(id, b.BaseOffset(), m), nil
+	return p.endTxnLocked(id, b.BaseOffset(), m), nil
 }

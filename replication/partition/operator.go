@@ -15,15 +15,15 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// commandsMax bounds the orders that are on their way in one partition; more wait.
+// commandsMax bounds the concurrent calls of Command in one partition. Further calls wait.
 const commandsMax = 1024
 
-// Pause pauses or resumes one partition.
+// Pause pauses or resumes the deliveries of the partition.
 func (p *Partition) Pause(ctx context.Context, pause bool) error {
-	if err := p.leadsIn(p.LeaderEpoch()); err != nil || p.stage.Load() == nil && !pause {
+	if err := p.checkLeader(p.LeaderEpoch()); err != nil || p.staging.Load() == nil && !pause {
 		return err
 	}
-	_, err := p.stageOf() // one to which nothing was sent yet must know it as well
+	_, err := p.ensureStaging() // A partition without scheduled records must store the pause too.
 	if err != nil {
 		return err
 	}
@@ -35,101 +35,104 @@ func (p *Partition) Pause(ctx context.Context, pause bool) error {
 	return err
 }
 
-// IsPaused says whether its deliveries are.
+// IsPaused reports whether deliveries are paused.
 func (p *Partition) IsPaused() bool {
 	s := p.Schedule()
 	return s != nil && s.IsPaused()
 }
 
-// UpdateIndex makes lookups in the schedule see every acknowledged batch; with an id, every such
-// batch that names it. There must be a schedule. See timer.Schedule.UpdateIndex.
+// UpdateIndex makes every acknowledged batch visible to lookups in the schedule. If id is not
+// empty, it does so only for the batches with that schedule ID. The partition must have a schedule.
+// See timer.Schedule.UpdateIndex.
 func (p *Partition) UpdateIndex(ctx context.Context, id string) error {
-	s := p.stage.Load()
+	s := p.staging.Load()
 	if p.node.FsyncMode == log.Periodic && int64(s.log.FlushedEnd()) < p.hw[progress.Staging].Load() {
-		// The index applies only what is durable, and the next fsync may be far.
+		// The index applies only durable batches, and the next fsync may be a long time away.
 		if err := p.flushLogs(); err != nil {
 			return err
 		}
 	}
-	p.advanceSchedule(s) // Producers get their responses before the schedule is told.
+	p.advanceSchedule(s) // Producers are acknowledged before the schedule is notified.
 	return s.schedule.UpdateIndex(ctx, id)
 }
 
-// IsNewcomer says that its staging log never had anything: neither a record nor a pause. A crash or
-// a cut can leave such a log.
+// IsStagingEmpty reports whether the staging log is absent, or has never held a record or a
+// command. A crash or a truncation can leave an empty staging log.
 func (p *Partition) IsNewcomer() bool {
-	s := p.stage.Load()
+	s := p.staging.Load()
 	return s == nil || s.log.End() == 0
 }
 
-// FailsToPause says whether there is an error, and tells the operator of it.
+// WarnIfPauseFailed logs the error of an attempt to pause the partition, and reports whether there
+// was one.
 func (p *Partition) FailsToPause(err error) bool {
 	if err != nil {
-		p.node.Logger.Warn("the topic is paused, and this partition is not: pause it again",
+		p.node.Logger.Warn("cannot pause this partition of a paused topic; pause the topic again",
 			zap.String("partition", p.Name()), zap.Error(err))
 	}
 	return err != nil
 }
 
-// MakeSchedule gives a partition a schedule, if it has none.
+// EnsureSchedule creates the partition's schedule if it has none.
 func (p *Partition) MakeSchedule() error {
-	_, err := p.stageOf()
+	_, err := p.ensureStaging()
 	return err
 }
 
-// BeginPause pauses a partition that has a schedule, and does not wait until that is in force.
+// BeginPause appends a pause command without waiting for it to take effect. The partition must have
+// a schedule.
 func (p *Partition) BeginPause() error {
-	_, err := p.appendCommands(p.stage.Load(), []staging.Command{{Verb: staging.VerbPause}})
+	_, err := p.appendCommands(p.staging.Load(), []staging.Command{{Verb: staging.VerbPause}})
 	return err
 }
 
 func (p *Partition) appendCommands(
-	s *stage, commands []staging.Command,
-) (way *timer.CommandFuture, err error) {
+	s *stagingState, commands []staging.Command,
+) (future *timer.CommandFuture, err error) {
 	b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), commands)
 	_, err = sink{p}.append(progress.Staging, b, nil, func(base, end batch.Offset) {
-		way = s.schedule.CommandsAppended(base, end, commands)
+		future = s.schedule.CommandsAppended(base, end, commands)
 	})
-	return way, err
+	return future, err
 }
 
-// Command appends an operator's commands and waits until they are in force.
-// There must be a schedule.
+// Command appends an operator's commands and waits until they have taken effect. The partition must
+// have a schedule.
 func (p *Partition) Command(
 	ctx context.Context, commands []staging.Command,
 ) ([]timer.Outcome, error) {
-	s := p.stage.Load()
+	s := p.staging.Load()
 	select {
-	case s.commanding <- struct{}{}:
-		defer func() { <-s.commanding }()
+	case s.commandSlots <- struct{}{}:
+		defer func() { <-s.commandSlots }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	way, err := p.appendCommands(s, commands)
+	future, err := p.appendCommands(s, commands)
 	if err != nil {
 		return nil, err
 	}
 	if p.node.Manual {
-		if err := p.stepUntil(s, way); err != nil {
+		if err := p.stepUntil(s, future); err != nil {
 			return nil, err
 		}
 	}
-	outcomes, err := way.Wait(ctx)
+	outcomes, err := future.Wait(ctx)
 	if errors.Is(err, timer.ErrClosed) || err != nil && p.closed.Load() {
 		err = fmt.Errorf("%w: %s: %w", ErrClosed, p.Name(), err)
 	}
 	return outcomes, err
 }
 
-// commandStepsMax bounds stepUntil: a command that never comes into force is a bug.
+// commandStepsMax bounds stepUntil. Only a bug can keep a command from taking effect for that long.
 const commandStepsMax = 50_000
 
-// stepUntil commits and makes steps until a command is in force: nobody else does in a Manual
-// manager.
-func (p *Partition) stepUntil(s *stage, way *timer.CommandFuture) error {
+// stepUntil runs commits and schedule steps until a command has taken effect. It replaces the
+// background goroutines in manual mode.
+func (p *Partition) stepUntil(s *stagingState, future *timer.CommandFuture) error {
 	for range commandStepsMax {
 		select {
-		case <-way.Done():
+		case <-future.Done():
 			return nil
 		default:
 		}
@@ -141,7 +144,7 @@ func (p *Partition) stepUntil(s *stage, way *timer.CommandFuture) error {
 			return err
 		}
 		if !worked && p.isReplica() && !p.highWatermarks().Covers(p.position().Ends) {
-			return p.uncommitted()
+			return p.uncommittedError()
 		}
 	}
 	return nil

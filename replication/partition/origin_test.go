@@ -6,20 +6,20 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// TestOriginForgetsPartitionsThatHaveGone: a partition that closed before a batch reached its mark
-// has nobody wait for it; a connection that outlives many topics does not keep them all.
+// TestOriginEvictsClosedPartitions checks that a long-lived connection does not accumulate the
+// gates of partitions that closed with a batch in flight.
 func TestOriginForgetsPartitionsThatHaveGone(t *testing.T) {
 	o := NewOrigin()
 	busy := &Partition{}
-	busy.leads.Store(true)
+	busy.isLeader.Store(true)
 	o.gate(busy, 0).Note(progress.Visible, 9, false)
 	for range originGatesMax + 10 {
 		p := &Partition{}
-		p.leads.Store(true)
+		p.isLeader.Store(true)
 		o.gate(p, 0).Note(progress.Visible, 9, false)
 		p.closed.Store(true)
 	}
 	if len(o.gates) > originGatesMax || o.gates[busy] == nil {
-		t.Errorf("%d are remembered; the busy one: %v", len(o.gates), o.gates[busy] != nil)
+		t.Errorf("the origin has %d gates; it kept the gate of the open partition: %v", len(o.gates), o.gates[busy] != nil)
 	}
 }

@@ -21,7 +21,13 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
-// Partition is one partition on this node.
+// Partition is one partition, or one replica of it, on this node. It is safe for concurrent use.
+//
+// It owns the partition log, the optional staging log, and the state derived from them. mu orders
+// the appends to both logs and guards the producer state and the queues of acks. Fetches do not
+// take mu: the watermarks and leadership flags that they need are atomics, which are written under
+// mu. Slow jobs have separate locks, so that they do not block appends. The package log/lockorder
+// defines the order of all these locks.
 type Partition struct {
 	topic    string
 	index    int32
@@ -31,104 +37,113 @@ type Partition struct {
 	node     *Node
 	group    Group // nil on a single node
 
-	// epoch is that of this start of the node, or of its last leadership. It and leads are stored
-	// under mu.
-	epoch atomic.Int32
-	leads atomic.Bool
-	// resigned says that it leads no more, and still knows what was not committed.
+	// epoch is the leader epoch. On a single node it rises with each start. In a Raft group it is the
+	// epoch in which this node last led. epoch and isLeader are written under mu.
+	epoch    atomic.Int32
+	isLeader atomic.Bool
+	// resigned is set while a former leader's derived state still includes uncommitted batches.
 	resigned atomic.Bool
-	// remade counts how often what a follower derives was begun anew, and how often that has ended.
-	remade atomic.Int64
-	// yielding asks a compaction to end: the logs are to be replaced.
-	yielding    atomic.Bool
-	agreedStart atomic.Int64 // of mu.shared.agreed
+	// rebuildSeq is a sequence lock for fetches from a follower. It is incremented before and after
+	// each rebuild of the derived state, so it is odd during a rebuild.
+	rebuildSeq atomic.Int64
+	// abortCompaction asks a running compaction to stop, because the logs are about to be replaced.
+	abortCompaction atomic.Bool
+	committedStart  atomic.Int64 // a copy of mu.bounds.committed.Start
 
-	// held by who tells other partitions; it waits for the disk
-	telling lockorder.Mutex[lockorder.PartitionTelling]
+	// propagating is held while cancellations and replacements are sent to other partitions, which
+	// includes waiting for their commit.
+	propagating lockorder.Mutex[lockorder.PartitionTelling]
 
-	log    *log.Log      // the partition log
-	ids    *dedup.Memory // the message ids of both logs
-	member *log.Member   // its place in the group commit
-	// aborted are the transactions of the partition log that readers of committed records leave out.
+	log         *log.Log      // the partition log
+	ids         *dedup.Memory // the message IDs of both logs
+	participant *log.Member   // the partition log's handle in the group commit
+	// aborted indexes the aborted transactions, which read_committed consumers skip.
 	aborted atomic.Pointer[txnindex.Index]
 
-	config atomic.Pointer[metadata.TopicConfig]
-	stage  atomic.Pointer[stage] // nil until a first batch is staged
-	hw     [2]atomic.Int64       // by LogKind; stored under mu
-	// firstUnstable is where mu.unstable begins.
+	config  atomic.Pointer[metadata.TopicConfig]
+	staging atomic.Pointer[stagingState] // nil until the first batch is staged
+	hw      [2]atomic.Int64              // high watermarks by LogKind
+	// firstUnstable is a copy of mu.unstable.First().
 	firstUnstable atomic.Int64
-	// idsFlushed is up to where the index has the ids of the partition log durably, as far as this
-	// life of the process knows.
+	// idsFlushed is the offset of the partition log up to which the message IDs are known to be
+	// durable in the index. It is 0 after a restart.
 	idsFlushed atomic.Int64
 	watchers   progress.Watchers
-	closed     atomic.Bool   // mu.closed is set
-	ended      chan struct{} // closed when closed is set
-	declaring  chan struct{} // has an element while a batch declares recurring jobs
+	closed     atomic.Bool   // true once mu.closed is set
+	ended      chan struct{} // closed when the partition closes
+	declaring  chan struct{} // a semaphore for batches that declare recurring jobs
 	traffic    traffic
-	// putOffFor is the last mark of the clock's steps for which PutOff has succeeded.
-	putOffFor atomic.Int64
+	// postponedFor identifies the latest clock step for which Postpone has succeeded.
+	postponedFor atomic.Int64
 
-	// compacting is held during a compaction, which lasts.
+	// compacting is held during a compaction, which can take minutes.
 	compacting lockorder.Mutex[lockorder.PartitionCompacting]
 
-	// work is held during what is long and must not overlap: making the stage, a checkpoint,
-	// retention, and closing.
+	// work serializes the slow operations: creating the staging log, checkpoints, retention and
+	// closing.
 	work lockorder.Mutex[lockorder.PartitionWork]
 
-	following struct { // held while a follower takes in what is committed
+	following struct { // locked while a follower applies committed batches
 		lockorder.Mutex[lockorder.PartitionFollowing]
-		following
+		followerState
 	}
 
 	mu struct {
-		// held across a log append, never across an fsync or a wait
+		// The mutex is held across a log append, but never across an fsync or a wait.
 		lockorder.Mutex[lockorder.Partition]
-		window         *producers.Window
-		unstable       progress.Unstable
-		nowDone        batch.Offset         // see progress.Marks
-		acks           [2]progress.AckQueue // by LogKind: waits for that log's high watermark
-		sizes          progress.Sizes       // of the partition log's appends above the last stable offset
-		nowAcks        progress.AckQueue    // staged batches whose due-now records are not delivered yet
-		untold         []untold             // staged batches of which other partitions have not heard yet
-		forsaken       *untold              // the first of those that were left when it closed
-		moved          chan struct{}        // closed when a mark moves, if anyone waits at the gate
-		arriving       progress.Arriving    // what was staged and is not followed by the schedule yet
+		producerState *producers.Window
+		unstable      progress.Unstable
+		nowDone       batch.Offset         // see progress.Watermarks
+		acks          [2]progress.AckQueue // by LogKind: acks that wait for the high watermark
+		sizes         progress.Sizes       // sizes of the appends above the last stable offset
+		nowAcks       progress.AckQueue    // acks that wait for due-now deliveries
+		// unpropagated lists the staged batches whose cancellations and replacements have not reached the
+		// other partitions yet.
+		unpropagated []unpropagated
+		// firstAbandoned is the first batch that was still unpropagated when the partition closed.
+		firstAbandoned *unpropagated
+		// moved is closed when a watermark moves. It is nil while no goroutine waits.
+		moved chan struct{}
+		// unapplied counts the staged records that the schedule has not applied yet.
+		unapplied      progress.Arriving
 		lastDeliveryMs clock.UnixMs
-		// idsFrom is, in each log, the first offset that may have message ids that are nowhere else;
-		// producers.NoIDs if there is none.
-		idsFrom          [2]batch.Offset
-		milestones       dedup.Milestones // of the partition log, if it has message ids
-		doubted          doubted
-		sinceCheckpoint  int64 // bytes appended to either log
-		checkpointAsked  bool
-		checkpointedEnds [2]batch.Offset
-		shared           shared
-		closed           error // why appends are refused
+		// idsFrom holds, for each log, the first offset that may have the only logged copy of a message
+		// ID, or producers.NoIDs.
+		idsFrom [2]batch.Offset
+		// appendTimes dates the batches of the partition log, if it has message IDs.
+		appendTimes         dedup.Milestones
+		untrusted           untrustedRange
+		sinceCheckpoint     int64 // bytes appended to either log
+		checkpointRequested bool
+		checkpointedEnds    [2]batch.Offset
+		bounds              boundsState
+		closed              error // the reason why appends are rejected
 	}
 }
 
-// stage is the staging half of a partition: the hidden log and the schedule over it.
-type stage struct {
-	log        *log.Log
-	member     *log.Member
-	schedule   *timer.Schedule
-	commanding chan struct{} // capacity commandsMax: held by each order that is on its way
-	started    sync.Once
+// stagingState is the part of a partition that exists only once it has scheduled records: the
+// staging log and its schedule.
+type stagingState struct {
+	log          *log.Log
+	participant  *log.Member
+	schedule     *timer.Schedule
+	commandSlots chan struct{} // a semaphore of size commandsMax
+	started      sync.Once
 }
 
-// Name returns "topic-index", for messages to people.
+// Name returns "topic-index", for errors and log lines.
 func (p *Partition) Name() string { return fmt.Sprintf("%s-%d", p.topic, p.index) }
 
-// Topic returns the name of its topic.
+// Topic returns the name of the partition's topic.
 func (p *Partition) Topic() string { return p.topic }
 
-// Index returns which of the topic's partitions it is.
+// Index returns the partition's index in its topic.
 func (p *Partition) Index() int32 { return p.index }
 
-// Number returns the number that is never used twice in this data directory.
+// Number returns the partition's internal number, which is never reused in this data directory.
 func (p *Partition) Number() metadata.PartitionNumber { return p.number }
 
-// LeaderEpoch returns the epoch in which this node leads the partition, or has last.
+// LeaderEpoch returns the epoch in which this node leads the partition, or last led it.
 func (p *Partition) LeaderEpoch() batch.LeaderEpoch { return batch.LeaderEpoch(p.epoch.Load()) }
 
 // HighWatermark returns the first offset of the partition log that consumers may not read yet.
@@ -136,11 +151,12 @@ func (p *Partition) HighWatermark() batch.Offset {
 	return batch.Offset(p.hw[progress.Visible].Load())
 }
 
-// LastStable returns the last stable offset: below it every transaction has ended, and its marker
-// is below the high watermark. Records of an open transaction may be deleted; then it is the log's
-// start, as in Kafka (UnifiedLog.maybeIncrementFirstUnstableOffset).
+// LastStable returns the last stable offset. Every transaction that starts below it has a marker
+// below the high watermark. If the first records of an open transaction were deleted, it is the log
+// start offset, as in Kafka (UnifiedLog.maybeIncrementFirstUnstableOffset).
 func (p *Partition) LastStable() batch.Offset {
-	// The high watermark first: what has begun below it is known by now.
+	// Read the high watermark first. Every transaction that starts below it is then already reflected
+	// in firstUnstable.
 	highWatermark := p.HighWatermark()
 	first := batch.Offset(p.firstUnstable.Load())
 	if first >= highWatermark {
@@ -151,31 +167,32 @@ func (p *Partition) LastStable() batch.Offset {
 
 // LogStart returns the first offset of the partition log that still exists.
 func (p *Partition) LogStart() batch.Offset {
-	return max(p.log.Start(), batch.Offset(p.agreedStart.Load()))
+	return max(p.log.Start(), batch.Offset(p.committedStart.Load()))
 }
 
 // LogEnd returns the offset that the next record gets.
 func (p *Partition) LogEnd() batch.Offset { return p.log.End() }
 
-// Schedule returns the schedule over the staging log, nil while nothing was ever staged.
+// Schedule returns the partition's schedule, or nil if it has no staging log.
 func (p *Partition) Schedule() *timer.Schedule {
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		return s.schedule
 	}
 	return nil
 }
 
-// StagingStart returns the first offset of the staging log that still exists. There must be a
-// schedule.
+// StagingStart returns the start offset of the staging log. The partition must have a schedule.
 func (p *Partition) StagingStart() batch.Offset { return p.logOf(progress.Staging).Start() }
 
 // Config returns the topic's configs as they apply to the next append.
 func (p *Partition) Config() metadata.TopicConfig { return *p.config.Load() }
 
-// MaxDelay returns how far ahead a record may be due, by the topic's configs.
-func (p *Partition) MaxDelay() time.Duration { return delay(p.config.Load().ScheduleMaxDelayMs) }
+// MaxDelay returns how far in the future the topic's config allows a due time to be.
+func (p *Partition) MaxDelay() time.Duration {
+	return durationOfMs(p.config.Load().ScheduleMaxDelayMs)
+}
 
-// SetConfig takes over changed topic configs.
+// SetConfig applies a changed topic config.
 func (p *Partition) SetConfig(c metadata.TopicConfig) {
 	if c.SegmentBytes == 0 {
 		c.SegmentBytes = p.node.SegmentBytes
@@ -185,29 +202,29 @@ func (p *Partition) SetConfig(c metadata.TopicConfig) {
 	}
 	p.config.Store(&c)
 	if p.log != nil {
-		p.limit(progress.Visible, p.log)
+		p.applySegmentConfig(progress.Visible, p.log)
 	}
-	if s := p.stage.Load(); s != nil {
-		p.limit(progress.Staging, s.log)
-	}
-}
-
-// limit tells a log what the configs say of its segments. The configs may change meanwhile; the
-// last ones count, whoever else is telling it.
-func (p *Partition) limit(kind progress.LogKind, l *log.Log) {
-	for told := (*metadata.TopicConfig)(nil); told != p.config.Load(); {
-		told = p.config.Load()
-		setLimits(kind, l, told)
+	if s := p.staging.Load(); s != nil {
+		p.applySegmentConfig(progress.Staging, s.log)
 	}
 }
 
-// setLimits tells a log when its segments are full.
+// applySegmentConfig passes the topic's segment limits to a log. It repeats if the config changes
+// concurrently, so that the latest config wins.
+func (p *Partition) applySegmentConfig(kind progress.LogKind, l *log.Log) {
+	for applied := (*metadata.TopicConfig)(nil); applied != p.config.Load(); {
+		applied = p.config.Load()
+		setLimits(kind, l, applied)
+	}
+}
+
+// setLimits sets the size and age at which a log rolls its segments.
 func setLimits(kind progress.LogKind, l *log.Log, c *metadata.TopicConfig) {
 	l.SetTopicLimits(segmentBytes(kind, c), segmentMs(c))
 	l.SetTopicPacing(c.SegmentJitterMs, c.IndexIntervalBytes)
 }
 
-// segmentBytes is the size at which a segment of a log is closed.
+// segmentBytes returns the size at which a segment is rolled.
 func segmentBytes(kind progress.LogKind, c *metadata.TopicConfig) int64 {
 	if kind == progress.Staging {
 		return min(c.SegmentBytes, stagingSegmentBytesMax)
@@ -215,8 +232,8 @@ func segmentBytes(kind progress.LogKind, c *metadata.TopicConfig) int64 {
 	return c.SegmentBytes
 }
 
-// segmentMs is the age at which a segment is closed. Compaction does not touch the active segment,
-// so max.compaction.lag.ms bounds it too (LogConfig.maxSegmentMs).
+// segmentMs returns the age at which a segment is rolled. Compaction skips the active segment, so
+// max.compaction.lag.ms also bounds the age (Kafka's LogConfig.maxSegmentMs).
 func segmentMs(c *metadata.TopicConfig) int64 {
 	if c.CleanupCompact {
 		return min(c.SegmentMs, c.MaxCompactionLagMs)
@@ -227,28 +244,28 @@ func segmentMs(c *metadata.TopicConfig) int64 {
 // logOf returns one of the two logs; the staging log must exist.
 func (p *Partition) logOf(kind progress.LogKind) *log.Log {
 	if kind == progress.Staging {
-		return p.stage.Load().log
+		return p.staging.Load().log
 	}
 	return p.log
 }
 
-// logs returns both by LogKind; the staging log is nil if there is none.
+// logs returns both logs, indexed by LogKind. The staging log is nil if there is none.
 func (p *Partition) logs() (logs [2]*log.Log) {
 	logs[progress.Visible] = p.log
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		logs[progress.Staging] = s.log
 	}
 	return logs
 }
 
-func (p *Partition) memberOf(kind progress.LogKind) *log.Member {
+func (p *Partition) participantOf(kind progress.LogKind) *log.Member {
 	if kind == progress.Staging {
-		return p.stage.Load().member
+		return p.staging.Load().participant
 	}
-	return p.member
+	return p.participant
 }
 
-// Logger names the partition in every line.
+// Logger returns a logger that adds the topic and partition to every line.
 func (p *Partition) Logger() *zap.Logger {
 	return p.node.Logger.With(zap.String("topic", p.topic), zap.Int32("partition", p.index))
 }
@@ -256,14 +273,14 @@ func (p *Partition) Logger() *zap.Logger {
 // endsLocked returns the ends of both logs.
 func (p *Partition) endsLocked() (ends [2]batch.Offset) {
 	ends[progress.Visible] = p.log.End()
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		ends[progress.Staging] = s.log.End()
 	}
 	return ends
 }
 
-// delay turns a config in milliseconds into a duration, at most the longest there is.
-func delay(ms int64) (d time.Duration) {
+// durationOfMs converts milliseconds to a duration, and saturates on overflow.
+func durationOfMs(ms int64) (d time.Duration) {
 	if ms > math.MaxInt64/int64(time.Millisecond) {
 		return math.MaxInt64
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-// Probe lets the tests of a whole node reach into a partition, to stop where only a crash or a race
-// would. The server never makes one.
+// Probe gives tests of a whole node access to a partition's internals, so that they can create
+// states that only a crash or a race would produce. The server does not use it.
 type Probe struct{ p *Partition }
 
 // NewProbe returns the probe of a partition.
@@ -24,54 +24,56 @@ func NewProbe(p *Partition) Probe { return Probe{p} }
 // Log returns one of the two logs; the staging log must exist.
 func (r Probe) Log(kind progress.LogKind) *log.Log { return r.p.logOf(kind) }
 
-// Flush makes one of the two logs durable, as a commit would that has nothing of the other.
+// Flush syncs one of the two logs, like a group commit that does not include the other log.
 func (r Probe) Flush(kind progress.LogKind) error {
 	end, err := r.p.logOf(kind).Flush()
 	if err == nil {
-		r.p.flushed(kind, end)
+		r.p.onFlushed(kind, end)
 	}
 	return err
 }
 
-// IsCommitted says that both logs end at their high watermarks.
+// IsCommitted reports whether both logs end at their high watermarks.
 func (r Probe) IsCommitted() bool {
 	r.p.mu.Lock()
 	defer r.p.mu.Unlock()
-	return r.p.endsLocked() == r.p.marksLocked().HighWatermarks
+	return r.p.endsLocked() == r.p.watermarksLocked().HighWatermarks
 }
 
-// IsWaitedFor says that somebody waits for a mark to move, as at the gate.
+// HasWaiters reports whether a goroutine waits for a watermark to move, for example at the gate.
 func (r Probe) IsWaitedFor() bool {
 	r.p.mu.Lock()
 	defer r.p.mu.Unlock()
 	return r.p.mu.moved != nil
 }
 
-// Window returns the producer window, for use while nobody appends.
-func (r Probe) Window() *producers.Window { return r.p.mu.window }
+// ProducerState returns the producer state. It must not be used concurrently with appends.
+func (r Probe) Window() *producers.Window { return r.p.mu.producerState }
 
-// ReleaseNext does the first step of a commit, or the next one: it releases one batch.
+// ReleaseNext releases the producer's next txn-staged batch, which is one step of a transaction's
+// commit.
 func (r Probe) ReleaseNext(id batch.ProducerID) error {
 	base, released, _ := r.Window().TxnStaged.Next(id)
 	return r.p.releaseBatch(id, base, released)
 }
 
-// NameLocks returns the locks of the topic's names.
+// IDLocks returns the topic's record ID locks.
 func (r Probe) NameLocks() *names.Locks { return r.p.siblings.locks }
 
-// BeginBatch counts as a batch on its way to the partition until end is called.
+// BeginBatch simulates a batch in flight until end is called.
 func (r Probe) BeginBatch() (end func()) { return r.p.siblings.begin() }
 
-// ForgetTold leaves the partition as a start does that could tell other partitions nothing.
-func (r Probe) ForgetTold() error { return r.p.learnUntold(r.p.logOf(progress.Staging), 0) }
+// ResetPropagation marks all batches as unpropagated, as after a restart at which the propagation
+// failed.
+func (r Probe) ForgetTold() error { return r.p.recoverUnpropagated(r.p.logOf(progress.Staging), 0) }
 
-// ReadyToTell returns how many batches other partitions would hear of now.
-func (r Probe) ReadyToTell() int { return len(r.p.readyToTell()) }
+// ReadyToPropagate returns the number of batches that Propagate would handle now.
+func (r Probe) ReadyToTell() int { return len(r.p.readyToPropagate()) }
 
-// CheckIndex rebuilds the schedule's index from the two logs, in a scratch one, and compares it
-// with the one that was kept step by step. Only for a Manual node that is idle.
+// CheckIndex rebuilds the schedule index from the two logs into scratch, and compares it with the
+// live index. The node must be idle and in manual mode.
 func (p *Partition) CheckIndex(scratch index.Index) error {
-	s := p.stage.Load()
+	s := p.staging.Load()
 	if s == nil {
 		return nil
 	}
@@ -93,18 +95,18 @@ func (p *Partition) CheckIndex(scratch index.Index) error {
 	for i := range max(len(want), len(got)) {
 		switch {
 		case i >= len(got):
-			return fmt.Errorf("%w: it lacks the pending record %+v", datadir.ErrDisagree, want[i])
+			return fmt.Errorf("%w: the index lacks the pending record %+v", datadir.ErrDisagree, want[i])
 		case i >= len(want):
-			return fmt.Errorf("%w: it holds %+v, which is not pending", datadir.ErrDisagree, got[i])
+			return fmt.Errorf("%w: the index has %+v, which is not pending", datadir.ErrDisagree, got[i])
 		case got[i] != want[i]:
-			return fmt.Errorf("%w: entry %d is %#v, rebuilt it is %#v",
+			return fmt.Errorf("%w: index entry %d is %#v, but %#v after a rebuild",
 				datadir.ErrDisagree, i, got[i], want[i])
 		}
 	}
 	return rebuilt.Close()
 }
 
-// noSink refuses everything: a schedule that is only compared must not append.
+// noSink rejects all appends. CheckIndex uses it for a schedule that must not write.
 type noSink struct{}
 
 // Deliver always fails.

@@ -13,10 +13,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
-// replica is a partition as its group sees it.
+// replica adapts a Partition to the interface that its Raft group uses.
 type replica struct{ *Partition }
 
-// Replica returns the partition for its group.
+// Replica returns the interface through which the Raft group replicates the partition.
 func (p *Partition) Replica() group.Replica { return replica{p} }
 
 // Log implements group.Replica.
@@ -40,7 +40,7 @@ func (p replica) Append(kind progress.LogKind, batches []byte, gapsBelow batch.O
 		return err
 	}
 	if kind == progress.Visible {
-		p.keepHeaders(batches)
+		p.cacheHeaders(batches)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -48,18 +48,18 @@ func (p replica) Append(kind progress.LogKind, batches []byte, gapsBelow batch.O
 	return nil
 }
 
-// logFor returns a log that is to take something, and makes the staging log if need be.
+// logFor returns the log to write to, and creates the staging log if necessary.
 func (p replica) logFor(kind progress.LogKind) (*log.Log, error) {
-	err := p.inService()
+	err := p.checkOpen()
 	if err == nil && kind == progress.Staging {
-		_, err = p.stageOf()
+		_, err = p.ensureStaging()
 	}
 	return p.Log(kind), err
 }
 
 // Cut implements group.Replica.
 func (p replica) Cut(to group.Ends) error {
-	if err := p.inService(); err != nil {
+	if err := p.checkOpen(); err != nil {
 		return err
 	}
 	p.following.Lock()
@@ -80,17 +80,17 @@ func (p replica) Cut(to group.Ends) error {
 func (p replica) Enlist() {
 	for kind, l := range p.logs() {
 		if l != nil && l.FlushedEnd() < l.End() {
-			p.memberOf(progress.LogKind(kind)).Enlist()
+			p.participantOf(progress.LogKind(kind)).Enlist()
 		}
 	}
 }
 
 // Commit implements group.Replica.
 func (p replica) Commit(at group.Position) error {
-	if err := p.inService(); err != nil {
+	if err := p.checkOpen(); err != nil {
 		return err
 	}
-	if p.leads.Load() {
+	if p.isLeader.Load() {
 		return p.commitAsLeader(at)
 	}
 	return p.commitAsFollower(at)
@@ -103,10 +103,10 @@ func (p replica) Proven() group.Ends {
 	return p.mu.checkpointedEnds
 }
 
-// Snapshot implements group.Replica. It is the producer snapshot: a copy makes the schedule's
-// index, the message ids and the aborted transactions anew from the logs.
+// Snapshot implements group.Replica. It returns the producer snapshot only. The receiver rebuilds
+// the schedule index, the message IDs and the aborted transactions from the logs.
 func (p replica) Snapshot() (group.Snapshot, error) {
-	// Asked first: what is dropped later has a later snapshot.
+	// Read the offsets before the file. Data that is dropped later is covered by a later snapshot.
 	needed := p.droppedBelow()
 	data, err := p.node.FS.ReadFile(p.snapshotPath())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -119,11 +119,13 @@ func (p replica) Snapshot() (group.Snapshot, error) {
 	return s, nil
 }
 
-// lostSnapshot is the damage of a replica that cannot tell from where on its logs say everything.
+// lostSnapshot reports corruption: the replica has no producer snapshot that covers the batches
+// removed from its logs.
 func (p *Partition) lostSnapshot() error {
 	return &log.CorruptError{
 		File: p.snapshotPath(),
-		Err:  errors.New("it is missing, or older than what the logs have dropped"),
+		Err: errors.New(
+			"the producer snapshot is missing, or does not cover the batches removed from the logs"),
 	}
 }
 
@@ -140,34 +142,35 @@ func (p replica) Reset(kind progress.LogKind, start batch.Offset) error {
 	if err != nil {
 		return err
 	}
-	p.yielding.Store(true)
+	p.abortCompaction.Store(true)
 	if !p.compacting.TryLock() {
 		return group.ErrBusy
 	}
 	defer p.compacting.Unlock()
-	p.yielding.Store(false)
+	p.abortCompaction.Store(false)
 	p.work.Lock()
 	defer p.work.Unlock()
-	if err := p.forgetDerivedOwned(); err != nil {
+	if err := p.discardDerivedOwned(); err != nil {
 		return err
 	}
 	return l.Reset(start)
 }
 
-// forgetDerivedOwned makes the partition blank. The index goes before the snapshot, and both before
-// a log: whatever a crash leaves fits to the logs. The caller holds work.
-func (p replica) forgetDerivedOwned() error {
+// discardDerivedOwned discards all derived state, which leaves the replica blank. It clears the
+// index, and then removes the snapshot. The caller resets a log only afterwards, so that the state
+// after a crash at any step is consistent with the logs. The caller holds work.
+func (p replica) discardDerivedOwned() error {
 	p.following.Lock()
 	defer p.following.Unlock()
-	p.remade.Add(1)
-	defer p.remade.Add(1)
-	p.following.following = following{}
+	p.rebuildSeq.Add(1)
+	defer p.rebuildSeq.Add(1)
+	p.following.followerState = followerState{}
 	p.mu.Lock()
 	p.mu.checkpointedEnds = group.Ends{}
 	p.hw[progress.Visible].Store(0)
 	p.hw[progress.Staging].Store(0)
 	p.mu.Unlock()
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		if err := s.schedule.Forget(); err != nil {
 			return err
 		}
@@ -192,12 +195,13 @@ func (p replica) forgetDerivedOwned() error {
 func (p replica) Restore(snapshot []byte) error {
 	p.work.Lock()
 	defer p.work.Unlock()
-	if err := p.inService(); err != nil {
+	if err := p.checkOpen(); err != nil {
 		return err
 	}
 	r := producers.ResumeReplay(snapshot)
 	if !p.hasSnapshotFor(r) {
-		return fmt.Errorf("%w: the producer snapshot for partition %s is older than what its logs lack",
+		return fmt.Errorf(
+			"%w: the producer snapshot for partition %s does not cover the batches removed from its logs",
 			log.ErrBadBatch, p.Name())
 	}
 	var err error
@@ -205,12 +209,12 @@ func (p replica) Restore(snapshot []byte) error {
 		err = p.node.FS.WriteFileAtomic(p.snapshotPath(), snapshot)
 	}
 	if err == nil {
-		err = p.followAnew(r, r.Snapshot.Ends, false)
+		err = p.rebuildFollowerState(r, r.Snapshot.Ends, false)
 	}
 	if err != nil {
 		p.following.Lock()
 		defer p.following.Unlock()
-		p.following.following = following{}
+		p.following.followerState = followerState{}
 	}
 	return err
 }

@@ -8,26 +8,26 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
-// Stats is what a partition holds, and has done since the start.
+// Stats describes a partition's size, and its activity since it was opened.
 type Stats struct {
 	Traffic    Traffic
-	Log        LogStats // of the partition log
-	Staging    LogStats // zero while nothing was ever staged, as Schedule is
+	Log        LogStats // the partition log
+	Staging    LogStats // zero, like Schedule, if there is no staging log
 	Schedule   timer.Stats
 	MessageIDs dedup.Stats
 }
 
-// LogStats are the figures of one of the two logs.
+// LogStats describes one of the two logs.
 type LogStats struct {
 	Bytes    int64
 	Segments int
 	Counted  log.Stats
 }
 
-// Stats returns the partition's figures. It takes short locks only.
+// Stats returns the partition's statistics. It holds locks only briefly.
 func (p *Partition) Stats() Stats {
 	all := Stats{Traffic: p.traffic.load(), Log: logStats(p.log), MessageIDs: p.ids.Stats()}
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		all.Staging, all.Schedule = logStats(s.log), s.schedule.Stats()
 	}
 	return all
@@ -37,8 +37,8 @@ func logStats(l *log.Log) LogStats {
 	return LogStats{Bytes: l.Size(), Segments: l.Segments(), Counted: l.Stats()}
 }
 
-// traffic counts what goes through a partition. It is added to once for each batch or answer, never
-// for a record.
+// traffic holds the counters behind Traffic. They are updated once for each batch or response,
+// never for each record.
 type traffic struct {
 	bytesIn, recordsIn            atomic.Int64
 	duplicates                    atomic.Int64
@@ -46,11 +46,11 @@ type traffic struct {
 	deletedBytes, deletedSegments atomic.Int64
 }
 
-// Traffic is what went through partitions since the start.
+// Traffic counts the data that has passed through one or more partitions since startup.
 type Traffic struct {
-	BytesIn, RecordsIn   int64 // accepted, into either log; a producer's retries are not counted again
-	Duplicates           int64 // records among them that were dropped, as their message id came before
-	BytesOut, RecordsOut int64 // put into answers
+	BytesIn, RecordsIn   int64 // appended to either log, without producer retries
+	Duplicates           int64 // incoming records dropped for a duplicate message ID
+	BytesOut, RecordsOut int64 // sent in fetch responses
 	DeletedBytes         int64 // by retention and DeleteRecords
 	DeletedSegments      int64
 }
@@ -73,7 +73,7 @@ func (t *traffic) load() Traffic {
 	}
 }
 
-// Add adds other counts.
+// Add adds the counts in o to t.
 func (t *Traffic) Add(o Traffic) {
 	t.BytesIn += o.BytesIn
 	t.RecordsIn += o.RecordsIn
@@ -84,7 +84,7 @@ func (t *Traffic) Add(o Traffic) {
 	t.DeletedSegments += o.DeletedSegments
 }
 
-// Served counts what an answer to a client holds of the partition.
+// CountFetched counts the bytes and records of the partition in one fetch response.
 func (p *Partition) Served(bytes, records int) {
 	p.traffic.bytesOut.Add(int64(bytes))
 	p.traffic.recordsOut.Add(int64(records))
@@ -93,7 +93,7 @@ func (p *Partition) Served(bytes, records int) {
 // DiskBytes is the size of both logs.
 func (p *Partition) DiskBytes() int64 {
 	n := p.log.Size()
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		n += s.log.Size()
 	}
 	return n

@@ -19,33 +19,35 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// errUnreleased means that a transaction that commits holds more since it was looked at.
+// errUnreleased means that a committing transaction has staged another batch since its batches were
+// released.
 var errUnreleased = errors.New("a transaction has batches that were not released")
 
-// releaseMax is how long one marker may be busy with what its transaction holds: who writes it may
-// have to stop.
-const releaseMax = 2 * time.Second
+// releaseTimeout bounds the time that one marker spends on releasing batches, so that the caller
+// can shut down promptly.
+const releaseTimeout = 2 * time.Second
 
-// release appends again what the producer's transaction holds, as staged batches, which wait for
-// their times from now on. Wherever it is cut off, the next call goes on: a coordinator repeats its
-// marker until it is answered.
+// release makes the scheduled records of a committing transaction pending. They are stored in
+// txn-staged batches, which the schedule ignores. release appends each of these to the staging log
+// again, as an ordinary staged batch. An interrupted release resumes when the coordinator retries
+// its marker.
 func (p *Partition) release(m producers.TxnMarker) error {
 	return p.releaseWhile(m.ProducerID, p.node.Clock.Elapsed(), func(batch.Batch) (bool, error) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return true, p.mu.window.JudgeMarker(m)
+		return true, p.mu.producerState.JudgeMarker(m)
 	})
 }
 
-// releaseWhile releases the txn-staged batches of a producer in their order, as long as they are
-// meant.
+// releaseWhile releases a producer's txn-staged batches in order, as long as shouldRelease returns
+// true.
 func (p *Partition) releaseWhile(
-	id batch.ProducerID, began time.Duration, isMeant func(stored batch.Batch) (bool, error),
+	id batch.ProducerID, began time.Duration, shouldRelease func(stored batch.Batch) (bool, error),
 ) error {
 	for epoch := p.LeaderEpoch(); ; {
 		p.mu.Lock()
-		base, released, ok := p.mu.window.TxnStaged.Next(id)
-		err := p.leadsIn(epoch)
+		base, released, ok := p.mu.producerState.TxnStaged.Next(id)
+		err := p.checkLeader(epoch)
 		p.mu.Unlock()
 		if !ok || err != nil {
 			return err
@@ -54,11 +56,12 @@ func (p *Partition) releaseWhile(
 		if err != nil {
 			return p.readError(err)
 		}
-		if ok, err := isMeant(stored); !ok || err != nil {
+		if ok, err := shouldRelease(stored); !ok || err != nil {
 			return err
 		}
-		if p.node.Clock.Elapsed()-began > releaseMax {
-			return fmt.Errorf("%w: %d batches of producer %d are staged in partition %s; repeat the marker",
+		if p.node.Clock.Elapsed()-began > releaseTimeout {
+			return fmt.Errorf(
+				"%w: %d batches of producer %d have been released in partition %s so far; retry the marker",
 				ErrReleasing, released, id, p.Name())
 		}
 		if err := p.releaseEarlier(stored, began); err != nil {
@@ -71,52 +74,53 @@ func (p *Partition) releaseWhile(
 	}
 }
 
-// releaseBatch releases one batch. The error is timer.ErrFenced if somebody else has done it, or it
-// has to be tried again.
+// releaseBatch releases one batch. It returns timer.ErrFenced if another goroutine has released the
+// batch, or if the call must be retried.
 func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, released int) error {
 	defer p.siblings.begin()()
 	epoch := p.LeaderEpoch()
-	now, line := p.node.Clock.Stamp()
-	r, unlock, err := p.releaseNamed(base, staging.Commit{
-		Now: now, Released: released, Line: line, Late: p.node.Clock.Late,
+	now, clockEpoch := p.node.Clock.Stamp()
+	r, unlock, err := p.prepareRelease(base, staging.Commit{
+		Now: now, Released: released, Line: clockEpoch, Late: p.node.Clock.Late,
 	})
 	if err != nil {
 		return err
 	}
 	defer unlock()
 	if len(r.ids) > 0 {
-		if err := p.awaitIDRoom(context.Background()); err != nil { // or until the partition closes
+		if err := p.awaitIDCapacity(context.Background()); err != nil {
+			// awaitIDCapacity also returns when the partition closes.
 			return err
 		}
 	}
 	isNext := func() bool {
-		at, _, ok := p.mu.window.TxnStaged.Next(id)
-		// The clock may have stepped while this waited for names or memory. Then what it would have
-		// brought forward was put off already, but for this batch: it is made anew.
-		_, lineNow := p.node.Clock.Stamp()
-		return ok && at == base && lineNow == line && p.LeaderEpoch() == epoch
+		at, _, ok := p.mu.producerState.TxnStaged.Next(id)
+		// The clock may have stepped during the wait for ID locks or memory. Postpone has then missed
+		// this batch, so its due times must be computed again.
+		_, currentEpoch := p.node.Clock.Stamp()
+		return ok && at == base && currentEpoch == clockEpoch && p.LeaderEpoch() == epoch
 	}
 	_, err = sink{p}.append(progress.Staging, r.batch, isNext, func(base, end batch.Offset) {
-		p.mu.window.TxnStaged.Add(r.batch, r.info.Waits())
-		p.stage.Load().schedule.Fence(end, r.info.IDs)
-		p.mu.arriving.Add(end, r.info.Waits())
-		p.noteDoubtedLocked(&r.info)
+		p.mu.producerState.TxnStaged.Add(r.batch, r.info.Waits())
+		p.staging.Load().schedule.Fence(end, r.info.IDs)
+		p.mu.unapplied.Add(end, r.info.Waits())
+		p.trackUntrustedLocked(&r.info)
 		if len(r.ids) > 0 {
-			p.noteIDsLocked(r.ids, progress.Staging, base, end, clock.ToMs(p.node.Clock.Now()))
+			p.trackMessageIDsLocked(r.ids, progress.Staging, base, end, clock.ToMs(p.node.Clock.Now()))
 		}
 		if r.info.Elsewhere {
-			p.tellLaterLocked(r.batch, base, progress.Waiting{Need: end})
+			p.queuePropagationLocked(r.batch, base, progress.Waiting{Need: end})
 		}
 	})
 	return err
 }
 
-// releaseNamed makes the staged batch that a txn-staged one becomes. What it names means something
-// from now on in all partitions of the topic: they accept none of it until unlock is called.
-func (p *Partition) releaseNamed(
+// prepareRelease builds the staged form of a txn-staged batch. Its schedule IDs now take effect in
+// the whole topic, so they stay locked until unlock is called.
+func (p *Partition) prepareRelease(
 	base batch.Offset, c staging.Commit,
-) (r release, unlock func(), err error) {
-	r, err = releaseOf(p.logOf(progress.Staging), base, c)
+) (r releasedBatch, unlock func(), err error) {
+	r, err = buildReleased(p.logOf(progress.Staging), base, c)
 	if err != nil {
 		return r, nil, p.readError(err)
 	}
@@ -124,16 +128,16 @@ func (p *Partition) releaseNamed(
 	if others == nil && !r.info.Recurs || len(r.info.IDs) == 0 {
 		return r, func() {}, nil
 	}
-	how := &produced{}
-	if how.names, err = names.OfStaged(r.batch, r.info.Recurs); err != nil {
+	st := &appendState{}
+	if st.scheduleIDs, err = names.OfStaged(r.batch, r.info.Recurs); err != nil {
 		return r, nil, p.readError(err)
 	}
-	if unlock, err = p.lockNames(context.Background(), r.batch, how); err != nil {
+	if unlock, err = p.lockIDs(context.Background(), r.batch, st); err != nil {
 		return r, nil, err
 	}
-	c.Elsewhere, c.Running = names.PlacesOf(how.names.Elsewhere), how.names.Running
+	c.Elsewhere, c.Running = names.PlacesOf(st.scheduleIDs.Elsewhere), st.scheduleIDs.Running
 	if c.Elsewhere != nil || len(c.Running) > 0 {
-		if r, err = releaseOf(p.logOf(progress.Staging), base, c); err != nil {
+		if r, err = buildReleased(p.logOf(progress.Staging), base, c); err != nil {
 			unlock()
 			return r, nil, p.readError(err)
 		}
@@ -141,16 +145,15 @@ func (p *Partition) releaseNamed(
 	return r, unlock, nil
 }
 
-// release is what a txn-staged batch comes to.
-type release struct {
+// releasedBatch is a txn-staged batch after its conversion to an ordinary staged batch.
+type releasedBatch struct {
 	batch batch.Batch
 	info  staging.Info
-	ids   []string // message ids
+	ids   []string // message IDs
 }
 
-// releaseOf makes the staged batch that the txn-staged one at base becomes if its transaction
-// commits now.
-func releaseOf(l *log.Log, base batch.Offset, c staging.Commit) (r release, err error) {
+// buildReleased converts the txn-staged batch at offset base for a transaction that commits now.
+func buildReleased(l *log.Log, base batch.Offset, c staging.Commit) (r releasedBatch, err error) {
 	stored, err := readStaged(l, base)
 	if err != nil {
 		return r, err
@@ -165,11 +168,11 @@ func releaseOf(l *log.Log, base batch.Offset, c staging.Commit) (r release, err 
 	return r, err
 }
 
-// stagedReadBytes is how much is read of a txn-staged batch at first: many are small, and a
-// transaction may have very many.
+// stagedReadBytes is the initial read size for a txn-staged batch. It is small because a
+// transaction may have very many small batches.
 const stagedReadBytes = 4 << 10
 
-// readStaged reads the txn-staged batch at base.
+// readStaged reads the batch at offset base of the staging log.
 func readStaged(l *log.Log, base batch.Offset) (batch.Batch, error) {
 	p, err := l.Read(nil, log.ReadRequest{
 		From: base, Bound: l.End(), MaxBytes: stagedReadBytes, MinOne: true,
@@ -180,15 +183,16 @@ func readStaged(l *log.Log, base batch.Offset) (batch.Batch, error) {
 	if b := batch.Batch(p); len(b) > 0 && b.BaseOffset() == base {
 		return b[:b.Length()], nil
 	}
-	return nil, fmt.Errorf("%w: it has ended, and offset %d of the staging log is gone",
+	return nil, fmt.Errorf(
+		"%w: the transaction has ended, and offset %d of the staging log has been removed",
 		producers.ErrInvalidTxnState, base)
 }
 
-// endTxnStagedLocked appends a marker to the staging log, if a transaction of its producer holds
-// anything there.
+// endTxnStagedLocked appends a marker to the staging log, if the producer's transaction has batches
+// there.
 func (p *Partition) endTxnStagedLocked(marker batch.Batch, a *localAppend) error {
 	id := marker.ProducerID()
-	if p.mu.window.TxnStaged.Batches(id) == 0 {
+	if p.mu.producerState.TxnStaged.Batches(id) == 0 {
 		return nil
 	}
 	b := append(batch.Batch(nil), marker...)
@@ -198,25 +202,26 @@ func (p *Partition) endTxnStagedLocked(marker batch.Batch, a *localAppend) error
 	if err != nil {
 		return p.appendError(err)
 	}
-	p.mu.window.EndStaged(b, end)
+	p.mu.producerState.EndStaged(b, end)
 	p.ids.EndClaims(id)
 	a.staged, a.reached = true, p.appendedLocked(progress.Staging, len(b), end)
 	return nil
 }
 
-// learnTxnStaged finds out which transactions hold records at the end of the staging log. The
-// oldest of them begins at from, or later.
-func (p *Partition) learnTxnStaged(l *log.Log, from batch.Offset) error {
+// recoverTxnStaged finds the open transactions that have batches in the staging log. None of them
+// begins before from.
+func (p *Partition) recoverTxnStaged(l *log.Log, from batch.Offset) error {
 	if l == nil {
 		return nil
 	}
 	if err := p.replayTxnStaged(l, from, l.End()); err != nil {
 		return err
 	}
-	return p.learnUnreleased(l)
+	return p.recoverUnreleased(l)
 }
 
-// replayTxnStaged gives the transactions the headers of a part of the staging log.
+// replayTxnStaged replays the batch headers in a range of the staging log, to track the txn-staged
+// batches.
 func (p *Partition) replayTxnStaged(l *log.Log, from, to batch.Offset) error {
 	if from >= to {
 		return nil
@@ -225,22 +230,22 @@ func (p *Partition) replayTxnStaged(l *log.Log, from, to batch.Offset) error {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if !producers.IsReleased(b) || !mutant.On(mutant.ReleaseForgotten) {
-			p.mu.window.TxnStaged.Add(b, 0)
+			p.mu.producerState.TxnStaged.Add(b, 0)
 		}
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("transactions in the staging log of partition %s: %w", p.Name(), err)
+		return fmt.Errorf("replay transactions in the staging log of partition %s: %w", p.Name(), err)
 	}
 	return nil
 }
 
-// learnUnreleased reads what open transactions hold, which their headers do not tell. Nobody
-// appends meanwhile.
-func (p *Partition) learnUnreleased(l *log.Log) error {
-	txns := &p.mu.window.TxnStaged
+// recoverUnreleased reads the txn-staged batches of open transactions, to recover their IDs and
+// pending counts, which the headers lack. It must not run concurrently with appends.
+func (p *Partition) recoverUnreleased(l *log.Log) error {
+	txns := &p.mu.producerState.TxnStaged
 	for id, base := range txns.Unreleased() {
-		r, err := releaseOf(l, base, staging.Commit{})
+		r, err := buildReleased(l, base, staging.Commit{})
 		if err != nil {
 			return fmt.Errorf("read a transaction in partition %s: %w", p.Name(), err)
 		}
@@ -253,14 +258,15 @@ func (p *Partition) learnUnreleased(l *log.Log) error {
 	return nil
 }
 
-// A transaction may name one id in several partitions of a topic: it cancels a reminder and sets it
-// anew, and the client spreads records without a key. Its markers come in any order, so a
-// txn-staged record says in its terms what the transaction had under its id elsewhere when it was
-// accepted. That is released first, and is durable first: else a crash could have it released
-// again, as the later one.
+// A transaction may use one schedule ID in several partitions. For example, it cancels a reminder
+// and sets it again, and the client spreads the two keyless records. The partitions receive their
+// markers in any order. Each txn-staged record therefore lists the partitions in which its
+// transaction used the ID earlier. Those earlier batches are released and committed first.
+// Otherwise a crash could cause them to be released afterwards, and override the later record.
 
-// findNamesInTxn notes where the transaction of a batch has named its ids before.
-func (p *Partition) findNamesInTxn(b batch.Batch, n *names.Batch) {
+// findIDsInTxn sets n.InTxn to the partitions in which the batch's transaction has already used the
+// batch's schedule IDs.
+func (p *Partition) findIDsInTxn(b batch.Batch, n *names.Batch) {
 	parts := p.siblings.all()
 	if parts == nil {
 		parts = []*Partition{p}
@@ -268,7 +274,7 @@ func (p *Partition) findNamesInTxn(b batch.Batch, n *names.Batch) {
 	findInTxn(b, n, parts, p)
 }
 
-// findInTxn looks into some partitions, for p, which is nil if it is of another group.
+// findInTxn searches parts on behalf of p. p is nil if the request comes from another Raft group.
 func findInTxn(b batch.Batch, n *names.Batch, parts []*Partition, p *Partition) {
 	ids := n.All()
 	if len(ids) == 0 {
@@ -280,33 +286,34 @@ func findInTxn(b batch.Batch, n *names.Batch, parts []*Partition, p *Partition) 
 		if q == nil {
 			continue
 		}
-		found, before := q.namesInTxn(b, hashes)
+		found, before := q.idsInTxn(b, hashes)
 		for _, i := range found {
-			places := n.InTxn[ids[i]]
+			refs := n.InTxn[ids[i]]
 			if q != p {
-				places = names.WithPlace(places, staging.Elsewhere{Partition: q.index, Before: before})
+				refs = names.WithPlace(refs, staging.Elsewhere{Partition: q.index, Before: before})
 			}
-			n.InTxn[ids[i]] = places
+			n.InTxn[ids[i]] = refs
 		}
 	}
 }
 
-// namesInTxn returns which of the hashes the transaction of a batch may hold here, and a position
-// behind all that it holds.
-func (p *Partition) namesInTxn(
+// idsInTxn returns the indexes of the ID hashes that the batch's transaction may have staged in
+// this partition, and a position after all of its batches here.
+func (p *Partition) idsInTxn(
 	b batch.Batch, hashes []uint64,
 ) (found []int, before entry.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	found, end, ok := p.mu.window.TxnStaged.Find(b, hashes)
+	found, end, ok := p.mu.producerState.TxnStaged.Find(b, hashes)
 	if !ok {
 		return nil, before
 	}
 	return found, entry.Position{Epoch: p.LeaderEpoch(), Offset: end}
 }
 
-// releaseEarlier releases what a txn-staged batch follows in other partitions, and waits until that
-// is durable. A batch follows only what was accepted before it, so there is no circle.
+// releaseEarlier releases the batches in other partitions that must precede stored, and waits until
+// they are committed. A batch depends only on batches that were accepted earlier, so there is no
+// cycle.
 func (p *Partition) releaseEarlier(stored batch.Batch, began time.Duration) error {
 	earlier, err := staging.EarlierInTxn(stored)
 	if err != nil {
@@ -314,23 +321,23 @@ func (p *Partition) releaseEarlier(stored batch.Batch, began time.Duration) erro
 	}
 	others := p.siblings.all()
 	for _, e := range earlier {
-		if p.siblings.isAbroad(e.Partition) {
-			if err := p.releaseAbroad(stored.ProducerID(), e); err != nil {
+		if p.siblings.isRemote(e.Partition) {
+			if err := p.releaseRemote(stored.ProducerID(), e); err != nil {
 				return err
 			}
 			continue
 		}
 		if int(e.Partition) >= len(others) || others[e.Partition] == nil {
-			if err := p.siblings.await(); err != nil {
+			if err := p.siblings.checkAllOpen(); err != nil {
 				return err
 			}
-			p.deaf(e.Partition, errNotOpened)
+			p.warnUnreachable(e.Partition, errNotOpened)
 			continue
 		}
 		q := others[e.Partition]
 		err := q.releaseBefore(stored.ProducerID(), e.Before, began, p.ended)
 		if err != nil && q.closed.Load() {
-			p.deaf(e.Partition, err)
+			p.warnUnreachable(e.Partition, err)
 		} else if err != nil {
 			return err
 		}
@@ -338,7 +345,8 @@ func (p *Partition) releaseEarlier(stored batch.Batch, began time.Duration) erro
 	return nil
 }
 
-// releaseBefore releases what a producer's transaction has staged before a position, durably.
+// releaseBefore releases the batches that a producer's transaction has staged before a position,
+// and waits until they are committed.
 func (p *Partition) releaseBefore(
 	id batch.ProducerID, before entry.Position, began time.Duration, quit <-chan struct{},
 ) error {
@@ -346,47 +354,48 @@ func (p *Partition) releaseBefore(
 		at := entry.Position{Epoch: b.LeaderEpoch(), Offset: b.BaseOffset()}
 		return at.Compare(before) < 0, nil
 	})
-	if s := p.stage.Load(); err == nil && s != nil {
-		err = p.settleStaging(s.log.End(), quit)
+	if s := p.staging.Load(); err == nil && s != nil {
+		err = p.awaitStagingDurable(s.log.End(), quit)
 	}
 	return err
 }
 
-// reportStaging makes sure that the commit of a batch's transaction will wait for this partition's
-// marker, if the batch is to be txn-staged. An earlier batch of the transaction has done that, too.
-func (p *Partition) reportStaging(b batch.Batch, how *produced) error {
-	if !how.txnStaged || how.options.BeforeStaging == nil || mutant.On(mutant.StagedUnreported) {
+// reportStaging notifies the coordinator before a transaction stages its first batch in this
+// partition. The coordinator then delays the commit response until this partition has written its
+// marker.
+func (p *Partition) reportStaging(b batch.Batch, st *appendState) error {
+	if !st.txnStaged || st.options.BeforeStaging == nil || mutant.On(mutant.StagedUnreported) {
 		return nil
 	}
 	p.mu.Lock()
-	_, _, isReported := p.mu.window.TxnStaged.Find(b, nil)
+	_, _, isReported := p.mu.producerState.TxnStaged.Find(b, nil)
 	p.mu.Unlock()
 	if isReported {
 		return nil
 	}
-	return how.options.BeforeStaging(b.ProducerID(), b.ProducerEpoch())
+	return st.options.BeforeStaging(b.ProducerID(), b.ProducerEpoch())
 }
 
-// appendTxnStagedLocked appends the txn-staged part of a new batch. The ack is nil
-// if the plain part is still to come.
-func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) attempt {
-	now, line := p.node.Clock.Stamp()
-	how.line = line
-	stored, info, err := p.stageLocked(b, how, now)
+// appendTxnStagedLocked appends the txn-staged part of a new batch. The result has no ack if the
+// plain part has yet to be appended.
+func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attempt {
+	now, clockEpoch := p.node.Clock.Stamp()
+	st.clockEpoch = clockEpoch
+	stored, info, err := p.stageLocked(b, st, now)
 	if err == nil {
-		err = p.admitTxnStagedLocked(b, &info, how)
+		err = p.admitTxnStagedLocked(b, &info, st)
 	}
 	if err != nil {
-		return p.refuse(err, &info, how)
+		return p.reject(err, &info, st)
 	}
 	base, end, err := p.logOf(progress.Staging).Append(stored, p.LeaderEpoch())
 	if err != nil {
 		return attempt{next: stepHandleWriteError, err: err}
 	}
-	p.mu.window.TxnStaged.Add(stored, info.Waits())
-	p.mu.window.TxnStaged.Name(b.ProducerID(), info.IDs)
-	if how.ids != nil {
-		p.ids.Claim(b.ProducerID(), how.ids.New())
+	p.mu.producerState.TxnStaged.Add(stored, info.Waits())
+	p.mu.producerState.TxnStaged.Name(b.ProducerID(), info.IDs)
+	if st.messageIDs != nil {
+		p.ids.Claim(b.ProducerID(), st.messageIDs.New())
 		p.traffic.duplicates.Add(int64(info.Duplicates))
 	}
 	entry := producers.Entry{
@@ -395,35 +404,35 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, how *produced) attempt 
 	}
 	var reached []progress.Waiting
 	if !entry.Parted {
-		entry.Ack = progress.NewAck(how.result(&entry, p.LogStart()))
-		reached = p.queueLocked(progress.Staging, progress.Waiting{Need: end, Ack: entry.Ack})
+		entry.Ack = progress.NewAck(st.result(&entry, p.LogStart()))
+		reached = p.queueAckLocked(progress.Staging, progress.Waiting{Need: end, Ack: entry.Ack})
 	}
-	p.mu.window.Accept(b, entry, false, now)
+	p.mu.producerState.Accept(b, entry, false, now)
 	p.traffic.appended(len(b), b.Count())
 	reached = append(reached, p.appendedLocked(progress.Staging, len(stored), end)...)
 	return attempt{ack: entry.Ack, next: stepAnnounce, kind: progress.Staging, reached: reached}
 }
 
-// admitTxnStagedLocked refuses what would be too much if the transaction commits. Then it is too
-// late.
+// admitTxnStagedLocked rejects a batch that would exceed a limit when its transaction commits. The
+// check must happen now, because a commit cannot be rejected.
 func (p *Partition) admitTxnStagedLocked(
-	b batch.Batch, info *staging.Info, how *produced,
+	b batch.Batch, info *staging.Info, st *appendState,
 ) error {
-	if n := p.mu.window.TxnStaged.Batches(b.ProducerID()); n >= producers.TxnBatchesMax {
-		return fmt.Errorf("%w: the transaction has %d batches with records for later in partition %s:"+
-			" commit more often", ErrTooManyPending, n, p.Name())
+	if n := p.mu.producerState.TxnStaged.Batches(b.ProducerID()); n >= producers.TxnBatchesMax {
+		return fmt.Errorf("%w: the transaction has %d batches with scheduled records in partition %s: "+
+			"commit more often", ErrTooManyPending, n, p.Name())
 	}
-	if how.ids != nil && p.ids.Claimed()+len(how.ids.New()) > dedup.ClaimedMax {
+	if st.messageIDs != nil && p.ids.Claimed()+len(st.messageIDs.New()) > dedup.ClaimedMax {
 		return fmt.Errorf("%w: open transactions have %d message ids in partition %s: commit more often",
 			ErrTooManyPending, p.ids.Claimed(), p.Name())
 	}
-	_, err := p.admitLocked(info, how)
+	_, err := p.admitLocked(info, st)
 	return err
 }
 
-// txnStagedFrom returns the staging offset from which on open transactions hold records.
+// txnStagedFrom returns the first offset of the staging log that belongs to an open transaction.
 func (p *Partition) txnStagedFrom() batch.Offset {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.window.TxnStaged.From()
+	return p.mu.producerState.TxnStaged.From()
 }

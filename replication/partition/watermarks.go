@@ -8,14 +8,14 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
-// marks reads the marks; each moves forward only, so an old value is a safe one.
-func (p *Partition) marks() progress.Marks {
+// watermarks returns the current watermarks. They only increase, so a stale result is conservative.
+func (p *Partition) watermarks() progress.Marks {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.marksLocked()
+	return p.watermarksLocked()
 }
 
-func (p *Partition) marksLocked() progress.Marks {
+func (p *Partition) watermarksLocked() progress.Marks {
 	return progress.Marks{
 		HighWatermarks: [2]batch.Offset{
 			progress.Visible: batch.Offset(p.hw[progress.Visible].Load()),
@@ -25,7 +25,8 @@ func (p *Partition) marksLocked() progress.Marks {
 	}
 }
 
-// appendedLocked is called after every append to a log, before mu is released.
+// appendedLocked does the accounting that follows every append, before mu is released. In periodic
+// fsync mode it also advances the high watermark, and returns the acks that this completes.
 func (p *Partition) appendedLocked(
 	kind progress.LogKind, bytes int, end batch.Offset,
 ) (reached []progress.Waiting) {
@@ -42,23 +43,25 @@ func (p *Partition) appendedLocked(
 	return nil
 }
 
-// tellAppended is called after an append to a log, without mu.
-func (p *Partition) tellAppended(kind progress.LogKind, reached []progress.Waiting) {
-	p.dirty(kind)
+// notifyAppended requests the commit of an append, and completes the acks in reached. The caller
+// must not hold mu.
+func (p *Partition) notifyAppended(kind progress.LogKind, reached []progress.Waiting) {
+	p.requestCommit(kind)
 	if len(reached) > 0 || p.node.FsyncMode == log.Periodic {
 		p.announce(kind, reached)
 	}
 }
 
-// dirty asks for the commit of a log. A group does that itself, together with its mark.
-func (p *Partition) dirty(kind progress.LogKind) {
+// requestCommit adds a log to the next group commit. A Raft group does that itself, so that the log
+// is synced together with the Raft entry.
+func (p *Partition) requestCommit(kind progress.LogKind) {
 	if !p.isReplica() {
-		p.memberOf(kind).Dirty()
+		p.participantOf(kind).Dirty()
 	}
 }
 
-// queueLocked makes an ack wait for its high watermark.
-func (p *Partition) queueLocked(kind progress.LogKind, w progress.Waiting) []progress.Waiting {
+// queueAckLocked queues an ack until the high watermark of its log reaches it.
+func (p *Partition) queueAckLocked(kind progress.LogKind, w progress.Waiting) []progress.Waiting {
 	if mutant.On(mutant.AckBeforeFsync) {
 		return []progress.Waiting{w}
 	}
@@ -66,22 +69,23 @@ func (p *Partition) queueLocked(kind progress.LogKind, w progress.Waiting) []pro
 	return nil
 }
 
-// flushed is the group commit's call: everything of one log below end is durable.
-func (p *Partition) flushed(kind progress.LogKind, end batch.Offset) {
+// onFlushed is called by the group commit when a log is durable up to end.
+func (p *Partition) onFlushed(kind progress.LogKind, end batch.Offset) {
 	if p.isReplica() {
 		p.group.Flushed()
 		return
 	}
 	p.mu.Lock()
 	reached := p.advanceLocked(kind, end)
-	// In periodic mode the high watermark was there before, and somebody may wait for the disk.
+	// In periodic fsync mode the high watermark does not move here, but a goroutine may be waiting for
+	// the sync.
 	p.wakeWaitersLocked()
 	p.mu.Unlock()
 	p.announce(kind, reached)
 }
 
-// advanceLocked moves a high watermark and collects the acks that it completes. On a single node
-// the high watermark is the flushed end; in a group it is what that has committed.
+// advanceLocked advances a high watermark to end, and returns the acks that can be completed. end
+// is the synced offset on a single node, and the committed offset in a Raft group.
 func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []progress.Waiting {
 	before := batch.Offset(p.hw[kind].Load())
 	if end <= before {
@@ -97,25 +101,28 @@ func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []pro
 		p.watchers.Count(p.mu.sizes.Pop(before, end, min(first, end)))
 		return reached
 	}
-	if len(p.mu.untold) > 0 && p.mu.untold[0].w.Need <= end {
+	if len(p.mu.unpropagated) > 0 && p.mu.unpropagated[0].w.Need <= end {
 		p.node.WantTelling(p)
 	}
 	done := reached[:0]
 	for _, w := range reached {
-		done = p.stagedLocked(w, done)
+		done = p.onStagedCommitLocked(w, done)
 	}
 	return p.mu.acks[progress.Visible].PopReached(p.HighWatermark(), done)
 }
 
-// stagedLocked takes the answer of a batch that the staging log's high watermark has passed, and
-// appends it to done if it waits for nothing more. One with due-now records is given when those are
-// durable in the partition log.
-func (p *Partition) stagedLocked(w progress.Waiting, done []progress.Waiting) []progress.Waiting {
+// onStagedCommitLocked handles the ack of a batch that is now committed in the staging log. If the
+// batch has due-now records or a plain part, the ack moves to another queue until those are
+// committed in the partition log. Otherwise it is appended to done.
+func (p *Partition) onStagedCommitLocked(
+	w progress.Waiting, done []progress.Waiting,
+) []progress.Waiting {
 	switch {
 	case w.DueNow && p.node.FsyncMode != log.Periodic:
 		if w.Need > p.mu.nowDone {
 			p.mu.nowAcks.Push(w)
-		} else { // They were delivered while other partitions were told of the batch.
+		} else {
+			// The records were delivered during the propagation of the batch.
 			p.mu.acks[progress.Visible].Push(progress.Waiting{Need: p.log.End(), Ack: w.Ack})
 		}
 	case w.Next > 0:
@@ -126,12 +133,13 @@ func (p *Partition) stagedLocked(w progress.Waiting, done []progress.Waiting) []
 	return done
 }
 
-// announce tells the world of an advance, outside mu.
+// announce completes acks, and notifies the schedule and the waiting fetches that a watermark has
+// moved. The caller must not hold mu.
 func (p *Partition) announce(kind progress.LogKind, reached []progress.Waiting) {
 	for _, w := range reached {
 		w.Ack.Complete(nil)
 	}
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		p.advanceSchedule(s)
 	}
 	if kind == progress.Visible {
@@ -139,35 +147,36 @@ func (p *Partition) announce(kind progress.LogKind, reached []progress.Waiting) 
 	}
 }
 
-// advanceSchedule tells the schedule how far it may act on both logs.
-func (p *Partition) advanceSchedule(s *stage) {
-	if p.isReplica() { // A follower needs both ends of one mark. Its logs are durable that far.
+// advanceSchedule tells the schedule up to which offsets it may apply the two logs.
+func (p *Partition) advanceSchedule(s *stagingState) {
+	if p.isReplica() {
+		// A follower needs both offsets from the same Raft entry. Its logs are durable up to them.
 		ends := p.highWatermarks()
 		s.schedule.Advance(ends[progress.Staging], ends[progress.Visible])
 		return
 	}
-	staged := p.scheduleMark(progress.Staging, s.log)
-	s.schedule.Advance(staged, p.scheduleMark(progress.Visible, p.log))
+	staged := p.durableEnd(progress.Staging, s.log)
+	s.schedule.Advance(staged, p.durableEnd(progress.Visible, p.log))
 }
 
-// scheduleMark bounds what a schedule may act on: below the high watermark and durable. The two are
-// the same except in periodic mode, where the high watermark runs ahead of the disk.
-func (p *Partition) scheduleMark(kind progress.LogKind, l *log.Log) batch.Offset {
+// durableEnd returns the offset up to which a log is both committed and synced. It equals the high
+// watermark except in periodic fsync mode. The schedule must not act on later batches.
+func (p *Partition) durableEnd(kind progress.LogKind, l *log.Log) batch.Offset {
 	return min(batch.Offset(p.hw[kind].Load()), l.FlushedEnd())
 }
 
-// durableEnds returns up to where both logs are durable and below their high watermarks.
+// durableEnds returns durableEnd for both logs.
 func (p *Partition) durableEnds() (ends dedup.Ends) {
-	ends[progress.Visible] = p.scheduleMark(progress.Visible, p.log)
-	if s := p.stage.Load(); s != nil {
-		ends[progress.Staging] = p.scheduleMark(progress.Staging, s.log)
+	ends[progress.Visible] = p.durableEnd(progress.Visible, p.log)
+	if s := p.staging.Load(); s != nil {
+		ends[progress.Staging] = p.durableEnd(progress.Staging, s.log)
 	}
 	return ends
 }
 
-// nowDone is the schedule's call: every staged record below done that was due when its turn came is
-// in the partition log, which then ended at end.
-func (p *Partition) nowDone(done, end batch.Offset) {
+// onNowDone is called by the schedule when it has delivered all due-now records below the staging
+// offset done. end is the end of the partition log after those deliveries.
+func (p *Partition) onNowDone(done, end batch.Offset) {
 	p.mu.Lock()
 	if done <= p.mu.nowDone {
 		p.mu.Unlock()
@@ -185,7 +194,7 @@ func (p *Partition) nowDone(done, end batch.Offset) {
 	}
 }
 
-// wakeWaitersLocked wakes who waits at the gate.
+// wakeWaitersLocked wakes the goroutines that wait for a watermark to move.
 func (p *Partition) wakeWaitersLocked() {
 	if p.mu.moved != nil {
 		close(p.mu.moved)
@@ -194,11 +203,13 @@ func (p *Partition) wakeWaitersLocked() {
 }
 
 // awaitStaging waits until the staging log is durable up to end.
-func (p *Partition) awaitStaging(s *stage, end batch.Offset, quit <-chan struct{}) (bool, error) {
+func (p *Partition) awaitStaging(
+	s *stagingState, end batch.Offset, quit <-chan struct{},
+) (bool, error) {
 	return p.awaitDurable(progress.Staging, s.log, end, quit)
 }
 
-// awaitDurable waits until one of the logs is durable, and consumers may see it, up to end.
+// awaitDurable waits until a log is both committed and synced up to end.
 func (p *Partition) awaitDurable(
 	kind progress.LogKind, l *log.Log, end batch.Offset, quit <-chan struct{},
 ) (bool, error) {
@@ -207,8 +218,8 @@ func (p *Partition) awaitDurable(
 	})
 }
 
-// await waits for a mark to move until isReached, which is called with mu held. It gives up when it
-// is told to quit, the partition closes, or its leadership ends.
+// await blocks until isReached returns true. It calls isReached with mu held, after each change of
+// a watermark. It returns false if quit is closed, the partition closes or the leadership ends.
 func (p *Partition) await(quit <-chan struct{}, isReached func() bool) (bool, error) {
 	epoch := p.LeaderEpoch()
 	if p.node.Manual {
@@ -218,8 +229,8 @@ func (p *Partition) await(quit <-chan struct{}, isReached func() bool) (bool, er
 	}
 	p.mu.Lock()
 	for {
-		// Asked first: what has the offsets in a later epoch is not what was waited for.
-		isDeposed := p.leadsIn(epoch) != nil
+		// Check the leadership first. In a later epoch the same offsets may hold different batches.
+		isDeposed := p.checkLeader(epoch) != nil
 		if !isDeposed && isReached() {
 			p.mu.Unlock()
 			return true, nil
@@ -242,19 +253,19 @@ func (p *Partition) await(quit <-chan struct{}, isReached func() bool) (bool, er
 	}
 }
 
-// flushLogs makes both logs durable and tells who waits for that.
+// flushLogs syncs both logs, and notifies the waiters as a group commit would.
 func (p *Partition) flushLogs() error {
-	s := p.stage.Load()
+	s := p.staging.Load()
 	if _, err := p.log.Flush(); err != nil {
 		return err
 	}
-	p.flushed(progress.Visible, p.log.FlushedEnd())
+	p.onFlushed(progress.Visible, p.log.FlushedEnd())
 	if s == nil {
 		return nil
 	}
 	if _, err := s.log.Flush(); err != nil {
 		return err
 	}
-	p.flushed(progress.Staging, s.log.FlushedEnd())
+	p.onFlushed(progress.Staging, s.log.FlushedEnd())
 	return nil
 }

@@ -16,21 +16,23 @@ import (
 // declareWaitMax bounds how long a batch waits to learn which recurring jobs it continues.
 const declareWaitMax = 10 * time.Second
 
-// lockNames is lockAndLookUp, and also finds the recurring jobs that the batch declares again. Such
-// batches take turns in a partition, so that each sees the job as the previous one has left it.
-func (p *Partition) lockNames(
-	ctx context.Context, b batch.Batch, how *produced,
+// lockIDs calls lockAndLookUp, and also finds the running recurring jobs that the batch declares
+// again. Batches that declare jobs are serialized within a partition, so that each sees the effect
+// of the previous one.
+func (p *Partition) lockIDs(
+	ctx context.Context, b batch.Batch, st *appendState,
 ) (release func(), err error) {
-	unlock, err := p.lockAndLookUp(ctx, b, how)
-	ids := how.names.DeclaredIDs()
-	if err != nil || len(ids) == 0 || how.txnStaged { // A transaction declares at its commit.
+	unlock, err := p.lockAndLookUp(ctx, b, st)
+	ids := st.scheduleIDs.DeclaredIDs()
+	if err != nil || len(ids) == 0 || st.txnStaged {
+		// The declarations of a transaction take effect at its commit.
 		return unlock, err
 	}
 	limited, cancel := context.WithTimeout(ctx, declareWaitMax)
 	defer cancel()
 	select {
 	case p.declaring <- struct{}{}:
-		if err = p.findRunning(limited, b, &how.names, ids); err == nil {
+		if err = p.findRunning(limited, b, &st.scheduleIDs, ids); err == nil {
 			return func() { <-p.declaring; unlock() }, nil
 		}
 		<-p.declaring
@@ -39,45 +41,47 @@ func (p *Partition) lockNames(
 	}
 	unlock()
 	if ctx.Err() == nil && (limited.Err() != nil || errors.Is(err, timer.ErrIndexBehind)) {
-		err = fmt.Errorf("%w: the recurring jobs of topic %s cannot be looked up now (%v); send the"+
-			" batch again", ErrStorage, p.topic, err.Error())
+		err = fmt.Errorf("%w: cannot look up the recurring jobs of topic %s (%v); retry the batch",
+			ErrStorage, p.topic, err.Error())
 	}
 	return func() {}, err
 }
 
-// findRunning sets n.Running. It leaves that empty if a partition is offline or its leader runs an
-// older version: such a partition may still owe a cancellation, so only a replacement is safe.
+// findRunning sets n.Running to the jobs that the batch continues. It leaves the field empty if a
+// partition is offline or its leader runs an older version. Such a partition may have an
+// unpropagated cancellation, so it is only safe to replace the jobs.
 func (p *Partition) findRunning(
 	ctx context.Context, b batch.Batch, n *names.Batch, ids []string,
 ) error {
 	isHere := map[string]bool{}
-	if s := p.stage.Load(); s != nil {
+	if s := p.staging.Load(); s != nil {
 		err := s.schedule.NamesHere(ids, names.Hashes(ids), func(i int) { isHere[ids[i]] = true })
 		if err != nil {
-			return p.askFailed(err)
+			return p.lookupError(err)
 		}
 	}
 	ids = slices.DeleteFunc(ids, func(id string) bool { return !isHere[id] && n.Elsewhere[id] == nil })
 	if len(ids) == 0 || len(n.Unasked) > 0 {
 		return nil
 	}
-	if responses, err := p.askDeclared(ctx, b, &names.Declared{IDs: ids}); responses == nil {
+	if responses, err := p.lookUpDeclared(ctx, b, &names.Declared{IDs: ids}); responses == nil {
 		return err
 	}
 	q := &names.Declared{IDs: ids}
 	for _, id := range ids {
 		q.Declarations = append(q.Declarations, n.Declarations[id])
 	}
-	responses, err := p.askDeclared(ctx, b, q)
+	responses, err := p.lookUpDeclared(ctx, b, q)
 	n.Continue(ids, responses)
 	return err
 }
 
-// askDeclared asks all replica groups of the topic. It returns nil unless all have understood.
-func (p *Partition) askDeclared(
+// lookUpDeclared sends q to all Raft groups of the topic. It returns nil if one of the leaders does
+// not support the request.
+func (p *Partition) lookUpDeclared(
 	ctx context.Context, b batch.Batch, q *names.Declared,
 ) (responses []*names.Continued, err error) {
-	found, err := p.sendLook(ctx,
+	found, err := p.sendLookup(ctx,
 		&names.Look{Manner: names.Unlocked, Header: b[:batch.HeaderBytes], Declared: q})
 	if err != nil {
 		return nil, err
@@ -99,7 +103,7 @@ func (p *Partition) askDeclared(
 	return append(responses, local), nil
 }
 
-// respondToDeclared responds for the partitions of one replica group.
+// respondToDeclared handles q for the partitions of one Raft group.
 func respondToDeclared(
 	ctx context.Context, parts []*Partition, q *names.Declared,
 ) (*names.Continued, error) {
@@ -110,16 +114,16 @@ func respondToDeclared(
 	hashes := names.Hashes(q.IDs)
 	response := &names.Continued{Jobs: map[int][]staging.Running{}}
 	for _, p := range parts {
-		if p == nil || p.stage.Load() == nil {
+		if p == nil || p.staging.Load() == nil {
 			continue
 		}
-		if err := p.awaitPropagated(ctx, q.IDs); err != nil {
+		if err := p.awaitIDsPropagated(ctx, q.IDs); err != nil {
 			return nil, err
 		}
 		if len(q.Declarations) == 0 {
 			continue
 		}
-		err := p.stage.Load().schedule.EachRunning(ctx, q.IDs, hashes, q.Declarations,
+		err := p.staging.Load().schedule.EachRunning(ctx, q.IDs, hashes, q.Declarations,
 			func(i int, job staging.Running) { response.Jobs[i] = append(response.Jobs[i], job) })
 		switch {
 		case errors.Is(err, timer.ErrIndexBehind):
@@ -127,26 +131,27 @@ func respondToDeclared(
 		case err != nil && !p.Leads():
 			return nil, p.notLeader()
 		case err != nil:
-			return nil, p.askFailed(err)
+			return nil, p.lookupError(err)
 		}
 	}
 	return response, nil
 }
 
-// awaitPropagated waits until the records that name the ids are committed in this partition, and
-// until the other partitions have committed what follows from them.
-func (p *Partition) awaitPropagated(ctx context.Context, ids []string) error {
+// awaitIDsPropagated waits until this partition's records with the given schedule IDs are
+// committed, and until other partitions have committed the resulting cancellations and
+// replacements.
+func (p *Partition) awaitIDsPropagated(ctx context.Context, ids []string) error {
 	p.mu.Lock()
-	end := p.stage.Load().schedule.NamedUpTo(ids)
-	for i := range p.mu.untold {
-		end = max(end, p.mu.untold[i].w.Need)
+	end := p.staging.Load().schedule.NamedUpTo(ids)
+	for i := range p.mu.unpropagated {
+		end = max(end, p.mu.unpropagated[i].w.Need)
 	}
 	p.mu.Unlock()
 	if end == 0 {
 		return nil
 	}
-	if err := p.settleStaging(end, ctx.Done()); err != nil {
+	if err := p.awaitStagingDurable(end, ctx.Done()); err != nil {
 		return err
 	}
-	return p.awaitTold(ctx, end)
+	return p.awaitPropagated(ctx, end)
 }

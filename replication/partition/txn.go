@@ -17,22 +17,21 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// EndTransaction appends the marker. The Ack is done once it is below the high watermark. A marker
-// is written also where the producer has no open transaction, as in Kafka: it still fences, and a
-// coordinator that repeats itself gets its answer.
+// EndTransaction appends a transaction marker. The Ack completes when the marker is below the high
+// watermark. As in Kafka, the marker is written even if the producer has no open transaction here.
+// It still fences older epochs, and a coordinator's retry succeeds.
 //
-// The records that a committed transaction holds for later are staged before. From then on they
-// wait for their times, or cancel and replace others. If they are very many, the error is
-// ErrReleasing.
+// A commit first releases the transaction's scheduled records and cancellations, which take effect
+// from then on. If that takes too long, the error is ErrReleasing.
 //
-// Errors: ErrInvalidProducerEpoch for an epoch below the producer's,
-// ErrTransactionCoordinatorFenced for an older coordinator epoch, ErrStorage, ErrClosed,
+// Other errors are ErrInvalidProducerEpoch for an old producer epoch,
+// ErrTransactionCoordinatorFenced for an old coordinator epoch, ErrStorage, ErrClosed and
 // *OfflineError.
 func (p *Partition) EndTransaction(m producers.TxnMarker) (*progress.Ack, error) {
 	return p.In(p.LeaderEpoch()).EndTransaction(m)
 }
 
-// EndTransaction is the partition's.
+// EndTransaction is like Partition.EndTransaction, but fails after the epoch has ended.
 func (l Leadership) EndTransaction(m producers.TxnMarker) (*progress.Ack, error) {
 	for {
 		if m.Commit {
@@ -47,7 +46,8 @@ func (l Leadership) EndTransaction(m producers.TxnMarker) (*progress.Ack, error)
 	}
 }
 
-// appendMarker appends a marker to the logs in which the transaction is.
+// appendMarker appends a marker to the partition log, and to the staging log if the transaction has
+// batches there.
 func (l Leadership) appendMarker(m producers.TxnMarker) (*progress.Ack, error) {
 	p := l.p
 	now := clock.ToMs(p.node.Clock.Now())
@@ -56,15 +56,15 @@ func (l Leadership) appendMarker(m producers.TxnMarker) (*progress.Ack, error) {
 	if p.config.Load().LogAppendTime {
 		b.SetLogAppendTime(now)
 	}
-	a := &localAppend{noted: func(base, _ batch.Offset) {
-		p.mu.window.AcceptMarker(m, now)
-		if unsaved := p.endLocked(m.ProducerID, base, marker); unsaved >= abortedUnsavedMax {
-			p.askCheckpointLocked()
+	a := &localAppend{onAppended: func(base, _ batch.Offset) {
+		p.mu.producerState.AcceptMarker(m, now)
+		if unsaved := p.endTxnLocked(m.ProducerID, base, marker); unsaved >= abortedUnsavedMax {
+			p.requestCheckpointLocked()
 		}
 	}}
-	a.judge = func() error {
-		err := p.mu.window.JudgeMarker(m)
-		if _, _, more := p.mu.window.TxnStaged.Next(m.ProducerID); err == nil && more && m.Commit {
+	a.before = func() error {
+		err := p.mu.producerState.JudgeMarker(m)
+		if _, _, more := p.mu.producerState.TxnStaged.Next(m.ProducerID); err == nil && more && m.Commit {
 			err = errUnreleased
 		}
 		if err != nil {
@@ -75,12 +75,12 @@ func (l Leadership) appendMarker(m producers.TxnMarker) (*progress.Ack, error) {
 	return l.appendLocal(b, a)
 }
 
-// InTransaction says whether the producer has a transaction open here in this epoch: then the
-// coordinator knows of the partition already.
+// InTransaction reports whether the producer has an open transaction in this partition with the
+// given epoch. If so, the partition need not be verified with the coordinator.
 func (p *Partition) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.window.InTransaction(id, epoch)
+	return p.mu.producerState.InTransaction(id, epoch)
 }
 
 // GuardTransaction returns a guard for AppendOptions, or AppendLocalTxn.
@@ -90,41 +90,45 @@ func (p *Partition) GuardTransaction() producers.TxnGuard {
 	return producers.GuardAt(p.log.End()).In(p.LeaderEpoch())
 }
 
-// judgeBeginLocked refuses a guard of another epoch, too: what it has seen may have been cut.
-func (p *Partition) judgeBeginLocked(b batch.Batch, guard producers.TxnGuard, perTxn bool) error {
+// checkTxnBeginLocked checks whether a batch may begin a transaction. It also rejects a guard from
+// another leader epoch, because the log may have been truncated since.
+func (p *Partition) checkTxnBeginLocked(
+	b batch.Batch, guard producers.TxnGuard, perTxn bool,
+) error {
 	if epoch, ok := guard.Epoch(); ok && p.isReplica() {
-		if err := p.leadsIn(epoch); err != nil {
+		if err := p.checkLeader(epoch); err != nil {
 			return err
 		}
 	}
-	return p.mu.window.JudgeBegin(b, guard, perTxn)
+	return p.mu.producerState.JudgeBegin(b, guard, perTxn)
 }
 
-// Producers returns the producers that the partition remembers, by id.
+// Producers returns the producers that the partition knows, sorted by ID.
 func (p *Partition) Producers() []producers.Info {
 	p.mu.Lock()
-	all := p.mu.window.Describe()
+	all := p.mu.producerState.Describe()
 	p.mu.Unlock()
 	slices.SortFunc(all, func(a, b producers.Info) int { return cmp.Compare(a.ID, b.ID) })
 	return all
 }
 
-// beginLocked takes a transactional batch at an offset of the partition log: the first one of its
-// producer since its last marker begins a transaction. It comes before the high watermark passes.
-func (p *Partition) beginLocked(id batch.ProducerID, base batch.Offset) {
-	if !p.mu.window.Begin(id, base) {
+// beginTxnLocked tracks a transactional batch at offset base of the partition log. A producer's
+// first batch after its last marker begins a transaction. The call must precede the commit of the
+// batch.
+func (p *Partition) beginTxnLocked(id batch.ProducerID, base batch.Offset) {
+	if !p.mu.producerState.Begin(id, base) {
 		return
 	}
 	p.mu.unstable.Begin(base)
 	p.firstUnstable.Store(int64(p.mu.unstable.First()))
 }
 
-// endLocked takes the marker of a producer at an offset of the partition log. It returns how many
-// aborted transactions are only in memory.
-func (p *Partition) endLocked(
+// endTxnLocked tracks a producer's marker at an offset of the partition log. After an abort it
+// returns the number of aborted transactions that are not saved yet.
+func (p *Partition) endTxnLocked(
 	id batch.ProducerID, offset batch.Offset, m batch.Marker,
 ) (unsaved int) {
-	first, wasOpen := p.mu.window.End(id, offset, m.CoordinatorEpoch)
+	first, wasOpen := p.mu.producerState.End(id, offset, m.CoordinatorEpoch)
 	if !wasOpen {
 		return 0
 	}
@@ -137,31 +141,33 @@ func (p *Partition) endLocked(
 	})
 }
 
-// AbortedTxn is an aborted transaction: the records of the producer from an offset on, up to the
-// next marker, are to be left out.
+// AbortedTxn tells a read_committed consumer to skip the producer's records from offset First up to
+// the producer's next marker.
 type AbortedTxn struct {
 	ProducerID batch.ProducerID
 	First      batch.Offset
 }
 
-// abortedUnsavedMax is how many aborted transactions may be in memory before a checkpoint is asked
-// for: 1 MiB.
+// abortedUnsavedMax is the number of unsaved aborted transactions that triggers a checkpoint. They
+// take 1 MiB of memory.
 const abortedUnsavedMax = 1 << 15
 
-// readLog reads whole batches, and for who reads committed records finds the aborted transactions
+// readLog reads complete batches. For a read_committed fetch it also finds the aborted transactions
 // among them.
 func (p *Partition) readLog(dst []byte, r FetchRead, bound batch.Offset) (foundBatches, error) {
 	for {
 		removals, clean := p.aborted.Load().Removals(), p.log.CleanTo()
 		found, err := p.findBatches(dst, r, bound)
-		// Where the log is compacted, nothing is left of what was aborted. Its marker may be gone, too:
-		// who is told of the transaction waits for that, and would leave out the producer's next one.
+		// Do not report transactions in the compacted range. Their records are gone, and their markers
+		// may be too. A consumer would wait for the missing marker, and skip the producer's next
+		// transaction.
 		from := max(r.From, clean)
 		if err != nil || !r.ReadCommitted || from >= p.aborted.Load().End() {
 			return found, err
 		}
 		found.aborted, err = p.abortedIn(from, found)
-		// What was read may have been deleted or compacted since, and with it what there was to say.
+		// Retry after a concurrent deletion or compaction, which may have removed the index entries for
+		// the batches that were read.
 		if err == nil && p.aborted.Load().Removals() == removals && p.log.CleanTo() == clean {
 			return found, nil
 		}
@@ -172,8 +178,8 @@ func (p *Partition) readLog(dst []byte, r FetchRead, bound batch.Offset) (foundB
 	}
 }
 
-// abortedIn returns the aborted transactions that reach into batches that were found, and have
-// their marker at an offset or behind it.
+// abortedIn returns the aborted transactions that overlap the batches in found and have their
+// marker at or after from.
 func (p *Partition) abortedIn(from batch.Offset, found foundBatches) ([]AbortedTxn, error) {
 	to, err := found.end(from)
 	if err != nil {
@@ -193,8 +199,8 @@ func (p *Partition) abortedIn(from batch.Offset, found foundBatches) ([]AbortedT
 	return aborted, nil
 }
 
-// abortedError asks for a checkpoint, which makes a damaged index anew. Until then nobody can say
-// which records were aborted.
+// abortedError returns a transient error for a failed read of the transaction index. If the index
+// is corrupt, it requests a checkpoint, which rebuilds the index.
 func (p *Partition) abortedError(err error) error {
 	if errors.Is(err, txnindex.ErrDamaged) {
 		p.node.WantCheckpoint(p)
@@ -202,33 +208,34 @@ func (p *Partition) abortedError(err error) error {
 	return fmt.Errorf("%w: aborted transactions of partition %s: %w", ErrStorage, p.Name(), err)
 }
 
-// trimAborted removes what there is to say of records that retention or compaction has removed.
+// trimAborted drops the index entries of transactions whose records retention or compaction has
+// removed.
 func (p *Partition) trimAborted() error {
 	err := p.aborted.Load().Trim(p.log.CleanTo())
 	if errors.Is(err, txnindex.ErrDamaged) {
-		p.Logger().Warn("the transaction index is damaged", zap.Error(p.abortedError(err)))
+		p.Logger().Warn("the transaction index is corrupt", zap.Error(p.abortedError(err)))
 		return nil
 	}
 	return err
 }
 
-// rebuildAborted makes the transaction index anew from the partition log.
+// rebuildAborted rebuilds the transaction index from the partition log.
 func (p *Partition) rebuildAborted() error {
-	p.Logger().Warn("the transaction index is damaged; it is read from the log again")
+	p.Logger().Warn("the transaction index is corrupt; rebuilding it from the log")
 	if err := p.aborted.Load().Rebuild(p.scanAborted); err != nil {
 		return fmt.Errorf("rebuild transaction index of partition %s: %w", p.Name(), err)
 	}
 	return nil
 }
 
-// scanAborted finds the aborted transactions that have their marker below an offset. A compaction
-// may run beside it: what that removes meanwhile needs no entry.
+// scanAborted finds the aborted transactions whose marker is below an offset. A concurrent
+// compaction is harmless, because the records that it removes need no entry.
 func (p *Partition) scanAborted(below batch.Offset, add func(txnindex.Txn) error) error {
 	var undecided progress.Unstable
 	open := map[batch.ProducerID]batch.Offset{}
 	return eachTransactional(p.log, p.log.Start(), below, func(b batch.Batch) error {
 		if p.closed.Load() {
-			return p.inService() // closing waits for a checkpoint, and this may take long
+			return p.checkOpen() // Stop early, because Close waits for this scan.
 		}
 		id, offset := b.ProducerID(), b.BaseOffset()
 		first, isOpen := open[id]
@@ -255,8 +262,8 @@ func (p *Partition) scanAborted(below batch.Offset, add func(txnindex.Txn) error
 	})
 }
 
-// abortedBelow returns what a compaction up to an offset must know of aborted transactions: below
-// what was compacted before there are none of their records left.
+// abortedBelow returns the aborted transactions that a compaction up to an offset must remove. The
+// range that is already compacted has no aborted records.
 func (p *Partition) abortedBelow(to batch.Offset) ([]compaction.AbortedTxn, error) {
 	txns, err := p.aborted.Load().Collect(nil, p.log.CleanTo(), to)
 	if err != nil {
@@ -270,9 +277,9 @@ func (p *Partition) abortedBelow(to batch.Offset) ([]compaction.AbortedTxn, erro
 	return aborted, nil
 }
 
-// eachTransactional calls fn for every transactional batch that holds an offset in [from, to). It
-// reads the markers, and of the others only the headers. Those that compaction has emptied are left
-// out: their transactions have ended, and their markers may be gone.
+// eachTransactional calls fn for every transactional batch that overlaps [from, to). It passes
+// markers in full, and only the headers of other batches. It skips batches that compaction has
+// emptied, because their transactions have ended and their markers may be gone.
 func eachTransactional(
 	l *log.Log, from, to batch.Offset, fn func(b batch.Batch) error,
 ) error {
@@ -285,18 +292,18 @@ func eachTransactional(
 			return fn(h)
 		}
 		var err error
-		if buf, err = readWhole(l, buf[:0], h); err != nil {
+		if buf, err = readFullBatch(l, buf[:0], h); err != nil {
 			return err
 		}
-		if len(buf) == 0 { // a compaction has removed it meanwhile
+		if len(buf) == 0 { // A concurrent compaction has removed the marker.
 			return nil
 		}
 		return fn(buf)
 	})
 }
 
-// readWhole appends the batch of a header to dst.
-func readWhole(l *log.Log, dst []byte, h batch.Batch) ([]byte, error) {
+// readFullBatch appends the complete batch with header h to dst.
+func readFullBatch(l *log.Log, dst []byte, h batch.Batch) ([]byte, error) {
 	return l.Read(dst, log.ReadRequest{
 		From: h.BaseOffset(), Bound: h.LastOffset() + 1, MaxBytes: h.Length(), MinOne: true,
 	})

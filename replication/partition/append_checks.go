@@ -1,0 +1,303 @@
+package partition
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/validator"
+	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// appendState collects everything that the steps of Append learn about one produced batch.
+type appendState struct {
+	kind    progress.LogKind
+	epoch   batch.LeaderEpoch // the leader epoch when the batch arrived
+	options *AppendOptions
+	cfg     *metadata.TopicConfig
+	limits  validator.Limits
+	// hasScheduleHeaders is set for any control header except a message ID. That includes
+	// cancellations.
+	hasScheduleHeaders bool
+	txnStaged          bool            // the batch is transactional and has control headers
+	mixed              bool            // the batch has both scheduled and plain records
+	inlineDueNow       bool            // due-now records may stay in the plain part
+	split              splitBatch      // used only if the batch is split
+	messageIDs         *dedup.Question // nil if no record has a message ID
+	scheduleIDs        names.Batch
+	// replaces is the number of pending records that the batch replaces. It is computed from
+	// idsToCount only when the partition is at its limit, and is valid if counted is set.
+	replaces   int64
+	counted    bool
+	idsToCount map[string]struct{}
+	misspelled batch.NameGuess // a header that may be a misspelled control header
+	checkedAt  clock.UnixMs    // the time of the last check of the message IDs
+	clockEpoch uint8           // the clock guard's epoch at the append
+}
+
+// checkHeader runs the checks that do not need to read the records.
+func (p *Partition) checkHeader(b batch.Batch, st *appendState) error {
+	cfg := st.cfg
+	if st.options.AllReplicas && cfg.MinInsyncReplicas > 1 && p.isReplica() {
+		if err := p.checkInSync(cfg); err != nil {
+			return err
+		}
+	}
+	st.limits = validator.LimitsOf(b, cfg)
+	if err := batch.CheckFromClient(b, st.limits.Bytes); err != nil {
+		return err
+	}
+	if b.IsTransactional() && !st.options.Transactional {
+		return fmt.Errorf("%w: set transactional.id", ErrNoTransactionalID)
+	}
+	return nil
+}
+
+// checkInSync returns an error, with Kafka's message, if the ISR is too small.
+func (p *Partition) checkInSync(cfg *metadata.TopicConfig) error {
+	s := p.group.Status()
+	if !s.Leads || min(int(cfg.MinInsyncReplicas), len(s.Voters)) <= len(s.InSync) {
+		return nil
+	}
+	return fmt.Errorf("%w: The size of the current ISR : %d is insufficient to satisfy the "+
+		"min.isr requirement of %d for partition %s", ErrNotEnoughReplicas, len(s.InSync),
+		cfg.MinInsyncReplicas, p.Name())
+}
+
+// readsRecords reports whether the topic's config requires reading each record.
+func (st *appendState) readsRecords() bool {
+	cfg := st.cfg
+	return cfg.ScheduleEnable || cfg.DedupEnable || cfg.CleanupCompact || cfg.LimitsRecords()
+}
+
+// checkRecords validates the records and timestamps against the topic's config, and stores the
+// findings about control headers in st.
+func (p *Partition) checkRecords(b batch.Batch, st *appendState) error {
+	now := clock.ToMs(p.node.Clock.Now())
+	times := [2]clock.UnixMs{b.BaseTimestamp(), b.MaxTimestamp()}
+	if st.readsRecords() {
+		sum, ids, err := p.scanRecords(b, st)
+		if err != nil {
+			return err
+		}
+		if err := p.node.Validator.CheckRecords(b, st.cfg, sum, st.limits, p.Name); err != nil {
+			return err
+		}
+		times = [2]clock.UnixMs{sum.MinTimestamp, sum.MaxTimestamp}
+		if sum.MaxTimestamp != b.MaxTimestamp() {
+			// Retention and searches by time rely on this field, so it is corrected from the records.
+			b.SetMaxTimestamp(sum.MaxTimestamp)
+			b.SealCRC()
+		}
+		st.messageIDs = ids
+		p.route(b, &sum, st)
+	}
+	return validator.CheckTimestamps(p.node.Clock, times, st.cfg, now)
+}
+
+// scanRecords reads every record to summarize the control headers. It makes further passes only to
+// collect schedule IDs and message IDs.
+func (p *Partition) scanRecords(
+	b batch.Batch, st *appendState,
+) (sum batch.ControlSummary, ids *dedup.Question, err error) {
+	var r batch.Reader
+	sum, release, err := p.node.Validator.Walk(&r, b, st.cfg, &st.limits)
+	defer release()
+	defer r.Close()
+	if err != nil {
+		return sum, nil, err
+	}
+	if sum.Cancels > 0 || sum.Named > 0 && (sum.Recurring > 0 || p.siblings.all() != nil) {
+		again := r
+		st.scheduleIDs, err = names.OfRecords(&again, st.cfg, sum.Recurring > 0)
+	}
+	if err == nil && sum.MessageIDs > 0 {
+		ids, err = validator.MessageIDs(&r, sum.MessageIDs)
+	}
+	if err != nil {
+		p.node.rejected.count(err)
+	}
+	return sum, ids, err
+}
+
+// route chooses the log from the batch's control headers. Duplicate message IDs can still redirect
+// the batch to the staging log: see deduplicateLocked.
+func (p *Partition) route(b batch.Batch, sum *batch.ControlSummary, st *appendState) {
+	st.misspelled = sum.Doubtful
+	st.hasScheduleHeaders = sum.Schedules > 0
+	st.txnStaged = b.IsTransactional() && sum.Control > 0
+	st.mixed = st.hasScheduleHeaders && sum.Schedules < sum.Records
+	st.inlineDueNow = st.mixed && !st.txnStaged && p.trustsClock()
+	if st.hasScheduleHeaders || st.txnStaged {
+		st.kind = progress.Staging
+	}
+}
+
+// prepare does the work that needs no lock. It converts a plain batch to its stored form, or
+// creates the staging log for a batch that needs it.
+func (p *Partition) prepare(b batch.Batch, st *appendState) (batch.Batch, error) {
+	if st.kind == progress.Visible {
+		return p.node.Validator.Convert(b, st.cfg, st.messageIDs != nil, &st.limits)
+	}
+	_, err := p.ensureStaging()
+	return b, err
+}
+
+// result builds the produce response for an appended batch, including any warnings.
+func (st *appendState) result(e *producers.Entry, logStart batch.Offset) progress.AppendResult {
+	r := e.Result(logStart)
+	r.Notes = st.warnings()
+	return r
+}
+
+// warningsMax bounds the warnings for one batch.
+const warningsMax = 8
+
+// warnings describes the parts of an accepted batch that may not have the effect that the producer
+// intended.
+func (st *appendState) warnings() (warnings []string) {
+	if guess := st.misspelled; guess.Name != "" {
+		warnings = append(warnings, guess.Sentence())
+	}
+	if offline := st.scheduleIDs.Unasked; len(offline) > 0 {
+		return append(warnings, fmt.Sprintf("partition %d of the topic is offline: its pending records "+
+			"were not replaced or cancelled, and its message IDs were not checked; when it is back, "+
+			"review them with: chronos schedule list", offline[0]))
+	}
+	effect := "had no effect"
+	if st.txnStaged {
+		effect = "has no effect unless such a record arrives before the commit"
+	}
+	for _, id := range st.scheduleIDs.Idle {
+		if len(warnings) == warningsMax {
+			break
+		}
+		warnings = append(warnings,
+			fmt.Sprintf("%s: the topic has no pending record with ID %q, so the cancellation %s",
+				batch.HeaderScheduleCancel, id, effect))
+	}
+	return warnings
+}
+
+// admitLocked rejects a batch that would exceed the topic's limit on pending records. A record that
+// replaces a pending record does not count against the limit. A due-now record counts only while
+// deliveries are paused.
+//
+// It returns the number of records that become pending. It returns errCountReplaced if the decision
+// depends on the number of replacements, because looking up thousands of IDs under mu would block
+// all other appends.
+func (p *Partition) admitLocked(info *staging.Info, st *appendState) (added int64, err error) {
+	s := p.staging.Load().schedule
+	pending, to := s.Waiting()
+	pending += p.mu.unapplied.Followed(to) + p.mu.producerState.TxnStaged.Waiting()
+	more := info.Waits()
+	if !s.IsPaused() {
+		more -= int64(info.DueNow)
+	}
+	added = more
+	limit := st.cfg.ScheduleMaxPending
+	if more <= 0 || more <= limit && pending <= limit-more {
+		return added, nil
+	}
+	if len(info.Names) > 0 && !st.counted {
+		return 0, errCountReplaced
+	}
+	more -= st.replaces
+	if more <= 0 || more <= limit && pending <= limit-more {
+		return added, nil
+	}
+	return 0, fmt.Errorf("%w: %d records are pending in partition %s, and the batch adds %d more; "+
+		"%s is %d: retry later, or raise the limit", ErrTooManyPending, pending, p.Name(), more,
+		metadata.ConfigScheduleMaxPending, limit)
+}
+
+// errCountReplaced tells the caller to run countReplaced without mu, and then to retry.
+var errCountReplaced = errors.New("the number of records that the batch replaces is not known yet")
+
+// reject counts a rejected batch. errCountReplaced is not a rejection: the decision depends on how
+// many pending records the batch replaces, so the attempt is repeated once that is known.
+func (p *Partition) reject(err error, info *staging.Info, st *appendState) attempt {
+	if errors.Is(err, errCountReplaced) {
+		st.idsToCount = info.Names
+		return attempt{next: stepCountReplaced}
+	}
+	p.node.rejected.count(err)
+	return attempt{err: err}
+}
+
+// countReplaced counts the pending records that have one of the batch's schedule IDs.
+func (p *Partition) countReplaced(st *appendState) error {
+	st.replaces, st.counted = 0, true
+	for id := range st.idsToCount {
+		replaced, err := p.staging.Load().schedule.WaitingUnder(id)
+		if err != nil {
+			return p.ScheduleError(err)
+		}
+		st.replaces += int64(len(replaced))
+	}
+	return nil
+}
+
+// rejections counts the rejected batches of scheduled records, by cause.
+type rejections struct{ invalid, limit atomic.Int64 }
+
+// count records one rejection. The error of any new limit must be added here, or it is counted as
+// invalid input.
+func (r *rejections) count(err error) {
+	if errors.Is(err, ErrTooManyPending) {
+		r.limit.Add(1)
+	} else {
+		r.invalid.Add(1)
+	}
+}
+
+// originGatesMax bounds the gates of one connection. At the bound, the gates that are open or
+// belong to closed partitions are evicted. Each remaining gate has a batch in flight, and the
+// connection's own limits bound those.
+const originGatesMax = 1024
+
+// Origin represents one client connection. It holds the gates of a producer that has no producer
+// ID, and so no entry in the producer state. Only the goroutine that calls Append for the
+// connection may use it.
+type Origin struct {
+	gates map[*Partition]*originGate // allocated on first use
+}
+
+// originGate is a gate that is valid for one leader epoch. In a later epoch, the offsets that it
+// waits for may have been truncated.
+type originGate struct {
+	producers.Gate
+	epoch batch.LeaderEpoch
+}
+
+// NewOrigin returns the origin of a new connection.
+func NewOrigin() *Origin { return new(Origin) }
+
+// gate returns the connection's gate for a partition, and creates it if necessary.
+func (o *Origin) gate(p *Partition, epoch batch.LeaderEpoch) *producers.Gate {
+	g := o.gates[p]
+	if g == nil || g.epoch != epoch {
+		if len(o.gates) >= originGatesMax {
+			for other, state := range o.gates {
+				m := other.watermarks()
+				isOpen := state.IsOpen(progress.Visible, m) && state.IsOpen(progress.Staging, m)
+				if other.closed.Load() || other.checkLeader(state.epoch) != nil || isOpen {
+					delete(o.gates, other)
+				}
+			}
+		}
+		g = &originGate{epoch: epoch}
+		if o.gates == nil {
+			o.gates = map[*Partition]*originGate{}
+		}
+		o.gates[p] = g
+	}
+	return &g.Gate
+}

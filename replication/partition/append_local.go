@@ -1,0 +1,195 @@
+package partition
+
+import (
+	"context"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer"
+)
+
+// AppendLocal appends a batch that this node created, such as a coordinator's records. It does not
+// check sequence numbers or interpret control headers.
+func (p *Partition) AppendLocal(b batch.Batch) (*progress.Ack, error) {
+	return p.In(p.LeaderEpoch()).AppendLocal(b)
+}
+
+// Check returns an error unless the partition is open and is the leader in this epoch. Unlike
+// Confirm, it uses local state only.
+func (l Leadership) Check() error { return l.p.checkServing(l.epoch) }
+
+// AppendLocal is like Partition.AppendLocal, but fails after the epoch has ended.
+func (l Leadership) AppendLocal(b batch.Batch) (*progress.Ack, error) {
+	return l.appendLocal(b, &localAppend{})
+}
+
+// AppendLocalTxn appends records that a coordinator writes within a producer's transaction, such as
+// committed offsets. The batch is transactional and has the producer's ID and epoch, but no
+// sequence number. See AppendOptions.Guard for guard.
+//
+// The error is ErrInvalidProducerEpoch, ErrInvalidTxnState, ErrStorage, ErrClosed or *OfflineError.
+func (p *Partition) AppendLocalTxn(b batch.Batch, guard producers.TxnGuard) (*progress.Ack, error) {
+	return p.In(p.LeaderEpoch()).AppendLocalTxn(b, guard)
+}
+
+// AppendLocalTxn is like Partition.AppendLocalTxn, but fails after the epoch has ended.
+func (l Leadership) AppendLocalTxn(b batch.Batch, guard producers.TxnGuard) (*progress.Ack, error) {
+	p := l.p
+	before := func() error {
+		if err := p.mu.producerState.JudgeEpoch(b.ProducerID(), b.ProducerEpoch()); err != nil {
+			return err
+		}
+		return p.checkTxnBeginLocked(b, guard, false)
+	}
+	return l.appendLocal(b, &localAppend{before: before, onAppended: func(base, end batch.Offset) {
+		p.mu.producerState.AcceptLocal(b, end, clock.ToMs(p.node.Clock.Now()))
+		p.beginTxnLocked(b.ProducerID(), base)
+	}})
+}
+
+// localAppend holds the optional hooks of an append that this node initiates. They run with mu
+// held.
+type localAppend struct {
+	before     func() error                 // runs before the append, and may reject it
+	onAppended func(base, end batch.Offset) // runs after the append
+
+	// The before hook sets staged if it has appended to the staging log. reached then has the acks
+	// that this append completed.
+	staged  bool
+	reached []progress.Waiting
+}
+
+// notify requests the commit of the hook's append to the staging log. It is called without mu, even
+// if the append to the partition log has failed.
+func (a *localAppend) notify(p *Partition) {
+	if a.staged {
+		p.notifyAppended(progress.Staging, a.reached)
+	}
+}
+
+// appendLocal appends to the partition log.
+func (l Leadership) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, error) {
+	p := l.p
+	p.mu.Lock()
+	err := p.checkWritableInLocked(l.epoch)
+	if err == nil && a.before != nil {
+		err = a.before()
+	}
+	if err != nil {
+		p.mu.Unlock()
+		return nil, err
+	}
+	base, end, err := p.log.Append(b, p.LeaderEpoch())
+	if err != nil {
+		p.mu.Unlock()
+		a.notify(p)
+		return nil, p.appendError(err)
+	}
+	if a.onAppended != nil {
+		a.onAppended(base, end)
+	}
+	if !b.IsControl() {
+		p.traffic.appended(len(b), b.Count())
+	}
+	ack := progress.NewAck(progress.AppendResult{
+		BaseOffset: base, LogAppendTime: -1, LogStart: p.LogStart(),
+	})
+	kind, w := progress.Visible, progress.Waiting{Need: end, Ack: ack}
+	// A transaction marker also waits for the staging log and for propagation, because the released
+	// records may replace records in other partitions. That includes a retried marker, which releases
+	// nothing itself: the writes of the first attempt may still be uncommitted.
+	staged, unpropagated := p.endsLocked()[progress.Staging], len(p.mu.unpropagated) > 0
+	if b.IsControl() && (unpropagated || int64(staged) > p.hw[progress.Staging].Load()) {
+		kind, w = progress.Staging, progress.Waiting{Need: staged, Next: end, Ack: ack}
+	}
+	reached := p.queueAfterPropagationLocked(kind, w)
+	reached = append(reached, p.appendedLocked(progress.Visible, len(b), end)...)
+	p.mu.Unlock()
+
+	p.notifyAppended(progress.Visible, reached)
+	a.notify(p)
+	return ack, nil
+}
+
+// sink lets the schedule append to the two logs.
+type sink struct{ p *Partition }
+
+// Deliver appends a batch of due records to the partition log, where it is committed like any other
+// batch. It needs no producer state: each record carries its staging position, which prevents a
+// second delivery. allowed runs under mu. Cancellations are appended under mu too, so allowed sees
+// every earlier cancellation.
+func (s sink) Deliver(b batch.Batch, allowed func() bool) (batch.Offset, error) {
+	return s.append(progress.Visible, b, allowed, nil)
+}
+
+// Command appends a command of the schedule to the staging log.
+func (s sink) Command(b batch.Batch) (batch.Offset, error) {
+	return s.append(progress.Staging, b, nil, nil)
+}
+
+// append appends a batch that the server created. allowed runs before the append and onAppended
+// after it, both with mu held. Either may be nil.
+func (s sink) append(
+	kind progress.LogKind, b batch.Batch, allowed func() bool, onAppended func(base, end batch.Offset),
+) (batch.Offset, error) {
+	p := s.p
+	if p.node.Buffers != nil && !p.node.Manual {
+		// Reserving memory here could deadlock: producers blocked at the gate may hold all reservations
+		// while they wait for this delivery. Waiting for write-back is safe, because write-back does not
+		// depend on producers.
+		if err := p.node.Buffers.AwaitDrain(); err != nil {
+			return 0, p.appendError(err)
+		}
+	}
+	if p.isReplica() && !p.node.Manual && kind == progress.Visible {
+		_ = p.group.AwaitRoom(context.Background()) // returns at the latest when the leadership ends
+	}
+	p.mu.Lock()
+	if err := p.checkWritableLocked(); err != nil {
+		p.mu.Unlock()
+		return 0, err
+	}
+	if allowed != nil && !allowed() {
+		p.mu.Unlock()
+		return 0, timer.ErrFenced
+	}
+	base, end, err := p.logOf(kind).Append(b, p.LeaderEpoch())
+	if err != nil {
+		p.mu.Unlock()
+		return 0, p.appendError(err)
+	}
+	if onAppended != nil {
+		onAppended(base, end)
+	}
+	if kind == progress.Visible {
+		p.mu.lastDeliveryMs = max(p.mu.lastDeliveryMs, b.MaxTimestamp())
+	}
+	reached := p.appendedLocked(kind, len(b), end)
+	p.mu.Unlock()
+	p.notifyAppended(kind, reached)
+	return end, nil
+}
+
+// appendBookkeeping appends settlements, record states or preserved message IDs to the staging log.
+func (p *Partition) appendBookkeeping(s *stagingState, b batch.Batch) (batch.Offset, error) {
+	p.mu.Lock()
+	if err := p.checkWritableLocked(); err != nil {
+		p.mu.Unlock()
+		return 0, err
+	}
+	base, end, err := s.log.Append(b, p.LeaderEpoch())
+	if err != nil {
+		p.mu.Unlock()
+		return 0, p.appendError(err)
+	}
+	if b.Kind() == batch.KindMessageIDs {
+		p.mu.idsFrom[progress.Staging] = min(p.mu.idsFrom[progress.Staging], base)
+	}
+	reached := p.appendedLocked(progress.Staging, len(b), end)
+	p.mu.Unlock()
+	p.requestCommit(progress.Staging)
+	p.announce(progress.Staging, reached)
+	return end, nil
+}

@@ -1,0 +1,236 @@
+package partition
+
+import (
+	"context"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/validator"
+	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// A batch that mixes scheduled and plain records is split in two. The staged part has the scheduled
+// records, cancellations and duplicates, and goes to the staging log. The plain part goes to the
+// partition log. Pausing deliveries therefore does not delay plain records. In a transaction, the
+// staged part takes effect at the commit, and the plain part is an ordinary transactional batch.
+//
+// The staged part is committed before the plain part is appended, and it identifies the records
+// that it covers. A crash therefore leaves nothing, the staged part, or both parts. The producer
+// has no response in these cases, and its retry appends the missing part. A retry without a
+// producer ID cannot be recognized, so waiting would gain nothing, and both parts of such a batch
+// share one group commit.
+//
+// A record that is already due keeps its place in the plain part, unless deliveries are held back.
+// If it has options besides its due time, such as a schedule ID, the schedule delivers it, and the
+// plain part waits for that delivery.
+//
+// A message ID takes effect when its own record is appended. The IDs of the plain part are
+// therefore checked again just before that part is appended.
+
+// splitBatch is the state of a batch between the appends of its staged part and its plain part.
+type splitBatch struct {
+	staged batch.Batch     // nil if an earlier request appended the staged part
+	entry  producers.Entry // the producer state entry of the staged part
+	dueNow bool            // the staged part has due-now records
+	before producers.Gate  // the connection's gate before this batch
+
+	plain batch.Batch     // nil until buildPlainPart has run
+	ids   *dedup.Question // the message IDs to check with the plain part, or nil
+}
+
+// isOneCommit reports whether the staged part, which was just appended, shares its group commit
+// with the plain part.
+func (st *appendState) isOneCommit(b batch.Batch) bool {
+	return st.split.entry.Parted && b.ProducerID() < 0 && !st.split.dueNow
+}
+
+// newIDs returns the new message IDs in stored. For a split batch, these are the IDs of the staged
+// part only.
+func (st *appendState) newIDs(stored batch.Batch) (ids []string) {
+	if !stored.IsParted() {
+		return st.messageIDs.New()
+	}
+	err := staging.EachMessageID(stored, func(id []byte, _ clock.UnixMs) error {
+		ids = append(ids, string(id))
+		return nil
+	})
+	invariant.Check(err == nil, "the batch that was just staged cannot be read: %v", err)
+	return ids
+}
+
+// completeSplitLocked appends the plain part of an idempotent producer's batch, once its staged
+// part, which e describes, is committed.
+func (p *Partition) completeSplitLocked(
+	b batch.Batch, st *appendState, e *producers.Entry,
+) attempt {
+	gate := p.mu.producerState.Gate(b.ProducerID())
+	if !gate.IsOpen(progress.Visible, p.watermarksLocked()) {
+		return p.blockedLocked()
+	}
+	return p.appendPlainLocked(b, st, e, gate)
+}
+
+// appendPlainPart appends the plain part of a batch without a producer ID, after the same call of
+// Append has appended its staged part.
+func (p *Partition) appendPlainPart(
+	ctx context.Context, b batch.Batch, st *appendState, gate *producers.Gate,
+) (ack *progress.Ack, err error) {
+	// Request the commit of the staged part on return, even if the plain part fails.
+	defer p.requestCommit(progress.Staging)
+	waitsFor := &st.split.before
+	if st.split.dueNow {
+		waitsFor = gate
+	}
+	for ack == nil && err == nil {
+		var a attempt
+		p.mu.Lock()
+		switch err := p.checkWritableInLocked(st.epoch); {
+		case err != nil:
+			a = attempt{err: err}
+		case !waitsFor.IsOpen(progress.Visible, p.watermarksLocked()):
+			a = p.blockedLocked()
+		default:
+			a = p.appendPlainLocked(b, st, &st.split.entry, gate)
+		}
+		p.mu.Unlock()
+		ack, err = p.finishAttempt(ctx, b, st, &a)
+	}
+	return ack, err
+}
+
+// appendPlainLocked appends the plain part of a split batch. e describes the staged part.
+func (p *Partition) appendPlainLocked(
+	b batch.Batch, st *appendState, e *producers.Entry, gate *producers.Gate,
+) attempt {
+	if st.split.plain == nil {
+		return attempt{next: stepBuildPlainPart, stagedBase: e.Base}
+	}
+	part := appendState{
+		kind: progress.Visible, options: st.options, cfg: st.cfg, messageIDs: st.split.ids,
+		limits: validator.LimitsOfAccepted(st.limits),
+	}
+	stored, staged := st.split.plain, e.End
+	if part.messageIDs != nil {
+		if a, ok := p.deduplicateLocked(b.ProducerID(), &part); !ok {
+			return a
+		}
+		if part.kind == progress.Staging {
+			var err error
+			if stored, err = p.dropDuplicatesLocked(stored, &part); err != nil {
+				return attempt{err: err}
+			}
+			staged = p.logOf(progress.Staging).End() // The originals may be in the staging log.
+		}
+	}
+	now := clock.ToMs(p.node.Clock.Now())
+	if part.kind == progress.Visible && st.cfg.LogAppendTime {
+		stored.SetLogAppendTime(now)
+	}
+	base, end, err := p.logOf(part.kind).Append(stored, p.LeaderEpoch())
+	if err != nil {
+		return attempt{next: stepHandleWriteError, err: err}
+	}
+	if part.messageIDs != nil {
+		p.trackMessageIDsLocked(part.messageIDs.New(), part.kind, base, end, part.checkedAt)
+	}
+	w := progress.Waiting{Need: end}
+	if part.kind == progress.Staging {
+		e.Parted = false
+	} else {
+		e.Unite(stored)
+		if int64(staged) > p.hw[progress.Staging].Load() || len(p.mu.unpropagated) > 0 {
+			w = progress.Waiting{Need: staged, Next: end}
+		}
+	}
+	e.Ack = progress.NewAck(st.result(e, p.LogStart()))
+	w.Ack = e.Ack
+	gate.Note(part.kind, end, false)
+	if b.IsTransactional() {
+		p.beginTxnLocked(b.ProducerID(), base)
+	}
+	queue := part.kind
+	if w.Next > 0 {
+		queue = progress.Staging
+	}
+	reached := p.queueAfterPropagationLocked(queue, w)
+	reached = append(reached, p.appendedLocked(part.kind, len(stored), end)...)
+	return attempt{ack: w.Ack, next: stepAnnounce, kind: part.kind, reached: reached}
+}
+
+// dropDuplicatesLocked removes from the plain part the records whose message IDs have arrived since
+// the first check. If no record remains, it returns a batch that records the duplicates in the
+// staging log, so that recovery can tell that the split batch is complete.
+func (p *Partition) dropDuplicatesLocked(
+	plain batch.Batch, part *appendState,
+) (batch.Batch, error) {
+	dropped, info, err := p.stageLocked(plain, part, clock.ToMs(p.node.Clock.Now()))
+	if err != nil {
+		return nil, err
+	}
+	p.traffic.duplicates.Add(int64(info.Duplicates))
+	if !dropped.IsParted() {
+		return dropped, nil
+	}
+	part.kind = progress.Visible
+	defer p.node.Validator.Inflate(plain, part.limits)()
+	return staging.Plain(plain, dropped, validator.StoredBytesMax)
+}
+
+// buildPlainPart builds the plain part of a batch whose staged part is at offset base of the
+// staging log.
+func (p *Partition) buildPlainPart(
+	ctx context.Context, b batch.Batch, st *appendState, base batch.Offset,
+) (err error) {
+	staged := st.split.staged
+	if staged == nil {
+		if staged, err = readStaged(p.logOf(progress.Staging), base); err != nil {
+			return p.readError(err)
+		}
+	}
+	plain, err := p.plainOf(b, staged, st.limits)
+	if err != nil {
+		return err
+	}
+	// The batch was accepted with its staged part, so the size limits must not reject it now.
+	part := appendState{
+		kind: progress.Visible, cfg: st.cfg, limits: validator.LimitsOfAccepted(st.limits),
+	}
+	if st.messageIDs != nil && !b.IsTransactional() {
+		if _, part.messageIDs, err = p.scanRecords(plain, &part); err != nil {
+			return err
+		}
+	}
+	if part.messageIDs != nil {
+		// Append still holds the ID locks of the whole batch.
+		if err := p.lookUpInSiblings(ctx, b.ProducerID(), &part, p.siblings.all()); err != nil {
+			return err
+		}
+		found, err := p.lookUpRemote(ctx, b, &part, names.Unlocked)
+		if err != nil {
+			return err
+		}
+		part.mergeLookupResults(found)
+		if err := p.lookUpMessageIDs(ctx, part.messageIDs); err != nil {
+			return err
+		}
+	}
+	st.split.ids = part.messageIDs
+	hasIDs := part.messageIDs != nil || b.IsTransactional() && st.messageIDs != nil
+	st.split.plain, err = p.node.Validator.Convert(plain, st.cfg, hasIDs, &part.limits)
+	return err
+}
+
+// plainOf returns the records of b that are not in its staged part.
+func (p *Partition) plainOf(b, staged batch.Batch, limits validator.Limits) (batch.Batch, error) {
+	defer p.node.Validator.Inflate(b, limits)()
+	plain, err := staging.Plain(b, staged, validator.InflatedBytesMax)
+	if err != nil {
+		return nil, p.readError(err)
+	}
+	return plain, nil
+}

@@ -1,0 +1,348 @@
+package partition
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/invariant"
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// A record can replace or cancel a pending record in another partition of its topic. That effect is
+// propagated in three steps:
+//
+//  1. The new record is committed to this staging log, with references to the affected partitions.
+//  2. A command that removes the old record is committed in each of those partitions.
+//  3. The producer gets its response.
+//
+// After a crash between steps 1 and 2, recovery performs step 2 before any record is delivered. In
+// the opposite order, a crash could lose both the old record and the new one.
+
+// unpropagated is a staged batch whose cancellations and replacements have not reached the other
+// partitions yet. An entry without propagations only keeps an ack behind the earlier entries.
+type unpropagated struct {
+	base         batch.Offset
+	propagations []staging.Tell
+	w            progress.Waiting // the batch's ack; after a restart, no producer waits for it
+}
+
+// resumeOffsetLocked returns the staging offset from which a restart or the next leader must resume
+// the propagation. A closed partition stops propagating, but still reports its first unpropagated
+// batch.
+func (p *Partition) resumeOffsetLocked() batch.Offset {
+	if p.mu.firstAbandoned != nil {
+		return p.mu.firstAbandoned.base
+	}
+	return p.firstUnpropagatedLocked()
+}
+
+// firstUnpropagatedLocked returns the offset of the first batch in the queue, or staging.NoneOpen
+// if the queue is empty.
+func (p *Partition) firstUnpropagatedLocked() batch.Offset {
+	if len(p.mu.unpropagated) == 0 {
+		return staging.NoneOpen
+	}
+	return p.mu.unpropagated[0].base
+}
+
+// queuePropagationLocked queues a staged batch for propagation, and holds its ack until that is
+// done.
+func (p *Partition) queuePropagationLocked(
+	stored batch.Batch, base batch.Offset, w progress.Waiting,
+) {
+	propagations, err := staging.TellsOf(slices.Clone(stored))
+	invariant.Check(err == nil, "cannot decode the batch that was just staged: %v", err)
+	if w.Ack == nil {
+		// The batch is acknowledged with its plain part, or with its transaction's marker.
+		w = progress.Waiting{Need: w.Need, Ack: progress.NewAck(progress.AppendResult{})}
+	}
+	p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{
+		base: base, propagations: propagations, w: w,
+	})
+}
+
+// Propagate sends this partition's queued cancellations and replacements to the other partitions,
+// and then completes the acks that waited for them. It waits while a partition is being reopened,
+// and returns early if quit is closed.
+func (p *Partition) Tell(quit <-chan struct{}) error {
+	p.propagating.Lock()
+	defer p.propagating.Unlock()
+	return p.propagateReady(quit)
+}
+
+// PropagateAtStart is like Propagate, for partitions that were just opened. It flushes the
+// siblings' logs itself, and must not run concurrently with Propagate.
+func (p *Partition) TellAtStart() error {
+	p.mu.Lock()
+	unpropagated := len(p.mu.unpropagated) > 0
+	p.mu.Unlock()
+	if !unpropagated {
+		return nil
+	}
+	return p.propagateReady(nil)
+}
+
+// TryBlockPropagation keeps Propagate from running until release is called. ok is false if
+// Propagate is running.
+func (p *Partition) TryHoldTelling() (release func(), ok bool) {
+	if !p.propagating.TryLock() {
+		return nil, false
+	}
+	return p.propagating.Unlock, true
+}
+
+// propagateReady propagates all committed batches in the queue, and completes their acks. Only one
+// goroutine may call it at a time. quit is nil at startup, when the group commit is not running
+// yet.
+func (p *Partition) propagateReady(quit <-chan struct{}) error {
+	for {
+		if p.staging.Load() != nil && p.node.FsyncMode == log.Periodic {
+			// The high watermark is ahead of the disk, and the next fsync may be a long time away.
+			if err := p.flushLogs(); err != nil {
+				return err
+			}
+		}
+		ready := p.readyToPropagate()
+		if len(ready) == 0 {
+			return nil
+		}
+		var propagations []staging.Tell
+		for i := range ready {
+			propagations = append(propagations, ready[i].propagations...)
+		}
+		if err := p.propagate(propagations, quit); err != nil {
+			return err
+		}
+		for _, w := range p.finishPropagation(ready, quit == nil) {
+			w.Ack.Complete(nil)
+		}
+	}
+}
+
+// queueAfterPropagationLocked queues an ack until the high watermark reaches it. An ack for the
+// staging log also waits until all earlier batches are propagated.
+func (p *Partition) queueAfterPropagationLocked(
+	kind progress.LogKind, w progress.Waiting,
+) []progress.Waiting {
+	if kind == progress.Staging && len(p.mu.unpropagated) > 0 {
+		p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{base: w.Need, w: w})
+		return nil
+	}
+	return p.queueAckLocked(kind, w)
+}
+
+// awaitPropagated waits until all staged batches below end are propagated.
+func (p *Partition) awaitPropagated(ctx context.Context, end batch.Offset) error {
+	if end == 0 {
+		return nil
+	}
+	p.mu.Lock()
+	if p.firstUnpropagatedLocked() >= end {
+		p.mu.Unlock()
+		return nil
+	}
+	ack := progress.NewAck(progress.AppendResult{})
+	p.queueAfterPropagationLocked(progress.Staging, progress.Waiting{Need: end, Ack: ack})
+	p.mu.Unlock()
+	if p.node.Manual { // Manual mode has no background propagator.
+		if !p.propagating.TryLock() {
+			return p.uncommittedError()
+		}
+		defer p.propagating.Unlock()
+		return p.propagateReady(ctx.Done())
+	}
+	select {
+	case <-ack.Done():
+		_, err := ack.Result()
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// readyToPropagate returns the queued batches that are committed and synced. The sync is required
+// in periodic fsync mode too: a power failure that loses the new record must keep the old one.
+func (p *Partition) readyToPropagate() []unpropagated {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.mu.unpropagated) == 0 {
+		return nil
+	}
+	durable, n := p.durableEnd(progress.Staging, p.logOf(progress.Staging)), 0
+	for n < len(p.mu.unpropagated) && p.mu.unpropagated[n].w.Need <= durable {
+		n++
+	}
+	return slices.Clone(p.mu.unpropagated[:n])
+}
+
+// finishPropagation removes propagated batches from the queue, and returns the acks that can now be
+// completed.
+func (p *Partition) finishPropagation(
+	ready []unpropagated, isStart bool,
+) (done []progress.Waiting) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.mu.unpropagated) < len(ready) {
+		return nil // The partition has failed concurrently, which failed all acks.
+	}
+	p.mu.unpropagated = slices.Delete(p.mu.unpropagated, 0, len(ready))
+	p.publishBoundsLocked()
+	if isStart {
+		// Force a new producer snapshot, because the current one still marks these batches as
+		// unpropagated.
+		p.mu.checkpointedEnds = [2]batch.Offset{}
+	}
+	for i := range ready {
+		done = p.onStagedCommitLocked(ready[i].w, done)
+	}
+	return p.mu.acks[progress.Visible].PopReached(p.HighWatermark(), done)
+}
+
+// propagate appends commands to the staging logs of other partitions, and waits until they are
+// committed.
+func (p *Partition) propagate(propagations []staging.Tell, quit <-chan struct{}) error {
+	ends, missing := p.appendToSiblings(propagations)
+	missing = cmp.Or(missing, p.propagateRemote(propagations))
+	others := p.siblings.all()
+	for i, end := range ends {
+		err := others[i].awaitStagingDurable(end, quit)
+		switch {
+		case err != nil && others[i].closed.Load():
+			// The sibling was deleted or went offline, which must not fail this partition.
+			p.warnUnreachable(i, err)
+		case err != nil:
+			return err
+		}
+	}
+	return missing
+}
+
+// appendToSiblings appends the commands for local partitions, and returns the end offset of the
+// commands in each. It may return offsets together with an error. The caller then retries all
+// commands, which is safe because they are idempotent.
+func (p *Partition) appendToSiblings(
+	propagations []staging.Tell,
+) (ends map[int32]batch.Offset, missing error) {
+	byPartition := map[int32][]staging.Command{}
+	for _, t := range propagations {
+		if !p.siblings.isRemote(t.Partition) {
+			byPartition[t.Partition] = append(byPartition[t.Partition], t.Command)
+		}
+	}
+	others := p.siblings.all()
+	ends = map[int32]batch.Offset{}
+	for i, commands := range byPartition {
+		if int(i) < len(others) && others[i] == nil {
+			if err := p.siblings.checkAllOpen(); err != nil {
+				// Continue with the other partitions, because one of them may be about to deliver.
+				missing = err
+				continue
+			}
+		}
+		if int(i) >= len(others) || others[i] == nil || others[i].staging.Load() == nil {
+			p.warnUnreachable(i, errNotOpened)
+			continue
+		}
+		end, err := others[i].appendPropagated(commands)
+		if IsTransient(err) || errors.Is(err, ErrNotLeader) {
+			return nil, err
+		}
+		if err != nil {
+			p.warnUnreachable(i, err)
+			continue
+		}
+		ends[i] = end
+	}
+	return ends, missing
+}
+
+// awaitStagingDurable returns when the staging log is committed and synced up to end.
+func (p *Partition) awaitStagingDurable(end batch.Offset, quit <-chan struct{}) error {
+	if quit == nil && !p.isReplica() || p.node.FsyncMode == log.Periodic {
+		// In periodic fsync mode, waiting would cost one sync interval for each propagating partition.
+		return p.flushLogs()
+	}
+	durable, err := p.awaitStaging(p.staging.Load(), end, quit)
+	if err == nil && !durable && p.isReplica() {
+		return p.uncommittedError()
+	}
+	if err == nil && !durable {
+		err = fmt.Errorf("%w: %s", ErrClosed, p.Name()) // The next start repeats the propagation.
+	}
+	return err
+}
+
+var errNotOpened = errors.New("the partition could not be opened")
+
+// warnUnreachable logs that a cancellation or replacement could not be propagated to a partition.
+func (p *Partition) warnUnreachable(other int32, err error) {
+	p.Logger().Warn("cannot propagate a cancellation or replacement to an offline partition; its "+
+		"pending record with this ID may still be delivered", zap.Int32("other", other), zap.Error(err))
+}
+
+// propagatedBatchMax bounds the number of commands in one batch.
+const propagatedBatchMax = 16_384
+
+// appendPropagated appends commands from another partition. It fences their IDs, so the affected
+// records cannot be delivered even before the schedule has applied the commands.
+func (p *Partition) appendPropagated(commands []staging.Command) (end batch.Offset, err error) {
+	s := p.staging.Load()
+	for part := range slices.Chunk(s.schedule.ForQuotedIDs(commands), propagatedBatchMax) {
+		ids := make([]uint64, len(part))
+		for i := range part {
+			ids[i] = staging.HashID(part[i].ID)
+		}
+		b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), part)
+		_, err = sink{p}.append(progress.Staging, b, nil, func(_, at batch.Offset) {
+			end = at
+			s.schedule.Fence(at, ids)
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	return end, nil
+}
+
+// recoverUnpropagated scans the staging log, starting at from, for batches that may not have been
+// propagated before a crash or a leader change.
+func (p *Partition) recoverUnpropagated(l *log.Log, from batch.Offset) error {
+	if l == nil || from >= l.End() || mutant.On(mutant.NamesUntold) {
+		return nil
+	}
+	var buf []byte
+	err := l.Headers(max(from, l.Start()), l.End(), func(b batch.Batch, _ int) error {
+		if !b.EndsElsewhere() || b.Count() == 0 {
+			return nil
+		}
+		var err error
+		if buf, err = readFullBatch(l, nil, b); err != nil {
+			return err
+		}
+		propagations, err := staging.TellsOf(buf)
+		if err != nil || len(propagations) == 0 {
+			return err
+		}
+		w := progress.Waiting{Need: b.LastOffset() + 1, Ack: progress.NewAck(progress.AppendResult{})}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{
+			base: b.BaseOffset(), propagations: propagations, w: w,
+		})
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("find unpropagated IDs in the staging log of partition %s: %w", p.Name(), err)
+	}
+	return nil
+}

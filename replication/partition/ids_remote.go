@@ -1,0 +1,284 @@
+package partition
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// RemotePartitions calls the leaders of those partitions of a topic that belong to other Raft
+// groups. Each call returns within seconds and is safe to retry.
+type Abroad interface {
+	// Has reports whether a partition belongs to another Raft group, or is not yet known to this node.
+	Has(index int32) bool
+	// Lookup calls Siblings.HandleLookup in each of the other Raft groups.
+	Look(ctx context.Context, l *names.Look) ([]*names.Found, error)
+	// ApplyRemote calls Partition.ApplyRemote on each partition that is a key of commands.
+	Obey(ctx context.Context, commands map[int32][]staging.Command) error
+	// Release calls Partition.ReleaseBefore on the partition that at refers to.
+	Release(producer batch.ProducerID, at staging.Elsewhere) error
+}
+
+// NewGroupSiblings returns the Siblings for a topic's partitions in one Raft group. Batches always
+// lock their IDs, even in a single-partition topic, because another Raft group may learn of added
+// partitions first.
+func NewGroupSiblings() *Siblings {
+	n := NewSiblings()
+	_ = n.fastPath.End(context.Background()) // cannot block: no batch is in flight yet
+	return n
+}
+
+// SetRemote provides access to the other Raft groups. It must be called before Set.
+func (n *Siblings) SetAbroad(a Abroad) { n.remote.Store(&a) }
+
+func (n *Siblings) isRemote(index int32) bool {
+	a := n.remote.Load()
+	return a != nil && (*a).Has(index)
+}
+
+// lockAndLookUpRemote locks the IDs of a batch in this Raft group, and looks them up in the other
+// Raft groups. After a lock conflict it unlocks, waits for the other batch and retries. No ID
+// remains locked after an error.
+func (p *Partition) lockAndLookUpRemote(
+	ctx context.Context, b batch.Batch, st *appendState, all []names.Name,
+) ([]*names.Found, error) {
+	for {
+		if !p.siblings.locks.Lock(ctx, p.index, all, p.ended) {
+			return nil, p.interruptedError(ctx)
+		}
+		found, err := p.lookUpRemote(ctx, b, st, names.Locked)
+		if err == nil {
+			return found, nil
+		}
+		p.siblings.locks.Unlock(all)
+		if errors.Is(err, names.ErrBusy) {
+			_, err = p.lookUpRemote(ctx, b, st, names.Waiting)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// lookUpRemote looks up the IDs of a batch in the topic's other Raft groups, if there are any.
+func (p *Partition) lookUpRemote(
+	ctx context.Context, b batch.Batch, st *appendState, mode names.Manner,
+) ([]*names.Found, error) {
+	l := &names.Look{
+		Manner: mode, Header: b[:batch.HeaderBytes], IsTxnStaged: st.txnStaged,
+		Taken: st.scheduleIDs.Taken, Cancelled: st.scheduleIDs.Cancelled,
+	}
+	if st.messageIDs != nil {
+		l.MessageIDs = st.messageIDs.IDs()
+	}
+	return p.sendLookup(ctx, l)
+}
+
+func (p *Partition) sendLookup(ctx context.Context, l *names.Look) ([]*names.Found, error) {
+	a := p.siblings.remote.Load()
+	if a == nil {
+		return nil, nil
+	}
+	found, err := (*a).Look(ctx, l)
+	if err == nil || errors.Is(err, names.ErrBusy) || errors.Is(err, ErrMessageIDClaimed) {
+		return found, err
+	}
+	// The remote error is not wrapped. A client would apply an error such as "not leader" to this
+	// partition.
+	return nil, fmt.Errorf("%w: cannot look up the batch's IDs in the other partitions of topic %s "+
+		"(%v); retry the batch", ErrNotEnoughReplicas, p.topic, err.Error())
+}
+
+// mergeLookupResults adds the results from other Raft groups to the results of the local lookup.
+func (st *appendState) mergeLookupResults(all []*names.Found) {
+	if len(all) == 0 {
+		return
+	}
+	n, ids := &st.scheduleIDs, st.scheduleIDs.All()
+	for _, f := range all {
+		n.Elsewhere = mergeRefs(n.Elsewhere, ids, f.Elsewhere)
+		n.InTxn = mergeRefs(n.InTxn, ids, f.InTxn)
+		n.Unasked = append(n.Unasked, f.Unasked...)
+		for _, i := range f.Duplicates {
+			if st.messageIDs != nil && uint(i) < uint(len(st.messageIDs.IDs())) {
+				st.messageIDs.NoteAbroad(i)
+			}
+		}
+	}
+}
+
+func mergeRefs(
+	byID map[string][]staging.Elsewhere, ids []string, more map[int][]staging.Elsewhere,
+) map[string][]staging.Elsewhere {
+	if byID == nil && len(more) > 0 {
+		byID = map[string][]staging.Elsewhere{}
+	}
+	for i, refs := range more {
+		if uint(i) < uint(len(ids)) {
+			byID[ids[i]] = slices.SortedFunc(slices.Values(slices.Concat(byID[ids[i]], refs)),
+				func(a, b staging.Elsewhere) int { return cmp.Compare(a.Partition, b.Partition) })
+		}
+	}
+	return byID
+}
+
+// HandleLookup serves an ID lookup from another Raft group. If a local batch has locked one of the
+// IDs, it waits when mayWait is set, and otherwise returns recordid.ErrBusy.
+func (n *Siblings) Answer(ctx context.Context, l *names.Look, mayWait bool) (*names.Found, error) {
+	parts := n.all()
+	i := slices.IndexFunc(parts, func(p *Partition) bool { return p != nil })
+	if i < 0 || len(l.Header) != batch.HeaderBytes {
+		return nil, fmt.Errorf("%w: no partition of the topic is open on this broker",
+			ErrUnknownPartition)
+	}
+	// A deposed leader would miss the IDs that its successor has accepted, so a quorum must confirm
+	// the leadership before the result is returned.
+	first := parts[i].In(parts[i].LeaderEpoch())
+	for _, p := range parts {
+		if p != nil && p.checkServing(first.epoch) != nil {
+			return nil, p.notLeader()
+		}
+	}
+	readIndex := first.p.group.Confirm()
+	if l.Declared != nil {
+		continued, err := respondToDeclared(ctx, parts, l.Declared)
+		if err != nil {
+			return nil, err
+		}
+		return &names.Found{Continued: continued}, first.await(ctx, readIndex)
+	}
+	st := &appendState{cfg: first.p.config.Load(), txnStaged: l.IsTxnStaged}
+	st.scheduleIDs.Taken, st.scheduleIDs.Cancelled = l.Taken, l.Cancelled
+	if len(l.MessageIDs) > 0 {
+		st.messageIDs = dedup.NewQuestion(l.MessageIDs)
+	}
+	waits := mayWait || l.Manner == names.Waiting
+	switch {
+	case l.Manner == names.Unlocked, mutant.On(mutant.LookIgnoresLocks):
+	case n.locks.Pass(ctx, st.allIDs(), waits):
+	case waits:
+		return nil, ctx.Err()
+	default:
+		return nil, names.ErrBusy
+	}
+	if l.Manner == names.Waiting {
+		return &names.Found{}, nil
+	}
+	// Load the partitions again, because some may have been added during the wait for the locks.
+	if err := n.lookUp(ctx, batch.Batch(l.Header).ProducerID(), st, n.all(), nil); err != nil {
+		return nil, err
+	}
+	if l.IsTxnStaged {
+		findInTxn(l.Header, &st.scheduleIDs, n.all(), nil)
+	}
+	return st.lookupResult(), first.await(ctx, readIndex)
+}
+
+// lookupResult converts the findings of a lookup into its response. An ID that occurs twice in the
+// batch is reported once.
+func (st *appendState) lookupResult() *names.Found {
+	n := &st.scheduleIDs
+	f := &names.Found{
+		Elsewhere: map[int][]staging.Elsewhere{}, InTxn: map[int][]staging.Elsewhere{},
+		Unasked: n.Unasked,
+	}
+	for i, id := range n.All() {
+		if refs, ok := n.Elsewhere[id]; ok {
+			f.Elsewhere[i] = refs
+		}
+		if refs, ok := n.InTxn[id]; ok {
+			f.InTxn[i] = refs
+		}
+		delete(n.Elsewhere, id)
+		delete(n.InTxn, id)
+	}
+	if st.messageIDs != nil {
+		f.Duplicates = st.messageIDs.Abroad()
+	}
+	return f
+}
+
+// propagateRemote sends commands to the partitions in other Raft groups, and waits until they are
+// committed there.
+func (p *Partition) propagateRemote(propagations []staging.Tell) error {
+	byPartition := map[int32][]staging.Command{}
+	for _, t := range propagations {
+		if p.siblings.isRemote(t.Partition) {
+			byPartition[t.Partition] = append(byPartition[t.Partition], t.Command)
+		}
+	}
+	if len(byPartition) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	if !p.node.Manual {
+		// Cancel the RPC when the leadership ends, because Follow cannot proceed during a propagation.
+		// The goroutine also ends when this function returns.
+		go func() {
+			_, _ = p.await(ctx.Done(), func() bool { return false })
+			cancel()
+		}()
+	}
+	epoch := p.LeaderEpoch()
+	err := (*p.siblings.remote.Load()).Obey(ctx, byPartition)
+	return cmp.Or(p.checkLeader(epoch), p.remoteError(err))
+}
+
+func (p *Partition) releaseRemote(producer batch.ProducerID, at staging.Elsewhere) error {
+	return p.remoteError((*p.siblings.remote.Load()).Release(producer, at))
+}
+
+// remoteError turns any error from another Raft group into a transient error.
+func (p *Partition) remoteError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: another partition of topic %s is unavailable: %v", ErrStorage, p.topic,
+		err.Error())
+}
+
+// ApplyRemote appends the cancellations and replacements that a partition in another Raft group
+// propagates, and waits until they are committed.
+func (p *Partition) Obey(ctx context.Context, commands []staging.Command) error {
+	epoch := p.LeaderEpoch()
+	for i := range commands {
+		if c := &commands[i]; c.Verb < staging.VerbReplacedElsewhere ||
+			c.Verb > staging.VerbCancelledElsewhere ||
+			len(c.ID) > staging.CommandIDMax {
+			return fmt.Errorf("%w: command %d is not a valid propagated cancellation or replacement",
+				batch.ErrInvalid, i)
+		}
+	}
+	if p.staging.Load() == nil {
+		// There is nothing to cancel. Either the record that the sender saw was truncated, or this node
+		// is a deposed leader.
+		return p.In(epoch).Confirm(ctx)
+	}
+	end, err := p.appendPropagated(commands)
+	if err == nil {
+		err = p.awaitStagingDurable(end, ctx.Done())
+	}
+	return cmp.Or(err, p.checkLeader(epoch))
+}
+
+// ReleaseBefore releases the batches that a committing transaction has staged here before a
+// position, and waits until they are committed. A partition in another Raft group calls it before
+// it releases a later batch with the same schedule ID.
+func (p *Partition) ReleaseBefore(
+	ctx context.Context, producer batch.ProducerID, at staging.Elsewhere,
+) error {
+	l := p.In(p.LeaderEpoch())
+	if err := p.releaseBefore(producer, at.Before, p.node.Clock.Elapsed(), ctx.Done()); err != nil {
+		return err
+	}
+	return l.Confirm(ctx)
+}

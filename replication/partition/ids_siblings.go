@@ -1,0 +1,302 @@
+package partition
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/mutant"
+	"github.com/chronosdb/chronosdb/replication/names"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// lockAndLookUp locks the schedule IDs and message IDs of a batch, and looks them up in the topic's
+// other partitions. Those partitions cannot accept the IDs until release is called. The call may
+// block and read the disk, so the caller must not hold a lock or memory that another batch could
+// wait for.
+func (p *Partition) lockAndLookUp(
+	ctx context.Context, b batch.Batch, st *appendState,
+) (release func(), err error) {
+	release = func() {}
+	all := st.allIDs()
+	if len(all) == 0 {
+		return release, nil
+	}
+	var remote []*names.Found
+	if p.siblings.all() != nil {
+		if remote, err = p.lockAndLookUpRemote(ctx, b, st, all); err != nil {
+			return release, err
+		}
+		release = func() { p.siblings.locks.Unlock(all) }
+		// Load the partitions again, because some may have been added during the wait for the locks.
+		err = p.lookUpInSiblings(ctx, b.ProducerID(), st, p.siblings.all())
+	}
+	if st.txnStaged {
+		p.findIDsInTxn(b, &st.scheduleIDs)
+	}
+	st.mergeLookupResults(remote)
+	if err == nil {
+		err = p.findUnmatched(&st.scheduleIDs)
+	}
+	if err != nil {
+		release()
+		return func() {}, err
+	}
+	return release, nil
+}
+
+// allIDs returns the schedule IDs and message IDs of a batch.
+func (st *appendState) allIDs() []names.Name {
+	scheduled := st.scheduleIDs.All()
+	n := len(scheduled)
+	if st.messageIDs != nil {
+		n += len(st.messageIDs.IDs())
+	}
+	if n == 0 {
+		return nil
+	}
+	all := make([]names.Name, 0, n)
+	for _, id := range scheduled {
+		all = append(all, names.Name{Kind: names.ScheduleID, ID: id})
+	}
+	if st.messageIDs != nil {
+		for _, id := range st.messageIDs.IDs() {
+			all = append(all, names.Name{Kind: names.MessageID, ID: id})
+		}
+	}
+	return all
+}
+
+// lookUpInSiblings looks up the IDs of a batch in the topic's other local partitions.
+func (p *Partition) lookUpInSiblings(
+	ctx context.Context, producer batch.ProducerID, st *appendState, others []*Partition,
+) error {
+	return p.siblings.lookUp(ctx, producer, st, others, p)
+}
+
+// lookUp looks up the IDs of a batch in all of others except p. p is nil if the request comes from
+// another Raft group.
+func (n *Siblings) lookUp(
+	ctx context.Context, producer batch.ProducerID, st *appendState, others []*Partition, p *Partition,
+) error {
+	if err := n.checkAllOpen(); err != nil {
+		return err
+	}
+	scheduled := st.scheduleIDs.All()
+	if st.txnStaged {
+		// Nothing is replaced or cancelled before the commit. The lookup only serves the warning about a
+		// cancellation without a target.
+		scheduled = st.scheduleIDs.Cancelled
+	}
+	hashes := names.Hashes(scheduled)
+	for i, q := range others {
+		if q != nil && q == p || q == nil && n.isRemote(int32(i)) {
+			continue
+		}
+		if q == nil || q.closed.Load() {
+			// Skip an offline partition. Rejecting IDs until an operator has repaired it would make the
+			// whole topic unavailable.
+			st.scheduleIDs.Unasked = append(st.scheduleIDs.Unasked, int32(i))
+			continue
+		}
+		if len(scheduled) > 0 {
+			if err := q.findScheduleIDs(scheduled, hashes, &st.scheduleIDs); err != nil {
+				return err
+			}
+		}
+		if st.messageIDs != nil {
+			if err := q.findMessageIDs(ctx, producer, st); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// findScheduleIDs adds to n the IDs that may have a pending record in this partition. n belongs to
+// a batch for another partition.
+func (p *Partition) findScheduleIDs(ids []string, hashes []uint64, n *names.Batch) error {
+	s := p.staging.Load()
+	if s == nil {
+		return nil
+	}
+	var before entry.Position
+	err := s.schedule.NamesHere(ids, hashes, func(i int) {
+		if n.Elsewhere == nil {
+			n.Elsewhere = map[string][]staging.Elsewhere{}
+		}
+		if before == (entry.Position{}) {
+			before = entry.Position{Epoch: p.LeaderEpoch(), Offset: s.log.End()}
+		}
+		here := staging.Elsewhere{Partition: p.index, Before: before}
+		n.Elsewhere[ids[i]] = names.WithPlace(n.Elsewhere[ids[i]], here)
+	})
+	return p.lookupError(err)
+}
+
+// findMessageIDs finds the message IDs of another partition's batch that this partition already
+// has. A duplicate may be dropped only after its original is committed and propagated, so the
+// function waits for both.
+func (p *Partition) findMessageIDs(
+	ctx context.Context, producer batch.ProducerID, st *appendState,
+) error {
+	ttlMs := st.cfg.DedupTTLMs
+	v, err := p.ids.AskAbroad(st.messageIDs, producer, p.node.Clock.NowFor(durationOfMs(ttlMs)), ttlMs)
+	if err != nil {
+		return p.lookupError(err)
+	}
+	if v.Claimed != "" {
+		return p.claimedError(v.Claimed)
+	}
+	if err := p.awaitOriginals(ctx, v.Originals); err != nil {
+		return err
+	}
+	return p.awaitPropagated(ctx, v.Originals[progress.Staging])
+}
+
+// claimedError rejects a message ID that belongs to an open transaction.
+func (p *Partition) claimedError(id string) error {
+	return fmt.Errorf("%w: %q in partition %s; retry the batch until that transaction has ended",
+		ErrMessageIDClaimed, id, p.Name())
+}
+
+// awaitOriginals waits until both logs are committed up to ends.
+func (p *Partition) awaitOriginals(ctx context.Context, ends dedup.Ends) error {
+	for i, end := range ends {
+		kind := progress.LogKind(i)
+		if end == 0 || int64(end) <= p.hw[kind].Load() {
+			continue
+		}
+		durable, err := p.awaitDurable(kind, p.logOf(kind), end, ctx.Done())
+		if err != nil {
+			return err
+		}
+		if !durable {
+			return p.interruptedError(ctx)
+		}
+	}
+	return nil
+}
+
+// findUnmatched sets n.Unmatched to the cancelled IDs that match no record in any partition.
+func (p *Partition) findUnmatched(n *names.Batch) error {
+	if len(n.Cancelled) == 0 {
+		return nil
+	}
+	known := map[string]bool{}
+	for _, id := range n.Taken {
+		known[id] = true
+	}
+	if s := p.staging.Load(); s != nil {
+		err := s.schedule.NamesHere(n.Cancelled, names.Hashes(n.Cancelled), func(i int) {
+			known[n.Cancelled[i]] = true
+		})
+		if err != nil {
+			return p.lookupError(err)
+		}
+	}
+	for _, id := range n.Cancelled {
+		if _, isHeld := n.InTxn[id]; !isHeld && !known[id] && len(n.Elsewhere[id]) == 0 {
+			n.Idle = append(n.Idle, id)
+		}
+	}
+	return nil
+}
+
+// Siblings connects the partitions of a topic. Clients may send records with the same schedule ID
+// or message ID to different partitions, so each partition must be able to lock an ID and look it
+// up in the others.
+//
+// A single node has one Siblings for each topic. A cluster has one for each topic and Raft group,
+// which reaches the other Raft groups through RemotePartitions.
+type Siblings struct {
+	locks *names.Locks
+	// parts holds the topic's partitions by index, with nil for a partition that could not be opened.
+	// It is set before any of them is served. A single-partition topic does not need it.
+	parts atomic.Pointer[[]*Partition]
+	// missing is usually nil. Otherwise it describes a partition that will open once disk space or a
+	// file descriptor is available. Its IDs are unknown until then.
+	missing  atomic.Pointer[OfflineError]
+	fastPath *names.Solo
+	// remote reaches the partitions in other Raft groups, which are nil in parts. It is nil on a
+	// single node.
+	remote atomic.Pointer[Abroad]
+	// changing is a semaphore that serializes pausing, resuming and adding partitions, so that a new
+	// partition cannot miss a pause. It is acquired before the manager's admin lock, and may be held
+	// while the disk is full.
+	changing chan struct{}
+}
+
+// NewSiblings returns the Siblings of a topic. The caller opens the partitions and then calls Set.
+func NewSiblings() *Siblings {
+	return &Siblings{
+		locks: names.NewLocks(), fastPath: names.NewSolo(), changing: make(chan struct{}, 1),
+	}
+}
+
+// Set installs the partitions by index, with nil for a partition that could not be opened. missing
+// is the error of a partition that will be reopened automatically, or nil.
+func (n *Siblings) Set(parts []*Partition, missing *OfflineError) {
+	n.parts.Store(&parts)
+	n.missing.Store(missing)
+}
+
+// Hold prevents other callers from pausing or resuming the topic, or adding partitions, until
+// release is called.
+func (n *Siblings) Hold(ctx context.Context) (release func(), err error) {
+	select {
+	case n.changing <- struct{}{}:
+		return func() { <-n.changing }, nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("wait for another change of the topic: %w", ctx.Err())
+	}
+}
+
+// TryHold is the non-blocking form of Hold.
+func (n *Siblings) TryHold() (release func(), ok bool) {
+	select {
+	case n.changing <- struct{}{}:
+		return func() { <-n.changing }, true
+	default:
+		return nil, false
+	}
+}
+
+// DisableFastPath makes all later batches lock their IDs, and waits for the batches in flight that
+// did not. It must be called, under Hold, before a second partition is added.
+func (n *Siblings) EndSolo(ctx context.Context) error { return n.fastPath.End(ctx) }
+
+// begin registers a batch in flight with the single-partition fast path. It must be called before
+// the batch checks for other partitions. The caller calls end after the append.
+func (n *Siblings) begin() (end func()) {
+	if n.all() == nil && n.fastPath.Enter() {
+		return n.fastPath.Leave
+	}
+	return func() {}
+}
+
+// checkAllOpen returns a transient error while a partition waits to be reopened. If IDs were
+// accepted without that partition, it would later deliver records that had been replaced or
+// cancelled.
+func (n *Siblings) checkAllOpen() error {
+	if missing := n.missing.Load(); missing != nil {
+		return fmt.Errorf("%w: cannot look up IDs in partition %s, which is not open yet: %w",
+			ErrStorage, missing.Partition, missing.Err)
+	}
+	return nil
+}
+
+// all returns the topic's partitions, or nil while the single-partition fast path applies.
+func (n *Siblings) all() []*Partition {
+	if mutant.On(mutant.NamesByPartition) {
+		return nil
+	}
+	if parts := n.parts.Load(); parts != nil && (len(*parts) > 1 || n.fastPath.IsOver()) {
+		return *parts
+	}
+	return nil
+}
