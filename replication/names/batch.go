@@ -7,22 +7,25 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// Batch are the names of a batch on its way to a log.
+// Batch holds the schedule IDs of a batch that is being appended, and the results of looking them
+// up.
 type Batch struct {
-	Taken     []string // ids under which its records will wait
+	Taken     []string // the IDs of the batch's scheduled records
 	Cancelled []string
-	// Elsewhere says in which other partitions a record may wait under an id.
+	// Superseded maps an ID to the other partitions that may have a pending record with that ID.
 	Elsewhere map[string][]staging.Elsewhere
-	// InTxn has the ids that its transaction has named before, with the other partitions in which.
+	// InTxn has the IDs that the batch's transaction has used before, each with the other partitions
+	// in which it was used.
 	InTxn   map[string][]staging.Elsewhere
-	Idle    []string // cancelled ids under which nothing waits
-	Unasked []int32  // partitions that are offline
-	// Declarations is nil unless a record recurs. Running has the jobs that they continue.
+	Idle    []string // cancelled IDs that match no pending record
+	Unasked []int32  // partitions that the lookup skipped because they are offline
+	// Declarations is nil unless the batch has a recurring record. Running has the existing jobs that
+	// the declarations continue.
 	Declarations staging.Declarations
 	Running      map[string]staging.Running
 }
 
-// All returns the ids that are taken or cancelled.
+// All returns the scheduled IDs followed by the cancelled IDs.
 func (n *Batch) All() []string {
 	if len(n.Cancelled) == 0 {
 		return n.Taken
@@ -30,8 +33,8 @@ func (n *Batch) All() []string {
 	return append(n.Taken[:len(n.Taken):len(n.Taken)], n.Cancelled...)
 }
 
-// OfRecords reads which ids the records of a batch take and cancel. recurs says that one of the
-// records recurs.
+// OfRecords reads the schedule IDs that a produced batch schedules and cancels. recurs must be set
+// if the batch has a recurring record.
 func OfRecords(r *batch.Reader, cfg *metadata.TopicConfig, recurs bool) (n Batch, err error) {
 	if recurs {
 		n.Declarations = staging.Declarations{}
@@ -57,7 +60,7 @@ func OfRecords(r *batch.Reader, cfg *metadata.TopicConfig, recurs bool) (n Batch
 	}
 }
 
-// OfStaged reads them from a staged batch.
+// OfStaged is like OfRecords, for a batch of the staging log.
 func OfStaged(b batch.Batch, recurs bool) (n Batch, err error) {
 	err = staging.EachName(b, func(id []byte, cancels bool) {
 		if cancels {
@@ -72,7 +75,7 @@ func OfStaged(b batch.Batch, recurs bool) (n Batch, err error) {
 	return n, err
 }
 
-// Hashes returns what schedules know ids by.
+// Hashes returns the hashes by which a schedule indexes the IDs.
 func Hashes(ids []string) []uint64 {
 	hashes := make([]uint64, len(ids))
 	for i, id := range ids {
@@ -81,7 +84,8 @@ func Hashes(ids []string) []uint64 {
 	return hashes
 }
 
-// PlacesOf is for staging.Plan.
+// RefsOf adapts a map to the lookup function that package staging expects. It returns nil for an
+// empty map.
 func PlacesOf(byID map[string][]staging.Elsewhere) func(id string) []staging.Elsewhere {
 	if len(byID) == 0 {
 		return nil
@@ -89,10 +93,11 @@ func PlacesOf(byID map[string][]staging.Elsewhere) func(id string) []staging.Els
 	return func(id string) []staging.Elsewhere { return byID[id] }
 }
 
-// WithPlace adds a partition to the places of an id, once: a batch may have the id twice.
-func WithPlace(places []staging.Elsewhere, e staging.Elsewhere) []staging.Elsewhere {
-	if len(places) > 0 && places[len(places)-1].Partition == e.Partition {
-		return places
+// AppendRef appends e unless the last reference is to the same partition, which happens if a batch
+// has an ID twice.
+func WithPlace(refs []staging.Elsewhere, e staging.Elsewhere) []staging.Elsewhere {
+	if len(refs) > 0 && refs[len(refs)-1].Partition == e.Partition {
+		return refs
 	}
-	return append(places, e)
+	return append(refs, e)
 }

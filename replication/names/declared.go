@@ -7,12 +7,13 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// Declared asks about the recurring jobs that a batch declares. It is sent twice. Without
-// Declarations, it waits until earlier cancellations and replacements of the ids have reached all
-// partitions. With them, it asks which jobs they continue.
+// Declared is a query about the recurring jobs that a batch declares. It is sent twice. The first
+// request has no Declarations, and waits until earlier cancellations and replacements of the IDs
+// have reached all partitions. The second request asks which running jobs the declarations
+// continue.
 type Declared struct {
 	IDs          IDs                   `json:"ids"`
-	Declarations []staging.Declaration `json:"declarations,omitempty"` // one for each id
+	Declarations []staging.Declaration `json:"declarations,omitempty"` // one for each ID
 }
 
 // Continued is the response to Declared.
@@ -20,7 +21,7 @@ type Continued struct {
 	Jobs map[int][]staging.Running `json:"jobs,omitempty"` // by the index in IDs
 }
 
-// DeclaredIDs returns the ids under which the batch may continue a job.
+// DeclaredIDs returns the IDs for which the batch may continue a running job.
 func (n *Batch) DeclaredIDs() []string {
 	if len(n.Declarations) == 0 {
 		return nil
@@ -30,8 +31,8 @@ func (n *Batch) DeclaredIDs() []string {
 	})
 }
 
-// Continue notes which jobs the batch continues. An id has several only after a partition has been
-// offline, and the declaration then replaces them all.
+// Continue sets Running from the responses. An ID can have several jobs only after a partition has
+// been offline. The declaration then replaces all of them.
 func (n *Batch) Continue(ids []string, responses []*Continued) {
 	n.Running = map[string]staging.Running{}
 	for i, id := range ids {

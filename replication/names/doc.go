@@ -1,7 +1,8 @@
-// Package names keeps two partitions of a topic from accepting the same name at the same moment.
+// Package recordid keeps two partitions of a topic from accepting the same record ID concurrently.
 //
-// A name is the id of a pending record, or a message id. It holds in the whole topic, whatever
-// partition a client chooses. Batch has the names of one batch, Locks says which partition may
-// accept them now, and Solo spares a topic with one partition all of that. "Names" in ../DESIGN.md
-// has the rule that they serve.
+// A record ID is either a schedule ID, which identifies a pending record, or a message ID, which is
+// used for deduplication. It applies to the whole topic, whichever partition the client chooses.
+// Batch holds the schedule IDs of one batch. Locks decides which partition may accept an ID at the
+// moment. Lookup is the request that checks other Raft groups. FastPath lets a single-partition
+// topic skip all of this. See "Record IDs" in ../DESIGN.md for the protocol.
 package names

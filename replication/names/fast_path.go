@@ -6,44 +6,43 @@ import (
 	"sync/atomic"
 )
 
-// Solo is while a topic has one partition. Its batches lock no names then, as nobody else could
-// accept them. Before it gets a second one, that has to be over: from then on all batches lock
-// their names, and those that were on their way without are in the log.
+// FastPath lets the batches of a single-partition topic skip ID locking, because no other partition
+// can accept the same ID. It must be disabled before a second partition is added.
 type Solo struct {
-	state atomic.Int64 // batches on their way, and soloOver
+	state atomic.Int64 // the number of batches in flight, plus fastPathDisabled
 	last  sync.Once    // closes done
 	done  chan struct{}
 }
 
-// soloOver is added to solo.state for good.
-const soloOver = 1 << 62
+// fastPathDisabled is added to FastPath.state once, and is never removed.
+const fastPathDisabled = 1 << 62
 
-// NewSolo returns that of a topic which may have one partition.
+// NewFastPath returns an enabled FastPath.
 func NewSolo() *Solo { return &Solo{done: make(chan struct{})} }
 
-// Enter says whether a batch may go without locks; then leave follows.
+// Enter reports whether a batch may skip locking. If so, the caller must call Leave.
 func (s *Solo) Enter() bool {
-	if s.state.Add(1) < soloOver {
+	if s.state.Add(1) < fastPathDisabled {
 		return true
 	}
 	s.Leave()
 	return false
 }
 
-// Leave says that a batch which has entered is in its log, or will not get there.
+// Leave is called when a batch that has entered is appended or rejected.
 func (s *Solo) Leave() {
-	if s.state.Add(-1) == soloOver {
+	if s.state.Add(-1) == fastPathDisabled {
 		s.last.Do(func() { close(s.done) })
 	}
 }
 
-// IsOver says that End has been called.
-func (s *Solo) IsOver() bool { return s.state.Load() >= soloOver }
+// IsDisabled reports whether Disable has been called.
+func (s *Solo) IsOver() bool { return s.state.Load() >= fastPathDisabled }
 
-// End has all batches lock their names from now on, and waits for those that have not. The caller
-// sees to it that nobody else ends it meanwhile.
+// Disable makes all later batches lock their IDs, and waits for the batches in flight that did not.
+// Calls of Disable must not overlap.
 func (s *Solo) End(ctx context.Context) error {
-	if !s.IsOver() && s.state.Add(soloOver) == soloOver {
+	if !s.IsOver() && s.state.Add(fastPathDisabled) == fastPathDisabled {
 		s.last.Do(func() { close(s.done) })
 	}
 	select {

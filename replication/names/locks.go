@@ -6,58 +6,57 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// Kind tells apart what names mean.
+// Kind distinguishes the two namespaces of record IDs.
 type Kind uint8
 
 const (
-	ScheduleID Kind = iota // chronos-schedule-id, which names a pending record
-	MessageID              // chronos-message-id, which names a sending
+	ScheduleID Kind = iota // chronos-schedule-id, which identifies a pending record
+	MessageID              // chronos-message-id, which is used for deduplication
 )
 
-// Name is a name that holds in a topic.
+// Key is a record ID together with its namespace.
 type Name struct {
 	Kind Kind
 	ID   string
 }
 
-// Locks decide which partition of a topic may accept a name now. A batch has its names locked
-// from before it looks into the other partitions until it is in its log, so that of two partitions
-// one sees what the other has accepted. Batches of one partition share a name, until another
-// partition waits for it: their log puts them in order.
+// Locks decides which partition of a topic may accept an ID at the moment. A batch holds its locks
+// from before its lookup in the other partitions until after its append. Of two batches with the
+// same ID, the second therefore finds the first. Batches for the same partition share a lock,
+// because their log already orders them.
 //
-// A batch takes all its names at once, and waits for nothing of the server's that another batch has
-// until it has them: so nobody waits in a circle. Their number is bounded by that of the batches on
-// their way.
+// A batch acquires all its locks at once, and before any other shared resource, so there is no
+// deadlock. The batches in flight bound the number of locks.
 type Locks struct {
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		held  map[Name]lock
-		freed chan struct{} // closed when names are given back, if anybody waits
+		freed chan struct{} // closed at the next Unlock; nil if no batch waits
 	}
 }
 
-// lock says which partition has a name, and for how many records.
+// lock records which partition holds an ID, and for how many records.
 type lock struct {
 	partition, records int32
-	// wanted says that another partition waits for it. Then nobody else shares it, or those who do
-	// could take turns for ever.
+	// wanted is set when another partition waits for the ID. No further batch may then share the lock,
+	// because overlapping batches could starve the waiter.
 	wanted bool
 }
 
-// NewLocks returns those of a topic, all free.
+// NewLocks returns the empty lock table of a topic.
 func NewLocks() *Locks {
 	l := &Locks{}
 	l.mu.held = map[Name]lock{}
 	return l
 }
 
-// Lock takes names for a partition. It waits while another one has some of them, until ctx ends or
-// the partition is closed; then it reports false.
+// Lock acquires the keys for a partition, and waits while another partition holds any of them. It
+// returns false if ctx ends or closed is closed first.
 func (l *Locks) Lock(
-	ctx context.Context, partition int32, names []Name, closed <-chan struct{},
+	ctx context.Context, partition int32, keys []Name, closed <-chan struct{},
 ) bool {
 	for {
-		freed := l.tryLock(partition, names)
+		freed := l.tryLock(partition, keys)
 		if freed == nil {
 			return true
 		}
@@ -71,57 +70,57 @@ func (l *Locks) Lock(
 	}
 }
 
-// looker is no partition. It is who only waits until names are free.
-const looker = -1
+// noPartition is the owner that AwaitFree uses. It conflicts with every real partition.
+const noPartition = -1
 
-// Pass waits until no batch has any of the names that had it at the call. Without wait it only says
-// whether that is so.
-func (l *Locks) Pass(ctx context.Context, names []Name, wait bool) bool {
-	if wait && !l.Lock(ctx, looker, names, nil) || !wait && l.tryLock(looker, names) != nil {
+// AwaitFree waits until the current holders of the keys have released them. If wait is false, it
+// only reports whether the keys are free.
+func (l *Locks) Pass(ctx context.Context, keys []Name, wait bool) bool {
+	if wait && !l.Lock(ctx, noPartition, keys, nil) || !wait && l.tryLock(noPartition, keys) != nil {
 		return false
 	}
-	l.Unlock(names)
+	l.Unlock(keys)
 	return true
 }
 
-// tryLock takes all of the names, or none and returns what to wait for.
-func (l *Locks) tryLock(partition int32, names []Name) (freed <-chan struct{}) {
+// tryLock acquires all the keys and returns nil, or acquires none and returns a channel to wait on.
+func (l *Locks) tryLock(partition int32, keys []Name) (freed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for i, name := range names {
-		has := l.mu.held[name]
-		if isOther := has.records > 0 && has.partition != partition; isOther || has.wanted {
-			has.wanted = true
-			l.mu.held[name] = has
-			l.unlockLocked(names[:i])
+	for i, key := range keys {
+		held := l.mu.held[key]
+		if isOther := held.records > 0 && held.partition != partition; isOther || held.wanted {
+			held.wanted = true
+			l.mu.held[key] = held
+			l.unlockLocked(keys[:i])
 			if l.mu.freed == nil {
 				l.mu.freed = make(chan struct{})
 			}
 			return l.mu.freed
 		}
-		l.mu.held[name] = lock{partition: partition, records: has.records + 1}
+		l.mu.held[key] = lock{partition: partition, records: held.records + 1}
 	}
 	return nil
 }
 
-// Unlock gives names back.
-func (l *Locks) Unlock(names []Name) {
+// Unlock releases the keys.
+func (l *Locks) Unlock(keys []Name) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.unlockLocked(names)
+	l.unlockLocked(keys)
 	if l.mu.freed != nil {
 		close(l.mu.freed)
 		l.mu.freed = nil
 	}
 }
 
-func (l *Locks) unlockLocked(names []Name) {
-	for _, name := range names {
-		if has := l.mu.held[name]; has.records > 1 {
-			has.records--
-			l.mu.held[name] = has
+func (l *Locks) unlockLocked(keys []Name) {
+	for _, key := range keys {
+		if held := l.mu.held[key]; held.records > 1 {
+			held.records--
+			l.mu.held[key] = held
 		} else {
-			delete(l.mu.held, name)
+			delete(l.mu.held, key)
 		}
 	}
 }

@@ -2,34 +2,34 @@ package names
 
 import "testing"
 
-// TestNobodyIsKeptFromANameForEver: batches of one partition share a name, and a stream of them that
-// overlap must not keep another partition from it.
+// TestSharedLockDoesNotStarveOtherPartition checks that overlapping batches for one partition
+// cannot hold an ID forever while another partition waits for it.
 func TestNobodyIsKeptFromANameForEver(t *testing.T) {
 	l, x := NewLocks(), []Name{{ScheduleID, "x"}}
 	for range 2 {
 		if l.tryLock(0, x) != nil {
-			t.Fatal("two batches of one partition do not share a name")
+			t.Fatal("two batches for one partition do not share the lock")
 		}
 	}
 	waits := l.tryLock(1, x)
 	if waits == nil {
-		t.Fatal("two partitions have a name")
+		t.Fatal("two partitions hold the same lock")
 	}
 	if l.tryLock(0, x) == nil {
-		t.Error("one more batch goes before the other partition")
+		t.Error("a new batch overtook the waiting partition")
 	}
 	l.Unlock(x)
 	l.Unlock(x)
 	select {
 	case <-waits:
 	default:
-		t.Fatal("nobody is told that the name is free")
+		t.Fatal("the waiter was not woken")
 	}
 	if l.tryLock(1, x) != nil {
-		t.Fatal("the name is not free")
+		t.Fatal("the ID is still locked")
 	}
 	l.Unlock(x)
 	if len(l.mu.held) != 0 {
-		t.Errorf("%d names are kept", len(l.mu.held))
+		t.Errorf("%d locks remain", len(l.mu.held))
 	}
 }

@@ -9,39 +9,46 @@ import (
 	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
-// In a cluster each group has the Locks of its own partitions, and nobody holds a lock in another
-// group. A batch locks its names at home and then looks into the other groups, each of which
-// answers at a moment when none of its own batches has one of them. So of two batches with one
-// name, the later look meets either the other's lock or its record. Who looks into a group with a
-// higher number waits for such a lock; who meets one in a lower group gives way. So nobody waits in
-// a circle.
+// In a cluster each Raft group has its own Locks, and a batch never holds a lock in another Raft
+// group. The batch locks its IDs locally, and then sends a lookup to the other Raft groups. Each of
+// them responds at a moment when none of its own batches holds one of the IDs. Of two batches with
+// the same ID, the later lookup therefore finds either the other batch's lock or its record.
+//
+// The numbers of the Raft groups prevent deadlock. A lookup waits for a lock in a Raft group with a
+// higher number. If it finds a lock in one with a lower number, its batch releases its own locks
+// and retries.
 
-// Manner says what a look does about the locks of the group that it goes to.
+// LockMode says how a lookup treats the locks of the Raft group that receives it.
 type Manner uint8
 
-// The manners.
+// These are the lock modes. Their values are sent between brokers.
 const (
-	Locked   Manner = iota // the asker holds its own: it waits or gives way, by the groups' numbers
-	Unlocked               // the asker has been here with its locks held, and holds them still
-	Waiting                // the asker holds none, and wants to know only when they are free
+	// CheckLocks means that the sender holds its own locks. The lookup waits or backs off, depending
+	// on the numbers of the Raft groups.
+	Locked Manner = iota
+	// IgnoreLocks means that the sender has already passed CheckLocks, and still holds its locks.
+	Unlocked
+	// WaitOnly means that the sender holds no locks, and only waits until the IDs are free.
+	Waiting
 )
 
-// ErrBusy tells a look to give way.
-var ErrBusy = errors.New("a batch of another partition is about to take the same name")
+// ErrBusy tells the sender of a lookup to release its locks and retry.
+var ErrBusy = errors.New("a batch for another partition has locked the same ID")
 
-// Look asks the partitions of a group what they have under the names of a batch.
+// Lookup asks the partitions of a Raft group which of a batch's IDs they already have.
 type Look struct {
 	Manner      Manner `json:"Manner"`
-	Header      []byte `json:"Header"` // of the batch
+	Header      []byte `json:"Header"` // the batch header
 	IsTxnStaged bool   `json:"IsTxnStaged"`
 	Taken       IDs    `json:"Taken"`
 	Cancelled   IDs    `json:"Cancelled"`
 	MessageIDs  IDs    `json:"MessageIDs"`
-	// Declared is asked in place of the names. An older broker ignores it.
+	// Declared, if set, replaces the lookup of IDs. An older broker ignores it.
 	Declared *Declared `json:"Declared,omitempty"`
 }
 
-// Found answers it. Its maps go by the index in Taken and Cancelled, one behind the other.
+// LookupResult is the response to a Lookup. The keys of its maps are indexes into the concatenation
+// of Scheduled and Cancelled.
 type Found struct {
 	Elsewhere  map[int][]staging.Elsewhere `json:"Elsewhere,omitempty"`
 	InTxn      map[int][]staging.Elsewhere `json:"InTxn,omitempty"`
@@ -50,7 +57,8 @@ type Found struct {
 	Continued  *Continued                  `json:"Continued,omitempty"`
 }
 
-// IDs are ids in a message. They may have any bytes, which a JSON string cannot.
+// IDs is a list of IDs in an RPC. It has its own encoding, because an ID may contain bytes that a
+// JSON string cannot.
 type IDs []string
 
 // MarshalText implements encoding.TextMarshaler.
@@ -70,7 +78,7 @@ func (ids *IDs) UnmarshalText(text []byte) error {
 		*ids = append(*ids, string(d.Text(uint64(d.Len()))))
 	}
 	if err == nil && d.IsBad() {
-		err = errors.New("a list of ids is cut short")
+		err = errors.New("the list of IDs is truncated")
 	}
 	return err
 }
