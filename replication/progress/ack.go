@@ -7,40 +7,40 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// AppendResult is what a Produce answer carries for a partition.
+// AppendResult is the content of a produce response for one partition.
 type AppendResult struct {
-	// BaseOffset is the first record's offset, or -1 for a staged batch, whose records get theirs
-	// when they are delivered.
+	// BaseOffset is the first record's offset. It is -1 for a staged batch, whose records get their
+	// offsets on delivery.
 	BaseOffset batch.Offset
 	// LogAppendTime is the time that replaced the records' timestamps, or -1 if none did.
 	LogAppendTime clock.UnixMs
 	// LogStart is the partition log's first offset.
 	LogStart batch.Offset
-	// Notes are for the producer and the log, nil for most batches.
+	// Warnings are sent to the producer and logged. They are nil for most batches.
 	Notes []string
 }
 
-// Ack is the promise of an answer: it is done when the batch is below the high watermark, or has
-// failed. A duplicate of a batch in flight shares the Ack of the original.
+// Ack is the future result of an append. It completes when the batch is below the high watermark,
+// or has failed. A retry of a batch in flight shares the original's Ack.
 type Ack struct {
-	// done is nil until somebody waits or it is known, whichever is first: of the many batches of
-	// one request the writer waits for the first, and finds the others done.
+	// done is allocated lazily. A response writer usually blocks only on the first batch of a request,
+	// and then finds the others complete, so most acks never need a channel.
 	done   atomic.Pointer[chan struct{}]
 	result AppendResult // constant once done
 	err    error        // constant once done
 }
 
-// closedDone is the done of every Ack whose answer was known before anybody waited.
+// closedDone is the channel that all completed acks share.
 var closedDone = func() *chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return &c
 }()
 
-// NewAck returns the promise of a result.
+// NewAck returns an incomplete Ack that will yield result.
 func NewAck(result AppendResult) *Ack { return &Ack{result: result} }
 
-// Done is closed when Result has the answer.
+// Done returns a channel that is closed when the Ack completes.
 func (a *Ack) Done() <-chan struct{} {
 	if c := a.done.Load(); c != nil {
 		return *c
@@ -52,13 +52,13 @@ func (a *Ack) Done() <-chan struct{} {
 	return *a.done.Load()
 }
 
-// IsDone reports whether Result has the answer.
+// IsDone reports whether the Ack has completed.
 func (a *Ack) IsDone() bool { return a.done.Load() == closedDone }
 
-// Result returns the answer; call it only after Done is closed or IsDone.
+// Result returns the outcome of the append. It is valid only after the Ack has completed.
 func (a *Ack) Result() (AppendResult, error) { return a.result, a.err }
 
-// Complete gives the answer, once.
+// Complete sets the outcome and wakes the waiters. It must be called only once.
 func (a *Ack) Complete(err error) {
 	a.err = err
 	if waited := a.done.Swap(closedDone); waited != nil {
@@ -66,12 +66,14 @@ func (a *Ack) Complete(err error) {
 	}
 }
 
-// Waiting is an Ack and the offset that a mark must reach for it.
+// QueuedAck is an Ack together with the offset that a watermark must reach to complete it.
 type Waiting struct {
-	Need   batch.Offset
-	DueNow bool // staging queue only: it must wait for its due-now records as well
-	// Next, in the staging queue only, is an offset that the partition log's mark must reach as well;
-	// 0: none.
+	Need batch.Offset
+	// DueNow, in the staging queue, makes the ack also wait for the delivery of the batch's records
+	// that are already due.
+	DueNow bool
+	// Next, in the staging queue, is an offset that the partition log's high watermark must also
+	// reach, or 0.
 	Next batch.Offset
 	Ack  *Ack
 }
@@ -83,7 +85,8 @@ type AckQueue struct {
 	head  int
 }
 
-// Push adds an ack; needs never go down, so that only the head has to be looked at.
+// Push adds an ack. It raises the ack's offset to that of its predecessor if necessary, so that the
+// queue stays sorted.
 func (q *AckQueue) Push(w Waiting) {
 	if n := len(q.items); n > q.head {
 		w.Need = max(w.Need, q.items[n-1].Need)
@@ -91,9 +94,9 @@ func (q *AckQueue) Push(w Waiting) {
 	q.items = append(q.items, w)
 }
 
-// PopReached appends to out every ack whose need the mark has reached.
-func (q *AckQueue) PopReached(mark batch.Offset, out []Waiting) []Waiting {
-	for q.head < len(q.items) && q.items[q.head].Need <= mark {
+// PopReached removes the acks whose offset the watermark has reached, and appends them to out.
+func (q *AckQueue) PopReached(watermark batch.Offset, out []Waiting) []Waiting {
+	for q.head < len(q.items) && q.items[q.head].Need <= watermark {
 		out = append(out, q.items[q.head])
 		q.items[q.head] = Waiting{}
 		q.head++

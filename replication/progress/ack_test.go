@@ -8,7 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// TestAckIsKnownToWhoAsksBeforeAndAfter: the channel of an Ack is made when somebody waits.
+// TestAckDoneBeforeAndAfterCompletion checks the lazily allocated channel, whether Done is first
+// called before or after Complete.
 func TestAckIsKnownToWhoAsksBeforeAndAfter(t *testing.T) {
 	early, late := NewAck(AppendResult{BaseOffset: 1}), NewAck(AppendResult{BaseOffset: 2})
 	asked := early.Done()
@@ -29,14 +30,14 @@ func TestAckIsKnownToWhoAsksBeforeAndAfter(t *testing.T) {
 	select {
 	case <-asked:
 	default:
-		t.Error("who waited first is not told")
+		t.Error("the early waiter was not woken")
 	}
 	if base := batch.Offset(1); early.result.BaseOffset != base {
-		t.Errorf("the answer has changed: %+v", early.result)
+		t.Errorf("the result has changed: %+v", early.result)
 	}
 	a := NewAck(AppendResult{})
 	if n := testing.AllocsPerRun(10, func() { _ = a.IsDone() }); n != 0 {
-		t.Errorf("a look at an Ack allocates %v times", n)
+		t.Errorf("IsDone allocates %v times", n)
 	}
 }
 

@@ -2,16 +2,18 @@ package progress
 
 import "github.com/chronosdb/chronosdb/log/batch"
 
-// LogKind says which of a partition's two logs is meant.
+// LogKind selects one of a partition's two logs.
 type LogKind uint8
 
 const (
-	Visible LogKind = iota // the partition log
-	Staging                // its hidden companion
+	Visible LogKind = iota // the log that consumers read
+	Staging                // the hidden log of scheduled records
 )
 
-// Marks are the moving points that the gate and the acknowledgements wait for.
+// Watermarks are the offsets that producers and acknowledgements wait for.
 type Marks struct {
 	HighWatermarks [2]batch.Offset // by LogKind
-	NowDone        batch.Offset    // staging: due-now records below it are in the partition log
+	// NowDone is an offset of the staging log. All records below it that were due on arrival have been
+	// appended to the partition log.
+	NowDone batch.Offset
 }

@@ -6,12 +6,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Sizes are the appends above a last stable offset, in their order: how many bytes it and the high
-// watermark pass when they move. The number of those above the high watermark is bounded by the
-// requests in flight.
+// Sizes remembers the sizes of the appends above the last stable offset. It tells waiting fetches
+// how many bytes become readable when that offset or the high watermark moves. The requests in
+// flight bound the number of appends above the high watermark.
 type Sizes struct {
 	items []appendSize // above the high watermark
-	held  []heldSize   // below it, and above the last stable offset; at most heldMax
+	held  []heldSize   // between the last stable offset and the high watermark
 }
 
 type appendSize struct {
@@ -19,23 +19,23 @@ type appendSize struct {
 	bytes int64
 }
 
-// heldSize is one append, or several that follow each other.
+// heldSize is one append, or several consecutive appends.
 type heldSize struct {
 	from  batch.Offset
 	bytes int64
 }
 
-// heldMax bounds how many appends are told apart while a transaction is open. Beyond it the last
-// one stands for more: their bytes count when the first of them can be read, which wakes early.
+// heldMax bounds Sizes.held while a transaction is open. Further appends are merged into the last
+// entry. Their bytes then count too early, which only wakes a fetch early.
 const heldMax = 4096
 
-// Push takes an append, behind which the log ends.
+// Push records an append that ends at offset end.
 func (q *Sizes) Push(end batch.Offset, bytes int) {
 	q.items = append(q.items, appendSize{end, int64(bytes)})
 }
 
-// Pop removes the appends that lie below the marks and returns their bytes. The high watermark has
-// moved between two offsets, and the last stable offset with it.
+// Pop returns the bytes that have become readable at each isolation level, after the high watermark
+// has moved from from to highWatermark.
 func (q *Sizes) Pop(from, highWatermark, lastStable batch.Offset) (bytes [Isolations]int64) {
 	n := 0
 	holding := lastStable < highWatermark || len(q.held) > 0
@@ -64,7 +64,7 @@ func (q *Sizes) hold(from batch.Offset, bytes int64) {
 	q.held = append(q.held, heldSize{from, bytes})
 }
 
-// release returns the bytes of what can be read below a last stable offset.
+// release removes the appends below lastStable and returns their size.
 func (q *Sizes) release(lastStable batch.Offset) (bytes int64) {
 	n := 0
 	for n < len(q.held) && q.held[n].from < lastStable {

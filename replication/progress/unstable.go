@@ -9,21 +9,21 @@ import (
 	"github.com/chronosdb/chronosdb/log/invariant"
 )
 
-// noUnstable is behind every offset: nothing holds the last stable offset back.
+// noUnstable is greater than every offset. It means that no transaction holds back the last stable
+// offset.
 const noUnstable batch.Offset = math.MaxInt64
 
-// Unstable are the transactions that hold back the last stable offset of a partition log: those
-// without a marker, and those whose marker is not below the high watermark yet (Kafka's
-// ProducerStateManager.firstUnstableOffset). It is a pure structure: its owner is the partition's
-// mutex. Its length is bounded by about twice the transactions that are open, and the markers in
-// flight.
+// Unstable tracks the transactions that hold back the last stable offset: open transactions, and
+// transactions whose marker is not yet below the high watermark (Kafka's
+// ProducerStateManager.firstUnstableOffset). The partition's mutex guards it. Its size is bounded
+// by about twice the open transactions, plus the markers in flight.
 type Unstable struct {
-	txns  []unstableTxn // in the order of their first records, which is that of the log
-	ended int           // how many have a marker
+	txns  []unstableTxn // sorted by first offset
+	ended int           // the number of txns that have a marker
 }
 
 type unstableTxn struct {
-	first  batch.Offset // of its first record
+	first  batch.Offset // the offset of the first record
 	marker batch.Offset // NoOffset while it is open
 }
 
@@ -35,13 +35,13 @@ func (u *Unstable) First() batch.Offset {
 	return u.txns[0].first
 }
 
-// Begin takes the first record of a transaction.
+// Begin adds a transaction whose first record is at offset first.
 func (u *Unstable) Begin(first batch.Offset) {
 	u.txns = append(u.txns, unstableTxn{first: first, marker: batch.NoOffset})
 }
 
-// End takes the marker of the transaction that has begun at an offset. It returns the first offset
-// that is undecided then: every transaction that ends later begins there or behind it.
+// End records the marker of the transaction that began at offset first. It returns the first
+// undecided offset: every transaction that ends later begins at or after it.
 func (u *Unstable) End(first, marker batch.Offset) (undecided batch.Offset) {
 	i, ok := slices.BinarySearchFunc(u.txns, first, func(t unstableTxn, o batch.Offset) int {
 		return cmp.Compare(t.first, o)
@@ -58,11 +58,11 @@ func (u *Unstable) End(first, marker batch.Offset) (undecided batch.Offset) {
 	return marker + 1
 }
 
-// endedKeptMax is how many transactions that are over may lie behind an open one before it is
-// worth a look at all.
+// endedKeptMax is the number of finished transactions that may accumulate after an open one before
+// Advance scans the whole list.
 const endedKeptMax = 32
 
-// Passed forgets transactions whose marker is below the high watermark.
+// Advance drops the transactions whose marker is below the high watermark.
 func (u *Unstable) Passed(highWatermark batch.Offset) {
 	if u.ended == 0 {
 		return

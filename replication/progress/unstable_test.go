@@ -8,8 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// TestUnstableAgainstAModel begins and ends transactions while the high watermark follows, and
-// compares with a look at all that there ever were.
+// TestUnstableAgainstAModel begins and ends random transactions while the high watermark advances,
+// and compares the result with a scan of all transactions.
 func TestUnstableAgainstAModel(t *testing.T) {
 	type txn struct{ first, marker batch.Offset }
 	for seed := range seeds.First(200) {
@@ -26,7 +26,7 @@ func TestUnstableAgainstAModel(t *testing.T) {
 				all = append(all, txn{next, batch.NoOffset})
 				next++
 			case len(open) > 0 && rng.IntN(2) == 0:
-				// Rarely the oldest, so that many lie behind it that are over.
+				// Rarely end the oldest transaction, so that many finished ones accumulate after it.
 				i := len(open) - 1 - rng.IntN(len(open))*rng.IntN(2)*rng.IntN(2)
 				at := open[i]
 				open = append(open[:i], open[i+1:]...)

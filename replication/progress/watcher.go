@@ -7,46 +7,48 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// isolation says up to where a reader reads, as in Kafka's IsolationLevel.
+// isolation is Kafka's isolation level, which decides how far a consumer may read.
 type isolation uint8
 
 const (
 	readUncommitted isolation = iota // to the high watermark
 	readCommitted                    // to the last stable offset
-	Isolations                       // how many there are
+	Isolations                       // the number of isolation levels
 )
 
-// Watcher waits for the high watermarks of any number of partitions, or for their last stable
-// offsets, until they have let enough bytes pass together. It belongs to one parked fetch.
+// Watcher wakes one long-polling fetch when enough bytes have become readable, summed over all the
+// partitions that it watches.
 type Watcher struct {
-	c    chan struct{}
-	need atomic.Int64 // bytes that are still missing
-	by   isolation
+	c     chan struct{}
+	need  atomic.Int64 // bytes that are still missing
+	level isolation
 }
 
-// NewWatcher returns a watcher of high watermarks, and of nothing yet.
+// NewWatcher returns a watcher for a read_uncommitted fetch, which follows high watermarks.
 func NewWatcher() *Watcher { return &Watcher{c: make(chan struct{}, 1)} }
 
-// NewCommittedWatcher returns one of last stable offsets, for who reads committed records.
+// NewCommittedWatcher returns a watcher for a read_committed fetch, which follows last stable
+// offsets.
 func NewCommittedWatcher() *Watcher {
 	w := NewWatcher()
-	w.by = readCommitted
+	w.level = readCommitted
 	return w
 }
 
-// Need says how many more bytes are to come before the watcher is woken. It is called before Watch.
+// Need sets the number of bytes that must become readable before the watcher is woken. It is called
+// before Partition.Watch.
 func (w *Watcher) Need(bytes int64) { w.need.Store(bytes) }
 
-// C receives once for any number of wake-ups since the last receive. One may come early, and never
-// late.
+// C returns the wake-up channel. Several wake-ups are merged into one. A wake-up may be early, but
+// is never late.
 func (w *Watcher) C() <-chan struct{} { return w.c }
 
-// CanRead says whether its reader may read anything above an offset.
+// CanRead reports whether the fetch can read anything above an offset, at its isolation level.
 func (w *Watcher) CanRead(readable [Isolations]batch.Offset, above batch.Offset) bool {
-	return readable[w.by] > above
+	return readable[w.level] > above
 }
 
-// Wake makes C receive.
+// Wake wakes the fetch without blocking.
 func (w *Watcher) Wake() {
 	select {
 	case w.c <- struct{}{}:
@@ -56,16 +58,17 @@ func (w *Watcher) Wake() {
 
 // Watchers is the set of watchers of one partition.
 type Watchers struct {
-	// passed are bytes that each kind of reader may read and no watcher has been told of.
+	// passed counts, by isolation level, the newly readable bytes that have not been credited to the
+	// watchers yet.
 	passed [Isolations]atomic.Int64
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		above map[*Watcher]batch.Offset // told of what passes above this
+		above map[*Watcher]batch.Offset // the offset above which bytes count
 	}
 }
 
-// Add has a watcher told of the bytes that become readable above an offset.
+// Add registers w for the bytes that become readable above an offset.
 func (s *Watchers) Add(w *Watcher, above batch.Offset) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,41 +78,45 @@ func (s *Watchers) Add(w *Watcher, above batch.Offset) {
 	s.mu.above[w] = above
 }
 
-// Remove ends that.
+// Remove unregisters w.
 func (s *Watchers) Remove(w *Watcher) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.mu.above, w)
 }
 
-// Count takes bytes that may be read from now on.
+// Count adds bytes that have become readable.
 func (s *Watchers) Count(bytes [Isolations]int64) {
-	for by, n := range bytes {
+	for level, n := range bytes {
 		if n > 0 {
-			s.passed[by].Add(n)
+			s.passed[level].Add(n)
 		}
 	}
 }
 
-// Advance tells the watchers whose offset can be read now of the bytes that can, and wakes those
-// that have enough. The bytes are taken before the marks are read, which move before they are
-// counted: so the bytes of another advance are never taken with an older mark.
+// Advance credits the counted bytes to the watchers that can read them, and wakes those that have
+// enough.
+//
+// The partition moves its watermarks before it counts the bytes, and Advance takes the bytes before
+// it reads the watermarks. The bytes of a concurrent advance are therefore never paired with an
+// older watermark, which would lose a wake-up.
 func (s *Watchers) Advance(readable func() [Isolations]batch.Offset) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var passed [Isolations]int64
-	for by := range passed {
-		passed[by] = s.passed[by].Swap(0)
+	for level := range passed {
+		passed[level] = s.passed[level].Swap(0)
 	}
-	marks := readable()
+	watermarks := readable()
 	for w, above := range s.mu.above {
-		if w.CanRead(marks, above) && w.need.Add(-passed[w.by]) <= 0 {
+		if w.CanRead(watermarks, above) && w.need.Add(-passed[w.level]) <= 0 {
 			w.Wake()
 		}
 	}
 }
 
-// WakeAll wakes everyone, for a partition that closes: what they read next tells them why.
+// WakeAll wakes all watchers, for example when the partition closes. Their next read finds the
+// reason.
 func (s *Watchers) WakeAll() {
 	s.mu.Lock()
 	for w := range s.mu.above {

@@ -6,7 +6,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// watched is as much of a partition as its watchers see.
+// watched is the part of a partition that watchers use.
 type watched struct {
 	Watchers
 	hw batch.Offset
@@ -14,8 +14,8 @@ type watched struct {
 
 func (p *watched) readable() [Isolations]batch.Offset { return [Isolations]batch.Offset{p.hw, p.hw} }
 
-// TestWatcherCountsBytes: whoever wants a byte is woken by the first, whoever wants more by the one
-// that makes it enough, over all partitions together, and by nothing below what it knows.
+// TestWatcherCountsBytes checks that a watcher wakes exactly when it has its bytes, summed over
+// partitions, and that bytes below its offset do not count.
 func TestWatcherCountsBytes(t *testing.T) {
 	var a, b watched
 	advance := func(p *watched, hw batch.Offset, bytes int64) {
@@ -35,7 +35,7 @@ func TestWatcherCountsBytes(t *testing.T) {
 	}
 	advance(&b, 5, 1000)
 	if isWoken(many) {
-		t.Error("woken by what it knows")
+		t.Error("woken by bytes below its offset")
 	}
 	advance(&b, 6, 100)
 	if isWoken(many) {
@@ -55,12 +55,12 @@ func TestWatcherCountsBytes(t *testing.T) {
 	a.Add(late, 3)
 	a.WakeAll()
 	if !isWoken(late) {
-		t.Error("not woken by the end")
+		t.Error("not woken by WakeAll")
 	}
 }
 
-// TestWatcherKeepsTheBytesOfALaterAdvance: while one advance is under way, another moves the high
-// watermark and counts its bytes. They are left for it.
+// TestWatcherKeepsTheBytesOfALaterAdvance moves the high watermark during a call of Advance. The
+// new bytes must be left for the next call.
 func TestWatcherKeepsTheBytesOfALaterAdvance(t *testing.T) {
 	var p watched
 	w := NewWatcher()
@@ -82,7 +82,7 @@ func TestWatcherKeepsTheBytesOfALaterAdvance(t *testing.T) {
 	}
 }
 
-// isWoken reports whether a watcher has been woken since the last look.
+// isWoken reports whether a watcher has been woken since the last call.
 func isWoken(w *Watcher) bool {
 	select {
 	case <-w.C():

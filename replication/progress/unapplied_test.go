@@ -8,21 +8,21 @@ import (
 
 func TestArrivingKeepsCount(t *testing.T) {
 	var a Arriving
-	for i := range 3 * arrivingMax {
+	for i := range 3 * unappliedMax {
 		a.Add(batch.Offset(i+1), 2)
 	}
-	if len(a.batches) > arrivingMax || a.records != 6*arrivingMax {
+	if len(a.batches) > unappliedMax || a.records != 6*unappliedMax {
 		t.Fatalf("%d batches, %d records", len(a.batches), a.records)
 	}
 	a.Followed(10)
-	if a.records != 6*arrivingMax-20 {
+	if a.records != 6*unappliedMax-20 {
 		t.Fatalf("%d records", a.records)
 	}
-	a.Followed(3*arrivingMax - 1)
+	a.Followed(3*unappliedMax - 1)
 	if a.records == 0 {
-		t.Fatal("the last one is not followed")
+		t.Fatal("the last batch was dropped before it was applied")
 	}
-	a.Followed(3 * arrivingMax)
+	a.Followed(3 * unappliedMax)
 	if a.records != 0 {
 		t.Fatalf("%d records", a.records)
 	}
