@@ -13,38 +13,39 @@ import (
 
 const version = 1
 
-// ErrFormat means that bytes are no bounds that this version knows.
-var ErrFormat = errors.New("the bounds of a partition cannot be read; start the version that" +
-	" wrote them, or a newer one")
+// ErrFormat means that encoded bounds are malformed or have an unknown version.
+var ErrFormat = errors.New(
+	"cannot decode the bounds of a partition; run the version that wrote them, or a newer one")
 
-// Bounds are those of one partition. The zero value is that of a new one.
+// Bounds are the leader's decisions for one partition. The zero value suits a new partition.
 type Bounds struct {
-	// Start is where the partition log begins.
+	// Start is the log start offset of the partition log.
 	Start batch.Offset
-	// Settled is the offset of the partition log below which the staging log has the settlements of
-	// all deliveries, and all message ids. It may be compacted up to there.
+	// CompactableTo is the offset up to which the partition log may be compacted. Below it, the
+	// staging log has a settlement for every delivery and a copy of every message ID.
 	Settled batch.Offset
-	// Stated is the staging offset below which record states stand for all that is not pending. The
-	// staging log may be cleaned up to there.
+	// CleanableTo is the offset up to which the staging log may be cleaned. Later record states
+	// summarize everything below it, except the pending records.
 	Stated batch.Offset
-	// Untold says that other partitions may not have heard of batches from UntoldFrom on, in the
-	// staging log.
+	// HasUnpropagated is set if staged batches at or after UnpropagatedFrom may have cancellations or
+	// replacements that have not reached the topic's other partitions.
 	Untold     bool
 	UntoldFrom batch.Offset
-	// Milestones say when the message ids of the partition log were appended.
+	// AppendTimes are samples of the partition log's append times, which date its message IDs.
 	Milestones dedup.Milestones
-	// AppendedBy is a time by which those behind the milestones were, up to the mark; 0 is not known.
+	// AppendedBy is an upper bound on the append times of the batches after the last sample, up to the
+	// Raft entry that carries these bounds. It is 0 if unknown.
 	AppendedBy dedup.UnixMs
 }
 
-// Append appends the bounds to p. That is never nothing.
+// Append appends the encoded bounds to p. The encoding is never empty.
 func (b *Bounds) Append(p []byte) []byte {
-	untold := batch.Offset(0)
+	unpropagated := batch.Offset(0)
 	if b.Untold {
-		untold = b.UntoldFrom + 1
+		unpropagated = b.UntoldFrom + 1
 	}
 	p = append(p, version)
-	for _, n := range [...]batch.Offset{b.Start, b.Settled, b.Stated, untold} {
+	for _, n := range [...]batch.Offset{b.Start, b.Settled, b.Stated, unpropagated} {
 		p = binary.AppendUvarint(p, uint64(n))
 	}
 	p = binary.AppendUvarint(p, uint64(len(b.Milestones)))
@@ -64,14 +65,14 @@ func Check(p []byte, logEnd, stagingEnd batch.Offset) error {
 	return err
 }
 
-// Read returns what Append wrote.
+// Read decodes the output of Append.
 func Read(p []byte) (Bounds, error) {
 	d := varint.NewReader(p)
 	offset := func() batch.Offset { return batch.Offset(d.Unsigned(math.MaxInt64)) }
 	d.Require(d.Byte() == version)
 	b := Bounds{Start: offset(), Settled: offset(), Stated: offset()}
-	if untold := offset(); untold > 0 {
-		b.Untold, b.UntoldFrom = true, untold-1
+	if unpropagated := offset(); unpropagated > 0 {
+		b.Untold, b.UntoldFrom = true, unpropagated-1
 	}
 	for range d.Unsigned(dedup.MilestonesMax) {
 		b.Milestones = append(b.Milestones, dedup.Milestone{End: offset(), At: dedup.UnixMs(d.Signed())})
