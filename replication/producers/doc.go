@@ -1,9 +1,11 @@
-// Package producers knows what each producer has sent to a partition: whether a batch came before,
-// may come now, and belongs to an open transaction. It is Kafka's ProducerStateManager.
+// Package producers tracks the idempotent and transactional producers of a partition, like Kafka's
+// ProducerStateManager. It decides whether a batch is a retry, is in sequence, and belongs to an
+// open transaction.
 //
-// One Window serves both logs of a partition. Its Judge methods change nothing; Accept, Begin and
-// End follow once the batch is in a log. A Replay builds the same window from a snapshot and the
-// headers behind it. A Gate keeps a producer's batches a prefix across the two logs.
+// One State covers both logs of a partition. Its Check methods change nothing. The partition calls
+// Accept, Begin and End after it has appended the batch. Replay rebuilds the same state from a
+// snapshot and the later batch headers. Gate keeps a producer's batches in order across the two
+// logs.
 //
-// The package is pure: no file, clock or lock. A window belongs to its partition's mutex.
+// The package uses no files, clocks or locks. The partition's mutex guards its State.
 package producers

@@ -5,19 +5,19 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// Gate remembers, for one producer, how far its batches reach into each log. It is what keeps
-// a producer's own batches a prefix across the two logs: whatever part of each log survives a
-// crash, no batch survives that came after a lost one.
+// Gate makes a producer wait when it switches between the partition log and the staging log. It
+// remembers where the producer's last batch ends in each log. The result is that the batches that
+// survive a crash are always a prefix of the batches that the producer sent.
 //
-// Without it, a crash could keep batch 2 in one log and lose batch 1 in the other, since each log
-// is flushed on its own; and batch 2 in the partition log could be read before a due-now record of
-// batch 1 that still waits in the staging log.
+// The two logs are synced independently. Without the gate, a crash could keep batch 2 in one log
+// and lose batch 1 in the other. A consumer could also read batch 2 before a record of batch 1 that
+// was already due but was still in the staging log.
 type Gate struct {
-	ends   [2]batch.Offset // by LogKind: one past the last batch of this producer
-	nowEnd batch.Offset    // staging: one past its last batch that held due-now records
+	ends   [2]batch.Offset // by LogKind: the end of the producer's last batch
+	nowEnd batch.Offset    // the end of the last staged batch with due-now records
 }
 
-// Note records an append. dueNow says that a staged batch txn-staged records that were due at once.
+// Track records an append. dueNow is set if a staged batch has records that were due on arrival.
 func (g *Gate) Note(kind progress.LogKind, end batch.Offset, dueNow bool) {
 	g.ends[kind] = max(g.ends[kind], end)
 	if kind == progress.Staging && dueNow {

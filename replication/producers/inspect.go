@@ -9,28 +9,28 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// Info is what DescribeProducers shows of a producer.
+// Info describes a producer for DescribeProducers.
 type Info struct {
 	ID           batch.ProducerID
 	Epoch        batch.ProducerEpoch
 	LastSequence batch.Sequence // NoSequence if no batch of this epoch has one
-	LastMs       clock.UnixMs   // when it was active last
-	// CoordinatorEpoch is that of its last marker, -1 if there was none.
+	LastMs       clock.UnixMs   // the time of the last activity
+	// CoordinatorEpoch is the epoch in the producer's last transaction marker, or -1.
 	CoordinatorEpoch int32
-	// TxnFirst is where its open transaction has begun, NoOffset if none is open.
+	// TxnFirst is the first offset of the open transaction, or NoOffset.
 	TxnFirst batch.Offset
 }
 
 // Describe returns all producers, in any order.
-func (w *Window) Describe() []Info {
-	all := make([]Info, 0, len(w.byID))
-	for id, s := range w.byID {
+func (ps *Window) Describe() []Info {
+	all := make([]Info, 0, len(ps.byID))
+	for id, s := range ps.byID {
 		all = append(all, s.info(id))
 	}
 	return all
 }
 
-func (s *state) info(id batch.ProducerID) Info {
+func (s *producer) info(id batch.ProducerID) Info {
 	i := Info{
 		ID: id, Epoch: s.epoch, LastSequence: batch.NoSequence, LastMs: s.activeMs,
 		CoordinatorEpoch: -1, TxnFirst: batch.NoOffset,
@@ -47,18 +47,16 @@ func (s *state) info(id batch.ProducerID) Info {
 	return i
 }
 
-// Snapshot is the producer window of a partition as its snapshot file holds it.
+// Snapshot is the decoded content of a producer snapshot file.
 type Snapshot struct {
-	LogEnd         batch.Offset // LogEnd is the end of the partition log up to which it holds all.
+	LogEnd         batch.Offset // the offset of the partition log that the snapshot covers
 	StagingEnd     batch.Offset
 	LastDeliveryMs clock.UnixMs
-	// IDsFrom and StagedIDsFrom are the first offsets of both logs that may have message ids which
-	// are nowhere else; NoOffset if there is none.
+	// IDsFrom and StagedIDsFrom are the values of SnapshotInfo.IDsFrom for the two logs, or NoOffset.
 	IDsFrom, StagedIDsFrom batch.Offset
-	// AbortedEnd is one past the marker of the last aborted transaction that the transaction index
-	// had, 0 if none.
+	// AbortedEnd is the offset after the last abort marker in the transaction index, or 0.
 	AbortedEnd batch.Offset
-	Producers  []SnapshotProducer // Producers are sorted by id.
+	Producers  []SnapshotProducer // sorted by ID
 }
 
 // SnapshotProducer is one idempotent producer of a snapshot.
@@ -66,24 +64,24 @@ type SnapshotProducer struct {
 	ID       batch.ProducerID
 	Epoch    batch.ProducerEpoch
 	ActiveMs clock.UnixMs
-	// TxnFirst is where its open transaction has begun, NoOffset if none is open. CoordinatorEpoch is
-	// that of its last marker, -1 if there was none.
+	// TxnFirst is the first offset of the open transaction, or NoOffset. CoordinatorEpoch is the epoch
+	// in the producer's last transaction marker, or -1.
 	TxnFirst         batch.Offset
 	CoordinatorEpoch int32
-	Batches          []SnapshotBatch // Batches are its last ones, oldest first.
+	Batches          []SnapshotBatch // the latest batches, oldest first
 }
 
-// SnapshotBatch is one of the batches by which a duplicate is known.
+// SnapshotBatch is a recent batch, which is kept to recognize its retry.
 type SnapshotBatch struct {
 	First, Last batch.Sequence
-	Staged      bool         // Staged says in which of the two logs it is.
-	Base, End   batch.Offset // of that log
+	Staged      bool         // the batch is in the staging log
+	Base, End   batch.Offset // the offsets in the batch's log
 	AppendMs    clock.UnixMs
 }
 
-// Inspect reads the bytes of a snapshot for who wants to look at them.
+// Inspect decodes a snapshot file for diagnostic tools.
 func Inspect(data []byte) (Snapshot, error) {
-	window, at, err := decodeSnapshot(data)
+	ps, at, err := decodeSnapshot(data)
 	if err != nil {
 		return Snapshot{}, err
 	}
@@ -98,7 +96,7 @@ func Inspect(data []byte) (Snapshot, error) {
 	if at.IDsFrom[progress.Staging] != NoIDs {
 		s.StagedIDsFrom = at.IDsFrom[progress.Staging]
 	}
-	for id, state := range window.byID {
+	for id, state := range ps.byID {
 		info := state.info(id)
 		p := SnapshotProducer{
 			ID: id, Epoch: state.epoch, ActiveMs: state.activeMs,

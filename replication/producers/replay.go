@@ -9,48 +9,48 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// Replay rebuilds a window from a snapshot and the batches of both logs that follow it. The
-// two logs are read one after the other, so a producer's batches do not arrive in the order in
-// which they were accepted; Finish puts them back into the order of epoch and sequence.
+// Replay rebuilds the producer state from a snapshot and the later batches of both logs. The logs
+// are read one after the other, so a producer's batches arrive out of order. Finish sorts them by
+// sequence again.
 type Replay struct {
 	Window *Window
-	// Snapshot is where it has begun: batches below its ends are in the window already.
+	// Snapshot describes the starting point. State already includes the batches below its Ends.
 	Snapshot Point
 
-	// These are the snapshot's, with what follows it.
+	// These fields start with the snapshot's values, and are updated by the replayed batches.
 	LastDeliveryMs clock.UnixMs
 	IDsFrom        [2]batch.Offset
 	TxnStagedFrom  batch.Offset
-	// Transactional says that some of what follows the snapshot in the partition log is.
+	// Transactional is set if the partition log has a transactional batch after the snapshot.
 	Transactional bool
 
-	unordered []*state // that Follow has touched since the last Order
+	unordered []*producer // the producers changed by ApplyCommitted since the last Sort
 }
 
-// NewReplay begins without a snapshot.
-func NewReplay() *Replay { return replayFrom(newWindow(), emptyPoint()) }
+// NewReplay starts a replay without a snapshot.
+func NewReplay() *Replay { return replayFrom(newState(), emptySnapshotInfo()) }
 
-// ResumeReplay begins with a snapshot, or without one if the bytes are none: it is derived from the
-// logs, so damage to it costs a longer replay and nothing more.
+// ResumeReplay starts a replay from a snapshot. It ignores a snapshot that it cannot decode: the
+// snapshot is derived from the logs, so corruption only makes the replay longer.
 func ResumeReplay(snapshot []byte) *Replay {
-	w, at, err := decodeSnapshot(snapshot)
+	ps, at, err := decodeSnapshot(snapshot)
 	if err != nil {
 		return NewReplay()
 	}
-	return replayFrom(w, at)
+	return replayFrom(ps, at)
 }
 
-func replayFrom(w *Window, at Point) *Replay {
+func replayFrom(ps *Window, at Point) *Replay {
 	return &Replay{
-		Window: w, Snapshot: at,
+		Window: ps, Snapshot: at,
 		LastDeliveryMs: at.LastDeliveryMs, IDsFrom: at.IDsFrom, TxnStagedFrom: at.TxnStagedFrom,
 	}
 }
 
-// Add takes a batch header of one log.
+// Add replays the next batch header of one log.
 func (r *Replay) Add(kind progress.LogKind, b batch.Batch) {
 	if b.BaseOffset() >= r.Snapshot.Ends[kind] {
-		r.addToWindow(kind, b)
+		r.addToState(kind, b)
 		if mayHaveIDs(kind, b) {
 			r.IDsFrom[kind] = min(r.IDsFrom[kind], b.BaseOffset())
 		}
@@ -63,7 +63,8 @@ func (r *Replay) Add(kind progress.LogKind, b batch.Batch) {
 	}
 }
 
-// mayHaveIDs says what a header can of message ids: one of the staging log does not tell.
+// mayHaveIDs reports whether a batch may have message IDs. For the staging log the header does not
+// tell, so the result errs towards true.
 func mayHaveIDs(kind progress.LogKind, b batch.Batch) bool {
 	if kind == progress.Visible {
 		return b.HasMessageIDs()
@@ -71,41 +72,44 @@ func mayHaveIDs(kind progress.LogKind, b batch.Batch) bool {
 	return b.Kind() == batch.KindStaged || b.Kind() == batch.KindMessageIDs
 }
 
-// addToWindow takes a header that follows the snapshot.
-func (r *Replay) addToWindow(kind progress.LogKind, b batch.Batch) {
+// addToState applies the header of a batch that the snapshot does not cover.
+func (r *Replay) addToState(kind progress.LogKind, b batch.Batch) {
 	if b.ProducerID() < 0 || kind == progress.Staging && IsReleased(b) {
-		return // A released batch was sent as the txn-staged one, and is known as that.
+		// A batch that a commit has released is already known by its txn-staged original.
+		return
 	}
 	r.Transactional = r.Transactional || kind == progress.Visible && b.IsTransactional()
 	s := r.Window.byID[b.ProducerID()]
 	if kind == progress.Staging && b.IsControl() {
-		// The marker in the partition log says how the epoch has risen. If that was lost, the transaction
-		// is open there, in the old epoch, and the coordinator writes both again.
+		// Only the marker in the partition log raises the epoch. If a crash lost that marker, the
+		// transaction is still open there in the old epoch, and the coordinator writes both markers
+		// again.
 		if s != nil {
-			s.endParted(b.BaseOffset())
+			s.abandonSplit(b.BaseOffset())
 		}
 		return
 	}
 	if s == nil {
-		s = &state{epoch: b.ProducerEpoch()}
+		s = &producer{epoch: b.ProducerEpoch()}
 		r.Window.byID[b.ProducerID()] = s
 	}
 	if b.ProducerEpoch() < s.epoch {
 		return // Only the current epoch's batches can be retried.
 	}
-	s.enter(b.ProducerEpoch(), b.MaxTimestamp())
+	s.touch(b.ProducerEpoch(), b.MaxTimestamp())
 	if b.IsControl() {
 		return
 	}
 	end := b.LastOffset() + 1
 	s.gate.Note(kind, end, kind == progress.Staging)
 	if b.BaseSequence() < 0 {
-		return // a coordinator's own
+		return // A coordinator wrote the batch, so it has no sequence.
 	}
 	e := Entry{
 		First: b.BaseSequence(), Last: b.LastSequence(), Kind: kind,
 		Base: b.BaseOffset(), End: end, AppendMs: -1, Replayed: true,
-		// One without records was cleaned: it is not its producer's last, or its transaction has ended.
+		// Cleaning empties a split batch only if it is not its producer's last batch, or if its
+		// transaction has ended. No retry will complete it.
 		Parted: kind == progress.Staging && b.IsParted() && b.Count() > 0,
 	}
 	if kind == progress.Visible && b.TimestampType() == batch.LogAppendTime {
@@ -122,15 +126,15 @@ func (r *Replay) Finish() {
 	}
 }
 
-// Follow is Add for a replica that follows its leader: the batch has just been committed, so its
-// producer is active now, whatever times it gives its records.
+// ApplyCommitted is the form of Add that a follower uses. The batch has just been committed, so its
+// producer counts as active now, whatever the record timestamps say.
 func (r *Replay) Follow(kind progress.LogKind, b batch.Batch, now clock.UnixMs) {
-	w := r.Window
-	if id := b.ProducerID(); id >= 0 && len(w.byID) >= producersMax && !w.Knows(id) {
-		w.forgetIdlest(producersMax / 4)
+	ps := r.Window
+	if id := b.ProducerID(); id >= 0 && len(ps.byID) >= producersMax && !ps.Knows(id) {
+		ps.evictIdlest(producersMax / 4)
 	}
 	r.Add(kind, b)
-	s := w.byID[b.ProducerID()]
+	s := ps.byID[b.ProducerID()]
 	if s == nil || b.BaseOffset() < r.Snapshot.Ends[kind] {
 		return
 	}
@@ -140,8 +144,8 @@ func (r *Replay) Follow(kind progress.LogKind, b batch.Batch, now clock.UnixMs) 
 	}
 }
 
-// Order is Finish for the producers that Follow has touched. It comes when both logs are followed
-// to the ends of one moment.
+// Sort is like Finish, for the producers that ApplyCommitted has changed. It is called when both
+// logs are applied up to the same commit.
 func (r *Replay) Order() {
 	for _, s := range r.unordered {
 		s.finish()
@@ -151,55 +155,55 @@ func (r *Replay) Order() {
 	r.unordered = r.unordered[:0]
 }
 
-func (s *state) finish() {
-	s.order()
-	s.unite()
+func (s *producer) finish() {
+	s.sort()
+	s.mergeParts()
 	if over := len(s.entries) - batchesMax; over > 0 {
 		s.entries = slices.Delete(s.entries, 0, over)
 	}
 }
 
-// trimReplayed keeps memory bounded while one log is read: of each log only the last five can
+// trimReplayed bounds the memory during a replay. Only the last five batches of each log can
 // matter.
-func (s *state) trimReplayed() {
+func (s *producer) trimReplayed() {
 	if len(s.entries) < 4*batchesMax {
 		return
 	}
-	s.order()
+	s.sort()
 	s.entries = slices.Delete(s.entries, 0, len(s.entries)-2*batchesMax)
 }
 
-// order sorts by sequence with wrap-around.
-func (s *state) order() {
+// sort sorts by sequence with wrap-around.
+func (s *producer) sort() {
 	slices.SortStableFunc(s.entries, func(a, b Entry) int {
 		return compareSequences(a.First, b.First)
 	})
 }
 
-// unite makes one entry of the two parts of a batch, as Entry.Unite does. The entries are in
-// order.
-func (s *state) unite() {
-	whole := s.entries[:0]
+// mergeParts merges the entries of the two parts of a split batch, as Entry.CompleteSplit does. The
+// entries must be sorted.
+func (s *producer) mergeParts() {
+	merged := s.entries[:0]
 	for _, e := range s.entries {
-		n := len(whole)
-		if n == 0 || whole[n-1].First != e.First {
-			whole = append(whole, e)
+		n := len(merged)
+		if n == 0 || merged[n-1].First != e.First {
+			merged = append(merged, e)
 			continue
 		}
-		before := &whole[n-1]
-		// Of a plain part that was known before, the staging log has the rest.
-		isWhole := before.Kind != e.Kind || !before.Parted || !e.Parted
+		before := &merged[n-1]
+		// The second part is in the staging log too if all of its records were duplicates.
+		isComplete := before.Kind != e.Kind || !before.Parted || !e.Parted
 		isLonger := before.Kind == progress.Visible && before.Last != e.Last
 		if isLonger || before.Last == e.Last && e.Kind == progress.Visible {
 			*before = e
 		}
-		before.Parted = before.Parted && !isWhole
+		before.Parted = before.Parted && !isComplete
 	}
-	s.entries = whole
+	s.entries = merged
 }
 
-// compareSequences orders two sequences of one epoch that are less than 2^30 apart: sequences count
-// modulo 2^31, and the one that is reached from the other by the shorter way up comes later.
+// compareSequences orders two sequence numbers of one epoch. They wrap around at 2^31, so the
+// result is valid if they are less than 2^30 apart.
 func compareSequences(a, b batch.Sequence) int {
 	switch d := uint32(a-b) & math.MaxInt32; {
 	case d == 0:

@@ -17,55 +17,57 @@ import (
 const (
 	producerMagic       = "CHPS"
 	producerFileVersion = 1
-	// producerFileVersionIDs says where the logs have message ids. It is written only if they have.
+	// producerFileVersionIDs adds the offsets of message IDs. It is written only if the logs have any.
 	producerFileVersionIDs = 2
-	// producerFileVersionTxns has the transactions, too. It is written only if there were any.
+	// producerFileVersionTxns adds transactions. It is written only if there have been any.
 	producerFileVersionTxns = 3
-	// producerFileVersionTxnStaged says where transactions hold records. It is written only if they
-	// do.
+	// producerFileVersionTxnStaged adds TxnStagedFrom. It is written only if that is set.
 	producerFileVersionTxnStaged = 4
 
 	producerIDsBytes     = 8 + 8 + 1
-	milestoneBytes       = 8 + 8
+	appendTimeBytes      = 8 + 8
 	producerHeaderBytes  = 4 + 1 + 8 + 8 + 8 + 4
 	producerStateBytes   = 8 + 2 + 8 + 8 + 8 + 8 + 1
 	producerTxnBytes     = 8 + 8 + 4
 	producerEntryBytes   = 4 + 4 + 1 + 8 + 8 + 8
 	producerTrailerBytes = 4
 
-	producerEntryParted = 1 << 1 // flag beside the log's kind; only while its transaction is open
+	// producerEntrySplit is a flag in the byte of the log kind. It is set while only the staged part
+	// of a batch is stored.
+	producerEntrySplit = 1 << 1
 )
 
-// errNoSnapshot means that there is no usable snapshot: the window is rebuilt from the whole logs.
+// errNoSnapshot means that there is no usable snapshot, so the entire logs must be replayed.
 var errNoSnapshot = errors.New("no usable producer snapshot")
 
-// Point names what a snapshot of the window holds.
+// SnapshotInfo is the partition-wide part of a producer snapshot.
 type Point struct {
 	Ends           [2]batch.Offset // by LogKind: every batch below is in the snapshot
 	LastDeliveryMs clock.UnixMs    // the largest timestamp given to a delivery
-	// IDsFrom is, in each log, the first offset that may have message ids that are nowhere else;
-	// NoIDs if there is none.
-	IDsFrom    [2]batch.Offset
-	Milestones dedup.Milestones // of the partition log, if it has message ids
-	// AbortedEnd is one past the marker of the last transaction that was aborted, 0 if none was: up to
-	// there the transaction index is whole.
+	// IDsFrom holds, for each log, the first offset that may have the only logged copy of a message
+	// ID, or NoIDs.
+	IDsFrom [2]batch.Offset
+	// AppendTimes dates the batches of the partition log, if it has message IDs.
+	Milestones dedup.Milestones
+	// AbortedEnd is the offset after the last abort marker, or 0. The transaction index is complete up
+	// to this offset.
 	AbortedEnd batch.Offset
-	// TxnStagedFrom is the staging offset from which on open transactions hold records, or other
-	// partitions have not been told of a batch; staging.NoneOpen if there is none.
+	// TxnStagedFrom is the first offset of the staging log that belongs to an open transaction or has
+	// not been propagated to other partitions, or staging.NoneOpen.
 	TxnStagedFrom batch.Offset
 }
 
-// emptyPoint is that of logs which have nothing.
-func emptyPoint() Point {
+// emptySnapshotInfo describes two empty logs.
+func emptySnapshotInfo() Point {
 	return Point{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}, TxnStagedFrom: staging.NoneOpen}
 }
 
-// version is the lowest one that has room for everything.
-func (at *Point) version(w *Window) byte {
+// version returns the lowest format version that can represent the snapshot.
+func (at *Point) version(ps *Window) byte {
 	if at.TxnStagedFrom != staging.NoneOpen {
 		return producerFileVersionTxnStaged
 	}
-	for _, s := range w.byID {
+	for _, s := range ps.byID {
 		if s.txn != (txnState{}) {
 			return producerFileVersionTxns
 		}
@@ -81,7 +83,7 @@ func (at *Point) version(w *Window) byte {
 
 func (at *Point) hasIDs() bool { return at.IDsFrom != [2]batch.Offset{NoIDs, NoIDs} }
 
-// appendIDs writes where the logs have message ids.
+// appendIDs encodes IDsFrom and AppendTimes.
 func (at *Point) appendIDs(out []byte) []byte {
 	be := binary.BigEndian
 	out = be.AppendUint64(out, uint64(at.IDsFrom[progress.Visible]))
@@ -94,8 +96,8 @@ func (at *Point) appendIDs(out []byte) []byte {
 	return out
 }
 
-// takeIDs reads what appendIDs wrote, and returns what follows it.
-func (at *Point) takeIDs(p []byte) (rest []byte, ok bool) {
+// decodeIDs decodes the output of appendIDs, and returns the remaining bytes.
+func (at *Point) decodeIDs(p []byte) (rest []byte, ok bool) {
 	be := binary.BigEndian
 	if len(p) < producerIDsBytes {
 		return p, false
@@ -104,32 +106,32 @@ func (at *Point) takeIDs(p []byte) (rest []byte, ok bool) {
 	at.IDsFrom[progress.Staging] = batch.Offset(be.Uint64(p[8:]))
 	count := int(p[16])
 	p = p[producerIDsBytes:]
-	if count > dedup.MilestonesMax || len(p) < count*milestoneBytes {
+	if count > dedup.MilestonesMax || len(p) < count*appendTimeBytes {
 		return p, false
 	}
 	for range count {
 		at.Milestones = append(at.Milestones, dedup.Milestone{
 			End: batch.Offset(be.Uint64(p)), At: clock.UnixMs(be.Uint64(p[8:])),
 		})
-		p = p[milestoneBytes:]
+		p = p[appendTimeBytes:]
 	}
 	return p, true
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// EncodeSnapshot writes the window. FORMAT.md has the layout.
-func EncodeSnapshot(w *Window, at Point) []byte {
+// EncodeSnapshot encodes the producer state. ../FORMAT.md describes the layout.
+func EncodeSnapshot(ps *Window, at Point) []byte {
 	be := binary.BigEndian
 	out := make([]byte, 0, producerHeaderBytes+
-		len(w.byID)*(producerStateBytes+producerTxnBytes+5*producerEntryBytes)+producerTrailerBytes)
+		len(ps.byID)*(producerStateBytes+producerTxnBytes+5*producerEntryBytes)+producerTrailerBytes)
 	out = append(out, producerMagic...)
-	version := at.version(w)
+	version := at.version(ps)
 	out = append(out, version)
 	out = be.AppendUint64(out, uint64(at.Ends[progress.Visible]))
 	out = be.AppendUint64(out, uint64(at.Ends[progress.Staging]))
 	out = be.AppendUint64(out, uint64(at.LastDeliveryMs))
-	out = be.AppendUint32(out, uint32(len(w.byID)))
+	out = be.AppendUint32(out, uint32(len(ps.byID)))
 	if version >= producerFileVersionIDs {
 		out = at.appendIDs(out)
 	}
@@ -139,7 +141,7 @@ func EncodeSnapshot(w *Window, at Point) []byte {
 	if version >= producerFileVersionTxnStaged {
 		out = be.AppendUint64(out, uint64(at.TxnStagedFrom))
 	}
-	for id, s := range w.byID {
+	for id, s := range ps.byID {
 		out = be.AppendUint64(out, uint64(id))
 		out = be.AppendUint16(out, uint16(s.epoch))
 		out = be.AppendUint64(out, uint64(s.activeMs))
@@ -155,7 +157,7 @@ func EncodeSnapshot(w *Window, at Point) []byte {
 			out = be.AppendUint32(out, uint32(e.Last))
 			kind := byte(e.Kind)
 			if e.Parted {
-				kind |= producerEntryParted
+				kind |= producerEntrySplit
 			}
 			out = append(out, kind)
 			out = be.AppendUint64(out, uint64(e.Base))
@@ -166,7 +168,7 @@ func EncodeSnapshot(w *Window, at Point) []byte {
 	return be.AppendUint32(out, crc32.Checksum(out, castagnoli))
 }
 
-// append writes what is known of a producer's transactions.
+// append encodes a producer's transaction state.
 func (t *txnState) append(out []byte) []byte {
 	be := binary.BigEndian
 	first := batch.NoOffset
@@ -188,9 +190,10 @@ func decodeTxn(p []byte) (t txnState) {
 	return t
 }
 
-// decodeSnapshot reads what EncodeSnapshot wrote. Anything else is errNoSnapshot.
+// decodeSnapshot decodes the output of EncodeSnapshot. It returns errNoSnapshot for any other
+// input.
 func decodeSnapshot(p []byte) (*Window, Point, error) {
-	at := emptyPoint()
+	at := emptySnapshotInfo()
 	bad := func(why string) (*Window, Point, error) {
 		return nil, at, fmt.Errorf("%w: %s", errNoSnapshot, why)
 	}
@@ -213,8 +216,8 @@ func decodeSnapshot(p []byte) (*Window, Point, error) {
 	body = body[producerHeaderBytes:]
 	if version >= producerFileVersionIDs {
 		var ok bool
-		if body, ok = at.takeIDs(body); !ok {
-			return bad("where the message ids are is broken")
+		if body, ok = at.decodeIDs(body); !ok {
+			return bad("its message ID section is corrupt")
 		}
 	}
 	if version >= producerFileVersionTxns {
@@ -229,21 +232,21 @@ func decodeSnapshot(p []byte) (*Window, Point, error) {
 		}
 		at.TxnStagedFrom, body = batch.Offset(be.Uint64(body)), body[8:]
 	}
-	w := newWindow()
+	ps := newState()
 	for range count {
 		var err error
-		if body, err = w.takeState(body, version); err != nil {
+		if body, err = ps.decodeProducer(body, version); err != nil {
 			return bad(err.Error())
 		}
 	}
 	if len(body) != 0 {
 		return bad("bytes follow the last producer")
 	}
-	return w, at, nil
+	return ps, at, nil
 }
 
-// takeState reads a producer, and returns what follows it.
-func (w *Window) takeState(p []byte, version byte) (rest []byte, err error) {
+// decodeProducer decodes one producer, and returns the remaining bytes.
+func (ps *Window) decodeProducer(p []byte, version byte) (rest []byte, err error) {
 	be := binary.BigEndian
 	fixed := producerStateBytes
 	if version >= producerFileVersionTxns {
@@ -252,7 +255,7 @@ func (w *Window) takeState(p []byte, version byte) (rest []byte, err error) {
 	if len(p) < fixed {
 		return p, errors.New("it ends within a producer")
 	}
-	s := &state{
+	s := &producer{
 		epoch:    batch.ProducerEpoch(be.Uint16(p[8:])),
 		activeMs: clock.UnixMs(be.Uint64(p[10:])),
 	}
@@ -270,7 +273,7 @@ func (w *Window) takeState(p []byte, version byte) (rest []byte, err error) {
 		s.entries = append(s.entries, decodeEntry(rest))
 		rest = rest[producerEntryBytes:]
 	}
-	w.byID[batch.ProducerID(be.Uint64(p))] = s
+	ps.byID[batch.ProducerID(be.Uint64(p))] = s
 	return rest, nil
 }
 
@@ -280,7 +283,7 @@ func decodeEntry(p []byte) Entry {
 		First:    batch.Sequence(be.Uint32(p) & math.MaxInt32),
 		Last:     batch.Sequence(be.Uint32(p[4:]) & math.MaxInt32),
 		Kind:     progress.LogKind(p[8] & 1),
-		Parted:   p[8]&producerEntryParted != 0,
+		Parted:   p[8]&producerEntrySplit != 0,
 		Base:     batch.Offset(be.Uint64(p[9:])),
 		End:      batch.Offset(be.Uint64(p[17:])),
 		AppendMs: clock.UnixMs(be.Uint64(p[25:])),
@@ -288,5 +291,5 @@ func decodeEntry(p []byte) Entry {
 	}
 }
 
-// NoIDs is behind every offset: a log without message ids.
+// NoIDs is greater than every offset. It stands for a log without message IDs.
 const NoIDs batch.Offset = math.MaxInt64

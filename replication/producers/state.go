@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// batchesMax is how many of a producer's latest batches are known by sequence, as in
-	// Kafka (ProducerStateEntry.NUM_BATCHES_TO_RETAIN): a client has at most five in flight.
+	// batchesMax is the number of recent batches that are kept for each producer, as in Kafka
+	// (ProducerStateEntry.NUM_BATCHES_TO_RETAIN). A client has at most five in flight.
 	batchesMax = 5
 	// ExpirationMs is how long an idle producer id is remembered
 	// (producer.id.expiration.ms).
 	ExpirationMs = 24 * 3600 * 1000
-	// producersMax bounds the producers remembered per partition. At the bound the quarter that was
-	// idle longest is forgotten: to the server they then are new producers.
+	// producersMax bounds the producers of one partition. At the bound, the quarter that has been idle
+	// the longest is evicted. Evicted producers are treated as new.
 	producersMax = 100_000
 )
 
@@ -29,64 +29,67 @@ const (
 type Entry struct {
 	First, Last batch.Sequence
 	Kind        progress.LogKind
-	Base, End   batch.Offset  // in the log of that kind: its first offset and one past its last
-	AppendMs    clock.UnixMs  // log append time that was answered, or -1
-	Ack         *progress.Ack // nil once it is known to be done, and for a replayed batch
-	Replayed    bool          // accepted before the last start
-	Parted      bool          // only its staged part is there; its retry brings the rest
+	Base, End   batch.Offset  // the batch's offset range in that log
+	AppendMs    clock.UnixMs  // the log append time in the response, or -1
+	Ack         *progress.Ack // nil after completion, and for a replayed batch
+	Replayed    bool          // the entry was recovered from a log or snapshot
+	Parted      bool          // only the staged part is stored; a retry appends the rest
 }
 
-// state is what is known of one producer id.
-type state struct {
+// producer is the state of one producer ID.
+type producer struct {
 	epoch    batch.ProducerEpoch
 	entries  []Entry      // oldest first, at most batchesMax
 	activeMs clock.UnixMs // time of its last batch
 	gate     Gate
 	txn      txnState
 
-	isUnordered bool // see Replay.Order
+	isUnordered bool // see Replay.Sort
 }
 
-// Window judges sequences. It is a pure structure: its owner is the partition's mutex.
+// State is the producer state of one partition: the epoch, the recent batches and the open
+// transaction of each producer. The partition's mutex guards it.
 type Window struct {
-	byID      map[batch.ProducerID]*state
+	byID      map[batch.ProducerID]*producer
 	TxnStaged TxnStaged
 }
 
-func newWindow() *Window {
-	return &Window{byID: map[batch.ProducerID]*state{}, TxnStaged: newTxnStaged()}
+func newState() *Window {
+	return &Window{byID: map[batch.ProducerID]*producer{}, TxnStaged: newTxnStaged()}
 }
 
-// Judge says what a batch of a producer is: new (nil, nil), a duplicate of an accepted one (entry,
-// nil), or refused. It changes nothing; Accept does, once the batch is in a log.
+// Check validates a batch's epoch and sequence. It returns nil for a new batch, the original's
+// entry for a retry, or an error. It changes nothing. The caller calls Accept after the append.
 //
 // The rules are Kafka's (ProducerAppendInfo.checkSequence and appendDataBatch, and
-// ProducerStateEntry.findDuplicateBatch): a duplicate equals one of the last five in first and last
-// sequence; an unknown producer may begin anywhere; a new epoch begins at zero; otherwise a batch
-// follows its predecessor. While a transaction is open, all that its producer sends belongs to it.
-func (w *Window) Judge(b batch.Batch) (*Entry, error) {
-	s := w.byID[b.ProducerID()]
+// ProducerStateEntry.findDuplicateBatch):
+//   - A retry has the same first and last sequence as one of the last five batches.
+//   - An unknown producer may start at any sequence, and a new epoch starts at 0.
+//   - Any other batch must directly follow its predecessor.
+//   - While a transaction is open, all of the producer's batches must be transactional.
+func (ps *Window) Judge(b batch.Batch) (*Entry, error) {
+	s := ps.byID[b.ProducerID()]
 	if s == nil {
 		return nil, nil
 	}
-	known, err := s.judge(b)
+	known, err := s.check(b)
 	if mutant.On(mutant.NoDedupe) && (known == nil || !known.Parted) {
 		return nil, nil
 	}
-	if known == nil && err == nil && w.inTxn(b.ProducerID()) && !b.IsTransactional() {
-		err = fmt.Errorf("%w: producer %d sent a batch outside of its transaction, which is open",
+	if known == nil && err == nil && ps.inTxn(b.ProducerID()) && !b.IsTransactional() {
+		err = fmt.Errorf("%w: producer %d sent a non-transactional batch while its transaction is open",
 			ErrInvalidTxnState, b.ProducerID())
 	}
 	return known, err
 }
 
-// inTxn says whether a producer that the window knows has a transaction open.
-func (w *Window) inTxn(id batch.ProducerID) bool {
-	return w.byID[id].txn.open || w.TxnStaged.byID[id] != nil
+// inTxn reports whether a known producer has an open transaction.
+func (ps *Window) inTxn(id batch.ProducerID) bool {
+	return ps.byID[id].txn.open || ps.TxnStaged.byID[id] != nil
 }
 
-// judge looks at epoch and sequence.
-func (s *state) judge(b batch.Batch) (*Entry, error) {
+// check validates a batch's epoch and sequence.
+func (s *producer) check(b batch.Batch) (*Entry, error) {
 	if b.ProducerEpoch() < s.epoch {
 		return nil, fmt.Errorf("%w: producer %d sent epoch %d, the current one is %d",
 			ErrInvalidProducerEpoch, b.ProducerID(), b.ProducerEpoch(), s.epoch)
@@ -104,12 +107,12 @@ func (s *state) judge(b batch.Batch) (*Entry, error) {
 			return &s.entries[i], nil
 		}
 	}
-	want := batch.Sequence(0) // after a marker that has brought the epoch
+	want := batch.Sequence(0) // applies if a marker has started the epoch
 	if n := len(s.entries); n > 0 {
 		before := &s.entries[n-1]
 		if before.Parted {
-			return nil, fmt.Errorf("%w: producer %d epoch %d sent sequence %d; the batch that begins at %d"+
-				" is not whole yet, and must be sent again before", ErrOutOfOrderSequence, b.ProducerID(),
+			return nil, fmt.Errorf("%w: producer %d epoch %d sent sequence %d; the batch at sequence %d "+
+				"is only partly stored, and must be retried first", ErrOutOfOrderSequence, b.ProducerID(),
 				b.ProducerEpoch(), first, before.First)
 		}
 		want = nextSequence(before.Last)
@@ -129,25 +132,25 @@ func nextSequence(s batch.Sequence) batch.Sequence {
 	return s + 1
 }
 
-// Knows says whether anything is remembered of a producer.
-func (w *Window) Knows(id batch.ProducerID) bool { return w.byID[id] != nil }
+// Has reports whether the producer is known.
+func (ps *Window) Knows(id batch.ProducerID) bool { return ps.byID[id] != nil }
 
-// Gate returns the gate of a producer, nil if the window does not know it.
-func (w *Window) Gate(id batch.ProducerID) *Gate {
-	if s := w.byID[id]; s != nil {
+// Gate returns the gate of a producer, or nil if the producer is unknown.
+func (ps *Window) Gate(id batch.ProducerID) *Gate {
+	if s := ps.byID[id]; s != nil {
 		return &s.gate
 	}
 	return nil
 }
 
-// Accept remembers a batch that was appended, in its producer's gate as well. dueNow says that a
-// staged one has records that were due at once.
-func (w *Window) Accept(b batch.Batch, e Entry, dueNow bool, now clock.UnixMs) {
-	s := w.enter(b.ProducerID(), b.ProducerEpoch(), now)
+// Accept records an appended batch in its producer's state and gate. dueNow is set if a staged
+// batch has records that were due on arrival.
+func (ps *Window) Accept(b batch.Batch, e Entry, dueNow bool, now clock.UnixMs) {
+	s := ps.touch(b.ProducerID(), b.ProducerEpoch(), now)
 	s.gate.Note(e.Kind, e.End, dueNow)
 	for i := range s.entries {
 		if s.entries[i].Ack != nil && s.entries[i].Ack.IsDone() {
-			s.entries[i].Ack = nil // The entry itself knows the answer; the channel can go.
+			s.entries[i].Ack = nil // The entry alone is enough to respond to a retry.
 		}
 	}
 	s.entries = append(s.entries, e)
@@ -156,35 +159,35 @@ func (w *Window) Accept(b batch.Batch, e Entry, dueNow bool, now clock.UnixMs) {
 	}
 }
 
-// AcceptLocal remembers a batch that a coordinator has appended to the partition log on behalf of a
-// producer. It has no sequence, so nobody can repeat it.
-func (w *Window) AcceptLocal(b batch.Batch, end batch.Offset, now clock.UnixMs) {
-	w.enter(b.ProducerID(), b.ProducerEpoch(), now).gate.Note(progress.Visible, end, false)
+// AcceptLocal records a batch that a coordinator has appended to the partition log on behalf of a
+// producer. The batch has no sequence, so it needs no entry.
+func (ps *Window) AcceptLocal(b batch.Batch, end batch.Offset, now clock.UnixMs) {
+	ps.touch(b.ProducerID(), b.ProducerEpoch(), now).gate.Note(progress.Visible, end, false)
 }
 
 // AcceptMarker remembers the epoch of a marker that was appended.
-func (w *Window) AcceptMarker(m TxnMarker, now clock.UnixMs) {
-	w.enter(m.ProducerID, m.ProducerEpoch, now)
+func (ps *Window) AcceptMarker(m TxnMarker, now clock.UnixMs) {
+	ps.touch(m.ProducerID, m.ProducerEpoch, now)
 }
 
-// enter notes that something of a producer was appended, and returns its state. A new epoch begins
-// without batches.
-func (w *Window) enter(
+// touch records activity of a producer, and returns its state. A new epoch discards the entries of
+// the old one.
+func (ps *Window) touch(
 	id batch.ProducerID, epoch batch.ProducerEpoch, now clock.UnixMs,
-) *state {
-	s := w.byID[id]
+) *producer {
+	s := ps.byID[id]
 	if s == nil {
-		if len(w.byID) >= producersMax {
-			w.forgetIdlest(producersMax / 4)
+		if len(ps.byID) >= producersMax {
+			ps.evictIdlest(producersMax / 4)
 		}
-		s = &state{epoch: epoch}
-		w.byID[id] = s
+		s = &producer{epoch: epoch}
+		ps.byID[id] = s
 	}
-	s.enter(epoch, now)
+	s.touch(epoch, now)
 	return s
 }
 
-func (s *state) enter(epoch batch.ProducerEpoch, now clock.UnixMs) {
+func (s *producer) touch(epoch batch.ProducerEpoch, now clock.UnixMs) {
 	if epoch != s.epoch {
 		s.epoch = epoch
 		s.entries = s.entries[:0]
@@ -192,9 +195,10 @@ func (s *state) enter(epoch batch.ProducerEpoch, now clock.UnixMs) {
 	s.activeMs = max(s.activeMs, now)
 }
 
-// endParted gives up the batches that are not whole: their transaction has ended, with a marker at
-// an offset of the staging log. A replay may meet it after batches that lie behind it.
-func (s *state) endParted(marker batch.Offset) {
+// abandonSplit stops waiting for the plain parts of split batches, because their transaction has
+// ended with a marker at the given staging offset. Entries after the marker are kept, because a
+// replay may see them first.
+func (s *producer) abandonSplit(marker batch.Offset) {
 	for i := range s.entries {
 		if e := &s.entries[i]; e.Kind == progress.Staging && e.Base < marker {
 			e.Parted = false
@@ -204,39 +208,40 @@ func (s *state) endParted(marker batch.Offset) {
 
 // Expire forgets producers that were idle for longer than ExpirationMs. One with an open
 // transaction is not idle: a coordinator will end it.
-func (w *Window) Expire(now clock.UnixMs) (forgotten int) {
-	for id, s := range w.byID {
-		if now-s.activeMs > ExpirationMs && !w.inTxn(id) {
-			delete(w.byID, id)
+func (ps *Window) Expire(now clock.UnixMs) (forgotten int) {
+	for id, s := range ps.byID {
+		if now-s.activeMs > ExpirationMs && !ps.inTxn(id) {
+			delete(ps.byID, id)
 			forgotten++
 		}
 	}
 	return forgotten
 }
 
-// inFlight reports whether a batch waits for its answer: its retry must be known.
-func (s *state) inFlight() bool {
+// inFlight reports whether a batch is not acknowledged yet. The producer must then be kept, so that
+// a retry is recognized.
+func (s *producer) inFlight() bool {
 	return slices.ContainsFunc(s.entries, func(e Entry) bool {
 		return e.Ack != nil && !e.Ack.IsDone()
 	})
 }
 
-func (w *Window) forgetIdlest(n int) {
-	ids := make([]batch.ProducerID, 0, len(w.byID))
-	for id, s := range w.byID {
-		if !s.inFlight() && !w.inTxn(id) {
+func (ps *Window) evictIdlest(n int) {
+	ids := make([]batch.ProducerID, 0, len(ps.byID))
+	for id, s := range ps.byID {
+		if !s.inFlight() && !ps.inTxn(id) {
 			ids = append(ids, id)
 		}
 	}
 	slices.SortFunc(ids, func(a, b batch.ProducerID) int {
-		return cmp.Compare(w.byID[a].activeMs, w.byID[b].activeMs)
+		return cmp.Compare(ps.byID[a].activeMs, ps.byID[b].activeMs)
 	})
 	for _, id := range ids[:min(n, len(ids))] {
-		delete(w.byID, id)
+		delete(ps.byID, id)
 	}
 }
 
-// Result is the answer that a batch gets, the first time and every time after.
+// Result returns the produce response for the batch, which is the same for every retry.
 func (e *Entry) Result(logStart batch.Offset) progress.AppendResult {
 	r := progress.AppendResult{BaseOffset: e.Base, LogAppendTime: e.AppendMs, LogStart: logStart}
 	if e.Kind == progress.Staging {
@@ -245,8 +250,8 @@ func (e *Entry) Result(logStart batch.Offset) progress.AppendResult {
 	return r
 }
 
-// Unite makes the entry of a staged part that of the whole batch. If the partition log has all
-// records, it has their offsets.
+// CompleteSplit updates the entry of a staged part after the plain part has been appended. If the
+// plain part has all the records, the entry takes its offsets.
 func (e *Entry) Unite(plain batch.Batch) {
 	e.Parted = false
 	if plain.Count() != int(e.End-e.Base) {
@@ -258,15 +263,14 @@ func (e *Entry) Unite(plain batch.Batch) {
 	}
 }
 
-// LastRecords returns how far the batches of each producer reach in one of the logs. Compaction
-// leaves the last one of each, so that a window which is rebuilt without a snapshot knows its
-// sequence, or its epoch.
-func (w *Window) LastRecords(kind progress.LogKind) map[batch.ProducerID]compaction.LastRecord {
-	last := make(map[batch.ProducerID]compaction.LastRecord, len(w.byID))
-	for id, s := range w.byID {
+// LastRecords returns the last offset of each producer in one log. Compaction keeps the batch at
+// that offset, so that a replay without a snapshot recovers the producer's sequence and epoch.
+func (ps *Window) LastRecords(kind progress.LogKind) map[batch.ProducerID]compaction.LastRecord {
+	last := make(map[batch.ProducerID]compaction.LastRecord, len(ps.byID))
+	for id, s := range ps.byID {
 		end := s.gate.ends[kind]
 		if kind == progress.Visible && len(s.entries) == 0 {
-			end = max(end, s.txn.markerEnd) // of its epoch there is nothing but the marker
+			end = max(end, s.txn.markerEnd) // Only the marker has the current epoch.
 		}
 		if end > 0 {
 			last[id] = compaction.LastRecord{LastOffset: end - 1, Epoch: s.epoch}

@@ -14,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
-// sent is a batch header as a producer would send it.
+// sent builds a batch of n records, as a producer would send it.
 func sent(t *testing.T, id batch.ProducerID, epoch batch.ProducerEpoch, first batch.Sequence, n int) batch.Batch {
 	t.Helper()
 	builder := batch.NewBuilder(batch.BuilderOptions{
@@ -77,34 +77,34 @@ func TestWindowJudges(t *testing.T) {
 	}
 	for _, tc := range tests {
 		t.Run(tc.name, func(t *testing.T) {
-			w := newWindow()
+			ps := newState()
 			for _, h := range tc.history {
 				b := sent(t, id, 3, batch.Sequence(h[0]), h[1])
 				e := Entry{First: b.BaseSequence(), Last: b.LastSequence()}
-				w.Accept(b, e, false, 1)
+				ps.Accept(b, e, false, 1)
 			}
-			known, err := w.Judge(sent(t, id, tc.epoch, tc.first, tc.count))
+			known, err := ps.Judge(sent(t, id, tc.epoch, tc.first, tc.count))
 			if !errors.Is(err, tc.err) || (known != nil) != tc.known {
-				t.Fatalf("judge = %v, %v; want known %v, %v", known, err, tc.known, tc.err)
+				t.Fatalf("Check = %v, %v; want known %v, %v", known, err, tc.known, tc.err)
 			}
 		})
 	}
 }
 
 func TestWindowExpires(t *testing.T) {
-	w := newWindow()
-	w.Accept(sent(t, 1, 0, 0, 1), Entry{}, false, 1000)
-	w.Accept(sent(t, 2, 0, 0, 1), Entry{}, false, 2000)
-	if n := w.Expire(1000 + ExpirationMs); n != 0 {
+	ps := newState()
+	ps.Accept(sent(t, 1, 0, 0, 1), Entry{}, false, 1000)
+	ps.Accept(sent(t, 2, 0, 0, 1), Entry{}, false, 2000)
+	if n := ps.Expire(1000 + ExpirationMs); n != 0 {
 		t.Fatalf("%d producers were forgotten at the limit, want none", n)
 	}
-	if n := w.Expire(1001 + ExpirationMs); n != 1 || w.byID[1] != nil || w.byID[2] == nil {
+	if n := ps.Expire(1001 + ExpirationMs); n != 1 || ps.byID[1] != nil || ps.byID[2] == nil {
 		t.Fatalf("%d producers were forgotten past the limit, want producer 1 only", n)
 	}
 }
 
-// TestReplayOfWhatWasTxnStaged: without a snapshot, a producer goes on where it was, whatever a cleaning
-// has left of its transaction in the staging log.
+// TestReplayOfCleanedTxnStagedBatches checks that a replay without a snapshot accepts the
+// producer's next sequence, whichever batches of its transaction a cleaning has left.
 func TestReplayOfWhatWasTxnStaged(t *testing.T) {
 	const id = 7
 	in := func(b batch.Batch, base batch.Offset, attributes int16) batch.Batch {
@@ -118,11 +118,11 @@ func TestReplayOfWhatWasTxnStaged(t *testing.T) {
 	empty := batch.Batch(batch.AppendEmpty(nil, held))
 	for name, tc := range map[string]struct {
 		left []batch.Batch
-		last batch.Offset // of what the next cleaning leaves of the producer
+		last batch.Offset // the last offset that the next cleaning must keep
 	}{
-		"both":                   {[]batch.Batch{empty, released}, 12},
-		"the released one":       {[]batch.Batch{released}, -1},
-		"the header of the held": {[]batch.Batch{empty}, 12},
+		"both":                         {[]batch.Batch{empty, released}, 12},
+		"the released one":             {[]batch.Batch{released}, -1},
+		"the emptied txn-staged batch": {[]batch.Batch{empty}, 12},
 	} {
 		r := NewReplay()
 		for _, b := range tc.left {
@@ -142,14 +142,14 @@ func TestReplayOfWhatWasTxnStaged(t *testing.T) {
 	}
 }
 
-// TestReplayMergesBothLogs lets a random producer write to either log and rebuilds its window from
-// a snapshot at a random point and the two logs, each read in its own order.
+// TestReplayMergesBothLogs writes batches to the two logs at random, and rebuilds the state from a
+// snapshot at a random point and the two logs.
 func TestReplayMergesBothLogs(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {
-		live := newWindow()
+		live := newState()
 		var logs [2][]batch.Batch
 		var ends [2]batch.Offset
 		var snap []byte
@@ -178,11 +178,11 @@ func TestReplayMergesBothLogs(t *testing.T) {
 		}
 		r := NewReplay()
 		if snap != nil {
-			w, at, err := decodeSnapshot(snap)
+			ps, at, err := decodeSnapshot(snap)
 			if err != nil {
 				t.Fatal(err)
 			}
-			r = replayFrom(w, at)
+			r = replayFrom(ps, at)
 		}
 		for _, kind := range []progress.LogKind{progress.Visible, progress.Staging} {
 			for _, b := range logs[kind] {
@@ -197,7 +197,7 @@ func TestReplayMergesBothLogs(t *testing.T) {
 func equalEntries(t *testing.T, got, want []Entry) {
 	t.Helper()
 	if len(got) != len(want) {
-		t.Fatalf("replayed window has %d batches, want %d:\n%+v\n%+v", len(got), len(want), got, want)
+		t.Fatalf("the replayed state has %d batches, want %d:\n%+v\n%+v", len(got), len(want), got, want)
 	}
 	for i := range got {
 		want[i].Replayed = got[i].Replayed
@@ -208,39 +208,40 @@ func equalEntries(t *testing.T, got, want []Entry) {
 }
 
 func TestProducersMaxForgetsTheIdlest(t *testing.T) {
-	w := newWindow()
+	ps := newState()
 	for id := range batch.ProducerID(10) {
-		w.byID[id] = &state{activeMs: clock.UnixMs(id)}
+		ps.byID[id] = &producer{activeMs: clock.UnixMs(id)}
 	}
-	w.forgetIdlest(3)
-	if len(w.byID) != 7 || w.byID[2] != nil || w.byID[3] == nil {
-		t.Fatalf("forgetIdlest kept %d producers, want the 7 that were active last", len(w.byID))
+	ps.evictIdlest(3)
+	if len(ps.byID) != 7 || ps.byID[2] != nil || ps.byID[3] == nil {
+		t.Fatalf("evictIdlest kept %d producers, want the 7 most recently active", len(ps.byID))
 	}
 }
 
-// TestWhoHasStagedInATransactionIsNotIdle: the retry of its batch would be taken for another one.
+// TestProducerWithTxnStagedBatchIsNotEvicted guards against an eviction that would make a retry
+// look like a new batch.
 func TestWhoHasStagedInATransactionIsNotIdle(t *testing.T) {
-	w, b := newWindow(), sent(t, 1, 0, 0, 1)
+	ps, b := newState(), sent(t, 1, 0, 0, 1)
 	b.SetAttributes(batch.KindTransaction.Attributes())
-	w.Accept(b, Entry{Kind: progress.Staging}, false, 1000)
-	w.TxnStaged.Add(b, 1)
-	w.Expire(2000 + ExpirationMs)
-	w.forgetIdlest(1)
-	if w.byID[1] == nil {
+	ps.Accept(b, Entry{Kind: progress.Staging}, false, 1000)
+	ps.TxnStaged.Add(b, 1)
+	ps.Expire(2000 + ExpirationMs)
+	ps.evictIdlest(1)
+	if ps.byID[1] == nil {
 		t.Fatal("a producer was forgotten whose transaction is open in the staging log")
 	}
 }
 
 func FuzzDecodeProducers(f *testing.F) {
-	w := newWindow()
-	w.byID[4] = &state{epoch: 1, entries: []Entry{{First: 3, Last: 5, Kind: progress.Staging, End: 9}}}
-	whole := EncodeSnapshot(w, Point{Ends: [2]batch.Offset{5, 9}, LastDeliveryMs: 3})
-	f.Add(whole)
-	f.Add(EncodeSnapshot(w, Point{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}}))
-	f.Add(EncodeSnapshot(w, Point{Milestones: dedup.Milestones{{End: 4, At: 9}, {End: 6, At: 12}}}))
-	w.byID[4].txn = txnState{open: true, first: 8, markerEnd: 7, coordinatorEpoch: 2}
-	f.Add(EncodeSnapshot(w, Point{Ends: [2]batch.Offset{9, 0}, AbortedEnd: 7}))
-	f.Add(whole[:len(whole)-1])
+	ps := newState()
+	ps.byID[4] = &producer{epoch: 1, entries: []Entry{{First: 3, Last: 5, Kind: progress.Staging, End: 9}}}
+	encoded := EncodeSnapshot(ps, Point{Ends: [2]batch.Offset{5, 9}, LastDeliveryMs: 3})
+	f.Add(encoded)
+	f.Add(EncodeSnapshot(ps, Point{IDsFrom: [2]batch.Offset{NoIDs, NoIDs}}))
+	f.Add(EncodeSnapshot(ps, Point{Milestones: dedup.Milestones{{End: 4, At: 9}, {End: 6, At: 12}}}))
+	ps.byID[4].txn = txnState{open: true, first: 8, markerEnd: 7, coordinatorEpoch: 2}
+	f.Add(EncodeSnapshot(ps, Point{Ends: [2]batch.Offset{9, 0}, AbortedEnd: 7}))
+	f.Add(encoded[:len(encoded)-1])
 	f.Add([]byte(producerMagic))
 	f.Fuzz(func(t *testing.T, p []byte) {
 		got, at, err := decodeSnapshot(p)

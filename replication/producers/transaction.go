@@ -8,34 +8,36 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// txnState is what is known of a producer's transactions in the partition log.
+// txnState is the state of a producer's transactions in the partition log.
 type txnState struct {
 	open             bool
-	first            batch.Offset // of the open one's first record
-	markerEnd        batch.Offset // one past its last marker, 0 if there was none
-	coordinatorEpoch int32        // of that marker
+	first            batch.Offset // the first offset of the open transaction
+	markerEnd        batch.Offset // the offset after the last marker, or 0
+	coordinatorEpoch int32        // the epoch in the last marker
 }
 
 // TxnMarker ends a producer's transaction in one partition.
 type TxnMarker struct {
 	ProducerID batch.ProducerID
-	// ProducerEpoch is the producer's, or a higher one, which fences it: what comes with an older
-	// epoch later is refused, and the new one begins at sequence 0.
+	// ProducerEpoch is the producer's current epoch or a higher one. A higher epoch fences the
+	// producer: later batches with an older epoch are rejected, and the new epoch starts at sequence
+	// 0.
 	ProducerEpoch    batch.ProducerEpoch
 	CoordinatorEpoch int32
 	Commit           bool
-	// RaisesEpoch says that the epoch must be above that of the transaction's records. So the marker
-	// of an earlier transaction, which comes late, ends none (KIP-1228).
+	// RaisesEpoch requires an epoch above that of the transaction's records. A delayed marker of an
+	// earlier transaction then cannot end the current one (KIP-1228).
 	RaisesEpoch bool
 }
 
-// TxnGuard keeps a batch from beginning a transaction that nobody ends, as Kafka's
-// VerificationGuard does. Before a batch begins a transaction here, the coordinator is asked
-// whether it has the partition. It may write its marker between its answer and the append. So who
-// asks takes a guard before, and the append is refused if a marker has come since. Without
-// transaction.version 2, no epoch would tell. The zero guard checks nothing.
+// TxnGuard prevents hanging transactions, like Kafka's VerificationGuard. Before a batch begins a
+// transaction, the broker verifies with the coordinator that the partition belongs to it. The
+// coordinator may write its marker between that response and the append, and no marker would follow
+// the batch. The broker therefore takes a guard before the verification, and the append is rejected
+// if a marker has arrived since. With transaction.version 2 the producer epoch reveals this too.
+// The zero guard checks nothing.
 type TxnGuard struct {
-	end   batch.Offset // of the partition log when it was taken
+	end   batch.Offset // the log end offset when the guard was taken
 	epoch batch.LeaderEpoch
 	taken bool
 }
@@ -43,28 +45,30 @@ type TxnGuard struct {
 // GuardAt returns the guard of a partition log that ends at an offset.
 func GuardAt(end batch.Offset) TxnGuard { return TxnGuard{end: end, taken: true} }
 
-// In returns the guard as one of a leader epoch.
+// InEpoch returns a copy of the guard that is bound to a leader epoch.
 func (g TxnGuard) In(epoch batch.LeaderEpoch) TxnGuard {
 	g.epoch = epoch
 	return g
 }
 
-// Epoch returns that; ok is false for the zero guard.
+// Epoch returns the guard's leader epoch. ok is false for the zero guard.
 func (g TxnGuard) Epoch() (_ batch.LeaderEpoch, ok bool) { return g.epoch, g.taken }
 
-// InTransaction says whether a producer has a transaction open in an epoch, in either log.
-func (w *Window) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) bool {
-	s, staged := w.byID[id], w.TxnStaged.byID[id]
+// InTransaction reports whether a producer has an open transaction with the given epoch, in either
+// log.
+func (ps *Window) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) bool {
+	s, staged := ps.byID[id], ps.TxnStaged.byID[id]
 	if s == nil || s.epoch != epoch {
 		return false
 	}
-	// A crash may have left what an earlier epoch holds, without its marker.
+	// Compare the epoch, because a crash may have lost the marker of an earlier epoch's staged
+	// batches.
 	return s.txn.open || staged != nil && staged.epoch == epoch
 }
 
-// JudgeEpoch refuses what comes from an instance of a producer that was replaced.
-func (w *Window) JudgeEpoch(id batch.ProducerID, epoch batch.ProducerEpoch) error {
-	if s := w.byID[id]; s != nil && epoch < s.epoch {
+// CheckEpoch rejects a write from a fenced instance of a producer.
+func (ps *Window) JudgeEpoch(id batch.ProducerID, epoch batch.ProducerEpoch) error {
+	if s := ps.byID[id]; s != nil && epoch < s.epoch {
 		return fmt.Errorf("%w: producer %d has epoch %d, not %d", ErrInvalidProducerEpoch, id, s.epoch,
 			epoch)
 	}
@@ -72,50 +76,52 @@ func (w *Window) JudgeEpoch(id batch.ProducerID, epoch batch.ProducerEpoch) erro
 }
 
 // JudgeMarker decides whether a marker may be written (ProducerAppendInfo.appendEndTxnMarker).
-func (w *Window) JudgeMarker(m TxnMarker) error {
-	if err := w.JudgeEpoch(m.ProducerID, m.ProducerEpoch); err != nil {
+func (ps *Window) JudgeMarker(m TxnMarker) error {
+	if err := ps.JudgeEpoch(m.ProducerID, m.ProducerEpoch); err != nil {
 		return err
 	}
-	s := w.byID[m.ProducerID]
-	if s != nil && m.RaisesEpoch && m.ProducerEpoch == s.epoch && !w.isRepeated(m) {
+	s := ps.byID[m.ProducerID]
+	if s != nil && m.RaisesEpoch && m.ProducerEpoch == s.epoch && !ps.isRetry(m) {
 		return fmt.Errorf("%w: producer %d has epoch %d, and the marker must have a higher one",
 			ErrInvalidProducerEpoch, m.ProducerID, s.epoch)
 	}
 	if s != nil && s.txn.markerEnd > 0 && m.CoordinatorEpoch < s.txn.coordinatorEpoch {
-		return fmt.Errorf("%w: the last marker of producer %d is of coordinator epoch %d, this one of %d",
+		return fmt.Errorf(
+			"%w: the last marker of producer %d has coordinator epoch %d, but this marker has %d",
 			ErrTransactionCoordinatorFenced, m.ProducerID, s.txn.coordinatorEpoch, m.CoordinatorEpoch)
 	}
 	return nil
 }
 
-// isRepeated says that a marker has brought the producer's epoch, and nothing has come in it. A
-// coordinator that had no answer sends the same one again, perhaps to the next leader.
-func (w *Window) isRepeated(m TxnMarker) bool {
-	s := w.byID[m.ProducerID]
-	return s.txn.markerEnd > 0 && len(s.entries) == 0 && !w.InTransaction(m.ProducerID, s.epoch) &&
+// isRetry reports whether m may be a retry: a marker started the producer's current epoch, and no
+// batch has followed. A coordinator that got no response sends its marker again, perhaps to a new
+// leader.
+func (ps *Window) isRetry(m TxnMarker) bool {
+	s := ps.byID[m.ProducerID]
+	return s.txn.markerEnd > 0 && len(s.entries) == 0 && !ps.InTransaction(m.ProducerID, s.epoch) &&
 		!mutant.On(mutant.MarkerRepeatRefused)
 }
 
-// JudgeBegin decides whether a transactional batch may begin a transaction, if none is open.
-// epochPerTxn says that its producer gets a new epoch with each.
-func (w *Window) JudgeBegin(b batch.Batch, guard TxnGuard, epochPerTxn bool) error {
-	s := w.byID[b.ProducerID()]
+// CheckBegin decides whether a transactional batch may begin a transaction, if none is open.
+// epochPerTxn is set if the producer gets a new epoch for each transaction.
+func (ps *Window) JudgeBegin(b batch.Batch, guard TxnGuard, epochPerTxn bool) error {
+	s := ps.byID[b.ProducerID()]
 	switch {
 	case s == nil && epochPerTxn && b.BaseSequence() != 0:
-		// What came before it was refused, and is on its way again.
+		// An earlier batch was rejected, and the producer will retry it.
 		return fmt.Errorf("%w: producer %d began a transaction at sequence %d, not 0",
 			ErrOutOfOrderSequence, b.ProducerID(), b.BaseSequence())
 	case s != nil && !s.txn.open && guard.taken && s.txn.markerEnd > guard.end:
-		return fmt.Errorf("%w: the transaction of producer %d has ended at offset %d meanwhile",
+		return fmt.Errorf("%w: the transaction of producer %d has already ended at offset %d",
 			ErrInvalidTxnState, b.ProducerID(), s.txn.markerEnd-1)
 	}
 	return nil
 }
 
-// Begin takes a transactional batch of a known producer at an offset of the partition log, and
-// reports whether a transaction begins with it.
-func (w *Window) Begin(id batch.ProducerID, base batch.Offset) bool {
-	txn := &w.byID[id].txn
+// Begin records a transactional batch at offset base of the partition log, and reports whether it
+// begins a transaction. The producer must be known.
+func (ps *Window) Begin(id batch.ProducerID, base batch.Offset) bool {
+	txn := &ps.byID[id].txn
 	if txn.open {
 		return false
 	}
@@ -123,29 +129,30 @@ func (w *Window) Begin(id batch.ProducerID, base batch.Offset) bool {
 	return true
 }
 
-// End takes the marker of a known producer at an offset of the partition log, and returns where the
-// transaction that it ends has begun, if one was open.
-func (w *Window) End(
+// End records a marker at an offset of the partition log. If a transaction was open, it returns its
+// first offset. The producer must be known.
+func (ps *Window) End(
 	id batch.ProducerID, marker batch.Offset, coordinatorEpoch int32,
 ) (first batch.Offset, wasOpen bool) {
-	s := w.byID[id]
+	s := ps.byID[id]
 	first, wasOpen = s.txn.first, s.txn.open
 	s.txn = txnState{markerEnd: marker + 1, coordinatorEpoch: coordinatorEpoch}
 	return first, wasOpen
 }
 
-// EndStaged takes a marker that was appended to the staging log, which ends behind it.
-func (w *Window) EndStaged(marker batch.Batch, end batch.Offset) {
-	w.TxnStaged.Add(marker, 0)
-	if s := w.byID[marker.ProducerID()]; s != nil {
-		s.endParted(end)
+// EndStaged records a marker in the staging log. end is the offset after the marker.
+func (ps *Window) EndStaged(marker batch.Batch, end batch.Offset) {
+	ps.TxnStaged.Add(marker, 0)
+	if s := ps.byID[marker.ProducerID()]; s != nil {
+		s.abandonSplit(end)
 	}
 }
 
-// OpenTransactions returns where those of the partition log have begun, in the order of the log.
-func (w *Window) OpenTransactions() []batch.Offset {
+// OpenTransactions returns the first offsets of the open transactions in the partition log, in
+// ascending order.
+func (ps *Window) OpenTransactions() []batch.Offset {
 	var open []batch.Offset
-	for _, s := range w.byID {
+	for _, s := range ps.byID {
 		if s.txn.open {
 			open = append(open, s.txn.first)
 		}

@@ -7,38 +7,42 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// TxnBatchesMax bounds the batches that one transaction holds in a partition: 8 MiB of offsets.
+// TxnBatchesMax bounds the txn-staged batches of one transaction in one partition. Their offsets
+// take 8 MiB.
 const TxnBatchesMax = 1 << 20
 
-// txnNamesMax bounds the ids that are remembered of the open transactions of a partition. One that
-// has more counts as having any, which costs its commit some fsyncs.
-const txnNamesMax = 1 << 18
+// txnIDsMax bounds the schedule IDs that a partition remembers for its open transactions. A
+// transaction beyond the bound is assumed to use every ID, which adds some fsyncs to its commit.
+const txnIDsMax = 1 << 18
 
-// TxnStaged are the open transactions that hold records in the staging log, by their producer. What
-// they are follows from that log alone, whatever the partition log and the epochs say.
+// TxnStaged tracks the open transactions that have scheduled records in the staging log. Such
+// txn-staged batches have no effect until the commit releases them, by appending them again as
+// ordinary staged batches. This state is derived from the staging log alone, independently of the
+// partition log and the producer epochs.
 type TxnStaged struct {
-	byID  map[batch.ProducerID]*stagedTxn
-	waits int64 // of all of them
-	names int   // likewise; at most txnNamesMax
+	byID    map[batch.ProducerID]*stagedTxn
+	pending int64 // the sum over all transactions
+	ids     int   // the number of remembered IDs, at most txnIDsMax
 }
 
 func newTxnStaged() TxnStaged { return TxnStaged{byID: map[batch.ProducerID]*stagedTxn{}} }
 
-// stagedTxn is what one transaction holds.
+// stagedTxn describes the txn-staged batches of one transaction.
 type stagedTxn struct {
 	epoch   batch.ProducerEpoch
 	batches []batch.Offset // base offsets; at most TxnBatchesMax
-	// released is how many of them were appended again as staged ones: the transaction is being
-	// committed.
+	// released is the number of batches that a commit in progress has released.
 	released int
-	waits    int64 // records that will wait for their times if it commits, but for those released
-	// names are the hashes of the ids that it takes or cancels, unless they were too many.
-	names   map[uint64]struct{}
-	anyName bool
+	pending  int64 // the unreleased records that a commit would make pending
+	// ids holds the hashes of the schedule IDs that the transaction uses. If there were too many,
+	// anyID is set instead.
+	ids   map[uint64]struct{}
+	anyID bool
 }
 
-// Add takes the next batch of the staging log, of whose records so many wait.
-func (h *TxnStaged) Add(b batch.Batch, waits int64) {
+// Add applies the next batch of the staging log. pending is the number of its records that become
+// pending.
+func (h *TxnStaged) Add(b batch.Batch, pending int64) {
 	id := b.ProducerID()
 	t := h.byID[id]
 	switch {
@@ -46,40 +50,41 @@ func (h *TxnStaged) Add(b batch.Batch, waits int64) {
 		h.end(id)
 	case b.Kind() == batch.KindTransaction && b.Count() > 0:
 		if t == nil || t.epoch < b.ProducerEpoch() {
-			// The epoch rises with a marker. In periodic mode a power cut can take one that was answered,
-			// and what it said of this transaction: it must not share the fate of the next.
+			// A higher epoch implies a marker. In periodic fsync mode a power failure can lose an
+			// acknowledged marker. The old transaction is dropped then, so that it does not commit with the
+			// next one.
 			h.end(id)
 			t = &stagedTxn{epoch: b.ProducerEpoch()}
 			h.byID[id] = t
 		}
 		t.batches = append(t.batches, b.BaseOffset())
-		h.count(t, waits)
+		h.count(t, pending)
 	case IsReleased(b) && t != nil:
 		t.released = int(b.BaseSequence()) + 1 // see staging.Release
-		h.count(t, -waits)
+		h.count(t, -pending)
 	}
 }
 
 // end forgets the transaction of a producer, if it has one.
 func (h *TxnStaged) end(id batch.ProducerID) {
 	if t := h.byID[id]; t != nil {
-		h.count(t, -t.waits)
-		h.names -= len(t.names)
+		h.count(t, -t.pending)
+		h.ids -= len(t.ids)
 		delete(h.byID, id)
 	}
 }
 
-func (h *TxnStaged) count(t *stagedTxn, waits int64) {
-	t.waits += waits
-	h.waits += waits
+func (h *TxnStaged) count(t *stagedTxn, pending int64) {
+	t.pending += pending
+	h.pending += pending
 }
 
-// IsReleased says whether a batch of the staging log was txn-staged before.
+// IsReleased reports whether a batch of the staging log is the released form of a txn-staged batch.
 func IsReleased(b batch.Batch) bool {
 	return b.Kind() == batch.KindStaged && b.IsTransactional()
 }
 
-// From returns where the first of the transactions begins in the staging log.
+// From returns the first staging offset of any open transaction, or staging.NoneOpen.
 func (h *TxnStaged) From() batch.Offset {
 	from := staging.NoneOpen
 	for _, t := range h.byID {
@@ -88,7 +93,7 @@ func (h *TxnStaged) From() batch.Offset {
 	return from
 }
 
-// Next returns the batch that is released next; ok is false if all are.
+// Next returns the producer's next batch to release. ok is false if none is left.
 func (h *TxnStaged) Next(id batch.ProducerID) (base batch.Offset, released int, ok bool) {
 	t := h.byID[id]
 	if t == nil || t.released >= len(t.batches) {
@@ -97,7 +102,7 @@ func (h *TxnStaged) Next(id batch.ProducerID) (base batch.Offset, released int, 
 	return t.batches[t.released], t.released, true
 }
 
-// Batches returns how many the transaction of a producer has in the staging log; 0: there is none.
+// Batches returns the number of txn-staged batches in the producer's open transaction.
 func (h *TxnStaged) Batches(id batch.ProducerID) int {
 	if t := h.byID[id]; t != nil {
 		return len(t.batches)
@@ -118,42 +123,44 @@ func (h *TxnStaged) Unreleased() iter.Seq2[batch.ProducerID, batch.Offset] {
 	}
 }
 
-// AddWaiting counts records of an open transaction that a header alone did not tell of.
-func (h *TxnStaged) AddWaiting(id batch.ProducerID, waits int64) { h.count(h.byID[id], waits) }
+// AddPending adds to the record count of an open transaction. Recovery needs it, because batch
+// headers lack that count.
+func (h *TxnStaged) AddWaiting(id batch.ProducerID, pending int64) { h.count(h.byID[id], pending) }
 
-// Waiting returns how many records will wait for their times if all transactions commit.
-func (h *TxnStaged) Waiting() int64 { return h.waits }
+// Pending returns the number of records that become pending if all open transactions commit.
+func (h *TxnStaged) Waiting() int64 { return h.pending }
 
-// Name notes the hashes of ids that the last batch of a transaction takes or cancels.
+// AddIDs remembers the hashes of the schedule IDs that a transaction's latest batch schedules or
+// cancels.
 func (h *TxnStaged) Name(id batch.ProducerID, hashes []uint64) {
 	t := h.byID[id]
-	if t == nil || t.anyName || len(hashes) == 0 {
+	if t == nil || t.anyID || len(hashes) == 0 {
 		return
 	}
-	if h.names+len(hashes) > txnNamesMax {
-		h.names -= len(t.names)
-		t.names, t.anyName = nil, true
+	if h.ids+len(hashes) > txnIDsMax {
+		h.ids -= len(t.ids)
+		t.ids, t.anyID = nil, true
 		return
 	}
-	if t.names == nil {
-		t.names = make(map[uint64]struct{}, len(hashes))
+	if t.ids == nil {
+		t.ids = make(map[uint64]struct{}, len(hashes))
 	}
-	had := len(t.names)
+	had := len(t.ids)
 	for _, hash := range hashes {
-		t.names[hash] = struct{}{}
+		t.ids[hash] = struct{}{}
 	}
-	h.names += len(t.names) - had
+	h.ids += len(t.ids) - had
 }
 
-// Find returns which of the hashes the transaction of a batch may have named, and an offset behind
-// the base of its last batch. ok is false if it has nothing in the staging log.
+// Find returns the indexes of the hashes that the transaction of b may have used, and the base
+// offset of its last batch plus 1. ok is false if the transaction has no batch in the staging log.
 func (h *TxnStaged) Find(b batch.Batch, hashes []uint64) (found []int, end batch.Offset, ok bool) {
 	t := h.byID[b.ProducerID()]
 	if t == nil || t.epoch != b.ProducerEpoch() {
 		return nil, 0, false
 	}
 	for i, hash := range hashes {
-		if _, ok := t.names[hash]; ok || t.anyName {
+		if _, ok := t.ids[hash]; ok || t.anyID {
 			found = append(found, i)
 		}
 	}
