@@ -20,16 +20,18 @@ const (
 // cost is the time that has been spent on a charged batch, without the waits for a slot.
 type cost struct {
 	spent     time.Duration
-	isStaging bool // the batch has the turn that AwaitStaging gives
+	isStaging bool // the batch holds the semaphore of AwaitStaging
 }
 
-// delay returns how long the sender waits while so many batches are charged, this one included.
+// delay returns the sender's throttle time. charged is the number of batches being charged,
+// including this one.
 func (c *cost) delay(charged int64) time.Duration {
 	return min(c.spent*time.Duration(delayFactor*charged-1), delayMax)
 }
 
-// AwaitStaging makes charged batches take turns at the staging logs, which store them uncompressed.
-// A turn lasts until Charge returns, so that one batch can leave memory before the next arrives.
+// AwaitStaging serializes the charged batches that go to staging logs, which store them
+// uncompressed. The semaphore is held until Charge returns, so that one batch can leave memory
+// before the next arrives.
 func (v *Validator) AwaitStaging(ctx context.Context, limits *Limits) error {
 	if limits.cost == nil {
 		return nil

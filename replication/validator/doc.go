@@ -1,6 +1,6 @@
-// Package validator holds a producer's batch against the rules of its topic, as Kafka's
-// LogValidator does: size, records, keys, timestamps and codec.
+// Package validator checks a produced batch against its topic's config, like Kafka's LogValidator:
+// size, records, keys, timestamps and codec.
 //
-// It needs the batch and the topic's configs, and nothing of a partition. All that inflates a batch
-// on its way in goes through the node's one Validator, which bounds the memory for that.
+// It needs no partition state. Every decompression of a produced batch goes through the node's
+// single Validator, which bounds the memory that decompression uses.
 package validator

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Refusals of this package. Those of package batch pass through.
+// The validator rejects batches with these errors, and passes on the errors of package batch.
 var (
 	// ErrInvalidTimestamp means that a timestamp lies outside the topic's bounds.
 	ErrInvalidTimestamp = errors.New("timestamp is out of the topic's range")
@@ -13,24 +13,24 @@ var (
 	ErrKeyless = errors.New("record without a key in a compacted topic")
 )
 
-// keylessRecordsMax bounds the records that a KeylessError names: a request of small records has
-// millions, and each is answered with a sentence.
+// keylessRecordsMax bounds the records that a KeylessError lists. A request can have millions of
+// small records, and the response has a message for each listed one.
 const keylessRecordsMax = 100
 
-// KeylessError refuses a batch with records that compaction could not tell apart.
+// KeylessError rejects a batch for a compacted topic because it has records without a key.
 type KeylessError struct {
 	Partition string
 	Count     int   // how many records have no key
-	Records   []int // the indexes in their batch of the first of them
+	Records   []int // the batch indexes of the first such records
 }
 
-// Error says how many records are refused, and why, in the words of Kafka's LogValidator.
+// Error returns the same message as Kafka's LogValidator.
 func (e *KeylessError) Error() string {
 	return fmt.Sprintf("One or more records have been rejected due to %d record errors in total: %s",
 		e.Count, e.Sentence())
 }
 
-// Sentence is what is wrong with each of the records.
+// RecordMessage returns the error message for each single record.
 func (e *KeylessError) Sentence() string {
 	return "Compacted topic cannot accept message without key in topic partition " +
 		e.Partition + "."

@@ -24,48 +24,52 @@ const (
 // that resemble a control header, and count as several, can reach the bound.
 const headersMax = InflatedBytesMax
 
-// Limits are what one batch may take, and what it does take.
+// Limits holds the size limits for one batch, and its measured size.
 type Limits struct {
-	Bytes    int // it may take as it is, with its header
-	inflated int // its records may take
-	Holds    int // they do take, at most; Walk finds out
-	headers  int // its records may have together
+	Bytes       int // the maximum size as sent, including the batch header
+	inflatedMax int // the maximum decompressed size
+	Holds       int // the decompressed size; an upper bound until Walk has run
+	headers     int // the maximum number of record headers
 	// cost is nil while inflated and headers are the allowance.
 	cost *cost
 }
 
 // LimitsOf returns the limits of a batch that a producer sends.
 func LimitsOf(b batch.Batch, cfg *metadata.TopicConfig) Limits {
-	// At least 1: to package batch, 0 is no limit.
+	// The limit is at least 1, because package batch treats 0 as unlimited.
 	l := Limits{Bytes: int(max(cfg.MaxMessageBytes, 1)), headers: headersPerByte * len(b)}
-	l.inflated = min(max(l.Bytes, min(inflatedRatio*len(b), allowanceBytesMax)), InflatedBytesMax)
-	l.Holds = l.inflated
+	l.inflatedMax = min(max(l.Bytes, min(inflatedRatio*len(b), allowanceBytesMax)), InflatedBytesMax)
+	l.Holds = l.inflatedMax
 	return l
 }
 
-// LimitsOfAccepted are those of a part of a batch that was accepted before: none but what is
-// bearable.
+// LimitsOfAccepted returns the limits for a part of a batch that has already been accepted. Only
+// the hard limit on the decompressed size applies.
 func LimitsOfAccepted(whole Limits) Limits {
-	return Limits{Bytes: math.MaxInt, inflated: StoredBytesMax, Holds: whole.Holds, cost: whole.cost}
+	return Limits{
+		Bytes: math.MaxInt, inflatedMax: StoredBytesMax, Holds: whole.Holds, cost: whole.cost,
+	}
 }
 
-// exceed raises the limits from the allowance to the maximum, and has further work added to c.
+// exceed raises the limits from the allowance to the maximum, and charges all further work to c.
 func (l *Limits) exceed(c *cost) {
-	l.inflated, l.headers, l.cost = max(l.inflated, InflatedBytesMax), max(l.headers, headersMax), c
+	l.inflatedMax, l.headers, l.cost = max(l.inflatedMax, InflatedBytesMax),
+		max(l.headers, headersMax), c
 }
 
-// explain says to whoever sent a batch that inflates beyond its limit what to do.
+// explain adds advice for the producer to the error of a batch that exceeds its decompression
+// limit.
 func (l Limits) explain(b batch.Batch, err error) error {
 	if !errors.Is(err, compression.ErrBomb) {
 		return err
 	}
-	return fmt.Errorf("%w, which is what a batch of %d bytes in %s may hold; send "+
-		"fewer records at a time, or send them uncompressed", err, len(b), b.Codec())
+	return fmt.Errorf("%w, the limit for a batch of %d bytes in %s; send fewer records at a time, "+
+		"or send them uncompressed", err, len(b), b.Codec())
 }
 
-// InflatedBytesMax bounds what one compressed batch may inflate to.
+// InflatedBytesMax bounds the decompressed size of a produced batch.
 const InflatedBytesMax = 64 << 20
 
-// StoredBytesMax bounds what a batch of the partition log may inflate to: what a producer's
-// may, and what the server adds, which is less.
+// StoredBytesMax bounds the decompressed size of a stored batch. It allows for the headers that the
+// server adds, which are smaller than InflatedBytesMax.
 const StoredBytesMax = 2 * InflatedBytesMax

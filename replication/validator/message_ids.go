@@ -7,15 +7,15 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
-// errTooManyIDs refuses the first record of a batch that has one id too many.
+// errTooManyIDs rejects the first record whose message ID exceeds the limit for one batch.
 var errTooManyIDs = &batch.ControlError{
 	Header: batch.HeaderMessageID,
 	Reason: fmt.Sprintf("a batch may have at most %d message ids; send the records in smaller batches",
 		dedup.BatchMax),
 }
 
-// MessageIDs takes the message ids from a batch that r has open and that has some. The error is a
-// *batch.RecordError for one that is no id, or is beyond dedup.BatchMax.
+// MessageIDs collects the message IDs of the batch that r reads. It returns a *batch.RecordError
+// for an invalid ID, or if there are more than dedup.BatchMax.
 func MessageIDs(r *batch.Reader, count int) (*dedup.Question, error) {
 	var text []byte
 	ends := make([]int, 0, min(count, dedup.BatchMax))
@@ -38,7 +38,8 @@ func MessageIDs(r *batch.Reader, count int) (*dedup.Question, error) {
 	return dedup.NewQuestion(ids), nil
 }
 
-// eachMessageID calls fn for every message id of a batch that counts: not for those of copies.
+// eachMessageID calls fn for every message ID in a batch, except those of forwarded records, which
+// are not deduplicated.
 func eachMessageID(r *batch.Reader, fn func(id []byte) error) error {
 	for {
 		rec, ok, err := r.Next()
@@ -55,7 +56,8 @@ func eachMessageID(r *batch.Reader, fn func(id []byte) error) error {
 	}
 }
 
-// EachStoredID calls fn for every message id of a batch of the partition log that counted there.
+// EachStoredID calls fn for every message ID that took part in deduplication in a batch of the
+// partition log.
 func EachStoredID(b batch.Batch, fn func(id []byte) error) error {
 	r, err := batch.NewReader(b, StoredBytesMax)
 	if err != nil {

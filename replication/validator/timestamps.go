@@ -8,9 +8,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// CheckTimestamps takes what is in range by the server's time. While the clock is off, nobody knows
-// whether the producer or the server is wrong: then what it would be by the time that has passed
-// will do, and the time of day as well.
+// CheckTimestamps checks a batch's earliest and latest timestamp against the server's time. After a
+// clock jump it is unknown whether the old or the new time is right, so timestamps that are valid
+// by either are accepted.
 func CheckTimestamps(
 	guard *clock.Guard, bounds [2]clock.UnixMs, cfg *metadata.TopicConfig, now clock.UnixMs,
 ) error {

@@ -13,16 +13,16 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// inflatingMax bounds how many compressed batches of usual size are inflated at once. More would
-// not be faster: it is work for a core each.
+// inflatingMax bounds the concurrent decompressions of ordinary batches. Each occupies a core, so
+// more would not be faster.
 const inflatingMax = 4
 
-// inflatedUsualBytes is what the records of nearly all batches take at most, inflated.
+// inflatedUsualBytes is the decompressed size up to which a batch counts as ordinary.
 const inflatedUsualBytes = 4 << 20
 
-// Validator applies the rules of a topic to batches. All partitions of a node share one: it bounds
-// how many compressed batches are inflated at once, and so the memory that small frames full of
-// zeros can take.
+// Validator applies a topic's config to batches. All partitions of a node share one Validator. It
+// bounds the number of concurrent decompressions, and so the memory that small but highly
+// compressed requests can take.
 type Validator struct {
 	clock   clock.Clock
 	usual   chan struct{}   // has an element for each slot in use
@@ -31,8 +31,8 @@ type Validator struct {
 	charged atomic.Int64    // senders that wait in Charge
 }
 
-// New has places for large batches on half of the processors: each is work for one of
-// them, and the other half is for those who send little.
+// New returns a Validator. Large batches may occupy at most half of the processors, which leaves
+// the other half to ordinary clients.
 func New(c clock.Clock) *Validator {
 	v := &Validator{
 		clock:   c,
@@ -46,12 +46,12 @@ func New(c clock.Clock) *Validator {
 	return v
 }
 
-// Walk opens a batch in r and looks at every record once; limits learns what it holds. The caller
-// calls release when it has closed r, also after an error.
+// Walk opens a batch in r, reads every record, and stores the decompressed size in limits. The
+// caller must close r and then call release, even after an error.
 func (v *Validator) Walk(
 	r *batch.Reader, b batch.Batch, cfg *metadata.TopicConfig, limits *Limits,
 ) (sum batch.ControlSummary, release func(), err error) {
-	usual := min(limits.inflated, inflatedUsualBytes)
+	usual := min(limits.inflatedMax, inflatedUsualBytes)
 	release = v.Inflate(b, Limits{Holds: usual})
 	if err = r.Reset(b, usual); err == nil {
 		sum, err = r.Walk(ControlNames(cfg), limits.headers)
@@ -68,17 +68,17 @@ func (v *Validator) Walk(
 	return sum, release, nil
 }
 
-// walkLarge is Walk for a batch that has turned out to be too much work for a usual slot.
+// walkLarge repeats Walk in a large slot, for a batch that has exceeded the ordinary limits.
 func (v *Validator) walkLarge(
 	r *batch.Reader, b batch.Batch, cfg *metadata.TopicConfig, limits *Limits,
 ) (sum batch.ControlSummary, release func(), err error) {
 	c := cmp.Or(limits.cost, new(cost))
 	slot, release := v.acquireLarge(c)
-	if err = r.ResetInto(slot.buffer(), b, max(limits.inflated, InflatedBytesMax)); err != nil {
+	if err = r.ResetInto(slot.buffer(), b, max(limits.inflatedMax, InflatedBytesMax)); err != nil {
 		limits.exceed(c)
 		return sum, release, err
 	}
-	if len(r.Records()) <= limits.inflated {
+	if len(r.Records()) <= limits.inflatedMax {
 		if sum, err = r.Walk(ControlNames(cfg), limits.headers); !errors.Is(err, compression.ErrBomb) {
 			return sum, release, err
 		}
@@ -88,11 +88,11 @@ func (v *Validator) walkLarge(
 	return sum, release, err
 }
 
-// CheckRecords applies those rules of the topic that are about single records. to names the
-// partition in a *KeylessError.
+// CheckRecords applies the topic's rules for single records. partitionName supplies the name for a
+// *KeylessError.
 func (v *Validator) CheckRecords(
 	b batch.Batch, cfg *metadata.TopicConfig, sum batch.ControlSummary, limits Limits,
-	to func() string,
+	partitionName func() string,
 ) error {
 	if b.Codec() != compression.None && int64(sum.Largest) > cfg.MaxDecompressedBytes {
 		return &batch.RecordError{Index: sum.LargestAt, Err: fmt.Errorf(
@@ -100,16 +100,16 @@ func (v *Validator) CheckRecords(
 			metadata.ConfigMaxDecompressedBytes, cfg.MaxDecompressedBytes)}
 	}
 	if sum.NullKeys > 0 && cfg.CleanupCompact {
-		return v.keyless(b, sum, limits, to())
+		return v.keyless(b, sum, limits, partitionName())
 	}
 	return nil
 }
 
-// keyless finds the records without a key, for the answer.
+// keyless builds the error that lists the records without a key.
 func (v *Validator) keyless(
-	b batch.Batch, sum batch.ControlSummary, limits Limits, to string,
+	b batch.Batch, sum batch.ControlSummary, limits Limits, partitionName string,
 ) error {
-	e := &KeylessError{Partition: to, Count: sum.NullKeys}
+	e := &KeylessError{Partition: partitionName, Count: sum.NullKeys}
 	defer v.Inflate(b, limits)()
 	r, err := batch.NewReader(b, InflatedBytesMax)
 	if err != nil {
@@ -128,7 +128,7 @@ func (v *Validator) keyless(
 	return e
 }
 
-// ControlNames are the topic's own control headers.
+// ControlNames returns the topic's settings for control headers.
 func ControlNames(cfg *metadata.TopicConfig) batch.ControlNames {
 	return batch.ControlNames{
 		Ts: cfg.ScheduleHeaderTs, NoSchedules: !cfg.ScheduleEnable, NoMessageIDs: !cfg.DedupEnable,
