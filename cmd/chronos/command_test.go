@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -17,8 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
-	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 )
 
 // asCommand makes the test binary be the command, so that its exit codes and signals can be tested
@@ -30,8 +30,7 @@ func TestMain(m *testing.M) {
 	case "":
 		os.Exit(m.Run())
 	case "storage-failure":
-		s := &server{config: config.Config{DataDir: "./data"}}
-		s.storageFailed(fmt.Errorf("fdatasync of segment 7:\n%w", syscall.EIO))
+		exitWithError(fmt.Errorf("data directory ./data: fdatasync of segment 7:\n%w", syscall.EIO))
 	case "in-the-past":
 		fmt.Fprintln(os.Stderr, serveInThePast(os.Args[1], os.Args[2:]))
 		os.Exit(exitFailed)
@@ -249,7 +248,7 @@ func TestServeAnswersAndStops(t *testing.T) {
 		if code != 200 || body != `{"pending":0,"partitions":[]}`+"\n" {
 			t.Errorf("/v1/schedules/count: %d %s", code, body)
 		}
-		if code, took := r.stop(t, signal); code != 0 || took > drainMax {
+		if code, took := r.stop(t, signal); code != 0 || took > server.DrainTimeout {
 			t.Errorf("%v: exit %d after %v\n%s", signal, code, took, r.stderr.String())
 		}
 		if !strings.Contains(r.stderr.String(), `"msg":"stopped"`) {
@@ -295,22 +294,17 @@ func TestAddressInUse(t *testing.T) {
 	}
 }
 
-// openServer opens a server within the test, as serve does. Whatever clock it has for its data, its
-// connections have the real one, whose times their deadlines are.
-func openServer(t *testing.T, s *server) *server {
-	t.Helper()
-	if err := s.openWeb(); err != nil {
-		t.Fatal(err)
+// TestLogFlags: the level leaves lines out, and the format is for a person or for a program.
+func TestLogFlags(t *testing.T) {
+	for args, want := range map[string]string{
+		"--log-level=info --log-format=console": "\tINFO\t",
+		"--log-level=info --log-format=json":    `{"level":"info"`,
+		"--log-level=warn":                      "",
+	} {
+		r := start(t, filepath.Join(t.TempDir(), "data"), strings.Fields(args)...)
+		code, _ := r.stop(t, syscall.SIGTERM)
+		if got := r.stderr.String(); code != 0 || !strings.Contains(got, want) || (want == "") != (got == "") {
+			t.Errorf("%s: exit %d, the log has no %q or too much:\n%s", args, code, want, got)
+		}
 	}
-	if err := s.openStorage(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	<-s.groups.Ready()
-	<-s.transactions.Ready()
-	s.openShares()
-	s.clock = clock.Real()
-	if err := s.openFrontend(); err != nil {
-		t.Fatal(err)
-	}
-	return s
 }

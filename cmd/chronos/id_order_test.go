@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
@@ -252,7 +253,7 @@ func (b *innerBroker) start() {
 	b.serving, b.exited = &bannerSignal{printed: make(chan struct{})}, make(chan struct{})
 	go func() {
 		defer close(b.exited)
-		b.err = serve(ctx, b.config, b.serving, zap.NewNop())
+		b.err = serve(ctx, server.Options{Config: b.config, Banner: b.serving, Logger: zap.NewNop()})
 	}()
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/logtool"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 )
 
 // dumped is a data directory with plain, waiting and delivered records, and a server that uses it.
@@ -102,7 +103,7 @@ func TestLogCommands(t *testing.T) {
 	if code != 0 || !strings.Contains(stdout, "damage=0") || !strings.Contains(stderr, "note: process") {
 		t.Errorf("verify beside a server: exit %d\n%s%s", code, stdout, stderr)
 	}
-	if code, took := r.stop(t, syscall.SIGTERM); code != 0 || took > drainMax {
+	if code, took := r.stop(t, syscall.SIGTERM); code != 0 || took > server.DrainTimeout {
 		t.Fatalf("exit %d", code)
 	}
 	before := contents(t, dir)

@@ -21,10 +21,13 @@ func main() {
 		worker.RunWatchdog()
 		return
 	}
-	err := newRoot().Execute()
-	if err == nil {
-		return
+	if err := newRoot().Execute(); err != nil {
+		exitWithError(err)
 	}
+}
+
+// exitWithError prints err on one line and ends the process.
+func exitWithError(err error) {
 	fmt.Fprintf(os.Stderr, "chronos: %s\n", usage.OneLine(err))
 	var mistake *usage.Error
 	if errors.As(err, &mistake) {

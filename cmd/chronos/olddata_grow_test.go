@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -249,20 +250,7 @@ func serveInThePast(behind string, args []string) error {
 	if err != nil {
 		return err
 	}
-	s := newServer(c, logger)
-	s.clock = pastClock{clock.Real(), by}
-	if err := errors.Join(s.openWeb(), s.openPeers()); err != nil {
-		return err
-	}
-	if err := s.openStorage(context.Background()); err != nil {
-		return err
-	}
-	s.awaitCluster(context.Background())
-	s.openShares()
-	s.clock = clock.Real()
-	if err := s.openFrontend(); err != nil {
-		return err
-	}
-	s.announce(os.Stdout, 0)
-	return <-s.served
+	return serve(context.Background(), server.Options{
+		Config: c, Logger: logger, Banner: os.Stdout, Clock: pastClock{clock.Real(), by},
+	})
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -64,7 +64,7 @@ type oldWorld struct {
 	oldData
 	dir   string
 	clock *clock.Manual
-	s     *server
+	s     *server.Server
 	want  map[string]int // how often readers of committed records see each value at the end
 }
 
@@ -92,10 +92,12 @@ func (w *oldWorld) open() {
 	c := config.Default()
 	c.DataDir, c.KafkaAddr, c.HTTPAddr = w.dir, "127.0.0.1:0", "127.0.0.1:0"
 	c.JournalBytes = 64 << 20 // the least that the flag takes
-	w.s = newServer(c, zap.NewNop())
-	w.s.clock, w.s.boot = w.clock, "that of the test"
-	openServer(w.t, w.s)
-	w.dataClient = newDataClient(w.t, w.s.kafka.Addr().String(), w.s.web.Addr().String())
+	var err error
+	w.s, err = server.Start(w.t.Context(), server.Options{Config: c, Clock: w.clock, BootID: "that of the test"})
+	if err != nil || !w.s.AwaitCoordinators(w.t.Context()) {
+		w.t.Fatalf("the server did not start: %v", err)
+	}
+	w.dataClient = newDataClient(w.t, w.s.KafkaAddr().String(), w.s.HTTPAddr().String())
 }
 
 func (w *oldWorld) close() {
@@ -103,7 +105,7 @@ func (w *oldWorld) close() {
 		return
 	}
 	w.client.Close()
-	if err := w.s.close(); err != nil {
+	if err := w.s.Close(); err != nil {
 		w.t.Error(err)
 	}
 	w.s = nil

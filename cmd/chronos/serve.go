@@ -2,15 +2,18 @@ package main
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/signal"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -51,9 +54,29 @@ func newServe() *cobra.Command {
 			context.AfterFunc(ctx, stop)
 			process.SpareProcessors()
 			vfs.GrowHandleTable()
-			return serve(ctx, c, cmd.OutOrStdout(), logger)
+			return serve(ctx, server.Options{Config: c, Banner: cmd.OutOrStdout(), Logger: logger})
 		},
 	}
 	c.Register(cmd.Flags())
 	return cmd
+}
+
+// serve runs a server until ctx ends or the Kafka listener fails.
+func serve(ctx context.Context, o server.Options) error {
+	defer process.StartCeiling(clock.Real()).Close()
+	// A storage failure ends the process immediately. After a failed write or fsync the state of the
+	// disk is unknown, and a graceful shutdown would write more.
+	o.Version, o.OnFailure = versionText(), exitWithError
+	s, err := server.Start(ctx, o)
+	if errors.Is(err, context.Canceled) {
+		return nil // A signal interrupted the start.
+	} else if err != nil {
+		return err
+	}
+	select {
+	case <-ctx.Done():
+		o.Logger.Info("stopping: told by a signal")
+	case <-s.Done():
+	}
+	return s.Close()
 }

@@ -1,13 +1,16 @@
-package main
+package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,18 +18,16 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/coordinators"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpserver"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
-	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/consumer"
-	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/groups/share"
-	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/log"
@@ -36,55 +37,144 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
-// drainMax is how long requests in work may take after SIGTERM. What is not answered then is given
-// up: its client sees a closed connection and tries again elsewhere or later.
-const drainMax = 5 * time.Second
+// DrainTimeout is how long Close waits for requests in flight. The client of a request that takes
+// longer sees a closed connection and retries.
+const DrainTimeout = 5 * time.Second
 
-// server is what serve has opened so far, in the order of its fields. Only serve's goroutine uses
-// it.
-type server struct {
-	config   config.Config
-	logger   *zap.Logger
-	clock    clock.Clock // the machine's; what is decided about data goes by replicas.Clock
-	boot     string      // the start of the machine, from which on the clock counts
-	health   *health.Probes
-	registry *prometheus.Registry
-	api      *httpapi.API
+// Options configures a Server. Only Config is required.
+type Options struct {
+	// Config holds the settings of chronos serve. Begin with config.Default.
+	Config config.Config
+	// Logger receives the server's log. The default discards it.
+	Logger *zap.Logger
+	// Banner receives the start-up text with the server's addresses. The default discards it.
+	Banner io.Writer
+	// Version identifies the build in the banner and in the log.
+	Version string
+
+	// Clock drives storage, schedules, coordinators and the cluster. The default is the system clock.
+	// Client connections and health checks always use the system clock.
+	Clock clock.Clock
+	// BootID identifies the machine boot from which Clock counts elapsed time. The default is the
+	// operating system's boot ID.
+	BootID string
+	// FS holds the data directory. The default is the operating system's file system, which health
+	// checks query for free disk space in any case.
+	FS vfs.FS
+
+	// A listener that is set replaces the corresponding listen address in Config. The server closes
+	// the listeners, even if Start fails. PeerListener makes the server a broker of a cluster.
+	KafkaListener, HTTPListener, PeerListener net.Listener
+
+	// OnFailure is called at most once, when a write or fsync has failed or the cluster has rejected
+	// this broker. The server acknowledges no more writes, so the caller should exit or close it.
+	// OnFailure runs on a goroutine of the server and must not wait for Close.
+	OnFailure func(error)
+}
+
+// Server is a running single node or broker. Its methods are safe for concurrent use.
+type Server struct {
+	o         Options
+	config    *config.Config // points to o.Config
+	logger    *zap.Logger
+	clock     clock.Clock // for client connections and health checks
+	closeOnce func() error
+	health    *health.Probes
+	registry  *prometheus.Registry
+	api       *httpapi.API
 
 	web          *httpserver.Server
-	peers        *peer.Network // nil on a single node, like broker and mover
+	peers        *peer.Network // nil on a single node, like broker
 	broker       *cluster.Broker
 	replicas     *replication.Manager
-	stateTopics  struct{ offsets, transactions *stateTopic }
-	groups       *groups.Coordinator
-	transactions *txn.Coordinator
-	memory       *memory.Account // of the two
-	mover        *mover
+	memory       *memory.Account // shared by both coordinators
+	coordinators *coordinators.Coordinators
 	shares       *shares.Node
 	kafka        *kafkaproto.Server
 	watcher      *health.Watcher
 	refused      struct{ space, handles recent } // for want of them; the watcher's
 	stopTicking  func()                          // of the stall timer; nil on a broker
-	served       chan error                      // what kafka.Serve returned
+	served       chan struct{}                   // closed when kafka.Serve has returned
+	serveErr     error                           // set before served is closed
 }
 
-// newServer returns a server that has nothing open yet.
-func newServer(c config.Config, logger *zap.Logger) *server {
-	return &server{
-		config: c, logger: logger, clock: clock.Real(), boot: process.BootID(),
+// newServer applies the defaults and returns a server that has nothing open yet.
+func newServer(o Options) *Server {
+	o.Clock, o.FS = cmp.Or(o.Clock, clock.Real()), cmp.Or(o.FS, vfs.OS())
+	o.BootID, o.Banner = cmp.Or(o.BootID, process.BootID()), cmp.Or(o.Banner, io.Discard)
+	logger := cmp.Or(o.Logger, zap.NewNop())
+	s := &Server{
+		o: o, logger: logger, clock: clock.Real(),
 		health: health.NewProbes(), registry: prometheus.NewRegistry(),
 		api: httpapi.New(httpapi.Options{
-			AllowRemoteWrites: c.HTTPRemoteWrites, Logger: logger.Named("api"),
+			AllowRemoteWrites: o.Config.HTTPRemoteWrites, Logger: logger.Named("api"),
 		}),
 	}
+	s.config, s.closeOnce = &s.o.Config, sync.OnceValue(s.close)
+	for addr, listener := range s.givenListeners() {
+		*addr = listener.Addr().String()
+	}
+	return s
 }
 
-// serve opens the floors from the ground up, serves until ctx ends or the listener breaks, and
-// closes what it has opened from the top down.
-func serve(ctx context.Context, c config.Config, out io.Writer, logger *zap.Logger) (err error) {
-	s := newServer(c, logger)
-	defer process.StartCeiling(s.clock).Close()
-	defer func() { err = errors.Join(err, s.close()) }()
+// givenListeners returns the listeners in Options, keyed by the setting that each one replaces.
+func (s *Server) givenListeners() map[*string]net.Listener {
+	all := map[*string]net.Listener{
+		&s.config.KafkaAddr: s.o.KafkaListener, &s.config.HTTPAddr: s.o.HTTPListener,
+		&s.config.Cluster.PeerAddr: s.o.PeerListener,
+	}
+	maps.DeleteFunc(all, func(_ *string, l net.Listener) bool { return l == nil })
+	return all
+}
+
+// listen returns the given listener, or listens on addr if there is none.
+func listen(given net.Listener, addr string) (net.Listener, error) {
+	if given != nil {
+		return given, nil
+	}
+	return net.Listen("tcp", addr)
+}
+
+// Start recovers the data directory and returns once the server accepts clients. A broker first
+// waits for a quorum, so the brokers of a cluster must be started concurrently.
+//
+// ctx applies only to the start. If it is cancelled, Start closes what it has opened and returns
+// context.Canceled, or the error from closing if there is one.
+func Start(ctx context.Context, o Options) (*Server, error) {
+	s := newServer(o)
+	if err := s.open(ctx); errors.Is(err, context.Canceled) {
+		return nil, cmp.Or(s.Close(), context.Canceled)
+	} else if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// KafkaAddr returns the address on which the server accepts Kafka clients.
+func (s *Server) KafkaAddr() net.Addr { return s.kafka.Addr() }
+
+// HTTPAddr returns the address of /health, /metrics and /v1.
+func (s *Server) HTTPAddr() net.Addr { return s.web.Addr() }
+
+// AwaitCoordinators waits up to a minute for groups and transactions to load, and reports whether
+// they have. Until then, their requests fail with an error that Kafka clients retry.
+func (s *Server) AwaitCoordinators(ctx context.Context) bool {
+	return s.coordinators.AwaitLoaded(ctx)
+}
+
+// Done is closed when the server stops accepting Kafka clients, either during Close or because the
+// listener has failed. Close returns the listener's error.
+func (s *Server) Done() <-chan struct{} { return s.served }
+
+// Close drains requests for up to DrainTimeout and shuts the server down. Further calls return the
+// same result.
+func (s *Server) Close() error { return s.closeOnce() }
+
+// open starts the components in dependency order.
+func (s *Server) open(ctx context.Context) error {
+	if err := s.config.Check(); err != nil {
+		return err
+	}
 	began := s.clock.Now()
 	if err := s.openWeb(); err != nil {
 		return err
@@ -92,9 +182,7 @@ func serve(ctx context.Context, c config.Config, out io.Writer, logger *zap.Logg
 	if err := s.openPeers(); err != nil {
 		return err
 	}
-	if err := s.openStorage(ctx); errors.Is(err, context.Canceled) {
-		return nil // told to stop while it looked for its cluster
-	} else if err != nil {
+	if err := s.openStorage(ctx); err != nil {
 		return err
 	}
 	if s.broker != nil {
@@ -103,30 +191,23 @@ func serve(ctx context.Context, c config.Config, out io.Writer, logger *zap.Logg
 	s.awaitCluster(ctx)
 	s.openShares()
 	if s.config.FsyncMode == log.Periodic.String() {
-		s.endOrphans(ctx)
+		s.coordinators.AbortOrphans(ctx)
 	}
 	if ctx.Err() != nil { // told to stop during a long recovery
-		return nil
+		return ctx.Err()
 	}
 	if err := s.openFrontend(); err != nil {
 		return err
 	}
-	s.announce(out, s.clock.Now().Sub(began))
-	select {
-	case <-ctx.Done():
-		logger.Info("stopping: told by a signal")
-		return nil
-	case err := <-s.served:
-		s.served = nil
-		return fmt.Errorf("clients can no longer connect to %s: %w", s.kafka.Addr(), err)
-	}
+	s.announce(s.clock.Now().Sub(began))
+	return nil
 }
 
 // openWeb comes first, so that /health can say that the server is recovering.
-func (s *server) openWeb() error {
+func (s *Server) openWeb() error {
 	s.registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	listener, err := net.Listen("tcp", s.config.HTTPAddr)
+	listener, err := listen(s.o.HTTPListener, s.config.HTTPAddr)
 	if err != nil {
 		// A second start on the same data directory meets the first one's port before its lock; the
 		// lock is the better answer.
@@ -143,12 +224,12 @@ func (s *server) openWeb() error {
 }
 
 // heldBy says which process has locked the data directory; nil when none has or none can be named.
-func (s *server) heldBy() error {
+func (s *Server) heldBy() error {
 	dir := s.config.DataDir
-	if _, err := os.Stat(filepath.Join(dir, "LOCK")); err != nil {
+	if _, err := s.o.FS.Stat(filepath.Join(dir, "LOCK")); err != nil {
 		return nil // nothing to ask, and nothing to create either
 	}
-	lock, err := vfs.LockDir(vfs.OS(), dir, vfs.Holder{Pid: os.Getpid(), Started: s.clock.Now()})
+	lock, err := vfs.LockDir(s.o.FS, dir, vfs.Holder{Pid: os.Getpid(), Started: s.clock.Now()})
 	var held *vfs.HeldError
 	if errors.As(err, &held) {
 		return s.dataDirError(err)
@@ -159,12 +240,12 @@ func (s *server) heldBy() error {
 	return nil
 }
 
-func (s *server) dataDirError(err error) error {
+func (s *Server) dataDirError(err error) error {
 	return fmt.Errorf("data directory %s: %w", s.config.DataDir, err)
 }
 
 // openStorage recovers the data directory and the groups in it.
-func (s *server) openStorage(ctx context.Context) error {
+func (s *Server) openStorage(ctx context.Context) error {
 	if s.health.NotReady("recovering"); s.broker != nil {
 		s.health.NotReady("recovering, or looking for the cluster")
 	}
@@ -176,8 +257,8 @@ func (s *server) openStorage(ctx context.Context) error {
 		Broker:                   s.broker,
 		DataDir:                  s.config.DataDir,
 		NodeID:                   int32(s.config.NodeID),
-		FS:                       vfs.OS(),
-		Clock:                    s.clock,
+		FS:                       s.o.FS,
+		Clock:                    s.o.Clock,
 		FsyncMode:                mode,
 		FsyncInterval:            s.config.FsyncInterval,
 		SegmentBytes:             s.config.SegmentBytes,
@@ -186,7 +267,7 @@ func (s *server) openStorage(ctx context.Context) error {
 		WheelSize:                int(s.config.WheelSize),
 		MaxClockJump:             s.config.MaxClockJump,
 		MaxDowntime:              s.config.MaxDowntime,
-		BootID:                   s.boot,
+		BootID:                   s.o.BootID,
 		DedupTTL:                 s.config.DedupTTL,
 		TopicDefaults:            s.config.TopicConfigs(),
 		NumPartitions:            int32(s.config.NumPartitions),
@@ -213,17 +294,10 @@ func (s *server) openStorage(ctx context.Context) error {
 
 // openCoordinators begins to load groups and transactions; until that is done, clients are told to
 // come back.
-func (s *server) openCoordinators() (err error) {
+func (s *Server) openCoordinators() (err error) {
 	s.health.NotReady("recovering: consumer groups and transactions")
-	offsets := newOffsetsTopic(s.replicas, s.logger)
-	transactions := newTransactionsTopic(s.replicas, s.logger)
-	s.stateTopics.offsets, s.stateTopics.transactions = offsets, transactions
 	s.memory = memory.NewAccount(s.config.Groups.Memory, s.logger.Named("groups"))
-	s.groups, err = groups.Open(groups.Options{
-		Partitions: offsets.partitions(),
-		OpenLog:    func(p int32) (coordinator.Log, error) { return offsetsLog{offsets.open(p)}, nil },
-		Moves:      s.broker != nil,
-		Topics:     newConsumable(s.replicas).now,
+	s.coordinators, err = coordinators.Open(s.replicas, groups.Options{
 		Consumer:   s.config.Consumer.Options(),
 		ConsumerOf: s.consumerOptions,
 		ShareOf:    s.shareOptions,
@@ -235,34 +309,12 @@ func (s *server) openCoordinators() (err error) {
 		NoUpgrade:   !s.config.Consumer.MayMigrate("upgrade"),
 		NoDowngrade: !s.config.Consumer.MayMigrate("downgrade"),
 		Memory:      s.memory,
-		Clock:       s.replicas.Clock(),
-		Logger:      s.logger,
-	})
-	if err != nil {
-		return err
-	}
-	var ends txn.Markers = markers{s.replicas, s.groups}
-	if s.broker != nil {
-		ends = clusterMarkers{s}
-	}
-	s.transactions, err = txn.Open(txn.Options{
-		Moves: s.broker != nil, EnterElsewhere: s.enterElsewhere,
-		Partitions:    transactions.partitions(),
-		OpenLog:       func(p int32) (coordinator.Log, error) { return transactions.open(p), nil },
-		Markers:       ends,
-		NewProducerID: s.replicas.NextProducerID,
-		GroupPartition: func(groupID string) txn.TopicPartition {
-			return txn.TopicPartition{Topic: offsetsTopicName, Partition: s.groups.PartitionFor(groupID)}
-		},
-		Memory: s.memory,
-		Clock:  s.replicas.Clock(),
-		Logger: s.logger,
-	})
+	}, s.o.Clock, s.logger)
 	return err
 }
 
 // consumerOptions are the settings of a group that something is configured for, else nil.
-func (s *server) consumerOptions(groupID string) *consumer.Options {
+func (s *Server) consumerOptions(groupID string) *consumer.Options {
 	if s.replicas.Image().Group(groupID) == nil {
 		return nil
 	}
@@ -270,54 +322,54 @@ func (s *server) consumerOptions(groupID string) *consumer.Options {
 }
 
 // shareOptions are the settings of a share group's membership.
-func (s *server) shareOptions(groupID string) share.Options {
+func (s *Server) shareOptions(groupID string) share.Options {
 	limits := s.config.Share.Limits()
 	return shares.OptionsOf(s.replicas.Image().ShareConfig(groupID), &limits,
 		int(s.config.Share.MaxSize))
 }
 
 // openShares comes after the mover, which it asks what is on its way.
-func (s *server) openShares() {
+func (s *Server) openShares() {
 	s.shares = shares.Open(shares.Options{
-		Replicas: s.replicas, Groups: s.groups, OffsetsTopic: offsetsTopicName,
-		Coordinator:  func(group string) (int32, error) { return s.findCoordinator(group, false) },
-		AwaitsShards: func() bool { return s.awaitsShards(false) },
+		Replicas: s.replicas, Groups: s.coordinators.Groups, OffsetsTopic: coordinators.OffsetsTopic,
+		Coordinator:  func(group string) (int32, error) { return s.coordinators.Find(group, false) },
+		AwaitsShards: func() bool { return s.coordinators.AwaitsShards(false) },
 		Limits:       s.config.Share.Limits(), SessionsMax: int(s.config.Share.MaxSessions),
 		CreatesTopics: s.config.Share.CreateDeadLetters, Logger: s.logger.Named("shares"),
 	})
 }
 
 // recovering lets /health say how far a long recovery is.
-func (s *server) recovering(p replication.OpenProgress) {
+func (s *Server) recovering(p replication.OpenProgress) {
 	s.health.NotReady("recovering: " + p.String())
 }
 
-// storageFailed ends the process at once. After a failed write or fsync nobody knows what is on
-// disk, so nothing may be acknowledged any more, and an orderly way out would only write more.
-func (s *server) storageFailed(err error) {
+// storageFailed adds the data directory and the remedy to a fatal error, and reports it.
+func (s *Server) storageFailed(err error) {
 	if !errors.Is(err, cluster.ErrRefused) {
 		err = fmt.Errorf("%w; check the disk, then start again: what was acknowledged is recovered", err)
 	}
-	fmt.Fprintf(os.Stderr, "chronos: %s\n", usage.OneLine(s.dataDirError(err)))
-	os.Exit(exitFailed)
+	if s.o.OnFailure != nil {
+		s.o.OnFailure(s.dataDirError(err))
+	}
 }
 
 // openFrontend listens last: until then a client is refused and tries again, which beats waiting
 // for an answer that may take a recovery.
-func (s *server) openFrontend() error {
-	listener, err := net.Listen("tcp", s.config.KafkaAddr)
+func (s *Server) openFrontend() error {
+	listener, err := listen(s.o.KafkaListener, s.config.KafkaAddr)
 	if err != nil {
 		return fmt.Errorf("%w; choose another address with --kafka-addr", err)
 	}
 	s.kafka, err = kafkaproto.NewServer(kafkaproto.Options{
 		Listener:           listener,
 		Replicas:           s.replicas,
-		Groups:             s.groups,
-		Transactions:       s.transactions,
+		Groups:             s.coordinators.Groups,
+		Transactions:       s.coordinators.Transactions,
 		Shares:             s.shares,
-		CreateOffsetsTopic: s.stateTopics.offsets.create,
-		FindCoordinator:    s.findCoordinator,
-		AwaitsShards:       s.awaitsShards,
+		CreateOffsetsTopic: s.coordinators.CreateOffsetsTopic,
+		FindCoordinator:    s.coordinators.Find,
+		AwaitsShards:       s.coordinators.AwaitsShards,
 		Advertised:         advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, listener.Addr()),
 		MaxRequestBytes:    int(s.config.MaxRequestBytes),
 		ConnectionsMax:     int(s.config.MaxConnections),
@@ -335,9 +387,14 @@ func (s *server) openFrontend() error {
 	}
 	s.watcher = s.startWatcher()
 	s.registry.MustRegister(newExporter(s))
-	s.served = make(chan error, 1)
-	// close stops it through Drain and waits for what it sends.
-	go func() { s.served <- s.kafka.Serve() }()
+	s.served = make(chan struct{})
+	// close stops it through Drain and waits for it.
+	go func() {
+		defer close(s.served)
+		if err := s.kafka.Serve(); err != nil {
+			s.serveErr = fmt.Errorf("clients can no longer connect to %s: %w", s.kafka.Addr(), err)
+		}
+	}()
 	if s.broker != nil {
 		s.broker.Serve()
 	}
@@ -348,15 +405,15 @@ func (s *server) openFrontend() error {
 }
 
 // announce tells the person at the terminal, and the log, that the server serves.
-func (s *server) announce(out io.Writer, took time.Duration) {
+func (s *Server) announce(took time.Duration) {
 	b := banner{
 		kafka: s.kafka.Addr(), web: s.web.Addr(), dataDir: s.config.DataDir,
-		remoteWrites: s.config.HTTPRemoteWrites,
-		advertised:   advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, s.kafka.Addr()),
+		version: s.o.Version, remoteWrites: s.config.HTTPRemoteWrites,
+		advertised: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, s.kafka.Addr()),
 	}
-	b.print(out)
+	b.print(s.o.Banner)
 	s.logger.Info("serving",
-		zap.String("version", versionText()), zap.String("data_dir", s.config.DataDir),
+		zap.String("version", s.o.Version), zap.String("data_dir", s.config.DataDir),
 		zap.String("kafka_addr", b.kafka.String()), zap.String("http_addr", b.web.String()),
 		zap.String("advertised_addr", b.advertised), zap.String("cluster_id", s.replicas.ClusterID()),
 		zap.String("fsync_mode", s.config.FsyncMode), zap.Duration("took", took))
@@ -366,7 +423,7 @@ func (s *server) announce(out io.Writer, took time.Duration) {
 }
 
 // close closes what is open, from the top down, so that nothing is used after it has gone.
-func (s *server) close() error {
+func (s *Server) close() error {
 	s.health.NotReady("draining")
 	s.api.Close()
 	if s.shares != nil {
@@ -383,26 +440,19 @@ func (s *server) close() error {
 	}
 	var errs []error
 	if s.kafka != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), drainMax)
+		ctx, cancel := context.WithTimeout(context.Background(), DrainTimeout)
 		if err := s.kafka.Drain(ctx); err != nil {
 			s.logger.Warn("not every request could be answered", zap.Error(err))
 		}
 		cancel()
-		if s.served != nil {
-			errs = append(errs, <-s.served)
-		}
+		<-s.served
+		errs = append(errs, s.serveErr)
 	}
 	if s.shares != nil {
 		s.shares.Close()
 	}
-	if s.mover != nil {
-		s.mover.stop()
-	}
-	if s.transactions != nil {
-		errs = append(errs, s.transactions.Close())
-	}
-	if s.groups != nil {
-		errs = append(errs, s.groups.Close())
+	if s.coordinators != nil {
+		errs = append(errs, s.coordinators.Close())
 	}
 	if s.replicas != nil {
 		errs = append(errs, s.replicas.Close())
@@ -412,6 +462,9 @@ func (s *server) close() error {
 	}
 	if s.web != nil {
 		s.web.Close()
+	}
+	for _, listener := range s.givenListeners() {
+		_ = listener.Close() // It is still open only if the start failed before using it.
 	}
 	err := errors.Join(errs...)
 	if err == nil && s.kafka != nil {

@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"errors"
@@ -52,7 +52,7 @@ func TestPeerReadings(t *testing.T) {
 }
 
 func TestTheServiceStartsAfterTheClockIsSet(t *testing.T) {
-	unit, err := os.ReadFile("../../packaging/chronosdb.service")
+	unit, err := os.ReadFile("../../../packaging/chronosdb.service")
 	if err != nil || len(regexp.MustCompile(`(?m)^(After|Wants)=.*time-sync\.target`).FindAll(unit, -1)) != 2 {
 		t.Errorf("the unit does not want time-sync.target and come after it: %v", err)
 	}

@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"fmt"
@@ -15,12 +15,13 @@ type banner struct {
 	web        net.Addr
 	advertised string
 	dataDir    string
+	version    string
 
 	remoteWrites bool // the HTTP API takes orders from other machines
 }
 
 func (b banner) print(w io.Writer) {
-	fmt.Fprintf(w, "%s\n", versionText())
+	fmt.Fprintf(w, "%s\n", b.version)
 	fmt.Fprintf(w, "Kafka clients: %s   data: %s\n", b.kafka, b.dataDir)
 	web := advertisedFor("", b.web.String(), b.web)
 	fmt.Fprintf(w, "health, metrics and schedules: http://%s/health http://%s/metrics "+

@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"errors"
@@ -8,14 +8,12 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/log"
@@ -25,7 +23,7 @@ import (
 // oddFlag is a flag with a value that nobody has by default, and where that must be seen.
 type oddFlag struct {
 	name, value string
-	used        string // fields of a running server, by their paths from type server
+	used        string // fields of a running server, by their paths from type Server
 	want        any    // what each of them is
 	shown       string // by DescribeConfigs; empty: it says nothing of the flag
 }
@@ -136,7 +134,7 @@ func TestEveryFlagOfABrokerIsUsed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := newServer(c, zap.NewNop())
+	s := newServer(Options{Config: c})
 	if err := s.openPeers(); err != nil {
 		t.Fatal(err)
 	}
@@ -176,13 +174,15 @@ func TestEveryFlagIsUsed(t *testing.T) {
 	if err := errors.Join(flags.Set("config", path), config.ApplySources(flags, nil)); err != nil {
 		t.Fatal(err)
 	}
-	s := newServer(c, zap.NewNop())
+	s := newServer(Options{Config: c})
 	t.Cleanup(func() {
 		if err := s.close(); err != nil {
 			t.Error(err)
 		}
 	})
-	openServer(t, s)
+	if err := s.open(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	for _, odd := range all {
 		for path := range strings.FieldsSeq(odd.used) {
 			if got := fieldOf(s, path); !isValue(got, odd.want) {
@@ -209,8 +209,9 @@ func TestEveryFlagIsUsed(t *testing.T) {
 }
 
 // fieldOf follows a path of fields and indexes, through pointers. They may be those of other packages.
-func fieldOf(s *server, path string) reflect.Value {
+func fieldOf(s *Server, path string) reflect.Value {
 	v := reflect.ValueOf(s)
+	path = strings.Replace(path, "groups.", "coordinators.Groups.", 1)
 	for name := range strings.SplitSeq(path, ".") {
 		if v.Kind() == reflect.Pointer {
 			v = v.Elem()
@@ -233,7 +234,7 @@ func isValue(field reflect.Value, want any) bool {
 }
 
 // brokerConfigsOf asks a server for its own configs, at the address where it listens.
-func brokerConfigsOf(t *testing.T, s *server) []kmsg.DescribeConfigsResponseResourceConfig {
+func brokerConfigsOf(t *testing.T, s *Server) []kmsg.DescribeConfigsResponseResourceConfig {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.kafka.Addr().String()))
 	if err != nil {
@@ -250,19 +251,4 @@ func brokerConfigsOf(t *testing.T, s *server) []kmsg.DescribeConfigsResponseReso
 		t.Fatalf("%+v, %v", out, err)
 	}
 	return out.Resources[0].Configs
-}
-
-// TestLogFlags: the level leaves lines out, and the format is for a person or for a program.
-func TestLogFlags(t *testing.T) {
-	for args, want := range map[string]string{
-		"--log-level=info --log-format=console": "\tINFO\t",
-		"--log-level=info --log-format=json":    `{"level":"info"`,
-		"--log-level=warn":                      "",
-	} {
-		r := start(t, filepath.Join(t.TempDir(), "data"), strings.Fields(args)...)
-		code, _ := r.stop(t, syscall.SIGTERM)
-		if got := r.stderr.String(); code != 0 || !strings.Contains(got, want) || (want == "") != (got == "") {
-			t.Errorf("%s: exit %d, the log has no %q or too much:\n%s", args, code, want, got)
-		}
-	}
 }

@@ -1,4 +1,4 @@
-package main
+package coordinators
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 // mover loads and unloads the coordinators' shards as this broker begins and ceases to lead their
 // partitions. One goroutine, which stop ends.
 type mover struct {
-	s     *server
+	c     *Coordinators
 	sides [2]side
 	image *metadata.Image // of whose deleted topics the groups have heard
 	end   context.CancelFunc
@@ -31,17 +31,17 @@ type side struct {
 	loaded []atomic.Pointer[stateLog]
 }
 
-func startMover(s *server) *mover {
-	m := &mover{s: s, image: s.replicas.Image(), sides: [2]side{
+func startMover(c *Coordinators) *mover {
+	m := &mover{c: c, image: c.replicas.Image(), sides: [2]side{
 		{
-			topic:  s.stateTopics.offsets,
-			lead:   func(i int32, l *stateLog) { s.groups.Lead(i, offsetsLog{l}) },
-			resign: s.groups.Resign,
+			topic:  c.offsetsTopic,
+			lead:   func(i int32, l *stateLog) { c.Groups.Lead(i, offsetsLog{l}) },
+			resign: c.Groups.Resign,
 		},
 		{
-			topic:  s.stateTopics.transactions,
-			lead:   func(i int32, l *stateLog) { s.transactions.Lead(i, l) },
-			resign: s.transactions.Resign,
+			topic:  c.transactionsTopic,
+			lead:   func(i int32, l *stateLog) { c.Transactions.Lead(i, l) },
+			resign: c.Transactions.Resign,
 		},
 	}}
 	for i := range m.sides {
@@ -52,7 +52,7 @@ func startMover(s *server) *mover {
 	// Stopped and waited for by stop.
 	m.done.Go(func() {
 		for ctx.Err() == nil {
-			changed := s.broker.Changed()
+			changed := c.broker.Changed()
 			m.move(ctx)
 			select {
 			case <-changed:
@@ -72,7 +72,7 @@ func (m *mover) move(ctx context.Context) {
 	gained := [2][]*stateLog{m.sides[0].look(), m.sides[1].look()}
 	// Offsets of topics that are not there are dropped, and their markers given up. So a shard needs
 	// all that the leader before has known of.
-	if len(gained[0])+len(gained[1]) > 0 && m.s.broker.Sync(ctx) != nil {
+	if len(gained[0])+len(gained[1]) > 0 && m.c.broker.Sync(ctx) != nil {
 		return
 	}
 	for i := range m.sides {
@@ -103,12 +103,12 @@ func (s *side) look() (gained []*stateLog) {
 	return gained
 }
 
-// awaitsShards implements api.AwaitsShards.
-func (s *server) awaitsShards(ofTransactions bool) bool {
+// AwaitsShards implements api.AwaitsShards.
+func (c *Coordinators) AwaitsShards(ofTransactions bool) bool {
 	if ofTransactions {
-		return s.mover.sides[1].awaits(s.broker.View())
+		return c.mover.sides[1].awaits(c.broker.View())
 	}
-	return s.mover.sides[0].awaits(s.broker.View())
+	return c.mover.sides[0].awaits(c.broker.View())
 }
 
 // awaits says that the coordinator lacks a shard which this broker leads, or may be about to. It
@@ -135,13 +135,13 @@ func (s *side) awaits(v *cluster.View) bool {
 // forgetDeleted tells the groups of topics that were deleted, at whichever broker. A shard that
 // loads meanwhile finds out by itself.
 func (m *mover) forgetDeleted() {
-	image := m.s.replicas.Image()
+	image := m.c.replicas.Image()
 	if image == m.image {
 		return
 	}
 	for t := range m.image.EachTopic() {
 		if image.TopicByID(t.ID) == nil {
-			_ = m.s.groups.ForgetTopic(t.Name, groups.TopicID(t.ID))
+			_ = m.c.Groups.ForgetTopic(t.Name, groups.TopicID(t.ID))
 		}
 	}
 	m.image = image

@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"fmt"
@@ -34,7 +34,7 @@ func (r *recent) grows(count int64, now time.Duration, explained bool) bool {
 
 // startWatcher starts to read everything that the operator is told about. The stall timer and the
 // cluster's report are read apart from the rest, which a hung disk can block.
-func (s *server) startWatcher() *health.Watcher {
+func (s *Server) startWatcher() *health.Watcher {
 	stalls := s.replicas.StallTimer()
 	sampler := health.NewSampler(s.figures, s.clock, stalls.Stalled)
 	_, began := s.clock.Read()
@@ -52,7 +52,7 @@ func (s *server) startWatcher() *health.Watcher {
 }
 
 // figures reads the state of this server's parts. It is called one call at a time.
-func (s *server) figures() health.Figures {
+func (s *Server) figures() health.Figures {
 	f := health.Figures{
 		Disk:   process.DiskSpace(s.config.DataDir),
 		Limits: append(s.limits(), process.Limits(s.config.DataDir)...),
@@ -76,7 +76,7 @@ func (s *server) figures() health.Figures {
 
 // limits are what clients can use up. Each line is a condition, with all that goes with it: a line
 // in the log, a metric, /health and chronos doctor.
-func (s *server) limits() []condition.Limit {
+func (s *Server) limits() []condition.Limit {
 	coordinators, clients := s.memory.Metrics(), s.kafka.Metrics()
 	webOpen, webMax := s.web.Connections()
 	sharers := s.shares.Metrics()

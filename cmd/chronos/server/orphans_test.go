@@ -1,31 +1,27 @@
-package main
+package server
 
 import (
 	"testing"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/coordinators"
 	"github.com/chronosdb/chronosdb/groups"
-	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // newStorage opens a server without its front end. The topics of the coordinators have one
 // partition, which saves a slow disk a hundred.
-func newStorage(t *testing.T) *server {
+func newStorage(t *testing.T) *Server {
 	t.Helper()
 	return newStorageTelling(t, zap.NewNop())
 }
 
-func newStorageTelling(t *testing.T, logger *zap.Logger) *server {
+func newStorageTelling(t *testing.T, logger *zap.Logger) *Server {
 	t.Helper()
 	c := config.Default()
 	c.DataDir, c.FsyncMode, c.KafkaAddr = t.TempDir(), "periodic", "127.0.0.1:0"
@@ -34,7 +30,7 @@ func newStorageTelling(t *testing.T, logger *zap.Logger) *server {
 		t.Fatal(err)
 	}
 	for name, partitions := range map[string]int32{
-		offsetsTopicName: 1, transactionsTopicName: 1, "orders": 2,
+		coordinators.OffsetsTopic: 1, coordinators.TransactionsTopic: 1, "orders": 2,
 	} {
 		spec := replication.TopicSpec{
 			Name: name, Partitions: partitions, ReplicationFactor: -1, Internal: name != "orders",
@@ -46,11 +42,7 @@ func newStorageTelling(t *testing.T, logger *zap.Logger) *server {
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s := &server{
-		config: c, logger: logger, clock: clock.Real(), health: health.NewProbes(),
-		registry: prometheus.NewRegistry(),
-		api:      httpapi.New(httpapi.Options{Logger: zap.NewNop()}),
-	}
+	s := newServer(Options{Config: c, Logger: logger})
 	t.Cleanup(func() {
 		if err := s.close(); err != nil {
 			t.Error(err)
@@ -59,22 +51,26 @@ func newStorageTelling(t *testing.T, logger *zap.Logger) *server {
 	if err := s.openStorage(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	<-s.groups.Ready()
-	<-s.transactions.Ready()
+	<-s.coordinators.Groups.Ready()
+	<-s.coordinators.Transactions.Ready()
 	return s
 }
 
 // writeOpen writes a record to a partition of "orders" in a transaction of the producer, without
 // asking the coordinator.
-func (s *server) writeOpen(t *testing.T, index int32, p txn.Producer) *partition.Partition {
+func (s *Server) writeOpen(t *testing.T, index int32, p txn.Producer) *partition.Partition {
 	t.Helper()
 	orders, err := s.replicas.Partition(s.replicas.Image().Topic("orders").ID, index)
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := stateBatch([]coordinator.Record{{Value: []byte("a")}}, batch.BuilderOptions{
+	builder := batch.NewBuilder(batch.BuilderOptions{
 		Attributes: batch.AttrTransactional, ProducerID: p.ID, ProducerEpoch: p.Epoch,
 	})
+	if err := builder.Append(batch.RecordFields{Value: []byte("a")}); err != nil {
+		t.Fatal(err)
+	}
+	b, err := builder.Build(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,14 +83,14 @@ func (s *server) writeOpen(t *testing.T, index int32, p txn.Producer) *partition
 }
 
 // begin begins a transaction with partition 1 of "orders" in it, as its coordinator knows.
-func (s *server) begin(t *testing.T) txn.Producer {
+func (s *Server) begin(t *testing.T) txn.Producer {
 	t.Helper()
 	claimed := make(chan txn.Response, 1)
-	s.transactions.Init(txn.InitRequest{
+	s.coordinators.Transactions.Init(txn.InitRequest{
 		TransactionalID: "x", Timeout: txn.TimeoutMaxDefault, Expected: txn.NoProducer,
 	}, func(r txn.Response) { claimed <- r })
 	known := (<-claimed).Producer
-	if err := s.transactions.Enter(t.Context(), txn.PartitionsRequest{
+	if err := s.coordinators.Transactions.Enter(t.Context(), txn.PartitionsRequest{
 		TransactionalID: "x", Producer: known,
 		Partitions: []txn.TopicPartition{{Topic: "orders", Partition: 1}},
 	}, true); err != nil {
@@ -105,10 +101,10 @@ func (s *server) begin(t *testing.T) txn.Producer {
 
 // commitOpen commits offset 7 for the group "g" in a transaction of the producer, without asking the
 // coordinator.
-func (s *server) commitOpen(t *testing.T, p txn.Producer) {
+func (s *Server) commitOpen(t *testing.T, p txn.Producer) {
 	t.Helper()
 	committed := make(chan groups.CommitResponse, 1)
-	s.groups.CommitInTransaction(groups.TxnCommitRequest{
+	s.coordinators.Groups.CommitInTransaction(groups.TxnCommitRequest{
 		GroupID: "g", Generation: -1, ProducerID: p.ID, ProducerEpoch: p.Epoch,
 		Topics: []groups.CommitTopic{{Topic: "orders", Partitions: []groups.CommitPartition{{Offset: 7}}}},
 	}, func(r groups.CommitResponse) { committed <- r })
@@ -118,8 +114,8 @@ func (s *server) commitOpen(t *testing.T, p txn.Producer) {
 }
 
 // committed is the offset of the group "g" that no open transaction may change.
-func (s *server) committed() groups.FetchedOffset {
-	return s.groups.Fetch(groups.FetchRequest{
+func (s *Server) committed() groups.FetchedOffset {
+	return s.coordinators.Groups.Fetch(groups.FetchRequest{
 		GroupID: "g", RequireStable: true,
 		Topics: []groups.FetchTopic{{Topic: "orders", Partitions: []int32{0}}},
 	}).Topics[0].Partitions[0]
@@ -135,7 +131,7 @@ func TestOrphansAreEnded(t *testing.T) {
 	s.writeOpen(t, 0, lost)
 	s.commitOpen(t, lost)
 
-	s.endOrphans(t.Context())
+	s.coordinators.AbortOrphans(t.Context())
 
 	if at, end := unnamed.LastStable(), unnamed.HighWatermark(); at != end || end != 4 {
 		t.Errorf("committed records are read to %d of %d, want all of 4", at, end)

@@ -1,17 +1,16 @@
-package main
+package server
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
 // openPeers listens for other brokers, if this is to be one.
-func (s *server) openPeers() error {
+func (s *Server) openPeers() error {
 	c := &s.config.Cluster
 	if !c.IsOn() {
 		return nil
@@ -20,7 +19,7 @@ func (s *server) openPeers() error {
 	if err != nil {
 		return err
 	}
-	listener, err := net.Listen("tcp", c.PeerAddr)
+	listener, err := listen(s.o.PeerListener, c.PeerAddr)
 	if err != nil {
 		if held := s.heldBy(); held != nil {
 			return held
@@ -33,7 +32,7 @@ func (s *server) openPeers() error {
 	}
 	logger := s.logger.Named("cluster")
 	s.peers = peer.New(peer.Options{
-		Listener: listener, TLS: certificates, AllowPlaintext: c.AllowPlaintext, Clock: s.clock,
+		Listener: listener, TLS: certificates, AllowPlaintext: c.AllowPlaintext, Clock: s.o.Clock,
 		Logger: logger,
 	})
 	clientAddr := advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr,
@@ -47,7 +46,7 @@ func (s *server) openPeers() error {
 	s.broker = cluster.New(cluster.Options{
 		Node: int32(s.config.NodeID), PeerAddr: s.config.AdvertisedPeerAddr(), ClientAddr: clientAddr,
 		Rack: c.Rack, Weight: int32(c.Weight), Peers: peers, Join: c.JoinList(),
-		AcceptLoss: c.AcceptLoss, Network: s.peers, Clock: s.clock, Logger: logger,
+		AcceptLoss: c.AcceptLoss, Network: s.peers, Clock: s.o.Clock, Logger: logger,
 	})
 	s.peers.Identify(s.broker)
 	s.peers.Start(s.broker.Receive, s.broker.Gone)
@@ -65,12 +64,11 @@ func (a address) String() string { return string(a) }
 
 // awaitCluster waits until a broker may take clients, and lets its coordinators follow its
 // leaderships.
-func (s *server) awaitCluster(ctx context.Context) {
+func (s *Server) awaitCluster(ctx context.Context) {
 	if s.broker == nil {
 		return
 	}
-	s.serveTransactions()
-	s.mover = startMover(s)
+	s.coordinators.JoinCluster()
 	s.health.NotReady("waiting for most brokers of the cluster")
 	_ = s.broker.AwaitReady(ctx) // It fails only when ctx ends, which the caller sees.
 }

@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 const stallTick = time.Second
 
 // tickStallTimer ticks the stall timer of a single node until stop is called.
-func (s *server) tickStallTimer() (stop func()) {
+func (s *Server) tickStallTimer() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done, timer := make(chan struct{}), s.clock.NewTimer(stallTick)
 	// stop ends this goroutine and waits for it.
@@ -53,7 +53,7 @@ func stallReading(stall time.Duration) condition.Reading {
 
 // unready returns why a server that accepts clients is not ready, or nothing. It takes no lock that
 // a hung disk could block.
-func (s *server) unready() string {
+func (s *Server) unready() string {
 	if stall := s.replicas.StallTimer().Stall(); stall > 0 {
 		return stallReading(stall).What
 	}

@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"fmt"
@@ -14,7 +14,7 @@ import (
 const certificateWarnsFor = 14 * 24 * time.Hour
 
 // peerReadings are the conditions about a broker's addresses and certificates.
-func (s *server) peerReadings() []condition.Reading {
+func (s *Server) peerReadings() []condition.Reading {
 	return []condition.Reading{
 		addressesReading(s.broker.Clashes(), s.broker.View().Brokers),
 		otherClusterReading(s.broker.Foreign()),

@@ -1,7 +1,8 @@
-package main
+package server
 
 import (
 	"errors"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -13,6 +14,7 @@ import (
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/coordinators"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -20,7 +22,7 @@ import (
 )
 
 // asked opens the server's front end, and returns a client of it.
-func (s *server) asked(t *testing.T) *kadm.Client {
+func (s *Server) asked(t *testing.T) *kadm.Client {
 	t.Helper()
 	s.config.HTTPAddr = "127.0.0.1:0"
 	if err := s.openWeb(); err != nil {
@@ -86,6 +88,7 @@ func TestHangingTransactionsAreAborted(t *testing.T) {
 	} {
 		_ = told.Run(commands.NewTxn(told.Clock), strings.Fields(line)...) // its error is in the text
 	}
+	times := regexp.MustCompile(`20\d\d-[0-9T:.-]+Z|"(started|active)_ms":\d+`)
 	text := times.ReplaceAllString(told.Text.String(), "TIME")
 	told.Text.Reset()
 	told.Text.WriteString(text)
@@ -109,7 +112,7 @@ func TestMarkersReachGroups(t *testing.T) {
 	s.commitOpen(t, lost)
 	marker := kadm.TxnMarkers{
 		ProducerID: 8, ProducerEpoch: 1, Commit: true, CoordinatorEpoch: -1,
-		Topics: kadm.TopicsSet{offsetsTopicName: {0: {}}},
+		Topics: kadm.TopicsSet{coordinators.OffsetsTopic: {0: {}}},
 	}
 	client := s.asked(t)
 	for _, c := range []struct {
@@ -138,7 +141,7 @@ func TestStaleProducersAreNotTheOperatorsConcern(t *testing.T) {
 	s.commitOpen(t, txn.Producer{ID: 8, Epoch: 2})
 	before := told.FilterLevelExact(zap.WarnLevel).Len()
 	committed := make(chan groups.CommitResponse, 1)
-	s.groups.CommitInTransaction(groups.TxnCommitRequest{
+	s.coordinators.Groups.CommitInTransaction(groups.TxnCommitRequest{
 		GroupID: "g", Generation: -1, ProducerID: 8, ProducerEpoch: 1,
 		Topics: []groups.CommitTopic{{Topic: "orders", Partitions: []groups.CommitPartition{{Offset: 9}}}},
 	}, func(r groups.CommitResponse) { committed <- r })
@@ -146,7 +149,7 @@ func TestStaleProducersAreNotTheOperatorsConcern(t *testing.T) {
 		t.Errorf("a commit of an old epoch gave %+v", r)
 	}
 	ended := make(chan error, 1)
-	s.groups.EndTransaction(0, groups.Marker{ProducerID: 8}, func(err error) { ended <- err })
+	s.coordinators.Groups.EndTransaction(0, groups.Marker{ProducerID: 8}, func(err error) { ended <- err })
 	if err := <-ended; !errors.Is(err, producers.ErrInvalidProducerEpoch) {
 		t.Errorf("a marker of an old epoch gave %v", err)
 	}

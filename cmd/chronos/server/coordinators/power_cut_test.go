@@ -1,4 +1,4 @@
-package main
+package coordinators
 
 import (
 	"context"
@@ -13,8 +13,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -34,7 +34,7 @@ type cutHistory struct {
 	t    *testing.T
 	disk *vfs.Crash
 	mode log.Mode
-	s    *server
+	c    *Coordinators
 	mu   struct {
 		sync.Mutex
 		cut  bool
@@ -45,42 +45,39 @@ type cutHistory struct {
 
 func (h *cutHistory) open() {
 	h.t.Helper()
-	h.s = &server{
-		config: config.Default(), logger: zap.NewNop(), clock: clock.Real(), health: health.NewProbes(),
-	}
-	var err error
-	h.s.replicas, err = replication.Open(replication.Options{
+	replicas, err := replication.Open(replication.Options{
 		DataDir: "/data", NodeID: 1, FS: h.disk, FsyncMode: h.mode, FsyncInterval: time.Millisecond,
 	})
 	if err != nil {
 		h.t.Fatal(err)
 	}
 	for name, partitions := range map[string]int32{
-		offsetsTopicName: 1, transactionsTopicName: 1, "orders": cutPartitions,
+		OffsetsTopic: 1, TransactionsTopic: 1, "orders": cutPartitions,
 	} {
 		spec := replication.TopicSpec{
 			Name: name, Partitions: partitions, ReplicationFactor: -1, Internal: name != "orders",
 		}
-		if h.s.replicas.Image().Topic(name) != nil {
+		if replicas.Image().Topic(name) != nil {
 			continue
 		}
-		if _, err := h.s.replicas.CreateTopic(spec, false); err != nil {
+		if _, err := replicas.CreateTopic(spec, false); err != nil {
 			h.t.Fatal(err)
 		}
 	}
-	if err := h.s.openCoordinators(); err != nil {
+	o := groups.Options{Memory: memory.NewAccount(config.Default().Groups.Memory, zap.NewNop())}
+	if h.c, err = Open(replicas, o, clock.Real(), zap.NewNop()); err != nil {
 		h.t.Fatal(err)
 	}
-	<-h.s.groups.Ready()
-	<-h.s.transactions.Ready()
+	<-h.c.Groups.Ready()
+	<-h.c.Transactions.Ready()
 	if h.mode == log.Periodic {
-		h.s.endOrphans(h.t.Context())
+		h.c.AbortOrphans(h.t.Context())
 	}
 }
 
 func (h *cutHistory) close() {
 	h.t.Helper()
-	err := errors.Join(h.s.transactions.Close(), h.s.groups.Close(), h.s.replicas.Close())
+	err := errors.Join(h.c.Close(), h.c.replicas.Close())
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -115,7 +112,7 @@ func (p *cutProducer) become(next txn.Producer) {
 
 func (p *cutProducer) init() error {
 	answer := make(chan txn.Response, 1)
-	p.h.s.transactions.Init(txn.InitRequest{
+	p.h.c.Transactions.Init(txn.InitRequest{
 		TransactionalID: p.id, Timeout: txn.TimeoutMaxDefault, Expected: txn.NoProducer,
 	}, func(r txn.Response) { answer <- r })
 	r := <-answer
@@ -143,12 +140,12 @@ func (p *cutProducer) transaction(ctx context.Context) error {
 		at := txn.TopicPartition{Topic: "orders", Partition: int32(i)}
 		request.Partitions = append(request.Partitions, at)
 	}
-	offsets := p.h.s.transactions.GroupPartition("g")
+	offsets := p.h.c.Transactions.GroupPartition("g")
 	if p.old {
 		added := make(chan error, 1)
 		all := request
 		all.Partitions = append(all.Partitions[:cutPartitions:cutPartitions], offsets)
-		p.h.s.transactions.AddPartitions(all, func(err error) { added <- err })
+		p.h.c.Transactions.AddPartitions(all, func(err error) { added <- err })
 		if err := <-added; err != nil {
 			return err
 		}
@@ -172,7 +169,7 @@ func (p *cutProducer) transaction(ctx context.Context) error {
 	}
 	commit := p.rng.IntN(4) > 0
 	answer := make(chan txn.Response, 1)
-	p.h.s.transactions.End(txn.EndRequest{
+	p.h.c.Transactions.End(txn.EndRequest{
 		TransactionalID: p.id, Producer: p.producer, Commit: commit, BumpEpoch: !p.old,
 	}, func(r txn.Response) { answer <- r })
 	r := <-answer
@@ -191,7 +188,7 @@ func (p *cutProducer) transaction(ctx context.Context) error {
 func (p *cutProducer) write(
 	ctx context.Context, index int32, value string, at []txn.TopicPartition,
 ) (*progress.Ack, error) {
-	to, err := p.h.s.replicas.Partition(p.h.s.replicas.Image().Topic("orders").ID, index)
+	to, err := p.h.c.replicas.Partition(p.h.c.replicas.Image().Topic("orders").ID, index)
 	if err != nil {
 		return nil, err
 	}
@@ -200,7 +197,7 @@ func (p *cutProducer) write(
 		o.Guard = to.GuardTransaction()
 	}
 	if !to.InTransaction(p.producer.ID, p.producer.Epoch) {
-		if err := p.h.s.transactions.Enter(ctx, txn.PartitionsRequest{
+		if err := p.h.c.Transactions.Enter(ctx, txn.PartitionsRequest{
 			TransactionalID: p.id, Producer: p.producer, Partitions: at,
 		}, !p.old); err != nil {
 			return nil, err
@@ -243,13 +240,13 @@ func delayed(o batch.BuilderOptions, value string, delaysMs ...int) (batch.Batch
 }
 
 func (p *cutProducer) commitOffset(ctx context.Context, at txn.TopicPartition) error {
-	if err := p.h.s.transactions.Enter(ctx, txn.PartitionsRequest{
+	if err := p.h.c.Transactions.Enter(ctx, txn.PartitionsRequest{
 		TransactionalID: p.id, Producer: p.producer, Partitions: []txn.TopicPartition{at},
 	}, !p.old); err != nil {
 		return err
 	}
 	answer := make(chan groups.CommitResponse, 1)
-	p.h.s.groups.CommitInTransaction(groups.TxnCommitRequest{
+	p.h.c.Groups.CommitInTransaction(groups.TxnCommitRequest{
 		GroupID: "g", Generation: -1, ProducerID: p.producer.ID, ProducerEpoch: p.producer.Epoch,
 		Topics: []groups.CommitTopic{{
 			Topic: p.name, Partitions: []groups.CommitPartition{{Offset: int64(p.count)}},
@@ -351,7 +348,7 @@ func (h *cutHistory) read() cutEnds {
 	h.t.Helper()
 	ends := cutEnds{}
 	for i := range cutPartitions {
-		p, err := h.s.replicas.Partition(h.s.replicas.Image().Topic("orders").ID, int32(i))
+		p, err := h.c.replicas.Partition(h.c.replicas.Image().Topic("orders").ID, int32(i))
 		if err != nil {
 			h.t.Fatal(err)
 		}
@@ -414,7 +411,7 @@ func (h *cutHistory) checkOffsets(producers []*cutProducer, ends cutEnds) {
 				want = int64(n)
 			}
 		}
-		got := h.s.groups.Fetch(groups.FetchRequest{
+		got := h.c.Groups.Fetch(groups.FetchRequest{
 			GroupID: "g", RequireStable: true,
 			Topics: []groups.FetchTopic{{Topic: p.name, Partitions: []int32{0}}},
 		}).Topics[0].Partitions[0]
@@ -450,7 +447,7 @@ func (h *cutHistory) checkLater(producers []*cutProducer, ends cutEnds) {
 // later returns what a partition has delivered, once all that was due has come.
 func (h *cutHistory) later(index int32) (values []string) {
 	h.t.Helper()
-	p, err := h.s.replicas.Partition(h.s.replicas.Image().Topic("orders").ID, index)
+	p, err := h.c.replicas.Partition(h.c.replicas.Image().Topic("orders").ID, index)
 	if err != nil {
 		h.t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package main
+package coordinators
 
 import (
 	"context"
@@ -77,9 +77,9 @@ func (q *enterCall) validate() error {
 }
 
 // serveTransactions answers the coordinators and partitions of other brokers.
-func (s *server) serveTransactions() {
-	markerVerb.Serve(s.broker, func(ctx context.Context, q *markerCall) (struct{}, error) {
-		pending, err := clusterMarkers{s}.writeHere(q)
+func (c *Coordinators) serveTransactions() {
+	markerVerb.Serve(c.broker, func(ctx context.Context, q *markerCall) (struct{}, error) {
+		pending, err := clusterMarkers{c}.writeHere(q)
 		if err != nil {
 			return struct{}{}, err
 		}
@@ -90,24 +90,26 @@ func (s *server) serveTransactions() {
 			return struct{}{}, ctx.Err()
 		}
 	})
-	enterVerb.Serve(s.broker, func(ctx context.Context, q *enterCall) (struct{}, error) {
-		if err := s.broker.AwaitFollowed(ctx, q.Version); err != nil {
+	enterVerb.Serve(c.broker, func(ctx context.Context, q *enterCall) (struct{}, error) {
+		if err := c.broker.AwaitFollowed(ctx, q.Version); err != nil {
 			return struct{}{}, err
 		}
 		r := txn.PartitionsRequest{
 			TransactionalID: string(q.ID), Producer: q.Producer, Partitions: q.Partitions, Stages: q.Stages,
 		}
-		return struct{}{}, s.transactions.EnterHere(ctx, r, q.MayAdd)
+		return struct{}{}, c.Transactions.EnterHere(ctx, r, q.MayAdd)
 	})
 }
 
 // enterElsewhere is txn.Options.EnterElsewhere.
-func (s *server) enterElsewhere(ctx context.Context, r txn.PartitionsRequest, mayAdd bool) error {
-	leader := s.stateTopics.transactions.leaderFor(r.TransactionalID)
-	_, err := enterVerb.Ask(ctx, s.broker, leader,
+func (c *Coordinators) enterElsewhere(
+	ctx context.Context, r txn.PartitionsRequest, mayAdd bool,
+) error {
+	leader := c.transactionsTopic.leaderFor(r.TransactionalID)
+	_, err := enterVerb.Ask(ctx, c.broker, leader,
 		&enterCall{
 			[]byte(r.TransactionalID), r.Producer, r.Partitions, mayAdd,
-			s.replicas.Image().Version(), r.Stages,
+			c.replicas.Image().Version(), r.Stages,
 		})
 	if errors.Is(err, cluster.ErrUnanswered) {
 		return fmt.Errorf("%w: %w", coordinator.ErrNotAvailable, err)
@@ -116,13 +118,13 @@ func (s *server) enterElsewhere(ctx context.Context, r txn.PartitionsRequest, ma
 }
 
 // clusterMarkers ends transactions in partitions, wherever they are led.
-type clusterMarkers struct{ s *server }
+type clusterMarkers struct{ c *Coordinators }
 
 // Write implements txn.Markers.
 func (m clusterMarkers) Write(
 	tp txn.TopicPartition, marker txn.Marker,
 ) (coordinator.Pending, error) {
-	v, topic := m.s.broker.View(), m.s.replicas.Image().Topic(tp.Topic)
+	v, topic := m.c.broker.View(), m.c.replicas.Image().Topic(tp.Topic)
 	if topic == nil || tp.Partition < 0 || int(tp.Partition) >= len(topic.Partitions) {
 		return nil, fmt.Errorf("%w: %w: %q", txn.ErrMarkerRefused, metadata.ErrUnknownTopic, tp.Topic)
 	}
@@ -131,27 +133,27 @@ func (m clusterMarkers) Write(
 	if l.Node == v.Self {
 		return m.writeHere(call)
 	}
-	return markerVerb.Begin(m.s.broker, l.Node, call), nil
+	return markerVerb.Begin(m.c.broker, l.Node, call), nil
 }
 
 // writeHere writes a marker if this broker leads. That it does not know a topic is no refusal.
 func (m clusterMarkers) writeHere(q *markerCall) (coordinator.Pending, error) {
-	p, err := m.s.broker.Leading(q.Topic, q.Index)
+	p, err := m.c.broker.Leading(q.Topic, q.Index)
 	if err == nil {
 		err = p.CheckEpoch(q.Epoch)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return markers{m.s.replicas, m.s.groups}.writeTo(p, q.Marker)
+	return markers{m.c.replicas, m.c.Groups}.writeTo(p, q.Marker)
 }
 
-// findCoordinator is kafkaproto.Options.FindCoordinator. The first call makes the coordinators'
+// Find is kafkaproto.Options.FindCoordinator. The first call makes the coordinators'
 // topic.
-func (s *server) findCoordinator(key string, isTransaction bool) (int32, error) {
-	t := s.stateTopics.offsets
+func (c *Coordinators) Find(key string, isTransaction bool) (int32, error) {
+	t := c.offsetsTopic
 	if isTransaction {
-		t = s.stateTopics.transactions
+		t = c.transactionsTopic
 	}
 	if err := t.create(); err != nil {
 		return cluster.NoNode, fmt.Errorf("%w: %w", groups.ErrCoordinatorNotAvailable, err)

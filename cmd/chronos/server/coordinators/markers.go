@@ -1,4 +1,4 @@
-package main
+package coordinators
 
 import (
 	"errors"
@@ -22,7 +22,7 @@ type markers struct {
 // Write implements txn.Markers. A topic that was deleted and made again gets the marker too, as in
 // Kafka.
 func (m markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pending, error) {
-	if tp.Topic == offsetsTopicName {
+	if tp.Topic == OffsetsTopic {
 		return m.endOffsets(tp.Partition, forGroups(marker)), nil
 	}
 	topic := m.replicas.Image().Topic(tp.Topic)
@@ -47,7 +47,7 @@ func forGroups(marker txn.Marker) groups.Marker {
 }
 
 func (m markers) writeTo(p *partition.Partition, marker txn.Marker) (coordinator.Pending, error) {
-	if p.Topic() == offsetsTopicName {
+	if p.Topic() == OffsetsTopic {
 		return m.endOffsets(p.Index(), forGroups(marker)), nil
 	}
 	ack, err := p.EndTransaction(producers.TxnMarker(forGroups(marker)))

@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"net/http/httptest"
@@ -76,7 +76,7 @@ func TestRefusalsCountForAWhile(t *testing.T) {
 }
 
 func TestHealthSaysHowFarARecoveryIs(t *testing.T) {
-	s := &server{health: health.NewProbes()}
+	s := &Server{health: health.NewProbes()}
 	s.recovering(replication.OpenProgress{
 		Stage: replication.OpenPartitions, Done: 11, All: 200,
 		BytesRead: 1 << 30, BytesTotal: 4 << 30, Left: 3 * time.Second,

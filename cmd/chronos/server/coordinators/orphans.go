@@ -1,4 +1,4 @@
-package main
+package coordinators
 
 import (
 	"context"
@@ -24,19 +24,19 @@ type openTxn struct {
 	producers.Info
 }
 
-// endOrphans aborts transactions that are open in a partition and that no coordinator would ever
+// AbortOrphans aborts transactions that are open in a partition and that no coordinator would ever
 // end: readers of committed records would wait there for good. Only a power cut in --fsync-mode
 // periodic leaves any. It takes the last interval of each log by itself: from the coordinator's the
 // record that names the partition, or from the partition's the marker. This has to come before the
 // first client, which could begin a transaction meanwhile.
-func (s *server) endOrphans(ctx context.Context) {
-	open := openTxns(s.replicas)
-	if len(open) == 0 || !s.awaitCoordinators(ctx) {
+func (c *Coordinators) AbortOrphans(ctx context.Context) {
+	open := openTxns(c.replicas)
+	if len(open) == 0 || !c.AwaitLoaded(ctx) {
 		return
 	}
-	known, err := s.knownTxns()
+	known, err := c.knownTxns()
 	if err != nil {
-		s.logger.Warn("nobody looks for transactions without a coordinator", zap.Error(err))
+		c.logger.Warn("nobody looks for transactions without a coordinator", zap.Error(err))
 		return
 	}
 	for _, o := range open {
@@ -44,11 +44,11 @@ func (s *server) endOrphans(ctx context.Context) {
 		if ok && d.Producer.Epoch >= o.Epoch && slices.Contains(d.Partitions, o.at) {
 			continue // its coordinator ends it
 		}
-		err := s.abortOrphan(ctx, o)
+		err := c.abortOrphan(ctx, o)
 		if errors.Is(err, txn.ErrMarkerRefused) {
 			continue // its coordinator has ended it meanwhile
 		}
-		s.logger.Warn("a power cut has left a transaction without a coordinator; it is aborted",
+		c.logger.Warn("a power cut has left a transaction without a coordinator; it is aborted",
 			zap.String("topic", o.at.Topic), zap.Int32("partition", o.at.Partition),
 			zap.Int64("producer_id", int64(o.ID)), zap.Error(err))
 	}
@@ -73,15 +73,15 @@ func openTxns(replicas *replication.Manager) (all []openTxn) {
 	return all
 }
 
-// awaitCoordinators reports false if they are not loaded in time.
-func (s *server) awaitCoordinators(ctx context.Context) bool {
-	timer := s.clock.NewTimer(orphansWaitMax)
+// AwaitLoaded reports false if they are not loaded in time.
+func (c *Coordinators) AwaitLoaded(ctx context.Context) bool {
+	timer := c.clock.NewTimer(orphansWaitMax)
 	defer timer.Stop()
-	for _, ready := range []<-chan struct{}{s.groups.Ready(), s.transactions.Ready()} {
+	for _, ready := range []<-chan struct{}{c.Groups.Ready(), c.Transactions.Ready()} {
 		select {
 		case <-ready:
 		case <-timer.C():
-			s.logger.Warn("groups or transactions do not load; transactions may stay open without them")
+			c.logger.Warn("groups or transactions do not load; transactions may stay open without them")
 			return false
 		case <-ctx.Done():
 			return false
@@ -91,21 +91,21 @@ func (s *server) awaitCoordinators(ctx context.Context) bool {
 }
 
 // knownTxns returns what the coordinator knows, by producer.
-func (s *server) knownTxns() (map[batch.ProducerID]txn.Description, error) {
-	all, _, err := s.transactions.List(txn.ListFilter{
+func (c *Coordinators) knownTxns() (map[batch.ProducerID]txn.Description, error) {
+	all, _, err := c.Transactions.List(txn.ListFilter{
 		States: []string{txn.Ongoing.String(), txn.PrepareCommit.String(), txn.PrepareAbort.String()},
 	})
 	known := make(map[batch.ProducerID]txn.Description, len(all))
 	for _, l := range all {
-		if d, err := s.transactions.Describe(l.TransactionalID); err == nil {
+		if d, err := c.Transactions.Describe(l.TransactionalID); err == nil {
 			known[l.Producer.ID] = d
 		}
 	}
 	return known, err
 }
 
-func (s *server) abortOrphan(ctx context.Context, o openTxn) error {
-	p, err := markers{s.replicas, s.groups}.Write(o.at, txn.Marker{
+func (c *Coordinators) abortOrphan(ctx context.Context, o openTxn) error {
+	p, err := markers{c.replicas, c.Groups}.Write(o.at, txn.Marker{
 		Producer:         txn.Producer{ID: o.ID, Epoch: o.Epoch},
 		CoordinatorEpoch: max(o.CoordinatorEpoch, 0),
 	})

@@ -1,4 +1,4 @@
-package main
+package coordinators
 
 import (
 	"errors"
@@ -19,8 +19,8 @@ import (
 
 // Kafka's names of the topics that hold groups with their offsets, and transactional ids.
 const (
-	offsetsTopicName      = "__consumer_offsets"
-	transactionsTopicName = "__transaction_state"
+	OffsetsTopic      = "__consumer_offsets"
+	TransactionsTopic = "__transaction_state"
 )
 
 // stateBatchMax bounds what one batch of such a topic may inflate to; ours are not compressed.
@@ -50,12 +50,12 @@ func compacted(maxMessageBytes string) map[string]string {
 
 func newOffsetsTopic(replicas *replication.Manager, l *zap.Logger) *stateTopic {
 	configs := compacted("10485760")
-	return &stateTopic{replicas, offsetsTopicName, groups.PartitionsDefault, configs, l}
+	return &stateTopic{replicas, OffsetsTopic, groups.PartitionsDefault, configs, l}
 }
 
 func newTransactionsTopic(replicas *replication.Manager, l *zap.Logger) *stateTopic {
 	configs := compacted("1048588")
-	return &stateTopic{replicas, transactionsTopicName, txn.PartitionsDefault, configs, l}
+	return &stateTopic{replicas, TransactionsTopic, txn.PartitionsDefault, configs, l}
 }
 
 // partitions is how many there are, or will be: the number decides where a group or a transactional

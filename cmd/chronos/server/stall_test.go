@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"errors"
@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/zap"
-
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -18,7 +16,8 @@ import (
 func TestASingleNodeReportsAHungDisk(t *testing.T) {
 	c := config.Default()
 	c.DataDir, c.KafkaAddr, c.HTTPAddr, c.JournalBytes = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0", 16<<20
-	s, manual := newServer(c, zap.NewNop()), clock.NewManual(time.Now())
+	manual := clock.NewManual(time.Now())
+	s := newServer(Options{Config: c, Clock: manual})
 	s.clock = manual
 	t.Cleanup(func() {
 		if err := s.close(); err != nil {

@@ -1,4 +1,4 @@
-package main
+package server
 
 import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
@@ -6,17 +6,18 @@ import (
 )
 
 // newExporter returns one over what the server has open.
-func newExporter(s *server) *metrics.Exporter {
+func newExporter(s *Server) *metrics.Exporter {
 	stalls := s.replicas.StallTimer()
 	sampler := health.NewSampler(func() metrics.Snapshot {
 		replicas := s.replicas.Metrics()
 		return metrics.Snapshot{
 			Node:    int32(s.config.NodeID),
 			Address: advertisedFor(s.config.AdvertisedAddr, s.config.KafkaAddr, s.kafka.Addr()),
-			Kafka:   s.kafka.Metrics(), Replicas: replicas, Groups: s.groups.Metrics(),
-			Transactions: s.transactions.Metrics(), Memory: s.memory.Metrics(), Shares: s.shares.Metrics(),
+			Kafka:   s.kafka.Metrics(), Replicas: replicas, Groups: s.coordinators.Groups.Metrics(),
+			Transactions: s.coordinators.Transactions.Metrics(), Memory: s.memory.Metrics(),
+			Shares:  s.shares.Metrics(),
 			Offsets: metrics.CountOffsets(metrics.OffsetsOf(s.replicas), s.shares.EachGroup),
-			Now:     replicas.Clock.Server, ShareTallies: s.groups.ShareTallies(),
+			Now:     replicas.Clock.Server, ShareTallies: s.coordinators.Groups.ShareTallies(),
 		}
 	}, s.clock, stalls.Stalled)
 	return metrics.New(func() metrics.Snapshot {
