@@ -150,7 +150,10 @@ func (r *recovery) resume(s *segment, pos int64) error {
 	// The checkpoint had synced other entries than there are: the file was deleted or cut, or it
 	// was rebuilt while the log was open, which may give it another number of entries.
 	r.l.o.Logger.Warn("rebuilding an index that is not as it was noted", zap.String("segment", s.path))
-	s.end.Store(int64(r.next)) // as far as there is anything to index yet
+	// The rebuild must stop at the recovery point. The scan must not: it would reject a later batch
+	// that follows a gap as being beyond the segment.
+	s.end.Store(int64(r.next))
+	defer s.end.Store(int64(noOffset))
 	return r.l.rebuildQuiet(s)
 }
 
