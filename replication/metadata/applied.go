@@ -12,22 +12,23 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// AppliedName is the file in a broker's metadata folder that says up to where the commands are
-// committed. It has two slots, which are overwritten in turns: so a torn write leaves the other
-// one, and a topic can be deleted on a full disk. A slot has its record twice, or a flipped bit
-// would take the image back to the other slot's.
+// AppliedName is the file in a broker's metadata directory that stores the offset up to which the
+// commands are committed. Its two slots are overwritten alternately. A torn write therefore leaves
+// the other slot intact, and an update needs no new disk space, so a topic can be deleted on a full
+// disk. Each slot holds its record twice, because a flipped bit would otherwise roll the image back
+// to the older slot.
 const AppliedName = "applied"
 
 const appliedSlotBytes, appliedRecordBytes = 4096, 12
 
-// appliedFile is that file. Store.mu has it.
+// appliedFile reads and writes the file AppliedName. Store.mu guards it.
 type appliedFile struct {
 	fs   vfs.FS
 	path string
-	next int // slot
+	next int // the slot to write next
 }
 
-// read returns the higher of the slots that are whole. Without a file nothing is committed.
+// read returns the highest offset in an intact record, or 0 if the file does not exist.
 func (f *appliedFile) read() (end batch.Offset, err error) {
 	data, err := f.fs.ReadFile(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -47,13 +48,13 @@ func (f *appliedFile) read() (end batch.Offset, err error) {
 		}
 	}
 	if end < 0 {
-		return 0, fmt.Errorf("%w: %s has no checksum that fits, at byte 8 or %d; start this broker with"+
-			" an empty data directory", ErrCorruptSnapshot, f.path, appliedSlotBytes+8)
+		return 0, fmt.Errorf("%w: %s has no valid checksum, at byte 8 or %d; start this broker with an "+
+			"empty data directory", ErrCorruptSnapshot, f.path, appliedSlotBytes+8)
 	}
 	return end, nil
 }
 
-// write makes an end durable.
+// write durably stores a new offset.
 func (f *appliedFile) write(end batch.Offset) error {
 	slot := binary.BigEndian.AppendUint64(nil, uint64(end))
 	slot = binary.BigEndian.AppendUint32(slot, crc32.Checksum(slot, castagnoli))

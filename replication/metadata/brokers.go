@@ -12,21 +12,23 @@ import (
 type (
 	// Version counts the proposals that a cluster has applied.
 	Version int64
-	// Life names one life of one disk, or of its part in one replica group. It is never used again.
+	// DiskIncarnation identifies one disk of one broker, like Kafka's directory ID. A replica that is
+	// rebuilt on the same disk also gets a new incarnation, for its Raft group only. A number is never
+	// reused.
 	Life uint32
-	// ReplicaGroupID names a replica group.
+	// ReplicaGroupID identifies a Raft group.
 	ReplicaGroupID uint32
 )
 
-// MetadataGroup is the replica group of the metadata itself. Brokers that are none of its members
-// are its learners. No partition of a cluster is in it.
+// MetadataGroup is the Raft group that replicates the metadata itself. Brokers that are not among
+// its members follow it as learners. It has no topic partitions.
 const MetadataGroup ReplicaGroupID = 0
 
-// Broker is an immutable description of one.
+// Broker is an immutable description of a registered broker.
 type Broker struct {
 	Node int32 `json:"node"`
 	Life Life  `json:"life"`
-	// Token is what its disk has asked to be admitted with: a request that comes again is known by it.
+	// Token is the token from the broker's join request. It identifies retries of that request.
 	Token      string `json:"token,omitempty"`
 	PeerAddr   string `json:"peer_addr"`
 	ClientAddr string `json:"client_addr"`
@@ -34,34 +36,38 @@ type Broker struct {
 	Weight     int32  `json:"weight"`
 }
 
-// Member is a broker in a replica group.
+// Member identifies a broker's replica in a Raft group.
 type Member struct {
 	Node int32 `json:"node"`
 	Life Life  `json:"life"`
 }
 
-// Member returns the broker as the member that it is until a group needs another life of it.
+// Member returns the identity that the broker has in every Raft group in which its replica has not
+// been rebuilt.
 func (b *Broker) Member() Member { return Member{b.Node, b.Life} }
 
-// ReplicaGroup is an immutable description of some brokers that have the same partitions.
+// ReplicaGroup is an immutable description of a Raft group: a set of brokers that replicate the
+// same partitions.
 type ReplicaGroup struct {
 	ID ReplicaGroupID `json:"id"`
-	// Members are those that it should have, in the order in which they are to lead.
+	// Members is the desired membership, in the order of leader preference.
 	Members []Member `json:"members"`
-	// First are those with which it is made. They are never taken from a later list: two that began
-	// with different ones would be two majorities.
+	// InitialMembers is the membership with which every member bootstraps the group. Members must not
+	// be used for that: replicas that started from different lists could form two quorums.
 	First []Member `json:"first"`
-	// AdoptsAt, if not 0, is the term at which the only first member begins with what it has.
+	// AdoptTerm, if not 0, is the Raft term in which the sole initial member starts the group from its
+	// existing logs.
 	AdoptsAt int32 `json:"adopts_at,omitempty"`
-	// IsForced says that a recovery has made the only first member the only voter, at the term
-	// AdoptsAt. The member keeps its logs.
+	// IsForced is set if a disaster recovery has made the sole initial member the only voter, in the
+	// term AdoptTerm. The member keeps its logs.
 	IsForced bool `json:"forced,omitempty"`
-	// Copies is how many members it gets as brokers come. It is 0 for a list that a user has given.
+	// ReplicationFactor is the size to which the group grows as brokers join. It is 0 if a user
+	// assigned the replicas explicitly.
 	Copies     int `json:"copies,omitempty"`
 	Partitions int `json:"partitions,omitempty"` // counted by Apply
 }
 
-// MemberOn returns the member that a broker is.
+// MemberOn returns the group's member on the given broker.
 func (g *ReplicaGroup) MemberOn(node int32) (Member, bool) {
 	i := slices.IndexFunc(g.Members, func(m Member) bool { return m.Node == node })
 	if i < 0 {
@@ -70,7 +76,7 @@ func (g *ReplicaGroup) MemberOn(node int32) (Member, bool) {
 	return g.Members[i], true
 }
 
-// Nodes returns the brokers of the members, in their order.
+// Nodes returns the broker IDs of the members, in order.
 func (g *ReplicaGroup) Nodes() []int32 {
 	nodes := make([]int32, len(g.Members))
 	for i, m := range g.Members {
@@ -79,15 +85,17 @@ func (g *ReplicaGroup) Nodes() []int32 {
 	return nodes
 }
 
-// Proposal is commands that a broker has checked against one version. All are applied to that
-// version, or none. So nothing is judged but a number, and one that comes again changes nothing.
+// Proposal is a list of commands that a broker has validated against the metadata version After.
+// The commands are applied atomically, and only to that version. Replicas therefore need to compare
+// only the version, and a duplicate proposal has no effect.
 type Proposal struct {
 	ID       string    `json:"id"`
 	After    Version   `json:"after"`
 	Commands []Command `json:"commands"`
 }
 
-// Found makes a cluster of a single node. It is the last command outside of a Proposal.
+// Bootstrap turns a single node into a cluster of one broker. All later commands are wrapped in a
+// Proposal.
 type Found struct {
 	Level    int                          `json:"level"`
 	Broker   Broker                       `json:"broker"`
@@ -95,19 +103,20 @@ type Found struct {
 	GroupsOf map[TopicID][]ReplicaGroupID `json:"groups_of,omitempty"` // by partition index
 }
 
-// SetBroker admits a broker, or changes what is known of one.
+// SetBroker registers a broker or updates its registration.
 type SetBroker struct {
 	Broker Broker `json:"broker"`
 }
 
-// SetReplicaGroups makes replica groups, or changes which members they should have.
+// SetReplicaGroups creates Raft groups or changes their desired membership.
 type SetReplicaGroups struct {
 	Groups []ReplicaGroup `json:"groups"`
 }
 
 func applyProposal(m *Image, c Proposal) (*Image, Result, error) {
 	if c.After != m.version && !mutant.On(mutant.ProposalAnyVersion) {
-		return m, Result{}, fmt.Errorf("%w: it is for version %d, and this is %d", ErrOvertaken, c.After,
+		return m, Result{}, fmt.Errorf(
+			"%w: the proposal is for version %d, but the current version is %d", ErrOvertaken, c.After,
 			m.version)
 	}
 	next := m.clone()
@@ -117,15 +126,16 @@ func applyProposal(m *Image, c Proposal) (*Image, Result, error) {
 	for i, one := range c.Commands {
 		var err error
 		if next, _, err = Apply(next, one); err != nil {
-			return m, Result{}, fmt.Errorf("%w: another broker has accepted change %d of version %d, and"+
-				" this one cannot (%v); run the same version everywhere", ErrCorruptCommand, i, c.After+1,
+			return m, Result{}, fmt.Errorf("%w: cannot apply command %d of version %d, which another "+
+				"broker has accepted (%v); run the same version on all brokers", ErrCorruptCommand, i,
+				c.After+1,
 				err.Error())
 		}
 	}
 	return next, Result{}, nil
 }
 
-func applyFound(m *Image, c Found) (*Image, Result, error) {
+func applyBootstrap(m *Image, c Found) (*Image, Result, error) {
 	if err := checkLevel(c.Level); err != nil {
 		return m, Result{}, err
 	}
@@ -135,7 +145,7 @@ func applyFound(m *Image, c Found) (*Image, Result, error) {
 	for old := range m.EachTopic() {
 		t, groups := *old, c.GroupsOf[old.ID]
 		if err := next.checkGroups(groups); err != nil || len(groups) != len(t.Partitions) {
-			return m, Result{}, fmt.Errorf("%w: topic %s has no group for each partition",
+			return m, Result{}, fmt.Errorf("%w: not every partition of topic %s has a replica group",
 				ErrInvalidReplicaAssignment, t.Name)
 		}
 		t.Partitions = make([]PartitionMeta, len(groups))
@@ -151,7 +161,7 @@ func applyFound(m *Image, c Found) (*Image, Result, error) {
 func applyBroker(m *Image, c SetBroker) (*Image, Result, error) {
 	next := m.clone()
 	next.brokers = with(m.brokers, c.Broker.Node, &c.Broker)
-	next.lastLife = max(next.lastLife, c.Broker.Life)
+	next.lastIncarnation = max(next.lastIncarnation, c.Broker.Life)
 	return next, Result{}, nil
 }
 
@@ -161,13 +171,14 @@ func applyReplicaGroups(m *Image, c SetReplicaGroups) (*Image, Result, error) {
 	maps.Copy(next.replicaGroups, m.replicaGroups)
 	for _, g := range c.Groups {
 		if len(g.Members) == 0 {
-			return m, Result{}, fmt.Errorf("%w: group %d has no member", ErrInvalidReplicaAssignment, g.ID)
+			return m, Result{}, fmt.Errorf("%w: replica group %d has no member", ErrInvalidReplicaAssignment,
+				g.ID)
 		}
 		if g.Partitions = 0; m.replicaGroups[g.ID] != nil {
 			g.Partitions = m.replicaGroups[g.ID].Partitions
 		}
 		for _, member := range g.Members {
-			next.lastLife = max(next.lastLife, member.Life)
+			next.lastIncarnation = max(next.lastIncarnation, member.Life)
 		}
 		next.replicaGroups[g.ID] = &g
 	}
@@ -182,17 +193,18 @@ func with[K comparable, V any](m map[K]V, key K, value V) map[K]V {
 	return next
 }
 
-// checkGroups refuses partitions of groups that are not there.
+// checkGroups returns an error unless all the Raft groups exist and can hold partitions.
 func (m *Image) checkGroups(groups []ReplicaGroupID) error {
 	for _, id := range groups {
 		if id == MetadataGroup || m.replicaGroups[id] == nil {
-			return fmt.Errorf("%w: there is no group %d", ErrInvalidReplicaAssignment, id)
+			return fmt.Errorf("%w: there is no replica group %d", ErrInvalidReplicaAssignment, id)
 		}
 	}
 	return nil
 }
 
-// countInGroups adds partitions to the counts of their groups, or takes them away.
+// countInGroups updates the partition counts of the Raft groups. sign is 1 for added partitions and
+// -1 for removed ones.
 func (m *Image) countInGroups(partitions []PartitionMeta, sign int) {
 	if !m.IsCluster() {
 		return
@@ -209,7 +221,7 @@ func (m *Image) countInGroups(partitions []PartitionMeta, sign int) {
 	}
 }
 
-// IsCluster says that there are brokers and replica groups.
+// IsCluster reports whether the metadata belongs to a cluster rather than a single node.
 func (m *Image) IsCluster() bool { return m.level > 0 }
 
 // Level returns the cluster's feature level; 0 on a single node.
@@ -218,16 +230,16 @@ func (m *Image) Level() int { return m.level }
 // Version returns how many proposals were applied.
 func (m *Image) Version() Version { return m.version }
 
-// NextLife returns one that was never used.
-func (m *Image) NextLife() Life { return m.lastLife + 1 }
+// NextIncarnation returns an unused disk incarnation.
+func (m *Image) NextLife() Life { return m.lastIncarnation + 1 }
 
-// NextPartition returns the number of the next partition: all lower ones were made.
+// NextPartition returns the number that the next new partition gets.
 func (m *Image) NextPartition() PartitionNumber { return m.nextPartition }
 
 // Broker returns the broker of that id, or nil.
 func (m *Image) Broker(node int32) *Broker { return m.brokers[node] }
 
-// Brokers returns all, by id.
+// Brokers returns all brokers, sorted by ID.
 func (m *Image) Brokers() []*Broker {
 	return slices.SortedFunc(maps.Values(m.brokers), func(a, b *Broker) int {
 		return cmp.Compare(a.Node, b.Node)
@@ -237,7 +249,7 @@ func (m *Image) Brokers() []*Broker {
 // ReplicaGroup returns the group of that id, or nil.
 func (m *Image) ReplicaGroup(id ReplicaGroupID) *ReplicaGroup { return m.replicaGroups[id] }
 
-// ReplicaGroups returns all, by id: that of the metadata first.
+// ReplicaGroups returns all Raft groups sorted by ID, so MetadataGroup comes first.
 func (m *Image) ReplicaGroups() []*ReplicaGroup {
 	return slices.SortedFunc(maps.Values(m.replicaGroups), func(a, b *ReplicaGroup) int {
 		return cmp.Compare(a.ID, b.ID)

@@ -29,58 +29,60 @@ type Command struct {
 	Recover          *Recover          `json:"recover,omitempty"`
 }
 
-// FormatCluster gives the cluster its id and the data directory its node, once.
+// FormatCluster sets the cluster ID and the node ID of a new data directory.
 type FormatCluster struct {
 	ClusterID string `json:"cluster_id"`
 	Node      int32  `json:"node"`
 }
 
-// CreateTopic adds a topic. Partition numbers are given by Apply.
+// CreateTopic adds a topic. Apply assigns the partition numbers.
 type CreateTopic struct {
 	Name       string            `json:"name"`
 	ID         TopicID           `json:"id"`
 	Internal   bool              `json:"internal,omitempty"`
 	Assignment [][]int32         `json:"assignment"` // by partition index: replica node ids
 	Configs    map[string]string `json:"configs,omitempty"`
-	// Groups stand in the place of Assignment in a cluster.
+	// Groups replaces Assignment in a cluster. It has the Raft group of each new partition.
 	Groups []ReplicaGroupID `json:"groups,omitempty"`
 }
 
-// Partitions returns how many the topic gets.
+// Partitions returns the new topic's number of partitions.
 func (c *CreateTopic) Partitions() int { return len(c.Assignment) + len(c.Groups) }
 
-// AddPartitions lets a topic grow. Partition numbers are given by Apply.
+// AddPartitions adds partitions to a topic. Apply assigns the partition numbers.
 type AddPartitions struct {
 	ID         TopicID   `json:"id"`
-	From       int32     `json:"from"`       // how many it has before
-	Assignment [][]int32 `json:"assignment"` // of the new ones, in their order: replica node ids
-	// Groups stand in the place of Assignment in a cluster.
+	From       int32     `json:"from"`       // the number of partitions before the change
+	Assignment [][]int32 `json:"assignment"` // the replica node IDs of each new partition
+	// Groups replaces Assignment in a cluster. It has the Raft group of each new partition.
 	Groups []ReplicaGroupID `json:"groups,omitempty"`
 }
 
-// DeleteTopic removes a topic by id, so that a late delete never hits a topic made anew.
+// DeleteTopic removes a topic. It uses the ID, so that a delayed command cannot delete a recreated
+// topic.
 type DeleteTopic struct {
 	ID TopicID `json:"id"`
 }
 
-// PurgedTopic says that nothing of a deleted topic is left on disk, so that it can be forgotten.
+// PurgedTopic records that a deleted topic's files are gone, so that the metadata can forget it.
 type PurgedTopic struct {
 	ID TopicID `json:"id"`
 }
 
-// SetConfigs replaces single configs of a topic; a nil value returns one to its default.
+// SetConfigs changes individual configs of a topic. A nil value resets a config to its default.
 type SetConfigs struct {
 	ID  TopicID            `json:"id"`
 	Set map[string]*string `json:"set"`
 }
 
-// SetDefaults replaces single configs that topics have which do not set them; a nil value returns
-// one to the server's own default.
+// SetDefaults changes the cluster-wide defaults of topic configs. A nil value restores the server's
+// default.
 type SetDefaults struct {
 	Set map[string]*string `json:"set"`
 }
 
-// SetGroupConfigs replaces single configs of a group; a nil value returns one to its default.
+// SetGroupConfigs changes individual configs of a consumer or share group. A nil value resets a
+// config to its default.
 type SetGroupConfigs struct {
 	ID  string             `json:"id"`
 	Set map[string]*string `json:"set"`
@@ -92,22 +94,22 @@ type RaiseEpochs struct {
 	Node int32 `json:"node"`
 }
 
-// TakeIDs hands out the next Count producer ids.
+// AllocateProducerIDs reserves the next Count producer IDs.
 type TakeIDs struct {
 	Count int64 `json:"count"`
 }
 
-// Result is what applying a command gave.
+// Result is the outcome of a command. The comment on each field lists the commands that set it.
 type Result struct {
 	Topic        *Topic           // CreateTopic, AddPartitions, SetConfigs, DeleteTopic
 	Group        *Group           // SetGroupConfigs
-	FirstID      batch.ProducerID // TakeIDs
-	LastIDPlus   batch.ProducerID // TakeIDs: one past the last id of the block
+	FirstID      batch.ProducerID // AllocateProducerIDs
+	LastIDPlus   batch.ProducerID // AllocateProducerIDs: one past the last ID
 	EpochsRaised int              // RaiseEpochs
-	Refused      error            // why the command was not applied; of ProposeAll only
+	Refused      error            // set by ProposeAll if the command was rejected
 }
 
-// encode writes the command as JSON: commands are rare, and a readable log helps who debugs it.
+// encode returns the command as JSON. Commands are rare, and a readable log helps debugging.
 func (c Command) encode() ([]byte, error) { return exactjson.Marshal(c) }
 
 func decodeCommand(p []byte) (Command, error) {

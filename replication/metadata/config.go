@@ -8,82 +8,81 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// TopicConfig is a topic's configs, parsed and with defaults filled in. Names and defaults are
-// Kafka's (org.apache.kafka.common.config.TopicConfig and LogConfig), except for the chronos ones.
-// Configs that cannot matter here have no field; their documentation says why.
+// TopicConfig holds a topic's parsed configs, with defaults filled in. Except for the chronos.*
+// configs, the names and defaults are Kafka's (TopicConfig and LogConfig). A config that has no
+// effect in ChronosDB has no field, and its row in ConfigDefs says why.
 type TopicConfig struct {
 	CleanupDelete  bool  // retention.ms and retention.bytes delete old segments
-	CleanupCompact bool  // of each key the last record is kept
-	RetentionMs    int64 // keep at least this long after delivery; -1 keeps for ever
-	RetentionBytes int64 // keep at least this much; negative has no limit
+	CleanupCompact bool  // only the last record of each key is kept
+	RetentionMs    int64 // counts from delivery; -1 means forever
+	RetentionBytes int64 // a negative value means no limit
 
-	SegmentBytes       int64 // a segment is closed before it grows beyond this; 0: the server's own
-	SegmentMs          int64 // a segment is closed when its first record is this old
+	SegmentBytes       int64 // 0 means the server's --segment-size
+	SegmentMs          int64 // the age of the first record at which a segment rolls
 	SegmentJitterMs    int64 // up to this much is taken off SegmentMs, at random
-	IndexIntervalBytes int64 // how much log lies between two entries of a segment's index
+	IndexIntervalBytes int64 // the log bytes between two index entries
 
 	MaxMessageBytes      int64  // largest batch that a producer may send
-	MaxDecompressedBytes int64  // largest record in a compressed one
-	CompressionType      string // "producer" keeps what was sent
+	MaxDecompressedBytes int64  // largest record in a compressed batch
+	CompressionType      string // "producer" keeps the producer's codec
 	GzipLevel            int    // -1, or 1 to 9
 	Lz4Level             int    // 1 to 17
 	ZstdLevel            int    // -131072 to 22
 	LogAppendTime        bool   // the server's time replaces the producer's
 	TimestampBeforeMaxMs int64  // how far in the past a producer's timestamp may lie
 	TimestampAfterMaxMs  int64  // how far in the future a producer's timestamp may lie
-	MinInsyncReplicas    int32  // fewer in-sync replicas refuse what is sent with acks=all
+	MinInsyncReplicas    int32  // the ISR size that acks=all requires
 
 	DeleteRetentionMs      int64   // how long compaction keeps a tombstone
 	MinCompactionLagMs     int64   // a record is not compacted before it is this old
 	MaxCompactionLagMs     int64   // a record does not stay uncompacted for longer than this
-	MinCleanableDirtyRatio float64 // share of uncompacted bytes from which on compaction is worth it
+	MinCleanableDirtyRatio float64 // the uncompacted fraction that triggers compaction
 
-	DedupEnable bool  // whether message ids are looked at
-	DedupTTLMs  int64 // how long one counts; 0: the server's own
+	DedupEnable bool  // whether message IDs are deduplicated
+	DedupTTLMs  int64 // 0 means the server's --dedup-ttl
 
-	ScheduleEnable     bool   // whether chronos-schedule- headers are looked at
+	ScheduleEnable     bool   // whether chronos-schedule-* headers have an effect
 	ScheduleMaxDelayMs int64  // how far ahead a due time may lie
-	ScheduleMaxPending int64  // how many records may wait in each partition
-	ScheduleHeaderTs   string // another name of chronos-schedule-ts; empty: none
+	ScheduleMaxPending int64  // the limit on pending records in each partition
+	ScheduleHeaderTs   string // an alias of chronos-schedule-ts, or empty
 
-	Retry            Retry // of share groups that do not say otherwise
+	Retry            Retry // the default for the topic's share groups
 	TakesDeadLetters bool
 	// RetentionWaitsForShares makes retention keep the records that a share group has not finished.
 	RetentionWaitsForShares bool
 }
 
-// LimitsRecords says whether the records of compressed batches have a limit of their own.
+// LimitsRecords reports whether max.decompressed.message.bytes limits the size of single records.
 func (c *TopicConfig) LimitsRecords() bool { return c.MaxDecompressedBytes < decompressedBytesMax }
 
-// ConfigError is a refused config, in Kafka's words, because these are what users search for.
+// ConfigError rejects a config. It uses Kafka's messages, because users search for them.
 type ConfigError struct{ text string }
 
-// Error is the sentence without anything before it, as Kafka answers it.
+// Error returns the message without a prefix, as Kafka sends it.
 func (e *ConfigError) Error() string { return e.text }
 
-// Unwrap makes it an ErrInvalidConfig.
+// Unwrap returns ErrInvalidConfig.
 func (e *ConfigError) Unwrap() error { return ErrInvalidConfig }
 
-func refuseConfig(format string, args ...any) error {
+func rejectConfig(format string, args ...any) error {
 	return &ConfigError{text: fmt.Sprintf(format, args...)}
 }
 
-// MatchedConfigs are those of which one bounds the other: each may be right, and both together
-// wrong.
+// InterdependentConfigs are configs whose values can each be valid and still conflict.
 var MatchedConfigs = []string{ConfigMinCompactionLag, ConfigMaxCompactionLag}
 
-// ParseConfigs fills defaults and parses what was set. The error is a *ConfigError: it says which
-// name, which value, and what would be accepted.
+// ParseConfigs parses the configs in set and fills in the defaults. The error is a *ConfigError,
+// which states the name, the value and the accepted range.
 func ParseConfigs(set map[string]string) (TopicConfig, error) {
 	var c TopicConfig
 	if name, ok := unknownConfig(ConfigDefs, set); ok {
-		return c, refuseConfig("Unknown topic config name: %s", name)
+		return c, rejectConfig("Unknown topic config name: %s", name)
 	}
 	for i := range ConfigDefs {
 		def := &ConfigDefs[i]
 		text, ok := set[def.Name]
 		if !ok && def.Default == "" {
-			continue // The server's own setting applies; the zero value says so.
+			continue // The zero value stands for the server's setting.
 		}
 		if !ok {
 			text = def.Default
@@ -97,14 +96,14 @@ func ParseConfigs(set map[string]string) (TopicConfig, error) {
 		}
 	}
 	if c.MinCompactionLagMs > c.MaxCompactionLagMs {
-		return c, refuseConfig("conflict topic config setting %s (%d) > %s (%d)",
+		return c, rejectConfig("conflict topic config setting %s (%d) > %s (%d)",
 			ConfigMinCompactionLag, c.MinCompactionLagMs, ConfigMaxCompactionLag, c.MaxCompactionLagMs)
 	}
 	return c, nil
 }
 
-// unknownConfig finds a name that is in no row of a table. Of several it is always the same one, so
-// that replays agree on the text.
+// unknownConfig finds a name in set that defs lacks. It picks the smallest such name, so that the
+// error is deterministic.
 func unknownConfig(defs []ConfigDef, set map[string]string) (string, bool) {
 	var unknown []string
 	for name := range set {
@@ -118,8 +117,8 @@ func unknownConfig(defs []ConfigDef, set map[string]string) (string, bool) {
 	return slices.Min(unknown), true
 }
 
-// changed returns configs after a change; a nil value returns one to its default.
-func changed(configs map[string]string, set map[string]*string) map[string]string {
+// withChanges returns a copy of configs with set applied. A nil value removes a config.
+func withChanges(configs map[string]string, set map[string]*string) map[string]string {
 	next := maps.Clone(configs)
 	if next == nil {
 		next = map[string]string{}
@@ -134,8 +133,7 @@ func changed(configs map[string]string, set map[string]*string) map[string]strin
 	return next
 }
 
-// IgnoredConfigs returns those names of a set, in the table's order, that older clients still send
-// and that have no meaning any more.
+// IgnoredConfigs returns the obsolete names in set, which older clients still send, in table order.
 func IgnoredConfigs[V any](set map[string]V) (names []string) {
 	for i := range ConfigDefs {
 		if _, ok := set[ConfigDefs[i].Name]; ok && ConfigDefs[i].Ignored {
@@ -145,12 +143,12 @@ func IgnoredConfigs[V any](set map[string]V) (names []string) {
 	return names
 }
 
-// lz4FastLevel is Kafka's default level of lz4, which does not stand for level 9 of its HC mode but
-// for its fast mode (org.apache.kafka.common.compress.Lz4BlockOutputStream).
+// lz4FastLevel is Kafka's default lz4 level. It selects the fast mode, not level 9 of the HC mode
+// (org.apache.kafka.common.compress.Lz4BlockOutputStream).
 const lz4FastLevel = 9
 
-// Codec returns the codec that stored batches must have and its level, and false when each
-// producer's own is kept.
+// Codec returns the codec and level of stored batches. fixed is false if the topic keeps each
+// producer's codec.
 func (c *TopicConfig) Codec() (codec compression.Codec, level compression.Level, fixed bool) {
 	switch c.CompressionType {
 	case "uncompressed":
@@ -171,8 +169,7 @@ func (c *TopicConfig) Codec() (codec compression.Codec, level compression.Level,
 	}
 }
 
-// canonical returns accepted configs as they are kept: each value in one spelling, which is short
-// whatever was sent.
+// canonical normalizes validated configs for storage, which also keeps the values short.
 func canonical(defs []ConfigDef, set map[string]string) map[string]string {
 	if len(set) == 0 {
 		return nil

@@ -31,16 +31,16 @@ var typeNames = map[ConfigType]string{
 type BrokerSynonym struct {
 	Name    string
 	Default string     // in the synonym's own unit; "" if it has none
-	Type    ConfigType // 0: that of the config
+	Type    ConfigType // 0 means the type of the config itself
 }
 
-// ConfigDef is one row of the table of topic or group configs: everything that is known of a name.
+// ConfigDef defines one topic config or group config.
 type ConfigDef struct {
 	Name    string
 	Type    ConfigType
-	Default string // "" for what has none, or the server's own setting
+	Default string // empty if there is none, or if a server flag provides it
 	Doc     string
-	// Synonyms are the broker configs behind it, the strongest first
+	// Synonyms are the broker configs that supply the default, highest precedence first
 	// (org.apache.kafka.server.config.ServerTopicConfigSynonyms).
 	Synonyms []BrokerSynonym
 	// ReadOnly configs accept their default only, as they would need tiered storage.
@@ -50,18 +50,18 @@ type ConfigDef struct {
 	// Ignored configs are accepted for the sake of older clients and mean nothing.
 	Ignored bool
 
-	level int                  // the feature level of a cluster from which on it is known; 0 is any
-	check func(v value) string // why a value is refused, in Kafka's words; "" accepts it
+	level int                  // the feature level that the config requires, or 0
+	check func(v value) string // returns Kafka's reason for a rejection, or ""
 	store func(c *TopicConfig, v value)
 }
 
-// value is a parsed value in the form that its type has.
+// value is a parsed config value. The config's type decides which field is set besides text.
 type value struct {
-	text  string
-	num   int64
-	real  float64
-	yes   bool
-	items []string
+	text    string
+	num     int64
+	real    float64
+	boolean bool
+	items   []string
 }
 
 // LookupConfig finds a row of the table of topic configs.
@@ -77,7 +77,7 @@ func lookup(defs []ConfigDef, name string) (*ConfigDef, bool) {
 	return &defs[i], true
 }
 
-// Show returns an accepted value as DescribeConfigs prints it: trimmed and in one spelling.
+// Normalize returns a valid value in the canonical spelling that DescribeConfigs reports.
 func (def *ConfigDef) Show(text string) string {
 	v, err := def.parse(text)
 	if err != nil {
@@ -102,7 +102,7 @@ func (def *ConfigDef) parse(text string) (value, error) {
 		return v, def.checkList(v)
 	}
 	if why := def.check(v); why != "" {
-		return value{}, def.refuse(v.text, why)
+		return value{}, def.reject(v.text, why)
 	}
 	return v, nil
 }
@@ -112,21 +112,21 @@ func (def *ConfigDef) read(text string) (value, error) {
 	switch def.Type {
 	case ConfigBoolean:
 		v.text = strings.ToLower(text)
-		v.yes = v.text == "true"
-		if !v.yes && v.text != "false" {
-			return v, def.refuse(text, "Expected value to be either true or false")
+		v.boolean = v.text == "true"
+		if !v.boolean && v.text != "false" {
+			return v, def.reject(text, "Expected value to be either true or false")
 		}
 	case ConfigInt, ConfigLong:
 		bits := map[ConfigType]int{ConfigInt: 32, ConfigLong: 64}[def.Type]
 		n, err := strconv.ParseInt(text, 10, bits)
 		if err != nil {
-			return v, def.refuse(text, "Not a number of type "+typeNames[def.Type])
+			return v, def.reject(text, "Not a number of type "+typeNames[def.Type])
 		}
 		v.num, v.text = n, strconv.FormatInt(n, 10)
 	case ConfigDouble:
 		f, err := strconv.ParseFloat(text, 64)
 		if err != nil || math.IsNaN(f) {
-			return v, def.refuse(text, "Not a number of type "+typeNames[def.Type])
+			return v, def.reject(text, "Not a number of type "+typeNames[def.Type])
 		}
 		v.real, v.text = f, FormatDouble(f)
 	case ConfigString:
@@ -139,7 +139,7 @@ func (def *ConfigDef) read(text string) (value, error) {
 		}
 		v.text = strings.Join(v.items, ",")
 	default:
-		return v, def.refuse(text, "the config has no type")
+		return v, def.reject(text, "the config has no type")
 	}
 	return v, nil
 }
@@ -169,27 +169,27 @@ func FormatDouble(f float64) string {
 func (def *ConfigDef) checkList(v value) error {
 	for i, item := range v.items {
 		if slices.Contains(v.items[:i], item) {
-			return refuseConfig("Configuration '%s' values must not be duplicated.", def.Name)
+			return rejectConfig("Configuration '%s' values must not be duplicated.", def.Name)
 		}
 	}
 	for _, item := range v.items {
 		if item == "" {
-			return refuseConfig("Configuration '%s' values must not be empty.", def.Name)
+			return rejectConfig("Configuration '%s' values must not be empty.", def.Name)
 		}
 		if why := def.check(value{text: item}); why != "" {
-			return def.refuse(item, why)
+			return def.reject(item, why)
 		}
 	}
 	return nil
 }
 
-// refuse words the error as Kafka's ConfigException does.
-func (def *ConfigDef) refuse(text, why string) error {
-	return refuseConfig("Invalid value %s for configuration %s: %s", text, def.Name, why)
+// reject formats an error like Kafka's ConfigException.
+func (def *ConfigDef) reject(text, why string) error {
+	return rejectConfig("Invalid value %s for configuration %s: %s", text, def.Name, why)
 }
 
-// errNoTiers is what Kafka answers where tiered storage is switched off.
-var errNoTiers = refuseConfig("Tiered Storage functionality is disabled in the broker. " +
+// errNoTiers is Kafka's error for a broker without tiered storage.
+var errNoTiers = rejectConfig("Tiered Storage functionality is disabled in the broker. " +
 	"Topic cannot be configured with remote log storage.")
 
 // atLeast and between are Kafka's ConfigDef.Range.
@@ -207,8 +207,8 @@ func between(lo, hi int64) func(value) string {
 	}
 }
 
-// share is a range of doubles, from 0 to 1.
-func share(v value) string {
+// fraction accepts a double from 0 to 1.
+func fraction(v value) string {
 	switch {
 	case v.real < 0:
 		return "Value must be at least 0"
@@ -218,8 +218,8 @@ func share(v value) string {
 	return ""
 }
 
-// in is Kafka's ConfigDef.ValidString.
-func in(words ...string) func(value) string {
+// oneOf is Kafka's ConfigDef.ValidString.
+func oneOf(words ...string) func(value) string {
 	return func(v value) string {
 		if slices.Contains(words, v.text) {
 			return ""
@@ -228,7 +228,7 @@ func in(words ...string) func(value) string {
 	}
 }
 
-// throttledReplicas is what a list of them may have
+// throttledReplicas matches one item of a list of throttled replicas
 // (org.apache.kafka.storage.internals.log.ThrottledReplicaListValidator).
 var throttledReplicas = regexp.MustCompile(`^(\*|\d+:\d+)$`)
 
@@ -240,13 +240,13 @@ func throttledReplica(v value) string {
 		"[partitionId]:[brokerId],[partitionId]:[brokerId],..."
 }
 
-// headerName is the validator of a record header's name; ours are taken.
+// headerName validates the name of a record header. The prefix chronos- is reserved.
 func headerName(v value) string {
 	switch {
 	case len(v.text) > headerNameBytesMax:
 		return fmt.Sprintf("Value must have at most %d bytes", headerNameBytesMax)
 	case strings.HasPrefix(v.text, "chronos-"):
-		return "Value must not begin with chronos-, which has a meaning of its own"
+		return "Value must not begin with chronos-, which is a reserved prefix"
 	}
 	return ""
 }
@@ -262,7 +262,7 @@ func gzipLevel(v value) string {
 	return "Value must be between 1 and 9 or equal to -1"
 }
 
-// formatVersions are what Kafka's MetadataVersion looked like, from 0.8.0 to 3.0-IV1.
+// formatVersions matches Kafka's version strings, from 0.8.0 to 3.0-IV1.
 var formatVersions = regexp.MustCompile(`^\d{1,4}(\.\d{1,4}){1,3}(-IV\d{1,4})?$`)
 
 func formatVersion(v value) string {

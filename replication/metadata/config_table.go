@@ -56,21 +56,22 @@ const (
 const (
 	// segmentBytesMin is the floor of segment.bytes since Kafka 4.0 (KIP-1030).
 	segmentBytesMin = 1 << 20
-	// internalSegmentBytesMin is ours; Kafka's internal.segment.bytes has none.
+	// internalSegmentBytesMin is specific to ChronosDB. Kafka has no minimum for
+	// internal.segment.bytes.
 	internalSegmentBytesMin = 1 << 14
 	// scheduleMaxDelayMax keeps a due time, which is a sum, far from overflowing.
 	scheduleMaxDelayMax = 1<<61 - 1
-	// dedupTTLMin and dedupTTLMax are those of --dedup-ttl: a second, and ten years.
+	// dedupTTLMin and dedupTTLMax are one second and ten years, the same bounds as for --dedup-ttl.
 	dedupTTLMin = 1000
 	dedupTTLMax = 315_360_000_000
-	// decompressedBytesMax is the largest array of Java: Kafka's way of writing "any".
+	// decompressedBytesMax is the size of Java's largest array, which Kafka uses to mean "unlimited".
 	decompressedBytesMax = 1<<31 - 9
 	// maxLong is Kafka's way of writing "never".
 	maxLong = "9223372036854775807"
-	// noTiers ends the text of configs that say how a tiered topic is kept.
+	// noTiers ends the description of each config for tiered storage.
 	noTiers = " Accepted without effect: there is no tiered storage."
-	// noReplicas ends the text of configs that reassignment tools set and take away again.
-	noReplicas = " Accepted without effect: there is one node."
+	// noReplicas ends the description of the throttle configs that reassignment tools set temporarily.
+	noReplicas = " Accepted without effect: this config does not throttle replication."
 )
 
 // ConfigDefs is the table of topic configs, ordered by name. Parsing, validation, CreateTopics and
@@ -82,41 +83,41 @@ var ConfigDefs = slices.Concat(chronosConfigs, retryConfigs, cleanupConfigs, fil
 var chronosConfigs = []ConfigDef{
 	{
 		Name: ConfigDedupEnable, Type: ConfigBoolean, Default: "true",
-		Doc: "Whether a record whose chronos-message-id came before is dropped. When false it is a " +
-			"plain header.",
-		store: func(c *TopicConfig, v value) { c.DedupEnable = v.yes },
+		Doc: "Whether a record with a duplicate chronos-message-id is dropped. When false, the " +
+			"header has no special meaning.",
+		store: func(c *TopicConfig, v value) { c.DedupEnable = v.boolean },
 	},
 	{
 		Name: ConfigDedupTTL, Type: ConfigLong,
-		Doc: "How long a message id is remembered, in milliseconds, from when its record was accepted. " +
-			"A longer time does not bring back what was forgotten. The default is the server's --dedup-ttl.",
+		Doc: "The deduplication window in milliseconds, counted from when a record was accepted. " +
+			"Raising it does not restore expired message IDs. The default is the server's --dedup-ttl.",
 		Synonyms: []BrokerSynonym{{Name: ConfigDedupTTL}},
 		check:    between(dedupTTLMin, dedupTTLMax),
 		store:    func(c *TopicConfig, v value) { c.DedupTTLMs = v.num },
 	},
 	{
 		Name: ConfigScheduleEnable, Type: ConfigBoolean, Default: "true",
-		Doc: "Whether chronos-schedule-* headers are acted on. When false they are plain headers; " +
-			"what is already pending is still delivered.",
-		store: func(c *TopicConfig, v value) { c.ScheduleEnable = v.yes },
+		Doc: "Whether chronos-schedule-* headers schedule records. When false, they have no special " +
+			"meaning. Records that are already pending are still delivered.",
+		store: func(c *TopicConfig, v value) { c.ScheduleEnable = v.boolean },
 	},
 	{
 		Name: ConfigScheduleHeaderTs, Type: ConfigString,
-		Doc: "The name of another header that means the same as chronos-schedule-ts, for applications " +
-			"that send one already. It is removed at the delivery as well. Empty is none.",
+		Doc: "An alias for the chronos-schedule-ts header, for applications that already send a due " +
+			"time under another name. It is also removed on delivery. Empty means no alias.",
 		check: headerName,
 		store: func(c *TopicConfig, v value) { c.ScheduleHeaderTs = v.text },
 	},
 	{
 		Name: ConfigScheduleMaxDelay, Type: ConfigLong, Default: "315360000000",
-		Doc:   "How far ahead a due time may lie, in milliseconds. The default is ten years.",
+		Doc:   "How far in the future a due time may be, in milliseconds. The default is ten years.",
 		check: between(0, scheduleMaxDelayMax),
 		store: func(c *TopicConfig, v value) { c.ScheduleMaxDelayMs = v.num },
 	},
 	{
 		Name: ConfigScheduleMaxPending, Type: ConfigLong, Default: maxLong,
-		Doc: "How many records may wait for their time in each partition of the topic. A batch that " +
-			"would make it more is refused with POLICY_VIOLATION; one that replaces what waits is not.",
+		Doc: "The maximum number of pending records in each partition. A batch that would exceed it " +
+			"is rejected with POLICY_VIOLATION. Records that replace pending records do not count.",
 		check: atLeast(0),
 		store: func(c *TopicConfig, v value) { c.ScheduleMaxPending = v.num },
 	},
@@ -124,18 +125,18 @@ var chronosConfigs = []ConfigDef{
 		Name: ConfigRetentionWaits, Type: ConfigBoolean, Default: "false", level: RecoveryLevel,
 		Doc: "Whether retention.ms and retention.bytes keep the records that a share group of the " +
 			"topic has not finished. DeleteRecords and compaction do not wait.",
-		store: func(c *TopicConfig, v value) { c.RetentionWaitsForShares = v.yes },
+		store: func(c *TopicConfig, v value) { c.RetentionWaitsForShares = v.boolean },
 	},
 }
 
 var cleanupConfigs = []ConfigDef{
 	{
 		Name: ConfigCleanupPolicy, Type: ConfigList, Default: "delete",
-		Doc: "What becomes of old segments: delete removes those that retention.ms or " +
-			"retention.bytes no longer keep, compact keeps the last record of each key, and both " +
-			"may be given. An empty list keeps everything.",
+		Doc: "How old data is removed. delete removes segments that exceed retention.ms or " +
+			"retention.bytes. compact keeps the last record of each key. Both may be given, and an empty " +
+			"list keeps everything.",
 		Synonyms: []BrokerSynonym{{Name: "log.cleanup.policy", Default: "delete"}},
-		check:    in("compact", "delete"),
+		check:    oneOf("compact", "delete"),
 		store: func(c *TopicConfig, v value) {
 			c.CleanupDelete = slices.Contains(v.items, "delete")
 			c.CleanupCompact = slices.Contains(v.items, "compact")
@@ -143,8 +144,8 @@ var cleanupConfigs = []ConfigDef{
 	},
 	{
 		Name: ConfigGzipLevel, Type: ConfigInt, Default: "-1",
-		Doc: "The level at which the server compresses if compression.type is gzip: 1 is the " +
-			"fastest, 9 the smallest, -1 the codec's own choice.",
+		Doc: "The compression level if compression.type is gzip. 1 is the fastest, 9 gives the " +
+			"smallest output, and -1 is the codec's default.",
 		Synonyms: []BrokerSynonym{{Name: ConfigGzipLevel, Default: "-1"}},
 		check:    gzipLevel,
 		store:    func(c *TopicConfig, v value) { c.GzipLevel = int(v.num) },
@@ -159,15 +160,15 @@ var cleanupConfigs = []ConfigDef{
 	},
 	{
 		Name: ConfigCompressionType, Type: ConfigString, Default: "producer",
-		Doc:      "The codec of stored batches; producer keeps each producer's own.",
+		Doc:      "The codec of stored batches. producer keeps the codec that the producer used.",
 		Synonyms: []BrokerSynonym{{Name: ConfigCompressionType, Default: "producer"}},
-		check:    in("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"),
+		check:    oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"),
 		store:    func(c *TopicConfig, v value) { c.CompressionType = v.text },
 	},
 	{
 		Name: ConfigZstdLevel, Type: ConfigInt, Default: "3",
-		Doc: "The level at which the server compresses if compression.type is zstd, as the zstd " +
-			"command counts: up to 22. The encoder knows four speeds and takes the nearest.",
+		Doc: "The compression level if compression.type is zstd, up to 22 as in the zstd command. " +
+			"The encoder has four levels and uses the nearest.",
 		Synonyms: []BrokerSynonym{{Name: ConfigZstdLevel, Default: "3"}},
 		check:    between(-131072, 22),
 		store:    func(c *TopicConfig, v value) { c.ZstdLevel = int(v.num) },
@@ -185,13 +186,13 @@ var cleanupConfigs = []ConfigDef{
 var fileConfigs = []ConfigDef{
 	{
 		Name: ConfigDeadLetterQueue, Type: ConfigBoolean, Default: "false",
-		Doc:   "Whether share groups may write their dead letters here.",
-		store: func(c *TopicConfig, v value) { c.TakesDeadLetters = v.yes },
+		Doc:   "Whether share groups may use this topic as their dead-letter topic.",
+		store: func(c *TopicConfig, v value) { c.TakesDeadLetters = v.boolean },
 	},
 	{
 		Name: ConfigFileDeleteDelay, Type: ConfigLong, Default: "60000",
-		Doc: "How long Kafka leaves the file of a deleted segment on disk, in milliseconds. Accepted " +
-			"without effect: who reads a segment here holds its file, so that it can go at once.",
+		Doc: "How long Kafka leaves the file of a deleted segment on disk, in milliseconds. " +
+			"Accepted without effect: readers keep the file open, so it is deleted at once.",
 		Synonyms: []BrokerSynonym{{Name: "log.segment.delete.delay.ms", Default: "60000"}},
 		check:    atLeast(0),
 	},
@@ -213,27 +214,26 @@ var fileConfigs = []ConfigDef{
 	},
 	{
 		Name: ConfigThrottledFollowers, Type: ConfigList,
-		Doc:   "Replicas that catch up at a bounded rate, as partition:broker, or *." + noReplicas,
+		Doc:   "The follower replicas to throttle, as partition:broker, or *." + noReplicas,
 		check: throttledReplica,
 	},
 	{
 		Name: ConfigIndexInterval, Type: ConfigInt, Default: "4096",
-		Doc: "How many bytes of log lie between two entries of a segment's index. More than the " +
-			"default counts as the default.",
+		Doc: "The number of log bytes between two entries of a segment's index. Values above the " +
+			"default are treated as the default.",
 		Synonyms: []BrokerSynonym{{Name: "log.index.interval.bytes", Default: "4096"}},
 		check:    atLeast(0),
 		store:    func(c *TopicConfig, v value) { c.IndexIntervalBytes = v.num },
 	},
 	{
 		Name: ConfigInternalSegmentBytes, Type: ConfigInt, Hidden: true,
-		Doc: "Kafka's own back door for tests: a segment.bytes that may be smaller than the least " +
-			"that segment.bytes accepts. It goes first.",
+		Doc:   "For tests, as in Kafka: overrides segment.bytes, and accepts smaller values.",
 		check: atLeast(internalSegmentBytesMin),
 		store: func(c *TopicConfig, v value) { c.SegmentBytes = v.num },
 	},
 	{
 		Name: ConfigThrottledLeaders, Type: ConfigList,
-		Doc: "Replicas that others catch up with at a bounded rate, as partition:broker, or *." +
+		Doc: "The leader replicas to throttle, as partition:broker, or *." +
 			noReplicas,
 		check: throttledReplica,
 	},
@@ -251,8 +251,8 @@ var fileConfigs = []ConfigDef{
 	},
 	{
 		Name: ConfigMaxCompactionLag, Type: ConfigLong, Default: maxLong,
-		Doc: "The longest that a record may stay out of reach of compaction, in milliseconds. Only " +
-			"for topics that are compacted.",
+		Doc: "The maximum time for which a record is exempt from compaction, in milliseconds. It " +
+			"applies only to compacted topics.",
 		Synonyms: []BrokerSynonym{{Name: "log.cleaner.max.compaction.lag.ms", Default: maxLong}},
 		check:    atLeast(1),
 		store:    func(c *TopicConfig, v value) { c.MaxCompactionLagMs = v.num },
@@ -262,28 +262,25 @@ var fileConfigs = []ConfigDef{
 var messageConfigs = []ConfigDef{
 	{
 		Name: ConfigMaxDecompressedBytes, Type: ConfigInt, Default: "2147483639",
-		Doc: "The largest record that a producer may send in a compressed batch, in bytes, as it is " +
-			"when it is inflated.",
+		Doc:      "The maximum decompressed size of one record in a compressed batch, in bytes.",
 		Synonyms: []BrokerSynonym{{Name: ConfigMaxDecompressedBytes, Default: "2147483639"}},
 		check:    between(1, decompressedBytesMax),
 		store:    func(c *TopicConfig, v value) { c.MaxDecompressedBytes = v.num },
 	},
 	{
 		Name: ConfigMaxMessageBytes, Type: ConfigInt, Default: "1048588",
-		Doc:      "The largest record batch that a producer may send, in bytes, as it is compressed.",
+		Doc:      "The maximum size of a produced record batch after compression, in bytes.",
 		Synonyms: []BrokerSynonym{{Name: "message.max.bytes", Default: "1048588"}},
 		check:    atLeast(0),
 		store:    func(c *TopicConfig, v value) { c.MaxMessageBytes = v.num },
 	},
 	{
 		Name: ConfigDownconversionEnable, Type: ConfigBoolean, Hidden: true, Ignored: true,
-		Doc: "Removed in Kafka 4.0. Accepted without effect: batches are only ever of the current " +
-			"format.",
+		Doc: "Removed in Kafka 4.0. Accepted without effect: all batches use the current format.",
 	},
 	{
 		Name: ConfigMessageFormatVersion, Type: ConfigString, Hidden: true, Ignored: true,
-		Doc: "Removed in Kafka 4.0. Accepted without effect: batches are only ever of the current " +
-			"format.",
+		Doc:   "Removed in Kafka 4.0. Accepted without effect: all batches use the current format.",
 		check: formatVersion,
 	},
 	{
@@ -308,7 +305,7 @@ var messageConfigs = []ConfigDef{
 		Doc: "Whether a record keeps its producer's timestamp or gets the time of its append. A " +
 			"scheduled record always gets the time of its delivery.",
 		Synonyms: []BrokerSynonym{{Name: "log.message.timestamp.type", Default: "CreateTime"}},
-		check:    in("CreateTime", "LogAppendTime"),
+		check:    oneOf("CreateTime", "LogAppendTime"),
 		store:    func(c *TopicConfig, v value) { c.LogAppendTime = v.text == "LogAppendTime" },
 	},
 }
@@ -316,16 +313,16 @@ var messageConfigs = []ConfigDef{
 var moreCleanupConfigs = []ConfigDef{
 	{
 		Name: ConfigMinCleanableRatio, Type: ConfigDouble, Default: "0.5",
-		Doc: "The share of a log that must be uncompacted before it is compacted again, from 0 to " +
-			"1. Only for topics that are compacted.",
+		Doc: "The fraction of a log, from 0 to 1, that must be uncompacted before it is compacted " +
+			"again. It applies only to compacted topics.",
 		Synonyms: []BrokerSynonym{{Name: "log.cleaner.min.cleanable.ratio", Default: "0.5"}},
-		check:    share,
+		check:    fraction,
 		store:    func(c *TopicConfig, v value) { c.MinCleanableDirtyRatio = v.real },
 	},
 	{
 		Name: ConfigMinCompactionLag, Type: ConfigLong, Default: "0",
-		Doc: "The least time that a record stays out of reach of compaction, in milliseconds. Only " +
-			"for topics that are compacted.",
+		Doc: "The minimum time for which a record is exempt from compaction, in milliseconds. It " +
+			"applies only to compacted topics.",
 		Synonyms: []BrokerSynonym{{Name: "log.cleaner.min.compaction.lag.ms", Default: "0"}},
 		check:    atLeast(0),
 		store:    func(c *TopicConfig, v value) { c.MinCompactionLagMs = v.num },
@@ -334,8 +331,8 @@ var moreCleanupConfigs = []ConfigDef{
 		// Kafka 3.7 and later ask for no more replicas than a partition has (Partition.effectiveMinIsr),
 		// so the configs of a topic on three nodes work on one.
 		Name: ConfigMinInsyncReplicas, Type: ConfigInt, Default: "1",
-		Doc: "How many in-sync replicas a write with acks=all needs, at most as many as the partition " +
-			"has. This server is one node, so every value counts as 1.",
+		Doc: "The minimum number of in-sync replicas (ISR) for a write with acks=all. It is " +
+			"capped at the partition's number of replicas, so on a single node every value counts as 1.",
 		Synonyms: []BrokerSynonym{{Name: ConfigMinInsyncReplicas, Default: "1"}},
 		check:    atLeast(1),
 		store:    func(c *TopicConfig, v value) { c.MinInsyncReplicas = int32(v.num) },
@@ -351,28 +348,29 @@ var moreCleanupConfigs = []ConfigDef{
 var remoteConfigs = []ConfigDef{
 	{
 		Name: ConfigRemoteCopyLagBytes, Type: ConfigLong, Default: "-1",
-		Doc: "A segment of a tiered topic is copied away once so many bytes came after it." +
+		Doc: "How many bytes must follow a segment before it is copied to remote storage." +
 			noTiers,
 		Synonyms: []BrokerSynonym{{Name: "log.remote.copy.lag.bytes", Default: "-1"}},
 		check:    atLeast(-1),
 	},
 	{
 		Name: ConfigRemoteCopyLagMs, Type: ConfigLong, Default: "0",
-		Doc:      "A segment of a tiered topic is copied away once it is so old." + noTiers,
+		Doc:      "The age at which a segment is copied to remote storage." + noTiers,
 		Synonyms: []BrokerSynonym{{Name: "log.remote.copy.lag.ms", Default: "0"}},
 		check:    atLeast(-1),
 	},
 	{
 		Name: ConfigRemoteCopyDisable, Type: ConfigBoolean, Default: "false",
-		Doc: "Whether nothing more of a tiered topic is copied away." + noTiers,
+		Doc: "Whether copying to remote storage is disabled." + noTiers,
 	},
 	{
 		Name: ConfigRemoteDelete, Type: ConfigBoolean, Default: "false",
-		Doc: "Whether tiered data goes when tiering is switched off." + noTiers,
+		Doc: "Whether remote data is deleted when tiered storage is disabled." + noTiers,
 	},
 	{
 		Name: ConfigRemoteStorageEnable, Type: ConfigBoolean, Default: "false", ReadOnly: true,
-		Doc: "Whether old segments move to another storage. There is none, so only false is accepted.",
+		Doc: "Whether old segments move to remote storage. There is no tiered storage, so only false " +
+			"is accepted.",
 	},
 }
 
@@ -380,15 +378,15 @@ var segmentConfigs = []ConfigDef{
 	{
 		// Kafka has no validator here: every negative number means no limit.
 		Name: ConfigRetentionBytes, Type: ConfigLong, Default: "-1",
-		Doc: "How many bytes of a partition are kept at least; -1 has no limit. Records that wait " +
-			"for their due time are not counted and never deleted by it.",
+		Doc: "The size of a partition above which old segments are deleted, or -1 for no limit. " +
+			"Pending records do not count, and are never deleted by retention.",
 		Synonyms: []BrokerSynonym{{Name: "log.retention.bytes", Default: "-1"}},
 		store:    func(c *TopicConfig, v value) { c.RetentionBytes = max(v.num, -1) },
 	},
 	{
 		Name: ConfigRetentionMs, Type: ConfigLong, Default: "604800000",
-		Doc: "How long records are kept at least, in milliseconds; a scheduled record's time " +
-			"begins with its delivery; -1 keeps for ever.",
+		Doc: "The minimum time for which records are kept, in milliseconds, or -1 to keep them " +
+			"forever. For a scheduled record the time counts from its delivery.",
 		Synonyms: []BrokerSynonym{
 			{Name: "log.retention.ms"},
 			{Name: "log.retention.minutes", Type: ConfigInt},
@@ -399,12 +397,13 @@ var segmentConfigs = []ConfigDef{
 	},
 	{
 		Name: ConfigSegmentBytes, Type: ConfigInt,
-		Doc: "The size at which a segment is closed, in bytes. The default is the server's " +
+		Doc: "The size at which a segment is rolled, in bytes. The default is the server's " +
 			"--segment-size.",
 		Synonyms: []BrokerSynonym{{Name: "log.segment.bytes"}},
 		check:    atLeast(segmentBytesMin),
 		store: func(c *TopicConfig, v value) {
-			if c.SegmentBytes == 0 { // internal.segment.bytes goes first, here as in the table.
+			if c.SegmentBytes == 0 {
+				// internal.segment.bytes takes precedence, and is parsed earlier.
 				c.SegmentBytes = v.num
 			}
 		},
@@ -418,8 +417,8 @@ var segmentConfigs = []ConfigDef{
 	},
 	{
 		Name: ConfigSegmentJitter, Type: ConfigLong, Default: "0",
-		Doc: "Up to this many milliseconds, chosen at random for each segment, are taken off " +
-			"segment.ms, so that not all segments are closed at once.",
+		Doc: "The maximum random time that is subtracted from segment.ms for each segment, in " +
+			"milliseconds, so that segments do not all roll at once.",
 		Synonyms: []BrokerSynonym{
 			{Name: "log.roll.jitter.ms"}, {Name: "log.roll.jitter.hours", Default: "0", Type: ConfigInt},
 		},
@@ -428,7 +427,7 @@ var segmentConfigs = []ConfigDef{
 	},
 	{
 		Name: ConfigSegmentMs, Type: ConfigLong, Default: "604800000",
-		Doc: "The age at which a segment is closed, by the next append, in milliseconds.",
+		Doc: "The age after which the next append rolls a segment, in milliseconds.",
 		Synonyms: []BrokerSynonym{
 			{Name: "log.roll.ms"}, {Name: "log.roll.hours", Default: "168", Type: ConfigInt},
 		},
@@ -437,8 +436,8 @@ var segmentConfigs = []ConfigDef{
 	},
 	{
 		Name: ConfigUncleanElection, Type: ConfigBoolean, Default: "false",
-		Doc: "Whether a replica that is not in sync may lead, at the price of lost records. Accepted " +
-			"without effect: with one node there is nobody else to elect.",
+		Doc: "Whether a replica outside the ISR may become the leader, at the risk of data loss. " +
+			"Accepted without effect: only a replica with all committed records can be elected.",
 		Synonyms: []BrokerSynonym{{Name: ConfigUncleanElection, Default: "false"}},
 	},
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// kafkaDefaults are the names and defaults of ecosystem tools' expectations (Kafka 4.4, LogConfig).
+// kafkaDefaults are the names and defaults that Kafka's tools expect (Kafka 4.4, LogConfig).
 var kafkaDefaults = map[string]string{
 	"cleanup.policy": "delete", "retention.ms": "604800000", "retention.bytes": "-1",
 	"segment.ms": "604800000", "segment.jitter.ms": "0", "segment.index.bytes": "10485760",
@@ -72,12 +72,12 @@ func TestConfigTableIsWhole(t *testing.T) {
 	for i := range ConfigDefs {
 		def := &ConfigDefs[i]
 		if i > 0 && ConfigDefs[i-1].Name == def.Name {
-			t.Errorf("%s stands twice", def.Name)
+			t.Errorf("%s is defined twice", def.Name)
 		}
 		if len(def.Doc) < 40 || !strings.HasSuffix(def.Doc, ".") {
 			t.Errorf("%s is documented by %q", def.Name, def.Doc)
 		}
-		// What has no effect says so.
+		// The description of a config without effect must say so.
 		if def.store == nil && !strings.Contains(def.Doc, "without effect") && !def.ReadOnly {
 			t.Errorf("%s does nothing and does not say so", def.Name)
 		}
@@ -87,10 +87,11 @@ func TestConfigTableIsWhole(t *testing.T) {
 	}
 }
 
-// kafkaReason matches what stands behind the name and the value in a ConfigException.
+// kafkaReason matches the reason that follows the name and the value in a ConfigException.
 var kafkaReason = regexp.MustCompile(`^(Must|Value|String|Version|Not a number|Expected)`)
 
-// TestConfigValues sets every config to values that Kafka accepts or refuses, with its words.
+// TestConfigValues checks that every config accepts and rejects the same values as Kafka, with the
+// same messages.
 func TestConfigValues(t *testing.T) {
 	const ok = ""
 	tests := []struct{ name, value, want string }{
@@ -98,7 +99,7 @@ func TestConfigValues(t *testing.T) {
 		{"", "1", "Unknown topic config name: "},
 		{"chronos.schedule.header.ts", "deliver-at", ok},
 		{"chronos.schedule.header.ts", "", ok},
-		{"chronos.schedule.header.ts", "chronos-x", "Value must not begin with chronos-, which has a meaning of its own"},
+		{"chronos.schedule.header.ts", "chronos-x", "Value must not begin with chronos-, which is a reserved prefix"},
 		{"chronos.schedule.header.ts", strings.Repeat("x", 256), "Value must have at most 255 bytes"},
 		{"chronos.schedule.max.pending", "0", ok},
 		{"chronos.schedule.max.pending", "-1", "Value must be at least 0"},
@@ -385,7 +386,7 @@ func FuzzParseConfigs(f *testing.F) {
 			}
 			return
 		}
-		// What is shown is accepted again and means the same.
+		// The normalized value must parse to the same config.
 		def, _ := LookupConfig(name)
 		set[name] = def.Show(text)
 		again, err := ParseConfigs(set)

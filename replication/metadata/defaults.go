@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// Defaults of topic configs are known by two names: that of the topic's config, and those of
-// Kafka's broker configs, of which some count in another unit.
+// The default of a topic config can be set by the topic config's name, or by the name of one of
+// Kafka's broker configs. Some broker configs use another unit.
 
-// longUnits are the units of broker configs that topics have in milliseconds.
+// longUnits maps the unit suffix of a broker config to milliseconds.
 var longUnits = map[string]int64{".hours": 3_600_000, ".minutes": 60_000}
 
-// DefaultFor returns which topic config a broker config is the default of, and the value that it
-// has there. A topic config's own name will do as well. found is false for a config that topics do
-// not have.
+// DefaultFor translates a broker config into the topic config whose default it sets, and converts
+// the value. It also accepts the topic config's own name. found is false if there is no such topic
+// config.
 func DefaultFor(name, text string) (def *ConfigDef, value string, found bool) {
 	text = strings.TrimSpace(text)
 	if def, ok := LookupConfig(name); ok {
@@ -30,8 +30,8 @@ func DefaultFor(name, text string) (def *ConfigDef, value string, found bool) {
 	return nil, "", false
 }
 
-// inMs converts a value of a broker config that has a longer unit. What is no number stays as it
-// is, and is refused by that.
+// inMs converts a value in hours or minutes to milliseconds. It leaves other text unchanged, for
+// the parser to reject.
 func inMs(name, text string) string {
 	for unit, ms := range longUnits {
 		n, err := strconv.ParseInt(text, 10, 32)
@@ -42,8 +42,9 @@ func inMs(name, text string) string {
 	return text
 }
 
-// ConfigUnder returns what is in force for a topic: its own configs, then the defaults, of which
-// the first that has one counts. The error is a *ConfigError: two values may not go together.
+// EffectiveConfig merges a topic's configs with layers of defaults. The topic's values take
+// precedence, and then earlier layers. It returns a *ConfigError if values from different layers
+// conflict.
 func (t *Topic) ConfigUnder(defaults ...map[string]string) (TopicConfig, error) {
 	set := map[string]string{}
 	for i := len(defaults) - 1; i >= 0; i-- {

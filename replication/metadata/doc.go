@@ -1,19 +1,17 @@
-// Package metadata holds what a cluster knows about itself: its identity, its topics with their
-// ids, partitions and configs, the configs of groups, and the blocks of producer ids that were
-// handed out.
+// Package metadata holds the cluster metadata: the cluster ID, the topics with their partitions and
+// configs, the group configs, the quotas and the allocated producer IDs. In a cluster it also holds
+// the brokers and the members of each Raft group (brokers.go).
 //
-// It changes in one way only. A Command is appended to a command log, made durable, and then
-// applied to the one deterministic State; the result is a new immutable Image, which readers load
-// without a lock and may keep as long as they like. The command log is a log.Log (Store). In a
-// cluster it is replicated, and the State has brokers and their replica groups, too (brokers.go).
+// The metadata is a deterministic state machine. Store appends a Command to its log, makes it
+// durable, and passes it to Apply, which returns a new immutable Image. Readers load the current
+// Image without a lock, and may keep it as long as they like. In a cluster a Raft group replicates
+// the log, and only committed commands are applied.
 //
-// Determinism is the rule that makes this work: Apply reads nothing but the State and the Command.
-// Everything random or timed (a new topic id, a cluster id) is chosen by the proposer and travels
-// inside the command.
+// Apply depends only on the image and the command. The proposer chooses every random or
+// time-dependent value, such as a topic ID, and puts it into the command.
 //
-// A crash leaves one of two things: the command is in the log, and the next start applies it, or it
-// is not, and nobody was told that it happened. Every SnapshotEvery commands the State is written
-// to a snapshot file (tmp, fsync, rename, fsync of the directory) and the log before it is dropped;
-// a crash between the two leaves commands that the snapshot already contains, which are skipped by
-// their offset.
+// After a crash, a command is either in the log and is applied at the next start, or it is absent
+// and was never acknowledged. After every SnapshotEvery commands, Store atomically writes a
+// snapshot file and then drops the log before it. A crash between these two steps leaves commands
+// that the snapshot already covers, and the replay skips them by offset.
 package metadata

@@ -2,7 +2,7 @@ package metadata
 
 import "errors"
 
-// Refusals of a command or a look-up. Callers wrap them with the name and the rule.
+// Commands and lookups fail with these errors. Callers wrap them with the details.
 var (
 	// ErrTopicExists means that a topic of this name exists already.
 	ErrTopicExists = errors.New("topic exists already")
@@ -20,14 +20,14 @@ var (
 	ErrInvalidReplicaAssignment = errors.New("invalid replica assignment")
 	// ErrInvalidConfig means that a config name is unknown or its value is refused.
 	ErrInvalidConfig = errors.New("invalid config")
-	// ErrCorruptCommand means that a durable command cannot be read, which only damage on disk or
-	// a newer version explains.
-	ErrCorruptCommand = errors.New("unreadable metadata command")
-	// ErrCorruptSnapshot means that the snapshot is not what was once written. The store does not
-	// open: to go on without it would hand out ids and epochs a second time.
-	ErrCorruptSnapshot = errors.New("metadata snapshot is damaged")
-	// ErrOvertaken means that another proposal was applied since this one was checked.
-	ErrOvertaken = errors.New("the metadata has changed meanwhile")
+	// ErrCorruptCommand means that a stored command cannot be applied. It is corrupt, or a newer
+	// version wrote it.
+	ErrCorruptCommand = errors.New("corrupt or unsupported metadata command")
+	// ErrCorruptSnapshot means that the snapshot file is corrupt. The store then refuses to open,
+	// because without the snapshot it would reuse IDs and epochs.
+	ErrCorruptSnapshot = errors.New("metadata snapshot is corrupt")
+	// ErrVersionConflict means that another proposal was applied after this one was validated.
+	ErrOvertaken = errors.New("the metadata was changed concurrently")
 	// ErrClosed means that the store was closed or has failed.
 	ErrClosed = errors.New("metadata store is closed")
 )

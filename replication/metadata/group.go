@@ -14,30 +14,32 @@ const (
 )
 
 const (
-	// groupsMax bounds the groups that something is configured for.
+	// groupsMax bounds the number of groups that have configs.
 	groupsMax = 10_000
-	// groupIDBytesMax bounds the ids of those groups, all of which are in memory and in a snapshot.
+	// groupIDBytesMax bounds the length of their IDs, because all of them are kept in memory and in
+	// the snapshot.
 	groupIDBytesMax = 1000
 )
 
-// Group is an immutable description of a group for which something is configured. It has nothing to
-// do with whether the group has members, or exists.
+// Group holds the immutable configs of a consumer group or share group. The configs exist
+// independently of the group itself.
 type Group struct {
 	ID      string            `json:"id"`
-	Configs map[string]string `json:"configs"` // only what was set explicitly
-	Config  GroupConfig       `json:"-"`       // Configs, parsed
-	Share   ShareConfig       `json:"-"`       // likewise
+	Configs map[string]string `json:"configs"` // only the explicitly set configs
+	Config  GroupConfig       `json:"-"`       // the parsed configs for a consumer group
+	Share   ShareConfig       `json:"-"`       // the parsed configs for a share group
 }
 
-// GroupConfig is what is configured for a group. Zero means the server's own setting.
+// GroupConfig holds the configs of a consumer group. A zero value means the server's default.
 type GroupConfig struct {
-	SessionTimeoutMs    int64 // how long a member of a consumer group may be silent
+	SessionTimeoutMs    int64 // the longest time without a heartbeat from a member
 	HeartbeatIntervalMs int64 // how often its members send heartbeats
 }
 
-// GroupConfigDefs is the table of group configs, ordered by name. Defaults and validators are those
-// of Kafka 4.4 (org.apache.kafka.coordinator.group.GroupConfig). The server's bounds are not
-// checked here: they may change, and what was accepted must be accepted by every replay.
+// GroupConfigDefs is the table of group configs, sorted by name. The defaults and validators are
+// those of Kafka 4.4 (org.apache.kafka.coordinator.group.GroupConfig). The server's bounds are not
+// checked here, because they can change, and a replay must accept every command that was accepted
+// before.
 var GroupConfigDefs = slices.SortedFunc(
 	slices.Values(slices.Concat(consumerConfigs, shareConfigs())),
 	func(a, b ConfigDef) int { return strings.Compare(a.Name, b.Name) })
@@ -51,16 +53,17 @@ var consumerConfigs = []ConfigDef{
 	},
 	{
 		Name: ConfigConsumerSessionTimeout, Type: ConfigInt, Default: "45000",
-		Doc:      "How long a member of a consumer group may be silent, in milliseconds.",
+		Doc: "The time without a heartbeat after which a member is removed from a consumer group, " +
+			"in milliseconds.",
 		Synonyms: []BrokerSynonym{{Name: "group.consumer.session.timeout.ms", Default: "45000"}},
 		check:    atLeast(1),
 	},
 }
 
-// ParseGroupConfigs parses what was set. The error is a *ConfigError.
+// ParseGroupConfigs parses the configs in set. The error is a *ConfigError.
 func ParseGroupConfigs(set map[string]string) (GroupConfig, error) {
 	if name, ok := unknownConfig(GroupConfigDefs, set); ok {
-		return GroupConfig{}, refuseConfig("Unknown group config name: %s", name)
+		return GroupConfig{}, rejectConfig("Unknown group config name: %s", name)
 	}
 	values := map[string]int64{}
 	for i := range GroupConfigDefs {
@@ -81,7 +84,7 @@ func ParseGroupConfigs(set map[string]string) (GroupConfig, error) {
 
 func applyGroupConfigs(m *Image, c SetGroupConfigs) (*Image, Result, error) {
 	if c.ID == "" || len(c.ID) > groupIDBytesMax {
-		return m, Result{}, refuseConfig("The id of a group with configs has 1 to %d bytes, not %d",
+		return m, Result{}, rejectConfig("The id of a group with configs has 1 to %d bytes, not %d",
 			groupIDBytesMax, len(c.ID))
 	}
 	g := &Group{ID: c.ID}
@@ -89,13 +92,14 @@ func applyGroupConfigs(m *Image, c SetGroupConfigs) (*Image, Result, error) {
 	if old != nil {
 		g.Configs = old.Configs
 	}
-	configs := changed(g.Configs, c.Set)
+	configs := withChanges(g.Configs, c.Set)
 	var err error
 	if g.Config, err = ParseGroupConfigs(configs); err != nil {
 		return m, Result{}, err
 	}
 	if old == nil && len(configs) > 0 && len(m.groups) >= groupsMax {
-		return m, Result{}, refuseConfig("%d groups have configs already; remove those of others first",
+		return m, Result{}, rejectConfig(
+			"%d groups have configs already; remove the configs of another group first",
 			len(m.groups))
 	}
 	g.Configs, g.Share = canonical(GroupConfigDefs, configs), shareConfigOf(configs)
@@ -109,17 +113,17 @@ func applyGroupConfigs(m *Image, c SetGroupConfigs) (*Image, Result, error) {
 	return next, Result{Group: g}, nil
 }
 
-// Group returns the group of that id if something is configured for it, or nil.
+// Group returns the configs of a group, or nil if it has none.
 func (m *Image) Group(id string) *Group { return m.groups[id] }
 
-// Groups returns the groups that something is configured for, ordered by id.
+// Groups returns the groups that have configs, sorted by ID.
 func (m *Image) Groups() []*Group {
 	return slices.SortedFunc(maps.Values(m.groups), func(a, b *Group) int {
 		return strings.Compare(a.ID, b.ID)
 	})
 }
 
-// restoreGroup takes a group over from a snapshot.
+// restoreGroup adds a group from a snapshot.
 func (m *Image) restoreGroup(g *Group) (err error) {
 	if g.Config, err = ParseGroupConfigs(g.Configs); err != nil {
 		return fmt.Errorf("group %q: %w", g.ID, err)

@@ -2,15 +2,14 @@ package metadata
 
 import "fmt"
 
-// GroupLimits are the server's own settings of consumer groups, and the bounds of what may be
-// configured for one (group.consumer.* in Kafka's GroupCoordinatorConfig). The session timeout is
-// how long a member may be silent, the heartbeat interval how often it sends heartbeats.
+// GroupLimits holds the server's defaults for consumer groups, and the bounds on each group's own
+// configs (group.consumer.* in Kafka's GroupCoordinatorConfig).
 type GroupLimits struct {
 	SessionTimeoutMs, SessionTimeoutMinMs, SessionTimeoutMaxMs          int64
 	HeartbeatIntervalMs, HeartbeatIntervalMinMs, HeartbeatIntervalMaxMs int64
 }
 
-// DefaultGroupLimits returns Kafka's.
+// DefaultGroupLimits returns Kafka's defaults.
 func DefaultGroupLimits() GroupLimits {
 	return GroupLimits{
 		SessionTimeoutMs: 45_000, SessionTimeoutMinMs: 45_000, SessionTimeoutMaxMs: 60_000,
@@ -18,7 +17,7 @@ func DefaultGroupLimits() GroupLimits {
 	}
 }
 
-// Validate refuses settings that are beyond their own bounds, or do not go together.
+// Validate rejects defaults that are outside their bounds or conflict with each other.
 func (l *GroupLimits) Validate() error {
 	for _, f := range []struct {
 		name       string
@@ -42,7 +41,7 @@ func (l *GroupLimits) Validate() error {
 	return nil
 }
 
-// Check refuses what is configured for a group beyond the bounds, as a *ConfigError.
+// Check returns a *ConfigError if a group's configs are outside the bounds.
 func (l *GroupLimits) Check(c GroupConfig) error {
 	for _, f := range []struct {
 		name        string
@@ -58,20 +57,21 @@ func (l *GroupLimits) Check(c GroupConfig) error {
 		},
 	} {
 		if f.set != 0 && (f.set < f.lo || f.set > f.hi) {
-			return refuseConfig("%s must be in the range %d to %d inclusive.", f.name, f.lo, f.hi)
+			return rejectConfig("%s must be in the range %d to %d inclusive.", f.name, f.lo, f.hi)
 		}
 	}
-	if all := l.within(c); all.SessionTimeoutMs <= all.HeartbeatIntervalMs {
-		return refuseConfig("%s must be greater than %s",
+	if all := l.clamp(c); all.SessionTimeoutMs <= all.HeartbeatIntervalMs {
+		return rejectConfig("%s must be greater than %s",
 			ConfigConsumerSessionTimeout, ConfigConsumerHeartbeatInterval)
 	}
 	return nil
 }
 
-// Of returns what holds for a group. What was accepted under other bounds is held within these; if
-// its members could not keep their sessions alive then, the group has the server's own settings.
+// Effective returns the settings that apply to a group. It clamps values that were accepted under
+// other bounds. If the session timeout then does not exceed the heartbeat interval, the server's
+// defaults apply.
 func (l *GroupLimits) Of(c GroupConfig) GroupConfig {
-	if c = l.within(c); c.SessionTimeoutMs <= c.HeartbeatIntervalMs {
+	if c = l.clamp(c); c.SessionTimeoutMs <= c.HeartbeatIntervalMs {
 		return GroupConfig{
 			SessionTimeoutMs: l.SessionTimeoutMs, HeartbeatIntervalMs: l.HeartbeatIntervalMs,
 		}
@@ -79,7 +79,7 @@ func (l *GroupLimits) Of(c GroupConfig) GroupConfig {
 	return c
 }
 
-func (l *GroupLimits) within(c GroupConfig) GroupConfig {
+func (l *GroupLimits) clamp(c GroupConfig) GroupConfig {
 	if c.SessionTimeoutMs == 0 {
 		c.SessionTimeoutMs = l.SessionTimeoutMs
 	}

@@ -9,8 +9,8 @@ func TestGroupLimits(t *testing.T) {
 	l := DefaultGroupLimits()
 	for _, c := range []struct {
 		set  GroupConfig
-		want string      // why it is refused
-		of   GroupConfig // what holds, if it was accepted once
+		want string      // the expected error
+		of   GroupConfig // the effective values, had the config been accepted earlier
 	}{
 		{GroupConfig{}, "", GroupConfig{45_000, 5000}},
 		{GroupConfig{SessionTimeoutMs: 50_000}, "", GroupConfig{50_000, 5000}},
@@ -31,7 +31,7 @@ func TestGroupLimits(t *testing.T) {
 			t.Errorf("%+v: %v, want %q", c.set, err, c.want)
 		}
 		if got := l.Of(c.set); got != c.of {
-			t.Errorf("of %+v holds %+v, want %+v", c.set, got, c.of)
+			t.Errorf("Effective(%+v) = %+v, want %+v", c.set, got, c.of)
 		}
 	}
 	l.HeartbeatIntervalMaxMs = 100_000
@@ -40,7 +40,7 @@ func TestGroupLimits(t *testing.T) {
 		t.Errorf("an interval as long as the session: %v", err)
 	}
 	if got, want := l.Of(GroupConfig{HeartbeatIntervalMs: 45_000}), (GroupConfig{45_000, 5000}); got != want {
-		t.Errorf("of what was accepted once holds %+v, want %+v", got, want)
+		t.Errorf("the effective config is %+v, want %+v", got, want)
 	}
 }
 

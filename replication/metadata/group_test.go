@@ -72,7 +72,7 @@ func TestGroupConfigsAreRefused(t *testing.T) {
 	}
 }
 
-// TestGroupConfigsSurviveRestarts: by the log of commands, and by a snapshot.
+// TestGroupConfigsSurviveRestarts restarts once from the command log and once from a snapshot.
 func TestGroupConfigsSurviveRestarts(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	s := openStore(t, fs)

@@ -11,26 +11,26 @@ import (
 // Image is one immutable state of the metadata. Nothing in it may be changed by a reader.
 type Image struct {
 	clusterID      string
-	node           int32 // whose data directory this is
+	node           int32 // the node that owns the data directory
 	byName         table[string, *Topic]
 	byID           table[TopicID, *Topic]
 	byCollision    table[string, string]  // collision key -> topic name
 	deleted        table[TopicID, *Topic] // deleted, but perhaps still on disk
-	groups         map[string]*Group      // by id; those that something is configured for
-	defaults       map[string]string      // of topics that do not set a config themselves
+	groups         map[string]*Group      // the groups that have configs, by ID
+	defaults       map[string]string      // the defaults for topic configs
 	quotas         map[QuotaOwner]Quotas
 	nextPartition  PartitionNumber
 	nextProducerID batch.ProducerID
-	starts         int32 // of the node that leads
-	partitions     int   // of all topics
+	starts         int32 // the number of RaiseEpochs commands
+	partitions     int   // the total over all topics
 
-	// These are a cluster's.
-	level         int
-	version       Version
-	lastLife      Life
-	recoveryLife  Life // the first life after the last Recover, or 0
-	brokers       map[int32]*Broker
-	replicaGroups map[ReplicaGroupID]*ReplicaGroup
+	// The following fields are set only in a cluster.
+	level               int
+	version             Version
+	lastIncarnation     Life
+	recoveryIncarnation Life // the first incarnation after the last Recover, or 0
+	brokers             map[int32]*Broker
+	replicaGroups       map[ReplicaGroupID]*ReplicaGroup
 }
 
 func newImage() *Image {
@@ -47,7 +47,7 @@ func (m *Image) ClusterID() string { return m.clusterID }
 // Node returns the id of the node that the data directory was made for.
 func (m *Image) Node() int32 { return m.node }
 
-// Starts returns how often the node that leads has started, as far as this version knows.
+// Starts returns the number of recorded starts of a single node.
 func (m *Image) Starts() int32 { return m.starts }
 
 // Topic returns the topic of that name, or nil.
@@ -63,22 +63,22 @@ func (m *Image) Topics() []*Topic {
 	})
 }
 
-// EachTopic yields them in no order, and at no cost.
+// EachTopic yields all topics in arbitrary order, without allocating.
 func (m *Image) EachTopic() iter.Seq[*Topic] { return m.byName.values() }
 
-// Defaults returns the configs that topics have which do not set them, as far as they were changed.
+// Defaults returns the defaults for topic configs that were set with SetDefaults.
 func (m *Image) Defaults() map[string]string { return m.defaults }
 
 // Partitions returns how many partitions all topics have together.
 func (m *Image) Partitions() int { return m.partitions }
 
-// Deleted returns the topics whose files may still be on disk, in no order.
+// Deleted returns the deleted topics whose files may still be on disk, in arbitrary order.
 func (m *Image) Deleted() []*Topic { return slices.Collect(m.deleted.values()) }
 
-// IsDeleted says whether a topic is one of those.
+// IsDeleted reports whether a topic is deleted and not yet purged.
 func (m *Image) IsDeleted(id TopicID) bool { return m.deleted.get(id) != nil }
 
-// clone shares everything: a command copies what it changes.
+// clone returns a shallow copy. Each command copies the parts that it changes.
 func (m *Image) clone() *Image { return new(*m) }
 
 func (m *Image) put(t *Topic) {

@@ -13,14 +13,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// The names in a metadata folder.
+// These are the entries of a metadata directory.
 const (
-	SnapshotName = snapshotFile // SnapshotName is the file with the state.
-	LogName      = "log"        // LogName is the folder of the command log.
+	SnapshotName = snapshotFile // the snapshot file
+	LogName      = "log"        // the directory of the command log
 )
 
-// InspectSnapshot reads a snapshot and returns it as it is written, in JSON, and the offset of the
-// first command that it does not hold.
+// InspectSnapshot returns the JSON of a snapshot file, and the offset of the first command that it
+// does not cover.
 func InspectSnapshot(fsys vfs.FS, path string) (text []byte, applied batch.Offset, err error) {
 	data, err := fsys.ReadFile(path)
 	if err != nil {
@@ -34,8 +34,7 @@ func InspectSnapshot(fsys vfs.FS, path string) (text []byte, applied batch.Offse
 	return text, snap.Applied, nil
 }
 
-// InspectCommands calls fn for each command in a batch of a command log, with its offset and as it
-// is written, in JSON.
+// InspectCommands calls fn with the offset and the JSON of each command in a batch.
 func InspectCommands(b batch.Batch, fn func(o batch.Offset, text []byte) error) error {
 	r, err := batch.NewReader(b, maxCommandBytes)
 	if err != nil {
@@ -64,11 +63,12 @@ func InspectApplied(fsys vfs.FS, path string) (batch.Offset, error) {
 	return (&appliedFile{fs: fsys, path: path}).read()
 }
 
-// Inspect reads the state in a metadata folder. It writes nothing and needs no lock; commands that
-// a server is just writing may be missing. Of a broker's it takes those that are committed.
+// Inspect reads the image from a metadata directory. It writes nothing and takes no lock, so it may
+// miss commands that a running server is writing. On a broker it applies only committed commands.
 func Inspect(fsys vfs.FS, dir string) (*Image, error) {
 	committed, err := InspectApplied(fsys, fsys.PathJoin(dir, AppliedName))
-	if err != nil { // A single node has no such file. Who verifies names one that is damaged.
+	if err != nil {
+		// A single node has no such file. Package inspect reports a corrupt one.
 		committed = math.MaxInt64
 	}
 	s := &Store{o: StoreOptions{FS: fsys, Dir: dir}}
@@ -76,8 +76,8 @@ func Inspect(fsys vfs.FS, dir string) (*Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	folder := fsys.PathJoin(dir, LogName)
-	names, err := fsys.List(folder)
+	logDir := fsys.PathJoin(dir, LogName)
+	names, err := fsys.List(logDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return image, nil
 	}
@@ -89,12 +89,12 @@ func Inspect(fsys vfs.FS, dir string) (*Image, error) {
 		if !log.IsSegmentName(name) {
 			continue
 		}
-		path := fsys.PathJoin(folder, name)
+		path := fsys.PathJoin(logDir, name)
 		_, err := log.InspectSegment(path, log.SegmentInspection{
 			FS: fsys, OnBatch: func(b log.BatchAt) error {
 				return eachCommand(b.Batch, func(o batch.Offset, c Command) {
 					if o >= applied && o < committed {
-						image = after(image, c)
+						image = applyOrSkip(image, c)
 					}
 				})
 			},
@@ -106,8 +106,8 @@ func Inspect(fsys vfs.FS, dir string) (*Image, error) {
 	return image, nil
 }
 
-// after returns the image after a command; a refused one was refused then, too.
-func after(image *Image, c Command) *Image {
+// applyOrSkip returns the image after a command. It skips a rejected command, as the server did.
+func applyOrSkip(image *Image, c Command) *Image {
 	next, _, err := Apply(image, c)
 	if err != nil {
 		return image

@@ -33,18 +33,18 @@ func checkLevel(level int) error {
 	return nil
 }
 
-// LevelOf returns the feature level that a broker has to know to apply some commands, and the name
-// of a config that asks for it; 0 if any broker can.
+// LevelOf returns the feature level that a broker needs to apply the commands, and the name of a
+// config that requires it. The level is 0 if every version can apply them.
 func LevelOf(commands []Command) (level int, config string) {
-	note := func(defs []ConfigDef, name string) {
+	require := func(defs []ConfigDef, name string) {
 		if def, ok := lookup(defs, name); ok && def.level > level {
 			level, config = def.level, name
 		}
 	}
-	noteSet := func(defs []ConfigDef, set map[string]*string) {
+	requireSet := func(defs []ConfigDef, set map[string]*string) {
 		for name, value := range set {
 			if value != nil {
-				note(defs, name)
+				require(defs, name)
 			}
 		}
 	}
@@ -52,14 +52,14 @@ func LevelOf(commands []Command) (level int, config string) {
 		switch {
 		case c.CreateTopic != nil:
 			for name := range c.CreateTopic.Configs {
-				note(ConfigDefs, name)
+				require(ConfigDefs, name)
 			}
 		case c.SetConfigs != nil:
-			noteSet(ConfigDefs, c.SetConfigs.Set)
+			requireSet(ConfigDefs, c.SetConfigs.Set)
 		case c.SetDefaults != nil:
-			noteSet(ConfigDefs, c.SetDefaults.Set)
+			requireSet(ConfigDefs, c.SetDefaults.Set)
 		case c.SetGroupConfigs != nil:
-			noteSet(GroupConfigDefs, c.SetGroupConfigs.Set)
+			requireSet(GroupConfigDefs, c.SetGroupConfigs.Set)
 		}
 	}
 	return level, config

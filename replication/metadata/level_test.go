@@ -9,7 +9,7 @@ func TestLevelOf(t *testing.T) {
 	retry, removal := setOf(ConfigRetryBackoff, "5", "retention.ms", "5"), map[string]*string{ConfigRetryBackoff: nil}
 	for i, c := range []struct {
 		command Command
-		config  string // that needs level 2
+		config  string // the config that requires level 2
 	}{
 		{Command{DeleteTopic: &DeleteTopic{}}, ""},
 		{create("t", 1, map[string]string{ConfigDeadLetterQueue: "true", "unknown": "1"}), ""},
@@ -33,7 +33,7 @@ func TestLevelOf(t *testing.T) {
 }
 
 func TestAClusterRisesWithTheFirstChangeThatNeedsIt(t *testing.T) {
-	old := founding
+	old := bootstrap
 	old.Level = 1
 	m := applyAll(t, newImage(), Command{Found: &old}, proposed(0, inGroup(1, 1)))
 	if level := throughSnapshot(t, m).Level(); level != 1 {

@@ -10,61 +10,62 @@ import (
 	"strings"
 )
 
-// The parts of which the name of a quota's owner is made.
+// These are Kafka's quota entity types.
 const (
 	QuotaUser     = "user"
 	QuotaClientID = "client-id"
 	QuotaIP       = "ip"
 )
 
-// The quotas that there are. Rates are by the second.
+// These are the quota keys. All rates are per second.
 const (
 	QuotaProduced    = "producer_byte_rate"
 	QuotaFetched     = "consumer_byte_rate"
-	QuotaWork        = "request_percentage" // of the time of one processor
+	QuotaWork        = "request_percentage" // percent of one processor
 	QuotaMutations   = "controller_mutation_rate"
 	QuotaConnections = "connection_creation_rate"
 )
 
 const (
-	// quotaOwnersMax bounds the owners that quotas are set for: all are in memory and in a snapshot.
-	quotaOwnersMax = 10_000
-	// quotaNameBytesMax bounds the names in them.
+	// quotaEntitiesMax bounds the entities that have quotas, because all are kept in memory and in the
+	// snapshot.
+	quotaEntitiesMax = 10_000
+	// quotaNameBytesMax bounds each name in an entity.
 	quotaNameBytesMax = 1000
-	// fractionMax is how far a value may be from the whole number that it stands for.
+	// fractionMax is the rounding error that is tolerated in an integer quota.
 	fractionMax = 1e-6
 )
 
-// QuotaPart is a part of an owner's name. One that is given without a name is the default: it holds
-// for all of whom nothing is said by name.
+// QuotaPart is one component of a QuotaEntity. A component that is given without a name is Kafka's
+// default entity, which applies to all names that have no quota of their own.
 type QuotaPart struct {
 	Given bool
 	Name  string
 }
 
-// QuotaOwner is whom a quota is for: a user, a client by its id, both together, or an address.
+// QuotaEntity is the subject of a quota: a user, a client ID, both together, or an IP address.
 type QuotaOwner struct{ User, ClientID, IP QuotaPart }
 
-// Quotas are the values that are set for an owner, by name.
+// Quotas maps quota keys to their values for one entity.
 type Quotas map[string]float64
 
-// ErrInvalidQuota means that a quota's owner, name or value is refused.
+// ErrInvalidQuota means that a quota's entity, key or value is invalid.
 var ErrInvalidQuota = errors.New("invalid quota")
 
-// QuotaError is a refused quota, in Kafka's words.
+// QuotaError rejects a quota with Kafka's message.
 type QuotaError struct{ text string }
 
-// Error is the sentence without anything before it, as Kafka answers it.
+// Error returns the message without a prefix, as Kafka sends it.
 func (e *QuotaError) Error() string { return e.text }
 
-// Unwrap makes it an ErrInvalidQuota.
+// Unwrap returns ErrInvalidQuota.
 func (e *QuotaError) Unwrap() error { return ErrInvalidQuota }
 
-func refuseQuota(format string, args ...any) error {
+func rejectQuota(format string, args ...any) error {
 	return &QuotaError{text: fmt.Sprintf(format, args...)}
 }
 
-// Part returns the part of that kind, or nil if there is no such kind.
+// Part returns the component for an entity type, or nil for an unknown type.
 func (o *QuotaOwner) Part(kind string) *QuotaPart {
 	switch kind {
 	case QuotaUser:
@@ -78,16 +79,16 @@ func (o *QuotaOwner) Part(kind string) *QuotaPart {
 	}
 }
 
-// Add gives the owner a part; a nil name is the default. The error is a *QuotaError.
+// Add sets one component. A nil name selects the default entity. The error is a *QuotaError.
 func (o *QuotaOwner) Add(kind string, name *string) error {
 	part := o.Part(kind)
 	switch {
 	case part == nil:
-		return refuseQuota("Unhandled client quota entity type: %s", kind)
+		return rejectQuota("Unhandled client quota entity type: %s", kind)
 	case part.Given:
-		return refuseQuota("Invalid client quota entity, duplicate entity entry %s", kind)
+		return rejectQuota("Invalid client quota entity, duplicate entity entry %s", kind)
 	case name != nil && *name == "":
-		return refuseQuota("Empty %s not supported", kind)
+		return rejectQuota("Empty %s not supported", kind)
 	}
 	part.Given = true
 	if name != nil {
@@ -96,7 +97,7 @@ func (o *QuotaOwner) Add(kind string, name *string) error {
 	return nil
 }
 
-// Parts returns the names that are given, by kind; nil is the default.
+// Parts maps the given entity types to their names, with nil for the default entity.
 func (o *QuotaOwner) Parts() map[string]*string {
 	parts := map[string]*string{}
 	for _, kind := range []string{QuotaUser, QuotaClientID, QuotaIP} {
@@ -115,86 +116,88 @@ func (o *QuotaOwner) Parts() map[string]*string {
 func (o *QuotaOwner) check() error {
 	for _, kind := range []string{QuotaUser, QuotaClientID, QuotaIP} {
 		if n := len(o.Part(kind).Name); n > quotaNameBytesMax {
-			return refuseQuota("The %s of a quota has %d bytes at most, not %d",
+			return rejectQuota("The %s of a quota has %d bytes at most, not %d",
 				kind, quotaNameBytesMax, n)
 		}
 	}
 	switch {
 	case *o == QuotaOwner{}:
-		return refuseQuota("Invalid empty client quota entity")
+		return rejectQuota("Invalid empty client quota entity")
 	case o.IP.Given && (o.User.Given || o.ClientID.Given):
-		return refuseQuota("Invalid quota entity combination, IP entity should " +
+		return rejectQuota("Invalid quota entity combination, IP entity should " +
 			"not be combined with User or ClientId")
 	case o.IP.Name == "":
 		return nil
 	}
 	ip := net.ParseIP(o.IP.Name)
 	if ip == nil {
-		return refuseQuota("%s is not a valid IP", o.IP.Name)
+		return rejectQuota("%s is not a valid IP", o.IP.Name)
 	}
-	o.IP.Name = ip.String() // An address has many spellings, and is known by one.
+	o.IP.Name = ip.String() // Normalize the address.
 	return nil
 }
 
-// checkValue refuses what Kafka refuses for the owner.
+// checkValue validates a quota for this entity as Kafka does.
 func (o *QuotaOwner) checkValue(name string, value float64) error {
-	known, whole, most := !o.IP.Given, false, math.MaxFloat64
+	known, isInteger, limit := !o.IP.Given, false, math.MaxFloat64
 	switch name {
 	case QuotaProduced, QuotaFetched:
-		whole, most = true, math.MaxInt64
+		isInteger, limit = true, math.MaxInt64
 	case QuotaConnections:
-		known, whole, most = o.IP.Given, true, math.MaxInt32
+		known, isInteger, limit = o.IP.Given, true, math.MaxInt32
 	case QuotaWork, QuotaMutations:
 	default:
 		known = false
 	}
 	switch {
 	case !known:
-		return refuseQuota("Invalid configuration key %s", name)
-	case !(value > 0): // which is not the same for what is no number
-		return refuseQuota("Quota %s must be greater than 0", name)
-	case value > most:
-		return refuseQuota("Proposed value for %s is too large", name)
-	case whole && math.Abs(math.Mod(value, 1)) > fractionMax:
-		return refuseQuota("%s cannot be a fractional value.", name)
+		return rejectQuota("Invalid configuration key %s", name)
+	case !(value > 0): // This form also rejects NaN.
+		return rejectQuota("Quota %s must be greater than 0", name)
+	case value > limit:
+		return rejectQuota("Proposed value for %s is too large", name)
+	case isInteger && math.Abs(math.Mod(value, 1)) > fractionMax:
+		return rejectQuota("%s cannot be a fractional value.", name)
 	}
 	return nil
 }
 
-// SetQuotas replaces single quotas of an owner; a nil value removes one.
+// SetQuotas changes individual quotas of an entity. A nil value removes a quota.
 type SetQuotas struct {
-	// Owner has the names by kind; a nil name is the default.
+	// Entity maps entity types to names, with nil for the default entity.
 	Owner map[string]*string  `json:"owner"`
 	Set   map[string]*float64 `json:"set"`
 }
 
 // ApplyTo returns the quotas after the change. The error is a *QuotaError.
 func (c *SetQuotas) ApplyTo(all map[QuotaOwner]Quotas) (map[QuotaOwner]Quotas, error) {
-	owner, err := c.ownerOf()
+	entity, err := c.entityOf()
 	if err != nil {
 		return nil, err
 	}
 	quotas := Quotas{}
-	maps.Copy(quotas, all[owner])
-	for _, name := range slices.Sorted(maps.Keys(c.Set)) { // so that a replay refuses the same one
+	maps.Copy(quotas, all[entity])
+	// Sorted, so that the error is deterministic.
+	for _, name := range slices.Sorted(maps.Keys(c.Set)) {
 		value := c.Set[name]
 		if value == nil {
 			delete(quotas, name)
 			continue
 		}
-		if err := owner.checkValue(name, *value); err != nil {
+		if err := entity.checkValue(name, *value); err != nil {
 			return nil, err
 		}
 		quotas[name] = *value
 	}
-	if all[owner] == nil && len(quotas) > 0 && len(all) >= quotaOwnersMax {
-		return nil, refuseQuota("%d owners have quotas already; remove those of others first", len(all))
+	if all[entity] == nil && len(quotas) > 0 && len(all) >= quotaEntitiesMax {
+		return nil, rejectQuota(
+			"%d entities have quotas already; remove the quotas of another entity first", len(all))
 	}
 	next := maps.Clone(all)
 	if len(quotas) == 0 {
-		delete(next, owner)
+		delete(next, entity)
 	} else {
-		next[owner] = quotas
+		next[entity] = quotas
 	}
 	return next, nil
 }
@@ -209,46 +212,46 @@ func applyQuotas(m *Image, c SetQuotas) (*Image, Result, error) {
 	return next, Result{}, nil
 }
 
-func (c *SetQuotas) ownerOf() (owner QuotaOwner, err error) {
+func (c *SetQuotas) entityOf() (entity QuotaOwner, err error) {
 	for _, kind := range slices.Sorted(maps.Keys(c.Owner)) {
-		if err := owner.Add(kind, c.Owner[kind]); err != nil {
-			return owner, err
+		if err := entity.Add(kind, c.Owner[kind]); err != nil {
+			return entity, err
 		}
 	}
-	err = owner.check()
-	return owner, err
+	err = entity.check()
+	return entity, err
 }
 
-// Quotas returns what is set, by owner.
+// Quotas returns all quotas by entity.
 func (m *Image) Quotas() map[QuotaOwner]Quotas { return m.quotas }
 
-// ownedQuotas are the quotas of an owner in a snapshot.
-type ownedQuotas struct {
+// entityQuotas is the snapshot form of one entity's quotas.
+type entityQuotas struct {
 	Owner  map[string]*string `json:"owner"`
 	Quotas Quotas             `json:"quotas"`
 }
 
-func (m *Image) ownedQuotas() []ownedQuotas {
-	var all []ownedQuotas
-	for _, owner := range SortedOwners(m.quotas) {
-		all = append(all, ownedQuotas{Owner: owner.Parts(), Quotas: m.quotas[owner]})
+func (m *Image) entityQuotas() []entityQuotas {
+	var all []entityQuotas
+	for _, entity := range SortedOwners(m.quotas) {
+		all = append(all, entityQuotas{Owner: entity.Parts(), Quotas: m.quotas[entity]})
 	}
 	return all
 }
 
-// SortedOwners returns the owners of quotas, ordered by name.
+// SortedEntities returns the entities that have quotas, sorted by name.
 func SortedOwners(quotas map[QuotaOwner]Quotas) []QuotaOwner {
 	return slices.SortedFunc(maps.Keys(quotas), func(a, b QuotaOwner) int {
 		return strings.Compare(fmt.Sprint(a), fmt.Sprint(b))
 	})
 }
 
-// restoreQuotas takes the quotas of an owner over from a snapshot.
-func (m *Image) restoreQuotas(q ownedQuotas) error {
-	owner, err := (&SetQuotas{Owner: q.Owner}).ownerOf()
+// restoreQuotas adds an entity's quotas from a snapshot.
+func (m *Image) restoreQuotas(q entityQuotas) error {
+	entity, err := (&SetQuotas{Owner: q.Owner}).entityOf()
 	if err != nil {
 		return err
 	}
-	m.quotas[owner] = q.Quotas
+	m.quotas[entity] = q.Quotas
 	return nil
 }

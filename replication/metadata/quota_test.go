@@ -11,8 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-func setQuotas(owner map[string]*string, set map[string]*float64) Command {
-	return Command{SetQuotas: &SetQuotas{Owner: owner, Set: set}}
+func setQuotas(entity map[string]*string, set map[string]*float64) Command {
+	return Command{SetQuotas: &SetQuotas{Owner: entity, Set: set}}
 }
 
 var everyClient = map[string]*string{QuotaClientID: nil}
@@ -29,7 +29,7 @@ func TestQuotas(t *testing.T) {
 			map[string]*float64{QuotaFetched: nil}))
 	all := QuotaOwner{ClientID: QuotaPart{Given: true}}
 	if got := m.Quotas(); len(got) != 1 || !maps.Equal(got[all], Quotas{QuotaWork: 60}) {
-		t.Errorf("set are %v", got)
+		t.Errorf("the quotas are %v", got)
 	}
 	if got := before.Quotas(); len(got) != 2 || !maps.Equal(got[all], Quotas{QuotaProduced: 1000, QuotaWork: 50.5}) {
 		t.Errorf("a change reached an older image: %v", got)
@@ -38,16 +38,16 @@ func TestQuotas(t *testing.T) {
 
 func TestQuotasAreRefused(t *testing.T) {
 	full := newImage()
-	for i := range quotaOwnersMax {
+	for i := range quotaEntitiesMax {
 		full.quotas[QuotaOwner{ClientID: QuotaPart{true, fmt.Sprint(i)}}] = Quotas{QuotaWork: 1}
 	}
 	one := func(name string, value float64) map[string]*float64 { return map[string]*float64{name: &value} }
 	address := map[string]*string{QuotaIP: new("127.0.0.1")}
 	for _, c := range []struct {
-		m     *Image
-		owner map[string]*string
-		set   map[string]*float64
-		want  string
+		m      *Image
+		entity map[string]*string
+		set    map[string]*float64
+		want   string
 	}{
 		{newImage(), nil, one(QuotaWork, 1), "Invalid empty client quota entity"},
 		{newImage(), map[string]*string{"group": nil}, one(QuotaWork, 1), "Unhandled client quota entity type: group"},
@@ -64,10 +64,10 @@ func TestQuotasAreRefused(t *testing.T) {
 		{newImage(), everyClient, one(QuotaProduced, 1.5), "cannot be a fractional value"},
 		{newImage(), everyClient, one(QuotaMutations, 0.5), ""},
 		{newImage(), address, one(QuotaConnections, 5), ""},
-		{full, everyClient, one(QuotaWork, 1), "10000 owners have quotas already"},
+		{full, everyClient, one(QuotaWork, 1), "10000 entities have quotas already"},
 		{full, map[string]*string{QuotaClientID: new("7")}, one(QuotaWork, 2), ""},
 	} {
-		next, _, err := Apply(c.m, setQuotas(c.owner, c.set))
+		next, _, err := Apply(c.m, setQuotas(c.entity, c.set))
 		switch {
 		case c.want == "" && err != nil:
 			t.Errorf("%v: %v", c.set, err)
@@ -79,12 +79,12 @@ func TestQuotasAreRefused(t *testing.T) {
 	}
 }
 
-// TestQuotasSurviveRestarts: by the log of commands, and by a snapshot.
+// TestQuotasSurviveRestarts restarts once from the command log and once from a snapshot.
 func TestQuotasSurviveRestarts(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	s := openStore(t, fs)
-	for _, owner := range []map[string]*string{everyClient, {QuotaUser: nil, QuotaClientID: new("b")}} {
-		if _, err := s.Propose(setQuotas(owner, map[string]*float64{QuotaWork: new(0.1)})); err != nil {
+	for _, entity := range []map[string]*string{everyClient, {QuotaUser: nil, QuotaClientID: new("b")}} {
+		if _, err := s.Propose(setQuotas(entity, map[string]*float64{QuotaWork: new(0.1)})); err != nil {
 			t.Fatal(err)
 		}
 	}

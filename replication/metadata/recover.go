@@ -6,16 +6,17 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// The lost brokers may have committed changes that no survivor has. A recovery skips more lives,
-// partition numbers and producer ids than those changes can have used.
+// The lost brokers may have committed changes that no survivor has. A disaster recovery therefore
+// skips more disk incarnations, partition numbers and producer IDs than those changes can have
+// used.
 const (
-	livesSkipped       = 1 << 16
-	partitionsSkipped  = 1 << 24
-	producerIDsSkipped = 1 << 32
+	incarnationsSkipped = 1 << 16
+	partitionsSkipped   = 1 << 24
+	producerIDsSkipped  = 1 << 32
 )
 
-// Recover removes brokers that are lost for good, and raises the cluster to RecoveryLevel. Its
-// proposal also takes those brokers out of all replica groups.
+// Recover removes permanently lost brokers, and raises the cluster to RecoveryLevel. The same
+// proposal removes those brokers from all Raft groups.
 type Recover struct {
 	Lost []int32 `json:"lost,omitempty"`
 }
@@ -28,20 +29,21 @@ func applyRecover(m *Image, c Recover) (*Image, Result, error) {
 	}
 	next.level = max(next.level, RecoveryLevel)
 	if !mutant.On(mutant.RecoveryReusesIDs) {
-		next.lastLife += livesSkipped
+		next.lastIncarnation += incarnationsSkipped
 		next.nextPartition += partitionsSkipped
 		next.nextProducerID += producerIDsSkipped
 	}
-	next.recoveryLife = next.NextLife()
+	next.recoveryIncarnation = next.NextLife()
 	return next, Result{}, nil
 }
 
-// RecoveryLife returns the first life after the last recovery, or 0 if there was none.
-func (m *Image) RecoveryLife() Life { return m.recoveryLife }
+// RecoveryIncarnation returns the first disk incarnation after the last disaster recovery, or 0 if
+// there was none.
+func (m *Image) RecoveryLife() Life { return m.recoveryIncarnation }
 
 // IsRemoved reports whether a recovery has banned a member: it is older than the recovery, and not
 // on the disk of a survivor. That includes members of which only the lost brokers knew.
 func (m *Image) IsRemoved(member Member) bool {
 	known := m.brokers[member.Node]
-	return member.Life < m.recoveryLife && (known == nil || known.Life > member.Life)
+	return member.Life < m.recoveryIncarnation && (known == nil || known.Life > member.Life)
 }

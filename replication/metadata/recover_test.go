@@ -12,7 +12,7 @@ func TestRecoverBansAllOlderLivesExceptTheSurvivors(t *testing.T) {
 		{SetBroker: &SetBroker{Broker{Node: 2, Life: 2}}},
 		{SetBroker: &SetBroker{Broker{Node: 3, Life: 3}}},
 		{Recover: &Recover{Lost: []int32{2, 3}}},
-		{SetBroker: &SetBroker{Broker{Node: 2, Life: 4 + livesSkipped}}},
+		{SetBroker: &SetBroker{Broker{Node: 2, Life: 4 + incarnationsSkipped}}},
 	} {
 		var err error
 		if m, _, err = Apply(m, c); err != nil {
@@ -23,7 +23,7 @@ func TestRecoverBansAllOlderLivesExceptTheSurvivors(t *testing.T) {
 		t.Errorf("the level is %d, and the brokers are %v", m.Level(), m.Brokers())
 	}
 	for member, want := range map[Member]bool{
-		{1, 1}: false, {1, 9}: false, {2, 4 + livesSkipped}: false, {5, 5 + livesSkipped}: false,
+		{1, 1}: false, {1, 9}: false, {2, 4 + incarnationsSkipped}: false, {5, 5 + incarnationsSkipped}: false,
 		{2, 2}: true, {3, 3}: true, {4, 7}: true,
 	} {
 		if m.IsRemoved(member) != want {

@@ -12,12 +12,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// In a cluster the command log is one more log of a replica group, and may end in commands that are
-// not committed. The image is that of those which are, and never goes back: a broker makes and
-// deletes folders by it.
+// In a cluster a Raft group replicates the command log, so the log may end with uncommitted
+// commands. The image reflects only committed commands. It never moves backwards, even across a
+// crash, because a broker creates and deletes directories according to it.
 
-// Found applies the command that makes a cluster of a single node. The store is to be opened again,
-// as a replicated one. A crash leaves a single node's log, or one that ends with the command.
+// Bootstrap applies the command that turns a single node into a cluster. The caller must then
+// reopen the store as a replicated one. After a crash the log either lacks the command or ends with
+// it.
 func (s *Store) Found(c Found) error {
 	if !s.Image().IsCluster() {
 		if _, err := s.Propose(Command{Found: &c}); err != nil {
@@ -32,7 +33,7 @@ func (s *Store) Found(c Found) error {
 	return s.mu.file.write(s.mu.applied)
 }
 
-// Log returns the command log, for the replica group.
+// Log returns the command log, for the Raft group to replicate.
 func (s *Store) Log() *log.Log { return s.mu.log }
 
 // Append appends a leader's proposal, and returns its size.
@@ -44,17 +45,17 @@ func (s *Store) Append(p *Proposal, epoch batch.LeaderEpoch) (bytes int, err err
 	return len(b), err
 }
 
-// Commit applies the commands below an offset, which are durable, and tells of each proposal that
-// counts.
-func (s *Store) Commit(end batch.Offset, counts func(p *Proposal)) error {
+// Commit applies the commands below end, which must be durable. It calls onApplied for each
+// proposal that takes effect.
+func (s *Store) Commit(end batch.Offset, onApplied func(p *Proposal)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if end <= s.mu.applied || s.isBlankLocked() {
 		return nil
 	}
-	var taken []*Proposal
+	var accepted []*Proposal
 	image, err := s.replay(s.Image(), s.mu.applied, end, func(p *Proposal) {
-		taken = append(taken, p)
+		accepted = append(accepted, p)
 	})
 	if err == nil && !mutant.On(mutant.ImageVolatile) {
 		err = s.mu.file.write(end)
@@ -63,8 +64,8 @@ func (s *Store) Commit(end batch.Offset, counts func(p *Proposal)) error {
 		return fmt.Errorf("commit metadata: %w", err)
 	}
 	s.mu.applied = end
-	for _, p := range taken {
-		counts(p)
+	for _, p := range accepted {
+		onApplied(p)
 	}
 	s.image.Store(image)
 	return nil
@@ -80,7 +81,8 @@ func (s *Store) Preview(end batch.Offset) (*Image, error) {
 	return s.replay(s.Image(), s.mu.applied, end, func(*Proposal) {})
 }
 
-// IsBlank says that the log does not have the commands that follow the image.
+// IsBlank reports whether the log lacks the commands that follow the image, so that the store needs
+// a snapshot from the leader.
 func (s *Store) IsBlank() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,8 +91,8 @@ func (s *Store) IsBlank() bool {
 
 func (s *Store) isBlankLocked() bool { return s.mu.log.Start() > s.mu.applied }
 
-// Snapshot returns the newest one, and the offset up to which it has the commands. It replaces a
-// corrupt file by the image in memory.
+// Snapshot returns the latest snapshot and the offset that it covers. If the file is corrupt, it is
+// rewritten from the image in memory.
 func (s *Store) Snapshot() (end batch.Offset, data []byte, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,7 +113,8 @@ func (s *Store) Snapshot() (end batch.Offset, data []byte, err error) {
 	return s.mu.snapshotEnd, data, err
 }
 
-// Reset empties the log, so that it begins at an offset. The image stays, also through a crash.
+// Reset empties the log and makes it begin at start. It first saves the image in a snapshot, so
+// that a crash cannot lose it.
 func (s *Store) Reset(start batch.Offset) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,7 +130,7 @@ func (s *Store) Reset(start batch.Offset) error {
 	return s.mu.log.Reset(start)
 }
 
-// Restore takes another broker's snapshot for the image, if it is newer.
+// Restore installs another broker's snapshot, if it is newer than the image.
 func (s *Store) Restore(data []byte) error {
 	image, end, err := decodeImage(data)
 	if errors.Is(err, ErrCorruptSnapshot) {
@@ -146,8 +149,9 @@ func (s *Store) Restore(data []byte) error {
 	return nil
 }
 
-// Tidy writes a snapshot and drops the commands in it, if there are enough of them. Commands go on
-// while it is encoded, which takes seconds for a million partitions.
+// MaybeSnapshot writes a snapshot and drops the commands that it covers, if enough have
+// accumulated. It encodes the snapshot without the lock, because that takes seconds for a million
+// partitions.
 func (s *Store) Tidy() error {
 	s.mu.Lock()
 	image, end := s.Image(), s.mu.applied

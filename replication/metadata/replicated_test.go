@@ -17,7 +17,7 @@ import (
 
 var oneMember = []Member{{Node: 1, Life: 1}}
 
-var founding = Found{
+var bootstrap = Found{
 	Level: FeatureLevel, Broker: Broker{Node: 1, Life: 1},
 	Groups: []ReplicaGroup{{ID: MetadataGroup, Members: oneMember}, {ID: 1, Members: oneMember}},
 }
@@ -36,7 +36,7 @@ func proposed(version Version, commands ...Command) Command {
 func TestAProposalCountsForItsVersionOnly(t *testing.T) {
 	made := proposed(0, inGroup(1, 2))
 	deleted := proposed(1, Command{DeleteTopic: &DeleteTopic{ID: made.Proposal.Commands[0].CreateTopic.ID}})
-	m := applyAll(t, newImage(), Command{Found: &founding}, made, deleted)
+	m := applyAll(t, newImage(), Command{Found: &bootstrap}, made, deleted)
 	if next, _, err := Apply(m, made); !errors.Is(err, ErrOvertaken) || next != m {
 		t.Errorf("a proposal that comes again gives %v, and the topics %v", err, next.Topics())
 	}
@@ -52,7 +52,8 @@ func TestAProposalCountsForItsVersionOnly(t *testing.T) {
 	}
 }
 
-// TestTheImageNeverGoesBack, nor beyond what is committed, at whichever sync the power goes.
+// TestImageSurvivesPowerLoss cuts the power at every sync. The recovered image must be neither
+// older than the published one nor newer than the committed one.
 func TestTheImageNeverGoesBack(t *testing.T) {
 	seed := seeds.New(t)
 	rng, fs := rand.New(rand.NewPCG(seed, 0)), vfs.NewCrash(seed)
@@ -70,7 +71,7 @@ func TestTheImageNeverGoesBack(t *testing.T) {
 		return s
 	}
 	single := openStore(t, fs)
-	must(errors.Join(single.Found(founding), single.Close()))
+	must(errors.Join(single.Found(bootstrap), single.Close()))
 	s, shown, committed := open(fs), Version(0), Version(0)
 	fs.OnSync = func(string, int) {
 		if got := open(fs.CrashClone(rng.Float64(), rng)).Image().Version(); got < shown || got > committed {
@@ -93,7 +94,7 @@ func TestTheImageNeverGoesBack(t *testing.T) {
 
 // BenchmarkACommand is one small change of a million partitions in 10,000 topics.
 func BenchmarkACommand(b *testing.B) {
-	m, _, _ := Apply(newImage(), Command{Found: &founding})
+	m, _, _ := Apply(newImage(), Command{Found: &bootstrap})
 	for i := range 10_000 {
 		m, _, _ = Apply(m, inGroup(i, 100))
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Names of the configs of share groups that are no ShareNumber. Topics have those of retries too.
+// These are the share group configs that are not a ShareNumber. Topics have the retry configs too.
 const (
 	ConfigShareOffsetReset = "share.auto.offset.reset"
 	ConfigShareIsolation   = "share.isolation.level"
@@ -23,36 +23,38 @@ const (
 	ConfigRetryJitter  = "chronos.share.retry.backoff.jitter"
 )
 
-// ShareNumber is a config of share groups for which the server has a default and bounds.
+// ShareNumber identifies a numeric share group config for which the server sets a default and
+// bounds.
 type ShareNumber int
 
-// The numbers.
+// These values index ShareNumberDefs.
 const (
 	ShareSessionTimeout ShareNumber = iota
 	ShareHeartbeatInterval
 	ShareLockDuration
 	ShareDeliveryLimit
 	ShareRecordLocks
-	ShareNumbers // how many there are
+	ShareNumbers // the number of such configs
 )
 
-// Bounded is a default, and the bounds of what a group may have in its place.
+// Bounded holds a default value, and the range in which a group may override it.
 type Bounded struct{ Default, Min, Max int64 }
 
-// ShareNumberDef is what is known of a ShareNumber.
+// ShareNumberDef defines a ShareNumber.
 type ShareNumberDef struct {
 	// Stem follows "share." in the name of a group's config, and "group.share.", "group.share.min."
 	// and "group.share.max." in those of the server.
 	Stem   string
 	Doc    string
-	Kafkas Bounded // as in Kafka 4.4
-	Most   int64   // that can work
+	Kafkas Bounded // the default and bounds of Kafka 4.4
+	Most   int64   // the largest value that the server supports
 }
 
-// ShareNumberDefs has a row for each.
+// ShareNumberDefs has one row for each ShareNumber.
 var ShareNumberDefs = [ShareNumbers]ShareNumberDef{
 	ShareSessionTimeout: {
-		"session.timeout.ms", "how long a member of a share group may be silent",
+		"session.timeout.ms",
+		"the time without a heartbeat after which a member is removed from a share group",
 		Bounded{45_000, 45_000, 60_000},
 		dayMs,
 	},
@@ -62,17 +64,18 @@ var ShareNumberDefs = [ShareNumbers]ShareNumberDef{
 		dayMs,
 	},
 	ShareLockDuration: {
-		"record.lock.duration.ms", "how long a member has a record before it goes to another",
+		"record.lock.duration.ms", "how long a member holds an acquired record before its lock expires",
 		Bounded{30_000, 15_000, 60_000},
 		dayMs,
 	},
 	ShareDeliveryLimit: {
-		"delivery.count.limit", "how often a record is handed out before it is archived",
+		"delivery.count.limit", "the number of delivery attempts after which a record is archived",
 		Bounded{5, 2, 10},
 		math.MaxInt16 - 1,
 	},
 	ShareRecordLocks: {
-		"partition.max.record.locks", "how many records of a partition a share group's members may hold",
+		"partition.max.record.locks",
+		"how many records of a partition a share group may have acquired at once",
 		Bounded{2000, 100, 4000},
 		100_000,
 	},
@@ -83,21 +86,21 @@ const (
 	// retryMaxMs and retryFactorMax keep a due time far from overflowing.
 	retryMaxMs     = 365 * dayMs
 	retryFactorMax = 1000
-	// shareLevel is the feature level that knows the configs of this file.
+	// shareLevel is the feature level that the configs in this file require.
 	shareLevel = 2
 )
 
-// Retry says when a record comes again that a member of a share group has failed on.
+// Retry is the backoff before a share group redelivers a failed record.
 type Retry struct {
 	BackoffMs, MaxMs int64
 	Factor, Jitter   float64
 }
 
-// retryConfigs are those of topics. Groups have the same, without defaults of their own.
+// retryConfigs are topic configs. A group can override each of them.
 var retryConfigs = []ConfigDef{
 	{
 		Name: ConfigRetryFactor, Type: ConfigDouble, Default: "2.0", level: shareLevel,
-		Doc: "By how much each wait for a retry is longer than the one before.",
+		Doc: "The factor by which the retry backoff grows with each attempt.",
 		check: func(v value) string {
 			if v.real < 1 || v.real > retryFactorMax {
 				return fmt.Sprintf("Value must be from 1 to %d", retryFactorMax)
@@ -108,20 +111,20 @@ var retryConfigs = []ConfigDef{
 	},
 	{
 		Name: ConfigRetryJitter, Type: ConfigDouble, Default: "0.0", level: shareLevel,
-		Doc:   "The share, from 0 to 1, by which a wait for a retry is made longer at random.",
-		check: share,
+		Doc:   "The maximum random fraction, from 0 to 1, that is added to the retry backoff.",
+		check: fraction,
 		store: func(c *TopicConfig, v value) { c.Retry.Jitter = v.real },
 	},
 	{
 		Name: ConfigRetryMax, Type: ConfigLong, Default: "3600000", level: shareLevel,
-		Doc:   "Up to how many milliseconds the waits for a retry grow.",
+		Doc:   "The maximum retry backoff, in milliseconds.",
 		check: between(0, retryMaxMs),
 		store: func(c *TopicConfig, v value) { c.Retry.MaxMs = v.num },
 	},
 	{
 		Name: ConfigRetryBackoff, Type: ConfigLong, Default: "0", level: shareLevel,
-		Doc: "How many milliseconds a record waits for its second delivery to a share group, after it " +
-			"was released or its lock has run out. With 0 none waits.",
+		Doc: "The delay before a share group's second delivery of a record that was released or " +
+			"whose lock expired, in milliseconds. 0 disables the backoff.",
 		check: between(0, retryMaxMs),
 		store: func(c *TopicConfig, v value) { c.Retry.BackoffMs = v.num },
 	},
@@ -137,11 +140,12 @@ func shareConfigs() []ConfigDef {
 		},
 		{
 			Name: ConfigDeadLetterTopic, Type: ConfigString, check: deadLetterTopic,
-			Doc: "The topic that gets what is rejected or has reached the delivery limit. Empty is none.",
+			Doc: "The dead-letter topic for records that are rejected or reach the delivery limit. Empty " +
+				"means none.",
 		},
 		{
 			Name: "share.assignment.interval.ms", Type: ConfigInt, Default: "1000", check: atLeast(0),
-			Doc: "The least time between two assignments." + atOnce,
+			Doc: "The minimum time between two assignments." + atOnce,
 		},
 		{
 			Name: "share.assignor.offload.enable", Type: ConfigBoolean, Default: "true",
@@ -155,7 +159,7 @@ func shareConfigs() []ConfigDef {
 			Name: ConfigShareIsolation, Type: ConfigString, Default: "read_uncommitted",
 			Doc: "Whether a share group gets the records of open and aborted transactions.",
 			check: func(v value) string {
-				return in("read_committed", "read_uncommitted")(value{text: strings.ToLower(v.text)})
+				return oneOf("read_committed", "read_uncommitted")(value{text: strings.ToLower(v.text)})
 			},
 		},
 		{
@@ -172,7 +176,7 @@ func shareConfigs() []ConfigDef {
 		})
 	}
 	for _, def := range retryConfigs {
-		def.Default, def.Doc = "", def.Doc+" The default is that of each topic."
+		def.Default, def.Doc = "", def.Doc+" By default the topic's value applies."
 		defs = append(defs, def)
 	}
 	for i := range defs {
@@ -192,18 +196,18 @@ func deadLetterTopic(v value) string {
 	return ""
 }
 
-// byDuration has the durations of ISO 8601 that Java reads, with numbers too short to overflow.
+// byDuration matches the ISO 8601 durations that Java accepts. The digit limits prevent overflow.
 var byDuration = regexp.MustCompile(`^by_duration:\+?p(?:(\d{1,6})d)?` +
 	`(?:t(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9}(?:[.,]\d{0,9})?)s)?)?$`)
 
-// How far a share group goes back that begins at the latest or the earliest record.
+// LookbackMs returns these values for the reset policies latest and earliest.
 const (
 	BackToLatest   int64 = -1
 	BackToEarliest int64 = -2
 )
 
-// backMs reads share.auto.offset.reset.
-func backMs(text string) (ms int64, ok bool) {
+// lookbackMs parses share.auto.offset.reset.
+func lookbackMs(text string) (ms int64, ok bool) {
 	switch text = strings.ToLower(text); text {
 	case "", "latest":
 		return BackToLatest, text != ""
@@ -222,26 +226,25 @@ func backMs(text string) (ms int64, ok bool) {
 }
 
 func offsetReset(v value) string {
-	if _, ok := backMs(v.text); !ok {
+	if _, ok := lookbackMs(v.text); !ok {
 		return "The value must be either 'earliest', 'latest' or of the format " +
 			"'by_duration:<PnDTnHnMn.nS.>'"
 	}
 	return ""
 }
 
-// ShareConfig is what is configured for a share group. The zero value is that of a group for which
-// nothing is.
+// ShareConfig holds the configs of a share group. The zero value has all defaults.
 type ShareConfig struct {
-	numbers [ShareNumbers]int64 // 0: the server's own
-	backMs  *int64
-	retry   map[string]value // what is set of retryConfigs
+	numbers    [ShareNumbers]int64 // 0 means the server's default
+	lookbackMs *int64
+	retry      map[string]value // the group's overrides of retryConfigs
 
 	ReadsCommitted, NoRenewal bool
 	DeadLetterTopic           string
 	OmitsRecord               bool
 }
 
-// shareConfigOf reads configs that were accepted.
+// shareConfigOf parses configs that have already been validated.
 func shareConfigOf(set map[string]string) (c ShareConfig) {
 	values := map[string]value{}
 	for name, text := range set {
@@ -255,8 +258,8 @@ func shareConfigOf(set map[string]string) (c ShareConfig) {
 	for i, n := range ShareNumberDefs {
 		c.numbers[i] = values["share."+n.Stem].num
 	}
-	ms, _ := backMs(values[ConfigShareOffsetReset].text)
-	c.backMs, c.retry = &ms, values
+	ms, _ := lookbackMs(values[ConfigShareOffsetReset].text)
+	c.lookbackMs, c.retry = &ms, values
 	c.ReadsCommitted = strings.EqualFold(values[ConfigShareIsolation].text, "read_committed")
 	c.NoRenewal = values[ConfigShareRenew].text == "false"
 	c.DeadLetterTopic = values[ConfigDeadLetterTopic].text
@@ -264,15 +267,16 @@ func shareConfigOf(set map[string]string) (c ShareConfig) {
 	return c
 }
 
-// BackMs is how far back from now the group begins in a partition, or BackToLatest, BackToEarliest.
+// LookbackMs returns how far before the present the group starts in a partition, or ResetToLatest
+// or ResetToEarliest.
 func (c *ShareConfig) BackMs() int64 {
-	if c.backMs == nil {
+	if c.lookbackMs == nil {
 		return BackToLatest
 	}
-	return *c.backMs
+	return *c.lookbackMs
 }
 
-// RetryOver returns a topic's retries with what the group sets in their place.
+// OverrideRetry applies the group's overrides to a topic's retry settings.
 func (c *ShareConfig) RetryOver(r Retry) Retry {
 	if v, ok := c.retry[ConfigRetryBackoff]; ok {
 		r.BackoffMs = v.num
@@ -289,14 +293,14 @@ func (c *ShareConfig) RetryOver(r Retry) Retry {
 	return r
 }
 
-// ShareLimits are the server's own settings of share groups.
+// ShareLimits holds the server's defaults and bounds for share groups.
 type ShareLimits struct {
 	Numbers [ShareNumbers]Bounded
-	// DeadLetterPrefix is how the names of dead-letter topics have to begin.
+	// DeadLetterPrefix is the required prefix of dead-letter topic names.
 	DeadLetterPrefix string
 }
 
-// DefaultShareLimits returns Kafka's.
+// DefaultShareLimits returns Kafka's defaults.
 func DefaultShareLimits() ShareLimits {
 	l := ShareLimits{DeadLetterPrefix: "dlq."}
 	for i, n := range ShareNumberDefs {
@@ -305,7 +309,7 @@ func DefaultShareLimits() ShareLimits {
 	return l
 }
 
-// Validate refuses settings that are beyond their own bounds, or do not go together.
+// Validate rejects defaults that are outside their bounds or conflict with each other.
 func (l *ShareLimits) Validate() error {
 	for i, b := range l.Numbers {
 		if b.Min < 1 || b.Default < b.Min || b.Default > b.Max || b.Max > ShareNumberDefs[i].Most {
@@ -313,34 +317,34 @@ func (l *ShareLimits) Validate() error {
 				b.Default, b.Min, b.Max)
 		}
 	}
-	if n := l.within(&ShareConfig{}); n[ShareHeartbeatInterval] >= n[ShareSessionTimeout] {
+	if n := l.clamp(&ShareConfig{}); n[ShareHeartbeatInterval] >= n[ShareSessionTimeout] {
 		return fmt.Errorf("heartbeats every %d ms do not keep a session of %d ms alive",
 			n[ShareHeartbeatInterval], n[ShareSessionTimeout])
 	}
 	return nil
 }
 
-// Check refuses what a change configures for a group beyond the bounds, as a *ConfigError.
+// Check returns a *ConfigError if a group's configs are outside the bounds.
 func (l *ShareLimits) Check(c *ShareConfig) error {
 	for i, b := range l.Numbers {
 		if set := c.numbers[i]; set != 0 && (set < b.Min || set > b.Max) {
-			return refuseConfig("share.%s must be in the range %d to %d inclusive.",
+			return rejectConfig("share.%s must be in the range %d to %d inclusive.",
 				ShareNumberDefs[i].Stem, b.Min, b.Max)
 		}
 	}
-	if n := l.within(c); n[ShareHeartbeatInterval] >= n[ShareSessionTimeout] {
-		return refuseConfig("share.session.timeout.ms must be greater than share.heartbeat.interval.ms")
+	if n := l.clamp(c); n[ShareHeartbeatInterval] >= n[ShareSessionTimeout] {
+		return rejectConfig("share.session.timeout.ms must be greater than share.heartbeat.interval.ms")
 	}
 	if c.DeadLetterTopic != "" && !strings.HasPrefix(c.DeadLetterTopic, l.DeadLetterPrefix) {
-		return refuseConfig("%s must begin with %q, which is the server's "+
+		return rejectConfig("%s must begin with %q, which is the server's "+
 			"errors.deadletterqueue.topic.name.prefix", ConfigDeadLetterTopic, l.DeadLetterPrefix)
 	}
 	return nil
 }
 
-// Of returns the numbers that hold for a group, as GroupLimits.Of does.
+// Effective returns the values that apply to a group, like GroupLimits.Effective.
 func (l *ShareLimits) Of(c *ShareConfig) [ShareNumbers]int64 {
-	n := l.within(c)
+	n := l.clamp(c)
 	if n[ShareHeartbeatInterval] >= n[ShareSessionTimeout] {
 		n[ShareHeartbeatInterval] = l.Numbers[ShareHeartbeatInterval].Default
 		n[ShareSessionTimeout] = l.Numbers[ShareSessionTimeout].Default
@@ -348,14 +352,14 @@ func (l *ShareLimits) Of(c *ShareConfig) [ShareNumbers]int64 {
 	return n
 }
 
-func (l *ShareLimits) within(c *ShareConfig) (n [ShareNumbers]int64) {
+func (l *ShareLimits) clamp(c *ShareConfig) (n [ShareNumbers]int64) {
 	for i, b := range l.Numbers {
 		n[i] = min(max(cmp.Or(c.numbers[i], b.Default), b.Min), b.Max)
 	}
 	return n
 }
 
-// ShareConfig returns what is configured for a share group.
+// ShareConfig returns the configs of a share group. The result is never nil.
 func (m *Image) ShareConfig(id string) *ShareConfig {
 	if g := m.groups[id]; g != nil {
 		return &g.Share

@@ -115,7 +115,8 @@ func TestAGroupsRetriesComeBeforeATopics(t *testing.T) {
 	}
 }
 
-// TestShareBounds: beyond them a value is refused; if it was accepted once, the nearest bound holds.
+// TestShareBounds checks that a value outside the bounds is rejected, and is clamped if it was
+// accepted earlier.
 func TestShareBounds(t *testing.T) {
 	l := DefaultShareLimits()
 	defaults := [ShareNumbers]int64{45_000, 5000, 30_000, 5, 2000}

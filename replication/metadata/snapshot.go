@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/exactjson"
 )
 
-// snapshot is the JSON form of an Image and the command offset up to which it holds everything.
+// snapshot is the JSON form of an Image, with the log offset that it covers.
 type snapshot struct {
 	Applied        batch.Offset      `json:"applied"`
 	ClusterID      string            `json:"cluster_id"`
@@ -18,7 +18,7 @@ type snapshot struct {
 	Deleted        []*Topic          `json:"deleted,omitempty"`
 	Groups         []*Group          `json:"groups,omitempty"`
 	Defaults       map[string]string `json:"defaults,omitempty"`
-	Quotas         []ownedQuotas     `json:"quotas,omitempty"`
+	Quotas         []entityQuotas    `json:"quotas,omitempty"`
 	NextPartition  PartitionNumber   `json:"next_partition"`
 	NextProducerID batch.ProducerID  `json:"next_producer_id"`
 	Starts         int32             `json:"starts,omitempty"`
@@ -43,7 +43,7 @@ func encodeSnapshot(s snapshot) ([]byte, error) {
 	return fmt.Appendf(data, "\n%08x\n", crc32.Checksum(data, castagnoli)), nil
 }
 
-// checkedJSON returns the JSON of a snapshot if it has its checksum.
+// checkedJSON verifies a snapshot's checksum and returns its JSON.
 func checkedJSON(p []byte) ([]byte, error) {
 	data, sum, ok := bytes.Cut(p, []byte("\n"))
 	if want := fmt.Sprintf("%08x\n", crc32.Checksum(data, castagnoli)); !ok || string(sum) != want {
@@ -53,7 +53,7 @@ func checkedJSON(p []byte) ([]byte, error) {
 	return data, nil
 }
 
-// decodeSnapshot reads what encodeSnapshot wrote; anything else is ErrCorruptSnapshot.
+// decodeSnapshot decodes the output of encodeSnapshot. Any other input is ErrCorruptSnapshot.
 func decodeSnapshot(p []byte) (s snapshot, err error) {
 	data, err := checkedJSON(p)
 	if err != nil {
@@ -65,7 +65,7 @@ func decodeSnapshot(p []byte) (s snapshot, err error) {
 	return s, nil
 }
 
-// encodeImage returns the snapshot of an image that has the commands below an offset.
+// encodeImage returns the snapshot of an image that reflects the commands below applied.
 func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 	return encodeSnapshot(snapshot{
 		Applied:        applied,
@@ -75,22 +75,22 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 		Deleted:        image.Deleted(),
 		Groups:         image.Groups(),
 		Defaults:       image.defaults,
-		Quotas:         image.ownedQuotas(),
+		Quotas:         image.entityQuotas(),
 		NextPartition:  image.nextPartition,
 		NextProducerID: image.nextProducerID,
 		Starts:         image.starts,
 
-		Level: image.level, Version: image.version, LastLife: image.lastLife,
+		Level: image.level, Version: image.version, LastLife: image.lastIncarnation,
 		Brokers: image.Brokers(), ReplicaGroups: image.ReplicaGroups(),
-		RecoveryLife: image.recoveryLife,
+		RecoveryLife: image.recoveryIncarnation,
 	})
 }
 
-// decodeImage reads what encodeImage wrote.
+// decodeImage decodes the output of encodeImage.
 func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	snap, err := decodeSnapshot(data)
 	if err != nil {
-		return nil, 0, fmt.Errorf("%w; restore it from a copy", err)
+		return nil, 0, fmt.Errorf("%w; restore it from a backup", err)
 	}
 	if err := checkLevel(snap.Level); err != nil {
 		return nil, 0, err
@@ -123,8 +123,8 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	for _, t := range snap.Deleted {
 		image.deleted = image.deleted.with(t.ID, t)
 	}
-	image.level, image.version, image.lastLife = snap.Level, snap.Version, snap.LastLife
-	image.recoveryLife = snap.RecoveryLife
+	image.level, image.version, image.lastIncarnation = snap.Level, snap.Version, snap.LastLife
+	image.recoveryIncarnation = snap.RecoveryLife
 	image.brokers, image.replicaGroups = map[int32]*Broker{}, map[ReplicaGroupID]*ReplicaGroup{}
 	for _, b := range snap.Brokers {
 		image.brokers[b.Node] = b

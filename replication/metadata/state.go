@@ -10,9 +10,9 @@ import (
 // MaxPartitionsPerTopic bounds one CreateTopics entry; a request beyond it is refused.
 const MaxPartitionsPerTopic = 10_000
 
-// Apply returns the image after a command, and what the command gave. It reads nothing but its two
-// arguments. An error leaves the image as it was; it is as deterministic as a success, so a refused
-// command that is in a log is refused again by every replay.
+// Apply returns the image after a command, and the command's result. It depends only on its
+// arguments. On an error the image is unchanged. Errors are deterministic too, so every replay
+// rejects the same commands.
 func Apply(m *Image, c Command) (*Image, Result, error) {
 	switch {
 	case c.FormatCluster != nil:
@@ -36,9 +36,9 @@ func Apply(m *Image, c Command) (*Image, Result, error) {
 	case c.RaiseEpochs != nil:
 		return applyRaise(m, *c.RaiseEpochs)
 	case c.TakeIDs != nil:
-		return applyTakeIDs(m, *c.TakeIDs)
+		return applyAllocateProducerIDs(m, *c.TakeIDs)
 	case c.Found != nil:
-		return applyFound(m, *c.Found)
+		return applyBootstrap(m, *c.Found)
 	case c.Proposal != nil:
 		return applyProposal(m, *c.Proposal)
 	case c.SetBroker != nil:
@@ -50,7 +50,7 @@ func Apply(m *Image, c Command) (*Image, Result, error) {
 	case c.Recover != nil:
 		return applyRecover(m, *c.Recover)
 	default:
-		return m, Result{}, fmt.Errorf("%w: it holds no known change", ErrCorruptCommand)
+		return m, Result{}, fmt.Errorf("%w: unknown command type", ErrCorruptCommand)
 	}
 }
 
@@ -63,7 +63,7 @@ func applyFormat(m *Image, c FormatCluster) (*Image, Result, error) {
 	return next, Result{}, nil
 }
 
-// checkCreate refuses a topic by the rules that Kafka's CreateTopics has.
+// checkCreate validates a new topic by the rules of Kafka's CreateTopics.
 func checkCreate(m *Image, c CreateTopic) error {
 	if err := ValidTopicName(c.Name); err != nil {
 		return err
@@ -82,7 +82,8 @@ func checkCreate(m *Image, c CreateTopic) error {
 	return m.checkReplicas(0, c.Assignment, c.Groups)
 }
 
-// checkReplicas refuses partitions without a replica; the first one has the index from.
+// checkReplicas rejects new partitions that have no replica. from is the index of the first new
+// partition.
 func (m *Image) checkReplicas(from int, assignment [][]int32, groups []ReplicaGroupID) error {
 	for i, replicas := range assignment {
 		if len(replicas) == 0 {
@@ -110,7 +111,7 @@ func applyCreate(m *Image, c CreateTopic) (*Image, Result, error) {
 	return next, Result{Topic: t}, nil
 }
 
-// extend gives a topic that nobody else has yet more partitions.
+// extend appends partitions to t, which must not be shared with another image yet.
 func (m *Image) extend(t *Topic, assignment [][]int32, groups []ReplicaGroupID) {
 	for _, id := range groups {
 		t.Partitions = append(t.Partitions, PartitionMeta{Number: m.nextPartition, Group: id})
@@ -135,7 +136,7 @@ func applyAdd(m *Image, c AddPartitions) (*Image, Result, error) {
 	}
 	has, wanted := len(old.Partitions), int(c.From)+len(c.Assignment)+len(c.Groups)
 	if has != int(c.From) || wanted == has || wanted > MaxPartitionsPerTopic {
-		return m, Result{}, fmt.Errorf("%w: topic %s has %d, and cannot have %d; the most is %d",
+		return m, Result{}, fmt.Errorf("%w: topic %s has %d, and cannot have %d; the maximum is %d",
 			ErrInvalidPartitions, old.Name, has, wanted, MaxPartitionsPerTopic)
 	}
 	if err := m.checkReplicas(has, c.Assignment, c.Groups); err != nil {
@@ -170,7 +171,7 @@ func applyConfigs(m *Image, c SetConfigs) (*Image, Result, error) {
 	if old == nil {
 		return m, Result{}, fmt.Errorf("%w: %s", ErrUnknownTopicID, c.ID)
 	}
-	configs := changed(old.Configs, c.Set)
+	configs := withChanges(old.Configs, c.Set)
 	parsed, err := ParseConfigs(configs)
 	if err != nil {
 		return m, Result{}, err
@@ -183,7 +184,7 @@ func applyConfigs(m *Image, c SetConfigs) (*Image, Result, error) {
 }
 
 func applyDefaults(m *Image, c SetDefaults) (*Image, Result, error) {
-	defaults := changed(m.defaults, c.Set)
+	defaults := withChanges(m.defaults, c.Set)
 	if _, err := ParseConfigs(defaults); err != nil {
 		return m, Result{}, err
 	}
@@ -210,9 +211,9 @@ func applyRaise(m *Image, c RaiseEpochs) (*Image, Result, error) {
 	return next, Result{EpochsRaised: raised}, nil
 }
 
-func applyTakeIDs(m *Image, c TakeIDs) (*Image, Result, error) {
+func applyAllocateProducerIDs(m *Image, c TakeIDs) (*Image, Result, error) {
 	if c.Count <= 0 {
-		return m, Result{}, fmt.Errorf("a block of %d producer ids cannot be taken", c.Count)
+		return m, Result{}, fmt.Errorf("cannot allocate a block of %d producer IDs", c.Count)
 	}
 	next := m.clone()
 	next.nextProducerID += batch.ProducerID(c.Count)

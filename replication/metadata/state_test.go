@@ -53,7 +53,7 @@ func TestApplyRefuses(t *testing.T) {
 		{"more partitions of an unknown id", Command{AddPartitions: &AddPartitions{
 			From: 1, Assignment: [][]int32{{1}},
 		}}, ErrUnknownTopicID},
-		{"more partitions than somebody else has made", grow(m.Topic("a.b").ID, 2, 1), ErrInvalidPartitions},
+		{"stale partition count", grow(m.Topic("a.b").ID, 2, 1), ErrInvalidPartitions},
 		{"no more partitions", grow(m.Topic("a.b").ID, 1, 0), ErrInvalidPartitions},
 		{"too many more partitions", grow(m.Topic("a.b").ID, 1, MaxPartitionsPerTopic), ErrInvalidPartitions},
 		{"delete of an unknown id", Command{DeleteTopic: &DeleteTopic{}}, ErrUnknownTopicID},

@@ -22,28 +22,29 @@ const SnapshotEvery = 1000
 
 const snapshotFile = "snapshot"
 
-// StoreOptions say where a Store lives.
+// StoreOptions configure a Store.
 type StoreOptions struct {
 	FS     vfs.FS
 	Dir    string
 	Clock  clock.Clock
 	Logger *zap.Logger
-	// Replicated says that a replica group appends and commits: see replicated.go.
+	// Replicated is set if a Raft group appends and commits the commands. See replicated.go.
 	Replicated bool
-	// SnapshotEvery is by default the constant.
+	// SnapshotEvery overrides the constant of the same name, if it is not 0.
 	SnapshotEvery int
 }
 
-// Store is the local command log with the state that it has led to.
+// Store holds the local command log and the image that results from it.
 type Store struct {
 	o     StoreOptions
-	image atomic.Pointer[Image] // stored under mu, loaded by anyone
+	image atomic.Pointer[Image] // written under mu, read without a lock
 
 	mu struct {
-		// held across the fsync of a command: commands are rare and ordered
+		// The mutex is held across the fsync of a command. Commands are rare, and must be ordered anyway.
 		lockorder.Mutex[lockorder.MetadataStore]
 		log *log.Log // constant
-		// The image has the commands below applied, and the snapshot those below snapshotEnd.
+		// The image reflects the commands below applied. The snapshot covers the commands below
+		// snapshotEnd.
 		applied, snapshotEnd batch.Offset
 		file                 appliedFile
 		failed               error // the first write error; the log's end is unknown after it
@@ -56,7 +57,7 @@ func OpenStore(o StoreOptions) (*Store, error) {
 	s := &Store{o: o}
 	s.mu.file = appliedFile{fs: o.FS, path: o.FS.PathJoin(o.Dir, AppliedName)}
 	if err := o.FS.MkdirAll(o.Dir, 0o755); err != nil {
-		return nil, fmt.Errorf("make metadata directory %s: %w", o.Dir, err)
+		return nil, fmt.Errorf("create metadata directory %s: %w", o.Dir, err)
 	}
 	image, applied, err := s.readSnapshot()
 	if err != nil {
@@ -69,8 +70,8 @@ func OpenStore(o StoreOptions) (*Store, error) {
 		return nil, fmt.Errorf("open metadata log: %w", err)
 	}
 	s.mu.log = l
-	// What a crash left unflushed is made durable before it is acted on: a command that was applied
-	// and then vanished at the next crash could hand out one producer id twice.
+	// Sync the commands that a crash left in the page cache before applying them. A command that was
+	// applied and then lost in another crash could cause a producer ID to be allocated twice.
 	if _, err := l.Flush(); err != nil {
 		return nil, errors.Join(fmt.Errorf("flush metadata log: %w", err), l.Close())
 	}
@@ -80,8 +81,8 @@ func OpenStore(o StoreOptions) (*Store, error) {
 	return s, nil
 }
 
-// recover applies the commands that follow the snapshot; of a replicated store, those that it had
-// applied before.
+// recover applies the commands after the snapshot. A replicated store applies only those that it
+// had applied before the restart.
 func (s *Store) recover(image *Image, snapshotEnd batch.Offset) (err error) {
 	l := s.mu.log
 	end := l.End()
@@ -89,7 +90,8 @@ func (s *Store) recover(image *Image, snapshotEnd batch.Offset) (err error) {
 		if end, err = s.mu.file.read(); err != nil {
 			return err
 		}
-		end = max(end, snapshotEnd) // The log of one that was being copied may begin anywhere.
+		// After an interrupted snapshot transfer, the log may begin at any offset.
+		end = max(end, snapshotEnd)
 	}
 	switch {
 	case s.o.Replicated && end == snapshotEnd:
@@ -126,9 +128,10 @@ func (s *Store) readSnapshot() (*Image, batch.Offset, error) {
 	return image, applied, nil
 }
 
-// replay applies the commands between two offsets, and tells of each proposal that counts.
+// replay applies the commands in a range of offsets. It calls onApplied for each proposal that
+// takes effect.
 func (s *Store) replay(
-	image *Image, from, to batch.Offset, counts func(p *Proposal),
+	image *Image, from, to batch.Offset, onApplied func(p *Proposal),
 ) (_ *Image, err error) {
 	if from >= to {
 		return image, nil
@@ -137,12 +140,12 @@ func (s *Store) replay(
 	err = s.mu.log.Batches(from, to, func(b batch.Batch) error {
 		err := eachCommand(b, func(offset batch.Offset, c Command) {
 			if offset < from {
-				return // A crash between snapshot and truncation leaves commands that it holds.
+				return // The snapshot already covers this command.
 			}
-			// A refusal is as deterministic as a success: it was refused then, too.
+			// Apply is deterministic, so a command that it rejects now was also rejected originally.
 			next, _, err := Apply(image, c)
 			if image = next; err == nil && c.Proposal != nil {
-				counts(c.Proposal)
+				onApplied(c.Proposal)
 			}
 			if s.o.Replicated && err != nil && !errors.Is(err, ErrOvertaken) {
 				unknown = err
@@ -184,15 +187,15 @@ const maxCommandBytes = 16 << 20
 // Image returns the current state.
 func (s *Store) Image() *Image { return s.image.Load() }
 
-// End returns how many commands there were: no two moments with a command in between have the same.
+// End returns the number of commands applied so far.
 func (s *Store) End() batch.Offset {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.applied
 }
 
-// Propose checks a command, makes it durable, applies it and returns what it gave. A refused
-// command is never written. A write error is final: the store answers ErrClosed from then on.
+// Propose validates a command, makes it durable, applies it and returns its result. A rejected
+// command is not written. After a permanent write error, the store returns ErrClosed.
 func (s *Store) Propose(c Command) (Result, error) {
 	results, err := s.ProposeAll([]Command{c})
 	if err != nil {
@@ -201,8 +204,8 @@ func (s *Store) Propose(c Command) (Result, error) {
 	return results[0], results[0].Refused
 }
 
-// ProposeAll is Propose for several commands, which are made durable together. Each is applied to
-// what those before it have left, and what one is refused for does not touch the others.
+// ProposeAll proposes several commands with one fsync. They are applied in order, and the rejection
+// of one does not affect the others.
 func (s *Store) ProposeAll(commands []Command) ([]Result, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -210,34 +213,36 @@ func (s *Store) ProposeAll(commands []Command) ([]Result, error) {
 		return nil, s.mu.failed
 	}
 	image := s.image.Load()
-	results, taken := make([]Result, len(commands)), make([]Command, 0, len(commands))
+	results, accepted := make([]Result, len(commands)), make([]Command, 0, len(commands))
 	for i, c := range commands {
 		next, r, err := Apply(image, c)
 		if results[i] = r; err != nil {
 			results[i] = Result{Refused: err}
 			continue
 		}
-		image, taken = next, append(taken, c)
+		image, accepted = next, append(accepted, c)
 	}
-	if len(taken) == 0 {
+	if len(accepted) == 0 {
 		return results, nil
 	}
-	if err := s.writeLocked(taken); err != nil {
+	if err := s.writeLocked(accepted); err != nil {
 		return nil, fmt.Errorf("write metadata command: %w", err)
 	}
 	s.image.Store(image)
 	s.mu.applied = s.mu.log.End()
 	if s.mu.applied-s.mu.snapshotEnd >= batch.Offset(s.o.SnapshotEvery) {
 		if err := s.snapshotLocked(); err != nil {
-			s.o.Logger.Warn("metadata snapshot was not written; the log stays longer", zap.Error(err))
+			s.o.Logger.Warn("cannot write the metadata snapshot; the metadata log keeps growing",
+				zap.Error(err))
 		}
 	}
 	return results, nil
 }
 
-// writeLocked makes commands durable together, each in a batch of its own. An error that is not
-// ErrClosed passes, and nothing of them is on the disk. What was appended and is not known to be
-// durable may come back at the next start, so the store takes no more: it would know another state.
+// writeLocked appends the commands, one batch each, and syncs them together. Any error other than
+// ErrClosed is transient, and leaves none of the commands on disk. If it is unknown whether they
+// are durable, the store closes, because the next start might apply commands that the image in
+// memory lacks.
 func (s *Store) writeLocked(commands []Command) error {
 	var batches []byte
 	for _, c := range commands {
@@ -247,19 +252,20 @@ func (s *Store) writeLocked(commands []Command) error {
 		}
 		batches = append(batches, b...)
 	}
-	_, _, refused := s.mu.log.Append(batches, 0)
-	err := refused
-	if refused == nil || log.IsTransient(refused) {
-		_, err = s.mu.log.Flush() // also if a full disk had it cut off again: the cut must be durable
+	_, _, appendErr := s.mu.log.Append(batches, 0)
+	err := appendErr
+	if appendErr == nil || log.IsTransient(appendErr) {
+		// Flush even if a full disk rolled the append back, because the rollback must be durable.
+		_, err = s.mu.log.Flush()
 	}
 	if err != nil {
 		s.mu.failed = fmt.Errorf("%w after a write error: %w", ErrClosed, err)
 		return s.mu.failed
 	}
-	return refused
+	return appendErr
 }
 
-// batchOf returns a command as it is in the log.
+// batchOf encodes a command as a record batch.
 func (s *Store) batchOf(c Command) (batch.Batch, error) {
 	body, err := c.encode()
 	if err != nil {
@@ -281,9 +287,8 @@ func (s *Store) snapshotLocked() error {
 	return s.replaceCommandsLocked(data, s.mu.applied)
 }
 
-// replaceCommandsLocked writes a snapshot and then drops the commands that it holds. The order is
-// what a crash between the two needs: commands without a snapshot replay, a snapshot with them
-// skips them.
+// replaceCommandsLocked writes a snapshot and then drops the commands that it covers. A crash
+// between the two steps is harmless, because the replay skips covered commands.
 func (s *Store) replaceCommandsLocked(snapshot []byte, end batch.Offset) error {
 	if err := s.writeSnapshotLocked(snapshot, end); err != nil {
 		return err

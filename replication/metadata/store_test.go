@@ -26,8 +26,8 @@ func openStore(t *testing.T, fs vfs.FS) *Store {
 	return s
 }
 
-// TestProposedSurvivesPowerLoss cuts the power after random commands: what Propose returned is
-// there.
+// TestProposedSurvivesPowerLoss cuts the power after random commands, and checks that every
+// acknowledged command survives.
 func TestProposedSurvivesPowerLoss(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
@@ -93,8 +93,8 @@ func TestSnapshotBoundsTheLog(t *testing.T) {
 	}
 }
 
-// TestDamagedSnapshotIsRefused flips each byte of a snapshot in turn: none may pass for another
-// state.
+// TestCorruptSnapshotIsRejected flips each byte of a snapshot in turn, and also truncates it at
+// each byte.
 func TestDamagedSnapshotIsRefused(t *testing.T) {
 	whole, err := encodeSnapshot(snapshot{Applied: 1234, ClusterID: "c", NextProducerID: 5000})
 	if err != nil {

@@ -6,54 +6,54 @@ import (
 	"maps"
 )
 
-// tableParts is into how many maps a table is cut.
-const tableParts = 128
+// tableShards is the number of maps in a table.
+const tableShards = 128
 
 var tableSeed = maphash.MakeSeed()
 
-// table is a map of which a changed copy shares nearly all with the original. A look costs little
-// more than one into a map, which each batch pays. The zero value is empty.
-type table[K comparable, V any] struct{ parts *[tableParts]map[K]V }
+// table is a copy-on-write map. It is sharded, so a change copies only one shard. A lookup, which
+// every produced batch needs, costs little more than in a plain map. The zero value is empty.
+type table[K comparable, V any] struct{ shards *[tableShards]map[K]V }
 
-func partOf[K comparable](key K) uint64 { return maphash.Comparable(tableSeed, key) % tableParts }
+func shardOf[K comparable](key K) uint64 { return maphash.Comparable(tableSeed, key) % tableShards }
 
 // get returns the zero value for a key that is not there.
 func (t table[K, V]) get(key K) (value V) {
-	if t.parts == nil {
+	if t.shards == nil {
 		return value
 	}
-	return t.parts[partOf(key)][key]
+	return t.shards[shardOf(key)][key]
 }
 
 func (t table[K, V]) with(key K, value V) table[K, V] {
-	next, part := t.copyFor(key)
-	part[key] = value
+	next, shard := t.copyFor(key)
+	shard[key] = value
 	return next
 }
 
 func (t table[K, V]) without(key K) table[K, V] {
-	next, part := t.copyFor(key)
-	delete(part, key)
+	next, shard := t.copyFor(key)
+	delete(shard, key)
 	return next
 }
 
-// copyFor returns a copy, and its own map for a key.
+// copyFor returns a copy of the table, and that copy's private shard for key.
 func (t table[K, V]) copyFor(key K) (table[K, V], map[K]V) {
-	parts, i := new([tableParts]map[K]V), partOf(key)
-	if t.parts != nil {
-		*parts = *t.parts
+	shards, i := new([tableShards]map[K]V), shardOf(key)
+	if t.shards != nil {
+		*shards = *t.shards
 	}
-	if parts[i] = maps.Clone(parts[i]); parts[i] == nil {
-		parts[i] = map[K]V{}
+	if shards[i] = maps.Clone(shards[i]); shards[i] == nil {
+		shards[i] = map[K]V{}
 	}
-	return table[K, V]{parts}, parts[i]
+	return table[K, V]{shards}, shards[i]
 }
 
-// values yields them in no order.
+// values yields the values in arbitrary order.
 func (t table[K, V]) values() iter.Seq[V] {
 	return func(yield func(V) bool) {
-		for i := 0; t.parts != nil && i < tableParts; i++ {
-			for _, value := range t.parts[i] {
+		for i := 0; t.shards != nil && i < tableShards; i++ {
+			for _, value := range t.shards[i] {
 				if !yield(value) {
 					return
 				}

@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// TopicID names a topic for ever: a topic that is deleted and created again gets another one.
+// TopicID identifies a topic permanently. A topic that is deleted and created again gets a new ID.
 type TopicID [16]byte
 
 // String returns the id as 32 hexadecimal digits, the form that directory names use.
@@ -29,11 +29,11 @@ func (id *TopicID) UnmarshalText(text []byte) error {
 	return err
 }
 
-// PartitionNumber names a partition within a data directory. It is never used twice, so that what
-// an index kept of a deleted partition can never be taken for a new one's.
+// PartitionNumber identifies a partition within a data directory. It is never reused, so leftover
+// index entries of a deleted partition cannot be mistaken for those of a new one.
 type PartitionNumber uint64
 
-// PartitionMeta is what the cluster knows of one partition.
+// PartitionMeta is the metadata of one partition.
 type PartitionMeta struct {
 	Number      PartitionNumber   `json:"number"`
 	Leader      int32             `json:"leader"`       // node id
@@ -41,18 +41,19 @@ type PartitionMeta struct {
 	// Replicas and ISR are node ids, the preferred leader first.
 	Replicas []int32 `json:"replicas,omitempty"`
 	ISR      []int32 `json:"isr,omitempty"`
-	// Group is all that a cluster keeps beside the number: the group knows the rest.
+	// Group is the partition's Raft group. In a cluster only Group and Number are set, because the
+	// Raft group tracks the leader, the epoch and the ISR.
 	Group ReplicaGroupID `json:"group,omitempty"`
 }
 
-// Topic is an immutable description: a change makes a new Topic.
+// Topic is the immutable metadata of a topic. A change creates a new Topic.
 type Topic struct {
 	Name       string            `json:"name"`
 	ID         TopicID           `json:"id"`
 	Internal   bool              `json:"internal,omitempty"` // clients may read it, not produce to it
 	Partitions []PartitionMeta   `json:"partitions"`         // by partition index
-	Configs    map[string]string `json:"configs,omitempty"`  // only what was set explicitly
-	Config     TopicConfig       `json:"-"`                  // Configs over the defaults, parsed
+	Configs    map[string]string `json:"configs,omitempty"`  // only the explicitly set configs
+	Config     TopicConfig       `json:"-"`                  // parsed, with defaults filled in
 }
 
 // MaxTopicNameBytes is Kafka's limit on a topic name, which leaves room for a partition suffix in a
