@@ -15,8 +15,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// Cluster does what the functions of this package do, at the leaders of all partitions. One without
-// a leader is ErrUnavailable, and never left out.
+// Cluster runs the operations of this package on the leaders of all affected partitions. A
+// partition without a leader causes ErrUnavailable, and is never silently skipped.
 type Cluster struct {
 	broker       *cluster.Broker
 	node         Node
@@ -24,37 +24,38 @@ type Cluster struct {
 }
 
 var (
-	listErrand = errand[wireFilter, wirePage]{
-		"list pending", func(ctx context.Context, n *led, f wireFilter) (wirePage, error) {
+	listOp = fanOut[wireFilter, wirePage]{
+		"list pending", func(ctx context.Context, n *leaderView, f wireFilter) (wirePage, error) {
 			records, next, err := List(ctx, n, f.filter())
 			return pageToWire(records, next), err
 		},
 	}
-	getErrand = errand[Order, wireRecord]{
-		"get pending", func(_ context.Context, n *led, o Order) (wireRecord, error) {
+	getOp = fanOut[Order, wireRecord]{
+		"get pending", func(_ context.Context, n *leaderView, o Order) (wireRecord, error) {
 			r, err := Get(n, o.Topic, o.Partition, o.Position)
 			return recordToWire(r), err
 		},
 	}
-	countErrand = errand[string, []Count]{
-		"count pending", func(ctx context.Context, n *led, topic string) ([]Count, error) {
+	countOp = fanOut[string, []Count]{
+		"count pending", func(ctx context.Context, n *leaderView, topic string) ([]Count, error) {
 			return CountByPartition(ctx, n, topic)
 		},
 	}
-	histogramErrand = errand[timer.UnixMs, Histogram]{
-		"count pending by due", func(ctx context.Context, n *led, now timer.UnixMs) (Histogram, error) {
+	histogramOp = fanOut[timer.UnixMs, Histogram]{
+		"count pending by due",
+		func(ctx context.Context, n *leaderView, now timer.UnixMs) (Histogram, error) {
 			return CountByDue(ctx, n, "", now, ScanMax)
 		},
 	}
-	steerErrand = errand[Order, Result]{
-		"steer", func(ctx context.Context, n *led, o Order) (Result, error) {
+	executeOp = fanOut[Order, Result]{
+		"steer", func(ctx context.Context, n *leaderView, o Order) (Result, error) {
 			r, err := Steer(ctx, n, o)
 			n.isDone = r.Done
 			return r, err
 		},
 	}
-	pauseErrand = errand[bool, struct{}]{
-		"pause", func(ctx context.Context, n *led, pause bool) (struct{}, error) {
+	pauseOp = fanOut[bool, struct{}]{
+		"pause", func(ctx context.Context, n *leaderView, pause bool) (struct{}, error) {
 			numbers := slices.Sorted(maps.Keys(n.parts))
 			return struct{}{}, InParallel(len(numbers), n.atOnce, func(i int) error {
 				return n.parts[numbers[i]].Pause(ctx, pause)
@@ -63,24 +64,26 @@ var (
 	}
 )
 
-// NewCluster makes a broker answer for the partitions that it leads. It pauses so many at once.
+// NewCluster registers the RPC handlers with which a broker serves the partitions that it leads.
+// pausesAtOnce bounds the partitions that are paused concurrently.
 func NewCluster(b *cluster.Broker, n Node, pausesAtOnce int) *Cluster {
 	c := &Cluster{b, n, pausesAtOnce}
-	listErrand.serve(c)
-	getErrand.serve(c)
-	countErrand.serve(c)
-	histogramErrand.serve(c)
-	steerErrand.serve(c)
-	pauseErrand.serve(c)
+	listOp.serve(c)
+	getOp.serve(c)
+	countOp.serve(c)
+	histogramOp.serve(c)
+	executeOp.serve(c)
+	pauseOp.serve(c)
 	return c
 }
 
-// List is the function of that name. Each leader makes a page, so it may read that much.
+// List is the cluster-wide form of the function List. The read limits of a page apply to each
+// leader.
 func (c *Cluster) List(ctx context.Context, f Filter) (records []Record, next string, err error) {
 	if _, err := f.check(); err != nil {
 		return nil, "", err
 	}
-	pages, err := listErrand.gather(ctx, c, scope{Topic: f.Topic, Partition: f.Partition},
+	pages, err := listOp.gather(ctx, c, scope{Topic: f.Topic, Partition: f.Partition},
 		filterToWire(f))
 	if err != nil {
 		return nil, "", err
@@ -88,75 +91,81 @@ func (c *Cluster) List(ctx context.Context, f Filter) (records []Record, next st
 	return mergePages(&f, pages)
 }
 
-// Get is the function of that name.
+// Get runs the function Get on the partition's leader.
 func (c *Cluster) Get(topic string, index int32, p entry.Position) (Record, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*leaderPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*leaderTimeout)
 	defer cancel()
-	r, err := askOne(ctx, c, getErrand, Order{Topic: topic, Partition: index, Position: p})
+	r, err := callLeader(ctx, c, getOp, Order{Topic: topic, Partition: index, Position: p})
 	return r.record(), err
 }
 
-// Steer is the function of that name. After ErrUnavailable, too, the order may be done or not.
+// Execute runs the function Execute on the partition's leader. After ErrUnavailable it is unknown
+// whether the command has taken effect.
 func (c *Cluster) Steer(ctx context.Context, o Order) (Result, error) {
-	return askOne(ctx, c, steerErrand, o)
+	return callLeader(ctx, c, executeOp, o)
 }
 
 func (r Result) isDone() bool { return r.Done }
 
-// askOne asks the leader of an order's partition.
-func askOne[A any](ctx context.Context, c *Cluster, e errand[Order, A], o Order) (a A, err error) {
-	if o.Topic == "" { // which a scope takes for all
-		return a, fmt.Errorf("%w: none is named", metadata.ErrUnknownTopic)
+// callLeader sends a request to the leader of the command's partition.
+func callLeader[A any](
+	ctx context.Context, c *Cluster, e fanOut[Order, A], o Order,
+) (a A, err error) {
+	if o.Topic == "" { // A scope would treat this as all topics.
+		return a, fmt.Errorf("%w: no topic was given", metadata.ErrUnknownTopic)
 	}
-	answers, err := e.gather(ctx, c, scope{Topic: o.Topic, Partition: max(o.Partition, 0)}, o)
+	responses, err := e.gather(ctx, c, scope{Topic: o.Topic, Partition: max(o.Partition, 0)}, o)
 	if err != nil {
 		return a, err
 	}
-	return answers[0], nil
+	return responses[0], nil
 }
 
-// CountByPartition is the function of that name. With an error, it returns what it has heard.
+// CountByPartition is the cluster-wide form of the function CountByPartition. With an error it also
+// returns the counts that did arrive.
 func (c *Cluster) CountByPartition(ctx context.Context, topic string) ([]Count, error) {
-	answers, err := countErrand.gather(ctx, c, scope{Topic: topic, Partition: -1}, topic)
-	counts := slices.Concat(answers...)
+	responses, err := countOp.gather(ctx, c, scope{Topic: topic, Partition: -1}, topic)
+	counts := slices.Concat(responses...)
 	slices.SortFunc(counts, func(a, b Count) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	return counts, err
 }
 
-// CountByDue is the function of that name, with ScanMax for each leader.
+// CountByDue is the cluster-wide form of the function CountByDue. Each leader scans about ScanMax
+// entries at most.
 func (c *Cluster) CountByDue(
 	ctx context.Context, topic string, now timer.UnixMs,
 ) (Histogram, error) {
-	answers, err := histogramErrand.gather(ctx, c, scope{Topic: topic, Partition: -1}, now)
+	responses, err := histogramOp.gather(ctx, c, scope{Topic: topic, Partition: -1}, now)
 	h := newHistogram()
-	for _, one := range answers {
+	for _, one := range responses {
 		h.Add(one)
 	}
 	return h, err
 }
 
-// growthsMax bounds how often Pause begins again because the topic has grown meanwhile.
+// growthsMax bounds how often Pause restarts because partitions were added concurrently.
 const growthsMax = 3
 
-// Pause pauses or resumes a topic. After an error, the partitions that could be reached have it.
+// Pause pauses or resumes a topic. After an error, the change is in effect in the partitions that
+// were reachable.
 func (c *Cluster) Pause(ctx context.Context, topic string, pause bool) error {
 	if topic == "" {
-		return fmt.Errorf("%w: none is named", metadata.ErrUnknownTopic)
+		return fmt.Errorf("%w: no topic was given", metadata.ErrUnknownTopic)
 	}
 	for range growthsMax {
 		had := c.partitionsOf(topic)
-		_, err := pauseErrand.gather(ctx, c, scope{Topic: topic, Partition: -1}, pause)
+		_, err := pauseOp.gather(ctx, c, scope{Topic: topic, Partition: -1}, pause)
 		if err == nil {
-			// Who adds partitions after this finds the old ones as they are now.
+			// Partitions that are added after this point copy the new state from the existing ones.
 			err = c.sync(ctx)
 		}
 		if err != nil || c.partitionsOf(topic) == had {
 			return err
 		}
 	}
-	return fmt.Errorf("%w: topic %s gets more partitions all the time; ask again", ErrUnavailable,
+	return fmt.Errorf("%w: partitions keep being added to topic %s; retry the request", ErrUnavailable,
 		topic)
 }
 
@@ -167,7 +176,8 @@ func (c *Cluster) partitionsOf(topic string) int {
 	return 0
 }
 
-// PauseNewcomers pauses the partitions of a topic from an index on, if an older one is paused.
+// PauseNewPartitions pauses the partitions from index from onwards, if one of the topic's older
+// partitions is paused.
 func (c *Cluster) PauseNewcomers(ctx context.Context, topic string, from int32) error {
 	isPaused := func() (bool, error) {
 		counts, err := c.CountByPartition(ctx, topic)
@@ -179,14 +189,14 @@ func (c *Cluster) PauseNewcomers(ctx context.Context, topic string, from int32) 
 	if paused, err := isPaused(); !paused {
 		return err
 	}
-	newcomers := scope{Topic: topic, Partition: -1, From: from}
-	if _, err := pauseErrand.gather(ctx, c, newcomers, true); err != nil {
+	added := scope{Topic: topic, Partition: -1, From: from}
+	if _, err := pauseOp.gather(ctx, c, added, true); err != nil {
 		return err
 	}
 	if paused, err := isPaused(); paused || err != nil {
 		return err
 	}
-	_, err := pauseErrand.gather(ctx, c, newcomers, false) // It was resumed meanwhile.
+	_, err := pauseOp.gather(ctx, c, added, false) // The topic was resumed concurrently.
 	return err
 }
 
@@ -197,8 +207,8 @@ func (c *Cluster) sync(ctx context.Context) error {
 		err = c.broker.Sync(ctx)
 	}
 	if errors.Is(err, cluster.ErrNoMajority) {
-		return fmt.Errorf("%w: most brokers do not answer, so it is not known which partitions there"+
-			" are; chronos cluster status says which are missing", ErrUnavailable)
+		return fmt.Errorf("%w: the metadata has no quorum, so the list of partitions is unknown; run "+
+			"chronos cluster status to see which brokers are down", ErrUnavailable)
 	}
 	return err
 }

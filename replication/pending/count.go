@@ -10,14 +10,14 @@ import (
 )
 
 const (
-	// ScanMax bounds the entries of the index that one histogram counts one by one.
+	// ScanMax bounds the index entries that one histogram counts exactly.
 	ScanMax = 1_000_000
-	// histogramEntryBytesMin is less than an entry of the index takes on disk. Where it takes less,
-	// most of the entries are not in files yet, and the files say little of them.
+	// histogramEntryBytesMin is a lower bound on the disk size of an index entry. A smaller average
+	// means that most entries are still in memory, so the file sizes are useless for an estimate.
 	histogramEntryBytesMin = 4
 )
 
-// Count counts one partition.
+// Count summarizes the pending records of one partition.
 type Count struct {
 	Topic     string `json:"Topic"`
 	Partition int32  `json:"Partition"`
@@ -27,24 +27,24 @@ type Count struct {
 	Paused  bool         `json:"Paused"`
 }
 
-// Histogram says how soon what is pending is due. What is due soonest is counted, entry by entry;
-// behind a bound the rest is estimated by the size of the index.
+// Histogram groups pending records by the time until they are due. The earliest records are counted
+// exactly. Beyond a scan limit, the rest is estimated from the size of the index on disk.
 type Histogram struct {
-	Pending int64 `json:"Pending"` // in all: a counter says so, it is exact
+	Pending int64 `json:"Pending"` // the exact total
 	// Estimated is how many of the records were assigned to buckets by estimate, not by counting.
 	Estimated int64    `json:"Estimated"`
 	Buckets   []Bucket `json:"Buckets"`
 }
 
-// Bucket has what is due within a time from now, and not within that of the bucket
-// before. The last one has the rest.
+// Bucket counts the records that are due within a time from now, excluding those of the earlier
+// buckets. The last bucket is unbounded.
 type Bucket struct {
 	Within    time.Duration `json:"Within"`
 	Pending   int64         `json:"Pending"`
-	Estimated int64         `json:"Estimated"` // of them
+	Estimated int64         `json:"Estimated"` // the estimated part of Pending
 }
 
-// histogramBounds are the buckets' bounds; what is overdue is within 0.
+// histogramBounds are the upper bounds of the buckets. The first bucket has the overdue records.
 var histogramBounds = []time.Duration{
 	0, time.Second, time.Minute, time.Hour, 24 * time.Hour, 7 * 24 * time.Hour,
 	30 * 24 * time.Hour, math.MaxInt64,
@@ -74,25 +74,25 @@ func (h *Histogram) Add(o Histogram) {
 	}
 }
 
-// CountByPartition counts what is pending by partition, of one topic or, if it is empty, of all. It
-// reads counters, and of each partition the first entry of the index.
+// CountByPartition counts the pending records of each partition of a topic, or of all topics if
+// topic is empty. It reads only counters and the first index entry of each partition.
 func CountByPartition(ctx context.Context, n Node, topic string) ([]Count, error) {
 	parts, err := updatedPartitions(ctx, n, topic, -1)
 	if err != nil {
 		return nil, err
 	}
 	counts := make([]Count, 0, len(parts))
-	for _, in := range parts {
+	for _, part := range parts {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		one := Count{
-			Topic: in.Topic(), Partition: in.Index(), Pending: in.Schedule().Pending(),
-			Paused: in.Schedule().IsPaused(),
+			Topic: part.Topic(), Partition: part.Index(), Pending: part.Schedule().Pending(),
+			Paused: part.Schedule().IsPaused(),
 		}
 		if one.Pending > 0 {
-			if one.NextDue, _, err = in.Schedule().FirstDue(); err != nil {
-				return nil, in.ScheduleError(err)
+			if one.NextDue, _, err = part.Schedule().FirstDue(); err != nil {
+				return nil, part.ScheduleError(err)
 			}
 		}
 		counts = append(counts, one)
@@ -100,9 +100,8 @@ func CountByPartition(ctx context.Context, n Node, topic string) ([]Count, error
 	return counts, nil
 }
 
-// CountByDue counts what is pending by how soon it is due, of one topic or, if it is empty,
-// of all. It reads the index only: about scans entries of it, or twice as many where its files say
-// too little about the rest.
+// CountByDue builds the histogram of a topic, or of all topics if topic is empty. It reads about
+// scans index entries, or up to twice as many if the index files do not allow an estimate.
 func CountByDue(
 	ctx context.Context, n Node, topic string, now timer.UnixMs, scans int,
 ) (Histogram, error) {
@@ -112,51 +111,52 @@ func CountByDue(
 		return h, err
 	}
 	c := NewCensus(now, scans, 2*scans)
-	for _, in := range parts {
-		c.Expect(in.Schedule())
+	for _, part := range parts {
+		c.Expect(part.Schedule())
 	}
-	for _, in := range parts {
+	for _, part := range parts {
 		if err := ctx.Err(); err != nil {
 			return h, err
 		}
-		if err := c.Take(in.Schedule(), &h); err != nil {
-			return h, in.ScheduleError(err)
+		if err := c.Take(part.Schedule(), &h); err != nil {
+			return h, part.ScheduleError(err)
 		}
 	}
 	return h, nil
 }
 
-// census counts partitions one after the other, with a bound on what it looks at in all.
-type census struct {
-	now  timer.UnixMs
-	left int // entries that are to be looked at, at most, where the rest can be estimated
-	most int // entries that may be looked at in any case
-	// pending is what waits in the partitions that are not counted yet. Each gets a share of what
-	// is left according to it, so that nothing is estimated where all can be counted.
+// histogramBuilder counts several partitions with a shared budget of index entries.
+type histogramBuilder struct {
+	now       timer.UnixMs
+	budget    int // the remaining budget while an estimate is possible
+	hardLimit int // the remaining budget in any case
+	// pending is the total of the partitions that are not counted yet. Each partition gets a
+	// proportional share of the budget, so nothing is estimated if the budget covers all entries.
 	pending int64
 
-	first    timer.UnixMs // when the first one is due whose delivery is not on its way
+	first    timer.UnixMs // the earliest due time, excluding deliveries in flight
 	hasFirst bool
 }
 
-// NewCensus begins one that looks at scans entries of the index, and at no more than most where its
-// files say too little about the rest.
-func NewCensus(now timer.UnixMs, scans, most int) *census {
-	return &census{now: now, left: scans, most: most}
+// NewHistogramBuilder returns a builder that reads scans index entries, or up to hardLimit if the
+// index files do not allow an estimate.
+func NewCensus(now timer.UnixMs, scans, hardLimit int) *histogramBuilder {
+	return &histogramBuilder{now: now, budget: scans, hardLimit: hardLimit}
 }
 
-// Expect announces the schedule of a partition, which may be nil. All come before the first Take.
-func (c *census) Expect(s *timer.Schedule) {
+// Expect registers a partition's schedule, which may be nil. All schedules must be registered
+// before the first Add.
+func (c *histogramBuilder) Expect(s *timer.Schedule) {
 	if s != nil {
 		c.pending += s.Pending()
 	}
 }
 
-// FirstDue returns when the first of all that were taken is due whose delivery is not on its way.
-func (c *census) FirstDue() (due timer.UnixMs, ok bool) { return c.first, c.hasFirst }
+// FirstDue returns the earliest due time in the added schedules, excluding deliveries in flight.
+func (c *histogramBuilder) FirstDue() (due timer.UnixMs, ok bool) { return c.first, c.hasFirst }
 
-// Take counts the schedule of one partition, which may be nil, into a histogram.
-func (c *census) Take(s *timer.Schedule, h *Histogram) error {
+// Add counts the schedule of one partition, which may be nil, into h.
+func (c *histogramBuilder) Take(s *timer.Schedule, h *Histogram) error {
 	if s == nil {
 		return nil
 	}
@@ -173,13 +173,13 @@ func (c *census) Take(s *timer.Schedule, h *Histogram) error {
 		h.Add(one)
 		return nil
 	}
-	share := c.left
-	if c.pending > int64(c.left) {
-		share = int(float64(c.left) * float64(one.Pending) / float64(max(c.pending, one.Pending)))
+	share := c.budget
+	if c.pending > int64(c.budget) {
+		share = int(float64(c.budget) * float64(one.Pending) / float64(max(c.pending, one.Pending)))
 	}
 	c.pending = max(0, c.pending-one.Pending)
-	scan := bucketScan{census: c, schedule: s, histogram: &one, uncounted: one.Pending}
-	if next, ok := s.NextDue(); ok { // what is before it is on its way
+	scan := bucketScan{builder: c, schedule: s, histogram: &one, uncounted: one.Pending}
+	if next, ok := s.NextDue(); ok { // Earlier records are already being delivered.
 		scan.next = entry.FirstKeyAt(next)
 	}
 	if low := s.Low(); scan.next.Less(low) {
@@ -192,42 +192,42 @@ func (c *census) Take(s *timer.Schedule, h *Histogram) error {
 	return nil
 }
 
-// bucketScan counts one partition.
+// bucketScan is the scan of one partition's index.
 type bucketScan struct {
-	census    *census
+	builder   *histogramBuilder
 	schedule  *timer.Schedule
 	histogram *Histogram
-	next      entry.Key // the smallest one that was not looked at
+	next      entry.Key // the first key that has not been scanned
 	at        int       // bucket of the last entry
 	uncounted int64
 }
 
-// scanChunk is how many entries are counted before the rest is weighed again.
+// scanChunk is the number of entries that are counted before another estimate is attempted.
 const scanChunk = 50_000
 
-// run counts up to share entries and estimates the rest. As long as most of the rest is not in the
-// files of the index yet, it goes on: the index's memory holds less than ScanMax entries.
+// run counts up to share entries and estimates the rest. It keeps counting while most of the rest
+// is still in the index's memory, which holds fewer than ScanMax entries.
 func (b *bucketScan) run(share int) error {
 	for b.uncounted > 0 {
-		limit := min(share, b.census.left)
+		limit := min(share, b.builder.budget)
 		if limit <= 0 {
 			sizes, all, err := b.sizes()
 			if err != nil {
 				return err
 			}
-			if all >= uint64(b.uncounted)*histogramEntryBytesMin || b.census.most <= 0 {
+			if all >= uint64(b.uncounted)*histogramEntryBytesMin || b.builder.hardLimit <= 0 {
 				b.estimate(sizes, all)
 				return nil
 			}
-			limit = min(scanChunk, b.census.most)
+			limit = min(scanChunk, b.builder.hardLimit)
 		}
 		seen, err := b.count(limit)
 		if err != nil {
 			return err
 		}
 		share -= seen
-		b.census.left -= seen
-		b.census.most -= seen
+		b.builder.budget -= seen
+		b.builder.hardLimit -= seen
 		if seen < limit {
 			b.end()
 			return nil
@@ -241,7 +241,7 @@ func (b *bucketScan) count(limit int) (seen int, err error) {
 	buckets := b.histogram.Buckets
 	last := len(buckets) - 1
 	err = b.schedule.ScanPending(b.next, limit, func(e entry.Entry) bool {
-		for b.at < last && e.Due.Sub(b.census.now) > buckets[b.at].Within {
+		for b.at < last && e.Due.Sub(b.builder.now) > buckets[b.at].Within {
 			b.at++
 		}
 		if b.at == last || b.uncounted == 0 {
@@ -256,8 +256,8 @@ func (b *bucketScan) count(limit int) (seen int, err error) {
 	return seen, err
 }
 
-// end is reached when what is not counted is in the last bucket, if it is there at all: records
-// come and go while others count.
+// end finishes a scan that has reached the last bucket or the end of the index. The uncounted
+// records then belong to the last bucket, or were removed concurrently.
 func (b *bucketScan) end() {
 	last := len(b.histogram.Buckets) - 1
 	if b.at < last {
@@ -268,7 +268,7 @@ func (b *bucketScan) end() {
 	b.uncounted = 0
 }
 
-// sizes returns how much of the index on disk each bucket has, of what was not counted.
+// sizes returns the disk size of the unscanned index range of each bucket, and their sum.
 func (b *bucketScan) sizes() (sizes []uint64, all uint64, err error) {
 	buckets := b.histogram.Buckets
 	sizes = make([]uint64, len(buckets))
@@ -276,7 +276,7 @@ func (b *bucketScan) sizes() (sizes []uint64, all uint64, err error) {
 	for i := b.at; i < len(buckets); i++ {
 		to := entry.FirstKeyAt(math.MaxInt64)
 		if i < len(buckets)-1 {
-			to = entry.FirstKeyAt(b.census.now.Add(buckets[i].Within) + 1)
+			to = entry.FirstKeyAt(b.builder.now.Add(buckets[i].Within) + 1)
 		}
 		if to.Less(from) {
 			continue
@@ -290,12 +290,12 @@ func (b *bucketScan) sizes() (sizes []uint64, all uint64, err error) {
 	return sizes, all, nil
 }
 
-// estimate spreads what was not counted over the buckets, as the index is spread on disk.
+// estimate distributes the uncounted records over the buckets in proportion to sizes.
 func (b *bucketScan) estimate(sizes []uint64, all uint64) {
 	buckets := b.histogram.Buckets
 	rest := b.uncounted
 	for i := range sizes {
-		share := rest // the last bucket has what rounding has left
+		share := rest // The last bucket gets the rounding remainder.
 		if i < len(sizes)-1 {
 			share = 0
 			if all > 0 {

@@ -16,45 +16,46 @@ import (
 // afterwards. A lookup therefore updates the index first. That takes long only when the index is
 // overloaded or the disk is full.
 const (
-	// strictPatience is how long a lookup waits that must see every acknowledged batch. Then it fails.
-	strictPatience = 10 * time.Second
-	// browsePatience is how long any other lookup waits. Then it reads the index as it is, because an
+	// strictTimeout bounds the wait of a lookup that must see every acknowledged batch. The lookup
+	// then fails.
+	strictTimeout = 10 * time.Second
+	// browseTimeout bounds the wait of any other lookup. It then reads the stale index, because an
 	// operator needs a list most when the server is in trouble.
-	browsePatience = time.Second
+	browseTimeout = time.Second
 )
 
 // isStrict reports whether the lookup must fail rather than miss an acknowledged batch.
 func (f *Filter) isStrict() bool { return f.ForOrder || f.ID != "" }
 
-// patience limits the time that one lookup waits for the indexes of all its partitions.
-func (f *Filter) patience(ctx context.Context) (context.Context, context.CancelFunc) {
+// withTimeout limits the time that one lookup waits for the indexes of all its partitions.
+func (f *Filter) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if f.isStrict() {
-		return context.WithTimeout(ctx, strictPatience)
+		return context.WithTimeout(ctx, strictTimeout)
 	}
-	return context.WithTimeout(ctx, browsePatience)
+	return context.WithTimeout(ctx, browseTimeout)
 }
 
-// updateIndex makes the index of a partition current for the filter. ctx comes from patience.
-func (f *Filter) updateIndex(ctx context.Context, in *partition.Partition) error {
+// updateIndex brings a partition's index up to date for the filter. ctx comes from withTimeout.
+func (f *Filter) updateIndex(ctx context.Context, part *partition.Partition) error {
 	if mutant.On(mutant.ListsStaleIndex) {
 		return nil
 	}
-	err := in.UpdateIndex(ctx, f.ID)
+	err := part.UpdateIndex(ctx, f.ID)
 	isBehind := errors.Is(err, timer.ErrIndexBehind)
 	switch {
 	case err == nil, !f.isStrict() && (isBehind || log.IsTransient(err)):
 		return nil
 	case isBehind:
 		return fmt.Errorf("%w: partition %s: %w; repeat the request, and see /health if this persists",
-			ErrUnavailable, in.Name(), err)
+			ErrUnavailable, part.Name(), err)
 	default:
-		return in.ScheduleError(err)
+		return part.ScheduleError(err)
 	}
 }
 
-// updatedPartitions is partitionsIn for counts and lookups by position, with their indexes updated.
-// Steer does not need it: a position comes from a list, and the order of the staging log decides
-// what a command does.
+// updatedPartitions calls partitionsIn and updates the indexes, for counts and lookups by position.
+// Execute does not need it: its position comes from an earlier list, and the order of the staging
+// log decides a command's effect.
 func updatedPartitions(
 	ctx context.Context, n Node, topic string, index int32,
 ) ([]*partition.Partition, error) {
@@ -63,10 +64,10 @@ func updatedPartitions(
 		return nil, err
 	}
 	var browse Filter
-	patience, cancel := browse.patience(ctx)
+	indexCtx, cancel := browse.withTimeout(ctx)
 	defer cancel()
-	for _, in := range parts {
-		if err := browse.updateIndex(patience, in); err != nil {
+	for _, part := range parts {
+		if err := browse.updateIndex(indexCtx, part); err != nil {
 			return nil, err
 		}
 	}

@@ -13,27 +13,27 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// cursor says where a page ended.
+// cursor marks where the next page of a list begins.
 type cursor struct {
 	topic     string
 	partition int32
-	key       entry.Key // the smallest one that was not looked at
-	byID      bool      // the list goes by ids instead of keys
-	id        string    // the smallest one that was not looked at
+	key       entry.Key // the first value that has not been scanned
+	byID      bool      // the list is sorted by id instead of key
+	id        string    // the first value that has not been scanned
 }
 
-// The forms of a cursor, as its first byte.
+// The first byte of an encoded cursor selects one of these layouts.
 const (
 	cursorByKey = 1 // partition, key, topic
-	cursorByID  = 2 // partition, length of the topic's name, that, id
+	cursorByID  = 2 // partition, length of the topic, topic, ID
 )
 
-// compare says whether the cursor is behind a partition (1), in it (0), or before it.
-func (c *cursor) compare(in *partition.Partition) int {
-	return cmp.Or(strings.Compare(c.topic, in.Topic()), cmp.Compare(c.partition, in.Index()))
+// compare returns -1, 0 or 1 if the cursor is before, in or after a partition.
+func (c *cursor) compare(part *partition.Partition) int {
+	return cmp.Or(strings.Compare(c.topic, part.Topic()), cmp.Compare(c.partition, part.Index()))
 }
 
-// less says whether one place in a partition is before another.
+// less compares two cursors in the same partition.
 func (c *cursor) less(o cursor) bool {
 	if c.byID {
 		return c.id < o.id
@@ -41,7 +41,7 @@ func (c *cursor) less(o cursor) bool {
 	return c.key.Less(o.key)
 }
 
-// text is what a client gets, and sends back.
+// text encodes the cursor for a client.
 func (c *cursor) text() string {
 	be := binary.BigEndian
 	if c.byID {
@@ -57,7 +57,7 @@ func (c *cursor) text() string {
 	return base64.RawURLEncoding.EncodeToString(append(b, c.topic...))
 }
 
-// parseCursor reads what text wrote.
+// parseCursor decodes the output of text.
 func parseCursor(text string) (c cursor, err error) {
 	if text == "" {
 		return c, nil
@@ -87,6 +87,6 @@ func parseCursor(text string) (c cursor, err error) {
 }
 
 func badCursor(text string) error {
-	return fmt.Errorf("%w: %.80q; send back next_cursor as it came, with the same filter",
+	return fmt.Errorf("%w: %.80q; pass next_cursor unchanged, with the same filter",
 		ErrBadCursor, text)
 }

@@ -1,6 +1,8 @@
-// Package pending shows an operator the records that wait, and takes orders about them.
+// Package pending lets an operator inspect and manage pending records, which are scheduled records
+// that have not been delivered yet.
 //
-// It lists them in pages, counts them, and cancels or moves one. It keeps nothing: every answer
-// comes from the schedules of a node's partitions, with a bound on what is read for it. In a
-// cluster, Cluster has each leader do that for its own partitions, and merges the answers.
+// It lists them in pages, counts them, and cancels or reschedules single records. It keeps no
+// state: every result comes from the schedules of the node's partitions, with a bound on the data
+// that one call reads. In a cluster, Cluster runs each operation on the partitions' leaders and
+// merges their responses.
 package pending

@@ -2,17 +2,17 @@ package pending
 
 import "errors"
 
-// Refusals of this package.
+// The operations of this package fail with these errors.
 var (
-	// ErrNotPending means that no record of that position waits for its time.
+	// ErrNotPending means that there is no pending record at the given position.
 	ErrNotPending = errors.New("not pending")
-	// ErrBadCursor means that a cursor is none that ListPending has returned.
-	ErrBadCursor = errors.New("not a cursor of this server")
-	// ErrBadFilter means that a list of pending records is asked for that nobody can make.
+	// ErrBadCursor means that a cursor did not come from List.
+	ErrBadCursor = errors.New("invalid cursor")
+	// ErrBadFilter means that a filter is contradictory or out of range.
 	ErrBadFilter = errors.New("invalid filter of pending records")
 	// ErrInvalidDue means that a record cannot be moved to a time that far ahead.
 	ErrInvalidDue = errors.New("due time is out of the topic's range")
-	// ErrUnavailable means that a cluster cannot answer for a partition now. Its sentence names no
-	// file.
-	ErrUnavailable = errors.New("not served now")
+	// ErrUnavailable means that a partition cannot serve the request at the moment. Its message
+	// contains no file paths, so clients may see it.
+	ErrUnavailable = errors.New("temporarily unavailable")
 )

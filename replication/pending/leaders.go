@@ -18,26 +18,27 @@ import (
 )
 
 const (
-	// leaderPatience is how long a leader is waited for: an election takes less.
-	leaderPatience = 4 * time.Second
-	// workPatience is how long a leader may work on a question.
-	workPatience = 15 * time.Second
+	// leaderTimeout bounds the wait for a partition to get a leader. It is longer than an election.
+	leaderTimeout = 4 * time.Second
+	// requestTimeout bounds a leader's work on one request.
+	requestTimeout = 15 * time.Second
 )
 
 var (
-	// errAgain means that the broker that was asked is not the one to answer, or not yet.
-	errAgain = errors.New("ask the leader again")
-	// errFault is what nobody expects. Without a kind it would count as a call that was lost.
+	// errRetry means that the called broker is not the leader, or is not ready yet.
+	errRetry = errors.New("ask the leader again")
+	// errFault wraps unexpected errors. The caller would take an error without a wire name for a lost
+	// call.
 	errFault = errors.New("a broker has failed")
 
-	// toldErrors keep their kind and their sentence on the way back from a leader.
-	toldErrors = []cluster.WireError{
+	// wireErrors are the errors that errors.Is still recognizes after an RPC.
+	wireErrors = []cluster.WireError{
 		{Name: "not pending", Err: ErrNotPending},
 		{Name: "not a cursor of this server", Err: ErrBadCursor},
 		{Name: "invalid filter of pending records", Err: ErrBadFilter},
 		{Name: "due time is out of the topic's range", Err: ErrInvalidDue},
 		{Name: "not served now", Err: ErrUnavailable},
-		{Name: "ask the leader again", Err: errAgain},
+		{Name: "ask the leader again", Err: errRetry},
 		{Name: "a broker has failed", Err: errFault},
 		{Name: "unknown topic", Err: metadata.ErrUnknownTopic},
 		{Name: "unknown partition", Err: partition.ErrUnknownPartition},
@@ -46,14 +47,14 @@ var (
 	}
 )
 
-// scope says which partitions a question is about.
+// scope selects the partitions of a request.
 type scope struct {
 	Topic     string `json:"Topic"`     // empty: all
 	Partition int32  `json:"Partition"` // -1: all
-	From      int32  `json:"From"`      // the first index that counts
+	From      int32  `json:"From"`      // the first partition index to include
 }
 
-// each calls visit for those that an image has.
+// each calls visit for each partition of the image that is in the scope.
 func (s scope) each(image *metadata.Image, visit func(t *metadata.Topic, index int32)) error {
 	topics, err := topicsIn(image, s.Topic, s.Partition)
 	for _, t := range topics {
@@ -66,32 +67,32 @@ func (s scope) each(image *metadata.Image, visit func(t *metadata.Topic, index i
 	return err
 }
 
-// question is for the leader of some groups, about their partitions in a scope.
-type question[Q any] struct {
+// request asks the leader of some Raft groups to handle their partitions in a scope.
+type request[Q any] struct {
 	Scope   scope                     `json:"Scope"`
-	Version metadata.Version          `json:"Version"` // of the image by which the groups were chosen
+	Version metadata.Version          `json:"Version"` // the metadata version that the sender used
 	Groups  []metadata.ReplicaGroupID `json:"Groups"`
 	What    Q                         `json:"What"`
 }
 
-// errand is something that each leader does with its own partitions.
-type errand[Q, A any] struct {
+// fanOut is an operation that each leader runs on its own partitions.
+type fanOut[Q, A any] struct {
 	name string
-	do   func(ctx context.Context, n *led, what Q) (A, error)
+	do   func(ctx context.Context, n *leaderView, body Q) (A, error)
 }
 
-// effect is the answer to an errand that cannot be done twice.
+// effect is implemented by the response of an operation whose result changes when it is repeated.
 type effect interface{ isDone() bool }
 
-func (e errand[Q, A]) verb() cluster.Verb[question[Q], A] {
-	return cluster.Verb[question[Q], A]{Name: e.name, Errors: toldErrors, Patience: workPatience}
+func (e fanOut[Q, A]) method() cluster.Verb[request[Q], A] {
+	return cluster.Verb[request[Q], A]{Name: e.name, Errors: wireErrors, Patience: requestTimeout}
 }
 
-// gather asks the leaders of all partitions in a scope. Each partition is in one answer. With an
-// error, the answers are those that have come all the same.
-func (e errand[Q, A]) gather(ctx context.Context, c *Cluster, s scope, what Q) ([]A, error) {
-	g := gathering[Q, A]{errand: e, b: c.broker, question: question[Q]{Scope: s, What: what}}
-	if g.plan(c.node.Image()) != nil { // Another broker may just have made it.
+// gather calls the leaders of all partitions in a scope. Each partition is covered by exactly one
+// response. With an error it also returns the responses that did arrive.
+func (e fanOut[Q, A]) gather(ctx context.Context, c *Cluster, s scope, body Q) ([]A, error) {
+	g := gathering[Q, A]{fanOut: e, b: c.broker, request: request[Q]{Scope: s, What: body}}
+	if g.plan(c.node.Image()) != nil { // Another broker may have just created the topic.
 		if err := c.sync(ctx); err != nil {
 			return nil, err
 		}
@@ -99,66 +100,70 @@ func (e errand[Q, A]) gather(ctx context.Context, c *Cluster, s scope, what Q) (
 			return nil, err
 		}
 	}
-	if err := c.broker.Retry(ctx, leaderPatience, func() bool { return g.round(ctx) }); err != nil {
-		return g.answers, err
+	if err := c.broker.Retry(ctx, leaderTimeout, func() bool { return g.round(ctx) }); err != nil {
+		return g.responses, err
 	}
-	if g.err == nil && len(g.left) > 0 {
-		first := slices.Min(slices.Collect(maps.Keys(g.left)))
-		g.err = fmt.Errorf("%w: partition %s has no leader that answers; chronos cluster status says"+
-			" which brokers are missing", ErrUnavailable, g.left[first])
+	if g.err == nil && len(g.remaining) > 0 {
+		first := slices.Min(slices.Collect(maps.Keys(g.remaining)))
+		g.err = fmt.Errorf("%w: partition %s has no reachable leader; run chronos cluster status to "+
+			"see which brokers are down", ErrUnavailable, g.remaining[first])
 	}
-	return g.answers, g.err
+	return g.responses, g.err
 }
 
-// gathering is one errand on its way.
+// gathering is the state of one call of gather.
 type gathering[Q, A any] struct {
-	errand[Q, A]
-	b        *cluster.Broker
-	question question[Q]
-	left     map[metadata.ReplicaGroupID]string // without an answer; each with one of its partitions
-	answers  []A
-	err      error // the first that is final
-	wasCut   bool  // a leader was asked, and what it has done is not known
+	fanOut[Q, A]
+	b       *cluster.Broker
+	request request[Q]
+	// remaining maps each Raft group that has not responded to the name of one of its partitions, for
+	// the error message.
+	remaining      map[metadata.ReplicaGroupID]string
+	responses      []A
+	err            error // the first permanent error
+	wasInterrupted bool  // an earlier call had an unknown outcome
 }
 
 func (g *gathering[Q, A]) plan(image *metadata.Image) error {
-	g.question.Version, g.left = image.Version(), map[metadata.ReplicaGroupID]string{}
-	return g.question.Scope.each(image, func(t *metadata.Topic, index int32) {
-		if id := t.Partitions[index].Group; g.left[id] == "" {
-			g.left[id] = fmt.Sprintf("%s-%d", t.Name, index)
+	g.request.Version, g.remaining = image.Version(), map[metadata.ReplicaGroupID]string{}
+	return g.request.Scope.each(image, func(t *metadata.Topic, index int32) {
+		if id := t.Partitions[index].Group; g.remaining[id] == "" {
+			g.remaining[id] = fmt.Sprintf("%s-%d", t.Name, index)
 		}
 	})
 }
 
-// round asks for all that is left, and says whether another one would be in vain.
+// round calls the leaders of the remaining Raft groups. isOver reports that another round is
+// unnecessary or cannot succeed.
 func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 	view, groups := g.b.View(), map[int32][]metadata.ReplicaGroupID{}
-	for _, id := range slices.Sorted(maps.Keys(g.left)) {
+	for _, id := range slices.Sorted(maps.Keys(g.remaining)) {
 		node := view.Leadership(id).Node
 		groups[node] = append(groups[node], id)
 	}
 	nodes := slices.Sorted(maps.Keys(groups))
 	calls := make([]*cluster.Call[A], len(nodes))
 	for i, node := range nodes {
-		q := g.question
+		q := g.request
 		q.Groups = groups[node]
-		calls[i] = g.verb().Begin(g.b, node, &q)
+		calls[i] = g.method().Begin(g.b, node, &q)
 	}
 	isOver = true
 	for i, call := range calls {
-		answer, err := call.Wait(ctx)
+		response, err := call.Wait(ctx)
 		asked := groups[nodes[i]]
-		switch e, isEffect := any(answer).(effect); {
-		case err == nil && isEffect && !e.isDone() && g.wasCut:
-			g.err = fmt.Errorf("%w: the leader changed meanwhile, and the one before may have done it",
+		switch e, isEffect := any(response).(effect); {
+		case err == nil && isEffect && !e.isDone() && g.wasInterrupted:
+			g.err = fmt.Errorf(
+				"%w: the leader changed during the request, and the previous leader may have executed it",
 				ErrUnavailable)
 		case err == nil:
-			g.answers = append(g.answers, answer)
+			g.responses = append(g.responses, response)
 			for _, id := range asked {
-				delete(g.left, id)
+				delete(g.remaining, id)
 			}
-		case errors.Is(err, errAgain), errors.Is(err, cluster.ErrUnanswered):
-			g.wasCut = g.wasCut || nodes[i] != cluster.NoNode
+		case errors.Is(err, errRetry), errors.Is(err, cluster.ErrUnanswered):
+			g.wasInterrupted = g.wasInterrupted || nodes[i] != cluster.NoNode
 			for _, id := range asked {
 				isOver = isOver && view.IsStranded(id)
 			}
@@ -169,61 +174,63 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 	return isOver || g.err != nil
 }
 
-// serve makes a broker do the errand for others, and for itself.
-func (e errand[Q, A]) serve(c *Cluster) {
-	e.verb().Serve(c.broker, func(ctx context.Context, q *question[Q]) (answer A, err error) {
-		n, err := c.lead(ctx, q.Scope, q.Version, q.Groups)
+// serve registers the RPC handler of the operation.
+func (e fanOut[Q, A]) serve(c *Cluster) {
+	e.method().Serve(c.broker, func(ctx context.Context, q *request[Q]) (response A, err error) {
+		n, err := c.confirmLeadership(ctx, q.Scope, q.Version, q.Groups)
 		if err != nil {
-			return answer, c.told(err)
+			return response, c.toWireError(err)
 		}
-		answer, err = e.do(ctx, n, q.What)
-		if !n.isDone && n.hasResigned() { // What it has read may be of another leader's time.
-			err = errAgain
+		response, err = e.do(ctx, n, q.What)
+		if !n.isDone && n.hasResigned() {
+			// The result may be stale after a leader change.
+			err = errRetry
 		}
-		return answer, c.told(err)
+		return response, c.toWireError(err)
 	})
 }
 
-// told gives an error a kind that travels. Only that of errFault may name files.
-func (c *Cluster) told(err error) error {
+// toWireError maps an error to one of wireErrors. Only errFault may contain file paths.
+func (c *Cluster) toWireError(err error) error {
 	is := func(kind error) bool { return errors.Is(err, kind) }
 	matches := func(kind cluster.WireError) bool { return is(kind.Err) }
 	switch {
-	case err == nil, slices.ContainsFunc(toldErrors, matches):
+	case err == nil, slices.ContainsFunc(wireErrors, matches):
 		return err
 	case is(partition.ErrNotLeader), is(partition.ErrOffline), is(partition.ErrClosed),
 		is(timer.ErrClosed), is(context.Canceled):
-		return errAgain
+		return errRetry
 	case is(partition.ErrStorage), log.IsTransient(err):
-		return fmt.Errorf("%w: broker %d has run out of disk space or file handles; its /health says"+
-			" which", ErrUnavailable, c.broker.Node())
+		return fmt.Errorf("%w: broker %d has run out of disk space or file descriptors; see its /health",
+			ErrUnavailable, c.broker.Node())
 	default:
 		return fmt.Errorf("%w: broker %d: %w", errFault, c.broker.Node(), err)
 	}
 }
 
-// led is a Node that has only the partitions of one question, all of which it leads.
-type led struct {
+// leaderView is a Node that has only the partitions of one request, all of which this broker leads.
+type leaderView struct {
 	Node
 	image  *metadata.Image
 	parts  map[metadata.PartitionNumber]*partition.Partition
-	epochs map[*partition.Partition]batch.LeaderEpoch // of one partition of each group
-	isDone bool                                       // an order is committed, whoever leads now
-	atOnce int                                        // of them are paused together
+	epochs map[*partition.Partition]batch.LeaderEpoch // for one partition of each Raft group
+	isDone bool                                       // a command has been committed
+	atOnce int                                        // the limit on concurrent pauses
 }
 
-// lead finds those partitions, and has each group confirm that this broker leads: one that was cut
-// off would say of a record that it is not pending, which its successor has taken.
-func (c *Cluster) lead(
+// confirmLeadership collects the partitions of a request, and confirms the leadership of each Raft
+// group with a quorum. A deposed leader would otherwise report a record as not pending that its
+// successor has accepted.
+func (c *Cluster) confirmLeadership(
 	ctx context.Context, s scope, version metadata.Version, groups []metadata.ReplicaGroupID,
-) (*led, error) {
-	n := &led{
+) (*leaderView, error) {
+	n := &leaderView{
 		Node: c.node, image: c.node.Image(), atOnce: c.pausesAtOnce,
 		parts:  map[metadata.PartitionNumber]*partition.Partition{},
 		epochs: map[*partition.Partition]batch.LeaderEpoch{},
 	}
 	if n.image.Version() < version {
-		return nil, errAgain
+		return nil, errRetry
 	}
 	var firsts []*partition.Partition
 	isMissing, isSeen := false, map[metadata.ReplicaGroupID]bool{}
@@ -241,7 +248,7 @@ func (c *Cluster) lead(
 		}
 	})
 	if isMissing {
-		return nil, errAgain
+		return nil, errRetry
 	}
 	for _, p := range firsts {
 		if err == nil {
@@ -251,7 +258,7 @@ func (c *Cluster) lead(
 	return n, err
 }
 
-func (n *led) hasResigned() bool {
+func (n *leaderView) hasResigned() bool {
 	for p, epoch := range n.epochs {
 		if !p.Leads() || p.LeaderEpoch() != epoch {
 			return true
@@ -261,10 +268,10 @@ func (n *led) hasResigned() bool {
 }
 
 // Image implements Node.
-func (n *led) Image() *metadata.Image { return n.image }
+func (n *leaderView) Image() *metadata.Image { return n.image }
 
 // Partition implements Node.
-func (n *led) Partition(id metadata.TopicID, index int32) (*partition.Partition, error) {
+func (n *leaderView) Partition(id metadata.TopicID, index int32) (*partition.Partition, error) {
 	if p := n.parts[n.image.TopicByID(id).Partitions[index].Number]; p != nil {
 		return p, nil
 	}

@@ -16,14 +16,14 @@ import (
 const (
 	// LimitMax bounds the records of one page.
 	LimitMax = 1000
-	// pageScanMax and pageScanBytesMax bound the records that one page reads: to find those
-	// with a key, which the index does not know, it may read many that it does not show. The bytes
-	// may be one record more.
+	// pageScanMax and pageScanBytesMax bound the reads for one page. The index has no record keys, so
+	// a filter by key may read many records that do not match. The byte limit can be exceeded by one
+	// record.
 	pageScanMax      = 10_000
 	pageScanBytesMax = 64 << 20
 )
 
-// Filter says which pending records are meant.
+// Filter selects pending records.
 type Filter struct {
 	Topic     string `json:"Topic"`     // empty: all topics
 	Partition int32  `json:"Partition"` // -1: all
@@ -32,18 +32,18 @@ type Filter struct {
 	ID  string `json:"ID"` // empty: any
 	// IDPrefix matches all records if empty. Otherwise pages are sorted by ID, and ID must be unset.
 	IDPrefix string       `json:"IDPrefix"`
-	DueFrom  timer.UnixMs `json:"DueFrom"` // due from here on; 0 with a DueTo of 0: whenever
-	DueTo    timer.UnixMs `json:"DueTo"`   // and before this; 0: no end
+	DueFrom  timer.UnixMs `json:"DueFrom"` // inclusive; ignored if it and DueTo are 0
+	DueTo    timer.UnixMs `json:"DueTo"`   // exclusive; 0 means no limit
 	Limit    int          `json:"Limit"`   // 1 to LimitMax
-	Cursor   string       `json:"Cursor"`  // where the last page ended; empty: from the beginning
-	// ForOrder says that the records are looked up in order to be cancelled or moved. Then List fails
-	// with ErrUnavailable rather than miss an acknowledged one, as it does with an ID.
+	Cursor   string       `json:"Cursor"`  // from the previous page, or empty
+	// ForCommand is set if the records are listed in order to be cancelled or moved. List then fails
+	// with ErrUnavailable rather than miss an acknowledged record, as it also does for a filter by ID.
 	ForOrder bool `json:"ForOrder,omitempty"`
 }
 
-// List returns one page of what is pending, in the order of topics' names, partitions and
-// due times, and the cursor of the next page; empty: there is none. A page can be short, or empty,
-// and have a next one all the same: it reads at most pageScanMax records.
+// List returns one page of pending records, sorted by topic, partition and due time. next is the
+// cursor of the following page, or empty at the end. A page reads at most pageScanMax records, so
+// it can be short or empty without being the last.
 func List(
 	ctx context.Context, n Node, f Filter,
 ) (records []Record, next string, err error) {
@@ -56,21 +56,21 @@ func List(
 		return nil, "", err
 	}
 	l := lister{ctx: ctx, f: &f, reads: pageScanMax, bytes: pageScanBytesMax}
-	patience, cancel := f.patience(ctx)
+	indexCtx, cancel := f.withTimeout(ctx)
 	defer cancel()
-	for _, in := range parts {
-		begin := cursor{topic: in.Topic(), partition: in.Index(), byID: f.IDPrefix != ""}
+	for _, part := range parts {
+		begin := cursor{topic: part.Topic(), partition: part.Index(), byID: f.IDPrefix != ""}
 		begin.key, begin.id = f.first()
-		switch c := after.compare(in); {
+		switch c := after.compare(part); {
 		case c > 0:
 			continue
 		case c == 0 && begin.less(after):
 			begin = after
 		}
-		if err := f.updateIndex(patience, in); err != nil {
+		if err := f.updateIndex(indexCtx, part); err != nil {
 			return nil, "", err
 		}
-		full, err := l.list(in, begin)
+		full, err := l.list(part, begin)
 		if err != nil {
 			return nil, "", err
 		}
@@ -81,7 +81,7 @@ func List(
 	return l.records, "", nil
 }
 
-// check refuses a filter that makes no sense, and reads its cursor.
+// check validates the filter and decodes its cursor.
 func (f *Filter) check() (after cursor, err error) {
 	switch {
 	case f.Limit < 1 || f.Limit > LimitMax:
@@ -97,7 +97,7 @@ func (f *Filter) check() (after cursor, err error) {
 	return after, err
 }
 
-// first returns the smallest key and the smallest id that the filter lets pass.
+// first returns the smallest index key and the smallest ID that can match the filter.
 func (f *Filter) first() (entry.Key, string) {
 	if f.DueFrom != 0 || f.DueTo != 0 {
 		return entry.FirstKeyAt(f.DueFrom), f.IDPrefix
@@ -110,33 +110,34 @@ func (f *Filter) isDue(due timer.UnixMs) bool {
 	return (f.DueFrom == 0 && f.DueTo == 0 || due >= f.DueFrom) && (f.DueTo == 0 || due < f.DueTo)
 }
 
-// lister makes one page.
+// lister builds one page.
 type lister struct {
 	ctx     context.Context
 	f       *Filter
 	records []Record
 	next    cursor // where the next page begins, if this one is full
 
-	reads    int // records that may still be read
-	bytes    int // of them, that may still be read
-	keyBytes int // of the records of this page
+	reads    int // the remaining budget in records
+	bytes    int // the remaining budget in bytes
+	keyBytes int // the total size of the page's keys
 }
 
 // pageKeyBytesMax ends a page early: keys may be as large as records.
 const pageKeyBytesMax = 4 << 20
 
-// isFull says that the page ends here.
+// isFull reports whether the page has reached one of its limits.
 func (l *lister) isFull() bool {
 	return len(l.records) == l.f.Limit || l.keyBytes >= pageKeyBytesMax || l.reads <= 0 || l.bytes <= 0
 }
 
-// list adds what a partition has from a place on; full says that there may be more.
-func (l *lister) list(in *partition.Partition, from cursor) (full bool, err error) {
+// list adds a partition's records, starting at a cursor. full is set if the page ended before the
+// partition did.
+func (l *lister) list(part *partition.Partition, from cursor) (full bool, err error) {
 	switch {
 	case l.f.ID != "":
-		return l.named(in, from)
+		return l.listByID(part, from)
 	case l.f.IDPrefix != "":
-		return l.prefixed(in, from)
+		return l.listByPrefix(part, from)
 	}
 	for {
 		if l.isFull() {
@@ -145,11 +146,11 @@ func (l *lister) list(in *partition.Partition, from cursor) (full bool, err erro
 		}
 		limit := min(l.f.Limit-len(l.records), l.reads)
 		if l.f.Key != nil {
-			limit = min(LimitMax, l.reads) // most are none of those
+			limit = min(LimitMax, l.reads) // Most records will not match the key.
 		}
 		var entries []entry.Entry
 		over := false
-		err := in.Schedule().ScanPending(from.key, limit, func(e entry.Entry) bool {
+		err := part.Schedule().ScanPending(from.key, limit, func(e entry.Entry) bool {
 			over = l.f.DueTo != 0 && e.Due >= l.f.DueTo
 			if over {
 				return false
@@ -158,9 +159,9 @@ func (l *lister) list(in *partition.Partition, from cursor) (full bool, err erro
 			return true
 		})
 		if err != nil {
-			return false, in.ScheduleError(err)
+			return false, part.ScheduleError(err)
 		}
-		seen, err := l.add(in, entries)
+		seen, err := l.add(part, entries)
 		if err != nil {
 			return false, err
 		}
@@ -173,17 +174,17 @@ func (l *lister) list(in *partition.Partition, from cursor) (full bool, err erro
 	}
 }
 
-// named adds the records of the filter's id.
-func (l *lister) named(in *partition.Partition, from cursor) (full bool, err error) {
-	entries, err := in.Schedule().WaitingUnder(l.f.ID)
+// listByID adds the records that have the filter's ID.
+func (l *lister) listByID(part *partition.Partition, from cursor) (full bool, err error) {
+	entries, err := part.Schedule().WaitingUnder(l.f.ID)
 	if err != nil {
-		return false, in.ScheduleError(err)
+		return false, part.ScheduleError(err)
 	}
 	entries = slices.DeleteFunc(entries, func(e entry.Entry) bool {
 		return e.Key.Less(from.key) || !l.f.isDue(e.Due)
 	})
 	slices.SortFunc(entries, func(a, b entry.Entry) int { return a.Key.Compare(b.Key) })
-	seen, err := l.add(in, entries)
+	seen, err := l.add(part, entries)
 	if err != nil || seen == len(entries) {
 		return false, err
 	}
@@ -192,32 +193,32 @@ func (l *lister) named(in *partition.Partition, from cursor) (full bool, err err
 	return true, nil
 }
 
-// prefixed adds the records whose ids have the filter's prefix, from an id on.
-func (l *lister) prefixed(in *partition.Partition, from cursor) (full bool, err error) {
+// listByPrefix adds the records whose IDs have the filter's prefix, starting at the cursor's ID.
+func (l *lister) listByPrefix(part *partition.Partition, from cursor) (full bool, err error) {
 	for {
 		if l.isFull() {
 			l.next = from
 			return true, nil
 		}
-		ids, err := in.Schedule().PendingIDs(l.f.IDPrefix, from.id, l.f.Limit)
+		ids, err := part.Schedule().PendingIDs(l.f.IDPrefix, from.id, l.f.Limit)
 		if err != nil {
-			return false, in.ScheduleError(err)
+			return false, part.ScheduleError(err)
 		}
 		for _, id := range ids {
 			if l.isFull() {
 				l.next = from
 				return true, nil
 			}
-			e, ok, err := in.Schedule().NamedPending(id)
+			e, ok, err := part.Schedule().NamedPending(id)
 			if err != nil {
-				return false, in.ScheduleError(err)
+				return false, part.ScheduleError(err)
 			}
-			from.id = id + "\x00" // the smallest one behind it
+			from.id = id + "\x00" // the smallest ID after id
 			if !ok || !l.f.isDue(e.Due) {
 				l.reads--
 				continue
 			}
-			if _, err := l.add(in, []entry.Entry{e}); err != nil {
+			if _, err := l.add(part, []entry.Entry{e}); err != nil {
 				return false, err
 			}
 		}
@@ -227,13 +228,13 @@ func (l *lister) prefixed(in *partition.Partition, from cursor) (full bool, err 
 	}
 }
 
-// add reads the records of entries, adds those that the filter lets pass until the page is full,
-// and returns how many it has looked at.
-func (l *lister) add(in *partition.Partition, entries []entry.Entry) (seen int, err error) {
+// add reads the records of the entries and adds those that match, until the page is full. It
+// returns the number of entries that it has processed.
+func (l *lister) add(part *partition.Partition, entries []entry.Entry) (seen int, err error) {
 	if len(entries) == 0 {
 		return 0, nil
 	}
-	delivering := in.Schedule().Delivering(entries)
+	delivering := part.Schedule().Delivering(entries)
 	for i, e := range entries {
 		if l.isFull() {
 			return i, nil
@@ -243,8 +244,8 @@ func (l *lister) add(in *partition.Partition, entries []entry.Entry) (seen int, 
 		}
 		l.reads--
 		l.bytes -= int(e.Length)
-		r, staged, err := read(in, e)
-		if errors.Is(err, errSettledMeanwhile) {
+		r, staged, err := read(part, e)
+		if errors.Is(err, errNoLongerPending) {
 			continue
 		}
 		if err != nil {

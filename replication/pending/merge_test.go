@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// overTheWire is what another broker reads of a value.
+// overTheWire encodes and decodes a value as an RPC would.
 func overTheWire[T any](t *testing.T, sent T) (got T) {
 	t.Helper()
 	text, err := json.Marshal(sent)
@@ -26,8 +26,8 @@ func overTheWire[T any](t *testing.T, sent T) (got T) {
 	return got
 }
 
-// modelRecords returns records in the order of a list, and which of three leaders has each. By ids, that is not
-// the order of their times.
+// modelRecords returns records in list order, and assigns each to one of three leaders. With byID,
+// that order differs from the order of the due times.
 func modelRecords(r *rand.Rand, byID bool) (all []Record, leaders []int) {
 	for _, topic := range []string{"a", "a.b", "b"} {
 		for index := range int32(4) {
@@ -47,7 +47,8 @@ func modelRecords(r *rand.Rand, byID bool) (all []Record, leaders []int) {
 	return all, leaders
 }
 
-// modelPage is a leader's page. It shows records of even offsets, and may tire after any that it reads.
+// modelPage returns one leader's page. Only records with even offsets match, and the read budget is
+// random.
 func modelPage(t *testing.T, r *rand.Rand, f *Filter, own []Record) wirePage {
 	after, err := f.check()
 	if err != nil {
@@ -56,8 +57,8 @@ func modelPage(t *testing.T, r *rand.Rand, f *Filter, own []Record) wirePage {
 	var page []Record
 	reads := 1 + r.IntN(12)
 	for _, one := range own {
-		place := f.placeOf(&one)
-		if comparePlaces(place, after) < 0 {
+		place := f.cursorAt(&one)
+		if compareCursors(place, after) < 0 {
 			continue
 		}
 		if len(page) == f.Limit || reads == 0 {
@@ -70,8 +71,8 @@ func modelPage(t *testing.T, r *rand.Rand, f *Filter, own []Record) wirePage {
 	return pageToWire(page, "")
 }
 
-// TestMergedPagesAreTheList: whoever follows the cursors gets every record once and in order, also when the
-// leaders' pages are short or empty, and when partitions change hands between two pages.
+// TestMergedPagesAreTheList checks that following the cursors yields every record once and in
+// order, even if leaders return short pages or change between pages.
 func TestMergedPagesAreTheList(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -100,7 +101,8 @@ func TestMergedPagesAreTheList(t *testing.T) {
 	}
 }
 
-// TestMergedPageBoundsItsKeys: each leader may have sent as many bytes of keys as one page takes.
+// TestMergedPageBoundsItsKeys checks the limit on key bytes when each leader's page has already
+// reached it.
 func TestMergedPageBoundsItsKeys(t *testing.T) {
 	key, pages := make([]byte, pageKeyBytesMax), []wirePage(nil)
 	for index := range int32(3) {
@@ -111,7 +113,8 @@ func TestMergedPageBoundsItsKeys(t *testing.T) {
 	}
 }
 
-// TestAnyBytesTravel: also whether a key or a value is empty or absent.
+// TestWireFormsPreserveArbitraryBytes also checks that empty and null keys and values stay
+// distinct.
 func TestAnyBytesTravel(t *testing.T) {
 	for _, bytes := range [][]byte{nil, {}, {0xff, 0, 0xc3}} {
 		text := string(bytes)

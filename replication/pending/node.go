@@ -8,15 +8,15 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// Node is the node whose pending records are meant.
+// Node provides the metadata and the partitions of the local node.
 type Node interface {
 	Image() *metadata.Image
 	Partition(id metadata.TopicID, index int32) (*partition.Partition, error)
 	Clock() clock.Clock
 }
 
-// partitionsIn returns the partitions of a topic, or of all in the order of their names, that
-// have a schedule. Partitions that are offline are left out unless one of them is asked for.
+// partitionsIn returns the partitions that have a schedule, of one topic or of all topics in name
+// order. It skips offline partitions, unless the caller asks for that specific partition.
 func partitionsIn(n Node, topic string, index int32) ([]*partition.Partition, error) {
 	topics, err := topicsIn(n.Image(), topic, index)
 	if err != nil {
@@ -40,7 +40,8 @@ func partitionsIn(n Node, topic string, index int32) ([]*partition.Partition, er
 	return all, nil
 }
 
-// topicsIn returns the topic of a name, which must have the partition, or all in their order.
+// topicsIn returns the named topic, which must have the partition index, or all topics if the name
+// is empty.
 func topicsIn(image *metadata.Image, topic string, index int32) ([]*metadata.Topic, error) {
 	if topic == "" {
 		return image.Topics(), nil

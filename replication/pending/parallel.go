@@ -6,19 +6,19 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// InParallel does something for n partitions, atOnce at a time, so that they share the disk's
-// syncs. An error of one keeps it from none of the others.
+// InParallel calls do for n partitions, atOnce at a time, so that they share group commits. An
+// error in one call does not stop the others.
 func InParallel(n, atOnce int, do func(i int) error) error {
 	errs := make([]error, n)
 	var group errgroup.Group
 	group.SetLimit(atOnce)
 	for i := range n {
-		// Wait, below, waits for it.
+		// The call of Wait below waits for this goroutine.
 		group.Go(func() error {
 			errs[i] = do(i)
 			return nil
 		})
 	}
-	_ = group.Wait() // each has put its error into errs
+	_ = group.Wait() // The errors are in errs.
 	return errors.Join(errs...)
 }

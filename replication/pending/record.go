@@ -18,16 +18,16 @@ import (
 const (
 	// These texts are part of the protocol and the HTTP API and must not be reworded.
 	StatePending    = "pending"
-	StateDelivering = "delivering" // on its way to the partition log: too late to be steered
+	StateDelivering = "delivering" // being appended; too late to cancel or move
 )
 
-// Record is a record that waits.
+// Record describes a pending record.
 type Record struct {
 	Topic     string         `json:"Topic"`
 	Partition int32          `json:"Partition"`
-	Position  entry.Position `json:"Position"` // names it, with topic and partition
-	Due       timer.UnixMs   `json:"Due"`      // when it is due next
-	ID        string         `json:"ID"`       // empty: it has none
+	Position  entry.Position `json:"Position"` // identifies the record within its partition
+	Due       timer.UnixMs   `json:"Due"`      // the next due time
+	ID        string         `json:"ID"`       // the schedule ID, or empty
 	Key       []byte         `json:"Key"`
 	State     string         `json:"State"`
 	Appended  timer.UnixMs   `json:"Appended"` // when it was accepted
@@ -35,71 +35,72 @@ type Record struct {
 	Expire    timer.UnixMs   `json:"Expire"`   // 0: never
 	Cron      string         `json:"Cron"`
 	Tz        string         `json:"Tz"`
-	Every     time.Duration  `json:"Every"` // 0: it does not recur, or by Cron
-	Count     int32          `json:"Count"` // most deliveries; 0: no limit
+	Every     time.Duration  `json:"Every"` // the interval of a recurring record, or 0
+	Count     int32          `json:"Count"` // the maximum number of deliveries, or 0
 	Until     timer.UnixMs   `json:"Until"` // 0: no end
-	Bytes     int32          `json:"Bytes"` // of key and value
-	Value     []byte         `json:"Value"` // from GetPending only
+	Bytes     int32          `json:"Bytes"` // the size of the key and the value
+	Value     []byte         `json:"Value"` // set only by Get, like Headers
 	Headers   []batch.Header `json:"Headers"`
 }
 
-// errSettledMeanwhile: the record was settled, and its segment is gone.
-var errSettledMeanwhile = errors.New("settled meanwhile")
+// errNoLongerPending means that a record was delivered or cancelled, and removed from the staging
+// log, after its index entry was read.
+var errNoLongerPending = errors.New("the record is no longer pending")
 
 // read reads the record of an entry.
-func read(in *partition.Partition, e entry.Entry) (Record, staging.Record, error) {
-	staged, err := in.Schedule().ReadPending(e)
+func read(part *partition.Partition, e entry.Entry) (Record, staging.Record, error) {
+	staged, err := part.Schedule().ReadPending(e)
 	if err != nil {
-		if e.Offset < in.StagingStart() || errors.Is(err, timer.ErrSettled) {
-			return Record{}, staged, errSettledMeanwhile
+		if e.Offset < part.StagingStart() || errors.Is(err, timer.ErrSettled) {
+			return Record{}, staged, errNoLongerPending
 		}
-		return Record{}, staged, in.ScheduleError(err)
+		return Record{}, staged, part.ScheduleError(err)
 	}
-	terms, err := staged.Decision.Terms()
+	options, err := staged.Decision.Terms()
 	if err != nil {
-		return Record{}, staged, in.ScheduleError(err)
+		return Record{}, staged, part.ScheduleError(err)
 	}
 	r := Record{
-		Topic: in.Topic(), Partition: in.Index(), Position: e.Position, Due: e.Due,
-		ID: string(terms.ID), Key: bytes.Clone(staged.Record.Key), State: StatePending,
+		Topic: part.Topic(), Partition: part.Index(), Position: e.Position, Due: e.Due,
+		ID: string(options.ID), Key: bytes.Clone(staged.Record.Key), State: StatePending,
 		Appended: staged.Decision.Appended, Created: staged.Decision.Timestamp,
-		Cron: terms.Recur.Cron, Tz: terms.Recur.Tz, Every: terms.Recur.Every,
-		Count: terms.Recur.Count,
+		Cron: options.Recur.Cron, Tz: options.Recur.Tz, Every: options.Recur.Every,
+		Count: options.Recur.Count,
 		Bytes: int32(len(staged.Record.Key) + len(staged.Record.Value)),
 	}
-	if terms.HasExpire() {
-		r.Expire = terms.Expire
+	if options.HasExpire() {
+		r.Expire = options.Expire
 	}
-	if terms.Recur.HasUntil() {
-		r.Until = terms.Recur.Until
+	if options.Recur.HasUntil() {
+		r.Until = options.Recur.Until
 	}
 	return r, staged, nil
 }
 
-// Get returns one record with its payload: ErrNotPending if it does not wait. A recurring
-// record is found by earlier positions as well.
+// Get returns one pending record with its value and headers, or ErrNotPending. A recurring record
+// is also found by the position of an earlier occurrence.
 func Get(
 	n Node, topic string, index int32, p entry.Position,
 ) (Record, error) {
 	if _, err := updatedPartitions(context.Background(), n, topic, max(index, 0)); err != nil {
 		return Record{}, err
 	}
-	in, e, err := find(n, topic, index, p)
+	part, e, err := find(n, topic, index, p)
 	if err != nil {
 		return Record{}, err
 	}
-	r, staged, err := read(in, e)
-	if errors.Is(err, errSettledMeanwhile) {
+	r, staged, err := read(part, e)
+	if errors.Is(err, errNoLongerPending) {
 		err = notPending(topic, index, p)
 	}
 	if err != nil {
 		return Record{}, err
 	}
-	if in.Schedule().Delivering([]entry.Entry{e})[0] {
+	if part.Schedule().Delivering([]entry.Entry{e})[0] {
 		r.State = StateDelivering
 	}
 	r.Value = staged.Record.Value
-	left := staged.Record.Headers.Count - 1 // the last one is the decision
+	left := staged.Record.Headers.Count - 1 // The last header is internal.
 	err = staged.Record.EachHeader(func(key, value []byte) bool {
 		if left--; left < 0 {
 			return false
@@ -110,7 +111,7 @@ func Get(
 	return r, err
 }
 
-// find finds one record.
+// find returns the partition and the index entry of one pending record.
 func find(
 	n Node, topic string, index int32, p entry.Position,
 ) (*partition.Partition, entry.Entry, error) {
@@ -132,6 +133,6 @@ func find(
 }
 
 func notPending(topic string, index int32, p entry.Position) error {
-	return fmt.Errorf("%w: position %s of partition %s-%d: it was delivered, cancelled or replaced,"+
-		" has expired, or never was", ErrNotPending, p, topic, index)
+	return fmt.Errorf("%w: position %s of partition %s-%d: it was delivered, cancelled or replaced, "+
+		"has expired, or never existed", ErrNotPending, p, topic, index)
 }

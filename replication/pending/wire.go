@@ -2,8 +2,8 @@ package pending
 
 import "github.com/chronosdb/chronosdb/log/batch"
 
-// Brokers ask each other in JSON, whose strings hold UTF-8 only. Each field here hides the string
-// of its name, which may have any bytes.
+// RPC bodies are JSON, whose strings must be valid UTF-8. These types shadow each string field that
+// may hold arbitrary bytes with a []byte of the same name.
 type (
 	wireFilter struct {
 		Filter

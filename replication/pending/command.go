@@ -1,0 +1,118 @@
+package pending
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// Op is an operation on a pending record.
+type Verb uint8
+
+// These are the operations. Their values are sent between brokers.
+const (
+	Cancel Verb = iota + 1 // removes the record, with all future occurrences
+	Move                   // changes the due time of the next occurrence only
+	Now                    // makes the record due immediately
+)
+
+// Command is an operator's request to change one pending record.
+type Order struct {
+	Verb      Verb           `json:"Verb"`
+	Topic     string         `json:"Topic"`
+	Partition int32          `json:"Partition"`
+	Position  entry.Position `json:"Position"`
+	Due       timer.UnixMs   `json:"Due"` // for Move; a time in the past means now
+}
+
+// Result reports whether a command has taken effect.
+type Result struct {
+	Done   bool   `json:"Done"`
+	WhyNot string `json:"WhyNot"` // the explanation if Done is false
+}
+
+// executeTriesMax bounds the retries of a command whose record was concurrently moved, or advanced
+// to its next occurrence.
+const executeTriesMax = 3
+
+// These are the values of Result.Reason.
+const (
+	reasonDelivering = "its delivery had already started"
+	reasonNotPending = "it is not pending: it was delivered, cancelled or replaced, has expired, or " +
+		"never existed"
+	reasonChanged = "it was repeatedly changed by concurrent requests"
+)
+
+// Execute applies a command to one pending record, and waits until it is durable and in effect. It
+// is idempotent: a record that is no longer pending is not an error. If ctx ends first, the outcome
+// is unknown.
+//
+// The error is ErrInvalidDue, metadata.ErrUnknownTopic, ctx.Err(), or ErrUnknownPartition,
+// ErrStorage, ErrClosed or *OfflineError of package partition.
+func Steer(ctx context.Context, n Node, o Order) (Result, error) {
+	if o.Verb < Cancel || o.Verb > Now {
+		return Result{}, fmt.Errorf("unknown operation %d on a pending record", o.Verb)
+	}
+	for range executeTriesMax {
+		part, e, err := find(n, o.Topic, o.Partition, o.Position)
+		if errors.Is(err, ErrNotPending) || err == nil && e.Position != o.Position && o.Verb != Cancel {
+			return Result{WhyNot: reasonNotPending}, nil
+		}
+		if err != nil {
+			return Result{}, err
+		}
+		c, needed, err := o.toStaging(part, e, clock.ToMs(n.Clock().Now()))
+		if errors.Is(err, errNoLongerPending) {
+			continue
+		}
+		if err != nil || !needed {
+			return Result{Done: err == nil}, err
+		}
+		outcomes, err := part.Command(ctx, []staging.Command{c})
+		switch {
+		case err != nil:
+			return Result{}, err
+		case outcomes[0] == timer.OutcomeDone:
+			return Result{Done: true}, nil
+		case outcomes[0] == timer.OutcomeDelivering:
+			return Result{WhyNot: reasonDelivering}, nil
+		}
+	}
+	return Result{WhyNot: reasonChanged}, nil
+}
+
+// toStaging converts the command to its form in the staging log. needed is false if it would change
+// nothing.
+func (o Order) toStaging(
+	part *partition.Partition, e entry.Entry, now timer.UnixMs,
+) (c staging.Command, needed bool, err error) {
+	c = staging.Command{Verb: staging.VerbMove, Key: e.Key, Due: max(o.Due, now)}
+	switch o.Verb {
+	case Cancel:
+		c.Verb = staging.VerbCancel
+	case Now:
+		c.Due = now
+		if e.Due <= now {
+			return c, false, nil // The record is already due.
+		}
+	case Move:
+		if maxDelay := part.MaxDelay(); o.Due.Sub(now) > maxDelay {
+			return c, false, fmt.Errorf("%w: %d is %d ms from now, %s of topic %s is %d", ErrInvalidDue,
+				o.Due, o.Due.Sub(now).Milliseconds(), metadata.ConfigScheduleMaxDelay, part.Topic(),
+				maxDelay.Milliseconds())
+		}
+		if c.Due == e.Due {
+			return c, false, nil
+		}
+	}
+	r, _, err := read(part, e)
+	c.ID = []byte(r.ID)
+	return c, true, err
+}
