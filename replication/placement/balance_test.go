@@ -8,7 +8,8 @@ import (
 
 var sizes = []int{1, 2, 3, 4, 5, 10, 100, 1000}
 
-// checkPool wants each broker to lead its due, with different seconds, in as many racks as can be.
+// checkPool checks that each broker leads the expected number of groups, with different second
+// members and as many racks as possible.
 func checkPool(t *testing.T, pool []Group, brokers []Broker, racks int) {
 	t.Helper()
 	n := len(brokers)
@@ -52,14 +53,14 @@ func shares(total int, brokers []Broker) []float64 {
 	for _, b := range brokers {
 		weights += float64(b.Weight)
 	}
-	due := make([]float64, len(brokers))
+	target := make([]float64, len(brokers))
 	for i, b := range brokers {
-		due[i] = float64(total) * float64(b.Weight) / weights
+		target[i] = float64(total) * float64(b.Weight) / weights
 	}
-	return due
+	return target
 }
 
-// fullest is the most that a broker has, in times its share.
+// fullest returns the highest load of a broker relative to its fair share.
 func fullest(counts []int, brokers []Broker) (most float64) {
 	total := 0
 	for _, c := range counts {
@@ -131,8 +132,7 @@ func TestFillFollowsWeights(t *testing.T) {
 	atMost(t, "first members", fullest(counts, brokers), 1.1)
 }
 
-// movedMembers is the share of the members proposed with n+1 brokers that are not so with n. The
-// same number of members moves back when that broker leaves.
+// movedMembers returns the fraction of members that differ between n and n+1 brokers.
 func movedMembers(t *testing.T, n, racks int) float64 {
 	t.Helper()
 	const groups = 4000
@@ -144,7 +144,7 @@ func movedMembers(t *testing.T, n, racks int) float64 {
 			all++
 			if !slices.Contains(before, id) {
 				moved++
-				equal(t, "who gains", id, int32(n+1))
+				equal(t, "new member", id, int32(n+1))
 			}
 		}
 	}
@@ -156,7 +156,7 @@ func movedLeaders(n, perTopic, topics int) float64 {
 	var leaders [2][]int32
 	for more := range leaders {
 		brokers := cluster(n+more, 0)
-		pool := MoreGroups(nil, 1, brokers, 0) // Other members have no say in who leads.
+		pool := MoreGroups(nil, 1, brokers, 0) // The other members do not affect the choice of leader.
 		for topic := range topics {
 			for _, id := range Spread(topicID(topic), nil, perTopic, pool, brokers) {
 				pool[id].Partitions++

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// cluster has brokers 1 to n in so many racks (0: none), with the weights in turn (none: 100).
+// cluster returns brokers 1 to n, spread over the given number of racks, if any. The weights repeat
+// in turn, and default to 100.
 func cluster(n, racks int, weights ...int32) []Broker {
 	brokers := make([]Broker, n)
 	for i := range brokers {
@@ -55,7 +56,7 @@ var everyOrder = [][]int32{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}
 func TestFill(t *testing.T) {
 	equal(t, "enough", Fill(1, []int32{3, 1, 2}, 2, cluster(5, 0)), []int32{3, 1, 2})
 	equal(t, "all brokers", Fill(1, []int32{2}, 3, cluster(2, 0)), []int32{2, 1})
-	equal(t, "a stranger counts", Fill(1, []int32{9}, 2, cluster(1, 0)), []int32{9, 1})
+	equal(t, "an unknown member counts", Fill(1, []int32{9}, 2, cluster(1, 0)), []int32{9, 1})
 	equal(t, "no brokers", Fill(1, nil, 3, nil), nil)
 	for group := range uint32(50) {
 		members := Fill(group, []int32{1, 3}, 4, cluster(10, 2))
@@ -107,7 +108,7 @@ func TestWiden(t *testing.T) {
 		equal(t, "three brokers", sortedMembers(pool), everyOrder)
 		equal(t, "wide already", Widen(pool[0], pool, 3, cluster(5, racks)), pool[0].Members)
 	}
-	equal(t, "a stranger comes last", Widen(Group{Members: []int32{9}}, nil, 3, cluster(3, 0))[2], 9)
+	equal(t, "an unknown member comes last", Widen(Group{Members: []int32{9}}, nil, 3, cluster(3, 0))[2], 9)
 }
 
 func TestSpread(t *testing.T) {
@@ -139,22 +140,23 @@ func TestSpreadKeepsTheTopicsBoundsWhateverWasThere(t *testing.T) {
 			brokers[i].Weight = 1 + rng.Int32N(1<<rng.IntN(31))
 			weights += int(brokers[i].Weight)
 		}
-		pool, has, n := MoreGroups(nil, 3, brokers, 0), make([]uint32, rng.IntN(20)), 1+rng.IntN(40)
-		for i := range has {
-			has[i] = rng.Uint32N(uint32(len(pool)))
-			pool[has[i]].Partitions += 1 + rng.IntN(50)
+		pool, existing, n := MoreGroups(nil, 3, brokers, 0), make([]uint32, rng.IntN(20)), 1+rng.IntN(40)
+		for i := range existing {
+			existing[i] = rng.Uint32N(uint32(len(pool)))
+			pool[existing[i]].Partitions += 1 + rng.IntN(50)
 		}
-		old, added := led(has, pool, len(brokers)), led(Spread(topicID(round), has, n, pool, brokers), pool, len(brokers))
-		lacked, lacks := 0, 0
+		old, added := led(existing, pool, len(brokers)),
+			led(Spread(topicID(round), existing, n, pool, brokers), pool, len(brokers))
+		lacked, missing := 0, 0
 		for i, b := range brokers {
-			share := (len(has) + n) * int(b.Weight)
+			share := (len(existing) + n) * int(b.Weight)
 			if added[i] > 0 && old[i]+added[i] > (share+weights-1)/weights {
 				t.Fatalf("round %d: broker %d is above its ceiling: %v and %v", round, b.ID, old, added)
 			}
 			lacked += max(0, share/weights-old[i])
-			lacks += max(0, share/weights-old[i]-added[i])
+			missing += max(0, share/weights-old[i]-added[i])
 		}
-		equal(t, "below the floors", lacks, max(0, lacked-n))
+		equal(t, "below the floors", missing, max(0, lacked-n))
 	}
 }
 
@@ -164,14 +166,14 @@ func TestOrderDecidesNothingAndInputsStay(t *testing.T) {
 	pool := MoreGroups(nil, 3, brokers[:5], 0)
 	narrow := Group{ID: 50, Members: []int32{2, -1, -1}[:1], Partitions: 3}
 	pool = append(pool, narrow)
-	has := []uint32{4, 50, 1}
+	existing := []uint32{4, 50, 1}
 	propose := func() []any {
 		return []any{
 			Fill(1, narrow.Members, 3, brokers), MoreGroups(pool, 3, brokers, 51),
-			Widen(narrow, pool, 3, brokers), Spread(topicID(1), has, 33, pool, brokers),
+			Widen(narrow, pool, 3, brokers), Spread(topicID(1), existing, 33, pool, brokers),
 		}
 	}
-	inputs := func() string { return fmt.Sprint(brokers, pool, has, narrow.Members[:3]) }
+	inputs := func() string { return fmt.Sprint(brokers, pool, existing, narrow.Members[:3]) }
 	want := propose()
 	equal(t, "behind the members", narrow.Members[:3], []int32{2, -1, -1})
 	for range 20 {

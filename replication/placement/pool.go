@@ -2,34 +2,36 @@ package placement
 
 import "slices"
 
-// Group is a few brokers that all have the same partitions.
+// Group describes a Raft group.
 type Group struct {
 	ID         uint32
-	Members    []int32 // broker ids: the preferred leader, who takes over from it, the others
-	Partitions int     // how many it has now
+	Members    []int32 // broker IDs: the preferred leader, its successor, the others
+	Partitions int     // the current number of partitions
 }
 
 const (
-	// ledMax bounds the groups that a broker leads: each has a log and heartbeats of its own.
+	// ledMax bounds the Raft groups that one broker leads, because each has its own Raft log and
+	// heartbeats.
 	ledMax = 4
-	// earlyGroups is what three brokers make, so that a pool that began with one need not be divided.
+	// earlyGroups is the pool size for three brokers. Smaller clusters use it too, so that their Raft
+	// groups need not be split when they grow.
 	earlyGroups = 6
 )
 
-// MoreGroups returns the groups to add, with ids from next on, to a pool of groups that are all
-// meant to have copies members, so that each broker is the preferred leader of its due: as many as
-// there are other brokers, four at most; one if copies is 1. The groups that one broker leads have
-// different second members as far as racks allow, so that its death is spread over the others. The
-// rest come by Fill.
+// MoreGroups returns the Raft groups to add to a pool, with IDs starting at next. Afterwards each
+// broker is the preferred leader of as many groups as there are other brokers, but at most ledMax,
+// or of one group if replicas is 1. The groups of one leader get different second members as far as
+// racks allow, so that a failover spreads its load. Fill chooses the other members.
 //
-// While there are fewer brokers than copies, groups have one member, and the pool has six in all.
-// Once there are enough, Widen those first: it changes who leads them.
-func MoreGroups(pool []Group, copies int, brokers []Broker, next uint32) []Group {
+// While there are fewer brokers than replicas, the pool has earlyGroups groups of one member each.
+// Once there are enough brokers, the caller must Widen those groups first, because that changes
+// their leaders.
+func MoreGroups(pool []Group, replicas int, brokers []Broker, next uint32) []Group {
 	r := newRoster(brokers)
-	if len(r.seats) == 0 || copies < 1 {
+	if len(r.slots) == 0 || replicas < 1 {
 		return nil
 	}
-	t := newTally(r)
+	t := newRoleCounts(r)
 	for _, g := range pool {
 		t.count(g.Members)
 	}
@@ -39,58 +41,58 @@ func MoreGroups(pool []Group, copies int, brokers []Broker, next uint32) []Group
 		more = append(more, Group{ID: next, Members: members})
 		next++
 	}
-	if len(r.seats) < copies {
+	if len(r.slots) < replicas {
 		for range earlyGroups - len(pool) {
 			leader := r.choose(next, func(i int) (rank, bool) { return rank{float64(t.led[i])}, true })
-			add([]int32{r.seats[leader].id})
+			add([]int32{r.slots[leader].id})
 		}
 		return more
 	}
-	due := min(len(r.seats)-1, ledMax)
-	if copies == 1 {
-		due = 1
+	target := min(len(r.slots)-1, ledMax)
+	if replicas == 1 {
+		target = 1
 	}
-	for round := range due {
-		for leader, s := range r.seats {
+	for round := range target {
+		for leader, s := range r.slots {
 			if t.led[leader] > round {
 				continue
 			}
 			members := []int32{s.id}
-			if copies > 1 {
-				members = append(members, r.seats[t.second(next, leader, copies, nil)].id)
+			if replicas > 1 {
+				members = append(members, r.slots[t.second(next, leader, replicas, nil)].id)
 			}
-			add(r.fill(next, members, copies))
+			add(r.fill(next, members, replicas))
 		}
 	}
 	return more
 }
 
-// Widen returns the members for a group of the pool that has fewer than copies. All that it has
-// stay members, and the others come by Fill. They are ordered so that leaders and second members
-// come out even when the pool's groups are widened one after the other, and each result is stored
-// in the pool. A group that has enough members, or for which there are not yet copies brokers,
-// keeps those that it has.
-func Widen(g Group, pool []Group, copies int, brokers []Broker) []int32 {
+// Widen returns the members for a Raft group that has fewer than the given number of replicas. It
+// keeps the existing members and adds others with Fill. It orders them so that leaders and second
+// members end up evenly spread, provided that the caller stores each result in the pool before the
+// next call. The members stay unchanged if the group is large enough, or if there are too few
+// brokers.
+func Widen(g Group, pool []Group, replicas int, brokers []Broker) []int32 {
 	r := newRoster(brokers)
-	if len(g.Members) >= copies || len(r.seats) < copies {
+	if len(g.Members) >= replicas || len(r.slots) < replicas {
 		return slices.Clone(g.Members)
 	}
-	t := newTally(r)
+	t := newRoleCounts(r)
 	for _, other := range pool {
-		// Who leads a narrow group is still open, so it does not count.
-		if other.ID != g.ID && len(other.Members) >= copies {
+		// Ignore the groups that have yet to be widened, because their leaders may change.
+		if other.ID != g.ID && len(other.Members) >= replicas {
 			t.count(other.Members)
 		}
 	}
-	members := r.fill(g.ID, g.Members, copies)
+	members := r.fill(g.ID, g.Members, replicas)
 	leader := r.choose(g.ID, func(i int) (rank, bool) {
-		// Of equals the earlier member leads: it has the data.
-		place := slices.Index(members, r.seats[i].id)
-		return rank{float64(t.led[i]), float64(place)}, place >= 0
+		// In a tie the earlier member wins, because it already has the data.
+		index := slices.Index(members, r.slots[i].id)
+		return rank{float64(t.led[i]), float64(index)}, index >= 0
 	})
-	ordered := []int32{r.seats[leader].id}
-	if second := t.second(g.ID, leader, copies, members); second != nobody {
-		ordered = append(ordered, r.seats[second].id)
+	ordered := []int32{r.slots[leader].id}
+	if second := t.second(g.ID, leader, replicas, members); second != none {
+		ordered = append(ordered, r.slots[second].id)
 	}
 	for _, id := range members {
 		if !slices.Contains(ordered, id) {
@@ -100,51 +102,55 @@ func Widen(g Group, pool []Group, copies int, brokers []Broker) []int32 {
 	return ordered
 }
 
-// tally is who leads and who comes second in a pool, by seat.
-type tally struct {
+// roleCounts counts how often each broker of a roster is the leader and the second member in a
+// pool.
+type roleCounts struct {
 	roster
 	led      []int
 	seconded []int
-	seconds  [][]int // of the groups that a seat leads
+	seconds  [][]int // for each broker, the second members of the groups that it leads
 }
 
-func newTally(r roster) *tally {
-	n := len(r.seats)
-	return &tally{roster: r, led: make([]int, n), seconded: make([]int, n), seconds: make([][]int, n)}
+func newRoleCounts(r roster) *roleCounts {
+	n := len(r.slots)
+	return &roleCounts{
+		roster: r, led: make([]int, n), seconded: make([]int, n), seconds: make([][]int, n),
+	}
 }
 
-func (t *tally) count(members []int32) {
-	leader, second := t.seatAt(members, 0), t.seatAt(members, 1)
-	if leader != nobody {
+func (t *roleCounts) count(members []int32) {
+	leader, second := t.slotAt(members, 0), t.slotAt(members, 1)
+	if leader != none {
 		t.led[leader]++
 	}
-	if second != nobody {
+	if second != none {
 		t.seconded[second]++
 	}
-	if leader != nobody && second != nobody {
+	if leader != none && second != none {
 		t.seconds[leader] = append(t.seconds[leader], second)
 	}
 }
 
-func (r roster) seatAt(members []int32, place int) int {
-	if place >= len(members) {
-		return nobody
+func (r roster) slotAt(members []int32, index int) int {
+	if index >= len(members) {
+		return none
 	}
-	return r.find(members[place])
+	return r.find(members[index])
 }
 
-// second chooses who takes over from a leader: one of members, or anybody if that is nil.
-func (t *tally) second(group uint32, leader, copies int, members []int32) int {
-	repeats := make([]int32, len(t.seats))
+// second chooses the successor of a leader among members, or among all brokers if members is nil.
+func (t *roleCounts) second(group uint32, leader, replicas int, members []int32) int {
+	repeats := make([]int32, len(t.slots))
 	for _, i := range t.seconds[leader] {
 		repeats[i]++
 	}
-	// The leader's rack is the last resort only if the choice would cost the group a rack.
-	costsRack := members == nil && t.racks >= copies
+	// Avoiding the leader's rack has top priority only if using it would reduce the number of racks in
+	// the group.
+	costsRack := members == nil && t.racks >= replicas
 	return t.choose(group, func(i int) (rank, bool) {
-		s := &t.seats[i]
+		s := &t.slots[i]
 		var sameRack, lostRack float64
-		if s.rack == t.seats[leader].rack {
+		if s.rack == t.slots[leader].rack {
 			sameRack = 1
 		}
 		if costsRack {

@@ -6,12 +6,14 @@ import (
 	"sort"
 )
 
-// overloadMax is how many times its share of a pool's partitions a broker may lead, plus one.
+// overloadMax bounds the partitions that a broker leads in a pool: at most this factor times its
+// fair share, plus one.
 const overloadMax = 1.1
 
-// setQuotas says how many of n new partitions each leader needs to reach the floor of its share of
-// the topic, and who may have one more. It returns how many are left over for those; there are at
-// least as many of them. Settling this beforehand means that no partition finds every leader full.
+// setQuotas divides n new partitions among the leaders. Each leader needs enough to reach its fair
+// share of the topic, rounded down. setQuotas returns the number of partitions that are left over,
+// and allows at least that many leaders one extra. Deciding this first ensures that no partition
+// finds every leader full.
 func setQuotas(leaders []*leader, n int) (extras int) {
 	var weights int64
 	ofTopic, ofPool := n, n
@@ -20,19 +22,20 @@ func setQuotas(leaders []*leader, n int) (extras int) {
 		ofTopic += l.ofTopic
 		ofPool += l.ofPool
 	}
-	// Shares are rounded in integers, where one that is whole is its own floor and ceiling.
-	lacks := func(l *leader, total int, roundUp int64) int {
+	// Integer arithmetic keeps an exact share from being rounded up.
+	missing := func(l *leader, total int, roundUp int64) int {
 		return max(0, int((int64(total)*int64(l.weight)+roundUp)/weights)-l.ofTopic)
 	}
 	tooMany := func(total int) bool {
 		sum := 0
 		for _, l := range leaders {
-			sum += lacks(l, total, 0)
+			sum += missing(l, total, 0)
 		}
 		return sum > n
 	}
-	// If earlier partitions lie so unevenly that not all can reach their floor, they aim at that of
-	// the largest topic for which they can, so that who has least gets most.
+	// The existing partitions may be so uneven that n cannot bring every leader to its share. Then aim
+	// for the shares of the largest smaller total that can be reached, which favors the least loaded
+	// leaders.
 	low, high, roundUp := ofTopic, ofTopic, weights-1
 	if tooMany(ofTopic) {
 		high = sort.Search(ofTopic, tooMany)
@@ -43,9 +46,9 @@ func setQuotas(leaders []*leader, n int) (extras int) {
 	spares := 0
 	var overloaded []*leader
 	for _, l := range leaders {
-		l.need = lacks(l, low, 0)
+		l.need = missing(l, low, 0)
 		extras -= l.need
-		if lacks(l, high, roundUp) == l.need {
+		if missing(l, high, roundUp) == l.need {
 			continue
 		}
 		if l.load() <= overloadMax*float64(ofPool)/float64(weights) {
@@ -55,7 +58,7 @@ func setQuotas(leaders []*leader, n int) (extras int) {
 			overloaded = append(overloaded, l)
 		}
 	}
-	// The topic's bound goes before the pool's.
+	// The balance of the topic takes precedence over that of the pool.
 	if spares < extras {
 		slices.SortStableFunc(overloaded, func(a, b *leader) int {
 			return cmp.Compare(a.load(), b.load())
@@ -67,5 +70,5 @@ func setQuotas(leaders []*leader, n int) (extras int) {
 	return extras
 }
 
-// load is what a leader will have of the pool without an extra, for each unit of its weight.
+// load returns the leader's partitions in the pool, without an extra, per unit of weight.
 func (l *leader) load() float64 { return float64(l.ofPool+l.need) / l.weight }

@@ -7,7 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Each kind of id is hashed under a letter of its own: broker 1 must not resemble group 1.
+// Each kind of ID is hashed with its own prefix, so that broker 1 and group 1 get unrelated hashes.
 const (
 	brokerKind = 'b'
 	groupKind  = 'g'
@@ -26,8 +26,8 @@ func hashPartition(topic [16]byte, index int) uint64 {
 	return xxhash.Sum64(b[:])
 }
 
-// draw is the u of a key and a candidate, between 0 and 1 and never either. Both are hashes
-// already, so one round of mixing (that of SplitMix64) is enough.
+// draw returns a pseudo-random number in the open interval (0, 1) for a key and a candidate. Both
+// are hashes already, so one round of SplitMix64 mixing is enough.
 func draw(key, candidate uint64) float64 {
 	x := key ^ candidate
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
@@ -35,17 +35,18 @@ func draw(key, candidate uint64) float64 {
 	return (float64(int64(x>>12)) + 0.5) / (1 << 52)
 }
 
-// contest finds the candidate with the highest score -weight/ln(u). Of equal ones the first wins.
+// contest finds the candidate with the highest rendezvous score, -weight/ln(draw). In a tie the
+// first candidate wins.
 type contest struct {
 	key    uint64
-	winner int     // nobody, until one has entered
+	winner int     // none until the first call of enter
 	cost   float64 // 1/score of the winner
 }
 
-const nobody = -1
+const none = -1
 
 func newContest(key uint64) contest {
-	return contest{key: key, winner: nobody, cost: math.Inf(1)}
+	return contest{key: key, winner: none, cost: math.Inf(1)}
 }
 
 func (c *contest) enter(candidate int, hash uint64, weight float64) {

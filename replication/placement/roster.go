@@ -5,22 +5,22 @@ import (
 	"slices"
 )
 
-// Broker is one that may be given groups.
+// Broker describes a broker that may receive replicas.
 type Broker struct {
 	ID     int32
-	Rack   string // "" is a rack of its own for each such broker
+	Rack   string // if empty, the broker counts as its own rack
 	Weight int32  // 100 is usual; less than 1 counts as 1
 }
 
 const weightMin = 1
 
-// roster is the brokers in the order of their ids, so that the caller's order decides nothing.
+// roster lists the brokers sorted by ID, so that results do not depend on the caller's order.
 type roster struct {
-	seats []seat
+	slots []slot
 	racks int
 }
 
-type seat struct {
+type slot struct {
 	id     int32
 	rack   int // below roster.racks
 	hash   uint64
@@ -36,7 +36,7 @@ func newRoster(brokers []Broker) roster {
 		return cmp.Or(cmp.Compare(a.Rack, b.Rack), cmp.Compare(a.Weight, b.Weight))
 	})
 	sorted = slices.CompactFunc(sorted, func(a, b Broker) bool { return a.ID == b.ID })
-	r := roster{seats: make([]seat, len(sorted))}
+	r := roster{slots: make([]slot, len(sorted))}
 	racks := map[string]int{}
 	for i, b := range sorted {
 		rack, known := racks[b.Rack]
@@ -44,7 +44,7 @@ func newRoster(brokers []Broker) roster {
 			rack, racks[b.Rack] = r.racks, r.racks
 			r.racks++
 		}
-		r.seats[i] = seat{
+		r.slots[i] = slot{
 			id: b.ID, rack: rack, hash: hashID(brokerKind, uint32(b.ID)),
 			weight: float64(max(b.Weight, weightMin)),
 		}
@@ -52,23 +52,24 @@ func newRoster(brokers []Broker) roster {
 	return r
 }
 
-// find returns the seat of a broker, or nobody.
+// find returns the index of a broker in slots, or none.
 func (r roster) find(id int32) int {
-	low, high := 0, len(r.seats)
+	low, high := 0, len(r.slots)
 	for low < high {
 		switch mid := (low + high) / 2; {
-		case r.seats[mid].id < id:
+		case r.slots[mid].id < id:
 			low = mid + 1
-		case r.seats[mid].id > id:
+		case r.slots[mid].id > id:
 			high = mid
 		default:
 			return mid
 		}
 	}
-	return nobody
+	return none
 }
 
-// rank is what counts before the score: the lowest wins, and an earlier place outweighs later ones.
+// rank holds the criteria that take precedence over the rendezvous score. Ranks compare
+// lexicographically, and the lowest wins.
 type rank [4]float64
 
 func (a *rank) compare(b *rank) int {
@@ -82,22 +83,23 @@ func (a *rank) compare(b *rank) int {
 	return 0
 }
 
-// choose returns the seat with the best score among those of the lowest rank, or nobody.
-func (r roster) choose(group uint32, rankOf func(seat int) (_ rank, eligible bool)) int {
+// choose returns the index of the broker with the best score among those of the lowest rank, or
+// none.
+func (r roster) choose(group uint32, rankOf func(slot int) (_ rank, eligible bool)) int {
 	c := newContest(hashID(groupKind, group))
 	var lowest rank
-	for i := range r.seats {
+	for i := range r.slots {
 		own, eligible := rankOf(i)
 		if !eligible {
 			continue
 		}
 		order := own.compare(&lowest)
-		if c.winner == nobody || order < 0 {
+		if c.winner == none || order < 0 {
 			c, lowest = newContest(c.key), own
 		} else if order > 0 {
 			continue
 		}
-		c.enter(i, r.seats[i].hash, r.seats[i].weight)
+		c.enter(i, r.slots[i].hash, r.slots[i].weight)
 	}
 	return c.winner
 }

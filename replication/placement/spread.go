@@ -2,21 +2,23 @@ package placement
 
 import "slices"
 
-// Spread returns the group of each of n new partitions of a topic whose earlier partitions are in
-// the groups has, by index; groups that are not in the pool are ignored. It is rendezvous hashing
-// of topic and index over the leaders, then over the winner's groups, with bounded loads:
+// Spread returns the Raft group for each of n new partitions of a topic. existing lists the groups
+// of the topic's earlier partitions; those outside the pool are ignored. It hashes the topic and
+// the partition index first over the leaders, and then over the winner's groups, with bounded
+// loads:
 //
-//   - Of this topic no broker leads more than the ceiling of its share by weight, nor fewer than
-//     the floor where that can be reached, and its groups share that evenly.
-//   - Of all partitions of the pool, as far as that allows, no broker leads more than 1.1 times its
-//     share, plus one. Group.Partitions is taken to count those of has, too.
+//   - No broker leads more of this topic than its weighted share, rounded up. Where possible, none
+//     leads less than its share, rounded down. A broker's partitions are spread evenly over its
+//     groups.
+//   - Within that rule, no broker leads more of the pool than 1.1 times its share, plus one.
+//     Group.Partitions must include the partitions in existing.
 //
-// Shares are among the brokers that lead a group. Groups whose leader is not among brokers are
-// chosen only if there is no other. The result is nil if no group of the pool has a member.
-func Spread(topic [16]byte, has []uint32, n int, pool []Group, brokers []Broker) []uint32 {
-	leaders := findLeaders(has, pool, newRoster(brokers))
+// Shares are computed among the brokers that lead a group. A group whose leader is not in brokers
+// is chosen only if there is no other. The result is nil if no group of the pool has a member.
+func Spread(topic [16]byte, existing []uint32, n int, pool []Group, brokers []Broker) []uint32 {
+	leaders := findLeaders(existing, pool, newRoster(brokers))
 	if len(leaders) == 0 {
-		leaders = findLeaders(has, pool, absentLeaders(pool))
+		leaders = findLeaders(existing, pool, absentLeaders(pool))
 	}
 	if len(leaders) == 0 || n <= 0 {
 		return nil
@@ -26,12 +28,12 @@ func Spread(topic [16]byte, has []uint32, n int, pool []Group, brokers []Broker)
 	open := slices.DeleteFunc(leaders, full)
 	groups := make([]uint32, n)
 	for p := range groups {
-		c := newContest(hashPartition(topic, len(has)+p))
+		c := newContest(hashPartition(topic, len(existing)+p))
 		for i, l := range open {
 			c.enter(i, l.hash, l.weight)
 		}
 		l := open[c.winner]
-		groups[p] = l.take(c.key)
+		groups[p] = l.assign(c.key)
 		if l.need > 0 {
 			l.need--
 		} else {
@@ -47,7 +49,7 @@ func Spread(topic [16]byte, has []uint32, n int, pool []Group, brokers []Broker)
 
 // leader is a broker with the groups that it leads.
 type leader struct {
-	seat
+	slot
 	groups  []ledGroup
 	ofTopic int // partitions before this call
 	ofPool  int
@@ -62,19 +64,19 @@ type ledGroup struct {
 }
 
 // findLeaders returns those of a roster that lead a group, in its order.
-func findLeaders(has []uint32, pool []Group, r roster) []*leader {
+func findLeaders(existing []uint32, pool []Group, r roster) []*leader {
 	ofTopic := map[uint32]int{}
-	for _, id := range has {
+	for _, id := range existing {
 		ofTopic[id]++
 	}
-	all, room := make([]leader, len(r.seats)), make([]ledGroup, len(r.seats)*ledMax)
+	all, backing := make([]leader, len(r.slots)), make([]ledGroup, len(r.slots)*ledMax)
 	leaders := make([]*leader, len(all))
-	for i, s := range r.seats {
-		all[i] = leader{seat: s, groups: room[i*ledMax : i*ledMax : (i+1)*ledMax]}
+	for i, s := range r.slots {
+		all[i] = leader{slot: s, groups: backing[i*ledMax : i*ledMax : (i+1)*ledMax]}
 		leaders[i] = &all[i]
 	}
 	for _, g := range pool {
-		if i := r.seatAt(g.Members, 0); i != nobody {
+		if i := r.slotAt(g.Members, 0); i != none {
 			l, count := leaders[i], ofTopic[g.ID]
 			l.groups = append(l.groups, ledGroup{id: g.ID, ofTopic: count})
 			l.ofTopic += count
@@ -84,7 +86,8 @@ func findLeaders(has []uint32, pool []Group, r roster) []*leader {
 	return slices.DeleteFunc(leaders, func(l *leader) bool { return len(l.groups) == 0 })
 }
 
-// absentLeaders stands in for the brokers when none of them leads a group. All weigh the same.
+// absentLeaders returns the pool's leaders with equal weights. It is used when none of the given
+// brokers leads a group.
 func absentLeaders(pool []Group) roster {
 	var brokers []Broker
 	for _, g := range pool {
@@ -95,9 +98,9 @@ func absentLeaders(pool []Group) roster {
 	return newRoster(brokers)
 }
 
-// take gives a partition to one of the groups that have least of the topic. They weigh the same,
-// so the highest draw is the highest score.
-func (l *leader) take(key uint64) uint32 {
+// assign gives a partition to one of the leader's groups that have the fewest partitions of the
+// topic. Groups have equal weights, so the highest draw is the highest score.
+func (l *leader) assign(key uint64) uint32 {
 	var best *ledGroup
 	var highest float64
 	for i := range l.groups {
