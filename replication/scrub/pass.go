@@ -18,31 +18,32 @@ const (
 	// stepBytes is how much one step reads. A step is charged at least stepBytesMin, so that many
 	// small logs are not opened in a burst.
 	stepBytes, stepBytesMin = 1 << 20, 64 << 10
-	// startPause leaves the disk to a server that has just started.
+	// startPause delays the scrub, so that it does not compete with a server that has just started.
 	startPause = time.Minute
-	// savePause is how much reading a crash can make the scrub repeat.
+	// savePause is the interval at which progress is saved. A crash repeats at most that much reading.
 	savePause = time.Minute
-	// spotPause is the time between two checks of a spot.
-	spotPause = 5 * time.Second
-	// spotsMax bounds the spots. With so many the pass waits.
-	spotsMax = 256
+	// badRangePause is the time between two checks of a range in which a read has failed.
+	badRangePause = 5 * time.Second
+	// badRangesMax bounds the number of such ranges. At the bound the pass waits.
+	badRangesMax = 256
 )
 
-// pass reads all logs in the order of their folders, each up to the end that it had when its turn
-// came.
+// pass reads all logs, sorted by directory. It reads each log up to the end offset that the log had
+// when the pass reached it.
 type pass struct {
 	o         *Options
 	saved     progress
 	isLoaded  bool
 	isUnsaved bool
-	queue     []*log.Log // the logs behind saved.At; nil if they have to be listed
+	queue     []*log.Log // the logs after saved.At; nil until they are listed
 	bytes     int64
 
-	// No step reads before readAt, and the pass does not before resumeAt.
+	// readAt throttles all reads. resumeAt delays only the pass, and not the checks of bad ranges.
 	readAt, resumeAt, saveAt time.Duration
 }
 
-// step reads one piece, of a spot if one is due, and returns the pause until the next one.
+// step reads one chunk, from a bad range if its check is due, and returns the pause until the next
+// step.
 func (p *pass) step(now time.Duration) time.Duration {
 	if !p.isLoaded {
 		if p.isLoaded = p.load(); !p.isLoaded {
@@ -54,21 +55,21 @@ func (p *pass) step(now time.Duration) time.Duration {
 		return p.readAt - now
 	}
 	pause := max(p.untilDue(), p.resumeAt-now)
-	if len(p.saved.Spots) >= spotsMax {
+	if len(p.saved.Spots) >= badRangesMax {
 		pause = idleMax
 	}
-	var spot *span
+	var bad *span
 	for _, s := range p.saved.Spots {
 		if s.dueAt-now <= pause {
-			spot, pause = s, s.dueAt-now
+			bad, pause = s, s.dueAt-now
 		}
 	}
 	if pause > 0 {
 		return min(pause, idleMax)
 	}
 	before := p.bytes
-	if spot != nil {
-		p.revisit(spot, now)
+	if bad != nil {
+		p.revisit(bad, now)
 	} else {
 		p.advance(now)
 	}
@@ -85,13 +86,14 @@ func (p *pass) step(now time.Duration) time.Duration {
 // untilDue returns the time until the pass has something to read.
 func (p *pass) untilDue() time.Duration {
 	age := p.o.Clock.Now().Sub(p.saved.Began.Time())
-	if p.saved.At != nil || age < 0 { // The clock was wrong then, or is now.
+	if p.saved.At != nil || age < 0 { // A negative age means that the clock has been changed.
 		return 0
 	}
 	return max(p.o.Interval-age, 0)
 }
 
-// advance reads the next piece of the pass. An error leaves the rest of its segment to a spot.
+// advance reads the next chunk of the pass. After an error, the rest of the segment becomes a bad
+// range.
 func (p *pass) advance(now time.Duration) {
 	if p.isUnsaved = true; p.saved.At == nil {
 		p.saved.Began, p.saved.At, p.queue = clock.ToMs(p.o.Clock.Now()), &span{}, nil
@@ -107,13 +109,13 @@ func (p *pass) advance(now time.Duration) {
 	if err == nil {
 		return
 	}
-	spot := &span{Log: at.Log, From: at.From, End: min(segmentEnd, at.End), log: at.log}
-	at.From, p.resumeAt = spot.End, now+retryPause
+	bad := &span{Log: at.Log, From: at.From, End: min(segmentEnd, at.End), log: at.log}
+	at.From, p.resumeAt = bad.End, now+retryPause
 	if !slices.ContainsFunc(p.saved.Spots, func(s *span) bool {
-		return s.Log == spot.Log && s.From == spot.From
+		return s.Log == bad.Log && s.From == bad.From
 	}) {
-		p.saved.Spots, p.saveAt = append(p.saved.Spots, spot), 0
-		p.note(spot, err, now)
+		p.saved.Spots, p.saveAt = append(p.saved.Spots, bad), 0
+		p.record(bad, err, now)
 	}
 }
 
@@ -139,42 +141,42 @@ func (p *pass) nameOf(l *log.Log) string {
 	return strings.TrimPrefix(l.Stored().Dir(), p.o.FS.PathJoin(p.o.Dir))
 }
 
-// revisit reads the next piece of a spot, which may have been repaired, restored or deleted.
-func (p *pass) revisit(spot *span, now time.Duration) {
-	_, err := p.read(spot)
-	p.note(spot, err, now)
-	if err == nil && spot.From >= spot.End {
-		p.saved.Spots = slices.DeleteFunc(p.saved.Spots, func(s *span) bool { return s == spot })
+// revisit reads the next chunk of a bad range, which may have been repaired, restored or deleted.
+func (p *pass) revisit(bad *span, now time.Duration) {
+	_, err := p.read(bad)
+	p.record(bad, err, now)
+	if err == nil && bad.From >= bad.End {
+		p.saved.Spots = slices.DeleteFunc(p.saved.Spots, func(s *span) bool { return s == bad })
 		p.isUnsaved = true
 	}
 }
 
-// note takes the result of a read in a spot.
-func (p *pass) note(spot *span, err error, now time.Duration) {
+// record stores the result of a read in a bad range, and logs new corruption.
+func (p *pass) record(bad *span, err error, now time.Duration) {
 	var corrupt *log.CorruptError
 	switch {
 	case err == nil:
-		spot.finding, spot.dueAt = nil, now
+		bad.finding, bad.dueAt = nil, now
 		return
 	case errors.As(err, &corrupt):
-		found := &Finding{corrupt.File, corrupt.Position, spot.From, corrupt.Err.Error()}
-		if spot.finding == nil || *spot.finding != *found {
+		found := &Finding{corrupt.File, corrupt.Position, bad.From, corrupt.Err.Error()}
+		if bad.finding == nil || *bad.finding != *found {
 			p.o.Logger.Error("the scrub has found a corrupt batch", zap.String("file", found.File),
 				zap.Int64("position", found.Position), zap.Int64("offset", int64(found.Offset)),
 				zap.String("problem", found.Problem))
 		}
-		spot.finding = found
+		bad.finding = found
 	}
-	spot.dueAt = now + spotPause
+	bad.dueAt = now + badRangePause
 }
 
-// read checks one piece of a span, and moves From behind the intact batches.
+// read checks one chunk of a span, and advances From past the intact batches.
 func (p *pass) read(s *span) (segmentEnd log.Offset, err error) {
 	var done log.Scrubbed
 	if err = log.ErrClosed; s.log != nil {
 		done, err = s.log.Stored().Scrub(s.From, stepBytes)
 	}
-	if errors.Is(err, log.ErrClosed) { // It may have been opened again.
+	if errors.Is(err, log.ErrClosed) { // The log may have been reopened.
 		logs := p.o.Logs()
 		if i := slices.IndexFunc(logs, func(l *log.Log) bool { return p.nameOf(l) == s.Log }); i >= 0 {
 			s.log, p.queue = logs[i], nil

@@ -14,24 +14,24 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// progressName is the file in the data directory that holds the progress, as JSON. It is a hint:
-// without it a pass begins.
+// progressName is the JSON file in the data directory that holds the progress. If it is missing, a
+// new pass begins.
 const progressName = "scrub"
 
-// progress is what survives a restart.
+// progress is the state that survives a restart.
 type progress struct {
 	// Began is when the newest pass began, and Finished when the last whole one ended.
 	Began    clock.UnixMs `json:"Began"`
 	Finished clock.UnixMs `json:"Finished"`
-	// At is what is left of the log that the pass reads. It is nil between two passes.
+	// At is the unread part of the current log. It is nil between two passes.
 	At *span `json:"At"`
-	// Spots are what is left of the segments at which the pass has met an error. At most spotsMax.
+	// BadRanges are the unread parts of the segments in which the pass has met an error.
 	Spots []*span `json:"Spots"`
 }
 
 // span is a range of offsets of one log.
 type span struct {
-	Log  string     `json:"Log"` // its folder, relative to the data directory
+	Log  string     `json:"Log"` // the log's directory, relative to the data directory
 	From log.Offset `json:"From"`
 	End  log.Offset `json:"End"`
 
@@ -42,7 +42,7 @@ type span struct {
 
 func (p *pass) path() string { return p.o.FS.PathJoin(p.o.Dir, progressName) }
 
-// load reads the progress, and reports false if that is to be tried again.
+// load reads the progress. It returns false after a transient error.
 func (p *pass) load() bool {
 	data, err := p.o.FS.ReadFile(p.path())
 	if log.IsTransient(err) && !slices.ContainsFunc(p.o.FS.Failures(), ReadFailure.IsLasting) {
@@ -56,8 +56,8 @@ func (p *pass) load() bool {
 			zap.String("file", p.path()), zap.Error(err))
 		p.saved = progress{}
 	}
-	spots := slices.DeleteFunc(p.saved.Spots, func(s *span) bool { return s == nil })
-	p.saved.Spots = spots[:min(len(spots), spotsMax)]
+	ranges := slices.DeleteFunc(p.saved.Spots, func(s *span) bool { return s == nil })
+	p.saved.Spots = ranges[:min(len(ranges), badRangesMax)]
 	return true
 }
 

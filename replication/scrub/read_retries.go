@@ -16,7 +16,7 @@ const (
 // readRetries repeats the reads that have failed, and logs them.
 type readRetries struct {
 	retryAt, warnAt time.Duration
-	isWarned        bool // and nobody was told yet that reads succeed again
+	isWarned        bool // an error was logged, and no recovery since
 }
 
 // step returns the pause until it has more to do.

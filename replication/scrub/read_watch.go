@@ -18,8 +18,8 @@ const (
 	readFailuresMax = 1024
 	// retryBytesMax bounds how much of a failed read is read again.
 	retryBytesMax = 4 << 20
-	// lastingRetries is the number of failed retries after which a read error counts as permanent.
-	lastingRetries = 60
+	// permanentRetries is the number of failed retries after which a read error counts as permanent.
+	permanentRetries = 60
 )
 
 // ReadFailure is a read that failed, and has not succeeded since.
@@ -31,8 +31,8 @@ type ReadFailure struct {
 	length   int
 }
 
-// IsLasting reports whether the read has failed for so long that a bad sector is likely.
-func (f ReadFailure) IsLasting() bool { return f.Retries >= lastingRetries }
+// IsPermanent reports whether the read has failed for so long that a bad sector is likely.
+func (f ReadFailure) IsLasting() bool { return f.Retries >= permanentRetries }
 
 // ReadWatch is a file system that wraps the errors of reads in vfs.ErrUnreadable, and remembers
 // the first failed read of each file until Retry finds that it succeeds.
@@ -108,8 +108,9 @@ func isReadError(err error) bool {
 		func(harmless error) bool { return errors.Is(err, harmless) })
 }
 
-// note remembers the error of a read if it is the fault of the disk, and returns it marked.
-func (w *ReadWatch) note(path string, position int64, length int, err error) error {
+// record remembers a read error that the disk has caused, and returns it wrapped in
+// vfs.ErrUnreadable.
+func (w *ReadWatch) record(path string, position int64, length int, err error) error {
 	if !isReadError(err) {
 		return err
 	}
@@ -138,14 +139,14 @@ func (w *ReadWatch) Unwrap() pebblevfs.FS { return w.FS }
 // ReadFile implements vfs.FS.
 func (w *ReadWatch) ReadFile(name string) ([]byte, error) {
 	data, err := w.FS.ReadFile(name)
-	return data, w.note(name, 0, retryBytesMax, err)
+	return data, w.record(name, 0, retryBytesMax, err)
 }
 
 // Open implements vfs.FS.
 func (w *ReadWatch) Open(name string, opts ...pebblevfs.OpenOption) (pebblevfs.File, error) {
 	f, err := w.FS.Open(name, opts...)
 	if err != nil {
-		return nil, w.note(name, 0, 1, err)
+		return nil, w.record(name, 0, 1, err)
 	}
 	return &watchedFile{f, w, name}, nil
 }
@@ -154,7 +155,7 @@ func (w *ReadWatch) Open(name string, opts ...pebblevfs.OpenOption) (pebblevfs.F
 func (w *ReadWatch) OpenLog(name string) (vfs.LogFile, error) {
 	f, err := w.FS.OpenLog(name)
 	if err != nil {
-		_ = w.note(name, 0, 1, err)
+		_ = w.record(name, 0, 1, err)
 		return nil, err
 	}
 	return &watchedLog{f, w, name}, nil
@@ -169,13 +170,13 @@ type watchedFile struct {
 // Read implements io.Reader.
 func (f *watchedFile) Read(p []byte) (int, error) {
 	n, err := f.File.Read(p)
-	return n, f.watch.note(f.path, 0, retryBytesMax, err)
+	return n, f.watch.record(f.path, 0, retryBytesMax, err)
 }
 
 // ReadAt implements io.ReaderAt.
 func (f *watchedFile) ReadAt(p []byte, off int64) (int, error) {
 	n, err := f.File.ReadAt(p, off)
-	return n, f.watch.note(f.path, off+int64(n), len(p)-n, err)
+	return n, f.watch.record(f.path, off+int64(n), len(p)-n, err)
 }
 
 type watchedLog struct {
@@ -187,5 +188,5 @@ type watchedLog struct {
 // ReadAt implements io.ReaderAt.
 func (f *watchedLog) ReadAt(p []byte, off int64) (int, error) {
 	n, err := f.LogFile.ReadAt(p, off)
-	return n, f.watch.note(f.path, off+int64(n), len(p)-n, err)
+	return n, f.watch.record(f.path, off+int64(n), len(p)-n, err)
 }

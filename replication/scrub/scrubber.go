@@ -23,11 +23,11 @@ type Options struct {
 	// Interval is the time from the start of one pass to that of the next. 0 turns the scrub off;
 	// failed reads are still repeated.
 	Interval time.Duration
-	// BytesPerSecond bounds what the scrub reads.
+	// BytesPerSecond throttles the scrub's reads.
 	BytesPerSecond int64
 }
 
-// Report is what is wrong with the disk, and how far the scrub has come.
+// Report describes the problems of the disk and the progress of the scrub.
 type Report struct {
 	// Corrupt has the first corrupt batch of each segment in which the scrub has found one.
 	Corrupt []Finding
@@ -47,19 +47,19 @@ type Finding struct {
 	Problem  string
 }
 
-// Scrubber does the work. Its owner calls either Start and Stop, or Step.
+// Scrubber runs the scrub and retries failed reads. Its owner calls either Start and Stop, or Step.
 type Scrubber struct {
 	o    Options
 	quit chan struct{}
 	done sync.WaitGroup
 
-	// These belong to the caller of Step.
+	// Only the caller of Step uses these fields.
 	pass  pass
 	reads readRetries
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		report Report // without what FS knows
+		report Report // without the fields that come from FS
 	}
 }
 
@@ -70,7 +70,7 @@ func New(o Options) *Scrubber {
 	return s
 }
 
-// Report returns the present state. Anybody may call it.
+// Report returns the current state. It is safe for concurrent use.
 func (s *Scrubber) Report() Report {
 	s.mu.Lock()
 	r := s.mu.report
@@ -79,10 +79,11 @@ func (s *Scrubber) Report() Report {
 	return r
 }
 
-// idleMax is the longest pause between two steps. The time of day may be set meanwhile.
+// idleMax is the longest pause between two steps, so that a change of the system time is noticed.
 const idleMax = time.Hour
 
-// Step does what is due, and returns how long there is nothing to do unless a read fails.
+// Step does the work that is due. It returns the time until the next step, which a failed read cuts
+// short.
 func (s *Scrubber) Step() time.Duration {
 	_, now := s.o.Clock.Read()
 	pause := s.reads.step(&s.o, now)
@@ -91,9 +92,9 @@ func (s *Scrubber) Step() time.Duration {
 	}
 	pause = min(pause, s.pass.step(now))
 	r := Report{Bytes: s.pass.bytes, Finished: s.pass.saved.Finished}
-	for _, spot := range s.pass.saved.Spots {
-		if spot.finding != nil {
-			r.Corrupt = append(r.Corrupt, *spot.finding)
+	for _, bad := range s.pass.saved.Spots {
+		if bad.finding != nil {
+			r.Corrupt = append(r.Corrupt, *bad.finding)
 		}
 	}
 	s.mu.Lock()
