@@ -14,12 +14,12 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// A broker makes folders after its metadata names them, and a crash may come in between. So one
-// that is missing is damage only if another file knows of something in it.
+// A broker creates directories after the metadata lists them, and may crash in between. A missing
+// directory is therefore corruption only if another file refers to data in it.
 
-// planBroker checks the small files that only a broker has, and lists the own logs of its groups.
-// there are the folders of partitions.
-func (v *dirVerification) planBroker(named *folders, there []string) ([]verifyJob, error) {
+// planBroker checks the files that only a broker has, and returns a job for each Raft log. present
+// lists the partition directories that exist.
+func (v *dirVerification) planBroker(expected *layout, present []string) ([]verifyJob, error) {
 	fsys := v.o.FS
 	path := fsys.PathJoin(v.o.DataDir, datadir.Broker)
 	if _, err := datadir.ReadIdentity(fsys, path); err != nil {
@@ -33,11 +33,11 @@ func (v *dirVerification) planBroker(named *folders, there []string) ([]verifyJo
 	slices.Sort(names)
 	absent := map[group.PartitionID]string{} // The jobs only read it.
 	lost := map[metadata.ReplicaGroupID]bool{}
-	for folder, p := range named.partitions {
-		path := fsys.PathJoin(v.o.DataDir, datadir.Topics, folder)
-		if _, ok := slices.BinarySearch(there, folder); !ok {
+	for subdir, p := range expected.partitions {
+		path := fsys.PathJoin(v.o.DataDir, datadir.Topics, subdir)
+		if _, ok := slices.BinarySearch(present, subdir); !ok {
 			absent[group.PartitionID(p.meta.Number)] = path
-		} else if !slices.Contains(names, named.groups[p.meta.Group]) {
+		} else if !slices.Contains(names, expected.groups[p.meta.Group]) {
 			_, err := fsys.Stat(fsys.PathJoin(path, log.NoteName))
 			lost[p.meta.Group] = lost[p.meta.Group] || err == nil
 		}
@@ -45,33 +45,34 @@ func (v *dirVerification) planBroker(named *folders, there []string) ([]verifyJo
 	for _, id := range slices.Sorted(maps.Keys(lost)) {
 		if lost[id] {
 			v.report(log.Finding{
-				Grade: log.GradeDamage, File: fsys.PathJoin(dir, named.groups[id]),
-				Err: fmt.Errorf("the folder of group %d is missing, and its partitions have logs", id),
+				Grade: log.GradeDamage, File: fsys.PathJoin(dir, expected.groups[id]),
+				Err: fmt.Errorf("the directory of replica group %d is missing, but its partitions have logs",
+					id),
 			})
 		}
 	}
 	var jobs []verifyJob
 	for _, name := range names {
-		folder := fsys.PathJoin(dir, name)
+		subdir := fsys.PathJoin(dir, name)
 		jobs = append(jobs, verifyJob{
-			name: "group " + name, dir: folder, logs: []string{folder},
-			read: (&ownLogVerification{v: v, absent: absent}).read,
+			name: "group " + name, dir: subdir, logs: []string{subdir},
+			read: (&raftLogVerification{v: v, absent: absent}).read,
 		})
 	}
 	return jobs, nil
 }
 
-// ownLogVerification is one reading of a group's own log.
-type ownLogVerification struct {
-	v      *dirVerification
-	absent map[group.PartitionID]string // the folders of partitions that were not there
-	marked map[string]bool              // of those, the ones that it has marks of
+// raftLogVerification is the state of verifying one Raft log.
+type raftLogVerification struct {
+	v          *dirVerification
+	absent     map[group.PartitionID]string // the partition directories that are missing
+	referenced map[string]bool              // the missing directories that Raft entries refer to
 }
 
-func (o *ownLogVerification) read(
+func (o *raftLogVerification) read(
 	ctx context.Context, dir string, onFinding func(log.Finding),
 ) ([]log.VerifySummary, error) {
-	o.marked = map[string]bool{}
+	o.referenced = map[string]bool{}
 	fsys := o.v.o.FS
 	sum, err := log.Verify(dir, log.VerifyOptions{
 		FS: fsys, OnFinding: onFinding, OnBytes: o.v.read, Await: func() { o.v.awaitServer(ctx) },
@@ -79,31 +80,31 @@ func (o *ownLogVerification) read(
 			if w, err := group.InspectRecord(b.Batch); err != nil {
 				onFinding(log.Finding{Grade: log.GradeDamage, File: b.File, Position: b.Position, Err: err})
 			} else {
-				o.note(w)
+				o.record(w)
 			}
 			return ctx.Err()
 		},
 	})
-	for _, folder := range slices.Sorted(maps.Keys(o.marked)) {
-		if _, err := fsys.Stat(folder); errors.Is(err, fs.ErrNotExist) && !IsDeleted(fsys, folder) {
+	for _, subdir := range slices.Sorted(maps.Keys(o.referenced)) {
+		if _, err := fsys.Stat(subdir); errors.Is(err, fs.ErrNotExist) && !IsDeleted(fsys, subdir) {
 			onFinding(log.Finding{
-				Grade: log.GradeDamage, File: folder,
-				Err: fmt.Errorf("the folder of a partition is missing, and %s names records in it", dir),
+				Grade: log.GradeDamage, File: subdir,
+				Err: fmt.Errorf("the directory of a partition is missing, but %s refers to records in it", dir),
 			})
 		}
 	}
 	return []log.VerifySummary{sum}, err
 }
 
-func (o *ownLogVerification) note(w *group.Written) {
+func (o *raftLogVerification) record(w *group.Written) {
 	marks := w.Marks
 	if w.State != nil {
 		marks = append(marks, *w.State)
 	}
 	for _, m := range marks {
 		for _, p := range m.Ends {
-			if folder, ok := o.absent[p.Partition]; ok && p.Ends != (group.Ends{}) {
-				o.marked[folder] = true
+			if subdir, ok := o.absent[p.Partition]; ok && p.Ends != (group.Ends{}) {
+				o.referenced[subdir] = true
 			}
 		}
 	}

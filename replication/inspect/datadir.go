@@ -21,41 +21,41 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-// VerifyParallelMax bounds how many folders a Verify reads at once.
+// VerifyParallelMax bounds the number of directories that Verify reads concurrently.
 const VerifyParallelMax = 16
 
-// makingMax is how long a server takes at most from a log's folder to its first note: a few fsyncs.
-const makingMax = time.Second
+// logCreationMax is the longest time that a server needs between creating a log's directory and its
+// recovery-point file. That takes a few fsyncs.
+const logCreationMax = time.Second
 
-// VerifyOptions say which data directory Verify reads, and who hears of it. The functions are
-// called by one goroutine at a time.
+// VerifyOptions configure Verify. The callbacks are never called concurrently.
 type VerifyOptions struct {
 	FS      vfs.FS
 	DataDir string
-	Clock   clock.Clock // Clock waits for a server that uses the directory. Default: clock.Real.
-	// Parallel is how many folders are read at once, up to VerifyParallelMax; default 1.
+	Clock   clock.Clock // used to wait for a running server; the default is clock.Real
+	// Parallel is the number of directories read concurrently, from 1 (the default) to
+	// VerifyParallelMax.
 	Parallel int
-	// OnTotal is called first, with how many bytes of segments there are.
+	// OnTotal is called first, with the total size of all segments.
 	OnTotal func(bytes int64)
 	// OnBytes is called with the bytes of segments that were read since the last call.
 	OnBytes func(n int64)
-	// OnFinding is called for everything that is not as it should be.
+	// OnFinding is called for each problem.
 	OnFinding func(f log.Finding)
-	// OnFolder is called for each folder when it has been read.
+	// OnDir is called after each directory has been read.
 	OnFolder func(f VerifiedFolder)
 }
 
-// VerifiedFolder is one folder of a data directory: the metadata, a partition, the own log of a
-// group, or the index.
+// VerifiedDir is the result for one subdirectory: the metadata, a partition, a Raft log, the index
+// or the journal.
 type VerifiedFolder struct {
 	Name   string // Name is "metadata", "index", "group N", or topic and partition.
 	Dir    string
-	Logs   []log.VerifySummary // Logs are its logs; a partition's staging log comes second.
-	Damage int                 // Damage is how many findings there were, remarks left out.
+	Logs   []log.VerifySummary // for a partition, the staging log is second
+	Damage int                 // the number of findings that are not merely informational
 }
 
-// Verify reads a whole data directory and checks each file against the others. It writes nothing
-// and needs no lock; what a server writes meanwhile is not taken for damage.
+// Verify reads a whole data directory and checks its files against each other.
 func Verify(ctx context.Context, o VerifyOptions) ([]VerifiedFolder, error) {
 	o.Parallel = min(max(o.Parallel, 1), VerifyParallelMax)
 	if o.Clock == nil {
@@ -78,27 +78,27 @@ func Verify(ctx context.Context, o VerifyOptions) ([]VerifiedFolder, error) {
 		group.Go(func() error { return v.run(ctx, job) })
 	}
 	err = group.Wait()
-	return v.out.folders, err
+	return v.out.dirs, err
 }
 
-// dirVerification is one Verify.
+// dirVerification is the state of one call of Verify.
 type dirVerification struct {
 	o VerifyOptions
 
-	out struct { // held while a function of the options runs
+	out struct { // locked while a callback runs
 		lockorder.Mutex[lockorder.Files]
-		folders []VerifiedFolder
+		dirs []VerifiedFolder
 	}
 }
 
-// verifyJob is one folder to read.
+// verifyJob is one directory to verify.
 type verifyJob struct {
 	name, dir string
-	logs      []string // the folders with segments in it
+	logs      []string // the directories that contain its segments
 	read      verifyRead
 }
 
-// verifyRead reads a folder and gives its findings to the function.
+// verifyRead verifies a directory, and passes its findings to onFinding.
 type verifyRead func(
 	ctx context.Context, dir string, onFinding func(log.Finding),
 ) ([]log.VerifySummary, error)
@@ -123,41 +123,41 @@ func (v *dirVerification) run(ctx context.Context, job verifyJob) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	findings := folderFindings{v: v, dir: job.dir}
+	findings := dirFindings{v: v, dir: job.dir}
 	sums, err := job.read(ctx, job.dir, findings.add)
 	if err != nil && ctx.Err() != nil {
 		return ctx.Err()
 	}
 	if err != nil {
-		// The rest is still worth reading.
+		// Report the error and continue with the other directories.
 		findings.add(log.Finding{Grade: log.GradeDamage, File: job.dir, Err: err})
 	}
-	if findings.report(); findings.void {
+	if findings.report(); findings.isDeleted {
 		return nil
 	}
 	v.out.Lock()
 	defer v.out.Unlock()
-	f := VerifiedFolder{Name: job.name, Dir: job.dir, Logs: sums, Damage: findings.damage}
-	v.out.folders = append(v.out.folders, f)
+	f := VerifiedFolder{Name: job.name, Dir: job.dir, Logs: sums, Damage: findings.problems}
+	v.out.dirs = append(v.out.dirs, f)
 	if v.o.OnFolder != nil {
 		v.o.OnFolder(f)
 	}
 	return nil
 }
 
-// plan lists the folders to read.
+// plan lists the directories to verify.
 func (v *dirVerification) plan() ([]verifyJob, error) {
 	path := v.o.FS.PathJoin
 	meta := path(v.o.DataDir, datadir.Metadata)
 	jobs := []verifyJob{{
 		name: datadir.Metadata, dir: meta, logs: []string{path(meta, metadata.LogName)}, read: v.metadata,
 	}}
-	names, named, err := v.topics(meta)
+	names, expected, err := v.topics(meta)
 	if err != nil {
 		return nil, err
 	}
-	if named.isBroker {
-		own, err := v.planBroker(&named, names)
+	if expected.isBroker {
+		own, err := v.planBroker(&expected, names)
 		if err != nil {
 			return nil, err
 		}
@@ -165,12 +165,12 @@ func (v *dirVerification) plan() ([]verifyJob, error) {
 	}
 	for _, name := range names {
 		dir := path(v.o.DataDir, datadir.Topics, name)
-		job := verifyJob{name: named.partitions[name].name, dir: dir, read: v.partition}
+		job := verifyJob{name: expected.partitions[name].name, dir: dir, read: v.partition}
 		job.logs = []string{job.dir, path(job.dir, datadir.Staging)}
 		if job.name == "" {
 			job.name = name
 			v.report(log.Finding{
-				Grade: log.GradeRemark, File: job.dir, Err: errors.New("the folder belongs to no topic"),
+				Grade: log.GradeRemark, File: job.dir, Err: errors.New("the directory belongs to no topic"),
 			})
 		}
 		jobs = append(jobs, job)
@@ -186,47 +186,48 @@ func (v *dirVerification) plan() ([]verifyJob, error) {
 	return jobs, nil
 }
 
-// topics returns the folders of partitions that are there, sorted, and the topic and partition to
-// which each belongs. A folder that the metadata names and that is not there is reported, and so is
-// one that is being removed, which is left out.
-func (v *dirVerification) topics(meta string) (names []string, named folders, err error) {
-	// The metadata first: a server makes the folders of a topic before it names them there.
-	named, err = namedFolders(v.o.FS, v.o.DataDir)
+// topics returns the sorted names of the partition directories, and the layout that the metadata
+// expects. It reports missing directories. It also reports the directories of deleted topics, and
+// omits them from names.
+func (v *dirVerification) topics(meta string) (names []string, expected layout, err error) {
+	// Read the metadata first, because a single node creates a topic's directories before it adds the
+	// topic there.
+	expected, err = expectedLayout(v.o.FS, v.o.DataDir)
 	if err != nil {
 		v.report(log.Finding{Grade: log.GradeDamage, File: meta, Err: err})
 	}
 	dir := v.o.FS.PathJoin(v.o.DataDir, datadir.Topics)
 	names, err = v.o.FS.List(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, named, err
+		return nil, expected, err
 	}
 	slices.Sort(names)
 	names = slices.DeleteFunc(names, func(name string) bool {
-		if named.isDeleted(name) {
+		if expected.isDeleted(name) {
 			v.report(log.Finding{
 				Grade: log.GradeRemark, File: v.o.FS.PathJoin(dir, name),
-				Err: errors.New("its topic was deleted, and it is being removed, or will be at a start"),
+				Err: errors.New("its topic was deleted; it is being removed, or will be at the next start"),
 			})
 		}
-		return named.isDeleted(name)
+		return expected.isDeleted(name)
 	})
-	if named.isBroker {
-		return names, named, nil // See planBroker.
+	if expected.isBroker {
+		return names, expected, nil // See planBroker.
 	}
-	for _, folder := range slices.Sorted(maps.Keys(named.partitions)) {
-		path := v.o.FS.PathJoin(dir, folder)
-		if !slices.Contains(names, folder) && !IsDeleted(v.o.FS, path) {
+	for _, subdir := range slices.Sorted(maps.Keys(expected.partitions)) {
+		path := v.o.FS.PathJoin(dir, subdir)
+		if !slices.Contains(names, subdir) && !IsDeleted(v.o.FS, path) {
 			v.report(log.Finding{
 				Grade: log.GradeDamage, File: path,
-				Err: fmt.Errorf("the folder of partition %s is missing", named.partitions[folder].name),
+				Err: fmt.Errorf("the directory of partition %s is missing", expected.partitions[subdir].name),
 			})
 		}
 	}
-	return names, named, nil
+	return names, expected, nil
 }
 
-// totalBytes is how many bytes of segments the jobs will read. What cannot be looked at counts
-// nothing here; it is reported when it is read.
+// totalBytes returns the size of the segments that the jobs will read. It ignores errors, which the
+// jobs report.
 func (v *dirVerification) totalBytes(jobs []verifyJob) (sum int64) {
 	for _, job := range jobs {
 		for _, dir := range job.logs {
@@ -284,12 +285,12 @@ func (v *dirVerification) partition(
 	})
 }
 
-// awaitServer gives a server that uses the directory the time to finish what it is making.
+// awaitServer gives a running server time to finish creating a log.
 func (v *dirVerification) awaitServer(ctx context.Context) {
 	if vfs.HolderOf(v.o.FS, v.o.DataDir).Pid == 0 {
 		return
 	}
-	t := v.o.Clock.NewTimer(makingMax)
+	t := v.o.Clock.NewTimer(logCreationMax)
 	defer t.Stop()
 	select {
 	case <-t.C():
@@ -305,22 +306,23 @@ func (v *dirVerification) index(
 	})
 }
 
-// journalLooksMax is how often a journal is read that seems damaged: a server recycles its files.
-const journalLooksMax = 3
+// journalReadsMax bounds the attempts to read a journal that appears corrupt. A running server
+// recycles journal files, which can cause a false alarm.
+const journalReadsMax = 3
 
 func (v *dirVerification) journal(
 	ctx context.Context, dir string, onFinding func(log.Finding),
 ) ([]log.VerifySummary, error) {
 	j := &journalInspection{v: v}
 	var corrupt *journal.CorruptError
-	for look := 1; ; look++ {
+	for attempt := 1; ; attempt++ {
 		err := j.read(ctx, dir)
 		switch {
 		case err == nil:
 			return nil, j.checkRefs(ctx, onFinding)
 		case !errors.As(err, &corrupt):
 			return nil, err
-		case look == journalLooksMax:
+		case attempt == journalReadsMax:
 			onFinding(log.Finding{
 				Grade: log.GradeDamage, File: corrupt.File, Position: corrupt.Position, Err: corrupt.Err,
 			})

@@ -9,12 +9,12 @@ import (
 	"github.com/chronosdb/chronosdb/replication/datadir"
 )
 
-// partitionDepthMax is how far below a data directory's topics a file is: in a staging log.
+// partitionDepthMax is the depth of a staging log's files below the topics directory.
 const partitionDepthMax = 3
 
-// IsDeleted says whether a folder of a partition, or a file in it, is gone, or may be half gone,
-// because its topic was deleted: a large one takes a while to remove. So does the own log of a
-// member that was renewed.
+// IsDeleted reports whether a path is partly or entirely gone for a legitimate reason: its topic
+// was deleted, or it is the Raft log of a replica that was rebuilt. Removing a large directory
+// takes a while.
 func IsDeleted(fsys vfs.FS, path string) bool {
 	if fsys.PathBase(fsys.PathDir(path)) == datadir.Groups {
 		_, err := fsys.Stat(path)
@@ -22,43 +22,43 @@ func IsDeleted(fsys vfs.FS, path string) bool {
 	}
 	for range partitionDepthMax {
 		if fsys.PathBase(fsys.PathDir(path)) == datadir.Topics {
-			return isFolderDeleted(fsys, path)
+			return isDirDeleted(fsys, path)
 		}
 		path = fsys.PathDir(path)
 	}
 	return false
 }
 
-func isFolderDeleted(fsys vfs.FS, dir string) bool {
-	// The metadata first: it names a deleted topic until nothing of it is left.
-	named, err := namedFolders(fsys, fsys.PathDir(fsys.PathDir(dir)))
+func isDirDeleted(fsys vfs.FS, dir string) bool {
+	// Read the metadata first. It lists a deleted topic until all its files are gone.
+	expected, err := expectedLayout(fsys, fsys.PathDir(fsys.PathDir(dir)))
 	if err != nil {
 		return false
 	}
-	folder := fsys.PathBase(dir)
-	if named.isDeleted(folder) {
+	subdir := fsys.PathBase(dir)
+	if expected.isDeleted(subdir) {
 		return true
 	}
-	_, isNamed := named.partitions[folder]
+	_, isNamed := expected.partitions[subdir]
 	_, err = fsys.Stat(dir)
 	return errors.Is(err, fs.ErrNotExist) && !isNamed
 }
 
-// findingsHeldMax bounds the findings of a folder that are held back at a time.
+// findingsHeldMax bounds the buffered findings of one directory.
 const findingsHeldMax = 256
 
-// folderFindings holds what was found in a folder until it is known that a deletion of the topic is
-// not the reason.
-type folderFindings struct {
-	v      *dirVerification
-	dir    string
-	held   []log.Finding
-	void   bool // the topic was deleted meanwhile
-	damage int  // of those that were reported, all but remarks
+// dirFindings buffers the findings in a directory, until it is known that a topic deletion did not
+// cause them.
+type dirFindings struct {
+	v         *dirVerification
+	dir       string
+	held      []log.Finding
+	isDeleted bool // the topic was deleted during the verification
+	problems  int  // the reported findings that are not merely informational
 }
 
-func (ff *folderFindings) add(f log.Finding) {
-	if ff.void {
+func (ff *dirFindings) add(f log.Finding) {
+	if ff.isDeleted {
 		return
 	}
 	ff.held = append(ff.held, f)
@@ -67,17 +67,17 @@ func (ff *folderFindings) add(f log.Finding) {
 	}
 }
 
-// report passes on what is held back, if it means something.
-func (ff *folderFindings) report() {
+// report passes on the buffered findings, unless the topic has been deleted.
+func (ff *dirFindings) report() {
 	if len(ff.held) > 0 && IsDeleted(ff.v.o.FS, ff.dir) {
-		ff.void = true
+		ff.isDeleted = true
 	}
 	for _, f := range ff.held {
-		if ff.void {
+		if ff.isDeleted {
 			break
 		}
 		if f.Grade != log.GradeRemark {
-			ff.damage++
+			ff.problems++
 		}
 		ff.v.report(f)
 	}

@@ -8,27 +8,27 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestVerifyTellsOfEveryFinding: findings are held back a few at a time, and none is lost.
+// TestVerifyReportsEveryFinding checks that the bounded buffer of findings loses none.
 func TestVerifyTellsOfEveryFinding(t *testing.T) {
 	for _, n := range []int{1, findingsHeldMax - 1, findingsHeldMax, 3*findingsHeldMax + 5} {
-		told, most := 0, 0
+		reported, most := 0, 0
 		v := &dirVerification{o: VerifyOptions{FS: vfs.NewCrash(1), DataDir: "/data"}}
-		v.o.OnFinding = func(log.Finding) { told++ }
+		v.o.OnFinding = func(log.Finding) { reported++ }
 		job := verifyJob{name: "metadata", dir: "/data/metadata"}
 		job.read = func(
 			_ context.Context, _ string, onFinding func(log.Finding),
 		) ([]log.VerifySummary, error) {
 			for i := range n {
 				onFinding(log.Finding{Grade: log.GradeDamage, Position: int64(i), Err: vfs.ErrIO})
-				most = max(most, i+1-told)
+				most = max(most, i+1-reported)
 			}
 			return nil, nil
 		}
 		if err := v.run(t.Context(), job); err != nil {
 			t.Fatal(err)
 		}
-		if told != n || v.out.folders[0].Damage != n || most >= findingsHeldMax {
-			t.Errorf("%d of %d findings were told, %d held at most, %+v", told, n, most, v.out.folders)
+		if reported != n || v.out.dirs[0].Damage != n || most >= findingsHeldMax {
+			t.Errorf("%d of %d findings were reported, at most %d buffered, %+v", reported, n, most, v.out.dirs)
 		}
 	}
 }

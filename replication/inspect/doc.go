@@ -1,5 +1,5 @@
-// Package inspect reads a data directory without a server, and checks each file against the others.
+// Package inspect verifies a data directory, by checking its files against each other.
 //
-// It writes nothing and takes no lock, so it may run beside a server: what that writes or deletes
-// meanwhile is not taken for damage.
+// It writes nothing and takes no lock, so it may run while a server uses the directory. It does not
+// report that server's concurrent writes and deletions as corruption.
 package inspect

@@ -12,20 +12,20 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
-// journalRef is a reference of the commit journal: bytes that went straight to a segment.
+// journalRef is a journal entry that refers to bytes which were written directly to a segment.
 type journalRef struct {
 	sequence journal.Sequence
 	entry    journal.Entry
 }
 
-// journalInspection is one reading of the commit journal.
+// journalInspection is the state of verifying the commit journal.
 type journalInspection struct {
 	v    *dirVerification
 	refs []journalRef                // bounded by the size of the journal
-	last map[string]journal.Sequence // of the newest record with an entry of a log
+	last map[string]journal.Sequence // for each log, the newest record that has an entry for it
 }
 
-// read reads the records. Damage is a *journal.CorruptError.
+// read reads all journal records. It reports corruption as a *journal.CorruptError.
 func (j *journalInspection) read(ctx context.Context, dir string) error {
 	j.refs, j.last = nil, map[string]journal.Sequence{}
 	return journal.Inspect(j.v.o.FS, dir, func(r journal.Record) error {
@@ -39,9 +39,10 @@ func (j *journalInspection) read(ctx context.Context, dir string) error {
 	})
 }
 
-// checkRefs looks for the bytes that the references name. What a log's note vouches for is compared
-// with the log itself; the journal says what was made durable since. A log's newest record may not
-// have been acknowledged: its commit is the one that a crash cuts short.
+// checkRefs verifies that the segments contain the referenced bytes. It skips bytes that a log's
+// recovery-point file already covers, because the verification of the log checks those. It also
+// skips each log's newest record, whose commit a crash may have interrupted before it was
+// acknowledged.
 func (j *journalInspection) checkRefs(ctx context.Context, onFinding func(log.Finding)) error {
 	for _, ref := range j.refs {
 		if err := ctx.Err(); err != nil {
@@ -54,13 +55,15 @@ func (j *journalInspection) checkRefs(ctx context.Context, onFinding func(log.Fi
 		if !j.isNeeded(dir, ref) {
 			continue
 		}
-		whole, path, err := log.InspectRef(j.v.o.FS, dir, ref.entry)
-		// A server may have compacted or deleted the segment meanwhile; then its note says more.
-		if whole || !j.isNeeded(dir, ref) || IsDeleted(j.v.o.FS, dir) {
+		intact, path, err := log.InspectRef(j.v.o.FS, dir, ref.entry)
+		// Check again, because a running server may have compacted or deleted the segment and advanced
+		// the recovery point.
+		if intact || !j.isNeeded(dir, ref) || IsDeleted(j.v.o.FS, dir) {
 			continue
 		}
-		what := fmt.Errorf("%w: the commit journal, record %d, says that offsets %d to %d lie in the %d"+
-			" bytes from here on; they do not", batch.ErrCorrupt, ref.sequence, ref.entry.First,
+		what := fmt.Errorf("%w: record %d of the commit journal expects offsets %d to %d in the %d "+
+			"bytes at this position, but they are not there", batch.ErrCorrupt, ref.sequence,
+			ref.entry.First,
 			ref.entry.End-1, ref.entry.Length)
 		onFinding(log.Finding{
 			Grade: log.GradeDamage, File: path, Position: ref.entry.Position,
@@ -70,18 +73,18 @@ func (j *journalInspection) checkRefs(ctx context.Context, onFinding func(log.Fi
 	return nil
 }
 
-// logDir is the folder of a log by its name in the journal.
+// logDir returns the directory of a log, given its name in the journal.
 func (j *journalInspection) logDir(name string) string {
 	parts := append([]string{j.v.o.DataDir}, strings.Split(name, "/")...)
 	return j.v.o.FS.PathJoin(parts...)
 }
 
-// isNeeded says whether a start depends on the bytes of a reference: the log is there, and its note
-// does not vouch for them.
+// isNeeded reports whether recovery depends on a reference: the log exists, and its recovery-point
+// file does not cover the bytes.
 func (j *journalInspection) isNeeded(dir string, ref journalRef) bool {
 	slots, err := log.InspectNote(j.v.o.FS, j.v.o.FS.PathJoin(dir, log.NoteName))
 	if errors.Is(err, fs.ErrNotExist) {
-		return false // A topic that was deleted, or its log is reported as one without a note.
+		return false // The topic was deleted, or the missing file is reported elsewhere.
 	}
 	for _, s := range slots {
 		if s.Newest {

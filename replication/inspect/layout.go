@@ -10,44 +10,45 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// folders are those that the metadata of a data directory names now.
-type folders struct {
+// layout lists the directories that the metadata expects.
+type layout struct {
 	isBroker bool
-	// partitions are those in datadir.Topics. A broker has only those of its groups.
-	partitions map[string]partitionFolder
-	// groups has the folder in datadir.Groups of each group that a broker is a member of.
+	// partitions has the directories in datadir.Topics. A broker has only the partitions of its own
+	// Raft groups.
+	partitions map[string]partitionDir
+	// groups has the directory in datadir.Groups for each of the broker's Raft groups.
 	groups map[metadata.ReplicaGroupID]string
-	// deleted are those of topics that are deleted, without a life.
+	// deleted has the directories of deleted topics, without an incarnation suffix.
 	deleted map[string]bool
 }
 
-// partitionFolder says whose a folder is.
-type partitionFolder struct {
+// partitionDir identifies the partition that a directory belongs to.
+type partitionDir struct {
 	name string // topic and partition
 	meta *metadata.PartitionMeta
 }
 
-// isBroker says whether a data directory is a broker's.
+// isBroker reports whether a data directory belongs to a broker of a cluster.
 func isBroker(fsys vfs.FS, dataDir string) bool {
 	_, err := fsys.Stat(fsys.PathJoin(dataDir, datadir.Broker))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// namedFolders reads the metadata. With an error it names none.
-func namedFolders(fsys vfs.FS, dataDir string) (folders, error) {
-	f := folders{
-		isBroker: isBroker(fsys, dataDir), partitions: map[string]partitionFolder{},
+// expectedLayout reads the metadata. After an error the layout is empty.
+func expectedLayout(fsys vfs.FS, dataDir string) (layout, error) {
+	f := layout{
+		isBroker: isBroker(fsys, dataDir), partitions: map[string]partitionDir{},
 		groups: map[metadata.ReplicaGroupID]string{}, deleted: map[string]bool{},
 	}
 	image, err := metadata.Inspect(fsys, fsys.PathJoin(dataDir, datadir.Metadata))
 	if err != nil {
 		return f, err
 	}
-	// If this fails, the broker is in no group. Verify names the file.
+	// If this fails, the broker is treated as a member of no Raft group. Verify reports the file.
 	self, _ := datadir.ReadIdentity(fsys, fsys.PathJoin(dataDir, datadir.Broker))
-	renewals := renewalsOf(image, self)
-	for id, life := range renewals {
-		f.groups[id] = datadir.Renewed(fmt.Sprint(id), life)
+	suffixes := suffixesOf(image, self)
+	for id, incarnation := range suffixes {
+		f.groups[id] = datadir.Renewed(fmt.Sprint(id), incarnation)
 	}
 	for _, t := range image.Deleted() {
 		for i := range t.Partitions {
@@ -56,36 +57,36 @@ func namedFolders(fsys vfs.FS, dataDir string) (folders, error) {
 	}
 	for _, t := range image.Topics() {
 		for i := range t.Partitions {
-			if life, ok := renewals[t.Partitions[i].Group]; ok || !image.IsCluster() {
-				folder := datadir.Renewed(datadir.PartitionFolder(t.ID, int32(i)), life)
-				f.partitions[folder] = partitionFolder{fmt.Sprintf("%s-%d", t.Name, i), &t.Partitions[i]}
+			if incarnation, ok := suffixes[t.Partitions[i].Group]; ok || !image.IsCluster() {
+				subdir := datadir.Renewed(datadir.PartitionFolder(t.ID, int32(i)), incarnation)
+				f.partitions[subdir] = partitionDir{fmt.Sprintf("%s-%d", t.Name, i), &t.Partitions[i]}
 			}
 		}
 	}
 	return f, nil
 }
 
-// renewalsOf returns the groups that a broker is in, each with the life that its folders are named
-// by.
-func renewalsOf(
+// suffixesOf maps each of a broker's Raft groups to the incarnation suffix of its directories, or
+// to 0 if they have none.
+func suffixesOf(
 	image *metadata.Image, self datadir.Identity,
 ) map[metadata.ReplicaGroupID]metadata.Life {
-	renewals := map[metadata.ReplicaGroupID]metadata.Life{}
+	suffixes := map[metadata.ReplicaGroupID]metadata.Life{}
 	if self.Life == 0 {
-		return renewals
+		return suffixes
 	}
 	for _, g := range image.ReplicaGroups() {
 		switch m, ok := g.MemberOn(self.Node); {
 		case g.ID == metadata.MetadataGroup, ok && m.Life == self.Life:
-			renewals[g.ID] = 0
+			suffixes[g.ID] = 0
 		case ok && m.Life > self.Life:
-			renewals[g.ID] = m.Life
+			suffixes[g.ID] = m.Life
 		}
 	}
-	return renewals
+	return suffixes
 }
 
-// isDeleted says that a folder in datadir.Topics is of a deleted topic.
-func (f *folders) isDeleted(folder string) bool {
-	return f.deleted[folder] || f.isBroker && f.deleted[datadir.WithoutLife(folder)]
+// isDeleted reports whether a directory in datadir.Topics belongs to a deleted topic.
+func (f *layout) isDeleted(subdir string) bool {
+	return f.deleted[subdir] || f.isBroker && f.deleted[datadir.WithoutLife(subdir)]
 }

@@ -20,45 +20,45 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// PartitionVerifyOptions say who hears of a VerifyPartition.
+// PartitionVerifyOptions configure VerifyPartition.
 type PartitionVerifyOptions struct {
 	FS vfs.FS
-	// OnFinding is called for everything that is not as it should be.
+	// OnFinding is called for each problem.
 	OnFinding func(f log.Finding)
 	// OnBatch is called for each intact batch of both logs in order. Its error ends the call.
 	OnBatch func(b log.BatchAt) error
 	// OnBytes is called with the bytes of segments that were read since the last call.
 	OnBytes func(n int64)
-	// Await is that of log.VerifyOptions.
+	// Await is passed on as log.VerifyOptions.Await.
 	Await func()
 }
 
-// VerifyPartition reads all files of a partition's folder and checks each against the others: both
-// logs, the records of the staging log, the deliveries, and the producer snapshot. It writes
-// nothing and needs no lock. The second summary is that of the staging log, if there is one.
+// VerifyPartition checks the files of a partition's directory against each other: both logs, the
+// staged records, the deliveries and the producer snapshot. It writes nothing and needs no lock. If
+// there is a staging log, its summary is the second one.
 func VerifyPartition(dir string, o PartitionVerifyOptions) (sums []log.VerifySummary, err error) {
 	v := &partitionVerification{o: o, dir: dir}
-	// The snapshot first: what it names was in the logs when it was written.
+	// Read the snapshot first, so that it cannot be newer than the logs.
 	v.readProducers()
-	folders := []string{dir}
-	folder := o.FS.PathJoin(dir, datadir.Staging)
-	_, err = o.FS.Stat(folder)
+	dirs := []string{dir}
+	subdir := o.FS.PathJoin(dir, datadir.Staging)
+	_, err = o.FS.Stat(subdir)
 	switch {
 	case err == nil:
-		folders = append(folders, folder)
+		dirs = append(dirs, subdir)
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	case v.snapshot.StagingEnd > 0:
-		v.report(log.GradeDamage, folder, 0, fmt.Errorf("the folder is missing; the producer snapshot"+
-			" names staging offset %d", v.snapshot.StagingEnd))
+		v.report(log.GradeDamage, subdir, 0, fmt.Errorf("the directory is missing, but the producer "+
+			"snapshot is at staging offset %d", v.snapshot.StagingEnd))
 	}
-	for kind, folder := range folders {
-		sum, err := log.Verify(folder, log.VerifyOptions{
+	for kind, subdir := range dirs {
+		sum, err := log.Verify(subdir, log.VerifyOptions{
 			FS: o.FS, OnFinding: o.OnFinding, OnBytes: o.OnBytes, Await: o.Await,
 			OnBatch: func(b log.BatchAt) error { return v.batch(progress.LogKind(kind), b) },
 		})
 		if err != nil {
-			return sums, fmt.Errorf("verify %s: %w", folder, err)
+			return sums, fmt.Errorf("verify %s: %w", subdir, err)
 		}
 		sums = append(sums, sum)
 		v.checkSnapshotEnd(progress.LogKind(kind), sum)
@@ -68,17 +68,17 @@ func VerifyPartition(dir string, o PartitionVerifyOptions) (sums []log.VerifySum
 	return sums, nil
 }
 
-// partitionVerification is one VerifyPartition.
+// partitionVerification is the state of one call of VerifyPartition.
 type partitionVerification struct {
 	o        PartitionVerifyOptions
 	dir      string
 	snapshot producers.Snapshot
-	// known are the batches of the snapshot by log and base offset; bounded by its size.
+	// known holds the snapshot's batches by log and base offset.
 	known [2]map[batch.Offset]knownBatch
 
-	delivered   entry.Position // the one with the greatest staging offset
-	deliveredAt log.BatchAt    // without its batch
-	deliveredIn batch.Offset   // of that batch
+	delivered   entry.Position // the delivered position with the highest staging offset
+	deliveredAt log.BatchAt    // the file and byte position of that delivery
+	deliveredIn batch.Offset   // the base offset of its batch
 }
 
 // knownBatch is a batch as the producer snapshot knows it.
@@ -132,8 +132,8 @@ func (v *partitionVerification) batch(kind progress.LogKind, b log.BatchAt) erro
 	return v.o.OnBatch(b)
 }
 
-// checkProducer compares a batch with what the snapshot says of its offset. A producer's older
-// batches may be of an epoch before the one in the snapshot.
+// checkProducer compares a batch with the snapshot's entry for its offset. The batch may have an
+// older producer epoch than the snapshot.
 func (v *partitionVerification) checkProducer(kind progress.LogKind, b log.BatchAt) {
 	known, ok := v.known[kind][b.Batch.BaseOffset()]
 	if !ok {
@@ -154,7 +154,7 @@ func (v *partitionVerification) checkProducer(kind progress.LogKind, b log.Batch
 	}
 }
 
-// checkContent opens what the server itself has put into a batch.
+// checkContent decodes the data that the server has added to a batch.
 func (v *partitionVerification) checkContent(kind progress.LogKind, b log.BatchAt) error {
 	if kind == progress.Visible {
 		if b.Batch.HasMessageIDs() {
@@ -187,24 +187,24 @@ func (v *partitionVerification) checkContent(kind progress.LogKind, b log.BatchA
 	case batch.KindMessageIDs:
 		return dedup.Each(b.Batch, func([]byte, batch.UnixMs) error { return nil })
 	default:
-		return fmt.Errorf("%w: the batch of offset %d is of no known kind", log.ErrCorrupt,
+		return fmt.Errorf("%w: the batch at offset %d has an unknown kind", log.ErrCorrupt,
 			b.Batch.BaseOffset())
 	}
 }
 
-// checkSnapshotEnd makes sure that the snapshot does not name more than there is.
+// checkSnapshotEnd verifies that the snapshot is not ahead of a log.
 func (v *partitionVerification) checkSnapshotEnd(kind progress.LogKind, sum log.VerifySummary) {
 	need := v.snapshot.LogEnd
 	if kind == progress.Staging {
 		need = v.snapshot.StagingEnd
 	}
-	if need > sum.End && need > v.endNow(sum.Dir) {
-		v.report(log.GradeDamage, v.producersPath(), 0, fmt.Errorf("%w: it names offset %d of %s, which"+
-			" ends at %d", datadir.ErrDisagree, need, sum.Dir, sum.End))
+	if need > sum.End && need > v.currentEnd(sum.Dir) {
+		v.report(log.GradeDamage, v.producersPath(), 0, fmt.Errorf("%w: it refers to offset %d of %s, "+
+			"which ends at %d", datadir.ErrDisagree, need, sum.Dir, sum.End))
 	}
 }
 
-// checkTxnIndex makes sure that the transaction index has all that the snapshot counts on.
+// checkTxnIndex verifies that the transaction index is complete up to the snapshot.
 func (v *partitionVerification) checkTxnIndex() {
 	if v.snapshot.AbortedEnd == 0 {
 		return
@@ -216,7 +216,7 @@ func (v *partitionVerification) checkTxnIndex() {
 	}
 }
 
-// checkDelivered makes sure that what was delivered had been staged.
+// checkDelivered verifies that the staging log reaches the highest delivered position.
 func (v *partitionVerification) checkDelivered(sums []log.VerifySummary) {
 	if v.deliveredAt.File == "" {
 		return
@@ -225,10 +225,11 @@ func (v *partitionVerification) checkDelivered(sums []log.VerifySummary) {
 	if len(sums) > int(progress.Staging) {
 		end = sums[progress.Staging].End
 	}
-	fsys, folder := v.o.FS, v.o.FS.PathJoin(v.dir, datadir.Staging)
-	if v.delivered.Offset >= end && v.delivered.Offset >= v.endNow(folder) {
-		// A follower writes a record and its delivery in one commit, of which a crash keeps any part.
-		if isBroker(fsys, fsys.PathDir(fsys.PathDir(v.dir))) && v.deliveredIn >= v.endNow(v.dir) {
+	fsys, subdir := v.o.FS, v.o.FS.PathJoin(v.dir, datadir.Staging)
+	if v.delivered.Offset >= end && v.delivered.Offset >= v.currentEnd(subdir) {
+		// A follower can write a record and its delivery in one group commit, and a crash may keep either
+		// without the other.
+		if isBroker(fsys, fsys.PathDir(fsys.PathDir(v.dir))) && v.deliveredIn >= v.currentEnd(v.dir) {
 			return
 		}
 		v.report(log.GradeDamage, v.deliveredAt.File, v.deliveredAt.Position, fmt.Errorf("%w: position"+
@@ -236,13 +237,14 @@ func (v *partitionVerification) checkDelivered(sums []log.VerifySummary) {
 	}
 }
 
-// endNow is where a log ends by the commit journal, whose bytes may not be in the segments yet, and
-// by its note. The journal is read first: what it lets go of is in the note by then.
-func (v *partitionVerification) endNow(folder string) batch.Offset {
+// currentEnd returns the end of a log according to the commit journal and the recovery-point file.
+// The segments may still lack bytes from the journal. The journal is read first, because the
+// recovery-point file covers an entry before the journal drops it.
+func (v *partitionVerification) currentEnd(subdir string) batch.Offset {
 	fsys := v.o.FS
 	partition := fsys.PathBase(v.dir)
 	name := fsys.PathJoin(datadir.Topics, partition)
-	if folder != v.dir {
+	if subdir != v.dir {
 		name = fsys.PathJoin(name, datadir.Staging)
 	}
 	end := batch.Offset(-1)
@@ -256,14 +258,15 @@ func (v *partitionVerification) endNow(folder string) batch.Offset {
 		return nil
 	})
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return math.MaxInt64 // Damage in the journal is reported as its own; here nothing is known.
+		// The end is unknown. Corruption of the journal is reported separately.
+		return math.MaxInt64
 	}
-	if _, aside, err := log.InspectAside(fsys, folder); err != nil {
+	if _, unreplayed, err := log.InspectAside(fsys, subdir); err != nil {
 		return math.MaxInt64
 	} else {
-		end = max(end, aside)
+		end = max(end, unreplayed)
 	}
-	slots, err := log.InspectNote(fsys, fsys.PathJoin(folder, log.NoteName))
+	slots, err := log.InspectNote(fsys, fsys.PathJoin(subdir, log.NoteName))
 	if err != nil {
 		return end
 	}
