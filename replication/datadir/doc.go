@@ -1,3 +1,3 @@
-// Package datadir names the folders and files of a data directory, for the server that writes them
-// and for who reads them without one. ../FORMAT.md has what is in them.
+// Package datadir defines the names of the files and subdirectories in a data directory. The server
+// and the offline tools share them. ../FORMAT.md describes their contents.
 package datadir

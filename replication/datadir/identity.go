@@ -11,7 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// Identity is what the file Broker says: whose a data directory is. It is written once.
+// Identity is the content of the file Broker. It binds a data directory to one broker of one
+// cluster, and is written once.
 type Identity struct {
 	ClusterID string
 	Node      int32
@@ -27,7 +28,7 @@ func (id Identity) Encode() []byte {
 	return fmt.Appendf(text, "%08x\n", crc32.Checksum(text, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// ReadIdentity reads the file at a path. A single node has none: fs.ErrNotExist.
+// ReadIdentity reads an identity file. A single node has none, so the error is fs.ErrNotExist.
 func ReadIdentity(fsys vfs.FS, path string) (id Identity, err error) {
 	data, err := fsys.ReadFile(path)
 	if err != nil {
@@ -35,8 +36,10 @@ func ReadIdentity(fsys vfs.FS, path string) (id Identity, err error) {
 	}
 	_, err = fmt.Sscanf(string(data), identityText, &id.ClusterID, &id.Node, &id.Life)
 	if err != nil || !bytes.Equal(data, id.Encode()) {
-		return Identity{}, &log.CorruptError{File: path, Err: errors.New("its checksum does not fit;" +
-			" start this broker with an empty data directory")}
+		return Identity{}, &log.CorruptError{
+			File: path,
+			Err:  errors.New("its checksum does not match; start this broker with an empty data directory"),
+		}
 	}
 	return id, nil
 }

@@ -18,34 +18,35 @@ const (
 	Groups   = "groups" // the own logs of a broker's groups
 )
 
-// Broker is the file that says whose a broker's data directory is.
+// Broker is the file that holds a broker's Identity.
 const Broker = "broker"
 
-// What lies in a partition's folder beside the files of its partition log.
+// A partition's directory has these entries in addition to the files of its partition log.
 const (
-	Staging          = "staging"   // the folder of the staging log
+	Staging          = "staging"   // the directory of the staging log
 	ProducerSnapshot = "producers" // a file
 )
 
-// ErrDisagree means that state on disk names something that the logs do not have.
-var ErrDisagree = errors.New("state on disk disagrees with the log")
+// ErrInconsistent means that derived state on disk refers to data that the logs do not have.
+var ErrDisagree = errors.New("state on disk is inconsistent with the log")
 
-// PartitionFolder returns the name of a partition's folder in Topics.
+// PartitionDir returns the name of a partition's directory in Topics.
 func PartitionFolder(id metadata.TopicID, index int32) string {
 	return fmt.Sprintf("%s-%d", id, index)
 }
 
-// Renewed returns the name of a folder for a member that has a later life than its broker; 0 is
-// none. The journal knows logs by their names, so one that begins anew needs another.
-func Renewed(folder string, life metadata.Life) string {
-	if life == 0 {
-		return folder
+// WithIncarnation returns the directory name for a rebuilt replica, which has its own incarnation.
+// An incarnation of 0 adds no suffix. The commit journal identifies logs by name, so a rebuilt log
+// must not reuse the name of the old one.
+func Renewed(dir string, incarnation metadata.Life) string {
+	if incarnation == 0 {
+		return dir
 	}
-	return fmt.Sprintf("%s.%d", folder, life)
+	return fmt.Sprintf("%s.%d", dir, incarnation)
 }
 
-// WithoutLife undoes Renewed.
-func WithoutLife(folder string) string {
-	stem, _, _ := strings.Cut(folder, ".")
+// WithoutIncarnation removes the suffix that WithIncarnation adds.
+func WithoutLife(dir string) string {
+	stem, _, _ := strings.Cut(dir, ".")
 	return stem
 }
