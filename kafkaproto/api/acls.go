@@ -5,12 +5,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// noAuthorizer is how Kafka refuses whoever asks for access rules where everybody may do all.
+// noAuthorizer returns Kafka's error for an ACL request to a broker without an authorizer.
 func noAuthorizer() error {
 	return refusef(kerr.SecurityDisabled, "No Authorizer is configured on the broker")
 }
 
-// DescribeAcls (key 29): access rules. There are none: SECURITY_DISABLED.
+// DescribeAcls (key 29) always fails with SECURITY_DISABLED, because ACLs are not supported.
 //
 // Version notes:
 //   - v1: pattern types; v2: flexible; v3: resources of type user
@@ -22,7 +22,7 @@ func (s *Service) describeACLs(c *call, _ *kmsg.DescribeACLsRequest) (Reply, err
 	return ready{Response: out}, nil
 }
 
-// CreateAcls (key 30): each rule is refused with SECURITY_DISABLED.
+// CreateAcls (key 30) rejects each ACL with SECURITY_DISABLED.
 func (s *Service) createACLs(c *call, r *kmsg.CreateACLsRequest) (Reply, error) {
 	out := kmsg.NewPtrCreateACLsResponse()
 	out.Version = c.Version
@@ -36,7 +36,7 @@ func (s *Service) createACLs(c *call, r *kmsg.CreateACLsRequest) (Reply, error) 
 	return ready{out, int64(len(r.Creations)) * elementBytes}, nil
 }
 
-// DeleteAcls (key 31): each filter is refused with SECURITY_DISABLED.
+// DeleteAcls (key 31) rejects each filter with SECURITY_DISABLED.
 func (s *Service) deleteACLs(c *call, r *kmsg.DeleteACLsRequest) (Reply, error) {
 	out := kmsg.NewPtrDeleteACLsResponse()
 	out.Version = c.Version

@@ -6,15 +6,16 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 )
 
-// AddOffsetsToTxn (key 25): offsets of a group will be committed in a transaction.
+// AddOffsetsToTxn (key 25) announces that a transaction will commit offsets for a group.
 //
 // Behavior:
-//   - The group's partition of the offsets topic joins the transaction, as if by
+//   - The group's partition of the offsets topic is added to the transaction, as if by
 //     AddPartitionsToTxn.
-//   - A client that knows transaction version 2 does without: TxnOffsetCommit adds it.
+//   - Clients that use transaction version 2 skip this request, because TxnOffsetCommit adds the
+//     partition implicitly.
 //
 // Version notes:
-//   - v2: PRODUCER_FENCED, before that INVALID_PRODUCER_EPOCH; v3: flexible
+//   - v2: PRODUCER_FENCED replaces INVALID_PRODUCER_EPOCH; v3: flexible
 func (s *Service) addOffsetsToTxn(c *call, r *kmsg.AddOffsetsToTxnRequest) (Reply, error) {
 	p := newPromise(elementBytes)
 	s.o.Transactions.AddPartitions(txn.PartitionsRequest{
@@ -25,7 +26,7 @@ func (s *Service) addOffsetsToTxn(c *call, r *kmsg.AddOffsetsToTxnRequest) (Repl
 		out := kmsg.NewPtrAddOffsetsToTxnResponse()
 		out.Version = c.Version
 		out.ErrorCode = c.txnCode(err, r.TransactionalID, c.Version >= addFenced, true)
-		p.keep(out)
+		p.resolve(out)
 	})
 	return p, nil
 }

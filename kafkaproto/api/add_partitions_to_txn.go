@@ -12,28 +12,30 @@ import (
 // addBatched is the first version with several transactions in one request.
 const addBatched = 4
 
-// AddPartitionsToTxn (key 24): put partitions into a transaction before writing to them.
+// AddPartitionsToTxn (key 24) adds partitions to a transaction before the producer writes to them.
 //
 // Behavior:
-//   - All partitions of a transaction are added or none: with one that does not exist, the others
-//     get OPERATION_NOT_ATTEMPTED. The answer comes when that is durable. A broker that cannot ask
-//     the others whether a partition is new says COORDINATOR_LOAD_IN_PROGRESS.
-//   - While the producer's last transaction is being ended, the answer waits, up to a second; Kafka
-//     says CONCURRENT_TRANSACTIONS at once.
-//   - A client that knows transaction version 2 does without: Produce adds partitions.
+//   - The partitions of a transaction are added atomically. If one does not exist, the others get
+//     OPERATION_NOT_ATTEMPTED. The response is sent once the change is durable.
+//   - A broker that does not know a partition and cannot refresh its metadata returns
+//     COORDINATOR_LOAD_IN_PROGRESS.
+//   - While the producer's previous transaction is completing, the request waits for up to a
+//     second. Kafka returns CONCURRENT_TRANSACTIONS immediately.
+//   - Clients that use transaction version 2 skip this request, because Produce adds partitions
+//     implicitly.
 //
 // Version notes:
-//   - v2: PRODUCER_FENCED, before that INVALID_PRODUCER_EPOCH; v3: flexible
-//   - v4: many transactions, some only to be verified; Kafka's brokers ask each other that way
-//   - v5: TRANSACTION_ABORTABLE for a partition that is not in the transaction, before that
-//     INVALID_TXN_STATE
+//   - v2: PRODUCER_FENCED replaces INVALID_PRODUCER_EPOCH; v3: flexible
+//   - v4: multiple transactions and verify-only mode, which Kafka uses between brokers
+//   - v5: TRANSACTION_ABORTABLE replaces INVALID_TXN_STATE for a partition that is not in the
+//     transaction
 func (s *Service) addPartitionsToTxn(c *call, r *kmsg.AddPartitionsToTxnRequest) (Reply, error) {
 	transactions := r.Transactions
 	if c.Version < addBatched {
 		transactions = []kmsg.AddPartitionsToTxnRequestTransaction{onlyTransaction(r)}
 	}
 	f := s.newFinder(c.ctx)
-	all := make([]addition, len(transactions))
+	all := make([]txnAddition, len(transactions))
 	held := int64(elementBytes)
 	for i := range all {
 		all[i] = c.newAddition(&f, &transactions[i])
@@ -44,25 +46,25 @@ func (s *Service) addPartitionsToTxn(c *call, r *kmsg.AddPartitionsToTxnRequest)
 	left.Store(int32(len(all)) + 1)
 	done := func() {
 		if left.Add(-1) == 0 {
-			p.keep(added(c.Version, all))
+			p.resolve(addPartitionsResponse(c.Version, all))
 		}
 	}
 	for i := range all {
-		s.add(c, &all[i], done)
+		s.addToTxn(c, &all[i], done)
 	}
 	done()
 	return p, nil
 }
 
-// addition is one transaction of a request, with a code for each of its partitions.
-type addition struct {
+// txnAddition is one transaction of a request, with an error code for each of its partitions.
+type txnAddition struct {
 	transaction *kmsg.AddPartitionsToTxnRequestTransaction
 	partitions  []txn.TopicPartition
 	codes       []int16
-	refused     bool // nothing is asked of the coordinator
+	refused     bool // validation failed, so the coordinator is not called
 }
 
-// onlyTransaction is the one that a request of an old version speaks of.
+// onlyTransaction converts the single transaction of a pre-v4 request to the batched form.
 func onlyTransaction(
 	r *kmsg.AddPartitionsToTxnRequest,
 ) kmsg.AddPartitionsToTxnRequestTransaction {
@@ -76,13 +78,13 @@ func onlyTransaction(
 	return t
 }
 
-// newAddition judges which partitions a client can write to.
+// newAddition checks that each partition of t exists and is writable by clients.
 func (c *call) newAddition(
-	f *finder, t *kmsg.AddPartitionsToTxnRequestTransaction,
-) addition {
-	a := addition{transaction: t}
+	f *topicFinder, t *kmsg.AddPartitionsToTxnRequestTransaction,
+) txnAddition {
+	a := txnAddition{transaction: t}
 	for _, topic := range t.Topics {
-		last := lastIndex(topic.Partitions, itself)
+		last := lastIndex(topic.Partitions, identity)
 		found, err := f.findAtCoordinator(false, topic.Topic, [16]byte{}, last)
 		if err == nil {
 			found, err = writableTopic(f.image, false, topic.Topic, [16]byte{})
@@ -108,8 +110,8 @@ func (c *call) newAddition(
 	return a
 }
 
-// add asks the coordinator, and calls done when it has answered.
-func (s *Service) add(c *call, a *addition, done func()) {
+// addToTxn passes a to the coordinator and calls done once a.codes holds the result.
+func (s *Service) addToTxn(c *call, a *txnAddition, done func()) {
 	code := func(err error) int16 {
 		return c.txnCode(err, a.transaction.TransactionalID, c.Version >= addFenced,
 			c.Version >= addAbortable)
@@ -136,8 +138,8 @@ func (s *Service) add(c *call, a *addition, done func()) {
 	}
 }
 
-// added is the answer in the shape of its version.
-func added(version int16, all []addition) kmsg.Response {
+// addPartitionsResponse builds the response in the layout of the given version.
+func addPartitionsResponse(version int16, all []txnAddition) kmsg.Response {
 	out := kmsg.NewPtrAddPartitionsToTxnResponse()
 	out.Version = version
 	for i := range all {
@@ -149,7 +151,7 @@ func added(version int16, all []addition) kmsg.Response {
 			if version < addBatched {
 				out.Topics = append(out.Topics, addedTopic(topic, codes[:n]))
 			} else {
-				t.Topics = append(t.Topics, addedTopicOfMany(topic, codes[:n]))
+				t.Topics = append(t.Topics, addedTopicBatched(topic, codes[:n]))
 			}
 			codes = codes[n:]
 		}
@@ -173,7 +175,7 @@ func addedTopic(
 	return out
 }
 
-func addedTopicOfMany(
+func addedTopicBatched(
 	t kmsg.AddPartitionsToTxnRequestTransactionTopic, codes []int16,
 ) kmsg.AddPartitionsToTxnResponseTransactionTopic {
 	out := kmsg.NewAddPartitionsToTxnResponseTransactionTopic()

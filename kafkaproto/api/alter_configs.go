@@ -13,22 +13,21 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// AlterConfigs (key 33): replace all configs of topics or groups.
+// AlterConfigs (key 33) replaces all configs of topics or groups.
 //
 // Behavior:
-//   - What a topic or group sets is replaced by what the request says; all other configs return to
-//     their defaults. The change is durable when the answer says so, and in force from the next
-//     append or check, or a member's next heartbeat, on.
-//   - A group need not exist. Of Kafka's group configs there are those of consumer groups:
-//     consumer.session.timeout.ms and consumer.heartbeat.interval.ms, within the bounds of
-//     group.consumer.* of the server.
-//   - All changes of a resource are made, or none. A resource that stands twice in a request, or a
-//     config that stands twice in a resource, gets INVALID_REQUEST.
-//   - Of this broker, or of all by the empty name, the defaults of topic configs can be changed,
-//     such as log.retention.ms: for topics that do not set their own, at once. All other configs
-//     are read-only: INVALID_REQUEST, as in Kafka for those that are.
-//   - In a cluster those defaults are changed for all brokers only.
-//   - validate_only says what would happen and changes nothing.
+//   - The configs in the request replace the resource's overrides, and all other configs return to
+//     their defaults. A successful response means that the change is durable. It takes effect at
+//     the next append or periodic check, or at a member's next heartbeat.
+//   - A group need not exist. The consumer group configs are consumer.session.timeout.ms and
+//     consumer.heartbeat.interval.ms, bounded by the server's group.consumer.* settings.
+//   - The changes to one resource are atomic. A duplicate resource in a request, or a duplicate
+//     config in a resource, gets INVALID_REQUEST.
+//   - On a broker resource (this broker's ID, or the empty name for all brokers), only topic config
+//     defaults such as log.retention.ms can be changed. They apply immediately to topics without an
+//     override. All other broker configs get INVALID_REQUEST, like Kafka's read-only configs.
+//   - In a cluster, these defaults can only be changed for all brokers together.
+//   - validate_only reports the result without changing anything.
 //
 // Version notes:
 //   - v2: flexible
@@ -36,56 +35,56 @@ func (s *Service) alterConfigs(c *call, r *kmsg.AlterConfigsRequest) (Reply, err
 	return topicChange{func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrAlterConfigsResponse()
 		out.Version = c.Version
-		wanted := make([]alteration, len(r.Resources))
+		alterations := make([]alteration, len(r.Resources))
 		for i := range r.Resources {
 			from := &r.Resources[i]
-			wanted[i] = alteration{
-				at:      askedResource{from.ResourceType, from.ResourceName},
-				replace: true, validateOnly: r.ValidateOnly,
+			alterations[i] = alteration{
+				resource: configResource{from.ResourceType, from.ResourceName},
+				replace:  true, validateOnly: r.ValidateOnly,
 			}
 			for j := range from.Configs {
 				f := &from.Configs[j]
-				wanted[i].ops = append(wanted[i].ops, configOp{name: f.Name, value: f.Value})
+				alterations[i].ops = append(alterations[i].ops, configOp{name: f.Name, value: f.Value})
 			}
 		}
-		for i, err := range s.alterAll(c.ctx, wanted) {
+		for i, err := range s.alterAll(c.ctx, alterations) {
 			to := kmsg.NewAlterConfigsResponseResource()
-			to.ResourceType, to.ResourceName = wanted[i].at.kind, wanted[i].at.name
-			to.ErrorCode, to.ErrorMessage = c.codeOf(err, wanted[i].at.subject()), textOf(err)
+			to.ResourceType, to.ResourceName = alterations[i].resource.kind, alterations[i].resource.name
+			to.ErrorCode, to.ErrorMessage = c.codeOf(err, alterations[i].resource.subject()), textOf(err)
 			out.Resources = append(out.Resources, to)
 		}
 		return out, nil
 	}}, nil
 }
 
-// alteration is what a request wants of one resource.
+// alteration holds the requested config changes for one resource.
 type alteration struct {
-	at           askedResource
+	resource     configResource
 	ops          []configOp
-	replace      bool // what is not named returns to its default
+	replace      bool // reset configs that are not in ops to their defaults
 	validateOnly bool
 }
 
-// configOp is one change; the zero op sets.
+// configOp is a change to one config. The zero value of op is SET.
 type configOp struct {
 	name  string
 	op    kmsg.IncrementalAlterConfigOp
 	value *string
 }
 
-// alterAll makes the alterations, and returns why one was refused. A resource that stands twice is
-// not changed at all.
-func (s *Service) alterAll(ctx context.Context, wanted []alteration) []error {
-	times := map[askedResource]int{}
-	for i := range wanted {
-		times[wanted[i].at]++
+// alterAll applies the alterations and returns an error, or nil, for each. A resource that appears
+// twice is not changed at all.
+func (s *Service) alterAll(ctx context.Context, alterations []alteration) []error {
+	counts := map[configResource]int{}
+	for i := range alterations {
+		counts[alterations[i].resource]++
 	}
 	if err := s.catchUp(ctx); err != nil {
-		return slices.Repeat([]error{err}, len(wanted))
+		return slices.Repeat([]error{err}, len(alterations))
 	}
-	errs := make([]error, len(wanted))
-	for i, a := range wanted {
-		if times[a.at] > 1 {
+	errs := make([]error, len(alterations))
+	for i, a := range alterations {
+		if counts[a.resource] > 1 {
 			errs[i] = refusef(kerr.InvalidRequest, "Each resource must appear at most once.")
 			continue
 		}
@@ -94,35 +93,35 @@ func (s *Service) alterAll(ctx context.Context, wanted []alteration) []error {
 	return errs
 }
 
-// alterResource makes all changes of one resource, or none.
+// alterResource applies all changes to one resource atomically.
 func (s *Service) alterResource(a alteration) error {
 	if err := checkOps(a.ops); err != nil {
 		return err
 	}
-	switch a.at.kind {
+	switch a.resource.kind {
 	case kmsg.ConfigResourceTypeTopic:
-		if a.at.name == "" { // kafka.server.ControllerConfigurationValidator
+		if a.resource.name == "" { // kafka.server.ControllerConfigurationValidator
 			return refusef(kerr.InvalidRequest, "Default topic resources are not allowed.")
 		}
-		topic, err := findNamedTopic(s.o.Replicas.Image(), a.at.name)
+		topic, err := findNamedTopic(s.o.Replicas.Image(), a.resource.name)
 		if err != nil {
 			return err
 		}
 		return s.o.Replicas.ChangeConfigs(topic.ID, a.change(), a.validateOnly)
 	case kmsg.ConfigResourceTypeGroupConfig:
-		if a.at.name == "" {
+		if a.resource.name == "" {
 			return refusef(kerr.InvalidRequest, "Default group resources are not allowed.")
 		}
-		return s.o.Replicas.ChangeGroupConfigs(a.at.name, a.change(), a.validateOnly)
+		return s.o.Replicas.ChangeGroupConfigs(a.resource.name, a.change(), a.validateOnly)
 	case kmsg.ConfigResourceTypeBroker:
 		return s.alterBroker(a)
 	default:
 		return refusef(kerr.InvalidRequest,
-			"configs of %v resources are not supported by this version", a.at.kind)
+			"configs of %v resources are not supported by this version", a.resource.kind)
 	}
 }
 
-// checkOps judges what concerns every resource (kafka.server.ConfigAdminManager).
+// checkOps runs the checks that apply to every resource type (kafka.server.ConfigAdminManager).
 func checkOps(ops []configOp) error {
 	seen := map[string]bool{}
 	var null []string
@@ -145,19 +144,21 @@ func checkOps(ops []configOp) error {
 	return nil
 }
 
-// replicationRates bound what replicas cost while they are moved. None is ever moved, so no
-// rate can be set; Kafka's tool for that removes them at its end all the same.
+// replicationRates are Kafka's reassignment throttles. They cannot be set, because reassignment is
+// not supported. Deleting them must succeed, because Kafka's reassignment tool always deletes them
+// when it finishes.
 var replicationRates = []string{
 	"leader.replication.throttled.rate", "follower.replication.throttled.rate",
 	"replica.alter.log.dirs.io.max.bytes.per.second",
 }
 
-// alterBroker changes the defaults of topic configs, for all brokers by the empty name, or for a
-// single node by its id. Other configs are flags of the command line.
+// alterBroker changes topic config defaults. The resource name is empty for all brokers; a
+// single-node server also accepts its own ID. Other broker configs are command-line flags.
 func (s *Service) alterBroker(a alteration) error {
-	if own := strconv.Itoa(int(s.o.Replicas.NodeID())); a.at.name != "" && a.at.name != own {
+	if own := strconv.Itoa(int(s.o.Replicas.NodeID())); a.resource.name != "" &&
+		a.resource.name != own {
 		return refusef(kerr.InvalidRequest,
-			"Unexpected broker id, expected %s, but received %s", own, a.at.name)
+			"Unexpected broker id, expected %s, but received %s", own, a.resource.name)
 	}
 	a.ops = slices.DeleteFunc(a.ops, func(op configOp) bool {
 		return op.op == kmsg.IncrementalAlterConfigOpDelete && slices.Contains(replicationRates, op.name)
@@ -165,16 +166,16 @@ func (s *Service) alterBroker(a alteration) error {
 	isRate := func(op configOp) bool { return slices.Contains(replicationRates, op.name) }
 	if s.o.Cluster != nil && slices.ContainsFunc(a.ops, isRate) {
 		return refusef(kerr.InvalidRequest,
-			"copies between brokers cannot be held to a rate; leave out --throttle")
+			"replication between brokers cannot be throttled; leave out --throttle")
 	}
-	if a.at.name != "" && s.o.Cluster != nil {
+	if a.resource.name != "" && s.o.Cluster != nil {
 		if len(a.ops) == 0 {
 			return nil
 		}
-		return refusef(kerr.InvalidRequest, "no config can be changed for broker %s alone; change the"+
-			" defaults of all (--entity-default), or a flag of chronos serve", a.at.name)
+		return refusef(kerr.InvalidRequest, "configs cannot be changed for broker %s alone; change the "+
+			"cluster-wide defaults (--entity-default), or a flag of chronos serve", a.resource.name)
 	}
-	var fixed []string
+	var readOnly []string
 	for i := range a.ops {
 		op, text := &a.ops[i], ""
 		if op.value != nil {
@@ -182,35 +183,35 @@ func (s *Service) alterBroker(a alteration) error {
 		}
 		def, value, found := metadata.DefaultFor(op.name, text)
 		if !found || def.ReadOnly {
-			fixed = append(fixed, op.name)
+			readOnly = append(readOnly, op.name)
 			continue
 		}
 		if op.name = def.Name; op.value != nil {
 			op.value = &value
 		}
 	}
-	if len(fixed) > 0 {
+	if len(readOnly) > 0 {
 		return refusef(kerr.InvalidRequest,
-			"Cannot update these configs dynamically: %s. Only defaults of topic configs change while the "+
-				"server runs; what else it has is a flag of chronos serve", strings.Join(fixed, ", "))
+			"Cannot update these configs dynamically: %s. Only topic config defaults can be changed at "+
+				"run time; other settings are flags of chronos serve", strings.Join(readOnly, ", "))
 	}
-	if err := checkOps(a.ops); err != nil { // Two names may mean one.
+	if err := checkOps(a.ops); err != nil { // Two synonyms may resolve to the same config.
 		return err
 	}
 	return s.o.Replicas.ChangeDefaults(a.change(), a.validateOnly)
 }
 
-// change is what an alteration makes of the configs that a topic or group sets.
+// change returns a function that computes the updates to a resource's current config overrides.
 func (a alteration) change() replication.ConfigChange {
-	return func(now map[string]string) (map[string]*string, error) {
+	return func(current map[string]string) (map[string]*string, error) {
 		set := map[string]*string{}
 		if a.replace {
-			for name := range now {
+			for name := range current {
 				set[name] = nil
 			}
 		}
 		for _, op := range a.ops {
-			value, err := op.apply(now)
+			value, err := op.apply(current)
 			if err != nil {
 				return nil, err
 			}

@@ -24,7 +24,7 @@ const (
 )
 
 // alter sends one resource with its changes.
-func (b *bench) alter(
+func (b *fixture) alter(
 	kind kmsg.ConfigResourceType, name string, validateOnly bool, changes ...change,
 ) kmsg.IncrementalAlterConfigsResponseResource {
 	r := kmsg.NewPtrIncrementalAlterConfigsRequest()
@@ -45,8 +45,8 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 		name    string
 		changes []change
 		code    *kerr.Error
-		text    string            // of a refusal
-		want    map[string]string // what the topic sets then, if it changes
+		text    string            // expected error message prefix
+		want    map[string]string // expected overrides, if they change
 	}{
 		{"set", topic, "t", []change{{Name: "segment.ms", Value: new(" 5 ")}}, nil, "", map[string]string{
 			"retention.ms": "77", "cleanup.policy": "compact", "segment.ms": "5",
@@ -70,7 +70,7 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 			kerr.InvalidConfig, "Can't APPEND to key retention.ms because its type is not LIST.", nil,
 		},
 		{
-			"subtract from what is unknown", topic, "t",
+			"subtract from an unknown config", topic, "t",
 			[]change{{Name: "no.such", Op: opSubtract, Value: new("5")}},
 			kerr.InvalidConfig, "Can't SUBTRACT to key no.such because its type is not LIST.", nil,
 		},
@@ -128,7 +128,7 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 		{"client metrics", kmsg.ConfigResourceTypeClientMetrics, "m", nil, kerr.InvalidRequest, "", nil},
 	} {
 		for _, validateOnly := range []bool{true, false} {
-			b := newBench(t)
+			b := newFixture(t)
 			if _, err := b.replicas.CreateTopic(replication.TopicSpec{
 				Name: "t", Partitions: 1, Configs: maps.Clone(before),
 			}, false); err != nil {
@@ -150,7 +150,7 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 			if c.want != nil && !validateOnly {
 				want = c.want
 			}
-			now := shown(b.replicas.Image().Topic("t").Configs)
+			now := displayed(b.replicas.Image().Topic("t").Configs)
 			if !maps.Equal(now, want) {
 				t.Errorf("%s, validate only %v: the topic sets %v, want %v", c.about, validateOnly, now, want)
 			}
@@ -158,8 +158,8 @@ func TestIncrementalAlterConfigs(t *testing.T) {
 	}
 }
 
-// shown is what DescribeConfigs shows of configs that are set.
-func shown(set map[string]string) map[string]string {
+// displayed formats config overrides as DescribeConfigs reports them.
+func displayed(set map[string]string) map[string]string {
 	out := map[string]string{}
 	for name, text := range set {
 		if def, ok := metadata.LookupConfig(name); ok {
@@ -169,9 +169,10 @@ func shown(set map[string]string) map[string]string {
 	return out
 }
 
-// TestAppendBeginsWithTheDefault: a list that the topic does not set is the default's.
+// TestAppendBeginsWithTheDefault checks that APPEND extends the default list if the topic has no
+// override.
 func TestAppendBeginsWithTheDefault(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 1)
 	out := b.alter(kmsg.ConfigResourceTypeTopic, "t", false,
 		change{Name: "cleanup.policy", Op: opAppend, Value: new("compact")})
@@ -180,9 +181,9 @@ func TestAppendBeginsWithTheDefault(t *testing.T) {
 	}
 }
 
-// TestAlterConfigsReplaces: the older API returns to its default what it does not name.
+// TestAlterConfigsReplaces checks that AlterConfigs resets the configs that the request omits.
 func TestAlterConfigsReplaces(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	if _, err := b.replicas.CreateTopic(replication.TopicSpec{
 		Name: "t", Partitions: 1, Configs: map[string]string{"retention.ms": "77", "segment.ms": "5"},
 	}, false); err != nil {
@@ -210,20 +211,20 @@ func TestAlterConfigsReplaces(t *testing.T) {
 		t.Errorf("validate only: %+v", out)
 	}
 	if got := b.replicas.Image().Topic("t").Configs; len(got) != 2 {
-		t.Fatalf("the topic sets %v", got)
+		t.Fatalf("topic overrides are %v", got)
 	}
 	if out := send(false, "segment.ms", new("6")); out.ErrorCode != 0 {
 		t.Errorf("%+v", out)
 	}
 	got := b.replicas.Image().Topic("t").Configs
 	if !maps.Equal(got, map[string]string{"segment.ms": "6"}) {
-		t.Fatalf("the topic sets %v", got)
+		t.Fatalf("topic overrides are %v", got)
 	}
 }
 
-// TestAlterTwiceInOneRequest: a resource that is named twice is not changed at all.
+// TestAlterTwiceInOneRequest checks that a duplicate resource is not changed at all.
 func TestAlterTwiceInOneRequest(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 1)
 	b.topic("u", 1)
 	r := populated(t, 44, 1, [16]byte{}).(*kmsg.IncrementalAlterConfigsRequest)
@@ -236,24 +237,25 @@ func TestAlterTwiceInOneRequest(t *testing.T) {
 		}
 	}
 	if len(b.replicas.Image().Topic("t").Configs) != 0 || len(b.replicas.Image().Topic("u").Configs) != 1 {
-		t.Error("the wrong one was changed")
+		t.Error("the wrong topic was changed")
 	}
 }
 
-// TestAlterIsWaitedFor: what comes next on the connection is judged by the changed configs.
+// TestAlterBlocksNextRequest checks that the next request on a connection waits for a config
+// change.
 func TestAlterIsWaitedFor(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 1)
 	for _, key := range []int16{33, 44} {
-		if answer, err := b.start(populated(t, key, 1, [16]byte{})); err != nil || !answer.ChangesTopics() {
-			t.Errorf("key %d does not say that it changes topics", key)
+		if response, err := b.start(populated(t, key, 1, [16]byte{})); err != nil || !response.ChangesTopics() {
+			t.Errorf("key %d does not report ChangesTopics", key)
 		}
 	}
 }
 
-// TestDescribeConfigsIsWhole: sources, synonyms and types of topics and broker.
+// TestDescribeConfigsDetails checks the sources, synonyms and types of configs.
 func TestDescribeConfigsIsWhole(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	var err error
 	b.service, err = api.NewService(api.Options{
 		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
@@ -321,14 +323,14 @@ func TestDescribeConfigsIsWhole(t *testing.T) {
 		}
 	}
 	if _, ok := topic["message.downconversion.enable"]; ok {
-		t.Error("a config that means nothing is shown though it is not set")
+		t.Error("a hidden config is reported although it is not set")
 	}
 }
 
-// TestDescribeBroker: every config that tools look for (ecosystem: kafbat, AKHQ, kminion) is there
-// with Kafka's default, once. Only the defaults of topic configs can be changed.
+// TestDescribeBroker checks that each config that kafbat, AKHQ and kminion expect is reported once,
+// with Kafka's default. Only topic config defaults are writable.
 func TestDescribeBroker(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	r := populated(t, 32, 4, [16]byte{}).(*kmsg.DescribeConfigsRequest)
 	b.topic("t", 1)
 	all := b.do(r).(*kmsg.DescribeConfigsResponse).Resources[1]

@@ -7,12 +7,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// AlterReplicaLogDirs (key 34): move partitions to other log dirs of the node.
+// AlterReplicaLogDirs (key 34) moves replicas between the log dirs of a broker.
 //
 // Behavior:
-//   - There is one, the data directory: to keep a partition there is done at once, any other place
-//     is refused with LOG_DIR_NOT_FOUND.
-//   - A partition that only other brokers have gets REPLICA_NOT_AVAILABLE.
+//   - The data directory is the only log dir. A move to it succeeds as a no-op, and any other
+//     target gets LOG_DIR_NOT_FOUND.
+//   - A partition without a replica on this broker gets REPLICA_NOT_AVAILABLE.
 //
 // Version notes:
 //   - v2: flexible
@@ -20,7 +20,7 @@ func (s *Service) alterReplicaLogDirs(c *call, r *kmsg.AlterReplicaLogDirsReques
 	out := kmsg.NewPtrAlterReplicaLogDirsResponse()
 	out.Version = c.Version
 	image, v := s.o.Replicas.Image(), s.view()
-	home := absolute(s.o.Replicas.LogDir(func(string, int32) bool { return false }).Path)
+	dataDir := absolute(s.o.Replicas.LogDir(func(string, int32) bool { return false }).Path)
 	held := int64(0)
 	for _, dir := range r.Dirs {
 		for _, t := range dir.Topics {
@@ -28,11 +28,11 @@ func (s *Service) alterReplicaLogDirs(c *call, r *kmsg.AlterReplicaLogDirsReques
 			for _, index := range t.Partitions {
 				err := findPartition(image.Topic(t.Topic), t.Topic, index)
 				if err == nil && v != nil &&
-					!slices.Contains(placeOf(v, image.Topic(t.Topic), index).replicas, v.Self) {
-					err = refusef(kerr.ReplicaNotAvailable, "broker %d has no replica of it", v.Self)
+					!slices.Contains(placementOf(v, image.Topic(t.Topic), index).replicas, v.Self) {
+					err = refusef(kerr.ReplicaNotAvailable, "broker %d has no replica of the partition", v.Self)
 				}
-				if err == nil && absolute(dir.Dir) != home {
-					err = refusef(kerr.LogDirNotFound, "the only log dir is %s", home)
+				if err == nil && absolute(dir.Dir) != dataDir {
+					err = refusef(kerr.LogDirNotFound, "the only log dir is %s", dataDir)
 				}
 				to.Partitions = append(to.Partitions, kmsg.AlterReplicaLogDirsResponseTopicPartition{
 					Partition: index, ErrorCode: c.codeOf(err, aboutPartition(t.Topic, [16]byte{}, index)),

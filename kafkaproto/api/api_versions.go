@@ -9,23 +9,23 @@ import (
 	"go.uber.org/zap"
 )
 
-// softwareName is what Kafka allows as a client's name or version (KIP-511).
+// softwareName matches the client software names and versions that Kafka accepts (KIP-511).
 var softwareName = regexp.MustCompile(`\A[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?\z`)
 
-// softwareBytesMax bounds what is kept of a client's name and version for the log.
+// softwareBytesMax limits the length of a client software name or version in the log.
 const softwareBytesMax = 64
 
-// ApiVersions (key 18): what is served, and in which versions.
+// ApiVersions (key 18) lists the supported APIs and versions.
 //
 // Behavior:
-//   - Lists the table of this package, and the features of which it has everything (features.go).
-//   - The response header is version 0 in every version (KIP-511); see Service.Start.
-//   - A version that is not known yet is answered in version 0 with UNSUPPORTED_VERSION and this
-//     API alone, so that the client asks again in one that is (Service.Start).
+//   - The response lists the API table and the features whose APIs are all supported (features.go).
+//   - The response header is always version 0 (KIP-511); see Service.Start.
+//   - A request with an unknown version gets a version 0 response with UNSUPPORTED_VERSION that
+//     lists only this API, so that the client can retry with a supported version.
 //
 // Version notes:
-//   - v3: flexible; client name and version must look like it, else INVALID_REQUEST
-//   - v5: cluster id and node id, both or neither; REBOOTSTRAP_REQUIRED if they are not ours
+//   - v3: flexible; a malformed client software name or version gets INVALID_REQUEST
+//   - v5: cluster ID and node ID, both or neither; REBOOTSTRAP_REQUIRED if they do not match
 func (s *Service) apiVersions(c *call, r *kmsg.ApiVersionsRequest) (Reply, error) {
 	out := kmsg.NewPtrApiVersionsResponse()
 	out.Version = c.Version
@@ -35,8 +35,8 @@ func (s *Service) apiVersions(c *call, r *kmsg.ApiVersionsRequest) (Reply, error
 	}
 	if c.Version >= 3 {
 		s.log.Debug("client", zap.String("host", c.session.clientHost),
-			zap.String("software", short(r.ClientSoftwareName)),
-			zap.String("version", short(r.ClientSoftwareVersion)))
+			zap.String("software", truncateSoftware(r.ClientSoftwareName)),
+			zap.String("version", truncateSoftware(r.ClientSoftwareVersion)))
 	}
 	out.ApiKeys = s.keys
 	s.addFeatures(out)
@@ -49,24 +49,24 @@ func (s *Service) checkApiVersions(r *kmsg.ApiVersionsRequest) error {
 	}
 	if !softwareName.MatchString(r.ClientSoftwareName) ||
 		!softwareName.MatchString(r.ClientSoftwareVersion) {
-		return fmt.Errorf("%w: client software name or version", errInvalidRequest)
+		return fmt.Errorf("%w: malformed client software name or version", errInvalidRequest)
 	}
 	if r.Version < 5 {
 		return nil
 	}
 	if (r.ClusterID == nil) != (r.NodeID == -1) {
-		return fmt.Errorf("%w: cluster id and node id go together", errInvalidRequest)
+		return fmt.Errorf("%w: cluster ID and node ID must be set together", errInvalidRequest)
 	}
 	if r.ClusterID == nil {
 		return nil
 	}
 	if *r.ClusterID != s.o.Replicas.Image().ClusterID() || r.NodeID != s.o.Replicas.NodeID() {
-		return fmt.Errorf("%w: another cluster or node was meant", errRebootstrap)
+		return fmt.Errorf("%w: the request is for another cluster or node", errRebootstrap)
 	}
 	return nil
 }
 
-// unsupportedApiVersions answers a version of the future.
+// unsupportedApiVersions builds the response to an ApiVersions request with an unknown version.
 func (s *Service) unsupportedApiVersions() *kmsg.ApiVersionsResponse {
 	out := kmsg.NewPtrApiVersionsResponse()
 	out.Version = 0
@@ -78,4 +78,4 @@ func (s *Service) unsupportedApiVersions() *kmsg.ApiVersionsResponse {
 	return out
 }
 
-func short(text string) string { return text[:min(len(text), softwareBytesMax)] }
+func truncateSoftware(text string) string { return text[:min(len(text), softwareBytesMax)] }

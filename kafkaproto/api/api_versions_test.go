@@ -13,16 +13,17 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 )
 
-// TestApiVersionsOfTheFuture is KIP-511: version 0, code 35, and this API alone, whatever the body.
+// TestApiVersionsUnknownVersion checks KIP-511: regardless of the body, the response has version 0
+// and error code 35, and lists only ApiVersions.
 func TestApiVersionsOfTheFuture(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	for _, version := range []byte{6, 99} {
 		frame := []byte{0, 18, 0, version, 0, 0, 0, 5, 0xde, 0xad, 0xbe, 0xef, 0xff}
-		answer, err := b.service.Start(context.Background(), b.session, frame)
+		response, err := b.service.Start(context.Background(), b.session, frame)
 		if err != nil {
 			t.Fatal(err)
 		}
-		raw, err := answer.AppendTo(&b.waiter, nil)
+		raw, err := response.AppendTo(&b.waiter, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -54,7 +55,7 @@ func TestApiVersionsRules(t *testing.T) {
 		{"cluster only", 5, func(r *kmsg.ApiVersionsRequest) { r.ClusterID = &own }, 42},
 		{"node only", 5, func(r *kmsg.ApiVersionsRequest) { r.NodeID = apitest.Node }, 42},
 	} {
-		b := newBench(t)
+		b := newFixture(t)
 		r := populated(t, 18, c.version, [16]byte{}).(*kmsg.ApiVersionsRequest)
 		c.change(r)
 		out := b.do(r).(*kmsg.ApiVersionsResponse)
@@ -67,9 +68,10 @@ func TestApiVersionsRules(t *testing.T) {
 	}
 }
 
-// TestApiVersionsList holds what old clients need, found by running them (protocol.md).
+// TestApiVersionsList checks the advertised versions, including those that old clients were
+// observed to need.
 func TestApiVersionsList(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	out := b.do(populated(t, 18, 4, [16]byte{})).(*kmsg.ApiVersionsResponse)
 	found := map[int16]kmsg.ApiVersionsResponseApiKey{}
 	for _, k := range out.ApiKeys {
@@ -100,13 +102,13 @@ func TestApiVersionsList(t *testing.T) {
 	}
 }
 
-// TestList keeps APIS.md, which people read, to the table.
+// TestList checks that APIS.md matches the API table.
 func TestList(t *testing.T) {
 	data, err := os.ReadFile("../APIS.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if table := api.Markdown(); !strings.Contains(string(data), table) {
-		t.Errorf("kafkaproto/APIS.md does not hold the table; it is now:\n%s", table)
+		t.Errorf("kafkaproto/APIS.md is out of date; the current table is:\n%s", table)
 	}
 }

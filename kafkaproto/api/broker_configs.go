@@ -16,33 +16,34 @@ import (
 
 // BrokerConfig is one setting of this server as DescribeConfigs shows it.
 type BrokerConfig struct {
-	Name, Value string // without a value it is shown as null
+	Name, Value string // an empty Value is reported as null
 	Type        metadata.ConfigType
-	// Set says that somebody chose the value; otherwise it is the default.
+	// Set is true if the value was configured explicitly and false if it is the default.
 	Set bool
 	Doc string
 }
 
-// protocolRelease is the Kafka release whose versions are served. Tools show it, and some guess by
-// it what may be asked.
+// protocolRelease is the Kafka release whose API versions are supported. Tools display it, and some
+// use it to guess which requests they can send.
 const protocolRelease = "4.4"
 
 // transactionTimeoutMax is Kafka's transaction.max.timeout.ms.
 const transactionTimeoutMax = 15 * time.Minute
 
-// brokerConfigs are the defaults behind the configs of topics and groups, what this package knows,
-// and what the owner says, by name. The later ones go first.
-func (s *Service) brokerConfigs() []shownConfig {
+// brokerConfigs returns all broker configs, sorted by name. In increasing order of precedence, the
+// sources are synonymConfigs, builtinConfigs, clusterConfigs, Options.BrokerConfigs and the
+// dynamically changed defaults.
+func (s *Service) brokerConfigs() []configEntry {
 	byName := map[string]BrokerConfig{}
 	for _, list := range [][]BrokerConfig{
-		s.synonymConfigs(), s.ownConfigs(), s.clusterConfigs(), s.o.BrokerConfigs,
+		s.synonymConfigs(), s.builtinConfigs(), s.clusterConfigs(), s.o.BrokerConfigs,
 	} {
 		for _, c := range list {
 			byName[c.Name] = c
 		}
 	}
 	changed := s.changedDefaults()
-	out := make([]shownConfig, 0, len(byName)+len(changed))
+	out := make([]configEntry, 0, len(byName)+len(changed))
 	for _, c := range changed {
 		delete(byName, c.name)
 		out = append(out, c)
@@ -52,26 +53,27 @@ func (s *Service) brokerConfigs() []shownConfig {
 		if c.Set {
 			source = kmsg.ConfigSourceStaticBrokerConfig
 		}
-		shown := shownConfig{
+		shown := configEntry{
 			name: c.Name, value: c.Value, doc: c.Doc, kind: c.Type, source: source,
 			readOnly: !isTopicDefault(c.Name),
 		}
 		if c.Value != "" {
-			shown.synonyms = []shownSynonym{{c.Name, c.Value, source}}
+			shown.synonyms = []configSynonym{{c.Name, c.Value, source}}
 		}
 		out = append(out, shown)
 	}
-	slices.SortFunc(out, func(a, b shownConfig) int { return strings.Compare(a.name, b.name) })
+	slices.SortFunc(out, func(a, b configEntry) int { return strings.Compare(a.name, b.name) })
 	return out
 }
 
-// isTopicDefault reports whether a broker config is one that can be changed while the server runs.
+// isTopicDefault reports whether a broker config is a topic default that can be changed at run
+// time.
 func isTopicDefault(name string) bool {
 	def, _, found := metadata.DefaultFor(name, "")
 	return found && !def.ReadOnly && brokerName(def) == name
 }
 
-// synonymConfigs are the broker configs that topic and group configs fall back to.
+// synonymConfigs returns the broker configs that topic and group configs fall back to.
 func (s *Service) synonymConfigs() (out []BrokerConfig) {
 	for _, def := range slices.Concat(metadata.ConfigDefs, metadata.GroupConfigDefs) {
 		for _, synonym := range def.Synonyms {
@@ -84,8 +86,9 @@ func (s *Service) synonymConfigs() (out []BrokerConfig) {
 	return out
 }
 
-// ownConfigs are what this package knows of the server; clusterConfigs go before them.
-func (s *Service) ownConfigs() []BrokerConfig {
+// builtinConfigs returns the broker configs that this package derives itself, with their
+// single-node values. clusterConfigs overrides some of them.
+func (s *Service) builtinConfigs() []BrokerConfig {
 	node := strconv.Itoa(int(s.o.Replicas.NodeID()))
 	number := func(name string, value int64, doc string) BrokerConfig {
 		return BrokerConfig{
@@ -96,27 +99,27 @@ func (s *Service) ownConfigs() []BrokerConfig {
 		{
 			Name: "advertised.listeners", Type: metadata.ConfigString, Set: true,
 			Value: fmt.Sprintf("PLAINTEXT://%s:%d", s.o.AdvertisedHost, s.o.AdvertisedPort),
-			Doc:   "Where clients are told to connect to (--advertised-addr).",
+			Doc:   "The address advertised to clients (--advertised-addr).",
 		},
 		{
 			Name: "auto.create.topics.enable", Type: metadata.ConfigBoolean,
 			Value: strconv.FormatBool(s.o.AutoCreate), Set: !s.o.AutoCreate,
-			Doc: "Whether a topic is created when a client first names it (--auto-create-topics).",
+			Doc: "Whether a topic is created when a client first uses it (--auto-create-topics).",
 		},
 		{
 			Name: "broker.id", Type: metadata.ConfigInt, Value: node, Set: true,
-			Doc: "The id of this server (--node-id).",
+			Doc: "The ID of this server (--node-id).",
 		},
 		{
 			Name: "broker.rack", Type: metadata.ConfigString,
-			Doc: "The rack of this server; there are none.",
+			Doc: "The rack of this server. A single node has no rack.",
 		},
 		number("default.replication.factor", 1, "There is one node, so topics have one replica."),
 		{
 			Name: "delete.topic.enable", Type: metadata.ConfigBoolean, Value: "true",
 			Doc: "Topics can be deleted.",
 		},
-		number("fetch.max.bytes", FetchBytesMax, "The most that one fetch is answered with."),
+		number("fetch.max.bytes", FetchBytesMax, "The maximum size of a fetch response."),
 		number("group.initial.rebalance.delay.ms", groups.InitialRebalanceDelayDefault.Milliseconds(),
 			"How long the first rebalance of an empty group waits for more members."),
 		number("group.max.session.timeout.ms", groups.SessionTimeoutMaxDefault.Milliseconds(),
@@ -129,15 +132,15 @@ func (s *Service) ownConfigs() []BrokerConfig {
 		},
 		{
 			Name: "node.id", Type: metadata.ConfigInt, Value: node, Set: true,
-			Doc: "The id of this server (--node-id).",
+			Doc: "The ID of this server (--node-id).",
 		},
 		number("offset.metadata.max.bytes", groups.OffsetMetadataMaxBytesDefault,
-			"The most text that may be stored beside a committed offset."),
+			"The maximum size of the metadata stored with a committed offset."),
 		number("offsets.retention.minutes", int64(groups.OffsetRetentionDefault.Minutes()),
-			"How long offsets outlive their group's last member."),
+			"How long committed offsets are retained after their group becomes empty."),
 		number("offsets.topic.num.partitions", groups.PartitionsDefault,
-			"The partitions of __consumer_offsets."),
+			"The number of partitions of __consumer_offsets."),
 		number("transaction.max.timeout.ms", transactionTimeoutMax.Milliseconds(),
-			"The longest timeout of a transaction."),
+			"The maximum transaction timeout."),
 	}
 }

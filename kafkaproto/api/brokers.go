@@ -10,15 +10,16 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// What clients are told of who is where. A single node is a cluster of one that leads everything.
+// This file derives the broker list and the partition placement that are reported to clients. A
+// single node appears as a one-broker cluster that leads every partition.
 
-// broker is one as clients are told of it.
+// broker is a broker's endpoint and rack as advertised to clients.
 type broker struct {
 	endpoint
 	rack *string
 }
 
-// view returns how the cluster stands; nil on a single node.
+// view returns the current cluster state, or nil on a single node.
 func (s *Service) view() *cluster.View {
 	if s.o.Cluster == nil {
 		return nil
@@ -30,7 +31,7 @@ func (s *Service) self() broker {
 	return broker{endpoint: endpoint{s.o.Replicas.NodeID(), s.o.AdvertisedHost, s.o.AdvertisedPort}}
 }
 
-// brokers returns those that clients are to use.
+// brokers returns the brokers that clients should connect to.
 func (s *Service) brokers(v *cluster.View) []broker {
 	if v == nil {
 		return []broker{s.self()}
@@ -45,7 +46,7 @@ func (s *Service) brokers(v *cluster.View) []broker {
 func (s *Service) brokerOf(known *metadata.Broker) broker {
 	b := s.self()
 	if known.Node != b.node {
-		host, text, _ := net.SplitHostPort(known.ClientAddr) // That broker has checked it.
+		host, text, _ := net.SplitHostPort(known.ClientAddr) // Validated by the advertising broker.
 		port, _ := strconv.ParseUint(text, 10, 16)
 		b.endpoint = endpoint{known.Node, host, int32(port)}
 	}
@@ -55,7 +56,7 @@ func (s *Service) brokerOf(known *metadata.Broker) broker {
 	return b
 }
 
-// findBroker returns the broker of an id, whether it runs or not.
+// findBroker returns the broker with the given ID, even if it is down.
 func (s *Service) findBroker(v *cluster.View, node int32) (_ broker, ok bool) {
 	if v == nil {
 		return s.self(), node == s.o.Replicas.NodeID()
@@ -66,8 +67,8 @@ func (s *Service) findBroker(v *cluster.View, node int32) (_ broker, ok bool) {
 	return broker{}, false
 }
 
-// controller returns the broker that admin clients are to ask. Any takes their requests, so it is
-// this one while the metadata's leader takes no clients.
+// controller returns the broker to advertise as the controller: the metadata leader if it is alive
+// and serves clients, and otherwise this broker. Every broker accepts admin requests.
 func (s *Service) controller(v *cluster.View) int32 {
 	if v != nil {
 		if b := v.Broker(v.Controller()); b != nil && b.IsHeard && b.Serves {
@@ -77,8 +78,9 @@ func (s *Service) controller(v *cluster.View) int32 {
 	return s.o.Replicas.NodeID()
 }
 
-// respondingController is controller for a client that is probably about to connect to it. A client
-// waits 10 s or more for a frozen broker, so another broker is named only if it responds now.
+// respondingController returns node if it responds right now, and otherwise this broker. It is used
+// for clients that are probably about to connect to the controller, because they would wait 10 s or
+// more for a frozen broker.
 func (s *Service) respondingController(c *call, node int32) int32 {
 	if self := s.o.Replicas.NodeID(); node != self && !s.o.Cluster.Responds(c.ctx, node) {
 		return self
@@ -86,17 +88,17 @@ func (s *Service) respondingController(c *call, node int32) int32 {
 	return node
 }
 
-// placed is where a partition is, and who leads it: -1 if none does.
-type placed struct {
+// placement holds the leader and replicas of a partition. leader is -1 if there is none.
+type placement struct {
 	leader, epoch             int32
 	replicas, inSync, offline []int32
 }
 
 // errStaleMetadata closes the connection. Clients then ask another broker, as after a failure.
-var errStaleMetadata = errors.New("this broker's disk hangs and its metadata is out of date; ask" +
-	" another broker")
+var errStaleMetadata = errors.New(
+	"this broker's disk is stalled and its metadata is stale; use another broker")
 
-// checkCurrent refuses to describe topics from metadata that is known to be stale.
+// checkCurrent returns errStaleMetadata if this broker's metadata is known to be stale.
 func (s *Service) checkCurrent() error {
 	if v := s.view(); v != nil && v.IsStale() {
 		return errStaleMetadata
@@ -104,25 +106,25 @@ func (s *Service) checkCurrent() error {
 	return nil
 }
 
-// isPreferred says that the first replica leads.
-func (p placed) isPreferred() bool { return len(p.replicas) > 0 && p.leader == p.replicas[0] }
+// isPreferred reports whether the preferred (first) replica is the leader.
+func (p placement) isPreferred() bool { return len(p.replicas) > 0 && p.leader == p.replicas[0] }
 
-// placeOf returns that of a partition, which need not exist.
-func placeOf(v *cluster.View, t *metadata.Topic, index int32) placed {
+// placementOf returns the placement of a partition. An unknown partition has leader and epoch -1.
+func placementOf(v *cluster.View, t *metadata.Topic, index int32) placement {
 	if t == nil || index < 0 || int(index) >= len(t.Partitions) {
-		return placed{leader: -1, epoch: -1}
+		return placement{leader: -1, epoch: -1}
 	}
 	meta := &t.Partitions[index]
 	if v == nil {
-		return placed{meta.Leader, int32(meta.LeaderEpoch), meta.Replicas, meta.ISR, nil}
+		return placement{meta.Leader, int32(meta.LeaderEpoch), meta.Replicas, meta.ISR, nil}
 	}
 	g, l := v.Image.ReplicaGroup(meta.Group), v.Leadership(meta.Group)
-	if g == nil { // The view is a moment older than the topic.
-		return placed{leader: -1, epoch: -1}
+	if g == nil { // The view predates the creation of the topic.
+		return placement{leader: -1, epoch: -1}
 	}
-	p := placed{leader: l.Node, epoch: int32(l.Term), replicas: g.Nodes()}
+	p := placement{leader: l.Node, epoch: int32(l.Term), replicas: g.Nodes()}
 	if l.Node == cluster.NoNode && l.Term == 0 {
-		p.epoch = -1 // No leader has been heard of since the start.
+		p.epoch = -1 // This broker has not seen a leader since it started.
 	}
 	for _, node := range p.replicas {
 		switch {
@@ -135,24 +137,25 @@ func placeOf(v *cluster.View, t *metadata.Topic, index int32) placed {
 	return p
 }
 
-// leaderHint returns whom a client should ask for a partition in the place of this node. In a
-// cluster that has not found one yet, it is left to ask for metadata.
+// leaderHint returns the current leader of a partition, to redirect a client. ok is false if no
+// leader is known; the client must then refresh its metadata.
 func (s *Service) leaderHint(t *metadata.Topic, index int32) (leader broker, epoch int32, ok bool) {
 	v := s.view()
-	p := placeOf(v, t, index)
+	p := placementOf(v, t, index)
 	leader, ok = s.findBroker(v, p.leader)
 	return leader, p.epoch, ok
 }
 
-// nearerReplica returns a replica in sync that is in a client's rack, if this one is not; else -1.
-func (s *Service) nearerReplica(t *metadata.Topic, index int32, rack string) int32 {
+// preferredReadReplica returns an in-sync replica in the client's rack if this broker is the leader
+// and is in another rack. Otherwise it returns -1.
+func (s *Service) preferredReadReplica(t *metadata.Topic, index int32, rack string) int32 {
 	v := s.view()
-	isNear := func(node int32) bool {
+	inRack := func(node int32) bool {
 		b := v.Broker(node)
 		return b != nil && b.Rack == rack && b.Serves
 	}
-	p := placeOf(v, t, index)
-	if i := slices.IndexFunc(p.inSync, isNear); i >= 0 && p.leader == v.Self && !isNear(v.Self) {
+	p := placementOf(v, t, index)
+	if i := slices.IndexFunc(p.inSync, inRack); i >= 0 && p.leader == v.Self && !inRack(v.Self) {
 		return p.inSync[i]
 	}
 	return -1

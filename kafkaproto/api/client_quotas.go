@@ -12,31 +12,31 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// AlterClientQuotas (key 49): set or remove the rates that clients are held to.
+// AlterClientQuotas (key 49) sets or removes client quotas.
 //
 // Behavior:
-//   - Every client is the user ANONYMOUS, as in Kafka where nobody has to say who he is. Addresses
-//     are written as numbers; their names are not looked up.
-//   - The change is durable when the answer says so, and counts from the next request on.
-//   - All changes of an entity are made, or none. One that stands twice in a request, or a quota
-//     that stands twice in an entity, gets INVALID_REQUEST.
-//   - validate_only says what would happen and changes nothing.
+//   - Every client is the user ANONYMOUS, as in Kafka without authentication. IP entities must be
+//     numeric addresses; host names are not resolved.
+//   - A successful response means that the change is durable. It applies from the next request.
+//   - The changes to one entity are atomic. A duplicate entity in a request, or a duplicate quota
+//     in an entity, gets INVALID_REQUEST.
+//   - validate_only reports the result without changing anything.
 //
 // Version notes:
 //   - v1: flexible
 func (s *Service) alterClientQuotas(c *call, r *kmsg.AlterClientQuotasRequest) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrAlterClientQuotasResponse()
 		out.Version = c.Version
-		named := map[string]int{}
+		occurrences := map[string]int{}
 		for i := range r.Entries {
-			named[entityName(&r.Entries[i])]++
+			occurrences[entityName(&r.Entries[i])]++
 		}
-		for _, entry := range merged(r.Entries, entityName, last) {
-			err := s.alterQuotas(&entry, named[entityName(&entry)], r.ValidateOnly)
+		for _, entry := range mergeByKey(r.Entries, entityName, keepLast) {
+			err := s.alterQuotas(&entry, occurrences[entityName(&entry)], r.ValidateOnly)
 			to := kmsg.NewAlterClientQuotasResponseEntry()
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)
-			for _, part := range merged(entry.Entity, partName, last) {
+			for _, part := range mergeByKey(entry.Entity, partName, keepLast) {
 				to.Entity = append(to.Entity, kmsg.AlterClientQuotasResponseEntryEntity{
 					Type: part.Type, Name: part.Name,
 				})
@@ -47,10 +47,10 @@ func (s *Service) alterClientQuotas(c *call, r *kmsg.AlterClientQuotasRequest) (
 	}), nil
 }
 
-// partName is by which the parts of an entity are told apart.
+// partName returns the key that identifies a component within a quota entity.
 func partName(part *kmsg.AlterClientQuotasRequestEntryEntity) string { return part.Type }
 
-// entityName is the same text for the same parts, in whatever order they stand.
+// entityName returns a key for an entity that does not depend on the order of its components.
 func entityName(entry *kmsg.AlterClientQuotasRequestEntry) string {
 	var parts []string
 	for _, part := range entry.Entity {
@@ -65,9 +65,9 @@ func entityName(entry *kmsg.AlterClientQuotasRequestEntry) string {
 }
 
 func (s *Service) alterQuotas(
-	entry *kmsg.AlterClientQuotasRequestEntry, named int, validateOnly bool,
+	entry *kmsg.AlterClientQuotasRequestEntry, occurrences int, validateOnly bool,
 ) error {
-	if named > 1 {
+	if occurrences > 1 {
 		return refusef(kerr.InvalidRequest, "Ignoring duplicate entity")
 	}
 	change, err := quotaChange(entry)
@@ -77,7 +77,7 @@ func (s *Service) alterQuotas(
 	return s.o.Replicas.ChangeQuotas(change, validateOnly)
 }
 
-// quotaChange reads what is wanted of one entity.
+// quotaChange converts the request entry for one entity to a metadata command.
 func quotaChange(
 	from *kmsg.AlterClientQuotasRequestEntry,
 ) (change metadata.SetQuotas, err error) {
@@ -89,7 +89,7 @@ func quotaChange(
 	}
 	change.Owner, change.Set = owner.Parts(), map[string]*float64{}
 	for _, op := range from.Ops {
-		if _, again := change.Set[op.Key]; again {
+		if _, dup := change.Set[op.Key]; dup {
 			return change, refusef(kerr.InvalidRequest, "Duplicate quota key %s", op.Key)
 		}
 		change.Set[op.Key] = nil
@@ -100,18 +100,18 @@ func quotaChange(
 	return change, nil
 }
 
-// DescribeClientQuotas (key 48): the rates that are set.
+// DescribeClientQuotas (key 48) lists the configured quotas.
 //
 // Behavior:
-//   - An entity is named if all components match; with strict it has to have no others. Without
-//     components all are.
+//   - An entity is listed if it matches all filter components. With strict, it must also have no
+//     other components. A non-strict filter without components matches all entities.
 //
 // Version notes:
 //   - v1: flexible
 func (s *Service) describeClientQuotas(
 	c *call, r *kmsg.DescribeClientQuotasRequest,
 ) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDescribeClientQuotasResponse()
 		out.Version = c.Version
 		wanted, err := quotaFilterOf(r)
@@ -119,7 +119,7 @@ func (s *Service) describeClientQuotas(
 			out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)
 			return out, nil
 		}
-		out.Entries = []kmsg.DescribeClientQuotasResponseEntry{} // Java takes null for a refusal.
+		out.Entries = []kmsg.DescribeClientQuotasResponseEntry{} // Java treats null as an error.
 		all := s.o.Replicas.Image().Quotas()
 		for _, owner := range metadata.SortedOwners(all) {
 			parts := owner.Parts()
@@ -148,13 +148,14 @@ func describedQuotas(
 	return to
 }
 
-// quotaFilter says which entities are asked for.
+// quotaFilter selects the entities that a request describes.
 type quotaFilter struct {
-	parts  map[string]quotaMatch // by kind
+	parts  map[string]quotaMatch // keyed by entity type
 	strict bool
 }
 
-// quotaMatch is what the name of a part has to be: nil is the default, and any will do for some.
+// quotaMatch is the condition on one entity component. If any is set, every name matches. Otherwise
+// the name must be equal, and nil stands for the default entity.
 type quotaMatch struct {
 	name *string
 	any  bool
@@ -166,7 +167,7 @@ const (
 	quotaMatchAny
 )
 
-// quotaFilterOf reads the filter of a request, and refuses what Kafka refuses
+// quotaFilterOf parses the filter of a request with the same validation as Kafka
 // (org.apache.kafka.image.ClientQuotasImage).
 func quotaFilterOf(r *kmsg.DescribeClientQuotasRequest) (quotaFilter, error) {
 	f := quotaFilter{parts: map[string]quotaMatch{}, strict: r.Strict}
@@ -174,7 +175,7 @@ func quotaFilterOf(r *kmsg.DescribeClientQuotasRequest) (quotaFilter, error) {
 		if part.EntityType == "" {
 			return f, refusef(kerr.InvalidRequest, "Invalid empty entity type.")
 		}
-		if _, again := f.parts[part.EntityType]; again {
+		if _, dup := f.parts[part.EntityType]; dup {
 			return f, refusef(kerr.InvalidRequest,
 				"Entity type %s cannot appear more than once in the filter.", part.EntityType)
 		}
@@ -185,8 +186,9 @@ func quotaFilterOf(r *kmsg.DescribeClientQuotasRequest) (quotaFilter, error) {
 		case part.MatchType < quotaMatchExact || part.MatchType > quotaMatchAny:
 			return f, refusef(kerr.InvalidRequest, "Unknown match type %d", int8(part.MatchType))
 		case (part.MatchType == quotaMatchExact) != (part.Match != nil):
-			return f, refusef(kerr.InvalidRequest, "Request specified match type %v of %s, which has a "+
-				"match string if it is exact, and none otherwise", part.MatchType, part.EntityType)
+			return f, refusef(kerr.InvalidRequest, "Request specified match type %v for %s; a match "+
+				"string is required for an exact match and not allowed otherwise", part.MatchType,
+				part.EntityType)
 		}
 		f.parts[part.EntityType] = quotaMatch{part.Match, part.MatchType == quotaMatchAny}
 	}

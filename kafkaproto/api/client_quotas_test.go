@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// quotaEntity reads "user=a,client-id=", where no name is the default.
+// quotaEntity parses text such as "user=a,client-id=". An empty name means the default entity.
 func quotaEntity(text string) (parts []kmsg.AlterClientQuotasRequestEntryEntity) {
 	for part := range strings.SplitSeq(text, ",") {
 		kind, name, _ := strings.Cut(part, "=")
@@ -23,7 +23,7 @@ func quotaEntity(text string) (parts []kmsg.AlterClientQuotasRequestEntryEntity)
 	return parts
 }
 
-func (b *bench) alterQuotas(validateOnly bool, entries ...kmsg.AlterClientQuotasRequestEntry) (codes []int16) {
+func (b *fixture) alterQuotas(validateOnly bool, entries ...kmsg.AlterClientQuotasRequestEntry) (codes []int16) {
 	b.t.Helper()
 	r := kmsg.NewPtrAlterClientQuotasRequest()
 	r.Version, r.Entries, r.ValidateOnly = 1, entries, validateOnly
@@ -52,10 +52,10 @@ func TestAlterClientQuotas(t *testing.T) {
 		want    []int16
 	}{
 		{"one", []kmsg.AlterClientQuotasRequestEntry{rateOf("client-id=a", set(produced, 5))}, []int16{0}},
-		{"twice the entity", []kmsg.AlterClientQuotasRequestEntry{
+		{"duplicate entity", []kmsg.AlterClientQuotasRequestEntry{
 			rateOf("client-id=a,user=u", set(produced, 5)), rateOf("user=u,client-id=a", set(produced, 6)),
 		}, []int16{invalid}},
-		{"twice the quota", []kmsg.AlterClientQuotasRequestEntry{
+		{"duplicate quota", []kmsg.AlterClientQuotasRequestEntry{
 			rateOf("client-id=", set(produced, 5), set(produced, 6)),
 		}, []int16{invalid}},
 		{"one good, one bad", []kmsg.AlterClientQuotasRequestEntry{
@@ -63,7 +63,7 @@ func TestAlterClientQuotas(t *testing.T) {
 		}, []int16{invalid, 0}},
 	} {
 		for _, validateOnly := range []bool{true, false} {
-			b := newBench(t)
+			b := newFixture(t)
 			if got := b.alterQuotas(validateOnly, c.entries...); !slices.Equal(got, c.want) {
 				t.Errorf("%s: codes %v, want %v", c.name, got, c.want)
 			}
@@ -79,7 +79,7 @@ func TestAlterClientQuotas(t *testing.T) {
 }
 
 func TestDescribeClientQuotas(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	for i, entity := range []string{"client-id=a", "client-id=", "user=u,client-id=a", "user=", "ip="} {
 		quota := "request_percentage"
 		if entity == "ip=" {
@@ -99,7 +99,7 @@ func TestDescribeClientQuotas(t *testing.T) {
 		code   int16
 	}{
 		{"all", nil, false, "[1 2 3 4 5]", 0},
-		{"none but the empty one", nil, true, "[]", 0},
+		{"strict without components", nil, true, "[]", 0},
 		{"a", []kmsg.DescribeClientQuotasRequestComponent{component("client-id", exact, new("a"))}, false, "[1 3]", 0},
 		{"only a", []kmsg.DescribeClientQuotasRequestComponent{component("client-id", exact, new("a"))}, true, "[1]", 0},
 		{"the default", []kmsg.DescribeClientQuotasRequestComponent{component("client-id", byDefault, nil)}, false, "[2]", 0},
@@ -110,7 +110,7 @@ func TestDescribeClientQuotas(t *testing.T) {
 			component("user", some, nil), component("user", byDefault, nil),
 		}, false, "[]", 42},
 		{"exact without a name", []kmsg.DescribeClientQuotasRequestComponent{component("user", exact, nil)}, false, "[]", 42},
-		{"match of the future", []kmsg.DescribeClientQuotasRequestComponent{component("user", 3, nil)}, false, "[]", 42},
+		{"unknown match type", []kmsg.DescribeClientQuotasRequestComponent{component("user", 3, nil)}, false, "[]", 42},
 		{"address and user", []kmsg.DescribeClientQuotasRequestComponent{
 			component("ip", some, nil), component("user", some, nil),
 		}, false, "[]", 42},
@@ -119,7 +119,7 @@ func TestDescribeClientQuotas(t *testing.T) {
 		r.Version, r.Components, r.Strict = 1, c.parts, c.strict
 		out := b.do(r).(*kmsg.DescribeClientQuotasResponse)
 		if (out.Entries == nil) != (c.code != 0) {
-			t.Errorf("%s: entries %v with code %d; Java takes null for a refusal", c.name, out.Entries, out.ErrorCode)
+			t.Errorf("%s: entries %v with code %d; Java treats null as an error", c.name, out.Entries, out.ErrorCode)
 		}
 		values := []float64{}
 		for _, e := range out.Entries {
@@ -132,9 +132,9 @@ func TestDescribeClientQuotas(t *testing.T) {
 	}
 }
 
-// TestAdminOfOneNode: what tools ask of the cluster that is one node.
+// TestSingleNodeAdmin checks the cluster administration APIs on a single node.
 func TestAdminOfOneNode(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 1)
 	for version := range int16(3) {
 		quorum := kmsg.NewPtrDescribeQuorumRequest()

@@ -11,7 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// clusterConfigs are the broker configs that a single node lacks, or has otherwise.
+// clusterConfigs returns the broker configs that exist only in a cluster or have other values
+// there.
 func (s *Service) clusterConfigs() []BrokerConfig {
 	v := s.view()
 	if v == nil {
@@ -21,10 +22,10 @@ func (s *Service) clusterConfigs() []BrokerConfig {
 	if own := v.Broker(v.Self); own != nil {
 		rack = own.Rack
 	}
-	copies := func(name, of string) BrokerConfig {
+	factorConfig := func(name, of string) BrokerConfig {
 		return BrokerConfig{
 			Name: name, Type: metadata.ConfigInt, Value: strconv.Itoa(v.DefaultCopies()),
-			Doc: "The replicas of " + of + ": 1, and 3 as soon as there are three brokers.",
+			Doc: "The replication factor of " + of + ": 1, and 3 as soon as there are three brokers.",
 		}
 	}
 	return []BrokerConfig{
@@ -32,28 +33,28 @@ func (s *Service) clusterConfigs() []BrokerConfig {
 			Name: "broker.rack", Type: metadata.ConfigString, Value: rack, Set: rack != "",
 			Doc: "The rack of this broker (--rack).",
 		},
-		copies("default.replication.factor", "a topic that does not say"),
-		copies("offsets.topic.replication.factor", "__consumer_offsets"),
-		copies("transaction.state.log.replication.factor", "__transaction_state"),
+		factorConfig("default.replication.factor", "a topic created without one"),
+		factorConfig("offsets.topic.replication.factor", "__consumer_offsets"),
+		factorConfig("transaction.state.log.replication.factor", "__transaction_state"),
 		{
 			Name: "auto.leader.rebalance.enable", Type: metadata.ConfigBoolean, Value: "true",
-			Doc: "The lead returns to a partition's first replica by itself.",
+			Doc: "Leadership returns to a partition's preferred replica automatically.",
 		},
 		{
 			Name: "replica.lag.time.max.ms", Type: metadata.ConfigLong,
 			Value: strconv.FormatInt(cluster.LagMax.Milliseconds(), 10),
-			Doc:   "How long a replica that is heard may be behind, and count as in sync.",
+			Doc:   "How long a reachable replica may lag and still be in the ISR.",
 		},
 	}
 }
 
-// showMinInSync gives min.insync.replicas the default that goes with so many replicas. Kafka's
-// tools compare it with those in sync and nothing else: a topic with one replica that showed 2
-// would count as below its minimum for ever.
-func showMinInSync(all []shownConfig, copies int) {
+// showMinInSync sets the reported default of min.insync.replicas to match the replication factor.
+// Kafka's tools compare the value only with the ISR size, so a single-replica topic that reported 2
+// would always appear to be under its minimum ISR.
+func showMinInSync(all []configEntry, factor int) {
 	at := slices.IndexFunc(all,
-		func(c shownConfig) bool { return c.name == metadata.ConfigMinInsyncReplicas })
-	if at < 0 || copies < replication.MinInSyncDefault {
+		func(c configEntry) bool { return c.name == metadata.ConfigMinInsyncReplicas })
+	if at < 0 || factor < replication.MinInSyncDefault {
 		return
 	}
 	c, value := &all[at], strconv.Itoa(replication.MinInSyncDefault)
@@ -67,23 +68,23 @@ func showMinInSync(all []shownConfig, copies int) {
 	}
 }
 
-// withMinInSync returns configs of brokers with the minimum of a topic that says nothing.
-func (s *Service) withMinInSync(all []shownConfig) []shownConfig {
+// withMinInSync applies showMinInSync to broker configs, using the default replication factor.
+func (s *Service) withMinInSync(all []configEntry) []configEntry {
 	if v := s.view(); v != nil {
 		showMinInSync(all, v.DefaultCopies())
 	}
 	return all
 }
 
-const noThrottle = "Accepted without effect: copies are not held to a rate."
+const noThrottle = "Accepted without effect: replication is not throttled."
 
-// clusterDocs stand for those of the metadata's table that speak of a single node.
+// clusterDocs overrides the config descriptions in package metadata that assume a single node.
 var clusterDocs = map[string]string{
-	metadata.ConfigMinInsyncReplicas: "How many in-sync replicas a write with acks=all needs, at" +
-		" most as many as the partition has. Every write needs a majority, whatever this says." +
-		" The default is 2, and 1 for a topic with one replica.",
-	metadata.ConfigUncleanElection: "Whether a replica that is not in sync may lead. Accepted" +
-		" without effect: only a majority elects.",
+	metadata.ConfigMinInsyncReplicas: "How many in-sync replicas (ISR) a write with " +
+		"acks=all needs, capped at the replication factor. Every write needs a majority regardless of " +
+		"this setting. The default is 2, or 1 for a topic with one replica.",
+	metadata.ConfigUncleanElection: "Whether a replica outside the ISR may become " +
+		"leader. Accepted without effect: an election always needs a quorum.",
 	"follower.replication.throttled.replicas": noThrottle,
 	"leader.replication.throttled.replicas":   noThrottle,
 }

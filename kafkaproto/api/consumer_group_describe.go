@@ -8,27 +8,27 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// What protocol a member speaks: the classic one or that of KIP-848.
+// Member types: a member uses either the classic protocol or the consumer protocol (KIP-848).
 const memberTypeClassic, memberTypeConsumer = 0, 1
 
-// ConsumerGroupDescribe (key 69): the state and the members of consumer groups.
+// ConsumerGroupDescribe (key 69) returns the state and members of consumer groups.
 //
 // Behavior:
-//   - A group that does not exist, or is a classic one, is GROUP_ID_NOT_FOUND. Admin clients then
-//     ask DescribeGroups.
-//   - Partitions of topics that exist no more are left out, because they have no name.
-//   - An answer of more than 64 MiB is refused by closing the connection.
+//   - An unknown or classic group gets GROUP_ID_NOT_FOUND. Admin clients then fall back to
+//     DescribeGroups.
+//   - Partitions of deleted topics are omitted, because their topic name is no longer known.
+//   - The connection is closed if the response would exceed 64 MiB.
 //
 // Version notes:
-//   - v0: authorized operations, computed as if everything is allowed, which it is
+//   - v0: authorized operations (all are allowed)
 //   - v1: the type of each member
 func (s *Service) consumerGroupDescribe(
 	c *call, r *kmsg.ConsumerGroupDescribeRequest,
 ) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrConsumerGroupDescribeResponse()
 		out.Version = c.Version
-		size := answerSize(0)
+		size := responseSize(0)
 		for _, id := range r.Groups {
 			g := kmsg.NewConsumerGroupDescribeResponseGroup()
 			g.Group = id
@@ -51,7 +51,7 @@ func (s *Service) consumerGroupDescribe(
 	}), nil
 }
 
-// describeConsumers fills in the group and returns about what it takes.
+// describeConsumers fills in g from d and returns its approximate size in bytes.
 func describeConsumers(
 	image Image, g *kmsg.ConsumerGroupDescribeResponseGroup, d *consumer.Description,
 ) int {
@@ -95,7 +95,7 @@ func describedPartitions(image Image, a assignor.Assignment) kmsg.Assignment {
 	return out
 }
 
-// textOrNull is how a nullable string says nothing.
+// textOrNull converts s to a nullable string, which is null if s is empty.
 func textOrNull(s string) *string {
 	if s == "" {
 		return nil

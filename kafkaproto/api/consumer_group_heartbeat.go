@@ -11,31 +11,31 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 )
 
-// consumerOwnID is the first version whose clients make their member ids themselves.
+// consumerOwnID is the first version in which clients generate their own member IDs.
 const consumerOwnID = 1
 
-// ConsumerGroupHeartbeat (key 68): a member of a consumer group (KIP-848) is alive, says what has
-// changed, and learns its partitions.
+// ConsumerGroupHeartbeat (key 68) keeps a consumer group member (KIP-848) alive, applies its
+// changes and returns its assignment.
 //
 // Behavior:
-//   - The answer comes when all that it tells is durable.
-//   - A member of a group that does not exist gets UNKNOWN_MEMBER_ID and joins anew, where Kafka
-//     says GROUP_ID_NOT_FOUND.
+//   - The response is sent once all state that it reports is durable.
+//   - A member of an unknown group gets UNKNOWN_MEMBER_ID and rejoins. Kafka returns
+//     GROUP_ID_NOT_FOUND.
 //   - A regular expression does not match internal topics, as with classic consumers; in Kafka it
-//     does. One that takes too long to match against all topics, or has more than 16 KiB, gets
+//     does. An expression that exceeds 16 KiB or takes too long to match against all topics gets
 //     INVALID_REGULAR_EXPRESSION.
 //
 // Version notes:
-//   - v0: the server makes the member id; v1: the client does, and may subscribe by a regular
-//     expression
+//   - v0: the server generates the member ID; v1: the client generates it, and may subscribe with a
+//     regular expression
 func (s *Service) consumerGroupHeartbeat(
 	c *call, r *kmsg.ConsumerGroupHeartbeatRequest,
 ) (Reply, error) {
 	p := newPromise(consumerHeartbeatBytes(r))
 	group := r.Group
-	answer := func(a consumer.HeartbeatResponse) { p.keep(consumerHeartbeat(c, group, a)) }
+	respond := func(a consumer.HeartbeatResponse) { p.resolve(consumerHeartbeat(c, group, a)) }
 	if err := checkConsumerHeartbeat(r); err != nil {
-		answer(consumer.HeartbeatResponse{Err: err})
+		respond(consumer.HeartbeatResponse{Err: err})
 		return p, nil
 	}
 	in := consumer.HeartbeatRequest{
@@ -56,11 +56,12 @@ func (s *Service) consumerGroupHeartbeat(
 			in.Owned[i] = assignor.TopicPartitions{Topic: t.TopicID, Partitions: t.Partitions}
 		}
 	}
-	s.o.Groups.ConsumerHeartbeat(r.Group, in, answer)
+	s.o.Groups.ConsumerHeartbeat(r.Group, in, respond)
 	return p, nil
 }
 
-// checkConsumerHeartbeat looks at what depends on the version or is not the group's to judge.
+// checkConsumerHeartbeat validates the fields that the group cannot: the group ID, and the member
+// ID, whose rules depend on the request version.
 func checkConsumerHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest) error {
 	switch {
 	case r.Version >= consumerOwnID && strings.TrimSpace(r.MemberID) == "":
@@ -71,7 +72,7 @@ func checkConsumerHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest) error {
 	return nil
 }
 
-// consumerHeartbeatBytes is what a heartbeat takes until it is answered.
+// consumerHeartbeatBytes estimates the memory that a heartbeat retains until its response is sent.
 func consumerHeartbeatBytes(r *kmsg.ConsumerGroupHeartbeatRequest) int64 {
 	n := int64(elementBytes + len(orEmpty(r.SubscribedTopicRegex)))
 	for _, name := range r.SubscribedTopicNames {

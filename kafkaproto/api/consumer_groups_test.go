@@ -15,7 +15,7 @@ import (
 
 func TestConsumerGroupHeartbeat(t *testing.T) {
 	for version := int16(0); version <= 1; version++ {
-		b := newBench(t)
+		b := newFixture(t)
 		r := populated(t, 68, version, [16]byte{9}).(*kmsg.ConsumerGroupHeartbeatRequest)
 		out := b.do(r).(*kmsg.ConsumerGroupHeartbeatResponse)
 		if out.ErrorCode != 0 || out.MemberEpoch != 5 || *out.MemberID != "m" || out.HeartbeatIntervalMillis != 5000 ||
@@ -32,7 +32,7 @@ func TestConsumerGroupHeartbeat(t *testing.T) {
 			want.TopicRegex = new("t.*")
 		}
 		if got := b.groups.ConsumerHeartbeats()[0]; !reflect.DeepEqual(got, want) {
-			t.Errorf("v%d: asked %+v\nwant %+v", version, got, want)
+			t.Errorf("v%d: coordinator got %+v\nwant %+v", version, got, want)
 		}
 
 		idle := kmsg.NewPtrConsumerGroupHeartbeatRequest()
@@ -41,7 +41,7 @@ func TestConsumerGroupHeartbeat(t *testing.T) {
 			t.Errorf("v%d: %+v", version, out.Assignment)
 		}
 		if got := b.groups.ConsumerHeartbeats()[1]; got.Owned != nil || got.TopicNames != nil || got.RebalanceTimeout >= 0 {
-			t.Errorf("v%d: nothing new is %+v", version, got)
+			t.Errorf("v%d: an unchanged heartbeat reached the coordinator as %+v", version, got)
 		}
 
 		b.groups.Fail(groups.ErrFencedMemberEpoch)
@@ -52,7 +52,8 @@ func TestConsumerGroupHeartbeat(t *testing.T) {
 	}
 }
 
-// TestConsumerGroupHeartbeatWithoutNames: only in version 0 the server makes the member id.
+// TestConsumerGroupHeartbeatEmptyIDs checks that a group ID is required, and that the server
+// generates a member ID only in version 0.
 func TestConsumerGroupHeartbeatWithoutNames(t *testing.T) {
 	for _, tt := range []struct {
 		version       int16
@@ -63,7 +64,7 @@ func TestConsumerGroupHeartbeatWithoutNames(t *testing.T) {
 	} {
 		r := populated(t, 68, tt.version, [16]byte{}).(*kmsg.ConsumerGroupHeartbeatRequest)
 		r.Group, r.MemberID = tt.group, tt.member
-		out := newBench(t).do(r).(*kmsg.ConsumerGroupHeartbeatResponse)
+		out := newFixture(t).do(r).(*kmsg.ConsumerGroupHeartbeatResponse)
 		if out.ErrorCode != tt.want {
 			t.Errorf("%+v: code %d", tt, out.ErrorCode)
 		}
@@ -71,7 +72,7 @@ func TestConsumerGroupHeartbeatWithoutNames(t *testing.T) {
 }
 
 func TestConsumerGroupDescribe(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.groups.Topic = b.topic("t", 2)
 	for version := int16(0); version <= 1; version++ {
 		r := populated(t, 69, version, [16]byte{}).(*kmsg.ConsumerGroupDescribeRequest)
@@ -90,7 +91,7 @@ func TestConsumerGroupDescribe(t *testing.T) {
 			m.SubscribedTopicRegex != nil || m.SubscribedTopics[0] != "t" || (m.MemberType == 1) != (version >= 1) {
 			t.Errorf("v%d: %+v", version, m)
 		}
-		// The topic that was deleted has no name, and is not there.
+		// The deleted topic is omitted, because its name is unknown.
 		if a := m.Assignment.TopicPartitions; len(a) != 1 || a[0].Topic != "t" || len(a[0].Partitions) != 2 ||
 			len(m.TargetAssignment.TopicPartitions[0].Partitions) != 1 {
 			t.Errorf("v%d: %+v", version, m)
@@ -98,10 +99,11 @@ func TestConsumerGroupDescribe(t *testing.T) {
 	}
 }
 
-// TestFeatures: clients before version 4 of ApiVersions fail on a feature that begins at level 0.
+// TestFeatures checks that supported features are omitted before ApiVersions v4, whose clients fail
+// on a minimum level of 0.
 func TestFeatures(t *testing.T) {
 	for version := int16(0); version <= 5; version++ {
-		out := newBench(t).do(populated(t, 18, version, [16]byte{})).(*kmsg.ApiVersionsResponse)
+		out := newFixture(t).do(populated(t, 18, version, [16]byte{})).(*kmsg.ApiVersionsResponse)
 		supported, finalized := 0, 0
 		for _, f := range out.SupportedFeatures {
 			if f.Name == "group.version" && f.MinVersion == 0 && f.MaxVersion == 1 {

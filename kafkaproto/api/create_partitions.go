@@ -13,17 +13,17 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// CreatePartitions (key 37): give topics more partitions.
+// CreatePartitions (key 37) adds partitions to topics.
 //
 // Behavior:
-//   - New partitions are durable and ready when the answer says so; the timeout bounds the wait
-//     for other brokers.
-//   - The count is that of all partitions, and only rises. Records stay where they are.
-//   - A name that stands twice in one request gets INVALID_REQUEST, once, and does not grow. Such
-//     names come first in the answer, as in Kafka.
-//   - Internal topics are refused with INVALID_TOPIC_EXCEPTION: groups are found by how many
-//     partitions there are.
-//   - validate_only says what would happen and changes nothing.
+//   - A successful response means that the new partitions are durable and ready. The timeout limits
+//     the wait for other brokers.
+//   - The count is the new total and can only increase. Existing records are not moved.
+//   - A duplicate topic gets a single INVALID_REQUEST and is not changed. Duplicates come first in
+//     the response, as in Kafka.
+//   - Internal topics get INVALID_TOPIC_EXCEPTION, because the mapping of groups to partitions
+//     depends on the partition count.
+//   - validate_only reports the result without changing anything.
 //
 // Version notes:
 //   - v2: flexible; v3: THROTTLING_QUOTA_EXCEEDED
@@ -31,23 +31,23 @@ func (s *Service) createPartitions(c *call, r *kmsg.CreatePartitionsRequest) (Re
 	return topicChange{func(w *Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrCreatePartitionsResponse()
 		out.Version = c.Version
-		named := map[string]int{}
+		occurrences := map[string]int{}
 		for i := range r.Topics {
-			named[r.Topics[i].Topic]++
+			occurrences[r.Topics[i].Topic]++
 		}
-		asked := merged(r.Topics,
-			func(t *kmsg.CreatePartitionsRequestTopic) string { return t.Topic }, last)
-		slices.SortStableFunc(asked, func(a, b kmsg.CreatePartitionsRequestTopic) int {
-			return min(named[b.Topic], 2) - min(named[a.Topic], 2)
+		requested := mergeByKey(r.Topics,
+			func(t *kmsg.CreatePartitionsRequestTopic) string { return t.Topic }, keepLast)
+		slices.SortStableFunc(requested, func(a, b kmsg.CreatePartitionsRequestTopic) int {
+			return min(occurrences[b.Topic], 2) - min(occurrences[a.Topic], 2)
 		})
-		ctx, cancel := s.within(c.ctx, r.TimeoutMillis)
+		ctx, cancel := s.withAdminTimeout(c.ctx, r.TimeoutMillis)
 		defer cancel()
-		behind := s.catchUp(ctx)
-		for i := range asked {
-			t := &asked[i]
-			err := behind
+		syncErr := s.catchUp(ctx)
+		for i := range requested {
+			t := &requested[i]
+			err := syncErr
 			if err == nil {
-				err = s.growTopic(ctx, mutations{c, w, 3}, t, named[t.Topic], r.ValidateOnly)
+				err = s.growTopic(ctx, mutationQuota{c, w, 3}, t, occurrences[t.Topic], r.ValidateOnly)
 			}
 			to := kmsg.NewCreatePartitionsResponseTopic()
 			to.Topic = t.Topic
@@ -59,10 +59,10 @@ func (s *Service) createPartitions(c *call, r *kmsg.CreatePartitionsRequest) (Re
 }
 
 func (s *Service) growTopic(
-	ctx context.Context, quota mutations, t *kmsg.CreatePartitionsRequestTopic, named int,
+	ctx context.Context, quota mutationQuota, t *kmsg.CreatePartitionsRequestTopic, occurrences int,
 	validateOnly bool,
 ) error {
-	if named > 1 {
+	if occurrences > 1 {
 		return refusef(kerr.InvalidRequest, "Duplicate topic name.")
 	}
 	topic := s.o.Replicas.Image().Topic(t.Topic)
@@ -70,7 +70,8 @@ func (s *Service) growTopic(
 		return fmt.Errorf("%w: topic %s", errUnknownTopic, t.Topic)
 	}
 	if topic.Internal || isReserved(t.Topic) {
-		return fmt.Errorf("%w: %s is internal and keeps its partitions", errInvalidTopic, t.Topic)
+		return fmt.Errorf("%w: %s is internal and its partition count cannot be changed", errInvalidTopic,
+			t.Topic)
 	}
 	spec := replication.GrowSpec{ID: topic.ID, Partitions: t.Count}
 	if t.Assignment != nil {
@@ -80,17 +81,17 @@ func (s *Service) growTopic(
 		}
 	}
 	if more := int(t.Count) - len(topic.Partitions); more > 0 && !validateOnly {
-		if err := quota.take(more); err != nil {
+		if err := quota.charge(more); err != nil {
 			return err
 		}
 	}
 	c := quota.c
 	grown, err := s.o.Replicas.AddPartitions(ctx, spec, validateOnly)
-	if errors.Is(err, metadata.ErrUnknownTopicID) { // It was deleted meanwhile.
+	if errors.Is(err, metadata.ErrUnknownTopicID) { // The topic was deleted concurrently.
 		return fmt.Errorf("%w: topic %s", errUnknownTopic, t.Topic)
 	}
 	if err == nil && !validateOnly {
-		c.changed("topic has more partitions", grown)
+		c.logTopicChange("partitions added to topic", grown)
 	}
-	return orOverdue(ctx, err)
+	return explainTimeout(ctx, err)
 }

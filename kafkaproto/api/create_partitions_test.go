@@ -17,9 +17,9 @@ func TestCreatePartitions(t *testing.T) {
 	}
 	const internal = "__consumer_offsets"
 	for _, c := range []struct {
-		name  string
-		asked []string // each to have four partitions
-		want  []row
+		name      string
+		requested []string // topics to expand to four partitions
+		want      []row
 	}{
 		{"one", []string{"t"}, []row{{"t", 0}}},
 		{"unknown", []string{"no", "t"}, []row{{"no", kerr.UnknownTopicOrPartition.Code}, {"t", 0}}},
@@ -29,7 +29,7 @@ func TestCreatePartitions(t *testing.T) {
 	} {
 		for version := range int16(4) {
 			for _, validateOnly := range []bool{true, false} {
-				b := newBench(t)
+				b := newFixture(t)
 				b.topic("t", 2)
 				b.topic("u", 2)
 				b.topic("four", 4)
@@ -40,7 +40,7 @@ func TestCreatePartitions(t *testing.T) {
 				}
 				r := kmsg.NewPtrCreatePartitionsRequest()
 				r.Version, r.ValidateOnly = version, validateOnly
-				for _, name := range c.asked {
+				for _, name := range c.requested {
 					r.Topics = append(r.Topics, kmsg.CreatePartitionsRequestTopic{Topic: name, Count: 4})
 				}
 				var got []row
@@ -77,7 +77,7 @@ func TestDescribeCluster(t *testing.T) {
 		{1, 2, kerr.MismatchedEndpointType.Code},
 		{2, 9, kerr.UnsupportedEndpointType.Code},
 	} {
-		b := newBench(t)
+		b := newFixture(t)
 		r := kmsg.NewPtrDescribeClusterRequest()
 		r.Version, r.EndpointType, r.IncludeClusterAuthorizedOperations = c.version, c.endpoint, true
 		out := b.do(r).(*kmsg.DescribeClusterResponse)

@@ -12,48 +12,49 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// CreateTopics (key 19): make topics.
+// CreateTopics (key 19) creates topics.
 //
 // Behavior:
-//   - A topic is durable and ready when the answer says so; the timeout bounds the wait for other
-//     brokers.
-//   - Names that only the server may use are refused with INVALID_TOPIC_EXCEPTION.
-//   - A name that stands twice in one request gets INVALID_REQUEST, once, and is not created.
-//   - More than 10,000 partitions in one request get POLICY_VIOLATION, as in Kafka.
-//   - In a cluster 2 replicas make 3, and the answer says so; so does a list of two brokers.
-//   - validate_only says what would happen and changes nothing.
+//   - A successful response means that the topic is durable and ready. The timeout limits the wait
+//     for other brokers.
+//   - Reserved names get INVALID_TOPIC_EXCEPTION.
+//   - A duplicate topic gets a single INVALID_REQUEST and is not created.
+//   - A request for more than 10,000 partitions gets POLICY_VIOLATION, as in Kafka.
+//   - In a cluster, replication factor 2 or an assignment of two brokers is raised to 3 replicas,
+//     and the response reports 3.
+//   - validate_only reports the result without changing anything.
 //
 // Version notes:
-//   - v4: clients may send -1 for the default number of partitions or replicas. Kafka takes it in
-//     each version, and some clients send it in v3 already
-//   - v5: flexible, answers with the configs
-//   - v6: THROTTLING_QUOTA_EXCEEDED; v7: answers with the topic id
+//   - v4: -1 selects the default partition count or replication factor. Kafka accepts -1 in every
+//     version, and some clients already send it in v3
+//   - v5: flexible, configs in the response
+//   - v6: THROTTLING_QUOTA_EXCEEDED; v7: topic ID in the response
 func (s *Service) createTopics(c *call, r *kmsg.CreateTopicsRequest) (Reply, error) {
 	return topicChange{func(w *Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrCreateTopicsResponse()
 		out.Version = c.Version
-		named := map[string]int{}
+		occurrences := map[string]int{}
 		for i := range r.Topics {
-			named[r.Topics[i].Topic]++
+			occurrences[r.Topics[i].Topic]++
 		}
 		tooMany := checkTotal(r)
-		r.Topics = merged(r.Topics,
-			func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }, last)
-		// A client that does not stay for the answer still gets its topics.
-		ctx, cancel := s.within(context.WithoutCancel(c.ctx), r.TimeoutMillis)
+		r.Topics = mergeByKey(r.Topics,
+			func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }, keepLast)
+		// The topics are created even if the client disconnects before the response.
+		ctx, cancel := s.withAdminTimeout(context.WithoutCancel(c.ctx), r.TimeoutMillis)
 		defer cancel()
-		for i, made := range s.createEach(ctx, r, named, tooMany, mutations{c, w, 6}) {
+		for i, result := range s.createEach(ctx, r, occurrences, tooMany, mutationQuota{c, w, 6}) {
 			t := &r.Topics[i]
 			to := kmsg.NewCreateTopicsResponseTopic()
 			to.Topic = t.Topic
-			topic, err := made.Topic, made.Err
+			topic, err := result.Topic, result.Err
 			if err != nil {
 				to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutTopic(t.Topic, [16]byte{})), textOf(err)
 				to.NumPartitions, to.ReplicationFactor = -1, -1
 			} else {
-				s.describeCreated(&to, topic, made.Copies)
+				s.describeCreated(&to, topic, result.Copies)
 				if !r.ValidateOnly {
-					c.changed("topic created", topic)
+					c.logTopicChange("topic created", topic)
 				}
 			}
 			out.Topics = append(out.Topics, to)
@@ -65,7 +66,8 @@ func (s *Service) createTopics(c *call, r *kmsg.CreateTopicsRequest) (Reply, err
 // createdPartitionsMax is Kafka's ReplicationControlManager.MAX_PARTITIONS_PER_BATCH.
 const createdPartitionsMax = 10_000
 
-// checkTotal bounds the partitions of one request; those of a default count as one.
+// checkTotal limits the partitions in one request. A topic with the default partition count is
+// counted as one partition.
 func checkTotal(r *kmsg.CreateTopicsRequest) error {
 	total := int64(0)
 	for i := range r.Topics {
@@ -82,45 +84,45 @@ func partitionsOf(t *kmsg.CreateTopicsRequestTopic) int {
 	return max(int(t.NumPartitions), len(t.ReplicaAssignment), 1)
 }
 
-// createEach makes the topics of a request together, but for those that are refused here: all if
-// there are too many.
+// createEach validates the topics of a request and creates the valid ones in a single call. If
+// tooMany is not nil, every topic fails with that error.
 func (s *Service) createEach(
-	ctx context.Context, r *kmsg.CreateTopicsRequest, named map[string]int, tooMany error,
-	quota mutations,
+	ctx context.Context, r *kmsg.CreateTopicsRequest, occurrences map[string]int, tooMany error,
+	quota mutationQuota,
 ) []replication.CreatedTopic {
-	made := make([]replication.CreatedTopic, len(r.Topics))
+	results := make([]replication.CreatedTopic, len(r.Topics))
 	var specs []replication.TopicSpec
-	var places []int // of the specs in made
+	var indexes []int // index in results of each spec
 	for i := range r.Topics {
 		spec, err := replication.TopicSpec{}, tooMany
 		if err == nil {
-			spec, err = checkTopic(r, &r.Topics[i], named[r.Topics[i].Topic])
+			spec, err = checkTopic(r, &r.Topics[i], occurrences[r.Topics[i].Topic])
 		}
 		isNew := s.o.Replicas.Image().Topic(r.Topics[i].Topic) == nil
 		if err == nil && isNew && !r.ValidateOnly {
-			err = quota.take(partitionsOf(&r.Topics[i]))
+			err = quota.charge(partitionsOf(&r.Topics[i]))
 		}
 		if err != nil {
-			made[i].Err = err
+			results[i].Err = err
 			continue
 		}
-		specs, places = append(specs, spec), append(places, i)
+		specs, indexes = append(specs, spec), append(indexes, i)
 	}
 	for i, one := range s.o.Replicas.CreateTopicsContext(ctx, specs, r.ValidateOnly) {
-		one.Err = orOverdue(ctx, one.Err)
-		made[places[i]] = one
+		one.Err = explainTimeout(ctx, one.Err)
+		results[indexes[i]] = one
 	}
-	return made
+	return results
 }
 
 func checkTopic(
-	r *kmsg.CreateTopicsRequest, t *kmsg.CreateTopicsRequestTopic, named int,
+	r *kmsg.CreateTopicsRequest, t *kmsg.CreateTopicsRequestTopic, occurrences int,
 ) (spec replication.TopicSpec, err error) {
-	if named > 1 {
+	if occurrences > 1 {
 		return spec, fmt.Errorf("%w: duplicate topic name %s", errInvalidRequest, t.Topic)
 	}
 	if isReserved(t.Topic) {
-		return spec, fmt.Errorf("%w: %s is a name of the server's own", errInvalidTopic, t.Topic)
+		return spec, fmt.Errorf("%w: %s is reserved for internal use", errInvalidTopic, t.Topic)
 	}
 	return topicSpec(t)
 }
@@ -136,7 +138,7 @@ func topicSpec(t *kmsg.CreateTopicsRequestTopic) (replication.TopicSpec, error) 
 		}
 		spec.Assignment = map[int32][]int32{}
 		for _, a := range t.ReplicaAssignment {
-			if _, again := spec.Assignment[a.Partition]; again {
+			if _, dup := spec.Assignment[a.Partition]; dup {
 				return spec, fmt.Errorf("%w: partition %d is assigned twice",
 					metadata.ErrInvalidReplicaAssignment, a.Partition)
 			}
@@ -148,8 +150,8 @@ func topicSpec(t *kmsg.CreateTopicsRequestTopic) (replication.TopicSpec, error) 
 	return spec, err
 }
 
-// topicConfigsOf are the configs that a topic is to have; of a name that stands twice the last one
-// counts, as in Kafka (ReplicationControlManager.computeConfigChanges).
+// topicConfigsOf returns the configs of a new topic. For a duplicate name the last value wins, as
+// in Kafka (ReplicationControlManager.computeConfigChanges).
 func topicConfigsOf(t *kmsg.CreateTopicsRequestTopic) (map[string]string, error) {
 	var null []string
 	set := make(map[string]string, len(t.Configs))
@@ -168,14 +170,14 @@ func topicConfigsOf(t *kmsg.CreateTopicsRequestTopic) (map[string]string, error)
 }
 
 func (s *Service) describeCreated(
-	out *kmsg.CreateTopicsResponseTopic, t *metadata.Topic, copies int,
+	out *kmsg.CreateTopicsResponseTopic, t *metadata.Topic, factor int,
 ) {
 	out.TopicID = t.ID
 	out.NumPartitions = int32(len(t.Partitions))
 	if len(t.Partitions) > 0 {
-		out.ReplicationFactor = int16(max(1, copies))
+		out.ReplicationFactor = int16(max(1, factor))
 	}
-	for _, c := range s.topicConfigs(t, copies) {
+	for _, c := range s.topicConfigs(t, factor) {
 		config := kmsg.NewCreateTopicsResponseTopicConfig()
 		config.Name, config.Value, config.Source = c.name, &c.value, int8(c.source)
 		config.ReadOnly = c.readOnly

@@ -5,14 +5,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// noTokens is how Kafka refuses tokens on a listener that asks for no password.
+// noTokens logs and returns Kafka's error code for a token request on an unauthenticated listener.
 func (c *call) noTokens() int16 {
 	return c.codeOf(refusef(kerr.DelegationTokenRequestNotAllowed,
 		"Delegation Token requests are not allowed on PLAINTEXT channels."), aboutAll)
 }
 
-// CreateDelegationToken (key 38): there are no users who could have one:
-// DELEGATION_TOKEN_REQUEST_NOT_ALLOWED.
+// CreateDelegationToken (key 38) always fails with DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, because
+// clients are not authenticated.
 func (s *Service) createDelegationToken(
 	c *call, _ *kmsg.CreateDelegationTokenRequest,
 ) (Reply, error) {
@@ -25,7 +25,7 @@ func (s *Service) createDelegationToken(
 	return ready{Response: out}, nil
 }
 
-// RenewDelegationToken (key 39): likewise.
+// RenewDelegationToken (key 39) always fails with DELEGATION_TOKEN_REQUEST_NOT_ALLOWED.
 func (s *Service) renewDelegationToken(
 	c *call, _ *kmsg.RenewDelegationTokenRequest,
 ) (Reply, error) {
@@ -35,7 +35,7 @@ func (s *Service) renewDelegationToken(
 	return ready{Response: out}, nil
 }
 
-// ExpireDelegationToken (key 40): likewise.
+// ExpireDelegationToken (key 40) always fails with DELEGATION_TOKEN_REQUEST_NOT_ALLOWED.
 func (s *Service) expireDelegationToken(
 	c *call, _ *kmsg.ExpireDelegationTokenRequest,
 ) (Reply, error) {
@@ -45,7 +45,7 @@ func (s *Service) expireDelegationToken(
 	return ready{Response: out}, nil
 }
 
-// DescribeDelegationToken (key 41): likewise.
+// DescribeDelegationToken (key 41) always fails with DELEGATION_TOKEN_REQUEST_NOT_ALLOWED.
 func (s *Service) describeDelegationToken(
 	c *call, _ *kmsg.DescribeDelegationTokenRequest,
 ) (Reply, error) {

@@ -2,17 +2,17 @@ package api
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// DeleteGroups (key 42): remove groups that have no members, with their offsets.
+// DeleteGroups (key 42) deletes empty groups and their offsets.
 //
 // Behavior:
-//   - A group is gone, and that is durable, when the answer says so.
-//   - A group with members gets NON_EMPTY_GROUP, one that does not exist GROUP_ID_NOT_FOUND.
-//   - A group that stands twice in a request is answered once, as in Kafka.
+//   - A successful response means that the deletion is durable.
+//   - A group with members gets NON_EMPTY_GROUP. An unknown group gets GROUP_ID_NOT_FOUND.
+//   - A duplicate group appears once in the response, as in Kafka.
 //
 // Version notes:
 //   - v2: flexible; v3: error messages
 func (s *Service) deleteGroups(c *call, r *kmsg.DeleteGroupsRequest) (Reply, error) {
-	return inTurn(func(w *Waiter) (kmsg.Response, error) {
+	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDeleteGroupsResponse()
 		out.Version = c.Version
 		for _, id := range r.Groups {
@@ -20,7 +20,7 @@ func (s *Service) deleteGroups(c *call, r *kmsg.DeleteGroupsRequest) (Reply, err
 			g.Group = id
 			out.Groups = append(out.Groups, g)
 		}
-		// All begin before the first is waited for, so that they share a commit.
+		// Start all deletions before waiting for any, so that they share a commit.
 		results := make([]chan error, len(out.Groups))
 		for i := range out.Groups {
 			results[i] = make(chan error, 1)

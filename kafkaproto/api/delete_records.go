@@ -9,26 +9,26 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// DeleteRecords (key 21): move the start of partitions forward.
+// DeleteRecords (key 21) advances the log start offset of partitions.
 //
 // Behavior:
-//   - The new start is durable when the answer says so, in a cluster on most replicas; the timeout
-//     bounds the wait for those.
-//   - Offset -1 is the high watermark; one below the start changes nothing. The low watermark of
-//     the answer is the start that there is now.
-//   - An offset above the high watermark, or below -1, gets OFFSET_OUT_OF_RANGE.
-//   - A topic with cleanup.policy=compact gets POLICY_VIOLATION, an internal one
+//   - A successful response means that the new start offset is durable, in a cluster on a quorum of
+//     replicas. The timeout limits the wait for the quorum.
+//   - Offset -1 means the high watermark. An offset below the current start changes nothing. The
+//     low watermark in the response is the resulting log start offset.
+//   - An offset above the high watermark or below -1 gets OFFSET_OUT_OF_RANGE.
+//   - A topic with cleanup.policy=compact gets POLICY_VIOLATION. An internal topic gets
 //     INVALID_TOPIC_EXCEPTION.
-//   - Records that wait for their due time have no offset yet, so they are never deleted.
-//   - Of a partition that stands twice in a request, the last offset counts, as in Kafka.
+//   - Pending records (scheduled but not yet delivered) have no offset, so they are never deleted.
+//   - For a duplicate partition the last offset wins, as in Kafka.
 //
 // Version notes:
 //   - v2: flexible
 func (s *Service) deleteRecords(c *call, r *kmsg.DeleteRecordsRequest) (Reply, error) {
-	return inTurn(func(w *Waiter) (kmsg.Response, error) {
+	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDeleteRecordsResponse()
 		out.Version = c.Version
-		ctx, cancel := s.within(w.Ctx, r.TimeoutMillis)
+		ctx, cancel := s.withAdminTimeout(w.Ctx, r.TimeoutMillis)
 		defer cancel()
 		image := s.o.Replicas.Image()
 		for i := range r.Topics {

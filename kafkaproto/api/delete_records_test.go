@@ -13,7 +13,7 @@ import (
 )
 
 func TestDeleteRecords(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 2)
 	if _, err := b.replicas.CreateTopic(replication.TopicSpec{
 		Name: "__internal", Partitions: 1, Internal: true,
@@ -21,7 +21,7 @@ func TestDeleteRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.replicas.Of("t", 0).Put(records(t, 10, 1, compression.None))
-	b.replicas.Of("t", 1).Offline(errors.New("it is damaged"))
+	b.replicas.Of("t", 1).Offline(errors.New("corrupt log"))
 	send := func(topic string, partition int32, offset int64) (int64, int16) {
 		r := kmsg.NewPtrDeleteRecordsRequest()
 		r.SetVersion(2)
@@ -74,11 +74,11 @@ func TestDeleteRecords(t *testing.T) {
 }
 
 func TestDescribeLogDirs(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("a", 2)
 	b.topic("b", 3)
 	b.replicas.Of("b", 1).Put(records(t, 3, 1, compression.None))
-	b.replicas.Of("b", 2).Offline(errors.New("it is damaged"))
+	b.replicas.Of("b", 2).Offline(errors.New("corrupt log"))
 	r := kmsg.NewPtrDescribeLogDirsRequest()
 	r.SetVersion(5)
 	out := b.do(r).(*kmsg.DescribeLogDirsResponse)

@@ -12,45 +12,46 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// DeleteTopics (key 20): delete topics with everything in them, pending records included.
+// DeleteTopics (key 20) deletes topics with all their data, including undelivered scheduled
+// records.
 //
 // Behavior:
-//   - A topic is gone for every client when the answer says so; the timeout bounds the wait for
-//     other brokers.
-//   - Offsets that groups have committed for it go, too.
-//   - Internal topics are refused with INVALID_TOPIC_EXCEPTION.
-//   - A topic that stands twice in one request, by name or by id, gets INVALID_REQUEST for each way
-//     in which it is named.
+//   - After a successful response, no client sees the topic. The timeout limits the wait for other
+//     brokers.
+//   - Committed offsets for the topic are deleted too.
+//   - Internal topics get INVALID_TOPIC_EXCEPTION.
+//   - A topic that appears twice, by name or by ID, gets one INVALID_REQUEST for each distinct way
+//     in which the request identifies it.
 //
 // Version notes:
-//   - v4: flexible; v5: error message, THROTTLING_QUOTA_EXCEEDED; v6: by name or by id
+//   - v4: flexible; v5: error message, THROTTLING_QUOTA_EXCEEDED; v6: by name or by ID
 func (s *Service) deleteTopics(c *call, r *kmsg.DeleteTopicsRequest) (Reply, error) {
 	return topicChange{func(w *Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDeleteTopicsResponse()
 		out.Version = c.Version
-		asked := r.Topics
+		requested := r.Topics
 		if c.Version < 6 {
-			asked = make([]kmsg.DeleteTopicsRequestTopic, len(r.TopicNames))
+			requested = make([]kmsg.DeleteTopicsRequestTopic, len(r.TopicNames))
 			for i := range r.TopicNames {
-				asked[i].Topic = &r.TopicNames[i]
+				requested[i].Topic = &r.TopicNames[i]
 			}
 		}
-		ctx, cancel := s.within(c.ctx, r.TimeoutMillis)
+		ctx, cancel := s.withAdminTimeout(c.ctx, r.TimeoutMillis)
 		defer cancel()
-		behind := s.catchUp(ctx)
-		asked, found := s.findDoomed(asked)
-		for i := range asked {
+		syncErr := s.catchUp(ctx)
+		requested, found := s.findDeleteTargets(requested)
+		for i := range requested {
 			to := kmsg.NewDeleteTopicsResponseTopic()
-			to.Topic, to.TopicID = asked[i].Topic, asked[i].TopicID
-			err := cmp.Or(behind, found[i].err)
+			to.Topic, to.TopicID = requested[i].Topic, requested[i].TopicID
+			err := cmp.Or(syncErr, found[i].err)
 			if err == nil {
 				to.TopicID = found[i].topic.ID
 				to.Topic = kmsg.StringPtr(found[i].topic.Name)
-				if err = (mutations{c, w, 5}).take(len(found[i].topic.Partitions)); err == nil {
+				if err = (mutationQuota{c, w, 5}).charge(len(found[i].topic.Partitions)); err == nil {
 					err = s.deleteTopic(ctx, found[i].topic)
 				}
 				if err == nil {
-					c.changed("topic deleted", found[i].topic)
+					c.logTopicChange("topic deleted", found[i].topic)
 				}
 			}
 			about := aboutTopic(orEmpty(to.Topic), to.TopicID)
@@ -61,43 +62,43 @@ func (s *Service) deleteTopics(c *call, r *kmsg.DeleteTopicsRequest) (Reply, err
 	}}, nil
 }
 
-// doomed is a topic to delete, or why not.
-type doomed struct {
+// deleteTarget is a topic to delete, or the error that prevents its deletion.
+type deleteTarget struct {
 	topic *metadata.Topic
 	err   error
 }
 
-// findDoomed looks all topics of a request up before any is deleted, and returns what is asked with
-// each name and id once.
-func (s *Service) findDoomed(
+// findDeleteTargets resolves all topics of a request before any is deleted. It returns the
+// deduplicated request entries and the target of each.
+func (s *Service) findDeleteTargets(
 	all []kmsg.DeleteTopicsRequestTopic,
-) (asked []kmsg.DeleteTopicsRequestTopic, found []doomed) {
+) (requested []kmsg.DeleteTopicsRequestTopic, found []deleteTarget) {
 	key := func(t *kmsg.DeleteTopicsRequestTopic) topicKey {
 		return topicKey{orEmpty(t.Topic), t.TopicID}
 	}
-	named := map[topicKey]int{}
+	occurrences := map[topicKey]int{}
 	for i := range all {
-		named[key(&all[i])]++
+		occurrences[key(&all[i])]++
 	}
 	image := s.o.Replicas.Image()
-	asked = merged(all, key, last)
-	found = make([]doomed, len(asked))
+	requested = mergeByKey(all, key, keepLast)
+	found = make([]deleteTarget, len(requested))
 	times := map[metadata.TopicID]int{}
-	for i := range asked {
-		found[i].topic, found[i].err = findOneDoomed(image, &asked[i])
+	for i := range requested {
+		found[i].topic, found[i].err = findDeleteTarget(image, &requested[i])
 		if found[i].err == nil {
-			times[found[i].topic.ID] += named[key(&asked[i])]
+			times[found[i].topic.ID] += occurrences[key(&requested[i])]
 		}
 	}
 	for i := range found {
 		if t := found[i].topic; t != nil && times[t.ID] > 1 {
-			found[i].err = fmt.Errorf("%w: topic %s is named twice", errInvalidRequest, t.Name)
+			found[i].err = fmt.Errorf("%w: topic %s appears twice in the request", errInvalidRequest, t.Name)
 		}
 	}
-	return asked, found
+	return requested, found
 }
 
-func findOneDoomed(
+func findDeleteTarget(
 	image Image, t *kmsg.DeleteTopicsRequestTopic,
 ) (*metadata.Topic, error) {
 	byID := t.TopicID != [16]byte{}
@@ -119,11 +120,12 @@ func (s *Service) deleteTopic(ctx context.Context, t *metadata.Topic) error {
 		return fmt.Errorf("%w: %s is internal and cannot be deleted", errInvalidTopic, t.Name)
 	}
 	if err := s.o.Replicas.DeleteTopicContext(ctx, t.ID); err != nil {
-		return orOverdue(ctx, err)
+		return explainTimeout(ctx, err)
 	}
 	if err := s.o.Groups.ForgetTopic(t.Name, groups.TopicID(t.ID)); err != nil {
-		// The topic is gone all the same, and its offsets expire.
-		s.log.Warn("offsets of a deleted topic remain", zap.String("topic", t.Name), zap.Error(err))
+		// The topic is deleted regardless, and its committed offsets will expire.
+		s.log.Warn("cannot delete the committed offsets of a deleted topic", zap.String("topic", t.Name),
+			zap.Error(err))
 	}
 	return nil
 }

@@ -7,25 +7,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// What a client may want to know the addresses of (org.apache.kafka.common.message, endpoint type).
+// Endpoint types that a client can request (org.apache.kafka.common.message).
 const (
 	endpointBrokers     = 1
 	endpointControllers = 2
 )
 
-// DescribeCluster (key 60): the brokers, as Metadata has them, for admin clients.
+// DescribeCluster (key 60) gives admin clients the same broker list as Metadata.
 //
 // Behavior:
-//   - Controllers are brokers, and clients find them as such: who asks for the
-//     controllers' own addresses gets MISMATCHED_ENDPOINT_TYPE, as from a broker of Kafka.
+//   - There are no separate controller endpoints. A request for them gets MISMATCHED_ENDPOINT_TYPE,
+//     as it would from a Kafka broker.
 //
 // Version notes:
-//   - v1: endpoint type; v2: fenced brokers, which are those that are down
+//   - v1: endpoint type; v2: fenced brokers (a broker that is down is reported as fenced)
 func (s *Service) describeCluster(c *call, r *kmsg.DescribeClusterRequest) (Reply, error) {
 	out := kmsg.NewPtrDescribeClusterResponse()
 	out.Version = c.Version
 	out.ClusterID = s.o.Replicas.Image().ClusterID()
-	out.ClusterAuthorizedOperations = operationsNotAsked
+	out.ClusterAuthorizedOperations = operationsOmitted
 	if err := checkEndpoint(r); err != nil {
 		out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)
 		return ready{Response: out}, nil

@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// configTypes translates the types of the metadata's table.
+// configTypes maps the config types of package metadata to those of the protocol.
 var configTypes = map[metadata.ConfigType]kmsg.ConfigType{
 	metadata.ConfigBoolean: kmsg.ConfigTypeBoolean,
 	metadata.ConfigString:  kmsg.ConfigTypeString,
@@ -23,21 +23,21 @@ var configTypes = map[metadata.ConfigType]kmsg.ConfigType{
 	metadata.ConfigDouble:  kmsg.ConfigTypeDouble,
 }
 
-// DescribeConfigs (key 32): the configs of topics, groups and this broker.
+// DescribeConfigs (key 32) returns the configs of topics, groups and this broker.
 //
 // Behavior:
-//   - A topic has all configs of the metadata's table, explicitly set or not. So has a group, which
-//     need not exist.
-//   - The broker shows, read-only, the settings that tools look for. The broker "" stands for
-//     the defaults that were changed for the whole cluster. As in Kafka, each broker tells only of
-//     itself.
-//   - No names, whether null or empty, ask for all configs, as in Kafka; unknown ones for nothing.
-//   - Other resources get INVALID_REQUEST.
+//   - A topic or group reports every config that package metadata defines, whether set or not.
+//     Hidden configs are reported only if set. The group need not exist.
+//   - A broker reports the settings that tools expect, most of them read-only. The empty broker
+//     name selects the cluster-wide defaults that were changed. As in Kafka, a broker describes
+//     only itself.
+//   - A null or empty list of names selects all configs, as in Kafka. Unknown names are ignored.
+//   - Other resource types get INVALID_REQUEST.
 //
 // Version notes:
 //   - v1: source and synonyms; v3: type and documentation; v4: flexible
 func (s *Service) describeConfigs(c *call, r *kmsg.DescribeConfigsRequest) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDescribeConfigsResponse()
 		out.Version = c.Version
 		f := s.newFinder(c.ctx)
@@ -46,7 +46,7 @@ func (s *Service) describeConfigs(c *call, r *kmsg.DescribeConfigsRequest) (Repl
 			to := kmsg.NewDescribeConfigsResponseResource()
 			to.ResourceType, to.ResourceName = from.ResourceType, from.ResourceName
 			all, err := s.configsOf(&f, from)
-			about := askedResource{from.ResourceType, from.ResourceName}.subject()
+			about := configResource{from.ResourceType, from.ResourceName}.subject()
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, about), textOf(err)
 			for j := range all {
 				if len(from.ConfigNames) == 0 || slices.Contains(from.ConfigNames, all[j].name) {
@@ -59,32 +59,32 @@ func (s *Service) describeConfigs(c *call, r *kmsg.DescribeConfigsRequest) (Repl
 	}), nil
 }
 
-// askedResource names what a request for configs is about.
-type askedResource struct {
+// configResource identifies the topic, group or broker that a config request refers to.
+type configResource struct {
 	kind kmsg.ConfigResourceType
 	name string
 }
 
-// subject is what a refusal is about.
-func (r askedResource) subject() subject {
+// subject identifies the resource in the log line for a rejected request.
+func (r configResource) subject() subject {
 	if r.kind == kmsg.ConfigResourceTypeTopic {
 		return aboutTopic(r.name, [16]byte{})
 	}
 	return subject{kind: strings.ToLower(r.kind.String()), name: r.name, partition: clientlog.None}
 }
 
-// shownConfig is one config on its way out.
-type shownConfig struct {
+// configEntry is one config as it is reported to clients.
+type configEntry struct {
 	name, value, doc string
 	kind             metadata.ConfigType
 	source           kmsg.ConfigSource
 	readOnly         bool
-	synonyms         []shownSynonym // in the order in which they apply
+	synonyms         []configSynonym // highest precedence first
 }
 
 func (s *Service) configsOf(
-	f *finder, r *kmsg.DescribeConfigsRequestResource,
-) ([]shownConfig, error) {
+	f *topicFinder, r *kmsg.DescribeConfigsRequestResource,
+) ([]configEntry, error) {
 	switch r.ResourceType {
 	case kmsg.ConfigResourceTypeTopic:
 		if err := metadata.ValidTopicName(r.ResourceName); err != nil {
@@ -94,7 +94,7 @@ func (s *Service) configsOf(
 		if err != nil {
 			return nil, err
 		}
-		return s.topicConfigs(topic, len(placeOf(s.view(), topic, 0).replicas)), nil
+		return s.topicConfigs(topic, len(placementOf(s.view(), topic, 0).replicas)), nil
 	case kmsg.ConfigResourceTypeGroupConfig:
 		if r.ResourceName == "" {
 			return nil, refusef(kerr.InvalidRequest, "Group name must not be empty")
@@ -115,45 +115,46 @@ func (s *Service) configsOf(
 	}
 }
 
-// topicConfigs are those of a topic whose partitions have so many replicas.
-func (s *Service) topicConfigs(t *metadata.Topic, copies int) []shownConfig {
-	all := s.configsSet(metadata.ConfigDefs, t.Configs, kmsg.ConfigSourceDynamicTopicConfig)
-	showMinInSync(all, copies)
+// topicConfigs returns the configs of a topic with the given replication factor.
+func (s *Service) topicConfigs(t *metadata.Topic, factor int) []configEntry {
+	all := s.configEntries(metadata.ConfigDefs, t.Configs, kmsg.ConfigSourceDynamicTopicConfig)
+	showMinInSync(all, factor)
 	return all
 }
 
-// groupConfigs are those of a group, which is nil if nothing is configured for it.
-func (s *Service) groupConfigs(g *metadata.Group) []shownConfig {
+// groupConfigs returns the configs of a group. g is nil if the group has no overrides.
+func (s *Service) groupConfigs(g *metadata.Group) []configEntry {
 	var values map[string]string
 	if g != nil {
 		values = g.Configs
 	}
-	return s.configsSet(metadata.GroupConfigDefs, values, kmsg.ConfigSourceGroupConfig)
+	return s.configEntries(metadata.GroupConfigDefs, values, kmsg.ConfigSourceGroupConfig)
 }
 
-// configsSet are all configs of a table, with the values of those that are set by their own source.
-func (s *Service) configsSet(
-	defs []metadata.ConfigDef, values map[string]string, own kmsg.ConfigSource,
-) []shownConfig {
-	out := make([]shownConfig, 0, len(defs))
+// configEntries returns the effective value of each config in defs. values holds the resource's
+// overrides, which are reported with overrideSource.
+func (s *Service) configEntries(
+	defs []metadata.ConfigDef, values map[string]string, overrideSource kmsg.ConfigSource,
+) []configEntry {
+	out := make([]configEntry, 0, len(defs))
 	for i := range defs {
 		def := &defs[i]
 		set, isSet := values[def.Name]
 		if def.Hidden && !isSet {
 			continue
 		}
-		c := shownConfig{
+		c := configEntry{
 			name: def.Name, doc: s.docOf(def), kind: def.Type, readOnly: def.ReadOnly,
 			synonyms: s.brokerSynonyms(def), value: def.Default,
 			source: kmsg.ConfigSourceDefaultConfig,
 		}
 		if isSet {
-			c.synonyms = slices.Insert(c.synonyms, 0, shownSynonym{
-				def.Name, def.Show(set), own,
+			c.synonyms = slices.Insert(c.synonyms, 0, configSynonym{
+				def.Name, def.Show(set), overrideSource,
 			})
 		}
 		if len(c.synonyms) > 0 {
-			// The default of a synonym may be in another unit; then it is the table's.
+			// A synonym's default may use another unit, so def.Default is preferred to it.
 			c.source = c.synonyms[0].source
 			if c.source != kmsg.ConfigSourceDefaultConfig || def.Default == "" {
 				c.value = c.synonyms[0].value
@@ -164,7 +165,7 @@ func (s *Service) configsSet(
 	return out
 }
 
-// brokerName is the name by which a broker has the default of a topic config.
+// brokerName returns the name of the broker config that holds the default of a topic config.
 func brokerName(def *metadata.ConfigDef) string {
 	if len(def.Synonyms) > 0 {
 		return def.Synonyms[0].Name
@@ -172,13 +173,13 @@ func brokerName(def *metadata.ConfigDef) string {
 	return def.Name
 }
 
-// changedDefaults are the defaults of topic configs that were changed, by the broker's names.
-func (s *Service) changedDefaults() (out []shownConfig) {
+// changedDefaults returns the dynamically changed topic defaults under their broker config names.
+func (s *Service) changedDefaults() (out []configEntry) {
 	changed := s.o.Replicas.Image().Defaults()
 	for i := range metadata.ConfigDefs {
 		def := &metadata.ConfigDefs[i]
 		if value, ok := changed[def.Name]; ok {
-			out = append(out, shownConfig{
+			out = append(out, configEntry{
 				name: brokerName(def), value: value, doc: s.docOf(def), kind: def.Type,
 				source:   kmsg.ConfigSourceDynamicDefaultBrokerConfig,
 				synonyms: s.brokerSynonyms(def),
@@ -188,18 +189,18 @@ func (s *Service) changedDefaults() (out []shownConfig) {
 	return out
 }
 
-// shownSynonym is one of the values that a config may have, by where it comes from.
-type shownSynonym struct {
+// configSynonym is a candidate value for a config, with its source.
+type configSynonym struct {
 	name, value string
 	source      kmsg.ConfigSource
 }
 
-// brokerSynonyms are the values that a config has without its topic or group, in the order in which
-// they apply: what the server was told, then its defaults.
-func (s *Service) brokerSynonyms(def *metadata.ConfigDef) (out []shownSynonym) {
-	var defaults []shownSynonym
+// brokerSynonyms returns the broker-level values that a config falls back to, highest precedence
+// first: the dynamic default, static broker configs, then built-in defaults.
+func (s *Service) brokerSynonyms(def *metadata.ConfigDef) (out []configSynonym) {
+	var defaults []configSynonym
 	if value, ok := s.o.Replicas.Image().Defaults()[def.Name]; ok {
-		out = append(out, shownSynonym{
+		out = append(out, configSynonym{
 			brokerName(def), value, kmsg.ConfigSourceDynamicDefaultBrokerConfig,
 		})
 	}
@@ -210,21 +211,21 @@ func (s *Service) brokerSynonyms(def *metadata.ConfigDef) (out []shownSynonym) {
 				continue
 			}
 			if c.Set {
-				out = append(out, shownSynonym{c.Name, c.Value, kmsg.ConfigSourceStaticBrokerConfig})
+				out = append(out, configSynonym{c.Name, c.Value, kmsg.ConfigSourceStaticBrokerConfig})
 			} else {
 				fallback = c.Value
 			}
 		}
 		if fallback != "" {
 			defaults = append(defaults,
-				shownSynonym{synonym.Name, fallback, kmsg.ConfigSourceDefaultConfig})
+				configSynonym{synonym.Name, fallback, kmsg.ConfigSourceDefaultConfig})
 		}
 	}
 	return append(out, defaults...)
 }
 
-// encode makes an entry of a response with what the request asked for.
-func (c *shownConfig) encode(
+// encode builds a response entry, with documentation and synonyms if r requests them.
+func (c *configEntry) encode(
 	r *kmsg.DescribeConfigsRequest,
 ) kmsg.DescribeConfigsResponseResourceConfig {
 	out := kmsg.NewDescribeConfigsResponseResourceConfig()
@@ -246,7 +247,7 @@ func (c *shownConfig) encode(
 	return out
 }
 
-// orNull is how a config without a value is answered; only a list may be empty.
+// orNull converts an empty config value to null. Only a list may be reported as empty.
 func orNull(kind metadata.ConfigType, value *string) *string {
 	if *value == "" && kind != metadata.ConfigList {
 		return nil

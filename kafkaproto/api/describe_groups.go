@@ -8,28 +8,28 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 )
 
-// describeGroupNotFound is the first version whose clients are told that a group does not exist.
+// describeGroupNotFound is the first version that returns an error for an unknown group.
 const describeGroupNotFound = 6
 
-// groupOperations is what a client may do with a group, as topicOperations is for a topic.
+// groupOperations is the authorized-operations bit mask for a group; see topicOperations.
 const groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
-// DescribeGroups (key 15): the state and the members of groups.
+// DescribeGroups (key 15) returns the state and members of groups.
 //
 // Behavior:
-//   - The chosen protocol, and the members' subscriptions, are only told of a Stable group, as in
-//     Kafka.
-//   - A group that does not exist is Dead, with an error only from version 6 on.
-//   - An answer of more than 64 MiB is refused by closing the connection.
+//   - The selected protocol and the members' subscriptions are reported only for a Stable group, as
+//     in Kafka.
+//   - An unknown group is reported as Dead. From version 6 it also gets an error.
+//   - The connection is closed if the response would exceed 64 MiB.
 //
 // Version notes:
-//   - v3: authorized operations, computed as if everything is allowed, which it is
+//   - v3: authorized operations (all are allowed)
 //   - v4: static members; v5: flexible; v6: GROUP_ID_NOT_FOUND, and error messages
 func (s *Service) describeGroups(c *call, r *kmsg.DescribeGroupsRequest) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDescribeGroupsResponse()
 		out.Version = c.Version
-		size := answerSize(0)
+		size := responseSize(0)
 		for _, id := range r.Groups {
 			g := s.describeGroup(c, id)
 			if r.IncludeAuthorizedOperations && g.ErrorCode == 0 {

@@ -10,21 +10,22 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 )
 
-// DescribeLogDirs (key 35): what partitions take on disk.
+// DescribeLogDirs (key 35) reports the disk usage of partitions.
 //
 // Behavior:
-//   - There is one log dir, the data directory. The size of a partition is that of its batches,
-//     those that wait for their due time included; offset_lag is 0, and no replica is a future one.
-//   - A broker lists the partitions of which it has a replica, whether it leads them or not.
-//   - Null topics are all topics. What does not exist is left out, as in Kafka.
-//   - A partition that is offline, such as for damage, is listed in a log dir of its own: its
-//     folder, with KAFKA_STORAGE_ERROR and a size of -1. The protocol has no error for a partition.
+//   - The data directory is the only log dir. A partition's size is the size of its batches,
+//     including scheduled batches that are not yet due. offset_lag is 0, and there are no future
+//     replicas.
+//   - A broker lists all its replicas, both leaders and followers.
+//   - A null topic list selects all topics. Unknown topics and partitions are omitted, as in Kafka.
+//   - The protocol has no per-partition error, so an offline partition (for example, a corrupt one)
+//     is reported as a separate log dir: its directory, with KAFKA_STORAGE_ERROR and size -1.
 //
 // Version notes:
-//   - v2: flexible; v3: an error of the whole request, which never occurs
-//   - v4: size and free space of the volume; v5: cordoned log dirs, of which there are none
+//   - v2: flexible; v3: top-level error (never set)
+//   - v4: size and free space of the volume; v5: cordoned log dirs (never reported)
 func (s *Service) describeLogDirs(c *call, r *kmsg.DescribeLogDirsRequest) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDescribeLogDirsResponse()
 		out.Version = c.Version
 		found := s.o.Replicas.LogDir(wantedLogs(r))
@@ -38,17 +39,18 @@ func (s *Service) describeLogDirs(c *call, r *kmsg.DescribeLogDirsRequest) (Repl
 				addPartition(&dir, p)
 				continue
 			}
-			own := kmsg.NewDescribeLogDirsResponseDir()
-			own.Dir, own.ErrorCode = absolute(p.Path), kerr.KafkaStorageError.Code
-			addPartition(&own, p)
-			offline = append(offline, own)
+			offlineDir := kmsg.NewDescribeLogDirsResponseDir()
+			offlineDir.Dir, offlineDir.ErrorCode = absolute(p.Path), kerr.KafkaStorageError.Code
+			addPartition(&offlineDir, p)
+			offline = append(offline, offlineDir)
 		}
 		out.Dirs = append(append(out.Dirs, dir), offline...)
 		return out, nil
 	}), nil
 }
 
-// absolute is a path as tools expect it; the server may have been started with a relative one.
+// absolute returns the absolute path that tools expect. The configured data directory may be
+// relative.
 func absolute(path string) string {
 	if abs, err := filepath.Abs(path); err == nil {
 		return abs
@@ -56,25 +58,25 @@ func absolute(path string) string {
 	return path
 }
 
-// wantedLogs says which partitions a request asks for.
+// wantedLogs returns a predicate that matches the partitions selected by r.
 func wantedLogs(r *kmsg.DescribeLogDirsRequest) func(topic string, index int32) bool {
 	if r.Topics == nil {
 		return func(string, int32) bool { return true }
 	}
-	asked := map[string][]int32{}
+	requested := map[string][]int32{}
 	for _, t := range r.Topics {
-		asked[t.Topic] = append(asked[t.Topic], t.Partitions...)
+		requested[t.Topic] = append(requested[t.Topic], t.Partitions...)
 	}
-	for _, indexes := range asked {
+	for _, indexes := range requested {
 		slices.Sort(indexes)
 	}
 	return func(topic string, index int32) bool {
-		_, ok := slices.BinarySearch(asked[topic], index)
+		_, ok := slices.BinarySearch(requested[topic], index)
 		return ok
 	}
 }
 
-// addPartition lists a partition under its topic, which is the last one if it is there.
+// addPartition appends p to its topic's entry in dir. Calls must be grouped by topic.
 func addPartition(
 	dir *kmsg.DescribeLogDirsResponseDir, p *replication.PartitionFiles,
 ) {

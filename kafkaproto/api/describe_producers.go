@@ -6,22 +6,21 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
-// DescribeProducers (key 61): the producers that partitions remember, and which of them have a
-// transaction open.
+// DescribeProducers (key 61) returns the producer state of partitions, including open transactions.
 //
 // Behavior:
-//   - The last timestamp is when the producer was active last by the server's clock; Kafka has the
-//     timestamp of its last batch, which may be any. After a restart it is that here, too.
-//   - Producers whose only batches wait for their due time are listed as well. A transaction that
-//     has no others has no start offset, and holds up no reader.
-//   - Only the leader answers; in Kafka a follower does, too.
-//   - An answer of more than 64 MiB is refused by closing the connection.
+//   - The last timestamp is the producer's last activity by the server's clock. After a restart it
+//     is the client-supplied timestamp of the producer's last batch, which Kafka always reports.
+//   - A producer is listed even if all its batches are scheduled and not yet due. A transaction
+//     with only such batches has no start offset and does not block consumers.
+//   - Only the leader serves this request. In Kafka, followers do too.
+//   - The connection is closed if the response would exceed 64 MiB.
 func (s *Service) describeProducers(c *call, r *kmsg.DescribeProducersRequest) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDescribeProducersResponse()
 		out.Version = c.Version
 		image := s.o.Replicas.Image()
-		size := answerSize(0)
+		size := responseSize(0)
 		for i := range r.Topics {
 			from := &r.Topics[i]
 			to := kmsg.NewDescribeProducersResponseTopic()

@@ -11,11 +11,11 @@ import (
 )
 
 func TestDescribeProducers(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 2)
 	b.replicas.Of("t", 0).Put(records(t, 10, 1, compression.None))
 	b.replicas.Of("t", 0).Put(transactional(t, producer))
-	b.replicas.Of("t", 1).Offline(errors.New("it is damaged"))
+	b.replicas.Of("t", 1).Offline(errors.New("corrupt log"))
 	r := kmsg.NewPtrDescribeProducersRequest()
 	r.Topics = []kmsg.DescribeProducersRequestTopic{
 		{Topic: "t", Partitions: []int32{0, 1, 2}},
@@ -48,6 +48,6 @@ func TestDescribeProducers(t *testing.T) {
 	}
 	if open.ProducerID != int64(producer.ID) || open.ProducerEpoch != int32(producer.Epoch) ||
 		open.LastTimestamp != 10 || open.CoordinatorEpoch != 2 || open.CurrentTxnStartOffset != 10 {
-		t.Errorf("one with a transaction is %+v", open)
+		t.Errorf("transactional producer: %+v", open)
 	}
 }

@@ -11,31 +11,31 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// metadataTopic is how Kafka calls the log of its metadata, which no client can read.
+// metadataTopic is Kafka's name for the metadata log. Clients cannot read it.
 const metadataTopic = "__cluster_metadata"
 
-// DescribeQuorum (key 55): who decides about the metadata, and how far they are.
+// DescribeQuorum (key 55) reports the members of the metadata quorum and their progress.
 //
 // Behavior:
-//   - A single node is the leader and the only voter. The offsets are those of its command log, the
-//     epoch counts its starts.
-//   - In a cluster any broker answers, with what the others have told it lately. The epoch is the
-//     term of the metadata's group, offsets count its marks, and brokers without a vote are
-//     observers. Of one that is not heard the times are -1. While none leads, the answer is
-//     NOT_LEADER_OR_FOLLOWER.
-//   - Of every other topic or partition: UNKNOWN_TOPIC_OR_PARTITION.
+//   - A single node is the leader and the only voter. Offsets refer to its metadata command log,
+//     and the epoch is the number of times it has started.
+//   - In a cluster, any broker responds, based on the latest broker heartbeats. The epoch is the
+//     term of the metadata Raft group, and offsets count its marks (the Raft entries that carry log
+//     end offsets). Non-voting brokers are observers. The timestamps of an unreachable broker are
+//     -1. Without a leader, the error is NOT_LEADER_OR_FOLLOWER.
+//   - Any other topic or partition gets UNKNOWN_TOPIC_OR_PARTITION.
 //
 // Version notes:
-//   - v1: when voters fetched last; v2: messages and nodes
+//   - v1: last fetch times of voters; v2: error messages and nodes
 func (s *Service) describeQuorum(c *call, r *kmsg.DescribeQuorumRequest) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDescribeQuorumResponse()
 		out.Version = c.Version
-		for _, asked := range r.Topics {
+		for _, requested := range r.Topics {
 			topic := kmsg.NewDescribeQuorumResponseTopic()
-			topic.Topic = asked.Topic
-			for _, p := range asked.Partitions {
-				topic.Partitions = append(topic.Partitions, s.quorumOf(c, asked.Topic, p.Partition))
+			topic.Topic = requested.Topic
+			for _, p := range requested.Partitions {
+				topic.Partitions = append(topic.Partitions, s.quorumOf(c, requested.Topic, p.Partition))
 			}
 			out.Topics = append(out.Topics, topic)
 		}
@@ -58,7 +58,7 @@ func (s *Service) quorumOf(
 	to.Partition = index
 	if topic != metadataTopic || index != 0 {
 		err := refusef(kerr.UnknownTopicOrPartition,
-			"only partition 0 of %s has a quorum of its own", metadataTopic)
+			"only the quorum of partition 0 of %s can be described", metadataTopic)
 		about := aboutPartition(topic, [16]byte{}, index)
 		to.ErrorCode, to.ErrorMessage = c.codeOf(err, about), textOf(err)
 		return to
@@ -67,7 +67,7 @@ func (s *Service) quorumOf(
 	if v := s.view(); v != nil {
 		describeVoters(&to, v, now)
 		if to.LeaderID == cluster.NoNode {
-			err := refusef(kerr.NotLeaderForPartition, "no broker leads the metadata now")
+			err := refusef(kerr.NotLeaderForPartition, "the metadata quorum has no leader")
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)
 		}
 		return to
@@ -81,7 +81,8 @@ func (s *Service) quorumOf(
 	return to
 }
 
-// quorumEndpoints are those of clients: each broker takes there what Kafka's controllers do.
+// quorumEndpoints returns the client endpoints of all brokers, because those endpoints also accept
+// the requests that Kafka's controllers handle.
 func (s *Service) quorumEndpoints() (all []endpoint) {
 	v := s.view()
 	if v == nil {
@@ -93,15 +94,15 @@ func (s *Service) quorumEndpoints() (all []endpoint) {
 	return all
 }
 
-// describeVoters fills in the metadata's group as a view has it.
+// describeVoters fills in the state of the metadata Raft group from v.
 func describeVoters(to *kmsg.DescribeQuorumResponseTopicPartition, v *cluster.View, now int64) {
 	l, voters := v.Leadership(metadata.MetadataGroup), v.Image.ReplicaGroup(metadata.MetadataGroup)
-	if voters == nil { // The view is older than this broker's first image.
+	if voters == nil { // The view predates this broker's first metadata image.
 		to.LeaderID = cluster.NoNode
 		return
 	}
 	to.LeaderID, to.LeaderEpoch = l.Node, int32(l.Term)
-	var ends []int64 // of the voters
+	var ends []int64 // log end offsets of the voters
 	for _, b := range v.Brokers {
 		r := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
 		r.ReplicaID, r.LogEndOffset, r.LastFetchTimestamp, r.LastCaughtUpTimestamp = b.Node, -1, -1, -1

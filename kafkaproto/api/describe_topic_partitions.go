@@ -12,11 +12,12 @@ import (
 // describedPartitionsMax is Kafka's max.request.partition.size.limit.
 const describedPartitionsMax = 2000
 
-// DescribeTopicPartitions (key 75): topics in the order of their names, some partitions at a time.
+// DescribeTopicPartitions (key 75) describes topics in name order, with pagination.
 //
 // Behavior:
-//   - No topics are all topics. A missing one is in its place, with UNKNOWN_TOPIC_OR_PARTITION.
-//   - At most 2,000 partitions are in one answer, and then the cursor at which the next one begins.
+//   - An empty topic list selects all topics. An unknown topic keeps its position in the order and
+//     gets UNKNOWN_TOPIC_OR_PARTITION.
+//   - A response has at most 2,000 partitions, and a cursor for the next page if more remain.
 func (s *Service) describeTopicPartitions(
 	c *call, r *kmsg.DescribeTopicPartitionsRequest,
 ) (Reply, error) {
@@ -40,13 +41,13 @@ func (s *Service) describeTopicPartitions(
 	if r.Cursor != nil {
 		from = *r.Cursor
 	}
-	wrong := checkCursor(r)
+	cursorErr := checkCursor(r)
 	left := max(min(int(r.ResponsePartitionLimit), describedPartitionsMax), 1)
 	held := int64(0)
 	for _, name := range names {
-		if wrong != nil {
+		if cursorErr != nil {
 			to := kmsg.NewDescribeTopicPartitionsResponseTopic()
-			to.Topic, to.ErrorCode = &name, c.codeOf(wrong, aboutTopic(name, [16]byte{}))
+			to.Topic, to.ErrorCode = &name, c.codeOf(cursorErr, aboutTopic(name, [16]byte{}))
 			out.Topics = append(out.Topics, to)
 			continue
 		}
@@ -75,7 +76,7 @@ func (s *Service) describeTopicPartitions(
 	return ready{out, held}, nil
 }
 
-// checkCursor refuses one that no answer has given.
+// checkCursor rejects a cursor that cannot have come from an earlier response.
 func checkCursor(r *kmsg.DescribeTopicPartitionsRequest) error {
 	switch {
 	case r.Cursor == nil:
@@ -91,13 +92,13 @@ func checkCursor(r *kmsg.DescribeTopicPartitionsRequest) error {
 	return nil
 }
 
-// describePartitions returns a topic with its partitions from an index on, at most so many. more
-// says that there are others behind them.
+// describePartitions describes up to limit partitions of a topic, starting at index first. more
+// reports whether further partitions remain.
 func (s *Service) describePartitions(
-	c *call, topic *metadata.Topic, name string, first, most int,
+	c *call, topic *metadata.Topic, name string, first, limit int,
 ) (to kmsg.DescribeTopicPartitionsResponseTopic, more bool) {
 	to = kmsg.NewDescribeTopicPartitionsResponseTopic()
-	to.Topic, to.AuthorizedOperations = &name, operationsNotAsked
+	to.Topic, to.AuthorizedOperations = &name, operationsOmitted
 	if topic == nil {
 		to.ErrorCode = c.codeOf(fmt.Errorf("%w: topic %s", errUnknownTopic, name),
 			aboutTopic(name, [16]byte{}))
@@ -105,7 +106,7 @@ func (s *Service) describePartitions(
 	}
 	all := s.describeTopic(topic)
 	to.TopicID, to.IsInternal, to.AuthorizedOperations = topic.ID, topic.Internal, topicOperations
-	end := min(first+most, len(all.Partitions))
+	end := min(first+limit, len(all.Partitions))
 	for i := first; i < end; i++ {
 		p, of := kmsg.NewDescribeTopicPartitionsResponseTopicPartition(), &all.Partitions[i]
 		p.ErrorCode, p.Partition, p.LeaderID = of.ErrorCode, of.Partition, of.Leader

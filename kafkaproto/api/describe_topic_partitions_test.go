@@ -9,18 +9,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestDescribeTopicPartitionsByPages follows the cursor as Kafka's admin client does: every partition
-// comes once, in order.
+// TestDescribeTopicPartitionsPagination follows the cursor like Kafka's admin client, and expects
+// every partition once, in order.
 func TestDescribeTopicPartitionsByPages(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("b", 3)
 	b.topic("a", 2)
 	b.topic("c", 1)
 	for _, limit := range []int32{-1, 1, 2, 3, 5, 100} {
-		for _, asked := range [][]string{nil, {"c", "b", "a"}} {
+		for _, requested := range [][]string{nil, {"c", "b", "a"}} {
 			r := kmsg.NewPtrDescribeTopicPartitionsRequest()
 			r.ResponsePartitionLimit = limit
-			for _, name := range asked {
+			for _, name := range requested {
 				r.Topics = append(r.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 			}
 			var got []string
@@ -47,30 +47,30 @@ func TestDescribeTopicPartitionsByPages(t *testing.T) {
 				}
 			}
 			if want := []string{"a0", "a1", "b0", "b1", "b2", "c0"}; !slices.Equal(got, want) {
-				t.Errorf("limit %d, topics %v: %v, want %v", limit, asked, got, want)
+				t.Errorf("limit %d, topics %v: %v, want %v", limit, requested, got, want)
 			}
 		}
 	}
 }
 
 func TestDescribeTopicPartitionsRefuses(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("a", 2)
 	for _, c := range []struct {
-		asked  string
-		cursor *kmsg.DescribeTopicPartitionsRequestCursor
-		want   int16
+		requested string
+		cursor    *kmsg.DescribeTopicPartitionsRequestCursor
+		want      int16
 	}{
 		{"no", nil, kerr.UnknownTopicOrPartition.Code},
 		{"a", &kmsg.DescribeTopicPartitionsRequestCursor{Topic: "a", Partition: -1}, kerr.InvalidRequest.Code},
 		{"a", &kmsg.DescribeTopicPartitionsRequestCursor{Topic: "b"}, kerr.InvalidRequest.Code},
 	} {
 		r := kmsg.NewPtrDescribeTopicPartitionsRequest()
-		r.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: c.asked}}
+		r.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: c.requested}}
 		r.Cursor = c.cursor
 		out := b.do(r).(*kmsg.DescribeTopicPartitionsResponse)
 		if len(out.Topics) != 1 || out.Topics[0].ErrorCode != c.want {
-			t.Errorf("%s from %v: %+v, want code %d", c.asked, c.cursor, out.Topics, c.want)
+			t.Errorf("%s from %v: %+v, want code %d", c.requested, c.cursor, out.Topics, c.want)
 		}
 	}
 }

@@ -6,15 +6,15 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 )
 
-// DescribeTransactions (key 65): what is known of some transactional ids.
+// DescribeTransactions (key 65) returns the state of transactional IDs.
 //
 // Behavior:
-//   - While a transaction is being ended all its partitions are listed; Kafka leaves out those that
-//     have their marker.
+//   - While a transaction is completing, all its partitions are listed. Kafka omits the partitions
+//     whose marker is already written.
 func (s *Service) describeTransactions(
 	c *call, r *kmsg.DescribeTransactionsRequest,
 ) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDescribeTransactionsResponse()
 		out.Version = c.Version
 		for _, id := range r.TransactionalIDs {
@@ -37,7 +37,7 @@ func describedTransaction(
 	t.State, t.TimeoutMillis = d.State.String(), int32(d.Timeout.Milliseconds())
 	t.StartTimestamp = int64(d.StartedAt)
 	t.ProducerID, t.ProducerEpoch = int64(d.Producer.ID), int16(d.Producer.Epoch)
-	for _, tp := range d.Partitions { // in order, so topics are together
+	for _, tp := range d.Partitions { // sorted, so the partitions of a topic are adjacent
 		if n := len(t.Topics); n == 0 || t.Topics[n-1].Topic != tp.Topic {
 			topic := kmsg.NewDescribeTransactionsResponseTransactionStateTopic()
 			topic.Topic = tp.Topic

@@ -1,16 +1,20 @@
-// Package api is what the server can be asked in the Kafka protocol: one file per API, each with
-// what it does, what it knowingly does not, and what changed with its versions.
+// Package api implements the Kafka protocol APIs. Most APIs have their own file. The comment on
+// each handler describes its behavior, its deliberate differences from Kafka, and what changed in
+// each version.
 //
-// The table in table.go is the only list of APIs. What ApiVersions answers, what a request is
-// dispatched to and the list in APIS.md are all derived from it.
+// The table in table.go is the only list of APIs. The ApiVersions response, request dispatch and
+// the list in APIS.md are all derived from it.
 //
-// A request passes through two stages. Service.Start runs the first one on the goroutine that
-// reads the connection, in the order of the requests: it decodes, and it does what must happen in
-// that order, such as appending a batch. The Reply that it returns is completed on the goroutine
-// that writes the connection, when its turn comes: that is where produce requests wait for the
-// disk and fetch requests for data, parked on channels, never polling.
+// A request is processed in two stages:
 //
-// The server's lower floors appear here as the small interfaces Replicas, Partition, Groups and
-// Transactions. They know nothing of Kafka's error codes: errors.go turns their errors into codes,
-// in one table.
+//  1. Service.Start runs on the connection's reader goroutine, in request order. It decodes the
+//     request and does the work that must happen in that order, such as appending a batch. The
+//     handler returns a Reply.
+//  2. The connection's writer goroutine completes the Reply after all earlier replies on that
+//     connection. In this stage a produce request waits for durability and a fetch waits for data.
+//     A waiting request is "parked": it blocks on channels and never polls.
+//
+// The package reaches the lower layers through small interfaces: Replicas, Partition, Cluster,
+// Groups, Transactions and Shares. Those layers do not know Kafka's error codes. A single table in
+// errors.go maps their errors to codes, and refusal.go logs each rejected request.
 package api

@@ -14,58 +14,62 @@ import (
 
 const (
 	electionPreferred = 0
-	// electionWaitMax bounds the timeout of a request: a lead returns within seconds.
+	// electionWaitMax caps the request timeout. Leadership returns to a preferred replica within
+	// seconds.
 	electionWaitMax = 30 * time.Second
 )
 
-// ElectLeaders (key 43): have partitions led by their preferred replica, or by any.
+// ElectLeaders (key 43) requests a preferred or unclean leader election.
 //
 // Behavior:
-//   - A partition that its first replica leads gets ELECTION_NOT_NEEDED; on a single node, all do.
-//     When all partitions are meant, those are left out, as in Kafka.
-//   - The lead returns by itself to a first replica that has been in sync for two seconds. The
-//     answer waits for that; after the timeout, or 30 s, it is REQUEST_TIMED_OUT. A first replica
-//     that is not in sync is PREFERRED_LEADER_NOT_AVAILABLE.
-//   - In a cluster an unclean election is refused with POLICY_VIOLATION. When all partitions are
-//     meant, those without a leader are in the answer.
+//   - A partition led by its preferred (first) replica gets ELECTION_NOT_NEEDED, as does every
+//     partition of a single node. A request for all partitions omits these, as in Kafka.
+//   - Leadership returns automatically to a preferred replica that has been in sync for two
+//     seconds, and the request waits for that. After the request timeout (at most 30 s) the
+//     partition gets REQUEST_TIMED_OUT. If the preferred replica is not in the ISR, it gets
+//     PREFERRED_LEADER_NOT_AVAILABLE.
+//   - In a cluster, an unclean election gets POLICY_VIOLATION. A request for all partitions lists
+//     the leaderless ones.
 //
 // Version notes:
 //   - v1: election type, top-level error; v2: flexible
 func (s *Service) electLeaders(c *call, r *kmsg.ElectLeadersRequest) (Reply, error) {
 	if s.o.Cluster == nil {
-		return ready{Response: electionAnswer(c, s.elections(c, r))}, nil
+		return ready{Response: electionResponse(c, s.elections(c, r))}, nil
 	}
-	return inTurn(func(w *Waiter) (kmsg.Response, error) {
+	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
 		timeout := min(time.Duration(r.TimeoutMillis)*time.Millisecond, electionWaitMax)
 		timer := s.o.Clock.NewTimer(timeout)
 		defer timer.Stop()
 		all := s.elections(c, r)
-		for changed := s.o.Cluster.Changed(); s.areOpen(all); changed = s.o.Cluster.Changed() {
+		for changed := s.o.Cluster.Changed(); s.updateElections(all); changed = s.o.Cluster.Changed() {
 			select {
 			case <-changed:
 			case <-timer.C():
-				return electionAnswer(c, all), nil
+				return electionResponse(c, all), nil
 			case <-w.Ctx.Done():
 				return nil, w.Ctx.Err()
 			}
 		}
-		return electionAnswer(c, all), nil
+		return electionResponse(c, all), nil
 	}), nil
 }
 
-// What an election comes to.
+// Election results other than success.
 var (
 	errElectionNotNeeded = refuse(kerr.ElectionNotNeeded,
 		"Leader election not needed for topic partition.")
-	errElectionOpen = refuse(kerr.RequestTimedOut,
-		"the preferred replica does not lead yet; the lead returns to it by itself")
-	errPreferredAway = refuse(kerr.PreferredLeaderNotAvailable,
-		"the preferred replica is not in sync; the lead returns to it by itself once it is")
-	errUnclean = refuse(kerr.PolicyViolation, "unclean elections are not made: only a majority of"+
-		" its replicas elects a partition's leader; start the brokers that are down")
+	errElectionPending = refuse(kerr.RequestTimedOut,
+		"the preferred replica did not become leader within the timeout; leadership will return to it "+
+			"automatically")
+	errPreferredNotInSync = refuse(kerr.PreferredLeaderNotAvailable,
+		"the preferred replica is not in the ISR; leadership will return to it automatically once it "+
+			"is in sync")
+	errUnclean = refuse(kerr.PolicyViolation, "unclean elections are not supported: electing a "+
+		"leader needs a quorum of the partition's replicas; start the brokers that are down")
 )
 
-// topicElections are those of one topic, which is nil if there is none.
+// topicElections holds the election results for one topic. topic is nil if it does not exist.
 type topicElections struct {
 	name    string
 	topic   *metadata.Topic
@@ -73,9 +77,9 @@ type topicElections struct {
 	errs    []error
 }
 
-// elections returns how those stand that a request asks for.
+// elections returns the current status of each election that r requests.
 func (s *Service) elections(c *call, r *kmsg.ElectLeadersRequest) (all []topicElections) {
-	ctx, cancel := s.within(c.ctx, r.TimeoutMillis)
+	ctx, cancel := s.withAdminTimeout(c.ctx, r.TimeoutMillis)
 	defer cancel()
 	f := s.newFinder(ctx)
 	for _, t := range r.Topics {
@@ -83,7 +87,7 @@ func (s *Service) elections(c *call, r *kmsg.ElectLeadersRequest) (all []topicEl
 		v := s.view()
 		for i, index := range t.Partitions {
 			if errs[i] == nil {
-				errs[i] = judgeElection(v, placeOf(v, topic, index), r.ElectionType)
+				errs[i] = checkElection(v, placementOf(v, topic, index), r.ElectionType)
 			}
 		}
 		all = append(all, topicElections{t.Topic, topic, t.Partitions, errs})
@@ -95,10 +99,10 @@ func (s *Service) elections(c *call, r *kmsg.ElectLeadersRequest) (all []topicEl
 	for _, topic := range f.image.Topics() {
 		e := topicElections{name: topic.Name, topic: topic}
 		for index := range int32(len(topic.Partitions)) {
-			p := placeOf(v, topic, index)
+			p := placementOf(v, topic, index)
 			if v != nil && (p.leader < 0 || r.ElectionType == electionPreferred && !p.isPreferred()) {
 				e.indexes, e.errs = append(e.indexes, index), append(e.errs,
-					judgeElection(v, p, r.ElectionType))
+					checkElection(v, p, r.ElectionType))
 			}
 		}
 		all = append(all, e)
@@ -106,36 +110,37 @@ func (s *Service) elections(c *call, r *kmsg.ElectLeadersRequest) (all []topicEl
 	return all
 }
 
-func judgeElection(v *cluster.View, p placed, kind int8) error {
+func checkElection(v *cluster.View, p placement, kind int8) error {
 	switch {
 	case v != nil && kind != electionPreferred:
 		return errUnclean
 	case v == nil || p.isPreferred():
 		return errElectionNotNeeded
 	case len(p.replicas) == 0 || !slices.Contains(p.inSync, p.replicas[0]):
-		return errPreferredAway
+		return errPreferredNotInSync
 	}
-	return errElectionOpen
+	return errElectionPending
 }
 
-// areOpen ends the elections whose preferred replica leads by now, and says whether any is left.
-func (s *Service) areOpen(all []topicElections) (isLeft bool) {
+// updateElections marks a pending election as successful if the preferred replica has become
+// leader. It reports whether any election is still pending.
+func (s *Service) updateElections(all []topicElections) (anyPending bool) {
 	v := s.view()
 	for _, e := range all {
 		for i, index := range e.indexes {
 			switch {
-			case !errors.Is(e.errs[i], errElectionOpen):
-			case placeOf(v, e.topic, index).isPreferred():
+			case !errors.Is(e.errs[i], errElectionPending):
+			case placementOf(v, e.topic, index).isPreferred():
 				e.errs[i] = nil
 			default:
-				isLeft = true
+				anyPending = true
 			}
 		}
 	}
-	return isLeft
+	return anyPending
 }
 
-func electionAnswer(c *call, all []topicElections) kmsg.Response {
+func electionResponse(c *call, all []topicElections) kmsg.Response {
 	out := kmsg.NewPtrElectLeadersResponse()
 	out.Version = c.Version
 	for _, e := range all {

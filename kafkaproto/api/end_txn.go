@@ -6,24 +6,24 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 )
 
-// endBumpsEpoch is the first version in which the producer gets a new epoch with every end.
+// endBumpsEpoch is the first version in which every commit or abort bumps the producer epoch.
 const endBumpsEpoch = 5
 
-// EndTxn (key 26): commit or abort a transaction.
+// EndTxn (key 26) commits or aborts a transaction.
 //
 // Behavior:
-//   - The answer comes when the decision is durable; the partitions get their markers after it,
-//     also if the server crashes in between.
-//   - A commit with scheduled records, cancellations or message ids also waits for the markers of
+//   - The response is sent once the outcome is durable. The markers are written to the partitions
+//     afterwards, even if the server crashes in between.
+//   - A commit with scheduled records, cancellations or message IDs also waits for the markers of
 //     the partitions that hold them. After a second it gets CONCURRENT_TRANSACTIONS, and clients
 //     retry.
-//   - A request that is repeated because its answer got lost succeeds under the same conditions,
-//     and says the same. Kafka has CONCURRENT_TRANSACTIONS for it until all markers are written.
+//   - A retry after a lost response succeeds under the same conditions and gets the same response.
+//     Kafka returns CONCURRENT_TRANSACTIONS until all markers are written.
 //
 // Version notes:
-//   - v2: PRODUCER_FENCED, before that INVALID_PRODUCER_EPOCH; v3: flexible
-//   - v5: the epoch rises with every end, also of a transaction without partitions, and the answer
-//     has it (KIP-890)
+//   - v2: PRODUCER_FENCED replaces INVALID_PRODUCER_EPOCH; v3: flexible
+//   - v5: every transaction, even an empty one, bumps the epoch, and the response carries the new
+//     epoch (KIP-890)
 func (s *Service) endTxn(c *call, r *kmsg.EndTxnRequest) (Reply, error) {
 	p, id := newPromise(elementBytes), r.TransactionalID
 	s.o.Transactions.End(txn.EndRequest{
@@ -36,7 +36,7 @@ func (s *Service) endTxn(c *call, r *kmsg.EndTxnRequest) (Reply, error) {
 		out.Version = c.Version
 		out.ErrorCode = c.txnCode(a.Err, id, c.Version >= endFenced, true)
 		out.ProducerID, out.ProducerEpoch = int64(a.Producer.ID), int16(a.Producer.Epoch)
-		p.keep(out)
+		p.resolve(out)
 	})
 	return p, nil
 }

@@ -28,37 +28,38 @@ import (
 	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
-// What ends a connection.
+// Errors that close the connection.
 var (
 	// ErrMalformed means that a request cannot be decoded.
 	ErrMalformed = errors.New("malformed request")
-	// ErrRefused means that the protocol has no other answer than to close the connection: an API
-	// or a version that is not served, or a failed request whose client wants no answer.
+	// ErrRefused means that the protocol can report the failure only by closing the connection.
+	// Examples are an unsupported API or version, and a failed produce request with acks=0.
 	ErrRefused = errors.New("request refused")
 )
 
-// Refusals that are decided in this package. Their users add which one, and what to do.
+// Errors that originate in this package. Callers wrap them to add the affected resource and advice.
 var (
 	errUnknownTopic       = refuse(kerr.UnknownTopicOrPartition, "there is no such topic")
-	errUnknownTopicID     = refuse(kerr.UnknownTopicID, "there is no topic of this id")
-	errInvalidTopic       = refuse(kerr.InvalidTopicException, "this topic is not for clients")
+	errUnknownTopicID     = refuse(kerr.UnknownTopicID, "there is no topic with this ID")
+	errInvalidTopic       = refuse(kerr.InvalidTopicException, "operation not allowed on this topic")
 	errInvalidRequest     = refuse(kerr.InvalidRequest, "invalid request")
 	errInvalidRecord      = refuse(kerr.InvalidRecord, "invalid record data")
 	errUnsupportedCodec   = refuse(kerr.UnsupportedCompressionType, "unsupported compression type")
 	errUnsupportedVersion = refuse(kerr.UnsupportedVersion, "not supported in this version")
 	errInvalidAcks        = refuse(kerr.InvalidRequiredAcks, "invalid acks")
 	errTimedOut           = refuse(kerr.RequestTimedOut, "timed out")
-	errNotLeader          = refuse(kerr.NotLeaderForPartition, "not a follower's to read")
+	errNotLeader          = refuse(kerr.NotLeaderForPartition, "fetch with a replica ID")
 	errSessionNotFound    = refuse(kerr.FetchSessionIDNotFound, "there is no such fetch session")
-	errSessionEpoch       = refuse(kerr.InvalidFetchSessionEpoch, "not the session's next epoch")
-	errSessionTopicID     = refuse(kerr.FetchSessionTopicIDError, "the session names topics otherwise")
-	errInvalidPattern     = refuse(kerr.InvalidRegularExpression, "invalid regular expression")
-	errPolicy             = refuse(kerr.PolicyViolation, "excessively large request")
-	errRebootstrap        = refuse(kerr.RebootstrapRequired, "not who the client looks for")
-	errLater              = refuse(kerr.LeaderNotAvailable, "not available yet; ask again")
+	errSessionEpoch       = refuse(kerr.InvalidFetchSessionEpoch, "unexpected fetch session epoch")
+	errSessionTopicID     = refuse(kerr.FetchSessionTopicIDError,
+		"a fetch session cannot mix topic names and topic IDs")
+	errInvalidPattern = refuse(kerr.InvalidRegularExpression, "invalid regular expression")
+	errPolicy         = refuse(kerr.PolicyViolation, "excessively large request")
+	errRebootstrap    = refuse(kerr.RebootstrapRequired, "cluster ID or node ID mismatch")
+	errRetryLater     = refuse(kerr.LeaderNotAvailable, "not available yet; retry")
 )
 
-// refusal is an error that has a Kafka code from the start.
+// refusal is an error that carries its own Kafka error code.
 type refusal struct {
 	kafka *kerr.Error
 	text  string
@@ -66,56 +67,57 @@ type refusal struct {
 
 func refuse(e *kerr.Error, text string) error { return &refusal{e, text} }
 
-// refusef is a refusal in Kafka's own words.
+// refusef returns a refusal with a formatted message. Many callers use Kafka's exact wording.
 func refusef(e *kerr.Error, format string, args ...any) error {
 	return &refusal{e, fmt.Sprintf(format, args...)}
 }
 
-// Error returns the sentence.
+// Error returns the message.
 func (r *refusal) Error() string { return r.text }
 
-// mapping says what an error of a lower floor is to a Kafka client.
+// mapping assigns a Kafka error code to a sentinel error of a lower layer.
 type mapping struct {
 	err   error
 	kafka *kerr.Error
 }
 
-// mappings is the one place where errors of the floors below meet Kafka's codes. Of several that an
-// error wraps, the first in the table counts. TestEveryErrorHasACode proves that no sentinel of
-// those packages is missing.
+// mappings is the single table that translates errors of the lower layers to Kafka error codes. If
+// an error wraps several sentinels, the earliest entry wins. TestEveryErrorHasACode checks that no
+// sentinel of those packages is missing.
 //
-// Retriable codes are chosen with care: a client repeats them for ever.
+// Choose retriable codes with care, because clients retry them indefinitely.
 var mappings = []mapping{
-	// A coordinator whose log fails is not available, whatever the log says: members of groups take a
-	// storage error for the end. Only what concerns the producer of a transaction is for the client.
+	// A coordinator whose log fails is reported as unavailable regardless of the underlying error,
+	// because group members treat a storage error as fatal. Only errors about a transactional producer
+	// take precedence.
 	{producers.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
 	{producers.ErrInvalidTxnState, kerr.InvalidTxnState},
 	{producers.ErrTransactionCoordinatorFenced, kerr.TransactionCoordinatorFenced},
 	{groups.ErrNotCoordinator, kerr.NotCoordinator},
 	{groups.ErrCoordinatorNotAvailable, kerr.CoordinatorNotAvailable},
 
-	// Then comes what a disk has done: it wraps what is wrong with the batch that lies there, which is
-	// not the client's.
+	// Storage errors precede batch errors. They may wrap the error for a corrupt batch on disk, which
+	// is not the client's fault.
 	{partition.ErrOffline, kerr.KafkaStorageError},
 	{log.ErrCorrupt, kerr.KafkaStorageError},
 	{log.ErrUnreadable, kerr.KafkaStorageError},
 	{log.ErrTruncated, kerr.KafkaStorageError},
 
-	// log/batch: what a client may have done wrong with a batch.
+	// log/batch: invalid batches from clients.
 	{batch.ErrTooLarge, kerr.MessageTooLarge},
 	{batch.ErrTimestampType, kerr.InvalidTimestamp},
 	{batch.ErrMagic, kerr.InvalidRecord},
 	{batch.ErrInvalid, kerr.InvalidRecord},
 	{batch.ErrCorrupt, kerr.CorruptMessage},
 	{batch.ErrShort, kerr.CorruptMessage},
-	// Kafka cannot read such records and says the same.
+	// Kafka returns the same code for records that it cannot decompress.
 	{compression.ErrBadCompression, kerr.CorruptMessage},
-	// Java fills a batch by how well the last ones compressed, whatever that unpacks to. This code
-	// has it split the batch into some of batch.size, uncompressed; for any other one it drops the
-	// records.
+	// The Java producer sizes a batch by the compression ratio of earlier batches, regardless of its
+	// uncompressed size. This code makes it split the batch into batches of batch.size uncompressed
+	// bytes. Any other non-retriable code makes it drop the records.
 	{compression.ErrBomb, kerr.MessageTooLarge},
 
-	// log/journal: none reaches a client but through a log that has failed.
+	// log/journal: these errors reach a client only through a failed log.
 	{journal.ErrClosed, kerr.KafkaStorageError},
 	{journal.ErrFailed, kerr.KafkaStorageError},
 	{journal.ErrNoSpace, kerr.KafkaStorageError},
@@ -124,14 +126,14 @@ var mappings = []mapping{
 	{journal.ErrCorrupt, kerr.KafkaStorageError},
 	{journal.ErrNotRecovered, kerr.KafkaStorageError},
 
-	// replication: judging a producer and a reader.
+	// replication: validation of produce and fetch requests.
 	{producers.ErrOutOfOrderSequence, kerr.OutOfOrderSequenceNumber},
 	{partition.ErrNoTransactionalID, kerr.TransactionalIDAuthorizationFailed},
 	{validator.ErrInvalidTimestamp, kerr.InvalidTimestamp},
 	{partition.ErrUndeletable, kerr.PolicyViolation},
 	{partition.ErrTooManyPending, kerr.PolicyViolation},
 	{replication.ErrTooManyPartitions, kerr.PolicyViolation},
-	// Clients send the batch again, without asking for metadata first.
+	// On this code, clients resend the batch without refreshing their metadata first.
 	{partition.ErrMessageIDClaimed, kerr.NotEnoughReplicas},
 	{partition.ErrNotSettled, kerr.RequestTimedOut},
 	{partition.ErrReleasing, kerr.RequestTimedOut},
@@ -143,8 +145,8 @@ var mappings = []mapping{
 	{partition.ErrUnknownLeaderEpoch, kerr.UnknownLeaderEpoch},
 	{partition.ErrStorage, kerr.KafkaStorageError},
 	{datadir.ErrDisagree, kerr.KafkaStorageError},
-	// A partition closes when its topic is deleted or the server goes down. The client asks for
-	// metadata again and learns which.
+	// A partition closes when its topic is deleted or the server shuts down. The client refreshes its
+	// metadata to find out which happened.
 	{partition.ErrClosed, kerr.NotLeaderForPartition},
 	{partition.ErrNotLeader, kerr.NotLeaderForPartition},
 
@@ -163,13 +165,13 @@ var mappings = []mapping{
 	{metadata.ErrClosed, kerr.NotController},
 	{metadata.ErrOvertaken, kerr.RequestTimedOut},
 
-	// replication/cluster. What was asked for may be done all the same.
+	// replication/cluster. After a timeout, the operation may still take effect.
 	{cluster.ErrNoMajority, kerr.RequestTimedOut},
 	{cluster.ErrUnanswered, kerr.RequestTimedOut},
 	{cluster.ErrRefused, kerr.UnknownServerError},
 	{cluster.ErrRecoveryRefused, kerr.UnknownServerError},
 	{cluster.ErrRecoveryInterrupted, kerr.UnknownServerError},
-	{cluster.ErrNoQuorum, kerr.InvalidReplicationFactor}, // as Kafka, with too few live brokers
+	{cluster.ErrNoQuorum, kerr.InvalidReplicationFactor}, // as in Kafka with too few live brokers
 
 	// groups.
 	{groups.ErrOffsetMetadataTooLarge, kerr.OffsetMetadataTooLarge},
@@ -188,7 +190,8 @@ var mappings = []mapping{
 	{groups.ErrGroupSubscribed, kerr.GroupSubscribedToTopic},
 	{groups.ErrCommitTooLarge, kerr.InvalidCommitOffsetSize},
 	{groups.ErrUnstableOffset, kerr.UnstableOffsetCommit},
-	{coordinator.ErrStaleProducer, kerr.InvalidProducerEpoch}, // with one of replication, which counts
+	// This error is joined with a replication error, which takes precedence.
+	{coordinator.ErrStaleProducer, kerr.InvalidProducerEpoch},
 	{groups.ErrLimit, kerr.PolicyViolation},
 	{groups.ErrInvalidRequest, kerr.InvalidRequest},
 	{groups.ErrFencedMemberEpoch, kerr.FencedMemberEpoch},
@@ -210,9 +213,9 @@ var mappings = []mapping{
 	{dispatch.ErrFenced, kerr.NotLeaderForPartition},
 	{dispatch.ErrUnwanted, kerr.UnknownTopicOrPartition},
 	{dispatch.ErrNotStored, kerr.RequestTimedOut},
-	{dispatch.ErrLetterRefused, kerr.UnknownServerError}, // between a queue and a dead-letter topic
+	{dispatch.ErrLetterRefused, kerr.UnknownServerError}, // internal to dead-lettering
 
-	// groups/txn. Clients that are too old for two of these get others; see txnCode.
+	// groups/txn. Old clients get different codes for two of these errors; see txnCode.
 	{txn.ErrInvalidID, kerr.InvalidRequest},
 	{txn.ErrInvalidTimeout, kerr.InvalidTransactionTimeout},
 	{txn.ErrConcurrentTransactions, kerr.ConcurrentTransactions},
@@ -221,7 +224,7 @@ var mappings = []mapping{
 	{txn.ErrInvalidState, kerr.InvalidTxnState},
 	{txn.ErrNotInTransaction, kerr.TransactionAbortable},
 	{txn.ErrNotFound, kerr.TransactionalIDNotFound},
-	{txn.ErrMarkerRefused, kerr.UnknownServerError}, // between the coordinator and its partitions
+	{txn.ErrMarkerRefused, kerr.UnknownServerError}, // internal to the transaction coordinator
 
 	// log.
 	{log.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},
@@ -231,7 +234,7 @@ var mappings = []mapping{
 	{log.ErrNoPatch, kerr.KafkaStorageError},
 	{log.ErrFailed, kerr.KafkaStorageError},
 	{log.ErrClosed, kerr.NotLeaderForPartition},
-	// The last ones are for the owner of the process; a client that sees one sees our mistake.
+	// The following errors are meant for the operator. If a client sees one, the server has a bug.
 	{log.ErrStaleEpoch, kerr.UnknownServerError},
 	{log.ErrBadBatch, kerr.UnknownServerError},
 	{log.ErrBadFilter, kerr.UnknownServerError},
@@ -239,13 +242,13 @@ var mappings = []mapping{
 	{log.ErrFormatUnknown, kerr.UnknownServerError},
 	{replication.ErrOtherNode, kerr.UnknownServerError},
 
-	// The wait for the gate ended with the connection: nobody reads this code.
+	// The wait was cancelled because the connection closed, so no client receives this code.
 	{context.Canceled, kerr.NetworkException},
 	{context.DeadlineExceeded, kerr.RequestTimedOut},
 }
 
-// codeOf returns the Kafka code of an error: 0 for nil, UNKNOWN_SERVER_ERROR for one that no table
-// knows.
+// codeOf returns the Kafka error code for err: 0 for nil, and UNKNOWN_SERVER_ERROR for an unmapped
+// error.
 func codeOf(err error) int16 {
 	if err == nil {
 		return 0
@@ -268,9 +271,9 @@ func kafkaError(err error) *kerr.Error {
 	return kerr.UnknownServerError
 }
 
-// places are where the errors of mappings stand there. A request may name a hundred thousand things
-// that are not there: to look for each refusal down the whole table was most of their cost.
-var places = func() map[error]int {
+// mappingIndex maps each sentinel to its index in mappings. A request can name 100,000 unknown
+// resources, and a linear search of the table for each error would dominate its cost.
+var mappingIndex = func() map[error]int {
 	at := make(map[error]int, len(mappings))
 	for i, m := range mappings {
 		at[m.err] = i
@@ -278,13 +281,13 @@ var places = func() map[error]int {
 	return at
 }()
 
-// mappedAt is where in mappings the first of the errors that err wraps stands, or the table's
-// length.
+// mappedAt returns the lowest index in mappings of any error that err wraps, or len(mappings) if
+// there is none.
 func mappedAt(err error) int {
 	first := len(mappings)
 	for err != nil {
 		if reflect.TypeOf(err).Comparable() {
-			if at, ok := places[err]; ok {
+			if at, ok := mappingIndex[err]; ok {
 				first = min(first, at)
 			}
 		}
@@ -299,12 +302,12 @@ func mappedAt(err error) int {
 	return first
 }
 
-// textBytesMax bounds a sentence of an answer: it may quote what the client sent, as long as that
-// was.
+// textBytesMax limits an error message in a response, which may quote arbitrarily long client
+// input.
 const textBytesMax = 4 << 10
 
-// textOf is the sentence that goes with an error where the protocol carries one: what happened, not
-// the name of the code, which the client knows. Internal failures are not told to strangers.
+// textOf returns the error message for a response. The message describes the cause, because the
+// client already knows the name of the code. Internal failures and file paths are not disclosed.
 func textOf(err error) *string {
 	if err == nil {
 		return nil
@@ -312,8 +315,8 @@ func textOf(err error) *string {
 	text := err.Error()
 	if e := kafkaError(err); e == kerr.UnknownServerError {
 		text = e.Description
-	} else if namesFiles(err) {
-		text = withoutFiles(err, e)
+	} else if mayContainPath(err) {
+		text = redactedMessage(err, e)
 	}
 	if len(text) > textBytesMax {
 		text = strings.ToValidUTF8(text[:textBytesMax], "") + "…"

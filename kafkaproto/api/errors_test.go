@@ -23,9 +23,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
-// TestEveryErrorHasACode reads the sources of the floors below: each exported sentinel there must
-// stand in the table of mappings, so that a new one cannot reach clients as "unknown server error"
-// by being forgotten.
+// TestEveryErrorHasACode parses the lower layers and checks that mappings has each exported
+// sentinel, so that a new error cannot accidentally reach clients as UNKNOWN_SERVER_ERROR.
 func TestEveryErrorHasACode(t *testing.T) {
 	mapped := mappedNames(t)
 	for _, pkg := range []string{
@@ -45,12 +44,13 @@ func TestEveryErrorHasACode(t *testing.T) {
 	}
 }
 
-// TestEveryErrorHasOneCode: the second code of a sentinel would never be reached.
+// TestEveryErrorHasOneCode checks that no sentinel is mapped twice, since only one entry would be
+// used.
 func TestEveryErrorHasOneCode(t *testing.T) {
 	seen := map[error]bool{}
 	for _, m := range mappings {
 		if seen[m.err] {
-			t.Errorf("%v stands twice in the table", m.err)
+			t.Errorf("%v appears twice in the table", m.err)
 		}
 		seen[m.err] = true
 	}
@@ -88,10 +88,10 @@ func sentinels(t *testing.T, dir string) (names []string) {
 	return names
 }
 
-// mappedNames lists what the table of mappings names, as package.Name.
+// mappedNames returns the qualified identifiers (package.Name) in errors.go.
 func mappedNames(t *testing.T) map[string]bool { return namesIn(t, "errors.go") }
 
-// namesIn lists what a file of this package names of others, as package.Name.
+// namesIn returns the qualified identifiers (package.Name) in a file, except those of kerr.
 func namesIn(t *testing.T, name string) map[string]bool {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
@@ -135,82 +135,82 @@ func TestCodes(t *testing.T) {
 		}
 	}
 	if codeOf(nil) != 0 || textOf(nil) != nil {
-		t.Error("no error has a code or a text")
+		t.Error("a nil error has a code or a message")
 	}
 	if text := *textOf(errors.New("open /secret/path")); strings.Contains(text, "secret") {
-		t.Errorf("an internal failure is told to clients: %s", text)
+		t.Errorf("an internal failure is disclosed to clients: %s", text)
 	}
 	if text := *textOf(fmt.Errorf("p: %w", record)); !strings.Contains(text, "record 3") {
 		t.Errorf("the text does not name the record: %s", text)
 	}
 }
 
-// TestNoPathIsToldToClients wraps each error that speaks of files as those do: its text must not name
-// one, whatever code it comes with.
+// TestMessagesHideFilePaths wraps each file error as the storage layers do, and checks that the
+// client's message contains no path, regardless of the error code.
 func TestNoPathIsToldToClients(t *testing.T) {
 	const path = "/var/lib/secret/topics/0-0/00000000000000000000.log"
 	all := []error{syscall.ENOSPC, syscall.EMFILE, syscall.EIO, fs.ErrNotExist}
-	all = append(all, ofFiles...)
+	all = append(all, fileErrors...)
 	for _, cause := range all {
-		named := fmt.Errorf("append to segment %s: %w", path, &fs.PathError{Op: "write", Path: path, Err: cause})
+		withPath := fmt.Errorf("append to segment %s: %w", path, &fs.PathError{Op: "write", Path: path, Err: cause})
 		for _, err := range []error{
-			named, fmt.Errorf("log %s: %w", path, cause), &partition.OfflineError{Partition: "t-0", Err: named},
-			fmt.Errorf("%w: %w", partition.ErrStorage, named), errors.Join(groups.ErrCoordinatorNotAvailable, named),
+			withPath, fmt.Errorf("log %s: %w", path, cause), &partition.OfflineError{Partition: "t-0", Err: withPath},
+			fmt.Errorf("%w: %w", partition.ErrStorage, withPath), errors.Join(groups.ErrCoordinatorNotAvailable, withPath),
 		} {
 			if text := *textOf(err); strings.Contains(text, "secret") || !strings.Contains(text, " ") {
-				t.Errorf("%v is told as %q", err, text)
+				t.Errorf("%v is reported as %q", err, text)
 			}
 		}
 	}
 	for _, pkg := range []string{"log", "log/journal"} {
 		for _, name := range sentinels(t, filepath.Join("..", "..", pkg)) {
 			if !namesIn(t, "refusal.go")[filepath.Base(pkg)+"."+name] {
-				t.Errorf("%s.%s speaks of files, and ofFiles does not have it", pkg, name)
+				t.Errorf("%s.%s may contain a path, but is missing from fileErrors", pkg, name)
 			}
 		}
 	}
 	for cause, want := range map[error]string{
-		syscall.ENOSPC: "disk of the server is full", syscall.EMFILE: "no file handle",
+		syscall.ENOSPC: "disk of the server is full", syscall.EMFILE: "out of file descriptors",
 	} {
 		if text := *textOf(fmt.Errorf("%w: %w", partition.ErrStorage, cause)); !strings.Contains(text, want) {
-			t.Errorf("%v is told as %q, want %q in it", cause, text, want)
+			t.Errorf("%v is reported as %q, want it to contain %q", cause, text, want)
 		}
 	}
 }
 
-// TestEveryCodeHasItsLoudness reads this package: each Kafka error that it names must stand in the
-// table that says how loud it is in the log, and the other way round.
+// TestEveryCodeHasALogLevel parses this package and checks that codeLevels lists exactly the Kafka
+// errors that the package uses.
 func TestEveryCodeHasItsLoudness(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	judged, named := kafkaErrors(t, "refusal.go"), map[string]bool{}
+	inTable, used := kafkaErrors(t, "refusal.go"), map[string]bool{}
 	for _, file := range files {
 		if file == "refusal.go" || strings.HasSuffix(file, "_test.go") {
 			continue
 		}
 		for name := range kafkaErrors(t, file) {
-			named[name] = true
-			if !judged[name] {
-				t.Errorf("%s names kerr.%s: say in refusal.go how loud it is in the log", file, name)
+			used[name] = true
+			if !inTable[name] {
+				t.Errorf("%s uses kerr.%s: add it to codeLevels in refusal.go", file, name)
 			}
 		}
 	}
-	for name := range judged {
-		if !named[name] {
-			t.Errorf("refusal.go judges kerr.%s, with which nobody is refused", name)
+	for name := range inTable {
+		if !used[name] {
+			t.Errorf("refusal.go lists kerr.%s, which is never returned", name)
 		}
 	}
 	seen := map[int16]bool{}
-	for _, l := range loudnesses {
+	for _, l := range codeLevels {
 		if seen[l.kafka.Code] {
-			t.Errorf("%v stands twice in the table", l.kafka)
+			t.Errorf("%v appears twice in the table", l.kafka)
 		}
 		seen[l.kafka.Code] = true
 	}
-	if len(seen) != len(judged) {
-		t.Errorf("the table has %d codes, the search found %d", len(seen), len(judged))
+	if len(seen) != len(inTable) {
+		t.Errorf("the table has %d codes, the search found %d", len(seen), len(inTable))
 	}
 }
 
@@ -234,16 +234,16 @@ func kafkaErrors(t *testing.T, file string) map[string]bool {
 	return names
 }
 
-// TestSentencesAreBounded: an answer does not bring back all that a client has sent.
+// TestMessagesAreTruncated checks that an error message does not echo unbounded client input.
 func TestSentencesAreBounded(t *testing.T) {
 	text := *textOf(fmt.Errorf("%w: topic %s", errUnknownTopic, strings.Repeat("ä", 500_000)))
 	if len(text) > textBytesMax+len("…") || !utf8.ValidString(text) || !strings.HasPrefix(text, "there is no such topic") {
-		t.Errorf("a sentence of %d bytes begins %.80q", len(text), text)
+		t.Errorf("message of %d bytes begins with %.80q", len(text), text)
 	}
 }
 
-// TestJavaSplitsWhatUnpacksToTooMuch: it does so for this code alone, and for any other that is not
-// retriable it drops the records.
+// TestDecompressionLimitIsMessageTooLarge checks for the only code that makes the Java producer
+// split a batch. On any other non-retriable code it drops the records.
 func TestJavaSplitsWhatUnpacksToTooMuch(t *testing.T) {
 	if code := codeOf(fmt.Errorf("batch: %w", compression.ErrBomb)); code != kerr.MessageTooLarge.Code {
 		t.Errorf("%v", kerr.ErrorForCode(code))

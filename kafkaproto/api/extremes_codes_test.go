@@ -2,13 +2,13 @@ package api_test
 
 import "github.com/twmb/franz-go/pkg/kerr"
 
-// The codes are those of one node of Kafka 4.4.0 with a static quorum, streams.version 0, and a topic
-// "t" of two partitions, in the order of the versions that bring them. Those of share groups are what
-// package apitest leads to; integration/share_protocol_test.go has them from a whole server.
-// An API that is not named has no error. Left out are timeouts, and what came of earlier requests.
-// The differences that are noted here stand in kafkaproto/DESIGN.md too.
+// These are the error codes of a single Kafka 4.4.0 node with a static quorum, streams.version 0
+// and a two-partition topic "t", ordered by the first version that returns each. The share group
+// codes come from the fakes in package apitest; integration/share_protocol_test.go checks a real
+// server. An unlisted API returns no error. Timeouts and errors caused by earlier requests are
+// omitted. kafkaproto/DESIGN.md also lists the differences from Kafka that are noted here.
 
-// smallestCodes answer a request with nothing in it.
+// smallestCodes are the expected errors for an empty request.
 var smallestCodes = map[string][]*kerr.Error{
 	"JoinGroup":                             {kerr.InvalidGroupID},
 	"Heartbeat":                             {kerr.InvalidGroupID},
@@ -25,7 +25,7 @@ var smallestCodes = map[string][]*kerr.Error{
 	"ExpireDelegationToken":                 {kerr.DelegationTokenRequestNotAllowed},
 	"DescribeDelegationToken":               {kerr.DelegationTokenRequestNotAllowed},
 	"OffsetDelete":                          {kerr.InvalidGroupID},
-	"UnregisterBroker":                      {kerr.InvalidRequest}, // 0 is this node, which stays
+	"UnregisterBroker":                      {kerr.InvalidRequest}, // 0 is this node, which cannot be removed
 	"ConsumerGroupHeartbeat":                {kerr.InvalidRequest},
 	"ShareGroupHeartbeat":                   {kerr.InvalidRequest},
 	"ShareFetch":                            {kerr.ShareSessionLimitReached},
@@ -38,7 +38,7 @@ var smallestCodes = map[string][]*kerr.Error{
 	"UnregisterController":                  {kerr.InvalidRequest}, // 0 is this node
 }
 
-// largestCodes answer a request that fill has made.
+// largestCodes are the expected errors for a request populated by fill.
 var largestCodes = map[string][]*kerr.Error{
 	"Produce":                               {kerr.InvalidRecord, kerr.UnknownTopicID},
 	"Fetch":                                 {kerr.NotLeaderForPartition, kerr.FetchSessionIDNotFound},

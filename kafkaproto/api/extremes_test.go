@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// fill sets every field of a message, lists to two elements, and adds a tag that nobody knows.
+// fill sets every field of a message, gives each list two elements, and adds an unknown tag.
 func fill(v reflect.Value) {
 	if tags, ok := v.Addr().Interface().(*kmsg.Tags); ok {
 		tags.Set(9999, []byte("from the future"))
@@ -45,7 +45,7 @@ func fill(v reflect.Value) {
 	}
 }
 
-// codesIn returns all error codes of an answer.
+// codesIn returns all error codes in a response.
 func codesIn(v reflect.Value) (codes []int16) {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -69,10 +69,10 @@ func codesIn(v reflect.Value) (codes []int16) {
 	return codes
 }
 
-// TestSmallestAndLargestMessages sends every API in every version with nothing in it, and with all that
-// it may hold: it is answered in its own version, with the errors that Kafka gives and no others.
+// TestSmallestAndLargestMessages sends an empty and a fully populated request for every API and
+// version. Each response must have the request's version and exactly the errors that Kafka returns.
 func TestSmallestAndLargestMessages(t *testing.T) {
-	for _, a := range newBench(t).service.List() {
+	for _, a := range newFixture(t).service.List() {
 		for full, want := range map[bool][]*kerr.Error{false: smallestCodes[a.Name], true: largestCodes[a.Name]} {
 			var got []*kerr.Error
 			for version := a.ServedFrom; version <= a.Max; version++ {
@@ -89,7 +89,8 @@ func TestSmallestAndLargestMessages(t *testing.T) {
 	}
 }
 
-// extremeCodes asks a new node with real coordinators: the stand-ins accept whatever they get.
+// extremeCodes sends the request to a new node with real coordinators, because the fakes accept any
+// input.
 func extremeCodes(t *testing.T, key, version int16, full bool) []int16 {
 	t.Helper()
 	r := kmsg.RequestForKey(key)
@@ -98,7 +99,7 @@ func extremeCodes(t *testing.T, key, version int16, full bool) []int16 {
 	}
 	r.SetVersion(version)
 	if p, ok := r.(*kmsg.ProduceRequest); ok {
-		p.Acks = -1 // else there is no answer
+		p.Acks = -1 // acks=0 would get no response
 	}
 	n := startNode(t)
 	defer func() {

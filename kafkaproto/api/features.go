@@ -2,25 +2,25 @@ package api
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// feature is something that clients begin to use when the cluster says that it is finalized
-// (KIP-584), without asking for each API that it takes.
+// feature is a feature flag (KIP-584). Once the cluster reports it as finalized, clients use it
+// without checking each API that it requires.
 type feature struct {
 	name  string
-	level int16 // the highest, and the one in force
-	// apis are what clients use then, by key, in the version that they need.
+	level int16 // the highest supported level, which is also the finalized level
+	// apis maps the key of each API that the feature requires to the minimum version.
 	apis map[int16]int16
 }
 
 var features = []feature{
-	// Consumer groups whose members the server assigns partitions to (KIP-848).
+	// Consumer groups with server-side assignment (KIP-848).
 	{name: "group.version", level: 1, apis: map[int16]int16{68: 1, 69: 0}},
-	// Share groups (KIP-932), from level 2 on with dead letters (KIP-1191).
+	// Share groups (KIP-932). Level 2 adds dead-letter topics (KIP-1191).
 	{name: "share.version", level: 2, apis: map[int16]int16{76: 1, 77: 1, 78: 2, 79: 2}},
-	// Produce and TxnOffsetCommit put partitions into the transaction, EndTxn raises the epoch.
+	// Produce and TxnOffsetCommit add partitions to the transaction, and EndTxn bumps the epoch.
 	{name: "transaction.version", level: 2, apis: map[int16]int16{0: 12, 26: 5, 28: 5}},
 }
 
-// isServed says that everything behind the feature is in the table.
+// isServed reports whether rows has every API version that the feature requires.
 func (f *feature) isServed(rows map[int16]row) bool {
 	for key, version := range f.apis {
 		if r, ok := rows[key]; !ok || r.max < version {
@@ -30,12 +30,12 @@ func (f *feature) isServed(rows map[int16]row) bool {
 	return true
 }
 
-// featuresFromZero is the first version of ApiVersions whose clients can read that a feature is
-// supported from level 0 on; the others get to know only what is finalized (KAFKA-17492).
+// featuresFromZero is the first ApiVersions version whose clients accept a supported feature with
+// minimum level 0. Older clients receive only the finalized features (KAFKA-17492).
 const featuresFromZero = 4
 
-// addFeatures lists the features that are served, each finalized at its level. They are in no
-// version before 3.
+// addFeatures adds the supported features to out, each finalized at its level. Versions before 3 do
+// not encode them.
 func (s *Service) addFeatures(out *kmsg.ApiVersionsResponse) {
 	for i := range features {
 		f := &features[i]
@@ -52,6 +52,6 @@ func (s *Service) addFeatures(out *kmsg.ApiVersionsResponse) {
 		finalized.MinVersionLevel, finalized.MaxVersionLevel = f.level, f.level
 		out.FinalizedFeatures = append(out.FinalizedFeatures, finalized)
 	}
-	// Clients ignore the features at an epoch below 0.
+	// Clients ignore the features if the epoch is negative.
 	out.FinalizedFeaturesEpoch = 0
 }

@@ -6,7 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestFeaturesNeedTheirAPIs: a client that sees a finalized feature uses all that belongs to it.
+// TestFeaturesNeedTheirAPIs checks that a feature is advertised only if all its APIs are supported,
+// because clients use them without checking.
 func TestFeaturesNeedTheirAPIs(t *testing.T) {
 	rows := map[int16]row{0: {max: 13}, 26: {max: 5}, 28: {max: 5}}
 	s := &Service{rows: rows}

@@ -11,60 +11,64 @@ import (
 )
 
 const (
-	// FetchBytesMax bounds one Fetch response, as Kafka's fetch.max.bytes of a broker.
+	// FetchBytesMax limits the size of a Fetch response, like Kafka's broker config fetch.max.bytes.
 	FetchBytesMax = 55 << 20
-	// fetchWaitMax bounds how long a fetch may be parked; Kafka takes any time.
+	// fetchWaitMax limits how long a fetch may be parked. Kafka has no limit.
 	fetchWaitMax = 5 * time.Minute
-	// fetchGrowBytes is how much of a partition's limit the buffer is grown by before the read, if
-	// the last answer had no more.
+	// fetchGrowBytes is the buffer space allocated before a partition is read, unless its limit is
+	// lower or its previous response was larger.
 	fetchGrowBytes = 1 << 20
-	// fetchAskBytesMin is the least that is asked of the memory which all answers share, before
-	// one piece is waited for.
-	fetchAskBytesMin = 64 << 10
-	// FetchPieceBytes is the most that an answer gets of the memory kept for pieces.
+	// fetchReserveBytesMin is the smallest reservation to try in the shared response memory pool
+	// before waiting for the chunk pool; see Memory.
+	fetchReserveBytesMin = 64 << 10
+	// FetchChunkBytes is the maximum that a fetch response reserves from the chunk pool.
 	FetchPieceBytes = 1 << 20
-	// fetchTopicBytes and fetchPartitionBytes are what a parked fetch keeps.
+	// fetchTopicBytes and fetchPartitionBytes are the memory that a parked fetch retains per topic and
+	// per partition.
 	fetchTopicBytes     = 96
 	fetchPartitionBytes = 184
-	// fetchSlackFactor bounds how many times as large as an answer its buffer may be while it waits
-	// for the socket. It is charged for the whole, which others could have.
+	// fetchSlackFactor limits the ratio of buffer capacity to response size while the response waits
+	// for the socket. The whole buffer is charged to memory that other responses could use.
 	fetchSlackFactor = 4
 	// noOffset is above every high watermark.
 	noOffset batch.Offset = math.MaxInt64
-	// emptyRunsMax bounds how many reads that gave only empty batches are followed by another.
+	// emptyRunsMax limits the consecutive reads of a partition that return only empty batches.
 	emptyRunsMax = 64
 )
 
-// Fetch (key 1): read batches from partitions.
+// Fetch (key 1) reads batches from partitions.
 //
 // Behavior:
-//   - Runs in its turn on the connection's writer, and reads batches straight into the response.
-//     Long runs of them are read while the answer is sent: see Waiter.Stream.
-//   - Answers at once if max_wait is not positive, nothing is asked, min_bytes are there, or a
-//     partition has an error or parts from the client's log; else it is parked on a channel until
-//     data comes, max_wait is over, or the server goes down. A partition with more than its limit
-//     counts as its limit, however whole batches fill it: that is how Kafka counts min_bytes.
-//   - The first partition with data gives one batch even if that is above every limit; the limits
-//     hold for the rest. The whole response is bounded by 55 MiB. When memory for answers is
-//     short, it is as large as there is memory free, and one batch at least.
-//   - Batches are whole: the first may begin before the asked offset. Records are never null. A
-//     partition is never answered with empty batches only, and an empty batch never comes last:
-//     kafkajs, kafka-go and librdkafka each go wrong on them (protocol.md, section 5).
-//   - Fetch sessions (KIP-227): an incremental request adds, changes and forgets partitions, and
-//     its answer names those with data, an error, or a moved high watermark or log start. A
-//     partition that gave data goes to the end of the session's order. Sessions outlive their
-//     connection, not the server; a slot goes by Kafka's rules of eviction.
-//   - Who reads committed records gets those below the last stable offset, and is told of the
-//     aborted transactions among them. It is woken when a transaction ends, not by what is written
-//     in one.
-//   - A client with a rack is sent to a replica in sync there, which answers with what it knows to
-//     be committed, and OFFSET_NOT_AVAILABLE beyond that (KIP-392).
-//   - Replicas do not fetch here: a fetch with a replica id gets NOT_LEADER_OR_FOLLOWER.
+//   - The fetch runs on the connection's writer goroutine, after all earlier replies, and reads
+//     batches directly into the response. Large ranges are read while the response is sent; see
+//     Waiter.Stream.
+//   - The response is immediate if max_wait is not positive, no partitions are requested, min_bytes
+//     are available, or a partition has an error or diverges from the client's log. Otherwise the
+//     fetch is parked on a channel until data arrives, max_wait expires or the server shuts down.
+//   - As in Kafka, a partition with more data than its limit contributes the full limit to
+//     min_bytes, even if whole batches do not fill it exactly.
+//   - The first partition with data returns at least one batch, even if it exceeds every limit. The
+//     limits apply to all further batches. A response is limited to 55 MiB. When response memory is
+//     low, it is limited to the free memory but still has at least one batch.
+//   - Batches are never split, so the first may start before the fetch offset. Records are never
+//     null. A partition's data never ends with an empty batch or consists only of empty batches,
+//     because kafkajs, kafka-go and librdkafka mishandle such responses.
+//   - In a fetch session (KIP-227), an incremental request adds, updates and forgets partitions.
+//     Its response lists only partitions with data, an error, or a changed high watermark or log
+//     start offset. A partition that returned data moves to the end of the session's order.
+//     Sessions survive a reconnect but not a restart, and are evicted by Kafka's rules.
+//   - A read_committed fetch returns records below the last stable offset and lists the aborted
+//     transactions among them. It wakes when a transaction ends, not on writes within a
+//     transaction.
+//   - A client that sends a rack is redirected to an in-sync replica in that rack (KIP-392). The
+//     replica serves the records that it knows to be committed, and returns OFFSET_NOT_AVAILABLE
+//     beyond them.
+//   - Replication does not use this API. A fetch with a replica ID gets NOT_LEADER_OR_FOLLOWER.
 //
 // Version notes:
 //   - v5: log start offset; v7: sessions; v9: leader epoch; v10: zstd
 //   - v11: rack
-//   - v12: flexible, diverging epoch; v13: topic ids; v15: replica state as a tag
+//   - v12: flexible, diverging epoch; v13: topic IDs; v15: replica state as a tag
 //   - v16: current leader and its node with NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH
 func (s *Service) fetch(c *call, r *kmsg.FetchRequest) (Reply, error) {
 	maxBytes := min(max(r.MaxBytes, 0), FetchBytesMax)
@@ -73,11 +77,11 @@ func (s *Service) fetch(c *call, r *kmsg.FetchRequest) (Reply, error) {
 		call:     c,
 		version:  c.Version,
 		maxBytes: int(maxBytes),
-		// More than may come is not waited for, as in Kafka.
+		// As in Kafka, never wait for more bytes than the response may contain.
 		minBytes: int(min(r.MinBytes, maxBytes)),
 		wait:     min(time.Duration(r.MaxWaitMillis)*time.Millisecond, fetchWaitMax),
 		follower: r.ReplicaID >= 0 || r.ReplicaState.ID >= 0,
-		// Anything but read_committed reads what is below the high watermark.
+		// Every isolation level other than read_committed reads up to the high watermark.
 		committed: r.IsolationLevel == 1,
 	}
 	if s.o.Cluster != nil {
@@ -85,7 +89,7 @@ func (s *Service) fetch(c *call, r *kmsg.FetchRequest) (Reply, error) {
 	}
 	f.context = fetchContext{id: r.SessionID, epoch: r.SessionEpoch}
 	if c.Version < fetchSessionsSince {
-		f.context.epoch = sessionNone
+		f.context.epoch = sessionFinalEpoch
 	}
 	for i := range r.Topics {
 		t := &r.Topics[i]
@@ -113,7 +117,8 @@ func (s *Service) fetch(c *call, r *kmsg.FetchRequest) (Reply, error) {
 	return f, nil
 }
 
-// fetchReply is a fetch, parked or not.
+// fetchReply is the Reply for a fetch. It makes one or more passes over the partitions (see
+// fetchPass) and parks between them.
 type fetchReply struct {
 	s                  *Service
 	call               *call
@@ -121,35 +126,35 @@ type fetchReply struct {
 	maxBytes, minBytes int
 	wait               time.Duration
 	follower           bool
-	rack               string // the client's, in a cluster
+	rack               string // the client's rack; set only in a cluster
 	committed          bool
-	err                error // of the whole request
+	err                error // top-level error
 	topics             []fetchTopic
-	partitions         []fetchPartition // of all topics, in order
+	partitions         []fetchPartition // partitions of all topics, in topic order
 	context            fetchContext
 }
 
 type fetchTopic struct {
 	name  string
 	id    [16]byte
-	count int // of its partitions
+	count int // number of its entries in fetchReply.partitions
 }
 
 type fetchPartition struct {
 	index int32
 	read  partition.FetchRead
-	// found is the partition at the last look, or nil; above is the offset that its high
-	// watermark must pass before another look can show more, noOffset if none will.
+	// found is the partition as resolved by the last pass, or nil. above is the offset that its high
+	// watermark must exceed before another pass can return more data, or noOffset if no pass can.
 	found Partition
 	above batch.Offset
-	// full says that there was more at the last look than the limits let in.
+	// full is true if the last pass found more data than the limits allowed.
 	full bool
-	// watched is where the watcher is registered.
+	// watched is the partition with which the watcher is registered.
 	watched Partition
-	// told is what the client of a session knows; outcome is what the last look has shown.
-	told    toldPartition
+	// sent is the state last sent in the fetch session. outcome is the result of the last pass.
+	sent    sentState
 	outcome fetchOutcome
-	// records is how many the last look has found.
+	// records is the number of records that the last pass found.
 	records int
 }
 
@@ -165,25 +170,26 @@ func (f *fetchReply) Held() int64 {
 	return n
 }
 
-// AppendBody implements Reply: it looks, and parks until another look may show more.
+// AppendBody implements Reply. It reads all partitions, and if there is too little data, discards
+// the result and parks until another pass can return more.
 func (f *fetchReply) AppendBody(w *Waiter, dst []byte) ([]byte, error) {
 	start, began := len(dst), w.Clock.Now()
-	f.enter(w)
-	f.bound()
-	p := parking{f: f, w: w}
+	f.resolveSession(w)
+	f.limitToQuota()
+	p := fetchWait{f: f, w: w}
 	defer p.end()
 	for {
 		reserved := w.reserved
 		g := gather(f, w, dst)
 		dst = g.e.dst
-		if g.err == nil && (g.final || g.counted >= f.minBytes || p.over || f.wait <= 0) {
-			return f.paid(w, f.answer(g, w, start, reserved), start, began), nil
+		if g.err == nil && (g.final || g.counted >= f.minBytes || p.expired || f.wait <= 0) {
+			return f.chargeQuotas(w, f.finishResponse(g, w, start, reserved), start, began), nil
 		}
 		g.e.gaps.release()
 		if g.err != nil {
 			return dst, g.err
 		}
-		w.backTo(reserved)
+		w.rollBack(reserved)
 		dst = w.Shrink(dst[:start])
 		if err := p.park(f.minBytes - g.counted); err != nil {
 			return dst, err
@@ -191,26 +197,30 @@ func (f *fetchReply) AppendBody(w *Waiter, dst []byte) ([]byte, error) {
 	}
 }
 
-// answer completes the response of the last look, which begins at start.
-func (f *fetchReply) answer(g *gathering, w *Waiter, start int, reserved reservation) []byte {
-	id, err := f.leave()
+// finishResponse updates the fetch session and completes the response of the final pass, which
+// begins at index start of the buffer.
+func (f *fetchReply) finishResponse(
+	g *fetchPass, w *Waiter, start int, reserved reservation,
+) []byte {
+	id, err := f.updateSession()
 	if err != nil {
 		g.e.gaps.release()
-		w.backTo(reserved)
+		w.rollBack(reserved)
 		f.err = err
 		return w.fit(gather(f, w, g.e.dst[:start]).e.dst, reserved)
 	}
 	g.e.setSession(start, id)
-	f.count()
+	f.recordServed()
 	if w.gaps = g.e.gaps; len(w.gaps) > 0 {
-		// So much is for the buffer that they are read into, and none of it for this one.
+		// This part of the reservation is for the streaming buffer, so fit must not count it toward the
+		// response buffer.
 		reserved.shared += int64(max(w.gaps.bytes(), FetchPieceBytes))
 	}
 	return w.fit(g.e.dst, reserved)
 }
 
-// count tells each partition what the answer holds of it.
-func (f *fetchReply) count() {
+// recordServed adds the response's bytes and records to the stats of each partition.
+func (f *fetchReply) recordServed() {
 	for i := range f.partitions {
 		if p := &f.partitions[i]; p.outcome.listed && p.outcome.bytes > 0 {
 			p.found.Served(p.outcome.bytes, p.records)
@@ -218,23 +228,24 @@ func (f *fetchReply) count() {
 	}
 }
 
-// parking is where a fetch waits.
-type parking struct {
+// fetchWait holds the watcher and timer of a parked fetch.
+type fetchWait struct {
 	f       *fetchReply
 	w       *Waiter
 	watcher Watcher
-	up      <-chan time.Time // max_wait
-	over    bool             // whatever the next look shows is the answer
+	timeout <-chan time.Time // fires after max_wait
+	expired bool             // the next pass is final, whatever it finds
 }
 
-// park waits until the partitions have so many bytes more than at the last look, or the wait is
-// over. The appends themselves count: what is there already is not read again before it is enough.
-func (p *parking) park(missing int) error {
+// park waits until the partitions have gained the missing number of bytes since the last pass,
+// max_wait expires, or the server drains. The watcher counts the appended bytes, so no data is read
+// again until there is enough.
+func (p *fetchWait) park(missing int) error {
 	began := p.w.Clock.Now()
 	defer func() { p.w.parked += p.w.Clock.Now().Sub(began) }()
 	if p.watcher == nil {
 		p.watcher = p.f.s.o.Replicas.NewWatcher(p.f.committed)
-		p.up = p.w.arm(p.f.wait)
+		p.timeout = p.w.arm(p.f.wait)
 	}
 	p.watcher.Need(int64(missing))
 	for i := range p.f.partitions {
@@ -250,19 +261,19 @@ func (p *parking) park(missing int) error {
 	select {
 	case <-p.watcher.C():
 		return nil
-	case <-p.up:
-		p.over = true
+	case <-p.timeout:
+		p.expired = true
 		return nil
 	case <-p.w.Drain:
-		p.over = true
+		p.expired = true
 		return nil
 	case <-p.w.Ctx.Done():
 		return p.w.Ctx.Err()
 	}
 }
 
-// end takes the watcher off.
-func (p *parking) end() {
+// end stops the timer and unregisters the watcher.
+func (p *fetchWait) end() {
 	if p.watcher == nil {
 		return
 	}

@@ -7,25 +7,25 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// fetchContext is what a fetch is with regard to sessions.
+// fetchContext is the fetch session state of one request.
 type fetchContext struct {
-	id, epoch int32        // of the request
-	forgotten []sessionKey // partitions that the client wants no more
+	id, epoch int32        // session ID and epoch in the request
+	forgotten []sessionKey // partitions to remove from the session
 
-	opens   bool          // a full fetch that would like a session
-	session *fetchSession // of an incremental fetch
+	opens   bool          // a full fetch that requests a new session
+	session *fetchSession // set for an incremental fetch
 }
 
-// enter finds out what the request is, in its turn, and makes the list of partitions to look at:
-// those of the request, or those of the session that it goes on with. What is wrong with the
-// session is the answer.
-func (f *fetchReply) enter(w *Waiter) {
+// resolveSession classifies the fetch as full or incremental and selects the partitions to read:
+// those in the request, or those in its session. It runs on the writer goroutine, in request order.
+// A session error becomes the top-level error of the response.
+func (f *fetchReply) resolveSession(w *Waiter) {
 	c := &f.context
-	if c.epoch == sessionOpens || c.epoch == sessionNone {
+	if c.epoch == sessionInitialEpoch || c.epoch == sessionFinalEpoch {
 		if c.id != noSession {
-			f.s.sessions.remove(c.id) // A full fetch ends the session that it comes from.
+			f.s.sessions.remove(c.id) // A full fetch closes the session that it names.
 		}
-		c.opens = c.epoch == sessionOpens && len(f.partitions) > 0 && f.isMemorable()
+		c.opens = c.epoch == sessionInitialEpoch && len(f.partitions) > 0 && f.isCacheable()
 		return
 	}
 	if f.err = f.resume(w); f.err != nil {
@@ -33,15 +33,15 @@ func (f *fetchReply) enter(w *Waiter) {
 	}
 }
 
-// isMemorable reports whether a session may remember what the request names. A name that no topic
-// can have is as long as its client likes, and a session counts partitions, not bytes.
-func (f *fetchReply) isMemorable() bool {
+// isCacheable reports whether the request's topics may be stored in a session. An invalid topic
+// name can be arbitrarily long, and the session cache limits only partitions, not bytes.
+func (f *fetchReply) isCacheable() bool {
 	return !slices.ContainsFunc(f.topics, func(t fetchTopic) bool {
 		return len(t.name) > metadata.MaxTopicNameBytes
 	})
 }
 
-// resume goes on with a session: FetchManager.newContext in Kafka.
+// resume applies an incremental fetch to its session, like Kafka's FetchManager.newContext.
 func (f *fetchReply) resume(w *Waiter) error {
 	c := &f.context
 	s := f.s.sessions.find(c.id)
@@ -56,37 +56,38 @@ func (f *fetchReply) resume(w *Waiter) error {
 	if s.usesIDs != (f.version >= fetchTopicIDs) {
 		return errSessionTopicID
 	}
-	if !f.isMemorable() {
+	if !f.isCacheable() {
 		return f.endSession(s)
 	}
-	f.eachAsked(func(key sessionKey, read partition.FetchRead) { s.setLocked(key, read) })
+	f.eachRequested(func(key sessionKey, read partition.FetchRead) { s.setLocked(key, read) })
 	for _, key := range c.forgotten {
 		s.forgetLocked(key)
 	}
 	size := s.mu.order.Len()
 	if size == 0 {
 		f.s.sessions.remove(s.id)
-		return nil // This is a full fetch of what it names, as in Kafka.
+		return nil // As in Kafka, treat the request as a full fetch.
 	}
 	if _, ok := w.tryReserve(int64(size) * fetchPartitionBytes); !ok ||
-		!f.s.sessions.use(s, size, f.s.o.Clock.Now()) {
+		!f.s.sessions.touch(s, size, f.s.o.Clock.Now()) {
 		return f.endSession(s)
 	}
 	s.mu.epoch = nextSessionEpoch(s.mu.epoch)
 	c.session = s
-	f.lookAt(s, size)
+	f.loadPartitions(s, size)
 	return nil
 }
 
-// endSession ends a session that is not to be remembered. Kafka knows no code for a want of memory.
-// On this one the client sends a full fetch, which pays for what it names.
+// endSession removes a session that cannot stay cached. Kafka has no error code for a memory
+// shortage, so it returns errSessionNotFound. The client then sends a full fetch, whose partitions
+// are charged to request memory.
 func (f *fetchReply) endSession(s *fetchSession) error {
 	f.s.sessions.remove(s.id)
 	return errSessionNotFound
 }
 
-// eachAsked passes on what the request names.
-func (f *fetchReply) eachAsked(fn func(key sessionKey, read partition.FetchRead)) {
+// eachRequested calls fn for each partition in the request.
+func (f *fetchReply) eachRequested(fn func(key sessionKey, read partition.FetchRead)) {
 	next := 0
 	for i := range f.topics {
 		t := &f.topics[i]
@@ -98,9 +99,9 @@ func (f *fetchReply) eachAsked(fn func(key sessionKey, read partition.FetchRead)
 	}
 }
 
-// lookAt makes the session's partitions the ones to look at, in its order. Neighbours of one topic
-// share its entry.
-func (f *fetchReply) lookAt(s *fetchSession, size int) {
+// loadPartitions replaces the fetch's partitions with the session's, in session order. Adjacent
+// partitions of one topic share a topic entry.
+func (f *fetchReply) loadPartitions(s *fetchSession, size int) {
 	f.topics, f.partitions = f.topics[:0], make([]fetchPartition, 0, size)
 	s.eachLocked(func(p *sessionPartition) {
 		last := len(f.topics) - 1
@@ -110,15 +111,16 @@ func (f *fetchReply) lookAt(s *fetchSession, size int) {
 		}
 		f.topics[last].count++
 		read := p.read
-		read.ReadCommitted = f.committed // That of this request, as in Kafka.
+		read.ReadCommitted = f.committed // As in Kafka, use this request's isolation level.
 		f.partitions = append(f.partitions, fetchPartition{
-			index: p.key.index, read: read, told: p.told,
+			index: p.key.index, read: read, sent: p.sent,
 		})
 	})
 }
 
-// leave notes in the session what the answer says, and returns the session id that it carries.
-func (f *fetchReply) leave() (id int32, err error) {
+// updateSession records the response in the session, creating a session if one was requested. It
+// returns the session ID for the response.
+func (f *fetchReply) updateSession() (id int32, err error) {
 	c := &f.context
 	switch {
 	case f.err != nil:
@@ -128,16 +130,16 @@ func (f *fetchReply) leave() (id int32, err error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.mu.epoch != nextSessionEpoch(c.epoch) {
-			return noSession, errSessionEpoch // Another request has gone on with it meanwhile.
+			return noSession, errSessionEpoch // Another request has advanced the session.
 		}
-		f.eachOutcome(s.toldLocked)
+		f.eachOutcome(s.recordSentLocked)
 		return s.id, nil
 	case c.opens:
 		now := f.s.o.Clock.Now()
 		s := f.s.sessions.create(f.version >= fetchTopicIDs, len(f.partitions), now,
 			func(s *fetchSession) {
-				f.eachAsked(func(key sessionKey, read partition.FetchRead) { s.setLocked(key, read) })
-				f.eachOutcome(s.toldLocked)
+				f.eachRequested(func(key sessionKey, read partition.FetchRead) { s.setLocked(key, read) })
+				f.eachOutcome(s.recordSentLocked)
 			})
 		if s != nil {
 			return s.id, nil
@@ -146,7 +148,7 @@ func (f *fetchReply) leave() (id int32, err error) {
 	return noSession, nil
 }
 
-// eachOutcome passes on what the answer says of each partition that it names.
+// eachOutcome calls fn with the outcome of each partition that the response lists.
 func (f *fetchReply) eachOutcome(fn func(key sessionKey, out fetchOutcome)) {
 	next := 0
 	for i := range f.topics {

@@ -6,11 +6,11 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// The encoder of Fetch responses. kmsg's needs all records in memory of their own before it copies
-// them into the response; this one lets the log append them to the response itself. It agrees with
-// kmsg byte for byte in every version, which a differential test and a fuzz target prove.
+// This file encodes Fetch responses. kmsg's encoder copies records from separate buffers, whereas
+// this encoder lets the log append them directly to the response. A differential test and a fuzz
+// target check that both produce the same bytes in every version.
 
-// First versions in which something changed in the response.
+// The Fetch versions that introduced each change to the response.
 const (
 	fetchFlexible      = 12
 	fetchTopicIDs      = 13
@@ -20,43 +20,43 @@ const (
 	fetchLeaderHint    = 16
 )
 
-// recordsGuessBytes is how long the length before the records is expected to be in a flexible
-// version, if nothing better is known. It is right from 16 KiB to 2 MiB; otherwise the records are
-// moved, which is cheap for few.
+// recordsGuessBytes is the default guess for the size of the records' length prefix in a flexible
+// version. It is correct from 16 KiB to 2 MiB. A wrong guess means moving the records, which is
+// cheap if they are small.
 const recordsGuessBytes = 3
 
-// abortedTxn is a transaction that a reader of committed records must skip.
+// abortedTxn is a transaction that a read_committed consumer must skip.
 type abortedTxn struct{ producerID, firstOffset int64 }
 
-// epochOffset is where two logs part (tag 0).
+// epochOffset is the point at which the client's log diverges from the broker's (tag 0).
 type epochOffset struct {
 	epoch  int32
 	offset int64
 }
 
-// leaderEpoch is who leads a partition (tag 1).
+// leaderEpoch is the current leader of a partition (tag 1).
 type leaderEpoch struct{ leader, epoch int32 }
 
-// endpoint is how to reach a node.
+// endpoint is the client address of a node.
 type endpoint struct {
 	node int32
 	host string
 	port int32
 }
 
-// fetchedPartition is what is said of a partition beside its records.
+// fetchedPartition holds the response fields of a partition other than its records.
 type fetchedPartition struct {
 	index         int32
 	code          int16
 	highWatermark int64
 	lastStable    int64
 	logStart      int64
-	// aborted is nil for a reader that does not ask, and then null.
+	// aborted is nil, and encoded as null, unless the fetch is read_committed.
 	aborted   []abortedTxn
 	preferred int32 // read replica, -1 for none
 	diverging *epochOffset
 	leader    *leaderEpoch
-	extent    *partition.Extent // its records, if they are not read yet
+	extent    *partition.Extent // records to be streamed later, or nil
 }
 
 // fetchEncoder appends a response of one version to dst.
@@ -64,17 +64,17 @@ type fetchEncoder struct {
 	dst      []byte
 	version  int16
 	flexible bool
-	gaps     gaps // in dst
+	gaps     gaps // relative to dst
 }
 
 func newFetchEncoder(dst []byte, version int16) fetchEncoder {
 	return fetchEncoder{dst: dst, version: version, flexible: version >= fetchFlexible}
 }
 
-// sessionOffset is where the session id lies in a response that has one.
+// sessionOffset is the byte position of the session ID in a response of version 7 or later.
 const sessionOffset = 4 + 2
 
-// begin opens the response; at most n topics follow, whose number endTopics writes.
+// begin starts a response with at most n topics. The caller passes the actual count to closeArray.
 func (e *fetchEncoder) begin(code int16, session int32, n int) arrayLength {
 	e.dst = binary.BigEndian.AppendUint32(e.dst, 0) // throttle
 	if e.version >= fetchSessionsSince {
@@ -91,13 +91,13 @@ func (e *fetchEncoder) setSession(start int, id int32) {
 	}
 }
 
-// arrayLength is the place of an array's length that is not known yet.
+// arrayLength is the space reserved for an array length that is not known yet.
 type arrayLength struct {
-	at    int // in dst
-	bytes int // that are kept for it
+	at    int // relative to dst
+	bytes int // size of the reserved space
 }
 
-// openArray keeps room for the length of an array of at most n.
+// openArray reserves space for the length of an array of at most n elements.
 func (e *fetchEncoder) openArray(n int) arrayLength {
 	a := arrayLength{at: len(e.dst)}
 	e.length(n)
@@ -105,8 +105,9 @@ func (e *fetchEncoder) openArray(n int) arrayLength {
 	return a
 }
 
-// closeArray writes the length. If it takes less room than was kept, what follows is moved: that
-// takes more than 126 partitions of a topic, of which fewer are named.
+// closeArray writes the actual length n. If it needs less space than was reserved, the following
+// bytes are moved up. That requires an array opened for more than 126 elements and closed with
+// fewer.
 func (e *fetchEncoder) closeArray(a arrayLength, n int) {
 	var head [binary.MaxVarintLen32]byte
 	length := appendLength(head[:0], n, e.flexible)
@@ -114,11 +115,11 @@ func (e *fetchEncoder) closeArray(a arrayLength, n int) {
 	if less := a.bytes - len(length); less > 0 {
 		copy(e.dst[a.at+len(length):], e.dst[a.at+a.bytes:])
 		e.dst = e.dst[:len(e.dst)-less]
-		e.gaps.moved(a.at, less)
+		e.gaps.shiftLeft(a.at, less)
 	}
 }
 
-// topic opens a topic; at most n partitions follow, whose number endTopic writes.
+// topic starts a topic with at most n partitions. endTopic writes the actual count.
 func (e *fetchEncoder) topic(name string, id [16]byte, n int) arrayLength {
 	if e.version >= fetchTopicIDs {
 		e.dst = append(e.dst, id[:]...)
@@ -134,7 +135,7 @@ func (e *fetchEncoder) endTopic(a arrayLength, n int) {
 	e.noTags()
 }
 
-// end closes the response, with the nodes that leaders were named of.
+// end completes the response. nodes are the brokers that its leader hints refer to.
 func (e *fetchEncoder) end(nodes []broker) {
 	if !e.flexible {
 		return
@@ -150,7 +151,8 @@ func (e *fetchEncoder) end(nodes []broker) {
 		e.dst = binary.BigEndian.AppendUint32(e.dst, uint32(n.node))
 		e.dst = appendString(e.dst, n.host, true)
 		e.dst = binary.BigEndian.AppendUint32(e.dst, uint32(n.port))
-		// Without the rack that Metadata told, Java takes it for another node and stalls.
+		// The rack must match the Metadata response. Otherwise the Java client treats the broker as a
+		// different node and stalls.
 		if n.rack == nil {
 			e.dst = append(e.dst, 0)
 		} else {
@@ -161,7 +163,7 @@ func (e *fetchEncoder) end(nodes []broker) {
 	e.insertSize(at)
 }
 
-// insertSize puts the size of what follows at before it.
+// insertSize inserts the size of dst[at:] as a varint at index at.
 func (e *fetchEncoder) insertSize(at int) {
 	size := len(e.dst) - at
 	var head [binary.MaxVarintLen32]byte
@@ -171,9 +173,9 @@ func (e *fetchEncoder) insertSize(at int) {
 	copy(e.dst[at:], head[:n])
 }
 
-// reserve leaves room for the fields of a partition before its records, and returns where the
-// partition begins. Whoever has the records appends them to dst, then calls finish. If there are
-// about as many bytes of them as expected, they need not be moved then.
+// reserve leaves space for the fields that precede a partition's records, and returns the index at
+// which the partition starts. The caller appends the records to dst and then calls finish. If their
+// size is close to expected, finish does not have to move them.
 func (e *fetchEncoder) reserve(expected int) (at int) {
 	at = len(e.dst)
 	n := 4 + 2 + 8 + 8
@@ -195,15 +197,15 @@ func (e *fetchEncoder) reserve(expected int) (at int) {
 	return at
 }
 
-// finish writes the fields of the partition that began at. Its records are in dst, from recordsAt
-// on, or get a gap there.
+// finish writes the fields of the partition that starts at index at. Its records are
+// dst[recordsAt:], unless p.extent is set; then finish adds a gap for streaming them.
 func (e *fetchEncoder) finish(at, recordsAt int, p fetchedPartition) {
 	var fields [128]byte
 	head := e.appendFields(fields[:0], p, e.recordBytes(recordsAt, p))
 	if room := recordsAt - at; len(head) != room {
 		records := e.dst[recordsAt:]
 		if grown := len(head) - room; grown > 0 {
-			e.dst = append(e.dst, head[:grown]...) // any bytes will do: they are moved over
+			e.dst = append(e.dst, head[:grown]...) // Extends dst; these bytes are overwritten.
 		}
 		copy(e.dst[at+len(head):], records)
 		e.dst = e.dst[:at+len(head)+len(records)]
@@ -215,7 +217,7 @@ func (e *fetchEncoder) finish(at, recordsAt int, p fetchedPartition) {
 	e.partitionTags(p)
 }
 
-// recordBytes is the length of the records of a partition that is not finished.
+// recordBytes returns the size of the records of the partition that is being encoded.
 func (e *fetchEncoder) recordBytes(recordsAt int, p fetchedPartition) int {
 	if p.extent != nil {
 		return p.extent.Bytes()
@@ -223,7 +225,7 @@ func (e *fetchEncoder) recordBytes(recordsAt int, p fetchedPartition) int {
 	return len(e.dst) - recordsAt
 }
 
-// appendFields appends everything up to the records themselves.
+// appendFields appends all fields that precede the records, including their length.
 func (e *fetchEncoder) appendFields(dst []byte, p fetchedPartition, recordBytes int) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(p.index))
 	dst = binary.BigEndian.AppendUint16(dst, uint16(p.code))

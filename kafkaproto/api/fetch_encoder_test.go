@@ -11,13 +11,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// chance makes a response out of a stream of choices: random ones in the test, the input's bytes
-// in the fuzz target.
-type chance struct{ next func() byte }
+// generator builds a response from a stream of choices, which are random in the test and come from
+// the input in the fuzz target.
+type generator struct{ next func() byte }
 
-func (c chance) upTo(n int) int { return int(c.next()) % (n + 1) }
+func (c generator) upTo(n int) int { return int(c.next()) % (n + 1) }
 
-func (c chance) int64() (v int64) {
+func (c generator) int64() (v int64) {
 	switch c.upTo(3) {
 	case 0:
 		return -1
@@ -30,10 +30,10 @@ func (c chance) int64() (v int64) {
 	return v
 }
 
-// recordSizes are around the sizes at which a length takes one byte more.
+// recordSizes lie around the sizes at which a varint length grows by a byte.
 var recordSizes = []int{0, 1, 126, 127, 128, 16382, 16383, 16384, 20000, 1<<21 - 2, 1<<21 - 1, 1 << 21}
 
-func (c chance) partition(committed bool) (fetchedPartition, []byte) {
+func (c generator) partition(committed bool) (fetchedPartition, []byte) {
 	p := fetchedPartition{
 		index: int32(c.int64()), code: int16(c.int64()), highWatermark: c.int64(),
 		lastStable: c.int64(), logStart: c.int64(), preferred: int32(c.int64()),
@@ -57,11 +57,11 @@ func (c chance) partition(committed bool) (fetchedPartition, []byte) {
 	return p, bytes.Repeat([]byte{c.next()}, size)
 }
 
-// spare is how many more elements of an array were expected than come.
-func (c chance) spare() int { return []int{0, 0, 1, 130, 20_000}[c.upTo(4)] }
+// spare returns how far to overestimate the length of an array.
+func (c generator) spare() int { return []int{0, 0, 1, 130, 20_000}[c.upTo(4)] }
 
-// both encodes one response with kmsg and with the encoder of this package.
-func (c chance) both(version int16) (want, got []byte) {
+// encodeBoth encodes one response with kmsg and with fetchEncoder.
+func (c generator) encodeBoth(version int16) (want, got []byte) {
 	r := kmsg.NewFetchResponse()
 	r.Version = version
 	if version >= fetchSessionsSince {
@@ -126,7 +126,7 @@ func asKmsg(p fetchedPartition, records []byte) kmsg.FetchResponseTopicPartition
 	return out
 }
 
-// firstDifference shows where two encodings part.
+// firstDifference dumps the bytes around the first difference between a and b.
 func firstDifference(a, b []byte) string {
 	i := 0
 	for i < min(len(a), len(b)) && a[i] == b[i] {
@@ -138,10 +138,10 @@ func firstDifference(a, b []byte) string {
 func TestFetchEncoderAgreesWithKmsg(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
-	c := chance{func() byte { return byte(rng.Uint32()) }}
+	c := generator{func() byte { return byte(rng.Uint32()) }}
 	for version := int16(4); version <= 18; version++ {
 		for range 200 {
-			if want, got := c.both(version); !bytes.Equal(want, got) {
+			if want, got := c.encodeBoth(version); !bytes.Equal(want, got) {
 				t.Fatalf("seed %d, version %d: kmsg has\n%s", seed, version, firstDifference(want, got))
 			}
 		}
@@ -154,7 +154,7 @@ func FuzzFetchEncoder(f *testing.F) {
 	f.Add(int16(16), []byte{2, 0, 2, 2, 2, 1, 255, 3, 4, 0, 0, 0, 0, 0, 8, 8, 8})
 	f.Fuzz(func(t *testing.T, version int16, choices []byte) {
 		version = 4 + (version&0x7fff)%15
-		c := chance{func() byte {
+		c := generator{func() byte {
 			if len(choices) == 0 {
 				return 0
 			}
@@ -162,7 +162,7 @@ func FuzzFetchEncoder(f *testing.F) {
 			choices = choices[1:]
 			return b
 		}}
-		if want, got := c.both(version); !bytes.Equal(want, got) {
+		if want, got := c.encodeBoth(version); !bytes.Equal(want, got) {
 			t.Fatalf("version %d: kmsg has\n%s", version, firstDifference(want, got))
 		}
 	})

@@ -12,25 +12,27 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// gathering is one look at all partitions of a fetch: it encodes a whole response.
-type gathering struct {
-	f     *fetchReply
-	w     *Waiter
-	e     fetchEncoder
-	image Image
-	nodes []broker
-	bytes int  // of records
-	left  int  // of the response's limit
-	short bool // of memory: there may be more than what is answered
-	final bool // there is something to answer at once beside records
-	err   error
-	// counted is what counts for min_bytes: bytes, but of a full partition as many as its limit.
+// fetchPass is one pass over all partitions of a fetch. It encodes a complete response, which is
+// discarded if the fetch has to wait for more data.
+type fetchPass struct {
+	f         *fetchReply
+	w         *Waiter
+	e         fetchEncoder
+	image     Image
+	nodes     []broker
+	bytes     int  // record bytes in the response
+	left      int  // remainder of the response's byte limit
+	lowMemory bool // memory limited the read; more data may exist
+	final     bool // respond now, regardless of min_bytes
+	err       error
+	// counted is the total that is compared with min_bytes. It equals bytes, except that a full
+	// partition contributes its whole limit.
 	counted int
 }
 
-// gather appends the response to dst as it would be now.
-func gather(f *fetchReply, w *Waiter, dst []byte) *gathering {
-	g := &gathering{f: f, w: w, e: newFetchEncoder(dst, f.version), left: f.maxBytes}
+// gather runs one pass and appends the resulting response to dst.
+func gather(f *fetchReply, w *Waiter, dst []byte) *fetchPass {
+	g := &fetchPass{f: f, w: w, e: newFetchEncoder(dst, f.version), left: f.maxBytes}
 	g.final = f.err != nil || len(f.partitions) == 0
 	if f.err != nil {
 		g.e.begin(f.call.codeOf(f.err, aboutAll), noSession, 0)
@@ -51,15 +53,15 @@ func gather(f *fetchReply, w *Waiter, dst []byte) *gathering {
 		next += t.count
 	}
 	g.e.closeArray(topics, listed)
-	// What memory there was for is not given back to wait for more.
-	g.final = g.final || g.short && g.bytes > 0
+	// If memory is short, send the data that was read instead of releasing it and waiting for more.
+	g.final = g.final || g.lowMemory && g.bytes > 0
 	g.e.end(g.nodes)
 	return g
 }
 
-// topic encodes one topic and returns how many of its partitions the answer names. One without
-// any is not named itself.
-func (g *gathering) topic(t *fetchTopic, partitions []fetchPartition) (listed int) {
+// topic encodes one topic and returns how many of its partitions the response lists. A topic
+// without listed partitions is omitted.
+func (g *fetchPass) topic(t *fetchTopic, partitions []fetchPartition) (listed int) {
 	topic, err := findTopic(g.image, g.f.version >= fetchTopicIDs, t.name, t.id)
 	at := len(g.e.dst)
 	length := g.e.topic(t.name, t.id, t.count)
@@ -81,24 +83,24 @@ func (g *gathering) topic(t *fetchTopic, partitions []fetchPartition) (listed in
 	return listed
 }
 
-// partition encodes one partition, unless the client of a session knows all that there is to say.
-func (g *gathering) partition(
+// partition reads and encodes one partition. An incremental fetch omits an unchanged partition.
+func (g *fetchPass) partition(
 	p *fetchPartition, t *fetchTopic, topic *metadata.Topic, err error,
 ) {
 	p.found, p.records, p.full = nil, 0, false
 	limit := min(p.read.MaxBytes, g.left)
-	at := g.e.reserve(p.told.bytes)
+	at := g.e.reserve(p.sent.bytes)
 	recordsAt := len(g.e.dst)
 	out := fetchedPartition{
 		index: p.index, highWatermark: -1, lastStable: -1, logStart: -1, preferred: -1,
 	}
 	var state partition.FetchState
-	nearer := int32(-1)
+	preferred := int32(-1)
 	if err == nil && g.f.rack != "" {
-		nearer = g.f.s.nearerReplica(topic, p.index, g.f.rack)
+		preferred = g.f.s.preferredReadReplica(topic, p.index, g.f.rack)
 	}
 	if err == nil {
-		state, err = g.read(p, topic, nearer >= 0)
+		state, err = g.read(p, topic, preferred >= 0)
 	}
 	if g.err != nil {
 		return
@@ -110,14 +112,14 @@ func (g *gathering) partition(
 		out.highWatermark = int64(state.HighWatermark)
 		out.lastStable = int64(state.LastStable)
 		out.logStart = int64(state.LogStart)
-		out.extent, out.preferred = state.Extent, nearer
-		g.final = g.final || nearer >= 0
+		out.extent, out.preferred = state.Extent, preferred
+		g.final = g.final || preferred >= 0
 		if d := state.Diverging; d != nil {
 			out.diverging = &epochOffset{int32(d.Epoch), int64(d.End)}
 			g.final = true
 		}
 		if g.f.committed {
-			out.aborted = make([]abortedTxn, len(state.Aborted)) // What is asked for is not null.
+			out.aborted = make([]abortedTxn, len(state.Aborted)) // Never null for read_committed.
 			for i, t := range state.Aborted {
 				out.aborted[i] = abortedTxn{int64(t.ProducerID), int64(t.First)}
 			}
@@ -135,7 +137,7 @@ func (g *gathering) partition(
 		highWatermark: out.highWatermark, logStart: out.logStart, code: out.code, bytes: n,
 		diverging: out.diverging != nil || out.preferred >= 0, streamed: out.extent != nil,
 	}
-	if g.f.context.session != nil && !p.outcome.news(p.told) {
+	if g.f.context.session != nil && !p.outcome.mustSend(p.sent) {
 		g.e.dst = g.e.dst[:at]
 		return
 	}
@@ -143,8 +145,9 @@ func (g *gathering) partition(
 	g.e.finish(at, recordsAt, out)
 }
 
-// refuse fills an error in.
-func (g *gathering) refuse(
+// refuse sets the error code of a partition, with a leader hint if the code and version call for
+// it.
+func (g *fetchPass) refuse(
 	out *fetchedPartition, t *fetchTopic, topic *metadata.Topic, err error,
 ) {
 	g.final = true
@@ -163,12 +166,13 @@ func (g *gathering) refuse(
 	}
 }
 
-// read appends a partition's records to the response; none, if the client is to read elsewhere.
-func (g *gathering) read(
+// read appends a partition's records to the response. It appends none if the client is being
+// redirected to another replica.
+func (g *fetchPass) read(
 	p *fetchPartition, topic *metadata.Topic, isRedirected bool,
 ) (state partition.FetchState, err error) {
 	if g.f.follower {
-		return state, fmt.Errorf("%w: replicas do not fetch here", errNotLeader)
+		return state, fmt.Errorf("%w: replication does not use the Fetch API", errNotLeader)
 	}
 	find := g.f.s.o.Replicas.Partition
 	if g.f.rack != "" {
@@ -178,7 +182,7 @@ func (g *gathering) read(
 	if err != nil {
 		return state, err
 	}
-	// Read before anything else: whatever is added later passes this, and wakes the watcher.
+	// Load the end offset before reading, so that any later append exceeds it and wakes the watcher.
 	end := part.HighWatermark()
 	if g.f.committed {
 		end = part.LastStable()
@@ -190,15 +194,16 @@ func (g *gathering) read(
 		end = r.From
 	}
 	r.MaxBytes, r.MinOne = min(r.MaxBytes, g.left), g.bytes == 0
-	// Who takes small answers only would pay for the search of an extent, and an old version must not
-	// get zstd, which only the headers tell.
-	if g.w.taken >= extentBytesMin && g.f.version >= fetchZstdVersionMin {
+	// Stream records only to clients that have received large responses; for other clients, locating
+	// an extent is wasted work. Old versions are excluded because they must not receive zstd, and
+	// detecting zstd requires reading the batch headers.
+	if g.w.maxSent >= extentBytesMin && g.f.version >= fetchZstdVersionMin {
 		r.ExtentBytesMin = extentBytesMin
 	}
-	beyondGrant := g.bytes+r.MaxBytes > g.w.grant()
+	overSizeLimit := g.bytes+r.MaxBytes > g.w.sizeLimit()
 	var reserved reservation
 	if end > r.From {
-		reserved = g.room(&r, p.told.bytes)
+		reserved = g.reserveMemory(&r, p.sent.bytes)
 	} else {
 		r.MaxBytes, r.MinOne = 0, false
 	}
@@ -206,70 +211,73 @@ func (g *gathering) read(
 		return state, nil
 	}
 	before := len(g.e.dst)
-	state, err = g.readReal(p, r)
+	state, err = g.readNonEmpty(p, r)
 	n := len(g.e.dst) - before
 	if state.Extent != nil {
-		// It is charged as if it was read, for one batch may be all of it; the first one of an answer
-		// also pays for the buffer that all go through.
+		// Charge the extent as if it had been read, because it may be a single batch. The first extent of
+		// a response is also charged for the streaming buffer that all extents share.
 		if n = state.Extent.Bytes(); len(g.e.gaps) == 0 {
 			n = max(n, FetchPieceBytes)
 		}
 	}
-	g.w.settle(reserved, int64(n))
-	// What has come since was not asked for: the watcher tells of it.
+	g.w.resize(reserved, int64(n))
+	// Data that arrived after the end offset was loaded does not make the partition full. The watcher
+	// reports that data.
 	p.full = p.full && end > p.read.From
-	if beyondGrant && p.full && n == 0 {
-		g.w.leftOut = true
+	if overSizeLimit && p.full && n == 0 {
+		g.w.hitLimit = true
 	}
 	return state, err
 }
 
-// room reserves memory for a partition's records and makes room in the buffer: all that is asked,
-// or as much as is free. Without memory a later partition gets nothing this time; the first one
-// waits for a piece. Who reads a long log gets about as much each time, so that much is expected.
-func (g *gathering) room(r *partition.FetchRead, expected int) reservation {
-	// A peer has to take answers before it gets larger ones: hundreds that come at once, ask for all
-	// that they may, and do not read would cost everybody the time to make it.
-	most := g.w.grant() - g.bytes
-	if most <= 0 {
-		g.short = true
+// reserveMemory reserves memory for a partition's records, lowers r.MaxBytes if less is available,
+// and grows the buffer. If no memory is free, the first partition with data waits for the chunk
+// pool and later partitions return nothing. expected is the partition's size in the previous
+// response, since a consumer that is catching up reads about as much each time.
+func (g *fetchPass) reserveMemory(r *partition.FetchRead, expected int) reservation {
+	// A client must read smaller responses before it gets larger ones. Otherwise hundreds of clients
+	// that request the maximum and never read would slow down all others.
+	limit := g.w.sizeLimit() - g.bytes
+	if limit <= 0 {
+		g.lowMemory = true
 		r.MaxBytes, r.MinOne = 0, false
 		return reservation{}
 	}
-	r.MaxBytes = min(r.MaxBytes, most)
+	r.MaxBytes = min(r.MaxBytes, limit)
 	want := int64(r.MaxBytes)
 	if r.MinOne {
-		want = max(want, FetchPieceBytes) // A batch comes whatever the limit.
+		want = max(want, FetchPieceBytes) // The first batch may exceed the limit.
 	}
 	if want == 0 {
 		return reservation{}
 	}
-	piece := min(want, FetchPieceBytes)
+	chunk := min(want, FetchPieceBytes)
 	got, ok := g.w.tryReserve(want)
-	for !ok && want/2 >= fetchAskBytesMin {
+	for !ok && want/2 >= fetchReserveBytesMin {
 		want /= 2
 		got, ok = g.w.tryReserve(want)
 	}
 	if !ok {
 		if g.bytes > 0 {
-			g.short = true
+			g.lowMemory = true
 			r.MaxBytes, r.MinOne = 0, false
 			return reservation{}
 		}
-		want = piece
-		if got, g.err = g.w.reservePiece(want); g.err != nil {
+		want = chunk
+		if got, g.err = g.w.reserveChunk(want); g.err != nil {
 			return reservation{}
 		}
 	}
-	g.short = g.short || int(want) < r.MaxBytes
+	g.lowMemory = g.lowMemory || int(want) < r.MaxBytes
 	r.MaxBytes = min(r.MaxBytes, int(want))
 	expected = int(min(want, int64(max(expected, fetchGrowBytes))))
 	g.e.dst = g.w.Grow(g.e.dst, expected+fetchPartitionBytes)
 	return got
 }
 
-// readReal reads until there is a batch with records, or nothing more, and notes what it found.
-func (g *gathering) readReal(
+// readNonEmpty reads until it finds a batch with records or reaches the end. It drops trailing
+// empty batches and sets p.records and p.full.
+func (g *fetchPass) readNonEmpty(
 	p *fetchPartition, r partition.FetchRead,
 ) (state partition.FetchState, err error) {
 	before := len(g.e.dst)
@@ -289,7 +297,7 @@ func (g *gathering) readReal(
 		}
 		records := g.e.dst[before:]
 		if len(records) == 0 {
-			// With MinOne there is no batch with records at all.
+			// With MinOne, an empty result means that no batch with records exists.
 			p.full = r.From < bound && !r.MinOne
 			return state, nil
 		}
@@ -297,30 +305,30 @@ func (g *gathering) readReal(
 		if err != nil {
 			return state, err
 		}
-		g.e.dst = g.e.dst[:before+seen.realBytes]
-		if seen.realBytes > 0 {
+		g.e.dst = g.e.dst[:before+seen.nonEmptyBytes]
+		if seen.nonEmptyBytes > 0 {
 			p.records, p.full = seen.records, seen.next < bound
 			return state, nil
 		}
-		// The client's own position was checked by the first read.
+		// The first read has already validated the client's epochs.
 		r.From, r.CurrentEpoch, r.LastFetchedEpoch = seen.next, -1, -1
 	}
 	return state, nil
 }
 
-// inspected is what a look at the headers of some batches shows.
-type inspected struct {
-	realBytes int          // up to the end of the last batch that has records
-	next      batch.Offset // after the last batch
-	records   int          // of all batches, as their headers say
+// batchSummary summarizes the headers of a sequence of batches.
+type batchSummary struct {
+	nonEmptyBytes int          // length up to the end of the last non-empty batch
+	next          batch.Offset // offset after the last batch
+	records       int          // sum of the headers' record counts
 }
 
-// inspect walks the headers of whole batches.
-func inspect(records []byte, noZstd bool) (seen inspected, err error) {
+// inspect summarizes complete batches. If noZstd is set, a zstd batch is an error.
+func inspect(records []byte, noZstd bool) (seen batchSummary, err error) {
 	for rest := records; len(rest) > 0; {
 		b, after, err := batch.Next(rest)
 		if err != nil {
-			return seen, fmt.Errorf("read gave no whole batches: %w", err)
+			return seen, fmt.Errorf("log read returned an incomplete batch: %w", err)
 		}
 		if noZstd && b.Codec() == compression.Zstd {
 			return seen, fmt.Errorf("%w: zstd needs fetch version %d",
@@ -329,7 +337,7 @@ func inspect(records []byte, noZstd bool) (seen inspected, err error) {
 		rest = after
 		seen.next = b.LastOffset() + 1
 		if b.Count() > 0 {
-			seen.realBytes = len(records) - len(rest)
+			seen.nonEmptyBytes = len(records) - len(rest)
 			seen.records += b.Count()
 		}
 	}

@@ -9,69 +9,69 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// Fetch sessions (KIP-227): the server remembers which partitions a consumer asks for, so that a
-// request names only what has changed for the client, and an answer only what has changed here.
-// What is told when, and how epochs go on, is as in Kafka's FetchSession.scala.
+// In a fetch session (KIP-227), the server caches the partitions that a consumer fetches, so that
+// requests and responses list only the partitions that changed. The rules for epochs and for
+// including a partition follow Kafka's FetchSession.scala.
 
 const (
-	// sessionOpens is the epoch of a full fetch that would like a session.
-	sessionOpens = 0
-	// sessionNone is the epoch of a full fetch that wants none, and ends the one that it names.
-	sessionNone = -1
-	// noSession is the session id of an answer without a session.
+	// sessionInitialEpoch marks a full fetch that requests a new session.
+	sessionInitialEpoch = 0
+	// sessionFinalEpoch marks a sessionless full fetch. It closes the session that the request names.
+	sessionFinalEpoch = -1
+	// noSession is the session ID of a response without a session.
 	noSession = 0
 )
 
-// sessionKey names a partition in a session: by topic name or id, as the session's requests do.
+// sessionKey identifies a partition in a session, by topic name or topic ID depending on the
+// request version.
 type sessionKey struct {
 	name  string
 	id    [16]byte
 	index int32
 }
 
-// sessionPartition is a partition of a session: what the client asked for last, and what it was
-// told last.
+// sessionPartition caches the last fetch parameters and the last response state of a partition.
 type sessionPartition struct {
 	key  sessionKey
 	read partition.FetchRead
-	told toldPartition
+	sent sentState
 }
 
-// toldPartition is what a client knows of a partition. -1 is what it cannot know: the next answer
-// then names the partition.
-type toldPartition struct {
+// sentState is the partition state last sent to the client. An offset of -1 means unknown, which
+// forces the partition into the next response.
+type sentState struct {
 	highWatermark, logStart int64
-	bytes                   int // of records in the buffer of the last answer that named the partition
+	bytes                   int // record bytes last buffered for the partition
 }
 
-// fetchSession is the memory of one consumer's fetches. Connections may come and go.
+// fetchSession is the cached fetch state of one consumer. It is not tied to a connection.
 type fetchSession struct {
-	id      int32 // set when it gets its slot
-	usesIDs bool  // its requests name topics by id
+	id      int32 // assigned on insertion into the cache
+	usesIDs bool  // requests identify topics by ID
 	created time.Time
 
-	// Owned by the cache's mutex.
-	place    *list.Element // in the order of use
+	// These fields are guarded by the cache's mutex.
+	lruElem  *list.Element // entry in the cache's LRU list
 	lastUsed time.Time
-	size     int // partitions, as counted there
+	size     int // partition count charged to the cache
 
 	mu struct {
 		lockorder.Mutex[lockorder.FetchSession]
-		epoch int32      // that the next request must have
-		order *list.List // of *sessionPartition; who got data goes to the end
+		epoch int32      // epoch expected in the next request
+		order *list.List // *sessionPartition values, in read order
 		byKey map[sessionKey]*list.Element
 	}
 }
 
 func newFetchSession(usesIDs bool, now time.Time) *fetchSession {
 	s := &fetchSession{usesIDs: usesIDs, created: now}
-	s.mu.epoch = nextSessionEpoch(sessionOpens)
+	s.mu.epoch = nextSessionEpoch(sessionInitialEpoch)
 	s.mu.order = list.New()
 	s.mu.byKey = map[sessionKey]*list.Element{}
 	return s
 }
 
-// nextSessionEpoch follows an epoch. It wraps past the two that mean something else.
+// nextSessionEpoch increments an epoch. It wraps to 1, because 0 and -1 have special meanings.
 func nextSessionEpoch(epoch int32) int32 {
 	if epoch == math.MaxInt32 {
 		return 1
@@ -79,14 +79,14 @@ func nextSessionEpoch(epoch int32) int32 {
 	return epoch + 1
 }
 
-// setLocked adds a partition, or changes what is asked of it.
+// setLocked adds a partition or updates its fetch parameters.
 func (s *fetchSession) setLocked(key sessionKey, read partition.FetchRead) {
 	if at := s.mu.byKey[key]; at != nil {
 		partitionAt(at).read = read
 		return
 	}
 	s.mu.byKey[key] = s.mu.order.PushBack(&sessionPartition{
-		key: key, read: read, told: toldPartition{highWatermark: -1, logStart: -1},
+		key: key, read: read, sent: sentState{highWatermark: -1, logStart: -1},
 	})
 }
 
@@ -98,28 +98,28 @@ func (s *fetchSession) forgetLocked(key sessionKey) {
 	}
 }
 
-// toldLocked notes what an answer said of a partition. One with data goes to the end, so that one
-// that always has some does not keep the others from their share of an answer.
-func (s *fetchSession) toldLocked(key sessionKey, out fetchOutcome) {
+// recordSentLocked records the state that a response reported for a partition. A partition that
+// returned data moves to the end of the order, so that a busy partition cannot starve the others.
+func (s *fetchSession) recordSentLocked(key sessionKey, out fetchOutcome) {
 	at := s.mu.byKey[key]
 	if at == nil {
 		return
 	}
-	told := &partitionAt(at).told
-	told.highWatermark, told.logStart, told.bytes = out.highWatermark, out.logStart, out.bytes
+	sent := &partitionAt(at).sent
+	sent.highWatermark, sent.logStart, sent.bytes = out.highWatermark, out.logStart, out.bytes
 	if out.streamed {
-		told.bytes = 0
+		sent.bytes = 0
 	}
 	if out.code != 0 {
-		// When the error has gone, the partition is named again whatever has become of it.
-		told.highWatermark = -1
+		// Force the partition into the first response after the error clears.
+		sent.highWatermark = -1
 	}
 	if out.bytes > 0 {
 		s.mu.order.MoveToBack(at)
 	}
 }
 
-// eachLocked passes the partitions on in their order.
+// eachLocked calls fn for each partition in session order.
 func (s *fetchSession) eachLocked(fn func(p *sessionPartition)) {
 	for at := s.mu.order.Front(); at != nil; at = at.Next() {
 		fn(partitionAt(at))
@@ -131,19 +131,19 @@ func partitionAt(at *list.Element) *sessionPartition {
 	return p
 }
 
-// fetchOutcome is what a look has shown of a partition.
+// fetchOutcome is the result of one fetch pass for one partition.
 type fetchOutcome struct {
 	highWatermark, logStart int64
 	code                    int16
-	bytes                   int  // of records
-	diverging               bool // the client's log parts from this one
+	bytes                   int  // size of the records
+	diverging               bool // has a diverging epoch or a preferred read replica
 	streamed                bool // the records are read while they are sent
-	listed                  bool // the answer names the partition
+	listed                  bool // the response includes the partition
 }
 
-// news reports whether a client that was told that must be told of the outcome: Kafka's
-// CachedPartition.maybeUpdateResponseData.
-func (o *fetchOutcome) news(told toldPartition) bool {
+// mustSend reports whether an incremental response must include the partition, given the state last
+// sent. It corresponds to Kafka's CachedPartition.maybeUpdateResponseData.
+func (o *fetchOutcome) mustSend(sent sentState) bool {
 	return o.bytes > 0 || o.code != 0 || o.diverging ||
-		o.highWatermark != told.highWatermark || o.logStart != told.logStart
+		o.highWatermark != sent.highWatermark || o.logStart != sent.logStart
 }

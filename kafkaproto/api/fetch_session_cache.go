@@ -9,46 +9,46 @@ import (
 )
 
 const (
-	// FetchSessionSlots bounds the fetch sessions: Kafka's max.incremental.fetch.session.cache.slots.
-	// A consumer that gets none sends full fetches.
+	// FetchSessionSlots limits the number of fetch sessions, like Kafka's
+	// max.incremental.fetch.session.cache.slots. A consumer without a session sends full fetches.
 	FetchSessionSlots = 1000
-	// fetchSessionPartitionsMax bounds the partitions of all sessions together, and so their memory.
-	// A session that would go beyond is not made, or ended.
+	// fetchSessionPartitionsMax limits the total partitions, and thus the memory, of all sessions. A
+	// session that would exceed the limit is not created, or is closed.
 	fetchSessionPartitionsMax = 100_000
-	// fetchSessionIdle is how long a session that is not used is safe from those who want its slot
-	// (Kafka's MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS).
+	// fetchSessionIdle is how long a session must be idle before any new session may evict it (Kafka's
+	// MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS).
 	fetchSessionIdle = 2 * time.Minute
 )
 
-// fetchSessions are the sessions of a node. They are forgotten when it stops.
+// fetchSessions is a node's fetch session cache. It is not persisted.
 type fetchSessions struct {
 	slots         int
 	partitionsMax int
 
-	mu struct { // short: whoever holds it takes no session's
+	mu struct { // Held briefly. Never acquire a session's lock while holding it.
 		lockorder.Mutex[lockorder.Leaf]
 		byID       map[int32]*fetchSession
-		byUse      *list.List // of *fetchSession, the one not used for longest first
+		lru        *list.List // *fetchSession values, least recently used first
 		partitions int
 		evictions  int64
 	}
 }
 
-// FetchSessionStats are figures of the sessions.
+// FetchSessionStats describes the fetch session cache.
 type FetchSessionStats struct {
-	Sessions   int   // Sessions is how many there are.
-	Partitions int   // Partitions is how many they remember together.
-	Evictions  int64 // Evictions counts those that lost their slot to another.
+	Sessions   int   // Sessions is the number of cached sessions.
+	Partitions int   // Partitions is the total over all sessions.
+	Evictions  int64 // Evictions counts sessions evicted by a new session.
 }
 
 func newFetchSessions(slots, partitionsMax int) *fetchSessions {
 	c := &fetchSessions{slots: slots, partitionsMax: partitionsMax}
 	c.mu.byID = map[int32]*fetchSession{}
-	c.mu.byUse = list.New()
+	c.mu.lru = list.New()
 	return c
 }
 
-// stats returns the figures now.
+// stats returns the current stats of the cache.
 func (c *fetchSessions) stats() FetchSessionStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,9 +57,9 @@ func (c *fetchSessions) stats() FetchSessionStats {
 	}
 }
 
-// create makes a session of so many partitions, or returns nil if there is no slot for it. fill
-// runs when it has one, and with the session's lock alone: many partitions keep no other session
-// waiting.
+// create adds a session with size partitions, or returns nil if the cache has no room. After the
+// insertion it calls fill with only the session's lock held, so that filling a large session does
+// not block other sessions.
 func (c *fetchSessions) create(
 	usesIDs bool, size int, now time.Time, fill func(s *fetchSession),
 ) *fetchSession {
@@ -73,7 +73,7 @@ func (c *fetchSessions) create(
 	return s
 }
 
-// insert gives a new session an id and a slot, if there is one.
+// insert assigns an ID to s and caches it, evicting sessions if necessary. It reports success.
 func (c *fetchSessions) insert(s *fetchSession, size int, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -89,17 +89,18 @@ func (c *fetchSessions) insert(s *fetchSession, size int, now time.Time) bool {
 		s.id = 1 + rand.Int32N(1<<31-1)
 	}
 	s.size, s.lastUsed = size, now
-	s.place = c.mu.byUse.PushBack(s)
+	s.lruElem = c.mu.lru.PushBack(s)
 	c.mu.byID[s.id] = s
 	c.mu.partitions += size
 	return true
 }
 
-// evictLocked frees a slot for a session of that size, if one may go: one that has not been used
-// for a while, else the smallest of those that have lived for a while, if it is smaller than what
-// comes. That is Kafka's rule, which keeps the sessions that save most.
+// evictLocked tries to evict one session in favor of a new session with size partitions. It picks
+// the least recently used session if that has been idle for fetchSessionIdle. Otherwise it picks
+// the smallest session older than fetchSessionIdle, if that is smaller than the new one. This is
+// Kafka's rule, which keeps the sessions that save the most traffic.
 func (c *fetchSessions) evictLocked(size int, now time.Time) bool {
-	front := c.mu.byUse.Front()
+	front := c.mu.lru.Front()
 	if front == nil {
 		return false
 	}
@@ -128,9 +129,9 @@ func (c *fetchSessions) find(id int32) *fetchSession {
 	return c.mu.byID[id]
 }
 
-// use notes a use of a session, which now has so many partitions. It is false if the session has
-// gone, or goes because that are too many.
-func (c *fetchSessions) use(s *fetchSession, size int, now time.Time) bool {
+// touch marks s as used and updates its partition count. It returns false if s is no longer cached,
+// or if the new count exceeds the cache's limit; in that case it removes s.
+func (c *fetchSessions) touch(s *fetchSession, size int, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.byID[s.id] != s {
@@ -142,11 +143,11 @@ func (c *fetchSessions) use(s *fetchSession, size int, now time.Time) bool {
 	}
 	c.mu.partitions += size - s.size
 	s.size, s.lastUsed = size, now
-	c.mu.byUse.MoveToBack(s.place)
+	c.mu.lru.MoveToBack(s.lruElem)
 	return true
 }
 
-// remove ends a session, if there is one of that id.
+// remove deletes the session with the given ID, if it exists.
 func (c *fetchSessions) remove(id int32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,7 +158,7 @@ func (c *fetchSessions) remove(id int32) {
 
 func (c *fetchSessions) removeLocked(s *fetchSession) {
 	delete(c.mu.byID, s.id)
-	c.mu.byUse.Remove(s.place)
+	c.mu.lru.Remove(s.lruElem)
 	c.mu.partitions -= s.size
 }
 

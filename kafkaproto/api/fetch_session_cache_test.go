@@ -9,14 +9,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// modelSession is what the model knows of a session.
+// modelSession is the model's state for one session.
 type modelSession struct {
 	created, used time.Time
 	size          int
-	order         int // of the last use
+	order         int // sequence number of the last use
 }
 
-// cacheModel is Kafka's rules, written down the simplest way, beside a cache.
+// cacheModel pairs a cache with a simple reference implementation of Kafka's eviction rules.
 type cacheModel struct {
 	c        *fetchSessions
 	rng      *rand.Rand
@@ -33,7 +33,7 @@ func (m *cacheModel) partitions() (n int) {
 	return n
 }
 
-// evict frees a slot for a session of that size, if one may go.
+// evict tries to evict one session in favor of a new session of the given size.
 func (m *cacheModel) evict(size int) bool {
 	var idle, small *fetchSession
 	for s, was := range m.sessions {
@@ -57,7 +57,7 @@ func (m *cacheModel) evict(size int) bool {
 	return true
 }
 
-// step does one thing to both and reports what went apart.
+// step applies a random operation to the cache and the model, and describes any mismatch.
 func (m *cacheModel) step() string {
 	m.order++
 	m.now = m.now.Add(time.Duration(m.rng.IntN(40)) * time.Second)
@@ -75,7 +75,7 @@ func (m *cacheModel) step() string {
 		}
 		s := m.c.create(false, size, m.now, func(*fetchSession) {})
 		if (s != nil) != room {
-			return fmt.Sprintf("made %v, want %v", s != nil, room)
+			return fmt.Sprintf("created %v, want %v", s != nil, room)
 		}
 		if s == nil {
 			m.refusals++
@@ -88,8 +88,8 @@ func (m *cacheModel) step() string {
 	default:
 		was := m.sessions[known]
 		fits := m.partitions()+size-was.size <= 60
-		if m.c.use(known, size, m.now) != fits {
-			return fmt.Sprintf("a use must succeed: %v", fits)
+		if m.c.touch(known, size, m.now) != fits {
+			return fmt.Sprintf("touch should have returned %v", fits)
 		}
 		m.sessions[known] = &modelSession{was.created, m.now, size, m.order}
 		if !fits {
@@ -106,7 +106,7 @@ func (m *cacheModel) compare() string {
 	}
 	for s := range m.sessions {
 		if m.c.find(s.id) != s {
-			return fmt.Sprintf("session %d has gone", s.id)
+			return fmt.Sprintf("session %d is missing", s.id)
 		}
 	}
 	return ""
@@ -129,12 +129,12 @@ func TestFetchSessionCacheModel(t *testing.T) {
 		refusals += m.refusals
 	}
 	if evictions < 500 || refusals < 100 {
-		t.Errorf("%d evictions, %d refusals: the test has lost its teeth", evictions, refusals)
+		t.Errorf("%d evictions, %d rejections: too few to exercise the rules", evictions, refusals)
 	}
 }
 
-// TestFetchSessionFilledOutsideTheCache: a session of many partitions keeps no other one waiting while
-// it is filled, and nobody sees it before it is.
+// TestFetchSessionFilledWithoutCacheLock checks that filling a new session holds the session's
+// lock, so that it cannot be used yet, but not the cache's lock, which would block other sessions.
 func TestFetchSessionFilledOutsideTheCache(t *testing.T) {
 	c := newFetchSessions(4, 60)
 	filled := false
@@ -145,21 +145,21 @@ func TestFetchSessionFilledOutsideTheCache(t *testing.T) {
 		}
 		c.mu.Unlock()
 		if s.mu.TryLock() {
-			t.Error("the session can be used")
+			t.Error("the session is not locked")
 		}
 	})
 	if !filled {
 		t.Error("the session was not filled")
 	}
 	if c.create(false, 61, time.Unix(1000, 0), func(*fetchSession) { t.Error("filled without a slot") }) != nil {
-		t.Error("a session has more partitions than all may have")
+		t.Error("created a session that exceeds the cache's partition limit")
 	}
 }
 
 func TestFetchSessionEpochWraps(t *testing.T) {
 	for epoch, want := range map[int32]int32{0: 1, 1: 2, 1<<31 - 2: 1<<31 - 1, 1<<31 - 1: 1} {
 		if got := nextSessionEpoch(epoch); got != want {
-			t.Errorf("after %d comes %d, want %d", epoch, got, want)
+			t.Errorf("epoch after %d is %d, want %d", epoch, got, want)
 		}
 	}
 }

@@ -17,25 +17,26 @@ import (
 
 // consumer is a client with a fetch session, as KIP-227 describes it.
 type consumer struct {
-	b       *bench
+	b       *fixture
 	version int16
 	id      int32
 	epoch   int32
 }
 
-// fetch sends a request of the session. Topics are asked for by name or id, as the version has it.
+// fetch sends the session's next request. The version determines whether it uses topic names or
+// IDs.
 func (c *consumer) fetch(
-	asked map[string]map[int32]int64, forgotten map[string][]int32, ids map[string][16]byte,
+	requested map[string]map[int32]int64, forgotten map[string][]int32, ids map[string][16]byte,
 ) *kmsg.FetchResponse {
 	r := kmsg.NewPtrFetchRequest()
 	r.Version = c.version
 	r.MaxBytes, r.SessionID, r.SessionEpoch = 1<<20, c.id, c.epoch
-	for _, name := range slices.Sorted(maps.Keys(asked)) {
+	for _, name := range slices.Sorted(maps.Keys(requested)) {
 		t := kmsg.NewFetchRequestTopic()
 		t.Topic, t.TopicID = name, ids[name]
-		for _, index := range slices.Sorted(maps.Keys(asked[name])) {
+		for _, index := range slices.Sorted(maps.Keys(requested[name])) {
 			p := kmsg.NewFetchRequestTopicPartition()
-			p.Partition, p.FetchOffset, p.PartitionMaxBytes = index, asked[name][index], 1<<20
+			p.Partition, p.FetchOffset, p.PartitionMaxBytes = index, requested[name][index], 1<<20
 			p.CurrentLeaderEpoch, p.LastFetchedEpoch = -1, -1
 			t.Partitions = append(t.Partitions, p)
 		}
@@ -53,7 +54,7 @@ func (c *consumer) fetch(
 	return out
 }
 
-// listed returns the partitions that an answer names, in its order.
+// listed returns the partitions in a response, in order.
 func listed(out *kmsg.FetchResponse, names map[[16]byte]string) (all []string) {
 	for _, t := range out.Topics {
 		name := t.Topic
@@ -67,11 +68,11 @@ func listed(out *kmsg.FetchResponse, names map[[16]byte]string) (all []string) {
 	return all
 }
 
-// sessionBench is two topics of three partitions.
-func sessionBench(t *testing.T, version int16) (
+// sessionFixture creates a consumer and two topics with three partitions each.
+func sessionFixture(t *testing.T, version int16) (
 	c *consumer, ids map[string][16]byte, names map[[16]byte]string,
 ) {
-	b := newBench(t)
+	b := newFixture(t)
 	ids = map[string][16]byte{"a": b.topic("a", 3), "b": b.topic("b", 3)}
 	names = map[[16]byte]string{ids["a"]: "a", ids["b"]: "b"}
 	return &consumer{b: b, version: version}, ids, names
@@ -79,7 +80,7 @@ func sessionBench(t *testing.T, version int16) (
 
 func TestFetchSessionTellsOnlyNews(t *testing.T) {
 	for version := int16(7); version <= 18; version++ {
-		c, ids, names := sessionBench(t, version)
+		c, ids, names := sessionFixture(t, version)
 		expect := func(step string, out *kmsg.FetchResponse, want ...string) {
 			t.Helper()
 			if got := listed(out, names); out.ErrorCode != 0 || !slices.Equal(got, want) {
@@ -102,12 +103,12 @@ func TestFetchSessionTellsOnlyNews(t *testing.T) {
 		put("a", 0)
 		put("a", 1)
 		put("b", 2)
-		expect("who had data is last", c.fetch(nil, nil, ids), "a-0", "b-2", "a-1")
+		expect("the partition that returned data is last", c.fetch(nil, nil, ids), "a-0", "b-2", "a-1")
 		expect("added and forgotten", c.fetch(map[string]map[int32]int64{"a": {0: 2, 1: 4}, "b": {0: 0}},
 			map[string][]int32{"b": {2}}, ids), "b-0")
 		c.b.replicas.Of("a", 0).SetStart(1)
 		expect("log start", c.fetch(nil, nil, ids), "a-0")
-		expect("forgotten for good", c.fetch(nil, nil, ids))
+		expect("stays forgotten", c.fetch(nil, nil, ids))
 		c.b.replicas.Of("b", 0).Offline(fmt.Errorf("disk"))
 		expect("an error, each time", c.fetch(nil, nil, ids), "b-0")
 		expect("an error, each time", c.fetch(nil, nil, ids), "b-0")
@@ -115,9 +116,9 @@ func TestFetchSessionTellsOnlyNews(t *testing.T) {
 }
 
 func TestFetchSessionRefusals(t *testing.T) {
-	asked := map[string]map[int32]int64{"a": {0: 0}}
+	requested := map[string]map[int32]int64{"a": {0: 0}}
 	for _, version := range []int16{7, 12, 13, 18} {
-		c, ids, _ := sessionBench(t, version)
+		c, ids, _ := sessionFixture(t, version)
 		expect := func(step string, out *kmsg.FetchResponse, want *kerr.Error) {
 			t.Helper()
 			if out.ErrorCode != want.Code || len(out.Topics) != 0 || out.SessionID != 0 {
@@ -126,40 +127,41 @@ func TestFetchSessionRefusals(t *testing.T) {
 		}
 		unknown := &consumer{b: c.b, version: version, id: 77, epoch: 1}
 		expect("unknown id", unknown.fetch(nil, nil, ids), kerr.FetchSessionIDNotFound)
-		c.fetch(asked, nil, ids)
+		c.fetch(requested, nil, ids)
 		early := *c
 		early.epoch++
 		expect("an epoch too far", early.fetch(nil, nil, ids), kerr.InvalidFetchSessionEpoch)
-		again := *c
+		dup := *c
 		c.fetch(nil, nil, ids)
-		expect("an epoch again", again.fetch(nil, nil, ids), kerr.InvalidFetchSessionEpoch)
+		expect("repeated epoch", dup.fetch(nil, nil, ids), kerr.InvalidFetchSessionEpoch)
 		other := *c
-		other.version = 25 - version // 7 and 18, 12 and 13: names against ids
-		expect("the other naming", other.fetch(nil, nil, ids), kerr.FetchSessionTopicIDError)
+		other.version = 25 - version // swaps 7 with 18 and 12 with 13, and so names with IDs
+		expect("mixed topic names and IDs", other.fetch(nil, nil, ids), kerr.FetchSessionTopicIDError)
 		closing := *c
 		closing.epoch = -1
-		if out := closing.fetch(asked, nil, ids); out.ErrorCode != 0 || out.SessionID != 0 || len(out.Topics) != 1 {
+		if out := closing.fetch(requested, nil, ids); out.ErrorCode != 0 || out.SessionID != 0 || len(out.Topics) != 1 {
 			t.Errorf("v%d, the last fetch: %+v", version, out)
 		}
-		expect("after the last", c.fetch(nil, nil, ids), kerr.FetchSessionIDNotFound)
+		expect("after closing", c.fetch(nil, nil, ids), kerr.FetchSessionIDNotFound)
 		if s := c.b.service.FetchSessions(); s.Sessions != 0 || s.Partitions != 0 {
 			t.Errorf("v%d: %+v are left", version, s)
 		}
 	}
 }
 
-// TestFetchWithoutSession: what asks for none gets none, and forgetting the last partition ends one.
+// TestFetchWithoutSession checks that a sessionless fetch creates no session, and that forgetting
+// the last partition closes a session.
 func TestFetchWithoutSession(t *testing.T) {
-	asked := map[string]map[int32]int64{"a": {0: 0}}
-	c, ids, _ := sessionBench(t, 12)
+	requested := map[string]map[int32]int64{"a": {0: 0}}
+	c, ids, _ := sessionFixture(t, 12)
 	none := &consumer{b: c.b, version: 12, epoch: -1}
-	if out := none.fetch(asked, nil, ids); out.SessionID != 0 || len(out.Topics) != 1 {
+	if out := none.fetch(requested, nil, ids); out.SessionID != 0 || len(out.Topics) != 1 {
 		t.Errorf("sessionless: %+v", out)
 	}
-	c.fetch(asked, nil, ids)
+	c.fetch(requested, nil, ids)
 	old := c.id
 	c.epoch = 0 // A full fetch replaces the session that it names.
-	c.fetch(asked, nil, ids)
+	c.fetch(requested, nil, ids)
 	if s := c.b.service.FetchSessions(); s.Sessions != 1 || c.id == old || c.id == 0 {
 		t.Errorf("%+v, session %d after %d", s, c.id, old)
 	}
@@ -172,10 +174,10 @@ func TestFetchWithoutSession(t *testing.T) {
 	}
 }
 
-// TestFetchSessionOfForgottenPartitions: a request that leaves a session without partitions is a
-// full fetch of what it names, without one.
+// TestFetchSessionOfForgottenPartitions checks that a request that empties its session is treated
+// as a sessionless full fetch.
 func TestFetchSessionOfForgottenPartitions(t *testing.T) {
-	c, ids, names := sessionBench(t, 13)
+	c, ids, names := sessionFixture(t, 13)
 	c.fetch(map[string]map[int32]int64{"a": {0: 0}}, nil, ids)
 	all := map[string][]int32{"a": {0}, "b": {1}}
 	out := c.fetch(map[string]map[int32]int64{"b": {1: 0}}, all, ids)
@@ -187,12 +189,12 @@ func TestFetchSessionOfForgottenPartitions(t *testing.T) {
 	}
 }
 
-// TestFetchSessionRemembersNoEndlessNames: what no topic can be called costs no memory beyond the
-// answer, however long a client makes it.
+// TestFetchSessionSkipsOverlongNames checks that names longer than any valid topic name are never
+// cached.
 func TestFetchSessionRemembersNoEndlessNames(t *testing.T) {
-	c, ids, _ := sessionBench(t, 12)
-	endless := map[string]map[int32]int64{strings.Repeat("x", 250): {0: 0}}
-	out := c.fetch(endless, nil, ids)
+	c, ids, _ := sessionFixture(t, 12)
+	overlong := map[string]map[int32]int64{strings.Repeat("x", 250): {0: 0}}
+	out := c.fetch(overlong, nil, ids)
 	if code := out.Topics[0].Partitions[0].ErrorCode; out.SessionID != 0 || code != kerr.UnknownTopicOrPartition.Code {
 		t.Errorf("session %d, code %d", out.SessionID, code)
 	}
@@ -201,7 +203,7 @@ func TestFetchSessionRemembersNoEndlessNames(t *testing.T) {
 	if s := c.b.service.FetchSessions(); s.Sessions != 1 || s.Partitions != 2 {
 		t.Errorf("%+v", s)
 	}
-	if out = c.fetch(endless, nil, ids); out.ErrorCode != kerr.FetchSessionIDNotFound.Code {
+	if out = c.fetch(overlong, nil, ids); out.ErrorCode != kerr.FetchSessionIDNotFound.Code {
 		t.Errorf("code %d", out.ErrorCode)
 	}
 	if s := c.b.service.FetchSessions(); s.Sessions != 0 || s.Partitions != 0 {
@@ -209,14 +211,13 @@ func TestFetchSessionRemembersNoEndlessNames(t *testing.T) {
 	}
 }
 
-// TestFetchSessionAgreesWithFullFetches runs random histories of two consumers that see the same
-// partitions, one by a session, one by full fetches: what the first knows must be what the second
-// sees.
+// TestFetchSessionAgreesWithFullFetches runs random histories against an incremental consumer and a
+// sessionless consumer. Both must see the same partition state.
 func TestFetchSessionAgreesWithFullFetches(t *testing.T) {
 	for seed := range seeds.First(60) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		version := []int16{7, 11, 12, 13, 18}[rng.IntN(5)]
-		c, ids, names := sessionBench(t, version)
+		c, ids, names := sessionFixture(t, version)
 		full := &consumer{b: c.b, version: version}
 		wanted := map[string]map[int32]int64{"a": {}, "b": {}}
 		type seen struct{ hw, start int64 }
@@ -224,13 +225,13 @@ func TestFetchSessionAgreesWithFullFetches(t *testing.T) {
 		for step := range 120 {
 			topic, index := []string{"a", "b"}[rng.IntN(2)], int32(rng.IntN(3))
 			name := fmt.Sprintf("%s-%d", topic, index)
-			asked, forgotten := map[string]map[int32]int64{"a": {}, "b": {}}, map[string][]int32{}
+			requested, forgotten := map[string]map[int32]int64{"a": {}, "b": {}}, map[string][]int32{}
 			switch rng.IntN(4) {
 			case 0:
 				c.b.replicas.Of(topic, index).Put(records(t, 1+rng.IntN(3), 10, compression.None))
 			case 1:
 				wanted[topic][index] = int64(c.b.replicas.Of(topic, index).HighWatermark())
-				asked[topic][index] = wanted[topic][index]
+				requested[topic][index] = wanted[topic][index]
 			case 2:
 				if _, ok := wanted[topic][index]; ok {
 					delete(wanted[topic], index)
@@ -243,9 +244,9 @@ func TestFetchSessionAgreesWithFullFetches(t *testing.T) {
 				continue
 			}
 			if c.id == 0 || rng.IntN(15) == 0 {
-				c.epoch, asked, forgotten = 0, wanted, nil
+				c.epoch, requested, forgotten = 0, wanted, nil
 			}
-			out := c.fetch(asked, forgotten, ids)
+			out := c.fetch(requested, forgotten, ids)
 			if out.ErrorCode != 0 {
 				t.Fatalf("seed %d, step %d: code %d", seed, step, out.ErrorCode)
 			}
@@ -267,7 +268,7 @@ func TestFetchSessionAgreesWithFullFetches(t *testing.T) {
 				for _, p := range tp.Partitions {
 					name := fmt.Sprintf("%s-%d", topic, p.Partition)
 					if got := known[name]; got != (seen{p.HighWatermark, p.LogStartOffset}) {
-						t.Fatalf("seed %d, step %d, v%d: the session knows %+v of %s, there is %d from %d", seed, step,
+						t.Fatalf("seed %d, step %d, v%d: the session has %+v for %s, want high watermark %d and log start %d", seed, step,
 							version, got, name, p.HighWatermark, p.LogStartOffset)
 					}
 				}

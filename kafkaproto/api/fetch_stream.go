@@ -8,27 +8,28 @@ import (
 )
 
 const (
-	// extentBytesMin is from how many bytes on the records of a partition are read while they are
-	// sent. Fewer are not worth a write of their own.
+	// extentBytesMin is the minimum size at which a partition's records are streamed, that is, read
+	// while the response is sent. Smaller ranges do not justify a separate write.
 	extentBytesMin = 512 << 10
-	// joinBytesMax is how many bytes are copied to those that follow them, rather than sent alone.
+	// joinBytesMax is the size up to which data is coalesced with the next write instead of being sent
+	// separately.
 	joinBytesMax = 16 << 10
 )
 
-// ErrUnfinished means that an answer was begun, and the rest of it could not be read. The
-// connection is closed; the client asks again, and hears the cause if it lasts.
-var ErrUnfinished = errors.New("answer to Fetch cannot be finished")
+// ErrUnfinished means that reading records failed after part of the response was sent. The
+// connection is closed. The client retries and gets an error code if the failure persists.
+var ErrUnfinished = errors.New("cannot complete the Fetch response")
 
-// gap is a place in an answer where records belong that are not read yet.
+// gap is a position in a response at which records will be streamed from the log.
 type gap struct {
-	at      int // in the buffer of answers
+	at      int // index in the response buffer
 	records *partition.Extent
 }
 
-// gaps are those of one answer, in order. Who has them calls release.
+// gaps lists the gaps of one response in order. The owner must call release.
 type gaps []gap
 
-// bytes is what belongs into them.
+// bytes returns the total size of the records to be streamed.
 func (g gaps) bytes() (n int) {
 	for _, gap := range g {
 		n += gap.records.Bytes()
@@ -36,10 +37,11 @@ func (g gaps) bytes() (n int) {
 	return n
 }
 
-// moved notes that all behind a place of the buffer now lies so many bytes earlier.
-func (g gaps) moved(behind, by int) {
+// shiftLeft adjusts the gaps when the bytes that follow index after have moved toward the start of
+// the buffer.
+func (g gaps) shiftLeft(after, by int) {
 	for i := range g {
-		if g[i].at > behind {
+		if g[i].at > after {
 			g[i].at -= by
 		}
 	}
@@ -52,12 +54,13 @@ func (g *gaps) release() {
 	*g = nil
 }
 
-// UnreadBytes is how much of the answer that was made last is not in its buffer. Unless that is 0,
-// the buffer has to go through Stream before another answer is made.
+// UnreadBytes returns how many bytes of the latest response are not in its buffer. If the result is
+// not 0, the buffer must be passed to Stream before another response is built.
 func (w *Waiter) UnreadBytes() int { return w.gaps.bytes() }
 
-// Stream hands answers to send in parts, and reads what is missing of them in between: while the
-// peer takes one part, the next is read and checked. A part is valid until send returns.
+// Stream passes the responses in out to send in parts, and fills their gaps from the log. The next
+// part is read and verified while the client receives the previous one. A part is valid only until
+// send returns.
 func (w *Waiter) Stream(out []byte, send func(part []byte) error) error {
 	defer w.gaps.release()
 	buffer := w.Grow(nil, FetchPieceBytes)
@@ -79,7 +82,7 @@ func (w *Waiter) Stream(out []byte, send func(part []byte) error) error {
 	return s.flush()
 }
 
-// stream collects the parts of an answer.
+// stream buffers the parts of a streamed response.
 type stream struct {
 	w    *Waiter
 	part []byte // not sent yet
@@ -98,7 +101,7 @@ func (s *stream) add(p []byte) error {
 	return s.send(p)
 }
 
-// fill appends all of an extent.
+// fill reads the whole extent, sending each part before it reads the next.
 func (s *stream) fill(records *partition.Extent) (err error) {
 	for records.Bytes() > 0 {
 		if len(s.part) > joinBytesMax {
@@ -110,7 +113,7 @@ func (s *stream) fill(records *partition.Extent) (err error) {
 		if s.part, err = records.Next(s.part); err != nil {
 			return fmt.Errorf("%w: %w", ErrUnfinished, err)
 		}
-		s.w.unpaid += s.w.Clock.Now().Sub(began)
+		s.w.uncharged += s.w.Clock.Now().Sub(began)
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// fetchAt asks for partitions of topic "t" from the given offsets on.
+// fetchAt builds a request that fetches partition i of topic "t" from offsets[i].
 func fetchAt(version int16, id [16]byte, offsets ...int64) *kmsg.FetchRequest {
 	r := kmsg.NewPtrFetchRequest()
 	r.Version = version
@@ -31,8 +31,8 @@ func fetchAt(version int16, id [16]byte, offsets ...int64) *kmsg.FetchRequest {
 	return r
 }
 
-// fetched runs a fetch and returns the partitions of its answer.
-func (b *bench) fetched(r *kmsg.FetchRequest) []kmsg.FetchResponseTopicPartition {
+// fetched runs a fetch and returns the partitions in its response.
+func (b *fixture) fetched(r *kmsg.FetchRequest) []kmsg.FetchResponseTopicPartition {
 	b.t.Helper()
 	out := b.do(r).(*kmsg.FetchResponse)
 	if out.ErrorCode != 0 || out.SessionID != 0 || len(out.Topics) != 1 {
@@ -46,7 +46,7 @@ func (b *bench) fetched(r *kmsg.FetchRequest) []kmsg.FetchResponseTopicPartition
 	return out.Topics[0].Partitions
 }
 
-// spans lists the offsets of the batches in some records, first and last of each.
+// spans returns the first and last offset of each batch in raw.
 func spans(t *testing.T, raw []byte) (out [][2]int64) {
 	t.Helper()
 	for len(raw) > 0 {
@@ -61,7 +61,7 @@ func spans(t *testing.T, raw []byte) (out [][2]int64) {
 }
 
 func TestFetchStates(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 1)
 	part := b.replicas.Of("t", 0)
 	for range 3 {
@@ -70,7 +70,7 @@ func TestFetchStates(t *testing.T) {
 	for version := int16(4); version <= 18; version++ {
 		p := b.fetched(fetchAt(version, id, 7))[0]
 		if got := spans(t, p.RecordBatches); len(got) != 2 || got[0] != [2]int64{5, 9} {
-			t.Errorf("v%d: from 7 came %v, want the batch that holds it and the next", version, got)
+			t.Errorf("v%d: offset 7 returned %v, want the batch that holds it and the next", version, got)
 		}
 		if p.ErrorCode != 0 || p.HighWatermark != 15 || p.LastStableOffset != 15 {
 			t.Errorf("v%d: %+v", version, p)
@@ -122,10 +122,10 @@ func TestFetchRefusals(t *testing.T) {
 		{"follower", 12, func(r *kmsg.FetchRequest) { r.ReplicaID = 2 }, kerr.NotLeaderForPartition},
 		{"new follower", 17, func(r *kmsg.FetchRequest) { r.ReplicaState.ID = 2 }, kerr.NotLeaderForPartition},
 	} {
-		b := newBench(t)
+		b := newFixture(t)
 		id := b.topic("t", 1)
 		r := fetchAt(c.version, id, 0)
-		r.MinBytes, r.MaxWaitMillis = 1, 100_000 // an error is answered at once
+		r.MinBytes, r.MaxWaitMillis = 1, 100_000 // an error must not wait
 		c.change(r)
 		if p := b.fetched(r)[0]; p.ErrorCode != c.want.Code {
 			t.Errorf("%s: code %d, want %v", c.name, p.ErrorCode, c.want)
@@ -133,25 +133,25 @@ func TestFetchRefusals(t *testing.T) {
 	}
 }
 
-// TestFetchNamesTheLeader: from version 16 on, with the errors after which a client looks for it.
+// TestFetchLeaderHint checks that leadership errors include the current leader from version 16.
 func TestFetchNamesTheLeader(t *testing.T) {
 	for version := int16(12); version <= 18; version++ {
-		b := newBench(t)
+		b := newFixture(t)
 		r := fetchAt(version, b.topic("t", 1), 0)
 		r.Topics[0].Partitions[0].CurrentLeaderEpoch = 1
 		out := b.do(r).(*kmsg.FetchResponse)
-		leader, named := out.Topics[0].Partitions[0].CurrentLeader, version >= 16
-		if (leader.LeaderID == apitest.Node && leader.LeaderEpoch == 3) != named {
+		leader, hinted := out.Topics[0].Partitions[0].CurrentLeader, version >= 16
+		if (leader.LeaderID == apitest.Node && leader.LeaderEpoch == 3) != hinted {
 			t.Errorf("v%d: leader %+v", version, leader)
 		}
-		if (len(out.Brokers) == 1 && out.Brokers[0].Host == "broker.test") != named {
+		if (len(out.Brokers) == 1 && out.Brokers[0].Host == "broker.test") != hinted {
 			t.Errorf("v%d: nodes %+v", version, out.Brokers)
 		}
 	}
 }
 
 func TestFetchDiverging(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 1)
 	b.replicas.Of("t", 0).Put(records(t, 5, 10, compression.None))
 	r := fetchAt(12, id, 3)
@@ -163,9 +163,10 @@ func TestFetchDiverging(t *testing.T) {
 	}
 }
 
-// TestFetchLimits: the first partition with data gives a whole batch, the limits hold for the rest.
+// TestFetchLimits checks that the first partition with data returns at least one batch, and that
+// the limits apply to all further batches.
 func TestFetchLimits(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 3)
 	size := 0
 	for _, i := range []int32{1, 2} {
@@ -200,10 +201,10 @@ func TestFetchLimits(t *testing.T) {
 	}
 }
 
-// TestFetchEmptyBatches: compaction leaves batches without records, on which three clients go
-// wrong when they come alone. They are skipped, and never end an answer.
+// TestFetchEmptyBatches checks that the empty batches left by compaction are skipped and never end
+// a response, because three clients mishandle a response with only such batches.
 func TestFetchEmptyBatches(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 1)
 	part := b.replicas.Of("t", 0)
 	part.Put(empty(t, 5))                         // 0-4
@@ -232,7 +233,7 @@ func TestFetchEmptyBatches(t *testing.T) {
 }
 
 func TestFetchZstdNeedsVersion10(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 1)
 	b.replicas.Of("t", 0).Put(records(t, 9, 100, compression.Zstd))
 	p := b.fetched(fetchAt(9, id, 0))[0]
@@ -244,28 +245,28 @@ func TestFetchZstdNeedsVersion10(t *testing.T) {
 	}
 }
 
-// waiting parks a fetch for a byte from the end of partition 0.
-func (b *bench) waiting(id [16]byte, min int32, wait time.Duration) <-chan []byte {
+// parkFetch starts a fetch that waits for min bytes at the end of partition 0.
+func (b *fixture) parkFetch(id [16]byte, min int32, wait time.Duration) <-chan []byte {
 	b.t.Helper()
 	r := fetchAt(13, id, int64(b.replicas.Of("t", 0).HighWatermark()))
 	r.MinBytes, r.MaxWaitMillis = min, int32(wait.Milliseconds())
-	answer, err := b.start(r)
-	if err != nil || answer.Ready() || answer.Held() <= 0 {
-		b.t.Fatalf("ready %v, holds %d, %v", answer.Ready(), answer.Held(), err)
+	response, err := b.start(r)
+	if err != nil || response.Ready() || response.Held() <= 0 {
+		b.t.Fatalf("ready %v, holds %d, %v", response.Ready(), response.Held(), err)
 	}
-	return b.parked(answer)
+	return b.parked(response)
 }
 
-// TestFetchParks: a fetch waits without looking, is woken by data, and by nothing else.
+// TestFetchParks checks that a parked fetch does not poll, and wakes only on data or its timeout.
 func TestFetchParks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		b := newFixture(t)
 		id := b.topic("t", 1)
 		part := b.replicas.Of("t", 0)
 		began := time.Now()
-		done := b.waiting(id, 1, 10*second)
+		done := b.parkFetch(id, 1, 10*second)
 		synctest.Wait()
-		still(t, done)
+		requireParked(t, done)
 		if part.Reads() != 1 || part.Watchers() != 1 {
 			t.Errorf("%d reads and %d watchers while parked", part.Reads(), part.Watchers())
 		}
@@ -274,14 +275,14 @@ func TestFetchParks(t *testing.T) {
 			t.Errorf("woken with %d bytes", len(raw))
 		}
 		if time.Since(began) != 0 {
-			t.Errorf("answered after %v", time.Since(began))
+			t.Errorf("responded after %v", time.Since(began))
 		}
 		if part.Watchers() != 0 {
-			t.Error("the watcher stays")
+			t.Error("the watcher is still registered")
 		}
 
 		began = time.Now()
-		done = b.waiting(id, 1, 10*second)
+		done = b.parkFetch(id, 1, 10*second)
 		if raw := <-done; len(raw) == 0 || len(raw) > batch.HeaderBytes+30 {
 			t.Errorf("timed out with %d bytes", len(raw))
 		}
@@ -291,43 +292,44 @@ func TestFetchParks(t *testing.T) {
 	})
 }
 
-// TestFetchMinBytes: what is too little is kept until there is more, or the time is over.
+// TestFetchMinBytes checks that a fetch waits until min_bytes are available or max_wait expires.
 func TestFetchMinBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		b := newFixture(t)
 		id := b.topic("t", 1)
 		part := b.replicas.Of("t", 0)
 		raw := records(t, 1, 100, compression.None)
-		done := b.waiting(id, int32(3*len(raw)), 10*second)
+		done := b.parkFetch(id, int32(3*len(raw)), 10*second)
 		for range 2 {
 			part.Put(raw)
 			<-time.After(second)
 			synctest.Wait()
-			still(t, done)
+			requireParked(t, done)
 		}
 		if part.Reads() != 1 {
-			t.Errorf("looked %d times, though there cannot be enough", part.Reads())
+			t.Errorf("read %d times before min_bytes were available, want 1", part.Reads())
 		}
 		part.Put(raw)
 		if got := <-done; len(got) < 3*len(raw) {
-			t.Errorf("answered %d bytes, asked for %d", len(got), 3*len(raw))
+			t.Errorf("got %d bytes, want at least %d", len(got), 3*len(raw))
 		}
 		began := time.Now()
-		done = b.waiting(id, int32(3*len(raw)), 10*second)
+		done = b.parkFetch(id, int32(3*len(raw)), 10*second)
 		part.Put(raw)
 		if got := <-done; len(got) < len(raw) {
 			t.Errorf("after the wait: %d bytes", len(got))
 		}
 		if waited := time.Since(began); waited != 10*second {
-			t.Errorf("answered after %v", waited)
+			t.Errorf("responded after %v", waited)
 		}
 	})
 }
 
-// TestFetchMinBytesAboveMax: a full answer is not held back because more was asked than may come.
+// TestFetchMinBytesAboveMax checks that a full response is not delayed when min_bytes exceeds
+// max_bytes.
 func TestFetchMinBytesAboveMax(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		b := newFixture(t)
 		id := b.topic("t", 1)
 		raw := records(t, 1, 100, compression.None)
 		for range 3 {
@@ -342,36 +344,36 @@ func TestFetchMinBytesAboveMax(t *testing.T) {
 	})
 }
 
-// TestFetchEnds: a drain answers what is parked, a lost connection frees it.
+// TestFetchEnds checks that a parked fetch responds on drain and is released on disconnect.
 func TestFetchEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		b := newFixture(t)
 		id := b.topic("t", 1)
 		ctx, cancel := context.WithCancel(t.Context())
 		b.waiter.Ctx = ctx
-		done := b.waiting(id, 1, 10*second)
+		done := b.parkFetch(id, 1, 10*second)
 		synctest.Wait()
 		cancel()
 		if raw := <-done; raw != nil {
-			t.Errorf("answered a lost connection: % x", raw)
+			t.Errorf("responded on a closed connection: % x", raw)
 		}
 		b.waiter.Ctx = t.Context()
-		done = b.waiting(id, 1, 10*second)
+		done = b.parkFetch(id, 1, 10*second)
 		synctest.Wait()
 		close(b.drain)
 		if raw := <-done; len(raw) == 0 {
-			t.Error("no answer while draining")
+			t.Error("no response while draining")
 		}
 		if b.replicas.Of("t", 0).Watchers() != 0 {
-			t.Error("the watcher stays")
+			t.Error("the watcher is still registered")
 		}
 	})
 }
 
-// scarce is a memory budget with a little left: of what all share, and for pieces.
-type scarce struct{ left, pieces int64 }
+// limitedMemory is an api.Memory with the given free bytes in the shared pool and the chunk pool.
+type limitedMemory struct{ left, chunks int64 }
 
-func (s *scarce) TryAcquire(n int64) bool {
+func (s *limitedMemory) TryAcquire(n int64) bool {
 	if n > s.left {
 		return false
 	}
@@ -379,22 +381,22 @@ func (s *scarce) TryAcquire(n int64) bool {
 	return true
 }
 
-func (s *scarce) Release(n int64) { s.left += n }
+func (s *limitedMemory) Release(n int64) { s.left += n }
 
-func (s *scarce) AcquirePiece(_ context.Context, n int64) error {
-	if n > s.pieces {
+func (s *limitedMemory) AcquirePiece(_ context.Context, n int64) error {
+	if n > s.chunks {
 		return errors.New("none left")
 	}
-	s.pieces -= n
+	s.chunks -= n
 	return nil
 }
 
-func (s *scarce) ReleasePiece(n int64) { s.pieces += n }
+func (s *limitedMemory) ReleasePiece(n int64) { s.chunks += n }
 
-// TestFetchWithoutMemory: the answer is as large as there is memory for, without waiting for more,
-// one batch comes always, and all memory is given back.
+// TestFetchWithoutMemory checks that a response shrinks to the available memory without waiting,
+// always has at least one batch, and releases all its memory.
 func TestFetchWithoutMemory(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 2)
 	for i := range int32(2) {
 		for range 4 {
@@ -403,16 +405,16 @@ func TestFetchWithoutMemory(t *testing.T) {
 	}
 	batchBytes := len(records(t, 1, 100<<10, compression.None))
 	for _, c := range []struct {
-		have   scarce
+		have   limitedMemory
 		first  int // batches of the first partition
 		second int
 	}{
-		{scarce{4 << 20, 0}, 4, 4},
-		{scarce{1<<20 + 100, 0}, 4, 4}, // all of it for the first, then half of what that left
-		{scarce{600 << 10, 0}, 4, 1},
-		{scarce{300 << 10, 0}, 2, 0},
-		{scarce{0, 1 << 20}, 4, 0},
-		{scarce{0, 2 << 20}, 4, 0},
+		{limitedMemory{4 << 20, 0}, 4, 4},
+		{limitedMemory{1<<20 + 100, 0}, 4, 4}, // the second partition gets a halved reservation
+		{limitedMemory{600 << 10, 0}, 4, 1},
+		{limitedMemory{300 << 10, 0}, 2, 0},
+		{limitedMemory{0, 1 << 20}, 4, 0},
+		{limitedMemory{0, 2 << 20}, 4, 0},
 	} {
 		have := c.have
 		b.waiter.Memory = &have
@@ -429,29 +431,29 @@ func TestFetchWithoutMemory(t *testing.T) {
 		if want := [2]int{c.first, c.second}; got != want || p[1].ErrorCode != 0 {
 			t.Errorf("%+v: %d batches, want %d", c.have, got, want)
 		}
-		held := c.have.left + c.have.pieces - have.left - have.pieces
+		held := c.have.left + c.have.chunks - have.left - have.chunks
 		if held < int64((got[0]+got[1])*batchBytes) {
 			t.Errorf("%+v: %d bytes are held for %d batches", c.have, held, got)
 		}
 		if b.waiter.ReleaseReserved(); have != c.have {
-			t.Errorf("%+v are left of %+v", have, c.have)
+			t.Errorf("free memory after release is %+v, want %+v", have, c.have)
 		}
 	}
 }
 
-// TestFetchOfOneBatchIsCharged: a first batch comes whatever the limits, and is charged all the same,
-// of what all share or as a piece.
+// TestFetchOfOneBatchIsCharged checks that a first batch that exceeds the limits is still charged,
+// to either the shared pool or the chunk pool.
 func TestFetchOfOneBatchIsCharged(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 1)
 	for _, c := range []struct {
-		have scarce
+		have limitedMemory
 		size int
 	}{
-		{scarce{4 << 20, 0}, 100 << 10},
-		{scarce{4 << 20, 0}, 2 << 20},
-		{scarce{300 << 10, 0}, 100 << 10},
-		{scarce{0, 1 << 20}, 100 << 10},
+		{limitedMemory{4 << 20, 0}, 100 << 10},
+		{limitedMemory{4 << 20, 0}, 2 << 20},
+		{limitedMemory{300 << 10, 0}, 100 << 10},
+		{limitedMemory{0, 1 << 20}, 100 << 10},
 	} {
 		from := int64(b.replicas.Of("t", 0).HighWatermark())
 		b.replicas.Of("t", 0).Put(records(t, 1, c.size, compression.None))
@@ -460,12 +462,12 @@ func TestFetchOfOneBatchIsCharged(t *testing.T) {
 		r := fetchAt(13, id, from)
 		r.Topics[0].Partitions[0].PartitionMaxBytes = 1
 		got := int64(len(b.fetched(r)[0].RecordBatches))
-		held := c.have.left + c.have.pieces - have.left - have.pieces
+		held := c.have.left + c.have.chunks - have.left - have.chunks
 		if got < int64(c.size) || held < got {
 			t.Errorf("%+v: %d bytes are held for %d", c.have, held, got)
 		}
 		if b.waiter.ReleaseReserved(); have != c.have {
-			t.Errorf("%+v are left of %+v", have, c.have)
+			t.Errorf("free memory after release is %+v, want %+v", have, c.have)
 		}
 	}
 }

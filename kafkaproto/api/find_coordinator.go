@@ -21,29 +21,31 @@ const (
 
 const coordinatorShareSince = 6
 
-// shareKey has a group's id, which may have colons, a topic's id in base64, and a partition.
+// shareKey matches a share coordinator key: a group ID, which may contain colons, a base64 topic ID
+// and a partition.
 var shareKey = regexp.MustCompile(`^((?s).+):[\w-]{22}:\d{1,10}$`)
 
 func groupOfShareKey(key string) (string, error) {
 	if parts := shareKey.FindStringSubmatch(key); parts != nil {
 		return parts[1], nil
 	}
-	return "", fmt.Errorf("%w: want the key GROUP:TOPIC_ID:PARTITION", errInvalidRequest)
+	return "", fmt.Errorf("%w: the key must have the form GROUP:TOPIC_ID:PARTITION", errInvalidRequest)
 }
 
-// FindCoordinator (key 10): the node that coordinates a group, or a transactional id.
+// FindCoordinator (key 10) returns the coordinator of a group or transactional ID.
 //
 // Behavior:
-//   - It is who leads the id's partition of the internal topic, which in a cluster is made by the
-//     first request. Other kinds get INVALID_REQUEST.
+//   - The coordinator is the leader of the ID's partition of the internal topic. In a cluster, the
+//     first request creates that topic. Unknown key types get INVALID_REQUEST.
 //   - On a single node too, the first request for a group creates __consumer_offsets.
-//   - The state of a share group's partition, GROUP:TOPIC_ID:PARTITION, is with the group.
+//   - A share key, GROUP:TOPIC_ID:PARTITION, resolves to the group's coordinator, which stores the
+//     share state.
 //
 // Version notes:
-//   - v1: kind and error message; v3: flexible; v4: many keys; v6: share groups
+//   - v1: key type and error message; v3: flexible; v4: multiple keys; v6: share groups
 func (s *Service) findCoordinator(c *call, r *kmsg.FindCoordinatorRequest) (Reply, error) {
-	// In turn, because the answer to many keys is large.
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	// The reply is deferred because the response for many keys is large.
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrFindCoordinatorResponse()
 		out.Version = c.Version
 		err := checkCoordinator(r)
@@ -63,8 +65,9 @@ func (s *Service) findCoordinator(c *call, r *kmsg.FindCoordinatorRequest) (Repl
 	}), nil
 }
 
-// createOffsetsTopic does not fail the request. A single node is the coordinator in any case, and a
-// group's first write tries again and reports the error.
+// createOffsetsTopic creates __consumer_offsets on a single node. A failure does not fail the
+// request: the node is the coordinator in any case, and a group's first write retries and reports
+// the error.
 func (s *Service) createOffsetsTopic() {
 	if s.o.Cluster != nil || s.o.CreateOffsetsTopic == nil {
 		return
@@ -83,7 +86,7 @@ func checkCoordinator(r *kmsg.FindCoordinatorRequest) error {
 		errInvalidRequest, r.CoordinatorType)
 }
 
-// coordinator answers for one key. An error for all keys stays in shared.
+// coordinator resolves one key. *shared holds an error that applies to all remaining keys.
 func (s *Service) coordinator(
 	c *call, key string, kind int8, shared *error,
 ) kmsg.FindCoordinatorResponseCoordinator {
@@ -97,7 +100,7 @@ func (s *Service) coordinator(
 		node, err = s.o.Cluster.FindCoordinator(key, kind == coordinatorTransaction)
 	}
 	if errors.Is(err, cluster.ErrNoMajority) {
-		*shared = err // Each key would wait as long.
+		*shared = err // Avoid repeating the wait for every remaining key.
 	}
 	b, ok := s.findBroker(s.view(), node)
 	if err == nil && !ok {

@@ -14,7 +14,7 @@ import (
 )
 
 func TestDescribeGroups(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	for version := int16(0); version <= 6; version++ {
 		r := populated(t, 15, version, [16]byte{}).(*kmsg.DescribeGroupsRequest)
 		r.Groups = append(r.Groups, "no")
@@ -31,7 +31,7 @@ func TestDescribeGroups(t *testing.T) {
 			t.Errorf("v%d: member %+v", version, m)
 		}
 		// READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS of Kafka's AclOperation.
-		if asked := g.AuthorizedOperations == 3400; asked != (version == 3 || version == 5) {
+		if requested := g.AuthorizedOperations == 3400; requested != (version == 3 || version == 5) {
 			t.Errorf("v%d: operations %d", version, g.AuthorizedOperations)
 		}
 		if no.State != "Dead" || (no.ErrorCode == kerr.GroupIDNotFound.Code) != (version >= 6) ||
@@ -47,25 +47,26 @@ func TestDescribeGroups(t *testing.T) {
 	}
 }
 
-// TestDescribeGroupsIsBounded: a few bytes may name very many large groups.
+// TestDescribeGroupsIsBounded checks the response size limit with a small request for many large
+// groups.
 func TestDescribeGroupsIsBounded(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	r := populated(t, 15, 6, [16]byte{}).(*kmsg.DescribeGroupsRequest)
 	r.Groups = nil
 	for i := range 64 {
 		r.Groups = append(r.Groups, fmt.Sprint("large-", i))
 	}
-	answer, err := b.start(r)
+	response, err := b.start(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if raw, err := answer.AppendTo(&b.waiter, nil); !errors.Is(err, api.ErrRefused) {
-		t.Errorf("an answer of %d bytes, %v", len(raw), err)
+	if raw, err := response.AppendTo(&b.waiter, nil); !errors.Is(err, api.ErrRefused) {
+		t.Errorf("got a response of %d bytes and error %v", len(raw), err)
 	}
 }
 
 func TestDeleteGroups(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	for version := int16(0); version <= 3; version++ {
 		r := populated(t, 42, version, [16]byte{}).(*kmsg.DeleteGroupsRequest)
 		r.Groups = []string{"no", "g", "g"}
@@ -85,7 +86,7 @@ func TestDeleteGroups(t *testing.T) {
 }
 
 func TestOffsetDelete(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 3)
 	r := populated(t, 47, 0, [16]byte{}).(*kmsg.OffsetDeleteRequest)
 	topic := func(name string, partitions ...int32) {
@@ -116,10 +117,11 @@ func TestOffsetDelete(t *testing.T) {
 	}
 }
 
-// TestOffsetCommitOfUnknownPartitions: they are refused, and the others committed.
+// TestOffsetCommitOfUnknownPartitions checks that unknown partitions are rejected and the others
+// committed.
 func TestOffsetCommitOfUnknownPartitions(t *testing.T) {
 	for _, version := range []int16{9, 10} {
-		b := newBench(t)
+		b := newFixture(t)
 		r := populated(t, 8, version, b.topic("t", 2)).(*kmsg.OffsetCommitRequest)
 		parts := &r.Topics[0].Partitions
 		for _, p := range []int32{2, 1, -1} {
@@ -140,9 +142,9 @@ func TestOffsetCommitOfUnknownPartitions(t *testing.T) {
 	}
 }
 
-// TestOffsetFetchRequiresStable: only the partitions in which a transaction is open are refused.
+// TestOffsetFetchRequiresStable checks that only partitions with an open transaction are rejected.
 func TestOffsetFetchRequiresStable(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 2)
 	for version := int16(7); version <= 10; version++ {
 		r := populated(t, 9, version, id).(*kmsg.OffsetFetchRequest)

@@ -11,9 +11,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// TestGroupConfigs sets one config of a group, and sees where all come from.
+// TestGroupConfigs overrides one group config and checks the reported values and sources.
 func TestGroupConfigs(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	var err error
 	b.service, err = api.NewService(api.Options{
 		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},

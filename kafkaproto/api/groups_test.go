@@ -17,7 +17,7 @@ import (
 )
 
 func TestFindCoordinator(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	for version := int16(0); version <= 6; version++ {
 		for kind, want := range map[int8]int16{
 			0: 0, 1: 0, 2: kerr.InvalidRequest.Code,
@@ -48,7 +48,7 @@ func TestFindCoordinator(t *testing.T) {
 
 func TestJoinGroup(t *testing.T) {
 	for version := int16(0); version <= 9; version++ {
-		b := newBench(t)
+		b := newFixture(t)
 		r := populated(t, 11, version, [16]byte{}).(*kmsg.JoinGroupRequest)
 		r.InstanceID, r.Reason = kmsg.StringPtr("i"), kmsg.StringPtr("because")
 		out := b.do(r).(*kmsg.JoinGroupResponse)
@@ -68,7 +68,7 @@ func TestJoinGroup(t *testing.T) {
 			in.SessionTimeout != 10*time.Second || in.RebalanceTimeout != rebalance ||
 			in.RequireKnownMember != known || in.CanSkipAssignment != (version >= 9) ||
 			(in.InstanceID != nil) != (version >= 5) || (in.Reason == "because") != (version >= 8) {
-			t.Errorf("v%d: asked %+v", version, in)
+			t.Errorf("v%d: coordinator got %+v", version, in)
 		}
 		b.groups.Fail(groups.ErrMemberIDRequired)
 		out = b.do(r).(*kmsg.JoinGroupResponse)
@@ -79,9 +79,10 @@ func TestJoinGroup(t *testing.T) {
 	}
 }
 
-// TestJoinGroupKeepsItsOwnBytes: the frame's buffer is reused, what the group remembers is not.
+// TestJoinGroupDoesNotAliasFrame checks that reusing the frame's buffer does not change the group's
+// state.
 func TestJoinGroupKeepsItsOwnBytes(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	for _, request := range []kmsg.Request{populated(t, 11, 9, [16]byte{}), populated(t, 14, 5, [16]byte{})} {
 		frame := frameOf(request)
 		if _, err := b.service.Start(t.Context(), b.session, frame); err != nil {
@@ -100,31 +101,31 @@ func TestJoinGroupKeepsItsOwnBytes(t *testing.T) {
 	}
 }
 
-// TestJoinGroupParks: the answer waits for the others, and holds nothing of a long subscription, for
-// which other requests would have to wait.
+// TestJoinGroupParks checks that a join waits for the other members without holding request memory
+// for its subscription, which would block other requests.
 func TestJoinGroupParks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		b := newFixture(t)
 		b.groups.Hold = true
 		r := populated(t, 11, 5, [16]byte{}).(*kmsg.JoinGroupRequest)
 		r.Protocols[0].Metadata = make([]byte, 900_000)
-		answer, err := b.start(r)
-		if err != nil || answer.Ready() || answer.Held() < 0 || answer.Held() > 1024 {
-			t.Fatalf("ready %v, holds %d, %v", answer.Ready(), answer.Held(), err)
+		response, err := b.start(r)
+		if err != nil || response.Ready() || response.Held() < 0 || response.Held() > 1024 {
+			t.Fatalf("ready %v, holds %d, %v", response.Ready(), response.Held(), err)
 		}
-		done := b.parked(answer)
+		done := b.parked(response)
 		<-time.After(time.Minute)
 		synctest.Wait()
-		still(t, done)
+		requireParked(t, done)
 		b.groups.Answer()
 		if raw := <-done; raw == nil {
-			t.Error("no answer")
+			t.Error("no response")
 		}
 	})
 }
 
-// TestGroupsDrain: when the server goes down, who waits for other members is told to look for the
-// coordinator again; what needs nobody else is waited for.
+// TestGroupsDrain checks shutdown. Requests that wait for other members get
+// COORDINATOR_NOT_AVAILABLE, and all other requests are allowed to complete.
 func TestGroupsDrain(t *testing.T) {
 	follower := populated(t, 14, 5, [16]byte{}).(*kmsg.SyncGroupRequest)
 	follower.GroupAssignment = nil
@@ -138,25 +139,25 @@ func TestGroupsDrain(t *testing.T) {
 		"commit":        {populated(t, 8, 9, [16]byte{}), true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			b := newBench(t)
+			b := newFixture(t)
 			b.topic("t", 1)
 			b.groups.Hold = true
-			answer, err := b.start(c.r)
+			response, err := b.start(c.r)
 			if err != nil {
 				t.Fatal(err)
 			}
-			done := b.parked(answer)
+			done := b.parked(response)
 			synctest.Wait()
 			close(b.drain)
 			synctest.Wait()
 			if c.waits {
-				still(t, done)
+				requireParked(t, done)
 				b.groups.Answer()
 			}
 			raw := <-done
-			b.groups.Answer() // nobody waits any more, and it does not block
+			b.groups.Answer() // must not block, although no request is waiting
 			if raw == nil {
-				t.Fatalf("%s: no answer", name)
+				t.Fatalf("%s: no response", name)
 			}
 			out := c.r.ResponseKind()
 			out.SetVersion(c.r.GetVersion())
@@ -176,7 +177,7 @@ func TestGroupsDrain(t *testing.T) {
 
 func TestSyncGroup(t *testing.T) {
 	for version := int16(0); version <= 5; version++ {
-		b := newBench(t)
+		b := newFixture(t)
 		r := populated(t, 14, version, [16]byte{}).(*kmsg.SyncGroupRequest)
 		r.ProtocolType, r.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr("range")
 		out := b.do(r).(*kmsg.SyncGroupResponse)
@@ -184,7 +185,7 @@ func TestSyncGroup(t *testing.T) {
 			t.Errorf("v%d: %+v", version, out)
 		}
 		if in := b.groups.Syncs()[0]; (in.Protocol != nil) != (version >= 5) || in.GroupID != "g" {
-			t.Errorf("v%d: asked %+v", version, in)
+			t.Errorf("v%d: coordinator got %+v", version, in)
 		}
 		b.groups.Fail(groups.ErrRebalanceInProgress)
 		out = b.do(r).(*kmsg.SyncGroupResponse)
@@ -195,7 +196,7 @@ func TestSyncGroup(t *testing.T) {
 }
 
 func TestHeartbeatErrors(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	for err, want := range map[error]*kerr.Error{
 		groups.ErrUnknownMember:       kerr.UnknownMemberID,
 		groups.ErrIllegalGeneration:   kerr.IllegalGeneration,
@@ -211,7 +212,7 @@ func TestHeartbeatErrors(t *testing.T) {
 }
 
 func TestLeaveGroup(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	for version := int16(0); version <= 5; version++ {
 		r := populated(t, 13, version, [16]byte{}).(*kmsg.LeaveGroupRequest)
 		r.MemberID = "stranger"
@@ -232,7 +233,7 @@ func TestLeaveGroup(t *testing.T) {
 
 func TestOffsetCommit(t *testing.T) {
 	for version := int16(2); version <= 10; version++ {
-		b := newBench(t)
+		b := newFixture(t)
 		id := b.topic("t", 1)
 		r := populated(t, 8, version, id).(*kmsg.OffsetCommitRequest)
 		r.RetentionTimeMillis = 777
@@ -254,7 +255,7 @@ func TestOffsetCommit(t *testing.T) {
 		in := b.groups.Commits()[0]
 		if len(in.Topics) != 1 || in.Topics[0].Topic != "t" || [16]byte(in.Topics[0].TopicID) != id ||
 			in.Topics[0].Partitions[0].Offset != 5 || in.Topics[0].Partitions[0].Metadata != "m" {
-			t.Errorf("v%d: asked %+v", version, in)
+			t.Errorf("v%d: coordinator got %+v", version, in)
 		}
 		if (in.RetentionMs == 777) != (version <= 4) || version > 4 && in.RetentionMs != -1 {
 			t.Errorf("v%d: retention %d", version, in.RetentionMs)
@@ -272,7 +273,7 @@ func TestOffsetCommit(t *testing.T) {
 }
 
 func TestOffsetFetch(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 2)
 	for version := int16(1); version <= 7; version++ {
 		r := populated(t, 9, version, [16]byte{}).(*kmsg.OffsetFetchRequest)
@@ -305,7 +306,7 @@ func TestOffsetFetch(t *testing.T) {
 }
 
 func TestOffsetFetchOfManyGroups(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 2)
 	for version := int16(8); version <= 10; version++ {
 		b.groups.Fail(nil)
@@ -317,8 +318,7 @@ func TestOffsetFetchOfManyGroups(t *testing.T) {
 		if len(out.Groups) != 2 || out.Groups[0].Topics[0].Partitions[0].Offset != 100 {
 			t.Fatalf("v%d: %+v", version, out)
 		}
-		// The stand-in has offsets of "t" and of "gone", which is no topic any more: by id it
-		// cannot be named.
+		// The fake has offsets for "t" and for the deleted topic "gone", which has no ID to report.
 		want := 2
 		if version >= 10 {
 			want = 1
@@ -343,9 +343,9 @@ func TestOffsetFetchOfManyGroups(t *testing.T) {
 	}
 }
 
-// TestOffsetFetchIsBounded: a few bytes may ask for very many offsets with much metadata.
+// TestOffsetFetchIsBounded checks the response size limit with a request for very many offsets.
 func TestOffsetFetchIsBounded(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	r := populated(t, 9, 8, [16]byte{}).(*kmsg.OffsetFetchRequest)
 	partitions := make([]int32, 1500)
 	for i := range partitions {
@@ -357,17 +357,17 @@ func TestOffsetFetchIsBounded(t *testing.T) {
 		r.Groups[i].Group = strconv.Itoa(i)
 		r.Groups[i].Topics = []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: partitions}}
 	}
-	answer, err := b.start(r)
+	response, err := b.start(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if raw, err := answer.AppendTo(&b.waiter, nil); !errors.Is(err, api.ErrRefused) {
-		t.Errorf("an answer of %d bytes, %v", len(raw), err)
+	if raw, err := response.AppendTo(&b.waiter, nil); !errors.Is(err, api.ErrRefused) {
+		t.Errorf("got a response of %d bytes and error %v", len(raw), err)
 	}
 }
 
 func TestListGroups(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	for version := int16(0); version <= 5; version++ {
 		out := b.do(populated(t, 16, version, [16]byte{})).(*kmsg.ListGroupsResponse)
 		if len(out.Groups) != 1 || out.Groups[0].Group != "g" || out.Groups[0].ProtocolType != "consumer" ||
@@ -378,10 +378,10 @@ func TestListGroups(t *testing.T) {
 	}
 }
 
-// TestListIsSorted keeps the table in an order that a reader can search.
+// TestListIsSorted checks that the API table is sorted by key and has no duplicates.
 func TestListIsSorted(t *testing.T) {
 	var keys []int16
-	for _, a := range newBench(t).service.List() {
+	for _, a := range newFixture(t).service.List() {
 		keys = append(keys, a.Key)
 	}
 	if !slices.IsSorted(keys) || len(slices.Compact(slices.Clone(keys))) != len(keys) {

@@ -5,10 +5,10 @@ import (
 	"fmt"
 )
 
-// HeaderBytesMin is the shortest request that can be: key, version and correlation id.
+// HeaderBytesMin is the minimum size of a request: API key, version and correlation ID.
 const HeaderBytesMin = 8
 
-// Header is what every request begins with.
+// Header is the Kafka request header.
 type Header struct {
 	Key           int16
 	Version       int16
@@ -26,18 +26,18 @@ func parsePrefix(frame []byte) Header {
 	}
 }
 
-// parseRest reads the client id and, in a flexible version, the tagged fields, which are
-// skipped. It returns the body.
+// parseRest reads the client ID, skips the tagged fields of a flexible version, and returns the
+// request body.
 func (h *Header) parseRest(frame []byte, flexible bool) ([]byte, error) {
 	p := frame[HeaderBytesMin:]
 	if len(p) < 2 {
-		return nil, malformed("request header ends before the client id")
+		return nil, malformed("request header ends before the client ID")
 	}
 	n := int(int16(binary.BigEndian.Uint16(p)))
 	p = p[2:]
 	if n >= 0 {
 		if n > len(p) {
-			return nil, malformed("client id of %d bytes, %d are left", n, len(p))
+			return nil, malformed("client ID has length %d, but only %d bytes remain", n, len(p))
 		}
 		h.ClientID = string(p[:n])
 		p = p[n:]
@@ -50,10 +50,10 @@ func (h *Header) parseRest(frame []byte, flexible bool) ([]byte, error) {
 
 // skipTags steps over a tagged field section.
 func skipTags(p []byte) ([]byte, error) {
-	w := walk{p: p, flexible: true}
+	w := shapeReader{p: p, flexible: true}
 	w.tags(nil)
 	if w.bad {
-		return nil, malformed("tagged fields of the request header")
+		return nil, malformed("invalid tagged fields in the request header")
 	}
 	return w.p, nil
 }
@@ -62,12 +62,12 @@ func skipTags(p []byte) ([]byte, error) {
 func uvarint(p []byte) (uint64, []byte, error) {
 	v, n := binary.Uvarint(p)
 	if n <= 0 || n > 5 || v > 1<<32-1 {
-		return 0, nil, malformed("broken variable-length number")
+		return 0, nil, malformed("invalid varint")
 	}
 	return v, p[n:], nil
 }
 
-// malformed returns an ErrMalformed with what is wrong.
+// malformed wraps ErrMalformed with a formatted description.
 func malformed(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrMalformed, fmt.Sprintf(format, args...))
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 )
 
-// Heartbeat (key 12): a member is alive, and learns whether it has to join again.
+// Heartbeat (key 12) keeps a classic group member alive and tells it whether it must rejoin.
 //
 // Version notes:
 //   - v3: static members; v4: flexible

@@ -10,13 +10,13 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// IncrementalAlterConfigs (key 44): change single configs of topics or groups.
+// IncrementalAlterConfigs (key 44) changes individual configs of topics or groups.
 //
 // Behavior:
-//   - SET and DELETE are for all configs, APPEND and SUBTRACT for lists; they begin with the
-//     default where the topic sets nothing. Items that are there already are not appended again,
-//     and those that are not there are not missed.
-//   - All else is as in AlterConfigs.
+//   - SET and DELETE apply to all configs. APPEND and SUBTRACT apply to lists, and start from the
+//     default if the topic has no override. Appending a present item or subtracting an absent one
+//     is a no-op.
+//   - The other rules of AlterConfigs apply.
 //
 // Version notes:
 //   - v1: flexible
@@ -26,48 +26,50 @@ func (s *Service) incrementalAlterConfigs(
 	return topicChange{func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrIncrementalAlterConfigsResponse()
 		out.Version = c.Version
-		wanted := make([]alteration, len(r.Resources))
+		alterations := make([]alteration, len(r.Resources))
 		for i := range r.Resources {
 			from := &r.Resources[i]
-			wanted[i] = alteration{
-				at:           askedResource{from.ResourceType, from.ResourceName},
+			alterations[i] = alteration{
+				resource:     configResource{from.ResourceType, from.ResourceName},
 				validateOnly: r.ValidateOnly,
 			}
 			for j := range from.Configs {
 				f := &from.Configs[j]
-				wanted[i].ops = append(wanted[i].ops, configOp{name: f.Name, op: f.Op, value: f.Value})
+				alterations[i].ops = append(alterations[i].ops, configOp{
+					name: f.Name, op: f.Op, value: f.Value,
+				})
 			}
 		}
-		for i, err := range s.alterAll(c.ctx, wanted) {
+		for i, err := range s.alterAll(c.ctx, alterations) {
 			to := kmsg.NewIncrementalAlterConfigsResponseResource()
-			to.ResourceType, to.ResourceName = wanted[i].at.kind, wanted[i].at.name
-			to.ErrorCode, to.ErrorMessage = c.codeOf(err, wanted[i].at.subject()), textOf(err)
+			to.ResourceType, to.ResourceName = alterations[i].resource.kind, alterations[i].resource.name
+			to.ErrorCode, to.ErrorMessage = c.codeOf(err, alterations[i].resource.subject()), textOf(err)
 			out.Resources = append(out.Resources, to)
 		}
 		return out, nil
 	}}, nil
 }
 
-// apply returns the value that a config gets; nil is its default.
-func (o configOp) apply(now map[string]string) (*string, error) {
+// apply returns the new value of the config. nil resets it to the default.
+func (o configOp) apply(current map[string]string) (*string, error) {
 	switch o.op {
 	case kmsg.IncrementalAlterConfigOpDelete:
-		return nil, nil //nolint:nilnil // Nothing set is what was asked for.
+		return nil, nil //nolint:nilnil // A nil value resets the config.
 	case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
-		return o.changeList(now)
+		return o.changeList(current)
 	default:
 		return o.value, nil
 	}
 }
 
 // changeList appends to a list or subtracts from it (ConfigurationControlManager).
-func (o configOp) changeList(now map[string]string) (*string, error) {
+func (o configOp) changeList(current map[string]string) (*string, error) {
 	def, ok := metadata.LookupConfig(o.name)
 	if !ok || def.Type != metadata.ConfigList {
 		return nil, refusef(kerr.InvalidConfig,
 			"Can't %v to key %s because its type is not LIST.", o.op, o.name)
 	}
-	old, ok := now[o.name]
+	old, ok := current[o.name]
 	if !ok {
 		old = def.Default
 	}

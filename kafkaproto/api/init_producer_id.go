@@ -11,22 +11,22 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
-// InitProducerId (key 22): a producer id, for idempotent producing or for a transactional id.
+// InitProducerId (key 22) assigns a producer ID to an idempotent or transactional producer.
 //
 // Behavior:
-//   - Without a transactional id every call gets a new id with epoch 0, whatever id and epoch the
-//     producer had, as in Kafka.
-//   - With one, the producer takes it over: whoever had it is fenced, and what it had open is
-//     aborted. Kafka answers CONCURRENT_TRANSACTIONS until that is over; here the answer waits for
-//     it, up to a second.
-//   - Two-phase commit (KIP-939, version 6) is not served.
+//   - Without a transactional ID, every call returns a new ID with epoch 0, regardless of the
+//     producer's current ID and epoch, as in Kafka.
+//   - With a transactional ID, the previous producer is fenced and its open transaction is aborted.
+//     The request waits up to a second for the abort. Kafka returns CONCURRENT_TRANSACTIONS instead
+//     of waiting.
+//   - Two-phase commit (KIP-939, version 6) is not supported.
 //
 // Version notes:
-//   - v2: flexible; v3: the producer's current id and epoch, both or neither
-//   - v4: PRODUCER_FENCED, before that INVALID_PRODUCER_EPOCH
+//   - v2: flexible; v3: the producer's current ID and epoch, both or neither
+//   - v4: PRODUCER_FENCED replaces INVALID_PRODUCER_EPOCH
 func (s *Service) initProducerID(c *call, r *kmsg.InitProducerIDRequest) (Reply, error) {
 	id := orEmpty(r.TransactionalID)
-	answer := func(a txn.Response) kmsg.Response {
+	responseFor := func(a txn.Response) kmsg.Response {
 		out := kmsg.NewPtrInitProducerIDResponse()
 		out.Version = c.Version
 		out.ErrorCode = c.txnCode(a.Err, id, c.Version >= initFenced, true)
@@ -34,19 +34,19 @@ func (s *Service) initProducerID(c *call, r *kmsg.InitProducerIDRequest) (Reply,
 		return out
 	}
 	if (r.ProducerID == -1) != (r.ProducerEpoch == -1) {
-		err := fmt.Errorf("%w: producer id and epoch go together", errInvalidRequest)
-		return ready{Response: answer(txn.Response{Producer: txn.NoProducer, Err: err})}, nil
+		err := fmt.Errorf("%w: producer ID and epoch must be set together", errInvalidRequest)
+		return ready{Response: responseFor(txn.Response{Producer: txn.NoProducer, Err: err})}, nil
 	}
 	if r.TransactionalID == nil {
-		return inTurn(func(*Waiter) (kmsg.Response, error) {
+		return deferredReply(func(*Waiter) (kmsg.Response, error) {
 			id, err := s.o.Replicas.NextProducerID()
-			if errors.Is(err, cluster.ErrNoMajority) { // Older clients give up after a timeout.
-				err = notYet(err)
+			if errors.Is(err, cluster.ErrNoMajority) { // Older clients treat a timeout as fatal.
+				err = coordinatorLoading(err)
 			}
 			if err != nil {
-				return answer(txn.Response{Producer: txn.NoProducer, Err: err}), nil
+				return responseFor(txn.Response{Producer: txn.NoProducer, Err: err}), nil
 			}
-			return answer(txn.Response{Producer: txn.Producer{ID: id}}), nil
+			return responseFor(txn.Response{Producer: txn.Producer{ID: id}}), nil
 		}), nil
 	}
 	p := newPromise(elementBytes)
@@ -54,6 +54,6 @@ func (s *Service) initProducerID(c *call, r *kmsg.InitProducerIDRequest) (Reply,
 		TransactionalID: *r.TransactionalID,
 		Timeout:         time.Duration(r.TransactionTimeoutMillis) * time.Millisecond,
 		Expected:        producerOf(r.ProducerID, r.ProducerEpoch),
-	}, func(a txn.Response) { p.keep(answer(a)) })
+	}, func(a txn.Response) { p.resolve(responseFor(a)) })
 	return p, nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 )
 
-// First versions in which something changed for a joining member.
+// The JoinGroup versions that introduced each change.
 const (
 	joinRebalanceTimeout = 1
 	joinRequireMember    = 4
@@ -16,17 +16,17 @@ const (
 	joinSkipAssignment   = 9
 )
 
-// JoinGroup (key 11): become, or stay, a member of a group; the answer comes when the rebalance is
-// complete.
+// JoinGroup (key 11) joins or rejoins a classic group. The response is sent when the join phase of
+// the rebalance completes.
 //
 // Behavior:
-//   - The request is handed to the coordinator while the connection is read; the answer waits,
-//     parked. When the server goes down, it is COORDINATOR_NOT_AVAILABLE.
+//   - The reader goroutine passes the request to the coordinator, and the reply is parked. If the
+//     server shuts down first, the member gets COORDINATOR_NOT_AVAILABLE.
 //
 // Version notes:
-//   - v0: the rebalance timeout is the session timeout; v4: a member without an id is sent back
-//     with one (MEMBER_ID_REQUIRED); v5: static members; v6: flexible
-//   - v7: protocol type in the answer, null protocol with an error; v8: reason; v9: skip assignment
+//   - v0: the rebalance timeout is the session timeout; v4: a member without an ID is assigned one
+//     and must retry (MEMBER_ID_REQUIRED); v5: static members; v6: flexible
+//   - v7: protocol type in the response, null protocol on error; v8: reason; v9: skip assignment
 func (s *Service) joinGroup(c *call, r *kmsg.JoinGroupRequest) (Reply, error) {
 	in := groups.JoinRequest{
 		GroupID:            r.Group,
@@ -46,20 +46,22 @@ func (s *Service) joinGroup(c *call, r *kmsg.JoinGroupRequest) (Reply, error) {
 	for _, p := range r.Protocols {
 		in.Protocols = append(in.Protocols, groups.Protocol{Name: p.Name, Metadata: p.Metadata})
 	}
-	// The group has copied and charged what the member brings, so that nobody else's request waits
-	// until all members have come.
+	// The group copies the member's metadata and charges it to its own budget. The reply therefore
+	// holds almost no request memory, and cannot block other requests during a rebalance.
 	p := newPromise(elementBytes)
 	group, member := r.Group, r.MemberID
-	p.drained = func() kmsg.Response {
-		return joined(c, group, groups.JoinResponse{
+	p.onDrain = func() kmsg.Response {
+		return joinResponse(c, group, groups.JoinResponse{
 			Err: groups.ErrCoordinatorNotAvailable, MemberID: member,
 		})
 	}
-	s.o.Groups.Join(in, func(answer groups.JoinResponse) { p.keep(joined(c, group, answer)) })
+	s.o.Groups.Join(in, func(response groups.JoinResponse) {
+		p.resolve(joinResponse(c, group, response))
+	})
 	return p, nil
 }
 
-func joined(c *call, group string, a groups.JoinResponse) kmsg.Response {
+func joinResponse(c *call, group string, a groups.JoinResponse) kmsg.Response {
 	out := kmsg.NewPtrJoinGroupResponse()
 	out.Version = c.Version
 	out.ErrorCode = c.codeOf(a.Err, aboutGroup(group))
@@ -80,7 +82,7 @@ func joined(c *call, group string, a groups.JoinResponse) kmsg.Response {
 	return out
 }
 
-// orEmpty is what a nullable string says.
+// orEmpty returns the value of a nullable string, or "" if it is null.
 func orEmpty(s *string) string {
 	if s == nil {
 		return ""

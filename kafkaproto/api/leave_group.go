@@ -9,10 +9,11 @@ import (
 // leaveMany is the first version in which several members leave at once.
 const leaveMany = 3
 
-// LeaveGroup (key 13): members leave their group at once.
+// LeaveGroup (key 13) removes members from their group immediately.
 //
 // Version notes:
-//   - v0-2: one member, whose error is the answer's; v3: many, each with its own error
+//   - v0-2: one member, whose error is the top-level error; v3: multiple members, each with an
+//     error
 //   - v4: flexible; v5: reason
 func (s *Service) leaveGroup(c *call, r *kmsg.LeaveGroupRequest) (Reply, error) {
 	in := groups.LeaveRequest{GroupID: r.Group}

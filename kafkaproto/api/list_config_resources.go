@@ -8,21 +8,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// listedResources are the kinds of what can have configs.
+// listedResources are the resource types that can have configs.
 var listedResources = []int8{
 	int8(kmsg.ConfigResourceTypeTopic), int8(kmsg.ConfigResourceTypeBroker),
 	int8(kmsg.ConfigResourceTypeBrokerLogger), int8(kmsg.ConfigResourceTypeClientMetrics),
 	int8(kmsg.ConfigResourceTypeGroupConfig),
 }
 
-// ListConfigResources (key 74): what has configs, or could have.
+// ListConfigResources (key 74) lists the resources that have or can have configs.
 //
 // Behavior:
-//   - Topics, each broker, also as logger, and the groups for which something is set. There are
-//     no client metrics.
+//   - The response lists topics, brokers, broker loggers, and groups with config overrides. There
+//     are no client metrics resources.
 //
 // Version notes:
-//   - v0: client metrics only; v1: resources of the types that are asked for, or of all
+//   - v0: client metrics only; v1: the requested resource types, or all types
 func (s *Service) listConfigResources(
 	c *call, r *kmsg.ListConfigResourcesRequest,
 ) (Reply, error) {
@@ -46,7 +46,7 @@ func (s *Service) listConfigResources(
 		if !slices.Contains(types, t) {
 			continue
 		}
-		for _, name := range s.configured(kmsg.ConfigResourceType(t)) {
+		for _, name := range s.resourceNames(kmsg.ConfigResourceType(t)) {
 			out.ConfigResources = append(out.ConfigResources,
 				kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: t})
 		}
@@ -54,8 +54,8 @@ func (s *Service) listConfigResources(
 	return ready{out, int64(len(out.ConfigResources)) * elementBytes}, nil
 }
 
-// configured returns the names of what can have configs of a type.
-func (s *Service) configured(t kmsg.ConfigResourceType) (names []string) {
+// resourceNames returns the names of the config resources of type t.
+func (s *Service) resourceNames(t kmsg.ConfigResourceType) (names []string) {
 	image := s.o.Replicas.Image()
 	switch t {
 	case kmsg.ConfigResourceTypeTopic:

@@ -6,12 +6,12 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 )
 
-// ListGroups (key 16): the groups that this node coordinates.
+// ListGroups (key 16) lists the groups that this node coordinates.
 //
 // Version notes:
-//   - v3: flexible; v4: filter by state, and the state; v5: filter by type, and the type
+//   - v3: flexible; v4: group state and state filter; v5: group type and type filter
 func (s *Service) listGroups(c *call, r *kmsg.ListGroupsRequest) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrListGroupsResponse()
 		out.Version = c.Version
 		if err := s.checkShards(false); err != nil {

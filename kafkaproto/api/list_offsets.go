@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// Special timestamps of ListOffsets, and the versions that brought them.
+// The special timestamps of ListOffsets, and the versions that introduced them.
 const (
 	timestampLatest               = -1
 	timestampEarliest             = -2
@@ -24,25 +24,27 @@ const (
 	timestampPendingLoadVersion   = 11
 )
 
-// ListOffsets (key 2): the offset at a time, or at an end of a partition.
+// ListOffsets (key 2) returns the offset for a timestamp, or the start or end of a partition.
 //
 // Behavior:
 //   - The latest offset is the high watermark, or the last stable offset for read_committed.
-//   - A time gives the first record at or after it; none gives offset -1 without an error.
-//   - There is no tiered storage: the earliest local offset is the earliest, and the tiered ones
-//     are -1.
-//   - A partition that is asked twice in one request gets INVALID_REQUEST.
-//   - Only the leader answers, whatever the replica id is.
+//   - A timestamp selects the first record at or after it. If there is none, the offset is -1
+//     without an error.
+//   - There is no tiered storage. The earliest local offset equals the earliest offset, and the
+//     tiered offsets are -1.
+//   - A duplicate partition gets INVALID_REQUEST.
+//   - Only the leader serves this request, regardless of the replica ID.
 //
 // Version notes:
-//   - v2: isolation level; v4: leader epochs; v6: flexible; v10: timeout (an answer never waits)
-//   - A special timestamp in a version before its own gets UNSUPPORTED_VERSION
+//   - v2: isolation level; v4: leader epochs; v6: flexible; v10: timeout (unused, since the request
+//     never waits)
+//   - A special timestamp in a version that predates it gets UNSUPPORTED_VERSION
 func (s *Service) listOffsets(c *call, r *kmsg.ListOffsetsRequest) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrListOffsetsResponse()
 		out.Version = c.Version
 		image := s.o.Replicas.Image()
-		asked := countAsked(r)
+		requested := countPartitions(r)
 		for i := range r.Topics {
 			t := &r.Topics[i]
 			topic, topicErr := findTopic(image, false, t.Topic, [16]byte{})
@@ -51,8 +53,9 @@ func (s *Service) listOffsets(c *call, r *kmsg.ListOffsetsRequest) (Reply, error
 			for j := range t.Partitions {
 				p := &t.Partitions[j]
 				err := topicErr
-				if asked[askedPartition{t.Topic, p.Partition}] > 1 {
-					err = fmt.Errorf("%w: partition %d is asked twice", errInvalidRequest, p.Partition)
+				if requested[topicPartition{t.Topic, p.Partition}] > 1 {
+					err = fmt.Errorf("%w: partition %d appears twice in the request", errInvalidRequest,
+						p.Partition)
 				}
 				found := partition.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}
 				if err == nil {
@@ -71,22 +74,22 @@ func (s *Service) listOffsets(c *call, r *kmsg.ListOffsetsRequest) (Reply, error
 	}), nil
 }
 
-type askedPartition struct {
+type topicPartition struct {
 	topic string
 	index int32
 }
 
-func countAsked(r *kmsg.ListOffsetsRequest) map[askedPartition]int {
-	asked := map[askedPartition]int{}
+func countPartitions(r *kmsg.ListOffsetsRequest) map[topicPartition]int {
+	requested := map[topicPartition]int{}
 	for i := range r.Topics {
 		for j := range r.Topics[i].Partitions {
-			asked[askedPartition{r.Topics[i].Topic, r.Topics[i].Partitions[j].Partition}]++
+			requested[topicPartition{r.Topics[i].Topic, r.Topics[i].Partitions[j].Partition}]++
 		}
 	}
-	return asked
+	return requested
 }
 
-// checkTimestamp refuses special timestamps that the version does not have.
+// checkTimestamp rejects special timestamps that the request version does not support.
 func checkTimestamp(version int16, ts int64) error {
 	since := int16(-1)
 	switch ts {
@@ -114,21 +117,21 @@ func checkTimestamp(version int16, ts int64) error {
 func (s *Service) listOffset(
 	r *kmsg.ListOffsetsRequest, topic *metadata.Topic, p *kmsg.ListOffsetsRequestTopicPartition,
 ) (partition.FoundOffset, error) {
-	nothing := partition.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}
+	notFound := partition.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}
 	if err := checkTimestamp(r.Version, p.Timestamp); err != nil {
-		return nothing, err
+		return notFound, err
 	}
 	part, err := s.o.Replicas.Partition(topic.ID, p.Partition)
 	if err != nil {
-		return nothing, err
+		return notFound, err
 	}
 	if err := part.CheckEpoch(batch.LeaderEpoch(p.CurrentLeaderEpoch)); err != nil {
-		return nothing, err
+		return notFound, err
 	}
 	ts := p.Timestamp
 	switch ts {
 	case timestampLatestTiered, timestampEarliestPendingLoad:
-		return nothing, nil
+		return notFound, nil
 	case timestampEarliestLocal:
 		ts = timestampEarliest
 	}

@@ -10,13 +10,14 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 )
 
-// ListTransactions (key 66): the transactional ids that this node coordinates.
+// ListTransactions (key 66) lists the transactional IDs that this node coordinates.
 //
 // Version notes:
-//   - v1: only those that began longer ago than that; v2: a pattern that the whole id must match,
-//     in RE2 syntax, else INVALID_REGULAR_EXPRESSION
+//   - v1: filter by minimum transaction duration
+//   - v2: filter by an RE2 pattern that must match the whole ID; an invalid pattern gets
+//     INVALID_REGULAR_EXPRESSION
 func (s *Service) listTransactions(c *call, r *kmsg.ListTransactionsRequest) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrListTransactionsResponse()
 		out.Version = c.Version
 		f := txn.ListFilter{

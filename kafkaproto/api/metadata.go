@@ -17,50 +17,52 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// autoCreateMax bounds the topics that one request may create. The rest get LEADER_NOT_AVAILABLE,
-// on which clients ask again.
+// autoCreateMax limits the topics that one request may auto-create. Further topics get
+// LEADER_NOT_AVAILABLE, which clients retry.
 const autoCreateMax = 100
 
-var errManyTopics = fmt.Errorf("%w: %d topics were created for this request", errLater,
+var errManyTopics = fmt.Errorf("%w: one request can auto-create at most %d topics", errRetryLater,
 	autoCreateMax)
 
-// What a client may do when it asks and nobody is refused anything: one bit for each operation that
-// Kafka knows of the resource (org.apache.kafka.common.acl.AclOperation).
+// Authorized-operations bit masks. Every operation is allowed, so a mask has a bit for each
+// operation that Kafka defines for the resource (org.apache.kafka.common.acl.AclOperation).
 const (
 	topicOperations   = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
 	clusterOperations = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
-	// operationsNotAsked stands for "not asked".
-	operationsNotAsked = math.MinInt32
+	// operationsOmitted means that the client did not request authorized operations.
+	operationsOmitted = math.MinInt32
 )
 
-// Metadata (key 3): the brokers, and topics with their ids, partitions and leaders.
+// Metadata (key 3) returns the brokers, and topics with their IDs, partitions and leaders.
 //
 // Behavior:
-//   - null topics are all topics, an empty list is none (in version 0 it is all).
-//   - A topic that does not exist is created if the server and, from version 4, the request allow
-//     it. It is durable and ready when the answer says so, where Kafka would first answer
-//     LEADER_NOT_AVAILABLE; names that only the server may use are not created.
-//   - Topics come in the order of the request, each once, or by name.
-//   - An offline partition has no leader, LEADER_NOT_AVAILABLE and its replica among the offline
-//     ones, as after a failed log directory in Kafka. So has every partition of a single node
-//     whose disk hangs. A leader that fails to commit is not named.
-//   - A broker whose metadata is stale because its disk hangs closes the connection.
+//   - A null topic list selects all topics. An empty list selects none, except in version 0, where
+//     it selects all.
+//   - An unknown topic is created if the server and (from version 4) the request allow it. The
+//     topic is durable and ready in the same response, whereas Kafka first returns
+//     LEADER_NOT_AVAILABLE. Reserved names are not auto-created.
+//   - Topics are returned in request order without duplicates, or sorted by name if all are
+//     selected.
+//   - An offline partition is reported with no leader, LEADER_NOT_AVAILABLE and offline replicas,
+//     as after a log directory failure in Kafka. So is every partition of a single node whose disk
+//     is stalled. A leader that cannot commit is not advertised.
+//   - A broker whose metadata is stale because its disk is stalled closes the connection.
 //
 // Version notes:
-//   - v1: controller, internal; v2: cluster id; v5: offline replicas; v7: leader epoch
-//   - v8: authorized operations, computed as if everything is allowed, which it is
-//   - v9: flexible; v10: topic ids in the response; v12: in the request; v13: top-level error
+//   - v1: controller, internal; v2: cluster ID; v5: offline replicas; v7: leader epoch
+//   - v8: authorized operations (all are allowed)
+//   - v9: flexible; v10: topic IDs in the response; v12: in the request; v13: top-level error
 func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
-	// In turn, because it may create topics, and because a client expects to see what its own
-	// earlier requests have created.
-	answer := inTurn(func(*Waiter) (kmsg.Response, error) {
+	// The reply is deferred because it may create topics, and because a client expects to see the
+	// topics that its earlier requests created.
+	reply := deferredReply(func(*Waiter) (kmsg.Response, error) {
 		if err := s.checkCurrent(); err != nil {
 			return nil, err
 		}
 		out := kmsg.NewPtrMetadataResponse()
-		out.Version, out.AuthorizedOperations = c.Version, operationsNotAsked
-		defer func() { // Last, so that it has all whom the topics name.
-			if s.describeBrokers(out); len(out.Topics) == 0 { // as admin clients ask
+		out.Version, out.AuthorizedOperations = c.Version, operationsOmitted
+		defer func() { // Runs last, so that the broker list includes every leader in the response.
+			if s.describeBrokers(out); len(out.Topics) == 0 { // typical of admin clients
 				out.ControllerID = s.respondingController(c, out.ControllerID)
 			}
 		}()
@@ -86,12 +88,12 @@ func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
 		return out, nil
 	})
 	if s.mayCreate(r) {
-		return topicChange{answer}, nil
+		return topicChange{reply}, nil
 	}
-	return answer, nil
+	return reply, nil
 }
 
-// createsTopics reports whether the server and the request allow missing topics to be made.
+// createsTopics reports whether both the server and the request allow topic auto-creation.
 func (s *Service) createsTopics(r *kmsg.MetadataRequest) bool {
 	return s.o.AutoCreate && (r.Version < 4 || r.AllowAutoTopicCreation)
 }
@@ -110,7 +112,7 @@ func (s *Service) mayCreate(r *kmsg.MetadataRequest) bool {
 	return false
 }
 
-// describeBrokers fills in what a response says of the cluster.
+// describeBrokers fills in the cluster ID, the controller and the broker list.
 func (s *Service) describeBrokers(out *kmsg.MetadataResponse) {
 	v := s.view()
 	out.ClusterID, out.ControllerID = new(s.o.Replicas.Image().ClusterID()), s.controller(v)
@@ -134,7 +136,7 @@ func (s *Service) describeBrokers(out *kmsg.MetadataResponse) {
 	}
 }
 
-// checkMetadata refuses what the version does not allow.
+// checkMetadata rejects topic IDs and null topic names before version 12.
 func checkMetadata(r *kmsg.MetadataRequest) error {
 	for i := range r.Topics {
 		t := &r.Topics[i]
@@ -145,13 +147,14 @@ func checkMetadata(r *kmsg.MetadataRequest) error {
 			return fmt.Errorf("%w: topic name is null in version %d", errInvalidRequest, r.Version)
 		}
 		if t.TopicID != [16]byte{} {
-			return fmt.Errorf("%w: topic id in version %d", errInvalidRequest, r.Version)
+			return fmt.Errorf("%w: topic IDs are not supported in version %d", errInvalidRequest, r.Version)
 		}
 	}
 	return nil
 }
 
-// refuseMetadata refuses a whole request: at its top if there is a place, and in every topic.
+// refuseMetadata rejects a whole request. It also sets the error on every topic, because older
+// versions have no top-level error.
 func refuseMetadata(
 	c *call, out *kmsg.MetadataResponse, r *kmsg.MetadataRequest, err error,
 ) {
@@ -159,7 +162,7 @@ func refuseMetadata(
 	for i := range r.Topics {
 		name := r.Topics[i].Topic
 		if name == nil {
-			name = kmsg.StringPtr("") // It may be null from version 12 on only.
+			name = kmsg.StringPtr("") // The name is nullable only from version 12.
 		}
 		t := newTopic(name, r.Topics[i].TopicID)
 		t.ErrorCode = out.ErrorCode
@@ -167,14 +170,14 @@ func refuseMetadata(
 	}
 }
 
-// appendTopics answers for the topics of a request.
+// appendTopics adds the requested topics to out, auto-creating them if allowed.
 func (s *Service) appendTopics(
 	c *call, out *kmsg.MetadataResponse, r *kmsg.MetadataRequest,
 ) {
-	create := creator{s: s, call: c, allowed: s.createsTopics(r)}
+	create := autoCreator{s: s, call: c, allowed: s.createsTopics(r)}
 	create.refused = !create.allowed && (r.Version < 4 || r.AllowAutoTopicCreation)
 	if create.allowed {
-		create.makeMissing(r)
+		create.createMissing(r)
 	}
 	for i := range r.Topics {
 		t := &r.Topics[i]
@@ -204,23 +207,23 @@ func (s *Service) topicByID(c *call, id [16]byte) kmsg.MetadataResponseTopic {
 	return s.describeTopic(topic)
 }
 
-// creator finds topics, and makes the missing ones if that is allowed.
-type creator struct {
+// autoCreator looks up the topics of one request and creates missing ones if allowed.
+type autoCreator struct {
 	s       *Service
 	call    *call
 	allowed bool
-	refused bool             // by the server, not the request
-	failed  map[string]error // why topics were not made
+	refused bool             // the request allows creation, but the server does not
+	failed  map[string]error // creation errors by topic name
 }
 
-// isMissing reports whether a topic could be made.
-func (c *creator) isMissing(name string) bool {
+// isMissing reports whether name is a valid, unreserved name of a topic that does not exist.
+func (c *autoCreator) isMissing(name string) bool {
 	return c.s.o.Replicas.Image().Topic(name) == nil && metadata.ValidTopicName(name) == nil &&
 		!isReserved(name)
 }
 
-// makeMissing makes the topics of a request that are not there, together.
-func (c *creator) makeMissing(r *kmsg.MetadataRequest) {
+// createMissing creates the missing topics of a request in a single call.
+func (c *autoCreator) createMissing(r *kmsg.MetadataRequest) {
 	c.failed = map[string]error{}
 	var specs []replication.TopicSpec
 	for i := range r.Topics {
@@ -228,7 +231,7 @@ func (c *creator) makeMissing(r *kmsg.MetadataRequest) {
 		if name == nil || r.Topics[i].TopicID != [16]byte{} || !c.isMissing(*name) {
 			continue
 		}
-		if _, again := c.failed[*name]; again {
+		if _, dup := c.failed[*name]; dup {
 			continue
 		}
 		c.failed[*name] = errManyTopics
@@ -241,20 +244,20 @@ func (c *creator) makeMissing(r *kmsg.MetadataRequest) {
 	if len(specs) == 0 {
 		return
 	}
-	for i, made := range c.s.o.Replicas.CreateTopicsContext(context.Background(), specs, false) {
-		c.failed[specs[i].Name] = made.Err
-		if errors.Is(made.Err, cluster.ErrNoMajority) || errors.Is(made.Err, cluster.ErrNoQuorum) {
-			c.failed[specs[i].Name] = fmt.Errorf("%w: %w", errLater, made.Err)
+	for i, result := range c.s.o.Replicas.CreateTopicsContext(context.Background(), specs, false) {
+		c.failed[specs[i].Name] = result.Err
+		if errors.Is(result.Err, cluster.ErrNoMajority) || errors.Is(result.Err, cluster.ErrNoQuorum) {
+			c.failed[specs[i].Name] = fmt.Errorf("%w: %w", errRetryLater, result.Err)
 		}
-		if made.Err == nil {
-			c.call.changed("topic created", made.Topic)
+		if result.Err == nil {
+			c.call.logTopicChange("topic created", result.Topic)
 		}
 	}
 }
 
-func (c *creator) find(name string) (*metadata.Topic, error) {
+func (c *autoCreator) find(name string) (*metadata.Topic, error) {
 	if topic := c.s.o.Replicas.Image().Topic(name); topic != nil {
-		return topic, nil // Perhaps somebody else was quicker.
+		return topic, nil // Another client may have created it first.
 	}
 	if err := metadata.ValidTopicName(name); err != nil {
 		return nil, err
@@ -283,18 +286,18 @@ func isReserved(name string) bool {
 func newTopic(name *string, id [16]byte) kmsg.MetadataResponseTopic {
 	out := kmsg.NewMetadataResponseTopic()
 	out.Topic, out.TopicID = name, id
-	out.AuthorizedOperations = operationsNotAsked
+	out.AuthorizedOperations = operationsOmitted
 	return out
 }
 
-// groupPlace is what the partitions of one replica group share.
-type groupPlace struct {
-	placed
-	outOfService []metadata.PartitionNumber // at the leader; sorted
+// groupPlacement is the placement shared by all partitions of one Raft group.
+type groupPlacement struct {
+	placement
+	outOfService []metadata.PartitionNumber // partitions offline on the leader; sorted
 }
 
-// isServedAlone reports whether a partition of a single node takes writes.
-func (s *Service) isServedAlone(id metadata.TopicID, index int32) bool {
+// isWritableLocally reports whether a partition of a single-node server accepts writes.
+func (s *Service) isWritableLocally(id metadata.TopicID, index int32) bool {
 	if s.o.Stalls.Stall() > 0 {
 		return false
 	}
@@ -306,11 +309,11 @@ func (s *Service) describeTopic(t *metadata.Topic) kmsg.MetadataResponseTopic {
 	out := newTopic(kmsg.StringPtr(t.Name), t.ID)
 	out.IsInternal = t.Internal
 	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
-	v, byGroup := s.view(), map[metadata.ReplicaGroupID]groupPlace{}
+	v, byGroup := s.view(), map[metadata.ReplicaGroupID]groupPlacement{}
 	for i := range t.Partitions {
 		at, ok := byGroup[t.Partitions[i].Group]
 		if !ok {
-			at.placed = placeOf(v, t, int32(i))
+			at.placement = placementOf(v, t, int32(i))
 		}
 		if v != nil && !ok {
 			if at.leader != -1 {
@@ -319,7 +322,7 @@ func (s *Service) describeTopic(t *metadata.Topic) kmsg.MetadataResponseTopic {
 			byGroup[t.Partitions[i].Group] = at
 		}
 		_, isOffline := slices.BinarySearch(at.outOfService, t.Partitions[i].Number)
-		if isOffline || v == nil && !s.isServedAlone(t.ID, int32(i)) {
+		if isOffline || v == nil && !s.isWritableLocally(t.ID, int32(i)) {
 			at.leader, at.inSync, at.offline = -1, nil, at.replicas
 		}
 		p := &out.Partitions[i]

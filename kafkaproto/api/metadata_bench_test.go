@@ -17,24 +17,25 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// stillCluster and stillReplicas have what Metadata needs of a cluster in which nothing happens.
+// staticCluster and staticReplicas give the Metadata handler a cluster view that never changes.
 type (
-	stillCluster struct {
+	staticCluster struct {
 		Cluster
 		view *cluster.View
 	}
-	stillReplicas struct {
+	staticReplicas struct {
 		Replicas
 		view *cluster.View
 	}
 )
 
-func (c stillCluster) View() *cluster.View { return c.view }
-func (r stillReplicas) Image() Image       { return r.view.Image }
-func (r stillReplicas) NodeID() int32      { return r.view.Self }
+func (c staticCluster) View() *cluster.View { return c.view }
+func (r staticReplicas) Image() Image       { return r.view.Image }
+func (r staticReplicas) NodeID() int32      { return r.view.Self }
 
-// viewOfMany has n brokers that lead four groups each, and n topics with n partitions in as many groups.
-func viewOfMany(b *testing.B, n int) *cluster.View {
+// largeView builds a view with n brokers that each lead four Raft groups, and n topics whose n
+// partitions are in distinct Raft groups.
+func largeView(b *testing.B, n int) *cluster.View {
 	store, err := metadata.OpenStore(metadata.StoreOptions{
 		FS: vfs.NewCrash(0), Dir: "/meta", Clock: clock.Real(), Logger: zap.NewNop(),
 	})
@@ -69,23 +70,25 @@ func viewOfMany(b *testing.B, n int) *cluster.View {
 	if err := errors.Join(err, store.Close()); err != nil {
 		b.Fatal(err)
 	}
-	// Only a broker makes a view with leaders, and none takes the news of so many others.
+	// Set the leaders by reflection. Only a real broker fills this field, and it would not accept
+	// heartbeats from this many peers.
 	field := reflect.ValueOf(v).Elem().FieldByName("leaders")
 	reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem().Set(reflect.ValueOf(leaders))
 	return v
 }
 
-// BenchmarkMetadataOfManyBrokers makes and encodes the answers of 1,000 brokers with a million partitions.
+// BenchmarkMetadataOfManyBrokers builds and encodes responses for 1,000 brokers and a million
+// partitions.
 func BenchmarkMetadataOfManyBrokers(b *testing.B) {
-	v := viewOfMany(b, 1000)
-	s := &Service{o: Options{Replicas: stillReplicas{view: v}, Cluster: stillCluster{view: v}}}
+	v := largeView(b, 1000)
+	s := &Service{o: Options{Replicas: staticReplicas{view: v}, Cluster: staticCluster{view: v}}}
 	b.Run("one topic", func(b *testing.B) {
 		benchMetadata(b, s, []kmsg.MetadataRequestTopic{{Topic: new("topic-0")}})
 	})
 	b.Run("all topics", func(b *testing.B) { benchMetadata(b, s, nil) })
 }
 
-// benchMetadata reports the thread's CPU time, which does not grow while other programs have the cores.
+// benchMetadata reports thread CPU time, which other load on the machine does not inflate.
 func benchMetadata(b *testing.B, s *Service, topics []kmsg.MetadataRequestTopic) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -98,7 +101,7 @@ func benchMetadata(b *testing.B, s *Service, topics []kmsg.MetadataRequestTopic)
 		if err != nil {
 			b.Fatal(err)
 		}
-		out, err := reply.(inTurn)(nil)
+		out, err := reply.(deferredReply)(nil)
 		if err != nil || out.(*kmsg.MetadataResponse).Topics[0].Partitions[0].Leader < 1 {
 			b.Fatalf("the first partition has no leader: %v", err)
 		}
@@ -108,5 +111,5 @@ func benchMetadata(b *testing.B, s *Service, topics []kmsg.MetadataRequestTopic)
 		b.Fatal(err)
 	}
 	b.ReportMetric(float64(ended.Nano()-began.Nano())/1e6/float64(b.N), "thread-ms/op")
-	b.ReportMetric(float64(len(body))/1e6, "MB/answer")
+	b.ReportMetric(float64(len(body))/1e6, "MB/response")
 }

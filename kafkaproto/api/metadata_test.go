@@ -14,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 )
 
-func askMetadata(version int16, names ...string) *kmsg.MetadataRequest {
+func metadataRequest(version int16, names ...string) *kmsg.MetadataRequest {
 	r := kmsg.NewPtrMetadataRequest()
 	r.Version = version
 	r.Topics = []kmsg.MetadataRequestTopic{}
@@ -26,7 +26,7 @@ func askMetadata(version int16, names ...string) *kmsg.MetadataRequest {
 	return r
 }
 
-func (b *bench) metadata(r *kmsg.MetadataRequest) *kmsg.MetadataResponse {
+func (b *fixture) metadata(r *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	b.t.Helper()
 	return b.do(r).(*kmsg.MetadataResponse)
 }
@@ -40,10 +40,10 @@ func namesOf(m *kmsg.MetadataResponse) string {
 }
 
 func TestMetadataOfTheNode(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 2)
 	for version := int16(0); version <= 13; version++ {
-		m := b.metadata(askMetadata(version, "t"))
+		m := b.metadata(metadataRequest(version, "t"))
 		if len(m.Brokers) != 1 || m.Brokers[0].Host != "broker.test" || m.Brokers[0].Port != 9092 {
 			t.Errorf("v%d: brokers %+v", version, m.Brokers)
 		}
@@ -58,7 +58,7 @@ func TestMetadataOfTheNode(t *testing.T) {
 			t.Errorf("v%d: id %x, want %x", version, topic.TopicID, id)
 		}
 		if version >= 8 && topic.AuthorizedOperations != math.MinInt32 {
-			t.Errorf("v%d: operations %d though nobody asked", version, topic.AuthorizedOperations)
+			t.Errorf("v%d: operations %d, although not requested", version, topic.AuthorizedOperations)
 		}
 		if len(topic.Partitions) != 2 || topic.Partitions[1].Partition != 1 ||
 			topic.Partitions[1].Leader != apitest.Node || len(topic.Partitions[1].ISR) != 1 {
@@ -85,10 +85,10 @@ func TestMetadataWhichTopics(t *testing.T) {
 		{"order of the request", 12, []string{"b", "a"}, "b a"},
 		{"each once", 12, []string{"b", "a", "b"}, "b a"},
 	} {
-		b := newBench(t)
+		b := newFixture(t)
 		b.topic("b", 1)
 		b.topic("a", 1)
-		r := askMetadata(c.version, c.topics...)
+		r := metadataRequest(c.version, c.topics...)
 		if c.topics == nil {
 			r.Topics = nil
 		}
@@ -122,30 +122,31 @@ func TestMetadataCreates(t *testing.T) {
 		{"249", 12, true, strings.Repeat("x", 249), nil},
 		{"250", 12, true, strings.Repeat("x", 250), kerr.InvalidTopicException},
 	} {
-		b := newBench(t)
-		r := askMetadata(c.version, c.topic)
+		b := newFixture(t)
+		r := metadataRequest(c.version, c.topic)
 		r.AllowAutoTopicCreation = c.allowed
 		topic := b.metadata(r).Topics[0]
 		if got := kerr.ErrorForCode(topic.ErrorCode); !errors.Is(got, asError(c.want)) {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
-		if made := b.replicas.Image().Topic(c.topic) != nil; made != (c.want == nil) {
-			t.Errorf("%s: created: %v", c.name, made)
+		if created := b.replicas.Image().Topic(c.topic) != nil; created != (c.want == nil) {
+			t.Errorf("%s: created: %v", c.name, created)
 		}
 		if c.want == nil && len(topic.Partitions) != 1 {
-			t.Errorf("%s: %d partitions, at once", c.name, len(topic.Partitions))
+			t.Errorf("%s: %d partitions in the first response, want 1", c.name, len(topic.Partitions))
 		}
 	}
 }
 
-// TestMetadataCreatesNotTooMany bounds what one request costs; the client asks again for the rest.
+// TestMetadataAutoCreateLimit checks that one request creates at most 100 topics and a retry
+// creates the rest.
 func TestMetadataCreatesNotTooMany(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	var names []string
 	for i := range 150 {
 		names = append(names, strings.Repeat("n", i+1))
 	}
-	r := askMetadata(12, names...)
+	r := metadataRequest(12, names...)
 	r.AllowAutoTopicCreation = true
 	later := 0
 	for _, topic := range b.metadata(r).Topics {
@@ -154,17 +155,17 @@ func TestMetadataCreatesNotTooMany(t *testing.T) {
 		}
 	}
 	if later != 50 {
-		t.Errorf("%d topics are put off, want 50", later)
+		t.Errorf("%d topics got LEADER_NOT_AVAILABLE, want 50", later)
 	}
 	for _, topic := range b.metadata(r).Topics {
 		if topic.ErrorCode != 0 {
-			t.Errorf("asked again: %s has code %d", *topic.Topic, topic.ErrorCode)
+			t.Errorf("retry: %s has code %d", *topic.Topic, topic.ErrorCode)
 		}
 	}
 }
 
 func TestMetadataWithoutCreation(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	service, err := api.NewService(api.Options{
 		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
 		AdvertisedHost: "h", AdvertisedPort: 1,
@@ -173,7 +174,7 @@ func TestMetadataWithoutCreation(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.service = service
-	r := askMetadata(12, "new")
+	r := metadataRequest(12, "new")
 	r.AllowAutoTopicCreation = true
 	if code := b.metadata(r).Topics[0].ErrorCode; code != kerr.UnknownTopicOrPartition.Code {
 		t.Errorf("code %d", code)
@@ -181,10 +182,10 @@ func TestMetadataWithoutCreation(t *testing.T) {
 }
 
 func TestMetadataByID(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 1)
 	byID := func(version int16, id [16]byte) *kmsg.MetadataRequest {
-		r := askMetadata(version)
+		r := metadataRequest(version)
 		topic := kmsg.NewMetadataRequestTopic()
 		topic.TopicID = id
 		r.Topics = append(r.Topics, topic)
@@ -202,15 +203,15 @@ func TestMetadataByID(t *testing.T) {
 	}
 	for _, version := range []int16{10, 11} {
 		if got := b.metadata(byID(version, id)).Topics[0]; got.ErrorCode != kerr.InvalidRequest.Code {
-			t.Errorf("v%d: an id in a version without: %+v", version, got)
+			t.Errorf("v%d: topic ID before version 12: %+v", version, got)
 		}
 	}
 }
 
 func TestMetadataOperations(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 1)
-	r := askMetadata(8, "t")
+	r := metadataRequest(8, "t")
 	r.IncludeClusterAuthorizedOperations, r.IncludeTopicAuthorizedOperations = true, true
 	m := b.metadata(r)
 	// Bit n is operation n of Kafka's AclOperation: read 3, write 4, ... idempotent write 12.
@@ -220,27 +221,27 @@ func TestMetadataOperations(t *testing.T) {
 }
 
 func TestMetadataOffline(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 2)
 	b.replicas.Of("t", 1).Offline(errors.New("bad bytes"))
-	p := b.metadata(askMetadata(12, "t")).Topics[0].Partitions
+	p := b.metadata(metadataRequest(12, "t")).Topics[0].Partitions
 	if p[0].ErrorCode != 0 || p[0].Leader != apitest.Node {
-		t.Errorf("the good one: %+v", p[0])
+		t.Errorf("online partition: %+v", p[0])
 	}
 	if p[1].ErrorCode != kerr.LeaderNotAvailable.Code || p[1].Leader != -1 || len(p[1].OfflineReplicas) != 1 {
-		t.Errorf("the offline one: %+v", p[1])
+		t.Errorf("offline partition: %+v", p[1])
 	}
 }
 
 func TestMetadataShowsInternal(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	_, err := b.replicas.CreateTopic(replication.TopicSpec{
 		Name: "__consumer_offsets", Partitions: 50, Internal: true,
 	}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	topic := b.metadata(askMetadata(1, "__consumer_offsets")).Topics[0]
+	topic := b.metadata(metadataRequest(1, "__consumer_offsets")).Topics[0]
 	if !topic.IsInternal || len(topic.Partitions) != 50 {
 		t.Errorf("internal %v, %d partitions", topic.IsInternal, len(topic.Partitions))
 	}

@@ -26,38 +26,40 @@ import (
 
 const (
 	nodeTopicsMax     = 50
-	nodePartitionsMax = 5 // of one topic
+	nodePartitionsMax = 5 // per topic
 	nodeJournalBytes  = 8 << 20
 	nodeOffsetsTopic  = "__consumer_offsets"
 )
 
-// node is a bench over real floors: partitions on a disk in memory, groups and transactions whose
-// logs are lists. Whoever waits for other clients or for more data is answered at once.
+// node is a fixture with real lower layers: partitions on an in-memory file system, and
+// coordinators with in-memory logs. It is always draining, so requests never wait for other clients
+// or for data.
 type node struct {
-	*bench
-	topicID  [16]byte // of "t", which has two partitions
-	producer []byte   // id and epoch of the transactional id "x"
-	floor    api.Replicas
-	close    func() error
+	*fixture
+	topicID      [16]byte // ID of topic "t", which has two partitions
+	producer     []byte   // encoded producer ID and epoch of transactional ID "x"
+	realReplicas api.Replicas
+	close        func() error
 }
 
-// What stands in requests that are written down for what each node names anew.
+// The fuzz corpus uses these placeholders for IDs that differ on each node.
 var (
-	writtenTopicID  = [16]byte([]byte("the id of topic "))
-	writtenProducer = []byte{0, 0, 0, 0, 0, 0, 0, 5, 0, 3} // as in populateTransaction
+	placeholderTopicID  = [16]byte([]byte("the id of topic "))
+	placeholderProducer = []byte{0, 0, 0, 0, 0, 0, 0, 5, 0, 3} // as in populateTransaction
 )
 
-// named puts the node's own names into a frame, and the topic back if the last one has deleted it.
-func (n *node) named(frame []byte) []byte {
-	if n.floor.Image().Topic("t") == nil {
+// substituteIDs replaces the placeholders in frame with the node's IDs. It first recreates topic
+// "t" if an earlier request deleted it.
+func (n *node) substituteIDs(frame []byte) []byte {
+	if n.realReplicas.Image().Topic("t") == nil {
 		n.topicID = n.topic("t", 2)
 	}
-	frame = bytes.ReplaceAll(frame, writtenTopicID[:], n.topicID[:])
-	return bytes.ReplaceAll(frame, writtenProducer, n.producer)
+	frame = bytes.ReplaceAll(frame, placeholderTopicID[:], n.topicID[:])
+	return bytes.ReplaceAll(frame, placeholderProducer, n.producer)
 }
 
 func startNode(t testing.TB) *node {
-	n := &node{bench: newBench(t)}
+	n := &node{fixture: newFixture(t)}
 	m, err := replication.Open(replication.Options{
 		DataDir: "/data", FS: vfs.NewCrash(1), Clock: clock.Real(), JournalBytes: nodeJournalBytes,
 		OnFailure: func(err error) { panic(err) },
@@ -84,15 +86,15 @@ func startNode(t testing.TB) *node {
 	}
 	<-c.Ready()
 	<-x.Ready()
-	n.floor = small{api.ReplicasOf(m)}
+	n.realReplicas = cappedReplicas{api.ReplicasOf(m)}
 	n.service, err = api.NewService(api.Options{
-		Replicas: n.floor, Groups: c, Transactions: x, Shares: apitest.Shares{},
+		Replicas: n.realReplicas, Groups: c, Transactions: x, Shares: apitest.Shares{},
 		AdvertisedHost: "broker.test", AdvertisedPort: 9092, AutoCreate: true,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.waiter.Buffers = growing{}
+	n.waiter.Buffers = growingBuffers{}
 	n.topicID = n.topic("t", 2)
 	r := kmsg.NewPtrInitProducerIDRequest()
 	r.TransactionalID, r.TransactionTimeoutMillis = new("x"), 60_000
@@ -108,10 +110,10 @@ func startNode(t testing.TB) *node {
 	return n
 }
 
-// small keeps a node small, whatever topics it is asked for.
-type small struct{ api.Replicas }
+// cappedReplicas limits the topics and partitions that CreateTopic creates.
+type cappedReplicas struct{ api.Replicas }
 
-func (s small) CreateTopic(
+func (s cappedReplicas) CreateTopic(
 	spec replication.TopicSpec, validateOnly bool,
 ) (*metadata.Topic, error) {
 	if spec.Partitions > nodePartitionsMax || spec.Name != "t" && len(s.Image().Topics()) >= nodeTopicsMax {
@@ -120,7 +122,7 @@ func (s small) CreateTopic(
 	return s.Replicas.CreateTopic(spec, validateOnly)
 }
 
-// markers ends transactions in the partitions of the node.
+// markers writes transaction markers to the node's partitions.
 type markers struct{ m *replication.Manager }
 
 func (k markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pending, error) {
@@ -142,18 +144,18 @@ func (k markers) Write(tp txn.TopicPartition, marker txn.Marker) (coordinator.Pe
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", txn.ErrMarkerRefused, err)
 	}
-	return written{ack}, nil
+	return pendingMarker{ack}, nil
 }
 
-// written is a marker on its way.
-type written struct{ *progress.Ack }
+// pendingMarker adapts the Ack of a marker to coordinator.Pending.
+type pendingMarker struct{ *progress.Ack }
 
-func (w written) Err() error {
+func (w pendingMarker) Err() error {
 	_, err := w.Result()
 	return err
 }
 
-// durable is a write that is on the disk at once.
+// durable is a coordinator.Pending that has already succeeded.
 type durable struct{}
 
 func (durable) Done() <-chan struct{} {
@@ -164,7 +166,8 @@ func (durable) Done() <-chan struct{} {
 
 func (durable) Err() error { return nil }
 
-// growing are buffers in which a long answer is not copied for each partition.
-type growing struct{ fresh }
+// growingBuffers grows buffers geometrically, so that a large response is not copied for each
+// partition.
+type growingBuffers struct{ unpooledBuffers }
 
-func (growing) Grow(p []byte, n int) []byte { return slices.Grow(p, n) }
+func (growingBuffers) Grow(p []byte, n int) []byte { return slices.Grow(p, n) }

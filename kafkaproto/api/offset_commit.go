@@ -9,25 +9,25 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// First versions in which something changed for offsets.
+// The versions at which the offset APIs changed.
 const (
 	commitRetentionLast = 4 // v2-4 carry a retention time
-	commitMemberEpochs  = 9 // and clients know GROUP_ID_NOT_FOUND
+	commitMemberEpochs  = 9 // also introduces GROUP_ID_NOT_FOUND
 	offsetTopicIDs      = 10
 )
 
-// OffsetCommit (key 8): store offsets of a group; the answer comes when they are durable.
+// OffsetCommit (key 8) stores the offsets of a group. The response is sent once they are durable.
 //
 // Behavior:
-//   - Topics and partitions that do not exist get UNKNOWN_TOPIC_OR_PARTITION (topics that are named
-//     by id UNKNOWN_TOPIC_ID); the others are committed. A broker that cannot ask the others
-//     whether they are new says COORDINATOR_LOAD_IN_PROGRESS.
-//   - A member of a consumer group that comes with a version before 9 gets UNSUPPORTED_VERSION.
+//   - Unknown topics and partitions get UNKNOWN_TOPIC_OR_PARTITION, or UNKNOWN_TOPIC_ID if
+//     identified by ID. The other offsets are committed. If the broker cannot refresh its metadata
+//     to check an unknown topic, it returns COORDINATOR_LOAD_IN_PROGRESS.
+//   - A consumer group (KIP-848) member that uses a version before 9 gets UNSUPPORTED_VERSION.
 //
 // Version notes:
 //   - v2-4: retention time; v6: leader epoch; v7: static members; v8: flexible
-//   - v9: member epochs of the new group protocol, in the place of the generation, and
-//     GROUP_ID_NOT_FOUND for a member of a group that does not exist; v10: topic ids
+//   - v9: member epoch in the generation field, and GROUP_ID_NOT_FOUND for a member of an unknown
+//     group; v10: topic IDs
 func (s *Service) offsetCommit(c *call, r *kmsg.OffsetCommitRequest) (Reply, error) {
 	in := groups.CommitRequest{
 		GroupID:     r.Group,
@@ -44,7 +44,7 @@ func (s *Service) offsetCommit(c *call, r *kmsg.OffsetCommitRequest) (Reply, err
 	}
 	out := kmsg.NewPtrOffsetCommitResponse()
 	out.Version = c.Version
-	all := s.newCommit(c, c.Version >= offsetTopicIDs)
+	all := s.newCommitBuilder(c, c.Version >= offsetTopicIDs)
 	for i := range r.Topics {
 		t, to := &r.Topics[i], kmsg.NewOffsetCommitResponseTopic()
 		to.Topic, to.TopicID = t.Topic, t.TopicID
@@ -66,30 +66,30 @@ func (s *Service) offsetCommit(c *call, r *kmsg.OffsetCommitRequest) (Reply, err
 	p := newPromise(held)
 	s.o.Groups.Commit(in, func(a groups.CommitResponse) {
 		codes.fill(c, a)
-		p.keep(out)
+		p.resolve(out)
 	})
 	return p, nil
 }
 
-// commit sorts what a request commits, in a transaction or not: package groups is asked about the
-// partitions that exist, and the others get their codes at once.
-type commit struct {
+// commitBuilder collects the offsets of an OffsetCommit or TxnOffsetCommit request. Existing
+// partitions go to the group coordinator, and unknown ones get their error codes immediately.
+type commitBuilder struct {
 	known []groups.CommitTopic
-	codes outcomes // of the partitions in known
-	held  int64    // bytes, until the request is answered
+	codes codeSlots // one slot for each partition in known
+	held  int64     // bytes retained until the response is sent
 
 	c      *call
-	finder finder
-	byID   bool            // topics are named by id
-	topic  *metadata.Topic // the one that was added last
-	code   int16           // why there is no such topic; 0: there is
+	finder topicFinder
+	byID   bool            // topics are identified by ID
+	topic  *metadata.Topic // the most recently added topic
+	code   int16           // lookup error code for topic, or 0
 }
 
-func (s *Service) newCommit(c *call, byID bool) commit {
-	return commit{c: c, finder: s.newFinder(c.ctx), byID: byID}
+func (s *Service) newCommitBuilder(c *call, byID bool) commitBuilder {
+	return commitBuilder{c: c, finder: s.newFinder(c.ctx), byID: byID}
 }
 
-func (m *commit) addTopic(name string, id [16]byte, last int32) {
+func (m *commitBuilder) addTopic(name string, id [16]byte, last int32) {
 	topic, err := m.finder.findAtCoordinator(m.byID, name, id, last)
 	m.topic, m.code = topic, m.c.codeOf(err, aboutTopic(name, id))
 	if m.code == kerr.CoordinatorLoadInProgress.Code && m.c.Key == int16(kmsg.TxnOffsetCommit) {
@@ -103,8 +103,9 @@ func (m *commit) addTopic(name string, id [16]byte, last int32) {
 	}
 }
 
-// addPartition adds one of the last topic. code is its place in the answer.
-func (m *commit) addPartition(p groups.CommitPartition, code *int16) {
+// addPartition adds a partition of the most recently added topic. code points to its error code in
+// the response.
+func (m *commitBuilder) addPartition(p groups.CommitPartition, code *int16) {
 	m.held += elementBytes + int64(len(p.Metadata))
 	if *code = m.code; m.code == 0 && m.codes.expect(m.c, m.topic, p.Partition, code) {
 		last := &m.known[len(m.known)-1]
@@ -112,12 +113,13 @@ func (m *commit) addPartition(p groups.CommitPartition, code *int16) {
 	}
 }
 
-// outcomes are the places in an answer for the codes of those partitions that package groups is
-// asked about, in the order in which it answers.
-type outcomes []*int16
+// codeSlots points to the response's error code fields for the partitions that were passed to the
+// group coordinator, in the order of the coordinator's results.
+type codeSlots []*int16
 
-// expect adds the place of one partition, or fills it at once if the topic has no such partition.
-func (o *outcomes) expect(c *call, topic *metadata.Topic, index int32, code *int16) bool {
+// expect adds the slot of one partition. If the partition does not exist, expect sets the error
+// code instead and returns false.
+func (o *codeSlots) expect(c *call, topic *metadata.Topic, index int32, code *int16) bool {
 	if index < 0 || int(index) >= len(topic.Partitions) {
 		*code = c.codeOf(partition.ErrUnknownPartition, aboutPartition(topic.Name, topic.ID, index))
 		return false
@@ -126,7 +128,7 @@ func (o *outcomes) expect(c *call, topic *metadata.Topic, index int32, code *int
 	return true
 }
 
-func (o outcomes) fill(c *call, a groups.CommitResponse) {
+func (o codeSlots) fill(c *call, a groups.CommitResponse) {
 	for i := range a.Topics {
 		t := &a.Topics[i]
 		for _, p := range t.Partitions {
@@ -136,9 +138,9 @@ func (o outcomes) fill(c *call, a groups.CommitResponse) {
 	}
 }
 
-// fillAll gives all of them one code.
-func (o outcomes) fillAll(code int16) {
-	for _, place := range o {
-		*place = code
+// fillAll sets every slot to code.
+func (o codeSlots) fillAll(code int16) {
+	for _, slot := range o {
+		*slot = code
 	}
 }

@@ -6,21 +6,21 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 )
 
-// OffsetDelete (key 47): remove committed offsets of a group.
+// OffsetDelete (key 47) deletes committed offsets of a group.
 //
 // Behavior:
-//   - The offsets are gone, and that is durable, when the answer says so. A partition without an
-//     offset is no error.
-//   - A topic that the group consumes gets GROUP_SUBSCRIBED_TO_TOPIC, and keeps its offsets.
-//   - Topics and partitions that do not exist get UNKNOWN_TOPIC_OR_PARTITION.
-//   - A refusal of the whole request stands at the top of the answer, which then has no topics.
+//   - A successful response means that the deletion is durable. A partition without a committed
+//     offset is not an error.
+//   - A topic that the group subscribes to gets GROUP_SUBSCRIBED_TO_TOPIC and keeps its offsets.
+//   - Unknown topics and partitions get UNKNOWN_TOPIC_OR_PARTITION.
+//   - A response with a top-level error has no topics.
 func (s *Service) offsetDelete(c *call, r *kmsg.OffsetDeleteRequest) (Reply, error) {
-	return inTurn(func(w *Waiter) (kmsg.Response, error) {
+	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrOffsetDeleteResponse()
 		out.Version = c.Version
 		in := groups.DeleteOffsetsRequest{GroupID: r.Group}
 		f := s.newFinder(c.ctx)
-		var codes outcomes
+		var codes codeSlots
 		for i := range r.Topics {
 			t := &r.Topics[i]
 			topic, err := f.findAtCoordinator(false, t.Topic, [16]byte{}, lastIndex(t.Partitions,
@@ -53,7 +53,7 @@ func (s *Service) offsetDelete(c *call, r *kmsg.OffsetDeleteRequest) (Reply, err
 	}), nil
 }
 
-// deletedTopic is a topic of the answer, with one code for all its partitions.
+// deletedTopic builds a response topic with the same error code for all its partitions.
 func deletedTopic(t *kmsg.OffsetDeleteRequestTopic, code int16) kmsg.OffsetDeleteResponseTopic {
 	out := kmsg.NewOffsetDeleteResponseTopic()
 	out.Topic = t.Topic

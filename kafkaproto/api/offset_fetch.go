@@ -10,33 +10,34 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 )
 
-// First versions in which something changed for fetched offsets.
+// The OffsetFetch versions that introduced each change.
 const (
-	offsetFetchAll      = 2 // null topics are all topics; an error of the whole answer
+	offsetFetchAll      = 2 // null selects all topics; top-level error code
 	offsetFetchManyFrom = 8
 )
 
-// OffsetFetch (key 9): the committed offsets of groups.
+// OffsetFetch (key 9) returns the committed offsets of groups.
 //
 // Behavior:
-//   - Null topics are all topics that the group has committed (from version 2). From version 10,
-//     which names topics by id, those that exist no more are left out.
-//   - A partition without an offset has offset -1 and no error.
-//   - With require stable, an offset that the end of an open transaction may change gets
-//     UNSTABLE_OFFSET_COMMIT. Kafka refuses also one that was committed since, outside of it.
-//   - The member id and epoch are looked at in consumer groups only, as in Kafka.
+//   - From version 2, a null topic list selects all topics with committed offsets. From version 10,
+//     which identifies topics by ID, deleted topics are omitted.
+//   - A partition without a committed offset has offset -1 and no error.
+//   - With require_stable, an offset that an open transaction may still change gets
+//     UNSTABLE_OFFSET_COMMIT. Kafka also rejects an offset that was committed later, outside the
+//     transaction.
+//   - The member ID and epoch are validated only for consumer groups (KIP-848), as in Kafka.
 //
 // Version notes:
-//   - v5: leader epoch; v6: flexible; v7: require stable; v8: many groups; v9: member epochs;
-//     v10: topic ids
+//   - v5: leader epoch; v6: flexible; v7: require_stable; v8: multiple groups; v9: member epochs;
+//     v10: topic IDs
 func (s *Service) offsetFetch(c *call, r *kmsg.OffsetFetchRequest) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrOffsetFetchResponse()
 		out.Version = c.Version
 		if c.Version < offsetFetchManyFrom {
 			return out, s.fetchOneGroup(c, out, r)
 		}
-		size := answerSize(0)
+		size := responseSize(0)
 		for i := range r.Groups {
 			g := s.fetchGroup(c, r, &r.Groups[i])
 			for j := range g.Topics {
@@ -54,7 +55,7 @@ func (s *Service) offsetFetch(c *call, r *kmsg.OffsetFetchRequest) (Reply, error
 	}), nil
 }
 
-// fetchOneGroup answers the versions that ask for one group.
+// fetchOneGroup handles versions before 8, which request a single group.
 func (s *Service) fetchOneGroup(
 	c *call, out *kmsg.OffsetFetchResponse, r *kmsg.OffsetFetchRequest,
 ) error {
@@ -68,10 +69,10 @@ func (s *Service) fetchOneGroup(
 	}
 	a := s.o.Groups.Fetch(in)
 	if a.Err != nil && r.Version >= offsetFetchAll {
-		out.ErrorCode = c.traced(notFetched(a.Err), a.Err, aboutGroup(r.Group))
+		out.ErrorCode = c.logError(offsetFetchCode(a.Err), a.Err, aboutGroup(r.Group))
 		return nil
 	}
-	size := answerSize(0)
+	size := responseSize(0)
 	if a.Err != nil {
 		a.Topics = noOffsets(in.Topics)
 	}
@@ -91,20 +92,20 @@ func (s *Service) fetchOneGroup(
 	return size.check()
 }
 
-// notFetched is the code of a whole answer. Java clients before 3.9 do not expect
-// COORDINATOR_NOT_AVAILABLE here; they look for the coordinator anew, as Kafka has them do
-// (GroupCoordinatorService.handleOffsetFetchException).
-func notFetched(err error) int16 {
+// offsetFetchCode returns the group-level error code for err. Java clients before 3.9 do not expect
+// COORDINATOR_NOT_AVAILABLE here, so it becomes NOT_COORDINATOR, which makes them rediscover the
+// coordinator. Kafka does the same (GroupCoordinatorService.handleOffsetFetchException).
+func offsetFetchCode(err error) int16 {
 	if errors.Is(err, groups.ErrCoordinatorNotAvailable) {
 		return kerr.NotCoordinator.Code
 	}
 	return codeOf(err)
 }
 
-// noOffsets answers every partition with nothing.
-func noOffsets(asked []groups.FetchTopic) []groups.FetchTopicResult {
-	out := make([]groups.FetchTopicResult, len(asked))
-	for i, t := range asked {
+// noOffsets returns offset -1 for every requested partition.
+func noOffsets(requested []groups.FetchTopic) []groups.FetchTopicResult {
+	out := make([]groups.FetchTopicResult, len(requested))
+	for i, t := range requested {
 		out[i].Topic, out[i].TopicID = t.Topic, t.TopicID
 		for _, p := range t.Partitions {
 			out[i].Partitions = append(out[i].Partitions,
@@ -114,7 +115,7 @@ func noOffsets(asked []groups.FetchTopic) []groups.FetchTopicResult {
 	return out
 }
 
-// fetchGroup answers one of many groups.
+// fetchGroup handles one group of a multi-group request.
 func (s *Service) fetchGroup(
 	c *call, r *kmsg.OffsetFetchRequest, g *kmsg.OffsetFetchRequestGroup,
 ) kmsg.OffsetFetchResponseGroup {
@@ -137,7 +138,7 @@ func (s *Service) fetchGroup(
 		}
 		topic, err := f.findAtCoordinator(true, "", t.TopicID, -1)
 		if errors.Is(err, groups.ErrCoordinatorLoading) {
-			out.ErrorCode, out.Topics = c.traced(notFetched(err), err, aboutGroup(g.Group)), nil
+			out.ErrorCode, out.Topics = c.logError(offsetFetchCode(err), err, aboutGroup(g.Group)), nil
 			return out
 		}
 		if err != nil {
@@ -151,7 +152,7 @@ func (s *Service) fetchGroup(
 	}
 	a := s.o.Groups.Fetch(in)
 	if a.Err != nil {
-		out.ErrorCode = c.traced(notFetched(a.Err), a.Err, aboutGroup(g.Group))
+		out.ErrorCode = c.logError(offsetFetchCode(a.Err), a.Err, aboutGroup(g.Group))
 		out.Topics = nil
 		return out
 	}
@@ -164,7 +165,7 @@ func (s *Service) fetchGroup(
 	return out
 }
 
-// nameToID fills a topic's id in if only its name is known, and reports whether there is one.
+// nameToID resolves t's topic ID from its name if necessary, and reports whether t has an ID.
 func nameToID(image Image, t *groups.FetchTopicResult) bool {
 	if t.TopicID != (groups.TopicID{}) {
 		return true

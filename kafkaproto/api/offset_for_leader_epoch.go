@@ -7,20 +7,20 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// OffsetForLeaderEpoch (key 23): where a leader epoch ends, so that a client notices that what it
-// has read was cut off.
+// OffsetForLeaderEpoch (key 23) returns the end offset of a leader epoch, so that a client can
+// detect log truncation.
 //
 // Behavior:
-//   - The answer is the largest epoch not above the asked one, and where it ends; -1, -1 if there
-//     is none.
-//   - Only the leader answers, whatever the replica id is.
+//   - The response has the largest epoch that does not exceed the requested one, and its end
+//     offset. Both are -1 if there is no such epoch.
+//   - Only the leader serves this request, regardless of the replica ID.
 //
 // Version notes:
-//   - v2: current leader epoch; v3: replica id; v4: flexible
+//   - v2: current leader epoch; v3: replica ID; v4: flexible
 func (s *Service) offsetForLeaderEpoch(
 	c *call, r *kmsg.OffsetForLeaderEpochRequest,
 ) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrOffsetForLeaderEpochResponse()
 		out.Version = c.Version
 		image := s.o.Replicas.Image()

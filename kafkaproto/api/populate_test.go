@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// populated returns a request of one API with something in it that succeeds, on topic "t".
+// populated returns a valid, non-empty request for the given API that refers to topic "t".
 func populated(t testing.TB, key, version int16, id [16]byte) kmsg.Request {
 	t.Helper()
 	request := kmsg.RequestForKey(key)
@@ -70,7 +70,7 @@ func populate(t testing.TB, request kmsg.Request, id [16]byte) {
 		populateAdmin(request)
 		populateForOneNode(request)
 		populateShares(request, id)
-		populateSwitchedOff(request)
+		populateUnsupported(request)
 		populateGroup(request, id)
 		populateTransaction(request, id)
 	}
@@ -138,7 +138,8 @@ func populateAdmin(request kmsg.Request) {
 	}
 }
 
-// populateForOneNode asks for what a single node without passwords has no use for.
+// populateForOneNode fills security and cluster administration requests, most of which have no
+// effect on an unauthenticated single node.
 func populateForOneNode(request kmsg.Request) {
 	switch r := request.(type) {
 	case *kmsg.CreateACLsRequest:
@@ -206,8 +207,8 @@ func populateShares(request kmsg.Request, id [16]byte) {
 	}
 }
 
-// populateSwitchedOff asks for kinds of groups that there are not, and for other voters.
-func populateSwitchedOff(request kmsg.Request) {
+// populateUnsupported fills requests for streams groups and voter changes.
+func populateUnsupported(request kmsg.Request) {
 	switch r := request.(type) {
 	case *kmsg.StreamsGroupHeartbeatRequest, *kmsg.StreamsGroupDescribeRequest,
 		*kmsg.StreamsGroupTopologyDescriptionUpdateRequest:

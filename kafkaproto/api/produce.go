@@ -19,29 +19,32 @@ import (
 	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
-// Produce (key 0): append one batch to each of some partitions.
+// Produce (key 0) appends one batch to each of the given partitions.
 //
 // Behavior:
-//   - Batches are appended in the order of the request while the connection is read, so a client
-//     may have several requests in flight; the answer waits, parked, until they are durable.
-//   - A partition gets exactly one batch of magic 2. Its rules are those of package batch and of
-//     the topic; a refusal of a record carries its index and a sentence.
-//   - Records that inflate to more than the batch may hold get MESSAGE_TOO_LARGE: Java splits the
-//     batch, and sends the records in smaller ones.
-//   - acks 1 and -1 both wait for the commit, and promise the same. acks 0 gets no
-//     answer, and an error closes the connection, as in Kafka.
-//   - A staged batch is answered with base offset -1 and no error.
-//   - Internal topics are refused with INVALID_TOPIC_EXCEPTION.
-//   - A partition that does not know of the batch's transaction yet has to be in it: the
-//     coordinator is asked, once for the whole request, and reading the connection waits for its
-//     answer. It is asked again before a partition stages its first batch of a transaction.
+//   - The reader goroutine appends the batches in request order, so a client may have several
+//     requests in flight. The reply is parked until the batches are durable.
+//   - Each partition entry must hold exactly one batch with magic 2. The batch is validated by
+//     package batch and against the topic's configs. A rejected record is reported with its index
+//     and a message.
+//   - A batch that decompresses beyond the size limit gets MESSAGE_TOO_LARGE, which makes the Java
+//     producer split it and retry.
+//   - acks=1 and acks=-1 both wait for the commit and give the same guarantee. acks=0 gets no
+//     response, and an error closes the connection, as in Kafka.
+//   - A staged batch (stored in the staging log for later delivery) gets base offset -1 and no
+//     error.
+//   - Internal topics get INVALID_TOPIC_EXCEPTION.
+//   - Before a partition accepts the first batch of a transaction, the coordinator must confirm
+//     that the partition belongs to the transaction. One call covers the whole request and blocks
+//     the reader goroutine. The coordinator is called again before a partition stages its first
+//     batch of a transaction.
 //
 // Version notes:
-//   - v0-2 are advertised for old librdkafka and refused when used
+//   - v0-2 are advertised for old librdkafka and rejected when used
 //   - v5: log start offset; v7: zstd; v8: record errors; v9: flexible
 //   - v10: current leader with NOT_LEADER_OR_FOLLOWER; v11: TRANSACTION_ABORTABLE
-//   - v12: partitions are put into the transaction; before that they have to be in it
-//   - v13: topic ids
+//   - v12: partitions are added to the transaction implicitly; older clients must add them first
+//   - v13: topic IDs
 func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 	p := &produceReply{s: s, call: c, timeout: produceTimeout(r.TimeoutMillis)}
 	p.response.Version = c.Version
@@ -52,8 +55,8 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 	for i := range r.Topics {
 		batches += len(r.Topics[i].Partitions)
 	}
-	p.acks = make([]placedAck, 0, batches)
-	passes, txnErr := s.join(c, image, r)
+	p.acks = make([]indexedAck, 0, batches)
+	checks, txnErr := s.joinTxn(c, image, r)
 	for i := range r.Topics {
 		t, out := &r.Topics[i], &p.response.Topics[i]
 		out.Topic, out.TopicID = t.Topic, t.TopicID
@@ -68,8 +71,8 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 				Origin: c.session.origin, AllReplicas: r.Acks == acksAll,
 				Transactional: r.TransactionID != nil, EpochPerTxn: c.Version >= produceAdds,
 			}
-			if len(passes) > 0 {
-				o.Guard, err, passes = passes[0].guard, cmp.Or(err, passes[0].refusal), passes[1:]
+			if len(checks) > 0 {
+				o.Guard, err, checks = checks[0].guard, cmp.Or(err, checks[0].refusal), checks[1:]
 			}
 			if err == nil && r.TransactionID != nil {
 				o.BeforeStaging = s.reportStaging(c, *r.TransactionID, topic.Name, t.Partitions[j].Partition)
@@ -77,10 +80,10 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 			if err == nil {
 				ack, err = s.append(c, topic, &t.Partitions[j], o)
 			}
-			p.add(place{i, j}, t.Partitions[j].Partition, ack)
+			p.add(responseIndex{i, j}, t.Partitions[j].Partition, ack)
 			if err != nil {
 				failed = err
-				p.refuse(place{i, j}, err)
+				p.refuse(responseIndex{i, j}, err)
 			}
 		}
 	}
@@ -88,13 +91,15 @@ func (s *Service) produce(c *call, r *kmsg.ProduceRequest) (Reply, error) {
 		return p, nil
 	}
 	if failed != nil {
-		return nil, fmt.Errorf("%w: acks is 0, so closing is the only answer: %w", ErrRefused, failed)
+		return nil, fmt.Errorf("%w: acks is 0, so the error is reported by closing the connection: %w",
+			ErrRefused, failed)
 	}
-	return nil, nil //nolint:nilnil // A nil reply is what the client asked for.
+	return nil, nil //nolint:nilnil // acks=0 gets no response.
 }
 
-// produceTimeoutMin replaces shorter timeouts: Kafka's acks of one replica come from memory, ours
-// from the disk, and some clients ask for no time at all.
+// produceTimeoutMin is the lower bound for a produce timeout. Some clients send a timeout of 0,
+// which suffices for acks=1 in Kafka because Kafka acknowledges from memory. This server waits for
+// the disk.
 const produceTimeoutMin = time.Second
 
 func produceTimeout(ms int32) time.Duration {
@@ -115,7 +120,7 @@ func writableTopic(
 	return topic, nil
 }
 
-// findTopic looks a topic up by id or by name.
+// findTopic looks up a topic by ID or by name.
 func findTopic(
 	image Image, byID bool, name string, id [16]byte,
 ) (*metadata.Topic, error) {
@@ -131,7 +136,8 @@ func findTopic(
 	return nil, fmt.Errorf("%w: topic %q", errUnknownTopic, name)
 }
 
-// findNamedTopic looks a topic up by a name that may be invalid, which is another error.
+// findNamedTopic looks up a topic by name. Unlike findTopic, it distinguishes an invalid name from
+// an unknown topic.
 func findNamedTopic(image Image, name string) (*metadata.Topic, error) {
 	if err := metadata.ValidTopicName(name); err != nil {
 		return nil, err
@@ -149,14 +155,14 @@ func checkAcks(acks int16) error {
 	return nil
 }
 
-// What a produce request takes beside its records: a topic and a partition, decoded, with the
-// answer for it and its Ack.
+// The memory that a produce request needs per topic and per partition, excluding the records: the
+// decoded request entry, the response entry and the Ack.
 const (
 	produceTopicBytes     = 256
 	producePartitionBytes = 512
 )
 
-// zstdVersionMin is the first produce version that may carry zstd, fetchZstdVersionMin its twin.
+// The first Produce version with topic IDs, and the first Produce and Fetch versions with zstd.
 const (
 	produceTopicIDs     = 13
 	zstdVersionMin      = 7
@@ -168,7 +174,7 @@ func (s *Service) append(
 	o partition.AppendOptions,
 ) (Ack, error) {
 	if len(p.Records) == 0 {
-		return nil, fmt.Errorf("%w: a partition without a batch", errInvalidRecord)
+		return nil, fmt.Errorf("%w: the partition entry contains no batch", errInvalidRecord)
 	}
 	raw := batch.Batch(p.Records)
 	if c.Version < zstdVersionMin && len(raw) >= batch.HeaderBytes && raw.Codec() == compression.Zstd {
@@ -180,48 +186,48 @@ func (s *Service) append(
 	}
 	ack, err := to.Append(c.ctx, raw, o)
 	if errors.Is(err, batch.ErrCorrupt) && (len(raw) < batch.HeaderBytes || raw.Length() > len(raw)) {
-		// To Kafka a part of a batch is no batch. After CORRUPT_MESSAGE clients would send it again.
+		// Kafka treats a truncated batch as a missing batch. CORRUPT_MESSAGE would make clients retry.
 		return nil, refusef(kerr.InvalidRecord, "%v", err)
 	}
 	return ack, err
 }
 
-// place is where a partition stands in a request and in its response.
-type place struct{ topic, partition int }
+// responseIndex is the position of a partition in a produce request and in its response.
+type responseIndex struct{ topic, partition int }
 
 // produceReply waits for the acks of one request.
 type produceReply struct {
 	s        *Service
 	call     *call
 	response kmsg.ProduceResponse
-	acks     []placedAck
+	acks     []indexedAck
 	timeout  time.Duration
-	// recordErrors counts the records that the response names.
+	// recordErrors counts the per-record errors in the response.
 	recordErrors int
 }
 
-type placedAck struct {
-	place
+type indexedAck struct {
+	responseIndex
 	ack Ack
 }
 
-// add prepares a partition's place in the response. ack is nil if the batch was refused.
-func (p *produceReply) add(at place, index int32, ack Ack) {
+// add initializes a partition's entry in the response. ack is nil if the batch was rejected.
+func (p *produceReply) add(at responseIndex, index int32, ack Ack) {
 	out := p.at(at)
 	out.Default()
 	out.Partition = index
 	out.BaseOffset, out.LogAppendTime, out.LogStartOffset = -1, -1, -1
 	if ack != nil {
-		p.acks = append(p.acks, placedAck{at, ack})
+		p.acks = append(p.acks, indexedAck{at, ack})
 	}
 }
 
-func (p *produceReply) at(at place) *kmsg.ProduceResponseTopicPartition {
+func (p *produceReply) at(at responseIndex) *kmsg.ProduceResponseTopicPartition {
 	return &p.response.Topics[at.topic].Partitions[at.partition]
 }
 
 // refuse fills in an error for one partition.
-func (p *produceReply) refuse(at place, err error) {
+func (p *produceReply) refuse(at responseIndex, err error) {
 	s, r := p.s, &p.response
 	topic := &r.Topics[at.topic]
 	out := &topic.Partitions[at.partition]
@@ -246,20 +252,21 @@ func (p *produceReply) refuse(at place, err error) {
 	}
 }
 
-// recordErrorsMax bounds the records that one response names: a small request may have millions to
-// be refused. Clients take those that are not named for victims of the others in their batch.
+// recordErrorsMax limits the per-record errors in one response, because a small request can hold
+// millions of invalid records. Clients assume that an unlisted record failed because of other
+// records in its batch.
 const recordErrorsMax = 1000
 
-// addRecordErrors names the records that a batch was refused for.
+// addRecordErrors lists the records that caused a batch to be rejected.
 func (p *produceReply) addRecordErrors(out *kmsg.ProduceResponseTopicPartition, err error) {
-	add := func(index int, sentence string) {
+	add := func(index int, message string) {
 		if p.recordErrors == recordErrorsMax {
 			return
 		}
 		p.recordErrors++
 		e := kmsg.NewProduceResponseTopicPartitionErrorRecord()
 		e.RelativeOffset = int32(index)
-		e.ErrorMessage = &sentence
+		e.ErrorMessage = &message
 		out.ErrorRecords = append(out.ErrorRecords, e)
 	}
 	var record *batch.RecordError
@@ -284,7 +291,7 @@ func (p *produceReply) Ready() bool {
 	return true
 }
 
-// Held implements Reply: the records have been written, what stays is the response.
+// Held implements Reply. The records are already written, so only the response is retained.
 func (p *produceReply) Held() int64 {
 	n := int64(len(p.response.Topics)) * produceTopicBytes
 	for i := range p.response.Topics {
@@ -301,19 +308,19 @@ func (p *produceReply) AppendBody(w *Waiter, dst []byte) ([]byte, error) {
 	return w.encode(dst, &p.response)
 }
 
-// wait fills the response in as the acks come, until all are there or the time is up. It begins
-// with the last one: a commit tells the batches of a request one after the other, and whoever waits
-// for each of a thousand in turn is woken a thousand times.
+// wait fills in the response as the acks complete, until all are done or the timeout expires. It
+// starts with the last ack: a commit completes a request's acks in order, so waiting in that order
+// would wake the goroutine once per batch.
 func (p *produceReply) wait(w *Waiter) error {
-	var up <-chan time.Time
+	var timeout <-chan time.Time
 	if !p.Ready() {
-		up = w.arm(p.timeout)
+		timeout = w.arm(p.timeout)
 		defer w.disarm()
 	}
 	late := false
 	for _, a := range slices.Backward(p.acks) {
 		if a.ack.IsDone() {
-			p.answered(a)
+			p.setResult(a)
 			continue
 		}
 		if late {
@@ -322,8 +329,8 @@ func (p *produceReply) wait(w *Waiter) error {
 		}
 		select {
 		case <-a.ack.Done():
-			p.answered(a)
-		case <-up:
+			p.setResult(a)
+		case <-timeout:
 			late = true
 			p.timedOut(a)
 		case <-w.Ctx.Done():
@@ -333,34 +340,35 @@ func (p *produceReply) wait(w *Waiter) error {
 	return nil
 }
 
-func (p *produceReply) answered(a placedAck) {
+// setResult copies the result of a completed ack into the response.
+func (p *produceReply) setResult(a indexedAck) {
 	result, err := a.ack.Result()
 	if err != nil {
-		p.refuse(a.place, err)
+		p.refuse(a.responseIndex, err)
 		return
 	}
-	out := p.at(a.place)
+	out := p.at(a.responseIndex)
 	out.BaseOffset = int64(result.BaseOffset)
 	out.LogAppendTime = int64(result.LogAppendTime)
 	out.LogStartOffset = int64(result.LogStart)
 	if len(result.Notes) > 0 {
-		topic := &p.response.Topics[a.place.topic]
+		topic := &p.response.Topics[a.responseIndex.topic]
 		about := aboutPartition(topic.Topic, topic.TopicID, out.Partition)
 		for _, note := range result.Notes {
 			p.call.notice(about, clientlog.None, note)
 		}
-		// Clients that show their users a message only beside an error code pass over it.
+		// The error code stays 0, so clients that show a message only with an error ignore this one.
 		text := strings.Join(result.Notes, "; ")
 		out.ErrorMessage = &text
 	}
 }
 
-// timedOut says what Kafka says when the replicas are too slow. The batch may still become durable;
-// a producer with an id repeats it and learns its first answer.
-func (p *produceReply) timedOut(a placedAck) {
-	topic := &p.response.Topics[a.place.topic]
-	out := &topic.Partitions[a.place.partition]
-	err := fmt.Errorf("%w: the batch is not durable after %v", errTimedOut, p.timeout)
+// timedOut reports REQUEST_TIMED_OUT, as Kafka does when replicas are too slow. The batch may still
+// become durable. An idempotent producer retries it and gets the result of the original append.
+func (p *produceReply) timedOut(a indexedAck) {
+	topic := &p.response.Topics[a.responseIndex.topic]
+	out := &topic.Partitions[a.responseIndex.partition]
+	err := fmt.Errorf("%w: the batch is not durable within the timeout of %v", errTimedOut, p.timeout)
 	about := aboutPartition(topic.Topic, topic.TopicID, out.Partition)
 	out.ErrorCode, out.ErrorMessage = p.call.codeOf(err, about), textOf(err)
 }

@@ -30,15 +30,15 @@ func produce(version int16, id [16]byte, raw []byte) *kmsg.ProduceRequest {
 	return r
 }
 
-// damaged is a good batch with one change.
-func damaged(t *testing.T, change func(b batch.Batch) []byte) []byte {
+// mutatedBatch returns a valid batch after applying change to it.
+func mutatedBatch(t *testing.T, change func(b batch.Batch) []byte) []byte {
 	t.Helper()
 	return change(batch.Batch(records(t, 2, 10, compression.None)))
 }
 
 func TestProduceRefusals(t *testing.T) {
 	attribute := func(bit int) []byte {
-		return damaged(t, func(b batch.Batch) []byte {
+		return mutatedBatch(t, func(b batch.Batch) []byte {
 			b.SetAttributes(1 << bit)
 			b.SealCRC()
 			return b
@@ -54,19 +54,19 @@ func TestProduceRefusals(t *testing.T) {
 		{"nothing", 9, nil, kerr.InvalidRecord},
 		{"empty", 9, []byte{}, kerr.InvalidRecord},
 		{"a few bytes", 9, []byte("abc"), kerr.InvalidRecord},
-		{"two batches", 9, damaged(t, two), kerr.InvalidRecord},
-		{"magic 1", 9, damaged(t, func(b batch.Batch) []byte { b[16] = 1; return b }), kerr.InvalidRecord},
-		{"crc", 9, damaged(t, func(b batch.Batch) []byte { b[70] ^= 1; return b }), kerr.CorruptMessage},
-		{"cut", 9, damaged(t, func(b batch.Batch) []byte { return b[:len(b)-1] }), kerr.InvalidRecord},
+		{"two batches", 9, mutatedBatch(t, two), kerr.InvalidRecord},
+		{"magic 1", 9, mutatedBatch(t, func(b batch.Batch) []byte { b[16] = 1; return b }), kerr.InvalidRecord},
+		{"crc", 9, mutatedBatch(t, func(b batch.Batch) []byte { b[70] ^= 1; return b }), kerr.CorruptMessage},
+		{"cut", 9, mutatedBatch(t, func(b batch.Batch) []byte { return b[:len(b)-1] }), kerr.InvalidRecord},
 		{"control", 9, attribute(5), kerr.InvalidRecord},
 		{"mark", 9, attribute(14), kerr.InvalidRecord},
 		{"log append time", 9, attribute(3), kerr.InvalidTimestamp},
-		{"transactional, of nobody", 9, attribute(4), kerr.InvalidRecord},
+		{"transactional without a producer ID", 9, attribute(4), kerr.InvalidRecord},
 		{"too large", 9, records(t, 1, 1<<20, compression.None), kerr.MessageTooLarge},
 		{"zstd too early", 6, records(t, 9, 100, compression.Zstd), kerr.UnsupportedCompressionType},
 		{"zstd", 7, records(t, 9, 100, compression.Zstd), nil},
 	} {
-		b := newBench(t)
+		b := newFixture(t)
 		b.topic("t", 1)
 		p := b.do(produce(c.version, [16]byte{}, c.raw)).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 		if got := kerr.ErrorForCode(p.ErrorCode); !errors.Is(got, asError(c.want)) {
@@ -79,7 +79,7 @@ func TestProduceRefusals(t *testing.T) {
 			t.Errorf("%s: an error with offsets: %+v", c.name, p)
 		}
 		if c.version >= 8 && (p.ErrorMessage == nil || *p.ErrorMessage == "") {
-			t.Errorf("%s: no sentence", c.name)
+			t.Errorf("%s: no error message", c.name)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func asError(e *kerr.Error) error {
 
 func TestProduceToWrongPlaces(t *testing.T) {
 	type request = kmsg.ProduceRequest
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 1)
 	if _, err := b.replicas.CreateTopic(replication.TopicSpec{
 		Name: "__consumer_offsets", Partitions: 1, Internal: true,
@@ -107,7 +107,7 @@ func TestProduceToWrongPlaces(t *testing.T) {
 		change(r)
 		out := b.do(r).(*kmsg.ProduceResponse)
 		if out.Topics[0].TopicID != r.Topics[0].TopicID && version >= 13 {
-			t.Errorf("v%d: answered for topic %x", version, out.Topics[0].TopicID)
+			t.Errorf("v%d: response is for topic %x", version, out.Topics[0].TopicID)
 		}
 		return out.Topics[0].Partitions[0].ErrorCode
 	}
@@ -153,40 +153,41 @@ func TestProduceToWrongPlaces(t *testing.T) {
 	}
 }
 
-// TestProduceNamesTheLeader: from version 10 on, who is asked in vain says whom to ask, at once or
-// when a batch that was taken is given up.
+// TestProduceLeaderHint checks that NOT_LEADER_OR_FOLLOWER includes the current leader (version 10
+// and later), whether the append fails immediately or after it was accepted.
 func TestProduceNamesTheLeader(t *testing.T) {
-	for _, taken := range []bool{false, true} {
-		b := newBench(t)
+	for _, accepted := range []bool{false, true} {
+		b := newFixture(t)
 		b.replicas.Auto = false
 		id := b.topic("t", 1)
 		part := b.replicas.Of("t", 0)
-		if !taken {
+		if !accepted {
 			part.Refuse(partition.ErrClosed)
 		}
 		r := produce(13, id, records(t, 1, 10, compression.None))
-		answer, err := b.start(r)
+		response, err := b.start(r)
 		if err != nil {
 			t.Fatal(err)
 		}
 		part.Abandon(partition.ErrClosed)
-		out := b.finish(r, answer).(*kmsg.ProduceResponse)
+		out := b.finish(r, response).(*kmsg.ProduceResponse)
 		p := out.Topics[0].Partitions[0]
 		if p.ErrorCode != kerr.NotLeaderForPartition.Code || p.BaseOffset != -1 {
-			t.Errorf("taken %v: answered %+v", taken, p)
+			t.Errorf("accepted %v: response %+v", accepted, p)
 		}
 		if p.CurrentLeader.LeaderID != apitest.Node || p.CurrentLeader.LeaderEpoch != 3 {
-			t.Errorf("taken %v: leader is %+v", taken, p.CurrentLeader)
+			t.Errorf("accepted %v: leader is %+v", accepted, p.CurrentLeader)
 		}
 		if len(out.Brokers) != 1 || out.Brokers[0].Host != "broker.test" || out.Brokers[0].Port != 9092 {
-			t.Errorf("taken %v: nodes are %+v", taken, out.Brokers)
+			t.Errorf("accepted %v: nodes are %+v", accepted, out.Brokers)
 		}
 	}
 }
 
-// TestProduceNamesTheRecord: a refused record has its index and a sentence from version 8 on.
+// TestProduceRecordErrors checks that a rejected record is reported with its index and a message
+// from version 8.
 func TestProduceNamesTheRecord(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 1)
 	refusal := &batch.RecordError{Index: 4, Err: &batch.ControlError{
 		Header: "chronos-schedule-ts", Reason: "write 13 digits",
@@ -211,9 +212,9 @@ func TestProduceNamesTheRecord(t *testing.T) {
 	}
 }
 
-// TestProduceOffsets: what the partition answers reaches the client, a staged batch's -1, too.
+// TestProduceOffsets checks that the offsets returned by the partition reach the client.
 func TestProduceOffsets(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 1)
 	part := b.replicas.Of("t", 0)
 	for want := int64(0); want < 9; want += 3 {
@@ -227,29 +228,30 @@ func TestProduceOffsets(t *testing.T) {
 	}
 }
 
-// TestProduceAcks0 gets no answer, and an error closes the connection.
+// TestProduceAcks0 checks that acks=0 gets no response, and that an error closes the connection.
 func TestProduceAcks0(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 1)
 	r := produce(13, id, records(t, 1, 10, compression.None))
 	r.Acks = 0
-	answer, err := b.start(r)
-	if err != nil || !answer.Silent() {
-		t.Fatalf("acks 0: silent %v, %v", answer.Silent(), err)
+	response, err := b.start(r)
+	if err != nil || !response.Silent() {
+		t.Fatalf("acks 0: silent %v, %v", response.Silent(), err)
 	}
 	if hw := b.replicas.Of("t", 0).HighWatermark(); hw != 1 {
 		t.Errorf("high watermark %d: the batch was not appended", hw)
 	}
 	r.Topics[0].Partitions[0].Partition = 5
-	if answer, err = b.start(r); !errors.Is(err, api.ErrRefused) || !answer.Silent() {
+	if response, err = b.start(r); !errors.Is(err, api.ErrRefused) || !response.Silent() {
 		t.Errorf("acks 0 with an error: %v", err)
 	}
 }
 
-// TestProduceWaitsForTheDisk parks an answer until the batch is durable, and no longer than asked.
+// TestProduceWaitsForTheDisk checks that a response waits until the batch is durable or the timeout
+// expires.
 func TestProduceWaitsForTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		b := newFixture(t)
 		b.replicas.Auto = false
 		id := b.topic("t", 1)
 		r := produce(13, id, records(t, 1, 10, compression.None))
@@ -259,7 +261,7 @@ func TestProduceWaitsForTheDisk(t *testing.T) {
 		}
 		done := b.parked(first)
 		synctest.Wait()
-		still(t, done)
+		requireParked(t, done)
 		b.replicas.Of("t", 0).Commit()
 		<-done
 
@@ -274,30 +276,30 @@ func TestProduceWaitsForTheDisk(t *testing.T) {
 	})
 }
 
-// TestProduceShape refuses requests whose decoded form would be much larger than they are.
+// TestProduceShape checks that a request is rejected if its decoded form is much larger than its
+// frame.
 func TestProduceShape(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	many := kmsg.NewPtrProduceRequest()
 	many.Version = 12
 	many.Topics = make([]kmsg.ProduceRequestTopic, 1<<20)
 	if _, err := b.start(many); !errors.Is(err, api.ErrMalformed) {
 		t.Errorf("a million topics in three megabytes: %v", err)
 	}
-	// What honest clients send at its most extreme: the smallest batches on very many partitions,
-	// or topics.
-	honest := produce(12, [16]byte{}, records(t, 1, 0, compression.None))
-	one := honest.Topics[0].Partitions[0]
-	honest.Topics[0].Partitions = slices.Repeat([]kmsg.ProduceRequestTopicPartition{one}, 10_000)
-	if _, err := b.start(honest); err != nil {
+	// The most extreme legitimate requests have minimal batches for very many partitions or topics.
+	valid := produce(12, [16]byte{}, records(t, 1, 0, compression.None))
+	one := valid.Topics[0].Partitions[0]
+	valid.Topics[0].Partitions = slices.Repeat([]kmsg.ProduceRequestTopicPartition{one}, 10_000)
+	if _, err := b.start(valid); err != nil {
 		t.Errorf("ten thousand partitions: %v", err)
 	}
-	honest = produce(12, [16]byte{}, records(t, 1, 0, compression.None))
-	honest.Topics = slices.Repeat(honest.Topics, 10_000)
-	if _, err := b.start(honest); err != nil {
+	valid = produce(12, [16]byte{}, records(t, 1, 0, compression.None))
+	valid.Topics = slices.Repeat(valid.Topics, 10_000)
+	if _, err := b.start(valid); err != nil {
 		t.Errorf("ten thousand topics: %v", err)
 	}
 	claim := []byte{0, 0, 0, 13, 0, 0, 0, 1, 0xff, 0xff, 0, 0, 0xff, 0xff, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0x07}
 	if _, err := b.service.Start(t.Context(), b.session, claim); !errors.Is(err, api.ErrMalformed) {
-		t.Errorf("two thousand million topics claimed: %v", err)
+		t.Errorf("declared length of two billion topics: %v", err)
 	}
 }

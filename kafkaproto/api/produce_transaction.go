@@ -13,48 +13,50 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
-// First versions of Produce in which something changed for transactions.
+// The Produce versions that introduced changes to transactions.
 const (
 	produceAbortable = 11 // clients know TRANSACTION_ABORTABLE
-	produceAdds      = 12 // partitions need not be added to the transaction before (KIP-890)
+	produceAdds      = 12 // partitions are added to the transaction implicitly (KIP-890)
 )
 
-// joining is a transactional request on its way into its transaction.
-type joining struct {
+// txnJoin collects the partitions of a transactional produce request that the coordinator must add
+// or verify.
+type txnJoin struct {
 	producer txn.Producer
-	unknown  []txn.TopicPartition // partitions that do not know of the transaction yet
-	passes   []pass               // for the partitions of the request, in its order
+	unknown  []txn.TopicPartition // partitions on which the transaction is not open yet
+	checks   []txnCheck           // one for each partition, in request order
 }
 
-// pass is what the batch for one partition needs in order to be appended.
-type pass struct {
-	// guard is taken if the producer's epoch does not tell its transactions apart.
+// txnCheck holds the transactional preconditions for appending the batch of one partition.
+type txnCheck struct {
+	// guard protects against appending after the transaction's marker. It is set for old versions, in
+	// which the producer epoch does not distinguish consecutive transactions.
 	guard producers.TxnGuard
-	// refusal says why the partition was left out of the transaction. It holds even if this broker
-	// begins to lead before the append: no marker would ever follow the batch.
+	// refusal is the error that kept the partition out of the transaction. It applies even if this
+	// broker becomes leader before the append, because no marker would ever follow the batch.
 	refusal error
 }
 
-// join makes sure that the partitions of a request with a transactional id are in the transaction,
-// and returns their passes. One question to the coordinator covers them all.
-func (s *Service) join(c *call, image Image, r *kmsg.ProduceRequest) ([]pass, error) {
+// joinTxn ensures that the partitions of a transactional request belong to the transaction, and
+// returns a txnCheck for each. It calls the coordinator at most once.
+func (s *Service) joinTxn(c *call, image Image, r *kmsg.ProduceRequest) ([]txnCheck, error) {
 	if r.TransactionID == nil {
 		return nil, nil
 	}
-	j := joining{producer: txn.NoProducer}
+	j := txnJoin{producer: txn.NoProducer}
 	for i := range r.Topics {
 		t := &r.Topics[i]
 		topic, err := writableTopic(image, c.Version >= produceTopicIDs, t.Topic, t.TopicID)
 		for k := range t.Partitions {
 			var partition Partition
-			var one pass
-			if err == nil { // what is wrong is told when the batch is appended
-				partition, one.refusal = s.o.Replicas.Partition(topic.ID, t.Partitions[k].Partition)
+			var check txnCheck
+			if err == nil { // produce reports topic errors itself
+				partition, check.refusal = s.o.Replicas.Partition(topic.ID, t.Partitions[k].Partition)
 			}
 			if partition != nil && c.Version < produceAdds {
-				one.guard = partition.GuardTransaction()
+				check.guard = partition.GuardTransaction()
 			}
-			j.passes = append(j.passes, one)
+			j.checks = append(j.checks, check)
 			raw := batch.Batch(t.Partitions[k].Records)
 			if partition == nil || len(raw) < batch.HeaderBytes || !raw.IsTransactional() {
 				continue
@@ -66,18 +68,19 @@ func (s *Service) join(c *call, image Image, r *kmsg.ProduceRequest) ([]pass, er
 		}
 	}
 	if len(j.unknown) == 0 {
-		return j.passes, nil
+		return j.checks, nil
 	}
 	err := s.o.Transactions.Enter(c.ctx, txn.PartitionsRequest{
 		TransactionalID: *r.TransactionID, Producer: j.producer, Partitions: j.unknown,
 	}, c.Version >= produceAdds)
-	return j.passes, joinError(err, c.Version)
+	return j.checks, joinError(err, c.Version)
 }
 
-func (j *joining) add(at txn.TopicPartition, raw batch.Batch, partition Partition) error {
+func (j *txnJoin) add(at txn.TopicPartition, raw batch.Batch, partition Partition) error {
 	p := txn.Producer{ID: raw.ProducerID(), Epoch: raw.ProducerEpoch()}
 	if j.producer != txn.NoProducer && j.producer != p {
-		return fmt.Errorf("%w: batches of two producers with one transactional id", errInvalidRecord)
+		return fmt.Errorf("%w: one transactional request contains batches of two producers",
+			errInvalidRecord)
 	}
 	j.producer = p
 	if !partition.InTransaction(p.ID, p.Epoch) {
@@ -86,7 +89,8 @@ func (j *joining) add(at txn.TopicPartition, raw batch.Batch, partition Partitio
 	return nil
 }
 
-// reportStaging returns the AppendOptions.BeforeStaging of one partition.
+// reportStaging returns the AppendOptions.BeforeStaging callback for one partition. The callback
+// tells the coordinator that the transaction writes to the partition's staging log.
 func (s *Service) reportStaging(
 	c *call, transactionalID, topic string, index int32,
 ) func(batch.ProducerID, batch.ProducerEpoch) error {
@@ -98,9 +102,9 @@ func (s *Service) reportStaging(
 	}
 }
 
-// joinError is what a client makes the best of when it gets it for a batch. What passes is
-// NOT_ENOUGH_REPLICAS: clients repeat the batch then, without asking for metadata first, and old
-// ones do not expect errors of a coordinator here (Kafka's ReplicaManager).
+// joinError converts a coordinator error to a code that clients handle in a Produce response.
+// Transient errors become NOT_ENOUGH_REPLICAS, as in Kafka's ReplicaManager: clients then retry
+// without refreshing their metadata, and old clients do not expect coordinator errors here.
 func joinError(err error, version int16) error {
 	as := func(e *kerr.Error) error { return fmt.Errorf("%w: %w", refuse(e, "not written"), err) }
 	switch {

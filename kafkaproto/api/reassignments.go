@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// findPartition says in Kafka's words which one is missing. topic is nil if there is none.
+// findPartition returns an error with Kafka's wording if topic is nil or lacks the partition.
 func findPartition(topic *metadata.Topic, name string, index int32) error {
 	if topic == nil {
 		return refusef(kerr.UnknownTopicOrPartition, "No such topic as %s", name)
@@ -21,22 +21,22 @@ func findPartition(topic *metadata.Topic, name string, index int32) error {
 	return nil
 }
 
-// AlterPartitionReassignments (key 45): move partitions to other nodes.
+// AlterPartitionReassignments (key 45) requests that partitions move to other brokers.
 //
 // Behavior:
-//   - The list that a partition has is done at once. Any other, or another order, is refused with
-//     INVALID_REPLICA_ASSIGNMENT: its replicas are those of its whole group.
-//   - A cancel gets NO_REASSIGNMENT_IN_PROGRESS.
+//   - The partition's current replica list succeeds as a no-op. Any other list or order gets
+//     INVALID_REPLICA_ASSIGNMENT, because all partitions of a Raft group share its replicas.
+//   - A cancellation gets NO_REASSIGNMENT_IN_PROGRESS.
 //
 // Version notes:
-//   - v0: flexible; v1: whether the number of replicas may change, which it cannot
+//   - v0: flexible; v1: allow_replication_factor_change (no effect)
 func (s *Service) alterPartitionReassignments(
 	c *call, r *kmsg.AlterPartitionAssignmentsRequest,
 ) (Reply, error) {
 	out := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	out.Version = c.Version
 	out.AllowReplicationFactorChange = r.AllowReplicationFactorChange
-	ctx, cancel := s.within(c.ctx, r.TimeoutMillis)
+	ctx, cancel := s.withAdminTimeout(c.ctx, r.TimeoutMillis)
 	defer cancel()
 	f := s.newFinder(ctx)
 	for _, t := range r.Topics {
@@ -46,13 +46,13 @@ func (s *Service) alterPartitionReassignments(
 			indexes[i] = t.Partitions[i].Partition
 		}
 		topic, errs := f.findEach(t.Topic, indexes)
-		for i, asked := range t.Partitions {
+		for i, requested := range t.Partitions {
 			err := errs[i]
 			if err == nil {
-				err = s.reassign(topic, asked.Partition, asked.Replicas)
+				err = s.reassign(topic, requested.Partition, requested.Replicas)
 			}
 			p := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
-			p.Partition = asked.Partition
+			p.Partition = requested.Partition
 			p.ErrorCode, p.ErrorMessage = c.codeOf(err, aboutTopic(t.Topic, [16]byte{})), textOf(err)
 			to.Partitions = append(to.Partitions, p)
 		}
@@ -61,15 +61,16 @@ func (s *Service) alterPartitionReassignments(
 	return ready{Response: out}, nil
 }
 
-// reassign judges the replicas that a partition is to have; nil cancels what is under way.
+// reassign validates the target replicas of a partition. nil requests a cancellation.
 func (s *Service) reassign(topic *metadata.Topic, index int32, replicas []int32) error {
 	if replicas == nil {
 		return refusef(kerr.NoReassignmentInProgress, "No partition reassignment is in progress.")
 	}
 	if v := s.view(); v != nil {
-		if has := placeOf(v, topic, index).replicas; !slices.Equal(has, replicas) {
-			return fmt.Errorf("%w: the partition is on brokers %v with others of its group, and cannot"+
-				" move by itself; make a topic with the lists that you want, and copy the records",
+		if has := placementOf(v, topic, index).replicas; !slices.Equal(has, replicas) {
+			return fmt.Errorf("%w: the partition shares brokers %v with the other partitions of its "+
+				"replica group and cannot be reassigned individually; create a topic with the desired "+
+				"assignment and copy the records",
 				metadata.ErrInvalidReplicaAssignment, has)
 		}
 		return nil
@@ -82,7 +83,7 @@ func (s *Service) reassign(topic *metadata.Topic, index int32, replicas []int32)
 	return nil
 }
 
-// ListPartitionReassignments (key 46): partitions that are being moved. There are none.
+// ListPartitionReassignments (key 46) always returns an empty list.
 func (s *Service) listPartitionReassignments(
 	c *call, _ *kmsg.ListPartitionReassignmentsRequest,
 ) (Reply, error) {

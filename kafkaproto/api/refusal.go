@@ -22,136 +22,137 @@ import (
 	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
-// loudness says how loud a Kafka code is in the server's log.
-type loudness struct {
+// codeLevel is the level at which a Kafka error code is logged.
+type codeLevel struct {
 	kafka *kerr.Error
 	level zapcore.Level
-	// expected are the APIs, by key, in which the code is everyday all the same.
+	// expected lists the keys of the APIs in which the code is logged at levelRoutine instead.
 	expected []int16
 }
 
 const (
-	// everyday is what clients expect, and answer by themselves: nobody has to know.
-	everyday = zapcore.DebugLevel
-	// theirs is what a client's program or its user has to mend, or wonders about.
-	theirs = zapcore.InfoLevel
-	// ours is what whoever runs the server has to mend.
-	ours = zapcore.WarnLevel
+	// levelRoutine is for errors that clients expect and handle automatically.
+	levelRoutine = zapcore.DebugLevel
+	// levelClient is for errors that the client application or its user must fix or may investigate.
+	levelClient = zapcore.InfoLevel
+	// levelServer is for errors that the server's operator must fix.
+	levelServer = zapcore.WarnLevel
 )
 
-// loudnesses has every code that this package answers with; TestEveryCodeHasItsLoudness proves it.
-var loudnesses = []loudness{
-	// The way to the right node, and to a group or transaction that is on its way.
-	{kafka: kerr.NotLeaderForPartition, level: everyday},
-	{kafka: kerr.LeaderNotAvailable, level: everyday},
-	{kafka: kerr.FencedLeaderEpoch, level: everyday},
-	{kafka: kerr.UnknownLeaderEpoch, level: everyday},
-	{kafka: kerr.OffsetNotAvailable, level: everyday},
-	{kafka: kerr.NotCoordinator, level: everyday},
-	{kafka: kerr.NotController, level: everyday},
-	{kafka: kerr.CoordinatorNotAvailable, level: everyday},
-	{kafka: kerr.CoordinatorLoadInProgress, level: everyday},
-	{kafka: kerr.ConcurrentTransactions, level: everyday},
-	{kafka: kerr.UnstableOffsetCommit, level: everyday},
-	{kafka: kerr.RebalanceInProgress, level: everyday},
-	{kafka: kerr.MemberIDRequired, level: everyday},
-	{kafka: kerr.FetchSessionIDNotFound, level: everyday},
-	{kafka: kerr.InvalidFetchSessionEpoch, level: everyday},
-	{kafka: kerr.FetchSessionTopicIDError, level: everyday},
-	{kafka: kerr.NetworkException, level: everyday},      // nobody reads the answer
-	{kafka: kerr.OperationNotAttempted, level: everyday}, // for the sake of others, which are told
+// codeLevels has every error code that this package returns. TestEveryCodeHasALogLevel checks that.
+var codeLevels = []codeLevel{
+	// Leader and coordinator discovery, and transient group or transaction states.
+	{kafka: kerr.NotLeaderForPartition, level: levelRoutine},
+	{kafka: kerr.LeaderNotAvailable, level: levelRoutine},
+	{kafka: kerr.FencedLeaderEpoch, level: levelRoutine},
+	{kafka: kerr.UnknownLeaderEpoch, level: levelRoutine},
+	{kafka: kerr.OffsetNotAvailable, level: levelRoutine},
+	{kafka: kerr.NotCoordinator, level: levelRoutine},
+	{kafka: kerr.NotController, level: levelRoutine},
+	{kafka: kerr.CoordinatorNotAvailable, level: levelRoutine},
+	{kafka: kerr.CoordinatorLoadInProgress, level: levelRoutine},
+	{kafka: kerr.ConcurrentTransactions, level: levelRoutine},
+	{kafka: kerr.UnstableOffsetCommit, level: levelRoutine},
+	{kafka: kerr.RebalanceInProgress, level: levelRoutine},
+	{kafka: kerr.MemberIDRequired, level: levelRoutine},
+	{kafka: kerr.FetchSessionIDNotFound, level: levelRoutine},
+	{kafka: kerr.InvalidFetchSessionEpoch, level: levelRoutine},
+	{kafka: kerr.FetchSessionTopicIDError, level: levelRoutine},
+	{kafka: kerr.NetworkException, level: levelRoutine},      // the client has disconnected
+	{kafka: kerr.OperationNotAttempted, level: levelRoutine}, // the error that caused it is logged
 
-	// A member that was away too long joins anew; a commit of its that is refused means that
-	// somebody reads the same records again.
-	{kafka: kerr.UnknownMemberID, level: theirs, expected: memberKeys},
-	{kafka: kerr.IllegalGeneration, level: theirs, expected: memberKeys},
-	{kafka: kerr.StaleMemberEpoch, level: theirs, expected: memberKeys},
-	{kafka: kerr.FencedMemberEpoch, level: theirs, expected: memberKeys},
+	// An expired member rejoins automatically. A rejected offset commit is more serious, because the
+	// same records will be consumed again.
+	{kafka: kerr.UnknownMemberID, level: levelClient, expected: memberKeys},
+	{kafka: kerr.IllegalGeneration, level: levelClient, expected: memberKeys},
+	{kafka: kerr.StaleMemberEpoch, level: levelClient, expected: memberKeys},
+	{kafka: kerr.FencedMemberEpoch, level: levelClient, expected: memberKeys},
 
-	// A member of a share group opens a new session by itself. What it had in hand is done twice.
-	{kafka: kerr.ShareSessionNotFound, level: theirs},
-	{kafka: kerr.InvalidShareSessionEpoch, level: theirs},
-	{kafka: kerr.InvalidRecordState, level: theirs},
-	{kafka: kerr.ShareSessionLimitReached, level: ours},
+	// A share group member opens a new session automatically, but the records that it had acquired are
+	// processed twice.
+	{kafka: kerr.ShareSessionNotFound, level: levelClient},
+	{kafka: kerr.InvalidShareSessionEpoch, level: levelClient},
+	{kafka: kerr.InvalidRecordState, level: levelClient},
+	{kafka: kerr.ShareSessionLimitReached, level: levelServer},
 
-	// What is asked for before it is made, or in a version that is tried first.
-	{kafka: kerr.UnknownTopicOrPartition, level: theirs, expected: []int16{metadataKey}},
-	{kafka: kerr.UnknownTopicID, level: theirs, expected: []int16{metadataKey, fetchKey}},
-	{kafka: kerr.GroupIDNotFound, level: theirs, expected: describeKeys},
-	{kafka: kerr.UnsupportedVersion, level: theirs, expected: []int16{apiVersionsKey}},
+	// Clients routinely probe for resources that do not exist yet, and for the newest version.
+	{kafka: kerr.UnknownTopicOrPartition, level: levelClient, expected: []int16{metadataKey}},
+	{kafka: kerr.UnknownTopicID, level: levelClient, expected: []int16{metadataKey, fetchKey}},
+	{kafka: kerr.GroupIDNotFound, level: levelClient, expected: describeKeys},
+	{kafka: kerr.UnsupportedVersion, level: levelClient, expected: []int16{apiVersionsKey}},
 
-	// A producer that is fenced: another one has taken its place, or it was away too long.
-	{kafka: kerr.InvalidProducerEpoch, level: theirs},
-	{kafka: kerr.ProducerFenced, level: theirs},
-	{kafka: kerr.InvalidProducerIDMapping, level: theirs},
-	{kafka: kerr.TransactionCoordinatorFenced, level: theirs},
-	{kafka: kerr.InvalidTxnState, level: theirs},
-	{kafka: kerr.TransactionAbortable, level: theirs},
-	{kafka: kerr.OutOfOrderSequenceNumber, level: theirs},
+	// The producer was fenced by a newer instance, or it timed out.
+	{kafka: kerr.InvalidProducerEpoch, level: levelClient},
+	{kafka: kerr.ProducerFenced, level: levelClient},
+	{kafka: kerr.InvalidProducerIDMapping, level: levelClient},
+	{kafka: kerr.TransactionCoordinatorFenced, level: levelClient},
+	{kafka: kerr.InvalidTxnState, level: levelClient},
+	{kafka: kerr.TransactionAbortable, level: levelClient},
+	{kafka: kerr.OutOfOrderSequenceNumber, level: levelClient},
 
 	// Records.
-	{kafka: kerr.InvalidRecord, level: theirs},
-	{kafka: kerr.CorruptMessage, level: theirs},
-	{kafka: kerr.InvalidTimestamp, level: theirs},
-	{kafka: kerr.MessageTooLarge, level: theirs},
-	{kafka: kerr.RecordListTooLarge, level: theirs},
-	{kafka: kerr.UnsupportedCompressionType, level: theirs},
-	{kafka: kerr.InvalidRequiredAcks, level: theirs},
-	{kafka: kerr.OffsetOutOfRange, level: theirs},
+	{kafka: kerr.InvalidRecord, level: levelClient},
+	{kafka: kerr.CorruptMessage, level: levelClient},
+	{kafka: kerr.InvalidTimestamp, level: levelClient},
+	{kafka: kerr.MessageTooLarge, level: levelClient},
+	{kafka: kerr.RecordListTooLarge, level: levelClient},
+	{kafka: kerr.UnsupportedCompressionType, level: levelClient},
+	{kafka: kerr.InvalidRequiredAcks, level: levelClient},
+	{kafka: kerr.OffsetOutOfRange, level: levelClient},
 
 	// Topics, groups and configs.
-	{kafka: kerr.InvalidRequest, level: theirs},
-	{kafka: kerr.InvalidTopicException, level: theirs},
-	{kafka: kerr.TopicAlreadyExists, level: theirs},
-	{kafka: kerr.InvalidPartitions, level: theirs},
-	{kafka: kerr.ElectionNotNeeded, level: theirs},
-	{kafka: kerr.PreferredLeaderNotAvailable, level: theirs},
-	{kafka: kerr.ReplicaNotAvailable, level: theirs},
-	{kafka: kerr.NoReassignmentInProgress, level: theirs},
-	{kafka: kerr.LogDirNotFound, level: theirs},
-	{kafka: kerr.MismatchedEndpointType, level: theirs},
-	{kafka: kerr.UnsupportedEndpointType, level: theirs},
-	{kafka: kerr.InvalidReplicationFactor, level: theirs},
-	{kafka: kerr.InvalidReplicaAssignment, level: theirs},
-	{kafka: kerr.InvalidConfig, level: theirs},
-	{kafka: kerr.PolicyViolation, level: theirs},
-	{kafka: kerr.InvalidUpdateVersion, level: theirs},
-	{kafka: kerr.BrokerIDNotRegistered, level: theirs},
-	{kafka: kerr.ControllerIDNotRegistered, level: theirs},
-	{kafka: kerr.InconsistentClusterID, level: theirs},
-	{kafka: kerr.ThrottlingQuotaExceeded, level: theirs},
-	{kafka: kerr.InvalidRegularExpression, level: theirs},
-	{kafka: kerr.RebootstrapRequired, level: theirs},
-	{kafka: kerr.OffsetMetadataTooLarge, level: theirs},
-	{kafka: kerr.InvalidCommitOffsetSize, level: theirs},
-	{kafka: kerr.InconsistentGroupProtocol, level: theirs},
-	{kafka: kerr.InvalidGroupID, level: theirs},
-	{kafka: kerr.InvalidSessionTimeout, level: theirs},
-	{kafka: kerr.NonEmptyGroup, level: theirs},
-	{kafka: kerr.GroupMaxSizeReached, level: theirs},
-	{kafka: kerr.FencedInstanceID, level: theirs},
-	{kafka: kerr.UnreleasedInstanceID, level: theirs},
-	{kafka: kerr.UnsupportedAssignor, level: theirs},
-	{kafka: kerr.GroupSubscribedToTopic, level: theirs},
-	{kafka: kerr.InvalidTransactionTimeout, level: theirs},
-	{kafka: kerr.TransactionalIDNotFound, level: theirs},
-	{kafka: kerr.TransactionalIDAuthorizationFailed, level: theirs},
+	{kafka: kerr.InvalidRequest, level: levelClient},
+	{kafka: kerr.InvalidTopicException, level: levelClient},
+	{kafka: kerr.TopicAlreadyExists, level: levelClient},
+	{kafka: kerr.InvalidPartitions, level: levelClient},
+	{kafka: kerr.ElectionNotNeeded, level: levelClient},
+	{kafka: kerr.PreferredLeaderNotAvailable, level: levelClient},
+	{kafka: kerr.ReplicaNotAvailable, level: levelClient},
+	{kafka: kerr.NoReassignmentInProgress, level: levelClient},
+	{kafka: kerr.LogDirNotFound, level: levelClient},
+	{kafka: kerr.MismatchedEndpointType, level: levelClient},
+	{kafka: kerr.UnsupportedEndpointType, level: levelClient},
+	{kafka: kerr.InvalidReplicationFactor, level: levelClient},
+	{kafka: kerr.InvalidReplicaAssignment, level: levelClient},
+	{kafka: kerr.InvalidConfig, level: levelClient},
+	{kafka: kerr.PolicyViolation, level: levelClient},
+	{kafka: kerr.InvalidUpdateVersion, level: levelClient},
+	{kafka: kerr.BrokerIDNotRegistered, level: levelClient},
+	{kafka: kerr.ControllerIDNotRegistered, level: levelClient},
+	{kafka: kerr.InconsistentClusterID, level: levelClient},
+	{kafka: kerr.ThrottlingQuotaExceeded, level: levelClient},
+	{kafka: kerr.InvalidRegularExpression, level: levelClient},
+	{kafka: kerr.RebootstrapRequired, level: levelClient},
+	{kafka: kerr.OffsetMetadataTooLarge, level: levelClient},
+	{kafka: kerr.InvalidCommitOffsetSize, level: levelClient},
+	{kafka: kerr.InconsistentGroupProtocol, level: levelClient},
+	{kafka: kerr.InvalidGroupID, level: levelClient},
+	{kafka: kerr.InvalidSessionTimeout, level: levelClient},
+	{kafka: kerr.NonEmptyGroup, level: levelClient},
+	{kafka: kerr.GroupMaxSizeReached, level: levelClient},
+	{kafka: kerr.FencedInstanceID, level: levelClient},
+	{kafka: kerr.UnreleasedInstanceID, level: levelClient},
+	{kafka: kerr.UnsupportedAssignor, level: levelClient},
+	{kafka: kerr.GroupSubscribedToTopic, level: levelClient},
+	{kafka: kerr.InvalidTransactionTimeout, level: levelClient},
+	{kafka: kerr.TransactionalIDNotFound, level: levelClient},
+	{kafka: kerr.TransactionalIDAuthorizationFailed, level: levelClient},
 
-	// What needs users.
-	{kafka: kerr.IllegalSaslState, level: theirs},
-	{kafka: kerr.SecurityDisabled, level: theirs},
-	{kafka: kerr.DelegationTokenRequestNotAllowed, level: theirs},
-	{kafka: kerr.DuplicateResource, level: theirs},
-	{kafka: kerr.ResourceNotFound, level: theirs},
+	// Features that require authentication.
+	{kafka: kerr.IllegalSaslState, level: levelClient},
+	{kafka: kerr.SecurityDisabled, level: levelClient},
+	{kafka: kerr.DelegationTokenRequestNotAllowed, level: levelClient},
+	{kafka: kerr.DuplicateResource, level: levelClient},
+	{kafka: kerr.ResourceNotFound, level: levelClient},
 
-	// The disk, its speed, and more replicas wanted than there are.
-	{kafka: kerr.NotEnoughReplicas, level: ours},
-	{kafka: kerr.RequestTimedOut, level: ours},
-	{kafka: kerr.KafkaStorageError, level: ours},
-	{kafka: kerr.UnknownServerError, level: ours},
+	// A failing or slow disk, too few replicas, and internal errors.
+	{kafka: kerr.NotEnoughReplicas, level: levelServer},
+	{kafka: kerr.RequestTimedOut, level: levelServer},
+	{kafka: kerr.KafkaStorageError, level: levelServer},
+	{kafka: kerr.UnknownServerError, level: levelServer},
 }
 
-// Keys of APIs in which a code is expected that is none elsewhere.
+// Keys of the APIs in which some error codes are routine.
 const (
 	fetchKey             = 1
 	metadataKey          = 3
@@ -165,23 +166,24 @@ const (
 	shareHeartbeatKey    = 76
 )
 
-// memberKeys are the APIs by which members learn that they have to join again.
+// memberKeys are the APIs through which members learn that they must rejoin.
 var memberKeys = []int16{
 	heartbeatKey, joinGroupKey, syncGroupKey, leaveGroupKey, consumerHeartbeatKey, shareHeartbeatKey,
 }
 
-// describeKeys are the APIs that tools try one after the other, for a group may be of either kind.
+// describeKeys are the APIs that tools try in sequence because they do not know a group's type.
 var describeKeys = []int16{describeGroupsKey, describeConsumersKey}
 
-// passing are causes that are gone when the client asks again, whatever code it gets for them.
-var passing = []error{
+// transientErrors clear up on retry, so they are routine regardless of the code that the client
+// gets.
+var transientErrors = []error{
 	txn.ErrConcurrentTransactions, groups.ErrCoordinatorLoading, groups.ErrCoordinatorNotAvailable,
 	partition.ErrMessageIDClaimed, context.Canceled,
 }
 
-// ofFiles are errors whose texts name files of the server, for whoever runs it. So does all that
-// the operating system refuses.
-var ofFiles = []error{
+// fileErrors are the errors whose messages may contain server file paths, which are meant only for
+// the operator. mayContainPath treats all operating system errors the same way.
+var fileErrors = []error{
 	log.ErrOffsetOutOfRange, log.ErrNoSpace, log.ErrFailed, log.ErrClosed, log.ErrCorrupt,
 	log.ErrUnreadable, log.ErrStaleEpoch, log.ErrTooLarge, log.ErrBadBatch, log.ErrBadFilter,
 	log.ErrNotReplayed, log.ErrFormatNewer, log.ErrFormatUnknown, log.ErrTruncated, log.ErrNoPatch,
@@ -191,55 +193,55 @@ var ofFiles = []error{
 	partition.ErrOffline, partition.ErrStorage, datadir.ErrDisagree,
 }
 
-func namesFiles(err error) bool {
-	var refused syscall.Errno
+func mayContainPath(err error) bool {
+	var errno syscall.Errno
 	var path *fs.PathError
-	return errors.As(err, &refused) || errors.As(err, &path) ||
-		slices.ContainsFunc(ofFiles, func(one error) bool { return errors.Is(err, one) })
+	return errors.As(err, &errno) || errors.As(err, &path) ||
+		slices.ContainsFunc(fileErrors, func(one error) bool { return errors.Is(err, one) })
 }
 
-// withoutFiles says to a client what is wrong with the server's files, and no more: where they are
-// is no client's business. The line in the log has all of it.
-func withoutFiles(err error, e *kerr.Error) string {
+// redactedMessage describes a storage error to a client without disclosing file paths. The server
+// log has the full error.
+func redactedMessage(err error, e *kerr.Error) string {
 	var offline *partition.OfflineError
 	switch {
 	case errors.As(err, &offline):
-		return "partition " + offline.Partition + " is offline; the server's log says why"
+		return "partition " + offline.Partition + " is offline; see the server log for the cause"
 	case !log.IsTransient(err):
 		return e.Description
 	case log.IsReadError(err):
 		return "the server cannot read from its disk; try again later"
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
-		return "the server has no file handle left; try again later"
+		return "the server is out of file descriptors; try again later"
 	default:
 		return "the disk of the server is full; try again later"
 	}
 }
 
-// levelOf is how loud a refusal is. A code that is not in the table is not hushed.
+// levelOf returns the log level for an error. A code missing from codeLevels gets levelServer.
 func levelOf(code int16, api int16, err error) zapcore.Level {
-	for _, cause := range passing {
+	for _, cause := range transientErrors {
 		if errors.Is(err, cause) {
-			return everyday
+			return levelRoutine
 		}
 	}
-	for i := range loudnesses {
-		if l := &loudnesses[i]; l.kafka.Code == code {
+	for i := range codeLevels {
+		if l := &codeLevels[i]; l.kafka.Code == code {
 			if slices.Contains(l.expected, api) {
-				return everyday
+				return levelRoutine
 			}
 			return l.level
 		}
 	}
-	return ours
+	return levelServer
 }
 
-// subject is what a refusal is about. It is made for every answer, so it is cheap: what it needs
-// for a line is found when there is one.
+// subject identifies the resource that an error refers to. One is built for every response entry,
+// so it must be cheap: a topic ID is resolved to a name only when a line is logged.
 type subject struct {
-	kind      string // of name, as in clientlog.Place
+	kind      string // resource type, as in clientlog.Place
 	name      string
-	id        [16]byte // of a topic without a name
+	id        [16]byte // topic ID, used if name is empty
 	partition int32
 }
 
@@ -259,52 +261,53 @@ func aboutTransaction(id string) subject {
 	return subject{kind: "transactional_id", name: id, partition: clientlog.None}
 }
 
-// aboutAll is the subject of a refusal of a whole request.
+// aboutAll is the subject of an error that applies to the whole request.
 var aboutAll = subject{partition: clientlog.None}
 
-// codeOf returns the Kafka code of an error, and leaves a line about it in the server's log. All
-// answers have their codes from here, so that none is refused without a trace.
+// codeOf returns the Kafka error code for err and logs the error. Handlers get their codes from
+// this method so that every rejection is logged.
 func (c *call) codeOf(err error, about subject) int16 {
 	if err == nil {
 		return 0
 	}
-	return c.traced(codeOf(err), err, about)
+	return c.logError(codeOf(err), err, about)
 }
 
-// traced is codeOf where a client gets another code than that of the error, because it is too old.
-func (c *call) traced(code int16, err error, about subject) int16 {
+// logError logs err and returns code. Handlers call it directly when a client, usually an old one,
+// needs a code other than codeOf(err).
+func (c *call) logError(code int16, err error, about subject) int16 {
 	if err == nil {
 		return code
 	}
-	c.s.shortages.note(err)
+	c.s.shortages.record(err)
 	level := levelOf(code, c.Key, err)
 	if !c.s.o.ClientLog.Enabled(level) {
 		return code
 	}
 	c.s.o.ClientLog.Tell(clientlog.Event{
 		Level: level, What: "client request refused", Client: c.client(),
-		API: c.s.rows[c.Key].name, Place: c.placeOf(about, recordOf(err)),
+		API: c.s.rows[c.Key].name, Place: c.logLocation(about, recordOf(err)),
 		Code: kerr.TypedErrorForCode(code).Message, Cause: err.Error(),
 	})
 	return code
 }
 
-// notice leaves a line about what was accepted and does not do what the client may expect. record
-// is its index in the batch, or clientlog.None.
-func (c *call) notice(about subject, record int, sentence string) {
-	c.s.o.ClientLog.Notice(c.client(), c.placeOf(about, record), sentence)
+// notice logs that a request was accepted but may not do what the client expects. record is the
+// index of the affected record in its batch, or clientlog.None.
+func (c *call) notice(about subject, record int, message string) {
+	c.s.o.ClientLog.Notice(c.client(), c.logLocation(about, record), message)
 }
 
-// changed leaves a line about a topic that the client has made or removed.
-func (c *call) changed(what string, topic *metadata.Topic) {
+// logTopicChange logs that the client created, expanded or deleted a topic.
+func (c *call) logTopicChange(message string, topic *metadata.Topic) {
 	c.s.o.ClientLog.Tell(clientlog.Event{
-		Level: zapcore.InfoLevel, What: what, Client: c.client(), API: c.s.rows[c.Key].name,
+		Level: zapcore.InfoLevel, What: message, Client: c.client(), API: c.s.rows[c.Key].name,
 		Place: clientlog.Place{Name: topic.Name, Partition: clientlog.None, Record: clientlog.None},
 	})
 }
 
-// placeOf finds the name of a topic of which the request has only the id.
-func (c *call) placeOf(about subject, record int) clientlog.Place {
+// logLocation converts a subject for the client log, resolving a topic ID to its name.
+func (c *call) logLocation(about subject, record int) clientlog.Place {
 	at := clientlog.Place{
 		Kind: about.kind, Name: about.name, Partition: about.partition, Record: record,
 	}
@@ -317,12 +320,12 @@ func (c *call) placeOf(about subject, record int) clientlog.Place {
 	return at
 }
 
-// client is who asked.
+// client identifies the sender of the request.
 func (c *call) client() clientlog.Client {
 	return clientlog.Client{ID: c.ClientID, Address: c.session.clientHost}
 }
 
-// recordOf is the index of the record that a batch was refused for, or clientlog.None.
+// recordOf returns the index of the record that caused err, or clientlog.None.
 func recordOf(err error) int {
 	var record *batch.RecordError
 	if errors.As(err, &record) {

@@ -23,17 +23,17 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 )
 
-// logged is a bench whose log of clients can be read.
-type logged struct {
-	*bench
+// logFixture is a fixture that captures the client log.
+type logFixture struct {
+	*fixture
 	seen *observer.ObservedLogs
 	log  *clientlog.Log
 }
 
-func newLogged(t *testing.T, level zapcore.Level) *logged {
-	b := newBench(t)
+func newLogFixture(t *testing.T, level zapcore.Level) *logFixture {
+	b := newFixture(t)
 	core, seen := observer.New(level)
-	l := &logged{bench: b, seen: seen, log: clientlog.New(zap.New(core), clock.Real())}
+	l := &logFixture{fixture: b, seen: seen, log: clientlog.New(zap.New(core), clock.Real())}
 	var err error
 	b.service, err = api.NewService(api.Options{
 		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
@@ -45,15 +45,15 @@ func newLogged(t *testing.T, level zapcore.Level) *logged {
 	return l
 }
 
-// lines ends the log and returns what it has written.
-func (l *logged) lines() []observer.LoggedEntry {
+// lines closes the log and returns its entries.
+func (l *logFixture) lines() []observer.LoggedEntry {
 	l.log.Close()
 	return l.seen.AllUntimed()
 }
 
-// spoil makes a request one that is refused where the world does not see to that: there is no
-// topic, and both coordinators fail.
-func spoil(request kmsg.Request) {
+// makeInvalid invalidates the requests that would succeed even though the topic is missing and both
+// coordinators fail.
+func makeInvalid(request kmsg.Request) {
 	switch r := request.(type) {
 	case *kmsg.ApiVersionsRequest:
 		r.ClientSoftwareName = "no name!"
@@ -80,20 +80,20 @@ func spoil(request kmsg.Request) {
 	}
 }
 
-// TestEveryRefusalLeavesALine has each API refuse something: every code of the answer stands in the
-// log, with who asked, what for, and why.
+// TestEveryRefusalIsLogged makes each API fail and checks that every error code in the response is
+// logged with the client, the API and the cause.
 func TestEveryRefusalLeavesALine(t *testing.T) {
-	for _, a := range newBench(t).service.List() {
-		l := newLogged(t, zap.DebugLevel)
+	for _, a := range newFixture(t).service.List() {
+		l := newLogFixture(t, zap.DebugLevel)
 		l.groups.Fail(fmt.Errorf("%w: for this test", groups.ErrInvalidGroupID))
 		l.txns.Fail(fmt.Errorf("%w: for this test", txn.ErrProducerFenced))
 		r := populated(t, a.Key, a.Max, [16]byte{9})
-		spoil(r)
+		makeInvalid(r)
 		codes := map[int16]bool{}
 		collectCodes(reflect.ValueOf(l.do(r)), codes)
 		leavesOut := a.Name == "DescribeLogDirs" || a.Name == "ListPartitionReassignments"
 		if len(codes) == 0 && !leavesOut {
-			t.Errorf("%s refuses nothing: spoil its request", a.Name)
+			t.Errorf("%s returned no error: add its request to makeInvalid", a.Name)
 		}
 		lines := l.lines()
 		for code := range codes {
@@ -115,7 +115,7 @@ func hasLine(lines []observer.LoggedEntry, api, code string) bool {
 	return false
 }
 
-// collectCodes finds the error codes of a response, wherever they stand.
+// collectCodes adds all non-zero error codes in a response, at any depth, to codes.
 func collectCodes(v reflect.Value, codes map[int16]bool) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
@@ -139,10 +139,11 @@ func collectCodes(v reflect.Value, codes map[int16]bool) {
 	}
 }
 
-// TestARefusedRecordIsFoundInTheLog at its default level, with all that its producer's user needs.
+// TestRefusedRecordIsLogged checks that a rejected record is logged at the default level, with
+// enough detail to debug the producer.
 func TestARefusedRecordIsFoundInTheLog(t *testing.T) {
-	for _, version := range []int16{12, 13} { // by name and by id
-		l := newLogged(t, zap.InfoLevel)
+	for _, version := range []int16{12, 13} { // by topic name and by topic ID
+		l := newLogFixture(t, zap.InfoLevel)
 		id := l.topic("orders", 2)
 		l.replicas.Of("orders", 1).Refuse(&batch.RecordError{
 			Index: 3, Err: &batch.ControlError{Header: "chronos-schedule-delay", Reason: `"5 min" is none`},
@@ -167,18 +168,19 @@ func TestARefusedRecordIsFoundInTheLog(t *testing.T) {
 	}
 }
 
-// TestEverydayTrafficIsNoNews: what clients expect, and what is accepted, has no line by default.
+// TestRoutineTrafficIsNotLogged checks that successful requests and routine errors are not logged
+// at the default level.
 func TestEverydayTrafficIsNoNews(t *testing.T) {
-	l := newLogged(t, zap.InfoLevel)
+	l := newLogFixture(t, zap.InfoLevel)
 	spec := replication.TopicSpec{Name: "t", Partitions: 2, ReplicationFactor: 1}
 	topic, err := l.replicas.CreateTopic(spec, false)
 	if err != nil {
 		t.Fatal(err)
 	}
 	l.groups.Topic = [16]byte(topic.ID)
-	news := []string{"CreateTopics", "CreatePartitions", "DeleteTopics"}
+	topicChanges := []string{"CreateTopics", "CreatePartitions", "DeleteTopics"}
 	for _, a := range l.service.List() {
-		if !slices.Contains(news, a.Name) && offCodes[a.Name] == 0 {
+		if !slices.Contains(topicChanges, a.Name) && unsupportedCodes[a.Name] == 0 {
 			l.do(populated(t, a.Key, a.Max, topic.ID))
 		}
 	}
@@ -191,20 +193,21 @@ func TestEverydayTrafficIsNoNews(t *testing.T) {
 			l.do(populated(t, key, 4, [16]byte{}))
 		}
 	}
-	asked := populated(t, 3, 12, [16]byte{}).(*kmsg.MetadataRequest)
-	asked.Topics[0].Topic = kmsg.StringPtr("not-yet")
-	l.do(asked)
+	requested := populated(t, 3, 12, [16]byte{}).(*kmsg.MetadataRequest)
+	requested.Topics[0].Topic = kmsg.StringPtr("not-yet")
+	l.do(requested)
 	if lines := l.lines(); len(lines) != 0 {
 		t.Errorf("the log has %v", lines)
 	}
 }
 
-// TestTopicsThatAreNotMade: whoever counts on auto-creation learns that it is off.
+// TestDisabledAutoCreateIsLogged checks the log line for a client that relies on auto-creation
+// while it is off.
 func TestTopicsThatAreNotMade(t *testing.T) {
-	l := newLogged(t, zap.InfoLevel)
-	asked := populated(t, 3, 12, [16]byte{}).(*kmsg.MetadataRequest)
-	asked.AllowAutoTopicCreation = true
-	l.do(asked)
+	l := newLogFixture(t, zap.InfoLevel)
+	requested := populated(t, 3, 12, [16]byte{}).(*kmsg.MetadataRequest)
+	requested.AllowAutoTopicCreation = true
+	l.do(requested)
 	lines := l.lines()
 	if len(lines) != 1 || lines[0].ContextMap()["topic"] != "t" {
 		t.Errorf("the log has %v", lines)

@@ -16,135 +16,141 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// Origin is the producer without an id that a connection is.
+// Origin identifies a connection as the source of batches that have no producer ID.
 type Origin = partition.Origin
 
 // NewOrigin returns the origin of a new connection.
 func NewOrigin() *Origin { return partition.NewOrigin() }
 
-// Replicas is the node's topics and partitions: what this package needs of a replication.Manager.
+// Replicas gives access to the node's topics and partitions. It is the subset of
+// replication.Manager that this package uses.
 type Replicas interface {
-	// Image is the metadata now; its topics are open.
+	// Image returns the current metadata. The topics in it have been opened.
 	Image() Image
-	// NodeID is this node.
+	// NodeID returns the ID of this node.
 	NodeID() int32
-	// CreateTopic makes a topic, durable when it returns.
+	// CreateTopic durably creates a topic.
 	CreateTopic(spec replication.TopicSpec, validateOnly bool) (*metadata.Topic, error)
-	// CreateTopicsContext makes several, at the cost of one. ctx ends a wait for other brokers.
+	// CreateTopicsContext creates several topics at the cost of one. ctx limits the wait for other
+	// brokers.
 	CreateTopicsContext(
 		ctx context.Context, specs []replication.TopicSpec, validateOnly bool,
 	) []replication.CreatedTopic
-	// AddPartitions gives a topic more partitions, durable when it returns.
+	// AddPartitions durably adds partitions to a topic.
 	AddPartitions(
 		ctx context.Context, spec replication.GrowSpec, validateOnly bool,
 	) (*metadata.Topic, error)
-	// DeleteTopicContext deletes a topic and all that is in it. ctx ends a wait for other brokers.
+	// DeleteTopicContext deletes a topic and its data. ctx limits the wait for other brokers.
 	DeleteTopicContext(ctx context.Context, id metadata.TopicID) error
-	// ChangeConfigs changes a topic's configs, durable when it returns.
+	// ChangeConfigs durably changes a topic's configs.
 	ChangeConfigs(id metadata.TopicID, change replication.ConfigChange, validateOnly bool) error
-	// ChangeDefaults changes configs that topics have which do not set them, durable when it returns.
+	// ChangeDefaults durably changes the defaults of topic configs.
 	ChangeDefaults(change replication.ConfigChange, validateOnly bool) error
-	// ChangeGroupConfigs changes a group's configs, durable when it returns.
+	// ChangeGroupConfigs durably changes a group's configs.
 	ChangeGroupConfigs(id string, change replication.ConfigChange, validateOnly bool) error
-	// LogDir is the data directory with those partitions in it that are wanted.
+	// LogDir describes the data directory and the partitions for which wanted returns true.
 	LogDir(wanted func(topic string, index int32) bool) replication.LogDir
 	// Partition finds a partition that this node leads.
 	Partition(id metadata.TopicID, index int32) (Partition, error)
-	// ChangeQuotas changes single quotas of clients, durable when it returns.
+	// ChangeQuotas durably changes individual client quotas.
 	ChangeQuotas(change metadata.SetQuotas, validateOnly bool) error
-	// MetadataEnd is the offset that the next change of the metadata gets.
+	// MetadataEnd returns the end offset of the metadata log.
 	MetadataEnd() batch.Offset
-	// NextProducerID hands out an id that was never handed out before.
+	// NextProducerID allocates a producer ID that has never been used.
 	NextProducerID() (batch.ProducerID, error)
-	// NewWatcher returns a watcher that Partition.Watch accepts: of high watermarks, or, for who
-	// reads committed records, of last stable offsets.
+	// NewWatcher returns a watcher for Partition.Watch. It tracks last stable offsets if committed is
+	// set, and high watermarks otherwise.
 	NewWatcher(committed bool) Watcher
 }
 
-// Cluster is what a broker knows of the others.
+// Cluster gives access to this broker's view of the cluster.
 type Cluster interface {
 	View() *cluster.View
-	// Changed is closed when there is a newer view.
+	// Changed returns a channel that is closed when a newer view is available.
 	Changed() <-chan struct{}
 	// Sync waits until Replicas.Image has all changes that were made when it was called.
 	Sync(ctx context.Context) error
-	// Responds says whether another broker responds right now. It waits for a moment only.
+	// Responds probes another broker with a short timeout and reports whether it responded.
 	Responds(ctx context.Context, node int32) bool
-	// Replica is Replicas.Partition for one that need not lead.
+	// Replica is like Replicas.Partition, but also returns follower replicas.
 	Replica(id metadata.TopicID, index int32) (Partition, error)
-	// FindCoordinator returns the broker that has a group, or a transactional id.
+	// FindCoordinator returns the broker that coordinates a group or transactional ID.
 	FindCoordinator(key string, isTransaction bool) (node int32, err error)
-	// AwaitsShards says that groups, or transactional ids, may be on their way to this broker.
+	// AwaitsShards reports whether partitions of the group coordinator, or of the transaction
+	// coordinator, may be moving to this broker.
 	AwaitsShards(ofTransactions bool) bool
 }
 
-// Image is one immutable state of the metadata: a metadata.Image.
+// Image is an immutable snapshot of the metadata. metadata.Image implements it.
 type Image interface {
 	ClusterID() string
 	// Topic and TopicByID return nil for a topic that does not exist; Topics is ordered by name.
 	Topic(name string) *metadata.Topic
 	TopicByID(id metadata.TopicID) *metadata.Topic
 	Topics() []*metadata.Topic
-	// Group returns nil for a group that nothing is configured for; Groups are all
-	// others.
+	// Group returns nil for a group without config overrides. Groups returns all groups with
+	// overrides.
 	Group(id string) *metadata.Group
 	Groups() []*metadata.Group
-	// Defaults are the configs that topics have which do not set them, as far as they were changed.
+	// Defaults returns the topic config defaults that were changed dynamically.
 	Defaults() map[string]string
-	// Starts counts the starts of the node that leads.
+	// Starts returns how many times the leading node has started.
 	Starts() int32
-	// Quotas are the rates that clients are held to, by whom they are for.
+	// Quotas returns the client quotas by entity.
 	Quotas() map[metadata.QuotaOwner]metadata.Quotas
 }
 
-// Partition is what this package needs of a partition.Partition.
+// Partition is the subset of partition.Partition that this package uses.
 type Partition interface {
-	// Append takes one batch; the frame it lies in may be used again when it returns.
+	// Append appends one batch. The caller may reuse raw's buffer once Append returns.
 	Append(ctx context.Context, raw batch.Batch, o partition.AppendOptions) (Ack, error)
-	// InTransaction says whether the producer has a transaction open here in this epoch.
+	// InTransaction reports whether the producer has an open transaction on this partition in this
+	// epoch.
 	InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) bool
-	// Producers returns the producers that the partition remembers, by id.
+	// Producers returns the partition's producer state, ordered by producer ID.
 	Producers() []producers.Info
 	// GuardTransaction returns a guard for AppendOptions.
 	GuardTransaction() producers.TxnGuard
 	// Read appends whole batches to dst.
 	Read(dst []byte, r partition.FetchRead) ([]byte, partition.FetchState, error)
-	// Served counts what an answer holds of the partition.
+	// Served adds the contents of a fetch response to the partition's stats.
 	Served(bytes, records int)
-	// Watch tells w of the bytes above the offset that can be read from now on, and wakes it at
-	// once if some are there already; Unwatch ends that.
+	// Watch notifies w of bytes that become readable above the given offset, and wakes it immediately
+	// if some already are. Unwatch unregisters w.
 	Watch(w Watcher, above batch.Offset)
 	Unwatch(w Watcher)
-	// DeleteRecords moves the start forward, and returns the start that there is then.
+	// DeleteRecords advances the log start offset and returns its new value.
 	DeleteRecords(ctx context.Context, before batch.Offset) (batch.Offset, error)
 	HighWatermark() batch.Offset
 	LastStable() batch.Offset
 	LogStart() batch.Offset
 	LeaderEpoch() batch.LeaderEpoch
-	// CheckEpoch compares the leader epoch that a client knows; -1 is not compared.
+	// CheckEpoch validates the client's leader epoch. -1 skips the check.
 	CheckEpoch(current batch.LeaderEpoch) error
-	// OffsetForTime answers ListOffsets: -1, -2, -3, or a time in Unix milliseconds.
+	// OffsetForTime serves ListOffsets. ts is -1 (latest), -2 (earliest), -3 (max timestamp) or a time
+	// in Unix milliseconds.
 	OffsetForTime(ts int64, readCommitted bool) (partition.FoundOffset, error)
-	// EpochEnd answers OffsetForLeaderEpoch.
+	// EpochEnd serves OffsetForLeaderEpoch.
 	EpochEnd(e batch.LeaderEpoch) (batch.LeaderEpoch, batch.Offset)
 }
 
-// Ack is the promise of a produce answer: a progress.Ack.
+// Ack is the future result of an append. progress.Ack implements it.
 type Ack interface {
 	Done() <-chan struct{}
-	// IsDone reports whether Done is closed, and makes no channel for it.
+	// IsDone reports whether Done is closed, without allocating a channel.
 	IsDone() bool
 	Result() (progress.AppendResult, error)
 }
 
-// Watcher tells that watched high watermarks have passed enough bytes: a progress.Watcher.
+// Watcher signals when the watched high watermarks have advanced by enough bytes. progress.Watcher
+// implements it.
 type Watcher interface {
-	// Need says how many more bytes are to come before the watcher is woken; called before Watch.
+	// Need sets how many more bytes must arrive before the watcher wakes. Call it before Watch.
 	Need(bytes int64)
 	C() <-chan struct{}
 }
 
-// Groups is what this package needs of a groups.Coordinator.
+// Groups is the subset of groups.Coordinator that this package uses.
 type Groups interface {
 	Join(r groups.JoinRequest, reply func(groups.JoinResponse))
 	Sync(r groups.SyncRequest, reply func(groups.SyncResponse))
@@ -170,68 +176,68 @@ type Groups interface {
 	RemoveShares(groupID string, topics []assignor.TopicID, reply func(error))
 }
 
-// ReplicasOf makes a manager fit Replicas.
+// ReplicasOf adapts a manager to Replicas.
 func ReplicasOf(m *replication.Manager) Replicas { return manager{m} }
 
-// manager narrows a replication.Manager. It and partition are one pointer wide, so that passing
-// them as interfaces allocates nothing.
+// manager adapts a replication.Manager to Replicas. Like partitionAdapter it holds a single
+// pointer, so converting it to an interface does not allocate.
 type manager struct{ *replication.Manager }
 
 func (m manager) Image() Image { return m.Manager.Image() }
 
 func (m manager) Partition(id metadata.TopicID, index int32) (Partition, error) {
 	if b := m.Broker(); b != nil {
-		return narrow(b.Leading(id, index))
+		return adaptPartition(b.Leading(id, index))
 	}
-	return narrow(m.Manager.Partition(id, index))
+	return adaptPartition(m.Manager.Partition(id, index))
 }
 
-func narrow(p *partition.Partition, err error) (Partition, error) {
+func adaptPartition(p *partition.Partition, err error) (Partition, error) {
 	if err != nil {
 		return nil, err
 	}
-	return narrowed{p}, nil
+	return partitionAdapter{p}, nil
 }
 
-// FindCoordinator is that of Cluster.
+// FindCoordinator is a function that implements Cluster.FindCoordinator.
 type FindCoordinator func(key string, isTransaction bool) (node int32, err error)
 
-// AwaitsShards is that of Cluster.
+// AwaitsShards is a function that implements Cluster.AwaitsShards.
 type AwaitsShards func(ofTransactions bool) bool
 
-// ClusterOf makes a manager fit Cluster; nil for a single node.
+// ClusterOf adapts a manager to Cluster. It returns nil on a single node.
 func ClusterOf(m *replication.Manager, find FindCoordinator, awaits AwaitsShards) Cluster {
 	if m.Broker() == nil {
 		return nil
 	}
-	return inCluster{m, find, awaits}
+	return clusterAdapter{m, find, awaits}
 }
 
-type inCluster struct {
+type clusterAdapter struct {
 	m      *replication.Manager
 	find   FindCoordinator
 	awaits AwaitsShards
 }
 
-func (c inCluster) View() *cluster.View { return c.m.Broker().View() }
+func (c clusterAdapter) View() *cluster.View { return c.m.Broker().View() }
 
-func (c inCluster) Changed() <-chan struct{} { return c.m.Broker().Changed() }
+func (c clusterAdapter) Changed() <-chan struct{} { return c.m.Broker().Changed() }
 
-func (c inCluster) Sync(ctx context.Context) error { return c.m.Broker().Sync(ctx) }
+func (c clusterAdapter) Sync(ctx context.Context) error { return c.m.Broker().Sync(ctx) }
 
-func (c inCluster) Responds(ctx context.Context, node int32) bool {
+func (c clusterAdapter) Responds(ctx context.Context, node int32) bool {
 	return c.m.Broker().Responds(ctx, node)
 }
 
-func (c inCluster) Replica(id metadata.TopicID, index int32) (Partition, error) {
-	return narrow(c.m.Partition(id, index))
+func (c clusterAdapter) Replica(id metadata.TopicID, index int32) (Partition, error) {
+	return adaptPartition(c.m.Partition(id, index))
 }
 
-func (c inCluster) FindCoordinator(key string, isTransaction bool) (int32, error) {
+func (c clusterAdapter) FindCoordinator(key string, isTransaction bool) (int32, error) {
 	return c.find(key, isTransaction)
 }
 
-func (c inCluster) AwaitsShards(ofTransactions bool) bool { return c.awaits(ofTransactions) }
+func (c clusterAdapter) AwaitsShards(ofTransactions bool) bool { return c.awaits(ofTransactions) }
 
 func (m manager) NewWatcher(committed bool) Watcher {
 	if committed {
@@ -240,27 +246,27 @@ func (m manager) NewWatcher(committed bool) Watcher {
 	return progress.NewWatcher()
 }
 
-// narrowed is a partition.Partition as a Partition.
-type narrowed struct{ *partition.Partition }
+// partitionAdapter adapts a partition.Partition to Partition.
+type partitionAdapter struct{ *partition.Partition }
 
-func (p narrowed) Append(
+func (p partitionAdapter) Append(
 	ctx context.Context, raw batch.Batch, o partition.AppendOptions,
 ) (Ack, error) {
 	a, err := p.Partition.Append(ctx, raw, o)
 	if err != nil {
-		return nil, err // Not a nil *Ack in an interface, which would not be nil.
+		return nil, err // Avoid a non-nil interface that holds a nil pointer.
 	}
 	return a, nil
 }
 
-// Watch accepts what NewWatcher made, as its doc says.
-func (p narrowed) Watch(w Watcher, above batch.Offset) {
+// Watch implements Partition. w must come from NewWatcher.
+func (p partitionAdapter) Watch(w Watcher, above batch.Offset) {
 	if own, ok := w.(*progress.Watcher); ok {
 		p.Partition.Watch(own, above)
 	}
 }
 
-func (p narrowed) Unwatch(w Watcher) {
+func (p partitionAdapter) Unwatch(w Watcher) {
 	if own, ok := w.(*progress.Watcher); ok {
 		p.Partition.Unwatch(own)
 	}

@@ -9,88 +9,93 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// Reply is the answer to one request, which may not be known yet. It is made by the goroutine
-// that reads the connection and used by the one that writes it, never by both at once.
+// Reply produces the response body for one request, whose result may not be known yet. The
+// connection's reader goroutine creates it and hands it to the writer goroutine. The two never use
+// it concurrently.
 type Reply interface {
-	// Ready reports whether AppendBody would return without waiting, so that the writer can
-	// send what it has collected before it waits.
+	// Ready reports whether AppendBody would return without blocking, so that the writer can flush its
+	// buffered responses before it blocks.
 	Ready() bool
-	// Held is how many bytes of memory the reply keeps of its request.
+	// Held returns how many bytes of request memory the reply retains.
 	Held() int64
-	// AppendBody waits for the answer and appends its body to dst, but for the waiter's
-	// UnreadBytes. An error closes the connection.
+	// AppendBody waits for the result and appends the response body to dst, except for records that
+	// will be streamed (see Waiter.UnreadBytes). An error closes the connection.
 	AppendBody(w *Waiter, dst []byte) ([]byte, error)
 }
 
-// Memory is the budget from which answers take their memory. Fetched data takes what is free of
-// what all share, and a piece where nothing is. An answer of another API comes in one piece.
+// Memory is the memory budget for responses. It has a shared pool, which never blocks, and a chunk
+// pool, which does. A fetch uses the free part of the shared pool, and waits for a chunk only if
+// nothing is free. A response of any other API reserves its whole size as one chunk.
 type Memory interface {
-	// TryAcquire takes n bytes if they are free now.
+	// TryAcquire reserves n bytes from the shared pool if they are free.
 	TryAcquire(n int64) bool
-	// Release gives n bytes back.
+	// Release returns n bytes to the shared pool.
 	Release(n int64)
-	// AcquirePiece waits for n bytes of what is kept for pieces. FetchPieceBytes are for fetched data;
-	// fewer wait for such only, and so do more.
+	// AcquireChunk waits for n bytes from the chunk pool. Reservations of exactly FetchChunkBytes are
+	// for fetched data. Smaller and larger reservations each wait in a separate queue.
 	AcquirePiece(ctx context.Context, n int64) error
-	// ReleasePiece gives n bytes of those back.
+	// ReleaseChunk returns n bytes to the chunk pool.
 	ReleasePiece(n int64)
 }
 
-// Buffers are where answers get their memory. Each method takes p back.
+// Buffers allocates response buffers. Every method takes ownership of p.
 type Buffers interface {
 	// Grow returns a buffer with the content of p and room for n more bytes.
 	Grow(p []byte, n int) []byte
-	// Shrink returns a buffer with the content of p that is no larger than it must be, for a wait.
+	// Shrink returns the smallest suitable buffer with the content of p. It is used before a wait.
 	Shrink(p []byte) []byte
-	// Clip returns a buffer with the content of p and no more room.
+	// Clip returns a buffer with the content of p and no spare capacity.
 	Clip(p []byte) []byte
-	// Free gives nothing in return.
+	// Free releases p.
 	Free(p []byte)
 }
 
-// Waiter is what a reply waits with: one per connection, used by its writer only.
+// Waiter holds the per-connection state that replies need to wait and to build responses:
+// cancellation, a timer, memory reservations and throttling. Only the connection's writer uses it.
 type Waiter struct {
-	// Ctx ends with the connection.
+	// Ctx is cancelled when the connection closes.
 	Ctx context.Context
-	// Drain is closed when the server goes down: who waits for more data stops waiting.
+	// Drain is closed when the server starts to shut down. Parked fetches then respond immediately.
 	Drain <-chan struct{}
-	// Clock makes the one timer that all waits of the connection share.
+	// Clock creates the single timer that all waits on the connection share.
 	Clock clock.Clock
-	// Memory is the budget of answers.
+	// Memory is the memory budget for responses.
 	Memory Memory
 	Buffers
 
-	timer    clock.Timer
-	reserved reservation
-	gaps     gaps          // of the answer that was made last
-	unpaid   time.Duration // what reading them has taken, which the next fetch books
-	taken    int           // bytes of the largest answers that the peer has taken in one go
-	leftOut  bool          // a partition got nothing for want of a larger grant
-	parked   time.Duration // of the answer that is being made
-	throttle time.Duration // which it tells its client
+	timer     clock.Timer
+	reserved  reservation
+	gaps      gaps          // records to stream for the latest response
+	uncharged time.Duration // time spent reading gaps, charged to the next fetch
+	maxSent   int           // most bytes that the client has received in one flush
+	hitLimit  bool          // a partition returned nothing because of sizeLimit
+	parked    time.Duration // time that the current response was parked
+	throttle  time.Duration // throttle time for the current response
 }
 
-// TakeParked returns how long the answer that was made last was parked.
+// TakeParked returns how long the latest response was parked, and resets that time.
 func (w *Waiter) TakeParked() time.Duration {
 	d := w.parked
 	w.parked = 0
 	return d
 }
 
-// Taken says that the peer has taken so many bytes of answers.
+// RecordSent records that the client has received n bytes of responses, which may raise sizeLimit.
 func (w *Waiter) Taken(n int) {
-	if w.leftOut {
-		// It has taken all that it was let. Else a large batch behind a small one would never fit.
-		n, w.leftOut = max(n, w.grant()), false
+	if w.hitLimit {
+		// Treat the limit as fully used so that it grows. Otherwise a large batch that follows a small
+		// one would never fit.
+		n, w.hitLimit = max(n, w.sizeLimit()), false
 	}
-	w.taken = max(w.taken, n)
+	w.maxSent = max(w.maxSent, n)
 }
 
-// grant is how many bytes of records the peer's next answer may have.
-func (w *Waiter) grant() int { return max(FetchPieceBytes, 2*w.taken) }
+// sizeLimit returns the maximum record bytes for the client's next response. Like TCP slow start,
+// the limit begins low and doubles as the client reads its responses.
+func (w *Waiter) sizeLimit() int { return max(FetchPieceBytes, 2*w.maxSent) }
 
-// reservation is memory taken for answers: of what all share, and of what is kept for pieces.
-type reservation struct{ shared, pieces int64 }
+// reservation is the number of bytes reserved from each of the two pools of Memory.
+type reservation struct{ shared, chunks int64 }
 
 // arm starts the shared timer. The caller must disarm it.
 func (w *Waiter) arm(d time.Duration) <-chan time.Time {
@@ -104,22 +109,23 @@ func (w *Waiter) arm(d time.Duration) <-chan time.Time {
 
 func (w *Waiter) disarm() { w.timer.Stop() }
 
-// encode appends a response. If dst has no room for it, the memory for a larger buffer is waited
-// for before that is made, and stays charged until the socket has taken the answer.
+// encode appends a response to dst. If dst is too small, encode waits for memory before it
+// allocates a larger buffer. That memory stays reserved until the response is written to the
+// socket.
 func (w *Waiter) encode(dst []byte, r kmsg.Response) ([]byte, error) {
-	w.tellThrottle(r)
+	w.setThrottleTime(r)
 	n := encodedBytes(r)
 	if n <= cap(dst)-len(dst) {
 		return r.AppendTo(dst), nil
 	}
 	before := w.reserved
-	if _, err := w.reservePiece(int64(len(dst) + n)); err != nil {
+	if _, err := w.reserveChunk(int64(len(dst) + n)); err != nil {
 		return dst, err
 	}
 	return w.fit(r.AppendTo(w.Grow(dst, n)), before), nil
 }
 
-// tryReserve takes memory for the answer if there is some now. It stays reserved until
+// tryReserve reserves n bytes from the shared pool if they are free. They stay reserved until
 // ReleaseReserved.
 func (w *Waiter) tryReserve(n int64) (reservation, bool) {
 	if !w.Memory.TryAcquire(n) {
@@ -129,27 +135,29 @@ func (w *Waiter) tryReserve(n int64) (reservation, bool) {
 	return reservation{shared: n}, true
 }
 
-// reservePiece waits for a little memory for the answer.
-func (w *Waiter) reservePiece(n int64) (reservation, error) {
+// reserveChunk waits for n bytes from the chunk pool.
+func (w *Waiter) reserveChunk(n int64) (reservation, error) {
 	if err := w.Memory.AcquirePiece(w.Ctx, n); err != nil {
 		return reservation{}, err
 	}
-	w.reserved.pieces += n
-	return reservation{pieces: n}, nil
+	w.reserved.chunks += n
+	return reservation{chunks: n}, nil
 }
 
-// settle makes of a reservation one of n bytes. A first batch may be larger than what was reserved
-// for it, which is too late to refuse; it is counted if there is memory.
-func (w *Waiter) settle(r reservation, n int64) {
-	w.keep(r, n)
-	if over := n - r.shared - r.pieces; over > 0 {
-		w.tryReserve(over)
+// resize adjusts r to the n bytes that were actually used. A first batch can exceed its
+// reservation, and by then it is too late to reject it. The excess is reserved only if memory is
+// free.
+func (w *Waiter) resize(r reservation, n int64) {
+	w.releaseExcess(r, n)
+	if excess := n - r.shared - r.chunks; excess > 0 {
+		w.tryReserve(excess)
 	}
 }
 
-// fit charges an answer for the whole buffer that it is in until the socket has taken it. If that
-// is much larger, or there is no memory for what is not used of it, a smaller one takes its place.
-// What was reserved before the answer was begun is for something else.
+// fit reserves memory for the full capacity of the response buffer p, which is held until the
+// response is written. If p is much larger than its content, or its spare capacity cannot be
+// reserved, fit returns a smaller buffer. before is the reservation that predates this response; it
+// does not count toward p.
 func (w *Waiter) fit(p []byte, before reservation) []byte {
 	if cap(p) > fetchSlackFactor*len(p) {
 		p = w.Shrink(p)
@@ -158,46 +166,47 @@ func (w *Waiter) fit(p []byte, before reservation) []byte {
 		return p
 	}
 	p = w.Clip(p)
-	w.cover(p, before) // What is over now was too late to refuse before: it is counted as settle does.
+	w.cover(p, before) // As in resize, any remaining excess is reserved only if memory is free.
 	return p
 }
 
-// cover reserves what a buffer takes beyond what was reserved since then, if there is memory.
+// cover tries to raise the memory reserved since before to cap(p), and reports whether it
+// succeeded.
 func (w *Waiter) cover(p []byte, before reservation) bool {
-	has := w.reserved.shared - before.shared + w.reserved.pieces - before.pieces
-	over := int64(cap(p)) - has
-	if over <= 0 {
+	has := w.reserved.shared - before.shared + w.reserved.chunks - before.chunks
+	excess := int64(cap(p)) - has
+	if excess <= 0 {
 		return true
 	}
-	_, ok := w.tryReserve(over)
+	_, ok := w.tryReserve(excess)
 	return ok
 }
 
-// keep gives back what was reserved above n bytes of r.
-func (w *Waiter) keep(r reservation, n int64) {
-	if back := r.shared - n; r.shared > 0 && back > 0 {
-		w.Memory.Release(back)
-		w.reserved.shared -= back
+// releaseExcess releases the part of r that exceeds n bytes.
+func (w *Waiter) releaseExcess(r reservation, n int64) {
+	if excess := r.shared - n; r.shared > 0 && excess > 0 {
+		w.Memory.Release(excess)
+		w.reserved.shared -= excess
 	}
-	if back := r.pieces - n; r.pieces > 0 && back > 0 {
-		w.Memory.ReleasePiece(back)
-		w.reserved.pieces -= back
+	if excess := r.chunks - n; r.chunks > 0 && excess > 0 {
+		w.Memory.ReleasePiece(excess)
+		w.reserved.chunks -= excess
 	}
 }
 
-// backTo gives back what was reserved since then.
-func (w *Waiter) backTo(then reservation) {
-	w.keep(reservation{shared: w.reserved.shared - then.shared}, 0)
-	w.keep(reservation{pieces: w.reserved.pieces - then.pieces}, 0)
+// rollBack releases everything that was reserved after the given snapshot of w.reserved.
+func (w *Waiter) rollBack(snapshot reservation) {
+	w.releaseExcess(reservation{shared: w.reserved.shared - snapshot.shared}, 0)
+	w.releaseExcess(reservation{chunks: w.reserved.chunks - snapshot.chunks}, 0)
 }
 
-// ReleaseReserved gives the memory of answers back once they have been written, or given up.
+// ReleaseReserved releases the memory of responses that have been written or abandoned.
 func (w *Waiter) ReleaseReserved() {
 	w.gaps.release()
-	w.backTo(reservation{})
+	w.rollBack(reservation{})
 }
 
-// ready is an answer that is known already. held is what it takes where that is more than little.
+// ready is a Reply whose response is already known. held is its size in memory, if significant.
 type ready struct {
 	kmsg.Response
 	held int64
@@ -211,19 +220,19 @@ func (r ready) AppendBody(w *Waiter, dst []byte) ([]byte, error) {
 	return w.encode(dst, r.Response)
 }
 
-// heldAll says that a reply keeps its whole request.
+// heldAll is the result of Held for a reply that retains its whole request.
 const heldAll = -1
 
-// inTurn is an answer that is made when its turn comes: after all answers before it on this
-// connection are complete. So a client that does not wait sees what its own earlier requests
-// did, as it would from Kafka, which handles one request of a connection at a time.
-type inTurn func(w *Waiter) (kmsg.Response, error)
+// deferredReply is a Reply that builds its response on the writer goroutine, after all earlier
+// replies on the connection are complete. A pipelining client therefore sees the effects of its
+// earlier requests, as it does with Kafka, which handles one request per connection at a time.
+type deferredReply func(w *Waiter) (kmsg.Response, error)
 
-func (inTurn) Ready() bool { return false }
+func (deferredReply) Ready() bool { return false }
 
-func (inTurn) Held() int64 { return heldAll }
+func (deferredReply) Held() int64 { return heldAll }
 
-func (f inTurn) AppendBody(w *Waiter, dst []byte) ([]byte, error) {
+func (f deferredReply) AppendBody(w *Waiter, dst []byte) ([]byte, error) {
 	r, err := f(w)
 	if err != nil {
 		return dst, err
@@ -231,47 +240,48 @@ func (f inTurn) AppendBody(w *Waiter, dst []byte) ([]byte, error) {
 	return w.encode(dst, r)
 }
 
-// topicChange is an answer in its turn that makes or removes topics.
-type topicChange struct{ inTurn }
+// topicChange is a deferredReply that may create, alter or delete topics; see
+// Response.ChangesTopics.
+type topicChange struct{ deferredReply }
 
-// promise is an answer that another goroutine gives, once. It is waited for as long as there is the
-// connection, also while the server goes down: what it speaks of may be done already.
+// promise is a Reply that another goroutine resolves exactly once. The writer waits for it until
+// the connection closes, even during shutdown, because the operation may already have taken effect.
 type promise struct {
-	given chan kmsg.Response
-	held  int64
-	// drained makes the answer of one that is not waited for when the server goes down, because
-	// it needs other clients to come first; nil for all others.
-	drained func() kmsg.Response
+	result chan kmsg.Response
+	held   int64
+	// onDrain, if set, builds the response to send when the server shuts down before the promise is
+	// resolved. It is used for requests that depend on other clients, such as JoinGroup.
+	onDrain func() kmsg.Response
 }
 
-// newPromise returns one to whose fulfilment so many bytes of the request are needed.
+// newPromise returns a promise that retains held bytes of request memory.
 func newPromise(held int64) promise {
-	return promise{given: make(chan kmsg.Response, 1), held: held}
+	return promise{result: make(chan kmsg.Response, 1), held: held}
 }
 
-// keep gives the answer. It never blocks, because it is called once.
-func (p promise) keep(r kmsg.Response) { p.given <- r }
+// resolve supplies the response. It must be called only once, and then never blocks.
+func (p promise) resolve(r kmsg.Response) { p.result <- r }
 
-func (p promise) Ready() bool { return len(p.given) > 0 }
+func (p promise) Ready() bool { return len(p.result) > 0 }
 
 func (p promise) Held() int64 { return p.held }
 
 func (p promise) AppendBody(w *Waiter, dst []byte) ([]byte, error) {
 	select {
-	case r := <-p.given:
+	case r := <-p.result:
 		return w.encode(dst, r)
 	default:
 	}
 	var drain <-chan struct{}
-	if p.drained != nil {
+	if p.onDrain != nil {
 		drain = w.Drain
 	}
 	select {
-	case r := <-p.given:
+	case r := <-p.result:
 		return w.encode(dst, r)
 	case <-w.Ctx.Done():
 		return dst, w.Ctx.Err()
 	case <-drain:
-		return w.encode(dst, p.drained())
+		return w.encode(dst, p.onDrain())
 	}
 }

@@ -21,28 +21,28 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// fuzzed is a bench whose waits end at once.
-func fuzzed(t testing.TB) (*bench, [16]byte) {
-	b := newBench(t)
+// drainingFixture returns a fixture in which requests never wait for data or other clients.
+func drainingFixture(t testing.TB) (*fixture, [16]byte) {
+	b := newFixture(t)
 	id := b.topic("t", 2)
 	close(b.drain)
 	return b, id
 }
 
 const (
-	// renewAfter is how many frames a node gets: what they leave in it is bounded, and a failure that
-	// needs it can be found again.
-	renewAfter = 1000
-	// answerMax is how long an answer may take: nobody waits for other clients or for more data.
-	answerMax = 20 * time.Second
+	// framesPerNode is how many frames a node handles before it is replaced. This bounds its
+	// accumulated state and keeps state-dependent failures reproducible.
+	framesPerNode = 1000
+	// responseTimeout limits each request. No request waits for other clients or for data.
+	responseTimeout = 20 * time.Second
 
-	// What one frame may cost: so much in any case, and so much for each of its bytes.
+	// The allocation and CPU budget of one frame: a base amount plus an amount per byte.
 	allocatedFree, allocatedPerByte = 64 << 20, 2048
 	cpuFree, cpuPerByte             = time.Second, 10 * time.Microsecond
 )
 
-// FuzzRequest sends frames of any API and version to a small node: each has an answer that a client
-// can read, or an error that says whose fault it is, and costs what its length allows.
+// FuzzRequest sends arbitrary frames to a small node. Each must produce a decodable response,
+// ErrMalformed or ErrRefused, within a budget proportional to its length.
 func FuzzRequest(f *testing.F) {
 	var n *node
 	left := 0
@@ -61,20 +61,20 @@ func FuzzRequest(f *testing.F) {
 		}
 		if left == 0 {
 			end(t)
-			n, left = startNode(t), renewAfter
+			n, left = startNode(t), framesPerNode
 		}
 		left--
 		n.t = t
-		frame = n.named(frame)
+		frame = n.substituteIDs(frame)
 		if binary.BigEndian.Uint16(frame) == produceKey {
 			seal(frame)
 		}
-		n.ask(frame)
+		n.checkFrame(frame)
 	})
 }
 
-// seal makes the checksums of the batches in a frame right. The fuzzer cannot, and what is behind them
-// is worth a look.
+// seal fixes the CRCs of the batches in a frame, so that the fuzzer reaches the code after the CRC
+// check.
 func seal(frame []byte) {
 	for at := 0; at < len(frame); at++ {
 		b, _, err := batch.Next(frame[at:])
@@ -86,40 +86,41 @@ func seal(frame []byte) {
 	}
 }
 
-// ask sends a frame and judges what comes of it.
-func (n *node) ask(frame []byte) {
-	ctx, cancel := context.WithTimeout(n.t.Context(), answerMax)
+// checkFrame sends a frame and checks the result and its cost.
+func (n *node) checkFrame(frame []byte) {
+	ctx, cancel := context.WithTimeout(n.t.Context(), responseTimeout)
 	defer cancel()
 	n.waiter.Ctx = ctx
 	size, key, version := len(frame), int16(binary.BigEndian.Uint16(frame)), int16(binary.BigEndian.Uint16(frame[2:]))
 	cpu, allocated := cpuTime(n.t), allocatedBytes()
-	answer, err := n.service.Start(ctx, n.session, frame)
+	response, err := n.service.Start(ctx, n.session, frame)
 	var raw []byte
-	if err == nil && !answer.Silent() {
-		raw, err = answer.AppendTo(&n.waiter, nil)
+	if err == nil && !response.Silent() {
+		raw, err = response.AppendTo(&n.waiter, nil)
 	}
 	n.waiter.ReleaseReserved()
 	cpu, allocated = cpuTime(n.t)-cpu, allocatedBytes()-allocated
 	name := fmt.Sprintf("%s v%d, %d bytes", kmsg.NameForKey(key), version, size)
 	if limit := cpuFree + time.Duration(size)*cpuPerByte; cpu > limit {
-		n.t.Errorf("%s: %v of CPU, allowed are %v", name, cpu, limit)
+		n.t.Errorf("%s: used %v of CPU, limit %v", name, cpu, limit)
 	}
 	if limit := uint64(allocatedFree + size*allocatedPerByte); allocated > limit {
-		n.t.Errorf("%s: %d bytes allocated, allowed are %d", name, allocated, limit)
+		n.t.Errorf("%s: allocated %d bytes, limit %d", name, allocated, limit)
 	}
 	switch {
 	case errors.Is(err, api.ErrMalformed), errors.Is(err, api.ErrRefused):
 	case err != nil:
-		n.t.Errorf("%s: an error of another kind: %v", name, err)
-	case !answer.Silent():
-		if err := readable(key, version, raw); err != nil {
-			n.t.Errorf("%s: the answer is broken: %v", name, err)
+		n.t.Errorf("%s: unexpected error: %v", name, err)
+	case !response.Silent():
+		if err := checkDecodable(key, version, raw); err != nil {
+			n.t.Errorf("%s: malformed response: %v", name, err)
 		}
 	}
 }
 
-// readable reads an answer as its client would.
-func readable(key, version int16, raw []byte) error {
+// checkDecodable decodes a response as a client would, and checks that it re-encodes to the same
+// bytes.
+func checkDecodable(key, version int16, raw []byte) error {
 	out := kmsg.ResponseForKey(key)
 	out.SetVersion(version)
 	if key == apiVersionsKey && (version < 0 || version > out.MaxVersion()) {
@@ -138,8 +139,8 @@ func readable(key, version int16, raw []byte) error {
 	if err := out.ReadFrom(body); err != nil {
 		return err
 	}
-	if again := out.AppendTo(nil); !bytes.Equal(again, body) {
-		return fmt.Errorf("%d bytes are read as what takes %d", len(body), len(again))
+	if reencoded := out.AppendTo(nil); !bytes.Equal(reencoded, body) {
+		return fmt.Errorf("%d bytes re-encode to %d different bytes", len(body), len(reencoded))
 	}
 	return nil
 }
@@ -163,18 +164,18 @@ func allocatedBytes() uint64 {
 	return sample[0].Value.Uint64()
 }
 
-// corpusFile is where the fuzzer finds the request of an API that it begins with.
+// corpusFile returns the path of the seed corpus entry for an API version.
 func corpusFile(name string, version int16) string {
 	return filepath.Join("testdata", "fuzz", "FuzzRequest", fmt.Sprintf("%s-v%d", name, version))
 }
 
-// TestCorpusHasEachAPI: the fuzzer begins with the oldest and the newest version of each.
+// TestCorpusHasEachAPI checks that the seed corpus has the oldest and newest version of each API.
 func TestCorpusHasEachAPI(t *testing.T) {
-	for _, a := range newBench(t).service.List() {
+	for _, a := range newFixture(t).service.List() {
 		for _, version := range []int16{a.ServedFrom, a.Max} {
 			file := corpusFile(a.Name, version)
 			if *updateCorpus {
-				text := fmt.Sprintf("go test fuzz v1\n[]byte(%q)\n", frameOf(populated(t, a.Key, version, writtenTopicID)))
+				text := fmt.Sprintf("go test fuzz v1\n[]byte(%q)\n", frameOf(populated(t, a.Key, version, placeholderTopicID)))
 				if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 					t.Fatal(err)
 				}
@@ -186,9 +187,10 @@ func TestCorpusHasEachAPI(t *testing.T) {
 	}
 }
 
-var updateCorpus = flag.Bool("corpus.update", false, "write the requests that the fuzzer begins with anew")
+var updateCorpus = flag.Bool("corpus.update", false, "regenerate the seed corpus of FuzzRequest")
 
-// hostile are bodies that make a decoder allocate much for little: as many elements as can be.
+// hostile returns frames that declare as many elements as possible, to maximize the decoder's
+// allocations.
 func hostile(key, version int16, size int) [][]byte {
 	head := binary.BigEndian.AppendUint16(nil, uint16(key))
 	head = binary.BigEndian.AppendUint16(head, uint16(version))
@@ -207,7 +209,7 @@ func hostile(key, version int16, size int) [][]byte {
 		}
 		out = append(out, body)
 	}
-	// A length as large as the rest allows, at every place where one may stand.
+	// Put the largest length that fits the remaining bytes at each of the first positions.
 	for at := len(head); at < len(head)+24; at++ {
 		body := append([]byte{}, head...)
 		for len(body) < size {
@@ -223,10 +225,11 @@ func hostile(key, version int16, size int) [][]byte {
 	return out
 }
 
-// TestDecodeAmplification measures what hostile requests allocate: no more than they are charged.
+// TestDecodeAmplification checks that hostile requests allocate no more memory than they are
+// charged.
 func TestDecodeAmplification(t *testing.T) {
 	const size = 32 << 10
-	b, _ := fuzzed(t)
+	b, _ := drainingFixture(t)
 	var charged int64
 	b.session.Decode = func(_ int, bytes int64) error {
 		charged = bytes
@@ -243,10 +246,10 @@ func TestDecodeAmplification(t *testing.T) {
 				runtime.ReadMemStats(&after)
 				factor := float64(after.TotalAlloc-before.TotalAlloc) / float64(len(frame))
 				if charged == 0 {
-					continue // It was refused before anything was made of it.
+					continue // The request was rejected before decoding.
 				}
-				const answer = 8 << 10 // which some requests have ready
-				limit := float64(charged+answer) / float64(len(frame))
+				const response = 8 << 10 // allowance for responses that Start builds
+				limit := float64(charged+response) / float64(len(frame))
 				if factor > limit {
 					t.Errorf("%s v%d allocates %.1f times its size, it is charged %.1f", a.Name, version, factor, limit)
 				}

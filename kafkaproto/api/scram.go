@@ -5,8 +5,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// DescribeUserScramCredentials (key 50): passwords of users. There are none; a user that is asked
-// for by name gets RESOURCE_NOT_FOUND, one that is named twice DUPLICATE_RESOURCE.
+// DescribeUserScramCredentials (key 50) finds no credentials, because the server stores none. A
+// named user gets RESOURCE_NOT_FOUND, and a duplicate user gets DUPLICATE_RESOURCE.
 func (s *Service) describeUserSCRAMCredentials(
 	c *call, r *kmsg.DescribeUserSCRAMCredentialsRequest,
 ) (Reply, error) {
@@ -14,7 +14,7 @@ func (s *Service) describeUserSCRAMCredentials(
 	out.Version = c.Version
 	type user = kmsg.DescribeUserSCRAMCredentialsRequestUser
 	twice := map[string]bool{}
-	r.Users = merged(r.Users, func(u *user) string { return u.Name },
+	r.Users = mergeByKey(r.Users, func(u *user) string { return u.Name },
 		func(u, _ *user) { twice[u.Name] = true })
 	for _, u := range r.Users {
 		err := refusef(kerr.ResourceNotFound,
@@ -29,8 +29,8 @@ func (s *Service) describeUserSCRAMCredentials(
 	return ready{out, int64(len(r.Users)) * elementBytes}, nil
 }
 
-// AlterUserScramCredentials (key 51): nobody is asked for a password, so none is kept:
-// RESOURCE_NOT_FOUND for a user of whom one is to be deleted, SECURITY_DISABLED for the others.
+// AlterUserScramCredentials (key 51) always fails, because the server does not authenticate
+// clients. A user with a deletion gets RESOURCE_NOT_FOUND, and other users get SECURITY_DISABLED.
 func (s *Service) alterUserSCRAMCredentials(
 	c *call, r *kmsg.AlterUserSCRAMCredentialsRequest,
 ) (Reply, error) {
@@ -45,8 +45,9 @@ func (s *Service) alterUserSCRAMCredentials(
 	for i := range r.Upsertions {
 		users = append(users, r.Upsertions[i].Name)
 	}
-	missing := refusef(kerr.ResourceNotFound, "there is no password to delete")
-	off := refusef(kerr.SecurityDisabled, "this server asks for no password, and keeps none")
+	missing := refusef(kerr.ResourceNotFound, "there is no SCRAM credential to delete")
+	off := refusef(kerr.SecurityDisabled,
+		"this server does not authenticate clients and stores no SCRAM credentials")
 	for i, user := range distinct(users) {
 		err := off
 		if i < deleted {

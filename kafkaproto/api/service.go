@@ -14,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// Options are what a Service is built from. The floors below are required.
+// Options configures a Service. Replicas, Groups, Transactions and Shares are required.
 type Options struct {
 	Replicas     Replicas
 	Groups       Groups
@@ -24,30 +24,30 @@ type Options struct {
 	Cluster Cluster
 	// CreateOffsetsTopic creates __consumer_offsets on a single node, unless it exists. It may be nil.
 	CreateOffsetsTopic func() error
-	// AdvertisedHost and AdvertisedPort are where clients are told to connect to.
+	// AdvertisedHost and AdvertisedPort are the address advertised to clients.
 	AdvertisedHost string
 	AdvertisedPort int32
-	// Stalls says whether the node's disk hangs. It may be nil.
+	// Stalls reports whether the node's disk is stalled. It may be nil.
 	Stalls *vfs.StallTimer
-	// AutoCreate makes topics that a client asks for and that do not exist.
+	// AutoCreate lets Metadata requests create unknown topics.
 	AutoCreate bool
-	// BrokerConfigs are shown by DescribeConfigs beside what this package knows.
+	// BrokerConfigs are reported by DescribeConfigs in addition to this package's built-in configs.
 	BrokerConfigs []BrokerConfig
 	Clock         clock.Clock
 	Logger        *zap.Logger
-	// ClientLog is told of every refusal; nil tells nobody.
+	// ClientLog receives every rejected request. nil disables this logging.
 	ClientLog *clientlog.Log
-	// FetchSessionSlots bounds the fetch sessions; 0 means the default.
+	// FetchSessionSlots limits the number of fetch sessions; 0 means the default.
 	FetchSessionSlots int
 }
 
-// Service answers requests. It is safe for use by many connections.
+// Service handles Kafka requests. It is safe for concurrent use by many connections.
 type Service struct {
 	o    Options
 	log  *zap.Logger
 	rows map[int16]row                    // by API key; constant
-	list []row                            // in the order of the table; constant
-	keys []kmsg.ApiVersionsResponseApiKey // the same, as clients are told; constant
+	list []row                            // in table order; constant
+	keys []kmsg.ApiVersionsResponseApiKey // list in ApiVersions form; constant
 
 	sessions  *fetchSessions
 	shortages shortages
@@ -55,10 +55,10 @@ type Service struct {
 	began     time.Time
 }
 
-// FetchSessions returns the figures of the fetch sessions.
+// FetchSessions returns the stats of the fetch session cache.
 func (s *Service) FetchSessions() FetchSessionStats { return s.sessions.stats() }
 
-// NewService returns a service over the given floors.
+// NewService returns a Service that uses the lower layers given in o.
 func NewService(o Options) (*Service, error) {
 	if o.Replicas == nil || o.Groups == nil || o.Transactions == nil || o.Shares == nil {
 		return nil, fmt.Errorf("api: Replicas, Groups, Transactions and Shares must all be set")
@@ -87,47 +87,48 @@ func NewService(o Options) (*Service, error) {
 	return s, nil
 }
 
-// Session is what is remembered of one connection. It belongs to the goroutine that reads it.
+// Session is the state of one connection. The connection's reader goroutine owns it.
 type Session struct {
-	// Decode is asked for the memory that the decoded form of a request takes, beside a frame of so
-	// many bytes, before it is made. An error closes the connection; nil allows everything.
+	// Decode is called before a request is decoded, to reserve the bytes that the decoded form needs
+	// in addition to the frame. An error closes the connection. If Decode is nil, nothing is reserved.
 	Decode func(frameBytes int, bytes int64) error
 
 	origin     *Origin
 	clientHost string
 }
 
-// NewSession begins a connection from the given host.
+// NewSession returns the state for a new connection from clientHost.
 func NewSession(clientHost string) *Session {
 	return &Session{origin: NewOrigin(), clientHost: clientHost}
 }
 
-// call is one request in its first stage.
+// call is the context of one request: its header and its connection.
 type call struct {
 	s       *Service
-	ctx     context.Context // the connection's
+	ctx     context.Context // cancelled when the connection closes
 	session *Session
 	Header
 }
 
-// Answer is the answer to one request, with the header that it needs. The zero value is silent.
+// Response is the possibly incomplete response to one request: a Reply and the data for the
+// response header. The zero value sends nothing.
 type Answer struct {
 	Header
 	reply Reply
-	// tagged says that the response header ends with a tagged field section.
+	// tagged is true if the response header ends with a tagged field section.
 	tagged bool
-	// throttle is how long the client is to keep silent for what it has asked.
+	// throttle is the throttle time that the request incurred.
 	throttle time.Duration
 }
 
-// Silent reports that nothing is to be written: the client asked for no answer.
+// Silent reports whether no response is to be sent, as for a produce request with acks=0.
 func (a Answer) Silent() bool { return a.reply == nil }
 
-// Ready reports whether AppendTo would not wait.
+// Ready reports whether AppendTo would return without blocking.
 func (a Answer) Ready() bool { return a.reply.Ready() }
 
-// Held is how many bytes the answer keeps of its request until it is written; negative means the
-// request's buffer and all that was decoded from it.
+// Held returns how many bytes of request memory the response retains until it is written. A
+// negative value means the whole frame and everything decoded from it.
 func (a Answer) Held() int64 {
 	if a.reply == nil {
 		return 0
@@ -135,14 +136,15 @@ func (a Answer) Held() int64 {
 	return a.reply.Held()
 }
 
-// ChangesTopics reports that AppendTo may make or remove topics. The first stage of the next
-// request of the connection must wait for it, because that may judge by which topics there are.
+// ChangesTopics reports whether AppendTo may create, alter or delete topics. If so, the connection
+// must not start its next request until AppendTo returns, because that request may depend on the
+// change.
 func (a Answer) ChangesTopics() bool {
 	_, ok := a.reply.(topicChange)
 	return ok
 }
 
-// AppendTo appends the response, without its length, to dst.
+// AppendTo waits for the response and appends it to dst, without the length prefix.
 func (a Answer) AppendTo(w *Waiter, dst []byte) ([]byte, error) {
 	c := uint32(a.CorrelationID)
 	dst = append(dst, byte(c>>24), byte(c>>16), byte(c>>8), byte(c))
@@ -153,21 +155,22 @@ func (a Answer) AppendTo(w *Waiter, dst []byte) ([]byte, error) {
 	return a.reply.AppendBody(w, dst)
 }
 
-// Start runs the first stage of a request: a frame without its length, of at least HeaderBytesMin
-// bytes. ctx is the connection's. After it has returned nothing uses the frame any more, unless the
-// answer's Held is negative.
+// Start decodes a request and runs its first stage (see the package comment). frame excludes the
+// length prefix and has at least HeaderBytesMin bytes. ctx is the connection's context. The caller
+// may reuse frame once Start returns, unless the response's Held is negative.
 //
-// An error closes the connection once what was asked before is answered: ErrMalformed, or
-// ErrRefused for what is not served, and for a failed request whose client wants no answer.
+// After an error, the caller must respond to the earlier requests and then close the connection.
+// Start returns ErrMalformed for an undecodable request, and ErrRefused for an unsupported API or
+// version or a failed produce request with acks=0.
 func (s *Service) Start(ctx context.Context, session *Session, frame []byte) (Answer, error) {
 	h := parsePrefix(frame)
 	r, known := s.rows[h.Key]
 	if known && h.Key == apiVersionsKey && (h.Version < 0 || h.Version > r.max) {
-		// Asked in a version of the future, whose body nobody here can read: KIP-511.
+		// The body of an unknown ApiVersions version cannot be decoded, but KIP-511 requires a response.
 		return Answer{Header: h, reply: ready{Response: s.unsupportedApiVersions()}}, nil
 	}
-	if !known || h.Version < r.served() || h.Version > r.max {
-		_, _ = h.parseRest(frame, false) // Who asks stands in the same place whatever is asked.
+	if !known || h.Version < r.servedFrom() || h.Version > r.max {
+		_, _ = h.parseRest(frame, false) // The client ID is at the same position in every request.
 		return Answer{Header: h}, fmt.Errorf("%w: %s version %d", ErrRefused, nameOf(h.Key), h.Version)
 	}
 	request := kmsg.RequestForKey(h.Key)
@@ -186,7 +189,7 @@ func (s *Service) Start(ctx context.Context, session *Session, frame []byte) (An
 	if err := request.ReadFrom(body); err != nil {
 		return Answer{Header: h}, malformed("%s version %d: %v", r.name, h.Version, err)
 	}
-	nameOnce(request)
+	dedupRequest(request)
 	reply, err := r.handle(s, &call{s: s, ctx: ctx, session: session, Header: h}, request)
 	if err != nil {
 		return Answer{Header: h}, fmt.Errorf("%s version %d: %w", r.name, h.Version, err)
@@ -194,8 +197,8 @@ func (s *Service) Start(ctx context.Context, session *Session, frame []byte) (An
 	return Answer{
 		Header: h,
 		reply:  reply,
-		// A response is flexible from the same version on as its request. KIP-511: clients must be
-		// able to read the answer to ApiVersions before they know what we speak.
+		// A response is flexible in the same versions as its request. The ApiVersions header is the
+		// exception, because clients must parse it before they know the supported versions (KIP-511).
 		tagged: h.Key != apiVersionsKey && request.IsFlexible(),
 	}, nil
 }

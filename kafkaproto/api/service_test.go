@@ -18,7 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// unbounded is a memory budget that has no end.
+// unbounded is an unlimited memory budget.
 type unbounded struct{}
 
 func (unbounded) TryAcquire(int64) bool { return true }
@@ -29,8 +29,8 @@ func (unbounded) AcquirePiece(context.Context, int64) error { return nil }
 
 func (unbounded) ReleasePiece(int64) {}
 
-// bench is a service over stand-ins, and a connection to it without a network.
-type bench struct {
+// fixture is a Service with fake lower layers and one simulated connection.
+type fixture struct {
 	t        testing.TB
 	replicas *apitest.Replicas
 	groups   *apitest.Groups
@@ -41,8 +41,8 @@ type bench struct {
 	drain    chan struct{}
 }
 
-func newBench(t testing.TB, changes ...func(o *api.Options)) *bench {
-	b := &bench{
+func newFixture(t testing.TB, changes ...func(o *api.Options)) *fixture {
+	b := &fixture{
 		t: t, replicas: apitest.NewReplicas(), groups: &apitest.Groups{},
 		txns: &apitest.Transactions{}, session: api.NewSession("10.0.0.9"), drain: make(chan struct{}),
 	}
@@ -59,20 +59,20 @@ func newBench(t testing.TB, changes ...func(o *api.Options)) *bench {
 	}
 	b.waiter = api.Waiter{
 		Ctx: context.Background(), Drain: b.drain, Clock: clock.Real(), Memory: unbounded{},
-		Buffers: fresh{},
+		Buffers: unpooledBuffers{},
 	}
 	return b
 }
 
-// fresh are buffers that are made anew each time.
-type fresh struct{}
+// unpooledBuffers allocates a new buffer on every call.
+type unpooledBuffers struct{}
 
-func (fresh) Grow(p []byte, n int) []byte { return append(make([]byte, 0, len(p)+n), p...) }
-func (fresh) Shrink(p []byte) []byte      { return fresh{}.Grow(p, 0) }
-func (fresh) Free([]byte)                 {}
-func (fresh) Clip(p []byte) []byte        { return fresh{}.Grow(p, 0) }
+func (unpooledBuffers) Grow(p []byte, n int) []byte { return append(make([]byte, 0, len(p)+n), p...) }
+func (unpooledBuffers) Shrink(p []byte) []byte      { return unpooledBuffers{}.Grow(p, 0) }
+func (unpooledBuffers) Free([]byte)                 {}
+func (unpooledBuffers) Clip(p []byte) []byte        { return unpooledBuffers{}.Grow(p, 0) }
 
-func (b *bench) topic(name string, partitions int32) [16]byte {
+func (b *fixture) topic(name string, partitions int32) [16]byte {
 	b.t.Helper()
 	r := kmsg.NewPtrCreateTopicsRequest()
 	r.Version = 7
@@ -91,27 +91,27 @@ var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID("test-client"))
 func frameOf(r kmsg.Request) []byte { return formatter.AppendRequest(nil, r, 4711)[4:] }
 
 // start runs the first stage of a request.
-func (b *bench) start(r kmsg.Request) (api.Answer, error) {
+func (b *fixture) start(r kmsg.Request) (api.Answer, error) {
 	return b.service.Start(context.Background(), b.session, frameOf(r))
 }
 
-// do runs a whole request. The response must be what kmsg would encode, to the last byte.
-func (b *bench) do(r kmsg.Request) kmsg.Response {
+// do runs both stages of a request. The response must match kmsg's encoding byte for byte.
+func (b *fixture) do(r kmsg.Request) kmsg.Response {
 	b.t.Helper()
-	answer, err := b.start(r)
+	response, err := b.start(r)
 	if err != nil {
 		b.t.Fatalf("%T v%d: %v", r, r.GetVersion(), err)
 	}
-	return b.finish(r, answer)
+	return b.finish(r, response)
 }
 
-func (b *bench) finish(r kmsg.Request, answer api.Answer) kmsg.Response {
+func (b *fixture) finish(r kmsg.Request, response api.Answer) kmsg.Response {
 	b.t.Helper()
-	if answer.Silent() {
-		b.t.Fatalf("%T v%d: no answer", r, r.GetVersion())
+	if response.Silent() {
+		b.t.Fatalf("%T v%d: no response", r, r.GetVersion())
 	}
-	room := make([]byte, 0, 4<<10) // as a connection has it
-	raw, err := answer.AppendTo(&b.waiter, room)
+	room := make([]byte, 0, 4<<10) // the size of a connection's own buffer
+	raw, err := response.AppendTo(&b.waiter, room)
 	if err != nil {
 		b.t.Fatalf("%T v%d: %v", r, r.GetVersion(), err)
 	}
@@ -128,11 +128,11 @@ func (b *bench) finish(r kmsg.Request, answer api.Answer) kmsg.Response {
 		body = body[1:]
 	}
 	if err := out.ReadFrom(body); err != nil {
-		b.t.Fatalf("%T v%d: answer is broken: %v", r, r.GetVersion(), err)
+		b.t.Fatalf("%T v%d: malformed response: %v", r, r.GetVersion(), err)
 	}
-	if again := out.AppendTo(nil); !bytes.Equal(again, body) {
-		b.t.Fatalf("%T v%d: answer has %d bytes, kmsg makes %d of it\n% x\n% x",
-			r, r.GetVersion(), len(body), len(again), body, again)
+	if reencoded := out.AppendTo(nil); !bytes.Equal(reencoded, body) {
+		b.t.Fatalf("%T v%d: response has %d bytes, kmsg re-encodes it to %d\n% x\n% x",
+			r, r.GetVersion(), len(body), len(reencoded), body, reencoded)
 	}
 	return out
 }
@@ -162,13 +162,14 @@ func empty(t testing.TB, n int32) batch.Batch {
 	b[57], b[58], b[59], b[60] = 0, 0, 0, 0
 	b.SealCRC()
 	if b.Count() != 0 || b.LastOffsetDelta() != n-1 || b.CheckCRC() != nil {
-		t.Fatalf("the empty batch is none: %d records, last %d", b.Count(), b.LastOffsetDelta())
+		t.Fatalf("invalid empty batch: %d records, last offset delta %d", b.Count(), b.LastOffsetDelta())
 	}
 	return b
 }
 
-// offCodes is what is answered where a function of Kafka's is off, or has nothing to do on one node.
-var offCodes = map[string]int16{
+// unsupportedCodes has the expected errors of the APIs that are disabled or do not apply to a
+// single node.
+var unsupportedCodes = map[string]int16{
 	"SaslHandshake":                kerr.IllegalSaslState.Code,
 	"SaslAuthenticate":             kerr.IllegalSaslState.Code,
 	"DescribeAcls":                 kerr.SecurityDisabled.Code,
@@ -185,7 +186,7 @@ var offCodes = map[string]int16{
 	"UnregisterBroker":             kerr.BrokerIDNotRegistered.Code,
 	"UnregisterController":         kerr.ControllerIDNotRegistered.Code,
 
-	// apitest.Shares has no room for a session.
+	// apitest.Shares rejects every session.
 	"ShareFetch":       kerr.ShareSessionLimitReached.Code,
 	"ShareAcknowledge": kerr.ShareSessionLimitReached.Code,
 
@@ -196,25 +197,26 @@ var offCodes = map[string]int16{
 	"StreamsGroupTopologyDescriptionUpdate": kerr.UnsupportedVersion.Code,
 }
 
-// TestEveryVersionAnswers sends every API in every version that is served, and reads the answer.
+// TestEveryVersionResponds sends every supported version of every API and decodes the response.
 func TestEveryVersionAnswers(t *testing.T) {
-	for _, a := range newBench(t).service.List() {
+	for _, a := range newFixture(t).service.List() {
 		for version := a.ServedFrom; version <= a.Max; version++ {
-			b := newBench(t)
+			b := newFixture(t)
 			id := b.topic("t", 2)
 			b.groups.Topic = id
 			r := populated(t, a.Key, version, id)
 			out := b.do(r)
-			if code := firstError(out); code != offCodes[a.Name] {
-				t.Errorf("%s v%d: error %d, want %d in %+v", a.Name, version, code, offCodes[a.Name], out)
+			if code := firstError(out); code != unsupportedCodes[a.Name] {
+				t.Errorf("%s v%d: error %d, want %d in %+v", a.Name, version, code, unsupportedCodes[a.Name], out)
 			}
 		}
 	}
 }
 
-// TestResponsesAreFlexibleWithTheirRequests holds for Start what it takes for granted.
+// TestResponsesAreFlexibleWithTheirRequests checks Start's assumption that a request and its
+// response are flexible in the same versions.
 func TestResponsesAreFlexibleWithTheirRequests(t *testing.T) {
-	for _, a := range newBench(t).service.List() {
+	for _, a := range newFixture(t).service.List() {
 		for v := a.ServedFrom; v <= a.Max; v++ {
 			request := kmsg.RequestForKey(a.Key)
 			response := request.ResponseKind()
@@ -228,15 +230,15 @@ func TestResponsesAreFlexibleWithTheirRequests(t *testing.T) {
 	}
 }
 
-// TestVersionsOutsideAreRefused closes connections on what is not served, in place of an answer
-// that the client could not read.
+// TestUnsupportedVersionsAreRefused checks that an unsupported API or version closes the
+// connection, since the client could not decode a response.
 func TestVersionsOutsideAreRefused(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	refused := func(key, version int16) {
 		t.Helper()
 		frame := []byte{byte(key >> 8), byte(key), byte(version >> 8), byte(version), 0, 0, 0, 1, 0xff, 0xff}
-		answer, err := b.service.Start(context.Background(), b.session, frame)
-		if !errors.Is(err, api.ErrRefused) || !answer.Silent() {
+		response, err := b.service.Start(context.Background(), b.session, frame)
+		if !errors.Is(err, api.ErrRefused) || !response.Silent() {
 			t.Errorf("key %d version %d: %v", key, version, err)
 		}
 	}
@@ -253,9 +255,10 @@ func TestVersionsOutsideAreRefused(t *testing.T) {
 	}
 }
 
-// TestMaximaAreKafka44 holds the table against kmsg, whose maxima are those of Kafka 4.4.
+// TestMaximaAreKafka44 compares the table's maximum versions with kmsg's, which are those of Kafka
+// 4.4.
 func TestMaximaAreKafka44(t *testing.T) {
-	for _, a := range newBench(t).service.List() {
+	for _, a := range newFixture(t).service.List() {
 		r := kmsg.RequestForKey(a.Key)
 		if r == nil || kmsg.NameForKey(a.Key) == "" {
 			t.Fatalf("kmsg knows no key %d", a.Key)
@@ -264,22 +267,23 @@ func TestMaximaAreKafka44(t *testing.T) {
 			t.Errorf("%s: maximum %d, kmsg has %d", a.Name, a.Max, r.MaxVersion())
 		}
 		if a.Min < 0 || a.Min > a.ServedFrom || a.ServedFrom > a.Max {
-			t.Errorf("%s: versions %d, %d, %d are in no order", a.Name, a.Min, a.ServedFrom, a.Max)
+			t.Errorf("%s: versions %d, %d, %d are not ascending", a.Name, a.Min, a.ServedFrom, a.Max)
 		}
 	}
 }
 
-// TestNoAPIIsForgotten: each key of Kafka 4.4 has a row, or a reason in docs/compatibility.md.
+// TestNoAPIIsForgotten checks that each API key of Kafka 4.4 is either in the table or deliberately
+// omitted. docs/compatibility.md gives the reasons.
 func TestNoAPIIsForgotten(t *testing.T) {
 	keys := []int16{
-		4, 5, 6, 7, // gone with ZooKeeper
+		4, 5, 6, 7, // removed with ZooKeeper
 		52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82, // sent to controllers by other nodes
 		83, 84, 85, 86, 87, // sent to the share coordinator by brokers
-		71, 72, // listed only where a plugin takes the metrics of clients
+		71, 72, // advertised only with a client metrics plugin
 	}
-	for _, a := range newBench(t).service.List() {
+	for _, a := range newFixture(t).service.List() {
 		if slices.Contains(keys, a.Key) {
-			t.Errorf("%s is served, and said to be left out", a.Name)
+			t.Errorf("%s is supported, but listed as omitted", a.Name)
 		}
 		keys = append(keys, a.Key)
 	}
@@ -290,12 +294,12 @@ func TestNoAPIIsForgotten(t *testing.T) {
 	}
 }
 
-// parked runs an answer on a goroutine of its own, which ends when the answer does.
-func (b *bench) parked(answer api.Answer) <-chan []byte {
+// parked completes a response on a new goroutine. The channel receives its bytes, or nil on error.
+func (b *fixture) parked(response api.Answer) <-chan []byte {
 	done := make(chan []byte, 1)
-	// It ends with the answer, for which the test waits on the channel.
+	// The goroutine exits when the response is complete. The test waits on the channel.
 	go func() {
-		raw, err := answer.AppendTo(&b.waiter, nil)
+		raw, err := response.AppendTo(&b.waiter, nil)
 		if err != nil {
 			raw = nil
 		}
@@ -304,11 +308,11 @@ func (b *bench) parked(answer api.Answer) <-chan []byte {
 	return done
 }
 
-func still(t *testing.T, done <-chan []byte) {
+func requireParked(t *testing.T, done <-chan []byte) {
 	t.Helper()
 	select {
 	case raw := <-done:
-		t.Fatalf("answered too early: % x", raw)
+		t.Fatalf("responded too early: % x", raw)
 	default:
 	}
 }

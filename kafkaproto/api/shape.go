@@ -2,42 +2,44 @@ package api
 
 import "encoding/binary"
 
-// Before kmsg decodes a request, its shape is walked without keeping anything. kmsg alone would
-//   - make arrays of as many elements as bytes are left before it finds the first one missing;
-//   - count on through four thousand million tagged fields that are not there: a frame of twenty
-//     bytes keeps a processor busy for most of a minute.
+// Before kmsg decodes a request, the body is checked against its shape (its wire layout) without
+// storing any field. This guards against two weaknesses of kmsg:
+//   - It allocates an array with as many elements as there are bytes left, before it notices that
+//     the elements are missing.
+//   - It iterates over up to four billion tagged fields that do not exist, so a 20-byte frame can
+//     occupy a CPU for most of a minute.
 //
-// The walk finds both, and counts what the decoded form will take, so that what a request was
-// charged for is more than a guess. shapes.go has the shapes; a test holds them against kmsg's
-// encoder in every version.
+// The check also computes the memory that the decoded request will need, so that the request is
+// charged accurately. shapes.go defines the shapes, and a test compares them with kmsg's encoder in
+// every version.
 
-// tagsMax bounds the tagged fields of one structure. No client sends unknown ones today.
+// tagsMax limits the tagged fields in one structure. No known client sends unknown tags.
 const tagsMax = 64
 
-// What decoded parts take in memory, rounded up.
+// The memory that decoded elements occupy, rounded up.
 const (
 	elementBytes = 160 // a structure in an array
-	scalarBytes  = 48  // a number, or a string beside its bytes, in an array
+	scalarBytes  = 48  // a number or string header in an array
 	tagsBytes    = 400 // the map of a structure with unknown tagged fields
-	tagBytes     = 64  // one of them
+	tagBytes     = 64  // one unknown tagged field
 )
 
-// Memory that requests may need beside their frames.
+// Limits on the memory that a request may need in addition to its frame.
 const (
-	// decodeFactor times its size is what a request of any API but Produce is charged.
+	// decodeFactor is the allowed ratio of decoded size to frame size for all APIs except Produce.
 	decodeFactor = 64
-	// produceFactor is the same for a Produce request, whose records stay in the frame: for its
-	// first produceFactorBytes, as beyond them it has to be mostly records. A topic with one batch
-	// of one small record takes nine times its size.
+	// produceFactor is the allowed ratio for Produce, whose records stay in the frame. It applies only
+	// to the first produceFactorBytes, because a larger request must consist mostly of records. A
+	// topic with one batch of one small record decodes to nine times its size.
 	produceFactor      = 12
 	produceFactorBytes = 1 << 20
 	memoryMin          = 8 << 10
-	// requestBytes is what a request takes whatever it asks for.
+	// requestBytes is the fixed overhead of every request.
 	requestBytes = 1 << 10
 )
 
-// MemoryOf is how much memory a request of one API and that many bytes may need beside them. Start
-// refuses those that would need more.
+// MemoryOf returns the maximum memory that a request with the given API key and frame size may need
+// in addition to its frame. Start rejects requests that would need more.
 func MemoryOf(key int16, frameBytes int64) int64 {
 	if key == produceKey {
 		return memoryMin + produceFactor*min(frameBytes, produceFactorBytes)
@@ -49,24 +51,27 @@ func MemoryOf(key int16, frameBytes int64) int64 {
 type kind uint8
 
 const (
-	fixed  kind = iota // so many bytes
-	text               // a string, null or not
-	blob               // bytes, null or not
-	array              // a length and so many elements
-	nested             // a structure that is always there
-	maybe              // a byte, and a structure if that is not -1
+	fixed    kind = iota // a fixed number of bytes
+	text                 // a string, possibly null
+	blob                 // bytes, possibly null
+	array                // a length followed by the elements
+	nested               // a non-nullable structure
+	nullable             // one byte, followed by a structure unless the byte is -1
 )
 
-// field is one field of a structure. The zero since and until mean every version.
+// field is one field of a structure. It exists in versions since to until; an until of 0 means no
+// upper bound.
 type field struct {
-	kind         kind
-	size         int // fixed; array: size of fixed elements, 0 for structures, -1 for strings
+	kind kind
+	// size is the byte size of a fixed field. For an array it is the size of a fixed element, 0 for
+	// structures, or -1 for strings.
+	size         int
 	since, until int16
-	fields       structure // array, nested, maybe
-	memory       int64     // array: of one element, if not elementBytes
+	fields       structure // for array, nested and nullable
+	memory       int64     // decoded size of an array element, if above elementBytes
 }
 
-// structure is fields, and the known tagged ones.
+// structure lists the regular fields and the known tagged fields of a struct.
 type structure struct {
 	fields []field
 	tagged []field // by tag number
@@ -80,33 +85,36 @@ func (f field) in(version int16) bool {
 	return version >= f.since && (f.until == 0 || version <= f.until)
 }
 
-// walk is a position in a body. Once bad it stays bad, and everything reads as zero.
-type walk struct {
+// shapeReader is a cursor in a request body. After an error, bad stays set and all reads return
+// zero.
+type shapeReader struct {
 	p        []byte
 	version  int16
 	flexible bool
 	bad      bool
-	memory   int64 // what the decoded form takes so far
+	memory   int64 // decoded size of the fields read so far
 }
 
-// checkShape walks a body and returns how much memory it takes decoded. It returns ErrMalformed if
-// the body ends too early, has too many tagged fields, or would take more than it may.
+// checkShape validates a request body and returns its decoded size in memory. It returns
+// ErrMalformed if the body is truncated, has too many tagged fields, or would need more than
+// MemoryOf allows.
 func (r row) checkShape(version int16, flexible bool, body []byte) (memory int64, err error) {
-	w := walk{p: body, version: version, flexible: flexible}
+	w := shapeReader{p: body, version: version, flexible: flexible}
 	w.structure(r.shape)
 	if w.bad {
-		return 0, malformed("it ends too early, or has more than %d tagged fields", tagsMax)
+		return 0, malformed("the body is truncated or has more than %d tagged fields", tagsMax)
 	}
-	if may := MemoryOf(r.key, int64(len(body))); w.memory > may {
-		return 0, malformed("decoding its %d bytes takes %d; it may take %d", len(body), w.memory, may)
+	if limit := MemoryOf(r.key, int64(len(body))); w.memory > limit {
+		return 0, malformed("decoding the %d-byte body needs %d bytes of memory; the limit is %d",
+			len(body), w.memory, limit)
 	}
 	if r.key != produceKey {
 		w.memory += int64(len(body)) // strings are copied, records are not
 	}
-	return requestBytes + w.memory + w.memory/8, nil // with what the allocator rounds up
+	return requestBytes + w.memory + w.memory/8, nil // allows for allocator rounding
 }
 
-func (w *walk) structure(s structure) {
+func (w *shapeReader) structure(s structure) {
 	for i := range s.fields {
 		if s.fields[i].in(w.version) {
 			w.field(&s.fields[i])
@@ -120,7 +128,7 @@ func (w *walk) structure(s structure) {
 	}
 }
 
-func (w *walk) field(f *field) {
+func (w *shapeReader) field(f *field) {
 	switch f.kind {
 	case fixed:
 		w.skip(f.size)
@@ -132,7 +140,7 @@ func (w *walk) field(f *field) {
 		w.array(f)
 	case nested:
 		w.structure(f.fields)
-	case maybe:
+	case nullable:
 		if len(w.p) > 0 && int8(w.p[0]) == -1 {
 			w.skip(1)
 			return
@@ -142,7 +150,7 @@ func (w *walk) field(f *field) {
 	}
 }
 
-func (w *walk) array(f *field) {
+func (w *shapeReader) array(f *field) {
 	n := max(w.length(), 0)
 	if n > len(w.p) {
 		w.fail()
@@ -171,9 +179,9 @@ func (w *walk) array(f *field) {
 	}
 }
 
-// tags walks a tagged field section. A known field that is longer than its number says is found by
-// kmsg, which reads it within its size.
-func (w *walk) tags(known []field) {
+// tags reads a tagged field section. A known field is checked within its declared size, which is
+// also how kmsg reads it.
+func (w *shapeReader) tags(known []field) {
 	n := w.uvarint()
 	if n > tagsMax {
 		w.fail()
@@ -187,7 +195,7 @@ func (w *walk) tags(known []field) {
 		if w.bad {
 			return
 		}
-		inside := walk{p: w.p[:size], version: w.version, flexible: true}
+		inside := shapeReader{p: w.p[:size], version: w.version, flexible: true}
 		if number < uint64(len(known)) {
 			inside.field(&known[number])
 			w.bad = w.bad || inside.bad
@@ -203,9 +211,9 @@ func (w *walk) tags(known []field) {
 	}
 }
 
-func (w *walk) fail() { w.p, w.bad = nil, true }
+func (w *shapeReader) fail() { w.p, w.bad = nil, true }
 
-func (w *walk) skip(n int) {
+func (w *shapeReader) skip(n int) {
 	if n < 0 || n > len(w.p) {
 		w.fail()
 		return
@@ -213,7 +221,7 @@ func (w *walk) skip(n int) {
 	w.p = w.p[n:]
 }
 
-func (w *walk) uvarint() uint64 {
+func (w *shapeReader) uvarint() uint64 {
 	v, rest, err := uvarint(w.p)
 	if err != nil {
 		w.fail()
@@ -224,7 +232,7 @@ func (w *walk) uvarint() uint64 {
 }
 
 // stringLength reads the length of a string; negative is null.
-func (w *walk) stringLength() int {
+func (w *shapeReader) stringLength() int {
 	if w.flexible {
 		return int(w.uvarint()) - 1
 	}
@@ -238,7 +246,7 @@ func (w *walk) stringLength() int {
 }
 
 // length reads the length of bytes or of an array; negative is null.
-func (w *walk) length() int {
+func (w *shapeReader) length() int {
 	if w.flexible {
 		return int(w.uvarint()) - 1
 	}

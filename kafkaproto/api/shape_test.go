@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// fill sets everything in a request to something, by reflection.
+// fill sets every field of a request to a random value.
 func fill(rng *rand.Rand, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
@@ -55,19 +55,19 @@ func fill(rng *rand.Rand, v reflect.Value) {
 	}
 }
 
-// TestShapesAgreeWithKmsg walks what kmsg encodes, in every version: to the last byte, and no
-// further, wherever it is cut.
+// TestShapesAgreeWithKmsg checks that each shape consumes exactly the bytes that kmsg encodes, in
+// every version, and that it detects truncation.
 func TestShapesAgreeWithKmsg(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 2))
 	for _, r := range table() {
-		for version := r.served(); version <= r.max; version++ {
+		for version := r.servedFrom(); version <= r.max; version++ {
 			for range 30 {
 				request := kmsg.RequestForKey(r.key)
 				request.SetVersion(version)
 				fill(rng, reflect.ValueOf(request).Elem())
 				body := request.AppendTo(nil)
-				w := walk{p: body, version: version, flexible: request.IsFlexible()}
+				w := shapeReader{p: body, version: version, flexible: request.IsFlexible()}
 				w.structure(r.shape)
 				if w.bad || len(w.p) != 0 {
 					t.Fatalf("seed %d: %s v%d: bad %v, %d of %d bytes are left\n%+v",
@@ -81,7 +81,7 @@ func TestShapesAgreeWithKmsg(t *testing.T) {
 				}
 				cut := rng.IntN(len(body))
 				if _, err := r.checkShape(version, request.IsFlexible(), body[:cut]); err == nil {
-					t.Fatalf("seed %d: %s v%d: cut at %d of %d is not noticed",
+					t.Fatalf("seed %d: %s v%d: truncation at %d of %d was not detected",
 						seed, r.name, version, cut, len(body))
 				}
 			}
@@ -89,11 +89,12 @@ func TestShapesAgreeWithKmsg(t *testing.T) {
 	}
 }
 
-// TestTagBombs are the frames that keep kmsg counting: a number of tagged fields, and none of them.
+// TestTagBombs checks the rejection of frames that declare billions of absent tagged fields, over
+// which kmsg would loop.
 func TestTagBombs(t *testing.T) {
 	bomb := []byte{0xff, 0xff, 0xff, 0xff, 0x0f}
 	for _, r := range table() {
-		for version := r.served(); version <= r.max; version++ {
+		for version := r.servedFrom(); version <= r.max; version++ {
 			request := kmsg.RequestForKey(r.key)
 			request.SetVersion(version)
 			if !request.IsFlexible() {
@@ -102,11 +103,11 @@ func TestTagBombs(t *testing.T) {
 			body := request.AppendTo(nil)
 			body = append(body[:len(body)-1], bomb...)
 			if _, err := r.checkShape(version, true, body); err == nil {
-				t.Errorf("%s v%d takes four thousand million tagged fields", r.name, version)
+				t.Errorf("%s v%d accepts four billion tagged fields", r.name, version)
 			}
 		}
 	}
-	// One hidden in a known tagged field.
+	// Nest the bomb inside a known tagged field.
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.Version = 15
 	body := fetch.AppendTo(nil)
@@ -118,11 +119,11 @@ func TestTagBombs(t *testing.T) {
 			continue
 		}
 		if _, err := r.checkShape(fetch.Version, true, body); err == nil {
-			t.Error("a bomb in the replica state is taken")
+			t.Error("a tag bomb in the replica state was accepted")
 		}
 	}
 	if _, err := skipTags(bomb); err == nil {
-		t.Error("a bomb in the header is taken")
+		t.Error("a tag bomb in the header was accepted")
 	}
 	if rest, err := skipTags([]byte{1, 5, 2, 'x', 'y', 'z'}); err != nil || string(rest) != "z" {
 		t.Errorf("a tagged field in the header: %q, %v", rest, err)

@@ -1,7 +1,7 @@
 package api
 
-// The shapes of the requests that are served: fields in the order of the wire, with the versions
-// that have them. Numbers are bytes of fixed fields.
+// This file defines the shape (wire layout) of each supported request for checkShape. Fields are
+// listed in wire order, with the versions that have them. bytesOf(n) is a fixed field of n bytes.
 
 func bytesOf(n int) field { return field{kind: fixed, size: n} }
 
@@ -9,42 +9,42 @@ func str() field { return field{kind: text} }
 
 func raw() field { return field{kind: blob} }
 
-// each is an array of structures.
-func each(fields ...field) field { return field{kind: array, fields: structure{fields: fields}} }
+// arrayOf describes an array of structures with the given fields.
+func arrayOf(fields ...field) field { return field{kind: array, fields: structure{fields: fields}} }
 
-// numbers is an array of numbers of n bytes, and strs one of strings.
+// numbers describes an array of n-byte numbers. strs describes an array of strings.
 func numbers(n int) field { return field{kind: array, size: n} }
 
 func strs() field { return field{kind: array, size: -1} }
 
 func shapeOf(fields ...field) structure { return structure{fields: fields} }
 
-// topicFields are a topic's name, or its id from a version on.
-func topicFields(ids int16) (name, id field) {
-	return str().to(ids - 1), bytesOf(16).from(ids)
+// topicFields describes a topic name that is replaced by a topic ID from version idsSince.
+func topicFields(idsSince int16) (name, id field) {
+	return str().to(idsSince - 1), bytesOf(16).from(idsSince)
 }
 
 func produceShape() structure {
 	name, id := topicFields(13)
-	partitions := each(bytesOf(4), raw())
-	// With the answer for it and its Ack.
+	partitions := arrayOf(bytesOf(4), raw())
+	// Includes the response entry and the Ack.
 	partitions.memory = producePartitionBytes
-	topics := each(name, id, partitions)
+	topics := arrayOf(name, id, partitions)
 	topics.memory = produceTopicBytes
 	return shapeOf(str().from(3), bytesOf(2), bytesOf(4), topics)
 }
 
 func fetchShape() structure {
 	name, id := topicFields(13)
-	partitions := each(bytesOf(4), bytesOf(4).from(9), bytesOf(8), bytesOf(4).from(12),
+	partitions := arrayOf(bytesOf(4), bytesOf(4).from(9), bytesOf(8), bytesOf(4).from(12),
 		bytesOf(8).from(5), bytesOf(4))
 	partitions.fields.tagged = []field{bytesOf(16), bytesOf(8)}
 	replica := field{kind: nested, fields: shapeOf(bytesOf(4), bytesOf(8))}
 	return structure{
 		fields: []field{
 			bytesOf(4).to(14), bytesOf(4), bytesOf(4), bytesOf(4).from(3), bytesOf(1).from(4),
-			bytesOf(8).from(7), each(name, id, partitions),
-			each(name, id, numbers(4)).from(7), str().from(11),
+			bytesOf(8).from(7), arrayOf(name, id, partitions),
+			arrayOf(name, id, numbers(4)).from(7), str().from(11),
 		},
 		tagged: []field{str(), replica},
 	}
@@ -52,30 +52,30 @@ func fetchShape() structure {
 
 func listOffsetsShape() structure {
 	return shapeOf(bytesOf(4), bytesOf(1).from(2),
-		each(str(), each(bytesOf(4), bytesOf(4).from(4), bytesOf(8))), bytesOf(4).from(10))
+		arrayOf(str(), arrayOf(bytesOf(4), bytesOf(4).from(4), bytesOf(8))), bytesOf(4).from(10))
 }
 
 func metadataShape() structure {
-	return shapeOf(each(bytesOf(16).from(10), str()), bytesOf(1).from(4),
+	return shapeOf(arrayOf(bytesOf(16).from(10), str()), bytesOf(1).from(4),
 		bytesOf(1).from(8).to(10), bytesOf(1).from(8))
 }
 
 func offsetCommitShape() structure {
 	name, id := topicFields(10)
 	return shapeOf(str(), bytesOf(4), str(), str().from(7), bytesOf(8).from(2).to(4),
-		each(name, id, each(bytesOf(4), bytesOf(8), bytesOf(4).from(6), str())))
+		arrayOf(name, id, arrayOf(bytesOf(4), bytesOf(8), bytesOf(4).from(6), str())))
 }
 
 func txnOffsetCommitShape() structure {
 	name, id := topicFields(6)
 	return shapeOf(str(), str(), bytesOf(8), bytesOf(2), bytesOf(4).from(3), str().from(3),
-		str().from(3), each(name, id, each(bytesOf(4), bytesOf(8), bytesOf(4).from(2), str())))
+		str().from(3), arrayOf(name, id, arrayOf(bytesOf(4), bytesOf(8), bytesOf(4).from(2), str())))
 }
 
 func offsetFetchShape() structure {
 	name, id := topicFields(10)
-	return shapeOf(str().to(7), each(str(), numbers(4)).to(7),
-		each(str(), str().from(9), bytesOf(4).from(9), each(name, id, numbers(4))).from(8),
+	return shapeOf(str().to(7), arrayOf(str(), numbers(4)).to(7),
+		arrayOf(str(), str().from(9), bytesOf(4).from(9), arrayOf(name, id, numbers(4))).from(8),
 		bytesOf(1).from(7))
 }
 
@@ -85,18 +85,18 @@ func findCoordinatorShape() structure {
 
 func joinGroupShape() structure {
 	return shapeOf(str(), bytesOf(4), bytesOf(4).from(1), str(), str().from(5), str(),
-		each(str(), raw()), str().from(8))
+		arrayOf(str(), raw()), str().from(8))
 }
 
 func heartbeatShape() structure { return shapeOf(str(), bytesOf(4), str(), str().from(3)) }
 
 func leaveGroupShape() structure {
-	return shapeOf(str(), str().to(2), each(str(), str(), str().from(5)).from(3))
+	return shapeOf(str(), str().to(2), arrayOf(str(), str(), str().from(5)).from(3))
 }
 
 func syncGroupShape() structure {
 	return shapeOf(str(), bytesOf(4), str(), str().from(3), str().from(5), str().from(5),
-		each(str(), raw()))
+		arrayOf(str(), raw()))
 }
 
 func describeGroupsShape() structure { return shapeOf(strs(), bytesOf(1).from(3)) }
@@ -108,12 +108,12 @@ func apiVersionsShape() structure {
 }
 
 func createTopicsShape() structure {
-	return shapeOf(each(str(), bytesOf(4), bytesOf(2), each(bytesOf(4), numbers(4)),
-		each(str(), str())), bytesOf(4), bytesOf(1).from(1))
+	return shapeOf(arrayOf(str(), bytesOf(4), bytesOf(2), arrayOf(bytesOf(4), numbers(4)),
+		arrayOf(str(), str())), bytesOf(4), bytesOf(1).from(1))
 }
 
 func createPartitionsShape() structure {
-	return shapeOf(each(str(), bytesOf(4), each(numbers(4))), bytesOf(4), bytesOf(1))
+	return shapeOf(arrayOf(str(), bytesOf(4), arrayOf(numbers(4))), bytesOf(4), bytesOf(1))
 }
 
 func describeClusterShape() structure {
@@ -121,7 +121,7 @@ func describeClusterShape() structure {
 }
 
 func deleteTopicsShape() structure {
-	return shapeOf(strs().to(5), each(str(), bytesOf(16)).from(6), bytesOf(4))
+	return shapeOf(strs().to(5), arrayOf(str(), bytesOf(16)).from(6), bytesOf(4))
 }
 
 func initProducerIDShape() structure {
@@ -129,34 +129,35 @@ func initProducerIDShape() structure {
 }
 
 func offsetForLeaderEpochShape() structure {
-	return shapeOf(bytesOf(4).from(3), each(str(), each(bytesOf(4), bytesOf(4).from(2), bytesOf(4))))
+	return shapeOf(bytesOf(4).from(3),
+		arrayOf(str(), arrayOf(bytesOf(4), bytesOf(4).from(2), bytesOf(4))))
 }
 
 func describeConfigsShape() structure {
-	return shapeOf(each(bytesOf(1), str(), strs()), bytesOf(1).from(1), bytesOf(1).from(3))
+	return shapeOf(arrayOf(bytesOf(1), str(), strs()), bytesOf(1).from(1), bytesOf(1).from(3))
 }
 
 func deleteRecordsShape() structure {
-	return shapeOf(each(str(), each(bytesOf(4), bytesOf(8))), bytesOf(4))
+	return shapeOf(arrayOf(str(), arrayOf(bytesOf(4), bytesOf(8))), bytesOf(4))
 }
 
 func alterConfigsShape() structure {
-	return shapeOf(each(bytesOf(1), str(), each(str(), str())), bytesOf(1))
+	return shapeOf(arrayOf(bytesOf(1), str(), arrayOf(str(), str())), bytesOf(1))
 }
 
-func describeLogDirsShape() structure { return shapeOf(each(str(), numbers(4))) }
+func describeLogDirsShape() structure { return shapeOf(arrayOf(str(), numbers(4))) }
 
 func deleteGroupsShape() structure { return shapeOf(strs()) }
 
-func offsetDeleteShape() structure { return shapeOf(str(), each(str(), numbers(4))) }
+func offsetDeleteShape() structure { return shapeOf(str(), arrayOf(str(), numbers(4))) }
 
 func incrementalAlterConfigsShape() structure {
-	return shapeOf(each(bytesOf(1), str(), each(str(), bytesOf(1), str())), bytesOf(1))
+	return shapeOf(arrayOf(bytesOf(1), str(), arrayOf(str(), bytesOf(1), str())), bytesOf(1))
 }
 
 func addPartitionsToTxnShape() structure {
-	topics := each(str(), numbers(4))
-	return shapeOf(each(str(), bytesOf(8), bytesOf(2), bytesOf(1), topics).from(4),
+	topics := arrayOf(str(), numbers(4))
+	return shapeOf(arrayOf(str(), bytesOf(8), bytesOf(2), bytesOf(1), topics).from(4),
 		str().to(3), bytesOf(8).to(3), bytesOf(2).to(3), topics.to(3))
 }
 
@@ -165,11 +166,11 @@ func addOffsetsToTxnShape() structure { return shapeOf(str(), bytesOf(8), bytesO
 func endTxnShape() structure { return shapeOf(str(), bytesOf(8), bytesOf(2), bytesOf(1)) }
 
 func writeTxnMarkersShape() structure {
-	return shapeOf(each(bytesOf(8), bytesOf(2), bytesOf(1), each(str(), numbers(4)), bytesOf(4),
+	return shapeOf(arrayOf(bytesOf(8), bytesOf(2), bytesOf(1), arrayOf(str(), numbers(4)), bytesOf(4),
 		bytesOf(1).from(2)))
 }
 
-func describeProducersShape() structure { return shapeOf(each(str(), numbers(4))) }
+func describeProducersShape() structure { return shapeOf(arrayOf(str(), numbers(4))) }
 
 func describeTransactionsShape() structure { return shapeOf(strs()) }
 
@@ -179,7 +180,7 @@ func listTransactionsShape() structure {
 
 func consumerGroupHeartbeatShape() structure {
 	return shapeOf(str(), str(), bytesOf(4), str(), str(), bytesOf(4), strs(), str().from(1), str(),
-		each(bytesOf(16), numbers(4)))
+		arrayOf(bytesOf(16), numbers(4)))
 }
 
 func consumerGroupDescribeShape() structure { return shapeOf(strs(), bytesOf(1)) }
@@ -188,62 +189,62 @@ func saslHandshakeShape() structure { return shapeOf(str()) }
 
 func saslAuthenticateShape() structure { return shapeOf(raw()) }
 
-// aclFields are those of an access rule, and of a filter of them.
+// aclFields describes an ACL or an ACL filter.
 func aclFields() []field {
 	return []field{bytesOf(1), str(), bytesOf(1).from(1), str(), str(), bytesOf(1), bytesOf(1)}
 }
 
 func alterReplicaLogDirsShape() structure {
-	return shapeOf(each(str(), each(str(), numbers(4))))
+	return shapeOf(arrayOf(str(), arrayOf(str(), numbers(4))))
 }
 
 func createDelegationTokenShape() structure {
-	return shapeOf(str().from(3), str().from(3), each(str(), str()), bytesOf(8))
+	return shapeOf(str().from(3), str().from(3), arrayOf(str(), str()), bytesOf(8))
 }
 
-// delegationTokenShape is that of a request to renew a token, or to let it expire.
+// delegationTokenShape describes RenewDelegationToken and ExpireDelegationToken.
 func delegationTokenShape() structure { return shapeOf(raw(), bytesOf(8)) }
 
-func describeDelegationTokenShape() structure { return shapeOf(each(str(), str())) }
+func describeDelegationTokenShape() structure { return shapeOf(arrayOf(str(), str())) }
 
 func electLeadersShape() structure {
-	return shapeOf(bytesOf(1).from(1), each(str(), numbers(4)), bytesOf(4))
+	return shapeOf(bytesOf(1).from(1), arrayOf(str(), numbers(4)), bytesOf(4))
 }
 
 func alterPartitionReassignmentsShape() structure {
-	return shapeOf(bytesOf(4), bytesOf(1).from(1), each(str(), each(bytesOf(4), numbers(4))))
+	return shapeOf(bytesOf(4), bytesOf(1).from(1), arrayOf(str(), arrayOf(bytesOf(4), numbers(4))))
 }
 
 func listPartitionReassignmentsShape() structure {
-	return shapeOf(bytesOf(4), each(str(), numbers(4)))
+	return shapeOf(bytesOf(4), arrayOf(str(), numbers(4)))
 }
 
 func describeClientQuotasShape() structure {
-	return shapeOf(each(str(), bytesOf(1), str()), bytesOf(1))
+	return shapeOf(arrayOf(str(), bytesOf(1), str()), bytesOf(1))
 }
 
 func alterClientQuotasShape() structure {
-	return shapeOf(each(each(str(), str()), each(str(), bytesOf(8), bytesOf(1))), bytesOf(1))
+	return shapeOf(arrayOf(arrayOf(str(), str()), arrayOf(str(), bytesOf(8), bytesOf(1))), bytesOf(1))
 }
 
-func describeQuorumShape() structure { return shapeOf(each(str(), each(bytesOf(4)))) }
+func describeQuorumShape() structure { return shapeOf(arrayOf(str(), arrayOf(bytesOf(4)))) }
 
 func updateFeaturesShape() structure {
-	// What allows a downgrade is one byte in each version.
-	return shapeOf(bytesOf(4), each(str(), bytesOf(2), bytesOf(1)), bytesOf(1).from(1))
+	// allow_downgrade (v0) and upgrade_type (v1+) both occupy one byte.
+	return shapeOf(bytesOf(4), arrayOf(str(), bytesOf(2), bytesOf(1)), bytesOf(1).from(1))
 }
 
-func describeUserSCRAMCredentialsShape() structure { return shapeOf(each(str())) }
+func describeUserSCRAMCredentialsShape() structure { return shapeOf(arrayOf(str())) }
 
 func alterUserSCRAMCredentialsShape() structure {
-	return shapeOf(each(str(), bytesOf(1)), each(str(), bytesOf(1), bytesOf(4), raw(), raw()))
+	return shapeOf(arrayOf(str(), bytesOf(1)), arrayOf(str(), bytesOf(1), bytesOf(4), raw(), raw()))
 }
 
 func listConfigResourcesShape() structure { return shapeOf(numbers(1).from(1)) }
 
 func describeTopicPartitionsShape() structure {
-	cursor := field{kind: maybe, fields: shapeOf(str(), bytesOf(4))}
-	return shapeOf(each(str()), bytesOf(4), cursor)
+	cursor := field{kind: nullable, fields: shapeOf(str(), bytesOf(4))}
+	return shapeOf(arrayOf(str()), bytesOf(4), cursor)
 }
 
 func shareGroupHeartbeatShape() structure {
@@ -252,35 +253,35 @@ func shareGroupHeartbeatShape() structure {
 
 func shareGroupDescribeShape() structure { return shapeOf(strs(), bytesOf(1)) }
 
-// acknowledged are topics with what a member of a share group says of their records.
-func acknowledged() field {
-	return each(bytesOf(16), each(bytesOf(4), each(bytesOf(8+8), numbers(1))))
+// ackTopics describes the topics of a share request, with their acknowledgement batches.
+func ackTopics() field {
+	return arrayOf(bytesOf(16), arrayOf(bytesOf(4), arrayOf(bytesOf(8+8), numbers(1))))
 }
 
 func shareFetchShape() structure {
-	forgotten := each(bytesOf(16), numbers(4))
-	return shapeOf(str(), str(), bytesOf(6*4), bytesOf(1+1).from(2), acknowledged(), forgotten)
+	forgotten := arrayOf(bytesOf(16), numbers(4))
+	return shapeOf(str(), str(), bytesOf(6*4), bytesOf(1+1).from(2), ackTopics(), forgotten)
 }
 
 func shareAcknowledgeShape() structure {
-	return shapeOf(str(), str(), bytesOf(4), bytesOf(1).from(2), acknowledged())
+	return shapeOf(str(), str(), bytesOf(4), bytesOf(1).from(2), ackTopics())
 }
 
 func addRaftVoterShape() structure {
-	return shapeOf(str(), bytesOf(4+4+16), each(str(), str(), bytesOf(2)), bytesOf(1).from(1))
+	return shapeOf(str(), bytesOf(4+4+16), arrayOf(str(), str(), bytesOf(2)), bytesOf(1).from(1))
 }
 
 func removeRaftVoterShape() structure { return shapeOf(str(), bytesOf(4+16)) }
 
 func streamsGroupHeartbeatShape() structure {
-	pairs := each(str(), str())
-	topics := each(str(), bytesOf(4+2), pairs)
-	copartitioned := each(numbers(2), numbers(2), numbers(2))
-	parts := each(str(), strs(), strs(), topics, strs(), topics, copartitioned)
-	parts.memory = 2 * elementBytes // Its six arrays take more than one element is counted as.
-	topology := field{kind: maybe, fields: shapeOf(bytesOf(4), parts)}
-	endpoint := field{kind: maybe, fields: shapeOf(str(), bytesOf(2))}
-	tasks, offsets := each(str(), numbers(4)), each(str(), bytesOf(4+8))
+	pairs := arrayOf(str(), str())
+	topics := arrayOf(str(), bytesOf(4+2), pairs)
+	copartitioned := arrayOf(numbers(2), numbers(2), numbers(2))
+	parts := arrayOf(str(), strs(), strs(), topics, strs(), topics, copartitioned)
+	parts.memory = 2 * elementBytes // An element with six arrays exceeds elementBytes.
+	topology := field{kind: nullable, fields: shapeOf(bytesOf(4), parts)}
+	endpoint := field{kind: nullable, fields: shapeOf(str(), bytesOf(2))}
+	tasks, offsets := arrayOf(str(), numbers(4)), arrayOf(str(), bytesOf(4+8))
 	return shapeOf(str(), str(), bytesOf(4+4), str(), str(), bytesOf(4), topology,
 		tasks, tasks, tasks, str(), endpoint, pairs, offsets, offsets, bytesOf(1))
 }
@@ -290,20 +291,20 @@ func streamsGroupDescribeShape() structure {
 }
 
 func describeShareGroupOffsetsShape() structure {
-	return shapeOf(each(str(), each(str(), numbers(4))))
+	return shapeOf(arrayOf(str(), arrayOf(str(), numbers(4))))
 }
 
 func alterShareGroupOffsetsShape() structure {
-	return shapeOf(str(), each(str(), each(bytesOf(4+8))))
+	return shapeOf(str(), arrayOf(str(), arrayOf(bytesOf(4+8))))
 }
 
-func deleteShareGroupOffsetsShape() structure { return shapeOf(str(), each(str())) }
+func deleteShareGroupOffsetsShape() structure { return shapeOf(str(), arrayOf(str())) }
 
 func streamsTopologyUpdateShape() structure {
 	node := []field{str(), bytesOf(1), strs(), str(), strs(), strs()}
 	one := field{kind: nested, fields: shapeOf(node...)}
-	stores := each(one, one)
-	stores.memory = 2 * elementBytes // Each holds two nodes.
-	topology := field{kind: nested, fields: shapeOf(each(str(), each(node...)), stores)}
+	stores := arrayOf(one, one)
+	stores.memory = 2 * elementBytes // Each store holds two nodes.
+	topology := field{kind: nested, fields: shapeOf(arrayOf(str(), arrayOf(node...)), stores)}
 	return shapeOf(str(), str(), bytesOf(4), topology)
 }

@@ -13,18 +13,19 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// ShareAcknowledge (key 79): a member of a share group accepts, releases or rejects records that it
-// holds, or renews their locks.
+// ShareAcknowledge (key 79) lets a share group member accept, release or reject its acquired
+// records, or renew their locks.
 //
 // Behavior:
-//   - What is said of one partition counts all or not at all, and is durable when the answer has no
-//     error for it. After REQUEST_TIMED_OUT it may count all the same.
-//   - A record that the member does not hold is INVALID_RECORD_STATE, an offset that nobody has had
-//     INVALID_REQUEST. Offsets below the group's start are passed over, as in Kafka.
-//   - Epoch -1 closes the session, and releases what the member still holds.
+//   - The acknowledgements for one partition are applied atomically, and are durable if the
+//     partition has no error in the response. After REQUEST_TIMED_OUT they may still take effect.
+//   - A record that the member has not acquired gets INVALID_RECORD_STATE. An offset that was never
+//     delivered gets INVALID_REQUEST. Offsets below the group's start offset are ignored, as in
+//     Kafka.
+//   - Epoch -1 closes the session and releases the member's remaining records.
 //
 // Version notes:
-//   - v2: renewal, and the time of a lock
+//   - v2: lock renewal, and the lock timeout in the response
 func (s *Service) shareAcknowledge(c *call, r *kmsg.ShareAcknowledgeRequest) (Reply, error) {
 	in := dispatch.Request{
 		Group: orEmpty(r.GroupID), Member: orEmpty(r.MemberID), Epoch: r.ShareSessionEpoch,
@@ -32,21 +33,21 @@ func (s *Service) shareAcknowledge(c *call, r *kmsg.ShareAcknowledgeRequest) (Re
 	}
 	for _, t := range r.Topics {
 		for _, p := range t.Partitions {
-			named := dispatch.Named{Partition: share.Partition{Topic: t.TopicID, Index: p.Partition}}
+			part := dispatch.Named{Partition: share.Partition{Topic: t.TopicID, Index: p.Partition}}
 			for _, b := range p.AcknowledgementBatches {
-				named.Acks = append(named.Acks, ackOf(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes))
+				part.Acks = append(part.Acks, ackOf(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes))
 			}
-			in.Partitions = append(in.Partitions, named)
+			in.Partitions = append(in.Partitions, part)
 		}
 	}
-	begun, err := s.beginShare(&in)
-	return inTurn(func(w *Waiter) (kmsg.Response, error) {
+	shareCall, err := s.beginShare(&in)
+	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrShareAcknowledgeResponse()
 		out.Version = c.Version
 		var outcomes []dispatch.Outcome
 		if err == nil {
-			out.AcquisitionLockTimeoutMillis = int32(begun.Lock.Milliseconds())
-			outcomes, err = begun.Finish(w.Ctx)
+			out.AcquisitionLockTimeoutMillis = int32(shareCall.Lock.Milliseconds())
+			outcomes, err = shareCall.Finish(w.Ctx)
 		}
 		if err != nil {
 			out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutGroup(in.Group)), textOf(err)
@@ -61,11 +62,12 @@ func ackOf(first, last int64, types []int8) ledger.Ack {
 	return ledger.Ack{First: batch.Offset(first), Last: batch.Offset(last), Types: types}
 }
 
-// beginShare makes one of what a request says of a partition in several places.
+// beginShare merges the acknowledgements of duplicate partitions and passes the request to the
+// dispatcher.
 func (s *Service) beginShare(in *dispatch.Request) (*dispatch.Call, error) {
-	in.Partitions = merged(in.Partitions,
+	in.Partitions = mergeByKey(in.Partitions,
 		func(n *dispatch.Named) share.Partition { return n.Partition },
-		func(first, again *dispatch.Named) { first.Acks = append(first.Acks, again.Acks...) })
+		func(first, dup *dispatch.Named) { first.Acks = append(first.Acks, dup.Acks...) })
 	return s.o.Shares.Begin(in)
 }
 
@@ -91,7 +93,7 @@ func (s *Service) addAcknowledged(
 	}
 }
 
-// byPartition sorts, so that each topic is named once.
+// byPartition sorts outcomes in place, so that the response lists each topic once.
 func byPartition(outcomes []dispatch.Outcome) []dispatch.Outcome {
 	slices.SortFunc(outcomes,
 		func(a, b dispatch.Outcome) int { return a.Partition.Compare(b.Partition) })
@@ -100,11 +102,11 @@ func byPartition(outcomes []dispatch.Outcome) []dispatch.Outcome {
 
 func aboutShare(p share.Partition) subject { return aboutPartition("", p.Topic, p.Index) }
 
-// shareLeaders are the brokers that an answer sends its client to.
+// shareLeaders collects the brokers that the leader hints of a response refer to.
 type shareLeaders []broker
 
-// hint returns who leads a partition that is refused with one of the codes; -1 unless that is
-// another broker.
+// hint returns the leader and epoch of p, and adds the leader to l, if one of codes is a leadership
+// error and another broker leads p. Otherwise it returns -1, -1.
 func (l *shareLeaders) hint(s *Service, p share.Partition, codes ...int16) (node, epoch int32) {
 	if !slices.Contains(codes, kerr.NotLeaderForPartition.Code) &&
 		!slices.Contains(codes, kerr.FencedLeaderEpoch.Code) {

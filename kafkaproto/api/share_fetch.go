@@ -14,29 +14,30 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// The ways in which a member wants its number of records: KIP-1206.
+// The acquire modes of KIP-1206: max_records is either a soft or a strict limit.
 const acquireByBatch, acquireByRecord = 0, 1
 
-// ShareFetch (key 78): a member of a share group acknowledges records, and acquires others.
+// ShareFetch (key 78) lets a share group member acknowledge records and acquire new ones.
 //
 // Behavior:
-//   - Acknowledgements are those of ShareAcknowledge. A request that has any is not parked, so that
-//     the member hears at once that they are durable. One of a member that holds records is parked
-//     for half a second at most, as its acknowledgements wait in the client meanwhile.
-//   - What is acquired is durable with its delivery count before it is sent. Locks run from then
-//     on.
-//   - max_records may be passed to finish a batch; the group's locks never are, nor the member's
-//     share of them. The first batch comes whatever max_bytes says. min_bytes is judged by the size
-//     of the records that were read last.
-//   - Markers, aborted records and offsets that compaction has emptied are never acquired. A large
-//     batch of which few records are is cut down to those.
-//   - batch_size is a hint for a server that keeps its locks by batches; here each record has its
-//     own.
-//   - A session ends with the last of its connections, and its records are redelivered.
+//   - Acknowledgements work as in ShareAcknowledge. A request with acknowledgements is not parked,
+//     so that the member learns promptly that they are durable. A request from a member with
+//     acquired records is parked for at most half a second, because the client cannot send
+//     acknowledgements in the meantime.
+//   - The acquisition and the delivery count are durable before records are sent. The lock timeout
+//     starts at that point.
+//   - max_records may be exceeded to complete a batch. The group's lock limit and the member's
+//     share of it are never exceeded. The first batch is returned regardless of max_bytes.
+//     min_bytes is estimated from the size of recently read records.
+//   - Transaction markers, aborted records and offsets removed by compaction are never acquired. If
+//     only a few records of a large batch are acquired, the batch is trimmed to those records.
+//   - batch_size is ignored. It is a hint for servers that lock whole batches, and this server
+//     locks each record.
+//   - A session ends when its last connection closes, and its records are redelivered.
 //   - SHARE_SESSION_LIMIT_REACHED is returned after max_wait_ms, as in Kafka.
 //
 // Version notes:
-//   - v2: max_records as a strict limit; renewal, in a request that asks for nothing
+//   - v2: max_records as a strict limit; lock renewal, in a request that fetches no records
 func (s *Service) shareFetch(c *call, r *kmsg.ShareFetchRequest) (Reply, error) {
 	f := &shareFetchReply{
 		s: s, call: c, group: orEmpty(r.GroupID),
@@ -45,7 +46,7 @@ func (s *Service) shareFetch(c *call, r *kmsg.ShareFetchRequest) (Reply, error) 
 			Records: int(r.MaxRecords), IsExact: r.ShareAcquireMode == acquireByRecord,
 			MaxBytes: int(min(max(r.MaxBytes, 0), FetchBytesMax)),
 		},
-		takes: r.MaxRecords > 0 && r.ShareSessionEpoch != dispatch.CloseEpoch,
+		acquires: r.MaxRecords > 0 && r.ShareSessionEpoch != dispatch.CloseEpoch,
 	}
 	f.limits.MinBytes = min(int(r.MinBytes), f.limits.MaxBytes)
 	if f.err = checkShareFetch(r); f.err != nil {
@@ -57,11 +58,11 @@ func (s *Service) shareFetch(c *call, r *kmsg.ShareFetchRequest) (Reply, error) 
 	}
 	for _, t := range r.Topics {
 		for _, p := range t.Partitions {
-			named := dispatch.Named{Partition: share.Partition{Topic: t.TopicID, Index: p.Partition}}
+			part := dispatch.Named{Partition: share.Partition{Topic: t.TopicID, Index: p.Partition}}
 			for _, b := range p.AcknowledgementBatches {
-				named.Acks = append(named.Acks, ackOf(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes))
+				part.Acks = append(part.Acks, ackOf(b.FirstOffset, b.LastOffset, b.AcknowledgeTypes))
 			}
-			in.Partitions = append(in.Partitions, named)
+			in.Partitions = append(in.Partitions, part)
 		}
 	}
 	for _, t := range r.ForgottenTopicsData {
@@ -69,7 +70,7 @@ func (s *Service) shareFetch(c *call, r *kmsg.ShareFetchRequest) (Reply, error) 
 			in.Forgotten = append(in.Forgotten, share.Partition{Topic: t.TopicID, Index: index})
 		}
 	}
-	f.begun, f.err = s.beginShare(&in)
+	f.shareCall, f.err = s.beginShare(&in)
 	f.partitions = len(in.Partitions)
 	return f, nil
 }
@@ -80,23 +81,25 @@ func checkShareFetch(r *kmsg.ShareFetchRequest) error {
 		return fmt.Errorf("%w: the acquire mode is %d; want 0 or 1", errInvalidRequest,
 			r.ShareAcquireMode)
 	case r.IsRenewAck && cmp.Or(r.MaxBytes, r.MinBytes, r.MaxRecords, r.MaxWaitMillis) != 0:
-		return fmt.Errorf("%w: a fetch that renews locks has 0 for its bytes, records and wait",
+		return fmt.Errorf(
+			"%w: a fetch that renews locks must set max_bytes, min_bytes, max_records and max_wait_ms to 0",
 			errInvalidRequest)
 	}
 	return nil
 }
 
-// shareFetchReply is a share fetch whose session is entered.
+// shareFetchReply is the Reply for a share fetch. Unless err is set, the dispatcher has already
+// applied the request to its share session.
 type shareFetchReply struct {
 	s          *Service
 	call       *call
 	group      string
 	limits     dispatch.Limits
 	wait       time.Duration
-	takes      bool
+	acquires   bool
 	partitions int
-	begun      *dispatch.Call
-	err        error // of the whole request
+	shareCall  *dispatch.Call
+	err        error // top-level error
 }
 
 // Ready implements Reply.
@@ -116,11 +119,11 @@ func (f *shareFetchReply) AppendBody(w *Waiter, dst []byte) (_ []byte, err error
 	var outcomes []dispatch.Outcome
 	defer func() { w.Free(records) }()
 	if f.err == nil {
-		if f.takes {
-			records, err = f.take(w)
+		if f.acquires {
+			records, err = f.acquire(w)
 		}
-		out.AcquisitionLockTimeoutMillis = int32(f.begun.Lock.Milliseconds())
-		outcomes, f.err = f.begun.Finish(w.Ctx)
+		out.AcquisitionLockTimeoutMillis = int32(f.shareCall.Lock.Milliseconds())
+		outcomes, f.err = f.shareCall.Finish(w.Ctx)
 	} else if errors.Is(f.err, dispatch.ErrSessionLimit) && f.wait > 0 {
 		f.delayRefusal(w)
 	}
@@ -133,12 +136,12 @@ func (f *shareFetchReply) AppendBody(w *Waiter, dst []byte) (_ []byte, err error
 	if f.add(out, outcomes, records); len(records) == 0 {
 		return w.encode(dst, out)
 	}
-	w.Throttle(f.s.take(metadata.QuotaFetched, f.call.ClientID, float64(len(records))))
-	w.tellThrottle(out)
+	w.Throttle(f.s.chargeQuota(metadata.QuotaFetched, f.call.ClientID, float64(len(records))))
+	w.setThrottleTime(out)
 	return w.fit(out.AppendTo(w.Grow(dst, encodedBytes(out))), before), nil
 }
 
-// delayRefusal parks the request for its wait, because clients ask again without a pause.
+// delayRefusal parks a rejected request for max_wait_ms, because clients retry without backoff.
 func (f *shareFetchReply) delayRefusal(w *Waiter) {
 	began := w.Clock.Now()
 	defer w.disarm()
@@ -150,23 +153,24 @@ func (f *shareFetchReply) delayRefusal(w *Waiter) {
 	w.parked += w.Clock.Now().Sub(began)
 }
 
-// take returns the batches of what is acquired, once there is enough or the wait is over.
-func (f *shareFetchReply) take(w *Waiter) (records []byte, err error) {
-	if most, found := quota.Most(f.s.o.Replicas.Image().Quotas(), metadata.QuotaFetched,
+// acquire waits until enough records are available or the wait ends, then acquires records and
+// returns their batches.
+func (f *shareFetchReply) acquire(w *Waiter) (records []byte, err error) {
+	if limit, found := quota.Most(f.s.o.Replicas.Image().Quotas(), metadata.QuotaFetched,
 		f.call.ClientID); found {
-		f.limits.MaxBytes = int(min(float64(f.limits.MaxBytes), most))
+		f.limits.MaxBytes = int(min(float64(f.limits.MaxBytes), limit))
 	}
-	found := f.begun.Poll(f.limits)
-	isOver := f.wait <= 0
-	up := w.arm(min(f.wait, cmp.Or(found.Patience, f.wait)))
+	found := f.shareCall.Poll(f.limits)
+	expired := f.wait <= 0
+	timeout := w.arm(min(f.wait, cmp.Or(found.Patience, f.wait)))
 	defer w.disarm()
-	for ; ; found = f.begun.Poll(f.limits) {
-		isLast := isOver || found.IsUrgent
+	for ; ; found = f.shareCall.Poll(f.limits) {
+		isLast := expired || found.IsUrgent
 		if found.HasEnough || found.HasSome && isLast {
 			if records, err = f.read(w); len(records) > 0 || err != nil {
 				return records, err
 			}
-			found.Woken = atOnce
+			found.Woken = closedChan
 		}
 		if isLast {
 			return nil, nil
@@ -174,10 +178,10 @@ func (f *shareFetchReply) take(w *Waiter) (records []byte, err error) {
 		began := w.Clock.Now()
 		select {
 		case <-found.Woken:
-		case <-up:
-			isOver = true
+		case <-timeout:
+			expired = true
 		case <-w.Drain:
-			isOver = true
+			expired = true
 		case <-w.Ctx.Done():
 			return nil, w.Ctx.Err()
 		}
@@ -185,31 +189,32 @@ func (f *shareFetchReply) take(w *Waiter) (records []byte, err error) {
 	}
 }
 
-// atOnce can always be received from.
-var atOnce = func() chan struct{} {
+// closedChan is always ready to receive.
+var closedChan = func() chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return c
 }()
 
-// read takes as much as there is memory for: twice, for it is copied into the answer.
+// read acquires as many records as memory allows. It reserves twice their size, because they are
+// copied into the response.
 func (f *shareFetchReply) read(w *Waiter) ([]byte, error) {
 	limits := f.limits
-	limits.MaxBytes = min(limits.MaxBytes, w.grant())
+	limits.MaxBytes = min(limits.MaxBytes, w.sizeLimit())
 	got, ok := w.tryReserve(2 * int64(max(limits.MaxBytes, FetchPieceBytes)))
 	if !ok {
 		var err error
-		if got, err = w.reservePiece(FetchPieceBytes); err != nil {
+		if got, err = w.reserveChunk(FetchPieceBytes); err != nil {
 			return nil, err
 		}
 		limits.MaxBytes = min(limits.MaxBytes, FetchPieceBytes/2)
 	}
-	records := f.begun.Take(nil, w.Grow, limits)
+	records := f.shareCall.Take(nil, w.Grow, limits)
 	if len(records) == 0 {
 		w.Free(records)
 		records = nil
 	}
-	w.settle(got, 2*int64(cap(records)))
+	w.resize(got, 2*int64(cap(records)))
 	return records, nil
 }
 
@@ -223,7 +228,7 @@ func (f *shareFetchReply) add(
 			out.Topics = append(out.Topics, kmsg.ShareFetchResponseTopic{TopicID: o.Partition.Topic})
 		}
 		p := kmsg.ShareFetchResponseTopicPartition{
-			Partition: o.Partition.Index, Records: []byte{}, // They are never null.
+			Partition: o.Partition.Index, Records: []byte{}, // Records must never be null.
 			ErrorCode: f.call.codeOf(o.Err, about), ErrorMessage: textOf(o.Err),
 			AcknowledgeErrorCode: f.call.codeOf(o.AckErr, about), AcknowledgeErrorMessage: textOf(o.AckErr),
 		}

@@ -11,7 +11,7 @@ import (
 
 func TestSessionLimitIsReturnedAfterTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		b := newFixture(t)
 		r := populated(t, kmsg.ShareFetch.Int16(), 1, b.topic("t", 2)).(*kmsg.ShareFetchRequest)
 		r.MaxWaitMillis = 2000
 		refusedAfter := func(want time.Duration) {
@@ -22,7 +22,7 @@ func TestSessionLimitIsReturnedAfterTheWait(t *testing.T) {
 			}
 		}
 		refusedAfter(2 * time.Second)
-		close(b.drain) // A server that stops does not wait.
+		close(b.drain) // A draining server responds immediately.
 		refusedAfter(0)
 	})
 }

@@ -12,35 +12,36 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 )
 
-// Shares is the side of share groups that is with the partitions.
+// Shares is the part of share groups that runs on the partition leaders.
 type Shares interface {
-	// Begin is that of a dispatch.Dispatcher.
+	// Begin starts a share fetch or acknowledgement; see dispatch.Dispatcher.
 	Begin(r *dispatch.Request) (*dispatch.Call, error)
-	// Lags asks the leaders of all partitions of a group's topics, at whichever broker, for its lag.
+	// Lags requests the group's lag from the local or remote leader of each partition of its topics.
 	Lags(ctx context.Context, group string, d *share.Description) []groups.ShareLag
-	// Date asks them for the leader epochs of starts. It fails if one does not answer.
+	// FillLeaderEpochs requests the leader epoch of each start offset from the partition leaders. It
+	// fails if any leader does not respond.
 	Date(ctx context.Context, starts []groups.ShareStart) error
 }
 
-// ShareGroupHeartbeat (key 76): a member of a share group (KIP-932) is alive, says what it
-// subscribes to, and learns its partitions.
+// ShareGroupHeartbeat (key 76) keeps a share group member (KIP-932) alive, updates its subscription
+// and returns its assignment.
 //
 // Behavior:
-//   - One that changes something is answered when that is durable.
-//   - A member of a group that does not exist gets UNKNOWN_MEMBER_ID and joins anew, where Kafka
-//     says GROUP_ID_NOT_FOUND. That is for a group of another type.
-//   - Each partition has two members at least, if there are so many.
+//   - If the heartbeat changes the group, the response is sent once the change is durable.
+//   - A member of an unknown group gets UNKNOWN_MEMBER_ID and rejoins. Kafka returns
+//     GROUP_ID_NOT_FOUND, which this server uses for a group of another type.
+//   - Each partition is assigned to at least two members, if there are that many.
 func (s *Service) shareGroupHeartbeat(c *call, r *kmsg.ShareGroupHeartbeatRequest) (Reply, error) {
 	in := share.HeartbeatRequest{
 		MemberID: r.MemberID, MemberEpoch: r.MemberEpoch, RackID: r.RackID,
 		TopicNames: r.SubscribedTopicNames, ClientID: c.ClientID, ClientHost: "/" + c.session.clientHost,
 	}
 	p, group := newPromise(in.Bytes()), r.GroupID
-	answer := func(a share.HeartbeatResponse) { p.keep(shareHeartbeat(c, group, in.MemberID, a)) }
+	respond := func(a share.HeartbeatResponse) { p.resolve(shareHeartbeat(c, group, in.MemberID, a)) }
 	if strings.TrimSpace(group) == "" {
-		answer(share.HeartbeatResponse{Err: refusef(kerr.InvalidRequest, "GroupId can't be empty.")})
+		respond(share.HeartbeatResponse{Err: refusef(kerr.InvalidRequest, "GroupId can't be empty.")})
 	} else {
-		s.o.Groups.ShareHeartbeat(group, in, answer)
+		s.o.Groups.ShareHeartbeat(group, in, respond)
 	}
 	return p, nil
 }
@@ -66,17 +67,18 @@ func shareHeartbeat(c *call, group, member string, a share.HeartbeatResponse) km
 	return out
 }
 
-// ShareGroupDescribe (key 77): the state and the members of share groups.
+// ShareGroupDescribe (key 77) returns the state and members of share groups.
 //
 // Behavior:
-//   - A group that does not exist, or is of another type, is GROUP_ID_NOT_FOUND.
-//   - A member is shown with what it has, or gets with its next heartbeat.
-//   - An answer of more than 64 MiB is refused by closing the connection.
+//   - An unknown group, or a group of another type, gets GROUP_ID_NOT_FOUND.
+//   - A member is reported with its latest assignment, even if it receives that assignment only
+//     with its next heartbeat.
+//   - The connection is closed if the response would exceed 64 MiB.
 func (s *Service) shareGroupDescribe(c *call, r *kmsg.ShareGroupDescribeRequest) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrShareGroupDescribeResponse()
 		out.Version = c.Version
-		size := answerSize(0)
+		size := responseSize(0)
 		for _, id := range r.GroupIDs {
 			g := kmsg.NewShareGroupDescribeResponseGroup()
 			g.GroupID = id
@@ -99,7 +101,7 @@ func (s *Service) shareGroupDescribe(c *call, r *kmsg.ShareGroupDescribeRequest)
 }
 
 func describeShares(
-	image Image, g *kmsg.ShareGroupDescribeResponseGroup, d *share.Description, size *answerSize,
+	image Image, g *kmsg.ShareGroupDescribeResponseGroup, d *share.Description, size *responseSize,
 ) {
 	g.GroupState, g.GroupEpoch, g.AssignmentEpoch = d.State, d.Epoch, d.Epoch
 	g.Assignor = share.Assignor

@@ -17,36 +17,37 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// shareLagSince is the first version of DescribeShareGroupOffsets that tells the lag.
+// shareLagSince is the first version of DescribeShareGroupOffsets that reports the lag.
 const shareLagSince = 1
 
-// DescribeShareGroupOffsets (key 90): where share groups start, which is the first offset that is
-// neither accepted nor archived.
+// DescribeShareGroupOffsets (key 90) returns the start offsets of share groups. The start offset is
+// the first offset that is neither accepted nor archived.
 //
 // Behavior:
-//   - Null topics ask for all partitions in which the group has begun.
-//   - Where it has not, the start is -1 and no error, as in Kafka: also in a topic or of a group
-//     that does not exist.
+//   - A null topic list selects all partitions for which the group has state.
+//   - A partition without state has start offset -1 and no error, as in Kafka. The same applies to
+//     an unknown topic or group.
 //
 // Version notes:
-//   - v1: the lag, which leaves out what is done behind the start; -1 while there is no leader to
-//     ask. Unlike in Kafka, it covers the partitions of the group's topics that no member has
-//     fetched yet. If records wait in such a partition, its start is where the group would begin.
+//   - v1: the lag, which excludes completed records above the start offset, and is -1 while the
+//     leader is unavailable. Unlike in Kafka, the lag also covers subscribed partitions that no
+//     member has fetched yet. If such a partition has a backlog, its start offset is where the
+//     group would begin.
 func (s *Service) describeShareGroupOffsets(
 	c *call, r *kmsg.DescribeShareGroupOffsetsRequest,
 ) (Reply, error) {
-	return inTurn(func(w *Waiter) (kmsg.Response, error) {
+	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
 		out.Version = c.Version
-		size := answerSize(0)
-		for _, asked := range r.Groups {
+		size := responseSize(0)
+		for _, requested := range r.Groups {
 			g := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
-			g.GroupID = asked.GroupID
-			d, err := s.o.Groups.DescribeShares(asked.GroupID)
+			g.GroupID = requested.GroupID
+			d, err := s.o.Groups.DescribeShares(requested.GroupID)
 			if err != nil && !errors.Is(err, share.ErrNotShareGroup) {
-				g.ErrorCode, g.ErrorMessage = c.codeOf(err, aboutGroup(asked.GroupID)), textOf(err)
+				g.ErrorCode, g.ErrorMessage = c.codeOf(err, aboutGroup(requested.GroupID)), textOf(err)
 			} else {
-				g.Topics = s.shareOffsets(s.shareLags(w.Ctx, c, asked.GroupID, &d), asked.Topics)
+				g.Topics = s.shareOffsets(s.shareLags(w.Ctx, c, requested.GroupID, &d), requested.Topics)
 			}
 			for _, t := range g.Topics {
 				size.add(len(t.Topic) + scalarBytes*len(t.Partitions))
@@ -60,7 +61,7 @@ func (s *Service) describeShareGroupOffsets(
 	}), nil
 }
 
-// shareLags returns the start and the lag of each partition, as the response has them.
+// shareLags returns the start offset and the lag to report for each partition.
 func (s *Service) shareLags(
 	ctx context.Context, c *call, group string, d *share.Description,
 ) map[share.Partition]groups.ShareLag {
@@ -75,7 +76,8 @@ func (s *Service) shareLags(
 		if stored, ok := all[l.Partition]; ok {
 			l.Start = stored.Start
 		} else if l.Lag <= 0 {
-			l.Start = batch.NoOffset // Clients take a start as the sign that no later record is missed.
+			// Clients treat a start offset as a guarantee that no later record will be skipped.
+			l.Start = batch.NoOffset
 		}
 		all[l.Partition] = l
 	}
@@ -83,13 +85,14 @@ func (s *Service) shareLags(
 }
 
 func (s *Service) shareOffsets(
-	lags map[share.Partition]groups.ShareLag, asked []kmsg.DescribeShareGroupOffsetsRequestGroupTopic,
+	lags map[share.Partition]groups.ShareLag,
+	requested []kmsg.DescribeShareGroupOffsetsRequestGroupTopic,
 ) (out []kmsg.DescribeShareGroupOffsetsResponseGroupTopic) {
 	image := s.o.Replicas.Image()
-	if asked == nil {
-		asked = sharedTopics(image, slices.SortedFunc(maps.Keys(lags), share.Partition.Compare))
+	if requested == nil {
+		requested = requestTopicsFor(image, slices.SortedFunc(maps.Keys(lags), share.Partition.Compare))
 	}
-	for _, t := range asked {
+	for _, t := range requested {
 		to := kmsg.NewDescribeShareGroupOffsetsResponseGroupTopic()
 		to.Topic = t.Topic
 		topic := image.Topic(t.Topic)
@@ -102,7 +105,7 @@ func (s *Service) shareOffsets(
 			key := share.Partition{Topic: to.TopicID, Index: index}
 			if l, ok := lags[key]; ok {
 				if p.StartOffset, p.Lag = int64(l.Start), l.Lag; l.Start >= 0 {
-					p.LeaderEpoch = placeOf(s.view(), topic, index).epoch
+					p.LeaderEpoch = placementOf(s.view(), topic, index).epoch
 				}
 			}
 			to.Partitions = append(to.Partitions, p)
@@ -112,8 +115,9 @@ func (s *Service) shareOffsets(
 	return out
 }
 
-// sharedTopics asks for partitions that are ordered by topic.
-func sharedTopics(
+// requestTopicsFor converts keys, which must be sorted by topic, to request topics. It skips
+// deleted topics.
+func requestTopicsFor(
 	image Image, keys []share.Partition,
 ) (all []kmsg.DescribeShareGroupOffsetsRequestGroupTopic) {
 	for _, key := range keys {
@@ -129,7 +133,8 @@ func sharedTopics(
 	return all
 }
 
-// awaitOutcome waits for what begin's callback is given. The second error ends the connection.
+// awaitOutcome calls begin and waits for the outcome that is passed to its callback. err is set if
+// the connection closes first.
 func awaitOutcome(w *Waiter, begin func(reply func(error))) (outcome, err error) {
 	done := make(chan error, 1)
 	begin(func(err error) { done <- err })
@@ -141,20 +146,20 @@ func awaitOutcome(w *Waiter, begin func(reply func(error))) (outcome, err error)
 	}
 }
 
-// AlterShareGroupOffsets (key 91): let a share group without members start elsewhere.
+// AlterShareGroupOffsets (key 91) resets the start offsets of an empty share group.
 //
 // Behavior:
-//   - Counts, retries and what was done behind the start are forgotten. It is durable when the
-//     answer says so.
-//   - A group that does not exist is made. One with members gets NON_EMPTY_GROUP.
-//   - An offset that is not there when a member comes stands for the nearest one that is. A
-//     negative one is INVALID_REQUEST.
-//   - Unlike Kafka it needs the partitions' leaders. If one does not answer for three seconds,
-//     nothing is changed, and the group gets COORDINATOR_LOAD_IN_PROGRESS.
+//   - Delivery counts, retries and the state of records above the start offset are discarded. A
+//     successful response means that the reset is durable.
+//   - An unknown group is created. A group with members gets NON_EMPTY_GROUP.
+//   - An offset that is out of range when a member arrives is clamped to the log. A negative offset
+//     gets INVALID_REQUEST.
+//   - Unlike in Kafka, the partition leaders must be available. If one does not respond within
+//     three seconds, nothing changes and the group gets COORDINATOR_LOAD_IN_PROGRESS.
 func (s *Service) alterShareGroupOffsets(
 	c *call, r *kmsg.AlterShareGroupOffsetsRequest,
 ) (Reply, error) {
-	return inTurn(func(w *Waiter) (kmsg.Response, error) {
+	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrAlterShareGroupOffsetsResponse()
 		out.Version = c.Version
 		f := s.newFinder(c.ctx)
@@ -182,7 +187,7 @@ func (s *Service) alterShareGroupOffsets(
 }
 
 func alteredShares(
-	c *call, f *finder, t *kmsg.AlterShareGroupOffsetsRequestTopic,
+	c *call, f *topicFinder, t *kmsg.AlterShareGroupOffsetsRequestTopic,
 ) (out kmsg.AlterShareGroupOffsetsResponseTopic, starts []groups.ShareStart) {
 	out.Topic = t.Topic
 	topic, missing := f.findAtCoordinator(false, t.Topic, [16]byte{}, lastIndex(t.Partitions,
@@ -196,7 +201,7 @@ func alteredShares(
 			err = findPartition(topic, t.Topic, p.Partition)
 		}
 		if err == nil && p.StartOffset < 0 {
-			err = fmt.Errorf("%w: the start offset is %d; offsets count from 0", errInvalidRequest,
+			err = fmt.Errorf("%w: the start offset is %d; it must not be negative", errInvalidRequest,
 				p.StartOffset)
 		}
 		if err == nil {
@@ -213,17 +218,17 @@ func alteredShares(
 	return out, starts
 }
 
-// DeleteShareGroupOffsets (key 92): let a share group without members forget topics.
+// DeleteShareGroupOffsets (key 92) deletes an empty share group's state for the given topics.
 //
 // Behavior:
-//   - It begins there by share.auto.offset.reset when it comes back.
-//   - A topic that does not exist, or in which the group has not begun, is
+//   - If the group consumes such a topic again, it starts according to share.auto.offset.reset.
+//   - An unknown topic, or a topic for which the group has no state, gets
 //     UNKNOWN_TOPIC_OR_PARTITION.
-//   - A group with members gets NON_EMPTY_GROUP, one that does not exist GROUP_ID_NOT_FOUND.
+//   - A group with members gets NON_EMPTY_GROUP. An unknown group gets GROUP_ID_NOT_FOUND.
 func (s *Service) deleteShareGroupOffsets(
 	c *call, r *kmsg.DeleteShareGroupOffsetsRequest,
 ) (Reply, error) {
-	return inTurn(func(w *Waiter) (kmsg.Response, error) {
+	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrDeleteShareGroupOffsetsResponse()
 		out.Version = c.Version
 		d, refusal := s.o.Groups.DescribeShares(r.GroupID)

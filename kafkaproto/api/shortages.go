@@ -8,28 +8,28 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 )
 
-// Shortages counts what was refused because something had run out that may be there again later.
-// Figures of the disk do not always show it: a quota does not stand in them.
+// Shortages counts the errors returned to clients because a resource was temporarily exhausted.
+// Disk statistics do not always reveal a shortage; for example, they do not reflect disk quotas.
 type Shortages struct {
-	Space   int64 // on the disk
-	Handles int64 // of files, in the process or the machine
+	Space   int64 // out of disk space
+	Handles int64 // out of file descriptors, in the process or the system
 }
 
 // shortages are the live counters.
-type shortages struct{ space, handles atomic.Int64 }
+type shortages struct{ space, fds atomic.Int64 }
 
-// note looks at the cause of a refusal.
-func (s *shortages) note(err error) {
+// record counts err if it indicates a shortage.
+func (s *shortages) record(err error) {
 	switch {
 	case !log.IsTransient(err), log.IsReadError(err):
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
-		s.handles.Add(1)
+		s.fds.Add(1)
 	default:
 		s.space.Add(1)
 	}
 }
 
-// Shortages returns what was counted since the start.
+// Shortages returns the counts since the service started.
 func (s *Service) Shortages() Shortages {
-	return Shortages{Space: s.shortages.space.Load(), Handles: s.shortages.handles.Load()}
+	return Shortages{Space: s.shortages.space.Load(), Handles: s.shortages.fds.Load()}
 }

@@ -14,7 +14,7 @@ import (
 
 func TestASingleNodeWhoseDiskHangsNamesNoLeader(t *testing.T) {
 	stalls := vfs.NewStallTimer()
-	b := newBench(t, func(o *api.Options) { o.Stalls = stalls })
+	b := newFixture(t, func(o *api.Options) { o.Stalls = stalls })
 	b.topic("t", 1)
 	describe := func() kmsg.MetadataResponseTopicPartition {
 		return b.do(&kmsg.MetadataRequest{Version: 7}).(*kmsg.MetadataResponse).Topics[0].Partitions[0]
@@ -27,7 +27,7 @@ func TestASingleNodeWhoseDiskHangsNamesNoLeader(t *testing.T) {
 	operation.End()
 	stalls.Tick(vfs.StallAfter)
 	if p := describe(); p.Leader == -1 || p.ErrorCode != 0 {
-		t.Errorf("after it: %+v", p)
+		t.Errorf("after the stall: %+v", p)
 	}
 }
 
@@ -38,9 +38,9 @@ func TestStaleMetadataIsNotServed(t *testing.T) {
 		{Broker: &metadata.Broker{Node: 2}, IsHeard: true, Serves: true, Version: 1},
 	}}
 	for _, r := range []kmsg.Request{&kmsg.MetadataRequest{Version: 7}, &kmsg.DescribeTopicPartitionsRequest{}} {
-		answer, err := b.start(r)
+		response, err := b.start(r)
 		if err == nil {
-			_, err = answer.AppendTo(&b.waiter, nil)
+			_, err = response.AppendTo(&b.waiter, nil)
 		}
 		if err == nil {
 			t.Errorf("%T gets a response", r)

@@ -5,29 +5,29 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// noStreamsGroups has the code of a Kafka whose streams.version is 0.
+// noStreamsGroups returns an error with the code that Kafka uses when streams.version is 0.
 func noStreamsGroups() error {
 	return refusef(kerr.UnsupportedVersion,
-		"this server has no streams groups; set group.protocol=classic")
+		"this server does not support streams groups; set group.protocol=classic")
 }
 
-// StreamsGroupHeartbeat (key 88): refused with UNSUPPORTED_VERSION.
+// StreamsGroupHeartbeat (key 88) always fails with UNSUPPORTED_VERSION.
 func (s *Service) streamsGroupHeartbeat(
 	c *call, r *kmsg.StreamsGroupHeartbeatRequest,
 ) (Reply, error) {
 	out := kmsg.NewPtrStreamsGroupHeartbeatResponse()
 	out.Version = c.Version
-	out.Status = []kmsg.StreamsGroupHeartbeatResponseStatus{} // Empty as Kafka's, not null.
+	out.Status = []kmsg.StreamsGroupHeartbeatResponseStatus{} // Empty rather than null, as in Kafka.
 	err := noStreamsGroups()
 	out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutGroup(r.Group)), textOf(err)
 	return ready{Response: out}, nil
 }
 
-// StreamsGroupDescribe (key 89): each group is refused with UNSUPPORTED_VERSION.
+// StreamsGroupDescribe (key 89) rejects each group with UNSUPPORTED_VERSION.
 func (s *Service) streamsGroupDescribe(
 	c *call, r *kmsg.StreamsGroupDescribeRequest,
 ) (Reply, error) {
-	return inTurn(func(*Waiter) (kmsg.Response, error) {
+	return deferredReply(func(*Waiter) (kmsg.Response, error) {
 		out := kmsg.NewPtrStreamsGroupDescribeResponse()
 		out.Version = c.Version
 		err := noStreamsGroups()
@@ -42,7 +42,7 @@ func (s *Service) streamsGroupDescribe(
 	}), nil
 }
 
-// StreamsGroupTopologyDescriptionUpdate (key 93): refused with UNSUPPORTED_VERSION.
+// StreamsGroupTopologyDescriptionUpdate (key 93) always fails with UNSUPPORTED_VERSION.
 func (s *Service) streamsTopologyUpdate(
 	c *call, r *kmsg.StreamsGroupTopologyDescriptionUpdateRequest,
 ) (Reply, error) {

@@ -6,15 +6,15 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 )
 
-// SyncGroup (key 14): fetch a member's assignment; the leader's request brings all of them.
+// SyncGroup (key 14) returns a member's assignment. The group leader's request supplies the
+// assignments of all members.
 //
 // Behavior:
-//   - The answer waits, parked, for the leader's assignment to be durable. A member that waits
-//     for it when the server goes down gets COORDINATOR_NOT_AVAILABLE; the leader's own request,
-//     which brings it, is waited for.
+//   - The reply is parked until the leader's assignment is durable. If the server shuts down first,
+//     followers get COORDINATOR_NOT_AVAILABLE, but the leader's request is allowed to complete.
 //
 // Version notes:
-//   - v3: static members; v4: flexible; v5: protocol type and name, checked and answered
+//   - v3: static members; v4: flexible; v5: protocol type and name, validated and returned
 func (s *Service) syncGroup(c *call, r *kmsg.SyncGroupRequest) (Reply, error) {
 	in := groups.SyncRequest{
 		GroupID:      r.Group,
@@ -29,25 +29,27 @@ func (s *Service) syncGroup(c *call, r *kmsg.SyncGroupRequest) (Reply, error) {
 			MemberID: a.MemberID, Assignment: a.MemberAssignment,
 		})
 	}
-	p := newPromise(elementBytes) // The group has copied what the leader assigns.
+	p := newPromise(elementBytes) // The group copies the assignments.
 	group := r.Group
 	if len(in.Assignments) == 0 {
-		p.drained = func() kmsg.Response {
-			return synced(c, group, groups.SyncResponse{Err: groups.ErrCoordinatorNotAvailable})
+		p.onDrain = func() kmsg.Response {
+			return syncResponse(c, group, groups.SyncResponse{Err: groups.ErrCoordinatorNotAvailable})
 		}
 	}
-	s.o.Groups.Sync(in, func(answer groups.SyncResponse) { p.keep(synced(c, group, answer)) })
+	s.o.Groups.Sync(in, func(response groups.SyncResponse) {
+		p.resolve(syncResponse(c, group, response))
+	})
 	return p, nil
 }
 
-func synced(c *call, group string, a groups.SyncResponse) kmsg.Response {
+func syncResponse(c *call, group string, a groups.SyncResponse) kmsg.Response {
 	out := kmsg.NewPtrSyncGroupResponse()
 	out.Version = c.Version
 	out.ErrorCode = c.codeOf(a.Err, aboutGroup(group))
 	if a.Err == nil {
 		out.ProtocolType, out.Protocol = &a.ProtocolType, &a.Protocol
 	}
-	// Never null: clients decode it before they look at the error.
+	// The assignment must not be null, because clients decode it before they check the error.
 	out.MemberAssignment = append([]byte{}, a.Assignment...)
 	return out
 }

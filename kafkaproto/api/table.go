@@ -12,328 +12,333 @@ const (
 	apiVersionsKey = 18
 )
 
-// row is one API.
+// row is the entry for one API in the API table.
 type row struct {
 	key      int16
 	name     string
-	min, max int16 // advertised
-	// refusedBelow is the first version that is served, where it is above min.
+	min, max int16 // advertised version range
+	// refusedBelow is the lowest accepted version, if that is higher than the advertised min.
 	refusedBelow int16
 	shape        structure
 	handle       handler
 }
 
-func (r row) served() int16 { return max(r.min, r.refusedBelow) }
+func (r row) servedFrom() int16 { return max(r.min, r.refusedBelow) }
 
-// handler runs a request's first stage. A nil reply means that the client wants none; an error
+// handler runs the first stage of a request. A nil Reply means that no response is sent. An error
 // closes the connection.
 type handler func(s *Service, c *call, r kmsg.Request) (Reply, error)
 
-// on makes a handler of a method that takes its own request type.
-func on[R kmsg.Request](f func(s *Service, c *call, r R) (Reply, error)) handler {
+// handlerFor adapts a method that takes a concrete request type to a handler.
+func handlerFor[R kmsg.Request](f func(s *Service, c *call, r R) (Reply, error)) handler {
 	return func(s *Service, c *call, r kmsg.Request) (Reply, error) {
 		typed, ok := r.(R)
 		if !ok {
-			return nil, fmt.Errorf("the table gives %T to a handler of %T", r, typed)
+			return nil, fmt.Errorf("API table mismatch: request %T passed to the handler for %T", r, typed)
 		}
 		return f(s, c, typed)
 	}
 }
 
-// table is the one list of APIs, in the versions of Kafka 4.4.
+// table returns the only list of supported APIs. The versions are those of Kafka 4.4.
 //
-// Produce is advertised from 0 because librdkafka up to 2.11 sends its batches uncompressed,
-// without a word, to a broker that does not list version 0 (KAFKA-18659). JoinGroup starts at 0
-// because librdkafka up to 2.10 cannot subscribe otherwise (KAFKA-19444).
+// Produce is advertised from version 0 because librdkafka up to 2.11 silently disables compression
+// for a broker that does not list version 0 (KAFKA-18659). JoinGroup starts at 0 because librdkafka
+// up to 2.10 cannot subscribe otherwise (KAFKA-19444).
 func table() []row {
 	return []row{
 		{
 			key: 0, name: "Produce", max: 13, refusedBelow: 3,
-			shape: produceShape(), handle: on((*Service).produce),
+			shape: produceShape(), handle: handlerFor((*Service).produce),
 		},
 		{
 			key: 1, name: "Fetch", min: 4, max: 18,
-			shape: fetchShape(), handle: on((*Service).fetch),
+			shape: fetchShape(), handle: handlerFor((*Service).fetch),
 		},
 		{
 			key: 2, name: "ListOffsets", min: 1, max: 11,
-			shape: listOffsetsShape(), handle: on((*Service).listOffsets),
+			shape: listOffsetsShape(), handle: handlerFor((*Service).listOffsets),
 		},
 		{
 			key: 3, name: "Metadata", max: 13,
-			shape: metadataShape(), handle: on((*Service).metadata),
+			shape: metadataShape(), handle: handlerFor((*Service).metadata),
 		},
 		{
 			key: 8, name: "OffsetCommit", min: 2, max: 10,
-			shape: offsetCommitShape(), handle: on((*Service).offsetCommit),
+			shape: offsetCommitShape(), handle: handlerFor((*Service).offsetCommit),
 		},
 		{
 			key: 9, name: "OffsetFetch", min: 1, max: 10,
-			shape: offsetFetchShape(), handle: on((*Service).offsetFetch),
+			shape: offsetFetchShape(), handle: handlerFor((*Service).offsetFetch),
 		},
 		{
 			key: 10, name: "FindCoordinator", max: 6,
-			shape: findCoordinatorShape(), handle: on((*Service).findCoordinator),
+			shape: findCoordinatorShape(), handle: handlerFor((*Service).findCoordinator),
 		},
 		{
 			key: 11, name: "JoinGroup", max: 9,
-			shape: joinGroupShape(), handle: on((*Service).joinGroup),
+			shape: joinGroupShape(), handle: handlerFor((*Service).joinGroup),
 		},
 		{
 			key: 12, name: "Heartbeat", max: 4,
-			shape: heartbeatShape(), handle: on((*Service).heartbeat),
+			shape: heartbeatShape(), handle: handlerFor((*Service).heartbeat),
 		},
 		{
 			key: 13, name: "LeaveGroup", max: 5,
-			shape: leaveGroupShape(), handle: on((*Service).leaveGroup),
+			shape: leaveGroupShape(), handle: handlerFor((*Service).leaveGroup),
 		},
 		{
 			key: 14, name: "SyncGroup", max: 5,
-			shape: syncGroupShape(), handle: on((*Service).syncGroup),
+			shape: syncGroupShape(), handle: handlerFor((*Service).syncGroup),
 		},
 		{
 			key: 15, name: "DescribeGroups", max: 6,
-			shape: describeGroupsShape(), handle: on((*Service).describeGroups),
+			shape: describeGroupsShape(), handle: handlerFor((*Service).describeGroups),
 		},
 		{
 			key: 16, name: "ListGroups", max: 5,
-			shape: listGroupsShape(), handle: on((*Service).listGroups),
+			shape: listGroupsShape(), handle: handlerFor((*Service).listGroups),
 		},
 		{
 			key: 17, name: "SaslHandshake", max: 1,
-			shape: saslHandshakeShape(), handle: on((*Service).saslHandshake),
+			shape: saslHandshakeShape(), handle: handlerFor((*Service).saslHandshake),
 		},
 		{
 			key: 18, name: "ApiVersions", max: 5,
-			shape: apiVersionsShape(), handle: on((*Service).apiVersions),
+			shape: apiVersionsShape(), handle: handlerFor((*Service).apiVersions),
 		},
 		{
 			key: 19, name: "CreateTopics", min: 2, max: 7,
-			shape: createTopicsShape(), handle: on((*Service).createTopics),
+			shape: createTopicsShape(), handle: handlerFor((*Service).createTopics),
 		},
 		{
 			key: 20, name: "DeleteTopics", min: 1, max: 6,
-			shape: deleteTopicsShape(), handle: on((*Service).deleteTopics),
+			shape: deleteTopicsShape(), handle: handlerFor((*Service).deleteTopics),
 		},
 		{
 			key: 21, name: "DeleteRecords", max: 2,
-			shape: deleteRecordsShape(), handle: on((*Service).deleteRecords),
+			shape: deleteRecordsShape(), handle: handlerFor((*Service).deleteRecords),
 		},
 		{
 			key: 22, name: "InitProducerId", max: 5,
-			shape: initProducerIDShape(), handle: on((*Service).initProducerID),
+			shape: initProducerIDShape(), handle: handlerFor((*Service).initProducerID),
 		},
 		{
 			key: 23, name: "OffsetForLeaderEpoch", min: 2, max: 4,
-			shape: offsetForLeaderEpochShape(), handle: on((*Service).offsetForLeaderEpoch),
+			shape: offsetForLeaderEpochShape(), handle: handlerFor((*Service).offsetForLeaderEpoch),
 		},
 		{
 			key: 24, name: "AddPartitionsToTxn", max: 5,
-			shape: addPartitionsToTxnShape(), handle: on((*Service).addPartitionsToTxn),
+			shape: addPartitionsToTxnShape(), handle: handlerFor((*Service).addPartitionsToTxn),
 		},
 		{
 			key: 25, name: "AddOffsetsToTxn", max: 4,
-			shape: addOffsetsToTxnShape(), handle: on((*Service).addOffsetsToTxn),
+			shape: addOffsetsToTxnShape(), handle: handlerFor((*Service).addOffsetsToTxn),
 		},
 		{
 			key: 26, name: "EndTxn", max: 5,
-			shape: endTxnShape(), handle: on((*Service).endTxn),
+			shape: endTxnShape(), handle: handlerFor((*Service).endTxn),
 		},
 		{
 			key: 27, name: "WriteTxnMarkers", min: 1, max: 2,
-			shape: writeTxnMarkersShape(), handle: on((*Service).writeTxnMarkers),
+			shape: writeTxnMarkersShape(), handle: handlerFor((*Service).writeTxnMarkers),
 		},
 		{
 			key: 28, name: "TxnOffsetCommit", max: 6,
-			shape: txnOffsetCommitShape(), handle: on((*Service).txnOffsetCommit),
+			shape: txnOffsetCommitShape(), handle: handlerFor((*Service).txnOffsetCommit),
 		},
 		{
 			key: 29, name: "DescribeAcls", min: 1, max: 3,
-			shape: shapeOf(aclFields()...), handle: on((*Service).describeACLs),
+			shape: shapeOf(aclFields()...), handle: handlerFor((*Service).describeACLs),
 		},
 		{
 			key: 30, name: "CreateAcls", min: 1, max: 3,
-			shape: shapeOf(each(aclFields()...)), handle: on((*Service).createACLs),
+			shape: shapeOf(arrayOf(aclFields()...)), handle: handlerFor((*Service).createACLs),
 		},
 		{
 			key: 31, name: "DeleteAcls", min: 1, max: 3,
-			shape: shapeOf(each(aclFields()...)), handle: on((*Service).deleteACLs),
+			shape: shapeOf(arrayOf(aclFields()...)), handle: handlerFor((*Service).deleteACLs),
 		},
 		{
 			key: 32, name: "DescribeConfigs", min: 1, max: 4,
-			shape: describeConfigsShape(), handle: on((*Service).describeConfigs),
+			shape: describeConfigsShape(), handle: handlerFor((*Service).describeConfigs),
 		},
 		{
 			key: 33, name: "AlterConfigs", max: 2,
-			shape: alterConfigsShape(), handle: on((*Service).alterConfigs),
+			shape: alterConfigsShape(), handle: handlerFor((*Service).alterConfigs),
 		},
 		{
 			key: 34, name: "AlterReplicaLogDirs", min: 1, max: 2,
-			shape: alterReplicaLogDirsShape(), handle: on((*Service).alterReplicaLogDirs),
+			shape: alterReplicaLogDirsShape(), handle: handlerFor((*Service).alterReplicaLogDirs),
 		},
 		{
 			key: 35, name: "DescribeLogDirs", min: 1, max: 5,
-			shape: describeLogDirsShape(), handle: on((*Service).describeLogDirs),
+			shape: describeLogDirsShape(), handle: handlerFor((*Service).describeLogDirs),
 		},
 		{
 			key: 36, name: "SaslAuthenticate", max: 2,
-			shape: saslAuthenticateShape(), handle: on((*Service).saslAuthenticate),
+			shape: saslAuthenticateShape(), handle: handlerFor((*Service).saslAuthenticate),
 		},
 		{
 			key: 37, name: "CreatePartitions", max: 3,
-			shape: createPartitionsShape(), handle: on((*Service).createPartitions),
+			shape: createPartitionsShape(), handle: handlerFor((*Service).createPartitions),
 		},
 		{
 			key: 38, name: "CreateDelegationToken", min: 1, max: 3,
-			shape: createDelegationTokenShape(), handle: on((*Service).createDelegationToken),
+			shape: createDelegationTokenShape(), handle: handlerFor((*Service).createDelegationToken),
 		},
 		{
 			key: 39, name: "RenewDelegationToken", min: 1, max: 2,
-			shape: delegationTokenShape(), handle: on((*Service).renewDelegationToken),
+			shape: delegationTokenShape(), handle: handlerFor((*Service).renewDelegationToken),
 		},
 		{
 			key: 40, name: "ExpireDelegationToken", min: 1, max: 2,
-			shape: delegationTokenShape(), handle: on((*Service).expireDelegationToken),
+			shape: delegationTokenShape(), handle: handlerFor((*Service).expireDelegationToken),
 		},
 		{
 			key: 41, name: "DescribeDelegationToken", min: 1, max: 3,
-			shape: describeDelegationTokenShape(), handle: on((*Service).describeDelegationToken),
+			shape: describeDelegationTokenShape(), handle: handlerFor((*Service).describeDelegationToken),
 		},
 		{
 			key: 42, name: "DeleteGroups", max: 3,
-			shape: deleteGroupsShape(), handle: on((*Service).deleteGroups),
+			shape: deleteGroupsShape(), handle: handlerFor((*Service).deleteGroups),
 		},
 		{
 			key: 43, name: "ElectLeaders", max: 2,
-			shape: electLeadersShape(), handle: on((*Service).electLeaders),
+			shape: electLeadersShape(), handle: handlerFor((*Service).electLeaders),
 		},
 		{
 			key: 44, name: "IncrementalAlterConfigs", max: 1,
-			shape: incrementalAlterConfigsShape(), handle: on((*Service).incrementalAlterConfigs),
+			shape: incrementalAlterConfigsShape(), handle: handlerFor((*Service).incrementalAlterConfigs),
 		},
 		{
 			key: 45, name: "AlterPartitionReassignments", max: 1,
-			shape: alterPartitionReassignmentsShape(), handle: on((*Service).alterPartitionReassignments),
+			shape:  alterPartitionReassignmentsShape(),
+			handle: handlerFor((*Service).alterPartitionReassignments),
 		},
 		{
 			key: 46, name: "ListPartitionReassignments",
-			shape: listPartitionReassignmentsShape(), handle: on((*Service).listPartitionReassignments),
+			shape:  listPartitionReassignmentsShape(),
+			handle: handlerFor((*Service).listPartitionReassignments),
 		},
 		{
 			key: 47, name: "OffsetDelete",
-			shape: offsetDeleteShape(), handle: on((*Service).offsetDelete),
+			shape: offsetDeleteShape(), handle: handlerFor((*Service).offsetDelete),
 		},
 		{
 			key: 48, name: "DescribeClientQuotas", max: 1,
-			shape: describeClientQuotasShape(), handle: on((*Service).describeClientQuotas),
+			shape: describeClientQuotasShape(), handle: handlerFor((*Service).describeClientQuotas),
 		},
 		{
 			key: 49, name: "AlterClientQuotas", max: 1,
-			shape: alterClientQuotasShape(), handle: on((*Service).alterClientQuotas),
+			shape: alterClientQuotasShape(), handle: handlerFor((*Service).alterClientQuotas),
 		},
 		{
 			key: 50, name: "DescribeUserScramCredentials",
-			shape: describeUserSCRAMCredentialsShape(), handle: on((*Service).describeUserSCRAMCredentials),
+			shape:  describeUserSCRAMCredentialsShape(),
+			handle: handlerFor((*Service).describeUserSCRAMCredentials),
 		},
 		{
 			key: 51, name: "AlterUserScramCredentials",
-			shape: alterUserSCRAMCredentialsShape(), handle: on((*Service).alterUserSCRAMCredentials),
+			shape:  alterUserSCRAMCredentialsShape(),
+			handle: handlerFor((*Service).alterUserSCRAMCredentials),
 		},
 		{
 			key: 55, name: "DescribeQuorum", max: 2,
-			shape: describeQuorumShape(), handle: on((*Service).describeQuorum),
+			shape: describeQuorumShape(), handle: handlerFor((*Service).describeQuorum),
 		},
 		{
 			key: 57, name: "UpdateFeatures", max: 2,
-			shape: updateFeaturesShape(), handle: on((*Service).updateFeatures),
+			shape: updateFeaturesShape(), handle: handlerFor((*Service).updateFeatures),
 		},
 		{
 			key: 60, name: "DescribeCluster", max: 2,
-			shape: describeClusterShape(), handle: on((*Service).describeCluster),
+			shape: describeClusterShape(), handle: handlerFor((*Service).describeCluster),
 		},
 		{
 			key: 61, name: "DescribeProducers",
-			shape: describeProducersShape(), handle: on((*Service).describeProducers),
+			shape: describeProducersShape(), handle: handlerFor((*Service).describeProducers),
 		},
 		{
 			key: 64, name: "UnregisterBroker",
-			shape: shapeOf(bytesOf(4)), handle: on((*Service).unregisterBroker),
+			shape: shapeOf(bytesOf(4)), handle: handlerFor((*Service).unregisterBroker),
 		},
 		{
 			key: 65, name: "DescribeTransactions",
-			shape: describeTransactionsShape(), handle: on((*Service).describeTransactions),
+			shape: describeTransactionsShape(), handle: handlerFor((*Service).describeTransactions),
 		},
 		{
 			key: 66, name: "ListTransactions", max: 2,
-			shape: listTransactionsShape(), handle: on((*Service).listTransactions),
+			shape: listTransactionsShape(), handle: handlerFor((*Service).listTransactions),
 		},
 		{
 			key: 68, name: "ConsumerGroupHeartbeat", max: 1,
-			shape: consumerGroupHeartbeatShape(), handle: on((*Service).consumerGroupHeartbeat),
+			shape: consumerGroupHeartbeatShape(), handle: handlerFor((*Service).consumerGroupHeartbeat),
 		},
 		{
 			key: 69, name: "ConsumerGroupDescribe", max: 1,
-			shape: consumerGroupDescribeShape(), handle: on((*Service).consumerGroupDescribe),
+			shape: consumerGroupDescribeShape(), handle: handlerFor((*Service).consumerGroupDescribe),
 		},
 		{
 			key: 74, name: "ListConfigResources", max: 1,
-			shape: listConfigResourcesShape(), handle: on((*Service).listConfigResources),
+			shape: listConfigResourcesShape(), handle: handlerFor((*Service).listConfigResources),
 		},
 		{
 			key: 75, name: "DescribeTopicPartitions",
-			shape: describeTopicPartitionsShape(), handle: on((*Service).describeTopicPartitions),
+			shape: describeTopicPartitionsShape(), handle: handlerFor((*Service).describeTopicPartitions),
 		},
 		{
 			key: 76, name: "ShareGroupHeartbeat", min: 1, max: 1,
-			shape: shareGroupHeartbeatShape(), handle: on((*Service).shareGroupHeartbeat),
+			shape: shareGroupHeartbeatShape(), handle: handlerFor((*Service).shareGroupHeartbeat),
 		},
 		{
 			key: 77, name: "ShareGroupDescribe", min: 1, max: 1,
-			shape: shareGroupDescribeShape(), handle: on((*Service).shareGroupDescribe),
+			shape: shareGroupDescribeShape(), handle: handlerFor((*Service).shareGroupDescribe),
 		},
 		{
 			key: 78, name: "ShareFetch", min: 1, max: 2,
-			shape: shareFetchShape(), handle: on((*Service).shareFetch),
+			shape: shareFetchShape(), handle: handlerFor((*Service).shareFetch),
 		},
 		{
 			key: 79, name: "ShareAcknowledge", min: 1, max: 2,
-			shape: shareAcknowledgeShape(), handle: on((*Service).shareAcknowledge),
+			shape: shareAcknowledgeShape(), handle: handlerFor((*Service).shareAcknowledge),
 		},
 		{
 			key: 80, name: "AddRaftVoter", max: 1,
-			shape: addRaftVoterShape(), handle: on((*Service).addRaftVoter),
+			shape: addRaftVoterShape(), handle: handlerFor((*Service).addRaftVoter),
 		},
 		{
 			key: 81, name: "RemoveRaftVoter",
-			shape: removeRaftVoterShape(), handle: on((*Service).removeRaftVoter),
+			shape: removeRaftVoterShape(), handle: handlerFor((*Service).removeRaftVoter),
 		},
 		{
 			key: 88, name: "StreamsGroupHeartbeat", max: 1,
-			shape: streamsGroupHeartbeatShape(), handle: on((*Service).streamsGroupHeartbeat),
+			shape: streamsGroupHeartbeatShape(), handle: handlerFor((*Service).streamsGroupHeartbeat),
 		},
 		{
 			key: 89, name: "StreamsGroupDescribe", max: 1,
-			shape: streamsGroupDescribeShape(), handle: on((*Service).streamsGroupDescribe),
+			shape: streamsGroupDescribeShape(), handle: handlerFor((*Service).streamsGroupDescribe),
 		},
 		{
 			key: 90, name: "DescribeShareGroupOffsets", max: 1,
-			shape: describeShareGroupOffsetsShape(), handle: on((*Service).describeShareGroupOffsets),
+			shape:  describeShareGroupOffsetsShape(),
+			handle: handlerFor((*Service).describeShareGroupOffsets),
 		},
 		{
 			key: 91, name: "AlterShareGroupOffsets",
-			shape: alterShareGroupOffsetsShape(), handle: on((*Service).alterShareGroupOffsets),
+			shape: alterShareGroupOffsetsShape(), handle: handlerFor((*Service).alterShareGroupOffsets),
 		},
 		{
 			key: 92, name: "DeleteShareGroupOffsets",
-			shape: deleteShareGroupOffsetsShape(), handle: on((*Service).deleteShareGroupOffsets),
+			shape: deleteShareGroupOffsetsShape(), handle: handlerFor((*Service).deleteShareGroupOffsets),
 		},
 		{
 			key: 93, name: "StreamsGroupTopologyDescriptionUpdate",
-			shape: streamsTopologyUpdateShape(), handle: on((*Service).streamsTopologyUpdate),
+			shape: streamsTopologyUpdateShape(), handle: handlerFor((*Service).streamsTopologyUpdate),
 		},
 		{
 			key: 94, name: "UnregisterController",
-			shape: shapeOf(bytesOf(4)), handle: on((*Service).unregisterController),
+			shape: shapeOf(bytesOf(4)), handle: handlerFor((*Service).unregisterController),
 		},
 	}
 }
@@ -342,29 +347,29 @@ func table() []row {
 type API struct {
 	Key        int16
 	Name       string
-	Min, Max   int16 // advertised
-	ServedFrom int16 // the first version that is served: Min, but for Produce
+	Min, Max   int16 // advertised version range
+	ServedFrom int16 // lowest accepted version; equals Min except for Produce
 }
 
-// List returns what is served, in the order of the API keys.
+// List returns the supported APIs, ordered by key.
 func (s *Service) List() []API { return listed(s.list) }
 
 func listed(rows []row) []API {
 	out := make([]API, len(rows))
 	for i, r := range rows {
-		out[i] = API{Key: r.key, Name: r.name, Min: r.min, Max: r.max, ServedFrom: r.served()}
+		out[i] = API{Key: r.key, Name: r.name, Min: r.min, Max: r.max, ServedFrom: r.servedFrom()}
 	}
 	return out
 }
 
-// Markdown returns the list as a table for people.
+// Markdown returns the supported APIs as the table in APIS.md.
 func Markdown() string {
 	var b strings.Builder
 	b.WriteString("| key | API | versions |\n|---|---|---|\n")
 	for _, a := range listed(table()) {
 		note := ""
 		if a.ServedFrom != a.Min {
-			note = fmt.Sprintf(" (below %d: listed for old clients, refused when used)", a.ServedFrom)
+			note = fmt.Sprintf(" (below %d: advertised for old clients, rejected when used)", a.ServedFrom)
 		}
 		fmt.Fprintf(&b, "| %d | %s | %d to %d%s |\n", a.Key, a.Name, a.Min, a.Max, note)
 	}

@@ -7,9 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestDefaultsOfTopicsCanBeChanged as kafka-configs --entity-default does, and shows what it shows.
+// TestDefaultsOfTopicsCanBeChanged changes and describes topic defaults as kafka-configs
+// --entity-default does.
 func TestDefaultsOfTopicsCanBeChanged(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 1)
 	alter := func(broker, name, value string) int16 {
 		t.Helper()
@@ -37,7 +38,7 @@ func TestDefaultsOfTopicsCanBeChanged(t *testing.T) {
 			}
 		}
 		if found > 1 {
-			t.Errorf("%s stands there %d times", name, found)
+			t.Errorf("%s is listed %d times", name, found)
 		}
 		return value, source
 	}
@@ -69,7 +70,7 @@ func TestDefaultsOfTopicsCanBeChanged(t *testing.T) {
 		}
 	}
 	if code := alter("7", "leader.replication.throttled.rate", ""); code != 0 {
-		t.Errorf("the rate of replicas cannot be removed: code %d", code)
+		t.Errorf("cannot delete the replication throttle: code %d", code)
 	}
 	for name, want := range map[string]int16{
 		"leader.replication.throttled.rate": kerr.InvalidRequest.Code,

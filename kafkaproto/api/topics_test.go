@@ -46,7 +46,7 @@ func TestCreateTopics(t *testing.T) {
 		}, kerr.InvalidReplicaAssignment.Code},
 	} {
 		for _, validateOnly := range []bool{true, false} {
-			b := newBench(t)
+			b := newFixture(t)
 			b.topic("t", 1)
 			r := populated(t, 19, c.version, [16]byte{}).(*kmsg.CreateTopicsRequest)
 			r.ValidateOnly = validateOnly
@@ -58,20 +58,20 @@ func TestCreateTopics(t *testing.T) {
 			if (out.ErrorMessage != nil) != (c.want != 0) {
 				t.Errorf("%s: message %v with code %d", c.name, out.ErrorMessage, out.ErrorCode)
 			}
-			made := b.replicas.Image().Topic("new")
-			if (made != nil) != (c.want == 0 && !validateOnly) {
-				t.Errorf("%s: created %v, validate only %v", c.name, made != nil, validateOnly)
+			created := b.replicas.Image().Topic("new")
+			if (created != nil) != (c.want == 0 && !validateOnly) {
+				t.Errorf("%s: created %v, validate only %v", c.name, created != nil, validateOnly)
 			}
-			if c.version >= 7 && made != nil && out.TopicID != made.ID {
+			if c.version >= 7 && created != nil && out.TopicID != created.ID {
 				t.Errorf("%s: id %x", c.name, out.TopicID)
 			}
 		}
 	}
 }
 
-// TestCreateTopicsNullConfigs: the refusal names all of them, in Kafka's words.
+// TestCreateTopicsNullConfigs checks that the error lists all null configs, with Kafka's wording.
 func TestCreateTopicsNullConfigs(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	r := populated(t, 19, 7, [16]byte{}).(*kmsg.CreateTopicsRequest)
 	r.Topics[0].Configs = []kmsg.CreateTopicsRequestTopicConfig{
 		{Name: "retention.ms"}, {Name: "segment.ms", Value: new("5")}, {Name: "flush.ms"},
@@ -84,7 +84,7 @@ func TestCreateTopicsNullConfigs(t *testing.T) {
 }
 
 func TestCreateTopicsTwice(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	r := populated(t, 19, 7, [16]byte{}).(*kmsg.CreateTopicsRequest)
 	r.Topics = append(r.Topics, r.Topics[0])
 	for _, topic := range b.do(r).(*kmsg.CreateTopicsResponse).Topics {
@@ -93,12 +93,12 @@ func TestCreateTopicsTwice(t *testing.T) {
 		}
 	}
 	if b.replicas.Image().Topic("new") != nil {
-		t.Error("it was created all the same")
+		t.Error("the duplicate topic was created")
 	}
 }
 
 func TestCreateTopicsNotTooMany(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	r := populated(t, 19, 7, [16]byte{}).(*kmsg.CreateTopicsRequest)
 	more := r.Topics[0]
 	more.Topic, more.NumPartitions = "more", 10_000
@@ -109,16 +109,16 @@ func TestCreateTopicsNotTooMany(t *testing.T) {
 		}
 	}
 	if len(b.replicas.Image().Topics()) != 0 {
-		t.Error("some were created")
+		t.Error("topics were created despite the error")
 	}
 }
 
 func TestCreateTopicsShowsConfigs(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	r := populated(t, 19, 5, [16]byte{}).(*kmsg.CreateTopicsRequest)
 	r.Topics[0].Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "retention.ms", Value: kmsg.StringPtr("5")}}
 	out := b.do(r).(*kmsg.CreateTopicsResponse).Topics[0]
-	if out.NumPartitions != 1 || out.ReplicationFactor != 1 || len(out.Configs) != shownConfigs() {
+	if out.NumPartitions != 1 || out.ReplicationFactor != 1 || len(out.Configs) != visibleConfigCount() {
 		t.Errorf("%+v", out)
 	}
 	for _, c := range out.Configs {
@@ -132,7 +132,7 @@ func TestCreateTopicsShowsConfigs(t *testing.T) {
 }
 
 func TestDeleteTopics(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 1)
 	b.topic("u", 1)
 	if _, err := b.replicas.CreateTopic(replication.TopicSpec{
@@ -177,12 +177,12 @@ func TestDeleteTopics(t *testing.T) {
 		}
 	}
 	if got := b.groups.Forgotten(); !slices.Equal(got, []string{"t", "u"}) {
-		t.Errorf("groups forget %v", got)
+		t.Errorf("offsets were deleted for topics %v", got)
 	}
 }
 
 func TestDescribeConfigs(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	var err error
 	b.service, err = api.NewService(api.Options{
 		Replicas: b.replicas, Groups: b.groups, Transactions: b.txns, Shares: apitest.Shares{},
@@ -218,15 +218,15 @@ func TestDescribeConfigs(t *testing.T) {
 		t.Errorf("node.id: %+v", c)
 	}
 	if c := broker["min.insync.replicas"]; c.Source != kmsg.ConfigSourceStaticBrokerConfig {
-		t.Errorf("the owner's word does not count: %+v", c)
+		t.Errorf("Options.BrokerConfigs did not take precedence: %+v", c)
 	}
 	if len(broker) != len(out.Resources[1].Configs) {
 		t.Error("a broker config is listed twice")
 	}
 }
 
-// shownConfigs is how many configs a topic shows that sets none of the hidden ones.
-func shownConfigs() (n int) {
+// visibleConfigCount returns how many configs a topic reports if it sets no hidden config.
+func visibleConfigCount() (n int) {
 	for i := range metadata.ConfigDefs {
 		if !metadata.ConfigDefs[i].Hidden {
 			n++
@@ -244,7 +244,7 @@ func configs(r kmsg.DescribeConfigsResponseResource) map[string]kmsg.DescribeCon
 }
 
 func TestDescribeConfigsOfWhat(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 1)
 	for _, c := range []struct {
 		name     string
@@ -255,8 +255,8 @@ func TestDescribeConfigsOfWhat(t *testing.T) {
 		count    int
 	}{
 		{"one", kmsg.ConfigResourceTypeTopic, "t", []string{"retention.ms", "no.such"}, 0, 1},
-		{"no names", kmsg.ConfigResourceTypeTopic, "t", []string{}, 0, shownConfigs()},
-		{"all", kmsg.ConfigResourceTypeTopic, "t", nil, 0, shownConfigs()},
+		{"no names", kmsg.ConfigResourceTypeTopic, "t", []string{}, 0, visibleConfigCount()},
+		{"all", kmsg.ConfigResourceTypeTopic, "t", nil, 0, visibleConfigCount()},
 		{"unknown topic", kmsg.ConfigResourceTypeTopic, "no", nil, kerr.UnknownTopicOrPartition.Code, 0},
 		{"bad topic", kmsg.ConfigResourceTypeTopic, "a b", nil, kerr.InvalidTopicException.Code, 0},
 		{"cluster default", kmsg.ConfigResourceTypeBroker, "", nil, 0, 0},

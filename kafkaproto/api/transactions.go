@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Transactions is what this package needs of a txn.Coordinator.
+// Transactions is the subset of txn.Coordinator that this package uses.
 type Transactions interface {
 	Init(r txn.InitRequest, reply func(txn.Response))
 	AddPartitions(r txn.PartitionsRequest, reply func(error))
@@ -24,7 +24,7 @@ type Transactions interface {
 	Describe(transactionalID string) (txn.Description, error)
 }
 
-// First versions in which clients know errors of transactions by their own codes.
+// The first version of each API that supports PRODUCER_FENCED or TRANSACTION_ABORTABLE.
 const (
 	addFenced    = 2 // AddPartitionsToTxn and AddOffsetsToTxn
 	addAbortable = 5
@@ -32,8 +32,8 @@ const (
 	initFenced   = 4
 )
 
-// txnCode is the code of an error for a client that may be too old to know it: PRODUCER_FENCED was
-// INVALID_PRODUCER_EPOCH once, and TRANSACTION_ABORTABLE was INVALID_TXN_STATE.
+// txnCode returns the error code for err. Old clients get INVALID_PRODUCER_EPOCH instead of
+// PRODUCER_FENCED, and INVALID_TXN_STATE instead of TRANSACTION_ABORTABLE.
 func txnCode(err error, knowsFenced, knowsAbortable bool) int16 {
 	switch {
 	case errors.Is(err, txn.ErrProducerFenced) && !knowsFenced:
@@ -45,9 +45,9 @@ func txnCode(err error, knowsFenced, knowsAbortable bool) int16 {
 	}
 }
 
-// txnCode is txnCode for a transactional id, with a line in the server's log.
+// txnCode is like the function txnCode, but also logs the error with the transactional ID.
 func (c *call) txnCode(err error, id string, knowsFenced, knowsAbortable bool) int16 {
-	return c.traced(txnCode(err, knowsFenced, knowsAbortable), err, aboutTransaction(id))
+	return c.logError(txnCode(err, knowsFenced, knowsAbortable), err, aboutTransaction(id))
 }
 
 func producerOf(id int64, epoch int16) txn.Producer {

@@ -23,7 +23,7 @@ var producer = txn.Producer{ID: 5, Epoch: 3}
 
 func TestInitProducerIDOfTransactionalID(t *testing.T) {
 	for version := int16(0); version <= 5; version++ {
-		b := newBench(t)
+		b := newFixture(t)
 		r := populated(t, 22, version, [16]byte{}).(*kmsg.InitProducerIDRequest)
 		r.TransactionalID, r.TransactionTimeoutMillis = kmsg.StringPtr("x"), 60_000
 		want := txn.InitRequest{TransactionalID: "x", Timeout: time.Minute, Expected: txn.NoProducer}
@@ -33,7 +33,7 @@ func TestInitProducerIDOfTransactionalID(t *testing.T) {
 		}
 		out := b.do(r).(*kmsg.InitProducerIDResponse)
 		if out.ErrorCode != 0 || out.ProducerID != 5 || out.ProducerEpoch != 3 || b.txns.Inits()[0] != want {
-			t.Errorf("v%d: %+v, asked %+v", version, out, b.txns.Inits())
+			t.Errorf("v%d: %+v, coordinator got %+v", version, out, b.txns.Inits())
 		}
 		b.txns.Fail(txn.ErrProducerFenced)
 		code := kerr.ProducerFenced.Code
@@ -49,14 +49,14 @@ func TestInitProducerIDOfTransactionalID(t *testing.T) {
 
 func TestEndTxn(t *testing.T) {
 	for version := int16(0); version <= 5; version++ {
-		b := newBench(t)
+		b := newFixture(t)
 		r := populated(t, 26, version, [16]byte{}).(*kmsg.EndTxnRequest)
 		out := b.do(r).(*kmsg.EndTxnResponse)
 		want := txn.EndRequest{
 			TransactionalID: "x", Producer: producer, Commit: true, BumpEpoch: version >= 5,
 		}
 		if out.ErrorCode != 0 || b.txns.Ends()[0] != want {
-			t.Errorf("v%d: %+v, asked %+v", version, out, b.txns.Ends())
+			t.Errorf("v%d: %+v, coordinator got %+v", version, out, b.txns.Ends())
 		}
 		if version >= 5 && (out.ProducerID != 5 || out.ProducerEpoch != 4) {
 			t.Errorf("v%d: the producer is %d in epoch %d", version, out.ProducerID, out.ProducerEpoch)
@@ -86,7 +86,7 @@ func oldOrNew(isOld bool, old, current *kerr.Error) *kerr.Error {
 	return current
 }
 
-// codesOf are the codes of the partitions of the one topic, whatever the version.
+// codesOf returns the partition error codes of a single-topic response of any version.
 func codesOf(out *kmsg.AddPartitionsToTxnResponse) (codes []int16) {
 	for _, t := range out.Topics {
 		for _, p := range t.Partitions {
@@ -103,9 +103,9 @@ func codesOf(out *kmsg.AddPartitionsToTxnResponse) (codes []int16) {
 
 func TestAddPartitionsToTxn(t *testing.T) {
 	for version := int16(0); version <= 5; version++ {
-		b := newBench(t)
+		b := newFixture(t)
 		b.topic("t", 2)
-		ask := func(change func(partitions []int32)) []int16 {
+		send := func(change func(partitions []int32)) []int16 {
 			t.Helper()
 			r := populated(t, 24, version, [16]byte{}).(*kmsg.AddPartitionsToTxnRequest)
 			change(r.Topics[0].Partitions)
@@ -117,18 +117,18 @@ func TestAddPartitionsToTxn(t *testing.T) {
 			TransactionalID: "x", Producer: producer,
 			Partitions: []txn.TopicPartition{{Topic: "t"}, {Topic: "t", Partition: 1}},
 		}
-		codes := ask(fine)
+		codes := send(fine)
 		if got := b.txns.Adds()[0]; !slices.Equal(codes, []int16{0, 0}) || got.Producer != want.Producer ||
 			got.TransactionalID != "x" || !slices.Equal(got.Partitions, want.Partitions) {
-			t.Errorf("v%d: %v, asked %+v", version, codes, got)
+			t.Errorf("v%d: %v, coordinator got %+v", version, codes, got)
 		}
-		codes = ask(func(partitions []int32) { partitions[1] = 2 })
+		codes = send(func(partitions []int32) { partitions[1] = 2 })
 		if !slices.Equal(codes, []int16{kerr.OperationNotAttempted.Code, kerr.UnknownTopicOrPartition.Code}) {
 			t.Errorf("v%d: with an unknown partition %v", version, codes)
 		}
 		b.txns.Fail(txn.ErrProducerFenced)
 		fenced := oldOrNew(version < 2, kerr.InvalidProducerEpoch, kerr.ProducerFenced).Code
-		if codes = ask(fine); !slices.Equal(codes, []int16{fenced, fenced}) {
+		if codes = send(fine); !slices.Equal(codes, []int16{fenced, fenced}) {
 			t.Errorf("v%d: fenced with %v", version, codes)
 		}
 	}
@@ -136,7 +136,7 @@ func TestAddPartitionsToTxn(t *testing.T) {
 
 func TestVerifyPartitions(t *testing.T) {
 	for version := int16(4); version <= 5; version++ {
-		b := newBench(t)
+		b := newFixture(t)
 		b.topic("t", 2)
 		r := populated(t, 24, version, [16]byte{}).(*kmsg.AddPartitionsToTxnRequest)
 		r.Transactions = append(r.Transactions, r.Transactions[0])
@@ -150,17 +150,17 @@ func TestVerifyPartitions(t *testing.T) {
 }
 
 func TestAddOffsetsToTxn(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	out := b.do(populated(t, 25, 4, [16]byte{})).(*kmsg.AddOffsetsToTxnResponse)
 	got := b.txns.Adds()[0]
 	if out.ErrorCode != 0 || got.Producer != producer ||
 		!slices.Equal(got.Partitions, []txn.TopicPartition{b.txns.GroupPartition("g")}) {
-		t.Errorf("%+v, asked %+v", out, got)
+		t.Errorf("%+v, coordinator got %+v", out, got)
 	}
 }
 
 func TestListTransactions(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	r := populated(t, 66, 2, [16]byte{}).(*kmsg.ListTransactionsRequest)
 	r.StateFilters, r.ProducerIDFilters = []string{"Ongoing", "what"}, []int64{5}
 	r.DurationFilterMillis, r.TransactionalIDPattern = 1500, kmsg.StringPtr("x|yy")
@@ -173,7 +173,7 @@ func TestListTransactions(t *testing.T) {
 	f := b.txns.Filters()[0]
 	if f.RunningFor != 1500*time.Millisecond || !slices.Equal(f.ProducerIDs, r.ProducerIDFilters) ||
 		!f.ID.MatchString("yy") || f.ID.MatchString("yyy") {
-		t.Errorf("asked %+v", f)
+		t.Errorf("coordinator got %+v", f)
 	}
 	r.TransactionalIDPattern = kmsg.StringPtr("(")
 	if out := b.do(r).(*kmsg.ListTransactionsResponse); out.ErrorCode != kerr.InvalidRegularExpression.Code {
@@ -182,7 +182,7 @@ func TestListTransactions(t *testing.T) {
 }
 
 func TestDescribeTransactions(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	r := populated(t, 65, 0, [16]byte{}).(*kmsg.DescribeTransactionsRequest)
 	r.TransactionalIDs = append(r.TransactionalIDs, "y")
 	out := b.do(r).(*kmsg.DescribeTransactionsResponse).TransactionStates
@@ -197,7 +197,7 @@ func TestDescribeTransactions(t *testing.T) {
 	}
 }
 
-// transactional makes a batch of one record of a producer.
+// transactional builds a transactional batch with one record from producer p.
 func transactional(t *testing.T, p txn.Producer) []byte {
 	t.Helper()
 	b := batch.NewBuilder(batch.BuilderOptions{
@@ -214,7 +214,7 @@ func transactional(t *testing.T, p txn.Producer) []byte {
 }
 
 // produceTxn writes the batches to the partitions of "t" in one request, and returns the codes.
-func (b *bench) produceTxn(version int16, id [16]byte, batches ...[]byte) (codes []int16) {
+func (b *fixture) produceTxn(version int16, id [16]byte, batches ...[]byte) (codes []int16) {
 	b.t.Helper()
 	r := produce(version, id, batches[0])
 	r.TransactionID = kmsg.StringPtr("x")
@@ -228,11 +228,11 @@ func (b *bench) produceTxn(version int16, id [16]byte, batches ...[]byte) (codes
 	return codes
 }
 
-// TestProduceInTransaction: the coordinator is asked once for all partitions of a request, and not
-// again for those that know of the transaction.
+// TestProduceInTransaction checks that one coordinator call covers all partitions of a request, and
+// omits the partitions on which the transaction is already open.
 func TestProduceInTransaction(t *testing.T) {
 	for version := int16(3); version <= 13; version++ {
-		b := newBench(t)
+		b := newFixture(t)
 		id := b.topic("t", 3)
 		raw := transactional(t, producer)
 		if codes := b.produceTxn(version, id, raw); !slices.Equal(codes, []int16{0}) {
@@ -246,24 +246,26 @@ func TestProduceInTransaction(t *testing.T) {
 		if codes := b.produceTxn(version, id, raw, raw, raw); !slices.Equal(codes, want) {
 			t.Errorf("v%d: %v, want %v", version, codes, want)
 		}
-		asked := b.txns.Entered()
-		if len(asked) != 2 || asked[1].TransactionalID != "x" || asked[1].Producer != producer ||
-			!slices.Equal(asked[1].Partitions, []txn.TopicPartition{{Topic: "t", Partition: 1}, {Topic: "t", Partition: 2}}) {
-			t.Errorf("v%d: asked %+v", version, asked)
+		requested := b.txns.Entered()
+		if len(requested) != 2 || requested[1].TransactionalID != "x" || requested[1].Producer != producer ||
+			!slices.Equal(requested[1].Partitions, []txn.TopicPartition{
+				{Topic: "t", Partition: 1}, {Topic: "t", Partition: 2},
+			}) {
+			t.Errorf("v%d: coordinator got %+v", version, requested)
 		}
 	}
 }
 
 func TestProduceOutsideOfTransaction(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	id := b.topic("t", 2)
 	raw := transactional(t, producer)
 	if codes := b.produceTxn(12, id, records(t, 1, 1, compression.None)); codes[0] != 0 || len(b.txns.Entered()) != 0 {
-		t.Errorf("a plain batch beside a transactional id: %v, asked %v", codes, b.txns.Entered())
+		t.Errorf("non-transactional batch with a transactional ID: %v, coordinator got %v", codes, b.txns.Entered())
 	}
 	other := transactional(t, txn.Producer{ID: 6, Epoch: 3})
 	if codes := b.produceTxn(12, id, raw, other); codes[0] != kerr.InvalidRecord.Code || len(b.txns.Entered()) != 0 {
-		t.Errorf("two producers: %v, asked %v", codes, b.txns.Entered())
+		t.Errorf("two producers: %v, coordinator got %v", codes, b.txns.Entered())
 	}
 	for _, c := range []struct {
 		err      error
@@ -287,28 +289,29 @@ func TestProduceOutsideOfTransaction(t *testing.T) {
 	b.txns.Fail(nil)
 	b.replicas.Of("t", 0).Refuse(producers.ErrInvalidTxnState)
 	if codes := b.produceTxn(11, id, raw); codes[0] != kerr.InvalidTxnState.Code {
-		t.Errorf("behind the marker: code %d", codes[0])
+		t.Errorf("after the marker: code %d", codes[0])
 	}
 }
 
-// leadsLater is a broker that begins to lead a partition after it was first asked for it.
+// leadsLater is a broker that becomes leader of partition 1 after the first lookup of that
+// partition.
 type leadsLater struct {
 	api.Replicas
-	wasAsked bool
+	lookedUp bool
 }
 
 func (l *leadsLater) Partition(id metadata.TopicID, index int32) (api.Partition, error) {
-	if index == 1 && !l.wasAsked {
-		l.wasAsked = true
+	if index == 1 && !l.lookedUp {
+		l.lookedUp = true
 		return nil, partition.ErrNotLeader
 	}
 	return l.Replicas.Partition(id, index)
 }
 
 func TestAPartitionThatHasNotJoinedTakesNoBatch(t *testing.T) {
-	b := newBench(t, func(o *api.Options) { o.Replicas = &leadsLater{Replicas: o.Replicas} })
+	b := newFixture(t, func(o *api.Options) { o.Replicas = &leadsLater{Replicas: o.Replicas} })
 	id, raw := b.topic("t", 2), transactional(t, producer)
 	if codes := b.produceTxn(12, id, raw, raw); !slices.Equal(codes, []int16{0, kerr.NotLeaderForPartition.Code}) {
-		t.Errorf("codes %v; the coordinator has heard %+v", codes, b.txns.Entered())
+		t.Errorf("codes %v; coordinator got %+v", codes, b.txns.Entered())
 	}
 }

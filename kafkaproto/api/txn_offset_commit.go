@@ -11,27 +11,27 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// First versions of TxnOffsetCommit in which something changed.
+// The TxnOffsetCommit versions that introduced each change.
 const (
 	txnCommitLoading       = 2 // clients know COORDINATOR_LOAD_IN_PROGRESS
 	txnCommitAbortable     = 4 // clients know TRANSACTION_ABORTABLE
-	txnCommitAdds          = 5 // the group need not be added to the transaction before (KIP-890)
+	txnCommitAdds          = 5 // the group is added to the transaction implicitly (KIP-890)
 	txnCommitTopicIDs      = 6
 	txnCommitGroupNotFound = 6 // clients know GROUP_ID_NOT_FOUND
 )
 
-// TxnOffsetCommit (key 28): store offsets of a group in a transaction. They count once it is
-// committed; the answer comes when they are durable.
+// TxnOffsetCommit (key 28) stores a group's offsets as part of a transaction. The response is sent
+// once they are durable, and they take effect when the transaction commits.
 //
 // Behavior:
-//   - The group's partition of the offsets topic has to be in the transaction: by AddOffsetsToTxn,
-//     or, from version 5 on, by this request.
-//   - Topics and partitions that do not exist get UNKNOWN_TOPIC_OR_PARTITION (topics that are named
-//     by id UNKNOWN_TOPIC_ID); the others are committed.
+//   - The group's partition of the offsets topic must be in the transaction. AddOffsetsToTxn adds
+//     it; from version 5, this request does.
+//   - Unknown topics and partitions get UNKNOWN_TOPIC_OR_PARTITION, or UNKNOWN_TOPIC_ID if
+//     identified by ID. The other offsets are committed.
 //
 // Version notes:
-//   - v2: leader epoch; v3: flexible, and who the member is, which is checked
-//   - v4: TRANSACTION_ABORTABLE, before that INVALID_TXN_STATE; v6: topic ids, GROUP_ID_NOT_FOUND
+//   - v2: leader epoch; v3: flexible, and the member's identity, which is validated
+//   - v4: TRANSACTION_ABORTABLE replaces INVALID_TXN_STATE; v6: topic IDs, GROUP_ID_NOT_FOUND
 func (s *Service) txnOffsetCommit(c *call, r *kmsg.TxnOffsetCommitRequest) (Reply, error) {
 	in := groups.TxnCommitRequest{
 		GroupID: r.Group, MemberID: r.MemberID, Generation: r.Generation, InstanceID: r.InstanceID,
@@ -41,7 +41,7 @@ func (s *Service) txnOffsetCommit(c *call, r *kmsg.TxnOffsetCommitRequest) (Repl
 	}
 	out := kmsg.NewPtrTxnOffsetCommitResponse()
 	out.Version = c.Version
-	all := s.newCommit(c, c.Version >= txnCommitTopicIDs)
+	all := s.newCommitBuilder(c, c.Version >= txnCommitTopicIDs)
 	for i := range r.Topics {
 		t, to := &r.Topics[i], kmsg.NewTxnOffsetCommitResponseTopic()
 		to.Topic, to.TopicID = t.Topic, t.TopicID
@@ -63,31 +63,32 @@ func (s *Service) txnOffsetCommit(c *call, r *kmsg.TxnOffsetCommitRequest) (Repl
 	if len(codes) == 0 {
 		return ready{out, held}, nil
 	}
-	if err := s.joinWithGroup(c, r, &in); err != nil {
-		codes.fillAll(c.traced(txnCommitCode(err, c.Version), err, aboutGroup(r.Group)))
+	if err := s.joinGroupPartition(c, r, &in); err != nil {
+		codes.fillAll(c.logError(txnCommitCode(err, c.Version), err, aboutGroup(r.Group)))
 		return ready{out, held}, nil
 	}
 	p := newPromise(held)
 	s.o.Groups.CommitInTransaction(in, func(a groups.CommitResponse) {
 		codes.fill(c, a)
 		if a.Err != nil {
-			codes.fillAll(c.traced(txnCommitCode(a.Err, c.Version), a.Err, aboutGroup(in.GroupID)))
+			codes.fillAll(c.logError(txnCommitCode(a.Err, c.Version), a.Err, aboutGroup(in.GroupID)))
 		}
-		p.keep(out)
+		p.resolve(out)
 	})
 	return p, nil
 }
 
-// joinWithGroup makes sure that the group's partition is in the transaction, after it has taken a
-// guard for it where the producer's epoch does not tell its transactions apart.
-func (s *Service) joinWithGroup(
+// joinGroupPartition ensures that the group's offsets partition is in the transaction. In old
+// versions the producer epoch does not distinguish consecutive transactions, so it first takes a
+// guard that keeps the offsets from being written after the transaction's marker.
+func (s *Service) joinGroupPartition(
 	c *call, r *kmsg.TxnOffsetCommitRequest, in *groups.TxnCommitRequest,
 ) error {
 	at := s.o.Transactions.GroupPartition(r.Group)
 	if topic := s.o.Replicas.Image().Topic(at.Topic); topic != nil && c.Version < txnCommitAdds {
 		if partition, err := s.o.Replicas.Partition(topic.ID, at.Partition); err == nil {
 			in.Guard = partition.GuardTransaction()
-		} else if s.o.Cluster != nil { // It may lead by the time of the commit, which needs the guard.
+		} else if s.o.Cluster != nil { // This broker could become leader and commit unguarded.
 			return groups.ErrNotCoordinator
 		}
 	}
@@ -97,10 +98,10 @@ func (s *Service) joinWithGroup(
 	}, c.Version >= txnCommitAdds)
 }
 
-// txnCommitCode is the code of an error for clients of that version. PRODUCER_FENCED is
-// INVALID_PRODUCER_EPOCH here, as in Kafka; old clients stumble over a coordinator that loads
-// (KAFKA-7296). Offsets for which there is no memory end the transaction and not the producer, if
-// its client knows the difference.
+// txnCommitCode returns the error code for err in the given version. PRODUCER_FENCED always becomes
+// INVALID_PRODUCER_EPOCH, as in Kafka. Old clients cannot handle COORDINATOR_LOAD_IN_PROGRESS
+// (KAFKA-7296). A commit that exceeds the memory limit aborts the transaction instead of failing
+// the producer, if the client supports that.
 func txnCommitCode(err error, version int16) int16 {
 	switch {
 	case errors.Is(err, groups.ErrCoordinatorLoading) && version < txnCommitLoading:

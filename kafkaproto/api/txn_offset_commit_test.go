@@ -13,7 +13,7 @@ import (
 
 func TestTxnOffsetCommit(t *testing.T) {
 	for version := int16(0); version <= 6; version++ {
-		b := newBench(t)
+		b := newFixture(t)
 		id := b.topic("t", 2)
 		r := populated(t, 28, version, id).(*kmsg.TxnOffsetCommitRequest)
 		r.Generation, r.MemberID = 7, "member-1"
@@ -44,7 +44,7 @@ func TestTxnOffsetCommit(t *testing.T) {
 			in.Topics[0].Topic != "t" || len(in.Topics[0].Partitions) != 1 || in.Topics[0].Partitions[0].Offset != 5 ||
 			(in.Generation == 7) != (version >= 3) || (in.MemberID == "member-1") != (version >= 3) ||
 			in.CanTellGroupNotFound != (version >= 6) {
-			t.Errorf("v%d: asked %+v", version, in)
+			t.Errorf("v%d: coordinator got %+v", version, in)
 		}
 		at := b.txns.Entered()[0]
 		if at.TransactionalID != "x" || len(at.Partitions) != 1 || at.Partitions[0].Topic != "__consumer_offsets" {
@@ -57,14 +57,14 @@ func TestTxnOffsetCommit(t *testing.T) {
 			want[1] = kerr.CoordinatorNotAvailable.Code
 		}
 		if got := codes(); !slices.Equal(got, want) {
-			t.Errorf("v%d: a group that loads gives %v, want %v", version, got, want)
+			t.Errorf("v%d: loading coordinator: codes %v, want %v", version, got, want)
 		}
 		b.groups.Fail(groups.ErrCommitTooLarge)
 		want[1] = oldOrNew(version < 4, kerr.InvalidCommitOffsetSize, kerr.TransactionAbortable).Code
 		if got := codes(); !slices.Equal(got, want) {
-			t.Errorf("v%d: offsets without memory give %v, want %v", version, got, want)
+			t.Errorf("v%d: oversized commit: codes %v, want %v", version, got, want)
 		}
-		asked := len(b.groups.TxnCommits())
+		requested := len(b.groups.TxnCommits())
 		for err, code := range map[error]int16{
 			txn.ErrProducerFenced:   kerr.InvalidProducerEpoch.Code,
 			txn.ErrNotInTransaction: kerr.TransactionAbortable.Code,
@@ -77,14 +77,14 @@ func TestTxnOffsetCommit(t *testing.T) {
 				t.Errorf("v%d: %v gives %v, want %v", version, err, got, want)
 			}
 		}
-		if len(b.groups.TxnCommits()) != asked {
+		if len(b.groups.TxnCommits()) != requested {
 			t.Errorf("v%d: offsets were committed outside of a transaction", version)
 		}
 	}
 }
 
-// TestTxnOffsetCommitCountsWhatIsRefused: the answer has a place for each partition of a topic that is not
-// there, and that is memory like any other.
+// TestTxnOffsetCommitChargesRefusedPartitions checks that the response entries for an unknown topic
+// count as retained memory.
 func TestTxnOffsetCommitCountsWhatIsRefused(t *testing.T) {
 	const partitions = 1000
 	r := populated(t, 28, 3, [16]byte{}).(*kmsg.TxnOffsetCommitRequest)
@@ -93,11 +93,11 @@ func TestTxnOffsetCommitCountsWhatIsRefused(t *testing.T) {
 	for i := range r.Topics[0].Partitions {
 		r.Topics[0].Partitions[i].Partition = int32(i)
 	}
-	answer, err := newBench(t).start(r)
+	response, err := newFixture(t).start(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if answer.Held() < partitions*8 {
-		t.Errorf("an answer for %d partitions holds %d bytes", partitions, answer.Held())
+	if response.Held() < partitions*8 {
+		t.Errorf("a response for %d partitions holds %d bytes", partitions, response.Held())
 	}
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// UpdateFeatures (key 57): raise or lower what the cluster allows its nodes to do.
+// UpdateFeatures (key 57) requests a change to finalized feature levels.
 //
 // Behavior:
-//   - Each feature has one level, that of this version of the server: it is confirmed, and every
-//     other one is refused with INVALID_UPDATE_VERSION.
-//   - All updates are possible, or the answer is the refusal of the first that is not.
+//   - Each feature's level is fixed by the server version. An update to that level succeeds as a
+//     no-op, and any other level gets INVALID_UPDATE_VERSION.
+//   - The first invalid update fails the whole request.
 //
 // Version notes:
-//   - v1: kind of upgrade, validate_only; v2: no results by feature
+//   - v1: upgrade type, validate_only; v2: no per-feature results
 func (s *Service) updateFeatures(c *call, r *kmsg.UpdateFeaturesRequest) (Reply, error) {
 	out := kmsg.NewPtrUpdateFeaturesResponse()
 	out.Version = c.Version
@@ -34,7 +34,7 @@ func (s *Service) updateFeatures(c *call, r *kmsg.UpdateFeaturesRequest) (Reply,
 }
 
 func (s *Service) checkLevel(name string, level int16) error {
-	why := "it is unknown here"
+	why := "the feature is unknown"
 	at := slices.IndexFunc(features, func(f feature) bool {
 		return f.name == name && f.isServed(s.rows)
 	})
@@ -42,7 +42,7 @@ func (s *Service) checkLevel(name string, level int16) error {
 		if features[at].level == level {
 			return nil
 		}
-		why = fmt.Sprintf("this version of the server has it at level %d", features[at].level)
+		why = fmt.Sprintf("this server version supports only level %d", features[at].level)
 	}
 	return refusef(kerr.InvalidUpdateVersion,
 		"Invalid update version %d for feature %s: %s", level, name, why)

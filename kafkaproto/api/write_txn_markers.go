@@ -11,28 +11,27 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 )
 
-// txnMarkersMax bounds the markers of one request, each of which takes a batch in its partition. An
-// administrator sends one.
+// txnMarkersMax limits the markers in one request, because each appends a batch to its partition.
+// Admin tools send a single marker.
 const txnMarkersMax = 10_000
 
 // markerRaisesEpoch is the first transaction version whose markers raise the producer's epoch.
 const markerRaisesEpoch = 2
 
-// WriteTxnMarkers (key 27): end the transaction of a producer in partitions. This server's own
-// coordinator needs no request for that. Who sends one is an administrator who aborts what no
-// coordinator would end (KIP-664).
+// WriteTxnMarkers (key 27) ends a producer's transaction in the given partitions. This server's
+// coordinator does not use the API. Administrators use it to abort hanging transactions (KIP-664).
 //
 // Behavior:
-//   - The answer comes when the markers are durable. Only a partition's leader takes them.
-//   - A marker is written also where the producer has no transaction open. It fences older epochs.
-//   - What the coordinator knows of transactional ids does not change.
-//   - Of the internal topics only __consumer_offsets takes markers; others get
-//     INVALID_TOPIC_EXCEPTION. Kafka writes them anywhere.
+//   - The response is sent once the markers are durable. Only a partition's leader accepts them.
+//   - A marker is written even if the producer has no open transaction. It fences older epochs.
+//   - The transaction coordinator's state does not change.
+//   - Internal topics other than __consumer_offsets get INVALID_TOPIC_EXCEPTION. Kafka writes
+//     markers to any topic.
 //   - A request with more than 10,000 markers closes the connection.
 //
 // Version notes:
-//   - v2: the transaction version. From 2 on a marker needs an epoch above the producer's, else it
-//     gets INVALID_PRODUCER_EPOCH (KIP-1228).
+//   - v2: the transaction version. From transaction version 2, a marker's epoch must exceed the
+//     producer's, or it gets INVALID_PRODUCER_EPOCH (KIP-1228).
 func (s *Service) writeTxnMarkers(c *call, r *kmsg.WriteTxnMarkersRequest) (Reply, error) {
 	count := 0
 	for i := range r.Markers {
@@ -41,10 +40,11 @@ func (s *Service) writeTxnMarkers(c *call, r *kmsg.WriteTxnMarkersRequest) (Repl
 		}
 	}
 	if count > txnMarkersMax {
-		return nil, fmt.Errorf("%w: %d markers, allowed are %d", ErrRefused, count, txnMarkersMax)
+		return nil, fmt.Errorf("%w: %d markers exceed the limit of %d", ErrRefused, count, txnMarkersMax)
 	}
-	// A commit stages what the transaction has scheduled first, which may take long.
-	return inTurn(func(w *Waiter) (kmsg.Response, error) {
+	// The reply is deferred because a commit first stages the transaction's scheduled records, which
+	// can be slow.
+	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
 		out, written := s.writeMarkers(r)
 		out.Version = c.Version
 		for i := range written {
@@ -56,10 +56,11 @@ func (s *Service) writeTxnMarkers(c *call, r *kmsg.WriteTxnMarkersRequest) (Repl
 	}), nil
 }
 
-// writeMarkers returns the answer, which is complete when all markers have been waited for.
+// writeMarkers starts all marker writes. The response is complete once the caller has waited for
+// each.
 func (s *Service) writeMarkers(
 	r *kmsg.WriteTxnMarkersRequest,
-) (out *kmsg.WriteTxnMarkersResponse, written []writtenMarker) {
+) (out *kmsg.WriteTxnMarkersResponse, written []markerWrite) {
 	out = kmsg.NewPtrWriteTxnMarkersResponse()
 	for i := range r.Markers {
 		m := &r.Markers[i]
@@ -74,7 +75,7 @@ func (s *Service) writeMarkers(
 				topic.Partitions[k].Partition = index
 				at := txn.TopicPartition{Topic: from.Topic, Partition: index}
 				pending, err := s.writeMarker(at, m)
-				written = append(written, writtenMarker{at, pending, err, &topic.Partitions[k].ErrorCode})
+				written = append(written, markerWrite{at, pending, err, &topic.Partitions[k].ErrorCode})
 			}
 			to.Topics = append(to.Topics, topic)
 		}
@@ -87,7 +88,7 @@ func (s *Service) writeMarker(
 	at txn.TopicPartition, m *kmsg.WriteTxnMarkersRequestMarker,
 ) (coordinator.Pending, error) {
 	if m.ProducerID < 0 || m.ProducerEpoch < 0 {
-		return nil, fmt.Errorf("%w: a marker of producer %d, epoch %d",
+		return nil, fmt.Errorf("%w: marker with invalid producer ID %d or epoch %d",
 			errInvalidRequest, m.ProducerID, m.ProducerEpoch)
 	}
 	topic, err := findNamedTopic(s.o.Replicas.Image(), at.Topic)
@@ -111,15 +112,15 @@ func (s *Service) writeMarker(
 	})
 }
 
-// writtenMarker is a marker on its way to the disk, or why there is none.
-type writtenMarker struct {
+// markerWrite is a marker write in progress, or the error that prevented it.
+type markerWrite struct {
 	at      txn.TopicPartition
 	pending coordinator.Pending
 	err     error
-	code    *int16 // where the answer has its outcome
+	code    *int16 // the error code field in the response
 }
 
-func (m *writtenMarker) wait(ctx context.Context, c *call) error {
+func (m *markerWrite) wait(ctx context.Context, c *call) error {
 	if m.err == nil {
 		select {
 		case <-m.pending.Done():
@@ -129,12 +130,12 @@ func (m *writtenMarker) wait(ctx context.Context, c *call) error {
 		}
 	}
 	about := aboutPartition(m.at.Topic, [16]byte{}, m.at.Partition)
-	*m.code = c.traced(markerCode(m.err), m.err, about)
+	*m.code = c.logError(markerCode(m.err), m.err, about)
 	return nil
 }
 
-// markerCode is the code of an error for who writes a marker. A group coordinator that is not there
-// yet, or a lead that has just moved, is to them a partition without a leader.
+// markerCode returns the error code for a marker write. An unavailable group coordinator or a
+// leader epoch mismatch is reported as NOT_LEADER_OR_FOLLOWER.
 func markerCode(err error) int16 {
 	switch code := codeOf(err); code {
 	case kerr.CoordinatorLoadInProgress.Code, kerr.CoordinatorNotAvailable.Code,

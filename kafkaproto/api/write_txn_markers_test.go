@@ -15,7 +15,7 @@ import (
 )
 
 func TestWriteTxnMarkers(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.topic("t", 2)
 	for _, name := range []string{"__consumer_offsets", "__transaction_state"} {
 		if _, err := b.replicas.CreateTopic(replication.TopicSpec{
@@ -68,7 +68,7 @@ func TestWriteTxnMarkers(t *testing.T) {
 		{groups.ErrCoordinatorNotAvailable, kerr.NotLeaderForPartition},
 	} {
 		b.txns.Fail(errors.Join(txn.ErrMarkerRefused, c.err))
-		for partition := range int32(2) { // refused at once, and on the way to the disk
+		for partition := range int32(2) { // partition 0 fails synchronously, partition 1 asynchronously
 			if code := write("t", partition); code != c.want.Code {
 				t.Errorf("%v has code %d", c.err, code)
 			}
@@ -81,12 +81,12 @@ func TestWriteTxnMarkers(t *testing.T) {
 	}
 	r.Markers[0].ProducerID = -1
 	if code := write("t", 0); code != kerr.InvalidRequest.Code {
-		t.Errorf("a marker of nobody has code %d", code)
+		t.Errorf("a marker without a producer ID has code %d", code)
 	}
 }
 
 func TestTooManyMarkersAreRefused(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	r := populated(t, 27, 1, [16]byte{}).(*kmsg.WriteTxnMarkersRequest)
 	r.Markers[0].Topics[0].Partitions = make([]int32, 6000)
 	if _, err := b.start(r); err != nil {

@@ -17,20 +17,21 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// lagging is a broker that is behind the others.
+// lagging is a fake broker whose metadata lags the rest of the cluster.
 type lagging struct {
 	api.Replicas
 	api.Cluster
-	view     *cluster.View
-	old      api.Image // what it knows until it has caught up; nil: all
-	syncErr  error
-	leadsNot bool
+	view      *cluster.View
+	old       api.Image // the image until Sync succeeds; nil if up to date
+	syncErr   error
+	notLeader bool
 }
 
-// newLagging returns a bench that has no view yet, so that topics can be made as on a single node.
-func newLagging(t *testing.T) (*bench, *lagging) {
+// newLagging returns a fixture without a cluster view, so that topics can be created as on a single
+// node.
+func newLagging(t *testing.T) (*fixture, *lagging) {
 	l := &lagging{}
-	return newBench(t, func(o *api.Options) { l.Replicas, o.Replicas, o.Cluster = o.Replicas, l, l }), l
+	return newFixture(t, func(o *api.Options) { l.Replicas, o.Replicas, o.Cluster = o.Replicas, l, l }), l
 }
 
 func (l *lagging) View() *cluster.View { return l.view }
@@ -50,22 +51,23 @@ func (l *lagging) Image() api.Image {
 }
 
 func (l *lagging) Partition(id metadata.TopicID, index int32) (api.Partition, error) {
-	if l.leadsNot {
+	if l.notLeader {
 		return nil, partition.ErrNotLeader
 	}
 	return l.Replicas.Partition(id, index)
 }
 
-// nobody is the network of a broker that is alone.
-type nobody struct{}
+// nullNetwork discards all messages.
+type nullNetwork struct{}
 
-func (nobody) Send(string, bool, [][]byte, func()) {}
+func (nullNetwork) Send(string, bool, [][]byte, func()) {}
 
-// viewWithController takes one from a cluster of one: only a broker can make it.
+// viewWithController starts a one-broker cluster, because only a real broker can build a view with
+// a controller.
 func viewWithController(t *testing.T) *cluster.View {
 	t.Helper()
 	b := cluster.New(cluster.Options{
-		Node: 1, PeerAddr: "broker.test:9093", ClientAddr: "broker.test:9092", Network: nobody{},
+		Node: 1, PeerAddr: "broker.test:9093", ClientAddr: "broker.test:9092", Network: nullNetwork{},
 		Clock: clock.Real(), Logger: zap.NewNop(),
 	})
 	m, err := replication.OpenContext(t.Context(), replication.Options{
@@ -81,8 +83,9 @@ func viewWithController(t *testing.T) *cluster.View {
 	return b.View()
 }
 
-// TestOffsetFetchCatchesUp: clients take UNKNOWN_TOPIC_ID of a coordinator for final, and another broker may just
-// have told them of the topic.
+// TestOffsetFetchCatchesUp checks that a coordinator refreshes its metadata before it reports
+// UNKNOWN_TOPIC_ID. Clients treat that error as fatal, and may have just learned of the topic from
+// another broker.
 func TestOffsetFetchCatchesUp(t *testing.T) {
 	led, loading := viewWithController(t), kerr.CoordinatorLoadInProgress.Code
 	for name, test := range map[string]struct {
@@ -90,9 +93,9 @@ func TestOffsetFetchCatchesUp(t *testing.T) {
 		syncErr error
 		want    int16
 	}{
-		"with a controller":   {view: led},
-		"that has no quorum":  {view: led, syncErr: cluster.ErrNoMajority, want: loading},
-		"without one at hand": {view: &cluster.View{}, want: loading},
+		"with a controller":         {view: led},
+		"controller without quorum": {view: led, syncErr: cluster.ErrNoMajority, want: loading},
+		"no controller":             {view: &cluster.View{}, want: loading},
 	} {
 		b, l := newLagging(t)
 		old := l.Image()
@@ -106,10 +109,11 @@ func TestOffsetFetchCatchesUp(t *testing.T) {
 	}
 }
 
-// TestTxnOffsetCommitNeedsItsGuard: a broker that does not lead the group's partition gets no guard. If it led by the
-// time of the commit, offsets could land behind the marker of their transaction.
+// TestTxnOffsetCommitNeedsItsGuard checks that a broker that does not lead the group's partition
+// rejects the commit, because it cannot take a guard. If it became leader before the write, the
+// offsets could be appended after their transaction's marker.
 func TestTxnOffsetCommitNeedsItsGuard(t *testing.T) {
-	for version := int16(0); version <= 4; version++ { // Later ones tell transactions apart by the epoch.
+	for version := int16(0); version <= 4; version++ { // Later versions distinguish transactions by epoch.
 		b, l := newLagging(t)
 		at := b.txns.GroupPartition("g")
 		spec := replication.TopicSpec{Name: at.Topic, Partitions: at.Partition + 1, ReplicationFactor: 1}
@@ -119,13 +123,13 @@ func TestTxnOffsetCommitNeedsItsGuard(t *testing.T) {
 		r := populated(t, 28, version, b.topic("t", 2))
 		l.view = &cluster.View{}
 		code := func() int16 { return b.do(r).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode }
-		l.leadsNot = true
+		l.notLeader = true
 		if got := code(); got != kerr.NotCoordinator.Code || len(b.groups.TxnCommits()) > 0 {
 			t.Errorf("v%d: code %d, and %d commits without a guard", version, got, len(b.groups.TxnCommits()))
 		}
-		l.leadsNot = false
+		l.notLeader = false
 		if got := code(); got != 0 {
-			t.Errorf("v%d: the leader answers with code %d", version, got)
+			t.Errorf("v%d: the leader returned code %d", version, got)
 		}
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// TestFetchOfANewPeer: an answer has at most twice as much as one that the peer has taken could have,
-// over all partitions, and a mebibyte at first.
+// TestFetchSlowStart checks that a connection's responses start at 1 MiB across all partitions, and
+// grow to at most twice the largest response that the client has received.
 func TestFetchOfANewPeer(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	const partitions, size = 8, 500_000
 	id := b.topic("t", partitions)
 	r := fetchAt(13, id, make([]int64, partitions)...)
@@ -21,24 +21,25 @@ func TestFetchOfANewPeer(t *testing.T) {
 		b.replicas.Of("t", int32(i)).Put(records(t, 1, size, compression.None))
 		r.Topics[0].Partitions[i].PartitionMaxBytes = 10 << 20
 	}
-	for _, c := range []struct{ taken, want int }{
+	for _, c := range []struct{ sent, want int }{
 		{0, 2}, {api.FetchPieceBytes, 4}, {50 << 20, partitions}, {10, partitions},
 	} {
-		b.waiter.Taken(c.taken)
+		b.waiter.Taken(c.sent)
 		got := 0
 		for _, p := range b.fetched(r) {
 			got += len(p.RecordBatches) / size
 		}
 		if got != c.want {
-			t.Errorf("behind an answer of %d bytes come %d batches, want %d", c.taken, got, c.want)
+			t.Errorf("after a response of %d bytes: got %d batches, want %d", c.sent, got, c.want)
 		}
 	}
 }
 
-// TestFetchOfANewPeerWaits: that it may not have all it asks for yet is no reason to answer at once.
+// TestFetchSlowStartStillWaits checks that the initial size limit does not make a fetch respond
+// early.
 func TestFetchOfANewPeerWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBench(t)
+		b := newFixture(t)
 		id := b.topic("t", 1)
 		b.replicas.Of("t", 0).Put(records(t, 1, 100, compression.None))
 		for _, limit := range []int32{1 << 20, 2 << 20, 10 << 20} {
@@ -48,34 +49,35 @@ func TestFetchOfANewPeerWaits(t *testing.T) {
 			began := time.Now()
 			b.fetched(r)
 			if waited := time.Since(began); waited != 500*time.Millisecond {
-				t.Errorf("with a limit of %d bytes the answer comes after %v", limit, waited)
+				t.Errorf("limit of %d bytes: responded after %v", limit, waited)
 			}
 		}
 	})
 }
 
-// TestFetchOfANewPeerStarvesNoPartition: a client without a session names its partitions in the same
-// order each time. A large batch that its limits let in comes, though the first one always has data.
+// TestFetchSlowStartStarvesNoPartition models a sessionless client, which always lists its
+// partitions in the same order. A large batch within its limits must eventually be returned, even
+// though the first partition always has data.
 func TestFetchOfANewPeerStarvesNoPartition(t *testing.T) {
 	for _, c := range []struct{ first, second, limit int }{
 		{600_000, 900_000, 1 << 20}, {100, 5 << 20, 10 << 20},
 	} {
-		b := newBench(t)
+		b := newFixture(t)
 		r := fetchAt(13, b.topic("t", 2), 0, 0)
 		r.MaxBytes = 50 << 20
 		for i, size := range []int{c.first, c.second} {
 			b.replicas.Of("t", int32(i)).Put(records(t, 1, size, compression.None))
 			r.Topics[0].Partitions[i].PartitionMaxBytes = int32(c.limit)
 		}
-		const answersMax = 8
+		const responsesMax = 8
 		got := 0
-		for i := 0; i < answersMax && got == 0; i++ {
+		for i := 0; i < responsesMax && got == 0; i++ {
 			p := b.fetched(r)
 			got = len(p[1].RecordBatches)
 			b.waiter.Taken(len(p[0].RecordBatches) + got)
 		}
 		if got == 0 {
-			t.Errorf("a batch of %d bytes never comes behind one of %d", c.second, c.first)
+			t.Errorf("a batch of %d bytes is never returned after a batch of %d", c.second, c.first)
 		}
 	}
 }

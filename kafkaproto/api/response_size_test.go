@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// fillAnswer gives every field of a value something.
-func fillAnswer(rng *rand.Rand, v reflect.Value) {
+// fillResponse fills v with random values.
+func fillResponse(rng *rand.Rand, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
 		if v.Type() == reflect.TypeFor[kmsg.Tags]() {
@@ -19,39 +19,39 @@ func fillAnswer(rng *rand.Rand, v reflect.Value) {
 		}
 		for i := range v.NumField() {
 			if v.Type().Field(i).Name != "Version" {
-				fillAnswer(rng, v.Field(i))
+				fillResponse(rng, v.Field(i))
 			}
 		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), rng.IntN(5), 5))
 		for i := range v.Len() {
-			fillAnswer(rng, v.Index(i))
+			fillResponse(rng, v.Index(i))
 		}
 	case reflect.Pointer:
 		if rng.IntN(4) > 0 {
 			v.Set(reflect.New(v.Type().Elem()))
-			fillAnswer(rng, v.Elem())
+			fillResponse(rng, v.Elem())
 		}
 	case reflect.String:
 		v.SetString(string(make([]byte, rng.IntN(300))))
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		v.SetInt(rng.Int64() >> (64 - v.Type().Bits()))
-	default: // is as large whatever its value
+	default: // The size of other kinds does not depend on their value.
 	}
 }
 
-// TestEncodedBytes: no response of any API takes more than what it is measured at, in any version,
-// and none is taken for much larger than it is.
+// TestEncodedBytes checks that encodedBytes is an upper bound for every API and version, and that
+// it overestimates by at most a factor of two overall.
 func TestEncodedBytes(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	measured, real := 0, 0
 	for _, row := range table() {
-		for version := row.served(); version <= row.max; version++ {
+		for version := row.servedFrom(); version <= row.max; version++ {
 			for range 20 {
 				r := kmsg.RequestForKey(row.key).ResponseKind()
 				r.SetVersion(version)
-				fillAnswer(rng, reflect.ValueOf(r).Elem())
+				fillResponse(rng, reflect.ValueOf(r).Elem())
 				n, got := encodedBytes(r), len(r.AppendTo(nil))
 				if got > n {
 					t.Fatalf("seed %d: %s version %d takes %d bytes, measured %d", seed, row.name, version, got, n)
@@ -60,13 +60,13 @@ func TestEncodedBytes(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("%d bytes measured for %d", measured, real)
+	t.Logf("estimated %d bytes, encoded %d", measured, real)
 	if measured > 2*real {
-		t.Errorf("seed %d: %d bytes measured for %d", seed, measured, real)
+		t.Errorf("seed %d: estimated %d bytes, encoded %d", seed, measured, real)
 	}
 }
 
-// BenchmarkEncodedBytes: the answers to a producer and to a client that looks at 10,000 partitions.
+// BenchmarkEncodedBytes measures a Produce response and a Metadata response with 10,000 partitions.
 func BenchmarkEncodedBytes(b *testing.B) {
 	produce := kmsg.NewPtrProduceResponse()
 	produce.Topics = []kmsg.ProduceResponseTopic{{Partitions: make([]kmsg.ProduceResponseTopicPartition, 1)}}

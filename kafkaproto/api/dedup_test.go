@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// eachList calls do with each array of a request that is not of bytes.
+// eachList calls do for each non-empty array in a request, except byte arrays.
 func eachList(v reflect.Value, path string, do func(path string, list reflect.Value)) {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -32,7 +32,7 @@ func eachList(v reflect.Value, path string, do func(path string, list reflect.Va
 	}
 }
 
-// listsOf are the lists of a request that are on the wire in its version.
+// listsOf returns the paths of the lists that r's version encodes.
 func listsOf(r kmsg.Request) (paths []string) {
 	eachList(reflect.ValueOf(r), "", func(path string, list reflect.Value) {
 		before, all := len(frameOf(r)), list.Interface()
@@ -45,7 +45,7 @@ func listsOf(r kmsg.Request) (paths []string) {
 	return paths
 }
 
-// repeat has the list at a path name everything so many times.
+// repeat repeats the contents of the list at path the given number of times.
 func repeat(r kmsg.Request, path string, times int) {
 	done := false
 	eachList(reflect.ValueOf(r), "", func(at string, list reflect.Value) {
@@ -61,9 +61,9 @@ func repeat(r kmsg.Request, path string, times int) {
 	})
 }
 
-// answeredEach are the lists of which each element has an answer of its own, by API and field: Kafka
-// refuses all of the elements with one name, or they are no names.
-var answeredEach = map[string]bool{
+// notDeduplicated has the lists, by API and field, in which every element gets its own response
+// entry. Either Kafka rejects each duplicate, or the elements have no unique key.
+var notDeduplicated = map[string]bool{
 	"Produce.Topics": true, "Produce.Topics.Partitions": true,
 	"LeaveGroup.Members": true, "ListOffsets.Topics": true, "ListOffsets.Topics.Partitions": true,
 	"AlterConfigs.Resources": true, "IncrementalAlterConfigs.Resources": true,
@@ -72,33 +72,33 @@ var answeredEach = map[string]bool{
 	"WriteTxnMarkers.Markers.Topics.Partitions": true,
 }
 
-// TestNamedAgainIsAnsweredOnce repeats each list of each request.
+// TestDuplicatesDoNotGrowResponse repeats each list of each request and checks the response size.
 func TestNamedAgainIsAnsweredOnce(t *testing.T) {
 	const times = 1000
 	lists := 0
-	for _, a := range newBench(t).service.List() {
+	for _, a := range newFixture(t).service.List() {
 		for _, version := range []int16{a.ServedFrom, a.Max} {
 			for _, path := range listsOf(populated(t, a.Key, version, [16]byte{})) {
-				ask := func(times int) int {
-					b := newBench(t)
+				send := func(times int) int {
+					b := newFixture(t)
 					r := populated(t, a.Key, version, b.topic("t", 2))
 					repeat(r, path, times)
-					answer, err := b.start(r)
+					response, err := b.start(r)
 					if err != nil {
 						t.Fatalf("%s v%d with %s %d times: %v", a.Name, version, path, times, err)
 					}
-					raw, err := answer.AppendTo(&b.waiter, nil)
+					raw, err := response.AppendTo(&b.waiter, nil)
 					if err != nil {
 						t.Fatalf("%s v%d with %s %d times: %v", a.Name, version, path, times, err)
 					}
 					return len(raw)
 				}
-				if answeredEach[a.Name+path] {
+				if notDeduplicated[a.Name+path] {
 					continue
 				}
 				lists++
-				if once, often := ask(1), ask(times); often > once+times {
-					t.Errorf("%s v%d: the answer to %s has %d bytes, to the same %d times %d", a.Name, version,
+				if once, often := send(1), send(times); often > once+times {
+					t.Errorf("%s v%d: the response to %s has %d bytes; with %d repetitions it has %d", a.Name, version,
 						path, once, times, often)
 				}
 			}
