@@ -1,4 +1,4 @@
-// Package apitest is a stand-in for the floors below the front end, for tests: partitions that keep
-// their batches in memory and become durable when a test says so, and a group coordinator that
-// answers what it is told. Only tests import it.
+// Package apitest provides fakes of the layers below the Kafka front end. Its partitions keep
+// batches in memory, and a test controls when they become durable. Its coordinators record requests
+// and return canned responses. Only tests import it.
 package apitest

@@ -12,27 +12,28 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 )
 
-// Groups is a coordinator that keeps what it is asked, and answers what it is told.
+// Groups is a fake group coordinator that records requests and returns canned responses.
 type Groups struct {
 	mu struct {
 		sync.Mutex
-		err       error
-		joins     []groups.JoinRequest
-		held      []func()
-		syncs     []groups.SyncRequest
-		commits   []groups.CommitRequest
-		txnCommit []groups.TxnCommitRequest
-		fetches   []groups.FetchRequest
-		forgotten []string
-		beats     []consumer.HeartbeatRequest
+		err        error
+		joins      []groups.JoinRequest
+		held       []func()
+		syncs      []groups.SyncRequest
+		commits    []groups.CommitRequest
+		txnCommit  []groups.TxnCommitRequest
+		fetches    []groups.FetchRequest
+		forgotten  []string
+		heartbeats []consumer.HeartbeatRequest
 	}
-	// Topic is what the members of the consumer group "g" are assigned.
+	// Topic is the topic assigned to the members of group "g".
 	Topic assignor.TopicID
-	// Hold keeps joins, syncs and commits unanswered until Answer.
+	// Hold delays the responses to joins, syncs, commits and consumer heartbeats until Release is
+	// called.
 	Hold bool
 }
 
-// Fail makes all answers fail; nil ends that.
+// Fail makes subsequent requests fail with err. nil clears the failure.
 func (g *Groups) Fail(err error) {
 	g.mu.Lock()
 	g.mu.err = err
@@ -45,42 +46,42 @@ func (g *Groups) failure() error {
 	return g.mu.err
 }
 
-// Joins, Syncs, Commits, Fetches and Forgotten are what was asked so far.
+// Joins returns the requests passed to Join.
 func (g *Groups) Joins() []groups.JoinRequest {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.mu.joins
 }
 
-// Syncs is what was asked so far.
+// Syncs returns the requests passed to Sync.
 func (g *Groups) Syncs() []groups.SyncRequest {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.mu.syncs
 }
 
-// Commits is what was asked so far.
+// Commits returns the requests passed to Commit.
 func (g *Groups) Commits() []groups.CommitRequest {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.mu.commits
 }
 
-// TxnCommits is what was asked so far.
+// TxnCommits returns the requests passed to CommitInTransaction.
 func (g *Groups) TxnCommits() []groups.TxnCommitRequest {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.mu.txnCommit
 }
 
-// Fetches is what was asked so far.
+// Fetches returns the requests passed to Fetch.
 func (g *Groups) Fetches() []groups.FetchRequest {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.mu.fetches
 }
 
-// Forgotten is the topics whose offsets were to be forgotten.
+// Forgotten returns the topic names passed to ForgetTopic.
 func (g *Groups) Forgotten() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -90,17 +91,17 @@ func (g *Groups) Forgotten() []string {
 // Join implements api.Groups.
 func (g *Groups) Join(r groups.JoinRequest, reply func(groups.JoinResponse)) {
 	r.Protocols = slices.Clone(r.Protocols)
-	for i := range r.Protocols { // The request's buffer is used again.
+	for i := range r.Protocols { // The caller reuses the request's buffer.
 		r.Protocols[i].Metadata = bytes.Clone(r.Protocols[i].Metadata)
 	}
 	g.mu.Lock()
 	g.mu.joins = append(g.mu.joins, r)
 	g.mu.Unlock()
-	g.answer(func() { reply(g.joined(r)) })
+	g.respond(func() { reply(g.joinResponse(r)) })
 }
 
-// answer answers now, or keeps the answer.
-func (g *Groups) answer(reply func()) {
+// respond calls reply immediately, or queues it if Hold is set.
+func (g *Groups) respond(reply func()) {
 	if !g.Hold {
 		reply()
 		return
@@ -110,7 +111,7 @@ func (g *Groups) answer(reply func()) {
 	g.mu.Unlock()
 }
 
-func (g *Groups) joined(r groups.JoinRequest) groups.JoinResponse {
+func (g *Groups) joinResponse(r groups.JoinRequest) groups.JoinResponse {
 	a := groups.JoinResponse{Err: g.failure(), MemberID: "member-1", Leader: "member-1", Generation: 5}
 	a.ProtocolType, a.Protocol = r.ProtocolType, "range"
 	if a.Err == nil && len(r.Protocols) > 0 {
@@ -121,7 +122,7 @@ func (g *Groups) joined(r groups.JoinRequest) groups.JoinResponse {
 	return a
 }
 
-// Answer answers all that is held, and says how many.
+// Release sends all held responses and returns their number.
 func (g *Groups) Answer() int {
 	g.mu.Lock()
 	held := g.mu.held
@@ -150,8 +151,8 @@ func (g *Groups) Sync(r groups.SyncRequest, reply func(groups.SyncResponse)) {
 			}
 		}
 	}
-	// It ends at once: the reply only hands the answer over.
-	g.answer(func() { go reply(a) })
+	// The goroutine exits immediately, because reply does not block.
+	g.respond(func() { go reply(a) })
 }
 
 // Heartbeat implements api.Groups.
@@ -177,8 +178,8 @@ func (g *Groups) Commit(r groups.CommitRequest, reply func(groups.CommitResponse
 	g.mu.Lock()
 	g.mu.commits = append(g.mu.commits, r)
 	g.mu.Unlock()
-	a := g.committed(r.Topics)
-	g.answer(func() { reply(a) })
+	a := g.commitResponse(r.Topics)
+	g.respond(func() { reply(a) })
 }
 
 // CommitInTransaction implements api.Groups.
@@ -188,11 +189,11 @@ func (g *Groups) CommitInTransaction(
 	g.mu.Lock()
 	g.mu.txnCommit = append(g.mu.txnCommit, r)
 	g.mu.Unlock()
-	a := g.committed(r.Topics)
-	g.answer(func() { reply(a) })
+	a := g.commitResponse(r.Topics)
+	g.respond(func() { reply(a) })
 }
 
-func (g *Groups) committed(topics []groups.CommitTopic) groups.CommitResponse {
+func (g *Groups) commitResponse(topics []groups.CommitTopic) groups.CommitResponse {
 	a := groups.CommitResponse{Err: g.failure()}
 	for _, t := range topics {
 		to := groups.CommitTopicResult{Topic: t.Topic, TopicID: t.TopicID}
@@ -206,8 +207,8 @@ func (g *Groups) committed(topics []groups.CommitTopic) groups.CommitResponse {
 	return a
 }
 
-// Fetch implements api.Groups: partition n of every topic has offset 100+n; all topics are "t". A
-// transaction is open in partition 1.
+// Fetch implements api.Groups. Partition n of every topic has offset 100+n, and partition 1 has an
+// open transaction. A request for all topics returns "gone" and "t".
 func (g *Groups) Fetch(r groups.FetchRequest) groups.FetchResponse {
 	g.mu.Lock()
 	g.mu.fetches = append(g.mu.fetches, r)
@@ -215,14 +216,14 @@ func (g *Groups) Fetch(r groups.FetchRequest) groups.FetchResponse {
 	if err := g.failure(); err != nil {
 		return groups.FetchResponse{Err: err}
 	}
-	asked := r.Topics
-	if asked == nil {
-		asked = []groups.FetchTopic{
+	requested := r.Topics
+	if requested == nil {
+		requested = []groups.FetchTopic{
 			{Topic: "gone", Partitions: []int32{0}}, {Topic: "t", Partitions: []int32{0}},
 		}
 	}
 	var a groups.FetchResponse
-	for _, t := range asked {
+	for _, t := range requested {
 		to := groups.FetchTopicResult{Topic: t.Topic, TopicID: t.TopicID}
 		for _, p := range t.Partitions {
 			one := groups.FetchedOffset{
@@ -247,8 +248,8 @@ func (g *Groups) List(groups.ListFilter) ([]groups.Listing, error) {
 	}, g.failure()
 }
 
-// Describe implements api.Groups: there are "g" and all that begin with "large", each with one
-// member, whose subscription in a large one takes a mebibyte.
+// Describe implements api.Groups. The known groups are "g" and any ID with the prefix "large". Each
+// has one member, whose subscription is 1 MiB in a large group.
 func (g *Groups) Describe(groupID string) (groups.Description, error) {
 	metadata, instance := []byte("meta"), "i"
 	switch {
@@ -273,11 +274,11 @@ func (g *Groups) DeleteGroup(groupID string, reply func(error)) {
 	if groupID != "g" {
 		err = groups.ErrGroupNotFound
 	}
-	// It ends at once: the reply only hands the answer over.
+	// The goroutine exits immediately, because reply does not block.
 	go reply(err)
 }
 
-// DeleteOffsets implements api.Groups: partition 1 of every topic is in use.
+// DeleteOffsets implements api.Groups. Partition 1 of every topic fails with ErrGroupSubscribed.
 func (g *Groups) DeleteOffsets(
 	r groups.DeleteOffsetsRequest, reply func(groups.CommitResponse),
 ) {
@@ -293,17 +294,17 @@ func (g *Groups) DeleteOffsets(
 		}
 		a.Topics = append(a.Topics, to)
 	}
-	// It ends at once: the reply only hands the answer over.
+	// The goroutine exits immediately, because reply does not block.
 	go reply(a)
 }
 
-// ConsumerHeartbeat implements api.Groups: every member has partition 0 of the topic with id 1, and
-// each heartbeat takes it to the next epoch.
+// ConsumerHeartbeat implements api.Groups. Every member is assigned partition 0 of the topic with
+// ID 1, and each heartbeat increments its epoch.
 func (g *Groups) ConsumerHeartbeat(
 	_ string, r consumer.HeartbeatRequest, reply func(consumer.HeartbeatResponse),
 ) {
 	g.mu.Lock()
-	g.mu.beats = append(g.mu.beats, r)
+	g.mu.heartbeats = append(g.mu.heartbeats, r)
 	g.mu.Unlock()
 	a := consumer.HeartbeatResponse{
 		Err: g.failure(), MemberID: r.MemberID, MemberEpoch: r.MemberEpoch + 1,
@@ -312,17 +313,17 @@ func (g *Groups) ConsumerHeartbeat(
 	if a.HasAssignment {
 		a.Assignment = assignor.Assignment{{Topic: assignor.TopicID{1}, Partitions: []int32{0}}}
 	}
-	g.answer(func() { reply(a) })
+	g.respond(func() { reply(a) })
 }
 
-// ConsumerHeartbeats is what was asked so far.
+// ConsumerHeartbeats returns the requests passed to ConsumerHeartbeat.
 func (g *Groups) ConsumerHeartbeats() []consumer.HeartbeatRequest {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.mu.beats
+	return g.mu.heartbeats
 }
 
-// Consumers is what DescribeConsumers says of the group "g".
+// Consumers returns the description that DescribeConsumers reports for group "g".
 func Consumers(topic assignor.TopicID) consumer.Description {
 	return consumer.Description{
 		State: consumer.StateReconciling, Epoch: 7, AssignmentEpoch: 6, Assignor: "uniform",
@@ -331,7 +332,7 @@ func Consumers(topic assignor.TopicID) consumer.Description {
 			TopicNames: []string{"t"},
 			Assignment: assignor.Assignment{
 				{Topic: topic, Partitions: []int32{0, 1}},
-				{Topic: assignor.TopicID{255}, Partitions: []int32{3}}, // deleted
+				{Topic: assignor.TopicID{255}, Partitions: []int32{3}}, // a deleted topic
 			},
 			TargetAssignment: assignor.Assignment{{Topic: topic, Partitions: []int32{0}}},
 		}},

@@ -20,23 +20,23 @@ import (
 // epoch is every partition's leader epoch.
 const epoch = 3
 
-// Partition is a log in memory.
+// Partition is an in-memory api.Partition.
 type Partition struct {
 	auto   bool
 	config metadata.TopicConfig
 
 	mu struct {
 		sync.Mutex
-		batches  []batch.Batch // copies, with offsets
+		batches  []batch.Batch // copies, with offsets assigned
 		start    batch.Offset
 		end, hw  batch.Offset
 		acks     []*ack
 		watchers map[*watcher]batch.Offset
-		refuse   error // what the next appends get
+		refuse   error // error for subsequent appends
 		offline  error
 		reads    int
 		aborted  []partition.AbortedTxn
-		open     batch.Offset // where an open transaction begins, or 0
+		open     batch.Offset // first offset of the open transaction, or 0
 		onAppend func(raw batch.Batch)
 		onRead   func()
 	}
@@ -48,7 +48,7 @@ func newPartition(auto bool, config metadata.TopicConfig) *Partition {
 	return p
 }
 
-// ack is the promise of one append.
+// ack implements api.Ack.
 type ack struct {
 	done   chan struct{}
 	need   batch.Offset
@@ -69,7 +69,7 @@ func (a *ack) IsDone() bool {
 
 func (a *ack) Result() (progress.AppendResult, error) { return a.result, a.err }
 
-// watcher waits for high watermarks.
+// watcher implements api.Watcher.
 type watcher struct {
 	c    chan struct{}
 	need atomic.Int64
@@ -86,14 +86,14 @@ func (w *watcher) wake() {
 	}
 }
 
-// Refuse makes the next appends fail; nil ends that.
+// Refuse makes subsequent appends fail with err. nil clears the failure.
 func (p *Partition) Refuse(err error) {
 	p.mu.Lock()
 	p.mu.refuse = err
 	p.mu.Unlock()
 }
 
-// Offline takes the partition out of service; nil ends that.
+// Offline takes the partition offline with cause err. nil brings it back online.
 func (p *Partition) Offline(err error) {
 	p.mu.Lock()
 	p.mu.offline = err
@@ -109,14 +109,14 @@ func (p *Partition) offlineError() error {
 	return &partition.OfflineError{Partition: "test", Err: p.mu.offline}
 }
 
-// OnAppend is called with each appended batch, before it is.
+// OnAppend registers f to be called before each batch is appended.
 func (p *Partition) OnAppend(f func(raw batch.Batch)) {
 	p.mu.Lock()
 	p.mu.onAppend = f
 	p.mu.Unlock()
 }
 
-// OnRead is called at the beginning of the next read, once.
+// OnRead registers f to be called once, at the start of the next read.
 func (p *Partition) OnRead(f func()) {
 	p.mu.Lock()
 	p.mu.onRead = f
@@ -130,7 +130,8 @@ func (p *Partition) SetStart(o batch.Offset) {
 	p.mu.Unlock()
 }
 
-// SetTransactions says where the one that is open begins, 0 if none is, and which were aborted.
+// SetTransactions sets the first offset of the open transaction (0 for none) and the aborted
+// transactions.
 func (p *Partition) SetTransactions(open batch.Offset, aborted ...partition.AbortedTxn) {
 	p.mu.Lock()
 	p.mu.open, p.mu.aborted = open, aborted
@@ -151,21 +152,22 @@ func (p *Partition) LastStable() batch.Offset {
 	return p.stableLocked()
 }
 
-// Reads is how often the partition was read.
+// Reads returns the number of calls to Read.
 func (p *Partition) Reads() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.reads
 }
 
-// Watchers is how many watchers there are.
+// Watchers returns the number of registered watchers.
 func (p *Partition) Watchers() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.mu.watchers)
 }
 
-// Put appends a batch as it is but for its base offset, such as an empty one, and commits it.
+// Put appends and commits a batch without validation, so the batch may be empty. It assigns the
+// base offset and the leader epoch.
 func (p *Partition) Put(b batch.Batch) {
 	p.mu.Lock()
 	p.appendLocked(slices.Clone(b))
@@ -207,7 +209,8 @@ func (p *Partition) Append(
 	return a, nil
 }
 
-// InTransaction implements api.Partition: every transactional batch leaves one open.
+// InTransaction implements api.Partition. A transactional batch opens a transaction that never
+// ends.
 func (p *Partition) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -216,8 +219,8 @@ func (p *Partition) InTransaction(id batch.ProducerID, epoch batch.ProducerEpoch
 	})
 }
 
-// Producers implements api.Partition: each batch has a producer of its own, last active at the time
-// of its offset, which has a transaction open if the batch is transactional.
+// Producers implements api.Partition. It reports one producer per batch, with the base offset as
+// its last activity time, and with an open transaction if the batch is transactional.
 func (p *Partition) Producers() (all []producers.Info) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -320,7 +323,7 @@ func (p *Partition) Read(
 	return dst, state, nil
 }
 
-// close wakes all watchers, as a partition that goes.
+// close wakes all watchers, as a real partition does when it closes.
 func (p *Partition) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

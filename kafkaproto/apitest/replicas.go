@@ -17,15 +17,15 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// Node is this node's id.
+// Node is the ID of the fake node.
 const Node = 7
 
-// ClusterID is the cluster's id.
+// ClusterID is the ID of the fake cluster.
 const ClusterID = "apitest-cluster-id-abc"
 
 // Replicas holds topics in memory.
 type Replicas struct {
-	// Auto makes every append durable at once; otherwise Commit does.
+	// Auto makes every append durable immediately. Otherwise the test must call Partition.Commit.
 	Auto bool
 
 	mu struct {
@@ -51,7 +51,7 @@ func NewReplicas() *Replicas {
 	return r
 }
 
-// image is the topics and groups at one moment.
+// image is a snapshot of the metadata that implements api.Image.
 type image struct {
 	topics []*metadata.Topic
 	groups map[string]*metadata.Group
@@ -168,11 +168,11 @@ func (r *Replicas) CreateTopic(
 func (r *Replicas) CreateTopicsContext(
 	_ context.Context, specs []replication.TopicSpec, validateOnly bool,
 ) []replication.CreatedTopic {
-	made := make([]replication.CreatedTopic, len(specs))
+	results := make([]replication.CreatedTopic, len(specs))
 	for i, spec := range specs {
-		made[i].Topic, made[i].Err = r.CreateTopic(spec, validateOnly)
+		results[i].Topic, results[i].Err = r.CreateTopic(spec, validateOnly)
 	}
-	return made
+	return results
 }
 
 // AddPartitions implements api.Replicas.
@@ -221,7 +221,7 @@ func (r *Replicas) DeleteTopicContext(_ context.Context, id metadata.TopicID) er
 	return fmt.Errorf("%w: %s", metadata.ErrUnknownTopicID, id)
 }
 
-// RenewTopic deletes a topic and makes an empty one of its name. Nobody sees the time between.
+// RecreateTopic atomically replaces a topic with an empty topic of the same name and a new ID.
 func (r *Replicas) RenewTopic(id metadata.TopicID) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -296,7 +296,7 @@ func (r *Replicas) ChangeDefaults(change replication.ConfigChange, validateOnly 
 	return nil
 }
 
-// MetadataEnd implements api.Replicas: each topic is one change.
+// MetadataEnd implements api.Replicas. It returns the number of topics.
 func (r *Replicas) MetadataEnd() batch.Offset { return batch.Offset(len(r.Image().Topics())) }
 
 // ChangeQuotas implements api.Replicas.
@@ -332,7 +332,7 @@ func (r *Replicas) ChangeGroupConfigs(
 	return nil
 }
 
-// LogDir implements api.Replicas: a partition takes a hundred bytes for each offset.
+// LogDir implements api.Replicas. It reports 100 bytes per offset.
 func (r *Replicas) LogDir(wanted func(topic string, index int32) bool) replication.LogDir {
 	d := replication.LogDir{Path: "/data", TotalBytes: 1 << 40, UsableBytes: 1 << 39}
 	for _, t := range r.Image().Topics() {
@@ -387,10 +387,10 @@ func (r *Replicas) NextProducerID() (batch.ProducerID, error) {
 // NewWatcher implements api.Replicas.
 func (r *Replicas) NewWatcher(bool) api.Watcher { return &watcher{c: make(chan struct{}, 1)} }
 
-// Of returns a partition of a topic that exists.
+// Of returns the given partition, which must exist.
 func (r *Replicas) Of(name string, index int32) *Partition {
 	t := r.Image().Topic(name)
 	p, err := r.find(t.ID, index)
-	invariant.Check(err == nil, "the test made no partition %d of topic %s", index, name)
+	invariant.Check(err == nil, "the test did not create partition %d of topic %s", index, name)
 	return p
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Shares has no room for any session. What one does is tested with a whole server.
+// Shares is a fake api.Shares that rejects every session. Share sessions are tested against a real
+// server.
 type Shares struct{}
 
 // Begin implements api.Shares.
@@ -54,7 +55,8 @@ func (g *Groups) RemoveShares(_ string, _ []assignor.TopicID, reply func(error))
 	reply(g.failure())
 }
 
-// Date implements api.Shares: no leader has reached its start.
+// FillLeaderEpochs implements api.Shares. It sets NoLeaderEpoch, as if no log had reached its start
+// offset.
 func (Shares) Date(_ context.Context, starts []groups.ShareStart) error {
 	for i := range starts {
 		starts[i].LeaderEpoch = batch.NoLeaderEpoch

@@ -10,7 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// Transactions is a coordinator that keeps what it is asked, and answers what it is told.
+// Transactions is a fake transaction coordinator that records requests and returns canned
+// responses.
 type Transactions struct {
 	mu struct {
 		sync.Mutex
@@ -24,42 +25,42 @@ type Transactions struct {
 	}
 }
 
-// Fail makes all answers fail; nil ends that.
+// Fail makes subsequent requests fail with err. nil clears the failure.
 func (c *Transactions) Fail(err error) {
 	c.mu.Lock()
 	c.mu.err = err
 	c.mu.Unlock()
 }
 
-// Inits is what was asked so far.
+// Inits returns the requests passed to Init.
 func (c *Transactions) Inits() []txn.InitRequest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.inits
 }
 
-// Adds is what was asked so far.
+// Adds returns the requests passed to AddPartitions.
 func (c *Transactions) Adds() []txn.PartitionsRequest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.adds
 }
 
-// Entered is what was asked so far.
+// Entered returns the requests passed to Enter.
 func (c *Transactions) Entered() []txn.PartitionsRequest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.entered
 }
 
-// Ends is what was asked so far.
+// Ends returns the requests passed to End.
 func (c *Transactions) Ends() []txn.EndRequest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.ends
 }
 
-// Filters is what was asked so far.
+// Filters returns the filters passed to List.
 func (c *Transactions) Filters() []txn.ListFilter {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,7 +76,7 @@ func (c *Transactions) respond(p txn.Producer) txn.Response {
 	return txn.Response{Producer: p}
 }
 
-// Init implements api.Transactions: everybody is producer 5 of epoch 3.
+// Init implements api.Transactions. It always assigns producer ID 5 and epoch 3.
 func (c *Transactions) Init(r txn.InitRequest, reply func(txn.Response)) {
 	c.mu.Lock()
 	c.mu.inits = append(c.mu.inits, r)
@@ -88,12 +89,12 @@ func (c *Transactions) AddPartitions(r txn.PartitionsRequest, reply func(error))
 	c.mu.Lock()
 	c.mu.adds = append(c.mu.adds, r)
 	c.mu.Unlock()
-	// It ends at once: the reply only hands the answer over.
+	// The goroutine exits immediately, because reply does not block.
 	go reply(c.respond(r.Producer).Err)
 }
 
-// Verify implements api.Transactions: partition 0 of every topic and all groups are in every
-// transaction, and nothing else is.
+// Verify implements api.Transactions. Every transaction contains exactly partition 0 of each topic
+// and the groups' offsets partition.
 func (c *Transactions) Verify(r txn.PartitionsRequest) []error {
 	all := make([]error, len(r.Partitions))
 	for i, tp := range r.Partitions {
@@ -135,28 +136,28 @@ func (c *Transactions) Enter(_ context.Context, r txn.PartitionsRequest, mayAdd 
 	return nil
 }
 
-// Markers are those that were written so far.
+// Markers returns the last marker written to each partition.
 func (c *Transactions) Markers() map[txn.TopicPartition]txn.Marker {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.markers
 }
 
-// written is a marker that is durable, or has failed on its way to the disk.
-type written struct{ err error }
+// completedWrite is a marker write that has already succeeded or failed.
+type completedWrite struct{ err error }
 
 // Done implements coordinator.Pending.
-func (written) Done() <-chan struct{} {
+func (completedWrite) Done() <-chan struct{} {
 	done := make(chan struct{})
 	close(done)
 	return done
 }
 
 // Err implements coordinator.Pending.
-func (w written) Err() error { return w.err }
+func (w completedWrite) Err() error { return w.err }
 
-// WriteMarker implements api.Transactions: partition 0 of every topic fails at once, others on the
-// way to the disk.
+// WriteMarker implements api.Transactions. After Fail, partition 0 of each topic fails
+// synchronously and other partitions fail asynchronously.
 func (c *Transactions) WriteMarker(
 	tp txn.TopicPartition, m txn.Marker,
 ) (coordinator.Pending, error) {
@@ -170,7 +171,7 @@ func (c *Transactions) WriteMarker(
 		c.mu.markers = make(map[txn.TopicPartition]txn.Marker)
 	}
 	c.mu.markers[tp] = m
-	return written{err}, nil
+	return completedWrite{err}, nil
 }
 
 func ongoing(id string) txn.Listing {
@@ -179,7 +180,8 @@ func ongoing(id string) txn.Listing {
 	}
 }
 
-// List implements api.Transactions: there is "x", and no state that is called "what".
+// List implements api.Transactions. It lists the ID "x" and reports the state filter "what" as
+// unknown.
 func (c *Transactions) List(f txn.ListFilter) ([]txn.Listing, []string, error) {
 	c.mu.Lock()
 	c.mu.filters = append(c.mu.filters, f)
