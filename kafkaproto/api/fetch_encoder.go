@@ -84,7 +84,7 @@ func (e *fetchEncoder) begin(code int16, session int32, n int) arrayLength {
 	return e.openArray(n)
 }
 
-// setSession writes the session id into the response that begins at start.
+// setSession writes the session ID into the response that begins at start.
 func (e *fetchEncoder) setSession(start int, id int32) {
 	if e.version >= fetchSessionsSince {
 		binary.BigEndian.PutUint32(e.dst[start+sessionOffset:], uint32(id))
