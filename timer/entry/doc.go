@@ -1,6 +1,7 @@
-// Package entry says how a pending record is named (Position), ordered (Key) and found in the
-// staging log (Entry).
+// Package entry defines how a pending record is identified (Position), ordered (Key) and located in
+// the staging log (Entry). A pending record is a scheduled record that waits in the staging log for
+// its due time.
 //
-// These are values without pointers. The index stores them, the window holds them, and package
-// staging reads them from batches; none of the three needs another for that.
+// The types contain no pointers. Packages index, window and staging share them without depending on
+// each other.
 package entry

@@ -5,51 +5,51 @@ import (
 	"slices"
 )
 
-// Entry is a pending record in the index: when it is due and where its bytes are. It has no
-// pointers, so that a million of them cost the garbage collector nothing.
+// Entry is the index entry of a pending record. It holds the due time and the record's location in
+// the staging log. It has no pointers, so the garbage collector does not scan it.
 type Entry struct {
 	Key
 	Delta  int32 // staging offset minus the base offset of its staged batch
-	At     int32 // byte position of the record, with its length, in the staged batch
-	Length int32 // bytes of the record, with its length
+	At     int32 // byte position of the record's length prefix in the staged batch
+	Length int32 // size of the record, including the length prefix
 	Flags  Flags
 }
 
-// Flags say more about an entry.
+// Flags is a bit set of entry properties.
 type Flags uint16
 
 // The flags of an entry.
 const (
-	// DueNow: it was due already when it was appended: its producer's answer waits for the
-	// delivery.
+	// DueNow marks a record that was already due when it was appended. The produce response waits for
+	// its delivery.
 	DueNow Flags = 1 << iota
-	// Named: it has an id, under which the index finds its key.
+	// HasID marks a record with a schedule ID, which the index maps to its key.
 	Named
-	// Recurs: after its delivery comes the next one.
+	// Recurs marks a recurring record.
 	Recurs
-	// Landed: a recurring record whose delivery has landed. It waits for the command that says
-	// when the next one is.
+	// Committed marks a recurring record whose delivery is below the high watermark. The entry waits
+	// for the command that sets its next due time.
 	Landed
-	// Doomed: it was replaced or cancelled while its delivery was on its way. Should a crash
-	// take that delivery back, there is none.
+	// CancelledInFlight marks a record that was cancelled or replaced while its delivery was in
+	// flight. If a crash loses that delivery, it is not repeated.
 	Doomed
-	// HasTerms: its decision has terms, which a delivery reads.
+	// HasOptions marks a record with schedule options that must be read at delivery.
 	HasTerms
-	// Moved: an operator has moved it: its due time is not the one of its decision, or of its
-	// rule.
+	// Moved marks a record whose due time was changed by a move command.
 	Moved
 
 	AllFlags = Moved<<1 - 1
 )
 
-// Has says whether one of the flags is set.
-func (f Flags) Has(one Flags) bool { return f&one != 0 }
+// Has reports whether any of the given flags is set.
+func (f Flags) Has(mask Flags) bool { return f&mask != 0 }
 
-// IsPlaced says whether the entry's due time is another one than that of its decision, so that the
-// index keeps its place.
+// HasOverride reports whether the due time differs from the one in the staged record. The index
+// stores a due-time override for such an entry.
 func (e Entry) IsPlaced() bool { return e.Occurrence > 0 || e.Flags.Has(Moved) }
 
-// IsRecordOf says whether two entries are of one record, whenever they are due.
+// IsRecordOf reports whether e and o refer to the same staged record, regardless of due time and
+// occurrence.
 func (e Entry) IsRecordOf(o Entry) bool {
 	return e.First() == o.First() && e.Delta == o.Delta && e.Length == o.Length
 }

@@ -11,16 +11,16 @@ import (
 // UnixMs is a point in time in Unix milliseconds.
 type UnixMs = clock.UnixMs
 
-// Offset is an offset in the staging log or in the partition log; names say which.
+// Offset is an offset in the staging log or in the partition log.
 type Offset = batch.Offset
 
-// Key is the place of a pending record in due order: due time first, then position.
+// Key orders pending records by due time, then by position.
 type Key struct {
 	Due UnixMs `json:"Due"`
 	Position
 }
 
-// MinKey is below, MaxKey above every key of a record.
+// MinKey and MaxKey are lower and upper bounds of all record keys.
 var (
 	MinKey = Key{Due: math.MinInt64}
 	MaxKey = Key{math.MaxInt64, Position{math.MaxInt32, math.MaxInt64, math.MaxInt32}}
@@ -34,7 +34,7 @@ func (k Key) Compare(o Key) int {
 	return k.Position.Compare(o.Position)
 }
 
-// Less says whether k comes before o.
+// Less reports whether k sorts before o.
 func (k Key) Less(o Key) bool { return k.Compare(o) < 0 }
 
 // Min returns the smaller key.
@@ -45,8 +45,7 @@ func Min(a, b Key) Key {
 	return a
 }
 
-// FirstKeyAt returns the smallest key of a record that is due at a time: where a scan of the
-// records due from then on begins.
+// FirstKeyAt returns the smallest key with the given due time.
 func FirstKeyAt(due UnixMs) Key { return Key{Due: due, Position: MinKey.Position} }
 
 // After returns the smallest key above k.
@@ -55,5 +54,5 @@ func (k Key) After() Key {
 	return k
 }
 
-// Never stands for no time at all.
+// Never is later than every real time, and stands for an unset time.
 const Never UnixMs = math.MaxInt64

@@ -9,18 +9,20 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Occurrence counts the deliveries of one recurring record from 0. It is 0 for all others.
+// Occurrence numbers the deliveries of a recurring record, starting at 0. It is always 0 for other
+// records.
 type Occurrence int32
 
-// Position names one delivery and is never used twice: the leader epoch rises at every start, and
-// an epoch gives an offset of the staging log only once.
+// Position uniquely identifies a delivery. It is never reused, because the leader epoch increases
+// at every start and a staging offset is assigned only once per epoch.
 type Position struct {
 	Epoch      batch.LeaderEpoch `json:"Epoch"`  // leader epoch of the staged batch
 	Offset     batch.Offset      `json:"Offset"` // offset in the staging log
 	Occurrence Occurrence        `json:"Occurrence"`
 }
 
-// First returns the position of the record's first delivery, under which the index keeps its place.
+// First returns the position of the record's first occurrence, which is the key of its due-time
+// override in the index.
 func (p Position) First() Position {
 	p.Occurrence = 0
 	return p
@@ -37,11 +39,11 @@ func (p Position) Compare(o Position) int {
 	return cmp.Compare(p.Occurrence, o.Occurrence)
 }
 
-// String returns the position as the header chronos-position has it.
-// The text is part of the protocol and must not be reworded.
+// String formats the position as in the chronos-position header. The text is part of the protocol
+// and must not be reworded.
 func (p Position) String() string { return string(p.AppendText(nil)) }
 
-// AppendText appends what String returns to dst.
+// AppendText appends the String form of p to dst.
 func (p Position) AppendText(dst []byte) []byte {
 	dst = strconv.AppendInt(dst, int64(p.Epoch), 10)
 	dst = append(dst, '.')
@@ -50,8 +52,8 @@ func (p Position) AppendText(dst []byte) []byte {
 	return strconv.AppendInt(dst, int64(p.Occurrence), 10)
 }
 
-// ParsePosition reads what AppendText wrote. Only numbers without sign or leading zeros are taken,
-// so that each position has one text.
+// ParsePosition parses the String form of a position. It rejects signs and leading zeros, so that
+// each position has only one valid text.
 func ParsePosition(text []byte) (Position, error) {
 	epoch, rest, ok1 := cutNumber(text, 1<<31-1)
 	offset, rest, ok2 := cutNumber(rest, 1<<63-1)
@@ -73,7 +75,7 @@ func ParsePosition(text []byte) (Position, error) {
 	}, nil
 }
 
-// cutNumber reads a decimal number of at most limit and the dot behind it, if there is one.
+// cutNumber consumes a decimal number of at most limit, and the following dot if there is one.
 func cutNumber(text []byte, limit uint64) (n uint64, rest []byte, ok bool) {
 	i := 0
 	for ; i < len(text) && text[i] != '.'; i++ {
@@ -92,5 +94,5 @@ func cutNumber(text []byte, limit uint64) (n uint64, rest []byte, ok bool) {
 	return n, text[i:], true
 }
 
-// ErrBadPosition says that a text is no position, or that a delivered record has none.
+// ErrBadPosition means that a position is malformed, or is missing from a delivered record.
 var ErrBadPosition = errors.New("delivered record has no position")

@@ -2,13 +2,14 @@ package entry
 
 import "github.com/chronosdb/chronosdb/log/batch"
 
-// Set is a set of the positions of deliveries: one bit for each staging offset, in pages, for
-// first occurrences. Of recurring records it keeps the latest one: they are delivered in order.
+// Set is a set of delivered positions. First occurrences are stored in a paged bitmap with one bit
+// per staging offset. For later occurrences only the highest is stored, because they are delivered
+// in order.
 type Set struct {
 	pages  map[pageKey]*page
-	last   *page // the page of lastKey: neighbours come together
+	last   *page // cached page of lastK, for sequential access
 	lastK  pageKey
-	latest map[Position]Occurrence // by the position of occurrence 0: the latest, above 0
+	latest map[Position]Occurrence // highest occurrence above 0, by first position
 }
 
 const pageBits = 16
@@ -27,7 +28,7 @@ func NewSet() *Set {
 	}
 }
 
-// page returns the page of a position, or nil when it is not there and make is false.
+// page returns the page for p. It returns nil if the page does not exist and create is false.
 func (s *Set) page(p Position, create bool) *page {
 	k := pageKey{p.Epoch, p.Offset >> pageBits}
 	if s.last != nil && k == s.lastK {
@@ -56,7 +57,7 @@ func (s *Set) Add(p Position) {
 	s.page(p, true)[i/64] |= 1 << (i % 64)
 }
 
-// Has says whether a position was added or, for a later occurrence, one behind it.
+// Has reports whether p was added. An occurrence above 0 also counts as added if a higher one was.
 func (s *Set) Has(p Position) bool {
 	if n := p.Occurrence; n > 0 {
 		p.Occurrence = 0
