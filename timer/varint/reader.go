@@ -2,10 +2,11 @@ package varint
 
 import "encoding/binary"
 
-// Reader reads numbers from p. After a broken one it stays bad and returns zeros.
+// Reader decodes values from a byte slice. A malformed value is returned as zero and marks the
+// reader as failed.
 type Reader struct {
-	p   []byte
-	bad bool
+	p      []byte
+	failed bool
 }
 
 // NewReader returns a reader of p.
@@ -14,20 +15,20 @@ func NewReader(p []byte) Reader { return Reader{p: p} }
 // Len returns how many bytes are left.
 func (d *Reader) Len() int { return len(d.p) }
 
-// Require makes the reader bad unless what the caller says of a value is true.
-func (d *Reader) Require(ok bool) { d.bad = d.bad || !ok }
+// Require marks the reader as failed if ok is false.
+func (d *Reader) Require(ok bool) { d.failed = d.failed || !ok }
 
-// IsBad says whether something was broken so far.
-func (d *Reader) IsBad() bool { return d.bad }
+// Failed reports whether any value so far was invalid.
+func (d *Reader) IsBad() bool { return d.failed }
 
-// IsDone says whether all bytes were read, and none was broken.
-func (d *Reader) IsDone() bool { return !d.bad && len(d.p) == 0 }
+// IsDone reports whether all bytes were read without a failure.
+func (d *Reader) IsDone() bool { return !d.failed && len(d.p) == 0 }
 
 // Unsigned reads a number of at most limit.
 func (d *Reader) Unsigned(limit uint64) uint64 {
 	v, n := binary.Uvarint(d.p)
 	if n <= 0 || v > limit {
-		d.bad, d.p = true, nil
+		d.failed, d.p = true, nil
 		return 0
 	}
 	d.p = d.p[n:]
@@ -38,18 +39,18 @@ func (d *Reader) Unsigned(limit uint64) uint64 {
 func (d *Reader) Signed() int64 {
 	v, n := binary.Varint(d.p)
 	if n <= 0 {
-		d.bad, d.p = true, nil
+		d.failed, d.p = true, nil
 		return 0
 	}
 	d.p = d.p[n:]
 	return v
 }
 
-// Text reads a length of at most limit and as many bytes, which it does not copy.
+// Text reads a length-prefixed byte string of at most limit bytes. The result aliases the input.
 func (d *Reader) Text(limit uint64) []byte {
 	n := d.Unsigned(min(limit, uint64(len(d.p))))
 	if n > uint64(len(d.p)) {
-		d.bad, n = true, 0
+		d.failed, n = true, 0
 	}
 	p := d.p[:n]
 	d.p = d.p[n:]
@@ -59,7 +60,7 @@ func (d *Reader) Text(limit uint64) []byte {
 // Byte reads one byte.
 func (d *Reader) Byte() byte {
 	if len(d.p) == 0 {
-		d.bad = true
+		d.failed = true
 		return 0
 	}
 	c := d.p[0]
