@@ -1,3 +1,3 @@
-// Package idfilter says of most ids that they are not in a store: to ask the disk for each new one
-// would cost more than all else that is done for it.
+// Package idfilter provides a growable Bloom filter for IDs. It avoids a disk lookup for most new
+// IDs, which would otherwise dominate the cost of processing them.
 package idfilter

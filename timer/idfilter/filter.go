@@ -6,41 +6,41 @@ import (
 )
 
 const (
-	// BytesMax bounds a filter. It serves 16 million ids well; with more of them it says "perhaps"
-	// more often.
+	// BytesMax limits the size of a filter. It suffices for 16 million IDs, beyond which the false
+	// positive rate rises.
 	BytesMax = 32 << 20
-	// idsPerBlock is how many ids a block takes: at 16 bits for each, one of a thousand look-ups for
-	// a new id is in vain, in each layer.
+	// idsPerBlock is the capacity of a block. At 16 bits per ID, each layer has a false positive rate
+	// of about 0.1%.
 	idsPerBlock = 16
 	blockBytes  = 32
 	blocksMin   = 1 << 10
 	blocksMax   = BytesMax / blockBytes
 )
 
-// Filter is a Bloom filter of blocks of eight words, in each of which an id has one bit (Putze,
-// Sanders, Singler: "Cache-, Hash- and Space-Efficient Bloom Filters"). It grows by layers, and
-// forgets nothing: who removes ids makes a new one at times, which has one layer.
+// Filter is a blocked Bloom filter. An ID sets one bit in each of the eight words of one block
+// (Putze, Sanders, Singler: "Cache-, Hash- and Space-Efficient Bloom Filters"). The filter grows by
+// adding layers. It cannot delete IDs, so a user that removes IDs periodically builds a new filter,
+// which has a single layer.
 type Filter struct {
-	layers []layer // the last one takes ids
-	blocks int     // of all layers
+	layers []layer // new IDs go into the last layer
+	blocks int     // total over all layers
 }
 
 type layer struct {
 	blocks [][blockBytes / 4]uint32
-	room   int // ids that it still takes
+	free   int // remaining capacity in IDs
 }
 
-// seed is the same for all filters, so that who asks several of them hashes an id once.
+// seed is shared by all filters, so that one hash serves for lookups in several filters.
 var seed = maphash.MakeSeed()
 
-// Hash returns the number by which all filters of this process know an id. It is another one in
-// every process.
+// Hash returns the hash of an ID for all filters in this process. It differs between processes.
 func Hash(id string) uint64 { return maphash.String(seed, id) }
 
-// HashBytes is Hash for an id in bytes.
+// HashBytes is like Hash for a byte slice.
 func HashBytes(id []byte) uint64 { return maphash.Bytes(seed, id) }
 
-// New returns a filter for that many ids, which takes more.
+// New returns a filter sized for the given number of IDs. It grows if more are added.
 func New(ids int64) *Filter {
 	f := &Filter{}
 	if ids > 0 {
@@ -49,7 +49,7 @@ func New(ids int64) *Filter {
 	return f
 }
 
-// grow adds a layer of about that many blocks, if there is memory.
+// grow adds a layer of about the given number of blocks, unless BytesMax is reached.
 func (f *Filter) grow(blocks int) {
 	blocks = min(max(blocks, blocksMin), blocksMax-f.blocks)
 	if blocks < blocksMin {
@@ -57,41 +57,41 @@ func (f *Filter) grow(blocks int) {
 	}
 	f.blocks += blocks
 	f.layers = append(f.layers, layer{
-		blocks: make([][blockBytes / 4]uint32, blocks), room: blocks * idsPerBlock,
+		blocks: make([][blockBytes / 4]uint32, blocks), free: blocks * idsPerBlock,
 	})
 }
 
-// salts choose the bit in each word; any odd numbers do.
+// salts select the bit in each word. They can be any odd numbers.
 var salts = [blockBytes / 4]uint32{
 	0x9e3779b1, 0x85ebca77, 0xc2b2ae3d, 0x27d4eb2f, 0x165667b1, 0xd6e8feb9, 0xa0761d65, 0xe7037ed1,
 }
 
-// block returns the one of a layer in which an id is.
+// block returns the block for hash h.
 func (l *layer) block(h uint64) *[blockBytes / 4]uint32 {
 	i, _ := bits.Mul64(h, uint64(len(l.blocks)))
 	return &l.blocks[i]
 }
 
-// Add takes an id.
+// Add adds an ID.
 func (f *Filter) Add(id string) { f.AddHash(Hash(id)) }
 
-// AddHash takes an id by its hash.
+// AddHash adds an ID by its hash.
 func (f *Filter) AddHash(h uint64) {
-	if len(f.layers) == 0 || f.layers[len(f.layers)-1].room == 0 {
+	if len(f.layers) == 0 || f.layers[len(f.layers)-1].free == 0 {
 		f.grow(3 * f.blocks)
 	}
 	last := &f.layers[len(f.layers)-1]
-	last.room = max(last.room-1, 0)
+	last.free = max(last.free-1, 0)
 	b := last.block(h)
 	for i, salt := range salts {
 		b[i] |= 1 << (uint32(h) * salt >> 27)
 	}
 }
 
-// Has reports false only for an id that was not added.
+// Has reports whether the ID may have been added. There are no false negatives.
 func (f *Filter) Has(id string) bool { return f.HasHash(Hash(id)) }
 
-// HasHash is Has for the hash of an id.
+// HasHash is Has for the hash of an ID.
 func (f *Filter) HasHash(h uint64) bool {
 	for i := range f.layers {
 		if b := f.layers[i].block(h); hasBits(b, uint32(h)) {
@@ -110,5 +110,5 @@ func hasBits(b *[blockBytes / 4]uint32, h uint32) bool {
 	return true
 }
 
-// Bytes is the memory that it takes.
+// Bytes returns the filter's memory usage.
 func (f *Filter) Bytes() int64 { return int64(f.blocks) * blockBytes }
