@@ -1,24 +1,25 @@
-// Package wheel is a timing wheel: it holds entries with due times and gives back those that are
-// due. Adding and taking an entry cost a few nanoseconds each, whatever the number of entries.
+// Package wheel implements a hierarchical timing wheel, which stores entries and returns them when
+// they are due. Adding or removing an entry takes a few nanoseconds, regardless of the number of
+// entries.
 //
-// The wheel is pure. It has no clock, no goroutine and no lock: the caller says what time it is,
-// and one goroutine owns the wheel. One tick is one millisecond.
+// The wheel has no clock, goroutine or lock. The caller passes in the time and serializes all
+// calls. One tick is one millisecond.
 //
 // # How it works
 //
-// Entries lie in buckets, which are singly linked lists, on two levels. The fine level has 256
+// Entries are kept in buckets, which are singly linked lists, on two levels. The fine level has 256
 // buckets of one tick each and covers the 255 ticks after now. The coarse level has slots/256
-// buckets of one block each; a block is 256 ticks. What lies behind the coarse level waits in one
-// bucket "far", and what is due already when it is added lies in one bucket "ready".
+// buckets of one block each, where a block is 256 ticks. Entries beyond the coarse level go to the
+// "far" bucket. Entries that are already due when added go to the "ready" bucket.
 //
 // When now enters a block, the entries of that block's coarse bucket move to the fine level, so
-// each entry moves at most twice (far to coarse, coarse to fine). The far bucket is looked through
-// only when its earliest entry's block is reached; everything that the coarse level covers by then
-// leaves it, so at least a whole turn of the coarse level passes between two such walks.
+// each entry moves at most twice (far to coarse, coarse to fine). The far bucket is scanned only
+// when the block of its earliest entry is reached. The scan moves out every entry that the coarse
+// level covers by then, so two scans are at least a full rotation of the coarse level apart.
 //
-// Every bucket keeps its earliest due time and bitmaps tell which buckets have entries, so the
-// next due time is known exactly and empty ticks cost nothing: a caller sleeps until Next, and a
-// jump over any span of time visits only the buckets that hold something.
+// Each bucket stores its earliest due time, and bitmaps track the non-empty buckets. The next due
+// time is therefore known exactly, and empty ticks cost nothing. A caller can sleep until Next, and
+// advancing by any amount visits only non-empty buckets.
 //
 // # Example
 //
@@ -44,7 +45,6 @@
 //
 // # Memory
 //
-// Entries live in slabs of 4,096 and are linked by 32-bit indexes. With a T free of pointers the
-// garbage collector has nothing to look at in a slab, so millions of entries do not lengthen its
-// work.
+// Entries are allocated in slabs of 4,096 and linked by 32-bit indexes. If T has no pointers, the
+// garbage collector does not scan the slabs, even with millions of entries.
 package wheel

@@ -6,7 +6,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/invariant"
 )
 
-// link is the number of a node in the slabs: half a pointer, and nothing to the garbage collector.
+// link is the index of a node in the slabs. It is half the size of a pointer, and the garbage
+// collector ignores it.
 type link uint32
 
 // noLink ends a list. Node 0 is never used.
@@ -15,10 +16,10 @@ const noLink link = 0
 const (
 	slabBits  = 12
 	slabNodes = 1 << slabBits
-	// slabsKept is how many slabs an empty wheel keeps, so that a wheel which often runs empty
-	// does not allocate them anew each time.
+	// slabsKept is the number of slabs that an empty wheel retains, to avoid reallocating them if it
+	// often runs empty.
 	slabsKept = 16
-	// nodesMax bounds the entries of one wheel: a link must be able to name each of them.
+	// nodesMax is the number of entries that a link can address.
 	nodesMax = 1<<32 - 1
 )
 
@@ -26,20 +27,20 @@ const (
 type node[T any] struct {
 	due   UnixMs
 	value T
-	next  link // in its bucket, or in the free list
+	next  link // next node in the bucket or the free list
 }
 
-// slab hands out nodes and takes them back.
+// slab is the allocator for nodes.
 type slab[T any] struct {
 	slabs [][]node[T]
-	used  uint64 // nodes ever handed out since the last shrink, with node 0
-	free  link   // nodes given back, linked by next
+	used  uint64 // nodes ever allocated since the last shrink, including node 0
+	free  link   // head of the free list
 }
 
 func (s *slab[T]) at(l link) *node[T] { return &s.slabs[l>>slabBits][l&(slabNodes-1)] }
 
-// take returns a node that is in no list.
-func (s *slab[T]) take() link {
+// alloc returns an unused node.
+func (s *slab[T]) alloc() link {
 	if l := s.free; l != noLink {
 		s.free = s.at(l).next
 		return l
@@ -56,14 +57,14 @@ func (s *slab[T]) take() link {
 	return l
 }
 
-// give takes back a node that is in no list any more.
-func (s *slab[T]) give(l link, n *node[T]) {
+// release puts a node that is in no bucket on the free list.
+func (s *slab[T]) release(l link, n *node[T]) {
 	n.next = s.free
 	s.free = l
 }
 
-// shrink forgets the free list when no node is in use, and all but a few slabs: a burst of entries
-// must not hold its memory for ever.
+// shrink resets the allocator and frees all but slabsKept slabs if no node is in use, so that a
+// burst does not pin memory.
 func (s *slab[T]) shrink(inUse int) {
 	if inUse > 0 || s.used == 0 {
 		return

@@ -13,7 +13,7 @@ import (
 type UnixMs = clock.UnixMs
 
 const (
-	// SlotsDefault is the number of ticks that the two levels cover unless New is told otherwise.
+	// SlotsDefault is the default number of ticks that the two levels cover.
 	SlotsDefault = 65536
 	// SlotsMax bounds the number of ticks that the two levels can cover: 4.6 hours.
 	SlotsMax = 1 << 24
@@ -33,11 +33,11 @@ type Item[T any] struct {
 // goroutine at a time. Its memory grows with the number of entries; the caller bounds it by
 // DropFrom.
 type Wheel[T any] struct {
-	now   UnixMs // the latest time given to Advance; nothing below is on a level
+	now   UnixMs // latest time passed to Advance; the levels hold only later entries
 	len   int
 	slab  slab[T]
 	ready bucket // due <= now
-	far   bucket // behind the coarse level when it was put there
+	far   bucket // beyond the coarse level when inserted
 
 	// fine holds due times in (now, now+255], each in bucket due mod 256: one due per bucket.
 	fine     [fineBuckets]bucket
@@ -55,9 +55,9 @@ type bucket struct {
 	head link
 }
 
-// New returns an empty wheel whose two levels cover the given number of ticks of one millisecond,
-// rounded up to a power of two from 512 to SlotsMax; 0 means SlotsDefault. More slots take 16
-// bytes for each 256 and let fewer entries wait in the far bucket. The wheel stands at time 0.
+// New returns an empty wheel at time 0 whose two levels cover the given number of one-millisecond
+// ticks. The number is rounded up to a power of two between 512 and SlotsMax, and 0 means
+// SlotsDefault. Every 256 slots cost 16 bytes. More slots keep more entries out of the far bucket.
 func New[T any](slots int) *Wheel[T] {
 	if slots <= 0 {
 		slots = SlotsDefault
@@ -81,15 +81,15 @@ func New[T any](slots int) *Wheel[T] {
 
 // Add puts v into the wheel. An entry that is due already is returned by the next Advance.
 func (w *Wheel[T]) Add(due UnixMs, v T) {
-	l := w.slab.take()
+	l := w.slab.alloc()
 	n := w.slab.at(l)
 	n.due, n.value = due, v
 	w.len++
-	w.place(l, n)
+	w.insert(l, n)
 }
 
-// place puts a node that is in no bucket into the bucket where it belongs.
-func (w *Wheel[T]) place(l link, n *node[T]) {
+// insert links an unlinked node into the bucket for its due time.
+func (w *Wheel[T]) insert(l link, n *node[T]) {
 	b := &w.far
 	blocks := n.due>>blockBits - w.now>>blockBits
 	switch {
@@ -113,9 +113,9 @@ func (w *Wheel[T]) coarseBucket(due UnixMs) int {
 	return int(due>>blockBits) & (len(w.coarse) - 1)
 }
 
-// Advance moves the wheel to now, takes every entry with due <= now out, in no particular order,
-// and appends them to out. A now below an earlier one counts as that one: what was given back
-// cannot be taken back.
+// Advance moves the wheel to now, removes every entry with due <= now, and appends these entries to
+// out in no particular order. The wheel never moves back, so an earlier time is treated as the
+// wheel's current time.
 func (w *Wheel[T]) Advance(now UnixMs, out []Item[T]) []Item[T] {
 	out = w.takeAll(&w.ready, out)
 	if now <= w.now {
@@ -126,13 +126,13 @@ func (w *Wheel[T]) Advance(now UnixMs, out []Item[T]) []Item[T] {
 	out = w.advanceFine(before, out)
 	out = w.advanceCoarse(before, out)
 	if w.far.min>>blockBits <= now>>blockBits {
-		out = w.spread(&w.far, out)
+		out = w.cascade(&w.far, out)
 	}
 	invariant.Check(w.ready.head == noLink, "wheel at %d keeps due entries", w.now)
 	return out
 }
 
-// advanceFine takes out the due buckets of the fine level: the earliest ones after before.
+// advanceFine empties the due buckets of the fine level. before is the wheel's previous time.
 func (w *Wheel[T]) advanceFine(before UnixMs, out []Item[T]) []Item[T] {
 	for {
 		i := nextSet(w.fineBits[:], int(before+1)&(fineBuckets-1))
@@ -144,8 +144,8 @@ func (w *Wheel[T]) advanceFine(before UnixMs, out []Item[T]) []Item[T] {
 	}
 }
 
-// advanceCoarse spreads the coarse buckets of the blocks that have been reached: the earliest ones
-// after the block of before.
+// advanceCoarse cascades the coarse buckets whose blocks have been reached. before is the wheel's
+// previous time.
 func (w *Wheel[T]) advanceCoarse(before UnixMs, out []Item[T]) []Item[T] {
 	from := w.coarseBucket(before + fineBuckets)
 	for {
@@ -154,7 +154,7 @@ func (w *Wheel[T]) advanceCoarse(before UnixMs, out []Item[T]) []Item[T] {
 			return out
 		}
 		w.coarseBits[i/64] &^= 1 << (i % 64)
-		out = w.spread(&w.coarse[i], out)
+		out = w.cascade(&w.coarse[i], out)
 	}
 }
 
@@ -164,7 +164,7 @@ func (w *Wheel[T]) takeAll(b *bucket, out []Item[T]) []Item[T] {
 		n := w.slab.at(l)
 		next := n.next
 		out = append(out, Item[T]{Due: n.due, Value: n.value})
-		w.slab.give(l, n)
+		w.slab.release(l, n)
 		w.len--
 		l = next
 	}
@@ -173,8 +173,8 @@ func (w *Wheel[T]) takeAll(b *bucket, out []Item[T]) []Item[T] {
 	return out
 }
 
-// spread empties a bucket: due entries go to out, the others where they now belong.
-func (w *Wheel[T]) spread(b *bucket, out []Item[T]) []Item[T] {
+// cascade empties a bucket. It appends the due entries to out and reinserts the others.
+func (w *Wheel[T]) cascade(b *bucket, out []Item[T]) []Item[T] {
 	l := b.head
 	*b = bucket{min: never}
 	for l != noLink {
@@ -182,10 +182,10 @@ func (w *Wheel[T]) spread(b *bucket, out []Item[T]) []Item[T] {
 		next := n.next
 		if n.due <= w.now {
 			out = append(out, Item[T]{Due: n.due, Value: n.value})
-			w.slab.give(l, n)
+			w.slab.release(l, n)
 			w.len--
 		} else {
-			w.place(l, n)
+			w.insert(l, n)
 		}
 		l = next
 	}
@@ -223,9 +223,8 @@ func (w *Wheel[T]) Bytes() int64 {
 	return int64(fixed) + w.slab.bytes()
 }
 
-// DropFrom removes every entry due at or after from. It returns how many it removed and the
-// earliest due time among them, which is where the caller must read on later; with n = 0, min has
-// no meaning.
+// DropFrom removes every entry due at or after from. It returns their number and their earliest due
+// time, from which the caller must reload later. earliest is undefined if n is 0.
 func (w *Wheel[T]) DropFrom(from UnixMs) (n int, earliest UnixMs) {
 	before := w.len
 	earliest = min(w.dropFrom(&w.ready, from), w.dropFrom(&w.far, from))
@@ -251,7 +250,7 @@ func (w *Wheel[T]) dropLevel(buckets []bucket, set []uint64, from UnixMs) UnixMs
 	return earliest
 }
 
-// dropFrom is DropFrom for one bucket: it builds the list of the remaining entries anew.
+// dropFrom implements DropFrom for one bucket.
 func (w *Wheel[T]) dropFrom(b *bucket, from UnixMs) UnixMs {
 	earliest := never
 	kept := bucket{min: never}
@@ -260,7 +259,7 @@ func (w *Wheel[T]) dropFrom(b *bucket, from UnixMs) UnixMs {
 		next := n.next
 		if n.due >= from {
 			earliest = min(earliest, n.due)
-			w.slab.give(l, n)
+			w.slab.release(l, n)
 			w.len--
 		} else {
 			n.next = kept.head
@@ -273,13 +272,13 @@ func (w *Wheel[T]) dropFrom(b *bucket, from UnixMs) UnixMs {
 	return earliest
 }
 
-// nextSet returns the first set bit at or after from, going round at the end, or -1.
+// nextSet returns the first set bit at or after from, wrapping around, or -1.
 func nextSet(set []uint64, from int) int {
 	first := from / 64
 	if word := set[first] >> (from % 64); word != 0 {
 		return from + bits.TrailingZeros64(word)
 	}
-	for k := 1; k <= len(set); k++ { // the last turn sees the bits of the first word below from
+	for k := 1; k <= len(set); k++ { // The last iteration covers the first word's bits below from.
 		i := (first + k) % len(set)
 		if set[i] != 0 {
 			return i*64 + bits.TrailingZeros64(set[i])

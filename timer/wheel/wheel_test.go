@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// place names where an entry lies, as in the package's worked example.
-func placeOf[T any](w *Wheel[T], due UnixMs) string {
+// bucketOf names the bucket of an entry, as in the example in the package documentation.
+func bucketOf[T any](w *Wheel[T], due UnixMs) string {
 	holds := func(b bucket) bool {
 		for l := b.head; l != noLink; l = w.slab.at(l).next {
 			if w.slab.at(l).due == due {
@@ -64,7 +64,7 @@ func TestWorkedExample(t *testing.T) {
 	}
 	for _, a := range adds {
 		w.Add(a.due, 0)
-		if got := placeOf(w, a.due); got != a.place {
+		if got := bucketOf(w, a.due); got != a.place {
 			t.Errorf("entry due %d lies in %q, want %q", a.due, got, a.place)
 		}
 	}
@@ -87,7 +87,7 @@ func TestWorkedExample(t *testing.T) {
 		if got := dues(w.Advance(s.now, nil)); !slices.Equal(got, s.returns) {
 			t.Errorf("Advance(%d) returned %v, want %v", s.now, got, s.returns)
 		}
-		if got := placeOf(w, s.watch); got != s.place {
+		if got := bucketOf(w, s.watch); got != s.place {
 			t.Errorf("after Advance(%d) entry %d lies in %q, want %q", s.now, s.watch, got, s.place)
 		}
 		if next, ok := w.Next(); next != s.next || ok != s.nonEmpty {
@@ -228,7 +228,7 @@ func TestRandomModel(t *testing.T) {
 	}
 }
 
-// model is the same thing as a wheel, slowly.
+// model is a simple reference implementation of the wheel.
 type model struct {
 	now     UnixMs
 	entries []Item[uint32]
