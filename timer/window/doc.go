@@ -1,11 +1,12 @@
-// Package window is the part of a schedule that is in memory: the entries that are due soon, due,
+// Package window holds the in-memory part of a schedule: the index entries that are due soon, due,
 // or in flight to the partition log.
 //
-// An entry comes by Arrive, or by a load that Wanted asks for; Advance makes it due; Send puts it
-// in flight, and Land takes it out when the high watermark has passed its delivery. The index has
-// all of them as well, so a Window is bounded and may be thrown away. Outstanding counts records
-// that somebody waits for.
+//	Arrive, Add --> wheel --Advance--> ready --Send--> in flight --Commit--> removed
 //
-// The package reads no clock and no file, and has no lock: its owner says what time it is, and
-// calls from one goroutine at a time.
+// Arrive offers a newly indexed entry, and NextLoad tells the caller which entries to read from the
+// index and Add. Commit removes an entry once the high watermark has passed its delivery. The index
+// contains all these entries too, so a Window can be bounded and can be discarded. Outstanding
+// separately counts unfinished records per batch.
+//
+// The package uses no clock, file or lock. The caller passes in the time and serializes all calls.
 package window

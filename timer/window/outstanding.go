@@ -2,25 +2,25 @@ package window
 
 import "sort"
 
-// Outstanding counts records that somebody waits for, by the batch of a log that has them, and
-// says below which offset there are none: such as those that were due at their append, whose
-// producers wait for the delivery. The zero value has none.
+// Outstanding counts the unfinished records of each log batch, and yields the offset below which
+// all records are finished. For example, it tracks the records whose producers wait for their
+// delivery. The zero value is empty.
 type Outstanding struct {
-	batches []outstandingBatch // oldest first, from first on
+	batches []outstandingBatch // batches[first:] is live, oldest first
 	first   int
 }
 
 type outstandingBatch struct {
 	base Offset // offset of the first record
 	left int    // records that are outstanding
-	due  UnixMs // the latest time of one; 0: nobody has said it
+	due  UnixMs // latest due time of the records, or 0 if not set
 }
 
-// outstandingMax bounds the queue: beyond it, batches are counted together with the one before, and
-// what depends on them waits for both.
+// outstandingMax limits the queue. Further batches are merged into the last one, so Low passes them
+// only when all are finished.
 const outstandingMax = 1 << 16
 
-// Add appends a batch, or more records of the last one. base must not be below earlier ones.
+// Add registers count records of the batch at base. base must not decrease between calls.
 func (o *Outstanding) Add(base Offset, count int) {
 	n := len(o.batches)
 	if n > o.first && (o.batches[n-1].base == base || n-o.first >= outstandingMax) {
@@ -34,20 +34,20 @@ func (o *Outstanding) Add(base Offset, count int) {
 	o.batches = append(o.batches, outstandingBatch{base: base, left: count})
 }
 
-// Expect says when the records that were added last are due.
+// SetDue raises the due time of the most recently added batch.
 func (o *Outstanding) Expect(due UnixMs) {
 	last := &o.batches[len(o.batches)-1]
 	last.due = max(last.due, due)
 }
 
-// Waive forgets the oldest batches that are due later than that.
+// DropDueAfter drops leading batches whose due time is later than after.
 func (o *Outstanding) Waive(after UnixMs) {
 	for o.first < len(o.batches) && o.batches[o.first].due > after {
 		o.first++
 	}
 }
 
-// Done takes note that the record at an offset is not waited for any more.
+// Done marks the record at offset as finished.
 func (o *Outstanding) Done(offset Offset) {
 	q := o.batches[o.first:]
 	i := sort.Search(len(q), func(i int) bool { return q[i].base > offset }) - 1
@@ -56,7 +56,7 @@ func (o *Outstanding) Done(offset Offset) {
 	}
 }
 
-// Low returns the offset below which nothing is outstanding; applied if nothing is at all.
+// Low returns the base offset of the first unfinished batch, or applied if there is none.
 func (o *Outstanding) Low(applied Offset) Offset {
 	for o.first < len(o.batches) && o.batches[o.first].left == 0 {
 		o.first++

@@ -15,10 +15,10 @@ import (
 // UnixMs is a point in time in Unix milliseconds.
 type UnixMs = clock.UnixMs
 
-// Offset is an offset in the staging log or in the partition log; names say which.
+// Offset is an offset in the staging log or in the partition log.
 type Offset = batch.Offset
 
-// slot is an entry in the wheel, which keeps its due time. It has no pointers.
+// slot is an entry without its due time, which the wheel stores. It has no pointers.
 type slot struct {
 	offset     Offset
 	epoch      batch.LeaderEpoch
@@ -29,56 +29,58 @@ type slot struct {
 	flags      entry.Flags
 }
 
-// Window is the part of the schedule that is in memory: what is due soon (the wheel), what is due
-// (ready), and what was delivered but is not below the partition log's high watermark (flights).
+// Window caches the earliest entries of a partition's index. An entry is in the timing wheel until
+// it is due, then in the ready queue, and then in flight until the partition log's high watermark
+// passes its delivery.
 //
-// frontier divides the index: every entry below it is in the window or gone from the index, no
-// entry at or above it is in the window.
+// The frontier key divides the index. Every entry below the frontier has been loaded, and no entry
+// at or above it is in the window. Loads advance the frontier. Evict moves it back when the window
+// grows too large.
 type Window struct {
-	max  int    // most entries; see Evict and IsFull for how it is kept
+	max  int    // entry limit, enforced through Evict and IsFull
 	span UnixMs // how far ahead of now entries are loaded
-	tick UnixMs // wakes for the wheel are rounded up to multiples of it
+	tick UnixMs // granularity of wake times
 
 	wheel *wheel.Wheel[slot]
-	slots int                // of the wheel
+	slots int                // wheel size
 	items []wheel.Item[slot] // scratch
-	now   UnixMs             // where the wheel stands; never goes back
+	now   UnixMs             // the wheel's time; only Reset moves it back
 
-	ready  []entry.Entry // from head on: due, in order when sorted is true
+	ready  []entry.Entry // ready[head:] is due, and in key order if sorted is set
 	head   int
 	sorted bool
 
-	removed      map[entry.Key]tombstone // in the wheel or ready, and to go when they are met
-	removedReady bool                    // one of them is ready
+	removed      map[entry.Key]tombstone // lazy deletions from the wheel and ready
+	removedReady bool                    // some tombstone refers to a ready entry
 
-	flights  []flight // from first on: oldest first
+	flights  []sentBatch // flights[first:] is live, oldest first
 	first    int
 	inFlight int      // entries in flights
-	spare    [][]Sent // buffers of flights that are over
+	spare    [][]Sent // reusable buffers of committed batches
 
-	frontier entry.Key
-	outside  entry.Key // the index has nothing from frontier up to it; MaxKey: nothing at all
+	frontier    entry.Key
+	unloadedLow entry.Key // lower bound of the keys not loaded; MaxKey if there are none
 }
 
-// tombstone is what is to be done when a removed entry is met: nothing, unless it was replaced, as
-// by a move away and back. Then the entry that has come takes the place of the removed one, so that
-// there is never more than one of a key in the window.
+// tombstone marks an entry as removed until the window next encounters it. If the same key is added
+// again, for example by a move away and back, the tombstone holds the replacement. The window
+// therefore never has two entries with the same key.
 type tombstone struct {
 	entry.Entry
 	replaced bool
 }
 
-// flight is one delivery batch on its way below the high watermark.
-type flight struct {
-	end     Offset    // partition-log offset behind it
-	low     entry.Key // its smallest key
+// sentBatch is a delivery batch in flight: appended, but not yet below the high watermark.
+type sentBatch struct {
+	end     Offset    // end offset in the partition log
+	low     entry.Key // smallest key in the batch
 	entries []Sent
 }
 
-// Sent is one record of a flight.
+// Sent is one record of an in-flight batch.
 type Sent struct {
 	entry.Key
-	LateFrom UnixMs // lateness counts from here; NoLateness: it is not observed
+	LateFrom UnixMs // time from which lateness is measured, or NoLateness
 	Length   int32
 	Flags    entry.Flags
 }
@@ -86,12 +88,12 @@ type Sent struct {
 const (
 	// NoLateness is the LateFrom of a record whose lateness is not observed.
 	NoLateness UnixMs = math.MinInt64
-	// sparesMax bounds the buffers kept for flights to come.
+	// sparesMax limits the buffers kept for reuse.
 	sparesMax = 16
 )
 
-// New returns an empty window for at most maxEntries, whose wheel has that many slots of tickMs
-// each. Nothing of the index is in it.
+// New returns an empty window for up to maxEntries entries that looks slots*tickMs milliseconds
+// ahead.
 func New(maxEntries, slots, tickMs int) *Window {
 	w := &Window{max: maxEntries, slots: slots, tick: UnixMs(tickMs)}
 	w.span = UnixMs(slots) * w.tick
@@ -100,8 +102,8 @@ func New(maxEntries, slots, tickMs int) *Window {
 	return w
 }
 
-// Reset throws everything away but the flights, and starts again at now. low is a bound of the
-// index's keys.
+// Reset discards all entries that are not in flight and sets the time to now. low is a lower bound
+// of the keys in the index.
 func (w *Window) Reset(now UnixMs, low entry.Key) {
 	w.wheel = wheel.New[slot](w.slots)
 	w.wheel.Advance(now, nil)
@@ -109,20 +111,20 @@ func (w *Window) Reset(now UnixMs, low entry.Key) {
 	w.ready, w.head, w.sorted = w.ready[:0], 0, true
 	clear(w.removed)
 	w.removedReady = false
-	w.frontier, w.outside = entry.MinKey, low
+	w.frontier, w.unloadedLow = entry.MinKey, low
 }
 
 // readyLen returns how many entries are due.
 func (w *Window) readyLen() int { return len(w.ready) - w.head }
 
-// HasReady says whether something is due by the wheel's time.
+// HasReady reports whether any entry is due at the wheel's time.
 func (w *Window) HasReady() bool { return w.readyLen() > 0 }
 
-// Now returns the time at which the wheel stands.
+// Now returns the wheel's time.
 func (w *Window) Now() UnixMs { return w.now }
 
-// Covers says whether a key is below the frontier: its entry is in the window, unless the schedule
-// has set it aside.
+// Covers reports whether k is below the frontier. Its entry is then in the window, unless the
+// schedule has deferred it.
 func (w *Window) Covers(k entry.Key) bool { return k.Less(w.frontier) }
 
 // Len returns how many entries are in memory.
@@ -138,11 +140,11 @@ func (w *Window) Bytes() int64 {
 	return b + int64(w.inFlight)*int64(unsafe.Sizeof(Sent{}))
 }
 
-// idleBytesMax is how much memory an empty window keeps for what comes next.
+// idleBytesMax is the memory that an empty window may retain.
 const idleBytesMax = 1 << 20
 
-// Shrink gives back what a burst has left behind, once nothing of it is in memory any more: many
-// partitions that each had one would hold it for ever.
+// Shrink frees the large buffers of an empty window. Otherwise every partition that ever had a
+// burst would retain its peak memory.
 func (w *Window) Shrink() {
 	if w.Len() > 0 || w.Bytes() <= idleBytesMax {
 		return
@@ -154,19 +156,18 @@ func (w *Window) Shrink() {
 	w.wheel.Advance(w.now, nil)
 }
 
-// Arrive takes an entry that has just come into the index.
+// Arrive offers a newly indexed entry. An entry at or above the frontier is left for a later load.
 func (w *Window) Arrive(e entry.Entry) {
 	if !w.Covers(e.Key) {
-		w.outside = entry.Min(w.outside, e.Key)
+		w.unloadedLow = entry.Min(w.unloadedLow, e.Key)
 		return
 	}
 	w.Add(e)
 }
 
-// Add keeps an entry that a load has met, or that is below the frontier. What is ready or in flight
-// is never due later than the wheel's time, even if the clock stepped back since: so Evict, which
-// pulls the frontier back to after that time, cannot make a load bring the same entry a second
-// time.
+// Add inserts an entry that was just loaded or is below the frontier. Ready and in-flight entries
+// are never due later than the wheel's time, even after a backward clock step. Evict keeps the
+// frontier above that time, so they cannot be loaded twice.
 func (w *Window) Add(e entry.Entry) {
 	if len(w.removed) > 0 {
 		if _, removed := w.removed[e.Key]; removed {
@@ -193,7 +194,7 @@ func (w *Window) pushReady(e entry.Entry) {
 	w.ready = append(w.ready, e)
 }
 
-// Advance moves the wheel to now and what is due to ready.
+// Advance moves the wheel to now and transfers the due entries to the ready queue.
 func (w *Window) Advance(now UnixMs) {
 	if now > w.now {
 		w.now = now
@@ -206,14 +207,14 @@ func (w *Window) Advance(now UnixMs) {
 				}},
 				Delta: v.delta, At: v.at, Length: v.length, Flags: v.flags,
 			}
-			if e, ok := w.met(e); ok {
+			if e, ok := w.resolve(e); ok {
 				w.pushReady(e)
 			}
 		}
 	}
 }
 
-// Remove takes an entry that is not in flight out of the window, if it is there.
+// Remove deletes the entry with key k if the window covers it. The entry must not be in flight.
 func (w *Window) Remove(k entry.Key) {
 	if !w.Covers(k) {
 		return
@@ -222,12 +223,12 @@ func (w *Window) Remove(k entry.Key) {
 	w.removedReady = w.removedReady || k.Due <= w.now
 }
 
-// Correct replaces an entry by one with the same key, if it is in the wheel or ready.
+// Update replaces the entry with the same key, if it is in the wheel or the ready queue.
 func (w *Window) Correct(e entry.Entry) {
 	if !w.Covers(e.Key) || w.IsInFlight(e.Key) {
 		return
 	}
-	if e.Due <= w.now { // it is ready, and none there is removed between two steps
+	if e.Due <= w.now { // The entry is ready. Ready entries have no tombstones between steps.
 		w.sortReady()
 		r := w.ready[w.head:]
 		byKey := func(e entry.Entry, k entry.Key) int { return e.Key.Compare(k) }
@@ -240,9 +241,9 @@ func (w *Window) Correct(e entry.Entry) {
 	w.removedReady = w.removedReady || e.Due <= w.now
 }
 
-// met returns what there is of an entry that is met in the window; ok is false if it was removed.
-// It is asked once.
-func (w *Window) met(e entry.Entry) (now entry.Entry, ok bool) {
+// resolve applies and deletes the tombstone of e, if any. It returns e or its replacement, or false
+// if e was removed.
+func (w *Window) resolve(e entry.Entry) (current entry.Entry, ok bool) {
 	if len(w.removed) == 0 {
 		return e, true
 	}
@@ -254,7 +255,7 @@ func (w *Window) met(e entry.Entry) (now entry.Entry, ok bool) {
 	return g.Entry, g.replaced
 }
 
-// Sweep takes the removed ones out of ready.
+// Sweep applies the tombstones to the ready queue.
 func (w *Window) Sweep() {
 	if !w.removedReady {
 		return
@@ -262,7 +263,7 @@ func (w *Window) Sweep() {
 	w.removedReady = false
 	kept := w.ready[:w.head]
 	for _, e := range w.ready[w.head:] {
-		if e, ok := w.met(e); ok {
+		if e, ok := w.resolve(e); ok {
 			kept = append(kept, e)
 		}
 	}
@@ -272,7 +273,7 @@ func (w *Window) Sweep() {
 	}
 }
 
-// Skip takes the first ready entry out.
+// Skip removes the first ready entry.
 func (w *Window) Skip() {
 	w.head++
 	if w.head == len(w.ready) {
@@ -280,7 +281,7 @@ func (w *Window) Skip() {
 	}
 }
 
-// sortReady puts ready in order.
+// sortReady sorts the ready queue by key.
 func (w *Window) sortReady() {
 	if !w.sorted {
 		entry.Sort(w.ready[w.head:])
@@ -288,17 +289,18 @@ func (w *Window) sortReady() {
 	}
 }
 
-// IsFull says whether what is due or in flight, and so cannot leave memory, fills it.
+// IsFull reports whether the ready and in-flight entries, which cannot be evicted, fill the window.
 func (w *Window) IsFull() bool { return w.readyLen()+w.inFlight >= w.max }
 
-// backStepMax is how far the clock may step back before the window is thrown away: within it, what
-// was taken as due simply waits.
+// backStepMax is the largest backward clock step that needs no Reset. After a smaller step, ready
+// entries just wait until they are due again.
 const backStepMax UnixMs = 1000
 
-// MustRewind says whether the clock has stepped back to now so that the window has to be Reset.
+// MustRewind reports whether the clock has stepped back so far that the window must be Reset.
 func (w *Window) MustRewind(now UnixMs) bool { return now+backStepMax < w.now || w.isStuck(now) }
 
-// isStuck says whether memory is full of what was due before the clock stepped back to now.
+// isStuck reports whether the window is full of ready entries that are no longer due after a
+// backward clock step.
 func (w *Window) isStuck(now UnixMs) bool {
 	if !w.IsFull() || w.readyLen() == 0 {
 		return false
@@ -315,10 +317,10 @@ func (w *Window) Due(now UnixMs, limit int) []entry.Entry {
 	return r[:sort.Search(len(r), func(i int) bool { return r[i].Due > now })]
 }
 
-// Send moves the first len(lateFrom) ready entries into a flight that ends at end. LateFrom has
-// one time for each.
+// Send marks the first len(lateFrom) ready entries as in flight, in a batch with the given end
+// offset. lateFrom holds the Sent.LateFrom of each entry.
 func (w *Window) Send(end Offset, lateFrom []UnixMs) {
-	f := flight{end: end, low: w.ready[w.head].Key}
+	f := sentBatch{end: end, low: w.ready[w.head].Key}
 	if k := len(w.spare); k > 0 {
 		f.entries, w.spare = w.spare[k-1][:0], w.spare[:k-1]
 	}
@@ -338,9 +340,10 @@ func (w *Window) Send(end Offset, lateFrom []UnixMs) {
 	}
 }
 
-// Land removes the flights below the partition log's high watermark and calls fn for each entry.
-func (w *Window) Land(visible Offset, fn func(f Sent)) {
-	for w.first < len(w.flights) && w.flights[w.first].end <= visible {
+// Commit removes the in-flight batches below the partition log's high watermark and calls fn for
+// each of their entries.
+func (w *Window) Land(highWatermark Offset, fn func(f Sent)) {
+	for w.first < len(w.flights) && w.flights[w.first].end <= highWatermark {
 		f := &w.flights[w.first]
 		for _, e := range f.entries {
 			fn(e)
@@ -349,7 +352,7 @@ func (w *Window) Land(visible Offset, fn func(f Sent)) {
 		if len(w.spare) < sparesMax {
 			w.spare = append(w.spare, f.entries)
 		}
-		*f = flight{}
+		*f = sentBatch{}
 		w.first++
 	}
 	if w.first == len(w.flights) {
@@ -357,21 +360,21 @@ func (w *Window) Land(visible Offset, fn func(f Sent)) {
 	}
 }
 
-// InFlight returns how many entries were sent and have not landed.
+// InFlight returns the number of entries that are sent but not committed.
 func (w *Window) InFlight() int { return w.inFlight }
 
-// IsInFlight says whether the entry of a key was sent and has not landed.
-func (w *Window) IsInFlight(k entry.Key) bool { return w.flightOf(k) != nil }
+// IsInFlight reports whether the entry with key k is sent but not committed.
+func (w *Window) IsInFlight(k entry.Key) bool { return w.sentBatchOf(k) != nil }
 
-// MaySend says whether memory has room for what a delivery leaves in it, beside that many entries
-// which the schedule has set aside. If what is due fills it as well, nothing is followed any more:
-// what those entries wait for could then not come, so deliveries go on.
-func (w *Window) MaySend(aside int) bool {
-	return w.inFlight < w.max && (w.inFlight+aside < w.max || w.IsFull())
+// MaySend reports whether there is space for another delivery, given the number of entries that the
+// schedule has deferred. Deferred entries are ignored if the window is full. A full window stops
+// tailing, so the commands that release them could never be applied unless deliveries continue.
+func (w *Window) MaySend(deferred int) bool {
+	return w.inFlight < w.max && (w.inFlight+deferred < w.max || w.IsFull())
 }
 
-// flightOf returns the flight that has an entry, or nil.
-func (w *Window) flightOf(k entry.Key) *flight {
+// sentBatchOf returns the in-flight batch that contains k, or nil.
+func (w *Window) sentBatchOf(k entry.Key) *sentBatch {
 	for i := w.first; i < len(w.flights); i++ {
 		f := &w.flights[i]
 		at, found := slices.BinarySearchFunc(f.entries, k, func(e Sent, k entry.Key) int {
@@ -384,14 +387,15 @@ func (w *Window) flightOf(k entry.Key) *flight {
 	return nil
 }
 
-// Rekey notes that the index has another key now for an entry that is on its way.
-func (w *Window) Rekey(k, now entry.Key) {
-	if f := w.flightOf(k); f != nil {
-		f.low = entry.Min(f.low, now)
+// Rekey records that an in-flight entry has a new key in the index, so that Low stays a lower
+// bound.
+func (w *Window) Rekey(k, newKey entry.Key) {
+	if f := w.sentBatchOf(k); f != nil {
+		f.low = entry.Min(f.low, newKey)
 	}
 }
 
-// NextLanding returns the partition-log offset whose passing by the high watermark lands a flight.
+// NextCommit returns the end offset of the oldest in-flight batch, or MaxInt64 if there is none.
 func (w *Window) NextLanding() Offset {
 	if w.first == len(w.flights) {
 		return math.MaxInt64
@@ -399,10 +403,10 @@ func (w *Window) NextLanding() Offset {
 	return w.flights[w.first].end
 }
 
-// NextDue returns a lower bound of the due times that are not delivered: exact but for what is
-// outside memory. It is MaxInt64 when nothing waits.
+// NextDue returns the earliest due time of an undelivered entry, or MaxInt64 if there is none. For
+// entries that are not loaded, it is only a lower bound.
 func (w *Window) NextDue() UnixMs {
-	due := w.outside.Due
+	due := w.unloadedLow.Due
 	if w.readyLen() > 0 {
 		w.sortReady()
 		due = min(due, w.ready[w.head].Due)
@@ -413,8 +417,8 @@ func (w *Window) NextDue() UnixMs {
 	return due
 }
 
-// NextWake returns when the window next has something to send or to load; never if it is empty and
-// so is the index. What is ready is not sent before sendFrom.
+// NextWake returns the next time at which there are entries to send or load, or entry.Never. Ready
+// entries are not sent before sendFrom.
 func (w *Window) NextWake(now, sendFrom UnixMs) UnixMs {
 	wake := entry.Never
 	if w.HasReady() {
@@ -423,15 +427,15 @@ func (w *Window) NextWake(now, sendFrom UnixMs) UnixMs {
 	if next, ok := w.wheel.Next(); ok {
 		wake = min(wake, (next+w.tick-1)/w.tick*w.tick)
 	}
-	if w.outside != entry.MaxKey && w.hasRoom() {
-		wake = min(wake, max(w.outside.Due-w.span/2, now))
+	if w.unloadedLow != entry.MaxKey && w.hasSpace() {
+		wake = min(wake, max(w.unloadedLow.Due-w.span/2, now))
 	}
 	return wake
 }
 
 // Low returns a bound below which the index has no entry.
 func (w *Window) Low() entry.Key {
-	low := w.outside
+	low := w.unloadedLow
 	for i := w.first; i < len(w.flights); i++ {
 		low = entry.Min(low, w.flights[i].low)
 	}
@@ -448,42 +452,42 @@ func (w *Window) Low() entry.Key {
 // loadMax bounds the entries of one load.
 const loadMax = 65_536
 
-// Load is the part of the index that the window wants next.
+// Load describes the range of the index to load next.
 type Load struct {
 	From    entry.Key // the frontier
-	Horizon UnixMs    // nothing that is due later
-	Limit   int       // most entries
+	Horizon UnixMs    // latest due time to load
+	Limit   int       // maximum number of entries
 }
 
-// Wanted returns what is to be loaded; ok is false unless entries outside memory are due soon and
-// there is room for them. The caller adds them, and then calls Loaded.
+// NextLoad returns the range to load. ok is true only if unloaded entries are due soon and the
+// window has space. The caller passes each entry to Add and then calls Loaded.
 func (w *Window) Wanted(now UnixMs) (l Load, ok bool) {
-	if w.outside.Due > now+w.span/2 || w.outside == entry.MaxKey || !w.hasRoom() {
+	if w.unloadedLow.Due > now+w.span/2 || w.unloadedLow == entry.MaxKey || !w.hasSpace() {
 		return l, false
 	}
 	return Load{From: w.frontier, Horizon: now + w.span, Limit: min(w.max-w.Len(), loadMax)}, true
 }
 
-// hasRoom says whether a load is worth its seek.
-func (w *Window) hasRoom() bool { return w.Len() <= w.max/2 }
+// hasSpace reports whether enough space is free to justify an index seek.
+func (w *Window) hasSpace() bool { return w.Len() <= w.max/2 }
 
-// Loaded moves the frontier after a load that took that many entries. last is the last one, if
-// there were any; next is the first one behind the horizon, or entry.MaxKey at the index's end.
-func (w *Window) Loaded(l Load, taken int, last, next entry.Key) {
-	if taken == l.Limit { // It ended for want of room, so next is not known.
+// Loaded advances the frontier after count entries were loaded. last is the key of the last one, if
+// any. next is the first key beyond the horizon, or entry.MaxKey at the end of the index.
+func (w *Window) Loaded(l Load, count int, last, next entry.Key) {
+	if count == l.Limit { // The load hit its limit, so next is unknown.
 		w.frontier = last.After()
-		w.outside = w.frontier
+		w.unloadedLow = w.frontier
 		return
 	}
 	if beyond := entry.FirstKeyAt(l.Horizon + 1); w.frontier.Less(beyond) {
 		w.frontier = beyond
 	}
-	w.outside = next
+	w.unloadedLow = next
 }
 
-// Evict keeps memory bounded: it drops the far entries, which are in the index, and pulls the
-// frontier back to them, to three quarters, so that it has not to be done for each arrival.
-// Entries that are due stay; the schedule stops taking more.
+// Evict enforces the entry limit by dropping the entries that are due last and moving the frontier
+// back to them. They remain in the index. It shrinks the window to three quarters of the limit, so
+// that not every arrival causes an eviction. Due entries are never evicted; see IsFull.
 func (w *Window) Evict() {
 	if w.Len() <= w.max {
 		return
@@ -494,7 +498,7 @@ func (w *Window) Evict() {
 		dropped, earliest := w.wheel.DropFrom(to)
 		if dropped > 0 {
 			w.frontier = entry.Min(w.frontier, entry.FirstKeyAt(earliest))
-			w.outside = entry.Min(w.outside, w.frontier)
+			w.unloadedLow = entry.Min(w.unloadedLow, w.frontier)
 		}
 	}
 	for k := range w.removed {
