@@ -7,11 +7,12 @@ import (
 	cron "github.com/netresearch/go-cron"
 )
 
-// Cron is a cron, or an interval of whole days, in a time zone. The zero value has no occurrence.
+// Cron is a cron expression, or an interval of calendar days, in a time zone. The zero value has no
+// occurrence.
 type Cron struct {
-	grid dayGrid // of an interval; the fields of a cron mean nothing then
+	grid dayGrid // set for an interval; the cron fields are then unused
 
-	// The values that match, each as the bit of its number. Sunday is bit 0.
+	// These fields are bit sets of the matching values. Sunday is bit 0.
 	seconds, minutes uint64
 	hours            uint32
 	days             uint32
@@ -19,55 +20,57 @@ type Cron struct {
 	weekdays         uint8
 
 	anyDay, anyWeekday bool // the day of the month or of the week is "*"
-	// rhythm says that the hours are a wildcard, so that an occurrence is whenever the clock shows
-	// a time that matches; else each local time comes once for each date.
-	rhythm bool
-	zone   *time.Location
+	// wildcardHours is set if the hour field is a wildcard. Every instant with a matching local time
+	// is then an occurrence. Otherwise each matching local time occurs exactly once per date.
+	wildcardHours bool
+	zone          *time.Location
 }
 
-// grammar reads fields into bit sets. Its schedule is not used: it would skip times and show them
-// twice where a clock changes.
+// grammar parses the fields into bit sets. The library's own scheduling is not used, because it
+// skips or repeats times at daylight saving changes.
 var grammar = cron.MustNewParser(cron.SecondOptional | cron.Minute | cron.Hour | cron.Dom |
 	cron.Month | cron.Dow | cron.Descriptor)
 
 // star is the bit by which the parser marks a field that is "*".
 const star = 1 << 63
 
-// Parse reads a cron, or what EveryDays has written, and the name of its zone; no name is UTC. The
-// error is an *Error.
+// Parse parses a cron expression or the output of EveryDays in the named time zone. An empty zone
+// means UTC. Any error is an *Error.
 func Parse(text, zone string) (Cron, error) {
 	if grid, ok := parseDays(text); ok {
 		location, err := zoneOf(zone)
 		return Cron{grid: grid, zone: location}, err
 	}
-	fields, mistake := splitText(text)
-	if mistake != "" {
-		return Cron{}, &Error{Reason: quoted(text) + mistake}
+	fields, problem := splitText(text)
+	if problem != "" {
+		return Cron{}, &Error{Reason: quoted(text) + problem}
 	}
 	parsed, err := grammar.Parse(strings.Join(fields, " "))
 	if err != nil {
-		return Cron{}, &Error{Reason: quoted(text) + " is not a cron (" + shown(err) + ")" + wantCron}
+		return Cron{}, &Error{
+			Reason: quoted(text) + " is not a cron (" + parserMessage(err) + ")" + wantCron,
+		}
 	}
 	spec, ok := parsed.(*cron.SpecSchedule)
-	if !ok { // splitText has refused what is none.
+	if !ok { // splitText has already rejected the other kinds of schedule.
 		return Cron{}, &Error{Reason: quoted(text) + " is not a cron" + wantCron}
 	}
 	c := Cron{
-		seconds:    spec.Second &^ star,
-		minutes:    spec.Minute &^ star,
-		hours:      uint32(spec.Hour &^ star),
-		days:       uint32(spec.Dom &^ star),
-		months:     uint16(spec.Month &^ star),
-		weekdays:   uint8(spec.Dow &^ star),
-		anyDay:     spec.Dom&star != 0,
-		anyWeekday: spec.Dow&star != 0,
-		rhythm:     spec.Hour&star != 0,
+		seconds:       spec.Second &^ star,
+		minutes:       spec.Minute &^ star,
+		hours:         uint32(spec.Hour &^ star),
+		days:          uint32(spec.Dom &^ star),
+		months:        uint16(spec.Month &^ star),
+		weekdays:      uint8(spec.Dow &^ star),
+		anyDay:        spec.Dom&star != 0,
+		anyWeekday:    spec.Dow&star != 0,
+		wildcardHours: spec.Hour&star != 0,
 	}
 	if len(fields) >= minFields {
-		c.rhythm = isWildcard(fields[len(fields)-hourFromEnd]) // The parser forgets it for "*/2".
+		c.wildcardHours = isWildcard(fields[len(fields)-hourFromEnd]) // The parser misses "*/2".
 	}
-	if mistake := c.neverComes(); mistake != "" {
-		return Cron{}, &Error{Reason: quoted(text) + mistake}
+	if problem := c.neverMatches(); problem != "" {
+		return Cron{}, &Error{Reason: quoted(text) + problem}
 	}
 	c.zone, err = zoneOf(zone)
 	if err != nil {
@@ -76,9 +79,10 @@ func Parse(text, zone string) (Cron, error) {
 	return c, nil
 }
 
-// neverComes says why no date matches: all of them would have to be a day that none of the cron's
-// months has. Everything else comes within 8 years, the longest time without a 29 February.
-func (c *Cron) neverComes() string {
+// neverMatches returns an error text if none of the selected days exists in any selected month, and
+// otherwise "". Every other expression matches within 8 years, the longest time without a 29
+// February.
+func (c *Cron) neverMatches() string {
 	if !c.anyWeekday && !c.anyDay {
 		return "" // Each week has a day that matches.
 	}
@@ -91,7 +95,8 @@ func (c *Cron) neverComes() string {
 	if c.days&longest != 0 {
 		return ""
 	}
-	return " never comes, because none of its months has such a day; write a day that one has"
+	return " never matches, because none of its months has such a day; write a day that exists in " +
+		"one of them"
 }
 
 // daysIn are the lengths of the months of a leap year.

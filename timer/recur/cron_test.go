@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// parse is Parse of what must be sound.
+// parse calls Parse and fails the test on an error.
 func parse(t testing.TB, text, zone string) Cron {
 	t.Helper()
 	c, err := Parse(text, zone)
@@ -17,7 +17,7 @@ func parse(t testing.TB, text, zone string) Cron {
 	return c
 }
 
-// ms reads an instant in RFC 3339.
+// ms parses an RFC 3339 time.
 func ms(t testing.TB, s string) UnixMs {
 	t.Helper()
 	at, err := time.Parse(time.RFC3339Nano, s)
@@ -27,21 +27,21 @@ func ms(t testing.TB, s string) UnixMs {
 	return UnixMs(at.UnixMilli())
 }
 
-// follow returns n occurrences after an instant, as the zone's clock shows them.
-func follow(t testing.TB, c Cron, after UnixMs, n int) (shown []string) {
+// occurrences returns the next n occurrences after an instant, formatted in local time.
+func occurrences(t testing.TB, c Cron, after UnixMs, n int) (local []string) {
 	t.Helper()
 	for range n {
 		next, ok := c.Next(after)
 		if !ok {
-			return append(shown, "none")
+			return append(local, "none")
 		}
 		if next <= after {
 			t.Fatalf("after %v comes %v", after.Time(), next.Time())
 		}
-		shown = append(shown, next.Time().In(c.zone).Format(time.RFC3339))
+		local = append(local, next.Time().In(c.zone).Format(time.RFC3339))
 		after = next
 	}
-	return shown
+	return local
 }
 
 func TestCronFields(t *testing.T) {
@@ -87,7 +87,7 @@ func TestCronFields(t *testing.T) {
 		{"@annually", "2027-01-01T00:00:00Z"},
 	} {
 		want := strings.Fields(c.want)
-		got := follow(t, parse(t, c.text, ""), ms(t, from), len(want))
+		got := occurrences(t, parse(t, c.text, ""), ms(t, from), len(want))
 		if strings.Join(got, " ") != c.want {
 			t.Errorf("%q: %v, want %v", c.text, got, want)
 		}
@@ -95,7 +95,7 @@ func TestCronFields(t *testing.T) {
 }
 
 func TestParseRefuses(t *testing.T) {
-	for _, c := range []struct{ text, zone, says string }{
+	for _, c := range []struct{ text, zone, wantErr string }{
 		{"", "", `"" has no fields; write five fields (minute hour day month weekday), like`},
 		{"  ", "", "has no fields"},
 		{"* * * *", "", "has 4 fields; write"},
@@ -128,9 +128,9 @@ func TestParseRefuses(t *testing.T) {
 		{"H * * * *", "", "L, W, # and H are not supported"},
 		{"0 0 * * FRI-MON/2", "", "steps over the end of a week; write the days one by one"},
 		{"0 0 * * 6-2/2", "", "steps over the end of a week"},
-		{"0 0 30 2 *", "", `"0 0 30 2 *" never comes, because none of its months has such a day; write a day`},
-		{"0 0 31 2,4,6,9,11 ?", "", "never comes"},
-		{"0 0 30,31 FEB *", "", "never comes"},
+		{"0 0 30 2 *", "", `"0 0 30 2 *" never matches, because none of its months has such a day; write a day`},
+		{"0 0 31 2,4,6,9,11 ?", "", "never matches"},
+		{"0 0 30,31 FEB *", "", "never matches"},
 		{"@every 5m", "", "is an interval; write it as chronos-schedule-every"},
 		{"@reboot", "", "unrecognized descriptor"},
 		{"@Daily", "", "unrecognized descriptor"},
@@ -144,8 +144,8 @@ func TestParseRefuses(t *testing.T) {
 		{"* * * * *", "Europe/Atlantis", `time zone "Europe/Atlantis" is not known; write a name of the IANA`},
 		{"* * * * *", "europe/berlin", "is not known"},
 		{"* * * * *", "Europe", "is not known"},
-		{"* * * * *", "Local", "is another zone on each machine"},
-		{"* * * * *", "localtime", "is another zone on each machine"},
+		{"* * * * *", "Local", "is a different zone on each machine"},
+		{"* * * * *", "localtime", "is a different zone on each machine"},
 		{"* * * * *", "+02:00", "is an offset"},
 		{"* * * * *", "UTC+02:00", "is an offset"},
 		{"* * * * *", "-5", "is an offset"},
@@ -154,23 +154,23 @@ func TestParseRefuses(t *testing.T) {
 		{"* * * * *", "/etc/localtime", "is not a zone"},
 		{"* * * * *", "Europe//Berlin", "is not a zone"},
 		{"* * * * *", "./Europe/Berlin", "is not a zone"},
-		{"* * * * *", "posix/Europe/Berlin", "folder of one system's"},
-		{"* * * * *", "right/Europe/Berlin", "folder of one system's"},
+		{"* * * * *", "posix/Europe/Berlin", "system-specific directory"},
+		{"* * * * *", "right/Europe/Berlin", "system-specific directory"},
 		{"* * * * *", "Europe/Berlin\n", "is not a zone"},
 		{"* * * * *", strings.Repeat("A", 10_000), "is not a zone"},
 	} {
 		_, err := Parse(c.text, c.zone)
 		e := (*Error)(nil)
-		if !errors.As(err, &e) || !strings.Contains(err.Error(), c.says) || e.Zone != (c.zone != "") {
-			t.Errorf("%.80q in %.80q: %v, want %q", c.text, c.zone, err, c.says)
+		if !errors.As(err, &e) || !strings.Contains(err.Error(), c.wantErr) || e.Zone != (c.zone != "") {
+			t.Errorf("%.80q in %.80q: %v, want %q", c.text, c.zone, err, c.wantErr)
 			continue
 		}
-		checkSentence(t, e)
+		checkMessage(t, e)
 	}
 }
 
-// checkSentence wants a refusal to be bounded, printable, and to say what to write.
-func checkSentence(t *testing.T, e *Error) {
+// checkMessage checks that an error message is bounded and printable, and suggests a fix.
+func checkMessage(t *testing.T, e *Error) {
 	t.Helper()
 	odd := func(r rune) bool { return r < ' ' || r >= 0x7f }
 	if !strings.Contains(e.Reason, "; write ") || len(e.Reason) > 600 || strings.ContainsFunc(e.Reason, odd) {
@@ -191,9 +191,9 @@ func TestParseTakesZones(t *testing.T) {
 		"America/Argentina/Buenos_Aires": "2026-07-01T09:00:00-03:00",
 		"America/Port-au-Prince":         "2026-07-01T09:00:00-04:00",
 	} {
-		for range 2 { // From its file, and from the cache.
+		for range 2 { // The second lookup uses the cache.
 			c := parse(t, "0 9 1 7 *", name)
-			if got := follow(t, c, ms(t, "2026-01-01T00:00:00Z"), 1); got[0] != want {
+			if got := occurrences(t, c, ms(t, "2026-01-01T00:00:00Z"), 1); got[0] != want {
 				t.Errorf("%q: %v, want %v", name, got, want)
 			}
 		}
@@ -202,12 +202,12 @@ func TestParseTakesZones(t *testing.T) {
 
 func TestLongestWait(t *testing.T) {
 	c := parse(t, "0 0 29 2 *", "")
-	got := follow(t, c, ms(t, "2096-02-29T00:00:00Z"), 2)
+	got := occurrences(t, c, ms(t, "2096-02-29T00:00:00Z"), 2)
 	if want := "2104-02-29T00:00:00Z 2108-02-29T00:00:00Z"; strings.Join(got, " ") != want {
 		t.Errorf("%v, want %v", got, want)
 	}
 	c = parse(t, "30 */12 29 2 *", "Europe/Berlin")
-	got = follow(t, c, ms(t, "2096-02-29T12:00:00Z"), 2)
+	got = occurrences(t, c, ms(t, "2096-02-29T12:00:00Z"), 2)
 	if want := "2104-02-29T00:30:00+01:00 2104-02-29T12:30:00+01:00"; strings.Join(got, " ") != want {
 		t.Errorf("%v, want %v", got, want)
 	}

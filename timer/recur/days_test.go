@@ -19,15 +19,15 @@ func TestDaysKeepTheirTimeOfDay(t *testing.T) {
 			1, "2026-10-23T09:00:00+02:00", "Europe/Berlin", "@every P1D from 2026-10-23T09:00:00",
 			[]string{"2026-10-24T07:00:00Z", "2026-10-25T08:00:00Z", "2026-10-26T08:00:00Z"},
 		},
-		{ // 02:30 is skipped on 29 March, and comes behind the gap.
+		{ // 02:30 does not exist on 29 March, so the run is at the end of the gap.
 			1, "2026-03-28T02:30:00.125+01:00", "Europe/Berlin", "@every P1D from 2026-03-28T02:30:00.125",
 			[]string{"2026-03-29T01:00:00.125Z", "2026-03-30T00:30:00.125Z"},
 		},
-		{ // 02:30 is shown twice on 25 October; it began with the second one.
+		{ // 02:30 occurs twice on 25 October, and the interval starts at the second.
 			1, "2026-10-25T02:30:00+01:00", "Europe/Berlin", "@every P1D from 2026-10-25T02:30:00",
 			[]string{"2026-10-26T01:30:00Z"},
 		},
-		{ // The first of two counts.
+		{ // Only the first of two equal local times is an occurrence.
 			1, "2026-10-24T02:30:00+02:00", "Europe/Berlin", "@every P1D from 2026-10-24T02:30:00",
 			[]string{"2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"},
 		},
@@ -58,8 +58,8 @@ func TestDaysKeepTheirTimeOfDay(t *testing.T) {
 	}
 }
 
-// TestDaysAreTheCronOfTheirTime compares an interval of a day, or a week, with the cron that says the
-// same, in every zone that changes its clocks oddly.
+// The test compares intervals of a day or a week with the equivalent cron expressions, in zones
+// with unusual transitions.
 func TestDaysAreTheCronOfTheirTime(t *testing.T) {
 	seed := cmp.Or(*oracleSeed, rand.Uint64())
 	t.Logf("seed %d (run it alone with -recur.seed)", seed)
@@ -115,7 +115,7 @@ func TestNoDays(t *testing.T) {
 		"@every P1D from 2026-10-23T09:00:00Z", "@every PT1H from 2026-10-23T09:00:00",
 	} {
 		if _, err := Parse(text, ""); err == nil {
-			t.Errorf("%q is taken", text)
+			t.Errorf("%q was accepted", text)
 		}
 	}
 }

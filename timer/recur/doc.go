@@ -1,13 +1,13 @@
-// Package recur computes when a recurring record is due next: by a cron in a time zone, or an
-// interval of days there ([Cron]), or by an interval of time that passes ([Every]).
+// Package recur computes the next due time of a recurring record. [Cron] handles cron expressions
+// and intervals of calendar days in a time zone. [Every] handles fixed intervals.
 //
-// The package is pure. It has no clock and keeps nothing but the zones that it has read: the caller
-// gives the time of the occurrence before, as it was scheduled and not as it was delivered, so that
-// lateness never adds up, and stores what it gets. Counts and ends are the caller's too.
+// The package reads no clock, and its only state is a cache of time zones. The caller passes in the
+// scheduled time of the previous occurrence, so that delivery delays do not accumulate. The caller
+// also stores the result and enforces any count or end time.
 //
-// # What a cron is
+// # Cron syntax
 //
-// Five fields, or six of which the first is the second:
+// An expression has five fields, or six with a leading field for the second:
 //
 //	field         values          names
 //	second        0-59
@@ -18,44 +18,44 @@
 //	day of week   0-7 (0 and 7    SUN-SAT
 //	              are Sunday)
 //
-// A field is a list, separated by commas, of *, a value, or a range, each with a step behind a
-// slash if wanted: "*/15", "9-17", "MON-FRI", "10/20" (from 10 on), "1,15". A range may wrap around
-// ("22-2", "FRI-MON"). "?" is "*". In place of the fields can stand @hourly, @daily (@midnight),
-// @weekly, @monthly or @yearly (@annually). The extensions L, W, # and H, a year, and a zone or an
-// interval within the text are refused.
+// A field is a comma-separated list of items. An item is *, a value or a range, with an optional
+// step after a slash: "*/15", "9-17", "MON-FRI", "10/20" (starting at 10), "1,15". A range may wrap
+// around ("22-2", "FRI-MON"). "?" means the same as "*". The descriptors @hourly, @daily
+// (@midnight), @weekly, @monthly and @yearly (@annually) can replace the fields. The extensions L,
+// W, # and H, a year field, and an embedded time zone or interval are rejected.
 //
-// A day matches if day of month and day of week do. If neither is "*" (and "*/2" is not), it is
-// enough that one of them does: "0 9 13 * FRI" is each 13th and each Friday.
+// A day matches if both the day of month and the day of week match. If neither field is "*" ("*/2"
+// does not count as "*"), one match suffices: "0 9 13 * FRI" runs on every 13th and every Friday.
 //
-// # When the clocks change
+// # Daylight saving time
 //
-// A cron whose hours are written out is a promise about the clock on the wall: each local time
-// comes once for each date, whatever the zone does.
+// If the hours are explicit, each matching local time occurs once per date, regardless of zone
+// transitions.
 //
-//   - A local time that is skipped (a gap) comes at the first instant after the gap. Several that
-//     are skipped come together, once.
-//   - A local time that is shown twice (an overlap) comes the first time only.
+//   - A local time that a transition skips (a gap) occurs at the first instant after the gap.
+//     Several skipped times merge into one occurrence.
+//   - A local time that a transition repeats (an overlap) occurs only the first time.
 //
-// A cron whose hours are a wildcard ("*" or "*/n") is a rhythm. It goes by what the clock shows,
-// whenever it does: in both passes of an overlap, and not at all for a gap.
+// If the hours are a wildcard ("*" or "*/n"), every instant with a matching local time is an
+// occurrence. A repeated time occurs twice, and a skipped time does not occur.
 //
 //	Europe/Berlin        29 March 2026, 02:00 becomes 03:00   25 October 2026, 03:00 becomes 02:00
 //	30 2 * * *           03:00 +02:00                         02:30 +02:00
 //	*/30 1-3 * * *       01:00 01:30 03:00 03:30              01:00 01:30 02:00 02:30 03:00 03:30
 //	*/30 * * * *         ... 01:30 03:00 ...                  ... 02:00 02:30 02:00 02:30 03:00 ...
 //
-// An interval of days ([EveryDays]) is such a promise too: each occurrence has the time of day that
-// the first one had.
+// An interval of days ([EveryDays]) follows the rules for explicit hours. Each occurrence has the
+// local time of day of the first.
 //
-// A date that a zone skips whole (Pacific/Apia, 30 December 2011) is a gap like any other.
+// A date that a zone skips entirely (Pacific/Apia, 30 December 2011) is treated as a gap.
 //
-// # How the next one is found
+// # Search algorithm
 //
-// The search goes by field and never by minute: the days of a month are one bit set, a month that
-// the cron does not name is skipped, and the zone is asked only around the instant that was found.
+// The search advances field by field instead of minute by minute. The days of a month form one bit
+// set, non-matching months are skipped, and the zone is consulted only near the result.
 //
-// For hours that are written out, let reached(t) be the latest local time that the clock has shown
-// up to the instant t, and first(w) the first instant at which it shows w or later. Both only grow,
-// and the rules above say that the occurrences are first(w) for each w that matches. So the next
-// one after t is first(w) for the first matching w behind reached(t).
+// For explicit hours, let reached(t) be the latest local time at any instant up to t, and first(w)
+// the first instant whose local time is w or later. Both functions are monotonic. By the rules
+// above, the occurrences are first(w) for each matching w. The next occurrence after t is therefore
+// first(w) for the first matching w after reached(t).
 package recur

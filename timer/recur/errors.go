@@ -2,19 +2,19 @@ package recur
 
 import "strconv"
 
-// maxShownBytes bounds what a refusal repeats of a client's bytes.
+// maxShownBytes limits how much client input an error quotes.
 const maxShownBytes = 64
 
-// Error is the refusal of a text by Parse. It is meant for the person who wrote the text: it says
-// what to write instead, in printable characters.
+// Error reports an invalid expression or time zone. The message is meant for the user: it is
+// printable and explains how to fix the input.
 type Error struct {
-	// Zone says that the zone's name is at fault, else the cron is.
+	// Zone is set if the time zone is invalid, as opposed to the expression.
 	Zone bool
-	// Reason is a sentence without a subject but the text itself: `"x" has one field; write ...`.
+	// Reason is a sentence that starts with the quoted input: `"x" has one field; write ...`.
 	Reason string
 }
 
-// Error returns what is at fault and the sentence.
+// Error returns Reason, prefixed with the kind of input.
 func (e *Error) Error() string {
 	if e.Zone {
 		return "time zone " + e.Reason
@@ -22,7 +22,7 @@ func (e *Error) Error() string {
 	return "cron " + e.Reason
 }
 
-// quoted returns a client's text in quotes, bounded.
+// quoted quotes client input, truncated to maxShownBytes.
 func quoted(s string) string {
 	if len(s) <= maxShownBytes {
 		return strconv.QuoteToASCII(s)

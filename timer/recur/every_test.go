@@ -51,7 +51,7 @@ func TestCronAfterAnOutage(t *testing.T) {
 	for _, at := range []struct{ now, want UnixMs }{
 		{one, one + 3_600_000},
 		{one + 2, one + 3_600_000},
-		{one - day, one + 3_600_000}, // The clock stepped back: nothing comes twice.
+		{one - day, one + 3_600_000}, // A backward clock step repeats no run.
 		{one + 3_600_000, one + 7_200_000},
 		{one + day + 5*60_000, one + day + 3_600_000},
 	} {

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// FuzzParse feeds texts and zones to Parse. A refusal must be a sentence; what is taken must have
-// occurrences that rise, match what the clock shows, and never lie further apart than 8 years.
+// FuzzParse checks that rejected input gets a helpful error. For accepted input, the occurrences
+// must ascend, match the local time, and be at most 8 years apart.
 func FuzzParse(f *testing.F) {
 	for _, seed := range []string{
 		"* * * * *", "0 30 9 * * MON-FRI", "*/15 0-6,22-2 1,15 JAN-MAR/2 ?", "0 0 29 2 *", "0 0 30 2 *",
@@ -25,7 +25,7 @@ func FuzzParse(f *testing.F) {
 			if !errors.As(err, &e) {
 				t.Fatalf("an error of another kind: %v", err)
 			}
-			checkSentence(t, e)
+			checkMessage(t, e)
 			return
 		}
 		at := UnixMs(after)
@@ -43,16 +43,16 @@ func FuzzParse(f *testing.F) {
 			if at > firstMs && next-at > 8*366*86_400_000 {
 				t.Errorf("%q in %q: %d after %d is too far", text, zone, next, at)
 			}
-			shown := next.Time().In(c.zone)
-			if _, isStart := spanStart(shown); c.rhythm && !isStart && c.hours>>shown.Hour()&1 == 0 {
-				t.Errorf("%q in %q: %v", text, zone, shown)
+			local := next.Time().In(c.zone)
+			if _, isStart := spanStart(local); c.wildcardHours && !isStart && c.hours>>local.Hour()&1 == 0 {
+				t.Errorf("%q in %q: %v", text, zone, local)
 			}
 			at = next
 		}
 	})
 }
 
-// spanStart returns when a zone's offset began to be what it is, and whether that is now.
+// spanStart returns when the zone's current offset took effect, and whether that instant equals at.
 func spanStart(at time.Time) (start time.Time, isNow bool) {
 	start, _ = at.ZoneBounds()
 	return start, start.Equal(at)

@@ -11,12 +11,12 @@ import (
 	"time"
 )
 
-// The oracle knows nothing of bit sets and spans. It looks at each minute (or second) of some days,
-// asks package time what the clock shows, and applies the rules word by word.
+// The oracle is a brute-force implementation. It visits each minute or second of a few days, gets
+// the local time from package time, and applies the documented rules literally.
 
 var oracleSeed = flag.Uint64("recur.seed", 0, "the seed of TestNextAgainstTheOracle")
 
-// field is one field of a random cron: its text and what it means.
+// field is one field of a random cron expression, with its text and matching values.
 type field struct {
 	text string
 	any  bool // any is "*" or "?"
@@ -72,7 +72,7 @@ func everyValue(low, high int) field {
 	return f
 }
 
-// randomCron is a cron whose days come often, so that a few days have some.
+// randomCron is a cron expression that matches most days, so that a short period has occurrences.
 type randomCron struct {
 	text                                      string
 	second, minute, hour, day, month, weekday field
@@ -102,19 +102,19 @@ func newRandomCron(rng *rand.Rand, seconds bool) randomCron {
 	return c
 }
 
-// matches says whether what a clock shows matches.
-func (c *randomCron) matches(shown time.Time) bool {
-	byDay, byWeekday := c.day.has[shown.Day()], c.weekday.has[int(shown.Weekday())]
+// matches reports whether a local time matches.
+func (c *randomCron) matches(local time.Time) bool {
+	byDay, byWeekday := c.day.has[local.Day()], c.weekday.has[int(local.Weekday())]
 	today := byDay && byWeekday
 	if !c.day.any && !c.weekday.any {
 		today = byDay || byWeekday
 	}
-	return today && c.month.has[int(shown.Month())] && c.hour.has[shown.Hour()] &&
-		c.minute.has[shown.Minute()] && c.second.has[shown.Second()]
+	return today && c.month.has[int(local.Month())] && c.hour.has[local.Hour()] &&
+		c.minute.has[local.Minute()] && c.second.has[local.Second()]
 }
 
-// naive returns the occurrences in [from, to), which has to begin and end far from any change of
-// the clock, looking at each step.
+// naive returns the occurrences in [from, to) by testing every step. Neither bound may be near a
+// zone transition.
 func (c *randomCron) naive(zone *time.Location, from, to time.Time, step time.Duration) (out []UnixMs) {
 	if c.hour.wild {
 		for at := from; at.Before(to); at = at.Add(step) {
@@ -124,27 +124,27 @@ func (c *randomCron) naive(zone *time.Location, from, to time.Time, step time.Du
 		}
 		return out
 	}
-	onWall := func(at time.Time) time.Time { // As a time in UTC, so that walls can be compared.
+	localOf := func(at time.Time) time.Time { // Express local times in UTC to compare them.
 		_, offset := at.In(zone).Zone()
 		return at.Add(time.Duration(offset) * time.Second).UTC()
 	}
-	firstShown := make(map[time.Time]time.Time)
+	firstInstant := make(map[time.Time]time.Time)
 	type gap struct{ from, to, end time.Time } // [from, to) is skipped at the instant end
 	var gaps []gap
 	for at := from; at.Before(to); at = at.Add(step) {
-		shown, before := onWall(at), onWall(at.Add(-step))
-		if _, seen := firstShown[shown]; !seen {
-			firstShown[shown] = at
+		local, before := localOf(at), localOf(at.Add(-step))
+		if _, seen := firstInstant[local]; !seen {
+			firstInstant[local] = at
 		}
-		if expected := before.Add(step); shown.After(expected) {
-			gaps = append(gaps, gap{expected, shown, at})
+		if expected := before.Add(step); local.After(expected) {
+			gaps = append(gaps, gap{expected, local, at})
 		}
 	}
-	for w := onWall(from); w.Before(onWall(to)); w = w.Add(step) {
+	for w := localOf(from); w.Before(localOf(to)); w = w.Add(step) {
 		if !c.matches(w) {
 			continue
 		}
-		if at, ok := firstShown[w]; ok {
+		if at, ok := firstInstant[w]; ok {
 			out = append(out, UnixMs(at.UnixMilli()))
 			continue
 		}
@@ -166,17 +166,16 @@ var oracleZones = []string{
 	"Pacific/Kwajalein", "Pacific/Norfolk", "Antarctica/Troll", "Etc/GMT+12",
 }
 
-// randomWindow returns an instant near a change of a zone's clock if it finds one, and else any.
+// randomWindow returns a random instant, usually near a zone transition.
 func randomWindow(rng *rand.Rand, zone *time.Location) time.Time {
 	at := time.Date(1975+rng.IntN(80), time.Month(1+rng.IntN(12)), 1+rng.IntN(28), rng.IntN(24), 0, 0, 0, time.UTC)
 	if _, end := at.In(zone).ZoneBounds(); rng.IntN(8) > 0 && !end.IsZero() && end.Year() < 2100 {
-		return end.UTC().Truncate(time.Hour) // Some ends are that of a table, not a change.
+		return end.UTC().Truncate(time.Hour) // This may be the end of a table instead of a transition.
 	}
 	return at
 }
 
-// farFromChanges moves an instant in steps until no clock has changed for the time of a step
-// before.
+// farFromChanges moves at by step until there is no zone transition within one step before it.
 func farFromChanges(zone *time.Location, at time.Time, step time.Duration) time.Time {
 	offset := func(at time.Time) int {
 		_, offset := at.In(zone).Zone()
@@ -214,7 +213,7 @@ func TestNextAgainstTheOracle(t *testing.T) {
 		found += len(want)
 		c := parse(t, cron.text, name)
 		checkRun(t, c, want, UnixMs(from.UnixMilli()), UnixMs(to.UnixMilli()))
-		for range 20 { // From instants that are no occurrences, too.
+		for range 20 { // Also start from instants that are not occurrences.
 			after := UnixMs(from.UnixMilli()) + UnixMs(rng.Int64N(to.UnixMilli()-from.UnixMilli()))
 			i, at := slices.BinarySearch(want, after)
 			if at {
@@ -229,11 +228,11 @@ func TestNextAgainstTheOracle(t *testing.T) {
 		}
 	}
 	if found < 100*rounds {
-		t.Errorf("only %d occurrences in %d rounds: the test looks at nothing", found, rounds)
+		t.Errorf("only %d occurrences in %d rounds: too few for a meaningful test", found, rounds)
 	}
 }
 
-// checkRun follows a cron from one instant to another.
+// checkRun checks that the occurrences in [from, to) equal want.
 func checkRun(t *testing.T, c Cron, want []UnixMs, from, to UnixMs) {
 	t.Helper()
 	after := from - 1

@@ -6,13 +6,13 @@ import (
 )
 
 const (
-	// maxTextBytes is more than five times sixty values take. The parser has a bound of its own.
+	// maxTextBytes is enough for five lists of sixty values. The parser has its own limit too.
 	maxTextBytes = 1000
-	// hourFromEnd is the place of the hour's field, counted from the end.
+	// hourFromEnd is the index of the hour field, counted from the end.
 	hourFromEnd = 4
-	// namedFields are the last ones, whose values have names: month and day of the week.
+	// namedFields is the number of trailing fields that accept names: month and day of the week.
 	namedFields = 2
-	// nameBytes is the length of a name.
+	// nameBytes is the length of a month or weekday name.
 	nameBytes = 3
 
 	minFields, maxFields = 5, 6
@@ -21,10 +21,10 @@ const (
 		" the second before them, or @hourly, @daily, @weekly, @monthly or @yearly"
 )
 
-// splitText returns the fields of a cron, or the one that a word like @daily is. It is stricter
-// than the parser, which takes an empty item, signs, and what stands behind "*-". mistake is empty,
-// or a sentence that follows the text.
-func splitText(text string) (fields []string, mistake string) {
+// splitText splits a cron expression into fields. A descriptor such as @daily is one field. It is
+// stricter than the parser, which accepts empty items, signs, and text after "*-". For invalid
+// input, problem is the message to append to the quoted text.
+func splitText(text string) (fields []string, problem string) {
 	if len(text) > maxTextBytes {
 		return nil, " has " + strconv.Itoa(len(text)) + " bytes" + wantCron
 	}
@@ -58,30 +58,30 @@ func splitText(text string) (fields []string, mistake string) {
 	return fields, ""
 }
 
-// isItem says whether s is "*", a value or a range, with or without a step. named says that values
-// may be names. Which values there are is for the parser to judge.
+// isItem reports whether s is "*", a value or a range, with an optional step. named allows names as
+// values. The parser validates the values themselves.
 func isItem(s string, named bool) bool {
-	what, step, hasStep := strings.Cut(s, "/")
+	values, step, hasStep := strings.Cut(s, "/")
 	if hasStep && !isNumber(step) {
 		return false
 	}
-	if isWildcard(what) {
-		return what == "*" || what == "?"
+	if isWildcard(values) {
+		return values == "*" || values == "?"
 	}
-	from, to, isRange := strings.Cut(what, "-")
+	from, to, isRange := strings.Cut(values, "-")
 	isValue := func(s string) bool { return isNumber(s) || named && isName(s) }
 	return isValue(from) && (!isRange || isValue(to))
 }
 
-// isWildcard says whether one of a field's items is "*" or "?", with or without a step.
+// isWildcard reports whether one of a field's items is "*" or "?", with or without a step.
 func isWildcard(field string) bool { return strings.ContainsAny(field, "*?") }
 
-// hasStepOverWeek says whether a range of weekdays wraps around and has a step. The parser counts
-// Sunday twice there, as 7 and as 0.
+// hasStepOverWeek reports whether a range of weekdays wraps around and has a step. The parser
+// counts Sunday twice there, as 7 and as 0.
 func hasStepOverWeek(field string) bool {
 	for item := range strings.SplitSeq(field, ",") {
-		what, _, hasStep := strings.Cut(item, "/")
-		from, to, isRange := strings.Cut(what, "-")
+		values, _, hasStep := strings.Cut(item, "/")
+		from, to, isRange := strings.Cut(values, "-")
 		if hasStep && isRange && weekdayNumber(from) > weekdayNumber(to) {
 			return true
 		}
@@ -89,7 +89,7 @@ func hasStepOverWeek(field string) bool {
 	return false
 }
 
-// weekdayNumber returns the number of a weekday, or that of Sunday for what is none.
+// weekdayNumber returns the number of a weekday, or 0 (Sunday) for an unknown name.
 func weekdayNumber(s string) int {
 	const weekdays = "SUNMONTUEWEDTHUFRISAT"
 	if n, err := strconv.Atoi(s); err == nil {
@@ -104,7 +104,7 @@ func isName(s string) bool {
 	})
 }
 
-// isNumber says whether s is one or two digits.
+// isNumber reports whether s is one or two digits.
 func isNumber(s string) bool {
 	for _, c := range s {
 		if c < '0' || c > '9' {
@@ -114,8 +114,9 @@ func isNumber(s string) bool {
 	return len(s) == 1 || len(s) == 2
 }
 
-// shown returns the parser's reason, which repeats at most one item of the text, bounded.
-func shown(err error) string {
+// parserMessage returns the parser's error text, truncated. The text quotes at most one item of the
+// input.
+func parserMessage(err error) string {
 	s := err.Error()
 	return s[:min(len(s), 2*maxShownBytes)]
 }

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestTransitions goes over changes of clocks that were or are law.
+// TestTransitions checks real past and current zone transitions.
 func TestTransitions(t *testing.T) {
-	for _, c := range []struct{ what, zone, text, after, want string }{
+	for _, c := range []struct{ name, zone, text, after, want string }{
 		{
 			"gap: at its end", "Europe/Berlin", "30 2 * * *", "2026-03-28T12:00:00+01:00",
 			"2026-03-29T03:00:00+02:00 2026-03-30T02:30:00+02:00",
@@ -25,11 +25,11 @@ func TestTransitions(t *testing.T) {
 			"2026-03-29T03:00:00+02:00 2027-03-29T02:15:00+02:00",
 		},
 		{
-			"gap: a rhythm", "Europe/Berlin", "30 * * * *", "2026-03-29T00:45:00+01:00",
+			"gap: wildcard hours", "Europe/Berlin", "30 * * * *", "2026-03-29T00:45:00+01:00",
 			"2026-03-29T01:30:00+01:00 2026-03-29T03:30:00+02:00",
 		},
 		{
-			"gap: a rhythm of two hours", "Europe/Berlin", "30 */2 * * *", "2026-03-29T00:15:00+01:00",
+			"gap: every two hours", "Europe/Berlin", "30 */2 * * *", "2026-03-29T00:15:00+01:00",
 			"2026-03-29T00:30:00+01:00 2026-03-29T04:30:00+02:00",
 		},
 		{
@@ -45,19 +45,19 @@ func TestTransitions(t *testing.T) {
 			"2026-10-25T02:00:00+02:00 2026-10-25T03:00:00+01:00",
 		},
 		{
-			"overlap: a rhythm", "Europe/Berlin", "30 * * * *", "2026-10-25T01:15:00+02:00",
+			"overlap: wildcard hours", "Europe/Berlin", "30 * * * *", "2026-10-25T01:15:00+02:00",
 			"2026-10-25T01:30:00+02:00 2026-10-25T02:30:00+02:00 2026-10-25T02:30:00+01:00 2026-10-25T03:30:00+01:00",
 		},
 		{
-			"overlap: a rhythm on one date only", "Europe/Berlin", "30 */2 25 10 *", "2026-10-25T02:15:00+02:00",
+			"overlap: wildcard hours on one date only", "Europe/Berlin", "30 */2 25 10 *", "2026-10-25T02:15:00+02:00",
 			"2026-10-25T02:30:00+02:00 2026-10-25T02:30:00+01:00 2026-10-25T04:30:00+01:00",
 		},
 		{
-			"overlap: a rhythm, the next a year on", "Europe/Berlin", "30 2,*/23 25 10 *", "2026-10-25T02:30:00+02:00",
+			"overlap: wildcard hours, next year", "Europe/Berlin", "30 2,*/23 25 10 *", "2026-10-25T02:30:00+02:00",
 			"2026-10-25T02:30:00+01:00 2026-10-25T23:30:00+01:00 2027-10-25T00:30:00+02:00",
 		},
 		{
-			"overlap: a rhythm whose next date is a year on", "America/Sao_Paulo", "30 */23 17 2 *",
+			"overlap: wildcard hours, next date in a year", "America/Sao_Paulo", "30 */23 17 2 *",
 			"2018-02-17T12:00:00-02:00",
 			"2018-02-17T23:30:00-02:00 2018-02-17T23:30:00-03:00 2019-02-17T00:30:00-03:00",
 		},
@@ -78,7 +78,7 @@ func TestTransitions(t *testing.T) {
 			"2026-10-04T02:30:00+11:00 2026-10-04T02:45:00+11:00 2026-10-05T02:15:00+11:00",
 		},
 		{
-			"gap of 30 minutes: a rhythm", "Australia/Lord_Howe", "*/15 * * * *", "2026-10-04T01:30:00+10:30",
+			"gap of 30 minutes: wildcard hours", "Australia/Lord_Howe", "*/15 * * * *", "2026-10-04T01:30:00+10:30",
 			"2026-10-04T01:45:00+10:30 2026-10-04T02:30:00+11:00 2026-10-04T02:45:00+11:00",
 		},
 		{
@@ -86,7 +86,7 @@ func TestTransitions(t *testing.T) {
 			"2026-04-05T01:15:00+11:00 2026-04-05T01:45:00+11:00 2026-04-06T01:15:00+10:30",
 		},
 		{
-			"overlap of 30 minutes: a rhythm", "Australia/Lord_Howe", "45 * * * *", "2026-04-05T01:00:00+11:00",
+			"overlap of 30 minutes: wildcard hours", "Australia/Lord_Howe", "45 * * * *", "2026-04-05T01:00:00+11:00",
 			"2026-04-05T01:45:00+11:00 2026-04-05T01:45:00+10:30 2026-04-05T02:45:00+10:30",
 		},
 		{
@@ -122,15 +122,15 @@ func TestTransitions(t *testing.T) {
 			"2024-10-31T23:59:00+03:00 2024-11-01T23:59:00+02:00",
 		},
 		{
-			"a date that was not: daily", "Pacific/Apia", "0 9 * * *", "2011-12-28T12:00:00-10:00",
+			"skipped date: daily", "Pacific/Apia", "0 9 * * *", "2011-12-28T12:00:00-10:00",
 			"2011-12-29T09:00:00-10:00 2011-12-31T00:00:00+14:00 2011-12-31T09:00:00+14:00",
 		},
 		{
-			"a date that was not: monthly", "Pacific/Apia", "0 9 30 * *", "2011-12-01T00:00:00-10:00",
+			"skipped date: monthly", "Pacific/Apia", "0 9 30 * *", "2011-12-01T00:00:00-10:00",
 			"2011-12-31T00:00:00+14:00 2012-01-30T09:00:00+14:00",
 		},
 		{
-			"a date that was not: a rhythm", "Pacific/Apia", "0 */6 * * *", "2011-12-29T17:00:00-10:00",
+			"skipped date: wildcard hours", "Pacific/Apia", "0 */6 * * *", "2011-12-29T17:00:00-10:00",
 			"2011-12-29T18:00:00-10:00 2011-12-31T00:00:00+14:00 2011-12-31T06:00:00+14:00",
 		},
 		{
@@ -142,11 +142,11 @@ func TestTransitions(t *testing.T) {
 			"2022-09-21T23:15:00+04:30 2022-09-22T23:15:00+03:30",
 		},
 		{
-			"a zone without seasons any more", "Asia/Tehran", "15 0 * * *", "2026-03-20T12:00:00+03:30",
+			"a zone that abolished DST", "Asia/Tehran", "15 0 * * *", "2026-03-20T12:00:00+03:30",
 			"2026-03-21T00:15:00+03:30 2026-03-22T00:15:00+03:30",
 		},
 		{
-			"a day twice: written out", "America/Juneau", "0 0 12 * * *", "1867-10-17T23:00:00+15:02",
+			"a day twice: explicit hours", "America/Juneau", "0 0 12 * * *", "1867-10-17T23:00:00+15:02",
 			"1867-10-18T12:00:00+15:02 1867-10-19T12:00:00+15:02 1867-10-20T12:00:00-08:57",
 		},
 		{
@@ -154,7 +154,7 @@ func TestTransitions(t *testing.T) {
 			"1972-01-07T00:44:30Z 1972-01-08T00:20:00Z",
 		},
 		{
-			"seasons by a rule, beyond the tables", "Europe/Berlin", "30 2 * * *", "2126-03-30T12:00:00+01:00",
+			"DST by a rule, beyond the tables", "Europe/Berlin", "30 2 * * *", "2126-03-30T12:00:00+01:00",
 			"2126-03-31T03:00:00+02:00 2126-04-01T02:30:00+02:00",
 		},
 		{
@@ -162,25 +162,25 @@ func TestTransitions(t *testing.T) {
 			"2040-12-31T06:00:00+01:00 2040-12-31T12:00:00+01:00 2040-12-31T18:00:00+01:00 2041-01-01T00:00:00+01:00",
 		},
 		{
-			"the last day of a leap year by a rule: written out", "America/New_York", "0 20 * * *",
+			"the last day of a leap year by a rule: explicit hours", "America/New_York", "0 20 * * *",
 			"2052-12-30T12:00:00-05:00",
 			"2052-12-30T20:00:00-05:00 2052-12-31T20:00:00-05:00 2053-01-01T20:00:00-05:00",
 		},
 		{
-			"summer time the other way round", "Europe/Dublin", "30 1 * * *", "2026-03-28T12:00:00Z",
+			"negative DST", "Europe/Dublin", "30 1 * * *", "2026-03-28T12:00:00Z",
 			"2026-03-29T02:00:00+01:00 2026-03-30T01:30:00+01:00",
 		},
 	} {
 		want := strings.Fields(c.want)
-		got := follow(t, parse(t, c.text, c.zone), ms(t, c.after), len(want))
+		got := occurrences(t, parse(t, c.text, c.zone), ms(t, c.after), len(want))
 		if strings.Join(got, " ") != c.want {
-			t.Errorf("%s: %q in %s:\n got %v\nwant %v", c.what, c.text, c.zone, got, want)
+			t.Errorf("%s: %q in %s:\n got %v\nwant %v", c.name, c.text, c.zone, got, want)
 		}
 	}
 }
 
-// TestDaysOfChanges counts the deliveries of whole days, as a schedule makes them: each a little
-// late, the next from the time for which the one before was scheduled.
+// The test counts the deliveries on days with and without a transition. As in a schedule, each
+// delivery is slightly late and the next is computed from the scheduled time.
 func TestDaysOfChanges(t *testing.T) {
 	for _, c := range []struct {
 		text                 string

@@ -9,8 +9,7 @@ import (
 )
 
 const (
-	// maxZones bounds the cache. The zone database has some 600 names, and only names that it has
-	// get in.
+	// maxZones limits the cache. Only valid names are cached, and the zone database has about 600.
 	maxZones = 1024
 	// maxZoneBytes is longer than any name in the zone database.
 	maxZoneBytes = 64
@@ -19,19 +18,20 @@ const (
 		" matter)"
 )
 
-// zones are the zones that were read already: reading one costs more than everything else here.
+// zones caches the loaded time zones, because loading one is the most expensive operation in this
+// package.
 var zones struct {
 	lockorder.Mutex[lockorder.Leaf]
 	byName map[string]*time.Location
 }
 
-// zoneOf returns the zone of a name; none is UTC.
+// zoneOf returns the named time zone. An empty name means UTC.
 func zoneOf(name string) (*time.Location, error) {
 	if name == "" || name == "UTC" {
 		return time.UTC, nil
 	}
-	if mistake := zoneMistake(name); mistake != "" {
-		return nil, &Error{Zone: true, Reason: quoted(name) + mistake + wantZone}
+	if problem := zoneProblem(name); problem != "" {
+		return nil, &Error{Zone: true, Reason: quoted(name) + problem + wantZone}
 	}
 	zones.Lock()
 	zone := zones.byName[name]
@@ -54,15 +54,15 @@ func zoneOf(name string) (*time.Location, error) {
 	return zone, nil
 }
 
-// zoneMistake says why a name is not one of the database. It keeps out what package time would take
-// beside them: the zone of this machine, and paths to other files.
-func zoneMistake(name string) string {
+// zoneProblem explains why name cannot be an IANA zone, or returns "". It rejects the other names
+// that package time accepts, such as the machine's local zone and file paths.
+func zoneProblem(name string) string {
 	first, _, _ := strings.Cut(name, "/")
 	switch {
 	case name == "Local", name == "localtime", name == "posixrules":
-		return " is another zone on each machine"
+		return " is a different zone on each machine"
 	case first == "posix", first == "right":
-		return " is a folder of one system's zone files"
+		return " is in a system-specific directory of zone files"
 	case strings.ContainsRune(name, ':'), strings.Trim(name, "+-0123456789") == "":
 		return " is an offset, which says nothing about when clocks change" +
 			" (Etc/GMT-2 is two hours east of Greenwich: the sign is the other way round there)"
@@ -77,7 +77,7 @@ func zoneMistake(name string) string {
 	return ""
 }
 
-// isNotZoneByte says whether r is in no name of the zone database.
+// isNotZoneByte reports whether r is invalid in a component of a zone name.
 func isNotZoneByte(r rune) bool {
 	letter := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z'
 	return !letter && (r < '0' || r > '9') && r != '_' && r != '-' && r != '+'
