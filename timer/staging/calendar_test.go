@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// stageOne returns the decision about one record, and its terms.
+// stageOne stages one record and returns its decision and options.
 func stageOne(t *testing.T, p Plan, headers ...batch.Header) (Decision, Terms, error) {
 	t.Helper()
 	b, _, err := Stage(nil, clientBatch(t, compression.None, clientRecord{Value: "x", Headers: headers}), p)
@@ -18,15 +18,14 @@ func stageOne(t *testing.T, p Plan, headers ...batch.Header) (Decision, Terms, e
 		return Decision{}, Terms{}, err
 	}
 	_, decisions := staged(t, b)
-	terms, err := decisions[0].Terms()
+	options, err := decisions[0].Terms()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return decisions[0], terms, nil
+	return decisions[0], options, nil
 }
 
-// TestDaysOfAZone follows a record over the day on which the clocks change, from what the staging log
-// has of it: 09:00 stays 09:00.
+// A daily record with a time zone keeps its local time of 09:00 across a daylight saving change.
 func TestDaysOfAZone(t *testing.T) {
 	at := func(text string) UnixMs {
 		ms, err := batch.ParseTime(text)
@@ -64,18 +63,18 @@ func TestDaysOfAZone(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			p := plan()
 			p.Now = at(c.now)
-			d, terms, err := stageOne(t, p, c.headers...)
+			d, options, err := stageOne(t, p, c.headers...)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if terms.Recur.Cron != c.cron || (terms.Recur.Every == 0) != (c.cron != "") {
-				t.Errorf("the log has %+v", terms.Recur)
+			if options.Recur.Cron != c.cron || (options.Recur.Every == 0) != (c.cron != "") {
+				t.Errorf("the log has %+v", options.Recur)
 			}
 			due := d.Due
 			for i, want := range c.want {
 				if i > 0 {
 					var ok bool
-					if due, ok, err = terms.Recur.Next(entry.Occurrence(i), due, due+3); !ok || err != nil {
+					if due, ok, err = options.Recur.Next(entry.Occurrence(i), due, due+3); !ok || err != nil {
 						t.Fatal(ok, err)
 					}
 				}
@@ -87,7 +86,7 @@ func TestDaysOfAZone(t *testing.T) {
 	}
 }
 
-// TestDaysOfAZoneEnd: an until is judged by the first time that the zone gives, in days of 23 hours too.
+// The end time is validated against the first occurrence in the time zone, even on a 23-hour day.
 func TestDaysOfAZoneEnd(t *testing.T) {
 	p := plan()
 	p.Now = 1_774_706_400_000 // 2026-03-28T15:00 in Berlin; the same time comes 23 hours later
@@ -97,15 +96,16 @@ func TestDaysOfAZoneEnd(t *testing.T) {
 		_, _, err := stageOne(t, p, header(batch.HeaderScheduleEvery, "1 day"),
 			header(batch.HeaderScheduleTz, "Europe/Berlin"),
 			header(batch.HeaderScheduleUntil, time.UnixMilli(int64(until)).UTC().Format(time.RFC3339Nano)))
-		var refusal *batch.ControlError
-		if (err == nil) != ok || err != nil && (!errors.As(err, &refusal) || refusal.Header != batch.HeaderScheduleUntil) {
+		var rejection *batch.ControlError
+		if (err == nil) != ok ||
+			err != nil && (!errors.As(err, &rejection) || rejection.Header != batch.HeaderScheduleUntil) {
 			t.Errorf("until %d: %v", until, err)
 		}
 	}
 	_, _, err := stageOne(t, p, header(batch.HeaderScheduleEvery, "P1D"),
 		header(batch.HeaderScheduleTz, "Europe/Berlinn"))
-	var refusal *batch.ControlError
-	if !errors.As(err, &refusal) || refusal.Header != batch.HeaderScheduleTz {
+	var rejection *batch.ControlError
+	if !errors.As(err, &rejection) || rejection.Header != batch.HeaderScheduleTz {
 		t.Errorf("an unknown zone: %v", err)
 	}
 }

@@ -7,32 +7,34 @@ import (
 	"github.com/chronosdb/chronosdb/log/compaction"
 )
 
-// CleanFilter leaves of the batches of a staging log what is still needed: records that are
-// pending, message ids that count, and the last batch of each producer, without records if need be.
+// CleanFilter selects the data that survives a cleaning of the staging log: pending records,
+// unexpired message IDs, batches of open transactions, and each producer's last batch, even if it
+// becomes empty.
 type CleanFilter struct {
-	Pending   *roaring64.Bitmap // staging offsets
+	Pending   *roaring64.Bitmap // staging offsets of the pending records
 	Producers map[batch.ProducerID]compaction.LastRecord
-	// IDsAfter: a message id counts if it was appended later.
+	// IDsAfter is the expiry cutoff. Message IDs appended after it are kept.
 	IDsAfter UnixMs
-	// OpenFrom: what belongs to a transaction is needed from there on.
+	// OpenFrom is the first offset of any open transaction. Transactional batches are kept from there
+	// on.
 	OpenFrom Offset
 }
 
-// Remainder says what was left of a batch.
+// Remainder describes the part of a batch that a CleanFilter kept.
 type Remainder struct {
-	Records int  // pending ones
-	Other   bool // and something else that is needed
-	Changed bool // it is not as it was
+	Records int  // pending records kept
+	Other   bool // other needed data was kept
+	Changed bool // the batch was modified or dropped
 }
 
-// Append appends to dst what is left of a batch. It is pure but for its result.
+// Append appends the needed part of b to dst. It has no other side effects.
 func (t *CleanFilter) Append(
 	dst []byte, b batch.Batch, floor compaction.Floor,
 ) (out []byte, left Remainder, err error) {
 	start := len(dst)
 	switch b.Kind() {
 	case batch.KindStaged:
-		dst, left, err = t.appendStaged(dst, b, t.mayLack(b))
+		dst, left, err = t.appendStaged(dst, b, t.mayLackPlainPart(b))
 	case batch.KindMessageIDs:
 		if b.Count() > 0 && b.MaxTimestamp() > t.IDsAfter {
 			dst, left.Other = append(dst, b...), true
@@ -42,7 +44,7 @@ func (t *CleanFilter) Append(
 			dst, left.Other = append(dst, b...), true
 		}
 	case batch.KindSettlement, batch.KindCommand:
-		// All that they say has been taken in, and what must be known of it was said again.
+		// These batches have been applied, and the record states preserve their effect.
 	default:
 		err = UnknownKind(b)
 	}
@@ -53,7 +55,7 @@ func (t *CleanFilter) Append(
 		left.Other = true
 	}
 	if b.IsTransactional() && b.BaseOffset() >= t.OpenFrom {
-		left.Other = true // Its header tells how much of an open transaction was released.
+		left.Other = true // The header shows how much of an open transaction was released.
 	}
 	if len(dst) == start && (left.Other || floor != compaction.Nothing) {
 		dst = batch.AppendEmpty(dst, b)
@@ -62,15 +64,16 @@ func (t *CleanFilter) Append(
 	return dst, left, nil
 }
 
-// mayLack says whether the plain part of a staged batch may still be to come: its producer has sent
-// nothing since. Then the batch must go on saying which records are not in that part.
-func (t *CleanFilter) mayLack(b batch.Batch) bool {
+// mayLackPlainPart reports whether b is a split batch whose plain part may still be missing from
+// the partition log, because its producer has sent nothing since. The batch must then continue to
+// show which records were staged.
+func (t *CleanFilter) mayLackPlainPart(b batch.Batch) bool {
 	last, ok := t.Producers[b.ProducerID()]
 	return ok && b.IsParted() && b.LastOffset() == last.LastOffset
 }
 
-// appendStaged appends a staged batch with the records that are needed. Their bytes stay, as each
-// has a checksum of its own. With all, a trace is left of the others.
+// appendStaged appends a staged batch reduced to the needed records. Pending records are copied
+// unchanged, because each has its own checksum. If all is set, every other record leaves a stub.
 func (t *CleanFilter) appendStaged(dst []byte, b batch.Batch, all bool) ([]byte, Remainder, error) {
 	var left Remainder
 	start, count := len(dst), 0
@@ -89,7 +92,7 @@ func (t *CleanFilter) appendStaged(dst []byte, b batch.Batch, all bool) ([]byte,
 			dst = append(dst, b[e.At:e.At+e.Length]...)
 			left.Records++
 		case all, d.hasMessageID() && d.Appended > t.IDsAfter:
-			if dst, err = appendSpent(dst, b[e.At:e.At+e.Length], &d); err != nil {
+			if dst, err = appendStub(dst, b[e.At:e.At+e.Length], &d); err != nil {
 				return dst, left, err
 			}
 			left.Other = true
@@ -105,34 +108,33 @@ func (t *CleanFilter) appendStaged(dst []byte, b batch.Batch, all bool) ([]byte,
 	return dst, left, nil
 }
 
-// appendSpent appends what is left of a record that does not wait any more, and whose message id
-// still counts: a record that is dropped, with the id and the time of its append.
-func appendSpent(dst, raw []byte, d *Decision) ([]byte, error) {
+// appendStub appends the stub of a record that is no longer pending. See stubOf.
+func appendStub(dst, raw []byte, d *Decision) ([]byte, error) {
 	if d.Action == ActionDrop {
-		return append(dst, raw...), nil // by an earlier pass
+		return append(dst, raw...), nil // The record is already dropped, for example by an earlier pass.
 	}
 	rec, _, err := batch.ParseRecord(raw)
 	if err != nil {
 		return dst, err
 	}
-	bare, id, err := spent(rec, d)
+	bare, id, err := stubOf(rec, d)
 	if err != nil {
 		return dst, err
 	}
 	return appendStaged(dst, bare, &id), nil
 }
 
-// spent returns a record that has nothing but the message id of another one: it is dropped.
-func spent(rec batch.Record, d *Decision) (bare batch.Record, id Decision, err error) {
-	terms, err := d.Terms()
+// stubOf returns an empty ActionDrop record that preserves the message ID and append time of rec.
+func stubOf(rec batch.Record, d *Decision) (bare batch.Record, id Decision, err error) {
+	options, err := d.Terms()
 	if err != nil {
 		return bare, id, err
 	}
-	kept := noTerms
-	kept.MessageID = terms.MessageID
+	kept := noOptions
+	kept.MessageID = options.MessageID
 	id = Decision{
 		Action: ActionDrop, Codec: d.Codec, Appended: d.Appended, Due: d.Appended, Timestamp: d.Timestamp,
 	}
 	bare = batch.Record{TimestampDelta: rec.TimestampDelta, OffsetDelta: rec.OffsetDelta}
-	return bare, id, id.setTerms(kept)
+	return bare, id, id.setOptions(kept)
 }

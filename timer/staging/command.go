@@ -10,49 +10,49 @@ import (
 	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
-// Verb is what a command does to a pending record.
+// Op is the operation that a command performs.
 type Verb uint8
 
-// The verbs of this version.
+// These values are stored in the staging log.
 const (
-	// VerbNext: the recurring record was delivered, and is due again at Due.
+	// OpNext schedules the next occurrence of a delivered recurring record at Due.
 	VerbNext Verb = 1
-	// VerbEnd: the recurring record was delivered for the last time.
+	// OpEnd removes a recurring record after its last delivery.
 	VerbEnd Verb = 2
-	// VerbExpire: the record was not delivered by its expiry, and never will be.
+	// OpExpire removes a record that expired before it was delivered.
 	VerbExpire Verb = 3
 
-	// The following are an operator's.
+	// Operators issue the next four operations.
 
-	// VerbCancel: the record goes; of a recurring one, all that would have come.
+	// OpCancel removes a record, including all its future occurrences.
 	VerbCancel Verb = 4
-	// VerbMove: the record is due at Due. Of a recurring one only this occurrence moves: the next
-	// is computed from the time that this one was scheduled for.
+	// OpMove changes a record's due time to Due. It moves only the current occurrence of a recurring
+	// record. The next occurrence is computed from the originally scheduled time.
 	VerbMove Verb = 5
-	// VerbPause: nothing is delivered any more. It names no record.
+	// OpPause pauses all deliveries of the partition. It has no Key.
 	VerbPause Verb = 6
-	// VerbResume: deliveries go on. It names no record.
+	// OpResume resumes deliveries. It has no Key.
 	VerbResume Verb = 7
 
-	// The following come from another partition of the topic. They name no record but an id, and in
-	// the place of a record's position the one before which it was staged.
+	// The next two operations are propagated from another partition of the topic. They identify the
+	// record by schedule ID, and only affect a record staged before the position in Key.
 
-	// VerbReplacedElsewhere: a later record has the id.
+	// OpReplacedElsewhere removes a record whose ID a newer record in another partition has reused.
 	VerbReplacedElsewhere Verb = 8
-	// VerbCancelledElsewhere: the id was cancelled.
+	// OpCancelledElsewhere removes a record whose ID was cancelled in another partition.
 	VerbCancelledElsewhere Verb = 9
 
-	verbLast = VerbCancelledElsewhere
+	opLast = VerbCancelledElsewhere
 )
 
-// IsOperatorVerb says whether the verb is an operator's.
+// IsOperatorOp reports whether the operation is one that operators issue.
 func (v Verb) IsOperatorVerb() bool { return v >= VerbCancel && v <= VerbResume }
 
-// HasDue says whether a command of the verb has a Due.
+// HasDue reports whether the operation uses Command.Due.
 func (v Verb) HasDue() bool { return v == VerbNext || v == VerbMove }
 
-// String returns the verb's name.
-// The text is part of the output format of chronos log and must not be reworded.
+// String returns the operation's name. The text is part of the output format of chronos log and
+// must not be reworded.
 func (v Verb) String() string {
 	switch v {
 	case VerbNext:
@@ -78,23 +78,23 @@ func (v Verb) String() string {
 	}
 }
 
-// Command is one line of a command batch: what the leader or an operator decided about a record
-// after it was staged. A command takes effect where it stands in the staging log. One whose record
-// is not there any more does nothing: it was cancelled or replaced while the command was on its
-// way.
+// Command is an instruction from the leader, an operator or another partition about a record that
+// is already staged. Commands take effect in staging-log order. A command has no effect if its
+// record has been cancelled or replaced in the meantime.
 type Command struct {
 	Verb Verb      `json:"Verb"`
-	Key  entry.Key `json:"Key"` // of the record, as the index has it
-	// Due is the due time of the next occurrence for VerbNext, and of the record for VerbMove.
+	Key  entry.Key `json:"Key"` // the record's key in the index
+	// Due is the new due time for OpNext and OpMove.
 	Due UnixMs `json:"Due"`
-	ID  []byte `json:"ID"` // of the record; empty: it has none
+	ID  []byte `json:"ID"` // the record's schedule ID, if any
 }
 
 const (
 	commandsVersion = 1
-	// commandBytesMin is the smallest encoded command, which bounds a count by the bytes there are.
+	// commandBytesMin is the minimum size of an encoded command. The decoder uses it to validate the
+	// count.
 	commandBytesMin = 6
-	// CommandIDMax bounds an id.
+	// CommandIDMax is the maximum length of Command.ID.
 	CommandIDMax = math.MaxUint8
 )
 
@@ -119,8 +119,8 @@ func BuildCommands(now UnixMs, commands []Command) batch.Batch {
 	return sealValue(batch.KindCommand, now, value)
 }
 
-// ReadCommands reads a command batch whose CRC was checked. One that lost its record has none. Ids
-// alias b.
+// ReadCommands decodes a command batch whose CRC was checked. A batch that cleaning has emptied
+// yields no commands. The IDs alias b.
 func ReadCommands(b batch.Batch) ([]Command, error) {
 	if b.Count() == 0 {
 		return nil, nil
@@ -146,7 +146,7 @@ func ReadCommands(b batch.Batch) ([]Command, error) {
 		c.Key.Offset = Offset(d.Unsigned(math.MaxInt64))
 		c.Key.Occurrence = entry.Occurrence(d.Unsigned(math.MaxInt32))
 		c.ID = d.Text(CommandIDMax)
-		if c.Verb < VerbNext || c.Verb > verbLast {
+		if c.Verb < VerbNext || c.Verb > opLast {
 			return bad()
 		}
 		if c.Verb.HasDue() {
@@ -159,7 +159,7 @@ func ReadCommands(b batch.Batch) ([]Command, error) {
 	return commands, nil
 }
 
-// HasOperatorCommand says whether there are an operator's commands in a command batch.
+// HasOperatorCommand reports whether a command batch contains an operator command.
 func HasOperatorCommand(b batch.Batch) (bool, error) {
 	commands, err := ReadCommands(b)
 	for i := range commands {

@@ -9,7 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/recur"
 )
 
-// decide makes the decision about one record of src.
+// decide validates the control headers of one record of src, and determines its action, due time
+// and schedule options.
 func decide(rec batch.Record, src batch.Batch, p *Plan) (Decision, error) {
 	d := Decision{
 		Action:    ActionDeliver,
@@ -32,7 +33,7 @@ func decide(rec batch.Record, src batch.Batch, p *Plan) (Decision, error) {
 		d.Timestamp = p.Now
 	}
 	if control.MessageID != nil && p.IsDuplicate(control.MessageID) {
-		// Before its times are judged: they may be over when a record is sent again.
+		// Drop a duplicate before validating its times, which may have passed by the time of a retry.
 		d.Action = ActionDrop
 		return d, nil
 	}
@@ -41,19 +42,19 @@ func decide(rec batch.Record, src batch.Batch, p *Plan) (Decision, error) {
 	}
 	if control.Cancel != nil {
 		d.Action = ActionCancel
-		return d, d.setTerms(termsFrom(&control, p.Elsewhere))
+		return d, d.setOptions(optionsFrom(&control, p.Elsewhere))
 	}
-	terms := termsFrom(&control, p.Elsewhere)
+	options := optionsFrom(&control, p.Elsewhere)
 	if p.Names.Ts != "" && control.HasTs {
-		terms.TimeHeader = []byte(p.Names.Ts)
+		options.TimeHeader = []byte(p.Names.Ts)
 	}
 	if job, ok := p.Running[string(control.ID)]; ok {
-		return d, d.continueJob(job, &terms)
+		return d, d.continueJob(job, &options)
 	}
 	if err := control.Check(p.Now); err != nil {
 		return d, err
 	}
-	if d.Due, err = firstDue(&control, &terms.Recur, p.Now); err != nil {
+	if d.Due, err = firstDue(&control, &options.Recur, p.Now); err != nil {
 		return d, err
 	}
 	if p.MaxDelay > 0 && d.Due.Sub(p.Now) > p.MaxDelay {
@@ -61,10 +62,10 @@ func decide(rec batch.Record, src batch.Batch, p *Plan) (Decision, error) {
 	}
 	if d.Due <= p.Now {
 		d.Flags |= FlagDueNow
-	} else if isCounted(&control) {
-		d.countedOn(p.Line)
+	} else if isRelative(&control) {
+		d.setClockEpoch(p.Line)
 	}
-	return d, d.setTerms(terms)
+	return d, d.setOptions(options)
 }
 
 // firstDue returns when a record is due for the first time.
@@ -72,7 +73,7 @@ func firstDue(c *batch.Control, r *Recurrence, now UnixMs) (UnixMs, error) {
 	timed := c.HasTs || c.HasDelay
 	if r.Every > 0 && r.Tz != "" {
 		if err := r.byCalendar(c, now); err != nil {
-			return 0, refuseRule(batch.HeaderScheduleEvery, err)
+			return 0, ruleError(batch.HeaderScheduleEvery, err)
 		}
 	}
 	if r.Cron == "" || timed {
@@ -80,22 +81,24 @@ func firstDue(c *batch.Control, r *Recurrence, now UnixMs) (UnixMs, error) {
 	}
 	cron, err := recur.Parse(r.Cron, r.Tz)
 	if err != nil {
-		return 0, refuseRule(batch.HeaderScheduleCron, err)
+		return 0, ruleError(batch.HeaderScheduleCron, err)
 	}
 	due, ok := cron.Next(now)
 	if !ok {
-		return 0, refuse(batch.HeaderScheduleCron, "has no time after now; write one that has")
+		return 0, headerError(batch.HeaderScheduleCron,
+			"has no future occurrence; write a cron expression that has one")
 	}
 	if c.HasUntil && c.Until < due {
-		return 0, refuse(batch.HeaderScheduleUntil, fmt.Sprintf("%d is before the first time of the"+
-			" cron, %d; write a later one, or leave it out", c.Until, due))
+		return 0, headerError(batch.HeaderScheduleUntil,
+			fmt.Sprintf("%d is before the first occurrence of "+
+				"the cron expression, %d; write a later time, or omit the header", c.Until, due))
 	}
 	return due, nil
 }
 
-// byCalendar makes an interval of days beside a zone a rule for the clock on the wall there: from
-// now on nothing but the terms says what it was. Without a first time it begins with now, which is
-// no occurrence.
+// byCalendar converts an interval of whole days with a time zone into a calendar rule in r.Cron, so
+// that occurrences keep their local time of day. Without an explicit first time, the rule is
+// anchored at now, which is not itself an occurrence.
 func (r *Recurrence) byCalendar(c *batch.Control, now UnixMs) (err error) {
 	first := now
 	if c.HasTs || c.HasDelay {
@@ -106,24 +109,25 @@ func (r *Recurrence) byCalendar(c *batch.Control, now UnixMs) (err error) {
 	return err
 }
 
-// refuseRule is the refusal of a rule or its zone; header is where the rule came.
-func refuseRule(header string, err error) error {
-	var mistake *recur.Error
-	if !errors.As(err, &mistake) {
+// ruleError converts a recur.Error into an error about the given header, or about the time zone
+// header if the zone is invalid.
+func ruleError(header string, err error) error {
+	var ruleErr *recur.Error
+	if !errors.As(err, &ruleErr) {
 		return err
 	}
-	if mistake.Zone {
+	if ruleErr.Zone {
 		header = batch.HeaderScheduleTz
 	}
-	return refuse(header, mistake.Reason)
+	return headerError(header, ruleErr.Reason)
 }
 
-// refuse says why a control header is not taken.
-func refuse(header, reason string) error {
+// headerError returns the error that rejects a control header.
+func headerError(header, reason string) error {
 	return &batch.ControlError{Header: header, Reason: reason}
 }
 
-// tooFar is the refusal of a due time beyond the topic's limit.
+// tooFar returns the error for a due time beyond the topic's maximum delay.
 func tooFar(c batch.Control, due UnixMs, p *Plan) error {
 	header := batch.HeaderScheduleTs
 	switch {
@@ -141,7 +145,7 @@ func tooFar(c batch.Control, due UnixMs, p *Plan) error {
 		due, due.Sub(p.Now).Milliseconds(), p.Now, p.MaxDelay.Milliseconds())}
 }
 
-// marksQuotedIDs says whether a decision about control headers is one about such an id.
+// marksQuotedIDs reports whether the record's decision needs FlagQuotedIDs.
 func marksQuotedIDs(c *batch.Control, p *Plan) bool {
 	return p.QuotedIDs && (c.ID != nil || c.Cancel != nil)
 }

@@ -13,134 +13,140 @@ import (
 // UnixMs is a point in time in Unix milliseconds.
 type UnixMs = clock.UnixMs
 
-// Offset is an offset in the staging log or in the partition log; names say which.
+// Offset is an offset in the staging log or in the partition log.
 type Offset = batch.Offset
 
-// Action is what the leader decided to do with a staged record.
+// Action specifies how a staged record is processed.
 type Action uint8
 
-// The actions of this version. Replay refuses others: they change what is pending.
+// Replay rejects an unknown action, because it could change which records are pending.
 const (
-	// ActionDeliver: append the record to the partition log once it is due. If it has an id, it
-	// takes the place of the pending record of that id.
+	// ActionDeliver appends the record to the partition log when it is due. The record replaces any
+	// pending record with the same schedule ID.
 	ActionDeliver Action = 0
-	// ActionCancel: drop the pending record of the id in Terms.Cancel; the record itself is never
-	// shown.
+	// ActionCancel removes the pending record with the ID in ScheduleOptions.Cancel. The cancellation
+	// record itself is never delivered.
 	ActionCancel Action = 1
-	// ActionDrop: its message id came before, or it declares a pending job again without a change.
-	// The record is never shown and has no effect.
+	// ActionDrop marks a record that is never delivered from the staging log, such as a duplicate by
+	// message ID or an unchanged declaration of a pending job.
 	ActionDrop Action = 2
 )
 
-// DecisionFlags say more about a decision.
+// DecisionFlags is a bit set of decision properties.
 type DecisionFlags uint8
 
 const (
-	// FlagControl: the record had control headers. Its delivery has the time of delivery as
-	// timestamp and says when it was due; others keep their timestamp.
+	// FlagControl marks a record that had control headers. Its delivery gets the delivery time as
+	// timestamp and a header with the due time. Other records keep their timestamp.
 	FlagControl DecisionFlags = 1 << iota
-	// FlagDueNow: the record was due when it was appended.
+	// FlagDueNow marks a record that was already due when it was appended.
 	FlagDueNow
-	// FlagQuotedIDs: the record's id, or the one that it cancels, means the same id in quotes too.
+	// FlagQuotedIDs makes a replacement or cancellation also match the quoted form of the ID, which
+	// older versions stored.
 	FlagQuotedIDs
 )
 
-// flagsLine are the bits for the number of the line of the leader's time from which the due time
-// was counted while the clock was off (clock.Line); 0: it was believed, or the record names a time.
-const flagsLine DecisionFlags = 0xf0
+// flagsClockEpoch masks the number of the clock epoch (the period between two clock steps) in which
+// a relative due time was computed from an untrusted clock. The number is 0 if the clock was
+// trusted or the due time is absolute.
+const flagsClockEpoch DecisionFlags = 0xf0
 
-// lineShift is where that number is in the flags.
-const lineShift = 4
+// clockEpochShift is the bit offset of flagsClockEpoch.
+const clockEpochShift = 4
 
-const flagsAll = FlagControl | FlagDueNow | FlagQuotedIDs | flagsLine
+const flagsAll = FlagControl | FlagDueNow | FlagQuotedIDs | flagsClockEpoch
 
-// Decision is what the leader wrote with a staged record. Replay reads nothing else of the record:
-// no header, no configuration, no clock.
+// Decision is the leader's interpretation of a record's control headers, made once when the record
+// is accepted and stored as its last header. Replay uses only the decision, and never the other
+// headers, the configuration or the clock. All replicas therefore reach the same result.
 type Decision struct {
 	Action    Action
 	Flags     DecisionFlags
-	Codec     compression.Codec // of the batch that the producer sent
+	Codec     compression.Codec // codec of the producer's batch
 	Appended  UnixMs            // the leader's append time
 	Due       UnixMs
-	Timestamp UnixMs // the producer's timestamp, or Appended where the topic asks for that
-	terms     []byte // encoded Terms; empty: none
-	id        []byte // that it takes or cancels; only while it is made
-	unchanged bool   // it is dropped as an unchanged declaration; only while it is made
+	Timestamp UnixMs // the producer's timestamp, or Appended for LogAppendTime
+	options   []byte // encoded ScheduleOptions, if any
+	id        []byte // schedule ID used or cancelled; not set by decoding
+	unchanged bool   // dropped as an unchanged declaration; not set by decoding
 }
 
-// setTerms adds the terms to a decision that is made.
-func (d *Decision) setTerms(t Terms) error {
+// setOptions encodes the schedule options into a decision under construction.
+func (d *Decision) setOptions(t Terms) error {
 	if t.isNone() {
 		return nil
 	}
-	d.terms = t.append(nil)
+	d.options = t.append(nil)
 	d.id = t.ID
 	if t.Cancel != nil {
 		d.id = t.Cancel
 	}
-	if len(d.terms) > termTextMax {
-		return errTermsTooLong
+	if len(d.options) > optionBytesMax {
+		return errOptionsTooLong
 	}
 	return nil
 }
 
-// hasMessageID says whether the terms have a message id.
-func (d *Decision) hasMessageID() bool { return len(d.terms) > 0 && d.terms[0]&termMessageID != 0 }
+// hasMessageID reports whether the options include a message ID.
+func (d *Decision) hasMessageID() bool {
+	return len(d.options) > 0 && d.options[0]&optMessageID != 0
+}
 
-// endsElsewhere says whether the terms name other partitions.
-func (d *Decision) endsElsewhere() bool { return len(d.terms) > 0 && d.terms[0]&termElsewhere != 0 }
+// hasSuperseded reports whether the options refer to records in other partitions.
+func (d *Decision) hasSuperseded() bool {
+	return len(d.options) > 0 && d.options[0]&optSuperseded != 0
+}
 
-// Terms returns what most records do not have.
-func (d *Decision) Terms() (Terms, error) { return termsOf(d.terms) }
+// Options decodes the record's schedule options.
+func (d *Decision) Terms() (Terms, error) { return decodeOptions(d.options) }
 
 const (
-	// A decision without terms has version 1.
-	decisionVersion      = 1
-	decisionVersionTerms = 2
-	// decisionBytes is the size of the value of the decision's header, or of what follows the terms
-	// in it. It is fixed, so that the decision is found from the record's end without a walk over
-	// the record.
+	// A decision has version 1 without schedule options, and version 2 with them.
+	decisionVersion        = 1
+	decisionVersionOptions = 2
+	// decisionBytes is the size of the fixed part at the end of the decision header. The fixed size
+	// lets a reader find the decision without parsing the record.
 	decisionBytes = 32
-	// decisionHeaderBytes is the size of the whole header without terms.
+	// decisionHeaderBytes is the size of the whole header without options.
 	decisionHeaderBytes = 4 + decisionBytes
-	// termsLengthBytes is the size of the terms' length, between terms and decision.
-	termsLengthBytes = 2
+	// optionsLengthBytes is the size of the length field between the options and the fixed part.
+	optionsLengthBytes = 2
 
 	decisionCRCBytes = 4
 )
 
-// decisionPrefix is what stands before the value: the header's key "_d" and the value's length.
+// decisionPrefix encodes the header key "_d" and the value length of a decision without options.
 var decisionPrefix = [4]byte{2 << 1, '_', 'd', decisionBytes << 1}
 
 // headerBytes is the size of the decision's whole header.
 func (d *Decision) headerBytes() int {
-	if len(d.terms) == 0 {
+	if len(d.options) == 0 {
 		return decisionHeaderBytes
 	}
-	value := len(d.terms) + termsLengthBytes + decisionBytes
+	value := len(d.options) + optionsLengthBytes + decisionBytes
 	return 3 + varintBytes(int64(value)) + value
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// DeliverFrom is the time that orders the record among those that wait: when it is due, but not
-// before it was there. A time in the past is due now, so such records are delivered in the order in
-// which they came, also among those of a batch that never asked for a time.
+// DeliverFrom returns the time under which the record is indexed, which is the later of its due
+// time and append time. Records with a past due time, and unscheduled records in the same batch,
+// are therefore delivered in arrival order.
 func (d Decision) DeliverFrom() UnixMs { return max(d.Due, d.Appended) }
 
-// append appends the decision's header to a record, whose body (what follows the length) starts at
-// body, and with it the checksum of the whole body before the checksum.
+// append appends the decision header to rec. The header ends with a checksum of rec[body:], where
+// body is the first byte after the record's length prefix.
 func (d Decision) append(rec []byte, body int) []byte {
 	be := binary.BigEndian
-	if len(d.terms) == 0 {
+	if len(d.options) == 0 {
 		rec = append(rec, decisionPrefix[:]...)
 		rec = append(rec, decisionVersion)
 	} else {
 		rec = append(rec, decisionPrefix[:3]...)
-		rec = appendVarint(rec, int64(len(d.terms)+termsLengthBytes+decisionBytes))
-		rec = append(rec, d.terms...)
-		rec = be.AppendUint16(rec, uint16(len(d.terms)))
-		rec = append(rec, decisionVersionTerms)
+		rec = appendVarint(rec, int64(len(d.options)+optionsLengthBytes+decisionBytes))
+		rec = append(rec, d.options...)
+		rec = be.AppendUint16(rec, uint16(len(d.options)))
+		rec = append(rec, decisionVersionOptions)
 	}
 	rec = append(rec, byte(d.Action), byte(d.Flags), byte(d.Codec))
 	rec = be.AppendUint64(rec, uint64(d.Appended))
@@ -149,12 +155,12 @@ func (d Decision) append(rec []byte, body int) []byte {
 	return be.AppendUint32(rec, crc32.Checksum(rec[body:], castagnoli))
 }
 
-// decisionOf reads the decision at the end of a staged record. It trusts the record's bytes: they
-// were checked by the batch's CRC, or by CheckRecord. The decision's terms alias rec.
+// decisionOf decodes the decision at the end of a staged record. The caller must have verified the
+// batch CRC or the record's checksum. The decision's options alias rec.
 func decisionOf(rec []byte) (Decision, error) {
 	at := len(rec) - decisionBytes
 	if at < len(decisionPrefix) {
-		return Decision{}, fmt.Errorf("%w: the record does not end in one", ErrBadDecision)
+		return Decision{}, fmt.Errorf("%w: the decision header is missing or corrupt", ErrBadDecision)
 	}
 	v := rec[at:]
 	d := Decision{
@@ -168,16 +174,16 @@ func decisionOf(rec []byte) (Decision, error) {
 	switch v[0] {
 	case decisionVersion:
 		if [4]byte(rec[at-len(decisionPrefix):at]) != decisionPrefix {
-			return Decision{}, fmt.Errorf("%w: the record does not end in one", ErrBadDecision)
+			return Decision{}, fmt.Errorf("%w: the decision header is missing or corrupt", ErrBadDecision)
 		}
-	case decisionVersionTerms:
+	case decisionVersionOptions:
 		var ok bool
-		if d.terms, ok = termsBefore(rec[:at]); !ok {
-			return Decision{}, fmt.Errorf("%w: the record does not end in one", ErrBadDecision)
+		if d.options, ok = optionsBefore(rec[:at]); !ok {
+			return Decision{}, fmt.Errorf("%w: the decision header is missing or corrupt", ErrBadDecision)
 		}
 	default:
 		return Decision{}, fmt.Errorf("%w: version %d, this server knows %d; start the version"+
-			" that wrote it, or a newer one", ErrBadDecision, v[0], decisionVersionTerms)
+			" that wrote it, or a newer one", ErrBadDecision, v[0], decisionVersionOptions)
 	}
 	if d.Action > ActionDrop || d.Flags&^flagsAll != 0 ||
 		d.Codec < compression.None || d.Codec > compression.Zstd {
@@ -187,14 +193,15 @@ func decisionOf(rec []byte) (Decision, error) {
 	return d, nil
 }
 
-// termsBefore finds the terms at the end of rec, which ends before the fixed part of a decision.
-func termsBefore(rec []byte) (terms []byte, ok bool) {
-	at := len(rec) - termsLengthBytes
+// optionsBefore returns the encoded options at the end of rec, which is a record without the fixed
+// part of its decision.
+func optionsBefore(rec []byte) (options []byte, ok bool) {
+	at := len(rec) - optionsLengthBytes
 	if at < 0 {
 		return nil, false
 	}
 	n := int(binary.BigEndian.Uint16(rec[at:]))
-	value := int64(n + termsLengthBytes + decisionBytes)
+	value := int64(n + optionsLengthBytes + decisionBytes)
 	prefix := 3 + varintBytes(value)
 	if n == 0 || at < n+prefix {
 		return nil, false
@@ -205,21 +212,22 @@ func termsBefore(rec []byte) (terms []byte, ok bool) {
 	return rec[at-n : at], string(rec[at-n-prefix:at-n]) == string(want[:prefix])
 }
 
-// CheckRecord verifies a staged record that was read alone by the checksum of its own, and returns
+// CheckRecord verifies the checksum of a staged record that was read without its batch, and returns
 // its decision.
 func CheckRecord(rec []byte) (Decision, error) {
 	n, at := binary.Varint(rec)
 	if at <= 0 || n != int64(len(rec)-at) {
-		return Decision{}, fmt.Errorf("%w: %d bytes were read, the record says %d", ErrBadDecision,
+		return Decision{}, fmt.Errorf("%w: corrupt record: read %d bytes, but its length field is %d",
+			ErrBadDecision,
 			len(rec), n)
 	}
 	sumAt := len(rec) - decisionCRCBytes
 	if sumAt < at {
-		return Decision{}, fmt.Errorf("%w: the record has only %d bytes", ErrBadDecision, len(rec))
+		return Decision{}, fmt.Errorf("%w: corrupt record: only %d bytes long", ErrBadDecision, len(rec))
 	}
 	want := binary.BigEndian.Uint32(rec[sumAt:])
 	if got := crc32.Checksum(rec[at:sumAt], castagnoli); got != want {
-		return Decision{}, fmt.Errorf("%w: CRC32C of the record is %08x, it says %08x",
+		return Decision{}, fmt.Errorf("%w: corrupt record: computed CRC32C %08x, stored %08x",
 			ErrBadDecision, got, want)
 	}
 	return decisionOf(rec)

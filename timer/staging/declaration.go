@@ -9,15 +9,15 @@ import (
 	"github.com/chronosdb/chronosdb/timer/recur"
 )
 
-// Declaration describes a recurring record that has an id, as its producer sent it. Brokers
-// exchange it as JSON. DESIGN.md explains what happens when a job is declared again.
+// Declaration describes a job (a recurring record with a schedule ID) as its producer sent it.
+// Brokers exchange it as JSON. timer/DESIGN.md explains how a repeated declaration is handled.
 type Declaration struct {
 	// Rule is a digest of the interval or cron, the zone, the count and the end.
 	Rule string `json:"rule"`
 	// First is the time of chronos-schedule-ts, or entry.Never.
 	First UnixMs `json:"first"`
 	// Content is a digest of the key, the value and the headers that are delivered. It is empty if a
-	// batch declares the id with different contents.
+	// batch declares the ID with different contents.
 	Content string `json:"content"`
 }
 
@@ -50,14 +50,14 @@ func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Decla
 	return d, err
 }
 
-// Declaration returns the declaration of a staged recurring record, whose terms are given.
-func (r *Record) Declaration(terms *Terms) (Declaration, error) {
+// Declaration returns the declaration of a staged recurring record with the given options.
+func (r *Record) Declaration(options *Terms) (Declaration, error) {
 	rec := withoutDecision(r.Record, &r.Decision)
-	c, _, err := batch.ParseControl(rec, terms.controlNames())
+	c, _, err := batch.ParseControl(rec, options.controlNames())
 	if err != nil {
 		return Declaration{}, err
 	}
-	return declarationOf(rec, &c, string(terms.TimeHeader))
+	return declarationOf(rec, &c, string(options.TimeHeader))
 }
 
 // controlNames are the names under which the record's schedule headers were read.
@@ -72,11 +72,12 @@ func withoutDecision(rec batch.Record, d *Decision) batch.Record {
 	return rec
 }
 
-// Declarations has the declarations of one batch by id. An id has the zero Declaration if the batch
-// ends the job that runs under it: by a cancellation, a delay, or records with different rules.
+// Declarations maps the schedule IDs of one batch to their declarations. An ID maps to the zero
+// Declaration if the batch ends the running job, through a cancellation, a delay, or records with
+// different rules.
 type Declarations map[string]Declaration
 
-// Add takes the next record of the batch.
+// Add adds the next record of the batch.
 func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader string) error {
 	switch {
 	case c.Cancel != nil:
@@ -107,7 +108,7 @@ func DeclarationsOf(b batch.Batch) (Declarations, error) {
 		if err != nil || !ok {
 			return all, err
 		}
-		terms, err := d.Terms()
+		options, err := d.Terms()
 		if err != nil {
 			return nil, err
 		}
@@ -116,14 +117,14 @@ func DeclarationsOf(b batch.Batch) (Declarations, error) {
 			return nil, err
 		}
 		rec = withoutDecision(rec, &d)
-		c := batch.Control{ID: terms.ID, Cancel: terms.Cancel}
+		c := batch.Control{ID: options.ID, Cancel: options.Cancel}
 		if e.Flags.Has(entry.Recurs) {
 			// A record with headers that only an earlier version accepted just replaces the job.
-			if parsed, _, err := batch.ParseControl(rec, terms.controlNames()); err == nil {
+			if parsed, _, err := batch.ParseControl(rec, options.controlNames()); err == nil {
 				c = parsed
 			}
 		}
-		if err := all.Add(rec, &c, string(terms.TimeHeader)); err != nil {
+		if err := all.Add(rec, &c, string(options.TimeHeader)); err != nil {
 			return nil, err
 		}
 	}
@@ -132,20 +133,21 @@ func DeclarationsOf(b batch.Batch) (Declarations, error) {
 // Running is the state of the pending job that a declaration continues. Brokers exchange it as
 // JSON.
 type Running struct {
-	// IsSame says that the content is unchanged too. The other fields are then unset.
+	// IsSame is set if the content is unchanged too. The other fields are then unset.
 	IsSame bool `json:"same,omitempty"`
 	// Due is the time of the next run.
 	Due UnixMs `json:"due,omitempty"`
 	// Left is the number of remaining runs, or 0 if there is no count.
 	Left int32 `json:"left,omitempty"`
-	// Cron and Tz are those of the Recurrence, where an interval of calendar days has its origin.
+	// Cron and Tz are copied from the job's Recurrence, which preserves the origin of an interval of
+	// calendar days.
 	Cron string `json:"cron,omitempty"`
 	Tz   string `json:"tz,omitempty"`
 }
 
 // Check validates a Running that another broker has sent.
 func (r Running) Check() error {
-	if r.Left < 0 || r.Due < 0 || r.Due == entry.Never || len(r.Cron)+len(r.Tz) > termTextMax {
+	if r.Left < 0 || r.Due < 0 || r.Due == entry.Never || len(r.Cron)+len(r.Tz) > optionBytesMax {
 		return fmt.Errorf("a recurring job is out of range: due at %d, %d runs left", r.Due, r.Left)
 	}
 	if r.Cron == "" {
@@ -155,19 +157,20 @@ func (r Running) Check() error {
 	return err
 }
 
-// continueJob turns the decision and the terms of a declaration into those that continue a job.
-func (d *Decision) continueJob(job Running, terms *Terms) error {
-	d.Flags &^= flagsLine
+// continueJob adjusts a declaration's decision and options to continue a running job. An unchanged
+// declaration is dropped. A changed one inherits the next due time and the remaining count.
+func (d *Decision) continueJob(job Running, options *Terms) error {
+	d.Flags &^= flagsClockEpoch
 	if job.IsSame {
-		messageID := terms.MessageID
-		*terms = noTerms
-		terms.MessageID = messageID
-		d.Action, d.Due, d.terms, d.unchanged = ActionDrop, d.Appended, nil, true
-		return d.setTerms(*terms)
+		messageID := options.MessageID
+		*options = noOptions
+		options.MessageID = messageID
+		d.Action, d.Due, d.options, d.unchanged = ActionDrop, d.Appended, nil, true
+		return d.setOptions(*options)
 	}
-	d.Due, terms.Recur.Count = job.Due, job.Left
+	d.Due, options.Recur.Count = job.Due, job.Left
 	if job.Cron != "" {
-		terms.Recur.Cron, terms.Recur.Tz, terms.Recur.Every = job.Cron, job.Tz, 0
+		options.Recur.Cron, options.Recur.Tz, options.Recur.Every = job.Cron, job.Tz, 0
 	}
-	return d.setTerms(*terms)
+	return d.setOptions(*options)
 }

@@ -11,30 +11,31 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// deliveredInflateMax bounds what a delivered batch inflates to. They are built here, within the
-// size of one delivery or of one record.
+// deliveredInflateMax limits the decompressed size of a delivery batch. The server builds these
+// batches itself, and they never exceed the delivery limit or the size of one record.
 const deliveredInflateMax = 1 << 30
 
-// DeliveryBuilder builds the batch of one delivery from staged records. It keeps its buffers.
+// DeliveryBuilder converts due staged records into a batch for the partition log. It reuses its
+// buffers.
 type DeliveryBuilder struct {
-	buf     []byte // header room and records, not compressed
-	packed  []byte // the same, compressed
-	scratch []byte // added headers of one record
+	buf     []byte // space for the header, then the uncompressed records
+	packed  []byte // compressed form of buf
+	scratch []byte // headers of the current record
 	count   int
-	codec   compression.Codec // of the first source
-	base    UnixMs            // when it is delivered, by the wall clock: see landing
+	codec   compression.Codec // codec with which the first record was produced
+	base    UnixMs            // base timestamp: the wall-clock delivery time
 	max     UnixMs
 }
 
-// Reset forgets all records. The next ones are delivered at now.
+// Reset starts a new batch with delivery time now.
 func (d *DeliveryBuilder) Reset(now UnixMs) {
 	d.buf = beginBatch(d.buf[:0])
 	d.count, d.base, d.max = 0, now, math.MinInt64
 }
 
-// Add appends the staged record rec, which was checked, with stamp as the time of delivery. It
-// returns false, and adds nothing, when the batch has records and would grow beyond limit: a record
-// that alone is larger travels alone.
+// Add appends the verified staged record rec, with stamp as its delivery timestamp. It returns
+// false and adds nothing if the batch would exceed limit. The first record is always added, even if
+// it is larger.
 func (d *DeliveryBuilder) Add(
 	rec []byte, dec Decision, e entry.Entry, stamp UnixMs, limit int,
 ) (ok bool, err error) {
@@ -43,7 +44,7 @@ func (d *DeliveryBuilder) Add(
 		return false, err
 	}
 	if e.IsPlaced() {
-		dec.Due = e.Due // the decision has another time
+		dec.Due = e.Due // The record was moved, or this is a later occurrence.
 	}
 	timestamp := dec.Timestamp
 	if dec.Flags&FlagControl != 0 {
@@ -74,8 +75,8 @@ func (d *DeliveryBuilder) append(
 		return err
 	}
 	delta := int64(timestamp - d.base)
-	n := 1 + varintBytes(delta) + varintBytes(int64(d.count)) + bytesBytes(r.Key) +
-		bytesBytes(r.Value) + varintBytes(int64(count)) + len(kept)
+	n := 1 + varintBytes(delta) + varintBytes(int64(d.count)) + prefixedBytes(r.Key) +
+		prefixedBytes(r.Value) + varintBytes(int64(count)) + len(kept)
 	d.buf = appendVarint(d.buf, int64(n))
 	d.buf = append(d.buf, byte(r.Attributes))
 	d.buf = appendVarint(d.buf, delta)
@@ -87,33 +88,33 @@ func (d *DeliveryBuilder) append(
 	return nil
 }
 
-// headers returns the encoded headers of a delivered record: the producer's, without what the
-// server adds and, with FlagControl, without the orders to the server; then the server's own. The
-// position is always the last one, which is where EachDelivered looks for it.
+// headers encodes the headers of a delivered record. The producer's headers come first, except
+// those that the server sets and, with FlagControl, the control headers. The server's headers
+// follow. The position is always last, where EachDelivered expects it.
 func (d *DeliveryBuilder) headers(
 	r batch.Record, dec Decision, p entry.Position,
 ) (encoded []byte, count int, err error) {
 	out := d.scratch[:0]
-	left := r.Headers.Count - 1 // the last one is the decision
+	left := r.Headers.Count - 1 // The last header is the decision.
 	control := dec.Flags&FlagControl != 0
-	terms, err := dec.Terms()
+	options, err := dec.Terms()
 	if err != nil {
 		return nil, 0, err
 	}
-	if terms.MessageID == nil && (terms.Recur.Cron != "" || terms.Recur.Every != 0) {
-		// The topic has no deduplication. Unmarked, the runs would be duplicates where they are
-		// forwarded.
-		terms.MessageID, _ = r.OwnMessageID()
+	if options.MessageID == nil && (options.Recur.Cron != "" || options.Recur.Every != 0) {
+		// The topic has no deduplication. Mark the message ID as accepted anyway, or a topic to which the
+		// runs are forwarded would drop them as duplicates.
+		options.MessageID, _ = r.OwnMessageID()
 	}
-	accepted := terms.MessageID != nil
+	accepted := options.MessageID != nil
 	err = r.EachHeader(func(key, value []byte) bool {
 		if left == 0 {
 			return false
 		}
 		left--
-		ours := len(terms.TimeHeader) > 0 && bytes.Equal(key, terms.TimeHeader)
+		isTimeHeader := len(options.TimeHeader) > 0 && bytes.Equal(key, options.TimeHeader)
 		old := accepted && batch.IsAcceptedHeader(key)
-		if !ours && !old && !dropHeader(key, control) {
+		if !isTimeHeader && !old && !dropHeader(key, control) {
 			out = appendBytes(out, key)
 			out = appendBytes(out, value)
 			count++
@@ -124,7 +125,7 @@ func (d *DeliveryBuilder) headers(
 		return nil, 0, err
 	}
 	if accepted {
-		out = batch.AppendAccepted(out, r.Headers, terms.MessageID)
+		out = batch.AppendAccepted(out, r.Headers, options.MessageID)
 		count++
 	}
 	if control {
@@ -139,12 +140,12 @@ func (d *DeliveryBuilder) headers(
 	return out, count + 1, nil
 }
 
-// dropHeader says whether a producer's header is left out of the delivered record.
+// dropHeader reports whether a producer's header is omitted from the delivered record.
 func dropHeader(key []byte, control bool) bool {
 	if !control {
 		return string(key) == batch.HeaderPosition
 	}
-	// A message id stays, and so does the header that marks it as a forwarded one.
+	// Keep the message ID, and the header that marks it as forwarded.
 	return batch.ControlNames{NoMessageIDs: true}.Match(key) ||
 		batch.IsServerHeader(key) && !batch.IsAcceptedHeader(key)
 }
@@ -160,7 +161,7 @@ func appendText(dst []byte, s string) []byte {
 	return append(dst, s...)
 }
 
-// Codec returns that of the batch in which the first record came.
+// Codec returns the codec with which the first record was produced.
 func (d *DeliveryBuilder) Codec() compression.Codec { return d.codec }
 
 // Build returns the batch, compressed with codec. It is valid until the next reset or build.
@@ -186,7 +187,7 @@ func (d *DeliveryBuilder) Build(
 	return f.noProducer().seal(p), nil
 }
 
-// Shrink gives large buffers back: one huge record must not hold its memory for ever.
+// Shrink frees buffers larger than keep, so that one huge record does not pin memory.
 func (d *DeliveryBuilder) Shrink(keep int) {
 	if cap(d.buf) > keep {
 		d.buf = nil
@@ -196,20 +197,21 @@ func (d *DeliveryBuilder) Shrink(keep int) {
 	}
 }
 
-// Delivered is one record of a marked batch, as recovery and settlement see it.
+// Delivered identifies one record of a delivery batch, for recovery and settlement.
 type Delivered struct {
 	Position entry.Position
-	// Due is what chronos-scheduled-for says. Only a record that had control headers has it from
-	// us; on others it is whatever a producer sent, so it is a hint to be verified.
+	// Due is the value of chronos-scheduled-for. The server sets that header only on records that had
+	// control headers. On other records a producer may have set it, so it is only a hint.
 	Due    UnixMs
 	HasDue bool
 }
 
-// EachDelivered calls fn for every record of a delivered batch whose CRC was checked. Only a batch
-// with the mark is believed: others are refused.
+// EachDelivered calls fn for every record of a delivery batch whose CRC was checked. It rejects a
+// batch without the delivery attribute, because a producer could have forged its positions.
 func EachDelivered(b batch.Batch, fn func(d Delivered) error) error {
 	if !b.IsMarked() {
-		return fmt.Errorf("%w: the batch at offset %d has no mark", entry.ErrBadPosition, b.BaseOffset())
+		return fmt.Errorf("%w: the batch at offset %d is not a delivery batch", entry.ErrBadPosition,
+			b.BaseOffset())
 	}
 	var r batch.Reader
 	if err := r.Reset(b, deliveredInflateMax); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// addTo adds a staged record, as it was read.
+// addTo verifies a staged record and adds it to d.
 func addTo(d *DeliveryBuilder, rec []byte, e entry.Entry, now UnixMs, limit int) (Decision, bool, error) {
 	dec, err := CheckRecord(rec)
 	if err != nil {
@@ -39,7 +39,8 @@ func delivered(t testing.TB, b batch.Batch, entries []entry.Entry, now UnixMs) b
 	return out
 }
 
-// TestTheIDOfARecurringRecordIsMarkedWithoutDeduplication, or a topic to which its runs are forwarded would drop them.
+// The message ID of a recurring record is marked as accepted even without deduplication. Otherwise
+// a topic to which its runs are forwarded would drop them.
 func TestTheIDOfARecurringRecordIsMarkedWithoutDeduplication(t *testing.T) {
 	b, _, err := Stage(nil, clientBatch(t, compression.None, clientRecord{Headers: []batch.Header{
 		header("chronos-schedule-every", "1m"), header("chronos-schedule-id", "x"), header(batch.HeaderMessageID, "m"),
@@ -109,7 +110,7 @@ func TestDeliveredRecord(t *testing.T) {
 	}
 	positions := []Delivered{
 		{entry.Position{Epoch: 56, Offset: 1234, Occurrence: 0}, due, true},
-		{entry.Position{Epoch: 56, Offset: 1235, Occurrence: 0}, 17, true}, // the plain record's own, which recovery verifies
+		{entry.Position{Epoch: 56, Offset: 1235, Occurrence: 0}, 17, true}, // from the producer's own header
 	}
 	var got []Delivered
 	err = EachDelivered(out, func(d Delivered) error { got = append(got, d); return nil })
@@ -177,7 +178,7 @@ func TestADeliveryFillsUpAndALargeRecordTravelsAlone(t *testing.T) {
 	}
 	d.Reset(0)
 	if !add(0) || !add(1) || add(2) {
-		t.Fatal("two records fit, the third does not")
+		t.Fatal("want the first two records to fit and the third to be rejected")
 	}
 	out, err := d.Build(compression.None, 0)
 	if err != nil || out.Count() != 2 || batch.CheckStored(out) != nil {
@@ -185,7 +186,7 @@ func TestADeliveryFillsUpAndALargeRecordTravelsAlone(t *testing.T) {
 	}
 	d.Reset(0)
 	if !add(2) || add(0) {
-		t.Fatal("a large record travels, and alone")
+		t.Fatal("want an oversized record to get a batch of its own")
 	}
 }
 
@@ -199,8 +200,8 @@ func TestOnlyTheMarkIsBelieved(t *testing.T) {
 	}
 }
 
-// FuzzDelivered reads marked batches of any content: they come from our own log, whose CRC was
-// checked, and still must not crash a recovery.
+// FuzzDelivered checks that a delivery batch with a valid CRC and arbitrary content cannot crash
+// recovery.
 func FuzzDelivered(f *testing.F) {
 	b, _, err := Stage(nil, clientBatch(f, compression.None, clientRecord{Value: "v"}), plan())
 	if err != nil {

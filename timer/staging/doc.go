@@ -1,16 +1,18 @@
-// Package staging writes and reads the batches of a staging log, and the deliveries made of them.
-// It turns bytes into bytes: it opens no file, reads no clock and starts no goroutine.
+// Package staging encodes and decodes the batches of a staging log, where scheduled records wait
+// until they are due. It also builds their deliveries, which are the copies appended to the
+// partition log. The package uses no files, clocks or goroutines.
 //
-// In the order of a record's life:
+// A record passes through these functions and types:
 //
-//   - Stage makes the staged batch that a client's batch becomes, with the leader's Decision in
-//     every record. Plain makes the part that goes to the partition log at once.
-//   - Release makes a staged batch of a txn-staged one, when its transaction commits.
-//   - Walk reads the entries and decisions back.
-//   - BuildCommands writes what is decided about a record later: next time, expiry, cancel, move.
-//   - A DeliveryBuilder makes the batch for the partition log; EachDelivered reads its positions.
-//   - A Settlement says which positions were delivered, and keeps the States of pending records.
-//   - A CleanFilter leaves of a batch what is still needed.
+//   - Stage converts a client's batch to a staged batch, adding the leader's Decision to each
+//     record. Plain extracts the records that go directly to the partition log.
+//   - Release converts a txn-staged batch, written in an open transaction, to a staged batch when
+//     the transaction commits.
+//   - Walk decodes the index entries and decisions of a staged batch.
+//   - BuildCommands encodes later changes to a record: next due time, expiry, cancellation or move.
+//   - DeliveryBuilder builds a delivery batch, and EachDelivered reads its positions back.
+//   - Settlement lists delivered positions and carries the States of pending records.
+//   - CleanFilter removes the data that is no longer needed from a batch.
 //
-// timer/FORMAT.md shows the bytes.
+// timer/FORMAT.md describes the encodings.
 package staging

@@ -8,20 +8,20 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// IsAt says whether the bytes where an entry says that its record lies are that record, as far as
-// can be seen without its checksum.
+// IsAt reports whether rec, read at e's byte position, has the length and offset delta of e's
+// record. It does not verify the checksum.
 func IsAt(e *entry.Entry, rec []byte) bool {
 	n, at := binary.Varint(rec)
 	return at > 0 && n == int64(len(rec)-at) && offsetDeltaOf(rec) == e.Delta
 }
 
-// offsetDeltaOf returns the offset delta of a record that is given with its length, or -1.
+// offsetDeltaOf returns the offset delta of a length-prefixed record, or -1 if it is malformed.
 func offsetDeltaOf(rec []byte) int32 {
 	_, n := binary.Varint(rec)
 	if n <= 0 || len(rec) <= n {
 		return -1
 	}
-	rest := rec[n+1:] // behind the attributes
+	rest := rec[n+1:] // Skip the attributes.
 	if _, n = binary.Varint(rest); n <= 0 {
 		return -1
 	}
@@ -32,25 +32,25 @@ func offsetDeltaOf(rec []byte) int32 {
 	return int32(delta)
 }
 
-// Finder takes the records of entries out of their staged batch, in the order of their
-// offsets.
+// Finder extracts the records of index entries from their staged batch, even if cleaning has
+// relocated them. Entries must be requested in offset order.
 type Finder struct {
 	b       batch.Batch
 	spans   batch.Spans
-	walking bool // from the first record on that was not where its entry says
+	walking bool // a byte position was stale, so the finder scans the batch
 }
 
 // NewFinder returns a finder for the records of b.
 func NewFinder(b batch.Batch) Finder { return Finder{b: b} }
 
-// SearchRecord returns the bytes of an entry's record, or nil if b has not got it. It does not
-// believe where the entry says that they lie.
+// SearchRecord scans b for e's record, ignoring e's byte position. It returns nil if the record is
+// missing.
 func SearchRecord(b batch.Batch, e *entry.Entry) []byte {
 	f := Finder{b: b, spans: b.Spans(), walking: true}
 	return f.Record(e)
 }
 
-// Record returns the bytes of an entry's record, or nil if the batch has not got it.
+// Record returns the bytes of e's record, or nil if it is not in the batch.
 func (f *Finder) Record(e *entry.Entry) []byte {
 	if f.b.Kind() != batch.KindStaged || f.b.BaseOffset() != e.Base() || f.b.LeaderEpoch() != e.Epoch {
 		return nil

@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// frame is what the header of a batch built here says, but for what follows from its bytes.
+// frame holds the batch header fields that cannot be computed from the batch's bytes.
 type frame struct {
 	attributes    int16
 	count         int
@@ -20,14 +20,14 @@ type frame struct {
 	sequence      batch.Sequence
 }
 
-// beginBatch appends room for a header.
+// beginBatch reserves space for a batch header.
 func beginBatch(dst []byte) []byte {
 	var header [batch.HeaderBytes]byte
 	return append(dst, header[:]...)
 }
 
-// seal writes the header of the batch whose records lie behind the room of beginBatch, with base
-// offset 0 and no leader epoch: Append stamps both.
+// seal writes the header into the space that beginBatch reserved. The log sets the base offset and
+// leader epoch on append.
 func (f frame) seal(p []byte) batch.Batch {
 	be := binary.BigEndian
 	be.PutUint64(p[0:], 0)
@@ -53,11 +53,11 @@ func (f frame) noProducer() frame {
 	return f
 }
 
-// sealValue makes a batch of a staging log with one record that has a value only, stamped with the
-// time now.
+// sealValue builds a staging-log batch with timestamp now and a single record that has only a
+// value.
 func sealValue(kind batch.Kind, now UnixMs, value []byte) batch.Batch {
 	p := beginBatch(make([]byte, 0, batch.HeaderBytes+len(value)+16))
-	p = appendVarint(p, int64(3+1+bytesBytes(value)+1))
+	p = appendVarint(p, int64(3+1+prefixedBytes(value)+1))
 	p = append(p, 0, 0, 0) // attributes, timestamp delta, offset delta
 	p = appendBytes(p, nil)
 	p = appendBytes(p, value)
@@ -67,18 +67,19 @@ func sealValue(kind batch.Kind, now UnixMs, value []byte) batch.Batch {
 }
 
 var (
-	errNotOfKind    = errors.New("it is not a batch of one record of that kind")
-	errBrokenRecord = errors.New("its record is broken")
+	errNotOfKind       = errors.New("not a single-record batch of the expected kind")
+	errMalformedRecord = errors.New("malformed record")
 )
 
-// valueOfKind reads what sealValue wrote, from a batch whose CRC was checked.
+// valueOfKind returns the value in a batch built by sealValue. The batch's CRC must have been
+// checked.
 func valueOfKind(b batch.Batch, kind batch.Kind) ([]byte, error) {
 	if b.Kind() != kind || b.Codec() != compression.None || b.Count() != 1 {
 		return nil, errNotOfKind
 	}
 	rec, n, err := batch.ParseRecord(b.Records())
 	if err != nil || n != len(b.Records()) {
-		return nil, errBrokenRecord
+		return nil, errMalformedRecord
 	}
 	return rec.Value, nil
 }
@@ -86,13 +87,13 @@ func valueOfKind(b batch.Batch, kind batch.Kind) ([]byte, error) {
 // appendVarint appends v in the zigzag form that records use.
 func appendVarint(dst []byte, v int64) []byte { return binary.AppendVarint(dst, v) }
 
-// varintBytes returns how many bytes appendVarint takes for v.
+// varintBytes returns the encoded size of v.
 func varintBytes(v int64) int {
 	u := uint64(v)<<1 ^ uint64(v>>63)
 	return (bits.Len64(u|1) + 6) / 7
 }
 
-// appendBytes appends p behind its length; nil is null.
+// appendBytes appends p with a length prefix. A nil slice is encoded as null.
 func appendBytes(dst, p []byte) []byte {
 	if p == nil {
 		return append(dst, 1) // length -1
@@ -101,15 +102,15 @@ func appendBytes(dst, p []byte) []byte {
 	return append(dst, p...)
 }
 
-// bytesBytes returns how many bytes appendBytes takes for p.
-func bytesBytes(p []byte) int {
+// prefixedBytes returns the number of bytes that appendBytes writes for p.
+func prefixedBytes(p []byte) int {
 	if p == nil {
 		return 1
 	}
 	return varintBytes(int64(len(p))) + len(p)
 }
 
-// resealFrame corrects the header of a batch that has other records now.
+// resealFrame updates the length, count and CRC of a batch whose records have changed.
 func resealFrame(p []byte, count int) {
 	binary.BigEndian.PutUint32(p[8:], uint32(len(p)-12))
 	binary.BigEndian.PutUint32(p[57:], uint32(count))

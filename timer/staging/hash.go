@@ -5,9 +5,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 
-// HashID returns the number under which Info.IDs and a schedule's Fence know an id. It is
-// another one in every process, and the same for an id in quotes.
+// HashID returns the hash of a schedule ID for Info.IDHashes and Schedule.Fence. It ignores quotes
+// around the ID, and differs between processes.
 func HashID(id []byte) uint64 { return idfilter.HashBytes(batch.WithoutQuotes(id)) }
 
-// HashName is HashID for an id that came without them.
+// HashIDString is like HashID for an ID that is already unquoted.
 func HashName(id string) uint64 { return idfilter.Hash(id) }

@@ -36,9 +36,9 @@ func (f DecisionFlags) String() string {
 			f &^= flag.bit
 		}
 	}
-	if line := f & flagsLine; line != 0 {
-		names = append(names, fmt.Sprintf("doubted-%d", line>>lineShift))
-		f &^= flagsLine
+	if clockEpoch := f & flagsClockEpoch; clockEpoch != 0 {
+		names = append(names, fmt.Sprintf("doubted-%d", clockEpoch>>clockEpochShift))
+		f &^= flagsClockEpoch
 	}
 	if f != 0 {
 		names = append(names, fmt.Sprintf("%#x", uint8(f)))
@@ -46,8 +46,8 @@ func (f DecisionFlags) String() string {
 	return strings.Join(names, ",")
 }
 
-// String returns the fate's name.
-// The text is part of the output format of chronos log and must not be reworded.
+// String returns the outcome's name. The text is part of the output format of chronos log and must
+// not be reworded.
 func (f Fate) String() string {
 	switch f {
 	case FateDelivered:
@@ -57,16 +57,16 @@ func (f Fate) String() string {
 	}
 }
 
-// Record is one record of a staged batch, with what was decided about it.
+// Record is a staged record with its position and decoded decision.
 type Record struct {
 	Position entry.Position
 	Decision Decision
-	// Record is as it lies in the staging log: its last header is the decision.
+	// Record is the stored form, whose last header is the decision.
 	Record batch.Record
 }
 
-// InspectRecords calls fn for every record of a staged batch whose CRC was checked. Each record's
-// own checksum is checked as well: a delivery believes nothing else.
+// InspectRecords calls fn for every record of a staged batch whose CRC was checked. It also
+// verifies each record's own checksum, on which delivery relies.
 func InspectRecords(b batch.Batch, fn func(r Record) error) error {
 	w := Walk(b)
 	for {
@@ -89,14 +89,13 @@ func InspectRecords(b batch.Batch, fn func(r Record) error) error {
 	}
 }
 
-// InspectSettlement reads a settlement batch whose CRC was checked: the partition-log offset below
-// which every delivery has a settlement, and what became of which staged records.
+// InspectSettlement returns the SettledTo and Ranges of a settlement batch whose CRC was checked.
 func InspectSettlement(b batch.Batch) (settledTo Offset, ranges []SettledRange, err error) {
 	s, err := ReadSettlement(b)
 	return s.SettledTo, s.Ranges, err
 }
 
-// InspectStates reads what a settlement batch whose CRC was checked says of pending records.
+// InspectStates returns the record states in a settlement batch whose CRC was checked.
 func InspectStates(b batch.Batch) (States, error) {
 	s, err := ReadSettlement(b)
 	return s.States, err

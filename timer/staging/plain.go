@@ -8,42 +8,44 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// isPlain says whether a record is only to be shown: it asks for no time, and cancels nothing.
+// isPlain reports whether the record is an ordinary one that is neither scheduled nor a
+// cancellation.
 func (d *Decision) isPlain() bool { return d.Action == ActionDeliver && d.Flags&FlagControl == 0 }
 
-// isShowable says whether a record is due at its append, and asks for nothing else.
-func (d *Decision) isShowable() bool {
-	return d.Action == ActionDeliver && d.Flags&FlagDueNow != 0 && len(d.terms) == 0
+// canInline reports whether the record is already due and has no schedule options, so that it can
+// be delivered in the plain part of its batch.
+func (d *Decision) canInline() bool {
+	return d.Action == ActionDeliver && d.Flags&FlagDueNow != 0 && len(d.options) == 0
 }
 
-// appendShown appends what a staged batch has of a record that its plain part shows: it gives the
-// record its position.
-func appendShown(dst []byte, rec batch.Record, d *Decision) []byte {
-	shown := Decision{
+// appendInlineStub appends a stub for a record that is delivered in the plain part. The stub's
+// staging offset gives the delivery its position.
+func appendInlineStub(dst []byte, rec batch.Record, d *Decision) []byte {
+	stub := Decision{
 		Action: ActionDrop, Flags: FlagControl | FlagDueNow, Codec: d.Codec,
 		Appended: d.Appended, Due: d.Due, Timestamp: d.Timestamp,
 	}
 	bare := batch.Record{TimestampDelta: rec.TimestampDelta, OffsetDelta: rec.OffsetDelta}
-	return appendStaged(dst, bare, &shown)
+	return appendStaged(dst, bare, &stub)
 }
 
-// isElsewhere says whether the plain part has the record of a decision.
-func (d *Decision) isElsewhere(kind batch.Kind) bool {
+// isInPlainPart reports whether d belongs to a stub whose record goes to the plain part.
+func (d *Decision) isInPlainPart(kind batch.Kind) bool {
 	if d.Action != ActionDrop {
 		return false
 	}
 	if kind == batch.KindTransaction {
-		return d.hasMessageID() // which is txn-staged, and nothing else
+		return d.hasMessageID() // Only the record's message ID is txn-staged.
 	}
 	return d.Flags&FlagDueNow != 0
 }
 
-// Plain returns the records of a batch that go to the partition log at once: those that staged, the
-// batch that Stage has made of it, leaves there. It is src itself if they are all. Of those that
-// were due then, it makes deliveries.
+// Plain returns the plain part of src, which is the batch of records that go directly to the
+// partition log. staged is the result of Stage for src. Records inlined by Plan.InlineDue are
+// converted to deliveries. If no record is removed or converted, Plain returns src itself.
 func Plain(src, staged batch.Batch, inflateLimit int) (batch.Batch, error) {
-	goes, shown := make([]bool, src.Count()), map[int]shownRecord{}
-	left := len(goes)
+	isStaged, inline := make([]bool, src.Count()), map[int]inlineRecord{}
+	left := len(isStaged)
 	w := Walk(staged)
 	for {
 		e, d, ok, err := w.Next()
@@ -53,33 +55,34 @@ func Plain(src, staged batch.Batch, inflateLimit int) (batch.Batch, error) {
 		if !ok {
 			break
 		}
-		if int(e.Delta) >= len(goes) {
-			return nil, fmt.Errorf("%w: it has %d records, not those that were held", batch.ErrInvalid,
-				len(goes))
+		if int(e.Delta) >= len(isStaged) {
+			return nil, fmt.Errorf("%w: its %d records do not match the batch that was already staged",
+				batch.ErrInvalid,
+				len(isStaged))
 		}
 		switch {
-		case !d.isElsewhere(staged.Kind()):
-			goes[e.Delta] = true
+		case !d.isInPlainPart(staged.Kind()):
+			isStaged[e.Delta] = true
 			left--
 		case staged.Kind() == batch.KindStaged:
-			shown[int(e.Delta)] = shownRecord{e.Position, d}
+			inline[int(e.Delta)] = inlineRecord{e.Position, d}
 		}
 	}
-	if left == len(goes) && len(shown) == 0 {
+	if left == len(isStaged) && len(inline) == 0 {
 		return src, nil
 	}
-	return without(src, goes, shown, inflateLimit)
+	return buildPlain(src, isStaged, inline, inflateLimit)
 }
 
-// shownRecord is a delivery in the plain part of a batch.
-type shownRecord struct {
+// inlineRecord is a delivery in the plain part of a batch.
+type inlineRecord struct {
 	entry.Position
 	Decision
 }
 
-// deliver makes the delivery of a record. Its timestamp is the time at which it was accepted as
-// due: the clock may have stepped back since.
-func (r *shownRecord) deliver(f *batch.RecordFields) {
+// deliver converts f to a delivery. It uses the append time as the timestamp, because the record
+// was due then and the clock may have stepped back since.
+func (r *inlineRecord) deliver(f *batch.RecordFields) {
 	number := func(n UnixMs) []byte { return strconv.AppendInt(nil, int64(n), 10) }
 	f.TimestampMs = r.Appended
 	f.Drop = func(name []byte) bool { return dropHeader(name, true) }
@@ -90,9 +93,9 @@ func (r *shownRecord) deliver(f *batch.RecordFields) {
 	}
 }
 
-// without builds a batch of the records of src that do not go.
-func without(
-	src batch.Batch, goes []bool, shown map[int]shownRecord, inflateLimit int,
+// buildPlain builds a batch of the records of src that are not staged.
+func buildPlain(
+	src batch.Batch, isStaged []bool, inline map[int]inlineRecord, inflateLimit int,
 ) (batch.Batch, error) {
 	r, err := batch.NewReader(src, inflateLimit)
 	if err != nil {
@@ -112,14 +115,14 @@ func without(
 		if !ok {
 			return b.Build(nil)
 		}
-		if goes[r.Index()] {
+		if isStaged[r.Index()] {
 			continue
 		}
 		f := batch.RecordFields{
 			Attributes: rec.Attributes, TimestampMs: src.Timestamp(rec),
 			Key: rec.Key, Value: rec.Value, RawHeaders: rec.Headers,
 		}
-		if one, ok := shown[r.Index()]; ok {
+		if one, ok := inline[r.Index()]; ok {
 			one.deliver(&f)
 		}
 		if err = b.Append(f); err != nil {

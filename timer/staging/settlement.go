@@ -10,44 +10,46 @@ import (
 	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
-// Fate is what became of a staged record.
+// Outcome records how a staged record ended.
 type Fate uint8
 
-// The fates of this version.
+// These values are stored in settlements.
 const (
-	// FateDelivered: the record was appended to the partition log.
+	// OutcomeDelivered means that the record was appended to the partition log.
 	FateDelivered Fate = 0
 )
 
-// Settlement says what became of staged records, once their deliveries may leave the partition log,
-// and how others stand, once what they have been through may leave the staging log.
+// Settlement is a staging-log batch that preserves information before its source is deleted. Ranges
+// lists delivered records, so that retention can delete the deliveries from the partition log.
+// States describes pending records, so that cleaning can delete their commands from the staging
+// log.
 type Settlement struct {
 	SettledTo Offset // partition-log offset below which every delivery has a settlement
 	Ranges    []SettledRange
 	States    States
 }
 
-// SettledRange is a run of consecutive staging offsets with one fate.
+// SettledRange is a run of consecutive staging offsets with the same outcome.
 type SettledRange struct {
 	Epoch       batch.LeaderEpoch
-	First, Last Offset // staging offsets, both included
+	First, Last Offset // staging offsets, inclusive
 	Occurrence  entry.Occurrence
-	Due         UnixMs // of the occurrence, if it is not the first: the staged record has not got it
+	Due         UnixMs // set for later occurrences, whose time the staged record lacks
 	Fate        Fate
 }
 
 const (
 	settlementVersion = 1
-	// settlementVersionRecurs has ranges of later occurrences, with their due times.
+	// settlementVersionRecurs adds ranges for later occurrences, with their due times.
 	settlementVersionRecurs = 2
-	// settlementVersionStates has record states behind the ranges.
+	// settlementVersionStates adds record states after the ranges.
 	settlementVersionStates = 3
-	// settledRangeBytesMin is the smallest encoded range, which bounds a count by the bytes there
-	// are.
+	// settledRangeBytesMin is the minimum size of an encoded range. The decoder uses it to validate
+	// the count.
 	settledRangeBytesMin = 5
 )
 
-// NewSettlement makes a settlement of deliveries. It sorts positions.
+// NewSettlement returns a settlement for the given deliveries. It sorts delivered in place.
 func NewSettlement(settledTo Offset, delivered []entry.Key) Settlement {
 	slices.SortFunc(delivered, func(a, b entry.Key) int { return a.Position.Compare(b.Position) })
 	s := Settlement{SettledTo: settledTo}
@@ -104,7 +106,7 @@ func (s Settlement) Build(now UnixMs) batch.Batch {
 	return sealValue(batch.KindSettlement, now, value)
 }
 
-// version is the oldest version that can say it.
+// version returns the oldest format version that can encode s.
 func (s Settlement) version() byte {
 	if s.States.AsOf > 0 {
 		return settlementVersionStates
@@ -117,22 +119,22 @@ func (s Settlement) version() byte {
 	return settlementVersion
 }
 
-// ReadSettlement reads a settlement batch whose CRC was checked. One that lost its record says
-// nothing.
+// ReadSettlement decodes a settlement batch whose CRC was checked. A batch that cleaning has
+// emptied yields the zero Settlement.
 func ReadSettlement(b batch.Batch) (Settlement, error) {
 	if b.Count() == 0 {
 		return Settlement{}, nil
 	}
-	bad := func(what string) (Settlement, error) {
+	bad := func(reason string) (Settlement, error) {
 		return Settlement{}, fmt.Errorf("%w: staging offset %d: %s", ErrBadSettlement,
-			b.BaseOffset(), what)
+			b.BaseOffset(), reason)
 	}
 	v, err := valueOfKind(b, batch.KindSettlement)
 	if err != nil {
 		return bad(err.Error())
 	}
 	if len(v) < 9 || v[0] < settlementVersion || v[0] > settlementVersionStates {
-		return bad("its version is not known; start the version that wrote it, or a newer one")
+		return bad("unknown format version; start the version that wrote it, or a newer one")
 	}
 	s := Settlement{SettledTo: Offset(binary.BigEndian.Uint64(v[1:]))}
 	d := varint.NewReader(v[9:])
@@ -141,7 +143,7 @@ func ReadSettlement(b batch.Batch) (Settlement, error) {
 	for range count {
 		r, ok := readRange(&d, v[0], before)
 		if !ok {
-			return bad("a range is broken")
+			return bad("malformed range")
 		}
 		s.Ranges = append(s.Ranges, r)
 		before = r
@@ -150,12 +152,12 @@ func ReadSettlement(b batch.Batch) (Settlement, error) {
 		s.States = readStates(&d)
 	}
 	if !d.IsDone() || s.SettledTo < 0 {
-		return bad("its value is broken")
+		return bad("malformed value")
 	}
 	return s, nil
 }
 
-// readRange reads one range behind before.
+// readRange decodes one range, which is delta-encoded against before.
 func readRange(d *varint.Reader, version byte, before SettledRange) (SettledRange, bool) {
 	r := SettledRange{Epoch: before.Epoch + batch.LeaderEpoch(d.Unsigned(1<<31-1))}
 	r.First = before.Last + Offset(d.Signed())

@@ -66,7 +66,7 @@ func TestNeighboursAreOneRange(t *testing.T) {
 	}
 }
 
-// keysOf gives positions due times.
+// keysOf turns positions into keys with arbitrary due times.
 func keysOf(positions []entry.Position) (keys []entry.Key) {
 	for _, p := range positions {
 		keys = append(keys, entry.Key{Due: UnixMs(p.Offset * 100), Position: p})
@@ -74,10 +74,10 @@ func keysOf(positions []entry.Position) (keys []entry.Key) {
 	return keys
 }
 
-// settlementWith frames a settlement's value.
+// settlementWith wraps value in a settlement batch.
 func settlementWith(value []byte) batch.Batch {
 	p := beginBatch(nil)
-	p = appendVarint(p, int64(3+1+bytesBytes(value)+1))
+	p = appendVarint(p, int64(3+1+prefixedBytes(value)+1))
 	p = append(p, 0, 0, 0, 1)
 	p = appendBytes(p, value)
 	p = append(p, 0)

@@ -9,73 +9,77 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// Plan is what Stage needs to know beside the batch.
+// Plan holds the time, topic configuration and lookups that Stage needs.
 type Plan struct {
 	Now          UnixMs        // the leader's append time
 	MaxDelay     time.Duration // the topic's limit on due minus Now; 0 means no limit
-	InflateLimit int           // most bytes that the records may inflate to
-	// LogAppendTime makes Now the timestamp of the records without control headers, as
-	// message.timestamp.type=LogAppendTime asks for. The others get the time of their delivery.
+	InflateLimit int           // maximum decompressed size of the records
+	// LogAppendTime sets the timestamp of records without control headers to Now, for
+	// message.timestamp.type=LogAppendTime. Scheduled records always get their delivery time.
 	LogAppendTime bool
-	// Names are the topic's control headers.
+	// Names holds the topic's control header names.
 	Names batch.ControlNames
-	// WantNames asks for Info.Names.
+	// WantIDs makes Stage fill Info.ScheduleIDs.
 	WantNames bool
-	// IsDuplicate says whether a message id came before, in this batch as well: it is asked once for
-	// each record that has one, in their order. nil: message ids mean nothing.
+	// IsDuplicate reports whether a message ID was seen before, including earlier in this batch. It is
+	// called once for each record with a message ID, in order. If it is nil, message IDs are ignored.
 	IsDuplicate func(id []byte) bool
-	// Elsewhere says in which other partitions of the topic a record may wait under an id. nil: there
-	// are no others.
+	// FindSuperseded returns the other partitions of the topic that may hold a pending record with the
+	// ID. It is nil if there are no other partitions.
 	Elsewhere func(id string) []Elsewhere
-	// Running has the pending jobs that the batch declares again, by id.
+	// Running holds the pending jobs that the batch declares again, by schedule ID.
 	Running map[string]Running
-	// QuotedIDs is that of the schedule: Schedule.HasQuotedIDs.
+	// QuotedIDs is the result of Schedule.HasQuotedIDs.
 	QuotedIDs bool
-	// Line is the number of the clock.Line that Now is on: if it is not 0, due times that are counted
-	// from Now may have to be put off.
+	// ClockEpoch is the clock epoch of Now if the clock is untrusted, and otherwise 0. If it is set,
+	// due times relative to Now may be postponed later.
 	Line uint8
-	// Transactional makes the records txn-staged: they wait until their transaction ends: see Release
-	// and Plain.
+	// Transactional makes the records txn-staged, so that they take effect only when their transaction
+	// commits. See Release and Plain.
 	Transactional bool
-	// Parted leaves out the records that are only to be shown: see Plain. Without it they are staged
-	// as due at once.
+	// Split omits the unscheduled records, which Plain then returns for the partition log. Otherwise
+	// they are staged as due now.
 	Parted bool
-	// ShowDue has the plain part also take the records that are due at Now, in their place among the
-	// others, as far as nothing but their time was asked for.
+	// InlineDue also leaves records to Plain that are due at Now and have no schedule options. They
+	// keep their order among the unscheduled records.
 	ShowDue bool
 }
 
-// Info is what was decided about a whole batch.
+// Info summarizes the decisions for a batch.
 type Info struct {
 	Count  int // records
 	DueNow int // records that were due at Now
-	// Cancels are the records that cancel another, Duplicates those whose message id came before.
-	// Neither is ever shown.
+	// Cancels counts the cancellation records, and Duplicates the records with a known message ID.
+	// Neither kind is delivered.
 	Cancels, Duplicates int
 	Unchanged           int    // declarations that leave a pending job as it is
 	Recurs              bool   // a record recurs; only Release sets it
-	Doubted             int    // records whose due time may have to be put off
-	Plain               int    // those that go to the partition log at once
+	Doubted             int    // records staged under an untrusted clock
+	Plain               int    // records that go directly to the partition log
 	MaxDue              UnixMs // latest due time
-	// IDs are the hashes of the ids that the records take or cancel: for Schedule.Fence, once they do.
+	// IDHashes holds the hashes of the schedule IDs that the records use or cancel. Pass it to
+	// Schedule.Fence when the batch takes effect.
 	IDs []uint64
-	// Names are the ids that the records take, each once, if they are wanted.
+	// ScheduleIDs is the set of IDs that the records use. It is only filled if Plan.WantIDs is set.
 	Names map[string]struct{}
-	// Elsewhere says that other partitions have to be told of records, once the batch is durable: see
-	// TellsOf.
+	// Supersedes is set if commands must be propagated to other partitions once the batch is durable.
+	// See PropagationsOf.
 	Elsewhere bool
 }
 
-// Waits returns how many records wait for their time, or for the end of their transaction.
+// Pending returns the number of records that wait for their due time or for the end of their
+// transaction.
 func (i *Info) Waits() int64 {
 	return int64(i.Count - i.Cancels - i.Duplicates - i.Unchanged - i.Plain)
 }
 
-// Stage appends to dst the staged batch that src becomes: the same records, not compressed, each
-// with the decision about it as its last header. Producer, sequence, timestamps and count are kept.
-// It returns the appended part, or an error with which nothing may be written: a *batch.RecordError
-// names the record that is refused and says what to send instead. src must have passed
+// Stage converts the client batch src to a staged batch, appends it to dst, and returns the
+// appended part. The staged batch is uncompressed, and each record has its Decision as the last
+// header. The producer, sequence, timestamps and offset range are preserved. src must have passed
 // batch.CheckFromClient.
+//
+// After an error, no part of the batch may be written. A *batch.RecordError identifies the rejected
+// record and explains how to fix it.
 func Stage(dst []byte, src batch.Batch, p Plan) (batch.Batch, Info, error) {
 	var r batch.Reader
 	if err := r.Reset(src, p.InflateLimit); err != nil {
@@ -85,8 +89,8 @@ func Stage(dst []byte, src batch.Batch, p Plan) (batch.Batch, Info, error) {
 	return StageFrom(dst, src, &r, p)
 }
 
-// StageFrom is Stage for a caller that has src open in r already, at its first record: a compressed
-// batch is then inflated only once for the walk that found the control headers and for staging.
+// StageFrom is like Stage, but reads from r, which must be positioned at the first record of src. A
+// caller that has already scanned src for control headers thus avoids decompressing it twice.
 func StageFrom(
 	dst []byte, src batch.Batch, r *batch.Reader, p Plan,
 ) (batch.Batch, Info, error) {
@@ -115,9 +119,9 @@ func StageFrom(
 		if d.id != nil {
 			info.IDs = append(info.IDs, HashID(d.id))
 		}
-		info.name(&d, &p)
-		info.Elsewhere = info.Elsewhere || d.endsElsewhere()
-		info.doubt(&d)
+		info.countDecision(&d, &p)
+		info.Elsewhere = info.Elsewhere || d.hasSuperseded()
+		info.countUntrusted(&d)
 		if p.Transactional {
 			if rec, d, ok, err = stageForTxn(rec, d, &info); err != nil {
 				return nil, Info{}, err
@@ -129,8 +133,8 @@ func StageFrom(
 		} else if p.Parted && d.isPlain() {
 			info.Plain, left = info.Plain+1, left+1
 			continue
-		} else if p.ShowDue && d.isShowable() {
-			info.Plain, dst = info.Plain+1, appendShown(dst, rec, &d)
+		} else if p.ShowDue && d.canInline() {
+			info.Plain, dst = info.Plain+1, appendInlineStub(dst, rec, &d)
 			continue
 		}
 		dst = appendStaged(dst, rec, &d)
@@ -153,10 +157,10 @@ func StageFrom(
 	return b, info, nil
 }
 
-// partFrame is the header of what src leaves in the staging log.
-func partFrame(src batch.Batch, info *Info, isHeld bool) frame {
+// partFrame returns the header for the part of src that goes to the staging log.
+func partFrame(src batch.Batch, info *Info, isTxn bool) frame {
 	f := stagedFrame(src, info)
-	if isHeld {
+	if isTxn {
 		f.attributes = batch.KindTransaction.Attributes() | f.attributes&batch.AttrElsewhere
 	}
 	if info.Plain > 0 {
@@ -165,8 +169,9 @@ func partFrame(src batch.Batch, info *Info, isHeld bool) frame {
 	return f
 }
 
-// name notes whether a record is shown, and under which id it waits.
-func (i *Info) name(d *Decision, p *Plan) {
+// countDecision counts a record that will not be delivered, or collects the schedule ID of one that
+// will.
+func (i *Info) countDecision(d *Decision, p *Plan) {
 	switch {
 	case d.Action == ActionCancel:
 		i.Cancels++
@@ -182,7 +187,7 @@ func (i *Info) name(d *Decision, p *Plan) {
 	}
 }
 
-// stagedFrame is the header of the staged batch of src.
+// stagedFrame returns the header of the staged batch for src.
 func stagedFrame(src batch.Batch, info *Info) frame {
 	attributes := batch.KindStaged.Attributes()
 	if info.Elsewhere {
@@ -199,12 +204,12 @@ func stagedFrame(src batch.Batch, info *Info) frame {
 	}
 }
 
-// appendStaged appends rec with its decision. The record is encoded anew from its fields, so that
-// its length and numbers have their shortest form whatever the client chose.
+// appendStaged appends rec with its decision. It re-encodes the record, so that its length and
+// deltas have their shortest form regardless of the client's encoding.
 func appendStaged(dst []byte, rec batch.Record, d *Decision) []byte {
 	count := int64(rec.Headers.Count) + 1
 	n := 1 + varintBytes(rec.TimestampDelta) + varintBytes(int64(rec.OffsetDelta)) +
-		bytesBytes(rec.Key) + bytesBytes(rec.Value) +
+		prefixedBytes(rec.Key) + prefixedBytes(rec.Value) +
 		varintBytes(count) + len(rec.Headers.Bytes) + d.headerBytes()
 	dst = appendVarint(dst, int64(n))
 	body := len(dst)

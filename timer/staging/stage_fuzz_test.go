@@ -25,7 +25,7 @@ func FuzzStage(f *testing.F) {
 		}
 		b, info, err := Stage(nil, src, Plan{Now: testNow, InflateLimit: 1 << 16})
 		if err != nil {
-			checkRefusal(t, err)
+			checkRejection(t, err)
 			return
 		}
 		if err := batch.CheckStored(b); err != nil {
@@ -37,7 +37,7 @@ func FuzzStage(f *testing.F) {
 			r.Close()
 		}
 		if err != nil {
-			t.Fatalf("the staged batch is not sound: %v", err)
+			t.Fatalf("the staged batch is invalid: %v", err)
 		}
 		b.SetLeaderEpoch(3)
 		entries, _ := staged(t, b)
@@ -64,8 +64,8 @@ func FuzzStage(f *testing.F) {
 	})
 }
 
-// checkRefusal demands an error that can be answered to a client.
-func checkRefusal(t *testing.T, err error) {
+// checkRejection checks that err is an error that can be returned to a client.
+func checkRejection(t *testing.T, err error) {
 	t.Helper()
 	var record *batch.RecordError
 	for _, known := range []error{batch.ErrInvalid, compression.ErrBomb, compression.ErrBadCompression} {

@@ -127,10 +127,10 @@ func TestStageRefusals(t *testing.T) {
 	limit.MaxDelay = time.Hour
 	fine := clientRecord{Value: "fine"}
 	for _, c := range []struct {
-		name   string
-		header batch.Header
-		plan   Plan
-		says   string
+		name    string
+		header  batch.Header
+		plan    Plan
+		wantErr string
 	}{
 		{"seconds", header(batch.HeaderScheduleTs, "1900000000"), plan(), ""},
 		{"words", header(batch.HeaderScheduleTs, "tomorrow"), plan(), ""},
@@ -159,15 +159,15 @@ func TestStageRefusals(t *testing.T) {
 			if !errors.As(err, &rec) || rec.Index != 1 || !errors.As(err, &control) {
 				t.Fatalf("err = %v", err)
 			}
-			if control.Header != c.header.Key || !strings.Contains(control.Reason, c.says) {
-				t.Fatalf("refusal = %q", control.Error())
+			if control.Header != c.header.Key || !strings.Contains(control.Reason, c.wantErr) {
+				t.Fatalf("error = %q", control.Error())
 			}
 		})
 	}
 }
 
-// A record whose message id came before is dropped whatever else it asks for, also in one batch. One
-// that is new keeps what it is: without a schedule it is a plain record, whose header stays.
+// A record with a known message ID is dropped regardless of its other headers, even within one
+// batch. An unscheduled record with a new ID stays a plain record and keeps its header.
 func TestStageDropsDuplicates(t *testing.T) {
 	id := func(s string) batch.Header { return header(batch.HeaderMessageID, s) }
 	src := clientBatch(t, compression.Zstd,
@@ -203,7 +203,7 @@ func TestStageDropsDuplicates(t *testing.T) {
 		t.Fatalf("actions = %v, not %v", actions, want)
 	}
 	if entries[1].Flags.Has(entry.HasTerms) {
-		t.Error("a message id alone makes a delivery read terms")
+		t.Error("a message ID alone must not set HasOptions")
 	}
 	var ids []string
 	if err := EachMessageID(b, func(id []byte, at UnixMs) error {
@@ -327,7 +327,7 @@ func FuzzDecision(f *testing.F) {
 		if _, err := CheckRecord(p); err == nil {
 			n, at := binary.Varint(p)
 			if int(n) != len(p)-at {
-				t.Fatalf("length %d of %d bytes was taken", n, len(p))
+				t.Fatalf("accepted length %d for %d bytes", n, len(p))
 			}
 		}
 	})

@@ -9,17 +9,17 @@ import (
 	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
-// RecordState says how far a pending record had come at one point of the staging log: one whose
-// decision alone does not say it any more, because it was moved, has had deliveries or has landed.
-// The commands and settlements below that point, by which it got there, may go then.
+// RecordState is a checkpoint of a pending record that was moved or has been delivered before, and
+// so cannot be reconstructed from its decision. Once the state is durable, cleaning may delete the
+// commands and settlements that led to it.
 type RecordState struct {
-	entry.Key        // as the index has it
-	Scheduled UnixMs // the time of this occurrence by its rule; Due is another, if it was moved
-	Moved     bool   // an operator has moved it
-	Landed    bool   // it was delivered, and waits for its next time
+	entry.Key        // key in the index
+	Scheduled UnixMs // time of this occurrence by the rule, ignoring moves
+	Moved     bool   // the due time was changed by a move
+	Landed    bool   // delivered, and waiting for the next due time
 }
 
-// flags returns the flags of its entry that do not follow from the decision.
+// flags returns the entry flags that cannot be derived from the decision.
 func (r *RecordState) flags() (f entry.Flags) {
 	if r.Moved {
 		f |= entry.Moved
@@ -33,19 +33,20 @@ func (r *RecordState) flags() (f entry.Flags) {
 const (
 	// StatesMax bounds the record states of one batch.
 	StatesMax = 16_384
-	// stateBytesMin is the smallest encoded record state, which bounds a count by the bytes there are.
+	// stateBytesMin is the minimum size of an encoded state. The decoder uses it to validate the
+	// count.
 	stateBytesMin = 6
 
 	statesPaused byte = 1 // flag
 )
 
-// NeedsState says whether an entry needs a record state.
+// NeedsState reports whether cleaning must write a RecordState for e.
 func NeedsState(e entry.Entry) bool { return e.IsPlaced() || e.Flags.Has(entry.Landed) }
 
-// States are what a settlement batch says of records that are pending, and of the schedule as a
-// whole, as of a point of the staging log.
+// States is the part of a settlement that checkpoints pending records and the pause flag at a
+// staging offset.
 type States struct {
-	AsOf    Offset // all batches below it were taken in; 0: the batch says nothing of that kind
+	AsOf    Offset // covers all batches below this offset; 0 if there are no states
 	Paused  bool   // an operator had paused the deliveries
 	Records []RecordState
 }
@@ -71,7 +72,7 @@ func (s *States) append(dst []byte) []byte {
 	return dst
 }
 
-// readStates reads what append wrote.
+// readStates decodes the output of States.append.
 func readStates(d *varint.Reader) (s States) {
 	s.AsOf = Offset(d.Unsigned(math.MaxInt64))
 	flags := d.Byte()
@@ -92,11 +93,11 @@ func readStates(d *varint.Reader) (s States) {
 	return s
 }
 
-// KnownStates is what the record states of a staging log say together: a rebuild begins with it
-// where the log itself does not tell everything any more. The latest word on a record counts. nil
-// knows nothing.
+// KnownStates merges all record states of a staging log, keeping the latest for each record. An
+// index rebuild uses it in place of the commands that cleaning has deleted. Of and Covers treat a
+// nil *KnownStates as empty.
 type KnownStates struct {
-	asOf    Offset // of paused
+	asOf    Offset // staging offset at which paused was recorded
 	paused  bool
 	records map[entry.Position]knownState // by the position of the first occurrence
 }
@@ -106,10 +107,10 @@ type knownState struct {
 	asOf Offset
 }
 
-// NewKnownStates returns one that knows nothing yet.
+// NewKnownStates returns an empty KnownStates.
 func NewKnownStates() *KnownStates { return &KnownStates{records: map[entry.Position]knownState{}} }
 
-// Add takes the record states of one batch.
+// Add merges the record states of one batch.
 func (p *KnownStates) Add(s *States) {
 	if s.AsOf >= p.asOf {
 		p.asOf, p.paused = s.AsOf, s.Paused
@@ -121,7 +122,7 @@ func (p *KnownStates) Add(s *States) {
 	}
 }
 
-// Of returns the record state of a record; ok is false if its decision says everything.
+// Of returns the state of the record with the given first position, if it has one.
 func (p *KnownStates) Of(first entry.Position) (r RecordState, ok bool) {
 	if p == nil {
 		return r, false
@@ -130,14 +131,14 @@ func (p *KnownStates) Of(first entry.Position) (r RecordState, ok bool) {
 	return known.RecordState, ok
 }
 
-// IsPaused says whether an operator had paused the deliveries, by the latest word on that.
+// IsPaused reports whether deliveries were paused according to the latest states.
 func (p *KnownStates) IsPaused() bool { return p.paused }
 
-// Covers says whether a command at an offset of the staging log is contained in the states that
-// are known.
+// Covers reports whether the known states already include the effect of command c at the given
+// staging offset.
 func (p *KnownStates) Covers(c *Command, at Offset) bool {
 	if p == nil || c.Verb >= VerbReplacedElsewhere {
-		return false // Its position is a bound, and no record's.
+		return false // The position of a propagated command is a bound and identifies no record.
 	}
 	if c.Verb == VerbPause || c.Verb == VerbResume {
 		return at < p.asOf
@@ -145,7 +146,7 @@ func (p *KnownStates) Covers(c *Command, at Offset) bool {
 	return at < p.records[c.Key.First()].asOf
 }
 
-// ApplyTo gives the entry that follows from a record's decision its record state.
+// ApplyTo applies the state to an entry that was derived from the record's decision.
 func (r *RecordState) ApplyTo(e entry.Entry) entry.Entry {
 	e.Key = r.Key
 	e.Flags = e.Flags&^entry.DueNow | r.flags()

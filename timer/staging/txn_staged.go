@@ -8,18 +8,18 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// What a producer schedules in a transaction is txn-staged: it lies in the staging log as a batch
-// of its own kind, which a schedule passes over. When the transaction commits, it is released:
-// appended again, as a staged batch that acts from there on. What was aborted goes with the next
-// cleaning.
+// Records that a producer schedules in a transaction are txn-staged: they are written to the
+// staging log in a special kind of batch, which the schedule ignores. When the transaction commits,
+// each batch is released, meaning that it is appended again as a normal staged batch. Cleaning
+// deletes the batches of aborted transactions.
 
-// stageForTxn changes the decision about a record of a transaction into one that waits for its end.
-// A record that is only to be shown goes to the partition log, where its transaction is as well: of
-// it nothing is kept here but its message id. Without one, kept is false.
+// stageForTxn adapts a record and its decision for a txn-staged batch. An unscheduled record goes
+// to the partition log as part of the transaction, and leaves only a stub with its message ID here.
+// If it has no message ID, kept is false.
 func stageForTxn(
 	rec batch.Record, d Decision, info *Info,
 ) (_ batch.Record, _ Decision, kept bool, err error) {
-	d.Flags &^= FlagDueNow // No answer waits for what is delivered after the commit.
+	d.Flags &^= FlagDueNow // The produce response cannot wait for a delivery after the commit.
 	if !d.isPlain() {
 		return rec, d, true, nil
 	}
@@ -27,18 +27,18 @@ func stageForTxn(
 	if !d.hasMessageID() {
 		return rec, d, false, nil
 	}
-	rec, d, err = spent(rec, &d)
+	rec, d, err = stubOf(rec, &d)
 	return rec, d, true, err
 }
 
-// EarlierInTxn returns the other partitions in which the transaction of a txn-staged batch had
-// named one of its ids before, each once.
+// EarlierInTxn returns the other partitions in which the batch's transaction used one of the
+// batch's schedule IDs earlier. Each partition is listed once.
 func EarlierInTxn(txnStaged batch.Batch) (earlier []Elsewhere, err error) {
 	if !txnStaged.EndsElsewhere() {
 		return nil, nil
 	}
 	seen := map[int32]bool{}
-	err = eachTerms(txnStaged, func(t Terms) {
+	err = eachOptions(txnStaged, func(t Terms) {
 		for _, e := range t.Elsewhere {
 			if !seen[e.Partition] {
 				seen[e.Partition] = true
@@ -49,21 +49,21 @@ func EarlierInTxn(txnStaged batch.Batch) (earlier []Elsewhere, err error) {
 	return earlier, err
 }
 
-// Commit says when a transaction has committed.
+// Commit holds the parameters of Release.
 type Commit struct {
 	Now UnixMs
-	// Released says how many batches of the transaction were released before; it takes the place of
-	// the sequence.
+	// Released is the number of the transaction's batches that were released earlier. It is stored as
+	// the base sequence.
 	Released int
-	Line     uint8 // the line of Now, as in Plan
-	// Late puts off what was counted while the clock was off; nil: nothing was.
+	Line     uint8 // see Plan.ClockEpoch
+	// Postpone, if set, corrects due times that were computed from an untrusted clock.
 	Late      Lateness
-	Elsewhere func(id string) []Elsewhere // that of Plan
-	Running   map[string]Running          // that of Plan
+	Elsewhere func(id string) []Elsewhere // as in Plan
+	Running   map[string]Running          // as in Plan
 }
 
-// Release appends to dst the staged batch that a txn-staged one becomes when its transaction
-// commits: what was due before is due then.
+// Release converts a txn-staged batch to a staged batch when its transaction commits, and appends
+// it to dst. Records that were due before the commit become due at the commit time.
 func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, error) {
 	start := len(dst)
 	dst = beginBatch(slices.Grow(dst, len(txnStaged)))
@@ -84,7 +84,7 @@ func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, er
 		rec = withoutDecision(rec, &d)
 		info.Recurs = info.Recurs || e.Flags.Has(entry.Recurs)
 		rec.OffsetDelta = int32(info.Count)
-		if err := info.released(&d, &c); err != nil {
+		if err := info.release(&d, &c); err != nil {
 			return nil, info, err
 		}
 		dst = appendStaged(dst, rec, &d)
@@ -95,28 +95,28 @@ func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, er
 	return f.seal(dst[start:]), info, nil
 }
 
-// released makes the decision about a record anew, and counts it.
-func (i *Info) released(d *Decision, c *Commit) error {
-	terms, err := d.Terms()
+// release updates a record's decision for the commit and counts the record in i.
+func (i *Info) release(d *Decision, c *Commit) error {
+	options, err := d.Terms()
 	if err != nil {
 		return err
 	}
-	if d.line() != 0 && c.Late != nil {
-		all, _ := c.Late(d.line(), d.Appended)
-		d.Due = d.Due.Add(onGrid(all, terms.Recur.Every))
-		d.countedOn(c.Line) // as if it had been sent now, with what is left of the delay
+	if d.clockEpoch() != 0 && c.Late != nil {
+		all, _ := c.Late(d.clockEpoch(), d.Appended)
+		d.Due = d.Due.Add(roundToInterval(all, options.Recur.Every))
+		d.setClockEpoch(c.Line) // Treat the record as sent now with its remaining delay.
 	}
 	d.Appended, d.Due = c.Now, max(d.Due, c.Now)
-	if job, ok := c.Running[string(terms.ID)]; ok {
-		if err := d.continueJob(job, &terms); err != nil {
+	if job, ok := c.Running[string(options.ID)]; ok {
+		if err := d.continueJob(job, &options); err != nil {
 			return err
 		}
 	}
-	i.doubt(d)
-	terms.Elsewhere = nil // Those of a txn-staged record are done with: see EarlierInTxn.
-	if terms.lookElsewhere(c.Elsewhere); len(terms.Elsewhere) > 0 || d.endsElsewhere() {
-		i.Elsewhere = i.Elsewhere || len(terms.Elsewhere) > 0
-		if err := d.setTerms(terms); err != nil {
+	i.countUntrusted(d)
+	options.Elsewhere = nil // The txn-staged references only served EarlierInTxn.
+	if options.findSuperseded(c.Elsewhere); len(options.Elsewhere) > 0 || d.hasSuperseded() {
+		i.Elsewhere = i.Elsewhere || len(options.Elsewhere) > 0
+		if err := d.setOptions(options); err != nil {
 			return err
 		}
 	}
@@ -125,17 +125,17 @@ func (i *Info) released(d *Decision, c *Commit) error {
 	switch d.Action {
 	case ActionCancel:
 		i.Cancels++
-		i.IDs = append(i.IDs, HashID(terms.Cancel))
+		i.IDs = append(i.IDs, HashID(options.Cancel))
 	case ActionDrop:
 		i.Duplicates++
 	case ActionDeliver:
-		if terms.ID != nil {
-			i.IDs = append(i.IDs, HashID(terms.ID))
+		if options.ID != nil {
+			i.IDs = append(i.IDs, HashID(options.ID))
 		}
 	}
 	return nil
 }
 
-// NoneOpen is where the open transactions of a staging log begin if there are none: behind every
-// offset.
+// NoneOpen stands for the first offset of the open transactions when there are none. It is greater
+// than every offset.
 const NoneOpen batch.Offset = math.MaxInt64

@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// inTxn is the plan for a batch of a transaction, in which the given message ids came before.
+// inTxn returns a transactional plan that treats the given message IDs as duplicates.
 func inTxn(duplicates ...string) Plan {
 	p := plan()
 	p.Transactional = true
@@ -25,8 +25,8 @@ func inTxn(duplicates ...string) Plan {
 	return p
 }
 
-// TestTxnStagedBatch: each record of a transactional batch is either txn-staged or in the plain part, and what
-// is txn-staged is staged when the transaction commits.
+// Each record of a transactional batch is either txn-staged or in the plain part. The txn-staged
+// records are released when the transaction commits.
 func TestTxnStagedBatch(t *testing.T) {
 	id := func(v string) batch.Header { return header(batch.HeaderMessageID, v) }
 	plain := clientRecord{Key: "p", Value: "plain", Headers: []batch.Header{header("x", "1")}}
@@ -44,7 +44,7 @@ func TestTxnStagedBatch(t *testing.T) {
 		name     string
 		records  []clientRecord
 		plain    []string // values in the plain part
-		released []string // action, due after the commit in ms, and whether a message id counts
+		released []string // action, ms from the commit to the due time, and message ID
 	}{
 		{"scheduled only", []clientRecord{later, past}, nil, []string{"deliver 59000 m2", "deliver 0"}},
 		{
@@ -85,7 +85,7 @@ func TestTxnStagedBatch(t *testing.T) {
 				b.Count() != len(tc.released) || info.Count != b.Count() {
 				t.Errorf("attributes %#x, sequence %d, info %+v", b.Attributes(), b.BaseSequence(), info)
 			}
-			if got := decided(t, b, commit); !reflect.DeepEqual(got, tc.released) {
+			if got := formatDecisions(t, b, commit); !reflect.DeepEqual(got, tc.released) {
 				t.Errorf("released %q, want %q", got, tc.released)
 			}
 		})
@@ -129,8 +129,7 @@ func checkPlain(t *testing.T, src, txnStaged batch.Batch, want []string) {
 	}
 }
 
-// TestPlainPartOfAnotherBatch: a producer that sends something else with the same sequence has lost
-// count.
+// Plain rejects a retry that has the same sequence but different records.
 func TestPlainPartOfAnotherBatch(t *testing.T) {
 	later := clientRecord{Headers: []batch.Header{tsHeader(testNow + 1)}}
 	src := transactional(clientBatch(t, compression.None, clientRecord{}, later))
@@ -144,18 +143,18 @@ func TestPlainPartOfAnotherBatch(t *testing.T) {
 	}
 }
 
-// decided lists what the decisions of a staged batch say.
-func decided(t *testing.T, b batch.Batch, from UnixMs) (all []string) {
+// formatDecisions formats the decisions of a released batch.
+func formatDecisions(t *testing.T, b batch.Batch, from UnixMs) (all []string) {
 	t.Helper()
 	_, decisions := staged(t, b)
 	for _, d := range decisions {
 		one := fmt.Sprint(d.Action, " ", d.Due.Sub(from).Milliseconds())
-		terms, err := d.Terms()
+		options, err := d.Terms()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if terms.MessageID != nil {
-			one += " " + string(terms.MessageID)
+		if options.MessageID != nil {
+			one += " " + string(options.MessageID)
 		}
 		if d.Appended != from || d.Flags&FlagDueNow != 0 {
 			t.Errorf("%s was appended at %d with flags %s", one, d.Appended, d.Flags)

@@ -13,10 +13,10 @@ type Walker struct {
 	spans batch.Spans
 	base  Offset
 	epoch batch.LeaderEpoch
-	gaps  bool // the log was cleaned of some of its records
+	gaps  bool // cleaning has removed records from the batch
 }
 
-// Walk starts a walk.
+// Walk returns a Walker positioned before the first record of b.
 func Walk(b batch.Batch) Walker {
 	return Walker{
 		b: b, spans: b.Spans(), base: b.BaseOffset(), epoch: b.LeaderEpoch(),
@@ -24,7 +24,8 @@ func Walk(b batch.Batch) Walker {
 	}
 }
 
-// Next returns the entry of the next record; ok is false behind the last.
+// Next returns the index entry and decision of the next record. ok is false at the end of the
+// batch.
 func (w *Walker) Next() (e entry.Entry, d Decision, ok bool, err error) {
 	span, more := w.spans.Next()
 	if !more {
@@ -56,20 +57,20 @@ func (w *Walker) Next() (e entry.Entry, d Decision, ok bool, err error) {
 	if d.Flags&FlagDueNow != 0 {
 		e.Flags |= entry.DueNow
 	}
-	if len(d.terms) > 0 && d.terms[0] != termMessageID {
+	if len(d.options) > 0 && d.options[0] != optMessageID {
 		e.Flags |= entry.HasTerms
-		if has := d.terms[0]; has&termID != 0 {
+		if has := d.options[0]; has&optID != 0 {
 			e.Flags |= entry.Named
 		}
-		if has := d.terms[0]; has&(termCron|termEvery) != 0 {
+		if has := d.options[0]; has&(optCron|optEvery) != 0 {
 			e.Flags |= entry.Recurs
 		}
 	}
 	return e, d, true, nil
 }
 
-// EachMessageID calls fn for every record of a staged batch that has a message id and is no
-// duplicate, with the time of its append. It trusts the batch's bytes: its CRC was checked.
+// EachMessageID calls fn with the message ID and append time of every record in a staged batch that
+// has an ID and is not a duplicate. The batch's CRC must have been checked.
 func EachMessageID(b batch.Batch, fn func(id []byte, appended UnixMs) error) error {
 	w := Walk(b)
 	for {
@@ -80,9 +81,9 @@ func EachMessageID(b batch.Batch, fn func(id []byte, appended UnixMs) error) err
 		if !d.hasMessageID() {
 			continue
 		}
-		terms, err := d.Terms()
+		options, err := d.Terms()
 		if err == nil {
-			err = fn(batch.WithoutQuotes(terms.MessageID), d.Appended)
+			err = fn(batch.WithoutQuotes(options.MessageID), d.Appended)
 		}
 		if err != nil {
 			return fmt.Errorf("staging offset %d: %w", e.Offset, err)

@@ -1,0 +1,218 @@
+package staging
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/recur"
+	"github.com/chronosdb/chronosdb/timer/varint"
+)
+
+// ScheduleOptions holds the optional parts of a Decision, which most records lack. They are copied
+// from the record's headers when it is accepted, so that replay never parses headers.
+type Terms struct {
+	// ID is the schedule ID by which the pending record can be replaced or cancelled. It may be empty.
+	ID []byte
+	// Cancel is the schedule ID to cancel. It is only set with ActionCancel.
+	Cancel []byte
+	// Expire is the time after which the record is dropped instead of delivered, or entry.Never.
+	Expire UnixMs
+	// Recur is the rule of a recurring record.
+	Recur Recurrence
+	// TimeHeader is the name of the topic's custom due-time header, if the record used it. Delivery
+	// removes that header like a control header.
+	TimeHeader []byte
+	// MessageID is the ID used for deduplication. It may be empty.
+	MessageID []byte
+	// Superseded lists the other partitions in which this record replaces or cancels a record.
+	Elsewhere []Elsewhere
+}
+
+// Recurrence specifies when a recurring record is delivered. The zero value means that the record
+// does not recur.
+type Recurrence struct {
+	Cron  string        // cron expression or recur.EveryDays text; empty if Every is set
+	Tz    string        // time zone of Cron; empty means UTC
+	Every time.Duration // interval in whole milliseconds; 0 if Cron is set
+	Count int32         // maximum number of deliveries; 0 means no limit
+	Until UnixMs        // latest allowed due time, or entry.Never
+}
+
+// HasUntil reports whether the recurrence has an end time.
+func (r *Recurrence) HasUntil() bool { return r.Until != entry.Never }
+
+// rule computes the next occurrence from the previous one.
+type rule interface {
+	NextAfterDelivery(prev, now UnixMs) (next UnixMs, ok bool)
+}
+
+// rule returns the rule by which the next time is computed.
+func (r Recurrence) rule() (rule, error) {
+	if r.Cron == "" {
+		return recur.Every(r.Every), nil
+	}
+	return recur.Parse(r.Cron, r.Tz)
+}
+
+// Next returns the due time of occurrence n, given that occurrence n-1 was scheduled at before and
+// delivered at now. Occurrences between these times are skipped, so an outage causes only one late
+// delivery. ok is false if the recurrence has ended.
+func (r Recurrence) Next(n entry.Occurrence, before, now UnixMs) (due UnixMs, ok bool, err error) {
+	if r.Count > 0 && int64(n) >= int64(r.Count) || n == math.MaxInt32 {
+		return 0, false, nil
+	}
+	rule, err := r.rule()
+	if err != nil {
+		return 0, false, err
+	}
+	due, ok = rule.NextAfterDelivery(before, now)
+	return due, ok && due <= r.Until, nil
+}
+
+// These bits in the first byte of the encoded options indicate which fields follow, in this order.
+const (
+	optID byte = 1 << iota
+	optCancel
+	optExpire
+	optCron
+	optEvery
+	optTimeHeader
+	optMessageID
+	optSuperseded
+)
+
+// noOptions is the value for a record without schedule options.
+var noOptions = Terms{Expire: entry.Never, Recur: Recurrence{Until: entry.Never}}
+
+// HasExpire reports whether the record expires.
+func (t *Terms) HasExpire() bool { return t.Expire != entry.Never }
+
+// isNone reports whether no option is set.
+func (t *Terms) isNone() bool {
+	return t.ID == nil && t.Cancel == nil && t.Expire == entry.Never && t.Recur.Cron == "" &&
+		t.Recur.Every == 0 && t.TimeHeader == nil && t.MessageID == nil
+}
+
+// optionBytesMax limits the size of the encoded options, and so of each string in them.
+const optionBytesMax = math.MaxUint16
+
+var errOptionsTooLong = fmt.Errorf(
+	"%w: its control headers exceed the combined limit of 65,535 bytes", batch.ErrInvalid)
+
+// append appends the encoded options. It appends nothing if no option is set.
+func (t *Terms) append(dst []byte) []byte {
+	at := len(dst)
+	dst = append(dst, 0)
+	text := func(bit byte, p []byte) {
+		dst[at] |= bit
+		dst = binary.AppendUvarint(dst, uint64(len(p)))
+		dst = append(dst, p...)
+	}
+	if len(t.ID) > 0 {
+		text(optID, t.ID)
+	}
+	if len(t.Cancel) > 0 {
+		text(optCancel, t.Cancel)
+	}
+	if t.Expire != entry.Never {
+		dst[at] |= optExpire
+		dst = binary.AppendVarint(dst, int64(t.Expire))
+	}
+	switch r := &t.Recur; {
+	case r.Cron != "":
+		text(optCron, []byte(r.Cron))
+		text(optCron, []byte(r.Tz))
+	case r.Every > 0:
+		dst[at] |= optEvery
+		dst = binary.AppendUvarint(dst, uint64(r.Every.Milliseconds()))
+	}
+	if dst[at]&(optCron|optEvery) != 0 {
+		dst = binary.AppendUvarint(dst, uint64(t.Recur.Count))
+		dst = binary.AppendVarint(dst, int64(t.Recur.Until))
+	}
+	if len(t.TimeHeader) > 0 {
+		text(optTimeHeader, t.TimeHeader)
+	}
+	if len(t.MessageID) > 0 {
+		text(optMessageID, t.MessageID)
+	}
+	if len(t.Elsewhere) > 0 {
+		dst[at] |= optSuperseded
+		dst = appendSuperseded(dst, t.Elsewhere)
+	}
+	if dst[at] == 0 {
+		return dst[:at]
+	}
+	return dst
+}
+
+// decodeOptions decodes the output of ScheduleOptions.append. The byte slices in the result alias
+// p.
+func decodeOptions(p []byte) (Terms, error) {
+	t := noOptions
+	if len(p) == 0 {
+		return t, nil
+	}
+	d := varint.NewReader(p)
+	has := d.Byte()
+	if has&optID != 0 {
+		t.ID = d.Text(optionBytesMax)
+	}
+	if has&optCancel != 0 {
+		t.Cancel = d.Text(optionBytesMax)
+	}
+	if has&optExpire != 0 {
+		t.Expire = UnixMs(d.Signed())
+	}
+	if has&optCron != 0 {
+		t.Recur.Cron = string(d.Text(optionBytesMax))
+		t.Recur.Tz = string(d.Text(optionBytesMax))
+	}
+	if has&optEvery != 0 {
+		t.Recur.Every = time.Duration(d.Unsigned(everyMsMax)) * time.Millisecond
+	}
+	if has&(optCron|optEvery) != 0 {
+		t.Recur.Count = int32(d.Unsigned(math.MaxInt32))
+		t.Recur.Until = UnixMs(d.Signed())
+	}
+	if has&optTimeHeader != 0 {
+		t.TimeHeader = d.Text(optionBytesMax)
+	}
+	if has&optMessageID != 0 {
+		t.MessageID = d.Text(optionBytesMax)
+	}
+	if has&optSuperseded != 0 {
+		t.Elsewhere = readSuperseded(&d)
+	}
+	both := optCron | optEvery
+	if !d.IsDone() || has&both == both {
+		return noOptions, fmt.Errorf("%w: corrupt or unsupported schedule options %x; start the version "+
+			"that wrote it, or a newer one",
+			ErrBadDecision, p[:min(len(p), 32)])
+	}
+	return t, nil
+}
+
+// everyMsMax keeps a recurrence's period within a time.Duration.
+const everyMsMax = math.MaxInt64 / uint64(time.Millisecond)
+
+// optionsFrom extracts the schedule options from parsed control headers. find is
+// Plan.FindSuperseded.
+func optionsFrom(c *batch.Control, find func(id string) []Elsewhere) Terms {
+	t := noOptions
+	t.ID, t.Cancel, t.MessageID = c.ID, c.Cancel, c.MessageID
+	t.findSuperseded(find)
+	if c.HasExpire {
+		t.Expire = c.Expire
+	}
+	t.Recur.Cron, t.Recur.Tz, t.Recur.Every = string(c.Cron), string(c.Tz), c.Every
+	t.Recur.Count = c.Count
+	if c.HasUntil {
+		t.Recur.Until = c.Until
+	}
+	return t
+}

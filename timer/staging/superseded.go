@@ -1,0 +1,117 @@
+package staging
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/varint"
+)
+
+// A schedule ID is unique within a topic, but each partition indexes only its own records. Before a
+// leader accepts a record that uses or cancels an ID, it queries the other partitions. It stores in
+// the record's options which of them may hold a pending record with that ID. Once the record is
+// durable, a command is propagated to each of these partitions. A restart resends the commands that
+// may not have arrived. This is safe, because a command only affects records staged before its
+// position.
+
+// SupersededRef points to another partition of the topic that may hold a pending record with the ID
+// that this record reuses or cancels. That record is removed if its position is below Before.
+type Elsewhere struct {
+	Partition int32          `json:"Partition"`
+	Before    entry.Position `json:"Before"` // an epoch and an offset; the occurrence is 0
+}
+
+// Propagation is a command that must be sent to another partition of the topic.
+type Tell struct {
+	Partition int32
+	Command   Command
+}
+
+// supersededBytesMin is the minimum size of an encoded SupersededRef. The decoder uses it to
+// validate the count.
+const supersededBytesMin = 3
+
+func appendSuperseded(dst []byte, all []Elsewhere) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(all)))
+	for _, e := range all {
+		dst = binary.AppendUvarint(dst, uint64(e.Partition))
+		dst = binary.AppendUvarint(dst, uint64(e.Before.Epoch))
+		dst = binary.AppendUvarint(dst, uint64(e.Before.Offset))
+	}
+	return dst
+}
+
+// readSuperseded decodes the output of appendSuperseded.
+func readSuperseded(d *varint.Reader) []Elsewhere {
+	all := make([]Elsewhere, d.Unsigned(uint64(d.Len())/supersededBytesMin))
+	for i := range all {
+		all[i].Partition = int32(d.Unsigned(math.MaxInt32))
+		all[i].Before.Epoch = batch.LeaderEpoch(d.Unsigned(math.MaxInt32))
+		all[i].Before.Offset = Offset(d.Unsigned(math.MaxInt64))
+	}
+	return all
+}
+
+// findSuperseded sets t.Superseded for the ID that the record uses or cancels.
+func (t *Terms) findSuperseded(find func(id string) []Elsewhere) {
+	switch {
+	case find == nil:
+	case t.Cancel != nil:
+		t.Elsewhere = find(string(t.Cancel))
+	case t.ID != nil:
+		t.Elsewhere = find(string(t.ID))
+	}
+}
+
+// appendPropagations appends one command for each partition in t.Superseded.
+func (t *Terms) appendPropagations(out []Tell) []Tell {
+	c := Command{Verb: VerbReplacedElsewhere, ID: t.ID}
+	if t.Cancel != nil {
+		c.Verb, c.ID = VerbCancelledElsewhere, t.Cancel
+	}
+	for _, e := range t.Elsewhere {
+		c.Key = entry.Key{Position: e.Before}
+		out = append(out, Tell{Partition: e.Partition, Command: c})
+	}
+	return out
+}
+
+// PropagationsOf returns the commands that a staged batch causes in other partitions. The batch's
+// CRC must have been checked. The IDs alias b.
+func TellsOf(b batch.Batch) ([]Tell, error) {
+	if b.Kind() != batch.KindStaged || !b.EndsElsewhere() {
+		return nil, nil
+	}
+	var out []Tell
+	err := eachOptions(b, func(t Terms) { out = t.appendPropagations(out) })
+	return out, err
+}
+
+// EachScheduleID calls fn for every schedule ID that the records of a staged batch use or cancel.
+func EachName(b batch.Batch, fn func(id []byte, cancels bool)) error {
+	return eachOptions(b, func(t Terms) {
+		if t.Cancel != nil {
+			fn(t.Cancel, true)
+		} else if t.ID != nil {
+			fn(t.ID, false)
+		}
+	})
+}
+
+// eachOptions calls fn with the schedule options of every record of a staged or txn-staged batch.
+func eachOptions(b batch.Batch, fn func(Terms)) error {
+	w := Walk(b)
+	for {
+		_, d, ok, err := w.Next()
+		if err != nil || !ok {
+			return err
+		}
+		options, err := d.Terms()
+		if err != nil {
+			return err
+		}
+		fn(options)
+	}
+}
