@@ -6,30 +6,29 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// lookBytes is how much is written between two looks at what waits to be merged: a look takes
-// the database's lock.
-const lookBytes = memTableBytes / 4
+// pollBytes is the number of bytes written between checks of the backlog. A check acquires the
+// database's lock.
+const pollBytes = memTableBytes / 4
 
-// backlog knows whether the index has too many new files that wait to be merged. With hundreds
-// of millions of entries one merge takes ten seconds, and the database would let every write wait
-// for it that comes after layersMax of them, deliveries' among them. Whoever can do so writes
-// less before that.
+// backlog detects when too many L0 sublevels are waiting for compaction. With hundreds of millions
+// of entries a compaction takes ten seconds, and at sublevelsMax Pebble stalls all writes,
+// including those for deliveries. Writers that can wait slow down before that happens.
 type backlog struct {
-	written atomic.Int64 // bytes since the last look
-	large   atomic.Bool  // as of the last look
+	written atomic.Int64 // bytes since the last poll
+	large   atomic.Bool  // result of the last poll
 }
 
-// wrote counts a change.
+// wrote counts the bytes of a change.
 func (l *backlog) wrote(bytes int) { l.written.Add(int64(bytes)) }
 
-// wantsLook says whether it may have changed: enough was written since the last look, or it was
-// large then.
-func (l *backlog) wantsLook() bool {
-	return l.large.Load() || l.written.Load() >= lookBytes
+// needsPoll reports whether the backlog was large at the last poll, or enough has been written
+// since.
+func (l *backlog) needsPoll() bool {
+	return l.large.Load() || l.written.Load() >= pollBytes
 }
 
-// look asks the database.
-func (l *backlog) look(db *pebble.DB) {
+// poll reads the number of L0 sublevels from the database.
+func (l *backlog) poll(db *pebble.DB) {
 	l.written.Store(0)
-	l.large.Store(db.Metrics().Levels[0].Sublevels >= layersBusy)
+	l.large.Store(db.Metrics().Levels[0].Sublevels >= sublevelsBusy)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestTheIndexSaysWhenItIsBehind makes more files than are merged, and lets them be merged.
+// IsBehind turns true as sublevels accumulate with compactions disabled, and false once they run.
 func TestTheIndexSaysWhenItIsBehind(t *testing.T) {
 	ix, err := Open(vfs.NewCrash(1), "/index", nil)
 	if err != nil {
@@ -17,21 +17,21 @@ func TestTheIndexSaysWhenItIsBehind(t *testing.T) {
 	merging.mu.Lock()
 	merging.mu.open = false
 	merging.mu.Unlock()
-	for i := range layersBusy {
-		ix.backlog.wrote(lookBytes)
+	for i := range sublevelsBusy {
+		ix.backlog.wrote(pollBytes)
 		if ix.IsBehind() {
-			t.Fatalf("the index is behind with %d layers", i)
+			t.Fatalf("the index is behind with %d sublevels", i)
 		}
-		layer(t, ix, UnixMs(i))
+		addSublevel(t, ix, UnixMs(i))
 	}
 	if ix.IsBehind() {
-		t.Fatal("the index is asked after each small change")
+		t.Fatal("the backlog was polled after a small change")
 	}
-	ix.backlog.wrote(lookBytes)
+	ix.backlog.wrote(pollBytes)
 	if !ix.IsBehind() {
-		t.Fatalf("the index is not behind with %d layers", layersBusy)
+		t.Fatalf("the index is not behind with %d sublevels", sublevelsBusy)
 	}
-	merging.begin()
+	merging.enable()
 	for ix.IsBehind() {
 		runtime.Gosched()
 	}

@@ -8,21 +8,22 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// compactions lets the index run one compaction at a time. It has no goroutine: Pebble asks
-// for a compaction after each flush, and is offered the next when one is done. Pebble's own
-// scheduler looks for work ten times a second for ever, and goes on doing so after a failed open.
+// compactions is a pebble.CompactionScheduler that runs one compaction at a time. It needs no
+// goroutine: Pebble requests a compaction after each flush, and is offered the next when one
+// finishes. Pebble's default scheduler polls ten times per second, and keeps doing so after a
+// failed open.
 //
-// None starts before the index is open: one that runs while the opening fails finds its files
-// closed, and panics.
+// No compaction starts before the index is open. If the open failed, a running compaction would
+// find its files closed and panic.
 type compactions struct {
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		offered  sync.Cond // offering became false
+		offered  sync.Cond // signaled when offering becomes false
 		db       pebble.DBForCompaction
 		running  int
 		open     bool
-		offering bool // the database is being asked, without the lock
-		refused  bool // it asked since it was last offered, and was told no
+		offering bool // offerOneLocked is calling Pebble without the lock
+		denied   bool // TrySchedule denied a request since the last offer began
 		closed   bool
 	}
 }
@@ -33,14 +34,14 @@ func newCompactions() *compactions {
 	return c
 }
 
-// Register is Pebble's call while it opens.
+// Register is called by Pebble while it opens.
 func (c *compactions) Register(_ int, db pebble.DBForCompaction) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.db = db
 }
 
-// Unregister is Pebble's call while it closes. Nothing is offered once it has returned.
+// Unregister is called by Pebble while it closes. No offer is made after it returns.
 func (c *compactions) Unregister() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -50,20 +51,20 @@ func (c *compactions) Unregister() {
 	}
 }
 
-// begin allows compactions from now on.
-func (c *compactions) begin() {
+// enable allows compactions to start.
+func (c *compactions) enable() {
 	c.mu.Lock()
 	c.mu.open = true
 	c.mu.Unlock()
 	c.offer()
 }
 
-// TrySchedule is Pebble's question whether it may start a compaction now.
+// TrySchedule reports to Pebble whether it may start a compaction now.
 func (c *compactions) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.mayStartLocked() {
-		c.mu.refused = true
+		c.mu.denied = true
 		return false, nil
 	}
 	c.mu.running++
@@ -74,9 +75,9 @@ func (c *compactions) mayStartLocked() bool {
 	return c.mu.open && !c.mu.closed && c.mu.running == 0
 }
 
-// offer starts the compaction that waits, if one does. Pebble does not ask again by itself: what it
-// was refused while it was being asked here must be offered once more, or never runs, and the index
-// stops taking writes when it has too many small files.
+// offer starts a waiting compaction, if there is one. Pebble does not repeat a denied request, so
+// the offer is repeated if a request was denied during it. Otherwise that compaction would never
+// run, and writes would eventually stall.
 func (c *compactions) offer() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,15 +86,15 @@ func (c *compactions) offer() {
 	}
 	for c.mayStartLocked() {
 		accepted := c.offerOneLocked()
-		if accepted || !c.mu.refused {
+		if accepted || !c.mu.denied {
 			return
 		}
 	}
 }
 
-// offerOneLocked asks the database, without the lock, whether a compaction waits, and starts it.
+// offerOneLocked asks Pebble to start a waiting compaction. It releases the lock during the call.
 func (c *compactions) offerOneLocked() (accepted bool) {
-	c.mu.offering, c.mu.refused = true, false
+	c.mu.offering, c.mu.denied = true, false
 	c.mu.running++
 	db := c.mu.db
 	c.mu.Unlock()
@@ -108,19 +109,19 @@ func (c *compactions) offerOneLocked() (accepted bool) {
 	return accepted
 }
 
-// UpdateGetAllowedWithoutPermission tells of a change in a number that is always one here.
+// UpdateGetAllowedWithoutPermission does nothing, because the concurrency is always one.
 func (c *compactions) UpdateGetAllowedWithoutPermission() {}
 
-// Started is Pebble's call when a compaction begins; its figures are not needed.
+// Started implements pebble.CompactionGrantHandle and does nothing.
 func (c *compactions) Started() {}
 
-// MeasureCPU is Pebble's call from a compaction's goroutines.
+// MeasureCPU implements pebble.CompactionGrantHandle and does nothing.
 func (c *compactions) MeasureCPU(pebble.CompactionGoroutineKind) {}
 
-// CumulativeStats is Pebble's call with a compaction's figures.
+// CumulativeStats implements pebble.CompactionGrantHandle and does nothing.
 func (c *compactions) CumulativeStats(pebble.CompactionGrantHandleStats) {}
 
-// Done is Pebble's call when a compaction has ended.
+// Done is called by Pebble when a compaction has finished.
 func (c *compactions) Done() {
 	c.mu.Lock()
 	c.mu.running--

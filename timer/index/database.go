@@ -12,25 +12,26 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// database is one Pebble database: what is opened, and what serves if that succeeds. Pebble
-// reports some failures only to its logger and expects that call not to return, so its goroutines
-// may end without a result, and others wait for them for ever. A failed database is therefore never
-// closed, only abandoned: it loses its file system, and what it still reports changes nothing.
+// database is one attempt to open a Pebble database, and the running database if the attempt
+// succeeds. Pebble reports some failures only through Logger.Fatalf, which must not return. Its
+// goroutines can therefore exit without a result while others wait for them forever. So a failed
+// database is abandoned instead of closed: its file system access is revoked and its later errors
+// are ignored.
 type database struct {
 	ix          *Pebble
 	lease       *lease
 	compactions *compactions
-	db          *pebble.DB // once open
+	db          *pebble.DB // set after a successful open
 
 	failed  chan struct{} // closed with the first failure
-	failure struct {      // short
+	failure struct {      // held only briefly
 		lockorder.Mutex[lockorder.Leaf]
 		err error
 	}
 }
 
-// openDatabase opens or makes the database in the index's folder. When that fails nothing of it is
-// at work in the folder any more.
+// openDatabase opens or creates the database in the index directory. After a failure, the database
+// can no longer access the directory.
 func openDatabase(ix *Pebble) (*database, error) {
 	d := &database{
 		ix: ix, lease: newLease(ix.fs), compactions: newCompactions(),
@@ -45,14 +46,14 @@ func openDatabase(ix *Pebble) (*database, error) {
 		return err
 	})
 	if err == nil {
-		err = d.failedErr() // One of its goroutines has met damage meanwhile.
+		err = d.failedErr() // A background goroutine may have found corruption.
 	}
 	if err != nil {
 		d.abandon(err)
 		return nil, err
 	}
 	d.db = db
-	d.compactions.begin()
+	d.compactions.enable()
 	return d, nil
 }
 
@@ -66,8 +67,8 @@ func (d *database) options() *pebble.Options {
 		MemTableStopWritesThreshold: memTablesMax,
 		CacheSize:                   cacheBytes,
 		MaxOpenFiles:                filesMax,
-		L0CompactionThreshold:       layersMerged,
-		L0StopWritesThreshold:       layersMax,
+		L0CompactionThreshold:       sublevelsCompact,
+		L0StopWritesThreshold:       sublevelsMax,
 		EventListener: &pebble.EventListener{
 			BackgroundError: d.backgroundError,
 			DataCorruption:  d.dataCorruption,
@@ -81,11 +82,12 @@ func (d *database) options() *pebble.Options {
 	return o
 }
 
-// guard runs f and returns its error, or the failure that ended f's goroutine or had it wait.
+// guard runs f in a goroutine and returns its error. If the database fails first, guard returns
+// that failure, because f may never finish.
 func (d *database) guard(f func() error) error {
 	done := make(chan error, 1)
-	// Stopped by f's end, or by Fatalf ending the goroutine; guard waits for either. Where f waits
-	// for a goroutine that was ended, it stays, with an abandoned database.
+	// The goroutine leaks with the abandoned database if f is blocked forever. Otherwise it exits when
+	// f returns or calls Fatalf, and guard waits until then.
 	go func() { done <- f() }()
 	select {
 	case err := <-done:
@@ -95,45 +97,46 @@ func (d *database) guard(f func() error) error {
 	}
 }
 
-// abandon takes the file system from the database, which has failed or could not be opened or
-// closed. It waits for file operations that are under way, but for nothing that Pebble waits for.
-func (d *database) abandon(why error) {
-	d.failOnce(why) // Without a word; what is reported later is only that its files are gone.
+// abandon revokes the file system of a database that has failed or could not be opened or closed.
+// It waits for running file operations, but not for Pebble's goroutines.
+func (d *database) abandon(cause error) {
+	d.failOnce(cause) // This suppresses logging of the errors that the revocation causes.
 	d.lease.revoke()
 }
 
-// backgroundError ends the database: Pebble would try again at once and for ever. A full disk never
-// gets here, see retryFS. Ending the goroutine leaves Pebble's job marked as running, so that it is
-// not started again.
+// backgroundError fails the database, because Pebble would otherwise retry in a tight loop. retryFS
+// handles a full disk before it gets here. Exiting the goroutine leaves Pebble's job marked as
+// running, so that it is not restarted.
 func (d *database) backgroundError(err error) {
 	d.fail(err)
 	runtime.Goexit()
 }
 
-// dataCorruption is Pebble's call when it reads damage; the error itself reaches whoever was
-// reading. What its own goroutines read now and then comes as a backgroundError alone.
+// dataCorruption is called by Pebble when a read finds corruption. The reader gets the error too.
+// Corruption found by a background goroutine is sometimes reported only through backgroundError.
 func (d *database) dataCorruption(info pebble.DataCorruptionInfo) {
-	d.fail(fmt.Errorf("file %s is damaged: %w", info.Path, info.Details))
+	d.fail(fmt.Errorf("file %s is corrupt: %w", info.Path, info.Details))
 }
 
-// noteDamage has the next start rebuild the index. An abandoned database must not ask for that: the
-// lease refuses it.
-func (d *database) noteDamage() {
-	note := d.ix.fs.PathJoin(d.ix.dir, rebuildNote)
-	if err := d.lease.WriteFileAtomic(note, nil); err != nil && !errors.Is(err, errRevoked) {
-		d.ix.logger.Error("the next start cannot be told to rebuild the schedule index; remove it",
+// requestRebuild writes the file that makes the next start rebuild the index. It writes through the
+// lease, so that an abandoned database cannot request a rebuild.
+func (d *database) requestRebuild() {
+	path := d.ix.fs.PathJoin(d.ix.dir, rebuildFile)
+	if err := d.lease.WriteFileAtomic(path, nil); err != nil && !errors.Is(err, errRevoked) {
+		d.ix.logger.Error(
+			"cannot mark the corrupt schedule index for rebuild; delete its directory before restarting",
 			zap.String("dir", d.ix.dir), zap.Error(err))
 	}
 }
 
-// fail records the first failure. Damage leaves a note, whoever has met it: without one each start
-// would meet it again.
+// fail records the first failure. For corruption it also requests a rebuild, because every restart
+// would otherwise hit the same corruption.
 func (d *database) fail(err error) {
 	if pebble.IsCorruptionError(err) || errors.Is(err, ErrFailed) {
-		d.noteDamage()
+		d.requestRebuild()
 	}
-	// The failure is final, so callers must not find a cause in it for which they would try again.
-	// Only Open and Close report a shortage as such.
+	// The failure is permanent, so hide any cause that callers would treat as transient. Only Open and
+	// Close expose a resource shortage.
 	if errors.Is(err, vfs.ErrUnreadable) || vfs.IsShortage(err) && d.ix.isServing() {
 		err = errors.New(err.Error())
 	}
@@ -158,7 +161,7 @@ func (ix *Pebble) isServing() bool {
 	}
 }
 
-// failOnce says whether it is the first failure.
+// failOnce records err and returns true if it is the first failure.
 func (d *database) failOnce(err error) bool {
 	d.failure.Lock()
 	defer d.failure.Unlock()
@@ -176,13 +179,13 @@ func (d *database) failedErr() error {
 	return d.failure.err
 }
 
-// pebbleLogger passes Pebble's words on.
+// pebbleLogger implements pebble.Logger.
 type pebbleLogger struct{ d *database }
 
-// Infof drops what Pebble tells about its work.
+// Infof discards Pebble's informational messages.
 func (l pebbleLogger) Infof(string, ...any) {}
 
-// Errorf logs a warning: what matters reaches the caller as an error as well.
+// Errorf logs only a warning, because serious errors are also returned to the caller.
 func (l pebbleLogger) Errorf(format string, args ...any) {
 	l.d.ix.logger.Warn(fmt.Sprintf(format, args...))
 }
@@ -199,7 +202,7 @@ func (l pebbleLogger) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-// fatalError is what Pebble told Fatalf, with the error among its arguments.
+// fatalError holds a Fatalf message and the error among its arguments.
 type fatalError struct {
 	text  string
 	cause error
@@ -208,7 +211,7 @@ type fatalError struct {
 // Error returns Pebble's text.
 func (e *fatalError) Error() string { return e.text }
 
-// Unwrap returns the error that Pebble gave up for, or nil.
+// Unwrap returns the underlying error, or nil.
 func (e *fatalError) Unwrap() error { return e.cause }
 
 var _ pebble.Logger = pebbleLogger{}

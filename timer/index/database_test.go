@@ -27,14 +27,14 @@ func closedIndex(t *testing.T) *vfs.Crash {
 	crash := vfs.NewCrash(1)
 	ix := openTestIndex(t, crash)
 	one := &Change{Add: []entry.Entry{entryAt(1, 1, 1)}, Applied: &Applied{}}
-	// The range that a dropped partition leaves is read by a goroutine of Pebble alone.
+	// Only a Pebble background goroutine reads the range tombstone of a dropped partition.
 	if err := errors.Join(ix.Apply(1, one), ix.Drop(3), ix.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return crash
 }
 
-// checkServes has an index take a change, closes it and finds the change again.
+// checkServes applies a change, closes the index, and checks that the change survived.
 func checkServes(t *testing.T, ix *Pebble, fs vfs.FS) {
 	t.Helper()
 	two := &Change{Add: []entry.Entry{entryAt(2, 1, 2)}, Applied: &Applied{Staging: 2}}
@@ -58,7 +58,7 @@ func checkKept(t *testing.T, fs vfs.FS) {
 	}
 }
 
-// goroutineName is how a dump of all goroutines begins this one.
+// goroutineName returns the prefix of the current goroutine's entry in a stack dump.
 func goroutineName() string {
 	p := make([]byte, 64)
 	name, _, _ := strings.Cut(string(p[:runtime.Stack(p, false)]), "[")
@@ -72,44 +72,45 @@ func awaitEnd(name string) {
 	}
 }
 
-// stuckLogger returns a logger whose first error stops its goroutine, which then tells its name.
-func stuckLogger(goOn <-chan struct{}) (*zap.Logger, <-chan string) {
+// stuckLogger returns a logger whose first error sends the calling goroutine's name on the channel
+// and then blocks.
+func stuckLogger(resume <-chan struct{}) (*zap.Logger, <-chan string) {
 	stuck := make(chan string, 1)
 	var first sync.Once
 	encoder := zapcore.NewJSONEncoder(zapcore.EncoderConfig{})
 	core := zapcore.NewCore(encoder, zapcore.AddSync(io.Discard), zapcore.ErrorLevel)
 	return zap.New(core, zap.Hooks(func(zapcore.Entry) error {
-		first.Do(func() { stuck <- goroutineName(); <-goOn })
+		first.Do(func() { stuck <- goroutineName(); <-resume })
 		return nil
 	})), stuck
 }
 
-// TestAStuckOpeningHarmsNoOther stops a goroutine of a first opening where it reports that it has
-// failed, in the midst of Pebble, lets the index be made anew and used, and lets the first go on.
+// A goroutine of a failed open is blocked inside Pebble while the index is recreated and used. When
+// it resumes, it must not touch the directory.
 func TestAStuckOpeningHarmsNoOther(t *testing.T) {
 	closed := closedIndex(t)
 	nth := 1
 	for ; ; nth++ {
 		faulty := vfs.NewFaulty(closed.CrashClone(1, nil))
 		faulty.Add(vfs.Fault{Op: vfs.OpSyncDir, Glob: "index", Nth: nth, Times: 1, Err: errBroken})
-		goOn := make(chan struct{})
-		logger, stuck := stuckLogger(goOn)
+		resume := make(chan struct{})
+		logger, stuck := stuckLogger(resume)
 		ix, err := Open(faulty, "/index", logger)
 		if err != nil {
 			t.Fatalf("sync %d: %v", nth, err)
 		}
 		_, ok, err := ix.Load(1)
-		if ok || err != nil { // the opening is over before that sync
+		if ok || err != nil { // The open finished before the nth sync.
 			_ = ix.Close()
 			break
 		}
 		name := <-stuck
 		checkServes(t, ix, faulty)
 		before := faulty.Ops(vfs.OpAny)
-		close(goOn)
+		close(resume)
 		awaitEnd(name)
 		if n := faulty.Ops(vfs.OpAny) - before; n != 0 {
-			t.Fatalf("sync %d: the abandoned opening made %d operations in another's folder", nth, n)
+			t.Fatalf("sync %d: the abandoned database made %d file operations", nth, n)
 		}
 		checkKept(t, faulty)
 	}
@@ -118,8 +119,8 @@ func TestAStuckOpeningHarmsNoOther(t *testing.T) {
 	}
 }
 
-// TestEverySyncOfAnOpeningMayFail fails each of an opening's syncs in turn. Some of these end a job
-// for which the opening then waits for ever; the index must be made anew all the same.
+// The test fails each sync of Open in turn. Some failures end a job for which Pebble's open then
+// waits forever. The index must still be recreated.
 func TestEverySyncOfAnOpeningMayFail(t *testing.T) {
 	for _, op := range []vfs.Op{vfs.OpSyncDir, vfs.OpSync} {
 		closed := closedIndex(t)
@@ -128,35 +129,35 @@ func TestEverySyncOfAnOpeningMayFail(t *testing.T) {
 			t.Fatal(err)
 		}
 		syncs := int(faulty.Ops(op))
-		anew := 0
+		recreated := 0
 		for nth := 1; nth <= syncs; nth++ {
 			faulty := vfs.NewFaulty(closed.CrashClone(1, nil))
 			faulty.Add(vfs.Fault{Op: op, Nth: nth, Times: 1, Err: errBroken})
 			ix, err := Open(faulty, "/index", nil)
 			if errors.Is(err, errBroken) && strings.Contains(err.Error(), "parent") {
-				continue // our own sync, before anything is opened
+				continue // This sync precedes the opening of the database.
 			}
 			if err != nil {
 				t.Fatalf("%v %d of %d: %v", op, nth, syncs, err)
 			}
 			_, ok, err := ix.Load(1)
 			if err != nil {
-				continue // of those after the opening
+				continue // The sync failed after Open.
 			}
 			if !ok {
-				anew++
+				recreated++
 			}
 			faulty.Clear()
 			checkServes(t, ix, faulty)
 		}
-		if anew == 0 {
+		if recreated == 0 {
 			t.Errorf("none of %d syncs (%v) failed an opening", syncs, op)
 		}
 	}
 }
 
-// TestDamageMetByAnOpening flips bits in the index's tables. Pebble reads some of them in goroutines
-// of its own while it opens, and may tell of the damage just when the opening succeeds.
+// The test flips bits in the sstables. Pebble reads some tables in the background while it opens,
+// and may report the corruption just as Open succeeds.
 func TestDamageMetByAnOpening(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -177,7 +178,7 @@ func TestDamageMetByAnOpening(t *testing.T) {
 		for range 100 {
 			at := rng.IntN(len(data))
 			data[at] ^= 1
-			what := fmt.Sprintf("seed %d: byte %d of %s", seed, at, name)
+			label := fmt.Sprintf("seed %d: byte %d of %s", seed, at, name)
 			crash := closed.CrashClone(1, nil)
 			if err := crash.WriteFileAtomic("/index/"+name, data); err != nil {
 				t.Fatal(err)
@@ -185,33 +186,34 @@ func TestDamageMetByAnOpening(t *testing.T) {
 			data[at] ^= 1
 			ix, err := Open(crash, "/index", nil)
 			if err != nil {
-				t.Fatalf("%s: %v", what, err)
+				t.Fatalf("%s: %v", label, err)
 			}
-			// Met a moment later, the damage ends the index, and the next opening makes it anew.
-			met := ix.Close()
-			if met != nil && !errors.Is(met, ErrFailed) {
-				t.Fatalf("%s: %v", what, met)
+			// Corruption found after Open fails the index, and the next Open recreates it.
+			closeErr := ix.Close()
+			if closeErr != nil && !errors.Is(closeErr, ErrFailed) {
+				t.Fatalf("%s: %v", label, closeErr)
 			}
 			if ix, err = Open(crash, "/index", nil); err != nil {
-				t.Fatalf("%s, opened again: %v", what, err)
+				t.Fatalf("%s, opened again: %v", label, err)
 			}
-			if err := ix.Close(); met != nil {
+			if err := ix.Close(); closeErr != nil {
 				found++
 				if err != nil {
-					t.Fatalf("%s was met, and is still there after the next opening: %v", what, err)
+					t.Fatalf("%s: corruption was detected but survived the next Open: %v", label, err)
 				}
 			}
 		}
 	}
-	t.Logf("%d times the damage was met after the opening", found)
+	t.Logf("corruption was detected after Open %d times", found)
 }
 
-// Some damage is met by Pebble's own goroutines alone, at each start: it must not outlive the first.
+// Corruption that only Pebble's background goroutines find must trigger a rebuild, or it would
+// recur at every start.
 func TestDamageMetInTheBackgroundIsNoted(t *testing.T) {
 	fs := closedIndex(t)
 	ix := openTestIndex(t, fs)
 	done := make(chan struct{})
-	go func() { // It ends its goroutine.
+	go func() { // backgroundError exits the goroutine.
 		defer close(done)
 		ix.database.backgroundError(fmt.Errorf("block 7: %w", pebble.ErrCorruption))
 	}()
@@ -221,21 +223,21 @@ func TestDamageMetInTheBackgroundIsNoted(t *testing.T) {
 	}
 	ix = openTestIndex(t, fs)
 	if _, ok, err := ix.Load(1); ok || err != nil {
-		t.Errorf("the damaged index is used again: %v, %v", ok, err)
+		t.Errorf("the corrupt index was reused: %v, %v", ok, err)
 	}
 	if err := ix.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// A failed flush ends Pebble's goroutine. Whoever waits in a write for the room that it was to make
-// must hear of it.
+// A failed flush ends Pebble's flush goroutine. A write that waits for memtable space must then
+// return an error.
 func TestAWriteDoesNotWaitForAFlushThatFailed(t *testing.T) {
 	disk := vfs.NewFaulty(vfs.NewCrash(1))
 	ix := openTestIndex(t, disk)
 	var applied atomic.Int64
 	disk.Add(vfs.Fault{Op: vfs.OpSync, Glob: "*.sst", Err: vfs.ErrIO, Before: func(string) {
-		// Until the writer does not get on any more: it waits for this flush.
+		// Spin until the writer stalls on this flush.
 		for same, last := 0, int64(-1); same < 500_000; same++ {
 			runtime.Gosched()
 			if n := applied.Load(); n != last {
@@ -244,7 +246,7 @@ func TestAWriteDoesNotWaitForAFlushThatFailed(t *testing.T) {
 		}
 	}})
 	done := make(chan error, 1)
-	go func() { // ends with the first error, which is waited for
+	go func() { // Exits at the first error, which the test waits for.
 		const entries = 4096
 		for n := 0; ; n++ {
 			c := &Change{Applied: &Applied{}}

@@ -1,10 +1,14 @@
-// Package index keeps the pending records of all partitions in due order, on disk.
+// Package index stores the pending (scheduled but undelivered) records of all partitions on disk,
+// sorted by due time.
 //
-// Index is what a schedule needs of it, and Open gives the one over Pebble. It is derived from the
-// logs: it may lose its last changes in a crash, or be deleted, and a schedule brings it up to date
-// from there (Applied). Beside the entries it finds a record by its id (Name) and one whose due
-// time has changed by its position (Place), and keeps an Annex for another package.
+// Index is the interface that a schedule uses, and Open returns its Pebble implementation. The
+// index is derived from the logs. It may lose its latest changes in a crash or be deleted, and the
+// schedule then replays the logs from the offsets in Applied.
 //
-// timer/DESIGN.md says what happens on a full disk, on damage and when merging falls behind;
-// timer/FORMAT.md has the keys.
+// Besides the entries, the index maps schedule IDs to keys (IDMapping), and the positions of
+// rescheduled records to keys (Override). It also offers an auxiliary keyspace (Aux), in which
+// package dedup stores message IDs.
+//
+// timer/DESIGN.md covers full disks, corruption and compaction backlogs. timer/FORMAT.md describes
+// the keys.
 package index

@@ -2,25 +2,26 @@ package index
 
 import "github.com/cockroachdb/pebble/v2"
 
-// Drop deletes everything of the partition but its annex.
+// Drop deletes all data of the partition except its auxiliary keyspace.
 func (ix *Pebble) Drop(p PartitionNumber) error {
-	ix.names.drop(p)
-	return ix.dropUsed(p, spaceApplied, spaceEntries, spaceNames, spacePlaces)
+	ix.filters.drop(p)
+	return ix.dropUsed(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides)
 }
 
-// Purge deletes everything of a partition that is gone, with its annex. It reads nothing, so many
-// in a row are cheap; the caller flushes behind them.
+// Purge deletes all data of a deleted partition, including its auxiliary keyspace. It does no
+// reads, so many consecutive calls are cheap. The caller flushes afterwards.
 func (ix *Pebble) Purge(p PartitionNumber) error {
 	if err := ix.check(); err != nil {
 		return err
 	}
-	ix.names.drop(p)
-	return ix.drop(p, spaceApplied, spaceEntries, spaceNames, spacePlaces, spaceAnnex)
+	ix.filters.drop(p)
+	return ix.drop(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceAux)
 }
 
-// dropUsed deletes those of the spaces that have a key of the partition. After each deletion of a
-// range, Pebble's next read sorts all such deletions in the memtable again. Every new schedule
-// begins with a drop and a read, so thousands of them would cost the square of their number.
+// dropUsed deletes the partition's keys in the given keyspaces, skipping empty ones. After each
+// range deletion, Pebble's next read re-sorts all range tombstones in the memtable. Every new
+// schedule starts with a drop and a read, so the cost would be quadratic in the number of
+// partitions.
 func (ix *Pebble) dropUsed(p PartitionNumber, spaces ...byte) error {
 	if err := ix.check(); err != nil {
 		return err
@@ -31,13 +32,13 @@ func (ix *Pebble) dropUsed(p PartitionNumber, spaces ...byte) error {
 			LowerBound: spaceKey(space, p), UpperBound: endOfSpace(space, p),
 		})
 		if err != nil {
-			return ix.judge("drop", err)
+			return ix.handleError("drop", err)
 		}
 		if it.First() {
 			used = append(used, space)
 		}
 		if err := it.Close(); err != nil {
-			return ix.judge("drop", err)
+			return ix.handleError("drop", err)
 		}
 	}
 	if len(used) == 0 {
@@ -46,13 +47,13 @@ func (ix *Pebble) dropUsed(p PartitionNumber, spaces ...byte) error {
 	return ix.drop(p, used...)
 }
 
-// drop deletes the partition's part of the spaces in one change.
+// drop atomically deletes the partition's keys in the given keyspaces.
 func (ix *Pebble) drop(p PartitionNumber, spaces ...byte) error {
 	b := ix.db.NewBatch()
 	for _, space := range spaces {
 		if err := b.DeleteRange(spaceKey(space, p), endOfSpace(space, p), nil); err != nil {
-			return ix.judge("drop", err)
+			return ix.handleError("drop", err)
 		}
 	}
-	return ix.judge("drop", ix.commit(b))
+	return ix.handleError("drop", ix.commit(b))
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestDropOfNothingWritesNothing: each deletion of a range would make the next read slower.
+// Dropping an empty partition must not write range tombstones, which slow down the next read.
 func TestDropOfNothingWritesNothing(t *testing.T) {
 	ix := openTestIndex(t, vfs.NewCrash(1))
 	if err := errors.Join(ix.Drop(1), ix.Annex(1).Drop(), ix.Flush()); err != nil {
@@ -24,9 +24,9 @@ func TestDropOfNothingWritesNothing(t *testing.T) {
 
 func TestDropsTakeTheirOwn(t *testing.T) {
 	ix := openTestIndex(t, vfs.NewCrash(1))
-	schedule := []byte{spaceApplied, spaceEntries, spaceNames, spacePlaces}
-	all := append(slices.Clone(schedule), spaceAnnex)
-	left := [][]byte{all, {spaceAnnex}, all, schedule, nil, all}
+	schedule := []byte{spaceApplied, spaceEntries, spaceIDs, spaceOverrides}
+	all := append(slices.Clone(schedule), spaceAux)
+	left := [][]byte{all, {spaceAux}, all, schedule, nil, all}
 	for p := range left {
 		for _, space := range all {
 			b := ix.db.NewBatch()

@@ -2,10 +2,11 @@ package index
 
 import "errors"
 
-// The errors of the index. Each comes wrapped in a sentence that says what, which and what to do.
+// These errors may be wrapped with details. Test for them with errors.Is.
 var (
-	// ErrFailed: the schedule index failed. It is derived data: a restart opens or rebuilds it.
+	// ErrFailed means that the schedule index has failed. A restart reopens it or rebuilds it from the
+	// logs.
 	ErrFailed = errors.New("schedule index failed")
-	// ErrClosed: the schedule or the index was closed.
+	// ErrClosed means that the schedule or the index was closed.
 	ErrClosed = errors.New("schedule is closed")
 )

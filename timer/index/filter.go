@@ -7,31 +7,30 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 )
 
-// filterBits is how many bits the filter of a file has for a key: one look-up in a hundred
-// then reads a block for nothing.
+// filterBits is the number of Bloom filter bits per key, which gives about 1% false positives.
 const filterBits = 10
 
-// fileFilter tells for each file of the index which keys it does not have. Most ids are new when
-// they are looked up, and random ones would each cost a block of every level. Entries are read in
-// ranges, and so are not in the filter.
+// fileFilter is the Bloom filter policy of the index's sstables. Most IDs that are looked up are
+// new, and without a filter each random ID would cost a block read per level. Entries are read in
+// ranges, so they are left out of the filter.
 type fileFilter struct{ bloom.FilterPolicy }
 
 // Name is stored in the files: Pebble ignores a filter of another name.
 func (fileFilter) Name() string { return "chronos.lookup.1" }
 
-// MayContain is Pebble's question before it looks for a key in a file.
+// MayContain implements pebble.FilterPolicy.
 func (f fileFilter) MayContain(t pebble.FilterType, filter, key []byte) bool {
 	return isUnfiltered(key) || f.FilterPolicy.MayContain(t, filter, key)
 }
 
-// NewWriter makes the filter of a new file.
+// NewWriter implements pebble.FilterPolicy.
 func (f fileFilter) NewWriter(t pebble.FilterType) pebble.FilterWriter {
 	return fileFilterWriter{f.FilterPolicy.NewWriter(t)}
 }
 
 type fileFilterWriter struct{ pebble.FilterWriter }
 
-// AddKey is Pebble's call for each key of the file.
+// AddKey adds a key to the filter unless it is an entry key.
 func (w fileFilterWriter) AddKey(key []byte) {
 	if !isUnfiltered(key) {
 		w.FilterWriter.AddKey(key)
@@ -40,24 +39,24 @@ func (w fileFilterWriter) AddKey(key []byte) {
 
 func isUnfiltered(key []byte) bool { return len(key) > 0 && key[0] == spaceEntries }
 
-// find is get for a key that is usually not there. It asks the filters of the lowest level as well,
-// where nearly all keys are; Pebble's Get does not.
+// find is like get, but faster for keys that are usually absent. Unlike Pebble's Get, it also uses
+// the filters of the lowest level, which holds nearly all keys.
 func (ix *Pebble) find(k []byte, fn func(v []byte) error) error {
 	return ix.findIn(ix.db, k, fn)
 }
 
-// findIn is find in the database or a snapshot of it.
+// findIn runs find on the database or a snapshot.
 func (ix *Pebble) findIn(r pebble.Reader, k []byte, fn func(v []byte) error) error {
 	it, err := r.NewIter(&pebble.IterOptions{UseL6Filters: true})
 	if err != nil {
-		return ix.judge("look up", err)
+		return ix.handleError("look up", err)
 	}
-	// To Pebble's default order a prefix is a whole key.
+	// With Pebble's default comparer, the prefix is the whole key.
 	if it.SeekPrefixGE(k) {
 		var v []byte
 		if v, err = it.ValueAndErr(); err == nil {
 			err = fn(v)
 		}
 	}
-	return ix.judge("look up", errors.Join(err, it.Close()))
+	return ix.handleError("look up", errors.Join(err, it.Close()))
 }

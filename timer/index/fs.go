@@ -13,28 +13,29 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// spaceRetry is how often a write that met a full disk is tried again.
+// spaceRetry is the interval between retries of a file operation.
 const spaceRetry = 100 * time.Millisecond
 
-// retryFS is the file system below Pebble. What meets a full disk, or a want of file handles,
-// waits here until that has passed: Pebble would throw its output away and start over at once,
-// for ever, and who reads would take the error for one of the index. The schedules behind it wait
-// too, as their own deliveries do. While the index opens or closes it is an error.
+// retryFS is the file system that Pebble uses. It blocks and retries operations that fail because
+// the disk is full or file descriptors have run out. Otherwise Pebble would discard its output and
+// retry in a tight loop, and readers would treat the error as an index failure. The schedules block
+// too, but their deliveries could not proceed either. There are no retries while the index opens or
+// closes.
 type retryFS struct {
 	pebblevfs.FS
 	d *database
 }
 
-// GetDiskUsage tells Pebble not to look: it only paces deletions by it, and an error would count as
-// a failure.
+// GetDiskUsage reports that it is unsupported. Pebble only uses it to pace deletions, and any other
+// error would fail the index.
 func (f retryFS) GetDiskUsage(string) (pebblevfs.DiskUsage, error) {
 	return pebblevfs.DiskUsage{}, pebblevfs.ErrUnsupported
 }
 
-// Unwrap returns the file system below.
+// Unwrap returns the underlying file system.
 func (f retryFS) Unwrap() pebblevfs.FS { return f.FS }
 
-// Create is FS.Create, waiting for space.
+// Create calls FS.Create with retries.
 func (f retryFS) Create(
 	name string, c pebblevfs.DiskWriteCategory,
 ) (file pebblevfs.File, err error) {
@@ -43,12 +44,12 @@ func (f retryFS) Create(
 		return err
 	})
 	if err != nil {
-		return nil, err // Not a file that holds nil: Pebble closes every file that it has.
+		return nil, err // Do not wrap a nil file, because Pebble closes every non-nil file.
 	}
 	return retryFile{file, f.d, name}, nil
 }
 
-// Open is FS.Open, waiting for a handle. Reads of the file are tried again when they fail.
+// Open calls FS.Open with retries. Failed reads of the file are retried too.
 func (f retryFS) Open(name string, opts ...pebblevfs.OpenOption) (file pebblevfs.File, err error) {
 	err = f.d.retry(name, func() error {
 		file, err = f.FS.Open(name, opts...)
@@ -60,7 +61,7 @@ func (f retryFS) Open(name string, opts ...pebblevfs.OpenOption) (file pebblevfs
 	return retryFile{file, f.d, name}, nil
 }
 
-// OpenDir is FS.OpenDir, waiting for a handle, for syncs that must not fail: see syncedDir.
+// OpenDir calls FS.OpenDir with retries and returns a syncedDir.
 func (f retryFS) OpenDir(name string) (dir pebblevfs.File, err error) {
 	err = f.d.retry(name, func() error {
 		dir, err = f.FS.OpenDir(name)
@@ -72,14 +73,14 @@ func (f retryFS) OpenDir(name string) (dir pebblevfs.File, err error) {
 	return syncedDir{dir, f.d}, nil
 }
 
-// syncedDir is a folder that Pebble syncs.
+// syncedDir wraps a directory to intercept sync failures.
 type syncedDir struct {
 	pebblevfs.File
 	d *database
 }
 
-// Sync is File.Sync. A failure ends the index and this goroutine: Pebble would panic with it, in
-// goroutines of its own where nobody can recover.
+// Sync syncs the directory. On failure it fails the index and exits the goroutine, because Pebble
+// would panic in a background goroutine where the panic cannot be recovered.
 func (dir syncedDir) Sync() error {
 	if err := dir.File.Sync(); err != nil {
 		dir.d.fail(err)
@@ -88,12 +89,12 @@ func (dir syncedDir) Sync() error {
 	return nil
 }
 
-// Rename is FS.Rename, waiting for space.
+// Rename calls FS.Rename with retries.
 func (f retryFS) Rename(from, to string) error {
 	return f.d.retry(to, func() error { return f.FS.Rename(from, to) })
 }
 
-// ReuseForWrite is FS.ReuseForWrite, waiting for space.
+// ReuseForWrite calls FS.ReuseForWrite with retries.
 func (f retryFS) ReuseForWrite(
 	from, to string, c pebblevfs.DiskWriteCategory,
 ) (file pebblevfs.File, err error) {
@@ -107,14 +108,14 @@ func (f retryFS) ReuseForWrite(
 	return retryFile{file, f.d, to}, nil
 }
 
-// retryFile is a file that Pebble writes or reads.
+// retryFile retries the reads and writes of a file.
 type retryFile struct {
 	pebblevfs.File
 	d    *database
 	name string
 }
 
-// Write is File.Write, waiting for space: it goes on behind what the full disk still took.
+// Write calls File.Write with retries, resuming after a partial write.
 func (f retryFile) Write(p []byte) (n int, err error) {
 	err = f.d.retry(f.name, func() error {
 		m, err := f.File.Write(p[n:])
@@ -124,7 +125,7 @@ func (f retryFile) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// ReadAt is File.ReadAt, waiting while the disk returns errors.
+// ReadAt calls File.ReadAt with retries.
 func (f retryFile) ReadAt(p []byte, off int64) (n int, err error) {
 	err = f.d.retry(f.name, func() error {
 		n, err = f.File.ReadAt(p, off)
@@ -137,21 +138,23 @@ func (f retryFile) ReadAt(p []byte, off int64) (n int, err error) {
 // index fails and is rebuilt from the logs at the next start.
 const readRetriesMax = int(time.Minute / spaceRetry)
 
-// retry calls op until it meets no full disk, no lack of file descriptors and no read error.
+// retry repeats op while it fails with a full disk, a file descriptor shortage or a read error.
 func (d *database) retry(name string, op func() error) error {
 	for retries := 0; ; retries++ {
 		err := op()
 		switch {
-		// Only an error of the operating system may pass. Whoever marks it also logs it.
+		// Only operating system errors can be transient. The layer that adds ErrUnreadable has logged the
+		// error.
 		case errors.Is(err, vfs.ErrUnreadable) && errors.As(err, new(syscall.Errno)):
 			if retries >= readRetriesMax {
-				d.noteDamage()
+				d.requestRebuild()
 				return err
 			}
 		case err == nil || !vfs.IsShortage(err):
 			return err
 		case retries == 0:
-			d.ix.logger.Warn("no space or no file handle; the schedule index waits for it",
+			d.ix.logger.Warn(
+				"disk full or out of file descriptors; the schedule index is waiting and will retry",
 				zap.String("file", name), zap.Error(err))
 		}
 		if !d.waitForSpace() {
@@ -160,7 +163,7 @@ func (d *database) retry(name string, op func() error) error {
 	}
 }
 
-// waitForSpace waits a moment. It returns false while the index opens, and once it closes or
+// waitForSpace sleeps for spaceRetry. It returns false if the index is opening, is closing or has
 // failed.
 func (d *database) waitForSpace() bool {
 	select {

@@ -9,42 +9,40 @@ import (
 // UnixMs is a point in time in Unix milliseconds.
 type UnixMs = clock.UnixMs
 
-// Offset is an offset in the staging log or in the partition log; names say which.
+// Offset is an offset in the staging log or in the partition log.
 type Offset = batch.Offset
 
-// Applied says how far the index of a partition has followed the two logs. It is written together
-// with the entries, so that what survives a crash is always a consistent prefix.
+// Applied records how far a partition's two logs have been applied to the index. It is written
+// atomically with the entries, so the index is consistent with it after any crash.
 type Applied struct {
-	Staging   Offset    // every staged batch below this staging offset is in the index
-	Visible   Offset    // every delivery below this partition-log offset is out of the index
-	SettledTo Offset    // every delivery below it has its settlement below Staging
-	Low       entry.Key // no entry is below it: where a seek starts, past what deletes left behind
+	Staging   Offset    // all staging-log batches below this offset are applied
+	Visible   Offset    // all deliveries below this offset are applied
+	SettledTo Offset    // deliveries below this offset have a settlement below Staging
+	Low       entry.Key // lower bound of all keys; lets scans skip tombstones
 	Pending   int64     // entries in the index
 	// PendingBytes is the sum of Entry.Length over all entries: how much of the staging log is
 	// still needed.
 	PendingBytes int64
-	// DueNowFrom is a staging offset: no entry below it was due already at its append. A start looks
-	// from there on for records that producers wait for.
+	// DueNowFrom is the lowest staging offset that may hold a pending due-now record, whose producer
+	// waits for the delivery. Recovery searches for such records from there.
 	DueNowFrom Offset
-	// Relocation is the range of the staging log in which records may lie elsewhere in their batches
-	// than the entries say.
+	// Relocation is the staging range in which the entries' byte positions may be stale.
 	Relocation Relocation
 	Paused     bool // an operator has paused the deliveries
 }
 
-// Change is one atomic step of an index: entries come, entries go, and Applied says why. Removals
-// take effect before additions.
+// Change is an atomic update of one partition's index. Removals take effect before additions.
 type Change struct {
 	Add    []entry.Entry
-	Update []entry.Entry // that are there already, with other flags
+	Update []entry.Entry // new values for records that are already indexed
 	Remove []entry.Key
 	Names  []Name
 	Places []Place
-	// RemoveFrom and RemoveTo delete the keys in [RemoveFrom, RemoveTo) at once, beside Remove.
-	// Equal keys mean no range.
+	// RemoveFrom and RemoveTo additionally delete the key range [RemoveFrom, RemoveTo), which may be
+	// empty.
 	RemoveFrom, RemoveTo entry.Key
-	// Applied is stored unless it is nil. A rebuild leaves it out until its last change: an index
-	// without it is rebuilt again.
+	// Applied is stored unless it is nil. A rebuild omits it until the last change, so that an
+	// incomplete index is rebuilt again.
 	Applied *Applied
 }
 
@@ -56,95 +54,99 @@ func (c *Change) Reset() {
 	}
 }
 
-// Len is how much the change has.
+// Len returns the number of operations in the change.
 func (c *Change) Len() int {
 	return len(c.Add) + len(c.Update) + len(c.Remove) + len(c.Names) + len(c.Places)
 }
 
-// Name says which entry has an id.
+// IDMapping maps a schedule ID to the key of its entry.
 type Name struct {
 	ID   string
 	Key  entry.Key
-	Gone bool // no entry has it any more; Key means nothing
+	Gone bool // delete the mapping; Key is ignored
 }
 
-// Place is the key of an entry whose due time is not the one of its decision: one that recurs, from
-// its second occurrence on, or was moved. For all others the staging log has it.
+// Override is a due-time override. It holds the current key of a record that was moved or is past
+// its first occurrence. The key of any other record can be derived from the staging log.
 type Place struct {
 	Key       entry.Key
-	Scheduled UnixMs // what its rule said, if it recurs; Key.Due may be another time
-	Gone      bool   // the entry is there no more; only Key.Position means something
+	Scheduled UnixMs // time of this occurrence by the rule, ignoring moves
+	Gone      bool   // delete the override; only Key.Position is used
 }
 
-// Snapshot is what an index had of one partition at one moment. It costs the index space, and
-// must be closed before it.
+// Snapshot is a point-in-time view of one partition's index. It pins disk space, and must be closed
+// before the index.
 type Snapshot interface {
 	// Scan calls fn with every entry, in order, until fn returns false.
 	Scan(fn func(e entry.Entry) bool) error
-	// Place is Index.Place.
-	Place(first entry.Position) (pl Place, ok bool, err error)
+	// Override is like Index.Override.
+	Place(first entry.Position) (ov Place, ok bool, err error)
 	Close() error
 }
 
-// Index keeps the pending records of all partitions in due order. Partitions do not see each
-// other; changes of one partition must not overlap, those of different partitions may, and what
-// only reads may come at any time: it sees all of a change or nothing. What Apply
-// took is durable only after Flush or Close, or when the index chose to write it out; a crash
-// keeps a prefix of the changes.
+// Index stores the pending records of all partitions in due order. Partitions are independent of
+// each other. The caller must serialize the changes of one partition. Reads may run at any time,
+// and see each change completely or not at all.
+//
+// A change is only guaranteed to be durable after Flush or Close. A crash preserves a prefix of the
+// changes.
 type Index interface {
-	// Load returns how far the partition's entries follow the logs; ok is false when the index
-	// knows nothing of the partition or did not finish building it.
+	// Load returns the partition's Applied. ok is false if the partition is unknown or its rebuild did
+	// not finish.
 	Load(p PartitionNumber) (a Applied, ok bool, err error)
-	// Apply makes one change.
+	// Apply applies c atomically.
 	Apply(p PartitionNumber, c *Change) error
-	// IsBehind says that the index has much to put in order: changes that can wait should come
-	// slower for a while, so that those which cannot do not have to wait.
+	// IsBehind reports whether the index has a compaction backlog. Callers should then throttle the
+	// changes that can wait, so that urgent changes do not stall.
 	IsBehind() bool
-	// Scan calls fn with at most limit entries whose key is not below from, in order, until fn
-	// returns false.
+	// Scan calls fn for up to limit entries in key order, starting at from, until fn returns false.
 	Scan(p PartitionNumber, from entry.Key, limit int, fn func(e entry.Entry) bool) error
-	// Get returns the entry of a key; ok is false if it is not there.
+	// Get returns the entry with key k, if it exists.
 	Get(p PartitionNumber, k entry.Key) (e entry.Entry, ok bool, err error)
-	// Named returns the key of the entry that has an id; ok is false if none has.
+	// LookupID returns the key of the entry with the given schedule ID, if there is one.
 	Named(p PartitionNumber, id string) (k entry.Key, ok bool, err error)
-	// MayBeNamed marks the ids, given by idfilter.Hash, that an entry may have, and says whether there
-	// are any. It asks the filter in memory, and reads nothing.
+	// MayHaveIDs sets marks[i] if an entry may have the ID whose idfilter.Hash is hashes[i], and
+	// reports whether it set any. It only consults the in-memory filter.
 	MayBeNamed(p PartitionNumber, hashes []uint64, marks []bool) bool
-	// ReadNames prepares for look-ups of many ids that nobody has. There are about that many that
-	// somebody has; three million take about a second. It is a change, as to what may overlap.
+	// LoadIDFilter builds the in-memory filter, which speeds up lookups of absent IDs. ids estimates
+	// the number of stored IDs; three million take about a second. It must be serialized with the
+	// partition's changes.
 	ReadNames(p PartitionNumber, ids int64) error
-	// Names returns at most limit ids that begin with prefix and are not below from, in their order.
+	// ListIDs returns up to limit schedule IDs that have the prefix, in ascending order starting at
+	// from.
 	Names(p PartitionNumber, prefix, from string, limit int) (ids []string, err error)
-	// EntryBytes estimates how much of the index's files the entries in [from, to) take, without a
-	// look at them. What is not in files yet counts nothing.
+	// EntryBytes estimates the disk space of the entries in [from, to) without reading them. Unflushed
+	// entries are not counted.
 	EntryBytes(p PartitionNumber, from, to entry.Key) (uint64, error)
-	// Place returns the place of a record, by the position of its first occurrence; ok is false if
-	// it is where its decision says, or not there.
-	Place(p PartitionNumber, first entry.Position) (pl Place, ok bool, err error)
-	// Snapshot keeps what the index has of the partition now, until it is closed.
+	// Override returns the due-time override of the record with the given first position, if it has
+	// one.
+	Place(p PartitionNumber, first entry.Position) (ov Place, ok bool, err error)
+	// Snapshot returns a view of the partition's current state. The caller must close it.
 	Snapshot(p PartitionNumber) (Snapshot, error)
-	// Drop deletes everything of the partition.
+	// Drop deletes the partition's entries, ID mappings, overrides and Applied.
 	Drop(p PartitionNumber) error
 	// Flush makes all changes so far durable.
 	Flush() error
 }
 
-// PartitionNumber names a partition in the index. A number is never used for a second partition.
+// PartitionNumber identifies a partition in the index. Numbers are never reused.
 type PartitionNumber uint64
 
-// Relocation is a range of the staging log whose batches are written anew with fewer records, so
-// that their records lie at other bytes. While there is one, what the index says of that in the
-// range may be wrong; a reader finds out and looks for the record in its batch.
+// Relocation is a range of the staging log whose batches are being rewritten with fewer records,
+// which changes the records' byte positions. Entries in the range may be stale. A reader detects
+// this and searches the batch for the record.
 type Relocation struct{ From, To Offset }
 
-// IsNone says whether the range is empty.
+// IsNone reports whether the range is empty.
 func (r Relocation) IsNone() bool { return r.From >= r.To }
 
-// rangeRemovesMin is from how many removals on one range deletion is cheaper than one for each.
+// rangeRemovesMin is the number of removals at which a range deletion becomes cheaper than point
+// deletions.
 const rangeRemovesMin = 1024
 
-// MergeRemovals replaces the removals below the new low bound by one of the whole range, if they
-// are many: thousands of single deletions in a row make a later seek over them slow.
+// MergeRemovals replaces the removals below to with one deletion of [from, to), if there are many.
+// from and to are the old and new Applied.Low. Thousands of adjacent tombstones would slow down
+// later seeks.
 func (c *Change) MergeRemovals(from, to entry.Key) {
 	if len(c.Remove) < rangeRemovesMin || !from.Less(to) {
 		return

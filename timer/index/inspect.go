@@ -16,10 +16,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// Inspect checks the checksums in all files of an index and calls onDamage for each file in
-// which one is wrong. It writes nothing and does not open the database. Files that a server deletes
-// meanwhile are passed over.
-func Inspect(fsys vfs.FS, dir string, onDamage func(file string, err error)) error {
+// Inspect verifies the checksums in all index files and calls onCorrupt for each corrupt file. It
+// writes nothing and does not open the database. It skips files that a running server deletes
+// meanwhile.
+func Inspect(fsys vfs.FS, dir string, onCorrupt func(file string, err error)) error {
 	names, err := fsys.List(dir)
 	if err != nil {
 		return err
@@ -32,13 +32,13 @@ func Inspect(fsys vfs.FS, dir string, onDamage func(file string, err error)) err
 			err = inspectTable(fsys, path)
 		case strings.HasPrefix(name, "MANIFEST-"):
 			err = inspectManifest(fsys, path)
-		case name == rebuildNote:
-			err = errors.New("a read met damage; the next start makes the index anew")
+		case name == rebuildFile:
+			err = errors.New("a read found corruption; the next start rebuilds the index")
 		default:
 			continue
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			onDamage(path, fmt.Errorf("%w; the index is made anew from the logs when it cannot be read",
+			onCorrupt(path, fmt.Errorf("%w; a corrupt index is rebuilt from the logs",
 				err))
 		}
 	}
@@ -65,7 +65,7 @@ func inspectTable(fsys vfs.FS, path string) (err error) {
 	return r.ValidateBlockChecksums()
 }
 
-// inspectManifest reads every record of the list of tables. Its last one may be cut short.
+// inspectManifest reads every record of a manifest. The last record may be truncated.
 func inspectManifest(fsys vfs.FS, path string) error {
 	f, err := fsys.Open(path)
 	if err != nil {

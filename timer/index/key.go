@@ -11,24 +11,24 @@ import (
 	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
-// The key spaces of the index, as the first byte of a key.
+// The first byte of a key selects the keyspace.
 const (
-	spaceApplied byte = 1 // + partition: Applied
-	spaceEntries byte = 2 // + partition, due, epoch, offset, occurrence: where the record is
-	spaceNames   byte = 3 // + partition, id: the rest of its entry's key
-	spacePlaces  byte = 4 // + partition, epoch, offset: the rest of its entry's key
-	spaceAnnex   byte = 5 // + partition, any bytes: see Annex
+	spaceApplied   byte = 1 // partition -> Applied
+	spaceEntries   byte = 2 // partition, due, epoch, offset, occurrence -> record location
+	spaceIDs       byte = 3 // partition, schedule ID -> entry key
+	spaceOverrides byte = 4 // partition, epoch, offset -> Override
+	spaceAux       byte = 5 // partition, any bytes -> see Aux
 )
 
 const (
 	spaceKeyBytes = 1 + 8
-	// entryKeyBytesMax is the space, the due time, and three numbers of at most 64 bits.
+	// entryKeyBytesMax covers the prefix, the due time, and three numbers of up to 64 bits.
 	entryKeyBytesMax = spaceKeyBytes + 8 + 3*(1+8)
 	// entryValueBytesMax is three uvarints of 32 bits and the flags.
 	entryValueBytesMax = 1 + 3*5
-	// EntryBytesUsual is what most entries take in a batch: it only saves growing it.
-	EntryBytesUsual = spaceKeyBytes + 8 + 6 + 8 + 3
-	placeKeyBytes   = spaceKeyBytes + 4 + 8
+	// EntryBytesUsual estimates the size of an entry in a Pebble batch. It need not be exact.
+	EntryBytesUsual  = spaceKeyBytes + 8 + 6 + 8 + 3
+	overrideKeyBytes = spaceKeyBytes + 4 + 8
 
 	// appliedVersion 5 has a Relocation.
 	appliedVersion = 5
@@ -36,14 +36,14 @@ const (
 	appliedPaused  = 1 // flag
 )
 
-// putSpaceKey writes the beginning of a partition's keys in a space. Partition numbers are big
-// endian, so that each partition is one range.
+// putSpaceKey writes the prefix of a partition's keys in a keyspace. The partition number is big
+// endian, so that the prefixes sort numerically.
 func putSpaceKey(k []byte, space byte, p PartitionNumber) {
 	k[0] = space
 	binary.BigEndian.PutUint64(k[1:], uint64(p))
 }
 
-// endOfSpace is behind all keys of a partition in a space.
+// endOfSpace returns the exclusive upper bound of a partition's keys in a keyspace.
 func endOfSpace(space byte, p PartitionNumber) []byte {
 	if p == math.MaxUint64 {
 		return []byte{space + 1}
@@ -51,7 +51,7 @@ func endOfSpace(space byte, p PartitionNumber) []byte {
 	return spaceKey(space, p+1)
 }
 
-// spaceKey returns the beginning of a partition's keys in a space.
+// spaceKey returns the prefix of a partition's keys in a keyspace.
 func spaceKey(space byte, p PartitionNumber) []byte {
 	k := make([]byte, spaceKeyBytes)
 	putSpaceKey(k, space, p)
@@ -61,8 +61,8 @@ func spaceKey(space byte, p PartitionNumber) []byte {
 // orderedMax is the greatest number that appendOrdered writes as one byte.
 const orderedMax = 0xff - 8
 
-// appendOrdered appends a number so that the bytes sort as the numbers do: one byte up to
-// orderedMax, else how many bytes follow, and those, big endian.
+// appendOrdered appends v in an order-preserving encoding. Values up to orderedMax use one byte.
+// Larger values use a length byte followed by big-endian bytes.
 func appendOrdered(dst []byte, v uint64) []byte {
 	if v <= orderedMax {
 		return append(dst, byte(v))
@@ -75,7 +75,7 @@ func appendOrdered(dst []byte, v uint64) []byte {
 	return dst
 }
 
-// cutOrdered reads what appendOrdered wrote; ok is false if it is not whole.
+// cutOrdered decodes the output of appendOrdered. ok is false if p is truncated.
 func cutOrdered(p []byte) (v uint64, rest []byte, ok bool) {
 	if len(p) == 0 {
 		return 0, nil, false
@@ -93,9 +93,8 @@ func cutOrdered(p []byte) (v uint64, rest []byte, ok bool) {
 	return v, p[1+n:], true
 }
 
-// appendKey appends a key so that the bytes sort as keys do: the due time with its sign bit turned,
-// and the position, whose numbers are not negative. Most occurrences are the first, which is left
-// out.
+// appendKey appends key in an order-preserving encoding: the due time with its sign bit flipped,
+// then the non-negative fields of the position. Occurrence 0, the common case, is omitted.
 func appendKey(dst []byte, key entry.Key) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(key.Due)^1<<63)
 	dst = appendOrdered(dst, uint64(key.Epoch))
@@ -106,7 +105,7 @@ func appendKey(dst []byte, key entry.Key) []byte {
 	return appendOrdered(dst, uint64(key.Occurrence))
 }
 
-// keyOf reads what appendKey wrote.
+// keyOf decodes the output of appendKey.
 func keyOf(k []byte) (key entry.Key, ok bool) {
 	if len(k) < 8 {
 		return key, false
@@ -125,14 +124,14 @@ func keyOf(k []byte) (key entry.Key, ok bool) {
 	return key, ok && len(k) == 0
 }
 
-// appendEntryKey appends the whole key of an entry.
+// appendEntryKey appends the database key of an entry.
 func appendEntryKey(dst []byte, p PartitionNumber, key entry.Key) []byte {
 	var k [spaceKeyBytes]byte
 	putSpaceKey(k[:], spaceEntries, p)
 	return appendKey(append(dst, k[:]...), key)
 }
 
-// appendEntryValue appends where the record of an entry is.
+// appendEntryValue appends an entry's flags and record location.
 func appendEntryValue(dst []byte, e *entry.Entry) []byte {
 	dst = append(dst, byte(e.Flags))
 	dst = binary.AppendUvarint(dst, uint64(e.Delta))
@@ -140,7 +139,7 @@ func appendEntryValue(dst []byte, e *entry.Entry) []byte {
 	return binary.AppendUvarint(dst, uint64(e.Length))
 }
 
-// entryOf reads an entry.
+// entryOf decodes an entry from its database key and value.
 func entryOf(k, v []byte) (entry.Entry, error) {
 	d := varint.NewReader(v)
 	e := entry.Entry{
@@ -154,57 +153,57 @@ func entryOf(k, v []byte) (entry.Entry, error) {
 		e.Key, ok = keyOf(k[spaceKeyBytes:])
 	}
 	if !ok || !d.IsDone() || e.Flags&^entry.AllFlags != 0 {
-		return e, fmt.Errorf("%w: entry %x = %x cannot be read", ErrFailed, k, v)
+		return e, fmt.Errorf("%w: corrupt entry %x = %x", ErrFailed, k, v)
 	}
 	return e, nil
 }
 
-// appendNameKey appends the key under which an id is found.
-func appendNameKey(dst []byte, p PartitionNumber, id string) []byte {
+// appendIDKey appends the database key of an ID mapping.
+func appendIDKey(dst []byte, p PartitionNumber, id string) []byte {
 	var k [spaceKeyBytes]byte
-	putSpaceKey(k[:], spaceNames, p)
+	putSpaceKey(k[:], spaceIDs, p)
 	return append(append(dst, k[:]...), id...)
 }
 
-// appendNameValue appends the key of the entry that has an id.
-func appendNameValue(dst []byte, k entry.Key) []byte { return appendKey(dst, k) }
+// appendIDValue appends the value of an ID mapping.
+func appendIDValue(dst []byte, k entry.Key) []byte { return appendKey(dst, k) }
 
-// nameOf reads what appendNameValue wrote.
-func nameOf(v []byte) (entry.Key, error) {
+// decodeIDValue decodes the output of appendIDValue.
+func decodeIDValue(v []byte) (entry.Key, error) {
 	k, ok := keyOf(v)
 	if !ok {
-		return entry.Key{}, fmt.Errorf("%w: name %x cannot be read", ErrFailed, v)
+		return entry.Key{}, fmt.Errorf("%w: corrupt schedule ID mapping %x", ErrFailed, v)
 	}
 	return k, nil
 }
 
-// putPlaceKey writes the key under which a record's place is found.
-func putPlaceKey(k []byte, p PartitionNumber, first entry.Position) {
-	putSpaceKey(k, spacePlaces, p)
+// putOverrideKey writes the database key of a due-time override.
+func putOverrideKey(k []byte, p PartitionNumber, first entry.Position) {
+	putSpaceKey(k, spaceOverrides, p)
 	binary.BigEndian.PutUint32(k[spaceKeyBytes:], uint32(first.Epoch))
 	binary.BigEndian.PutUint64(k[spaceKeyBytes+4:], uint64(first.Offset))
 }
 
-// appendPlaceValue appends what putPlaceKey does not say of a place.
-func appendPlaceValue(dst []byte, pl *Place) []byte {
-	dst = binary.BigEndian.AppendUint64(dst, uint64(pl.Key.Due))
-	dst = binary.AppendVarint(dst, int64(pl.Scheduled))
-	return binary.AppendUvarint(dst, uint64(pl.Key.Occurrence))
+// appendOverrideValue appends the fields of an override that are not in its database key.
+func appendOverrideValue(dst []byte, ov *Place) []byte {
+	dst = binary.BigEndian.AppendUint64(dst, uint64(ov.Key.Due))
+	dst = binary.AppendVarint(dst, int64(ov.Scheduled))
+	return binary.AppendUvarint(dst, uint64(ov.Key.Occurrence))
 }
 
-// placeOf reads what appendPlaceValue wrote for a record.
-func placeOf(first entry.Position, v []byte) (Place, error) {
-	pl := Place{Key: entry.Key{Position: first}}
-	var d varint.Reader // of too few bytes it has none, and so is bad below
+// overrideOf decodes the output of appendOverrideValue.
+func overrideOf(first entry.Position, v []byte) (Place, error) {
+	ov := Place{Key: entry.Key{Position: first}}
+	var d varint.Reader // If v is too short, the reader stays empty and fails below.
 	if len(v) >= 8 {
-		pl.Key.Due, d = UnixMs(binary.BigEndian.Uint64(v)), varint.NewReader(v[8:])
+		ov.Key.Due, d = UnixMs(binary.BigEndian.Uint64(v)), varint.NewReader(v[8:])
 	}
-	pl.Scheduled = UnixMs(d.Signed())
-	pl.Key.Occurrence = entry.Occurrence(d.Unsigned(math.MaxInt32))
+	ov.Scheduled = UnixMs(d.Signed())
+	ov.Key.Occurrence = entry.Occurrence(d.Unsigned(math.MaxInt32))
 	if !d.IsDone() {
-		return Place{}, fmt.Errorf("%w: place %x cannot be read", ErrFailed, v)
+		return Place{}, fmt.Errorf("%w: corrupt due-time override %x", ErrFailed, v)
 	}
-	return pl, nil
+	return ov, nil
 }
 
 // appendApplied appends the value of an Applied.
@@ -229,7 +228,7 @@ func appendApplied(dst []byte, a Applied) []byte {
 	return append(dst, 0)
 }
 
-// appliedOf reads an Applied; ok is false when it is of another version.
+// appliedOf decodes an Applied. ok is false if it has a different version.
 func appliedOf(v []byte) (a Applied, ok bool) {
 	if len(v) != appliedBytes || v[0] != appliedVersion {
 		return a, false

@@ -11,35 +11,34 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// errRevoked is what an abandoned database gets from its file system.
+// errRevoked is returned by the file operations of an abandoned database.
 var errRevoked = errors.New("the database was abandoned")
 
-// lease is the file system of one database, until revoke takes it back. Pebble's goroutines
-// cannot be ended from outside, and some of them may wait for ever; so that another database can
-// be made in the same folder, whatever they still do must reach nothing. It embeds no file system:
-// an operation that is not written here does not exist.
+// lease gives one database revocable access to the file system. Pebble's goroutines cannot be
+// stopped from outside, and some may block forever. Revoking the lease cuts them off, so that a new
+// database can use the same directory. lease does not embed the file system, so no operation can
+// bypass the check.
 type lease struct {
-	below vfs.FS
+	inner vfs.FS
 
 	mu struct {
-		// held by each operation for reading, by revoke for writing
+		// Each operation holds the read lock, and revoke holds the write lock.
 		lockorder.RWMutex[lockorder.IndexLease]
 		revoked bool
 	}
-	files struct { // short
+	files struct { // held only briefly
 		lockorder.Mutex[lockorder.Files]
-		open map[*leasedFile]struct{} // bounded by filesMax and what Pebble is writing
+		open map[*leasedFile]struct{} // at most filesMax plus the files being written
 	}
 }
 
-func newLease(below vfs.FS) *lease {
-	l := &lease{below: below}
+func newLease(inner vfs.FS) *lease {
+	l := &lease{inner: inner}
 	l.files.open = make(map[*leasedFile]struct{})
 	return l
 }
 
-// revoke takes the file system back. It waits for the operations that are under way, and for
-// nothing else, and closes all files. Each later operation fails.
+// revoke waits for the running operations, closes all files, and makes every later operation fail.
 func (l *lease) revoke() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -47,12 +46,12 @@ func (l *lease) revoke() {
 	l.files.Lock()
 	defer l.files.Unlock()
 	for f := range l.files.open {
-		_ = f.file.Close() // Nobody will look at what it wrote.
+		_ = f.file.Close() // The abandoned database's output is not needed.
 	}
 	clear(l.files.open)
 }
 
-// enter begins an operation, which exit ends.
+// enter starts an operation. If it succeeds, the caller must call exit.
 func (l *lease) enter() error {
 	l.mu.RLock()
 	if l.mu.revoked {
@@ -81,7 +80,7 @@ func (l *lease) openFile(open func() (pebblevfs.File, error)) (pebblevfs.File, e
 	defer l.exit()
 	file, err := open()
 	if err != nil {
-		return nil, err // Not a file that holds nil: Pebble closes every file that it has.
+		return nil, err // Do not wrap a nil file, because Pebble closes every non-nil file.
 	}
 	f := &leasedFile{lease: l, file: file}
 	l.files.Lock()
@@ -90,66 +89,66 @@ func (l *lease) openFile(open func() (pebblevfs.File, error)) (pebblevfs.File, e
 	return f, nil
 }
 
-// Create is FS.Create.
+// Create implements FS.Create.
 func (l *lease) Create(
 	name string, c pebblevfs.DiskWriteCategory,
 ) (pebblevfs.File, error) {
-	return l.openFile(func() (pebblevfs.File, error) { return l.below.Create(name, c) })
+	return l.openFile(func() (pebblevfs.File, error) { return l.inner.Create(name, c) })
 }
 
-// Link is FS.Link.
+// Link implements FS.Link.
 func (l *lease) Link(from, to string) error {
-	return l.do(func() error { return l.below.Link(from, to) })
+	return l.do(func() error { return l.inner.Link(from, to) })
 }
 
-// Open is FS.Open.
+// Open implements FS.Open.
 func (l *lease) Open(name string, opts ...pebblevfs.OpenOption) (pebblevfs.File, error) {
-	return l.openFile(func() (pebblevfs.File, error) { return l.below.Open(name, opts...) })
+	return l.openFile(func() (pebblevfs.File, error) { return l.inner.Open(name, opts...) })
 }
 
-// OpenReadWrite is FS.OpenReadWrite.
+// OpenReadWrite implements FS.OpenReadWrite.
 func (l *lease) OpenReadWrite(
 	name string, c pebblevfs.DiskWriteCategory, opts ...pebblevfs.OpenOption,
 ) (pebblevfs.File, error) {
 	return l.openFile(func() (pebblevfs.File, error) {
-		return l.below.OpenReadWrite(name, c, opts...)
+		return l.inner.OpenReadWrite(name, c, opts...)
 	})
 }
 
-// OpenDir is FS.OpenDir.
+// OpenDir implements FS.OpenDir.
 func (l *lease) OpenDir(name string) (pebblevfs.File, error) {
-	return l.openFile(func() (pebblevfs.File, error) { return l.below.OpenDir(name) })
+	return l.openFile(func() (pebblevfs.File, error) { return l.inner.OpenDir(name) })
 }
 
-// Remove is FS.Remove.
+// Remove implements FS.Remove.
 func (l *lease) Remove(name string) error {
-	return l.do(func() error { return l.below.Remove(name) })
+	return l.do(func() error { return l.inner.Remove(name) })
 }
 
-// RemoveAll is FS.RemoveAll.
+// RemoveAll implements FS.RemoveAll.
 func (l *lease) RemoveAll(name string) error {
-	return l.do(func() error { return l.below.RemoveAll(name) })
+	return l.do(func() error { return l.inner.RemoveAll(name) })
 }
 
-// Rename is FS.Rename.
+// Rename implements FS.Rename.
 func (l *lease) Rename(from, to string) error {
-	return l.do(func() error { return l.below.Rename(from, to) })
+	return l.do(func() error { return l.inner.Rename(from, to) })
 }
 
-// ReuseForWrite is FS.ReuseForWrite.
+// ReuseForWrite implements FS.ReuseForWrite.
 func (l *lease) ReuseForWrite(
 	from, to string, c pebblevfs.DiskWriteCategory,
 ) (pebblevfs.File, error) {
-	return l.openFile(func() (pebblevfs.File, error) { return l.below.ReuseForWrite(from, to, c) })
+	return l.openFile(func() (pebblevfs.File, error) { return l.inner.ReuseForWrite(from, to, c) })
 }
 
-// MkdirAll is FS.MkdirAll.
+// MkdirAll implements FS.MkdirAll.
 func (l *lease) MkdirAll(dir string, perm fs.FileMode) error {
-	return l.do(func() error { return l.below.MkdirAll(dir, perm) })
+	return l.do(func() error { return l.inner.MkdirAll(dir, perm) })
 }
 
-// Lock locks nothing: the index holds the folder's lock through all its databases, so that an
-// abandoned one has none to give back.
+// Lock does nothing. The index holds the directory lock across all its databases, so an abandoned
+// database has no lock to release.
 func (l *lease) Lock(string) (io.Closer, error) {
 	if err := l.enter(); err != nil {
 		return nil, err
@@ -158,57 +157,57 @@ func (l *lease) Lock(string) (io.Closer, error) {
 	return io.NopCloser(nil), nil
 }
 
-// List is FS.List.
+// List implements FS.List.
 func (l *lease) List(dir string) (names []string, err error) {
 	err = l.do(func() error {
-		names, err = l.below.List(dir)
+		names, err = l.inner.List(dir)
 		return err
 	})
 	return names, err
 }
 
-// Stat is FS.Stat.
+// Stat implements FS.Stat.
 func (l *lease) Stat(name string) (info pebblevfs.FileInfo, err error) {
 	err = l.do(func() error {
-		info, err = l.below.Stat(name)
+		info, err = l.inner.Stat(name)
 		return err
 	})
 	return info, err
 }
 
-// GetDiskUsage is FS.GetDiskUsage.
+// GetDiskUsage implements FS.GetDiskUsage.
 func (l *lease) GetDiskUsage(name string) (usage pebblevfs.DiskUsage, err error) {
 	err = l.do(func() error {
-		usage, err = l.below.GetDiskUsage(name)
+		usage, err = l.inner.GetDiskUsage(name)
 		return err
 	})
 	return usage, err
 }
 
-// PathBase is FS.PathBase.
-func (l *lease) PathBase(name string) string { return l.below.PathBase(name) }
+// PathBase implements FS.PathBase.
+func (l *lease) PathBase(name string) string { return l.inner.PathBase(name) }
 
-// PathJoin is FS.PathJoin.
-func (l *lease) PathJoin(parts ...string) string { return l.below.PathJoin(parts...) }
+// PathJoin implements FS.PathJoin.
+func (l *lease) PathJoin(parts ...string) string { return l.inner.PathJoin(parts...) }
 
-// PathDir is FS.PathDir.
-func (l *lease) PathDir(name string) string { return l.below.PathDir(name) }
+// PathDir implements FS.PathDir.
+func (l *lease) PathDir(name string) string { return l.inner.PathDir(name) }
 
-// Unwrap returns nil: there is no way past the lease.
+// Unwrap returns nil, so that the lease cannot be bypassed.
 func (l *lease) Unwrap() pebblevfs.FS { return nil }
 
-// WriteFileAtomic is the method of the same name of our own file systems.
+// WriteFileAtomic calls vfs.FS.WriteFileAtomic under the lease.
 func (l *lease) WriteFileAtomic(name string, data []byte) error {
-	return l.do(func() error { return l.below.WriteFileAtomic(name, data) })
+	return l.do(func() error { return l.inner.WriteFileAtomic(name, data) })
 }
 
-// leasedFile is an open file of an lease.
+// leasedFile is a file opened through a lease.
 type leasedFile struct {
 	lease *lease
 	file  pebblevfs.File
 }
 
-// Close is File.Close. A file that was taken back is closed.
+// Close closes the file, unless revoke has already done so.
 func (f *leasedFile) Close() error {
 	if f.lease.enter() != nil {
 		return nil
@@ -220,7 +219,7 @@ func (f *leasedFile) Close() error {
 	return f.file.Close()
 }
 
-// Read is File.Read.
+// Read implements File.Read.
 func (f *leasedFile) Read(p []byte) (int, error) {
 	if err := f.lease.enter(); err != nil {
 		return 0, err
@@ -229,7 +228,7 @@ func (f *leasedFile) Read(p []byte) (int, error) {
 	return f.file.Read(p)
 }
 
-// ReadAt is File.ReadAt.
+// ReadAt implements File.ReadAt.
 func (f *leasedFile) ReadAt(p []byte, off int64) (int, error) {
 	if err := f.lease.enter(); err != nil {
 		return 0, err
@@ -238,7 +237,7 @@ func (f *leasedFile) ReadAt(p []byte, off int64) (int, error) {
 	return f.file.ReadAt(p, off)
 }
 
-// Write is File.Write.
+// Write implements File.Write.
 func (f *leasedFile) Write(p []byte) (int, error) {
 	if err := f.lease.enter(); err != nil {
 		return 0, err
@@ -247,7 +246,7 @@ func (f *leasedFile) Write(p []byte) (int, error) {
 	return f.file.Write(p)
 }
 
-// WriteAt is File.WriteAt.
+// WriteAt implements File.WriteAt.
 func (f *leasedFile) WriteAt(p []byte, off int64) (int, error) {
 	if err := f.lease.enter(); err != nil {
 		return 0, err
@@ -256,12 +255,12 @@ func (f *leasedFile) WriteAt(p []byte, off int64) (int, error) {
 	return f.file.WriteAt(p, off)
 }
 
-// Preallocate is File.Preallocate.
+// Preallocate implements File.Preallocate.
 func (f *leasedFile) Preallocate(off, n int64) error {
 	return f.lease.do(func() error { return f.file.Preallocate(off, n) })
 }
 
-// Stat is File.Stat.
+// Stat implements File.Stat.
 func (f *leasedFile) Stat() (info pebblevfs.FileInfo, err error) {
 	err = f.lease.do(func() error {
 		info, err = f.file.Stat()
@@ -270,10 +269,10 @@ func (f *leasedFile) Stat() (info pebblevfs.FileInfo, err error) {
 	return info, err
 }
 
-// Sync is File.Sync.
+// Sync implements File.Sync.
 func (f *leasedFile) Sync() error { return f.lease.do(f.file.Sync) }
 
-// SyncTo is File.SyncTo.
+// SyncTo implements File.SyncTo.
 func (f *leasedFile) SyncTo(n int64) (fullSync bool, err error) {
 	err = f.lease.do(func() error {
 		fullSync, err = f.file.SyncTo(n)
@@ -282,15 +281,15 @@ func (f *leasedFile) SyncTo(n int64) (fullSync bool, err error) {
 	return fullSync, err
 }
 
-// SyncData is File.SyncData.
+// SyncData implements File.SyncData.
 func (f *leasedFile) SyncData() error { return f.lease.do(f.file.SyncData) }
 
-// Prefetch is File.Prefetch.
+// Prefetch implements File.Prefetch.
 func (f *leasedFile) Prefetch(off, n int64) error {
 	return f.lease.do(func() error { return f.file.Prefetch(off, n) })
 }
 
-// Fd is File.Fd. Pebble asks only whether there is one, and so which kind of sync is cheap.
+// Fd implements File.Fd. Pebble only checks whether a descriptor exists, to choose how to sync.
 func (f *leasedFile) Fd() uintptr {
 	if f.lease.enter() != nil {
 		return pebblevfs.InvalidFd

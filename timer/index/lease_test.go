@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// leaseUses are all operations of an lease and of a file of it.
+// leaseUses returns all operations of a lease and of a leased file.
 func leaseUses(l *lease, f pebblevfs.File) map[string]func() error {
 	const c = pebblevfs.WriteCategoryUnspecified
 	first := func(_ any, err error) error { return err }
@@ -60,9 +60,9 @@ func TestARevokedLeaseReachesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	below := f.(*leasedFile).file
+	inner := f.(*leasedFile).file
 	l.revoke()
-	l.revoke() // does no harm
+	l.revoke() // revoke is idempotent
 	before := faulty.Ops(vfs.OpAny)
 	for name, use := range leaseUses(l, f) {
 		if err := use(); !errors.Is(err, errRevoked) {
@@ -73,21 +73,21 @@ func TestARevokedLeaseReachesNothing(t *testing.T) {
 		t.Errorf("%d operations went through", n)
 	}
 	if f.Fd() != pebblevfs.InvalidFd || l.Unwrap() != nil {
-		t.Error("there is a way past the lease")
+		t.Error("the lease can be bypassed")
 	}
 	if err := f.Close(); err != nil {
 		t.Errorf("Close: %v", err)
 	}
-	if _, err := below.ReadAt(make([]byte, 1), 0); !errors.Is(err, fs.ErrClosed) {
+	if _, err := inner.ReadAt(make([]byte, 1), 0); !errors.Is(err, fs.ErrClosed) {
 		t.Errorf("the file below is not closed: %v", err)
 	}
 }
 
-// TestRevokeWaitsForWhatIsUnderWay: a write that has begun is done before the folder is another's.
+// revoke waits for a running write before the directory can be reused.
 func TestRevokeWaitsForWhatIsUnderWay(t *testing.T) {
-	begun, goOn := make(chan struct{}), make(chan struct{})
+	begun, resume := make(chan struct{}), make(chan struct{})
 	faulty := vfs.NewFaulty(vfs.NewCrash(1), vfs.Fault{
-		Op: vfs.OpWrite, Times: 1, Before: func(string) { close(begun); <-goOn },
+		Op: vfs.OpWrite, Times: 1, Before: func(string) { close(begun); <-resume },
 	})
 	l := newLease(faulty)
 	f, err := l.Create("/f", pebblevfs.WriteCategoryUnspecified)
@@ -114,7 +114,7 @@ func TestRevokeWaitsForWhatIsUnderWay(t *testing.T) {
 	default:
 	}
 	late := write("def")
-	close(goOn)
+	close(resume)
 	if err := <-written; err != nil {
 		t.Errorf("the write under way: %v", err)
 	}
@@ -136,7 +136,7 @@ func openBelow(t *testing.T, dir string) (names []string) {
 		t.Skipf("this system does not tell which files are open: %v", err)
 	}
 	for _, e := range entries {
-		// One that was closed meanwhile has no name.
+		// Readlink fails for a descriptor that was closed meanwhile.
 		if name, err := os.Readlink(filepath.Join(fds, e.Name())); err == nil && strings.HasPrefix(name, dir) {
 			names = append(names, name)
 		}
@@ -144,8 +144,7 @@ func openBelow(t *testing.T, dir string) (names []string) {
 	return names
 }
 
-// TestAnAbandonedIndexHoldsNoFile: neither an index that failed while it served nor an opening that
-// failed keeps a descriptor or the lock.
+// Neither a failed index nor a failed Open leaks a file descriptor or the lock.
 func TestAnAbandonedIndexHoldsNoFile(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "index")
 	one := &Change{Add: []entry.Entry{entryAt(1, 1, 1)}, Applied: &Applied{}}

@@ -8,20 +8,20 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// What operators and metrics ask the index for, beside the schedules.
+// This file has the queries for operators and metrics.
 
-// Names returns at most limit ids that begin with prefix and are not below from, in their order.
+// ListIDs implements Index.
 func (ix *Pebble) Names(
 	p PartitionNumber, prefix, from string, limit int,
 ) (ids []string, err error) {
 	if err := ix.check(); err != nil {
 		return nil, err
 	}
-	lower := appendNameKey(nil, p, max(prefix, from))
-	upper := endOfSpace(spaceNames, p)
+	lower := appendIDKey(nil, p, max(prefix, from))
+	upper := endOfSpace(spaceIDs, p)
 	it, err := ix.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
-		return nil, ix.judge("scan names", err)
+		return nil, ix.handleError("scan schedule IDs", err)
 	}
 	for ok := it.First(); ok && len(ids) < limit; ok = it.Next() {
 		id := string(it.Key()[spaceKeyBytes:])
@@ -30,17 +30,16 @@ func (ix *Pebble) Names(
 		}
 		ids = append(ids, id)
 	}
-	return ids, ix.judge("scan names", it.Close())
+	return ids, ix.handleError("scan schedule IDs", it.Close())
 }
 
-// EntryBytes estimates how much of the index's files the entries in [from, to) take, without a look
-// at them. What is not in files yet counts nothing.
+// EntryBytes implements Index.
 func (ix *Pebble) EntryBytes(p PartitionNumber, from, to entry.Key) (uint64, error) {
 	if err := ix.check(); err != nil {
 		return 0, err
 	}
 	n, err := ix.db.EstimateDiskUsage(appendEntryKey(nil, p, from), appendEntryKey(nil, p, to))
-	return n, ix.judge("estimate", err)
+	return n, ix.handleError("estimate", err)
 }
 
 // DiskBytes returns how much disk space the index takes.

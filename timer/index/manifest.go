@@ -14,10 +14,9 @@ import (
 
 // checkManifest returns an error unless every record of the database's manifest is intact.
 //
-// Pebble takes a corrupt record for the end of the manifest, and opens without an error. It then
-// has undone flushes, or uses sequence numbers again, so that deleted entries stay and are
-// delivered twice. A record that a crash has torn cannot be told from a corrupt one, and costs a
-// rebuild too.
+// Pebble treats a corrupt record as the end of the manifest and opens without an error. It then
+// loses flushes or reuses sequence numbers, so deleted entries can reappear and be delivered twice.
+// A record torn by a crash is indistinguishable from a corrupt one and also causes a rebuild.
 func checkManifest(fs pebblevfs.FS, dir string) error {
 	found, err := pebble.Peek(dir, fs)
 	if err != nil || !found.Exists || mutant.On(mutant.ManifestUnchecked) {

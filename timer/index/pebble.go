@@ -19,57 +19,58 @@ import (
 
 const (
 	memTableBytes = 8 << 20
-	// memTablesMax bounds the memtables that wait to be written: beyond it Apply waits.
+	// memTablesMax limits the unflushed memtables. Apply blocks at this limit.
 	memTablesMax = 3
-	// cacheBytes is the memory for blocks and filters that were read. Pebble takes its
-	// memtables, with one that it keeps for the next, out of what it is given for the cache: with no
-	// more than they take it would cache nothing.
+	// cacheBytes leaves 16 MiB for cached blocks and filters. Pebble charges its memtables, including
+	// one spare, to the cache, so their size has to be added.
 	cacheBytes = 16<<20 + (memTablesMax+1)*memTableBytes
-	// Files grow from level to level. The largest has a filter small enough for a part of the cache.
+	// The target file size grows with the level. The maximum keeps a file's filter small enough for a
+	// cache shard.
 	fileBytesMin = 2 << 20
 	fileBytesMax = 8 << 20
 	filesMax     = 256
-	// So many layers of new files are merged at once: random ids would be written anew too often
-	// otherwise. The filters spare look-ups most of them. From layersBusy on the index asks for
-	// fewer changes, and with layersMax every change waits: a start adds as many as it can, and
-	// leaves the merging for later.
-	layersMerged = 6
-	layersBusy   = 128
-	layersMax    = 256
+	// These are thresholds on the number of L0 sublevels. Compaction starts at sublevelsCompact. A
+	// lower value would rewrite random IDs too often, and the filters let lookups skip most sublevels.
+	// IsBehind returns true at sublevelsBusy, and all writes stall at sublevelsMax. The limits are
+	// high so that recovery can write at full speed and compact later.
+	sublevelsCompact = 6
+	sublevelsBusy    = 128
+	sublevelsMax     = 256
 
-	// ChangeOperationsMax is the number of entries, removals and ids from which on a change takes
-	// no further batch. What is much larger would not fit into half a memtable by Pebble's
-	// reckoning, which then makes a file of each change.
+	// ChangeOperationsMax is the number of operations at which a caller should stop adding batches to
+	// a change. A much larger change would exceed half a memtable, and Pebble would write it to a file
+	// of its own.
 	ChangeOperationsMax = 4096
 
-	// rebuildNote is a file that asks the next Open to wipe the index: a read met damage.
-	rebuildNote = "REBUILD"
-	// lockName is the file that the index holds locked, named as Pebble would.
+	// rebuildFile is created when corruption is found, and makes the next Open wipe the index.
+	rebuildFile = "REBUILD"
+	// lockName is the name of the lock file, and matches Pebble's own.
 	lockName = "LOCK"
 )
 
-// Pebble is the Index over a Pebble database, one for a data directory. It runs without
-// Pebble's own log: the logs of the partitions are its log. What it took is durable when a memtable
-// was written, after Flush and after Close.
+// Pebble implements Index with one Pebble database per data directory. Pebble's write-ahead log is
+// disabled, because the partitions' logs serve that purpose. Changes become durable when a memtable
+// is flushed, which Flush and Close force. Any database error fails the index permanently; see
+// Failed.
 type Pebble struct {
 	fs     vfs.FS
 	dir    string
 	logger *zap.Logger
-	lock   io.Closer // of the folder, through all databases
+	lock   io.Closer // directory lock, held across all attempts to open
 
 	backlog  backlog
-	names    nameFilters
-	database *database  // the one that serves; fixed once open
-	db       *pebble.DB // its
+	filters  idFilters
+	database *database  // does not change after Open
+	db       *pebble.DB // same as database.db
 
-	serving   chan struct{} // closed once open
+	serving   chan struct{} // closed when Open succeeds
 	closing   chan struct{} // closed by Interrupt
 	interrupt sync.Once
 	closed    atomic.Bool
 }
 
-// Open opens or makes the index in dir. An index that is damaged, or that a read found damaged
-// before, is wiped with a warning: the schedules rebuild it from their logs.
+// Open opens or creates the index in dir. It wipes an index that is corrupt or was marked for
+// rebuild, and the schedules then rebuild it from their logs.
 func Open(fs vfs.FS, dir string, logger *zap.Logger) (*Pebble, error) {
 	if logger == nil {
 		logger = zap.NewNop()
@@ -77,10 +78,10 @@ func Open(fs vfs.FS, dir string, logger *zap.Logger) (*Pebble, error) {
 	ix := &Pebble{
 		fs: fs, dir: dir, logger: logger.Named("index"),
 		serving: make(chan struct{}), closing: make(chan struct{}),
-		names: nameFilters{readsMin: nameReadsMin},
+		filters: idFilters{readsMin: idReadsMin},
 	}
 	if err := fs.MkdirAll(dir, 0o755); err != nil {
-		return nil, fmt.Errorf("make schedule index %s: %w", dir, err)
+		return nil, fmt.Errorf("create schedule index %s: %w", dir, err)
 	}
 	if err := fs.SyncDir(fs.PathDir(dir)); err != nil {
 		return nil, fmt.Errorf("sync the parent of schedule index %s: %w", dir, err)
@@ -97,13 +98,14 @@ func Open(fs vfs.FS, dir string, logger *zap.Logger) (*Pebble, error) {
 	return ix, nil
 }
 
-// openOrWipe opens the database; one that cannot be read is wiped and made anew, once.
+// openOrWipe opens the database. If the database is unreadable, it wipes the directory and tries
+// once more.
 func (ix *Pebble) openOrWipe() error {
-	noted, err := ix.isNoted()
+	mustRebuild, err := ix.isRebuildRequested()
 	if err != nil {
 		return err
 	}
-	if !noted {
+	if !mustRebuild {
 		err := ix.open()
 		if err == nil {
 			return nil
@@ -112,34 +114,35 @@ func (ix *Pebble) openOrWipe() error {
 			errors.Is(err, vfs.ErrCrashed) {
 			return fmt.Errorf("open schedule index %s: %w", ix.dir, err)
 		}
-		ix.logger.Warn("schedule index cannot be read; the schedules rebuild it from their logs",
+		ix.logger.Warn("schedule index is corrupt or unreadable; rebuilding it from the logs",
 			zap.String("dir", ix.dir), zap.Error(err))
 	}
 	if err := ix.wipe(); err != nil {
 		return fmt.Errorf("wipe schedule index %s: %w", ix.dir, err)
 	}
 	if err := ix.open(); err != nil {
-		return fmt.Errorf("make schedule index %s anew: %w", ix.dir, err)
+		return fmt.Errorf("recreate schedule index %s: %w", ix.dir, err)
 	}
 	return nil
 }
 
-func (ix *Pebble) isNoted() (bool, error) {
-	_, err := ix.fs.Stat(ix.fs.PathJoin(ix.dir, rebuildNote))
+func (ix *Pebble) isRebuildRequested() (bool, error) {
+	_, err := ix.fs.Stat(ix.fs.PathJoin(ix.dir, rebuildFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("look for the rebuild note of schedule index %s: %w", ix.dir, err)
+		return false, fmt.Errorf("check for the REBUILD file of schedule index %s: %w", ix.dir, err)
 	}
 	return err == nil, nil
 }
 
-// wipe removes all files but the lock, the note last: a crash before that wipes again.
+// wipe removes all files except the lock. It removes rebuildFile last, so that an interrupted wipe
+// is repeated.
 func (ix *Pebble) wipe() error {
 	names, err := ix.fs.List(ix.dir)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		if name == lockName || name == rebuildNote {
+		if name == lockName || name == rebuildFile {
 			continue
 		}
 		if err := ix.fs.RemoveAll(ix.fs.PathJoin(ix.dir, name)); err != nil {
@@ -149,14 +152,14 @@ func (ix *Pebble) wipe() error {
 	if err := ix.fs.SyncDir(ix.dir); err != nil {
 		return err
 	}
-	err = ix.fs.Remove(ix.fs.PathJoin(ix.dir, rebuildNote))
+	err = ix.fs.Remove(ix.fs.PathJoin(ix.dir, rebuildFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return ix.fs.SyncDir(ix.dir)
 }
 
-// open opens the database. One that cannot be opened has left the folder when it returns.
+// open makes one attempt to open the database. A failed attempt can no longer access the directory.
 func (ix *Pebble) open() error {
 	d, err := openDatabase(ix)
 	if err != nil {
@@ -166,7 +169,8 @@ func (ix *Pebble) open() error {
 	return nil
 }
 
-// check returns the failure, if there is one. It is asked before each call.
+// check returns an error if the index is closed or has failed. Every database operation calls it
+// first.
 func (ix *Pebble) check() error {
 	if ix.closed.Load() {
 		return fmt.Errorf("schedule index %s: %w", ix.dir, ErrClosed)
@@ -174,17 +178,17 @@ func (ix *Pebble) check() error {
 	return ix.database.failedErr()
 }
 
-// judge wraps an error of a call, which ends the index.
-func (ix *Pebble) judge(what string, err error) error {
+// handleError fails the index if err is not nil, and returns the index's first failure.
+func (ix *Pebble) handleError(op string, err error) error {
 	if err == nil {
 		return nil
 	}
-	err = fmt.Errorf("%s: %w", what, err)
+	err = fmt.Errorf("%s: %w", op, err)
 	ix.database.fail(err)
 	return ix.database.failedErr()
 }
 
-// Load returns how far the partition's entries follow the logs.
+// Load implements Index.
 func (ix *Pebble) Load(p PartitionNumber) (Applied, bool, error) {
 	if err := ix.check(); err != nil {
 		return Applied{}, false, err
@@ -196,13 +200,13 @@ func (ix *Pebble) Load(p PartitionNumber) (Applied, bool, error) {
 		return Applied{}, false, nil
 	}
 	if err != nil {
-		return Applied{}, false, ix.judge("load", err)
+		return Applied{}, false, ix.handleError("load", err)
 	}
 	a, ok := appliedOf(v)
-	return a, ok, ix.judge("load", closer.Close())
+	return a, ok, ix.handleError("load", closer.Close())
 }
 
-// Get returns the entry of a key.
+// Get implements Index.
 func (ix *Pebble) Get(p PartitionNumber, key entry.Key) (e entry.Entry, ok bool, err error) {
 	if err := ix.check(); err != nil {
 		return entry.Entry{}, false, err
@@ -217,63 +221,63 @@ func (ix *Pebble) Get(p PartitionNumber, key entry.Key) (e entry.Entry, ok bool,
 	return e, ok && err == nil, err
 }
 
-// Named returns the key of the entry that has an id.
+// LookupID implements Index.
 func (ix *Pebble) Named(p PartitionNumber, id string) (key entry.Key, ok bool, err error) {
 	if err := ix.check(); err != nil {
 		return entry.Key{}, false, err
 	}
-	if !ix.names.of(p, false).mayHave(id) {
+	if !ix.filters.of(p, false).mayHave(id) {
 		return entry.Key{}, false, nil
 	}
 	var k [spaceKeyBytes + 256]byte
-	err = ix.find(appendNameKey(k[:0], p, id), func(v []byte) (err error) {
+	err = ix.find(appendIDKey(k[:0], p, id), func(v []byte) (err error) {
 		ok = true
-		key, err = nameOf(v)
+		key, err = decodeIDValue(v)
 		return err
 	})
 	return key, ok && err == nil, err
 }
 
-// MayBeNamed marks the ids that an entry may have.
+// MayHaveIDs implements Index.
 func (ix *Pebble) MayBeNamed(p PartitionNumber, hashes []uint64, marks []bool) bool {
-	return ix.names.of(p, false).mark(hashes, marks)
+	return ix.filters.of(p, false).mark(hashes, marks)
 }
 
-// ReadNames makes the filter of the partition's ids.
+// LoadIDFilter implements Index.
 func (ix *Pebble) ReadNames(p PartitionNumber, ids int64) error {
 	if err := ix.check(); err != nil {
 		return err
 	}
-	names := ix.names.of(p, true)
-	names.begin(p, ids)
-	for names.wantsNext() {
-		if err := ix.readNames(names, p, math.MaxInt); err != nil {
+	filter := ix.filters.of(p, true)
+	filter.startBuild(p, ids)
+	for filter.needsBuild() {
+		if err := ix.readIDs(filter, p, math.MaxInt); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Place returns the place of a record.
-func (ix *Pebble) Place(p PartitionNumber, first entry.Position) (pl Place, ok bool, err error) {
+// Override implements Index.
+func (ix *Pebble) Place(p PartitionNumber, first entry.Position) (ov Place, ok bool, err error) {
 	if err := ix.check(); err != nil {
 		return Place{}, false, err
 	}
-	return ix.placeIn(ix.db, p, first)
+	return ix.overrideIn(ix.db, p, first)
 }
 
-// placeIn is Place in the database or a snapshot of it.
-func (ix *Pebble) placeIn(
+// overrideIn looks up a due-time override in the database or a snapshot.
+func (ix *Pebble) overrideIn(
 	r pebble.Reader, p PartitionNumber, first entry.Position,
-) (pl Place, ok bool, err error) {
-	var k [placeKeyBytes]byte
-	putPlaceKey(k[:], p, first)
+) (ov Place, ok bool, err error) {
+	var k [overrideKeyBytes]byte
+	putOverrideKey(k[:], p, first)
 	err = ix.findIn(r, k[:], func(v []byte) (err error) {
 		ok = true
-		pl, err = placeOf(first, v)
+		ov, err = overrideOf(first, v)
 		return err
 	})
-	return pl, ok && err == nil, err
+	return ov, ok && err == nil, err
 }
 
 // get calls fn with the value of a key, if it is there.
@@ -283,12 +287,12 @@ func (ix *Pebble) get(k []byte, fn func(v []byte) error) error {
 		return nil
 	}
 	if err != nil {
-		return ix.judge("look up", err)
+		return ix.handleError("look up", err)
 	}
-	return ix.judge("look up", errors.Join(fn(v), closer.Close()))
+	return ix.handleError("look up", errors.Join(fn(v), closer.Close()))
 }
 
-// Apply makes one change.
+// Apply implements Index.
 func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 	if err := ix.check(); err != nil {
 		return err
@@ -298,51 +302,53 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 	if c.RemoveFrom.Less(c.RemoveTo) {
 		from, to := appendEntryKey(k[:0], p, c.RemoveFrom), appendEntryKey(to[:0], p, c.RemoveTo)
 		if err := b.DeleteRange(from, to, nil); err != nil {
-			return ix.judge("delete a range", err)
+			return ix.handleError("delete a range", err)
 		}
 	}
 	for _, key := range c.Remove {
 		if err := b.Delete(appendEntryKey(k[:0], p, key), nil); err != nil {
-			return ix.judge("delete", err)
+			return ix.handleError("delete", err)
 		}
 	}
 	if err := putEntries(b, p, c.Add); err != nil {
-		return ix.judge("add", err)
+		return ix.handleError("add", err)
 	}
 	if err := putEntries(b, p, c.Update); err != nil {
-		return ix.judge("update", err)
+		return ix.handleError("update", err)
 	}
-	if err := putNames(b, p, c.Names); err != nil {
-		return ix.judge("name", err)
+	if err := putIDs(b, p, c.Names); err != nil {
+		return ix.handleError("name", err)
 	}
-	if err := putPlaces(b, p, c.Places); err != nil {
-		return ix.judge("place", err)
+	if err := putOverrides(b, p, c.Places); err != nil {
+		return ix.handleError("place", err)
 	}
 	if c.Applied != nil {
 		var v [appliedBytes]byte
 		putSpaceKey(k[:], spaceApplied, p)
 		if err := b.Set(k[:spaceKeyBytes], appendApplied(v[:0], *c.Applied), nil); err != nil {
-			return ix.judge("note what is applied", err)
+			return ix.handleError("store the applied offsets", err)
 		}
 	}
 	if len(c.Names) == 0 {
-		return ix.judge("commit", ix.commit(b))
+		return ix.handleError("commit", ix.commit(b))
 	}
-	names := ix.names.of(p, true)
-	names.note(c.Names)
-	if err := ix.commit(b); err != nil || !names.wantsNext() {
-		return ix.judge("commit", err)
+	filter := ix.filters.of(p, true)
+	filter.update(c.Names)
+	if err := ix.commit(b); err != nil || !filter.needsBuild() {
+		return ix.handleError("commit", err)
 	}
-	return ix.readNames(names, p, max(ix.names.readsMin, nameReadsPer*len(c.Names)))
+	return ix.readIDs(filter, p, max(ix.filters.readsMin, idReadsPer*len(c.Names)))
 }
 
-// readNames reads ids into a filter that is being made. It is guarded like commit.
-func (ix *Pebble) readNames(names *nameFilter, p PartitionNumber, limit int) error {
-	return ix.judge("read ids", ix.database.guard(func() error { return names.grow(ix, p, limit) }))
+// readIDs reads IDs into a filter under construction. Like commit, it runs under database.guard.
+func (ix *Pebble) readIDs(filter *idFilter, p PartitionNumber, limit int) error {
+	return ix.handleError("read schedule IDs", ix.database.guard(func() error {
+		return filter.grow(ix, p, limit)
+	}))
 }
 
-// commit makes a batch's change. It is guarded: a write that waits for room in memory would wait
-// for ever when the goroutine that makes room has been ended by a failure.
+// commit commits and closes b. It runs under database.guard, because a write that waits for
+// memtable space would block forever if a failure has ended the flush goroutine.
 func (ix *Pebble) commit(b *pebble.Batch) error {
 	ix.backlog.wrote(b.Len())
 	return ix.database.guard(func() error {
@@ -350,13 +356,13 @@ func (ix *Pebble) commit(b *pebble.Batch) error {
 	})
 }
 
-// IsBehind says whether changes that can wait should. It is guarded like commit: a failure may keep
-// the database's lock.
+// IsBehind implements Index. It runs under database.guard, because a failed goroutine may still
+// hold the database's lock.
 func (ix *Pebble) IsBehind() bool {
-	if ix.check() != nil || !ix.backlog.wantsLook() {
+	if ix.check() != nil || !ix.backlog.needsPoll() {
 		return false
 	}
-	err := ix.database.guard(func() error { ix.backlog.look(ix.db); return nil })
+	err := ix.database.guard(func() error { ix.backlog.poll(ix.db); return nil })
 	return err == nil && ix.backlog.large.Load()
 }
 
@@ -373,18 +379,18 @@ func putEntries(b *pebble.Batch, p PartitionNumber, entries []entry.Entry) error
 	return nil
 }
 
-// putNames writes names into a batch.
-func putNames(b *pebble.Batch, p PartitionNumber, names []Name) error {
+// putIDs writes ID mappings into a batch.
+func putIDs(b *pebble.Batch, p PartitionNumber, ids []Name) error {
 	var k, v []byte
-	for i := range names {
-		k = appendNameKey(k[:0], p, names[i].ID)
-		if names[i].Gone {
+	for i := range ids {
+		k = appendIDKey(k[:0], p, ids[i].ID)
+		if ids[i].Gone {
 			if err := b.Delete(k, nil); err != nil {
 				return err
 			}
 			continue
 		}
-		v = appendNameValue(v[:0], names[i].Key)
+		v = appendIDValue(v[:0], ids[i].Key)
 		if err := b.Set(k, v, nil); err != nil {
 			return err
 		}
@@ -392,17 +398,17 @@ func putNames(b *pebble.Batch, p PartitionNumber, names []Name) error {
 	return nil
 }
 
-// putPlaces writes places into a batch.
-func putPlaces(b *pebble.Batch, p PartitionNumber, places []Place) error {
-	var k [placeKeyBytes]byte
+// putOverrides writes due-time overrides into a batch.
+func putOverrides(b *pebble.Batch, p PartitionNumber, overrides []Place) error {
+	var k [overrideKeyBytes]byte
 	var v []byte
-	for i := range places {
-		putPlaceKey(k[:], p, places[i].Key.Position)
+	for i := range overrides {
+		putOverrideKey(k[:], p, overrides[i].Key.Position)
 		var err error
-		if places[i].Gone {
+		if overrides[i].Gone {
 			err = b.Delete(k[:], nil)
 		} else {
-			v = appendPlaceValue(v[:0], &places[i])
+			v = appendOverrideValue(v[:0], &overrides[i])
 			err = b.Set(k[:], v, nil)
 		}
 		if err != nil {
@@ -412,7 +418,7 @@ func putPlaces(b *pebble.Batch, p PartitionNumber, places []Place) error {
 	return nil
 }
 
-// Scan calls fn with at most limit entries whose key is not below from, in order.
+// Scan implements Index.
 func (ix *Pebble) Scan(
 	p PartitionNumber, from entry.Key, limit int, fn func(e entry.Entry) bool,
 ) error {
@@ -422,7 +428,7 @@ func (ix *Pebble) Scan(
 	return ix.scanIn(ix.db, p, from, limit, fn)
 }
 
-// scanIn is Scan in the database or a snapshot of it.
+// scanIn runs Scan on the database or a snapshot.
 func (ix *Pebble) scanIn(
 	r pebble.Reader, p PartitionNumber, from entry.Key, limit int, fn func(e entry.Entry) bool,
 ) error {
@@ -430,23 +436,23 @@ func (ix *Pebble) scanIn(
 		LowerBound: appendEntryKey(nil, p, from), UpperBound: endOfSpace(spaceEntries, p),
 	})
 	if err != nil {
-		return ix.judge("scan", err)
+		return ix.handleError("scan", err)
 	}
 	for ok := it.First(); ok && limit > 0; ok = it.Next() {
 		limit--
 		v, err := it.ValueAndErr()
 		if err != nil {
-			break // Close returns it as well
+			break // Close returns the error too.
 		}
 		e, err := entryOf(it.Key(), v)
 		if err != nil {
-			return errors.Join(ix.judge("scan", err), it.Close())
+			return errors.Join(ix.handleError("scan", err), it.Close())
 		}
 		if !fn(e) {
 			break
 		}
 	}
-	return ix.judge("scan", it.Close())
+	return ix.handleError("scan", it.Close())
 }
 
 // Flush makes all changes so far durable.
@@ -454,14 +460,14 @@ func (ix *Pebble) Flush() error {
 	if err := ix.check(); err != nil {
 		return err
 	}
-	// Guarded: it can wait for a flush whose goroutine a failure has ended.
+	// AsyncFlush needs the guard, because it can wait for a flush goroutine that a failure has ended.
 	var flushed <-chan struct{}
 	err := ix.database.guard(func() (err error) {
 		flushed, err = ix.db.AsyncFlush()
 		return err
 	})
 	if err != nil {
-		return ix.judge("flush", err)
+		return ix.handleError("flush", err)
 	}
 	select {
 	case <-flushed:
@@ -471,12 +477,13 @@ func (ix *Pebble) Flush() error {
 	}
 }
 
-// Interrupt makes a full disk an error from now on instead of something to wait for. The owner
-// calls it before it closes the schedules, whose last steps could be waiting.
+// Interrupt makes operations fail on a full disk instead of waiting. Call it before closing the
+// schedules, whose last steps could be blocked.
 func (ix *Pebble) Interrupt() { ix.interrupt.Do(func() { close(ix.closing) }) }
 
-// Close flushes and closes the index. No call may follow. A failed index is abandoned: what it had
-// not written is rebuilt from the logs. Either way its folder is free for another then.
+// Close flushes and closes the index, which must not be used afterwards. A failed index is
+// abandoned, and its unflushed changes are later replayed from the logs. In both cases the
+// directory is released.
 func (ix *Pebble) Close() error {
 	if ix.closed.Load() {
 		return ix.check()
@@ -496,7 +503,8 @@ func (ix *Pebble) Close() error {
 	return errors.Join(err, ix.lock.Close())
 }
 
-// Failed is closed when the index failed; Err then says why. Its schedules fail with it.
+// Failed returns a channel that is closed when the index fails. Err returns the cause. All
+// schedules that use the index fail with it.
 func (ix *Pebble) Failed() <-chan struct{} { return ix.database.failed }
 
 // Err returns why the index failed, or nil.

@@ -154,7 +154,7 @@ func TestIndexRemoves(t *testing.T) {
 	}
 }
 
-// After a power cut the index is as it was after some change, and Applied says which.
+// After a power cut the index holds a prefix of the changes, and Applied matches that prefix.
 func TestIndexSurvivesAsAPrefix(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -191,7 +191,7 @@ func TestIndexSurvivesAsAPrefix(t *testing.T) {
 }
 
 func TestADamagedIndexIsWiped(t *testing.T) {
-	damage := map[string]func(f *vfs.Crash, names []string) error{
+	corruptions := map[string]func(f *vfs.Crash, names []string) error{
 		"every file cut": func(f *vfs.Crash, names []string) error {
 			for _, name := range names {
 				if name == "LOCK" {
@@ -204,10 +204,10 @@ func TestADamagedIndexIsWiped(t *testing.T) {
 			return nil
 		},
 		"note": func(f *vfs.Crash, _ []string) error {
-			return f.WriteFileAtomic("/index/"+rebuildNote, nil)
+			return f.WriteFileAtomic("/index/"+rebuildFile, nil)
 		},
 	}
-	for name, spoil := range damage {
+	for name, corrupt := range corruptions {
 		t.Run(name, func(t *testing.T) {
 			crash := vfs.NewCrash(1)
 			ix := openTestIndex(t, crash)
@@ -219,15 +219,15 @@ func TestADamagedIndexIsWiped(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := spoil(crash, names); err != nil {
+			if err := corrupt(crash, names); err != nil {
 				t.Fatal(err)
 			}
 			ix = openTestIndex(t, crash)
 			if _, ok, err := ix.Load(1); ok || err != nil {
 				t.Fatalf("Load = %v, %v", ok, err)
 			}
-			if _, err := crash.Stat("/index/" + rebuildNote); !errors.Is(err, fs.ErrNotExist) {
-				t.Fatalf("the note is still there: %v", err)
+			if _, err := crash.Stat("/index/" + rebuildFile); !errors.Is(err, fs.ErrNotExist) {
+				t.Fatalf("the REBUILD file still exists: %v", err)
 			}
 			if err := errors.Join(ix.Apply(1, c), ix.Close()); err != nil {
 				t.Fatal(err)
@@ -263,14 +263,14 @@ func TestASyncErrorEndsTheIndex(t *testing.T) {
 	faulty.Clear()
 	ix = openTestIndex(t, crash.Crash(0, nil))
 	if _, ok, err := ix.Load(1); ok || err != nil {
-		t.Fatalf("what was never durable is there: %v, %v", ok, err)
+		t.Fatalf("an unflushed change survived: %v, %v", ok, err)
 	}
 	if err := ix.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// A full disk makes the index wait, and go on when there is space.
+// The index blocks on a full disk and continues when space is available.
 func TestTheIndexWaitsForSpace(t *testing.T) {
 	faulty := vfs.NewFaulty(vfs.NewCrash(1))
 	ix := openTestIndex(t, faulty)
@@ -281,13 +281,13 @@ func TestTheIndexWaitsForSpace(t *testing.T) {
 	if err := ix.Apply(1, &Change{Add: add, Applied: &Applied{}}); err != nil {
 		t.Fatal(err)
 	}
-	met := make(chan struct{})
+	blocked := make(chan struct{})
 	faulty.SetFree(100)
-	faulty.Add(vfs.Fault{Op: vfs.OpWrite, Nth: 3, Times: 1, Before: func(string) { close(met) }})
+	faulty.Add(vfs.Fault{Op: vfs.OpWrite, Nth: 3, Times: 1, Before: func(string) { close(blocked) }})
 	flushed := make(chan error, 1)
-	// Stopped by its own end, waited for below.
+	// The goroutine exits when Flush returns, and the test waits for it below.
 	go func() { flushed <- ix.Flush() }()
-	<-met
+	<-blocked
 	select {
 	case err := <-flushed:
 		t.Fatalf("Flush on a full disk: %v", err)
@@ -302,14 +302,14 @@ func TestTheIndexWaitsForSpace(t *testing.T) {
 	}
 }
 
-// TestTheIndexWaitsForHandles: the process has no more file handles just when the index has to open its
-// files to read them. Who reads waits, and gets what is there.
+// File descriptors run out just when the index opens its files. A reader waits and then gets the
+// correct result.
 func TestTheIndexWaitsForHandles(t *testing.T) {
 	for _, err := range []error{unix.EMFILE, unix.ENFILE, unix.ENOMEM} {
 		faulty := vfs.NewFaulty(vfs.NewCrash(1))
 		ix := openTestIndex(t, faulty)
-		// The fault is there before the file: Pebble opens each file by itself, for its statistics, as
-		// soon as it finds the time, and keeps it open.
+		// Install the fault before the file exists. Pebble opens each new file in the background for
+		// statistics, and keeps it open.
 		faulty.Add(vfs.Fault{Op: vfs.OpOpen, Glob: "*.sst", Times: 2, Err: err})
 		e := entryAt(1, 1, 1)
 		if err := ix.Apply(1, &Change{Add: []entry.Entry{e}, Applied: &Applied{}}); err != nil {
@@ -351,23 +351,23 @@ func TestIndexFullDiskAtOpenIsAnError(t *testing.T) {
 	}
 }
 
-// TestCompactionsKeepUp flushes after every change: if one compaction is lost, the files on the
-// first level reach Pebble's limit and the next flush waits for ever.
+// TestCompactionsKeepUp flushes after every change. If a compaction request were lost, L0 would
+// reach Pebble's limit and the next flush would block forever.
 func TestCompactionsKeepUp(t *testing.T) {
 	ix, err := Open(vfs.NewCrash(1), "/index", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range layersMax + 100 {
-		layer(t, ix, UnixMs(i))
+	for i := range sublevelsMax + 100 {
+		addSublevel(t, ix, UnixMs(i))
 	}
 	if err := ix.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// layer makes a file that overlaps with all others.
-func layer(t *testing.T, ix *Pebble, due UnixMs) {
+// addSublevel flushes a file that overlaps all others.
+func addSublevel(t *testing.T, ix *Pebble, due UnixMs) {
 	t.Helper()
 	c := Change{Add: []entry.Entry{{Key: entry.Key{Due: due}}, {Key: entry.Key{Due: entry.MaxKey.Due - due}}}}
 	if err := ix.Apply(1, &c); err != nil {

@@ -8,14 +8,14 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// snapshot is the Snapshot of a Pebble.
+// snapshot implements Snapshot for Pebble.
 type snapshot struct {
 	ix *Pebble
 	p  PartitionNumber
 	db *pebble.Snapshot
 }
 
-// Snapshot keeps what the index has of a partition now.
+// Snapshot implements Index.
 func (ix *Pebble) Snapshot(p PartitionNumber) (Snapshot, error) {
 	if err := ix.check(); err != nil {
 		return nil, err
@@ -31,18 +31,18 @@ func (s *snapshot) Scan(fn func(e entry.Entry) bool) error {
 	return s.ix.scanIn(s.db, s.p, entry.MinKey, math.MaxInt, fn)
 }
 
-// Place returns the place of a record.
+// Override returns a record's due-time override.
 func (s *snapshot) Place(first entry.Position) (Place, bool, error) {
 	if err := s.ix.check(); err != nil {
 		return Place{}, false, err
 	}
-	return s.ix.placeIn(s.db, s.p, first)
+	return s.ix.overrideIn(s.db, s.p, first)
 }
 
-// Close lets go of it.
+// Close releases the snapshot.
 func (s *snapshot) Close() error {
 	if err := s.ix.check(); err != nil {
-		return err // Nobody can wait for what an abandoned database does.
+		return err // A call into an abandoned database could block forever.
 	}
-	return s.ix.judge("close a snapshot", s.db.Close())
+	return s.ix.handleError("close a snapshot", s.db.Close())
 }

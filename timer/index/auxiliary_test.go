@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// annexText returns what an annex has from a key on.
-func annexText(t *testing.T, a Annex, from string) (all []string) {
+// auxText returns the pairs of an auxiliary keyspace, starting at from.
+func auxText(t *testing.T, a Annex, from string) (all []string) {
 	t.Helper()
 	err := a.Scan([]byte(from), func(k, v []byte) bool {
 		all = append(all, fmt.Sprintf("%s=%s", k, v))
@@ -43,20 +43,20 @@ func TestAnnexKeepsPartitionsApart(t *testing.T) {
 	if err := ix.Annex(7).Drop(); err != nil {
 		t.Fatal(err)
 	}
-	if got := annexText(t, ix.Annex(7), ""); len(got) != 0 {
-		t.Errorf("a dropped annex has %q", got)
+	if got := auxText(t, ix.Annex(7), ""); len(got) != 0 {
+		t.Errorf("a dropped auxiliary keyspace has %q", got)
 	}
 	if got := scanAll(t, ix, 7, entry.MinKey, 9); len(got) != 1 {
-		t.Errorf("the partition has %d entries behind the drop of its annex, not 1", len(got))
+		t.Errorf("the partition has %d entries after its auxiliary keyspace was dropped, want 1", len(got))
 	}
 	if err := ix.Drop(6); err != nil {
 		t.Fatal(err)
 	}
 	for _, a := range []Annex{first, last} {
-		if got, want := annexText(t, a, ""), []string{"a=1", "b=2"}; !slices.Equal(got, want) {
+		if got, want := auxText(t, a, ""), []string{"a=1", "b=2"}; !slices.Equal(got, want) {
 			t.Errorf("partition %d has %q, not %q", a.p, got, want)
 		}
-		if got, want := annexText(t, a, "aa"), []string{"b=2"}; !slices.Equal(got, want) {
+		if got, want := auxText(t, a, "aa"), []string{"b=2"}; !slices.Equal(got, want) {
 			t.Errorf("partition %d has %q from aa on, not %q", a.p, got, want)
 		}
 		value := ""

@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// TestNamesAreFoundWhateverTheFilterSays gives and takes ids at random, with filters that are
-// missing, being made and worn out, and looks each id up after each change.
+// The test adds and deletes IDs at random while the filter is missing, under construction or stale.
+// It looks up every ID after each change.
 func TestNamesAreFoundWhateverTheFilterSays(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
@@ -22,7 +22,7 @@ func TestNamesAreFoundWhateverTheFilterSays(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ix.names.readsMin = 10
+		ix.filters.readsMin = 10
 		return ix
 	}
 	ix, has, made := open(), map[string]entry.Key{}, 0
@@ -50,12 +50,12 @@ func TestNamesAreFoundWhateverTheFilterSays(t *testing.T) {
 		case 1:
 			must(ix.Drop(1))
 			clear(has)
-		case 2, 3, 4, 5: // as after many changes
-			if n := ix.names.of(1, false); n != nil {
-				n.gone, made = max(n.gone, n.added, nameGoneMin)+1, made+1
+		case 2, 3, 4, 5: // Simulate many deletions.
+			if n := ix.filters.of(1, false); n != nil {
+				n.deleted, made = max(n.deleted, n.added, idDeletesMin)+1, made+1
 			}
 		case 6, 7, 8, 9:
-			if n := ix.names.of(1, false); n != nil && n.wantsNext() {
+			if n := ix.filters.of(1, false); n != nil && n.needsBuild() {
 				must(n.grow(ix, 1, 1+rng.IntN(ids/2)))
 			}
 		}
@@ -69,12 +69,12 @@ func TestNamesAreFoundWhateverTheFilterSays(t *testing.T) {
 		}
 	}
 	if made == 0 {
-		t.Fatal("no filter was ever worn out")
+		t.Fatal("no filter rebuild was triggered")
 	}
 	must(ix.Close())
 }
 
-// TestUsedNamesTakeNoRoom replaces the records of a few ids again and again.
+// Reusing the same IDs must not grow the filter.
 func TestUsedNamesTakeNoRoom(t *testing.T) {
 	ix, err := Open(vfs.NewCrash(1), "/index", nil)
 	if err != nil {
@@ -89,7 +89,7 @@ func TestUsedNamesTakeNoRoom(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := ix.names.of(1, false); n.ready.Bytes() > 64<<10 || n.added > int64(len(names)) {
+	if n := ix.filters.of(1, false); n.ready.Bytes() > 64<<10 || n.added > int64(len(names)) {
 		t.Fatalf("the filter of %d ids has %d, in %d bytes", len(names), n.added, n.ready.Bytes())
 	}
 	if err := ix.Close(); err != nil {
@@ -97,8 +97,7 @@ func TestUsedNamesTakeNoRoom(t *testing.T) {
 	}
 }
 
-// TestNewNamesAreNotLookedUp wants the filter to speak for ids that nobody has, once all have been
-// read.
+// A complete filter rules out almost all absent IDs.
 func TestNewNamesAreNotLookedUp(t *testing.T) {
 	ix, err := Open(vfs.NewCrash(1), "/index", nil)
 	if err != nil {
@@ -110,10 +109,10 @@ func TestNewNamesAreNotLookedUp(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	n, wrong := ix.names.of(1, false), 0
+	n, wrong := ix.filters.of(1, false), 0
 	for i := range ids {
 		if !n.mayHave(fmt.Sprint(i)) {
-			t.Fatalf("id %d is denied", i)
+			t.Fatalf("false negative for ID %d", i)
 		}
 		if n.mayHave(fmt.Sprint(ids + i)) {
 			wrong++
