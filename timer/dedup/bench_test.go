@@ -11,17 +11,16 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-// BenchmarkNewIDs remembers ids that are all new, in batches of a thousand, beside those that are
-// there already.
+// BenchmarkNewIDs adds new IDs in batches of a thousand, to an empty and to a large store.
 func BenchmarkNewIDs(b *testing.B) {
-	for _, there := range []int{0, 5_000_000} {
-		b.Run(fmt.Sprint("there=", there), func(b *testing.B) {
+	for _, existing := range []int{0, 5_000_000} {
+		b.Run(fmt.Sprint("there=", existing), func(b *testing.B) {
 			ix, err := index.Open(vfs.OS(), b.TempDir()+"/index", nil)
 			if err != nil {
 				b.Fatal(err)
 			}
 			defer ix.Close()
-			m, err := dedup.Open(annex{ix.Annex(1)})
+			m, err := dedup.Open(auxStore{ix.Annex(1)})
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -48,7 +47,7 @@ func BenchmarkNewIDs(b *testing.B) {
 					}
 				}
 			}
-			for range there / n {
+			for range existing / n {
 				send()
 			}
 			b.ReportAllocs()

@@ -2,11 +2,11 @@ package dedup
 
 import "github.com/chronosdb/chronosdb/log/batch"
 
-// ClaimedMax bounds the ids of open transactions in a partition.
+// ClaimedMax bounds the IDs of open transactions in a partition.
 const ClaimedMax = 262_144
 
-// claims are the ids of records in open transactions. Nobody knows yet whether they count: if the
-// transaction commits, another record with the id is a duplicate, else it is not.
+// claims holds the message IDs of records in open transactions. Another record with such an ID is a
+// duplicate only if the transaction commits, which is not known yet.
 type claims struct {
 	owners map[string]batch.ProducerID
 	ids    map[batch.ProducerID][]string
@@ -16,7 +16,7 @@ func newClaims() claims {
 	return claims{owners: map[string]batch.ProducerID{}, ids: map[batch.ProducerID][]string{}}
 }
 
-// Claim takes ids for the open transaction of a producer.
+// Claim reserves IDs for a producer's open transaction.
 func (m *Memory) Claim(owner batch.ProducerID, ids []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -28,15 +28,15 @@ func (m *Memory) Claim(owner batch.ProducerID, ids []string) {
 	}
 }
 
-// Claimed returns how many ids open transactions have.
+// Claimed returns the number of IDs reserved by open transactions.
 func (m *Memory) Claimed() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(m.mu.claims.owners)
 }
 
-// EndClaims forgets the claims of a producer, whose transaction has ended. What it has committed
-// was noted before.
+// EndClaims releases the claims of a producer whose transaction has ended. The caller must first
+// Add the committed IDs.
 func (m *Memory) EndClaims(owner batch.ProducerID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -12,14 +12,14 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-func openMemory(t *testing.T) (*dedup.Memory, annex) {
+func openTracker(t *testing.T) (*dedup.Memory, auxStore) {
 	t.Helper()
 	ix, err := index.Open(vfs.NewCrash(1), "index", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = ix.Close() })
-	store := annex{ix.Annex(1)}
+	store := auxStore{ix.Annex(1)}
 	m, err := dedup.Open(store)
 	if err != nil {
 		t.Fatal(err)
@@ -34,7 +34,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// isKnown asks for an id that counts for 100 ms.
+// isKnown reports whether id is a duplicate with a TTL of 100 ms.
 func isKnown(t *testing.T, m *dedup.Memory, id string, now dedup.UnixMs) bool {
 	t.Helper()
 	q := dedup.NewQuestion([]string{id})
@@ -66,7 +66,7 @@ func TestBatchOfIDs(t *testing.T) {
 		}
 		out.SetAttributes(batch.KindStaged.Attributes())
 		if err := dedup.Each(out, nil); err == nil {
-			t.Error("a staged batch is read as one of ids")
+			t.Error("Each accepted a staged batch")
 		}
 	}
 }
@@ -74,14 +74,14 @@ func TestBatchOfIDs(t *testing.T) {
 func TestMilestones(t *testing.T) {
 	var m dedup.Milestones
 	if at := m.Latest(5, 99); at != 99 {
-		t.Errorf("without a milestone: %d", at)
+		t.Errorf("without samples: %d", at)
 	}
 	for _, add := range [][2]int64{{10, 1000}, {10, 1500}, {20, 1010}, {30, 1020}, {40, 1400}, {50, 1300}} {
-		m = m.Add(batch.Offset(add[0]), dedup.UnixMs(add[1]), 1600) // one for each 100 ms
+		m = m.Add(batch.Offset(add[0]), dedup.UnixMs(add[1]), 1600) // intervals of 100 ms
 	}
 	for _, c := range [][2]int64{{0, 1000}, {9, 1000}, {10, 1020}, {29, 1020}, {30, 1400}, {49, 1400}, {50, 5000}} {
 		if at := m.Latest(batch.Offset(c[0]), 5000); int64(at) != c[1] {
-			t.Errorf("offset %d: %d, want %d; milestones %v", c[0], at, c[1], m)
+			t.Errorf("offset %d: %d, want %d; samples %v", c[0], at, c[1], m)
 		}
 	}
 	for now, want := range map[dedup.UnixMs]batch.Offset{2599: 0, 2600: 10, 2620: 30, 2999: 30, 3000: 50} {
@@ -91,19 +91,19 @@ func TestMilestones(t *testing.T) {
 	}
 	for i := range 1000 {
 		m = m.Add(batch.Offset(100+i), dedup.UnixMs(2000+10*i), 1600)
-		if len(m) > 34 { // two for each sixteenth, and the ends
-			t.Fatalf("%d milestones", len(m))
+		if len(m) > 34 { // two per interval, plus both ends
+			t.Fatalf("%d samples", len(m))
 		}
 	}
-	for i := range 1000 { // for ever is a long time
+	for i := range 1000 { // The samples stay bounded over a long time.
 		m = m.Add(batch.Offset(2000+i), dedup.UnixMs(1e12+1e6*int64(i)), 16_000)
 	}
 	if len(m) > dedup.MilestonesMax {
-		t.Errorf("%d milestones", len(m))
+		t.Errorf("%d samples", len(m))
 	}
 }
 
-// TestMilestonesAroundAnIdleTime: what was appended before it is not taken for as late as its end.
+// Batches appended before an idle period must not be dated to the end of that period.
 func TestMilestonesAroundAnIdleTime(t *testing.T) {
 	const ttlMs = 1600
 	var m dedup.Milestones
@@ -111,25 +111,25 @@ func TestMilestonesAroundAnIdleTime(t *testing.T) {
 		m = m.Add(add.End, add.At, ttlMs)
 	}
 	if at := m.Latest(15, 1500); at != 10 {
-		t.Errorf("appended at 10 at the latest, said to be %d; milestones %v", at, m)
+		t.Errorf("Latest = %d, want 10; samples %v", at, m)
 	}
 }
 
-// countingStore counts look-ups.
+// countingStore counts lookups.
 type countingStore struct {
-	annex
+	auxStore
 	gets *int
 }
 
 func (s countingStore) Get(key []byte, fn func([]byte) error) (bool, error) {
 	*s.gets++
-	return s.annex.Get(key, fn)
+	return s.auxStore.Get(key, fn)
 }
 
-// TestFoundIDsAreNotAskedForAgain sends a batch again while others bring so many ids that each answer
-// of the store is late: it must be judged in the end.
+// A batch is retried while other appends cause so many saves that every lookup is outdated. The
+// check must still complete.
 func TestFoundIDsAreNotAskedForAgain(t *testing.T) {
-	_, store := openMemory(t)
+	_, store := openTracker(t)
 	gets := 0
 	m, err := dedup.Open(countingStore{store, &gets})
 	must(t, err)
@@ -147,7 +147,7 @@ func TestFoundIDsAreNotAskedForAgain(t *testing.T) {
 		must(t, m.Save(dedup.Ends{end, 0}))
 	}
 	others := 0
-	ask := func(q *dedup.Question, want int) {
+	lookup := func(q *dedup.Question, want int) {
 		t.Helper()
 		gets = 0
 		must(t, m.Ask(q))
@@ -161,30 +161,30 @@ func TestFoundIDsAreNotAskedForAgain(t *testing.T) {
 	}
 	save(0, "a", "b")
 	found := dedup.NewQuestion([]string{"a", "b", "a"})
-	ask(found, 2)
+	lookup(found, 2)
 	if v := m.Judge(found, batch.NoProducerID, 10, ttlMs); v.Stale || v.Duplicates != 3 {
 		t.Errorf("all have been found: %+v", v)
 	}
 	save(0, "c")
 	mixed := dedup.NewQuestion([]string{"a", "other1", "late"})
-	ask(mixed, 2)
+	lookup(mixed, 2)
 	save(10, "late")
 	if !m.Judge(mixed, batch.NoProducerID, 10, ttlMs).Stale {
-		t.Error("the store has an id that it did not have when it was asked")
+		t.Error("want Stale: an ID was stored after the lookup")
 	}
-	ask(mixed, 1)
+	lookup(mixed, 1)
 	if v := m.Judge(mixed, batch.NoProducerID, 10, ttlMs); v.Stale || v.Duplicates != 3 {
 		t.Errorf("all have been found: %+v", v)
 	}
 	if !m.Judge(mixed, batch.NoProducerID, 100, ttlMs).Stale {
-		t.Error("a has expired, and somebody may have appended it again")
+		t.Error("want Stale: ID a has expired and may have been appended again")
 	}
-	ask(mixed, 1)
+	lookup(mixed, 1)
 }
 
-// What is learned again does not make an id older than it is.
+// A replay never lowers the append time of an ID.
 func TestLearnKeepsTheLastAppend(t *testing.T) {
-	m, store := openMemory(t)
+	m, store := openTracker(t)
 	for _, at := range []dedup.UnixMs{20, 30, 10} {
 		l, err := m.Learn(false)
 		must(t, err)
@@ -194,24 +194,24 @@ func TestLearnKeepsTheLastAppend(t *testing.T) {
 		must(t, l.End(dedup.Ends{batch.Offset(at), 0}))
 	}
 	if !isKnown(t, m, "a", 129) || isKnown(t, m, "a", 130) || m.Stats().IDs != 1 {
-		t.Errorf("a is not one that was appended at 30: %+v", m.Stats())
+		t.Errorf("want a single ID a with append time 30: %+v", m.Stats())
 	}
 	m, err := dedup.Open(store)
 	must(t, err)
 	if ends, ok := m.Remembered(); !ok || ends != (dedup.Ends{10, 0}) {
-		t.Errorf("remembered %v, %v", ends, ok)
+		t.Errorf("SavedEnds = %v, %v", ends, ok)
 	}
 	if _, err := m.Learn(true); err != nil {
 		t.Fatal(err)
 	}
 	if isKnown(t, m, "a", 31) {
-		t.Error("what was forgotten is there")
+		t.Error("the ID survived a reset")
 	}
 }
 
-// TestSweepIsBounded fills a store with more than a step of a sweep looks at.
+// TestSweepIsBounded stores more IDs than one call to Sweep examines.
 func TestSweepIsBounded(t *testing.T) {
-	m, _ := openMemory(t)
+	m, _ := openTracker(t)
 	const n, ttlMs = 40_000, 3_600_000
 	end := batch.Offset(0)
 	appendIDs := func(from, to int, now dedup.UnixMs) {
@@ -222,11 +222,11 @@ func TestSweepIsBounded(t *testing.T) {
 		q := dedup.NewQuestion(ids)
 		must(t, m.Ask(q))
 		if v := m.Judge(q, batch.NoProducerID, now, ttlMs); v != (dedup.Verdict{}) {
-			t.Fatalf("verdict %+v", v)
+			t.Fatalf("result %+v", v)
 		}
 		end += batch.Offset(len(ids))
 		if !m.Note(q.New(), dedup.PartitionLog, end, now) {
-			t.Error("it is not time to seal")
+			t.Error("Add did not report a full generation")
 		}
 		m.Seal(dedup.Ends{end, 0})
 		must(t, m.Save(dedup.Ends{end, 0}))

@@ -1,14 +1,15 @@
-// Package dedup remembers message ids: which the records of one partition had, and when the leader
-// appended them, so that a record that is sent again within the topic's time is known.
+// Package dedup detects duplicate records by message ID. It tracks the IDs of one partition with
+// their append times. An ID is live from its append until the topic's TTL has passed, and another
+// record with a live ID is a duplicate.
 //
-// A Memory has the youngest ids in memory and all others in a Store on disk. The two logs of the
-// partition are the truth; the Store is derived from them, follows only what is durable in them,
-// and says how far. What is behind that is learned from the logs again at a start, and everything
-// is if the Store was lost.
+// A Tracker keeps the newest IDs in memory and the others in a Store on disk. The partition log and
+// the staging log are the source of truth. The Store only holds IDs that are durable in the logs,
+// together with the offsets that it covers. Recovery replays the logs from those offsets, or
+// completely if the Store was lost.
 //
-// What is to go from the logs leaves its ids behind in a batch of its own (Builder, Each), in the
-// staging log.
+// Before records are deleted from the logs, their live IDs are copied to message-ID batches in the
+// staging log (Builder, Each).
 //
-// The package knows no clock, no file and no goroutine. DESIGN.md has the rules, and what a crash
-// leaves.
+// The package uses no clocks, files or goroutines of its own. DESIGN.md has the rules and the crash
+// cases.
 package dedup

@@ -5,15 +5,15 @@ import (
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 
-// sharedFilter is a partition's filter. There is none until the first sweep has read what an
-// earlier process has left in the store.
+// sharedFilter is the Bloom filter of the IDs in a partition's store. After a restart, f is nil
+// until the first sweep has read the store.
 type sharedFilter struct {
 	lockorder.RWMutex[lockorder.DedupFilter]
 	f *idfilter.Filter
 }
 
-// mayHave marks those of the ids, given by their hashes, that the store may have, and says whether
-// there are any.
+// mayHave sets marks[i] to whether the store may hold the ID with hashes[i], and reports whether
+// any mark is set.
 func (s *sharedFilter) mayHave(hashes []uint64, marks []bool) (found bool) {
 	s.RLock()
 	defer s.RUnlock()

@@ -15,19 +15,19 @@ import (
 
 var seedFlag = flag.Uint64("seed", 0, "run this one history of TestModel; 0 runs many")
 
-// sent is what one batch has left in a log.
+// sent models one batch in a log.
 type sent struct {
 	ids    []string
 	at     dedup.UnixMs
-	latest dedup.UnixMs // see truth
+	latest dedup.UnixMs // see appendTime
 	end    batch.Offset
 }
 
-// truth is when the last record of an id was appended. After a loss it is not known exactly when:
-// at latest, and then the id may be remembered up to then.
-type truth struct{ at, latest dedup.UnixMs }
+// appendTime holds the true time of an ID's last append, and the upper bound that recovery may use
+// in its place.
+type appendTime struct{ at, latest dedup.UnixMs }
 
-// history is one partition without records: two logs that hold ids only, and a memory of them.
+// history models a partition as two logs of IDs, with a real Tracker.
 type history struct {
 	*testing.T
 	rng   *rand.Rand
@@ -42,15 +42,15 @@ type history struct {
 	ends       dedup.Ends
 	durable    dedup.Ends
 	from       dedup.Ends // where to read from if the index is lost
-	milestones dedup.Milestones
-	known      map[string]truth
-	asked      []*dedup.Question // asked some steps ago, and not judged yet
-	askedIDs   [][]string
+	samples    dedup.Milestones
+	known      map[string]appendTime
+	delayed    []*dedup.Question // looked up but not yet checked
+	delayedIDs [][]string
 
-	duplicates, taken, crashes, learned, waits, stale, expired int
+	duplicates, taken, crashes, replayed, waits, stale, expired int
 }
 
-func (h *history) note(format string, args ...any) {
+func (h *history) logf(format string, args ...any) {
 	h.steps = append(h.steps, fmt.Sprintf("%d: ", h.now)+fmt.Sprintf(format, args...))
 }
 
@@ -66,12 +66,12 @@ func (h *history) fail(format string, args ...any) {
 	h.Fatalf("%s\n%s", fmt.Sprintf(format, args...), strings.Join(h.steps[max(0, len(h.steps)-60):], "\n"))
 }
 
-// open opens the index and learns what the logs have behind it, as a start does.
+// open opens the index and replays the logs, as recovery does.
 func (h *history) open() {
 	var err error
 	h.index, err = index.Open(h.fs, "index", nil)
 	h.must(err)
-	h.m, err = dedup.Open(annex{h.index.Annex(7)})
+	h.m, err = dedup.Open(auxStore{h.index.Annex(7)})
 	h.must(err)
 	from, ok := h.m.Remembered()
 	ahead := from[0] > h.ends[0] || from[1] > h.ends[1]
@@ -81,7 +81,7 @@ func (h *history) open() {
 	if !ok {
 		from = h.from
 	}
-	h.note("open: remembered %v %v, the logs end at %v", from, ok, h.ends)
+	h.logf("open: saved to %v %v, the logs end at %v", from, ok, h.ends)
 	l, err := h.m.Learn(!ok)
 	h.must(err)
 	for log := range h.logs {
@@ -92,12 +92,12 @@ func (h *history) open() {
 			}
 			at := s.latest
 			if log == int(dedup.PartitionLog) {
-				at = h.milestones.Latest(s.end-1, h.now)
+				at = h.samples.Latest(s.end-1, h.now)
 				if at < s.at {
-					h.fail("offset %d was appended at %d, which was to be at %d at the latest", s.end-1, s.at, at)
+					h.fail("offset %d was appended at %d, after its upper bound %d", s.end-1, s.at, at)
 				}
 			}
-			h.learned++
+			h.replayed++
 			s.latest = max(s.latest, at)
 			for _, id := range s.ids {
 				h.must(l.Add([]byte(id), at))
@@ -105,12 +105,12 @@ func (h *history) open() {
 		}
 	}
 	h.must(l.End(h.ends))
-	h.durable, h.asked, h.askedIDs = h.ends, nil, nil
-	h.retell()
+	h.durable, h.delayed, h.delayedIDs = h.ends, nil, nil
+	h.replayModel()
 }
 
-// crash ends the process: the logs lose some of what was not durable, the index its last changes, or
-// all of it.
+// crash simulates a crash. The logs lose some non-durable batches, and the index loses its latest
+// changes or all its data.
 func (h *history) crash() {
 	h.crashes++
 	for log := range h.logs {
@@ -124,22 +124,22 @@ func (h *history) crash() {
 		}
 	}
 	h.fs = h.fs.Crash(h.rng.Float64(), h.rng)
-	_ = h.index.Close() // of the dead process: its files are those of the old file system
+	_ = h.index.Close() // This only affects the file system from before the crash.
 	if h.rng.IntN(3) == 0 {
-		h.note("the index is lost")
+		h.logf("the index is lost")
 		h.must(h.fs.RemoveAll("index"))
 	}
 	h.open()
 }
 
-// retell finds out what is known from what is left of the logs.
-func (h *history) retell() {
-	h.known = map[string]truth{}
+// replayModel recomputes h.known from the logs.
+func (h *history) replayModel() {
+	h.known = map[string]appendTime{}
 	for log := range h.logs {
 		for _, s := range h.logs[log] {
 			for _, id := range s.ids {
 				k := h.known[id]
-				h.known[id] = truth{max(s.at, k.at), max(s.latest, k.latest)}
+				h.known[id] = appendTime{max(s.at, k.at), max(s.latest, k.latest)}
 			}
 		}
 	}
@@ -152,20 +152,19 @@ func (h *history) someIDs() (ids []string) {
 	return ids
 }
 
-// append sends a batch, as a producer's request does: it asks without a lock, and may be held up
-// before it is judged.
+// append simulates a produce request, which may be delayed between Lookup and Check.
 func (h *history) append() {
 	ids := h.someIDs()
 	q := dedup.NewQuestion(ids)
 	h.must(h.m.Ask(q))
 	if h.rng.IntN(4) == 0 {
-		h.asked, h.askedIDs = append(h.asked, q), append(h.askedIDs, ids)
+		h.delayed, h.delayedIDs = append(h.delayed, q), append(h.delayedIDs, ids)
 		return
 	}
-	h.judge(q, ids)
+	h.check(q, ids)
 }
 
-func (h *history) judge(q *dedup.Question, ids []string) {
+func (h *history) check(q *dedup.Question, ids []string) {
 	v := h.m.Judge(q, batch.NoProducerID, h.now, h.ttlMs)
 	for v.Stale {
 		h.stale++
@@ -175,7 +174,7 @@ func (h *history) judge(q *dedup.Question, ids []string) {
 	if v.Originals[dedup.PartitionLog] > h.durable[dedup.PartitionLog] {
 		h.waits++
 		h.commit()
-		h.judge(q, ids)
+		h.check(q, ids)
 		return
 	}
 	seen := map[string]bool{}
@@ -200,7 +199,7 @@ func (h *history) judge(q *dedup.Question, ids []string) {
 		}
 	}
 	if duplicates != v.Duplicates {
-		h.fail("%d duplicates, the verdict says %d", duplicates, v.Duplicates)
+		h.fail("%d duplicates, but Check reports %d", duplicates, v.Duplicates)
 	}
 	h.duplicates += duplicates
 	h.taken += len(fresh)
@@ -209,47 +208,48 @@ func (h *history) judge(q *dedup.Question, ids []string) {
 		log = dedup.StagingLog
 	}
 	if h.rng.IntN(20) == 0 {
-		h.note("no space for %v", ids)
+		h.logf("no space for %v", ids)
 		return
 	}
 	h.ends[log] += batch.Offset(len(ids))
 	h.logs[log] = append(h.logs[log], sent{fresh, h.now, h.now, h.ends[log]})
-	h.note("append %v of %v to log %d up to %d", fresh, ids, log, h.ends[log])
+	h.logf("append %v of %v to log %d up to %d", fresh, ids, log, h.ends[log])
 	for _, id := range fresh {
-		h.known[id] = truth{h.now, h.now}
+		h.known[id] = appendTime{h.now, h.now}
 	}
 	h.m.Note(q.New(), log, h.ends[log], h.now)
 }
 
 func (h *history) commit() {
 	h.durable = h.ends
-	h.note("commit up to %v", h.durable)
+	h.logf("commit up to %v", h.durable)
 }
 
-// carry takes the oldest batches from the partition log and leaves their ids in the staging log.
-func (h *history) carry() {
+// retain deletes the oldest batches of the partition log and preserves their IDs in the staging
+// log.
+func (h *history) retain() {
 	log := h.logs[dedup.PartitionLog]
 	n := 0
 	for n < len(log) && log[n].end <= h.durable[dedup.PartitionLog] && h.rng.IntN(8) > 0 {
 		one := log[n]
 		n++
-		if one.end <= h.milestones.Expired(h.now, h.ttlMs) {
+		if one.end <= h.samples.Expired(h.now, h.ttlMs) {
 			if int64(h.now-one.at) < h.ttlMs {
-				h.fail("what was appended at %d has expired", one.at)
+				h.fail("the batch appended at %d expired early", one.at)
 			}
 			continue
 		}
-		one.latest = max(one.latest, h.milestones.Latest(one.end-1, h.now))
+		one.latest = max(one.latest, h.samples.Latest(one.end-1, h.now))
 		h.ends[dedup.StagingLog]++
 		one.end = h.ends[dedup.StagingLog]
 		h.logs[dedup.StagingLog] = append(h.logs[dedup.StagingLog], one)
 	}
 	if n > 0 {
-		h.commit() // first what is left behind
+		h.commit() // The preserved IDs must be durable first.
 		h.from[dedup.PartitionLog] = log[n-1].end
 		h.logs[dedup.PartitionLog] = log[n:]
-		h.note("the partition log begins at %d", log[n-1].end)
-		h.retell()
+		h.logf("the partition log begins at %d", log[n-1].end)
+		h.replayModel()
 	}
 }
 
@@ -257,27 +257,27 @@ func (h *history) step() {
 	switch k := h.rng.IntN(100); {
 	case k < 55:
 		h.append()
-	case k < 60 && len(h.asked) > 0:
-		q, ids := h.asked[0], h.askedIDs[0]
-		h.asked, h.askedIDs = h.asked[1:], h.askedIDs[1:]
-		h.judge(q, ids)
+	case k < 60 && len(h.delayed) > 0:
+		q, ids := h.delayed[0], h.delayedIDs[0]
+		h.delayed, h.delayedIDs = h.delayed[1:], h.delayedIDs[1:]
+		h.check(q, ids)
 	case k < 70:
 		h.commit()
 	case k < 78:
 		h.m.Seal(h.ends)
 		h.must(h.m.Save(h.durable))
-		h.note("save up to %v", h.durable)
+		h.logf("save up to %v", h.durable)
 	case k < 80:
 		h.must(h.index.Flush())
-		h.note("flush")
+		h.logf("flush")
 	case k < 82:
-		h.milestones = h.milestones.Add(h.durable[dedup.PartitionLog], h.now, h.ttlMs)
+		h.samples = h.samples.Add(h.durable[dedup.PartitionLog], h.now, h.ttlMs)
 	case k < 85 && h.m.SweepDue(h.now, h.ttlMs):
 		_, err := h.m.Sweep(h.now, h.ttlMs)
 		h.must(err)
-		h.note("sweep")
+		h.logf("sweep")
 	case k < 87:
-		h.carry()
+		h.retain()
 	case k < 97:
 		h.now += dedup.UnixMs(h.rng.Int64N(h.ttlMs / 4))
 	default:
@@ -285,8 +285,8 @@ func (h *history) step() {
 	}
 }
 
-// TestModel compares a memory with a plain map through random histories of appends, crashes, lost
-// indexes and time: nothing new is ever dropped, and nothing taken twice within its time.
+// TestModel compares a Tracker with a map over random appends, crashes, index losses and clock
+// advances. No new ID may be dropped, and no ID may be accepted twice within its TTL.
 func TestModel(t *testing.T) {
 	seeds := []uint64{*seedFlag}
 	if *seedFlag == 0 {
@@ -295,25 +295,25 @@ func TestModel(t *testing.T) {
 			seeds = append(seeds, rand.Uint64())
 		}
 	}
-	var duplicates, crashes, learned, waits, stale, expired int
+	var duplicates, crashes, replayed, waits, stale, expired int
 	for _, seed := range seeds {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		h := &history{
 			T: t, rng: rng, fs: vfs.NewCrash(seed), now: 1_800_000_000_000,
-			ttlMs: []int64{1000, 400_000, 7 * 86_400_000}[rng.IntN(3)], known: map[string]truth{},
+			ttlMs: []int64{1000, 400_000, 7 * 86_400_000}[rng.IntN(3)], known: map[string]appendTime{},
 		}
-		h.note("seed %d; again: go test ./timer/dedup -run TestModel -seed %d", seed, seed)
+		h.logf("seed %d; again: go test ./timer/dedup -run TestModel -seed %d", seed, seed)
 		h.open()
 		for range 300 {
 			h.step()
 		}
 		h.must(h.index.Close())
-		duplicates, crashes, learned = duplicates+h.duplicates, crashes+h.crashes, learned+h.learned
+		duplicates, crashes, replayed = duplicates+h.duplicates, crashes+h.crashes, replayed+h.replayed
 		waits, stale, expired = waits+h.waits, stale+h.stale, expired+h.expired
 	}
-	t.Logf("%d duplicates, %d crashes, %d batches learned, %d waits, %d asked again, %d expired",
-		duplicates, crashes, learned, waits, stale, expired)
-	if *seedFlag == 0 && min(duplicates, crashes, learned, waits, stale, expired) == 0 {
-		t.Error("the histories have left something out")
+	t.Logf("%d duplicates, %d crashes, %d batches replayed, %d waits, %d stale lookups, %d expired",
+		duplicates, crashes, replayed, waits, stale, expired)
+	if *seedFlag == 0 && min(duplicates, crashes, replayed, waits, stale, expired) == 0 {
+		t.Error("the histories did not cover every kind of event")
 	}
 }

@@ -8,19 +8,18 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// quotedPrefix begins the keys of the ids that an older version has kept with the quotes of JSON
-// around them.
+// quotedPrefix is the key prefix of IDs that an older version stored with their JSON quotes.
 const quotedPrefix = idPrefix + `"`
 
-// unquote gives the ids that came in quotes the names that they have now (batch.WithoutQuotes):
-// what is sent again after a change of versions is known. A store has them at its first start only.
-// The caller holds saving, or is the only one.
+// unquote migrates quoted IDs to their unquoted form (batch.WithoutQuotes), so that a retry across
+// an upgrade is still detected. Only the first start after the upgrade finds any. The caller holds
+// m.saving or has exclusive access.
 func (m *Memory) unquote() error {
 	from := []byte(quotedPrefix)
 	for from != nil {
 		next := m.saving.state
 		var c Change
-		var bad error
+		var decodeErr error
 		var last []byte
 		seen := 0
 		found := map[string]UnixMs{}
@@ -29,7 +28,7 @@ func (m *Memory) unquote() error {
 				return false
 			}
 			var at UnixMs
-			if at, bad = timeOf(v); bad != nil {
+			if at, decodeErr = timeOf(v); decodeErr != nil {
 				return false
 			}
 			id := k[len(idPrefix):]
@@ -45,7 +44,7 @@ func (m *Memory) unquote() error {
 			seen++
 			return seen < sweepIDs
 		})
-		if err = errors.Join(err, bad); err != nil {
+		if err = errors.Join(err, decodeErr); err != nil {
 			return err
 		}
 		if from = nil; seen == sweepIDs {
@@ -66,8 +65,8 @@ func (m *Memory) unquote() error {
 	return nil
 }
 
-// merge writes ids with the times of their appends, unless the store has a later one. The caller
-// holds saving, or is the only one.
+// merge returns a writer with the IDs for which the store has no later append time. The caller
+// holds m.saving or has exclusive access.
 func (m *Memory) merge(ids map[string]UnixMs, next *state) (*writer, error) {
 	w := newWriter(len(ids))
 	for id, at := range ids {

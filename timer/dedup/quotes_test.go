@@ -8,10 +8,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
-// TestQuotedIDsAreKnownWithoutThem opens a store as an older version has left it, with more ids in
-// quotes than one step looks at.
+// The test opens a store from an older version, with more quoted IDs than one round of the
+// migration handles.
 func TestQuotedIDsAreKnownWithoutThem(t *testing.T) {
-	m, store := openMemory(t)
+	m, store := openTracker(t)
 	const n = 10_000
 	ids := []string{"plain", "both", `"both"`, `"`, `"half`, `""`}
 	for i := range n {

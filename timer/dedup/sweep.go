@@ -8,25 +8,26 @@ import (
 )
 
 const (
-	// sweepIDs is how many ids one step of a sweep looks at. Nothing is saved meanwhile.
+	// sweepIDs is the number of IDs that one call to Sweep examines. Saves are blocked during the
+	// call.
 	sweepIDs = 8192
-	// A sweep begins when the one before began so long ago: a share of the time for which ids count,
-	// and not less than a minute. So the store has the ids of about nine eighths of that time.
+	// Sweeps start sweepsPerTTL times per TTL, but at most once a minute. The store therefore holds
+	// the IDs of about 9/8 of the TTL.
 	sweepsPerTTL = 8
 	sweepMsMin   = 60_000
 )
 
-// sweep is a walk over all ids of the store that removes those that have expired.
+// sweep is an incremental scan of the store that deletes expired IDs and builds a new filter.
 type sweep struct {
 	running bool
 	beganMs UnixMs
 	from    []byte // key at which the next step begins
-	kept    state  // counts what is there up to from
+	kept    state  // totals of the IDs kept below from
 	filter  *idfilter.Filter
 }
 
-// came takes an id that is saved during the walk.
-func (w *sweep) came(id string) {
+// add accounts for an ID that is saved during the sweep.
+func (w *sweep) add(id string) {
 	if !w.running {
 		return
 	}
@@ -36,8 +37,8 @@ func (w *sweep) came(id string) {
 	}
 }
 
-// SweepDue says whether a sweep is due, or under way. One is when a store was opened that has ids:
-// until it has ended, the store is asked for each id.
+// SweepDue reports whether a sweep is due or running. A sweep is always due after an existing store
+// is opened, because every lookup reads the store until the sweep has built the filter.
 func (m *Memory) SweepDue(now UnixMs, ttlMs int64) bool {
 	m.saving.Lock()
 	defer m.saving.Unlock()
@@ -49,9 +50,9 @@ func (m *Memory) SweepDue(now UnixMs, ttlMs int64) bool {
 		since >= max(ttlMs/sweepsPerTTL, sweepMsMin))
 }
 
-// Sweep looks at some ids, goes on where the last call has ended, and removes those that do not
-// count any more. It reports whether there are more. At the end the number of ids is exact, but for
-// those that came back meanwhile after their time.
+// Sweep examines the next sweepIDs IDs, deletes the expired ones, and reports whether more remain.
+// A completed sweep makes the ID count exact, except for expired IDs that were appended again
+// during it.
 func (m *Memory) Sweep(now UnixMs, ttlMs int64) (more bool, err error) {
 	m.saving.Lock()
 	defer m.saving.Unlock()
@@ -64,14 +65,14 @@ func (m *Memory) Sweep(now UnixMs, ttlMs int64) (more bool, err error) {
 	next, kept := s.state, s.sweep.kept
 	var c Change
 	var last []byte
-	var bad error
+	var decodeErr error
 	seen := 0
 	err = m.store.Scan(s.sweep.from, func(k, v []byte) bool {
 		var at UnixMs
-		if at, bad = timeOf(v); bad != nil {
+		if at, decodeErr = timeOf(v); decodeErr != nil {
 			return false
 		}
-		if id := string(k[len(idPrefix):]); counts(at, now, ttlMs) {
+		if id := string(k[len(idPrefix):]); isLive(at, now, ttlMs) {
 			kept.count(id, 1)
 			s.sweep.filter.Add(id)
 		} else {
@@ -82,7 +83,7 @@ func (m *Memory) Sweep(now UnixMs, ttlMs int64) (more bool, err error) {
 		seen++
 		return seen < sweepIDs
 	})
-	if err = errors.Join(err, bad); err != nil {
+	if err = errors.Join(err, decodeErr); err != nil {
 		return false, err
 	}
 	more = seen == sweepIDs

@@ -5,11 +5,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-// annex is a part of the schedule index as a store.
-type annex struct{ index.Annex }
+// auxStore adapts the index's auxiliary keyspace to dedup.Store.
+type auxStore struct{ index.Annex }
 
-// Apply makes one change.
-func (a annex) Apply(c *dedup.Change) error {
+// Apply implements dedup.Store.
+func (a auxStore) Apply(c *dedup.Change) error {
 	change := index.AnnexChange{Remove: c.Remove}
 	for _, p := range c.Set {
 		change.Set = append(change.Set, index.AnnexPair(p))

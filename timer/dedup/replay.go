@@ -5,27 +5,27 @@ import (
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 
-// Learner teaches a memory what the logs have behind the end of its store, before anything else
-// uses it. The order does not matter: of an id with several appends, the last one counts.
+// Replayer adds the IDs that are in the logs but not in the store. It runs during recovery, before
+// the Tracker is used. IDs may be added in any order, and the latest append time wins.
 type Learner struct {
 	m   *Memory
 	ids map[string]UnixMs
 }
 
-// Remembered returns up to where the store has the ids of both logs; ok is false when it knows
-// nothing of the partition.
+// SavedEnds returns the log offsets up to which the store holds all IDs. ok is false if the store
+// has no state for the partition.
 func (m *Memory) Remembered() (ends Ends, ok bool) {
 	m.saving.Lock()
 	defer m.saving.Unlock()
-	return m.saving.state.remembered, m.saving.exists
+	return m.saving.state.savedEnds, m.saving.exists
 }
 
-// Learn begins. anew forgets what the store has: it cannot be trusted, or is a half of what
-// somebody began to learn.
-func (m *Memory) Learn(anew bool) (*Learner, error) {
+// Replay starts a replay. If reset is set it first clears the store, which is necessary if the
+// store is invalid or holds an incomplete rebuild.
+func (m *Memory) Learn(reset bool) (*Learner, error) {
 	m.saving.Lock()
 	defer m.saving.Unlock()
-	if anew {
+	if reset {
 		if err := m.store.Drop(); err != nil {
 			return nil, err
 		}
@@ -38,7 +38,7 @@ func (m *Memory) Learn(anew bool) (*Learner, error) {
 	return &Learner{m: m, ids: map[string]UnixMs{}}, nil
 }
 
-// Add takes an id, which the logs may have in the quotes of JSON.
+// Add adds an ID, removing any JSON quotes around it.
 func (l *Learner) Add(id []byte, appended UnixMs) error {
 	id = batch.WithoutQuotes(id)
 	if known, ok := l.ids[string(id)]; ok {
@@ -54,16 +54,16 @@ func (l *Learner) Add(id []byte, appended UnixMs) error {
 	return l.write(nil)
 }
 
-// End says that this was all up to the ends of the logs, which are durable.
+// End completes the replay up to the given log offsets, which must be durable.
 func (l *Learner) End(ends Ends) error {
 	if _, ok := l.m.Remembered(); !ok && len(l.ids) == 0 && l.m.ids.Load() == 0 {
-		return nil // a partition without ids costs the store nothing
+		return nil // Store nothing for a partition without IDs.
 	}
 	return l.write(&ends)
 }
 
-// write puts what was added so far into the store. Without ends nothing says yet that it is there:
-// after a crash it is learned again.
+// write saves the buffered IDs. If ends is nil, the saved offsets do not advance, so the IDs are
+// replayed again after a crash.
 func (l *Learner) write(ends *Ends) error {
 	m := l.m
 	m.saving.Lock()
@@ -83,7 +83,7 @@ func (l *Learner) write(ends *Ends) error {
 		}
 		if known == never {
 			next.count(id, 1)
-			m.cameOwned(id)
+			m.trackStoredLocked(id)
 		}
 		if at > known {
 			w.add(id, at)
@@ -92,7 +92,7 @@ func (l *Learner) write(ends *Ends) error {
 	}
 	clear(l.ids)
 	if ends != nil {
-		next.remembered = *ends
+		next.savedEnds = *ends
 	}
 	if ends != nil || m.saving.exists {
 		return m.apply(&w.change, next)

@@ -6,36 +6,37 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Milestone says that a partition log ended at End at the time At: all below was appended before.
+// TimeSample records that all offsets below End of a partition log had been appended by time At.
 type Milestone struct {
 	End batch.Offset
 	At  UnixMs
 }
 
-// Milestones tell when the batches of a partition log can have been appended at the latest: a batch
-// does not say it, as its times are the producer's. Both numbers rise.
+// TimeSamples gives upper bounds for the append times of partition-log batches, which carry only
+// the producer's timestamps. The samples ascend in both offset and time.
 type Milestones []Milestone
 
 const (
-	// milestonesPerTTL is into how many parts they divide the time for which an id counts, with two
-	// in each at the most. Ids whose own time was lost count longer by one part.
-	milestonesPerTTL = 16
-	// MilestonesMax bounds them where that time was made longer.
+	// samplesPerTTL divides the TTL into intervals with at most two samples each. An ID whose exact
+	// append time was lost stays live for up to one extra interval.
+	samplesPerTTL = 16
+	// TimeSamplesMax limits the number of samples, which matters after the TTL was increased.
 	MilestonesMax = 64
 )
 
-// Add notes where the log ends now. ttlMs is for how long ids count.
+// Add records the current log end offset and thins out old samples. ttlMs is the TTL of message
+// IDs.
 func (m Milestones) Add(end batch.Offset, now UnixMs, ttlMs int64) Milestones {
 	if n := len(m); n > 0 {
 		if end <= m[n-1].End {
 			return m
 		}
-		now = max(now, m[n-1].At) // the clock may have been set back
+		now = max(now, m[n-1].At) // The clock may have stepped back.
 	}
 	m = append(m, Milestone{end, now})
-	// The last one but one goes if its neighbours are close to each other: what lies between them is
-	// then taken for as late as the last.
-	if n := len(m); n >= 3 && int64(m[n-1].At-m[n-3].At) < ttlMs/milestonesPerTTL {
+	// Drop the second-to-last sample if its neighbors are close in time. Its offsets then get the time
+	// of the last sample.
+	if n := len(m); n >= 3 && int64(m[n-1].At-m[n-3].At) < ttlMs/samplesPerTTL {
 		m = slices.Delete(m, n-2, n-1)
 	}
 	for len(m) > 1 && (int64(now-m[1].At) > ttlMs || len(m) > MilestonesMax) {
@@ -44,8 +45,7 @@ func (m Milestones) Add(end batch.Offset, now UnixMs, ttlMs int64) Milestones {
 	return m
 }
 
-// Latest returns the latest time at which the batch at an offset can have been appended; now if
-// nothing says it.
+// Latest returns an upper bound for the append time of offset o, or now if no sample covers it.
 func (m Milestones) Latest(o batch.Offset, now UnixMs) UnixMs {
 	i, _ := slices.BinarySearchFunc(m, o, func(m Milestone, o batch.Offset) int {
 		if m.End <= o {
