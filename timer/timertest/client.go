@@ -18,15 +18,15 @@ type Record struct {
 	At         batch.UnixMs // timestamp; 0 means Now-5
 }
 
-// Header returns a header with a text.
+// Header returns a header with a string value.
 func Header(key, value string) batch.Header { return batch.Header{Key: key, Value: []byte(value)} }
 
-// TsHeader returns the header that asks for a due time.
+// TsHeader returns the header that sets a due time.
 func TsHeader(due batch.UnixMs) batch.Header {
 	return Header(batch.HeaderScheduleTs, fmt.Sprint(int64(due)))
 }
 
-// Batch builds what a producer with id 7, epoch 2 and base sequence 40 sends.
+// Batch builds a client batch with producer ID 7, epoch 2 and base sequence 40.
 func Batch(t testing.TB, c compression.Codec, records ...Record) batch.Batch {
 	t.Helper()
 	b := batch.NewBuilder(batch.BuilderOptions{
@@ -90,12 +90,12 @@ func ReadAll(t testing.TB, b batch.Batch) (out []ReadRecord) {
 	}
 }
 
-// Codecs are all that a producer may use.
+// Codecs lists all codecs that a producer may use.
 var Codecs = []compression.Codec{
 	compression.None, compression.Gzip, compression.Snappy, compression.Lz4, compression.Zstd,
 }
 
-// Transactional makes b a batch of a transaction, and returns it.
+// Transactional marks b as transactional and returns it.
 func Transactional(b batch.Batch) batch.Batch {
 	b.SetAttributes(b.Attributes() | batch.AttrTransactional)
 	b.SealCRC()
