@@ -9,79 +9,87 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// applier takes the batches of a staging log in their order and collects what they change in the
-// index: records come, cancels and replacements take earlier ones away, commands move recurring
-// ones on. What it does depends on the log alone: a rebuild comes to the same.
+// applier is the state machine that turns staging-log batches into index changes. Staged records
+// add entries, cancellations and replacements remove entries, and commands reschedule or end them.
+// Tailing, catch-up and rebuild all feed it the batches in log order, and so produce the same
+// index.
 //
-// A change is looked up before the index, so that what one batch did is seen by the next.
+// The applier buffers its changes until moveTo is called. Lookups check the buffer before the
+// index, so each batch sees the effect of the previous batches. Callbacks keep the schedule's
+// in-memory state consistent with the changes.
 type applier struct {
 	index index.Index
 	p     index.PartitionNumber
 
-	add     []entry.Entry
-	odd     int                            // entries of add with a flag that is never stored
-	update  map[entry.Position]entry.Entry // of the index: other flags
-	remove  []entry.Key                    // of the index
-	removed map[entry.Position]bool        // the same, of those with terms
-	freed   int64                          // bytes of the records of remove
-	names   map[string]nameChange          // what the change says of ids
-	places  map[entry.Position]index.Place // likewise, by the first occurrence
-	added   map[entry.Position]int         // where in add those with terms, or moved, are
-	count   settledCount
-	paused  bool  // by the commands so far
-	lookUps int64 // of ids, in the index
-	// landings counts the entries that wait for the command which follows their delivery. Only a
-	// rebuild sees all of them.
-	landings int64
+	add []entry.Entry
+	// internalFlags counts how often entryDropped or entryStays was set on an entry of add.
+	internalFlags int
+	update        map[entry.Position]entry.Entry // indexed entries whose flags change
+	remove        []entry.Key                    // keys to delete from the index
+	removed       map[entry.Position]bool        // removals that get has to see
+	freed         int64                          // total size of the records in remove
+	ids           map[string]idChange            // buffered changes of schedule IDs
+	overrides     map[entry.Position]index.Place // due-time overrides, by first position
+	// added locates the entries in add that have schedule options or were moved.
+	added   map[entry.Position]int
+	count   outcomeCounts
+	paused  bool  // set and cleared by pause and resume commands
+	lookups int64 // number of ID lookups in the index
+	// awaitingNext counts the recurring entries that were delivered and still lack the command with
+	// their next due time. The count is only complete in a rebuild.
+	awaitingNext int64
 
-	// unseen says that there are entries in add or remove that get does not know of: they have no
-	// terms, and so many come that each would cost. An operator's command must not be taken then.
-	unseen bool
+	// untracked is set when add or remove holds entries that get cannot see. Entries without schedule
+	// options are too numerous to track in maps. An operator command can refer to any entry, so it
+	// must not be applied while this flag is set.
+	untracked bool
 
-	// isDelivered says that a rebuild knows of a delivery; nil: it is not a rebuild.
+	// isDelivered reports whether a position was already delivered. It is nil except in a rebuild.
 	isDelivered func(p entry.Position) bool
-	// states is what a rebuild knows of pending records beside the log; nil: it is not a rebuild.
+	// states holds the record states that cleaning wrote in place of deleted commands. It is nil
+	// except in a rebuild.
 	states *staging.KnownStates
-	// onDrop is called for each entry of the index that goes without a delivery, or whose time
-	// changes, and returns whether it may: one on its way to the partition log stays until it
-	// lands. nil: yes.
+	// onDrop, if set, is called before an indexed entry is removed without a delivery or is
+	// rescheduled. It returns false if the delivery is in flight, in which case the entry stays until
+	// the delivery commits.
 	onDrop func(e entry.Entry) bool
-	// onMove is called for each entry of the index that an operator gives another time, and returns
-	// whether it stays where it is in memory: on its way, or awaiting. nil: no.
+	// onMove, if set, is called when an operator changes the due time of an indexed entry. It returns
+	// true if the entry is in flight or deferred and must not enter the window again.
 	onMove func(e, moved entry.Entry) bool
-	// onForgone is called for a record of an earlier batch that was due at its append and will not
-	// be delivered.
-	onForgone func(o Offset)
+	// onDueNowDone, if set, is called when a producer no longer needs to wait for a due-now record of
+	// an earlier batch.
+	onDueNowDone func(o Offset)
 
-	base   Offset // of the staged batch that is being taken; -1: none
-	dueNow int    // its records that a producer waits for
-	// dueNowAt is the latest time of one of them: that of the append.
+	base   Offset // base offset of the current staged batch, or noBase
+	dueNow int    // due-now records in that batch
+	// dueNowAt is the latest due time of those records, which is their append time.
 	dueNowAt UnixMs
 }
 
-// nameChange is what a change says of an id.
-type nameChange struct {
-	key  entry.Key
-	gone bool
+// idChange is a buffered update or deletion of the mapping from a schedule ID to a key.
+type idChange struct {
+	key     entry.Key
+	deleted bool
 }
 
-// settledCount counts what became of records other than a delivery.
-type settledCount struct {
+// outcomeCounts counts the events other than deliveries, for Stats.
+type outcomeCounts struct {
 	cancelled, replaced, expired int64
-	idle                         int64 // cancels, and an operator's moves, of what was not there
+	noOps                        int64 // cancellations and moves that had no effect
 	moved                        int64
 }
 
 func newApplier(ix index.Index, p index.PartitionNumber) *applier {
 	ap := &applier{index: ix, p: p, base: noBase}
 	ap.update, ap.removed = map[entry.Position]entry.Entry{}, map[entry.Position]bool{}
-	ap.names, ap.added = map[string]nameChange{}, map[entry.Position]int{}
-	ap.places = map[entry.Position]index.Place{}
+	ap.ids, ap.added = map[string]idChange{}, map[entry.Position]int{}
+	ap.overrides = map[entry.Position]index.Place{}
 	return ap
 }
 
-// staged takes a staged batch and returns how many of its records a producer waits for.
-func (ap *applier) staged(b batch.Batch) (dueNow int, err error) {
+// applyStaged applies a staged batch and returns the number of its due-now records, whose delivery
+// the producer waits for.
+func (ap *applier) applyStaged(b batch.Batch) (dueNow int, err error) {
 	ap.base, ap.dueNow, ap.dueNowAt = b.BaseOffset(), 0, 0
 	defer func() { ap.base = noBase }()
 	w := staging.Walk(b)
@@ -90,19 +98,19 @@ func (ap *applier) staged(b batch.Batch) (dueNow int, err error) {
 		if err != nil || !ok {
 			return ap.dueNow, err
 		}
-		stated, known := ap.states.Of(e.Position)
+		state, known := ap.states.Of(e.Position)
 		switch {
 		case d.Action == staging.ActionDrop:
 		case d.Action == staging.ActionCancel:
 			err = ap.cancel(&d)
 		case known:
-			err = ap.withTerms(stated.ApplyTo(e), &d)
-			ap.reschedule(e.Position, stated.Scheduled)
+			err = ap.addWithOptions(state.ApplyTo(e), &d)
+			ap.reschedule(e.Position, state.Scheduled)
 		case e.Flags.Has(entry.HasTerms):
-			err = ap.withTerms(e, &d)
+			err = ap.addWithOptions(e, &d)
 		case ap.isDelivered == nil || !ap.isDelivered(e.Position):
 			ap.append(e)
-			ap.unseen = true
+			ap.untracked = true
 		}
 		if err != nil {
 			return ap.dueNow, fmt.Errorf("staging offset %d: %w", e.Offset, err)
@@ -110,7 +118,7 @@ func (ap *applier) staged(b batch.Batch) (dueNow int, err error) {
 	}
 }
 
-// noBase is the base offset of no batch.
+// noBase means that no staged batch is being applied.
 const noBase Offset = -1
 
 // append adds an entry.
@@ -122,83 +130,84 @@ func (ap *applier) append(e entry.Entry) {
 	}
 }
 
-// cancel takes a record that cancels another.
+// cancel applies a cancellation record.
 func (ap *applier) cancel(d *staging.Decision) error {
-	terms, err := d.Terms()
+	options, err := d.Terms()
 	if err != nil {
 		return err
 	}
-	killed, err := ap.end(d, terms.Cancel)
-	ap.count.cancelled += killed
-	if killed == 0 && len(terms.Elsewhere) == 0 { // else another partition counts it
-		ap.count.idle++
+	removed, err := ap.supersede(d, options.Cancel)
+	ap.count.cancelled += removed
+	if removed == 0 && len(options.Elsewhere) == 0 { // Otherwise another partition counts it.
+		ap.count.noOps++
 	}
 	return err
 }
 
-// reschedule corrects the scheduled time of a record, if it has a place.
+// reschedule sets the scheduled time in a record's buffered due-time override, if it has one.
 func (ap *applier) reschedule(first entry.Position, scheduled UnixMs) {
-	if pl, ok := ap.places[first]; ok && !pl.Gone {
-		pl.Scheduled = scheduled
-		ap.places[first] = pl
+	if ov, ok := ap.overrides[first]; ok && !ov.Gone {
+		ov.Scheduled = scheduled
+		ap.overrides[first] = ov
 	}
 }
 
-// withTerms takes a record whose decision has terms, or that has a record state.
-func (ap *applier) withTerms(e entry.Entry, d *staging.Decision) error {
-	terms, err := d.Terms()
+// addWithOptions adds a record that has schedule options or a record state. It replaces any pending
+// record with the same schedule ID.
+func (ap *applier) addWithOptions(e entry.Entry, d *staging.Decision) error {
+	options, err := d.Terms()
 	if err != nil {
 		return err
 	}
 	if e.Flags.Has(entry.Named) {
-		killed, err := ap.end(d, terms.ID)
+		removed, err := ap.supersede(d, options.ID)
 		if err != nil {
 			return err
 		}
-		ap.count.replaced += killed
+		ap.count.replaced += removed
 	}
 	if ap.isDelivered != nil && ap.isDelivered(e.Position) {
 		if !e.Flags.Has(entry.Recurs) {
-			return nil // a name that it took is gone
+			return nil // The record is finished, so its ID stays unmapped.
 		}
 		e.Flags |= entry.Landed
 		e.Flags &^= entry.DueNow
 	}
-	ap.track(e, string(terms.ID))
+	ap.track(e, string(options.ID))
 	return nil
 }
 
-// track adds an entry with terms, or one that was moved.
+// track adds an entry so that get can find it, and buffers its ID mapping and due-time override.
 func (ap *applier) track(e entry.Entry, id string) {
 	if e.IsPlaced() {
-		ap.places[e.First()] = index.Place{Key: e.Key, Scheduled: e.Due}
+		ap.overrides[e.First()] = index.Place{Key: e.Key, Scheduled: e.Due}
 	}
 	if e.Flags.Has(entry.Landed) {
-		ap.landings++
+		ap.awaitingNext++
 	}
 	ap.added[e.Position] = len(ap.add)
 	ap.append(e)
 	if id != "" {
-		ap.names[id] = nameChange{key: e.Key}
+		ap.ids[id] = idChange{key: e.Key}
 	}
 }
 
-// named returns the entry that has an id.
-func (ap *applier) named(id string) (e entry.Entry, ok bool, err error) {
-	name, known := ap.names[id]
+// lookupID returns the entry with the given schedule ID, taking buffered changes into account.
+func (ap *applier) lookupID(id string) (e entry.Entry, ok bool, err error) {
+	mapping, known := ap.ids[id]
 	if !known {
-		ap.lookUps++
-		if name.key, ok, err = ap.index.Named(ap.p, id); err != nil || !ok {
+		ap.lookups++
+		if mapping.key, ok, err = ap.index.Named(ap.p, id); err != nil || !ok {
 			return entry.Entry{}, false, err
 		}
 	}
-	if name.gone {
+	if mapping.deleted {
 		return entry.Entry{}, false, nil
 	}
-	return ap.get(name.key)
+	return ap.get(mapping.key)
 }
 
-// get returns an entry as the change leaves it.
+// get returns the entry with key k, taking buffered changes into account.
 func (ap *applier) get(k entry.Key) (e entry.Entry, ok bool, err error) {
 	if i, ok := ap.added[k.Position]; ok {
 		return ap.add[i], ap.add[i].Key == k, nil
@@ -212,57 +221,59 @@ func (ap *applier) get(k entry.Key) (e entry.Entry, ok bool, err error) {
 	return ap.index.Get(ap.p, k)
 }
 
-// place returns the place of a record as the change leaves it.
-func (ap *applier) place(p entry.Position) (pl index.Place, ok bool, err error) {
-	if pl, ok := ap.places[p.First()]; ok {
-		return pl, !pl.Gone, nil
+// override returns a record's due-time override, taking buffered changes into account.
+func (ap *applier) override(p entry.Position) (ov index.Place, ok bool, err error) {
+	if ov, ok := ap.overrides[p.First()]; ok {
+		return ov, !ov.Gone, nil
 	}
 	return ap.index.Place(ap.p, p.First())
 }
 
-// find is get for a key whose due time may be one that the record had before it was moved.
+// find is like get, but also finds a record that has been moved away from k.Due.
 func (ap *applier) find(k entry.Key) (e entry.Entry, ok bool, err error) {
 	if e, ok, err = ap.get(k); err != nil || ok {
 		return e, ok, err
 	}
-	pl, ok, err := ap.place(k.Position)
-	if err != nil || !ok || pl.Key.Position != k.Position {
+	ov, ok, err := ap.override(k.Position)
+	if err != nil || !ok || ov.Key.Position != k.Position {
 		return entry.Entry{}, false, err
 	}
-	return ap.get(pl.Key)
+	return ap.get(ov.Key)
 }
 
-// kill takes the pending record of an id away, if there is one.
-func (ap *applier) kill(id string) (killed bool, err error) {
-	e, ok, err := ap.named(id)
+// removeByID removes the pending record with the given schedule ID, and reports whether that
+// prevented a delivery. A record in flight is only flagged.
+func (ap *applier) removeByID(id string) (removed bool, err error) {
+	e, ok, err := ap.lookupID(id)
 	if err != nil || !ok {
 		return false, err
 	}
-	ap.names[id] = nameChange{gone: true}
+	ap.ids[id] = idChange{deleted: true}
 	if !ap.mayDrop(e) {
 		e.Flags |= entry.Doomed
-		ap.reflag(e)
-		return e.Flags.Has(entry.Recurs), nil // this time it is delivered
+		ap.setFlags(e)
+		return e.Flags.Has(entry.Recurs), nil // Only later occurrences are prevented.
 	}
-	ap.forgo(e)
+	ap.releaseDueNow(e)
 	ap.drop(e)
 	return true, nil
 }
 
-// isInMemory says whether an entry may be in the schedule's memory: it is in the index, or was and
-// has another key now.
+// isInMemory reports whether the schedule may hold e in memory. That is the case if e is already in
+// the index, possibly under the key that it had before a move.
 func (ap *applier) isInMemory(e entry.Entry) bool {
 	_, fresh := ap.added[e.Position]
 	return !fresh || e.Flags.Has(entryStays)
 }
 
-// mayDrop says whether an entry may go: one that is on its way to the partition log may not.
+// mayDrop removes e from the schedule's memory through onDrop. It returns false if e is in flight
+// and must stay in the index.
 func (ap *applier) mayDrop(e entry.Entry) bool {
 	return ap.onDrop == nil || !ap.isInMemory(e) || ap.onDrop(e)
 }
 
-// reflag gives an entry other flags.
-func (ap *applier) reflag(e entry.Entry) {
+// setFlags buffers the new flags of an existing entry.
+func (ap *applier) setFlags(e entry.Entry) {
 	if i, ok := ap.added[e.Position]; ok {
 		ap.add[i].Flags = e.Flags
 		return
@@ -270,28 +281,28 @@ func (ap *applier) reflag(e entry.Entry) {
 	ap.update[e.Position] = e
 }
 
-// forgo takes note that an entry will not be delivered.
-func (ap *applier) forgo(e entry.Entry) {
+// releaseDueNow stops the producer from waiting for e, if e is a due-now record.
+func (ap *applier) releaseDueNow(e entry.Entry) {
 	switch {
 	case !e.Flags.Has(entry.DueNow):
 	case e.Base() == ap.base:
 		ap.dueNow--
-	case ap.onForgone != nil:
-		ap.onForgone(e.Offset)
+	case ap.onDueNowDone != nil:
+		ap.onDueNowDone(e.Offset)
 	}
 }
 
-// drop takes an entry out.
+// drop removes an entry and its due-time override.
 func (ap *applier) drop(e entry.Entry) {
 	if e.Flags.Has(entry.Landed) {
-		ap.landings--
+		ap.awaitingNext--
 	}
 	if e.IsPlaced() {
-		ap.places[e.First()] = index.Place{Key: entry.Key{Position: e.First()}, Gone: true}
+		ap.overrides[e.First()] = index.Place{Key: entry.Key{Position: e.First()}, Gone: true}
 	}
 	if i, ok := ap.added[e.Position]; ok {
-		ap.add[i].Flags |= entryGone
-		ap.odd++
+		ap.add[i].Flags |= entryDropped
+		ap.internalFlags++
 		delete(ap.added, e.Position)
 		return
 	}
@@ -301,64 +312,65 @@ func (ap *applier) drop(e entry.Entry) {
 	ap.removed[e.Position] = true
 }
 
-// land takes out an entry without terms that was delivered.
-func (ap *applier) land(e entry.Entry) {
+// commitPlain removes an entry without schedule options whose delivery has committed.
+func (ap *applier) commitPlain(e entry.Entry) {
 	if e.Flags.Has(entry.Moved) {
 		ap.drop(e)
 		return
 	}
 	ap.freed += int64(e.Length)
 	ap.remove = append(ap.remove, e.Key)
-	ap.unseen = true
+	ap.untracked = true
 }
 
-// unname forgets an id, if it is that of the entry with the given position.
-func (ap *applier) unname(id string, p entry.Position) error {
-	name, known := ap.names[id]
+// unmapID deletes the mapping of a schedule ID if it still points to position p.
+func (ap *applier) unmapID(id string, p entry.Position) error {
+	mapping, known := ap.ids[id]
 	if !known {
 		var ok bool
 		var err error
-		ap.lookUps++
-		if name.key, ok, err = ap.index.Named(ap.p, id); err != nil || !ok {
+		ap.lookups++
+		if mapping.key, ok, err = ap.index.Named(ap.p, id); err != nil || !ok {
 			return err
 		}
 	}
-	if !name.gone && name.key.Position == p {
-		ap.names[id] = nameChange{gone: true}
+	if !mapping.deleted && mapping.key.Position == p {
+		ap.ids[id] = idChange{deleted: true}
 	}
 	return nil
 }
 
-// landed takes a delivery that the partition log's high watermark has passed: an entry of the index
-// that has an id or recurs. doomed says that it was cancelled or replaced on its way.
-func (ap *applier) landed(e entry.Entry, id string, doomed bool) error {
-	if e.Flags.Has(entry.Recurs) && !doomed {
+// commitWithOptions applies the committed delivery of an entry that has schedule options. A
+// recurring entry stays in the index to wait for its next due time, unless it was cancelled or
+// replaced in flight. Any other entry is removed.
+func (ap *applier) commitWithOptions(e entry.Entry, id string, cancelled bool) error {
+	if e.Flags.Has(entry.Recurs) && !cancelled {
 		e.Flags |= entry.Landed
 		e.Flags &^= entry.DueNow
-		ap.reflag(e)
+		ap.setFlags(e)
 		return nil
 	}
 	ap.drop(e)
 	if id == "" {
 		return nil
 	}
-	return ap.unname(id, e.Position)
+	return ap.unmapID(id, e.Position)
 }
 
-// length is how much has been collected.
+// length returns the number of buffered index operations.
 func (ap *applier) length() int {
-	return len(ap.add) + len(ap.remove) + len(ap.update) + len(ap.names) + len(ap.places)
+	return len(ap.add) + len(ap.remove) + len(ap.update) + len(ap.ids) + len(ap.overrides)
 }
 
-// take moves what was collected into a change, and counts in a what is pending after it. The
-// applier is then empty.
-func (ap *applier) take(c *index.Change, a *index.Applied) {
+// moveTo moves the buffered operations into c, updates the pending counts in a, and empties the
+// buffer.
+func (ap *applier) moveTo(c *index.Change, a *index.Applied) {
 	stays := 0
-	if ap.odd > 0 {
+	if ap.internalFlags > 0 {
 		kept := ap.add[:0]
 		for _, e := range ap.add {
 			switch {
-			case e.Flags.Has(entryGone):
+			case e.Flags.Has(entryDropped):
 			case e.Flags.Has(entryStays):
 				e.Flags &^= entryStays
 				c.Update = append(c.Update, e)
@@ -368,7 +380,7 @@ func (ap *applier) take(c *index.Change, a *index.Applied) {
 				kept = append(kept, e)
 			}
 		}
-		ap.add, ap.odd = kept, 0
+		ap.add, ap.internalFlags = kept, 0
 	}
 	a.Pending += int64(len(ap.add)+stays) - int64(len(ap.remove))
 	for i := range ap.add {
@@ -380,41 +392,42 @@ func (ap *applier) take(c *index.Change, a *index.Applied) {
 	for _, e := range ap.update {
 		c.Update = append(c.Update, e)
 	}
-	for id, name := range ap.names {
-		c.Names = append(c.Names, index.Name{ID: id, Key: name.key, Gone: name.gone})
+	for id, mapping := range ap.ids {
+		c.Names = append(c.Names, index.Name{ID: id, Key: mapping.key, Gone: mapping.deleted})
 	}
-	for _, pl := range ap.places {
-		c.Places = append(c.Places, pl)
+	for _, ov := range ap.overrides {
+		c.Places = append(c.Places, ov)
 	}
-	ap.add, ap.remove, ap.freed, ap.unseen = ap.add[:0], ap.remove[:0], 0, false
-	clear(ap.places)
+	ap.add, ap.remove, ap.freed, ap.untracked = ap.add[:0], ap.remove[:0], 0, false
+	clear(ap.overrides)
 	clear(ap.update)
 	clear(ap.removed)
-	clear(ap.names)
+	clear(ap.ids)
 	clear(ap.added)
 }
 
-// The flags of an entry of applier.add. They are never stored.
+// These flags are used only in applier.add and are never stored.
 const (
-	// entryGone: it is not added after all.
-	entryGone entry.Flags = 1 << 15
-	// entryStays: it is on its way to the partition log, or awaiting, and stays there.
+	// entryDropped marks an entry that was removed again before it reached the index.
+	entryDropped entry.Flags = 1 << 15
+	// entryStays marks a moved entry that is in flight or deferred, and must not enter the window
+	// again.
 	entryStays entry.Flags = 1 << 14
 )
 
-// end takes away what waits under the id that a decision takes or cancels, and returns how much
-// that was.
-func (ap *applier) end(d *staging.Decision, id []byte) (count int64, err error) {
-	names := []string{string(id)}
+// supersede removes the pending records with the ID that d reuses or cancels, and returns their
+// number. There can be two if d also covers the quoted form of the ID.
+func (ap *applier) supersede(d *staging.Decision, id []byte) (count int64, err error) {
+	forms := []string{string(id)}
 	if d.Flags&staging.FlagQuotedIDs != 0 {
-		names = append(names, quotedID(string(id)))
+		forms = append(forms, quotedID(string(id)))
 	}
-	for _, name := range names {
-		killed, err := ap.kill(name)
+	for _, form := range forms {
+		removed, err := ap.removeByID(form)
 		if err != nil {
 			return count, err
 		}
-		if killed {
+		if removed {
 			count++
 		}
 	}

@@ -9,16 +9,17 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// mustApply says whether what was collected must be in the index before a command batch is taken.
+// mustApply reports whether the buffered changes must be written to the index before b is applied.
+// See applier.untracked.
 func (ap *applier) mustApply(b batch.Batch) (bool, error) {
-	if !ap.unseen || b.Kind() != batch.KindCommand {
+	if !ap.untracked || b.Kind() != batch.KindCommand {
 		return false, nil
 	}
 	return staging.HasOperatorCommand(b)
 }
 
-// commands takes a command batch, and returns what an operator's commands came to.
-func (ap *applier) commands(b batch.Batch) (outcomes []Outcome, err error) {
+// applyCommands applies a command batch and returns the outcomes of its operator commands.
+func (ap *applier) applyCommands(b batch.Batch) (outcomes []Outcome, err error) {
 	commands, err := staging.ReadCommands(b)
 	if err != nil {
 		return nil, err
@@ -28,36 +29,36 @@ func (ap *applier) commands(b batch.Batch) (outcomes []Outcome, err error) {
 			continue
 		}
 		if !commands[i].Verb.IsOperatorVerb() {
-			if err := ap.command(&commands[i]); err != nil {
+			if err := ap.applyCommand(&commands[i]); err != nil {
 				return nil, err
 			}
 			continue
 		}
-		one, err := ap.operatorCommand(&commands[i])
+		outcome, err := ap.operatorCommand(&commands[i])
 		if err != nil {
 			return nil, err
 		}
-		outcomes = append(outcomes, one)
+		outcomes = append(outcomes, outcome)
 	}
 	return outcomes, nil
 }
 
-// command takes one command of the leader.
-func (ap *applier) command(c *staging.Command) error {
+// applyCommand applies a command that the leader or another partition issued.
+func (ap *applier) applyCommand(c *staging.Command) error {
 	if c.Verb >= staging.VerbReplacedElsewhere {
-		return ap.elsewhere(c)
+		return ap.applyPropagated(c)
 	}
-	find := ap.find // that it was delivered is true of it whatever its time is now
+	find := ap.find // A delivery counts even if the record has been moved since.
 	if c.Verb == staging.VerbExpire {
 		find = ap.get
 	}
 	e, ok, err := find(c.Key)
 	if err != nil || !ok {
-		return err // cancelled or replaced meanwhile
+		return err // The record has been cancelled or replaced.
 	}
 	id := string(c.ID)
 	ap.mayDrop(e)
-	ap.forgo(e) // It has expired; or a follower meets the command before the delivery.
+	ap.releaseDueNow(e) // The record expired, or a follower saw the command before the delivery.
 	ap.drop(e)
 	if c.Verb == staging.VerbNext {
 		e.Due, e.Occurrence = c.Due, e.Occurrence+1
@@ -74,19 +75,19 @@ func (ap *applier) command(c *staging.Command) error {
 	if id == "" {
 		return nil
 	}
-	return ap.unname(id, c.Key.Position)
+	return ap.unmapID(id, c.Key.Position)
 }
 
-// elsewhere takes a command that another partition has caused: the record that waits here under an
-// id goes, if it was staged before that was accepted.
-func (ap *applier) elsewhere(c *staging.Command) error {
-	e, ok, err := ap.named(string(c.ID))
+// applyPropagated applies a cancellation or replacement that another partition accepted. The
+// pending record with the ID is removed only if it was staged before the command's position.
+func (ap *applier) applyPropagated(c *staging.Command) error {
+	e, ok, err := ap.lookupID(string(c.ID))
 	if err != nil || !ok || e.First().Compare(c.Key.Position) >= 0 {
 		return err
 	}
-	killed, err := ap.kill(string(c.ID))
+	removed, err := ap.removeByID(string(c.ID))
 	switch {
-	case !killed:
+	case !removed:
 	case c.Verb == staging.VerbReplacedElsewhere:
 		ap.count.replaced++
 	default:
@@ -95,7 +96,7 @@ func (ap *applier) elsewhere(c *staging.Command) error {
 	return err
 }
 
-// operatorCommand takes one command of an operator.
+// operatorCommand applies one operator command.
 func (ap *applier) operatorCommand(c *staging.Command) (Outcome, error) {
 	if c.Verb == staging.VerbPause || c.Verb == staging.VerbResume {
 		ap.paused = c.Verb == staging.VerbPause
@@ -106,46 +107,45 @@ func (ap *applier) operatorCommand(c *staging.Command) (Outcome, error) {
 	case err != nil:
 		return 0, err
 	case !ok:
-		ap.count.idle++
+		ap.count.noOps++
 		return OutcomeNotPending, nil
 	case e.Flags.Has(entry.Doomed):
-		ap.count.idle++
+		ap.count.noOps++
 		return OutcomeDelivering, nil
 	case c.Verb == staging.VerbMove:
 		return ap.move(e, c)
 	}
-	return ap.withdraw(e, string(c.ID))
+	return ap.cancelEntry(e, string(c.ID))
 }
 
-// withdraw cancels a record.
-func (ap *applier) withdraw(e entry.Entry, id string) (Outcome, error) {
+// cancelEntry cancels a record on behalf of an operator.
+func (ap *applier) cancelEntry(e entry.Entry, id string) (Outcome, error) {
 	done := true
 	if ap.mayDrop(e) {
-		ap.forgo(e)
+		ap.releaseDueNow(e)
 		ap.drop(e)
 	} else {
-		// This time it is delivered; of a recurring one the rest is cancelled.
+		// The delivery is in flight and cannot be stopped. Only later occurrences are cancelled.
 		done = e.Flags.Has(entry.Recurs)
 		e.Flags |= entry.Doomed
-		ap.reflag(e)
+		ap.setFlags(e)
 	}
 	if id != "" {
-		if err := ap.unname(id, e.Position); err != nil {
+		if err := ap.unmapID(id, e.Position); err != nil {
 			return 0, err
 		}
 	}
 	if !done {
-		ap.count.idle++
+		ap.count.noOps++
 		return OutcomeDelivering, nil
 	}
 	ap.count.cancelled++
 	return OutcomeDone, nil
 }
 
-// move gives a record another due time. One that was delivered, or is on its way, gets it as well:
-// whether it was is known to one who follows the logs and not to one who reads the staging log
-// alone, and both must come to the same. Then it means nothing, unless a crash takes the delivery
-// back.
+// move changes a record's due time, even if its delivery is in flight or committed. A replay of the
+// staging log alone cannot tell that the record was delivered, and must produce the same index as
+// the leader. Such a late move only has an effect if a crash loses the delivery.
 func (ap *applier) move(e entry.Entry, c *staging.Command) (Outcome, error) {
 	if e.Due == c.Due {
 		ap.count.moved++
@@ -153,31 +153,31 @@ func (ap *applier) move(e entry.Entry, c *staging.Command) (Outcome, error) {
 	}
 	scheduled := e.Due
 	if e.Flags.Has(entry.Moved) {
-		pl, ok, err := ap.place(e.Position)
+		ov, ok, err := ap.override(e.Position)
 		if err != nil {
 			return 0, err
 		}
 		if !ok {
-			return 0, fmt.Errorf("%w: %s was moved and has no place", index.ErrFailed, e.Position)
+			return 0, fmt.Errorf("%w: moved record %s has no due-time override", index.ErrFailed, e.Position)
 		}
-		scheduled = pl.Scheduled
+		scheduled = ov.Scheduled
 	}
 	moved := e
 	moved.Due = c.Due
 	moved.Flags = moved.Flags&^(entry.DueNow|entryStays) | entry.Moved
 	stays := ap.onMove != nil && ap.isInMemory(e) && ap.onMove(e, moved)
 	if !stays {
-		ap.forgo(e) // what is on its way is counted when it lands
+		ap.releaseDueNow(e) // A record in flight is released when its delivery commits.
 	}
 	ap.drop(e)
 	if stays {
 		moved.Flags |= entryStays
-		ap.odd++
+		ap.internalFlags++
 	}
 	ap.track(moved, string(c.ID))
-	ap.places[e.First()] = index.Place{Key: moved.Key, Scheduled: scheduled}
+	ap.overrides[e.First()] = index.Place{Key: moved.Key, Scheduled: scheduled}
 	if stays || e.Flags.Has(entry.Landed) {
-		ap.count.idle++
+		ap.count.noOps++
 		return OutcomeDelivering, nil
 	}
 	ap.count.moved++

@@ -16,14 +16,14 @@ import (
 
 // bench is one partition on the real disk.
 type bench struct {
-	b                testing.TB
-	clock            *clock.Manual
-	opts             Options
-	staging, visible *log.Log
-	index            *index.Pebble
-	s                *Schedule
-	rng              *rand.Rand
-	delivered        int
+	b                     testing.TB
+	clock                 *clock.Manual
+	opts                  Options
+	staging, partitionLog *log.Log
+	index                 *index.Pebble
+	s                     *Schedule
+	rng                   *rand.Rand
+	delivered             int
 }
 
 func newBench(b testing.TB) *bench {
@@ -36,14 +36,14 @@ func newBench(b testing.TB) *bench {
 	}
 	must(vfs.OS().MkdirAll(dir+"/p/staging", 0o755))
 	var err error
-	w.visible, err = log.Open(dir+"/p", log.Options{FS: vfs.OS()})
+	w.partitionLog, err = log.Open(dir+"/p", log.Options{FS: vfs.OS()})
 	must(err)
 	w.staging, err = log.Open(dir+"/p/staging", log.Options{FS: vfs.OS()})
 	must(err)
 	w.index, err = index.Open(vfs.OS(), dir+"/index", nil)
 	must(err)
 	w.opts = Options{
-		Partition: 1, Staging: w.staging, Visible: w.visible, Index: w.index, Clock: w.clock,
+		Partition: 1, Staging: w.staging, Visible: w.partitionLog, Index: w.index, Clock: w.clock,
 		Sink: w, Manual: true,
 	}
 	w.s, err = Open(w.opts)
@@ -52,7 +52,7 @@ func newBench(b testing.TB) *bench {
 		must(w.s.Close())
 		must(w.index.Close())
 		must(w.staging.Close())
-		must(w.visible.Close())
+		must(w.partitionLog.Close())
 	})
 	return w
 }
@@ -66,7 +66,7 @@ func (w *bench) Command(b batch.Batch) (Offset, error) {
 // Deliver appends to the partition log.
 func (w *bench) Deliver(b batch.Batch, _ func() bool) (Offset, error) {
 	w.delivered += b.Count()
-	_, end, err := w.visible.Append(b, 1)
+	_, end, err := w.partitionLog.Append(b, 1)
 	return end, err
 }
 
@@ -106,11 +106,11 @@ func (w *bench) drain() {
 		if err != nil {
 			w.b.Fatal(err)
 		}
-		visible, err := w.visible.Flush()
+		partitionLog, err := w.partitionLog.Flush()
 		if err != nil {
 			w.b.Fatal(err)
 		}
-		w.s.Advance(stagingLog, visible)
+		w.s.Advance(stagingLog, partitionLog)
 		worked, err := w.s.Step()
 		if err != nil {
 			w.b.Fatal(err)
@@ -126,7 +126,7 @@ func perRecord(b *testing.B, n int) {
 	b.ReportMetric(float64(b.N)*float64(n)/b.Elapsed().Seconds(), "records/s")
 }
 
-// BenchmarkFollow takes staged records that are due later into the index.
+// BenchmarkTail indexes staged records that are not due yet.
 func BenchmarkFollow(b *testing.B) {
 	const n = 300_000
 	for b.Loop() {
@@ -139,7 +139,7 @@ func BenchmarkFollow(b *testing.B) {
 	perRecord(b, n)
 }
 
-// BenchmarkRebuild makes the index of a million records anew.
+// BenchmarkRebuild rebuilds the index of a million records.
 func BenchmarkRebuild(b *testing.B) {
 	const n = 1_000_000
 	for b.Loop() {
@@ -147,9 +147,9 @@ func BenchmarkRebuild(b *testing.B) {
 		w := newBench(b)
 		w.stage(n, func() UnixMs { return 3_600_000 + UnixMs(w.rng.IntN(86_400_000)) })
 		b.StartTimer()
-		// The index knows nothing of this partition.
+		// An unknown partition number forces a rebuild.
 		s, err := Open(Options{
-			Partition: 2, Staging: w.staging, Visible: w.visible, Index: w.index, Clock: w.clock,
+			Partition: 2, Staging: w.staging, Visible: w.partitionLog, Index: w.index, Clock: w.clock,
 			Sink: w, Manual: true,
 		})
 		if err != nil {
@@ -184,7 +184,7 @@ func BenchmarkBurst(b *testing.B) {
 	}
 }
 
-// BenchmarkPending measures the memory of a million records that wait.
+// BenchmarkPending measures the memory used by a million pending records.
 func BenchmarkPending(b *testing.B) {
 	for b.Loop() {
 		w := newBench(b)

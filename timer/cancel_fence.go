@@ -8,37 +8,37 @@ import (
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 
-// fence knows the ids whose pending records were replaced or cancelled in the staging log where the
-// schedule has not followed yet, and the positions of those that an operator's command names there:
-// none of those may be delivered any more. A cancel that was appended before a delivery would be is
-// seen by it, so that nothing is shown after its cancel was answered.
+// fence blocks the delivery of records whose cancellation, replacement or move has been appended to
+// the staging log but not yet applied to the index. Appends register the affected schedule IDs and
+// positions under the partition's lock, and the Sink checks the fence under the same lock. A record
+// is therefore never delivered after its cancellation was acknowledged.
 //
-// It keeps hashes: two that share one only wait for each other.
+// The fence stores hashes. A collision only delays a record until the index has caught up.
 type fence struct {
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		ends  map[uint64]Offset // by id: staging offset behind the last record that names it
-		queue []fencePost       // in the order of the log, from first on
-		first int
-		all   Offset // some were not noted for want of room: all are blocked up to here
-		// positions is how many posts are positions: while there are none, records without an id
-		// need not be looked up.
+		ends        map[uint64]Offset // by hash: end offset of the last batch that refers to it
+		queue       []fenceEntry      // queue[first:] is live, in log order
+		first       int
+		overflowEnd Offset // after an overflow, all hashes are blocked up to this offset
+		// positions counts the queue entries that are positions. While it is zero, records without an ID
+		// need no check.
 		positions int
 	}
 }
 
-type fencePost struct {
+type fenceEntry struct {
 	hash     uint64
 	end      Offset
 	position bool
 }
 
-// fenceMax bounds the hashes that are kept. Beyond it every record that is looked up waits until
-// the schedule has followed.
+// fenceMax limits the number of stored hashes. After an overflow, every record that is checked is
+// blocked until the index has caught up.
 const fenceMax = 1 << 20
 
-// hashPosition returns the number under which a fence knows a record, whatever its occurrence. One
-// that is the hash of an id as well does no harm.
+// hashPosition returns the fence hash of a record, ignoring the occurrence. A collision with the
+// hash of an ID is harmless.
 func hashPosition(p entry.Position) uint64 {
 	var b [12]byte
 	binary.BigEndian.PutUint32(b[:], uint32(p.Epoch))
@@ -52,68 +52,69 @@ func newFence() *fence {
 	return f
 }
 
-// note takes the ids of a staged batch that ends at end.
-func (f *fence) note(end Offset, ids []uint64) {
+// addIDs registers the ID hashes of a staged batch with the given end offset.
+func (f *fence) addIDs(end Offset, ids []uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, hash := range ids {
-		if !f.postLocked(fencePost{hash: hash, end: end}) {
+		if !f.addLocked(fenceEntry{hash: hash, end: end}) {
 			return
 		}
 	}
 }
 
-// notePositions takes the positions that a command batch names, which ends at end. There is always
-// room for them: a batch has few, and a record without an id that is not known here is not stopped.
-func (f *fence) notePositions(end Offset, hashes []uint64) {
+// addPositions registers the position hashes of a command batch with the given end offset. It
+// ignores fenceMax: a batch has few positions, and a record without an ID is only blocked reliably
+// if its position is stored.
+func (f *fence) addPositions(end Offset, hashes []uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, hash := range hashes {
 		f.mu.positions++
 		f.mu.ends[hash] = end
-		f.mu.queue = append(f.mu.queue, fencePost{hash: hash, end: end, position: true})
+		f.mu.queue = append(f.mu.queue, fenceEntry{hash: hash, end: end, position: true})
 	}
 }
 
-// postLocked adds a post, if there is room.
-func (f *fence) postLocked(post fencePost) bool {
+// addLocked adds an entry. If the fence is full, it records the overflow and returns false.
+func (f *fence) addLocked(e fenceEntry) bool {
 	if len(f.mu.queue)-f.mu.first >= fenceMax {
-		f.mu.all = post.end
+		f.mu.overflowEnd = e.end
 		return false
 	}
-	f.mu.ends[post.hash] = post.end
-	f.mu.queue = append(f.mu.queue, post)
+	f.mu.ends[e.hash] = e.end
+	f.mu.queue = append(f.mu.queue, e)
 	return true
 }
 
-// isFilling says that half of the room is taken.
-func (f *fence) isFilling() bool {
+// isHalfFull reports whether more than half of fenceMax is in use.
+func (f *fence) isHalfFull() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.mu.queue)-f.mu.first > fenceMax/2
 }
 
-// hasPositions says whether records without an id may be blocked.
+// hasPositions reports whether records without an ID may be blocked.
 func (f *fence) hasPositions() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.positions > 0
 }
 
-// follow forgets what lies below an offset that the schedule has followed to.
-func (f *fence) follow(to Offset) {
+// release drops the entries up to the staging offset that the index has applied.
+func (f *fence) release(to Offset) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if to >= f.mu.all {
-		f.mu.all = 0
+	if to >= f.mu.overflowEnd {
+		f.mu.overflowEnd = 0
 	}
 	q := &f.mu.queue
 	for f.mu.first < len(*q) && (*q)[f.mu.first].end <= to {
-		post := (*q)[f.mu.first]
-		if f.mu.ends[post.hash] == post.end {
-			delete(f.mu.ends, post.hash)
+		e := (*q)[f.mu.first]
+		if f.mu.ends[e.hash] == e.end {
+			delete(f.mu.ends, e.hash)
 		}
-		if post.position {
+		if e.position {
 			f.mu.positions--
 		}
 		f.mu.first++
@@ -129,31 +130,30 @@ func (f *fence) follow(to Offset) {
 	}
 }
 
-// fenceIdleMax is how many posts an empty fence keeps room for.
+// fenceIdleMax is the largest queue capacity that an empty fence retains.
 const fenceIdleMax = 1 << 12
 
-// blocked says whether a record with that id, or position, which the schedule has followed, may not
-// be delivered, and up to which staging offset it must follow to know why.
+// blocked reports whether the record with the given ID hash or position hash must not be delivered.
+// until is the staging offset that the index must reach to learn the record's outcome.
 func (f *fence) blocked(hash uint64) (until Offset, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	until, ok = f.mu.ends[hash]
-	if f.mu.all > until {
-		return f.mu.all, true
+	if f.mu.overflowEnd > until {
+		return f.mu.overflowEnd, true
 	}
 	return until, ok
 }
 
-// named marks the ids that were named where the schedule has not followed yet, and says whether
-// there are any.
-func (f *fence) named(hashes []uint64, marks []bool) (found bool) {
+// markFenced sets marks[i] for each hash that is blocked, and reports whether any is.
+func (f *fence) markFenced(hashes []uint64, marks []bool) (found bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.mu.ends) == 0 && f.mu.all == 0 {
+	if len(f.mu.ends) == 0 && f.mu.overflowEnd == 0 {
 		return false
 	}
 	for i, hash := range hashes {
-		if _, ok := f.mu.ends[hash]; ok || f.mu.all > 0 {
+		if _, ok := f.mu.ends[hash]; ok || f.mu.overflowEnd > 0 {
 			marks[i] = true
 			found = true
 		}

@@ -12,59 +12,61 @@ import (
 )
 
 const (
-	// readsPerNamed is how many ids of the index are read in about the time of one look-up. If more
-	// look-ups are to come than reading them all takes, they are read.
-	readsPerNamed = 40
-	// lookUpsMin is after how many look-ups the replay knows how many are to come.
-	lookUpsMin = 4096
-	// readNamesMax is up to how many pending records that is worth it: for many more ids the filter
-	// has no room.
-	readNamesMax = 20_000_000
+	// scansPerLookup is roughly how many IDs a sequential scan reads in the time of one point lookup.
+	// It decides when loading the ID filter pays off.
+	scansPerLookup = 40
+	// lookupsMin is the number of ID lookups after which the replay estimates how many remain.
+	lookupsMin = 4096
+	// filterLoadMax is the largest number of pending records for which the ID filter is loaded. Many
+	// more IDs would saturate the filter.
+	filterLoadMax = 20_000_000
 )
 
-// catchUp brings an index that has followed the logs as far as found says up to the high
-// watermarks.
+// catchUp replays both logs into the index, from the offsets in found up to the high watermarks.
 func (s *Schedule) catchUp(found index.Applied, to ends) error {
-	// A crash may have cut a cleaning off: entries must point at their records before one is read. A
-	// pass since the start still runs, or may have failed in a swap that only the next start finishes.
+	// A crash may have interrupted cleaning, so correct the entries' byte positions before reading any
+	// record. Leave a relocation of this process alone: its pass is still running, or has failed in a
+	// segment swap that only a restart completes.
 	if !s.step.hasCleaned {
 		if err := s.finishRelocation(&found); err != nil {
 			return err
 		}
 	}
-	c := s.newCatcher(found, to)
-	c.ownApplier()
+	c := s.newCatchUpReplay(found, to)
+	c.initApplier()
 	if err := c.run(); err != nil {
 		return err
 	}
 	return c.findDueNow()
 }
 
-// catcher replays the ends of both logs into the index.
-type catcher struct {
+// catchUpReplay replays the parts of both logs that the index has not applied. It runs during
+// recovery, and in every step of a follower.
+type catchUpReplay struct {
 	replay
-	loaded index.Applied // as found at the start
-	finder positionFinder
-	flight landing       // of the delivered batch that is replayed
-	dueNow []entry.Entry // of the staged batches replayed: those due at their append
+	loaded  index.Applied // index progress before the replay
+	finder  positionFinder
+	current deliveryInfo  // the delivery batch being replayed
+	dueNow  []entry.Entry // due-now entries of the replayed batches
 
-	namesRead bool
-	// isAgain says that a follower goes on from its last catch-up: it knows which records are due now
-	// and which are awaiting, and keeps that true.
-	isAgain bool
+	filterLoaded bool
+	// incremental is set when a follower continues from its previous catch-up. The schedule then
+	// already tracks the due-now and deferred records, and the replay updates them.
+	incremental bool
 }
 
-// newCatcher returns one without an applier. An index that is further than to stays there: what it
-// has taken in was committed, too.
-func (s *Schedule) newCatcher(found index.Applied, to ends) *catcher {
-	to = ends{max(to.staging, found.Staging), max(to.visible, found.Visible)}
-	return &catcher{replay: s.newReplay(found, to), loaded: found}
+// newCatchUpReplay returns a replay whose applier the caller must set. An index that is beyond the
+// target offsets is not rewound, because it only contains committed batches.
+func (s *Schedule) newCatchUpReplay(found index.Applied, to ends) *catchUpReplay {
+	to = ends{max(to.staging, found.Staging), max(to.partitionLog, found.Visible)}
+	return &catchUpReplay{replay: s.newReplay(found, to), loaded: found}
 }
 
-// run takes all staged batches before all deliveries, so that a delivery finds what it removes.
-func (c *catcher) run() error {
+// run replays the staging log before the partition log, so that each delivery finds the entry to
+// remove.
+func (c *catchUpReplay) run() error {
 	steps := []func() error{c.replayStagingLog, c.replayDeliveries}
-	if c.isAgain && mutant.On(mutant.VisibleBeforeStaging) {
+	if c.incremental && mutant.On(mutant.VisibleBeforeStaging) {
 		slices.Reverse(steps)
 	}
 	for _, step := range steps {
@@ -76,8 +78,8 @@ func (c *catcher) run() error {
 	return nil
 }
 
-// replayStagingLog takes in what the index has not seen of the staging log.
-func (c *catcher) replayStagingLog() error {
+// replayStagingLog applies the staging-log batches that the index lacks.
+func (c *catchUpReplay) replayStagingLog() error {
 	from := max(c.loaded.Staging, c.stagingLog.Start())
 	if mutant.On(mutant.ReplayFromZero) {
 		from = c.stagingLog.Start()
@@ -89,20 +91,20 @@ func (c *catcher) replayStagingLog() error {
 	return c.apply()
 }
 
-// replayDeliveries takes out what was delivered where the index has not seen the partition log.
-func (c *catcher) replayDeliveries() error {
+// replayDeliveries applies the deliveries in the part of the partition log that the index lacks.
+func (c *catchUpReplay) replayDeliveries() error {
 	if c.applied.Pending > 0 {
-		err := eachMarked(c.partitionLog, c.loaded.Visible, c.to.visible, c.deliveredBatch)
+		err := eachDeliveryBatch(c.partitionLog, c.loaded.Visible, c.to.partitionLog, c.deliveredBatch)
 		if err != nil {
 			return err
 		}
 	}
-	c.applied.Visible = c.to.visible
+	c.applied.Visible = c.to.partitionLog
 	return c.apply()
 }
 
 // stagingBatch replays one batch of the staging log.
-func (c *catcher) stagingBatch(b batch.Batch) error {
+func (c *catchUpReplay) stagingBatch(b batch.Batch) error {
 	switch b.Kind() {
 	case batch.KindStaged:
 		if err := c.staged(b); err != nil {
@@ -112,7 +114,7 @@ func (c *catcher) stagingBatch(b batch.Batch) error {
 		if err := c.settlement(b); err != nil {
 			return err
 		}
-	case batch.KindMessageIDs, batch.KindTransaction: // nothing of the schedule's
+	case batch.KindMessageIDs, batch.KindTransaction: // These do not affect the schedule.
 	case batch.KindCommand:
 		if err := c.commands(b, c.apply); err != nil {
 			return err
@@ -124,55 +126,55 @@ func (c *catcher) stagingBatch(b batch.Batch) error {
 	if c.isFull() {
 		return c.apply()
 	}
-	return c.readNames()
+	return c.maybeLoadIDFilter()
 }
 
 // staged replays a staged batch.
-func (c *catcher) staged(b batch.Batch) error {
+func (c *catchUpReplay) staged(b batch.Batch) error {
 	before := len(c.applier.add)
-	dueNow, err := c.applier.staged(b)
+	dueNow, err := c.applier.applyStaged(b)
 	if err != nil {
 		return err
 	}
-	if c.isAgain {
+	if c.incremental {
 		c.s.expectDueNow(b.BaseOffset(), dueNow, c.applier.dueNowAt)
 		return nil
 	}
 	for _, e := range c.applier.add[before:] {
-		if e.Flags.Has(entry.DueNow) && !e.Flags.Has(entryGone) {
+		if e.Flags.Has(entry.DueNow) && !e.Flags.Has(entryDropped) {
 			c.dueNow = append(c.dueNow, e)
 		}
 	}
 	return nil
 }
 
-// readNames has the index read its ids if that is cheaper than the look-ups that are to come: as
-// many for each record as so far.
-func (c *catcher) readNames() error {
-	if c.isAgain || c.namesRead || c.applier.lookUps < lookUpsMin ||
-		c.loaded.Pending > readNamesMax {
+// maybeLoadIDFilter loads the index's ID filter if that is cheaper than the remaining ID lookups,
+// whose number it extrapolates from the records replayed so far.
+func (c *catchUpReplay) maybeLoadIDFilter() error {
+	if c.incremental || c.filterLoaded || c.applier.lookups < lookupsMin ||
+		c.loaded.Pending > filterLoadMax {
 		return nil
 	}
 	done, left := c.applied.Staging-c.loaded.Staging, c.to.staging-c.applied.Staging
-	if c.applier.lookUps*int64(left)/int64(max(done, 1)) <= c.loaded.Pending/readsPerNamed {
+	if c.applier.lookups*int64(left)/int64(max(done, 1)) <= c.loaded.Pending/scansPerLookup {
 		return nil
 	}
-	c.namesRead = true
+	c.filterLoaded = true
 	return c.index.ReadNames(c.partition, c.loaded.Pending)
 }
 
-// settlement replays a settlement. Usually the deliveries that it names are still in the partition
-// log, or were applied before. But retention or compaction may have taken them while the index had
-// not written out that they are gone: then they are removed here, in the change that takes the
-// settlement in, because no later start would see it again.
-func (c *catcher) settlement(b batch.Batch) error {
+// settlement replays a settlement, which lists delivered positions. Usually these deliveries are
+// still in the partition log or were applied earlier. But retention or compaction may have deleted
+// them before the index flushed their removal. Their entries are then removed here, in the same
+// change that advances past the settlement, because no later recovery reads it again.
+func (c *catchUpReplay) settlement(b batch.Batch) error {
 	settled, err := staging.ReadSettlement(b)
 	if err != nil {
 		return err
 	}
 	c.applied.SettledTo = max(c.applied.SettledTo, settled.SettledTo)
-	taken := max(c.partitionLog.Start(), c.partitionLog.GapsBelow())
-	if settled.SettledTo <= c.loaded.Visible || taken <= c.loaded.Visible {
+	deletedBelow := max(c.partitionLog.Start(), c.partitionLog.GapsBelow())
+	if settled.SettledTo <= c.loaded.Visible || deletedBelow <= c.loaded.Visible {
 		return nil
 	}
 	if err := c.apply(); err != nil {
@@ -181,9 +183,9 @@ func (c *catcher) settlement(b batch.Batch) error {
 	for _, r := range settled.Ranges {
 		if r.Occurrence > 0 {
 			p := entry.Position{Epoch: r.Epoch, Offset: r.First, Occurrence: r.Occurrence}
-			_, err = c.landed(entry.Key{Due: r.Due, Position: p})
+			_, err = c.applyDelivery(entry.Key{Due: r.Due, Position: p})
 		} else {
-			err = c.s.eachStagedKey(r, func(k entry.Key) error { _, err := c.landed(k); return err })
+			err = c.s.eachStagedKey(r, func(k entry.Key) error { _, err := c.applyDelivery(k); return err })
 		}
 		if err != nil {
 			return err
@@ -192,22 +194,23 @@ func (c *catcher) settlement(b batch.Batch) error {
 	return nil
 }
 
-// deliveredBatch replays one delivered batch.
-func (c *catcher) deliveredBatch(b batch.Batch) error {
-	c.flight = landingOf(b)
-	defer func() { c.flight = landing{} }()
+// deliveredBatch replays one delivery batch.
+func (c *catchUpReplay) deliveredBatch(b batch.Batch) error {
+	c.current = deliveryInfoOf(b)
+	defer func() { c.current = deliveryInfo{} }()
 	err := staging.EachDelivered(b, func(d staging.Delivered) error {
-		// Without a due time, or with one that a producer made up, it may still have a place.
-		found, err := c.landed(entry.Key{Due: d.Due, Position: d.Position})
+		// Even if the due-time header is missing or came from the producer, a due-time override may
+		// locate the entry.
+		found, err := c.applyDelivery(entry.Key{Due: d.Due, Position: d.Position})
 		if found || err != nil {
 			return err
 		}
-		// No due time in the delivery, or one that a producer made up: the decision has it.
+		// The header did not lead to the entry, so read the due time from the staging log.
 		k, ok, err := c.finder.find(c.s, d.Position)
 		if err != nil || !ok {
 			return err
 		}
-		_, err = c.landed(k)
+		_, err = c.applyDelivery(k)
 		return err
 	})
 	if err != nil {
@@ -220,46 +223,45 @@ func (c *catcher) deliveredBatch(b batch.Batch) error {
 	return nil
 }
 
-// landed takes a delivery, if its entry is there: a replay may meet what was removed before. The
-// due time may be one that the record had before it was moved.
-func (c *catcher) landed(k entry.Key) (found bool, err error) {
+// applyDelivery applies a committed delivery and reports whether its entry was found. A replay can
+// see deliveries whose entries are already removed. k.Due may be the due time from before a move.
+func (c *catchUpReplay) applyDelivery(k entry.Key) (found bool, err error) {
 	e, ok, err := c.applier.find(k)
 	if err != nil || !ok {
 		return false, err
 	}
 	if !e.Flags.Has(entry.Doomed) {
-		c.applier.forgo(e) // Nobody waits for it any more.
+		c.applier.releaseDueNow(e)
 	}
 	if !e.Flags.Has(entry.Named | entry.Recurs) {
-		c.applier.land(e)
+		c.applier.commitPlain(e)
 		return true, nil
 	}
 	if e.Flags.Has(entry.Doomed) {
-		return true, c.applier.landed(e, "", true) // its id is another's, or nobody's
+		return true, c.applier.commitWithOptions(e, "", true) // The ID is already unmapped or reused.
 	}
 	d, err := c.s.decisionAt(e)
 	if err != nil {
 		return true, err
 	}
-	terms, err := d.Terms()
+	options, err := d.Terms()
 	if err != nil {
 		return true, err
 	}
-	if e.Flags.Has(entry.Recurs) && c.flight.known {
-		r := keptTerms{id: string(terms.ID), recur: terms.Recur, landing: c.flight}
+	if e.Flags.Has(entry.Recurs) && c.current.known {
+		r := cachedOptions{id: string(options.ID), recur: options.Recur, delivery: c.current}
 		if !e.Flags.Has(entry.Moved) {
 			r.scheduled, err = c.s.scheduledFor(e, &d)
 			r.known = true
 		}
-		c.s.landedBefore(e, r, k.Due)
+		c.s.deferReplayed(e, r, k.Due)
 	}
-	return true, errors.Join(err, c.applier.landed(e, string(terms.ID), false))
+	return true, errors.Join(err, c.applier.commitWithOptions(e, string(options.ID), false))
 }
 
-// findDueNow finds the records that were due at their append and are still pending: what lies below
-// the replayed staged batches is read again from the first that may be one. Usually that is
-// nothing.
-func (c *catcher) findDueNow() error {
+// findDueNow restores the tracking of pending due-now records. Besides the batches just replayed,
+// it rereads the staging log from Applied.DueNowFrom, which is usually an empty range.
+func (c *catchUpReplay) findDueNow() error {
 	if c.applied.Pending == 0 {
 		return nil
 	}
@@ -273,17 +275,17 @@ func (c *catcher) findDueNow() error {
 			if entries, err = staging.AppendEntries(entries[:0], b); err != nil {
 				return err
 			}
-			return c.expectThose(entries)
+			return c.trackDueNow(entries)
 		})
 		if err != nil {
 			return err
 		}
 	}
-	return c.expectThose(c.dueNow)
+	return c.trackDueNow(c.dueNow)
 }
 
-// expectThose expects those of the entries that were due at their append and are in the index.
-func (c *catcher) expectThose(entries []entry.Entry) error {
+// trackDueNow registers the due-now entries that are still pending in the index.
+func (c *catchUpReplay) trackDueNow(entries []entry.Entry) error {
 	for i := range entries {
 		if !entries[i].Flags.Has(entry.DueNow) {
 			continue
@@ -299,18 +301,18 @@ func (c *catcher) expectThose(entries []entry.Entry) error {
 	return nil
 }
 
-// apply makes the changes collected so far, and notes how far they go: the next start goes on
-// there.
-func (c *catcher) apply() error {
-	if c.isAgain && c.applier.length() == 0 { // The index need not be told before it changes anyway.
+// apply writes the buffered changes together with the applied offsets, from which the next recovery
+// resumes.
+func (c *catchUpReplay) apply() error {
+	if c.incremental && c.applier.length() == 0 { // The next change stores the offsets.
 		c.applied.Paused = c.applier.paused
 		return nil
 	}
-	change := c.takeChange()
-	if c.isAgain {
-		c.applied.DueNowFrom = c.s.step.dueNowUnlanded.Low(c.applied.Staging)
+	change := c.nextChange()
+	if c.incremental {
+		c.applied.DueNowFrom = c.s.step.dueNowUncommitted.Low(c.applied.Staging)
 	}
-	applied := c.s.step.awaiting.replayed(c.applied)
+	applied := c.s.step.deferred.resumePoint(c.applied)
 	change.Applied = &applied
 	return c.index.Apply(c.partition, change)
 }

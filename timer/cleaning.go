@@ -18,71 +18,73 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// CleanRequest is what a Clean needs of the schedule's owner.
+// CleanRequest holds the parameters and callbacks that the partition supplies to Clean.
 type CleanRequest struct {
-	// SlackBytes is how much of the staging log may lie there for nothing, beside as much as is
-	// pending, before a pass is worth its work: the size of a segment.
+	// SlackBytes is how much garbage the staging log may hold, beyond about the size of the pending
+	// records, before a pass is worthwhile. It should be the segment size.
 	SlackBytes int64
-	// Append appends a batch of the schedule's own to the staging log and returns the log's end
-	// behind it.
+	// Append appends a batch to the staging log and returns the new log end offset.
 	Append func(b batch.Batch) (end Offset, err error)
-	// Await waits until the staging log is durable up to an offset. It reports false when it was told
-	// to quit: the pass ends.
+	// Await waits until the staging log is durable up to end. It returns false if the wait was
+	// cancelled, which ends the pass.
 	Await func(end Offset) (ok bool, err error)
-	// Producers returns the active producers with the last offset that each has written to the
-	// staging log. The batch that ends there stays, so that a producer window can be made anew from
-	// the log. It is called once, after the end of what is cleaned was fixed. nil: there are none.
+	// Producers returns the last staging offset of each active producer. The batch that ends there is
+	// kept, so that the producer state can be rebuilt from the log. It is called once, after the range
+	// to clean is fixed. It may be nil.
 	Producers func() map[batch.ProducerID]compaction.LastRecord
-	// OpenFrom returns the staging offset from which on open transactions have batches,
-	// staging.NoneOpen if there are none. It is called once, like Producers, before the last Append: a
-	// transaction that has ended by then has done so durably when Await returns. nil: there are none.
+	// OpenFrom returns the first staging offset of any open transaction, or staging.NoneOpen. It is
+	// called once, before the last Append, so the marker of any transaction that has ended by then is
+	// durable when Await returns. It may be nil.
 	OpenFrom func() Offset
-	// StatesOnly ends the pass once the record states are durable. A replica's log is cleaned in two:
-	// the leader writes them, and later every replica makes a pass without Append and Await, with the
-	// Stated of the first as its KeepFrom.
+	// StatesOnly ends the pass once the record states (staging.RecordState) are durable. A replicated
+	// log is cleaned in two phases. First the leader writes the states. Later each replica runs a pass
+	// without Append and Await, with KeepFrom set to the CleanableTo of the first phase.
 	StatesOnly bool
-	// KeepFrom is a staging offset from which on nothing is cleaned; 0: all may be.
+	// KeepFrom is the first staging offset that must not be cleaned, or 0 for no limit.
 	KeepFrom Offset
-	// IDsFrom is a staging offset below which no batch has message ids: to know the ids of what is to
-	// go, it must be read. IDTTLMs is how long an id counts from its append.
+	// IDsFrom is the first staging offset that may hold message IDs. From there on, a segment must be
+	// read before it is deleted. IDTTLMs is how long a message ID stays live after its append.
 	IDsFrom Offset
 	IDTTLMs int64
-	// Pace is called before that many bytes are read or written. It may wait, to bound the speed.
-	// Its error ends the pass and is returned. nil: at full speed.
+	// Pace, if set, is called before bytes are read or written, and may block to throttle the pass. If
+	// it returns an error, Clean stops and returns that error.
 	Pace func(bytes int) error
 }
 
-// CleanResult says what a Clean has done.
+// CleanResult describes the work that Clean did.
 type CleanResult struct {
-	// Worth says that there was enough to do. Else nothing was touched.
+	// Started is set if there was enough garbage to start a pass. Otherwise nothing was removed.
 	Worth bool
-	// Done says that the pass came to its end. Else the next call begins another.
+	// Done is set if the pass completed. Otherwise the next call starts a new pass.
 	Done bool
-	// Stated is the staging offset below which the record states stand for all that is not pending.
+	// CleanableTo is the staging offset below which the record states make all commands and finished
+	// records unnecessary.
 	Stated Offset
-	// Bytes is by how much the staging log became smaller.
+	// Bytes is the number of bytes freed.
 	Bytes int64
 	log.RewriteResult
 }
 
-// Clean frees the staging log of what no pending record needs, if that is much: then its sealed
-// segments have, beside what is pending, about as much again and SlackBytes at most. Offsets stay.
+// Clean compacts the staging log by removing the data that no pending record needs. It runs a pass
+// only if there is enough garbage, and so limits the sealed segments to about twice the pending
+// bytes plus SlackBytes. Offsets do not change.
 //
-// The owner calls it now and then, from one goroutine that may wait: for the disk, for Pace and for
-// Await. Steps go on beside it; each waits for some milliseconds at most. Before the call the owner
-// has made a checkpoint of the staging log, with its producer snapshot: only what lies below the
-// segment of the recovery point is cleaned. Nobody may need the staging log from its start on but
-// this schedule, who looks for message ids (EachMessageID), and who makes a producer window. Clean
-// has returned before the schedule, its index or the logs are closed: Await and Pace see to that.
+// The partition calls Clean periodically from one goroutine, which may block on the disk, Pace and
+// Await. Steps run concurrently and are delayed by a few milliseconds at most. The caller must
+// first checkpoint the staging log with its producer snapshot, because only segments below the
+// recovery point are cleaned. Clean preserves the data for three readers only: this schedule, the
+// replay of message IDs (EachMessageID), and the rebuild of producer state. The caller must use
+// Await and Pace to make Clean return before it closes the schedule, the index or the logs.
 //
-// A crash at any point leaves logs from which the same index is made, and an index that fits to
-// them. An error that wraps log.ErrNoSpace has changed nothing that matters; after any other, but
-// that of Await or Pace, the partition must go offline.
+// After a crash at any point, the logs still produce the same index, and the stored index is
+// consistent with them. An error that wraps log.ErrNoSpace is harmless. After any other error,
+// except one from Await or Pace, the partition must go offline.
 func (s *Schedule) Clean(r CleanRequest) (res CleanResult, err error) {
 	s.cleaning.Lock()
 	defer s.cleaning.Unlock()
 	if err := s.cleaning.last.failed; err != nil {
-		// A swap may have failed that the next start finishes. Its relocation stays noted till then.
+		// A segment swap may have failed that the next restart completes. Its relocation must stay
+		// recorded until then.
 		return res, err
 	}
 	if r.Pace == nil {
@@ -92,7 +94,7 @@ func (s *Schedule) Clean(r CleanRequest) (res CleanResult, err error) {
 	if !worth || s.cleaning.last.mustWait(s.wall()) {
 		return res, nil
 	}
-	defer func() { s.cleaning.last.ended(s.wall(), err) }()
+	defer func() { s.cleaning.last.recordResult(s.wall(), err) }()
 	if err := s.resumeRelocation(); err != nil {
 		return res, fmt.Errorf("correct the schedule index of partition %d: %w", s.partition, err)
 	}
@@ -113,7 +115,7 @@ func (s *Schedule) Clean(r CleanRequest) (res CleanResult, err error) {
 	return res, nil
 }
 
-// IsWorthCleaning says whether a Clean would find enough to do now.
+// IsWorthCleaning reports whether Clean would start a pass now.
 func (s *Schedule) IsWorthCleaning(r CleanRequest) bool {
 	s.cleaning.Lock()
 	defer s.cleaning.Unlock()
@@ -121,29 +123,30 @@ func (s *Schedule) IsWorthCleaning(r CleanRequest) bool {
 	return worth && !s.cleaning.last.mustWait(s.wall())
 }
 
-// cleaned is what the last pass has left. Schedule.cleaning guards it.
-type cleaned struct {
-	// spare is what it could not free, though it is no record that waits: headers and message ids.
-	spare int64
-	at    UnixMs
-	// full says of segments that were left with pending records only how many, by the segment's end.
+// lastPass is the state carried from one cleaning pass to the next. Schedule.cleaning guards it.
+type lastPass struct {
+	// overhead is the number of bytes other than pending records that the pass had to keep, such as
+	// batch headers and message IDs.
+	overhead int64
+	at       UnixMs
+	// full holds the record counts of the segments that contained only pending records after the pass,
+	// by segment end offset.
 	full map[Offset]uint64
-	// A pass that found no space is tried again after retryMs, from failedAt on; after the next one
-	// that is twice as long, for each leaves more than it frees.
+	// A pass that ran out of disk space is retried retryMs after failedAt. The delay doubles each
+	// time, because a failed pass writes more than it frees.
 	failedAt, retryMs UnixMs
-	// failed is the error of a pass in which the log has failed for good.
+	// failed is the error of a pass during which the log failed permanently.
 	failed error
 }
 
-// A pass that found no space is tried again after cleanRetryFirstMs first, and cleanRetryMaxMs in
-// the end.
+// These are the first and the longest retry delay after a pass ran out of disk space.
 const (
 	cleanRetryFirstMs UnixMs = 60_000
 	cleanRetryMaxMs   UnixMs = 3_600_000
 )
 
-// ended takes note of how a pass went.
-func (c *cleaned) ended(now UnixMs, err error) {
+// recordResult updates the failure and backoff state after a pass.
+func (c *lastPass) recordResult(now UnixMs, err error) {
 	if errors.Is(err, log.ErrFailed) {
 		c.failed = err
 	}
@@ -154,32 +157,33 @@ func (c *cleaned) ended(now UnixMs, err error) {
 	c.failedAt, c.retryMs = now, min(max(2*c.retryMs, cleanRetryFirstMs), cleanRetryMaxMs)
 }
 
-// mustWait says whether it is too early to try again.
-func (c *cleaned) mustWait(now UnixMs) bool {
+// mustWait reports whether it is too early to retry.
+func (c *lastPass) mustWait(now UnixMs) bool {
 	return now >= c.failedAt && now < c.failedAt+c.retryMs
 }
 
-// spareMs is how long what a pass could not free is taken as needed; longer if ids count longer.
-const spareMs = 3_600_000
+// overheadMs is how long lastPass.overhead is assumed to be still needed. The TTL of message IDs
+// applies if it is longer.
+const overheadMs = 3_600_000
 
-// cleanable returns the end of what could be cleaned, and whether there is enough to free.
+// cleanable returns the end of the range that can be cleaned, and whether the range holds enough
+// garbage.
 func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
-	_, followed := s.Waiting()
-	bound := min(followed, s.stagingLog.RecoveryPoint())
+	_, applied := s.Waiting()
+	bound := min(applied, s.stagingLog.RecoveryPoint())
 	if r.KeepFrom > 0 {
 		bound = min(bound, r.KeepFrom)
 	}
 	bytes, to := s.sealedBelow(bound)
 	last := &s.cleaning.last
-	if since := int64(s.wall() - last.at); since < 0 || since > max(spareMs, r.IDTTLMs) {
-		last.spare = 0
+	if since := int64(s.wall() - last.at); since < 0 || since > max(overheadMs, r.IDTTLMs) {
+		last.overhead = 0
 	}
 	pending := s.stats.pendingBytes.Load()
-	return to, to > s.stagingLog.Start() && bytes > pending/10*18+last.spare+r.SlackBytes
+	return to, to > s.stagingLog.Start() && bytes > pending/10*18+last.overhead+r.SlackBytes
 }
 
-// sealedBelow returns the size of the sealed segments of the staging log that lie below an offset,
-// and their end.
+// sealedBelow returns the total size and the end offset of the sealed staging segments below bound.
 func (s *Schedule) sealedBelow(bound Offset) (bytes int64, end Offset) {
 	for _, seg := range s.stagingLog.SealedSegments() {
 		if seg.End > bound {
@@ -190,40 +194,43 @@ func (s *Schedule) sealedBelow(bound Offset) (bytes int64, end Offset) {
 	return bytes, end
 }
 
-// cleaner makes one pass. What lies below its end is left with exactly the records that were
-// pending when it began, so that nothing below there is needed to tell what became of others. It
-// goes from old to new, and what ends a record lies behind it: wherever a pass is cut off, a record
-// that is still there has its end there as well.
+// cleaner runs one cleaning pass over the staging log. Within its range it keeps exactly the
+// records that were pending when the pass began, which makes the commands and settlements in the
+// range unnecessary.
+//
+// The pass proceeds from old to new segments, and the batch that ends a record always comes after
+// the record. So if the pass is interrupted, a finished record that remains in the log is still
+// followed by the batch that ended it.
 type cleaner struct {
 	storage
 	s  *Schedule
 	r  *CleanRequest
-	to Offset // what lies below is cleaned
+	to Offset // end of the range to clean
 
-	asOf         index.Applied // how far the index followed when the pass began
+	asOf         index.Applied // index progress when the pass began
 	keep         staging.CleanFilter
-	pendingBytes int64  // of the records in keep.Pending
-	said         Offset // the end of the staging log behind the last record states
+	pendingBytes int64  // size of the records in keep.Pending
+	statesEnd    Offset // end offset of the last batch of record states
 
-	offered Offset // the end of the last segment that could be written anew
-	needed  Offset // nothing below it is needed
-	group   cleanedGroup
-	full    map[Offset]uint64 // cleaned.full of this pass
-	before  map[Offset]uint64 // and of the one before, if it came to its end
+	consideredTo Offset // end of the last segment considered for rewriting
+	needed       Offset // first offset that must be kept
+	segments     segmentRun
+	full         map[Offset]uint64 // becomes lastPass.full
+	previousFull map[Offset]uint64 // lastPass.full of the previous pass, if it completed
 }
 
-// cleanedGroup is what is known of the segments that are being written anew together.
-type cleanedGroup struct {
-	open      bool // its last batch was not met yet
+// segmentRun describes consecutive segments that are being rewritten together.
+type segmentRun struct {
+	open      bool // the run's last batch has not been seen yet
 	from, end Offset
-	changed   bool     // something goes
-	shorter   []Offset // base offsets of batches whose records lie elsewhere from now on
-	records   uint64   // that stay
-	other     bool     // something else stays
+	changed   bool     // some data was removed
+	shorter   []Offset // base offsets of batches whose records were relocated
+	records   uint64   // pending records kept
+	other     bool     // other data was kept too
 }
 
-// prepare finds out what is pending, and says again, durably, what the log is about to lose. ready
-// is false if the pass must be put off.
+// prepare determines the pending records and durably writes their record states, which replace the
+// commands that the pass will delete. ready is false if the pass must be postponed.
 func (c *cleaner) prepare() (ready bool, err error) {
 	snapshot, err := c.begin()
 	if snapshot == nil || err != nil {
@@ -233,16 +240,17 @@ func (c *cleaner) prepare() (ready bool, err error) {
 	if err := c.flushIndex(); err != nil {
 		return false, err
 	}
-	c.askOwner()
-	if err := c.survey(snapshot); err != nil || c.r.Append == nil {
+	c.loadRetained()
+	if err := c.scanPending(snapshot); err != nil || c.r.Append == nil {
 		return err == nil, err
 	}
-	return c.r.Await(c.said)
+	return c.r.Await(c.statesEnd)
 }
 
-// askOwner finds out which batches must stay. It comes before the record states: when those are
-// durable, so is the end of each transaction that is not open here any more.
-func (c *cleaner) askOwner() {
+// loadRetained asks the partition which batches its producers and open transactions still need. It
+// must run before the record states are written: once they are durable, so is the marker of each
+// transaction that is no longer open now.
+func (c *cleaner) loadRetained() {
 	if c.r.Producers != nil {
 		c.keep.Producers = c.r.Producers()
 	}
@@ -252,8 +260,8 @@ func (c *cleaner) askOwner() {
 	}
 }
 
-// begin takes a snapshot of the index as it follows the logs now; nil if it does not follow far
-// enough.
+// begin updates the index and returns a snapshot of it. It returns nil if the index does not cover
+// the range to clean, or if the schedule is idle.
 func (c *cleaner) begin() (index.Snapshot, error) {
 	s := c.s
 	s.step.Lock()
@@ -261,23 +269,23 @@ func (c *cleaner) begin() (index.Snapshot, error) {
 	if err := s.checkpointLocked(); err != nil {
 		return nil, err
 	}
-	s.nudge() // what was followed may change what the loop waits for
-	if c.asOf = s.step.applied; c.asOf.Staging < c.to || s.step.role == rests {
+	s.wakeLoop() // The applied batches may change the loop's next wake time.
+	if c.asOf = s.step.applied; c.asOf.Staging < c.to || s.step.role == roleIdle {
 		return nil, nil
 	}
 	s.step.touched = &touched{below: c.to, offsets: roaring64.New()}
 	return s.index.Snapshot(s.partition)
 }
 
-// end lets steps forget about the pass.
+// end stops the tracking of changed entries that begin started.
 func (c *cleaner) end() {
 	c.s.step.Lock()
 	defer c.s.step.Unlock()
 	c.s.step.touched = nil
 }
 
-// flushIndex makes the index durable: a start with an older one would look in vain for what the log
-// has lost.
+// flushIndex makes the index durable. Recovery from an older index would need batches that the pass
+// deletes.
 func (c *cleaner) flushIndex() error {
 	if mutant.On(mutant.CleaningTrustsIndex) {
 		return nil
@@ -285,59 +293,60 @@ func (c *cleaner) flushIndex() error {
 	return c.index.Flush()
 }
 
-// surveyEntries is after how many entries of the index the pass may be ended or slowed down.
-const surveyEntries = 4096
+// paceEntries is the number of index entries scanned between calls to Pace.
+const paceEntries = 4096
 
-// survey notes what is pending, and writes the record states of those records that need one.
-func (c *cleaner) survey(snapshot index.Snapshot) (err error) {
+// scanPending collects the offsets of the pending records, and writes a record state for each
+// record that needs one.
+func (c *cleaner) scanPending(snapshot index.Snapshot) (err error) {
 	c.keep.Pending = roaring64.New()
-	stated := roaring64.New()
-	news := staging.States{AsOf: c.asOf.Staging, Paused: c.asOf.Paused}
+	withState := roaring64.New()
+	states := staging.States{AsOf: c.asOf.Staging, Paused: c.asOf.Paused}
 	seen := 0
 	scanErr := snapshot.Scan(func(e entry.Entry) bool {
-		if seen++; seen%surveyEntries == 0 {
-			err = c.pace(surveyEntries * index.EntryBytesUsual)
+		if seen++; seen%paceEntries == 0 {
+			err = c.pace(paceEntries * index.EntryBytesUsual)
 		}
-		// One that was cancelled on its way to the partition log is never delivered from here.
+		// A record that was cancelled in flight will never be read for delivery again.
 		if err != nil || e.Offset >= c.to || e.Flags.Has(entry.Doomed) {
 			return err == nil
 		}
 		c.keep.Pending.Add(uint64(e.Offset))
 		c.pendingBytes += int64(e.Length)
 		if staging.NeedsState(e) {
-			var one staging.RecordState
-			one, err = stateOf(snapshot, e)
-			news.Records = append(news.Records, one)
-			stated.Add(uint64(e.Offset))
+			var state staging.RecordState
+			state, err = stateOf(snapshot, e)
+			states.Records = append(states.Records, state)
+			withState.Add(uint64(e.Offset))
 		}
-		if err == nil && len(news.Records) == staging.StatesMax {
-			err = c.say(&news)
+		if err == nil && len(states.Records) == staging.StatesMax {
+			err = c.appendStates(&states)
 		}
 		return err == nil
 	})
 	if err = errors.Join(scanErr, err); err != nil {
 		return err
 	}
-	// Their entries are not what their decisions say.
+	// The entries of these records differ from their decisions, so relocation must look them up.
 	c.s.step.Lock()
-	c.s.step.touched.offsets.Or(stated)
+	c.s.step.touched.offsets.Or(withState)
 	c.s.step.Unlock()
-	return c.say(&news)
+	return c.appendStates(&states)
 }
 
-// say writes record states into the log, and empties their list.
-func (c *cleaner) say(news *staging.States) (err error) {
+// appendStates appends the record states to the staging log and clears the list.
+func (c *cleaner) appendStates(states *staging.States) (err error) {
 	if c.r.Append == nil || mutant.On(mutant.CleaningForgets) {
-		news.Records = news.Records[:0]
+		states.Records = states.Records[:0]
 		return nil
 	}
-	b := staging.Settlement{SettledTo: c.asOf.SettledTo, States: *news}.Build(c.s.wall())
-	news.Records = news.Records[:0]
-	c.said, err = c.r.Append(b)
+	b := staging.Settlement{SettledTo: c.asOf.SettledTo, States: *states}.Build(c.s.wall())
+	states.Records = states.Records[:0]
+	c.statesEnd, err = c.r.Append(b)
 	return err
 }
 
-// pace is asked before bytes are read or written.
+// pace throttles the pass, and stops it if the schedule is closing.
 func (c *cleaner) pace(bytes int) error {
 	if c.s.isStopping() {
 		return ErrClosed
@@ -345,15 +354,16 @@ func (c *cleaner) pace(bytes int) error {
 	return c.r.Pace(bytes)
 }
 
-// run frees the log.
+// run deletes and rewrites the segments.
 func (c *cleaner) run(res *CleanResult) (err error) {
 	c.keep.IDsAfter = math.MinInt64
 	if c.s.o.Trusts() {
 		ttl := time.Duration(min(c.r.IDTTLMs, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 		c.keep.IDsAfter = c.s.o.Clock.NowFor(ttl) - UnixMs(c.r.IDTTLMs)
 	}
-	// From here on merged segments may end where others did: a pass that is cut off leaves no note.
-	c.before, c.s.cleaning.last.full = c.s.cleaning.last.full, nil
+	// A merged segment may get the end offset of an old segment. Clear the counts now, so that an
+	// interrupted pass leaves no stale counts.
+	c.previousFull, c.s.cleaning.last.full = c.s.cleaning.last.full, nil
 	if err := c.stagingLog.AdvanceStart(c.unneeded()); err != nil {
 		return err
 	}
@@ -363,18 +373,17 @@ func (c *cleaner) run(res *CleanResult) (err error) {
 	if err != nil || res.Stale {
 		return err
 	}
-	if err := c.stagingLog.AdvanceStart(min(c.needed, c.offered)); err != nil {
+	if err := c.stagingLog.AdvanceStart(min(c.needed, c.consideredTo)); err != nil {
 		return err
 	}
 	last := &c.s.cleaning.last
 	bytes, _ := c.s.sealedBelow(c.to)
-	last.spare, last.at, last.full = max(0, bytes-c.pendingBytes), c.s.wall(), c.full
+	last.overhead, last.at, last.full = max(0, bytes-c.pendingBytes), c.s.wall(), c.full
 	res.Done = true
 	return nil
 }
 
-// unneeded returns the end of the segments at the log's start of which it is known without a look
-// that nothing in them is needed.
+// unneeded returns the end offset of the leading segments that can be deleted without being read.
 func (c *cleaner) unneeded() Offset {
 	end := min(c.to, c.r.IDsFrom, c.keep.OpenFrom)
 	for _, last := range c.keep.Producers {
@@ -401,14 +410,14 @@ func (c *cleaner) pendingIn(seg log.SealedSegment) uint64 {
 	return n
 }
 
-// choose says whether a segment is written anew: not if all that it has is pending.
+// choose reports whether to rewrite a segment. It skips segments that contain only pending records.
 func (c *cleaner) choose(seg log.SealedSegment) bool {
 	if seg.End > c.to {
 		return false
 	}
-	c.offered = seg.End
+	c.consideredTo = seg.End
 	n := c.pendingIn(seg)
-	if n == uint64(seg.End-seg.Base) || n > 0 && n == c.before[seg.End] {
+	if n == uint64(seg.End-seg.Base) || n > 0 && n == c.previousFull[seg.End] {
 		c.needed = min(c.needed, seg.Base)
 		c.full[seg.End] = n
 		return false
@@ -416,11 +425,11 @@ func (c *cleaner) choose(seg log.SealedSegment) bool {
 	return true
 }
 
-// filter leaves of a batch what is needed.
+// filter appends the parts of b that are still needed to dst.
 func (c *cleaner) filter(dst []byte, b batch.Batch, floor compaction.Floor) ([]byte, error) {
-	g := &c.group
+	g := &c.segments
 	if !g.open {
-		*g = cleanedGroup{open: true, from: b.BaseOffset(), shorter: g.shorter[:0]}
+		*g = segmentRun{open: true, from: b.BaseOffset(), shorter: g.shorter[:0]}
 	}
 	dst, left, err := c.keep.Append(dst, b, floor)
 	if err != nil {
@@ -437,44 +446,44 @@ func (c *cleaner) filter(dst []byte, b batch.Batch, floor compaction.Floor) ([]b
 	if floor == compaction.Nothing {
 		return dst, nil
 	}
-	// It is the last batch: what was written takes the place of the old segments after this.
+	// This is the last batch of the run. The new segment replaces the old ones after this call.
 	g.open, g.end = false, b.LastOffset()+1
 	if !g.changed {
-		c.noteFull()
+		c.recordFull()
 	}
 	if len(g.shorter) == 0 {
 		return dst, nil
 	}
-	if err := c.s.noteRelocation(index.Relocation{From: g.from, To: g.end}); err != nil {
+	if err := c.s.setRelocation(index.Relocation{From: g.from, To: g.end}); err != nil {
 		return dst, err
 	}
 	return dst, c.flushIndex()
 }
 
-// noteFull remembers a segment in which all is pending: until that changes, there is nothing to
-// free.
-func (c *cleaner) noteFull() {
-	if !c.group.other && c.group.records > 0 {
-		c.full[c.group.end] = c.group.records
+// recordFull records that the run contains only pending records, so that later passes skip it until
+// that changes.
+func (c *cleaner) recordFull() {
+	if !c.segments.other && c.segments.records > 0 {
+		c.full[c.segments.end] = c.segments.records
 	}
 }
 
-// replaced corrects the index when segments were written anew.
+// replaced corrects the byte positions in the index after a run of segments has been replaced.
 func (c *cleaner) replaced(Offset, Offset) error {
-	c.noteFull()
-	if len(c.group.shorter) == 0 {
+	c.recordFull()
+	if len(c.segments.shorter) == 0 {
 		return nil
 	}
 	shorter := func(base Offset) bool {
-		_, ok := slices.BinarySearch(c.group.shorter, base)
+		_, ok := slices.BinarySearch(c.segments.shorter, base)
 		return ok
 	}
-	waits := func(e entry.Entry) bool { return c.keep.Pending.Contains(uint64(e.Offset)) }
-	moving := index.Relocation{From: c.group.from, To: c.group.end}
-	if err := c.s.eachRelocated(moving, shorter, waits, c.s.relocateEntries); err != nil {
+	isPending := func(e entry.Entry) bool { return c.keep.Pending.Contains(uint64(e.Offset)) }
+	moving := index.Relocation{From: c.segments.from, To: c.segments.end}
+	if err := c.s.eachRelocated(moving, shorter, isPending, c.s.relocateEntries); err != nil {
 		return err
 	}
-	return c.s.noteRelocation(index.Relocation{})
+	return c.s.setRelocation(index.Relocation{})
 }
 
 // stateOf returns the record state of an entry of a snapshot.
@@ -485,10 +494,10 @@ func stateOf(in index.Snapshot, e entry.Entry) (staging.RecordState, error) {
 	if !r.Moved {
 		return r, nil
 	}
-	pl, ok, err := in.Place(e.First())
+	ov, ok, err := in.Place(e.First())
 	if err == nil && !ok {
-		err = fmt.Errorf("%w: %s was moved and has no place", index.ErrFailed, e.Position)
+		err = fmt.Errorf("%w: moved record %s has no due-time override", index.ErrFailed, e.Position)
 	}
-	r.Scheduled = pl.Scheduled
+	r.Scheduled = ov.Scheduled
 	return r, err
 }

@@ -21,7 +21,7 @@ func (w *bench) cleaning() CleanRequest {
 	}
 }
 
-// cleanable stages a million records of which every second one is delivered.
+// cleanable stages n records and delivers every other one.
 func (w *bench) cleanable(n int) {
 	i := 0
 	w.stage(n, func() UnixMs {
@@ -39,7 +39,7 @@ func (w *bench) cleanable(n int) {
 	}
 }
 
-// BenchmarkClean frees a staging log of every second of a million records.
+// BenchmarkClean cleans a staging log of a million records, half of which are delivered.
 func BenchmarkClean(b *testing.B) {
 	const n = 1_000_000
 	var freed int64
@@ -58,15 +58,16 @@ func BenchmarkClean(b *testing.B) {
 	perRecord(b, n)
 }
 
-// running is a clock that began at testNow.
-type running struct {
+// runningClock starts at testNow and advances in real time.
+type runningClock struct {
 	clock.Clock
 	began time.Time
 }
 
-func (r running) Now() time.Time { return testNow.Time().Add(time.Since(r.began)) }
+func (r runningClock) Now() time.Time { return testNow.Time().Add(time.Since(r.began)) }
 
-// BenchmarkLateness delivers 4000 records a second, with and without a pass over a million others.
+// BenchmarkLateness delivers 4000 records per second, with and without concurrent cleaning of a
+// million other records.
 func BenchmarkLateness(b *testing.B) {
 	for name, cleans := range map[string]bool{"alone": false, "cleaning": true} {
 		b.Run(name, func(b *testing.B) {
@@ -88,16 +89,16 @@ func lateness(b *testing.B, cleans bool) {
 		b.Fatal(err)
 	}
 	o := w.opts
-	o.Clock, o.Manual = running{clock.Real(), time.Now()}, false
+	o.Clock, o.Manual = runningClock{clock.Real(), time.Now()}, false
 	var err error
 	if w.s, err = Open(o); err != nil {
 		b.Fatal(err)
 	}
 	b.StartTimer()
 	w.s.Start()
-	var beside sync.WaitGroup
+	var wg sync.WaitGroup
 	if cleans {
-		beside.Go(func() {
+		wg.Go(func() {
 			began := time.Now()
 			res, err := w.s.Clean(w.cleaning())
 			if err != nil || !res.Done {
@@ -110,13 +111,13 @@ func lateness(b *testing.B, cleans bool) {
 	defer commits.Stop()
 	for began := time.Now(); time.Since(began) < (spreadMs+500)*time.Millisecond; {
 		<-commits.C
-		visible, err := w.visible.Flush()
+		partitionLog, err := w.partitionLog.Flush()
 		if err != nil {
 			b.Fatal(err)
 		}
-		w.s.Advance(w.staging.FlushedEnd(), visible)
+		w.s.Advance(w.staging.FlushedEnd(), partitionLog)
 	}
-	beside.Wait()
+	wg.Wait()
 	stats := w.s.Stats()
 	count, worst, late := int64(0), 0.0, int64(0)
 	for i, k := range stats.LatenessCount {

@@ -9,129 +9,127 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// busy returns a history in which every kind of record waits, and has been through things that only
-// the staging log says.
-func busy(t *testing.T) *tale {
-	tl := newTale(t, 11)
+// busyHistory returns a history with every kind of pending record, including records whose state
+// depends on commands.
+func busyHistory(t *testing.T) *optionsHistory {
+	h := newOptionsHistory(t, 11)
 	for i := range 60 {
-		if i == 25 { // a crash may leave the index as it is now
-			tl.must(tl.s.Checkpoint(true))
+		if i == 25 { // A crash can roll the index back to this point.
+			h.must(h.s.Checkpoint(true))
 		}
-		switch tl.rng.IntN(6) {
+		switch h.rng.IntN(6) {
 		case 0, 1:
-			tl.write()
+			h.write()
 		case 2:
-			tl.orderRecord()
+			h.cancelOrMove()
 		case 3:
-			tl.settle()
+			h.settle()
 		default:
-			tl.advance(UnixMs(tl.rng.IntN(200)))
-			tl.commit()
-			tl.runOnce()
+			h.advance(UnixMs(h.rng.IntN(200)))
+			h.commit()
+			h.runOnce()
 		}
-		tl.hear()
+		h.collectOutcomes()
 	}
-	tl.idle()
-	return tl
+	h.idle()
+	return h
 }
 
 // TestCleaningCrashedAtEveryOperation cuts the power at each file operation of a pass in turn. The
-// index that a start comes to is the one that is made anew from the logs, and all goes on as if
-// nothing had been.
+// recovered index must equal a rebuilt one, and deliveries must continue correctly.
 func TestCleaningCrashedAtEveryOperation(t *testing.T) {
 	keeps := []float64{0, 0.5, 1}
-	n, shifting, missed := 0, 0, 0
-	// The index works beside a pass, so that some have fewer operations than others.
+	n, relocating, missed := 0, 0, 0
+	// Background work of the index makes the number of operations vary between passes.
 	for try := 0; missed < 2*len(keeps); try++ {
-		tl := busy(t)
+		h := busyHistory(t)
 		nth, keep := try/len(keeps)+1, keeps[try%len(keeps)]
-		if !tl.cleanCut(nth, keep, rand.New(rand.NewPCG(uint64(try), 1))) {
+		if !h.cleanWithCrash(nth, keep, rand.New(rand.NewPCG(uint64(try), 1))) {
 			missed++
-			tl.close()
+			h.close()
 			continue
 		}
 		n, missed = n+1, 0
-		if !tl.found.Relocation.IsNone() {
-			shifting++
+		if !h.found.Relocation.IsNone() {
+			relocating++
 		}
-		tl.afterCrash()
-		tl.idle()
-		tl.checkIndex()
+		h.afterCrash()
+		h.idle()
+		h.checkIndex()
 		if n%2 == 0 {
-			tl.rebuild()
+			h.rebuild()
 		} else {
-			tl.clean()
+			h.clean()
 		}
-		tl.latestMs = tl.now() + 10_000
-		tl.rest()
-		tl.close()
+		h.latestMs = h.now() + 10_000
+		h.quiesce()
+		h.close()
 		if t.Failed() {
 			t.Fatalf("operation %d, %v kept", nth, keep)
 		}
 	}
-	t.Logf("%d cuts, %d of them while the index was being corrected", n, shifting)
-	if n < 150 || shifting < 10 {
-		t.Error("too little was cut off")
+	t.Logf("%d cuts, %d of them while the index was being corrected", n, relocating)
+	if n < 150 || relocating < 10 {
+		t.Error("too few crash points were tested")
 	}
 }
 
-// TestCleaningAfterAnError lets each file operation of a pass fail once for want of a file handle or
-// of space. The next pass does the rest.
+// TestCleaningAfterAnError fails each file operation of a pass once with a full disk. The next pass
+// must finish the work.
 func TestCleaningAfterAnError(t *testing.T) {
 	failed := 0
 	for nth := 1; ; nth++ {
-		tl := busy(t)
+		h := busyHistory(t)
 		hit := false
-		tl.disk.Add(vfs.Fault{
+		h.disk.Add(vfs.Fault{
 			Glob: "/p/staging/*", Nth: nth, Times: 1, Err: vfs.ErrNoSpace,
 			Before: func(string) { hit = true },
 		})
-		_, err := tl.tryClean(tl.cleaning(func() {}))
-		tl.disk.Clear()
+		_, err := h.tryClean(h.cleaning(func() {}))
+		h.disk.Clear()
 		if !hit {
 			break
 		}
 		if errors.Is(err, log.ErrFailed) {
-			tl.close()
-			continue // It is final.
+			h.close()
+			continue // The log has failed permanently.
 		}
 		if err != nil {
 			failed++
 		}
-		tl.clean()
-		tl.idle()
-		tl.checkIndex()
-		tl.close()
+		h.clean()
+		h.idle()
+		h.checkIndex()
+		h.close()
 	}
-	if t.Logf("%d passes were put off", failed); failed < 3 {
+	if t.Logf("%d passes were postponed", failed); failed < 3 {
 		t.Error("too few errors")
 	}
 }
 
-// TestARelocationOutlivesAFailedSwap: the next start may finish a swap whose directory sync has failed. No
-// pass before it, and no loss of the lead, takes the relocation for done because it still finds the records where
-// they were.
+// A restart may complete a segment swap whose directory sync failed. Until then the records are at
+// their old positions, and neither another pass nor a loss of leadership may clear the relocation.
 func TestARelocationOutlivesAFailedSwap(t *testing.T) {
-	shifting := 0
+	relocating := 0
 	for nth := 1; ; nth++ {
-		tl := busy(t)
-		tl.disk.Add(vfs.Fault{Op: vfs.OpSyncDir, Glob: "staging", Nth: nth, Times: 1, Err: vfs.ErrIO})
-		if _, err := tl.tryClean(tl.cleaning(func() {})); err == nil {
+		h := busyHistory(t)
+		h.disk.Add(vfs.Fault{Op: vfs.OpSyncDir, Glob: "staging", Nth: nth, Times: 1, Err: vfs.ErrIO})
+		if _, err := h.tryClean(h.cleaning(func() {})); err == nil {
 			break
 		}
-		if relocation := tl.s.Applied().Relocation; !relocation.IsNone() {
-			shifting++
-			_, _ = tl.s.Clean(tl.cleaning(func() {})) // It fails, or finds nothing worth doing.
-			if err := tl.s.Follow(tl.s.Applied().Staging, tl.s.Applied().Visible); err != nil {
+		if relocation := h.s.Applied().Relocation; !relocation.IsNone() {
+			relocating++
+			_, _ = h.s.Clean(h.cleaning(func() {})) // The pass fails or finds too little garbage.
+			if err := h.s.Follow(h.s.Applied().Staging, h.s.Applied().Visible); err != nil {
 				t.Fatal(err)
 			}
-			if now := tl.s.Applied().Relocation; now != relocation {
+			if now := h.s.Applied().Relocation; now != relocation {
 				t.Errorf("sync %d has failed: the relocation %v has become %v", nth, relocation, now)
 			}
 		}
-		tl.close()
+		h.close()
 	}
-	if shifting == 0 {
+	if relocating == 0 {
 		t.Error("no swap has failed")
 	}
 }

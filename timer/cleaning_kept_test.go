@@ -11,8 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// messageIDs returns the ids that the staging log has, with the times of their appends.
-func (w *world) messageIDs() (all []string) {
+// messageIDs returns the message IDs in the staging log with their append times.
+func (w *fixture) messageIDs() (all []string) {
 	w.t.Helper()
 	w.must(w.staging.Batches(w.staging.Start(), w.staging.End(), func(b batch.Batch) error {
 		if b.Kind() == batch.KindMessageIDs {
@@ -29,15 +29,15 @@ func (w *world) messageIDs() (all []string) {
 	return all
 }
 
-func (w *world) wantIDs(want ...string) {
+func (w *fixture) wantIDs(want ...string) {
 	w.t.Helper()
 	if got := w.messageIDs(); !slices.Equal(got, want) {
 		w.t.Errorf("the staging log has the message ids %q, want %q", got, want)
 	}
 }
 
-// stageID stages a record with a message id that waits.
-func (w *world) stageID(id string, wait UnixMs) {
+// stageID stages a delayed record with a message ID.
+func (w *fixture) stageID(id string, wait UnixMs) {
 	w.t.Helper()
 	now := w.s.wall()
 	p := plan()
@@ -52,7 +52,7 @@ func (w *world) stageID(id string, wait UnixMs) {
 }
 
 func TestMessageIDsOutliveTheirRecords(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.idsFrom = 0
 	older := batch.NewBuilder(batch.BuilderOptions{
 		Attributes: batch.KindMessageIDs.Attributes(), BaseTimestamp: testNow - 500,
@@ -78,10 +78,10 @@ func TestMessageIDsOutliveTheirRecords(t *testing.T) {
 	w.wantIDs("a at 0", "b at 10", "c at 10")
 	w.advance(500)
 	w.clean()
-	w.wantIDs("b at 10", "c at 10") // a has come to its end
+	w.wantIDs("b at 10", "c at 10") // ID a has expired.
 	w.advance(1000)
 	w.clean()
-	w.wantIDs("c at 10") // it waits
+	w.wantIDs("c at 10") // Record c is still pending.
 	w.checkIndex()
 	w.advance(5000)
 	w.idle()
@@ -90,23 +90,24 @@ func TestMessageIDsOutliveTheirRecords(t *testing.T) {
 	w.check()
 }
 
-// TestADoubtfulClockForgetsNoID: it could be years ahead.
+// Message IDs must not expire by an untrusted clock, which could be years ahead.
 func TestADoubtfulClockForgetsNoID(t *testing.T) {
-	doubted := false
-	w := newWorld(t, Options{Trusts: func() bool { return !doubted }})
+	untrusted := false
+	w := newFixture(t, Options{Trusts: func() bool { return !untrusted }})
 	w.idsFrom = 0
 	w.stageID("a", 1)
 	w.advance(1)
 	w.idle()
-	doubted = true
+	untrusted = true
 	w.advance(1_000_000)
 	w.clean()
 	w.wantIDs("a at 0")
 }
 
-// TestTheLastBatchOfAProducerStays: a producer window is made from the headers of the log.
+// Cleaning keeps each producer's last batch, because the producer state is rebuilt from batch
+// headers.
 func TestTheLastBatchOfAProducerStays(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(1, 1)
 	w.stage(1, 1, 1)
 	w.stage(5000)
@@ -133,9 +134,9 @@ func TestTheLastBatchOfAProducerStays(t *testing.T) {
 	w.checkIndex()
 }
 
-// TestAPauseOutlivesItsCommand: the command goes, and then the index is lost.
+// A pause survives when cleaning deletes its command and the index is then lost.
 func TestAPauseOutlivesItsCommand(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(10)
 	w.operate(staging.Command{Verb: staging.VerbPause})
 	w.idle()
@@ -159,10 +160,10 @@ func TestAPauseOutlivesItsCommand(t *testing.T) {
 	w.check()
 }
 
-// TestCleaningBesideACommit: a marker that comes while a pass waits for the disk is not durable
-// itself, so what its transaction holds is needed again if the power fails.
+// A transaction marker that arrives while a pass waits for the disk is not durable yet. The
+// transaction's batches must be kept, because a power failure would reopen it.
 func TestCleaningBesideACommit(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(10, 20)
 	src := transactional(clientBatch(t, compression.None, clientRecord{Headers: []batch.Header{tsHeader(testNow)}}))
 	inTxn := plan()

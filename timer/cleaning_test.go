@@ -11,10 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// cleaning is what the world gives to a pass. Between any two steps of it, during is called.
-func (w *world) cleaning(during func()) CleanRequest {
+// cleaning returns a CleanRequest whose callbacks all call during.
+func (w *fixture) cleaning(during func()) CleanRequest {
 	return CleanRequest{
-		SlackBytes: -1 << 40, // it is always worth it
+		SlackBytes: -1 << 40, // Always run a pass.
 		IDsFrom:    w.idsFrom,
 		IDTTLMs:    1000,
 		Append: func(b batch.Batch) (Offset, error) {
@@ -31,24 +31,24 @@ func (w *world) cleaning(during func()) CleanRequest {
 	}
 }
 
-// clean makes a pass over all that there is so far.
-func (w *world) clean() CleanResult {
+// clean runs a pass over the whole staging log.
+func (w *fixture) clean() CleanResult {
 	w.t.Helper()
 	res, err := w.tryClean(w.cleaning(func() {}))
 	w.must(err)
 	return res
 }
 
-func (w *world) tryClean(r CleanRequest) (CleanResult, error) {
+func (w *fixture) tryClean(r CleanRequest) (CleanResult, error) {
 	if err := errors.Join(w.staging.Roll(), w.staging.Checkpoint()); err != nil {
 		return CleanResult{}, err
 	}
 	return w.s.Clean(r)
 }
 
-// cleanCut makes a pass and cuts the power at one of its file operations, after which everything is
-// opened again. It reports false if the pass had fewer.
-func (w *world) cleanCut(nth int, keep float64, rng *rand.Rand) bool {
+// cleanWithCrash cuts the power at the nth file operation of a pass and reopens the partition. It
+// returns false if the pass had fewer operations.
+func (w *fixture) cleanWithCrash(nth int, keep float64, rng *rand.Rand) bool {
 	w.t.Helper()
 	var after *vfs.Crash
 	w.disk.Add(vfs.Fault{Nth: nth, Times: 1, Before: func(string) { after = w.fs.CrashClone(keep, rng) }})
@@ -63,8 +63,8 @@ func (w *world) cleanCut(nth int, keep float64, rng *rand.Rand) bool {
 	return true
 }
 
-// stagedOffsets returns the offsets of the staged records that the staging log has.
-func (w *world) stagedOffsets() (all []Offset) {
+// stagedOffsets returns the offsets of the records that remain in the staging log.
+func (w *fixture) stagedOffsets() (all []Offset) {
 	w.t.Helper()
 	w.must(w.staging.Batches(w.staging.Start(), w.staging.End(), func(b batch.Batch) error {
 		if b.Kind() != batch.KindStaged {
@@ -80,7 +80,7 @@ func (w *world) stagedOffsets() (all []Offset) {
 }
 
 func TestCleaningLeavesWhatWaits(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(10, 20)
 	w.stage(10, 5000, 10, 6000, 10)
 	w.stage(10, 10)
@@ -95,7 +95,7 @@ func TestCleaningLeavesWhatWaits(t *testing.T) {
 		t.Fatalf("the staging log has %v, want %v", got, want)
 	}
 	if w.staging.Start() != 2 {
-		t.Errorf("it begins at %d", w.staging.Start())
+		t.Errorf("the staging log starts at %d, want 2", w.staging.Start())
 	}
 	w.check()
 	w.checkIndex()
@@ -112,10 +112,9 @@ func TestCleaningLeavesWhatWaits(t *testing.T) {
 	w.checkIndex()
 }
 
-// TestCleaningIsWorthIt bounds what lies in the staging log for nothing, and how often it is written
-// anew.
+// Cleaning bounds both the garbage in the staging log and the write amplification.
 func TestCleaningIsWorthIt(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	rng := rand.New(rand.NewPCG(1, 1))
 	var written int64
 	const slack = 64 << 10
@@ -145,23 +144,23 @@ func TestCleaningIsWorthIt(t *testing.T) {
 	w.check()
 	w.checkIndex()
 	all := int64(w.nextValue) * 80
-	t.Logf("%d bytes staged, %d written anew, %d left", all, written, w.staging.Size())
+	t.Logf("%d bytes staged, %d rewritten, %d left", all, written, w.staging.Size())
 	if written > 2*all {
-		t.Errorf("%d bytes were written anew for %d staged", written, all)
+		t.Errorf("%d bytes were rewritten for %d staged", written, all)
 	}
 }
 
-// TestDeliveriesBesideACleaning makes steps between all parts of a pass, so that records are read
-// whose batches were written anew and whose entries do not know it yet.
+// Steps run between all phases of a pass, so they read relocated records whose entries are not
+// corrected yet.
 func TestDeliveriesBesideACleaning(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	for range 50 {
 		w.stage(10, 10, 200, 10, 10, 200, 10, 10, 205, 10, 300, 400, 10, 500, 10, 10)
 	}
 	w.idle()
 	w.advance(50)
 	w.idle()
-	w.advance(150) // the first are due
+	w.advance(150) // The first remaining records become due.
 	steps := 0
 	res, err := w.tryClean(w.cleaning(func() {
 		if steps++; steps%3 == 0 {

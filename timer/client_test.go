@@ -5,7 +5,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/timertest"
 )
 
-// The producer and the consumer of these tests, by short names.
+// These are short aliases for the timertest helpers.
 type (
 	clientRecord = timertest.Record
 )

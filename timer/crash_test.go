@@ -14,33 +14,33 @@ import (
 
 var crashSeed = flag.Uint64("timer.seed", 0, "seed of the one random history to run; 0 runs many")
 
-// story is a random history of one partition with restarts, power cuts, retention and clock steps.
-// It keeps for itself what was acknowledged.
-type story struct {
-	*world
+// history drives one partition through random restarts, power cuts, retention and clock steps, and
+// tracks which records were acknowledged.
+type history struct {
+	*fixture
 	rng *rand.Rand
 
 	durable   map[string]UnixMs // staged and flushed: must be delivered once
 	staged    map[string]UnixMs // staged, not flushed: may be lost by a crash
-	aged      map[string]bool   // deliveries that retention took away
+	aged      map[string]bool   // deliveries that retention deleted
 	crashes   int
 	rebuilds  int
 	agedTimes int
 	cleanings int
 }
 
-func newStory(t *testing.T, seed uint64) *story {
+func newHistory(t *testing.T, seed uint64) *history {
 	rng := rand.New(rand.NewPCG(seed, 99))
-	nearMax := []int{0, 50, 500}[rng.IntN(3)]
-	return &story{
-		world: newWorld(t, Options{WindowMax: nearMax}), rng: rng,
+	windowMax := []int{0, 50, 500}[rng.IntN(3)]
+	return &history{
+		fixture: newFixture(t, Options{WindowMax: windowMax}), rng: rng,
 		durable: make(map[string]UnixMs), staged: make(map[string]UnixMs),
 		aged: make(map[string]bool),
 	}
 }
 
-// step makes one random step.
-func (s *story) step() {
+// step performs one random action.
+func (s *history) step() {
 	switch p := s.rng.IntN(103); {
 	case p >= 100:
 		s.clean()
@@ -73,9 +73,9 @@ func (s *story) step() {
 	}
 }
 
-// clean makes a pass over the staging log, beside which life goes on, or which a power cut ends.
-func (s *story) clean() {
-	if s.rng.IntN(2) == 0 && s.cleanCut(1+s.rng.IntN(100), s.rng.Float64(), s.rng) {
+// clean runs a cleaning pass, either interleaved with other actions or ended by a power cut.
+func (s *history) clean() {
+	if s.rng.IntN(2) == 0 && s.cleanWithCrash(1+s.rng.IntN(100), s.rng.Float64(), s.rng) {
 		s.reopened()
 		return
 	}
@@ -91,15 +91,15 @@ func (s *story) clean() {
 			s.advance(UnixMs(s.rng.IntN(50)))
 		}
 	})
-	left, pace := s.rng.IntN(60), r.Pace // some passes are cut off
+	left, pace := s.rng.IntN(60), r.Pace // Some passes are interrupted.
 	r.Pace = func(n int) error {
 		if left--; left == 0 {
-			return errCutOff
+			return errInterrupted
 		}
 		return pace(n)
 	}
 	res, err := s.tryClean(r)
-	if errors.Is(err, errCutOff) {
+	if errors.Is(err, errInterrupted) {
 		err = nil
 	}
 	s.must(err)
@@ -109,7 +109,7 @@ func (s *story) clean() {
 	s.flush()
 }
 
-func (s *story) write() {
+func (s *history) write() {
 	waits := make([]UnixMs, 1+s.rng.IntN(20))
 	for i := range waits {
 		switch s.rng.IntN(5) {
@@ -131,23 +131,23 @@ func (s *story) write() {
 	}
 }
 
-// flush makes both logs durable, with steps in between.
-func (s *story) flush() {
+// flush makes both logs durable and runs a step.
+func (s *history) flush() {
 	s.commit()
 	s.acknowledge()
 	s.runOnce()
 }
 
-// acknowledge takes what was staged as durable.
-func (s *story) acknowledge() {
+// acknowledge marks all staged records as durable.
+func (s *history) acknowledge() {
 	for v, due := range s.staged {
 		s.durable[v] = due
 	}
 	clear(s.staged)
 }
 
-func (s *story) settle() {
-	b, _, err := s.s.Settle(s.visible.FlushedEnd())
+func (s *history) settle() {
+	b, _, err := s.s.Settle(s.partitionLog.FlushedEnd())
 	s.must(err)
 	if b != nil {
 		_, _, err = s.staging.Append(b, s.epoch)
@@ -155,18 +155,18 @@ func (s *story) settle() {
 	}
 }
 
-// retain lets retention take what is settled, to whole segments.
-func (s *story) retain() {
-	s.must(s.visible.Roll())
+// retain simulates retention by deleting the settled deliveries.
+func (s *history) retain() {
+	s.must(s.partitionLog.Roll())
 	to := s.s.SettledTo()
-	if to <= s.visible.Start() || to > s.visible.FlushedEnd() {
+	if to <= s.partitionLog.Start() || to > s.partitionLog.FlushedEnd() {
 		return
 	}
 	before := make(map[string]bool)
 	for _, r := range s.delivered() {
 		before[r.value] = true
 	}
-	s.must(s.visible.AdvanceStart(to))
+	s.must(s.partitionLog.AdvanceStart(to))
 	for _, r := range s.delivered() {
 		delete(before, r.value)
 	}
@@ -179,14 +179,14 @@ func (s *story) retain() {
 	s.agedTimes++
 }
 
-// powerCut crashes. What was staged and not flushed may be gone or not.
-func (s *story) powerCut(keep float64) {
+// powerCut simulates a crash, which may lose unflushed records.
+func (s *history) powerCut(keep float64) {
 	s.crash(keep, s.rng)
 	s.reopened()
 }
 
-// reopened looks at what a power cut has left.
-func (s *story) reopened() {
+// reopened updates the model after a power cut and checks that no acknowledged record was lost.
+func (s *history) reopened() {
 	s.crashes++
 	kept := make(map[string]bool)
 	err := s.staging.Batches(s.staging.Start(), s.staging.End(), func(b batch.Batch) error {
@@ -206,7 +206,7 @@ func (s *story) reopened() {
 	}
 	s.acknowledge()
 	for _, r := range s.delivered() {
-		kept[r.value] = true // the staging log may have been cleaned of it
+		kept[r.value] = true // Cleaning may have removed the staged record.
 	}
 	for v := range s.durable {
 		if !kept[v] && !s.aged[v] {
@@ -216,8 +216,8 @@ func (s *story) reopened() {
 	s.checkNowDone()
 }
 
-// rebuildIndex loses the index.
-func (s *story) rebuildIndex() {
+// rebuildIndex drops the index and reopens the schedule.
+func (s *history) rebuildIndex() {
 	s.flush()
 	s.must(s.s.Close())
 	s.must(s.index.Drop(5))
@@ -226,19 +226,19 @@ func (s *story) rebuildIndex() {
 	s.checkNowDone()
 }
 
-func (s *story) lastDue() (last UnixMs) {
+func (s *history) lastDue() (last UnixMs) {
 	for _, due := range s.durable {
 		last = max(last, due)
 	}
 	return last
 }
 
-// checkNowDone demands that what was due at its append is delivered below NowDone, and that NowDone
-// stops only at what is not.
-func (s *story) checkNowDone() {
-	shown := make(map[entry.Position]bool)
+// checkNowDone checks that all due-now records below NowDone are delivered, and that NowDone has
+// reached the first undelivered one.
+func (s *history) checkNowDone() {
+	delivered := make(map[entry.Position]bool)
 	for _, r := range s.delivered() {
-		shown[r.position] = true
+		delivered[r.position] = true
 	}
 	outstanding, done := Offset(-1), s.s.NowDone()
 	err := s.staging.Batches(s.staging.Start(), s.s.Applied().Staging, func(b batch.Batch) error {
@@ -248,7 +248,7 @@ func (s *story) checkNowDone() {
 		entries, err := staging.AppendEntries(nil, b)
 		for i, r := range readAll(s.t, b) {
 			e := entries[i]
-			if !e.Flags.Has(entry.DueNow) || shown[e.Position] || s.aged[r.Value] {
+			if !e.Flags.Has(entry.DueNow) || delivered[e.Position] || s.aged[r.Value] {
 				continue
 			}
 			if e.Offset < done {
@@ -267,9 +267,9 @@ func (s *story) checkNowDone() {
 	}
 }
 
-// judge checks everything at rest: each durable record that is due was delivered once, nothing else
-// was, and the index is what a rebuild makes.
-func (s *story) judge() {
+// verify checks an idle schedule. Each durable record that is due was delivered once, no
+// unacknowledged record was delivered, and the index equals a rebuilt one.
+func (s *history) verify() {
 	now := clock.ToMs(s.clock.Now())
 	seen := make(map[string]bool)
 	for _, r := range s.delivered() {
@@ -302,16 +302,16 @@ func TestRandomHistories(t *testing.T) {
 	for _, seed := range seeds {
 		ok := t.Run("", func(t *testing.T) {
 			t.Logf("seed %d (run it alone with -timer.seed)", seed)
-			s := newStory(t, seed)
+			s := newHistory(t, seed)
 			for range 300 {
 				s.step()
 			}
 			s.flush()
 			s.idle()
-			s.judge()
+			s.verify()
 			s.clock.Set(max(clock.ToMs(s.clock.Now()), s.lastDue()).Time())
 			s.idle()
-			s.judge()
+			s.verify()
 			if n := s.s.Pending(); n != 0 {
 				t.Fatalf("%d pending at the end", n)
 			}
@@ -328,6 +328,6 @@ func TestRandomHistories(t *testing.T) {
 	t.Logf("%d crashes, %d rebuilds, %d cleanings, %d delivered, %d of them aged out", crashes,
 		rebuilds, cleanings, delivered, aged)
 	if *crashSeed == 0 && (crashes < 100 || cleanings < 50 || aged < 1000 || delivered < 20_000) {
-		t.Fatal("the histories were too quiet to mean anything")
+		t.Fatal("the histories covered too few events")
 	}
 }

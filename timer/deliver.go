@@ -14,19 +14,19 @@ import (
 	"github.com/chronosdb/chronosdb/timer/window"
 )
 
-// delivery is one batch for the partition log while it is made. Its bytes are in the step's
-// builder.
+// delivery describes a batch of due records that is being built for the partition log. The encoded
+// records are in step.builder.
 type delivery struct {
-	now   UnixMs // by the wall clock
-	stamp UnixMs // its records' timestamp: never below that of the delivery before
-	limit int    // most bytes
+	now   UnixMs // wall-clock time
+	stamp UnixMs // record timestamp; never below that of the previous delivery
+	limit int    // maximum batch size in bytes
 
-	entries  []entry.Entry // of its records
-	setAside int           // records before them that went to awaiting instead
+	entries  []entry.Entry // entries of the records in the batch
+	deferred int           // leading due entries that were deferred instead
 }
 
-// deliver appends one batch of what is due to the partition log. worked is false when nothing is
-// due, or may not be delivered now.
+// deliver appends one batch of due records to the partition log. worked is false if no record is
+// due or delivery is not possible now.
 func (s *Schedule) deliver() (worked bool, err error) {
 	st := &s.step
 	now := s.wall()
@@ -34,7 +34,7 @@ func (s *Schedule) deliver() (worked bool, err error) {
 		return false, nil
 	}
 
-	// Pick what is due, and build a batch of as much of it as may go and fits.
+	// Build a batch from as many due records as fit.
 	due := st.window.Due(now, deliveryRecordsMax)
 	if len(due) == 0 {
 		return false, nil
@@ -50,20 +50,21 @@ func (s *Schedule) deliver() (worked bool, err error) {
 		return false, nil
 	}
 	if err != nil || len(d.entries) == 0 {
-		return d.setAside > 0, err
+		return d.deferred > 0, err
 	}
 	b, err := s.sealDelivery()
 	if err != nil {
 		return false, err
 	}
 
-	// Never early: building and compressing take time, and the clock may have stepped back since.
+	// Check the clock again so that no record is early. It may have stepped back while the batch was
+	// built and compressed.
 	if s.wall() < d.entries[len(d.entries)-1].Due || !s.o.Trusts() {
 		s.stats.heldBack.Add(1)
 		return false, nil
 	}
 
-	// Append it. Until that has succeeded its records are still due in the window.
+	// The records stay ready in the window until the append has succeeded.
 	st.sending = d.entries
 	end, err := s.o.Sink.Deliver(b, s.allowed)
 	st.sending = nil
@@ -73,65 +74,64 @@ func (s *Schedule) deliver() (worked bool, err error) {
 		return false, nil
 	case errors.Is(err, ErrFenced):
 		st.readAhead.drop()
-		return true, nil // the next one is built without what was cancelled
+		return true, nil // The next attempt leaves out the fenced records.
 	case err != nil:
 		return false, fmt.Errorf("append a delivery of %d records: %w", len(d.entries), err)
 	}
-	s.noteSent(&d, end)
+	s.recordSent(&d, end)
 	return true, nil
 }
 
-// buildDelivery puts the records of as many of the due entries as fit into d. One that must not be
-// delivered ends the batch, for the window gives its entries out from the front only; at the front
-// it is set aside.
+// buildDelivery adds as many due records to d as fit. Entries can only leave the window from the
+// front. So a fenced or expired record is deferred if it comes first, and otherwise ends the batch.
 func (s *Schedule) buildDelivery(d *delivery, due []entry.Entry) error {
 	st := &s.step
 	st.builder.Reset(d.now)
-	st.late, st.withTerms = st.late[:0], st.withTerms[:0]
+	st.late, st.withOptions = st.late[:0], st.withOptions[:0]
 	hasPositions := s.fence.hasPositions()
 	var c candidate
 	for i := range due {
 		if err := s.examine(&c, due[i:], d.now, hasPositions); err != nil {
-			return s.blame(due[i], err)
+			return s.diagnose(due[i], err)
 		}
-		if c.verdict != deliverIt {
+		if c.verdict != verdictDeliver {
 			if len(d.entries) > 0 {
 				return nil
 			}
-			s.setAside(due[i], c.terms, c.verdict)
-			d.setAside++
+			s.deferEntry(due[i], c.options, c.verdict)
+			d.deferred++
 			continue
 		}
 		fits, err := st.builder.Add(c.record, c.decision, due[i], d.stamp, d.limit)
 		if err != nil {
-			return s.blame(due[i], err)
+			return s.diagnose(due[i], err)
 		}
 		if !fits {
-			return nil // the next batch begins with it
+			return nil // The record starts the next batch.
 		}
-		s.noteAdded(&c, &due[i], len(d.entries))
-		d.entries = due[d.setAside : i+1]
+		s.recordAdded(&c, &due[i], len(d.entries))
+		d.entries = due[d.deferred : i+1]
 	}
 	return nil
 }
 
-// candidate is a record that is due, and what is to be done with it.
+// candidate is a due record together with the verdict on whether to deliver it.
 type candidate struct {
 	verdict  verdict
-	record   []byte           // as it was staged; only with deliverIt
-	decision staging.Decision // likewise
-	terms    termsRecord      // only if its entry has terms, or it is not to be delivered
+	record   []byte           // staged bytes; valid only for verdictDeliver
+	decision staging.Decision // valid only for verdictDeliver
+	options  optionsRecord    // valid if the entry has options or is deferred
 }
 
-// examine fills c for the first of the due entries; the others are read ahead. hasPositions says
-// that the fence may block a record by its position.
+// examine fills c for due[0], and reads ahead for the other entries. hasPositions tells it whether
+// the fence has to be checked for the record's position.
 func (s *Schedule) examine(
 	c *candidate, due []entry.Entry, now UnixMs, hasPositions bool,
 ) (err error) {
 	st, e := &s.step, &due[0]
 	if hasPositions {
 		if until, ok := s.fence.blocked(hashPosition(e.Position)); ok {
-			c.verdict, c.terms = fenceIt, termsRecord{until: until}
+			c.verdict, c.options = verdictFence, optionsRecord{until: until}
 			return nil
 		}
 	}
@@ -139,25 +139,27 @@ func (s *Schedule) examine(
 		return err
 	}
 	if c.decision, err = checkEntry(c.record, e); err != nil {
-		// Other bytes of a batch that is just being written anew may look like the record.
+		// Cleaning may just have rewritten the batch, leaving other bytes that resemble the record at its
+		// old position.
 		if c.record, _, err = s.readRecord(e); err == nil {
 			c.decision, err = checkEntry(c.record, e)
 		}
 	}
-	c.verdict = deliverIt
+	c.verdict = verdictDeliver
 	if err == nil && e.Flags.Has(entry.HasTerms) {
-		c.terms, c.verdict, err = s.judge(*e, &c.decision, now)
+		c.options, c.verdict, err = s.classify(*e, &c.decision, now)
 	}
 	return err
 }
 
-// noteAdded keeps what is needed later of a record that has got the place at in the delivery.
-func (s *Schedule) noteAdded(c *candidate, e *entry.Entry, at int) {
+// recordAdded saves the options and the due time of the record that was added to the batch at index
+// at. They are needed when the delivery commits.
+func (s *Schedule) recordAdded(c *candidate, e *entry.Entry, at int) {
 	st := &s.step
 	st.readAhead.pop()
 	if e.Flags.Has(entry.HasTerms) {
-		c.terms.at = at
-		st.withTerms = append(st.withTerms, c.terms)
+		c.options.at = at
+		st.withOptions = append(st.withOptions, c.options)
 	}
 	from := window.NoLateness
 	if c.decision.Flags&staging.FlagControl != 0 {
@@ -166,8 +168,8 @@ func (s *Schedule) noteAdded(c *candidate, e *entry.Entry, at int) {
 	st.late = append(st.late, from)
 }
 
-// sealDelivery returns the batch that was built, compressed as the topic says, or else as its first
-// record was sent.
+// sealDelivery returns the finished batch. It uses the topic's codec if one is set, and otherwise
+// the codec with which the first record was produced.
 func (s *Schedule) sealDelivery() (batch.Batch, error) {
 	codec, level, ok := s.o.Codec()
 	if !ok {
@@ -176,9 +178,9 @@ func (s *Schedule) sealDelivery() (batch.Batch, error) {
 	return s.step.builder.Build(codec, level)
 }
 
-// noteSent takes note of a delivery that was appended, and ends at end in the partition log: it is
-// in flight until the high watermark has passed that.
-func (s *Schedule) noteSent(d *delivery, end Offset) {
+// recordSent marks an appended delivery as in flight until the partition log's high watermark
+// reaches end.
+func (s *Schedule) recordSent(d *delivery, end Offset) {
 	st := &s.step
 	st.retryAt, st.backoff = 0, 0
 	s.lastMs.Store(int64(d.stamp))
@@ -188,7 +190,7 @@ func (s *Schedule) noteSent(d *delivery, end Offset) {
 			st.dueNow.Done(d.entries[i].Offset)
 		}
 	}
-	s.noteInFlight(d.entries, landing{
+	s.trackInFlight(d.entries, deliveryInfo{
 		known: true, at: d.now, base: end - Offset(len(d.entries)), epoch: thisLeader,
 	})
 	st.window.Send(end, st.late)
@@ -207,29 +209,30 @@ func checkEntry(rec []byte, e *entry.Entry) (staging.Decision, error) {
 	return d, err
 }
 
-// maySend says whether memory has room for what a delivery leaves in it.
-func (s *Schedule) maySend() bool { return s.step.window.MaySend(len(s.step.awaiting.entries)) }
+// maySend reports whether the memory limit allows another delivery in flight.
+func (s *Schedule) maySend() bool { return s.step.window.MaySend(len(s.step.deferred.entries)) }
 
-// mustWait says whether the last append met a lack of space or handles, and is not to be tried
-// again yet.
+// mustWait reports whether the backoff that retryLater started is still running.
 func (s *Schedule) mustWait(now UnixMs) bool {
 	return now < s.step.retryAt && s.step.retryAt-now <= retryMaxMs
 }
 
-// retryLater waits for space or file handles: the records stay ready, or in the staging log.
+// retryLater starts or extends the backoff after a transient error. The affected records stay in
+// the window or in the staging log.
 func (s *Schedule) retryLater(now UnixMs, err error) {
 	st := &s.step
 	st.backoff = min(max(2*st.backoff, retryFirstMs), retryMaxMs)
 	st.retryAt = now + st.backoff
 	s.stats.retries.Add(1)
-	s.logger.Warn("no space or no file handle for a delivery, or a read error; it stays armed",
+	s.logger.Warn(
+		"scheduled delivery delayed by a full disk, a file descriptor shortage or a read error; retrying",
 		zap.Int64("retryInMs", int64(st.backoff)), zap.Error(err))
 }
 
-// blame finds out whose fault it is that an entry's record cannot be read. A damaged staging log
-// says so itself, by its checksums. If the staged batch is sound, the index is wrong: it is
-// dropped, so that the next start rebuilds it.
-func (s *Schedule) blame(e entry.Entry, err error) error {
+// diagnose determines why an entry's record cannot be read. The staging log detects its own
+// corruption through checksums. If the staged batch is intact and does not match the entry, the
+// index is corrupt, and diagnose drops the partition's index so that the next start rebuilds it.
+func (s *Schedule) diagnose(e entry.Entry, err error) error {
 	if errors.Is(err, log.ErrCorrupt) || errors.Is(err, log.ErrFailed) ||
 		errors.Is(err, log.ErrClosed) || log.IsTransient(err) {
 		return err
@@ -243,11 +246,11 @@ func (s *Schedule) blame(e entry.Entry, err error) error {
 		return err
 	})
 	if scanErr != nil || found {
-		// Either the log's own error, or bytes that were bad once and are good now.
+		// Either the log failed, or a read returned bad bytes once. The index is not at fault.
 		return errors.Join(err, scanErr)
 	}
-	s.logger.Error("schedule index is wrong; it is rebuilt at the next start",
+	s.logger.Error("schedule index is corrupt; it will be rebuilt at the next start",
 		zap.Stringer("position", e.Position), zap.Error(err))
 	err = errors.Join(fmt.Errorf("%w: %w", index.ErrFailed, err), s.index.Drop(s.partition))
-	return errors.Join(err, s.index.Flush()) // The process is about to end.
+	return errors.Join(err, s.index.Flush()) // The process is about to exit.
 }

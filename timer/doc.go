@@ -1,19 +1,80 @@
-// Package timer keeps the schedule of one partition: records wait in its staging log until they are
-// due, and are then appended to its partition log, exactly once and never early.
+// Package timer implements scheduled delivery for one partition. A scheduled record is stored in
+// the partition's staging log, which consumers cannot read. When the record is due, a [Schedule]
+// appends it to the partition log, exactly once and never early.
 //
-// A Schedule works in steps, one at a time (Step). A step follows the high watermarks of both
-// logs into the index (follow.go, apply.go), loads what is due soon into the window (step.go), and
-// hands what is due to its Sink as batches (deliver.go). Open brings the index to the ends of the
-// logs, or makes it anew (recover.go). Settle lets retention take deliveries, and Clean frees the
-// staging log. On a replica that does not lead, a step does what Open does (replica.go).
+// # Terms
 //
-// What a schedule uses has packages of its own, none of which knows it:
+//   - A pending record is in the staging log, and has not been delivered, cancelled, replaced or
+//     expired.
+//   - A decision is the header that the leader adds to each staged record. It holds the action, the
+//     due time and any schedule options (schedule ID, expiry, recurrence).
+//   - A delivery is the copy of a due record in the partition log. It carries a position (leader
+//     epoch, staging offset, occurrence) that identifies the staged record. A delivery is in flight
+//     until the high watermark passes it, and committed afterwards.
+//   - A command is a later instruction about a pending record, such as "cancel" or "move". Commands
+//     are stored in the staging log too.
+//   - A settlement is a staging-log batch that lists delivered positions, so that retention may
+//     delete the deliveries.
+//   - A record is due now if it was already due when it was appended. Its produce response waits
+//     for the delivery.
 //
-//   - entry: how a pending record is named, ordered and found.
-//   - staging: the batches of the staging log, and deliveries, as bytes.
-//   - index: the order of all pending records, on disk.
-//   - window: what is due soon, due or in flight, in memory.
+// # Data flow
 //
-// DESIGN.md has the promise, the words, the owners of all state, the clock rules, and what a crash
-// after each write leaves. FORMAT.md has the bytes.
+// The two logs are the source of truth. The index on disk and the window in memory are derived from
+// them and can be rebuilt.
+//
+//	produce --> staging log --tail--> index (disk) --load--> window (memory)
+//	                 ^                   ^                       | due
+//	                 | commands,         | remove committed      v
+//	                 | settlements       | deliveries           Sink
+//	                 |                   |                       |
+//	                 +-------------------+--- partition log <----+
+//
+// A Schedule works in steps. On the leader, [Schedule.Step] does the following:
+//
+//  1. It tails both logs up to their high watermarks. Staged records are added to the index,
+//     commands are applied, and committed deliveries are removed.
+//  2. It loads the index entries that are due soon into the window, which keeps them in a timing
+//     wheel.
+//  3. It reads the due records from the staging log and passes them to the [Sink] in batches.
+//  4. It appends commands that expire records or set the next due time of recurring records.
+//
+// A follower only updates its index, with the same code as crash recovery.
+//
+// # Goroutines and locks
+//
+// One goroutine per schedule, the loop, runs the steps. A step holds the step lock (Schedule.step)
+// throughout, including during I/O, and the Sink acquires the partition's lock under it. A caller
+// that holds the partition's lock must therefore only use methods that do not wait for a step:
+// Advance, Fence, CommandsAppended, NowDone, SettledTo, NextDue, Pending and Stats. Settle and
+// Clean run on the caller's goroutine and hold the step lock for parts of their work.
+//
+// # Invariants
+//
+//   - The index only reflects batches below the high watermarks, so log truncation never
+//     invalidates it.
+//   - Replay depends only on the logs, not on the clock or the configuration. Tailing, catch-up and
+//     a rebuild all produce the same index.
+//   - A record is not delivered after its cancellation has been appended. The fence enforces this
+//     until the cancellation reaches the index.
+//   - Retention deletes a delivery only after its settlement is committed.
+//
+// # Files
+//
+//	schedule.go, loop.go, step.go        Schedule, its goroutine, and one step
+//	tail.go, apply*.go                   applying the logs to the index
+//	deliver.go, readahead.go, record.go  reading records and building deliveries
+//	record_options.go, deferred.go       records that have an ID, expire or recur
+//	delivery_time.go, redeclare.go       the next run of a recurring record
+//	cancel_fence.go, due_now.go          the fence, and producers that wait for deliveries
+//	recover.go, catch_up.go, rebuild.go  recovery
+//	replica.go                           the leader and follower roles
+//	settle.go, delivery_scan.go          settlements, and finding deliveries in the log
+//	cleaning.go, relocate.go             reclaiming space in the staging log
+//	pending.go, ids.go, update_index.go  queries
+//	operator.go, metrics.go              outcomes of operator commands, and statistics
+//
+// Package entry defines positions, keys and index entries, and package staging encodes the batches.
+// Packages index and window implement the two derived structures. DESIGN.md has the rules and the
+// crash cases, and FORMAT.md has the on-disk formats.
 package timer

@@ -1,34 +1,35 @@
 package timer
 
-// expectDueNow notes that count records of the staged batch at base were due at their append, at
-// due or before, and are not delivered yet.
+// expectDueNow registers count undelivered due-now records of the staged batch at base. A due-now
+// record was already due when it was appended, and its produce response waits for the delivery. due
+// is the latest of their due times.
 func (s *Schedule) expectDueNow(base Offset, count int, due UnixMs) {
 	if count <= 0 {
 		return
 	}
 	s.step.dueNow.Add(base, count)
 	s.step.dueNow.Expect(due)
-	s.step.dueNowUnlanded.Add(base, count)
+	s.step.dueNowUncommitted.Add(base, count)
 }
 
-// forgoDueNow takes note that a record which was due at its append will not be delivered.
-func (s *Schedule) forgoDueNow(o Offset) {
+// releaseDueNow stops tracking the due-now record at staging offset o.
+func (s *Schedule) releaseDueNow(o Offset) {
 	s.step.dueNow.Done(o)
-	s.step.dueNowUnlanded.Done(o)
+	s.step.dueNowUncommitted.Done(o)
 }
 
-// setBackMax is by how much the clock may have been set back for a producer to go on waiting for a
-// record that was due at its append: it comes when the clock gets there.
+// setBackMax is the largest backward clock step for which a producer keeps waiting for a due-now
+// record. The record is delivered when the clock reaches its due time again.
 const setBackMax UnixMs = 60_000
 
-// publishNowDone moves NowDone, and calls OnNowDone if it moved.
+// publishNowDone advances NowDone, and calls OnNowDone if it changed.
 func (s *Schedule) publishNowDone(now UnixMs) {
 	st := &s.step
 	st.dueNow.Waive(now + setBackMax)
 	done := st.dueNow.Low(st.applied.Staging)
 	if st.suspended {
-		// Nobody knows when deliveries go on: that they are sure to come is all there is to wait
-		// for.
+		// Deliveries may stay suspended indefinitely, so producers only wait until their records are in
+		// the index.
 		done = st.applied.Staging
 	}
 	if raise(&s.nowDone, done) {

@@ -6,16 +6,15 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-// The errors of this package. Each comes wrapped in a sentence that says what, which and what to
-// do.
+// These errors may be wrapped with details. Test for them with errors.Is.
 var (
-	// ErrFenced: a delivery was not made, because one of its records was cancelled or replaced
-	// while it was built.
+	// ErrFenced means that a delivery was not appended, because one of its records was cancelled or
+	// replaced while the batch was being built.
 	ErrFenced = errors.New("a record of the delivery was cancelled or replaced")
-	// ErrSettled: the record does not wait any more, and the staging log has let go of it.
-	ErrSettled = errors.New("record is settled and gone from the staging log")
-	// ErrNotLeader: another member leads the partition, or none does.
+	// ErrSettled means that the record is no longer pending and has been removed from the staging log.
+	ErrSettled = errors.New("record is no longer pending and was removed from the staging log")
+	// ErrNotLeader means that this replica is not the partition's leader.
 	ErrNotLeader = errors.New("this node does not lead the partition")
-	// ErrClosed: the schedule or its index was closed.
+	// ErrClosed means that the schedule or its index was closed.
 	ErrClosed = index.ErrClosed
 )

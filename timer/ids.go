@@ -5,17 +5,18 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// NamesHere calls fn with the place of each of the ids under which a record may wait: one that the
-// index has, or that was staged where the schedule has not followed yet. hashes are those of
-// staging.HashName. Nobody may accept one of the ids in this partition meanwhile.
+// EachPendingID calls fn(i) for each ids[i] that a pending record of this partition may have,
+// either in the index or in a batch that is not applied yet. hashes must come from
+// staging.HashIDString. The caller must prevent concurrent appends of these IDs to this partition.
 func (s *Schedule) NamesHere(ids []string, hashes []uint64, fn func(i int)) error {
 	if s.quotedIDs.Load() {
-		return s.namesAndQuoted(ids, fn)
+		return s.eachPendingOrQuotedID(ids, fn)
 	}
 	marks := make([]bool, 2*len(ids))
 	fenced, indexed := marks[:len(ids)], marks[len(ids):]
-	follows := s.fence.named(hashes, fenced) // first: what leaves it is in the index
-	if !s.index.MayBeNamed(s.partition, hashes, indexed) && !follows {
+	// Check the fence first, because IDs move from the fence to the index.
+	isFenced := s.fence.markFenced(hashes, fenced)
+	if !s.index.MayBeNamed(s.partition, hashes, indexed) && !isFenced {
 		return nil
 	}
 	for i, id := range ids {
@@ -33,58 +34,61 @@ func (s *Schedule) NamesHere(ids []string, hashes []uint64, fn func(i int)) erro
 	return nil
 }
 
-// namesAndQuoted is NamesHere where records may wait under ids in quotes as well.
-func (s *Schedule) namesAndQuoted(ids []string, fn func(i int)) error {
+// eachPendingOrQuotedID implements EachPendingID for a partition that has quoted IDs.
+func (s *Schedule) eachPendingOrQuotedID(ids []string, fn func(i int)) error {
 	for i, id := range ids {
-		_, follows := s.fence.blocked(staging.HashName(id)) // first: what leaves it is in the index
+		// Check the fence first, because IDs move from the fence to the index.
+		_, isFenced := s.fence.blocked(staging.HashName(id))
 		entries, err := s.WaitingUnder(id)
 		if err != nil {
 			return err
 		}
-		if follows || len(entries) > 0 {
+		if isFenced || len(entries) > 0 {
 			fn(i)
 		}
 	}
 	return nil
 }
 
-// NamedPending returns the pending record that has an id.
+// LookupID returns the pending record with exactly the given schedule ID.
 func (s *Schedule) NamedPending(id string) (e entry.Entry, ok bool, err error) {
 	return s.pendingAt(func() (entry.Key, bool, error) { return s.index.Named(s.partition, id) })
 }
 
-// PendingIDs returns at most limit ids of pending records that begin with prefix and are not below
-// from, in their order.
+// PendingIDs returns up to limit schedule IDs of pending records, in ascending order. It includes
+// only IDs that have the prefix and are not less than from.
 func (s *Schedule) PendingIDs(prefix, from string, limit int) ([]string, error) {
 	return s.index.Names(s.partition, prefix, from, limit)
 }
 
-// An id that came in the quotes of JSON had them as a part of it once, and records still wait under
-// such ids. No new one gets them (batch.WithoutQuotes), and an order about an id means both: a
-// partition that has some says so in its decisions (FlagQuotedIDs), so that a replay ends what was
-// ended, and not what an older version has left waiting.
+// Older versions kept the JSON quotes around a schedule ID as part of the ID, and such records may
+// still be pending. New IDs are unquoted (batch.WithoutQuotes), so a cancellation or replacement
+// has to match both forms. A partition with quoted IDs records this in each decision
+// (FlagQuotedIDs). A replay then matches both forms for these decisions only, and not for those of
+// an older version.
 
-// quotedID returns the id under which an older version kept a record whose id came in quotes.
+// quotedID returns the form in which an older version stored an ID that was sent in quotes.
 func quotedID(id string) string { return `"` + id + `"` }
 
-// findQuotedIDs says whether a record waits under an id with quotes. The index has all of them when
-// it is opened, and gets no more.
+// findQuotedIDs reports whether any pending record has a quoted ID. One check during recovery
+// suffices, because no quoted IDs are added later.
 func (s *Schedule) findQuotedIDs() (bool, error) {
 	ids, err := s.index.Names(s.partition, `"`, "", 1)
 	return len(ids) > 0, err
 }
 
-// HasQuotedIDs says whether records may wait under ids with quotes: for staging.Plan.
+// HasQuotedIDs reports whether pending records may have quoted IDs. The result belongs in
+// staging.Plan.
 func (s *Schedule) HasQuotedIDs() bool { return s.quotedIDs.Load() }
 
-// WaitingUnder returns the pending records of an id, in whatever order: one at most, or two if an
-// older version has kept one under the same id in quotes.
+// PendingByID returns the pending records with the given schedule ID, in no particular order. There
+// is at most one, plus one that an older version stored under the quoted ID.
 func (s *Schedule) WaitingUnder(id string) (entries []entry.Entry, err error) {
-	names := []string{id}
+	forms := []string{id}
 	if s.quotedIDs.Load() {
-		names = append(names, quotedID(id))
+		forms = append(forms, quotedID(id))
 	}
-	for _, name := range names {
+	for _, name := range forms {
 		e, ok, err := s.NamedPending(name)
 		if err != nil {
 			return nil, err
@@ -96,8 +100,8 @@ func (s *Schedule) WaitingUnder(id string) (entries []entry.Entry, err error) {
 	return entries, nil
 }
 
-// ForQuotedIDs adds to commands that another partition has caused the same for the ids in quotes,
-// if records may wait here under such.
+// ForQuotedIDs extends commands propagated from another partition with a copy for the quoted form
+// of each ID, if this partition has quoted IDs.
 func (s *Schedule) ForQuotedIDs(commands []staging.Command) []staging.Command {
 	if !s.quotedIDs.Load() {
 		return commands
@@ -105,7 +109,7 @@ func (s *Schedule) ForQuotedIDs(commands []staging.Command) []staging.Command {
 	all := make([]staging.Command, 0, 2*len(commands))
 	for _, c := range commands {
 		all = append(all, c)
-		// Longer ones never were.
+		// No version accepted longer IDs.
 		if quoted := quotedID(string(c.ID)); len(quoted) <= staging.CommandIDMax {
 			c.ID = []byte(quoted)
 			all = append(all, c)

@@ -6,12 +6,12 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// sleepMax bounds one sleep while something is pending: timers count elapsed time, which stands
-// still while a machine is suspended, and due times are wall clock, which may be set ahead.
+// sleepMax limits one sleep while records are pending. Timers measure elapsed time, which stops
+// while the machine is suspended. Due times use the wall clock, which can also jump forward.
 const sleepMax = time.Second
 
-// Start starts the loop, which makes a step whenever there is something to do, until Close. It
-// does nothing when Options.Manual is set. It must be called once.
+// Start starts the goroutine that runs steps until Close. It does nothing if Options.Manual is set.
+// It must be called only once.
 func (s *Schedule) Start() {
 	if s.o.Manual {
 		return
@@ -34,9 +34,8 @@ func (s *Schedule) loop() {
 	}
 }
 
-// sleep waits until the next step may have something to do: a high watermark moved, the last step
-// left work, or time came. With nothing pending there is no timer at all. It returns false when the
-// schedule closes.
+// sleep blocks until a high watermark advances or the wake time arrives, unless the last step left
+// work. It sets no timer if no record is pending. It returns false when the schedule closes.
 func (s *Schedule) sleep() bool {
 	var timer <-chan time.Time
 	if at := s.wakeAt(); at != entry.Never {
@@ -67,7 +66,7 @@ func (s *Schedule) isStopping() bool {
 	}
 }
 
-// wakeAt returns when the last step asked to be followed by another.
+// wakeAt returns the time of the next step, as computed by the last step.
 func (s *Schedule) wakeAt() UnixMs {
 	s.step.Lock()
 	defer s.step.Unlock()

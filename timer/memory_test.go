@@ -2,10 +2,10 @@ package timer
 
 import "testing"
 
-// TestABurstLeavesNoMemoryBehind: what a burst took is given back when it is over.
+// The window frees its memory after a burst.
 func TestABurstLeavesNoMemoryBehind(t *testing.T) {
-	const idleBytesMax = 1 << 20 // what an empty window may keep
-	w := newWorld(t, Options{})
+	const idleBytesMax = 1 << 20 // memory that an empty window may retain
+	w := newFixture(t, Options{})
 	waits := make([]UnixMs, 1000)
 	for i := range waits {
 		waits[i] = 100

@@ -13,42 +13,42 @@ var LatenessBucketsMs = [...]float64{
 
 // Stats is a snapshot of a schedule's counters.
 type Stats struct {
-	Pending      int64  // records that wait
-	PendingBytes int64  // bytes of the staging log that the entries of the index need
-	NextDue      UnixMs // due time of the first of them, exact or a lower bound
-	HasNext      bool   // whether NextDue means anything
+	Pending      int64  // records not yet delivered
+	PendingBytes int64  // size of the indexed records in the staging log
+	NextDue      UnixMs // earliest due time, or a lower bound of it
+	HasNext      bool   // whether NextDue is valid
 	Delivered    int64  // records appended to the partition log since Open
 	Settled      int64  // deliveries that Settle wrote into settlement batches since Open
-	Retries      int64  // delivery appends that failed for space and were put back
-	HeldBack     int64  // deliveries put back because the clock stepped back before the append
-	Rewinds      int64  // times the window was thrown away after the clock stepped back
+	Retries      int64  // retries after a transient error, such as a full disk
+	HeldBack     int64  // deliveries delayed by the clock check just before the append
+	Rewinds      int64  // window resets after a backward clock step or a suspension
 	WindowLength int64  // entries in memory: wheel, ready and in flight
 	WindowBytes  int64  // memory that the window holds
-	Cancelled    int64  // records dropped by a cancel since Open
-	IdleCancel   int64  // cancels and other commands since Open of what was gone, or just delivered
+	Cancelled    int64  // records cancelled since Open
+	IdleCancel   int64  // cancellations and moves since Open that had no effect
 	Moved        int64  // records moved by an operator since Open
-	Rebuilds     int64  // times Open made the index anew from the logs
-	Rebuilt      int64  // records of the staging log that it read for that
+	Rebuilds     int64  // index rebuilds
+	Rebuilt      int64  // staging-log records that the rebuilds read
 	Paused       bool   // an operator has paused the deliveries
-	Replaced     int64  // records replaced by one with their id since Open
+	Replaced     int64  // records replaced through their schedule ID since Open
 	Expired      int64  // records dropped at their expiry since Open
 	InFlight     int64  // entries delivered but not below the partition log's high watermark
-	// LatenessCount counts observed lateness by bucket of LatenessBucketsMs, not cumulative; the
-	// last element counts what is above all bounds. Lateness is the time at which the schedule saw
-	// a delivery below the high watermark, minus its due time, or minus its append time if it was
-	// due by then.
+	// LatenessCount is a non-cumulative histogram over LatenessBucketsMs, with a final overflow
+	// bucket. Lateness runs from a record's due time, or its append time if that is later, until the
+	// schedule sees the delivery below the high watermark.
 	LatenessCount [len(LatenessBucketsMs) + 1]int64
 	LatenessSumMs float64       // sum of all observed lateness
-	RebuildTime   time.Duration // that Open took for Rebuilds
+	RebuildTime   time.Duration // total duration of the rebuilds
 }
 
-// counters are the live form of Stats: written by the step (Settled by Settle), read by anyone.
+// counters holds the live values of Stats. Steps and Settle write them, and any goroutine may read
+// them.
 type counters struct {
-	pending, nextDue                    atomic.Int64 // nextDue is MaxInt64 when nothing waits
+	pending, nextDue                    atomic.Int64 // nextDue is MaxInt64 if none is pending
 	pendingBytes                        atomic.Int64
 	delivered, settled, retries         atomic.Int64
 	heldBack, rewinds                   atomic.Int64
-	cancelled, idleCancels              atomic.Int64
+	cancelled, noOpCancels              atomic.Int64
 	replaced, expired, moved            atomic.Int64
 	rebuilds, rebuiltRecords            atomic.Int64
 	rebuildNanos                        atomic.Int64
@@ -58,7 +58,7 @@ type counters struct {
 	latenessSumMicros                   atomic.Int64
 }
 
-// observe takes one lateness.
+// observe adds one sample to the lateness histogram.
 func (c *counters) observe(late time.Duration) {
 	ms := float64(late) / float64(time.Millisecond)
 	i := 0
@@ -69,14 +69,14 @@ func (c *counters) observe(late time.Duration) {
 	c.latenessSumMicros.Add(late.Microseconds())
 }
 
-// rebuilt takes note of an index that was made anew.
+// rebuilt counts an index rebuild.
 func (c *counters) rebuilt(records int64, took time.Duration) {
 	c.rebuilds.Add(1)
 	c.rebuiltRecords.Add(records)
 	c.rebuildNanos.Add(int64(took))
 }
 
-// perSecond is a rate; 0 when no time has passed.
+// perSecond returns a rate, or 0 if no time has passed.
 func perSecond(n int64, took time.Duration) int64 {
 	if took <= 0 {
 		return 0
@@ -84,14 +84,14 @@ func perSecond(n int64, took time.Duration) int64 {
 	return int64(float64(n) / took.Seconds())
 }
 
-// count adds what became of records, and empties n.
-func (c *counters) count(n *settledCount) {
+// count adds n to the counters and resets n.
+func (c *counters) count(n *outcomeCounts) {
 	c.cancelled.Add(n.cancelled)
-	c.idleCancels.Add(n.idle)
+	c.noOpCancels.Add(n.noOps)
 	c.replaced.Add(n.replaced)
 	c.expired.Add(n.expired)
 	c.moved.Add(n.moved)
-	*n = settledCount{}
+	*n = outcomeCounts{}
 }
 
 // snapshot returns the counters.
@@ -109,7 +109,7 @@ func (c *counters) snapshot() Stats {
 		WindowBytes:   c.windowBytes.Load(),
 		InFlight:      c.inFlight.Load(),
 		Cancelled:     c.cancelled.Load(),
-		IdleCancel:    c.idleCancels.Load(),
+		IdleCancel:    c.noOpCancels.Load(),
 		Replaced:      c.replaced.Load(),
 		Expired:       c.expired.Load(),
 		Moved:         c.moved.Load(),

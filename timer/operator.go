@@ -8,17 +8,18 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// Outcome is what an operator's command came to where it stands in the staging log.
+// Outcome is the result of an operator command, determined when the command is applied in
+// staging-log order.
 type Outcome uint8
 
 // The outcomes of a command.
 const (
-	// OutcomeDone: it was done.
+	// OutcomeDone means that the command took effect.
 	OutcomeDone Outcome = 1 + iota
-	// OutcomeNotPending: no record waits under that key: it was delivered, cancelled, replaced or
-	// moved before, or it has expired.
+	// OutcomeNotPending means that no pending record has the key. The record was already delivered,
+	// cancelled, replaced, moved or expired.
 	OutcomeNotPending
-	// OutcomeDelivering: the record was on its way to the partition log.
+	// OutcomeDelivering means that the command came too late, because the record was being delivered.
 	OutcomeDelivering
 )
 
@@ -36,15 +37,15 @@ func (o Outcome) String() string {
 	}
 }
 
-// CommandFuture is an operator's command batch on its way.
+// CommandFuture is the eventual result of a batch of operator commands.
 type CommandFuture struct {
-	done     chan struct{} // closed once the others are set
+	done     chan struct{} // closed after outcomes and err are set
 	outcomes []Outcome
 	err      error
 }
 
-// Wait returns what each of the commands came to, once the batch is durable and the schedule has
-// followed it.
+// Wait blocks until the batch is durable and applied to the index, and returns the outcome of each
+// command.
 func (w *CommandFuture) Wait(ctx context.Context) ([]Outcome, error) {
 	select {
 	case <-w.done:
@@ -54,21 +55,21 @@ func (w *CommandFuture) Wait(ctx context.Context) ([]Outcome, error) {
 	}
 }
 
-// Done is closed when Wait returns at once.
+// Done returns a channel that is closed when the result is available.
 func (w *CommandFuture) Done() <-chan struct{} { return w.done }
 
-// commandFutures are the command batches that somebody waits for.
+// commandFutures tracks the unresolved futures of a schedule.
 type commandFutures struct {
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		waiting map[Offset]*CommandFuture // by the base offset of the batch
-		closed  error                     // why there will be no answer
+		closed  error                     // if set, all futures fail with this error
 	}
-	taken []taken // by the step, and not in the index yet; the step's own
+	buffered []batchOutcomes // not yet in the index; guarded by the step lock
 }
 
-// taken is a command batch that the applier has taken.
-type taken struct {
+// batchOutcomes holds the outcomes of the command batch at base.
+type batchOutcomes struct {
 	base     Offset
 	outcomes []Outcome
 }
@@ -79,9 +80,9 @@ func newCommandFutures() *commandFutures {
 	return s
 }
 
-// CommandsAppended tells the schedule of a batch of an operator's commands that was appended to the
-// staging log at base. The owner calls it with the lock held under which it appended it: none of
-// the records that the commands name is delivered any more before the schedule has followed.
+// CommandsAppended registers a batch of operator commands that was appended to the staging log at
+// [base, end). The caller must still hold the lock under which it appended the batch. The records
+// that the commands refer to are not delivered until the batch has been applied.
 func (s *Schedule) CommandsAppended(base, end Offset, commands []staging.Command) *CommandFuture {
 	var hashes []uint64
 	for i := range commands {
@@ -89,12 +90,12 @@ func (s *Schedule) CommandsAppended(base, end Offset, commands []staging.Command
 			hashes = append(hashes, hashPosition(commands[i].Key.Position))
 		}
 	}
-	s.fence.notePositions(end, hashes)
-	return s.futures.await(base)
+	s.fence.addPositions(end, hashes)
+	return s.futures.register(base)
 }
 
-// await registers a batch.
-func (s *commandFutures) await(base Offset) *CommandFuture {
+// register returns a new future for the batch at base.
+func (s *commandFutures) register(base Offset) *CommandFuture {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w := &CommandFuture{done: make(chan struct{}), err: s.mu.closed}
@@ -106,39 +107,40 @@ func (s *commandFutures) await(base Offset) *CommandFuture {
 	return w
 }
 
-// take notes what a batch came to; answer tells it once the index has it.
-func (s *commandFutures) take(base Offset, outcomes []Outcome) {
+// buffer saves the outcomes of a batch until resolve is called.
+func (s *commandFutures) buffer(base Offset, outcomes []Outcome) {
 	if len(outcomes) > 0 {
-		s.taken = append(s.taken, taken{base, outcomes})
+		s.buffered = append(s.buffered, batchOutcomes{base, outcomes})
 	}
 }
 
-// answer tells those who wait.
-func (s *commandFutures) answer() {
-	if len(s.taken) == 0 {
+// resolve completes the futures of the buffered batches. It is called after the index has been
+// updated.
+func (s *commandFutures) resolve() {
+	if len(s.buffered) == 0 {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, t := range s.taken {
+	for _, t := range s.buffered {
 		if w := s.mu.waiting[t.base]; w != nil {
 			delete(s.mu.waiting, t.base)
 			w.outcomes = t.outcomes
 			close(w.done)
 		}
 	}
-	s.taken = s.taken[:0]
+	s.buffered = s.buffered[:0]
 }
 
-// reopen takes batches again, after a close for which the partition has lost its lead. The caller
-// holds the step's lock.
+// reopen accepts futures again after a loss of leadership caused a close. The caller holds the step
+// lock.
 func (s *commandFutures) reopen() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.closed, s.taken = nil, nil
+	s.mu.closed, s.buffered = nil, nil
 }
 
-// close answers all, now and from now on, with an error.
+// close fails all current and later futures with err.
 func (s *commandFutures) close(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

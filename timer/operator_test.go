@@ -9,16 +9,17 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// values returns what was delivered, in order.
-func (w *world) values() (out []string) {
+// values returns the values of the delivered records, in order.
+func (w *fixture) values() (out []string) {
 	for _, r := range w.delivered() {
 		out = append(out, r.value)
 	}
 	return out
 }
 
-// settled gives the only answer to one batch after everything came to rest.
-func (w *world) settled(commands ...staging.Command) Outcome {
+// runCommands appends the commands, steps until the schedule is idle, and returns the first
+// outcome.
+func (w *fixture) runCommands(commands ...staging.Command) Outcome {
 	w.t.Helper()
 	st, _ := w.operate(commands...)
 	w.idle()
@@ -30,25 +31,25 @@ func (w *world) settled(commands ...staging.Command) Outcome {
 }
 
 func TestOperatorCancelsAndMovesPlainRecords(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.onDeliver = func(staging.Delivered, string) {}
-	w.stage2(1000, 2000, 3000, 4000)
+	w.stageUnchecked(1000, 2000, 3000, 4000)
 	w.idle()
 	e := w.dump()
-	if got := w.settled(staging.Command{Verb: staging.VerbCancel, Key: e[0].Key}); got != OutcomeDone {
+	if got := w.runCommands(staging.Command{Verb: staging.VerbCancel, Key: e[0].Key}); got != OutcomeDone {
 		t.Fatalf("cancel: %v", got)
 	}
-	if got := w.settled(staging.Command{Verb: staging.VerbCancel, Key: e[0].Key}); got != OutcomeNotPending {
+	if got := w.runCommands(staging.Command{Verb: staging.VerbCancel, Key: e[0].Key}); got != OutcomeNotPending {
 		t.Fatalf("a second cancel: %v", got)
 	}
 	now := testNow
 	moves := []staging.Command{
 		{Verb: staging.VerbMove, Key: e[1].Key, Due: now + 5000}, {Verb: staging.VerbMove, Key: e[3].Key, Due: now},
 	}
-	if got := w.settled(moves...); got != OutcomeDone {
+	if got := w.runCommands(moves...); got != OutcomeDone {
 		t.Fatalf("move: %v", got)
 	}
-	if got := w.settled(moves...); got != OutcomeNotPending {
+	if got := w.runCommands(moves...); got != OutcomeNotPending {
 		t.Fatalf("the same move again: %v", got)
 	}
 	if got := w.values(); !slices.Equal(got, []string{"3"}) {
@@ -67,14 +68,14 @@ func TestOperatorCancelsAndMovesPlainRecords(t *testing.T) {
 	if got := w.values(); !slices.Equal(got, []string{"3", "2", "1"}) {
 		t.Fatalf("delivered %v", got)
 	}
-	if s := w.s.Stats(); s.Pending != 0 || len(w.dump()) != 0 || len(w.namesAndPlaces(5)) != 0 {
-		t.Fatalf("stats %+v, index %v, places %q", s, w.dump(), w.namesAndPlaces(5))
+	if s := w.s.Stats(); s.Pending != 0 || len(w.dump()) != 0 || len(w.idsAndOverrides(5)) != 0 {
+		t.Fatalf("stats %+v, index %v, overrides %q", s, w.dump(), w.idsAndOverrides(5))
 	}
 }
 
-// The command is appended while a delivery with the record is being built: the sink sees it.
+// The fence stops a delivery whose record is cancelled while the batch is being built.
 func TestOperatorIsFencedLikeACancel(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(100, 100, 100)
 	w.idle()
 	e := w.dump()
@@ -99,22 +100,21 @@ func TestOperatorIsFencedLikeACancel(t *testing.T) {
 	w.checkIndex()
 }
 
-// A record on its way to the partition log stays there, unless a crash takes the delivery back: then
-// the command counts.
+// A command on an in-flight record only takes effect if a crash loses the delivery.
 func TestOperatorTouchesWhatIsOnItsWay(t *testing.T) {
-	for _, verb := range []staging.Verb{staging.VerbCancel, staging.VerbMove} {
+	for _, op := range []staging.Verb{staging.VerbCancel, staging.VerbMove} {
 		for _, lost := range []bool{false, true} {
-			t.Run(verb.String(), func(t *testing.T) {
-				w := newWorld(t, Options{})
+			t.Run(op.String(), func(t *testing.T) {
+				w := newFixture(t, Options{})
 				w.due = nil
 				w.onDeliver = func(staging.Delivered, string) {}
-				w.stage2(100, 100)
+				w.stageUnchecked(100, 100)
 				w.idle()
 				e := w.dump()
 				w.advance(100)
 				for w.runOnce() {
 				}
-				st, _ := w.operate(staging.Command{Verb: verb, Key: e[0].Key, Due: testNow + 500})
+				st, _ := w.operate(staging.Command{Verb: op, Key: e[0].Key, Due: testNow + 500})
 				end, err := w.staging.Flush()
 				w.must(err)
 				w.s.Advance(end, 0)
@@ -136,7 +136,7 @@ func TestOperatorTouchesWhatIsOnItsWay(t *testing.T) {
 					t.Fatalf("delivered %v, want %v", got, want)
 				}
 				w.checkIndex()
-				if verb == staging.VerbMove {
+				if op == staging.VerbMove {
 					w.advance(500)
 					w.idle()
 					if got := w.values(); len(got) != 2 {
@@ -152,12 +152,13 @@ func TestOperatorTouchesWhatIsOnItsWay(t *testing.T) {
 	}
 }
 
-// More comes due during a pause than the window holds: the schedule follows to the end of it.
+// More records become due during a pause than the window holds. The schedule must still reach the
+// resume command.
 func TestPauseHoldsEverythingBackAndSurvives(t *testing.T) {
-	w := newWorld(t, Options{WindowMax: 16})
+	w := newFixture(t, Options{WindowMax: 16})
 	w.stage(10, 20, 30)
 	w.idle()
-	if got := w.settled(staging.Command{Verb: staging.VerbPause}); got != OutcomeDone || !w.s.Stats().Paused {
+	if got := w.runCommands(staging.Command{Verb: staging.VerbPause}); got != OutcomeDone || !w.s.Stats().Paused {
 		t.Fatalf("pause: %v", got)
 	}
 	for range 10 {
@@ -187,17 +188,17 @@ func TestPauseHoldsEverythingBackAndSurvives(t *testing.T) {
 	if got := w.values(); len(got) > 0 || !w.s.Stats().Paused {
 		t.Fatalf("delivered %v", got)
 	}
-	w.settled(staging.Command{Verb: staging.VerbResume})
+	w.runCommands(staging.Command{Verb: staging.VerbResume})
 	w.check()
 	w.checkIndex()
 }
 
-// A record that was due at its append is moved: its producer does not wait for it any more.
+// The producer of a due-now record stops waiting when the record is moved.
 func TestMoveOfADueNowRecordFreesItsProducer(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.due = nil
 	w.onDeliver = func(staging.Delivered, string) {}
-	w.stage2(0, 0)
+	w.stageUnchecked(0, 0)
 	w.deliverErr = errDiskFull
 	w.commit()
 	w.runOnce()
@@ -215,20 +216,20 @@ func TestMoveOfADueNowRecordFreesItsProducer(t *testing.T) {
 }
 
 func TestCommandFuturesEndWithTheSchedule(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	st, _ := w.operate(staging.Command{Verb: staging.VerbPause})
 	w.must(w.s.Close())
 	if _, err := st.Wait(t.Context()); !errors.Is(err, ErrClosed) {
-		t.Fatalf("answer %v", err)
+		t.Fatalf("got %v, want ErrClosed", err)
 	}
 	if _, err := w.s.CommandsAppended(9, 9, nil).Wait(t.Context()); !errors.Is(err, ErrClosed) {
-		t.Fatalf("answer %v", err)
+		t.Fatalf("got %v, want ErrClosed", err)
 	}
 	w.openSchedule()
 }
 
-// stage2 is stage for a test that does not use the world's own check.
-func (w *world) stage2(waits ...UnixMs) {
+// stageUnchecked is like stage, but does not record the due times for fixture.check.
+func (w *fixture) stageUnchecked(waits ...UnixMs) {
 	w.due = map[string]UnixMs{}
 	w.stage(waits...)
 	w.due = nil

@@ -11,16 +11,17 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// What operators look at. It comes from the index and the staging log, which may be read at any
-// time; only whether a record is on its way asks for the step's lock.
+// This file has the queries for operators. They read the index and the staging log, which is safe
+// at any time. Only Delivering and Applied acquire the step lock.
 
-// ScanPending calls fn with at most limit pending records whose key is not below from, in order,
-// until fn returns false. Those whose delivery is on its way are among them.
+// ScanPending calls fn for up to limit pending records in key order, starting at from, until fn
+// returns false. It includes records whose delivery is in flight.
 func (s *Schedule) ScanPending(from entry.Key, limit int, fn func(e entry.Entry) bool) error {
 	if limit <= 0 {
 		return nil
 	}
-	// The index would count what goes without a delivery as well: there is little of it.
+	// Apply the limit here, because the index would also count the few entries that were cancelled in
+	// flight.
 	return s.index.Scan(s.partition, from, math.MaxInt, func(e entry.Entry) bool {
 		if e.Flags.Has(entry.Doomed) {
 			return true
@@ -30,12 +31,12 @@ func (s *Schedule) ScanPending(from entry.Key, limit int, fn func(e entry.Entry)
 	})
 }
 
-// firstScanMax bounds the entries among which FirstDue looks for one that waits.
+// firstScanMax limits the entries that FirstDue examines.
 const firstScanMax = 1024
 
-// FirstDue returns the due time of the record that is due first of those whose delivery is not on
-// its way: NextDue may be too early, after a start, a cancel or a move. It reads the index, and
-// usually one entry of it.
+// FirstDue returns the earliest due time among the undelivered records. NextDue is only a lower
+// bound after a restart, a cancellation or a move. FirstDue therefore reads the index, usually just
+// one entry.
 func (s *Schedule) FirstDue() (due UnixMs, ok bool, err error) {
 	next, ok := s.NextDue()
 	if !ok || s.Pending() == 0 {
@@ -53,25 +54,25 @@ func (s *Schedule) FirstDue() (due UnixMs, ok bool, err error) {
 	if err != nil || found {
 		return due, found, err
 	}
-	return next, true, nil // it came into the index, or left it, just now
+	return next, true, nil // The entry was added or removed concurrently.
 }
 
-// IndexBytes estimates how much of the index's files the pending records in [from, to) take,
-// without a look at them. What is not in files yet counts nothing.
+// IndexBytes estimates the size of the entries in [from, to) in the index files, without reading
+// them. Unflushed entries are not counted.
 func (s *Schedule) IndexBytes(from, to entry.Key) (uint64, error) {
 	return s.index.EntryBytes(s.partition, from, to)
 }
 
-// followTries bounds how often an entry is looked for that moves on meanwhile.
-const followTries = 8
+// lookupTries limits the attempts to look up an entry whose key changes concurrently.
+const lookupTries = 8
 
-// pendingAt returns the pending record whose key another look-up gives. A step may move it on
-// between the two: then it is looked up again.
+// pendingAt returns the pending record whose key find returns. It retries if a step changes the key
+// between the two lookups.
 func (s *Schedule) pendingAt(
 	find func() (entry.Key, bool, error),
 ) (e entry.Entry, ok bool, err error) {
 	var before entry.Key
-	for try := range followTries {
+	for try := range lookupTries {
 		k, ok, err := find()
 		if err != nil || !ok || try > 0 && k == before {
 			return entry.Entry{}, false, err
@@ -92,17 +93,17 @@ func (s *Schedule) getPending(k entry.Key) (e entry.Entry, ok bool, err error) {
 // FindPending returns the pending record of a position. A recurring record is found by the
 // positions of its earlier occurrences as well.
 func (s *Schedule) FindPending(p entry.Position) (e entry.Entry, ok bool, err error) {
-	pl, ok, err := s.index.Place(s.partition, p.First())
+	ov, ok, err := s.index.Place(s.partition, p.First())
 	if err != nil {
 		return entry.Entry{}, false, err
 	}
 	if ok {
-		if pl.Key.Occurrence < p.Occurrence {
+		if ov.Key.Occurrence < p.Occurrence {
 			return entry.Entry{}, false, nil
 		}
 		return s.pendingAt(func() (entry.Key, bool, error) {
-			pl, ok, err := s.index.Place(s.partition, p.First())
-			return pl.Key, ok, err
+			ov, ok, err := s.index.Place(s.partition, p.First())
+			return ov.Key, ok, err
 		})
 	}
 	if p.Occurrence > 0 {
@@ -111,7 +112,7 @@ func (s *Schedule) FindPending(p entry.Position) (e entry.Entry, ok bool, err er
 	var finder positionFinder
 	k, ok, err := finder.find(s, p)
 	if errors.Is(err, log.ErrOffsetOutOfRange) {
-		return entry.Entry{}, false, nil // it was deleted meanwhile, and so was settled
+		return entry.Entry{}, false, nil // The record is finished and was just cleaned.
 	}
 	if err != nil || !ok {
 		return entry.Entry{}, false, err
@@ -119,8 +120,8 @@ func (s *Schedule) FindPending(p entry.Position) (e entry.Entry, ok bool, err er
 	return s.getPending(k)
 }
 
-// ReadPending reads a pending record: as it lies in the staging log, where its last header is the
-// decision. It aliases nothing.
+// ReadPending returns a copy of a pending record as stored in the staging log, with the leader's
+// decision as its last header.
 func (s *Schedule) ReadPending(e entry.Entry) (staging.Record, error) {
 	rec, d, err := s.readRecord(&e)
 	if err != nil {
@@ -130,8 +131,8 @@ func (s *Schedule) ReadPending(e entry.Entry) (staging.Record, error) {
 	return staging.Record{Position: e.Position, Decision: d, Record: r}, err
 }
 
-// Delivering says for each entry whether its delivery is on its way, or has landed and the next
-// occurrence is not known yet. It waits for the step that is being made.
+// Delivering reports for each entry whether its delivery is in flight, or is committed while the
+// next occurrence is still unknown. It waits for the current step.
 func (s *Schedule) Delivering(entries []entry.Entry) []bool {
 	s.step.Lock()
 	defer s.step.Unlock()
@@ -143,7 +144,7 @@ func (s *Schedule) Delivering(entries []entry.Entry) []bool {
 	return out
 }
 
-// IsPaused says whether an operator has paused the deliveries, as of the last step.
+// IsPaused reports whether an operator has paused deliveries, as of the last step.
 func (s *Schedule) IsPaused() bool { return s.stats.paused.Load() }
 
 // Dump calls fn for every entry of the schedule's index, in order: for tests and tools. No step may
@@ -152,15 +153,15 @@ func (s *Schedule) Dump(fn func(e entry.Entry) bool) error {
 	return s.index.Scan(s.partition, entry.MinKey, int(^uint(0)>>1), fn)
 }
 
-// Low returns a bound below which no pending record is, as of the last step: a scan from there on
-// does not walk over what deletions have left behind.
+// Low returns a lower bound of the keys of all pending records, as of the last step. A scan that
+// starts there skips the tombstones of deleted entries.
 func (s *Schedule) Low() entry.Key {
-	s.waiting.Lock()
-	defer s.waiting.Unlock()
-	return s.waiting.low
+	s.progress.Lock()
+	defer s.progress.Unlock()
+	return s.progress.low
 }
 
-// Applied returns how far the index follows the logs, as of the last step.
+// Applied returns how far the logs have been applied to the index, as of the last step.
 func (s *Schedule) Applied() index.Applied {
 	s.step.Lock()
 	defer s.step.Unlock()

@@ -11,9 +11,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// stageAsBefore stages records as a version did that took the quotes around an id for a part of it.
-// Their ids come without. They are staged between other letters, which then become the quotes.
-func (w *world) stageAsBefore(records ...clientRecord) {
+// stageQuoted stages records with quoted schedule IDs, as older versions did. It wraps each ID in
+// placeholder letters and replaces them with quotes in the staged batch.
+func (w *fixture) stageQuoted(records ...clientRecord) {
 	w.t.Helper()
 	for i := range records {
 		records[i].Headers = slices.Clone(records[i].Headers)
@@ -31,9 +31,9 @@ func (w *world) stageAsBefore(records ...clientRecord) {
 		if !ok {
 			break
 		}
-		terms, err := d.Terms()
+		options, err := d.Terms()
 		w.must(err)
-		terms.ID[0], terms.ID[len(terms.ID)-1] = '"', '"' // in b
+		options.ID[0], options.ID[len(options.ID)-1] = '"', '"' // The ID aliases b.
 		rec := b[e.At : e.At+e.Length]
 		_, body := binary.Varint(rec)
 		sum := len(rec) - 4
@@ -44,10 +44,10 @@ func (w *world) stageAsBefore(records ...clientRecord) {
 	w.must(err)
 }
 
-// TestOrdersReachIDsThatWereKeptInQuotes: what an older version has left waiting under an id in quotes
-// goes with an order about the id, however that is written, and a rebuild of the index says the same.
+// A cancellation or replacement, with or without quotes, matches a record that an older version
+// stored under a quoted ID. A rebuild gives the same result.
 func TestOrdersReachIDsThatWereKeptInQuotes(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.onDeliver = func(staging.Delivered, string) {}
 	named := func(value, id string, wait UnixMs) clientRecord {
 		return clientRecord{Value: value, Headers: []batch.Header{
@@ -57,12 +57,12 @@ func TestOrdersReachIDsThatWereKeptInQuotes(t *testing.T) {
 	cancel := func(id string) clientRecord {
 		return clientRecord{Headers: []batch.Header{header(batch.HeaderScheduleCancel, id)}}
 	}
-	w.stageAsBefore(named("old a", "a", 10), named("old b", "b", 10), named("old c", "c", 10),
+	w.stageQuoted(named("old a", "a", 10), named("old b", "b", 10), named("old c", "c", 10),
 		named("old d", "d", 10))
-	w.stageWith(testNow, cancel("d"), named("plain c", "c", 20)) // These meant other ids then.
+	w.stageWith(testNow, cancel("d"), named("plain c", "c", 20)) // These do not match the quoted IDs.
 	w.idle()
 	if w.s.HasQuotedIDs() || w.s.Pending() != 5 {
-		t.Fatalf("%d records wait, and there are quotes: %v", w.s.Pending(), w.s.HasQuotedIDs())
+		t.Fatalf("%d records are pending, HasQuotedIDs = %v", w.s.Pending(), w.s.HasQuotedIDs())
 	}
 	w.restart()
 	if !w.s.HasQuotedIDs() {
@@ -77,7 +77,7 @@ func TestOrdersReachIDsThatWereKeptInQuotes(t *testing.T) {
 	w.must(err)
 	w.s.Fence(end, info.IDs)
 	if until, blocked := w.s.fence.blocked(staging.HashID([]byte(`"a"`))); !blocked || until != end {
-		t.Errorf("a may be delivered behind its cancel: %d, %v", until, blocked)
+		t.Errorf("a is not fenced after its cancellation: %d, %v", until, blocked)
 	}
 	w.idle()
 	for _, c := range []struct {
@@ -85,7 +85,7 @@ func TestOrdersReachIDsThatWereKeptInQuotes(t *testing.T) {
 		waits int
 	}{{"a", 0}, {"b", 0}, {"c", 1}, {"d", 1}} {
 		if entries, err := w.s.WaitingUnder(c.id); err != nil || len(entries) != c.waits {
-			t.Errorf("%d records wait under %s, %v; want %d", len(entries), c.id, err, c.waits)
+			t.Errorf("%d pending records have ID %s, %v; want %d", len(entries), c.id, err, c.waits)
 		}
 	}
 	before := w.dump()

@@ -14,35 +14,35 @@ import (
 )
 
 const (
-	// aheadRecordsMax and aheadBytesMax bound what is read ahead of the delivery.
+	// aheadRecordsMax and aheadBytesMax limit the read-ahead buffer.
 	aheadRecordsMax = 8192
 	aheadBytesMax   = 2 << 20
-	// readBytesMax bounds what one read of the staging log asks for.
+	// readBytesMax limits one read of the staging log.
 	readBytesMax = 1 << 20
-	// readGapMax is how many unneeded bytes between two records are read along: about what one
-	// more read would cost.
+	// readGapMax is the largest gap between two records that a single read spans. Reading that many
+	// bytes costs about as much as a second read.
 	readGapMax = 64 << 10
 )
 
-// readAhead holds the bytes of the next records to be delivered. It reads them in the order in
-// which they lie in the staging log, neighbours together, and gives them out in the order of
-// delivery. What one delivery leaves in it serves the next. It keeps its buffers.
+// readAhead buffers the next records to be delivered. It reads them in staging-log order, combining
+// nearby records into one read, and returns them in delivery order. Records that do not fit into
+// one delivery stay buffered for the next. The buffers are reused.
 type readAhead struct {
-	arena   []byte        // the records
-	records []aheadRecord // in the order of delivery; from next on: not used yet
+	arena   []byte        // record bytes
+	records []aheadRecord // in delivery order; records[next:] are unused
 	next    int
 
 	buf   []byte  // scratch: one read
-	order []int32 // scratch: the entries by staging offset
+	order []int32 // scratch: entry indexes sorted by staging offset
 }
 
-// aheadRecord says where a record lies in the arena.
+// aheadRecord locates a record in the arena.
 type aheadRecord struct {
 	key      entry.Key
 	from, to int
 }
 
-// peek returns the bytes of the first of entries, reading ahead for the others. They are valid
+// peek returns the record of entries[0], and reads ahead for the other entries. The bytes are valid
 // until the next call.
 func (r *readAhead) peek(stagingLog *log.Log, entries []entry.Entry, bound Offset) ([]byte, error) {
 	for r.next < len(r.records) {
@@ -50,7 +50,7 @@ func (r *readAhead) peek(stagingLog *log.Log, entries []entry.Entry, bound Offse
 		if rec.key == entries[0].Key {
 			return r.arena[rec.from:rec.to], nil
 		}
-		// Something came in between, which is rare: what was read ahead is read again after it.
+		// An earlier entry has arrived since the last read. This is rare, so refill the whole buffer.
 		if entries[0].Key.Less(rec.key) {
 			break
 		}
@@ -63,10 +63,10 @@ func (r *readAhead) peek(stagingLog *log.Log, entries []entry.Entry, bound Offse
 	return r.arena[r.records[0].from:r.records[0].to], nil
 }
 
-// pop passes over the record that peek has returned.
+// pop consumes the record that peek returned.
 func (r *readAhead) pop() { r.next++ }
 
-// readTogether returns the entries whose records are read at once.
+// readTogether returns the prefix of entries that fits the read-ahead limits.
 func readTogether(entries []entry.Entry) []entry.Entry {
 	n, bytes := 0, 0
 	for n < len(entries) && n < aheadRecordsMax && (n == 0 || bytes < aheadBytesMax) {
@@ -88,7 +88,7 @@ func (r *readAhead) read(stagingLog *log.Log, entries []entry.Entry, bound Offse
 		slices.SortFunc(r.order, inOrder)
 	}
 	for left := r.order; len(left) > 0; {
-		n, batches := neighbours(entries, left)
+		n, batches := neighbors(entries, left)
 		var err error
 		if !batches {
 			err = r.readWithin(stagingLog, entries, left[:n])
@@ -106,9 +106,9 @@ func (r *readAhead) read(stagingLog *log.Log, entries []entry.Entry, bound Offse
 	return nil
 }
 
-// neighbours returns how many of the entries, in offset order, are read together, and whether they
-// lie in several staged batches. Distances between batches are guessed from the record's size.
-func neighbours(entries []entry.Entry, order []int32) (n int, batches bool) {
+// neighbors returns how many leading entries of order are close enough for one read, and whether
+// they span several staged batches. It estimates distances across batches from the record size.
+func neighbors(entries []entry.Entry, order []int32) (n int, batches bool) {
 	first := &entries[order[0]]
 	before, bytes := first, int64(first.Length)
 	for n = 1; n < len(order); n++ {
@@ -134,7 +134,8 @@ func (r *readAhead) keep(i int32, rec []byte) {
 	r.records[i].from, r.records[i].to = from, len(r.arena)
 }
 
-// readBatches reads whole batches, and takes from them the records of as many entries as they hold.
+// readBatches reads whole batches in one request and extracts the entries' records. It returns the
+// number of entries covered.
 func (r *readAhead) readBatches(
 	stagingLog *log.Log, entries []entry.Entry, order []int32, bound Offset,
 ) (n int, err error) {
@@ -167,8 +168,8 @@ func (r *readAhead) readBatches(
 	return n, nil
 }
 
-// readWithin reads records of one staged batch and what lies between them. The error is
-// errRelocated if one is not where its entry says.
+// readWithin reads several records of one staged batch as one byte range. It returns errRelocated
+// if a record is not at the position in its entry.
 func (r *readAhead) readWithin(
 	stagingLog *log.Log, entries []entry.Entry, order []int32,
 ) (err error) {
@@ -192,7 +193,7 @@ func (r *readAhead) readWithin(
 	return nil
 }
 
-// drop forgets what was read ahead, and buffers that one huge record made large.
+// drop discards the buffered records and frees oversized buffers.
 func (r *readAhead) drop() {
 	r.records, r.next = r.records[:0], 0
 	if cap(r.buf) > 2*readBytesMax {
@@ -203,9 +204,9 @@ func (r *readAhead) drop() {
 	}
 }
 
-// badEntry says that an entry does not point at its record.
+// badEntry returns the error for an index entry that does not point at its record.
 func badEntry(e *entry.Entry) error {
-	return fmt.Errorf("%w: entry %s due %d points at %d bytes at byte %d of the staged batch at"+
-		" offset %d, which are not that record",
+	return fmt.Errorf("%w: corrupt entry %s due %d: the %d bytes at byte %d of the staged batch at "+
+		"offset %d are not its record",
 		index.ErrFailed, e.Position, e.Due, e.Length, e.At, e.Base())
 }

@@ -9,48 +9,49 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// rebuild makes the index of the partition anew from the two logs. It notes what is applied only
-// with its last change: after a crash in between the next start begins again.
+// rebuild recreates the partition's index from the two logs. Only its last change stores Applied,
+// so a rebuild that a crash interrupts starts over.
 func (s *Schedule) rebuild(to ends) error {
 	began := s.o.Clock.Elapsed()
 	if err := s.index.Drop(s.partition); err != nil {
 		return err
 	}
-	all := index.Applied{Staging: to.staging, Visible: to.visible, Low: entry.MaxKey}
+	all := index.Applied{Staging: to.staging, Visible: to.partitionLog, Low: entry.MaxKey}
 	records := int64(to.staging - s.stagingLog.Start())
 	if records == 0 {
-		// Nothing was ever staged, or all of it is gone and settled: no delivery has to be found.
+		// The staging log is empty, so no delivery can belong to a pending record.
 		all.SettledTo = all.Visible
-		return s.rebuilt(all)
+		return s.finishRebuild(all)
 	}
 	s.o.OnRebuild(int(s.stagingLog.Size()), 0)
 	r := rebuilder{
 		replay: s.newReplay(all, to), delivered: entry.NewSet(), states: staging.NewKnownStates(),
 	}
-	r.ownApplier()
+	r.initApplier()
 
-	// What was delivered: the settlements say it up to an offset, the partition log from there on.
+	// Collect the delivered positions: from the settlements up to SettledTo, and from the partition
+	// log after that.
 	if err := r.readSettlements(); err != nil {
 		return err
 	}
 	if err := r.readDeliveries(); err != nil {
 		return err
 	}
-	// What is pending: all that was staged, but for that and for what the staging log ends itself.
+	// Index every staged record that was neither delivered nor ended by a later batch.
 	if err := r.addPending(); err != nil {
 		return err
 	}
-	// When those recurring records were delivered that have no next time yet.
-	if err := s.findLandings(&r.applied, r.applier.landings); err != nil {
+	// Find the delivery times of the recurring records that have no next due time yet.
+	if err := s.findDeliveries(&r.applied, r.applier.awaitingNext); err != nil {
 		return err
 	}
-	if err := s.rebuilt(r.applied); err != nil {
+	if err := s.finishRebuild(r.applied); err != nil {
 		return err
 	}
 
 	took := s.o.Clock.Elapsed() - began
 	s.stats.rebuilt(records, took)
-	s.logger.Info("schedule index is made anew", zap.Int64("records", records),
+	s.logger.Info("rebuilt the schedule index", zap.Int64("records", records),
 		zap.Duration("took", took), zap.Int64("records_per_second", perSecond(records, took)))
 	return nil
 }
@@ -64,14 +65,14 @@ type rebuilder struct {
 
 // readSettlements collects the settled positions and the record states of all settlements.
 func (r *rebuilder) readSettlements() error {
-	take := func(b batch.Batch) error {
-		one, err := staging.ReadSettlement(b)
+	collect := func(b batch.Batch) error {
+		settled, err := staging.ReadSettlement(b)
 		if err != nil {
 			return err
 		}
-		one.Each(r.delivered.Add)
-		r.states.Add(&one.States)
-		r.applied.SettledTo = max(r.applied.SettledTo, min(one.SettledTo, r.applied.Visible))
+		settled.Each(r.delivered.Add)
+		r.states.Add(&settled.States)
+		r.applied.SettledTo = max(r.applied.SettledTo, min(settled.SettledTo, r.applied.Visible))
 		return nil
 	}
 	from, to := r.stagingLog.Start(), r.to.staging
@@ -79,14 +80,14 @@ func (r *rebuilder) readSettlements() error {
 		if h.Kind() != batch.KindSettlement {
 			return nil
 		}
-		return r.stagingLog.Batches(h.BaseOffset(), h.LastOffset()+1, take)
+		return r.stagingLog.Batches(h.BaseOffset(), h.LastOffset()+1, collect)
 	})
 }
 
-// readDeliveries collects the positions of the deliveries that no settlement speaks of.
+// readDeliveries collects the positions of the deliveries that no settlement covers.
 func (r *rebuilder) readDeliveries() error {
 	from, to := r.applied.SettledTo, r.applied.Visible
-	return eachMarked(r.partitionLog, from, to, func(b batch.Batch) error {
+	return eachDeliveryBatch(r.partitionLog, from, to, func(b batch.Batch) error {
 		return staging.EachDelivered(b, func(d staging.Delivered) error {
 			r.delivered.Add(d.Position)
 			return nil
@@ -94,9 +95,9 @@ func (r *rebuilder) readDeliveries() error {
 	})
 }
 
-// addPending gives the staging log to an applier that knows what was delivered.
+// addPending replays the whole staging log, skipping the delivered records.
 func (r *rebuilder) addPending() error {
-	r.applier.isDelivered, r.applier.onForgone = r.delivered.Has, r.s.forgoDueNow
+	r.applier.isDelivered, r.applier.onDueNowDone = r.delivered.Has, r.s.releaseDueNow
 	r.applier.states, r.applier.paused = r.states, r.states.IsPaused()
 	err := r.stagingLog.Batches(r.stagingLog.Start(), r.to.staging, r.stagingBatch)
 	if err != nil {
@@ -114,7 +115,7 @@ func (r *rebuilder) stagingBatch(b batch.Batch) (err error) {
 		err = r.commands(b, r.apply)
 	case batch.KindStaged:
 		var dueNow int
-		dueNow, err = r.applier.staged(b)
+		dueNow, err = r.applier.applyStaged(b)
 		r.s.expectDueNow(b.BaseOffset(), dueNow, r.applier.dueNowAt)
 	default:
 		err = staging.UnknownKind(b)
@@ -125,17 +126,17 @@ func (r *rebuilder) stagingBatch(b batch.Batch) (err error) {
 	return r.apply()
 }
 
-// apply makes the changes collected so far, without a word on how far they go.
-func (r *rebuilder) apply() error { return r.index.Apply(r.partition, r.takeChange()) }
+// apply writes the buffered changes without storing Applied.
+func (r *rebuilder) apply() error { return r.index.Apply(r.partition, r.nextChange()) }
 
-// rebuilt notes that the index is whole.
-func (s *Schedule) rebuilt(a index.Applied) error {
-	a.DueNowFrom = s.step.dueNowUnlanded.Low(a.Staging)
+// finishRebuild stores Applied, which marks the index as complete.
+func (s *Schedule) finishRebuild(a index.Applied) error {
+	a.DueNowFrom = s.step.dueNowUncommitted.Low(a.Staging)
 	s.step.applied = a
-	if a.Staging > 0 { // of a partition that begins, nobody has to know
+	if a.Staging > 0 { // Do not log for a new partition.
 		s.logger.Info("schedule index is built", zap.Int64("pending", a.Pending),
 			zap.Int64("staging", int64(a.Staging)), zap.Int64("visible", int64(a.Visible)))
 	}
-	stored := s.step.awaiting.replayed(a)
+	stored := s.step.deferred.resumePoint(a)
 	return s.index.Apply(s.partition, &index.Change{Applied: &stored})
 }

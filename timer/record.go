@@ -13,14 +13,14 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// Reading single records of the staging log. Where a record lies in its batch changes when the log
-// is cleaned, and entries hear of it a little later; its offset does not change.
+// This file reads single records from the staging log. Cleaning changes a record's byte position in
+// its batch, and the index is corrected shortly afterwards. The record's offset never changes.
 
-// errRelocated means that a record is not where its entry says.
-var errRelocated = errors.New("a record lies elsewhere in its batch")
+// errRelocated means that a record is not at the byte position in its index entry.
+var errRelocated = errors.New("record was relocated within its batch")
 
-// readRecord reads and verifies the record of an entry. The error is ErrSettled if the staging log
-// has not got it.
+// readRecord reads and verifies an entry's record, searching the batch if the record was relocated.
+// It returns ErrSettled if the record is no longer in the staging log.
 func (s *Schedule) readRecord(e *entry.Entry) ([]byte, staging.Decision, error) {
 	rec, err := s.stagingLog.ReadWithin(nil, e.Base(), int(e.At), int(e.Length))
 	if err == nil && staging.IsAt(e, rec) {
@@ -54,13 +54,14 @@ func (s *Schedule) decisionAt(e entry.Entry) (staging.Decision, error) {
 	return d, err
 }
 
-// positionFinder looks up the keys of positions in the staging log. It keeps the last batch's.
+// positionFinder maps positions to index keys by reading the staging log. It caches the entries of
+// the last batch read.
 type positionFinder struct {
 	entries []entry.Entry
 }
 
-// find returns the key of a position; ok is false when the staging log does not have it, or has
-// another record of a later leader there.
+// find returns the key for a position. ok is false if the staging log has no record at that offset,
+// or one from a different leader epoch.
 func (f *positionFinder) find(s *Schedule, p entry.Position) (k entry.Key, ok bool, err error) {
 	if !f.covers(p.Offset) {
 		f.entries = f.entries[:0]
@@ -91,7 +92,7 @@ func (f *positionFinder) covers(o Offset) bool {
 	return len(f.entries) > 0 && o >= f.entries[0].Offset && o <= f.entries[len(f.entries)-1].Offset
 }
 
-// eachStagedKey calls fn for the key of every record in a settled range that the staging log has.
+// eachStagedKey calls fn with the key of each record in r that is still in the staging log.
 func (s *Schedule) eachStagedKey(r staging.SettledRange, fn func(k entry.Key) error) error {
 	from, to := max(r.First, s.stagingLog.Start()), min(r.Last+1, s.stagingLog.End())
 	if from >= to {

@@ -8,33 +8,34 @@ import (
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
-// recoverOperationsMax is index.ChangeOperationsMax for a start, which has no deliveries to be in
-// time for: the index writes changes of this size to files without a detour through a memtable, and
-// the fewer and larger they are, the less has to be merged.
+// recoverOperationsMax replaces index.ChangeOperationsMax during recovery, when no deliveries can
+// be delayed. Pebble writes changes of this size to files without copying them into a memtable, and
+// fewer, larger files need less compaction.
 const recoverOperationsMax = 500_000
 
-// recoverAll is the recovery of a partition with one replica.
+// recoverAll recovers an unreplicated partition up to the ends of its logs.
 func (s *Schedule) recoverAll() error {
-	// The index follows high watermarks only. Once flushed, all of both logs is below them.
+	// The index may only apply data below the high watermarks. Without replication, that is all
+	// flushed data.
 	if _, err := s.stagingLog.Flush(); err != nil {
 		return err
 	}
 	if _, err := s.partitionLog.Flush(); err != nil {
 		return err
 	}
-	s.step.found = s.partitionLog.End()
+	s.step.endAtStart = s.partitionLog.End()
 	return s.recover(ends{s.stagingLog.End(), s.partitionLog.End()})
 }
 
-// recover brings the index up to the high watermarks, and the schedule to where its first step can
-// begin. A crash during it leaves an index that the next recovery goes on from.
+// recover brings the index up to the high watermarks and prepares the first step. It is safe to
+// crash at any point during recovery.
 func (s *Schedule) recover(to ends) error {
 	found, ok, err := s.index.Load(s.partition)
 	if err != nil {
 		return err
 	}
 	switch {
-	case !ok: // The partition is new, the index was lost, or a rebuild was cut off.
+	case !ok: // The partition is new, the index was lost, or a rebuild was interrupted.
 		err = s.rebuild(to)
 	case s.isAhead(found):
 		err = s.replaceIndex(found, to)
@@ -50,12 +51,13 @@ func (s *Schedule) recover(to ends) error {
 	}
 	s.quotedIDs.Store(quoted)
 	s.Advance(s.step.applied.Staging, s.step.applied.Visible)
-	s.arm()
+	s.initStep()
 	return nil
 }
 
-// isAhead says whether the index ran ahead of a log whose tail was lost, or is another partition's:
-// what it says about the lost offsets is not true of those that will get the same numbers.
+// isAhead reports whether the index has applied offsets beyond the end of a log. Either the log
+// lost its tail or the index belongs to another partition. The index is then invalid, because new
+// records will reuse those offsets.
 func (s *Schedule) isAhead(a index.Applied) bool {
 	return a.Staging > s.stagingLog.End() || max(a.Visible, a.SettledTo) > s.partitionLog.End()
 }
@@ -70,24 +72,24 @@ func (s *Schedule) replaceIndex(found index.Applied, to ends) error {
 	if err := s.rebuild(to); err != nil {
 		return err
 	}
-	// A crash after the logs have grown again would bring the old index back, and by then nothing
-	// shows that it is untrue.
+	// Flush now. Otherwise a crash could restore the old index after the logs have grown past it, and
+	// isAhead would not detect that.
 	return s.index.Flush()
 }
 
-// arm sets up the steps on an index that is at the high watermarks, and publishes where it is.
-func (s *Schedule) arm() {
+// initStep initializes the step state from an up-to-date index and publishes the progress.
+func (s *Schedule) initStep() {
 	st := &s.step
-	s.landedTo.Store(int64(st.applied.Visible))
+	s.committedTo.Store(int64(st.applied.Visible))
 	raise(&s.settledTo, st.applied.SettledTo)
 	s.nowDone.Store(int64(st.dueNow.Low(st.applied.Staging)))
 
-	st.suspended = st.applied.Paused // there is nothing in memory yet
+	st.suspended = st.applied.Paused // The window is empty and needs no rewind.
 	st.applier = newApplier(s.index, s.partition)
-	st.applier.onDrop, st.applier.onForgone = s.forget, s.forgoDueNow
+	st.applier.onDrop, st.applier.onDueNowDone = s.dropFromMemory, s.releaseDueNow
 	st.applier.onMove, st.applier.paused = s.rekey, st.applied.Paused
-	if st.role == follows {
-		s.publishFollowed()
+	if st.role == roleFollower {
+		s.publishAsFollower()
 		return
 	}
 	now := s.wall()
@@ -95,14 +97,14 @@ func (s *Schedule) arm() {
 	s.publish(now, false)
 }
 
-// replay is what a catch-up and a rebuild have in common: what the logs say goes through an applier
-// into the index, in large changes.
+// replay is the state shared by catch-up and rebuild. Both pass log batches through an applier and
+// write the result to the index in large changes.
 type replay struct {
 	storage
 	s       *Schedule
 	applier *applier
-	to      ends          // up to where it goes
-	applied index.Applied // as of the changes so far
+	to      ends          // offsets at which the replay stops
+	applied index.Applied // progress including the changes so far
 	change  index.Change  // scratch
 }
 
@@ -110,25 +112,26 @@ func (s *Schedule) newReplay(from index.Applied, to ends) replay {
 	return replay{storage: s.storage, s: s, to: to, applied: from}
 }
 
-// ownApplier gives the replay an applier that knows nothing of what is in memory.
-func (r *replay) ownApplier() {
+// initApplier gives the replay its own applier, which has no callbacks into the in-memory state.
+func (r *replay) initApplier() {
 	r.applier = newApplier(r.index, r.partition)
 	r.applier.paused = r.applied.Paused
 }
 
-// isFull says whether enough was collected for one change.
+// isFull reports whether enough operations are buffered for one change.
 func (r *replay) isFull() bool { return r.applier.length() >= recoverOperationsMax }
 
-// takeChange returns what was collected, for the caller to apply.
-func (r *replay) takeChange() *index.Change {
+// nextChange moves the buffered operations into a change, which the caller must apply.
+func (r *replay) nextChange() *index.Change {
 	c := &r.change
 	c.Reset()
-	r.applier.take(c, &r.applied)
+	r.applier.moveTo(c, &r.applied)
 	r.applied.Paused = r.applier.paused
-	r.s.step.touched.note(c)
+	r.s.step.touched.track(c)
 	r.s.step.follower.removed += len(c.Remove)
-	r.applied.Low = entry.Min(r.applied.Low, r.s.step.awaiting.low) // one of them may have been moved
-	// The index takes them faster in order.
+	// A deferred entry may have been moved to a lower key.
+	r.applied.Low = entry.Min(r.applied.Low, r.s.step.deferred.low)
+	// The index inserts sorted entries faster.
 	entry.Sort(c.Add)
 	if len(c.Add) > 0 {
 		r.applied.Low = entry.Min(r.applied.Low, c.Add[0].Key)
@@ -136,7 +139,8 @@ func (r *replay) takeChange() *index.Change {
 	return c
 }
 
-// commands replays a command batch. It calls apply first if the index must have what came before.
+// commands replays a command batch. It first calls apply if the commands need the buffered changes
+// to be in the index.
 func (r *replay) commands(b batch.Batch, apply func() error) error {
 	must, err := r.applier.mustApply(b)
 	if err == nil && must {
@@ -145,6 +149,6 @@ func (r *replay) commands(b batch.Batch, apply func() error) error {
 	if err != nil {
 		return err
 	}
-	_, err = r.applier.commands(b)
+	_, err = r.applier.applyCommands(b)
 	return err
 }

@@ -12,26 +12,26 @@ import (
 )
 
 const (
-	// holdTime is how long a run is held back for the record that takes it over. The run is that late
-	// only if the record is not appended after all.
+	// holdTime is how long the next run of a recurring job is held back while a new declaration
+	// replaces the job. The run is only delayed this long if the new record is never appended.
 	holdTime = 5 * time.Second
-	// lookupsPerLock is how many jobs are read between two steps.
+	// lookupsPerLock is the number of jobs read per acquisition of the step lock.
 	lookupsPerLock = 256
 	// holdsMax bounds the held runs of a partition.
 	holdsMax = 1 << 16
-	// untilHoldEnds is awaitingEntry.until of a held run: no staging offset releases it.
+	// untilHoldEnds is the deferredEntry.until of a held run. No staging offset releases it.
 	untilHoldEnds Offset = math.MaxInt64
 )
 
-// holds are the runs that are not delivered, because a new record is about to take them over. Times
-// are elapsed times. The step owns it.
+// holds tracks the runs that must not be delivered, because a new record is about to take them
+// over. Times are Clock.Elapsed values. The step lock guards it.
 type holds struct {
 	ends    map[entry.Position]time.Duration
-	sweepAt time.Duration // when to look for holds that have ended
+	sweepAt time.Duration // next check for expired holds
 }
 
-// NamedUpTo returns the staging offset up to which the index has to follow the log to know what is
-// pending under the ids. It is 0 if the index has followed that far.
+// FencedUpTo returns the staging offset that the index must reach before lookups of the IDs are up
+// to date. It returns 0 if they already are.
 func (s *Schedule) NamedUpTo(ids []string) (to Offset) {
 	for _, id := range ids {
 		until, _ := s.fence.blocked(staging.HashName(id))
@@ -40,9 +40,9 @@ func (s *Schedule) NamedUpTo(ids []string) (to Offset) {
 	return to
 }
 
-// EachRunning calls fn for each declaration that continues a pending job of this partition. If the
-// content has changed, the job's next run is held back so that only the new record delivers it.
-// hashes are those of the ids, and fn must not block.
+// EachRunning calls fn for each declaration that continues a pending recurring job of this
+// partition. If the content has changed, the job's next run is held back so that only the new
+// record delivers it. ids, hashes and declared are parallel slices. fn must not block.
 func (s *Schedule) EachRunning(
 	ctx context.Context, ids []string, hashes []uint64, declared []staging.Declaration,
 	fn func(i int, job staging.Running),
@@ -50,15 +50,15 @@ func (s *Schedule) EachRunning(
 	if err := s.updateTo(ctx, s.NamedUpTo(ids)); err != nil {
 		return err
 	}
-	var here []int
-	if err := s.NamesHere(ids, hashes, func(i int) { here = append(here, i) }); err != nil {
+	var local []int
+	if err := s.NamesHere(ids, hashes, func(i int) { local = append(local, i) }); err != nil {
 		return err
 	}
-	for some := range slices.Chunk(here, lookupsPerLock) {
+	for chunk := range slices.Chunk(local, lookupsPerLock) {
 		if !s.lockStep(ctx, math.MaxInt64) {
 			return ErrIndexBehind
 		}
-		for _, i := range some {
+		for _, i := range chunk {
 			job, ok, err := s.runningLocked(ids[i], declared[i])
 			if err != nil {
 				s.step.Unlock()
@@ -77,7 +77,7 @@ func (s *Schedule) runningLocked(
 	id string, d staging.Declaration,
 ) (job staging.Running, ok bool, err error) {
 	e, ok, err := s.NamedPending(id)
-	if err != nil || !ok || !e.Flags.Has(entry.Recurs) || s.step.role != leads {
+	if err != nil || !ok || !e.Flags.Has(entry.Recurs) || s.step.role != roleLeader {
 		return job, false, err
 	}
 	r, err := s.ReadPending(e)
@@ -86,23 +86,23 @@ func (s *Schedule) runningLocked(
 	} else if err != nil {
 		return job, false, err
 	}
-	terms, err := r.Decision.Terms()
+	options, err := r.Decision.Terms()
 	if err != nil {
 		return job, false, err
 	}
-	// Headers that only an earlier version accepted are the same as no declaration of today.
-	earlier, unreadable := r.Declaration(&terms)
+	// A record with headers that only an older version accepted matches no new declaration.
+	earlier, unreadable := r.Declaration(&options)
 	if continues := unreadable == nil && d.Continues(earlier); !continues {
 		return job, false, nil
 	}
-	next, ok, err := s.nextRun(e, &r.Decision, terms.Recur)
+	next, ok, err := s.nextRun(e, &r.Decision, options.Recur)
 	if err != nil || !ok || d.Content == earlier.Content {
 		return staging.Running{IsSame: true}, ok, err
 	}
 	s.hold(next)
 	return staging.Running{
-		Due: max(next.Due, 0), Left: max(terms.Recur.Count-int32(next.Occurrence), 0),
-		Cron: terms.Recur.Cron, Tz: terms.Recur.Tz,
+		Due: max(next.Due, 0), Left: max(options.Recur.Count-int32(next.Occurrence), 0),
+		Cron: options.Recur.Cron, Tz: options.Recur.Tz,
 	}, true, nil
 }
 
@@ -119,14 +119,14 @@ func (s *Schedule) nextRun(
 	flight := s.step.inFlight[e.Position]
 	if flight == nil && !e.Flags.Has(entry.Landed) {
 		if !e.Flags.Has(entry.Moved) {
-			next.Due = scheduled // The index has a first time in the past under its append time.
+			next.Due = scheduled // For a first due time in the past, e.Due is the append time.
 		}
 		return next, true, nil
 	}
 	delivered := s.wall()
 	if flight != nil {
-		delivered = flight.landing.at
-	} else if l := s.step.awaiting.entries[e.Position].landing; l.known {
+		delivered = flight.delivery.at
+	} else if l := s.step.deferred.entries[e.Position].delivery; l.known {
 		delivered = l.at
 	}
 	next.Occurrence++
@@ -134,7 +134,8 @@ func (s *Schedule) nextRun(
 	return next, ok, nil
 }
 
-// hold holds a run back. A producer whose batch is refused again and again cannot prolong that.
+// hold holds a run back for holdTime. A producer that keeps retrying a rejected batch cannot extend
+// the hold indefinitely.
 func (s *Schedule) hold(run entry.Key) {
 	h := &s.step.holds
 	_, isHeld := h.ends[run.Position]
@@ -150,7 +151,7 @@ func (s *Schedule) hold(run entry.Key) {
 // holdSweep is how often the holds are checked while there are any.
 const holdSweep = time.Second
 
-// releaseHolds lets those runs be delivered that no record has taken over in time.
+// releaseHolds ends the expired holds and returns their runs to the window.
 func (s *Schedule) releaseHolds() {
 	st := &s.step
 	if len(st.holds.ends) == 0 {
@@ -167,8 +168,8 @@ func (s *Schedule) releaseHolds() {
 			continue
 		}
 		delete(st.holds.ends, p)
-		if e := st.awaiting.entries[p]; e.until == untilHoldEnds {
-			st.awaiting.remove(p)
+		if e := st.deferred.entries[p]; e.until == untilHoldEnds {
+			st.deferred.remove(p)
 			st.window.Arrive(e.Entry)
 		}
 	}

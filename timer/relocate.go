@@ -11,35 +11,36 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// relocateEntriesMax bounds the entries that one step's lock is held for.
+// relocateEntriesMax limits the entries corrected per acquisition of the step lock.
 const relocateEntriesMax = 256
 
-// noteRelocation notes that the records of a range are about to be relocated. It is durable once
-// the index was flushed.
-func (s *Schedule) noteRelocation(moving index.Relocation) error {
+// setRelocation stores in the index the staging range whose records are about to change their byte
+// positions because of cleaning. An empty range clears it. The range is durable after the next
+// index flush.
+func (s *Schedule) setRelocation(moving index.Relocation) error {
 	s.step.Lock()
 	defer s.step.Unlock()
 	if s.step.failed != nil {
 		return s.step.failed
 	}
 	s.step.applied.Relocation, s.step.hasCleaned = moving, true
-	applied := s.step.awaiting.replayed(s.step.applied)
+	applied := s.step.deferred.resumePoint(s.step.applied)
 	if err := s.index.Apply(s.partition, &index.Change{Applied: &applied}); err != nil {
 		return s.failLocked(err)
 	}
 	return nil
 }
 
-// touched are the staging offsets, below a bound, whose entries have changed since the pass over
-// the staging log began: all others are as the pass has found them, and need not be looked up. nil
-// notes nothing.
+// touched tracks the staging offsets whose index entries have changed since the cleaning pass
+// began. All other entries can be derived from the staging log without a lookup. A nil *touched
+// tracks nothing and treats every entry as changed.
 type touched struct {
 	below   Offset
 	offsets *roaring64.Bitmap
 }
 
-// note takes a change of the index.
-func (t *touched) note(c *index.Change) {
+// track records the offsets that c removes or updates.
+func (t *touched) track(c *index.Change) {
 	if t == nil {
 		return
 	}
@@ -57,11 +58,11 @@ func (t *touched) add(o Offset) {
 	}
 }
 
-// has says whether an entry must be looked up.
+// has reports whether the entry at offset o must be looked up.
 func (t *touched) has(o Offset) bool { return t == nil || t.offsets.Contains(uint64(o)) }
 
-// relocateEntries corrects where the index says that records lie, which it had when the pass began.
-// They are as their decisions and batches say.
+// relocateEntries corrects the byte positions of records that were pending when the pass began. The
+// given entries are derived from the rewritten batches.
 func (s *Schedule) relocateEntries(entries []entry.Entry) error {
 	s.step.Lock()
 	defer s.step.Unlock()
@@ -74,10 +75,10 @@ func (s *Schedule) relocateEntries(entries []entry.Entry) error {
 	return nil
 }
 
-// eachRelocated calls fn with the entries that the range's records have by their decisions, some at
-// a time, as far as their batches and they are wanted.
+// eachRelocated reads the staged batches in a range and calls fn with their entries, in chunks.
+// wanted selects the batches, and isPending selects the entries.
 func (s *Schedule) eachRelocated(
-	moving index.Relocation, wanted func(base Offset) bool, waits func(e entry.Entry) bool,
+	moving index.Relocation, wanted func(base Offset) bool, isPending func(e entry.Entry) bool,
 	fn func(entries []entry.Entry) error,
 ) error {
 	var entries []entry.Entry
@@ -88,7 +89,7 @@ func (s *Schedule) eachRelocated(
 		if entries, err = staging.AppendEntries(entries[:0], b); err != nil {
 			return err
 		}
-		entries = slices.DeleteFunc(entries, func(e entry.Entry) bool { return !waits(e) })
+		entries = slices.DeleteFunc(entries, func(e entry.Entry) bool { return !isPending(e) })
 		for left := entries; len(left) > 0 && err == nil; {
 			n := min(len(left), relocateEntriesMax)
 			err = fn(left[:n])
@@ -104,15 +105,15 @@ func (s *Schedule) relocateLocked(entries []entry.Entry) error {
 	for i := range entries {
 		e := entries[i]
 		if s.step.touched.has(e.Offset) {
-			now, ok, err := s.pendingEntry(e)
+			current, ok, err := s.pendingEntry(e)
 			if err != nil {
 				return err
 			}
-			if !ok || now.At == e.At {
+			if !ok || current.At == e.At {
 				continue
 			}
-			now.At = e.At
-			e = now
+			current.At = e.At
+			e = current
 		}
 		c.Update = append(c.Update, e)
 		s.relocateInMemory(e)
@@ -124,25 +125,26 @@ func (s *Schedule) relocateLocked(entries []entry.Entry) error {
 	return s.index.Apply(s.partition, &c)
 }
 
-// pendingEntry returns the entry of the index for a record, of which it gets the one by its
-// decision.
+// pendingEntry returns a record's current index entry, given the entry derived from its staged
+// batch.
 func (s *Schedule) pendingEntry(staged entry.Entry) (e entry.Entry, ok bool, err error) {
 	if e, ok, err = s.index.Get(s.partition, staged.Key); ok || err != nil {
 		return e, ok, err
 	}
-	pl, ok, err := s.index.Place(s.partition, staged.Position)
+	ov, ok, err := s.index.Place(s.partition, staged.Position)
 	if err != nil || !ok {
 		return entry.Entry{}, false, err
 	}
-	return s.index.Get(s.partition, pl.Key)
+	return s.index.Get(s.partition, ov.Key)
 }
 
-// relocateInMemory corrects an entry of the index wherever a step may have it.
+// relocateInMemory corrects the copy of an entry in the deferred set, the in-flight map or the
+// window.
 func (s *Schedule) relocateInMemory(e entry.Entry) {
 	st := &s.step
-	if l, ok := st.awaiting.entries[e.Position]; ok {
+	if l, ok := st.deferred.entries[e.Position]; ok {
 		l.At = e.At
-		st.awaiting.entries[e.Position] = l
+		st.deferred.entries[e.Position] = l
 		return
 	}
 	if f := st.inFlight[e.Position]; f != nil {
@@ -154,7 +156,7 @@ func (s *Schedule) relocateInMemory(e entry.Entry) {
 	}
 }
 
-// finishRelocation corrects the index that a start has found, if a crash has interrupted that.
+// finishRelocation completes a relocation that a crash interrupted.
 func (s *Schedule) finishRelocation(a *index.Applied) error {
 	if err := s.eachInRelocation(a.Relocation, s.relocateLocked); err != nil {
 		return err
@@ -163,7 +165,7 @@ func (s *Schedule) finishRelocation(a *index.Applied) error {
 	return nil
 }
 
-// resumeRelocation does what a pass that met an error has left.
+// resumeRelocation completes a relocation that a failed pass left unfinished.
 func (s *Schedule) resumeRelocation() error {
 	moving := s.Applied().Relocation
 	if moving.IsNone() {
@@ -172,10 +174,10 @@ func (s *Schedule) resumeRelocation() error {
 	if err := s.eachInRelocation(moving, s.relocateEntries); err != nil {
 		return err
 	}
-	return s.noteRelocation(index.Relocation{})
+	return s.setRelocation(index.Relocation{})
 }
 
-// eachInRelocation is eachRelocated for all records of a range, if there is one.
+// eachInRelocation calls eachRelocated for all records in the range, which may be empty.
 func (s *Schedule) eachInRelocation(
 	moving index.Relocation, fn func(entries []entry.Entry) error,
 ) error {

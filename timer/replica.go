@@ -12,128 +12,131 @@ import (
 	"github.com/chronosdb/chronosdb/timer/window"
 )
 
-// The schedule of a replica is in one of three roles. One that follows does what a start does,
-// again and again: it catches up with both logs, as far as they are committed. So it is always what
-// a start would make of them, and to lead it has only to load what is due.
+// The schedule of a replica is a leader, a follower or idle. A follower repeats the catch-up of
+// crash recovery in every step, up to the committed offsets of both logs. Its state therefore
+// always equals the state after a restart, and to become leader it only has to load the due
+// entries.
 
-// role says what a step does.
+// role determines the work of a step.
 type role uint8
 
 const (
-	leads role = iota
-	follows
-	// rests is before the first Follow, after Forget, and for a leader whose Sink has refused it.
-	rests
+	roleLeader role = iota
+	roleFollower
+	// roleIdle applies before the first Follow, after Forget, and after the Sink returned
+	// ErrNotLeader. Steps do nothing.
+	roleIdle
 )
 
-// ends are an offset of each log.
-type ends struct{ staging, visible Offset }
+// ends holds one offset for each of the two logs.
+type ends struct{ staging, partitionLog Offset }
 
-// follower is what the step keeps while the schedule follows.
+// follower is the step state that only a follower uses.
 type follower struct {
-	removed int  // entries that went since the index's lowest key was looked up
-	isLost  bool // a want of something has ended a catch-up half way: the next begins at the index
+	removed       int  // entries removed since Applied.Low was refreshed
+	needsRecovery bool // a catch-up failed midway, so the next one restarts from the index
 }
 
-// lowEvery is after how many removals a follower looks up where its index begins. A leader knows it
-// from its window.
+// lowEvery is the number of removals after which a follower looks up the lowest key in its index. A
+// leader gets that key from its window.
 const lowEvery = 1024
 
-// Follow forgets all that is in memory, and brings the index up to offsets that are committed, and
-// of one moment; it may be further already. From then on steps follow Advance, and deliver nothing.
-// It is for Options.Replicated.
-func (s *Schedule) Follow(staging, visible Offset) error {
+// Follow makes a replicated schedule a follower. It discards the in-memory state and brings the
+// index up to the given offsets, unless the index is already beyond them. The offsets must be
+// committed and must have been read together. Later steps apply the logs up to the offsets passed
+// to Advance, and deliver nothing.
+func (s *Schedule) Follow(staging, partitionLog Offset) error {
 	s.step.Lock()
 	defer s.step.Unlock()
 	st := &s.step
 	if st.failed != nil {
 		return st.failed
 	}
-	if st.role == leads { // so that less is read again
+	if st.role == roleLeader { // A checkpoint shortens the replay below.
 		if err := s.checkpointLocked(); err != nil {
 			return err
 		}
 	}
 	s.futures.reopen()
-	s.fence.follow(math.MaxInt64)
-	if err := s.followAnew(ends{staging, visible}); err != nil {
-		st.role = rests
+	s.fence.release(math.MaxInt64)
+	if err := s.recoverAsFollower(ends{staging, partitionLog}); err != nil {
+		st.role = roleIdle
 		return s.failUnlessTransient(err)
 	}
 	return nil
 }
 
-func (s *Schedule) followAnew(to ends) error {
-	s.forgetMemory()
-	s.step.role = follows
+func (s *Schedule) recoverAsFollower(to ends) error {
+	s.resetMemory()
+	s.step.role = roleFollower
 	if err := s.recover(to); err != nil {
-		s.step.follower.isLost = true
+		s.step.follower.needsRecovery = true
 		return err
 	}
 	return nil
 }
 
-// forgetMemory empties what steps keep.
-func (s *Schedule) forgetMemory() {
+// resetMemory discards the in-memory state of the steps.
+func (s *Schedule) resetMemory() {
 	st := &s.step
 	st.window = window.New(s.o.WindowMax, s.o.WheelSlots, s.o.TickMs)
-	st.awaiting, st.inFlight = newAwaiting(), map[entry.Position]*termsInFlight{}
-	st.dueNow, st.dueNowUnlanded = window.Outstanding{}, window.Outstanding{}
+	st.deferred, st.inFlight = newDeferredSet(), map[entry.Position]*inFlightRecord{}
+	st.dueNow, st.dueNowUncommitted = window.Outstanding{}, window.Outstanding{}
 	st.readAhead.drop()
 	st.drops, st.follower = nil, follower{}
-	st.rewinding, st.stalled, st.retryAt, st.backoff, st.followAt = false, false, 0, 0, 0
+	st.rewinding, st.stalled, st.retryAt, st.backoff, st.tailAt = false, false, 0, 0, 0
 	st.wakeAt = entry.Never
 }
 
-// Forget drops the index, and lets the schedule rest until Follow: its logs are about to be
-// replaced. The caller flushes the index.
+// Forget drops the partition's index and leaves the schedule idle until Follow. It is called before
+// the logs are replaced. The caller must flush the index.
 func (s *Schedule) Forget() error {
 	s.step.Lock()
 	defer s.step.Unlock()
-	s.forgetMemory()
-	s.step.role, s.step.applied = rests, index.Applied{}
+	s.resetMemory()
+	s.step.role, s.step.applied = roleIdle, index.Applied{}
 	s.settledTo.Store(0)
-	s.setMarks(ends{})
-	s.publishFollowed()
+	s.setWatermarks(ends{})
+	s.publishAsFollower()
 	return s.index.Drop(s.partition)
 }
 
-// CatchUp brings a schedule that follows up to what Advance has told it.
+// CatchUp brings a follower's index up to the high watermarks passed to Advance.
 func (s *Schedule) CatchUp() error {
 	s.step.Lock()
 	defer s.step.Unlock()
-	if s.step.failed != nil || s.step.role != follows || mutant.On(mutant.LeadBeforeFollowed) {
+	if s.step.failed != nil || s.step.role != roleFollower || mutant.On(mutant.LeadBeforeFollowed) {
 		return s.step.failed
 	}
 	_, err := s.catchUpAgain()
 	return s.failUnlessTransient(err)
 }
 
-// Lead lets a schedule deliver that has caught up with the ends of both logs. lastDeliveryMs is as
-// in Options.
+// Lead makes a follower the leader, so that it starts delivering. The schedule must have caught up
+// with the ends of both logs. For lastDeliveryMs, see Options.LastDeliveryMs.
 func (s *Schedule) Lead(lastDeliveryMs UnixMs) {
 	s.step.Lock()
 	defer s.step.Unlock()
 	st := &s.step
-	if st.role != follows {
+	if st.role != roleFollower {
 		return
 	}
-	st.role, st.found, st.lives = leads, st.applied.Visible, lives{}
+	st.role, st.endAtStart, st.leaderSpans = roleLeader, st.applied.Visible, leaderSpans{}
 	s.o.LastDeliveryMs = lastDeliveryMs
 	s.lastMs.Store(int64(lastDeliveryMs))
-	s.arm()
-	s.nudge()
+	s.initStep()
+	s.wakeLoop()
 }
 
-// Resign tells who waits for a command that no answer will come. It waits for no step. The Sink
-// refuses from now on, and Follow comes later.
+// Resign fails all command futures with ErrNotLeader, without waiting for a step. The Sink must
+// reject appends from now on, and the caller calls Follow later.
 func (s *Schedule) Resign() { s.futures.close(ErrNotLeader) }
 
-// stepAsFollower is Step for one that does not lead.
+// stepAsFollower implements Step for a follower or an idle schedule.
 func (s *Schedule) stepAsFollower() (worked bool, err error) {
 	st := &s.step
 	st.wakeAt = entry.Never
-	if st.role == rests {
+	if st.role == roleIdle {
 		return false, nil
 	}
 	if worked, err = s.catchUpAgain(); log.IsTransient(err) {
@@ -144,36 +147,36 @@ func (s *Schedule) stepAsFollower() (worked bool, err error) {
 	return worked, err
 }
 
-// catchUpAgain takes in what was committed since the last time.
+// catchUpAgain applies the batches committed since the previous catch-up.
 func (s *Schedule) catchUpAgain() (worked bool, err error) {
 	st := &s.step
-	to := s.marks()
-	if st.follower.isLost {
-		return true, s.followAnew(to)
+	to := s.watermarks()
+	if st.follower.needsRecovery {
+		return true, s.recoverAsFollower(to)
 	}
-	if to.staging <= st.applied.Staging && to.visible <= st.applied.Visible {
+	if to.staging <= st.applied.Staging && to.partitionLog <= st.applied.Visible {
 		return false, nil
 	}
-	c := s.newCatcher(st.applied, to)
-	c.applier, c.isAgain = st.applier, true
+	c := s.newCatchUpReplay(st.applied, to)
+	c.applier, c.incremental = st.applier, true
 	if err = c.run(); err == nil {
-		err = s.lookUpLow()
+		err = s.refreshLow()
 	}
 	if err != nil {
-		st.follower.isLost = true
+		st.follower.needsRecovery = true
 		return false, err
 	}
-	st.applier.count = settledCount{} // The leader has counted them.
-	if l := st.awaiting; len(l.due) > 2*len(l.entries)+lowEvery {
-		l.due = slices.DeleteFunc(l.due, func(p entry.Position) bool { return !l.has(p) })
+	st.applier.count = outcomeCounts{} // Only the leader counts these events.
+	if l := st.deferred; len(l.needCommand) > 2*len(l.entries)+lowEvery {
+		l.needCommand = slices.DeleteFunc(l.needCommand, func(p entry.Position) bool { return !l.has(p) })
 	}
-	s.publishFollowed()
+	s.publishAsFollower()
 	return true, nil
 }
 
-// lookUpLow moves Applied.Low up, so that the first load of a new leader does not have to pass all
-// that was ever removed.
-func (s *Schedule) lookUpLow() error {
+// refreshLow advances Applied.Low, so that the first load after an election does not scan the
+// tombstones of all removed entries.
+func (s *Schedule) refreshLow() error {
 	st := &s.step
 	if st.follower.removed < lowEvery {
 		return nil
@@ -189,26 +192,28 @@ func (s *Schedule) lookUpLow() error {
 	return err
 }
 
-// publishFollowed is publish for one that does not lead.
-func (s *Schedule) publishFollowed() {
+// publishAsFollower is the non-leader's version of publish.
+func (s *Schedule) publishAsFollower() {
 	st := &s.step
 	raise(&s.settledTo, st.applied.SettledTo)
-	s.landedTo.Store(int64(st.applied.Visible))
+	s.committedTo.Store(int64(st.applied.Visible))
 	s.nowDone.Store(int64(st.dueNow.Low(st.applied.Staging)))
 	s.publishPending()
-	// Where nothing waits, nothing is delivered: plain records need not wake it.
-	next, landing := entry.Never, Offset(math.MaxInt64)
+	// Without pending records there are no deliveries, so appends to the partition log need not wake
+	// the loop.
+	next, nextCommit := entry.Never, Offset(math.MaxInt64)
 	if st.applied.Pending > 0 {
-		next, landing = st.applied.Low.Due, st.applied.Visible+1
+		next, nextCommit = st.applied.Low.Due, st.applied.Visible+1
 	}
 	s.stats.nextDue.Store(int64(next))
-	s.landing.Store(int64(landing))
-	if Offset(s.visibleHW.Load()) >= landing {
-		s.nudge()
+	s.nextCommit.Store(int64(nextCommit))
+	if Offset(s.partitionHW.Load()) >= nextCommit {
+		s.wakeLoop()
 	}
 }
 
-// failUnlessTransient is failLocked for what a follower can begin again.
+// failUnlessTransient fails the schedule unless err is nil or transient. A follower can retry after
+// a transient error.
 func (s *Schedule) failUnlessTransient(err error) error {
 	if err == nil || log.IsTransient(err) {
 		return err
@@ -216,11 +221,11 @@ func (s *Schedule) failUnlessTransient(err error) error {
 	return s.failLocked(err)
 }
 
-// isDeposed says whether the Sink has refused a leader, which then rests.
-func (s *Schedule) isDeposed(err error) bool {
+// idleIfDeposed makes the schedule idle and returns true if err is ErrNotLeader.
+func (s *Schedule) idleIfDeposed(err error) bool {
 	if !errors.Is(err, ErrNotLeader) {
 		return false
 	}
-	s.step.role, s.step.wakeAt = rests, entry.Never
+	s.step.role, s.step.wakeAt = roleIdle, entry.Never
 	return true
 }

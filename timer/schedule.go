@@ -25,17 +25,18 @@ import (
 // UnixMs is a point in time in Unix milliseconds.
 type UnixMs = clock.UnixMs
 
-// Offset is an offset in the staging log or in the partition log; names say which.
+// Offset is an offset in the staging log or in the partition log.
 type Offset = batch.Offset
 
-// Sink takes what a schedule appends. Its calls stamp offset and epoch of b in place, and return
-// the log's end behind it. An error that wraps log.ErrNoSpace leaves the records armed; any other
-// but ErrFenced and ErrNotLeader ends the schedule. They are called with the lock of the schedule's
-// step held, so they must not wait for a step; b is valid until they return.
+// Sink appends the batches that a schedule produces. Both methods set the base offset and leader
+// epoch of b in place, and return the new log end offset. b is only valid during the call. The
+// methods run under the step lock, so they must not wait for a step.
+//
+// After a transient error, such as log.ErrNoSpace, the schedule retries later. Any other error
+// except ErrFenced and ErrNotLeader fails the schedule.
 type Sink interface {
-	// Deliver appends b to the partition log, if allowed says so. It must ask with the lock held
-	// under which staged batches are appended and told to Fence, and return ErrFenced if not
-	// allowed.
+	// Deliver appends b to the partition log if allowed returns true, and otherwise returns ErrFenced.
+	// It must call allowed under the lock that also covers staging appends and calls to Fence.
 	Deliver(b batch.Batch, allowed func() bool) (end Offset, err error)
 	// Command appends b to the staging log.
 	Command(b batch.Batch) (end Offset, err error)
@@ -48,64 +49,64 @@ const (
 	WindowMaxDefault     = 262_144
 	MaxBatchBytesDefault = 1 << 20
 
-	// followBytesMax bounds the staged bytes taken in by one step.
-	followBytesMax = 4 << 20
-	// followPace is the time for each entry, removal and id that is taken in while the index is
-	// behind: 50,000 a second. Who stages fewer does not notice, for followSlack is not waited for.
-	followPace  = 20 * time.Microsecond
-	followSlack = 2 * time.Millisecond
-	// deliveriesMax bounds the delivery batches of one step, so that followers of the logs and
-	// those who wait for NowDone hear of it in between.
+	// tailBytesMax limits the staged bytes that one step applies.
+	tailBytesMax = 4 << 20
+	// tailPace is the time charged per index operation while the index has a compaction backlog, which
+	// gives 50,000 operations per second. Pauses up to tailSlack are skipped, so slower producers are
+	// not delayed.
+	tailPace  = 20 * time.Microsecond
+	tailSlack = 2 * time.Millisecond
+	// deliveriesMax limits the delivery batches of one step, so that progress such as NowDone is
+	// published regularly during a burst.
 	deliveriesMax = 16
 	// deliveryRecordsMax bounds the records of one delivery batch.
 	deliveryRecordsMax = 32_768
 
-	// A delivery that met a full disk is tried again after retryFirstMs, then after twice that, up
-	// to retryMaxMs.
+	// After a transient error, the retry delay starts at retryFirstMs and doubles up to retryMaxMs.
 	retryFirstMs UnixMs = 100
 	retryMaxMs   UnixMs = 5000
 )
 
-// Options are what a Schedule needs. Zero values of the numbers mean the defaults.
+// Options configures a Schedule. Numeric fields that are zero get their defaults.
 type Options struct {
 	Partition index.PartitionNumber
-	Staging   *log.Log // the staging log, recovered to its end; Open flushes it
-	Visible   *log.Log // the partition log, likewise
+	Staging   *log.Log // must be recovered already; Open flushes it
+	Visible   *log.Log // must be recovered already; Open flushes it
 	Index     index.Index
 	Clock     clock.Clock
 	Sink      Sink
-	// Trusts says whether the clock can be trusted now; nothing is delivered while it cannot. nil:
-	// always.
+	// ClockTrusted reports whether the clock is currently trusted. Deliveries are suspended while it
+	// returns false. If it is nil, the clock is always trusted.
 	Trusts func() bool
 
-	TickMs        int        // wakes are rounded up to multiples of it; default 1
+	TickMs        int        // granularity of wake times; default 1
 	WheelSlots    int        // ticks that the wheel spans; default 65,536
-	WindowMax     int        // most entries in memory; default 262,144
-	MaxBatchBytes func() int // largest delivery; at most 1 MiB, the default
-	// Codec is the topic's compression.type with its level; false: as produced.
+	WindowMax     int        // maximum entries in memory; default 262,144
+	MaxBatchBytes func() int // delivery batch limit; the default and maximum is 1 MiB
+	// Codec returns the topic's compression.type and level, or false to keep the producer's codec.
 	Codec func() (compression.Codec, compression.Level, bool)
 
-	LastDeliveryMs UnixMs // greatest timestamp of a delivery so far: the next is not below it
+	LastDeliveryMs UnixMs // latest delivery timestamp so far; later ones are never lower
 
-	// OnNowDone is called by the step that moved NowDone. visibleEnd is the partition log's end
-	// after the deliveries that moved it. Advance, NowDone, SettledTo and Stats may be called
-	// from it.
-	OnNowDone func(done Offset, visibleEnd Offset)
-	// OnRebuild is called while Open makes the index anew: first with how many bytes it will read,
-	// then with how many it has read.
-	OnRebuild func(ahead, read int)
+	// OnNowDone is called by the step that advanced NowDone. partitionEnd is the partition log's end
+	// offset after the deliveries concerned. The callback may call Advance, NowDone, SettledTo and
+	// Stats.
+	OnNowDone func(done Offset, partitionEnd Offset)
+	// OnRebuild reports the progress of an index rebuild. The first call passes the total bytes to
+	// read, and each later call passes the bytes just read.
+	OnRebuild func(total, read int)
 	// OnFailure is called once when the loop stops because a step failed.
 	OnFailure func(err error)
 
-	// Replicated says that the ends of the logs may not be committed. Open then reads nothing: Follow
-	// says up to where, and Lead when to deliver.
+	// Replicated indicates that the ends of the logs may be uncommitted. Open then skips recovery.
+	// Follow supplies the committed offsets, and Lead starts the deliveries.
 	Replicated bool
 
 	Logger *zap.Logger
 	Manual bool // no loop: the caller calls Step
 }
 
-// EnsureDefaults fills what is zero.
+// EnsureDefaults sets unset fields to their defaults.
 func (o *Options) EnsureDefaults() {
 	if o.TickMs == 0 {
 		o.TickMs = TickMsDefault
@@ -144,31 +145,36 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
-// Validate refuses what cannot work.
+// Validate returns an error if a required field is missing or a value is out of range.
 func (o *Options) Validate() error {
 	switch {
 	case o.Staging == nil || o.Visible == nil || o.Index == nil || o.Sink == nil:
-		return errors.New("timer: Staging, Visible, Index and Sink must all be set")
+		return errors.New("timer: Staging, PartitionLog, Index and Sink must all be set")
 	case o.TickMs < 1 || o.TickMs > 60_000:
 		return fmt.Errorf("timer: TickMs is %d; use 0 for the default or 1 to 60000", o.TickMs)
 	case o.WheelSlots < 256 || o.WheelSlots > 1<<24:
 		return fmt.Errorf("timer: WheelSlots is %d; use 0 for the default or 256 to %d",
 			o.WheelSlots, 1<<24)
 	case o.WindowMax < 16:
-		return fmt.Errorf("timer: NearMax is %d; use 0 for the default or at least 16", o.WindowMax)
+		return fmt.Errorf("timer: WindowMax is %d; use 0 for the default or at least 16", o.WindowMax)
 	}
 	return nil
 }
 
-// storage is where a schedule keeps things, as its Options say.
+// storage groups the logs and the index of a schedule.
 type storage struct {
 	stagingLog, partitionLog *log.Log
 	index                    index.Index
 	partition                index.PartitionNumber
 }
 
-// Schedule delivers the pending records of one partition. All work is done in steps (Step), one
-// at a time; the methods that other goroutines call read atomics.
+// Schedule delivers the pending records of one partition. The partition appends staged batches
+// itself, reports their IDs through Fence, and reports the high watermarks through Advance. The
+// schedule indexes the records and appends them through the Sink when they are due.
+//
+// The work is done in steps (see Step), which the step lock serializes. Each step publishes its
+// results in atomics and under leaf locks, so that reading them never waits for a step's I/O.
+// The first non-transient error fails the schedule permanently.
 type Schedule struct {
 	storage
 	o      Options
@@ -176,75 +182,76 @@ type Schedule struct {
 
 	quotedIDs atomic.Bool // set when the index is recovered
 
-	// marking is held to raise both high watermarks, and to read them as a pair.
-	marking   lockorder.Mutex[lockorder.Leaf]
-	stagingHW atomic.Int64 // raised by Advance
-	visibleHW atomic.Int64 // raised by Advance
-	landing   atomic.Int64 // visibleHW at which a step has something to do; set by steps
-	nowDone   atomic.Int64 // set by steps
-	settledTo atomic.Int64 // set by steps and by Settle, only upwards
-	landedTo  atomic.Int64 // applied.Visible, for Settle
-	lastMs    atomic.Int64 // greatest timestamp of a delivery; set by steps
-	stats     counters
+	// watermarkMu makes updates and reads of the two high watermarks atomic as a pair.
+	watermarkMu lockorder.Mutex[lockorder.Leaf]
+	stagingHW   atomic.Int64 // raised by Advance
+	partitionHW atomic.Int64 // raised by Advance
+	nextCommit  atomic.Int64 // partitionHW at which Advance wakes the loop; set by steps
+	nowDone     atomic.Int64 // set by steps
+	settledTo   atomic.Int64 // raised by steps and by Settle
+	committedTo atomic.Int64 // copy of step.applied.PartitionLog, for Settle
+	lastMs      atomic.Int64 // greatest timestamp of a delivery; set by steps
+	stats       counters
 
-	wake    chan struct{} // capacity 1: something may be there to do
+	wake    chan struct{} // wakes the loop; capacity 1
 	stop    chan struct{} // closed by Close
-	stopped chan struct{} // closed by the loop's end; nil without a loop
+	stopped chan struct{} // closed when the loop exits; nil without a loop
 	closing sync.Once
 
 	settling lockorder.Mutex[lockorder.ScheduleSettling] // one Settle at a time
 	cleaning struct {                                    // one Clean at a time
 		lockorder.Mutex[lockorder.ScheduleCleaning]
-		last cleaned
+		last lastPass
 	}
 	fence *fence
 
 	futures *commandFutures
 
-	waiting struct { // what belongs together; set by steps
+	progress struct { // values that steps publish together
 		lockorder.Mutex[lockorder.Leaf]
-		low      entry.Key
-		pending  int64
-		followed Offset
+		low     entry.Key
+		pending int64
+		applied Offset
 	}
-	step struct { // held for a whole step, I/O included; the fields below are the step's own
+	step struct { // the step lock, held for a whole step including I/O, and the state it guards
 		lockorder.Mutex[lockorder.ScheduleStep]
-		failed         error // first error; every later step returns it
-		role           role
-		follower       follower
-		applied        index.Applied
-		window         *window.Window
-		dueNow         window.Outstanding // by the partition log: until delivered
-		dueNowUnlanded window.Outstanding // the same records, until their delivery has landed
-		builder        staging.DeliveryBuilder
-		readAhead      readAhead
-		late           []UnixMs     // scratch: LateFrom of the records in builder
-		change         index.Change // scratch
-		applier        *applier
-		awaiting       *awaiting
-		holds          holds
-		found          Offset // the end of the partition log at the start
-		lives          lives  // before the start
-		// inFlight are the deliveries in flight of records with terms, withTerms those in builder.
-		inFlight  map[entry.Position]*termsInFlight
-		withTerms []termsRecord     // scratch
-		sending   []entry.Entry     // the records of the delivery that is being appended
-		drops     []entry.Entry     // doomed entries that a load has met
-		touched   *touched          // while the staging log is cleaned; else nil
-		command   []staging.Command // scratch
-		// hasCleaned says that a relocation which the index has is of a pass since the start.
+		failed            error // first error; every later step returns it
+		role              role
+		follower          follower
+		applied           index.Applied
+		window            *window.Window
+		dueNow            window.Outstanding // due-now records not yet delivered
+		dueNowUncommitted window.Outstanding // due-now records without a committed delivery
+		builder           staging.DeliveryBuilder
+		readAhead         readAhead
+		late              []UnixMs     // scratch: LateFrom of the records in builder
+		change            index.Change // scratch
+		applier           *applier
+		deferred          *deferredSet
+		holds             holds
+		endAtStart        Offset      // partition-log end when this leader started
+		leaderSpans       leaderSpans // delivery periods of earlier leaders
+		// inFlight tracks the in-flight records that have schedule options or were moved in flight.
+		// withOptions lists the records with options in builder.
+		inFlight    map[entry.Position]*inFlightRecord
+		withOptions []optionsRecord   // scratch
+		sending     []entry.Entry     // entries of the batch being appended
+		drops       []entry.Entry     // loaded CancelledInFlight entries to remove
+		touched     *touched          // nil except during cleaning
+		command     []staging.Command // scratch
+		// hasCleaned is set once this process has stored a relocation, which then does not stem from a
+		// crash.
 		hasCleaned bool
 
-		doubted   bool   // the clock is not trusted
-		suspended bool   // nothing is delivered
-		rewinding bool   // the clock stepped back: reset the window once no flight is left
-		stalled   bool   // staged batches could not be read for want of a file handle
-		retryAt   UnixMs // no delivery before it: the disk was full, or no file could be opened
-		backoff   UnixMs // the last wait for space in ms; 0 when the last delivery succeeded
-		wakeAt    UnixMs // when the loop must look again; never: not before Advance
-		// followAt is when what was taken in while the index was behind has had its time, by
-		// Clock.Elapsed: no staged batch is taken long before it.
-		followAt time.Duration
+		untrusted bool   // the clock is not trusted
+		suspended bool   // deliveries are paused or the clock is untrusted
+		rewinding bool   // reset the window once no delivery is in flight
+		stalled   bool   // a transient error interrupted tailing
+		retryAt   UnixMs // earliest retry after a transient error
+		backoff   UnixMs // last retry delay in ms; 0 after a successful delivery
+		wakeAt    UnixMs // time of the next step, or entry.Never to wait for Advance
+		// tailAt is the Clock.Elapsed time until which tailing is throttled. See tailPace.
+		tailAt time.Duration
 	}
 }
 
@@ -269,10 +276,10 @@ func Open(o Options) (*Schedule, error) {
 	s.lastMs.Store(int64(o.LastDeliveryMs))
 	s.step.Lock()
 	defer s.step.Unlock()
-	s.forgetMemory()
+	s.resetMemory()
 	if o.Replicated {
-		s.step.role = rests
-		s.publishFollowed()
+		s.step.role = roleIdle
+		s.publishAsFollower()
 		return s, nil
 	}
 	if err := s.recoverAll(); err != nil {
@@ -281,7 +288,7 @@ func Open(o Options) (*Schedule, error) {
 	return s, nil
 }
 
-// wall reads the wall clock, in whole milliseconds that have passed.
+// wall returns the wall-clock time, rounded down to milliseconds.
 func (s *Schedule) wall() UnixMs {
 	now := clock.ToMs(s.o.Clock.Now())
 	if mutant.On(mutant.DeliverEarly) {
@@ -290,47 +297,47 @@ func (s *Schedule) wall() UnixMs {
 	return now
 }
 
-// Advance tells the schedule how far each log's high watermark is. Lower values than before are
-// ignored. It never blocks, and wakes the loop only when a step would have something to do, so
-// that traffic that is not scheduled costs nothing here.
-func (s *Schedule) Advance(stagingHW, visibleHW Offset) {
-	s.marking.Lock()
+// Advance reports the high watermarks of both logs. Values lower than earlier ones are ignored. It
+// never blocks, and wakes the loop only if a step has work to do, so unscheduled traffic causes no
+// steps.
+func (s *Schedule) Advance(stagingHW, partitionHW Offset) {
+	s.watermarkMu.Lock()
 	staged := raise(&s.stagingHW, stagingHW)
-	raise(&s.visibleHW, visibleHW)
-	s.marking.Unlock()
-	if staged || s.visibleHW.Load() >= s.landing.Load() {
-		s.nudge()
+	raise(&s.partitionHW, partitionHW)
+	s.watermarkMu.Unlock()
+	if staged || s.partitionHW.Load() >= s.nextCommit.Load() {
+		s.wakeLoop()
 	}
 }
 
-// marks returns both high watermarks as one Advance has left them. In a group they are those of one
-// mark, so a cancel is never met before the delivery for which it came too late, nor a delivery
-// before its record.
-func (s *Schedule) marks() ends {
-	s.marking.Lock()
-	defer s.marking.Unlock()
-	return ends{Offset(s.stagingHW.Load()), Offset(s.visibleHW.Load())}
+// watermarks returns both high watermarks as a consistent pair. In a Raft group they come from the
+// same Raft entry. The schedule therefore never sees a delivery before its staged record, or a late
+// cancellation before the delivery that it missed.
+func (s *Schedule) watermarks() ends {
+	s.watermarkMu.Lock()
+	defer s.watermarkMu.Unlock()
+	return ends{Offset(s.stagingHW.Load()), Offset(s.partitionHW.Load())}
 }
 
-func (s *Schedule) setMarks(to ends) {
-	s.marking.Lock()
-	defer s.marking.Unlock()
+func (s *Schedule) setWatermarks(to ends) {
+	s.watermarkMu.Lock()
+	defer s.watermarkMu.Unlock()
 	s.stagingHW.Store(int64(to.staging))
-	s.visibleHW.Store(int64(to.visible))
+	s.partitionHW.Store(int64(to.partitionLog))
 }
 
-// Wake makes the loop look again: whether the clock can be trusted may have changed.
-func (s *Schedule) Wake() { s.nudge() }
+// Wake triggers a step. Call it when the result of Options.ClockTrusted may have changed.
+func (s *Schedule) Wake() { s.wakeLoop() }
 
-// nudge wakes the loop, or lets its next sleep end at once.
-func (s *Schedule) nudge() {
+// wakeLoop wakes the loop, or makes its next sleep return immediately.
+func (s *Schedule) wakeLoop() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
 	}
 }
 
-// raise stores v if it is greater, and says whether it was.
+// raise stores v in a if v is greater, and reports whether it did.
 func raise(a *atomic.Int64, v Offset) bool {
 	for {
 		old := a.Load()
@@ -343,9 +350,10 @@ func raise(a *atomic.Int64, v Offset) bool {
 	}
 }
 
-// Fence tells the schedule which ids a staged batch that ends at end names, with their hashes
-// (staging.Info.IDs). The owner calls it with the lock held under which it appended the batch.
-func (s *Schedule) Fence(end Offset, ids []uint64) { s.fence.note(end, ids) }
+// Fence blocks deliveries for the schedule IDs that a staged batch replaces or cancels, until the
+// batch is applied. end is the batch's end offset, and ids is staging.Info.IDHashes. The caller
+// must still hold the lock under which it appended the batch.
+func (s *Schedule) Fence(end Offset, ids []uint64) { s.fence.addIDs(end, ids) }
 
 // NextDue returns the earliest due time of a pending record, or a lower bound of it.
 func (s *Schedule) NextDue() (UnixMs, bool) {
@@ -353,24 +361,26 @@ func (s *Schedule) NextDue() (UnixMs, bool) {
 	return UnixMs(next), next != math.MaxInt64
 }
 
-// Pending returns how many records wait: staged, below the high watermark, not delivered.
+// Pending returns the number of undelivered records below the staging log's high watermark.
 func (s *Schedule) Pending() int64 { return s.stats.pending.Load() }
 
-// Waiting returns how many of the records below a staging offset wait, and that offset.
-func (s *Schedule) Waiting() (pending int64, followed Offset) {
-	s.waiting.Lock()
-	defer s.waiting.Unlock()
-	return s.waiting.pending, s.waiting.followed
+// Progress returns the number of pending records and the staging offset up to which they were
+// counted.
+func (s *Schedule) Waiting() (pending int64, applied Offset) {
+	s.progress.Lock()
+	defer s.progress.Unlock()
+	return s.progress.pending, s.progress.applied
 }
 
-// LastDeliveryMs returns the greatest timestamp of a delivery so far, with Options.LastDeliveryMs.
+// LastDeliveryMs returns the latest delivery timestamp, which starts at Options.LastDeliveryMs.
 func (s *Schedule) LastDeliveryMs() UnixMs { return UnixMs(s.lastMs.Load()) }
 
 // Stats returns a snapshot of the counters.
 func (s *Schedule) Stats() Stats { return s.stats.snapshot() }
 
-// Checkpoint stores in the index how far it follows the logs, and flushes it if flush is set: the
-// next start then reads the logs from there. The owner calls it with the checkpoints of the logs.
+// Checkpoint stores the applied offsets in the index. If flush is set it also flushes the index, so
+// that the next recovery starts at those offsets. The partition calls it when it checkpoints its
+// logs.
 func (s *Schedule) Checkpoint(flush bool) error {
 	s.step.Lock()
 	defer s.step.Unlock()
@@ -386,29 +396,30 @@ func (s *Schedule) Checkpoint(flush bool) error {
 func (s *Schedule) checkpointLocked() error {
 	st := &s.step
 	switch {
-	case st.failed != nil, st.role == rests:
+	case st.failed != nil, st.role == roleIdle:
 		return st.failed
-	case st.role == follows:
+	case st.role == roleFollower:
 		if _, err := s.catchUpAgain(); err != nil {
 			return s.failUnlessTransient(err)
 		}
 	default:
-		if _, err := s.follow(); err != nil {
+		if _, err := s.tail(); err != nil {
 			return s.failLocked(err)
 		}
 	}
 	st.applied.SettledTo = max(st.applied.SettledTo, s.SettledTo())
-	st.applied.DueNowFrom = st.dueNowUnlanded.Low(st.applied.Staging)
-	applied := st.awaiting.replayed(st.applied)
+	st.applied.DueNowFrom = st.dueNowUncommitted.Low(st.applied.Staging)
+	applied := st.deferred.resumePoint(st.applied)
 	if err := s.index.Apply(s.partition, &index.Change{Applied: &applied}); err != nil {
 		return s.failLocked(err)
 	}
 	return nil
 }
 
-// failLocked records the first error: what a half-made step left in memory is not used again.
+// failLocked fails the schedule permanently with the first error, because an interrupted step
+// leaves inconsistent state in memory. ErrNotLeader only makes the schedule idle.
 func (s *Schedule) failLocked(err error) error {
-	if s.isDeposed(err) {
+	if s.idleIfDeposed(err) {
 		return err
 	}
 	if s.step.failed == nil {
@@ -418,8 +429,8 @@ func (s *Schedule) failLocked(err error) error {
 	return s.step.failed
 }
 
-// Close stops the loop, waits for it and notes in the index how far it follows the logs. The
-// index and the logs stay open: they must be closed after it.
+// Close stops the loop, waits for it, and stores the applied offsets in the index. The caller
+// closes the index and the logs afterwards.
 func (s *Schedule) Close() error {
 	var err error
 	s.closing.Do(func() {

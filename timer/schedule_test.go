@@ -12,7 +12,7 @@ import (
 )
 
 func TestOneMillisecondBeforeNothingAtDueEverything(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(5000, 5000, 5000)
 	w.stage(5000)
 	w.idle()
@@ -35,7 +35,7 @@ func TestOneMillisecondBeforeNothingAtDueEverything(t *testing.T) {
 }
 
 func TestNothingIsDeliveredBeforeItsStagingIsDurable(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(0, plainRecord)
 	for w.runOnce() {
 	}
@@ -46,10 +46,10 @@ func TestNothingIsDeliveredBeforeItsStagingIsDurable(t *testing.T) {
 	w.check()
 }
 
-// The durable index must not know more than the logs are sure to keep: what is delivered but not
-// below the high watermark stays in it, and is not delivered again meanwhile.
+// The index must only reflect durable data. An in-flight record stays in the index and is not
+// delivered again.
 func TestTheIndexFollowsTheHighWatermarksOnly(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(10, 20)
 	for w.runOnce() {
 	}
@@ -81,7 +81,7 @@ func TestTheIndexFollowsTheHighWatermarksOnly(t *testing.T) {
 func TestClockSteppedBackWhileArmed(t *testing.T) {
 	for _, step := range []UnixMs{1, 700, 3_600_000} {
 		t.Run(fmt.Sprint(step), func(t *testing.T) {
-			w := newWorld(t, Options{})
+			w := newFixture(t, Options{})
 			w.stage(100, 200, 300, plainRecord)
 			w.idle()
 			w.advance(150)
@@ -107,9 +107,9 @@ func TestClockSteppedBackWhileArmed(t *testing.T) {
 	}
 }
 
-// The clock steps back between the step's first look at it and the append.
+// The clock steps back between the start of the step and the append.
 func TestClockSteppedBackJustBeforeTheAppend(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(100)
 	w.idle()
 	w.advance(100)
@@ -129,7 +129,7 @@ func TestClockSteppedBackJustBeforeTheAppend(t *testing.T) {
 }
 
 func TestDeliveryOrderIsDueThenPosition(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(30, 10, 20, 10)
 	w.stage(20, 10, 5)
 	w.idle()
@@ -147,7 +147,7 @@ func TestDeliveryOrderIsDueThenPosition(t *testing.T) {
 }
 
 func TestDeliveryTimestampsNeverGoBack(t *testing.T) {
-	w := newWorld(t, Options{LastDeliveryMs: testNow + 50})
+	w := newFixture(t, Options{LastDeliveryMs: testNow + 50})
 	w.stage(10, 60)
 	w.idle()
 	w.advance(10)
@@ -164,13 +164,13 @@ func TestDeliveryTimestampsNeverGoBack(t *testing.T) {
 }
 
 func TestAFullDiskLeavesRecordsArmed(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(10)
 	w.idle()
 	w.advance(10)
 	w.deliverErr = errDiskFull
 	w.idle()
-	w.idle() // no retry before its time
+	w.idle() // The backoff prevents a retry.
 	if s := w.s.Stats(); s.Retries != 1 || s.Delivered != 0 || s.Pending != 1 {
 		t.Fatalf("stats %+v", s)
 	}
@@ -189,7 +189,7 @@ func TestAFullDiskLeavesRecordsArmed(t *testing.T) {
 }
 
 func TestAnyOtherDeliveryErrorIsFinal(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(0)
 	w.commit()
 	w.deliverErr = errBroken
@@ -202,7 +202,7 @@ func TestAnyOtherDeliveryErrorIsFinal(t *testing.T) {
 }
 
 func TestNowDoneWaitsForWhatIsDueNow(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(1000)           // 0: later
 	w.stage(0, plainRecord) // 1, 2: now
 	w.deliverErr = errDiskFull
@@ -222,13 +222,13 @@ func TestNowDoneWaitsForWhatIsDueNow(t *testing.T) {
 		t.Fatalf("NowDone = %d", got)
 	}
 	if last := w.done[len(w.done)-1]; last != 4 {
-		t.Fatalf("OnNowDone heard %v", w.done)
+		t.Fatalf("OnNowDone received %v", w.done)
 	}
 }
 
-// Records that were due at their append are outstanding even if the clock steps back behind them.
+// Due-now records stay outstanding if the clock steps back to before their due time.
 func TestNowDoneDoesNotPassRecordsThatTheClockHoldsBack(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.idle()
 	w.advance(10)
 	w.idle()
@@ -246,7 +246,7 @@ func TestNowDoneDoesNotPassRecordsThatTheClockHoldsBack(t *testing.T) {
 }
 
 func TestNowDoneAfterARestart(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(plainRecord, 60_000)
 	_, err := w.staging.Flush()
 	w.must(err)
@@ -265,11 +265,11 @@ func TestNowDoneAfterARestart(t *testing.T) {
 	}
 }
 
-// What is outstanding is found again exactly, whatever the clock did in between and however much the index
-// had written out: neither an overdue backlog nor a clock that stepped back hides or invents it.
+// Recovery finds exactly the outstanding due-now records, regardless of clock steps, overdue
+// records and how much of the index was flushed.
 func TestNowDoneAfterAPowerCut(t *testing.T) {
 	for _, checkpoint := range []int{0, 1, 2, 3} {
-		w := newWorld(t, Options{})
+		w := newFixture(t, Options{})
 		full := true
 		w.beforeSend = func() {
 			if full {
@@ -303,7 +303,7 @@ func TestNowDoneAfterAPowerCut(t *testing.T) {
 			t.Fatalf("checkpoint %d: NowDone = %d while record 2 is outstanding", checkpoint, got)
 		}
 		w.advance(1)
-		w.runOnce() // delivers it, but not below the high watermark
+		w.runOnce() // The delivery of record 2 is now in flight.
 		if got := w.s.NowDone(); got != 5 {
 			t.Fatalf("checkpoint %d: NowDone = %d", checkpoint, got)
 		}
@@ -324,17 +324,17 @@ func TestNowDoneAfterAPowerCut(t *testing.T) {
 }
 
 func TestSettlement(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.plain()
 	w.stage(10, 20, 60_000)
 	w.idle()
 	w.advance(20)
 	w.runOnce()
-	if b, _, err := w.s.Settle(w.visible.FlushedEnd()); err != nil || b != nil {
+	if b, _, err := w.s.Settle(w.partitionLog.FlushedEnd()); err != nil || b != nil {
 		t.Fatalf("a delivery in flight was settled: %v", err)
 	}
 	// Settle does not depend on a step having seen the high watermark.
-	end, err := w.visible.Flush()
+	end, err := w.partitionLog.Flush()
 	w.must(err)
 	b, settledTo, err := w.s.Settle(end)
 	if err != nil || b == nil || settledTo != end {
@@ -356,7 +356,7 @@ func TestSettlement(t *testing.T) {
 	w.plain()
 	w.idle()
 	w.must(w.s.Checkpoint(false))
-	b, settledTo, err = w.s.Settle(w.visible.End())
+	b, settledTo, err = w.s.Settle(w.partitionLog.End())
 	if err != nil || b != nil || settledTo != end+1 {
 		t.Fatalf("nothing to settle, but %v, %d, %v", b, settledTo, err)
 	}
@@ -372,11 +372,11 @@ func TestSettlement(t *testing.T) {
 	w.check()
 }
 
-// Retention takes deliveries away that the durable index does not know of: only the settlement
-// tells that they were delivered.
+// Retention deletes deliveries that the durable index has not applied. Only the settlement shows
+// that the records were delivered.
 func TestADeliveryThatAgedOutIsNotRepeated(t *testing.T) {
 	for _, rebuild := range []bool{false, true} {
-		w := newWorld(t, Options{})
+		w := newFixture(t, Options{})
 		w.stage(10, 20, 60_000)
 		w.idle()
 		w.must(w.s.Checkpoint(true)) // the durable index has all three
@@ -384,7 +384,7 @@ func TestADeliveryThatAgedOutIsNotRepeated(t *testing.T) {
 		w.idle()
 		w.plain()
 		w.idle()
-		b, settledTo, err := w.s.Settle(w.visible.End())
+		b, settledTo, err := w.s.Settle(w.partitionLog.End())
 		w.must(err)
 		_, _, err = w.staging.Append(b, w.epoch)
 		w.must(err)
@@ -392,10 +392,10 @@ func TestADeliveryThatAgedOutIsNotRepeated(t *testing.T) {
 		if w.s.SettledTo() != settledTo || settledTo < 2 {
 			t.Fatalf("settled to %d", w.s.SettledTo())
 		}
-		w.must(w.visible.Roll())
+		w.must(w.partitionLog.Roll())
 		w.plain()
 		w.idle()
-		w.must(w.visible.AdvanceStart(settledTo))
+		w.must(w.partitionLog.AdvanceStart(settledTo))
 		if len(w.delivered()) != 0 {
 			t.Fatal("retention left deliveries")
 		}
@@ -421,8 +421,8 @@ func TestADeliveryThatAgedOutIsNotRepeated(t *testing.T) {
 }
 
 func TestTheWindowIsBounded(t *testing.T) {
-	const nearMax = 1000
-	w := newWorld(t, Options{WindowMax: nearMax})
+	const windowMax = 1000
+	w := newFixture(t, Options{WindowMax: windowMax})
 	rng := rand.New(rand.NewPCG(7, 7))
 	waits := make([]UnixMs, 500)
 	for range 40 {
@@ -431,7 +431,7 @@ func TestTheWindowIsBounded(t *testing.T) {
 		}
 		w.stage(waits...)
 		w.idle()
-		if n := w.s.Stats().WindowLength; n > nearMax {
+		if n := w.s.Stats().WindowLength; n > windowMax {
 			t.Fatalf("%d entries in memory", n)
 		}
 	}
@@ -447,8 +447,8 @@ func TestTheWindowIsBounded(t *testing.T) {
 }
 
 func TestABurstInOneMillisecond(t *testing.T) {
-	const nearMax, records = 1000, 10_000
-	w := newWorld(t, Options{WindowMax: nearMax})
+	const windowMax, records = 1000, 10_000
+	w := newFixture(t, Options{WindowMax: windowMax})
 	waits := make([]UnixMs, 100)
 	for i := range waits {
 		waits[i] = 70_000 // beyond the wheel at first
@@ -463,7 +463,7 @@ func TestABurstInOneMillisecond(t *testing.T) {
 	w.advance(1)
 	for w.s.Stats().Delivered < records {
 		w.idle()
-		if n := w.s.Stats().WindowLength; n > 2*nearMax {
+		if n := w.s.Stats().WindowLength; n > 2*windowMax {
 			t.Fatalf("%d entries in memory", n)
 		}
 	}
@@ -471,10 +471,10 @@ func TestABurstInOneMillisecond(t *testing.T) {
 	w.checkIndex()
 }
 
-// While the disk is full, due records wait in the staging log once memory is full of them.
+// While the disk is full, due records that do not fit into the window wait in the staging log.
 func TestAFullDiskBoundsMemory(t *testing.T) {
-	const nearMax = 100
-	w := newWorld(t, Options{WindowMax: nearMax})
+	const windowMax = 100
+	w := newFixture(t, Options{WindowMax: windowMax})
 	full := true
 	w.beforeSend = func() {
 		if full {
@@ -485,12 +485,12 @@ func TestAFullDiskBoundsMemory(t *testing.T) {
 		w.stage(0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 		w.idle()
 		w.advance(10)
-		if n := w.s.Stats().WindowLength; n > nearMax+10 {
+		if n := w.s.Stats().WindowLength; n > windowMax+10 {
 			t.Fatalf("%d entries in memory", n)
 		}
 	}
 	if w.s.Applied().Staging >= w.staging.End() {
-		t.Fatal("the staging log was taken in whole")
+		t.Fatal("the whole staging log was applied despite the full window")
 	}
 	full = false
 	w.advance(retryMaxMs)
@@ -499,7 +499,7 @@ func TestAFullDiskBoundsMemory(t *testing.T) {
 }
 
 func TestLatenessIsObservedAtTheHighWatermark(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(10, plainRecord)
 	w.idle()
 	w.advance(13)
@@ -513,7 +513,7 @@ func TestLatenessIsObservedAtTheHighWatermark(t *testing.T) {
 }
 
 func TestNothingPendingNeedsNoTimer(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.idle()
 	if at := w.s.wakeAt(); at != entry.Never {
 		t.Fatalf("wakes at %d with nothing pending", at)
@@ -536,7 +536,7 @@ func TestNothingPendingNeedsNoTimer(t *testing.T) {
 }
 
 func TestTicksRoundWakesUp(t *testing.T) {
-	w := newWorld(t, Options{TickMs: 50})
+	w := newFixture(t, Options{TickMs: 50})
 	w.stage(120)
 	w.idle()
 	if at := w.s.wakeAt(); at != testNow+150 {
@@ -549,7 +549,7 @@ func TestTicksRoundWakesUp(t *testing.T) {
 
 // The loop sleeps until the due time, delivers, and goes to sleep without a timer.
 func TestLoop(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.must(w.s.Close())
 	o := w.s.o
 	o.Manual = false

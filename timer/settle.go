@@ -10,19 +10,21 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// settlePositionsMax bounds the deliveries of one settlement, to whole delivery batches.
+// settlePositionsMax limits the positions in one settlement. A delivery batch is never split.
 const settlePositionsMax = 65_536
 
-// SettledTo returns a partition-log offset: every delivery below it has a settlement below the
-// staging log's high watermark, so retention may take it.
+// SettledTo returns the partition-log offset below which every delivery is covered by a committed
+// settlement. Retention may delete the log below it.
 func (s *Schedule) SettledTo() Offset { return Offset(s.settledTo.Load()) }
 
-// Settle returns a settlement batch for the deliveries in the partition log from SettledTo up to
-// upTo, and the offset up to which it speaks of all of them. That may be less than upTo, for a
-// batch is bounded: call it again once SettledTo has got there. The batch is nil when there is
-// nothing to settle; SettledTo has then moved to upTo already. Else append the batch to the staging
-// log: SettledTo moves when a step finds it below the high watermark. upTo must not be above the
-// partition log's high watermark. Settle waits for the step that is being made.
+// Settle builds a settlement, which is a staging-log batch that lists the positions delivered
+// between SettledTo and upTo. upTo must not exceed the partition log's high watermark. Settle waits
+// for the current step.
+//
+// The caller appends the batch to the staging log, and SettledTo advances once a step finds it
+// below the high watermark. The batch size is limited, so the returned offset may be less than
+// upTo. In that case, call Settle again when SettledTo has reached it. If there is nothing to
+// settle, the batch is nil and SettledTo has already advanced to the returned offset.
 func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, err error) {
 	s.settling.Lock()
 	defer s.settling.Unlock()
@@ -30,27 +32,27 @@ func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, e
 	if upTo <= from {
 		return nil, from, nil
 	}
-	// A delivery that has not landed is still in the index: its settlement must not be taken in
-	// before it is out, or an index that survives between the two would deliver it again.
-	if ready, err := s.landUpTo(upTo); !ready || err != nil {
+	// The entries of the deliveries must leave the index before the settlement is applied. Otherwise a
+	// crash in between would leave an index that delivers them again.
+	if ready, err := s.commitUpTo(upTo); !ready || err != nil {
 		return nil, from, err
 	}
-	if upTo = min(upTo, Offset(s.landedTo.Load())); upTo <= from {
+	if upTo = min(upTo, Offset(s.committedTo.Load())); upTo <= from {
 		return nil, from, nil
 	}
 	var delivered []entry.Key
 	settledTo = upTo
-	err = eachMarked(s.partitionLog, from, upTo, func(b batch.Batch) error {
+	err = eachDeliveryBatch(s.partitionLog, from, upTo, func(b batch.Batch) error {
 		if len(delivered) > 0 && len(delivered)+b.Count() > settlePositionsMax {
 			settledTo = b.BaseOffset()
-			return errEnough
+			return errStopScan
 		}
 		return staging.EachDelivered(b, func(d staging.Delivered) error {
 			delivered = append(delivered, entry.Key{Due: d.Due, Position: d.Position})
 			return nil
 		})
 	})
-	if err != nil && !errors.Is(err, errEnough) {
+	if err != nil && !errors.Is(err, errStopScan) {
 		return nil, from, err
 	}
 	if len(delivered) == 0 || mutant.On(mutant.NoSettlements) {
@@ -62,28 +64,27 @@ func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, e
 	return staging.NewSettlement(settledTo, delivered).Build(now), settledTo, nil
 }
 
-// landUpTo takes the deliveries below upTo, which the high watermark has passed, out of the index,
-// and appends the commands that follow from them. They stand before the settlement then: a crash
-// that leaves a settled delivery to retention leaves what came of it, too. ready is false if that
-// is not possible now.
-func (s *Schedule) landUpTo(upTo Offset) (ready bool, err error) {
+// commitUpTo applies the committed deliveries below upTo to the index, and appends the commands
+// that result from them. These commands then precede the settlement, so they survive any crash that
+// the settlement survives. ready is false if the commands cannot be appended now.
+func (s *Schedule) commitUpTo(upTo Offset) (ready bool, err error) {
 	s.step.Lock()
 	defer s.step.Unlock()
 	if s.step.failed != nil {
 		return false, s.step.failed
 	}
-	if s.step.role != leads {
+	if s.step.role != roleLeader {
 		return false, ErrNotLeader
 	}
-	if Offset(s.landedTo.Load()) < upTo {
-		raise(&s.visibleHW, upTo)
-		if _, err := s.follow(); err != nil {
+	if Offset(s.committedTo.Load()) < upTo {
+		raise(&s.partitionHW, upTo)
+		if _, err := s.tail(); err != nil {
 			return false, s.failLocked(err)
 		}
-		// What came into memory or left it may change what the loop waits for.
-		s.nudge()
+		// The applied batches may change the loop's next wake time.
+		s.wakeLoop()
 	}
-	for len(s.step.awaiting.due) > 0 {
+	for len(s.step.deferred.needCommand) > 0 {
 		if worked, err := s.sendCommands(); !worked || err != nil {
 			if err != nil {
 				err = s.failLocked(err)

@@ -5,9 +5,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// Step makes one step: it takes in what is below the high watermarks, loads what is due soon
-// from the index, and delivers what is due. worked says whether it did anything, so that another
-// step may find more to do. An error is final: the partition must go offline.
+// Step runs one round of work. It applies both logs up to their high watermarks, loads the entries
+// that are due soon, and delivers the due records. If worked is true, another step may find more to
+// do. An error is permanent, and the partition must go offline.
 func (s *Schedule) Step() (worked bool, err error) {
 	s.step.Lock()
 	defer s.step.Unlock()
@@ -15,18 +15,18 @@ func (s *Schedule) Step() (worked bool, err error) {
 	if st.failed != nil {
 		return false, st.failed
 	}
-	if st.role == leads {
+	if st.role == roleLeader {
 		worked, err = s.stepLocked()
 	} else {
 		worked, err = s.stepAsFollower()
 	}
-	if err != nil && !s.isDeposed(err) {
+	if err != nil && !s.idleIfDeposed(err) {
 		return worked, s.failLocked(err)
 	}
 	return worked, nil
 }
 
-// stepLocked is one step, as DESIGN.md numbers its parts.
+// stepLocked runs a step on the leader. DESIGN.md describes its phases.
 func (s *Schedule) stepLocked() (worked bool, err error) {
 	st := &s.step
 	now := s.wall()
@@ -34,7 +34,7 @@ func (s *Schedule) stepLocked() (worked bool, err error) {
 		st.rewinding = true
 	}
 	st.window.Advance(now)
-	worked, err = s.follow()
+	worked, err = s.tail()
 	if err != nil {
 		return worked, err
 	}
@@ -42,7 +42,8 @@ func (s *Schedule) stepLocked() (worked bool, err error) {
 	s.checkSuspended()
 	if st.rewinding {
 		if st.window.InFlight() > 0 {
-			// What is in flight is still in the index: only its landing tells it from what waits.
+			// In-flight entries are still in the index, and would be loaded again after a reset. Wait until
+			// they commit.
 			s.publish(now, worked)
 			return worked, nil
 		}
@@ -77,18 +78,19 @@ func (s *Schedule) stepLocked() (worked bool, err error) {
 	return worked, nil
 }
 
-// checkSuspended finds out whether deliveries are suspended. Then nothing waits in memory: it would
-// fill it, and the schedule could follow no more, not even to the command that lets them go on.
+// checkSuspended suspends deliveries while they are paused or the clock is untrusted. Suspension
+// empties the window. Otherwise due entries could fill it and stop tailing, and the resume command
+// would never be applied.
 func (s *Schedule) checkSuspended() {
 	st := &s.step
-	st.doubted = !s.o.Trusts()
-	suspended := st.applied.Paused || st.doubted
+	st.untrusted = !s.o.Trusts()
+	suspended := st.applied.Paused || st.untrusted
 	st.rewinding = st.rewinding || suspended && !st.suspended
 	st.suspended = suspended
 }
 
-// doubtedMs is how soon a clock that is not trusted is looked at again.
-const doubtedMs UnixMs = 1000
+// untrustedPollMs is the interval at which an untrusted clock is checked again.
+const untrustedPollMs UnixMs = 1000
 
 // load brings entries that are due soon from the index into memory.
 func (s *Schedule) load(now UnixMs) (worked bool, err error) {
@@ -96,75 +98,75 @@ func (s *Schedule) load(now UnixMs) (worked bool, err error) {
 	if !ok {
 		return false, nil
 	}
-	last, next, taken := entry.Key{}, entry.MaxKey, 0
+	last, next, count := entry.Key{}, entry.MaxKey, 0
 	err = s.index.Scan(s.partition, want.From, want.Limit, func(e entry.Entry) bool {
 		if e.Due > want.Horizon {
 			next = e.Key
 			return false
 		}
-		s.loaded(e)
-		last, taken = e.Key, taken+1
+		s.addLoaded(e)
+		last, count = e.Key, count+1
 		return true
 	})
 	if err != nil {
 		return false, err
 	}
-	s.step.window.Loaded(want, taken, last, next)
-	return taken > 0, nil
+	s.step.window.Loaded(want, count, last, next)
+	return count > 0, nil
 }
 
-// publish ends a step: it tells others how far it got and when the next one is due.
+// publish ends a step. It publishes the progress and statistics, and computes the next wake time.
 func (s *Schedule) publish(now UnixMs, worked bool) {
 	st := &s.step
 	st.window.Shrink()
 	s.publishNowDone(now)
 	s.publishPending()
-	waiting := st.window.NextDue()
-	s.stats.nextDue.Store(int64(waiting))
+	nextDue := st.window.NextDue()
+	s.stats.nextDue.Store(int64(nextDue))
 	s.stats.windowLength.Store(int64(st.window.Len()))
 	s.stats.windowBytes.Store(st.window.Bytes())
 	s.stats.inFlight.Store(int64(st.window.InFlight()))
 	st.wakeAt = s.nextWake(now)
-	// The order matters: Advance raises visibleHW before it looks at landing, so that one of the
-	// two sees the other.
-	landing := st.window.NextLanding()
-	s.landing.Store(int64(landing))
-	if worked || Offset(s.visibleHW.Load()) >= landing {
-		s.nudge()
+	// Store nextCommit before loading partitionHW. Advance does the opposite, so at least one side
+	// sees the other's update and no wake-up is lost.
+	nextCommit := st.window.NextLanding()
+	s.nextCommit.Store(int64(nextCommit))
+	if worked || Offset(s.partitionHW.Load()) >= nextCommit {
+		s.wakeLoop()
 	}
 }
 
-// publishPending tells others what waits.
+// publishPending publishes the pending counts and the applied staging offset.
 func (s *Schedule) publishPending() {
 	st := &s.step
 	s.stats.paused.Store(st.applied.Paused)
 	pending := st.applied.Pending - int64(st.window.InFlight())
 	s.stats.pending.Store(pending)
 	s.stats.pendingBytes.Store(st.applied.PendingBytes)
-	s.waiting.Lock()
-	s.waiting.pending, s.waiting.followed = pending, st.applied.Staging
-	s.waiting.low = st.applied.Low
-	s.waiting.Unlock()
+	s.progress.Lock()
+	s.progress.pending, s.progress.applied = pending, st.applied.Staging
+	s.progress.low = st.applied.Low
+	s.progress.Unlock()
 }
 
 // nextWake returns when a step has something to do if nothing new arrives.
 func (s *Schedule) nextWake(now UnixMs) UnixMs {
 	wake := entry.Never
-	if pause := s.followPause(); pause > 0 {
+	if pause := s.tailPause(); pause > 0 {
 		wake = now + UnixMs(pause.Milliseconds()) + 1
 	}
 	if len(s.step.holds.ends) > 0 {
 		wake = min(wake, now.Add(holdSweep))
 	}
 	if s.step.rewinding {
-		return wake // the landing of the last flight wakes, too
+		return wake // The commit of the last delivery also wakes the loop.
 	}
-	if s.step.stalled || len(s.step.awaiting.due) > 0 {
+	if s.step.stalled || len(s.step.deferred.needCommand) > 0 {
 		wake = min(wake, max(s.step.retryAt, now), now+retryMaxMs)
 	}
 	if s.step.suspended {
-		if s.step.doubted && s.step.applied.Pending > 0 {
-			wake = min(wake, now+doubtedMs) // nobody tells when the clock agrees again
+		if s.step.untrusted && s.step.applied.Pending > 0 {
+			wake = min(wake, now+untrustedPollMs) // Trust can return without a notification.
 		}
 		return wake
 	}
@@ -175,20 +177,20 @@ func (s *Schedule) nextWake(now UnixMs) UnixMs {
 	return min(wake, s.step.window.NextWake(now, sendFrom))
 }
 
-// loaded takes an entry that a load has met in the index. After a start, or a clock that stepped
-// back, it may be one whose delivery has landed.
-func (s *Schedule) loaded(e entry.Entry) {
+// addLoaded routes an entry that load has read from the index. After a restart or a window reset,
+// the entry may already have been delivered.
+func (s *Schedule) addLoaded(e entry.Entry) {
 	st := &s.step
 	switch {
 	case e.Flags.Has(entry.Moved) && st.inFlight[e.Position] != nil:
-		// It was moved while it was on its way, past what is in memory.
+		// The record is in flight, and was moved to a key beyond the window.
 	case e.Flags.Has(entry.Doomed):
 		st.drops = append(st.drops, e)
-	case st.awaiting.has(e.Position):
+	case st.deferred.has(e.Position):
 	case !e.Flags.Has(entry.HasTerms):
 		st.window.Add(e)
 	case e.Flags.Has(entry.Landed):
-		st.awaiting.put(awaitingEntry{Entry: e, verb: staging.VerbNext})
+		st.deferred.put(deferredEntry{Entry: e, op: staging.VerbNext})
 	default:
 		st.window.Add(e)
 	}

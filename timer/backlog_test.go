@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// busyIndex is an index that may be behind.
+// busyIndex lets a test simulate a compaction backlog.
 type busyIndex struct {
 	index.Index
 	behind bool
@@ -23,20 +23,19 @@ type busyIndex struct {
 
 func (i *busyIndex) IsBehind() bool { return i.behind }
 
-// TestABusyIndexHoldsUpNoDelivery has the index fall behind: what is staged is then taken in slowly,
-// and what is due is delivered on time.
+// During a compaction backlog, tailing is throttled but due records are delivered on time.
 func TestABusyIndexHoldsUpNoDelivery(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	busy := &busyIndex{Index: w.index, behind: true}
 	w.s.index = busy
 	const many = 1000
-	pause := UnixMs(many * followPace / time.Millisecond)
+	pause := UnixMs(many * tailPace / time.Millisecond)
 	w.stage(slices.Repeat([]UnixMs{10}, many)...)
 	w.idle()
 	w.stage(5, 5000)
 	w.idle()
 	if got := w.s.Pending(); got != many {
-		t.Fatalf("%d pending: the second batch was taken in at once", got)
+		t.Fatalf("%d pending: the second batch was not throttled", got)
 	}
 	w.advance(10)
 	w.idle()
@@ -46,23 +45,22 @@ func TestABusyIndexHoldsUpNoDelivery(t *testing.T) {
 	if left := w.s.wakeAt() - clock.ToMs(w.clock.Now()); left < 1 || left > pause {
 		t.Fatalf("the next step is in %d ms, want one when the next batch may be taken", left)
 	}
-	w.advance(2 * pause) // the deliveries were changes, too
+	w.advance(2 * pause) // The deliveries count as index operations too.
 	w.idle()
 	w.check()
 	w.checkIndex()
 }
 
-// TestABusyIndexKeepsNobodyWaitingWhoWritesLittle has records that are due at once, and commands of
-// an operator, one by one.
+// A compaction backlog does not delay a low rate of due-now records and operator commands.
 func TestABusyIndexKeepsNobodyWaitingWhoWritesLittle(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.s.index = &busyIndex{Index: w.index, behind: true}
 	began := w.clock.Now()
 	const requests = 50
 	for range requests {
 		w.stage(0)
-		nobody := entry.Key{Due: 1, Position: entry.Position{Epoch: 99}}
-		last, _ := w.operate(staging.Command{Verb: staging.VerbCancel, Key: nobody})
+		missing := entry.Key{Due: 1, Position: entry.Position{Epoch: 99}}
+		last, _ := w.operate(staging.Command{Verb: staging.VerbCancel, Key: missing})
 		for w.idle(); w.s.NowDone() < w.staging.End() || w.outcomes(last) == nil; w.idle() {
 			w.advance(1)
 		}
@@ -72,10 +70,10 @@ func TestABusyIndexKeepsNobodyWaitingWhoWritesLittle(t *testing.T) {
 	}
 }
 
-// TestABusyIndexLetsNamedRecordsGo has a producer write more ids than are followed while the index is
-// behind: a record with an id that was followed long ago is delivered on time all the same.
+// A producer overflows the fence during a compaction backlog. An indexed record with an ID must
+// still be delivered on time.
 func TestABusyIndexLetsNamedRecordsGo(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	now := clock.ToMs(w.clock.Now())
 	named := func(due UnixMs, id string) clientRecord {
 		return clientRecord{Value: id, Headers: []batch.Header{
@@ -85,7 +83,7 @@ func TestABusyIndexLetsNamedRecordsGo(t *testing.T) {
 	w.stageWith(now, named(now+100, "early"))
 	w.idle()
 	w.s.index = &busyIndex{Index: w.index, behind: true}
-	w.s.step.followAt = w.clock.Elapsed() + time.Hour
+	w.s.step.tailAt = w.clock.Elapsed() + time.Hour
 	ids := make([]uint64, fenceMax+1)
 	for i := range ids {
 		ids[i] = uint64(i)
@@ -100,7 +98,7 @@ func TestABusyIndexLetsNamedRecordsGo(t *testing.T) {
 }
 
 func TestUpdateIndexDoesNotWaitForAStepBeyondItsDeadline(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stage(5000)
 	w.commit()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)

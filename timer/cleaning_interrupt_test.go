@@ -17,11 +17,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// errCutOff ends a pass in its midst, as a partition does that is closed.
-var errCutOff = errors.New("cut off")
+// errInterrupted stops a pass midway, as closing the partition does.
+var errInterrupted = errors.New("interrupted")
 
-// stageValues stages one batch in which each value has a wait of its own.
-func (w *world) stageValues(values []string, waits []UnixMs) {
+// stageValues stages one batch with a separate delay for each value.
+func (w *fixture) stageValues(values []string, waits []UnixMs) {
 	w.t.Helper()
 	p := plan()
 	p.Now = w.s.wall()
@@ -37,7 +37,7 @@ func (w *world) stageValues(values []string, waits []UnixMs) {
 }
 
 // settleAll settles every delivery below an offset of the partition log.
-func (w *world) settleAll(to Offset) {
+func (w *fixture) settleAll(to Offset) {
 	w.t.Helper()
 	for w.s.SettledTo() < to {
 		b, _, err := w.s.Settle(to)
@@ -51,12 +51,12 @@ func (w *world) settleAll(to Offset) {
 	}
 }
 
-// A pass notes which segments have pending records only, by where they end. One that is cut off has
-// perhaps merged two of them into one that ends where the second did: the next pass must not take
-// the old note for it, or it would leave settled records and take away what says that they are.
+// A pass remembers the fully pending segments by end offset. An interrupted pass may have merged
+// two of them into a segment with the second one's end offset. If the next pass used the stale
+// count, it would keep delivered records but delete their settlements.
 func TestACutOffPassLeavesNoNotes(t *testing.T) {
 	const long = 100_000
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	segment := func(name string, waits ...UnixMs) {
 		for i := range 100 {
 			wait := UnixMs(1)
@@ -77,7 +77,7 @@ func TestACutOffPassLeavesNoNotes(t *testing.T) {
 	w.advance(100)
 	w.idle()
 
-	segment("d", long) // another group, before which the pass is cut off
+	segment("d", long) // The pass is interrupted before this run of segments.
 	segment("e", long)
 	w.idle()
 	r, merged := w.cleaning(func() {}), false
@@ -86,35 +86,35 @@ func TestACutOffPassLeavesNoNotes(t *testing.T) {
 			merged = merged || s.Base == 0 && s.End == 200
 		}
 		if merged {
-			return errCutOff
+			return errInterrupted
 		}
 		return nil
 	}
-	if _, err := w.tryClean(r); !errors.Is(err, errCutOff) {
+	if _, err := w.tryClean(r); !errors.Is(err, errInterrupted) {
 		t.Fatalf("the pass has not merged the first two segments: %v", err)
 	}
 	w.advance(100)
 	w.idle()
-	w.settleAll(w.visible.End())
+	w.settleAll(w.partitionLog.End())
 	w.clean()
 	w.checkIndex()
 }
 
-// Between the swap of a segment and the correction of the index, other bytes may lie where a record
-// was, and look like it at first sight. That is no damage.
+// Between a segment swap and the correction of the index, the bytes at a record's old position may
+// resemble the record. This must not be reported as corruption.
 func TestOtherBytesLookLikeTheRecord(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.stageValues([]string{"here"}, []UnixMs{1000})
 	w.idle()
 	length := int64(w.dump()[0].Length)
-	// What a record of that length begins with, whose offset delta is 1.
-	likeness := binary.AppendVarint(nil, length-1)
-	likeness = append(likeness, 0, 0, 2)
-	for shift := range len(likeness) {
-		w := newWorld(t, Options{})
+	// Build the prefix of a record with that length and offset delta 1.
+	lookalike := binary.AppendVarint(nil, length-1)
+	lookalike = append(lookalike, 0, 0, 2)
+	for shift := range len(lookalike) {
+		w := newFixture(t, Options{})
 		w.stageValues([]string{
 			strings.Repeat("gone", 26), "here",
-			strings.Repeat("x", shift) + strings.Repeat(string(likeness), 60),
+			strings.Repeat("x", shift) + strings.Repeat(string(lookalike), 60),
 		}, []UnixMs{1, 1000, 1000})
 		w.idle()
 		w.advance(1)
@@ -124,11 +124,11 @@ func TestOtherBytesLookLikeTheRecord(t *testing.T) {
 		for _, e := range w.dump() {
 			pending.Add(uint64(e.Offset))
 		}
-		thin := staging.CleanFilter{Pending: pending}
+		filter := staging.CleanFilter{Pending: pending}
 		_, err := w.staging.Rewrite(log.RewriteRequest{
 			Choose: func(log.SealedSegment) bool { return true },
 			Filter: func(dst []byte, b batch.Batch, floor compaction.Floor) ([]byte, error) {
-				dst, _, err := thin.Append(dst, b, floor)
+				dst, _, err := filter.Append(dst, b, floor)
 				return dst, err
 			},
 		})
@@ -139,10 +139,10 @@ func TestOtherBytesLookLikeTheRecord(t *testing.T) {
 	}
 }
 
-// Each pass says again what it is about to take away. Where it then finds no space, the next one must
-// not come at once, or they would fill the disk.
+// Each pass appends record states before it frees space. Passes that run out of space must back
+// off, or they would fill the disk.
 func TestCleaningWithoutSpaceWaits(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	for range 50 {
 		w.stage(1, 1_000_000_000, 1, 1_000_000_000)
 	}
@@ -150,8 +150,8 @@ func TestCleaningWithoutSpaceWaits(t *testing.T) {
 	w.advance(1)
 	w.idle()
 	w.disk.Add(vfs.Fault{Op: vfs.OpWrite, Glob: "/p/staging/*.cleaned", Err: vfs.ErrNoSpace})
-	tries := func(looks int, every UnixMs) (n int) {
-		for range looks {
+	tries := func(attempts int, every UnixMs) (n int) {
+		for range attempts {
 			w.advance(every)
 			if _, err := w.tryClean(w.cleaning(func() {})); errors.Is(err, log.ErrNoSpace) {
 				n++
@@ -167,7 +167,7 @@ func TestCleaningWithoutSpaceWaits(t *testing.T) {
 	w.disk.Clear()
 	w.advance(cleanRetryMaxMs)
 	if res := w.clean(); !res.Done {
-		t.Errorf("with space there is no pass: %+v", res)
+		t.Errorf("the pass did not complete although there is space: %+v", res)
 	}
 	w.check()
 	w.checkIndex()

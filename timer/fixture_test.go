@@ -21,45 +21,45 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// world is one partition over a file system in memory: two real logs, a real index, a schedule
-// without a loop, and a clock that the test owns. It is its own sink.
-type world struct {
+// fixture is one partition on an in-memory file system, with real logs, a real index, a manually
+// stepped schedule and a manual clock. It implements Sink.
+type fixture struct {
 	t     testing.TB
 	fs    *vfs.Crash
-	disk  *vfs.Faulty // over fs: what logs and index use
+	disk  *vfs.Faulty // wraps fs; used by the logs and the index
 	clock *clock.Manual
 	opts  Options
 	epoch batch.LeaderEpoch
 
-	staging, visible *log.Log
-	index            *index.Pebble
-	found            index.Applied           // what the last start has found in the index
-	placed           map[entry.Position]bool // see placeSpy
-	s                *Schedule
+	staging, partitionLog *log.Log
+	index                 *index.Pebble
+	found                 index.Applied           // index progress found by the last open
+	overridden            map[entry.Position]bool // see overrideSpy
+	s                     *Schedule
 
-	deliverErr error // what the next Deliver returns, if not nil
-	commandErr error // what the next Command returns, if not nil
+	deliverErr error // if set, the next Deliver returns it
+	commandErr error // if set, the next Command returns it
 	beforeSend func()
-	onDeliver  func(d staging.Delivered, value string) // instead of the check by due
+	onDeliver  func(d staging.Delivered, value string) // called for each delivered record
 	latestMs   UnixMs
-	idsFrom    Offset // of the staging log: no message ids are below
+	idsFrom    Offset // CleanRequest.IDsFrom
 	done       []Offset
 	nextValue  int
-	due        map[string]UnixMs // by value: everything staged
+	due        map[string]UnixMs // due times of all staged records, by value
 }
 
-func newWorld(t testing.TB, opts Options) *world {
+func newFixture(t testing.TB, opts Options) *fixture {
 	t.Helper()
-	w := &world{
+	w := &fixture{
 		t: t, fs: vfs.NewCrash(1), clock: clock.NewManual(testNow.Time()), opts: opts,
-		due: make(map[string]UnixMs), idsFrom: math.MaxInt64, placed: make(map[entry.Position]bool),
+		due: make(map[string]UnixMs), idsFrom: math.MaxInt64, overridden: make(map[entry.Position]bool),
 	}
 	w.open()
 	t.Cleanup(func() { w.close() })
 	return w
 }
 
-func (w *world) must(err error) {
+func (w *fixture) must(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
@@ -67,7 +67,7 @@ func (w *world) must(err error) {
 }
 
 // open opens everything, as a new leader.
-func (w *world) open() {
+func (w *fixture) open() {
 	w.t.Helper()
 	w.epoch++
 	for _, dir := range []string{"/p", "/p/staging"} {
@@ -77,7 +77,7 @@ func (w *world) open() {
 	var err error
 	w.disk = vfs.NewFaulty(w.fs)
 	o := log.Options{FS: w.disk, Clock: w.clock, SegmentBytes: 64 << 10}
-	w.visible, err = log.Open("/p", o)
+	w.partitionLog, err = log.Open("/p", o)
 	w.must(err)
 	w.staging, err = log.Open("/p/staging", o)
 	w.must(err)
@@ -86,10 +86,10 @@ func (w *world) open() {
 	w.openSchedule()
 }
 
-func (w *world) openSchedule() {
+func (w *fixture) openSchedule() {
 	w.t.Helper()
 	o := w.opts
-	o.Partition, o.Staging, o.Visible, o.Index = 5, w.staging, w.visible, placeSpy{w.index, w.placed}
+	o.Partition, o.Staging, o.Visible, o.Index = 5, w.staging, w.partitionLog, overrideSpy{w.index, w.overridden}
 	o.Clock, o.Sink, o.Manual = w.clock, w, true
 	o.OnNowDone = func(done, _ Offset) { w.done = append(w.done, done) }
 	if w.s != nil {
@@ -103,35 +103,35 @@ func (w *world) openSchedule() {
 	w.s = s
 }
 
-func (w *world) close() {
+func (w *fixture) close() {
 	if w.s == nil {
 		return
 	}
 	_ = w.s.Close()
 	_ = w.index.Close()
 	_ = w.staging.Close()
-	_ = w.visible.Close()
+	_ = w.partitionLog.Close()
 }
 
 // restart closes everything cleanly and opens it again.
-func (w *world) restart() {
+func (w *fixture) restart() {
 	w.t.Helper()
 	w.must(w.s.Close())
 	w.must(w.index.Close())
 	w.must(w.staging.Close())
-	w.must(w.visible.Close())
+	w.must(w.partitionLog.Close())
 	w.open()
 }
 
 // crash cuts the power, keeping unsynced operations with the given probability, and opens again.
-func (w *world) crash(keep float64, rng *rand.Rand) {
+func (w *fixture) crash(keep float64, rng *rand.Rand) {
 	w.t.Helper()
 	w.fs = w.fs.Crash(keep, rng)
 	w.open()
 }
 
 // Command appends a command.
-func (w *world) Command(b batch.Batch) (Offset, error) {
+func (w *fixture) Command(b batch.Batch) (Offset, error) {
 	if err := w.commandErr; err != nil {
 		w.commandErr = nil
 		return 0, err
@@ -140,8 +140,8 @@ func (w *world) Command(b batch.Batch) (Offset, error) {
 	return end, err
 }
 
-// Deliver appends a delivery. None may be early, by the clock at this moment.
-func (w *world) Deliver(b batch.Batch, allowed func() bool) (Offset, error) {
+// Deliver appends a delivery, and fails the test if a record is early.
+func (w *fixture) Deliver(b batch.Batch, allowed func() bool) (Offset, error) {
 	if w.beforeSend != nil {
 		w.beforeSend()
 	}
@@ -167,20 +167,20 @@ func (w *world) Deliver(b batch.Batch, allowed func() bool) (Offset, error) {
 			w.t.Fatalf("record %s due %d is appended at %d", r.Value, w.due[r.Value], now)
 		}
 	}
-	_, end, err := w.visible.Append(b, w.epoch)
+	_, end, err := w.partitionLog.Append(b, w.epoch)
 	return end, err
 }
 
-// waiting is one record to be staged: how long it waits from now, in ms; none is a plain record.
+// plainRecord is a special delay that makes stage write a record without schedule headers.
 const plainRecord UnixMs = -1 << 60
 
-// stage appends one staged batch with a record for each wait, without making it durable.
-func (w *world) stage(waits ...UnixMs) {
+// stage appends a staged batch with one record for each delay in ms. It does not flush.
+func (w *fixture) stage(waits ...UnixMs) {
 	w.t.Helper()
 	w.stageIn(compression.None, waits...)
 }
 
-func (w *world) stageIn(c compression.Codec, waits ...UnixMs) {
+func (w *fixture) stageIn(c compression.Codec, waits ...UnixMs) {
 	w.t.Helper()
 	now := clock.ToMs(w.clock.Now())
 	var records []clientRecord
@@ -204,26 +204,26 @@ func (w *world) stageIn(c compression.Codec, waits ...UnixMs) {
 
 func valueOf(n int) string { return strconv.Itoa(n) }
 
-// plain appends a batch of a client to the partition log.
-func (w *world) plain() {
+// plain appends an unscheduled batch to the partition log.
+func (w *fixture) plain() {
 	w.t.Helper()
 	b := clientBatch(w.t, compression.None, clientRecord{Value: "plain"})
-	_, _, err := w.visible.Append(b, w.epoch)
+	_, _, err := w.partitionLog.Append(b, w.epoch)
 	w.must(err)
 }
 
-// commit makes both logs durable and tells the schedule.
-func (w *world) commit() {
+// commit flushes both logs and advances the high watermarks.
+func (w *fixture) commit() {
 	w.t.Helper()
 	stagingLog, err := w.staging.Flush()
 	w.must(err)
-	visible, err := w.visible.Flush()
+	partitionLog, err := w.partitionLog.Flush()
 	w.must(err)
-	w.s.Advance(stagingLog, visible)
+	w.s.Advance(stagingLog, partitionLog)
 }
 
-// runOnce makes one step.
-func (w *world) runOnce() bool {
+// runOnce runs one step.
+func (w *fixture) runOnce() bool {
 	w.t.Helper()
 	worked, err := w.s.Step()
 	w.must(err)
@@ -231,7 +231,7 @@ func (w *world) runOnce() bool {
 }
 
 // idle commits and steps until nothing is left to do.
-func (w *world) idle() {
+func (w *fixture) idle() {
 	w.t.Helper()
 	for i := 0; ; i++ {
 		w.commit()
@@ -239,13 +239,13 @@ func (w *world) idle() {
 			return
 		}
 		if i > 10_000 {
-			w.t.Fatal("the schedule never comes to rest")
+			w.t.Fatal("the schedule never becomes idle")
 		}
 	}
 }
 
-// shown is a delivered record, as a consumer reads it.
-type shown struct {
+// consumed is a delivered record as a consumer reads it.
+type consumed struct {
 	value    string
 	offset   Offset
 	at       UnixMs // timestamp
@@ -253,13 +253,13 @@ type shown struct {
 }
 
 // delivered reads all deliveries of the partition log.
-func (w *world) delivered() (out []shown) {
+func (w *fixture) delivered() (out []consumed) {
 	w.t.Helper()
-	err := eachMarked(w.visible, w.visible.Start(), w.visible.End(), func(b batch.Batch) error {
+	err := eachDeliveryBatch(w.partitionLog, w.partitionLog.Start(), w.partitionLog.End(), func(b batch.Batch) error {
 		records := readAll(w.t, b)
 		i := 0
 		return staging.EachDelivered(b, func(d staging.Delivered) error {
-			out = append(out, shown{
+			out = append(out, consumed{
 				records[i].Value, b.BaseOffset() + Offset(i), records[i].Timestamp, d.Position,
 			})
 			i++
@@ -270,8 +270,8 @@ func (w *world) delivered() (out []shown) {
 	return out
 }
 
-// check demands that exactly what is due was delivered, each once, and nothing early.
-func (w *world) check() {
+// check verifies that each due record was delivered once, and that no other record was.
+func (w *fixture) check() {
 	w.t.Helper()
 	now := clock.ToMs(w.clock.Now())
 	seen := make(map[string]int)
@@ -298,14 +298,14 @@ func (w *world) check() {
 }
 
 // dump returns the schedule's index.
-func (w *world) dump() (entries []entry.Entry) {
+func (w *fixture) dump() (entries []entry.Entry) {
 	w.t.Helper()
 	w.must(w.s.Dump(func(e entry.Entry) bool { entries = append(entries, e); return true }))
 	return entries
 }
 
-// checkIndex demands that the index is what a rebuild makes of the logs.
-func (w *world) checkIndex() {
+// checkIndex verifies that the index equals an index rebuilt from the logs.
+func (w *fixture) checkIndex() {
 	w.t.Helper()
 	got := w.dump()
 	if n := w.s.Applied().Pending; n != int64(len(got)) {
@@ -322,9 +322,9 @@ func (w *world) checkIndex() {
 	if len(got) > 0 && got[0].Key.Less(low) {
 		w.t.Fatalf("low bound %v is above the first entry %v", low, got[0].Key)
 	}
-	other := &world{
+	other := &fixture{
 		t: w.t, fs: w.fs, clock: w.clock, opts: w.opts,
-		staging: w.staging, visible: w.visible, index: w.index,
+		staging: w.staging, partitionLog: w.partitionLog, index: w.index,
 	}
 	o := w.s.o
 	o.Partition, o.Sink = 6, other
@@ -336,7 +336,7 @@ func (w *world) checkIndex() {
 		w.t.Fatalf("index has %d entries, a rebuilt one %d: %v", len(got), len(want),
 			firstDifference(got, want))
 	}
-	if got, want := w.namesAndPlaces(5), w.namesAndPlaces(6); !maps.Equal(got, want) {
+	if got, want := w.idsAndOverrides(5), w.idsAndOverrides(6); !maps.Equal(got, want) {
 		w.t.Fatalf("the index has %q, a rebuilt one %q", got, want)
 	}
 	if got, want := w.s.Applied().Paused, s.Applied().Paused; got != want {
@@ -345,26 +345,26 @@ func (w *world) checkIndex() {
 	w.must(w.index.Drop(6))
 	_, known, err := w.index.Load(6)
 	w.must(err)
-	if left := w.namesAndPlaces(6); known || len(left) > 0 {
+	if left := w.idsAndOverrides(6); known || len(left) > 0 {
 		w.t.Fatalf("a dropped partition has left %q; it is known: %v", left, known)
 	}
 }
 
-// placeSpy notes every record that an index was ever given a place for.
-type placeSpy struct {
+// overrideSpy records every position for which a due-time override was written.
+type overrideSpy struct {
 	index.Index
-	placed map[entry.Position]bool
+	overridden map[entry.Position]bool
 }
 
-func (s placeSpy) Apply(p index.PartitionNumber, c *index.Change) error {
-	for _, pl := range c.Places {
-		s.placed[pl.Key.First()] = true
+func (s overrideSpy) Apply(p index.PartitionNumber, c *index.Change) error {
+	for _, ov := range c.Places {
+		s.overridden[ov.Key.First()] = true
 	}
 	return s.Index.Apply(p, c)
 }
 
-// namesAndPlaces returns what the index has of a partition beside its entries.
-func (w *world) namesAndPlaces(p index.PartitionNumber) map[string]string {
+// idsAndOverrides returns a partition's ID mappings and due-time overrides.
+func (w *fixture) idsAndOverrides(p index.PartitionNumber) map[string]string {
 	w.t.Helper()
 	out := map[string]string{}
 	ids, err := w.index.Names(p, "", "", math.MaxInt)
@@ -374,18 +374,18 @@ func (w *world) namesAndPlaces(p index.PartitionNumber) map[string]string {
 		w.must(err)
 		out["id "+id] = fmt.Sprint(k, k.Due, ok)
 	}
-	for first := range w.placed {
-		pl, ok, err := w.index.Place(p, first)
+	for first := range w.overridden {
+		ov, ok, err := w.index.Place(p, first)
 		w.must(err)
 		if ok {
-			out["place "+first.String()] = fmt.Sprint(pl.Key, pl.Key.Due, pl.Scheduled)
+			out["override "+first.String()] = fmt.Sprint(ov.Key, ov.Key.Due, ov.Scheduled)
 		}
 	}
 	return out
 }
 
 // operate appends a batch of an operator's commands.
-func (w *world) operate(commands ...staging.Command) (*CommandFuture, Offset) {
+func (w *fixture) operate(commands ...staging.Command) (*CommandFuture, Offset) {
 	w.t.Helper()
 	b := staging.BuildCommands(clock.ToMs(w.clock.Now()), commands)
 	base, end, err := w.staging.Append(b, w.epoch)
@@ -393,8 +393,8 @@ func (w *world) operate(commands ...staging.Command) (*CommandFuture, Offset) {
 	return w.s.CommandsAppended(base, end, commands), base
 }
 
-// outcomes returns what commands came to; nil if there is no answer yet.
-func (w *world) outcomes(st *CommandFuture) []Outcome {
+// outcomes returns the outcomes of a future, or nil if it is unresolved.
+func (w *fixture) outcomes(st *CommandFuture) []Outcome {
 	w.t.Helper()
 	select {
 	case <-st.Done():
@@ -406,8 +406,8 @@ func (w *world) outcomes(st *CommandFuture) []Outcome {
 	return out
 }
 
-// allOf returns an entry with all its fields.
-func allOf(e entry.Entry) string {
+// formatEntry formats all fields of an entry.
+func formatEntry(e entry.Entry) string {
 	return fmt.Sprintf("%s due %d, %d bytes at %d, delta %d, flags %b", e.Position, e.Due, e.Length, e.At,
 		e.Delta, e.Flags)
 }
@@ -415,14 +415,14 @@ func allOf(e entry.Entry) string {
 func firstDifference(got, want []entry.Entry) string {
 	for i := range min(len(got), len(want)) {
 		if got[i] != want[i] {
-			return fmt.Sprintf("entry %d is %s, want %s", i, allOf(got[i]), allOf(want[i]))
+			return fmt.Sprintf("entry %d is %s, want %s", i, formatEntry(got[i]), formatEntry(want[i]))
 		}
 	}
 	return "one is a prefix of the other"
 }
 
 // advance moves the clock.
-func (w *world) advance(ms UnixMs) { w.clock.Advance(ms.Sub(0)) }
+func (w *fixture) advance(ms UnixMs) { w.clock.Advance(ms.Sub(0)) }
 
 var errDiskFull = fmt.Errorf("append: %w", log.ErrNoSpace)
 

@@ -10,7 +10,7 @@ import (
 )
 
 // stageWith stages records with headers, in one batch.
-func (w *world) stageWith(now UnixMs, records ...clientRecord) {
+func (w *fixture) stageWith(now UnixMs, records ...clientRecord) {
 	w.t.Helper()
 	p := plan()
 	p.Now = now
@@ -21,12 +21,12 @@ func (w *world) stageWith(now UnixMs, records ...clientRecord) {
 	w.s.Fence(end, info.IDs)
 }
 
-// TestAwaitingThatIsFullLetsGo: more records that recur, or have expired, are due at once than memory
-// has room for. What they wait for lies behind others in the staging log.
+// More recurring or expired records are due at once than the window holds. The schedule must still
+// reach their commands in the staging log.
 func TestAwaitingThatIsFullLetsGo(t *testing.T) {
 	for _, expire := range []bool{false, true} {
 		t.Run(fmt.Sprint(expire), func(t *testing.T) {
-			w := newWorld(t, Options{WindowMax: 16})
+			w := newFixture(t, Options{WindowMax: 16})
 			w.onDeliver = func(staging.Delivered, string) {}
 			var records []clientRecord
 			for i := range 64 {
@@ -44,7 +44,7 @@ func TestAwaitingThatIsFullLetsGo(t *testing.T) {
 			}
 			w.idle()
 			if at := w.s.Applied().Staging; at != w.staging.End() {
-				t.Errorf("it follows to %d of %d", at, w.staging.End())
+				t.Errorf("applied the staging log to %d of %d", at, w.staging.End())
 			}
 			if n := w.s.Stats().Expired + int64(len(w.delivered())); n != 64 {
 				t.Errorf("%d were delivered or have expired", n)
@@ -53,19 +53,19 @@ func TestAwaitingThatIsFullLetsGo(t *testing.T) {
 	}
 }
 
-// TestAFencedRecordIsNotLoadedAgain: the clock steps back while a record waits for the command that
-// an operator has given for it.
+// The clock steps back while an operator command fences a record. The window reset must not load
+// the record again.
 func TestAFencedRecordIsNotLoadedAgain(t *testing.T) {
-	for _, verb := range []staging.Verb{staging.VerbCancel, staging.VerbMove} {
-		t.Run(verb.String(), func(t *testing.T) {
-			w := newWorld(t, Options{})
+	for _, op := range []staging.Verb{staging.VerbCancel, staging.VerbMove} {
+		t.Run(op.String(), func(t *testing.T) {
+			w := newFixture(t, Options{})
 			w.onDeliver = func(staging.Delivered, string) {}
 			w.stage(3000)
 			w.idle()
 			e := w.dump()
 			w.advance(3000)
-			w.operate(staging.Command{Verb: verb, Key: e[0].Key, Due: testNow + 20_000})
-			for w.runOnce() { // into awaiting: the command is not durable yet
+			w.operate(staging.Command{Verb: op, Key: e[0].Key, Due: testNow + 20_000})
+			for w.runOnce() { // The record is deferred, because the command is not durable yet.
 			}
 			w.clock.Set((testNow + 1000).Time())
 			for w.runOnce() {
@@ -79,7 +79,7 @@ func TestAFencedRecordIsNotLoadedAgain(t *testing.T) {
 			w.advance(30_000)
 			w.idle()
 			want := 0
-			if verb == staging.VerbMove {
+			if op == staging.VerbMove {
 				want = 1
 			}
 			if n := len(w.delivered()); n != want || w.s.Pending() != 0 {
@@ -89,10 +89,10 @@ func TestAFencedRecordIsNotLoadedAgain(t *testing.T) {
 	}
 }
 
-// TestExpiryGoesByTheClock: a delivery was made while the clock was ahead. The next ones have its
-// timestamp, and no record expires by that.
+// After a delivery with the clock ahead, later deliveries inherit its timestamp. Expiry must use
+// the clock and not that timestamp.
 func TestExpiryGoesByTheClock(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.onDeliver = func(staging.Delivered, string) {}
 	w.stage(3_600_000)
 	w.idle()

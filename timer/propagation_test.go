@@ -9,11 +9,12 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// TestARebuildKeepsWhatAnotherPartitionHasEnded: a command of another partition names the end of the
-// staging log as it was when that looked. The next record got that position, and has a record state. A
-// cleaning that was cut off has left that, the command, and the record that the command has ended.
+// A propagated command carries the end of the staging log at lookup time as its position. Here the
+// next record gets that position and has a record state. An interrupted cleaning leaves the state,
+// the command and the replaced record. A rebuild must not treat the command as covered by the
+// state.
 func TestARebuildKeepsWhatAnotherPartitionHasEnded(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newFixture(t, Options{})
 	w.onDeliver = func(staging.Delivered, string) {}
 	w.stageWith(testNow, clientRecord{Value: "old", Headers: []batch.Header{
 		tsHeader(testNow + 10), header(batch.HeaderScheduleID, "name"),
@@ -26,20 +27,20 @@ func TestARebuildKeepsWhatAnotherPartitionHasEnded(t *testing.T) {
 	}), w.epoch)
 	w.must(err)
 	next := entry.Key{Due: testNow + 10, Position: before}
-	if got := w.settled(staging.Command{Verb: staging.VerbMove, Key: next, Due: testNow + 20}); got != OutcomeDone {
+	if got := w.runCommands(staging.Command{Verb: staging.VerbMove, Key: next, Due: testNow + 20}); got != OutcomeDone {
 		t.Fatalf("the next record was not moved: %v", got)
 	}
 	snapshot, err := w.index.Snapshot(5)
 	w.must(err)
-	news := staging.States{AsOf: w.s.Applied().Staging}
+	states := staging.States{AsOf: w.s.Applied().Staging}
 	w.must(snapshot.Scan(func(e entry.Entry) bool {
-		one, err := stateOf(snapshot, e)
+		state, err := stateOf(snapshot, e)
 		w.must(err)
-		news.Records = append(news.Records, one)
+		states.Records = append(states.Records, state)
 		return true
 	}))
 	w.must(snapshot.Close())
-	_, _, err = w.staging.Append(staging.Settlement{States: news}.Build(testNow), w.epoch)
+	_, _, err = w.staging.Append(staging.Settlement{States: states}.Build(testNow), w.epoch)
 	w.must(err)
 	w.idle()
 	was := w.dump()

@@ -13,10 +13,10 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// burst has many records that recur together.
+// burst is a fixture with many recurring records that are due together.
 type burst struct {
-	*world
-	runs map[string][]UnixMs // what came of each, in order
+	*fixture
+	runs map[string][]UnixMs // due times of the deliveries, by record value
 }
 
 const (
@@ -26,7 +26,7 @@ const (
 
 func newBurst(t *testing.T) *burst {
 	// A batch holds one record, and a step makes 16 batches: a round takes three steps.
-	b := &burst{world: newWorld(t, Options{MaxBatchBytes: func() int { return 1 }})}
+	b := &burst{fixture: newFixture(t, Options{MaxBatchBytes: func() int { return 1 }})}
 	b.onDeliver = func(staging.Delivered, string) {}
 	var records []clientRecord
 	for i := range burstRecords {
@@ -44,11 +44,11 @@ func newBurst(t *testing.T) *burst {
 	return b
 }
 
-// read collects when the deliveries were due.
+// read fills runs from the partition log.
 func (b *burst) read() {
 	b.t.Helper()
 	b.runs = map[string][]UnixMs{}
-	b.must(eachMarked(b.visible, 0, b.visible.End(), func(d batch.Batch) error {
+	b.must(eachDeliveryBatch(b.partitionLog, 0, b.partitionLog.End(), func(d batch.Batch) error {
 		value := readAll(b.t, d)[0].Value
 		return staging.EachDelivered(d, func(d staging.Delivered) error {
 			b.runs[value] = append(b.runs[value], d.Due-testNow)
@@ -57,12 +57,12 @@ func (b *burst) read() {
 	}))
 }
 
-// TestACrashInABurstHidesNoRun: records that are due together have the same times, on whichever side
-// of a crash each was delivered, whether its next time was written or not, and however often the
-// crash comes. The run that falls into an outage is made up for.
+// Records that are due together keep the same runs, whether they were delivered before or after a
+// crash, whether or not their next due time was written, and however many crashes occur. The run
+// that falls into an outage is delivered late.
 func TestACrashInABurstHidesNoRun(t *testing.T) {
 	for steps := range 8 {
-		for _, again := range []int{0, 1, 2, 3, 4, 6} { // steps until the next crash; 0: there is none
+		for _, again := range []int{0, 1, 2, 3, 4, 6} { // steps until a second crash, or 0 for none
 			for _, lost := range []bool{false, true} {
 				b := newBurst(t)
 				rng := rand.New(rand.NewPCG(uint64(steps), uint64(again)))
@@ -92,7 +92,8 @@ func TestACrashInABurstHidesNoRun(t *testing.T) {
 				b.read()
 				want := []UnixMs{burstPeriod, 2 * burstPeriod, 3 * burstPeriod, 4 * burstPeriod}
 				if steps == 0 {
-					// Nobody knows that there was a leader when the second run was due: it is the one to make up for.
+					// The log shows no leader activity when the second run was due, so that run is the one late
+					// run of the outage.
 					want = slices.Delete(want, 2, 3)
 				}
 				for i := range burstRecords {
@@ -108,8 +109,8 @@ func TestACrashInABurstHidesNoRun(t *testing.T) {
 	}
 }
 
-// TestAMoveTooLateHidesNoRun: an operator moves a run that was just delivered, and a crash takes the
-// process before it has written the next time. That one is not where the operator wanted the other.
+// An operator moves a run that was just delivered, and the process crashes before it writes the
+// next due time. The move must not affect the next run.
 func TestAMoveTooLateHidesNoRun(t *testing.T) {
 	b := newBurst(t)
 	b.advance(burstPeriod)
@@ -122,7 +123,7 @@ func TestAMoveTooLateHidesNoRun(t *testing.T) {
 	var moves []staging.Command
 	for _, e := range b.dump() {
 		if !e.Flags.Has(entry.Landed) {
-			t.Fatalf("%s has not landed", e.Position)
+			t.Fatalf("the delivery of %s is not committed", e.Position)
 		}
 		moves = append(moves, staging.Command{Verb: staging.VerbMove, Key: e.Key, Due: e.Due + 3_600_000})
 	}

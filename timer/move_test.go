@@ -7,18 +7,18 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// A record that was moved away from a time and comes back to it is one record, however often.
+// A record that is repeatedly moved away from its due time and back is delivered once.
 func TestMoveBackAndForthDeliversOnce(t *testing.T) {
 	for _, moves := range [][]UnixMs{
 		{2000, 1000}, {2000, 1000, 2000}, {2000, 1000, 2000, 1000}, {2000, 1000, 2000, 1000, 3000},
 	} {
-		w := newWorld(t, Options{})
+		w := newFixture(t, Options{})
 		w.onDeliver = func(staging.Delivered, string) {}
-		w.stage2(1000)
+		w.stageUnchecked(1000)
 		w.idle()
 		for _, to := range moves {
 			key := w.dump()[0].Key
-			if got := w.settled(staging.Command{Verb: staging.VerbMove, Key: key, Due: testNow + to}); got != OutcomeDone {
+			if got := w.runCommands(staging.Command{Verb: staging.VerbMove, Key: key, Due: testNow + to}); got != OutcomeDone {
 				t.Fatalf("%v: move to %d: %v", moves, to, got)
 			}
 		}
@@ -36,8 +36,8 @@ func TestMoveBackAndForthDeliversOnce(t *testing.T) {
 			t.Errorf("%v: delivered %v", moves, got)
 		}
 		w.checkIndex()
-		if n := len(w.namesAndPlaces(5)); n != 0 || w.s.Pending() != 0 {
-			t.Errorf("%v: %d places left, %d pending", moves, n, w.s.Pending())
+		if n := len(w.idsAndOverrides(5)); n != 0 || w.s.Pending() != 0 {
+			t.Errorf("%v: %d overrides left, %d pending", moves, n, w.s.Pending())
 		}
 		w.close()
 	}

@@ -15,19 +15,19 @@ var ErrIndexBehind = errors.New("the schedule index has not applied all acknowle
 const (
 	// updateRetry is the pause before UpdateIndex tries again.
 	updateRetry = 5 * time.Millisecond
-	// lockRetry is the pause before it tries again to take the step's lock.
+	// lockRetry is the pause between attempts to acquire the step lock.
 	lockRetry = time.Millisecond
 )
 
 // UpdateIndex applies the staging log to the index up to the high watermark, so that a lookup sees
-// every acknowledged batch. With an id, it applies only as much as a lookup of that id needs. It
-// delivers nothing. While the index cannot take more, it waits until ctx ends, and then returns
-// ErrIndexBehind. A Manual schedule does not wait.
+// every acknowledged batch. If id is not empty, it applies only as much as a lookup of that ID
+// needs. It delivers nothing. If the index cannot accept changes, UpdateIndex waits, and returns
+// ErrIndexBehind when ctx ends. A Manual schedule does not wait.
 func (s *Schedule) UpdateIndex(ctx context.Context, id string) error {
-	to := s.marks().staging
+	to := s.watermarks().staging
 	if id != "" {
-		named, _ := s.fence.blocked(staging.HashName(id))
-		to = min(to, named)
+		fencedTo, _ := s.fence.blocked(staging.HashName(id))
+		to = min(to, fencedTo)
 	}
 	return s.updateTo(ctx, to)
 }
@@ -44,7 +44,7 @@ func (s *Schedule) updateTo(ctx context.Context, to Offset) error {
 			}
 			return ErrIndexBehind
 		}
-		done, advanced, err := s.followLocked(to)
+		done, advanced, err := s.tailLocked(to)
 		s.step.Unlock()
 		switch {
 		case done || err != nil:
@@ -67,8 +67,8 @@ func (s *Schedule) hasApplied(to Offset) bool {
 	return applied >= to
 }
 
-// lockStep takes the step's lock, which a step may hold for as long as the disk makes it wait. It
-// gives up when ctx ends, or when the steps have applied the staging log up to an offset.
+// lockStep acquires the step lock, which a step may hold indefinitely while it waits for the disk.
+// It gives up when ctx ends, or when the staging log has been applied up to the given offset.
 func (s *Schedule) lockStep(ctx context.Context, to Offset) (isLocked bool) {
 	for !s.step.TryLock() {
 		if ctx.Err() != nil || s.hasApplied(to) {
@@ -80,16 +80,16 @@ func (s *Schedule) lockStep(ctx context.Context, to Offset) (isLocked bool) {
 	return true
 }
 
-// followLocked applies the next part of the staging log, unless the index has it up to an offset. A
-// schedule that does not lead is done at once, because nobody may trust a lookup there.
-func (s *Schedule) followLocked(to Offset) (done, advanced bool, err error) {
+// tailLocked applies the next part of the staging log, unless the index has reached the given
+// offset. On a non-leader it reports done immediately, because lookups there are not authoritative.
+func (s *Schedule) tailLocked(to Offset) (done, advanced bool, err error) {
 	st := &s.step
 	before := st.applied.Staging
-	if st.failed != nil || st.role != leads || before >= to {
+	if st.failed != nil || st.role != roleLeader || before >= to {
 		return true, false, st.failed
 	}
-	defer s.nudge() // The loop delivers what has become due, or reports the failure.
-	if _, err := s.follow(); err != nil {
+	defer s.wakeLoop() // The loop delivers any due records, or reports the failure.
+	if _, err := s.tail(); err != nil {
 		return false, false, s.failLocked(err)
 	}
 	s.publishPending()

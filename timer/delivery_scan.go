@@ -7,17 +7,17 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// markedBytesMax bounds the neighbouring marked batches that are read together.
-const markedBytesMax = 1 << 20
+// deliveryReadBytesMax limits one read of adjacent delivery batches.
+const deliveryReadBytesMax = 1 << 20
 
-// eachMarked calls fn for every delivered batch of a partition log that lies in [from, to). Of all
-// other batches it reads the headers only.
-func eachMarked(visible *log.Log, from, to Offset, fn func(b batch.Batch) error) error {
-	from = max(from, visible.Start())
+// eachDeliveryBatch calls fn for every delivery batch in [from, to) of a partition log. It reads
+// only the headers of other batches.
+func eachDeliveryBatch(partitionLog *log.Log, from, to Offset, fn func(b batch.Batch) error) error {
+	from = max(from, partitionLog.Start())
 	if from >= to {
 		return nil
 	}
-	var runFrom, runTo Offset // marked batches met and not read yet
+	var runFrom, runTo Offset // range of delivery batches found but not yet read
 	var runBytes int
 	read := func() error {
 		if runFrom == runTo {
@@ -25,9 +25,9 @@ func eachMarked(visible *log.Log, from, to Offset, fn func(b batch.Batch) error)
 		}
 		r := log.ReadRequest{From: runFrom, Bound: runTo, MaxBytes: runBytes, MinOne: true}
 		runFrom, runBytes = runTo, 0
-		return readMarked(visible, r, fn)
+		return readDeliveryBatches(partitionLog, r, fn)
 	}
-	err := visible.Headers(from, to, func(h batch.Batch, bodyLen int) error {
+	err := partitionLog.Headers(from, to, func(h batch.Batch, bodyLen int) error {
 		base, end := h.BaseOffset(), h.LastOffset()+1
 		if base < from || end > to {
 			return nil
@@ -35,7 +35,7 @@ func eachMarked(visible *log.Log, from, to Offset, fn func(b batch.Batch) error)
 		if !h.IsMarked() {
 			return read()
 		}
-		if runBytes+batch.HeaderBytes+bodyLen > markedBytesMax || runTo != base {
+		if runBytes+batch.HeaderBytes+bodyLen > deliveryReadBytesMax || runTo != base {
 			if err := read(); err != nil {
 				return err
 			}
@@ -51,9 +51,11 @@ func eachMarked(visible *log.Log, from, to Offset, fn func(b batch.Batch) error)
 	return read()
 }
 
-// readMarked reads the batches of one request, which are all marked, and calls fn for each.
-func readMarked(visible *log.Log, r log.ReadRequest, fn func(b batch.Batch) error) error {
-	p, err := visible.Read(nil, r)
+// readDeliveryBatches reads a range that holds only delivery batches, and calls fn for each.
+func readDeliveryBatches(
+	partitionLog *log.Log, r log.ReadRequest, fn func(b batch.Batch) error,
+) error {
+	p, err := partitionLog.Read(nil, r)
 	if err != nil {
 		return fmt.Errorf("read deliveries at offset %d: %w", r.From, err)
 	}

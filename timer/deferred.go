@@ -1,0 +1,207 @@
+package timer
+
+import (
+	"fmt"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
+	"github.com/chronosdb/chronosdb/timer/window"
+)
+
+// deferredSet holds the entries that are due but have been taken out of the window, because they
+// wait for a batch in the staging log. An entry is either fenced, and waits until a possible
+// cancellation has been applied, or it waits for the command that expires it or sets its next due
+// time. The entries remain in the index. The step lock guards the set.
+type deferredSet struct {
+	entries     map[entry.Position]deferredEntry
+	low         entry.Key        // lower bound of the entries' keys
+	fenced      int              // number of fenced entries
+	needCommand []entry.Position // entries whose command is not appended yet
+	// awaitingNext tracks, by partition-log offset, the deliveries of recurring records whose next due
+	// time is not in the index yet.
+	awaitingNext window.Outstanding
+}
+
+// deferredEntry is an entry of a deferredSet.
+type deferredEntry struct {
+	entry.Entry
+	cachedOptions
+	until Offset       // staging offset that releases a fenced entry; 0 if not fenced
+	op    staging.Verb // command that an unfenced entry needs
+	sent  bool         // the command is in the staging log
+}
+
+func newDeferredSet() *deferredSet {
+	return &deferredSet{entries: map[entry.Position]deferredEntry{}, low: entry.MaxKey}
+}
+
+// put adds an entry unless its position is already in the set.
+func (l *deferredSet) put(e deferredEntry) {
+	if _, ok := l.entries[e.Position]; ok {
+		return
+	}
+	l.entries[e.Position] = e
+	l.low = entry.Min(l.low, e.Key)
+	if e.delivery.known {
+		l.awaitingNext.Add(e.delivery.base, 1)
+	}
+	if e.until > 0 {
+		l.fenced++
+	} else {
+		l.needCommand = append(l.needCommand, e.Position)
+	}
+}
+
+// has reports whether p is in the set.
+func (l *deferredSet) has(p entry.Position) bool {
+	_, ok := l.entries[p]
+	return ok
+}
+
+// remove deletes the entry at p and reports whether it existed.
+func (l *deferredSet) remove(p entry.Position) bool {
+	e, ok := l.entries[p]
+	if !ok {
+		return false
+	}
+	delete(l.entries, p)
+	if e.delivery.known {
+		l.awaitingNext.Done(e.delivery.base)
+	}
+	if e.until > 0 {
+		l.fenced--
+	}
+	if len(l.entries) == 0 {
+		l.low, l.needCommand = entry.MaxKey, l.needCommand[:0]
+	}
+	return true
+}
+
+// rekey updates the key of a recurring record that was moved after its delivery. It returns false
+// if the record is not waiting for its next due time.
+func (l *deferredSet) rekey(moved entry.Entry) bool {
+	e, ok := l.entries[moved.Position]
+	if !ok || e.until > 0 || e.op != staging.VerbNext {
+		return false
+	}
+	e.Entry = moved
+	l.entries[moved.Position] = e
+	l.low = entry.Min(l.low, moved.Key)
+	return true
+}
+
+// release removes the fenced entries that waited for the staging log to be applied up to the given
+// offset, and calls fn for each. These entries were not cancelled after all, for example because
+// two IDs had the same hash.
+func (l *deferredSet) release(to Offset, fn func(e entry.Entry)) {
+	if l.fenced == 0 {
+		return
+	}
+	for p, e := range l.entries {
+		if e.until > 0 && e.until <= to {
+			l.remove(p)
+			fn(e.Entry)
+		}
+	}
+}
+
+// commandsMax limits the commands that one step appends, as a single batch.
+const commandsMax = 16_384
+
+// sendCommands appends the commands that deferred entries are waiting for.
+func (s *Schedule) sendCommands() (worked bool, err error) {
+	st := &s.step
+	now := s.wall()
+	if len(st.deferred.needCommand) == 0 || s.mustWait(now) {
+		return false, nil
+	}
+	st.command = st.command[:0]
+	n := min(len(st.deferred.needCommand), commandsMax)
+	for _, p := range st.deferred.needCommand[:n] {
+		e, ok := st.deferred.entries[p]
+		if !ok || e.sent {
+			continue // The record was cancelled or replaced, or its command is already appended.
+		}
+		c, err := s.commandFor(&e, now)
+		if log.IsTransient(err) {
+			s.retryLater(now, err)
+			return false, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		st.command = append(st.command, c)
+	}
+	if len(st.command) > 0 {
+		_, err := s.o.Sink.Command(staging.BuildCommands(now, st.command))
+		if log.IsTransient(err) {
+			s.retryLater(now, err)
+			return false, nil
+		}
+		if err != nil {
+			return false, fmt.Errorf("append %d commands: %w", len(st.command), err)
+		}
+		for i := range st.command {
+			p := st.command[i].Key.Position
+			e := st.deferred.entries[p]
+			e.sent = true
+			st.deferred.entries[p] = e
+		}
+	}
+	st.deferred.needCommand = st.deferred.needCommand[:copy(st.deferred.needCommand,
+		st.deferred.needCommand[n:])]
+	return true, nil
+}
+
+// commandFor builds the command that expires a deferred record, ends it, or sets its next due time.
+func (s *Schedule) commandFor(e *deferredEntry, now UnixMs) (staging.Command, error) {
+	if !e.known {
+		if err := s.loadOptions(e); err != nil {
+			return staging.Command{}, err
+		}
+	}
+	c := staging.Command{Verb: e.op, Key: e.Key, ID: []byte(e.id)}
+	if c.Verb != staging.VerbNext {
+		return c, nil
+	}
+	// The delivery time can be unknown if an older version wrote the index, because that version did
+	// not replay deliveries. Fall back to the time of the latest delivery.
+	delivered := min(now, s.o.LastDeliveryMs)
+	if e.delivery.known {
+		var err error
+		if delivered, err = s.effectiveDeliveryTime(e.delivery); err != nil {
+			return staging.Command{}, err
+		}
+	}
+	due, ok, err := e.recur.Next(e.Occurrence+1, e.scheduled, delivered)
+	if err != nil {
+		// The rule was valid when the record was accepted, so the time zone database must have changed.
+		s.logger.Error("cannot compute the next due time of a recurring record; ending its recurrence",
+			zap.Stringer("position", e.Position), zap.Error(err))
+	}
+	if !ok {
+		c.Verb = staging.VerbEnd
+	}
+	c.Due = due
+	return c, nil
+}
+
+// loadOptions reads the schedule options of a deferred record from the staging log. They are not
+// cached after a restart.
+func (s *Schedule) loadOptions(e *deferredEntry) error {
+	d, err := s.decisionAt(e.Entry)
+	if err != nil {
+		return err
+	}
+	options, err := d.Terms()
+	if err != nil {
+		return err
+	}
+	e.cachedOptions = cachedOptions{id: string(options.ID), recur: options.Recur, delivery: e.delivery}
+	e.scheduled, err = s.scheduledFor(e.Entry, &d)
+	e.known = err == nil
+	return err
+}

@@ -1,0 +1,136 @@
+package timer
+
+import (
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// This file handles the delivery of records with schedule options (a schedule ID, an expiry or a
+// recurrence), and of records that an operator command refers to.
+
+// cachedOptions holds a record's schedule options from its delivery until the resulting command,
+// which saves a second read of the staging log.
+type cachedOptions struct {
+	id        string
+	recur     staging.Recurrence
+	scheduled UnixMs // time of this occurrence by the rule, ignoring moves
+	known     bool   // if false, the options have not been read yet
+	delivery  deliveryInfo
+}
+
+// inFlightRecord tracks an in-flight record that has schedule options or was moved in flight.
+type inFlightRecord struct {
+	entry.Entry           // current index entry
+	sentAs      entry.Key // key at the time of the delivery
+	cachedOptions
+	cancelled bool // cancelled or replaced in flight
+}
+
+// optionsRecord is a record with schedule options in the delivery batch being built.
+type optionsRecord struct {
+	at int // index in the batch
+	cachedOptions
+	hash  uint64 // hash of the schedule ID
+	until Offset // staging offset that releases the record, if it is fenced
+}
+
+// classify decides whether a due record with schedule options is delivered, fenced or expired.
+func (s *Schedule) classify(
+	e entry.Entry, d *staging.Decision, now UnixMs,
+) (r optionsRecord, v verdict, err error) {
+	options, err := d.Terms()
+	if err != nil {
+		return r, verdictDeliver, err
+	}
+	r.cachedOptions = cachedOptions{id: string(options.ID), recur: options.Recur, known: true}
+	if r.scheduled, err = s.scheduledFor(e, d); err != nil {
+		return r, verdictDeliver, err
+	}
+	if e.Flags.Has(entry.Named) {
+		r.hash = staging.HashID(options.ID)
+		if until, blocked := s.fence.blocked(r.hash); blocked {
+			r.until = until
+			return r, verdictFence, nil
+		}
+	}
+	if _, isHeld := s.step.holds.ends[e.Position]; isHeld {
+		r.until = untilHoldEnds
+		return r, verdictFence, nil
+	}
+	if now > options.Expire {
+		return r, verdictExpire, nil
+	}
+	return r, verdictDeliver, nil
+}
+
+// scheduledFor returns the time for which an occurrence was scheduled, ignoring moves.
+func (s *Schedule) scheduledFor(e entry.Entry, d *staging.Decision) (UnixMs, error) {
+	switch {
+	case e.Occurrence == 0:
+		return d.Due, nil
+	case !e.Flags.Has(entry.Moved):
+		return e.Due, nil
+	}
+	ov, ok, err := s.index.Place(s.partition, e.First())
+	if err == nil && !ok {
+		err = fmt.Errorf("%w: moved record %s has no due-time override", index.ErrFailed, e.Position)
+	}
+	return ov.Scheduled, err
+}
+
+// verdict is the action to take for a due record.
+type verdict uint8
+
+const (
+	verdictDeliver verdict = iota
+	verdictFence           // wait for an unapplied cancellation, replacement or move
+	verdictExpire
+)
+
+// deferEntry moves e, the first ready entry, from the window to the deferred set.
+func (s *Schedule) deferEntry(e entry.Entry, r optionsRecord, v verdict) {
+	st := &s.step
+	l := deferredEntry{Entry: e, cachedOptions: r.cachedOptions, op: staging.VerbExpire}
+	if v == verdictFence {
+		l.until = r.until
+	}
+	st.window.Skip()
+	st.deferred.put(l)
+}
+
+// allowed reports whether no record of the finished batch has been fenced since it was added. The
+// Sink calls it under the lock that covers the appends of cancellations.
+func (s *Schedule) allowed() bool {
+	if s.fence.hasPositions() {
+		for i := range s.step.sending {
+			if _, blocked := s.fence.blocked(hashPosition(s.step.sending[i].Position)); blocked {
+				return false
+			}
+		}
+	}
+	for i := range s.step.withOptions {
+		r := &s.step.withOptions[i]
+		if r.id == "" {
+			continue
+		}
+		if _, blocked := s.fence.blocked(r.hash); blocked {
+			return false
+		}
+	}
+	return true
+}
+
+// trackInFlight adds the records with schedule options in the batch just appended to step.inFlight.
+func (s *Schedule) trackInFlight(due []entry.Entry, l deliveryInfo) {
+	for i := range s.step.withOptions {
+		r := &s.step.withOptions[i]
+		e := due[r.at]
+		r.delivery, r.delivery.due = l, e.Due
+		s.step.inFlight[e.Position] = &inFlightRecord{
+			Entry: e, sentAs: e.Key, cachedOptions: r.cachedOptions,
+		}
+	}
+}
