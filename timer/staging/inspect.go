@@ -46,8 +46,8 @@ func (f DecisionFlags) String() string {
 	return strings.Join(names, ",")
 }
 
-// String returns the outcome's name. The text is part of the output format of chronos log and must
-// not be reworded.
+// String returns the outcome's name.
+// The text is part of the output format of chronos log and must not be reworded.
 func (f Fate) String() string {
 	switch f {
 	case FateDelivered:
