@@ -1,27 +1,27 @@
-// Package lockorder is the one order in which the server's locks are taken, and mutexes that are
-// held to it.
+// Package lockorder defines the global order in which the server acquires its locks, and provides
+// mutexes that check it.
 //
-// The order is the file ranks.go, from top to bottom. Each mutex names its rank in its type:
+// The order is that of the declarations in ranks.go. Each mutex states its rank in its type:
 //
 //	mu struct {
 //		lockorder.Mutex[lockorder.Partition]
 //		closed bool
 //	}
 //
-// In a normal build that is a sync.Mutex by another name. In a checking build each goroutine's
-// locks are recorded, and whoever takes one while it holds one of the same or a later rank panics
-// with both ranks and places. It does so before it waits, and whether or not anybody else wants the
-// lock: a test need not meet the deadlock, only take the way that is against the order.
+// In a normal build Mutex is an alias of sync.Mutex. A checking build records the locks of each
+// goroutine. It panics if a goroutine acquires a lock while it holds one of the same or a later
+// rank, and prints both ranks and call sites. The check needs no contention, so a test finds a
+// wrong order without running into the deadlock.
 //
-//   - Reading counts as writing: a writer that waits keeps new readers out.
-//   - TryLock waits for nobody and may go against the order. What it has got counts as held.
-//   - A sync.Cond lets go of its lock and takes it again, which is judged like the first time.
-//   - A lock may be released by another goroutine. Until then it counts for the one that took it.
-//     If that may end before, it takes the lock within [Apart]: the runtime gives a goroutine's
-//     identity to a new one, which would be charged with the lock.
-//   - To wait for a channel or for another goroutine with a lock held is not seen.
+//   - A read lock counts like a write lock, because a waiting writer blocks new readers.
+//   - TryLock cannot block, so it may ignore the order. A lock that it acquires counts as held.
+//   - When a sync.Cond reacquires its lock, the order is checked again.
+//   - Another goroutine may release a lock, which counts for the acquiring goroutine until then. If
+//     that goroutine may exit first, it must acquire the lock inside [Detached]. The runtime reuses
+//     goroutine identities, so a new goroutine would otherwise inherit the lock.
+//   - Waiting for a channel or another goroutine while holding a lock is not detected.
 //
-// A checking build is one with the race detector, or with the tag invariants or locks (make locks).
-// The last one turns on nothing else. The tag invariants is Pebble's as well, which then ends every
-// test that abandons an index as a crash does.
+// The race detector and the build tags invariants and locks select a checking build. The tag locks
+// (make locks) enables nothing else. The tag invariants also enables Pebble's checks, which abort
+// every test that abandons an index to simulate a crash.
 package lockorder

@@ -2,6 +2,6 @@
 
 package lockorder
 
-// goroutine returns the address of the runtime's record of the goroutine that calls. Go's only
-// other answer is the number in a stack trace, which takes a thousand times as long.
+// goroutine returns the address of the runtime's descriptor of the calling goroutine. The
+// alternative, parsing a stack trace, takes a thousand times as long.
 func goroutine() uintptr

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// goroutine returns the number of the goroutine that calls. It is slow, and each number costs a
-// holder for good: enough for tests on a processor for which no server is released.
+// goroutine returns the number of the calling goroutine. It is slow, and leaks one holder for each
+// goroutine. That is acceptable for tests on an architecture that has no release.
 func goroutine() string {
 	var trace [32]byte // "goroutine 17 [running]:"
 	return strings.Fields(string(trace[:runtime.Stack(trace[:], false)]))[1]

@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/invariant"
 )
 
-// hold is a lock, and where it was taken.
+// hold records a held lock and the call site that acquired it.
 type hold struct {
 	level *level
 	lock  any
@@ -30,25 +30,26 @@ func (h hold) String() string {
 	return fmt.Sprintf("%s (%s:%d)", h.level.name, at.File, at.Line)
 }
 
-// holds are locks by the index of their level: the committer has thousands of a few ranks.
+// holds lists the held locks by level, because the committer holds thousands of locks of a few
+// ranks.
 type holds [][]hold
 
 func noHolds() holds { return make(holds, len(levels)) }
 
-// holder is what one goroutine holds. Each has a mutex of its own: a common one would put all
-// goroutines in an order, and hide their races from the detector.
+// holder records the locks of one goroutine. Each holder has its own mutex. A shared mutex would
+// synchronize all goroutines, and hide their races from the race detector.
 type holder struct {
 	mu struct {
-		sync.Mutex // others come only to release a lock that was handed to them
+		sync.Mutex // Other goroutines use it only to release a lock that was handed to them.
 		holds      holds
 	}
 }
 
-// holders has a *holder by goroutine. The runtime uses goroutines again, so there are as many as
-// ever ran at one time.
+// holders maps each goroutine to its *holder. The runtime reuses goroutines, so the peak number of
+// goroutines bounds the map.
 var holders sync.Map
 
-// current returns the holder of the goroutine that calls.
+// current returns the holder of the calling goroutine.
 func current() *holder {
 	g := goroutine()
 	if h, ok := holders.Load(g); ok {
@@ -60,7 +61,7 @@ func current() *holder {
 	return h
 }
 
-// check panics if a lock may not be taken beside those that are held.
+// check panics if acquiring the lock would violate the order.
 func (h *holder) check(taken hold) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -95,7 +96,7 @@ func (h *holder) remove(l *level, lock any) bool {
 	return i >= 0
 }
 
-// swap puts other holds in the place of those that it returns.
+// swap replaces the recorded locks, and returns the previous ones.
 func (h *holder) swap(next holds) holds {
 	h.mu.Lock()
 	defer h.mu.Unlock()

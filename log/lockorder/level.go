@@ -10,18 +10,18 @@ import (
 	"github.com/chronosdb/chronosdb/log/invariant"
 )
 
-// Types have no order that a program could ask for, so it is read from their source: there is no
-// second list, and no numbers, that could disagree with it.
+// Reflection does not reveal the order of type declarations, so the order is parsed from the
+// source. That avoids a second list that could disagree with it.
 //
 //go:embed ranks.go
 var ranksSource string
 
-// level is a rank's place in the order.
+// level is a rank's position in the order.
 type level struct {
 	name    string
 	index   int    // from the top
 	several bool   // a goroutine may hold more than one
-	under   *level // but only while it holds one of these; nil: at any time
+	under   *level // if not nil, holding several requires a lock of this level
 }
 
 // levels are all ranks, by name.

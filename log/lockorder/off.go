@@ -10,11 +10,11 @@ type Mutex[R Rank] = sync.Mutex
 // RWMutex is a sync.RWMutex of rank R.
 type RWMutex[R Rank] = sync.RWMutex
 
-// MayTake says that the caller takes a lock of rank R now and then, so seldom that a test would
-// hardly see it. The checking build judges it as if it did each time.
+// MayTake declares that the caller sometimes acquires a lock of rank R, too rarely for tests to
+// see. A checking build verifies the order at each call.
 func MayTake[R Rank]() {}
 
-// Apart runs f as if another goroutine did: the caller's locks do not count for it, and what it
-// leaves locked counts for nobody. It is for a worker that takes locks for others to release, and
-// for the hooks by which a test acts in the middle of an operation.
+// Detached runs f as if in another goroutine. The caller's locks do not count inside f, and locks
+// that f leaves held belong to no goroutine. It serves workers that acquire locks for others to
+// release, and test hooks that run in the middle of an operation.
 func Apart(f func()) { f() }

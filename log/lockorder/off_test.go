@@ -11,6 +11,6 @@ import (
 func TestANormalBuildHasPlainMutexes(t *testing.T) {
 	if reflect.TypeFor[Mutex[Log]]() != reflect.TypeFor[sync.Mutex]() ||
 		reflect.TypeFor[RWMutex[Log]]() != reflect.TypeFor[sync.RWMutex]() {
-		t.Error("they are types of their own, whose calls may cost something")
+		t.Error("the mutexes are not aliases, so their calls may add overhead")
 	}
 }

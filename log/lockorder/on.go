@@ -7,7 +7,7 @@ import "sync"
 // Mutex is a sync.Mutex of rank R.
 type Mutex[R Rank] struct {
 	mu     sync.Mutex
-	holder *holder // who has taken it; owned by mu
+	holder *holder // the goroutine that holds mu
 }
 
 // Lock takes the mutex. It panics if that is against the order.
@@ -38,7 +38,7 @@ func (m *Mutex[R]) Unlock() {
 // RWMutex is a sync.RWMutex of rank R.
 type RWMutex[R Rank] struct {
 	mu     sync.RWMutex
-	holder *holder // who has taken it for writing; owned by mu
+	holder *holder // the goroutine that holds mu for writing
 }
 
 // Lock takes the mutex for writing. It panics if that is against the order.
@@ -90,13 +90,13 @@ func (m *RWMutex[R]) RUnlock() {
 	m.mu.RUnlock()
 }
 
-// MayTake says that the caller takes a lock of rank R now and then, so seldom that a test would
-// hardly see it. It panics if that would be against the order.
+// MayTake declares that the caller sometimes acquires a lock of rank R, too rarely for tests to
+// see. It panics if that would violate the order.
 func MayTake[R Rank]() { current().check(newHold[R](nil)) }
 
-// Apart runs f as if another goroutine did: the caller's locks do not count for it, and what it
-// leaves locked counts for nobody. It is for a worker that takes locks for others to release, and
-// for the hooks by which a test acts in the middle of an operation.
+// Detached runs f as if in another goroutine. The caller's locks do not count inside f, and locks
+// that f leaves held belong to no goroutine. It serves workers that acquire locks for others to
+// release, and test hooks that run in the middle of an operation.
 func Apart(f func()) {
 	h := current()
 	defer h.swap(h.swap(noHolds()))

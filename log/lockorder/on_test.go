@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// refusal returns the text with which f panics, or "".
-func refusal(f func()) (text string) {
+// panicText returns the message with which f panics, or "".
+func panicText(f func()) (text string) {
 	defer func() {
 		if r := recover(); r != nil {
 			text = fmt.Sprint(r)
@@ -23,7 +23,7 @@ func refusal(f func()) (text string) {
 	return ""
 }
 
-// nest takes the locks one within the other.
+// nest acquires the locks in order, and then releases them.
 func nest(locks ...sync.Locker) {
 	for _, l := range locks {
 		l.Lock()
@@ -68,10 +68,10 @@ func TestOrder(t *testing.T) {
 		"upwards from reading":          {[]sync.Locker{reader{&manager}, &admin}, true},
 		"reading twice":                 {[]sync.Locker{reader{&manager}, reader{&manager}}, true},
 	} {
-		if text := refusal(func() { nest(c.locks...) }); (text != "") != c.refused {
+		if text := panicText(func() { nest(c.locks...) }); (text != "") != c.refused {
 			t.Errorf("%s: refusal %q", name, text)
 		}
-		if text := refusal(func() { nest(&admin) }); text != "" {
+		if text := panicText(func() { nest(&admin) }); text != "" {
 			t.Fatalf("%s: something still counts as held: %s", name, text)
 		}
 	}
@@ -82,7 +82,7 @@ func TestARefusalNamesBothLocksAndPlaces(t *testing.T) {
 	var log struct{ Mutex[Log] }
 	log.Lock()
 	defer log.Unlock()
-	text := refusal(func() { partition.Lock() })
+	text := panicText(func() { partition.Lock() })
 	want := regexp.MustCompile(`Partition \(\S+/on_test.go:(\d+)\) is taken while Log \(\S+/on_test.go:(\d+)\) is held`)
 	if found := want.FindStringSubmatch(text); found == nil || found[1] == found[2] {
 		t.Errorf("refusal %q", text)
@@ -95,7 +95,7 @@ func TestLocksAreReleasedInAnyOrder(t *testing.T) {
 	first.Lock()
 	second.Lock()
 	first.Unlock()
-	if refusal(func() { nest(&admin) }) == "" {
+	if panicText(func() { nest(&admin) }) == "" {
 		t.Error("the second one is forgotten")
 	}
 	second.Unlock()
@@ -120,8 +120,8 @@ func TestTryLock(t *testing.T) {
 			t.Fatal("want the first try to succeed, and the second to fail")
 		}
 		leaf.Unlock()
-		if refusal(func() { nest(&admin) }) == "" {
-			t.Error("what was got by a try does not count as held")
+		if panicText(func() { nest(&admin) }) == "" {
+			t.Error("a lock from TryLock does not count as held")
 		}
 		c.unlock()
 		nest(&admin)
@@ -169,7 +169,7 @@ func TestCond(t *testing.T) {
 	wait()
 	leaf.Lock()
 	defer leaf.Unlock()
-	if refusal(wait) == "" {
+	if panicText(wait) == "" {
 		t.Error("it has waited with a later lock held")
 	}
 }
@@ -180,7 +180,7 @@ func TestMayTake(t *testing.T) {
 	defer partition.Unlock()
 	MayTake[Log]()
 	MayTake[Log]() // it is not held after that
-	if refusal(MayTake[LogSwapping]) == "" {
+	if panicText(MayTake[LogSwapping]) == "" {
 		t.Error("an earlier rank may be taken")
 	}
 }
@@ -192,12 +192,12 @@ func TestApart(t *testing.T) {
 	defer log.Unlock()
 	Apart(func() {
 		nest(&admin, &otherLog)
-		if refusal(func() { nest(&otherLog, &admin) }) == "" {
+		if panicText(func() { nest(&otherLog, &admin) }) == "" {
 			t.Error("the order does not hold in there")
 		}
 	})
-	if refusal(func() { nest(&admin) }) == "" {
-		t.Error("what was held before is forgotten")
+	if panicText(func() { nest(&admin) }) == "" {
+		t.Error("the caller's locks were forgotten")
 	}
 }
 
@@ -209,7 +209,8 @@ func TestWhatIsLeftLockedApartCountsForNobody(t *testing.T) {
 	log.Unlock()
 }
 
-// TestTheOrderIsTheFile holds the levels against what Go's parser finds in it.
+// TestLevelsMatchRanksFile compares the levels with the declarations that Go's parser finds in
+// ranks.go.
 func TestTheOrderIsTheFile(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "", ranksSource, parser.ParseComments)
 	if err != nil {
@@ -237,8 +238,8 @@ func TestTheOrderIsTheFile(t *testing.T) {
 }
 
 func TestARankFromElsewhereIsRefused(t *testing.T) {
-	type elsewhere Leaf
-	if refusal(func() { nest(&Mutex[elsewhere]{}) }) == "" {
+	type unknown Leaf
+	if panicText(func() { nest(&Mutex[unknown]{}) }) == "" {
 		t.Error("it was taken")
 	}
 }

@@ -1,132 +1,148 @@
 package lockorder
 
-// The order, from top to bottom: who holds a lock takes only those of later ranks.
+// These are the ranks in order. A goroutine that holds a lock may acquire only locks of later
+// ranks.
 //
-// Some things are held like locks and are no mutexes. Nothing checks them; they are taken in this
-// order, with no mutex held but HTTPServing or a Shard:
+// Some semaphores are held like locks, but are not checked. They are acquired in this order, while
+// no mutex other than HTTPServing or a Shard is held:
 //
-//  1. a place among the scans of the HTTP API, then one among its requests (both before
-//     HTTPServing);
-//  2. a topic's steadiness, while it is paused, resumed or given partitions: who holds
-//     ManagerAdmin only tries;
-//  3. a place among the operator's commands to a partition;
-//  4. the names that a batch uses in its topic (schedule ids and message ids), all at once.
+//  1. a scan slot of the HTTP API, and then a request slot (both before HTTPServing);
+//  2. Siblings.Hold, which serializes pausing, resuming and growing a topic (a holder of
+//     ManagerAdmin may only use TryHold);
+//  3. a slot for an operator's command to a partition;
+//  4. the locks on a batch's schedule IDs and message IDs, all at once.
 //
-// Memory for an append (log.Buffers.Reserve) is waited for after these, and before Commit and all
-// later ranks: their holders are the ones who free it.
+// Buffer memory (log.Buffers.Reserve) is reserved after these semaphores. It must be reserved
+// before Commit and all later ranks, because their holders are the goroutines that free it.
 type (
-	// HTTPServing is httpapi.API.serving: read for a whole request, which may ask for anything.
+	// HTTPServing is httpapi.API.serving. It is read-locked for a whole request, which may call any
+	// layer.
 	HTTPServing one
-	// WatcherLook is health.Watcher.look: a look reads the figures of all floors.
+	// HealthCheck serializes the checks of health.Watcher, which read the statistics of all layers.
 	WatcherLook one
-	// FetchSession is fetchSession.mu of kafkaproto/api: a session is entered into the cache with it.
+	// FetchSession is fetchSession.mu in kafkaproto/api. It is held while a session is added to the
+	// cache.
 	FetchSession one
-	// ShareTurn is queue.turn of groups/dispatch: held while a partition is read for one member.
+	// ShareFetch is held in groups/dispatch while a partition is read for one member of a share group.
 	ShareTurn one
-	// ShareGroup is group.mu of groups/dispatch: partitions are looked up and watched with it.
+	// ShareGroup is group.mu in groups/dispatch. It is held while partitions are looked up and
+	// watched.
 	ShareGroup one
-	// Shard is coordinator.Shard.mu, of groups or of transactions: held while records are appended,
-	// but not until they are durable. Answers are given after it is released.
+	// Shard is coordinator.Shard.mu, for groups or transactions. It is held while records are
+	// appended, but not until they are durable. Responses are sent after it is released.
 	Shard one
 
-	// PartitionTelling is partition.Partition.telling: its holder may wait for room on the disk, which
-	// the deletion of a topic makes. So who holds ManagerAdmin, or MemberRole, only tries it.
+	// PartitionPropagating is partition.Partition.propagating. Its holder may wait for disk space that
+	// only a topic deletion frees. A holder of ManagerAdmin or MemberRole therefore uses only TryLock
+	// on it.
 	PartitionTelling one
-	// ManagerAdmin is replication.Manager.admin: a change of topics opens and closes partitions.
+	// ManagerAdmin is replication.Manager.admin. It is held while a topic change opens and closes
+	// partitions.
 	ManagerAdmin one
-	// ProducerIDs is replication.Manager.ids: a new block of ids is a command to the metadata.
+	// ProducerIDs is replication.Manager.ids. It is held while a metadata command allocates a block of
+	// producer IDs.
 	ProducerIDs one
-	// MemberOwner is cluster.runner.owner: held while a replica group advances, which commits metadata
-	// and calls its partitions.
+	// MemberOwner is cluster.runner.owner. It is held while a Raft group advances, which commits
+	// metadata and calls the partitions.
 	MemberOwner one
-	// MetadataStore is metadata.Store.mu: held until a command is durable in the store's own log.
+	// MetadataStore is metadata.Store.mu. It is held until a command is durable in the metadata log.
 	MetadataStore one
 
-	// MemberRole is cluster.Member.role: held while all partitions begin or cease to lead.
+	// MemberRole is held in package cluster while all partitions of a Raft group gain or lose their
+	// leadership.
 	MemberRole one
-	// PartitionCompacting is partition.Partition.compacting: held for minutes, and the partition's
-	// other work goes on meanwhile.
+	// PartitionCompacting is partition.Partition.compacting. It is held for minutes, while the
+	// partition's other work continues.
 	PartitionCompacting one
-	// PartitionWork is partition.Partition.work: a checkpoint, retention or the close, each of which
-	// calls the schedule and both logs.
+	// PartitionWork is partition.Partition.work. It is held during a checkpoint, retention or closing,
+	// which call the schedule and both logs.
 	PartitionWork one
-	// PartitionFollowing is partition.Partition.following: held while a follower reads what was
-	// committed into its producer window.
+	// PartitionFollowing is partition.Partition.following. It is held while a follower applies
+	// committed batches to its producer state.
 	PartitionFollowing one
-	// ScheduleCleaning is timer.Schedule.cleaning: a cleaning rewrites the staging log.
+	// ScheduleCleaning is timer.Schedule.cleaning. It is held while the staging log is rewritten.
 	ScheduleCleaning one
-	// LogCompacting is log.Log.compacting: the filter of a rewrite, and who hears of a replaced
-	// segment, may ask the schedule.
+	// LogCompacting is log.Log.compacting. The callbacks of a rewrite run under it, and may call the
+	// schedule.
 	LogCompacting one
-	// ScheduleSettling is timer.Schedule.settling: a settlement looks between the schedule's steps.
+	// ScheduleSettling is timer.Schedule.settling. Its holder reads the schedule's state between two
+	// steps.
 	ScheduleSettling one
-	// ScheduleStep is timer.Schedule.step: a step reads the staging log, changes the index and appends
+	// ScheduleStep is timer.Schedule.step. A step reads the staging log, updates the index and appends
 	// to the partition.
 	ScheduleStep one
-	// DedupSaving is dedup.Memory.saving: held for each change of the message ids on disk.
+	// DedupSaving is dedup.Tracker.saving. It is held during each change of the message IDs on disk.
 	DedupSaving one
 
-	// LogSwapping is log.Log.swapping: held until replaced or deleted files have gone, for which no
-	// commit must wait. A read may wait for it, so nobody reads a log with a later lock held.
+	// LogSwapping is log.Log.swapping. It is held until replaced or deleted files are removed, so
+	// commits must not need it. A read may wait for it, so a log must not be read under a lock of a
+	// later rank.
 	LogSwapping one
-	// Commit is log.Committer.commit: one commit at a time.
+	// Commit is log.Committer.commit. It serializes group commits.
 	Commit one
-	// LogCommitting is log.Member.busy and log.Log.committing. A commit takes both of each dirty log,
-	// in the order of its queue, and keeps them until that log is told.
+	// LogCommitting is log.CommitParticipant.busy and log.Log.committing. A group commit acquires both
+	// for each dirty log, in queue order, and holds them until it has notified that log's owner.
 	LogCommitting severalUnder[Commit]
-	// CommitDraining is log.Committer.draining: a commit that finds the journal full drains logs.
+	// CommitWriteBack serializes the write-back of buffered bytes to segments. A group commit takes it
+	// if the journal is full.
 	CommitDraining one
-	// LogFlushing is log.Log.flushing: held during syncs. A drain writes many logs before it syncs
-	// any.
+	// LogFlushing is log.Log.flushing. It is held during syncs. A write-back holds it for many logs,
+	// because it writes all of them before it syncs any.
 	LogFlushing severalUnder[CommitDraining]
-	// CommitNotify is log.Committer.notify: held while a partition is told of a commit, or the owner
-	// of a failure.
+	// CommitNotify is log.Committer.notify. It is held while the callbacks for a commit or a failure
+	// run.
 	CommitNotify one
 
-	// Partition is partition.Partition.mu: held across an append. It comes after the locks of a
-	// commit, which tells the partition with them held: so nobody flushes or cuts a log under it.
+	// Partition is partition.Partition.mu. It is held across an append. A group commit notifies the
+	// partition while it holds the locks above, so a log must not be flushed or truncated under this
+	// lock.
 	Partition one
-	// SegmentRepair is segment.repair of log: to rebuild the active segment's index stops appends.
+	// SegmentRepair is segment.repair in package log. It precedes Log, because rebuilding the active
+	// segment's index blocks appends.
 	SegmentRepair one
-	// Log is log.Log.mu: held for one append. The only syncs under it are those of a new leader epoch,
-	// of a rebuilt index and of a truncation.
+	// Log is log.Log.mu. It is held for one append. The only syncs under it are for a new leader
+	// epoch, a rebuilt index and a truncation.
 	Log one
-	// JournalCommit is journal.Journal.commit: held while a record is written and synced.
+	// JournalCommit is journal.Journal.commit. It is held while a record is written and synced.
 	JournalCommit one
 
-	// Manager is replication.Manager.mu: short, but a partition's figures are added up under it.
+	// Manager is replication.Manager.mu. It is held briefly, but a partition's statistics are read
+	// under it.
 	Manager one
-	// Dedup is dedup.Memory.mu: the ids of a batch are judged under Partition.
+	// Dedup is dedup.Tracker.mu. It follows Partition, under which a batch's message IDs are checked.
 	Dedup one
-	// DedupFilter is dedup.Memory.filter: held while ids that a start has read go into the index.
+	// DedupFilter is dedup.Tracker.filter. It is held while recovered message IDs are written to the
+	// index.
 	DedupFilter one
-	// IndexLease is lease.mu of timer/index: read for each of Pebble's file operations.
+	// IndexLease is lease.mu in timer/index. It is read-locked for each of Pebble's file operations.
 	IndexLease one
-	// HTTPConnections is connections.mu of httpserver: a connection that is closed to make room gives
-	// its handle back to the listener's reserve.
+	// HTTPConnections is connections.mu in httpserver. An evicted connection is closed under it, which
+	// returns its file descriptor to the listener's reserve.
 	HTTPConnections one
 
-	// Files is every lock under which files are used, and nothing else but leaves: those of a
-	// segment's handle and tables, of the note, of the journal's files, of the file of the clock, and
-	// the like.
+	// Files is the rank of every lock that is held only across file operations and leaf locks.
+	// Examples are the locks of a segment's files, the recovery-point file, the journal's files and
+	// the clock file.
 	Files one
-	// PooledFile is pooledFile.state of log/vfs: any use of a file may have to open it again. A rename
-	// takes all that are open under one name, in the order of their list; others are only tried.
+	// PooledFile is pooledFile.state in log/vfs. Any file operation may take it to reopen the file. A
+	// rename takes it for all open files of one name, in list order. Other code uses TryLock for a
+	// second file.
 	PooledFile several
-	// Leaf is every lock under which no other is taken, and so no file is used.
+	// Leaf is the rank of every lock under which no other lock is acquired. That excludes file
+	// operations.
 	Leaf one
 )
 
-// Rank is a place in the order.
+// Rank is the constraint for the rank types above.
 type Rank interface{ ~struct{ ranked struct{} } }
 
 // one is a rank of which a goroutine holds one lock at a time.
 type one struct{ ranked struct{} } //nolint:unused // The field is what makes a type a Rank.
 
-// several is a rank of which it may hold more. The rank says why two who do cannot wait for each
-// other.
+// several is a rank of which a goroutine may hold more than one lock. The rank's comment explains
+// why that cannot deadlock.
 type several one
 
-// severalUnder is a rank of which only the holder of a Guard may hold more. Locks that are taken
-// together have the same Guard, so there is no second one who could want them in another order.
+// severalUnder is a rank of which a goroutine may hold several locks only while it holds a Guard
+// lock. The guard excludes any other goroutine that could acquire them in a different order.
 type severalUnder[Guard Rank] one
