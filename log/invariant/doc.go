@@ -1,10 +1,10 @@
-// Package invariant states what the code promises about itself.
+// Package invariant provides assertions.
 //
-// A broken promise is a bug of ours, never a fault of the disk or of a client: those are returned
-// as errors. After a broken promise the state in memory is not to be trusted, so the process ends
-// and recovery, which is tested, starts from the durable state.
+// A violated invariant is a bug in the server. Faults of the disk or of a client are returned as
+// errors instead. After a violation the state in memory cannot be trusted, so the process exits,
+// and recovery starts from the durable state.
 //
-// [Check] is for conditions that cost next to nothing and is always on. Checks that cost more (a
-// walk over a list, a second checksum) go behind [Enabled], which is constant, so that a normal
-// build drops them. This is the only package that calls panic.
+// [Check] is for cheap conditions, and is always enabled. Expensive checks, such as a list
+// traversal or a second checksum, are guarded by the constant [Enabled], so that a normal build
+// omits them. This is the only package that calls panic.
 package invariant

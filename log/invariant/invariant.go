@@ -2,9 +2,9 @@ package invariant
 
 import "fmt"
 
-// Check panics with the formatted text unless cond holds. The text says what was found and what
-// was promised ("append at 7, want 9"). The arguments are evaluated and boxed even when cond
-// holds: on a path that runs for every record, write an if around [Unreachable] instead.
+// Check panics with the formatted message unless cond is true. The message should state the actual
+// and the expected value ("append at 7, want 9"). The arguments are evaluated and boxed even if
+// cond is true, so code that runs for every record should use an if statement with [Unreachable].
 func Check(cond bool, format string, args ...any) {
 	if !cond {
 		fail(format, args)
