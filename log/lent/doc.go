@@ -1,5 +1,5 @@
-// Package lent lends memory for bytes on their way between brokers. New memory for each message is
-// cleared, faulted in and collected, which was a quarter of a broker's work.
+// Package bufpool pools the buffers of messages between brokers. Without it, zeroing, page faults
+// and garbage collection for those buffers take a quarter of a broker's CPU time.
 //
-// To give nothing back is safe: it is collected.
+// A buffer that is never released is simply garbage collected.
 package lent

@@ -6,12 +6,12 @@ import (
 	"sync/atomic"
 )
 
-// Sizes from 2^classMin to 2^classMax are lent, rounded up to a power of two.
+// Buffers from 2^classMin to 2^classMax bytes are pooled. Sizes are rounded up to a power of two.
 const classMin, classMax = 14, 23
 
-var pools [classMax + 1]sync.Pool // of *[]byte; at rest they empty by themselves
+var pools [classMax + 1]sync.Pool // of *[]byte, indexed by size class
 
-// Take returns n bytes of any content.
+// Get returns a buffer of n bytes, which is not zeroed.
 func Take(n int) []byte {
 	class := bits.Len(uint(max(n, 1) - 1))
 	if class < classMin || class > classMax {
@@ -23,32 +23,34 @@ func Take(n int) []byte {
 	return make([]byte, n, 1<<class)
 }
 
-// Loan is memory that goes back when the last one who uses it says so. A nil one does nothing.
+// Ref counts the references to a buffer, and returns it to the pool when the last one is released.
+// The methods of a nil Ref do nothing.
 type Loan struct {
 	memory []byte
-	users  atomic.Int32
+	refs   atomic.Int32
 }
 
-// Of returns the loan of what Take has returned, with the caller as its only user.
+// NewRef returns the first reference to a buffer from Get, or nil if buffers of its size are not
+// pooled.
 func Of(p []byte) *Loan {
 	if n := cap(p); n < 1<<classMin || n > 1<<classMax || n&(n-1) != 0 {
 		return nil
 	}
 	l := &Loan{memory: p}
-	l.users.Store(1)
+	l.refs.Store(1)
 	return l
 }
 
-// Share adds a user. The caller is one.
+// Retain adds a reference. The caller must already hold one.
 func (l *Loan) Share() {
 	if l != nil {
-		l.users.Add(1)
+		l.refs.Add(1)
 	}
 }
 
-// Return says that a user is through.
+// Release drops a reference.
 func (l *Loan) Return() {
-	if l != nil && l.users.Add(-1) == 0 {
+	if l != nil && l.refs.Add(-1) == 0 {
 		pools[bits.Len(uint(cap(l.memory)-1))].Put(&l.memory)
 	}
 }
