@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-// random is 0 for seeds that the tests choose themselves.
+// random is the seed from the command line, or 0 to let each test choose.
 var random = flag.Uint64("random.seed", 0,
 	"the seed of random tests that have no flag of their own")
 
-// New returns a seed that nobody has seen yet, or the one that was asked for. A test that fails
-// says how to run it again.
+// New returns a random seed, or the value of -random.seed. If the test fails, it logs the command
+// that reproduces the failure.
 func New(t testing.TB) uint64 {
 	t.Helper()
 	s := *random
@@ -27,8 +27,8 @@ func New(t testing.TB) uint64 {
 	return s
 }
 
-// Fresh yields n seeds that nobody has seen yet, or as many from the one on that was asked for:
-// what a test demands of many histories together holds then, too.
+// Fresh yields n consecutive seeds, starting at a random seed or at -random.seed. It always yields
+// all n, so that assertions about the runs as a whole also hold when a failure is reproduced.
 func Fresh(n int) iter.Seq[uint64] {
 	first := *random
 	for first == 0 {
@@ -37,8 +37,7 @@ func Fresh(n int) iter.Seq[uint64] {
 	return from(first, uint64(n))
 }
 
-// First yields the same n seeds at each run, from 0 on, or as many from the one on that was asked
-// for.
+// First yields n consecutive seeds, starting at 0 or at -random.seed.
 func First(n uint64) iter.Seq[uint64] { return from(*random, n) }
 
 func from(first, n uint64) iter.Seq[uint64] {
