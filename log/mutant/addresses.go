@@ -2,7 +2,8 @@ package mutant
 
 // The faults of joining, addresses and placement.
 const (
-	// BootstrapUnheard bootstraps a cluster although the brokers of another one send heartbeats.
+	// BootstrapIgnoresHeartbeats bootstraps a cluster although the brokers of another one send
+	// heartbeats.
 	BootstrapUnheard Name = "bootstrap-unheard"
 	// MovedNotSought sends heartbeats only to the last known address of a broker.
 	MovedNotSought Name = "moved-not-sought"

@@ -1,8 +1,8 @@
-// Package mutant names deliberate faults, each at one place in the code, that the crash and
-// delivery tests must notice.
+// Package mutant lists deliberate bugs that the tests must detect. Each is guarded by a call of
+// [On] in the product code.
 //
-// A test that cannot fail proves nothing. With the build tag mutants, the environment variable
-// CHRONOS_MUTANT switches on one fault by its name (for example CHRONOS_MUTANT=no-fsync), and the
-// test runs are expected to fail. Without the tag, [On] is constant false and the compiler drops
-// the faulty branch, so that a released binary cannot be told to misbehave.
+// With the build tag mutants, the environment variable CHRONOS_MUTANT enables one bug by name, for
+// example CHRONOS_MUTANT=no-fsync. `make mutants` then expects a specific test to fail. Without the
+// tag, [On] is always false and the compiler removes the faulty branch, so a released binary cannot
+// be made to misbehave.
 package mutant

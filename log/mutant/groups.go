@@ -1,126 +1,134 @@
 package mutant
 
-// The faults of replicated groups: each leaves out a rule of replication/group/DESIGN.md.
+// Each of these bugs omits a rule of replication/group/DESIGN.md or replication/cluster/DESIGN.md.
+// A mark is a Raft entry that carries the end offsets of partition logs.
 const (
-	// StartKeepsTail leaves bytes behind the newest mark in the logs at a start.
+	// StartKeepsTail does not truncate the logs to the newest mark at startup.
 	StartKeepsTail Name = "start-keeps-tail"
-	// StartKeepsMarks leaves a start the marks whose bytes were never durable.
+	// StartKeepsMarks keeps marks at startup whose batches never became durable.
 	StartKeepsMarks Name = "start-keeps-marks"
-	// RotTakenForTail drops marks whose bytes are missing, though they were durable.
+	// CorruptionTakenForTornTail drops marks whose batches are missing, although they were durable.
 	RotTakenForTail Name = "rot-taken-for-tail"
 	// CommitVolatile forgets the commit index at a start.
 	CommitVolatile Name = "commit-volatile"
-	// MembersNotReplayed takes all that is committed for applied at a start.
+	// MembersNotReplayed treats all committed entries as applied at startup.
 	MembersNotReplayed Name = "members-not-replayed"
-	// ProofIgnored keeps a commit index that is older than a replica's snapshot.
+	// CheckpointIgnored keeps a commit index that is older than a replica's checkpoint.
 	ProofIgnored Name = "proof-ignored"
-	// PairTorn marks the two logs of a partition one after the other.
+	// PairTorn puts the two logs of a partition into separate marks.
 	PairTorn Name = "pair-torn"
 	// BrokenMarked lets a leader propose the bounds of a partition that has just gone offline.
 	BrokenMarked Name = "broken-marked"
-	// RaftBeforeBytes acknowledges a mark whose bytes have found no room.
+	// RaftBeforeBytes acknowledges a mark whose batches did not fit on the disk.
 	RaftBeforeBytes Name = "raft-before-bytes"
-	// ReserveUnused has no space for a vote on a full disk.
+	// ReserveUnused does not use the reserved space to store a vote on a full disk.
 	ReserveUnused Name = "reserve-unused"
-	// MarksOutliveBytes sends a mark with what a cleaning has left of its bytes.
+	// MarksOutliveBytes sends a mark although cleaning has removed some of its batches.
 	MarksOutliveBytes Name = "marks-outlive-bytes"
-	// CopyKeepsOldPart goes on with a log beyond whose end the source has compacted.
+	// TransferKeepsOldPart resumes the transfer of a log although the source has compacted beyond its
+	// end.
 	CopyKeepsOldPart Name = "copy-keeps-old-part"
-	// DropUnproven lets a member drop bytes before its snapshot proves the commit.
+	// DropBeforeCheckpoint lets a replica remove data that no checkpoint covers.
 	DropUnproven Name = "drop-unproven"
 	// LeadBeforeCommit lets the partitions lead as soon as the member is elected.
 	LeadBeforeCommit Name = "lead-before-commit"
-	// LeadBeforeFollowed delivers before the schedule has followed to the commit.
+	// LeadBeforeApplied delivers before the schedule has applied all committed batches.
 	LeadBeforeFollowed Name = "lead-before-followed"
 	// DueNowForgotten lets a new leader forget which records were due at once.
 	DueNowForgotten Name = "due-now-forgotten"
-	// LoserKeepsTail leaves a deposed leader the bytes that it has not marked.
+	// DeposedKeepsTail lets a deposed leader keep the batches that no mark covers.
 	LoserKeepsTail Name = "loser-keeps-tail"
-	// LoserKeepsWindow leaves it the producer window of what was cut.
+	// DeposedKeepsProducers lets a deposed leader keep the producer state of truncated batches.
 	LoserKeepsWindow Name = "loser-keeps-window"
-	// LoserKeepsIDs leaves it the message ids of what was cut.
+	// DeposedKeepsIDs lets a deposed leader keep the message IDs of truncated batches.
 	LoserKeepsIDs Name = "loser-keeps-ids"
-	// LoserKeepsWaiters leaves producers waiting at its gates.
+	// DeposedKeepsWaiters does not wake the producers that wait on a deposed leader.
 	LoserKeepsWaiters Name = "loser-keeps-waiters"
-	// UnfitNotTicked lets no time pass for a member that must not lead.
+	// UnhealthyNotTicked withholds Raft ticks from a member that must not lead.
 	UnfitNotTicked Name = "unfit-not-ticked"
-	// OldDiskTrusted lets a disk vote that has lost what others have seen of it.
+	// OldDiskTrusted lets a member vote although its disk has lost state that its peers have seen.
 	OldDiskTrusted Name = "old-disk-trusted"
-	// WitnessesUnheard lets a disk vote before those have spoken that could know it for an old one.
+	// BarrierSkipped lets a restarted member vote before the peers that could detect a stale disk have
+	// responded.
 	WitnessesUnheard Name = "witnesses-unheard"
-	// WitnessesOfBase waits only for the members that a start's state names, and not its marks.
+	// BarrierFromSnapshot waits at startup only for the members in the Raft snapshot, and ignores
+	// later entries.
 	WitnessesOfBase Name = "witnesses-of-base"
-	// SoleVoterHurries lets the only voter elect itself before its learners have spoken.
+	// SoleVoterSkipsBarrier lets the only voter elect itself before its learners have responded.
 	SoleVoterHurries Name = "sole-voter-hurries"
-	// JoinerVotes lets a disk vote that is from before its first copy.
+	// JoinerVotes lets a member vote with a disk from before its first snapshot transfer.
 	JoinerVotes Name = "joiner-votes"
-	// CopyStale offers a state from before the asker was a member.
+	// TransferStale offers a Raft snapshot from before the receiver became a member.
 	CopyStale Name = "copy-stale"
-	// CopyDropsMarks lets a copy begin with the loss of marks that were acknowledged.
+	// TransferDropsMarks discards acknowledged marks when a snapshot transfer begins.
 	CopyDropsMarks Name = "copy-drops-marks"
-	// CopyUnreported waits for ever for a copy whose receiver has died.
+	// TransferUnreported waits forever for a snapshot transfer whose receiver has failed.
 	CopyUnreported Name = "copy-unreported"
-	// VoterBeforeCopy makes a new member a voter at once.
+	// VoterBeforeTransfer makes a new member a voter before it has the data.
 	VoterBeforeCopy Name = "voter-before-copy"
-	// MarksBesideChange proposes marks while the members change.
+	// MarksDuringChange proposes marks during a membership change.
 	MarksBesideChange Name = "marks-beside-change"
-	// JointLeftToRaft lets Raft end the joint step of a change.
+	// JointLeftToRaft lets the Raft library leave a joint configuration automatically.
 	JointLeftToRaft Name = "joint-left-to-raft"
-	// DismissedEarly lets a former member go before most have applied that it is out.
+	// RemovedEarly sends a removal notice before a quorum has applied the removal.
 	DismissedEarly Name = "dismissed-early"
-	// StrangerDismissed takes a member that is not in yet for one that is out.
+	// JoinerRemoved sends a removal notice to a member that has not been added yet.
 	StrangerDismissed Name = "stranger-dismissed"
-	// VisibleBeforeStaging lets a follower take in deliveries before their records.
+	// DeliveryBeforeStaging lets a follower apply deliveries before their staged records.
 	VisibleBeforeStaging Name = "visible-before-staging"
-	// SnapshotUncommitted writes a producer snapshot of what may still be cut.
+	// SnapshotUncommitted writes a producer snapshot that includes uncommitted batches.
 	SnapshotUncommitted Name = "snapshot-uncommitted"
-	// IDsUncommitted saves the message ids of what may still be cut.
+	// IDsUncommitted saves the message IDs of uncommitted batches.
 	IDsUncommitted Name = "ids-uncommitted"
-	// MilestonesUnshared keeps the times of message ids from the other members.
+	// AppendTimesUnshared does not replicate the append times of message IDs.
 	MilestonesUnshared Name = "milestones-unshared"
-	// IDsByOldTTL lets a member skip message ids by a config that it has from before an outage.
+	// IDsByOldTTL lets a member skip message IDs based on an outdated TTL.
 	IDsByOldTTL Name = "ids-by-old-ttl"
-	// IDsSetBack lets a follower put an id's earlier append in the place of a later one.
+	// IDsSetBack lets a follower overwrite the time of a message ID with an earlier one.
 	IDsSetBack Name = "ids-set-back"
-	// MarkerRepeatRefused refuses a transaction marker that comes again.
+	// MarkerRepeatRefused rejects a retried transaction marker.
 	MarkerRepeatRefused Name = "marker-repeat-refused"
-	// GoneOffsetsLoaded keeps the committed offsets of a topic that was deleted meanwhile.
+	// DeletedOffsetsLoaded loads the committed offsets of a deleted topic.
 	GoneOffsetsLoaded Name = "gone-offsets-loaded"
-	// ClockUnjudged lets a member lead whose clock differs from all others'.
+	// ClockUnchecked lets a member lead although its clock differs from all others.
 	ClockUnjudged Name = "clock-unjudged"
-	// LeaseCommits takes a mark for committed while the leader's time has not run out.
+	// LeaseCommits treats a mark as committed as long as the leader has not timed out.
 	LeaseCommits Name = "lease-commits"
-	// BacklogUnbounded lets producers append however much is not committed.
+	// BacklogUnbounded removes the bound on uncommitted bytes.
 	BacklogUnbounded Name = "backlog-unbounded"
-	// StalledLeaderStays lets jobs wait for ever for a group that cannot move.
+	// StalledLeaderStays keeps a leader whose Raft group cannot commit, so that jobs wait forever.
 	StalledLeaderStays Name = "stalled-leader-stays"
-	// ReadUnconfirmed lets a leader answer from its memory without asking the others.
+	// ReadUnconfirmed lets a leader serve a read without confirming its leadership with a quorum.
 	ReadUnconfirmed Name = "read-unconfirmed"
 	// ImageVolatile forgets at a start which metadata commands were applied.
 	ImageVolatile Name = "image-volatile"
-	// LookIgnoresLocks lets a group answer for a name that one of its batches is about to take.
+	// LookupIgnoresLocks responds to an ID lookup while a local batch has locked that ID.
 	LookIgnoresLocks Name = "look-ignores-locks"
-	// OldWishObeyed lets a leader with old metadata put out members that it has not heard of.
+	// StaleMembershipApplied lets a leader with stale metadata remove members that it does not know.
 	OldWishObeyed Name = "old-wish-obeyed"
-	// FirstAsOfNow makes a group with the members that it should have now.
+	// BootstrapFromCurrentMembers bootstraps a Raft group with its current members instead of its
+	// initial members.
 	FirstAsOfNow Name = "first-as-of-now"
-	// EpochsGoBack lets a group that adopts logs begin right behind their epochs.
+	// EpochsGoBack starts a Raft group that adopts logs in the term directly after their last leader
+	// epoch.
 	EpochsGoBack Name = "epochs-go-back"
-	// OvertakenWins takes a proposal for made when another one was.
+	// ConflictReportedAsSuccess reports a proposal as applied when a concurrent one was applied
+	// instead.
 	OvertakenWins Name = "overtaken-wins"
-	// RenewedAlone lets a damaged member drop its copy, whatever the others have.
+	// RebuildWithoutPeers lets a corrupt member drop its replica regardless of the other replicas.
 	RenewedAlone Name = "renewed-alone"
-	// CoordinatorUnconfirmed lets a coordinator that was replaced say which offsets are committed.
+	// CoordinatorUnconfirmed lets a deposed coordinator serve committed offsets.
 	CoordinatorUnconfirmed Name = "coordinator-unconfirmed"
-	// UnknownIsDeleted takes a partition that the metadata does not name yet for a deleted one.
+	// UnknownIsDeleted treats a partition that is not in the metadata yet as deleted.
 	UnknownIsDeleted Name = "unknown-is-deleted"
-	// MessagesByMarks fills a message by the size of the marks, not of their bytes.
+	// MessagesByMarks limits a message by the size of its marks instead of their batches.
 	MessagesByMarks Name = "messages-by-marks"
-	// HeartbeatsBehindBytes sends heartbeats the way of the marks.
+	// HeartbeatsBehindBytes sends heartbeats through the same queue as bulk data.
 	HeartbeatsBehindBytes Name = "heartbeats-behind-bytes"
 	// ProposalAnyVersion applies a proposal to another version than it was checked against.
 	ProposalAnyVersion Name = "proposal-any-version"
-	// ReplacedAlone admits an empty disk, whatever its groups have without the old one.
+	// ReplacedAlone registers an empty disk without checking that its Raft groups are safe without the
+	// old disk.
 	ReplacedAlone Name = "replaced-alone"
 )
 

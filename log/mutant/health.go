@@ -4,7 +4,7 @@ package mutant
 const (
 	// SlowDiskHangs counts a disk as hung although it finishes syncs.
 	SlowDiskHangs Name = "slow-disk-hangs"
-	// HungBrokerLeads lets a broker whose disk hangs go on sending to its replica groups.
+	// HungBrokerLeads lets a broker whose disk hangs keep sending to its Raft groups.
 	HungBrokerLeads Name = "hung-broker-leads"
 	// ReadyBeforeInSync reports a broker as ready before its replicas have caught up.
 	ReadyBeforeInSync Name = "ready-before-in-sync"

@@ -1,7 +1,6 @@
 package mutant
 
-// The faults in the order of operations on one id: see "The order of operations on one id" in
-// replication/DESIGN.md.
+// These bugs break "The order of operations on one ID" in replication/DESIGN.md.
 const (
 	// CommitBeforeMarkers lets a commit succeed before its staged batches have taken effect.
 	CommitBeforeMarkers Name = "commit-before-markers"
@@ -9,7 +8,7 @@ const (
 	StagedUnreported Name = "staged-unreported"
 	// StagedForgottenOnLoad assumes that a transaction which a coordinator loads has staged nothing.
 	StagedForgottenOnLoad Name = "staged-forgotten-on-load"
-	// FencedMarkerTrusted lets a replaced coordinator take a refused marker for a durable one.
+	// FencedMarkerTrusted lets a deposed coordinator treat a rejected marker as durable.
 	FencedMarkerTrusted Name = "fenced-marker-trusted"
 	// ListsStaleIndex looks up pending records in an index that lacks acknowledged batches.
 	ListsStaleIndex Name = "lists-stale-index"

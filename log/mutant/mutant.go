@@ -5,25 +5,25 @@ import "slices"
 // Name is one deliberate fault.
 type Name string
 
-// The faults. Each comment says what the code does wrong while the fault is on.
+// These bugs affect a single node. Each comment describes the wrong behavior.
 const (
 	// NoFsync reports log data as flushed without having called fdatasync.
 	NoFsync Name = "no-fsync"
-	// AckBeforeFsync answers a produce request before the commit that covers it.
+	// AckBeforeFsync acknowledges a produce request before its batch is synced.
 	AckBeforeFsync Name = "ack-before-fsync"
 	// NoDirSync leaves out the directory sync after a file was made, renamed or removed.
 	NoDirSync Name = "no-dir-sync"
-	// NoGate lets a producer's visible records overtake its staged ones that are due now.
+	// NoGate lets a producer's plain records overtake its staged records that are already due.
 	NoGate Name = "no-gate"
 	// DueNowBeforeStagingHW delivers due records before their staging is durable.
 	DueNowBeforeStagingHW Name = "due-now-before-staging-hw"
 	// NoDedupe appends a producer's retry a second time.
 	NoDedupe Name = "no-dedupe"
-	// NoMessageIDs takes a record whose message id came before for a new one.
+	// NoMessageIDs treats a record with a duplicate message ID as new.
 	NoMessageIDs Name = "no-message-ids"
 	// DuplicateBeforeDurable acks a retry while the first attempt is not durable yet.
 	DuplicateBeforeDurable Name = "duplicate-before-durable"
-	// NoSettlements does not write which schedules were delivered.
+	// NoSettlements deletes deliveries without recording them in the staging log.
 	NoSettlements Name = "no-settlements"
 	// IndexAboveHW writes schedules into the index that are not durable in the staging log yet.
 	IndexAboveHW Name = "index-above-hw"
@@ -31,33 +31,35 @@ const (
 	EpochNotRaised Name = "epoch-not-raised"
 	// ReplayFromZero ignores the settled position and replays every schedule.
 	ReplayFromZero Name = "replay-from-zero"
-	// DeliverEarly takes schedules as due before their time.
+	// DeliverEarly delivers records before their due time.
 	DeliverEarly Name = "deliver-early"
 	// HWAheadOfFlushed shows consumers records that a power cut could take back.
 	HWAheadOfFlushed Name = "hw-ahead-of-flushed"
-	// JournalRecycledEarly uses a file of the commit journal again that is not released.
+	// JournalRecycledEarly reuses a file of the commit journal that is still needed.
 	JournalRecycledEarly Name = "journal-recycled-early"
-	// GenerationIgnored takes a record of an earlier use of a journal file for one of this use.
+	// GenerationIgnored accepts a stale record from an earlier use of a journal file.
 	GenerationIgnored Name = "generation-ignored"
-	// SegmentUnsynced gives files of the commit journal back without an fdatasync of the segments.
+	// SegmentUnsynced releases journal files without syncing the segments.
 	SegmentUnsynced Name = "segment-unsynced"
-	// NoteAheadOfSegment notes that the journal is not needed before the segment is durable.
+	// RecoveryPointAhead records that the journal is no longer needed before the segment is durable.
 	NoteAheadOfSegment Name = "note-ahead-of-segment"
 	// CompactionUnsynced puts a compacted segment in the place of its originals without having
 	// synced it.
 	CompactionUnsynced Name = "compaction-unsynced"
-	// CleaningForgets lets the staging log lose what moved and recurring records have been through
-	// without a word on what they have come to.
+	// CleaningForgets removes the commands of moved and recurring records without writing their record
+	// states.
 	CleaningForgets Name = "cleaning-forgets"
-	// CleaningTrustsIndex lets the staging log lose what only an index knows that is not durable.
+	// CleaningTrustsIndex cleans the staging log based on index entries that are not durable.
 	CleaningTrustsIndex Name = "cleaning-trusts-index"
-	// CleaningTakesTxnStaged lets the staging log lose what open transactions have scheduled.
+	// CleaningTakesTxnStaged removes the scheduled records of open transactions from the staging log.
 	CleaningTakesTxnStaged Name = "cleaning-takes-held"
-	// ReleaseForgotten begins a commit anew that a crash has cut off, with what it had staged before.
+	// ReleaseForgotten forgets after a crash which batches a transaction's commit had already
+	// released.
 	ReleaseForgotten Name = "release-forgotten"
-	// NamesByPartition lets an id name another record in each partition of a topic.
+	// IDsByPartition makes record IDs apply to one partition instead of the topic.
 	NamesByPartition Name = "names-by-partition"
-	// NamesUntold forgets after a crash to tell other partitions who has taken an id of theirs.
+	// PropagationForgotten does not resume the propagation of cancellations and replacements after a
+	// crash.
 	NamesUntold Name = "names-untold"
 )
 

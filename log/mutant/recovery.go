@@ -8,13 +8,14 @@ const (
 	RecoveryIgnoresSilent Name = "recovery-ignores-silent"
 	// RecoveryTakesAnySurvivor restarts a group from its first survivor instead of its best.
 	RecoveryTakesAnySurvivor Name = "recovery-takes-any-survivor"
-	// RecoveryComparesEnds takes two logs for equal if their lengths are.
+	// RecoveryComparesEnds treats two logs as equal if they have the same length.
 	RecoveryComparesEnds Name = "recovery-compares-ends"
 	// RecoveryIgnoresOutgoing looks only at the new voters of a joint change.
 	RecoveryIgnoresOutgoing Name = "recovery-ignores-outgoing"
 	// RecoveryKeepsCount lets peers report a forced member as outdated again.
 	RecoveryKeepsCount Name = "recovery-keeps-count"
-	// RecoveryReusesIDs hands out lives and producer ids that the lost brokers may have used.
+	// RecoveryReusesIDs assigns disk incarnations and producer IDs that the lost brokers may have
+	// used.
 	RecoveryReusesIDs Name = "recovery-reuses-ids"
 	// RecoveryAnyPlan carries out a plan that loses other records than the confirmed one.
 	RecoveryAnyPlan Name = "recovery-any-plan"

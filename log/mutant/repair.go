@@ -3,13 +3,13 @@ package mutant
 // The faults of read errors, the scrub and repairs. Each leaves out a rule of
 // replication/scrub/DESIGN.md.
 const (
-	// ReadErrorIsFinal treats a read error as a failure that never passes.
+	// ReadErrorIsFinal treats a read error as permanent.
 	ReadErrorIsFinal Name = "read-error-is-final"
 	// UnreadableLeaderStays lets a member lead although its reads fail.
 	UnreadableLeaderStays Name = "unreadable-leader-stays"
 	// UnreadableIsMissing opens a group without the partitions that could not be read.
 	UnreadableIsMissing Name = "unreadable-is-missing"
-	// VerdictKept keeps a member damaged although its logs were verified.
+	// VerdictKept keeps a member marked as corrupt although its logs were verified.
 	VerdictKept Name = "verdict-kept"
 	// VerdictDropped clears the verdict of a member whose logs were not verified.
 	VerdictDropped Name = "verdict-dropped"

@@ -13,7 +13,7 @@ const (
 	LostEntriesCounted Name = "lost-entries-counted"
 	// VoteWrittenOnce sends a vote that is only in the last write.
 	VoteWrittenOnce Name = "vote-written-once"
-	// TermToldEarly publishes a term before it is durable.
+	// TermPublishedEarly publishes a term before it is durable.
 	TermToldEarly Name = "term-told-early"
 	// NoTiebreakers never counts a damaged voter, so a membership change cannot commit.
 	NoTiebreakers Name = "no-tiebreakers"

@@ -4,57 +4,57 @@ package mutant
 const (
 	// ShareLockIgnored hands out a record that a member holds.
 	ShareLockIgnored Name = "share-lock-ignored"
-	// ShareAnybodyAcks takes an acknowledgement for a record that another member holds.
+	// ShareOwnerUnchecked accepts an acknowledgement for a record that another member has acquired.
 	ShareAnybodyAcks Name = "share-anybody-acks"
 	// ShareRenewalIgnored lets a lock run out that was renewed.
 	ShareRenewalIgnored Name = "share-renewal-ignored"
-	// ShareGoneKeeps leaves a member that is gone its records.
+	// ShareDepartedKeepsRecords does not release the records of a member that has left.
 	ShareGoneKeeps Name = "share-gone-keeps"
 	// ShareLimitIgnored hands out a record beyond the delivery limit.
 	ShareLimitIgnored Name = "share-limit-ignored"
-	// ShareUnsentCounts counts a delivery that was taken back before the answer.
+	// ShareUnsentCounts counts a delivery that was undone before the response was sent.
 	ShareUnsentCounts Name = "share-unsent-counts"
-	// ShareSuspectInCompany hands out a record that may kill its worker together with others.
+	// SharePoisonNotIsolated delivers a suspected poison record together with other records.
 	ShareSuspectInCompany Name = "share-suspect-in-company"
-	// ShareAllBlamed archives all that a worker which dies has had on their last delivery.
+	// ShareAllBlamed archives all final-attempt records of a worker that crashes.
 	ShareAllBlamed Name = "share-all-blamed"
-	// ShareLateClaimWins lets a claim that was given up on end the tenure of the next one.
+	// ShareLateClaimWins lets an abandoned claim invalidate the fencing token of the next claim.
 	ShareLateClaimWins Name = "share-late-claim-wins"
 	// ShareLocksUnbounded locks more records than the group may.
 	ShareLocksUnbounded Name = "share-locks-unbounded"
-	// ShareCreditUnshared lets one member have the others' shares of the locks.
+	// ShareCreditUnshared lets one member use up the other members' share of the record locks.
 	ShareCreditUnshared Name = "share-credit-unshared"
 	// ShareBackoffSkipped hands out a failed record again at once.
 	ShareBackoffSkipped Name = "share-backoff-skipped"
-	// ShareAbortedSent hands records of aborted transactions to who reads committed ones.
+	// ShareAbortedSent delivers records of aborted transactions to a read_committed group.
 	ShareAbortedSent Name = "share-aborted-sent"
-	// ShareAckBeforeDurable answers an acknowledgement before it is stored.
+	// ShareAckBeforeDurable responds to an acknowledgement before it is stored.
 	ShareAckBeforeDurable Name = "share-ack-before-durable"
 	// ShareSentBeforeDurable sends records before their counts are stored.
 	ShareSentBeforeDurable Name = "share-sent-before-durable"
-	// ShareLostChangeForgotten goes on with a delta after one that may be lost.
+	// ShareLostChangeForgotten writes a delta after a delta that may have been lost.
 	ShareLostChangeForgotten Name = "share-lost-change-forgotten"
-	// ShareSerialIgnored stores a change that comes late.
+	// ShareSerialIgnored stores a change that arrives out of order.
 	ShareSerialIgnored Name = "share-serial-ignored"
-	// ShareTenureIgnored stores the changes of a leader that was replaced.
+	// ShareFencingIgnored stores the changes of a deposed leader.
 	ShareTenureIgnored Name = "share-tenure-ignored"
-	// ShareOldLeaderClaims lets such a leader take the state back.
+	// ShareOldLeaderClaims lets a deposed leader claim the state again.
 	ShareOldLeaderClaims Name = "share-old-leader-claims"
 	// ShareDeltasUnread replays snapshots only.
 	ShareDeltasUnread Name = "share-deltas-unread"
 	// ShareCountForgotten lets a new leader count deliveries from 0.
 	ShareCountForgotten Name = "share-count-forgotten"
-	// ShareBackoffForgotten lets it hand out at once what should wait.
+	// ShareBackoffForgotten lets a new leader ignore the backoff of failed records.
 	ShareBackoffForgotten Name = "share-backoff-forgotten"
-	// ShareLetterSkipped archives a record without its dead letter.
+	// ShareDeadLetterSkipped archives a record without writing its dead letter.
 	ShareLetterSkipped Name = "share-letter-skipped"
-	// ShareLetterBeforeDeath posts a letter before it is stored that the record is dead.
+	// ShareDeadLetterEarly writes a dead letter before the record's failure is stored.
 	ShareLetterBeforeDeath Name = "share-letter-before-death"
-	// ShareLetterByTenure gives a letter another message id under each leader.
+	// ShareDeadLetterIDVaries gives a dead letter a different message ID under each leader.
 	ShareLetterByTenure Name = "share-letter-by-tenure"
 	// ShareLossUnseen keeps the state of offsets whose records a log has lost.
 	ShareLossUnseen Name = "share-loss-unseen"
-	// ShareSeatsDealtAnew assigns partitions without regard to who has had them.
+	// ShareAssignmentNotSticky assigns partitions without regard to their previous members.
 	ShareSeatsDealtAnew Name = "share-seats-dealt-anew"
 	// ShareSweepKeysShared lets a sweep over a large state overwrite the sweep before it.
 	ShareSweepKeysShared Name = "share-sweep-keys-shared"
