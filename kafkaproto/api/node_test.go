@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -110,16 +111,21 @@ func startNode(t testing.TB) *node {
 	return n
 }
 
-// cappedReplicas limits the topics and partitions that CreateTopic creates.
+// cappedReplicas limits the topics and partitions that a request can create.
 type cappedReplicas struct{ api.Replicas }
 
-func (s cappedReplicas) CreateTopic(
-	spec replication.TopicSpec, validateOnly bool,
-) (*metadata.Topic, error) {
-	if spec.Partitions > nodePartitionsMax || spec.Name != "t" && len(s.Image().Topics()) >= nodeTopicsMax {
-		return nil, fmt.Errorf("%w: no room", metadata.ErrInvalidPartitions)
+func (s cappedReplicas) CreateTopicsContext(
+	ctx context.Context, specs []replication.TopicSpec, validateOnly bool,
+) []replication.CreatedTopic {
+	results := make([]replication.CreatedTopic, len(specs))
+	for i, spec := range specs {
+		if spec.Partitions > nodePartitionsMax || spec.Name != "t" && len(s.Image().Topics()) >= nodeTopicsMax {
+			results[i].Err = fmt.Errorf("%w: over the test's limit", metadata.ErrInvalidPartitions)
+		} else {
+			results[i] = s.Replicas.CreateTopicsContext(ctx, specs[i:i+1], validateOnly)[0]
+		}
 	}
-	return s.Replicas.CreateTopic(spec, validateOnly)
+	return results
 }
 
 // markers writes transaction markers to the node's partitions.
