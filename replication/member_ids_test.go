@@ -21,13 +21,13 @@ func startTrioOfAnHour(t *testing.T) *trio {
 func TestIDsThatComeBeforeTheirLongerTime(t *testing.T) {
 	c := startTrioOfAnHour(t)
 	n, f := c.leader, c.followers()[0]
-	c.away = f
+	c.away, c.stale = f, f
 	n.set(metadata.ConfigDedupTTL, aWeekMs)
 	n.sendKnown(0, "plain")
 	n.sendKnown(-1, "scheduled!")
 	n.pass(2 * time.Hour)
 	c.catchUp()
-	f.set(metadata.ConfigDedupTTL, aWeekMs)
+	c.syncMetadata()
 	c.handTo(f)
 	f.sendKnown(-1, "plain", "scheduled")
 	f.wantValues("plain", "scheduled!")
@@ -37,7 +37,7 @@ func TestIDsThatComeBeforeTheirLongerTime(t *testing.T) {
 func TestIDsThatAreCopiedBeforeTheirLongerTime(t *testing.T) {
 	c := startTrioOfAnHour(t)
 	n, f := c.leader, c.followers()[0]
-	c.away = f
+	c.away, c.stale = f, f
 	f.node.KnowsConfigs = func() bool { return false }
 	n.set(metadata.ConfigDedupTTL, aWeekMs)
 	n.sendKnown(0, "deleted")
@@ -49,7 +49,7 @@ func TestIDsThatAreCopiedBeforeTheirLongerTime(t *testing.T) {
 	if start := partition.NewProbe(f.part()).Log(progress.Visible).Start(); start != 1 {
 		t.Fatalf("the follower's log begins at %d: it has not copied", start)
 	}
-	f.set(metadata.ConfigDedupTTL, aWeekMs)
+	c.syncMetadata()
 	c.handTo(f)
 	f.sendKnown(-1, "deleted", "kept")
 	f.wantValues("kept")

@@ -14,16 +14,17 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// runningTrio is three members with their own goroutines, by the real clock.
+// runningTrio is three brokers with their own goroutines, by the real clock.
 type runningTrio struct {
 	t        *testing.T
 	ctx      context.Context
 	disks    [3]*vfs.Crash
+	brokers  [3]atomic.Pointer[cluster.Broker]
 	managers [3]atomic.Pointer[Manager]
 	answered chan struct{} // a batch was
 }
@@ -33,23 +34,26 @@ var runningTopic = TopicSpec{
 	Configs: map[string]string{metadata.ConfigInternalSegmentBytes: "16384"},
 }
 
-// Send implements group.Transport.
-func (c *runningTrio) Send(m *group.Message) {
-	if to := c.managers[m.To-1].Load(); to != nil {
-		to.Group().Receive(m)
+func (c *runningTrio) deliver(f trioFrame) {
+	if to := c.brokers[f.to].Load(); to != nil {
+		if err := to.Receive(f.data); err != nil {
+			c.t.Errorf("broker %d refuses a frame: %v", to.Node(), err)
+		}
 	}
 }
 
-func (c *runningTrio) open(i int) *Manager {
-	m, err := Open(Options{
-		DataDir: "/data", FS: c.disks[i],
-		Member: &MemberOptions{ID: trioIDs[i], First: trioIDs, Transport: c, ReserveBytes: 4 << 10},
-	})
+func (c *runningTrio) open(i int) {
+	b := newTrioBroker(i, cluster.Options{Network: trioNetwork(c.deliver)})
+	c.brokers[i].Store(b)
+	m, err := OpenContext(c.ctx, Options{NodeID: b.Node(), DataDir: "/data", FS: c.disks[i], Broker: b})
+	if err == nil {
+		c.managers[i].Store(m)
+		err = b.AwaitReady(c.ctx)
+	}
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.managers[i].Store(m)
-	return m
+	b.Serve()
 }
 
 func (c *runningTrio) close(i int) {
@@ -66,7 +70,7 @@ func (c *runningTrio) leader() (int, *Manager) {
 	defer poll.Stop()
 	for {
 		for i := range c.managers {
-			if m := c.managers[i].Load(); m != nil && m.Group().Status().Leads {
+			if m := c.managers[i].Load(); m != nil && raftGroupOf(m).Status().Leads {
 				return i, m
 			}
 		}
@@ -89,7 +93,7 @@ func (c *runningTrio) send(index int32, b batch.Batch) error {
 		if err == nil {
 			err = appendAndWait(c.ctx, p, slices.Clone(b))
 		}
-		if err == nil || !errors.Is(err, partition.ErrNotLeader) && m == c.managers[m.o.Member.ID-1].Load() {
+		if err == nil || !errors.Is(err, partition.ErrNotLeader) && m == c.managers[m.NodeID()-1].Load() {
 			return err
 		}
 	}
@@ -142,7 +146,7 @@ func (c *runningTrio) disturb() {
 			}
 		}
 		i, m := c.leader()
-		switch next := (i + 1) % len(trioIDs); {
+		switch next := (i + 1) % len(c.managers); {
 		case m == nil:
 		case round == 6:
 			c.close(i)
@@ -151,7 +155,7 @@ func (c *runningTrio) disturb() {
 			c.close(next)
 			c.open(next)
 		default:
-			m.Group().HandOver(trioIDs[next])
+			raftGroupOf(m).HandOver(raftGroupOf(m).Status().Voters[next])
 		}
 	}
 }
@@ -164,9 +168,14 @@ func TestRunningMembers(t *testing.T) {
 	for i := range c.disks {
 		c.disks[i] = vfs.NewCrash(1)
 		defer c.close(i)
-		if _, err := c.open(i).CreateTopic(runningTopic, false); err != nil {
-			t.Fatal(err)
-		}
+		c.open(i)
+	}
+	_, err := c.managers[0].Load().CreateTopic(inTrioGroup(runningTopic), false)
+	for i := range c.brokers {
+		err = errors.Join(err, c.brokers[i].Load().Sync(ctx))
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 	var (
 		producers sync.WaitGroup

@@ -11,11 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -236,9 +237,8 @@ func TestWhoLosesTheLeadEndsWaitsAtTheGate(t *testing.T) {
 // TestProducersWaitForABacklog: until it is committed, or the leadership ends.
 func TestProducersWaitForABacklog(t *testing.T) {
 	const backlogBytes = 1 << 10
-	c := startTrioBy(t, 1, TopicSpec{Partitions: 1}, func(n *node) {
-		n.asMember.BacklogBytes = backlogBytes
-		n.open()
+	c := startTrioBy(t, 1, TopicSpec{Partitions: 1}, func(_ *Options, l *cluster.Limits) {
+		l.BacklogBytes = backlogBytes
 	})
 	n := c.leader
 	large, small := n.batch(-1, -1, rec{value: strings.Repeat("x", backlogBytes)}), n.batch(-1, -1, rec{value: "y"})
@@ -342,11 +342,12 @@ func TestAReplicaWithALostLogNeverLeads(t *testing.T) {
 	folder := f.folder()
 	c.must(f.Manager.Close())
 	c.must(f.fs.RemoveAll(folder))
-	f.open()
+	c.stale = f // Without the metadata leader, the broker cannot begin to rebuild the replica.
+	c.must(c.open(f))
 	c.until("the leader knows of the loss", func() bool {
-		return slices.Equal(n.status().Lost, []group.MemberID{f.asMember.ID})
+		return slices.Equal(n.status().Lost, []group.MemberID{c.memberID(f)})
 	})
-	n.Group().HandOver(f.asMember.ID)
+	c.beginTransfer(f)
 	ticks := 0
 	c.until("an election would be over", func() bool { ticks++; return ticks > 100 })
 	if s := f.status(); s.Leads || s.Condition != group.Damaged {
@@ -356,42 +357,16 @@ func TestAReplicaWithALostLogNeverLeads(t *testing.T) {
 	c.leader.wantValues("a", "b")
 }
 
-func TestWhatAMemberRefuses(t *testing.T) {
+func TestABrokerDoesNotStartAsASingleNode(t *testing.T) {
 	c := startTrio(t)
 	n := c.followers()[0]
-	if err := n.DeleteTopic(n.topic.ID); !errors.Is(err, partition.ErrUndeletable) {
-		t.Errorf("deleting a topic gives %v", err)
-	}
 	c.must(n.Manager.Close())
-	o := Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true}
+	o := Options{NodeID: n.NodeID(), DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true}
 	if _, err := Open(o); !errors.Is(err, ErrOtherNode) {
 		t.Errorf("a start as a single node gives %v", err)
 	}
-	o.Member = new(*c.leader.asMember)
-	if _, err := Open(o); !errors.Is(err, group.ErrOtherMember) {
-		t.Errorf("a start as another member gives %v", err)
-	}
-	o.Member, o.FsyncMode = n.asMember, log.Periodic
-	if _, err := Open(o); err == nil || !strings.Contains(err.Error(), "periodic") {
-		t.Errorf("a start that does not sync gives %v", err)
-	}
-	n.open()
+	c.must(c.open(n))
 	c.catchUp()
-}
-
-// TestASingleNodesRecordsAreNotCut: no mark names them.
-func TestASingleNodesRecordsAreNotCut(t *testing.T) {
-	n := startNode(t)
-	n.put(rec{value: "a"})
-	if err := n.Manager.Close(); err != nil {
-		t.Fatal(err)
-	}
-	member := &MemberOptions{ID: 1, First: trioIDs, Transport: &trio{}, Await: func() error { return nil }}
-	if _, err := Open(Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true, Member: member}); err == nil {
-		t.Fatal("it starts as a member")
-	}
-	n.open()
-	n.wantValues("a")
 }
 
 // slowDisk lets the next producer snapshot wait, once it is armed.
@@ -413,13 +388,9 @@ func (d slowDisk) WriteFileAtomic(name string, data []byte) error {
 func TestNoPartitionLeadsBeforeAllCan(t *testing.T) {
 	began, goOn := make(chan struct{}), make(chan struct{})
 	disk := slowDisk{isArmed: new(atomic.Bool), wait: func() { close(began); <-goOn }}
-	c := startTrioBy(t, 1, TopicSpec{Partitions: 2}, func(n *node) {
-		disk.FS = n.fs
-		var err error
-		n.Manager, err = Open(Options{DataDir: "/data", FS: disk, Clock: n.clock, Manual: true, Member: n.asMember})
-		if err != nil {
-			t.Fatal(err)
-		}
+	c := startTrioBy(t, 1, TopicSpec{Partitions: 2}, func(o *Options, _ *cluster.Limits) {
+		disk.FS = o.FS
+		o.FS = disk
 	})
 	f := c.followers()[0]
 	c.leader.sentTo(1, "cancelled", inAMinute, named)
@@ -447,7 +418,20 @@ func TestNoPartitionLeadsBeforeAllCan(t *testing.T) {
 	f.wantAll()
 }
 
-// TestANewLeaderPausesNewcomers: no member was the leader when it got the partition.
+// addUnpausedPartition adds a second partition, like a broker that crashes before it can pause that partition.
+func (c *trio) addUnpausedPartition() {
+	c.t.Helper()
+	spec := GrowSpec{ID: c.leader.topic.ID, Partitions: 2, Assignment: [][]int32{{1, 2, 3}}}
+	c.must(c.leader.changeCluster(c.t.Context(), false, func(image *metadata.Image) ([]metadata.Command, error) {
+		commands, grown, err := c.leader.planGrowth(image, spec)
+		for _, n := range c.nodes {
+			n.topic = grown
+		}
+		return commands, err
+	}))
+}
+
+// TestANewLeaderPausesNewcomers: the previous leader did not pause the new partition of a paused topic.
 func TestANewLeaderPausesNewcomers(t *testing.T) {
 	c := startTrio(t)
 	n, f := c.leader, c.followers()[0]
@@ -455,13 +439,10 @@ func TestANewLeaderPausesNewcomers(t *testing.T) {
 		t.Errorf("an order to a follower gives %v", err)
 	}
 	c.must(n.part().Pause(t.Context(), true))
-	for _, other := range c.followers() {
-		other.grow(2)
-	}
+	c.addUnpausedPartition()
 	c.catchUp()
 	c.away = n
 	f = c.elect()
-	n.grow(2)
 	c.catchUp()
 	f.sentTo(1, "held", inAMinute)
 	f.pass(2 * time.Minute)
@@ -476,14 +457,18 @@ func TestANewcomersPauseThatWasCut(t *testing.T) {
 	c := startTrio(t)
 	n := c.leader
 	c.must(n.part().Pause(t.Context(), true))
+	c.stale = c.followers()[0] // It leads next, and cannot pause a partition that it does not know.
+	raftGroupOf(c.followers()[1].Manager).StandAside(true)
+	c.addUnpausedPartition()
 	c.away = n
-	n.grow(2)
+	c.must(errors.Join(n.at(1).MakeSchedule(), n.at(1).BeginPause(), n.CommitOnce()))
 	c.elect()
-	c.catchUp()
-	c.handTo(n)
-	for _, other := range c.followers() {
-		other.grow(2)
+	raftGroupOf(c.followers()[1].Manager).StandAside(false)
+	if c.catchUp(); n.at(1).Schedule() == nil || n.at(1).IsPaused() {
+		t.Fatal("the truncation should leave an empty schedule that is not paused")
 	}
+	c.handTo(n)
+	c.syncMetadata()
 	n.sentTo(1, "held", inAMinute)
 	n.pass(2 * time.Minute)
 	n.wantAll()
@@ -526,7 +511,7 @@ func TestIDsThatOnlyTheIndexKnowsOf(t *testing.T) {
 	c.powerCut(f)
 	n.put(rec{value: "plain"})
 	c.until("it has all again", hasAll)
-	n.Group().HandOver(f.asMember.ID)
+	c.beginTransfer(f)
 	c.until("it leads", func() bool { return f.status().Leads })
 	c.leader = f
 	_, err := f.part().DeleteRecords(t.Context(), partition.BeforeHighWatermark)

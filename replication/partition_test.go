@@ -27,8 +27,6 @@ type node struct {
 	fs    *vfs.Crash
 	clock *clock.Manual
 	topic *metadata.Topic
-	// asMember is nil for a single node.
-	asMember *MemberOptions
 }
 
 func startNode(t *testing.T) *node {
@@ -48,7 +46,7 @@ func startNode(t *testing.T) *node {
 
 func (n *node) open() {
 	n.t.Helper()
-	m, err := Open(Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true, Member: n.asMember})
+	m, err := Open(Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true})
 	if err != nil {
 		n.t.Fatalf("open: %v", err)
 	}

@@ -1,8 +1,10 @@
 package replication
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"testing"
 	"testing/cryptotest"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -17,18 +20,62 @@ import (
 // trioTicksMax is after how long a group counts as standing still.
 const trioTicksMax = 500
 
-var trioIDs = []group.MemberID{1, 2, 3}
+// trioGroup is the Raft group that replicates the topic of a trio.
+const trioGroup = 1
 
-// trio is three nodes without goroutines that are one group. Only its leader's schedules make steps,
-// unless a test asks a follower's to.
+// trio is a cluster of three brokers without goroutines. One Raft group replicates all partitions of its topic.
+// Only the leader's schedules make steps, unless a test steps those of a follower.
 type trio struct {
 	t       *testing.T
 	nodes   []*node
+	brokers [3]*cluster.Broker // set before the manager opens, because a joining broker needs responses
 	leader  *node
-	network []*group.Message
-	away    *node // neither sends nor receives
-	// advance is AdvanceGroup, unless a test measures that.
-	advance func(n *node) error
+	network []trioFrame
+	away    *node                           // neither sends nor receives
+	stale   *node                           // receives only messages of trioGroup, so it misses metadata changes
+	adjust  func(*Options, *cluster.Limits) // changes the options of each start
+}
+
+type trioFrame struct {
+	to   int // index of the broker
+	data []byte
+}
+
+// isOfTrioGroup reads the frame header, which cluster/FORMAT.md describes.
+func (f trioFrame) isOfTrioGroup() bool {
+	return f.data[1] == 1 && f.data[3+int(f.data[2])+2] == trioGroup
+}
+
+// trioNetwork is a cluster.Network in which the address of a broker is its index.
+type trioNetwork func(trioFrame)
+
+func (send trioNetwork) Send(addr string, _ bool, parts [][]byte, written func()) {
+	send(trioFrame{int(addr[0] - '0'), bytes.Join(parts, nil)})
+	if written != nil {
+		written()
+	}
+}
+
+// newTrioBroker returns the broker with index i. The first broker bootstraps the cluster, and the others join it.
+// Leadership does not return to the preferred leader, so it stays where the test moves it.
+func newTrioBroker(i int, o cluster.Options) *cluster.Broker {
+	o.Node, o.PeerAddr, o.ClientAddr, o.Limits.ReserveBytes = int32(i+1), strconv.Itoa(i), strconv.Itoa(i), 4<<10
+	if i > 0 {
+		o.Join = []string{"0"}
+	}
+	b := cluster.New(o)
+	b.SetTransferHook(func(metadata.ReplicaGroupID, group.Term) bool { return false })
+	return b
+}
+
+// inTrioGroup assigns all partitions of a topic to trioGroup.
+func inTrioGroup(spec TopicSpec) TopicSpec {
+	spec.Assignment = map[int32][]int32{}
+	for i := range spec.Partitions {
+		spec.Assignment[i] = []int32{1, 2, 3}
+	}
+	spec.Name, spec.ID, spec.Partitions, spec.ReplicationFactor = "t", metadata.TopicID{1}, -1, -1
+	return spec
 }
 
 // startTrio has a topic of one partition, and a leader.
@@ -41,33 +88,51 @@ func startTrio(t *testing.T) *trio {
 
 func startTrioWith(t *testing.T, seed uint64, spec TopicSpec) *trio {
 	t.Helper()
-	return startTrioBy(t, seed, spec, (*node).open)
+	return startTrioBy(t, seed, spec, func(*Options, *cluster.Limits) {})
 }
 
-func startTrioBy(t *testing.T, seed uint64, spec TopicSpec, open func(n *node)) *trio {
+func startTrioBy(t *testing.T, seed uint64, spec TopicSpec, adjust func(*Options, *cluster.Limits)) *trio {
 	t.Helper()
 	cryptotest.SetGlobalRandom(t, seed) // Raft draws its timeouts from there.
-	c := &trio{t: t, advance: (*node).AdvanceGroup}
+	c := &trio{t: t, adjust: adjust}
 	now := clock.NewManual(time.UnixMilli(1_700_000_000_000))
-	spec.Name, spec.ID, spec.ReplicationFactor = "t", metadata.TopicID{1}, -1
-	for _, id := range trioIDs {
-		n := &node{t: t, fs: vfs.NewCrash(seed), clock: now}
-		n.asMember = &MemberOptions{
-			ID: id, First: trioIDs, Transport: c, ReserveBytes: 4 << 10,
-			Await: func() error {
-				lockorder.Apart(func() { c.await(n) }) // It stands for other goroutines, and other machines.
-				return nil
-			},
-		}
-		open(n)
-		var err error
-		n.topic, err = n.CreateTopic(spec, false)
-		c.must(err)
-		c.nodes = append(c.nodes, n)
+	for i := range c.brokers {
+		c.nodes = append(c.nodes, &node{t: t, fs: vfs.NewCrash(seed), clock: now})
+		c.must(c.open(c.nodes[i]))
+		c.must(c.brokers[i].AwaitReady(t.Context()))
 	}
 	t.Cleanup(c.close)
+	topic, err := c.nodes[0].CreateTopic(inTrioGroup(spec), false)
+	c.must(err)
+	for _, n := range c.nodes {
+		n.topic = topic
+	}
 	c.elect()
 	return c
+}
+
+// open starts the broker of a node.
+func (c *trio) open(n *node) error {
+	send := func(f trioFrame) {
+		if n != c.away {
+			c.network = append(c.network, f)
+		}
+	}
+	b := cluster.Options{Clock: n.clock, Network: trioNetwork(send), Await: func() error {
+		lockorder.Apart(func() { c.await(n) }) // It stands for other goroutines and other machines.
+		return nil
+	}}
+	i := slices.Index(c.nodes, n)
+	o := Options{NodeID: int32(i + 1), DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true}
+	c.adjust(&o, &b.Limits)
+	o.Broker = newTrioBroker(i, b)
+	c.brokers[i] = o.Broker
+	m, err := Open(o)
+	if err == nil {
+		n.Manager = m
+		o.Broker.Serve()
+	}
+	return err
 }
 
 func (c *trio) must(err error) {
@@ -83,28 +148,35 @@ func (c *trio) close() {
 	}
 }
 
-func (n *node) status() group.Status { return n.Group().Status() }
+func raftGroupOf(m *Manager) *group.Group { return m.broker.Member(trioGroup).Group() }
 
-// Send implements group.Transport.
-func (c *trio) Send(m *group.Message) {
-	if c.nodes[m.From-1] != c.away {
-		c.network = append(c.network, m)
-	}
-}
+func (n *node) status() group.Status { return raftGroupOf(n.Manager).Status() }
+
+// memberID returns the Raft ID of a node. The voters are sorted in the order in which their brokers joined.
+func (c *trio) memberID(n *node) group.MemberID { return c.leader.status().Voters[n.NodeID()-1] }
+
+// beginTransfer asks the leader to transfer its leadership.
+func (c *trio) beginTransfer(to *node) { raftGroupOf(c.leader.Manager).HandOver(c.memberID(to)) }
 
 // carry lets all members advance, and what they have sent arrive. It reports whether there was any.
 func (c *trio) carry() bool {
-	for _, n := range c.nodes {
-		c.must(c.advance(n))
+	for i := range c.nodes {
+		c.must(c.brokers[i].Step())
 	}
 	sent := c.network
 	c.network = nil
-	for _, m := range sent {
-		if to := c.nodes[m.To-1]; to != c.away {
-			to.Group().Receive(m)
+	for _, f := range sent {
+		if to := c.nodes[f.to]; to != c.away && (to != c.stale || f.isOfTrioGroup()) {
+			c.must(c.brokers[f.to].Receive(f.data))
 		}
 	}
 	return len(sent) > 0
+}
+
+func (c *trio) tick() {
+	for i := range c.nodes {
+		c.brokers[i].Tick()
+	}
 }
 
 // until lets the group's time go by until something is so.
@@ -116,18 +188,17 @@ func (c *trio) until(what string, isSo func() bool) {
 		if isSo() {
 			return
 		}
-		for _, n := range c.nodes {
-			n.Group().Tick()
-		}
+		c.tick()
 	}
 	c.t.Fatalf("it does not come to be that %s: %+v, %+v, %+v", what, c.nodes[0].status(), c.nodes[1].status(),
 		c.nodes[2].status())
 }
 
-// await is a node's wait for a commit. Only a leader that is heard gets one.
+// await lets a tick pass. A leader that is not away also waits until its marks are committed.
 func (c *trio) await(n *node) {
+	c.tick()
 	c.until("the leader's marks are committed", func() bool {
-		return n == c.away || !n.status().Leads || n.status().Applied == n.status().Last
+		return c.leader == nil || n == c.away || !n.status().Leads || n.status().Applied == n.status().Last
 	})
 }
 
@@ -152,7 +223,7 @@ func (c *trio) catchUp() {
 		leader := c.leader.status()
 		return !slices.ContainsFunc(c.nodes, func(n *node) bool {
 			s := n.status()
-			return s.Condition != group.Fit || s.Term != leader.Term || s.Applied != leader.Last
+			return s.Condition != group.Fit || s.Term != leader.Term || s.Leader != leader.Leader || s.Applied != leader.Last
 		})
 	})
 }
@@ -165,9 +236,17 @@ func (c *trio) followers() []*node {
 func (c *trio) handTo(heir *node) {
 	c.t.Helper()
 	c.catchUp()
-	c.leader.Group().HandOver(heir.asMember.ID)
+	c.beginTransfer(heir)
 	c.until("the heir leads", func() bool { return heir.status().Leads })
 	c.leader = heir
+}
+
+// syncMetadata lets the stale broker catch up with the metadata.
+func (c *trio) syncMetadata() {
+	c.t.Helper()
+	n := c.stale
+	c.stale = nil
+	c.must(n.broker.Sync(c.t.Context()))
 }
 
 // follow lets a follower's schedule take in what is committed.
@@ -185,7 +264,12 @@ func (c *trio) cutPower(n *node, keep float64, rng *rand.Rand) {
 	c.away = n
 	_ = n.Manager.Close() // of the dead process
 	n.fs, c.away = left, away
-	n.open()
+	c.must(c.open(n))
+	// A restarted member waits for its peers for one election timeout. If a peer is away, the leader would lose its
+	// quorum meanwhile, so that time passes for this member only.
+	for range 10 {
+		raftGroupOf(n.Manager).Tick()
+	}
 }
 
 // disturb does something to a follower, or lets it do one of its jobs.

@@ -12,7 +12,7 @@ import (
 // pause holds deliveries back, or lets them go on.
 func (h *stagedTxnHistory) pause(on bool) {
 	h.t.Helper()
-	h.must(h.PauseTopic(context.Background(), "t", on))
+	h.must(h.part().Pause(context.Background(), on))
 	h.paused, h.shown = on, map[string]bool{}
 	for _, value := range h.values() {
 		h.shown[value] = true
