@@ -292,13 +292,13 @@ func (p *planner) idle() {
 	for i, book := range p.books {
 		if err := book.Idle(p.moment()); err != nil {
 			p.disk.Clear()
-			found, _, listErr := p.m.ListPending(context.Background(), pending.Filter{
+			found, _, listErr := pending.List(context.Background(), p.m, pending.Filter{
 				Topic: agendaTopic, Partition: int32(i), Limit: 20,
 			})
 			p.fail(fmt.Errorf("partition %d: %w; listed are %+v (%w)", i, err, found, listErr))
 		}
 	}
-	counts, err := p.m.CountPending(context.Background(), agendaTopic)
+	counts, err := pending.CountByPartition(context.Background(), p.m, agendaTopic)
 	if err != nil {
 		p.act("count", func() error { return err })
 		return
@@ -308,7 +308,7 @@ func (p *planner) idle() {
 		leastOnce, mostOnce := p.once.Pending(c.Partition)
 		least, most = least+leastOnce, most+mostOnce
 		if c.Pending < least || c.Pending > most {
-			found, _, err := p.m.ListPending(context.Background(), pending.Filter{
+			found, _, err := pending.List(context.Background(), p.m, pending.Filter{
 				Topic: agendaTopic, Partition: c.Partition, Limit: 100,
 			})
 			listed := ""
@@ -341,7 +341,7 @@ func (p *planner) steerOne() {
 		return // the books go by one clock
 	}
 	i := int32(p.rng.IntN(partitionCount))
-	found, _, err := p.m.ListPending(context.Background(), pending.Filter{
+	found, _, err := pending.List(context.Background(), p.m, pending.Filter{
 		Topic: agendaTopic, Partition: i, Limit: 1 + p.rng.IntN(12),
 	})
 	p.must(err)
@@ -349,7 +349,7 @@ func (p *planner) steerOne() {
 		return
 	}
 	one := found[p.rng.IntN(len(found))]
-	whole, err := p.m.GetPending(agendaTopic, i, one.Position)
+	whole, err := pending.Get(p.m, agendaTopic, i, one.Position)
 	p.must(err)
 	if p.once.Has(string(whole.Value)) {
 		return
@@ -383,7 +383,7 @@ func (p *planner) order(
 		var result pending.Result
 		topic := p.topic
 		lived := p.act(fmt.Sprintf("steer %d of %.8s at %v to %d", verb, r.Value, at, due-startMs), func() (err error) {
-			result, err = p.m.Steer(context.Background(), pending.Order{
+			result, err = pending.Steer(context.Background(), p.m, pending.Order{
 				Verb: verb, Topic: agendaTopic, Partition: i, Position: at, Due: timer.UnixMs(due),
 			})
 			if p.isFull(err) {
@@ -452,7 +452,7 @@ func (p *planner) setPause(to bool) {
 		p.paused = false // until it is answered, both may be
 		full := false
 		lived := p.act(fmt.Sprintf("pause %v", to), func() error {
-			err := p.m.PauseTopic(context.Background(), agendaTopic, to)
+			err := p.pauseTopic(context.Background(), agendaTopic, to)
 			full = p.isFull(err)
 			if full {
 				return nil

@@ -88,9 +88,9 @@ func newPlanner(seed uint64) *planner {
 func (p *planner) begin() {
 	p.stepped()
 	p.must(p.createTopic())
-	exports, err := p.m.CreateTopic(replication.TopicSpec{
+	exports, err := p.addTopic(replication.TopicSpec{
 		Name: "exports", Partitions: 1, ReplicationFactor: -1,
-	}, false)
+	})
 	p.judge(err)
 	p.exports, p.exporter = exports.ID, p.newClerk()
 }
@@ -100,14 +100,14 @@ func (p *planner) begin() {
 func (p *planner) createTopic() (spoiled error) {
 	policy := []string{"delete", "delete", "compact,delete"}[p.rng.IntN(3)]
 	p.keepBytes = []int{40_000, -1}[p.rng.IntN(2)]
-	topic, err := p.m.CreateTopic(replication.TopicSpec{
+	topic, err := p.addTopic(replication.TopicSpec{
 		Name: agendaTopic, Partitions: partitionCount, ReplicationFactor: -1,
 		Configs: map[string]string{
 			metadata.ConfigInternalSegmentBytes: "16384", metadata.ConfigRetentionBytes: strconv.Itoa(p.keepBytes),
 			metadata.ConfigCleanupPolicy: policy, "min.cleanable.dirty.ratio": "0.01",
 			"message.timestamp.after.max.ms": "9223372036854775807",
 		},
-	}, false)
+	})
 	if p.isSpoiled(err) {
 		spoiled, err = err, nil
 	}
@@ -280,7 +280,7 @@ func (p *planner) sendAgain(i int32) {
 			}
 			continue
 		}
-		found, _, err := p.m.ListPending(context.Background(), pending.Filter{
+		found, _, err := pending.List(context.Background(), p.m, pending.Filter{
 			Topic: agendaTopic, Partition: i, ID: u.proof, Limit: 1,
 		})
 		p.must(err)
@@ -375,13 +375,13 @@ func (p *planner) cancelEndless(i int32) {
 	cursor := ""
 	p.idle()
 	for {
-		found, next, err := p.m.ListPending(context.Background(), pending.Filter{
+		found, next, err := pending.List(context.Background(), p.m, pending.Filter{
 			Topic: agendaTopic, Partition: i, Limit: 1000, Cursor: cursor,
 		})
 		p.judge(err)
 		for _, one := range found {
 			if (one.Every > 0 || one.Cron != "") && one.Count == 0 && one.Until <= 0 {
-				whole, err := p.m.GetPending(agendaTopic, i, one.Position)
+				whole, err := pending.Get(p.m, agendaTopic, i, one.Position)
 				p.judge(err)
 				r, err := p.books[i].Find(string(whole.Value), int64(one.Due))
 				p.judge(err)

@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -10,12 +11,11 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/group"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
-
-func isAllCommitted(p *partition.Partition) bool { return partition.NewProbe(p).IsCommitted() }
 
 // derived is what a replica makes of its logs.
 type derived struct {
@@ -86,9 +86,6 @@ func (c *cluster) compare() {
 	}
 	w.mustLive(c.checkBytes(c.serving))
 	for _, n := range c.others() {
-		if !slices.Contains(c.wanted, n.id) {
-			continue
-		}
 		lived := c.on(n, func() error {
 			_, err := n.m.DeliverOnce()
 			if err = errors.Join(err, n.fs.RemoveAll(scratchDir)); err != nil || n.killing || n.diskFailed() {
@@ -104,7 +101,7 @@ func (c *cluster) compare() {
 }
 
 // checkBytes demands that an offset has one batch on all disks and for ever, where nothing was dropped.
-func (c *cluster) checkBytes(n *member) error {
+func (c *cluster) checkBytes(n *machine) error {
 	for i := range c.checked {
 		p, err := n.m.Partition(c.w.topic, int32(i))
 		if err != nil {
@@ -138,7 +135,7 @@ func (c *cluster) probeAnyTime() {
 
 // probe lets what a power cut would leave of a member's disk lead alone. Its index must be what its logs
 // say, and check must pass.
-func (c *cluster) probe(n *member, check func(m *replication.Manager) error) {
+func (c *cluster) probe(n *machine, check func(m *replication.Manager) error) {
 	w := c.w
 	if n.spoiled || n.node.isDown() {
 		return
@@ -146,8 +143,8 @@ func (c *cluster) probe(n *member, check func(m *replication.Manager) error) {
 	w.note("member %d is probed", n.id)
 	o := n.options
 	clone := n.fs.CrashClone(w.randomKeep(), w.rng)
-	o.FS, o.Member = clone, nil
-	w.judge(errors.Join(clone.RemoveAll(dataDir+"/"+datadir.Group), clone.RemoveAll(scratchDir)))
+	o.FS, o.Broker, o.OnFailure, o.Logger = clone, nil, nil, nil
+	w.judge(errors.Join(makeSingle(o, n.m.Image()), clone.RemoveAll(scratchDir)))
 	m, err := replication.Open(o)
 	if err == nil {
 		err = errors.Join(m.CheckIndex(scratchDir), check(m), m.Close())
@@ -156,4 +153,25 @@ func (c *cluster) probe(n *member, check func(m *replication.Manager) error) {
 		w.fail(fmt.Errorf("a clone of member %d: %w", n.id, err))
 	}
 	w.totals[probes]++
+}
+
+// makeSingle turns the data directory of a broker into that of a single node with the same topics.
+func makeSingle(o replication.Options, image *metadata.Image) error {
+	dir := dataDir + "/" + datadir.Metadata
+	if err := errors.Join(o.FS.RemoveAll(dir), o.FS.Remove(dataDir+"/"+datadir.Broker)); err != nil {
+		return err
+	}
+	store, err := metadata.OpenStore(metadata.StoreOptions{FS: o.FS, Dir: dir, Clock: o.Clock})
+	if err != nil {
+		return err
+	}
+	commands := []metadata.Command{{FormatCluster: &metadata.FormatCluster{ClusterID: image.ClusterID(), Node: o.NodeID}}}
+	byAge := func(a, b *metadata.Topic) int { return cmp.Compare(a.Partitions[0].Number, b.Partitions[0].Number) }
+	for _, t := range slices.SortedFunc(image.EachTopic(), byAge) { // This order keeps the partition numbers.
+		commands = append(commands, metadata.Command{CreateTopic: &metadata.CreateTopic{
+			ID: t.ID, Name: t.Name, Configs: t.Configs, Assignment: slices.Repeat([][]int32{{o.NodeID}}, len(t.Partitions)),
+		}})
+	}
+	_, err = store.ProposeAll(commands)
+	return errors.Join(err, store.Close())
 }

@@ -1,8 +1,8 @@
 package explore
 
 import (
-	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -13,12 +13,12 @@ import (
 
 // clusterOps come between those of the workload.
 var clusterOps = []op[*cluster]{
-	{"carry", 300, (*cluster).carry},
+	{"carry", 300, (*cluster).carrySome},
 	{"follow", 120, (*cluster).follow},
 	{"keep house", 130, (*cluster).keepHouse},
 	{"cut off", 40, (*cluster).cutOff},
 	{"pause the leader", 10, (*cluster).pauseLeader},
-	{"hand over", 20, (*cluster).handOver},
+	{"hand over", 20, func(c *cluster) { c.transferFrom(c.serving) }},
 	{"harm", 50, (*cluster).harm},
 	{"start", 40, (*cluster).startOne},
 	{"mend", 25, (*cluster).mend},
@@ -48,7 +48,7 @@ func (w *world) takeOver() {
 func (w *world) mayBeBroken() bool { return w.node.isDown() || w.isDoomed() || w.spoiled || w.killing }
 
 // someOther returns a member that is up and does not serve, or nil.
-func (c *cluster) someOther() *member {
+func (c *cluster) someOther() *machine {
 	others := c.others()
 	if len(others) == 0 {
 		return nil
@@ -56,28 +56,26 @@ func (c *cluster) someOther() *member {
 	return oneOf(c.w.rng, others...)
 }
 
-// carry lets some members advance, and some messages arrive: late, twice, or never.
-func (c *cluster) carry() {
+// carrySome lets some members advance, and some messages arrive: late, twice, or never.
+func (c *cluster) carrySome() {
 	w := c.w
 	w.act("carry", func() error {
 		if w.oneIn(4) {
 			c.tick()
+			c.resumeAll()
 		}
+		c.isLossy = true
 		for range 1 + w.rng.IntN(12) {
-			if err := c.advance(oneOf(w.rng, c.members...)); err != nil {
-				return err
-			}
-			for range min(len(c.network), w.rng.IntN(6)) {
-				i := w.rng.IntN(min(len(c.network), 4))
-				m := c.network[i]
-				if !w.oneIn(20) {
-					c.network = slices.Delete(c.network, i, i+1)
-				}
-				if !w.oneIn(10) {
-					c.deliver(m)
-				}
-			}
+			c.step(oneOf(w.rng, c.machines...))
+			arriving := min(len(c.network), w.rng.IntN(12))
+			delayed := slices.Clone(c.network[arriving:])
+			c.network = c.network[:arriving]
+			w.rng.Shuffle(arriving, reflect.Swapper(c.network))
+			c.carry()
+			c.network = append(delayed, c.network...)
 		}
+		c.isLossy = false
+		c.checkFollowers()
 		return nil
 	})
 }
@@ -95,7 +93,7 @@ func (c *cluster) follow() {
 
 // hasTakenOver says that a member leads of which the workload knows nothing yet. It is left alone: the
 // books would not know what it delivers.
-func (c *cluster) hasTakenOver(n *member) bool { return n.status().Leads && n.status().Term > c.term }
+func (c *cluster) hasTakenOver(n *machine) bool { return n.status().Leads && n.status().Term > c.term }
 
 // keepHouse lets a follower do one of its jobs.
 func (c *cluster) keepHouse() {
@@ -132,9 +130,9 @@ func (c *cluster) keepHouse() {
 
 // cutOff loses all messages of a member, which may be the leader, until the cluster is mended.
 func (c *cluster) cutOff() {
-	if n := oneOf(c.w.rng, c.members...); !c.w.quiet && (n != c.serving || c.w.oneIn(2)) {
+	if n := oneOf(c.w.rng, c.machines...); !c.w.quiet && (n != c.serving || c.w.oneIn(2)) {
 		c.w.note("member %d is cut off", n.id)
-		n.isCutOff = true
+		c.isolated[n] = true
 	}
 }
 
@@ -155,7 +153,7 @@ func (c *cluster) pauseLeader() {
 func (c *cluster) disturbFormerLeaders() {
 	w := c.w
 	for _, n := range c.others() {
-		if n.isPaused = false; !n.status().Leads || n.status().Term >= c.term || len(c.topics) == 0 {
+		if n.isPaused = false; !n.status().Leads || n.status().Term >= c.term {
 			continue
 		}
 		w.note("member %d believes that it leads", n.id)
@@ -177,11 +175,13 @@ func (c *cluster) disturbFormerLeaders() {
 	}
 }
 
-func (c *cluster) handOver() {
-	if n := c.someOther(); n != nil {
-		c.w.note("member %d is to lead", n.id)
-		c.serving.m.Group().HandOver(n.id)
-	}
+// transferFrom asks a leader to transfer its leadership to a random other voter.
+func (c *cluster) transferFrom(m *machine) {
+	s := m.status()
+	others := slices.DeleteFunc(slices.Clone(s.Voters), func(id group.MemberID) bool { return id == s.Leader })
+	to := oneOf(c.rng, others...)
+	c.note("member %d is to lead", to)
+	m.broker.Member(dataGroup).Group().HandOver(to)
 }
 
 // harm does to a follower what the workloads do to the leader.
@@ -191,7 +191,7 @@ func (c *cluster) harm() {
 		return
 	}
 	w.note("member %d:", n.id)
-	c.on(n, func() error {
+	c.as(n, func() {
 		switch w.rng.IntN(6) {
 		case 0:
 			w.note("power cut")
@@ -204,89 +204,61 @@ func (c *cluster) harm() {
 			w.fillDisk()
 		default:
 			w.note("stop")
-			if err := n.m.Close(); err != nil && !n.diskFailed() || n.node.isDown() {
-				return err
+			w.endTasks()
+			if err := n.m.Close(); !n.diskFailed() && !n.isDown() && !n.isSpoiled(err) {
+				w.judge(err)
 			}
 			n.endProcess()
 		}
+	})
+	c.checkFollowers()
+}
+
+func (c *cluster) startOne() {
+	if i := slices.IndexFunc(c.machines, func(n *machine) bool { return !n.isRunning }); i >= 0 {
+		c.start(c.machines[i])
+	}
+}
+
+// converge mends the cluster, and waits until all brokers vote and have all marks. It reports whether the same
+// broker still serves.
+func (c *cluster) converge() bool {
+	return c.w.runUntilIdle() && c.w.act("converge", func() error {
+		c.mend()
+		quietTicks := 0
+		c.waitUntil("all members have all marks", func() bool {
+			// A few ticks more make that durable, and let the members greet each other.
+			if quietTicks++; !c.isWhole() {
+				quietTicks = 0
+			}
+			return quietTicks > 3 || c.w.isDown()
+		})
 		return nil
 	})
 }
 
-func (c *cluster) startOne() {
-	if i := slices.IndexFunc(c.members, func(n *member) bool { return !n.isUp() && !n.isGone }); i >= 0 {
-		c.start(c.members[i])
-	}
-}
-
-// converge mends the cluster, and lets time go by until all that are wanted vote, and have all marks. It
-// reports whether the same member still serves.
-func (c *cluster) converge() bool {
-	w := c.w
-	return w.runUntilIdle() && w.act("converge", func() error {
-		c.mend()
-		quietTicks := 0
-		return c.until("all members have all marks", func() bool {
-			leader := c.serving.status()
-			isEqual := !leader.Changing && len(leader.Learners) == 0 && slices.Equal(leader.Voters, c.wanted)
-			for _, id := range c.wanted {
-				n := c.members[id-1]
-				isEqual = isEqual && n.isUp() && n.status().Applied == leader.Last && n.status().Last == leader.Last
-			}
-			// A few ticks more make that durable, and let the members greet each other.
-			if quietTicks++; !isEqual {
-				quietTicks = 0
-			}
-			return quietTicks > 3 || w.isDown()
-		})
-	})
-}
-
-// loseDisk lets a disk die, or go back to an image of earlier, and has its member replaced.
+// loseDisk gives a follower an empty disk. If the follower has a backup, it first starts from that, and must learn
+// from its peers that the disk is stale.
 func (c *cluster) loseDisk() {
-	w := c.w
-	if w.quiet || !c.converge() {
+	n := oneOf(c.rng, c.machines...)
+	if c.w.quiet || n == c.serving || !c.converge() {
 		return
 	}
-	n := c.members[oneOf(w.rng, c.wanted...)-1]
-	if n == c.serving {
+	if n.backup == nil && c.oneIn(2) {
+		n.backup = n.fs.CrashClone(1, c.rng)
 		return
 	}
-	if n.image == nil && w.oneIn(2) {
-		n.image = n.fs.CrashClone(1, w.rng)
-		return
+	if n.backup != nil {
+		c.end(n)
+		n.mount(n.backup)
+		n.backup, n.isRestored = nil, true
+		c.start(n)
+		isBehind, ticks := n.isUp() && n.status().Last < c.serving.status().Last, 0
+		c.waitUntil("a moment has passed", func() bool { ticks++; return ticks > 4 })
+		if n.isUp() && isBehind && !c.w.isDown() && n.status().Condition != group.Outdated {
+			c.fail("broker %d takes part with a stale disk", n.id)
+		}
 	}
-	w.note("the disk of member %d is lost; an old one comes: %v", n.id, n.image != nil)
-	w.totals[lostDisks]++
-	c.remove(n)
-	if n.image != nil {
-		n.isGone = false
-		n.mount(n.image)
-		n.disarmCut()
-		c.bringBack(n)
-	}
-	c.wanted = append(slices.DeleteFunc(slices.Clone(c.wanted), func(id group.MemberID) bool { return id == n.id }),
-		c.add(nil).id)
-	for _, other := range c.up() {
-		w.judge(other.m.Group().Want(c.wanted))
-	}
-	c.mend()
-}
-
-// bringBack starts a member with an old disk, which must find that out from the others.
-func (c *cluster) bringBack(n *member) {
-	w := c.w
-	n.isGone = true // whatever becomes of this process
-	if c.start(n); !n.isUp() {
-		return
-	}
-	behind := n.status().Last < c.serving.status().Last
-	w.act("the old disk meets the others", func() error {
-		ticks := 0
-		return c.until("a moment has passed", func() bool { ticks++; return ticks > 4 })
-	})
-	if n.isUp() && behind && n.status().Condition != group.Outdated {
-		w.fail(errors.New("a member with an old disk takes part"))
-	}
-	c.remove(n)
+	c.wipe(n)
+	c.w.act("replace a disk", func() error { c.mend(); return nil })
 }

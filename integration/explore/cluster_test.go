@@ -1,88 +1,94 @@
 package explore
 
 import (
-	"cmp"
+	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"slices"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 const (
 	// patienceTicks is how long a cluster is left in the state that it is in, when a commit or a leader
 	// is waited for. Then it is mended.
 	patienceTicks = 45
-	// waitTicksMax is after how long it counts as standing still.
-	waitTicksMax = 1000
+	// dataGroup is the Raft group that replicates all partitions of a cluster.
+	dataGroup = 1
 )
 
-// cluster is the members of one group, of which the world's node is the one that serves the workload. To
-// that, a change of leader is a crash and a start: so the books of a single node judge a cluster, too.
+// cluster runs the workload of a world on a fleet. The world's node is the leader of dataGroup. The workload
+// treats a change of leader as a crash and a restart, so the models of a single node also check a cluster.
+// The workload owns the clock and the deliveries, so a cluster uses the parts of a fleet's round separately.
 type cluster struct {
-	w       *world
-	members []*member // by id, from 1
-	wanted  []group.MemberID
-	options replication.Options
+	*fleet
+	w        *world
+	serving  *machine
+	term     group.Term // in which it serves
+	isolated map[*machine]bool
 
-	serving *member
-	term    group.Term // in which it serves
-
-	network []*group.Message
-	// topics are as the serving node had them last. The cluster gives them to the others.
-	topics      []*metadata.Topic
+	isChanging  bool             // a metadata change is under way
+	version     metadata.Version // includes the last change
 	producerIDs batch.ProducerID
-	checked     [partitionCount]map[batch.Offset]uint32 // checksums of what was committed
+	checked     [partitionCount]map[batch.Offset]uint32 // checksums of committed batches
 }
 
-// member is a node of a cluster.
-type member struct {
-	*node
-	id        group.MemberID
-	isCutOff  bool
-	isPaused  bool // it is given neither messages nor time
-	isGone    bool
-	isCopying bool
-	image     *vfs.Crash      // of its disk, from earlier
-	shared    *metadata.Image // that the others were given
+// status returns the state of a broker's member of dataGroup. A broker without one counts as copying.
+func (m *machine) status() group.Status {
+	if m.m == nil || m.m.Broker().Member(dataGroup) == nil {
+		return group.Status{Condition: group.Copying}
+	}
+	return m.m.Broker().Member(dataGroup).Status()
 }
-
-func (n *member) status() group.Status { return n.m.Group().Status() }
-
-func (n *member) isUp() bool { return n.m != nil }
 
 // replicate makes a cluster of a world that has not run yet.
 func (w *world) replicate(size int) {
-	c := &cluster{w: w, options: w.options}
-	for i := range size {
-		c.wanted = append(c.wanted, group.MemberID(i+1))
-	}
+	c := &cluster{fleet: newFleet(w.rng.Uint64()), w: w, isolated: map[*machine]bool{}}
+	w.cluster, c.driver, c.totals = c, c, w.totals
+	c.loses = func(f *frame) bool { return c.isolated[f.from] || c.isolated[f.to] }
+	peers := map[int32]string{}
 	for range size {
-		c.add(c.wanted)
+		m, o := c.add(), w.options
+		o.NodeID, o.Logger = m.id, m.options.Logger
+		m.options, m.clock, m.flags.Peers, peers[m.id] = o, w.clock, peers, m.addr
 	}
-	w.cluster, w.node = c, c.members[0].node
 }
 
-// add makes a member with an empty disk and no process.
-func (c *cluster) add(first []group.MemberID) *member {
-	n, o := &member{id: group.MemberID(len(c.members) + 1)}, c.options
-	o.NodeID = int32(n.id)
-	o.Member = &replication.MemberOptions{
-		ID: n.id, First: first, Transport: c, MarkBytes: oneOf(c.w.rng, 4<<10, 32<<10, 0), MessageBytes: 8 << 10,
-		ReserveBytes: 16 << 10, Await: func() error { return c.await(n) },
-	}
-	n.node = newNode(c.w.rng.Uint64(), o)
-	c.members = append(c.members, n)
-	return n
+// begin starts the brokers, and creates dataGroup by assigning a topic to all of them.
+func (c *cluster) begin() {
+	c.mend()
+	c.waitUntil("the cluster has formed", c.isWhole)
+	c.w.node = c.machines[0].node
+	_, err := c.w.addTopic(replication.TopicSpec{Name: "first", Partitions: 1, ReplicationFactor: -1})
+	c.w.judge(err)
+	c.elect()
 }
 
-func (c *cluster) up() []*member {
-	return slices.DeleteFunc(slices.Clone(c.members), func(n *member) bool { return !n.isUp() })
+// prepareStart injects the world's faults into a start, and turns off the return to the preferred leader.
+func (c *cluster) prepareStart(m *machine) {
+	m.broker.SetTransferHook(func(metadata.ReplicaGroupID, group.Term) bool { return false })
+	if _, err := m.fs.Stat(dataDir); err == nil && !c.w.quiet {
+		c.as(m, func() { c.w.endangerStart(c.oneIn(2)) })
+	}
+}
+
+// expectsExit reports whether the world has caused an error. Its clock may jump while a broker joins.
+func (c *cluster) expectsExit(m *machine, err error) bool {
+	return m.isSpoiled(err) || c.w.hazards.diskErrorsKill && m.diskFailed() ||
+		strings.Contains(err.Error(), "its clock is")
+}
+
+// endTasks fails the tasks that wait in the world's node, whose process is about to end.
+func (w *world) endTasks() {
+	if c := w.cluster; c != nil {
+		m := c.machines[w.options.NodeID-1]
+		m.isRunning, m.isEnding, m.isPaused = false, false, false
+		c.drain(m)
+	}
 }
 
 // isDeposed says that the world's node was the leader, and is not any more.
@@ -92,13 +98,13 @@ func (w *world) isDeposed() bool {
 		return false
 	}
 	s := c.serving.status()
-	return !s.Leads || s.Term != c.term || c.serving.isPaused
+	return !s.Leads || s.Term != c.term || c.serving.isPaused || c.serving.isEnding
 }
 
 // isDown says whether the world's node serves no more, although nobody has noticed yet.
 func (w *world) isDown() bool { return w.node.isDown() || w.isDeposed() }
 
-// nextProducerID is the metadata's, which in a cluster is not replicated yet.
+// nextProducerID counts by itself in a cluster, because the workloads cannot wait for a quorum here.
 func (w *world) nextProducerID() (batch.ProducerID, error) {
 	if w.cluster == nil {
 		return w.m.NextProducerID()
@@ -107,267 +113,167 @@ func (w *world) nextProducerID() (batch.ProducerID, error) {
 	return w.cluster.producerIDs, nil
 }
 
-// on does something to a member that does not serve, and buries it if it is gone then.
-func (c *cluster) on(n *member, f func() error) (lived bool) {
-	w := c.w
-	was := w.node
-	defer func() { w.node = was }()
-	w.node = n.node
-	if lived = w.survives(func() { w.mustLive(f()) }); !lived {
-		w.note("member %d is gone", n.id)
-		w.bury()
+// addTopic creates a topic. In a cluster it assigns all partitions to dataGroup.
+func (w *world) addTopic(spec replication.TopicSpec) (t *metadata.Topic, err error) {
+	c := w.cluster
+	if c == nil {
+		return w.m.CreateTopic(spec, false)
 	}
-	return lived
+	spec.Assignment = map[int32][]int32{}
+	for i := range spec.Partitions {
+		spec.Assignment[i] = []int32{1, 2, 3, 4, 5}[:len(c.machines)]
+	}
+	spec.Partitions = -1
+	request := c.spawn(nil, func() { t, err = w.m.CreateTopic(spec, false) })
+	c.waitUntil("the topic exists", func() bool { return request.isDone })
+	return t, err
 }
 
-// start begins the process of a member, with the hazards of any start.
-func (c *cluster) start(n *member) {
-	w := c.w
-	w.note("member %d starts", n.id)
-	n.shared = nil
-	c.on(n, func() error {
-		w.beginProcess()
-		if _, err := n.fs.Stat(dataDir); err == nil && !w.quiet {
-			w.endangerStart(w.oneIn(2))
+// setConfigs changes the configs of the topic. In a cluster it retries until a broker confirms the change, even
+// across a change of leader: the workload cannot handle a change that takes effect at an unknown time.
+func (w *world) setConfigs(set map[string]*string) error {
+	c := w.cluster
+	if c == nil {
+		return w.m.SetConfigs(w.topic, set)
+	}
+	c.isChanging = true
+	c.spawn(nil, func() {
+		for m := c.serving; ; m = oneOf(c.rng, c.machines...) {
+			if r := m.m; m.isUp() && r.SetConfigs(w.topic, set) == nil {
+				c.isChanging, c.version = false, r.Image().Version()
+				return
+			}
+			_ = c.await(nil)
 		}
-		if err := w.open(); err != nil {
-			return err
-		}
-		return errors.Join(w.m.Group().Want(c.wanted), c.giveTopics(n))
 	})
-}
-
-// giveTopics makes a member's topics those of the cluster.
-func (c *cluster) giveTopics(n *member) error {
-	for _, t := range c.topics {
-		own := n.m.Image().TopicByID(t.ID)
-		if own == nil {
-			spec := replication.TopicSpec{
-				ID: t.ID, Name: t.Name, Partitions: int32(len(t.Partitions)), ReplicationFactor: -1, Configs: t.Configs,
-			}
-			if _, err := n.m.CreateTopic(spec, false); err != nil {
-				return err
-			}
-		} else if !maps.Equal(own.Configs, t.Configs) {
-			set := map[string]*string{}
-			for key := range own.Configs {
-				set[key] = nil
-			}
-			for key, value := range t.Configs {
-				set[key] = &value
-			}
-			if err := n.m.SetConfigs(t.ID, set); err != nil {
-				return err
-			}
-		}
-	}
+	c.waitUntil("the leader has the configs", func() bool { return w.isDown() || c.hasMetadata(c.serving) })
 	return nil
 }
 
-// shareTopics gives all members the topics of the one that serves, if those have changed.
-func (c *cluster) shareTopics() {
-	if c.serving == nil || !c.serving.isUp() || c.serving.m.Image() == c.serving.shared {
-		return
+// pauseTopic pauses or resumes the topic on the world's node. A broker would forward the request to a later leader.
+func (w *world) pauseTopic(ctx context.Context, name string, pause bool) error {
+	if w.cluster == nil {
+		return w.m.PauseTopic(ctx, name, pause)
 	}
-	c.serving.shared = c.serving.m.Image()
-	c.topics = slices.SortedFunc(slices.Values(c.serving.shared.Topics()), func(a, b *metadata.Topic) int {
-		return cmp.Compare(a.Partitions[0].Number, b.Partitions[0].Number)
-	})
-	for _, n := range c.others() {
-		c.on(n, func() error { return c.giveTopics(n) })
-	}
+	return errors.Join(w.partition(0).Pause(ctx, pause), w.partition(1).Pause(ctx, pause))
 }
 
-// others returns the members that are up and do not serve.
-func (c *cluster) others() []*member {
-	return slices.DeleteFunc(c.up(), func(n *member) bool { return n == c.serving })
+func (c *cluster) hasMetadata(m *machine) bool {
+	return !c.isChanging && m.m.Image().Version() >= c.version
 }
 
-// Send implements group.Transport.
-func (c *cluster) Send(m *group.Message) {
-	if from := c.members[m.From-1]; !from.node.isDown() && !from.isCutOff {
-		m.Loans = nil // It may be delivered twice.
-		c.network = append(c.network, m)
-	}
+// as makes a machine the world's node during f.
+func (c *cluster) as(m *machine, f func()) {
+	defer func(was *node) { c.w.node = was }(c.w.node)
+	c.w.node = m.node
+	f()
 }
 
-func (c *cluster) deliver(m *group.Message) {
-	if to := c.members[m.To-1]; to.isUp() && !to.isCutOff && !to.isPaused {
-		to.m.Group().Receive(m)
-	}
+// on runs f on a broker that does not serve, and reports whether the broker has survived.
+func (c *cluster) on(m *machine, f func() error) (lived bool) {
+	c.as(m, func() { m.check(f()) })
+	return m.isLive()
 }
 
-// advance lets a member do what it can. The error is that of the one that serves.
-func (c *cluster) advance(n *member) error {
-	switch {
-	case !n.isUp() || n.isPaused:
-	case n == c.serving:
-		return n.m.AdvanceGroup()
-	case !c.on(n, n.m.AdvanceGroup):
-	case n.status().Condition == group.Damaged:
-		c.w.fail(fmt.Errorf("member %d takes its disk for damaged", n.id))
-	case n.status().Condition == group.Outdated && !n.isGone:
-		c.w.fail(fmt.Errorf("member %d takes its disk for an old one", n.id))
-	case n.isCopying != (n.status().Condition == group.Copying):
-		if n.isCopying = !n.isCopying; !n.isCopying {
-			c.w.note("member %d has its copy", n.id)
-			c.w.totals[copies]++
-		}
-	case n.status().Condition == group.Out:
-		c.w.note("member %d is out", n.id)
-		c.w.totals[putOut]++
-		c.remove(n)
-	}
-	return nil
+// others returns the brokers that are up and do not serve.
+func (c *cluster) others() []*machine {
+	return slices.DeleteFunc(c.up(), func(m *machine) bool { return m == c.serving })
 }
 
-// remove ends a member for good.
-func (c *cluster) remove(n *member) {
-	if n.isGone = true; n.isUp() {
-		n.endProcess()
-	}
-}
-
-// settle lets all messages arrive, and all that come of them.
-func (c *cluster) settle() error {
-	c.shareTopics()
-	for range 100_000 {
-		for _, n := range c.members {
-			if err := c.advance(n); err != nil {
-				return err
-			}
-		}
-		sent := c.network
-		if c.network = nil; len(sent) == 0 {
-			return nil
-		}
-		for _, m := range sent {
-			c.deliver(m)
-		}
-	}
-	return errors.New("the messages between the members do not end")
-}
-
-func (c *cluster) tick() {
-	for _, n := range c.up() {
-		if !n.isPaused {
-			n.m.Group().Tick()
+// checkFollowers cleans up after crashed followers. None of the others may report a fault that its disk does not have.
+func (c *cluster) checkFollowers() {
+	for _, m := range c.machines {
+		switch s := m.status().Condition; {
+		case m == c.serving || !m.isRunning:
+		case !m.isLive():
+			c.as(m, c.w.bury)
+		case s == group.Damaged, s == group.Outdated && !m.isRestored:
+			c.fail("broker %d reports its intact replica as %s", m.id, s)
 		}
 	}
 }
 
-// until lets time go by until something is so. If it takes long, all that is broken is mended.
-func (c *cluster) until(what string, isSo func() bool) error {
-	for ticks := range waitTicksMax {
-		if err := c.settle(); err != nil || isSo() {
-			return err
+// waitUntil lets ticks pass until a condition holds. If that takes long, it mends the cluster.
+func (c *cluster) waitUntil(what string, isSo func() bool) {
+	for ticks := range roundsMax {
+		if !c.exchange(100_000) {
+			c.fail("the brokers never stop sending frames")
+		}
+		if c.checkFollowers(); isSo() {
+			return
 		}
 		if ticks > 0 && ticks%patienceTicks == 0 {
 			c.mend()
 		}
 		c.tick()
+		c.resumeAll()
 	}
-	text := ""
-	for _, n := range c.up() {
-		text += fmt.Sprintf("\nmember %d: %+v", n.id, n.status())
-	}
-	c.w.fail(fmt.Errorf("it does not come to be that %s; wanted are %v%s", what, c.wanted, text))
-	return nil
+	c.fail("timed out waiting until %s", what)
 }
 
-// mend lets all members run and talk.
+// mend lets all brokers run and reach each other.
 func (c *cluster) mend() {
-	c.w.note("the cluster is mended")
-	for _, n := range c.members {
-		n.isCutOff, n.isPaused = false, false
-		if !n.isUp() && !n.isGone {
-			c.start(n)
+	c.note("the cluster is mended")
+	clear(c.isolated)
+	c.checkFollowers()
+	for _, m := range c.machines {
+		if m.isPaused = false; !m.isRunning {
+			c.start(m)
 		}
 	}
 }
 
-// await is a node's wait for a commit. The one that serves comes back with all committed that it has
-// appended, or serves no more. Others do not wait.
-func (c *cluster) await(n *member) error {
-	if n != c.serving {
-		return n.m.AdvanceGroup()
+// awaitCommit returns when all appends of the serving broker are committed, or it is deposed. Others do not wait.
+func (c *cluster) awaitCommit(m *machine) {
+	if m != c.serving || !m.isLive() {
+		c.step(m)
+		return
 	}
 	if c.w.isRemoving { // What is committed here may be gone before the step is over.
 		defer c.w.survives(c.w.load.look)
 	}
-	return c.until("the leader's marks are committed", func() bool {
-		if c.w.isDown() {
-			return true
-		}
-		isCommitted := n.status().Applied == n.status().Last && !n.status().Changing
-		for _, t := range c.topics {
+	c.waitUntil("the leader's marks are committed", func() bool {
+		isCommitted := m.status().Applied == m.status().Last && !m.status().Changing
+		for t := range m.m.Image().EachTopic() {
 			for i := range t.Partitions {
-				p, err := n.m.Partition(t.ID, int32(i))
-				isCommitted = isCommitted && (err != nil || isAllCommitted(p))
+				p, err := m.m.Partition(t.ID, int32(i))
+				isCommitted = isCommitted && (err != nil || partition.NewProbe(p).IsCommitted())
 			}
 		}
-		return isCommitted
+		return isCommitted || c.w.isDown()
 	})
 }
 
-// elect lets a member serve that leads in a later term than any before.
+// elect lets a broker serve that leads in a later term than any before.
 func (c *cluster) elect() {
-	w, before := c.w, group.Term(0)
-	if old := c.serving; old != nil {
-		before, c.serving = c.term, nil
-		if !old.isUp() && (w.quiet || w.oneIn(2)) {
-			c.start(old)
-		}
+	w, old := c.w, c.serving
+	if c.serving = nil; old != nil && !old.isRunning && (w.quiet || w.oneIn(2)) {
+		c.start(old)
 	}
-	var leader *member
-	w.judge(c.until("a member leads", func() bool {
-		for _, n := range c.up() {
-			if s := n.status(); s.Leads && s.Term > before && !n.isPaused {
-				leader, before = n, s.Term
-			} else if s.Leads { // It has woken before another one could be elected.
-				n.m.Group().HandOver(oneOf(w.rng, c.wanted...))
+	c.waitUntil("a broker leads", func() bool {
+		for _, m := range c.up() {
+			if s := m.status(); s.Leads && s.Term <= c.term { // It has woken before another one could be elected.
+				c.transferFrom(m)
+			} else if s.Leads && !m.isPaused && c.hasMetadata(m) {
+				c.serving, c.term = m, s.Term
 			}
 		}
-		return leader != nil
-	}))
-	w.note("member %d serves in term %d", leader.id, before)
+		return c.serving != nil
+	})
+	w.note("broker %d serves in term %d", c.serving.id, c.term)
 	w.totals[takeOvers]++
-	c.serving, c.term, w.node = leader, before, leader.node
-	leader.shared = leader.m.Image()
-	leader.mendDisk() // The workloads expect room after a start.
+	w.node = c.serving.node
+	w.mendDisk() // The workloads expect room after a start.
 	c.disturbFormerLeaders()
 }
 
-// begin starts all members for the first time.
-func (c *cluster) begin() {
-	for _, n := range c.members {
-		c.start(n)
-	}
-	c.elect()
-}
-
-// end ends the processes of a history that is over.
-func (c *cluster) end() {
-	for _, n := range c.up() {
-		_ = n.m.Close()
-		n.m = nil
-	}
-}
-
-// calm ends the faults of the members that do not serve.
+// calm ends the faults of the brokers that do not serve.
 func (c *cluster) calm() {
-	for _, n := range c.others() {
-		c.on(n, func() error {
-			n.disarmCut()
-			n.mendDisk()
-			if c.w.isDoomed() {
-				return errKilled
-			}
-			return nil
-		})
-	}
-	for _, n := range c.members {
-		n.disarmCut()
+	for _, m := range c.machines {
+		if m.disarmCut(); m.isRunning && m != c.serving {
+			m.mendDisk()
+			m.isEnding = m.isEnding || c.w.hazards.diskErrorsKill && m.diskFailed()
+		}
 	}
 	c.mend()
 }

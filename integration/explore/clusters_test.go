@@ -19,7 +19,6 @@ const (
 	stepDowns         figure = "leaders that went on as followers"
 	zombies           figure = "former leaders that went on as if they led"
 	lostDisks         figure = "disks lost"
-	putOut            figure = "members put out"
 	copies            figure = "copies"
 	followerCleanings figure = "staging logs cleaned by followers"
 	replicasCompared  figure = "replicas compared"

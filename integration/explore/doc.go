@@ -27,7 +27,7 @@
 // cancel, move and pause, and clocks that step back and jump ahead. Package agenda judges.
 // TestFewAgendas is the first look, and TestAgenda takes random seeds (-agenda.seeds).
 //
-// A cluster (cluster*_test.go) puts three or five nodes of one group under either workload. The
+// A cluster (cluster*_test.go) runs either workload on a fleet of three or five brokers. The
 // world's node is the one that leads, and a change of leader is to the workload what a crash is.
 // Beside that, followers do their jobs, crash, and lose or fill their disks; messages are lost,
 // late and repeated; former leaders go on as if they led. Replicas are compared with their leader,

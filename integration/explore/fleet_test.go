@@ -43,6 +43,7 @@ type fleet struct {
 	// afterRound, if set, checks what must always hold.
 	afterRound func()
 	scrubEvery time.Duration // 0: brokers do not scrub
+	driver     *cluster      // nil unless the workload of a world drives the fleet
 
 	tasks   []*task
 	running *task
@@ -214,7 +215,7 @@ func (m *machine) check(err error) {
 	case err == nil || !m.isLive():
 	case m.mayBeRefused, m.f.totals[jumps] > 0 && strings.Contains(err.Error(), "its clock is"):
 		m.refusal, m.isEnding = err, true
-	case m.mayExit(), m.isOfFlippedIndex(err):
+	case m.mayExit(), m.isOfFlippedIndex(err), m.f.driver != nil && m.f.driver.expectsExit(m, err):
 		m.f.note("broker %d exits: %v", m.id, err)
 		m.refusal, m.isEnding = err, true
 	case partition.IsTransient(err) && m.diskFailed() && m.m == nil:
@@ -237,6 +238,9 @@ func (f *fleet) start(m *machine) {
 		m.broker = brokers.New(o)
 	}
 	m.options.Broker = m.broker
+	if f.driver != nil {
+		f.driver.prepareStart(m)
+	}
 	f.spawn(m, func() {
 		err := m.open()
 		if m.check(err); err == nil && m.broker != nil && m.broker.AwaitReady(f.ctx()) == nil {
@@ -291,6 +295,9 @@ func (f *fleet) resume(t *task) {
 
 // await lets the running task wait for a round, or for as long as its machine is paused.
 func (f *fleet) await(m *machine) error {
+	if f.running == nil && f.driver != nil {
+		f.driver.awaitCommit(m)
+	}
 	for f.running != nil && (m == nil || m.isLive()) {
 		t := f.running
 		on := t.on
@@ -376,32 +383,51 @@ func (f *fleet) addrsBeside(m *machine) (addrs []string) {
 	return addrs
 }
 
-// round lets a tick go by.
-func (f *fleet) round() {
-	f.pass(roundTime)
+func (f *fleet) tick() {
 	for _, m := range f.up() {
 		if !m.isPaused {
 			m.broker.Tick()
 		}
 	}
-	for range 50 {
-		for _, m := range f.up() {
-			if m.isResponsive() {
-				f.spawn(m, func() { m.check(m.broker.Step()) })
-			} else if !m.isPaused {
-				m.broker.StepHeartbeat()
-			}
+}
+
+// step lets a broker do all that it can without another frame or tick.
+func (f *fleet) step(m *machine) {
+	if m.isUp() && m.isResponsive() {
+		f.spawn(m, func() { m.check(m.broker.Step()) })
+	} else if m.isUp() && !m.isPaused {
+		m.broker.StepHeartbeat()
+	}
+}
+
+// exchange steps the brokers and delivers their frames. It reports whether the network fell silent in so many trips.
+func (f *fleet) exchange(trips int) bool {
+	for range trips {
+		for _, m := range f.machines {
+			f.step(m)
 		}
 		if !f.carry() {
-			break
+			return true
 		}
 	}
+	return false
+}
+
+func (f *fleet) resumeAll() {
 	for _, t := range slices.Clone(f.tasks) {
 		if !t.isDone {
 			f.resume(t)
 		}
 	}
 	f.tasks = slices.DeleteFunc(f.tasks, func(t *task) bool { return t.isDone })
+}
+
+// round lets a tick go by.
+func (f *fleet) round() {
+	f.pass(roundTime)
+	f.tick()
+	f.exchange(50)
+	f.resumeAll()
 	for _, m := range f.machines {
 		if m.isRunning && !m.isLive() {
 			f.end(m)

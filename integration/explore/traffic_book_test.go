@@ -67,12 +67,12 @@ func (tr *traffic) history(ops int) (totals, error) {
 
 // begin makes the topic.
 func (tr *traffic) begin() {
-	topic, err := tr.m.CreateTopic(replication.TopicSpec{
+	topic, err := tr.addTopic(replication.TopicSpec{
 		Name: "t", Partitions: partitionCount, ReplicationFactor: -1,
 		Configs: map[string]string{
 			metadata.ConfigInternalSegmentBytes: "16384", metadata.ConfigRetentionBytes: "40000",
 		},
-	}, false)
+	})
 	tr.judge(err)
 	tr.topic, tr.step = topic.ID, tr.nextStep()
 	tr.started()

@@ -136,7 +136,7 @@ func (tr *traffic) setConfig(key, text string) {
 	if text != "" {
 		set[key] = &text
 	}
-	if !tr.act(fmt.Sprintf("set %s=%s", key, text), func() error { return tr.m.SetConfigs(tr.topic, set) }) {
+	if !tr.act(fmt.Sprintf("set %s=%s", key, text), func() error { return tr.setConfigs(set) }) {
 		return
 	}
 	schedules, maxDelayMs := tr.schedules, tr.maxDelayMs

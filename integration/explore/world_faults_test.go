@@ -86,6 +86,7 @@ func (w *world) endangerStart(mayCrash bool) {
 func (w *world) stop() {
 	w.step = w.load.nextStep()
 	w.note("stop")
+	w.endTasks()
 	err := w.m.Close()
 	if w.node.isDown() || w.isSpoiled(err) || err != nil && w.diskFailed() {
 		w.note("the node is gone: %v", err)
@@ -126,6 +127,7 @@ func (w *world) die() {
 
 // bury leaves the disk as the next process finds it after a crash.
 func (w *world) bury() {
+	w.endTasks()
 	cut := w.endProcess()
 	if cut == nil {
 		w.totals[kills]++

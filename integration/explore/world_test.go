@@ -86,6 +86,9 @@ type failure struct{ err error }
 // run opens the node for the first time and runs a history. Whatever goes wrong becomes one error with
 // the last operations.
 func (w *world) run(history func()) (err error) {
+	if c := w.cluster; c != nil {
+		return c.run(func() { c.begin(); history() })
+	}
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
@@ -100,18 +103,12 @@ func (w *world) run(history func()) (err error) {
 		err = fmt.Errorf("%w\nthe last operations:\n%s", err, strings.Join(w.ops, "\n"))
 	}()
 	defer func() {
-		if w.cluster != nil {
-			w.cluster.end()
-		} else if w.m != nil {
+		if w.m != nil {
 			_ = w.m.Close()
 		}
 	}()
-	if w.cluster != nil {
-		w.cluster.begin()
-	} else {
-		w.beginProcess()
-		w.judge(w.open())
-	}
+	w.beginProcess()
+	w.judge(w.open())
 	history()
 	return nil
 }
@@ -119,6 +116,9 @@ func (w *world) run(history func()) (err error) {
 // note keeps an operation for the report of a failure.
 func (w *world) note(format string, args ...any) {
 	line := fmt.Sprintf("%5d @%d ", w.step, w.wallMs()-startMs) + fmt.Sprintf(format, args...)
+	if w.cluster != nil {
+		w.cluster.note("%s", line)
+	}
 	if len(w.ops) == opsKept {
 		copy(w.ops, w.ops[1:])
 		w.ops = w.ops[:opsKept-1]
@@ -190,9 +190,6 @@ func (w *world) do(f func() error) (lived bool) {
 	w.step = w.load.nextStep()
 	return w.through(func() {
 		w.mustLive(f())
-		if w.cluster != nil {
-			w.cluster.shareTopics()
-		}
 		w.load.look()
 	})
 }
@@ -215,9 +212,6 @@ type op[L any] struct {
 // doOneOf draws an operation and does it. In a cluster, one of that may follow.
 func doOneOf[L workload](w *world, load L, ops []op[L]) {
 	w.totals[operations]++
-	if w.cluster != nil {
-		w.cluster.shareTopics() // those that a history begins with
-	}
 	draw(w, load, ops)
 	if w.cluster != nil && w.oneIn(3) {
 		draw(w, w.cluster, clusterOps)
