@@ -19,7 +19,7 @@ import (
 
 // TopicSpec is a topic to create.
 type TopicSpec struct {
-	ID                metadata.TopicID // zero for a new one; the members of a group have the same
+	ID                metadata.TopicID // zero for a new one
 	Name              string
 	Partitions        int32 // -1 for the server's default
 	ReplicationFactor int16 // -1 for the default: 3 in a cluster; one node has only 1

@@ -50,7 +50,6 @@ type Manager struct {
 	scrubber  *scrub.Scrubber
 	broker    *cluster.Broker  // nil on a single node
 	leaders   *pending.Cluster // likewise
-	member    *cluster.Member  // of MemberOptions
 	settled   bool             // the last life has closed every log; set by Open, then constant
 	opened    bool             // Open has come to its end; likewise
 

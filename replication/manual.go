@@ -10,22 +10,15 @@ import (
 // stepsMax bounds RunUntilIdle: a schedule that never becomes idle is a bug, not a long test.
 const stepsMax = 50_000
 
-// CommitOnce runs one group commit; on a member, what its Await does. Only for a Manual
+// CommitOnce runs one group commit; on a broker, what its Await does. Only for a Manual
 // manager.
 func (m *Manager) CommitOnce() error {
 	if m.broker != nil {
 		return m.broker.Await()
 	}
-	if m.member != nil {
-		return m.o.Member.Await()
-	}
 	_, err := m.committer.CommitOnce()
 	return err
 }
-
-// AdvanceGroup lets a member do all that it can without another message or tick. Only for a Manual
-// manager.
-func (m *Manager) AdvanceGroup() error { return m.member.Step() }
 
 // DeliverOnce runs one step of every schedule, tells partitions of names that others have taken,
 // and reports whether any did something. It also lets the scrub do what is due by the clock. Only

@@ -88,8 +88,6 @@ type Options struct {
 	// Broker makes the node one of a cluster; nil: it is single. Open enters, opens and starts it, and
 	// Close closes it.
 	Broker *cluster.Broker
-	// Member makes the node a member of one group that replicates all its partitions.
-	Member *MemberOptions
 	// Logger is where events go; default nowhere.
 	Logger *zap.Logger
 	// OnFailure is called once, when a write or fsync error has made the data directory unusable to
@@ -209,9 +207,6 @@ func (o *Options) Validate() error {
 		return fmt.Errorf("replication: NumPartitions is %d; use at least 1", o.NumPartitions)
 	case o.PartitionsMax < 1:
 		return fmt.Errorf("replication: PartitionsMax is %d; use at least 1", o.PartitionsMax)
-	}
-	if o.Member != nil && o.Manual && o.Member.Await == nil {
-		return fmt.Errorf("replication: Member.Await is nil; a Manual member needs one")
 	}
 	if err := errors.Join(o.GroupLimits.Validate(), o.ShareLimits.Validate()); err != nil {
 		return fmt.Errorf("replication: %w", err)

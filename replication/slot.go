@@ -62,9 +62,9 @@ func (m *Manager) dirOf(o opening) string {
 	return datadir.Renewed(dir, o.slot.member.Renewal())
 }
 
-// openSlot is openInto for a node that has one member at most.
+// openSlot is openInto for a single node.
 func (m *Manager) openSlot(t *metadata.Topic, index int32, spec partition.Spec) slot {
-	s := slot{siblings: spec.Siblings, member: m.member}
+	s := slot{siblings: spec.Siblings}
 	m.openInto(opening{t, index, &s}, spec)
 	return s
 }

@@ -134,9 +134,6 @@ func (m *Manager) openAlone() error {
 		return err
 	}
 	m.image.Store(m.store.Image())
-	if m.member != nil {
-		return m.openMember()
-	}
 	return nil
 }
 
@@ -162,15 +159,12 @@ func (m *Manager) serve() {
 		return
 	}
 	m.reopener.start()
-	if m.member != nil {
-		m.member.Start()
-	}
 }
 
 // forPartitions returns what the partitions share. The journal, the index and the goroutines that
 // serve partitions are there by now.
 func (m *Manager) forPartitions() *partition.Node {
-	node := &partition.Node{
+	return &partition.Node{
 		FS: m.o.FS, Clock: m.guard, Logger: m.o.Logger,
 		FsyncMode: m.o.FsyncMode, SegmentBytes: m.o.SegmentBytes, DedupTTL: m.o.DedupTTL,
 		TickMs: m.o.TickMs, WheelSize: m.o.WheelSize, Manual: m.o.Manual,
@@ -182,10 +176,6 @@ func (m *Manager) forPartitions() *partition.Node {
 		WantIDsSaved:   m.saver.want, WantTelling: m.teller.want,
 		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs,
 	}
-	if m.o.Member != nil {
-		m.member = cluster.NewMember(node)
-	}
-	return node
 }
 
 // beginEpoch gives the cluster an id at the very first start, and raises the leader epoch of every
@@ -233,8 +223,7 @@ func (m *Manager) openTopics() {
 	topics := m.store.Image().Topics()
 	all, todo := make([][]slot, len(topics)), []opening(nil)
 	for i, t := range topics {
-		all[i] = slices.Repeat([]slot{{siblings: partition.NewSiblings(), member: m.member}},
-			len(t.Partitions))
+		all[i] = slices.Repeat([]slot{{siblings: partition.NewSiblings()}}, len(t.Partitions))
 		for k := range all[i] {
 			todo = append(todo, opening{t, int32(k), &all[i][k]})
 		}

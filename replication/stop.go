@@ -41,9 +41,6 @@ func (m *Manager) closeParts() error {
 	if m.broker != nil {
 		errs = append(errs, m.broker.Close())
 	}
-	if m.member != nil {
-		errs = append(errs, m.member.Close())
-	}
 	if m.reopener != nil {
 		m.reopener.stop()
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -70,10 +69,6 @@ func (m *Manager) DeleteTopic(id metadata.TopicID) error {
 // DeleteTopicContext is DeleteTopic whose wait for other brokers ends with ctx. The topic may be
 // deleted all the same.
 func (m *Manager) DeleteTopicContext(ctx context.Context, id metadata.TopicID) error {
-	if m.member != nil {
-		return fmt.Errorf("%w: a member of a group cannot delete topics: the others' marks name them",
-			partition.ErrUndeletable)
-	}
 	if m.broker != nil {
 		return m.changeCluster(ctx, false, func(image *metadata.Image) ([]metadata.Command, error) {
 			c := metadata.Command{DeleteTopic: &metadata.DeleteTopic{ID: id}}
