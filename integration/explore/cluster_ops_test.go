@@ -241,7 +241,16 @@ func (c *cluster) converge() bool {
 // from its peers that the disk is stale.
 func (c *cluster) loseDisk() {
 	n := oneOf(c.rng, c.machines...)
-	if c.w.quiet || n == c.serving || !c.converge() {
+	if c.w.quiet || n == c.serving {
+		return
+	}
+	// A torn write beside a lost disk needs a forced recovery, which the incidents of a fleet cover. So the other
+	// brokers have no faults until this one has joined again.
+	c.w.quiet = true
+	c.w.mendDisk()
+	c.calm()
+	isWhole := c.converge()
+	if c.w.quiet = false; !isWhole {
 		return
 	}
 	if n.backup == nil && c.oneIn(2) {
@@ -260,5 +269,9 @@ func (c *cluster) loseDisk() {
 		}
 	}
 	c.wipe(n)
-	c.w.act("replace a disk", func() error { c.mend(); return nil })
+	c.w.act("replace a disk", func() error {
+		c.start(n)
+		c.waitUntil("the broker has joined", func() bool { return c.w.isDown() || n.isUp() && n.broker.Serves() })
+		return nil
+	})
 }
