@@ -6,18 +6,18 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// AcceptOptions say how AcceptMessageIDs writes a batch.
+// AcceptOptions configure the batch that AcceptMessageIDs writes.
 type AcceptOptions struct {
 	Codec        compression.Codec // Codec compresses the records.
-	Level        compression.Level // Level is how hard it works.
-	Attributes   int16             // Attributes are bits that the batch gets, such as AttrMessageIDs.
-	InflateLimit int               // InflateLimit bounds the records of b, inflated.
+	Level        compression.Level // Level is the compression level.
+	Attributes   int16             // Attributes are bits to set, such as AttrMessageIDs.
+	InflateLimit int               // InflateLimit bounds the decompressed size of the input.
 }
 
-// AcceptMessageIDs returns b as a partition log gets it: the same records, with an accepted header
-// on each that has a message id of its own, which still counts wherever the batch is looked at. b
-// itself stays as it is. added is by how many bytes the records have grown, before they are
-// compressed.
+// AcceptMessageIDs returns a copy of b for the partition log, in which every record with its own
+// message ID also has a HeaderMessageAccepted. These records get attrAccepted, so their IDs remain
+// in effect when the stored batch is read. added is the growth of the records in bytes, before
+// compression.
 //
 // Errors: ErrBomb, ErrBadCompression, ErrTooLarge, *RecordError that wraps ErrInvalid.
 func AcceptMessageIDs(b Batch, o AcceptOptions) (out Batch, added int, err error) {
@@ -26,9 +26,9 @@ func AcceptMessageIDs(b Batch, o AcceptOptions) (out Batch, added int, err error
 		return nil, 0, err
 	}
 	defer r.Close()
-	room := HeaderBytes + len(r.Records()) + b.Count()*acceptedBytes
+	capacity := HeaderBytes + len(r.Records()) + b.Count()*acceptedBytes
 	if o.Codec == compression.None {
-		out = append(make([]byte, 0, room), b[:HeaderBytes]...)
+		out = append(make([]byte, 0, capacity), b[:HeaderBytes]...)
 		if out, err = appendAcceptedRecords(out, &r); err != nil {
 			return nil, 0, err
 		}
@@ -54,9 +54,9 @@ func AcceptMessageIDs(b Batch, o AcceptOptions) (out Batch, added int, err error
 	return out, added, nil
 }
 
-// appendAcceptedRecords appends the records of r.
+// appendAcceptedRecords appends the records of r to dst, adding accepted headers where needed.
 func appendAcceptedRecords(dst []byte, r *Reader) ([]byte, error) {
-	var scratch []byte // headers of one record that had accepted ones already
+	var scratch []byte // buffer for withoutAccepted
 	for {
 		rec, ok, err := r.Next()
 		if err != nil || !ok {
@@ -67,15 +67,15 @@ func appendAcceptedRecords(dst []byte, r *Reader) ([]byte, error) {
 			dst = append(dst, r.Raw()...)
 			continue
 		}
-		var room [2 * digestLetters]byte
-		digests := rec.Headers.appendDigests(room[:0], id)
+		var digestBuf [2 * digestLetters]byte
+		digests := rec.Headers.appendDigests(digestBuf[:0], id)
 		rec.Headers, scratch = rec.Headers.withoutAccepted(scratch)
 		dst = appendAcceptedRecord(dst, rec, digests)
 	}
 }
 
-// appendAcceptedRecord appends a record whose message id counts. Its other accepted headers are
-// gone.
+// appendAcceptedRecord appends rec with attrAccepted and an accepted header that holds digests. The
+// caller has removed any earlier accepted headers.
 func appendAcceptedRecord(dst []byte, rec Record, digests []byte) []byte {
 	headers := rec.Headers.Count + 1
 	size := 1 + varlongLen(rec.TimestampDelta) + varlongLen(int64(rec.OffsetDelta)) +

@@ -7,31 +7,36 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// HeaderMessageAccepted stands beside a chronos-message-id that counted when its record was
-// accepted. Consumers see both, and programs that copy headers pass both on: by this one their
-// copies are known, whose id is a plain header. Its value has a digest for each message id of the
-// record, of 12 letters from a to p, which no program on the way takes for a number or a time.
+// HeaderMessageAccepted is the header that the broker adds when it has used a record's
+// chronos-message-id for deduplication. Consumers see both headers, and an application that copies
+// headers into a new record forwards both. The broker recognizes such a copy by this header, and
+// treats its message ID as a plain header. An ID that is not copied is the record's "own" ID.
+//
+// The value has one digest for each message ID of the record. A digest is 12 letters from a to p,
+// so that no intermediary mistakes it for a number or a time.
 const HeaderMessageAccepted = "chronos-message-accepted"
 
 const (
 	digestLetters = 12
-	// acceptedBytes is how much longer a record gets with one message id: by the header with its two
-	// lengths, and at most by a byte each of the record's length and its number of headers.
+	// acceptedBytes is the maximum growth of a record with one message ID: the header with its two
+	// length prefixes, plus one byte each for the record length and the header count.
 	acceptedBytes = 1 + len(HeaderMessageAccepted) + 1 + digestLetters + 2
-	// digestsMax is how many digests of one record are told apart. Of a record with more, no id
-	// counts: a record may be stored that came before, but none is dropped.
+	// digestsMax is the number of distinct digests tracked per record. If a record has more, all its
+	// message IDs are treated as copied. That may store a duplicate, but never drops a record.
 	digestsMax = 8
-	// attrAccepted is the attribute of a record whose message id counts in this partition: that of the
-	// last digest. Kafka defines no attributes of records, clients neither set nor show them, and so
-	// no copy has it, also not one that comes back.
+	// attrAccepted is the record attribute for a message ID that was accepted in this partition,
+	// namely the ID of the last digest. Kafka defines no record attributes, and clients neither set
+	// nor expose them. A copy therefore never has the bit, even if it is produced to the same
+	// partition.
 	attrAccepted int8 = 1 << 6
 )
 
-// digest is what an accepted header says of one message id: the upper 48 bits of its XXH64. Of two
-// ids with one digest, the second may be stored once too often.
+// digest identifies a message ID in an accepted header. It is the upper 48 bits of the ID's XXH64.
+// After a collision, a duplicate of the second ID may be stored.
 type digest uint64
 
-// digestOf leaves out quotes: some programs put them around all texts that they pass on.
+// digestOf returns the digest of id. It ignores surrounding quotes, which some applications add to
+// every value that they forward.
 func digestOf(id []byte) digest { return digest(xxhash.Sum64(bytes.Trim(id, `"`)) >> 16) }
 
 func (d digest) append(dst []byte) []byte {
@@ -55,8 +60,8 @@ func nextDigest(v []byte) (d digest, ok bool) {
 	return d, true
 }
 
-// IsAcceptedHeader says whether a header is the one that stands beside message ids that counted, in
-// any letter case and with '_' or '.' for '-': programs on the way change that.
+// IsAcceptedHeader reports whether name is HeaderMessageAccepted. It ignores case and allows '_' or
+// '.' for '-', because intermediaries rewrite header names.
 func IsAcceptedHeader(name []byte) bool {
 	if len(name) != len(HeaderMessageAccepted) {
 		return false
@@ -72,36 +77,37 @@ func IsAcceptedHeader(name []byte) bool {
 	return true
 }
 
-// acceptedIDs are the digests of a record's accepted headers. The zero value has not looked yet.
+// acceptedIDs holds the digests in a record's accepted headers. isCopy loads them on first use.
 type acceptedIDs struct {
-	looked  bool
-	count   int // may be one more than there is room for
+	loaded  bool
+	count   int // digestsMax+1 after an overflow
 	digests [digestsMax]digest
-	last    digest // the last one of the last header
+	last    digest // the last digest of the last header
 }
 
-// isCopy says whether a message id of the record is a plain header, as it has counted elsewhere.
+// isCopy reports whether id was copied from an already accepted record, which makes it a plain
+// header.
 func (a *acceptedIDs) isCopy(r Record, id []byte) bool {
-	if !a.looked {
-		a.look(r.Headers)
+	if !a.loaded {
+		a.load(r.Headers)
 	}
 	if a.count == 0 {
 		return false
 	}
 	d := digestOf(id)
 	if r.Attributes&attrAccepted != 0 && d == a.last {
-		return false // It counted here.
+		return false // The ID was accepted in this partition.
 	}
 	return a.count > digestsMax || slices.Contains(a.digests[:a.count], d)
 }
 
-func (a *acceptedIDs) look(h RawHeaders) {
-	a.looked = true
+func (a *acceptedIDs) load(h RawHeaders) {
+	a.loaded = true
 	at := 0
 	for range h.Count {
 		var name, value []byte
 		if name, value, at = headerAt(h.Bytes, at); at < 0 {
-			return // ParseControl says so.
+			return // ParseControl reports the malformed header.
 		}
 		if !IsAcceptedHeader(name) {
 			continue
@@ -125,8 +131,8 @@ func (a *acceptedIDs) add(d digest) {
 	a.count++
 }
 
-// OwnMessageID returns the value of the first message id that is no copy. Whether it is sound is
-// for ParseControl to say.
+// OwnMessageID returns the first message ID that was not copied from an accepted record. It does
+// not validate the value; ParseControl does.
 func (r Record) OwnMessageID() (id []byte, ok bool) {
 	var accepted acceptedIDs
 	at := 0
@@ -142,12 +148,12 @@ func (r Record) OwnMessageID() (id []byte, ok bool) {
 	return nil, false
 }
 
-// AppendAccepted appends the accepted header of a record with these headers, whose message id
-// counts. It has to be the last one, or to stand before what only the server adds. It names the
-// record's other message ids as well, so the accepted headers that came with it are to be left out.
+// AppendAccepted appends the encoded accepted header for a record with headers h and own message ID
+// id. Only headers that the server adds may follow it. The new header also covers the record's
+// other message IDs, so the caller must drop any existing accepted headers.
 func AppendAccepted(dst []byte, h RawHeaders, id []byte) []byte {
-	var room [2 * digestLetters]byte
-	return appendAccepted(dst, h.appendDigests(room[:0], id))
+	var digestBuf [2 * digestLetters]byte
+	return appendAccepted(dst, h.appendDigests(digestBuf[:0], id))
 }
 
 func appendAccepted(dst, digests []byte) []byte {
@@ -156,9 +162,9 @@ func appendAccepted(dst, digests []byte) []byte {
 	return appendBytes(dst, digests)
 }
 
-// appendDigests appends the digests of all message ids, last that of the one that counts.
-func (h RawHeaders) appendDigests(dst, counts []byte) []byte {
-	last := digestOf(counts)
+// appendDigests appends the digests of all message IDs in h, with the digest of ownID last.
+func (h RawHeaders) appendDigests(dst, ownID []byte) []byte {
+	last := digestOf(ownID)
 	at := 0
 	for range h.Count {
 		var name, value []byte
@@ -175,7 +181,8 @@ func (h RawHeaders) appendDigests(dst, counts []byte) []byte {
 	return last.append(dst)
 }
 
-// withoutAccepted returns the headers without accepted ones, in buf if there are any.
+// withoutAccepted returns h without its accepted headers, and buf for reuse. It copies into buf
+// only if there is a header to remove.
 func (h RawHeaders) withoutAccepted(buf []byte) (kept RawHeaders, _ []byte) {
 	at, from, copied := 0, 0, false
 	kept = h

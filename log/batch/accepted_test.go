@@ -67,11 +67,11 @@ func mustAccept(t *testing.T, b Batch) []Record {
 	return records
 }
 
-// The digests of "a" and "b" are part of what is stored, and must stay what they are.
+// Digests are stored on disk, so these values for "a" and "b" must not change.
 const digestOfA, digestOfB = "nceomepbkjim", "hiefckkbbkpd"
 
-// TestAMessageIDCountsOnce goes through what programs do with the headers of a record that they have
-// read: which id counts when they send it, and what the next consumer sees.
+// TestMessageIDCountsOnce covers the ways in which applications forward the headers of a consumed
+// record. It checks which ID is used for deduplication, and which headers the next consumer sees.
 func TestAMessageIDCountsOnce(t *testing.T) {
 	a, b := "accepted="+digestOfA, "accepted="+digestOfB
 	both := "accepted=" + digestOfA + digestOfB
@@ -81,7 +81,7 @@ func TestAMessageIDCountsOnce(t *testing.T) {
 		counts string
 		shown  string
 	}{
-		{"an order", "x=1 id=a", "a", "x=1 id=a " + a},
+		{"an original", "x=1 id=a", "a", "x=1 id=a " + a},
 		{"no id", "x=1", "", "x=1"},
 		{"a copy", "x=1 id=a " + a, "", "x=1 id=a " + a},
 		{"a copy with its headers sorted", a + " id=a x=1", "", a + " id=a x=1"},
@@ -106,7 +106,7 @@ func TestAMessageIDCountsOnce(t *testing.T) {
 				}
 				control, present, err := ParseControl(records[0], ControlNames{})
 				if err != nil || string(control.MessageID) != c.counts || present != (c.counts != "") {
-					t.Errorf("%q counts, present is %v: %v", control.MessageID, present, err)
+					t.Errorf("message ID = %q, present = %v: %v", control.MessageID, present, err)
 				}
 				if sum, err := walk(sent, 1<<20); err != nil || sum.MessageIDs != min(len(c.counts), 1) ||
 					sum.Control != sum.MessageIDs {
@@ -117,9 +117,9 @@ func TestAMessageIDCountsOnce(t *testing.T) {
 					t.Errorf("consumers see %s\nwant %s", got, c.shown)
 				}
 				if got := messageIDOf(t, shown); got != c.counts {
-					t.Errorf("%q counts by what is stored", got)
+					t.Errorf("message ID of the stored record = %q", got)
 				}
-				shown.Attributes = 0 // what a consumer passes on
+				shown.Attributes = 0 // Consumers do not forward record attributes.
 				if got := messageIDOf(t, shown); got != "" {
 					t.Errorf("a copy counts as %q", got)
 				}
@@ -128,7 +128,7 @@ func TestAMessageIDCountsOnce(t *testing.T) {
 	}
 }
 
-// TestTwoMessageIDsOfOnesOwnAreRefused: which one to follow would be a guess.
+// TestTwoOwnMessageIDsAreRejected checks that an ambiguous message ID is an error.
 func TestTwoMessageIDsOfOnesOwnAreRefused(t *testing.T) {
 	for _, headers := range []string{"id=b id=c", "id=b id=a accepted=" + digestOfA + " id=b"} {
 		records, err := readAll(messageIDBatch(t, compression.None, strings.Fields(headers)), 0)
@@ -142,7 +142,8 @@ func TestTwoMessageIDsOfOnesOwnAreRefused(t *testing.T) {
 	}
 }
 
-// TestMoreAcceptedIDsThanAreToldApart: nothing may be dropped because of a bound.
+// TestTooManyDigests checks that exceeding digestsMax disables deduplication, so no record is
+// dropped.
 func TestMoreAcceptedIDsThanAreToldApart(t *testing.T) {
 	for count, want := range map[int]string{digestsMax: "new", digestsMax + 1: ""} {
 		var value []byte
@@ -151,12 +152,13 @@ func TestMoreAcceptedIDsThanAreToldApart(t *testing.T) {
 		}
 		sent := messageIDBatch(t, compression.None, []string{"id=new", "accepted=" + string(value)})
 		if got := messageIDOf(t, mustAccept(t, sent)[0]); got != want {
-			t.Errorf("beside %d others, %q counts", count, got)
+			t.Errorf("with %d other digests, message ID = %q", count, got)
 		}
 	}
 }
 
-// TestAcceptKeepsTheRest: what a producer has sent stays, in each record and in the batch's header.
+// TestAcceptPreservesOtherFields checks that the records and the batch header are otherwise
+// unchanged.
 func TestAcceptKeepsTheRest(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -196,7 +198,7 @@ func TestAcceptKeepsTheRest(t *testing.T) {
 	}
 }
 
-// messageIDOf returns the message id of a record that counts.
+// messageIDOf returns the message ID by which r is deduplicated.
 func messageIDOf(t *testing.T, r Record) string {
 	t.Helper()
 	control, _, err := ParseControl(r, ControlNames{})

@@ -10,28 +10,28 @@ const (
 
 	// AttrTransactional marks a batch that belongs to its producer's transaction.
 	AttrTransactional int16 = 1 << 4
-	// AttrMark marks a batch in a partition log as a delivery of the scheduler, so
-	// that recovery opens no other batch. Only our own appends can set it.
+	// AttrDelivery marks a batch in a partition log as delivered by the scheduler, so that recovery
+	// can skip all other batches. Only the broker can set it.
 	AttrMark int16 = 1 << 14
-	// AttrMessageIDs marks a batch in a partition log some of whose records have a message id that
-	// counts, so that who looks for them opens no other batch. Only our own appends can set it.
+	// AttrMessageIDs marks a batch in a partition log that contains accepted message IDs, so that a
+	// scan for IDs can skip all other batches. Only the broker can set it.
 	AttrMessageIDs int16 = 1 << 13
-	// AttrElsewhere marks a staged batch some of whose records end what waits in other partitions of
-	// the topic under their ids, so that a start finds it without opening others.
+	// AttrSupersedes marks a staged batch with records that cancel or replace pending records in other
+	// partitions of the topic, so that recovery finds it without decoding other batches.
 	AttrElsewhere int16 = 1 << 11
-	// AttrParted marks a staged or held batch some of whose records are in the partition log, as a
-	// batch with the same first sequence.
+	// AttrSplit marks a staged or txn-staged batch that holds only part of a produced batch. The other
+	// records are in the partition log, in a batch with the same base sequence.
 	AttrParted int16 = 1 << 12
 
-	// attrClientMask holds the bits that a client may set at all: codec, transactional, and
-	// timestamp type (refused with its own error).
+	// attrClientMask holds the bits that are meaningful in a client's batch: codec, transactional and
+	// timestamp type. The last is rejected too, but with its own error.
 	attrClientMask = attrCodecMask | attrLogAppendTime | AttrTransactional
 
 	kindShift       = 8
 	kindMask  int16 = 7 << kindShift
 )
 
-// TimestampType says what the timestamps of a batch are.
+// TimestampType says whether the producer or the broker set a batch's timestamps.
 type TimestampType int8
 
 // The timestamp types of Kafka.
@@ -42,23 +42,24 @@ const (
 	LogAppendTime TimestampType = 1
 )
 
-// Kind says what a batch of a staging log is. It lives in attribute bits 8 to 10.
+// Kind is the type of a batch in a staging log, the log that holds scheduled records until they are
+// due. It is stored in attribute bits 8 to 10.
 type Kind int8
 
 // The kinds of batches. Batches of a partition log have KindNone.
 const (
 	KindNone Kind = iota
-	// KindStaged batches hold records that wait, with the leader's decisions.
+	// KindStaged batches hold pending records, with the leader's scheduling decisions.
 	KindStaged
-	// KindSettlement batches say what became of staged records.
+	// KindSettlement batches record the outcome of staged records, such as their delivery.
 	KindSettlement
-	// KindCommand batches say what the leader, an operator or another partition has decided about
-	// records after they were staged.
+	// KindCommand batches hold commands from the leader, an operator or another partition that apply
+	// to records staged earlier.
 	KindCommand
-	// KindMessageIDs batches hold message ids of records that are not in the logs any more.
+	// KindMessageIDs batches hold the message IDs of records that are no longer in the logs.
 	KindMessageIDs
-	// KindTransaction batches belong to a producer's transaction: they hold records until it ends, or
-	// are the marker of its end.
+	// KindTransaction batches belong to a producer's transaction. They hold either records that await
+	// its outcome or its end marker.
 	KindTransaction
 )
 
@@ -80,8 +81,8 @@ func (o BuilderOptions) ForOneShareGroup() BuilderOptions {
 	return o
 }
 
-// IsForOneShareGroup says whether the batch was built with ForOneShareGroup. A client that copies
-// its records builds a new batch, which is for all groups.
+// IsForOneShareGroup reports whether the batch was built with ForOneShareGroup. A client that
+// copies its records builds a new batch, which is for all groups.
 func (b Batch) IsForOneShareGroup() bool {
 	return b.BaseSequence() == redriveSequence && b.ProducerID() == NoProducerID
 }

@@ -29,15 +29,15 @@ const (
 	posBaseSequence    = 53
 	posCount           = 57
 
-	// lengthPrefixBytes is what the length field does not count.
+	// lengthPrefixBytes is the size of the base offset and length fields, which the length excludes.
 	lengthPrefixBytes = 12
 
 	magicV2 = 2
 )
 
-// Batch is one whole record batch. Its methods need at least the HeaderBytes of its
-// header: Next, CheckFromClient and CheckStored make sure of that. The setters write
-// in place; those that touch bytes under the CRC say so.
+// Batch is one complete record batch. Its methods require at least HeaderBytes bytes, which Next,
+// CheckFromClient and CheckStored guarantee. Setters write in place, and document whether they
+// invalidate the CRC.
 type Batch []byte
 
 // BaseOffset returns the offset of the first record.
@@ -45,13 +45,13 @@ func (b Batch) BaseOffset() Offset {
 	return Offset(binary.BigEndian.Uint64(b[posBaseOffset:]))
 }
 
-// SetBaseOffset stamps the offset of the first record. It lies outside the CRC.
+// SetBaseOffset sets the offset of the first record. The CRC does not cover it.
 func (b Batch) SetBaseOffset(o Offset) {
 	binary.BigEndian.PutUint64(b[posBaseOffset:], uint64(o))
 }
 
-// Length returns the total bytes of the batch as its length field says. It is
-// negative or below HeaderBytes in a broken batch.
+// Length returns the total size of the batch according to its length field. In a corrupt batch it
+// may be negative or below HeaderBytes.
 func (b Batch) Length() int {
 	return lengthPrefixBytes + int(int32(binary.BigEndian.Uint32(b[posLength:])))
 }
@@ -61,7 +61,7 @@ func (b Batch) LeaderEpoch() LeaderEpoch {
 	return LeaderEpoch(binary.BigEndian.Uint32(b[posLeaderEpoch:]))
 }
 
-// SetLeaderEpoch stamps the epoch of the leader. It lies outside the CRC.
+// SetLeaderEpoch sets the partition leader epoch. The CRC does not cover it.
 func (b Batch) SetLeaderEpoch(e LeaderEpoch) {
 	binary.BigEndian.PutUint32(b[posLeaderEpoch:], uint32(e))
 }
@@ -74,17 +74,17 @@ func (b Batch) Attributes() int16 {
 	return int16(binary.BigEndian.Uint16(b[posAttributes:]))
 }
 
-// SetAttributes replaces all attribute bits. They lie under the CRC: call SealCRC.
+// SetAttributes replaces all attribute bits. The caller must then call SealCRC.
 func (b Batch) SetAttributes(a int16) {
 	binary.BigEndian.PutUint16(b[posAttributes:], uint16(a))
 }
 
-// Codec returns how the records are compressed. Values above Zstd are broken.
+// Codec returns the compression codec of the records. Values above Zstd are invalid.
 func (b Batch) Codec() compression.Codec {
 	return compression.Codec(b.Attributes() & attrCodecMask)
 }
 
-// TimestampType says whose timestamps the batch carries.
+// TimestampType returns CreateTime or LogAppendTime.
 func (b Batch) TimestampType() TimestampType {
 	if b.Attributes()&attrLogAppendTime != 0 {
 		return LogAppendTime
@@ -92,28 +92,28 @@ func (b Batch) TimestampType() TimestampType {
 	return CreateTime
 }
 
-// IsTransactional says whether the batch belongs to a transaction.
+// IsTransactional reports whether the batch belongs to a transaction.
 func (b Batch) IsTransactional() bool { return b.Attributes()&AttrTransactional != 0 }
 
-// IsControl says whether the batch is a transaction marker.
+// IsControl reports whether the batch is a transaction marker.
 func (b Batch) IsControl() bool { return b.Attributes()&attrControl != 0 }
 
-// IsMarked says whether the batch is a delivery of the scheduler (AttrMark).
+// IsDelivery reports whether the scheduler delivered the batch (AttrDelivery).
 func (b Batch) IsMarked() bool { return b.Attributes()&AttrMark != 0 }
 
-// HasMessageIDs says whether records of a batch in a partition log have message ids that count
+// HasMessageIDs reports whether a batch in a partition log contains accepted message IDs
 // (AttrMessageIDs).
 func (b Batch) HasMessageIDs() bool { return b.Attributes()&AttrMessageIDs != 0 }
 
-// IsParted says whether some records of a staged or held batch are in the partition log
-// (AttrParted).
+// IsSplit reports whether a staged or txn-staged batch is part of a produced batch whose other
+// records are in the partition log (AttrSplit).
 func (b Batch) IsParted() bool { return b.Attributes()&AttrParted != 0 }
 
-// EndsElsewhere says whether records of a staged batch end what waits in other partitions
-// (AttrElsewhere).
+// Supersedes reports whether a staged batch cancels or replaces pending records in other partitions
+// (AttrSupersedes).
 func (b Batch) EndsElsewhere() bool { return b.Attributes()&AttrElsewhere != 0 }
 
-// Kind returns what a batch of a staging log is.
+// Kind returns the type of a batch in a staging log.
 func (b Batch) Kind() Kind { return KindOf(b.Attributes()) }
 
 // LastOffsetDelta returns the last record's offset minus the base offset.
@@ -129,14 +129,13 @@ func (b Batch) BaseTimestamp() UnixMs {
 	return UnixMs(binary.BigEndian.Uint64(b[posBaseTimestamp:]))
 }
 
-// MaxTimestamp returns the greatest timestamp of the records, as the writer of the
-// batch says; ControlSummary has the true one.
+// MaxTimestamp returns the maximum timestamp that the header declares. ControlSummary has the
+// actual maximum of the records.
 func (b Batch) MaxTimestamp() UnixMs {
 	return UnixMs(binary.BigEndian.Uint64(b[posMaxTimestamp:]))
 }
 
-// SetMaxTimestamp corrects the greatest timestamp. It lies under the CRC: call
-// SealCRC.
+// SetMaxTimestamp sets the header's maximum timestamp. The caller must then call SealCRC.
 func (b Batch) SetMaxTimestamp(t UnixMs) {
 	binary.BigEndian.PutUint64(b[posMaxTimestamp:], uint64(t))
 }
@@ -179,11 +178,11 @@ func (b Batch) Count() int {
 	return int(int32(binary.BigEndian.Uint32(b[posCount:])))
 }
 
-// Records returns the bytes behind the header: the records, compressed by Codec.
+// Records returns the bytes after the header: the records, compressed with Codec.
 func (b Batch) Records() []byte { return b[HeaderBytes:] }
 
-// Timestamp returns the time of a record of this batch: the batch's own under
-// LogAppendTime, else the one its producer gave.
+// Timestamp returns the timestamp of a record of this batch: the batch's MaxTimestamp under
+// LogAppendTime, and otherwise the producer's timestamp.
 func (b Batch) Timestamp(r Record) UnixMs {
 	if b.TimestampType() == LogAppendTime {
 		return b.MaxTimestamp()

@@ -17,9 +17,8 @@ type kafkaRecord struct {
 	headers    []kmsg.Header
 }
 
-// makeKafka builds a batch with franz-go's generated code alone, so that our reading
-// and writing are held against someone else's. change may alter the header before it
-// is encoded.
+// makeKafka builds a batch with franz-go's generated code, as an independent reference for this
+// package. change may alter the header before it is encoded.
 func makeKafka(rs []kafkaRecord, change func(*kmsg.RecordBatch)) Batch {
 	rb := kmsg.RecordBatch{
 		PartitionLeaderEpoch: -1, Magic: 2, LastOffsetDelta: int32(len(rs) - 1),

@@ -116,8 +116,8 @@ func BenchmarkSpans(b *testing.B) {
 	perRecord(b, n)
 }
 
-// BenchmarkStage is what the scheduler does with an accepted batch: read a record,
-// parse its control headers, write it again without them and with one more header.
+// BenchmarkStage imitates staging: it reads each record, parses its control headers, and rewrites
+// it without them and with one added header.
 func BenchmarkStage(b *testing.B) {
 	const n = 1000
 	in := NewBuilder(BuilderOptions{BaseTimestamp: 1_767_225_600_000}.NoProducer())
@@ -212,7 +212,7 @@ func BenchmarkCheckFromClient(b *testing.B) {
 	}
 }
 
-// BenchmarkAcceptMessageIDs writes batches anew whose records all have a message id.
+// BenchmarkAcceptMessageIDs rewrites batches in which every record has a message ID.
 func BenchmarkAcceptMessageIDs(b *testing.B) {
 	for _, c := range []compression.Codec{compression.None, compression.Lz4, compression.Zstd} {
 		b.Run(c.String(), func(b *testing.B) {

@@ -6,11 +6,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/invariant"
 )
 
-// maxPooledBytes is the largest buffer that goes back to the pool: one huge batch must
-// not pin its memory for good.
+// maxPooledBytes is the largest buffer that is returned to the pool, so that one huge batch does
+// not pin its memory forever.
 const maxPooledBytes = 8 << 20
 
-// poisonByte is what a returned buffer is filled with under invariant.Enabled.
+// poisonByte fills released buffers when invariant.Enabled is set.
 const poisonByte = 0xdd
 
 // buffers holds scratch space for inflated records.
@@ -20,8 +20,8 @@ func getBuffer() *[]byte { return buffers.Get().(*[]byte) }
 
 func putBuffer(p *[]byte) {
 	if invariant.Enabled {
-		// A view that outlives its Reader must be seen in a test, not once a month.
-		// It is copied, because the race detector looks at every single write.
+		// Poison the buffer, so that tests reliably detect a slice that outlives its Reader. Filling with
+		// copy avoids the race detector's cost for each single write.
 		all := (*p)[:cap(*p)]
 		for n := copy(all, []byte{poisonByte}); n > 0 && n < len(all); n *= 2 {
 			copy(all[n:], all[:n])

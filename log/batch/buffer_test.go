@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/invariant"
 )
 
-// TestReturnedBufferIsPoisoned looks at buffers through a view that has outlived them.
+// TestReturnedBufferIsPoisoned reads released buffers through a stale slice.
 func TestReturnedBufferIsPoisoned(t *testing.T) {
 	if !invariant.Enabled {
 		t.Skip("buffers are only poisoned with -tags invariants or -race")

@@ -8,15 +8,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// BuilderOptions are the header fields of a batch that is built. The zero value makes
-// a batch of producer id 0: set NoProducerID, NoProducerEpoch and NoSequence (see
-// NoProducer) for a batch that belongs to none.
+// BuilderOptions are the header fields of a new batch. The zero value has producer ID 0, which is a
+// valid ID; use NoProducer for a batch without a producer.
 type BuilderOptions struct {
 	Codec         compression.Codec // Codec compresses the records.
-	Attributes    int16             // Attributes are the bits besides the codec's, such as AttrMark.
-	BaseOffset    Offset            // BaseOffset is 0 unless the batch is built for a place in a log.
-	LeaderEpoch   LeaderEpoch       // LeaderEpoch is stamped at append anyway.
-	BaseTimestamp UnixMs            // BaseTimestamp is what the records' deltas count from.
+	Attributes    int16             // Attributes are the non-codec bits, such as AttrDelivery.
+	BaseOffset    Offset            // BaseOffset is 0 unless the log offset is already known.
+	LeaderEpoch   LeaderEpoch       // LeaderEpoch is overwritten on append.
+	BaseTimestamp UnixMs            // BaseTimestamp is the base of the timestamp deltas.
 	ProducerID    ProducerID        // ProducerID may be NoProducerID.
 	ProducerEpoch ProducerEpoch     // ProducerEpoch may be NoProducerEpoch.
 	BaseSequence  Sequence          // BaseSequence may be NoSequence.
@@ -36,28 +35,27 @@ type RecordFields struct {
 	TimestampMs UnixMs
 	// Key and Value are nil for null.
 	Key, Value []byte
-	// RawHeaders are headers taken over from another record, without decoding when
-	// Drop is nil.
+	// RawHeaders are encoded headers copied from another record. They are not decoded if Drop is nil.
 	RawHeaders RawHeaders
 	// Drop says which of the RawHeaders to leave out, by name; nil keeps all. A
 	// function that captures nothing costs no allocation.
 	Drop func(name []byte) bool
-	// Headers come behind the RawHeaders. The last one's value ends the record, so a
-	// value of fixed size can be found from the record's end.
+	// Headers follow the RawHeaders. The last header's value ends the record, so a fixed-size value
+	// can be located from the record's end.
 	Headers []Header
 }
 
-// Builder makes one batch, record by record. Its memory is kept over Reset, so a
-// Builder that is used again allocates only while it grows.
+// Builder builds one batch, record by record. Reset keeps its memory, so a reused Builder allocates
+// only to grow.
 type Builder struct {
 	o       BuilderOptions
-	buf     []byte // buf is the batch so far, uncompressed: room for a header, then records.
-	kept    []byte // kept holds the headers that Drop leaves of one record.
+	buf     []byte // buf is the uncompressed batch so far: space for a header, then records.
+	kept    []byte // kept is the buffer of filterHeaders.
 	count   int
 	maxTime UnixMs
 }
 
-// builderBytes is what a Builder begins with: room for a small record, such as a committed offset.
+// builderBytes is a Builder's initial capacity. It fits a small record, such as a committed offset.
 const builderBytes = 256
 
 // NewBuilder returns an empty Builder.
@@ -75,17 +73,18 @@ func (b *Builder) Reset(o BuilderOptions) {
 	b.o, b.buf, b.count, b.maxTime = o, b.buf[:HeaderBytes], 0, NoTimestamp
 }
 
-// Len returns the bytes of the batch so far, uncompressed and with its header. Around
-// an Append it frames the record's bytes in the batch, if that is not compressed.
+// Len returns the uncompressed size of the batch so far, including its header. In an uncompressed
+// batch, the values before and after an Append delimit that record.
 func (b *Builder) Len() int { return len(b.buf) }
 
 // Count returns the number of records so far.
 func (b *Builder) Count() int { return b.count }
 
-// Append adds a record. After an error (ErrTooLarge when the batch would pass
-// MaxBatchBytes, ErrInvalid when RawHeaders are broken) the Builder is as before.
+// Append adds a record. It returns ErrTooLarge if the batch would exceed MaxBatchBytes, and
+// ErrInvalid if it decodes RawHeaders and finds them malformed. An error leaves the Builder
+// unchanged.
 func (b *Builder) Append(f RecordFields) error {
-	raw, err := b.keep(f)
+	raw, err := b.filterHeaders(f)
 	if err != nil {
 		return err
 	}
@@ -98,7 +97,7 @@ func (b *Builder) Append(f RecordFields) error {
 		size += varlongLen(int64(len(h.Key))) + len(h.Key) + bytesLen(h.Value)
 	}
 	if size > MaxBatchBytes-maxVarintBytes-len(b.buf) {
-		return fmt.Errorf("%w: %d bytes after %d, the format ends at %d",
+		return fmt.Errorf("%w: adding %d bytes to %d exceeds the format's limit of %d",
 			ErrTooLarge, size, len(b.buf), MaxBatchBytes)
 	}
 	p := slices.Grow(b.buf, size+maxVarintBytes)
@@ -123,8 +122,9 @@ func (b *Builder) Append(f RecordFields) error {
 	return nil
 }
 
-// keep returns the raw headers without those that Drop names, in scratch space.
-func (b *Builder) keep(f RecordFields) (RawHeaders, error) {
+// filterHeaders returns f.RawHeaders without the headers that f.Drop selects. The result is valid
+// until the next call.
+func (b *Builder) filterHeaders(f RecordFields) (RawHeaders, error) {
 	h := f.RawHeaders
 	if f.Drop == nil || h.Count == 0 {
 		return h, nil
@@ -134,7 +134,7 @@ func (b *Builder) keep(f RecordFields) (RawHeaders, error) {
 	for i := range h.Count {
 		key, _, next := headerAt(h.Bytes, at)
 		if next < 0 {
-			return RawHeaders{}, invalid("header %d of %d is broken", i, h.Count)
+			return RawHeaders{}, invalid("header %d of %d is malformed", i, h.Count)
 		}
 		if !f.Drop(key) {
 			kept.Bytes = append(kept.Bytes, h.Bytes[at:next]...)
@@ -189,7 +189,7 @@ func (b *Builder) putHeader(out Batch) {
 	out.SealCRC()
 }
 
-// bytesLen returns what appendBytes appends.
+// bytesLen returns the number of bytes that appendBytes appends for p.
 func bytesLen(p []byte) int {
 	if p == nil {
 		return 1
@@ -197,7 +197,7 @@ func bytesLen(p []byte) int {
 	return varlongLen(int64(len(p))) + len(p)
 }
 
-// appendBytes appends p behind its length, or a length of -1 for nil.
+// appendBytes appends p with a length prefix, which is -1 for nil.
 func appendBytes(dst, p []byte) []byte {
 	if p == nil {
 		return append(dst, 1)

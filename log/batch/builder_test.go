@@ -12,8 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// TestBuilderWritesWhatKmsgWrites holds the Builder against franz-go's code, byte for
-// byte.
+// TestBuilderMatchesKmsg compares the Builder's output with franz-go's, byte for byte.
 func TestBuilderWritesWhatKmsgWrites(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -162,7 +161,7 @@ func TestBuilderDropsAndAddsHeaders(t *testing.T) {
 	}
 }
 
-// equalHeaders tells nil from empty values.
+// equalHeaders compares headers, distinguishing nil from empty values.
 func equalHeaders(a, b []Header) bool {
 	return slices.EqualFunc(a, b, func(x, y Header) bool {
 		return x.Key == y.Key && bytes.Equal(x.Value, y.Value) &&
@@ -259,7 +258,7 @@ func TestSpans(t *testing.T) {
 		_, ok = s.Next()
 	}
 	if !errors.Is(s.Err(), ErrInvalid) {
-		t.Errorf("bytes behind: %v", s.Err())
+		t.Errorf("trailing bytes: %v", s.Err())
 	}
 }
 
@@ -312,7 +311,7 @@ func TestReaderRewindsAndCloses(t *testing.T) {
 			}
 		}
 		if _, ok, err := r.Next(); ok || err != nil {
-			t.Fatalf("behind the last: %v, %v", ok, err)
+			t.Fatalf("after the last record: %v, %v", ok, err)
 		}
 		r.Rewind()
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// Next splits the first batch off p, where batches lie back to back. It looks at the
-// length field only. ErrShort means that p ends inside the batch (or is empty),
-// ErrCorrupt that the length can be of no batch.
+// Next splits the first batch off p, which holds consecutive batches. It reads only the length
+// field. It returns ErrShort if p is empty or ends inside the batch, and ErrCorrupt if the length
+// is too small for a batch.
 func Next(p []byte) (b Batch, rest []byte, err error) {
 	if len(p) < lengthPrefixBytes {
 		return nil, p, fmt.Errorf("%w: %d bytes do not hold a length", ErrShort, len(p))
@@ -25,13 +25,12 @@ func Next(p []byte) (b Batch, rest []byte, err error) {
 	return Batch(p[:n:n]), p[n:], nil
 }
 
-// CheckFromClient judges the header, length and CRC of a batch that a client sends,
-// which must be the only one in b. maxBytes is the topic's max.message.bytes; 0 means
-// no limit. The records inside are the business of Reader.Walk.
+// CheckFromClient validates the header, length and CRC of a produced batch, which must be the only
+// batch in b. maxBytes is the topic's max.message.bytes; 0 means no limit. Reader.Walk validates
+// the records.
 //
-// Errors: ErrCorrupt, ErrMagic, ErrTooLarge, ErrInvalid, ErrTimestampType. The size is
-// judged before the CRC, because hashing what will be refused anyway is a gift to the
-// sender.
+// Errors: ErrCorrupt, ErrMagic, ErrTooLarge, ErrInvalid, ErrTimestampType. The size is checked
+// before the CRC, so that a client cannot make the broker checksum an oversized batch.
 func CheckFromClient(b Batch, maxBytes int) error {
 	if err := checkFrame(b); err != nil {
 		return err
@@ -59,12 +58,12 @@ func CheckFromClient(b Batch, maxBytes int) error {
 	return checkProducer(b)
 }
 
-// CheckStored judges a batch as read back from a log: structure and CRC. It allows
-// what only a broker writes: offsets, our own attribute bits, control batches, offset
-// gaps and empty batches that compaction leaves.
+// CheckStored validates the structure and CRC of a batch read from a log. It allows the features
+// that only a broker writes: assigned offsets, ChronosDB's attribute bits, control batches, and the
+// offset gaps and empty batches that compaction leaves.
 //
-// Errors: ErrShort, ErrCorrupt, ErrMagic. Everything is the disk's fault here, so a
-// broken count is ErrCorrupt as well.
+// Errors: ErrShort, ErrCorrupt, ErrMagic. Any defect in a stored batch is attributed to the disk,
+// so an invalid count is ErrCorrupt too.
 func CheckStored(b Batch) error {
 	if len(b) < HeaderBytes {
 		return fmt.Errorf("%w: %d bytes do not hold a header", ErrShort, len(b))
@@ -95,8 +94,8 @@ func CheckStored(b Batch) error {
 	return nil
 }
 
-// checkFrame makes sure that b is one whole v2 batch. The magic comes first: it sits
-// at the same byte in every format, and an old one may be shorter than a v2 header.
+// checkFrame verifies that b is exactly one v2 batch. It checks the magic first, because the magic
+// is at the same position in every format, and an old message set may be shorter than a v2 header.
 func checkFrame(b Batch) error {
 	if len(b) > posMagic && b.Magic() != magicV2 {
 		return fmt.Errorf("%w: magic is %d; a produce request of version 3 and up sends 2",
@@ -119,14 +118,15 @@ func checkFrame(b Batch) error {
 	return fmt.Errorf("%w: %d bytes follow the batch", ErrCorrupt, len(b)-n)
 }
 
-// checkClientAttributes refuses every bit that is not a client's to set. The unused
-// ones matter most: AttrMark, AttrMessageIDs and Kind are believed wherever they are found.
+// checkClientAttributes rejects the attribute bits that a client must not set. The bits that Kafka
+// leaves unused matter most, because the broker trusts AttrDelivery, AttrMessageIDs and Kind in any
+// stored batch.
 func checkClientAttributes(a int16) error {
 	if bad := a &^ attrClientMask; bad != 0 {
 		if bad&attrControl != 0 {
 			return invalid("the control bit is set; only a broker writes markers")
 		}
-		return invalid("attribute bits %#04x are not a producer's to set", uint16(bad))
+		return invalid("a producer must not set attribute bits %#04x", uint16(bad))
 	}
 	if c := compression.Codec(a & attrCodecMask); c > compression.Zstd {
 		return invalid("codec is %d; the known ones are 0 to %d", c, compression.Zstd)
@@ -137,15 +137,15 @@ func checkClientAttributes(a int16) error {
 	return nil
 }
 
-// checkProducer refuses an idempotent batch without the numbers that make it one, and a
-// transactional one that is nobody's: no marker could end its transaction.
+// checkProducer rejects an idempotent batch without an epoch or sequence. It also rejects a
+// transactional batch without a producer ID, because no marker could end its transaction.
 func checkProducer(b Batch) error {
 	id, epoch, seq := b.ProducerID(), b.ProducerEpoch(), b.BaseSequence()
 	if id < 0 && b.IsTransactional() {
 		return invalid("producer id is %d in a transactional batch", id)
 	}
 	if id < 0 {
-		return nil // Not idempotent: Kafka does not look at the other two.
+		return nil // Not idempotent: Kafka ignores the epoch and the sequence.
 	}
 	if seq < 0 {
 		return invalid("base sequence is %d with producer id %d", seq, id)

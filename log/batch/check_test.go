@@ -39,7 +39,7 @@ func TestCheckFromClientNumbers(t *testing.T) {
 		{"plain", nil, nil, ""},
 		{"idempotent", idempotent, nil, ""},
 		{
-			"a leader epoch is not judged",
+			"the leader epoch is ignored",
 			func(rb *kmsg.RecordBatch) { rb.PartitionLeaderEpoch = 9 }, nil, "",
 		},
 		{"magic 0", func(rb *kmsg.RecordBatch) { rb.Magic = 0 }, ErrMagic, "magic is 0"},
@@ -92,7 +92,7 @@ func TestCheckFromClientNamesBadAttributes(t *testing.T) {
 		{"codec 5", attributes(5), ErrInvalid, "codec is 5"},
 		{"codec 7", attributes(7), ErrInvalid, "codec is 7"},
 		{"log append time", attributes(1 << 3), ErrTimestampType, "CreateTime"},
-		{"transactional of nobody", attributes(1 << 4), ErrInvalid, "producer id is -1"},
+		{"transactional without a producer", attributes(1 << 4), ErrInvalid, "producer id is -1"},
 		{"control", attributes(1 << 5), ErrInvalid, "control bit"},
 		{"transactional control", attributes(3 << 4), ErrInvalid, "control bit"},
 		{"delete horizon", attributes(1 << 6), ErrInvalid, "0x0040"},
@@ -100,7 +100,7 @@ func TestCheckFromClientNamesBadAttributes(t *testing.T) {
 		{"staged kind", attributes(KindStaged.Attributes()), ErrInvalid, "0x0100"},
 		{"settlement kind", attributes(KindSettlement.Attributes()), ErrInvalid, "0x0200"},
 		{"message ids", attributes(AttrMessageIDs), ErrInvalid, "0x2000"},
-		{"our mark", attributes(AttrMark), ErrInvalid, "0x4000"},
+		{"delivery bit", attributes(AttrMark), ErrInvalid, "0x4000"},
 		{"bit 15", attributes(-1 << 15), ErrInvalid, "0x8000"},
 	} {
 		c.check(t)
@@ -154,7 +154,7 @@ func TestCheckFromClientFrame(t *testing.T) {
 		{"a header alone", good[:HeaderBytes], 0, ErrCorrupt},
 		{"cut by one", good[:len(good)-1], 0, ErrCorrupt},
 		{"one byte too many", append(bytes.Clone(good), 0), 0, ErrCorrupt},
-		{"garbage behind", append(bytes.Clone(good), make([]byte, 100)...), 0, ErrCorrupt},
+		{"trailing garbage", append(bytes.Clone(good), make([]byte, 100)...), 0, ErrCorrupt},
 		{"two batches", append(bytes.Clone(good), good...), 0, ErrInvalid},
 		{"length 0", resize(lengthPrefixBytes), 0, ErrCorrupt},
 		{"length below a header", resize(HeaderBytes - 1), 0, ErrCorrupt},
@@ -173,8 +173,8 @@ func TestCheckFromClientFrame(t *testing.T) {
 	}
 }
 
-// TestEveryBitCounts proves that no bit of a batch can flip unseen, but for those that
-// a broker stamps.
+// TestBitFlipsAreDetected flips every bit. Only the base offset and leader epoch may change
+// undetected.
 func TestEveryBitCounts(t *testing.T) {
 	good := makeKafka(twoRecords(), nil)
 	for i := range len(good) * 8 {
@@ -207,7 +207,7 @@ func TestCheckStored(t *testing.T) {
 		{"emptied", makeKafka(nil, func(rb *kmsg.RecordBatch) { rb.LastOffsetDelta = 3 }), nil},
 		{"half a header", good[:30], ErrShort},
 		{"cut", good[:len(good)-1], ErrShort},
-		{"bytes behind", append(bytes.Clone(good), 0), ErrCorrupt},
+		{"trailing bytes", append(bytes.Clone(good), 0), ErrCorrupt},
 		{"magic", make2(func(rb *kmsg.RecordBatch) { rb.Magic = 1 }), ErrMagic},
 		{"codec", make2(func(rb *kmsg.RecordBatch) { rb.Attributes = 6 }), ErrCorrupt},
 		{"count above deltas", make2(func(rb *kmsg.RecordBatch) { rb.NumRecords = 3 }), ErrCorrupt},

@@ -16,8 +16,7 @@ func (b Batch) CRC() uint32 { return binary.BigEndian.Uint32(b[posCRC:]) }
 // from the attributes on.
 func (b Batch) ComputeCRC() uint32 { return crc32.Checksum(b[posAttributes:], castagnoli) }
 
-// CheckCRC returns an ErrCorrupt when the batch's bytes are not those its CRC was made
-// of.
+// CheckCRC returns ErrCorrupt if the stored CRC does not match the batch's bytes.
 func (b Batch) CheckCRC() error {
 	if got, want := b.ComputeCRC(), b.CRC(); got != want {
 		return fmt.Errorf("%w: CRC32C is %08x, the header says %08x", ErrCorrupt, got, want)
@@ -25,5 +24,5 @@ func (b Batch) CheckCRC() error {
 	return nil
 }
 
-// SealCRC writes the checksum after bytes under it have changed.
+// SealCRC recomputes and stores the checksum after the bytes that it covers have changed.
 func (b Batch) SealCRC() { binary.BigEndian.PutUint32(b[posCRC:], b.ComputeCRC()) }

@@ -5,14 +5,14 @@ import (
 	"fmt"
 )
 
-// The reasons why bytes are not a batch that can be used. Each comes wrapped in a
-// sentence that names the field, what it holds and what was expected.
+// Validation errors. Each is wrapped in a message that names the field, its value and the expected
+// value.
 var (
-	// ErrShort: the bytes end before the batch does. More bytes may cure it.
-	ErrShort = errors.New("batch is cut short")
+	// ErrShort: the input ends inside the batch. Reading more bytes may complete it.
+	ErrShort = errors.New("batch is truncated")
 	// ErrCorrupt: the length field or the CRC contradicts the bytes.
 	ErrCorrupt = errors.New("batch is corrupt")
-	// ErrMagic: a message set of an old format (magic 0 or 1), or one never seen.
+	// ErrMagic: the format is an old message set (magic 0 or 1) or unknown.
 	ErrMagic = errors.New("batch format is not v2")
 	// ErrTooLarge: the batch is larger than the topic's max.message.bytes.
 	ErrTooLarge = errors.New("batch is too large")
@@ -28,23 +28,23 @@ type RecordError struct {
 	Err   error // Err wraps ErrInvalid, or is a *ControlError or the caller's own.
 }
 
-// Error names the record and what is wrong with it.
+// Error returns the record's index and the cause.
 func (e *RecordError) Error() string { return fmt.Sprintf("record %d: %v", e.Index, e.Err) }
 
-// Unwrap returns what is wrong with the record.
+// Unwrap returns the cause.
 func (e *RecordError) Unwrap() error { return e.Err }
 
-// ControlError is the refusal of a control header. Its text is meant for the person
-// who wrote the producer: it says what to write instead.
+// ControlError reports a rejected control header. Its text is addressed to the author of the
+// producer, and says what to write instead.
 type ControlError struct {
 	Header string // Header is the name of the header, made printable and bounded.
-	Reason string // Reason is a sentence without the name.
+	Reason string // Reason is the explanation, without the header name.
 }
 
-// Error returns the header and the sentence.
+// Error returns the header name and the reason.
 func (e *ControlError) Error() string { return e.Header + ": " + e.Reason }
 
-// invalid returns an ErrInvalid with the rule that is broken.
+// invalid returns an ErrInvalid that describes the violated rule.
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
 }

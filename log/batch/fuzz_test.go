@@ -15,8 +15,8 @@ import (
 
 // The corpora lie in testdata/fuzz, one folder for each target.
 
-// FuzzCheck feeds whole batches to the checks of the header. What passes must read the
-// same in kmsg, and what a client may send, a log may hold.
+// FuzzCheck fuzzes header validation. A batch that passes CheckFromClient must also pass
+// CheckStored, and must decode identically in kmsg.
 func FuzzCheck(f *testing.F) {
 	f.Fuzz(func(t *testing.T, p []byte, seal bool) {
 		if seal && len(p) >= HeaderBytes { // Else the fuzzer rarely gets past the CRC.
@@ -74,7 +74,7 @@ func FuzzWalk(f *testing.F) {
 		for _, r := range recs {
 			_, present, err := ParseControl(r, ControlNames{})
 			if ce := (*ControlError)(nil); err != nil && (!present || !errors.As(err, &ce)) {
-				t.Errorf("ParseControl of a sound record: %v", err)
+				t.Errorf("ParseControl of a valid record: %v", err)
 			}
 		}
 		checkAccepted(t, b, recs)
@@ -90,8 +90,8 @@ func FuzzWalk(f *testing.F) {
 	})
 }
 
-// checkAccepted accepts the message ids of a sound batch: what counted is known, and of a copy nothing
-// counts again.
+// checkAccepted runs AcceptMessageIDs on a valid batch. Each stored record must keep its own
+// message ID, and a copy of it must have none.
 func checkAccepted(t *testing.T, b Batch, recs []Record) {
 	t.Helper()
 	out, _, err := AcceptMessageIDs(b, AcceptOptions{InflateLimit: 1 << 20})
@@ -114,9 +114,8 @@ func checkAccepted(t *testing.T, b Batch, recs []Record) {
 	}
 }
 
-// FuzzControl feeds names and values to the parser of control headers. A refusal must
-// be one printable, bounded sentence that says what to write; what is accepted must lie
-// within the documented bounds.
+// FuzzControl fuzzes the control header parser. An error must be printable and bounded, and must
+// say what to write. Accepted values must be within the documented bounds.
 func FuzzControl(f *testing.F) {
 	f.Fuzz(func(t *testing.T, name string, value []byte) {
 		if len(name) > 1<<10 || len(value) > 1<<14 {
@@ -128,7 +127,7 @@ func FuzzControl(f *testing.F) {
 				t.Errorf("%q: present is %v", name, present)
 			}
 			if err != nil {
-				checkSentence(t, err)
+				checkMessage(t, err)
 				continue
 			}
 			if present == reflect.DeepEqual(c, Control{}) {
@@ -166,7 +165,7 @@ func checkBounds(t *testing.T, c Control) {
 	}
 }
 
-func checkSentence(t *testing.T, err error) {
+func checkMessage(t *testing.T, err error) {
 	t.Helper()
 	ce := (*ControlError)(nil)
 	if !errors.As(err, &ce) || ce.Reason == "" {

@@ -9,14 +9,13 @@ import (
 // Marker ends the transaction of a producer in one partition. It is the only record of a control
 // batch: Kafka's EndTransactionMarker.
 type Marker struct {
-	// Commit says that the records of the transaction count; else it was aborted, and they do not.
+	// Commit is true if the transaction committed, and false if it aborted.
 	Commit bool
-	// CoordinatorEpoch counts the leaderships of the transaction's coordinator.
+	// CoordinatorEpoch is the epoch of the transaction coordinator that wrote the marker.
 	CoordinatorEpoch int32
 }
 
-// The kinds of control records, as in Kafka's ControlRecordType. There are others, which are of no
-// transaction.
+// The control record types that end a transaction, as in Kafka's ControlRecordType.
 const (
 	controlAbort  int16 = 0
 	controlCommit int16 = 1
@@ -29,7 +28,7 @@ const (
 	markerInflatedBytesMax = 1 << 12
 )
 
-// BuildMarker returns the control batch that ends the transaction of a producer at a time.
+// BuildMarker returns the control batch that ends a producer's transaction, with timestamp now.
 func BuildMarker(m Marker, id ProducerID, epoch ProducerEpoch, now UnixMs) Batch {
 	kind := controlAbort
 	if m.Commit {
@@ -46,7 +45,8 @@ func BuildMarker(m Marker, id ProducerID, epoch ProducerEpoch, now UnixMs) Batch
 	})
 	err := builder.Append(RecordFields{TimestampMs: now, Key: key[:], Value: value[:]})
 	b, buildErr := builder.Build(make([]byte, 0, builder.Len()))
-	invariant.Check(err == nil && buildErr == nil, "a marker is a small batch: %v, %v", err, buildErr)
+	invariant.Check(err == nil && buildErr == nil, "cannot build a transaction marker: %v, %v", err,
+		buildErr)
 	return b
 }
 

@@ -60,8 +60,8 @@ func TestMarkerIsKafkas(t *testing.T) {
 	}
 }
 
-// TestReadMarker: control records of other kinds are none, and a later version of a marker is read
-// as far as it is known, as in Kafka.
+// TestReadMarker checks that other control record types are not markers, and that the known fields
+// of a newer marker version are read, as in Kafka.
 func TestReadMarker(t *testing.T) {
 	for _, c := range []struct {
 		name       string

@@ -8,17 +8,16 @@ type UnixMs = clock.UnixMs
 // Offset is the position of a record in one log.
 type Offset int64
 
-// LeaderEpoch counts the leaderships of a partition.
+// LeaderEpoch increases with each change of a partition's leader.
 type LeaderEpoch int32
 
-// ProducerID names an idempotent producer.
+// ProducerID identifies an idempotent producer.
 type ProducerID int64
 
 // ProducerEpoch counts the incarnations of a producer id.
 type ProducerEpoch int16
 
-// Sequence numbers the records of a producer within one partition. After 2^31-1
-// comes 0.
+// Sequence numbers the records of a producer within one partition. It wraps from 2^31-1 to 0.
 type Sequence int32
 
 // The values that stand for "none" in a batch.

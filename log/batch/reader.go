@@ -2,16 +2,16 @@ package batch
 
 import "github.com/chronosdb/chronosdb/log/compression"
 
-// Reader iterates over the records of a batch. It inflates a compressed batch once,
-// into a pooled buffer that Close gives back: no record may be used after Close. A
-// Reader may be a local variable; its zero value is closed, and Reset opens it.
+// Reader iterates over the records of a batch. It decompresses a batch once, into a pooled buffer
+// that Close releases, so no record may be used after Close. The zero value is a closed Reader,
+// which Reset opens.
 //
-// Each record's framing is verified, headers included. Offset deltas must rise and
-// stay within the batch, but may have gaps, which compaction leaves; Reader.Walk is
-// stricter because a producer leaves none.
+// Reader verifies the framing of each record, including its headers. Offset deltas must increase
+// and stay within the batch, but may have the gaps that compaction leaves. Reader.Walk is stricter,
+// because a producer leaves no gaps.
 type Reader struct {
 	b       Batch
-	records []byte  // records are the bytes behind the header, inflated.
+	records []byte  // records are the bytes after the header, decompressed.
 	buf     *[]byte // buf holds records when they were compressed, else nil.
 
 	index     int   // index counts the records that Next has returned.
@@ -68,7 +68,7 @@ func (r *Reader) ResetInto(buf []byte, b Batch, limit int) error {
 	return err
 }
 
-// Close gives the buffer back. It may be called twice.
+// Close releases the buffer. It is idempotent.
 func (r *Reader) Close() {
 	if r.buf != nil {
 		putBuffer(r.buf)
@@ -84,8 +84,8 @@ func (r *Reader) Rewind() {
 	r.index, r.pos, r.end, r.lastDelta, r.err = 0, 0, 0, -1, nil
 }
 
-// Next returns the next record, or false behind the last one. The error is a
-// *RecordError that wraps ErrInvalid; bytes behind the last record are an ErrInvalid.
+// Next returns the next record, or false after the last one. A malformed record yields a
+// *RecordError that wraps ErrInvalid. Trailing bytes after the last record yield ErrInvalid.
 func (r *Reader) Next() (rec Record, ok bool, err error) {
 	if r.err != nil {
 		return Record{}, false, r.err
@@ -112,7 +112,7 @@ func (r *Reader) Next() (rec Record, ok bool, err error) {
 	return rec, true, nil
 }
 
-// check judges what parse does not look at.
+// check validates the offset delta and the headers, which parse does not.
 func (r *Reader) check(rec *Record) error {
 	if rec.OffsetDelta <= r.lastDelta || rec.OffsetDelta > r.b.LastOffsetDelta() {
 		return invalid("its offset delta is %d after %d in a batch that ends at %d",
@@ -121,10 +121,10 @@ func (r *Reader) check(rec *Record) error {
 	return rec.Headers.check()
 }
 
-// Index returns the current record's place in the batch, counted from 0.
+// Index returns the zero-based index of the current record in the batch.
 func (r *Reader) Index() int { return r.index - 1 }
 
-// Raw returns the current record as it lies in the batch, with its length varint.
+// Raw returns the encoded current record, including its length varint.
 func (r *Reader) Raw() []byte { return r.records[r.pos:r.end:r.end] }
 
 // Pos returns where Raw starts in Records.

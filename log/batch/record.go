@@ -3,7 +3,7 @@ package batch
 // Record is one record of a batch. Its slices are views into the batch, or into the
 // Reader's buffer, and live as long as that does.
 type Record struct {
-	// Attributes has no defined bits; Kafka keeps the byte as it is.
+	// Attributes has no bits defined by Kafka, which preserves the byte. See attrAccepted.
 	Attributes int8
 	// TimestampDelta counts milliseconds from the batch's BaseTimestamp.
 	TimestampDelta int64
@@ -11,13 +11,12 @@ type Record struct {
 	OffsetDelta int32
 	// Key and Value are nil for null, and empty but not nil for no bytes.
 	Key, Value []byte
-	// Headers are the headers as they lie in the record.
+	// Headers are the encoded headers.
 	Headers RawHeaders
 }
 
-// EachHeader calls fn for every header in order until fn returns false. A nil value
-// is null. The error is an ErrInvalid for broken framing, which the headers of a
-// Reader's record never have.
+// EachHeader calls fn for every header in order until fn returns false. A nil value is null. It
+// returns ErrInvalid for malformed headers, which a record from a Reader never has.
 func (r Record) EachHeader(fn func(key, value []byte) bool) error { return r.Headers.Each(fn) }
 
 // Header is a header to be written. A nil Value is null.
@@ -38,7 +37,7 @@ func (h RawHeaders) Each(fn func(key, value []byte) bool) error {
 	for i := range h.Count {
 		var key, value []byte
 		if key, value, at = headerAt(h.Bytes, at); at < 0 {
-			return invalid("header %d of %d is broken", i, h.Count)
+			return invalid("header %d of %d is malformed", i, h.Count)
 		}
 		if !fn(key, value) {
 			return nil
@@ -65,7 +64,7 @@ func (h RawHeaders) Get(name string) (value []byte, ok bool) {
 	return nil, false
 }
 
-// headerAt returns the header at p[i:] and the position behind it, or badVarint.
+// headerAt returns the header at p[i:] and the position after it, or badVarint.
 func headerAt(p []byte, i int) (key, value []byte, next int) {
 	n, i := varint(p, i)
 	if i < 0 || n < 0 || int(n) > len(p)-i {
@@ -76,8 +75,8 @@ func headerAt(p []byte, i int) (key, value []byte, next int) {
 	return key, value, i
 }
 
-// nullable returns the length-prefixed bytes at p[i:], nil for a length of -1, and
-// the position behind them, or badVarint.
+// nullable returns the length-prefixed bytes at p[i:] (nil for a length of -1) and the position
+// after them, or badVarint.
 func nullable(p []byte, i int) ([]byte, int) {
 	n, i := varint(p, i)
 	if i < 0 || n < -1 || int(n) > len(p)-i {
@@ -89,9 +88,9 @@ func nullable(p []byte, i int) ([]byte, int) {
 	return p[i : i+int(n) : i+int(n)], i + int(n)
 }
 
-// ParseRecord decodes the record at the start of p, with its length varint, and
-// returns how many bytes it takes. It does not look into the headers, but for their
-// count being possible. The error wraps ErrInvalid.
+// ParseRecord decodes the length-prefixed record at the start of p, and returns its encoded size.
+// It checks that the header count is plausible, but does not decode the headers. The error wraps
+// ErrInvalid.
 func ParseRecord(p []byte) (r Record, n int, err error) {
 	body, at, err := recordBody(p, 0)
 	if err != nil {
@@ -103,11 +102,11 @@ func ParseRecord(p []byte) (r Record, n int, err error) {
 	return r, at + len(body), nil
 }
 
-// recordBody returns the bytes behind the length varint at p[i:] and where they start.
+// recordBody returns the record that follows the length varint at p[i:], and its start position.
 func recordBody(p []byte, i int) (body []byte, at int, err error) {
 	n, at := varint(p, i)
 	if at < 0 {
-		return nil, 0, invalid("its length varint is broken")
+		return nil, 0, invalid("its length varint is malformed")
 	}
 	if n < minBodyBytes || int(n) > len(p)-at {
 		return nil, 0, invalid("its length is %d, %d bytes are left", n, len(p)-at)
@@ -124,10 +123,10 @@ func (r *Record) parse(p []byte) error {
 	r.Attributes = int8(p[0])
 	at := 1
 	if r.TimestampDelta, at = varlong(p, at); at < 0 {
-		return invalid("its timestamp delta is broken")
+		return invalid("its timestamp delta is malformed")
 	}
 	if r.OffsetDelta, at = varint(p, at); at < 0 {
-		return invalid("its offset delta is broken")
+		return invalid("its offset delta is malformed")
 	}
 	if r.Key, at = nullable(p, at); at < 0 {
 		return invalid("its key runs past its end")
@@ -137,7 +136,7 @@ func (r *Record) parse(p []byte) error {
 	}
 	n, at := varint(p, at)
 	if at < 0 {
-		return invalid("its header count is broken")
+		return invalid("its header count is malformed")
 	}
 	r.Headers = RawHeaders{Count: int(n), Bytes: p[at:]}
 	return checkHeaderCount(int(n), len(p)-at)
@@ -146,8 +145,8 @@ func (r *Record) parse(p []byte) error {
 // minHeaderBytes is the smallest header: two lengths.
 const minHeaderBytes = 2
 
-// checkHeaderCount refuses a count that the bytes left cannot hold, so that no loop
-// runs and no slice grows by what a client merely claims.
+// checkHeaderCount rejects a count that cannot fit in the remaining bytes, so that an untrusted
+// count never sizes a loop or a slice.
 func checkHeaderCount(n, left int) error {
 	if n < 0 || n > left/minHeaderBytes {
 		return invalid("it claims %d headers in %d bytes", n, left)
@@ -158,12 +157,12 @@ func checkHeaderCount(n, left int) error {
 	return nil
 }
 
-// check walks over all headers, so that a record from a Reader is sound.
+// check verifies the framing of all headers.
 func (h RawHeaders) check() error {
 	at := 0
 	for i := range h.Count {
 		if _, _, at = headerAt(h.Bytes, at); at < 0 {
-			return invalid("header %d of %d is broken", i, h.Count)
+			return invalid("header %d of %d is malformed", i, h.Count)
 		}
 	}
 	if at != len(h.Bytes) {

@@ -7,62 +7,65 @@ import (
 	"time"
 )
 
-// maxIDBytes is the longest id of a record: the ids of all that is pending are held in an
-// index, and a digest is shorter.
+// maxIDBytes is the maximum length of a schedule ID or message ID. It is bounded because an index
+// holds the IDs of all pending records. A producer can hash a longer ID.
 const maxIDBytes = 255
 
-// Control is what a record's control headers ask for. Its slices alias the record.
+// Control holds the parsed control headers of a record. Its slices alias the record.
 //
-// What stands together in a Control that ParseControl has returned makes sense together:
-// at most one of HasTs, HasDelay and Cron; Every without Cron; Tz with Cron, or with an Every of
-// whole days, which are days of the calendar then; a count or an
-// until with Cron or Every, an expiry without them; Cancel alone or with a MessageID.
+// ParseControl returns only valid combinations:
+//
+//   - At most one of HasTs, HasDelay and Cron is set.
+//   - Every and Cron exclude each other.
+//   - Tz requires Cron, or an Every of whole days, which then are calendar days.
+//   - Count and Until require Cron or Every. Expire excludes both.
+//   - Cancel excludes everything but MessageID.
 type Control struct {
-	// HasTs says that Due is set, by chronos-schedule-ts or the topic's own header for it;
-	// HasDelay that Delay is; and so on. A Due of long ago is sound: then it is due now.
+	// These flags report whether Due, Delay, Expire, Count and Until are set. Due comes from
+	// chronos-schedule-ts or the topic's custom header. A Due in the past is valid and means due now.
 	HasTs, HasDelay, HasExpire, HasCount, HasUntil bool
 	// Due is the time of chronos-schedule-ts.
 	Due UnixMs
 	// Delay is the duration of chronos-schedule-delay: not negative, and in whole
 	// milliseconds, rounded up, because nothing may be delivered early.
 	Delay time.Duration
-	// delayIsPlain says that Delay was a number without a unit, and of ten digits as Unix
-	// seconds are.
+	// delayIsPlain is true if Delay was a ten-digit number without a unit, and so may be a Unix time
+	// in seconds.
 	delayIsPlain bool
-	// Expire is the time behind which the record is not to be delivered any more.
+	// Expire is the time after which the record must not be delivered.
 	Expire UnixMs
 
 	// Every is the interval of a recurring record, in whole milliseconds, rounded up, and
 	// at least MinEvery; 0 is none. The first occurrence is at DueAt.
 	Every time.Duration
-	// Until is the time behind which a recurring record has no occurrence any more.
+	// Until is the time after which a recurring record has no more occurrences.
 	Until UnixMs
 	// Count is the number of occurrences of a recurring record, at least 1.
 	Count int32
-	// Cron is the text of chronos-schedule-cron, not empty and not looked at; nil is none.
-	// Tz is the name of the zone in which it is meant, or the days of Every are, likewise; nil is UTC.
+	// Cron is the unparsed, non-empty value of chronos-schedule-cron, or nil. Tz is the unparsed name
+	// of the time zone for Cron or for the days of Every; nil means UTC.
 	Cron, Tz []byte
 
-	// ID names the pending record, Cancel the one that is to go: 1 to 255 bytes each, without
-	// the quotes that JSON puts around them; nil is none.
+	// ID is the record's schedule ID, and Cancel is the schedule ID of the pending record to cancel.
+	// Each is nil or 1 to 255 bytes, without JSON quotes.
 	ID, Cancel []byte
-	// MessageID is what a repeated record is known by, likewise. The id of a copy is none: see
-	// HeaderMessageAccepted.
+	// MessageID is the deduplication ID, in the same format. It is nil if the ID was copied from an
+	// accepted record; see HeaderMessageAccepted.
 	MessageID []byte
 }
 
-// Recurs says whether the record is delivered more than once.
+// Recurs reports whether the record is delivered more than once.
 func (c *Control) Recurs() bool { return c.Every > 0 || c.Cron != nil }
 
-// Schedules says whether the headers ask for more than to be known by a MessageID.
+// Schedules reports whether the record has a control header other than the message ID.
 func (c *Control) Schedules() bool {
 	return c.HasTs || c.HasDelay || c.HasExpire || c.HasCount || c.HasUntil || c.Recurs() ||
 		c.Tz != nil || c.ID != nil || c.Cancel != nil
 }
 
-// DueAt returns when the record is due first if the leader appends it at now. An interval
-// without a ts or a delay must pass once before (a delay of 0 makes it begin at once). The
-// first time of a Cron, or of an interval with a Tz alone, is for the caller to compute.
+// DueAt returns the record's first due time if the leader appends it at now. With Every but no ts
+// or delay, that is one interval from now; a delay of 0 starts immediately. The caller must compute
+// the first due time of a Cron, and of an interval that has a Tz but no ts or delay.
 func (c *Control) DueAt(now UnixMs) UnixMs {
 	switch {
 	case c.HasTs:
@@ -74,45 +77,46 @@ func (c *Control) DueAt(now UnixMs) UnixMs {
 	}
 }
 
-// Check refuses a record that can never be delivered, judged by when it is due first if the leader
-// appends it at now: one that expires no later, or whose until lies before. An end that is over at
-// now already is no contradiction unless the ts is later still, because a producer's retry may come
-// late: such a record is for the caller to settle as expired. So is the until of what a zone has a
-// say in to be compared with its first time. A delay that is Unix seconds by mistake is refused
-// here too, because only now tells them.
+// Check rejects a record that could never be delivered if the leader appended it at now: Expire is
+// not after the first due time, or Until is before it.
 //
-// The error is a *ControlError.
+// An end time that has already passed is rejected only if it conflicts with an explicit ts, because
+// a producer's retry may arrive late. The caller settles such a record as expired. If the first due
+// time depends on a time zone, the caller must compare it with Until.
+//
+// Check also rejects a delay that looks like a Unix time in seconds, because that test needs the
+// current time. The error is a *ControlError.
 func (c *Control) Check(now UnixMs) error {
 	if c.delayIsPlain {
 		if reason := secondsReason(c.Delay, now); reason != "" {
-			return refuse([]byte(HeaderScheduleDelay), reason)
+			return reject([]byte(HeaderScheduleDelay), reason)
 		}
 	}
 	due := c.DueAt(now)
-	judged := now // judged is the latest end that was over already.
+	cutoff := now // End times up to cutoff are late, not invalid.
 	if c.HasTs {
-		judged = math.MinInt64 // An end before the ts was wrong when it was written.
+		cutoff = math.MinInt64 // An end before the ts is invalid whenever it arrives.
 	}
-	if c.HasExpire && c.Expire <= due && c.Expire > judged {
-		return refuse([]byte(HeaderScheduleExpireTs), endReason(c.Expire, due))
+	if c.HasExpire && c.Expire <= due && c.Expire > cutoff {
+		return reject([]byte(HeaderScheduleExpireTs), endReason(c.Expire, due))
 	}
 	byZone := c.Cron != nil || c.Tz != nil && !c.HasTs && !c.HasDelay
-	if c.HasUntil && c.Until < due && c.Until > judged && !byZone {
-		return refuse([]byte(HeaderScheduleUntil), endReason(c.Until, due))
+	if c.HasUntil && c.Until < due && c.Until > cutoff && !byZone {
+		return reject([]byte(HeaderScheduleUntil), endReason(c.Until, due))
 	}
 	return nil
 }
 
-// endReason is the sentence for an end before the record is due.
+// endReason returns the rejection reason for an end time that is not after the due time.
 func endReason(end, due UnixMs) string {
 	return strconv.FormatInt(int64(end), 10) + " is not after the time at which the record is due, " +
 		strconv.FormatInt(int64(due), 10) + "; write a later one, or leave it out"
 }
 
-// ParseControl reads the control headers of a record. present says whether it has any.
-// The error is a *ControlError, whose sentence says what to write instead, or an
-// ErrInvalid when the headers' framing is broken. How far in the future a due time may
-// lie is not judged here, nor what a cron or a zone mean.
+// ParseControl parses the control headers of a record. present reports whether there are any. The
+// error is a *ControlError for a rejected header, or ErrInvalid for malformed framing. ParseControl
+// does not limit how far ahead a due time is, and does not interpret cron expressions or time
+// zones.
 func ParseControl(r Record, names ControlNames) (c Control, present bool, err error) {
 	at := 0
 	first := names.firstByte()
@@ -121,7 +125,7 @@ func ParseControl(r Record, names ControlNames) (c Control, present bool, err er
 	for i := range r.Headers.Count {
 		var name, value []byte
 		if name, value, at = headerAt(r.Headers.Bytes, at); at < 0 {
-			return Control{}, present, invalid("header %d of %d is broken", i, r.Headers.Count)
+			return Control{}, present, invalid("header %d of %d is malformed", i, r.Headers.Count)
 		}
 		if len(name) == 0 || name[0]|caseBit != controlFirstByte && name[0] != first {
 			continue
@@ -138,29 +142,28 @@ func ParseControl(r Record, names ControlNames) (c Control, present bool, err er
 		return Control{}, true, err
 	}
 	if c.Tz != nil && c.Every%day != 0 {
-		return Control{}, true, refuse([]byte(HeaderScheduleTz), "comes with an interval that is no "+
-			"whole number of days, so the zone has no say in it; write days, like P1D, or leave the "+
-			"zone out")
+		return Control{}, true, reject([]byte(HeaderScheduleTz), "has no effect on an interval that is "+
+			"not a whole number of days; write days, like P1D, or leave the zone out")
 	}
 	return c, present, nil
 }
 
-// apply takes one control header in.
+// apply parses one control header into c.
 func (c *Control) apply(name, value []byte, seen *seenHeaders) error {
 	kind := seen.names.kindOf(name)
 	if kind == 0 {
-		return refuse(name, unknownReason(string(name)))
+		return reject(name, unknownReason(string(name)))
 	}
 	if err := seen.add(kind, name); err != nil {
 		return err
 	}
 	if reason := c.set(kind, value); reason != "" {
-		return refuse(name, reason)
+		return reject(name, reason)
 	}
 	return nil
 }
 
-// set takes the value of one control header in, or returns the sentence for its refusal.
+// set parses a header value into c. It returns the rejection reason, or "" on success.
 func (c *Control) set(kind controlKind, v []byte) (reason string) {
 	switch kind {
 	case kindTs:
@@ -190,13 +193,13 @@ func (c *Control) set(kind controlKind, v []byte) (reason string) {
 		c.ID, reason = parseID(v)
 	case kindCancel:
 		c.Cancel, reason = parseID(v)
-	default: // What is left is kindMessageID.
+	default: // kindMessageID
 		c.MessageID, reason = parseID(v)
 	}
 	return reason
 }
 
-// parseText takes any text that is not empty.
+// parseText accepts any non-empty text. want describes the expected value in the rejection reason.
 func parseText(v []byte, want string) ([]byte, string) {
 	if v = valueOf(v); len(v) == 0 {
 		return nil, "has no value; write " + want
@@ -204,13 +207,14 @@ func parseText(v []byte, want string) ([]byte, string) {
 	return v, ""
 }
 
-// parseID takes 1 to maxIDBytes bytes of any kind, in the quotes of JSON or without.
+// parseID accepts 1 to maxIDBytes arbitrary bytes, with or without JSON quotes.
 func parseID(v []byte) ([]byte, string) {
 	switch v = WithoutQuotes(v); {
 	case len(v) == 0:
 		return nil, "has no value; write 1 to 255 bytes"
 	case len(v) > maxIDBytes:
-		return nil, "has " + strconv.Itoa(len(v)) + " bytes; write 1 to 255, a digest of a longer one"
+		return nil, "has " + strconv.Itoa(len(v)) +
+			" bytes; write 1 to 255 bytes, such as a hash of the longer ID"
 	default:
 		return v, ""
 	}

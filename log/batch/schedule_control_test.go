@@ -14,17 +14,17 @@ import (
 
 const aTime = "1767225600000"
 
-// sound is a value that each control header takes alone or beside others.
-var sound = map[string]string{
+// validValues holds a valid value for each control header.
+var validValues = map[string]string{
 	HeaderScheduleTs: aTime, HeaderScheduleDelay: "5s", HeaderScheduleID: "order-7",
 	HeaderScheduleCancel: "order-7", HeaderScheduleExpireTs: "1767225600001",
 	HeaderScheduleCron: "30 9 * * MON-FRI", HeaderScheduleEvery: "1m", HeaderScheduleTz: "Europe/Berlin",
 	HeaderScheduleCount: "3", HeaderScheduleUntil: "1767225600001", HeaderMessageID: "m-1",
 }
 
-func soundHeaders(names ...string) (hs []Header) {
+func validHeaders(names ...string) (hs []Header) {
 	for _, name := range names {
-		hs = append(hs, Header{name, []byte(sound[name])})
+		hs = append(hs, Header{name, []byte(validValues[name])})
 	}
 	return hs
 }
@@ -68,7 +68,7 @@ func TestControlAccepts(t *testing.T) {
 			Control{Every: time.Minute, HasDelay: true, Delay: 5 * time.Second, HasUntil: true, Until: end},
 		},
 	} {
-		got, present, err := controlOf(t, ControlNames{}, soundHeaders(c.names...)...)
+		got, present, err := controlOf(t, ControlNames{}, validHeaders(c.names...)...)
 		if err != nil || !present || !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%q: %+v, %v, %v", c.names, got, present, err)
 		}
@@ -142,7 +142,7 @@ func TestControlValuesRefused(t *testing.T) {
 		{HeaderScheduleCount, "18446744073709551617", "is too large"}, // 1 if it wrapped.
 		{HeaderScheduleCount, strings.Repeat("9", 10_000), "is too large"},
 	} {
-		refused(t, c.name, c.v, c.text)
+		checkRejected(t, c.name, c.v, c.text)
 	}
 }
 
@@ -157,7 +157,7 @@ func TestControlContradictions(t *testing.T) {
 		{[]string{HeaderScheduleDelay, HeaderScheduleCron}, HeaderScheduleCron, "with chronos-schedule-delay; write one"},
 		{[]string{HeaderScheduleEvery, HeaderScheduleCron}, HeaderScheduleEvery, "with chronos-schedule-cron; write one"},
 		{[]string{HeaderScheduleTz}, HeaderScheduleTz, "comes without chronos-schedule-cron or chronos-schedule-every"},
-		{[]string{HeaderScheduleTz, HeaderScheduleEvery}, HeaderScheduleTz, "no whole number of days"},
+		{[]string{HeaderScheduleTz, HeaderScheduleEvery}, HeaderScheduleTz, "not a whole number of days"},
 		{[]string{HeaderScheduleTs, HeaderScheduleTz}, HeaderScheduleTz, "write the zone into the time"},
 		{[]string{HeaderScheduleCount}, HeaderScheduleCount, "write chronos-schedule-cron or chronos-schedule-every"},
 		{[]string{HeaderScheduleDelay, HeaderScheduleCount}, HeaderScheduleCount, "comes without a recurrence"},
@@ -165,14 +165,14 @@ func TestControlContradictions(t *testing.T) {
 		{[]string{HeaderScheduleExpireTs, HeaderScheduleCron}, HeaderScheduleExpireTs, "write chronos-schedule-until"},
 		{[]string{HeaderScheduleEvery, HeaderScheduleExpireTs}, HeaderScheduleExpireTs, "write chronos-schedule-until"},
 	} {
-		checkRefusal(t, ControlNames{}, soundHeaders(c.names...), c.header, c.text)
+		checkHeadersRejected(t, ControlNames{}, validHeaders(c.names...), c.header, c.text)
 	}
 	for _, name := range controlHeaders {
 		if name != HeaderScheduleCancel && name != HeaderMessageID {
-			checkRefusal(t, ControlNames{}, soundHeaders(name, HeaderScheduleCancel), HeaderScheduleCancel,
+			checkHeadersRejected(t, ControlNames{}, validHeaders(name, HeaderScheduleCancel), HeaderScheduleCancel,
 				"comes with "+name+"; write the cancel in a record of its own")
 		}
-		checkRefusal(t, ControlNames{}, soundHeaders(name, name), name, "is there twice; write it once")
+		checkHeadersRejected(t, ControlNames{}, validHeaders(name, name), name, "is there twice; write it once")
 	}
 }
 
@@ -182,8 +182,8 @@ func TestTopicsOwnHeaderContradicts(t *testing.T) {
 		{HeaderScheduleCron, HeaderScheduleCron},
 		{HeaderScheduleCancel, HeaderScheduleCancel},
 	} {
-		hs := append([]Header{own}, soundHeaders(c.other)...)
-		checkRefusal(t, ControlNames{Ts: "due-at"}, hs, c.header, "comes with due-at; write")
+		hs := append([]Header{own}, validHeaders(c.other)...)
+		checkHeadersRejected(t, ControlNames{Ts: "due-at"}, hs, c.header, "comes with due-at; write")
 	}
 	c, _, err := controlOf(t, ControlNames{Ts: "due-at"}, own, Header{HeaderScheduleEvery, []byte("1s")})
 	if err != nil || !c.HasTs || c.Every != time.Second {
@@ -191,7 +191,7 @@ func TestTopicsOwnHeaderContradicts(t *testing.T) {
 	}
 }
 
-func checkRefusal(t *testing.T, names ControlNames, hs []Header, header, text string) {
+func checkHeadersRejected(t *testing.T, names ControlNames, hs []Header, header, text string) {
 	t.Helper()
 	_, present, err := controlOf(t, names, hs...)
 	ce := (*ControlError)(nil)
@@ -199,11 +199,11 @@ func checkRefusal(t *testing.T, names ControlNames, hs []Header, header, text st
 		t.Errorf("%q: %v, want %s: %s", hs, err, header, text)
 		return
 	}
-	checkSentence(t, err)
+	checkMessage(t, err)
 }
 
-// TestControlCombinations takes every set of control headers in any order. Which sets are sound is
-// said here a second time, in other words.
+// TestControlCombinations checks every set of control headers, in random order, against an
+// independent statement of the rules.
 func TestControlCombinations(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for set := range controlKind(1) << len(controlHeaders) {
@@ -217,17 +217,17 @@ func TestControlCombinations(t *testing.T) {
 		has := func(name string) bool { return set&kindIn(name) != 0 }
 		recurs := has(HeaderScheduleCron) || has(HeaderScheduleEvery)
 		times := bits.OnesCount16(uint16(set & (kindTs | kindDelay | kindCron)))
-		isSound := times <= 1 && !(has(HeaderScheduleCron) && has(HeaderScheduleEvery)) &&
+		isValid := times <= 1 && !(has(HeaderScheduleCron) && has(HeaderScheduleEvery)) &&
 			(has(HeaderScheduleCron) || !has(HeaderScheduleTz)) && // every is a minute here
 			(recurs || !has(HeaderScheduleCount) && !has(HeaderScheduleUntil)) &&
 			!(recurs && has(HeaderScheduleExpireTs)) &&
 			(!has(HeaderScheduleCancel) || set&^(kindCancel|kindMessageID) == 0)
-		c, present, err := controlOf(t, ControlNames{}, soundHeaders(names...)...)
-		if (err == nil) != isSound || present != (set != 0) {
-			t.Errorf("%q: %+v, %v, sound is %v", names, c, err, isSound)
+		c, present, err := controlOf(t, ControlNames{}, validHeaders(names...)...)
+		if (err == nil) != isValid || present != (set != 0) {
+			t.Errorf("%q: %+v, %v, want valid = %v", names, c, err, isValid)
 		}
 		if err != nil {
-			checkSentence(t, err)
+			checkMessage(t, err)
 		}
 	}
 }
@@ -285,7 +285,7 @@ func TestUnknownHeaderSuggestsAKnownOne(t *testing.T) {
 			t.Errorf("%.80q: %v, want %q", name, err, want)
 			continue
 		}
-		checkSentence(t, err)
+		checkMessage(t, err)
 	}
 }
 
@@ -321,8 +321,8 @@ func TestControlCheck(t *testing.T) {
 		{expire(ts(2000), 2000), HeaderScheduleExpireTs},
 		{expire(ts(2000), 1500), HeaderScheduleExpireTs},
 		{expire(ts(2000), 10), HeaderScheduleExpireTs},
-		{expire(ts(500), 400), HeaderScheduleExpireTs}, // It was wrong when it was written.
-		{expire(ts(500), 600), ""},                     // It came too late: expired, not wrong.
+		{expire(ts(500), 400), HeaderScheduleExpireTs}, // Invalid whenever it arrives.
+		{expire(ts(500), 600), ""},                     // Arrived late: expired, but valid.
 		{expire(Control{}, 999), ""},
 		{expire(Control{}, 1000), ""},
 		{expire(Control{}, 1001), ""},
@@ -336,7 +336,7 @@ func TestControlCheck(t *testing.T) {
 		{until(everyFrom, 1999), HeaderScheduleUntil},
 		{until(everyFrom, 100), HeaderScheduleUntil},
 		{until(everyFrom, 2000), ""},
-		{until(cron, 1001), ""}, // The caller knows the first time.
+		{until(cron, 1001), ""}, // The caller computes the first due time.
 		{until(cron, 10), ""},
 	} {
 		err := c.c.Check(now)
@@ -345,7 +345,7 @@ func TestControlCheck(t *testing.T) {
 			t.Errorf("%+v: %v, want a refusal of %q", c.c, err, c.header)
 		}
 		if err != nil {
-			checkSentence(t, err)
+			checkMessage(t, err)
 		}
 	}
 }

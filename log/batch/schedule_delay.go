@@ -11,18 +11,19 @@ import (
 )
 
 const (
-	// minUnixDelayMs is 31 years: a plain number above it is a point in time.
+	// minUnixDelayMs is about 31 years. A unitless delay of at least this size is rejected as a Unix
+	// timestamp.
 	minUnixDelayMs = 1_000_000_000_000
-	// maxDelayBytes is longer than any duration that means something.
+	// maxDelayBytes exceeds the length of any meaningful duration text.
 	maxDelayBytes = 64
 
 	wantDelay = "milliseconds (like 1500), a duration (like 90s or 1h30m), or ISO 8601 (like PT15M)"
 )
 
-// MinEvery is the shortest interval of chronos-schedule-every. Each occurrence is a record
-// of its own in the log, for ever unless something ends it, so one header with a slip (60
-// for 60s) must not fill a disk. Other schedulers begin at a second or a minute; what comes
-// oftener than ten times a second is a stream, which its producer can write.
+// MinEvery is the shortest interval of chronos-schedule-every. Each occurrence appends a record to
+// the log, indefinitely by default, and one typo (60 for 60s) must not fill a disk. Other
+// schedulers have a minimum of a second or a minute. A producer that needs more than ten records a
+// second can send them itself.
 const MinEvery = 100 * time.Millisecond
 
 // parseEvery reads the value of chronos-schedule-every, which is written as a delay is.
@@ -35,8 +36,9 @@ func parseEvery(v []byte) (time.Duration, string) {
 	return d, reason
 }
 
-// ParseDelay reads a duration as the value of chronos-schedule-delay, for orders that come another
-// way, at now. The error is a sentence about the value.
+// ParseDelay parses a duration that does not come from a header, with the syntax of
+// chronos-schedule-delay. now is used to detect a Unix time in seconds. The error text is suitable
+// for users.
 func ParseDelay(text string, now UnixMs) (time.Duration, error) {
 	d, plain, reason := parseDelay([]byte(text))
 	if reason == "" && plain {
@@ -48,9 +50,9 @@ func ParseDelay(text string, now UnixMs) (time.Duration, error) {
 	return d, nil
 }
 
-// parseDelay reads a duration: decimal milliseconds, 8 bytes big-endian with them, or one as people
-// and languages print it. reason is empty, or a sentence for the refusal. The duration comes in
-// whole milliseconds, rounded up. plain says that it was a number without a unit.
+// parseDelay parses decimal milliseconds, 8-byte big-endian milliseconds, or a common textual
+// duration. It rounds up to whole milliseconds. plain reports a number without a unit. reason is
+// the rejection reason, or "" on success.
 func parseDelay(v []byte) (d time.Duration, plain bool, reason string) {
 	v = valueOf(v)
 	switch {
@@ -87,12 +89,12 @@ func parseDelay(v []byte) (d time.Duration, plain bool, reason string) {
 		if d-rest > math.MaxInt64-time.Millisecond {
 			return 0, false, quoted(v) + " is too long; write " + wantDelay
 		}
-		d += time.Millisecond - rest // Never early.
+		d += time.Millisecond - rest // Round up, so that delivery is never early.
 	}
 	return d, false, ""
 }
 
-// durationOf reads a duration that is no plain number.
+// durationOf parses an ISO 8601 duration, a Go duration, or a format of printedDuration.
 func durationOf(s string) (time.Duration, bool) {
 	if isISODuration(s) {
 		return parseISODuration(s)
@@ -103,7 +105,7 @@ func durationOf(s string) (time.Duration, bool) {
 	return printedDuration(s)
 }
 
-// delayMsMistake says what is wrong with a number of milliseconds.
+// delayMsMistake returns the reason why ms is not a valid delay, or "".
 func delayMsMistake(ms int64) string {
 	switch {
 	case ms < 0:
@@ -117,17 +119,17 @@ func delayMsMistake(ms int64) string {
 }
 
 const (
-	// The Unix seconds that somebody takes for a delay are mostly those of a time that is near.
+	// A Unix time that is mistakenly sent as a delay is usually within this window around now.
 	secondsBehind, secondsAhead = 24 * time.Hour, 7 * 24 * time.Hour
-	// aboutDays is how far a delay may be from whole days and still be meant as such: a program that
-	// subtracts two times is off by what it took.
+	// aboutDays is the tolerance within which a delay counts as a whole number of days. A program that
+	// subtracts two clock readings is off by its own running time.
 	aboutDays = time.Minute
 )
 
-// secondsReason refuses a plain number that is a time near now in Unix seconds: as milliseconds it
-// would be a delay of some 20 days. It is empty for all others. A delay that is meant can be as
-// long by chance, within the quarter of an hour that so many seconds are as milliseconds; with a
-// unit it is taken.
+// secondsReason returns a rejection reason if a unitless delay, read as Unix seconds, is close to
+// now. As milliseconds, such a number is about 20 days. Whole days are exempt. An intended delay
+// can fall into the rejected range, which is less than 15 minutes wide; it is accepted when written
+// with a unit.
 func secondsReason(d time.Duration, now UnixMs) string {
 	n := d.Milliseconds()
 	at := UnixMs(n * 1000)
@@ -140,7 +142,7 @@ func secondsReason(d time.Duration, now UnixMs) string {
 		HeaderScheduleTs, at, n)
 }
 
-// delayMistake names what people get wrong most often.
+// delayMistake describes why s is not a valid delay, recognizing the most common mistakes.
 func delayMistake(s string) string {
 	if whole, fraction, ok := strings.Cut(s, "."); ok && isDigits(whole) && isDigits(fraction) {
 		return " has a fraction and no unit"
@@ -161,13 +163,13 @@ func delayMistake(s string) string {
 	if one, two, ok := strings.Cut(s, ":"); ok && isDigits(one) && isDigits(two) {
 		return " could be hours and minutes, or minutes and seconds"
 	}
-	if _, mistake := parseWritten([]byte(s)); mistake == "" {
+	if _, mistake := parseDateTime([]byte(s)); mistake == "" {
 		return " is a point in time, which belongs in " + HeaderScheduleTs
 	}
 	return unitMistake(s)
 }
 
-// isISODuration says whether s is meant as an ISO 8601 duration.
+// isISODuration reports whether s is meant as an ISO 8601 duration.
 func isISODuration(s string) bool {
 	return strings.HasPrefix(s, "P") || strings.HasPrefix(s, "p")
 }
@@ -178,14 +180,14 @@ type isoUnit struct {
 	length time.Duration
 }
 
-// A day has 24 hours: the delay counts elapsed time and knows no zone.
+// A day is always 24 hours, because a delay measures elapsed time and has no time zone.
 var (
 	isoDateUnits = [...]isoUnit{{'W', 7 * 24 * time.Hour}, {'D', 24 * time.Hour}}
 	isoTimeUnits = [...]isoUnit{{'H', time.Hour}, {'M', time.Minute}, {'S', time.Second}}
 )
 
-// parseISODuration reads PnW, PnD and PnDTnHnMn.nS, each part at most once, in order,
-// and at least one of them. Years and months may be there if there are none.
+// parseISODuration parses PnW, PnD and PnDTnHnMn.nS. It requires at least one component, in order
+// and without repeats. Years and months are allowed only as 0Y and 0M.
 func parseISODuration(s string) (time.Duration, bool) {
 	s = strings.ToUpper(s)
 	date, clock, hasClock := strings.Cut(s[1:], "T")
@@ -233,8 +235,8 @@ func sumISO(s string, units []isoUnit) (sum time.Duration, ok bool) {
 	return sum, s == ""
 }
 
-// secondFraction returns the nanoseconds of decimal digits behind the point, rounded
-// up when there are more than nine.
+// secondFraction converts the digits after the decimal point to nanoseconds, rounding up if there
+// are more than nine.
 func secondFraction(digits string) time.Duration {
 	var n time.Duration
 	unit := time.Second

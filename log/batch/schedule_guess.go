@@ -2,28 +2,28 @@ package batch
 
 import "strings"
 
-// NameGuess is a plain header that its producer has perhaps meant as an order: the record does not
-// wait, and nobody was told. It is worth a line in a log. Refusing it could break a program that
-// has such a header for something of its own.
+// NameGuess describes a plain header that may be a misnamed control header. The header has no
+// effect and the producer gets no error, so the guess is worth logging. Rejecting the record could
+// break an application that uses the name for its own purposes.
 type NameGuess struct {
-	// Name is the header's name as it would be spelled here, Meant the control header to which it is
-	// near. Both are empty if there is none.
+	// Name is the header's normalized name, and Meant is the control header that it resembles. Both
+	// are empty if there is no guess.
 	Name, Meant string
 }
 
-// Sentence tells a producer of its slip, if it was one.
+// Message returns a warning for the author of the producer.
 func (g NameGuess) Sentence() string {
-	return g.Name + " is a plain header, and its record does not wait for it; if an order was" +
+	return g.Name + " is a plain header and has no effect on delivery; if a control header was" +
 		" meant, write " + g.Meant
 }
 
-// guessesMax is how many headers of one batch are looked at for a guess: a program that has some of
-// its own need not pay for each of them.
+// guessesMax bounds the headers per batch that are checked for a guess, so that an application with
+// its own chronos-* headers does not pay for each one.
 const guessesMax = 16
 
-// guesses are the names that people choose who have seen another system's, or half of ours: those
-// of Pulsar, RocketMQ and others, what the control headers are called without -schedule-, and what
-// the server calls its own.
+// guesses maps likely wrong names to control headers. It has names from Pulsar, RocketMQ and other
+// systems, control header names without -schedule-, and names modeled on the headers that the
+// server adds.
 var guesses = guessTable(map[string]string{
 	HeaderScheduleTs: "at ts time timestamp due due-at due-time due-ts deliverat deliver-time " +
 		"deliver-ts deliver-on delivery-time delivery-at delivery-ts delay-until not-before send-at " +
@@ -43,21 +43,23 @@ func guessTable(tails map[string]string) map[string]NameGuess {
 	table := make(map[string]NameGuess)
 	for meant, all := range tails {
 		for tail := range strings.FieldsSeq(all) {
-			name := ourWord + "-" + tail
+			name := namespace + "-" + tail
 			table[name] = NameGuess{Name: name, Meant: meant}
 		}
 	}
 	return table
 }
 
-// slipsOf are the names outside of controlPrefix, of which a slip is a guess as well.
-var slipsOf = [...]NameGuess{
+// typoTargets are the control headers without controlPrefix. A typo in one of them also yields a
+// guess.
+var typoTargets = [...]NameGuess{
 	{aliasDelay, HeaderScheduleDelay},
 	{aliasDeliverAt, HeaderScheduleTs},
 	{HeaderMessageID, HeaderMessageID},
 }
 
-// guess returns what a plain header that begins as ours may have been meant to be.
+// guess returns the control header that a plain header starting with "chronos" resembles, unless
+// the topic has disabled that control header.
 func (names ControlNames) guess(name []byte) NameGuess {
 	if len(name) > maxNameBytes {
 		return NameGuess{}
@@ -65,9 +67,9 @@ func (names ControlNames) guess(name []byte) NameGuess {
 	var buf [maxNameBytes]byte
 	folded := foldInto(&buf, name)
 	g, ok := guesses[string(folded)]
-	for i := 0; !ok && i < len(slipsOf); i++ {
-		if ok = isSlipOf(folded, slipsOf[i].Name); ok {
-			g = NameGuess{Name: string(folded), Meant: slipsOf[i].Meant}
+	for i := 0; !ok && i < len(typoTargets); i++ {
+		if ok = isTypoOf(folded, typoTargets[i].Name); ok {
+			g = NameGuess{Name: string(folded), Meant: typoTargets[i].Meant}
 		}
 	}
 	off := names.NoSchedules

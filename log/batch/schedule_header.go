@@ -5,9 +5,8 @@ import (
 	"unicode/utf8"
 )
 
-// The headers that a producer sets, as they are written here and in refusals. From a producer
-// they mean the same in any letter case and with '_' or '.' for '-', because programs on the way
-// change that: see classify.
+// The control headers that a producer sets, in canonical spelling. Matching ignores case and allows
+// '_' or '.' for '-', because intermediaries rewrite header names; see classify.
 const (
 	HeaderScheduleTs       = "chronos-schedule-ts"
 	HeaderScheduleDelay    = "chronos-schedule-delay"
@@ -34,21 +33,20 @@ const (
 	controlFirstByte = 'c' // in lower case
 	caseBit          = 'a' - 'A'
 
-	// maxShownBytes bounds what a refusal repeats of a client's bytes.
+	// maxShownBytes bounds the client bytes that an error message quotes.
 	maxShownBytes = 64
 )
 
-// IsControlHeader says whether a header of that name is an order to the server, in whatever
-// spelling: any chronos-schedule- header, known or not, the short names of two of them, and
-// chronos-message-id. All but the message id are removed at delivery, so that a copy of the record
-// is not scheduled again.
+// IsControlHeader reports whether name, in any spelling, is a control header: any known or unknown
+// chronos-schedule- header, one of the two aliases, or chronos-message-id. All but the message ID
+// are removed at delivery, so that a copy of the record is not scheduled again.
 func IsControlHeader(name []byte) bool {
 	_, isControl := classify(name)
 	return isControl
 }
 
-// IsServerHeader says whether the server adds a header of that name, at delivery or beside a
-// message id.
+// IsServerHeader reports whether the server adds a header of this name, at delivery or when it
+// accepts a message ID.
 func IsServerHeader(name []byte) bool {
 	switch string(name) {
 	case HeaderScheduledFor, HeaderCreatedAt, HeaderPosition:
@@ -58,14 +56,14 @@ func IsServerHeader(name []byte) bool {
 	}
 }
 
-// ControlNames are a topic's own names for control headers. The zero value is a topic
-// that has none.
+// ControlNames is a topic's configuration of control headers. The zero value enables the standard
+// headers and has no custom name.
 type ControlNames struct {
-	// Ts means the same as chronos-schedule-ts, for producers that have a header of
-	// their own (topic config chronos.schedule.header.ts). Empty is none.
+	// Ts is a custom alias for chronos-schedule-ts (topic config chronos.schedule.header.ts), or
+	// empty.
 	Ts string
-	// NoSchedules makes Ts and all chronos-schedule- headers plain ones, NoMessageIDs does
-	// so with chronos-message-id.
+	// NoSchedules treats Ts and all chronos-schedule- headers as plain headers. NoMessageIDs does the
+	// same for chronos-message-id.
 	NoSchedules, NoMessageIDs bool
 }
 
@@ -78,8 +76,7 @@ func (names ControlNames) Match(name []byte) bool {
 	return isControl && !names.NoSchedules || names.isTs(name)
 }
 
-// isTs says whether a header is the topic's own for the time. It has the one spelling that the
-// topic's config gives it.
+// isTs reports whether name is the topic's custom due-time header. The match is exact.
 func (names ControlNames) isTs(name []byte) bool {
 	return names.Ts != "" && !names.NoSchedules && string(name) == names.Ts
 }
@@ -89,8 +86,8 @@ func isMessageID(name []byte) bool {
 	return kind == kindMessageID
 }
 
-// firstByte is what a header's name must begin with to be worth a Match, unless that is
-// controlFirstByte in either case.
+// firstByte returns the first byte of the custom header, or controlFirstByte if there is none.
+// Callers skip Match unless a name starts with this byte, 'c' or 'C'.
 func (names ControlNames) firstByte() byte {
 	if names.Ts == "" {
 		return controlFirstByte
@@ -98,8 +95,8 @@ func (names ControlNames) firstByte() byte {
 	return names.Ts[0]
 }
 
-// refuse builds the error for a header, whose name comes from a client.
-func refuse(name []byte, reason string) error {
+// reject returns a *ControlError for the header with the given untrusted name.
+func reject(name []byte, reason string) error {
 	return &ControlError{Header: printable(name), Reason: reason}
 }
 
@@ -124,7 +121,7 @@ func quoted(p []byte) string {
 	return strconv.QuoteToASCII(string(p[:cut])) + "..."
 }
 
-// isPlain says whether p is printable ASCII without spaces or quotes.
+// isPlain reports whether p is printable ASCII without spaces or quotes.
 func isPlain(p []byte) bool {
 	for _, c := range p {
 		if c <= ' ' || c >= 0x7f || c == '"' {

@@ -95,12 +95,12 @@ func TestScheduleTsRefuses(t *testing.T) {
 		"2026-01-01":                         "is a date without a time",
 		"2026-01-01 00:00:00":                "has no time zone",
 		"2026-01-01T00:00:00 Europe/Berlin":  "names its zone",
-		"2026-02-29T00:00:00Z":               "no time that a calendar",
-		"2026-01-01T24:00:00Z":               "no time that a calendar",
-		"2026-01-01T00:00:00+24:00":          "no time that a calendar",
-		"2026-01-01T00:00:00+01:60":          "no time that a calendar",
+		"2026-02-29T00:00:00Z":               "not a valid date and time",
+		"2026-01-01T24:00:00Z":               "not a valid date and time",
+		"2026-01-01T00:00:00+24:00":          "not a valid date and time",
+		"2026-01-01T00:00:00+01:60":          "not a valid date and time",
 		"2026-01-01T00:00:00+1:00":           "an offset that is not like",
-		"2026-01-01T00:00:60Z":               "no time that a calendar",
+		"2026-01-01T00:00:60Z":               "not a valid date and time",
 		"0001-01-01T00:00:00Z":               "as if the time were not set",
 		"1970-01-01T00:00:00Z":               "as if the time were not set",
 		"90s":                                "is a duration, which belongs in chronos-s",
@@ -117,13 +117,13 @@ func TestScheduleTsRefuses(t *testing.T) {
 		strings.Repeat("9", 10_000):          `"... is too large`,
 		strings.Repeat("x", 10_000):          `"... is not a time`,
 	} {
-		refused(t, HeaderScheduleTs, v, text)
+		checkRejected(t, HeaderScheduleTs, v, text)
 	}
 }
 
-// refused checks the refusal of a value: its kind, header and sentence, and that the
-// sentence is bounded, printable and says what to write.
-func refused(t *testing.T, name, v, text string) {
+// checkRejected checks the type, header and reason of the error for value v. The message must be
+// bounded and printable, and must say what to write.
+func checkRejected(t *testing.T, name, v, text string) {
 	t.Helper()
 	_, present, err := controlOf(t, ControlNames{}, Header{name, []byte(v)})
 	ce := (*ControlError)(nil)
@@ -213,7 +213,7 @@ func TestScheduleDelayRefuses(t *testing.T) {
 		"2562047h47m16.854775807s": "is too long", // Rounding up would overflow.
 		strings.Repeat("1h", 99):   `"... is not a duration`,
 	} {
-		refused(t, HeaderScheduleDelay, v, text)
+		checkRejected(t, HeaderScheduleDelay, v, text)
 	}
 }
 

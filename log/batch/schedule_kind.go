@@ -18,9 +18,9 @@ const (
 	kindUntil
 	kindMessageID
 
-	// kindTime are the answers to the question when the record is due, of which there is one.
+	// kindTime is the set of headers that determine the first due time. A record may have only one.
 	kindTime = kindTs | kindDelay | kindCron
-	// kindRecurring are the answers to the question when it is due again.
+	// kindRecurring is the set of headers that make a record recur.
 	kindRecurring = kindCron | kindEvery
 )
 
@@ -43,21 +43,21 @@ func (names ControlNames) kindOf(name []byte) controlKind {
 	return kind
 }
 
-// seenHeaders are the control headers of one record, as far as it has been read.
+// seenHeaders tracks the control headers parsed so far in one record.
 type seenHeaders struct {
 	names ControlNames
 	kinds controlKind
-	time  []byte // time is the name under which one of kindTime came.
+	time  []byte // time is the name of the kindTime header, as the producer spelled it.
 }
 
-// add notes a header. It refuses one that is there already, and a second order for the due time:
-// which of two to follow would be a guess.
+// add records a header. It rejects a duplicate, and a second header for the due time, because
+// either would be ambiguous.
 func (s *seenHeaders) add(kind controlKind, name []byte) error {
 	if s.kinds&kind != 0 {
-		return refuse(name, "is there twice; write it once")
+		return reject(name, "is there twice; write it once")
 	}
 	if other := s.kinds & kindTime; other != 0 && kind&kindTime != 0 {
-		return refuse(name, "comes with "+s.nameOf(other)+"; write one of the two")
+		return reject(name, "comes with "+s.nameOf(other)+"; write one of the two")
 	}
 	s.kinds |= kind
 	if kind&kindTime != 0 {
@@ -66,7 +66,8 @@ func (s *seenHeaders) add(kind controlKind, name []byte) error {
 	return nil
 }
 
-// nameOf returns the first name of a set as the record has it.
+// nameOf returns the name of one header in kinds for an error message. It prefers the due-time
+// header, in the producer's spelling.
 func (s *seenHeaders) nameOf(kinds controlKind) string {
 	if kinds&kindTime != 0 {
 		return printable(s.time)
@@ -74,25 +75,26 @@ func (s *seenHeaders) nameOf(kinds controlKind) string {
 	return kinds.header()
 }
 
-// check refuses headers that contradict each other, or that mean nothing without another.
+// check rejects conflicting headers, and headers that require a missing header.
 func (s *seenHeaders) check() error {
 	if s.kinds&^(kindTs|kindDelay) == 0 {
 		return nil // The common case.
 	}
 	for _, c := range contradictions {
 		if with := s.kinds & c.with; with != 0 && s.kinds&c.kind != 0 {
-			return refuse([]byte(c.kind.header()), "comes with "+s.nameOf(with)+"; "+c.instead)
+			return reject([]byte(c.kind.header()), "comes with "+s.nameOf(with)+"; "+c.instead)
 		}
 	}
 	for _, d := range dependencies {
 		if s.kinds&d.kind != 0 && s.kinds&d.on == 0 {
-			return refuse([]byte(d.kind.header()), d.reason)
+			return reject([]byte(d.kind.header()), d.reason)
 		}
 	}
 	return nil
 }
 
-// contradictions are the headers that may not come with any of others, and what to do instead.
+// contradictions lists the conflicts: kind must not appear with any header in with. instead is the
+// advice in the error.
 var contradictions = [...]struct {
 	kind, with controlKind
 	instead    string
@@ -108,7 +110,7 @@ var contradictions = [...]struct {
 	},
 }
 
-// dependencies are the headers that mean nothing without one of others.
+// dependencies lists the requirements: kind needs at least one header in on.
 var dependencies = [...]struct {
 	kind, on controlKind
 	reason   string
@@ -124,8 +126,8 @@ var dependencies = [...]struct {
 const wantRecurring = " a recurrence that it could end; write " + HeaderScheduleCron + " or " +
 	HeaderScheduleEvery + " beside it, or leave it out"
 
-// unknownReason is the sentence for a header that begins like a control header and is none.
-// A slip of the keyboard must not make a record that waits into one that does not.
+// unknownReason returns the rejection reason for an unknown scheduling header. Such a header is
+// rejected so that a typo cannot cause immediate delivery.
 func unknownReason(name string) string {
 	if near := nearestHeader(name); near != "" {
 		return "is not a known header; write " + near

@@ -7,16 +7,17 @@ import (
 )
 
 const (
-	// maxSlips is how many slips of the keyboard a name may be away from one that is known.
-	maxSlips = 2
-	// slipBytes is how many bytes of a name excuse one slip: two in "ts" would leave nothing.
-	slipBytes = 2
-	// maxNameBytes is longer than any name that a slip could have made.
+	// maxTypos is the maximum edit distance between an unknown name and a suggestion.
+	maxTypos = 2
+	// bytesPerTypo scales the allowed edit distance with the name's length. Otherwise any two letters
+	// would match "ts".
+	bytesPerTypo = 2
+	// maxNameBytes exceeds the length of any mistyped control header name.
 	maxNameBytes = 40
 )
 
-// otherWords are what people call a control header behind controlPrefix.
-var otherWords = map[string]string{
+// synonyms maps words that users may write after controlPrefix to the intended header.
+var synonyms = map[string]string{
 	"at": HeaderScheduleTs, "time": HeaderScheduleTs, "timestamp": HeaderScheduleTs,
 	"date": HeaderScheduleTs, "due": HeaderScheduleTs, "deliver-at": HeaderScheduleTs,
 	"on": HeaderScheduleTs, "when": HeaderScheduleTs,
@@ -33,38 +34,37 @@ var otherWords = map[string]string{
 	"end": HeaderScheduleUntil, "till": HeaderScheduleUntil, "stop": HeaderScheduleUntil,
 }
 
-// nearestHeader returns the control header that an unknown one, for which meansSchedule holds, was
-// most likely meant to be, or "". Only what follows the prefix, well written or not, is compared;
-// the beginning of a known name (chronos-schedule-expire) is one slip away.
+// nearestHeader returns the control header to suggest for an unknown name that satisfies
+// meansSchedule, or "". It compares only the part after the (possibly misspelled) prefix. A
+// truncated known name, such as chronos-schedule-expire, counts as one typo.
 func nearestHeader(name string) string {
 	got := tailOf(foldName(name))
 	if got == "" || len(got) > maxNameBytes {
 		return ""
 	}
-	if meant := otherWords[got]; meant != "" {
+	if meant := synonyms[got]; meant != "" {
 		return meant
 	}
-	best, bestSlips := "", maxSlips+1
+	best, bestTypos := "", maxTypos+1
 	for _, header := range controlHeaders {
-		known := strings.TrimPrefix(strings.TrimPrefix(header, controlPrefix), ourWord+"-")
-		slips := slipsBetween(got, known)
-		if len(got) > slipBytes && strings.HasPrefix(known, got) {
-			slips = min(slips, 1)
+		known := strings.TrimPrefix(strings.TrimPrefix(header, controlPrefix), namespace+"-")
+		typos := editDistance(got, known)
+		if len(got) > bytesPerTypo && strings.HasPrefix(known, got) {
+			typos = min(typos, 1)
 		}
-		if slips < bestSlips && slips <= (len(known)+1)/slipBytes {
-			best, bestSlips = header, slips
+		if typos < bestTypos && typos <= (len(known)+1)/bytesPerTypo {
+			best, bestTypos = header, typos
 		}
 	}
 	return best
 }
 
-// tailOf returns what follows the word schedule in a folded name, with whatever slip that is
-// written.
+// tailOf returns the part of a folded name after the word "schedule", which may be misspelled.
 func tailOf(folded string) string {
 	if tail, ok := strings.CutPrefix(folded, controlPrefix); ok {
 		return tail
 	}
-	rest := strings.TrimLeft(strings.TrimPrefix(folded, ourWord), "-")
+	rest := strings.TrimLeft(strings.TrimPrefix(folded, namespace), "-")
 	if tail, ok := strings.CutPrefix(rest, scheduleWord); ok {
 		return strings.TrimLeft(tail, "-")
 	}
@@ -72,9 +72,8 @@ func tailOf(folded string) string {
 	return tail
 }
 
-// slipsBetween counts the inserts, deletes and replacements of a character that turn one name into
-// the other.
-func slipsBetween(a, b string) int { return levenshtein.ComputeDistance(a, b) }
+// editDistance returns the Levenshtein distance between a and b.
+func editDistance(a, b string) int { return levenshtein.ComputeDistance(a, b) }
 
 // foldName returns the form of a name in which names are compared.
 func foldName(name string) string {

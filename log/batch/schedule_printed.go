@@ -5,21 +5,20 @@ import (
 	"time"
 )
 
-// maxTimeBytes is longer than any time that a language prints: JavaScript's, with the whole name of
-// its zone, has some 70.
+// maxTimeBytes exceeds the length of any language's default time format. JavaScript's, with the
+// full zone name, has about 70 bytes.
 const maxTimeBytes = 128
 
-// printedTime reads a date and time with its offset as programs print them by default: Java's
+// printedTime parses a date and time with a UTC offset in common default formats: Java's
 // OffsetDateTime without seconds and ZonedDateTime with [Europe/Berlin], strftime's %z, SQL's space
-// for the T, Go's and Ruby's Time, JavaScript's Date, the date of an e-mail. What they print says
-// one thing only; anything that could mean two times is refused. mistake follows the text in a
-// sentence.
+// in place of T, Go's and Ruby's Time, JavaScript's Date, and e-mail dates. It rejects ambiguous
+// input. On failure, mistake is the phrase to append to the quoted value in the error.
 func printedTime(s string) (t time.Time, mistake string) {
 	if len(s) > maxTimeBytes || !isPrintable([]byte(s)) {
 		return t, " is not a time"
 	}
 	if s[0] >= 'A' && s[0] <= 'Z' {
-		return dayNamed(s)
+		return parseWeekdayTime(s)
 	}
 	date, rest, ok := cutDate(s)
 	if !ok {
@@ -46,13 +45,13 @@ func printedTime(s string) (t time.Time, mistake string) {
 		return t, mistake
 	}
 	if t, ok = rfc3339([]byte(date + "T" + clock + offset)); !ok {
-		return t, " is no time that a calendar and a clock have"
+		return t, " is not a valid date and time"
 	}
 	return t, ""
 }
 
-// cutDate takes a date off: 2026-01-02, 2026/01/02, or 20260102 before a T. The day never comes
-// first, because others put the month there.
+// cutDate splits off a leading date: 2026-01-02, 2026/01/02, or 20260102 before a T. The year must
+// come first, because the order of day and month is otherwise ambiguous.
 func cutDate(s string) (date, rest string, ok bool) {
 	const long, short = len("2006-01-02"), len("20060102")
 	if len(s) >= long && (s[4] == '-' || s[4] == '/') && s[7] == s[4] {
@@ -65,8 +64,8 @@ func cutDate(s string) (date, rest string, ok bool) {
 	return "", s, false
 }
 
-// fullClock returns a time of day as RFC 3339 has it. Java and Python leave out seconds that are
-// zero, and the short form of ISO 8601 has no colons.
+// fullClock converts a time of day to RFC 3339 form. Java and Python omit zero seconds, and the
+// basic format of ISO 8601 has no colons.
 func fullClock(s string) (string, bool) {
 	s = strings.Replace(s, ",", ".", 1)
 	whole, fraction, hasFraction := strings.Cut(s, ".")
@@ -82,7 +81,7 @@ func fullClock(s string) (string, bool) {
 	switch strings.Count(whole, ":") {
 	case 1:
 		if hasFraction {
-			return "", false // of a minute
+			return "", false // A fraction of a minute is not supported.
 		}
 		whole += ":00"
 	case 2:
@@ -95,21 +94,20 @@ func fullClock(s string) (string, bool) {
 	return whole, true
 }
 
-// offsetOf reads what follows the time of day, and returns an offset as RFC 3339 has it. The name
-// of a zone behind the offset adds nothing: which instant was meant, the program that knew the zone
-// has said already.
+// offsetOf parses the text after the time of day, and returns the UTC offset in RFC 3339 form. It
+// ignores a zone name after the offset, because the offset already determines the instant.
 func offsetOf(s string) (offset, mistake string) {
 	s = strings.TrimLeft(s, " ")
-	note := ""
+	suffix := ""
 	if i := strings.IndexAny(s, "[ "); i >= 0 {
-		s, note = s[:i], s[i:]
+		s, suffix = s[:i], s[i:]
 	}
 	number := strings.TrimPrefix(strings.TrimPrefix(s, "GMT"), "UTC")
 	switch {
-	case !isZoneNote(note):
-		return "", " has something behind its zone"
-	case s == "" && note != "":
-		return "", " names its zone, which does not always say the offset"
+	case !isZoneSuffix(suffix):
+		return "", " has extra text after its zone"
+	case s == "" && suffix != "":
+		return "", " names its zone but has no UTC offset"
 	case s == "":
 		return "", " has no time zone"
 	case s == "Z", s == "z", number == "":
@@ -117,7 +115,7 @@ func offsetOf(s string) (offset, mistake string) {
 	case isDigits(s[:1]):
 		return "", " has no sign before its offset (in a URL, + is written %2B)"
 	case number[0] != '+' && number[0] != '-':
-		return "", " names its zone, which does not always say the offset"
+		return "", " names its zone but has no UTC offset"
 	}
 	hours, minutes, hasColon := strings.Cut(number[1:], ":")
 	if !hasColon && len(hours) == 4 {
@@ -132,9 +130,9 @@ func offsetOf(s string) (offset, mistake string) {
 	return number[:1] + hours + ":" + minutes, ""
 }
 
-// isZoneNote says whether s is what some programs write behind an offset: the zone's name in
-// brackets (Java), or its short name, with Go's reading of another clock behind that.
-func isZoneNote(s string) bool {
+// isZoneSuffix reports whether s may follow an offset: a zone name in brackets (Java), or a zone
+// abbreviation with an optional monotonic clock reading (Go).
+func isZoneSuffix(s string) bool {
 	if strings.HasPrefix(s, "[") && strings.IndexByte(s, ']') == len(s)-1 {
 		return !strings.ContainsAny(s, " \t")
 	}
@@ -146,9 +144,8 @@ func isZoneNote(s string) bool {
 		strings.Trim(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ+-0123456789") == ""
 }
 
-// dayNamed reads a time that begins with the name of a day, as e-mails, HTTP and JavaScript have
-// it.
-func dayNamed(s string) (t time.Time, mistake string) {
+// parseWeekdayTime parses a time that starts with a weekday, as in e-mail, HTTP and JavaScript.
+func parseWeekdayTime(s string) (t time.Time, mistake string) {
 	text, _, _ := strings.Cut(s, " (")
 	text = strings.Join(strings.Fields(text), " ")
 	for _, greenwich := range []string{"GMT", "UTC"} {
@@ -165,7 +162,7 @@ func dayNamed(s string) (t time.Time, mistake string) {
 		switch {
 		case err != nil:
 		case !strings.EqualFold(t.Weekday().String()[:3], s[:3]):
-			return t, " names another day of the week than its date is"
+			return t, " has a weekday that does not match its date"
 		default:
 			return t, ""
 		}
@@ -173,7 +170,7 @@ func dayNamed(s string) (t time.Time, mistake string) {
 	return t, timeMistake(s)
 }
 
-// timeMistake names what people get wrong most often.
+// timeMistake describes why s is not a valid time, recognizing the most common mistakes.
 func timeMistake(s string) string {
 	number := strings.Trim(s, "0123456789")
 	switch {
@@ -192,8 +189,8 @@ func timeMistake(s string) string {
 	return " is not a time"
 }
 
-// isDayFirst says whether s begins with a date like 01/02/2026, which is in January for some and in
-// February for others.
+// isDayFirst reports whether s starts with a date like 01/02/2026, whose month depends on the
+// locale.
 func isDayFirst(s string) bool {
 	for _, separator := range []string{"/", ".", "-"} {
 		one, rest, _ := strings.Cut(s, separator)

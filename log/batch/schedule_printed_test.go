@@ -10,7 +10,7 @@ import (
 // javaSerialized is what ObjectOutputStream.writeObject makes of a String.
 func javaSerialized(s string) string { return javaString + "\x00" + string(rune(len(s))) + s }
 
-// TestTimesAsProgramsPrintThem has the default text of a point in time in the usual languages.
+// TestTimeFormats covers the default time formats of common languages.
 func TestTimesAsProgramsPrintThem(t *testing.T) {
 	const at = 1_767_290_400_000 // 2026-01-01T18:00:00Z
 	for text, want := range map[string]UnixMs{
@@ -71,12 +71,12 @@ func TestTimesThatCouldBeTwo(t *testing.T) {
 		"2026-01-01T18:00:00[Europe/Berlin]": "names its zone",
 		"2026-01-01 18:00:00 CET":            "names its zone",
 		"2026-01-01 18:00:00 01:00":          "has no sign before its offset (in a URL, + is written %2B)",
-		"2026-01-01T18:00:00Z and later":     "has something behind its zone",
-		"2026-01-01 06:00:00 +0100 PM":       "has something behind its zone",
-		"2026-01-01T18:00:00Z[UTC]x":         "has something behind its zone",
+		"2026-01-01T18:00:00Z and later":     "has extra text after its zone",
+		"2026-01-01 06:00:00 +0100 PM":       "has extra text after its zone",
+		"2026-01-01T18:00:00Z[UTC]x":         "has extra text after its zone",
 		"2026-01-01":                         "is a date without a time and a zone",
 		"2026-01-01T18:00.5Z":                "is not a time",
-		"Fri, 01 Jan 2026 18:00:00 GMT":      "names another day of the week",
+		"Fri, 01 Jan 2026 18:00:00 GMT":      "weekday that does not match",
 		"Thu, 01 Jan 2026 18:00:00 EST":      "is not a time",
 		"1767290400.123":                     "looks like Unix seconds with a fraction",
 		"1767290400":                         "looks like Unix seconds; write milliseconds (1767290400000)",
@@ -87,17 +87,17 @@ func TestTimesThatCouldBeTwo(t *testing.T) {
 		"10m":                                "is a duration",
 		"T":                                  "is not a time",
 		"2026-01-01T":                        "is not a time",
-		"2026-01-01T:Z":                      "is no time that a calendar",
+		"2026-01-01T:Z":                      "is not a valid date and time",
 		strings.Repeat("2026-01-01 ", 20):    "is not a time",
 	} {
-		refused(t, HeaderScheduleTs, text, cause)
+		checkRejected(t, HeaderScheduleTs, text, cause)
 		if at, err := ParseTime(text); err == nil {
 			t.Errorf("%q as a text: %d", text, at)
 		}
 	}
 }
 
-// TestDurationsAsPeoplePrintThem has the default text of a duration in the usual languages, too.
+// TestDurationFormats covers handwritten durations and the default formats of common languages.
 func TestDurationsAsPeoplePrintThem(t *testing.T) {
 	const now = 1_798_000_000_000
 	for text, want := range map[string]time.Duration{
@@ -168,11 +168,11 @@ func TestDurationsThatCouldBeTwo(t *testing.T) {
 		"µ":                          "is not a duration",
 		"min":                        "is not a duration",
 	} {
-		refused(t, HeaderScheduleDelay, text, cause)
+		checkRejected(t, HeaderScheduleDelay, text, cause)
 	}
 }
 
-// TestUnixSecondsAreNoDelay: as milliseconds they would be some 20 days.
+// TestUnixSecondsRejectedAsDelay covers Unix times that, read as milliseconds, are about 20 days.
 func TestUnixSecondsAreNoDelay(t *testing.T) {
 	const now = 1_798_000_123_456
 	for text, refusal := range map[string]bool{
@@ -197,7 +197,7 @@ func TestUnixSecondsAreNoDelay(t *testing.T) {
 			t.Errorf("%q: %v, %v; want a refusal: %v", text, checkErr, parseErr, refusal)
 		}
 		if checkErr != nil {
-			checkSentence(t, checkErr)
+			checkMessage(t, checkErr)
 		}
 	}
 	// Three weeks are 1,814,400,000 ms, and the same number of seconds is the first of July 2027. A program
@@ -223,8 +223,8 @@ func TestWithoutQuotes(t *testing.T) {
 	}
 }
 
-// FuzzPrintedTime: what a text means does not depend on the offset in which it is written again, and
-// what was always read keeps its meaning.
+// FuzzPrintedTime checks that plausible RFC 3339 times are accepted, and that a parsed time
+// survives a round trip through other formats and another zone.
 func FuzzPrintedTime(f *testing.F) {
 	for _, text := range []string{
 		"2026-01-01T19:00+01:00[Europe/Berlin]", "2026-01-01 19:00:00.5 +0100 CET", "20260101T1800Z",
@@ -254,8 +254,8 @@ func FuzzPrintedTime(f *testing.F) {
 
 const int64Day = 86_400_000
 
-// FuzzPrintedDuration: what package time reads it reads the same, and what is read is within bounds and
-// the same when it is printed by Go.
+// FuzzPrintedDuration checks that ParseDelay agrees with time.ParseDuration, and that its result is
+// in bounds and survives a round trip through Duration.String.
 func FuzzPrintedDuration(f *testing.F) {
 	for _, text := range []string{"1 day, 2:03:04", "1.02:03:04.5", "1h 30m", "P1DT2H", "5 min", "1d12h", "µs"} {
 		f.Add(text)

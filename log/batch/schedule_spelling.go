@@ -3,69 +3,69 @@ package batch
 import "encoding/binary"
 
 const (
-	// ourWord is what the names of all control headers begin with.
-	ourWord = "chronos"
-	// ourWordBytes is ourWord in the lower bytes of a little-endian word, ourWordMask covers them.
-	ourWordBytes = 'c' | 'h'<<8 | 'r'<<16 | 'o'<<24 | 'n'<<32 | 'o'<<40 | 's'<<48
-	ourWordMask  = 1<<(8*len(ourWord)) - 1
+	// namespace is the first word of every control header name.
+	namespace = "chronos"
+	// namespaceBytes is namespace in the low bytes of a little-endian word, which namespaceMask
+	// selects.
+	namespaceBytes = 'c' | 'h'<<8 | 'r'<<16 | 'o'<<24 | 'n'<<32 | 'o'<<40 | 's'<<48
+	namespaceMask  = 1<<(8*len(namespace)) - 1
 	// caseBits is caseBit in each byte of a word.
 	caseBits = 0x2020202020202020
 
 	scheduleWord = "schedule"
 )
 
-// The names that people guess before they have read a manual. Nothing of its own can be meant by
-// them. A name that could be a time as well as a duration (chronos-deliver-after), or that a
-// program may have for something else, is no order: see NameGuess.
+// Aliases that users tend to try before reading the manual, and that have no other plausible
+// meaning. A name that could mean a time or a duration (chronos-deliver-after), or that an
+// application may use itself, is not an alias; see NameGuess.
 const (
 	aliasDeliverAt = "chronos-deliver-at"
 	aliasDelay     = "chronos-delay"
 )
 
-// beginsAsOurs says whether a name begins as those of control headers do, in either case, and goes
-// on. All other headers of the hottest path end here.
-func beginsAsOurs(name []byte) bool {
-	return len(name) > len(ourWord) &&
-		(binary.LittleEndian.Uint64(name)|caseBits)&ourWordMask == ourWordBytes
+// hasNamespace reports whether name is "chronos", in any case, followed by at least one byte. It is
+// the hot path's filter for all other headers.
+func hasNamespace(name []byte) bool {
+	return len(name) > len(namespace) &&
+		(binary.LittleEndian.Uint64(name)|caseBits)&namespaceMask == namespaceBytes
 }
 
-// classify says whether a header's name is an order to the server, and which; kind is 0 for one
-// that is meant to be an order and is none. Clean names are looked up first, because the others
-// cost more.
+// classify reports whether name is a control header, and returns its kind. kind is 0 for an unknown
+// or misspelled scheduling header. Canonical spellings are tried first, because they are cheaper to
+// match.
 func classify(name []byte) (kind controlKind, isControl bool) {
-	if !beginsAsOurs(name) {
+	if !hasNamespace(name) {
 		return 0, false
 	}
-	if kind = cleanKind(name); kind != 0 {
+	if kind = canonicalKind(name); kind != 0 {
 		return kind, true
 	}
-	if !mayBeOrder(name) || IsServerHeader(name) {
+	if !mayBeControl(name) || IsServerHeader(name) {
 		return 0, false
 	}
 	var buf [maxNameBytes]byte
 	folded := foldInto(&buf, name)
-	if kind = cleanKind(folded); kind != 0 && len(name) <= maxNameBytes {
+	if kind = canonicalKind(folded); kind != 0 && len(name) <= maxNameBytes {
 		return kind, true
 	}
-	return 0, !IsServerHeader(folded) && meansSchedule(folded[len(ourWord):])
+	return 0, !IsServerHeader(folded) && meansSchedule(folded[len(namespace):])
 }
 
-// spellingCost is how many plain headers take as long as classify takes to fold a name that begins
-// as ours and to look for a slip in it.
+// spellingCost estimates the time that classify needs to fold name and check it for typos, in units
+// of one plain header. name must satisfy hasNamespace.
 func spellingCost(name []byte) int {
-	if !mayBeOrder(name) || cleanKind(name) != 0 || IsServerHeader(name) {
+	if !mayBeControl(name) || canonicalKind(name) != 0 || IsServerHeader(name) {
 		return 0
 	}
 	return min(len(name), maxNameBytes) / 2
 }
 
-// mayBeOrder says whether the word behind ourWord begins as those of control headers do: with the
-// letter of schedule, delay or message. It keeps headers that a program has for itself from costing
-// it much.
-func mayBeOrder(name []byte) bool {
-	c := name[len(ourWord)]
-	if isSeparator(c) && len(name) > len(ourWord)+1 {
-		c = name[len(ourWord)+1]
+// mayBeControl reports whether the word after the namespace starts with s, d or m (schedule, delay,
+// message) or another separator. This test keeps an application's own chronos-* headers cheap.
+func mayBeControl(name []byte) bool {
+	c := name[len(namespace)]
+	if isSeparator(c) && len(name) > len(namespace)+1 {
+		c = name[len(namespace)+1]
 	}
 	switch c | caseBit {
 	case 's', 'd', 'm':
@@ -77,8 +77,8 @@ func mayBeOrder(name []byte) bool {
 
 func isSeparator(c byte) bool { return c == '-' || c == '_' || c == '.' }
 
-// cleanKind returns the kind of a control header whose name is spelled as here, or 0.
-func cleanKind(name []byte) controlKind {
+// canonicalKind returns the kind of a canonically spelled control header, or 0.
+func canonicalKind(name []byte) controlKind {
 	if len(name) > len(controlPrefix) && string(name[:len(controlPrefix)]) == controlPrefix {
 		return tailKind(name[len(controlPrefix):])
 	}
@@ -94,8 +94,8 @@ func cleanKind(name []byte) controlKind {
 	}
 }
 
-// tailKind returns the kind of a control header by what follows controlPrefix. So short texts are
-// compared as numbers, which matters for each scheduled record.
+// tailKind returns the kind for the part of a name after controlPrefix. Strings this short are
+// compared as integers, which saves time on every scheduled record.
 func tailKind(tail []byte) controlKind {
 	switch string(tail) {
 	case "ts":
@@ -123,8 +123,8 @@ func tailKind(tail []byte) controlKind {
 	}
 }
 
-// foldInto writes the beginning of a name as names are written here: in lower case, and with '-'
-// between words.
+// foldInto normalizes the first maxNameBytes bytes of name into buf: lower case, with '-' between
+// words.
 func foldInto(buf *[maxNameBytes]byte, name []byte) []byte {
 	n := copy(buf[:], name)
 	for i, c := range buf[:n] {
@@ -138,10 +138,10 @@ func foldInto(buf *[maxNameBytes]byte, name []byte) []byte {
 	return buf[:n]
 }
 
-// meansSchedule says whether a folded name, without ourWord, can only be meant as a control header
-// that schedules: its next word is scheduleWord, or one slip of the keyboard away from it. A slip
-// must not make a record that waits into one that does not. Another word of the language
-// (scheduled, scheduler) may stand in a header that a program has for itself.
+// meansSchedule reports whether a folded name, without the namespace, can only be intended as a
+// scheduling header: its first word is "schedule", with at most one typo. A typo must not cause
+// immediate delivery. Real words (scheduled, scheduler, schedules) are exempt, because an
+// application may use them in its own headers.
 func meansSchedule(rest []byte) bool {
 	for len(rest) > 0 && rest[0] == '-' {
 		rest = rest[1:]
@@ -162,17 +162,17 @@ func meansSchedule(rest []byte) bool {
 	if len(word) > len(scheduleWord)+1 && string(word[:len(scheduleWord)]) == scheduleWord {
 		return tailKind(word[len(scheduleWord):]) != 0 // Such as chronosScheduleDelay.
 	}
-	return isSlipOf(word, scheduleWord)
+	return isTypoOf(word, scheduleWord)
 }
 
-// isSlipOf says whether one slip of the keyboard makes word into got: a letter too much, too few or
-// wrong, or two that have changed places.
-func isSlipOf(got []byte, word string) bool {
+// isTypoOf reports whether got differs from word by at most one inserted, deleted or replaced
+// letter, or one swap of adjacent letters.
+func isTypoOf(got []byte, word string) bool {
 	same := 0
 	for same < min(len(got), len(word)) && got[same] == word[same] {
 		same++
 	}
-	// What follows the slip has to be the same again.
+	// The text after the typo must match.
 	rest, want := string(got[same:]), word[same:]
 	switch len(got) - len(word) {
 	case 1:

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestSpellings gives each control header in the spellings that programs on the way make of it.
+// TestSpellings checks each control header in the spellings that intermediaries produce.
 func TestSpellings(t *testing.T) {
 	upperWords := func(s string) string {
 		words := strings.Split(s, "-")
@@ -38,7 +38,7 @@ func TestSpellings(t *testing.T) {
 	}
 }
 
-// TestOwnHeadersStayPlain has names that a program may use for something of its own.
+// TestOwnHeadersStayPlain covers names that an application may use for its own purposes.
 func TestOwnHeadersStayPlain(t *testing.T) {
 	for _, name := range []string{
 		"chronos", "chronos-", "chronos-id", "chronos-tenant", "chronos-scheduled-by", "chronos-scheduler",
@@ -48,7 +48,7 @@ func TestOwnHeadersStayPlain(t *testing.T) {
 		"chronos.position",
 	} {
 		if IsControlHeader([]byte(name)) {
-			t.Errorf("%s is an order to the server", name)
+			t.Errorf("%s is treated as a control header", name)
 		}
 	}
 }
@@ -88,7 +88,7 @@ func TestNameGuesses(t *testing.T) {
 	}
 }
 
-// FuzzSpelling compares the quick look at a name with a plain one.
+// FuzzSpelling compares classify with a naive implementation.
 func FuzzSpelling(f *testing.F) {
 	for _, name := range append(controlHeaders[:], HeaderPosition, "chronos-delay", "Chronos_Shedule.Ts") {
 		f.Add([]byte(name))

@@ -7,13 +7,12 @@ import (
 	"unicode/utf8"
 )
 
-// javaString begins what Java's ObjectOutputStream writes for a String, whose length follows in two
-// bytes: some programs serialise all header values so.
+// javaString is the prefix that Java's ObjectOutputStream writes for a String. A two-byte length
+// follows. Some applications serialize all header values this way.
 const javaString = "\xac\xed\x00\x05t"
 
-// valueOf returns what is meant by the value of a header that has a time or a duration: without the
-// space around it, which shells and files leave, and without what a serialiser has put around it. A
-// binary number stays as it is.
+// valueOf unwraps a header value. It removes Java serialization, JSON quotes, and the surrounding
+// white space that shells and files leave. A binary number is returned unchanged.
 func valueOf(v []byte) []byte {
 	if isBinary(v) {
 		return v
@@ -25,12 +24,12 @@ func valueOf(v []byte) []byte {
 	return bytes.TrimSpace(WithoutQuotes(bytes.TrimSpace(v)))
 }
 
-// isBinary says whether v is 8 bytes big-endian, as Java's ByteBuffer.putLong writes a number: 8
-// bytes that are no text. A time before the year 10889 begins with two zero bytes, which no text
-// does.
+// isBinary reports whether v is an 8-byte big-endian number, as Java's ByteBuffer.putLong writes
+// it. Any 8 bytes that are not text qualify. A time before the year 10889 starts with two zero
+// bytes, so it is never text.
 func isBinary(v []byte) bool { return len(v) == bigEndianBytes && !isText(bytes.TrimSpace(v)) }
 
-// isText says whether v has no control characters.
+// isText reports whether v is valid UTF-8 without control characters.
 func isText(v []byte) bool {
 	for _, c := range v {
 		if c < ' ' || c == 0x7f {
@@ -40,11 +39,10 @@ func isText(v []byte) bool {
 	return utf8.Valid(v)
 }
 
-// WithoutQuotes returns a text or an id without the quotes of JSON, which are no part of it: a
-// program that writes header values as JSON (Spring does so with all that is no string, such as a
-// UUID) means the same as one that writes them plainly. What is no JSON string, or an empty one,
-// stays as it is; of a string within a string nothing is left around it either, so that doing it
-// twice changes nothing.
+// WithoutQuotes removes JSON quoting from a text or an ID, so that JSON-encoded and plain header
+// values are equivalent. Spring, for example, encodes every non-string value, such as a UUID, as
+// JSON. A value that is not a JSON string, or is an empty one, is returned unchanged. Nested
+// quoting is removed too, which makes the function idempotent.
 func WithoutQuotes(v []byte) []byte {
 	for {
 		inner, ok := unquoteOnce(v)

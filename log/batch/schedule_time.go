@@ -23,8 +23,8 @@ const (
 		"(like 2026-01-01T00:00:00Z)"
 )
 
-// ParseTime reads a point in time as the value of chronos-schedule-ts, for times that come another
-// way. The error is a sentence about the value.
+// ParseTime parses a time that does not come from a header, with the syntax of chronos-schedule-ts.
+// The error text is suitable for users.
 func ParseTime(text string) (UnixMs, error) {
 	at, reason := parseEnd([]byte(text))
 	if reason != "" {
@@ -33,12 +33,12 @@ func ParseTime(text string) (UnixMs, error) {
 	return at, nil
 }
 
-// parseDue reads a point in time: decimal Unix milliseconds, a date and time with its offset as the
-// usual languages print it, or 8 bytes big-endian milliseconds. reason is empty, or a sentence for
-// the refusal. A fraction of a millisecond rounds up.
+// parseDue parses decimal Unix milliseconds, a date and time with a UTC offset, or 8-byte
+// big-endian milliseconds. It rounds up to whole milliseconds. reason is the rejection reason, or
+// "" on success.
 //
-// There is no guessing between the forms: all digits is decimal (so 8 digits are, and are refused
-// as a day in 1970), and isBinary tells what is big-endian.
+// The formats do not overlap. A value of only digits is decimal, so 8 digits are rejected as a time
+// in 1970. isBinary identifies big-endian values.
 func parseDue(v []byte) (due UnixMs, reason string) {
 	v = valueOf(v)
 	switch {
@@ -53,12 +53,12 @@ func parseDue(v []byte) (due UnixMs, reason string) {
 		}
 		return 0, implausible(ms, fmt.Sprintf("8 bytes big-endian, read as %d,", ms))
 	default:
-		return parseWritten(v)
+		return parseDateTime(v)
 	}
 }
 
-// parseEnd reads chronos-schedule-expire-ts and -until, for which a duration has no header to
-// which it belongs.
+// parseEnd parses chronos-schedule-expire-ts and -until. Unlike parseDue, it does not suggest
+// chronos-schedule-delay when the value is a duration.
 func parseEnd(v []byte) (UnixMs, string) {
 	end, reason := parseDue(v)
 	v = valueOf(v)
@@ -74,7 +74,7 @@ func parseEnd(v []byte) (UnixMs, string) {
 func parseDecimalTime(v []byte) (UnixMs, string) {
 	digits := bytes.TrimLeft(v, "0")
 	if len(digits) > maxDecimalDigits {
-		return 0, quoted(v) + tooFine(len(digits) == 19)
+		return 0, quoted(v) + tooLargeReason(len(digits) == 19)
 	}
 	if ms := decimal(digits); !isPlausible(ms) {
 		return 0, implausible(ms, quoted(v))
@@ -95,12 +95,12 @@ func implausible(ms int64, shown string) string {
 	case ms < minPlausibleMs:
 		return shown + " would be a time in early 1970 and is not plausible; write " + wantTime
 	default:
-		return shown + tooFine(ms >= 1000*maxPlausibleMs)
+		return shown + tooLargeReason(ms >= 1000*maxPlausibleMs)
 	}
 }
 
-// tooFine ends the sentence for a number that is too large.
-func tooFine(nanos bool) string {
+// tooLargeReason returns the end of the rejection reason for a time in micro- or nanoseconds.
+func tooLargeReason(nanos bool) string {
 	unit := "microseconds"
 	if nanos {
 		unit = "nanoseconds"
@@ -108,8 +108,8 @@ func tooFine(nanos bool) string {
 	return " is too large, as if it were Unix " + unit + "; write " + wantTime
 }
 
-// parseWritten reads a date and time with its offset.
-func parseWritten(v []byte) (UnixMs, string) {
+// parseDateTime reads a date and time with its offset.
+func parseDateTime(v []byte) (UnixMs, string) {
 	t, ok := rfc3339(v)
 	if !ok {
 		var mistake string
@@ -119,7 +119,7 @@ func parseWritten(v []byte) (UnixMs, string) {
 	}
 	ms := t.UnixMilli()
 	if t.Nanosecond()%int(time.Millisecond) != 0 {
-		ms++ // Never early.
+		ms++ // Round up, so that delivery is never early.
 	}
 	if ms < minPlausibleMs {
 		return 0, quoted(v) + " is before May 1970, as if the time were not set; write " + wantTime
@@ -127,8 +127,8 @@ func parseWritten(v []byte) (UnixMs, string) {
 	return UnixMs(ms), ""
 }
 
-// rfc3339 reads the form that is written most, and quickly. It is strict, because package time is
-// not: printedTime judges the rest.
+// rfc3339 is the fast path for the most common format. It adds checks, because package time is
+// lenient. printedTime handles all other input.
 func rfc3339(v []byte) (time.Time, bool) {
 	const dateTime, zone = "2006-01-02T15:04:05", "+01:00"
 	n := len(v)
@@ -146,7 +146,7 @@ func rfc3339(v []byte) (time.Time, bool) {
 	return t, err == nil
 }
 
-// allDigits says whether v is one or more ASCII digits.
+// allDigits reports whether v is one or more ASCII digits.
 func allDigits(v []byte) bool {
 	for _, c := range v {
 		if c < '0' || c > '9' {
@@ -158,7 +158,7 @@ func allDigits(v []byte) bool {
 
 func isDigits(s string) bool { return allDigits([]byte(s)) }
 
-// isPrintable says whether v is text that a person could have typed.
+// isPrintable reports whether v is printable ASCII.
 func isPrintable(v []byte) bool {
 	for _, c := range v {
 		if c < ' ' || c >= 0x7f {

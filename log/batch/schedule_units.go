@@ -8,8 +8,8 @@ import (
 
 const day = 24 * time.Hour
 
-// unitNames are the units of time as people and languages write them after a number. A letter M for
-// minutes is not among them in upper case, where others have months.
+// unitNames maps the common names of time units to their length. An upper-case M is not accepted
+// for minutes, because it often means months.
 var unitNames = func() map[string]time.Duration {
 	names := make(map[string]time.Duration)
 	for all, unit := range map[string]time.Duration{
@@ -29,9 +29,8 @@ var unitNames = func() map[string]time.Duration {
 	return names
 }()
 
-// printedDuration reads a duration of numbers with units (90 s, 5 min, 1 hour and 30 minutes,
-// 1d12h), or of a clock (00:05:00), perhaps with days before it, as .NET, Python and SQL print
-// them.
+// printedDuration parses numbers with units (90 s, 5 min, 1 hour and 30 minutes, 1d12h), or
+// hh:mm:ss with optional leading days, as .NET, Python and SQL print durations.
 func printedDuration(s string) (sum time.Duration, ok bool) {
 	if days, clock, ok := strings.Cut(s, "."); ok && isDigits(days) && strings.Count(clock, ":") == 2 {
 		s = days + "d " + clock // .NET
@@ -49,7 +48,7 @@ func printedDuration(s string) (sum time.Duration, ok bool) {
 		}
 		unit := unitNames[name]
 		if unit == 0 || unit >= last {
-			return 0, false // not known, twice there, or in no order
+			return 0, false // The unit is unknown, repeated or out of order.
 		}
 		part, ok := amountOf(number, unit)
 		if !ok || sum > math.MaxInt64-part {
@@ -62,10 +61,10 @@ func printedDuration(s string) (sum time.Duration, ok bool) {
 		s = strings.TrimLeft(strings.TrimPrefix(s, ","), " ")
 		s = strings.TrimPrefix(s, "and ")
 	}
-	return 0, false // It ends in a separator.
+	return 0, false // The text is empty or ends in a separator.
 }
 
-// cutRun cuts s behind the characters at its beginning that are in a set.
+// cutRun splits s after its longest prefix of runes that satisfy in.
 func cutRun(s string, in func(rune) bool) (run, rest string) {
 	end := strings.IndexFunc(s, func(r rune) bool { return !in(r) })
 	if end < 0 {
@@ -80,7 +79,7 @@ var goUnits = map[time.Duration]string{
 	time.Second: "s", time.Minute: "m", time.Hour: "h",
 }
 
-// amountOf returns so many units; ok is false for what is no number, or too many.
+// amountOf returns number times unit, or false if number is invalid or the result overflows.
 func amountOf(number string, unit time.Duration) (time.Duration, bool) {
 	times := max(1, unit/time.Hour) // for days and weeks
 	d, err := time.ParseDuration(number + goUnits[unit/times])
@@ -103,7 +102,7 @@ func clockDuration(s string) (time.Duration, bool) {
 	return d + part, err == nil && d <= math.MaxInt64-part
 }
 
-// unitMistake says what is wrong with the unit of a duration.
+// unitMistake describes why the unit of a duration is invalid.
 func unitMistake(s string) string {
 	number, name := cutRun(s, func(r rune) bool { return r >= '0' && r <= '9' || r == '.' })
 	switch name = strings.TrimLeft(name, " "); {

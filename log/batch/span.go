@@ -2,19 +2,18 @@ package batch
 
 import "github.com/chronosdb/chronosdb/log/compression"
 
-// Span says where a record of an uncompressed batch lies.
+// Span is the byte range of a record in an uncompressed batch.
 type Span struct {
 	Index int // Index counts the records from 0.
 	Pos   int // Pos is where the record, with its length varint, starts in the batch.
 	Len   int // Len is how many bytes it takes, the varint included.
 }
 
-// End is the position behind the record.
+// End returns the position after the record.
 func (s Span) End() int { return s.Pos + s.Len }
 
-// Spans walks over the records of an uncompressed batch by their length varints alone
-// and looks into none: for those who know the batch and want a record's place. It
-// allocates nothing.
+// Spans iterates over the byte ranges of the records in an uncompressed batch. It reads only the
+// length varints, so it suits batches that are already validated. It does not allocate.
 type Spans struct {
 	b     Batch
 	index int
@@ -32,14 +31,14 @@ func (b Batch) Spans() Spans {
 	return s
 }
 
-// Next returns the next record's place, or false behind the last one and at an error.
+// Next returns the next record's span, or false after the last record or an error.
 func (s *Spans) Next() (Span, bool) {
 	if s.err != nil || s.index >= s.b.Count() {
 		return Span{}, false
 	}
 	n, at := varint(s.b, s.pos)
 	if at < 0 || n < minBodyBytes || int(n) > len(s.b)-at {
-		s.err = &RecordError{s.index, invalid("its length is broken at byte %d", s.pos)}
+		s.err = &RecordError{s.index, invalid("its length is malformed at byte %d", s.pos)}
 		return Span{}, false
 	}
 	sp := Span{Index: s.index, Pos: s.pos, Len: at + int(n) - s.pos}

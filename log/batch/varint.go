@@ -8,16 +8,15 @@ const (
 	maxVarlongBytes = 10
 )
 
-// badVarint is the position that the readers below return for a varint that is cut
-// short or too long. A position that may be bad must not be read from.
+// badVarint is the position returned for a truncated or overlong varint. Callers must check for it
+// before they use the position.
 const badVarint = -1
 
-// uvarint reads an unsigned varint of at most 5 bytes at p[i:] and returns the
-// position behind it, or badVarint. Only the low 32 bits count: bits above them in
-// the fifth byte are refused, so that every value has a bounded form.
+// uvarint reads an unsigned varint of at most 5 bytes at p[i:], and returns the position after it,
+// or badVarint. It rejects values of more than 32 bits.
 func uvarint(p []byte, i int) (uint32, int) {
 	if i+2 < len(p) {
-		// The forms up to 2 MiB, without a loop.
+		// Fast path for up to three bytes, which covers values below 2 MiB.
 		a, b, c := uint32(p[i]), uint32(p[i+1]), uint32(p[i+2])
 		switch {
 		case a < 0x80:
@@ -46,8 +45,8 @@ func uvarint(p []byte, i int) (uint32, int) {
 // zigzag returns the signed value of an unsigned varint.
 func zigzag(u uint32) int32 { return int32(u>>1) ^ -int32(u&1) }
 
-// varint reads a zigzag varint of at most 5 bytes at p[i:] and returns the position
-// behind it, or badVarint.
+// varint reads a zigzag varint of at most 5 bytes at p[i:], and returns the position after it, or
+// badVarint.
 func varint(p []byte, i int) (int32, int) {
 	u, i := uvarint(p, i)
 	return zigzag(u), i

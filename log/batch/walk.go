@@ -8,50 +8,48 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// ControlSummary is what one walk over a batch's records finds out.
+// ControlSummary is the result of Reader.Walk.
 type ControlSummary struct {
-	// Records counts the records, all of them sound.
+	// Records is the number of records.
 	Records int
-	// Bytes is the size of the records, inflated; Largest that of the largest, without its length, and
-	// LargestAt its index.
+	// Bytes is the decompressed size of the records. Largest is the size of the largest record without
+	// its length prefix, and LargestAt is its index.
 	Bytes, Largest, LargestAt int
 	// Control counts the records with at least one control header. Zero means that
 	// the batch may go to the partition log untouched.
 	Control int
-	// FirstControl is the index of the first of them, or -1.
+	// FirstControl is the index of the first record with a control header, or -1.
 	FirstControl int
-	// Schedules counts the records with a control header other than chronos-message-id,
-	// MessageIDs those with that one. A record may count as both.
+	// Schedules counts the records with a control header other than chronos-message-id. MessageIDs
+	// counts the records with their own message ID. A record may count in both.
 	Schedules, MessageIDs int
-	// Named counts the records with a chronos-schedule-id, Cancels those with a
-	// chronos-schedule-cancel.
+	// ScheduleIDs and Cancels count the chronos-schedule-id and chronos-schedule-cancel headers.
 	Named, Cancels int
 	// Recurring counts the headers that make a record recur.
 	Recurring int
-	// Doubtful is the first plain header whose name looks like a slip of a control header's, if
-	// there is one: its record does not wait, which its producer may have wanted.
+	// Misspelled is the first plain header that resembles a control header, if any. The producer may
+	// have intended to schedule its record.
 	Doubtful NameGuess
 	// NullKeys counts the records without a key, which a compacted topic refuses.
 	NullKeys int
-	// FirstNullKey is the index of the first of them, or -1.
+	// FirstNullKey is the index of the first record without a key, or -1.
 	FirstNullKey int
-	// MinTimestamp and MaxTimestamp bound what the producer gave as the records'
-	// times: the true values, where the batch's own MaxTimestamp is only a claim.
+	// MinTimestamp and MaxTimestamp are computed from the records. The maximum in the batch header, by
+	// contrast, is unverified.
 	MinTimestamp, MaxTimestamp UnixMs
 }
 
-// Walk goes once over every record of a batch that CheckFromClient has passed, and reports
-// whether any carries a control header. It skips keys and values and looks at the headers'
-// names only, so that a value that contains such a name means nothing. It does not move the
-// Reader, so a compressed batch is inflated once for the walk and for what follows, and it
-// allocates nothing for a sound batch.
+// Walk validates and summarizes, in one pass, the records of a batch that has passed
+// CheckFromClient. It skips keys and values, so a header name that appears inside a value has no
+// effect. It does not advance the Reader, so one decompression serves both the walk and later
+// reads. It does not allocate for a valid batch.
 //
-// The framing is verified strictly: lengths and header counts within their bounds,
-// offset deltas 0 to n-1, exactly as many records as the batch says, no byte behind
-// the last one.
+// Walk verifies the framing strictly: lengths and header counts are in bounds, offset deltas are 0
+// to n-1, the record count matches the header, and no bytes follow the last record.
 //
-// It gives up with compression.ErrBomb beyond so many headers: a header is far more work than its
-// bytes are to inflate. One whose spelling has to be examined counts as several. 0 is no limit.
+// headers limits the total number of record headers; 0 means no limit. Beyond it Walk returns
+// compression.ErrBomb, because examining a header costs far more than decompressing it. A header
+// that needs a spelling check counts as several.
 //
 // Other errors: *RecordError that wraps ErrInvalid, ErrInvalid.
 func (r *Reader) Walk(names ControlNames, headers int) (ControlSummary, error) {
@@ -70,8 +68,8 @@ func (r *Reader) Walk(names ControlNames, headers int) (ControlSummary, error) {
 	w.sum.MinTimestamp = base + UnixMs(w.minDelta)
 	w.sum.MaxTimestamp = base + UnixMs(w.maxDelta)
 	if w.minDelta < 0 && w.sum.MinTimestamp > base || w.maxDelta > 0 && w.sum.MaxTimestamp < base {
-		// A time that wraps around would pass any bound on how far it may be off.
-		return ControlSummary{}, invalid("timestamps run from %d%+d to %d%+d, which no int64 holds",
+		// A timestamp that overflows could evade the checks of the allowed timestamp range.
+		return ControlSummary{}, invalid("timestamps run from %d%+d to %d%+d, which overflows int64",
 			base, w.minDelta, base, w.maxDelta)
 	}
 	return w.sum, nil
@@ -83,7 +81,7 @@ type walker struct {
 	first              byte // first is the first byte of the topic's own header, or 'c'.
 	sum                ControlSummary
 	minDelta, maxDelta int64
-	guessed            int // guessed counts the plain headers that were looked at for a NameGuess.
+	guessed            int // guessed counts the plain headers checked for a NameGuess.
 	headersLeft        int // headersLeft is negative once there were too many.
 }
 
@@ -111,12 +109,11 @@ func (w *walker) records(p []byte, count int) error {
 	return nil
 }
 
-// record checks one record without its length, at least minBodyBytes long. It only
-// says yes or no: building an error here would cost the sound records, and explain
-// finds the reason.
+// record validates one record body of at least minBodyBytes. It returns a bool, because building
+// errors here would slow down valid records. explain produces the error.
 func (w *walker) record(p []byte, index int) bool {
-	// Short varints are read in place, because a call for each of them would be half of the walk.
-	// Lengths stay in zigzag form: odd ones are negative.
+	// One-byte varints are decoded inline, because the calls would take half of the walk's time.
+	// Lengths stay in zigzag form, in which odd values are negative.
 	delta, at := int64(p[1]), 2
 	switch {
 	case delta < 0x80:
@@ -178,7 +175,7 @@ func (w *walker) record(p []byte, index int) bool {
 // nullLength is the zigzag form of -1, the length of null.
 const nullLength = 1
 
-// headers checks the header count at p[at:] and the headers behind it.
+// headers validates the header count at p[at:] and the headers after it.
 func (w *walker) headers(p []byte, at, index int) bool {
 	n, at := varint(p, at)
 	if at < 0 || n < 0 || int(n) > (len(p)-at)/minHeaderBytes {
@@ -201,14 +198,14 @@ func (w *walker) headers(p []byte, at, index int) bool {
 		}
 		from := at
 		at += int(size >> 1)
-		// Most names are told apart by their first byte. An empty name has none: what is looked
-		// at then is the length behind it, and Match says no.
+		// The first byte rules out most names. For an empty name this reads the value's length instead,
+		// which is harmless because match then returns false.
 		if c := p[from]; (c|caseBit == controlFirstByte || c == first) && w.match(p[from:at]) {
 			if isMessageID(p[from:at]) {
 				messageID = true
 			} else {
 				schedules = true
-				w.name(p[from:at])
+				w.countHeader(p[from:at])
 			}
 		}
 		size = uint32(p[at])
@@ -229,7 +226,7 @@ func (w *walker) headers(p []byte, at, index int) bool {
 		return false
 	}
 	if messageID {
-		// That of a copy is a plain header.
+		// A message ID copied from an accepted record is a plain header.
 		_, messageID = Record{
 			Attributes: int8(p[0]), Headers: RawHeaders{Count: int(n), Bytes: p[headers:]},
 		}.OwnMessageID()
@@ -240,8 +237,8 @@ func (w *walker) headers(p []byte, at, index int) bool {
 	return at == len(p)
 }
 
-// name counts a control header that names a pending record, or makes it recur.
-func (w *walker) name(header []byte) {
+// countHeader counts a schedule ID, cancel or recurrence header.
+func (w *walker) countHeader(header []byte) {
 	switch w.names.kindOf(header) {
 	case kindID:
 		w.sum.Named++
@@ -253,10 +250,10 @@ func (w *walker) name(header []byte) {
 	}
 }
 
-// match says whether a header is an order to the server, and notes one that was perhaps meant to
-// be.
+// match reports whether name is a control header. It also records the first plain header that
+// resembles one.
 func (w *walker) match(name []byte) bool {
-	if !beginsAsOurs(name) {
+	if !hasNamespace(name) {
 		return w.names.isTs(name)
 	}
 	if w.headersLeft -= spellingCost(name); w.headersLeft < 0 {
@@ -292,7 +289,7 @@ func (w *walker) control(index int, schedules, messageID bool) {
 	}
 }
 
-// explain finds out why record said no.
+// explain returns the error for a record that the record method rejected.
 func (w *walker) explain(p []byte, index int) error {
 	if w.headersLeft < 0 {
 		return compression.ErrBomb
@@ -307,5 +304,5 @@ func (w *walker) explain(p []byte, index int) error {
 	if err := rec.Headers.check(); err != nil {
 		return err
 	}
-	return invalid("its framing is broken")
+	return invalid("its framing is malformed")
 }

@@ -60,9 +60,9 @@ func TestWalkControlFindsHeaders(t *testing.T) {
 			}
 			want := ControlSummary{
 				Records: 4, Bytes: got.Bytes, FirstControl: -1, NullKeys: 3, FirstNullKey: 1,
-				Largest: got.Largest, LargestAt: got.LargestAt, // TestWalkAgreesWithReader has it.
+				Largest: got.Largest, LargestAt: got.LargestAt, // checked by TestWalkAgreesWithReader
 				MinTimestamp: 1_767_225_599_997, MaxTimestamp: 1_767_225_600_007,
-				Doubtful: got.Doubtful, // TestNameGuesses has it.
+				Doubtful: got.Doubtful, // checked by TestNameGuesses
 			}
 			if c.want {
 				want.Control, want.FirstControl, want.Schedules = 1, 2, 1
@@ -101,7 +101,7 @@ func TestWalkUsesTheTopicsOwnHeader(t *testing.T) {
 	}
 }
 
-// A header that the topic takes for a plain one counts nowhere, whatever it looks like.
+// A control header that the topic has disabled is treated as a plain header.
 func TestWalkLeavesOutWhatTheTopicHasSwitchedOff(t *testing.T) {
 	own := controlHeader("due-at")
 	ts, id := controlHeader(HeaderScheduleTs), controlHeader(HeaderMessageID)
@@ -131,7 +131,7 @@ func TestWalkLeavesOutWhatTheTopicHasSwitchedOff(t *testing.T) {
 			t.Fatal(err)
 		}
 		control, present, err := ParseControl(rec, c.names)
-		if err != nil && !c.names.NoSchedules { // the value of a test's header is no time
+		if err != nil && !c.names.NoSchedules { // The test's header value is not a valid time.
 			continue
 		}
 		if err != nil || present != (c.control > 0) || control.Schedules() ||
@@ -154,8 +154,8 @@ func TestAValueThatContainsAHeadersNameIsNoHeader(t *testing.T) {
 	}
 }
 
-// brokenRecords are the record sections that a walk must refuse, with the index of the
-// record at fault (-1: no record is) and what the error says.
+// brokenRecords returns malformed record sections, each with the index of the bad record (or -1)
+// and a part of the expected error.
 func brokenRecords() []struct {
 	name    string
 	count   int
@@ -282,8 +282,8 @@ func readAll(b Batch, limit int) ([]Record, error) {
 	}
 }
 
-// TestWalkAgreesWithReader changes bytes at random: the fast walk must accept exactly
-// what the plain Reader accepts with dense offsets.
+// TestWalkAgreesWithReader changes random bytes. Walk must accept exactly the batches that
+// Reader.Next accepts and that have consecutive offsets.
 func TestWalkAgreesWithReader(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -354,7 +354,7 @@ func largestOf(b Batch) (size, at int) {
 	}
 }
 
-// addToSummary is the plain way to what the walk finds out.
+// addToSummary is a naive implementation of Walk for one record.
 func addToSummary(s *ControlSummary, b Batch, i int, r Record) {
 	ts := b.BaseTimestamp() + UnixMs(r.TimestampDelta)
 	if i == 0 {
@@ -407,7 +407,7 @@ func addToSummary(s *ControlSummary, b Batch, i int, r Record) {
 	}
 }
 
-// randomBatch makes a small sound batch.
+// randomBatch returns a small valid batch.
 func randomBatch(rng *rand.Rand) Batch {
 	some := func() []byte {
 		if rng.IntN(4) == 0 {
@@ -460,7 +460,7 @@ func TestWalkAllocatesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
-		if got >= 1 && !invariant.Enabled { // the race detector has a pool forget things at random
+		if got >= 1 && !invariant.Enabled { // Under the race detector, sync.Pool drops items at random.
 			t.Errorf("%s: %v allocations", c, got)
 		}
 	}
