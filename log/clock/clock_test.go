@@ -57,7 +57,7 @@ func TestManualRunsInOrder(t *testing.T) {
 	m.AfterFunc(time.Second, func() {
 		l.add("a")
 		m.AfterFunc(time.Second, l.f("b"))   // within the same Advance
-		m.AfterFunc(10*time.Second, l.f("")) // not
+		m.AfterFunc(10*time.Second, l.f("")) // after this Advance
 	})
 	m.AfterFunc(3*time.Second, l.f("d")) // after c, which was armed before
 	m.AfterFunc(0, l.f("now"))
@@ -108,7 +108,7 @@ func TestManualSetMovesNoTimer(t *testing.T) {
 	}
 }
 
-// clocks runs a test of the behaviour that both clocks share; wait lets a time pass.
+// clocks runs test against both Manual and Real. wait lets the given time pass.
 func clocks(t *testing.T, test func(t *testing.T, c Clock, wait func(time.Duration))) {
 	t.Run("Manual", func(t *testing.T) {
 		m := NewManual(start)
@@ -149,16 +149,16 @@ func TestTimer(t *testing.T) {
 		timer.Reset(0)
 		wait(0)
 		if !timer.Stop() {
-			t.Error("a firing that nobody received counts as armed")
+			t.Error("Stop must return true while a value is unreceived")
 		}
 		if fired(timer) {
-			t.Error("Stop must take an unreceived firing back")
+			t.Error("Stop must discard an unreceived value")
 		}
 		timer.Reset(0)
 		wait(0)
 		timer.Reset(time.Hour)
 		if fired(timer) || !timer.Stop() {
-			t.Error("Reset must take an unreceived firing back and arm anew")
+			t.Error("Reset must discard an unreceived value and rearm the timer")
 		}
 	})
 }

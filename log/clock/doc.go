@@ -1,13 +1,23 @@
 // Package clock is the only source of time in ChronosDB.
 //
-// Every part that needs the time of day or a timer takes a [Clock] from its options. A server
-// gets [Real]; a test gets a [Manual] clock and decides itself when time passes, so that a test of
-// a delay of thirty days runs in a microsecond and never sleeps.
+// Every component that needs the time or a timer takes a [Clock] from its options. A server uses
+// [Real]. A test uses a [Manual] clock and advances it explicitly, so it can test a delay of thirty
+// days without sleeping.
 //
-// What a node decides goes by its [Guard], which knows of a clock that has jumped. DESIGN.md has
-// its rules, and says which kind of time each decision uses.
+// A broker makes its time-based decisions through a [Guard], the clock guard, which detects jumps
+// of the system clock. DESIGN.md has its rules. The package distinguishes four kinds of time:
 //
-// [UnixMs] is the unit of every timestamp that is stored or compared: whole milliseconds since the
-// Unix epoch, as in Kafka's record format. Conversions round so that nothing becomes due early:
-// the present is rounded down, a due time up.
+//   - Wall time is the system clock, which can be set forward or back.
+//   - Elapsed time is monotonic. On Linux it counts from boot and includes suspension.
+//   - Running time is monotonic and counts from the start of the process. Timers use it.
+//   - Server time is the guard's result. It equals wall time while the clock is trusted. Otherwise
+//     it continues from its last value at the rate of elapsed time.
+//
+// The clock is skewed while it is untrusted or set back by more than [Limits.Jump]. A [Step] is a
+// jump of server time from a skewed state, and an [Epoch] is a period of skewed time between steps.
+// A step is settled once the partitions have corrected the due times that it affects.
+//
+// [UnixMs] is the unit of every stored or compared timestamp: whole milliseconds since the Unix
+// epoch, as in Kafka's record format. Conversions round the current time down and due times up, so
+// that nothing becomes due early.
 package clock

@@ -6,8 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Elapsed reads the clock that counts from the machine's start, and goes on while it is suspended.
-// Nobody can set it.
+// Elapsed reads CLOCK_BOOTTIME, which counts from boot, includes suspension, and cannot be set.
 func (realClock) Elapsed() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {

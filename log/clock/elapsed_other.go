@@ -4,6 +4,6 @@ package clock
 
 import "time"
 
-// Elapsed counts from the start of the process. Whether it goes on while the machine is suspended
-// is the system's choice: if it does not, waking up looks as if the time of day had jumped.
+// Elapsed counts from the start of the process. Whether it includes suspension depends on the
+// system. If it does not, resuming looks like a forward jump of the wall clock.
 func (realClock) Elapsed() time.Duration { return time.Since(processStart) }

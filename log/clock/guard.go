@@ -7,17 +7,18 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// Guard is the clock by which a node decides: the time of day, unless that has gone ahead without
-// time having passed, or was found far from the newest recorded time at a start. Then it is the
-// time that would be by the time that has passed, until the two agree again or somebody accepts the
-// clock as it is. DESIGN.md has the rules.
+// Guard is a Clock that protects a broker from a wrong system clock. Its result, the server time,
+// normally equals wall time. The guard stops trusting the wall clock if that jumps ahead of elapsed
+// time, or is far from the last recorded time after a reboot. Server time then advances with
+// elapsed time until the wall clock is corrected or an operator accepts it. DESIGN.md has the
+// rules, and doc.go defines the terms.
 //
-// Now costs little more than to read the clock: a lock is taken only where the time of day and the
-// running time have come apart since the last look.
+// Now costs little more than a clock read. It takes the lock only if wall time has moved relative
+// to running time since the last check.
 type Guard struct {
 	clock Clock
 	o     GuardOptions
-	view  atomic.Pointer[view] // nil: the time of day is always followed
+	view  atomic.Pointer[view] // nil if the guard is disabled
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -25,51 +26,50 @@ type Guard struct {
 	}
 }
 
-// GuardOptions are what a Guard needs beside a clock.
+// GuardOptions configure a Guard.
 type GuardOptions struct {
 	Limits
-	// Boot names the start of the machine from which on the clock's Elapsed counts; empty: nobody
-	// knows it.
+	// Boot identifies the boot of the machine from which the clock's Elapsed counts. It is empty if
+	// unknown.
 	Boot string
-	// Last is what the guard before has known; nil: there was none.
+	// Last is the state saved by the previous run, or nil.
 	Last *Record
-	// OnChange is called by whoever has found a change, perhaps with locks held: it must neither wait
-	// nor ask the guard.
+	// OnChange runs on the goroutine that detected the change, which may hold locks. It must not block
+	// or call the guard.
 	OnChange func(c Change, jump time.Duration)
 }
 
-// view is what everybody goes by between two looks.
+// view is the immutable result of the last check. Readers use it without a lock.
 type view struct {
-	apart  time.Duration // time of day minus running time, at the last look
-	server time.Duration // the server's time minus the running time
-	made   int           // steps so far
+	offset    time.Duration // wall time minus running time
+	server    time.Duration // server time minus running time
+	stepCount int           // total number of steps
 	history
 }
 
-// careless is what a guard goes by that always follows the time of day.
-var careless = view{history: history{since: notOff}}
+// disabledView is the view of a disabled guard, which always trusts the wall clock.
+var disabledView = view{history: history{since: notSkewed}}
 
-// apartSlack is how far the time of day and the running time come apart before there is a look, and
-// how far the clock is set before there is a Change. It is the unit of all that is counted: a delay
-// is put off by the steps of the clock, and would be early by whatever nobody has seen or written
-// down.
-const apartSlack = time.Millisecond
+// driftSlack is how far wall time must move relative to running time to trigger a check, and the
+// smallest adjustment reported as a Change. It equals the resolution of due times: delays are
+// corrected by the recorded steps, so any unobserved or unsaved movement would make them early.
+const driftSlack = time.Millisecond
 
-// Change is what a look at the clock has changed.
+// Change is the state transition that a check of the clock detected.
 type Change uint8
 
 // The changes.
 const (
 	Unchanged Change = iota
-	Jumped           // the clock is not trusted from now on
-	Agreed           // it is again
-	SetBack          // it was set back by more than the bound; it is followed
-	Returned         // after that it has come ahead again
-	Adjusted         // it was set by less than the bound, which matters if it goes wrong later
+	Jumped           // the clock became untrusted
+	Agreed           // the clock is trusted again
+	SetBack          // set back by more than Limits.Jump; still trusted
+	Returned         // stepped again after being set back
+	Adjusted         // moved within the limit; must be saved in case of a later jump
 )
 
-// NewGuard returns a guard that goes on where the last one has stopped. Without that it trusts the
-// clock as it is now. A Jump of zero trusts it always.
+// NewGuard returns a guard that resumes from o.Last. If o.Last is nil, it trusts the current wall
+// time. A Jump of zero disables the guard.
 func NewGuard(c Clock, o GuardOptions) *Guard {
 	if o.OnChange == nil {
 		o.OnChange = func(Change, time.Duration) {}
@@ -81,40 +81,43 @@ func NewGuard(c Clock, o GuardOptions) *Guard {
 	g.mu.limits = o.Limits
 	at := g.read()
 	if o.Last == nil {
-		g.mu.begin(at.apart, at.elapsed)
+		g.mu.reset(at.offset, at.elapsed)
 	} else {
-		g.mu.resume(*o.Last, o.Boot, at.apart, at.elapsed)
+		g.mu.resume(*o.Last, o.Boot, at.offset, at.elapsed)
 	}
-	g.look(nil)
+	g.check(nil)
 	return g
 }
 
-// reading is one of all clocks.
+// reading is one sample of the wall, elapsed and running clocks.
 type reading struct {
 	elapsed time.Duration
-	apart   time.Duration // time of day minus elapsed time
-	running time.Duration // time of day minus running time
+	offset  time.Duration // wall time minus elapsed time
+	running time.Duration // wall time minus running time
 }
 
 func (g *Guard) read() reading {
-	// In this order, being interrupted in between makes it less, and not more for ever.
+	// Read wall time first. Preemption between the two reads then understates the offset. An
+	// overstated offset would persist, because trust keeps the maximum.
 	now, running := g.clock.Read()
 	elapsed := g.clock.Elapsed()
-	day := time.Duration(now.UnixNano())
-	return reading{elapsed: elapsed, apart: day - elapsed, running: day - running}
+	wall := time.Duration(now.UnixNano())
+	return reading{elapsed: elapsed, offset: wall - elapsed, running: wall - running}
 }
 
-// look reads the clock, judges it, does something about that, and publishes what comes of it.
-func (g *Guard) look(then func(t *trust, at reading)) *view {
+// check samples the clock, updates the trust state and publishes a new view. If then is not nil, it
+// runs under the lock before the view is built.
+func (g *Guard) check(then func(t *trust, at reading)) *view {
 	g.mu.Lock()
 	at, t := g.read(), &g.mu.trust
-	change := t.look(at.apart, at.elapsed)
-	jump := t.jump(at.apart)
+	change := t.check(at.offset, at.elapsed)
+	jump := t.jump(at.offset)
 	if then != nil {
 		then(t, at)
 	}
 	v := &view{
-		apart: at.running, server: t.followed + at.running - at.apart, made: t.made, history: t.history,
+		offset: at.running, server: t.serverOffset + at.running - at.offset, stepCount: t.stepCount,
+		history: t.history,
 	}
 	g.view.Store(v)
 	g.mu.Unlock()
@@ -124,17 +127,18 @@ func (g *Guard) look(then func(t *trust, at reading)) *view {
 	return v
 }
 
-// glance reads the clock, and looks closer if there is something to see.
-func (g *Guard) glance() (now time.Time, running time.Duration, v *view) {
+// readFast returns the server time, the running time and the current view. It calls check only if
+// the wall clock has moved by at least driftSlack.
+func (g *Guard) readFast() (now time.Time, running time.Duration, v *view) {
 	now, running = g.clock.Read()
 	if v = g.view.Load(); v == nil {
-		return now, running, &careless
+		return now, running, &disabledView
 	}
-	apart := time.Duration(now.UnixNano()) - running - v.apart
-	if apart <= -apartSlack || apart >= apartSlack {
-		v = g.look(nil)
+	offset := time.Duration(now.UnixNano()) - running - v.offset
+	if offset <= -driftSlack || offset >= driftSlack {
+		v = g.check(nil)
 	}
-	if v.doubt != NoDoubt {
+	if v.distrust != NoDoubt {
 		now = time.Unix(0, int64(v.server+running))
 	}
 	return now, running, v
@@ -146,28 +150,29 @@ func (g *Guard) Now() time.Time {
 	return now
 }
 
-// Read implements Clock. The time has a reading of the timers' clock only where it is that of day.
+// Read implements Clock. now carries a monotonic reading only while the wall clock is trusted.
 func (g *Guard) Read() (now time.Time, running time.Duration) {
-	now, running, _ = g.glance()
+	now, running, _ = g.readFast()
 	return now, running
 }
 
-// NowFor implements Clock. While the clock is doubted it stands still, so that nothing is
-// forgotten.
+// NowFor implements Clock. The result does not advance while the clock is untrusted, so no data
+// expires.
 func (g *Guard) NowFor(keep time.Duration) UnixMs {
-	now, _, v := g.glance()
+	now, _, v := g.readFast()
 	return v.nowFor(keep, ToMs(now))
 }
 
-// Trusts says whether what is due by Now may be delivered: the clock is believed, and what a step
-// of it would have brought forward was put off.
+// Trusts reports whether records that are due at Now may be delivered. That requires a trusted
+// clock, and that all due times affected by a step have been postponed.
 func (g *Guard) Trusts() bool { return g.TrustsAfter(0) }
 
-// TrustsAfter is Trusts for a caller that has put off its own records for a mark of Unsettled. It
-// need not wait for the others.
-func (g *Guard) TrustsAfter(mark int) bool {
-	_, _, v := g.glance()
-	return v.doubt == NoDoubt && (v.settled == len(v.steps) || mark != 0 && mark == v.made)
+// TrustsAfter is like Trusts for a partition that has already postponed its records for stepCount,
+// a result of Unsettled. That partition need not wait for the others.
+func (g *Guard) TrustsAfter(stepCount int) bool {
+	_, _, v := g.readFast()
+	return v.distrust == NoDoubt &&
+		(v.settled == len(v.steps) || stepCount != 0 && stepCount == v.stepCount)
 }
 
 // Elapsed implements Clock.
@@ -179,105 +184,105 @@ func (g *Guard) NewTimer(d time.Duration) Timer { return g.clock.NewTimer(d) }
 // AfterFunc implements Clock.
 func (g *Guard) AfterFunc(d time.Duration, f func()) Timer { return g.clock.AfterFunc(d, f) }
 
-// Accept trusts the clock as it is now, and returns by how much it had jumped; if negative, it was
-// behind the newest recorded time. A clock that is trusted already stays as it is: so accepting
-// twice is accepting once, and accepting a clock that was set back does not make a jump of its
-// coming again to where it was.
+// Accept trusts the current wall time, and returns the size of the jump. The jump is negative if
+// the clock was behind the last recorded time. Accept has no effect on a trusted clock. It is
+// therefore idempotent, and a clock that was set back can still return to its earlier value without
+// that counting as a jump.
 func (g *Guard) Accept() (jump time.Duration) {
 	if g.view.Load() != nil {
-		g.look(func(t *trust, at reading) { jump = t.accept(at.apart, at.elapsed) })
+		g.check(func(t *trust, at reading) { jump = t.accept(at.offset, at.elapsed) })
 	}
 	return jump
 }
 
-// State is what a guard thinks of its clock.
+// State is a snapshot of a guard's assessment of the clock.
 type State struct {
-	Day    time.Time // the time of day as it is
-	Server time.Time // the time by which the node goes
-	// Offset is how far the time of day is ahead of what it would be by the time that has passed,
-	// going by where it was trusted last; negative after it was set back.
+	Day    time.Time // the system clock
+	Server time.Time // the time that the broker uses
+	// Offset is wall time minus the time extrapolated from the highest trusted reading. It is negative
+	// after the clock was set back.
 	Offset time.Duration
-	Jump   time.Duration // the same while it is not believed; else 0
+	Jump   time.Duration // Offset while the clock is untrusted, otherwise 0
 	Doubt  Doubt
 }
 
-// State looks at the clock.
+// State checks the clock and returns the result.
 func (g *Guard) State() (s State) {
 	if g.view.Load() == nil {
 		now := g.clock.Now()
 		return State{Day: now, Server: now}
 	}
-	g.look(func(t *trust, at reading) {
+	g.check(func(t *trust, at reading) {
 		s = State{
-			Day:    time.Unix(0, int64(at.apart+at.elapsed)),
-			Server: time.Unix(0, int64(t.followed+at.elapsed)),
-			Offset: at.apart - t.trusted, Jump: t.jump(at.apart), Doubt: t.doubt,
+			Day:    time.Unix(0, int64(at.offset+at.elapsed)),
+			Server: time.Unix(0, int64(t.serverOffset+at.elapsed)),
+			Offset: at.offset - t.trusted, Jump: t.jump(at.offset), Doubt: t.distrust,
 		}
 	})
 	return s
 }
 
-// Record returns what the guard of the next start has to know; ok is false if it has no opinion.
+// Record returns the state to save for the next run. ok is false if the guard is disabled.
 func (g *Guard) Record() (r Record, ok bool) {
 	if g.view.Load() == nil {
 		return r, false
 	}
-	g.look(func(t *trust, at reading) {
+	g.check(func(t *trust, at reading) {
 		r = Record{
-			Boot: g.o.Boot, Elapsed: at.elapsed, Followed: t.followed, Trusted: t.trusted,
-			Began: t.began, Jump: t.jump(at.apart), Doubt: t.doubt, Believed: t.believed,
-			Since: t.since, Line: t.line, OffAt: t.offAt,
-			Steps: t.steps, Settled: max(0, len(t.steps)-(t.made-t.everywhere)),
+			Boot: g.o.Boot, Elapsed: at.elapsed, Followed: t.serverOffset, Trusted: t.trusted,
+			Began: t.began, Jump: t.jump(at.offset), Doubt: t.distrust, Believed: t.allowed,
+			Since: t.since, Line: t.epoch, OffAt: t.skewedAt,
+			Steps: t.steps, Settled: max(0, len(t.steps)-(t.stepCount-t.everywhere)),
 		}
 	})
 	return r, true
 }
 
-// Stamp returns Now with the number of the Line that it is on: what is counted from it comes too
-// early or too late once the clock has stepped. It is 0 while the clock is believed.
-func (g *Guard) Stamp() (now UnixMs, line uint8) {
-	at, _, v := g.glance()
-	if v.since != notOff {
-		line = v.line.Number
+// Stamp returns Now and the number of the current Epoch, which is 0 unless the clock is skewed. A
+// due time computed in a nonzero epoch needs correction after the clock steps.
+func (g *Guard) Stamp() (now UnixMs, epoch uint8) {
+	at, _, v := g.readFast()
+	if v.since != notSkewed {
+		epoch = v.epoch.Number
 	}
-	return ToMs(at), line
+	return ToMs(at), epoch
 }
 
-// IsOff says whether the clock is in doubt or set back, or has stepped and that is not settled yet.
+// IsSkewed reports whether the clock is untrusted, is set back, or has an unsettled step.
 func (g *Guard) IsOff() bool {
 	v := g.view.Load()
-	return v != nil && (v.since != notOff || v.settled != len(v.steps))
+	return v != nil && (v.since != notSkewed || v.settled != len(v.steps))
 }
 
-// Late returns by how much what was counted from a stamp of a line comes too early, because the
-// clock has stepped ahead since, and by how much it may have been put off so far; nothing: it is in
-// time.
-func (g *Guard) Late(line uint8, stamp UnixMs) (all time.Duration, before []time.Duration) {
+// Correction returns the total by which to postpone a due time that was computed from a result of
+// Stamp. before lists the corrections that may already have been applied. If before is empty, the
+// due time needs no change.
+func (g *Guard) Late(epoch uint8, stamp UnixMs) (all time.Duration, before []time.Duration) {
 	v := g.view.Load()
 	if v == nil {
 		return 0, nil
 	}
-	return v.late(line, stamp)
+	return v.correction(epoch, stamp)
 }
 
-// Unsettled returns a mark of the steps so far if there are some of which nobody has put off yet
-// what they would bring forward; 0 if there are none. Trusts is false until Settle has got it.
-func (g *Guard) Unsettled() (mark int) {
+// Unsettled returns the number of steps so far if some step still requires due times to be
+// postponed, and otherwise 0. Trusts returns false until the result is passed to Settle.
+func (g *Guard) Unsettled() (stepCount int) {
 	if v := g.view.Load(); v == nil || v.settled == len(v.steps) {
 		return 0
 	}
-	g.look(func(t *trust, _ reading) { mark = t.made })
-	return mark
+	g.check(func(t *trust, _ reading) { stepCount = t.stepCount })
+	return stepCount
 }
 
-// Settle takes note that everything was put off that the steps up to a mark would have brought
-// forward. everywhere is false if some partitions were out of service: then the next start does it
-// again, with them.
-func (g *Guard) Settle(mark int, everywhere bool) {
-	g.look(func(t *trust, _ reading) {
-		t.settled = max(t.settled, len(t.steps)-(t.made-mark))
+// Settle records that due times have been postponed for the first stepCount steps. everywhere is
+// false if some partitions were offline. The next run then repeats the postponement to include
+// them.
+func (g *Guard) Settle(stepCount int, everywhere bool) {
+	g.check(func(t *trust, _ reading) {
+		t.settled = max(t.settled, len(t.steps)-(t.stepCount-stepCount))
 		if everywhere {
-			t.everywhere = max(t.everywhere, mark)
+			t.everywhere = max(t.everywhere, stepCount)
 		}
 	})
 }

@@ -21,7 +21,7 @@ func TestGuardTellsJumpsFromTimeThatPasses(t *testing.T) {
 		{func() {}, true, Unchanged, 0},
 		{func() { m.Advance(100 * time.Hour) }, true, Unchanged, 0}, // a night, or a suspended machine
 		{func() { set(time.Minute) }, true, Adjusted, 0},
-		{func() { set(time.Minute) }, true, Adjusted, 0}, // each step by itself
+		{func() { set(time.Minute) }, true, Adjusted, 0}, // the limit applies to each adjustment
 		{func() { set(time.Minute + 1) }, false, Jumped, time.Minute + 1},
 		{func() { m.Advance(time.Hour) }, false, Unchanged, time.Minute + 1},
 		{func() { set(time.Hour) }, false, Unchanged, time.Hour + time.Minute + 1},
@@ -45,7 +45,7 @@ func TestGuardTellsJumpsFromTimeThatPasses(t *testing.T) {
 	}
 }
 
-// A step tells exactly by how much a delay is off, however little the clock was set by before.
+// The correction of a delay must be exact, even after a tiny earlier adjustment of the clock.
 func TestGuardSeesSmallStepsWhileItIsOff(t *testing.T) {
 	m := NewManual(start)
 	g := NewGuard(m, GuardOptions{Limits: Limits{Jump: time.Minute}})
@@ -55,10 +55,10 @@ func TestGuardSeesSmallStepsWhileItIsOff(t *testing.T) {
 	}
 	set(-time.Hour)
 	set(-2 * time.Millisecond)
-	stamp, line := g.Stamp()
+	stamp, epoch := g.Stamp()
 	set(time.Hour)
-	if late, _ := g.Late(line, stamp); line == 0 || late != time.Hour {
-		t.Fatalf("what was counted on line %d is put off by %v, not by 1h", line, late)
+	if correction, _ := g.Late(epoch, stamp); epoch == 0 || correction != time.Hour {
+		t.Fatalf("correction for epoch %d is %v, want 1h", epoch, correction)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestGuardOff(t *testing.T) {
 	g := NewGuard(m, GuardOptions{})
 	m.Set(m.Now().Add(1000 * time.Hour))
 	if !g.Trusts() || !g.Now().Equal(m.Now()) || g.State().Jump != 0 || g.Accept() != 0 {
-		t.Fatal("a guard that is off distrusts the clock")
+		t.Fatal("a disabled guard distrusts the clock")
 	}
 }
 

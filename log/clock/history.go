@@ -6,84 +6,85 @@ import (
 	"time"
 )
 
-// history is what has to be known of the server's time to tell the age of a stamp by it. It is
-// copied where others may read it: nobody changes the steps in place.
+// history holds the recent steps of server time, which are needed to determine the real age of a
+// timestamp. Copies are read concurrently, so steps must not be modified in place.
 type history struct {
-	doubt Doubt
-	// since is the least that the server's time was since the clock went off: doubted, or set back by
-	// more than the bound. notOff: neither is so. What is counted by it may have to be put off.
+	distrust Doubt
+	// since is the minimum server time since the clock became skewed (untrusted, or set back by more
+	// than Limits.Jump), or notSkewed. Due times computed from then on may need postponing.
 	since UnixMs
-	line  Line   // on which the server's time is, if it is off
-	steps []Step // the last ones, at most stepsMax
-	// settled is how many of steps need no more attention: what they would have brought forward was
-	// put off.
+	epoch Line   // the current epoch, if the clock is skewed
+	steps []Step // the most recent steps, at most stepsMax
+	// settled is the number of leading steps for which due times have been postponed.
 	settled int
 }
 
 const (
-	// stepsMax bounds the steps that are remembered; of more, the oldest are forgotten. It is below
-	// LineMax, so that their lines have different numbers.
+	// stepsMax bounds the retained steps; the oldest are dropped. It is below EpochMax, so that
+	// consecutive steps have distinct epoch numbers.
 	stepsMax = 12
-	// notOff is history.since while there is nothing to doubt.
-	notOff UnixMs = math.MaxInt64
+	// notSkewed is the value of history.since while the clock is not skewed.
+	notSkewed UnixMs = math.MaxInt64
 )
 
-// Step is a moment at which the server's time went from At to To at once. No time has passed, as
-// far as the machine can tell, so stamps of before are younger than they seem.
+// Step is an instantaneous change of server time from At to To. No elapsed time passed, so after a
+// forward step earlier timestamps look older than they are.
 type Step struct {
-	// From is the first stamp of which that is certain. One of before the machine's start, or of
-	// before the clock was set back, tells its age rightly.
+	// From is the first timestamp whose age the step certainly distorts. Timestamps from before the
+	// boot, or from before the clock was set back, show their real age.
 	From UnixMs
-	// Line is the one that has ended with the step.
+	// Epoch is the epoch that the step ended.
 	Line   Line
 	At, To UnixMs
-	By     time.Duration // the same exactly: what is put off by it must not come a fraction early
+	By     time.Duration // To-At without rounding, so that postponed records are never early
 }
 
-// Line is the server's time from one step to the next while the clock is off, in the order of the
-// numbers 1 to LineMax, which begin again. What was counted from a time of a line comes too early
-// by the step that ends it, and by those that follow until the clock is believed again. What was
-// counted from a clock that was believed, line 0, keeps its time.
+// Epoch is a period of skewed server time between two steps. Epochs are numbered 1 to EpochMax, and
+// the numbers wrap around. A due time computed in an epoch is wrong by the step that ends the
+// epoch, plus all later steps until the skew ends. Number 0 means that the clock was not skewed;
+// such due times are never corrected.
 type Line struct {
 	Number uint8
-	Since  UnixMs // what the server's time was when it began
+	Since  UnixMs // server time at the start of the epoch
 }
 
-// LineMax is the greatest number of a Line.
+// EpochMax is the highest Epoch number.
 const LineMax = 15
 
-// after returns the number of the line that comes some lines later. One is left out where the clock
-// was believed in between.
+// after returns the number of the nth next epoch. Callers skip one number to show that the clock
+// was not skewed between two epochs.
 func (l Line) after(n uint8) uint8 { return (l.Number+n-1)%LineMax + 1 }
 
-// nowFor is Clock.NowFor. Stamps from Step.From to Step.To count as given at the step: so they are
-// kept for the whole time after it.
+// nowFor implements Clock.NowFor. It treats timestamps from Step.From to Step.To as taken at the
+// step, so their data is kept for the full retention after the step.
 func (h *history) nowFor(keep time.Duration, now UnixMs) UnixMs {
-	if h.doubt != NoDoubt {
-		now = min(now, h.since) // it stands still
+	if h.distrust != NoDoubt {
+		now = min(now, h.since) // Nothing ages while the clock is untrusted.
 	}
-	whole := now.Add(-keep)
-	before := whole
+	cutoff := now.Add(-keep)
+	before := cutoff
 	for i := len(h.steps) - 1; i >= 0; i-- {
 		if s := h.steps[i]; s.From <= before && before < s.To {
 			before = s.From - 1
 		}
 	}
-	return now - (whole - before)
+	return now - (cutoff - before)
 }
 
-// late returns by how much what was counted from a stamp comes too early, as the server's time has
-// made steps since. before are the times by which it may have been put off so far: by the settled
-// steps, and by some of the others if those were settled without its partition. It is empty if
-// there is nothing to put off.
-func (h *history) late(line uint8, stamp UnixMs) (all time.Duration, before []time.Duration) {
+// correction returns the sum of the steps that affect a due time computed from stamp in epoch.
+// before lists the corrections that may already have been applied: the sum of the settled steps,
+// and that sum plus each prefix of the unsettled steps, which some partitions may have applied.
+// before is empty if no change is needed.
+func (h *history) correction(
+	epoch uint8, stamp UnixMs,
+) (all time.Duration, before []time.Duration) {
 	at := len(h.steps) - 1
-	for at >= 0 && !h.steps[at].ends(line, stamp) {
+	for at >= 0 && !h.steps[at].ends(epoch, stamp) {
 		at--
 	}
 	for i := max(at, 0); at >= 0 && i < len(h.steps); i++ {
 		if i > at && h.steps[i].Line.Number != h.steps[i-1].Line.after(1) {
-			break // the clock was believed in between
+			break // The skew ended between these two steps.
 		}
 		if i >= h.settled {
 			before = append(before, all)
@@ -93,14 +94,14 @@ func (h *history) late(line uint8, stamp UnixMs) (all time.Duration, before []ti
 	return all, slices.DeleteFunc(before, func(d time.Duration) bool { return d == all })
 }
 
-// lineSlack is how far outside of a line a stamp of it may be: the time goes back a little on it
-// now and then, and who comes after a crash does not know to the second when it began. It is the
-// number that tells the last lines apart; the time only has to tell those that had the same one
-// long ago.
-const lineSlack = 24 * time.Hour
+// epochSlack is how far outside an epoch's time range its timestamps may lie. Time can move back
+// slightly within an epoch, and after a crash the epoch's start is known only approximately. The
+// number distinguishes recent epochs, so the range only has to exclude old epochs with the same
+// number.
+const epochSlack = 24 * time.Hour
 
-// ends says whether the stamp was given on the line that the step has ended.
-func (s Step) ends(line uint8, stamp UnixMs) bool {
-	return s.Line.Number == line && s.Line.Since.Add(-lineSlack) <= stamp &&
-		stamp <= s.At.Add(lineSlack)
+// ends reports whether stamp was taken in the epoch that s ended.
+func (s Step) ends(epoch uint8, stamp UnixMs) bool {
+	return s.Line.Number == epoch && s.Line.Since.Add(-epochSlack) <= stamp &&
+		stamp <= s.At.Add(epochSlack)
 }

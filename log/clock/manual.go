@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// Manual is a clock that stands still until a test moves it.
+// Manual is a clock that moves only when a test moves it.
 //
-// It keeps two times, as a machine does: the time of day, which Set may move either way, and the
-// elapsed time, which only Advance moves. Timers follow the elapsed time.
+// Like a real machine, it has a wall time, which Set moves in either direction, and an elapsed
+// time, which only Advance moves. Timers use the elapsed time.
 type Manual struct {
-	advancing sync.Mutex // held by Advance while it runs timers, so that two advances do not mix
+	advancing sync.Mutex // serializes calls of Advance
 
 	mu struct { // short: never held while a timer's function runs
 		sync.Mutex
@@ -23,7 +23,7 @@ type Manual struct {
 	}
 }
 
-// NewManual returns a clock that stands at start.
+// NewManual returns a clock set to start.
 func NewManual(start time.Time) *Manual {
 	m := &Manual{}
 	m.mu.now = start
@@ -31,17 +31,17 @@ func NewManual(start time.Time) *Manual {
 	return m
 }
 
-// Now returns the time at which the clock stands.
+// Now returns the wall time.
 func (m *Manual) Now() time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.now
 }
 
-// NowFor returns the time at which the clock stands: it has no opinion about itself.
+// NowFor returns the wall time. Manual does not discount steps.
 func (m *Manual) NowFor(time.Duration) UnixMs { return ToMs(m.Now()) }
 
-// Read returns both times of the clock.
+// Read returns the wall time and the elapsed time.
 func (m *Manual) Read() (now time.Time, running time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -55,7 +55,7 @@ func (m *Manual) Elapsed() time.Duration {
 	return m.mu.elapsed
 }
 
-// Set moves the time of day to t, forwards or backwards, and fires nothing: no time has elapsed.
+// Set changes the wall time to t. No time elapses, so no timer fires.
 func (m *Manual) Set(t time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -174,8 +174,8 @@ func (t *manualTimer) Stop() bool {
 // sendLocked puts the time on the channel, which is empty: every arming empties it first.
 func (t *manualTimer) sendLocked() { t.c <- t.clock.mu.now }
 
-// disarmLocked takes the timer out of the heap and its unreceived firing out of the channel. It
-// reports whether there was anything to take.
+// disarmLocked removes the timer from the heap, or its unreceived value from the channel. It
+// reports whether it removed either.
 func (t *manualTimer) disarmLocked() bool {
 	if t.index != notArmed {
 		heap.Remove(&t.clock.mu.armed, t.index)

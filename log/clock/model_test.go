@@ -11,17 +11,17 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// machine is a computer whose clock is wrong now and then, and which is suspended and started anew.
-// It knows the right time; nobody else does.
+// machine simulates a computer that is suspended and rebooted, and whose clock is sometimes wrong.
+// It tracks the true time, which the guard cannot see.
 type machine struct {
-	right            time.Duration // since 1970
-	wrong            time.Duration // by how much the time of day is ahead of it
-	slow             time.Duration // and behind it, which nobody would call wrong
+	trueTime         time.Duration // true time since 1970
+	wrong            time.Duration // how far the wall clock is ahead of true time
+	slow             time.Duration // an additional lag within the guard's limit
 	elapsed, running time.Duration
 	boot             int
 }
 
-func (m *machine) Now() time.Time { return time.Unix(0, int64(m.right+m.wrong-m.slow)) }
+func (m *machine) Now() time.Time { return time.Unix(0, int64(m.trueTime+m.wrong-m.slow)) }
 
 func (m *machine) NowFor(time.Duration) UnixMs { return ToMs(m.Now()) }
 
@@ -29,25 +29,25 @@ func (m *machine) Read() (now time.Time, running time.Duration) { return m.Now()
 
 func (m *machine) Elapsed() time.Duration { return m.elapsed }
 
-func (m *machine) NewTimer(time.Duration) Timer { panic("nobody waits here") }
+func (m *machine) NewTimer(time.Duration) Timer { panic("the model has no timers") }
 
-func (m *machine) AfterFunc(time.Duration, func()) Timer { panic("nobody waits here") }
+func (m *machine) AfterFunc(time.Duration, func()) Timer { panic("the model has no timers") }
 
 func (m *machine) pass(d time.Duration) {
-	m.right, m.elapsed, m.running = m.right+d, m.elapsed+d, m.running+d
+	m.trueTime, m.elapsed, m.running = m.trueTime+d, m.elapsed+d, m.running+d
 }
 
-// promise is something that was counted from the server's time.
-type promise struct {
-	born  time.Duration // when it was given, rightly
-	boot  int
-	stamp UnixMs
-	wait  time.Duration // for a delay, or for how long it is kept
-	kept  bool
-	due   UnixMs // of a delay
-	line  uint8
-	// excused: the operator has said since that more time has passed than the machine knows, or had
-	// accepted a clock that was wrong.
+// deadline is a delay or a retention period computed from server time.
+type deadline struct {
+	created time.Duration // true time of creation
+	boot    int
+	stamp   UnixMs
+	wait    time.Duration // the delay or the retention
+	kept    bool
+	due     UnixMs // the due time, for a delay
+	epoch   uint8
+	// excused allows the deadline to pass early, because the operator accepted a jump or the guard
+	// trusts a wrong clock.
 	excused bool
 }
 
@@ -58,15 +58,15 @@ type guardWorld struct {
 	m      *machine
 	g      *Guard
 	saved  Record
-	delays []*promise
-	kept   []*promise
-	// lied: a wrong clock was accepted, or the machine was started anew while it was wrong. What is
-	// due may come later than it should then.
-	lied bool
-	// shift is by how much the server's time was ahead of the right one when the machine was last
-	// switched off. A clock that is off by as much afterwards tells the rest rightly.
+	delays []*deadline
+	kept   []*deadline
+	// misled is set once a wrong clock was accepted, or the machine rebooted with a skewed clock.
+	// Records may then be late.
+	misled bool
+	// shift is server time minus true time at the last power-off. A clock with the same error after
+	// the reboot measures the downtime correctly.
 	shift time.Duration
-	story []string
+	trace []string
 }
 
 const (
@@ -82,7 +82,7 @@ func (w *guardWorld) start(last *Record) {
 	w.save()
 }
 
-// save writes the record down, as a server does after each change.
+// save persists the record, as a server does after each change.
 func (w *guardWorld) save() {
 	r, _ := w.g.Record()
 	again, err := DecodeRecord(r.Encode())
@@ -92,16 +92,16 @@ func (w *guardWorld) save() {
 	w.saved = again
 }
 
-func (w *guardWorld) note(format string, args ...any) {
-	w.story = append(w.story, fmt.Sprintf("%v wrong by %v: ", w.m.right, w.m.wrong)+fmt.Sprintf(format, args...))
+func (w *guardWorld) logf(format string, args ...any) {
+	w.trace = append(w.trace, fmt.Sprintf("%v wrong by %v: ", w.m.trueTime, w.m.wrong)+fmt.Sprintf(format, args...))
 }
 
 func (w *guardWorld) fail(format string, args ...any) {
 	w.t.Helper()
-	w.t.Fatalf("%s\n%s", strings.Join(w.story, "\n"), fmt.Sprintf(format, args...))
+	w.t.Fatalf("%s\n%s", strings.Join(w.trace, "\n"), fmt.Sprintf(format, args...))
 }
 
-// errors are by how much a clock may be wrong: any two are further apart than the bound.
+// clockErrors are the simulated errors of the clock. Distinct values differ by more than modelJump.
 var clockErrors = []time.Duration{
 	0, 0, 0, 10 * time.Minute, -10 * time.Minute, 3 * time.Hour, -3 * time.Hour, 50 * time.Hour, -50 * time.Hour,
 	40 * 24 * time.Hour, -40 * 24 * time.Hour, 400 * 24 * time.Hour, -400 * 24 * time.Hour,
@@ -112,131 +112,130 @@ func (w *guardWorld) clockError() time.Duration {
 }
 
 func (w *guardWorld) span() time.Duration {
-	most := []time.Duration{time.Second, time.Minute, time.Hour, 30 * time.Hour, 20 * 24 * time.Hour}[w.rng.IntN(5)]
-	return time.Duration(w.rng.Int64N(int64(most))).Truncate(time.Millisecond)
+	limit := []time.Duration{time.Second, time.Minute, time.Hour, 30 * time.Hour, 20 * 24 * time.Hour}[w.rng.IntN(5)]
+	return time.Duration(w.rng.Int64N(int64(limit))).Truncate(time.Millisecond)
 }
 
 func (w *guardWorld) step() {
 	switch w.rng.IntN(14) {
 	case 0, 1, 2:
 		d := w.span()
-		w.note("%v pass", d)
+		w.logf("%v pass", d)
 		w.m.pass(d)
 	case 3:
 		d := w.span()
-		w.note("suspended for %v", d)
-		w.m.right, w.m.elapsed = w.m.right+d, w.m.elapsed+d
+		w.logf("suspended for %v", d)
+		w.m.trueTime, w.m.elapsed = w.m.trueTime+d, w.m.elapsed+d
 	case 4, 5:
 		w.setClock(w.clockError(), "the clock is set")
 	case 6:
 		w.accept()
 	case 7:
-		w.note("the process is started anew")
+		w.logf("the process restarts")
 		w.start(&w.saved)
 	case 8:
 		w.reboot()
 	case 9:
 		by := min(w.span(), modelJump/2-w.m.slow)
-		w.note("the clock is set back by %v", by)
+		w.logf("the clock is set back by %v", by)
 		w.m.slow += by
 	case 10:
 		w.setClock(w.clockError(), "the clock is set, and the process dies before it has written that down")
-		w.promise()
+		w.addDeadline()
 		w.m.pass(time.Second)
 		w.start(&w.saved)
 	default:
-		w.promise()
+		w.addDeadline()
 	}
 }
 
 func (w *guardWorld) setClock(wrong time.Duration, how string) {
 	before := w.g.State().Doubt
 	w.m.wrong = wrong
-	w.note("%s", how)
+	w.logf("%s", how)
 	if before == DoubtStart && w.g.State().Doubt == NoDoubt {
-		w.believeRest()
+		w.excuseDowntime()
 	}
 }
 
-// believeRest excuses the server where a clock that it believes after a start of the machine is
-// wrong, or was before: then nobody can tell how long the machine was off.
-func (w *guardWorld) believeRest() {
+// excuseDowntime excuses all deadlines if the clock trusted after a reboot is wrong, or was wrong
+// before it. The guard cannot know the real downtime in that case.
+func (w *guardWorld) excuseDowntime() {
 	if wrong := w.m.wrong - w.shift; w.m.wrong != 0 || wrong > modelJump || wrong < -modelJump {
-		w.note("the rest seemed longer by %v than it was", wrong)
-		w.excuse(func(*promise) bool { return true })
+		w.logf("the downtime appeared %v longer than it was", wrong)
+		w.excuse(func(*deadline) bool { return true })
 	}
 }
 
 func (w *guardWorld) accept() {
 	jump := w.g.Accept()
-	w.note("accepted: %v", jump)
+	w.logf("accepted: %v", jump)
 	if jump == 0 {
 		return
 	}
 	if w.m.wrong != 0 {
-		w.excuse(func(*promise) bool { return true })
+		w.excuse(func(*deadline) bool { return true })
 	}
-	w.excuse(func(p *promise) bool { return p.kept && p.boot != w.m.boot || !p.kept && p.line == 0 })
+	w.excuse(func(p *deadline) bool { return p.kept && p.boot != w.m.boot || !p.kept && p.epoch == 0 })
 }
 
-// excuse takes note that the server believes something wrong that nobody can tell.
-func (w *guardWorld) excuse(which func(p *promise) bool) {
-	w.lied = w.lied || w.m.wrong != 0
+// excuse exempts the selected deadlines, because of a clock error that the guard cannot detect.
+func (w *guardWorld) excuse(which func(p *deadline) bool) {
+	w.misled = w.misled || w.m.wrong != 0
 	for _, p := range slices.Concat(w.delays, w.kept) {
 		p.excused = p.excused || which(p)
 	}
 }
 
 func (w *guardWorld) reboot() {
-	w.lied = w.lied || w.g.IsOff()
-	w.shift = time.Duration(w.g.State().Server.UnixNano()) - w.m.right
+	w.misled = w.misled || w.g.IsOff()
+	w.shift = time.Duration(w.g.State().Server.UnixNano()) - w.m.trueTime
 	d := w.span()
-	w.note("the machine is off for %v", d)
-	w.m.right += d
+	w.logf("the machine is off for %v", d)
+	w.m.trueTime += d
 	w.m.boot++
 	w.m.elapsed, w.m.running = time.Minute, time.Minute
-	w.m.right += time.Minute
+	w.m.trueTime += time.Minute
 	w.start(&w.saved)
 	if !w.g.IsOff() {
-		w.believeRest()
+		w.excuseDowntime()
 	}
 }
 
-func (w *guardWorld) promise() {
-	now, line := w.g.Stamp()
-	p := promise{born: w.m.right, boot: w.m.boot, stamp: now, wait: w.span(), line: line}
+func (w *guardWorld) addDeadline() {
+	now, epoch := w.g.Stamp()
+	p := deadline{created: w.m.trueTime, boot: w.m.boot, stamp: now, wait: w.span(), epoch: epoch}
 	p.due = now.Add(p.wait)
-	p.excused = p.line == 0 && w.m.wrong != 0
+	p.excused = p.epoch == 0 && w.m.wrong != 0
 	delay, kept := p, p
 	kept.kept = true
 	w.delays, w.kept = append(w.delays, &delay), append(w.kept, &kept)
-	w.note("a delay and a stamp for %v at %d, line %d", p.wait, now, p.line)
+	w.logf("a delay and a retention of %v at %d, epoch %d", p.wait, now, p.epoch)
 }
 
-// settle puts off what a step has brought forward, as the partitions do.
+// settle postpones the due times that a step affects, as the partitions do.
 func (w *guardWorld) settle() {
 	w.g.Now()
-	mark := w.g.Unsettled()
-	if mark == 0 {
+	stepCount := w.g.Unsettled()
+	if stepCount == 0 {
 		return
 	}
 	if w.g.Trusts() {
-		w.fail("deliveries go on before the delays are put off")
+		w.fail("deliveries resumed before the delays were postponed")
 	}
 	for _, p := range w.delays {
-		if all, before := w.g.Late(p.line, p.stamp); len(before) > 0 {
+		if all, before := w.g.Late(p.epoch, p.stamp); len(before) > 0 {
 			p.due = p.stamp.Add(p.wait + all)
 		}
 	}
-	w.g.Settle(mark, true)
+	w.g.Settle(stepCount, true)
 }
 
-// remembers says whether the guard still knows the line on which a delay was counted: of more than
-// stepsMax steps while the clock is off, the oldest are forgotten.
-func (w *guardWorld) remembers(p *promise) bool {
+// remembers reports whether the guard still has the epoch of p. It retains only stepsMax steps.
+func (w *guardWorld) remembers(p *deadline) bool {
 	v := w.g.view.Load()
-	return p.line == 0 || p.line == v.line.Number ||
-		slices.ContainsFunc(v.steps, func(s Step) bool { return s.ends(p.line, p.stamp) })
+	return p.epoch == 0 || p.epoch == v.epoch.Number ||
+		slices.ContainsFunc(v.steps, func(s Step) bool { return s.ends(p.epoch, p.stamp) })
 }
 
 func (w *guardWorld) check() {
@@ -247,41 +246,41 @@ func (w *guardWorld) check() {
 	}
 	if !w.g.IsOff() {
 		for _, p := range w.delays {
-			p.line = 0 // from now on it means a time of day
+			p.epoch = 0 // From here on, the due time is a fixed wall time.
 			p.excused = p.excused || w.m.wrong != 0
 		}
 	}
 	trusts, now := w.g.Trusts(), w.g.Now()
 	if trusts && !now.Equal(w.m.Now()) {
-		w.fail("the server's time is %v, and that of day is trusted", now)
+		w.fail("server time %v differs from the trusted wall time", now)
 	}
 	left := w.delays[:0]
 	for _, p := range w.delays {
-		passed := w.m.right - p.born
+		passed := w.m.trueTime - p.created
 		switch {
 		case !trusts || ToMs(now) < p.due:
 			left = append(left, p)
 		case passed < p.wait-modelJump && !p.excused:
 			w.fail("a delay of %v was over after %v: %+v", p.wait, passed, p)
 		}
-		if trusts && !w.lied && w.m.wrong == 0 && ToMs(now) < p.due && passed > p.wait+modelJump {
+		if trusts && !w.misled && w.m.wrong == 0 && ToMs(now) < p.due && passed > p.wait+modelJump {
 			w.fail("a delay of %v is not over after %v: %+v", p.wait, passed, p)
 		}
 	}
 	w.delays = left
 	still := w.kept[:0]
 	for _, p := range w.kept {
-		passed := w.m.right - p.born
+		passed := w.m.trueTime - p.created
 		if p.stamp >= w.g.NowFor(p.wait).Add(-p.wait) {
 			still = append(still, p)
 		} else if passed < p.wait-modelJump && !p.excused {
-			w.fail("what is kept for %v was forgotten after %v: %+v", p.wait, passed, p)
+			w.fail("data with retention %v expired after %v: %+v", p.wait, passed, p)
 		}
 	}
 	w.kept = still
 }
 
-// end sets the clock right, or has it accepted: then nothing is in the way any more.
+// end corrects the clock, accepts it if necessary, and checks that all deadlines pass.
 func (w *guardWorld) end() {
 	w.setClock(0, "the clock is set right")
 	w.check()
@@ -292,7 +291,7 @@ func (w *guardWorld) end() {
 	if !w.g.Trusts() {
 		w.fail("it is not trusted after it was accepted: %+v", w.g.State())
 	}
-	w.promise()
+	w.addDeadline()
 	last := w.delays[len(w.delays)-1]
 	w.m.pass(last.wait)
 	if now := ToMs(w.g.Now()); now < last.due || now > last.due+1 {
@@ -305,17 +304,16 @@ func (w *guardWorld) end() {
 	}
 }
 
-// TestGuardModel lets clocks go wrong in every way, and holds the guard to what is promised: no
-// delay is over before it has passed, nothing is forgotten before its time has, and nothing is held
-// back once the clock is right or accepted.
+// TestGuardModel injects random clock faults and checks the guard's guarantees: no delay ends
+// early, no data expires early, and nothing stays blocked once the clock is corrected or accepted.
 func TestGuardModel(t *testing.T) {
 	count := 600
 	if testing.Short() {
 		count = 100
 	}
 	for seed := range seeds.Fresh(count) {
-		w := &guardWorld{t: t, rng: rand.New(rand.NewPCG(seed, 1)), m: &machine{right: 1_766_000_000 * time.Second}}
-		w.note("seed %d", seed)
+		w := &guardWorld{t: t, rng: rand.New(rand.NewPCG(seed, 1)), m: &machine{trueTime: 1_766_000_000 * time.Second}}
+		w.logf("seed %d", seed)
 		w.start(nil)
 		for range 40 {
 			w.step()

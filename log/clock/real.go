@@ -7,7 +7,7 @@ func Real() Clock { return realClock{} }
 
 type realClock struct{}
 
-// processStart is where Elapsed counts from, if it cannot count from the machine's start.
+// processStart is the origin of running time, and of Elapsed if boot time is unavailable.
 var processStart = time.Now()
 
 func (realClock) Now() time.Time { return time.Now() }
@@ -16,7 +16,7 @@ func (realClock) NowFor(time.Duration) UnixMs { return ToMs(time.Now()) }
 
 func (realClock) Read() (now time.Time, running time.Duration) {
 	now = time.Now()
-	return now, now.Sub(processStart) // by the reading of the timers' clock that now carries
+	return now, now.Sub(processStart) // Sub uses the monotonic reading.
 }
 
 func (realClock) NewTimer(d time.Duration) Timer { return realTimer{time.NewTimer(d)} }

@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// Record is what a Guard knows, for the next one over the same data: it must be durable before
-// something is deleted because of the time. Its fields are those of trust, by the elapsed time of
-// the machine's start that Boot names.
+// Record is the state that a Guard saves for the next run on the same data directory. It must be
+// durable before any time-based deletion. Its fields mirror the fields of trust, and are relative
+// to the elapsed time of the boot that Boot identifies.
 type Record struct {
-	Boot     string        // names the start of the machine; empty: nobody can tell it from others
-	Elapsed  time.Duration // when the record was made
-	Followed time.Duration // Followed+Elapsed is the server's time
+	Boot     string        // the machine's boot ID, or empty if unknown
+	Elapsed  time.Duration // elapsed time when the record was made
+	Followed time.Duration // ServerOffset+Elapsed is the server time
 	Trusted  time.Duration
 	Began    UnixMs
-	Jump     time.Duration // how far the time of day was ahead of Trusted, if there was a Doubt
+	Jump     time.Duration // wall offset minus Trusted while untrusted, otherwise 0
 	Doubt    Doubt
 	Believed [2]span
 	Since    UnixMs
@@ -27,14 +27,14 @@ type Record struct {
 	Settled  int
 }
 
-// ErrBadRecord means that the bytes of a Record are damaged, or of a newer version.
-var ErrBadRecord = errors.New("damaged record of the clock")
+// ErrBadRecord means that an encoded Record is corrupt or has a newer version.
+var ErrBadRecord = errors.New("corrupt clock state")
 
 const (
 	recordMagic   = "CHCK"
 	recordVersion = 1
 	bootBytesMax  = 255
-	// recordBytesMin is the size without a name and steps.
+	// recordBytesMin is the encoded size without a boot ID and steps.
 	recordBytesMin = len(recordMagic) + 1 + 1 + 12*8 + 4 + recordCRCBytes
 	stepBytes      = 5*8 + 1
 	recordCRCBytes = 4
@@ -42,7 +42,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Encode returns the record's bytes; replication/FORMAT.md has their order.
+// Encode returns the encoded record. replication/FORMAT.md describes the layout.
 func (r *Record) Encode() []byte {
 	be := binary.BigEndian
 	boot := r.Boot[:min(len(r.Boot), bootBytesMax)]
@@ -75,12 +75,13 @@ func DecodeRecord(p []byte) (r Record, err error) {
 	}
 	body := p[:len(p)-recordCRCBytes]
 	if want, got := be.Uint32(p[len(body):]), crc32.Checksum(body, castagnoli); got != want {
-		return r, fmt.Errorf("%w: its CRC32C is %08x, it says %08x", ErrBadRecord, got, want)
+		return r, fmt.Errorf("%w: computed CRC32C %08x, stored %08x", ErrBadRecord, got, want)
 	}
 	p = body[len(recordMagic):]
 	version, name := p[0], int(p[1])
 	if version != recordVersion || len(body) < recordBytesMin-recordCRCBytes+name {
-		return r, fmt.Errorf("%w: version %d, this server knows %d", ErrBadRecord, version, recordVersion)
+		return r, fmt.Errorf("%w: version %d, this server supports %d", ErrBadRecord, version,
+			recordVersion)
 	}
 	r.Boot, p = string(p[2:2+name]), p[2+name:]
 	next := func() int64 {
@@ -95,13 +96,14 @@ func DecodeRecord(p []byte) (r Record, err error) {
 		*d = time.Duration(next())
 	}
 	r.Began, r.Since, r.Line.Since = UnixMs(next()), UnixMs(next()), UnixMs(next())
-	doubt, steps, settled := Doubt(p[1]), int(p[2]), int(p[3])
+	distrust, steps, settled := Doubt(p[1]), int(p[2]), int(p[3])
 	r.Line.Number, p = p[0], p[4:]
-	if doubt > DoubtStart || settled > steps || steps > stepsMax || len(p) != steps*stepBytes {
-		return r, fmt.Errorf("%w: doubt %d, %d of %d steps in %d bytes", ErrBadRecord, doubt, settled,
+	if distrust > DoubtStart || settled > steps || steps > stepsMax || len(p) != steps*stepBytes {
+		return r, fmt.Errorf("%w: distrust reason %d, %d of %d steps settled, %d bytes of steps",
+			ErrBadRecord, distrust, settled,
 			steps, len(p))
 	}
-	r.Doubt, r.Settled = doubt, settled
+	r.Doubt, r.Settled = distrust, settled
 	for range steps {
 		s := Step{From: UnixMs(next())}
 		s.Line.Since, s.At, s.To = UnixMs(next()), UnixMs(next()), UnixMs(next())

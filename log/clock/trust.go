@@ -5,47 +5,46 @@ import (
 	"time"
 )
 
-// trust is what a Guard thinks of the time of day. It is a pure structure: every call says how far
-// the time of day is ahead of the elapsed time (apart), and what the latter is. The server's time
-// is followed+elapsed: the time of day where that is believed, else what it would be by the time
-// that has passed.
+// trust is the state machine of a Guard. It reads no clock: callers pass the elapsed time and
+// offset, which is wall time minus elapsed time. The offset stays constant unless the wall clock is
+// set. Server time is serverOffset+elapsed, and serverOffset tracks offset while the clock is
+// trusted.
 type trust struct {
 	limits Limits
 
-	followed time.Duration // the server's time minus the elapsed time
-	trusted  time.Duration // the greatest that followed was since the clock was last accepted
-	began    UnixMs        // the least that the server's time was since the elapsed time goes on
-	// believed are the ranges of apart in which the time of day is followed again.
-	believed [2]span
+	serverOffset time.Duration // server time minus elapsed time
+	trusted      time.Duration // maximum serverOffset since the clock was last accepted
+	began        UnixMs        // minimum server time during this boot
+	// allowed holds the ranges of offset in which the wall clock is trusted.
+	allowed [2]span
 	history
-	offAt time.Duration // the elapsed time when the clock went off
-	told  time.Duration // what followed was with the last Change, or at the start
-	made  int           // steps so far, with those that are forgotten
-	// everywhere is how many of made are settled in partitions that are out of service, too: those are
-	// for the next start.
+	skewedAt  time.Duration // elapsed time when the clock became skewed
+	reported  time.Duration // serverOffset at the last Change, or at startup
+	stepCount int           // total number of steps, including dropped ones
+	// everywhere is the number of steps, out of stepCount, that were settled with no partition
+	// offline. The next run settles the later steps again.
 	everywhere int
 }
 
-// Limits say how far a Guard follows the time of day.
+// Limits bound the clock changes that a Guard trusts.
 type Limits struct {
-	// Jump is how far the time of day may go ahead of the time that has passed; 0: it is always
-	// followed.
+	// Jump is how far wall time may jump ahead of elapsed time. 0 disables the guard.
 	Jump time.Duration
-	// Downtime is how much time may seem to have passed between the last record of an earlier start of
-	// the machine and this one; 0: any.
+	// Downtime is the longest trusted gap between the last recorded time and the wall time after a
+	// reboot. 0 means no limit.
 	Downtime time.Duration
 }
 
-// Doubt says why the time of day is not followed.
+// Distrust is the reason why the wall clock is not trusted.
 type Doubt uint8
 
-// The reasons for a doubt.
+// The reasons for distrust.
 const (
 	NoDoubt Doubt = iota
-	// DoubtJump: it went ahead while the machine ran.
+	// DistrustJump means that the clock jumped forward while the machine was running.
 	DoubtJump
-	// DoubtStart: at a start it was far from the newest recorded time, and nobody can tell a long rest
-	// from a wrong clock.
+	// DistrustStart means that the clock was far from the last recorded time after a reboot, when a
+	// long downtime cannot be distinguished from a wrong clock.
 	DoubtStart
 )
 
@@ -54,202 +53,204 @@ type span struct{ low, high time.Duration }
 
 func (s span) has(d time.Duration) bool { return s.low <= d && d <= s.high }
 
-// setBackMax is how long a clock may have been set back for a start of the machine to expect it
-// where it was before: one that stays back was put right.
+// setBackMax is how long after the clock was set back a reboot may still restore its earlier value.
+// A clock that stays back for longer is assumed to have been corrected.
 const setBackMax = 24 * time.Hour
 
-// nowhere has nothing in it.
-var nowhere = span{low: 1}
+// emptySpan contains no value.
+var emptySpan = span{low: 1}
 
-// begin follows a clock of which nothing is known, or nothing that still counts.
-func (t *trust) begin(apart, elapsed time.Duration) {
-	t.followed, t.trusted, t.began, t.told = apart, apart, timeAt(apart, elapsed), apart
-	t.doubt, t.since = NoDoubt, notOff
-	t.believeRunning()
+// reset trusts the current wall time, regardless of earlier readings.
+func (t *trust) reset(offset, elapsed time.Duration) {
+	t.serverOffset, t.trusted, t.began, t.reported = offset, offset, timeAt(offset, elapsed), offset
+	t.distrust, t.since = NoDoubt, notSkewed
+	t.allowRunning()
 }
 
-// believeRunning is the rule while the machine runs: to be set back is no jump, nor is it to come
-// again to where it was trusted.
-func (t *trust) believeRunning() {
-	t.believed = [2]span{{math.MinInt64, add(t.trusted, t.limits.Jump)}, nowhere}
+// allowRunning sets the trusted range for a running machine. The clock may move back by any amount,
+// and forward to Limits.Jump beyond its highest trusted offset.
+func (t *trust) allowRunning() {
+	t.allowed = [2]span{{math.MinInt64, add(t.trusted, t.limits.Jump)}, emptySpan}
 }
 
-func (t *trust) believes(apart time.Duration) bool {
-	return t.believed[0].has(apart) || t.believed[1].has(apart)
+func (t *trust) allows(offset time.Duration) bool {
+	return t.allowed[0].has(offset) || t.allowed[1].has(offset)
 }
 
-// look takes a reading of the clock.
-func (t *trust) look(apart, elapsed time.Duration) Change {
-	if t.believes(apart) {
+// check updates the state with a clock reading and returns the transition.
+func (t *trust) check(offset, elapsed time.Duration) Change {
+	if t.allows(offset) {
 		was := t.history
-		change := t.changed(was, t.follow(apart, elapsed, t.since))
+		change := t.classify(was, t.adopt(offset, elapsed, t.since))
 		if change != Unchanged {
-			t.told = t.followed
+			t.reported = t.serverOffset
 		}
 		return change
 	}
-	if t.doubt != NoDoubt {
+	if t.distrust != NoDoubt {
 		return Unchanged
 	}
-	t.doubt = DoubtJump
-	t.goOff(timeAt(t.followed, elapsed), elapsed)
+	t.distrust = DoubtJump
+	t.markSkewed(timeAt(t.serverOffset, elapsed), elapsed)
 	return Jumped
 }
 
-// changed says what to tell of a clock that was followed. Small changes add up until they are told.
-func (t *trust) changed(was history, stepped bool) Change {
-	moved := t.followed - t.told
+// classify returns the Change to report after a trusted reading. Small adjustments accumulate until
+// they reach driftSlack.
+func (t *trust) classify(was history, stepped bool) Change {
+	moved := t.serverOffset - t.reported
 	switch {
-	case was.doubt != NoDoubt:
+	case was.distrust != NoDoubt:
 		return Agreed
-	case t.since != notOff && (was.since == notOff || t.since < was.since):
+	case t.since != notSkewed && (was.since == notSkewed || t.since < was.since):
 		return SetBack
 	case stepped:
 		return Returned
-	case moved <= -apartSlack || moved >= apartSlack:
+	case moved <= -driftSlack || moved >= driftSlack:
 		return Adjusted
 	}
 	return Unchanged
 }
 
-// goOff takes note that the clock is off from a time of the server on.
-func (t *trust) goOff(now UnixMs, elapsed time.Duration) {
-	if t.since == notOff {
-		t.line, t.offAt = Line{t.line.after(2), now}, elapsed
+// markSkewed records that the clock is skewed from server time now. It starts an epoch if the clock
+// was not skewed before.
+func (t *trust) markSkewed(now UnixMs, elapsed time.Duration) {
+	if t.since == notSkewed {
+		t.epoch, t.skewedAt = Line{t.epoch.after(2), now}, elapsed
 	}
 	t.since = min(t.since, now)
 }
 
-// follow takes the time of day for the server's. It reports whether that makes a step of which
-// others have to know. To be set back while it was believed is none: what is due later then waits
-// until the clock gets there. from is Step.From.
-func (t *trust) follow(apart, elapsed time.Duration, from UnixMs) (stepped bool) {
-	at, to := timeAt(t.followed, elapsed), timeAt(apart, elapsed)
-	ahead := apart - t.followed
-	stepped = t.since != notOff && (ahead > t.limits.Jump || ahead < -t.limits.Jump)
+// adopt sets server time to wall time, and reports whether that recorded a Step, with from as
+// Step.From. Setting back a clock that is not skewed is not a step: pending records wait until the
+// clock reaches their due time.
+func (t *trust) adopt(offset, elapsed time.Duration, from UnixMs) (stepped bool) {
+	at, to := timeAt(t.serverOffset, elapsed), timeAt(offset, elapsed)
+	ahead := offset - t.serverOffset
+	stepped = t.since != notSkewed && (ahead > t.limits.Jump || ahead < -t.limits.Jump)
 	if stepped {
-		t.step(Step{From: from, Line: t.line, At: at, To: to, By: ahead})
-		t.line = Line{t.line.after(1), to}
+		t.addStep(Step{From: from, Line: t.epoch, At: at, To: to, By: ahead})
+		t.epoch = Line{t.epoch.after(1), to}
 	}
 	t.began = min(t.began, to)
-	t.doubt, t.followed, t.trusted = NoDoubt, apart, max(t.trusted, apart)
-	if t.trusted-apart > t.limits.Jump {
-		t.goOff(to, elapsed)
+	t.distrust, t.serverOffset, t.trusted = NoDoubt, offset, max(t.trusted, offset)
+	if t.trusted-offset > t.limits.Jump {
+		t.markSkewed(to, elapsed)
 	} else {
-		t.since = notOff
+		t.since = notSkewed
 	}
-	t.believeRunning()
+	t.allowRunning()
 	return stepped
 }
 
-// step remembers one.
-func (t *trust) step(s Step) {
-	t.steps = append(t.steps[:len(t.steps):len(t.steps)], s) // others may hold the old ones
+// addStep appends s to the history, and drops the oldest step beyond stepsMax.
+func (t *trust) addStep(s Step) {
+	t.steps = append(t.steps[:len(t.steps):len(t.steps)], s) // Copy: views share the slice.
 	if len(t.steps) > stepsMax {
 		t.steps = t.steps[1:]
 		t.settled = max(0, t.settled-1)
 	}
-	t.made++
+	t.stepCount++
 }
 
-// jump is how far the time of day is ahead of the trusted time while it is not believed, else 0.
-func (t *trust) jump(apart time.Duration) time.Duration {
-	if t.doubt == NoDoubt {
+// jump returns how far an untrusted clock is ahead of the trusted time, or 0 if the clock is
+// trusted.
+func (t *trust) jump(offset time.Duration) time.Duration {
+	if t.distrust == NoDoubt {
 		return 0
 	}
-	return apart - t.trusted
+	return offset - t.trusted
 }
 
-// accept trusts the clock as it is, and returns by how much it was ahead of the time that was
-// trusted; behind it if negative. Of one that is trusted already it changes nothing.
-func (t *trust) accept(apart, elapsed time.Duration) (jump time.Duration) {
-	if jump = t.jump(apart); jump != 0 {
-		t.trusted = apart
-		t.follow(apart, elapsed, t.began)
-		t.told = t.followed
+// accept implements Guard.Accept.
+func (t *trust) accept(offset, elapsed time.Duration) (jump time.Duration) {
+	if jump = t.jump(offset); jump != 0 {
+		t.trusted = offset
+		t.adopt(offset, elapsed, t.began)
+		t.reported = t.serverOffset
 	}
 	return jump
 }
 
-// resume goes on where an earlier process has stopped.
-func (t *trust) resume(r Record, boot string, apart, elapsed time.Duration) {
-	defer func() { t.told = t.followed }()
-	t.steps, t.settled, t.made, t.everywhere = r.Steps, r.Settled, len(r.Steps), r.Settled
-	t.since, t.line = r.Since, r.Line
+// resume restores the state that the previous run saved in r, and applies the current reading.
+func (t *trust) resume(r Record, boot string, offset, elapsed time.Duration) {
+	defer func() { t.reported = t.serverOffset }()
+	t.steps, t.settled, t.stepCount, t.everywhere = r.Steps, r.Settled, len(r.Steps), r.Settled
+	t.since, t.epoch = r.Since, r.Line
 	if r.Boot != "" && r.Boot == boot {
-		t.resumeRunning(&r, apart, elapsed)
+		t.resumeRunning(&r, offset, elapsed)
 		return
 	}
-	near, again := t.believeStarting(&r, elapsed)
-	t.followed = r.Followed + r.Elapsed - elapsed
-	t.trusted, t.began, t.doubt = t.followed, timeAt(t.followed, elapsed), NoDoubt
-	t.offAt = elapsed - (r.Elapsed - r.OffAt)
+	near, restored := t.rebootRanges(&r, elapsed)
+	t.serverOffset = r.Followed + r.Elapsed - elapsed
+	t.trusted, t.began, t.distrust = t.serverOffset, timeAt(t.serverOffset, elapsed), NoDoubt
+	t.skewedAt = elapsed - (r.Elapsed - r.OffAt)
 	switch {
-	case again.has(apart):
-		t.follow(apart, elapsed, t.since)
-	case near.has(apart):
-		// What has passed is the rest between the two starts.
-		t.begin(apart, elapsed)
-		if again != nowhere {
-			t.trusted, t.since = apart+r.Trusted-r.Followed, r.Since // it stays set back
-			t.believeRunning()
+	case restored.has(offset):
+		t.adopt(offset, elapsed, t.since)
+	case near.has(offset):
+		// The gap since the record is a plausible downtime.
+		t.reset(offset, elapsed)
+		if restored != emptySpan {
+			t.trusted, t.since = offset+r.Trusted-r.Followed, r.Since // The clock is still set back.
+			t.allowRunning()
 		}
 	default:
-		t.doubt, t.believed = DoubtStart, [2]span{near, again}
-		t.goOff(timeAt(t.followed, elapsed), elapsed)
+		t.distrust, t.allowed = DoubtStart, [2]span{near, restored}
+		t.markSkewed(timeAt(t.serverOffset, elapsed), elapsed)
 	}
 }
 
-// resumeRunning goes on in the same start of the machine: the elapsed time has gone on, and nothing
-// has happened but that nobody looked. What the clock has come to since may have begun just behind
-// the record.
-func (t *trust) resumeRunning(r *Record, apart, elapsed time.Duration) {
-	t.followed, t.trusted, t.began, t.offAt = r.Followed, r.Trusted, r.Began, r.OffAt
-	t.doubt, t.believed = r.Doubt, r.Believed
-	if t.doubt != DoubtStart {
-		t.believeRunning()
+// resumeRunning resumes after a process restart without a reboot, so elapsed time is comparable
+// with the record's. Any change of the clock is assumed to have happened right after the record was
+// saved.
+func (t *trust) resumeRunning(r *Record, offset, elapsed time.Duration) {
+	t.serverOffset, t.trusted, t.began, t.skewedAt = r.Followed, r.Trusted, r.Began, r.OffAt
+	t.distrust, t.allowed = r.Doubt, r.Believed
+	if t.distrust != DoubtStart {
+		t.allowRunning()
 	}
-	if seen := timeAt(apart, r.Elapsed); t.believes(apart) {
+	if seen := timeAt(offset, r.Elapsed); t.allows(offset) {
 		t.began = min(t.began, seen)
-		if t.since != notOff {
+		if t.since != notSkewed {
 			t.since = min(t.since, seen)
 		}
 	}
 	switch {
-	case t.doubt != NoDoubt:
-	case !t.believes(apart):
-		t.doubt = DoubtJump
-		t.goOff(timeAt(t.followed, r.Elapsed), elapsed)
-	case t.since == notOff && t.trusted-apart > t.limits.Jump:
-		t.followed = apart // To be set back while it was believed is no step.
-		t.goOff(timeAt(apart, r.Elapsed), elapsed)
+	case t.distrust != NoDoubt:
+	case !t.allows(offset):
+		t.distrust = DoubtJump
+		t.markSkewed(timeAt(t.serverOffset, r.Elapsed), elapsed)
+	case t.since == notSkewed && t.trusted-offset > t.limits.Jump:
+		t.serverOffset = offset // Setting back a clock that is not skewed is not a step.
+		t.markSkewed(timeAt(offset, r.Elapsed), elapsed)
 	}
 }
 
-// believeStarting is the rule after a start of the machine, which lets nobody tell a long rest from
-// a wrong clock: near the newest recorded time, or again where the clock was before it was set
-// back.
-func (t *trust) believeStarting(r *Record, elapsed time.Duration) (near, again span) {
-	base, rest := r.Followed+r.Elapsed-elapsed, t.limits.Downtime
-	if rest == 0 {
-		rest = math.MaxInt64
+// rebootRanges returns the offsets to trust after a reboot, when a long downtime cannot be
+// distinguished from a wrong clock. near starts at the last recorded time. restored starts where
+// the clock would be had it not recently been set back, and may be empty.
+func (t *trust) rebootRanges(r *Record, elapsed time.Duration) (near, restored span) {
+	base, downtime := r.Followed+r.Elapsed-elapsed, t.limits.Downtime
+	if downtime == 0 {
+		downtime = math.MaxInt64
 	}
-	most := rest
+	limit := downtime
 	if r.Doubt != NoDoubt && r.Jump > 0 {
-		// The clock that was wrong has gone on meanwhile. One that is right again is behind it.
-		most = min(rest, max(0, r.Jump-t.limits.Jump-1))
+		// A clock that is still wrong is at least r.Jump ahead, so trust only earlier values.
+		limit = min(downtime, max(0, r.Jump-t.limits.Jump-1))
 	}
-	near = span{base - t.limits.Jump, add(base, most)}
+	near = span{base - t.limits.Jump, add(base, limit)}
 	back := r.Trusted - r.Followed
 	if r.Doubt != NoDoubt || back <= t.limits.Jump || r.Elapsed-r.OffAt > setBackMax {
-		return near, nowhere
+		return near, emptySpan
 	}
-	return near, span{base + back - t.limits.Jump, add(base+back, rest)}
+	return near, span{base + back - t.limits.Jump, add(base+back, downtime)}
 }
 
-// timeAt is a time of day, given how far it is ahead of the elapsed time.
-func timeAt(apart, elapsed time.Duration) UnixMs {
-	at := apart + elapsed
+// timeAt returns offset+elapsed as a Unix time.
+func timeAt(offset, elapsed time.Duration) UnixMs {
+	at := offset + elapsed
 	ms := at / time.Millisecond
 	if at%time.Millisecond < 0 {
 		ms-- // rounded down, also before 1970
@@ -257,7 +258,7 @@ func timeAt(apart, elapsed time.Duration) UnixMs {
 	return UnixMs(ms)
 }
 
-// add saturates: the bounds may be as long as one likes.
+// add returns a+b, saturating on positive overflow, because the limits may be arbitrarily large.
 func add(a, b time.Duration) time.Duration {
 	if sum := a + b; b < 0 || sum >= a {
 		return sum
