@@ -1,16 +1,19 @@
-// Package compaction decides what compaction keeps of a log, batch by batch. It knows nothing of
-// files: package log feeds it and writes what it returns.
+// Package compaction decides which records log compaction retains, batch by batch. It does no I/O:
+// package log supplies the batches and writes the results.
 //
-// A pass has two halves, as in Kafka's Cleaner. A [Mapper] reads the batches that were not
-// compacted yet and notes the last offset of each key in an [OffsetMap] of fixed size. A [Filter]
-// then reads all batches from the log's start and returns what is left of each. When the map is
-// full, the pass ends at the record that did not fit, and the next pass goes on there.
+// A pass has two phases, as in Kafka's Cleaner. A [Mapper] reads the batches that are not yet
+// compacted, and stores the last offset of each key in a fixed-size [OffsetMap]. A [Filter] then
+// reads all batches from the start of the log, and returns the retained part of each. If the map
+// fills up, the pass ends at the record that did not fit, and the next pass resumes there.
 //
-// A [RecordFilter] is for a log whose owner knows which records are needed: it has no rules.
+// A [RecordFilter] has no rules of its own. It serves logs whose owner selects the records to
+// retain.
 //
-// The rules are those of Kafka 3.9's core/src/main/scala/kafka/log/LogCleaner.scala (Cleaner and
-// CleanedTransactionMetadata) and clients' MemoryRecords.filterTo, with two that are stricter. Of
-// what was compacted, the last batch keeps a record: some clients cannot read past empty batches
-// at the end of a log. And a tombstone gets its delete horizon only from a pass whose map reaches
-// beyond its batch, which is the pass that removes all older records of its key.
+// The rules follow Kafka 3.9's core/src/main/scala/kafka/log/LogCleaner.scala (Cleaner and
+// CleanedTransactionMetadata) and MemoryRecords.filterTo. Two rules are stricter:
+//
+//   - The last compacted batch keeps a record, because some clients cannot read past empty batches
+//     at the end of a log.
+//   - A tombstone gets its delete horizon only in a pass whose map covers its entire batch. That
+//     pass removes all older records of its key.
 package compaction

@@ -8,54 +8,55 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// LastRecord is the last that a producer has written to a log: what a batch must hold to be kept
-// for its sequence or epoch.
+// LastRecord identifies a producer's last batch in a log, which is retained for its sequence or
+// epoch.
 type LastRecord struct {
-	// LastOffset is the last offset of its last batch of records, NoOffset if there is none: then
-	// its last marker is kept, by epoch.
+	// LastOffset is the last offset of the producer's last data batch. If it is NoOffset, the
+	// producer's markers with Epoch are retained instead.
 	LastOffset batch.Offset
 	Epoch      batch.ProducerEpoch
 }
 
-// Rules are what a Filter decides by.
+// Rules are the inputs of a Filter for one pass.
 type Rules struct {
 	Map               *OffsetMap   // Map holds the last offset of each key.
 	Now               batch.UnixMs // Now is the time of the pass.
 	DeleteRetentionMs int64        // DeleteRetentionMs is how long a tombstone is kept.
-	ExpiredBy         batch.UnixMs // ExpiredBy is by which time that is judged; 0: Now.
+	ExpiredBy         batch.UnixMs // ExpiredBy is compared with delete horizons; 0 means Now.
 	Aborted           []AbortedTxn // Aborted are the aborted transactions of the log.
-	// CleanTo is the end of what was compacted before this pass. Only below it a marker may go: until
-	// then readers are told of the transaction, and wait for its marker.
+	// CleanTo is the end offset of the range that earlier passes compacted. A marker may be removed
+	// only below it. Above it, fetch responses still list the aborted transaction, and consumers wait
+	// for its marker.
 	CleanTo batch.Offset
-	// Producers are the active producers. The last batch of each stays, without records if need
-	// be: it holds the sequence that the producer's next batch must follow.
+	// Producers are the active producers. Each one's last batch is retained, even if empty, because it
+	// holds the sequence that the producer's next batch must follow.
 	Producers map[batch.ProducerID]LastRecord
 }
 
-// Floor is what must stay of a batch, whatever the rules say.
+// MinKeep is the minimum part of a batch to retain, regardless of the rules.
 type Floor int8
 
-// The floors.
+// The values of MinKeep.
 const (
-	// Nothing need stay.
+	// Nothing allows the entire batch to be removed.
 	Nothing Floor = iota
-	// Header keeps the batch, without records if need be: the last one of a segment, so that the
-	// segment ends where it did.
+	// Header retains at least the batch header. It applies to the last batch of a segment, so that the
+	// segment keeps its end offset.
 	Header
-	// Record keeps the batch with its last record, unless that was aborted: the last one of what
-	// is compacted, so that a client that reads to the end gets there.
+	// Record also retains the last record, unless it was aborted. It applies to the last compacted
+	// batch, so that a consumer can reach the end of the log.
 	Record
 )
 
-// Counts are what a filter has seen.
+// Counts are the totals of a filter's input and output.
 type Counts struct {
 	Batches, BatchesKept int64
 	Records, RecordsKept int64
-	Changed              int64 // Changed counts batches that are not left as they were.
+	Changed              int64 // Changed counts rewritten and removed batches.
 }
 
-// Add counts a batch and what was left of it, which may be nothing, and reports whether that
-// differs.
+// Add counts batch b and its retained part left, which may be empty. It reports whether they
+// differ.
 func (c *Counts) Add(b, left batch.Batch) (changed bool) {
 	c.Batches++
 	c.Records += int64(b.Count())
@@ -69,7 +70,8 @@ func (c *Counts) Add(b, left batch.Batch) (changed bool) {
 	return changed
 }
 
-// Filter returns what compaction leaves of the batches of a log, from its start on, in order.
+// Filter applies the compaction rules to a log. It must receive the batches in order, from the
+// start of the log.
 type Filter struct {
 	rules   Rules
 	txns    *Transactions
@@ -79,78 +81,78 @@ type Filter struct {
 // NewFilter returns a Filter for one pass.
 func NewFilter(r Rules) *Filter { return &Filter{rules: r, txns: NewTransactions(r.Aborted)} }
 
-// Append appends to dst what stays of the next batch: nothing, the batch as it is, or another one
-// with the same offsets.
-func (f *Filter) Append(dst []byte, b batch.Batch, floor Floor) ([]byte, error) {
-	left, err := f.judge(b, floor)
+// Append appends the retained part of the next batch to dst: nothing, the unchanged batch, or a
+// rewritten batch with the same offsets.
+func (f *Filter) Append(dst []byte, b batch.Batch, minKeep Floor) ([]byte, error) {
+	left, err := f.decide(b, minKeep)
 	if err != nil && Unreadable(err) {
-		return append(dst, b...), nil // Whatever it holds, it is the only copy.
+		return append(dst, b...), nil // Keep an unreadable batch: it is the only copy.
 	}
 	if err != nil {
 		return dst, err
 	}
-	left.header = floor != Nothing || f.lastOfProducer(b)
-	return f.records.leave(dst, b, left)
+	left.header = minKeep != Nothing || f.lastOfProducer(b)
+	return f.records.appendRetained(dst, b, left)
 }
 
-func (f *Filter) judge(b batch.Batch, floor Floor) (remains, error) {
+func (f *Filter) decide(b batch.Batch, minKeep Floor) (outcome, error) {
 	if b.IsControl() {
-		return f.judgeControl(b, floor)
+		return f.decideControl(b, minKeep)
 	}
 	if f.txns.Data(b) {
-		return remains{horizon: batch.NoTimestamp}, nil
+		return outcome{horizon: batch.NoTimestamp}, nil
 	}
-	return f.judgeRecords(b, floor)
+	return f.decideRecords(b, minKeep)
 }
 
-// judgeControl keeps a marker for as long as there are records of its transaction, and then for as
-// long as a tombstone: a reader may have met a record before it was removed.
-func (f *Filter) judgeControl(b batch.Batch, floor Floor) (remains, error) {
-	left := remains{horizon: batch.NoTimestamp}
-	spent, err := f.txns.Control(b)
+// decideControl retains a marker while records of its transaction remain, and then for as long as a
+// tombstone. A consumer may have read a record just before it was removed.
+func (f *Filter) decideControl(b batch.Batch, minKeep Floor) (outcome, error) {
+	left := outcome{horizon: batch.NoTimestamp}
+	obsolete, err := f.txns.Control(b)
 	if err != nil {
 		return left, err
 	}
-	if spent && floor != Record && f.expired(b) && b.LastOffset() < f.rules.CleanTo {
+	if obsolete && minKeep != Record && f.expired(b) && b.LastOffset() < f.rules.CleanTo {
 		return left, nil
 	}
-	if spent {
+	if obsolete {
 		left.horizon = f.horizon()
 	}
-	left.records, err = f.records.judge(b, func(batch.Record, batch.Offset) bool { return true })
+	left.records, err = f.records.decide(b, func(batch.Record, batch.Offset) bool { return true })
 	return left, err
 }
 
-func (f *Filter) judgeRecords(b batch.Batch, floor Floor) (remains, error) {
-	left := remains{horizon: batch.NoTimestamp}
+func (f *Filter) decideRecords(b batch.Batch, minKeep Floor) (outcome, error) {
+	left := outcome{horizon: batch.NoTimestamp}
 	expired := f.expired(b)
-	// Behind the map's end, older records of the keys may still be there. Kafka sets the horizon
-	// all the same, so that the pass that removes those can remove the tombstone at once.
-	datable := b.LastOffset() <= f.rules.Map.Latest()
+	// Beyond the map's end, older records with the tombstone's key may remain. Kafka sets the horizon
+	// anyway, with the result that one later pass can remove both those records and the tombstone.
+	mapped := b.LastOffset() <= f.rules.Map.Latest()
 	var err error
-	left.records, err = f.records.judge(b, func(rec batch.Record, o batch.Offset) bool {
-		stays := f.records.isFloor(b, floor) || f.stays(rec, o, expired)
-		if stays && rec.Value == nil && datable {
-			// The clock of the tombstone starts now: only from here on does a reader that begins at
-			// the log's start find it where it finds no older record of its key.
+	left.records, err = f.records.decide(b, func(rec batch.Record, o batch.Offset) bool {
+		retains := f.records.mustKeep(b, minKeep) || f.retains(rec, o, expired)
+		if retains && rec.Value == nil && mapped {
+			// The tombstone's retention starts with this pass, because only now can a consumer that starts
+			// at the beginning no longer see an older record of the key.
 			left.horizon = f.horizon()
 		}
-		return stays
+		return retains
 	})
 	return left, err
 }
 
-// stays decides on one record that was not aborted.
-func (f *Filter) stays(rec batch.Record, o batch.Offset, expired bool) bool {
+// retains reports whether to keep a record that was not aborted.
+func (f *Filter) retains(rec batch.Record, o batch.Offset, expired bool) bool {
 	if o > f.rules.Map.Latest() {
 		return true
 	}
-	// One without a key is of a time before the topic was compacted. It is nobody's last.
+	// A record without a key dates from before compaction was enabled, and is removed.
 	return rec.Key != nil && o >= f.rules.Map.Get(rec.Key) && (rec.Value != nil || !expired)
 }
 
-// horizon returns until when a tombstone stays that is dated now. The longest retention that can be
-// asked for is for ever.
+// horizon returns the delete horizon to set in this pass. It saturates, so the maximum retention
+// means forever.
 func (f *Filter) horizon() batch.UnixMs {
 	now, keep := f.rules.Now, batch.UnixMs(f.rules.DeleteRetentionMs)
 	if keep > math.MaxInt64-now {
@@ -159,13 +161,13 @@ func (f *Filter) horizon() batch.UnixMs {
 	return now + keep
 }
 
-// expired says whether the batch's tombstones or marker have been kept for long enough.
+// expired reports whether the batch's tombstones or marker have been kept for long enough.
 func (f *Filter) expired(b batch.Batch) bool {
 	horizon, ok := b.DeleteHorizon()
 	return ok && horizon <= cmp.Or(f.rules.ExpiredBy, f.rules.Now)
 }
 
-// lastOfProducer says whether the batch is the last one of an active producer.
+// lastOfProducer reports whether the batch is the last one of an active producer.
 func (f *Filter) lastOfProducer(b batch.Batch) bool {
 	last, ok := f.rules.Producers[b.ProducerID()]
 	if !ok || b.ProducerID() < 0 {

@@ -14,16 +14,16 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// rec is a record of a test: its key, its value, "-" for none.
+// rec is a test record. "-" stands for a null key or value.
 type rec struct{ key, value string }
 
-// built is how a test's batch is made.
-type built struct {
+// batchSpec describes a test batch.
+type batchSpec struct {
 	batch.BuilderOptions
 	records []rec
 }
 
-func (b built) at(t *testing.T, base batch.Offset) batch.Batch {
+func (b batchSpec) at(t *testing.T, base batch.Offset) batch.Batch {
 	t.Helper()
 	if b.ProducerID == 0 {
 		b.BuilderOptions = b.NoProducer()
@@ -59,24 +59,24 @@ const (
 )
 
 // marker returns a commit or abort marker.
-func marker(kind uint16, id batch.ProducerID) built {
+func marker(kind uint16, id batch.ProducerID) batchSpec {
 	key := binary.BigEndian.AppendUint16(nil, 0)
 	key = binary.BigEndian.AppendUint16(key, kind)
-	return built{
+	return batchSpec{
 		batch.BuilderOptions{Attributes: transactional | control, ProducerID: id, BaseSequence: -1},
 		[]rec{{string(key), "\x00\x00\x00\x00\x00\x01"}},
 	}
 }
 
 // txn returns a batch of a transaction.
-func txn(id batch.ProducerID, records ...rec) built {
-	return built{batch.BuilderOptions{Attributes: transactional, ProducerID: id}, records}
+func txn(id batch.ProducerID, records ...rec) batchSpec {
+	return batchSpec{batch.BuilderOptions{Attributes: transactional, ProducerID: id}, records}
 }
 
-func plain(records ...rec) built { return built{records: records} }
+func plain(records ...rec) batchSpec { return batchSpec{records: records} }
 
-// lay lays batches out one behind the other.
-func lay(t *testing.T, bs ...built) (out []batch.Batch) {
+// buildLog builds the batches at consecutive offsets from 0.
+func buildLog(t *testing.T, bs ...batchSpec) (out []batch.Batch) {
 	t.Helper()
 	next := batch.Offset(0)
 	for _, b := range bs {
@@ -92,7 +92,7 @@ type pass struct {
 	rules    Rules
 	from     batch.Offset
 	mapBytes int64
-	floors   map[int]Floor
+	minKeeps map[int]Floor
 }
 
 func (p pass) run(t *testing.T, in []batch.Batch) (out []batch.Batch) {
@@ -120,7 +120,7 @@ func (p pass) run(t *testing.T, in []batch.Batch) (out []batch.Batch) {
 	}
 	f := NewFilter(p.rules)
 	for i, b := range in {
-		got, err := f.Append([]byte("x"), b, p.floors[i])
+		got, err := f.Append([]byte("x"), b, p.minKeeps[i])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -137,7 +137,7 @@ func (p pass) run(t *testing.T, in []batch.Batch) (out []batch.Batch) {
 	return out
 }
 
-// checkSame makes sure that what is left of a batch has the fields that must stay.
+// checkSame checks that compaction preserved the header fields that must not change.
 func checkSame(t *testing.T, b, left batch.Batch) {
 	t.Helper()
 	type fields struct {
@@ -164,11 +164,11 @@ func checkSame(t *testing.T, b, left batch.Batch) {
 		t.Errorf("codec %v became %v", b.Codec(), left.Codec())
 	}
 	if left.Count() == 0 && left.Codec() != compression.None {
-		t.Errorf("an empty batch has codec %v, which inflates nothing", left.Codec())
+		t.Errorf("an empty batch has codec %v, want none", left.Codec())
 	}
 }
 
-// show is the records that are left, as offset=key:value, and e for a batch without any.
+// show formats the records as offset=key:value, and an empty batch as e followed by its offsets.
 func show(t *testing.T, bs []batch.Batch) string {
 	t.Helper()
 	var out []string
@@ -222,13 +222,13 @@ func TestLastValuePerKey(t *testing.T) {
 	for codec := compression.None; codec <= compression.Zstd; codec++ {
 		b := plain(rec{"a", "1"}, rec{"b", "1"}, rec{"a", "2"})
 		b.Codec, b.Attributes = codec, batch.AttrMark
-		in := lay(t, b, plain(rec{"c", "1"}), plain(rec{"b", "2"}, rec{"", "empty"}), plain(rec{"-", "x"}))
+		in := buildLog(t, b, plain(rec{"c", "1"}), plain(rec{"b", "2"}, rec{"", "empty"}), plain(rec{"-", "x"}))
 		out := pass{}.run(t, in)
 		expect(t, out, "[2=a:2 3=c:1 4=b:2 5=:empty]")
 		if !bytes.Equal(out[1], in[1]) || !bytes.Equal(out[2], in[2]) {
-			t.Error("batches of which all stays were changed")
+			t.Error("fully retained batches were changed")
 		}
-		// What was compacted stays as it is.
+		// A second pass changes nothing.
 		again := pass{}.run(t, out)
 		if !slices.EqualFunc(out, again, func(a, b batch.Batch) bool { return bytes.Equal(a, b) }) {
 			t.Error("a second pass changed something")
@@ -247,7 +247,7 @@ func TestLogAppendTimeStays(t *testing.T) {
 }
 
 func TestTombstoneLivesUntilItsHorizon(t *testing.T) {
-	in := lay(t, plain(rec{"a", "1"}, rec{"b", "1"}), plain(rec{"a", "-"}, rec{"c", "1"}))
+	in := buildLog(t, plain(rec{"a", "1"}, rec{"b", "1"}), plain(rec{"a", "-"}, rec{"c", "1"}))
 	out := pass{rules: Rules{Now: 100_000, DeleteRetentionMs: 50}}.run(t, in)
 	expect(t, out, "[1=b:1 2=a:- 3=c:1]")
 	if h, ok := out[1].DeleteHorizon(); !ok || h != 100_050 {
@@ -266,21 +266,21 @@ func TestTombstoneLivesUntilItsHorizon(t *testing.T) {
 	}
 }
 
-// TestTombstoneBehindTheMapGetsNoHorizon fills the map before a tombstone. Its time must not run
-// before the pass that removes what it has replaced: a reader that has just met the older record
-// would find neither that one gone nor the tombstone there.
+// TestTombstoneBeyondMapGetsNoHorizon fills the map before it reaches a tombstone. The tombstone's
+// retention must not start until the older record is removed. Otherwise a consumer could read the
+// older record and miss the tombstone.
 func TestTombstoneBehindTheMapGetsNoHorizon(t *testing.T) {
 	records := []rec{{"a", "1"}}
 	for i := range 20 {
 		records = append(records, rec{fmt.Sprint(i), "1"})
 	}
-	in := lay(t, plain(records...), plain(rec{"b", "1"}, rec{"a", "-"}), plain(rec{"c", "1"}))
+	in := buildLog(t, plain(records...), plain(rec{"b", "1"}, rec{"a", "-"}), plain(rec{"c", "1"}))
 	rules := Rules{Now: 1000, DeleteRetentionMs: 50}
 	part := pass{rules: rules, mapBytes: 1}.run(t, in)
 	if h, ok := part[1].DeleteHorizon(); ok {
 		t.Errorf("delete horizon = %d before the older record is gone", h)
 	}
-	// The next pass reads all, long after: it removes the older record, and only now the time runs.
+	// A much later pass covers the entire log. It removes the older record and sets the horizon.
 	rules.Now = 5000
 	out := pass{rules: rules}.run(t, part)
 	if h, ok := out[1].DeleteHorizon(); !ok || h != 5050 {
@@ -289,21 +289,21 @@ func TestTombstoneBehindTheMapGetsNoHorizon(t *testing.T) {
 	if got := show(t, out); strings.Contains(got, "=a:1") || !strings.Contains(got, "=a:-") {
 		t.Errorf("left %s", got)
 	}
-	// A map that ends within the batch is not enough either: a horizon is the whole batch's.
-	two := lay(t, plain(rec{"a", "1"}), plain(rec{"b", "-"}, rec{"a", "-"}))
+	// A map that ends inside the batch is not enough, because a horizon applies to the entire batch.
+	two := buildLog(t, plain(rec{"a", "1"}), plain(rec{"b", "-"}, rec{"a", "-"}))
 	f := NewFilter(Rules{Map: &OffsetMap{slots: make([]slot, 8), latest: 1}, Now: 10})
 	left, err := f.Append(nil, two[1], Nothing)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if h, ok := batch.Batch(left).DeleteHorizon(); ok {
-		t.Errorf("delete horizon = %d of a batch that was looked at in part", h)
+		t.Errorf("delete horizon = %d in a partly mapped batch", h)
 	}
 }
 
 // TestTombstoneIsKeptForEver asks for the longest delete.retention.ms that there is.
 func TestTombstoneIsKeptForEver(t *testing.T) {
-	in := lay(t, plain(rec{"a", "1"}), plain(rec{"a", "-"}))
+	in := buildLog(t, plain(rec{"a", "1"}), plain(rec{"a", "-"}))
 	rules := Rules{Now: 100_000, DeleteRetentionMs: math.MaxInt64}
 	out := in
 	for range 3 {
@@ -314,28 +314,28 @@ func TestTombstoneIsKeptForEver(t *testing.T) {
 }
 
 func TestFloors(t *testing.T) {
-	in := lay(t, plain(rec{"a", "1"}), plain(rec{"a", "2"}, rec{"b", "-"}))
+	in := buildLog(t, plain(rec{"a", "1"}), plain(rec{"a", "2"}, rec{"b", "-"}))
 	late := Rules{Now: 1000, DeleteRetentionMs: 0}
 	first := pass{rules: late}.run(t, in)
 	expect(t, first, "[1=a:2 2=b:-]")
 	late.Now++
 	expect(t, pass{rules: late}.run(t, first), "[1=a:2]")
-	gone := lay(t, plain(rec{"a", "1"}, rec{"b", "1"}), plain(rec{"a", "2"}, rec{"b", "2"}))
-	expect(t, pass{floors: map[int]Floor{0: Header}}.run(t, gone), "[e0-1 2=a:2 3=b:2]")
-	// A batch that ends what is compacted keeps its last record, though it be an old tombstone.
-	end := lay(t, plain(rec{"a", "1"}, rec{"a", "-"}))
-	p := pass{rules: Rules{Now: 1000}, floors: map[int]Floor{0: Record}}
+	gone := buildLog(t, plain(rec{"a", "1"}, rec{"b", "1"}), plain(rec{"a", "2"}, rec{"b", "2"}))
+	expect(t, pass{minKeeps: map[int]Floor{0: Header}}.run(t, gone), "[e0-1 2=a:2 3=b:2]")
+	// The last compacted batch keeps its last record, even an expired tombstone.
+	end := buildLog(t, plain(rec{"a", "1"}, rec{"a", "-"}))
+	p := pass{rules: Rules{Now: 1000}, minKeeps: map[int]Floor{0: Record}}
 	once := p.run(t, end)
 	p.rules.Now = 2000
 	expect(t, p.run(t, once), "[1=a:-]")
-	p.floors = nil
+	p.minKeeps = nil
 	expect(t, p.run(t, once), "[]")
 }
 
 func TestLastBatchOfAnActiveProducerStays(t *testing.T) {
 	a := plain(rec{"a", "1"}, rec{"a", "2"})
 	a.ProducerID, a.ProducerEpoch, a.BaseSequence = 5, 3, 40
-	in := lay(t, a, plain(rec{"a", "3"}))
+	in := buildLog(t, a, plain(rec{"a", "3"}))
 	active := Rules{Producers: map[batch.ProducerID]LastRecord{5: {LastOffset: 1, Epoch: 3}}}
 	out := pass{rules: active}.run(t, in)
 	expect(t, out, "[e0-1 2=a:3]")
@@ -349,7 +349,7 @@ func TestLastBatchOfAnActiveProducerStays(t *testing.T) {
 }
 
 func TestAbortedRecordsGoAndTheirMarkerLater(t *testing.T) {
-	in := lay(t,
+	in := buildLog(t,
 		plain(rec{"a", "1"}),                 // 0
 		txn(9, rec{"a", "2"}, rec{"b", "1"}), // 1, 2: aborted
 		txn(8, rec{"c", "1"}),                // 3: committed
@@ -364,7 +364,7 @@ func TestAbortedRecordsGoAndTheirMarkerLater(t *testing.T) {
 		Aborted: []AbortedTxn{{Producer: 9, First: 1, Last: 4}},
 	}
 	out := pass{rules: rules}.run(t, in)
-	// The abort marker stays: this pass has met its records.
+	// The abort marker is retained, because this pass has seen its records.
 	expect(t, out, "[0=a:1 3=c:1 4=marker 5=marker 6=d:1 7=marker 8=z:1]")
 	if _, ok := out[2].DeleteHorizon(); ok {
 		t.Error("the marker has a horizon while its records were there")
@@ -378,7 +378,7 @@ func TestAbortedRecordsGoAndTheirMarkerLater(t *testing.T) {
 	rules.Now = 2050
 	out = pass{rules: rules}.run(t, out)
 	expect(t, out, "[0=a:1 3=c:1 5=marker 6=d:1 7=marker 8=z:1]")
-	// When the committed record is replaced, its marker follows.
+	// Once the committed record is replaced, later passes remove its marker.
 	out = append(out, plain(rec{"c", "2"}).at(t, 9))
 	out = pass{rules: rules}.run(t, out)
 	expect(t, out, "[0=a:1 5=marker 6=d:1 7=marker 8=z:1 9=c:2]")
@@ -388,10 +388,10 @@ func TestAbortedRecordsGoAndTheirMarkerLater(t *testing.T) {
 	expect(t, pass{rules: rules}.run(t, out), "[0=a:1 6=d:1 7=marker 8=z:1 9=c:2]")
 }
 
-// TestMarkerStaysWhileReadersAreToldOfIt: a pass that was cut short leaves an aborted transaction
-// without records and not compacted. A reader still waits for its marker.
+// TestMarkerRetainedAboveCleanTo covers an interrupted pass, which removes the records of an
+// aborted transaction but does not advance CleanTo. Consumers still wait for the marker.
 func TestMarkerStaysWhileReadersAreToldOfIt(t *testing.T) {
-	in := lay(t, txn(9, rec{"a", "1"}), marker(markerAbort, 9), plain(rec{"z", "1"}))
+	in := buildLog(t, txn(9, rec{"a", "1"}), marker(markerAbort, 9), plain(rec{"z", "1"}))
 	rules := Rules{Now: 1000, Aborted: []AbortedTxn{{Producer: 9, First: 0, Last: 1}}, CleanTo: 1}
 	for range 4 {
 		in = pass{rules: rules}.run(t, in)
@@ -403,7 +403,7 @@ func TestMarkerStaysWhileReadersAreToldOfIt(t *testing.T) {
 }
 
 func TestMarkerOfAnActiveProducerWithoutRecordsStays(t *testing.T) {
-	in := lay(t, marker(markerCommit, 9), plain(rec{"a", "1"}))
+	in := buildLog(t, marker(markerCommit, 9), plain(rec{"a", "1"}))
 	rules := Rules{
 		Now: 1000, Producers: map[batch.ProducerID]LastRecord{9: {LastOffset: batch.NoOffset}},
 	}
@@ -416,12 +416,13 @@ func TestMarkerOfAnActiveProducerWithoutRecordsStays(t *testing.T) {
 	expect(t, pass{}.run(t, out), "[1=a:1]")
 }
 
-// TestAbortedLastBatchIsEmptied: not even at the end may an aborted record come back as committed.
+// TestAbortedLastBatchIsEmptied checks that even the last batch keeps no aborted record, which
+// could reappear as committed.
 func TestAbortedLastBatchIsEmptied(t *testing.T) {
-	in := lay(t, txn(9, rec{"a", "1"}))
+	in := buildLog(t, txn(9, rec{"a", "1"}))
 	p := pass{
-		rules:  Rules{Aborted: []AbortedTxn{{Producer: 9, First: 0, Last: 7}}},
-		floors: map[int]Floor{0: Record},
+		rules:    Rules{Aborted: []AbortedTxn{{Producer: 9, First: 0, Last: 7}}},
+		minKeeps: map[int]Floor{0: Record},
 	}
 	expect(t, p.run(t, in), "[e0-0]")
 }
@@ -432,8 +433,8 @@ func TestFullMapEndsAtARecord(t *testing.T) {
 		records = append(records, rec{fmt.Sprint(i), "1"})
 	}
 	records = append(records, rec{"0", "2"})
-	in := lay(t, plain(records...), plain(rec{"1", "2"}))
-	// Seven keys fit; each pass goes on where the one before has ended.
+	in := buildLog(t, plain(records...), plain(rec{"1", "2"}))
+	// Seven keys fit. Each pass resumes where the previous pass ended.
 	from := batch.Offset(0)
 	passes := 0
 	for ; from <= in[1].LastOffset(); passes++ {
@@ -492,8 +493,8 @@ func TestUnreadableBatchStays(t *testing.T) {
 	}
 }
 
-// TestCountIsOnlyAClaim gives the filter a batch that says it has a thousand million records. A
-// topic without schedules takes any that is compressed, and may be compacted later.
+// TestRecordCountIsUntrusted filters a batch whose header claims a billion records. A topic with
+// scheduling disabled accepts compressed batches unread, and may be compacted later.
 func TestCountIsOnlyAClaim(t *testing.T) {
 	b := plain(rec{"a", "1"})
 	b.Codec = compression.Zstd

@@ -12,39 +12,39 @@ import (
 
 var historySeed = flag.Uint64("history.seed", 0, "run this one history of TestHistories")
 
-// fate is what became of a transaction.
-type fate struct {
+// modelTxn is the model's state of a transaction.
+type modelTxn struct {
 	id            batch.ProducerID
 	first, marker batch.Offset // marker is NoOffset while it is open
 	aborted       bool
-	keptTo        batch.UnixMs // its marker stays until then; 0 while there is a batch of it
+	keptTo        batch.UnixMs // its marker must be retained until then; 0 while it has batches
 }
 
-// written is one record that was written.
-type written struct {
-	key    string
-	dead   bool
-	txn    *fate        // nil for none
-	end    batch.Offset // behind its batch
-	keptTo batch.UnixMs // a tombstone that a pass has looked at stays until then
+// modelRecord is the model's state of a record.
+type modelRecord struct {
+	key       string
+	tombstone bool
+	txn       *modelTxn    // nil outside a transaction
+	end       batch.Offset // the end offset of its batch
+	keptTo    batch.UnixMs // the delete horizon of a tombstone, once set
 }
 
-// history is a log of plain and transactional batches, and what is left of it.
+// history models a log of plain and transactional batches under compaction.
 type history struct {
 	t       *testing.T
 	rng     *rand.Rand
-	left    []batch.Batch // what passes have left, and what is new
-	records map[batch.Offset]*written
-	fates   map[batch.Offset]*fate // by marker
-	open    map[batch.ProducerID]*fate
-	all     []*fate
+	left    []batch.Batch // the current content of the log
+	records map[batch.Offset]*modelRecord
+	ended   map[batch.Offset]*modelTxn // by marker offset
+	open    map[batch.ProducerID]*modelTxn
+	all     []*modelTxn
 	end     batch.Offset
 	clean   batch.Offset
 	now     batch.UnixMs
 }
 
-// TestHistories compacts random histories of transactions again and again, as far as they are
-// settled, and looks at what a consumer sees that asks for committed records.
+// TestHistories repeatedly compacts random transactional logs up to the first open transaction, and
+// checks the records that a read_committed consumer would see.
 func TestHistories(t *testing.T) {
 	first, n := rand.Uint64(), 1000
 	if *historySeed != 0 {
@@ -53,8 +53,8 @@ func TestHistories(t *testing.T) {
 	var sum struct{ aborted, tombstones, markers, full int }
 	for seed := first; seed < first+uint64(n) && !t.Failed(); seed++ {
 		h := &history{
-			t: t, rng: rand.New(rand.NewPCG(seed, 2)), now: 1000, records: map[batch.Offset]*written{},
-			fates: map[batch.Offset]*fate{}, open: map[batch.ProducerID]*fate{},
+			t: t, rng: rand.New(rand.NewPCG(seed, 2)), now: 1000, records: map[batch.Offset]*modelRecord{},
+			ended: map[batch.Offset]*modelTxn{}, open: map[batch.ProducerID]*modelTxn{},
 		}
 		for range 60 {
 			h.now += batch.UnixMs(h.rng.IntN(50))
@@ -69,32 +69,32 @@ func TestHistories(t *testing.T) {
 				t.Fatalf("rerun with -history.seed=%d; left is %s", seed, show(t, h.left))
 			}
 		}
-		there := h.offsets()
+		present := h.offsets()
 		for o, w := range h.records {
-			if !there[o] && w.txn != nil && w.txn.aborted {
+			if !present[o] && w.txn != nil && w.txn.aborted {
 				sum.aborted++
 			}
-			if !there[o] && w.dead && w.txn == nil && o < h.clean {
+			if !present[o] && w.tombstone && w.txn == nil && o < h.clean {
 				sum.tombstones++
 			}
 		}
-		for o := range h.fates {
-			if !there[o] {
+		for o := range h.ended {
+			if !present[o] {
 				sum.markers++
 			}
 		}
 	}
 	t.Logf("%+v", sum)
 	if *historySeed == 0 && !t.Failed() && (sum.aborted == 0 || sum.tombstones == 0 || sum.markers == 0 || sum.full == 0) {
-		t.Errorf("the histories did not see everything: %+v", sum)
+		t.Errorf("the histories did not cover every case: %+v", sum)
 	}
 }
 
 // append appends a batch: of records, or a marker if a transaction is open.
 func (h *history) append() {
-	id := batch.ProducerID(h.rng.IntN(4)) // 0 is none
+	id := batch.ProducerID(h.rng.IntN(4)) // 0 means no producer
 	open := h.open[id]
-	var b built
+	var b batchSpec
 	switch {
 	case open != nil && h.rng.IntN(3) == 0:
 		kind := markerCommit
@@ -102,22 +102,22 @@ func (h *history) append() {
 			kind = markerAbort
 		}
 		b = marker(kind, id)
-		open.marker, h.fates[h.end] = h.end, open
+		open.marker, h.ended[h.end] = h.end, open
 		delete(h.open, id)
 	default:
 		if id > 0 && open == nil {
-			open = &fate{id: id, first: h.end, marker: batch.NoOffset}
+			open = &modelTxn{id: id, first: h.end, marker: batch.NoOffset}
 			h.open[id] = open
 			h.all = append(h.all, open)
 		}
 		n := 1 + h.rng.IntN(3)
 		for i := range n {
-			w := &written{
-				key: fmt.Sprint("k", h.rng.IntN(9)), dead: h.rng.IntN(3) == 0, txn: open,
+			w := &modelRecord{
+				key: fmt.Sprint("k", h.rng.IntN(9)), tombstone: h.rng.IntN(3) == 0, txn: open,
 				end: h.end + batch.Offset(n),
 			}
 			r := rec{w.key, "v"}
-			if w.dead {
+			if w.tombstone {
 				r.value = "-"
 			}
 			b.records = append(b.records, r)
@@ -161,7 +161,7 @@ func (h *history) compact() (full bool) {
 		}
 	}
 	rules.Map = m
-	met := h.transactions()
+	seen := h.transactions()
 	filter := NewFilter(rules)
 	var left []batch.Batch
 	for _, b := range h.left[:n] {
@@ -175,29 +175,29 @@ func (h *history) compact() (full bool) {
 	}
 	h.left = append(left, h.left[n:]...)
 	h.clean = max(h.clean, m.Latest()+1)
-	h.date(to, met, rules)
+	h.setHorizons(to, seen, rules)
 	h.check(to)
 	return full
 }
 
-// date notes until when what a pass has looked at, up to an offset, must stay.
-func (h *history) date(to batch.Offset, met map[*fate]bool, r Rules) {
+// setHorizons records the expected delete horizons after a pass up to offset to.
+func (h *history) setHorizons(to batch.Offset, seen map[*modelTxn]bool, r Rules) {
 	keptTo := r.Now + batch.UnixMs(r.DeleteRetentionMs)
 	for _, w := range h.records {
-		if w.dead && w.keptTo == 0 && w.end <= h.clean {
+		if w.tombstone && w.keptTo == 0 && w.end <= h.clean {
 			w.keptTo = keptTo
 		}
 	}
-	for _, f := range h.fates {
-		if f.keptTo == 0 && f.marker < to && !met[f] {
+	for _, f := range h.ended {
+		if f.keptTo == 0 && f.marker < to && !seen[f] {
 			f.keptTo = keptTo
 		}
 	}
 }
 
-// offsets returns those that are left, of markers, too.
+// offsets returns the offsets of the remaining records and markers.
 func (h *history) offsets() map[batch.Offset]bool {
-	there := map[batch.Offset]bool{}
+	present := map[batch.Offset]bool{}
 	for _, b := range h.left {
 		r, err := batch.NewReader(b, InflatedBytesMax)
 		if err != nil {
@@ -211,27 +211,27 @@ func (h *history) offsets() map[batch.Offset]bool {
 			if !ok {
 				break
 			}
-			there[b.BaseOffset()+batch.Offset(rec.OffsetDelta)] = true
+			present[b.BaseOffset()+batch.Offset(rec.OffsetDelta)] = true
 		}
 		r.Close()
 	}
-	return there
+	return present
 }
 
-// transactions returns those of which records are left.
-func (h *history) transactions() map[*fate]bool {
-	met := map[*fate]bool{}
+// transactions returns the transactions that still have records.
+func (h *history) transactions() map[*modelTxn]bool {
+	seen := map[*modelTxn]bool{}
 	for o := range h.offsets() {
 		if w := h.records[o]; w != nil && w.txn != nil {
-			met[w.txn] = true
+			seen[w.txn] = true
 		}
 	}
-	return met
+	return seen
 }
 
-// check compares what is left below an offset with what must be.
+// check compares the log with the model after a pass up to offset to.
 func (h *history) check(to batch.Offset) {
-	there, met := h.offsets(), h.transactions()
+	present, seen := h.offsets(), h.transactions()
 	last := map[string]batch.Offset{}
 	for o, w := range h.records {
 		if o < h.clean && (w.txn == nil || !w.txn.aborted) {
@@ -241,20 +241,20 @@ func (h *history) check(to batch.Offset) {
 	for o, w := range h.records {
 		aborted := w.txn != nil && w.txn.aborted
 		switch {
-		case aborted && o < to && there[o]:
-			h.t.Errorf("record %d was aborted and is there", o)
+		case aborted && o < to && present[o]:
+			h.t.Errorf("aborted record %d was retained", o)
 		case aborted:
-		case o >= h.clean && !there[o]:
-			h.t.Errorf("record %d is gone, and nobody has looked at it", o)
-		case o < h.clean && o < last[w.key] && there[o]:
-			h.t.Errorf("record %d is there, and so is %d", o, last[w.key])
-		case o < h.clean && o == last[w.key] && !there[o] && (!w.dead || h.now < w.keptTo):
+		case o >= h.clean && !present[o]:
+			h.t.Errorf("record %d was removed before it was mapped", o)
+		case o < h.clean && o < last[w.key] && present[o]:
+			h.t.Errorf("record %d was retained although %d replaces it", o, last[w.key])
+		case o < h.clean && o == last[w.key] && !present[o] && (!w.tombstone || h.now < w.keptTo):
 			h.t.Errorf("record %d, the last of %s, is gone at %d; kept to %d", o, w.key, h.now, w.keptTo)
 		}
 	}
-	for o, f := range h.fates {
-		if !there[o] && (met[f] || f.keptTo == 0 || h.now < f.keptTo) {
-			h.t.Errorf("marker %d is gone at %d; kept to %d, records of it are there: %v", o, h.now, f.keptTo, met[f])
+	for o, f := range h.ended {
+		if !present[o] && (seen[f] || f.keptTo == 0 || h.now < f.keptTo) {
+			h.t.Errorf("marker %d is gone at %d; kept to %d, records of it are there: %v", o, h.now, f.keptTo, seen[f])
 		}
 	}
 }

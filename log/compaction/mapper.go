@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// InflatedBytesMax bounds what one stored batch may inflate to when it is compacted.
+// InflatedBytesMax bounds the decompressed size of one batch during compaction.
 const InflatedBytesMax = 256 << 20
 
 // Mapper fills an OffsetMap from the batches that were not compacted yet.
@@ -25,13 +25,14 @@ func NewMapper(m *OffsetMap, from batch.Offset, aborted []AbortedTxn) *Mapper {
 	return &Mapper{m: m, from: from, txns: NewTransactions(aborted)}
 }
 
-// Add notes the keys of the next batch. full says that the map had no room for one of them: then
-// the map speaks of the records before that one, and no more batches may be added.
+// Add puts the keys of the next batch into the map. full reports that a key did not fit. The map
+// then covers only the records before it, and no more batches may be added.
 //
-// An aborted record is none: it must not remove the committed one before it. Nor is a record of a
-// batch that cannot be read to its end: it came in like that, and no client can read it either.
+// Three kinds of records are skipped, so that they replace no older record:
 //
-// A record that is for one share group replaces no other: the other groups would get neither.
+//   - Aborted records, which must not remove a committed value.
+//   - Records of an unreadable batch. It was produced that way, and clients cannot read it either.
+//   - Records redriven for one share group, because other groups would then get neither record.
 func (p *Mapper) Add(b batch.Batch) (full bool, err error) {
 	if b.IsControl() {
 		_, err = p.txns.Control(b)
@@ -47,8 +48,8 @@ func (p *Mapper) Add(b batch.Batch) (full bool, err error) {
 	return full, nil
 }
 
-// Unreadable says that a batch is as it was sent, but is not what it should be: what is compressed
-// does not inflate, or what should be a record is none.
+// Unreadable reports whether err means that a batch is stored intact but cannot be decoded:
+// decompression fails or a record is malformed.
 func Unreadable(err error) bool {
 	return errors.Is(err, batch.ErrInvalid) || errors.Is(err, compression.ErrBadCompression) ||
 		errors.Is(err, compression.ErrBomb)
@@ -92,5 +93,5 @@ func readToEnd(r *batch.Reader) error {
 	}
 }
 
-// Reached notes that the map speaks of every record up to an offset, inclusively.
+// Reached records that the map covers every record up to and including offset o.
 func (p *Mapper) Reached(o batch.Offset) { p.m.latest = max(p.m.latest, o) }

@@ -19,27 +19,27 @@ const (
 	loadPercent = 90
 )
 
-// OffsetMap holds the last offset of each key in memory of a fixed size. Keys are known by 16
-// bytes of their SHA-256: nobody can make two that are taken for each other, which would delete
-// the older one's record.
+// OffsetMap holds the last offset of each key in a fixed amount of memory. It identifies a key by
+// 16 bytes of its SHA-256. The hash must resist crafted collisions, because a collision would
+// delete the older key's record.
 type OffsetMap struct {
-	slots  []slot // open addressing, the next slot is tried next
+	slots  []slot // open addressing with linear probing
 	used   int
-	max    int // keys that fit
+	max    int // capacity in keys
 	latest batch.Offset
 }
 
 // slot is one key; at is 0 while it is free.
 type slot struct {
 	hash [2]uint64
-	at   batch.Offset // plus one
+	at   batch.Offset // the key's last offset plus one
 }
 
-// NewOffsetMap returns an empty map that takes at most that many bytes, and no more than it needs
-// for a number of records.
+// NewOffsetMap returns an empty map sized for the given number of records, within a memory limit of
+// bytes. It has at least slotsMin slots.
 func NewOffsetMap(bytes, records int64) *OffsetMap {
 	n := bytes / SlotBytes
-	if records < n { // and so too few for the product to overflow
+	if records < n { // This also keeps the product from overflowing.
 		n = min(n, records*100/loadPercent+1)
 	}
 	m := &OffsetMap{slots: make([]slot, max(n, slotsMin)), latest: batch.NoOffset}
@@ -53,11 +53,11 @@ func (m *OffsetMap) Len() int { return m.used }
 // Max returns how many keys fit.
 func (m *OffsetMap) Max() int { return m.max }
 
-// Latest returns the offset up to which, inclusively, the map speaks of every record.
+// Latest returns the last offset that the map covers.
 func (m *OffsetMap) Latest() batch.Offset { return m.latest }
 
-// Put notes that a key was last seen at an offset, which is above those of all calls before. It is
-// false when the key is new and there is no room.
+// Put sets the last offset of key. Offsets must increase from call to call. Put returns false if
+// the key is new and the map is full.
 func (m *OffsetMap) Put(key []byte, o batch.Offset) bool {
 	h := hashOf(key)
 	s := m.find(h)

@@ -47,7 +47,7 @@ func TestOffsetMapIsNoLargerThanNeeded(t *testing.T) {
 		t.Errorf("a map for 90 records holds %d", m.Max())
 	}
 	if m := NewOffsetMap(1, 1<<40); m.Max() < 1 {
-		t.Error("the smallest map holds nothing, so that no pass would get on")
+		t.Error("the smallest map holds no key, so a pass could make no progress")
 	}
 	m := NewOffsetMap(MapBytesDefault, 1<<60)
 	if n := len(m.slots) * SlotBytes; n > MapBytesDefault || n < MapBytesDefault-SlotBytes {

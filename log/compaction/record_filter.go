@@ -2,27 +2,26 @@ package compaction
 
 import "github.com/chronosdb/chronosdb/log/batch"
 
-// RecordFilter leaves of a batch the records that its caller wants. Its zero value is ready, and
-// its memory is kept from batch to batch. It serves one goroutine.
+// RecordFilter removes the records that its caller does not want from a batch. The zero value is
+// ready to use, and reuses its memory between batches. It is not safe for concurrent use.
 type RecordFilter struct {
-	reader  batch.Reader
-	thinner batch.Thinner
-	keep    []bool // of the current batch, by index
+	reader batch.Reader
+	pruner batch.Thinner
+	keep   []bool // whether to retain each record of the current batch
 }
 
-// Append appends to dst what stays of a batch when wanted says so of each record, by its offset:
-// nothing, the batch as it is, or one with fewer records. The latter keeps its base and last
-// offset, producer, sequence, leader epoch, codec, attribute bits (so its kind) and the offset and
-// timestamp of each record; a record's place in the batch changes, and so may its length, by its
-// timestamp delta.
+// Append appends b to dst with only the records for whose offset wanted returns true. The result is
+// nothing, the unchanged batch, or a rewritten batch. A rewritten batch keeps its base and last
+// offset, producer, sequence, leader epoch, codec and attribute bits (including its kind). Each
+// record keeps its offset and timestamp, but its byte position may change, and so may its length,
+// because of a new timestamp delta.
 //
-// With a floor of Header the batch stays without records at least, with Record also its last one. A
-// batch that cannot be read to its end stays as it is.
+// minKeep overrides wanted. An unreadable batch is appended unchanged.
 func (f *RecordFilter) Append(
-	dst []byte, b batch.Batch, floor Floor, wanted func(o batch.Offset) bool,
+	dst []byte, b batch.Batch, minKeep Floor, wanted func(o batch.Offset) bool,
 ) ([]byte, error) {
-	staying, err := f.judge(b, func(rec batch.Record, o batch.Offset) bool {
-		return wanted(o) || f.isFloor(b, floor)
+	retained, err := f.decide(b, func(rec batch.Record, o batch.Offset) bool {
+		return wanted(o) || f.mustKeep(b, minKeep)
 	})
 	if err != nil && Unreadable(err) {
 		return append(dst, b...), nil
@@ -30,16 +29,16 @@ func (f *RecordFilter) Append(
 	if err != nil {
 		return dst, err
 	}
-	return f.leave(dst, b, remains{
-		records: staying, header: floor != Nothing, horizon: batch.NoTimestamp,
+	return f.appendRetained(dst, b, outcome{
+		records: retained, header: minKeep != Nothing, horizon: batch.NoTimestamp,
 	})
 }
 
-// judge asks of each record whether it stays, and returns how many do.
-func (f *RecordFilter) judge(
-	b batch.Batch, stays func(rec batch.Record, o batch.Offset) bool,
-) (staying int, err error) {
-	f.keep = f.keep[:0] // grows with the records that are met: the count is the sender's claim
+// decide fills f.keep by calling retains for each record, and returns the number retained.
+func (f *RecordFilter) decide(
+	b batch.Batch, retains func(rec batch.Record, o batch.Offset) bool,
+) (retained int, err error) {
+	f.keep = f.keep[:0] // Not preallocated, because the header's count is untrusted.
 	if err := f.reader.Reset(b, InflatedBytesMax); err != nil {
 		return 0, err
 	}
@@ -47,31 +46,31 @@ func (f *RecordFilter) judge(
 	for {
 		rec, ok, err := f.reader.Next()
 		if err != nil || !ok {
-			return staying, err
+			return retained, err
 		}
-		keep := stays(rec, b.BaseOffset()+batch.Offset(rec.OffsetDelta))
+		keep := retains(rec, b.BaseOffset()+batch.Offset(rec.OffsetDelta))
 		f.keep = append(f.keep, keep)
 		if keep {
-			staying++
+			retained++
 		}
 	}
 }
 
-// isFloor says whether the record that is being judged stays whatever is said of it.
-func (f *RecordFilter) isFloor(b batch.Batch, floor Floor) bool {
-	return floor == Record && f.reader.Index() == b.Count()-1
+// mustKeep reports whether minKeep requires the reader's current record to be retained.
+func (f *RecordFilter) mustKeep(b batch.Batch, minKeep Floor) bool {
+	return minKeep == Record && f.reader.Index() == b.Count()-1
 }
 
-// remains are what was decided on a batch; RecordFilter.keep has the single records.
-type remains struct {
-	records int  // how many stay
-	header  bool // whether the header stays without any
+// outcome is the decision for a batch. RecordFilter.keep has the decision for each record.
+type outcome struct {
+	records int  // number of retained records
+	header  bool // whether to retain the header if no record remains
 	// horizon is the delete horizon that the batch gets if it has none yet, or NoTimestamp.
 	horizon batch.UnixMs
 }
 
-// leave appends what was decided to leave of a batch.
-func (f *RecordFilter) leave(dst []byte, b batch.Batch, r remains) ([]byte, error) {
+// appendRetained appends the part of b that r and f.keep select.
+func (f *RecordFilter) appendRetained(dst []byte, b batch.Batch, r outcome) ([]byte, error) {
 	if r.records == 0 {
 		switch {
 		case !r.header:
@@ -92,5 +91,5 @@ func (f *RecordFilter) leave(dst []byte, b batch.Batch, r remains) ([]byte, erro
 		return dst, err
 	}
 	defer f.reader.Close()
-	return f.thinner.Append(dst, &f.reader, f.keep, horizon)
+	return f.pruner.Append(dst, &f.reader, f.keep, horizon)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// TestRecordFilterKeepsAllButTheRecords thins random batches again and again and compares what is
-// left with the originals.
+// TestRecordFilterPreservesBatchFields repeatedly removes records from random batches, and compares
+// the results with the originals.
 func TestRecordFilterKeepsAllButTheRecords(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
@@ -30,20 +30,20 @@ func TestRecordFilterKeepsAllButTheRecords(t *testing.T) {
 					delete(wanted, o)
 				}
 			}
-			floor := Floor(rng.IntN(3))
-			if floor == Record && left.Count() > 0 {
+			minKeep := Floor(rng.IntN(3))
+			if minKeep == Record && left.Count() > 0 {
 				wanted[lastRecord(t, left)] = true
 			}
-			out, err := f.Append([]byte("before"), left, floor, func(o batch.Offset) bool {
-				return wanted[o] && !(floor == Record && o == lastRecord(t, left))
+			out, err := f.Append([]byte("before"), left, minKeep, func(o batch.Offset) bool {
+				return wanted[o] && !(minKeep == Record && o == lastRecord(t, left))
 			})
 			if err != nil || !bytes.HasPrefix(out, []byte("before")) {
 				t.Fatal(err)
 			}
 			left = out[len("before"):]
 			if len(left) == 0 {
-				if floor != Nothing || len(wanted) > 0 {
-					t.Errorf("nothing is left with floor %d, wanted %v", floor, wanted)
+				if minKeep != Nothing || len(wanted) > 0 {
+					t.Errorf("the batch was removed with minKeep %d, wanted %v", minKeep, wanted)
 				}
 				break
 			}
@@ -55,7 +55,7 @@ func TestRecordFilterKeepsAllButTheRecords(t *testing.T) {
 	}
 }
 
-// staged returns a batch as a staging log has it, and its records as text.
+// staged returns a random staging-log batch, and its records as text.
 func staged(t *testing.T, rng *rand.Rand) (batch.Batch, map[batch.Offset]string) {
 	t.Helper()
 	builder := batch.NewBuilder(batch.BuilderOptions{
@@ -80,7 +80,7 @@ func staged(t *testing.T, rng *rand.Rand) (batch.Batch, map[batch.Offset]string)
 	return b, texts(t, b)
 }
 
-// texts returns what a reader sees of each record.
+// texts formats the timestamp, key, value and headers of each record, by offset.
 func texts(t *testing.T, b batch.Batch) map[batch.Offset]string {
 	t.Helper()
 	all := map[batch.Offset]string{}
@@ -110,7 +110,7 @@ func lastRecord(t *testing.T, b batch.Batch) (last batch.Offset) {
 	return last
 }
 
-// compareStaged makes sure that a batch has the wanted records, and else what the original has.
+// compareStaged checks that left has exactly the wanted records and the header fields of b.
 func compareStaged(
 	t *testing.T, b, left batch.Batch, records map[batch.Offset]string, wanted map[batch.Offset]bool,
 ) {

@@ -14,24 +14,24 @@ type AbortedTxn struct {
 	Last     batch.Offset
 }
 
-// Transactions follows the transactions of a log while its batches pass in order. It says which
-// batches belong to aborted ones, and which markers have nothing left to speak of: Kafka's
+// Transactions tracks a log's transactions while its batches are read in order. It identifies
+// aborted batches, and markers whose transaction has no records left. It corresponds to Kafka's
 // CleanedTransactionMetadata.
 type Transactions struct {
-	aborted   []AbortedTxn                   // that begin later, by first offset
-	aborting  map[batch.ProducerID]*abortion // begun and aborted later
-	committed map[batch.ProducerID]struct{}  // a batch of it was met, and it is not aborted
+	aborted   []AbortedTxn                    // not yet reached, sorted by first offset
+	aborting  map[batch.ProducerID]*openAbort // open transactions that will abort
+	committed map[batch.ProducerID]struct{}   // other open transactions with a batch seen
 }
 
-// abortion is an aborted transaction whose marker is still to come.
-type abortion struct {
-	last batch.Offset // of its marker, which an earlier pass may have removed
-	met  bool         // a batch of it was met
+// openAbort is an aborted transaction whose marker has not been reached.
+type openAbort struct {
+	last batch.Offset // the marker's offset; an earlier pass may have removed the marker
+	seen bool         // whether a batch of the transaction was seen
 }
 
-// NewTransactions returns the state before the first batch. aborted are the aborted transactions
-// that have a record or their marker in the batches to come, in any order; they are only copied if
-// they are not in that of their first records.
+// NewTransactions returns the state before the first batch. aborted lists, in any order, the
+// aborted transactions with a record or marker in the batches to be read. The slice is copied only
+// if it is not sorted by first offset.
 func NewTransactions(aborted []AbortedTxn) *Transactions {
 	byFirst := func(a, b AbortedTxn) int { return cmp.Compare(a.First, b.First) }
 	if !slices.IsSortedFunc(aborted, byFirst) {
@@ -40,54 +40,54 @@ func NewTransactions(aborted []AbortedTxn) *Transactions {
 	}
 	return &Transactions{
 		aborted:  aborted,
-		aborting: map[batch.ProducerID]*abortion{}, committed: map[batch.ProducerID]struct{}{},
+		aborting: map[batch.ProducerID]*openAbort{}, committed: map[batch.ProducerID]struct{}{},
 	}
 }
 
-// Data takes a batch of records and says whether its transaction was aborted, so that no consumer
-// that asks for committed records may see it.
+// Data processes a data batch and reports whether its transaction was aborted, which hides it from
+// read_committed consumers.
 func (t *Transactions) Data(b batch.Batch) (aborted bool) {
-	t.begin(b.LastOffset())
+	t.advance(b.LastOffset())
 	if !b.IsTransactional() {
 		return false
 	}
 	id := b.ProducerID()
 	if a := t.aborting[id]; a != nil && b.BaseOffset() <= a.last {
-		a.met = true
+		a.seen = true
 		return true
 	}
 	t.committed[id] = struct{}{}
 	return false
 }
 
-// Control takes a control batch and says whether nothing is left of its transaction. A control
-// batch without a record was emptied before.
-func (t *Transactions) Control(b batch.Batch) (spent bool, err error) {
-	t.begin(b.LastOffset())
+// Control processes a control batch and reports whether its transaction has no batches left. An
+// empty control batch was emptied by an earlier pass.
+func (t *Transactions) Control(b batch.Batch) (obsolete bool, err error) {
+	t.advance(b.LastOffset())
 	if b.Count() == 0 {
 		return true, nil
 	}
 	marker, ok, err := batch.ReadMarker(b)
 	if err != nil || !ok {
-		return false, err // of another kind: not a transaction's
+		return false, err // not a transaction marker
 	}
 	id := b.ProducerID()
 	if marker.Commit {
-		_, met := t.committed[id]
+		_, seen := t.committed[id]
 		delete(t.committed, id)
-		return !met, nil
+		return !seen, nil
 	}
 	a := t.aborting[id]
 	delete(t.aborting, id)
-	return a == nil || !a.met, nil
+	return a == nil || !a.seen, nil
 }
 
-// begin lets the aborted transactions begin whose first record is at or below an offset.
-func (t *Transactions) begin(upTo batch.Offset) {
+// advance opens the aborted transactions whose first offset is at most upTo.
+func (t *Transactions) advance(upTo batch.Offset) {
 	for len(t.aborted) > 0 && t.aborted[0].First <= upTo {
 		next := t.aborted[0]
 		if a := t.aborting[next.Producer]; a == nil || a.last < next.First {
-			t.aborting[next.Producer] = &abortion{last: next.Last}
+			t.aborting[next.Producer] = &openAbort{last: next.Last}
 		}
 		t.aborted = t.aborted[1:]
 	}
