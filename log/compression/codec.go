@@ -2,7 +2,7 @@ package compression
 
 import "fmt"
 
-// Codec is a compression of the records of a batch, as in attribute bits 0 to 2.
+// Codec is the compression type of a batch, as stored in attribute bits 0 to 2.
 type Codec int8
 
 // The codecs of Kafka. Snappy is written with xerial framing, as Java does, and read

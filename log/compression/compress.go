@@ -2,17 +2,17 @@ package compression
 
 import "math"
 
-// inflatedBytesMax is more than any batch can hold, whose length is an int32.
+// inflatedBytesMax caps any decompression limit, because a batch's length is an int32.
 const inflatedBytesMax = math.MaxInt32
 
-// Level is how hard a codec works, in the codec's own numbers: gzip 1 to 9, lz4 from 1
-// (as its HC mode counts), zstd up to 22. The zero Level is the codec's default; what a
-// codec does not have is taken for the nearest that it has. Snappy has none.
+// Level is a codec-specific compression level: 1 to 9 for gzip, from 1 for lz4's HC mode, and up to
+// 22 for zstd. Zero selects the codec's default. An unsupported level maps to the nearest supported
+// one. Snappy has no levels.
 type Level int
 
-// Compress appends src, compressed by c, to dst. It writes what every Kafka client
-// reads: gzip, snappy in xerial framing, lz4 frames, zstd frames. The error is an
-// ErrBadCompression for an unknown codec.
+// Compress appends src, compressed with c, to dst. It uses the formats that every Kafka client
+// reads: gzip, snappy with xerial framing, lz4 frames and zstd frames. An unknown codec yields
+// ErrBadCompression.
 func Compress(dst []byte, c Codec, src []byte) ([]byte, error) {
 	return CompressLevel(dst, c, 0, src)
 }
@@ -35,9 +35,9 @@ func CompressLevel(dst []byte, c Codec, level Level, src []byte) ([]byte, error)
 	}
 }
 
-// Decompress appends what src inflates to, by codec c, to dst: at most limit bytes,
-// else it is an ErrBomb. Memory grows with what is really there, not by what src
-// claims to hold, so a few bytes cannot make it allocate the limit.
+// Decompress appends src, decompressed with c, to dst. It returns ErrBomb if the output exceeds
+// limit bytes. Memory use follows the actual content and not a declared size, so a few bytes cannot
+// force an allocation of limit bytes.
 //
 // Errors: ErrBomb, ErrBadCompression.
 func Decompress(dst []byte, c Codec, src []byte, limit int) ([]byte, error) {

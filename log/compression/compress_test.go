@@ -18,7 +18,7 @@ import (
 
 var codecs = []Codec{Gzip, Snappy, Lz4, Zstd}
 
-// samples are contents around every block size, of every kind of compressibility.
+// samples returns random, zero and text inputs with sizes around the block boundaries.
 func samples() map[string][]byte {
 	rng := rand.New(rand.NewPCG(3, 4))
 	out := map[string][]byte{"nothing": {}}
@@ -43,7 +43,7 @@ func TestCodecsRoundTrip(t *testing.T) {
 				t.Fatalf("%s %s: %v", c, name, err)
 			}
 			if len(want) == 0 && c == Zstd {
-				continue // Nothing compresses to nothing, which is no frame; no batch is empty.
+				continue // Empty input yields no zstd frame. Produced batches are never empty.
 			}
 			got, err := Decompress([]byte("xy"), c, packed[2:], len(want))
 			if err != nil || string(got[:2]) != "xy" || !bytes.Equal(got[2:], want) {
@@ -59,8 +59,8 @@ func TestCodecsRoundTrip(t *testing.T) {
 	}
 }
 
-// TestLevels compresses with every level, and with numbers that no codec has: what comes out can be
-// read, and a high level takes less room than a low one.
+// TestLevels compresses at valid and out-of-range levels. The output must round-trip, and a high
+// level must compress better than a low one.
 func TestLevels(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var src []byte
@@ -157,7 +157,7 @@ func TestLz4FramesOfOtherWriters(t *testing.T) {
 			if err != nil || !bytes.Equal(got, want) {
 				t.Errorf("block size %v, flags %d: %v", size, flags, err)
 			}
-			// Every checksum must be looked at: the last byte is part of one.
+			// The content checksum, which ends the frame, must be verified.
 			if flags&2 == 0 {
 				continue
 			}
@@ -215,7 +215,7 @@ func TestXXH32(t *testing.T) {
 	}
 }
 
-// TestSnappyIsStrict refuses what only s2 reads: consumers could not.
+// TestSnappyIsStrict checks that s2 extensions are rejected, because consumers cannot read them.
 func TestSnappyIsStrict(t *testing.T) {
 	repeat := []byte{12, 3 << 2, 'a', 'b', 'c', 'd', 0x01 | 0<<2, 4, 0x01 | 0<<2, 0}
 	if _, err := Decompress(nil, Snappy, repeat, 100); !errors.Is(err, ErrBadCompression) {
@@ -271,14 +271,14 @@ func TestBrokenCompressionIsRefused(t *testing.T) {
 		}
 		for _, cut := range []int{0, 1, 4, 7, 16, 20, len(packed) / 2, len(packed) - 1} {
 			got, err := Decompress(nil, c, packed[:cut], 1<<20)
-			whole := c == Snappy && cut == 16 // A xerial header without blocks is whole.
-			if whole != (err == nil) || err != nil && !errors.Is(err, ErrBadCompression) {
+			valid := c == Snappy && cut == 16 // A xerial header without blocks is valid.
+			if valid != (err == nil) || err != nil && !errors.Is(err, ErrBadCompression) {
 				t.Errorf("%s cut to %d of %d: %v, %d bytes", c, cut, len(packed), err, len(got))
 			}
 		}
-		behind := append(bytes.Clone(packed), 1, 2, 3)
-		if _, err := Decompress(nil, c, behind, 1<<20); !errors.Is(err, ErrBadCompression) {
-			t.Errorf("%s with bytes behind: %v", c, err)
+		trailing := append(bytes.Clone(packed), 1, 2, 3)
+		if _, err := Decompress(nil, c, trailing, 1<<20); !errors.Is(err, ErrBadCompression) {
+			t.Errorf("%s with trailing bytes: %v", c, err)
 		}
 	}
 	for _, c := range []Codec{5, 6, 7, -1} {
@@ -291,9 +291,9 @@ func TestBrokenCompressionIsRefused(t *testing.T) {
 	}
 }
 
-// TestBombsStayCheap inflates 64 MiB of zeros, and claims of sizes that are not there,
-// under a limit of 1 MiB: the memory set aside must stay near the limit, or near the
-// input where that is smaller.
+// TestBombsStayCheap decompresses 64 MiB of zeros, and inputs with false declared sizes, under a
+// limit of 1 MiB. Allocation must stay near the limit, or near the actual content if that is
+// smaller.
 func TestBombsStayCheap(t *testing.T) {
 	const (
 		limit      = 1 << 20
@@ -352,19 +352,19 @@ func TestBombsStayCheap(t *testing.T) {
 // allocated returns the bytes that f allocates, the least of a few runs, because other
 // goroutines and the pools add noise.
 func allocated(f func()) uint64 {
-	least := ^uint64(0)
+	minSize := ^uint64(0)
 	for range 3 {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		f()
 		runtime.ReadMemStats(&after)
-		least = min(least, after.TotalAlloc-before.TotalAlloc)
+		minSize = min(minSize, after.TotalAlloc-before.TotalAlloc)
 	}
-	return least
+	return minSize
 }
 
-// TestStreamedZstdBeyondTheLimit: Java's producer compresses as the records come, so its frames do
-// not say their size. What is too much is told from what is damaged all the same.
+// TestStreamedZstdBeyondTheLimit covers frames without a content size, as the Java producer writes
+// them. Oversized output must still be reported as ErrBomb, not as corruption.
 func TestStreamedZstdBeyondTheLimit(t *testing.T) {
 	plain := bytes.Repeat([]byte(`{"level":"info","message":"heartbeat","errors":0,"notes":null}`), 50_000)
 	var packed bytes.Buffer
@@ -386,6 +386,6 @@ func TestStreamedZstdBeyondTheLimit(t *testing.T) {
 		}
 	}
 	if out, err := Decompress(nil, Zstd, packed.Bytes(), len(plain)); err != nil || !bytes.Equal(out, plain) {
-		t.Errorf("%d bytes with as much allowed: %d, %v", len(plain), len(out), err)
+		t.Errorf("%d bytes with an exact limit: got %d, %v", len(plain), len(out), err)
 	}
 }

@@ -1,6 +1,6 @@
-// Package compression packs and inflates the records of a batch in Kafka's four codecs.
+// Package compression compresses and decompresses the records of a batch with Kafka's four codecs.
 //
-// It writes what every Kafka client reads. What it reads is hostile: inflating stops at a limit
-// that the caller names, and nothing is allocated by a length that the input merely claims. It
-// keeps no state but pools of codecs.
+// Its output is readable by every Kafka client. Its input is untrusted: decompression stops at a
+// limit that the caller sets, and no allocation is sized by an unverified length. The package keeps
+// no state except pools of encoders and decoders.
 package compression

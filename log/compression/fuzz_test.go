@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// fuzzCodec feeds bytes to one codec. What we take, the reference must take as well,
-// and read the same: consumers have to.
+// fuzzCodec fuzzes one decoder. The reference decoder must produce the same output for every
+// accepted input, because consumers must be able to read it.
 func fuzzCodec(f *testing.F, c Codec, reference func([]byte) ([]byte, error)) {
 	const limit = 1 << 16
 	f.Fuzz(func(t *testing.T, src []byte) {

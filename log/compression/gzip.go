@@ -10,14 +10,13 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// gzipWriters and gzipReaders keep the codecs' state, 800 KiB and 40 KiB each. Writers
-// are kept by level.
+// gzipWriters pools encoders (800 KiB each) by level, and gzipReaders pools decoders (40 KiB each).
 var (
 	gzipWriters [gzip.BestCompression + 1]sync.Pool
 	gzipReaders = sync.Pool{New: func() any { return new(gzipReader) }}
 )
 
-// appendWriter collects what a codec writes.
+// appendWriter is an io.Writer that appends to a slice.
 type appendWriter struct{ p []byte }
 
 // Write appends p and cannot fail.
@@ -57,16 +56,16 @@ type gzipReader struct {
 	z   gzip.Reader
 }
 
-// member opens the next member of the source. Members are opened one by one, because
-// the decoder, left to itself, takes one that is cut inside its header for the end.
-func (r *gzipReader) member() error {
+// nextMember opens the next gzip member of the source. Multistream mode is off, because in that
+// mode the decoder mistakes a truncated member header for the end of the stream.
+func (r *gzipReader) nextMember() error {
 	err := r.z.Reset(&r.src)
 	r.z.Multistream(false)
 	return err
 }
 
-// gzipFirstRatio is how much larger than the input the first buffer is: enough for
-// most records, and a bomb's buffer only grows as it inflates.
+// gzipFirstRatio is the initial buffer size relative to the input. It suffices for most records,
+// and the buffer then grows only with the actual output.
 const gzipFirstRatio = 4
 
 func decompressGzip(dst, src []byte, limit int) ([]byte, error) {
@@ -76,13 +75,13 @@ func decompressGzip(dst, src []byte, limit int) ([]byte, error) {
 		gzipReaders.Put(r)
 	}()
 	r.src.Reset(src)
-	if err := r.member(); err != nil {
+	if err := r.nextMember(); err != nil {
 		return nil, badCompression(Gzip, "%v", err)
 	}
 	start := len(dst)
 	dst = slices.Grow(dst, min(limit, gzipFirstRatio*len(src))+1)
 	for {
-		// One byte past the limit tells a bomb from records that fill it.
+		// Read one extra byte to distinguish exceeding the limit from reaching it.
 		end := min(cap(dst), start+limit+1)
 		n, err := r.z.Read(dst[len(dst):end])
 		dst = dst[:len(dst)+n]
@@ -93,7 +92,7 @@ func decompressGzip(dst, src []byte, limit int) ([]byte, error) {
 			if r.src.Len() == 0 {
 				return dst, nil
 			}
-			err = r.member()
+			err = r.nextMember()
 		}
 		if err != nil {
 			return nil, badCompression(Gzip, "%v", err)

@@ -8,10 +8,9 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// An lz4 frame: magic, descriptor (flags, block size, maybe the content size, a
-// checksum byte), blocks behind their lengths, an end mark. It is read here rather
-// than by a stream reader, so that blocks inflate straight into dst and the limit is
-// exact.
+// An lz4 frame consists of a magic number, a descriptor (flags, block size, optional content size,
+// checksum byte), length-prefixed blocks and an end mark. This file parses frames itself instead of
+// using a stream reader, so that blocks decompress directly into dst and the limit is exact.
 const (
 	lz4Magic = 0x184d2204
 
@@ -28,7 +27,7 @@ const (
 	lz4LengthBytes   = 4
 	lz4ChecksumBytes = 4
 	lz4HistoryBytes  = 64 << 10 // lz4HistoryBytes is how far back a linked block looks.
-	lz4MaxRatio      = 255      // lz4MaxRatio is the most that a block can grow.
+	lz4MaxRatio      = 255      // lz4MaxRatio is a block's maximum compression ratio.
 
 	// lz4WriteBlockBytes is the block size that Java writes.
 	lz4WriteBlockBytes = 64 << 10
@@ -86,10 +85,10 @@ func compressLz4With(c lz4Compressor, dst, src []byte) ([]byte, error) {
 	return append(dst, 0, 0, 0, 0), nil
 }
 
-// lz4Frame is the descriptor of a frame and what is left to read of it.
+// lz4Frame holds a frame's descriptor and its unread bytes.
 type lz4Frame struct {
 	flags       byte
-	blockBytes  int // blockBytes is the most that one block inflates to.
+	blockBytes  int // blockBytes is the maximum decompressed size of a block.
 	contentSize uint64
 	rest        []byte
 }
@@ -131,7 +130,8 @@ func parseLz4Frame(src []byte) (lz4Frame, error) {
 	}
 	f := lz4Frame{flags: src[4]}
 	if f.flags&lz4FlagVersionMask != lz4FlagVersion || f.flags&2 != 0 {
-		return lz4Frame{}, badCompression(Lz4, "flags are %02x, a version never seen", f.flags)
+		return lz4Frame{}, badCompression(Lz4, "unsupported version or reserved bit in flags %02x",
+			f.flags)
 	}
 	if f.flags&lz4FlagDictID != 0 {
 		return lz4Frame{}, badCompression(Lz4, "it needs a dictionary")
@@ -156,7 +156,7 @@ func parseLz4Frame(src []byte) (lz4Frame, error) {
 	return f, nil
 }
 
-// block takes the next block off, or nil at the end mark.
+// block consumes and returns the next block, or nil at the end mark.
 func (f *lz4Frame) block() (p []byte, stored bool, err error) {
 	if len(f.rest) < lz4LengthBytes {
 		return nil, false, badCompression(Lz4, "there is no end mark")
@@ -179,26 +179,26 @@ func (f *lz4Frame) block() (p []byte, stored bool, err error) {
 	return p, stored, nil
 }
 
-// inflate appends what a block holds. The frame's content starts at dst[start].
+// inflate appends the decompressed block to dst. The frame's content starts at dst[start].
 func (f *lz4Frame) inflate(dst []byte, start int, block []byte, stored bool) ([]byte, error) {
 	if stored {
 		return append(dst, block...), nil
 	}
 	at := len(dst)
-	most := min(f.blockBytes, lz4MaxRatio*len(block))
-	dst = slices.Grow(dst, most)
+	maxSize := min(f.blockBytes, lz4MaxRatio*len(block))
+	dst = slices.Grow(dst, maxSize)
 	var history []byte
 	if f.flags&lz4FlagIndependent == 0 {
 		history = dst[max(start, at-lz4HistoryBytes):at]
 	}
-	n, err := lz4.UncompressBlockWithDict(block, dst[at:at+most], history)
+	n, err := lz4.UncompressBlockWithDict(block, dst[at:at+maxSize], history)
 	if err != nil {
 		return nil, badCompression(Lz4, "%v", err)
 	}
 	return dst[:at+n], nil
 }
 
-// finish checks what comes behind the end mark.
+// finish verifies the content size and checksum, and rejects trailing bytes.
 func (f *lz4Frame) finish(content []byte) error {
 	if f.flags&lz4FlagContentSize != 0 && f.contentSize != uint64(len(content)) {
 		return badCompression(Lz4, "it holds %d bytes, not %d", len(content), f.contentSize)
@@ -214,10 +214,10 @@ func (f *lz4Frame) finish(content []byte) error {
 	return nil
 }
 
-// checksum takes a checksum off and compares it with that of p.
+// checksum consumes a checksum and verifies p against it.
 func (f *lz4Frame) checksum(p []byte, what string) error {
 	if len(f.rest) < lz4ChecksumBytes {
-		return badCompression(Lz4, "the checksum of %s is cut short", what)
+		return badCompression(Lz4, "the checksum of %s is truncated", what)
 	}
 	want := binary.LittleEndian.Uint32(f.rest)
 	f.rest = f.rest[lz4ChecksumBytes:]

@@ -8,16 +8,16 @@ import (
 	"github.com/klauspost/compress/snappy"
 )
 
-// Xerial framing: a magic, two version numbers, then blocks behind their lengths.
+// Xerial framing consists of a magic string, two version numbers and length-prefixed blocks.
 const (
 	xerialMagic       = "\x82SNAPPY\x00"
 	xerialHeader      = xerialMagic + "\x00\x00\x00\x01\x00\x00\x00\x01"
 	xerialLengthBytes = 4
-	xerialBlockBytes  = 32 << 10 // xerialBlockBytes is what Java writes.
+	xerialBlockBytes  = 32 << 10 // xerialBlockBytes is the Java client's block size.
 )
 
-// snappyMaxRatio is the most that a block can grow: a copy of 64 bytes takes 3. A
-// block that claims more is refused before memory is set aside for it.
+// snappyMaxRatio is a block's maximum compression ratio: a 3-byte copy yields 64 bytes. A block
+// that declares more is rejected before memory is allocated for it.
 const snappyMaxRatio = 22
 
 func compressSnappy(dst, src []byte) []byte {
@@ -33,8 +33,8 @@ func compressSnappy(dst, src []byte) []byte {
 	return dst
 }
 
-// decompressSnappy takes xerial framing and a raw block. They cannot be mixed up: read
-// as a raw block, the magic begins with a copy, and there is nothing yet to copy.
+// decompressSnappy accepts xerial framing or a raw block. The xerial magic is not a valid raw
+// block, because it would start with a copy from empty output.
 func decompressSnappy(dst, src []byte, limit int) ([]byte, error) {
 	if len(src) < len(xerialHeader) || string(src[:len(xerialMagic)]) != xerialMagic {
 		return appendSnappyBlock(dst, src, limit)
@@ -58,8 +58,8 @@ func decompressSnappy(dst, src []byte, limit int) ([]byte, error) {
 	return dst, nil
 }
 
-// appendSnappyBlock uses the strict decoder: the fast one also takes an extension of
-// s2, and what we accept every consumer must be able to read.
+// appendSnappyBlock decodes one block with the strict decoder. The fast decoder also accepts an s2
+// extension, which consumers could not read.
 func appendSnappyBlock(dst, src []byte, limit int) ([]byte, error) {
 	n, err := snappy.DecodedLen(src)
 	if err != nil {

@@ -9,19 +9,19 @@ import (
 )
 
 const (
-	// zstdWindowBytes is the window we write with, small because every consumer
-	// sets that much memory aside.
+	// zstdWindowBytes is the encoder's window size. It is small because every consumer allocates that
+	// much memory.
 	zstdWindowBytes = 1 << 20
 	// zstdMaxWindowBytes is the largest window we read: level 22 of the reference
 	// encoder. It costs nothing here, since dst is the window.
 	zstdMaxWindowBytes = 128 << 20
-	// zstdBlockBytes is the most that one block inflates to.
+	// zstdBlockBytes is the maximum decompressed size of a block.
 	zstdBlockBytes = 128 << 10
-	// zstdSlackBytes is room that lets the decoder copy in whole words.
+	// zstdSlackBytes is spare capacity that lets the decoder copy whole words.
 	zstdSlackBytes = 16
 )
 
-// zstdEncoders are kept by the encoder's own level, of which there are four.
+// zstdEncoders pools encoders for each of the library's four levels.
 var zstdEncoders [zstd.SpeedBestCompression + 1]sync.Pool
 
 func newZstdEncoder(level zstd.EncoderLevel) (*zstd.Encoder, error) {
@@ -56,28 +56,29 @@ func compressZstd(dst, src []byte, level Level) ([]byte, error) {
 	return e.EncodeAll(src, dst), nil
 }
 
-// decompressZstd sets aside what the blocks of src can hold, and not what its header
-// says, so one call to the decoder with a fixed capacity is enough. A block that has no room
-// looks damaged to the decoder, so there is room for one beyond the limit: the next one that has
-// none comes after more than the limit.
+// decompressZstd sizes the output by the blocks in src, not by the declared content size alone, and
+// then decodes in one call with a fixed capacity. The decoder reports a block that does not fit as
+// corrupt. The buffer therefore has space for one block beyond the limit, so that oversized output
+// exceeds the limit first and yields ErrBomb.
 func decompressZstd(dst, src []byte, limit int) ([]byte, error) {
-	least, most, err := zstdBounds(src)
+	minSize, maxSize, err := zstdBounds(src)
 	if err != nil {
 		return nil, err
 	}
-	if least > uint64(limit) {
+	if minSize > uint64(limit) {
 		return nil, bomb(limit)
 	}
 	d, _ := zstdDecoders.Get().(*zstd.Decoder)
 	if d == nil {
-		return nil, badCompression(Zstd, "there is no decoder")
+		return nil, badCompression(Zstd, "cannot create a decoder")
 	}
 	defer zstdDecoders.Put(d)
 	start := len(dst)
-	n := int(min(most, uint64(limit)+zstdBlockBytes)) + zstdSlackBytes
+	n := int(min(maxSize, uint64(limit)+zstdBlockBytes)) + zstdSlackBytes
 	dst = slices.Grow(dst, n)
 	out, err := d.DecodeAll(src, dst[:start:start+n])
-	if len(out)-start > limit || errors.Is(err, zstd.ErrDecoderSizeExceeded) && most > uint64(limit) {
+	if len(out)-start > limit ||
+		errors.Is(err, zstd.ErrDecoderSizeExceeded) && maxSize > uint64(limit) {
 		return nil, bomb(limit)
 	}
 	if err != nil {
@@ -95,13 +96,12 @@ const (
 	zstdChecksumBytes    = 4
 )
 
-// zstdBounds returns the least and the most that the frames of src can inflate to, by their headers
-// and those of their blocks alone. A raw or run-length block says its size, and pays for it or is
-// one honest run; a compressed block holds at most 128 KiB. A frame that says its size has that
-// size, or the decoder refuses it.
-func zstdBounds(src []byte) (least, most uint64, err error) {
+// zstdBounds returns lower and upper bounds of the decompressed size of src, from the frame and
+// block headers alone. A raw or run-length block has an exact size, and a compressed block yields
+// at most 128 KiB. A declared frame size narrows the bounds, because the decoder enforces it.
+func zstdBounds(src []byte) (minSize, maxSize uint64, err error) {
 	if len(src) == 0 {
-		return 0, 0, badCompression(Zstd, "there are no bytes")
+		return 0, 0, badCompression(Zstd, "the input is empty")
 	}
 	for len(src) > 0 {
 		var h zstd.Header
@@ -113,7 +113,7 @@ func zstdBounds(src []byte) (least, most uint64, err error) {
 				src = src[n:]
 				continue
 			}
-			return 0, 0, badCompression(Zstd, "a skippable frame is cut short")
+			return 0, 0, badCompression(Zstd, "a skippable frame is truncated")
 		}
 		from, to, n, err := zstdBlocksBounds(src[h.HeaderSize:])
 		if err != nil {
@@ -122,46 +122,46 @@ func zstdBounds(src []byte) (least, most uint64, err error) {
 		if h.HasFCS {
 			from, to = max(from, h.FrameContentSize), min(to, h.FrameContentSize)
 		}
-		// A size that no memory has is beyond every limit; the sum must not wrap around.
-		least, most = least+min(from, 1<<32), most+to
+		// Clamp to a size that exceeds every limit, so that the sum cannot overflow.
+		minSize, maxSize = minSize+min(from, 1<<32), maxSize+to
 		src = src[h.HeaderSize+n:]
 		if h.HasCheckSum {
 			if len(src) < zstdChecksumBytes {
-				return 0, 0, badCompression(Zstd, "the checksum is cut short")
+				return 0, 0, badCompression(Zstd, "the checksum is truncated")
 			}
 			src = src[zstdChecksumBytes:]
 		}
 	}
-	return least, most, nil
+	return minSize, maxSize, nil
 }
 
-// zstdBlocksBounds returns the bounds for the blocks of one frame and their bytes.
-func zstdBlocksBounds(src []byte) (least, most uint64, n int, err error) {
+// zstdBlocksBounds returns the size bounds for the blocks of one frame, and their encoded length n.
+func zstdBlocksBounds(src []byte) (minSize, maxSize uint64, n int, err error) {
 	for {
 		if len(src)-n < zstdBlockHeaderBytes {
-			return 0, 0, 0, badCompression(Zstd, "a block header is cut short")
+			return 0, 0, 0, badCompression(Zstd, "a block header is truncated")
 		}
 		h := int(src[n]) | int(src[n+1])<<8 | int(src[n+2])<<16
 		last, kind, size := h&1, h>>1&3, h>>3
 		n += zstdBlockHeaderBytes
-		held := size
+		encoded := size
 		switch kind {
 		case zstdRaw:
-			least, most = least+uint64(size), most+uint64(size)
+			minSize, maxSize = minSize+uint64(size), maxSize+uint64(size)
 		case zstdRLE:
-			least, most = least+uint64(size), most+uint64(size)
-			held = 1
+			minSize, maxSize = minSize+uint64(size), maxSize+uint64(size)
+			encoded = 1
 		case zstdCompressed:
-			most += zstdBlockBytes
+			maxSize += zstdBlockBytes
 		default:
 			return 0, 0, 0, badCompression(Zstd, "block type %d is reserved", kind)
 		}
-		if held > len(src)-n {
-			return 0, 0, 0, badCompression(Zstd, "block of %d bytes, %d are left", held, len(src)-n)
+		if encoded > len(src)-n {
+			return 0, 0, 0, badCompression(Zstd, "block of %d bytes, %d are left", encoded, len(src)-n)
 		}
-		n += held
+		n += encoded
 		if last == 1 {
-			return least, most, n, nil
+			return minSize, maxSize, n, nil
 		}
 	}
 }
