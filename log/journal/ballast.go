@@ -12,22 +12,22 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// ballastName is a file that only takes space.
+// ballastName is the name of the ballast file.
 const ballastName = "ballast"
 
-// ballast is space that is kept for what was acknowledged and is not in its segment yet. A file
-// system that reserves nothing may have no room for it when the time comes, nor at the next
-// start, which has to write it before anything else. Then the ballast goes.
+// ballast is a file that holds disk space for acknowledged data that is not yet in its segment. On
+// a file system that cannot reserve space, the disk may be full at write-back, or at the next
+// startup, which must write that data first. Deleting the ballast then frees the space.
 type ballast struct {
 	lockorder.Mutex[lockorder.Files]
-	wanted bool // the file system reserves nothing
-	there  bool
+	needed bool // the file system cannot reserve space
+	exists bool
 }
 
 func (o *Options) ballastPath() string { return o.FS.PathJoin(o.Dir, ballastName) }
 
-// openBallast finds out whether there must be a ballast, and drops the one that there is: what a
-// start has to write needs the room.
+// openBallast determines whether a ballast is needed. It deletes an existing one, because recovery
+// may need the space.
 func (j *Journal) openBallast() error {
 	err := j.o.FS.Remove(j.o.ballastPath())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -37,7 +37,7 @@ func (j *Journal) openBallast() error {
 	if err != nil {
 		return err
 	}
-	j.ballast.wanted = !reserves
+	j.ballast.needed = !reserves
 	return nil
 }
 
@@ -45,34 +45,34 @@ func (j *Journal) openBallast() error {
 func (j *Journal) WantsBallast() bool {
 	j.ballast.Lock()
 	defer j.ballast.Unlock()
-	return j.ballast.wanted
+	return j.ballast.needed
 }
 
-// KeepBallast makes sure that the disk has so many bytes for when it is full: by a file of that
-// size, where the file system cannot reserve space. It is false if there is no room for it now.
+// KeepBallast creates a ballast file of the given size, unless one exists or the file system can
+// reserve space. It returns false if the file cannot be created now.
 func (j *Journal) KeepBallast(bytes int64) bool {
 	b := &j.ballast
 	b.Lock()
 	defer b.Unlock()
-	if !b.wanted || b.there {
+	if !b.needed || b.exists {
 		return true
 	}
-	// To fill the disk in order to find out that it is full would take from others what they need.
+	// Check the free space first, because filling the disk would make other writes fail.
 	if usage, err := j.o.FS.GetDiskUsage(j.o.Dir); err == nil && int64(usage.AvailBytes) < 2*bytes {
 		return false
 	}
 	if err := j.makeBallast(bytes); err != nil {
-		j.o.Logger.Warn("no ballast could be made", zap.Error(err))
+		j.o.Logger.Warn("cannot create the ballast file", zap.Error(err))
 		return false
 	}
-	j.o.Logger.Warn("the file system does not reserve space: a file keeps some for a full disk",
+	j.o.Logger.Warn(
+		"the file system cannot reserve space; created a ballast file to free when the disk is full",
 		zap.String("file", j.o.ballastPath()), zap.Int64("bytes", bytes))
-	b.there = true
+	b.exists = true
 	return true
 }
 
-// makeBallast writes the file. Its bytes are random, or a file system that compresses would keep
-// less.
+// makeBallast writes the file. The content is random, so that the file system cannot compress it.
 func (j *Journal) makeBallast(bytes int64) error {
 	path := j.o.ballastPath()
 	f, err := j.o.FS.OpenLog(path)
@@ -81,10 +81,10 @@ func (j *Journal) makeBallast(bytes int64) error {
 	}
 	var seed [32]byte
 	random := rand.NewChaCha8(seed)
-	piece := vfs.AlignedBuffer(len(zeros))
-	for pos := int64(0); pos < bytes && err == nil; pos += int64(len(piece)) {
-		_, _ = random.Read(piece) // It cannot fail.
-		err = f.WriteDirect(piece, pos)
+	chunk := vfs.AlignedBuffer(len(zeros))
+	for pos := int64(0); pos < bytes && err == nil; pos += int64(len(chunk)) {
+		_, _ = random.Read(chunk) // It cannot fail.
+		err = f.WriteDirect(chunk, pos)
 	}
 	if err == nil {
 		err = f.SyncData()
@@ -95,19 +95,19 @@ func (j *Journal) makeBallast(bytes int64) error {
 	return nil
 }
 
-// DropBallast gives the space back that KeepBallast has kept. It is false if there was none.
+// DropBallast deletes the ballast file, and reports whether that freed space.
 func (j *Journal) DropBallast() bool {
 	b := &j.ballast
 	b.Lock()
 	defer b.Unlock()
-	if !b.there {
+	if !b.exists {
 		return false
 	}
 	if err := j.o.FS.Remove(j.o.ballastPath()); err != nil {
-		j.o.Logger.Warn("the ballast could not be removed; delete the file to make room",
+		j.o.Logger.Warn("cannot remove the ballast file; delete it to free disk space",
 			zap.String("file", j.o.ballastPath()), zap.Error(err))
 		return false
 	}
-	b.there = false
+	b.exists = false
 	return true
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// BenchmarkCommit commits records to a real disk, in files that have been used before. The folder
-// for it is CHRONOS_TEST_BENCH_DIR, as the usual one may be in memory.
+// BenchmarkCommit commits records to recycled files on a real disk. Set CHRONOS_TEST_BENCH_DIR,
+// because the default temporary directory may be in memory.
 func BenchmarkCommit(b *testing.B) {
 	for _, n := range []int{4 << 10, 64 << 10, 1 << 20} {
 		b.Run(fmt.Sprintf("%dKiB", n>>10), func(b *testing.B) {

@@ -8,52 +8,53 @@ import (
 	"io/fs"
 )
 
-// markName is the file that says that the journal was closed with nothing to replay in it. Its
-// only use is that the next Open need not read the files.
-const markName = "clean"
+// cleanName is the name of the clean-shutdown file, which states that the journal has nothing to
+// replay. It lets the next Open skip the scan.
+const cleanName = "clean"
 
-// mark is the content of that file.
-type mark struct {
+// cleanShutdown is the content of the clean-shutdown file.
+type cleanShutdown struct {
 	next       Sequence
-	generation uint64 // the highest so far
+	generation uint64 // the highest generation assigned
 }
 
 const (
-	// markFormat is part of the on-disk format and must not be reworded.
-	markFormat    = "chronos journal 1, next sequence %d, generation %d\n"
-	markSumFormat = "crc32c %08x\n"
+	// cleanFormat is part of the on-disk format and must not be reworded.
+	cleanFormat    = "chronos journal 1, next sequence %d, generation %d\n"
+	cleanSumFormat = "crc32c %08x\n"
 )
 
-// encode returns the content of the file. Its checksum matters: a wrong number that can be read
-// would let sequences be given a second time.
-func (m mark) encode() []byte {
-	p := fmt.Appendf(nil, markFormat, m.next, m.generation)
-	return fmt.Appendf(p, markSumFormat, crc32.Checksum(p, castagnoli))
+// encode returns the content of the file. It includes a checksum, because a corrupt but parsable
+// number could cause sequences to be reused.
+func (m cleanShutdown) encode() []byte {
+	p := fmt.Appendf(nil, cleanFormat, m.next, m.generation)
+	return fmt.Appendf(p, cleanSumFormat, crc32.Checksum(p, castagnoli))
 }
 
-// loadMark returns the mark, if there is one that can be read. Without it, the files are read,
-// which finds the same.
-func (o *Options) loadMark() (mark, bool, error) {
-	p, err := o.FS.ReadFile(o.FS.PathJoin(o.Dir, markName))
+// loadClean reads the clean-shutdown file. A missing or invalid file is not an error, because
+// scanning the journal yields the same state.
+func (o *Options) loadClean() (cleanShutdown, bool, error) {
+	p, err := o.FS.ReadFile(o.FS.PathJoin(o.Dir, cleanName))
 	if errors.Is(err, fs.ErrNotExist) {
-		return mark{}, false, nil
+		return cleanShutdown{}, false, nil
 	}
 	if err != nil {
-		return mark{}, false, err
+		return cleanShutdown{}, false, err
 	}
-	var m mark
-	_, err = fmt.Sscanf(string(p), markFormat, &m.next, &m.generation)
+	var m cleanShutdown
+	_, err = fmt.Sscanf(string(p), cleanFormat, &m.next, &m.generation)
 	ok := err == nil && m.next > 0 && bytes.Equal(p, m.encode())
 	return m, ok, nil
 }
 
-func (o *Options) storeMark(m mark) error {
-	return o.FS.WriteFileAtomic(o.FS.PathJoin(o.Dir, markName), m.encode())
+func (o *Options) storeClean(m cleanShutdown) error {
+	return o.FS.WriteFileAtomic(o.FS.PathJoin(o.Dir, cleanName), m.encode())
 }
 
-// removeMark takes the mark away for good, before anything is written that it would hide.
-func (o *Options) removeMark() error {
-	err := o.FS.Remove(o.FS.PathJoin(o.Dir, markName))
+// removeClean durably removes the clean-shutdown file. This must precede the first commit, or the
+// file could hide that record from recovery.
+func (o *Options) removeClean() error {
+	err := o.FS.Remove(o.FS.PathJoin(o.Dir, cleanName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// TestHeaderCodec encodes headers, reads them again, and takes no header with any bit flipped.
+// TestHeaderCodec round-trips headers, and checks that every bit flip is detected.
 func TestHeaderCodec(t *testing.T) {
 	for _, h := range []header{
-		{generation: 1, fileBytes: fileBytesMin, atLeast: 1},
-		{slot: 7, generation: 9, salt: 11, fileBytes: FileBytesDefault, atLeast: 100, released: 99},
+		{generation: 1, fileBytes: fileBytesMin, minSequence: 1},
+		{slot: 7, generation: 9, salt: 11, fileBytes: FileBytesDefault, minSequence: 100, released: 99},
 		{
 			slot: math.MaxUint32, generation: math.MaxUint64, salt: math.MaxUint64,
-			fileBytes: fileBytesMax, atLeast: math.MaxUint64, released: math.MaxUint64 - 1,
+			fileBytes: fileBytesMax, minSequence: math.MaxUint64, released: math.MaxUint64 - 1,
 		},
 	} {
 		block := bytes.Repeat([]byte{0xff}, blockBytes)
@@ -35,16 +35,16 @@ func TestHeaderCodec(t *testing.T) {
 			block[bit/8] ^= 1 << (bit % 8)
 		}
 		if _, ok, _ := decodeHeader(block[:headerBytes-1]); ok {
-			t.Error("a header that is cut short was taken")
+			t.Error("a truncated header was accepted")
 		}
 	}
 	for name, h := range map[string]header{
-		"no generation":   {fileBytes: fileBytesMin, atLeast: 1},
-		"tiny file":       {generation: 1, fileBytes: blockBytes, atLeast: 1},
-		"huge file":       {generation: 1, fileBytes: fileBytesMax + blockBytes, atLeast: 1},
-		"uneven file":     {generation: 1, fileBytes: fileBytesMin + 1, atLeast: 1},
-		"negative file":   {generation: 1, fileBytes: -fileBytesMin, atLeast: 1},
-		"released it all": {generation: 1, fileBytes: fileBytesMin, atLeast: 5, released: 5},
+		"no generation":   {fileBytes: fileBytesMin, minSequence: 1},
+		"tiny file":       {generation: 1, fileBytes: blockBytes, minSequence: 1},
+		"huge file":       {generation: 1, fileBytes: fileBytesMax + blockBytes, minSequence: 1},
+		"uneven file":     {generation: 1, fileBytes: fileBytesMin + 1, minSequence: 1},
+		"negative file":   {generation: 1, fileBytes: -fileBytesMin, minSequence: 1},
+		"released it all": {generation: 1, fileBytes: fileBytesMin, minSequence: 5, released: 5},
 	} {
 		block := make([]byte, blockBytes)
 		h.encode(block)
@@ -54,8 +54,8 @@ func TestHeaderCodec(t *testing.T) {
 	}
 }
 
-// TestRecordCodec encodes a record and takes it for no other one: not of another generation, salt,
-// position, file size, and with no bit flipped.
+// TestRecordCodec round-trips a record. Decoding must fail for another generation, salt or
+// position, for invalid sizes, and after any bit flip.
 func TestRecordCodec(t *testing.T) {
 	f := header{generation: 5, salt: 77, fileBytes: fileBytesMin}
 	e := entry("some-log", 7, 50)
@@ -79,7 +79,7 @@ func TestRecordCodec(t *testing.T) {
 		// A length that is too large is refused before the checksum is computed over it.
 		if got, ok := decodeRecordHeader(p, f, firstRecord); ok && got.bodyBytes == h.bodyBytes &&
 			got.crc == recordCRC(p, f.salt) {
-			t.Errorf("taken with bit %d flipped", bit)
+			t.Errorf("accepted with bit %d flipped", bit)
 		}
 		p[bit/8] ^= 1 << (bit % 8)
 	}
@@ -88,13 +88,13 @@ func TestRecordCodec(t *testing.T) {
 	older := f
 	older.generation--
 	if intact(f, firstRecord+blockBytes) || intact(other, firstRecord) || intact(older, firstRecord) {
-		t.Error("taken at another position, with another salt, or of another generation")
+		t.Error("accepted with a wrong position, salt or generation")
 	}
 	for name, change := range map[string]func(*recordHeader){
 		"sequence 0":         func(h *recordHeader) { h.sequence, h.unreleased = 0, 0 },
 		"no entries":         func(h *recordHeader) { h.entries = 0 },
 		"too many entries":   func(h *recordHeader) { h.entries = 3 },
-		"behind the file":    func(h *recordHeader) { h.bodyBytes = fileBytesMin },
+		"past the file end":  func(h *recordHeader) { h.bodyBytes = fileBytesMin },
 		"larger than any":    func(h *recordHeader) { h.bodyBytes = RecordBytesMax + 1 },
 		"unreleased is more": func(h *recordHeader) { h.unreleased = uint32(h.sequence) },
 	} {
@@ -103,12 +103,12 @@ func TestRecordCodec(t *testing.T) {
 		q := make([]byte, recordHeaderBytes+max(bad.bodyBytes, 1))
 		putRecordHeader(q, bad, f.salt)
 		if _, ok := decodeRecordHeader(q, f, firstRecord); ok {
-			t.Errorf("%s: taken", name)
+			t.Errorf("%s: accepted", name)
 		}
 	}
 }
 
-// TestEntryCodec encodes entries, reads them again, and refuses those that are cut short.
+// TestEntryCodec round-trips entries, and checks that truncated entries are rejected.
 func TestEntryCodec(t *testing.T) {
 	long := string(bytes.Repeat([]byte{'n'}, LogNameBytesMax))
 	for _, e := range []Entry{
@@ -121,7 +121,7 @@ func TestEntryCodec(t *testing.T) {
 	} {
 		p := e.appendTo(nil)
 		if len(p) != e.encodedBytes() || entrySpan(p) != len(p) {
-			t.Errorf("%d bytes, said were %d, and in the header %d", len(p), e.encodedBytes(), entrySpan(p))
+			t.Errorf("encoded %d bytes, encodedBytes = %d, entrySpan = %d", len(p), e.encodedBytes(), entrySpan(p))
 		}
 		got, rest, err := decodeEntry(append(slices.Clone(p), 1, 2, 3))
 		if err != nil || got.text() != stored(e) || len(rest) != 3 {
@@ -141,7 +141,7 @@ func TestEntryCodec(t *testing.T) {
 	}
 }
 
-// TestFileNames takes no name for a file's that is not.
+// TestFileNames checks that parseFileName accepts only the names that fileName produces.
 func TestFileNames(t *testing.T) {
 	for _, slot := range []uint32{0, 7, filesMax - 1, 9999} {
 		if got, ok := parseFileName(fileName(slot)); !ok || got != slot {

@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestConcurrent commits, releases, looks and closes at once, with the goroutine that makes files.
-// Run it with the race detector.
+// TestConcurrent runs Commit, Release, Stats and prepareLoop concurrently. Run it with the race
+// detector.
 func TestConcurrent(t *testing.T) {
 	fs := newFS(t, 1)
 	o := testOptions(fs)
@@ -19,7 +19,7 @@ func TestConcurrent(t *testing.T) {
 	j := start(t, o)
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
-	wg.Go(func() { // the owner's drainer
+	wg.Go(func() { // simulates the owner's write-back
 		for {
 			select {
 			case <-stop:
@@ -53,7 +53,7 @@ func TestConcurrent(t *testing.T) {
 	close(stop)
 	wg.Wait()
 	if s := j.Stats(); s.Recycled < 100 {
-		t.Errorf("files were hardly used again: %+v", s)
+		t.Errorf("too few files were recycled: %+v", s)
 	}
 	must(t, j.Close())
 	j, err := Open(o)
@@ -65,22 +65,22 @@ func TestConcurrent(t *testing.T) {
 	must(t, j.Close())
 }
 
-// TestCloseWakes lets Close end while the maker waits, and while a commit waits for it.
+// TestCloseWakes closes the journal while prepareLoop is blocked and a commit waits for its file.
 func TestCloseWakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		making, proceed := make(chan struct{}), make(chan struct{})
+		preparing, proceed := make(chan struct{}), make(chan struct{})
 		faulty := vfs.NewFaulty(newFS(t, 1))
 		o := testOptions(faulty)
 		o.Manual = false
 		j, err := Open(o)
 		must(t, err)
 		faulty.Add(vfs.Fault{Op: vfs.OpOpen, Glob: "0001.journal", Times: 1, Before: func(string) {
-			close(making)
+			close(preparing)
 			<-proceed
 		}})
 		must(t, j.Recovered())
 		commit(t, j)
-		<-making
+		<-preparing
 		var committed, closed error
 		var wg sync.WaitGroup
 		wg.Go(func() { // fills the first file and waits for the second one

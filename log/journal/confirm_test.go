@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestConfirmedRecordsDoNotRotUnnoticed flips bits of the newest record and of its confirmation, and
-// zeroes their blocks: that is damage and no torn write, or all is there. What rots in the confirmation
-// costs nothing.
+// TestCorruptConfirmedRecordIsDetected flips bits and zeroes blocks in the last commit and in its
+// confirmation. Open must report corruption or replay every record. A corrupt confirmation alone is
+// harmless.
 func TestConfirmedRecordsDoNotRotUnnoticed(t *testing.T) {
 	for _, sizes := range [][]int{{100}, {100, 5000}, {9000, 9000}, {9000, 100, 9000, 16000}} {
 		fs := newFS(t, 1)
@@ -31,18 +31,18 @@ func TestConfirmedRecordsDoNotRotUnnoticed(t *testing.T) {
 				continue
 			}
 			name := path.Base(r.File)
-			whole, err := fs.ReadFile(r.File)
+			intact, err := fs.ReadFile(r.File)
 			must(t, err)
 			try := func(pos int64, p []byte) {
-				old := whole[pos : pos+int64(len(p))]
+				old := intact[pos : pos+int64(len(p))]
 				rewrite(t, fs, name, pos, p)
-				if isRefused(t, o, len(sizes)) {
+				if isRejected(t, o, len(sizes)) {
 					refused[s]++
 				}
 				rewrite(t, fs, name, pos, old)
 			}
 			for pos := r.Position; pos < r.Position+r.Bytes; pos += 1 + pos%3 {
-				try(pos, []byte{whole[pos] ^ 1<<(pos%8)})
+				try(pos, []byte{intact[pos] ^ 1<<(pos%8)})
 			}
 			for pos := r.Position; pos < r.Position+r.Bytes; pos += blockBytes {
 				try(pos, make([]byte, blockBytes))
@@ -54,8 +54,8 @@ func TestConfirmedRecordsDoNotRotUnnoticed(t *testing.T) {
 	}
 }
 
-// isRefused opens a damaged journal, and makes sure that it is refused or has all of log a.
-func isRefused(t *testing.T, o Options, records int) bool {
+// isRejected reports whether Open returns ErrCorrupt. Otherwise it checks that log a is complete.
+func isRejected(t *testing.T, o Options, records int) bool {
 	t.Helper()
 	j, err := Open(o)
 	if errors.Is(err, ErrCorrupt) {
@@ -66,12 +66,13 @@ func isRefused(t *testing.T, o Options, records int) bool {
 	must(t, j.Replay("a", 0, func(Sequence, Entry) error { got++; return nil }))
 	must(t, j.Close())
 	if got != records {
-		t.Fatalf("%d records of %d, and nobody says so", got, records)
+		t.Fatalf("replayed %d of %d records without an error", got, records)
 	}
 	return false
 }
 
-// TestConfirmGoesOn writes confirmations among commits over all files, and reads them after a kill.
+// TestConfirmAcrossFiles mixes confirmations and commits over all files, and reads them after a
+// crash.
 func TestConfirmGoesOn(t *testing.T) {
 	fs := newFS(t, 1)
 	o := testOptions(fs)
@@ -92,9 +93,9 @@ func TestConfirmGoesOn(t *testing.T) {
 		t.Errorf("next is %d, confirmed %d; want %d and %d", j.Next(), j.Confirmed(), next, next-1)
 	}
 	if all := replayAll(t, j, last)["a"]; len(all) != 1 || all[0].sequence != last {
-		t.Errorf("behind record %d: %v", last, all)
+		t.Errorf("replay from record %d: %v", last, all)
 	}
-	// A journal that is full takes no confirmation, and no harm.
+	// A full journal rejects a confirmation and stays usable.
 	must(t, j.Recovered())
 	for err == nil {
 		_, err = j.Commit([]Entry{entry("a", int64(j.Next()), 100)})

@@ -12,16 +12,16 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// history is a journal on a disk, and what must be replayed from it.
+// history is a journal on disk together with its expected records.
 type history struct {
 	fs       *vfs.Crash
-	records  map[Sequence][]string // all that were committed
+	records  map[Sequence][]string // all committed records
 	released Sequence
 	last     Sequence
 }
 
-// newHistory commits records of the given sizes, and releases those up to released as soon as they
-// are there. The process dies then, but not the disk.
+// newHistory commits records of the given sizes, immediately releasing those up to released. It
+// then simulates a process crash, which loses no writes.
 func newHistory(t testing.TB, released Sequence, sizes ...int) *history {
 	t.Helper()
 	h := &history{fs: newFS(t, 1), records: map[Sequence][]string{}, released: released}
@@ -82,15 +82,15 @@ func layout(t testing.TB, fs vfs.FS) map[Sequence]Record {
 	return at
 }
 
-// verdict is what became of a damaged journal.
+// verdict is the result of opening a corrupted journal.
 type verdict struct {
 	corrupt *CorruptError
 	missing []Sequence // committed, not released, not replayed
 }
 
-// judge opens a damaged journal and compares what it replays. What was never committed, or differs,
-// fails the test.
-func (h *history) judge(t testing.TB, o Options) verdict {
+// replay opens a corrupted journal and replays it. A record that was never committed, or has
+// changed, fails the test.
+func (h *history) replay(t testing.TB, o Options) verdict {
 	t.Helper()
 	var v verdict
 	j, err := Open(o)
@@ -120,27 +120,27 @@ func (h *history) judge(t testing.TB, o Options) verdict {
 	return v
 }
 
-// histories are journals whose damage is tried everywhere: records that fill a file alone, small
-// ones, several files in use, some released, the last file begun or not.
+// histories returns journals with varied layouts: large and small records, several files, released
+// records and recycled files.
 func histories(t *testing.T) map[string]*history {
 	return map[string]*history{
 		"one file":               newHistory(t, 0, 100, 200),
 		"one record for each":    newHistory(t, 0, 9000, 9000, 9000),
 		"small and large":        newHistory(t, 0, 100, 5000, 100, 100, 100, 9000, 300, 100),
 		"some released":          newHistory(t, 4, 100, 5000, 100, 100, 100, 9000, 300, 100),
-		"used again":             newHistory(t, 8, 9000, 100, 100, 100, 9000, 100, 100, 9000, 300, 9000, 100, 100),
+		"recycled":               newHistory(t, 8, 9000, 100, 100, 100, 9000, 100, 100, 9000, 300, 9000, 100, 100),
 		"all but one released":   newHistory(t, 9, 9000, 100, 100, 100, 9000, 100, 100, 9000, 300, 9000),
 		"ends at a file's end":   newHistory(t, 0, 100, 100, 100, 9000),
 		"large record is oldest": newHistory(t, 0, 9000, 100, 100),
 	}
 }
 
-// damaged judges one damage, done to the bytes [pos, pos+n) of a file.
-func (h *history) damaged(t *testing.T, o Options, at map[Sequence]Record, name string, pos, n int64) {
+// checkCorruption checks recovery after the bytes [pos, pos+n) of a file were corrupted.
+func (h *history) checkCorruption(t *testing.T, o Options, at map[Sequence]Record, name string, pos, n int64) {
 	t.Helper()
 	before := h.files(t)
-	v := h.judge(t, o)
-	where := fmt.Sprintf("damage of %d bytes at byte %d of %s", n, pos, name)
+	v := h.replay(t, o)
+	where := fmt.Sprintf("corruption of %d bytes at byte %d of %s", n, pos, name)
 	last := at[h.last]
 	inLast := path.Base(last.File) == name && pos < last.Position+last.Bytes && pos+n > last.Position
 	if v.corrupt != nil {
@@ -156,14 +156,14 @@ func (h *history) damaged(t *testing.T, o Options, at map[Sequence]Record, name 
 				return
 			}
 		}
-		t.Fatalf("%s: named elsewhere: %v", where, v.corrupt)
+		t.Fatalf("%s: reported at the wrong location: %v", where, v.corrupt)
 	}
 	switch {
 	case len(v.missing) == 0:
 	case inLast && slices.Equal(v.missing, []Sequence{h.last}):
-		// The documented limit: it looks as if its commit had never ended.
+		// This is the documented limit: a corrupt last record looks like a torn write.
 	default:
-		t.Fatalf("%s: records %d are lost, and nobody says so", where, v.missing)
+		t.Fatalf("%s: records %d were lost without an error", where, v.missing)
 	}
 }
 
@@ -182,20 +182,20 @@ func TestBitFlipAnywhere(t *testing.T) {
 					}
 					bit := byte(1) << (pos % 8)
 					rewrite(t, h.fs, name, int64(pos), []byte{p[pos] ^ bit})
-					h.damaged(t, o, at, name, int64(pos), 1)
+					h.checkCorruption(t, o, at, name, int64(pos), 1)
 					rewrite(t, h.fs, name, int64(pos), p[pos:pos+1])
 					tried++
 				}
 			}
-			if v := h.judge(t, o); tried < 500 || v.corrupt != nil || v.missing != nil {
-				t.Fatalf("%d flips; after all was put right again: %+v", tried, v)
+			if v := h.replay(t, o); tried < 500 || v.corrupt != nil || v.missing != nil {
+				t.Fatalf("%d flips; after undoing them: %+v", tried, v)
 			}
 		})
 	}
 }
 
-// TestZeroedBlockAnywhere zeroes each 4 KiB block, and fills it with another one of the journal: what
-// a disk does that loses a write or puts it in the wrong place.
+// TestZeroedBlockAnywhere overwrites each 4 KiB block with zeros and with every other block, to
+// simulate lost and misdirected writes.
 func TestZeroedBlockAnywhere(t *testing.T) {
 	for name, h := range histories(t) {
 		t.Run(name, func(t *testing.T) {
@@ -215,7 +215,7 @@ func TestZeroedBlockAnywhere(t *testing.T) {
 							continue
 						}
 						rewrite(t, h.fs, name, int64(pos), fill)
-						h.damaged(t, o, at, name, int64(pos), blockBytes)
+						h.checkCorruption(t, o, at, name, int64(pos), blockBytes)
 						rewrite(t, h.fs, name, int64(pos), p[pos:pos+blockBytes])
 					}
 				}
@@ -229,34 +229,34 @@ func TestTornAnywhere(t *testing.T) {
 	h := newHistory(t, 0, 100, 200, 9000)
 	at := layout(t, h.fs)[h.last]
 	name := path.Base(at.File)
-	whole := h.files(t)[name][at.Position : at.Position+at.Bytes]
+	intact := h.files(t)[name][at.Position : at.Position+at.Bytes]
 	used := recordHeaderBytes + 2*(entryHeaderBytes+1) + 9000 + 20
-	for n := 0; n <= len(whole); n += 1 {
-		torn := make([]byte, len(whole))
-		copy(torn, whole[:n])
+	for n := 0; n <= len(intact); n += 1 {
+		torn := make([]byte, len(intact))
+		copy(torn, intact[:n])
 		rewrite(t, h.fs, name, at.Position, torn)
-		v := h.judge(t, testOptions(h.fs))
-		// The record's last bytes are no zeros, so that it is whole only with all of them.
+		v := h.replay(t, testOptions(h.fs))
+		// The record ends in nonzero bytes, so it is intact only if all bytes were written.
 		if want := n < used; v.corrupt != nil || (len(v.missing) > 0) != want {
 			t.Fatalf("torn at byte %d of %d: %+v", n, used, v)
 		}
 	}
 	for mask := range 1 << (at.Bytes / blockBytes) {
-		torn := slices.Clone(whole)
+		torn := slices.Clone(intact)
 		for i := range int(at.Bytes / blockBytes) {
 			if mask>>i&1 == 0 {
 				clear(torn[i*blockBytes : (i+1)*blockBytes])
 			}
 		}
 		rewrite(t, h.fs, name, at.Position, torn)
-		v := h.judge(t, testOptions(h.fs))
+		v := h.replay(t, testOptions(h.fs))
 		if want := mask+1 < 1<<(at.Bytes/blockBytes); v.corrupt != nil || (len(v.missing) > 0) != want {
 			t.Fatalf("blocks %b of it are there: %+v", mask, v)
 		}
 	}
 }
 
-// TestFileGone removes each file, and cuts each one short.
+// TestFileMissingOrTruncated removes and truncates each file.
 func TestFileGone(t *testing.T) {
 	for name, h := range histories(t) {
 		t.Run(name, func(t *testing.T) {
@@ -270,7 +270,7 @@ func TestFileGone(t *testing.T) {
 				gone.fs = h.fs.CrashClone(1, nil)
 				must(t, gone.fs.Remove(path.Join(testDir, name)))
 				newest := path.Base(at[h.last].File) == name
-				v := gone.judge(t, testOptions(gone.fs))
+				v := gone.replay(t, testOptions(gone.fs))
 				if needed && !newest && v.corrupt == nil {
 					t.Errorf("%s is gone with records that are needed: %+v", name, v)
 				}
@@ -282,7 +282,7 @@ func TestFileGone(t *testing.T) {
 					must(t, f.Truncate(size))
 					must(t, f.Sync())
 					must(t, f.Close())
-					v := short.judge(t, testOptions(short.fs))
+					v := short.replay(t, testOptions(short.fs))
 					if v.corrupt == nil && len(v.missing) > 0 && !(newest && size < firstRecord) {
 						t.Errorf("%s ends at byte %d: %+v", name, size, v)
 					}
@@ -292,7 +292,7 @@ func TestFileGone(t *testing.T) {
 	}
 }
 
-// TestOpenReadError takes an unreadable file for neither an empty nor a damaged one.
+// TestOpenReadError checks that a read error is not mistaken for an empty or corrupt file.
 func TestOpenReadError(t *testing.T) {
 	h := newHistory(t, 0, 100, 5000, 9000)
 	reads := 0
@@ -313,9 +313,9 @@ func TestOpenReadError(t *testing.T) {
 		reads++
 	}
 	if reads < 10 {
-		t.Errorf("only %d reads were spoilt", reads)
+		t.Errorf("only %d read errors were injected", reads)
 	}
-	if v := h.judge(t, testOptions(h.fs)); v.corrupt != nil || v.missing != nil {
+	if v := h.replay(t, testOptions(h.fs)); v.corrupt != nil || v.missing != nil {
 		t.Errorf("an error while reading has changed the journal: %+v", v)
 	}
 }

@@ -1,47 +1,59 @@
-// Package journal is the commit journal of a data directory: one write and one fdatasync make a
-// commit of any number of logs durable. The segments are written behind it.
+// Package journal implements the commit journal, a write-ahead log shared by all logs of a data
+// directory. One write and one fdatasync make a group commit of any number of logs durable. Package
+// log writes the data back to the segments later.
 //
-// A [Journal] is a few files of equal size that are filled one after the other and used again.
-// Their blocks are written with zeros before the first use, because to overwrite blocks that a
-// file system has assigned and written already takes 0.1 ms off every fdatasync: it has nothing of
-// its own to commit. All writes go past the page cache, in multiples of 4 KiB.
+// A [Journal] is a few files of equal size that are filled in turn and recycled. A new file is
+// first filled with zeros. Overwriting blocks that are already allocated and written saves 0.1 ms
+// per fdatasync, because the file system has no metadata to commit. All writes use direct I/O, in
+// multiples of 4 KiB.
 //
-// # Words
+// # Terms
 //
-//   - A commit record is one [Journal.Commit]: entries of several logs under one checksum.
-//   - An entry holds a log's bytes (inline), or says of bytes that went to the segment directly
-//     which batches they are (by reference).
-//   - The sequence counts commit records without a gap, over all files and restarts.
-//   - The generation counts uses of files. A file's salt, a random number that goes into all of
-//     its checksums, is new in each generation.
+//   - A commit record is the result of one [Journal.Commit]: entries of several logs under one
+//     checksum.
+//   - An entry either holds a log's bytes ([Inline]) or identifies batches that were written
+//     directly to the segment ([Ref]).
+//   - The sequence numbers the commit records without gaps, across files and restarts.
+//   - A record is released once its entries are durable in their segments. It is then no longer
+//     needed.
+//   - A generation is one use of a file. Each generation has a new salt, a random number that is
+//     part of every record checksum.
 //
-// # Promises
+// At startup the owner calls [Open], then [Journal.Replay] for each log, then [Journal.Recovered].
+// From then on, each file cycles through four states.
 //
-//   - What Commit has returned without error is replayed after any crash, until it is released.
-//   - Only such records are replayed, and perhaps one more: the one that was under way.
-//   - A record of an earlier generation is never taken for one of the current: generation, sequence
-//     and position are inside the checksum, and so is the salt, which no client can know.
-//   - Damage is told from a torn tail by what follows it: an intact record behind a bad one means
-//     that the bad one was durable, and so does the header of a file that was begun later. That is
-//     a [CorruptError] with file and byte, and nothing is cut. Each record says how many before it
-//     are needed, so that one that is missing at the very beginning is noticed too, and damage in
-//     those that were released is not held against anybody.
-//   - The very last record has nothing behind it: if it rots before the next commit, a
-//     [Journal.Confirm] or a clean stop, and the process dies as well, it looks torn.
-//   - A failed write or fdatasync is final. A want of space or of file handles is not: the files
-//     that there are go on, one more is tried again when a commit needs it, and a record for which
-//     there was no room is refused with [ErrNoSpace].
+//	new --> ready --Commit--> current --> full --Release--> free
+//	          ^                                              |
+//	          +---------------- new header ------------------+
 //
-// # What a crash leaves
+// # Guarantees
 //
-//	file being made      a file without a valid header: made again
-//	header being written one of the two copies is whole, with the old generation or the new one;
-//	                     a new generation is used only after both copies are durable
-//	record being written a torn tail: the scan ends before it
-//	Release              nothing: the file is begun anew later, and its header says what was released
-//	Recovered            files of another size are removed behind a mark, which goes when the first
-//	                     header is durable that says more: sequences never begin anew
-//	Close                the mark of a clean stop is there, and says that no file has to be read
+//   - A record whose Commit succeeded is replayed after any crash, until it is released.
+//   - The only other record that may be replayed is the one that was being written.
+//   - A record of an earlier generation is never mistaken for a current one. The checksum covers
+//     the generation, sequence, position and salt, and clients cannot know the salt.
+//   - Corruption is distinguished from a torn tail by later writes. An intact later record, or the
+//     header of a later generation, proves that a bad record was once durable. Open then returns a
+//     [CorruptError] with the file and position, and truncates nothing.
+//   - Each record stores how many preceding records are unreleased. Recovery therefore detects
+//     missing records at the start of the journal, and ignores corruption in released records.
+//   - Corruption of the last record looks like a torn write if the process dies before the next
+//     commit, [Journal.Confirm] or clean shutdown.
+//   - A failed write or fdatasync is fatal, but a shortage of disk space or file descriptors is
+//     not. The journal continues with its existing files, and retries creating a file when a commit
+//     needs one. A record that cannot be written is rejected with [ErrNoSpace].
 //
-// FORMAT.md of package log has the bytes.
+// # Crash recovery
+//
+//   - A crash while a file is created leaves it without a valid header. Open removes it.
+//   - A crash while a header is written leaves at least one of its two copies intact, with the old
+//     or the new generation. A generation is used only after both copies are durable.
+//   - A crash while a record is written leaves a torn tail, which is not replayed.
+//   - Release writes nothing. The next record or header stores the released sequence.
+//   - Recovered writes the clean-shutdown file before it removes files of another size, and deletes
+//     it once a newer header is durable. Sequences therefore never restart.
+//   - Close writes the clean-shutdown file if all records are released, so that Open can skip the
+//     scan.
+//
+// FORMAT.md in package log describes the encoding.
 package journal

@@ -11,9 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestFaultAnywhere makes every operation of each kind fail once, and all from it on, and lets the
-// power go then. Nothing is acknowledged after a write or a sync has failed; everything that was,
-// is there after the restart.
+// TestFaultAnywhere fails each operation, once or from then on, and then cuts the power. No commit
+// may succeed after a fatal error, and every acknowledged record must survive the restart.
 func TestFaultAnywhere(t *testing.T) {
 	for _, op := range []vfs.Op{
 		vfs.OpOpen, vfs.OpCreate, vfs.OpRead, vfs.OpWrite, vfs.OpSync, vfs.OpSyncDir, vfs.OpRename,
@@ -23,7 +22,7 @@ func TestFaultAnywhere(t *testing.T) {
 			for _, times := range []int{1, 0} {
 				t.Run(fmt.Sprintf("%v/%v/times=%d", op, cause, times), func(t *testing.T) {
 					t.Parallel()
-					for nth := 1; faultyLife(t, vfs.Fault{Op: op, Nth: nth, Times: times, Err: cause}); nth++ {
+					for nth := 1; runWithFault(t, vfs.Fault{Op: op, Nth: nth, Times: times, Err: cause}); nth++ {
 					}
 				})
 			}
@@ -31,8 +30,8 @@ func TestFaultAnywhere(t *testing.T) {
 	}
 }
 
-// faultyLife is false if the fault has hit nothing.
-func faultyLife(t *testing.T, fault vfs.Fault) bool {
+// runWithFault runs one such scenario. It returns false if the fault was never triggered.
+func runWithFault(t *testing.T, fault vfs.Fault) bool {
 	t.Helper()
 	nth := fault.Nth
 	rng := rand.New(rand.NewPCG(uint64(nth), uint64(fault.Op)))
@@ -43,7 +42,7 @@ func faultyLife(t *testing.T, fault vfs.Fault) bool {
 	for range 9 {
 		acked[commit(t, j)] = true
 	}
-	must(t, j.Close()) // without a mark: all is replayed
+	must(t, j.Close()) // not a clean shutdown: all records are replayed
 
 	fault.Written = rng.IntN(3) * blockBytes
 	hits := 0
@@ -53,7 +52,7 @@ func faultyLife(t *testing.T, fault vfs.Fault) bool {
 	j, err := Open(o)
 	if err == nil {
 		if err = j.Recovered(); j.mu.index == nil {
-			released = 9 // its owner had said that all of it is durable
+			released = 9 // Recovered has released all records
 		}
 		if errors.Is(err, ErrNoSpace) && fault.Times == 1 {
 			err = j.Recovered()
@@ -69,9 +68,9 @@ func faultyLife(t *testing.T, fault vfs.Fault) bool {
 			case errors.Is(cErr, ErrFull):
 				released = max(released, j.OldestFileEnd())
 				j.Release(released)
-			case errors.Is(cErr, ErrNoSpace) && failed == nil: // it may pass
+			case errors.Is(cErr, ErrNoSpace) && failed == nil: // transient
 				if nth%2 == 0 {
-					_ = j.Skip() // it may lack the same
+					_ = j.Skip() // may hit the same shortage
 				}
 			default:
 				failed = cErr
@@ -96,7 +95,7 @@ func faultyLife(t *testing.T, fault vfs.Fault) bool {
 	return hits > 0
 }
 
-// checkAcked makes sure that all that was acknowledged and not released is there.
+// checkAcked checks that every acknowledged, unreleased record is replayed.
 func checkAcked(
 	t *testing.T, fault vfs.Fault, j *Journal, acked map[Sequence]bool, released Sequence,
 ) {
@@ -115,8 +114,8 @@ func checkAcked(
 	}
 }
 
-// TestGrowthWithoutRoom is told of a full disk by every operation that makes a further file, and
-// goes on with those that it has.
+// TestGrowthOnFullDisk injects ENOSPC into each step of creating a second file. The journal must
+// continue to accept commits.
 func TestGrowthWithoutRoom(t *testing.T) {
 	for op, times := range map[vfs.Op]int{vfs.OpOpen: 1, vfs.OpWrite: 3, vfs.OpSync: 3} {
 		for nth := 1; nth <= times; nth++ {
@@ -138,8 +137,7 @@ func TestGrowthWithoutRoom(t *testing.T) {
 	}
 }
 
-// TestHandlesShort is told that there are no file handles when it begins a file anew, which has
-// changed nothing: the file is tried again.
+// TestOutOfFDs injects EMFILE while a file is recycled. The journal must retry the file.
 func TestHandlesShort(t *testing.T) {
 	for _, manual := range []bool{false, true} {
 		faulty := vfs.NewFaulty(newFS(t, 1))

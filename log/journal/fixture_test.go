@@ -11,7 +11,7 @@ import (
 
 const testDir = "/data/journal"
 
-// testOptions are those of a small journal whose every step is repeatable.
+// testOptions returns the options of a small, deterministic journal.
 func testOptions(fs vfs.FS) Options {
 	salt := uint64(1000)
 	return Options{
@@ -45,7 +45,7 @@ func start(t testing.TB, o Options) *Journal {
 	return j
 }
 
-// entry returns an inline entry of n bytes that depend on everything in it.
+// entry returns an inline entry with an n-byte payload derived from log and first.
 func entry(log string, first int64, n int) Entry {
 	p := bytes.Repeat(fmt.Appendf(nil, "%s/%d.", log, first), n)[:n]
 	half := n / 2
@@ -55,13 +55,13 @@ func entry(log string, first int64, n int) Entry {
 	}
 }
 
-// replayed is an entry that Replay has told of.
+// replayed is an entry returned by Replay.
 type replayed struct {
 	sequence Sequence
 	text     string
 }
 
-// text tells entries apart.
+// text formats all fields of the entry for comparison.
 func (e *Entry) text() string {
 	return fmt.Sprintf("%d %s %d@%d %d-%d %d %d %q", e.Kind, e.Log, e.Segment, e.Position, e.First,
 		e.End, e.Length, e.Digest, bytes.Join(e.Payload, nil))
@@ -75,7 +75,7 @@ func stored(e Entry) string {
 	return e.text()
 }
 
-// replayAll returns all that a journal has to tell, by log.
+// replayAll returns the replayed entries of all logs.
 func replayAll(t testing.TB, j *Journal, from Sequence) map[string][]replayed {
 	t.Helper()
 	all := map[string][]replayed{}

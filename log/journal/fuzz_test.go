@@ -8,15 +8,16 @@ import (
 	"testing"
 )
 
-// FuzzOpen opens, replays and inspects any bytes as two files and a mark. Nothing panics, hangs, or
-// takes memory by what the bytes claim; what opens can be used, and opens again.
+// FuzzOpen opens, replays and inspects arbitrary bytes as two journal files and a clean-shutdown
+// file. Nothing may panic, hang, or allocate by an unverified length. A journal that opens must
+// accept a commit and open again.
 func FuzzOpen(f *testing.F) {
 	for _, h := range []*history{
 		newHistory(f, 0, 100, 200), newHistory(f, 1, 9000, 100), newHistory(f, 0, 9000, 9000),
 	} {
 		files := h.files(f)
 		f.Add(files["0000.journal"], files["0001.journal"], []byte{}, true)
-		f.Add(files["0000.journal"], []byte{}, mark{next: 3, generation: 1}.encode(), false)
+		f.Add(files["0000.journal"], []byte{}, cleanShutdown{next: 3, generation: 1}.encode(), false)
 	}
 	f.Add([]byte{}, make([]byte, 3*blockBytes), []byte("chronos journal 1, next sequence 0"), true)
 	f.Fuzz(func(t *testing.T, first, second, clean []byte, seal bool) {
@@ -26,12 +27,12 @@ func FuzzOpen(f *testing.F) {
 		fs := newFS(t, 1)
 		must(t, fs.MkdirAll(testDir, dirPerm))
 		for name, p := range map[string][]byte{
-			"0000.journal": first, "0001.journal": second, markName: clean,
+			"0000.journal": first, "0001.journal": second, cleanName: clean,
 		} {
 			if len(p) == 0 {
 				continue
 			}
-			if seal && name != markName {
+			if seal && name != cleanName {
 				p = sealed(p)
 			}
 			must(t, fs.WriteFileAtomic(path.Join(testDir, name), p))
@@ -58,7 +59,7 @@ func FuzzOpen(f *testing.F) {
 			}
 		}
 		if j.Next() >= 1<<62 || j.mu.generation >= 1<<62 {
-			return // No journal gets there.
+			return // A real journal never reaches these values.
 		}
 		must(t, j.Recovered())
 		_, err = j.Commit([]Entry{entry("a", 1, 100)})
@@ -70,15 +71,15 @@ func FuzzOpen(f *testing.F) {
 		j, err = Open(o)
 		var corrupt *CorruptError
 		if errors.As(err, &corrupt) {
-			t.Fatalf("what was used cannot be opened: %v", err)
+			t.Fatalf("cannot reopen after a commit: %v", err)
 		}
 		must(t, err)
 		must(t, j.Close())
 	})
 }
 
-// sealed puts right checksums into whatever looks like a header or a record, so that the fuzzer
-// gets behind them.
+// sealed fixes the checksums of everything that looks like a header or record, so that the fuzzer
+// gets past them.
 func sealed(p []byte) []byte {
 	q := append([]byte(nil), p...)
 	var h header

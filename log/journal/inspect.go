@@ -10,15 +10,15 @@ import (
 type Record struct {
 	File       string   // File is the path of the file.
 	Position   int64    // Position is the byte at which the record begins.
-	Bytes      int64    // Bytes is what it takes in the file.
-	Generation uint64   // Generation is the file's.
-	Sequence   Sequence // Sequence is the record's.
-	Entries    []Entry  // Entries are valid until the function returns.
+	Bytes      int64    // Bytes is the record's size in the file, including padding.
+	Generation uint64   // Generation is the generation of the file.
+	Sequence   Sequence // Sequence is the record's sequence number.
+	Entries    []Entry  // Entries are valid until the callback returns.
 }
 
-// Inspect passes every intact record of a journal on, oldest first, and changes nothing. Damage is
-// a *CorruptError. A server that is running may recycle a file under it: then records are missing,
-// or seem damaged.
+// Inspect calls fn for every intact record of a journal, oldest first, without modifying anything.
+// It reports corruption as a *CorruptError. If a running server recycles a file meanwhile, records
+// may be missing or appear corrupt.
 func Inspect(fs vfs.FS, dir string, fn func(Record) error) (err error) {
 	o := Options{FS: fs, Dir: dir}
 	o.EnsureDefaults()
@@ -26,7 +26,7 @@ func Inspect(fs vfs.FS, dir string, fn func(Record) error) (err error) {
 	if err != nil {
 		return err
 	}
-	m, marked, err := o.loadMark()
+	m, isClean, err := o.loadClean()
 	if err != nil {
 		return err
 	}
@@ -60,20 +60,20 @@ func Inspect(fs vfs.FS, dir string, fn func(Record) error) (err error) {
 			return err
 		}
 		f.log = readOnly{raw}
-		whole, err := f.loadHeader()
+		intact, err := f.loadHeader()
 		if err != nil {
 			return errors.Join(err, raw.Close())
 		}
-		if !whole {
-			if err := errors.Join(f.checkUnmade(), raw.Close()); err != nil {
+		if !intact {
+			if err := errors.Join(f.checkIncomplete(), raw.Close()); err != nil {
 				return err
 			}
 			continue
 		}
 		s.files = append(s.files, f)
-		marked = marked && m.generation >= f.header.generation && m.next >= f.header.atLeast
+		isClean = isClean && m.generation >= f.header.generation && m.next >= f.header.minSequence
 	}
-	if marked {
+	if isClean {
 		s.clean, s.released = true, m.next-1
 	}
 	return s.run()

@@ -9,12 +9,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestInspect sees what Replay sees, of a journal in use, and changes nothing.
+// TestInspect checks that Inspect returns the committed entries of an open journal and writes
+// nothing.
 func TestInspect(t *testing.T) {
 	disk := newFS(t, 1)
 	none := func(r Record) error { return errors.New("there is a record") }
 	if err := Inspect(disk, testDir, none); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("without a folder: %v", err)
+		t.Errorf("missing directory: %v", err)
 	}
 	must(t, disk.MkdirAll(testDir, 0o755))
 	must(t, Inspect(disk, testDir, none))
@@ -52,11 +53,11 @@ func TestInspect(t *testing.T) {
 	err := Inspect(disk, testDir, func(Record) error { return nil })
 	if !errors.As(err, &corrupt) || corrupt.Position != firstRecord ||
 		corrupt.File != testDir+"/0000.journal" || !errors.Is(err, ErrCorrupt) {
-		t.Errorf("damaged: %v", err)
+		t.Errorf("corrupt journal: %v", err)
 	}
 	j.Release(j.Next() - 1)
 	must(t, j.Close())
-	must(t, Inspect(disk, testDir, func(Record) error { return nil })) // released: no loss
+	must(t, Inspect(disk, testDir, func(Record) error { return nil })) // the corrupt record is released
 	faulty := vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Err: vfs.ErrIO})
 	if err := Inspect(faulty, testDir, none); !errors.Is(err, vfs.ErrIO) {
 		t.Errorf("unreadable: %v", err)

@@ -13,49 +13,52 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// keepBytes is how much of the memory for records is kept between commits.
+// keepBytes is the largest record buffer that is kept between commits.
 const keepBytes = 4 << 20
 
-// Journal is the commit journal of a data directory. Its methods may be called from any goroutine,
-// Commit by one at a time.
+// Journal is the commit journal of a data directory. Its methods are safe for concurrent use, and
+// commits are serialized. A background goroutine prepares the next file, so that a commit rarely
+// waits for one. The commit lock is acquired before mu.
 type Journal struct {
 	o        Options
-	maker    sync.WaitGroup // of the goroutine that makes files
+	preparer sync.WaitGroup // waits for prepareLoop
 	counters counters
-	marked   bool // the mark is there; until Recovered, which alone uses it
+	isClean  bool // the clean-shutdown file is valid; unused after Recovered
 	ballast  ballast
 
-	commit struct { // one commit at a time
+	commit struct { // serializes commits
 		lockorder.Mutex[lockorder.JournalCommit]
 		current     *file
-		buf         []byte // aligned
-		unconfirmed bool   // the newest record of this life has entries
+		buf         []byte // aligned for direct I/O
+		unconfirmed bool   // Commit has succeeded since the last Confirm
 	}
 
-	mu struct { // short: never held during I/O, but by Recovered, when nobody else is about
+	mu struct { // not held during I/O, except by Recovered, which runs alone
 		lockorder.Mutex[lockorder.Files]
-		changed *sync.Cond // told of every change that the maker or a commit may wait for
+		changed *sync.Cond // wakes prepareLoop and a waiting commit
 
-		files []*file // all there are
-		ready []*file // begun, not used yet
+		files []*file // all files
+		ready []*file // with a new header and no records
 		full  []*file // used up, oldest first, not released
-		free  []*file // may be begun anew
+		free  []*file // released and available for recycling
 
-		index     map[string][]ref // until Recovered
-		confirmed Sequence         // the newest record without entries of an earlier life
+		index     map[string][]ref // entries to replay, by log; nil after Recovered
+		confirmed Sequence         // the newest empty record found by Open
 		isTorn    bool             // the previous run left a record that is not intact at the end
-		lastRefs  []string         // the logs whose bytes its last intact record only refers to
+		lastRefs  []string         // logs with Ref entries in the last intact record found by Open
 
 		next       Sequence
 		released   Sequence
-		generation uint64 // the highest given to a file
-		making     bool   // a file is being made or begun
-		noRoom     bool   // there was none for another file; until a Release, or a commit that needs one
-		recovered  bool
-		closed     bool
-		failed     error
+		generation uint64 // the highest generation assigned
+		preparing  bool   // a file is being created or recycled
+		// shortage is set when preparing a file ran out of space or descriptors. Release clears it, and
+		// so does a commit that needs a file.
+		shortage  bool
+		recovered bool
+		closed    bool
+		failed    error
 
-		wanted chan struct{} // holds one value when files are getting short
+		needsRelease chan struct{} // signaled when the journal is running out of files
 	}
 }
 
@@ -69,11 +72,12 @@ func EntryBytes(logName string, payloadBytes int) int {
 	return entryHeaderBytes + len(logName) + payloadBytes
 }
 
-// Commit makes the entries durable, with one write and one fdatasync, and returns the sequence of
-// their record. The payloads are the caller's again when it returns.
+// Commit makes the entries durable with one write and one fdatasync, and returns the sequence of
+// their record. It does not retain the payloads.
 //
 // Errors: ErrTooLarge, ErrFull, ErrNoSpace, ErrNotRecovered, ErrClosed, and ErrFailed, which is
-// final. After ErrNoSpace the record is not there, and the next one takes its place.
+// fatal. After ErrNoSpace the record is not committed, and the next record reuses its sequence and
+// position.
 func (j *Journal) Commit(entries []Entry) (Sequence, error) {
 	j.commit.Lock()
 	defer j.commit.Unlock()
@@ -100,9 +104,10 @@ func (j *Journal) Commit(entries []Entry) (Sequence, error) {
 	return sequence, nil
 }
 
-// Confirm writes a record without entries behind the newest one that has some: that it was durable,
-// and all that the caller has done for it, is no longer to be taken from the next commit only. It
-// does nothing if that is so already. Errors are those of Commit.
+// Confirm writes an empty record after the last commit. It proves to recovery that the commit, and
+// the caller's segment writes for it, were durable. Without it, only the next commit would prove
+// that. Confirm does nothing if the last commit is already confirmed. It returns the same errors as
+// Commit.
 func (j *Journal) Confirm() error {
 	j.commit.Lock()
 	defer j.commit.Unlock()
@@ -117,8 +122,8 @@ func (j *Journal) Confirm() error {
 	return nil
 }
 
-// Skip writes a record without entries in the place of one that was refused with ErrFull or
-// ErrNoSpace, so that nothing else gets its sequence. Errors are those of Commit.
+// Skip writes an empty record in place of a commit that failed with ErrFull or ErrNoSpace, so that
+// no other commit gets its sequence. It returns the same errors as Commit.
 func (j *Journal) Skip() error {
 	j.commit.Lock()
 	defer j.commit.Unlock()
@@ -126,21 +131,21 @@ func (j *Journal) Skip() error {
 	return err
 }
 
-// writeOwned makes a record durable. The caller owns commit.
+// writeOwned writes and syncs a record. The caller holds j.commit.
 func (j *Journal) writeOwned(entries []Entry, body int) (Sequence, error) {
 	size := recordBytes(body)
-	f, at, err := j.place(size)
+	f, at, err := j.fileFor(size)
 	if err != nil {
 		return 0, err
 	}
 	sequence := at.sequence
 	at.bodyBytes, at.entries = body, len(entries)
-	p := j.record(f, entries, at)
+	p := j.encodeRecord(f, entries, at)
 	if err := f.log.WriteDirect(p, f.pos); err != nil {
 		err = fmt.Errorf("write %s at byte %d: %w", f.path, f.pos, err)
 		if vfs.IsShortage(err) {
-			// Also of a file that has its length: some file systems take new blocks for each write. What
-			// is there is a part of a record, as after a crash.
+			// Even an overwrite can run out of space, on file systems that allocate new blocks for each
+			// write. The file may now hold a torn record, as after a crash.
 			return 0, fmt.Errorf("%w: %w", ErrNoSpace, err)
 		}
 		return 0, j.fail(err)
@@ -150,7 +155,7 @@ func (j *Journal) writeOwned(entries []Entry, body int) (Sequence, error) {
 		if vfs.IsNoHandle(err) {
 			return 0, fmt.Errorf("%w: %w", ErrNoSpace, err)
 		}
-		// Not tried again: the kernel may have dropped the pages.
+		// Do not retry: the kernel may have dropped the dirty pages.
 		return 0, j.fail(err)
 	}
 	f.pos += size
@@ -163,8 +168,8 @@ func (j *Journal) writeOwned(entries []Entry, body int) (Sequence, error) {
 	return sequence, nil
 }
 
-// record builds a record in the buffer for it.
-func (j *Journal) record(f *file, entries []Entry, h recordHeader) []byte {
+// encodeRecord encodes a record, padded to whole blocks. The result is valid until the next call.
+func (j *Journal) encodeRecord(f *file, entries []Entry, h recordHeader) []byte {
 	size := int(recordBytes(h.bodyBytes))
 	if len(j.commit.buf) < size {
 		j.commit.buf = vfs.AlignedBuffer(max(size, 64<<10))
@@ -182,22 +187,22 @@ func (j *Journal) record(f *file, entries []Entry, h recordHeader) []byte {
 	return buf[:size]
 }
 
-// place returns the file that has room for so many bytes, and what the record's header says of it
-// and of the sequence. It waits for a file that is being made.
-func (j *Journal) place(size int64) (*file, recordHeader, error) {
+// fileFor returns a file with space for size bytes, and the partial header of the next record. If
+// the current file is full, it switches to a ready file, waiting for one if necessary.
+func (j *Journal) fileFor(size int64) (*file, recordHeader, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err := j.writableLocked(); err != nil {
 		return nil, recordHeader{}, err
 	}
 	if f := j.commit.current; f != nil && f.pos+size <= f.header.fileBytes {
-		return f, j.recordLocked(f), nil
+		return f, j.nextHeaderLocked(f), nil
 	}
 	if f := j.commit.current; f != nil {
 		j.commit.current = nil
 		j.mu.full = append(j.mu.full, f)
 		j.freeLocked()
-		j.mu.changed.Broadcast() // It may have become free at once, and the maker waits.
+		j.mu.changed.Broadcast() // Wake prepareLoop: the file may already be free.
 	}
 	if len(j.mu.ready) == 0 {
 		j.counters.waits.Add(1)
@@ -209,14 +214,14 @@ func (j *Journal) place(size int64) (*file, recordHeader, error) {
 	j.mu.ready = j.mu.ready[1:]
 	j.commit.current = f
 	if 2*len(j.mu.full) >= j.o.FilesMax || len(j.mu.ready) == 0 && !j.canPrepareLocked() {
-		j.wantLocked()
+		j.requestReleaseLocked()
 	}
 	j.mu.changed.Broadcast()
-	return f, j.recordLocked(f), nil
+	return f, j.nextHeaderLocked(f), nil
 }
 
-// recordLocked is the beginning of the header of the next record, which goes to f.
-func (j *Journal) recordLocked(f *file) recordHeader {
+// nextHeaderLocked returns the header of the next record in f, without its sizes and checksum.
+func (j *Journal) nextHeaderLocked(f *file) recordHeader {
 	unreleased := min(uint64(j.mu.next-1-j.mu.released), math.MaxUint32)
 	return recordHeader{
 		generation: f.header.generation, sequence: j.mu.next, position: f.pos,
@@ -224,21 +229,21 @@ func (j *Journal) recordLocked(f *file) recordHeader {
 	}
 }
 
-// waitLocked waits until a file is ready. What had run out may be there again: each commit that
-// needs a file has it tried once more.
+// waitLocked waits until a file is ready. It triggers one retry after a shortage, because space or
+// descriptors may be available again.
 func (j *Journal) waitLocked() error {
 	for tried := false; len(j.mu.ready) == 0; {
 		if err := j.writableLocked(); err != nil {
 			return err
 		}
-		if !j.mu.making && j.mu.noRoom && !tried {
-			tried, j.mu.noRoom = true, false
+		if !j.mu.preparing && j.mu.shortage && !tried {
+			tried, j.mu.shortage = true, false
 			j.mu.changed.Broadcast()
 		}
-		if !j.mu.making && !j.canPrepareLocked() {
-			j.wantLocked()
-			if j.mu.noRoom && len(j.mu.full) == 0 {
-				return fmt.Errorf("%w: no file can be begun", ErrNoSpace)
+		if !j.mu.preparing && !j.canPrepareLocked() {
+			j.requestReleaseLocked()
+			if j.mu.shortage && len(j.mu.full) == 0 {
+				return fmt.Errorf("%w: cannot prepare a journal file", ErrNoSpace)
 			}
 			return fmt.Errorf("%w: %d files", ErrFull, len(j.mu.files))
 		}
@@ -251,15 +256,15 @@ func (j *Journal) waitLocked() error {
 	return nil
 }
 
-// wantLocked tells the owner that files are getting short.
-func (j *Journal) wantLocked() {
+// requestReleaseLocked signals NeedsRelease without blocking.
+func (j *Journal) requestReleaseLocked() {
 	select {
-	case j.mu.wanted <- struct{}{}:
+	case j.mu.needsRelease <- struct{}{}:
 	default:
 	}
 }
 
-// writableLocked returns why there are no commits, if there are none.
+// writableLocked returns an error if the journal does not accept commits.
 func (j *Journal) writableLocked() error {
 	switch {
 	case j.mu.closed:
@@ -272,7 +277,7 @@ func (j *Journal) writableLocked() error {
 	return nil
 }
 
-// fail makes an error final.
+// fail puts the journal into the failed state, and returns the first error that did so.
 func (j *Journal) fail(err error) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -294,9 +299,9 @@ func (j *Journal) Next() Sequence {
 	return j.mu.next
 }
 
-// Wanted receives when files are getting short: the owner should drain the logs up to
-// OldestFileEnd and Release it.
-func (j *Journal) Wanted() <-chan struct{} { return j.mu.wanted }
+// NeedsRelease returns a channel that is signaled when the journal is running out of files. The
+// owner should then write back the logs up to OldestFileEnd and call Release.
+func (j *Journal) Wanted() <-chan struct{} { return j.mu.needsRelease }
 
 // OldestFileEnd returns the last sequence of the oldest file that is full and not released; 0 if
 // there is none.
@@ -309,18 +314,18 @@ func (j *Journal) OldestFileEnd() Sequence {
 	return j.mu.full[0].last
 }
 
-// Release says that every entry with a sequence up to this one is durable in its segment. Files
-// that have no other are used again.
+// Release declares that all entries up to and including sequence upTo are durable in their
+// segments. Full files that hold only such entries are recycled.
 func (j *Journal) Release(upTo Sequence) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.mu.released = max(j.mu.released, min(upTo, j.mu.next-1))
-	j.mu.noRoom = false
+	j.mu.shortage = false
 	j.freeLocked()
 	j.mu.changed.Broadcast()
 }
 
-// freeLocked moves the full files that are released to the free ones.
+// freeLocked moves fully released files from the full list to the free list.
 func (j *Journal) freeLocked() {
 	for len(j.mu.full) > 0 {
 		f := j.mu.full[0]
@@ -333,7 +338,8 @@ func (j *Journal) freeLocked() {
 	}
 }
 
-// Close stops the journal. If everything has been released, the next Open will read no file.
+// Close stops the journal. If all records are released, it writes the clean-shutdown file, so that
+// the next Open scans no records.
 func (j *Journal) Close() error {
 	j.mu.Lock()
 	if j.mu.closed {
@@ -343,23 +349,24 @@ func (j *Journal) Close() error {
 	j.mu.closed = true
 	j.mu.changed.Broadcast()
 	j.mu.Unlock()
-	j.maker.Wait()
-	j.commit.Lock() // a commit that is under way ends first
+	j.preparer.Wait()
+	j.commit.Lock() // Wait for a commit in progress.
 	defer j.commit.Unlock()
 	j.mu.Lock()
 	clean := j.mu.recovered && j.mu.failed == nil && j.mu.released+1 == j.mu.next
-	m := mark{next: j.mu.next, generation: j.mu.generation}
+	m := cleanShutdown{next: j.mu.next, generation: j.mu.generation}
 	files := slices.Clone(j.mu.files)
 	j.mu.Unlock()
-	// Without a failure, since the record of one that failed may be there to be replayed.
+	// A shutdown after a failure is not clean, because the failed record may be on disk and need
+	// replay.
 	var err error
 	if clean {
-		err = j.o.storeMark(m)
+		err = j.o.storeClean(m)
 	}
 	return errors.Join(err, closeAll(files))
 }
 
-// counters are the journal's figures.
+// counters holds the cumulative values of Stats.
 type counters struct {
-	commits, entries, confirms, bodyBytes, writtenBytes, waits, made, recycled atomic.Int64
+	commits, entries, confirms, bodyBytes, writtenBytes, waits, created, recycled atomic.Int64
 }

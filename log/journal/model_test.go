@@ -10,14 +10,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// model is what a journal must know, kept the simplest way.
+// model is a simple reference for the journal's state.
 type model struct {
 	rng      *rand.Rand
 	fs       *vfs.Crash
 	faulty   *vfs.Faulty
 	j        *Journal
-	commits  map[Sequence][]string // that Commit has returned
-	maybe    []string              // of the commit that was under way when the power went
+	commits  map[Sequence][]string // entries of successful commits
+	inFlight []string              // entries of the commit in progress at the power failure
 	last     Sequence
 	released Sequence
 	next     int64
@@ -25,8 +25,8 @@ type model struct {
 	recycled int64
 }
 
-// TestModel plays random histories with power cuts at any operation, and compares what is replayed
-// after each with what Commit had returned.
+// TestModel runs random histories with a power failure at any operation, and compares each replay
+// with the successful commits.
 func TestModel(t *testing.T) {
 	crashes, recycled := 0, int64(0)
 	for seed := range seeds.First(150) {
@@ -36,20 +36,19 @@ func TestModel(t *testing.T) {
 				commits: map[Sequence][]string{},
 			}
 			for range 12 {
-				m.life(t)
+				m.run(t)
 			}
 			crashes += m.crashes
 			recycled += m.recycled
 		})
 	}
 	if !t.Failed() && (crashes < 900 || recycled < 1000) {
-		t.Errorf("only %d crashes and %d recycled files: the test has lost its teeth", crashes, recycled)
+		t.Errorf("insufficient coverage: only %d crashes and %d recycled files", crashes, recycled)
 	}
 }
 
-// life opens the journal, checks what it replays, and uses it until the power goes, or until a
-// clean stop.
-func (m *model) life(t *testing.T) {
+// run opens the journal, checks the replay, and commits until a power failure or a shutdown.
+func (m *model) run(t *testing.T) {
 	m.faulty = vfs.NewFaulty(m.fs)
 	if m.rng.IntN(6) > 0 {
 		cutAt := 1 + m.rng.IntN(80)
@@ -71,15 +70,15 @@ func (m *model) life(t *testing.T) {
 	o := testOptions(m.faulty)
 	var err error
 	if m.j, err = Open(o); err != nil {
-		m.died(t, err)
+		m.expectCrash(t, err)
 		return
 	}
 	if !m.check(t) {
 		return
 	}
-	m.released = m.last // also if the power goes within Recovered
+	m.released = m.last // even if the power fails during Recovered
 	if err := m.j.Recovered(); err != nil {
-		m.died(t, err)
+		m.expectCrash(t, err)
 		return
 	}
 	for range 20 + m.rng.IntN(60) {
@@ -93,15 +92,15 @@ func (m *model) life(t *testing.T) {
 	}
 	m.recycled += m.j.Stats().Recycled
 	if err := m.j.Close(); err != nil {
-		m.died(t, err)
+		m.expectCrash(t, err)
 	}
 }
 
-// died accepts an error only from a disk that has lost its power.
-func (m *model) died(t *testing.T, err error) {
+// expectCrash fails the test unless err results from the power failure.
+func (m *model) expectCrash(t *testing.T, err error) {
 	t.Helper()
 	if !errors.Is(err, vfs.ErrCrashed) {
-		t.Fatalf("died of something else than the power cut: %v", err)
+		t.Fatalf("got %v, want ErrCrashed", err)
 	}
 }
 
@@ -128,8 +127,8 @@ func (m *model) step(t *testing.T) bool {
 		return true
 	}
 	if err != nil {
-		m.died(t, err)
-		m.maybe = texts
+		m.expectCrash(t, err)
+		m.inFlight = texts
 		return false
 	}
 	if s != m.last+1 {
@@ -139,8 +138,8 @@ func (m *model) step(t *testing.T) bool {
 	return true
 }
 
-// check compares what the journal replays. What was released may be there or not, but in full
-// suffixes only; the commit that was under way may be there. It is false if the power went.
+// check compares the replay with the model. Released records and the commit in progress may be
+// absent, but must be correct if present. It returns false if the power failed.
 func (m *model) check(t *testing.T) bool {
 	t.Helper()
 	got := map[Sequence][]string{}
@@ -155,15 +154,15 @@ func (m *model) check(t *testing.T) bool {
 			return nil
 		})
 		if err != nil {
-			m.died(t, err)
+			m.expectCrash(t, err)
 			return false
 		}
 	}
-	if len(got[m.last+1]) > 0 && m.maybe != nil {
+	if len(got[m.last+1]) > 0 && m.inFlight != nil {
 		m.last++
-		m.commits[m.last] = m.maybe
+		m.commits[m.last] = m.inFlight
 	}
-	m.maybe = nil
+	m.inFlight = nil
 	for s := m.released + 1; s <= m.last; s++ {
 		if !sameSet(got[s], m.commits[s]) {
 			t.Fatalf("record %d of %d (released %d): replayed %q, committed %q", s, m.last, m.released,

@@ -11,12 +11,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// dirPerm is the mode of the journal's folder, as for those of the logs.
+// dirPerm is the mode of the journal's directory, the same as for log directories.
 const dirPerm = 0o750
 
-// Open opens the journal, makes its folder when missing, and finds what a crash has left in it:
-// see Logs and Replay. After Recovered it takes commits. Damage is a *CorruptError and changes
-// nothing on disk.
+// Open opens the journal, creating its directory if needed, and indexes the records left by a
+// crash; see Logs and Replay. The journal accepts commits after Recovered. Open reports corruption
+// as a *CorruptError and leaves the records unchanged.
 func Open(o Options) (*Journal, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
@@ -24,7 +24,7 @@ func Open(o Options) (*Journal, error) {
 	}
 	j := &Journal{o: o}
 	j.mu.changed = sync.NewCond(&j.mu)
-	j.mu.wanted = make(chan struct{}, 1)
+	j.mu.needsRelease = make(chan struct{}, 1)
 	j.mu.index = map[string][]ref{}
 	j.mu.next = 1
 	if err := j.open(); err != nil {
@@ -45,49 +45,49 @@ func (j *Journal) open() (err error) {
 	if err := j.openBallast(); err != nil {
 		return err
 	}
-	used, unmade, err := openFiles(&j.o)
-	sortByUse(used)
+	used, incomplete, err := openFiles(&j.o)
+	sortByGeneration(used)
 	j.mu.files = used
-	defer func() { err = errors.Join(err, closeAll(unmade)) }()
+	defer func() { err = errors.Join(err, closeAll(incomplete)) }()
 	if err != nil {
 		return err
 	}
-	// A process that was killed may have made a file and not synced its name.
+	// A killed process may have created a file without syncing the directory.
 	if err := fs.SyncDir(j.o.Dir); err != nil {
 		return err
 	}
 	for _, f := range used {
-		if f.uneven {
-			// A process that was killed while it began the file anew may have synced neither copy. A
-			// power cut could still bring the old use back, after a newer file was used again: then
-			// the sequences would have a gap.
-			if err := f.begin(f.header); err != nil {
+		if f.mismatched {
+			// A process that was killed while recycling the file may have synced neither header copy. A
+			// power failure could then restore the old generation after a newer file was recycled, which
+			// would leave a gap in the sequences.
+			if err := f.writeHeader(f.header); err != nil {
 				return err
 			}
-			f.uneven = false
+			f.mismatched = false
 		}
 		j.mu.generation = max(j.mu.generation, f.header.generation)
-		j.mu.next = max(j.mu.next, f.header.atLeast)
+		j.mu.next = max(j.mu.next, f.header.minSequence)
 	}
-	m, marked, err := j.o.loadMark()
+	m, isClean, err := j.o.loadClean()
 	if err != nil {
 		return err
 	}
-	if marked && m.generation >= j.mu.generation && m.next >= j.mu.next {
-		j.mu.next, j.mu.generation, j.marked = m.next, m.generation, true
+	if isClean && m.generation >= j.mu.generation && m.next >= j.mu.next {
+		j.mu.next, j.mu.generation, j.isClean = m.next, m.generation, true
 	} else {
 		s := scan{files: used, visit: j.indexRecord}
 		if err := s.run(); err != nil {
 			return err
 		}
 		j.mu.next = max(j.mu.next, s.next)
-		j.noteTorn(s.torn)
-		if err := s.redo(); err != nil {
+		j.setTorn(s.torn)
+		if err := s.rewriteNewest(); err != nil {
 			return err
 		}
 	}
-	for _, f := range unmade {
-		j.o.Logger.Info("removing a file of the commit journal that was not made whole",
+	for _, f := range incomplete {
+		j.o.Logger.Info("removing an incompletely created commit journal file",
 			zap.String("file", f.path))
 		if err := fs.Remove(f.path); err != nil {
 			return err
@@ -96,9 +96,9 @@ func (j *Journal) open() (err error) {
 	return nil
 }
 
-// openFiles opens every file that has been used, and those that were not made whole: they hold
-// nothing.
-func openFiles(o *Options) (used, unmade []*file, err error) {
+// openFiles opens all journal files. used have a valid header, and incomplete have neither a header
+// nor records.
+func openFiles(o *Options) (used, incomplete []*file, err error) {
 	names, err := o.FS.List(o.Dir)
 	if err != nil {
 		return nil, nil, err
@@ -110,29 +110,29 @@ func openFiles(o *Options) (used, unmade []*file, err error) {
 		}
 		f := &file{path: o.FS.PathJoin(o.Dir, name), slot: slot}
 		if f.log, err = o.FS.OpenLog(f.path); err != nil {
-			return used, unmade, err
+			return used, incomplete, err
 		}
 		if ok, err = f.loadHeader(); err == nil && !ok {
-			err = f.checkUnmade()
+			err = f.checkIncomplete()
 		}
 		if ok {
 			used = append(used, f)
 		} else {
-			unmade = append(unmade, f)
+			incomplete = append(incomplete, f)
 		}
 		if err != nil {
-			return used, unmade, err
+			return used, incomplete, err
 		}
 	}
-	return used, unmade, nil
+	return used, incomplete, nil
 }
 
-// checkUnmade makes sure that a file without a header holds nothing. A crash while it was made
-// leads here, before it had a record.
-func (f *file) checkUnmade() error {
+// checkIncomplete verifies that a file without a header has no records, as expected after a crash
+// during its creation.
+func (f *file) checkIncomplete() error {
 	pos, found, err := hasRecords(f)
 	if found {
-		return f.corrupt(0, "both copies of the header are damaged; there is a record at byte %d", pos)
+		return f.corrupt(0, "both copies of the header are corrupt; there is a record at byte %d", pos)
 	}
 	return err
 }
@@ -145,7 +145,7 @@ func closeAll(files []*file) error {
 	return errors.Join(errs...)
 }
 
-// indexRecord notes where the entries of a record lie.
+// indexRecord adds the positions of a record's entries to the replay index.
 func (j *Journal) indexRecord(f *file, h recordHeader, body []byte) error {
 	if h.entries == 0 {
 		j.mu.confirmed = h.sequence
@@ -161,9 +161,9 @@ func (j *Journal) indexRecord(f *file, h recordHeader, body []byte) error {
 	})
 }
 
-// Recovered says that everything that Replay had to tell is durable elsewhere, or of no use. The
-// files may be used again from now on, and Commit works. With ErrNoSpace there is no room for a
-// first file, and it may be called again; every other error is final.
+// Recovered declares that all entries available to Replay are durable elsewhere or obsolete. It
+// releases the files for recycling and enables Commit. ErrNoSpace means that no first file could be
+// prepared, and the call may be retried. Every other error is fatal.
 func (j *Journal) Recovered() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -184,48 +184,51 @@ func (j *Journal) Recovered() error {
 		}
 		return j.failLocked(err)
 	}
-	j.mu.noRoom = false
+	j.mu.shortage = false
 	j.mu.free = slices.Clone(j.mu.files)
-	if made, err := j.prepareLocked(); err != nil {
+	if prepared, err := j.prepareLocked(); err != nil {
 		return err
-	} else if !made {
-		return fmt.Errorf("commit journal %s: %w: no file can be begun", j.o.Dir, ErrNoSpace)
+	} else if !prepared {
+		return fmt.Errorf("commit journal %s: %w: cannot prepare a journal file", j.o.Dir, ErrNoSpace)
 	}
-	// The mark goes when a header says more than it does, and before there is a record that it would
-	// hide.
-	if err := j.o.removeMark(); err != nil {
+	// Remove the clean-shutdown file after a newer header is durable, and before any record that it
+	// could hide is written.
+	if err := j.o.removeClean(); err != nil {
 		return j.failLocked(err)
 	}
 	j.mu.recovered = true
 	if !j.o.Manual {
-		// Close stops it and waits for it.
-		j.maker.Go(j.makeFiles)
+		// Close stops the goroutine and waits for it.
+		j.preparer.Go(j.prepareLoop)
 	}
 	return nil
 }
 
-// prune removes the files of another size than the options say, and those beyond their number,
-// oldest first. Everything is released, and a mark says so before one goes: else records would seem
-// lost, and with the last file the sequence that comes next would be. Nobody else is about yet.
+// prune removes the files whose size differs from Options.FileBytes, and the oldest files beyond
+// FilesMax. All records are released at this point, and prune first records that in the
+// clean-shutdown file. Otherwise recovery would report the removed records as lost, and removing
+// the last file would lose the next sequence. No other goroutine uses the journal yet.
 func (j *Journal) prune() error {
 	spare := len(j.mu.files) - j.o.FilesMax
-	unfit := func(i int) bool { return i < spare || !j.mu.files[i].usable(&j.o) }
+	obsolete := func(i int) bool { return i < spare || !j.mu.files[i].usable(&j.o) }
 	for i := 0; ; i++ {
 		if i == len(j.mu.files) {
 			return nil
 		}
-		if unfit(i) {
+		if obsolete(i) {
 			break
 		}
 	}
-	if !j.marked {
-		if err := j.o.storeMark(mark{next: j.mu.next, generation: j.mu.generation}); err != nil {
+	if !j.isClean {
+		if err := j.o.storeClean(cleanShutdown{
+			next: j.mu.next, generation: j.mu.generation,
+		}); err != nil {
 			return err
 		}
-		j.marked = true
+		j.isClean = true
 	}
 	for i := 0; i < len(j.mu.files); {
-		if !unfit(i) {
+		if !obsolete(i) {
 			i++
 			continue
 		}

@@ -29,16 +29,16 @@ const (
 // Options configures a journal. The zero value of each field but FS and Dir means its default.
 type Options struct {
 	FS  vfs.FS // FS holds the files. Required.
-	Dir string // Dir is the journal's folder; it is made when missing. Required.
+	Dir string // Dir is the journal's directory, created if missing. Required.
 
-	FileBytes int64 // FileBytes is the size of each file, a multiple of 4096. 32 MiB.
-	FilesMax  int   // FilesMax bounds the number of files. 8.
-	// Manual makes and recycles files within Commit, in no goroutine of its own: for tests.
+	FileBytes int64 // FileBytes is the size of each file, a multiple of 4096. Default: 32 MiB.
+	FilesMax  int   // FilesMax bounds the number of files. Default: 8.
+	// Manual creates and recycles files inside Commit instead of in the background. It is for tests.
 	Manual bool
 	// Salt returns a file's next salt; tests make it repeatable. Default: random.
 	Salt func() uint64
 
-	Logger *zap.Logger // Logger hears of files being made. Default: none.
+	Logger *zap.Logger // Logger receives recovery events and warnings. Default: none.
 }
 
 // EnsureDefaults fills every field that is zero.
@@ -57,12 +57,12 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
-// Validate refuses what cannot work, with the rule in the text.
+// Validate returns an error that states the allowed values if an option is invalid.
 func (o *Options) Validate() error {
 	if o.FS == nil || o.Dir == "" {
 		return fmt.Errorf("journal: Options.FS and Options.Dir must be set")
 	}
-	if !fileBytesFit(o.FileBytes) {
+	if !validFileBytes(o.FileBytes) {
 		return fmt.Errorf("journal: FileBytes is %d; use a multiple of %d from %d to %d, or 0 for the"+
 			" default", o.FileBytes, blockBytes, fileBytesMin, fileBytesMax)
 	}
@@ -73,7 +73,7 @@ func (o *Options) Validate() error {
 	return nil
 }
 
-// fileBytesFit reports whether a file may have so many bytes.
-func fileBytesFit(n int64) bool {
+// validFileBytes reports whether n is a valid size for a journal file.
+func validFileBytes(n int64) bool {
 	return n >= fileBytesMin && n <= fileBytesMax && n%blockBytes == 0
 }

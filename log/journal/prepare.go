@@ -9,32 +9,32 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// makeFiles keeps a file ready for when the current one is full, until Close.
-func (j *Journal) makeFiles() {
+// prepareLoop keeps one file ready to succeed the current file, until the journal closes or fails.
+func (j *Journal) prepareLoop() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for !j.mu.closed && j.mu.failed == nil {
-		if len(j.mu.ready) > 0 || j.mu.making || !j.canPrepareLocked() {
+		if len(j.mu.ready) > 0 || j.mu.preparing || !j.canPrepareLocked() {
 			j.mu.changed.Wait()
 			continue
 		}
-		// It releases mu meanwhile, so a Close may have come: what it waits for is asked again.
+		// prepareLocked releases mu, so the loop must check for Close again before it waits.
 		if _, err := j.prepareLocked(); err != nil && !errors.Is(err, ErrNoSpace) {
-			return // A commit finds the failure in failed.
+			return // The next commit returns j.mu.failed.
 		}
 	}
 }
 
-// canPrepareLocked reports whether there is a file to begin, or room to make one.
+// canPrepareLocked reports whether a file can be recycled or created.
 func (j *Journal) canPrepareLocked() bool {
-	return !j.mu.noRoom && (len(j.mu.free) > 0 || len(j.mu.files) < j.o.FilesMax)
+	return !j.mu.shortage && (len(j.mu.free) > 0 || len(j.mu.files) < j.o.FilesMax)
 }
 
-// prepareLocked begins a free file anew, or makes one. It releases mu meanwhile, and reports
-// whether there is one more that is ready. Want of space is an error only as long as there is no
-// file at all: else noRoom says it.
+// prepareLocked recycles a free file or creates a new one, and reports whether it added a ready
+// file. It releases mu during the I/O. Running out of space or descriptors sets shortage, and is an
+// error only if the journal has no file at all.
 func (j *Journal) prepareLocked() (bool, error) {
-	if !j.canPrepareLocked() || j.mu.making {
+	if !j.canPrepareLocked() || j.mu.preparing {
 		return false, nil
 	}
 	var f *file
@@ -43,32 +43,33 @@ func (j *Journal) prepareLocked() (bool, error) {
 	}
 	j.mu.generation++
 	h := header{
-		generation: j.mu.generation, salt: j.o.Salt(), fileBytes: j.o.FileBytes, atLeast: j.mu.next,
+		generation: j.mu.generation, salt: j.o.Salt(), fileBytes: j.o.FileBytes, minSequence: j.mu.next,
 		released: j.mu.released,
 	}
 	slot := j.freeSlotLocked()
-	j.mu.making = true
+	j.mu.preparing = true
 	j.mu.Unlock()
-	made, h, err := j.prepare(f, h, slot)
+	prepared, h, err := j.prepare(f, h, slot)
 	j.mu.Lock()
-	j.mu.making = false
+	j.mu.preparing = false
 	defer j.mu.changed.Broadcast()
 	switch {
 	case err == nil:
-		made.use(h)
+		prepared.reset(h)
 		if f == nil {
-			j.mu.files = append(j.mu.files, made)
+			j.mu.files = append(j.mu.files, prepared)
 		} else {
-			j.mu.free = j.mu.free[1:] // What became free meanwhile stands behind it.
+			j.mu.free = j.mu.free[1:] // f is still first, because freeLocked only appends.
 		}
-		j.mu.ready = append(j.mu.ready, made)
+		j.mu.ready = append(j.mu.ready, prepared)
 		return true, nil
-	case vfs.IsShortage(err) && (f == nil || !errors.Is(err, errSynced)):
-		j.mu.noRoom = true
+	case vfs.IsShortage(err) && (f == nil || !errors.Is(err, errSyncFailed)):
+		j.mu.shortage = true
 		if len(j.mu.files) == 0 {
 			return false, fmt.Errorf("%w: %d bytes are needed: %w", ErrNoSpace, j.o.FileBytes, err)
 		}
-		j.o.Logger.Warn("the commit journal cannot begin a file: something has run out",
+		j.o.Logger.Warn(
+			"cannot prepare a commit journal file: out of disk space, file descriptors or memory",
 			zap.Error(err))
 		return false, nil
 	default:
@@ -89,7 +90,7 @@ func (j *Journal) freeSlotLocked() uint32 {
 	return slot
 }
 
-// prepare begins a new use of f, or of a new file if f is nil.
+// prepare starts generation h in f, or in a new file if f is nil.
 func (j *Journal) prepare(f *file, h header, slot uint32) (*file, header, error) {
 	if f == nil {
 		h.slot = slot
@@ -97,15 +98,15 @@ func (j *Journal) prepare(f *file, h header, slot uint32) (*file, header, error)
 		return f, h, err
 	}
 	h.slot = f.slot
-	if err := f.begin(h); err != nil {
+	if err := f.writeHeader(h); err != nil {
 		return nil, h, err
 	}
 	j.counters.recycled.Add(1)
 	return f, h, nil
 }
 
-// makeFile makes a file of zeros with a header, and its name durable. A crash before it returns
-// leaves a file that the next Open removes, or one that is as good as any.
+// makeFile durably creates a zero-filled file with a header. A crash leaves either a valid empty
+// file or an incomplete one, which the next Open removes.
 func (j *Journal) makeFile(h header) (*file, error) {
 	fs := j.o.FS
 	f := &file{path: fs.PathJoin(j.o.Dir, fileName(h.slot)), slot: h.slot, size: h.fileBytes}
@@ -114,18 +115,18 @@ func (j *Journal) makeFile(h header) (*file, error) {
 		return nil, err
 	}
 	if err = f.fill(h.fileBytes); err == nil {
-		err = f.begin(h)
+		err = f.writeHeader(h)
 	}
 	if err == nil {
 		err = fs.SyncDir(j.o.Dir)
 	}
 	if err == nil {
-		j.counters.made.Add(1)
+		j.counters.created.Add(1)
 		return f, nil
 	}
 	err = errors.Join(err, f.log.Close())
 	if vfs.IsShortage(err) {
-		// Half a file is of no use to anybody else either.
+		// Free the space that the partial file occupies.
 		err = errors.Join(err, fs.Remove(f.path))
 	}
 	return nil, err

@@ -7,7 +7,8 @@ import (
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// readOnly is a file that Inspect looks at: opening it for writing could create it.
+// readOnly adapts a file opened for reading to vfs.LogFile. Readers avoid OpenLog, because it would
+// create a missing file.
 type readOnly struct{ pebblevfs.File }
 
 func (r readOnly) Size() (int64, error) {
@@ -18,12 +19,12 @@ func (r readOnly) Size() (int64, error) {
 	return info.Size(), nil
 }
 
-func (r readOnly) refuse(what string) error {
-	return fmt.Errorf("%s of a file that is only looked at: %w", what, fs.ErrPermission)
+func (r readOnly) reject(what string) error {
+	return fmt.Errorf("%s of a read-only file: %w", what, fs.ErrPermission)
 }
 
-func (r readOnly) WriteAt([]byte, int64) (int, error)   { return 0, r.refuse("write") }
-func (r readOnly) WriteDirect([]byte, int64) error      { return r.refuse("write") }
-func (r readOnly) WriteDirectAll([][]byte, int64) error { return r.refuse("write") }
-func (r readOnly) Allocate(int64, int64) error          { return r.refuse("allocation") }
-func (r readOnly) Truncate(int64) error                 { return r.refuse("truncation") }
+func (r readOnly) WriteAt([]byte, int64) (int, error)   { return 0, r.reject("write") }
+func (r readOnly) WriteDirect([]byte, int64) error      { return r.reject("write") }
+func (r readOnly) WriteDirectAll([][]byte, int64) error { return r.reject("write") }
+func (r readOnly) Allocate(int64, int64) error          { return r.reject("allocation") }
+func (r readOnly) Truncate(int64) error                 { return r.reject("truncation") }

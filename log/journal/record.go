@@ -9,26 +9,26 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// Sequence is the number of a commit record. The first one has 1.
+// Sequence is the number of a commit record, starting at 1.
 type Sequence uint64
 
 const (
 	recordMagic uint32 = 0x434a5231 // "CJR1"
-	// recordHeaderBytes stand before the entries of a record.
+	// recordHeaderBytes is the size of the header before a record's entries.
 	recordHeaderBytes = 40
-	// entryHeaderBytes stand before the name and the payload of an entry.
+	// entryHeaderBytes is the size of the header before an entry's log name and payload.
 	entryHeaderBytes = 1 + 2 + 4*8 + 4 + 4
 )
 
-// recordHeader is what stands before the entries of a commit record.
+// recordHeader is the header of a commit record.
 type recordHeader struct {
 	generation uint64
 	sequence   Sequence
-	position   int64 // in the file
-	bodyBytes  int   // of the entries
+	position   int64 // byte position in the file
+	bodyBytes  int   // total size of the entries
 	entries    int
-	// unreleased counts the records before this one that were not released when it was written.
-	// They must be there, as must this one: what is missing before them is of no use.
+	// unreleased is the number of preceding records that were unreleased when this record was written.
+	// Recovery requires those records, and tolerates the loss of earlier ones.
 	unreleased uint32
 	crc        uint32
 }
@@ -58,8 +58,8 @@ func recordCRC(p []byte, salt uint64) uint32 {
 	return crc32.Update(crc, castagnoli, p[8:])
 }
 
-// decodeRecordHeader returns the header in p if it may be that of a record of this use of the file
-// at this position. Only the checksum says whether it is.
+// decodeRecordHeader decodes p, and reports whether it is a plausible record header for this
+// generation and position. The caller must still verify the checksum.
 func decodeRecordHeader(p []byte, f header, position int64) (recordHeader, bool) {
 	be := binary.BigEndian
 	if be.Uint32(p) != recordMagic {
@@ -74,14 +74,14 @@ func decodeRecordHeader(p []byte, f header, position int64) (recordHeader, bool)
 		entries:    int(be.Uint32(p[32:])),
 		unreleased: be.Uint32(p[36:]),
 	}
-	ours := h.generation == f.generation || mutant.On(mutant.GenerationIgnored)
+	sameGeneration := h.generation == f.generation || mutant.On(mutant.GenerationIgnored)
 	fits := h.bodyBytes <= RecordBytesMax && position+recordBytes(h.bodyBytes) <= f.fileBytes
-	counts := h.sequence > 0 && uint64(h.unreleased) < uint64(h.sequence)
-	return h, ours && h.position == position && counts && fits &&
+	validSequence := h.sequence > 0 && uint64(h.unreleased) < uint64(h.sequence)
+	return h, sameGeneration && h.position == position && validSequence && fits &&
 		(h.entries > 0 || h.bodyBytes == 0) && h.entries <= h.bodyBytes/entryHeaderBytes
 }
 
-// recordBytes is how much of a file a record takes.
+// recordBytes returns the size of a record on disk, padded to whole blocks.
 func recordBytes(bodyBytes int) int64 {
 	return (int64(recordHeaderBytes+bodyBytes) + blockBytes - 1) &^ (blockBytes - 1)
 }
@@ -92,39 +92,40 @@ type Kind uint8
 const (
 	// Inline entries hold the bytes.
 	Inline Kind = iota + 1
-	// Ref entries tell of bytes that were written to the segment, in parallel with the record.
+	// Ref entries refer to bytes that were written directly to the segment, in parallel with the
+	// record.
 	Ref
 )
 
-// Entry is the part of a commit that one log has in one segment.
+// Entry is the part of a commit that belongs to one segment of one log.
 type Entry struct {
 	Kind Kind
-	// Log is the folder of the log, relative to the data directory. At most LogNameBytesMax.
+	// Log is the log's directory, relative to the data directory, in at most LogNameBytesMax bytes.
 	Log string
 	// Segment is the base offset of the segment.
 	Segment int64
-	// Position is the byte in the segment at which the bytes lie.
+	// Position is the byte position of the data in the segment.
 	Position int64
-	// First and End are the offsets that the bytes hold: First is in, End is not.
+	// First and End are the offset range [First, End) of the data.
 	First, End int64
-	// Length is the number of bytes. Commit takes that of an inline entry from Payload.
+	// Length is the size of the data. For an inline entry, Commit computes it from Payload.
 	Length uint32
-	// Digest says which batches they are: see package log. For Ref entries.
+	// Digest identifies the batches of a Ref entry. Package log computes it.
 	Digest uint32
-	// Payload are the bytes of an inline entry, in pieces that follow each other.
+	// Payload holds the data of an inline entry as consecutive chunks.
 	Payload [][]byte
 }
 
-// encodedBytes is what the entry takes in a record.
+// encodedBytes returns the size of the entry in a record.
 func (e *Entry) encodedBytes() int {
 	n := entryHeaderBytes + len(e.Log)
-	for _, piece := range e.Payload {
-		n += len(piece)
+	for _, chunk := range e.Payload {
+		n += len(chunk)
 	}
 	return n
 }
 
-// check refuses an entry that could not be read again.
+// check rejects an entry that could not be decoded again.
 func (e *Entry) check() error {
 	switch {
 	case e.Kind != Inline && e.Kind != Ref:
@@ -144,8 +145,8 @@ func (e *Entry) appendTo(p []byte) []byte {
 	length := e.Length
 	if e.Kind == Inline {
 		length = 0
-		for _, piece := range e.Payload {
-			length += uint32(len(piece))
+		for _, chunk := range e.Payload {
+			length += uint32(len(chunk))
 		}
 	}
 	p = append(p, byte(e.Kind))
@@ -157,16 +158,17 @@ func (e *Entry) appendTo(p []byte) []byte {
 	p = be.AppendUint32(p, length)
 	p = be.AppendUint32(p, e.Digest)
 	p = append(p, e.Log...)
-	for _, piece := range e.Payload {
-		p = append(p, piece...)
+	for _, chunk := range e.Payload {
+		p = append(p, chunk...)
 	}
 	return p
 }
 
-// errEntry means that a record with a good checksum has nonsense in it. No crash leads there.
+// errEntry means that a record has a valid checksum but an invalid entry. A crash cannot cause
+// this.
 var errEntry = errors.New("malformed entry")
 
-// decodeEntry returns the first entry in p, which aliases p, and what follows it.
+// decodeEntry returns the first entry in p and the remaining bytes. The payload aliases p.
 func decodeEntry(p []byte) (Entry, []byte, error) {
 	if len(p) < entryHeaderBytes {
 		return Entry{}, nil, fmt.Errorf("%w: %d bytes are left", errEntry, len(p))
@@ -185,7 +187,7 @@ func decodeEntry(p []byte) (Entry, []byte, error) {
 		payload = int(e.Length)
 	}
 	if name+payload > len(rest) {
-		return Entry{}, nil, fmt.Errorf("%w: it says %d bytes, %d are left", errEntry, name+payload,
+		return Entry{}, nil, fmt.Errorf("%w: its length is %d bytes, %d are left", errEntry, name+payload,
 			len(rest))
 	}
 	e.Log = string(rest[:name])
@@ -198,7 +200,7 @@ func decodeEntry(p []byte) (Entry, []byte, error) {
 	return e, rest[name+payload:], nil
 }
 
-// entrySpan returns how long the entry says that it is whose header is in p, or 0.
+// entrySpan returns the total entry size that the header in p declares, or 0 if p is too short.
 func entrySpan(p []byte) int {
 	if len(p) < entryHeaderBytes {
 		return 0

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Logs returns the names of all logs that have entries from an earlier life, sorted. It is empty
-// after Recovered.
+// Logs returns the sorted names of the logs with entries from a previous run. It is empty after
+// Recovered.
 func (j *Journal) Logs() []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -18,17 +18,17 @@ func (j *Journal) Logs() []string {
 	return names
 }
 
-// Confirmed returns the newest sequence of an earlier life behind which Confirm has written: all
-// that was committed up to it was durable, here and wherever an entry refers to.
+// Confirmed returns the sequence of the newest empty record from a previous run; see Confirm. All
+// commits before it were durable, including the segment data of their Ref entries.
 func (j *Journal) Confirmed() Sequence {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.mu.confirmed
 }
 
-// Replay passes on every entry of a log with a sequence of at least from, in the order in which
-// they were committed. The entry's payload is valid until fn returns. Several logs may be replayed
-// at once, before Recovered.
+// Replay calls fn, in commit order, for each entry of log with a sequence of at least from. The
+// payload is valid until fn returns. Replay must be called before Recovered. Several logs may be
+// replayed concurrently.
 func (j *Journal) Replay(log string, from Sequence, fn func(s Sequence, e Entry) error) error {
 	j.mu.Lock()
 	refs := j.mu.index[log]
@@ -40,7 +40,7 @@ func (j *Journal) Replay(log string, from Sequence, fn func(s Sequence, e Entry)
 		}
 		pos := int64(r.record) * blockBytes
 		head := make([]byte, recordHeaderBytes)
-		if err := readAgain(r.file, head, pos); err != nil {
+		if err := readExisting(r.file, head, pos); err != nil {
 			return err
 		}
 		h, ok := decodeRecordHeader(head, r.file.header, pos)
@@ -74,7 +74,7 @@ func (s *scan) readEntry(r ref, h recordHeader) (Entry, error) {
 			s.buf = make([]byte, need)
 		}
 		p := s.buf[:need]
-		if err := readAgain(r.file, p, pos); err != nil {
+		if err := readExisting(r.file, p, pos); err != nil {
 			return Entry{}, err
 		}
 		e, _, err := decodeEntry(p)

@@ -20,8 +20,8 @@ func commit(t testing.TB, j *Journal) Sequence {
 	return s
 }
 
-// TestOptionsChanged opens a journal with other options than the last time, kills it at every
-// operation, and lets sequences neither begin anew nor anything be lost.
+// TestOptionsChanged reopens a journal with different options and crashes at every operation.
+// Sequences must not restart, and no record may be lost.
 func TestOptionsChanged(t *testing.T) {
 	type change struct {
 		bytes int64
@@ -32,15 +32,15 @@ func TestOptionsChanged(t *testing.T) {
 	} {
 		for _, clean := range []bool{false, true} {
 			t.Run(fmt.Sprintf("to=%d,%d/clean=%t", to.bytes/blockBytes, to.files, clean), func(t *testing.T) {
-				for nth := 1; changeAndDie(t, to.bytes, to.files, clean, nth); nth++ {
+				for nth := 1; changeAndCrash(t, to.bytes, to.files, clean, nth); nth++ {
 				}
 			})
 		}
 	}
 }
 
-// changeAndDie is false if the life with the new options has fewer than nth operations.
-func changeAndDie(t *testing.T, fileBytes int64, files int, clean bool, nth int) bool {
+// changeAndCrash returns false if the run with the new options has fewer than nth operations.
+func changeAndCrash(t *testing.T, fileBytes int64, files int, clean bool, nth int) bool {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(uint64(nth), 7))
 	fs := newFS(t, uint64(nth))
@@ -99,7 +99,7 @@ func changeAndDie(t *testing.T, fileBytes int64, files int, clean bool, nth int)
 	}
 	must(t, j.Recovered())
 	if s := commit(t, j); s <= last {
-		t.Fatalf("nth=%d: sequence %d is given a second time", nth, s)
+		t.Fatalf("nth=%d: sequence %d was reused", nth, s)
 	}
 	if st := j.Stats(); st.Files > files || st.FileBytes != int64(st.Files)*fileBytes {
 		t.Fatalf("nth=%d: %d files of %d bytes in all", nth, st.Files, st.FileBytes)
@@ -115,7 +115,7 @@ func b2i(b bool) int {
 	return 0
 }
 
-// TestMark keeps a mark that was damaged from being believed.
+// TestCleanShutdownFile checks that a corrupt file is ignored, and that a valid one skips the scan.
 func TestMark(t *testing.T) {
 	fs := newFS(t, 1)
 	j := start(t, testOptions(fs))
@@ -124,7 +124,7 @@ func TestMark(t *testing.T) {
 	}
 	j.Release(j.Next() - 1)
 	must(t, j.Close())
-	name := path.Join(testDir, markName)
+	name := path.Join(testDir, cleanName)
 	p, err := fs.ReadFile(name)
 	must(t, err)
 	for i := range p {
@@ -134,8 +134,8 @@ func TestMark(t *testing.T) {
 			p[i] ^= 1 << bit
 			j, err := Open(testOptions(fs))
 			must(t, err)
-			if j.Next() != 12 || j.marked {
-				t.Fatalf("bit %d of byte %d: next is %d, marked %t", bit, i, j.Next(), j.marked)
+			if j.Next() != 12 || j.isClean {
+				t.Fatalf("bit %d of byte %d: next is %d, clean is %t", bit, i, j.Next(), j.isClean)
 			}
 			must(t, j.Close())
 		}
@@ -144,19 +144,19 @@ func TestMark(t *testing.T) {
 	before := fs.Stats().BytesRead
 	j, err = Open(testOptions(fs))
 	must(t, err)
-	if !j.marked || len(j.Logs()) > 0 || fs.Stats().BytesRead-before > 2048 {
+	if !j.isClean || len(j.Logs()) > 0 || fs.Stats().BytesRead-before > 2048 {
 		t.Errorf("after a clean stop %d bytes were read, there are logs %q", fs.Stats().BytesRead-before,
 			j.Logs())
 	}
 	must(t, j.Recovered())
 	if _, err := fs.Stat(name); err == nil {
-		t.Error("the mark is still there when commits are taken")
+		t.Error("the clean-shutdown file still exists after Recovered")
 	}
 	must(t, j.Close())
 }
 
-// TestNoMarkAfterFailure replays the record whose commit failed, or its place stays empty: a mark
-// would let the next life give its sequence a second time, before a record that is there.
+// TestNoCleanShutdownAfterFailure reopens a journal after a failed commit, whose record may be on
+// disk. A clean-shutdown file would let the next run reuse that record's sequence.
 func TestNoMarkAfterFailure(t *testing.T) {
 	fs := newFS(t, 1)
 	faulty := vfs.NewFaulty(fs)
@@ -168,18 +168,18 @@ func TestNoMarkAfterFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	must(t, j.Close())
-	for life := range 3 {
+	for run := range 3 {
 		j, err := Open(testOptions(fs))
 		must(t, err)
 		must(t, j.Recovered())
 		commit(t, j)
-		if life == 1 {
+		if run == 1 {
 			must(t, j.Close())
 		}
 	}
 }
 
-// TestOneFileOnly uses the only file that there is room for again and again.
+// TestOneFileOnly recycles a single file on a disk with no space for a second.
 func TestOneFileOnly(t *testing.T) {
 	for _, manual := range []bool{false, true} {
 		faulty := vfs.NewFaulty(newFS(t, 1))
@@ -193,7 +193,7 @@ func TestOneFileOnly(t *testing.T) {
 		if s := j.Stats(); s.Files != 1 || s.Recycled < 10 {
 			t.Errorf("%+v", s)
 		}
-		// Full, and nothing released: then there is no room, until there is.
+		// Without a Release the journal is full until disk space is added.
 		var err error
 		for n := 0; err == nil; n++ {
 			if n > 20 {
@@ -207,13 +207,13 @@ func TestOneFileOnly(t *testing.T) {
 		faulty.AddFree(o.FileBytes)
 		commit(t, j)
 		if s := j.Stats(); s.Files != 2 {
-			t.Errorf("with room again: %+v", s)
+			t.Errorf("after adding space: %+v", s)
 		}
 		must(t, j.Close())
 	}
 }
 
-// TestRecoveredWithoutRoom can be tried again when there is room.
+// TestRecoveredOnFullDisk checks that Recovered can be retried once space is available.
 func TestRecoveredWithoutRoom(t *testing.T) {
 	faulty := vfs.NewFaulty(newFS(t, 1))
 	faulty.SetFree(5000)
@@ -228,7 +228,7 @@ func TestRecoveredWithoutRoom(t *testing.T) {
 		}
 	}
 	if names, err := faulty.List(testDir); err != nil || len(names) > 0 {
-		t.Errorf("half a file takes the little room that there is: %v %v", names, err)
+		t.Errorf("a partial file was left on the full disk: %v %v", names, err)
 	}
 	faulty.SetFree(1 << 20)
 	must(t, j.Recovered())
@@ -239,7 +239,7 @@ func TestRecoveredWithoutRoom(t *testing.T) {
 	}
 }
 
-// TestRefused lists what Commit does not take. Nothing of it is written.
+// TestCommitRejectsInvalidEntries also checks that a rejected commit writes nothing.
 func TestRefused(t *testing.T) {
 	j := start(t, testOptions(newFS(t, 1)))
 	long := strings.Repeat("x", LogNameBytesMax)
@@ -262,7 +262,7 @@ func TestRefused(t *testing.T) {
 	if s := j.Stats(); s.Commits != 0 || j.Next() != 1 {
 		t.Errorf("%+v, next is %d", s, j.Next())
 	}
-	// What just fits is taken.
+	// Entries exactly at the limits are accepted.
 	_, err := j.Commit([]Entry{entry("a", 1, j.CommitBytesMax()-EntryBytes("a", 0))})
 	must(t, err)
 	_, err = j.Commit([]Entry{{Kind: Ref, Log: long}})
@@ -276,8 +276,8 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// TestCloseWhileThereIsNoRoom: the journal is closed while its maker finds no room for a file. It
-// must ask again whether it is closed before it waits for a change, of which there is none any more.
+// TestCloseOnFullDisk closes the journal while prepareLoop is failing to create a file. The loop
+// must check for Close again before it waits, because no further wakeup follows.
 func TestCloseWhileThereIsNoRoom(t *testing.T) {
 	faulty := vfs.NewFaulty(newFS(t, 1))
 	o := testOptions(faulty)
@@ -292,14 +292,14 @@ func TestCloseWhileThereIsNoRoom(t *testing.T) {
 			j.mu.Unlock()
 		}
 	}
-	until(func() bool { return j.mu.noRoom && !j.mu.making }) // for a second file
+	until(func() bool { return j.mu.shortage && !j.mu.preparing }) // no space for a second file
 	closed := make(chan error, 1)
 	faulty.Add(vfs.Fault{Op: vfs.OpOpen, Times: 1, Before: func(string) {
 		go func() { closed <- j.Close() }() // the test waits for it
 		until(func() bool { return j.mu.closed })
 	}})
 	j.mu.Lock()
-	j.mu.noRoom = false
+	j.mu.shortage = false
 	j.mu.changed.Broadcast()
 	j.mu.Unlock()
 	must(t, <-closed)

@@ -11,67 +11,68 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// ref says where an entry of the last life lies: the record, and the entry within its body.
+// ref locates an entry from a previous run.
 type ref struct {
 	file   *file
 	record uint32 // position of the record, in blocks
 	entry  uint32 // position of the entry in the body
 }
 
-// scan is the reading of all files after an unclean stop.
+// scan holds the state for reading and verifying all files after an unclean shutdown.
 type scan struct {
-	files []*file // with a header, oldest use first
+	files []*file // files with a valid header, oldest generation first
 	next  Sequence
 	buf   []byte
 	visit func(f *file, h recordHeader, body []byte) error
 
-	newest recordHeader // of the newest record
-	holder *file        // that holds it; nil if there is none
+	newest     recordHeader // header of the newest intact record
+	newestFile *file        // the file with that record, or nil
 
-	clean bool // the mark says that nothing in the files is of use
-	// released is how far records may be missing: the most that a header or a record says.
+	clean bool // a valid clean-shutdown file makes all records obsolete
+	// released is the highest released sequence in any header or record. Records up to it may be
+	// missing.
 	released Sequence
-	// atLeast is the highest that a header says: all records below were durable once.
-	atLeast Sequence
-	end     place // behind the newest record
-	empty   *file // the first one behind it without any record
-	gaps    []gap // bounded by the records that there are
-	// torn is where a record behind the newest one was begun and is not intact, if anywhere.
-	torn place
+	// minSequence is the highest header.minSequence. All records below it were once durable.
+	minSequence Sequence
+	end         location // the end of the newest record
+	empty       *file    // the first later file without records
+	gaps        []gap    // at most one per intact record
+	// torn is the location of a partial record after the newest intact one, if any.
+	torn location
 }
 
-// place is a byte of a file.
-type place struct {
+// location is a byte position in a file.
+type location struct {
 	file *file
 	pos  int64
 }
 
-// gap tells of records that are missing before one that is intact.
+// gap describes missing records before an intact record. err applies unless they were released.
 type gap struct {
 	upTo Sequence
 	err  error
 }
 
-// run reads every record, oldest first, and makes sure that what is missing is no loss.
+// run reads every record, oldest first, and verifies that no required record is missing.
 func (s *scan) run() error {
-	sortByUse(s.files)
+	sortByGeneration(s.files)
 	for _, f := range s.files {
 		s.released = max(s.released, f.header.released)
-		s.atLeast = max(s.atLeast, f.header.atLeast)
+		s.minSequence = max(s.minSequence, f.header.minSequence)
 	}
 	for _, f := range s.files {
 		if err := s.scanFile(f); err != nil {
 			return err
 		}
 	}
-	return s.judge()
+	return s.verify()
 }
 
-// scanFile reads the records of one file. Behind one that is damaged it goes on at the next intact
+// scanFile reads the records of one file. After an invalid record it continues at the next intact
 // one.
 func (s *scan) scanFile(f *file) error {
 	if s.end.file == nil {
-		s.end = place{f, firstRecord}
+		s.end = location{f, firstRecord}
 	}
 	pos := int64(firstRecord)
 	for pos+recordHeaderBytes <= f.header.fileBytes {
@@ -80,8 +81,9 @@ func (s *scan) scanFile(f *file) error {
 			return err
 		}
 		if !ok {
-			if s.torn.file == nil && resemblesRecord(s.buf, f.header, max(s.next, f.header.atLeast), pos) {
-				s.torn = place{f, pos}
+			if s.torn.file == nil &&
+				resemblesRecord(s.buf, f.header, max(s.next, f.header.minSequence), pos) {
+				s.torn = location{f, pos}
 			}
 			pos += blockBytes
 			continue
@@ -89,15 +91,15 @@ func (s *scan) scanFile(f *file) error {
 		if h.sequence < s.next {
 			return f.corrupt(pos, "commit record %d follows record %d", h.sequence, s.next-1)
 		}
-		s.noteGap(f, h)
+		s.trackGap(f, h)
 		if err := s.visit(f, h, body); err != nil {
 			return err
 		}
 		s.released = max(s.released, h.sequence-1-Sequence(h.unreleased))
 		f.last, s.next = h.sequence, h.sequence+1
-		s.newest, s.holder = h, f
+		s.newest, s.newestFile = h, f
 		pos += recordBytes(h.bodyBytes)
-		s.end, s.empty, s.torn = place{f, pos}, nil, place{}
+		s.end, s.empty, s.torn = location{f, pos}, nil, location{}
 	}
 	if s.end.file != f && s.empty == nil {
 		s.empty = f
@@ -105,84 +107,84 @@ func (s *scan) scanFile(f *file) error {
 	return nil
 }
 
-// noteGap remembers what is missing before a record.
-func (s *scan) noteGap(f *file, h recordHeader) {
+// trackGap records a gap if records are missing before h, with their most likely location.
+func (s *scan) trackGap(f *file, h recordHeader) {
 	if h.sequence == max(s.next, 1) {
 		return
 	}
 	at := s.end
 	switch {
 	case s.empty != nil:
-		at = place{s.empty, firstRecord} // It was alone in its file.
+		at = location{s.empty, firstRecord} // The missing record was alone in its file.
 	case at.file != f && h.position > firstRecord:
-		at = place{f, firstRecord} // It began this file.
+		at = location{f, firstRecord} // The missing record was the first in this file.
 	}
-	s.gaps = append(s.gaps, gap{h.sequence - 1, at.file.corrupt(at.pos, "a commit record before %d"+
-		" is missing or damaged; record %d is intact at byte %d of %s", h.sequence, h.sequence,
+	s.gaps = append(s.gaps, gap{h.sequence - 1, at.file.corrupt(at.pos, "a commit record before %d "+
+		"is missing or corrupt; record %d is intact at byte %d of %s", h.sequence, h.sequence,
 		h.position, f.path)})
 }
 
-// judge tells damage from what may be missing: released records, and the one whose commit was under
-// way, which has nothing behind it.
-func (s *scan) judge() error {
+// verify returns a *CorruptError if a required record is missing. Only released records, and a last
+// record whose commit was in progress, may be missing.
+func (s *scan) verify() error {
 	for _, g := range s.gaps {
 		if g.upTo > s.released {
 			return g.err
 		}
 	}
-	if durable := s.atLeast; durable > max(s.next, s.released+1) {
-		return s.end.file.corrupt(s.end.pos, "commit record %d is missing or damaged; it was durable"+
-			" when a later file was begun", durable-1)
+	if durable := s.minSequence; durable > max(s.next, s.released+1) {
+		return s.end.file.corrupt(s.end.pos, "commit record %d is missing or corrupt; a later file's "+
+			"header shows that it was durable", durable-1)
 	}
-	// A file that is too short may have lost its last records, which nothing follows.
+	// A truncated file may have lost the last records, which would leave no gap to detect.
 	for _, f := range s.files {
 		if f.size < f.header.fileBytes && !s.clean {
-			return f.corrupt(f.size, "the file ends here, it had %d bytes", f.header.fileBytes)
+			return f.corrupt(f.size, "the file is truncated; expected %d bytes", f.header.fileBytes)
 		}
 	}
 	return nil
 }
 
-// redo makes the newest record durable again. Its commit may have died before its fdatasync, or
-// with it: then it can be read, and a power cut would still take it, after others had been written
-// that follow it. All older ones were durable before it was begun.
-func (s *scan) redo() error {
-	if s.holder == nil {
+// rewriteNewest rewrites and syncs the newest record. If the previous run died before or during its
+// fdatasync, the record is readable but not durable, and a power failure could lose it after later
+// records are written. All older records were durable before it was written.
+func (s *scan) rewriteNewest() error {
+	if s.newestFile == nil {
 		return nil
 	}
 	p := vfs.AlignedBuffer(int(recordBytes(s.newest.bodyBytes)))
-	if err := readAgain(s.holder, p, s.newest.position); err != nil {
+	if err := readExisting(s.newestFile, p, s.newest.position); err != nil {
 		return err
 	}
-	whole := p[:recordHeaderBytes+s.newest.bodyBytes]
-	if recordCRC(whole, s.holder.header.salt) != s.newest.crc {
-		return s.holder.corrupt(s.newest.position, "the record has changed since it was read first")
+	intact := p[:recordHeaderBytes+s.newest.bodyBytes]
+	if recordCRC(intact, s.newestFile.header.salt) != s.newest.crc {
+		return s.newestFile.corrupt(s.newest.position, "the record has changed since it was read")
 	}
-	if err := s.holder.log.WriteDirect(p, s.newest.position); err != nil {
-		return fmt.Errorf("write %s again: %w", s.holder.path, err)
+	if err := s.newestFile.log.WriteDirect(p, s.newest.position); err != nil {
+		return fmt.Errorf("write %s again: %w", s.newestFile.path, err)
 	}
-	if err := s.holder.log.SyncData(); err != nil {
-		return fmt.Errorf("fdatasync %s: %w", s.holder.path, err)
+	if err := s.newestFile.log.SyncData(); err != nil {
+		return fmt.Errorf("fdatasync %s: %w", s.newestFile.path, err)
 	}
 	return nil
 }
 
-// sortByUse puts the oldest use first. Files are used again in this order, so that the sequences
-// of those that still have their old records follow each other without a gap.
-func sortByUse(files []*file) {
+// sortByGeneration sorts files oldest first. Files are recycled in this order, so that the
+// remaining records have consecutive sequences.
+func sortByGeneration(files []*file) {
 	slices.SortFunc(files, func(a, b *file) int {
 		return cmp.Compare(a.header.generation, b.header.generation)
 	})
 }
 
-// read reads the record at a position. ok is false if there is none of this use of the file. The
-// body is valid until the next call.
+// read reads the record at pos. ok is false if no intact record of the file's generation starts
+// there. body is valid until the next call.
 func (s *scan) read(f *file, pos int64) (h recordHeader, body []byte, ok bool, err error) {
 	if cap(s.buf) < recordHeaderBytes {
 		s.buf = make([]byte, blockBytes)
 	}
 	head := s.buf[:recordHeaderBytes]
-	if whole, err := readWhole(f, head, pos); !whole {
+	if intact, err := readFull(f, head, pos); !intact {
 		return h, nil, false, err
 	}
 	h, ok = decodeRecordHeader(head, f.header, pos)
@@ -194,14 +196,14 @@ func (s *scan) read(f *file, pos int64) (h recordHeader, body []byte, ok bool, e
 		s.buf = make([]byte, n)
 	}
 	p := s.buf[:n]
-	if whole, err := readWhole(f, p, pos); !whole {
+	if intact, err := readFull(f, p, pos); !intact {
 		return h, nil, false, err
 	}
 	return h, p[recordHeaderBytes:], recordCRC(p, f.header.salt) == h.crc, nil
 }
 
-// readWhole fills p, or reports that the file ends before.
-func readWhole(f *file, p []byte, pos int64) (bool, error) {
+// readFull fills p, or returns false if the file ends first.
+func readFull(f *file, p []byte, pos int64) (bool, error) {
 	n, err := f.log.ReadAt(p, pos)
 	if n == len(p) {
 		return true, nil
@@ -212,17 +214,17 @@ func readWhole(f *file, p []byte, pos int64) (bool, error) {
 	return false, fmt.Errorf("read %s at byte %d: %w", f.path, pos, err)
 }
 
-// readAgain fills p with bytes that have been there before.
-func readAgain(f *file, p []byte, pos int64) error {
-	whole, err := readWhole(f, p, pos)
-	if err == nil && !whole {
-		err = f.corrupt(pos, "the record has gone since it was read first")
+// readExisting fills p with bytes that are known to exist, so a short read means corruption.
+func readExisting(f *file, p []byte, pos int64) error {
+	intact, err := readFull(f, p, pos)
+	if err == nil && !intact {
+		err = f.corrupt(pos, "the file ends inside the record")
 	}
 	return err
 }
 
-// hasRecords reports whether a file without a header has anything in it that looks like a record,
-// and where. A file that was never used is zeros behind its header.
+// hasRecords searches a file without a valid header for a block that looks like a record. An unused
+// file has only zeros after its header.
 func hasRecords(f *file) (pos int64, found bool, err error) {
 	size, err := f.log.Size()
 	if err != nil {
@@ -230,7 +232,7 @@ func hasRecords(f *file) (pos int64, found bool, err error) {
 	}
 	head := make([]byte, recordHeaderBytes)
 	for pos = firstRecord; pos+recordHeaderBytes <= size; pos += blockBytes {
-		if whole, err := readWhole(f, head, pos); !whole {
+		if intact, err := readFull(f, head, pos); !intact {
 			return 0, false, err
 		}
 		be := binary.BigEndian
@@ -241,7 +243,7 @@ func hasRecords(f *file) (pos int64, found bool, err error) {
 	return 0, false, nil
 }
 
-// eachEntry passes every entry of a record's body on, with its position in it.
+// eachEntry calls fn with each entry of a record and the entry's position in body.
 func eachEntry(f *file, h recordHeader, body []byte, fn func(at int, e Entry) error) error {
 	rest := body
 	for range h.entries {

@@ -1,29 +1,29 @@
 package journal
 
-// Stats are a journal's figures since Open.
+// Stats holds a journal's counters since Open, and its current size.
 type Stats struct {
 	Commits      int64 // Commits counts commit records.
-	Confirms     int64 // Confirms counts records that only say that those before were durable.
-	Entries      int64 // Entries counts what they held.
-	BodyBytes    int64 // BodyBytes is what the entries took.
-	WrittenBytes int64 // WrittenBytes is what the records took on disk, with what fills the blocks.
+	Confirms     int64 // Confirms counts the empty records written by Confirm.
+	Entries      int64 // Entries counts committed entries.
+	BodyBytes    int64 // BodyBytes is the encoded size of those entries.
+	WrittenBytes int64 // WrittenBytes is the size of the records on disk, including padding.
 	Waits        int64 // Waits counts commits that found no file ready.
-	Made         int64 // Made counts files that were filled with zeros.
-	Recycled     int64 // Recycled counts new uses of files.
+	Made         int64 // Created counts new files.
+	Recycled     int64 // Recycled counts reuses of files.
 
-	Files      int   // Files is how many there are.
-	FullFiles  int   // FullFiles is how many of them wait to be released.
-	FileBytes  int64 // FileBytes is the size of all.
+	Files      int   // Files is the current number of files.
+	FullFiles  int   // FullFiles is the number of full files that await release.
+	FileBytes  int64 // FileBytes is the total size of the files.
 	Unreleased int64 // Unreleased counts the commit records that a crash now would replay.
 }
 
-// Stats returns the journal's figures.
+// Stats returns the journal's statistics.
 func (j *Journal) Stats() Stats {
 	c := &j.counters
 	s := Stats{
 		Commits: c.commits.Load(), Entries: c.entries.Load(), Confirms: c.confirms.Load(),
 		BodyBytes:    c.bodyBytes.Load(),
-		WrittenBytes: c.writtenBytes.Load(), Waits: c.waits.Load(), Made: c.made.Load(),
+		WrittenBytes: c.writtenBytes.Load(), Waits: c.waits.Load(), Made: c.created.Load(),
 		Recycled: c.recycled.Load(),
 	}
 	j.mu.Lock()

@@ -7,16 +7,17 @@ import (
 	"go.uber.org/zap"
 )
 
-// resemblesRecord reports whether p begins like the header of the record with a sequence at a
-// position, although the record is not intact. One field of each pair may be corrupt. What an
-// earlier use of the file has left there has neither this generation nor this sequence.
+// resemblesRecord reports whether p looks like the header of the expected record, although the
+// record is not intact. The magic or the position must match, and so must the generation or the
+// sequence, which tolerates one corrupt field in each pair. Data from an earlier generation matches
+// neither generation nor sequence.
 func resemblesRecord(p []byte, f header, sequence Sequence, position int64) bool {
 	be, p := binary.BigEndian, p[:recordHeaderBytes]
 	isRecord := be.Uint32(p) == recordMagic || int64(be.Uint32(p[24:]))*blockBytes == position
 	return isRecord && (be.Uint64(p[8:]) == f.generation || Sequence(be.Uint64(p[16:])) == sequence)
 }
 
-func (j *Journal) noteTorn(at place) {
+func (j *Journal) setTorn(at location) {
 	if j.mu.isTorn = at.file != nil; j.mu.isTorn {
 		j.o.Logger.Warn("dropping the last commit record of the journal: a crash has torn it, or it is"+
 			" corrupt", zap.String("file", at.file.path), zap.Int64("byte", at.pos))

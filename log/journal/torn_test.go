@@ -6,8 +6,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestEveryFlipInTheLastRecordIsNoticed, wherever in a file that record lies, also in a file that is used again. The
-// records of the earlier use are not taken for torn ones.
+// TestEveryFlipInTheLastRecordIsNoticed covers every position of the last record, in new and
+// recycled files. Records of an earlier generation must not be mistaken for torn records.
 func TestEveryFlipInTheLastRecordIsNoticed(t *testing.T) {
 	fs := newFS(t, 1)
 	j := start(t, testOptions(fs))
