@@ -1,14 +1,15 @@
-// Package txnindex knows which transactions of a partition log were aborted, so that who reads
-// committed records can leave theirs out: Kafka's TransactionIndex, as one file for each log.
+// Package txnindex indexes the aborted transactions of a partition log, so that read_committed
+// consumers can skip their records. It corresponds to Kafka's TransactionIndex, but has one file
+// per log.
 //
-// An Index holds one entry of fixed size for each aborted transaction, in the order of their
-// markers. The newest are in memory until Save; the others are found in the file by binary search,
-// so that memory does not depend on how many there are. ../FORMAT.md has the bytes.
+// An Index has one fixed-size entry per aborted transaction, ordered by marker offset. New entries
+// stay in memory until Save. Saved entries are found by binary search in the file, so memory use
+// does not grow with their number. ../FORMAT.md describes the encoding.
 //
-// Everything in it can be read from the log. Its owner notes with its own snapshot up to where the
-// file was whole (End), and gives that to Open. What the file has beyond is cut off. If it has
-// less, or is damaged, the owner reads the log again and calls Rebuild.
+// The index can be rebuilt from the log. Its owner stores End in its own snapshot and passes it to
+// Open, which truncates later entries. If the file is too short or corrupt, the owner calls Rebuild
+// and rescans the log.
 //
-// Entries go when nothing is left of the records that they speak of. A reader that has read records
-// before, and looks for their transactions after, compares Removals.
+// Entries are removed once their records have left the log. A reader that reads records first and
+// looks up their transactions afterwards must check that Removals has not changed in between.
 package txnindex

@@ -19,7 +19,7 @@ const blockEntries = 910
 type file struct {
 	pebblevfs.File
 	path    string
-	entries int64 // as many as it has room for
+	entries int64 // number of entries according to the file size
 }
 
 func openFile(fsys vfs.FS, path string) (*file, error) {
@@ -45,7 +45,7 @@ func openFile(fsys vfs.FS, path string) (*file, error) {
 	return f, nil
 }
 
-// read returns the bytes of n entries. The header is the one before the first.
+// read returns the bytes of n entries from index at. The header has index -1.
 func (f *file) read(at int64, n int) ([]byte, error) {
 	p := make([]byte, n*entryBytes)
 	got, err := f.ReadAt(p, (at+1)*entryBytes)
@@ -67,7 +67,7 @@ func (f *file) entry(at int64) (Txn, error) {
 	return decode(p)
 }
 
-// search returns the first of n entries whose marker is not below an offset, or n.
+// search returns the index of the first of n entries whose marker is at or after from, or n.
 func (f *file) search(n int64, from batch.Offset) (int64, error) {
 	low, high := int64(0), n
 	for low < high {
@@ -85,7 +85,7 @@ func (f *file) search(n int64, from batch.Offset) (int64, error) {
 	return low, nil
 }
 
-// each calls fn with the entries from at to before end, some at a time, until it returns false.
+// each calls fn with the entries in [at, end), a block at a time, until fn returns false.
 func (f *file) each(at, end int64, fn func(txns []Txn) bool) error {
 	txns := make([]Txn, 0, min(end-at, blockEntries))
 	for at < end {
@@ -109,10 +109,9 @@ func (f *file) each(at, end int64, fn func(txns []Txn) bool) error {
 	return nil
 }
 
-// write puts entries behind the first ones of the file, cuts off what follows, and makes that
-// durable.
-func (x *Index) write(behind int64, txns []Txn) error {
-	w, err := newWriter(x.fs, x.path, behind)
+// write writes txns after the first keep entries of the file, truncates the remainder and syncs.
+func (x *Index) write(keep int64, txns []Txn) error {
+	w, err := newWriter(x.fs, x.path, keep)
 	if err != nil {
 		return err
 	}
@@ -121,58 +120,61 @@ func (x *Index) write(behind int64, txns []Txn) error {
 			break
 		}
 	}
-	if err := w.end(err); err != nil || behind > 0 {
+	if err := w.finish(err); err != nil || keep > 0 {
 		return err
 	}
-	return x.fs.SyncDir(x.fs.PathDir(x.path)) // it may be new
+	return x.fs.SyncDir(x.fs.PathDir(x.path)) // The file may be new.
 }
 
-// replace makes the file anew: fill passes its entries to add.
+// replace atomically replaces the file with the entries that fill passes to add.
 func (x *Index) replace(fill func(add func(Txn) error) error) error {
 	tmp := x.path + ".tmp"
 	w, err := newWriter(x.fs, tmp, 0)
 	if err != nil {
 		return err
 	}
-	if err := w.end(fill(w.add)); err != nil {
+	if err := w.finish(fill(w.add)); err != nil {
 		return errors.Join(err, x.fs.Remove(tmp))
 	}
 	if err := x.swap(tmp, w.entries); err != nil {
 		return err
 	}
-	// Before anything is added to the file: a power cut could bring the old one back without it.
+	// Make the rename durable before any append. Otherwise a power failure could restore the old file
+	// and lose the appended entries.
 	return x.fs.SyncDir(x.fs.PathDir(x.path))
 }
 
 func (x *Index) swap(tmp string, entries int64) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.removals.Add(1) // before: who reads the new file by the old numbers must notice
+	// Increment before the rename, so that a reader that uses the old entry count with the new file
+	// retries.
+	x.removals.Add(1)
 	if err := x.fs.Rename(tmp, x.path); err != nil {
 		return fmt.Errorf("replace transaction index: %w", err)
 	}
-	x.mu.filed, x.mu.damaged = entries, false
+	x.mu.saved, x.mu.corrupt = entries, false
 	return nil
 }
 
-// writer writes entries.
+// writer buffers entries and writes them in blocks.
 type writer struct {
 	out     vfs.LogFile
 	path    string
-	entries int64 // that are written
+	entries int64 // number of entries in the file, excluding buf
 	buf     []byte
 }
 
-// newWriter opens a file to write behind its first entries. Without any, it begins with a header.
-func newWriter(fsys vfs.FS, path string, behind int64) (*writer, error) {
+// newWriter opens a file to write after its first keep entries. If keep is 0, it writes the header.
+func newWriter(fsys vfs.FS, path string, keep int64) (*writer, error) {
 	out, err := fsys.OpenLog(path)
 	if err != nil {
 		return nil, fmt.Errorf("open transaction index: %w", err)
 	}
-	w := &writer{out: out, path: path, entries: behind}
-	if behind == 0 {
+	w := &writer{out: out, path: path, entries: keep}
+	if keep == 0 {
 		if _, err := out.WriteAt(appendHeader(nil), 0); err != nil {
-			return nil, w.end(err)
+			return nil, w.finish(err)
 		}
 	}
 	return w, nil
@@ -193,8 +195,8 @@ func (w *writer) flush() error {
 	return err
 }
 
-// end completes the file, unless there was an error already, and closes it.
-func (w *writer) end(err error) error {
+// finish flushes, truncates and syncs the file unless err is set. It always closes the file.
+func (w *writer) finish(err error) error {
 	if err == nil && len(w.buf) > 0 {
 		err = w.flush()
 	}

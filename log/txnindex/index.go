@@ -14,14 +14,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// Name is the name of the file in the folder of a partition log.
+// Name is the name of the index file in the directory of a partition log.
 const Name = "txnindex"
 
-// ErrDamaged means that the file has not what it should have: Rebuild makes it anew.
-var ErrDamaged = errors.New("transaction index is damaged")
+// ErrCorrupt means that the file is missing, incomplete or corrupt. Rebuild repairs it.
+var ErrDamaged = errors.New("transaction index is corrupt")
 
-// Index is the transaction index of one log. Add, Collect and the small questions may be asked from
-// any goroutine; Save, Trim and Rebuild are their owner's, one at a time.
+// Index is the transaction index of one log. Add, Collect and the accessors are safe for concurrent
+// use. The owner must serialize Save, Trim and Rebuild.
 type Index struct {
 	fs   vfs.FS
 	path string
@@ -31,37 +31,37 @@ type Index struct {
 
 	mu struct { // held during a rename, and never during a read, a write or a sync
 		lockorder.Mutex[lockorder.Files]
-		filed    int64        // entries in the file
-		filedEnd batch.Offset // one past the marker of the last one there
-		tail     []Txn        // those that are not; what is in the slice is never changed
-		damaged  bool
+		saved    int64        // entries in the file
+		savedEnd batch.Offset // one past the marker offset of the last entry in the file
+		tail     []Txn        // unsaved entries; existing elements are never modified
+		corrupt  bool
 	}
 }
 
-// Open opens the index of the log in a folder. end is what End has said when the owner's last
-// snapshot was made: what the file has beyond is cut off, as the owner reads it from the log again.
-// With ErrDamaged there is an Index that needs a Rebuild before it is asked anything.
+// Open opens the index of the log in dir. end is the value of End in the owner's last snapshot.
+// Later entries are truncated, because the owner adds them again from the log. With ErrCorrupt,
+// Open also returns an Index, which needs a Rebuild before use.
 func Open(fsys vfs.FS, dir string, end batch.Offset) (*Index, error) {
 	x := &Index{fs: fsys, path: fsys.PathJoin(dir, Name)}
 	x.end.Store(int64(end))
-	x.mu.filedEnd = end
+	x.mu.savedEnd = end
 	if end == 0 {
 		if err := fsys.Remove(x.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("remove old transaction index: %w", err)
 		}
 		return x, nil
 	}
-	filed, err := x.cut(end)
-	x.mu.filed, x.mu.damaged = filed, errors.Is(err, ErrDamaged)
-	if err != nil && !x.mu.damaged {
+	saved, err := x.truncate(end)
+	x.mu.saved, x.mu.corrupt = saved, errors.Is(err, ErrDamaged)
+	if err != nil && !x.mu.corrupt {
 		return nil, err
 	}
 	return x, err
 }
 
-// cut finds the entry whose marker lies just before end, removes those behind it, and returns how
-// many are left.
-func (x *Index) cut(end batch.Offset) (filed int64, err error) {
+// truncate removes the entries after the one with marker offset end-1, and returns the number that
+// remain.
+func (x *Index) truncate(end batch.Offset) (saved int64, err error) {
 	f, err := openFile(x.fs, x.path)
 	if err != nil {
 		return 0, err
@@ -90,14 +90,15 @@ func (x *Index) End() batch.Offset { return batch.Offset(x.end.Load()) }
 // Removals counts how often entries were removed.
 func (x *Index) Removals() int64 { return x.removals.Load() }
 
-// IsDamaged says that a look at the file has found damage: until a Rebuild, Collect fails.
+// IsCorrupt reports whether a read has found corruption. Until Rebuild, Collect fails if it needs
+// the file.
 func (x *Index) IsDamaged() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.mu.damaged
+	return x.mu.corrupt
 }
 
-// Add takes the next transaction that was aborted, and returns how many are only in memory.
+// Add appends the next aborted transaction, and returns the number of unsaved entries.
 func (x *Index) Add(t Txn) (unsaved int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -108,30 +109,30 @@ func (x *Index) Add(t Txn) (unsaved int) {
 	return len(x.mu.tail)
 }
 
-// Collect appends to dst the aborted transactions that have a record or their marker in [from, to),
-// in the order of their markers. An error that is not ErrDamaged may pass.
+// Collect appends to dst the aborted transactions that overlap the offsets [from, to), in marker
+// order. Errors other than ErrCorrupt are transient.
 func (x *Index) Collect(dst []Txn, from, to batch.Offset) ([]Txn, error) {
 	if from >= x.End() {
 		return dst, nil
 	}
 	for {
 		x.mu.Lock()
-		filed, filedEnd, tail, damaged := x.mu.filed, x.mu.filedEnd, x.mu.tail, x.mu.damaged
+		saved, savedEnd, tail, corrupt := x.mu.saved, x.mu.savedEnd, x.mu.tail, x.mu.corrupt
 		removals := x.Removals()
 		x.mu.Unlock()
 		out, complete := dst, false
 		var err error
-		if from < filedEnd {
-			if damaged {
+		if from < savedEnd {
+			if corrupt {
 				return dst, fmt.Errorf("%w: %s", ErrDamaged, x.path)
 			}
-			out, complete, err = x.collectFiled(dst, filed, from, to)
+			out, complete, err = x.collectSaved(dst, saved, from, to)
 		}
 		if x.Removals() != removals {
 			continue // The file was replaced; removals are rare.
 		}
 		if err != nil {
-			return dst, x.judge(err)
+			return dst, x.handleReadError(err)
 		}
 		if !complete {
 			out, _ = collect(out, tail[searchTxns(tail, from):], to)
@@ -140,21 +141,22 @@ func (x *Index) Collect(dst []Txn, from, to batch.Offset) ([]Txn, error) {
 	}
 }
 
-// judge notes damage. A want of file handles is none.
-func (x *Index) judge(err error) error {
+// handleReadError marks the index as corrupt, unless err is a shortage, such as of file
+// descriptors.
+func (x *Index) handleReadError(err error) error {
 	if vfs.IsShortage(err) {
 		return err
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.mu.damaged = true
+	x.mu.corrupt = true
 	if errors.Is(err, ErrDamaged) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrDamaged, err)
 }
 
-// searchTxns returns the first transaction whose marker is not below an offset.
+// searchTxns returns the index of the first transaction whose marker is at or after from.
 func searchTxns(txns []Txn, from batch.Offset) int {
 	i, _ := slices.BinarySearchFunc(txns, from, func(t Txn, o batch.Offset) int {
 		return cmp.Compare(t.Marker, o)
@@ -162,8 +164,8 @@ func searchTxns(txns []Txn, from batch.Offset) int {
 	return i
 }
 
-// collect appends those of the transactions that begin below to. complete says that no later one
-// does.
+// collect appends the transactions in txns that begin below to. complete reports that no later
+// transaction can begin below to.
 func collect(dst, txns []Txn, to batch.Offset) (out []Txn, complete bool) {
 	for _, t := range txns {
 		if t.First < to && t.Producer != batch.NoProducerID {
@@ -176,68 +178,69 @@ func collect(dst, txns []Txn, to batch.Offset) (out []Txn, complete bool) {
 	return dst, false
 }
 
-// collectFiled is Collect for the first entries of the file.
-func (x *Index) collectFiled(
-	dst []Txn, filed int64, from, to batch.Offset,
+// collectSaved is the part of Collect that searches the first saved entries of the file.
+func (x *Index) collectSaved(
+	dst []Txn, saved int64, from, to batch.Offset,
 ) (out []Txn, complete bool, err error) {
 	f, err := openFile(x.fs, x.path)
 	if err != nil {
 		return dst, false, err
 	}
 	defer f.Close()
-	at, err := f.search(min(filed, f.entries), from)
+	at, err := f.search(min(saved, f.entries), from)
 	if err != nil {
 		return dst, false, err
 	}
-	err = f.each(at, filed, func(txns []Txn) bool {
+	err = f.each(at, saved, func(txns []Txn) bool {
 		dst, complete = collect(dst, txns, to)
 		return !complete
 	})
 	return dst, complete, err
 }
 
-// Save makes durable what is only in memory.
+// Save appends the unsaved entries to the file and syncs it.
 func (x *Index) Save() error {
 	x.mu.Lock()
-	filed, tail := x.mu.filed, x.mu.tail
+	saved, tail := x.mu.saved, x.mu.tail
 	x.mu.Unlock()
 	if len(tail) == 0 {
 		return nil
 	}
-	if err := x.write(filed, tail); err != nil {
+	if err := x.write(saved, tail); err != nil {
 		return err
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.mu.filed += int64(len(tail))
-	x.mu.filedEnd = tail[len(tail)-1].Marker + 1
-	x.mu.tail = slices.Clone(x.mu.tail[len(tail):]) // so that the memory of the others goes
+	x.mu.saved += int64(len(tail))
+	x.mu.savedEnd = tail[len(tail)-1].Marker + 1
+	x.mu.tail = slices.Clone(x.mu.tail[len(tail):]) // Release the saved entries' memory.
 	return nil
 }
 
-// Trim removes the transactions whose marker lies below an offset, once they are half of the file.
-// Nothing is left of their records. The last one stays: it says up to where the file is whole.
+// Trim removes the entries whose marker offset is less than below, once they make up half of the
+// file. Their records must have left the log. The last entry is kept, because it shows how far the
+// file is complete.
 func (x *Index) Trim(below batch.Offset) error {
 	x.mu.Lock()
-	filed, damaged := x.mu.filed, x.mu.damaged
+	saved, corrupt := x.mu.saved, x.mu.corrupt
 	x.mu.Unlock()
-	if filed < trimMin || damaged {
+	if saved < trimMin || corrupt {
 		return nil
 	}
 	f, err := openFile(x.fs, x.path)
 	if err != nil {
-		return x.judge(err)
+		return x.handleReadError(err)
 	}
 	defer f.Close()
-	first, err := f.search(filed, below)
+	first, err := f.search(saved, below)
 	if err != nil {
-		return x.judge(err)
+		return x.handleReadError(err)
 	}
-	if first = min(first, filed-1); 2*first < filed {
+	if first = min(first, saved-1); 2*first < saved {
 		return nil
 	}
 	return x.replace(func(add func(Txn) error) (err error) {
-		readErr := f.each(first, filed, func(txns []Txn) bool {
+		readErr := f.each(first, saved, func(txns []Txn) bool {
 			for _, t := range txns {
 				if err = add(t); err != nil {
 					return false
@@ -246,20 +249,20 @@ func (x *Index) Trim(below batch.Offset) error {
 			return true
 		})
 		if readErr != nil {
-			return x.judge(readErr)
+			return x.handleReadError(readErr)
 		}
 		return err
 	})
 }
 
-// trimMin is how many entries are not worth a removal: 36 KiB.
+// trimMin is the number of entries (36 KiB) below which a file is not worth trimming.
 const trimMin = 1 << 10
 
-// Rebuild makes the file anew. scan passes to add, in the order of their markers, the aborted
-// transactions of the log that have a marker below an offset.
+// Rebuild rewrites the file. scan must call add, in marker order, for each aborted transaction of
+// the log whose marker offset is less than below.
 func (x *Index) Rebuild(scan func(below batch.Offset, add func(Txn) error) error) error {
 	x.mu.Lock()
-	below := x.mu.filedEnd
+	below := x.mu.savedEnd
 	x.mu.Unlock()
 	return x.replace(func(add func(Txn) error) error {
 		last := batch.NoOffset
@@ -270,8 +273,9 @@ func (x *Index) Rebuild(scan func(below batch.Offset, add func(Txn) error) error
 		if err != nil || last == below-1 {
 			return err
 		}
-		// The last marker, or all records of its transaction, have left the log. An entry of nobody says
-		// up to where the file is whole. What comes behind it may have begun anywhere.
+		// The last marker, or all records of its transaction, have left the log. Add a placeholder
+		// without a producer to show how far the file is complete. Its LastStable is 0, because later
+		// transactions may have begun at any offset.
 		return add(Txn{Producer: batch.NoProducerID, First: below - 1, Marker: below - 1})
 	})
 }

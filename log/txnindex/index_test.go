@@ -14,8 +14,8 @@ import (
 
 var historySeed = flag.Uint64("history.seed", 0, "run only the history of this seed")
 
-// history plays an owner and its log: of the transactions that were aborted it knows all, and
-// derives from them what an index must say.
+// history models the index's owner and its log. It tracks all aborted transactions, and derives the
+// expected results from them.
 type history struct {
 	t    *testing.T
 	name string
@@ -24,16 +24,16 @@ type history struct {
 	x    *Index
 
 	next  batch.Offset
-	open  []Txn // begun; by first offset
+	open  []Txn // open transactions, by first offset
 	all   []Txn // aborted, by marker
 	below batch.Offset
 	saved batch.Offset // End at the last snapshot
 
-	harmed bool
-	gone   map[batch.Offset]bool // by marker: compaction has removed its records
+	corrupted bool
+	compacted map[batch.Offset]bool // by marker: compaction has removed its records
 }
 
-// TestHistories ends transactions, saves, trims, loses power and breaks the file in any order.
+// TestHistories randomly ends transactions, saves, trims, cuts the power and corrupts the file.
 func TestHistories(t *testing.T) {
 	first, last := uint64(1), uint64(120)
 	if *historySeed != 0 {
@@ -42,7 +42,7 @@ func TestHistories(t *testing.T) {
 	for seed := first; seed <= last; seed++ {
 		h := &history{
 			t: t, name: fmt.Sprintf("-history.seed=%d", seed), rng: rand.New(rand.NewPCG(seed, 3)),
-			fs: vfs.NewCrash(seed), gone: map[batch.Offset]bool{},
+			fs: vfs.NewCrash(seed), compacted: map[batch.Offset]bool{},
 		}
 		h.reopen()
 		for range 60 {
@@ -69,14 +69,14 @@ func (h *history) step() {
 		h.snapshot()
 	case 7:
 		h.below += batch.Offset(h.rng.IntN(int(h.next-h.below) + 1))
-		if err := h.x.Trim(h.below); !h.harmed || !errors.Is(err, ErrDamaged) {
+		if err := h.x.Trim(h.below); !h.corrupted || !errors.Is(err, ErrDamaged) {
 			h.must(err)
 		}
 	case 8:
 		h.fs = h.fs.Crash(h.rng.Float64(), h.rng)
 		h.reopen()
 	case 9:
-		h.harm()
+		h.corruptFile()
 	}
 }
 
@@ -107,12 +107,12 @@ func (h *history) snapshot() {
 		h.transact() // while the snapshot is made
 	}
 	h.must(h.x.Save())
-	if h.rng.IntN(4) > 0 { // else it ends before the snapshot is written
+	if h.rng.IntN(4) > 0 { // otherwise the snapshot is never written
 		h.saved = end
 	}
 }
 
-// reopen is a start: what the log has behind the snapshot is added again.
+// reopen simulates a restart, which adds the transactions after the snapshot again.
 func (h *history) reopen() {
 	x, err := Open(h.fs, "/", h.saved)
 	if errors.Is(err, ErrDamaged) && len(h.all) > 0 {
@@ -125,13 +125,13 @@ func (h *history) reopen() {
 	}
 }
 
-// scan reads the log, from which what lies below the start is gone.
+// scan simulates reading the log from its start offset.
 func (h *history) scan(below batch.Offset, add func(Txn) error) error {
 	for _, t := range h.all {
 		if t.Marker < h.below || t.Marker >= below {
 			continue
 		}
-		if h.gone[t.Marker] = h.gone[t.Marker] || h.rng.IntN(4) == 0; h.gone[t.Marker] {
+		if h.compacted[t.Marker] = h.compacted[t.Marker] || h.rng.IntN(4) == 0; h.compacted[t.Marker] {
 			continue
 		}
 		if err := add(t); err != nil {
@@ -141,10 +141,10 @@ func (h *history) scan(below batch.Offset, add func(Txn) error) error {
 	return nil
 }
 
-// harm breaks a byte of the file, or removes it. Who asks for something that is not there is told,
-// and may ask again after a Rebuild.
-func (h *history) harm() {
-	h.harmed = true
+// corruptFile flips a bit in the file or removes it, and then reopens or rebuilds the index.
+// Collect may fail only with ErrCorrupt.
+func (h *history) corruptFile() {
+	h.corrupted = true
 	f, err := h.fs.OpenLog("/" + Name)
 	h.must(err)
 	size, err := f.Size()
@@ -170,7 +170,7 @@ func (h *history) harm() {
 	h.must(h.x.Rebuild(h.scan))
 }
 
-// check asks for ranges that begin where there are still records.
+// check queries random ranges at or after the log start offset.
 func (h *history) check() {
 	h.t.Helper()
 	for range 8 {
@@ -180,17 +180,17 @@ func (h *history) check() {
 			from, to = h.below, h.next
 		}
 		got, err := h.x.Collect(nil, from, to)
-		if errors.Is(err, ErrDamaged) && h.harmed {
+		if errors.Is(err, ErrDamaged) && h.corrupted {
 			h.must(h.x.Rebuild(h.scan))
 			got, err = h.x.Collect(nil, from, to)
 		}
 		var want []Txn
 		for _, t := range h.all {
-			if t.Marker >= from && t.First < to && !h.gone[t.Marker] {
+			if t.Marker >= from && t.First < to && !h.compacted[t.Marker] {
 				want = append(want, t)
 			}
 		}
-		got = slices.DeleteFunc(got, func(t Txn) bool { return h.gone[t.Marker] })
+		got = slices.DeleteFunc(got, func(t Txn) bool { return h.compacted[t.Marker] })
 		if err != nil || !slices.Equal(got, want) {
 			h.t.Fatalf("%s: %d to %d: %d transactions, %v, want %d", h.name, from, to, len(got), err,
 				len(want))
@@ -198,7 +198,8 @@ func (h *history) check() {
 	}
 }
 
-// TestMemoryIsBounded: what is saved is not in memory, and a look reads little of it.
+// TestMemoryIsBounded checks that saved entries leave memory, and that a lookup reads little of the
+// file.
 func TestMemoryIsBounded(t *testing.T) {
 	fsys := vfs.NewCrash(1)
 	x, err := Open(fsys, "/", 0)

@@ -8,9 +8,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// Inspect calls fn for the entries of an index file up to the one whose marker lies just before an
-// offset, which must be there; for all if that is 0. It writes nothing and needs no lock: a server
-// may add entries meanwhile. What is wrong with the file is ErrDamaged.
+// Inspect calls fn for the entries of an index file up to the one with marker offset end-1, which
+// must exist. If end is 0, it visits all entries. It writes nothing and needs no lock, so a server
+// may append meanwhile. Defects of the file are reported as ErrCorrupt.
 func Inspect(fsys vfs.FS, path string, end batch.Offset, fn func(t Txn) error) error {
 	f, err := openFile(fsys, path)
 	if err != nil {

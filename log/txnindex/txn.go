@@ -12,9 +12,9 @@ import (
 type Txn struct {
 	Producer batch.ProducerID
 	First    batch.Offset // First is the offset of its first record.
-	Marker   batch.Offset // Marker is that of the marker that aborted it.
-	// Undecided is the first offset that was undecided once it had ended: every transaction with a
-	// later marker begins there or behind it.
+	Marker   batch.Offset // Marker is the offset of its abort marker.
+	// LastStable is the last stable offset right after the abort. Every transaction with a later
+	// marker begins at or after it.
 	Undecided batch.Offset
 }
 
@@ -28,7 +28,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// seal appends the checksum to the last entry of p, which is complete but for that.
+// seal appends the checksum of the unfinished entry at the end of p.
 func seal(p []byte) []byte {
 	return binary.BigEndian.AppendUint32(p, crc32.Checksum(p[len(p)-sumAt:], castagnoli))
 }
@@ -46,7 +46,7 @@ func appendHeader(p []byte) []byte {
 func checkHeader(p []byte) error {
 	be := binary.BigEndian
 	if !isSealed(p) || be.Uint32(p) != magic {
-		return fmt.Errorf("%w: its header is no header", ErrDamaged)
+		return fmt.Errorf("%w: invalid header", ErrDamaged)
 	}
 	if v := be.Uint32(p[4:]); v != formatVersion {
 		return fmt.Errorf("%w: its format is %d, not %d", ErrDamaged, v, formatVersion)
