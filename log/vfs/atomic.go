@@ -9,8 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// tmpSuffix ends the name under which WriteFileAtomic writes. A crash can leave such a file
-// behind; the next WriteFileAtomic of the same name replaces it.
+// tmpSuffix is the suffix of WriteFileAtomic's temporary file. A crash can leave the file behind;
+// the next call for the same name replaces it.
 const tmpSuffix = ".tmp"
 
 // syncDir is SyncDir for every FS.
@@ -41,13 +41,13 @@ func syncOpenDir(d pebblevfs.File, dir string) error {
 func writeFileAtomic(fs pebblevfs.FS, name string, data []byte) error {
 	tmp := name + tmpSuffix
 	if err := writeSynced(fs, tmp, data); err != nil {
-		// The name must not keep half a file, nor its space on a full disk. When even this fails,
-		// the file is harmless: the next call replaces it.
+		// Remove the partial file, whose space matters on a full disk. If that fails too, the next call
+		// replaces it.
 		_ = fs.Remove(tmp)
 		return fmt.Errorf("replace %s: %w", name, err)
 	}
-	// The directory is opened before the rename: a want of a handle must come while nothing has
-	// changed, or the caller would go on with the old content and a crash with the new one.
+	// Open the directory before the rename, so that running out of file descriptors changes nothing.
+	// Otherwise the caller would continue with the old content while a restart could find the new.
 	dir := fs.PathDir(name)
 	d, err := fs.OpenDir(dir)
 	if err != nil {
@@ -64,8 +64,8 @@ func writeFileAtomic(fs pebblevfs.FS, name string, data []byte) error {
 	return syncOpenDir(d, dir)
 }
 
-// writeSynced makes a new file with the given content and syncs it. The sync comes before the
-// rename: a crash could keep the new name and lose the bytes behind it.
+// writeSynced creates a file with the given content and syncs it. Without a sync before the rename,
+// a crash could keep the new name but lose the content.
 func writeSynced(fs pebblevfs.FS, name string, data []byte) error {
 	f, err := fs.Create(name, pebblevfs.WriteCategoryUnspecified)
 	if err != nil {

@@ -20,7 +20,7 @@ type chunk struct {
 	data   [chunkBytes]byte
 }
 
-// zeros is what a hole reads as.
+// zeros is a page of zero bytes.
 var zeros [chunkBytes]byte
 
 // content is the bytes of a file: pages, of which a nil one is a hole of zeros. The bytes of the
@@ -59,7 +59,7 @@ func (c *content) writable(i int64) *chunk {
 	return ch
 }
 
-// readAt reads what there is; it returns less than len(p) at the end of the file.
+// readAt reads at off. It returns less than len(p) at the end of the file.
 func (c *content) readAt(p []byte, off int64) int {
 	if off >= c.size {
 		return 0
@@ -88,7 +88,7 @@ func (c *content) writeAt(p []byte, off int64) {
 	for n := 0; n < len(p); {
 		at := off + int64(n)
 		if at%chunkBytes == 0 && bytes.HasPrefix(p[n:], zeros[:]) {
-			// A new file of the journal is many megabytes of zeros, and each test has some.
+			// Store zero pages as holes, because most tests create journal files with megabytes of zeros.
 			c.chunks[at/chunkBytes] = nil
 			n += chunkBytes
 			continue
@@ -123,7 +123,7 @@ func (c *content) truncate(size int64) {
 	}
 }
 
-// adopt makes the pages that cover [lo, hi) and the size those of from.
+// adopt gives c the size of from, and shares the pages of from that cover [lo, hi).
 func (c *content) adopt(from *content, lo, hi int64) {
 	c.truncate(from.size)
 	for i := lo / chunkBytes; i < chunkCount(min(hi, from.size)); i++ {

@@ -5,17 +5,17 @@ import (
 	"sync"
 )
 
-// Stats counts what went through a file system.
+// Stats holds the I/O counters of a Crash or Faulty.
 type Stats struct {
 	BytesRead    int64
 	BytesWritten int64
-	Syncs        int64 // of files, by Sync and SyncData, that succeeded
-	DirSyncs     int64 // of directories, that succeeded
-	DroppedBytes int64 // of unsynced writes, that the power cut took which made this file system
-	Injected     int64 // errors that a Faulty returned of its own
+	Syncs        int64 // successful Sync and SyncData calls on files
+	DirSyncs     int64 // successful directory syncs
+	DroppedBytes int64 // unsynced bytes lost in the power cut that produced this file system
+	Injected     int64 // errors injected by a Faulty
 }
 
-// counters is the counting half of Crash and Faulty.
+// counters collects the Stats of a Crash or Faulty.
 type counters struct {
 	mu struct {
 		sync.Mutex

@@ -13,14 +13,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// Crash is a file system in memory that can lose power.
+// Crash is an in-memory file system that simulates power failures.
 //
-// For every file it knows which writes and truncations were synced, and for every directory which
-// new, renamed and removed names. Syncing a file makes its bytes and its length durable, but not
-// its name: that takes a sync of its directory, and a new directory's name one of its parent. The
-// root directory always exists. Paths are cleaned; a relative one starts at the root.
+// It tracks the unsynced writes and truncations of each file, and the unsynced entry changes of
+// each directory. Syncing a file makes its bytes and length durable, but not its name. A new file
+// or directory is durable only after its parent directory is synced. The root always exists. Paths
+// are cleaned, and relative paths start at the root.
 //
-// Two runs of the same operations by one goroutine with the same seeds give the same bytes.
+// Crash is deterministic: the same operations from one goroutine, with the same seeds, give the
+// same bytes.
 type Crash struct {
 	// OnSync, when set, is called before each sync of a file or a directory, with its cleaned path
 	// and the number of the sync, counted from 1. It may call Crash, in which case that sync fails
@@ -29,13 +30,13 @@ type Crash struct {
 
 	count counters
 
-	mu struct { // short: never held while OnSync runs
+	mu struct { // never held while OnSync runs
 		lockorder.Mutex[lockorder.Leaf]
 		rng    *rand.Rand
 		dead   bool // power is lost
 		root   *inode
 		nextID uint64
-		seq    uint64 // of name operations and modifications
+		seq    uint64 // numbers directory operations and file modifications
 		syncs  int
 		dirty  map[*inode]struct{} // inodes with pending operations
 	}
@@ -43,8 +44,7 @@ type Crash struct {
 
 var _ FS = (*Crash)(nil)
 
-// NewCrash returns an empty file system. The seed serves the power cuts that are given no random
-// numbers of their own.
+// NewCrash returns an empty file system. seed is used for power cuts with a nil rng.
 func NewCrash(seed uint64) *Crash {
 	c := &Crash{}
 	c.mu.rng = rand.New(rand.NewPCG(seed, 0))
@@ -54,18 +54,19 @@ func NewCrash(seed uint64) *Crash {
 	return c
 }
 
-// Crash cuts the power and returns the file system as it is found afterwards. This one is dead:
-// every later operation on it and on its open files, those in progress included, fails with
-// ErrCrashed.
+// Crash simulates a power failure and returns the file system as it is after the reboot. All later
+// and in-progress operations on c and its open files fail with ErrCrashed.
 //
-// With keep between 0 and 1, each file keeps of its unsynced writes and truncations either single
-// ones, each with probability keep, or all up to some point; the last write that it keeps may be
-// torn at any byte. Each directory keeps its unsynced names up to some point, for itself: on the
-// file systems in use, which have a journal, names do not overtake each other within a directory,
-// and Pebble relies on it. Files and directories know nothing of each other's fate.
+// keep controls how much unsynced data survives. With 1 everything does, as when only the process
+// dies. With 0 nothing does. In between, files and directories are treated independently of each
+// other:
 //
-// With keep = 1 all is kept: the process died, the machine did not. With keep = 0 only what was
-// synced is left. A nil rng stands for the file system's own.
+//   - A file keeps either a prefix of its unsynced writes and truncations, or each one with
+//     probability keep. The last surviving write may be torn at any byte.
+//   - A directory keeps a prefix of its unsynced operations. Journaling file systems preserve that
+//     order within a directory, and Pebble relies on it.
+//
+// If rng is nil, c uses its own generator.
 func (c *Crash) Crash(keep float64, rng *rand.Rand) *Crash {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,9 +74,8 @@ func (c *Crash) Crash(keep float64, rng *rand.Rand) *Crash {
 	return c.cutLocked(keep, rng)
 }
 
-// CrashClone returns what Crash would, and leaves this file system running: one history can be
-// examined under many power cuts. It also spares the code on top its last moments: Pebble ends the
-// process, through its logger's Fatalf, when the file system under it dies.
+// CrashClone is like Crash but leaves c running, so that one history can be examined under many
+// power cuts. It also suits Pebble, which calls its logger's Fatalf when its file system fails.
 func (c *Crash) CrashClone(keep float64, rng *rand.Rand) *Crash {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,8 +121,8 @@ func (c *Crash) setNameLocked(names map[string]*inode, name string, to *inode) {
 	}
 }
 
-// unrefLocked takes back a reference. Without any, no power cut can bring the inode back, nor what
-// only it leads to.
+// unrefLocked drops a reference to n. An unreferenced inode cannot reappear after a power cut, so
+// its pending operations and its references to children are dropped too.
 func (c *Crash) unrefLocked(n *inode) {
 	n.refs--
 	if n.refs > 0 {
@@ -137,14 +137,14 @@ func (c *Crash) unrefLocked(n *inode) {
 	ops := n.pendingNames
 	n.pendingNames = nil
 	for _, op := range ops {
-		// A rename from or to another directory stays: it is that directory's to sync.
-		if !op.joins() {
+		// A cross-directory rename stays pending until the other directory is synced.
+		if !op.crossesDirs() {
 			c.finishLocked(op)
 		}
 	}
 }
 
-// finishLocked retires a name operation: it is durable, or nothing leads to its directory any more.
+// finishLocked retires an operation that is durable or whose directory is unreachable.
 func (c *Crash) finishLocked(op *nameOp) {
 	if op.done {
 		return
@@ -153,35 +153,35 @@ func (c *Crash) finishLocked(op *nameOp) {
 	c.unrefLocked(op.inode)
 }
 
-// changeLocked does a name operation on the live tables and keeps it for the directories' syncs.
+// changeLocked applies op to the live entries, and queues it until its directories are synced.
 func (c *Crash) changeLocked(op *nameOp) {
 	c.mu.seq++
 	op.seq = c.mu.seq
 	op.inode.refs++
 	if op.from != nil {
 		c.setNameLocked(op.from.names, op.fromName, nil)
-		c.pendLocked(op.from, op)
+		c.addPendingLocked(op.from, op)
 	}
 	if op.dir != nil {
 		c.setNameLocked(op.dir.names, op.name, op.inode)
 		if op.dir != op.from {
-			c.pendLocked(op.dir, op)
+			c.addPendingLocked(op.dir, op)
 		}
 	}
 }
 
-func (c *Crash) pendLocked(dir *inode, op *nameOp) {
+func (c *Crash) addPendingLocked(dir *inode, op *nameOp) {
 	dir.modified = op.seq
 	if dir.refs == 0 {
-		return // removed while a handle was open: nothing can bring it back
+		return // The directory is durably removed and cannot reappear.
 	}
 	dir.pendingNames = append(dir.pendingNames, op)
 	c.mu.dirty[dir] = struct{}{}
 }
 
-// syncDirLocked makes the directory's name operations up to the given one durable, in order. A
-// rename from or to another directory becomes durable as a whole, and with it what was done in the
-// other directory before: names must not come back there that the rename has overtaken.
+// syncDirLocked makes the directory's operations up to sequence upTo durable, in order. A
+// cross-directory rename becomes durable atomically. The other directory's earlier operations
+// become durable with it, so that they cannot later restore a name that the rename replaced.
 func (c *Crash) syncDirLocked(dir *inode, upTo uint64) {
 	var later []*nameOp
 	for i, op := range dir.pendingNames {
@@ -192,7 +192,7 @@ func (c *Crash) syncDirLocked(dir *inode, upTo uint64) {
 		if op.done {
 			continue
 		}
-		if op.joins() {
+		if op.crossesDirs() {
 			c.syncDirLocked(op.other(dir), op.seq-1)
 		}
 		op.apply(durableTables{c})
@@ -243,7 +243,7 @@ func (c *Crash) parentLocked(op, name string) (dir *inode, base string, err erro
 	return dir, base, nil
 }
 
-// diskBytesTotal is the size of the disk that GetDiskUsage tells of.
+// diskBytesTotal is the disk size that GetDiskUsage reports.
 const diskBytesTotal = 1 << 40
 
 // usedBytesLocked adds up the lengths of the files below n.
@@ -255,7 +255,7 @@ func usedBytesLocked(n *inode) int64 {
 	return sum
 }
 
-// GetDiskUsage tells of a disk of a tebibyte, of which the files' lengths are used.
+// GetDiskUsage reports a 1 TiB disk whose used space is the sum of the file lengths.
 func (c *Crash) GetDiskUsage(name string) (pebblevfs.DiskUsage, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -268,11 +268,11 @@ func (c *Crash) GetDiskUsage(name string) (pebblevfs.DiskUsage, error) {
 	}, nil
 }
 
-// Reserves says yes: this disk is never full.
+// Reserves returns true, because the simulated disk is never full.
 func (c *Crash) Reserves(string) (bool, error) { return true, nil }
 
-// sortedNames returns the names of a directory in order: the order decides which random numbers
-// they get.
+// sortedNames returns a directory's names in sorted order, which keeps the use of random numbers
+// deterministic.
 func sortedNames(names map[string]*inode) []string {
 	list := make([]string, 0, len(names))
 	for name := range names {

@@ -99,8 +99,8 @@ func TestCrashStories(t *testing.T) {
 	tests := []struct {
 		name   string
 		script string
-		none   string // what a cut leaves that keeps nothing unsynced
-		all    string // what the death of the process leaves
+		none   string // the expected tree with keep = 0
+		all    string // the expected tree with keep = 1
 	}{
 		{
 			"synced file without its directory loses its name",
@@ -219,7 +219,7 @@ func TestCrashStories(t *testing.T) {
 	}
 }
 
-// outcomes collects what many cuts at one point leave.
+// outcomes counts the distinct trees that result from many power cuts at one point.
 func outcomes(t *testing.T, c *Crash, cuts int) map[string]int {
 	t.Helper()
 	seen := make(map[string]int)
@@ -230,7 +230,7 @@ func outcomes(t *testing.T, c *Crash, cuts int) map[string]int {
 	return seen
 }
 
-// TestCutsReachEveryOutcome proves that the cuts are as bad as promised, and no worse.
+// TestCutsReachEveryOutcome checks that power cuts produce all documented outcomes and no others.
 func TestCutsReachEveryOutcome(t *testing.T) {
 	tests := []struct {
 		name   string
@@ -244,7 +244,7 @@ func TestCutsReachEveryOutcome(t *testing.T) {
 			[]string{"/a=....", "/a=xx..", "/a=..yy", "/a=xxyy", "/a=x...", "/a=xxy.", "/a=..y."},
 		},
 		{
-			"a torn end behind the old one may have grown", "write /a .\nsync /a\nsyncdir /",
+			"a torn append may still extend the file", "write /a .\nsync /a\nsyncdir /",
 			"at /a 1 xy",
 			[]string{"/a=.", "/a=.x", "/a=.xy", "/a=.x\x00", "/a=.\x00\x00"},
 		},
@@ -269,7 +269,7 @@ func TestCutsReachEveryOutcome(t *testing.T) {
 			[]string{"/a=1 /b=2", "/b=2", ""},
 		},
 		{
-			"two directories know nothing of each other",
+			"directories are independent",
 			"mkdir /d\nmkdir /e\nsyncdir /",
 			"write /d/a 1\nsync /d/a\nwrite /e/a 1\nsync /e/a",
 			[]string{"/d/ /e/", "/d/a=1 /e/", "/d/ /e/a=1", "/d/a=1 /e/a=1"},
@@ -331,7 +331,7 @@ func TestCrashKillsHandles(t *testing.T) {
 		}
 	}
 	if got := tree(t, after, "/"); got != "/a=x" {
-		t.Errorf("the new file system has %q: the dead one reached it", got)
+		t.Errorf("the new file system has %q: an operation on the crashed one changed it", got)
 	}
 }
 
@@ -426,7 +426,7 @@ func TestLockedFileDoesNotSurviveACrash(t *testing.T) {
 	}
 }
 
-// TestNoDirSync shows that the fault is noticed: run with the tag mutants.
+// TestNoDirSync checks that the NoDirSync mutant loses data. Run it with -tags mutants.
 func TestNoDirSync(t *testing.T) {
 	t.Setenv("CHRONOS_MUTANT", string(mutant.NoDirSync))
 	if !mutant.On(mutant.NoDirSync) {
@@ -439,7 +439,8 @@ func TestNoDirSync(t *testing.T) {
 	}
 }
 
-// TestRemovedFilesAreForgotten keeps long runs from growing: what cannot come back is not kept.
+// TestRemovedFilesAreForgotten checks that durably removed inodes are freed, so long runs do not
+// grow.
 func TestRemovedFilesAreForgotten(t *testing.T) {
 	c := NewCrash(1)
 	for i := range 200 {

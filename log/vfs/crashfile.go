@@ -53,7 +53,7 @@ func (f *crashFile) Read(p []byte) (int, error) {
 	n, err := f.readLocked(p, f.pos)
 	f.pos += int64(n)
 	if errors.Is(err, io.EOF) && (n > 0 || len(p) == 0) {
-		err = nil // the next Read tells
+		err = nil // The next Read returns io.EOF.
 	}
 	return n, err
 }
@@ -115,7 +115,7 @@ func (f *crashFile) writeLocked(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-// WriteDirect writes page by page: of an unsynced direct write, a power cut keeps any of its pages.
+// WriteDirect writes page by page, so that a power cut can keep any subset of the unsynced pages.
 func (f *crashFile) WriteDirect(p []byte, off int64) error {
 	if err := checkDirect(f.path, p, off); err != nil {
 		return err
@@ -130,9 +130,9 @@ func (f *crashFile) WriteDirect(p []byte, off int64) error {
 	return f.checkLocked("write", true)
 }
 
-// WriteDirectAll writes one piece after the other: of an unsynced one, a power cut keeps any pages.
-func (f *crashFile) WriteDirectAll(pieces [][]byte, off int64) error {
-	return writeDirectEach(f, pieces, off)
+// WriteDirectAll calls WriteDirect for each buffer.
+func (f *crashFile) WriteDirectAll(bufs [][]byte, off int64) error {
+	return writeDirectEach(f, bufs, off)
 }
 
 // Allocate does nothing: this disk is never full. See Faulty.
@@ -185,7 +185,7 @@ func (f *crashFile) Sync() error {
 	}
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if f.fs.mu.dead { // the power went while the sync was under way
+	if f.fs.mu.dead { // The power failed during the sync.
 		return pathError("sync", f.path, ErrCrashed)
 	}
 	if f.inode.dir {
@@ -215,16 +215,16 @@ func (f *crashFile) beginSync() (int, error) {
 // SyncData makes the file's bytes and length durable.
 func (f *crashFile) SyncData() error { return f.Sync() }
 
-// SyncTo does nothing, which its contract allows: it may only promise what it has synced.
+// SyncTo does nothing, which its contract allows if fullSync is false.
 func (f *crashFile) SyncTo(int64) (fullSync bool, err error) { return false, nil }
 
-// failSync is what a failed fsync does on Linux: the unsynced bytes stay readable and count as
-// clean, so that no later sync writes them.
+// failSync simulates a failed fsync on Linux: the unsynced bytes stay readable but are marked
+// clean, so no later sync writes them.
 func (f *crashFile) failSync() {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	if !f.inode.dir {
-		f.inode.forget()
+		f.inode.dropPending()
 		delete(f.fs.mu.dirty, f.inode)
 	}
 }
@@ -298,11 +298,10 @@ func (i crashInfo) Mode() fs.FileMode {
 	return filePerm
 }
 
-// ModTime returns a time that grows with each change and has nothing to do with a clock, so that
-// two runs are alike.
+// ModTime returns a logical time that increases with each change, so that runs are deterministic.
 func (i crashInfo) ModTime() time.Time { return time.UnixMilli(int64(i.modified)) }
 
-// IsDir says whether it is a directory.
+// IsDir reports whether it is a directory.
 func (i crashInfo) IsDir() bool { return i.dir }
 
 // Sys returns nil.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Create makes a new file; one that has the name already loses it first.
+// Create creates a file, first unlinking any existing file of that name.
 func (c *Crash) Create(name string, _ pebblevfs.DiskWriteCategory) (pebblevfs.File, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -118,7 +118,7 @@ func (c *Crash) WriteFileAtomic(name string, data []byte) error {
 	return writeFileAtomic(c, name, data)
 }
 
-// Link gives a file a second name.
+// Link creates a hard link.
 func (c *Crash) Link(oldname, newname string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -175,8 +175,8 @@ func (c *Crash) RemoveAll(name string) error {
 	return nil
 }
 
-// removeAllLocked removes what is below a name, in order, and the name. Its depth is bounded by
-// that of the tree.
+// removeAllLocked removes name and its descendants, in sorted order. The depth of the tree bounds
+// the recursion.
 func (c *Crash) removeAllLocked(dir *inode, name string) {
 	n := dir.names[name]
 	for _, child := range sortedNames(n.names) {
@@ -185,8 +185,7 @@ func (c *Crash) removeAllLocked(dir *inode, name string) {
 	c.changeLocked(&nameOp{inode: n, from: dir, fromName: name})
 }
 
-// Rename gives a file or directory another name. A file or an empty directory that has the new
-// name already loses it in the same step.
+// Rename renames a file or directory. It atomically replaces an existing file or empty directory.
 func (c *Crash) Rename(oldname, newname string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -207,7 +206,7 @@ func (c *Crash) renameLocked(oldname, newname string) error {
 	case n == nil:
 		return pathError("rename", oldname, unix.ENOENT)
 	case n == target:
-		return nil // two names of one file: as POSIX has it, nothing happens
+		return nil // POSIX makes a rename between two links to one file a no-op.
 	case n.dir && strings.HasPrefix(cleanPath(newname)+"/", cleanPath(oldname)+"/"):
 		return pathError("rename", newname, unix.EINVAL)
 	case target != nil && target.dir != n.dir:
@@ -222,7 +221,7 @@ func (c *Crash) renameLocked(oldname, newname string) error {
 	return nil
 }
 
-// ReuseForWrite renames a file and opens it for writing, its content in place.
+// ReuseForWrite renames a file and opens it for writing without truncating it.
 func (c *Crash) ReuseForWrite(
 	oldname, newname string, category pebblevfs.DiskWriteCategory,
 ) (pebblevfs.File, error) {
@@ -232,7 +231,7 @@ func (c *Crash) ReuseForWrite(
 	return c.OpenReadWrite(newname, category)
 }
 
-// MkdirAll makes a directory and those above it.
+// MkdirAll creates a directory and any missing parents.
 func (c *Crash) MkdirAll(name string, _ fs.FileMode) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

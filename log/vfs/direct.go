@@ -10,11 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// DirectAlign is what the position, the length and the memory of a direct write are multiples of.
-// Disks ask for their block size, 512 or 4096 bytes; the larger one suits all.
+// DirectAlign is the required alignment of the position, length and memory of a direct write. Disks
+// require their block size, 512 or 4096 bytes, and the larger value satisfies both.
 const DirectAlign = 4096
 
-// AlignedBuffer returns n zero bytes whose memory suits WriteDirect.
+// AlignedBuffer returns n zero bytes that are aligned for WriteDirect.
 func AlignedBuffer(n int) []byte {
 	if n == 0 {
 		return nil
@@ -24,9 +24,9 @@ func AlignedBuffer(n int) []byte {
 	return p[skip : skip+n : skip+n]
 }
 
-// writeDirectEach writes pieces that follow each other one by one.
-func writeDirectEach(f LogFile, pieces [][]byte, off int64) error {
-	for _, p := range pieces {
+// writeDirectEach writes bufs consecutively from off, with one WriteDirect each.
+func writeDirectEach(f LogFile, bufs [][]byte, off int64) error {
+	for _, p := range bufs {
 		if err := f.WriteDirect(p, off); err != nil {
 			return err
 		}
@@ -35,7 +35,7 @@ func writeDirectEach(f LogFile, pieces [][]byte, off int64) error {
 	return nil
 }
 
-// checkDirect refuses a direct write that a disk would refuse, on every file system alike.
+// checkDirect rejects a misaligned direct write, so that every FS behaves like a real disk.
 func checkDirect(name string, p []byte, off int64) error {
 	memory := int64(uintptr(unsafe.Pointer(unsafe.SliceData(p))))
 	if off < 0 || (off|int64(len(p))|memory)&(DirectAlign-1) != 0 {
@@ -45,11 +45,11 @@ func checkDirect(name string, p []byte, off int64) error {
 	return nil
 }
 
-// Uncached is a file that is read past the page cache where the system can. Its reads reach the
-// disk, and evict nothing.
+// Uncached is a file whose reads bypass the page cache where possible. They reach the disk and
+// evict no cached pages.
 type Uncached struct{ file pebblevfs.File }
 
-// OpenUncached opens a file for such reads.
+// OpenUncached opens a file for reads that bypass the page cache.
 func OpenUncached(fs FS, name string) (*Uncached, error) {
 	f, err := fs.Open(name, bypassCache{})
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openDirect opens a file a second time, past the page cache. errNoDirect means that the file
-// system of this file cannot do it.
+// openDirect opens a second descriptor for a file, with O_DIRECT. It returns errNoDirect if the
+// file system does not support that.
 func openDirect(name string) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|unix.O_DIRECT|unix.O_CLOEXEC, filePerm)
 	if errors.Is(err, unix.EINVAL) {
@@ -21,22 +21,22 @@ func openDirect(name string) (*os.File, error) {
 	return f, err
 }
 
-// vectorPiecesMax is how many pieces one call takes (IOV_MAX).
-const vectorPiecesMax = 1024
+// iovMax is the maximum number of buffers per pwritev call (IOV_MAX).
+const iovMax = 1024
 
-// writeVector writes pieces that follow each other in the file, with one call for many. The system
-// may take fewer bytes than it was given; it is asked again for the rest, as os.File.WriteAt does.
-func writeVector(f *os.File, pieces [][]byte, off int64) error {
+// writeVector writes bufs consecutively from off with pwritev. Like os.File.WriteAt, it continues
+// after a short write.
+func writeVector(f *os.File, bufs [][]byte, off int64) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return err
 	}
-	pieces = slices.Clone(pieces)
-	for len(pieces) > 0 {
+	bufs = slices.Clone(bufs)
+	for len(bufs) > 0 {
 		var n int
 		var writeErr error
 		err := raw.Control(func(fd uintptr) {
-			n, writeErr = unix.Pwritev(int(fd), pieces[:min(len(pieces), vectorPiecesMax)], off)
+			n, writeErr = unix.Pwritev(int(fd), bufs[:min(len(bufs), iovMax)], off)
 		})
 		switch {
 		case err != nil:
@@ -50,17 +50,17 @@ func writeVector(f *os.File, pieces [][]byte, off int64) error {
 		}
 		off += int64(n)
 		for n > 0 {
-			k := min(n, len(pieces[0]))
-			if pieces[0], n = pieces[0][k:], n-k; len(pieces[0]) == 0 {
-				pieces = pieces[1:]
+			k := min(n, len(bufs[0]))
+			if bufs[0], n = bufs[0][k:], n-k; len(bufs[0]) == 0 {
+				bufs = bufs[1:]
 			}
 		}
 	}
 	return nil
 }
 
-// allocate reserves space and leaves the length as it is. A file system that cannot reserve says
-// so, and its writes then fail when they find no room.
+// allocate reserves space without changing the file's length. It does nothing if the file system
+// lacks fallocate, so later writes may find the disk full.
 func allocate(fd int, off, n int64) error {
 	for {
 		err := unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, n)
@@ -76,8 +76,8 @@ func allocate(fd int, off, n int64) error {
 	}
 }
 
-// mapHuge maps one huge page, aligned as the processor wants it. Only what is used of a mapping
-// takes memory. Without a mapping it returns nil.
+// mapHuge returns one aligned huge page and the larger mapping that contains it, or nil if mmap
+// fails. The untouched part of the mapping uses no memory.
 func mapHuge() (page, mapping []byte) {
 	mapping, err := unix.Mmap(-1, 0, 2*HugeBytes, unix.PROT_READ|unix.PROT_WRITE,
 		unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_NORESERVE)
@@ -86,16 +86,16 @@ func mapHuge() (page, mapping []byte) {
 	}
 	skip := -int(uintptr(unsafe.Pointer(unsafe.SliceData(mapping)))) & (HugeBytes - 1)
 	page = mapping[skip : skip+HugeBytes : skip+HugeBytes]
-	// A system without huge pages refuses, and the memory is as good as any other.
+	// Without huge page support this fails, and the mapping uses ordinary pages.
 	_ = unix.Madvise(page, unix.MADV_HUGEPAGE)
 	return page, mapping
 }
 
-// unmap gives a mapping back. It cannot fail for one that mapHuge has made.
+// unmap releases a mapping from mapHuge, which cannot fail.
 func unmap(mapping []byte) { _ = unix.Munmap(mapping) }
 
-// readDirect makes the reads of a read-only handle bypass the page cache. It leaves the handle as
-// it is if the file system refuses that, or wants another alignment than DirectAlign.
+// readDirect sets O_DIRECT on a read-only descriptor. It has no effect if the file system rejects
+// the flag or needs an alignment other than DirectAlign.
 func readDirect(fd uintptr) {
 	if _, err := unix.FcntlInt(fd, unix.F_SETFL, unix.O_DIRECT); err != nil {
 		return

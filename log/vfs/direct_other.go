@@ -10,13 +10,13 @@ func openDirect(string) (*os.File, error) { return nil, errNoDirect }
 // writeVector is for Linux; elsewhere there are no direct writes.
 func writeVector(*os.File, [][]byte, int64) error { return errNoDirect }
 
-// allocate is for Linux; elsewhere a write fails when it finds no room.
+// allocate is for Linux; elsewhere no space is reserved.
 func allocate(int, int64, int64) error { return nil }
 
 // reserves is for Linux; elsewhere nothing is reserved.
 func reserves(string) (bool, error) { return false, nil }
 
-// mapHuge is for Linux; elsewhere there is only the memory of the process.
+// mapHuge is for Linux; elsewhere callers fall back to the Go heap.
 func mapHuge() (page, mapping []byte) { return nil, nil }
 
 func unmap([]byte) {}

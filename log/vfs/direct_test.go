@@ -58,15 +58,15 @@ func TestDirectIsCoherent(t *testing.T) {
 				grow(off*DirectAlign + len(p))
 				copy(want[off*DirectAlign:], p)
 			case 4:
-				var pieces [][]byte
+				var bufs [][]byte
 				at := off * DirectAlign
 				for k := range rng.IntN(4) {
 					p := pages(1+rng.IntN(3), byte(i+k))
-					pieces = append(pieces, p)
+					bufs = append(bufs, p)
 					grow(at + len(p))
 					at += copy(want[at:], p)
 				}
-				must(t, f.WriteDirectAll(pieces, int64(off*DirectAlign)))
+				must(t, f.WriteDirectAll(bufs, int64(off*DirectAlign)))
 			case 1:
 				p := bytes.Repeat([]byte{byte(i)}, rng.IntN(10_000))
 				_, err := f.WriteAt(p, int64(off*1000))
@@ -122,8 +122,8 @@ func TestDirectRefusesWhatADiskWould(t *testing.T) {
 	})
 }
 
-// TestDirectPagesAreLostOneByOne looks at many power cuts of one unsynced direct write: every page
-// is sometimes kept and sometimes lost, whatever becomes of the others, and one may be torn.
+// TestDirectPagesAreLostOneByOne runs many power cuts after one unsynced direct write. Every subset
+// of its pages must survive at least once, and some page must be torn.
 func TestDirectPagesAreLostOneByOne(t *testing.T) {
 	const n = 3
 	seen := map[[n]bool]bool{}
@@ -196,7 +196,8 @@ func TestAllocateTakesSpaceOnce(t *testing.T) {
 	}
 }
 
-// TestDirectWithoutSpace writes what fits, in whole pages, and says that the disk is full.
+// TestDirectWithoutSpace checks that a write to a full disk stores whole pages and returns
+// ErrNoSpace.
 func TestDirectWithoutSpace(t *testing.T) {
 	c := NewCrash(1)
 	dir := newDir(t, c)
@@ -222,7 +223,7 @@ func TestOSAllocateKeepsTheLength(t *testing.T) {
 	}
 	must(t, f.WriteDirect(pages(1, 1), 0))
 	must(t, f.Truncate(DirectAlign))
-	// More pieces than one call takes.
+	// Use more buffers than one pwritev call accepts.
 	var many [][]byte
 	for i := range 1024 + 10 {
 		many = append(many, pages(1, byte(i)))
@@ -244,11 +245,11 @@ func TestOSAllocateKeepsTheLength(t *testing.T) {
 	}
 }
 
-// TestDirectFallsBack takes away what direct writes need.
+// TestDirectFallsBack simulates a file system without direct I/O.
 func TestDirectFallsBack(t *testing.T) {
 	f, err := osFS{pebblevfs.Default}.OpenLog(filepath.Join(t.TempDir(), "f"))
 	must(t, err)
-	f.(*osLogFile).direct.refused = true
+	f.(*osLogFile).direct.unsupported = true
 	must(t, f.WriteDirectAll([][]byte{pages(1, 1), pages(1, 2)}, 0))
 	got := make([]byte, 2*DirectAlign)
 	if _, err := f.ReadAt(got, 0); err != nil || !bytes.Equal(got, pages(2, 1)) {
@@ -257,8 +258,8 @@ func TestDirectFallsBack(t *testing.T) {
 	must(t, f.Close())
 }
 
-// TestDirectWithoutHandles: the process has no more descriptors at the first direct write of a file.
-// It goes the ordinary way; once there are some, the next one goes past the page cache again.
+// TestDirectOutOfFDs exhausts the descriptors before a file's first direct write. The write must
+// fall back to buffered I/O, and a later write must try direct I/O again.
 func TestDirectWithoutHandles(t *testing.T) {
 	f, err := osFS{pebblevfs.Default}.OpenLog(filepath.Join(t.TempDir(), "f"))
 	must(t, err)
@@ -276,21 +277,20 @@ func TestDirectWithoutHandles(t *testing.T) {
 		t.Fatalf("without descriptors: %v", openErr)
 	}
 	must(t, err)
-	if d := &f.(*osLogFile).direct; d.refused || d.file != nil {
-		t.Error("the want of a descriptor is taken for a file system without direct writes")
+	if d := &f.(*osLogFile).direct; d.unsupported || d.file != nil {
+		t.Error("a descriptor shortage was mistaken for missing direct I/O support")
 	}
 	must(t, f.WriteDirect(pages(1, 5), 4*DirectAlign))
-	if d := &f.(*osLogFile).direct; d.file == nil && !d.refused {
+	if d := &f.(*osLogFile).direct; d.file == nil && !d.unsupported {
 		t.Error("no direct write was tried again")
 	}
 	got := make([]byte, 5*DirectAlign)
 	if _, err := f.ReadAt(got, 0); err != nil || !bytes.Equal(got, pages(5, 1)) {
-		t.Errorf("other bytes: %v", err)
+		t.Errorf("content differs: %v", err)
 	}
 }
 
-// TestHugeBuffer writes from the whole of one, and looks that its memory is not given back while
-// somebody has it.
+// TestHugeBuffer writes an entire buffer, and checks that it stays mapped while it is reachable.
 func TestHugeBuffer(t *testing.T) {
 	f, err := OS().OpenLog(filepath.Join(t.TempDir(), "f"))
 	must(t, err)
@@ -306,7 +306,7 @@ func TestHugeBuffer(t *testing.T) {
 		}
 		p[i] = byte(i >> 12)
 	}
-	for range 3 { // others come and go
+	for range 3 { // Allocate and collect other buffers.
 		NewHugeBuffer().Bytes()[0] = 1
 		runtime.GC()
 	}

@@ -1,16 +1,19 @@
-// Package vfs is the file system as ChronosDB sees it: Pebble's interface, so that the schedule
-// index runs on it, plus what a log needs and Pebble does not (positional writes without append
-// mode, truncation, atomic replacement of a small file).
+// Package vfs is the file system abstraction of ChronosDB. It extends Pebble's interface, which the
+// schedule index uses, with the operations that logs need: positional writes, truncation, and
+// atomic replacement of small files.
 //
-// Three file systems implement [FS]:
+// The implementations of [FS] are:
 //
-//   - [OS], the machine's own, in a [Pool], so that any number of log files can be open with few
-//     file handles.
-//   - [NewCrash], in memory, which knows for every byte, length and name whether it was synced,
-//     and can show what a power cut leaves of the rest.
-//   - [NewFaulty], which wraps either of the two and makes chosen operations fail or wait.
+//   - [OS], the real file system. It is wrapped in a [Pool], so that any number of log files can be
+//     open with a bounded number of file descriptors.
+//   - [Crash], an in-memory file system that tracks which bytes, lengths and directory entries are
+//     synced, and simulates power failures.
+//   - [Faulty], a wrapper that injects errors and latency.
+//   - [Timed], a wrapper that detects a hung disk.
 //
-// The three rules that code on top has to keep, and that the crash file system punishes: written
-// bytes are durable after a sync of the file; a name (new, renamed or removed) is durable after a
-// sync of its directory; after a failed sync nothing is known, however well the next one goes.
+// Callers must follow three durability rules, which tests on Crash enforce:
+//
+//   - Written bytes are durable only after the file is synced.
+//   - Creating, renaming or removing a file is durable only after its directory is synced.
+//   - After a failed sync the state on disk is unknown, even if a later sync succeeds.
 package vfs

@@ -9,11 +9,11 @@ import (
 // ErrNoSpace is the operating system's ENOSPC. The fakes return errors that wrap it as well.
 var ErrNoSpace error = unix.ENOSPC
 
-// ErrIO is the operating system's EIO, for a Fault: the disk did not do it.
+// ErrIO is the operating system's EIO, for use in a Fault.
 var ErrIO error = unix.EIO
 
-// ErrUnreadable means that the disk returned an error for a read. That says nothing about the
-// bytes, and the read may succeed later.
+// ErrUnreadable means that the disk returned an error for a read. The data is not necessarily
+// corrupt, and a retry may succeed.
 var ErrUnreadable = errors.New("log cannot be read")
 
 // ErrLocked is wrapped by the error of Lock when the file is locked already, by this process or by
@@ -24,28 +24,27 @@ var ErrLocked = errors.New("file is locked")
 // that were open in it.
 var ErrCrashed = errors.New("file system lost power")
 
-// ErrGone is wrapped by every operation on a log file of a Pool that has lost its name while
-// there was no handle to keep it by.
-var ErrGone = errors.New("file was removed, and there was no file handle to keep it")
+// ErrGone is returned by operations on a pooled log file that was removed or replaced while it had
+// no descriptor and could not be reopened.
+var ErrGone = errors.New("file was removed while no file descriptor was available to keep it open")
 
 // ErrTooLarge is wrapped by the error of ReadFile for a file larger than ReadFileBytesMax.
-var ErrTooLarge = errors.New("file is too large to be read whole")
+var ErrTooLarge = errors.New("file is too large to read into memory")
 
-// IsNoSpace reports whether err says that the disk (or the user's quota) is full. The bytes of
-// that write may be there in part; what was written before is intact.
+// IsNoSpace reports whether err means that the disk or the user's quota is full. The failed write
+// may be partly applied, but earlier writes are intact.
 func IsNoSpace(err error) bool {
 	return errors.Is(err, ErrNoSpace) || errors.Is(err, unix.EDQUOT)
 }
 
-// IsNoHandle reports whether err says that the process or the machine has no more file handles. The
-// call has done nothing.
+// IsOutOfFDs reports whether err means that the process or the system has run out of file
+// descriptors. The failed call had no effect.
 func IsNoHandle(err error) bool {
 	return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)
 }
 
-// IsShortage reports whether err says that something ran out which may be there again later:
-// space, file handles, or memory of the kernel. So does ErrGone: who looks for the file again finds
-// what is there now.
+// IsShortage reports whether err is a transient lack of disk space, file descriptors or kernel
+// memory. It includes ErrGone, because a retry that looks the file up again sees the current state.
 func IsShortage(err error) bool {
 	return IsNoSpace(err) || IsNoHandle(err) ||
 		errors.Is(err, unix.ENOMEM) || errors.Is(err, ErrGone)

@@ -9,7 +9,8 @@ import (
 // Op is a kind of operation on a file system.
 type Op int
 
-// The kinds. A method that is made of others (SyncDir, ReadFile, WriteFileAtomic) counts as these.
+// The kinds of operations. A composite method (SyncDir, ReadFile, WriteFileAtomic) counts as the
+// operations that it performs.
 const (
 	OpAny      Op = iota // in a Fault: every kind
 	OpOpen               // Open, OpenReadWrite, OpenLog, OpenDir
@@ -55,21 +56,23 @@ func (o Op) String() string {
 // then stay readable but never become durable, and the next sync succeeds all the same, as on
 // Linux.
 type Fault struct {
-	Op   Op
-	Glob string // for path.Match: with a slash for the cleaned path, else its last part; "" for all
+	Op Op
+	// Glob is a path.Match pattern. It is matched against the cleaned path if it contains a slash, and
+	// otherwise against the base name. Empty matches all paths.
+	Glob string
 	// If narrows the fault further, by the cleaned path. It must not block or use the file system.
 	If func(path string) bool
 
-	Nth   int // the first of the matching operations that is hit, from 1; 0 means 1
-	Times int // how many are hit; 0 means all from the Nth on
+	Nth   int // the first matching operation to affect, counted from 1; 0 means 1
+	Times int // the number of operations to affect; 0 means all from the Nth on
 
 	Before  func(path string) // called first, without locks; it may block
-	Latency time.Duration     // waited next
-	Err     error             // then returned instead of the operation; nil lets it go on
-	Written int               // with Err, of a write: bytes that it writes nevertheless
+	Latency time.Duration     // delay after Before
+	Err     error             // if not nil, returned instead of performing the operation
+	Written int               // bytes that a write still writes before it returns Err
 }
 
-// matches reports whether the fault is about such an operation.
+// matches reports whether the fault applies to op on name.
 func (f *Fault) matches(op Op, name string) bool {
 	if f.Op != OpAny && f.Op != op || f.If != nil && !f.If(name) {
 		return false

@@ -18,8 +18,8 @@ import (
 // unlimited is the free space of a disk whose size is not simulated.
 const unlimited = -1
 
-// Faulty is a file system that passes everything on to another one, except for what its script of
-// faults makes fail or wait. It counts what goes through it.
+// Faulty wraps a file system and injects errors and latency according to a script of Faults. It can
+// also limit disk space and file descriptors, and it counts all I/O.
 type Faulty struct {
 	// Sleep waits for a Fault's latency; time.Sleep unless set before the file system is in use.
 	Sleep func(time.Duration)
@@ -27,27 +27,27 @@ type Faulty struct {
 	inner FS
 	count counters
 
-	script struct { // short: not held while an operation runs
+	script struct { // not held while an operation runs
 		sync.Mutex
 		faults []*scripted // bounded by what the test adds
 		ops    [opCount]int64
 	}
 
-	// space is held for the whole of an operation that takes or gives back disk space, while the
-	// space is limited: two writes must not both take the last byte.
+	// While disk space is limited, this lock is held throughout every operation that uses or frees
+	// space, so that two writes cannot both take the last byte.
 	space struct {
 		sync.Mutex
 		free int64 // bytes, or unlimited
-		// reserved is, by path, up to where a file has space by Allocate, where that is beyond its
-		// length. Bounded by the paths that a test opens.
+		// reserved maps a path to the end position of the space that Allocate has reserved. Its size is
+		// bounded by the paths that a test opens.
 		reserved map[string]int64
-		// pretends says that Allocate takes nothing, and says that it did.
-		pretends bool
+		// noReserve makes Allocate succeed without reserving space.
+		noReserve bool
 	}
 
-	handles struct { // short
+	fds struct { // simulated file descriptors
 		sync.Mutex
-		open, most int // most is 0 without a limit
+		open, limit int // a limit of 0 means none
 	}
 }
 
@@ -65,7 +65,7 @@ func NewFaulty(inner FS, faults ...Fault) *Faulty {
 	return f
 }
 
-// Add adds a fault to the script. It sees the operations from now on.
+// Add adds a fault to the script. The fault counts only later operations.
 func (f *Faulty) Add(fault Fault) {
 	_, err := path.Match(fault.Glob, "")
 	invariant.Check(err == nil, "fault has the malformed pattern %q", fault.Glob)
@@ -74,7 +74,7 @@ func (f *Faulty) Add(fault Fault) {
 	f.script.faults = append(f.script.faults, &scripted{Fault: fault})
 }
 
-// Clear ends all faults. The counters and the free space stay.
+// Clear removes all faults. It keeps the counters and the free space.
 func (f *Faulty) Clear() {
 	f.script.Lock()
 	defer f.script.Unlock()
@@ -96,100 +96,99 @@ func (f *Faulty) Stats() Stats { return f.count.stats() }
 // opened, began with prefix.
 func (f *Faulty) BytesReadUnder(prefix string) int64 { return f.count.bytesReadUnder(prefix) }
 
-// SetFree limits the disk to so many more bytes; a negative number lifts the limit. A write that
-// makes a file longer takes space; overwriting and holes take none; truncating, removing and
-// replacing a file give its space back, even while it is open or has another name. A write that
-// finds too little space writes what fits and fails with ErrNoSpace. What Allocate reserves is
-// taken at once; writes there then take none.
+// SetFree sets the free disk space in bytes; a negative number removes the limit. Extending a file
+// uses space, but overwrites and holes do not. Truncating, removing or replacing a file frees its
+// space, even if it is open or has another link. A write that exceeds the free space is partly
+// applied and fails with ErrNoSpace. Allocate uses space immediately, and writes to the reserved
+// range use none.
 func (f *Faulty) SetFree(bytes int64) {
 	f.space.Lock()
 	defer f.space.Unlock()
 	f.space.free = max(bytes, unlimited)
 }
 
-// Free returns how many more bytes a limited disk has.
+// Free returns the free bytes of a limited disk.
 func (f *Faulty) Free() int64 {
 	f.space.Lock()
 	defer f.space.Unlock()
 	return f.space.free
 }
 
-// SetReserving says whether Allocate reserves space. Without, it is as with file systems that
-// take the call and do nothing: a write then meets the full disk.
-func (f *Faulty) SetReserving(does bool) {
+// SetReserving sets whether Allocate reserves space. False simulates a file system that ignores the
+// call, so a later write can find the disk full.
+func (f *Faulty) SetReserving(enabled bool) {
 	f.space.Lock()
 	defer f.space.Unlock()
-	f.space.pretends = !does
+	f.space.noReserve = !enabled
 }
 
 // Reserves reports whether Allocate reserves space.
 func (f *Faulty) Reserves(dir string) (bool, error) {
 	f.space.Lock()
 	defer f.space.Unlock()
-	if f.space.pretends {
+	if f.space.noReserve {
 		return false, nil
 	}
 	return f.inner.Reserves(dir)
 }
 
-// SetHandles limits how many files may be open at a time: one more fails with EMFILE. 0 lifts the
-// limit.
-func (f *Faulty) SetHandles(most int) {
-	f.handles.Lock()
-	defer f.handles.Unlock()
-	f.handles.most = most
+// SetFDLimit limits the number of open files. Further opens fail with EMFILE. 0 removes the limit.
+func (f *Faulty) SetHandles(limit int) {
+	f.fds.Lock()
+	defer f.fds.Unlock()
+	f.fds.limit = limit
 }
 
 // HandlesOpen returns how many files are open.
 func (f *Faulty) HandlesOpen() int {
-	f.handles.Lock()
-	defer f.handles.Unlock()
-	return f.handles.open
+	f.fds.Lock()
+	defer f.fds.Unlock()
+	return f.fds.open
 }
 
-// takeHandle counts a file that is about to be opened. What was taken is given back when that
-// fails, and by Close.
-func (f *Faulty) takeHandle(op Op, name string) error {
-	f.handles.Lock()
-	defer f.handles.Unlock()
-	if f.handles.most > 0 && f.handles.open >= f.handles.most {
+// acquireFD counts a file that is about to be opened. A failed open and Close call releaseFD.
+func (f *Faulty) acquireFD(op Op, name string) error {
+	f.fds.Lock()
+	defer f.fds.Unlock()
+	if f.fds.limit > 0 && f.fds.open >= f.fds.limit {
 		f.count.injected()
 		return pathError(op.String(), name, unix.EMFILE)
 	}
-	f.handles.open++
+	f.fds.open++
 	return nil
 }
 
-func (f *Faulty) dropHandle() {
-	f.handles.Lock()
-	defer f.handles.Unlock()
-	f.handles.open--
+func (f *Faulty) releaseFD() {
+	f.fds.Lock()
+	defer f.fds.Unlock()
+	f.fds.open--
 }
 
-// checkOpen is check for operations that take a handle.
+// checkOpen runs check and then acquires a descriptor.
 func (f *Faulty) checkOpen(op Op, name string) error {
 	if err := f.check(op, name); err != nil {
 		return err
 	}
-	return f.takeHandle(op, name)
+	return f.acquireFD(op, name)
 }
 
 // AddFree raises a limited disk's free space.
 func (f *Faulty) AddFree(bytes int64) {
 	f.space.Lock()
 	defer f.space.Unlock()
-	f.gainLocked(bytes)
+	f.addFreeLocked(bytes)
 }
 
-// gainLocked gives space back, if it is limited.
-func (f *Faulty) gainLocked(bytes int64) {
+// addFreeLocked adds free space if the disk is limited.
+func (f *Faulty) addFreeLocked(bytes int64) {
 	if f.space.free != unlimited {
 		f.space.free += bytes
 	}
 }
 
-// enter runs the script for an operation. It returns the fault whose error ends the operation.
-func (f *Faulty) enter(op Op, name string) *Fault {
+// inject runs the faults that apply to an operation. It returns the fault that fails the operation,
+// or nil.
+func (f *Faulty) inject(op Op, name string) *Fault {
 	for _, fault := range f.hits(op, cleanPath(name)) {
 		if fault.Before != nil {
 			lockorder.Apart(func() { fault.Before(cleanPath(name)) })
@@ -220,15 +219,15 @@ func (f *Faulty) hits(op Op, name string) []Fault {
 	return hits
 }
 
-// check is enter for operations that fail whole.
+// check runs inject for an operation that cannot partly succeed, and returns the injected error.
 func (f *Faulty) check(op Op, name string) error {
-	if fault := f.enter(op, name); fault != nil {
+	if fault := f.inject(op, name); fault != nil {
 		return pathError(op.String(), name, fault.Err)
 	}
 	return nil
 }
 
-// removing runs an operation that frees the file under a name, and gives its space back.
+// removing runs do, which deletes or replaces name, and then frees the space that name used.
 func (f *Faulty) removing(name string, do func() error) error {
 	f.space.Lock()
 	defer f.space.Unlock()
@@ -238,7 +237,7 @@ func (f *Faulty) removing(name string, do func() error) error {
 	size := f.treeBytes(name)
 	err := do()
 	if err == nil {
-		f.gainLocked(size)
+		f.addFreeLocked(size)
 		for reserved := range f.space.reserved {
 			if under(reserved, cleanPath(name)) {
 				delete(f.space.reserved, reserved)
@@ -251,19 +250,19 @@ func (f *Faulty) removing(name string, do func() error) error {
 // under reports whether a path is dir or lies in it.
 func under(name, dir string) bool { return name == dir || strings.HasPrefix(name, dir+"/") }
 
-// takenLocked returns up to where a file of that length has its space already.
-func (f *Faulty) takenLocked(name string, size int64) int64 {
+// allocatedLocked returns the space that a file of the given size uses, including its reservation.
+func (f *Faulty) allocatedLocked(name string, size int64) int64 {
 	return max(size, f.space.reserved[name])
 }
 
-// treeBytes adds up the space of the files at and below a name. What cannot be read counts 0.
+// treeBytes returns the space used by name and its descendants. Unreadable entries count as 0.
 func (f *Faulty) treeBytes(name string) int64 {
 	info, err := f.inner.Stat(name)
 	if err != nil {
 		return 0
 	}
 	if !info.IsDir() {
-		return f.takenLocked(cleanPath(name), info.Size())
+		return f.allocatedLocked(cleanPath(name), info.Size())
 	}
 	names, err := f.inner.List(name)
 	if err != nil {
@@ -281,7 +280,7 @@ func (f *Faulty) file(
 	inner pebblevfs.File, err error, name string, dir bool,
 ) (pebblevfs.File, error) {
 	if err != nil {
-		f.dropHandle()
+		f.releaseFD()
 		return nil, err
 	}
 	w := &faultyFile{inner: inner}
@@ -291,7 +290,7 @@ func (f *Faulty) file(
 	return w, nil
 }
 
-// Create makes a new file, in place of one that has the name.
+// Create creates a file, replacing any existing file of that name.
 func (f *Faulty) Create(
 	name string, category pebblevfs.DiskWriteCategory,
 ) (pebblevfs.File, error) {
@@ -342,7 +341,7 @@ func (f *Faulty) OpenLog(name string) (LogFile, error) {
 	}
 	file, err := f.inner.OpenLog(name)
 	if err != nil {
-		f.dropHandle()
+		f.releaseFD()
 		return nil, err
 	}
 	return &faultyLog{
@@ -362,7 +361,7 @@ func (f *Faulty) WriteFileAtomic(name string, data []byte) error {
 	return writeFileAtomic(f, name, data)
 }
 
-// Link gives a file a second name.
+// Link creates a hard link.
 func (f *Faulty) Link(oldname, newname string) error {
 	if err := f.check(OpLink, newname); err != nil {
 		return err
@@ -386,7 +385,7 @@ func (f *Faulty) RemoveAll(name string) error {
 	return f.removing(name, func() error { return f.inner.RemoveAll(name) })
 }
 
-// Rename gives a file or directory another name, in place of a file that has it.
+// Rename renames a file or directory, replacing any existing file.
 func (f *Faulty) Rename(oldname, newname string) error {
 	if err := f.check(OpRename, newname); err != nil {
 		return err
@@ -397,7 +396,7 @@ func (f *Faulty) Rename(oldname, newname string) error {
 	return f.removing(newname, func() error { return f.inner.Rename(oldname, newname) })
 }
 
-// ReuseForWrite renames a file and opens it for writing, its content in place.
+// ReuseForWrite renames a file and opens it for writing without truncating it.
 func (f *Faulty) ReuseForWrite(
 	oldname, newname string, category pebblevfs.DiskWriteCategory,
 ) (pebblevfs.File, error) {
@@ -408,7 +407,7 @@ func (f *Faulty) ReuseForWrite(
 	return f.file(file, err, newname, false)
 }
 
-// MkdirAll makes a directory and those above it.
+// MkdirAll creates a directory and any missing parents.
 func (f *Faulty) MkdirAll(dir string, perm fs.FileMode) error {
 	if err := f.check(OpMkdir, dir); err != nil {
 		return err
@@ -440,7 +439,7 @@ func (f *Faulty) Stat(name string) (pebblevfs.FileInfo, error) {
 	return f.inner.Stat(name)
 }
 
-// GetDiskUsage tells the space of the disk; a limit by SetFree shows as available space.
+// GetDiskUsage returns the disk usage. A limit from SetFree is reported as the available space.
 func (f *Faulty) GetDiskUsage(name string) (pebblevfs.DiskUsage, error) {
 	if err := f.check(OpStat, name); err != nil {
 		return pebblevfs.DiskUsage{}, err

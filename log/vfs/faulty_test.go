@@ -81,7 +81,7 @@ func TestFaultSelection(t *testing.T) {
 	tests := []struct {
 		name  string
 		fault Fault
-		want  string // of five syncs of /d/a.log, then five of /d/b.log; x fails
+		want  string // results of five syncs of /d/a.log, then five of /d/b.log; x is a failure
 	}{
 		{"all", Fault{Op: OpSync, Err: ErrIO}, "xxxxx xxxxx"},
 		{"any kind", Fault{Glob: "a.*", Err: ErrIO}, "xxxxx ....."},
@@ -122,8 +122,8 @@ func TestFaultSelection(t *testing.T) {
 	}
 }
 
-// TestFailedSyncLosesForGood is the trap of Linux: the second fsync succeeds, and the bytes of the
-// first are gone.
+// TestFailedSyncLosesData checks the simulation of Linux: after a failed fsync the next one
+// succeeds, but the earlier bytes never become durable.
 func TestFailedSyncLosesForGood(t *testing.T) {
 	c := NewCrash(1)
 	f := NewFaulty(NewFaulty(c), Fault{Op: OpSync, Nth: 2, Times: 1, Err: ErrIO})

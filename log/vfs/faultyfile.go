@@ -7,7 +7,7 @@ import (
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// rawFile is what Pebble's files and ours have in common.
+// rawFile has the methods common to Pebble's File and LogFile.
 type rawFile interface {
 	io.ReaderAt
 	io.WriterAt
@@ -25,7 +25,7 @@ type faultyHandle struct {
 	raw  rawFile
 	path string // cleaned, as it was opened
 	dir  bool
-	size func() (int64, error) // of raw, past the script
+	size func() (int64, error) // returns the size of raw without injecting faults
 
 	closed atomic.Bool
 }
@@ -49,9 +49,9 @@ func (h *faultyHandle) WriteAt(p []byte, off int64) (int, error) {
 	return h.write(p, off, func(p []byte) (int, error) { return h.raw.WriteAt(p, off) })
 }
 
-// write writes p, which comes to lie at off, by do.
+// write injects faults and then calls do, which writes p at off.
 func (h *faultyHandle) write(p []byte, off int64, do func([]byte) (int, error)) (int, error) {
-	if fault := h.fs.enter(OpWrite, h.path); fault != nil {
+	if fault := h.fs.inject(OpWrite, h.path); fault != nil {
 		n, err := h.writeWithin(p[:min(len(p), fault.Written)], off, do)
 		if err == nil {
 			err = pathError(OpWrite.String(), h.path, fault.Err)
@@ -61,7 +61,7 @@ func (h *faultyHandle) write(p []byte, off int64, do func([]byte) (int, error)) 
 	return h.writeWithin(p, off, do)
 }
 
-// writeWithin writes what fits into the free space.
+// writeWithin writes as much of p as the free space allows.
 func (h *faultyHandle) writeWithin(
 	p []byte, off int64, do func([]byte) (int, error),
 ) (int, error) {
@@ -76,7 +76,7 @@ func (h *faultyHandle) writeWithin(
 	if err != nil {
 		return 0, err
 	}
-	size = h.fs.takenLocked(h.path, size)
+	size = h.fs.allocatedLocked(h.path, size)
 	fits := max(min(size-off, int64(len(p))), 0) + space.free // overwriting takes no space
 	if fits >= int64(len(p)) {
 		n, err := h.counted(do(p))
@@ -92,7 +92,7 @@ func (h *faultyHandle) writeWithin(
 	return n, err
 }
 
-// growth returns how many of n bytes written at off lie behind the end of the file.
+// growth returns how many of n bytes written at off lie beyond the end of the file.
 func growth(size, off int64, n int) int64 {
 	return max(min(off+int64(n)-size, int64(n)), 0)
 }
@@ -136,7 +136,7 @@ func (h *faultyHandle) failSync() {
 // Close closes the file.
 func (h *faultyHandle) Close() error {
 	if h.closed.CompareAndSwap(false, true) {
-		h.fs.dropHandle()
+		h.fs.releaseFD()
 	}
 	return h.raw.Close()
 }
@@ -149,7 +149,7 @@ type faultyLog struct {
 
 var _ LogFile = (*faultyLog)(nil)
 
-// WriteDirect writes past the page cache. With too little space, whole pages are written.
+// WriteDirect bypasses the page cache. A partial write consists of whole pages.
 func (l *faultyLog) WriteDirect(p []byte, off int64) error {
 	if err := checkDirect(l.path, p, off); err != nil {
 		return err
@@ -164,9 +164,9 @@ func (l *faultyLog) WriteDirect(p []byte, off int64) error {
 	return err
 }
 
-// WriteDirectAll writes one piece after the other: between any two, the disk may fail.
-func (l *faultyLog) WriteDirectAll(pieces [][]byte, off int64) error {
-	return writeDirectEach(l, pieces, off)
+// WriteDirectAll calls WriteDirect for each buffer, so a fault can occur between any two.
+func (l *faultyLog) WriteDirectAll(bufs [][]byte, off int64) error {
+	return writeDirectEach(l, bufs, off)
 }
 
 // Allocate takes the space, or fails with ErrNoSpace and takes none.
@@ -177,7 +177,7 @@ func (l *faultyLog) Allocate(off, n int64) error {
 	space := &l.fs.space
 	space.Lock()
 	defer space.Unlock()
-	if space.pretends {
+	if space.noReserve {
 		return nil
 	}
 	if space.free == unlimited {
@@ -187,7 +187,7 @@ func (l *faultyLog) Allocate(off, n int64) error {
 	if err != nil {
 		return err
 	}
-	need := max(off+n-l.fs.takenLocked(l.path, size), 0)
+	need := max(off+n-l.fs.allocatedLocked(l.path, size), 0)
 	if need > space.free {
 		l.fs.count.injected()
 		return pathError(OpAllocate.String(), l.path, ErrNoSpace)
@@ -200,7 +200,7 @@ func (l *faultyLog) Allocate(off, n int64) error {
 	return nil
 }
 
-// Truncate sets the length and gives back the space of what it cuts.
+// Truncate sets the length and frees the space beyond it.
 func (l *faultyLog) Truncate(size int64) error {
 	if err := l.fs.check(OpTruncate, l.path); err != nil {
 		return err
@@ -214,7 +214,7 @@ func (l *faultyLog) Truncate(size int64) error {
 	if err := l.inner.Truncate(size); err != nil {
 		return err
 	}
-	l.fs.gainLocked(max(l.fs.takenLocked(l.path, before)-size, 0))
+	l.fs.addFreeLocked(max(l.fs.allocatedLocked(l.path, before)-size, 0))
 	delete(l.fs.space.reserved, l.path)
 	return nil
 }
@@ -227,12 +227,12 @@ func (l *faultyLog) Size() (int64, error) {
 	return l.inner.Size()
 }
 
-// faultyFile is a file that Pebble opened. As its contract says, one goroutine reads or writes it
-// by position.
+// faultyFile is a Pebble File of a Faulty. By Pebble's contract, Read and Write are not called
+// concurrently.
 type faultyFile struct {
 	faultyHandle
 	inner pebblevfs.File
-	pos   int64 // of Read and Write, which move it both
+	pos   int64 // the position shared by Read and Write
 }
 
 var _ pebblevfs.File = (*faultyFile)(nil)
@@ -267,12 +267,12 @@ func (f *faultyFile) Stat() (pebblevfs.FileInfo, error) {
 	return f.inner.Stat()
 }
 
-// SyncTo does nothing, which its contract allows: every sync that promises something goes through
-// the script.
+// SyncTo does nothing, which its contract allows. Every effective sync thus goes through fault
+// injection.
 func (f *faultyFile) SyncTo(int64) (fullSync bool, err error) { return false, nil }
 
-// Preallocate passes the hint on, unless the space is limited: what is only reserved would escape
-// the count.
+// Preallocate forwards the hint unless space is limited, because the reserved space would not be
+// accounted for.
 func (f *faultyFile) Preallocate(offset, length int64) error {
 	f.fs.space.Lock()
 	defer f.fs.space.Unlock()

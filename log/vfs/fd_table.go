@@ -6,19 +6,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// handlesAtOnce is for how many file handles GrowHandleTable makes room.
-const handlesAtOnce = 1 << 15
+// fdTableSize is the number of file descriptors for which GrowFDTable sizes the table.
+const fdTableSize = 1 << 15
 
-// GrowHandleTable has the kernel make room for many file handles now. It doubles its table whenever
-// that is full, and everybody in the process who opens, accepts or closes something waits until all
-// processors have taken note: up to a fifth of a second on a busy machine.
+// GrowFDTable makes the kernel enlarge the process's file descriptor table in advance. The kernel
+// otherwise doubles the table whenever it fills up. Each resize blocks open, accept and close in
+// the process until all CPUs have seen it, which takes up to 200 ms on a busy machine.
 func GrowHandleTable() {
-	var handles unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &handles); err != nil {
-		return // Then it grows as it is filled.
+	var fds unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &fds); err != nil {
+		return // The table will grow on demand.
 	}
-	highest := int(min(handles.Cur, handlesAtOnce)) - 1
+	highest := int(min(fds.Cur, fdTableSize)) - 1
 	if fd, err := unix.FcntlInt(os.Stderr.Fd(), unix.F_DUPFD_CLOEXEC, highest); err == nil {
-		_ = unix.Close(fd) // The room stays.
+		_ = unix.Close(fd) // The table does not shrink.
 	}
 }

@@ -7,8 +7,8 @@ import (
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ReadFileBytesMax bounds what ReadFile reads: it is meant for small files (notes, locks, epochs),
-// and a damaged length must not exhaust memory.
+// ReadFileBytesMax is the largest file that ReadFile reads. ReadFile is meant for small files
+// (recovery points, locks, epochs), and a corrupt length must not exhaust memory.
 const ReadFileBytesMax = 64 << 20
 
 // FS is a file system. All methods may be called from any goroutine. Errors name the operation and
@@ -28,8 +28,8 @@ type FS interface {
 	// the old or the new content, whole, and once the call has returned without error, the new.
 	// It writes name+".tmp" first, so each name must have one writer at a time.
 	WriteFileAtomic(name string, data []byte) error
-	// Reserves reports whether a write in the directory finds room where Allocate has reserved
-	// it. Some file systems reserve nothing, or take new space also for what is overwritten.
+	// Reserves reports whether Allocate guarantees space for later writes in dir. Some file systems
+	// reserve nothing, or allocate new blocks even for overwrites.
 	Reserves(dir string) (bool, error)
 }
 
@@ -38,18 +38,16 @@ type FS interface {
 type LogFile interface {
 	io.ReaderAt
 	io.WriterAt
-	// WriteDirect writes past the page cache where the file system can, and like WriteAt elsewhere,
-	// and while the process has no second handle for it.
-	// Position, length and memory are multiples of DirectAlign; see AlignedBuffer. It is coherent
-	// with ReadAt, and durable after a sync, like WriteAt. It must not overlap a WriteAt that is
-	// under way.
+	// WriteDirect writes with direct I/O, bypassing the page cache. It falls back to WriteAt if the
+	// file system lacks direct I/O or no second file descriptor is available. Position, length and
+	// memory must be aligned to DirectAlign; see AlignedBuffer. Like WriteAt, it is coherent with
+	// ReadAt and durable after a sync. It must not overlap a concurrent WriteAt.
 	WriteDirect(p []byte, off int64) error
-	// WriteDirectAll is WriteDirect of pieces that follow each other in the file, in one go where
-	// the system can.
-	WriteDirectAll(pieces [][]byte, off int64) error
-	// Allocate reserves disk space for n bytes at off and leaves the length as it is, so that
-	// writes there do not find the disk full. Where the file system cannot, it does nothing.
-	// Truncate gives back what is reserved beyond the new length.
+	// WriteDirectAll is like WriteDirect for consecutive buffers, in one system call where possible.
+	WriteDirectAll(bufs [][]byte, off int64) error
+	// Allocate reserves disk space for n bytes at off without changing the length, so that writes
+	// there cannot fail on a full disk. It does nothing if the file system cannot reserve space.
+	// Truncate frees reservations beyond the new length.
 	Allocate(off, n int64) error
 	// Truncate sets the length: it cuts the file, or extends it with zeros.
 	Truncate(size int64) error

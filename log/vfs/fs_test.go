@@ -71,7 +71,7 @@ func put(t *testing.T, fsys FS, name, text string) {
 	must(t, f.Close())
 }
 
-// content returns the file's text, or "missing".
+// contentOf returns the file's text, or "missing".
 func contentOf(t *testing.T, fsys FS, name string) string {
 	t.Helper()
 	data, err := fsys.ReadFile(name)

@@ -5,15 +5,15 @@ import "runtime"
 // HugeBytes is the size of a HugeBuffer: one huge page of the usual processors.
 const HugeBytes = 2 << 20
 
-// HugeBuffer is memory for large direct writes, in one huge page where the system has them: the
-// disk then gets a request of few pieces, and not one piece for every 4 KiB.
+// HugeBuffer is memory for large direct writes, backed by one huge page where possible. A disk
+// request then has a few contiguous segments instead of one per 4 KiB.
 //
-// The memory may lie outside of what the garbage collector knows. It is given back when the
-// HugeBuffer cannot be reached any more, whoever still has the bytes.
+// The memory may be outside the Go heap. It is unmapped once the HugeBuffer is unreachable, even if
+// slices of it are still in use.
 type HugeBuffer struct{ bytes []byte }
 
-// NewHugeBuffer returns HugeBytes of zero bytes. Without room for a mapping, or on a system other
-// than Linux, they are those of an AlignedBuffer.
+// NewHugeBuffer returns HugeBytes of zeroed memory. It falls back to AlignedBuffer if mmap fails or
+// the system is not Linux.
 func NewHugeBuffer() *HugeBuffer {
 	bytes, mapping := mapHuge()
 	if mapping == nil {

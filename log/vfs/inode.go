@@ -4,17 +4,18 @@ import (
 	"math/rand/v2"
 )
 
-// inode is a file or a directory of the crash file system. Its fields belong to Crash.mu.
+// inode is a file or a directory of a Crash. Crash.mu guards its fields.
 //
-// For each kind it keeps two states, the live one that the process sees and the durable one that
-// is on the disk for certain, and the operations between them, in order.
+// An inode has a live state, which the process sees, and a durable state, which survives any power
+// cut. It also keeps the ordered unsynced operations that lead from the durable state to the live
+// one.
 type inode struct {
 	id   uint64
 	dir  bool
-	refs int // live and durable names and pending name operations that lead here
+	refs int // references from live entries, durable entries and pending nameOps
 
-	modified uint64 // sequence number of the last change, which stands for the time
-	locked   bool   // by Lock; a crash releases it
+	modified uint64 // sequence number of the last change, used as ModTime
+	locked   bool   // set by Lock; a crash releases the lock
 
 	// A file:
 	live, durable content
@@ -32,11 +33,11 @@ type inode struct {
 type fileOp struct {
 	off    int64
 	data   []byte
-	lo, hi int64 // bytes that it changed
+	lo, hi int64 // the byte range [lo, hi) that the operation changed
 }
 
-// record notes an operation that a power cut may lose. When nothing leads to the file any more,
-// no power cut can bring it back and there is nothing to note.
+// record tracks an operation that a power cut may lose. An unreferenced file cannot reappear, so it
+// needs no tracking.
 func (n *inode) record(op fileOp) {
 	if n.refs > 0 {
 		n.pending = append(n.pending, op)
@@ -65,12 +66,12 @@ func (n *inode) sync() {
 	for _, op := range n.pending {
 		n.durable.adopt(&n.live, op.lo, op.hi)
 	}
-	n.forget()
+	n.dropPending()
 }
 
-// forget drops the pending operations: after a sync, because they are durable; after a failed
+// dropPending drops the pending operations: after a sync, because they are durable; after a failed
 // sync, because Linux marks the pages clean all the same and never writes them.
-func (n *inode) forget() {
+func (n *inode) dropPending() {
 	clear(n.pending)
 	n.pending = n.pending[:0]
 }
@@ -84,7 +85,7 @@ func (n *inode) pendingBytes() int64 {
 	return sum
 }
 
-// afterPowerCut returns what a power cut leaves of the file, and how many written bytes are lost.
+// afterPowerCut returns the file's content after a power cut, and the number of written bytes lost.
 func (n *inode) afterPowerCut(keep float64, rng *rand.Rand) (left content, lost int64) {
 	left = n.durable.clone()
 	kept := choose(len(n.pending), keep, rng)
@@ -110,8 +111,8 @@ func (n *inode) afterPowerCut(keep float64, rng *rand.Rand) (left content, lost 
 	return left, lost
 }
 
-// tear applies the beginning of a write, up to any byte, and returns the length of the rest. In
-// one half of the cases the file has grown for the whole write nevertheless and ends in zeros.
+// tear applies a random prefix of a write, and returns the number of bytes lost. Half of the time,
+// the file still grows to the write's full length and ends in zeros.
 func tear(c *content, op fileOp, rng *rand.Rand) int64 {
 	cut := rng.IntN(len(op.data) + 1)
 	c.writeAt(op.data[:cut], op.off)
@@ -121,21 +122,21 @@ func tear(c *content, op fileOp, rng *rand.Rand) int64 {
 	return int64(len(op.data) - cut)
 }
 
-// choose decides which of n unsynced operations on a file a cut keeps. With 0 < keep < 1, one half
-// of the cuts keep each with that probability, as a disk does that reorders; the other half keep a
-// beginning of any length.
+// choose selects which of a file's n unsynced operations survive a power cut. With 0 < keep < 1,
+// half of the cuts keep each operation with that probability, like a disk that reorders writes. The
+// other half keep a random prefix.
 func choose(n int, keep float64, rng *rand.Rand) []bool {
 	kept := make([]bool, n)
-	beginning := n
+	prefix := n
 	if keep < 1 {
-		beginning = 0
+		prefix = 0
 	}
 	if keep > 0 && keep < 1 && n > 0 && rng.IntN(2) == 0 {
-		beginning = rng.IntN(n + 1)
+		prefix = rng.IntN(n + 1)
 		keep = 0
 	}
 	for i := range kept {
-		kept[i] = i < beginning || keep > 0 && rng.Float64() < keep
+		kept[i] = i < prefix || keep > 0 && rng.Float64() < keep
 	}
 	return kept
 }

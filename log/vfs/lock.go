@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// lockName is the file in a data directory that its one process holds locked.
+// lockName is the file that a process locks to own a data directory.
 const lockName = "LOCK"
 
-// Holder is who holds a directory lock, as written into the LOCK file.
+// Holder identifies the process that holds a directory lock, as stored in the LOCK file.
 type Holder struct {
 	Pid     int       // process id
 	Started time.Time // when the process opened the directory; kept to the second
@@ -22,11 +22,11 @@ type Holder struct {
 // HeldError says that a directory is in use. It wraps ErrLocked.
 type HeldError struct {
 	Path    string    // the LOCK file
-	Pid     int       // the process that holds it; 0 when the file does not say
-	Started time.Time // since when; zero when the file does not say
+	Pid     int       // the holder's process ID, or 0 if unknown
+	Started time.Time // when the holder opened the directory, or zero if unknown
 }
 
-// Error names the process to look at.
+// Error names the process that holds the lock.
 func (e *HeldError) Error() string {
 	if e.Pid == 0 {
 		return fmt.Sprintf("%s is locked by another process; stop it first", e.Path)
@@ -57,9 +57,9 @@ func LockDir(fs FS, dir string, holder Holder) (io.Closer, error) {
 	return &dirLock{fs: fs, name: name, lock: lock}, nil
 }
 
-// HolderOf reads who holds a directory, or held it when the process was killed, as the LOCK file
-// says. It does not touch the lock: taking it, however briefly, could make a start fail. The zero
-// Holder means that nobody is named.
+// HolderOf returns the process named in the directory's LOCK file, which may have been killed
+// since, or the zero Holder. It does not probe the lock, because holding it even briefly could make
+// a server's startup fail.
 func HolderOf(fs FS, dir string) Holder { return readHolder(fs, fs.PathJoin(dir, lockName)) }
 
 // dirLock is a held directory lock.
@@ -69,14 +69,14 @@ type dirLock struct {
 	lock io.Closer
 }
 
-// Close releases the lock. The file stays: removing it would let two processes hold two files of
-// the same name. It is emptied first, so that it never names a process that has let go.
+// Close empties the file, so that it names no former holder, and releases the lock. It does not
+// remove the file, because two processes could then lock different files of the same name.
 func (d *dirLock) Close() error {
 	return errors.Join(writeText(d.fs, d.name, ""), d.lock.Close())
 }
 
-// writeHolder writes the holder in place: the lock belongs to the file, so another file must not
-// take its name. Nothing is synced; after a crash nobody holds the lock.
+// writeHolder overwrites the file in place, because the lock is attached to the inode and a rename
+// would replace it. No sync is needed, because a crash releases the lock.
 func writeHolder(fs FS, name string, h Holder) error {
 	return writeText(fs, name, fmt.Sprintf("pid %d\nstarted %s\n",
 		h.Pid, h.Started.UTC().Format(time.RFC3339)))
@@ -97,8 +97,8 @@ func writeText(fs FS, name, text string) error {
 	return err
 }
 
-// readHolder reads who holds the lock. What cannot be read is left zero: the holder may be just
-// about to write it, and the file only informs.
+// readHolder parses the LOCK file. It leaves unreadable fields zero, because the holder may not
+// have written them yet, and they are only informational.
 func readHolder(fs FS, name string) Holder {
 	var h Holder
 	data, err := fs.ReadFile(name)

@@ -39,7 +39,7 @@ func TestLockDir(t *testing.T) {
 	})
 }
 
-// TestLockFileOfADeadProcess finds the file as a killed process has left it.
+// TestLockFileOfADeadProcess locks a directory whose LOCK file was left by a killed process.
 func TestLockFileOfADeadProcess(t *testing.T) {
 	c := NewCrash(1)
 	must(t, writeText(c, "/LOCK", "pid 123456789\nstarted 2020-01-01T00:00:00Z\nmore of it\n"))

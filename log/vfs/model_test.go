@@ -14,17 +14,17 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// idBytes begin every file of the model test and say which one it is. They are synced when the
-// file is made and never change, so that a file can be recognised under any name.
+// idBytes is the size of the ID at the start of every test file. The ID is synced at creation and
+// never changes, so it identifies the file under any name.
 const idBytes = 8
 
-// modelFile is what the test knows about a file, kept the simplest way.
+// modelFile is the reference model of one file.
 type modelFile struct {
 	id            uint64
 	live, durable []byte
 	may           map[int64][]byte // unsynced: the bytes that a position may have instead
 	sizes         []int64          // unsynced: the lengths that the file may have
-	places        []string         // where it may be found; "" is nowhere
+	paths         []string         // possible paths after a crash; "" means absent
 }
 
 func (f *modelFile) write(p []byte, off int) {
@@ -61,7 +61,7 @@ func (f *modelFile) sync() {
 	f.sizes = nil
 }
 
-// allows reports why the file cannot have been left like this, or "".
+// allows returns "" if left is a possible content after a crash, and otherwise the reason.
 func (f *modelFile) allows(left []byte) string {
 	size := int64(len(left))
 	if size != int64(len(f.durable)) && !slices.Contains(f.sizes, size) {
@@ -91,7 +91,7 @@ type modelTest struct {
 	nextID uint64
 }
 
-func (m *modelTest) place() string {
+func (m *modelTest) randomPath() string {
 	return fmt.Sprintf("%s/f%d", m.dirs[m.rng.IntN(len(m.dirs))], m.rng.IntN(6))
 }
 
@@ -108,7 +108,7 @@ func (m *modelTest) anyName() (string, *modelFile) {
 func (m *modelTest) create(name string) {
 	m.displace(name)
 	m.nextID++
-	f := &modelFile{id: m.nextID, may: make(map[int64][]byte), places: []string{"", name}}
+	f := &modelFile{id: m.nextID, may: make(map[int64][]byte), paths: []string{"", name}}
 	f.live = binary.BigEndian.AppendUint64(nil, f.id)
 	f.sync()
 	m.files[f.id], m.names[name] = f, f.id
@@ -120,10 +120,10 @@ func (m *modelTest) create(name string) {
 	must(m.t, h.Close())
 }
 
-// displace notes that whatever has this name may be gone.
+// displace records that the file with this name may be absent after a crash.
 func (m *modelTest) displace(name string) {
 	if old := m.files[m.names[name]]; old != nil {
-		old.places = append(old.places, "")
+		old.paths = append(old.paths, "")
 	}
 }
 
@@ -156,7 +156,7 @@ func (m *modelTest) change(name string, f *modelFile) {
 }
 
 func (m *modelTest) rename(from string, f *modelFile) {
-	to := m.place()
+	to := m.randomPath()
 	must(m.t, m.c.Rename(from, to))
 	if from == to {
 		return
@@ -164,7 +164,7 @@ func (m *modelTest) rename(from string, f *modelFile) {
 	m.displace(to)
 	delete(m.names, from)
 	m.names[to] = f.id
-	f.places = append(f.places, to)
+	f.paths = append(f.paths, to)
 }
 
 func (m *modelTest) remove(name string) {
@@ -173,34 +173,34 @@ func (m *modelTest) remove(name string) {
 	delete(m.names, name)
 }
 
-// syncDirs syncs all directories: then every file is exactly where it is.
+// syncDirs syncs all directories, which leaves each file with one possible path.
 func (m *modelTest) syncDirs() {
 	for _, dir := range m.dirs {
 		must(m.t, m.c.SyncDir(dir))
 	}
 	for _, f := range m.files {
-		f.places = nil
+		f.paths = nil
 	}
 	for name, id := range m.names {
-		m.files[id].places = []string{name}
+		m.files[id].paths = []string{name}
 	}
-	maps.DeleteFunc(m.files, func(_ uint64, f *modelFile) bool { return f.places == nil })
+	maps.DeleteFunc(m.files, func(_ uint64, f *modelFile) bool { return f.paths == nil })
 }
 
-// syncDir syncs one directory: what it shows now is durable.
+// syncDir syncs one directory, which makes its current entries durable.
 func (m *modelTest) syncDir(dir string) {
 	must(m.t, m.c.SyncDir(dir))
 	for name, id := range m.names {
 		if strings.HasPrefix(name, dir+"/") {
-			m.files[id].places = []string{name}
+			m.files[id].paths = []string{name}
 		}
 	}
-	for _, f := range m.files { // what it does not show is elsewhere or nowhere
-		f.places = slices.DeleteFunc(f.places, func(p string) bool {
+	for _, f := range m.files { // Stale paths in this directory are no longer possible.
+		f.paths = slices.DeleteFunc(f.paths, func(p string) bool {
 			return strings.HasPrefix(p, dir+"/") && m.names[p] != f.id
 		})
-		if len(f.places) == 0 {
-			f.places = []string{""}
+		if len(f.paths) == 0 {
+			f.paths = []string{""}
 		}
 	}
 }
@@ -209,7 +209,7 @@ func (m *modelTest) step() {
 	name, f := m.anyName()
 	switch op := m.rng.IntN(100); {
 	case f == nil || op < 15:
-		m.create(m.place())
+		m.create(m.randomPath())
 	case op < 65:
 		m.change(name, f)
 	case op < 80:
@@ -238,7 +238,7 @@ func (m *modelTest) found(c *Crash) map[string][]byte {
 	return all
 }
 
-// checkLive compares the running file system, and one that keeps all, with the model.
+// checkLive compares c with the model's live state.
 func (m *modelTest) checkLive(c *Crash, what string) {
 	got := m.found(c)
 	for name, id := range m.names {
@@ -251,7 +251,7 @@ func (m *modelTest) checkLive(c *Crash, what string) {
 	}
 }
 
-// checkCut checks that a power cut can have left this.
+// checkCut checks that c is a possible result of a power cut.
 func (m *modelTest) checkCut(c *Crash, keep float64) {
 	at := make(map[uint64]string)
 	for name, data := range m.found(c) {
@@ -273,19 +273,19 @@ func (m *modelTest) checkCut(c *Crash, keep float64) {
 		}
 	}
 	for id, f := range m.files {
-		if !slices.Contains(f.places, at[id]) {
-			m.t.Errorf("keep %v: file %d is at %q, may be at %q", keep, id, at[id], f.places)
+		if !slices.Contains(f.paths, at[id]) {
+			m.t.Errorf("keep %v: file %d is at %q, may be at %q", keep, id, at[id], f.paths)
 		}
 	}
 }
 
-// adopt goes on with the file system after a cut: what is there is durable.
+// adopt resets the model to the content of c after a power cut, all of which is durable.
 func (m *modelTest) adopt(c *Crash) {
 	m.c = c
 	m.files, m.names = make(map[uint64]*modelFile), make(map[string]uint64)
 	for name, data := range m.found(c) {
 		id := binary.BigEndian.Uint64(data)
-		f := &modelFile{id: id, live: data, may: make(map[int64][]byte), places: []string{name}}
+		f := &modelFile{id: id, live: data, may: make(map[int64][]byte), paths: []string{name}}
 		f.sync()
 		m.files[id], m.names[name] = f, id
 	}

@@ -1,19 +1,18 @@
 package vfs
 
-// nameOp is one unsynced operation on directory entries: it gives an inode a name, takes a name
-// away, or does both at once (a rename, which a power cut keeps or loses as a whole). Its fields
-// belong to Crash.mu.
+// nameOp is one unsynced operation on directory entries: a link, an unlink, or a rename, which does
+// both and is atomic in a power cut. Crash.mu guards its fields.
 type nameOp struct {
 	seq   uint64
 	inode *inode
 
-	dir  *inode // where the inode gets a name; nil for a removal
+	dir  *inode // directory of the new entry; nil for an unlink
 	name string
 
-	from     *inode // where it loses one; nil for a new name
+	from     *inode // directory of the removed entry; nil for a link
 	fromName string
 
-	done bool // durable, or out of reach
+	done bool // the operation is durable, or its directory is unreachable
 }
 
 // nameTables is a set of directories' entries to which operations are applied.
@@ -31,8 +30,8 @@ func (op *nameOp) apply(t nameTables) {
 	}
 }
 
-// joins reports whether the operation is a rename from one directory to another.
-func (op *nameOp) joins() bool { return op.dir != nil && op.from != nil && op.dir != op.from }
+// crossesDirs reports whether the operation is a rename from one directory to another.
+func (op *nameOp) crossesDirs() bool { return op.dir != nil && op.from != nil && op.dir != op.from }
 
 // other returns the second directory of a rename between two.
 func (op *nameOp) other(dir *inode) *inode {

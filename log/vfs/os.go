@@ -13,15 +13,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// OS returns the machine's file system. Its log files share a part of the file handles that the
-// process may have.
-func OS() FS { return NewPool(osFS{pebblevfs.Default}, handlesForLogs()) }
+// OS returns the real file system. Its log files share a fraction of the process's file descriptor
+// limit.
+func OS() FS { return NewPool(osFS{pebblevfs.Default}, fdsForLogs()) }
 
 // osFS is Pebble's default file system with the methods that logs need.
 type osFS struct{ pebblevfs.FS }
 
-// filePerm is the mode of the files made here: schedules and messages are nobody else's business,
-// but a backup tool in the same group may read them.
+// filePerm is the mode of new files. It hides records from other users, but lets a backup tool in
+// the same group read them.
 const filePerm = 0o640
 
 func (osFS) OpenLog(name string) (LogFile, error) {
@@ -74,17 +74,17 @@ type osLogFile struct {
 
 	direct struct { // a second descriptor, opened at the first direct write
 		lockorder.Mutex[lockorder.Leaf]
-		file    *os.File
-		refused bool // the file system has no direct writes
-		closed  bool
+		file        *os.File
+		unsupported bool // the file system does not support direct I/O
+		closed      bool
 	}
 }
 
 // The reasons for which a file cannot be opened for direct writes.
 var (
-	errNoDirect = errors.New("no direct writes")
-	// errNoHandle passes: the next write tries again.
-	errNoHandle = errors.New("no handle for direct writes")
+	errNoDirect = errors.New("direct I/O is not supported")
+	// errNoFD is transient: the next write tries again.
+	errNoFD = errors.New("no file descriptor available for direct I/O")
 )
 
 func (l *osLogFile) ReadAt(p []byte, off int64) (int, error) { return l.f.ReadAt(p, off) }
@@ -122,26 +122,27 @@ func (l *osLogFile) WriteDirect(p []byte, off int64) error {
 	if err == nil {
 		_, err = f.WriteAt(p, off)
 	}
-	if errors.Is(err, errNoHandle) {
+	if errors.Is(err, errNoFD) {
 		_, err = l.f.WriteAt(p, off)
 		return err
 	}
 	if errors.Is(err, errNoDirect) || errors.Is(err, unix.EINVAL) {
-		// Not this file system, or not with this block size. Some say so only at the write.
+		// The file system does not support direct I/O, or not with this alignment. Some report that only
+		// on write.
 		l.direct.Lock()
-		l.direct.refused = true
+		l.direct.unsupported = true
 		l.direct.Unlock()
 		_, err = l.f.WriteAt(p, off)
 	}
 	return err
 }
 
-func (l *osLogFile) WriteDirectAll(pieces [][]byte, off int64) error {
-	if len(pieces) < 2 {
-		return writeDirectEach(l, pieces, off)
+func (l *osLogFile) WriteDirectAll(bufs [][]byte, off int64) error {
+	if len(bufs) < 2 {
+		return writeDirectEach(l, bufs, off)
 	}
 	at := off
-	for _, p := range pieces {
+	for _, p := range bufs {
 		if err := checkDirect(l.f.Name(), p, at); err != nil {
 			return err
 		}
@@ -149,28 +150,28 @@ func (l *osLogFile) WriteDirectAll(pieces [][]byte, off int64) error {
 	}
 	f, err := l.directFile()
 	if err == nil {
-		err = writeVector(f, pieces, off)
+		err = writeVector(f, bufs, off)
 	}
-	if errors.Is(err, errNoDirect) || errors.Is(err, errNoHandle) || errors.Is(err, unix.EINVAL) {
-		return writeDirectEach(l, pieces, off) // finds out what this file system can do
+	if errors.Is(err, errNoDirect) || errors.Is(err, errNoFD) || errors.Is(err, unix.EINVAL) {
+		return writeDirectEach(l, bufs, off) // WriteDirect handles the fallback.
 	}
 	return err
 }
 
-// directFile returns the descriptor for direct writes. That the process has no more of them is no
-// reason to fail a write that the ordinary one can do.
+// directFile returns the descriptor for direct writes, opening it on first use. On a shortage it
+// returns errNoFD, so that the caller falls back to the ordinary descriptor.
 func (l *osLogFile) directFile() (*os.File, error) {
 	l.direct.Lock()
 	defer l.direct.Unlock()
 	switch {
 	case l.direct.closed:
 		return nil, pathError("write", l.f.Name(), os.ErrClosed)
-	case l.direct.refused:
+	case l.direct.unsupported:
 		return nil, errNoDirect
 	case l.direct.file == nil:
 		f, err := openDirect(l.f.Name())
 		if IsShortage(err) {
-			return nil, errNoHandle
+			return nil, errNoFD
 		}
 		if err != nil {
 			return nil, err

@@ -12,8 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// quietLogger keeps Pebble's narration out of the test and turns its way out of the process into
-// a failure.
+// quietLogger discards Pebble's log, and turns Fatalf into a test failure.
 type quietLogger struct{ t *testing.T }
 
 func (quietLogger) Infof(string, ...any)  {}
@@ -38,7 +37,7 @@ func openPebble(t *testing.T, fsys FS, name string) *pebble.DB {
 
 func pebbleKey(i int) []byte { return fmt.Appendf(nil, "key-%06d", i) }
 
-// survivors returns how many keys from 0 on the database has. A key behind a missing one, or a
+// survivors returns the number of consecutive keys from 0 in the database. A key after a gap, or a
 // wrong value, fails the test.
 func survivors(t *testing.T, db *pebble.DB, written int) int {
 	t.Helper()
@@ -104,8 +103,8 @@ func TestPebbleOnEveryFS(t *testing.T) {
 	})
 }
 
-// TestPebbleSurvivesCrashes runs Pebble through several power cuts in a row: what was synced is
-// there, and what was not is there up to some point.
+// TestPebbleSurvivesCrashes runs Pebble through successive power cuts. All synced keys must
+// survive, followed by a prefix of the unsynced keys.
 func TestPebbleSurvivesCrashes(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
@@ -119,7 +118,7 @@ func TestPebbleSurvivesCrashes(t *testing.T) {
 			written := keys + 50 + rng.IntN(300)
 			synced := max(keys, writePebble(t, db, rng, keys, written-keys))
 			after := fsys.CrashClone([]float64{0, 0.5, 0.9, 1}[rng.IntN(4)], rng)
-			must(t, db.Close()) // of the file system that we leave
+			must(t, db.Close()) // the database on the old file system
 			db = openPebble(t, after, "/data/index")
 			keys = survivors(t, db, written)
 			if keys < synced {

@@ -10,93 +10,95 @@ import (
 )
 
 const (
-	// poolShare is the part of the process's file handles that its log files may have: a third.
-	// Clients may have a half; the rest is for the HTTP side, and for files that are open for a
-	// moment.
+	// poolShare limits log files to a third of the process's file descriptors. Client connections may
+	// use half. The remainder is for HTTP and for briefly opened files.
 	poolShare = 3
-	// poolHandlesMax bounds it where the process may have very many: more would only be memory of the
-	// kernel.
-	poolHandlesMax = 8192
-	// poolBatch is how many handles are given back at a time, so that not every opening looks for one.
+	// poolFDsMax caps the pool when the process limit is very high. More descriptors would only use
+	// kernel memory.
+	poolFDsMax = 8192
+	// poolBatch is the number of descriptors evicted at a time, so that not every open has to evict.
 	poolBatch = 16
 )
 
-// Pool is a file system whose log files share a bounded number of handles. Each stays open for its
-// user; those that nobody has used for longest have no handle, and get one again at the next use.
-// Nothing else can be told from it, also of a file that was renamed, removed or replaced meanwhile.
+// Pool is a file system whose log files share a bounded number of file descriptors. It closes the
+// descriptors of files that were not used recently (the CLOCK algorithm), and reopens them on their
+// next use. This is transparent to callers, even if a file is renamed, removed or replaced through
+// the pool.
 //
-// What was written and is not synced keeps its handle, because the kernel may tell a failed write
-// through that one only. If there is nothing else to close, it is synced first.
+// A file with unsynced writes keeps its descriptor, because the kernel may report a write-back
+// error only through that descriptor. If no other file can be evicted, the pool syncs such a file
+// and then closes it.
 type Pool struct {
-	FS  // the file system below
+	FS  // the wrapped file system
 	max int
 
-	mu struct { // short: not held while a file is opened, closed or synced
+	mu struct { // not held while a file is opened, closed or synced
 		lockorder.Mutex[lockorder.Leaf]
-		handles int                    // of log files; one with direct writes has two
-		ring    list.List              // of *pooledFile that have one; the next to be looked at is first
-		named   map[string]*pooledFile // by cleaned path; more of the same path by their field next
+		fds   int                    // descriptors of log files; a file with direct writes has two
+		ring  list.List              // evictable *pooledFile values, next candidate first
+		named map[string]*pooledFile // by cleaned path; pooledFile.next chains files with the same path
 	}
 }
 
 var _ FS = (*Pool)(nil)
 
-// NewPool returns a file system over another one whose log files have at most so many handles.
-func NewPool(below FS, handlesMax int) *Pool {
-	p := &Pool{FS: below, max: max(handlesMax, 1)}
+// NewPool wraps a file system and limits its log files to fdsMax descriptors.
+func NewPool(inner FS, fdsMax int) *Pool {
+	p := &Pool{FS: inner, max: max(fdsMax, 1)}
 	p.mu.named = map[string]*pooledFile{}
 	return p
 }
 
-// handlesForLogs returns how many handles the log files of this process may have. The runtime has
-// raised the limit as far as it may be raised.
-func handlesForLogs() int {
+// fdsForLogs returns the descriptor limit for this process's log files. The Go runtime has already
+// raised the soft limit to its maximum.
+func fdsForLogs() int {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
-		return poolHandlesMax // An opening that fails has some closed as well.
+		return poolFDsMax // If this is too high, failed opens trigger eviction.
 	}
-	return int(min(limit.Cur/poolShare, poolHandlesMax))
+	return int(min(limit.Cur/poolShare, poolFDsMax))
 }
 
-// Handles returns how many handles the log files have, and how many they may have.
-func (p *Pool) Handles() (open, most int) {
+// FDs returns the number of descriptors that log files hold, and their limit.
+func (p *Pool) Handles() (open, limit int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.handles, p.max
+	return p.mu.fds, p.max
 }
 
-// opening runs an operation that needs a handle of the process. If there is none, log files give
-// some back, for as long as they have any that they can do without.
-func opening[T any](p *Pool, open func() (T, error)) (T, error) {
+// withEviction runs an operation that needs a file descriptor. While the process is out of
+// descriptors, it evicts log files and retries, until no file can be evicted.
+func withEviction[T any](p *Pool, open func() (T, error)) (T, error) {
 	for {
 		f, err := open()
-		if !IsNoHandle(err) || p.giveBack(poolBatch) == 0 {
+		if !IsNoHandle(err) || p.evict(poolBatch) == 0 {
 			return f, err
 		}
 	}
 }
 
-// reserve counts handles that are about to be opened, and makes room for them.
+// reserve counts n descriptors that are about to be opened, and evicts others if that exceeds the
+// limit.
 func (p *Pool) reserve(n int) {
 	p.mu.Lock()
-	p.mu.handles += n
-	over := p.mu.handles - p.max
+	p.mu.fds += n
+	over := p.mu.fds - p.max
 	p.mu.Unlock()
 	if over > 0 {
-		p.giveBack(max(over, min(poolBatch, p.max/poolBatch)))
+		p.evict(max(over, min(poolBatch, p.max/poolBatch)))
 	}
 }
 
-// unreserve takes back what reserve has counted.
+// unreserve undoes reserve.
 func (p *Pool) unreserve(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.handles -= n
+	p.mu.fds -= n
 }
 
-// giveBack closes so many handles, if there are as many that are not in use, and returns how many
-// it has closed.
-func (p *Pool) giveBack(want int) int {
+// evict tries to close want idle descriptors, and returns the number closed. It evicts files with
+// unsynced writes only if no other file can be evicted.
+func (p *Pool) evict(want int) int {
 	closed := 0
 	for _, dirty := range []bool{false, true} {
 		for range p.candidates() {
@@ -104,7 +106,7 @@ func (p *Pool) giveBack(want int) int {
 				return closed
 			}
 			if f := p.candidate(); f != nil {
-				closed += f.giveBack(dirty)
+				closed += f.evict(dirty)
 			}
 		}
 		if closed > 0 {
@@ -114,15 +116,16 @@ func (p *Pool) giveBack(want int) int {
 	return closed
 }
 
-// candidates is how many files are worth a look: each is spared once if it was used since the
-// last one.
+// candidates returns the maximum number of steps in an eviction pass. That is two rounds of the
+// ring, because a recently used file is skipped once.
 func (p *Pool) candidates() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return 2 * p.mu.ring.Len()
 }
 
-// candidate returns the next file of the ring, unless it was used since it was looked at last.
+// candidate advances the ring and returns the next file, or nil if that file was used since its
+// last turn.
 func (p *Pool) candidate() *pooledFile {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -152,7 +155,7 @@ func (p *Pool) OpenLog(name string) (LogFile, error) {
 	return f, nil
 }
 
-// register notes under which name a file can be opened again.
+// register indexes f by its path, so that renames and removals can find it.
 func (p *Pool) register(f *pooledFile) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -161,7 +164,7 @@ func (p *Pool) register(f *pooledFile) {
 	p.mu.named[key] = f
 }
 
-// unregister forgets the name of a file.
+// unregister undoes register.
 func (p *Pool) unregister(f *pooledFile) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -180,8 +183,8 @@ func (p *Pool) unregister(f *pooledFile) {
 	}
 }
 
-// under returns the files that are open under a name.
-func (p *Pool) under(name string) (files []*pooledFile) {
+// filesNamed returns the open log files with the given path.
+func (p *Pool) filesNamed(name string) (files []*pooledFile) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for f := p.mu.named[cleanPath(name)]; f != nil; f = f.next {
@@ -190,58 +193,58 @@ func (p *Pool) under(name string) (files []*pooledFile) {
 	return files
 }
 
-// unname has the files that are open under a name keep a handle from now on: the name goes, or
-// becomes another file's.
-func (p *Pool) unname(name string) {
-	for _, f := range p.under(name) {
-		f.keep()
+// pin makes the open files with the given path keep their descriptors. The path is about to be
+// removed or replaced, so they could not be reopened.
+func (p *Pool) pin(name string) {
+	for _, f := range p.filesNamed(name) {
+		f.pin()
 	}
 }
 
-// unnameTree is unname for all that lies in a directory.
-func (p *Pool) unnameTree(name string) {
-	p.unname(name)
+// pinTree pins name and all files below it.
+func (p *Pool) pinTree(name string) {
+	p.pin(name)
 	names, err := p.List(name)
 	if err != nil {
-		return // It is no directory, or not there.
+		return // name is missing or is not a directory.
 	}
 	for _, child := range names {
-		p.unnameTree(p.PathJoin(name, child))
+		p.pinTree(p.PathJoin(name, child))
 	}
 }
 
 // Remove removes a file or an empty directory.
 func (p *Pool) Remove(name string) error {
-	p.unname(name)
+	p.pin(name)
 	return p.FS.Remove(name)
 }
 
 // RemoveAll removes a file, or a directory with everything in it.
 func (p *Pool) RemoveAll(name string) error {
-	p.unnameTree(name)
-	_, err := opening(p, func() (struct{}, error) { return struct{}{}, p.FS.RemoveAll(name) })
-	return err // It opens each directory to look what is in there.
+	p.pinTree(name)
+	_, err := withEviction(p, func() (struct{}, error) { return struct{}{}, p.FS.RemoveAll(name) })
+	return err // RemoveAll needs descriptors to list directories.
 }
 
-// Rename gives a file or directory another name, in place of a file that has it.
+// Rename renames a file or directory, replacing any existing file.
 func (p *Pool) Rename(oldname, newname string) error {
 	if cleanPath(oldname) == cleanPath(newname) {
 		return p.FS.Rename(oldname, newname)
 	}
-	p.unname(newname)
-	moved := p.under(oldname)
+	p.pin(newname)
+	moved := p.filesNamed(oldname)
 	if len(moved) == 0 {
-		p.unnameTree(oldname) // of a directory, the files in it
+		p.pinTree(oldname) // oldname may be a directory with open files.
 	}
 	for _, f := range moved {
-		f.state.Lock() // It is not opened meanwhile.
+		f.state.Lock() // Prevent a reopen during the rename.
 		defer f.state.Unlock()
 	}
 	if err := p.FS.Rename(oldname, newname); err != nil {
 		return err
 	}
 	for _, f := range moved {
-		if !f.state.kept && !f.state.closed {
+		if !f.state.pinned && !f.state.closed {
 			p.unregister(f)
 			f.state.path = newname
 			p.register(f)
@@ -250,45 +253,45 @@ func (p *Pool) Rename(oldname, newname string) error {
 	return nil
 }
 
-// ReuseForWrite renames a file and opens it for writing, its content in place.
+// ReuseForWrite renames a file and opens it for writing without truncating it.
 func (p *Pool) ReuseForWrite(
 	oldname, newname string, category pebblevfs.DiskWriteCategory,
 ) (pebblevfs.File, error) {
-	p.unname(oldname)
-	p.unname(newname)
-	return opening(p, func() (pebblevfs.File, error) {
+	p.pin(oldname)
+	p.pin(newname)
+	return withEviction(p, func() (pebblevfs.File, error) {
 		return p.FS.ReuseForWrite(oldname, newname, category)
 	})
 }
 
-// Create makes a new file, in place of one that has the name.
+// Create creates a file, replacing any existing file of that name.
 func (p *Pool) Create(name string, category pebblevfs.DiskWriteCategory) (pebblevfs.File, error) {
-	p.unname(name)
-	return opening(p, func() (pebblevfs.File, error) { return p.FS.Create(name, category) })
+	p.pin(name)
+	return withEviction(p, func() (pebblevfs.File, error) { return p.FS.Create(name, category) })
 }
 
 // Open opens a file for reading.
 func (p *Pool) Open(name string, opts ...pebblevfs.OpenOption) (pebblevfs.File, error) {
-	return opening(p, func() (pebblevfs.File, error) { return p.FS.Open(name, opts...) })
+	return withEviction(p, func() (pebblevfs.File, error) { return p.FS.Open(name, opts...) })
 }
 
 // OpenReadWrite opens a file for reading and writing, and creates it when it does not exist.
 func (p *Pool) OpenReadWrite(
 	name string, category pebblevfs.DiskWriteCategory, opts ...pebblevfs.OpenOption,
 ) (pebblevfs.File, error) {
-	return opening(p, func() (pebblevfs.File, error) {
+	return withEviction(p, func() (pebblevfs.File, error) {
 		return p.FS.OpenReadWrite(name, category, opts...)
 	})
 }
 
 // OpenDir opens a directory for syncing.
 func (p *Pool) OpenDir(name string) (pebblevfs.File, error) {
-	return opening(p, func() (pebblevfs.File, error) { return p.FS.OpenDir(name) })
+	return withEviction(p, func() (pebblevfs.File, error) { return p.FS.OpenDir(name) })
 }
 
 // List returns the names in a directory.
 func (p *Pool) List(dir string) ([]string, error) {
-	return opening(p, func() ([]string, error) { return p.FS.List(dir) })
+	return withEviction(p, func() ([]string, error) { return p.FS.List(dir) })
 }
 
 // SyncDir makes the names in the directory durable.

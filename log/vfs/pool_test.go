@@ -19,7 +19,7 @@ import (
 // pairedFile is one file, opened in a pool and in a file system without one.
 type pairedFile struct{ pooled, plain LogFile }
 
-// pairedTest does everything twice: what is open in a pool must behave as what has a handle of its own.
+// pairedTest runs every operation with and without a pool, and compares the results.
 type pairedTest struct {
 	t      *testing.T
 	rng    *rand.Rand
@@ -30,7 +30,7 @@ type pairedTest struct {
 
 func (p *pairedTest) name() string { return fmt.Sprintf("/d%d/f%d", p.rng.IntN(2), p.rng.IntN(5)) }
 
-// both runs an operation on the names of both, which must agree on whether it succeeds.
+// both runs do on both file systems, which must agree on whether it succeeds.
 func (p *pairedTest) both(what string, do func(fsys FS) error) {
 	p.t.Helper()
 	got, want := do(p.pool), do(p.plain)
@@ -50,7 +50,7 @@ func (p *pairedTest) close(i int) {
 	p.opened = slices.Delete(p.opened, i, i+1)
 }
 
-// use does something to an open file, whatever has become of its name.
+// use runs a random operation on an open file, which may have been renamed or removed.
 func (p *pairedTest) use(f pairedFile) {
 	switch off := int64(p.rng.IntN(3 * DirectAlign)); p.rng.IntN(6) {
 	case 0:
@@ -84,7 +84,7 @@ func (p *pairedTest) check(f pairedFile) {
 		}
 	}
 	if !bytes.Equal(content[0], content[1]) {
-		p.t.Fatalf("%d bytes in the pool, %d without, or others", len(content[0]), len(content[1]))
+		p.t.Fatalf("content differs: %d bytes in the pool, %d without", len(content[0]), len(content[1]))
 	}
 }
 
@@ -115,14 +115,14 @@ func (p *pairedTest) step() {
 	}
 }
 
-// TestPoolIsUnseen has many files open in a pool with two handles, and writes, reads, renames, removes
-// and replaces them at random beside a file system that has a handle for each.
+// TestPoolIsTransparent randomly writes, reads, renames, removes and replaces many files in a pool
+// of two descriptors, and compares the results with an unpooled file system.
 func TestPoolIsUnseen(t *testing.T) {
 	seed := seeds.New(t)
 	for run := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, run))
-		below := NewFaulty(NewCrash(1))
-		p := &pairedTest{t: t, rng: rng, pool: NewPool(below, 2), plain: NewCrash(1)}
+		inner := NewFaulty(NewCrash(1))
+		p := &pairedTest{t: t, rng: rng, pool: NewPool(inner, 2), plain: NewCrash(1)}
 		for _, fsys := range []FS{p.pool, p.plain} {
 			must(t, errors.Join(fsys.MkdirAll("/d0", 0o755), fsys.MkdirAll("/d1", 0o755)))
 		}
@@ -135,21 +135,21 @@ func TestPoolIsUnseen(t *testing.T) {
 		for len(p.opened) > 0 {
 			p.close(0)
 		}
-		if open, _ := p.pool.Handles(); open != 0 || below.HandlesOpen() != 0 || len(p.pool.mu.named) > 0 ||
+		if open, _ := p.pool.Handles(); open != 0 || inner.HandlesOpen() != 0 || len(p.pool.mu.named) > 0 ||
 			p.pool.mu.ring.Len() > 0 {
-			t.Fatalf("%d handles are counted, %d are open, %d names and %d files are kept", open,
-				below.HandlesOpen(), len(p.pool.mu.named), p.pool.mu.ring.Len())
+			t.Fatalf("leak: %d descriptors counted, %d open, %d paths and %d files tracked", open,
+				inner.HandlesOpen(), len(p.pool.mu.named), p.pool.mu.ring.Len())
 		}
 	}
 }
 
-// TestPoolKeepsItsBound opens many more files than there may be handles, durable ones and such that are
-// not, and looks that the disk's own limit, which is little above, is never met.
+// TestPoolKeepsItsBound opens far more synced and unsynced files than the pool has descriptors. The
+// slightly higher limit of the wrapped file system must never be hit.
 func TestPoolKeepsItsBound(t *testing.T) {
-	below := NewFaulty(NewCrash(1))
-	pool := NewPool(below, 20)
+	inner := NewFaulty(NewCrash(1))
+	pool := NewPool(inner, 20)
 	dir := newDir(t, pool)
-	below.SetHandles(20 + 2)
+	inner.SetHandles(20 + 2)
 	var files []LogFile
 	for i := range 500 {
 		f := openLog(t, pool, pool.PathJoin(dir, fmt.Sprint(i)))
@@ -158,12 +158,12 @@ func TestPoolKeepsItsBound(t *testing.T) {
 			must(t, f.SyncData())
 		}
 		files = append(files, f)
-		if open := below.HandlesOpen(); open > 20 {
-			t.Fatalf("%d handles after %d files", open, i+1)
+		if open := inner.HandlesOpen(); open > 20 {
+			t.Fatalf("%d descriptors after %d files", open, i+1)
 		}
 	}
-	if n := below.Stats().Injected; n > 0 {
-		t.Errorf("%d times there was no handle", n)
+	if n := inner.Stats().Injected; n > 0 {
+		t.Errorf("%d opens failed with EMFILE", n)
 	}
 	for i, f := range files {
 		want := fmt.Sprint(i)
@@ -174,27 +174,27 @@ func TestPoolKeepsItsBound(t *testing.T) {
 	}
 }
 
-// TestPoolGivesWay: others have taken all handles. An opening of any kind makes log files give theirs
-// back; with none left it fails, and is as good as before when there are some again.
+// TestPoolEvictsOnEMFILE exhausts the process's descriptors. Any open must evict log files, and
+// fail only if none is left to evict. The pool must recover once descriptors are available.
 func TestPoolGivesWay(t *testing.T) {
-	below := NewFaulty(NewCrash(1))
-	pool := NewPool(below, 100)
+	inner := NewFaulty(NewCrash(1))
+	pool := NewPool(inner, 100)
 	dir := newDir(t, pool)
 	f := openLog(t, pool, pool.PathJoin(dir, "log"))
 	writeAt(t, f, "text", 0)
 	must(t, f.SyncData())
-	below.SetHandles(1)
+	inner.SetHandles(1)
 	must(t, pool.SyncDir(dir))
-	if n := below.HandlesOpen(); n != 0 {
-		t.Fatalf("%d handles are open", n)
+	if n := inner.HandlesOpen(); n != 0 {
+		t.Fatalf("%d descriptors are open", n)
 	}
-	other, err := below.OpenDir(dir)
+	other, err := inner.OpenDir(dir)
 	must(t, err)
 	if _, err := f.ReadAt(make([]byte, 4), 0); !IsNoHandle(err) {
-		t.Errorf("read without a handle: %v", err)
+		t.Errorf("read without a free descriptor: %v", err)
 	}
 	if err := pool.SyncDir(dir); !IsNoHandle(err) {
-		t.Errorf("synced a directory without a handle: %v", err)
+		t.Errorf("SyncDir without a free descriptor: %v", err)
 	}
 	must(t, other.Close())
 	got := make([]byte, 4)
@@ -203,17 +203,17 @@ func TestPoolGivesWay(t *testing.T) {
 	}
 }
 
-// TestPoolReportsAFailedSync: the file was synced because its handle was wanted, and that has failed.
-// The next sync of its user says so, though the disk would not, and so does every later one.
+// TestPoolReportsAFailedSync fails the sync during an eviction. Every later sync of that file must
+// return the error, although the disk would report success.
 func TestPoolReportsAFailedSync(t *testing.T) {
-	below := NewFaulty(NewCrash(1))
-	pool := NewPool(below, 1)
+	inner := NewFaulty(NewCrash(1))
+	pool := NewPool(inner, 1)
 	dir := newDir(t, pool)
 	f := openLog(t, pool, pool.PathJoin(dir, "log"))
 	writeAt(t, f, "text", 0)
-	below.Add(Fault{Op: OpSync, Times: 1, Err: ErrIO})
+	inner.Add(Fault{Op: OpSync, Times: 1, Err: ErrIO})
 	must(t, openLog(t, pool, pool.PathJoin(dir, "other")).Close())
-	if below.Stats().Injected != 1 {
+	if inner.Stats().Injected != 1 {
 		t.Fatal("nothing was synced")
 	}
 	for range 2 {
@@ -223,7 +223,7 @@ func TestPoolReportsAFailedSync(t *testing.T) {
 	}
 }
 
-// TestPoolWithoutAFile: somebody else has removed a file that has no handle. It is not made anew.
+// TestPoolWithoutAFile checks that an evicted file that was removed externally is not recreated.
 func TestPoolWithoutAFile(t *testing.T) {
 	dir := t.TempDir()
 	pool := NewPool(OS(), 1)
@@ -233,7 +233,7 @@ func TestPoolWithoutAFile(t *testing.T) {
 	if _, err := f.Size(); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("size: %v", err)
 	}
-	// Removed by the pool while there is no handle at all: its user is told.
+	// A file that is removed through the pool while no descriptor is available returns ErrGone.
 	g := openLog(t, pool, filepath.Join(dir, "log"))
 	must(t, openLog(t, pool, filepath.Join(dir, "other")).Close())
 	pool.FS = NewFaulty(pool.FS, Fault{Op: OpOpen, Err: unix.EMFILE})
@@ -245,8 +245,8 @@ func TestPoolWithoutAFile(t *testing.T) {
 	must(t, errors.Join(f.Close(), g.Close()))
 }
 
-// TestPoolAtOnce has several goroutines write and read files of their own, and one that all have, with
-// fewer handles than goroutines.
+// TestPoolConcurrent uses private files and a shared file from more goroutines than there are
+// descriptors.
 func TestPoolAtOnce(t *testing.T) {
 	pool := NewPool(OS(), 3)
 	dir := t.TempDir()
@@ -284,11 +284,11 @@ func TestPoolAtOnce(t *testing.T) {
 	wg.Wait()
 	must(t, shared.Close())
 	if open, _ := pool.Handles(); open != 0 {
-		t.Errorf("%d handles are counted", open)
+		t.Errorf("%d descriptors are still counted", open)
 	}
 }
 
-// BenchmarkPool is what a read costs more than without a pool.
+// BenchmarkPool measures the overhead of the pool on a read.
 func BenchmarkPool(b *testing.B) {
 	for _, fsys := range []FS{NewPool(OS(), 100).FS.(*Pool).FS, OS()} {
 		b.Run(fmt.Sprintf("%T", fsys), func(b *testing.B) {
@@ -310,18 +310,19 @@ func BenchmarkPool(b *testing.B) {
 	}
 }
 
-// TestPoolGivesWayToARemoval: a folder is opened to find what is in it, and there was no handle for that.
+// TestPoolEvictsForRemoveAll checks that RemoveAll is retried when it has no descriptor to list a
+// directory.
 func TestPoolGivesWayToARemoval(t *testing.T) {
-	below := NewFaulty(NewCrash(1))
-	pool := NewPool(below, 100)
+	inner := NewFaulty(NewCrash(1))
+	pool := NewPool(inner, 100)
 	dir := newDir(t, pool)
 	kept := openLog(t, pool, pool.PathJoin(dir, "kept"))
 	gone := pool.PathJoin(dir, "gone")
 	must(t, pool.MkdirAll(gone, 0o755))
-	below.Add(Fault{Op: OpRemove, Times: 1, Err: unix.EMFILE})
+	inner.Add(Fault{Op: OpRemove, Times: 1, Err: unix.EMFILE})
 	must(t, pool.RemoveAll(gone))
 	if _, err := pool.Stat(gone); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the folder is there: %v", err)
+		t.Errorf("the directory still exists: %v", err)
 	}
 	must(t, kept.Close())
 }

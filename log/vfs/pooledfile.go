@@ -9,39 +9,39 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// noHandle is what pooledFile.busy is while the file has no handle.
-const noHandle = -1 << 30
+// noFD is the value of pooledFile.busy while the file has no descriptor.
+const noFD = -1 << 30
 
 // pooledFile is a log file of a Pool.
 type pooledFile struct {
 	pool *Pool
 
-	// busy is how many operations are under way, or below zero without a handle. Who counts it up
-	// from zero or more has state.file until he counts it down.
+	// busy is the number of operations in progress, or negative if the file has no descriptor. A
+	// goroutine that increments a non-negative value may use state.file until it decrements it.
 	busy atomic.Int32
-	used atomic.Bool // since the pool has looked the last time
-	// written counts the writes that have returned, synced how many of them were at the last sync.
+	used atomic.Bool // used since the last eviction scan
+	// written counts completed writes, and synced is the count that the last sync covered.
 	written, synced atomic.Int64
-	direct          atomic.Bool // whether there may be a second handle, for direct writes
+	direct          atomic.Bool // whether a second descriptor may be open for direct writes
 
-	next *pooledFile   // another one of the same name; owned by Pool.mu
-	ring *list.Element // while it has a handle that may be closed; owned by Pool.mu
+	next *pooledFile   // the next open file with the same path; guarded by Pool.mu
+	ring *list.Element // set while the file has an evictable descriptor; guarded by Pool.mu
 
-	state struct { // held while the file is opened, synced to be closed, or renamed
+	state struct { // held while the file is opened, evicted or renamed
 		lockorder.Mutex[lockorder.PooledFile]
 		path   string
 		file   LogFile
-		kept   bool  // its name is gone: the handle stays
-		gone   bool  // likewise, and there was no handle to be had
-		closed bool  // by its user
-		failed error // of a sync that nobody was told of yet: all later ones return it
+		pinned bool  // the path is no longer valid, so the descriptor must stay open
+		gone   bool  // pinning failed, because the file could not be reopened
+		closed bool  // Close was called
+		failed error // the error of a sync during eviction; every later sync returns it
 	}
 }
 
 var _ LogFile = (*pooledFile)(nil)
 
-// begin returns the open file, which stays open until end.
-func (f *pooledFile) begin() (LogFile, error) {
+// acquire returns the underlying file, reopening it if necessary. It is not evicted until release.
+func (f *pooledFile) acquire() (LogFile, error) {
 	for {
 		if n := f.busy.Load(); n >= 0 {
 			if f.busy.CompareAndSwap(n, n+1) {
@@ -59,9 +59,10 @@ func (f *pooledFile) begin() (LogFile, error) {
 	}
 }
 
-func (f *pooledFile) end() { f.busy.Add(-1) }
+func (f *pooledFile) release() { f.busy.Add(-1) }
 
-// open gets a handle for begin. It returns nil if another one was faster.
+// open is the slow path of acquire. It returns nil if another goroutine has reopened the file
+// first.
 func (f *pooledFile) open() (LogFile, error) {
 	f.state.Lock()
 	defer f.state.Unlock()
@@ -75,7 +76,7 @@ func (f *pooledFile) open() (LogFile, error) {
 	return f.state.file, nil
 }
 
-// reopenOwned gives the file a handle again.
+// reopenOwned reopens an evicted file. The caller holds f.state.
 func (f *pooledFile) reopenOwned() error {
 	switch {
 	case f.state.closed:
@@ -83,18 +84,18 @@ func (f *pooledFile) reopenOwned() error {
 	case f.state.gone:
 		return pathError("open", f.state.path, ErrGone)
 	}
-	// OpenLog would make a file anew that somebody else has removed.
+	// OpenLog would recreate a file that was removed outside the pool.
 	if _, err := f.pool.FS.Stat(f.state.path); err != nil {
 		return err
 	}
 	return f.openOwned()
 }
 
-// openOwned opens the file. The caller owns state, and sets busy.
+// openOwned opens the file. The caller holds f.state and must set busy.
 func (f *pooledFile) openOwned() error {
 	p := f.pool
 	p.reserve(1)
-	file, err := opening(p, func() (LogFile, error) { return p.FS.OpenLog(f.state.path) })
+	file, err := withEviction(p, func() (LogFile, error) { return p.FS.OpenLog(f.state.path) })
 	if err != nil {
 		p.unreserve(1)
 		return err
@@ -108,7 +109,8 @@ func (f *pooledFile) openOwned() error {
 	return nil
 }
 
-// closeOwned closes the handle, which nobody uses, and returns how many that were.
+// closeOwned closes the idle underlying file, and returns the number of descriptors freed. The
+// caller holds f.state.
 func (f *pooledFile) closeOwned() (int, error) {
 	file, n := f.state.file, 1
 	f.state.file = nil
@@ -130,14 +132,14 @@ func (f *pooledFile) leaveRing() {
 	}
 }
 
-// giveBack closes the handle of a file that nobody uses, and returns how many that were. One with
-// unsynced writes stays open, or is synced before if it is its turn.
-func (f *pooledFile) giveBack(dirty bool) int {
+// evict closes the underlying file if it is idle, and returns the number of descriptors freed. A
+// file with unsynced writes is synced first if dirty is true, and is otherwise skipped.
+func (f *pooledFile) evict(dirty bool) int {
 	if !f.state.TryLock() {
 		return 0
 	}
 	defer f.state.Unlock()
-	if f.state.kept || f.state.file == nil || !f.busy.CompareAndSwap(0, noHandle) {
+	if f.state.pinned || f.state.file == nil || !f.busy.CompareAndSwap(0, noFD) {
 		return 0
 	}
 	written := f.written.Load()
@@ -151,20 +153,20 @@ func (f *pooledFile) giveBack(dirty bool) int {
 		}
 		f.synced.Store(written)
 	}
-	n, _ := f.closeOwned() // Nothing depends on the close: all is synced.
+	n, _ := f.closeOwned() // All data is synced, so a close error is harmless.
 	return n
 }
 
-// keep has the file go on without its name. If there is no handle to be had, it is as good as
-// closed.
-func (f *pooledFile) keep() {
+// pin keeps the file's descriptor open until Close, reopening the file if necessary. If that fails,
+// later operations return ErrGone.
+func (f *pooledFile) pin() {
 	f.state.Lock()
 	defer f.state.Unlock()
-	if f.state.closed || f.state.kept {
+	if f.state.closed || f.state.pinned {
 		return
 	}
 	f.pool.unregister(f)
-	f.state.kept = true
+	f.state.pinned = true
 	if f.state.file == nil {
 		if err := f.reopenOwned(); err != nil {
 			f.state.gone = true
@@ -183,10 +185,10 @@ func (f *pooledFile) Close() error {
 		return pathError("close", f.state.path, fs.ErrClosed)
 	}
 	f.state.closed = true
-	if !f.state.kept {
+	if !f.state.pinned {
 		f.pool.unregister(f)
 	}
-	f.busy.Store(noHandle)
+	f.busy.Store(noFD)
 	if f.state.file == nil {
 		return nil
 	}
@@ -196,70 +198,70 @@ func (f *pooledFile) Close() error {
 
 // ReadAt reads at off.
 func (f *pooledFile) ReadAt(p []byte, off int64) (int, error) {
-	file, err := f.begin()
+	file, err := f.acquire()
 	if err != nil {
 		return 0, err
 	}
-	defer f.end()
+	defer f.release()
 	return file.ReadAt(p, off)
 }
 
-// change runs an operation that must be synced.
-func (f *pooledFile) change(do func(file LogFile) error) error {
-	file, err := f.begin()
+// modify runs an operation that leaves the file with unsynced changes.
+func (f *pooledFile) modify(do func(file LogFile) error) error {
+	file, err := f.acquire()
 	if err != nil {
 		return err
 	}
-	defer f.end()
+	defer f.release()
 	defer f.written.Add(1)
 	return do(file)
 }
 
 // WriteAt writes at off.
 func (f *pooledFile) WriteAt(p []byte, off int64) (n int, err error) {
-	err = f.change(func(file LogFile) (err error) {
+	err = f.modify(func(file LogFile) (err error) {
 		n, err = file.WriteAt(p, off)
 		return err
 	})
 	return n, err
 }
 
-// secondHandle counts the handle that the first direct write opens.
-func (f *pooledFile) secondHandle() {
+// reserveDirectFD counts the second descriptor that the first direct write opens.
+func (f *pooledFile) reserveDirectFD() {
 	if !f.direct.Load() && f.direct.CompareAndSwap(false, true) {
 		f.pool.reserve(1)
 	}
 }
 
-// WriteDirect writes past the page cache.
+// WriteDirect bypasses the page cache.
 func (f *pooledFile) WriteDirect(p []byte, off int64) error {
-	return f.change(func(file LogFile) error {
-		f.secondHandle()
+	return f.modify(func(file LogFile) error {
+		f.reserveDirectFD()
 		return file.WriteDirect(p, off)
 	})
 }
 
-// WriteDirectAll writes pieces that follow each other in the file.
-func (f *pooledFile) WriteDirectAll(pieces [][]byte, off int64) error {
-	return f.change(func(file LogFile) error {
-		f.secondHandle()
-		return file.WriteDirectAll(pieces, off)
+// WriteDirectAll writes consecutive buffers, bypassing the page cache.
+func (f *pooledFile) WriteDirectAll(bufs [][]byte, off int64) error {
+	return f.modify(func(file LogFile) error {
+		f.reserveDirectFD()
+		return file.WriteDirectAll(bufs, off)
 	})
 }
 
-// Allocate reserves disk space. Nothing of it must be synced.
+// Allocate reserves disk space. It does not count as an unsynced write.
 func (f *pooledFile) Allocate(off, n int64) error {
-	file, err := f.begin()
+	file, err := f.acquire()
 	if err != nil {
 		return err
 	}
-	defer f.end()
+	defer f.release()
 	return file.Allocate(off, n)
 }
 
 // Truncate sets the length.
 func (f *pooledFile) Truncate(size int64) error {
-	return f.change(func(file LogFile) error { return file.Truncate(size) })
+	return f.modify(func(file LogFile) error { return file.Truncate(size) })
 }
 
 // SyncData makes the written bytes and the length durable.
@@ -269,11 +271,11 @@ func (f *pooledFile) SyncData() error { return f.sync(LogFile.SyncData) }
 func (f *pooledFile) Sync() error { return f.sync(LogFile.Sync) }
 
 func (f *pooledFile) sync(do func(file LogFile) error) error {
-	file, err := f.begin()
+	file, err := f.acquire()
 	if err != nil {
 		return err
 	}
-	defer f.end()
+	defer f.release()
 	written := f.written.Load()
 	if err := do(file); err != nil {
 		return err
@@ -289,10 +291,10 @@ func (f *pooledFile) sync(do func(file LogFile) error) error {
 
 // Size returns the length in bytes.
 func (f *pooledFile) Size() (int64, error) {
-	file, err := f.begin()
+	file, err := f.acquire()
 	if err != nil {
 		return 0, err
 	}
-	defer f.end()
+	defer f.release()
 	return file.Size()
 }

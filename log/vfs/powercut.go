@@ -18,8 +18,8 @@ type powerCut struct {
 	lost   int64 // bytes of unsynced writes that are gone
 }
 
-// cutLocked returns a new file system. It reads this one and changes nothing in it but the random
-// numbers.
+// cutLocked returns the file system after a power cut. It changes nothing in c except the state of
+// the random generator.
 func (c *Crash) cutLocked(keep float64, rng *rand.Rand) *Crash {
 	if rng == nil {
 		rng = c.mu.rng
@@ -35,7 +35,7 @@ func (c *Crash) cutLocked(keep float64, rng *rand.Rand) *Crash {
 	p.after.mu.root = p.build(c.mu.root)
 	p.after.mu.root.refs = 1
 	for n := range c.mu.dirty {
-		if p.made[n] == nil { // the name is gone, and the bytes with it
+		if p.made[n] == nil { // The file did not survive, so all its unsynced bytes are lost.
 			p.lost += n.pendingBytes()
 		}
 	}
@@ -43,9 +43,9 @@ func (c *Crash) cutLocked(keep float64, rng *rand.Rand) *Crash {
 	return p.after
 }
 
-// keptNames returns the unsynced name operations that are kept, in the order in which they were
-// done. A rename between two directories stands in both and comes twice in a row, which does no
-// harm.
+// keptNames returns the unsynced directory operations that survive, in their original order. A
+// cross-directory rename is pending in both directories and so appears twice in a row, which is
+// harmless.
 func (p *powerCut) keptNames(dirty map[*inode]struct{}) []*nameOp {
 	var dirs []*inode
 	for n := range dirty {
@@ -64,11 +64,11 @@ func (p *powerCut) keptNames(dirty map[*inode]struct{}) []*nameOp {
 		ops = append(ops, pending...)
 	}
 	slices.SortFunc(ops, func(a, b *nameOp) int { return cmp.Compare(a.seq, b.seq) })
-	joinEnds(ops, ends)
+	alignEnds(ops, ends)
 	return slices.DeleteFunc(ops, func(op *nameOp) bool { return lost(op, ends) })
 }
 
-// end decides up to where a directory keeps its operations.
+// end chooses the sequence number of the first operation that a directory loses.
 func (p *powerCut) end(pending []*nameOp) uint64 {
 	n := len(pending)
 	switch {
@@ -83,13 +83,13 @@ func (p *powerCut) end(pending []*nameOp) uint64 {
 	return pending[n].seq
 }
 
-// joinEnds moves the ends forward until each rename between two directories is kept by both or by
-// neither: it is never half done.
-func joinEnds(ops []*nameOp, ends map[*inode]uint64) {
+// alignEnds lowers the ends until each cross-directory rename survives in both directories or in
+// neither.
+func alignEnds(ops []*nameOp, ends map[*inode]uint64) {
 	for moved := true; moved; {
 		moved = false
 		for _, op := range ops {
-			if !op.joins() || !lost(op, ends) {
+			if !op.crossesDirs() || !lost(op, ends) {
 				continue
 			}
 			for _, dir := range []*inode{op.dir, op.from} {
@@ -102,8 +102,8 @@ func joinEnds(ops []*nameOp, ends map[*inode]uint64) {
 	}
 }
 
-// lost reports whether one of the operation's directories does not keep it. One without an end is
-// out of reach and has no say.
+// lost reports whether either of op's directories loses it. A directory without an entry in ends is
+// unreachable and is ignored.
 func lost(op *nameOp, ends map[*inode]uint64) bool {
 	for _, dir := range []*inode{op.dir, op.from} {
 		if end, ok := ends[dir]; ok && op.seq >= end {
@@ -113,12 +113,12 @@ func lost(op *nameOp, ends map[*inode]uint64) bool {
 	return false
 }
 
-// build makes the inode and everything below it as the cut leaves them.
+// build returns the state of old and its descendants after the power cut.
 func (p *powerCut) build(old *inode) *inode {
 	if n := p.made[old]; n != nil {
 		return n
 	}
-	n := p.after.newInodeLocked(old.dir) // nobody else has the new file system yet
+	n := p.after.newInodeLocked(old.dir) // No lock is needed: p.after is not shared yet.
 	n.modified = old.modified
 	p.made[old] = n
 	if !old.dir {

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unreserved are the file systems that do not keep what fallocate has given, by the numbers of
-// statfs: they write each block to a new place, or the space is another machine's.
+// unreserved lists the statfs types of file systems on which fallocate does not guarantee space,
+// because they write every block to a new location or are remote.
 var unreserved = []int64{
 	unix.BTRFS_SUPER_MAGIC, unix.NFS_SUPER_MAGIC, unix.SMB_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC,
 	unix.SMB2_SUPER_MAGIC, unix.FUSE_SUPER_MAGIC, unix.V9FS_MAGIC, unix.CEPH_SUPER_MAGIC,
@@ -19,8 +19,7 @@ var unreserved = []int64{
 	0xca451a4e, // bcachefs
 }
 
-// reserves asks the file system of a directory what it is, and one that could reserve space
-// whether it does.
+// reserves checks the type of dir's file system, and then probes whether it supports fallocate.
 func reserves(dir string) (bool, error) {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil {
@@ -31,14 +30,14 @@ func reserves(dir string) (bool, error) {
 	}
 	f, err := os.CreateTemp(dir, "reserves-*.tmp")
 	if IsShortage(err) {
-		return true, nil // Not the time to find out. All others in use here can.
+		return true, nil // Cannot probe now. The other common file systems do reserve space.
 	}
 	if err != nil {
 		return false, err
 	}
 	err = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, DirectAlign)
 	if err := errors.Join(f.Close(), os.Remove(f.Name())); err != nil {
-		return false, fmt.Errorf("try whether %s reserves space: %w", dir, err)
+		return false, fmt.Errorf("probe whether %s can reserve space: %w", dir, err)
 	}
 	return !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.ENOSYS), nil
 }

@@ -14,18 +14,18 @@ const (
 	StallAfter = 5 * time.Second
 	// stallAnywayAfter is how long one operation may take on a disk that finishes other syncs.
 	stallAnywayAfter = 30 * time.Second
-	// stallSlots bounds the different start times that are kept of running operations.
+	// stallSlots bounds the number of distinct start times tracked for running operations.
 	stallSlots = 64
 )
 
-// StallTimer finds out that a disk hangs. An operation costs two atomic additions and reads no
-// clock: it counts itself in the slot of the current tick. Time passes only in Tick, so a process
-// that was paused does not blame its disk.
+// StallTimer detects a hung disk. An operation costs two atomic additions and reads no clock,
+// because it only counts itself in the slot of the current tick. Time advances only in Tick, so a
+// paused process is not mistaken for a hung disk.
 type StallTimer struct {
 	slots   [stallSlots]stallSlot
 	current atomic.Pointer[stallSlot]
 	synced  atomic.Bool  // a sync has finished since the last tick
-	stall   atomic.Int64 // what Stall returns
+	stall   atomic.Int64 // the result of Stall
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]

@@ -49,14 +49,14 @@ func TestEveryKindOfOperationIsTimed(t *testing.T) {
 		OpStat:     func(fs FS) error { _, err := fs.Stat("/file"); return err },
 	} {
 		t.Run(op.String(), func(t *testing.T) {
-			below := NewFaulty(NewCrash(1))
-			if err := below.WriteFileAtomic("/file", []byte("x")); err != nil {
+			inner := NewFaulty(NewCrash(1))
+			if err := inner.WriteFileAtomic("/file", []byte("x")); err != nil {
 				t.Fatal(err)
 			}
-			fs := WithStallTimer(below)
+			fs := WithStallTimer(inner)
 			timer := TimerOf(fs)
 			stalled := timer.Stalled()
-			below.Add(Fault{Op: op, Times: 1, Before: func(string) {
+			inner.Add(Fault{Op: op, Times: 1, Before: func(string) {
 				if tickFor(timer, StallAfter-stallTick); timer.Stall() != 0 {
 					t.Error("the stall is reported early")
 				}

@@ -159,68 +159,68 @@ func (t *Timed) Reserves(dir string) (bool, error) {
 
 // timedLogFile is a LogFile of a Timed.
 type timedLogFile struct {
-	below LogFile
+	inner LogFile
 	timer *StallTimer
 }
 
 // ReadAt implements LogFile.
 func (f *timedLogFile) ReadAt(p []byte, off int64) (int, error) {
 	defer f.timer.Begin().End()
-	return f.below.ReadAt(p, off)
+	return f.inner.ReadAt(p, off)
 }
 
 // WriteAt implements LogFile.
 func (f *timedLogFile) WriteAt(p []byte, off int64) (int, error) {
 	defer f.timer.Begin().End()
-	return f.below.WriteAt(p, off)
+	return f.inner.WriteAt(p, off)
 }
 
 // SyncData implements LogFile.
 func (f *timedLogFile) SyncData() error {
 	defer f.timer.endSync(f.timer.Begin())
-	return f.below.SyncData()
+	return f.inner.SyncData()
 }
 
 // Sync implements LogFile.
 func (f *timedLogFile) Sync() error {
 	defer f.timer.endSync(f.timer.Begin())
-	return f.below.Sync()
+	return f.inner.Sync()
 }
 
 // Close implements LogFile.
 func (f *timedLogFile) Close() error {
 	defer f.timer.Begin().End()
-	return f.below.Close()
+	return f.inner.Close()
 }
 
 // WriteDirect implements LogFile.
 func (f *timedLogFile) WriteDirect(p []byte, off int64) error {
 	defer f.timer.Begin().End()
-	return f.below.WriteDirect(p, off)
+	return f.inner.WriteDirect(p, off)
 }
 
 // WriteDirectAll implements LogFile.
-func (f *timedLogFile) WriteDirectAll(pieces [][]byte, off int64) error {
+func (f *timedLogFile) WriteDirectAll(bufs [][]byte, off int64) error {
 	defer f.timer.Begin().End()
-	return f.below.WriteDirectAll(pieces, off)
+	return f.inner.WriteDirectAll(bufs, off)
 }
 
 // Allocate implements LogFile.
 func (f *timedLogFile) Allocate(off, n int64) error {
 	defer f.timer.Begin().End()
-	return f.below.Allocate(off, n)
+	return f.inner.Allocate(off, n)
 }
 
 // Truncate implements LogFile.
 func (f *timedLogFile) Truncate(size int64) error {
 	defer f.timer.Begin().End()
-	return f.below.Truncate(size)
+	return f.inner.Truncate(size)
 }
 
 // Size implements LogFile.
 func (f *timedLogFile) Size() (int64, error) {
 	defer f.timer.Begin().End()
-	return f.below.Size()
+	return f.inner.Size()
 }
 
 // timedFile is any other file of a Timed.
