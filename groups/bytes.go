@@ -49,7 +49,7 @@ func (g *group) Memory() memory.Usage {
 }
 
 // weigh brings the group's sum up to date after a change of the member.
-func (g *group) weigh(m *member) {
+func (g *classicGroup) weigh(m *member) {
 	g.memberBytes -= m.bytes
 	m.bytes = m.weight()
 	g.memberBytes += m.bytes

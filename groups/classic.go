@@ -3,34 +3,17 @@ package groups
 import (
 	"time"
 
-	"go.uber.org/zap"
-
-	"github.com/chronosdb/chronosdb/groups/coordinator"
-	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/invariant"
 )
 
-// env is what all groups of a coordinator share; constant after Open.
-type env struct {
-	o           *Options
-	log         *zap.Logger
-	count       *counters
-	newMemberID func(prefix string) string
-	// shareGroupAdded has room for one signal.
-	shareGroupAdded chan struct{}
-}
-
-// group is one classic group: a plain value, owned by whoever holds its shard's lock.
-// The rules are those of Kafka's ClassicGroup.java and GroupMetadataManager.java.
-type group struct {
-	env *env
-	id  string
-	// consumers is set in a group of which a member speaks the protocol of KIP-848. As a
-	// classic one it is Empty then.
-	consumers *consumers
-	// shares is set in a share group, which is Empty as a classic one too.
-	shares *share.Group
+// classicGroup is the state machine of the classic rebalance protocol (JoinGroup and SyncGroup). It
+// follows Kafka's ClassicGroup.java and GroupMetadataManager.java.
+type classicGroup struct {
+	// container is the group that embeds this struct. env and id are copies of its fields.
+	container *group
+	env       *env
+	id        string
 
 	state      State
 	stateSince clock.UnixMs
@@ -55,17 +38,6 @@ type group struct {
 
 	// storing: the leader's assignment of this generation is on its way to the disk.
 	storing bool
-	// stored: the log holds a record of the group, so its end needs a tombstone.
-	stored bool
-	// revision counts the versions of that record that were to be stored, and saved is
-	// the last one that is durable; where they differ for good, a write was refused.
-	revision, saved uint64
-	// undecided counts writes about the group whose outcome is not known.
-	undecided int
-	// underWay is the memory of their records.
-	underWay int64
-
-	offsets offsets
 	// memberBytes is what the members take together.
 	memberBytes int64
 }
@@ -78,47 +50,7 @@ type initialDelay struct {
 	left      time.Duration // how much more may follow
 }
 
-func newGroup(e *env, id string, now clock.UnixMs) *group {
-	return &group{
-		env:        e,
-		id:         id,
-		stateSince: now,
-		byID:       make(map[string]*member),
-		static:     make(map[string]*member),
-		supported:  make(map[string]int),
-		pending:    make(map[string]time.Time),
-		offsets:    newOffsets(),
-	}
-}
-
-// ID returns the group id.
-func (g *group) ID() string { return g.id }
-
-// IsVoid says that nothing is lost when the group is forgotten. A group whose record
-// was refused by the log stays: under its name generations must not start anew.
-func (g *group) IsVoid() bool {
-	return g.state == Empty && g.consumers.isVoid() && (g.shares == nil || g.shares.IsVoid()) &&
-		!g.stored && g.saved == g.revision && g.undecided == 0 &&
-		len(g.pending) == 0 && g.offsets.count == 0
-}
-
-// store has records written that concern the group. It is not forgotten before their outcome is
-// known.
-func (g *group) store(fx *effects, w coordinator.Write) {
-	decided, bytes := w.Decided, recordBytes(w.Records)
-	w.Decided = func(fx *effects, err error) {
-		g.undecided--
-		g.underWay -= bytes
-		fx.Touch(g)
-		decided(fx, err)
-	}
-	g.undecided++
-	g.underWay += bytes
-	fx.Touch(g)
-	fx.Store(w)
-}
-
-func (g *group) transition(to State, now clock.UnixMs) {
+func (g *classicGroup) transition(to State, now clock.UnixMs) {
 	invariant.Check(to.mayFollow(g.state), "group %q goes from %v to %v", g.id, g.state, to)
 	g.state = to
 	g.stateSince = now
@@ -126,7 +58,7 @@ func (g *group) transition(to State, now clock.UnixMs) {
 
 // supports says whether a member with these protocols fits in: in an empty group any
 // does, else it must share at least one with all members (supportsProtocols).
-func (g *group) supports(protocolType string, protocols []Protocol) bool {
+func (g *classicGroup) supports(protocolType string, protocols []Protocol) bool {
 	if g.state == Empty {
 		return protocolType != "" && len(protocols) > 0
 	}
@@ -144,7 +76,7 @@ func (g *group) supports(protocolType string, protocols []Protocol) bool {
 // selectProtocol holds the vote: each member names its favourite among the protocols
 // that all support, the most votes win, and among equals the one an earlier member
 // named first, so that the outcome does not depend on chance.
-func (g *group) selectProtocol() string {
+func (g *classicGroup) selectProtocol() string {
 	candidates := make(map[string]bool)
 	for name, n := range g.supported {
 		if n == len(g.members) {
@@ -169,7 +101,7 @@ func (g *group) selectProtocol() string {
 	return best
 }
 
-func (g *group) countProtocols(m *member, by int) {
+func (g *classicGroup) countProtocols(m *member, by int) {
 	for i := range m.protocols {
 		name := m.protocols[i].Name
 		g.supported[name] += by
@@ -180,7 +112,7 @@ func (g *group) countProtocols(m *member, by int) {
 }
 
 // add takes a member in. The first one sets the protocol type and leads.
-func (g *group) add(m *member, protocolType string) {
+func (g *classicGroup) add(m *member, protocolType string) {
 	invariant.Check(g.byID[m.id] == nil, "group %q: member %q added twice", g.id, m.id)
 	if len(g.members) == 0 {
 		g.protocolType = protocolType
@@ -200,7 +132,7 @@ func (g *group) add(m *member, protocolType string) {
 
 // remove takes a member out; its parked requests are answered with ErrUnknownMember,
 // so that a client that is still there joins anew.
-func (g *group) remove(fx *effects, m *member) {
+func (g *classicGroup) remove(fx *effects, m *member) {
 	g.answerJoin(fx, m, JoinResponse{Err: ErrUnknownMember, Generation: -1})
 	g.answerSync(fx, m, SyncResponse{Err: ErrUnknownMember})
 	g.setUnsynced(m, false)
@@ -226,7 +158,7 @@ func (g *group) remove(fx *effects, m *member) {
 
 // rename gives a static member that came back its new id. Whoever still waits under
 // the old one is fenced.
-func (g *group) rename(fx *effects, m *member, id string) {
+func (g *classicGroup) rename(fx *effects, m *member, id string) {
 	g.answerJoin(fx, m, JoinResponse{Err: ErrFencedInstanceID, Generation: -1, MemberID: m.id})
 	g.answerSync(fx, m, SyncResponse{Err: ErrFencedInstanceID})
 	delete(g.byID, m.id)
@@ -241,7 +173,7 @@ func (g *group) rename(fx *effects, m *member, id string) {
 // park keeps the reply of a join until the rebalance is over. A join of the same
 // member that is parked already belongs to a connection the client has given up; it
 // is told to come back, so that every request gets its one answer.
-func (g *group) park(fx *effects, m *member, reply func(JoinResponse)) {
+func (g *classicGroup) park(fx *effects, m *member, reply func(JoinResponse)) {
 	g.answerJoin(fx, m, JoinResponse{
 		Err: ErrRebalanceInProgress, Generation: -1, MemberID: m.id,
 	})
@@ -249,7 +181,7 @@ func (g *group) park(fx *effects, m *member, reply func(JoinResponse)) {
 	g.joining++
 }
 
-func (g *group) answerJoin(fx *effects, m *member, r JoinResponse) bool {
+func (g *classicGroup) answerJoin(fx *effects, m *member, r JoinResponse) bool {
 	reply := m.join
 	if reply == nil {
 		return false
@@ -260,7 +192,7 @@ func (g *group) answerJoin(fx *effects, m *member, r JoinResponse) bool {
 	return true
 }
 
-func (g *group) answerSync(fx *effects, m *member, r SyncResponse) bool {
+func (g *classicGroup) answerSync(fx *effects, m *member, r SyncResponse) bool {
 	reply := m.sync
 	if reply == nil {
 		return false
@@ -270,7 +202,7 @@ func (g *group) answerSync(fx *effects, m *member, r SyncResponse) bool {
 	return true
 }
 
-func (g *group) setUnsynced(m *member, on bool) {
+func (g *classicGroup) setUnsynced(m *member, on bool) {
 	if m.unsynced == on {
 		return
 	}
@@ -285,12 +217,12 @@ func (g *group) setUnsynced(m *member, on bool) {
 	}
 }
 
-func (g *group) allJoined() bool {
+func (g *classicGroup) allJoined() bool {
 	return g.joining == len(g.members) && len(g.pending) == 0
 }
 
 // rebalanceTimeout is the longest any member asks for.
-func (g *group) rebalanceTimeout() time.Duration {
+func (g *classicGroup) rebalanceTimeout() time.Duration {
 	var longest time.Duration
 	for _, m := range g.members {
 		longest = max(longest, m.rebalance)
@@ -300,7 +232,7 @@ func (g *group) rebalanceTimeout() time.Duration {
 
 // check finds the member a request speaks for. An instance id that meanwhile belongs
 // to another member id fences the request (validateMember).
-func (g *group) check(memberID string, instanceID *string) (*member, error) {
+func (g *classicGroup) check(memberID string, instanceID *string) (*member, error) {
 	if instanceID != nil {
 		switch m := g.static[*instanceID]; {
 		case m == nil:
@@ -317,7 +249,7 @@ func (g *group) check(memberID string, instanceID *string) (*member, error) {
 }
 
 // joinedMembers is what the leader has to know.
-func (g *group) joinedMembers() []JoinMember {
+func (g *classicGroup) joinedMembers() []JoinMember {
 	all := make([]JoinMember, len(g.members))
 	for i, m := range g.members {
 		all[i] = JoinMember{
@@ -328,7 +260,7 @@ func (g *group) joinedMembers() []JoinMember {
 }
 
 // joined answers a member with the generation it is in.
-func (g *group) joined(m *member) JoinResponse {
+func (g *classicGroup) joined(m *member) JoinResponse {
 	r := JoinResponse{
 		Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol,
 		Leader: g.leader, MemberID: m.id,

@@ -94,7 +94,7 @@ func (g *group) join(fx *effects, c *joinCall) {
 // hasRoomFor applies the bound on members. While a rebalance collects members, those
 // that joined count, so that the slowest are left out; afterwards all members do
 // (acceptJoiningMember, which refuses also a static member that comes back).
-func (g *group) hasRoomFor(c *joinCall) bool {
+func (g *classicGroup) hasRoomFor(c *joinCall) bool {
 	limit := g.env.o.GroupMaxSize
 	m := g.memberOf(c.MemberID, c.InstanceID)
 	switch g.state {
@@ -108,7 +108,7 @@ func (g *group) hasRoomFor(c *joinCall) bool {
 }
 
 // memberOf returns the member of that id, or else of that instance id; nil if there is none.
-func (g *group) memberOf(memberID string, instanceID *string) *member {
+func (g *classicGroup) memberOf(memberID string, instanceID *string) *member {
 	if m := g.byID[memberID]; m != nil || instanceID == nil {
 		return m
 	}
@@ -118,7 +118,7 @@ func (g *group) memberOf(memberID string, instanceID *string) *member {
 // joinDynamic admits a client without an id. It first only gets one, if it can come
 // back with it: were the answer lost, a member nobody speaks for would hold up the
 // rebalance (KIP-394).
-func (g *group) joinDynamic(fx *effects, c *joinCall) {
+func (g *classicGroup) joinDynamic(fx *effects, c *joinCall) {
 	id := g.env.newMemberID(c.ClientID)
 	if !c.RequireKnownMember {
 		g.addAndRebalance(fx, c, id)
@@ -137,7 +137,7 @@ func (g *group) joinDynamic(fx *effects, c *joinCall) {
 // joinStatic admits a client that names its instance but no member id: it has just
 // started, either for the first time or in place of the process that had the instance
 // id before (KIP-345).
-func (g *group) joinStatic(fx *effects, c *joinCall) {
+func (g *classicGroup) joinStatic(fx *effects, c *joinCall) {
 	id := g.env.newMemberID(*c.InstanceID)
 	m := g.static[*c.InstanceID]
 	if m == nil {
@@ -171,9 +171,9 @@ func (g *group) joinStatic(fx *effects, c *joinCall) {
 
 // storeRenamed lets a static member back into its generation without a rebalance, as
 // soon as its new id is durable: after a restart the old one must stay fenced.
-func (g *group) storeRenamed(fx *effects, m *member, canSkip bool, oldLeader string) {
+func (g *classicGroup) storeRenamed(fx *effects, m *member, canSkip bool, oldLeader string) {
 	id, generation := m.id, g.generation
-	g.storeMetadata(fx, nil, func(fx *effects, err error) {
+	g.container.storeMetadata(fx, nil, func(fx *effects, err error) {
 		if g.state != Stable || g.generation != generation || g.byID[id] != m {
 			return // a rebalance has begun, which will answer the member
 		}
@@ -196,7 +196,7 @@ func (g *group) storeRenamed(fx *effects, m *member, canSkip bool, oldLeader str
 
 // joinKnown is a join with a member id: the second step of a dynamic member, a member
 // following a rebalance, or one that wants a rebalance.
-func (g *group) joinKnown(fx *effects, c *joinCall) {
+func (g *classicGroup) joinKnown(fx *effects, c *joinCall) {
 	if _, ok := g.pending[c.MemberID]; ok && c.InstanceID == nil {
 		g.addAndRebalance(fx, c, c.MemberID)
 		return
@@ -224,7 +224,7 @@ func (g *group) joinKnown(fx *effects, c *joinCall) {
 }
 
 // update takes over what the member says about itself and parks its reply.
-func (g *group) update(fx *effects, m *member, c *joinCall) {
+func (g *classicGroup) update(fx *effects, m *member, c *joinCall) {
 	g.countProtocols(m, -1)
 	m.protocols = c.Protocols
 	g.countProtocols(m, 1)
@@ -233,7 +233,7 @@ func (g *group) update(fx *effects, m *member, c *joinCall) {
 	g.park(fx, m, c.reply)
 }
 
-func (g *group) addAndRebalance(fx *effects, c *joinCall, id string) {
+func (g *classicGroup) addAndRebalance(fx *effects, c *joinCall, id string) {
 	m := &member{
 		id: id, instanceID: c.InstanceID, clientID: c.ClientID, clientHost: c.ClientHost,
 		session: c.SessionTimeout, rebalance: c.RebalanceTimeout,
@@ -249,7 +249,7 @@ func (g *group) addAndRebalance(fx *effects, c *joinCall, id string) {
 }
 
 // expirePending forgets the ids that nobody came back with.
-func (g *group) expirePending(fx *effects) {
+func (g *classicGroup) expirePending(fx *effects) {
 	gone := false
 	for id, until := range g.pending {
 		if !until.After(fx.Now) {

@@ -10,7 +10,7 @@ import (
 
 // maybeRebalance starts a rebalance if there is none, else looks whether the present
 // one is complete.
-func (g *group) maybeRebalance(fx *effects, reason string) {
+func (g *classicGroup) maybeRebalance(fx *effects, reason string) {
 	if g.state.canRebalance() {
 		g.prepareRebalance(fx, reason)
 		return
@@ -19,8 +19,8 @@ func (g *group) maybeRebalance(fx *effects, reason string) {
 }
 
 // prepareRebalance asks all members to join again.
-func (g *group) prepareRebalance(fx *effects, reason string) {
-	fx.Touch(g)
+func (g *classicGroup) prepareRebalance(fx *effects, reason string) {
+	fx.Touch(g.container)
 	g.env.log.Info("rebalancing", zap.String("group", g.id), zap.Stringer("state", g.state),
 		zap.Int32("generation", g.generation), zap.String("reason", reason))
 	if g.state == CompletingRebalance {
@@ -43,7 +43,7 @@ func (g *group) prepareRebalance(fx *effects, reason string) {
 
 // prepareInitial gives the members of a new group time to arrive together: else the
 // first one would get everything and lose most of it a moment later.
-func (g *group) prepareInitial(fx *effects) {
+func (g *classicGroup) prepareInitial(fx *effects) {
 	delay := g.env.o.InitialRebalanceDelay
 	if delay < 0 {
 		g.completeJoin(fx)
@@ -57,7 +57,7 @@ func (g *group) prepareInitial(fx *effects) {
 
 // maybeCompleteJoin ends the joining early when everybody is there. The first
 // rebalance always takes its delay: there, nobody knows who everybody is.
-func (g *group) maybeCompleteJoin(fx *effects) {
+func (g *classicGroup) maybeCompleteJoin(fx *effects) {
 	if g.state == PreparingRebalance && !g.initial.on && g.allJoined() {
 		g.completeJoin(fx)
 	}
@@ -65,7 +65,7 @@ func (g *group) maybeCompleteJoin(fx *effects) {
 
 // joinTimeUp is the end of the joining by time. The first rebalance goes on if members
 // came meanwhile, up to the rebalance timeout (tryCompleteInitialRebalanceElseSchedule).
-func (g *group) joinTimeUp(fx *effects) {
+func (g *classicGroup) joinTimeUp(fx *effects) {
 	if i := &g.initial; i.on && i.memberNew && i.left > 0 {
 		next := min(g.env.o.InitialRebalanceDelay, i.left)
 		i.left = max(i.left-i.delay, 0)
@@ -79,8 +79,8 @@ func (g *group) joinTimeUp(fx *effects) {
 
 // completeJoin opens the next generation with the members that joined
 // (completeClassicGroupJoin).
-func (g *group) completeJoin(fx *effects) {
-	fx.Touch(g)
+func (g *classicGroup) completeJoin(fx *effects) {
+	fx.Touch(g.container)
 	g.joinDeadline = time.Time{}
 	g.initial = initialDelay{}
 	g.dropLateMembers(fx)
@@ -115,7 +115,7 @@ func (g *group) completeJoin(fx *effects) {
 
 // dropLateMembers removes the dynamic members that did not join in time. Static ones
 // stay: an instance that restarts is exactly what static membership is for.
-func (g *group) dropLateMembers(fx *effects) {
+func (g *classicGroup) dropLateMembers(fx *effects) {
 	for _, m := range append([]*member(nil), g.members...) {
 		if m.join == nil && m.instanceID == nil {
 			g.env.count.rebalanceTimeouts.Add(1)
@@ -125,7 +125,7 @@ func (g *group) dropLateMembers(fx *effects) {
 }
 
 // electJoined makes sure that a member that joined leads; false if none did.
-func (g *group) electJoined() bool {
+func (g *classicGroup) electJoined() bool {
 	if leader := g.byID[g.leader]; leader != nil && leader.join != nil {
 		return true
 	}
@@ -140,10 +140,10 @@ func (g *group) electJoined() bool {
 
 // becomeEmpty stores a generation without members, so that a restart does not bring
 // the last members back.
-func (g *group) becomeEmpty(fx *effects) {
+func (g *classicGroup) becomeEmpty(fx *effects) {
 	g.protocol, g.leader = "", ""
 	g.transition(Empty, fx.NowMs())
-	g.storeMetadata(fx, nil, func(_ *effects, err error) {
+	g.container.storeMetadata(fx, nil, func(_ *effects, err error) {
 		if err != nil {
 			// After a restart the last members would be back, and time out.
 			g.env.log.Warn("empty generation not stored yet", zap.String("group", g.id),
@@ -153,7 +153,7 @@ func (g *group) becomeEmpty(fx *effects) {
 }
 
 // resetAssignments sends everybody who waits for an assignment away with err.
-func (g *group) resetAssignments(fx *effects, err error) {
+func (g *classicGroup) resetAssignments(fx *effects, err error) {
 	for _, m := range g.members {
 		m.assignment = nil
 		g.weigh(m)
@@ -163,7 +163,7 @@ func (g *group) resetAssignments(fx *effects, err error) {
 	}
 }
 
-func (g *group) clearUnsynced() {
+func (g *classicGroup) clearUnsynced() {
 	for _, m := range g.members {
 		m.unsynced = false
 	}
@@ -171,42 +171,10 @@ func (g *group) clearUnsynced() {
 	g.syncDeadline = time.Time{}
 }
 
-// NextDeadline is when tick has something to do next; zero for never.
-func (g *group) NextDeadline() time.Time {
-	next := earliest(earliest(g.joinDeadline, g.syncDeadline), g.consumersDeadline())
-	if g.shares != nil {
-		next = earliest(next, g.shares.NextDeadline())
-	}
-	for _, m := range g.members {
-		if m.expectsHeartbeat() {
-			next = earliest(next, m.deadline)
-		}
-	}
-	for _, until := range g.pending {
-		next = earliest(next, until)
-	}
-	return next
-}
-
-// Tick does all that is due at fx.Now, and nothing if nothing is: a timer that fires
-// too early, or for a deadline that has moved, does no harm.
-func (g *group) Tick(fx *effects) {
-	g.tickConsumers(fx)
-	g.tickShares(fx)
-	g.expirePending(fx)
-	g.expireSessions(fx)
-	if isDue(g.joinDeadline, fx.Now) && g.state == PreparingRebalance {
-		g.joinTimeUp(fx)
-	}
-	if isDue(g.syncDeadline, fx.Now) {
-		g.expireUnsynced(fx)
-	}
-}
-
 func isDue(deadline, now time.Time) bool { return !deadline.IsZero() && !deadline.After(now) }
 
 // expireSessions removes the members that were silent for too long.
-func (g *group) expireSessions(fx *effects) {
+func (g *classicGroup) expireSessions(fx *effects) {
 	for _, m := range append([]*member(nil), g.members...) {
 		// Looked at one by one: the end of one may complete a rebalance, and that changes
 		// what is expected of the others.
@@ -222,7 +190,7 @@ func (g *group) expireSessions(fx *effects) {
 
 // expireUnsynced removes the members that joined but never asked for their assignment,
 // and rebalances without them (expirePendingSync).
-func (g *group) expireUnsynced(fx *effects) {
+func (g *classicGroup) expireUnsynced(fx *effects) {
 	g.syncDeadline = time.Time{}
 	if g.state != CompletingRebalance && g.state != Stable {
 		return

@@ -36,7 +36,7 @@ func (g *group) sync(fx *effects, r *SyncRequest, reply func(SyncResponse)) {
 	}
 }
 
-func (g *group) checkSync(r *SyncRequest) (*member, error) {
+func (g *classicGroup) checkSync(r *SyncRequest) (*member, error) {
 	switch g.state {
 	case Dead:
 		return nil, ErrCoordinatorNotAvailable
@@ -67,7 +67,7 @@ func (g *group) checkSync(r *SyncRequest) (*member, error) {
 	return m, nil
 }
 
-func (g *group) synced(m *member) SyncResponse {
+func (g *classicGroup) synced(m *member) SyncResponse {
 	return SyncResponse{
 		ProtocolType: g.protocolType, Protocol: g.protocol, Assignment: m.assignment,
 	}
@@ -76,7 +76,7 @@ func (g *group) synced(m *member) SyncResponse {
 // storeAssignments stores the generation. It becomes Stable, and the members get their
 // assignments, only once that is durable: an assignment that a restart forgets could
 // be given to two members.
-func (g *group) storeAssignments(fx *effects, given []Assignment) {
+func (g *classicGroup) storeAssignments(fx *effects, given []Assignment) {
 	assignments := make(map[string][]byte, len(given))
 	for i := range given {
 		if g.byID[given[i].MemberID] != nil {
@@ -90,7 +90,7 @@ func (g *group) storeAssignments(fx *effects, given []Assignment) {
 	}
 	generation := g.generation
 	g.storing = true
-	g.storeMetadata(fx, assignments, func(fx *effects, err error) {
+	g.container.storeMetadata(fx, assignments, func(fx *effects, err error) {
 		// A member may have come or gone meanwhile, and a rebalance begun.
 		if g.state == CompletingRebalance && g.generation == generation {
 			g.assigned(fx, assignments, err)
@@ -98,8 +98,8 @@ func (g *group) storeAssignments(fx *effects, given []Assignment) {
 	})
 }
 
-func (g *group) assigned(fx *effects, assignments map[string][]byte, err error) {
-	fx.Touch(g)
+func (g *classicGroup) assigned(fx *effects, assignments map[string][]byte, err error) {
+	fx.Touch(g.container)
 	g.storing = false
 	if err != nil {
 		g.resetAssignments(fx, err)
@@ -176,7 +176,7 @@ func refuseLeave(members []LeaveMember, err error) LeaveResponse {
 	return LeaveResponse{Members: results}
 }
 
-func (g *group) leaveOne(fx *effects, l *LeaveMember) error {
+func (g *classicGroup) leaveOne(fx *effects, l *LeaveMember) error {
 	if _, ok := g.pending[l.MemberID]; ok {
 		delete(g.pending, l.MemberID)
 		return nil
@@ -200,7 +200,7 @@ func (g *group) leaveOne(fx *effects, l *LeaveMember) error {
 }
 
 // Abandon answers everything that is parked; the coordinator closes.
-func (g *group) Abandon(fx *effects, reason error) {
+func (g *classicGroup) Abandon(fx *effects, reason error) {
 	for _, m := range g.members {
 		g.answerJoin(fx, m, JoinResponse{Err: reason, Generation: -1, MemberID: m.id})
 		g.answerSync(fx, m, SyncResponse{Err: reason})
@@ -208,7 +208,7 @@ func (g *group) Abandon(fx *effects, reason error) {
 }
 
 // describe copies what may be seen of the group.
-func (g *group) describe() Description {
+func (g *classicGroup) describe() Description {
 	d := Description{GroupID: g.id, State: g.state.String(), ProtocolType: g.protocolType}
 	stable := g.state == Stable
 	if stable {

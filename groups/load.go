@@ -99,9 +99,9 @@ func (r *replayer) apply(key, value []byte) error {
 		g.offsets.set(rec.key, *rec.offset)
 	case rec.tombstone:
 		// It may stand behind records of the consumer group that the classic one has become.
-		offsets, consumers, shares := g.offsets, g.consumers, g.shares
-		*g = *newGroup(r.env, rec.groupID, 0)
-		g.offsets, g.consumers, g.shares = offsets, consumers, shares
+		consumers, shares := g.consumers, g.shares
+		g.reset(0)
+		g.consumers, g.shares = consumers, shares
 	default:
 		g.restore(rec.metadata, 0)
 	}

@@ -214,9 +214,7 @@ func decodeMetadata(key, value []byte) (stored, error) {
 
 // restore makes the group what the record says: Stable with its members, or Empty.
 func (g *group) restore(v *kmsg.GroupMetadataValue, now clock.UnixMs) {
-	kept := g.offsets
-	*g = *newGroup(g.env, g.id, now)
-	g.offsets = kept
+	g.reset(now)
 	g.stored = true
 	g.generation, g.protocolType = v.Generation, v.ProtocolType
 	if v.CurrentStateTimestamp >= 0 {

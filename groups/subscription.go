@@ -36,7 +36,7 @@ func topicsOf(subscription []byte) []string {
 
 // topicsOfMember returns what one member subscribed to in this generation; nil if that
 // is not known.
-func (g *group) topicsOfMember(m *member) []string {
+func (g *classicGroup) topicsOfMember(m *member) []string {
 	if g.protocolType != consumerProtocolType {
 		return nil
 	}
