@@ -72,7 +72,7 @@ func TestShareLettersWait(t *testing.T) {
 			}
 			a.is("rejecting", a.says(ofOffsets(0, 1, saysReject), ofOffsets(2, 4, saysAccept)), "ok")
 			a.is("others go on", b.take(100)+" "+b.says(ofOffsets(5, 14, saysAccept)), "10-14#1 ok")
-			awaitLog(t, s, "dead letters wait")
+			awaitLog(t, s, "cannot write dead letters")
 			awaitLog(t, s, takesLetters)
 			a.is("meanwhile", a.offsets(), "start 0 lag 0")
 			if cause == "missing" {

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// InflatedBytesMax bounds what a stored batch may inflate to.
+	// InflatedBytesMax limits the decompressed size of a stored batch.
 	InflatedBytesMax = 256 << 20
-	// thinBytesMin is from which size on a batch is worth cutting down to a member's records.
+	// thinBytesMin is the smallest batch that is worth rewriting with only the acquired records.
 	thinBytesMin = 16 << 10
 )
 
-// Batches yields the whole batches that a read of a log has given.
+// Batches yields the complete batches in p, which is the result of a log read.
 func Batches(p []byte) iter.Seq[batch.Batch] {
 	return func(yield func(batch.Batch) bool) {
 		for b, rest, err := batch.Next(p); err == nil && yield(b); {
@@ -27,7 +27,7 @@ func Batches(p []byte) iter.Seq[batch.Batch] {
 	}
 }
 
-// EachRecord calls f with each record of a stored batch, which is valid during the call.
+// EachRecord calls f for each record of a stored batch. The record is valid only during the call.
 func EachRecord(b batch.Batch, f func(offset batch.Offset, r batch.Record)) error {
 	var reader batch.Reader
 	err := reader.Reset(b, InflatedBytesMax)
@@ -44,7 +44,7 @@ func EachRecord(b batch.Batch, f func(offset batch.Offset, r batch.Record)) erro
 	return nil
 }
 
-// batchEnd returns the offset behind some batches.
+// batchEnd returns the offset after the last batch in p.
 func batchEnd(p []byte) (end batch.Offset) {
 	for b := range Batches(p) {
 		end = b.LastOffset() + 1
@@ -52,9 +52,10 @@ func batchEnd(p []byte) (end batch.Offset) {
 	return end
 }
 
-// offerOf finds the records in batches that were read from an offset on. Markers, what was aborted
-// and what compaction has taken are left out here, so that no member has to say that they are gaps.
-// So are records that were redriven for another group.
+// offerOf lists the deliverable records in the batches p, which were read starting at from. It
+// omits transaction markers, aborted records and offsets removed by compaction, so that members do
+// not have to acknowledge them as gaps. It also omits records that were redriven from a dead-letter
+// topic for another group.
 func offerOf(p []byte, from batch.Offset, aborted []Aborted, group string) (ledger.Offer, error) {
 	o := ledger.Offer{From: from, End: from}
 	for b := range Batches(p) {
@@ -89,8 +90,10 @@ func offerOf(p []byte, from batch.Offset, aborted []Aborted, group string) (ledg
 	return o, nil
 }
 
-// keepAcquired leaves of the batches from start on those with acquired records. Clients pass over
-// the others in them; but who works on one record at a time is not sent a thousand for each.
+// keepAcquired removes the batches without acquired records from buffer[start:]. Clients skip the
+// unacquired records in the remaining batches. A large batch of which at most half is acquired is
+// rewritten without the other records, so that a member that fetches one record at a time does not
+// receive the whole batch each time.
 func keepAcquired(buffer []byte, start int, acquired []ledger.Range) []byte {
 	end := start
 	for b := range Batches(buffer[start:]) {
@@ -114,20 +117,20 @@ func keepAcquired(buffer []byte, start int, acquired []ledger.Range) []byte {
 	return buffer[:end]
 }
 
-// thinning is the memory for cutting one batch down.
-type thinning struct {
+// thinScratch holds the reusable buffers of thin.
+type thinScratch struct {
 	batch.Thinner
 	keep []bool
 	out  []byte
 }
 
-var thinnings = sync.Pool{New: func() any { return new(thinning) }}
+var thinPool = sync.Pool{New: func() any { return new(thinScratch) }}
 
-// thin copies a batch to dst, which may be where it lies, without the records that are not
-// acquired; or whole, if that does not make it smaller.
+// thin copies the acquired records of b to dst as one batch, and returns its size. It copies b
+// unchanged if the rewrite fails or saves no space. dst may overlap b.
 func thin(dst []byte, b batch.Batch, acquired []ledger.Range) int {
-	t := thinnings.Get().(*thinning)
-	defer thinnings.Put(t)
+	t := thinPool.Get().(*thinScratch)
+	defer thinPool.Put(t)
 	var reader batch.Reader
 	err := reader.Reset(b, InflatedBytesMax)
 	defer reader.Close()

@@ -14,27 +14,28 @@ import (
 )
 
 const (
-	// storeWaitMax is how long an answer waits for the coordinator: longer than an election takes,
-	// and less than the five seconds that franz-go waits beyond a fetch's own time.
+	// storeWaitMax is how long a response waits for the coordinator to store its changes. It is longer
+	// than a leader election, and shorter than the five seconds that franz-go allows beyond a fetch's
+	// maximum wait.
 	storeWaitMax = 4 * time.Second
-	// groupIDBytesMax is what a coordinator can store.
+	// groupIDBytesMax is the longest group ID that a coordinator can store.
 	groupIDBytesMax = 32767
 )
 
 // Request is a ShareFetch or a ShareAcknowledge.
 type Request struct {
 	Group, Member string
-	Epoch         int32 // of the session
-	// Connection is the same for all requests of one, and ends with it.
+	Epoch         int32 // share session epoch
+	// Connection identifies the client connection, and is cancelled when the connection closes.
 	Connection context.Context
-	// IsFetch says that Partitions are added to the session, and Forgotten taken out of it.
+	// IsFetch is true for a ShareFetch, which adds Partitions to the session and removes Forgotten.
 	IsFetch    bool
 	MayRenew   bool
-	Partitions []Named // each once
+	Partitions []Named // without duplicates
 	Forgotten  []share.Partition
 }
 
-// Named is a partition of a request.
+// RequestPartition is one partition of a request, with its acknowledgements.
 type Named struct {
 	Partition share.Partition
 	Acks      []ledger.Ack
@@ -44,62 +45,68 @@ func (r *Request) check() error {
 	hasAcks := slices.ContainsFunc(r.Partitions, func(n Named) bool { return len(n.Acks) > 0 })
 	switch {
 	case r.Group == "" || len(r.Group) > groupIDBytesMax:
-		return fmt.Errorf("%w: the group id has %d bytes; want 1 to %d", ErrInvalidRequest,
+		return fmt.Errorf("%w: the group ID has %d bytes; want 1 to %d", ErrInvalidRequest,
 			len(r.Group), groupIDBytesMax)
 	case r.Member == "" || len(r.Member) > share.MemberIDBytesMax:
-		return fmt.Errorf("%w: the member id has %d bytes; want 1 to %d", ErrInvalidRequest,
+		return fmt.Errorf("%w: the member ID has %d bytes; want 1 to %d", ErrInvalidRequest,
 			len(r.Member), share.MemberIDBytesMax)
 	case r.IsFetch && r.Epoch == OpenEpoch && hasAcks:
-		return fmt.Errorf("%w: one that opens a session acknowledges nothing", ErrInvalidRequest)
+		return fmt.Errorf("%w: a fetch that opens a session must not contain acknowledgements",
+			ErrInvalidRequest)
 	}
 	return nil
 }
 
-// Outcome is what a call has come to in one partition.
+// Outcome is the result of a call for one partition.
 type Outcome struct {
 	Partition share.Partition
-	// AckErr is nil if the acknowledgements are durable, or there were none; Err is of the fetch.
+	// AckErr is nil if the acknowledgements are durable or there were none. Err is the fetch error.
 	AckErr, Err error
-	// Acquired are the records that the member holds now. Their batches lie from From to To in the
-	// buffer that Take has returned, perhaps with others.
+	// Acquired lists the records that the call locked for the member. Their batches are at [From:To]
+	// in the buffer that Acquire returned, and may contain other records too.
 	Acquired []ledger.Range
 	From, To int
 
-	// acked and taken are what has to be durable before either is answered.
-	acked, taken receipt
+	// acked and acquired identify the changes that must be durable before the response may confirm the
+	// acknowledgements and deliver the records, respectively.
+	acked, acquired changeRef
 }
 
-// receipt is a change of a queue that is waited for.
-type receipt struct {
-	queue  *queue // nil: there is none
+// changeRef identifies a change of a queue, so that a caller can wait until it is durable.
+type changeRef struct {
+	queue  *queue // nil if there is no change
 	serial uint64
 }
 
-func (r receipt) isOpen() bool {
+func (r changeRef) isPending() bool {
 	return r.queue != nil && r.queue.durable < r.serial && r.queue.dropped == nil
 }
 
-// Call is one request in work. One goroutine uses it at a time. After Poll or Take, Finish has to
-// be called.
+// Call is a ShareFetch or ShareAcknowledge request in progress. Dispatcher.Begin creates it. For a
+// fetch, the caller calls Poll until records are available, and then Acquire. These steps change
+// only the state in memory; Finish waits until the changes are durable and returns the results.
+//
+// Finish must be called after any Poll or Acquire. A Call is not safe for concurrent use.
 type Call struct {
-	// Lock is for how long the member has what it gets.
+	// Lock is the acquisition lock timeout of the delivered records.
 	Lock time.Duration
 
 	g                  *group
 	session            *session
 	outcomes           []Outcome
-	index              map[share.Partition]int // of outcomes
+	index              map[share.Partition]int // index into outcomes
 	isFetch, isClosing bool
-	// isUrgent says that there is something to tell, so that records are not waited for.
+	// isUrgent means that the call must respond without waiting for records, for example because it
+	// has an error or the result of an acknowledgement to report.
 	isUrgent bool
 	watcher  *progress.Watcher
 	watched  map[Log]struct{}
-	// isCommitted says which end of the partitions the watcher is for.
+	// isCommitted is true if watcher follows the last stable offset instead of the high watermark.
 	isCommitted bool
 }
 
-// Begin enters the session and takes the acknowledgements. It does not wait. An error refuses the
-// whole request.
+// Begin finds or opens the request's session and applies the acknowledgements in memory. It does
+// not block. An error applies to the whole request.
 func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 	if err := r.check(); err != nil {
 		return nil, err
@@ -109,15 +116,15 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 		isClosing: r.Epoch == CloseEpoch,
 	}
 	if c.g = d.lock(r.Group); c.g == nil {
-		return nil, fmt.Errorf("%w: the server stops", ErrNoSession)
+		return nil, fmt.Errorf("%w: the server is shutting down", ErrNoSession)
 	}
 	g, at := c.g, d.now()
 	defer g.unlock()
 	var err error
-	if c.session, err = g.enterLocked(r); err != nil {
+	if c.session, err = g.sessionForLocked(r); err != nil {
 		return nil, err
 	}
-	if c.session.heardAt = at.Running; r.IsFetch && !c.isClosing {
+	if c.session.lastRequestAt = at.Running; r.IsFetch && !c.isClosing {
 		if err := g.addLocked(c.session, r); err != nil {
 			return nil, err
 		}
@@ -139,7 +146,8 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 	return c, nil
 }
 
-// outcome returns that of a partition, until it is called again.
+// outcome returns the Outcome of p, creating it if needed. The pointer is valid until the next call
+// of outcome.
 func (c *Call) outcome(p share.Partition) *Outcome {
 	i, ok := c.index[p]
 	if !ok {
@@ -151,37 +159,39 @@ func (c *Call) outcome(p share.Partition) *Outcome {
 
 func (c *Call) acknowledgeLocked(
 	p share.Partition, acks []ledger.Ack, at ledger.Moment,
-) (receipt, error) {
+) (changeRef, error) {
 	g := c.g
 	q := g.mu.queues[p]
 	if q == nil || g.refreshLocked(q, at) != nil || q.ledger == nil {
 		_, err := g.d.o.Host.Open(p)
-		return receipt{}, cmp.Or(err,
-			fmt.Errorf("%w: this node has handed out none of the partition lately", ledger.ErrNotHeld))
+		return changeRef{}, cmp.Or(err,
+			fmt.Errorf("%w: this broker has no acquired records in the partition", ledger.ErrNotHeld))
 	}
 	s, heldFor := c.session, time.Duration(-1)
-	if err := q.ledger.Acknowledge(s.holder, acks, c.isClosing, at, func(d time.Duration, n int) {
+	if err := q.ledger.Acknowledge(s.owner, acks, c.isClosing, at, func(d time.Duration, n int) {
 		g.d.ackLatency.add(d, n)
 		heldFor = max(heldFor, d)
 	}); err != nil {
-		g.tendLocked(q, at)
-		return receipt{}, fmt.Errorf("share group %q: %w", g.id, err)
+		g.reconcileLocked(q, at)
+		return changeRef{}, fmt.Errorf("share group %q: %w", g.id, err)
 	}
-	if own := s.places[p]; own != nil && heldFor >= 0 {
+	if own := s.partitions[p]; own != nil && heldFor >= 0 {
 		own.hasAcked, s.lastAcked = true, own
 		g.progressLocked(s, heldFor, c.Lock, at)
 	}
-	r := receipt{q, q.ticket()}
+	r := changeRef{q, q.targetSerial()}
 	q.wake()
-	if !c.isFetch { // Else Finish has it written, together with what the call takes.
-		g.tendLocked(q, at)
+	if !c.isFetch {
+		// A fetch leaves the write to Finish, so that its acknowledgements and acquisitions share one
+		// write.
+		g.reconcileLocked(q, at)
 	}
 	return r, nil
 }
 
-// Finish waits until all that the call has done is durable, and says what has come of it. Records
-// that cannot be locked durably in time are taken back without a word: the member asks again. The
-// error is that of ctx.
+// Finish waits until the call's changes are durable and returns the result for each partition.
+// Acquisitions that are not stored in time are rolled back without an error, and the member simply
+// fetches again. The returned error is ctx.Err().
 func (c *Call) Finish(ctx context.Context) ([]Outcome, error) {
 	for log := range c.watched {
 		log.Unwatch(c.watcher)
@@ -194,65 +204,68 @@ func (c *Call) Finish(ctx context.Context) ([]Outcome, error) {
 	}
 	at := g.d.now()
 	for i := range c.outcomes {
-		for _, q := range []*queue{c.outcomes[i].acked.queue, c.outcomes[i].taken.queue} {
+		for _, q := range []*queue{c.outcomes[i].acked.queue, c.outcomes[i].acquired.queue} {
 			if q != nil {
-				g.tendLocked(q, at)
+				g.reconcileLocked(q, at)
 			}
 		}
 	}
 	g.awaitLocked(ctx, func() bool {
 		return !slices.ContainsFunc(c.outcomes, func(o Outcome) bool {
-			return o.acked.isOpen() && !mutant.On(mutant.ShareAckBeforeDurable) ||
-				o.taken.isOpen() && !mutant.On(mutant.ShareSentBeforeDurable)
+			return o.acked.isPending() && !mutant.On(mutant.ShareAckBeforeDurable) ||
+				o.acquired.isPending() && !mutant.On(mutant.ShareSentBeforeDurable)
 		})
 	})
 	at = g.d.now()
 	for i := range c.outcomes {
-		c.concludeLocked(&c.outcomes[i], ctx.Err() == nil, at)
+		c.finishOutcomeLocked(&c.outcomes[i], ctx.Err() == nil, at)
 	}
 	return c.outcomes, ctx.Err()
 }
 
-// awaitLocked lets the lock go until something is so, for storeWaitMax at most.
-func (g *group) awaitLocked(ctx context.Context, isSo func() bool) {
-	if isSo() {
+// awaitLocked waits until cond returns true, ctx ends or storeWaitMax has passed. It releases g.mu
+// while it waits, and holds g.mu when it calls cond.
+func (g *group) awaitLocked(ctx context.Context, cond func() bool) {
+	if cond() {
 		return
 	}
 	timer := g.d.o.Clock.NewTimer(storeWaitMax)
 	defer timer.Stop()
-	for isOver := false; !isOver && !isSo(); g.mu.Lock() {
-		settled := g.mu.settled
+	for timedOut := false; !timedOut && !cond(); g.mu.Lock() {
+		writeDone := g.mu.writeDone
 		g.unlock()
 		select {
-		case <-settled:
+		case <-writeDone:
 		case <-timer.C():
-			isOver = true
+			timedOut = true
 		case <-ctx.Done():
-			isOver = true
+			timedOut = true
 		}
 	}
 }
 
-func (c *Call) concludeLocked(o *Outcome, isHeard bool, at ledger.Moment) {
+// finishOutcomeLocked completes the result for one partition. It starts the lock timeouts of the
+// acquired records if the response can deliver them, and otherwise rolls the acquisition back.
+func (c *Call) finishOutcomeLocked(o *Outcome, canRespond bool, at ledger.Moment) {
 	if q := o.acked.queue; q != nil && q.durable < o.acked.serial &&
 		!mutant.On(mutant.ShareAckBeforeDurable) {
-		o.AckErr = cmp.Or(q.dropped, fmt.Errorf("%w: %v have passed", ErrNotStored, storeWaitMax))
+		o.AckErr = cmp.Or(q.dropped, fmt.Errorf("%w after %v", ErrNotStored, storeWaitMax))
 	}
-	q := o.taken.queue
+	q := o.acquired.queue
 	if q == nil {
 		return
 	}
-	isDurable := q.durable >= o.taken.serial || mutant.On(mutant.ShareSentBeforeDurable)
-	if c.g.refreshLocked(q, at) == nil && isDurable && isHeard && !c.session.isOver {
-		q.ledger.Send(c.session.holder, o.Acquired, at)
+	isDurable := q.durable >= o.acquired.serial || mutant.On(mutant.ShareSentBeforeDurable)
+	if c.g.refreshLocked(q, at) == nil && isDurable && canRespond && !c.session.isEnded {
+		q.ledger.Send(c.session.owner, o.Acquired, at)
 		c.session.sentAt = at.Running
 		q.log.Served(o.To-o.From, recordsIn(o.Acquired))
 	} else {
-		q.ledger.Unsend(c.session.holder, o.Acquired)
+		q.ledger.Unsend(c.session.owner, o.Acquired)
 		q.wake()
 		o.Acquired, o.To = nil, o.From
 	}
-	c.g.tendLocked(q, at)
+	c.g.reconcileLocked(q, at)
 }
 
 func recordsIn(ranges []ledger.Range) (n int) {

@@ -20,14 +20,15 @@ import (
 const SessionsMaxDefault = 2000
 
 const (
-	// sessionPlacesMax bounds the partitions of a session, placesMax those of all together.
-	sessionPlacesMax, placesMax = 20_000, 500_000
-	// ledgerBytesMax bounds the memory of all ledgers together. Beyond it only those records are
-	// handed out that come again.
+	// sessionPartitionsMax limits the partitions of one session, and totalPartitionsMax limits their
+	// sum over all sessions.
+	sessionPartitionsMax, totalPartitionsMax = 20_000, 500_000
+	// ledgerBytesMax limits the total memory of all ledgers. At the limit, members receive only
+	// redeliveries and no new records.
 	ledgerBytesMax = 160 << 20
 )
 
-// Options are what a Dispatcher is made of. All must be set.
+// Options configures a Dispatcher. All fields are required.
 type Options struct {
 	Host        Host
 	SessionsMax int
@@ -35,69 +36,79 @@ type Options struct {
 	Logger      *zap.Logger
 }
 
-// Dispatcher serves all share groups at one node. Any goroutine may call it.
+// Dispatcher serves all share groups on one broker. It creates the state of a group on demand, and
+// enforces the broker-wide limits on sessions, partitions and memory. It stores nothing on disk:
+// after a restart it loads the state of each partition from the group coordinator. It is safe for
+// concurrent use.
 type Dispatcher struct {
 	o       Options
-	life    context.Context // ends with Close
-	end     context.CancelFunc
+	ctx     context.Context // cancelled by Close
+	cancel  context.CancelFunc
 	running sync.WaitGroup
 
-	sessions, places, bytes atomic.Int64
-	claims                  atomic.Uint64 // the last number of any
-	opened                  atomic.Uint64 // how many sessions were
-	isDraining, isFull      atomic.Bool
-	quiesced                atomic.Pointer[[]*quiescence] // replaced under mu
-	ackLatency              latencies
+	sessions, partitions, bytes atomic.Int64
+	claims                      atomic.Uint64 // last share.Claim.Number used
+	opened                      atomic.Uint64 // number of sessions ever opened
+	isDraining, isFull          atomic.Bool
+	quiesced                    atomic.Pointer[[]*quiescence] // copy-on-write under mu
+	ackLatency                  latencies
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		groups   map[string]*group
-		counts   map[string]*counts // by group; they outlive it
+		counts   map[string]*counts // by group ID; outlives the entry in groups
 		isClosed bool
 	}
 }
 
-// group is one share group at this node, for as long as it has a session or a queue here.
+// group is the state of one share group on this broker: a session for each member that fetches
+// here, and a queue for each partition in use. It knows nothing of group membership, which the
+// coordinator manages. A group is removed from the dispatcher when it has neither sessions nor
+// queues.
 type group struct {
 	d      *Dispatcher
 	id     string
 	counts *counts
 
-	// mu owns the group's sessions and queues, with all that is in them. It is held for moments.
+	// mu guards the group's sessions, queues and ledgers. It is never held during I/O. After a change
+	// it must be released with group.unlock.
 	mu struct {
 		lockorder.Mutex[lockorder.ShareGroup]
-		sessions   map[string]*session // by member id
-		queues     map[share.Partition]*queue
-		lastHolder ledger.Holder
-		// pending are the queues that have something for the coordinator, the oldest first.
+		sessions  map[string]*session // by member ID
+		queues    map[share.Partition]*queue
+		lastOwner ledger.Holder
+		// pending lists the queues that have a claim or a change for the coordinator, oldest first.
 		pending   []*queue
 		isWriting bool
-		// settled is closed, and made anew, when a queue's changes have become durable or never will.
-		settled chan struct{}
-		isGone  bool // from the dispatcher: whoever finds that looks again
+		// writeDone is closed and replaced when an exchange with the coordinator ends or a queue is
+		// dropped. It wakes the callers that wait for a change to become durable.
+		writeDone chan struct{}
+		// isRemoved means that the dispatcher has removed the group, so callers must look it up again.
+		isRemoved bool
 	}
 }
 
 // New returns a dispatcher without sessions.
 func New(o Options) *Dispatcher {
 	d := &Dispatcher{o: o}
-	d.life, d.end = context.WithCancel(context.Background())
+	d.ctx, d.cancel = context.WithCancel(context.Background())
 	d.mu.groups, d.mu.counts = map[string]*group{}, map[string]*counts{}
 	d.quiesced.Store(new([]*quiescence))
 	return d
 }
 
-// Drain says that connections close from now on because the server stops. That is not held against
-// the records which their members have.
+// Drain tells the dispatcher that the server is shutting down. A connection that closes afterwards
+// does not count as a failed attempt for the records that its member holds.
 func (d *Dispatcher) Drain() { d.isDraining.Store(true) }
 
-// Close fails all calls and waits for the goroutines. All that was answered is durable already.
+// Close fails all calls and waits for the background goroutines. It has nothing to flush, because
+// every change reported to a client is already durable.
 func (d *Dispatcher) Close() {
 	d.Drain()
 	d.mu.Lock()
 	d.mu.isClosed = true
 	d.mu.Unlock()
-	d.end()
+	d.cancel()
 	for _, g := range d.groups() {
 		g.mu.Lock()
 		for _, s := range g.mu.sessions {
@@ -117,14 +128,15 @@ func (d *Dispatcher) groups() []*group {
 	return slices.Collect(maps.Values(d.mu.groups))
 }
 
-// lock returns the group of an id with its lock held; nil once the dispatcher is closed.
+// lock returns the group with its mutex held, creating the group if needed. It returns nil if the
+// dispatcher is closed.
 func (d *Dispatcher) lock(id string) *group {
 	for {
 		g := d.find(id)
 		if g == nil {
 			return nil
 		}
-		if g.mu.Lock(); !g.mu.isGone {
+		if g.mu.Lock(); !g.mu.isRemoved {
 			return g
 		}
 		g.mu.Unlock()
@@ -141,19 +153,20 @@ func (d *Dispatcher) find(id string) *group {
 	if g == nil {
 		g = &group{d: d, id: id}
 		g.mu.sessions, g.mu.queues = map[string]*session{}, map[share.Partition]*queue{}
-		g.mu.settled = make(chan struct{})
+		g.mu.writeDone = make(chan struct{})
 		d.mu.groups[id] = g
 	}
 	return g
 }
 
-// unlock ends every transition: it has what is pending written, and forgets a group that is empty.
+// unlock releases g.mu. It first starts the writer goroutine if queues are pending, and removes the
+// group from the dispatcher if the group is empty.
 func (g *group) unlock() {
 	if len(g.mu.pending) > 0 && !g.mu.isWriting {
-		g.mu.isWriting = g.d.spawn(g.write)
+		g.mu.isWriting = g.d.spawn(g.writeLoop)
 	}
-	if !g.mu.isGone && len(g.mu.sessions) == 0 && len(g.mu.queues) == 0 {
-		g.mu.isGone = true
+	if !g.mu.isRemoved && len(g.mu.sessions) == 0 && len(g.mu.queues) == 0 {
+		g.mu.isRemoved = true
 		g.d.mu.Lock()
 		delete(g.d.mu.groups, g.id)
 		g.d.mu.Unlock()
@@ -161,7 +174,8 @@ func (g *group) unlock() {
 	g.mu.Unlock()
 }
 
-// spawn runs f on a goroutine for which Close waits, unless that has begun. f ends soon after life.
+// spawn runs f on a goroutine that Close waits for. It returns false without running f if Close has
+// begun. f must return soon after d.ctx is cancelled.
 func (d *Dispatcher) spawn(f func()) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -171,24 +185,26 @@ func (d *Dispatcher) spawn(f func()) bool {
 	return !d.mu.isClosed
 }
 
-// sleep reports false when the dispatcher closes first.
+// sleep waits for the given time. It returns false if the dispatcher closes first.
 func (d *Dispatcher) sleep(pause time.Duration) bool {
 	timer := d.o.Clock.NewTimer(pause)
 	defer timer.Stop()
 	select {
 	case <-timer.C():
 		return true
-	case <-d.life.Done():
+	case <-d.ctx.Done():
 		return false
 	}
 }
 
-// hasNoRoom says whether the ledgers are at their bound, and tells the log when they get there.
-func (d *Dispatcher) hasNoRoom() bool {
+// atMemoryLimit reports whether the ledgers have reached ledgerBytesMax. It logs one warning, and
+// warns again only after the usage has fallen below half of the limit.
+func (d *Dispatcher) atMemoryLimit() bool {
 	bytes := d.bytes.Load()
 	if bytes >= ledgerBytesMax && !d.isFull.Swap(true) {
-		d.o.Logger.Warn("share groups get no new records, for too many are held or wait for a retry;"+
-			" chronos share describe says whose", zap.Int64("bytes", bytes))
+		d.o.Logger.Warn("share groups receive no new records because acquired and retrying records "+
+			"have reached the memory limit; run chronos share describe to find the responsible group",
+			zap.Int64("bytes", bytes))
 	} else if bytes < ledgerBytesMax/2 && d.isFull.Load() {
 		d.isFull.Store(false)
 	}

@@ -11,64 +11,72 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// readsMax bounds the reads of one partition for one answer. Records that come again may each lie
-// in another batch.
+// readsMax limits the log reads per partition and response. Many reads may be needed, because each
+// redelivered record can be in a different batch.
 const readsMax = 256
 
-// readSlack is the part of a batch, one in so many, by which the next may be larger than the last.
+// readSlack adds 1/readSlack of a batch to the size of a read, in case the batches are larger than
+// those of the previous read.
 const readSlack = 16
 
-// A batch of largeBatchBytes or more is not read again for a few records, if their member was given
-// others within portionWait. Its acknowledgements are then about to make room for more.
-const largeBatchBytes, portionWait = 64 << 10, 20 * time.Millisecond
+// A batch of at least largeBatchBytes is not read for just a few of its records if the member has
+// received records within largeBatchWait. The member is then about to acknowledge those records,
+// which frees enough locks to make the read worthwhile.
+const largeBatchBytes, largeBatchWait = 64 << 10, 20 * time.Millisecond
 
-// patienceMin and patienceMax bound Prospect.Patience.
-const patienceMin, patienceMax = time.Millisecond, 500 * time.Millisecond
+// prefetchWaitMin and prefetchWaitMax bound PollResult.Timeout.
+const prefetchWaitMin, prefetchWaitMax = time.Millisecond, 500 * time.Millisecond
 
-// Limits are what a fetch asks for.
+// Limits holds the record and byte limits of a fetch.
 type Limits struct {
 	Records int
-	// IsExact says that no more records may come; else the batch of the last one is finished.
+	// IsExact makes Records a strict limit. Otherwise the fetch may exceed it to complete a batch.
 	IsExact bool
-	// MinBytes is what is waited for. MaxBytes bounds the batches, but for the first one.
+	// MinBytes is the amount of data that the fetch waits for. MaxBytes limits the total size of the
+	// batches, except that the first batch is always returned.
 	MinBytes, MaxBytes int
 }
 
-func (c *Call) want(l Limits) ledger.Want {
+func (c *Call) demand(l Limits) ledger.Want {
 	return ledger.Want{
-		Holder: c.session.holder, Records: l.Records, IsExact: l.IsExact,
-		NoNew: c.g.d.hasNoRoom(),
+		Holder: c.session.owner, Records: l.Records, IsExact: l.IsExact,
+		NoNew: c.g.d.atMemoryLimit(),
 	}
 }
 
-func (c *Call) supply(q *queue, w *ledger.Want, end batch.Offset, at ledger.Moment) ledger.Supply {
+// available returns the records that the member could acquire from q below end. It sets the fields
+// of w that depend on the queue. The caller holds group.mu.
+func (c *Call) available(
+	q *queue, w *ledger.Want, end batch.Offset, at ledger.Moment,
+) ledger.Supply {
 	if c.g.d.isQuiesced(q.partition) {
 		return ledger.Supply{}
 	}
 	w.Sharers, w.Portion = q.sharers, 0
-	isServed := w.HasSome || at.Running-c.session.sentAt < portionWait
+	isServed := w.HasSome || at.Running-c.session.sentAt < largeBatchWait
 	if isServed && !w.IsExact && q.batchBytes >= largeBatchBytes {
 		w.Portion = q.batchBytes / q.recordBytes
 	}
 	return q.ledger.Supply(w, end)
 }
 
-// Prospect is what Poll has found.
+// PollResult tells the caller of Poll whether to acquire records, wait or respond.
 type Prospect struct {
-	// HasSome says that Take would find records, and HasEnough that more are not waited for.
+	// HasSome means that Acquire would find records. HasEnough means that the caller should not wait
+	// for more.
 	HasSome, HasEnough bool
-	// IsUrgent says that the call is to be answered now, with what there is.
+	// IsUrgent means that the caller must respond now, with whatever records are available.
 	IsUrgent bool
-	// Patience, unless it is 0, is how long the call may wait at most. A member that holds records has
-	// fetched ahead, and its client sends their acknowledgements only after this answer: perhaps the
-	// very ones that would give it credit. So it is let go soon, and the later the longer its work
-	// takes.
+	// Timeout, if not 0, limits how long the call may wait. It is set when the member still holds
+	// records, which means that this fetch is a prefetch. The client sends its acknowledgements only
+	// after the response, and the fetch may need exactly those acknowledgements to free locks. The
+	// timeout is therefore short, and grows with the time since the last delivery.
 	Patience time.Duration
-	// Woken receives when another Poll may find more.
+	// Woken is signaled when another Poll may find more records.
 	Woken <-chan struct{}
 }
 
-// Poll looks at all partitions of the session, without reading any.
+// Poll checks all partitions of the session for available records. It does not read the logs.
 func (c *Call) Poll(l Limits) (found Prospect) {
 	g, s := c.g, c.session
 	g.mu.Lock()
@@ -81,14 +89,14 @@ func (c *Call) Poll(l Limits) (found Prospect) {
 		s.wake()
 		s.parked = c.watcher
 	}
-	// A later request of the session has taken this one's place.
-	if c.isUrgent = c.isUrgent || s.isOver || s.parked != c.watcher; s.isOver {
+	// Respond at once if the session has ended or a later request has superseded this one.
+	if c.isUrgent = c.isUrgent || s.isEnded || s.parked != c.watcher; s.isEnded {
 		return Prospect{IsUrgent: true}
 	}
-	w, at, bytes, records := c.want(l), g.d.now(), 0, 0
+	w, at, bytes, records := c.demand(l), g.d.now(), 0, 0
 	for _, p := range s.order {
 		if p.holds() {
-			found.Patience = min(max((at.Running-s.sentAt)/2, patienceMin), patienceMax)
+			found.Patience = min(max((at.Running-s.sentAt)/2, prefetchWaitMin), prefetchWaitMax)
 		}
 		if !p.isFetched {
 			continue
@@ -102,15 +110,16 @@ func (c *Call) Poll(l Limits) (found Prospect) {
 			continue
 		}
 		end := q.log.End(q.settings.ReadsCommitted)
-		c.isUrgent = c.isUrgent || q.settings.ReadsCommitted != c.isCommitted // It was just changed.
-		supply := c.supply(q, &w, end, at)
-		bytes, records = bytes+supply.Records*q.recordBytes, records+supply.Records
-		if supply.Records > 0 {
+		// Respond at once if the isolation level has changed, because the watcher uses the old level.
+		c.isUrgent = c.isUrgent || q.settings.ReadsCommitted != c.isCommitted
+		available := c.available(q, &w, end, at)
+		bytes, records = bytes+available.Records*q.recordBytes, records+available.Records
+		if available.Records > 0 {
 			found.HasSome = true
-			found.HasEnough = found.HasEnough || supply.IsAll || q.recordBytes == 0
+			found.HasEnough = found.HasEnough || available.IsAll || q.recordBytes == 0
 		}
 		if !found.HasEnough && !c.isUrgent {
-			c.watch(q.log, max(end, supply.Next), supply.TakesNew)
+			c.watch(q.log, max(end, available.Next), available.TakesNew)
 		}
 	}
 	found.HasEnough = found.HasEnough || found.HasSome && (bytes >= l.MinBytes || records >= l.Records)
@@ -118,10 +127,10 @@ func (c *Call) Poll(l Limits) (found Prospect) {
 	return found
 }
 
-// watch has the call woken by what comes above an offset, if the member could take that, and in any
-// case when the leader epoch ends.
-func (c *Call) watch(log Log, above batch.Offset, takesNew bool) {
-	if !takesNew {
+// watch wakes the call when the leader epoch ends. If canAcquireNew is set, it also wakes the call
+// when the readable end of the log passes above.
+func (c *Call) watch(log Log, above batch.Offset, canAcquireNew bool) {
+	if !canAcquireNew {
 		above = math.MaxInt64
 	}
 	c.watched[log] = struct{}{}
@@ -131,45 +140,47 @@ func (c *Call) watch(log Log, above batch.Offset, takesNew bool) {
 // Grow returns a buffer with the content of p and room for n more bytes.
 type Grow func(p []byte, n int) []byte
 
-// Take reads records into an empty buffer and locks them for the member. If the buffer stays empty,
-// others were quicker, and the call may poll again.
+// Acquire reads records into an empty buffer, locks them for the member and returns the buffer. If
+// the buffer is still empty, other members acquired the records first and the caller may poll
+// again.
 func (c *Call) Take(buffer []byte, grow Grow, l Limits) []byte {
 	c.g.mu.Lock()
 	s := c.session
-	s.turn = (s.turn + 1) % max(len(s.order), 1)
-	places := slices.Concat(s.order[s.turn:], s.order[:s.turn])
-	queues := make([]*queue, 0, len(places))
-	for _, p := range places {
+	s.rotation = (s.rotation + 1) % max(len(s.order), 1)
+	partitions := slices.Concat(s.order[s.rotation:], s.order[:s.rotation])
+	queues := make([]*queue, 0, len(partitions))
+	for _, p := range partitions {
 		if p.isFetched && p.queue != nil && p.queue.ledger != nil {
 			queues = append(queues, p.queue)
 		}
 	}
 	c.g.unlock()
-	t := taking{c: c, want: c.want(l), buffer: buffer, grow: grow, maxBytes: l.MaxBytes}
+	t := acquisition{c: c, demand: c.demand(l), buffer: buffer, grow: grow, maxBytes: l.MaxBytes}
 	for _, q := range queues {
-		if t.want.Records > 0 && (len(t.buffer) < t.maxBytes || len(t.buffer) == 0) {
-			t.from(q)
+		if t.demand.Records > 0 && (len(t.buffer) < t.maxBytes || len(t.buffer) == 0) {
+			t.acquireFrom(q)
 		}
 	}
 	return t.buffer
 }
 
-// taking is one Take.
-type taking struct {
+// acquisition holds the state of one call of Acquire.
+type acquisition struct {
 	c        *Call
-	want     ledger.Want
+	demand   ledger.Want
 	buffer   []byte
 	grow     Grow
 	maxBytes int
 }
 
-// from takes of one queue.
-func (t *taking) from(q *queue) {
-	q.turn.Lock()
-	defer q.turn.Unlock()
+// acquireFrom acquires records from one queue. Each iteration plans a read under group.mu, reads
+// the log without that mutex, and then locks the records that are still available.
+func (t *acquisition) acquireFrom(q *queue) {
+	q.readMu.Lock()
+	defer q.readMu.Unlock()
 	start := len(t.buffer)
 	var acquired []ledger.Range
-	var taken receipt
+	var change changeRef
 	for range readsMax {
 		r, ok := t.plan(q)
 		if !ok {
@@ -178,9 +189,9 @@ func (t *taking) from(q *queue) {
 		before := len(t.buffer)
 		offer, err := t.read(q, r)
 		if err != nil && r.from < q.log.Start() {
-			continue // Retention was quicker.
+			continue // Retention deleted the records after the read was planned.
 		}
-		if err != nil && len(acquired) == 0 { // Else the next fetch hears of it.
+		if err != nil && len(acquired) == 0 { // Otherwise the next fetch reports the error.
 			t.c.outcome(q.partition).Err, t.c.isUrgent = err, true
 		}
 		if err != nil || len(t.buffer) > t.maxBytes && before > 0 {
@@ -189,25 +200,25 @@ func (t *taking) from(q *queue) {
 		}
 		got, serial := t.lock(q, offer, len(t.buffer)-before)
 		if t.buffer = keepAcquired(t.buffer, before, got); len(got) > 0 {
-			acquired, taken = append(acquired, got...), receipt{q, serial}
-			t.want.From = batchEnd(t.buffer[before:])
+			acquired, change = append(acquired, got...), changeRef{q, serial}
+			t.demand.From = batchEnd(t.buffer[before:])
 		}
 	}
-	if t.want.From = 0; len(acquired) > 0 {
+	if t.demand.From = 0; len(acquired) > 0 {
 		o := t.c.outcome(q.partition)
-		o.Acquired, o.From, o.To, o.taken, o.Err = acquired, start, len(t.buffer), taken, nil
+		o.Acquired, o.From, o.To, o.acquired, o.Err = acquired, start, len(t.buffer), change, nil
 	}
 }
 
-// read is one of the log.
-type read struct {
-	from, end        batch.Offset
-	bytes, roomBytes int
-	isCommitted      bool
+// readPlan describes one log read.
+type readPlan struct {
+	from, end          batch.Offset
+	bytes, bufferBytes int
+	isCommitted        bool
 }
 
-// plan says what is to be read next, if anything.
-func (t *taking) plan(q *queue) (r read, ok bool) {
+// plan returns the next read of q, or false if there is nothing more to read.
+func (t *acquisition) plan(q *queue) (r readPlan, ok bool) {
 	g := t.c.g
 	g.mu.Lock()
 	defer g.unlock()
@@ -218,27 +229,27 @@ func (t *taking) plan(q *queue) (r read, ok bool) {
 	}
 	r.isCommitted = q.settings.ReadsCommitted
 	r.end = q.log.End(r.isCommitted)
-	supply := t.c.supply(q, &t.want, r.end, at)
-	// A log reads all that it is asked for, also a part of a batch. Asked for a byte, it reads one
-	// batch.
-	r.from, r.bytes = supply.From, 1
-	if batches := min(left, supply.InRow*q.recordBytes) / max(q.batchBytes, 1); batches > 1 {
+	available := t.c.available(q, &t.demand, r.end, at)
+	// The log reads as many bytes as requested, even if they end in a partial batch, so request whole
+	// batches. A request for one byte reads exactly one batch.
+	r.from, r.bytes = available.From, 1
+	if batches := min(left, available.InRow*q.recordBytes) / max(q.batchBytes, 1); batches > 1 {
 		r.bytes = min(left, batches*q.batchBytes+q.batchBytes/readSlack)
 	}
-	r.roomBytes = max(r.bytes, q.batchBytes+q.batchBytes/readSlack)
-	return r, supply.Records > 0 && r.from >= t.want.From
+	r.bufferBytes = max(r.bytes, q.batchBytes+q.batchBytes/readSlack)
+	return r, available.Records > 0 && r.from >= t.demand.From
 }
 
-// read appends batches to the buffer, and says which records they have for the group.
-func (t *taking) read(q *queue, r read) (o ledger.Offer, err error) {
+// read appends batches to the buffer and returns their deliverable records.
+func (t *acquisition) read(q *queue, r readPlan) (o ledger.Offer, err error) {
 	before := len(t.buffer)
-	t.buffer = t.grow(t.buffer, r.roomBytes)
+	t.buffer = t.grow(t.buffer, r.bufferBytes)
 	var aborted []Aborted
 	if t.buffer, aborted, err = q.log.Read(t.buffer, r.from, r.bytes, r.isCommitted); err != nil {
 		t.buffer = t.buffer[:before]
 		return o, err
 	}
-	if len(t.buffer) == before { // Compaction has left nothing there.
+	if len(t.buffer) == before { // Compaction has removed all records in the range.
 		return ledger.Offer{From: r.from, End: r.end}, nil
 	}
 	if mutant.On(mutant.ShareAbortedSent) {
@@ -247,8 +258,12 @@ func (t *taking) read(q *queue, r read) (o ledger.Offer, err error) {
 	return offerOf(t.buffer[before:], r.from, aborted, t.c.g.id)
 }
 
-// lock takes of an offer that was read in so many bytes.
-func (t *taking) lock(q *queue, o ledger.Offer, bytes int) (got []ledger.Range, serial uint64) {
+// lock acquires records of o for the member. It returns them with the serial number of the change
+// that will store the acquisition. bytes is the size of the read, from which lock updates the
+// queue's size estimates.
+func (t *acquisition) lock(
+	q *queue, o ledger.Offer, bytes int,
+) (got []ledger.Range, serial uint64) {
 	g := t.c.g
 	g.mu.Lock()
 	defer g.unlock()
@@ -265,8 +280,8 @@ func (t *taking) lock(q *queue, o ledger.Offer, bytes int) (got []ledger.Range, 
 		q.recordBytes, q.batchBytes = bytes/records+1, bytes/batches
 	}
 	at := g.d.now()
-	if got = q.ledger.Take(nil, &t.want, o, at); len(got) == 0 {
-		g.tendLocked(q, at)
+	if got = q.ledger.Take(nil, &t.demand, o, at); len(got) == 0 {
+		g.reconcileLocked(q, at)
 	}
-	return got, q.ticket()
+	return got, q.targetSerial()
 }

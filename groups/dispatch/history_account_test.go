@@ -10,7 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// The routine operations of a history, and the rule that every job is accounted for.
+// This file has the operational events of TestHistories, and the check that every job is accounted
+// for.
 
 func (h *history) operate(m *member) {
 	switch p, kind := h.somePartition(), h.rng.IntN(10); {
@@ -23,8 +24,8 @@ func (h *history) operate(m *member) {
 	case kind < 8:
 		h.addPartition()
 	default:
-		_ = h.nodes[h.rng.IntN(2)].d.Visit(groupID, p.key) // It may not lead.
-		h.settle()
+		_ = h.nodes[h.rng.IntN(2)].d.Visit(groupID, p.key) // The broker may not be the leader.
+		h.waitIdle()
 	}
 }
 
@@ -36,13 +37,13 @@ func (h *history) stop(m *member) {
 		return
 	}
 	h.seen["orderly stops"]++
-	h.call(m, ask{closes: true, acks: h.acksOfAll(m, ledger.Release)}, false)
+	h.call(m, request{closes: true, acks: h.acksOfAll(m, ledger.Release)}, false)
 }
 
 func (h *history) acksOfAll(m *member, t ledger.AckType) (acks [2][]ledger.Ack) {
-	for i, b := range h.books {
+	for i, b := range h.models {
 		for offset, r := range b.records {
-			if at := batch.Offset(offset); r.holder == m && r.isHeld() {
+			if at := batch.Offset(offset); r.owner == m && r.isHeld() {
 				acks[i] = append(acks[i], ledger.Ack{First: at, Last: at, Types: []ledger.AckType{t}})
 			}
 		}
@@ -53,16 +54,17 @@ func (h *history) acksOfAll(m *member, t ledger.AckType) (acks [2][]ledger.Ack) 
 // expire lets retention delete some records.
 func (h *history) expire(p *partition) {
 	p.start += batch.Offset(h.rng.IntN(int(p.end-p.start)/2 + 1))
-	h.tell("partition %d starts at %d", p.key.Index, p.start)
-	for _, r := range h.books[p.key.Index].records[:p.start] {
+	h.tracef("partition %d starts at %d", p.key.Index, p.start)
+	for _, r := range h.models[p.key.Index].records[:p.start] {
 		r.isDeleted = true
 	}
 }
 
-// addPartition adds the second one, with records that share.auto.offset.reset=latest would skip.
+// addPartition adds the second partition, with records that share.auto.offset.reset=latest would
+// skip.
 func (h *history) addPartition() {
 	if h.partitions == 1 {
-		h.tell("partition 1 is added")
+		h.tracef("partition 1 is added")
 		h.seen["added partitions"]++
 		h.partitions, h.parts[1].startsAtEnd = 2, true
 		h.produce(h.parts[1])
@@ -71,11 +73,11 @@ func (h *history) addPartition() {
 
 // scaleToZero removes all workers for a while. Visits alone must write the dead letters and count the deleted jobs.
 func (h *history) scaleToZero() {
-	h.tell("all workers leave")
+	h.tracef("all workers leave")
 	h.seen["periods without workers"]++
 	for _, m := range h.members {
 		h.stop(m)
-		h.lose(m)
+		h.endSession(m)
 		m.disconnect()
 	}
 	if h.rng.IntN(2) == 0 {
@@ -87,7 +89,7 @@ func (h *history) scaleToZero() {
 	for _, p := range h.parts[:h.partitions] {
 		for range 3 {
 			must(0, p.leader.d.Visit(groupID, p.key))
-			h.pass(6 * time.Second)
+			h.advance(6 * time.Second)
 		}
 		if s := h.state(p); s.Start() < p.start || s.Tally(0).Dead+s.Tally(0).Held > 0 {
 			h.t.Fatalf("without workers partition %d starts at %d, and its state is %v", p.key.Index, p.start, s)
@@ -105,19 +107,19 @@ func (h *history) checkAccounts() {
 				isOpen[at] = true
 			}
 		}
-		var least, most [4]int64
-		for offset, r := range h.books[i].records[:stored.State.Next] {
+		var lo, hi [4]int64
+		for offset, r := range h.models[i].records[:stored.State.Next] {
 			if d := (delivery{part: int32(i), offset: batch.Offset(offset)}); !isOpen[d.offset] {
-				h.countEnds(d, &least, &most)
+				h.countOutcomes(d, &lo, &hi)
 			} else if r.isAccepted {
-				h.fail(d, "its acceptance was confirmed, and it is unfinished")
+				h.fail(d, "the record is unfinished although its acceptance was confirmed")
 			}
 		}
 		t, open := stored.Totals, stored.State.Tally(0)
 		sum := open.Ready + open.Held + open.Waiting + open.Dead
 		for k, n := range [...]int64{t.Accepted, t.DeadLettered, t.Dropped, t.Skipped} {
-			if sum += n; n < least[k] || n > most[k] {
-				h.t.Fatalf("partition %d has the totals %+v, want from %v to %v", i, t, least, most)
+			if sum += n; n < lo[k] || n > hi[k] {
+				h.t.Fatalf("partition %d has the totals %+v, want from %v to %v", i, t, lo, hi)
 			}
 		}
 		if sum != int64(stored.State.Next) {
@@ -126,35 +128,36 @@ func (h *history) checkAccounts() {
 	}
 }
 
-// countEnds counts the ways in which a record that is done can have ended: accepted, dead-lettered, dropped, skipped.
-func (h *history) countEnds(d delivery, least, most *[4]int64) {
+// countOutcomes updates the lower and upper bounds of the totals (accepted, dead-lettered, dropped,
+// skipped) with the possible outcomes of a finished record.
+func (h *history) countOutcomes(d delivery, lo, hi *[4]int64) {
 	r := h.of(d)
 	isGivenUp := !h.settings.Buries && (r.mayBeRejected || r.count == h.settings.DeliveryLimit)
 	var ends []int
 	for k, isPossible := range [...]bool{
 		r.mayBeAccepted && r.letters == 0, r.letters > 0, (r.isDeleted || isGivenUp) && !r.isAccepted && r.letters == 0,
-		!r.isWanted,
+		!r.isDeliverable,
 	} {
 		if isPossible {
 			ends = append(ends, k)
-			most[k]++
+			hi[k]++
 		}
 	}
 	if len(ends) == 0 {
-		h.fail(d, "it is done for no reason")
+		h.fail(d, "the record is finished, but no outcome explains that")
 	} else if len(ends) == 1 {
-		least[ends[0]]++
+		lo[ends[0]]++
 	}
 }
 
-// loggedDrops returns the records that the log names as dropped.
+// loggedDrops returns the records that log warnings report as dropped.
 func (h *history) loggedDrops() map[delivery]bool {
 	named := map[delivery]bool{}
 	for _, line := range h.logs.FilterMessageSnippet("dropped").All() {
 		fields := line.ContextMap()
 		for run := range strings.SplitSeq(fields["offsets"].(string), ",") {
 			var first, last batch.Offset
-			_, _ = fmt.Sscanf(run, "%d-%d", &first, &last) // A single offset has no last.
+			_, _ = fmt.Sscanf(run, "%d-%d", &first, &last) // A single offset leaves last at 0.
 			for at := first; at <= max(first, last); at++ {
 				named[delivery{part: fields["partition"].(int32), offset: at}] = true
 			}

@@ -19,13 +19,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-var histories = flag.Int("share.histories", 150, "how many random histories TestHistories plays")
+var histories = flag.Int("share.histories", 150, "number of random histories that TestHistories runs")
 
-// TestHistories: members fetch, acknowledge, dawdle and vanish while messages are lost or come late,
-// leaders change without knowing it, and nodes and the coordinator crash. Workers also stop in order, or
-// all leave; retention deletes records, and a partition is added. The books know only what
-// members, the coordinator's door and the dead-letter topic have seen. A seed says what is done, but
-// not how goroutines meet.
+// TestHistories checks random histories against a model. Members fetch, acknowledge, stall and
+// disconnect. Messages are lost or delayed, leaders are deposed without noticing, and brokers and
+// the coordinator crash. Workers also shut down cleanly or all leave, retention deletes records,
+// and a partition is added.
+//
+// The model observes only the members, the coordinator's RPCs and the dead-letter topic. The seed
+// determines the operations, but not the scheduling of goroutines.
 func TestHistories(t *testing.T) {
 	seen := map[string]int{}
 	played := coordinatortest.Histories(t, *histories, func(t *testing.T, seed uint64) {
@@ -36,7 +38,7 @@ func TestHistories(t *testing.T) {
 		if rng.IntN(4) > 0 {
 			s.Backoff = ledger.Backoff{FirstMs: 2000, MaxMs: 12_000, Factor: 3, Jitter: float64(rng.IntN(2))}
 		}
-		inWorld(t, s, func(w *world) { newHistory(w, rng, seen).play() })
+		withHarness(t, s, func(w *harness) { newHistory(w, rng, seen).play() })
 	})
 	t.Logf("%d histories: %v", played, seen)
 	for _, what := range []string{
@@ -49,79 +51,82 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// record is one in the books.
+// record is the model of one record.
 type record struct {
-	isWanted  bool  // by the group: neither a marker, nor aborted, nor compacted away
-	isDeleted bool  // by retention
-	count     int16 // as its last delivery said
-	// attempt is the least and the most that the number of that attempt can be: a count of 2 may stand for 1.
+	isDeliverable bool  // not a marker, aborted or removed by compaction
+	isDeleted     bool  // by retention
+	count         int16 // delivery count of the last delivery
+	// attempt bounds the attempt number of the last delivery. A delivery count of 2 may stand for
+	// attempt 1.
 	attempt [2]int16
-	era     int // of its last delivery
+	era     int // era of the last delivery; see partitionModel
 
-	holder *member // nil once it is known to have given the record up or lost it
-	// Progress of the holder may have renewed the lock, up to renewedTo.
+	owner *member // nil once the member is known to have released or lost the record
+	// The owner's progress may have extended the lock from lockEnd up to renewedTo.
 	lockEnd, renewedTo time.Time
-	isSure             bool // nothing has happened that could have taken the lock unseen
+	isLockCertain      bool // no event can have ended the lock unobserved
 
-	// It comes again between these two. The first is kept across leaders only if it isFirm.
+	// The record becomes available again between these times. notBefore survives a leader change only
+	// if isBackoffStored is set.
 	notBefore, notAfter time.Time
-	isFirm              bool
+	isBackoffStored     bool
 
 	mayBeAccepted, mayBeRejected bool // since its last delivery
 	mayBeSpared                  bool // its last delivery may not count as an attempt
-	isOver, isAccepted           bool // as a member or its letter has said
+	isFinished, isAccepted       bool // confirmed by a response or a dead letter
 	deliveries, letters          int
 }
 
-// book is that of a partition. An era is the time from one granted claim to the next.
-type book struct {
+// partitionModel is the model of one partition. An era is the time from one granted claim to the
+// next.
+type partitionModel struct {
 	records     []*record
-	era, claims int // the latter are all that have reached the coordinator
+	era, claims int // claims also counts claims that were not granted
 	epoch       batch.LeaderEpoch
 	eraOf       map[*node]int
 }
 
 type history struct {
-	*world
-	rng     *rand.Rand
-	seen    map[string]int
-	books   [2]*book
-	members []*member
-	hands   map[*member]map[delivery]bool // what each one thinks that it has
-	story   []string
+	*harness
+	rng          *rand.Rand
+	seen         map[string]int
+	models       [2]*partitionModel
+	members      []*member
+	believedHeld map[*member]map[delivery]bool // the records that each member believes it holds
+	trace        []string
 }
 
-func newHistory(w *world, rng *rand.Rand, seen map[string]int) *history {
-	h := &history{world: w, rng: rng, seen: seen, hands: map[*member]map[delivery]bool{}}
-	for i := range h.books {
-		h.books[i] = &book{eraOf: map[*node]int{}}
+func newHistory(w *harness, rng *rand.Rand, seen map[string]int) *history {
+	h := &history{harness: w, rng: rng, seen: seen, believedHeld: map[*member]map[delivery]bool{}}
+	for i := range h.models {
+		h.models[i] = &partitionModel{eraOf: map[*node]int{}}
 	}
 	for i := range 6 {
 		m := w.member(fmt.Sprint("member ", i), w.nodes[i%2])
-		h.members, h.hands[m] = append(h.members, m), map[delivery]bool{}
+		h.members, h.believedHeld[m] = append(h.members, m), map[delivery]bool{}
 	}
-	w.onExchange, w.onLetter = h.exchanging, h.lettered
+	w.onExchange, w.onLetter = h.exchanging, h.checkDeadLetter
 	return h
 }
 
-func (h *history) tell(format string, args ...any) {
-	h.story = append(h.story, fmt.Sprintf("%v ", time.Since(h.clock.began))+fmt.Sprintf(format, args...))
+func (h *history) tracef(format string, args ...any) {
+	h.trace = append(h.trace, fmt.Sprintf("%v ", time.Since(h.clock.began))+fmt.Sprintf(format, args...))
 }
 
 func (h *history) fail(d delivery, format string, args ...any) {
 	h.t.Helper()
-	h.t.Fatalf("%s\npartition %d, offset %d: %s\n%+v\n%+v", strings.Join(h.story[max(len(h.story)-150, 0):], "\n"),
+	h.t.Fatalf("%s\npartition %d, offset %d: %s\n%+v\n%+v", strings.Join(h.trace[max(len(h.trace)-150, 0):], "\n"),
 		d.part, d.offset, fmt.Sprintf(format, args...), *h.of(d), h.settings)
 }
 
-func (h *history) of(d delivery) *record { return h.books[d.part].records[d.offset] }
+func (h *history) of(d delivery) *record { return h.models[d.part].records[d.offset] }
 
-func (r *record) isHeld() bool { return r.holder != nil && time.Now().Before(r.lockEnd) }
+func (r *record) isHeld() bool { return r.owner != nil && time.Now().Before(r.lockEnd) }
 
 func (h *history) play() {
-	faults := h.rng.IntN(12) // in a hundred steps
+	faults := h.rng.IntN(12) // percentage of steps
 	h.partitions = 1 + h.rng.Int32N(2)
-	h.call(h.members[0], ask{limits: exactly(1)}, true) // The group begins.
+	h.call(h.members[0], request{limits: exactly(1)}, true) // Initialize the group's state.
 	for range 250 {
 		m := h.members[h.rng.IntN(len(h.members))]
 		switch n := h.rng.IntN(100); {
@@ -132,7 +137,7 @@ func (h *history) play() {
 		case n < 23:
 			h.operate(m)
 		case n < 60 && !m.isCalling:
-			h.call(m, h.ask(m), false)
+			h.call(m, h.randomRequest(m), false)
 		case n < 62 && !m.isCalling:
 			h.probe(m)
 		case n < 70:
@@ -140,8 +145,8 @@ func (h *history) play() {
 		case n < 85 && len(h.network) > 0:
 			h.deliver(h.rng.IntN(len(h.network)))
 		default:
-			for i := 0; i < len(h.network); i++ { // What was given up on stays, to come late.
-				if h.network[i].answer != nil {
+			for i := 0; i < len(h.network); i++ { // Timed-out messages stay in the network and arrive late.
+				if h.network[i].response != nil {
 					h.deliver(i)
 					i = -1
 				}
@@ -153,35 +158,35 @@ func (h *history) play() {
 }
 
 func (h *history) produce(p *partition) {
-	n, b, isWanted := 1+h.rng.IntN(25), h.books[p.key.Index], true
+	n, b, isDeliverable := 1+h.rng.IntN(25), h.models[p.key.Index], true
 	first, kind := p.end, h.rng.IntN(6)
 	if kind < 2 {
 		p.transact(n, kind == 0)
-		isWanted = kind == 0 || !h.settings.ReadsCommitted
+		isDeliverable = kind == 0 || !h.settings.ReadsCommitted
 	} else {
 		p.produce(n)
 	}
 	for offset := first; offset < p.end; offset++ {
-		b.records = append(b.records, &record{isWanted: isWanted && offset < first+batch.Offset(n), era: 1})
+		b.records = append(b.records, &record{isDeliverable: isDeliverable && offset < first+batch.Offset(n), era: 1})
 	}
-	if gone := first + batch.Offset(h.rng.IntN(n)); kind == 2 {
-		p.compact(gone)
-		b.records[gone].isWanted = false
+	if removed := first + batch.Offset(h.rng.IntN(n)); kind == 2 {
+		p.compact(removed)
+		b.records[removed].isDeliverable = false
 	}
-	h.settle()
+	h.waitIdle()
 }
 
 func (h *history) fault(m *member) {
 	p, n := h.parts[h.rng.IntN(2)], h.nodes[h.rng.IntN(2)]
 	switch kind := h.rng.IntN(12); {
 	case kind < 2:
-		h.tell("%s is gone", m.id)
-		h.lose(m)
+		h.tracef("%s is gone", m.id)
+		h.endSession(m)
 		m.disconnect()
 	case kind < 4:
-		h.tell("%s leads partition %d", n.name, p.key.Index)
+		h.tracef("%s leads partition %d", n.name, p.key.Index)
 		h.seen["leader changes"]++
-		h.doubt(p.key.Index)
+		h.markUncertain(p.key.Index)
 		if old := p.leader; h.rng.IntN(2) == 0 {
 			old.leads[p.key.Index] = 0
 		}
@@ -189,7 +194,7 @@ func (h *history) fault(m *member) {
 	case kind == 4:
 		h.crash(n)
 	case kind == 5:
-		h.tell("the coordinator crashes")
+		h.tracef("the coordinator crashes")
 		if h.crashCoordinator(h.rng); h.rng.IntN(2) == 0 {
 			h.crash(n)
 		}
@@ -197,10 +202,10 @@ func (h *history) fault(m *member) {
 		h.log.Hold()
 	case kind == 7:
 		h.log.Free()
-		h.settle()
+		h.waitIdle()
 	case len(h.network) > 0:
 		i := h.rng.IntN(len(h.network))
-		if h.giveUp(i); kind == 8 {
+		if h.timeOut(i); kind == 8 {
 			h.network = slices.Delete(h.network, i, i+1)
 		} else if kind == 9 {
 			h.deliver(i)
@@ -209,9 +214,9 @@ func (h *history) fault(m *member) {
 }
 
 func (h *history) crash(n *node) {
-	h.tell("%s crashes", n.name)
-	h.doubt(0)
-	h.doubt(1)
+	h.tracef("%s crashes", n.name)
+	h.markUncertain(0)
+	h.markUncertain(1)
 	n.crash()
 	for _, m := range h.members {
 		if m.n == n {
@@ -220,48 +225,49 @@ func (h *history) crash(n *node) {
 	}
 }
 
-// doubt says that the locks of a partition may be gone.
-func (h *history) doubt(part int32) {
-	h.books[part].claims++
-	for _, r := range h.books[part].records {
-		r.isSure = false
+// markUncertain records that the locks of a partition may have ended.
+func (h *history) markUncertain(part int32) {
+	h.models[part].claims++
+	for _, r := range h.models[part].records {
+		r.isLockCertain = false
 	}
 }
 
-// lose says that a member's session ends. Its records come again at once, or after their backoff.
-func (h *history) lose(m *member) {
-	for d := range h.hands[m] {
+// endSession records the end of a member's session. Its records become available at once or after
+// their backoff.
+func (h *history) endSession(m *member) {
+	for d := range h.believedHeld[m] {
 		r := h.of(d)
 		r.mayBeSpared = r.mayBeSpared || d.count == r.count
-		if _, most := h.backoff(r.count); r.holder == m && time.Now().Before(r.renewedTo) {
-			if r.holder, r.notBefore = nil, (time.Time{}); r.count+1 >= h.settings.DeliveryLimit {
-				most = max(most, h.settings.Lock)
+		if _, hi := h.backoff(r.count); r.owner == m && time.Now().Before(r.renewedTo) {
+			if r.owner, r.notBefore = nil, (time.Time{}); r.count+1 >= h.settings.DeliveryLimit {
+				hi = max(hi, h.settings.Lock)
 			}
-			if r.isSure || r.notAfter.Before(time.Now().Add(most)) {
-				r.notAfter = time.Now().Add(most)
+			if r.isLockCertain || r.notAfter.Before(time.Now().Add(hi)) {
+				r.notAfter = time.Now().Add(hi)
 			}
 		}
 	}
-	clear(h.hands[m])
+	clear(h.believedHeld[m])
 }
 
 func (h *history) exchanging(n *node, q *share.Exchange) func(share.Answer) {
 	for _, c := range q.Claims {
-		h.doubt(c.Partition.Index)
+		h.markUncertain(c.Partition.Index)
 	}
 	return func(a share.Answer) {
 		for i, c := range q.Claims {
-			b := h.books[c.Partition.Index]
+			b := h.models[c.Partition.Index]
 			if a.Claims[i].Verdict != share.Granted {
 				continue
 			}
-			if h.tell("%s has claimed %+v", n.name, c); c.LeaderEpoch < b.epoch {
+			if h.tracef("%s has claimed %+v", n.name, c); c.LeaderEpoch < b.epoch {
 				h.t.Fatalf("epoch %d is granted after %d", c.LeaderEpoch, b.epoch)
 			}
 			b.era, b.epoch = b.era+1, c.LeaderEpoch
 			b.eraOf[n] = b.era
 			for _, r := range b.records {
-				if r.holder = nil; !r.isFirm {
+				if r.owner = nil; !r.isBackoffStored {
 					r.notBefore = time.Time{}
 				}
 			}
@@ -269,8 +275,9 @@ func (h *history) exchanging(n *node, q *share.Exchange) func(share.Answer) {
 	}
 }
 
-// ask makes a request up: of what the member has, and at times of what another one has.
-func (h *history) ask(m *member) (a ask) {
+// randomRequest generates a request that acknowledges the member's records, or occasionally another
+// member's.
+func (h *history) randomRequest(m *member) (a request) {
 	if m.epoch == 0 || h.rng.IntN(3) > 0 {
 		a.limits = dispatch.Limits{
 			Records: 1 + h.rng.IntN(30), IsExact: h.rng.IntN(2) == 0, MaxBytes: 100 << h.rng.IntN(8),
@@ -284,10 +291,10 @@ func (h *history) ask(m *member) (a ask) {
 	if h.rng.IntN(15) == 0 {
 		from = h.members[h.rng.IntN(len(h.members))]
 	}
-	for i, b := range h.books {
+	for i, b := range h.models {
 		for offset, r := range b.records {
 			d := delivery{int32(i), batch.Offset(offset), r.count}
-			if !h.hands[from][d] || h.rng.IntN(4) == 0 || isCareful && !(r.isHeld() && r.holder == from) {
+			if !h.believedHeld[from][d] || h.rng.IntN(4) == 0 || isCareful && !(r.isHeld() && r.owner == from) {
 				continue
 			}
 			t := types[h.rng.IntN(len(types))]
@@ -304,27 +311,27 @@ func (h *history) ask(m *member) (a ask) {
 	return a
 }
 
-// backoff returns the least and the most that a record waits after so many deliveries.
-func (h *history) backoff(count int16) (least, most time.Duration) {
+// backoff returns the minimum and maximum retry delay after count deliveries.
+func (h *history) backoff(count int16) (lo, hi time.Duration) {
 	b := h.settings.Backoff
 	ms := min(float64(b.FirstMs)*math.Pow(b.Factor, float64(count-1)), float64(b.MaxMs))
 	return time.Duration(ms) * time.Millisecond, time.Duration(ms*(1+b.Jitter)+2) * time.Millisecond
 }
 
 func (h *history) lockFor(r *record, m *member) {
-	least, _ := h.backoff(r.attempt[0])
-	_, most := h.backoff(r.count)
-	r.holder, r.lockEnd, r.isFirm = m, time.Now().Add(h.settings.Lock), false
-	r.renewedTo, r.notBefore, r.notAfter = r.lockEnd, r.lockEnd.Add(least), r.lockEnd.Add(most)
+	lo, _ := h.backoff(r.attempt[0])
+	_, hi := h.backoff(r.count)
+	r.owner, r.lockEnd, r.isBackoffStored = m, time.Now().Add(h.settings.Lock), false
+	r.renewedTo, r.notBefore, r.notAfter = r.lockEnd, r.lockEnd.Add(lo), r.lockEnd.Add(hi)
 }
 
-// mayRenew books that an acknowledgement may renew all locks of a member.
+// mayRenew records that an acknowledgement may renew all locks of a member.
 func (h *history) mayRenew(m *member) {
-	for d := range h.hands[m] {
-		if r := h.of(d); time.Now().Before(r.renewedTo) && (r.holder == m || r.holder == nil) {
-			_, most := h.backoff(r.count)
+	for d := range h.believedHeld[m] {
+		if r := h.of(d); time.Now().Before(r.renewedTo) && (r.owner == m || r.owner == nil) {
+			_, hi := h.backoff(r.count)
 			r.renewedTo = time.Now().Add(h.settings.Lock)
-			r.notAfter = r.renewedTo.Add(most)
+			r.notAfter = r.renewedTo.Add(hi)
 		}
 	}
 }
@@ -337,25 +344,26 @@ func eachAck(part int, acks []ledger.Ack, f func(d delivery, t ledger.AckType)) 
 	}
 }
 
-// call sends a request, and books it and its answer. It says how many records have come, if it waits.
-func (h *history) call(m *member, a ask, waits bool) (delivered [2]int) {
-	h.tell("%s asks %+v", m.id, a)
+// call sends a request and applies it and its response to the model. If waits is set, it returns
+// the number of records delivered from each partition.
+func (h *history) call(m *member, a request, waits bool) (delivered [2]int) {
+	h.tracef("%s sends %+v", m.id, a)
 	if len(a.acks[0])+len(a.acks[1]) > 0 {
 		h.mayRenew(m)
 	}
 	var eras, claims [2]int
 	var confirm [2]func(err error)
-	for i, b := range h.books {
+	for i, b := range h.models {
 		eras[i], claims[i], confirm[i] = b.eraOf[m.n], b.claims, h.acknowledge(m, i, a.acks[i], a.closes)
 		if eras[i] != b.era {
-			eras[i] = -1 // Another node has claimed it since.
+			eras[i] = -1 // Another broker has since claimed the partition.
 		}
 	}
 	if a.closes {
-		h.lose(m)
+		h.endSession(m)
 	}
 	then := func(r result) {
-		h.tell("%s hears %+v", m.id, r)
+		h.tracef("%s receives %+v", m.id, r)
 		for i := 0; i < len(confirm) && r.err == nil; i++ {
 			confirm[i](r.ackErrs[i])
 		}
@@ -364,7 +372,7 @@ func (h *history) call(m *member, a ask, waits bool) (delivered [2]int) {
 			h.delivered(m, d, eras[d.part], claims[d.part])
 		}
 		if a.limits.IsExact && len(r.deliveries) > a.limits.Records {
-			h.fail(r.deliveries[0], "%d records have come for %d", len(r.deliveries), a.limits.Records)
+			h.fail(r.deliveries[0], "got %d records with a limit of %d", len(r.deliveries), a.limits.Records)
 		}
 	}
 	if waits {
@@ -375,47 +383,48 @@ func (h *history) call(m *member, a ask, waits bool) (delivered [2]int) {
 	return delivered
 }
 
-// acknowledge books what a member says of a partition, and returns who books the answer.
+// acknowledge applies a member's acknowledgements for one partition to the model. The returned
+// function checks and applies the response.
 func (h *history) acknowledge(m *member, part int, acks []ledger.Ack, closes bool) func(err error) {
 	mustCount, mustFail, began := true, false, time.Now()
 	eachAck(part, acks, func(d delivery, _ ledger.AckType) {
 		r := h.of(d)
-		mustCount = mustCount && r.isHeld() && r.holder == m && r.isSure
-		mustFail = mustFail || r.isHeld() && r.holder != m && r.isSure && r.holder.n == m.n
+		mustCount = mustCount && r.isHeld() && r.owner == m && r.isLockCertain
+		mustFail = mustFail || r.isHeld() && r.owner != m && r.isLockCertain && r.owner.n == m.n
 	})
 	deliveries := map[delivery]int{}
 	eachAck(part, acks, func(d delivery, t ledger.AckType) {
 		r := h.of(d)
-		_, most := h.backoff(h.settings.DeliveryLimit)
+		_, hi := h.backoff(h.settings.DeliveryLimit)
 		if closes {
-			most = max(most, h.settings.Lock)
+			hi = max(hi, h.settings.Lock)
 		}
 		switch deliveries[d] = r.deliveries; {
 		case mustFail:
 		case t == ledger.Renew && mustCount:
 			h.lockFor(r, m)
 		case t == ledger.Renew:
-			// It may count or not, so the books do not know when the lock ends.
-			if r.notAfter = began.Add(h.settings.Lock + most); r.holder == m {
-				r.isSure, r.notBefore = false, time.Time{}
+			// The renewal may or may not succeed, so the model does not know when the lock expires.
+			if r.notAfter = began.Add(h.settings.Lock + hi); r.owner == m {
+				r.isLockCertain, r.notBefore = false, time.Time{}
 			}
 		default:
 			r.mayBeAccepted = r.mayBeAccepted || t == ledger.Accept
 			r.mayBeRejected = r.mayBeRejected || t == ledger.Reject
-			if r.notAfter.Before(began.Add(most)) {
-				r.notAfter = began.Add(most)
+			if r.notAfter.Before(began.Add(hi)) {
+				r.notAfter = began.Add(hi)
 			}
-			if r.holder == m && began.Before(r.renewedTo) {
-				r.holder, r.notBefore = nil, time.Time{}
+			if r.owner == m && began.Before(r.renewedTo) {
+				r.owner, r.notBefore = nil, time.Time{}
 			}
 		}
 	})
 	return func(err error) {
 		eachAck(part, acks, func(d delivery, t ledger.AckType) {
 			r, isRefused := h.of(d), errors.Is(err, ledger.ErrNotHeld) || errors.Is(err, ledger.ErrInvalidAck)
-			switch least, _ := h.backoff(r.attempt[0]); {
+			switch lo, _ := h.backoff(r.attempt[0]); {
 			case mustCount && isRefused, mustFail && err == nil:
-				h.fail(d, "the acknowledgement of %s has come to %v", m.id, err)
+				h.fail(d, "the acknowledgement of %s returned %v", m.id, err)
 			case isRefused:
 				h.seen["refused"]++
 			case errors.Is(err, dispatch.ErrNotStored):
@@ -423,39 +432,40 @@ func (h *history) acknowledge(m *member, part int, acks []ledger.Ack, closes boo
 			case err != nil:
 			case t == ledger.Accept || t == ledger.Reject:
 				if mustCount && (r.isAccepted || t == ledger.Accept && r.letters > 0) {
-					h.fail(d, "it ends a second time")
+					h.fail(d, "the record was finished twice")
 				}
-				r.isOver, r.isAccepted = true, r.isAccepted || mustCount && t == ledger.Accept
+				r.isFinished, r.isAccepted = true, r.isAccepted || mustCount && t == ledger.Accept
 			case t == ledger.Release && mustCount && !closes && r.deliveries == deliveries[d]:
-				r.notBefore, r.isFirm = began.Add(least), true
+				r.notBefore, r.isBackoffStored = began.Add(lo), true
 			}
 		})
 	}
 }
 
-// delivered books a record of the answer to a request that began in an era of the member's node.
+// delivered checks a delivered record and applies it to the model. era and claims are the values at
+// the start of the request.
 func (h *history) delivered(m *member, d delivery, era, claims int) {
-	b, r := h.books[d.part], h.of(d)
-	h.hands[m][d] = true
-	least, most := r.attempt[0]+1, min(r.attempt[1]+1, h.settings.DeliveryLimit)
-	if !r.isFirm && (r.mayBeSpared || r.era != era) {
-		least = max(r.attempt[0], 1)
+	b, r := h.models[d.part], h.of(d)
+	h.believedHeld[m][d] = true
+	lo, hi := r.attempt[0]+1, min(r.attempt[1]+1, h.settings.DeliveryLimit)
+	if !r.isBackoffStored && (r.mayBeSpared || r.era != era) {
+		lo = max(r.attempt[0], 1)
 	}
 	switch {
-	case !r.isWanted:
-		h.fail(d, "it is no record for this group")
+	case !r.isDeliverable:
+		h.fail(d, "the record must not be delivered to this group")
 	case era < 0:
-		h.fail(d, "%s hands it out, though another node had claimed the partition", m.n.name)
+		h.fail(d, "%s delivered the record after another broker had claimed the partition", m.n.name)
 	case era != b.era:
-		return // It was locked in time, and the answer was slow.
-	case r.isOver:
-		h.fail(d, "it comes again after its end")
+		return // The record was acquired before the new claim, and the response was delayed.
+	case r.isFinished:
+		h.fail(d, "a finished record was redelivered")
 	case r.isHeld():
-		h.fail(d, "%s gets it while %s holds it", m.id, r.holder.id)
+		h.fail(d, "%s gets it while %s holds it", m.id, r.owner.id)
 	case time.Now().Before(r.notBefore):
-		h.fail(d, "it comes %v early", time.Until(r.notBefore))
-	case d.count < max(least, min(r.count+1, 2)), d.count > max(most, 2), d.count > most && r.era == era:
-		// A leader that went may have stored a first delivery whose response it has not sent.
+		h.fail(d, "the record was redelivered %v early", time.Until(r.notBefore))
+	case d.count < max(lo, min(r.count+1, 2)), d.count > max(hi, 2), d.count > hi && r.era == era:
+		// A previous leader may have stored a first delivery without sending the response.
 		h.fail(d, "its count is %d in era %d", d.count, era)
 	}
 	if d.count > 1 {
@@ -463,62 +473,62 @@ func (h *history) delivered(m *member, d delivery, era, claims int) {
 	}
 	r.mayBeAccepted, r.mayBeRejected = false, false
 	r.mayBeSpared = (r.era != era || r.mayBeSpared) && d.count == h.settings.DeliveryLimit
-	if r.attempt = [2]int16{d.count, min(d.count, most)}; d.count == 2 {
-		r.attempt[0] = least
+	if r.attempt = [2]int16{d.count, min(d.count, hi)}; d.count == 2 {
+		r.attempt[0] = lo
 	}
 	r.deliveries++
-	r.count, r.era, r.isSure = d.count, era, claims == b.claims && m.n == h.parts[d.part].leader
+	r.count, r.era, r.isLockCertain = d.count, era, claims == b.claims && m.n == h.parts[d.part].leader
 	if h.lockFor(r, m); b.held(nil) > h.settings.LocksMax {
 		h.fail(d, "%d records are held", b.held(nil))
 	}
 }
 
-// held counts the locks of a member, or of all.
-func (b *book) held(m *member) (n int) {
+// held counts the locks of m, or of all members if m is nil.
+func (b *partitionModel) held(m *member) (n int) {
 	for _, r := range b.records {
-		if r.isHeld() && (m == nil || r.holder == m) {
+		if r.isHeld() && (m == nil || r.owner == m) {
 			n++
 		}
 	}
 	return n
 }
 
-func (h *history) lettered(l letter) {
+func (h *history) checkDeadLetter(l letter) {
 	d := delivery{l.Partition, l.Offset, l.Count}
-	h.tell("a letter: %+v", l)
+	h.tracef("dead letter: %+v", l)
 	r := h.of(d)
 	isDue := l.Message == deadletter.Rejected && r.mayBeRejected ||
 		l.Message == deadletter.Exhausted && r.attempt[1] == h.settings.DeliveryLimit
 	if r.letters++; !isDue || r.letters > 1 || r.isAccepted || l.Count < r.attempt[0] || l.Count > r.attempt[1] ||
 		l.value != valueOf(d.offset) && !r.isDeleted {
-		h.fail(d, "it has the letter %+v", l)
+		h.fail(d, "unexpected dead letter %+v", l)
 	}
-	r.isOver = true
+	r.isFinished = true
 }
 
-// heal ends all faults of network and disk, and lets them be got over.
+// heal ends all network and disk faults and allows time for recovery.
 func (h *history) heal() {
 	h.log.Free()
-	h.pass(500 * time.Millisecond)
+	h.advance(500 * time.Millisecond)
 }
 
-// probe: in good times, a member that has nothing is given something if there is anything to do.
+// probe checks liveness: without faults, an idle member must receive a record if any is available.
 func (h *history) probe(m *member) {
 	h.heal()
-	h.pass(h.settings.Lock) // Of locks that the books have lost sight of, none is left.
+	h.advance(h.settings.Lock) // Let the locks that the model no longer tracks expire.
 	var got [2]int
 	began := time.Now()
-	for range 4 { // It may have to open a session, find its tenure over, and claim.
-		for i, n := range h.call(m, ask{limits: dispatch.Limits{Records: 1000, MaxBytes: 1 << 20}}, true) {
+	for range 4 { // It may take several fetches to open a session, detect a stale token and claim again.
+		for i, n := range h.call(m, request{limits: dispatch.Limits{Records: 1000, MaxBytes: 1 << 20}}, true) {
 			got[i] += n
 		}
 	}
 	if got != [2]int{} {
 		return
 	}
-	for i, b := range h.books {
+	for i, b := range h.models {
 		for offset, r := range b.records {
-			if h.parts[i].leader == m.n && b.held(nil) == 0 && r.isWanted && !r.isOver && !r.mayBeAccepted &&
+			if h.parts[i].leader == m.n && b.held(nil) == 0 && r.isDeliverable && !r.isFinished && !r.mayBeAccepted &&
 				!r.isDeleted && !r.mayBeRejected && r.count < h.settings.DeliveryLimit && r.notAfter.Before(began) {
 				h.fail(delivery{part: int32(i), offset: batch.Offset(offset)}, "%s does not get it", m.id)
 			}
@@ -526,27 +536,27 @@ func (h *history) probe(m *member) {
 	}
 }
 
-// finish has all accepted that is left, and then wants every record accounted for.
+// finish accepts all remaining records and checks that every record is accounted for.
 func (h *history) finish() {
 	h.heal()
 	for _, m := range h.members {
-		h.lose(m)
+		h.endSession(m)
 		m.disconnect()
 	}
 	for idle := 0; idle < 8; idle++ {
 		for _, m := range h.members[:2] {
-			a := ask{limits: dispatch.Limits{Records: 100, MaxBytes: 1 << 20}, acks: h.acksOfAll(m, ledger.Accept)}
+			a := request{limits: dispatch.Limits{Records: 100, MaxBytes: 1 << 20}, acks: h.acksOfAll(m, ledger.Accept)}
 			if h.call(m, a, true) != [2]int{} {
 				idle = 0
 			}
 		}
 		if idle > 0 {
-			h.pass(6 * time.Second)
+			h.advance(6 * time.Second)
 		}
 	}
 	h.checkAccounts()
 	logged := h.loggedDrops()
-	for i, b := range h.books {
+	for i, b := range h.models {
 		for offset, r := range b.records {
 			d := delivery{part: int32(i), offset: batch.Offset(offset)}
 			h.account(d, r, logged[d])
@@ -559,20 +569,20 @@ func (h *history) finish() {
 
 func (h *history) account(d delivery, r *record, isLogged bool) {
 	switch {
-	case !r.isWanted:
+	case !r.isDeliverable:
 	case r.letters == 0 && r.mayBeAccepted:
 		h.seen["accepted"]++
 	case r.letters == 0 && !isLogged:
-		h.fail(d, "it is gone, and the log does not say so")
+		h.fail(d, "the record was dropped without a log warning")
 	case r.letters == 0 && r.isDeleted:
 		h.seen["deleted"]++
 	case r.letters == 0 && h.settings.Buries:
-		h.fail(d, "it is neither accepted nor has a letter")
+		h.fail(d, "the record was neither accepted nor dead-lettered")
 	case r.mayBeRejected:
 		h.seen["rejected"]++
 	case r.count == h.settings.DeliveryLimit:
 		h.seen["exhausted"]++
 	default:
-		h.fail(d, "it is lost")
+		h.fail(d, "the record was lost")
 	}
 }

@@ -9,60 +9,65 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// Host is the node that a Dispatcher works in.
+// Host is the Dispatcher's interface to its broker.
 type Host interface {
-	// Open returns a partition that the node leads now. It does not wait.
+	// Open returns a partition that the broker currently leads. It does not block.
 	Open(p share.Partition) (Log, error)
-	// Settings returns those of a group, without what its topics add.
+	// Settings returns the settings of a group, without those that come from topic configuration.
 	Settings(group string) Settings
-	// Exchange asks the group's coordinator, wherever that is, and ends within seconds. After an error
-	// any part of it may have been done.
+	// Exchange sends claims and changes to the group's coordinator, which may be on another broker. It
+	// returns within seconds. After an error, any part of the request may have been applied.
 	Exchange(ctx context.Context, group string, q *share.Exchange) (share.Answer, error)
-	// Post appends dead letters about a partition to a topic, always to the same partition of it, and
-	// returns when they are durable. After an error they may be there all the same.
-	Post(ctx context.Context, topic string, about share.Partition, letters batch.Batch) error
-	// Announce passes progress to Dispatcher.NoteProgress of all other nodes. It does not wait, and
-	// may lose the message.
+	// WriteDeadLetters appends dead letters to a topic and returns when they are durable. All dead
+	// letters of one source partition go to the same partition of that topic. After an error, the
+	// batch may still have been appended.
+	Post(ctx context.Context, topic string, source share.Partition, letters batch.Batch) error
+	// BroadcastProgress sends p to Dispatcher.HandleProgress on all other brokers. It does not block,
+	// and the message may be lost.
 	Announce(group string, p Progress)
 }
 
-// Log is a partition in one leader epoch. Only Read and First wait for the disk.
+// Log gives access to a partition during one leader epoch. Only Read and InitialOffset block on
+// disk I/O.
 type Log interface {
 	Topic() string
 	LeaderEpoch() batch.LeaderEpoch
-	// EpochEnd returns where the records of an earlier one end; a negative offset if it cannot tell.
+	// EpochEnd returns the end offset of an earlier leader epoch, or a negative offset if it is
+	// unknown.
 	EpochEnd(e batch.LeaderEpoch) batch.Offset
-	// Check returns why the partition is not served in that epoch any more.
+	// Check returns an error if the broker no longer serves the partition in this leader epoch.
 	Check() error
-	// Settings returns those of a group in this topic.
+	// Settings returns the settings of a group for this topic.
 	Settings(group string) Settings
-	// First returns where a group begins that has not been here before.
+	// InitialOffset returns the start offset for a group that has no state for the partition.
 	First(group string) (batch.Offset, error)
-	// Start and End bound what can be read; the latter of committed records only, or of all.
+	// Start and End bound the readable offsets. isCommitted selects the read_committed isolation
+	// level.
 	Start() batch.Offset
 	End(isCommitted bool) batch.Offset
-	// Read appends whole batches from an offset on to dst: as many as maxBytes has room for, and one
-	// at least if there is any with a record before End. Aborted transactions are named if
-	// isCommitted.
+	// Read appends complete batches to dst, starting at from, up to maxBytes. It appends at least one
+	// batch if there is a record between from and End. If isCommitted is set, it also returns the
+	// aborted transactions.
 	Read(dst []byte, from batch.Offset, maxBytes int, isCommitted bool) ([]byte, []Aborted, error)
-	// Served counts what an answer holds.
+	// Served adds the size of a response to the partition's metrics.
 	Served(bytes, records int)
-	// Watch has w woken when something above an offset can be read, or Check would fail.
+	// Watch wakes w when the readable end of the log passes above, or when Check would fail.
 	Watch(w *progress.Watcher, above batch.Offset)
 	Unwatch(w *progress.Watcher)
 }
 
-// Aborted is a transaction: the producer's records from an offset on, up to its next marker.
+// Aborted is an aborted transaction. It covers the producer's records from First up to the
+// producer's next transaction marker.
 type Aborted struct {
 	ProducerID batch.ProducerID
 	First      batch.Offset
 }
 
-// Settings are what is configured for a group.
+// Settings is the configuration of a share group.
 type Settings struct {
 	ledger.Rules
 	ReadsCommitted bool
-	// DeadLetterTopic is where letters go, if the rules want any.
+	// DeadLetterTopic receives the dead letters if WritesDeadLetters is set.
 	DeadLetterTopic string
 	CopiesRecord    bool
 }

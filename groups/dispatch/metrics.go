@@ -10,40 +10,43 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// countedMax bounds the groups that are counted by name. Later ones are counted together, under "".
+// countedMax limits the groups that have their own counters. Further groups share the counters of
+// the empty ID.
 const countedMax = 1000
 
-// Of more than countedFew groups, those are forgotten that have not been here for countedIdle. Else
-// deleted ones would keep the living from their series for good.
-const countedFew, countedIdle = 100, 10 * time.Minute
+// When more than evictAbove groups have counters, the counters of groups that have been absent for
+// evictAfter are removed. Otherwise deleted groups would use up countedMax, and new groups would
+// never get their own metric series.
+const evictAbove, evictAfter = 100, 10 * time.Minute
 
-// AckLatencyBounds are the upper bounds of the buckets of Metrics.AckLatency, but for the last.
+// AckLatencyBounds are the upper bounds of the buckets of Metrics.AckLatency. The last bucket is
+// unbounded.
 var AckLatencyBounds = [...]time.Duration{
 	time.Millisecond, 5 * time.Millisecond, 25 * time.Millisecond, 100 * time.Millisecond,
 	500 * time.Millisecond, time.Second, 5 * time.Second, 15 * time.Second, 30 * time.Second,
 	time.Minute, 5 * time.Minute,
 }
 
-// Metrics is what a dispatcher has counted since its start, and how its ledgers stand.
+// Metrics holds the dispatcher's counters since its start, and its current gauges.
 type Metrics struct {
 	Sessions, SessionsMax int64
-	Groups                map[string]GroupMetrics // by id
-	// AckLatency counts records by how long they were with the member that acknowledged them.
+	Groups                map[string]GroupMetrics // by group ID
+	// AckLatency is a histogram of the time from a record's delivery to its acknowledgement.
 	AckLatency    [len(AckLatencyBounds) + 1]int64
 	AckLatencySum time.Duration
 }
 
-// GroupMetrics are those of a group in the partitions that are led here.
+// GroupMetrics holds the metrics of one group for the partitions that this broker leads.
 type GroupMetrics struct {
 	ledger.Counts
 	ledger.Figures
-	// Full counts the partitions in which a limit of unfinished records holds fresh ones back.
+	// Full counts the partitions that deliver no new records because too many are unfinished.
 	Full int
 }
 
 type counts struct {
 	name   string
-	seenAt time.Duration // when its group was last known to be here; it is the dispatcher's
+	seenAt time.Duration // when the group was last present; guarded by Dispatcher.mu
 	mu     struct {
 		lockorder.Mutex[lockorder.Leaf]
 		ledger.Counts
@@ -63,15 +66,15 @@ func (d *Dispatcher) countsOf(id string) *counts {
 	return d.mu.counts[id]
 }
 
-// counted returns the counts of all groups but those that it forgets.
-func (d *Dispatcher) counted() []*counts {
+// pruneCounts evicts the counters of idle groups and returns the remaining counters.
+func (d *Dispatcher) pruneCounts() []*counts {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	now, isCrowded := d.o.Clock.Elapsed(), len(d.mu.counts) > countedFew
+	now, isCrowded := d.o.Clock.Elapsed(), len(d.mu.counts) > evictAbove
 	for id, c := range d.mu.counts {
 		if id == "" || d.mu.groups[id] != nil {
 			c.seenAt = now
-		} else if isCrowded && now-c.seenAt >= countedIdle {
+		} else if isCrowded && now-c.seenAt >= evictAfter {
 			delete(d.mu.counts, id)
 		}
 	}
@@ -109,7 +112,7 @@ func (l *latencies) add(d time.Duration, records int) {
 	l.sumMs.Add(d.Milliseconds() * int64(records))
 }
 
-// Metrics takes each group's lock once.
+// Metrics returns the current metrics. It locks each group once.
 func (d *Dispatcher) Metrics() Metrics {
 	m := Metrics{
 		Sessions: d.sessions.Load(), SessionsMax: int64(d.o.SessionsMax),
@@ -119,7 +122,7 @@ func (d *Dispatcher) Metrics() Metrics {
 	for i := range m.AckLatency {
 		m.AckLatency[i] = d.ackLatency.buckets[i].Load()
 	}
-	for _, c := range d.counted() {
+	for _, c := range d.pruneCounts() {
 		c.mu.Lock()
 		m.Groups[c.name] = GroupMetrics{Counts: c.mu.Counts}
 		c.mu.Unlock()

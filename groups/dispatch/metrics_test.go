@@ -19,17 +19,17 @@ func TestOfManyGroupsTheIdleOnesAreForgotten(t *testing.T) {
 				t.Fatalf("%d groups are counted, want %d", len(d.Metrics().Groups), want)
 			}
 		}
-		for i := range countedFew {
+		for i := range evictAbove {
 			d.countsOf(fmt.Sprint(i))
 		}
-		wantAfter(time.Hour, countedFew)
+		wantAfter(time.Hour, evictAbove)
 		d.find("0")
 		d.countsOf("new")
-		wantAfter(countedIdle-1, 2)
+		wantAfter(evictAfter-1, 2)
 	})
 }
 
-// bubble is a clock whose running time is that of the bubble.
+// bubble is a clock whose elapsed time follows the fake time of synctest.
 type bubble struct {
 	clock.Clock
 	began time.Time

@@ -13,7 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// partition is one in memory, of which all nodes have the same. It changes only while nothing runs.
+// partition is an in-memory partition that all brokers share. Tests change it only while all other
+// goroutines are blocked.
 type partition struct {
 	key         share.Partition
 	batches     []batch.Batch
@@ -24,8 +25,8 @@ type partition struct {
 	epochEnds   []batch.Offset // by epoch
 	watchers    progress.Watchers
 	reads       atomic.Int64
-	startsAtEnd bool   // for a group that is new here
-	onFirst     func() // is called in a search for the first offset
+	startsAtEnd bool   // a new group starts at the log end
+	onFirst     func() // called by InitialOffset
 }
 
 type abortedTxn struct {
@@ -35,7 +36,7 @@ type abortedTxn struct {
 
 func valueOf(offset batch.Offset) string { return fmt.Sprint("job ", offset) }
 
-// build returns a batch of so many records at the end, with values of so many bytes more.
+// build returns a batch that starts at the log end. Each record has a key of padding bytes.
 func (p *partition) build(records, padding int, o batch.BuilderOptions) batch.Batch {
 	o.BaseOffset = p.end
 	b := batch.NewBuilder(o)
@@ -78,13 +79,13 @@ func (p *partition) transact(records int, commits bool) {
 	p.add(marker)
 }
 
-// compact takes records out of the batches that have them.
-func (p *partition) compact(gone ...batch.Offset) {
+// compact removes the records at the given offsets.
+func (p *partition) compact(removed ...batch.Offset) {
 	var kept []batch.Batch
 	for _, b := range p.batches {
 		var keep []bool
 		_ = dispatch.EachRecord(b, func(offset batch.Offset, _ batch.Record) {
-			keep = append(keep, !slices.Contains(gone, offset))
+			keep = append(keep, !slices.Contains(removed, offset))
 		})
 		if slices.Contains(keep, true) {
 			r := must(batch.NewReader(b, 1<<20))
@@ -95,24 +96,24 @@ func (p *partition) compact(gone ...batch.Offset) {
 	p.batches = kept
 }
 
-// cut loses the batches from an offset on.
-func (p *partition) cut(end batch.Offset) {
+// truncate removes the batches at and after end.
+func (p *partition) truncate(end batch.Offset) {
 	p.batches, p.end = slices.DeleteFunc(p.batches, func(b batch.Batch) bool { return b.BaseOffset() >= end }), end
 }
 
 var errNotLeader = errors.New("not the leader")
 
-// ledLog is a partition as one node has it in one epoch.
-type ledLog struct {
+// leaderLog implements dispatch.Log for one broker and leader epoch.
+type leaderLog struct {
 	p     *partition
 	n     *node
 	epoch batch.LeaderEpoch
 }
 
-func (l *ledLog) Topic() string                     { return topicName }
-func (l *ledLog) LeaderEpoch() batch.LeaderEpoch    { return l.epoch }
-func (l *ledLog) Settings(string) dispatch.Settings { return l.n.w.settings }
-func (l *ledLog) First(string) (batch.Offset, error) {
+func (l *leaderLog) Topic() string                     { return topicName }
+func (l *leaderLog) LeaderEpoch() batch.LeaderEpoch    { return l.epoch }
+func (l *leaderLog) Settings(string) dispatch.Settings { return l.n.w.settings }
+func (l *leaderLog) First(string) (batch.Offset, error) {
 	if l.p.onFirst != nil {
 		l.p.onFirst()
 	}
@@ -122,27 +123,27 @@ func (l *ledLog) First(string) (batch.Offset, error) {
 	return l.p.start, nil
 }
 
-func (l *ledLog) EpochEnd(e batch.LeaderEpoch) batch.Offset { return l.p.epochEnds[e] }
+func (l *leaderLog) EpochEnd(e batch.LeaderEpoch) batch.Offset { return l.p.epochEnds[e] }
 
-func (l *ledLog) Start() batch.Offset         { return l.p.start }
-func (l *ledLog) Served(int, int)             {}
-func (l *ledLog) Unwatch(w *progress.Watcher) { l.p.watchers.Remove(w) }
+func (l *leaderLog) Start() batch.Offset         { return l.p.start }
+func (l *leaderLog) Served(int, int)             {}
+func (l *leaderLog) Unwatch(w *progress.Watcher) { l.p.watchers.Remove(w) }
 
-// End stays where it was for a leader that was replaced: it gets no more records.
-func (l *ledLog) End(bool) batch.Offset {
+// End does not advance for a deposed leader, which receives no more records.
+func (l *leaderLog) End(bool) batch.Offset {
 	if l.epoch < l.p.epoch {
 		return l.EpochEnd(l.epoch)
 	}
 	return l.p.end
 }
 
-func (l *ledLog) Watch(w *progress.Watcher, above batch.Offset) {
+func (l *leaderLog) Watch(w *progress.Watcher, above batch.Offset) {
 	if l.p.watchers.Add(w, above); l.End(false) > above {
 		w.Wake()
 	}
 }
 
-func (l *ledLog) Check() error {
+func (l *leaderLog) Check() error {
 	l.n.w.fence.Load()
 	if l.n.leads[l.p.key.Index] != l.epoch {
 		return errNotLeader
@@ -150,7 +151,7 @@ func (l *ledLog) Check() error {
 	return nil
 }
 
-func (l *ledLog) Read(
+func (l *leaderLog) Read(
 	dst []byte, from batch.Offset, maxBytes int, isCommitted bool,
 ) (_ []byte, aborted []dispatch.Aborted, _ error) {
 	l.p.reads.Add(1)

@@ -7,54 +7,59 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// Clients fetch hundreds of records at once, from several brokers, and work through them in order.
-// So when a member finishes a record, the locks start again of the records that it got at the same
-// time or later. Older locks are not renewed: a job that hangs must expire, although its worker
-// goes on with newer ones.
+// This file renews acquisition locks automatically. Clients fetch hundreds of records at once, from
+// several brokers, and process them in order. When a member finishes a record, the brokers
+// therefore renew the locks of the records that it received at the same time or later. Older locks
+// are not renewed, because a job that hangs must expire even if its worker continues with newer
+// jobs.
 
 const (
-	// renewalsPerLock is how often in one lock duration the progress of a member is acted on. A member
-	// that acknowledges sooner than that after the delivery causes no work at all.
+	// renewalsPerLock is how often per lock duration a member's progress renews its locks. A member
+	// that acknowledges within that fraction of the lock duration causes no renewal work.
 	renewalsPerLock = 16
-	// orderSlack is by how much two responses may overtake each other on their way to a member.
+	// orderSlack allows for responses that reach a member out of order by up to this time.
 	orderSlack = time.Second
-	// idleConnection is after how long without a request a client may close a connection as idle.
+	// idleConnection is the time without requests after which a client may close a connection as idle.
 	idleConnection = 10 * time.Second
 )
 
-// Progress says that a member has just finished a record that it had held for a time.
+// Progress tells other brokers that a member has just finished a record, which it had held for
+// HeldFor.
 type Progress struct {
 	Member  string        `json:"member"`
 	HeldFor time.Duration `json:"held_for"`
-	// HasMore says that the member still holds records of the sender that are at least as old.
+	// HasMore means that the member still holds records from the sending broker that were delivered no
+	// later than the finished record.
 	HasMore bool `json:"has_more"`
 }
 
-// progressLocked acts on an acknowledgement at this node.
+// progressLocked handles an acknowledgement received by this broker. It renews the member's locks
+// and notifies the other brokers if a renewal is due, or if Progress.HasMore has become false.
 func (g *group) progressLocked(s *session, heldFor, lock time.Duration, at ledger.Moment) {
 	s.busyUntil = 0
 	isDue := min(heldFor, at.Running-s.renewedAt) >= lock/renewalsPerLock
-	if !isDue && !s.hasMoreHere || mutant.On(mutant.ShareProgressIgnored) {
+	if !isDue && !s.hasMoreLocal || mutant.On(mutant.ShareProgressIgnored) {
 		return
 	}
-	if s.hasMoreHere = s.holdsSince(at.Running - heldFor); isDue || !s.hasMoreHere {
+	if s.hasMoreLocal = s.holdsSince(at.Running - heldFor); isDue || !s.hasMoreLocal {
 		s.renewedAt = at.Running
 		s.renew(heldFor, at)
-		g.d.o.Host.Announce(g.id, Progress{s.member, heldFor, s.hasMoreHere})
+		g.d.o.Host.Announce(g.id, Progress{s.member, heldFor, s.hasMoreLocal})
 	}
 }
 
-// holdsSince says whether the member has a record that it got at a running time or earlier.
+// holdsSince reports whether the member holds a record that was delivered at or before since, a
+// monotonic time.
 func (s *session) holdsSince(since time.Duration) bool {
 	p := s.oldest()
 	if p == nil {
 		return false
 	}
-	first, _ := p.queue.ledger.FirstSent(s.holder)
+	first, _ := p.queue.ledger.FirstSent(s.owner)
 	return first <= since
 }
 
-// NoteProgress acts on an acknowledgement at another node.
+// HandleProgress renews a member's locks after it has acknowledged a record at another broker.
 func (d *Dispatcher) NoteProgress(group string, p Progress) {
 	lock := d.o.Host.Settings(group).Lock
 	g := d.lock(group)
@@ -64,28 +69,29 @@ func (d *Dispatcher) NoteProgress(group string, p Progress) {
 	defer g.unlock()
 	at := d.now()
 	if s := g.mu.sessions[p.Member]; s != nil && s.renew(min(max(p.HeldFor, 0), at.Running), at) {
-		// This ends before the renewed locks do, whose expiry would count as a failure.
-		s.busyUntil, s.hasMoreElsewhere = at.Running+lock-lock/renewalsPerLock, p.HasMore
+		// busyUntil ends before the renewed locks expire, because an expiry counts as a failed attempt.
+		s.busyUntil, s.hasMoreRemote = at.Running+lock-lock/renewalsPerLock, p.HasMore
 	}
 }
 
-// renew says whether it has renewed any lock.
+// renew renews the locks of the records delivered within the last heldFor plus orderSlack. It
+// reports whether there were any.
 func (s *session) renew(heldFor time.Duration, at ledger.Moment) (hasRenewed bool) {
 	for _, p := range s.order {
-		if p.holds() && p.queue.ledger.RenewSince(s.holder, at.Running-heldFor-orderSlack, at) {
+		if p.holds() && p.queue.ledger.RenewSince(s.owner, at.Running-heldFor-orderSlack, at) {
 			hasRenewed = true
 		}
 	}
 	return hasRenewed
 }
 
-// endUnlessBusyLocked ends a session without connections, unless the client has probably closed
-// them as idle while it works through the records of another broker. Such a session lasts as long
-// as that work is announced.
+// endUnlessBusyLocked ends a session that has no connections left. It makes an exception if the
+// client has probably closed an idle connection while it processes another broker's records. Such a
+// session lasts as long as the other broker keeps reporting progress.
 func (g *group) endUnlessBusyLocked(s *session) {
 	switch now := g.d.now().Running; {
-	case s.isOver || len(s.connections) > 0:
-	case now >= s.busyUntil || now-s.heardAt < idleConnection:
+	case s.isEnded || len(s.connections) > 0:
+	case now >= s.busyUntil || now-s.lastRequestAt < idleConnection:
 		g.endLocked(s, false)
 	default:
 		s.stopLingering()

@@ -11,77 +11,93 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// doubtAfter is after how long without a word from the coordinator a queue asks whether its tenure
-// lasts. One that has nothing to store would not hear of a reset otherwise.
-const doubtAfter = 5 * time.Second
+// tokenCheckAfter is the time without a request to the coordinator after which a queue checks that
+// its fencing token is still valid. A queue with no changes to store would otherwise never learn of
+// an offset reset.
+const tokenCheckAfter = 5 * time.Second
 
-// queue is one partition of one group, from the claim of its state to the end of that tenure. But
-// for its first fields it belongs to the group's lock.
+// queue is the state of one partition for one share group: Kafka's share-partition.
+//
+// A new queue first claims the partition from the group coordinator, which returns the stored state
+// and a fencing token. From that state the queue builds its ledger, the in-memory table of
+// unfinished records. Requests change the ledger, and the group's writer goroutine sends the
+// changes to the coordinator. The queue is dropped when the leader epoch ends, when the coordinator
+// rejects the token, or when it has neither sessions nor work. A dropped queue is never reused.
+//
+// group.mu guards sessions and all fields after it.
 type queue struct {
 	partition share.Partition
 	log       Log
-	// turn is held by who reads for a member, so that not several read the same records for one.
-	turn lockorder.Mutex[lockorder.ShareTurn]
-	// first is where the group begins if it is new here, once that is found. It is the writer's.
-	first batch.Offset
+	// readMu is held while a fetch reads the log and acquires records. Without it, several fetches
+	// would read the same records although only one can acquire them.
+	readMu lockorder.Mutex[lockorder.ShareTurn]
+	// initialOffset caches Log.InitialOffset, or is NoOffset. Only the writer goroutine uses it.
+	initialOffset batch.Offset
 
-	places  map[*place]struct{}
-	sharers int // of them, those that are fetched
+	sessions map[*sessionPartition]struct{}
+	sharers  int // number of sessions that currently fetch the partition
 
-	// former is the epoch whose end the claim is to name, and claimPause how long it waited last.
-	former     batch.LeaderEpoch
-	claimPause time.Duration
+	// prevEpoch is the leader epoch whose end offset the coordinator has asked for. claimBackoff is
+	// the latest delay between attempts to claim the partition.
+	prevEpoch    batch.LeaderEpoch
+	claimBackoff time.Duration
 
 	// ledger is nil until the claim is granted.
-	ledger        *ledger.Ledger
-	settings      Settings
-	tenure, round share.Token
-	hasTotals     bool  // the coordinator keeps them
-	bytes         int64 // of the ledger, as the dispatcher has counted them
-	// recordBytes and batchBytes are what a record and a batch took at the last read; 0 before it.
+	ledger            *ledger.Ledger
+	settings          Settings
+	token, stateEpoch share.Token
+	hasTotals         bool  // the coordinator's version stores share.Totals
+	bytes             int64 // ledger memory included in Dispatcher.bytes
+	// recordBytes and batchBytes are the average sizes in the last read, or 0 before the first read.
 	recordBytes, batchBytes int
 
-	// serial is that of the last change that was taken from the ledger, and durable that of the last
-	// one that is. After one of unknown fate the next is whole.
-	serial, durable  uint64
-	isWhole          bool
-	isDoubted        bool
-	heardAt          time.Duration // from the coordinator
-	isPending        bool
-	isAsking         bool // it is in the exchange that is under way
-	isBurying        bool
-	hasFailedBurying bool // for so long that it is left until a member or a visit comes
-	isVisited        bool // it is to be claimed even without members
+	// serial is the serial number of the last change collected from the ledger. durable is that of the
+	// last change that the coordinator has stored.
+	serial, durable uint64
+	// needsSnapshot makes the next change carry the full state, because the outcome of the previous
+	// change is unknown.
+	needsSnapshot bool
+	// needsCheck means that the coordinator must be asked whether the fencing token is valid.
+	needsCheck      bool
+	checkedAt       time.Duration // time of the last request to the coordinator
+	isPending       bool
+	isInFlight      bool // part of the exchange in progress
+	isDeadLettering bool
+	// deadLettersStalled means that writes of dead letters still fail at the maximum backoff. They are
+	// then retried only while a session uses the queue, or after a Visit.
+	deadLettersStalled bool
+	isVisited          bool // claim the partition even without sessions
 
-	reportAt, fullLogAt time.Duration // from when on the next such log line may be written
+	reportAt, fullLogAt time.Duration // earliest times of the next warnings; see report.go
 
 	timer   clock.Timer
-	armedAt time.Duration // for which the timer is armed, or 0
-	// dropped is why the queue is no more. All its locks are gone then.
+	armedAt time.Duration // when the timer fires, or 0
+	// dropped is the reason why the queue was dropped, or nil. Dropping ends all acquisition locks.
 	dropped error
 }
 
-// wake has the fetches look again that wait for the queue.
+// wake makes the fetches that wait for this queue poll again.
 func (q *queue) wake() {
-	for p := range q.places {
+	for p := range q.sessions {
 		if p.isFetched {
 			p.session.wake()
 		}
 	}
 }
 
-// ticket returns the serial with which all will be durable that has happened so far.
-func (q *queue) ticket() uint64 {
+// targetSerial returns the value that q.durable must reach for all changes so far to be durable.
+func (q *queue) targetSerial() uint64 {
 	if q.ledger.IsDirty() {
 		return q.serial + 1
 	}
 	return q.serial
 }
 
-// attachLocked gives a place the queue of its partition, which is opened if there is none.
-func (g *group) attachLocked(p *place, at ledger.Moment) error {
-	if err := p.refusal; err != nil {
-		p.refusal = nil
+// attachLocked links p to the queue of its partition, creating the queue if needed. If the last
+// claim failed, it returns that error once instead.
+func (g *group) attachLocked(p *sessionPartition, at ledger.Moment) error {
+	if err := p.claimErr; err != nil {
+		p.claimErr = nil
 		return err
 	}
 	q, err := g.queueLocked(p.partition, at)
@@ -89,16 +105,16 @@ func (g *group) attachLocked(p *place, at ledger.Moment) error {
 		return err
 	}
 	if p.queue == nil {
-		p.queue, q.places[p], q.isDoubted = q, struct{}{}, true
+		p.queue, q.sessions[p], q.needsCheck = q, struct{}{}, true
 		q.sharers++
 	}
-	g.confirmLocked(q, at)
+	g.checkTokenLocked(q, at)
 	return nil
 }
 
-// Visit does the work of a partition that needs no member: it writes the dead letters, drops the
-// records that retention has deleted, and frees those that a former leader had handed out. It does
-// not wait, and is cheap to repeat.
+// Visit starts the maintenance of a partition, even if no member fetches it. The maintenance writes
+// dead letters, drops the records that retention has deleted, and releases the records acquired
+// under a previous leader. Visit does not block and is cheap to repeat.
 func (d *Dispatcher) Visit(group string, p share.Partition) error {
 	g := d.lock(group)
 	if g == nil {
@@ -110,9 +126,9 @@ func (d *Dispatcher) Visit(group string, p share.Partition) error {
 	if err != nil {
 		return err
 	}
-	q.isVisited, q.hasFailedBurying = !mutant.On(mutant.ShareVisitIgnored), false
-	g.confirmLocked(q, at)
-	g.tendLocked(q, at)
+	q.isVisited, q.deadLettersStalled = !mutant.On(mutant.ShareVisitIgnored), false
+	g.checkTokenLocked(q, at)
+	g.reconcileLocked(q, at)
 	return nil
 }
 
@@ -126,20 +142,24 @@ func (g *group) queueLocked(p share.Partition, at ledger.Moment) (*queue, error)
 		return nil, err
 	}
 	g.mu.queues[p] = &queue{
-		partition: p, log: log, first: batch.NoOffset, former: batch.NoLeaderEpoch,
-		places: map[*place]struct{}{}, isDoubted: true,
+		partition: p, log: log, initialOffset: batch.NoOffset, prevEpoch: batch.NoLeaderEpoch,
+		sessions: map[*sessionPartition]struct{}{}, needsCheck: true,
 	}
 	return g.mu.queues[p], nil
 }
 
-// confirmLocked has a queue claimed, or its claim confirmed if that is in doubt.
-func (g *group) confirmLocked(q *queue, at ledger.Moment) {
-	if q.isDoubted = q.isDoubted || at.Running-q.heardAt >= doubtAfter; q.isDoubted && !q.isAsking {
-		g.pendLocked(q)
+// checkTokenLocked schedules the claim of a new queue, or a check of the fencing token if one is
+// due.
+func (g *group) checkTokenLocked(q *queue, at ledger.Moment) {
+	if q.needsCheck = q.needsCheck || at.Running-q.checkedAt >= tokenCheckAfter; q.needsCheck &&
+		!q.isInFlight {
+		g.scheduleWriteLocked(q)
 	}
 }
 
-// refreshLocked brings a queue up to the moment, or drops it if its leader epoch is over.
+// refreshLocked applies the current settings, expired locks and backoffs, and the log start offset
+// to a queue. It drops the queue if the leader epoch has ended. It returns an error if the queue is
+// dropped.
 func (g *group) refreshLocked(q *queue, at ledger.Moment) error {
 	if q.dropped != nil {
 		return q.dropped
@@ -155,13 +175,15 @@ func (g *group) refreshLocked(q *queue, at ledger.Moment) error {
 	q.ledger.Configure(q.settings.Rules)
 	if hasFreed := q.ledger.Tick(at); q.ledger.Trim(q.log.Start(), at) || hasFreed {
 		q.wake()
-		g.tendLocked(q, at)
+		g.reconcileLocked(q, at)
 	}
 	return q.dropped
 }
 
-// tendLocked does what follows from a change of a queue.
-func (g *group) tendLocked(q *queue, at ledger.Moment) {
+// reconcileLocked starts the work that follows from a change of the queue. It updates the metrics,
+// schedules the write to the coordinator, starts the dead-letter goroutine and sets the timer. It
+// drops the queue if it is no longer needed.
+func (g *group) reconcileLocked(q *queue, at ledger.Moment) {
 	if q.dropped != nil {
 		return
 	}
@@ -171,38 +193,39 @@ func (g *group) tendLocked(q *queue, at ledger.Moment) {
 		q.bytes = l.Bytes()
 		g.reportLocked(q, at)
 		if l.IsDirty() {
-			g.pendLocked(q)
+			g.scheduleWriteLocked(q)
 		}
-		if l.HasDead() && !q.isBurying && (len(q.places) > 0 || !q.hasFailedBurying) {
-			q.isBurying = g.d.spawn(func() { g.bury(q) })
+		if l.HasDead() && !q.isDeadLettering && (len(q.sessions) > 0 || !q.deadLettersStalled) {
+			q.isDeadLettering = g.d.spawn(func() { g.deadLetterLoop(q) })
 		}
 		g.armLocked(q, at)
 	}
-	// Without members nothing happens in it, and the coordinator has all that there is to know.
+	// A queue without sessions can be dropped once the coordinator has stored all its changes.
 	hasWork := q.isVisited
 	if q.ledger != nil {
-		hasWork = q.durable < q.ticket() || q.isBurying
+		hasWork = q.durable < q.targetSerial() || q.isDeadLettering
 	}
-	if len(q.places) == 0 && !hasWork {
+	if len(q.sessions) == 0 && !hasWork {
 		g.dropLocked(q, ErrFenced)
 	}
 }
 
-func (g *group) pendLocked(q *queue) {
+// scheduleWriteLocked adds q to the queues that the writer goroutine sends to the coordinator.
+func (g *group) scheduleWriteLocked(q *queue) {
 	if !q.isPending {
 		q.isPending, g.mu.pending = true, append(g.mu.pending, q)
 	}
 }
 
-// armLocked has the queue looked at when its next lock or backoff ends.
+// armLocked sets the queue's timer for the next lock expiry or end of a retry backoff.
 func (g *group) armLocked(q *queue, at ledger.Moment) {
 	if wait, ok := q.ledger.NextTick(at); ok {
 		g.setTimerLocked(q, at, min(max(wait, 1), time.Hour))
 	}
 }
 
-// setTimerLocked has a queue looked at after a time, or claimed then if it has no ledger. A timer
-// that fires earlier is left as it is.
+// setTimerLocked refreshes the queue after wait, or retries its claim then if it has no ledger. A
+// timer that is already set to fire earlier stays unchanged.
 func (g *group) setTimerLocked(q *queue, at ledger.Moment, wait time.Duration) {
 	if q.armedAt != 0 && q.armedAt <= at.Running+wait {
 		return
@@ -216,22 +239,23 @@ func (g *group) setTimerLocked(q *queue, at ledger.Moment, wait time.Duration) {
 		defer g.unlock()
 		at := g.d.now()
 		q.armedAt = 0
-		// A queue that is dropped has woken its members.
-		if g.refreshLocked(q, at) == nil && q.ledger == nil && !q.isAsking {
-			g.pendLocked(q)
+		// An error needs no handling here: dropping the queue has woken its fetches.
+		if g.refreshLocked(q, at) == nil && q.ledger == nil && !q.isInFlight {
+			g.scheduleWriteLocked(q)
 		}
-		g.tendLocked(q, at)
+		g.reconcileLocked(q, at)
 	})
 }
 
-// dropLocked ends a queue. Its places get another one with their next fetch, if there can be one.
+// dropLocked removes a queue from the group. Its sessions try to open a new queue on their next
+// fetch.
 func (g *group) dropLocked(q *queue, reason error) {
 	if q.dropped != nil {
 		return
 	}
 	q.dropped = reason
 	q.wake()
-	for p := range q.places {
+	for p := range q.sessions {
 		p.queue = nil
 	}
 	if q.timer != nil {
@@ -240,10 +264,10 @@ func (g *group) dropLocked(q *queue, reason error) {
 	g.flushReportLocked(q)
 	g.d.bytes.Add(-q.bytes)
 	delete(g.mu.queues, q.partition)
-	g.settleLocked()
+	g.notifyWaitersLocked()
 }
 
-func (g *group) settleLocked() {
-	close(g.mu.settled)
-	g.mu.settled = make(chan struct{})
+func (g *group) notifyWaitersLocked() {
+	close(g.mu.writeDone)
+	g.mu.writeDone = make(chan struct{})
 }

@@ -11,19 +11,19 @@ import (
 // quiescePoll is how often Quiesce checks for outstanding acknowledgements.
 const quiescePoll = 5 * time.Millisecond
 
-// quiescence is one call of Quiesce.
+// quiescence identifies one active call of Quiesce and the partitions that it has paused.
 type quiescence struct{ pick func(share.Partition) bool }
 
-// Quiesce prepares an orderly change of leader, which ends all locks. Until resume is called, no
-// records of the picked partitions are handed out. Quiesce returns when none of them is held and
-// all acknowledgements are durable, or when ctx ends. pick must not block.
+// Quiesce prepares a leadership transfer, which ends all acquisition locks. It pauses delivery from
+// the partitions that pick selects until resume is called. It returns when those partitions have no
+// acquired records and all acknowledgements are durable, or when ctx ends. pick must not block.
 func (d *Dispatcher) Quiesce(ctx context.Context, pick func(share.Partition) bool) (resume func()) {
 	own := &quiescence{pick}
 	d.editQuiesced(func(all []*quiescence) []*quiescence { return append(all, own) })
 	for isBusy := true; isBusy; isBusy = isBusy && ctx.Err() == nil && d.sleep(quiescePoll) {
 		isBusy = false
 		d.eachQueue(pick, func(q *queue) {
-			isBusy = isBusy || q.log.Check() == nil && (q.ledger.Held() > 0 || q.durable < q.ticket())
+			isBusy = isBusy || q.log.Check() == nil && (q.ledger.Held() > 0 || q.durable < q.targetSerial())
 		})
 	}
 	return func() {

@@ -11,16 +11,17 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 )
 
-// reportEvery limits the log lines of a queue about dropped and late records. The records in
-// between are gathered for the next line. fullEvery limits the lines about a reached limit.
+// reportEvery is the minimum interval between a queue's warnings about dropped records and late
+// acknowledgements. Events in between are collected for the next warning. fullEvery is the minimum
+// interval between warnings that the ledger is full.
 const reportEvery, fullEvery = time.Second, time.Minute
 
-// reportLocked logs what an operator should know of a queue, or arms its timer for that.
+// reportLocked logs the queue's pending warnings, or sets its timer if they are rate-limited.
 func (g *group) reportLocked(q *queue, at ledger.Moment) {
 	if q.ledger.IsFull() && at.Running >= q.fullLogAt {
 		q.fullLogAt = at.Running + fullEvery
-		g.logger(q).Warn("a share group gets no fresh jobs from a partition, because too many wait for"+
-			" a retry or a dead letter; fix the cause of the failures, or add partitions",
+		g.logger(q).Warn("a share group receives no new jobs from a partition because too many are "+
+			"waiting for a retry or a dead letter; fix the cause of the failures, or add partitions",
 			zap.Int("limit", q.settings.WaitingMax))
 	}
 	switch {
@@ -45,8 +46,8 @@ func (g *group) flushReportLocked(q *queue) {
 		}
 	}
 	if r.Late.Records > 0 {
-		log.Warn("jobs were accepted after their locks had ended, so they may run again or be dead"+
-			" letters", offsetsField(r.Late), zap.Int64("records", r.Late.Records),
+		log.Warn("jobs were accepted after their locks had expired, so they may run again or become "+
+			"dead letters", offsetsField(r.Late), zap.Int64("records", r.Late.Records),
 			zap.String("remedy", "acknowledge sooner, renew, or raise share.record.lock.duration.ms"))
 	}
 }
@@ -56,7 +57,7 @@ func (g *group) logger(q *queue) *zap.Logger {
 		zap.Int32("partition", q.partition.Index))
 }
 
-// offsetsField writes offsets such as "3,7-9".
+// offsetsField formats offsets as a log field such as "3,7-9".
 func offsetsField(o ledger.Offsets) zap.Field {
 	parts := make([]string, len(o.Ranges))
 	for i, r := range o.Ranges {

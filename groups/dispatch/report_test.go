@@ -12,7 +12,7 @@ import (
 )
 
 // wantLogged compares the offsets and reasons of the log lines that contain a text.
-func (w *world) wantLogged(text string, want ...string) {
+func (w *harness) wantLogged(text string, want ...string) {
 	w.t.Helper()
 	var got []string
 	for _, line := range w.logs.FilterMessageSnippet(text).All() {
@@ -28,19 +28,19 @@ func (w *world) wantLogged(text string, want ...string) {
 func TestDroppedJobsAreCountedAndLogged(t *testing.T) {
 	s := defaults()
 	s.DeliveryLimit = 2
-	inWorld(t, s, func(w *world) {
+	withHarness(t, s, func(w *harness) {
 		m, p := w.joined(1)[0], w.parts[0]
 		p.produce(7)
 		m.fetch(7, "0-6:1")
 		for _, offset := range []batch.Offset{0, 1, 2, 4} {
-			m.say(ledger.Reject, offset, offset)
+			m.ack(ledger.Reject, offset, offset)
 		}
-		m.say(ledger.Release, 5, 6)
+		m.ack(ledger.Release, 5, 6)
 		p.compact(5)
 		m.fetch(7, "6-6:2")
-		m.say(ledger.Release, 6, 6)
+		m.ack(ledger.Release, 6, 6)
 		w.wantLogged("dropped", "0 rejected")
-		w.pass(time.Second)
+		w.advance(time.Second)
 		w.wantLogged("dropped", "0 rejected", "1-2,4 rejected", "6 delivery_limit", "5 compaction")
 		counted, stored := w.nodes[0].d.Metrics().Groups[groupID], w.progress(p).Totals
 		if counted.Dropped != [share.DropReasons]int64{4, 1, 0, 1} || stored.Dropped != 6 || stored.LastDrop.Offset != 6 {
@@ -52,18 +52,18 @@ func TestDroppedJobsAreCountedAndLogged(t *testing.T) {
 func TestAVisitDoesTheWorkThatNeedsNoMember(t *testing.T) {
 	s := defaults()
 	s.Buries, s.Backoff = true, ledger.Backoff{FirstMs: 3_600_000, Factor: 1}
-	inWorld(t, s, func(w *world) {
+	withHarness(t, s, func(w *harness) {
 		m, p := w.joined(1)[0], w.parts[0]
 		p.produce(10)
 		p.produce(10)
 		m.fetch(4, "0-3:1")
-		w.refuse = func(batch.Batch) error { return errNotLeader }
-		m.say(ledger.Reject, 0, 0)
-		m.say(ledger.Release, 1, 2)
+		w.rejectLetters = func(batch.Batch) error { return errNotLeader }
+		m.ack(ledger.Reject, 0, 0)
+		m.ack(ledger.Release, 1, 2)
 		w.nodes[0].crash()
-		w.refuse, p.start = nil, 10
+		w.rejectLetters, p.start = nil, 10
 		must(0, w.nodes[0].d.Visit(groupID, p.key))
-		w.pass(time.Second)
+		w.advance(time.Second)
 		got := w.progress(p)
 		if len(w.letters) != 1 || got.State.Start() != 10 || got.Totals.Dropped != 9 || got.Totals.DeadLettered != 1 {
 			t.Errorf("the partition is at %+v, and the dead letters are %+v", got, w.letters)
@@ -75,13 +75,13 @@ func TestAVisitDoesTheWorkThatNeedsNoMember(t *testing.T) {
 func TestALateAcceptIsCountedAndLogged(t *testing.T) {
 	s := defaults()
 	s.Buries, s.DeliveryLimit = true, 2
-	inWorld(t, s, func(w *world) {
+	withHarness(t, s, func(w *harness) {
 		m := w.joined(1)[0]
 		w.parts[0].produce(1)
-		for range 2 { // The first one is refused. The second lies below the start, and is not.
+		for range 2 { // The first acceptance fails. The second is below the start offset and returns no error.
 			m.await(1)
-			w.pass(s.Lock)
-			m.do(saying(ledger.Accept, 0, 0))
+			w.advance(s.Lock)
+			m.do(ackRequest(ledger.Accept, 0, 0))
 		}
 		w.wantLogged("accepted after", "0 <nil>", "0 <nil>")
 		if got := w.nodes[0].d.Metrics().Groups[groupID]; got.Late != 2 || got.Accepted != 0 || got.Buried != 1 {
@@ -93,14 +93,14 @@ func TestALateAcceptIsCountedAndLogged(t *testing.T) {
 func TestAReachedLimitIsReported(t *testing.T) {
 	s := defaults()
 	s.WaitingMax, s.Backoff = 50, ledger.Backoff{FirstMs: 1000, Factor: 1}
-	inWorld(t, s, func(w *world) {
+	withHarness(t, s, func(w *harness) {
 		m := w.joined(1)[0]
 		w.parts[0].produce(200)
 		m.fetch(100, "0-99:1")
-		m.say(ledger.Release, 0, 99)
+		m.ack(ledger.Release, 0, 99)
 		m.fetch(100, "100-149:1")
 		m.fetch(100, "")
-		w.wantLogged("no fresh jobs", "<nil> <nil>")
+		w.wantLogged("no new jobs", "<nil> <nil>")
 		if got := w.nodes[0].d.Metrics().Groups[groupID].Full; got != 1 {
 			t.Errorf("%d partitions are full", got)
 		}

@@ -14,50 +14,58 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// The epochs with which a session is opened and closed. Each request in between has the next one.
+// These session epochs open and close a share session. Each request in between increments the
+// epoch.
 const (
 	OpenEpoch  int32 = 0
 	CloseEpoch int32 = -1
 )
 
-// session is one member at this node. What it holds it loses with the session, which ends when the
-// last of its connections does.
+// session is a share session: the state of one member at this broker. It remembers the partitions
+// that the member fetches, so that requests list only changes, and it owns the member's acquisition
+// locks.
+//
+// A session ends when the member closes it or its last connection closes (see endUnlessBusyLocked
+// for an exception). Its records then become available to other members. group.mu guards all
+// fields.
 type session struct {
 	member string
-	holder ledger.Holder
-	epoch  int32 // of the next request
-	// connections have what stops the watch on each.
+	owner  ledger.Holder
+	epoch  int32 // expected in the next request
+	// connections maps each connection to the function that unregisters its disconnect callback.
 	connections map[context.Context]func() bool
-	places      map[share.Partition]*place
-	// order has the same places. Each fetch begins one further, so that none is always last. The
-	// first begins anywhere: a job that kills each session must not always be the one fetched ahead,
-	// for which another is blamed.
-	order  []*place
-	turn   int
-	parked *progress.Watcher // of the fetch that waits, if one does
-	sentAt time.Duration     // when it was last given records
-	isOver bool
+	partitions  map[share.Partition]*sessionPartition
+	// order lists the values of partitions. Each fetch starts one element later, at index rotation, so
+	// that no partition starves. The first fetch starts at a random index. Otherwise a job that
+	// crashes every worker could always arrive as a prefetch, and another job would be blamed for each
+	// crash.
+	order    []*sessionPartition
+	rotation int
+	parked   *progress.Watcher // wakes the waiting fetch; nil if there is none
+	sentAt   time.Duration     // time of the last delivery
+	isEnded  bool
 
-	heardAt   time.Duration // of its last request
-	renewedAt time.Duration // when its progress here last renewed locks
-	// busyUntil is until when the member counts as working on older records from another broker.
+	lastRequestAt time.Duration
+	renewedAt     time.Duration // when an acknowledgement at this broker last renewed locks
+	// Until busyUntil, the member is assumed to be processing older records from another broker.
 	busyUntil time.Duration
-	// hasMoreHere and hasMoreElsewhere are the last Progress.HasMore that was sent and received.
-	hasMoreHere, hasMoreElsewhere bool
+	// hasMoreLocal is the last Progress.HasMore sent, and hasMoreRemote the last one received.
+	hasMoreLocal, hasMoreRemote bool
 
 	lingering clock.Timer // ends a session without connections
-	lastAcked *place
+	lastAcked *sessionPartition
 }
 
-// place is one partition of a session.
-type place struct {
+// sessionPartition links a session to the queue of one partition.
+type sessionPartition struct {
 	session   *session
 	partition share.Partition
-	// isFetched is false once the member has forgotten the partition; it may still hold records.
+	// isFetched is false once a request has listed the partition as forgotten. The member may still
+	// hold records of it.
 	isFetched bool
-	queue     *queue // nil until there is one
-	refusal   error  // of the coordinator, which the member has not heard yet
-	// hasAcked says that the member has finished a record of the partition.
+	queue     *queue // nil until attached, and after the queue is dropped
+	claimErr  error  // error of a failed claim, not yet reported to the member
+	// hasAcked means that the member has finished a record of the partition.
 	hasAcked bool
 }
 
@@ -67,20 +75,22 @@ func (s *session) wake() {
 	}
 }
 
-// enterLocked returns the session of a request, and counts the request.
-func (g *group) enterLocked(r *Request) (s *session, err error) {
+// sessionForLocked finds or opens the session of a request, and checks and increments its epoch. It
+// wakes a fetch that is still waiting in the session, because the request supersedes it.
+func (g *group) sessionForLocked(r *Request) (s *session, err error) {
 	s = g.mu.sessions[r.Member]
 	switch {
 	case r.Epoch == OpenEpoch && !r.IsFetch:
-		return nil, fmt.Errorf("%w: only a fetch opens one", ErrSessionEpoch)
+		return nil, fmt.Errorf("%w: only a fetch can open a session", ErrSessionEpoch)
 	case r.Epoch == OpenEpoch:
 		if s, err = g.openLocked(s, r); err != nil {
 			return nil, err
 		}
 	case s == nil:
-		return nil, fmt.Errorf("%w of member %q; open one with epoch 0", ErrNoSession, r.Member)
+		return nil, fmt.Errorf("%w for member %q; open a session with epoch 0", ErrNoSession, r.Member)
 	case r.Epoch != s.epoch && r.Epoch != CloseEpoch:
-		return nil, fmt.Errorf("%w: %d, and member %q is at %d", ErrSessionEpoch, r.Epoch, r.Member,
+		return nil, fmt.Errorf("%w: got %d, but member %q is at epoch %d", ErrSessionEpoch, r.Epoch,
+			r.Member,
 			s.epoch)
 	}
 	s.epoch = s.epoch%math.MaxInt32 + 1
@@ -93,12 +103,13 @@ func (g *group) enterLocked(r *Request) (s *session, err error) {
 	return s, nil
 }
 
-// openLocked lets a member that opens a session on its old connection keep its records, as in
-// Kafka. On another one it has given up the old connection, and all that it had there.
+// openLocked opens a session. old is the member's existing session, or nil. A member that reopens
+// its session on the same connection keeps its records, as in Kafka. A member that uses a new
+// connection has abandoned the old session, which ends.
 func (g *group) openLocked(old *session, r *Request) (*session, error) {
 	if old != nil && old.connections[r.Connection] != nil {
 		for _, p := range old.order {
-			p.fetch(false)
+			p.setFetched(false)
 		}
 		old.epoch = OpenEpoch
 		return old, nil
@@ -106,16 +117,17 @@ func (g *group) openLocked(old *session, r *Request) (*session, error) {
 	if old != nil {
 		g.endLocked(old, false)
 	}
-	if most := int64(g.d.o.SessionsMax); g.d.sessions.Add(1) > most || g.d.life.Err() != nil {
+	if limit := int64(g.d.o.SessionsMax); g.d.sessions.Add(1) > limit || g.d.ctx.Err() != nil {
 		g.d.sessions.Add(-1)
-		return nil, fmt.Errorf("%w: %d are open; raise --group-share-max-share-sessions",
-			ErrSessionLimit, most)
+		return nil, fmt.Errorf("%w: %d sessions are open; raise --group-share-max-share-sessions",
+			ErrSessionLimit, limit)
 	}
-	g.mu.lastHolder = g.mu.lastHolder%math.MaxUint32 + 1
-	turn := rand.New(rand.NewPCG(g.d.opened.Add(1), 0)).IntN(sessionPlacesMax)
+	g.mu.lastOwner = g.mu.lastOwner%math.MaxUint32 + 1
+	rotation := rand.New(rand.NewPCG(g.d.opened.Add(1), 0)).IntN(sessionPartitionsMax)
 	s := &session{
-		member: r.Member, holder: g.mu.lastHolder, turn: turn,
-		connections: map[context.Context]func() bool{}, places: map[share.Partition]*place{},
+		member: r.Member, owner: g.mu.lastOwner, rotation: rotation,
+		connections: map[context.Context]func() bool{},
+		partitions:  map[share.Partition]*sessionPartition{},
 	}
 	g.mu.sessions[s.member] = s
 	return s, nil
@@ -128,12 +140,13 @@ func (g *group) disconnect(s *session, connection context.Context) {
 	g.endUnlessBusyLocked(s)
 }
 
-// endLocked ends a session. isOrderly says that the member has closed it.
+// endLocked ends a session and releases its records. isOrderly means that the member closed the
+// session explicitly.
 func (g *group) endLocked(s *session, isOrderly bool) {
-	if s.isOver {
+	if s.isEnded {
 		return
 	}
-	s.isOver = true
+	s.isEnded = true
 	s.wake()
 	delete(g.mu.sessions, s.member)
 	g.d.sessions.Add(-1)
@@ -142,31 +155,32 @@ func (g *group) endLocked(s *session, isOrderly bool) {
 	}
 	s.stopLingering()
 	at, oldest, d := g.d.now(), s.oldest(), ledger.Departure{IsOrderly: isOrderly}
-	d.WasBusyElsewhere = s.hasMoreElsewhere && at.Running < s.busyUntil
+	d.WasBusyElsewhere = s.hasMoreRemote && at.Running < s.busyUntil
 	for _, p := range s.order {
 		if p.holds() {
-			d.Records += p.queue.ledger.HeldBy(s.holder)
+			d.Records += p.queue.ledger.HeldBy(s.owner)
 		}
 	}
 	for _, p := range s.order {
 		if p.holds() && !g.d.isDraining.Load() {
 			d.HasOldest, d.HasAcknowledged = p == oldest, p.hasAcked
-			p.queue.ledger.Abandon(s.holder, at, d)
+			p.queue.ledger.Abandon(s.owner, at, d)
 		}
-		g.leaveLocked(p, at)
+		g.detachLocked(p, at)
 	}
 	s.order = nil
 }
 
-// oldest returns the place of the record that the member has had longest, or nil. Among the
-// partitions of one response, the member is probably still in the one that it acknowledged last.
-func (s *session) oldest() (found *place) {
+// oldest returns the partition of the record that the member has held longest, or nil. Among
+// partitions delivered in the same response it prefers the one acknowledged last, because the
+// member is probably still processing that partition.
+func (s *session) oldest() (found *sessionPartition) {
 	var first time.Duration
 	for _, p := range s.order {
 		if !p.holds() {
 			continue
 		}
-		sentAt, ok := p.queue.ledger.FirstSent(s.holder)
+		sentAt, ok := p.queue.ledger.FirstSent(s.owner)
 		if ok && (found == nil || sentAt < first || sentAt == first && p == s.lastAcked) {
 			found, first = p, sentAt
 		}
@@ -174,71 +188,75 @@ func (s *session) oldest() (found *place) {
 	return found
 }
 
-// addLocked makes a session fetch the partitions of a request.
+// addLocked adds the partitions of a request to the session.
 func (g *group) addLocked(s *session, r *Request) error {
 	for i := range r.Partitions {
 		key := r.Partitions[i].Partition
-		p := s.places[key]
+		p := s.partitions[key]
 		if p == nil {
-			if g.d.places.Add(1) > placesMax || len(s.order) >= sessionPlacesMax {
-				g.d.places.Add(-1)
-				return fmt.Errorf("%w: one may have %d partitions, and all together %d", ErrSessionLimit,
-					sessionPlacesMax, placesMax)
+			if g.d.partitions.Add(1) > totalPartitionsMax || len(s.order) >= sessionPartitionsMax {
+				g.d.partitions.Add(-1)
+				return fmt.Errorf("%w: the limit is %d partitions per session and %d in all sessions",
+					ErrSessionLimit,
+					sessionPartitionsMax, totalPartitionsMax)
 			}
-			p = &place{session: s, partition: key}
-			s.places[key], s.order = p, append(s.order, p)
+			p = &sessionPartition{session: s, partition: key}
+			s.partitions[key], s.order = p, append(s.order, p)
 		}
-		p.fetch(true)
+		p.setFetched(true)
 	}
 	return nil
 }
 
-// forgetLocked ends the fetching of some partitions, and drops those of which nothing is held.
+// forgetLocked stops fetching the given partitions. It then removes every partition from the
+// session that is not fetched and has no records acquired by the member.
 func (g *group) forgetLocked(s *session, partitions []share.Partition, at ledger.Moment) {
 	for _, key := range partitions {
-		if p := s.places[key]; p != nil {
-			p.fetch(false)
+		if p := s.partitions[key]; p != nil {
+			p.setFetched(false)
 		}
 	}
-	s.order = slices.DeleteFunc(s.order, func(p *place) bool {
+	s.order = slices.DeleteFunc(s.order, func(p *sessionPartition) bool {
 		if p.isFetched || p.holds() {
 			return false
 		}
-		g.leaveLocked(p, at)
+		g.detachLocked(p, at)
 		return true
 	})
 }
 
-// fetches says whether the session still does so from a queue: a later request may have ended that.
+// fetches reports whether the session still fetches from q. A later request may have removed the
+// partition.
 func (s *session) fetches(q *queue) bool {
-	p := s.places[q.partition]
+	p := s.partitions[q.partition]
 	return p != nil && p.isFetched && p.queue == q
 }
 
-// holds says that the member has records of the partition.
-func (p *place) holds() bool {
-	return p.queue != nil && p.queue.ledger != nil && p.queue.ledger.HeldBy(p.session.holder) > 0
+// holds reports whether the member holds records of the partition.
+func (p *sessionPartition) holds() bool {
+	return p.queue != nil && p.queue.ledger != nil && p.queue.ledger.HeldBy(p.session.owner) > 0
 }
 
-func (p *place) fetch(on bool) {
+func (p *sessionPartition) setFetched(on bool) {
 	if q := p.queue; q != nil && on && !p.isFetched {
 		q.sharers++
 	} else if q != nil && !on && p.isFetched {
 		q.sharers--
-		q.wake() // The others' shares have grown.
+		q.wake() // The other members may now hold more locks each.
 	}
 	p.isFetched = on
 }
 
-// leaveLocked takes a place out of its session, but for its order.
-func (g *group) leaveLocked(p *place, at ledger.Moment) {
-	p.fetch(false)
-	delete(p.session.places, p.partition)
-	g.d.places.Add(-1)
+// detachLocked removes p from its session and its queue. The caller must remove it from
+// session.order.
+func (g *group) detachLocked(p *sessionPartition, at ledger.Moment) {
+	p.setFetched(false)
+	delete(p.session.partitions, p.partition)
+	g.d.partitions.Add(-1)
 	if q := p.queue; q != nil {
 		p.queue = nil
-		delete(q.places, p)
+		delete(q.sessions, p)
 		q.wake()
-		g.tendLocked(q, at)
+		g.reconcileLocked(q, at)
 	}
 }

@@ -13,55 +13,64 @@ import (
 )
 
 const (
-	// exchangeClaimsMax and exchangeBytesMax bound an exchange and its answer to some megabytes.
+	// exchangeClaimsMax and exchangeBytesMax limit an exchange and its response to a few megabytes.
 	exchangeClaimsMax = 64
 	exchangeBytesMax  = 1 << 20
-	// changeBytes is about the size of a change without its state.
+	// changeBytes is the approximate size of a change without its state.
 	changeBytes = 128
-	// exchangePauseMin and exchangePauseMax bound the pause after one that has failed.
-	exchangePauseMin, exchangePauseMax = 5 * time.Millisecond, 200 * time.Millisecond
-	// complainAfter is how long a coordinator may be away before the log hears of it, and again.
-	complainAfter = 10 * time.Second
+	// exchangeBackoffMin and exchangeBackoffMax bound the delay before a failed exchange is retried.
+	exchangeBackoffMin, exchangeBackoffMax = 5 * time.Millisecond, 200 * time.Millisecond
+	// warnAfter is how long exchanges must fail before a warning is logged, and the interval between
+	// warnings.
+	warnAfter = 10 * time.Second
 )
 
-// exchange is one with the queues that its claims and changes are of.
+// exchange is one request to the group coordinator. It carries claims, which load a partition's
+// state and obtain a fencing token, and changes, which update the state. claiming and changing hold
+// the queue of each claim and each change.
 type exchange struct {
 	share.Exchange
 	claiming, changing []*queue
-	formers            []batch.LeaderEpoch // of claiming
-	// number is that of its claims. It is drawn while their queues are alive, so that those of their
-	// successors have higher ones, however long it takes to send them.
+	prevEpochs         []batch.LeaderEpoch // queue.prevEpoch of each element of claiming
+	// number is the sequence number of the claims. It is assigned under group.mu while their queues
+	// are live. A queue that replaces one of them thus gets a higher number, however long this request
+	// is delayed.
 	number uint64
 }
 
-// write is the one goroutine of a group that talks to its coordinator. While it waits for an
-// answer, the changes of all members gather for the next exchange. It ends when there are none.
-func (g *group) write() {
-	pause, complainAt := exchangePauseMin, g.d.now().Running+complainAfter
+// writeLoop is the group's writer goroutine, which sends all its requests to the coordinator. While
+// it waits for a response, the changes of all members accumulate for the next exchange. It exits
+// when no queue is pending.
+func (g *group) writeLoop() {
+	pause, warnAt := exchangeBackoffMin, g.d.now().Running+warnAfter
 	for x := g.collect(); x != nil; x = g.collect() {
-		g.findFirsts(x)
-		answer, err := g.d.o.Host.Exchange(g.d.life, g.id, &x.Exchange)
-		if err == nil && (len(answer.Claims) != len(x.Claims) || len(answer.Changes) != len(x.Changes)) {
-			err = fmt.Errorf("the answer is not to %d claims and %d changes", len(x.Claims), len(x.Changes))
+		g.buildClaims(x)
+		response, err := g.d.o.Host.Exchange(g.d.ctx, g.id, &x.Exchange)
+		if err == nil &&
+			(len(response.Claims) != len(x.Claims) || len(response.Changes) != len(x.Changes)) {
+			err = fmt.Errorf("the coordinator's response does not match the request's %d claims and %d "+
+				"changes", len(x.Claims), len(x.Changes))
 		}
 		now := g.d.now().Running
-		if g.conclude(x, answer, err == nil) {
-			pause, complainAt = exchangePauseMin, now+complainAfter
+		if g.handleResponse(x, response, err == nil) {
+			pause, warnAt = exchangeBackoffMin, now+warnAfter
 			continue
 		}
-		if now >= complainAt {
-			complainAt = now + complainAfter
-			g.d.o.Logger.Warn("a share group gets no records, for its coordinator stores nothing",
+		if now >= warnAt {
+			warnAt = now + warnAfter
+			g.d.o.Logger.Warn("a share group receives no records because its coordinator is unreachable "+
+				"or cannot store the group's state",
 				zap.String("group", g.id), zap.Error(err))
 		}
 		if !g.d.sleep(pause) {
 			return
 		}
-		pause = min(2*pause, exchangePauseMax)
+		pause = min(2*pause, exchangeBackoffMax)
 	}
 }
 
-// collect returns the next exchange; nil ends the writer.
+// collect builds the next exchange from the pending queues. If there is nothing to send it returns
+// nil, and the writer must exit.
 func (g *group) collect() *exchange {
 	g.mu.Lock()
 	defer g.unlock()
@@ -74,13 +83,13 @@ func (g *group) collect() *exchange {
 		case err != nil:
 			continue
 		case q.ledger == nil:
-			x.claiming, x.formers = append(x.claiming, q), append(x.formers, q.former)
-		case q.ledger.IsDirty() || q.isWhole || q.isDoubted:
-			c := share.Change{Partition: q.partition, Tenure: q.tenure}
-			if q.ledger.IsDirty() || q.isWhole {
+			x.claiming, x.prevEpochs = append(x.claiming, q), append(x.prevEpochs, q.prevEpoch)
+		case q.ledger.IsDirty() || q.needsSnapshot || q.needsCheck:
+			c := share.Change{Partition: q.partition, Tenure: q.token}
+			if q.ledger.IsDirty() || q.needsSnapshot {
 				q.serial++
 				c.Serial = q.serial
-				if c.State, c.IsWhole = q.ledger.Change(q.isWhole); q.hasTotals {
+				if c.State, c.IsWhole = q.ledger.Change(q.needsSnapshot); q.hasTotals {
 					c.Totals = new(q.ledger.Totals())
 				}
 			}
@@ -89,7 +98,7 @@ func (g *group) collect() *exchange {
 		default:
 			continue
 		}
-		q.isAsking, q.isDoubted, q.isWhole, q.heardAt = true, false, false, at.Running
+		q.isInFlight, q.needsCheck, q.needsSnapshot, q.checkedAt = true, false, false, at.Running
 	}
 	if len(x.claiming)+len(x.changing) == 0 {
 		g.mu.isWriting = false
@@ -101,32 +110,36 @@ func (g *group) collect() *exchange {
 	return x
 }
 
-// findFirsts makes the claims. A search by time reads the disk, so no lock is held.
-func (g *group) findFirsts(x *exchange) {
+// buildClaims fills in x.Claims. It runs without group.mu, because looking up the initial offset by
+// timestamp reads the disk.
+func (g *group) buildClaims(x *exchange) {
 	claiming := x.claiming[:0]
 	for i, q := range x.claiming {
-		if q.first == batch.NoOffset {
+		if q.initialOffset == batch.NoOffset {
 			first, err := q.log.First(g.id)
 			if err != nil {
 				g.mu.Lock()
-				g.refuseLocked(q, err)
+				g.failClaimLocked(q, err)
 				g.unlock()
 				continue
 			}
-			q.first = first
+			q.initialOffset = first
 		}
 		claiming = append(claiming, q)
 		x.Claims = append(x.Claims, share.Claim{
-			Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: q.first, Number: x.number,
-			Former: endOf(q.log, x.formers[i]),
+			Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: q.initialOffset,
+			Number: x.number,
+			Former: epochEnd(q.log, x.prevEpochs[i]),
 		})
 	}
 	x.claiming = claiming
 }
 
-// endOf returns where an epoch ends, if there is one. Offsets that retention or compaction have
-// emptied behind it count to it: a copy does not know whose they were, and they are no loss.
-func endOf(log Log, epoch batch.LeaderEpoch) *share.EpochEnd {
+// epochEnd returns the end offset of a leader epoch, or nil for NoLeaderEpoch. The result includes
+// the offsets directly after the epoch that retention or compaction has removed. A replica that
+// copied the log cannot know the epoch of those offsets, and the coordinator must not mistake them
+// for truncated records.
+func epochEnd(log Log, epoch batch.LeaderEpoch) *share.EpochEnd {
 	if epoch == batch.NoLeaderEpoch {
 		return nil
 	}
@@ -134,7 +147,7 @@ func endOf(log Log, epoch batch.LeaderEpoch) *share.EpochEnd {
 	if end >= 0 {
 		end = max(end, log.Start())
 		readable := log.End(false)
-		next, _, err := log.Read(nil, end, 1, false) // Who reads for a member tells of an error.
+		next, _, err := log.Read(nil, end, 1, false) // A later fetch reports a read error.
 		if err == nil && len(next) == 0 {
 			end = max(end, readable)
 		}
@@ -145,88 +158,94 @@ func endOf(log Log, epoch batch.LeaderEpoch) *share.EpochEnd {
 	return &share.EpochEnd{Epoch: epoch, End: end}
 }
 
-// conclude takes the answer, if there is one, and says whether the next exchange may follow at
-// once. A claim that has to wait, as for memory, holds up no other partition.
-func (g *group) conclude(x *exchange, a share.Answer, isAnswered bool) (isDone bool) {
+// handleResponse applies the coordinator's response, or schedules a retry if there is none. It
+// reports whether the next exchange may start without a backoff. A claim that has to wait, for
+// example for coordinator memory, has its own backoff and delays no other partition.
+func (g *group) handleResponse(x *exchange, a share.Answer, hasResponse bool) (isDone bool) {
 	g.mu.Lock()
 	defer g.unlock()
-	isDone = isAnswered
+	isDone = hasResponse
 	at := g.d.now()
 	for i, q := range x.claiming {
-		if q.isAsking = false; isAnswered {
-			g.claimedLocked(q, a.Claims[i], at)
+		if q.isInFlight = false; hasResponse {
+			g.handleGrantLocked(q, a.Claims[i], at)
 		} else {
-			g.pendLocked(q)
+			g.scheduleWriteLocked(q)
 		}
 	}
 	for i, q := range x.changing {
 		verdict := share.Again
-		if isAnswered {
+		if hasResponse {
 			verdict = a.Changes[i]
 		}
 		isDone = isDone && verdict != share.Again
-		g.changedLocked(q, x.Changes[i].Serial, verdict, at)
+		g.handleVerdictLocked(q, x.Changes[i].Serial, verdict, at)
 	}
-	g.settleLocked()
+	g.notifyWaitersLocked()
 	return isDone
 }
 
-func (g *group) claimedLocked(q *queue, grant share.Grant, at ledger.Moment) {
+func (g *group) handleGrantLocked(q *queue, grant share.Grant, at ledger.Moment) {
 	switch {
 	case q.dropped != nil:
 	case grant.Verdict == share.Granted:
 		if g.counts == nil {
 			g.counts = g.d.countsOf(g.id)
 		}
-		q.settings, q.tenure, q.round = q.log.Settings(g.id), grant.Tenure, grant.Round
+		q.settings, q.token, q.stateEpoch = q.log.Settings(g.id), grant.Tenure, grant.Round
 		q.ledger = ledger.New(&grant, q.log.End(false), q.settings.Rules, at)
 		q.hasTotals = grant.Totals != nil
 		q.ledger.Trim(q.log.Start(), at)
 		if grant.Lost > 0 {
-			g.d.o.Logger.Warn("a partition has lost records that a share group had; the group goes back",
+			g.d.o.Logger.Warn(
+				"a partition was truncated below a share group's position; rewinding the group",
 				zap.String("group", g.id), zap.String("topic", q.log.Topic()),
 				zap.Int32("partition", q.partition.Index), zap.Int64("offset", int64(grant.State.Next)),
 				zap.Int64("lost", grant.Lost))
 		}
 		q.wake()
-		g.tendLocked(q, at)
+		g.reconcileLocked(q, at)
 	case grant.Verdict == share.Again:
-		q.claimPause = min(max(2*q.claimPause, exchangePauseMin), exchangePauseMax)
-		g.setTimerLocked(q, at, q.claimPause)
+		q.claimBackoff = min(max(2*q.claimBackoff, exchangeBackoffMin), exchangeBackoffMax)
+		g.setTimerLocked(q, at, q.claimBackoff)
 	case grant.Verdict == share.NeedsEnd:
-		q.former = grant.Former
-		g.pendLocked(q)
+		q.prevEpoch = grant.Former
+		g.scheduleWriteLocked(q)
 	case grant.Verdict == share.Unwanted:
-		g.refuseLocked(q, fmt.Errorf("%w: group %q, topic %s", ErrUnwanted, g.id, q.log.Topic()))
+		g.failClaimLocked(q, fmt.Errorf("%w: group %q, topic %s", ErrUnwanted, g.id, q.log.Topic()))
 	default:
-		g.refuseLocked(q, fmt.Errorf("%w: a later leader has claimed it", ErrFenced))
+		g.failClaimLocked(q, fmt.Errorf("%w: a newer leader has claimed the partition", ErrFenced))
 	}
 }
 
-// refuseLocked drops a queue that has no ledger. Its members hear why before they try again.
-func (g *group) refuseLocked(q *queue, reason error) {
-	for p := range q.places {
+// failClaimLocked drops a queue whose claim has failed. Each of its sessions receives the error
+// once before it tries again.
+func (g *group) failClaimLocked(q *queue, reason error) {
+	for p := range q.sessions {
 		if p.queue == q {
-			p.refusal = reason
+			p.claimErr = reason
 		}
 	}
 	g.dropLocked(q, reason)
 }
 
-func (g *group) changedLocked(q *queue, serial uint64, verdict share.Verdict, at ledger.Moment) {
-	q.isAsking = false
+func (g *group) handleVerdictLocked(
+	q *queue, serial uint64, verdict share.Verdict, at ledger.Moment,
+) {
+	q.isInFlight = false
 	switch verdict {
 	case share.Granted:
 		q.durable = max(q.durable, serial)
-		g.tendLocked(q, at)
+		g.reconcileLocked(q, at)
 	case share.Again:
-		// It may be stored, lost, or still on its way: a whole state with a later serial is right then.
-		q.isWhole, q.isDoubted = serial > 0 && !mutant.On(mutant.ShareLostChangeForgotten), true
+		// The change may be stored, lost or still in flight. Sending the full state with a higher serial
+		// number is correct in all three cases.
+		q.needsSnapshot, q.needsCheck = serial > 0 && !mutant.On(mutant.ShareLostChangeForgotten), true
 		if serial > 0 && mutant.On(mutant.ShareLostChangeForgotten) {
 			q.serial--
 		}
-		g.pendLocked(q)
+		g.scheduleWriteLocked(q)
 	default:
-		g.dropLocked(q, fmt.Errorf("%w: its state was reset, or has gone to another leader", ErrFenced))
+		g.dropLocked(q, fmt.Errorf("%w: its state was reset or claimed by another leader", ErrFenced))
 	}
 }

@@ -32,14 +32,14 @@ const groupID, topicName = "g", "jobs"
 
 var topicID = assignor.TopicID{1}
 
-// world is two nodes, a real coordinator on a log in memory, and a network between them in which
-// nothing moves until the test says so. It lives in a synctest bubble.
-type world struct {
+// harness has two brokers, a real coordinator on an in-memory log, and a network that delivers
+// messages only when the test tells it to. It runs in a synctest bubble.
+type harness struct {
 	t          *testing.T
 	clock      bubbleClock
 	settings   dispatch.Settings
 	parts      [2]*partition
-	partitions int32 // how many of them the topic has
+	partitions int32 // current partition count of the topic
 	nodes      [2]*node
 	logger     *zap.Logger
 	logs       *observer.ObservedLogs
@@ -50,15 +50,16 @@ type world struct {
 	// fence orders the test's changes of the partitions before the reads of goroutines that a timer wakes.
 	fence atomic.Int64
 
-	sent    chan *message // by the nodes
+	sent    chan *message // messages from the brokers, not yet in network
 	network []*message
-	// onExchange hears of each exchange before the coordinator does, and returns who hears its answer.
+	// onExchange observes each exchange before the coordinator does. The function that it returns
+	// observes the response.
 	onExchange func(n *node, q *share.Exchange) func(share.Answer)
-	events     chan func() // what has happened on other goroutines, for the test's own
+	events     chan func() // callbacks that other goroutines pass to the test goroutine
 
-	letters  []letter // as their topic has them
-	onLetter func(l letter)
-	refuse   func(letters batch.Batch) error
+	letters       []letter // contents of the dead-letter topic
+	onLetter      func(l letter)
+	rejectLetters func(letters batch.Batch) error
 }
 
 type letter struct {
@@ -66,7 +67,7 @@ type letter struct {
 	id, value string
 }
 
-// bubbleClock is the bubble's time, which has run for an hour at its start.
+// bubbleClock follows the fake time of synctest. Its monotonic time starts at one hour.
 type bubbleClock struct {
 	clock.Clock
 	began time.Time
@@ -85,11 +86,11 @@ func defaults() dispatch.Settings {
 	}
 }
 
-// inWorld runs a test in a world whose first node leads both partitions.
-func inWorld(t *testing.T, s dispatch.Settings, test func(w *world)) {
+// withHarness runs a test in a harness whose first broker leads both partitions.
+func withHarness(t *testing.T, s dispatch.Settings, test func(w *harness)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{
+		w := &harness{
 			t: t, clock: bubbleClock{clock.Real(), time.Now()}, settings: s, log: &coordinatortest.Log{},
 			sent: make(chan *message, 1000), events: make(chan func(), 1000), partitions: 2,
 		}
@@ -115,8 +116,9 @@ func inWorld(t *testing.T, s dispatch.Settings, test func(w *world)) {
 	})
 }
 
-// heartbeat is that of the one member which the coordinator knows. Sessions need none.
-func (w *world) heartbeat(epoch int32) {
+// heartbeat sends a heartbeat for the only member that the coordinator knows. Share sessions do not
+// require membership.
+func (w *harness) heartbeat(epoch int32) {
 	w.coordinator.ShareHeartbeat(groupID,
 		share.HeartbeatRequest{MemberID: "m", MemberEpoch: epoch, TopicNames: []string{topicName}},
 		func(a share.HeartbeatResponse) {
@@ -124,7 +126,7 @@ func (w *world) heartbeat(epoch int32) {
 				w.t.Error(a.Err)
 			}
 		})
-	w.settle()
+	w.waitIdle()
 }
 
 type oneTopic struct{ partitions int32 }
@@ -136,7 +138,7 @@ func (t oneTopic) Topic(string) (assignor.Topic, bool) {
 	return assignor.Topic{ID: topicID, Partitions: t.partitions}, true
 }
 
-func (w *world) openCoordinator() {
+func (w *harness) openCoordinator() {
 	w.coordinator = must(groups.Open(groups.Options{
 		Partitions: 1, Clock: w.clock, Topics: func() consumer.Topics { return oneTopic{w.partitions} },
 		OpenLog: func(int32) (coordinator.Log, error) { return w.log, nil },
@@ -145,10 +147,11 @@ func (w *world) openCoordinator() {
 	<-w.coordinator.Ready()
 }
 
-// crashCoordinator loses some of what is not durable, and compacts some of the rest.
-func (w *world) crashCoordinator(rng *rand.Rand) {
+// crashCoordinator restarts the coordinator. Its log loses some unsynced appends, and a random
+// prefix is compacted.
+func (w *harness) crashCoordinator(rng *rand.Rand) {
 	_ = w.coordinator.Close()
-	w.settle()
+	w.waitIdle()
 	w.log.CrashBetweenAppends(rng)
 	all, _ := w.log.Records()
 	last, cleanTo := map[string]int{}, rng.IntN(len(all)+1)
@@ -165,10 +168,10 @@ func (w *world) crashCoordinator(rng *rand.Rand) {
 	w.openCoordinator()
 }
 
-// state is what is durable of a partition.
-func (w *world) state(p *partition) share.State { return w.progress(p).State }
+// state returns the durable state of a partition.
+func (w *harness) state(p *partition) share.State { return w.progress(p).State }
 
-func (w *world) progress(p *partition) share.Progress {
+func (w *harness) progress(p *partition) share.Progress {
 	for _, known := range must(w.coordinator.DescribeShares(groupID)).Partitions {
 		if known.Partition == p.key {
 			return known
@@ -177,18 +180,18 @@ func (w *world) progress(p *partition) share.Progress {
 	return share.Progress{}
 }
 
-// lead makes a node the leader. The one before does not hear of it.
-func (w *world) lead(p *partition, n *node) {
+// lead makes n the leader without telling the previous leader.
+func (w *harness) lead(p *partition, n *node) {
 	p.epoch, p.epochEnds = p.epoch+1, append(p.epochEnds, p.end)
 	p.leader, n.leads[p.key.Index] = n, p.epoch
 }
 
 // node is a dispatch.Host.
 type node struct {
-	w     *world
+	w     *harness
 	name  string
 	d     *dispatch.Dispatcher
-	leads [2]batch.LeaderEpoch // as it thinks; 0 where it does not
+	leads [2]batch.LeaderEpoch // epoch in which the broker believes it leads, or 0
 }
 
 const sessionsMax = 8
@@ -197,10 +200,10 @@ func (n *node) start() {
 	n.d = dispatch.New(dispatch.Options{Host: n, SessionsMax: sessionsMax, Clock: n.w.clock, Logger: n.w.logger})
 }
 
-// crash starts the node again, as the leader of what it has led.
+// crash restarts the broker, which leads its partitions again in a new epoch.
 func (n *node) crash() {
 	n.d.Close()
-	n.w.settle()
+	n.w.waitIdle()
 	n.leads = [2]batch.LeaderEpoch{}
 	for _, p := range n.w.parts {
 		if p.leader == n {
@@ -214,7 +217,7 @@ func (n *node) Open(key share.Partition) (dispatch.Log, error) {
 	if n.leads[key.Index] == 0 || key.Index >= n.w.partitions {
 		return nil, errNotLeader
 	}
-	return &ledLog{n.w.parts[key.Index], n, n.leads[key.Index]}, nil
+	return &leaderLog{n.w.parts[key.Index], n, n.leads[key.Index]}, nil
 }
 
 func (n *node) Settings(string) dispatch.Settings { return n.w.settings }
@@ -229,25 +232,25 @@ func (n *node) Announce(group string, p dispatch.Progress) {
 	}
 }
 
-// message is an exchange or some letters on their way.
+// message is an exchange or a batch of dead letters in flight.
 type message struct {
-	// arrive does it, and has reply called.
-	arrive func(reply func(share.Answer, error))
-	answer chan answer // has room for one; nil once the sender has given up
+	// arrive executes the request and passes the result to reply.
+	arrive   func(reply func(share.Answer, error))
+	response chan response // capacity 1; nil once the sender has timed out
 }
 
-type answer struct {
+type response struct {
 	share.Answer
 	err error
 }
 
-var errLost = errors.New("no answer")
+var errLost = errors.New("no response")
 
 func (n *node) send(ctx context.Context, arrive func(reply func(share.Answer, error))) (share.Answer, error) {
-	answers := make(chan answer, 1)
-	n.w.sent <- &message{arrive, answers}
+	responses := make(chan response, 1)
+	n.w.sent <- &message{arrive, responses}
 	select {
-	case a := <-answers:
+	case a := <-responses:
 		return a.Answer, a.err
 	case <-ctx.Done():
 		return share.Answer{}, ctx.Err()
@@ -257,14 +260,14 @@ func (n *node) send(ctx context.Context, arrive func(reply func(share.Answer, er
 func (n *node) Exchange(ctx context.Context, group string, q *share.Exchange) (share.Answer, error) {
 	w := n.w
 	return n.send(ctx, func(reply func(share.Answer, error)) {
-		hear := func(share.Answer) {}
+		observe := func(share.Answer) {}
 		if w.onExchange != nil {
-			hear = w.onExchange(n, q)
+			observe = w.onExchange(n, q)
 		}
 		w.coordinator.ExchangeShares(group, q, func(a share.Answer, err error) {
 			w.events <- func() {
 				if err == nil {
-					hear(a)
+					observe(a)
 				}
 				reply(a, err)
 			}
@@ -273,14 +276,14 @@ func (n *node) Exchange(ctx context.Context, group string, q *share.Exchange) (s
 }
 
 func (n *node) Post(ctx context.Context, _ string, _ share.Partition, letters batch.Batch) error {
-	_, err := n.send(ctx, func(reply func(share.Answer, error)) { reply(share.Answer{}, n.w.post(letters)) })
+	_, err := n.send(ctx, func(reply func(share.Answer, error)) { reply(share.Answer{}, n.w.appendLetters(letters)) })
 	return err
 }
 
-// post is a topic that drops a message id which it has had.
-func (w *world) post(letters batch.Batch) error {
-	if w.refuse != nil {
-		if err := w.refuse(letters); err != nil {
+// appendLetters simulates a dead-letter topic that deduplicates by message ID.
+func (w *harness) appendLetters(letters batch.Batch) error {
+	if w.rejectLetters != nil {
+		if err := w.rejectLetters(letters); err != nil {
 			return err
 		}
 	}
@@ -300,8 +303,8 @@ func (w *world) post(letters batch.Batch) error {
 	})
 }
 
-// settle waits until nothing moves but for the network and the time.
-func (w *world) settle() {
+// waitIdle waits until only a message delivery or the passing of time can cause progress.
+func (w *harness) waitIdle() {
 	for synctest.Wait(); len(w.events)+len(w.sent) > 0; synctest.Wait() {
 		if len(w.events) > 0 {
 			(<-w.events)()
@@ -312,35 +315,35 @@ func (w *world) settle() {
 }
 
 // deliver lets one message arrive.
-func (w *world) deliver(i int) {
+func (w *harness) deliver(i int) {
 	m := w.network[i]
 	w.network = slices.Delete(w.network, i, i+1)
 	m.arrive(func(a share.Answer, err error) {
-		if m.answer != nil {
-			m.answer <- answer{a, err}
+		if m.response != nil {
+			m.response <- response{a, err}
 		}
 	})
-	w.settle()
+	w.waitIdle()
 }
 
-// giveUp tells the sender of a message that it has failed. It stays in the network.
-func (w *world) giveUp(i int) {
-	if m := w.network[i]; m.answer != nil {
-		m.answer <- answer{err: errLost}
-		m.answer = nil
+// timeOut fails a message for its sender. The message stays in the network and may still arrive.
+func (w *harness) timeOut(i int) {
+	if m := w.network[i]; m.response != nil {
+		m.response <- response{err: errLost}
+		m.response = nil
 	}
-	w.settle()
+	w.waitIdle()
 }
 
-// flush lets all messages arrive, also those that they cause.
-func (w *world) flush() {
-	for w.settle(); len(w.network) > 0; {
+// flush delivers messages until the network is empty.
+func (w *harness) flush() {
+	for w.waitIdle(); len(w.network) > 0; {
 		w.deliver(0)
 	}
 }
 
-// wait lets time pass, in which no message arrives.
-func (w *world) wait(d time.Duration) {
+// wait advances the time without delivering messages.
+func (w *harness) wait(d time.Duration) {
 	w.fence.Add(1)
 	until := w.clock.NewTimer(d)
 	for {
@@ -348,14 +351,14 @@ func (w *world) wait(d time.Duration) {
 		case f := <-w.events:
 			f()
 		case <-until.C():
-			w.settle()
+			w.waitIdle()
 			return
 		}
 	}
 }
 
-// pass lets time pass, in which all do.
-func (w *world) pass(d time.Duration) {
+// advance advances the time and delivers all messages.
+func (w *harness) advance(d time.Duration) {
 	w.fence.Add(1)
 	until := w.clock.NewTimer(d)
 	for w.flush(); ; w.flush() {
@@ -371,9 +374,9 @@ func (w *world) pass(d time.Duration) {
 	}
 }
 
-// member is one at one node.
+// member is a simulated client connected to one broker.
 type member struct {
-	w          *world
+	w          *harness
 	n          *node
 	id         string
 	epoch      int32
@@ -382,7 +385,7 @@ type member struct {
 	isCalling  bool
 }
 
-func (w *world) member(id string, n *node) *member {
+func (w *harness) member(id string, n *node) *member {
 	m := &member{w: w, n: n, id: id}
 	m.connection, m.hangUp = context.WithCancel(w.t.Context())
 	return m
@@ -391,19 +394,19 @@ func (w *world) member(id string, n *node) *member {
 // disconnect gives the member a new connection, without a session.
 func (m *member) disconnect() {
 	m.hangUp()
-	m.w.settle()
+	m.w.waitIdle()
 	m.epoch = 0
 	m.connection, m.hangUp = context.WithCancel(m.w.t.Context())
 }
 
-// delivery is one record of an answer.
+// delivery is one record of a response.
 type delivery struct {
 	part   int32
 	offset batch.Offset
 	count  int16
 }
 
-// result is an answer.
+// result is a decoded response.
 type result struct {
 	err        error
 	ackErrs    [2]error
@@ -412,18 +415,18 @@ type result struct {
 	bytes      int
 }
 
-// ask is a request.
-type ask struct {
+// request describes a ShareFetch or ShareAcknowledge.
+type request struct {
 	acks   [2][]ledger.Ack
-	limits dispatch.Limits // without records it only acknowledges
-	parks  bool            // until it has enough
+	limits dispatch.Limits // Records == 0 makes it a ShareAcknowledge
+	parks  bool            // wait until enough records are available
 	closes bool
 }
 
 func grow(p []byte, n int) []byte { return slices.Grow(p, n) }
 
-// begin sends a request. The test's goroutine calls then with its answer.
-func (m *member) begin(a ask, then func(result)) {
+// begin sends a request. The callback receives the response on the test goroutine.
+func (m *member) begin(a request, then func(result)) {
 	r := dispatch.Request{
 		Group: groupID, Member: m.id, Epoch: m.epoch, Connection: m.connection, MayRenew: true,
 		IsFetch: a.limits.Records > 0,
@@ -466,48 +469,49 @@ func (m *member) begin(a ask, then func(result)) {
 			then(m.w.read(outcomes, buffer, err))
 		}
 	}()
-	m.w.settle()
+	m.w.waitIdle()
 }
 
-// read holds an answer against what any client needs of one.
-func (w *world) read(outcomes []dispatch.Outcome, buffer []byte, err error) (r result) {
+// read decodes a response. It checks that the batches are valid, ascend and contain all acquired
+// records.
+func (w *harness) read(outcomes []dispatch.Outcome, buffer []byte, err error) (r result) {
 	if r.err = err; err != nil {
 		return r
 	}
 	for _, o := range outcomes {
-		i, values, behind := o.Partition.Index, map[batch.Offset]string{}, batch.Offset(-1)
+		i, values, prev := o.Partition.Index, map[batch.Offset]string{}, batch.Offset(-1)
 		r.ackErrs[i], r.errs[i], r.bytes = o.AckErr, o.Err, r.bytes+o.To-o.From
 		for b := range dispatch.Batches(buffer[o.From:o.To]) {
-			if err := batch.CheckStored(b); err != nil || b.BaseOffset() <= behind {
-				w.t.Fatalf("batch at %d, behind %d: %v", b.BaseOffset(), behind, err)
+			if err := batch.CheckStored(b); err != nil || b.BaseOffset() <= prev {
+				w.t.Fatalf("batch at %d, after %d: %v", b.BaseOffset(), prev, err)
 			}
-			behind = b.LastOffset()
+			prev = b.LastOffset()
 			_ = dispatch.EachRecord(b, func(at batch.Offset, r batch.Record) { values[at] = string(r.Value) })
 		}
-		behind = -1
+		prev = -1
 		for _, got := range o.Acquired {
 			for at := got.First; at <= got.Last; at++ {
-				if values[at] != valueOf(at) || at <= behind {
-					w.t.Fatalf("offset %d of partition %d is acquired behind %d, with %q", at, i, behind, values[at])
+				if values[at] != valueOf(at) || at <= prev {
+					w.t.Fatalf("offset %d of partition %d was acquired after %d, with value %q", at, i, prev, values[at])
 				}
-				r.deliveries, behind = append(r.deliveries, delivery{i, at, got.Count}), at
+				r.deliveries, prev = append(r.deliveries, delivery{i, at, got.Count}), at
 			}
 		}
 	}
 	return r
 }
 
-// do is begin in a network that works.
-func (m *member) do(a ask) (r result) {
+// do sends a request and delivers all messages until the response arrives.
+func (m *member) do(a request) (r result) {
 	m.w.t.Helper()
-	isAnswered := false
-	m.begin(a, func(got result) { r, isAnswered = got, true })
-	for tries := 0; !isAnswered; tries++ {
-		if m.w.flush(); !isAnswered {
-			m.w.pass(250 * time.Millisecond)
+	hasResponse := false
+	m.begin(a, func(got result) { r, hasResponse = got, true })
+	for tries := 0; !hasResponse; tries++ {
+		if m.w.flush(); !hasResponse {
+			m.w.advance(250 * time.Millisecond)
 		}
 		if tries == 100 {
-			m.w.t.Fatalf("%s gets no answer", m.id)
+			m.w.t.Fatalf("%s got no response", m.id)
 		}
 	}
 	m.w.flush()

@@ -1,0 +1,215 @@
+package dispatch
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/groups/deadletter"
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/mutant"
+)
+
+const (
+	// lettersMax and letterBytesMax limit one batch of dead letters. The last record of the batch may
+	// exceed the byte limit.
+	lettersMax     = 500
+	letterBytesMax = 256 << 10
+	// letterBackoffMin and letterBackoffMax bound the delay before a failed write is retried.
+	letterBackoffMin, letterBackoffMax = 100 * time.Millisecond, 10 * time.Second
+)
+
+// These header values explain why a dead letter does not contain the original record.
+const (
+	omittedByConfig = "errors.deadletterqueue.copy.record.enable is false"
+	omittedDeleted  = "it was deleted from its topic"
+	omittedRejected = "the dead-letter topic has refused it"
+)
+
+// deadLetterTask is a set of records that are durably marked as dead and need dead letters.
+type deadLetterTask struct {
+	g        *group
+	q        *queue
+	settings Settings
+	dead     []ledger.Dead
+}
+
+// deadLetterLoop writes dead letters for the queue's dead records, which were rejected or have
+// reached the delivery limit. It runs on its own goroutine. A record stays in the ledger and in the
+// stored state until its dead letter is durable, so a missing or misconfigured dead-letter topic
+// loses no records.
+func (g *group) deadLetterLoop(q *queue) {
+	for pause := letterBackoffMin; ; {
+		b := g.nextDeadLetterTask(q)
+		if b == nil {
+			return
+		}
+		written, err := len(b.dead), error(nil)
+		if b.settings.Buries && written > 0 {
+			written, err = b.write()
+		}
+		g.mu.Lock()
+		q.deadLettersStalled = err != nil && pause == letterBackoffMax
+		q.ledger.Archive(b.dead[:written], b.settings.Buries, g.d.now())
+		q.wake()
+		g.reconcileLocked(q, g.d.now())
+		g.unlock()
+		if err == nil {
+			pause = letterBackoffMin
+			continue
+		}
+		if pause > time.Second && g.d.ctx.Err() == nil {
+			// Short failures are not logged, because every leader election causes one.
+			g.d.o.Logger.Warn("cannot write dead letters to the dead-letter topic; will retry",
+				zap.String("group", g.id), zap.String("topic", q.log.Topic()),
+				zap.Int32("partition", q.partition.Index),
+				zap.String("dead_letter_topic", b.settings.DeadLetterTopic), zap.Error(err))
+		}
+		if !g.d.sleep(pause) {
+			return
+		}
+		pause = min(2*pause, letterBackoffMax)
+	}
+}
+
+// nextDeadLetterTask returns the next records to dead-letter, or nil if the goroutine should exit.
+// It waits until the coordinator has stored the records as dead, because a crash could otherwise
+// redeliver a record that already has a dead letter. If that wait fails, the task is empty.
+func (g *group) nextDeadLetterTask(q *queue) *deadLetterTask {
+	g.mu.Lock()
+	defer g.unlock()
+	at := g.d.now()
+	if g.refreshLocked(q, at) != nil || !q.ledger.HasDead() ||
+		len(q.sessions) == 0 && q.deadLettersStalled {
+		q.isDeadLettering = false
+		g.reconcileLocked(q, at)
+		return nil
+	}
+	b := &deadLetterTask{g: g, q: q, settings: q.settings, dead: q.ledger.Dead(lettersMax)}
+	change := changeRef{q, q.targetSerial()}
+	if mutant.On(mutant.ShareLetterBeforeDeath) {
+		return b
+	}
+	g.reconcileLocked(q, at)
+	if g.awaitLocked(g.d.ctx, func() bool { return !change.isPending() }); q.durable < change.serial {
+		b.dead = nil
+	}
+	return b
+}
+
+// write writes dead letters for a prefix of the task's records and returns their number. If the
+// topic rejects a batch for its size or content, write halves the batch until it has isolated the
+// offending record. That dead letter is written without the original record, so that it does not
+// block the later ones.
+func (b *deadLetterTask) write() (written int, err error) {
+	omitted := ""
+	if !b.settings.CopiesRecord {
+		omitted = omittedByConfig
+	}
+	for n := len(b.dead); n > 0; n = written / 2 {
+		if written, err = b.writeBatch(b.dead[:n], omitted, false); err == nil {
+			return written, nil
+		} else if !errors.Is(err, ErrLetterRefused) {
+			return 0, err
+		}
+	}
+	rejection := err
+	if _, err = b.writeBatch(b.dead[:1], cmp.Or(omitted, omittedRejected), true); err != nil {
+		return 0, err
+	}
+	b.g.d.o.Logger.Warn("the dead-letter topic rejected the record; wrote a dead letter without the "+
+		"original record", zap.String("group", b.g.id),
+		zap.String("topic", b.q.log.Topic()), zap.Int32("partition", b.q.partition.Index),
+		zap.Int64("offset", int64(b.dead[0].Offset)), zap.Error(rejection))
+	return 1, nil
+}
+
+// writeBatch writes one batch of dead letters and returns how many it contained, even if the append
+// fails. If omitted is not empty, it gives the reason for leaving out the original records. isKeyed
+// gives each dead letter a key, which a compacted topic requires.
+func (b *deadLetterTask) writeBatch(
+	dead []ledger.Dead, omitted string, isKeyed bool,
+) (tried int, err error) {
+	now := b.g.d.now().Now
+	w := letterBuilder{
+		deadLetterTask: b, dead: dead, now: now, isKeyed: isKeyed,
+		builder: batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer()),
+	}
+	for w.canAdd() {
+		if omitted != "" {
+			w.add(batch.Record{}, omitted)
+		} else if err := w.copyRecords(); err != nil {
+			return 0, err
+		}
+	}
+	built, err := w.builder.Build(nil)
+	if err = errors.Join(w.err, err); err != nil {
+		return 0, err
+	}
+	return w.builder.Count(),
+		b.g.d.o.Host.Post(b.g.d.ctx, b.settings.DeadLetterTopic, b.q.partition, built)
+}
+
+// letterBuilder builds one batch of dead letters.
+type letterBuilder struct {
+	*deadLetterTask
+	dead    []ledger.Dead // records not yet added to the batch
+	now     batch.UnixMs
+	isKeyed bool // use the message ID as the record key
+	builder *batch.Builder
+	buffer  []byte
+	err     error
+}
+
+func (w *letterBuilder) canAdd() bool {
+	return len(w.dead) > 0 && w.builder.Len() < letterBytesMax && w.err == nil
+}
+
+// copyRecords reads the log batch that contains the next dead record, and adds dead letters for the
+// dead records in that batch.
+func (w *letterBuilder) copyRecords() (err error) {
+	first, left := w.dead[0].Offset, len(w.dead)
+	w.buffer, _, err = w.q.log.Read(w.buffer[:0], first, 1, false)
+	if err != nil && first >= w.q.log.Start() {
+		return err
+	}
+	for b := range Batches(w.buffer) {
+		if err := EachRecord(b, func(offset batch.Offset, r batch.Record) {
+			if w.canAdd() && w.dead[0].Offset == offset {
+				w.add(r, "")
+			}
+		}); err != nil {
+			return err
+		}
+	}
+	if len(w.dead) == left {
+		w.add(batch.Record{}, omittedDeleted)
+	}
+	return nil
+}
+
+func (w *letterBuilder) add(r batch.Record, omitted string) {
+	d, p := w.dead[0], w.q.partition
+	l := deadletter.Letter{
+		Group: w.g.id, Topic: w.q.log.Topic(), Partition: p.Index, Offset: d.Offset, Count: d.Count,
+		Message: deadletter.Exhausted, Omitted: omitted, TopicID: deadletter.TopicID(p.Topic),
+	}
+	if d.Phase == share.Rejected {
+		l.Message = deadletter.Rejected
+	}
+	stateEpoch := w.q.stateEpoch
+	if mutant.On(mutant.ShareLetterByTenure) {
+		stateEpoch = w.q.token
+	}
+	id := deadletter.ID(stateEpoch, d.Offset)
+	fields := l.Fields(r, id, w.now)
+	if w.isKeyed {
+		fields.Key = []byte(id)
+	}
+	w.err = w.builder.Append(fields)
+	w.dead = w.dead[1:]
+}
