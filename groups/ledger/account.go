@@ -6,19 +6,19 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// Counts are what has happened to records.
+// Counts holds the record counters for metrics. Unlike share.Totals, they are not stored.
 type Counts struct {
-	Delivered, Redelivered int64 // the first includes the second
+	Delivered, Redelivered int64 // Delivered includes Redelivered
 	Accepted, Released     int64
-	Rejected, Expired      int64 // the latter are locks that ran out
-	// Archived is the sum of Buried, which have a dead letter, and Dropped, which have none.
+	Rejected, Expired      int64 // Expired counts lock expiries
+	// Archived is the sum of DeadLettered and Dropped. Dropped records have no dead letter.
 	Archived, Buried int64
 	Dropped          [share.DropReasons]int64
-	// Late were accepted by a member that had lost their locks.
+	// Late counts the records that a member accepted after losing their locks.
 	Late int64
 }
 
-// TakeCounts returns what has happened since it was last called.
+// TakeCounts returns the counters and resets them.
 func (l *Ledger) TakeCounts() (c Counts) {
 	c, l.counts = l.counts, Counts{}
 	return c
@@ -27,7 +27,7 @@ func (l *Ledger) TakeCounts() (c Counts) {
 // Totals returns the totals that belong to the current state.
 func (l *Ledger) Totals() share.Totals { return l.totals }
 
-// Report names the records that an operator should hear of.
+// Report lists the dropped and late-accepted records, for log warnings.
 type Report struct {
 	Dropped [share.DropReasons]Offsets
 	Late    Offsets
@@ -36,10 +36,11 @@ type Report struct {
 // rangesMax bounds Offsets.Ranges.
 const rangesMax = 200
 
-// Offsets are some records of a partition.
+// Offsets summarizes a set of offsets in bounded memory.
 type Offsets struct {
 	Records int64
-	// Ranges has the first and last offsets of the first so many runs. Omitted are in none of them.
+	// Ranges holds up to rangesMax inclusive offset ranges. Omitted counts the records that did not
+	// fit.
 	Ranges  [][2]batch.Offset
 	Omitted int64
 }
@@ -56,10 +57,10 @@ func (o *Offsets) add(first, last batch.Offset) {
 	}
 }
 
-// HasReport says that TakeReport has something.
+// HasReport reports whether TakeReport would return a report.
 func (l *Ledger) HasReport() bool { return l.report != nil }
 
-// TakeReport returns the records since it was last called, or nil.
+// TakeReport returns the report collected since the last call, or nil.
 func (l *Ledger) TakeReport() (r *Report) {
 	r, l.report = l.report, nil
 	return r
@@ -79,7 +80,7 @@ func reasonOf(dead share.Phase) share.DropReason {
 	return share.DropDeliveryLimit
 }
 
-// drop ends a record without an acceptance or a dead letter.
+// drop finishes a record that was neither accepted nor dead-lettered.
 func (l *Ledger) drop(e *entry, why share.DropReason, at Moment) {
 	l.move(e, share.Done, 0, 0)
 	l.countDropped(e.offset, e.offset, why, at)
@@ -92,11 +93,12 @@ func (l *Ledger) countDropped(first, last batch.Offset, why share.DropReason, at
 	l.openReport().Dropped[why].add(first, last)
 }
 
-// Trim drops the records below the start of the partition that were still to be delivered, and says
-// whether there were any.
+// Trim drops the records below the log start offset that were waiting for a delivery or a retry. It
+// reports whether there were any.
 func (l *Ledger) Trim(start batch.Offset, at Moment) bool {
 	before := l.totals.Dropped
-	// A record that is parked below the start later is dropped when it is loaded.
+	// The parked records are scanned only when the log start advances. A record that is parked below
+	// it afterwards is dropped once it has been loaded again.
 	if start > l.trimmedTo {
 		for span := range l.parked.All() {
 			if span.First >= start {
@@ -104,7 +106,7 @@ func (l *Ledger) Trim(start batch.Offset, at Moment) bool {
 			}
 			if span.Phase.ComesAgain() {
 				l.countDropped(span.First, min(span.Last, start-1), share.DropRetention, at)
-				l.isDirty, l.needsWhole = true, true
+				l.isDirty, l.needsSnapshot = true, true
 			}
 		}
 		l.setParked(l.parked.Since(start))
@@ -124,22 +126,22 @@ func (l *Ledger) Trim(start batch.Offset, at Moment) bool {
 	return l.totals.Dropped != before
 }
 
-// Dead is a record that waits for its dead letter.
+// Dead is a rejected or exhausted record whose dead letter has not been written yet.
 type Dead struct {
 	Offset batch.Offset
 	Count  int16
 	Phase  share.Phase
 }
 
-// HasDead says that there are any.
+// HasDead reports whether any record is waiting for its dead letter.
 func (l *Ledger) HasDead() bool { return l.dead > 0 || l.parkedDead > 0 }
 
-// Dead returns so many of them at most, in the order of their offsets.
-func (l *Ledger) Dead(most int) (first []Dead) {
-	l.load(l.parked.Dead(int64(most - l.dead)))
+// Dead returns up to limit dead records in offset order, and keeps them loaded for Archive.
+func (l *Ledger) Dead(limit int) (first []Dead) {
+	l.load(l.parked.Dead(int64(limit - l.dead)))
 	for i := range l.entries {
 		if e := &l.entries[i]; e.phase.IsDead() {
-			if e.isPosting = len(first) < most; e.isPosting {
+			if e.isDeadLettering = len(first) < limit; e.isDeadLettering {
 				first = append(first, Dead{e.offset, e.count, e.phase})
 			}
 		}
@@ -147,8 +149,9 @@ func (l *Ledger) Dead(most int) (first []Dead) {
 	return first
 }
 
-// Archive is the end of records that the last call of Dead has returned: they have their letters,
-// or the group wants none any more.
+// Archive finishes records returned by the last call of Dead. haveLetters means that their dead
+// letters are durable. Otherwise the group no longer writes dead letters, and the records count as
+// dropped.
 func (l *Ledger) Archive(dead []Dead, haveLetters bool, at Moment) {
 	for _, d := range dead {
 		e := &l.from(d.Offset)[0]

@@ -10,10 +10,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// AckType is what a member says of a record, by Kafka's numbers.
+// AckType is the type of an acknowledgement, numbered as in the Kafka protocol.
 type AckType = int8
 
-// The types.
+// The acknowledgement types.
 const (
 	Gap AckType = iota // there is no record at the offset
 	Accept
@@ -22,7 +22,8 @@ const (
 	Renew // the member needs more time
 )
 
-// Ack speaks of offsets in a row: with one type for all, or one for each.
+// Ack acknowledges a range of offsets. Types has either one element for the whole range or one per
+// offset.
 type Ack struct {
 	First, Last batch.Offset
 	Types       []AckType
@@ -35,78 +36,81 @@ func (a *Ack) typeOf(offset batch.Offset) AckType {
 	return a.Types[offset-a.First]
 }
 
-// CheckAcks refuses what no ledger could take. Renew needs a request that says so.
+// CheckAcks validates acknowledgements independently of any ledger. Renew is valid only if mayRenew
+// is set.
 func CheckAcks(acks []Ack, mayRenew bool) error {
-	behind := batch.Offset(-1)
+	prevLast := batch.Offset(-1)
 	for _, a := range acks {
 		why := ""
 		switch {
-		case a.First > a.Last || a.First <= behind:
-			why = "offsets must rise from 0 on, and stand there once"
+		case a.First > a.Last || a.First <= prevLast:
+			why = "offset ranges must be non-negative, ascending and non-overlapping"
 		case len(a.Types) != 1 && int64(len(a.Types)-1) != int64(a.Last-a.First):
 			why = fmt.Sprintf("%d types; want one, or one for each offset", len(a.Types))
 		}
 		for _, t := range a.Types {
 			if t < Gap || t > Renew || t == Renew && !mayRenew {
-				why = fmt.Sprintf("type %d; want 0 to 3, or 4 in a request that says that it renews", t)
+				why = fmt.Sprintf("type %d; want 0 to 3, or 4 in a request that is marked as a renewal", t)
 			}
 		}
 		if why != "" {
-			return fmt.Errorf("%w of %d to %d: %s", ErrInvalidAck, a.First, a.Last, why)
+			return fmt.Errorf("%w of offsets %d to %d: %s", ErrInvalidAck, a.First, a.Last, why)
 		}
-		behind = a.Last
+		prevLast = a.Last
 	}
 	return nil
 }
 
-// Acknowledge takes what CheckAcks has passed, all or nothing. took hears how long records were
-// with the member. As in Kafka, offsets below the first record that is not done are passed over:
-// an acknowledgement that is repeated may find that it has counted.
+// Acknowledge applies acknowledgements that have passed CheckAcks, either all or none. It calls
+// observe with the time for which the member held the records. As in Kafka, it ignores offsets
+// below the first unfinished record, because a retried acknowledgement may already have been
+// applied.
 //
-// isClosing says that Abandon follows, which decides about the released records: a client that
-// closes also releases those that it has never started. Those lie behind its last finished record.
+// isClosing means that the request closes the session and that Abandon follows. A closing client
+// also releases the records that it never started, which come after its last accepted or rejected
+// record. Abandon decides whether those releases count as failures.
 func (l *Ledger) Acknowledge(
-	h Holder, acks []Ack, isClosing bool, at Moment, took func(d time.Duration, records int),
+	h Holder, acks []Ack, isClosing bool, at Moment, observe func(d time.Duration, records int),
 ) error {
 	start := l.start()
 	for i := range acks {
 		if err := l.checkHeld(h, &acks[i], start); errors.Is(err, ErrNotHeld) {
-			l.noteLate(acks, l.next)
+			l.recordLate(acks, l.next)
 			return err
 		} else if err != nil {
 			return err
 		}
 	}
-	l.noteLate(acks, start)
-	returnedFrom := batch.Offset(never)
+	l.recordLate(acks, start)
+	unstartedFrom := batch.Offset(never)
 	if isClosing {
-		returnedFrom = finishedEnd(acks)
+		unstartedFrom = finishedEnd(acks)
 	}
 	sentAt, records := time.Duration(0), 0
-	tell := func() {
+	flush := func() {
 		if records > 0 {
-			took(at.Running-sentAt, records)
+			observe(at.Running-sentAt, records)
 		}
 	}
 	for i := range acks {
 		a := &acks[i]
 		for rest := l.from(a.First); len(rest) > 0 && rest[0].offset <= a.Last; rest = rest[1:] {
 			e := &rest[0]
-			if !e.isWith(h) || !l.apply(e, a.typeOf(e.offset), e.offset >= returnedFrom, at) {
+			if !e.isHeldBy(h) || !l.apply(e, a.typeOf(e.offset), e.offset >= unstartedFrom, at) {
 				continue
 			}
 			if e.sentAt != sentAt {
-				tell()
+				flush()
 				sentAt, records = e.sentAt, 0
 			}
 			records++
 		}
 	}
-	tell()
+	flush()
 	return nil
 }
 
-// finishedEnd returns the offset behind the last record that is accepted or rejected, or 0.
+// finishedEnd returns the offset after the last accepted or rejected record, or 0.
 func finishedEnd(acks []Ack) (end batch.Offset) {
 	for _, a := range acks {
 		for i, t := range a.Types {
@@ -118,8 +122,8 @@ func finishedEnd(acks []Ack) (end batch.Offset) {
 	return end
 }
 
-// noteLate reports the acceptances below an offset, which have no effect.
-func (l *Ledger) noteLate(acks []Ack, end batch.Offset) {
+// recordLate counts and reports the acceptances below end, which came too late to have an effect.
+func (l *Ledger) recordLate(acks []Ack, end batch.Offset) {
 	for _, a := range acks {
 		for i := 0; i < len(a.Types) && a.First+batch.Offset(i) < end; i++ {
 			first := a.First + batch.Offset(i)
@@ -137,21 +141,22 @@ func (l *Ledger) noteLate(acks []Ack, end batch.Offset) {
 
 func (l *Ledger) checkHeld(h Holder, a *Ack, start batch.Offset) error {
 	if a.Last >= l.next {
-		return fmt.Errorf("%w of %d to %d: nothing was handed out from %d on", ErrInvalidAck, a.First,
+		return fmt.Errorf("%w of offsets %d to %d: no record at or after offset %d has been delivered",
+			ErrInvalidAck, a.First,
 			a.Last, l.next)
 	}
 	offset := max(a.First, start)
 	for rest := l.from(offset); offset <= a.Last; offset++ {
 		isKnown, t := len(rest) > 0 && rest[0].offset == offset, a.typeOf(offset)
 		switch {
-		case !isKnown && t == Gap && len(a.Types) == 1: // It may be very long.
+		case !isKnown && t == Gap && len(a.Types) == 1: // A gap may be huge, so skip to the next entry.
 			if len(rest) == 0 {
 				return nil
 			}
 			offset = rest[0].offset - 1
 		case !isKnown && t == Gap:
-		case !isKnown || !rest[0].isWith(h):
-			return fmt.Errorf("%w at offset %d: its lock has run out, or it is acknowledged already",
+		case !isKnown || !rest[0].isHeldBy(h):
+			return fmt.Errorf("%w at offset %d: its lock has expired or it was already acknowledged",
 				ErrNotHeld, offset)
 		case t == Renew && !l.rules.CanRenew:
 			// The config key in this message is part of the protocol and must not be reworded: chronos
@@ -164,7 +169,7 @@ func (l *Ledger) checkHeld(h Holder, a *Ack, start batch.Offset) error {
 	return nil
 }
 
-// apply says whether the delivery has ended.
+// apply applies an acknowledgement to one record and reports whether it ended the delivery.
 func (l *Ledger) apply(e *entry, t AckType, mayBeUnstarted bool, at Moment) bool {
 	switch t {
 	case Accept:
@@ -174,7 +179,7 @@ func (l *Ledger) apply(e *entry, t AckType, mayBeUnstarted bool, at Moment) bool
 	case Release:
 		l.counts.Released++
 		if mayBeUnstarted && !mutant.On(mutant.ShareCloseCounts) {
-			e.isReturned, l.isDirty = true, true
+			e.releasedOnClose, l.isDirty = true, true
 			return false
 		}
 		l.fail(e, share.Released, at)
@@ -185,7 +190,8 @@ func (l *Ledger) apply(e *entry, t AckType, mayBeUnstarted bool, at Moment) bool
 		if !mutant.On(mutant.ShareRenewalIgnored) {
 			l.renew(e, at)
 		}
-		l.isDirty = true // Locks are not stored, but a leader that was replaced must find that out.
+		// Lock deadlines are not stored, but the write makes a deposed leader notice that it is fenced.
+		l.isDirty = true
 	default:
 		l.drop(e, share.DropRejected, at)
 	}

@@ -1,15 +1,20 @@
-// Package ledger decides who gets which record of one partition for one share group, and what
-// becomes of it.
+// Package ledger tracks the records of one partition for one share group. It decides which member
+// acquires each record, and when a record is retried or dead-lettered. A record moves through these
+// phases (see share.Phase):
 //
-//	             Take            accept
-//	never sent ───────▶ Held ──────────────────────────────────▶ Done
-//	                    ▲ │ release, or the lock ends             ▲
-//	  Take, after       │ ├──▶ Released, Lapsed                   │ Buried
-//	  the backoff       └─│──────┘                                │
-//	                      └──▶ Rejected, or at the limit Exhausted
+//	             Acquire             accept
+//	undelivered ────────▶ Acquired ────────────────────────────────────▶ Done
+//	                       ▲ │ │                                          ▲
+//	        Acquire, after │ │ │ reject, or delivery limit                │ Archive
+//	        any backoff    │ │ └──────────────────▶ Rejected, Exhausted ──┘
+//	                       │ ▼ release, lock expiry or end of the session
+//	           Released, Orphaned, Suspect
 //
-// A [Ledger] is a plain value without locks, clocks or files. It knows each record that
-// was handed out and is not done, and nothing of any other: one record that fails for an hour
-// holds up none behind it. [Ledger.Change] says what has to be stored; ../dispatch/DESIGN.md says
-// who waits for that.
+// Rejected and Exhausted records are called dead: they wait only for their dead letters to be
+// written. A Suspect record may be crashing its workers and is delivered alone.
+//
+// A [Ledger] has no mutex, reads no clock and does no I/O. It tracks only unfinished records, which
+// have been delivered but are not Done. A record that keeps failing therefore does not block later
+// records. [Ledger.Change] returns the changes to store, and ../dispatch/DESIGN.md explains which
+// responses wait for them.
 package ledger

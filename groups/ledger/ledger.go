@@ -16,50 +16,55 @@ import (
 // entryBytes is the size of an entry.
 const entryBytes = 40
 
-// never is behind all times.
+// never is larger than any time or offset.
 const never = math.MaxInt64
 
-// Holder is a member in one session. It is never 0.
+// Owner identifies the share session that holds an acquisition lock. It is never 0.
 type Holder uint32
 
-// entry is one record. It has no pointer, so the collector does not look at a million of them.
+// entry is the state of one record. It contains no pointers, so the garbage collector does not scan
+// entries.
 type entry struct {
 	offset batch.Offset
-	// until is, of a held record, the running time at which its lock ends: never, while its member has
-	// not been answered. Of one that comes again it is the due time, 0 once that has come.
-	until   int64
-	sentAt  time.Duration // the running time of its last delivery
-	holder  Holder
-	count   int16
-	phase   share.Phase
-	before  share.Phase // from which it was taken
-	isDirty bool        // it has changed since the last Change
-	// isReturned says that its member has released it in the request that closes the session.
-	isReturned bool
-	isPosting  bool // its dead letter is being written
+	// until depends on the phase. For an acquired record it is the monotonic time at which the lock
+	// expires, or never until the response is sent. For a record that awaits a retry it is the due
+	// time in Unix milliseconds, or 0 once the retry is due.
+	until     int64
+	sentAt    time.Duration // monotonic time of the last delivery
+	owner     Holder
+	count     int16
+	phase     share.Phase
+	prevPhase share.Phase // phase before the last acquisition; Released for a new record
+	isDirty   bool        // modified since the last call of Change
+	// releasedOnClose means that the member released the record in the request that closes its
+	// session.
+	releasedOnClose bool
+	isDeadLettering bool // its dead letter is being written
 }
 
 func (e *entry) isReady() bool { return e.phase.ComesAgain() && e.until == 0 }
 
-// isWith says that the holder has the record and may know it.
-func (e *entry) isWith(h Holder) bool {
+// isHeldBy reports whether h has acquired the record and the response has been sent.
+func (e *entry) isHeldBy(h Holder) bool {
 	return e.phase == share.Held && e.until != never &&
-		(e.holder == h || mutant.On(mutant.ShareAnybodyAcks))
+		(e.owner == h || mutant.On(mutant.ShareAnybodyAcks))
 }
 
-// Ledger is one partition of one share group. It is not safe for concurrent use.
+// Ledger tracks the unfinished records of one partition for one share group. Records that are
+// acquired or ready for redelivery have an entry each. Records that wait for a backoff or a dead
+// letter are parked in a compact form (see parked.go). A Ledger is not safe for concurrent use.
 type Ledger struct {
 	rules Rules
 	rand  *rand.Rand
 
-	next    batch.Offset // from here on nothing was handed out
-	entries []entry      // by offset; those that are done stay until the next Change
-	// needsWhole says that parked records have changed, which a delta would not show.
-	isDirty, needsWhole bool
+	next    batch.Offset // first offset that was never delivered
+	entries []entry      // sorted by offset; Done entries stay until the next Change
+	// needsSnapshot means that parked records have changed, which a delta would not include.
+	isDirty, needsSnapshot bool
 
 	// parked has the unfinished records that have no entry.
 	parked     share.State
-	parkedDue  clock.UnixMs // the first
+	parkedDue  clock.UnixMs // earliest due time in parked
 	parkedDead int64
 	trimmedTo  batch.Offset
 	ages       []age // ascending, and never empty
@@ -67,14 +72,15 @@ type Ledger struct {
 	held              map[Holder]int
 	locks, ready      int
 	dead, done        int
-	lockEnd, firstDue int64 // no lock ends and no record is due before
+	lockEnd, firstDue int64 // lower bounds of the next lock expiry and the next retry
 
 	totals share.Totals
 	counts Counts
 	report *Report
 }
 
-// New returns the ledger of a granted state, cut to a partition that ends at end.
+// New builds a ledger from the state that the coordinator has granted. It discards the state at and
+// after end, the end offset of the partition.
 func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 	state := grant.State
 	l := &Ledger{
@@ -86,7 +92,7 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 		l.totals = *grant.Totals
 	}
 	l.setParked(state.With(share.State{Next: l.next}))
-	// A crash or a change of leader has ended all locks. That was no fault of the records.
+	// A crash or a leader change has ended all locks. These deliveries do not count as attempts.
 	l.load(l.parked.Held())
 	for i := range l.entries {
 		e := &l.entries[i]
@@ -104,16 +110,16 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 	return l
 }
 
-// Configure gives the ledger other rules, for what happens from now on.
+// Configure replaces the rules. Existing lock deadlines and backoffs do not change.
 func (l *Ledger) Configure(rules Rules) { l.rules = rules }
 
-// tally counts an entry in, or out.
-func (l *Ledger) tally(e *entry, by int) {
+// updateCounts adds an entry to the per-phase counters (by is 1) or removes it (by is -1).
+func (l *Ledger) updateCounts(e *entry, by int) {
 	switch {
 	case e.phase == share.Held:
 		l.locks += by
-		if l.held[e.holder] += by; l.held[e.holder] == 0 {
-			delete(l.held, e.holder)
+		if l.held[e.owner] += by; l.held[e.owner] == 0 {
+			delete(l.held, e.owner)
 		}
 	case e.phase == share.Done:
 		l.done += by
@@ -126,15 +132,15 @@ func (l *Ledger) tally(e *entry, by int) {
 	}
 }
 
-// move is every change of a record that is stored.
+// move changes the phase of a record and marks it for the next Change.
 func (l *Ledger) move(e *entry, to share.Phase, h Holder, until int64) {
-	l.tally(e, -1)
-	e.phase, e.holder, e.until, e.isReturned = to, h, until, false
+	l.updateCounts(e, -1)
+	e.phase, e.owner, e.until, e.releasedOnClose = to, h, until, false
 	e.isDirty, l.isDirty = true, true
-	l.tally(e, 1)
+	l.updateCounts(e, 1)
 }
 
-// Tick ends the locks and the backoffs whose time has come, and says whether there were any.
+// Tick expires the locks and ends the backoffs that are due. It reports whether there were any.
 func (l *Ledger) Tick(at Moment) (hasFreed bool) {
 	if hasFreed = l.loadAt() <= at.Now; hasFreed {
 		l.load(l.parked.Due(at.Now, readyMax))
@@ -147,7 +153,7 @@ func (l *Ledger) Tick(at Moment) (hasFreed bool) {
 		e := &l.entries[i]
 		if e.phase == share.Held && e.until <= int64(at.Running) {
 			l.counts.Expired++
-			l.failSilently(e, at)
+			l.failUnacked(e, at)
 			hasFreed = true
 		}
 		switch {
@@ -164,7 +170,7 @@ func (l *Ledger) Tick(at Moment) (hasFreed bool) {
 	return hasFreed
 }
 
-// NextTick returns how long Tick has nothing to do at least; false if that is for good.
+// NextTick returns the time until Tick should next be called, or false if no deadline is pending.
 func (l *Ledger) NextTick(at Moment) (time.Duration, bool) {
 	wait, due := time.Duration(l.lockEnd)-at.Running, min(clock.UnixMs(l.firstDue), l.loadAt())
 	if due != never {
@@ -173,7 +179,7 @@ func (l *Ledger) NextTick(at Moment) (time.Duration, bool) {
 	return wait, l.lockEnd != never || due != never
 }
 
-// from returns the entries from an offset on.
+// from returns the entries at and after offset.
 func (l *Ledger) from(offset batch.Offset) []entry {
 	i, _ := slices.BinarySearchFunc(l.entries, offset, func(e entry, offset batch.Offset) int {
 		return cmp.Compare(e.offset, offset)
@@ -181,33 +187,33 @@ func (l *Ledger) from(offset batch.Offset) []entry {
 	return l.entries[i:]
 }
 
-// IsDirty says that Change has something to store.
+// IsDirty reports whether there is a change to store.
 func (l *Ledger) IsDirty() bool { return l.isDirty }
 
-// Change returns what has changed since it was last called, or the whole state. It parks the
-// records that wait.
-func (l *Ledger) Change(wantsWhole bool) (_ share.State, isWhole bool) {
+// Change returns the changes since its last call, or the full state if isSnapshot is true. It also
+// removes the Done entries, and parks the records that wait for a backoff or a dead letter.
+func (l *Ledger) Change(wantSnapshot bool) (_ share.State, isSnapshot bool) {
 	var change, parking share.Builder
-	isWhole, kept := wantsWhole || l.needsWhole, l.entries[:0]
+	isSnapshot, kept := wantSnapshot || l.needsSnapshot, l.entries[:0]
 	for _, e := range l.entries {
-		if isWhole || e.isDirty {
+		if isSnapshot || e.isDirty {
 			change.Add(e.span())
 		}
 		if e.isDirty = false; e.shouldPark() {
 			parking.Add(e.span())
-			l.tally(&e, -1)
+			l.updateCounts(&e, -1)
 		} else if e.phase != share.Done {
 			kept = append(kept, e)
 		}
 	}
-	if cap(kept) > 2*(len(kept)+l.rules.LocksMax) { // A time of failures is over.
+	if cap(kept) > 2*(len(kept)+l.rules.LocksMax) { // Free the memory after a burst of failures.
 		kept = slices.Clone(kept)
 	}
-	l.entries, l.done, l.firstDue, l.isDirty, l.needsWhole = kept, 0, never, false, false
+	l.entries, l.done, l.firstDue, l.isDirty, l.needsSnapshot = kept, 0, never, false, false
 	if more := parking.State(l.next); more.Len() > 0 {
 		l.setParked(l.parked.With(more))
 	}
-	if isWhole {
+	if isSnapshot {
 		return l.parked.With(change.State(l.next)), true
 	}
 	return change.State(l.next), false
@@ -224,14 +230,14 @@ func (e *entry) span() share.Span {
 	return span
 }
 
-// Figures are how a ledger stands.
+// Stats holds the gauges of a ledger.
 type Figures struct {
 	Held int
-	// Oldest is for how long the ledger has had the first record that is not done.
+	// Oldest is how long the ledger has tracked its first unfinished record.
 	Oldest time.Duration
 }
 
-// Figures returns them.
+// Stats returns the current gauges.
 func (l *Ledger) Figures(at Moment) Figures {
 	f := Figures{Held: l.locks}
 	if l.Len() > 0 {
@@ -254,17 +260,17 @@ func (l *Ledger) start() batch.Offset {
 	return start
 }
 
-// Len is the number of records that were handed out and are not done.
+// Len returns the number of unfinished records.
 func (l *Ledger) Len() int { return len(l.entries) - l.done + int(l.parked.Len()) }
 
-// Bytes is about the memory that those records take.
+// Bytes estimates the memory used by the unfinished records.
 func (l *Ledger) Bytes() int64 { return int64(len(l.entries)-l.done)*entryBytes + l.parked.Bytes() }
 
-// IsFull says that no new records are handed out, because too many wait.
-func (l *Ledger) IsFull() bool { return l.room(&Want{}) <= 0 }
+// IsFull reports whether too many records are unfinished for new records to be delivered.
+func (l *Ledger) IsFull() bool { return l.capacity(&Want{}) <= 0 }
 
-// Held returns how many records all holders have.
+// Acquired returns the number of acquired records.
 func (l *Ledger) Held() int { return l.locks }
 
-// HeldBy returns how many records a holder has.
+// AcquiredBy returns the number of records that h has acquired.
 func (l *Ledger) HeldBy(h Holder) int { return l.held[h] }

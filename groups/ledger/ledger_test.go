@@ -20,13 +20,13 @@ func open(s share.State, end batch.Offset, r Rules) *Ledger {
 	return New(&share.Grant{State: s, Tenure: 1}, end, r, Moment{})
 }
 
-func whole(l *Ledger) share.State {
+func snapshot(l *Ledger) share.State {
 	s, _ := l.Change(true)
 	return s
 }
 
-// take hands out as many as it can of a partition without an end.
-func take(l *Ledger, h Holder, records int) (got []Range) {
+// acquire delivers up to the given number of records from an endless partition.
+func acquire(l *Ledger, h Holder, records int) (got []Range) {
 	w := Want{Holder: h, Sharers: 1, Records: records, IsExact: true}
 	if s := l.Supply(&w, end); s.Records > 0 {
 		got = l.Take(nil, &w, Offer{From: s.From, End: end, Runs: []Run{{s.From, end - 1, true}}}, Moment{})
@@ -35,7 +35,7 @@ func take(l *Ledger, h Holder, records int) (got []Range) {
 	return got
 }
 
-func say(l *Ledger, h Holder, first, last batch.Offset, types ...AckType) error {
+func ack(l *Ledger, h Holder, first, last batch.Offset, types ...AckType) error {
 	acks := []Ack{{first, last, types}}
 	if err := CheckAcks(acks, true); err != nil {
 		return err
@@ -43,14 +43,14 @@ func say(l *Ledger, h Holder, first, last batch.Offset, types ...AckType) error 
 	return l.Acknowledge(h, acks, false, Moment{}, func(time.Duration, int) {})
 }
 
-// TestAMillionFailuresTakeBoundedMemory: all records fail, and wait for an hour.
+// Every record fails and waits at least an hour for its retry.
 func TestAMillionFailuresTakeBoundedMemory(t *testing.T) {
 	r := rules
 	r.Backoff = Backoff{FirstMs: 3_600_000, Factor: 1, Jitter: 1}
 	l := open(share.State{}, end, r)
 	for range 1_000_000 / r.LocksMax {
-		for _, got := range take(l, 1, math.MaxInt32) {
-			if err := say(l, 1, got.First, got.Last, Release); err != nil {
+		for _, got := range acquire(l, 1, math.MaxInt32) {
+			if err := ack(l, 1, got.First, got.Last, Release); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -60,21 +60,21 @@ func TestAMillionFailuresTakeBoundedMemory(t *testing.T) {
 		unsafe.Sizeof(entry{}) != entryBytes {
 		t.Errorf("%d records take %d bytes and %d entries", l.Len(), l.Bytes(), cap(l.entries))
 	}
-	if got := take(l, 1, 1); !slices.Equal(got, []Range{{1_000_000, 1_000_000, 1}}) {
-		t.Errorf("in the place of a fresh record comes %v", got)
+	if got := acquire(l, 1, 1); !slices.Equal(got, []Range{{1_000_000, 1_000_000, 1}}) {
+		t.Errorf("got %v, want a new record", got)
 	}
-	s := whole(l)
+	s := snapshot(l)
 	if first := s.FirstDue(); first <= 3_600_000 || first > 3_700_000 || s.Tally(7_100_000).Waiting == 0 ||
 		s.Tally(7_200_001).Waiting > 0 {
-		t.Errorf("they are due from %d on, and %+v two hours later", first, s.Tally(7_200_001))
+		t.Errorf("the first retry is due at %d; the counts two hours later are %+v", first, s.Tally(7_200_001))
 	}
-	// All come due at once. They are loaded in portions, and each comes once.
+	// All retries become due at once. They are loaded in chunks, and each is delivered once.
 	for next := batch.Offset(0); next < 1_000_000; next += 1000 {
 		l.Tick(Moment{Now: 7_200_001})
-		got := take(l, 1, 1000)
-		if !slices.Equal(got, []Range{{next, next + 999, 2}}) || say(l, 1, next, next+999, Accept) != nil ||
+		got := acquire(l, 1, 1000)
+		if !slices.Equal(got, []Range{{next, next + 999, 2}}) || ack(l, 1, next, next+999, Accept) != nil ||
 			len(l.entries) > 2*readyMax {
-			t.Fatalf("at offset %d comes %v, of %d entries", next, got, len(l.entries))
+			t.Fatalf("at offset %d got %v, with %d entries", next, got, len(l.entries))
 		}
 		l.Change(false)
 	}
@@ -85,7 +85,7 @@ func TestTheAgeOfTheOldestRecordOutlastsManyOthers(t *testing.T) {
 	for i := range batch.Offset(3 * agesMax) {
 		at, w := Moment{Running: time.Duration(i) * time.Second}, Want{Holder: 1, Records: 1}
 		l.Send(1, l.Take(nil, &w, Offer{From: i, End: i + 1, Runs: []Run{{i, i, true}}}, at), at)
-		if i != 100 && say(l, 1, i, i, Accept) != nil {
+		if i != 100 && ack(l, 1, i, i, Accept) != nil {
 			t.Fatalf("offset %d cannot be accepted", i)
 		}
 		l.Change(false)
@@ -97,9 +97,9 @@ func TestTheAgeOfTheOldestRecordOutlastsManyOthers(t *testing.T) {
 
 func TestAnAcknowledgementCountsWholeOrNotAtAll(t *testing.T) {
 	l := open(share.State{Next: 10}, end, rules)
-	take(l, 1, 5)
-	take(l, 2, 5)
-	if err := say(l, 1, 12, 12, Accept); err != nil {
+	acquire(l, 1, 5)
+	acquire(l, 2, 5)
+	if err := ack(l, 1, 12, 12, Accept); err != nil {
 		t.Fatal(err)
 	}
 	l.Change(false)
@@ -108,11 +108,11 @@ func TestAnAcknowledgementCountsWholeOrNotAtAll(t *testing.T) {
 		types       []AckType
 		want        error
 	}{
-		{13, 15, []AckType{Accept}, ErrNotHeld}, // another's
-		{10, 12, []AckType{Accept}, ErrNotHeld}, // twice
+		{13, 15, []AckType{Accept}, ErrNotHeld}, // held by another member
+		{10, 12, []AckType{Accept}, ErrNotHeld}, // already accepted
 		{13, 15, []AckType{Gap}, ErrNotHeld},
 		{10, 10, []AckType{Renew}, ErrNoRenewal},
-		{10, 20, []AckType{Accept}, ErrInvalidAck}, // nobody's yet
+		{10, 20, []AckType{Accept}, ErrInvalidAck}, // not delivered yet
 		{0, math.MaxInt64, []AckType{Gap}, ErrInvalidAck},
 		{-1, 10, []AckType{Accept}, ErrInvalidAck},
 		{11, 10, []AckType{Accept}, ErrInvalidAck},
@@ -122,56 +122,57 @@ func TestAnAcknowledgementCountsWholeOrNotAtAll(t *testing.T) {
 		{0, 9, []AckType{Reject}, nil}, // below the start
 		{12, 12, []AckType{Gap}, nil},
 	} {
-		if err := say(l, 1, c.first, c.last, c.types...); !errors.Is(err, c.want) || l.IsDirty() {
-			t.Errorf("%+v has come to %v, and to the state %v", c, err, whole(l))
+		if err := ack(l, 1, c.first, c.last, c.types...); !errors.Is(err, c.want) || l.IsDirty() {
+			t.Errorf("%+v returned %v and left the state %v", c, err, snapshot(l))
 		}
 	}
 	if err := CheckAcks([]Ack{{5, 6, []AckType{1}}, {6, 7, []AckType{1}}}, false); !errors.Is(err, ErrInvalidAck) {
-		t.Errorf("ranges that overlap have come to %v", err)
+		t.Errorf("overlapping ranges returned %v", err)
 	}
 }
 
-// TestAResponseGoesOnPastAnEarlierRetry, or a steady stream of those would starve the later offsets.
+// If a retry at a lower offset ended the response, a steady stream of retries would starve the
+// higher offsets.
 func TestAResponseGoesOnPastAnEarlierRetry(t *testing.T) {
 	l := open(share.NewState(100, share.Span{First: 1, Last: 1, Phase: share.Released, Count: 1},
 		share.Span{First: 70, Last: 70, Phase: share.Released, Count: 1}), end, rules)
 	if got := l.Supply(&Want{Holder: 1, Records: 9, HasSome: true, From: 50}, end); got.From != 70 {
-		t.Errorf("the response goes on with %+v", got)
+		t.Errorf("the response continues with %+v", got)
 	}
 }
 
 func TestAMemberThatHoldsMuchWaitsForAPortion(t *testing.T) {
 	for held, want := range map[int]int{0: 1000, 250: 750, 251: 0} {
 		l := open(share.State{}, end, rules)
-		take(l, 1, held)
+		acquire(l, 1, held)
 		if got := l.Supply(&Want{Holder: 1, Sharers: 2, Records: 5000, Portion: 900}, end); got.Records != want {
-			t.Errorf("who holds %d can have %d, want %d", held, got.Records, want)
+			t.Errorf("a member that holds %d records can acquire %d, want %d", held, got.Records, want)
 		}
 	}
 }
 
-// TestACrashOfTheLeaderMakesNoSuspects: one by one they would take a client that asks its brokers in
-// turn a second each.
+// Suspects are delivered one at a time, which would cost a second per record with a client that
+// polls its brokers in turn.
 func TestACrashOfTheLeaderMakesNoSuspects(t *testing.T) {
 	held := share.NewState(9, share.Span{First: 0, Last: 8, Phase: share.Held, Count: 5})
-	l := open(whole(open(held, end, rules)), end, rules) // two in a row
-	if got := take(l, 1, 9); !slices.Equal(got, []Range{{0, 8, 5}}) {
+	l := open(snapshot(open(held, end, rules)), end, rules) // two crashes in a row
+	if got := acquire(l, 1, 9); !slices.Equal(got, []Range{{0, 8, 5}}) {
 		t.Errorf("a member gets %v", got)
 	}
-	// The first one hangs its worker, and takes no other with it.
+	// The first record hangs its worker. The other records must not lose their final attempt.
 	for _, want := range []Range{{0, 0, 5}, {1, 1, 5}} {
 		l.Tick(Moment{Running: rules.Lock})
-		if got := take(l, 1, 9); !slices.Equal(got, []Range{want}) {
-			t.Errorf("after its silence a member gets %v, want %v", got, want)
+		if got := acquire(l, 1, 9); !slices.Equal(got, []Range{want}) {
+			t.Errorf("after the lock expiry a member got %v, want %v", got, want)
 		}
 	}
 }
 
-// TestAStateBeyondTheEndIsCut: a power cut in the mode periodic has taken records, or a reset has named
-// an offset that is not there. The records that get those offsets are new ones.
+// The state can be beyond the log end after a power loss in the periodic sync mode, or after a
+// reset to an offset that does not exist yet. Records that later get those offsets are new.
 func TestAStateBeyondTheEndIsCut(t *testing.T) {
 	l := open(share.NewState(20, share.Span{First: 8, Last: 15, Phase: share.Held, Count: 1}), 10, rules)
-	if got := take(l, 1, 4); !slices.Equal(got, []Range{{8, 9, 2}, {10, 11, 1}}) {
+	if got := acquire(l, 1, 4); !slices.Equal(got, []Range{{8, 9, 2}, {10, 11, 1}}) {
 		t.Errorf("a member gets %v", got)
 	}
 }

@@ -10,45 +10,47 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// A record that waits for its retry or its dead letter is parked: it leaves the entries, and takes
-// about eight bytes in a share.State. It gets an entry again when its turn has come. So the work of
-// a request depends on the locks, and hardly on the number of waiting records.
+// A record that waits for its retry or its dead letter is parked: it moves from Ledger.entries into
+// a share.State, where it takes about eight bytes. It is loaded into an entry again when it is
+// needed. The cost of a request thus depends on the number of locks, and hardly on the number of
+// waiting records.
 
 const (
-	// readyMax is how many due records are loaded at once. The next ones follow when fewer than half
-	// of that are ready.
+	// readyMax is how many due records are loaded at once. More are loaded when fewer than half that
+	// number are ready.
 	readyMax = 2048
-	// parkedPerMs parked records lengthen the time between two loads by a millisecond, because a load
-	// looks at the summaries of all pages.
+	// The interval between loads grows by 1 ms for every parkedPerMs parked records, because each load
+	// scans the summaries of all pages.
 	parkedPerMs = 250_000
 	// agesMax bounds Ledger.ages.
 	agesMax = 4096
 )
 
-// shouldPark says that nothing is about to happen to the record.
+// shouldPark reports whether the record is in its backoff, or is dead and not being dead-lettered
+// yet.
 func (e *entry) shouldPark() bool {
-	return e.phase.ComesAgain() && e.until != 0 || e.phase.IsDead() && !e.isPosting
+	return e.phase.ComesAgain() && e.until != 0 || e.phase.IsDead() && !e.isDeadLettering
 }
 
 func (l *Ledger) setParked(s share.State) {
 	l.parked, l.parkedDue, l.parkedDead = s, s.FirstDue(), s.Tally(never).Dead
 }
 
-// load gives parked records entries. A retry among them must be due.
+// load moves parked records into entries. Any retries among them must be due.
 func (l *Ledger) load(spans []share.Span) {
 	if len(spans) == 0 {
 		return
 	}
 	var loaded []entry
-	var gone share.Builder
+	var removed share.Builder
 	for _, span := range spans {
-		gone.Add(share.Span{First: span.First, Last: span.Last})
+		removed.Add(share.Span{First: span.First, Last: span.Last})
 		for offset := span.First; offset <= span.Last; offset++ {
 			loaded = append(loaded, entry{offset: offset, phase: span.Phase, count: span.Count})
-			l.tally(&loaded[len(loaded)-1], 1)
+			l.updateCounts(&loaded[len(loaded)-1], 1)
 		}
 	}
-	l.setParked(l.parked.With(gone.State(l.next)))
+	l.setParked(l.parked.With(removed.State(l.next)))
 	// The two sorted lists are merged in place, from their ends.
 	old := len(l.entries)
 	l.entries = append(l.entries, loaded...)
@@ -70,19 +72,20 @@ func (l *Ledger) loadAt() clock.UnixMs {
 	return (l.parkedDue + step - 1) / step * step
 }
 
-// age says when the ledger first had the records from an offset on.
+// age records when the ledger began to track the offsets starting at from.
 type age struct {
 	from  batch.Offset
 	since time.Duration
 }
 
-// noteAge is called before records are handed out for the first time.
-func (l *Ledger) noteAge(at Moment) {
+// sampleAge adds a sample to l.ages, at most once a second. It is called before new records are
+// acquired.
+func (l *Ledger) sampleAge(at Moment) {
 	if at.Running-l.ages[len(l.ages)-1].since < time.Second {
 		return
 	}
 	if l.ages = l.ages[l.ageOf(l.start()):]; len(l.ages) == agesMax {
-		// The oldest records stay for long, so their ages may become less exact.
+		// Thin out the samples. The oldest record is so old that the lost precision does not matter.
 		step := (at.Running - l.ages[0].since) / (agesMax / 2)
 		l.ages = slices.CompactFunc(l.ages, func(a, b age) bool { return a.since/step == b.since/step })
 	}

@@ -11,37 +11,39 @@ import (
 // store large states.
 const WaitingMax, WaitingMaxSmall = 2_000_000, 20_000
 
-// Rules are what is configured for a group in a topic.
+// Rules is the delivery configuration of a group for one topic.
 type Rules struct {
-	Lock          time.Duration // for which a member has a record
+	Lock          time.Duration // acquisition lock timeout
 	DeliveryLimit int16
-	LocksMax      int // of all members together
-	// WaitingMax is how many records may wait for a retry or a dead letter. With so many, no new ones
-	// are handed out.
+	LocksMax      int // limit on acquired records per partition, over all members
+	// WaitingMax is how many records may wait for a retry or a dead letter. No new records are
+	// delivered while LocksMax + WaitingMax records are unfinished.
 	WaitingMax int
 	CanRenew   bool
-	// Buries says that a record gets a dead letter before it is archived.
+	// WritesDeadLetters means that a rejected or exhausted record is written to the dead-letter topic
+	// before it is archived.
 	Buries  bool
 	Backoff Backoff
 }
 
-// Backoff says how long a record waits that was released, or whose lock has run out.
+// Backoff configures the delay before a record is retried after a release or a lock expiry.
 type Backoff struct {
-	FirstMs, MaxMs int64 // without the first, none waits
+	FirstMs, MaxMs int64 // FirstMs == 0 disables the backoff
 	Factor         float64
-	// Jitter is the share by which a wait is longer at most. None is ever shorter.
+	// Jitter is the largest fraction by which a delay is randomly extended. A delay is never
+	// shortened.
 	Jitter float64
 }
 
-// afterMs returns the wait after so many deliveries. chance is from 0 to 1.
-func (b Backoff) afterMs(count int16, chance float64) int64 {
+// afterMs returns the delay after count attempts. random is between 0 and 1.
+func (b Backoff) afterMs(count int16, random float64) int64 {
 	ms := float64(b.FirstMs) * math.Pow(b.Factor, float64(count-1))
 	ms = min(ms, float64(max(b.MaxMs, b.FirstMs)))
-	return int64(math.Ceil(ms * (1 + b.Jitter*chance)))
+	return int64(math.Ceil(ms * (1 + b.Jitter*random)))
 }
 
-// Moment is one reading of the clock. Locks end with the process, and go by how long that has run;
-// a backoff is stored, and goes by the time of day.
+// Moment is one reading of the clock. Locks do not outlive the process, so they use the monotonic
+// time Running. Backoffs are stored, so they use the wall-clock time Now.
 type Moment struct {
 	Now     clock.UnixMs
 	Running time.Duration
