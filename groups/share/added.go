@@ -39,7 +39,8 @@ func partitionCount(topics consumer.Topics, id assignor.TopicID) int32 {
 	return 0
 }
 
-// accountOf returns the account with which the next version of a partition starts.
+// accountOf returns the account for the next version of a partition, with the initial partition
+// count filled in.
 func (g *Group) accountOf(p Partition, topics consumer.Topics) account {
 	a := g.partition(p).account
 	if a.initial == 0 {
@@ -48,14 +49,14 @@ func (g *Group) accountOf(p Partition, topics consumer.Topics) account {
 	return a
 }
 
-// Migrate gives the states that the first release has stored the partition counts of today. It
-// follows Loaded.
+// Migrate sets the initial partition count of states written by the first release, which did not
+// store it. It uses the topic's current count. Call it after Loaded.
 func (g *Group) Migrate(topics consumer.Topics) (writes []Write) {
 	for _, p := range g.sortedPartitions() {
-		if s := g.partitions[p]; s.initial == 0 && s.undecided == 0 {
+		if s := g.partitions[p]; s.initial == 0 && s.inFlight == 0 {
 			next := s.version
 			if next.account = g.accountOf(p, topics); next.initial > 0 {
-				writes = append(writes, g.begin(p, &next))
+				writes = append(writes, g.beginWrite(p, &next))
 			}
 		}
 	}

@@ -9,12 +9,12 @@ import (
 )
 
 // startOf claims a partition whose leader says that share.auto.offset.reset leads to offset 50.
-func (s *stand) startOf(index int32) batch.Offset {
+func (s *fixture) startOf(index int32) batch.Offset {
 	return s.exchange(Exchange{Claims: []Claim{{Partition: Partition{Index: index}, Start: 50}}}).Claims[0].State.Next
 }
 
 func TestAddedPartitionsStartAtTheirBeginning(t *testing.T) {
-	s := newStand()
+	s := newFixture()
 	// The first release has stored the state, and the topic has two partitions at the upgrade.
 	s.log = slices.DeleteFunc(s.log, func(r consumer.Record) bool { return r.Key[1] == byte(kindAccount&0xff) })
 	s.Group, s.topics.added = replayed(t, s.log), 1
@@ -29,9 +29,9 @@ func TestAddedPartitionsStartAtTheirBeginning(t *testing.T) {
 }
 
 func TestAResetCountsTheJobsThatItSkips(t *testing.T) {
-	s := newStand()
+	s := newFixture()
 	state := NewState(10, Span{First: 2, Last: 4, Phase: Released, Count: 1})
-	s.exchange(Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 1, State: state, Totals: &Totals{Accepted: 7}}}})
+	s.exchange(Exchange{Changes: []Change{{Tenure: s.token, Serial: 1, State: state, Totals: &Totals{Accepted: 7}}}})
 	for _, start := range []batch.Offset{15, 0} {
 		w, _ := s.Reset(Partition{}, start, 3, s.moment(), s.newToken)
 		s.store([]Write{w})

@@ -8,15 +8,15 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 )
 
-// Assignor is Kafka's name of its only one for share groups.
+// Assignor is the name of Kafka's only assignor for share groups.
 const Assignor = "simple"
 
-// overdueBeats is after how many intervals without a heartbeat a member's seats are dealt to others
-// as well. Workers that were killed would else keep a partition from the living for a whole
-// session.
+// overdueBeats is the number of missed heartbeat intervals after which a member's partitions are
+// also assigned to other members. Otherwise killed workers could leave a partition unconsumed for a
+// whole session timeout.
 const overdueBeats = 2
 
-func (g *Group) noteOverdue(now time.Time) {
+func (g *Group) updateOverdue(now time.Time) {
 	hasChanged := false
 	for _, m := range g.members {
 		if isOverdue := now.After(m.overdueAt); isOverdue != m.isOverdue {
@@ -28,8 +28,9 @@ func (g *Group) noteOverdue(now time.Time) {
 	}
 }
 
-// assign brings the targets up to date. Nothing has to be handed over in a share group, so they are
-// in force at once. A member's is stored when it is told.
+// assign recomputes the target assignments if they are stale. They take effect at once, because a
+// share group has no revocation step. A member's assignment is stored when a heartbeat response
+// carries it.
 func (g *Group) assign(topics consumer.Topics) {
 	if g.assignedFor == topics.Version() {
 		return
@@ -48,40 +49,40 @@ func (g *Group) assign(topics consumer.Topics) {
 		if !exists {
 			continue
 		}
-		had := make([][]int32, len(all))
-		for place, i := range all {
-			had[place] = partitionsOf(members[i].regular(), t.ID)
+		previous := make([][]int32, len(all))
+		for j, i := range all {
+			previous[j] = partitionsOf(members[i].regular(), t.ID)
 		}
-		for place, own := range seat(t, had) {
-			i := all[place]
-			lists[i] = append(lists[i], assignor.TopicPartitions{Topic: t.ID, Partitions: own})
+		for j, assigned := range assignTopic(t, previous) {
+			i := all[j]
+			lists[i] = append(lists[i], assignor.TopicPartitions{Topic: t.ID, Partitions: assigned})
 		}
 	}
 	hasChanged := false
 	for i, m := range members {
 		if m.isOverdue {
-			continue // It may still work on what it has.
+			continue // The member may still be working, so it keeps its assignment.
 		}
-		target := m.setSeats(topics, assignor.NewAssignment(lists[i]))
+		target := m.setBase(topics, assignor.NewAssignment(lists[i]))
 		hasChanged = hasChanged || !target.Equal(m.target)
 		m.target = target
-		g.weigh(m)
+		g.updateSize(m)
 	}
-	if hasChanged && g.assignedFor != 0 { // Else the epoch has risen for it already.
+	if hasChanged && g.assignedFor != 0 { // If assignedFor is 0, the epoch was already raised.
 		g.epoch++
 	}
 	g.assignedFor = topics.Version()
 }
 
-// regular returns a member's partitions without those that are known to be extra.
+// regular returns a member's partitions, without those known to have been added by AssignIdle.
 func (m *member) regular() assignor.Assignment {
-	if m.isSeated {
-		return m.seats
+	if m.hasBase {
+		return m.base
 	}
 	return m.target
 }
 
-// partitionsOf returns what an assignment has of a topic.
+// partitionsOf returns the partitions of one topic in an assignment.
 func partitionsOf(a assignor.Assignment, topic assignor.TopicID) []int32 {
 	at, found := slices.BinarySearchFunc(a, topic,
 		func(t assignor.TopicPartitions, id assignor.TopicID) int { return t.Topic.Compare(id) })

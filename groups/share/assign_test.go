@@ -15,7 +15,8 @@ func (eightPartitions) Topic(string) (assignor.Topic, bool) {
 	return assignor.Topic{Partitions: 8}, true
 }
 
-// TestTheLivingGetThePartitionsOfTheSilent long before their sessions end.
+// The partitions of members that miss heartbeats are reassigned long before their sessions time
+// out.
 func TestTheLivingGetThePartitionsOfTheSilent(t *testing.T) {
 	g, epochs, has := NewGroup("g"), map[int]int32{}, map[int]int{}
 	beat := func(at time.Duration, members ...int) {

@@ -9,100 +9,107 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// sharersMin is how many members have each partition, if there are so many: with one, a member that
-// is slow or dead would hold the partition up.
+// sharersMin is the minimum number of members per partition, if the topic has that many
+// subscribers. A single slow or dead member would otherwise stall the partition.
 const sharersMin = 2
 
-// excessMax is how many times its share of a topic's partitions a member may keep. Java's client
-// drops the acknowledgements for a partition that it has lost, so their work is done again. Too
-// many partitions cost little, for a member takes no more records than it asks for.
+// excessMax is the multiple of its fair share of a topic's partitions that a member may keep.
+// Revoking is costly: the Java client drops its acknowledgements for a revoked partition, so those
+// records are processed again. Excess partitions are cheap, because a member receives only as many
+// records as it requests.
 const excessMax = 2
 
-// seating is who has which partitions of one topic.
-type seating struct {
-	own     [][]int32 // by subscriber, ascending
-	sharers []int     // by partition
+// topicAssignment maps the subscribers of one topic to their partitions.
+type topicAssignment struct {
+	assigned [][]int32 // sorted partitions of each subscriber
+	sharers  []int     // number of subscribers of each partition
 }
 
-// seat returns the partitions of each of a topic's subscribers, given those that each has had. A
-// partition gets equally many seats as the others at least, which are enough for everybody, and a
-// subscriber its share of the seats at least.
-func seat(t assignor.Topic, had [][]int32) [][]int32 {
-	partitions, subscribers := int(t.Partitions), len(had)
-	s := seating{own: make([][]int32, subscribers), sharers: make([]int, partitions)}
+// assignTopic returns the partitions of each subscriber of a topic, given their previous
+// partitions. Every partition has the same number of slots, chosen so that there is a slot for
+// every subscriber. All slots are filled, and each subscriber gets at least its fair share. A
+// partition may end up with more subscribers than slots.
+func assignTopic(t assignor.Topic, previous [][]int32) [][]int32 {
+	partitions, subscribers := int(t.Partitions), len(previous)
+	s := topicAssignment{assigned: make([][]int32, subscribers), sharers: make([]int, partitions)}
 	if partitions == 0 {
-		return s.own
+		return s.assigned
 	}
-	for i := range had {
-		for _, p := range had[i] {
+	for i := range previous {
+		for _, p := range previous[i] {
 			if p >= 0 && p < t.Partitions && !mutant.On(mutant.ShareSeatsDealtAnew) {
 				s.give(i, p)
 			}
 		}
 	}
-	seats := min(subscribers, max(sharersMin, (subscribers+partitions-1)/partitions))
-	least, most := partitions*seats/subscribers, (partitions*seats+subscribers-1)/subscribers
-	for i := range s.own {
-		if len(s.own[i]) > excessMax*most {
-			s.trim(i, most)
+	slots := min(subscribers, max(sharersMin, (subscribers+partitions-1)/partitions))
+	shareMin, shareMax := partitions*slots/subscribers, (partitions*slots+subscribers-1)/subscribers
+	for i := range s.assigned {
+		if len(s.assigned[i]) > excessMax*shareMax {
+			s.trim(i, shareMax)
 		}
 	}
-	// Another subscriber is first in each topic, so that not the same ones get what is left over.
+	// Start at a different subscriber for each topic, so that the remainder does not always go to the
+	// same members.
 	first := int(binary.BigEndian.Uint16(t.ID[:]))
 	for p := range t.Partitions {
-		s.fill(p, seats, first)
+		s.fill(p, slots, first)
 	}
-	for i := range s.own {
-		s.topUp(i, least)
+	for i := range s.assigned {
+		s.topUp(i, shareMin)
 	}
-	return s.own
+	return s.assigned
 }
 
-func (s *seating) has(subscriber int, p int32) bool {
-	_, found := slices.BinarySearch(s.own[subscriber], p)
+func (s *topicAssignment) has(subscriber int, p int32) bool {
+	_, found := slices.BinarySearch(s.assigned[subscriber], p)
 	return found
 }
 
-func (s *seating) give(subscriber int, p int32) {
-	at, _ := slices.BinarySearch(s.own[subscriber], p)
-	s.own[subscriber] = slices.Insert(s.own[subscriber], at, p)
+func (s *topicAssignment) give(subscriber int, p int32) {
+	at, _ := slices.BinarySearch(s.assigned[subscriber], p)
+	s.assigned[subscriber] = slices.Insert(s.assigned[subscriber], at, p)
 	s.sharers[p]++
 }
 
-func (s *seating) bySharers(a, b int32) int { return cmp.Compare(s.sharers[a], s.sharers[b]) }
-
-// trim leaves a subscriber so many partitions: those that the fewest others have.
-func (s *seating) trim(subscriber, count int) {
-	own := s.own[subscriber]
-	slices.SortStableFunc(own, s.bySharers)
-	for _, p := range own[count:] {
-		s.sharers[p]--
-	}
-	slices.Sort(own[:count])
-	s.own[subscriber] = own[:count]
+func (s *topicAssignment) bySharers(a, b int32) int {
+	return cmp.Compare(s.sharers[a], s.sharers[b])
 }
 
-// fill gives a partition's free seats to the subscribers who have the fewest partitions.
-func (s *seating) fill(p int32, seats, first int) {
-	free := seats - s.sharers[p]
+// trim reduces a subscriber to count partitions, keeping the least shared ones.
+func (s *topicAssignment) trim(subscriber, count int) {
+	assigned := s.assigned[subscriber]
+	slices.SortStableFunc(assigned, s.bySharers)
+	for _, p := range assigned[count:] {
+		s.sharers[p]--
+	}
+	slices.Sort(assigned[:count])
+	s.assigned[subscriber] = assigned[:count]
+}
+
+// fill gives a partition's free slots to the subscribers with the fewest partitions.
+func (s *topicAssignment) fill(p int32, slots, first int) {
+	free := slots - s.sharers[p]
 	if free <= 0 {
 		return
 	}
 	var others []int
-	for turn := range s.own {
-		if i := (first + turn) % len(s.own); !s.has(i, p) {
+	for turn := range s.assigned {
+		if i := (first + turn) % len(s.assigned); !s.has(i, p) {
 			others = append(others, i)
 		}
 	}
-	slices.SortStableFunc(others, func(a, b int) int { return len(s.own[a]) - len(s.own[b]) })
+	slices.SortStableFunc(others, func(a, b int) int {
+		return len(s.assigned[a]) - len(s.assigned[b])
+	})
 	for _, i := range others[:free] {
 		s.give(i, p)
 	}
 }
 
-// topUp gives a subscriber who has fewer than so many partitions those that the fewest others have.
-func (s *seating) topUp(subscriber, count int) {
-	missing := count - len(s.own[subscriber])
+// topUp adds the least shared partitions to a subscriber until it has count partitions.
+func (s *topicAssignment) topUp(subscriber, count int) {
+	missing := count - len(s.assigned[subscriber])
 	if missing <= 0 {
 		return
 	}

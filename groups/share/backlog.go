@@ -53,15 +53,15 @@ func (g *Group) AssignIdle(topics consumer.Topics, backlogs map[Partition]int64)
 	}
 }
 
-// makeRoomForExtra reports whether a member may get another partition. At extrasMax the member
-// loses its oldest extra partition in which nobody holds a record.
+// makeRoomForExtra reports whether a member may get another partition. At extrasMax it removes the
+// member's oldest extra partition that has no acquired records.
 func (g *Group) makeRoomForExtra(m *member) bool {
 	if len(m.extras) < extrasMax {
 		return true
 	}
 	i := slices.IndexFunc(m.extras, func(p Partition) bool {
 		s := g.partitions[p]
-		return s == nil || s.undecided == 0 && s.Tally(0).Held == 0
+		return s == nil || s.inFlight == 0 && s.Tally(0).Held == 0
 	})
 	if i >= 0 {
 		m.extras = slices.Delete(m.extras, i, i+1)
@@ -69,23 +69,23 @@ func (g *Group) makeRoomForExtra(m *member) bool {
 	return i >= 0
 }
 
-// setSeats sets a member's regular partitions, and returns them together with its extra ones.
-func (m *member) setSeats(topics consumer.Topics, seats assignor.Assignment) assignor.Assignment {
-	if !m.isSeated {
+// setBase sets a member's regular partitions, and returns them together with its extra ones.
+func (m *member) setBase(topics consumer.Topics, base assignor.Assignment) assignor.Assignment {
+	if !m.hasBase {
 		// A stored assignment does not say which partitions were extra, so the member keeps them all.
 		m.extras = slices.DeleteFunc(partitionsIn(m.target), func(p Partition) bool {
-			_, found := slices.BinarySearch(partitionsOf(seats, p.Topic), p.Index)
+			_, found := slices.BinarySearch(partitionsOf(base, p.Topic), p.Index)
 			return found
 		})
 	}
-	m.seats, m.isSeated = seats, true
+	m.base, m.hasBase = base, true
 	m.extras = slices.DeleteFunc(m.extras,
 		func(p Partition) bool { return !m.subscribesTo(topics, p.Topic) })
 	if len(m.extras) == 0 {
 		m.extras = nil
-		return seats
+		return base
 	}
-	all := slices.Clone(seats)
+	all := slices.Clone(base)
 	for _, p := range m.extras {
 		all = append(all, assignor.TopicPartitions{Topic: p.Topic, Partitions: []int32{p.Index}})
 	}

@@ -7,12 +7,12 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 )
 
-// Description is a group as it is shown. Nobody changes what its slices hold.
+// Description describes a group for the admin APIs. Its slices must not be modified.
 type Description struct {
 	State      string              `json:"State"`
 	Epoch      int32               `json:"Epoch"`
-	Members    []MemberDescription `json:"Members"`    // by id
-	Partitions []Progress          `json:"Partitions"` // by topic id and index
+	Members    []MemberDescription `json:"Members"`    // sorted by ID
+	Partitions []Progress          `json:"Partitions"` // sorted by topic ID and index
 }
 
 // MemberDescription is one member.
@@ -33,7 +33,8 @@ type Progress struct {
 	Totals    Totals    `json:"Totals"`
 }
 
-// Describe returns the group, with what its members have or get with their next heartbeats.
+// Describe returns a description of the group. It shows the target assignments, which members may
+// receive only with their next heartbeat.
 func (g *Group) Describe(topics consumer.Topics) Description {
 	g.assign(topics)
 	d := Description{State: g.State(), Epoch: g.epoch}
@@ -47,11 +48,12 @@ func (g *Group) Describe(topics consumer.Topics) Description {
 	return d
 }
 
-// PartitionCount is no less than the number of partitions that have a stored state.
+// PartitionCount returns an upper bound on the number of partitions with a stored state.
 func (g *Group) PartitionCount() int { return len(g.partitions) }
 
-// Progress returns that of all partitions in which the group has a position, by topic id and index.
-// Those are the partitions with a stored state, and those that were added to their topics.
+// Progress returns the state of every partition in which the group has a position, sorted by topic
+// ID and index. These are the partitions with a stored state, and the partitions added to their
+// topics later.
 func (g *Group) Progress(topics consumer.Topics) (all []Progress) {
 	isListed := map[assignor.TopicID]bool{}
 	for p, s := range g.partitions {

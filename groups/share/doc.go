@@ -1,8 +1,11 @@
-// Package share is a share group (KIP-932) as its coordinator keeps it: who is a member, and which
-// records of each partition are finished.
+// Package share holds the coordinator's state of a share group (KIP-932): the members, their
+// assignments, and the durable delivery [State] of each partition.
 //
-// A [Group] is a plain value without locks, clocks or goroutines. A transition changes it and
-// returns records for the offsets topic; package groups stores them and answers. Who holds a record
-// is not known here: that is decided where the partition is led (packages ledger and dispatch).
-// ../dispatch/DESIGN.md has the whole, and FORMAT.md the bytes.
+// The partition leader decides which member acquires a record (packages ledger and dispatch). It
+// stores the results here through an RPC called an [Exchange]. The leader first sends a [Claim] to
+// load the state and obtain a fencing token, and then a [Change] for each update.
+//
+// A [Group] has no mutex, clock or goroutine. Its methods change it and return records for
+// __consumer_offsets. Package groups appends those records and sends the responses.
+// ../dispatch/DESIGN.md describes the overall design, and FORMAT.md the record formats.
 package share

@@ -5,11 +5,11 @@ import (
 	"fmt"
 )
 
-// ErrNotShareGroup is GROUP_ID_NOT_FOUND: no group has the id, or one of another type.
+// ErrNotShareGroup is GROUP_ID_NOT_FOUND: the group does not exist or is not a share group.
 var ErrNotShareGroup = errors.New("there is no such share group")
 
-// ErrOtherType is the second of those.
-var ErrOtherType = fmt.Errorf("%w, and the id is taken", ErrNotShareGroup)
+// ErrOtherType wraps ErrNotShareGroup when a group of another type has the ID.
+var ErrOtherType = fmt.Errorf("%w; the ID is in use", ErrNotShareGroup)
 
-// errRecord is wrapped by everything that is wrong with a stored record.
-var errRecord = errors.New("bad record of a share group")
+// errRecord is wrapped by all errors from decoding a stored record.
+var errRecord = errors.New("corrupt share group record")

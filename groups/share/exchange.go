@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// Partition names one.
+// Partition identifies a topic partition.
 type Partition struct {
 	Topic assignor.TopicID `json:"Topic"`
 	Index int32            `json:"Index"`
@@ -23,97 +23,104 @@ func (p Partition) Compare(other Partition) int {
 	return cmp.Or(bytes.Compare(p.Topic[:], other.Topic[:]), cmp.Compare(p.Index, other.Index))
 }
 
-// Token is a random number that names something once and for all. It is never 0.
+// Token is a random unique identifier, used for fencing tokens and state epochs. It is never 0.
 type Token uint64
 
-// Exchange is what the leader of some partitions asks of a group's coordinator. It names each
-// partition once, and bears being repeated, delayed or lost.
+// Exchange is a request from a partition leader to a group's coordinator. It names each partition
+// at most once. It may safely be duplicated, delayed or lost.
 type Exchange struct {
 	Claims  []Claim  `json:"Claims"`
 	Changes []Change `json:"Changes"`
 }
 
-// Claim asks for the state of a partition, and for a tenure: the sole right to change it.
+// Claim asks for the state of a partition and for a new fencing token, which gives the exclusive
+// right to change that state.
 type Claim struct {
 	Partition   Partition         `json:"Partition"`
 	LeaderEpoch batch.LeaderEpoch `json:"LeaderEpoch"`
-	// Number rises with each claim in a leader epoch, so that one which comes late is known.
+	// Number increases with each claim in a leader epoch, so that the coordinator can detect a delayed
+	// claim.
 	Number uint64       `json:"Number"`
-	Start  batch.Offset `json:"Start"` // for a group that has no state there yet
-	// Former answers NeedsEnd.
+	Start  batch.Offset `json:"Start"` // used if the partition has no state yet
+	// PrevEpoch is set when the claim is retried after NeedsEpochEnd.
 	Former *EpochEnd `json:"Former"`
 }
 
-// EpochEnd is where the records of a leader epoch, and of those before it, end in the leader's log.
+// EpochEnd is the end offset of a leader epoch in the current leader's log.
 type EpochEnd struct {
 	Epoch batch.LeaderEpoch `json:"Epoch"`
-	End   batch.Offset      `json:"End"` // negative if that is not known
+	End   batch.Offset      `json:"End"` // negative if unknown
 }
 
-// Change is what has become of a state in a tenure.
+// Change is an update of a partition's state by the holder of the fencing token.
 type Change struct {
 	Partition Partition `json:"Partition"`
 	Tenure    Token     `json:"Tenure"`
-	// Serial counts the changes of the tenure from 1. With 0 nothing is changed: it only asks whether
-	// the tenure lasts.
+	// Serial numbers the changes of one fencing token, starting at 1. Serial 0 changes nothing and
+	// only checks that the token is still valid.
 	Serial uint64 `json:"Serial"`
-	// IsWhole says that State is all of it. Else it builds on the change before.
+	// IsSnapshot means that State is the full state. Otherwise State is a delta on top of the previous
+	// change.
 	IsWhole bool  `json:"IsWhole"`
 	State   State `json:"State"`
-	// Totals replace the stored ones. An older leader sends none.
+	// Totals replaces the stored totals. It is nil if the leader runs an older release.
 	Totals *Totals `json:"Totals,omitempty"`
 }
 
-// Verdict is what has become of a claim or a change.
+// Verdict is the coordinator's result for a claim or a change.
 type Verdict uint8
 
 // The verdicts.
 const (
-	// Granted is durable.
+	// Granted means that the claim or change was accepted and is durable.
 	Granted Verdict = iota
-	// Again means that it may be asked again soon; a change as a whole.
+	// Retry means that the leader should try again soon. A change must be resent as a snapshot.
 	Again
 	// Fenced means that a later leader has claimed the partition, or that its state was reset or
 	// removed.
 	Fenced
-	// Unwanted means that the group has no state there, and no member that subscribes to the topic.
+	// NotSubscribed means that the group has no state for the partition and no member subscribes to
+	// the topic.
 	Unwanted
-	// NeedsEnd means that the state is from an earlier leader epoch. The claim has to say where that
-	// ends, for the log may have lost records since, and given their offsets to others.
+	// NeedsEpochEnd means that the state is from an earlier leader epoch, and the claim must include
+	// the end offset of that epoch. The log may have been truncated since, and new records may have
+	// reused the offsets.
 	NeedsEnd
 )
 
-// Answer has an element for each of an Exchange.
+// ExchangeResponse has one result for each claim and each change of an Exchange, in the same order.
 type Answer struct {
 	Claims  []Grant   `json:"Claims"`
 	Changes []Verdict `json:"Changes"`
 }
 
-// Grant answers a claim.
+// Grant is the response to a claim.
 type Grant struct {
 	Verdict Verdict `json:"Verdict"`
 	Tenure  Token   `json:"Tenure"`
-	// Round is the same from one reset or loss to the next: within it an offset dies once at most.
+	// StateEpoch changes only on an offset reset or a log truncation. Within one state epoch, an
+	// offset is dead-lettered at most once.
 	Round Token `json:"Round"`
 	State State `json:"State"`
-	// Totals is nil if the coordinator is too old to keep them.
+	// Totals is nil if the coordinator runs a release that does not store totals.
 	Totals *Totals `json:"Totals,omitempty"`
-	// Former is the epoch that NeedsEnd asks for.
+	// PrevEpoch is the leader epoch whose end offset NeedsEpochEnd asks for.
 	Former batch.LeaderEpoch `json:"Former"`
-	// Lost is how many offsets the group had come beyond its end.
+	// Lost is the number of offsets by which the state was rewound because the log was truncated.
 	Lost int64 `json:"Lost"`
 }
 
 const (
-	// answerBytesMax bounds the states in one Answer, but for the first.
-	answerBytesMax = 2 << 20
+	// responseBytesMax limits the states in one ExchangeResponse. Once it is reached, the remaining
+	// claims get Retry.
+	responseBytesMax = 2 << 20
 	// changeBytesMax bounds the spans that one write stores, so that it fits into an append. A leader
 	// stays far below it.
 	changeBytesMax = 8 << 20
 )
 
-// Exchange judges. The answer may be given once all writes are durable. isFull says that there is
-// no memory for its Growth.
+// Exchange handles a leader's claims and changes. The response may be sent only when all returned
+// writes are durable. isFull means that the memory reported by Growth is not available.
 func (g *Group) Exchange(
 	q *Exchange, at consumer.Moment, newToken func() Token, isFull bool,
 ) (a Answer, writes []Write) {
@@ -121,7 +128,7 @@ func (g *Group) Exchange(
 	for _, c := range q.Claims {
 		writes = g.repeatFailed(writes, c.Partition)
 		grant := Grant{Verdict: Again}
-		if bytes < answerBytesMax {
+		if bytes < responseBytesMax {
 			grant = g.claim(c, at.Topics, newToken, isFull)
 		}
 		if grant.Verdict == Granted {
@@ -132,7 +139,7 @@ func (g *Group) Exchange(
 	for i := range q.Changes {
 		c := &q.Changes[i]
 		writes = g.repeatFailed(writes, c.Partition)
-		verdict := g.judge(c)
+		verdict := g.checkChange(c)
 		if verdict == Granted && c.Serial > 0 {
 			if w, fits := g.change(c); fits {
 				writes = append(writes, w)
@@ -145,23 +152,23 @@ func (g *Group) Exchange(
 	return a, writes
 }
 
-// grant stores a new tenure, and gives the grant its totals.
+// grant returns the write that stores a new fencing token, and sets grant.Totals.
 func (g *Group) grant(c Claim, grant *Grant, at consumer.Moment) Write {
 	s := g.partition(c.Partition)
 	next := version{
-		State: grant.State, round: grant.Round, tenure: grant.Tenure, leaderEpoch: c.LeaderEpoch,
+		State: grant.State, stateEpoch: grant.Round, token: grant.Tenure, leaderEpoch: c.LeaderEpoch,
 		claim: c.Number, account: g.accountOf(c.Partition, at.Topics),
 	}
 	next.AddDropped(s.Len()-next.Len(), Drop{clock.ToMs(at.Now), s.Next - 1, DropTruncation})
 	grant.Totals = new(next.Totals)
 	if s.isLarge() && next.isLarge() {
-		return g.begin(c.Partition, &next, g.sweepRecord(c.Partition, &next, State{Next: next.Next}))
+		return g.beginWrite(c.Partition, &next, g.sweepRecord(c.Partition, &next, State{Next: next.Next}))
 	}
 	return g.snapshot(c.Partition, next)
 }
 
-// Growth is the memory that an exchange is to make sure of: that of partitions that are new.
-// Changes are never refused, for acknowledgements are what makes a state smaller.
+// Growth returns the memory to reserve for an exchange. Only new partitions count. Changes are
+// never rejected for lack of memory, because acknowledgements are needed to shrink a state.
 func (g *Group) Growth(q *Exchange) (bytes int64) {
 	for _, c := range q.Claims {
 		if g.partitions[c.Partition] == nil {
@@ -173,7 +180,7 @@ func (g *Group) Growth(q *Exchange) (bytes int64) {
 
 func (g *Group) claim(c Claim, topics consumer.Topics, newToken func() Token, isFull bool) Grant {
 	switch s := g.partitions[c.Partition]; {
-	case s != nil && s.undecided > 0:
+	case s != nil && s.inFlight > 0:
 		return Grant{Verdict: Again}
 	case s == nil && !g.isAdded(c.Partition) && !g.isSubscribed(topics, c.Partition.Topic):
 		return Grant{Verdict: Unwanted}
@@ -188,14 +195,15 @@ func (g *Group) claim(c Claim, topics consumer.Topics, newToken func() Token, is
 	case c.LeaderEpoch == s.leaderEpoch && c.Number < s.claim && !mutant.On(mutant.ShareLateClaimWins):
 		return Grant{Verdict: Again}
 	case c.LeaderEpoch <= s.leaderEpoch, s.leaderEpoch == batch.NoLeaderEpoch:
-		return Grant{State: s.State, Round: s.round, Tenure: newToken()}
+		return Grant{State: s.State, Round: s.stateEpoch, Tenure: newToken()}
 	case c.Former == nil || c.Former.Epoch != s.leaderEpoch:
 		return Grant{Verdict: NeedsEnd, Former: s.leaderEpoch}
 	case c.Former.End < 0, c.Former.End >= s.Next, mutant.On(mutant.ShareLossUnseen):
-		return Grant{State: s.State, Round: s.round, Tenure: newToken()}
+		return Grant{State: s.State, Round: s.stateEpoch, Tenure: newToken()}
 	default:
-		// A power cut in the mode periodic, or the loss of its only disk, has taken the log's end. Other
-		// records have those offsets, and their letters need other ids: so it is another round.
+		// The log was truncated by a power loss in the periodic sync mode, or by the loss of its only
+		// disk. New records reuse the offsets and their dead letters need different message IDs, so a new
+		// state epoch starts.
 		return Grant{
 			State: s.With(State{Next: c.Former.End}), Round: newToken(), Tenure: newToken(),
 			Lost: int64(s.Next - c.Former.End),
@@ -203,17 +211,17 @@ func (g *Group) claim(c Claim, topics consumer.Topics, newToken func() Token, is
 	}
 }
 
-func (g *Group) judge(c *Change) Verdict {
+func (g *Group) checkChange(c *Change) Verdict {
 	switch s := g.partitions[c.Partition]; {
-	case s != nil && s.undecided > 0:
+	case s != nil && s.inFlight > 0:
 		return Again
-	case s == nil, s.tenure != c.Tenure && !mutant.On(mutant.ShareTenureIgnored):
+	case s == nil, s.token != c.Tenure && !mutant.On(mutant.ShareTenureIgnored):
 		return Fenced
 	case c.Serial == 0, c.Serial == s.serial+1, c.IsWhole && c.Serial > s.serial,
 		mutant.On(mutant.ShareSerialIgnored):
 		return Granted
 	default:
-		return Again // It was overtaken, or what it builds on was lost.
+		return Again // The change is stale, or its predecessor was lost.
 	}
 }
 
@@ -236,23 +244,25 @@ func (g *Group) change(c *Change) (_ Write, fits bool) {
 	case change.bytes > changeBytesMax || next.records > recordsMax:
 		return Write{}, false
 	case sweeps:
-		return g.begin(c.Partition, &next, g.sweepRecord(c.Partition, &next, change)), true
-	case c.IsWhole, s.isLarge(), s.sweepKeys > 0, s.isInDoubt, next.deltas == deltasMax,
+		return g.beginWrite(c.Partition, &next, g.sweepRecord(c.Partition, &next, change)), true
+	case c.IsWhole, s.isLarge(), s.sweepKeys > 0, s.lastWriteFailed, next.deltas == deltasMax,
 		next.spans <= spansFew+change.spans:
 		return g.snapshot(c.Partition, next), true
 	}
 	next.deltas++
 	s.deltaKeys |= 1 << next.deltas
-	return g.begin(c.Partition, &next, g.deltaRecord(c, next.deltas)), true
+	return g.beginWrite(c.Partition, &next, g.deltaRecord(c, next.deltas)), true
 }
 
-// Reset makes the group begin anew at an offset, which the log has reached in a leader epoch, or in
-// none that is known. It ends the tenure. The unfinished records below start count as dropped.
+// Reset moves the group to the offset start and invalidates the fencing token. epoch is the leader
+// epoch in which the log had reached start, or NoLeaderEpoch if that is unknown. Unfinished and
+// undelivered records below start count as dropped.
 func (g *Group) Reset(
-	p Partition, start batch.Offset, in batch.LeaderEpoch, at consumer.Moment, newToken func() Token,
+	p Partition, start batch.Offset, epoch batch.LeaderEpoch, at consumer.Moment,
+	newToken func() Token,
 ) (_ Write, dropped int64) {
 	next := version{
-		State: State{Next: start}, round: newToken(), tenure: newToken(), leaderEpoch: in,
+		State: State{Next: start}, stateEpoch: newToken(), token: newToken(), leaderEpoch: epoch,
 		account: g.accountOf(p, at.Topics),
 	}
 	if s := g.partition(p); s.exists || g.isAdded(p) {

@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 )
 
-// The member epochs with which one joins and leaves.
+// A member sends these epochs to join and to leave the group.
 const (
 	JoinEpoch  int32 = 0
 	LeaveEpoch int32 = -1
@@ -22,20 +22,20 @@ const (
 const (
 	// MaxSizeDefault is Kafka's bound on the members of a group.
 	MaxSizeDefault = 200
-	// MemberIDBytesMax is the length of a UUID as people write it, which is Kafka's bound.
+	// MemberIDBytesMax is the length of a UUID in text form, which is Kafka's limit.
 	MemberIDBytesMax = 36
-	// memberBytesMax bounds the texts that one member may make us remember.
+	// memberBytesMax limits the memory of one member, including its strings.
 	memberBytesMax = 1 << 20
 )
 
 // Options are the settings of a group's membership.
 type Options struct {
-	SessionTimeout    time.Duration // how long a member may be silent
+	SessionTimeout    time.Duration // maximum time between heartbeats
 	HeartbeatInterval time.Duration
 	MaxSize           int
 }
 
-// DefaultOptions returns Kafka's.
+// DefaultOptions returns Kafka's defaults.
 func DefaultOptions() Options {
 	return Options{
 		consumer.SessionTimeoutDefault, consumer.HeartbeatIntervalDefault, MaxSizeDefault,
@@ -45,55 +45,55 @@ func DefaultOptions() Options {
 // Group is one share group. It is not safe for concurrent use.
 type Group struct {
 	id      string
-	epoch   int32 // rises whenever a member is to have other partitions, or comes, or goes
+	epoch   int32 // increases when the membership or an assignment changes
 	members map[string]*member
-	// assignedFor is the version of the topics by which the members' targets were computed; 0 if they
-	// have to be computed again.
+	// assignedFor is the topic metadata version from which the target assignments were computed, or 0
+	// if they must be recomputed.
 	assignedFor int64
 
-	// savedEpoch is what the log has, or is about to have; -1 if that is not known.
+	// savedEpoch is the group epoch that is stored or being written, or -1 if unknown.
 	savedEpoch int32
-	// unsaved are members, also former ones, of whom the log may have something else, by id.
+	// unsaved holds the IDs of the current and removed members whose stored records may be stale.
 	unsaved map[string]struct{}
-	// isStored says that the log may have a record of the group.
+	// isStored means that the log may contain a record of the group.
 	isStored bool
 
-	partitions map[Partition]*stored
-	// memberBytes and stateBytes are what members and partitions take.
+	partitions map[Partition]*storedPartition
+	// memberBytes and stateBytes are the memory used by the members and the partitions.
 	memberBytes, stateBytes int64
 }
 
 type member struct {
 	id, rackID, clientID, clientHost string
 	topics                           []string // sorted
-	// previousEpoch is what a member says that has missed an answer.
+	// previousEpoch is the epoch that the member sends if it missed the last response.
 	epoch, previousEpoch int32
 	target               assignor.Assignment
 	deadline             time.Time
-	// overdueAt is when it has missed so many heartbeats that nobody counts on it.
+	// overdueAt is when the member will have missed overdueBeats heartbeats.
 	overdueAt time.Time
 	isOverdue bool
 	bytes     int64
 
-	// Once isSeated is set, target is the union of seats, which are the member's regular partitions,
-	// and of extras, which AssignIdle has added, the oldest first. Only target is stored.
-	seats    assignor.Assignment
-	extras   []Partition
-	isSeated bool
+	// Once hasBase is set, target is the union of base and extras. base holds the member's regular
+	// partitions. extras holds those added by AssignIdle, oldest first. Only target is stored.
+	base    assignor.Assignment
+	extras  []Partition
+	hasBase bool
 }
 
 // NewGroup returns a group without members.
 func NewGroup(id string) *Group {
 	return &Group{
 		id: id, savedEpoch: -1, members: map[string]*member{}, unsaved: map[string]struct{}{},
-		partitions: map[Partition]*stored{},
+		partitions: map[Partition]*storedPartition{},
 	}
 }
 
 // Size returns the number of members.
 func (g *Group) Size() int { return len(g.members) }
 
-// State is Kafka's word for a group with members or without.
+// State returns Kafka's name for the state of the group.
 func (g *Group) State() string {
 	if len(g.members) == 0 {
 		return "Empty"
@@ -101,67 +101,68 @@ func (g *Group) State() string {
 	return "Stable"
 }
 
-// IsVoid says that nothing is lost when the group is forgotten.
+// IsRemovable reports whether the group holds no state and can be removed from memory.
 func (g *Group) IsVoid() bool {
 	return !g.isStored && len(g.members) == 0 && len(g.partitions) == 0
 }
 
-// Memory is what the group takes.
+// Memory returns the group's memory usage.
 func (g *Group) Memory() memory.Usage {
 	return memory.Usage{Kept: memory.ShareGroup + g.stateBytes, Live: g.memberBytes}
 }
 
-// HeartbeatRequest is the one request of members.
+// HeartbeatRequest is a ShareGroupHeartbeat request.
 type HeartbeatRequest struct {
 	MemberID    string
 	MemberEpoch int32
-	RackID      *string  // nil: as before
-	TopicNames  []string // likewise
+	RackID      *string  // nil if unchanged
+	TopicNames  []string // nil if unchanged
 
 	ClientID, ClientHost string
 }
 
-// HeartbeatResponse answers it.
+// HeartbeatResponse is a ShareGroupHeartbeat response.
 type HeartbeatResponse struct {
 	Err               error
 	MemberEpoch       int32
 	HeartbeatInterval time.Duration
-	// Assignment counts only with HasAssignment.
+	// Assignment is valid only if HasAssignment is set.
 	HasAssignment bool
 	Assignment    assignor.Assignment
 }
 
-// Validate refuses a heartbeat that no group could take.
+// Validate checks the request independently of any group.
 func (r *HeartbeatRequest) Validate() error {
-	refuse := func(format string, args ...any) error {
+	reject := func(format string, args ...any) error {
 		return fmt.Errorf("%w: %s", consumer.ErrInvalidRequest, fmt.Sprintf(format, args...))
 	}
 	switch {
 	case strings.TrimSpace(r.MemberID) == "" || len(r.MemberID) > MemberIDBytesMax:
-		return refuse("MemberId has %d bytes; want 1 to %d", len(r.MemberID), MemberIDBytesMax)
+		return reject("MemberId has %d bytes; want 1 to %d", len(r.MemberID), MemberIDBytesMax)
 	case r.RackID != nil && strings.TrimSpace(*r.RackID) == "":
-		return refuse("RackId can't be empty.")
+		return reject("RackId can't be empty.")
 	case r.MemberEpoch < LeaveEpoch:
-		return refuse("MemberEpoch is %d, but must be greater than or equal to -1.", r.MemberEpoch)
+		return reject("MemberEpoch is %d, but must be greater than or equal to -1.", r.MemberEpoch)
 	case r.MemberEpoch == JoinEpoch && len(r.TopicNames) == 0:
-		return refuse("SubscribedTopicNames must be set in first request.")
+		return reject("SubscribedTopicNames must be set in first request.")
 	case r.Bytes() > memberBytesMax:
-		return refuse("the member takes %d bytes, allowed are %d; subscribe to fewer topics", r.Bytes(),
+		return reject("the member needs %d bytes, but the limit is %d; subscribe to fewer topics",
+			r.Bytes(),
 			memberBytesMax)
 	}
 	return nil
 }
 
-// Bytes is about what a member takes that joins with the request.
+// Bytes estimates the memory of a member that joins with this request.
 func (r *HeartbeatRequest) Bytes() int64 {
 	m := member{id: r.MemberID, clientID: r.ClientID, clientHost: r.ClientHost, topics: r.TopicNames}
 	if r.RackID != nil {
 		m.rackID = *r.RackID
 	}
-	return m.weight()
+	return m.size()
 }
 
-// MemberBytes is what a member takes; 0 if there is none of that id.
+// MemberBytes returns the memory used by a member, or 0 if the member is unknown.
 func (g *Group) MemberBytes(id string) int64 {
 	if m := g.members[id]; m != nil {
 		return m.bytes
@@ -169,7 +170,7 @@ func (g *Group) MemberBytes(id string) int64 {
 	return 0
 }
 
-func (m *member) weight() int64 {
+func (m *member) size() int64 {
 	n := memory.ConsumerMember + memory.Text(len(m.id)) + memory.Text(len(m.rackID)) +
 		memory.Text(len(m.clientID)) + memory.Text(len(m.clientHost)) +
 		int64(len(m.target)*memory.AssignedTopic+m.target.Count()*memory.AssignedPartition)
@@ -179,15 +180,15 @@ func (m *member) weight() int64 {
 	return n
 }
 
-func (g *Group) weigh(m *member) {
+func (g *Group) updateSize(m *member) {
 	g.memberBytes -= m.bytes
-	m.bytes = m.weight()
+	m.bytes = m.size()
 	g.memberBytes += m.bytes
 }
 
-// Heartbeat takes a valid request. What it has changed is stored by Save.
+// Heartbeat handles a request that has passed Validate. Save returns the records for its changes.
 func (g *Group) Heartbeat(at consumer.Moment, o Options, r *HeartbeatRequest) HeartbeatResponse {
-	m, err := g.admit(o, r)
+	m, err := g.findOrAddMember(o, r)
 	if err != nil {
 		return HeartbeatResponse{Err: err}
 	}
@@ -195,31 +196,32 @@ func (g *Group) Heartbeat(at consumer.Moment, o Options, r *HeartbeatRequest) He
 		g.remove(m)
 		return HeartbeatResponse{MemberEpoch: LeaveEpoch}
 	}
-	m.hear(at.Now, o)
+	m.resetDeadlines(at.Now, o)
 	g.update(m, r)
-	g.noteOverdue(at.Now)
+	g.updateOverdue(at.Now)
 	g.assign(at.Topics)
 	if m.epoch != g.epoch {
 		m.epoch, m.previousEpoch = g.epoch, r.MemberEpoch
 		g.unsaved[m.id] = struct{}{}
 	}
-	answer := HeartbeatResponse{MemberEpoch: m.epoch, HeartbeatInterval: o.HeartbeatInterval}
+	response := HeartbeatResponse{MemberEpoch: m.epoch, HeartbeatInterval: o.HeartbeatInterval}
 	if r.MemberEpoch != m.epoch || r.TopicNames != nil {
-		answer.HasAssignment, answer.Assignment = true, m.target
+		response.HasAssignment, response.Assignment = true, m.target
 	}
-	return answer
+	return response
 }
 
-func (m *member) hear(now time.Time, o Options) {
+func (m *member) resetDeadlines(now time.Time, o Options) {
 	m.deadline, m.overdueAt = now.Add(o.SessionTimeout), now.Add(overdueBeats*o.HeartbeatInterval)
 }
 
-// admit finds the member of a request, or takes it in.
-func (g *Group) admit(o Options, r *HeartbeatRequest) (*member, error) {
+// findOrAddMember returns the member of a request after checking its epoch, or adds a joining
+// member.
+func (g *Group) findOrAddMember(o Options, r *HeartbeatRequest) (*member, error) {
 	m := g.members[r.MemberID]
 	switch {
 	case m == nil && r.MemberEpoch != JoinEpoch:
-		return nil, fmt.Errorf("%q is no member of share group %q: %w", r.MemberID, g.id,
+		return nil, fmt.Errorf("%q is not a member of share group %q: %w", r.MemberID, g.id,
 			consumer.ErrUnknownMember)
 	case m == nil && len(g.members) >= o.MaxSize:
 		return nil, fmt.Errorf("share group %q has %d members; raise --group-share-max-size: %w", g.id,
@@ -234,7 +236,7 @@ func (g *Group) admit(o Options, r *HeartbeatRequest) (*member, error) {
 	return m, nil
 }
 
-// update takes over what a member says of itself.
+// update copies the client details and the subscription from the request to the member.
 func (g *Group) update(m *member, r *HeartbeatRequest) {
 	before := *m
 	m.clientID, m.clientHost = r.ClientID, r.ClientHost
@@ -251,7 +253,7 @@ func (g *Group) update(m *member, r *HeartbeatRequest) {
 		return
 	}
 	g.unsaved[m.id] = struct{}{}
-	g.weigh(m)
+	g.updateSize(m)
 }
 
 func (g *Group) remove(m *member) {
@@ -263,14 +265,14 @@ func (g *Group) remove(m *member) {
 
 func (g *Group) raiseEpoch() { g.epoch, g.assignedFor = g.epoch+1, 0 }
 
-// sorted returns the members by id, so that nothing depends on the order of a map.
+// sorted returns the members in ID order, so that results do not depend on map iteration order.
 func (g *Group) sorted() []*member {
 	return slices.SortedFunc(maps.Values(g.members), func(a, b *member) int {
 		return cmp.Compare(a.id, b.id)
 	})
 }
 
-// NextDeadline is when Tick has something to do next; zero for never.
+// NextDeadline returns when Tick must next be called, or the zero time if there is no deadline.
 func (g *Group) NextDeadline() (next time.Time) {
 	for _, m := range g.members {
 		if next.IsZero() || m.deadline.Before(next) {
@@ -280,7 +282,7 @@ func (g *Group) NextDeadline() (next time.Time) {
 	return next
 }
 
-// Tick removes the members that were silent for too long, and returns their ids.
+// Tick removes the members whose sessions have timed out, and returns their IDs.
 func (g *Group) Tick(now time.Time) (removed []string) {
 	for _, m := range g.sorted() {
 		if !m.deadline.After(now) {

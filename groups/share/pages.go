@@ -13,15 +13,15 @@ import (
 // merged with a neighbor below half of it.
 const pageSpans = 128
 
-// page is consecutive spans of a State in their stored encoding, about eight bytes each. A page
-// never changes, so a state shares with its successor all pages that a change does not touch.
+// page holds consecutive spans of a State in their stored encoding, about eight bytes each. Pages
+// are immutable, so successive states share all pages that a change does not touch.
 type page struct {
 	data        []byte
 	spans       int
 	first, last batch.Offset
 
-	held, retries, dead int64        // numbers of records
-	firstDue, lastDue   clock.UnixMs // of the retries
+	acquired, retries, dead int64        // numbers of records
+	firstDue, lastDue       clock.UnixMs // earliest and latest due time of the retries
 }
 
 // spanCodec encodes or decodes spans, each relative to the one before.
@@ -40,7 +40,7 @@ func (c *spanCodec) append(b []byte, span Span) []byte {
 }
 
 // read decodes a span that must lie below end.
-func (c *spanCodec) read(r *numbers, end batch.Offset) Span {
+func (c *spanCodec) read(r *varintReader, end batch.Offset) Span {
 	span := Span{First: c.from + batch.Offset(r.next(uint64(end-c.from)))}
 	span.Last = span.First + batch.Offset(r.next(uint64(end-span.First)))
 	span.Phase, span.Count = Phase(r.next(uint64(Orphaned))), int16(r.next(math.MaxInt16))
@@ -51,15 +51,15 @@ func (c *spanCodec) read(r *numbers, end batch.Offset) Span {
 	return span
 }
 
-// numbers reads unsigned varints.
-type numbers struct {
+// varintReader reads unsigned varints.
+type varintReader struct {
 	rest  []byte
 	isBad bool // a number was missing or too large
 }
 
-func (r *numbers) next(most uint64) uint64 {
+func (r *varintReader) next(limit uint64) uint64 {
 	v, n := binary.Uvarint(r.rest)
-	if n <= 0 || v > most {
+	if n <= 0 || v > limit {
 		r.isBad = true
 		return 0
 	}
@@ -69,7 +69,7 @@ func (r *numbers) next(most uint64) uint64 {
 
 func (p *page) all(yield func(Span) bool) {
 	var codec spanCodec
-	for r := (numbers{rest: p.data}); len(r.rest) > 0 && !r.isBad; {
+	for r := (varintReader{rest: p.data}); len(r.rest) > 0 && !r.isBad; {
 		if !yield(codec.read(&r, math.MaxInt64)) {
 			return
 		}
@@ -86,7 +86,7 @@ func newPage(spans []Span) *page {
 	for _, span := range spans {
 		switch data = codec.append(data, span); {
 		case span.Phase == Held:
-			p.held += span.Len()
+			p.acquired += span.Len()
 		case span.Phase.IsDead():
 			p.dead += span.Len()
 		case span.Phase.ComesAgain():
@@ -101,10 +101,10 @@ func newPage(spans []Span) *page {
 // Builder makes a State from ascending spans.
 type Builder struct {
 	pages []*page
-	open  []Span // follow the pages
+	open  []Span // spans after the last page, not yet encoded
 }
 
-// Add appends a span that lies behind all others.
+// Add appends a span, which must start after all earlier spans.
 func (b *Builder) Add(span Span) {
 	if n := len(b.pages) - 1; len(b.open) == 0 && n >= 0 && b.pages[n].spans < pageSpans/2 {
 		for old := range b.pages[n].all {
@@ -112,7 +112,7 @@ func (b *Builder) Add(span Span) {
 		}
 		b.pages = b.pages[:n]
 	}
-	if n := len(b.open) - 1; n >= 0 && b.open[n].Last+1 == span.First && b.open[n].isLike(span) {
+	if n := len(b.open) - 1; n >= 0 && b.open[n].Last+1 == span.First && b.open[n].sameState(span) {
 		b.open[n].Last = span.Last
 		return
 	}
@@ -139,13 +139,14 @@ func (b *Builder) closePage() {
 	}
 }
 
-// State returns the spans, which all lie below next. The Builder must not be used afterwards.
+// State returns the built state. All spans must be below next. The Builder must not be used
+// afterwards.
 func (b *Builder) State(next batch.Offset) State {
 	b.closePage()
 	s := State{Next: next, pages: b.pages}
 	for _, p := range s.pages {
 		s.spans += p.spans
-		s.records += p.held + p.retries + p.dead
+		s.records += p.acquired + p.retries + p.dead
 		s.bytes += memory.SharePage + int64(cap(p.data))
 	}
 	return s
@@ -155,8 +156,8 @@ func (b *Builder) State(next batch.Offset) State {
 type cursor struct {
 	pages   []*page
 	codec   spanCodec
-	data    numbers // the rest of the page that is being read
-	head    Span    // the rest of the span that is being read
+	data    varintReader // the rest of the page that is being read
+	head    Span         // the rest of the span that is being read
 	hasHead bool
 }
 
@@ -167,7 +168,7 @@ func (c *cursor) next(end batch.Offset) (Span, bool) {
 			if len(c.pages) == 0 || c.pages[0].first >= end {
 				return Span{}, false
 			}
-			c.codec, c.data, c.pages = spanCodec{}, numbers{rest: c.pages[0].data}, c.pages[1:]
+			c.codec, c.data, c.pages = spanCodec{}, varintReader{rest: c.pages[0].data}, c.pages[1:]
 		}
 		c.head, c.hasHead = c.codec.read(&c.data, math.MaxInt64), true
 	}
@@ -179,7 +180,7 @@ func (c *cursor) next(end batch.Offset) (Span, bool) {
 	return span, true
 }
 
-// moveBelow consumes all records below end, and adds them to b unless that is nil. It says whether
+// moveBelow consumes all records below end, and adds them to b unless b is nil. It reports whether
 // there were any.
 func (c *cursor) moveBelow(end batch.Offset, b *Builder) (hasMoved bool) {
 	for ; ; hasMoved = true {

@@ -13,8 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// The kinds of records, which are the first two bytes of their keys. They lie far above Kafka's, so
-// that its tools pass them over.
+// The record type is in the first two bytes of the key. These values are far above Kafka's, so that
+// Kafka's tools skip the records.
 const (
 	kindGroup   int16 = 0x4301
 	kindMember  int16 = 0x4302
@@ -29,7 +29,7 @@ func (g *Group) key(kind int16) []byte {
 	return kbin.AppendString(kbin.AppendInt16(make([]byte, 0, 48+len(g.id)), kind), g.id)
 }
 
-// stateKey is that of a partition's snapshot, which has slot 0, or of one of its deltas.
+// stateKey returns the key of a partition's snapshot (slot 0) or of one of its deltas.
 func (g *Group) stateKey(p Partition, slot int) []byte {
 	return append(g.partitionKey(kindState, p), byte(slot))
 }
@@ -57,20 +57,21 @@ func (g *Group) memberRecord(id string) consumer.Record {
 	return r
 }
 
-func appendTenure(b []byte, tenure Token, serial uint64) []byte {
-	return kbin.AppendInt64(kbin.AppendInt64(b, int64(tenure)), int64(serial))
+func appendToken(b []byte, token Token, serial uint64) []byte {
+	return kbin.AppendInt64(kbin.AppendInt64(b, int64(token)), int64(serial))
 }
 
-// header begins the value of a snapshot or a slice.
+// header encodes the fields that start the value of a snapshot or slice record.
 func (v *version) header() []byte {
-	value := kbin.AppendInt64(appendTenure(newValue(), v.tenure, v.serial), int64(v.round))
+	value := kbin.AppendInt64(appendToken(newValue(), v.token, v.serial), int64(v.stateEpoch))
 	return kbin.AppendInt32(value, int32(v.leaderEpoch))
 }
 
-// readHeader returns the successor of v, without a state.
+// readHeader decodes a header into a new version that has v's account and an empty state.
 func (v *version) readHeader(b *kbin.Reader) version {
 	return version{
-		account: v.account, tenure: Token(b.Int64()), serial: uint64(b.Int64()), round: Token(b.Int64()),
+		account: v.account, token: Token(b.Int64()), serial: uint64(b.Int64()),
+		stateEpoch:  Token(b.Int64()),
 		leaderEpoch: batch.LeaderEpoch(b.Int32()),
 	}
 }
@@ -85,13 +86,13 @@ func (g *Group) accountRecord(p Partition, v *version) consumer.Record {
 }
 
 func (g *Group) deltaRecord(c *Change, slot int) consumer.Record {
-	value := appendTenure(newValue(), c.Tenure, c.Serial)
+	value := appendToken(newValue(), c.Tenure, c.Serial)
 	return consumer.Record{Key: g.stateKey(c.Partition, slot), Value: c.State.appendTo(value)}
 }
 
-// Save returns the records of all that has changed of the membership. If they cannot be stored, the
-// caller calls undo, and the next Save has them again. A member that is told of an epoch which the
-// log never gets is fenced after a restart and joins again, which costs it no record.
+// Save returns the records for all unsaved membership changes. If the append fails, the caller must
+// call undo so that the next Save includes them again. A member whose epoch is never stored is
+// fenced after a restart and rejoins, without losing its acquired records.
 func (g *Group) Save() (records []consumer.Record, undo func()) {
 	if g.savedEpoch != g.epoch {
 		records = append(records,
@@ -111,14 +112,15 @@ func (g *Group) Save() (records []consumer.Record, undo func()) {
 	}
 }
 
-// Tombstone ends a group of which Save and Remove have left nothing else.
+// Tombstone returns the record that deletes the group. Save and Remove must already have deleted
+// its members and partitions.
 func (g *Group) Tombstone() consumer.Record {
 	g.savedEpoch = -1
 	return consumer.Record{Key: g.key(kindGroup)}
 }
 
-// GroupOf returns the group that a record of the offsets topic is about; false for records of other
-// kinds than those of this package.
+// GroupOf returns the group ID in a key of __consumer_offsets. ours is false if the record is not a
+// share group record.
 func GroupOf(key []byte) (groupID string, ours bool, err error) {
 	b := kbin.Reader{Src: key}
 	kind := b.Int16()
@@ -131,7 +133,8 @@ func GroupOf(key []byte) (groupID string, ours bool, err error) {
 	return groupID, true, nil
 }
 
-// Replay takes over one record of the group; value is nil for a tombstone. It keeps neither slice.
+// Replay applies one stored record of the group. value is nil for a tombstone. Replay retains
+// neither slice.
 func (g *Group) Replay(key, value []byte) (err error) {
 	k := kbin.Reader{Src: key}
 	kind, _ := k.Int16(), k.String()
@@ -139,7 +142,7 @@ func (g *Group) Replay(key, value []byte) (err error) {
 	if value != nil {
 		b = &kbin.Reader{Src: value}
 		if version := b.Int16(); version != valueVersion {
-			return fmt.Errorf("group %q: value of kind %d has version %d, which is not known: %w", g.id,
+			return fmt.Errorf("group %q: value of kind %d has unknown version %d: %w", g.id,
 				kind, version, errRecord)
 		}
 	}
@@ -160,7 +163,7 @@ func (g *Group) Replay(key, value []byte) (err error) {
 		}
 	}
 	if err == nil && (!k.Ok() || b != nil && !b.Ok()) {
-		err = fmt.Errorf("it ends early: %w", errRecord)
+		err = fmt.Errorf("truncated key or value: %w", errRecord)
 	}
 	if err != nil {
 		return fmt.Errorf("group %q: record of kind %d: %w", g.id, kind, err)
@@ -192,11 +195,12 @@ func (g *Group) replayAccount(p Partition, b *kbin.Reader) (err error) {
 	return err
 }
 
-// replayState passes over a delta that does not follow what there is. Compaction has taken its
-// snapshot or a delta before it then, which it only does for a later snapshot.
+// replayState applies a snapshot or a delta. It skips a delta that does not directly follow the
+// current state. In that case compaction has removed the delta's snapshot or an earlier delta,
+// which happens only if a newer snapshot follows in the log.
 func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
 	if slot > deltasMax {
-		return fmt.Errorf("there is no delta %d: %w", slot, errRecord)
+		return fmt.Errorf("invalid delta slot %d: %w", slot, errRecord)
 	}
 	s := g.partition(p)
 	if b == nil {
@@ -209,14 +213,14 @@ func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
 	if slot == 0 {
 		next = s.readHeader(b)
 	} else {
-		next.tenure, next.serial, next.deltas = Token(b.Int64()), uint64(b.Int64()), slot
+		next.token, next.serial, next.deltas = Token(b.Int64()), uint64(b.Int64()), slot
 	}
 	if next.State, err = readState(b.Src); err != nil {
 		return err
 	}
 	if slot > 0 {
 		s.deltaKeys |= 1 << slot
-		if next.tenure != s.tenure || next.serial != s.serial+1 || mutant.On(mutant.ShareDeltasUnread) {
+		if next.token != s.token || next.serial != s.serial+1 || mutant.On(mutant.ShareDeltasUnread) {
 			return nil
 		}
 		next.State = s.With(next.State)
@@ -225,19 +229,19 @@ func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
 	return nil
 }
 
-// Loaded ends a replay. The members have a session timeout from now to find the group again. Topics
-// may have changed meanwhile, so all are told their partitions again, in a new epoch.
+// Loaded completes a replay and gives each member a full session timeout to reconnect. Topics may
+// have changed in the meantime, so it raises the group epoch, which resends all assignments.
 func (g *Group) Loaded(now time.Time, o Options) {
 	for p, s := range g.partitions {
-		g.forgetIfVoid(p, s)
+		g.removeIfEmpty(p, s)
 	}
 	if g.isStored {
 		g.savedEpoch = g.epoch
 	}
 	for _, m := range g.members {
-		m.hear(now, o)
+		m.resetDeadlines(now, o)
 		g.epoch = max(g.epoch, m.epoch)
-		g.weigh(m)
+		g.updateSize(m)
 	}
 	if len(g.members) > 0 {
 		g.raiseEpoch()

@@ -12,51 +12,54 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// Phase is where a record stands that was handed out. The numbers are stored.
+// Phase is the state of a record that has been delivered at least once. The numeric values are
+// stored on disk.
 type Phase uint8
 
 // The phases.
 const (
-	// Done is accepted, or archived. Only changes name it.
+	// Done means accepted or archived. It appears only in deltas.
 	Done Phase = iota
-	// Held is locked for a member.
+	// Acquired means that the record is locked for a member.
 	Held
-	// Released was given back by its member. It comes again.
+	// Released means that the member released the record for redelivery.
 	Released
-	// Lapsed is suspected of crashing or hanging its workers. It is redelivered alone.
+	// Suspect means that the record may be crashing or hanging its workers. It is redelivered alone.
 	Lapsed
-	// Rejected and Exhausted never come again, and are archived once they have a dead letter.
+	// Rejected and Exhausted (at the delivery limit) are the dead phases. A dead record is never
+	// redelivered, and is archived once its dead letter is written.
 	Rejected
 	Exhausted
-	// Orphaned lost its member, its lock or its leader without an acknowledgement. It is redelivered
-	// together with other records.
+	// Orphaned means that the session, the lock or the leadership ended without an acknowledgement.
+	// The record is redelivered together with other records.
 	Orphaned
 )
 
-// IsDead says that the record only waits for its dead letter.
+// IsDead reports whether the record is only waiting for its dead letter to be written.
 func (p Phase) IsDead() bool { return p == Rejected || p == Exhausted }
 
-// ComesAgain says that the record waits for a member, or for its time.
+// AwaitsRetry reports whether the record will be redelivered, possibly after a backoff.
 func (p Phase) ComesAgain() bool { return p == Released || p == Lapsed || p == Orphaned }
 
-// Span is records in a row that stand alike.
+// Span is a range of consecutive records with the same phase, attempt count and due time.
 type Span struct {
 	First, Last batch.Offset
-	Due         clock.UnixMs // before which they do not come again; 0 is none
-	Count       int16        // of their attempts; an interrupted delivery is not one
+	Due         clock.UnixMs // earliest time of the redelivery, or 0
+	Count       int16        // number of attempts, without interrupted deliveries
 	Phase       Phase
 }
 
-// Len is the number of its records.
+// Len returns the number of records in the span.
 func (s Span) Len() int64 { return int64(s.Last-s.First) + 1 }
 
-func (s Span) isLike(other Span) bool {
+func (s Span) sameState(other Span) bool {
 	return s.Phase == other.Phase && s.Count == other.Count && s.Due == other.Due
 }
 
-// State is how far a group is in a partition. All records below Next are done but those of its
-// spans, which ascend and do not overlap; from Next on none was handed out. A State is immutable,
-// and cheap to copy.
+// State is the progress of a group in one partition. No record at or after Next has been delivered.
+// The spans list the unfinished records below Next, in ascending order and without overlap; all
+// other records below Next are done. A State can also be a delta (see With). It is immutable and
+// cheap to copy.
 type State struct {
 	Next batch.Offset
 
@@ -97,7 +100,7 @@ func (s State) String() string {
 	return fmt.Sprint(s.Next, slices.Collect(NewState(s.Next, slices.Collect(s.All())...).All()))
 }
 
-// Len is the number of records that were handed out and are not done.
+// Len returns the number of records that were delivered and are not done.
 func (s State) Len() int64 { return s.records }
 
 // Bytes is the memory that the state takes, which is a little more than its stored size.
@@ -111,32 +114,32 @@ func (s State) Start() batch.Offset {
 	return s.Next
 }
 
-// Held returns the records that are locked for a member.
+// Acquired returns the records that are locked for a member.
 func (s State) Held() []Span {
-	return s.find(s.records, func(p *page) bool { return p.held > 0 },
+	return s.find(s.records, func(p *page) bool { return p.acquired > 0 },
 		func(span Span) bool { return span.Phase == Held })
 }
 
-// Dead returns the first so many records that wait for their dead letters.
-func (s State) Dead(most int64) []Span {
-	return s.find(most, func(p *page) bool { return p.dead > 0 },
+// Dead returns the first records that are waiting for their dead letters, up to limit.
+func (s State) Dead(limit int64) []Span {
+	return s.find(limit, func(p *page) bool { return p.dead > 0 },
 		func(span Span) bool { return span.Phase.IsDead() })
 }
 
-// Due returns the first so many records whose retry is due.
-func (s State) Due(now clock.UnixMs, most int64) []Span {
-	return s.find(most, func(p *page) bool { return p.firstDue <= now },
+// Due returns the first records whose retry is due, up to limit.
+func (s State) Due(now clock.UnixMs, limit int64) []Span {
+	return s.find(limit, func(p *page) bool { return p.firstDue <= now },
 		func(span Span) bool { return span.Phase.ComesAgain() && span.Due <= now })
 }
 
-func (s State) find(most int64, mayHave func(*page) bool, matches func(Span) bool) (found []Span) {
+func (s State) find(limit int64, mayHave func(*page) bool, matches func(Span) bool) (found []Span) {
 	for span := range s.inPages(mayHave) {
-		if most <= 0 {
+		if limit <= 0 {
 			break
 		}
 		if matches(span) {
-			span.Last = span.First + batch.Offset(min(span.Len(), most)) - 1
-			found, most = append(found, span), most-span.Len()
+			span.Last = span.First + batch.Offset(min(span.Len(), limit)) - 1
+			found, limit = append(found, span), limit-span.Len()
 		}
 	}
 	return found
@@ -151,7 +154,8 @@ func (s State) FirstDue() clock.UnixMs {
 	return first
 }
 
-// With returns the state after a change, whose spans replace what was known of their records.
+// With returns s with a delta applied. The delta's spans replace the state of their offsets, and
+// its Next replaces s.Next.
 func (s State) With(change State) State {
 	b, old := Builder{pages: make([]*page, 0, len(s.pages)+1)}, cursor{pages: s.pages}
 	for span := range change.All() {
@@ -164,7 +168,7 @@ func (s State) With(change State) State {
 	return b.State(change.Next)
 }
 
-// changeTo returns a short change that leads from s to next.
+// changeTo returns a small delta that turns s into next.
 func (s State) changeTo(next State) State {
 	var b Builder
 	old, from := cursor{pages: s.pages}, batch.Offset(0)
@@ -178,7 +182,7 @@ func (s State) changeTo(next State) State {
 		from = span.Last + 1
 		alike := int64(0)
 		for part, ok := old.next(from); ok; part, ok = old.next(from) {
-			if part.isLike(span) {
+			if part.sameState(span) {
 				alike += part.Len()
 			}
 		}
@@ -190,8 +194,8 @@ func (s State) changeTo(next State) State {
 	return b.State(next.Next)
 }
 
-// Since returns the state without the records that would be handed out below an offset, because
-// retention has deleted them.
+// Since returns the state after retention has deleted the records below first. It removes the
+// retries below first and advances Next to at least first. Acquired and dead records remain.
 func (s State) Since(first batch.Offset) State {
 	if s.Start() >= first {
 		return s
@@ -207,18 +211,18 @@ func (s State) Since(first batch.Offset) State {
 	return b.State(max(s.Next, first))
 }
 
-// Tally counts the records of a State that are not done.
+// Stats counts the unfinished records of a State.
 type Tally struct {
 	Held    int64 `json:"Held"`
-	Ready   int64 `json:"Ready"`   // come again as soon as a member asks
-	Waiting int64 `json:"Waiting"` // for the end of their backoff
-	Dead    int64 `json:"Dead"`    // wait for their dead letters
+	Ready   int64 `json:"Ready"`   // available for redelivery
+	Waiting int64 `json:"Waiting"` // in their retry backoff
+	Dead    int64 `json:"Dead"`    // waiting for their dead letters
 }
 
-// Tally counts at a time.
+// Stats counts the unfinished records at the given time.
 func (s State) Tally(now clock.UnixMs) (t Tally) {
 	for _, p := range s.pages {
-		switch t.Held, t.Dead = t.Held+p.held, t.Dead+p.dead; {
+		switch t.Held, t.Dead = t.Held+p.acquired, t.Dead+p.dead; {
 		case p.lastDue <= now:
 			t.Ready += p.retries
 		case p.firstDue <= now:
@@ -233,7 +237,7 @@ func (s State) Tally(now clock.UnixMs) (t Tally) {
 	return t
 }
 
-// Lag is how many offsets below the end of the partition are still to be worked on.
+// Lag returns the number of offsets below end that members still have to process.
 func (s State) Lag(end batch.Offset) int64 {
 	return int64(max(end-s.Next, 0)) + s.records - s.Tally(math.MaxInt64).Dead
 }
@@ -251,15 +255,15 @@ func (s State) appendTo(b []byte) []byte {
 	return b
 }
 
-// recordsMax is far above the records that a ledger keeps. A state with more is damaged, and would
-// take all memory.
+// recordsMax is far above the number of records that a leader tracks. A state with more is corrupt,
+// and loading it could exhaust the memory.
 const recordsMax = 1 << 22
 
-// readState reads all of data.
+// readState decodes a state, which must use all of data.
 func readState(data []byte) (State, error) {
 	var b Builder
 	var codec spanCodec
-	r, records := numbers{rest: data}, int64(0)
+	r, records := varintReader{rest: data}, int64(0)
 	next := batch.Offset(r.next(math.MaxInt64))
 	for left := r.next(uint64(len(r.rest))); left > 0 && !r.isBad; left-- {
 		span := codec.read(&r, next)
@@ -270,17 +274,18 @@ func readState(data []byte) (State, error) {
 		b.Add(span)
 	}
 	if r.isBad || len(r.rest) > 0 {
-		return State{}, fmt.Errorf("the state of a partition cannot be read: %w", errRecord)
+		return State{}, fmt.Errorf("cannot decode the partition state: %w", errRecord)
 	}
 	return b.State(next), nil
 }
 
-// MarshalText lets a state travel between brokers in its stored form, a tenth of its fields' JSON.
+// MarshalText encodes the state for RPCs as base64 of its stored form, which is a tenth of the size
+// of plain JSON.
 func (s State) MarshalText() ([]byte, error) {
 	return base64.StdEncoding.AppendEncode(nil, s.appendTo(nil)), nil
 }
 
-// UnmarshalText reads what MarshalText has written.
+// UnmarshalText decodes the output of MarshalText.
 func (s *State) UnmarshalText(text []byte) error {
 	b, err := base64.StdEncoding.AppendDecode(nil, text)
 	if err == nil {

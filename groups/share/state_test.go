@@ -29,7 +29,7 @@ func (f flat) state(next batch.Offset) State {
 	return s.State(next)
 }
 
-// change makes one up below next, and applies it to f.
+// change generates a random delta below next and applies it to f.
 func (f flat) change(rng *rand.Rand, next batch.Offset) State {
 	change := flat{}
 	for range rng.IntN(4) {
@@ -55,43 +55,43 @@ func (t oneTopic) Topic(string) (assignor.Topic, bool) {
 	return assignor.Topic{Partitions: 1 + t.added}, true
 }
 
-// stand is a group with one member, a tenure in one partition, and the log of all that.
-type stand struct {
+// fixture is a group with one member and one claimed partition, together with its log.
+type fixture struct {
 	*Group
 	log    []consumer.Record
 	tokens Token
-	tenure Token
+	token  Token
 	topics oneTopic
 }
 
-func (s *stand) moment() consumer.Moment {
+func (s *fixture) moment() consumer.Moment {
 	return consumer.Moment{Now: time.UnixMilli(7), Topics: s.topics}
 }
-func (s *stand) newToken() Token { s.tokens++; return s.tokens }
+func (s *fixture) newToken() Token { s.tokens++; return s.tokens }
 
-func newStand() *stand {
-	s := &stand{Group: NewGroup("g")}
+func newFixture() *fixture {
+	s := &fixture{Group: NewGroup("g")}
 	s.Heartbeat(consumer.Moment{Topics: oneTopic{}}, DefaultOptions(),
 		&HeartbeatRequest{MemberID: "m", TopicNames: []string{"t"}, ClientID: "c", ClientHost: "/h"})
 	s.log, _ = s.Save()
-	s.tenure = s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 3}}}).Claims[0].Tenure
+	s.token = s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 3}}}).Claims[0].Tenure
 	return s
 }
 
-func (s *stand) exchange(q Exchange) Answer {
+func (s *fixture) exchange(q Exchange) Answer {
 	a, writes := s.Exchange(&q, s.moment(), s.newToken, false)
 	s.store(writes)
 	return a
 }
 
-func (s *stand) store(writes []Write) {
+func (s *fixture) store(writes []Write) {
 	for _, w := range writes {
 		s.log = append(s.log, w.Records...)
 		s.Decide(w, true)
 	}
 }
 
-// compacted leaves of the first records the last one of each key.
+// compacted returns the log with log[:first] compacted.
 func compacted(log []consumer.Record, first int) (kept []consumer.Record) {
 	last := map[string]int{}
 	for i, r := range log[:first] {
@@ -110,7 +110,7 @@ func replayed(t *testing.T, log []consumer.Record) *Group {
 	g := NewGroup("g")
 	for _, r := range log {
 		if id, ours, err := GroupOf(r.Key); id != "g" || !ours || err != nil {
-			t.Fatalf("key %x is of %q, %v, %v", r.Key, id, ours, err)
+			t.Fatalf("GroupOf(%x) = %q, %v, %v", r.Key, id, ours, err)
 		}
 		if err := g.Replay(r.Key, r.Value); err != nil {
 			t.Fatal(err)
@@ -120,13 +120,14 @@ func replayed(t *testing.T, log []consumer.Record) *Group {
 	return g
 }
 
-// TestAReplayFindsTheState, wherever compaction has come to; and that leaves few records.
+// A replay restores the state however far compaction has progressed, and full compaction leaves few
+// records.
 func TestAReplayFindsTheState(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
-	s, model, deltas := newStand(), flat{}, 0
+	s, model, deltas := newFixture(), flat{}, 0
 	for serial := uint64(1); serial <= 400; serial++ {
 		next := batch.Offset(50 + serial)
-		c := Change{Tenure: s.tenure, Serial: serial, State: model.change(rng, next)}
+		c := Change{Tenure: s.token, Serial: serial, State: model.change(rng, next)}
 		if a := s.exchange(Exchange{Changes: []Change{c}}); a.Changes[0] != Granted {
 			t.Fatalf("change %d is refused: %v", serial, a)
 		}
@@ -150,59 +151,61 @@ func TestAReplayFindsTheState(t *testing.T) {
 	}
 }
 
-// TestAClaimThatFailsMayBeInTheLog, and must not hide the changes of the tenure that goes on.
+// A failed claim may be in the log. It must not hide later changes made with the previous fencing
+// token.
 func TestAClaimThatFailsMayBeInTheLog(t *testing.T) {
-	s, many := newStand(), Builder{}
+	s, many := newFixture(), Builder{}
 	for i := range batch.Offset(2 * spansFew) {
 		many.Add(Span{First: 2 * i, Last: 2 * i, Phase: Held, Count: 1})
 	}
-	s.exchange(Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 1, State: many.State(100)}}})
+	s.exchange(Exchange{Changes: []Change{{Tenure: s.token, Serial: 1, State: many.State(100)}}})
 	_, writes := s.Exchange(&Exchange{Claims: []Claim{{LeaderEpoch: 3}}}, s.moment(), s.newToken, false)
 	s.log = append(s.log, writes[0].Records...)
 	s.Decide(writes[0], false)
-	s.exchange(Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 2, State: State{Next: 200}}}})
+	s.exchange(Exchange{Changes: []Change{{Tenure: s.token, Serial: 2, State: State{Next: 200}}}})
 	if got := replayed(t, s.log).Describe(oneTopic{}).Partitions[0].State.Next; got != 200 {
 		t.Errorf("a replay finds the group at %d", got)
 	}
 }
 
 func TestWhoMayChangeAState(t *testing.T) {
-	s := newStand()
-	change := func(tenure Token, serial uint64, isWhole bool, want Verdict) {
+	s := newFixture()
+	change := func(token Token, serial uint64, isSnapshot bool, want Verdict) {
 		t.Helper()
-		c := Change{Tenure: tenure, Serial: serial, IsWhole: isWhole, State: State{Next: batch.Offset(serial)}}
+		c := Change{Tenure: token, Serial: serial, IsWhole: isSnapshot, State: State{Next: batch.Offset(serial)}}
 		if got := s.exchange(Exchange{Changes: []Change{c}}).Changes[0]; got != want {
-			t.Errorf("%+v has come to %d, want %d", c, got, want)
+			t.Errorf("%+v returned %d, want %d", c, got, want)
 		}
 	}
-	change(s.tenure, 1, false, Granted)
-	change(s.tenure, 1, false, Again) // twice
-	change(s.tenure, 3, false, Again) // after one that is lost
-	change(s.tenure, 4, true, Granted)
-	change(s.tenure, 2, true, Again) // late
-	change(s.tenure, 0, false, Granted)
+	change(s.token, 1, false, Granted)
+	change(s.token, 1, false, Again) // duplicate
+	change(s.token, 3, false, Again) // predecessor lost
+	change(s.token, 4, true, Granted)
+	change(s.token, 2, true, Again) // late
+	change(s.token, 0, false, Granted)
 	if got := s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 2}}}).Claims[0]; got.Verdict != Fenced {
 		t.Errorf("an older leader gets %+v", got)
 	}
 	newer := Claim{LeaderEpoch: 4, Former: &EpochEnd{Epoch: 2}}
 	if got := s.exchange(Exchange{Claims: []Claim{newer}}).Claims[0]; got.Verdict != NeedsEnd || got.Former != 3 {
-		t.Errorf("one that names the end of another epoch gets %+v", got)
+		t.Errorf("a claim with the end of the wrong epoch got %+v", got)
 	}
 	newer.Former = &EpochEnd{Epoch: 3, End: batch.NoOffset}
 	if got := s.exchange(Exchange{Claims: []Claim{newer}}).Claims[0]; got.State.Next != 4 {
 		t.Errorf("a newer leader gets %+v", got)
 	}
-	change(s.tenure, 5, true, Fenced)
-	change(s.tenure, 0, false, Fenced)
+	change(s.token, 5, true, Fenced)
+	change(s.token, 0, false, Fenced)
 }
 
-// frozenMember is the value of a member without its partitions, with which it may end.
-const frozenMember = "0000000000010000000001026303" + "2f68020274"
+// goldenMember is the value of a member record without the optional assignment.
+const goldenMember = "0000000000010000000001026303" + "2f68020274"
 
-// frozen are records as FORMAT.md has them: a group, a member, a snapshot, totals and a delta.
-var frozen = [][2]string{
+// golden holds records as FORMAT.md specifies them: a group, a member, a snapshot, totals and a
+// delta.
+var golden = [][2]string{
 	{"4301000167", "000000000001"},
-	{"430200016700016d", frozenMember + "02" + "00000000000000000000000000000000" + "0200000000" + "00"},
+	{"430200016700016d", goldenMember + "02" + "00000000000000000000000000000000" + "0200000000" + "00"},
 	{
 		"4303000167" + "00000000000000000000000000000000" + "0000000000",
 		"0000" + "0000000000000002" + "0000000000000001" + "0000000000000001" + "00000003" +
@@ -217,7 +220,7 @@ var frozen = [][2]string{
 
 func TestTheFormatStays(t *testing.T) {
 	var log []consumer.Record
-	for _, r := range frozen {
+	for _, r := range golden {
 		key, _ := hex.DecodeString(r[0])
 		value, _ := hex.DecodeString(r[1])
 		log = append(log, consumer.Record{Key: key, Value: value})
@@ -229,9 +232,9 @@ func TestTheFormatStays(t *testing.T) {
 	if !reflect.DeepEqual(d.Partitions[0].State, want) || d.Members[0].ClientHost != "/h" {
 		t.Errorf("the group is %+v", d)
 	}
-	s := newStand()
+	s := newFixture()
 	s.exchange(Exchange{Changes: []Change{{
-		Tenure: s.tenure, Serial: 1, State: NewState(10, Span{First: 2, Last: 3, Phase: Held, Count: 1}, due),
+		Tenure: s.token, Serial: 1, State: NewState(10, Span{First: 2, Last: 3, Phase: Held, Count: 1}, due),
 		Totals: &Totals{1, 2, 3, 4, Drop{5, 6, DropRetention}},
 	}}})
 	if got := compacted(s.log, len(s.log)); !reflect.DeepEqual(got, log[:4]) {
@@ -240,14 +243,14 @@ func TestTheFormatStays(t *testing.T) {
 	for _, r := range log {
 		for n := range len(r.Value) {
 			if err := NewGroup("g").Replay(r.Key, r.Value[:n:n]); errors.Is(err, errRecord) ==
-				(hex.EncodeToString(r.Value[:n]) == frozenMember) {
-				t.Errorf("%d bytes of the value of %x come to %v", n, r.Key, err)
+				(hex.EncodeToString(r.Value[:n]) == goldenMember) {
+				t.Errorf("replaying %d bytes of the value of %x returned %v", n, r.Key, err)
 			}
 		}
 	}
 }
 
-// FuzzState: what is read is sound, and travels between brokers unchanged.
+// FuzzState checks that every decoded state is valid and survives a round trip through MarshalText.
 func FuzzState(f *testing.F) {
 	f.Add(NewState(9, Span{First: 1, Last: 4, Phase: Lapsed, Count: 2, Due: 77}).appendTo(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {

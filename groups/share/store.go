@@ -11,35 +11,37 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// stored is what is durable of a partition.
-type stored struct {
+// storedPartition holds the durable state of a partition and tracks its writes.
+type storedPartition struct {
 	version
-	exists bool // Until then the rest is empty.
-	// deltaKeys has a bit for each key of a delta that the log may have.
+	exists bool // false while no version is durable
+	// deltaKeys has a bit for each delta slot that may have a record in the log.
 	deltaKeys uint32
-	// sweepKeys is above all keys of slices that the log may have.
+	// sweepKeys is an exclusive upper bound on the slice keys that may be in the log (see sweep.go).
 	sweepKeys int32
-	// undecided counts its writes whose outcome is not known. Nothing builds on them.
-	undecided int
-	// isInDoubt says that the last write has failed. A replay may find it all the same, so the next
-	// write is a snapshot. A large state has no snapshot: it repeats the write, which is in failed.
-	isInDoubt bool
-	failed    *Write
+	// inFlight counts the writes whose outcome is not known yet. Claims and changes get Retry while it
+	// is positive.
+	inFlight int
+	// lastWriteFailed forces the next write to be a snapshot, because a failed write may still be in
+	// the log. A large state has no snapshots, so it keeps the write in failed and repeats it.
+	lastWriteFailed bool
+	failed          *Write
 }
 
-// version is one state of a partition with who may change it.
+// version is one state of a partition, with the fencing data that controls the next change.
 type version struct {
 	State
 	account
-	round, tenure Token
-	leaderEpoch   batch.LeaderEpoch
-	claim         uint64 // the number of the one that began the tenure; it is not stored
-	serial        uint64
-	deltas        int // since the last snapshot
-	sweep         sweep
+	stateEpoch, token Token
+	leaderEpoch       batch.LeaderEpoch
+	claim             uint64 // Claim.Number that obtained the token; not stored
+	serial            uint64
+	deltas            int // since the last snapshot
+	sweep             sweep
 }
 
-// account is stored in a record of its own, which the first release ignores.
+// account holds a partition's totals. It is stored in a separate record, which the first release
+// ignores.
 type account struct {
 	Totals
 	// initial is how many partitions the topic had when the group began to read it; 0 if unknown.
@@ -47,25 +49,26 @@ type account struct {
 }
 
 const (
-	// deltasMax is how many deltas follow a snapshot at most. Their keys are used again after the next
-	// one, so compaction leaves no more than so many.
+	// deltasMax limits the deltas between two snapshots. Their keys are reused after each snapshot, so
+	// compaction leaves at most this many.
 	deltasMax = 31
-	// spansFew is up to how many spans a snapshot costs no more than a delta.
+	// spansFew is the number of additional spans up to which a snapshot is as cheap as a delta.
 	spansFew = 16
 )
 
-// Write is records about one partition, to be appended all or none. Its outcome is for Decide.
+// Write holds records of one partition that must be appended atomically. The caller passes the
+// outcome to CompleteWrite.
 type Write struct {
 	Records   []consumer.Record
 	partition Partition
 	next      *version // nil removes the state
-	// endsSweeps says that the records delete all slices.
+	// endsSweeps means that the records include tombstones for all slices.
 	endsSweeps bool
 }
 
 func (g *Group) snapshot(p Partition, next version) Write {
 	next.deltas, next.sweep = 0, sweep{}
-	return g.endSweeps(g.begin(p, &next, g.snapshotRecord(p, &next)))
+	return g.endSweeps(g.beginWrite(p, &next, g.snapshotRecord(p, &next)))
 }
 
 func (g *Group) endSweeps(w Write) Write {
@@ -76,12 +79,12 @@ func (g *Group) endSweeps(w Write) Write {
 	return w
 }
 
-func (g *Group) begin(p Partition, next *version, records ...consumer.Record) Write {
+func (g *Group) beginWrite(p Partition, next *version, records ...consumer.Record) Write {
 	s := g.partition(p)
-	if next != nil && (next.account != s.account || s.isInDoubt || s.undecided > 0) {
+	if next != nil && (next.account != s.account || s.lastWriteFailed || s.inFlight > 0) {
 		records = append(records, g.accountRecord(p, next))
 	}
-	s.undecided++
+	s.inFlight++
 	return Write{Records: records, partition: p, next: next}
 }
 
@@ -89,26 +92,26 @@ func (g *Group) begin(p Partition, next *version, records ...consumer.Record) Wr
 // durable, all claims and changes of the partition have to wait.
 func (g *Group) repeatFailed(writes []Write, p Partition) []Write {
 	s := g.partitions[p]
-	if s == nil || s.failed == nil || s.undecided > 0 || mutant.On(mutant.ShareFailedSliceForgotten) {
+	if s == nil || s.failed == nil || s.inFlight > 0 || mutant.On(mutant.ShareFailedSliceForgotten) {
 		return writes
 	}
-	s.undecided++
+	s.inFlight++
 	return append(writes, *s.failed)
 }
 
-// partition returns what is kept of one, which is made if there is nothing.
-func (g *Group) partition(p Partition) *stored {
+// partition returns the entry of p, creating it if needed.
+func (g *Group) partition(p Partition) *storedPartition {
 	s := g.partitions[p]
 	if s == nil {
-		s = &stored{}
+		s = &storedPartition{}
 		g.partitions[p] = s
 		g.stateBytes += memory.SharePartition
 	}
 	return s
 }
 
-// set makes a version the durable one; nil is none.
-func (g *Group) set(s *stored, next *version) {
+// set installs next as the durable version. nil removes the state.
+func (g *Group) set(s *storedPartition, next *version) {
 	g.stateBytes -= s.bytes
 	if s.version, s.exists = (version{}), next != nil; s.exists {
 		s.version = *next
@@ -116,17 +119,18 @@ func (g *Group) set(s *stored, next *version) {
 	g.stateBytes += s.bytes
 }
 
-func (g *Group) forgetIfVoid(p Partition, s *stored) {
-	if !s.exists && s.undecided == 0 {
+func (g *Group) removeIfEmpty(p Partition, s *storedPartition) {
+	if !s.exists && s.inFlight == 0 {
 		delete(g.partitions, p)
 		g.stateBytes -= memory.SharePartition
 	}
 }
 
-// Decide takes the outcome of a write. Those of one partition come in the order of the log.
+// CompleteWrite applies the outcome of a write. The writes of a partition must be completed in log
+// order.
 func (g *Group) Decide(w Write, isDurable bool) {
 	s := g.partitions[w.partition]
-	s.undecided, s.isInDoubt, s.failed = s.undecided-1, !isDurable, nil
+	s.inFlight, s.lastWriteFailed, s.failed = s.inFlight-1, !isDurable, nil
 	switch {
 	case isDurable:
 		if g.set(s, w.next); w.endsSweeps {
@@ -135,10 +139,11 @@ func (g *Group) Decide(w Write, isDurable bool) {
 	case s.isLarge():
 		s.failed = new(w)
 	}
-	g.forgetIfVoid(w.partition, s)
+	g.removeIfEmpty(w.partition, s)
 }
 
-// Remove ends the state of all partitions of the topics that are picked.
+// Remove returns the writes that delete the state of all partitions of the topics that pick
+// selects.
 func (g *Group) Remove(pick func(assignor.TopicID) bool) (writes []Write) {
 	for _, p := range g.sortedPartitions() {
 		if !pick(p.Topic) {
@@ -150,7 +155,7 @@ func (g *Group) Remove(pick func(assignor.TopicID) bool) (writes []Write) {
 				tombstones = append(tombstones, consumer.Record{Key: g.stateKey(p, slot)})
 			}
 		}
-		writes = append(writes, g.endSweeps(g.begin(p, nil, tombstones...)))
+		writes = append(writes, g.endSweeps(g.beginWrite(p, nil, tombstones...)))
 	}
 	return writes
 }

@@ -11,24 +11,24 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// A large state does not fit into one snapshot record. Each write stores its change together with
-// the next slice of the state instead. The slices sweep over all offsets again and again, and
-// consecutive sweeps use different keys, so the compacted log always has one complete sweep.
-// FORMAT.md has the details.
+// A large state does not fit into one snapshot record. Instead, each write stores its delta
+// together with a slice, which is a snapshot of one offset range. Successive slices cover the state
+// from start to end; one such pass is a sweep. Consecutive sweeps use different keys, so the
+// compacted log always contains one complete sweep. FORMAT.md has the details.
 
 const (
-	// snapshotSpansMax is the number of spans above which a state is large. No state gets there below
-	// feature level 3.
+	// snapshotSpansMax is the number of spans above which a state is large. States cannot grow that
+	// far below feature level 3.
 	snapshotSpansMax = 120_000
-	// sliceSpansMin and sliceSpansMax bound a slice. Between them it grows with its change, so that a
-	// sweep outruns the growth of the state.
+	// sliceSpansMin and sliceSpansMax bound the size of a slice. Within these bounds the slice grows
+	// with the delta, so that a sweep advances faster than the state grows.
 	sliceSpansMin, sliceSpansMax = 1024, 65_536
 	// sweepSlot follows the partition in the key of a slice.
 	sweepSlot = 255
 	// sweepKeysMax is far above the keys that two sweeps over the largest state use.
 	sweepKeysMax = 1 << 16
-	// LargeStateIDBytesMax bounds the id of a group that may have large states. Each key contains the
-	// id, and the tombstones of all keys must fit into one append.
+	// LargeStateIDBytesMax limits the ID of a group that may have large states. Each key contains the
+	// ID, and the tombstones of all keys must fit into one append.
 	LargeStateIDBytesMax = 512
 )
 
@@ -41,7 +41,7 @@ type sweep struct {
 
 func (s State) isLarge() bool { return s.spans > snapshotSpansMax }
 
-// after returns the position behind a slice that ends at end, in a state that ends at next.
+// after returns the sweep position after a slice that ends at end, in a state that ends at next.
 func (w sweep) after(end, next batch.Offset) sweep {
 	switch {
 	case end < next:
@@ -53,7 +53,8 @@ func (w sweep) after(end, next batch.Offset) sweep {
 	}
 }
 
-// slice returns so many spans from an offset on. Its Next is where the slice ends.
+// slice returns up to the given number of spans, starting at from. The result's Next is the end of
+// the slice.
 func (s State) slice(from batch.Offset, spans int) State {
 	var b Builder
 	c := cursor{pages: s.pages}
@@ -85,7 +86,7 @@ func (g *Group) sweepKey(p Partition, key int32) []byte {
 	return kbin.AppendInt32(g.stateKey(p, sweepSlot), key)
 }
 
-// sweepRecord stores the change that leads to next, and advances the sweep of next.
+// sweepRecord encodes the delta that leads to next together with a slice, and advances next.sweep.
 func (g *Group) sweepRecord(p Partition, next *version, change State) consumer.Record {
 	s := g.partitions[p]
 	from := min(s.sweep.from, next.Next)

@@ -25,7 +25,7 @@ func (d dense) state() State {
 	return b.State(batch.Offset(len(d)))
 }
 
-// change appends fresh records, and changes about one of so many old ones.
+// change appends fresh records, and changes each existing record with probability 1/oneIn.
 func (d *dense) change(rng *rand.Rand, fresh, oneIn int) State {
 	var b Builder
 	old := len(*d)
@@ -47,7 +47,7 @@ func (d dense) check(t *testing.T, s State) {
 			got[at] = span
 		}
 	}
-	if !slices.EqualFunc(got, d, func(a, b Span) bool { return a.isLike(b) || a.Phase == Done && b.Phase == Done }) {
+	if !slices.EqualFunc(got, d, func(a, b Span) bool { return a.sameState(b) || a.Phase == Done && b.Phase == Done }) {
 		t.Fatalf("the state has %d records below %d, and differs from the model with %d below %d", s.Len(), s.Next,
 			d.state().Len(), len(d))
 	}
@@ -80,7 +80,7 @@ func TestPagedStatesMatchTheirModel(t *testing.T) {
 		model.check(t, s)
 		model.check(t, before.With(before.changeTo(s)))
 		if got := s.Tally(now); got != want || NewState(s.Next, s.Due(now, 500)...).Len() != min(want.Ready, 500) {
-			t.Fatalf("the tally is %+v, want %+v", got, want)
+			t.Fatalf("the stats are %+v, want %+v", got, want)
 		}
 		if len(s.pages) > 1+s.spans/(pageSpans/2) {
 			t.Fatalf("%d spans take %d pages", s.spans, len(s.pages))
@@ -92,28 +92,29 @@ func live(log []consumer.Record) []consumer.Record {
 	return slices.DeleteFunc(compacted(log, len(log)), func(r consumer.Record) bool { return r.Value == nil })
 }
 
-func largeStand(rng *rand.Rand) (s *stand, model dense) {
-	s = newStand()
+func largeFixture(rng *rand.Rand) (s *fixture, model dense) {
+	s = newFixture()
 	change := model.change(rng, snapshotSpansMax*5/4, 1)
-	s.exchange(Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 1, State: change}}})
+	s.exchange(Exchange{Changes: []Change{{Tenure: s.token, Serial: 1, State: change}}})
 	return s, model
 }
 
-// TestAReplayFindsALargeState through several sweeps, claims and restarts, wherever compaction has come to.
+// A replay restores a large state across sweeps, claims and restarts, however far compaction has
+// progressed.
 func TestAReplayFindsALargeState(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
-	s, model := largeStand(rng)
+	s, model := largeFixture(rng)
 	for range 50 {
 		if rng.IntN(8) == 0 {
-			s.tenure = s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 3}}}).Claims[0].Tenure
+			s.token = s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 3}}}).Claims[0].Tenure
 		}
-		c := Change{Tenure: s.tenure, Serial: s.partitions[Partition{}].serial + 1, IsWhole: rng.IntN(8) == 0}
+		c := Change{Tenure: s.token, Serial: s.partitions[Partition{}].serial + 1, IsWhole: rng.IntN(8) == 0}
 		if c.State = model.change(rng, rng.IntN(100), 10<<rng.IntN(4)); c.IsWhole {
 			c.State = model.state()
 		}
 		a := s.exchange(Exchange{Changes: []Change{c}})
 		if bytes := len(s.log[len(s.log)-1].Value); a.Changes[0] != Granted || bytes > 400_000 {
-			t.Fatalf("a change comes to %v, and takes %d bytes", a, bytes)
+			t.Fatalf("a change returned %v and wrote %d bytes", a, bytes)
 		}
 		if s.log = compacted(s.log, len(s.log)-rng.IntN(3)); rng.IntN(4) == 0 {
 			s.Group = replayed(t, s.log)
@@ -121,13 +122,13 @@ func TestAReplayFindsALargeState(t *testing.T) {
 		model.check(t, s.Progress(s.topics)[0].State)
 	}
 	model.check(t, replayed(t, live(s.log)).Progress(s.topics)[0].State)
-	removed := &stand{Group: replayed(t, s.log), log: slices.Clone(s.log)}
+	removed := &fixture{Group: replayed(t, s.log), log: slices.Clone(s.log)}
 	removed.store(removed.Remove(func(assignor.TopicID) bool { return true }))
 	if n := len(live(removed.log)); n != 2 || len(replayed(t, removed.log).partitions) > 0 {
 		t.Errorf("a removal leaves %d records", n)
 	}
 	clear(model[10:])
-	s.exchange(Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 99, IsWhole: true, State: model.state()}}})
+	s.exchange(Exchange{Changes: []Change{{Tenure: s.token, Serial: 99, IsWhole: true, State: model.state()}}})
 	if model.check(t, replayed(t, s.log).Progress(s.topics)[0].State); len(live(s.log)) != 4 {
 		t.Errorf("a state that is small again has %d records", len(live(s.log)))
 	}
@@ -137,8 +138,8 @@ func TestAReplayFindsALargeState(t *testing.T) {
 func TestAFailedWriteOfALargeStateIsRepeated(t *testing.T) {
 	for _, isInLog := range []bool{false, true} {
 		rng := rand.New(rand.NewPCG(1, 0))
-		s, model := largeStand(rng)
-		failed := Exchange{Changes: []Change{{Tenure: s.tenure, Serial: 2, State: model.change(rng, 0, 100)}}}
+		s, model := largeFixture(rng)
+		failed := Exchange{Changes: []Change{{Tenure: s.token, Serial: 2, State: model.change(rng, 0, 100)}}}
 		_, writes := s.Exchange(&failed, s.moment(), s.newToken, false)
 		if s.Decide(writes[0], false); isInLog {
 			s.log = append(s.log, writes[0].Records...)

@@ -42,14 +42,14 @@ func (r DropReason) String() string {
 	}[r]
 }
 
-// Totals count how the offsets of a partition have ended for a group. They are stored together with
-// the State, so each offset that the group has passed is in exactly one of the two.
+// Totals counts the finished offsets of a partition by outcome. It is stored atomically with the
+// State, so each offset that the group has passed is in exactly one of the two.
 type Totals struct {
 	Accepted, DeadLettered, Dropped int64
 	// Skipped offsets had no record for the group: transaction markers, aborted records, redrives for
 	// other groups, and records that compaction removed before their first delivery.
 	Skipped int64
-	// LastDrop is zero while Dropped is.
+	// LastDrop is the most recently dropped record, or zero if there is none.
 	LastDrop Drop
 }
 
@@ -77,9 +77,9 @@ func (t Totals) appendTo(b []byte) []byte {
 	return b
 }
 
-// readTotals ignores bytes behind the known fields, so that a later version can add some.
+// readTotals decodes totals. It ignores trailing bytes, so that a later version can add fields.
 func readTotals(b []byte) (t Totals, err error) {
-	r := numbers{rest: b}
+	r := varintReader{rest: b}
 	for _, n := range [...]*int64{
 		&t.Accepted, &t.DeadLettered, &t.Dropped, &t.Skipped,
 		(*int64)(&t.LastDrop.At), (*int64)(&t.LastDrop.Offset),
@@ -87,17 +87,17 @@ func readTotals(b []byte) (t Totals, err error) {
 		*n = int64(r.next(math.MaxInt64))
 	}
 	if t.LastDrop.Reason = DropReason(r.next(uint64(DropReasons - 1))); r.isBad {
-		return Totals{}, fmt.Errorf("the totals of a partition cannot be read: %w", errRecord)
+		return Totals{}, fmt.Errorf("cannot decode the partition totals: %w", errRecord)
 	}
 	return t, nil
 }
 
-// MarshalText lets totals travel between brokers in their stored form.
+// MarshalText encodes the totals for RPCs as base64 of their stored form.
 func (t Totals) MarshalText() ([]byte, error) {
 	return base64.StdEncoding.AppendEncode(nil, t.appendTo(nil)), nil
 }
 
-// UnmarshalText reads and checks what MarshalText has written.
+// UnmarshalText decodes and validates the output of MarshalText.
 func (t *Totals) UnmarshalText(text []byte) error {
 	b, err := base64.StdEncoding.AppendDecode(nil, text)
 	if err == nil {
