@@ -1,6 +1,7 @@
-// Package deadletter writes and reads the records in which share groups put aside what never works.
+// Package deadletter encodes and decodes dead letters. A share group writes a dead letter to its
+// dead-letter topic when a record is rejected or reaches the delivery limit.
 //
-// A letter has the headers of Kafka's KIP-1191, and a message id that follows from what it is
-// about. So it may be sent any number of times, by any leader, and is in its topic once. The same
-// holds for the record that sends it back.
+// A dead letter has the headers of KIP-1191 and a message ID derived from the identity of the
+// failed record. Any leader can therefore repeat the write, and a topic with deduplication stores
+// it once. The same holds for a redrive, which sends the record back to its source topic.
 package deadletter

@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// The headers of a letter. All values are text.
+// The headers of a dead letter. All values are text.
 const (
 	headerPrefix    = "__dlq.errors."
 	HeaderTopic     = headerPrefix + "topic"
@@ -20,24 +20,23 @@ const (
 	HeaderGroup     = headerPrefix + "group"
 	HeaderCount     = headerPrefix + "delivery.count"
 	HeaderMessage   = headerPrefix + "message"
-	// HeaderOmitted says why a letter does not have its record, and HeaderTopicID then in which topic
-	// of that name it is. Kafka has no such headers.
+	// HeaderOmitted explains why a dead letter does not contain the original record. HeaderTopicID
+	// then identifies the source topic, whose name may be reused. Kafka has neither header.
 	HeaderTopicID = headerPrefix + "topic.id"
 	HeaderOmitted = headerPrefix + "record.omitted"
 )
 
-// Kafka's words for why a record has died.
+// Kafka's values for HeaderMessage.
 const (
 	// These texts are part of the protocol and must not be reworded.
 	Rejected  = "Offset rejected by client."
 	Exhausted = "Offset delivery count exceeded the threshold."
 )
 
-// idPrefix begins the message ids that this package makes.
+// idPrefix starts every message ID that this package generates.
 const idPrefix = "chronos-dlq-"
 
-// ID returns the message id of a letter, or of a record that is sent back, from all that makes it
-// the one that it is.
+// ID derives the message ID of a dead letter or a redriven record from the values that identify it.
 func ID(parts ...any) string {
 	digest := sha256.New()
 	for _, part := range parts {
@@ -47,22 +46,23 @@ func ID(parts ...any) string {
 	return fmt.Sprintf("%s%x", idPrefix, digest.Sum(nil)[:16])
 }
 
-// TopicID writes one as Kafka's tools do.
+// TopicID formats a topic ID as Kafka's tools do.
 func TopicID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-// Letter says from where a record is, and how often and why it has failed.
+// Letter is the metadata of a dead letter: the record's origin, its delivery count and the cause of
+// the failure.
 type Letter struct {
 	Group, Topic string
 	Partition    int32
 	Offset       batch.Offset
 	Count        int16
 	Message      string
-	// Omitted is why the record itself is not in it; empty if it is.
+	// Omitted explains why the original record is not included. It is empty if the record is included.
 	Omitted string
-	TopicID string // counts only then
+	TopicID string // used only if Omitted is set
 }
 
-// Fields returns the letter as a record. r is not looked at if it is omitted.
+// Fields builds the dead-letter record for the original record r. It ignores r if Omitted is set.
 func (l *Letter) Fields(r batch.Record, id string, now batch.UnixMs) batch.RecordFields {
 	if l.Omitted != "" {
 		r = batch.Record{}
@@ -84,21 +84,22 @@ func (l *Letter) Fields(r batch.Record, id string, now batch.UnixMs) batch.Recor
 	return f
 }
 
-// Copy returns a record, or the one in a letter, for another topic, under a message id. It aliases
-// r. Headers that would be orders there are left out; the producer's own message id stays where it
-// is known as a copy's.
+// Copy prepares r, an original record or a dead letter, for another topic and gives it the message
+// ID id. The result aliases r. Copy removes the dead-letter headers, and the control headers that
+// the destination would act on. It keeps the producer's message ID only if r is marked as already
+// accepted, because the destination then ignores that ID.
 func Copy(r batch.Record, id string, now batch.UnixMs) batch.RecordFields {
-	hasCounted := false
-	_ = r.EachHeader(func(name, _ []byte) bool { // Those of a stored record are sound.
-		hasCounted = batch.IsAcceptedHeader(name)
-		return !hasCounted
+	isAccepted := false
+	_ = r.EachHeader(func(name, _ []byte) bool { // The headers of a stored record are valid.
+		isAccepted = batch.IsAcceptedHeader(name)
+		return !isAccepted
 	})
-	orders := batch.ControlNames{NoMessageIDs: hasCounted}
+	controls := batch.ControlNames{NoMessageIDs: isAccepted}
 	f := batch.RecordFields{TimestampMs: now, Key: r.Key, Value: r.Value}
 	_ = r.EachHeader(func(name, value []byte) bool {
 		isOurs := bytes.HasPrefix(name, []byte(headerPrefix)) ||
 			string(name) == batch.HeaderMessageID && bytes.HasPrefix(value, []byte(idPrefix))
-		if !isOurs && !orders.Match(name) {
+		if !isOurs && !controls.Match(name) {
 			f.Headers = append(f.Headers, batch.Header{Key: string(name), Value: value})
 		}
 		return true
@@ -107,7 +108,7 @@ func Copy(r batch.Record, id string, now batch.UnixMs) batch.RecordFields {
 	return f
 }
 
-// Read returns the letter that a record is; false if it is none.
+// Read decodes the dead-letter headers of r. It returns false if r is not a dead letter.
 func Read(r batch.Record) (l Letter, ok bool) {
 	values := map[string]string{}
 	_ = r.EachHeader(func(name, value []byte) bool {
@@ -118,7 +119,7 @@ func Read(r batch.Record) (l Letter, ok bool) {
 	})
 	partition, badPartition := strconv.ParseUint(values[HeaderPartition], 10, 31)
 	offset, badOffset := strconv.ParseUint(values[HeaderOffset], 10, 63)
-	count, _ := strconv.ParseUint(values[HeaderCount], 10, 15) // It is only shown.
+	count, _ := strconv.ParseUint(values[HeaderCount], 10, 15) // The count is only displayed.
 	l = Letter{
 		Group: values[HeaderGroup], Topic: values[HeaderTopic], Partition: int32(partition),
 		Offset: batch.Offset(offset), Count: int16(count), Message: values[HeaderMessage],

@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// stored returns a record as a topic has it whose message ids count.
+// stored returns a record as a topic with deduplication stores it, and its effective message ID.
 func stored(t *testing.T, f batch.RecordFields) (r batch.Record, id string) {
 	t.Helper()
 	builder := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
@@ -18,7 +18,7 @@ func stored(t *testing.T, f batch.RecordFields) (r batch.Record, id string) {
 	sent, _, _ := batch.ParseRecord(b.Records())
 	control, _, err := batch.ParseControl(sent, batch.ControlNames{})
 	if err != nil || control.Schedules() {
-		t.Fatalf("the record gives the orders %+v, %v", control, err)
+		t.Fatalf("unexpected control headers %+v, %v", control, err)
 	}
 	if b, _, err = batch.AcceptMessageIDs(b, batch.AcceptOptions{InflateLimit: 1 << 20}); err != nil {
 		t.Fatal(err)
@@ -37,7 +37,8 @@ func headersOf(r batch.Record) (all [][2]string) {
 	return all
 }
 
-// TestARecordGoesThereAndBackAgain, often, and each time the new message id is the one that counts.
+// A record is dead-lettered and redriven repeatedly. Each time, the newest message ID is the
+// effective one.
 func TestARecordGoesThereAndBackAgain(t *testing.T) {
 	r, _ := stored(t, batch.RecordFields{Key: []byte("k"), Value: []byte("v"), Headers: []batch.Header{
 		{Key: "trace", Value: []byte("1")}, {Key: batch.HeaderMessageID, Value: []byte("order-7")},
@@ -55,11 +56,12 @@ func TestARecordGoesThereAndBackAgain(t *testing.T) {
 		}
 	}
 	if _, ok := Read(r); ok || ID("a", "bc") == ID("ab", "c") {
-		t.Error("a record is taken for a letter, or two ids for one")
+		t.Error("a plain record was read as a dead letter, or two IDs collide")
 	}
 }
 
-// TestOrdersAreLeftOut: in a topic without schedules and message ids these were plain headers.
+// In a source topic without scheduling and deduplication, control headers are plain data. They must
+// not take effect in the destination.
 func TestOrdersAreLeftOut(t *testing.T) {
 	builder := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
 	if err := builder.Append(batch.RecordFields{Headers: []batch.Header{

@@ -2,11 +2,12 @@ package deadletter
 
 import "github.com/chronosdb/chronosdb/log/batch"
 
-// HeaderRedriveGroup names the only share group that gets a redriven record. It counts only in a
-// batch that IsForOneShareGroup. Copy removes it, like all headers with its prefix.
+// HeaderRedriveGroup names the only share group that receives a record redriven from a dead-letter
+// topic. It applies only in a batch for which IsForOneShareGroup is true. Copy removes it, like all
+// headers with its prefix.
 const HeaderRedriveGroup = headerPrefix + "redrive.group"
 
-// IsForOtherGroup says whether a share group has to skip a record of the batch.
+// IsForOtherGroup reports whether group must skip r because it was redriven for another group.
 func IsForOtherGroup(b batch.Batch, r batch.Record, group string) (isForOther bool) {
 	if !b.IsForOneShareGroup() {
 		return false
