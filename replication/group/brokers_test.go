@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 )
 
-// overTheWire returns a message as its receiver gets it.
+// overTheWire encodes and decodes a message.
 func overTheWire(m *Message) (*Message, error) {
 	parts, err := m.Encode(nil)
 	if err != nil {
@@ -32,18 +32,18 @@ func TestALeaderThatIsCutOffIsNotConfirmed(t *testing.T) {
 		select {
 		case <-second.Done():
 		default:
-			w.fail("who has asked still waits")
+			w.fail("the read index request is still pending")
 		}
 		if second.IsSo() {
-			w.fail("a leader that nobody hears is confirmed")
+			w.fail("an isolated leader is confirmed")
 		}
 	})
 }
 
-// TestAnOldWishPutsNobodyOut: the leader has heard of the metadata later than the one before it.
+// TestStaleMembershipRemovesNoMember covers a leader with older metadata than its predecessor.
 func TestAnOldWishPutsNobodyOut(t *testing.T) {
 	inWorld(t, 1, 1, func(w *world) {
-		w.succeeds = func(later, earlier MemberID) bool { return later == 4 && earlier == 3 }
+		w.replaces = func(later, earlier MemberID) bool { return later == 4 && earlier == 3 }
 		w.cutPower(w.node(1), 1)
 		w.must(w.node(1), w.node(1).open())
 		w.add(nil)
@@ -57,23 +57,23 @@ func TestAnOldWishPutsNobodyOut(t *testing.T) {
 		w.want(1, 2, 3)
 		w.until("three vote", hasVoters(1, 2, 3))
 		w.want(1)
-		if w.pass(50); !hasVoters(1, 2, 3)() {
+		if w.runTicks(50); !hasVoters(1, 2, 3)() {
 			w.fail("the voters are %v", w.node(1).Status().Voters)
 		}
 		w.add(nil)
-		w.cutPower(w.add(nil), 1) // It never comes.
+		w.cutPower(w.add(nil), 1) // Member 5 stays down.
 		w.want(1, 2, 4, 5)
 		w.until("the successor votes", hasVoters(1, 2, 4))
 	})
 }
 
-// TestMessagesAreFilledByTheirBytes, and what has none does not wait behind them.
+// TestMessageSizeCountsBatches also checks that heartbeats do not queue behind batches.
 func TestMessagesAreFilledByTheirBytes(t *testing.T) {
 	inWorld(t, 1, 3, func(w *world) {
 		leader := w.elect(1)
 		w.isolate(3)
 		w.write(leader, 80)
-		w.loses = func(m *Message) bool {
+		w.drops = func(m *Message) bool {
 			r, ok := m.Body.(*Raft)
 			if m.size() > 2*leader.o.MessageBytes || m.size() > 0 && m.IsUrgent() ||
 				ok && r.GetType() == pb.MsgHeartbeat && !m.IsUrgent() {
@@ -83,9 +83,9 @@ func TestMessagesAreFilledByTheirBytes(t *testing.T) {
 		}
 		for range heartbeatTicks { // Busy producers open the follower's window beyond one message.
 			w.write(leader, 40)
-			w.pass(1)
+			w.runTicks(1)
 		}
-		w.mustMove(1, 2, 3)
+		w.mustCommit(1, 2, 3)
 	})
 }
 
@@ -93,25 +93,25 @@ func TestWhoIsInSync(t *testing.T) {
 	inWorld(t, 1, 3, func(w *world) {
 		leader := w.elect(1)
 		want := func(when string, ticks int, ids ...MemberID) {
-			if w.pass(ticks); !slices.Equal(leader.Status().InSync, ids) {
+			if w.runTicks(ticks); !slices.Equal(leader.Status().InSync, ids) {
 				w.fail("%s, %v are in sync", when, leader.Status().InSync)
 			}
 		}
 		want("idle", LagTicks+1, 1, 2, 3)
-		w.node(3).fill(true)
+		w.node(3).setFull(true)
 		w.write(leader, 80)
-		want("when one has just begun to lag", silenceTicks+1, 1, 2, 3)
-		want("when it has for long", LagTicks, 1, 2)
-		w.node(3).fill(false)
-		want("when it has room again", 2*electionTicks, 1, 2, 3)
+		want("after a short lag", silenceTicks+1, 1, 2, 3)
+		want("after a long lag", LagTicks, 1, 2)
+		w.node(3).setFull(false)
+		want("after disk space is freed", 2*electionTicks, 1, 2, 3)
 		w.isolate(2)
-		want("when one is silent", silenceTicks+1, 1, 3)
+		want("with an isolated follower", silenceTicks+1, 1, 3)
 	})
 }
 
-// TestFollowersThatAnswerLateAreInSync: each message takes three ticks, and all gets committed.
+// TestSlowFollowersStayInSync delays each message by three ticks under steady load.
 func TestFollowersThatAnswerLateAreInSync(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		var late [3][]*Message
 		for now := range 2 * LagTicks {
 			for _, m := range late[now%len(late)] {
@@ -143,31 +143,31 @@ func TestNewVotersAreInSyncAtOnce(t *testing.T) {
 	})
 }
 
-// TestDamageCountsOnceOthersVote: the only voter bears a partition that is offline. If it went on to lead
-// beside others, nobody would serve that partition.
+// TestCorruptionCountsOnceOthersVote checks that only a sole voter tolerates an offline partition.
+// If it kept leading after other voters joined, the partition would stay unavailable.
 func TestDamageCountsOnceOthersVote(t *testing.T) {
 	for isStillOffline, want := range map[bool]Condition{true: Damaged, false: Fit} {
 		inWorld(t, 1, 1, func(w *world) {
 			first := w.elect(1)
 			first.offline[1] = true
 			first.Report(log.ErrCorrupt)
-			if w.pass(electionTicks); first.Status().Condition != Fit || first.epoch == 0 {
-				w.fail("the only voter gives up")
+			if w.runTicks(electionTicks); first.Status().Condition != Fit || first.epoch == 0 {
+				w.fail("the sole voter stopped leading")
 			}
 			first.offline[1] = isStillOffline // Its topic may have been deleted.
 			w.add(nil)
 			w.add(nil)
 			w.want(1, 2, 3)
 			w.until("others vote", func() bool { return len(first.Status().Voters) > 1 })
-			if w.pass(silenceTicks + 1); first.Status().Condition != want {
+			if w.runTicks(silenceTicks + 1); first.Status().Condition != want {
 				w.fail("its condition is %v, want %v", first.Status().Condition, want)
 			}
 		})
 	}
 }
 
-// TestDamageWaitsForTheEndOfAChange: until then nothing is committed without the one old voter. Each message
-// takes a tick here.
+// TestCorruptionWaitsForEndOfChange checks that the old voter participates until the joint change
+// ends, because no entry can commit without it. Each message takes one tick.
 func TestDamageWaitsForTheEndOfAChange(t *testing.T) {
 	inWorld(t, 1, 1, func(w *world) {
 		first := w.elect(1)
@@ -188,39 +188,40 @@ func TestDamageWaitsForTheEndOfAChange(t *testing.T) {
 			}
 		}
 		w.until("another leads", func() bool { return w.leader() != nil && w.leader() != first })
-		w.mustMove(2, 3)
+		w.mustCommit(2, 3)
 	})
 }
 
-// TestAStartTellsOfNoOldMembers: an operator would take the lines for a change that has just happened.
+// TestRestartDoesNotLogOldChanges guards against log lines that an operator would mistake for a new
+// membership change.
 func TestAStartTellsOfNoOldMembers(t *testing.T) {
 	inWorld(t, 1, 3, func(w *world) {
-		told := func() int { return w.logs.FilterMessage("the group has other members").Len() }
+		reported := func() int { return w.logs.FilterMessage("replica group membership changed").Len() }
 		w.elect(1)
-		before := told()
+		before := reported()
 		w.add(nil)
 		w.want(1, 2, 3, 4)
 		w.until("four vote", func() bool { return len(w.node(4).Status().Voters) == 4 && !w.node(1).Status().Changing })
-		w.mustMove(1, 2, 3, 4)
-		w.mustMove(1, 2, 3, 4) // Each has written by now that the change is committed.
-		if told() == before {
-			w.fail("a new change is not told")
+		w.mustCommit(1, 2, 3, 4)
+		w.mustCommit(1, 2, 3, 4) // Every member has now persisted the commit of the change.
+		if reported() == before {
+			w.fail("the membership change was not logged")
 		}
-		before = told()
+		before = reported()
 		w.cutPower(w.node(2), 1)
 		w.must(w.node(2), w.node(2).open())
-		if w.mustMove(1, 2, 3, 4); told() != before {
-			w.fail("the start tells of %d changes", told()-before)
+		if w.mustCommit(1, 2, 3, 4); reported() != before {
+			w.fail("the restart logged %d old changes", reported()-before)
 		}
 	})
 }
 
-// FuzzDecode: what is taken for a message is one that can be sent.
+// FuzzDecode checks that every decodable message survives a round trip.
 func FuzzDecode(f *testing.F) {
 	marks := &Raft{
 		Message: &pb.Message{
 			Type: pb.MsgApp.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(3)),
-			Entries: []*pb.Entry{{Index: new(uint64(1)), Data: encodeMark(sampleSteps, 5)}},
+			Entries: []*pb.Entry{{Index: new(uint64(1)), Data: encodeMark(sampleDeltas, 5)}},
 		},
 		Bytes: []MarkBytes{{{[]byte("abc"), nil}, {nil, []byte("de")}}},
 	}

@@ -9,16 +9,16 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// Raft limits the messages in flight to a follower by their number, and knows nothing of the bytes
-// that travel beside the marks. The leader reads those bytes on the goroutine that also commits its
-// producers' records. So a follower that catches up has a window of bytes as well.
+// Raft limits the number of messages in flight to a follower, but does not know the size of the
+// batches attached to them. The leader reads those batches on the Raft goroutine, so a large read
+// delays commits for producers. A lagging follower is therefore also limited by a window of bytes.
 
-// minWindowDivisor gives the smallest window as a part of Options.MessageBytes: 512 KiB by default.
+// minWindowDivisor divides Options.MessageBytes to give the minimum window: 512 KiB by default.
 const minWindowDivisor = 8
 
-// catchUpWindow returns how many bytes may be in flight to a follower that is behind. The window is
-// small while producers write little, because then they would notice a large read. It grows by what
-// they wrote in the last one or two ticks, so that the follower gains on them under any load.
+// catchUpWindow returns how many bytes may be in flight to a lagging follower. The window is small
+// under light load, when a large read would add noticeable produce latency. It grows by the bytes
+// produced in the last one or two ticks, so that the follower catches up under any load.
 func (g *Group) catchUpWindow() int64 {
 	l, window := &g.marks, int64(g.o.MessageBytes/minWindowDivisor)
 	for i := l.last(); i > max(g.leader.commitBefore, l.base.index) && window < g.o.BacklogBytes; i-- {
@@ -27,9 +27,9 @@ func (g *Group) catchUpWindow() int64 {
 	return window
 }
 
-// windowRoom returns how many bytes the follower that needs the mark at next may be sent now. Raft
-// does not say which follower it reads for, so its position identifies it.
-func (g *Group) windowRoom(next Index) (room int64) {
+// sendBudget returns how many more bytes may be sent to the follower whose next index is next. Raft
+// does not tell its storage which follower a read is for, so the index identifies the follower.
+func (g *Group) sendBudget(next Index) (budget int64) {
 	if next > g.marks.commit || mutant.On(mutant.CatchUpUnbounded) {
 		return math.MaxInt64 // BacklogBytes bounds the marks that are not committed.
 	}
@@ -44,13 +44,13 @@ func (g *Group) windowRoom(next Index) (room int64) {
 				left -= g.marks.at(i).sentBytes()
 			}
 		}
-		room, found = max(room, left), true
+		budget, found = max(budget, left), true
 	})
 	if !found {
 		return window
 	}
-	return room
+	return budget
 }
 
-// sentBytes returns the size of a mark together with the batches that travel beside it.
+// sentBytes returns the size of the mark including its batches.
 func (m *mark) sentBytes() int64 { return m.bytes + int64(m.size()) }

@@ -9,8 +9,8 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// configurationAfter returns the Raft configuration that results from some marks. It returns an
-// error where the library would panic: for an invalid configuration, or an invalid change.
+// configurationAfter returns the Raft configuration that results from applying list to members. It
+// returns an error for an invalid configuration or change, on which the Raft library would panic.
 func configurationAfter(members *pb.ConfState, list []*mark) (*pb.ConfState, error) {
 	c := confchange.Changer{Tracker: tracker.MakeProgressTracker(inflightMax, 0)}
 	t := &c.Tracker
@@ -40,23 +40,23 @@ func configurationAfter(members *pb.ConfState, list []*mark) (*pb.ConfState, err
 		}
 	}
 	if len(t.Progress) > peersMax {
-		return nil, fmt.Errorf("%d members, and the limit is %d", len(t.Progress), peersMax)
+		return nil, fmt.Errorf("%d members exceed the limit of %d", len(t.Progress), peersMax)
 	}
 	return t.ConfState(), nil
 }
 
-// decidingVoters returns members of which a majority must store the next entry before it commits.
-// That holds whether or not the last membership change in this log is committed: a joint
-// configuration needs the voters from before it, and also those from after it.
+// decidingVoters returns a set of voters of which a majority must store the next entry for it to
+// commit. The result is valid whether or not the last membership change in the log is committed,
+// because a joint configuration needs a majority of both the outgoing and the incoming voters.
 func (l *marks) decidingVoters() []MemberID {
-	unapplied := l.behind(l.applied.index)
+	unapplied := l.after(l.applied.index)
 	members, err := configurationAfter(l.applied.members, unapplied)
 	if err != nil {
 		members = l.applied.members // Applying the marks reports the error.
 	}
-	// One outgoing voter may be the very member that asks. The incoming voters can stand in for it
-	// once they are voters for certain.
-	isCommitted := !slices.ContainsFunc(l.behind(max(l.commit, l.applied.index)), (*mark).isChange)
+	// A single outgoing voter may be the member with the torn write, which would then have no peer to
+	// query. The incoming voters are included once the change is known to be committed.
+	isCommitted := !slices.ContainsFunc(l.after(max(l.commit, l.applied.index)), (*mark).isChange)
 	if outgoing := members.VotersOutgoing; len(outgoing) > 1 || len(outgoing) == 1 && !isCommitted {
 		return memberIDs(outgoing)
 	}
@@ -66,6 +66,6 @@ func (l *marks) decidingVoters() []MemberID {
 // hasQuorum reports whether a condition holds for a majority of the voters, and during a joint
 // change for a majority of the outgoing voters too.
 func (s *State) hasQuorum(holds func(MemberID) bool) bool {
-	return isMost(s.voters(), holds) &&
-		(!s.isJoint() || isMost(memberIDs(s.members.VotersOutgoing), holds))
+	return isMajority(s.voters(), holds) &&
+		(!s.isJoint() || isMajority(memberIDs(s.members.VotersOutgoing), holds))
 }

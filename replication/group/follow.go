@@ -11,16 +11,17 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// errLater leaves a message in the inbox until the next round is over.
-var errLater = errors.New("the message has to wait for a round")
+// errLater leaves a message in the inbox until the next write to the Raft log has finished.
+var errLater = errors.New("the message must wait for a write to the Raft log")
 
-// readInbox takes the messages in their order, up to one that has to wait. It stops when that has
-// taken long, so that a round answers those so far: the first batch of a log makes its files, and
-// thousands of them would keep a follower silent until its leader gives up.
+// readInbox handles messages in order until one has to wait. It also stops after a heartbeat
+// interval, so that the messages handled so far get their responses. The first batch of a log
+// creates its files, and thousands of those would keep a follower silent until its leader steps
+// down.
 func (g *Group) readInbox() error {
-	until := g.intake.ticksWaiting() + heartbeatTicks
-	for len(g.inbox) > 0 && g.round == nil && g.intake.ticksWaiting() < until {
-		err := g.take(g.inbox[0])
+	until := g.mailbox.queuedTicks() + heartbeatTicks
+	for len(g.inbox) > 0 && g.write == nil && g.mailbox.queuedTicks() < until {
+		err := g.handleMessage(g.inbox[0])
 		if errors.Is(err, errLater) {
 			return nil
 		}
@@ -30,17 +31,17 @@ func (g *Group) readInbox() error {
 		}
 		g.inbox[0].Return()
 		g.inbox[0], g.inbox = nil, g.inbox[1:]
-		if err := g.judge(err); err != nil {
+		if err := g.handleError(err); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// take takes one message. With an error that passes it is as if it had been lost.
-func (g *Group) take(m *Message) error {
+// handleMessage handles one message. After a transient error the message counts as lost.
+func (g *Group) handleMessage(m *Message) error {
 	if m.To != g.o.ID || m.From == 0 || m.From == g.o.ID {
-		return nil // It is for an earlier life of this broker's disk.
+		return nil // The message is for an earlier disk incarnation of this broker.
 	}
 	if m.Version != formatVersion {
 		return fmt.Errorf("%w: member %d sends messages of version %d; run the same version everywhere",
@@ -49,22 +50,22 @@ func (g *Group) take(m *Message) error {
 	if err := g.validate(m); err != nil && !mutant.On(mutant.MessagesUnchecked) {
 		return err
 	}
-	g.hear(m)
+	g.observePeer(m)
 	switch body := m.Body.(type) {
 	case *Hello:
-		g.takeHello(m.From, body)
+		g.handleHello(m.From, body)
 		return nil
 	case *Dismissal:
-		g.lose(Out, fmt.Errorf("member %d says so", m.From))
+		g.setFault(Out, fmt.Errorf("removal notice from member %d", m.From))
 		return nil
 	case *LastEntryRequest:
 		return g.handleLastEntryRequest(m.From, body)
 	case *LastEntryResponse:
 		g.handleLastEntryResponse(m.From, body)
-		g.noteLastEntry(m.From, body.Last)
+		g.recordLastEntry(m.From, body.Last)
 		return nil
 	}
-	if g.health.lost >= Outdated {
+	if g.health.fault >= Outdated {
 		if body, ok := m.Body.(*Raft); ok && body.GetType() == pb.MsgHeartbeat {
 			g.tiebreak.leader, g.tiebreak.leaderUntil = m.From, g.now+silenceTicks
 		}
@@ -74,28 +75,29 @@ func (g *Group) take(m *Message) error {
 	case *Raft:
 		if body.GetType() == pb.MsgAppResp && m.Condition >= Damaged && !g.usesTiebreakers() &&
 			Term(body.GetTerm()) <= g.marks.term {
-			return nil // A damaged member does not hold the bytes that it acknowledges.
+			return nil // A corrupt member does not store the batches that it acknowledges.
 		}
-		return g.takeRaft(body)
+		return g.handleRaft(body)
 	case *CopyAsk:
-		return g.offerCopy(m.From, body)
+		return g.handleSnapshotRequest(m.From, body)
 	case *CopyOffer:
-		return g.takeOffer(m.From, body)
+		return g.handleSnapshotResponse(m.From, body)
 	case *PieceAsk:
-		return g.sendPiece(m.From, body)
+		return g.handleChunkRequest(m.From, body)
 	case *Piece:
-		return g.takePiece(m.From, body)
+		return g.handleChunk(m.From, body)
 	default:
-		return fmt.Errorf("%w: member %d sends a %T", ErrFormat, m.From, body)
+		return fmt.Errorf("%w: member %d sent an unknown message type %T", ErrFormat, m.From, body)
 	}
 }
 
-// takeRaft lets Raft have a message, unless this member cannot keep what Raft would answer.
-func (g *Group) takeRaft(m *Raft) error {
+// handleRaft passes a message to Raft, unless this member could not honor the vote or
+// acknowledgement that Raft would send in response.
+func (g *Group) handleRaft(m *Raft) error {
 	term := g.raft.BasicStatus().GetTerm()
 	switch t := m.GetType(); {
 	case m.GetTerm() < term:
-	case g.asksJoinerToVote(m.Message), g.witnesses.holdsBack(m.Message), g.refusesVote(m.Message),
+	case g.asksJoinerToVote(m.Message), g.barrier.holdsBack(m.Message), g.refusesVote(m.Message),
 		g.candidateLacksCommit(m.Message), g.awaitsNewerLog(m.Message):
 		return nil
 	case t == pb.MsgTimeoutNow && g.condition() != Fit:
@@ -104,21 +106,22 @@ func (g *Group) takeRaft(m *Raft) error {
 		if g.torn != nil && g.peerKind(MemberID(m.GetFrom())) != PeerExempt {
 			return nil // The next LastEntryRequest makes that leader start a new term.
 		}
-		g.lose(Outdated, fmt.Errorf("member %d knows that it had mark %d, and it has %d", m.GetFrom(),
+		g.setFault(Outdated, fmt.Errorf(
+			"member %d knows that this member had index %d, but the local log ends at %d", m.GetFrom(),
 			m.GetCommit(), g.marks.last()))
 		return nil
 	case t == pb.MsgApp || t == pb.MsgSnap:
 		if m.GetTerm() > term || t == pb.MsgSnap {
-			// Whatever becomes of the message, its sender leads; and this member does not.
+			// Make Raft follow the sender even if the message itself is dropped below.
 			g.step(&pb.Message{Type: pb.MsgHeartbeat.Enum(), From: m.From, To: m.To, Term: m.Term})
 		}
 		if g.acceptsAsTiebreaker(m) {
-			g.fetch = nil // A damaged member repeats its request only when the leader does.
+			g.fetch = nil // A corrupt member retries its request only when the leader retries.
 		} else if g.condition() >= Copying {
 			return nil
 		}
 		if t == pb.MsgApp {
-			return g.takeMarks(m)
+			return g.handleAppend(m)
 		}
 		at := m.GetSnapshot().GetMetadata()
 		if g.lacks(Index(at.GetIndex()), Term(at.GetTerm())) {
@@ -131,34 +134,37 @@ func (g *Group) takeRaft(m *Raft) error {
 }
 
 func (g *Group) step(m *pb.Message) {
-	_ = g.raft.Step(m) // What Raft refuses is a lost message, such as one of a former member.
+	_ = g.raft.Step(m) // A rejected message, such as one from a removed member, counts as lost.
 	g.checkLeadership()
 }
 
-// lacks says whether a mark that is committed is not among this member's.
+// lacks reports whether the local log is missing the committed entry with index i and term t.
 func (g *Group) lacks(i Index, t Term) bool {
 	return i > Index(g.raft.BasicStatus().GetCommit()) && !g.marks.has(i, t)
 }
 
-// takeMarks appends the bytes of new marks, and only then gives those to Raft, which could not take
-// them back. So a mark whose bytes find no room is a lost message.
-func (g *Group) takeMarks(m *Raft) error {
+// handleAppend handles a MsgApp. It appends the batches of new marks before it passes the marks to
+// Raft, because Raft cannot retract an entry. A mark whose batches cannot be written, for example
+// on a full disk, is treated as lost in transit.
+func (g *Group) handleAppend(m *Raft) error {
 	l, entries, before := &g.marks, m.GetEntries(), Index(m.GetIndex())
-	if g.leavesOtherHistory(MemberID(m.GetFrom()), EntryID{Term(m.GetLogTerm()), before}) {
+	if g.detectDivergence(MemberID(m.GetFrom()), EntryID{Term(m.GetLogTerm()), before}) {
 		return nil
 	}
 	if m.GetIndex() < g.raft.BasicStatus().GetCommit() || !l.has(before, Term(m.GetLogTerm())) {
 		if before > l.last() {
-			// A leader that counts on marks which a torn write has lost would repeat this message at once.
+			// If a torn write has lost acknowledged marks, the leader would resend this message in a tight
+			// loop. The request makes the leader start a new term.
 			g.requestLastEntries()
 		}
-		g.step(m.Message) // It takes nothing, and says where it is.
+		g.step(m.Message) // Raft appends nothing and responds with its own index.
 		return nil
 	}
 	if len(m.Bytes) != len(entries) {
-		return fmt.Errorf("%w: %d marks come with the bytes of %d", ErrFormat, len(entries), len(m.Bytes))
+		return fmt.Errorf("%w: an append has %d entries but batches for %d", ErrFormat, len(entries),
+			len(m.Bytes))
 	}
-	g.fetch = nil // The leader has the marks after all.
+	g.fetch = nil // The leader still has the marks, so no snapshot is needed.
 	known := 0
 	for known < len(entries) && l.has(before+1+Index(known), Term(entries[known].GetTerm())) {
 		known++
@@ -168,68 +174,70 @@ func (g *Group) takeMarks(m *Raft) error {
 		return err
 	}
 	if known < len(entries) && before+Index(known) < l.last() {
-		return g.cutMarks(before + Index(known))
+		return g.truncateMarks(before + Index(known))
 	}
-	taken, err := g.appendMarks(fresh, m.Bytes[known:])
-	if err != nil && len(taken) == 0 {
+	accepted, err := g.appendMarks(fresh, m.Bytes[known:])
+	if err != nil && len(accepted) == 0 {
 		return err
 	}
 	g.step(&pb.Message{
 		Type: m.Type, From: m.From, To: m.To, Term: m.Term, Index: m.Index, LogTerm: m.LogTerm,
-		Commit: m.Commit, Entries: entries[:known+len(taken)],
+		Commit: m.Commit, Entries: entries[:known+len(accepted)],
 	})
-	for _, one := range taken {
+	for _, one := range accepted {
 		l.add(one)
 	}
 	return err
 }
 
-// appendMarks appends the bytes of marks, and returns those of which all are there.
-func (g *Group) appendMarks(list []*mark, bytes []MarkBytes) (taken []*mark, err error) {
-	if g.health.lost == Damaged {
-		g.tiebreak.lacksBytes = g.tiebreak.lacksBytes ||
-			slices.ContainsFunc(list, func(m *mark) bool { return len(m.steps) > 0 })
+// appendMarks appends the batches of the marks and returns the prefix of list that was fully
+// appended. A corrupt member, acting as a tiebreaker, accepts all marks without their batches.
+func (g *Group) appendMarks(list []*mark, bytes []MarkBytes) (accepted []*mark, err error) {
+	if g.health.fault == Damaged {
+		g.tiebreak.lacksBatches = g.tiebreak.lacksBatches ||
+			slices.ContainsFunc(list, func(m *mark) bool { return len(m.deltas) > 0 })
 		return list, nil
 	}
-	if len(list) > 0 && !g.replicas.areCut() {
-		if err := g.tendReplicas(); err != nil {
+	if len(list) > 0 && !g.replicas.areTruncated() {
+		if err := g.reconcileReplicas(); err != nil {
 			return nil, err
 		}
-		if !g.replicas.areCut() {
+		if !g.replicas.areTruncated() {
 			return nil, ErrBusy
 		}
 	}
 	for i, m := range list {
-		if err := g.appendBytes(m, bytes[i]); err != nil {
+		if err := g.appendBatches(m, bytes[i]); err != nil {
 			if mutant.On(mutant.RaftBeforeBytes) {
-				return append(taken, &mark{entry: m.entry}), nil
+				return append(accepted, &mark{entry: m.entry}), nil
 			}
-			for k := range m.steps {
-				g.replicas.cut[m.steps[k].partition] = struct{}{}
+			for k := range m.deltas {
+				g.replicas.truncate[m.deltas[k].partition] = struct{}{}
 			}
-			return taken, err
+			return accepted, err
 		}
-		taken = append(taken, m)
+		accepted = append(accepted, m)
 	}
-	return taken, nil
+	return accepted, nil
 }
 
-func (g *Group) appendBytes(m *mark, bytes MarkBytes) error {
-	if len(bytes) != len(m.steps) {
-		return fmt.Errorf("%w: mark %d has %d partitions, and the bytes of %d", log.ErrBadBatch,
-			m.index(), len(m.steps), len(bytes))
+func (g *Group) appendBatches(m *mark, bytes MarkBytes) error {
+	if len(bytes) != len(m.deltas) {
+		return fmt.Errorf("%w: mark %d has %d partitions but batches for %d", log.ErrBadBatch,
+			m.index(), len(m.deltas), len(bytes))
 	}
-	for i := range m.steps {
-		s := &m.steps[i]
+	for i := range m.deltas {
+		s := &m.deltas[i]
 		if g.o.Host.IsDeleted(s.partition) {
 			continue
 		}
 		if s.from != s.to && len(bytes[i][0])+len(bytes[i][1]) == 0 {
-			return errDeletedThere
+			return errDeletedOnLeader
 		}
 		r, err := g.replica(s.partition)
 		if err == nil && endsOf(r) != s.from {
-			return fmt.Errorf("%w: mark %d continues partition %d at %d, and it ends at %d", log.ErrBadBatch,
+			return fmt.Errorf("%w: mark %d continues partition %d at %d, but its logs end at %d",
+				log.ErrBadBatch,
 				m.index(), s.partition, s.from, endsOf(r))
 		}
 		for _, kind := range kinds {
@@ -241,31 +249,32 @@ func (g *Group) appendBytes(m *mark, bytes MarkBytes) error {
 			return err
 		}
 		if ends := endsOf(r); ends != s.to {
-			return fmt.Errorf("%w: with mark %d partition %d ends at %d, not at %d", log.ErrBadBatch,
+			return fmt.Errorf("%w: after mark %d, partition %d ends at %d, expected %d", log.ErrBadBatch,
 				m.index(), s.partition, ends, s.to)
 		}
 	}
 	return nil
 }
 
-// cutMarks drops the marks behind an index, which the leader does not have: first durably, and then
-// their bytes. It returns errLater, so that the message which asks for it is taken after that.
-func (g *Group) cutMarks(keep Index) error {
-	if !g.isQuiet() {
+// truncateMarks drops the marks after keep, which conflict with the leader's log. Their batches are
+// truncated once that is durable. It returns errLater so that the current message is handled again
+// afterwards.
+func (g *Group) truncateMarks(keep Index) error {
+	if !g.isIdle() {
 		return errLater
 	}
 	r := g.newRecord()
-	r.keep, r.whole = keep, min(g.whole, keep)
+	r.keep, r.durable = keep, min(g.durable, keep)
 	if err := g.writeAhead(r); err != nil {
-		return ownError(err)
+		return raftLogError(err)
 	}
-	for _, m := range g.marks.behind(keep) {
-		for i := range m.steps {
-			g.replicas.cut[m.steps[i].partition] = struct{}{}
+	for _, m := range g.marks.after(keep) {
+		for i := range m.deltas {
+			g.replicas.truncate[m.deltas[i].partition] = struct{}{}
 		}
 	}
-	g.marks.cut(keep)
-	g.whole = r.whole
+	g.marks.truncate(keep)
+	g.durable = r.durable
 	if err := g.restartRaft(); err != nil {
 		return err
 	}

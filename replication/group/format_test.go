@@ -10,36 +10,36 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-var sampleSteps = []step{
+var sampleDeltas = []partitionDelta{
 	{partition: 1, from: Ends{3, 4}, to: Ends{5, 4}},
 	{partition: 300, to: Ends{0, 200}, bounds: "b"},
 }
 
 func sampleRecord() *record {
-	base := firstState([]MemberID{1, 2, 3})
-	base.formers, base.positions[7] = []former{{id: 9, index: 1}}, Position{Ends: Ends{1, 2}, Bounds: "b"}
+	base := initialSnapshot([]MemberID{1, 2, 3})
+	base.removed, base.positions[7] = []removedMember{{id: 9, index: 1}}, Position{Ends: Ends{1, 2}, Bounds: "b"}
 	return &record{
-		header: header{member: 2, term: 3, vote: 1, commit: 4, whole: 5, lost: Damaged, counts: []memberCount{{1, 6}}},
+		header: header{member: 2, term: 3, vote: 1, commit: 4, durable: 5, fault: Damaged, counts: []memberCount{{1, 6}}},
 		keep:   5, base: base,
-		entries: []*pb.Entry{{Term: new(uint64(3)), Data: encodeMark(sampleSteps, 100)}},
+		entries: []*pb.Entry{{Term: new(uint64(3)), Data: encodeMark(sampleDeltas, 100)}},
 	}
 }
 
-// TestTheBytesOfARecord holds FORMAT.md: disks have them.
+// TestRecordEncoding pins the on-disk format that FORMAT.md describes.
 func TestTheBytesOfARecord(t *testing.T) {
 	const want = "0102" + "02030104050005" + "010106" + "05" + // header, counts, keep
-		"01" + "030013" + "01016402" + "010302040000" + "ac02000000c8010162" + // one mark of two steps
-		"01" + "01" + "010101" + "03010203000000" + "010901" + "010701020162" // the state
+		"01" + "030013" + "01016402" + "010302040000" + "ac02000000c8010162" + // one mark with two deltas
+		"01" + "01" + "010101" + "03010203000000" + "010901" + "010701020162" // the snapshot
 	p := sampleRecord().appendTo(nil)
 	if got := hex.EncodeToString(p); got != want {
-		t.Errorf("it is\n%s, want\n%s", got, want)
+		t.Errorf("got\n%s, want\n%s", got, want)
 	}
 	r, err := decodeRecord(p)
 	if err != nil || !bytes.Equal(r.appendTo(nil), p) {
-		t.Fatalf("it is read as %+v, %v", r, err)
+		t.Fatalf("the record decodes as %+v, %v", r, err)
 	}
-	if m, err := decodeMark(r.entries[0]); err != nil || m.index() != 6 || !reflect.DeepEqual(m.steps, sampleSteps) {
-		t.Errorf("its mark is read as %+v, %v", m, err)
+	if m, err := decodeMark(r.entries[0]); err != nil || m.index() != 6 || !reflect.DeepEqual(m.deltas, sampleDeltas) {
+		t.Errorf("the mark decodes as %+v, %v", m, err)
 	}
 	for n := range p {
 		if _, err := decodeRecord(p[:n]); !errors.Is(err, ErrFormat) {

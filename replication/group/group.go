@@ -15,95 +15,101 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// inflightMax bounds the messages with marks that are on their way to one follower.
+// inflightMax limits the append messages in flight to one follower.
 const inflightMax = 64
 
-// Group is one member's part of a group. Advance and Close are its owner's, one at a time. All else
-// may be called by anybody: it touches the intake only.
+// Group is the local member of a Raft group. It wraps a raft.RawNode, persists its entries, and
+// keeps the partitions' logs consistent with them.
+//
+// Advance, Close and the forced recovery methods must be called from one goroutine, the Raft
+// goroutine, which owns every field except the mailbox. The other methods are safe for concurrent
+// use.
 type Group struct {
-	o      Options
-	intake intake
+	o       Options
+	mailbox mailbox
 
-	raft  *raft.RawNode
-	marks marks
-	own   *ownLog
-	inbox []*Message // taken from the intake, and not looked at yet
-	now   tick
+	raft    *raft.RawNode
+	marks   marks
+	raftLog *raftLog
+	inbox   []*Message // taken from the mailbox but not handled yet
+	now     tick
 
-	// failed is what has ended it, in the middle of any step.
+	// failed is the fatal error that stopped the member, possibly in the middle of a step.
 	failed error
-	// round is what waits for the disk. While there is one, nothing else happens.
-	round *round
-	// whole is up to where the marks are durable with their bytes, durableCommit how much of the
-	// commit index is.
-	whole, durableCommit Index
+	// write is the write in flight, or nil. No input is processed until it is durable.
+	write *readyWrite
+	// durable is the last index whose mark and batches are synced. durableCommit is the synced commit
+	// index.
+	durable, durableCommit Index
 	// durableVote is the term and vote that two separate writes hold: see repeatHeader.
 	durableVote ballot
-	// openedAt is the commit that the start has found. What is applied up to it is no news.
+	// openedAt is the commit index at startup. Membership changes up to it are not logged again.
 	openedAt Index
-	// These ask for a round: one that syncs the own log, one that also writes the header.
-	owesSync, owesHeader bool
-	// metDropped says that a follower needs a mark whose bytes are gone.
-	metDropped bool
+	// needsSync requests a sync of the Raft log. needsHeader also requests a new header record.
+	needsSync, needsHeader bool
+	// needsCompaction is set when a follower needs a mark whose batches have been dropped.
+	needsCompaction bool
 
 	replicas replicaWork
 	leader   leaderState
 	health   health
 	peers    map[MemberID]*peer // at most peersMax
-	wanted   *wish              // nil: the members that there are
-	haste    haste
-	// witnesses could know this disk for an old one.
-	witnesses witnesses
-	// firstElection prefers the newest log after a start.
+	desired  *membership        // nil keeps the current members
+	campaign earlyCampaign
+	// barrier delays votes and acknowledgements after startup until peers can detect a stale disk.
+	barrier startupBarrier
+	// firstElection makes the first vote after startup go to the most up-to-date log.
 	firstElection firstElection
 	// torn is not nil while a torn last write restricts this member's votes.
 	torn     *tornWrite
 	tiebreak tiebreak
-	// heartbeats and logsInvalidAt belong to the validation of messages.
-	heartbeats    heartbeatContexts
-	logsInvalidAt tick
-	// confirming is the one question to the others that is open, and confirmations counts them.
-	confirming    *Confirmation
-	confirmations uint64
-	// copying is the index up to which a copy is under way, and fetch how far that is in this life.
+	// heartbeats and nextInvalidLog are used by message validation.
+	heartbeats     heartbeatContexts
+	nextInvalidLog tick
+	// readIndex is the read index request in flight, and readIndexSeq is its sequence number.
+	readIndex    *Confirmation
+	readIndexSeq uint64
+	// copying is the target index of the snapshot transfer in progress, or 0. It is persisted. fetch
+	// is the in-memory progress of that transfer.
 	copying Index
 	fetch   *fetch
 }
 
-// Status is what a member says of itself.
+// Status is a point-in-time description of a member.
 type Status struct {
 	Condition Condition
 	// Term is the newest durable term. No crash lowers it.
 	Term Term
-	// Leader is who leads as far as this member knows, or 0. Leads says that its own partitions do.
+	// Leader is the Raft leader known to this member, or 0. Leads is true if the local partitions are
+	// acting as leaders.
 	Leader MemberID
 	Leads  bool
-	// Applied and Last are marks: the newest one that it knows to be committed, and that it has.
+	// Applied is the applied index, and Last is the last index of the local log.
 	Applied, Last    Index
 	Voters, Learners []MemberID
-	// InSync are the voters that have the newest mark, or had it lately. Only who leads knows them.
+	// InSync is the ISR: the voters that have recently been caught up. Only the leader sets it.
 	InSync []MemberID
-	// Changing says that the old voters still have a say.
+	// Changing is true during a joint configuration.
 	Changing bool
-	// Lost are the members that have said that they are to be replaced.
+	// Lost lists the peers that report Corrupt or StaleDisk.
 	Lost []MemberID
-	// IsSource says that another member copies from this one. What is compacted meanwhile, it has to
-	// copy again.
+	// IsSource is true while this member serves a snapshot transfer. The receiver has to fetch a log
+	// again if it is compacted meanwhile.
 	IsSource bool
 	// AwaitsVoters is not empty while this member may not vote, because its last write before a crash
 	// was torn or corrupt. It lists the voters that have yet to report their last entry, or that hold
 	// entries which this member may have acknowledged.
 	AwaitsVoters []MemberID
-	// IsDispensable says that this member is damaged, and that it can be replaced although no majority
-	// is in sync: an intact leader commits with the help of other damaged voters.
+	// IsDispensable is true if this corrupt or stale member can be replaced although no majority is in
+	// sync, because an intact leader can commit with other corrupt voters as tiebreakers.
 	IsDispensable bool
 }
 
-// Status returns that as of the last Advance. Nobody changes its lists.
+// Status returns the status as of the last Advance. Its slices must not be modified.
 func (g *Group) Status() Status {
-	g.intake.mu.Lock()
-	defer g.intake.mu.Unlock()
-	return g.intake.mu.status
+	g.mailbox.mu.Lock()
+	defer g.mailbox.mu.Unlock()
+	return g.mailbox.mu.status
 }
 
 func (g *Group) publish() {
@@ -125,20 +131,20 @@ func (g *Group) publish() {
 		if (p.condition == Damaged || p.condition == Outdated) && applied.has(id) {
 			status.Lost = append(status.Lost, id)
 		}
-		status.IsSource = status.IsSource || g.now < p.copiesUntil
+		status.IsSource = status.IsSource || g.now < p.copyingUntil
 	}
 	slices.Sort(status.Lost)
-	g.intake.mu.Lock()
-	defer g.intake.mu.Unlock()
-	g.intake.mu.status = status
+	g.mailbox.mu.Lock()
+	defer g.mailbox.mu.Unlock()
+	g.mailbox.mu.status = status
 }
 
-// turnsMax bounds the work of one Advance, so that other groups of its owner have their turn.
-const turnsMax = 64
+// iterationsMax limits the work of one Advance, so that its caller can do other work.
+const iterationsMax = 64
 
-// Advance does all that can be done without waiting for the disk. With wantsCommit it has asked
-// for a group commit: an owner whose committer has no goroutine runs that. An error is final: the
-// process must end.
+// Advance processes input until there is none left or it has to wait for a sync. wantsCommit means
+// that it has requested a group commit, which the caller must run if the committer is in manual
+// mode. An error is fatal: the process must exit.
 func (g *Group) Advance() (wantsCommit bool, err error) {
 	if g.failed == nil {
 		wantsCommit, g.failed = g.advance()
@@ -148,51 +154,52 @@ func (g *Group) Advance() (wantsCommit bool, err error) {
 
 func (g *Group) advance() (wantsCommit bool, err error) {
 	defer g.publish()
-	for range turnsMax {
-		if g.round != nil {
-			if err := g.finishRound(); err != nil {
+	for range iterationsMax {
+		if g.write != nil {
+			if err := g.finishWrite(); err != nil {
 				return false, err
 			}
 		}
-		if g.round != nil {
+		if g.write != nil {
 			g.resignIfStuck()
-			return g.round.isWritten && len(g.round.owed) > 0, nil
+			return g.write.isWritten && len(g.write.targets) > 0, nil
 		}
-		if err := g.turn(); err != nil {
+		if err := g.processInput(); err != nil {
 			return false, err
 		}
-		if g.round == nil && len(g.inbox) == 0 {
+		if g.write == nil && len(g.inbox) == 0 {
 			return false, nil
 		}
 	}
-	g.intake.nudge()
+	g.mailbox.signal()
 	return false, nil
 }
 
-// turn takes the input, and begins a round if anything is to be written, sent or applied.
-func (g *Group) turn() error {
-	if g.copying == 0 && (g.metDropped || g.oldHalf() > g.marks.base.index) {
-		// No new input until Raft is quiet: under load it never is by itself.
-		if err := g.beginRound(); err != nil || g.round != nil {
+// processInput drains the mailbox and begins a write if there is anything to persist, send or
+// apply.
+func (g *Group) processInput() error {
+	if g.copying == 0 && (g.needsCompaction || g.compactionIndex() > g.marks.base.index) {
+		// Compaction needs Raft to be idle, which never happens under load unless input is paused.
+		if err := g.beginWrite(); err != nil || g.write != nil {
 			return err
 		}
 	}
 	in := input{}
 	if len(g.inbox) == 0 {
-		in = g.intake.take()
+		in = g.mailbox.take()
 		g.inbox = in.messages
 	}
-	if err := g.takeOrders(&in); err != nil {
+	if err := g.handleCommands(&in); err != nil {
 		return err
 	}
-	// Messages come before ticks: after a pause, the leader has not been silent.
-	for _, step := range []func() error{g.tendReplicas, g.readInbox} {
+	// Handle messages before ticks, so that a local pause does not look like a leader timeout.
+	for _, step := range []func() error{g.reconcileReplicas, g.readInbox} {
 		if err := step(); err != nil {
 			return err
 		}
 	}
-	if g.round != nil {
-		g.give(func(later *input) { later.ticks += in.ticks })
+	if g.write != nil {
+		g.post(func(later *input) { later.ticks += in.ticks })
 		return nil
 	}
 	for range min(in.ticks, electionTicks) {
@@ -205,64 +212,64 @@ func (g *Group) turn() error {
 			return err
 		}
 	}
-	g.standInHaste()
+	g.campaignEarly()
 	if err := g.lead(); err != nil {
 		return err
 	}
-	g.confirm()
-	return g.beginRound()
+	g.startReadIndex()
+	return g.beginWrite()
 }
 
-func (g *Group) takeOrders(in *input) error {
-	if in.wanted != nil {
-		g.wanted = in.wanted
+func (g *Group) handleCommands(in *input) error {
+	if in.desired != nil {
+		g.desired = in.desired
 	}
-	if in.aside != nil {
-		if g.health.isAside = *in.aside; g.health.isAside && g.isLeader() {
-			g.handOver(g.heirs(g.o.ID))
+	if in.notServing != nil {
+		if g.health.isNotServing = *in.notServing; g.health.isNotServing && g.isLeader() {
+			g.transferToAny(g.successors(g.o.ID))
 		}
 	}
-	for _, id := range in.gone {
-		g.miss(id)
+	for _, id := range in.down {
+		g.handlePeerDown(id)
 	}
-	if (in.wanted != nil || in.aside != nil) && g.o.Prefers {
-		g.hurry(0)
+	if (in.desired != nil || in.notServing != nil) && g.o.Prefers {
+		g.scheduleCampaign(0)
 	}
-	if in.heir != 0 && g.isLeader() {
-		g.raft.TransferLeader(uint64(in.heir))
+	if in.transferee != 0 && g.isLeader() {
+		g.raft.TransferLeader(uint64(in.transferee))
 	}
-	return g.judge(in.trouble)
+	return g.handleError(in.reported)
 }
 
 func (g *Group) tick() error {
 	g.now++
-	// Who must not lead is ticked all the same, and its requests for votes are thrown away: else it
-	// would believe in a dead leader for ever, and refuse its vote.
+	// A member that may not lead still ticks Raft, and maySend drops its vote requests. Without ticks
+	// it would never time out a dead leader, and would refuse to vote for a new one.
 	if c := g.condition(); c < Outdated && (c < Copying || !mutant.On(mutant.UnfitNotTicked)) {
 		g.raft.Tick()
 	}
 	if g.raft.BasicStatus().Lead != raft.None {
 		g.health.leaderAt = g.now
 	}
-	g.owesSync = g.owesSync || g.marks.commit > g.durableCommit
+	g.needsSync = g.needsSync || g.marks.commit > g.durableCommit
 	if g.now%heartbeatTicks == 0 {
-		g.greet()
-		g.judgeClock()
+		g.sendHellos()
+		g.checkClock()
 		g.requestLastEntries()
 	}
 	g.tickTiebreak()
-	g.recallDamage()
+	g.recheckCorruption()
 	g.tickLeader()
 	if g.now%electionTicks == 0 {
-		if err := g.judge(g.own.keepReserve()); err != nil {
+		if err := g.handleError(g.raftLog.ensureReserve()); err != nil {
 			return err
 		}
 	}
 	return g.tickFetch()
 }
 
-// restartRaft makes Raft anew from the marks, as a start does: a follower that knows no leader. It
-// is how marks are cut or replaced, and how a leader gives up. Raft must have nothing ready.
+// restartRaft recreates the RawNode from the marks, as a follower without a leader. It is used to
+// step down, and after marks are truncated or replaced. Raft must have no pending Ready.
 func (g *Group) restartRaft() error {
 	applied := g.marks.applied.index
 	if mutant.On(mutant.MembersNotReplayed) {
@@ -284,18 +291,18 @@ func (g *Group) restartRaft() error {
 	return err
 }
 
-// isQuiet says that the marks in memory are all that Raft knows, and are written: restartRaft would
-// lose nothing.
-func (g *Group) isQuiet() bool { return g.round == nil && !g.raft.HasReady() }
+// isIdle reports whether no write is in flight and Raft has no pending Ready. restartRaft loses no
+// state at such a time.
+func (g *Group) isIdle() bool { return g.write == nil && !g.raft.HasReady() }
 
-// send puts a body into a message.
-func (g *Group) send(to MemberID, body Body, loans ...*lent.Loan) {
-	for _, l := range loans {
+// send sends body to a peer. The message takes a reference to each of the buffers.
+func (g *Group) send(to MemberID, body Body, buffers ...*lent.Loan) {
+	for _, l := range buffers {
 		l.Share()
 	}
 	m := &Message{
 		Version: formatVersion, From: g.o.ID, To: to, Condition: g.condition(),
-		Count: g.own.FlushedEnd(), Body: body, Loans: loans,
+		Count: g.raftLog.FlushedEnd(), Body: body, Loans: buffers,
 	}
 	if p := g.peers[to]; p != nil {
 		m.Seen = p.count
@@ -303,19 +310,20 @@ func (g *Group) send(to MemberID, body Body, loans ...*lent.Loan) {
 	g.o.Transport.Send(m)
 }
 
-// newRecord returns one that changes nothing.
+// newRecord returns a Raft log record with the current header and no change to the marks.
 func (g *Group) newRecord() *record {
 	l := &g.marks
 	r := &record{keep: l.last(), header: header{
-		member: g.o.ID, term: l.term, vote: l.vote, commit: l.commit, whole: g.whole,
+		member: g.o.ID, term: l.term, vote: l.vote, commit: l.commit, durable: g.durable,
 		copying: g.copying,
 	}}
-	// Who is out is told again. Who is alone has its logs checked again: they may have been restored.
-	if lost := g.health.lost; lost != Out && (lost != Damaged || !g.isAlone()) {
-		r.lost = g.health.lost
+	// Removed is not persisted, because peers repeat the removal notice. Corrupt is not persisted on a
+	// sole voter, so that the next startup rechecks logs that the operator may have restored.
+	if fault := g.health.fault; fault != Out && (fault != Damaged || !g.isSoleVoter()) {
+		r.fault = g.health.fault
 	}
-	if g.tiebreak.lacksBytes {
-		// As during a copy, a start must not compare the marks with the logs.
+	if g.tiebreak.lacksBatches {
+		// As during a snapshot transfer, startup must not check the marks against the logs.
 		r.copying = max(r.copying, 1)
 	}
 	for _, id := range slices.Sorted(maps.Keys(g.peers)) {
@@ -324,13 +332,14 @@ func (g *Group) newRecord() *record {
 	return r
 }
 
-// Close ends the member's part; the partitions lead no more. It comes before theirs.
+// Close ends the partitions' leadership and closes the Raft log. It must be called before the
+// partitions are closed.
 func (g *Group) Close() error {
-	g.resign("the member stops")
-	g.intake.close()
+	g.resign("the member is shutting down")
+	g.mailbox.close()
 	g.publish()
-	if err := g.own.close(); err != nil && !errors.Is(err, log.ErrClosed) {
-		return fmt.Errorf("close the group's log: %w", err)
+	if err := g.raftLog.close(); err != nil && !errors.Is(err, log.ErrClosed) {
+		return fmt.Errorf("close the Raft log: %w", err)
 	}
 	return nil
 }

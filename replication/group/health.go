@@ -14,41 +14,42 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// health is what makes a member's Condition.
+// health holds the facts from which a member's Condition is derived.
 type health struct {
-	lost      Condition // Damaged, Outdated or Out; else Fit
+	fault     Condition // Corrupt, StaleDisk or Removed; otherwise Healthy
 	fullUntil tick
-	// unreadableUntil is how long it avoids leadership because a read has failed.
+	// unreadableUntil is the tick until which the member avoids leadership after a read error.
 	unreadableUntil tick
 	clock           clockVerdict
-	// leaderAt is when it last knew of a leader, warnedAt when it last told of bad bytes.
-	leaderAt, warnedAt    tick
-	abstainsUntil         tick // it asks for no votes
-	recallAt              tick // from when on damage that was told is final
-	isAside, isDamageTold bool
-	isWaitLogged          bool // the wait after a torn write
+	// leaderAt is the last tick with a known leader. warnedAt rate-limits warnings about bad batches.
+	leaderAt, warnedAt                tick
+	abstainsUntil                     tick // no vote requests are sent before this tick
+	recheckAt                         tick // when tolerated corruption is rechecked
+	isNotServing, toleratesCorruption bool
+	isWaitLogged                      bool // the wait after a torn write has been logged
 }
 
 func (g *Group) condition() Condition {
 	switch h := &g.health; {
-	case h.lost != Fit:
-		return h.lost
+	case h.fault != Fit:
+		return h.fault
 	case g.copying > 0:
 		return Copying
-	case h.clock == clockOff:
+	case h.clock == clockSkewed:
 		return ClockOff
 	case g.now < h.fullUntil:
 		return Full
-	case h.isAside, g.torn != nil,
+	case h.isNotServing, g.torn != nil,
 		g.now < h.unreadableUntil && !mutant.On(mutant.UnreadableLeaderStays):
 		return Aside
 	}
 	return Fit
 }
 
-// maySend throws away the requests for votes of a member that must not lead. One that had better
-// not asks late: it may be the only one whose marks can win, and on full disks somebody has to move
-// the logs' starts.
+// maySend reports whether a Raft message may be sent. It drops the vote requests of a member that
+// must not lead. A member that should merely avoid leadership campaigns after a delay, because it
+// may have the only log that can win, and full disks need a leader to advance the log start
+// offsets.
 func (g *Group) maySend(m *pb.Message) bool {
 	c := g.condition()
 	if t := m.GetType(); t != pb.MsgPreVote && t != pb.MsgVote {
@@ -57,101 +58,108 @@ func (g *Group) maySend(m *pb.Message) bool {
 	if g.now < g.health.abstainsUntil || g.torn != nil {
 		return false
 	}
-	return c == Fit || c < Copying && g.now-g.health.leaderAt > reluctanceTicks
+	return c == Fit || c < Copying && g.now-g.health.leaderAt > campaignDelayTicks
 }
 
-// lose makes a condition final, and says so in one line.
-func (g *Group) lose(c Condition, why error) {
-	if g.health.lost >= c {
+// setFault moves the member to Corrupt, StaleDisk or Removed and logs the change once.
+func (g *Group) setFault(c Condition, why error) {
+	if g.health.fault >= c {
 		return
 	}
-	g.health.lost, g.owesHeader, g.fetch = c, c != Out, nil
+	g.health.fault, g.needsHeader, g.fetch = c, c != Out, nil
 	g.checkLeadership()
 	switch c {
 	case Damaged:
-		g.o.Logger.Error("this member's disk is damaged: it votes, and takes and leads nothing until it"+
-			" is repaired or rebuilt", zap.Error(why))
+		g.o.Logger.Error("this member's data is corrupt; it still votes, but does not replicate or "+
+			"lead until it is repaired or rebuilt", zap.Error(why))
 	case Outdated:
-		g.o.Logger.Error("this member's disk is older than it was, or a recovery was interrupted: it"+
-			" takes no part until it is rebuilt, or until chronos cluster recover has run", zap.Error(why))
+		g.o.Logger.Error("this member's disk is stale (wiped or restored from a backup), or a recovery "+
+			"was interrupted; it does not participate until it is rebuilt or chronos cluster recover has "+
+			"run", zap.Error(why))
 	default:
-		g.o.Logger.Info("this member is out of the group; its data may be deleted", zap.Error(why))
+		g.o.Logger.Info("this member was removed from the replica group; its data may be deleted",
+			zap.Error(why))
 	}
 }
 
-// isAlone says that this member is the only voter. Nobody could lead in its place, so damage costs
-// one partition, as on a single node.
-func (g *Group) isAlone() bool {
+// isSoleVoter reports whether this member is the only voter and no other is being added. No member
+// could take over from it, so corruption only takes the affected partition offline, as on a single
+// node.
+func (g *Group) isSoleVoter() bool {
 	l, isOther := &g.marks, func(id uint64) bool { return MemberID(id) != g.o.ID }
 	return slices.Equal(l.applied.voters(), []MemberID{g.o.ID}) &&
 		!slices.ContainsFunc(l.applied.members.VotersOutgoing, isOther) &&
-		!slices.ContainsFunc(l.behind(l.applied.index), addsVoter)
+		!slices.ContainsFunc(l.after(l.applied.index), addsVoter)
 }
 
-// addsVoter says whether a mark does, or may.
+// addsVoter reports whether m adds a voter. It assumes so if m cannot be decoded.
 func addsVoter(m *mark) bool {
 	change, err := m.change()
 	return err != nil || slices.ContainsFunc(change.GetChanges(),
 		func(one *pb.ConfChangeSingle) bool { return one.GetType() == pb.ConfChangeAddNode })
 }
 
-// recallDamage ends the patience with a partition that is offline, once others can serve it. Until
-// they have heard that the change is over, they commit nothing without the one old voter, and a
-// damaged member takes no marks.
-func (g *Group) recallDamage() {
+// recheckCorruption marks a former sole voter as corrupt if it still has an offline partition, so
+// that the other voters take over. It waits until they have had time to learn that the membership
+// change has finished. Until then they cannot commit without the old voter, and a corrupt member
+// accepts no marks.
+func (g *Group) recheckCorruption() {
 	h, l := &g.health, &g.marks
-	if !h.isDamageTold {
+	if !h.toleratesCorruption {
 		return
 	}
 	if l.applied.isJoint() || slices.Equal(l.applied.voters(), []MemberID{g.o.ID}) {
-		h.recallAt = g.now + silenceTicks
+		h.recheckAt = g.now + silenceTicks
 	}
-	if g.now < h.recallAt {
+	if g.now < h.recheckAt {
 		return
 	}
-	h.isDamageTold = false
-	// The host does not list what it could not open.
+	h.toleratesCorruption = false
+	// Host.Partitions omits partitions that failed to open.
 	if slices.ContainsFunc(slices.AppendSeq(g.o.Host.Partitions(), maps.Keys(l.newest)),
 		func(id PartitionID) bool { return g.o.Host.IsOffline(id) && !g.o.Host.IsDeleted(id) }) {
-		g.lose(Damaged, errors.New("a partition went offline while this member had the only copy"))
+		g.setFault(Damaged, errors.New("a partition went offline while this member had the only replica"))
 	}
 }
 
-// isLeftOut says that nothing is to be done for a partition, and nothing waited for.
-func (g *Group) isLeftOut(id PartitionID) bool {
-	return g.o.Host.IsDeleted(id) || g.o.Host.IsOffline(id) && g.isAlone()
+// isSkipped reports whether replication ignores a partition: it is deleted, or offline on a sole
+// voter.
+func (g *Group) isSkipped(id PartitionID) bool {
+	return g.o.Host.IsDeleted(id) || g.o.Host.IsOffline(id) && g.isSoleVoter()
 }
 
-// isDamage is true for a wrong checksum or structure, and false for a read error.
-func isDamage(err error) bool { return errors.Is(err, log.ErrCorrupt) }
+// isCorruption is true for a wrong checksum or structure, and false for a read error.
+func isCorruption(err error) bool { return errors.Is(err, log.ErrCorrupt) }
 
-// judge takes the error of a step that can be tried again or left out. It returns one that is
-// final.
-func (g *Group) judge(err error) error {
+// handleError classifies the error of a step that can be retried or skipped, and updates the
+// member's condition. It returns only fatal errors.
+func (g *Group) handleError(err error) error {
 	switch {
 	case err == nil, errors.Is(err, ErrBusy), errors.Is(err, errNoReplica),
 		errors.Is(err, errDropped), errors.Is(err, log.ErrOffsetOutOfRange):
-	case log.IsReadError(err): // The node logs it.
+	case log.IsReadError(err): // The host logs read errors.
 		g.health.unreadableUntil = g.now + unreadableTicks
 	case log.IsTransient(err):
 		if g.now >= g.health.fullUntil {
-			g.o.Logger.Warn("this member's disk is full, or it has no file handles: it lags, and leads"+
-				" only if no other can; make room", zap.Error(err))
+			g.o.Logger.Warn("this member's disk is full or it is out of file descriptors; it will lag, "+
+				"and leads only if no other member can; free disk space or raise the limit", zap.Error(err))
 		}
 		g.health.fullUntil = g.now + fullTicks
 	case errors.Is(err, log.ErrFailed):
 		return err
-	case isDamage(err) && g.isAlone():
-		if !g.health.isDamageTold {
-			g.o.Logger.Error("the only copy of a partition is damaged: the others go on, and no new member"+
-				" gets whole; restore it, or delete its topic", zap.Error(err))
+	case isCorruption(err) && g.isSoleVoter():
+		if !g.health.toleratesCorruption {
+			g.o.Logger.Error("the only replica of a partition is corrupt; other partitions are still "+
+				"served, but new members cannot catch up; restore the partition or delete its topic",
+				zap.Error(err))
 		}
-		g.health.isDamageTold, g.health.recallAt = true, g.now+silenceTicks
-	case isDamage(err):
-		g.lose(Damaged, err)
+		g.health.toleratesCorruption, g.health.recheckAt = true, g.now+silenceTicks
+	case isCorruption(err):
+		g.setFault(Damaged, err)
 	case errors.Is(err, log.ErrBadBatch):
 		if g.health.warnedAt == 0 || g.now-g.health.warnedAt > stallTicks {
-			g.o.Logger.Warn("bytes from the leader are not what it has marked; they are asked for again",
+			g.o.Logger.Warn(
+				"batches from the leader are invalid or do not match their Raft entry; requesting them again",
 				zap.Error(err))
 			g.health.warnedAt = g.now + 1
 		}
@@ -161,32 +169,36 @@ func (g *Group) judge(err error) error {
 	return nil
 }
 
-// judgeOwn is judge for an error of the own log.
-func (g *Group) judgeOwn(err error) error { return g.judge(ownError(err)) }
+// handleLogError is handleError for an error from the Raft log.
+func (g *Group) handleLogError(err error) error { return g.handleError(raftLogError(err)) }
 
-// ownError makes damage of the own log final: a member that cannot write its vote must not vote.
-func ownError(err error) error {
-	if isDamage(err) {
-		return fmt.Errorf("%w: the group's log: %w", log.ErrFailed, err)
+// raftLogError makes corruption of the Raft log fatal, because a member that cannot persist its
+// vote must not vote.
+func raftLogError(err error) error {
+	if isCorruption(err) {
+		return fmt.Errorf("%w: Raft log: %w", log.ErrFailed, err)
 	}
 	return err
 }
 
-// appendTo appends another member's batches, but not into the space that the reserve has freed.
+// appendTo appends replicated batches to a partition. It fails while the reserve file is released,
+// so that batches do not consume the space meant for the Raft log.
 func (g *Group) appendTo(r Replica, kind progress.LogKind, batches []byte, gapsBelow Offset) error {
-	if !g.own.hasReserve {
-		return fmt.Errorf("%w: there is none for the reserve of the group's log", log.ErrNoSpace)
+	if !g.raftLog.hasReserve {
+		return fmt.Errorf("%w: cannot reserve space for the Raft log", log.ErrNoSpace)
 	}
 	return r.Append(kind, batches, gapsBelow)
 }
 
-// hear notes what every message says of its sender, and of this member.
-func (g *Group) hear(m *Message) {
-	g.witnesses.excuse(m.From)
+// observePeer records the sender's liveness, condition and Raft log length. It marks this member
+// StaleDisk if the sender has seen a longer Raft log here than the disk holds.
+func (g *Group) observePeer(m *Message) {
+	g.barrier.markHeard(m.From)
 	p := g.peer(m.From)
-	p.heardUntil, p.condition, p.count = g.now+silenceTicks, m.Condition, max(p.count, m.Count)
-	if own := g.own.FlushedEnd(); m.Seen > own && !mutant.On(mutant.OldDiskTrusted) {
-		g.lose(Outdated, fmt.Errorf("member %d has seen %d records of its log, and it has %d", m.From,
+	p.aliveUntil, p.condition, p.count = g.now+silenceTicks, m.Condition, max(p.count, m.Count)
+	if own := g.raftLog.FlushedEnd(); m.Seen > own && !mutant.On(mutant.OldDiskTrusted) {
+		g.setFault(Outdated, fmt.Errorf(
+			"member %d has seen %d records in this member's Raft log, but the log has only %d", m.From,
 			m.Seen, own))
 	}
 }

@@ -7,31 +7,31 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Written is a record of a member's own log, for tools. FORMAT.md says what the fields mean.
+// RecordInfo is a decoded Raft log record for inspection tools. FORMAT.md describes its fields.
 type Written struct {
 	Member, Vote                 MemberID
 	Term                         Term
 	Commit, Whole, Copying, Keep Index
 	Lost                         Condition
 	Marks                        []WrittenMark
-	// State stands for all marks up to its index; nil if the record has none.
+	// Snapshot replaces all marks up to its index. It is nil if the record has no snapshot.
 	State *WrittenMark
 }
 
-// WrittenMark is a mark, or a state.
+// MarkInfo describes a mark or a Raft snapshot.
 type WrittenMark struct {
 	Index Index
 	Term  Term
 	Ends  []PartitionEnds
 }
 
-// PartitionEnds is where the logs of a partition end.
+// PartitionEnds holds the end offsets of a partition's logs.
 type PartitionEnds struct {
 	Partition PartitionID
 	Ends      Ends
 }
 
-// InspectRecord decodes a batch of an own log.
+// InspectRecord decodes a batch of a Raft log.
 func InspectRecord(b batch.Batch) (*Written, error) {
 	stored, _, err := batch.ParseRecord(b.Records())
 	if err != nil {
@@ -42,8 +42,8 @@ func InspectRecord(b batch.Batch) (*Written, error) {
 		return nil, err
 	}
 	w := &Written{
-		Member: r.member, Vote: r.vote, Term: r.term, Commit: r.commit, Whole: r.whole,
-		Copying: r.copying, Keep: r.keep, Lost: r.lost,
+		Member: r.member, Vote: r.vote, Term: r.term, Commit: r.commit, Whole: r.durable,
+		Copying: r.copying, Keep: r.keep, Lost: r.fault,
 	}
 	for _, e := range r.entries {
 		m, err := decodeMark(e)
@@ -51,8 +51,8 @@ func InspectRecord(b batch.Batch) (*Written, error) {
 			return nil, err
 		}
 		to := WrittenMark{Index: m.index(), Term: m.term()}
-		for i := range m.steps {
-			to.Ends = append(to.Ends, PartitionEnds{m.steps[i].partition, m.steps[i].to})
+		for i := range m.deltas {
+			to.Ends = append(to.Ends, PartitionEnds{m.deltas[i].partition, m.deltas[i].to})
 		}
 		w.Marks = append(w.Marks, to)
 	}

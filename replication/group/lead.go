@@ -20,42 +20,47 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// leaderState is what a member keeps for being the leader. To be Raft's leader is not to lead yet:
-// the partitions do so later, and may stop earlier.
+// leaderState is the state that only a leader uses.
+//
+// Leadership has three stages. Raft elects the member (isLeader). The member applies an entry of
+// its own term (isEstablished). Finally its partitions become leaders and accept appends (leads).
+// The partitions can also resign while Raft still regards the member as leader.
 type leaderState struct {
 	leads bool
-	// term is the last in which the partitions have led. They do so once in a term: what they had
-	// appended and lost must not get the same epoch and offset again.
+	// term is the last term in which the partitions led. They lead at most once per term, so that the
+	// epoch and offset of a truncated batch are never reused.
 	term Term
-	// elected is the last term in which it was Raft's leader.
+	// elected is the last term in which this member was the Raft leader.
 	elected Term
-	// handsOverAt is from when on it may begin another hand-over.
-	handsOverAt tick
-	// unmarked are the partitions that have grown since their last mark, by unmarkedBytes.
+	// nextTransferAt is the earliest tick for another leadership transfer.
+	nextTransferAt tick
+	// unmarked lists the partitions that have changed since their last mark. unmarkedBytes is the size
+	// of their appends.
 	unmarked      []PartitionID
 	unmarkedBytes int64
-	// movedAt is when a mark was last committed, or there was none that waited.
-	movedAt tick
-	// change is the newest change of members that it has proposed.
+	// progressAt is the last tick at which a mark was committed or none was outstanding.
+	progressAt tick
+	// change identifies the last membership change that this member proposed.
 	change termStart
-	// commitBefore is the commit index at the tick before: who has that much keeps up.
+	// commitBefore is the commit index at the previous tick. A follower at that index is caught up.
 	commitBefore, commitNow Index
-	// lastBefore is the newest mark at the tick before: who has that one is in sync.
+	// lastBefore is the last index at the previous tick. A follower at that index is in sync.
 	lastBefore Index
-	inSync     []MemberID // never changed, only replaced
+	inSync     []MemberID // shared with Status, so never modified in place
 }
 
 func (g *Group) isLeader() bool { return g.raft.BasicStatus().RaftState == raft.StateLeader }
 
-// isInCharge says that it is the leader and has applied a mark of its own term. Then all marks that
-// it had at its election are committed.
-func (g *Group) isInCharge() bool {
+// isEstablished reports whether this member is the Raft leader and has applied an entry of its own
+// term. All entries that it had when it was elected are then committed.
+func (g *Group) isEstablished() bool {
 	s := g.raft.BasicStatus()
 	return s.RaftState == raft.StateLeader &&
 		(Term(s.GetTerm()) == g.marks.applied.term() || mutant.On(mutant.LeadBeforeCommit))
 }
 
-// lead lets the partitions lead if they may, and proposes what there is.
+// lead does the Raft leader's work. It steps down if it cannot serve, makes the partitions leaders
+// when that is safe, and proposes membership changes and marks.
 func (g *Group) lead() error {
 	g.checkLeadership()
 	term, c := Term(g.raft.BasicStatus().GetTerm()), g.condition()
@@ -63,21 +68,23 @@ func (g *Group) lead() error {
 		return nil
 	}
 	if g.leader.elected != term {
-		g.leader.elected, g.leader.movedAt, g.leader.handsOverAt = term, g.now, 0
+		g.leader.elected, g.leader.progressAt, g.leader.nextTransferAt = term, g.now, 0
 	}
 	switch {
 	case c >= Copying, !g.leader.leads && g.leader.term == term && c != ClockOff:
-		return g.giveUp() // An election follows, which it may win.
-	case !g.isInCharge() && g.awaitsStartingVoters():
-		g.leader.movedAt = g.now
+		return g.stepDown() // This member may win the next election.
+	case !g.isEstablished() && g.awaitsStartingVoters():
+		g.leader.progressAt = g.now
 		return nil
-	case !g.isInCharge() && g.now-g.leader.movedAt > stallTicks:
-		// Most have no room for the marks that it was elected with. One of them can lead without those.
+	case !g.isEstablished() && g.now-g.leader.progressAt > stallTicks:
+		// A majority probably has no disk space for this leader's uncommitted marks. Abstain, so that a
+		// member without those marks can be elected.
 		g.health.abstainsUntil = g.now + abstentionTicks
-		return g.giveUp()
-	case !g.isInCharge():
+		return g.stepDown()
+	case !g.isEstablished():
 		return nil
-	case !g.leader.leads && c != ClockOff && g.replicas.areCut() && len(g.replicas.untold) == 0 &&
+	case !g.leader.leads && c != ClockOff && g.replicas.areTruncated() &&
+		len(g.replicas.commits) == 0 &&
 		g.hasIntactQuorum(term):
 		if err := g.beginLeading(term); err != nil {
 			return err
@@ -88,9 +95,9 @@ func (g *Group) lead() error {
 	return nil
 }
 
-// giveUp makes a follower of Raft's leader, at the first quiet moment.
-func (g *Group) giveUp() error {
-	if !g.isQuiet() {
+// stepDown turns the Raft leader into a follower if Raft is idle. Otherwise lead calls it again.
+func (g *Group) stepDown() error {
+	if !g.isIdle() {
 		return nil
 	}
 	return g.restartRaft()
@@ -98,84 +105,88 @@ func (g *Group) giveUp() error {
 
 func (g *Group) beginLeading(term Term) error {
 	if term > termMax {
-		return fmt.Errorf("term %d is beyond Kafka's leader epochs", term)
+		return fmt.Errorf("term %d exceeds the maximum Kafka leader epoch", term)
 	}
-	g.leader.leads, g.leader.term, g.leader.movedAt = true, term, g.now
+	g.leader.leads, g.leader.term, g.leader.progressAt = true, term, g.now
 	if err := g.o.Host.Lead(batch.LeaderEpoch(term)); err != nil {
 		g.resign(err.Error())
-		return g.judge(err)
+		return g.handleError(err)
 	}
-	g.countInSync()
-	g.o.Logger.Info("this member leads", zap.Uint64("term", uint64(term)))
+	g.updateISR()
+	g.o.Logger.Info("this member became the leader", zap.Uint64("term", uint64(term)))
 	return nil
 }
 
-// checkLeadership resigns if the partitions lead and may not any more.
+// checkLeadership resigns if the partitions are leaders but no longer may be.
 func (g *Group) checkLeadership() {
 	if !g.leader.leads {
 		return
 	}
 	s := g.raft.BasicStatus()
 	if s.RaftState != raft.StateLeader || Term(s.GetTerm()) != g.leader.term {
-		g.resign("its term is over")
+		g.resign("the leader's term has ended")
 	} else if c := g.condition(); c >= ClockOff {
-		g.resign("its condition is: " + c.String())
+		g.resign("the member's condition is " + c.String())
 	}
 }
 
-// resign ends the partitions' leadership. What they have behind the newest mark will be cut.
+// resign ends the partitions' leadership and schedules the truncation of their logs to the last
+// mark. It does not change Raft's state.
 func (g *Group) resign(why string) {
 	if !g.leader.leads {
 		return
 	}
 	g.o.Host.Resign()
 	g.leader = leaderState{term: g.leader.term, elected: g.leader.elected, change: g.leader.change}
-	g.replicas.follow, g.replicas.cutAll = true, !mutant.On(mutant.LoserKeepsTail)
-	g.endConfirmation(false)
-	g.intake.takeGrown(nil)
-	g.intake.release(math.MaxInt64)
-	g.intake.nudge()
-	g.o.Logger.Info("this member leads no more", zap.String("why", why))
+	g.replicas.follow, g.replicas.truncateAll = true, !mutant.On(mutant.LoserKeepsTail)
+	g.endReadIndex(false)
+	g.mailbox.takeAppended(nil)
+	g.mailbox.release(math.MaxInt64)
+	g.mailbox.signal()
+	g.o.Logger.Info("this member is no longer the leader", zap.String("why", why))
 }
 
-// resignIfStuck is for a round that does not end. Others will have elected by now.
+// resignIfStuck resigns if the write in flight has stalled. The other members will have elected a
+// new leader by then.
 func (g *Group) resignIfStuck() {
-	if g.intake.ticksWaiting() > stallTicks || g.o.Stalls.Stall() > 0 {
-		g.resign("its disk takes nothing")
+	if g.mailbox.queuedTicks() > stallTicks || g.o.Stalls.Stall() > 0 {
+		g.resign("disk writes have stalled")
 	}
 }
 
-// propose makes a mark of the partitions that have grown. Raft drops it while the lead is being
-// handed over; then they stay unmarked, and the next turn tries again.
+// propose proposes one mark for all partitions that have changed. Raft drops proposals during a
+// leadership transfer. The partitions then stay in unmarked, and the next call retries.
 func (g *Group) propose() {
 	st := &g.leader
 	if !st.leads || g.isChanging() && !mutant.On(mutant.MarksBesideChange) {
 		return
 	}
-	grown, bytes := g.intake.takeGrown(st.unmarked)
-	slices.Sort(grown)
-	st.unmarked, st.unmarkedBytes = slices.Compact(grown), st.unmarkedBytes+bytes
+	appended, bytes := g.mailbox.takeAppended(st.unmarked)
+	slices.Sort(appended)
+	st.unmarked, st.unmarkedBytes = slices.Compact(appended), st.unmarkedBytes+bytes
 	if len(st.unmarked) == 0 {
 		return
 	}
-	steps := g.stepsOf(st.unmarked)
-	if g.intake.hasDamage() && !mutant.On(mutant.BrokenMarked) {
-		return // The bounds may be those of a partition that has gone offline. The next turn judges it.
+	deltas := g.deltasOf(st.unmarked)
+	if g.mailbox.hasCorruption() && !mutant.On(mutant.BrokenMarked) {
+		// The bounds may come from a partition that has just gone offline. The next processInput handles
+		// the report.
+		return
 	}
-	if len(steps) == 0 { // The mark before has caught what they had appended.
-		g.intake.release(st.unmarkedBytes)
-	} else if g.raft.Propose(encodeMark(steps, st.unmarkedBytes)) != nil {
+	if len(deltas) == 0 { // The previous mark already covers these appends.
+		g.mailbox.release(st.unmarkedBytes)
+	} else if g.raft.Propose(encodeMark(deltas, st.unmarkedBytes)) != nil {
 		return
 	}
 	st.unmarked, st.unmarkedBytes = st.unmarked[:0], 0
 }
 
-// stepsOf returns how far partitions have come since the newest mark.
-func (g *Group) stepsOf(partitions []PartitionID) []step {
-	steps := make([]step, 0, len(partitions))
+// deltasOf returns how the given partitions have changed since the last mark.
+func (g *Group) deltasOf(partitions []PartitionID) []partitionDelta {
+	deltas := make([]partitionDelta, 0, len(partitions))
 	for _, id := range partitions {
 		r := g.o.Host.Replica(id)
-		if r == nil || g.isLeftOut(id) {
+		if r == nil || g.isSkipped(id) {
 			continue
 		}
 		before, now := g.marks.newest[id], r.Position()
@@ -183,84 +194,88 @@ func (g *Group) stepsOf(partitions []PartitionID) []step {
 			now.Ends[progress.Staging] = before.Ends[progress.Staging]
 			g.Grown(id, 0)
 		}
-		s := step{partition: id, from: before.Ends, to: now.Ends}
+		s := partitionDelta{partition: id, from: before.Ends, to: now.Ends}
 		if now.Bounds != before.Bounds {
 			s.bounds = now.Bounds
 		}
 		if s.from != s.to || s.bounds != "" {
-			steps = append(steps, s)
+			deltas = append(deltas, s)
 		}
 	}
-	return steps
+	return deltas
 }
 
-// applied takes note of a mark that was committed.
-func (g *Group) applied(m *mark) {
-	g.leader.movedAt = g.now
+// onApplied updates the leader's state for an applied mark, and logs membership changes.
+func (g *Group) onApplied(m *mark) {
+	g.leader.progressAt = g.now
 	if g.leader.leads && m.term() == g.leader.term {
-		g.intake.release(m.bytes)
+		g.mailbox.release(m.bytes)
 	}
 	if m.members != nil && g.leader.leads {
-		g.countInSync() // Else new voters would count as behind until the next tick.
+		g.updateISR() // Otherwise new voters would be out of sync until the next tick.
 	}
 	if m.members != nil && m.index() > g.openedAt {
 		s := g.marks.applied
-		g.o.Logger.Info("the group has other members", zap.Any("voters", s.voters()),
+		g.o.Logger.Info("replica group membership changed", zap.Any("voters", s.voters()),
 			zap.Any("learners", s.learners()), zap.Bool("joint", s.isJoint()))
 	}
 }
 
-// tickLeader looks at what time does to a leader.
+// tickLeader runs the leader's periodic checks: stalled commits, leadership transfers, the ISR and
+// abandoned snapshot transfers.
 func (g *Group) tickLeader() {
 	st := &g.leader
 	st.commitBefore, st.commitNow = st.commitNow, g.marks.commit
 	if g.marks.applied.index == g.marks.last() && len(st.unmarked) == 0 {
-		st.movedAt = g.now
+		st.progressAt = g.now
 	}
-	if g.now-st.movedAt > stallTicks && !mutant.On(mutant.StalledLeaderStays) {
-		// Most answer, and take nothing. Nobody shall wait for that: jobs that do hold up other groups.
-		g.resign("nothing gets committed")
+	if g.now-st.progressAt > stallTicks && !mutant.On(mutant.StalledLeaderStays) {
+		// A quorum responds to heartbeats but stores no entries. Resigning releases background jobs that
+		// wait for a commit, which would otherwise block other Raft groups.
+		g.resign("timeout waiting for a quorum to commit")
 	}
 	if !g.isLeader() {
 		return
 	}
 	if g.condition() != Fit {
-		g.handOver(g.heirs(g.o.ID))
+		g.transferToAny(g.successors(g.o.ID))
 	} else if g.o.Prefers {
-		g.returnLead()
+		g.transferToPreferred()
 	}
 	if st.leads {
-		g.countInSync()
+		g.updateISR()
 	}
 	st.lastBefore = g.marks.last()
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		// Who was told to copy may have died, and nobody says so. Raft would send it nothing more.
-		isOver := p.State == tracker.StateSnapshot && g.now >= g.peer(MemberID(id)).copiesUntil
+		// The receiver of a snapshot may have crashed. Raft sends it no more entries until the transfer
+		// is reported as failed.
+		isOver := p.State == tracker.StateSnapshot && g.now >= g.peer(MemberID(id)).copyingUntil
 		if isOver && !mutant.On(mutant.CopyUnreported) {
 			g.raft.ReportSnapshot(id, raft.SnapshotFailure)
 		}
 	})
 }
 
-// handOver gives the lead to the first of some voters that is fit and keeps up, if there is one.
-// After one that has failed, marks get through: an heir that hears nothing then keeps up no more.
-func (g *Group) handOver(voters []MemberID) (found bool) {
+// transferToAny transfers leadership to the first of voters that is healthy and caught up, and
+// reports whether there is one. Attempts are spaced out so that marks commit between them. A
+// transferee that receives no messages then falls behind and is not chosen again.
+func (g *Group) transferToAny(voters []MemberID) (found bool) {
 	i := slices.IndexFunc(voters, func(id MemberID) bool {
-		return id != g.o.ID && g.keepsUp(id) && g.peer(id).condition == Fit
+		return id != g.o.ID && g.isCaughtUp(id) && g.peer(id).condition == Fit
 	})
-	if i >= 0 && g.now >= g.leader.handsOverAt {
-		g.leader.handsOverAt = g.now + handOverTicks
+	if i >= 0 && g.now >= g.leader.nextTransferAt {
+		g.leader.nextTransferAt = g.now + transferTicks
 		g.raft.TransferLeader(uint64(voters[i]))
 	}
 	return i >= 0
 }
 
-// keepsUp says whether a member is there and has nearly all marks.
-func (g *Group) keepsUp(id MemberID) (ok bool) {
+// isCaughtUp reports whether a member is alive and has the commit index of the previous tick.
+func (g *Group) isCaughtUp(id MemberID) (ok bool) {
 	if id == g.o.ID {
 		return true
 	}
-	if p := g.peer(id); !p.isHere(g.now) || p.condition >= Copying {
+	if p := g.peer(id); !p.isAlive(g.now) || p.condition >= Copying {
 		return false
 	}
 	g.raft.WithProgress(func(other uint64, _ raft.ProgressType, p tracker.Progress) {
@@ -271,9 +286,9 @@ func (g *Group) keepsUp(id MemberID) (ok bool) {
 	return ok
 }
 
-// countInSync finds out who is. What is committed is enough: under steady load, followers that
-// answer after a tick never have the newest mark.
-func (g *Group) countInSync() {
+// updateISR recomputes the in-sync voters. Reaching the commit index is enough, because under
+// steady load a follower that responds a tick late never has the last mark.
+func (g *Group) updateISR() {
 	enough := max(min(g.leader.lastBefore, g.marks.commit), 1)
 	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if MemberID(id) == g.o.ID {
@@ -282,35 +297,36 @@ func (g *Group) countInSync() {
 		switch other := g.peer(MemberID(id)); {
 		case Index(p.Match) >= enough:
 			other.inSyncUntil = g.now + LagTicks
-		case (!other.isHere(g.now) || other.condition == Aside) && !mutant.On(mutant.ReturnerInSync):
-			other.inSyncUntil = 0 // The grace is for a slow follower, not for one that has been away.
+		case (!other.isAlive(g.now) || other.condition == Aside) && !mutant.On(mutant.ReturnerInSync):
+			other.inSyncUntil = 0 // The grace period is for slow followers, not absent ones.
 		}
 	})
 	g.leader.inSync = slices.DeleteFunc(g.marks.applied.voters(), func(id MemberID) bool {
 		p := g.peers[id]
 		return id != g.o.ID &&
-			(p == nil || !p.isHere(g.now) || p.condition >= Copying || g.now >= p.inSyncUntil)
+			(p == nil || !p.isAlive(g.now) || p.condition >= Copying || g.now >= p.inSyncUntil)
 	})
 }
 
-// isLeaders says whether only a leader sends such a message. It need not wait for the leader's own
-// disk: the leader counts itself as any follower, when it has synced.
-func isLeaders(m *pb.Message) bool {
+// isLeaderMessage reports whether m is of a type that only a leader sends. These messages need not
+// wait for the leader's sync, because Raft counts the leader toward the quorum only after that
+// sync.
+func isLeaderMessage(m *pb.Message) bool {
 	t := m.GetType()
 	return t == pb.MsgApp || t == pb.MsgHeartbeat || t == pb.MsgSnap
 }
 
-// sendAsLeader sends those messages, each mark with its bytes.
+// sendAsLeader sends the leader messages among messages, and attaches each mark's batches.
 func (g *Group) sendAsLeader(messages []*pb.Message) error {
-	var read map[Index]readMark // Followers that keep up get the same ones.
+	var read map[Index]loadedMark // Caught-up followers share one read of each mark.
 	defer func() {
-		for _, one := range read {
-			one.loan.Return()
+		for _, loaded := range read {
+			loaded.buffer.Return()
 		}
 	}()
 	for _, m := range messages {
 		to := MemberID(m.GetTo())
-		if !isLeaders(m) || !g.isLeader() || Term(m.GetTerm()) != g.marks.term {
+		if !isLeaderMessage(m) || !g.isLeader() || Term(m.GetTerm()) != g.marks.term {
 			continue
 		}
 		switch p := g.peer(to); {
@@ -320,74 +336,74 @@ func (g *Group) sendAsLeader(messages []*pb.Message) error {
 			g.sendToTiebreaker(m)
 			continue
 		case m.GetType() == pb.MsgSnap:
-			p.copiesUntil = g.now + silenceTicks
+			p.copyingUntil = g.now + silenceTicks
 		case p.condition == Copying:
 			continue
 		}
 		if read == nil && len(m.GetEntries()) > 0 {
-			read = map[Index]readMark{}
+			read = map[Index]loadedMark{}
 		}
-		bytes, loans, err := g.bytesOf(m.GetEntries(), read)
+		bytes, buffers, err := g.batchesOf(m.GetEntries(), read)
 		if err == nil {
-			g.send(to, &Raft{Message: m, Bytes: bytes}, loans...)
-		} else if err := g.judge(err); err != nil {
+			g.send(to, &Raft{Message: m, Bytes: bytes}, buffers...)
+		} else if err := g.handleError(err); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// errDropped means that retention, a compaction or a cleaning has been at the bytes of a mark.
-var errDropped = errors.New("the bytes of a mark are not as they were")
+// errDropped means that retention, compaction or staging-log cleaning has changed a mark's batches.
+var errDropped = errors.New("the batches of a mark were deleted or compacted")
 
-// readMark is the bytes of a mark.
-type readMark struct {
-	bytes MarkBytes
-	loan  *lent.Loan
+// loadedMark holds the batches of a mark and the pooled buffer that they were read into.
+type loadedMark struct {
+	bytes  MarkBytes
+	buffer *lent.Loan
 }
 
-// bytesOf returns the bytes of marks, from read or from the logs.
-func (g *Group) bytesOf(
-	entries []*pb.Entry, read map[Index]readMark,
-) (all []MarkBytes, loans []*lent.Loan, err error) {
+// batchesOf returns the batches of entries. It reads them from the logs and caches them in read.
+func (g *Group) batchesOf(
+	entries []*pb.Entry, read map[Index]loadedMark,
+) (all []MarkBytes, buffers []*lent.Loan, err error) {
 	all = make([]MarkBytes, len(entries))
 	for i, e := range entries {
 		index := Index(e.GetIndex())
-		one, ok := read[index]
+		loaded, ok := read[index]
 		if !ok {
-			if one, err = g.read(g.marks.at(index)); errors.Is(err, errDropped) {
-				g.metDropped = true
+			if loaded, err = g.loadMark(g.marks.at(index)); errors.Is(err, errDropped) {
+				g.needsCompaction = true
 			}
 			if err != nil {
 				return nil, nil, err
 			}
-			read[index] = one
+			read[index] = loaded
 		}
-		if all[i] = one.bytes; one.loan != nil {
-			loans = append(loans, one.loan)
+		if all[i] = loaded.bytes; loaded.buffer != nil {
+			buffers = append(buffers, loaded.buffer)
 		}
 	}
-	return all, loans, nil
+	return all, buffers, nil
 }
 
 const (
-	// readAheadMin is how much is read of a log at least, in search of a mark's end.
+	// readAheadMin is the minimum size of a read from a partition's log.
 	readAheadMin = 4 << 10
-	// readBufferMax bounds the buffer that is allocated on the word of a mark's size. It can grow.
+	// readBufferMax caps the initial buffer, which is sized from the mark's estimate and can grow.
 	readBufferMax = 64 << 20
 )
 
-func (g *Group) read(m *mark) (readMark, error) {
-	if len(m.steps) == 0 {
-		return readMark{}, nil
+func (g *Group) loadMark(m *mark) (loadedMark, error) {
+	if len(m.deltas) == 0 {
+		return loadedMark{}, nil
 	}
-	bytes := make(MarkBytes, len(m.steps))
+	bytes := make(MarkBytes, len(m.deltas))
 	size := int(min(m.bytes, readBufferMax))
 	buf := lent.Take(size + readAheadMin)[:0]
-	loan := lent.Of(buf)
-	usual := max(size/len(m.steps), readAheadMin)
-	for i := range m.steps {
-		s := &m.steps[i]
+	buffer := lent.Of(buf)
+	readSize := max(size/len(m.deltas), readAheadMin)
+	for i := range m.deltas {
+		s := &m.deltas[i]
 		if g.o.Host.IsDeleted(s.partition) {
 			continue
 		}
@@ -395,23 +411,24 @@ func (g *Group) read(m *mark) (readMark, error) {
 		for _, kind := range kinds {
 			if err == nil && s.from[kind] < s.to[kind] {
 				n := len(buf)
-				buf, err = readIntact(buf, r.Log(kind), s.from[kind], s.to[kind], usual)
+				buf, err = readIntact(buf, r.Log(kind), s.from[kind], s.to[kind], readSize)
 				bytes[i][kind] = slices.Clip(buf[n:])
 			}
 		}
 		if err != nil {
-			return readMark{}, err
+			return loadedMark{}, err
 		}
 	}
-	return readMark{bytes, loan}, nil
+	return loadedMark{bytes, buffer}, nil
 }
 
-// readIntact appends the batches between two offsets to dst, if they are as they were appended. A
-// follower that got what a cleaning has left of them would never hear of a cancel.
-func readIntact(dst []byte, l *log.Log, from, to Offset, usual int) (_ []byte, err error) {
-	for next := from; next < to && err == nil; usual *= 2 {
+// readIntact appends the batches in [from, to) to dst. It returns errDropped if they may have
+// changed since they were appended, because a follower that received cleaned batches could miss a
+// cancellation.
+func readIntact(dst []byte, l *log.Log, from, to Offset, readSize int) (_ []byte, err error) {
+	for next := from; next < to && err == nil; readSize *= 2 {
 		n := len(dst)
-		dst, err = l.Read(dst, log.ReadRequest{From: next, Bound: to, MaxBytes: usual, MinOne: true})
+		dst, err = l.Read(dst, log.ReadRequest{From: next, Bound: to, MaxBytes: readSize, MinOne: true})
 		if len(dst) == n {
 			break
 		}
@@ -419,7 +436,7 @@ func readIntact(dst []byte, l *log.Log, from, to Offset, usual int) (_ []byte, e
 			next = batch.Batch(rest).LastOffset() + 1
 		}
 	}
-	// Asked afterwards: a log says so before it drops anything.
+	// Check after the read: a log advances this offset before it drops any data.
 	if from < droppedBelow(l) && !mutant.On(mutant.MarksOutliveBytes) {
 		return dst, errDropped
 	}

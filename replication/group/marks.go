@@ -11,25 +11,26 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// marks is the group's log in memory, as Raft's storage. Its three points are in order: base,
-// applied, last.
+// marks is the in-memory Raft log and implements raft.Storage. It consists of a base snapshot and
+// all entries after it, so the Raft log on disk is read only at startup. It maintains base.index <=
+// applied.index <= last().
 type marks struct {
-	base    *State  // stands for the marks that are forgotten
-	list    []*mark // those behind it
+	base    *State  // replaces the compacted marks
+	list    []*mark // the marks after base
 	applied *State
-	newest  map[PartitionID]Position // as of the last one
-	size    int                      // of the list
+	newest  map[PartitionID]Position // positions as of the last mark
+	size    int                      // sum of mark.size over list
 
 	term   Term
 	vote   MemberID
 	commit Index
 
-	// windowRoom limits the bytes in flight to a follower that is behind.
-	windowRoom func(next Index) int64
+	// sendBudget limits the bytes in flight to a lagging follower.
+	sendBudget func(next Index) int64
 }
 
-// beginWith leaves a state and no marks.
-func (l *marks) beginWith(s *State) {
+// resetTo discards all marks and makes s the base.
+func (l *marks) resetTo(s *State) {
 	l.base, l.applied, l.newest = s.clone(), s.clone(), maps.Clone(s.positions)
 	l.list, l.size = nil, 0
 	l.commit = s.index
@@ -37,19 +38,19 @@ func (l *marks) beginWith(s *State) {
 
 func (l *marks) last() Index { return l.base.index + Index(len(l.list)) }
 
-// at returns a mark that is there.
+// at returns the mark at index i, which must be in the list.
 func (l *marks) at(i Index) *mark { return l.list[i-l.base.index-1] }
 
-// behind returns the marks behind an index, which is not below the base.
-func (l *marks) behind(i Index) []*mark { return l.list[i-l.base.index:] }
+// after returns the marks after index i, which must not be below the base.
+func (l *marks) after(i Index) []*mark { return l.list[i-l.base.index:] }
 
-// has says whether the mark at an index is there, or is the base, and is of that term.
+// has reports whether the mark or base at index i has term t.
 func (l *marks) has(i Index, t Term) bool {
 	found, err := l.Term(uint64(i))
 	return err == nil && Term(found) == t
 }
 
-// termOf returns the term of a mark that is there, or of the base.
+// termOf returns the term of the mark or base at index i, or 0 if i is out of range.
 func (l *marks) termOf(i Index) Term {
 	term, _ := l.Term(uint64(i))
 	return Term(term)
@@ -60,23 +61,23 @@ func (l *marks) idOf(i Index) EntryID { return EntryID{l.termOf(i), i} }
 func (l *marks) add(m *mark) {
 	l.list = append(l.list, m)
 	l.size += m.size()
-	m.moves(l.newest)
+	m.applyTo(l.newest)
 }
 
-// cut drops the marks behind an index, of which none is applied.
-func (l *marks) cut(keep Index) {
-	for _, m := range l.behind(keep) {
+// truncate drops the marks after keep. None of them may have been applied.
+func (l *marks) truncate(keep Index) {
+	for _, m := range l.after(keep) {
 		l.size -= m.size()
 	}
 	l.list = slices.Clip(l.list[:keep-l.base.index])
 	l.newest = maps.Clone(l.applied.positions)
-	for _, m := range l.behind(l.applied.index) {
-		m.moves(l.newest)
+	for _, m := range l.after(l.applied.index) {
+		m.applyTo(l.newest)
 	}
 }
 
-// stateAt returns what the marks have come to at one that is applied.
-func (l *marks) stateAt(i Index) *State {
+// snapshotAt returns the snapshot at index i, which must have been applied.
+func (l *marks) snapshotAt(i Index) *State {
 	s := l.base.clone()
 	for _, m := range l.list[:i-l.base.index] {
 		s.apply(m)
@@ -84,8 +85,8 @@ func (l *marks) stateAt(i Index) *State {
 	return s
 }
 
-// forget makes a state of stateAt the base.
-func (l *marks) forget(base *State) {
+// compact makes a result of snapshotAt the base and drops the marks that it covers.
+func (l *marks) compact(base *State) {
 	n := base.index - l.base.index
 	for _, m := range l.list[:n] {
 		l.size -= m.size()
@@ -93,8 +94,8 @@ func (l *marks) forget(base *State) {
 	l.base, l.list = base, slices.Clone(l.list[n:])
 }
 
-// InitialState implements raft.Storage. The members are those that are applied: Raft elects by
-// them, and is given the later changes again.
+// InitialState implements raft.Storage. It returns the applied configuration, which Raft uses for
+// elections until the later membership changes have been applied again.
 func (l *marks) InitialState() (*pb.HardState, *pb.ConfState, error) {
 	hard := &pb.HardState{
 		Term: new(uint64(l.term)), Vote: new(uint64(l.vote)), Commit: new(uint64(l.commit)),
@@ -102,20 +103,20 @@ func (l *marks) InitialState() (*pb.HardState, *pb.ConfState, error) {
 	return hard, l.applied.members, nil
 }
 
-// Entries implements raft.Storage. It counts the bytes that go with the marks.
+// Entries implements raft.Storage. The batches of each mark count toward maxSize.
 func (l *marks) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 	if Index(lo) <= l.base.index {
 		return nil, raft.ErrCompacted
 	}
 	// Raft passes a size only when it reads for a follower. Given no entries, it sends none.
 	if maxSize != math.MaxUint64 {
-		if maxSize = min(maxSize, uint64(l.windowRoom(Index(lo)))); maxSize == 0 {
+		if maxSize = min(maxSize, uint64(l.sendBudget(Index(lo)))); maxSize == 0 {
 			return nil, nil
 		}
 	}
 	var entries []*pb.Entry
 	size := uint64(0)
-	for _, m := range l.behind(Index(lo) - 1)[:hi-lo] {
+	for _, m := range l.after(Index(lo) - 1)[:hi-lo] {
 		if !mutant.On(mutant.MessagesByMarks) {
 			size += uint64(m.bytes)
 		}
@@ -147,7 +148,8 @@ func (l *marks) LastIndex() (uint64, error) { return uint64(l.last()), nil }
 // FirstIndex implements raft.Storage.
 func (l *marks) FirstIndex() (uint64, error) { return uint64(l.base.index) + 1, nil }
 
-// Snapshot implements raft.Storage. It has no data: it only tells a follower to ask for a copy.
+// Snapshot implements raft.Storage. The result has no data, and only prompts a follower to start a
+// snapshot transfer.
 func (l *marks) Snapshot() (*pb.Snapshot, error) {
 	return &pb.Snapshot{Metadata: &pb.SnapshotMetadata{
 		Index: new(uint64(l.applied.index)), Term: new(uint64(l.applied.term())),

@@ -9,22 +9,23 @@ import (
 )
 
 const (
-	// votersMax bounds the voters of a group.
+	// votersMax limits the voters of a Raft group.
 	votersMax = 9
-	// MembersMax bounds them together with those that stay learners.
+	// MembersMax limits the sum of voters and permanent learners.
 	MembersMax = 48
 )
 
-// wish is which members a group should have.
-type wish struct {
+// membership is the desired membership of a Raft group.
+type membership struct {
 	voters, learners []MemberID // sorted
-	ranks            []MemberID // the voters, in the order in which they are to lead
-	isMetBy          *pb.ConfState
+	ranks            []MemberID // the voters in order of leader preference
+	// matchedBy caches the configuration that was last found to match.
+	matchedBy *pb.ConfState
 }
 
-// isChanging says that a change of members is proposed and not over. Nothing else is proposed
-// meanwhile: else who is put out may have a mark that nobody else has, can neither lead nor vote
-// for the others, and the rest stands still for good.
+// isChanging reports whether a membership change is in progress. No marks are proposed meanwhile.
+// Otherwise a member that is being removed could be the only one with some mark. It could then
+// neither lead nor vote for the others, which could leave the Raft group without a quorum forever.
 func (g *Group) isChanging() bool { return g.isChangeProposed() || g.marks.applied.isJoint() }
 
 func (g *Group) isChangeProposed() bool {
@@ -32,29 +33,30 @@ func (g *Group) isChangeProposed() bool {
 	return change.term == Term(g.raft.BasicStatus().GetTerm()) && change.index > g.marks.applied.index
 }
 
-// changeMembers makes the next step towards the voters that are wanted: those that are new become
-// learners; when all of them keep up, one change makes them voters and puts the others out.
+// changeMembers proposes the next step toward the desired membership. New members first become
+// learners. Once they have caught up, one joint change promotes them and removes the old voters.
 func (g *Group) changeMembers() {
 	s := g.marks.applied
 	if g.isChangeProposed() {
 		return
 	}
 	if s.isJoint() {
-		// Raft can leave the joint step by itself, but forgets it while the lead is handed over.
+		// Raft can leave a joint configuration automatically, but drops that proposal during a leadership
+		// transfer.
 		if !mutant.On(mutant.JointLeftToRaft) {
 			g.proposeChange(&pb.ConfChangeV2{})
 		}
 		return
 	}
-	if g.wanted == nil || g.wanted.isMetBy == s.members {
+	if g.desired == nil || g.desired.matchedBy == s.members {
 		return
 	}
-	all := slices.Concat(g.wanted.voters, g.wanted.learners)
-	if slices.Equal(g.wanted.voters, s.voters()) && slices.Equal(g.wanted.learners, s.learners()) {
-		g.wanted.isMetBy = s.members
+	all := slices.Concat(g.desired.voters, g.desired.learners)
+	if slices.Equal(g.desired.voters, s.voters()) && slices.Equal(g.desired.learners, s.learners()) {
+		g.desired.matchedBy = s.members
 		return
 	}
-	if g.isOld(all) {
+	if g.isStaleMembership(all) {
 		return
 	}
 	change := &pb.ConfChangeV2{Transition: pb.ConfChangeTransitionJointExplicit.Enum()}
@@ -73,50 +75,54 @@ func (g *Group) changeMembers() {
 	}
 }
 
-// isOld says that the wish for some members is older than what the group has done: a leader may
-// hear of the metadata later than the one before it.
-func (g *Group) isOld(all []MemberID) bool {
+// isStaleMembership reports whether the desired members predate a change that the Raft group has
+// already made. This happens when a new leader has older metadata than its predecessor.
+func (g *Group) isStaleMembership(all []MemberID) bool {
 	s := g.marks.applied
-	if slices.ContainsFunc(all, func(id MemberID) bool { _, was := s.putOutAt(id); return was }) {
+	if slices.ContainsFunc(all, func(id MemberID) bool { _, was := s.removedAt(id); return was }) {
 		return true
 	}
-	losers := slices.Concat(without(s.voters(), g.wanted.voters), without(s.learners(), all))
+	dropped := slices.Concat(without(s.voters(), g.desired.voters), without(s.learners(), all))
 	return g.o.Succeeds != nil && !mutant.On(mutant.OldWishObeyed) &&
-		slices.ContainsFunc(losers, func(loser MemberID) bool {
-			return !slices.ContainsFunc(all, func(id MemberID) bool { return g.o.Succeeds(id, loser) })
+		slices.ContainsFunc(dropped, func(old MemberID) bool {
+			return !slices.ContainsFunc(all, func(id MemberID) bool { return g.o.Succeeds(id, old) })
 		})
 }
 
-// changeVoters adds to a change the voters that come and go, if the group can go on with them.
+// changeVoters adds promotions and removals to change, provided that the new voters and a majority
+// of the resulting configuration are caught up.
 func (g *Group) changeVoters(change *pb.ConfChangeV2) {
-	voters, wanted := g.marks.applied.voters(), g.wanted.voters
-	coming, going := without(wanted, voters), without(voters, wanted)
-	if countOf(coming, g.keepsUp) < len(coming) && g.o.Succeeds != nil {
-		coming, going = g.swaps(coming, going)
-		wanted = append(without(voters, going), coming...)
+	voters, desired := g.marks.applied.voters(), g.desired.voters
+	adding, removing := without(desired, voters), without(voters, desired)
+	if countOf(adding, g.isCaughtUp) < len(adding) && g.o.Succeeds != nil {
+		adding, removing = g.swaps(adding, removing)
+		desired = append(without(voters, removing), adding...)
 	}
-	isReady := countOf(coming, g.keepsUp) == len(coming) && isMost(wanted, g.keepsUp)
+	isReady := countOf(adding, g.isCaughtUp) == len(adding) && isMajority(desired, g.isCaughtUp)
 	if !isReady && !mutant.On(mutant.VoterBeforeCopy) {
 		return
 	}
-	if slices.Contains(going, g.o.ID) {
-		// Another one puts it out, which is shorter than an election. If there is none, they come first.
-		if g.handOver(without(voters, going)) {
+	if slices.Contains(removing, g.o.ID) {
+		// The leader is being removed. Transferring leadership first is faster than an election. If no
+		// remaining voter can take over, only add the new voters for now.
+		if g.transferToAny(without(voters, removing)) {
 			return
 		}
-		going = nil
+		removing = nil
 	}
-	addChanges(change, pb.ConfChangeAddNode, coming)
-	addChanges(change, pb.ConfChangeRemoveNode, going)
+	addChanges(change, pb.ConfChangeAddNode, adding)
+	addChanges(change, pb.ConfChangeRemoveNode, removing)
 }
 
-// swaps returns those who keep up and take a voter's place, and those voters. They need not wait
-// for another one that comes, and is down.
-func (g *Group) swaps(coming, going []MemberID) (in, out []MemberID) {
-	for _, later := range coming {
-		i := slices.IndexFunc(going, func(earlier MemberID) bool { return g.o.Succeeds(later, earlier) })
-		if i >= 0 && g.keepsUp(later) {
-			in, out = append(in, later), append(out, going[i])
+// swaps returns the caught-up learners that replace a voter, and the voters that they replace.
+// These replacements need not wait for another new member that is down.
+func (g *Group) swaps(adding, removing []MemberID) (in, out []MemberID) {
+	for _, later := range adding {
+		i := slices.IndexFunc(removing, func(earlier MemberID) bool {
+			return g.o.Succeeds(later, earlier)
+		})
+		if i >= 0 && g.isCaughtUp(later) {
+			in, out = append(in, later), append(out, removing[i])
 		}
 	}
 	return in, out
@@ -135,20 +141,21 @@ func addChanges(change *pb.ConfChangeV2, t pb.ConfChangeType, ids []MemberID) {
 	}
 }
 
-// mayGo says whether a member may delete what it has: a change has put it out, and most of those
-// that stay have applied that, durably. Until then a crash may bring back voters that need it. Who
-// is not in yet is not out.
-func (g *Group) mayGo(id MemberID) bool {
+// isRemovalDurable reports whether a member may delete its data: a change has removed it, and a
+// majority of the remaining voters have durably applied that change. Until then a crash could bring
+// back a configuration that needs the member. A member that has not been added yet does not count
+// as removed.
+func (g *Group) isRemovalDurable(id MemberID) bool {
 	s := g.marks.applied
-	at, wasPutOut := s.putOutAt(id)
+	at, wasRemoved := s.removedAt(id)
 	switch {
 	case mutant.On(mutant.StrangerDismissed) && s.index > 0 && !s.has(id),
-		mutant.On(mutant.DismissedEarly) && wasPutOut:
+		mutant.On(mutant.DismissedEarly) && wasRemoved:
 		return true
-	case !wasPutOut || s.isJoint():
+	case !wasRemoved || s.isJoint():
 		return false
 	}
-	return isMost(s.voters(), func(voter MemberID) bool {
+	return isMajority(s.voters(), func(voter MemberID) bool {
 		if voter == g.o.ID {
 			return g.durableCommit >= at
 		}
@@ -156,13 +163,15 @@ func (g *Group) mayGo(id MemberID) bool {
 	})
 }
 
-// without returns those of ids that are not among others.
+// without returns the elements of ids that are not in others.
 func without(ids, others []MemberID) []MemberID {
 	isOther := func(id MemberID) bool { return slices.Contains(others, id) }
 	return slices.DeleteFunc(slices.Clone(ids), isOther)
 }
 
-func isMost(ids []MemberID, is func(MemberID) bool) bool { return 2*countOf(ids, is) > len(ids) }
+func isMajority(ids []MemberID, is func(MemberID) bool) bool {
+	return 2*countOf(ids, is) > len(ids)
+}
 
 func countOf(ids []MemberID, is func(MemberID) bool) (n int) {
 	for _, id := range ids {

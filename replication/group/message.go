@@ -8,69 +8,72 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// Message goes from one member to another.
+// Message is the envelope of everything that members send to each other.
 type Message struct {
 	Version  uint8
 	From, To MemberID
-	// Condition is the sender's.
+	// Condition is the condition of the sender.
 	Condition Condition
-	// Count is how many records the sender's own log has had, durably. No crash lowers it. Seen is the
-	// highest that the sender has heard from the receiver: who has fewer has lost some.
+	// Count is the synced end offset of the sender's Raft log, which no crash lowers. Seen is the
+	// highest Count that the sender has received from the recipient. A recipient with a shorter log
+	// has a stale disk.
 	Count, Seen Offset
 	// Body is one of the types below.
 	Body Body
-	// Loans are those of the memory that its bytes lie in.
+	// Buffers are the pooled buffers that hold the message's batches.
 	Loans []*lent.Loan
 }
 
-// Return is called once, by whoever is through with the message's bytes.
+// Release releases the buffers. The last user of the batches must call it exactly once.
 func (m *Message) Return() {
 	for _, l := range m.Loans {
 		l.Return()
 	}
 }
 
-// Body is what a message says.
+// Body is the payload of a message.
 type Body interface{ isBody() }
 
-// Raft is a message of the library.
+// Raft is a message of the Raft library together with the batches of its entries.
 type Raft struct {
 	*pb.Message
-	// Bytes are those of the entries, one for each.
+	// Batches has one element for each entry.
 	Bytes []MarkBytes
 }
 
-// MarkBytes are the batches that a mark adds: for each of its partitions, by progress.LogKind.
+// MarkBatches holds the batches that a mark covers, indexed by delta and then by progress.LogKind.
 type MarkBytes [][2][]byte
 
-// Hello goes from each member to each other one, whoever leads.
+// Hello is sent by every member to every other member at each heartbeat interval, whether or not
+// there is a leader. It is used to track liveness, applied indexes and clock skew.
 type Hello struct {
-	// Applied is up to where the sender has applied the marks, and would after a crash.
+	// Applied is the sender's applied index, capped at its synced commit index.
 	Applied Index
 	SentAt  clock.UnixMs
-	// AheadMs is by how much the sender's clock is ahead of the receiver's at most; 0 if it does not
-	// know.
+	// AheadMs is an upper bound on how far the sender's clock is ahead of the recipient's, or 0 if
+	// unknown.
 	AheadMs int64
 }
 
-// Dismissal tells a former member that the group needs it no more.
+// RemovalNotice tells a removed member that the Raft group no longer needs it.
 type Dismissal struct{}
 
-// CopyAsk asks the leader up to where to copy.
+// SnapshotRequest asks the leader for the Raft snapshot that a transfer should reach.
 type CopyAsk struct {
 	Serial uint64
 	Term   Term
-	// Committed is where an earlier copy was to go, of which this one may have parts.
+	// Committed is the target index of an earlier pass or transfer, or 0. The sender may already have
+	// batches up to that index, so the snapshot must not be older.
 	Committed Index
 }
 
-// CopyOffer answers it.
+// SnapshotResponse is the response to a SnapshotRequest.
 type CopyOffer struct {
 	Serial uint64
 	State  *State
 }
 
-// PieceAsk asks for the next batches of a partition.
+// ChunkRequest asks for the next batches of a partition during a snapshot transfer.
 type PieceAsk struct {
 	Serial    uint64
 	Term      Term
@@ -78,19 +81,20 @@ type PieceAsk struct {
 	From, To  Ends
 }
 
-// Piece answers it: with batches of one log, or with the snapshot if there are no more.
+// Chunk is the response to a ChunkRequest. It holds batches of one log, or the producer snapshot if
+// no batches remain.
 type Piece struct {
 	Serial   uint64
 	Kind     progress.LogKind
 	Batches  []byte
 	Snapshot Snapshot
-	// Logs are the source's, by progress.LogKind, as they were after it had read.
+	// Logs describes the source's logs after the read, indexed by progress.LogKind.
 	Logs [2]SourceLog
 }
 
-// SourceLog says what a log has dropped.
+// SourceLog describes which data a log on the source has deleted or compacted.
 type SourceLog struct {
-	// First is where the batch begins in which the log does, at Start.
+	// Start is the log start offset, and First is the base offset of the batch that contains it.
 	First, Start Offset
 	GapsBelow    Offset
 	Rewrites     int64
@@ -100,17 +104,17 @@ type SourceLog struct {
 // write and before its first vote, and only to peers of the kind PeerCurrent.
 type LastEntryRequest struct {
 	Nonce uint64
-	// Last is the sender's last mark if it may have lost some, and otherwise math.MaxInt64.
+	// Last is the sender's last index if it may have lost entries, and otherwise math.MaxInt64.
 	Last Index
 }
 
-// LastEntryResponse is the response to it.
+// LastEntryResponse is the response to a LastEntryRequest.
 type LastEntryResponse struct {
 	Nonce uint64
 	Last  EntryID
 	// LeaderTerm is the term in which the sender is Raft's leader, or 0.
 	LeaderTerm Term
-	// Voters are those that decide on the next entry, according to the sender's log.
+	// Voters are the voters whose majority must store the next entry, according to the sender's log.
 	Voters []MemberID
 }
 

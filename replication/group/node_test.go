@@ -17,38 +17,38 @@ import (
 )
 
 const (
-	visible = progress.Visible
-	staging = progress.Staging
+	partitionLog = progress.Visible
+	staging      = progress.Staging
 
 	partitionCount = 2
 )
 
-// node is one machine of the simulation: a disk that can lose power, the real logs and group commit,
-// and a member over replicas that are small models of partitions.
+// node is one simulated machine. It runs a real member, logs and group commit on a disk that can
+// lose power. Its replicas are small models of partitions.
 type node struct {
-	*Group // nil while it is down
+	*Group // nil while the node is down
 	w      *world
 	id     MemberID
 	first  []MemberID
 
 	fs        *vfs.Crash
 	disk      *vfs.Faulty
-	left      *vfs.Crash // what a power cut has left, from the moment of the cut
+	crashed   *vfs.Crash // the disk after a power failure that world.must has yet to handle
 	committer *log.Committer
 	parts     []*replica
 
-	isGone     bool // for good
+	isGone     bool // permanently down
 	isFull     bool
 	wasFlipped bool
 	offline    [partitionCount]bool
-	clockMs    clock.UnixMs      // by how much its clock is off
-	epoch      batch.LeaderEpoch // in which its partitions lead, or 0
-	checked    Index             // up to where its marks were compared
+	clockMs    clock.UnixMs      // clock skew
+	epoch      batch.LeaderEpoch // the epoch in which the partitions lead, or 0
+	checked    Index             // the last index verified by checkMarks
 }
 
-// open starts the process.
+// open starts the node from its disk.
 func (n *node) open() error {
-	n.disk, n.left, n.epoch, n.parts, n.checked = vfs.NewFaulty(n.fs), nil, 0, nil, 0
+	n.disk, n.crashed, n.epoch, n.parts, n.checked = vfs.NewFaulty(n.fs), nil, 0, nil, 0
 	if err := errors.Join(n.fs.MkdirAll("/d", 0o755), n.fs.SyncDir("/")); err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (n *node) open() error {
 	}
 	for _, name := range j.Logs() {
 		if _, err := n.fs.Stat("/d/" + name); err != nil {
-			continue // A test has taken it away.
+			continue // The test has deleted this log.
 		}
 		if err := log.Replay("/d/"+name, log.Options{FS: n.disk, Journal: j, Name: name}); err != nil {
 			return err
@@ -88,19 +88,19 @@ func (n *node) open() error {
 	}
 	n.Group, err = Open(Options{
 		ID: n.id, First: n.first, Dir: "/d/group", Log: o, Committer: n.committer, Host: n, Transport: n.w,
-		Now: func() clock.UnixMs { return n.w.nowMs + n.clockMs }, Logger: n.w.logger, Succeeds: n.w.succeeds,
+		Now: func() clock.UnixMs { return n.w.nowMs + n.clockMs }, Logger: n.w.logger, Succeeds: n.w.replaces,
 		MarkBytes: n.w.markBytes, MessageBytes: 4 << 10, ReserveBytes: 16 << 10, BacklogBytes: 32 << 10,
 		Prefers: n.w.prefers, PeerKind: n.w.peerKind,
 	})
-	if err == nil && n.w.wanted != nil {
-		err = n.Want(n.w.wanted)
+	if err == nil && n.w.desired != nil {
+		err = n.Want(n.w.desired)
 	}
-	n.fill(n.isFull)
+	n.setFull(n.isFull)
 	return err
 }
 
-// fill lets the partitions' logs find no more room, or some again.
-func (n *node) fill(full bool) {
+// setFull sets whether the partitions' logs fail to allocate disk space.
+func (n *node) setFull(full bool) {
 	n.isFull = full
 	if n.disk.Clear(); full {
 		n.disk.Add(vfs.Fault{Op: vfs.OpAllocate, Glob: "/d/p*/*.log", Err: vfs.ErrNoSpace})
@@ -109,11 +109,12 @@ func (n *node) fill(full bool) {
 
 func (n *node) isUp() bool { return n.Group != nil && !n.isGone }
 
-// advance lets the member do what it can, with so many commits.
+// advance runs the member until it is idle, with at most the given number of group commits (-1 for
+// no limit).
 func (n *node) advance(commits int) error {
 	for ; ; commits-- {
 		wantsCommit, err := n.Advance()
-		if err != nil || n.left != nil {
+		if err != nil || n.crashed != nil {
 			return err
 		}
 		n.w.checkMarks(n)
@@ -157,38 +158,39 @@ func (n *node) Resign() { n.epoch = 0 }
 
 // Follow implements Host.
 func (n *node) Follow() error {
-	if !n.w.isCalm && n.w.rng.IntN(3) == 0 {
+	if !n.w.noFaults && n.w.rng.IntN(3) == 0 {
 		return ErrBusy
 	}
 	return nil
 }
 
-// replica is a partition whose staging log puts keys and cancels them. A cleaning drops a key with its
-// cancel, so a log of which the front was not cleaned and the rest was has keys too many.
+// replica models a partition whose staging log adds and cancels keys. Cleaning removes a key
+// together with its cancellation, so a log that combines an uncleaned prefix with a cleaned suffix
+// has extra keys.
 type replica struct {
 	n       *node
 	id      PartitionID
 	logs    [2]*log.Log
 	members [2]*log.Member
 
-	committed Ends
-	proven    Ends
-	isBlank   bool
-	// These are nil, or what happens meanwhile.
+	committed    Ends
+	snapshotEnds Ends
+	isBlank      bool
+	// onAppend and onPosition are optional hooks that run inside Append and Position.
 	onAppend, onPosition func()
 }
 
 // item is the value of a record.
 type item struct {
-	key    uint64 // of the staging log: put; or cancelled, if it is below the offset's own
+	key    uint64 // in the staging log, adds the key if equal to offset and cancels it otherwise
 	offset uint64
-	other  Offset // where the other log ended
+	other  Offset // end offset of the other log at the time of the append
 }
 
 func (r *replica) path(name string) string { return fmt.Sprintf("/d/p%d%s", r.id, name) }
 
 func (r *replica) open(o log.Options) (err error) {
-	for kind, name := range [2]string{visible: "v", staging: "s"} {
+	for kind, name := range [2]string{partitionLog: "v", staging: "s"} {
 		o.Name = r.path(name)[len("/d/"):]
 		if r.logs[kind], err = log.Open(r.path(name), o); err != nil {
 			return err
@@ -196,20 +198,20 @@ func (r *replica) open(o log.Options) (err error) {
 		r.members[kind] = r.n.committer.Join(r.logs[kind], func(Offset) {})
 	}
 	s, err := r.Snapshot()
-	r.proven, r.committed = s.Ends, s.Ends
+	r.snapshotEnds, r.committed = s.Ends, s.Ends
 	r.isBlank = !s.Ends.Covers(Ends{droppedBelow(r.logs[0]), droppedBelow(r.logs[1])})
 	return err
 }
 
 func (r *replica) Log(kind progress.LogKind) *log.Log { return r.logs[kind] }
-func (r *replica) Proven() Ends                       { return r.proven }
+func (r *replica) Proven() Ends                       { return r.snapshotEnds }
 func (r *replica) IsBlank() bool                      { return r.isBlank }
 
 func (r *replica) Position() Position {
 	if r.onPosition != nil {
 		r.onPosition()
 	}
-	return Position{Ends: endsOf(r), Bounds: fmt.Sprint(r.logs[visible].End() / 16)}
+	return Position{Ends: endsOf(r), Bounds: fmt.Sprint(r.logs[partitionLog].End() / 16)}
 }
 
 func (r *replica) Append(kind progress.LogKind, batches []byte, gapsBelow Offset) error {
@@ -222,7 +224,7 @@ func (r *replica) Append(kind progress.LogKind, batches []byte, gapsBelow Offset
 
 func (r *replica) Cut(to Ends) error {
 	if !to.Covers(r.committed) && !r.n.w.isUnchecked {
-		r.n.w.fail("member %d cuts partition %d to %d, and %d is committed", r.n.id, r.id, to, r.committed)
+		r.n.w.fail("member %d truncates partition %d to %d, but %d is committed", r.n.id, r.id, to, r.committed)
 	}
 	return errors.Join(r.logs[0].Truncate(to[0]), r.logs[1].Truncate(to[1]))
 }
@@ -236,8 +238,8 @@ func (r *replica) Commit(at Position) error {
 	if r.isBlank || r.committed.Covers(at.Ends) || r.n.w.isUnchecked {
 		return nil
 	}
-	if want := fmt.Sprint(at.Ends[visible] / 16); at.Bounds != want {
-		r.n.w.fail("member %d hears of the bounds %q at %d", r.n.id, at.Bounds, at.Ends)
+	if want := fmt.Sprint(at.Ends[partitionLog] / 16); at.Bounds != want {
+		r.n.w.fail("member %d got the wrong bounds %q at %d", r.n.id, at.Bounds, at.Ends)
 	}
 	if err := r.n.w.checkCommit(r, at.Ends); err != nil {
 		return err
@@ -257,7 +259,7 @@ func (r *replica) Snapshot() (s Snapshot, err error) {
 }
 
 func (r *replica) Reset(kind progress.LogKind, start Offset) error {
-	r.isBlank, r.proven, r.committed = true, Ends{}, Ends{}
+	r.isBlank, r.snapshotEnds, r.committed = true, Ends{}, Ends{}
 	r.n.w.totals["logs emptied"]++
 	if err := errors.Join(r.n.disk.RemoveAll(r.path("snapshot")), r.n.disk.SyncDir("/d")); err != nil {
 		return err
@@ -272,11 +274,11 @@ func (r *replica) Restore(snapshot []byte) error {
 		}
 	}
 	s, err := r.Snapshot()
-	r.isBlank, r.proven, r.committed = err != nil, s.Ends, s.Ends
+	r.isBlank, r.snapshotEnds, r.committed = err != nil, s.Ends, s.Ends
 	return err
 }
 
-// produce appends a record of a leader: to the staging log a key, or the cancel of an earlier one.
+// produce appends a record on the leader. A staging record adds a key or cancels an earlier one.
 func (r *replica) produce(kind progress.LogKind, bytes int) error {
 	l := r.logs[kind]
 	key := uint64(l.End())
@@ -306,14 +308,14 @@ func itemOf(b batch.Batch) item {
 	return item{key: key, offset: uint64(b.BaseOffset()), other: Offset(other)}
 }
 
-// applyTo puts or cancels.
+// applyTo adds or cancels the item's key.
 func (i item) applyTo(keys map[uint64]bool) {
 	if delete(keys, i.key); i.key == i.offset {
 		keys[i.key] = true
 	}
 }
 
-// keys returns those that are put and not cancelled, by what is committed of its own log.
+// keys returns the live keys according to the committed part of the local staging log.
 func (r *replica) keys() (map[uint64]bool, error) {
 	keys, l := map[uint64]bool{}, r.logs[staging]
 	return keys, l.Batches(l.Start(), r.committed[staging], func(b batch.Batch) error {
@@ -324,7 +326,7 @@ func (r *replica) keys() (map[uint64]bool, error) {
 	})
 }
 
-// drop is retention and a cleaning, behind a snapshot.
+// drop writes a producer snapshot, then applies retention and cleans the staging log.
 func (r *replica) drop() error {
 	if r.isBlank || r.n.Status().Condition >= Copying {
 		return nil
@@ -332,10 +334,10 @@ func (r *replica) drop() error {
 	if err := r.n.disk.WriteFileAtomic(r.path("snapshot"), fmt.Append(nil, r.committed[0], r.committed[1])); err != nil {
 		return err
 	}
-	r.proven = r.committed
+	r.snapshotEnds = r.committed
 	keys, err := r.keys()
-	start := max(0, r.committed[visible]-Offset(r.n.w.rng.IntN(20)))
-	if err = errors.Join(err, r.logs[visible].AdvanceStart(start), r.logs[staging].Checkpoint()); err != nil {
+	start := max(0, r.committed[partitionLog]-Offset(r.n.w.rng.IntN(20)))
+	if err = errors.Join(err, r.logs[partitionLog].AdvanceStart(start), r.logs[staging].Checkpoint()); err != nil {
 		return err
 	}
 	keys = maps.Clone(keys)

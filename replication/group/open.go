@@ -11,14 +11,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// ErrOtherMember means that a folder has the group's log of another member.
-var ErrOtherMember = errors.New("the disk is another member's")
+// ErrOtherMember means that the directory holds the Raft log of another member.
+var ErrOtherMember = errors.New("the disk belongs to another member")
 
-// Open recovers a member, or makes one. The host's partitions are open, and follow. The first
-// Advance cuts their logs to the newest mark, and tells them what is committed.
+// Open recovers a member from its Raft log, or creates one. The host's partitions must already be
+// open as followers. The first Advance truncates their logs to the last mark and tells them the
+// committed offsets.
 //
-// A member whose Raft log is corrupt cannot be opened, except with Options.SurvivesCorruptLog. One
-// that has lost bytes of its partitions is opened, and is Damaged.
+// Open fails on a corrupt Raft log unless Options.SurvivesCorruptLog is set. If partition data is
+// missing, Open succeeds and the member is Corrupt.
 func Open(o Options) (*Group, error) {
 	o.ensureDefaults()
 	if err := o.validate(); err != nil {
@@ -31,40 +32,40 @@ func Open(o Options) (*Group, error) {
 }
 
 func openIntact(o Options) (*Group, error) {
-	// Before there is a folder, by which a single node's disk would pass for a member's.
+	// Check before creating the directory, which would make a single node's disk look like a member's.
 	if _, err := o.Log.FS.Stat(o.Dir); errors.Is(err, fs.ErrNotExist) {
-		if err := checkFirst(&o); err != nil {
-			return nil, fmt.Errorf("make the group in %s: %w", o.Dir, err)
+		if err := checkNewMember(&o); err != nil {
+			return nil, fmt.Errorf("create the replica group in %s: %w", o.Dir, err)
 		}
 	}
 	return open(o, (*Group).recover)
 }
 
-// open opens the Raft log, and lets load fill the member from it.
+// open opens the Raft log and calls load to initialize the member from it.
 func open(o Options, load func(g *Group) error) (*Group, error) {
 	g := &Group{o: o, peers: map[MemberID]*peer{}, replicas: newReplicaWork()}
-	g.marks.windowRoom, g.tiebreak.from = g.windowRoom, silenceTicks
-	g.intake.wake = make(chan struct{}, 1)
-	g.intake.mu.grown = map[PartitionID]struct{}{}
-	own, err := openOwnLog(&o, g.Flushed)
+	g.marks.sendBudget, g.tiebreak.from = g.sendBudget, silenceTicks
+	g.mailbox.wake = make(chan struct{}, 1)
+	g.mailbox.mu.appended = map[PartitionID]struct{}{}
+	own, err := openRaftLog(&o, g.Flushed)
 	if err != nil {
 		return nil, err
 	}
-	g.own = own
+	g.raftLog = own
 	if err = load(g); err == nil {
 		err = g.loadTornWrite()
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open the group in %s: %w", o.Dir, err), own.close())
+		return nil, errors.Join(fmt.Errorf("open the replica group in %s: %w", o.Dir, err), own.close())
 	}
-	g.awaitWitnesses()
+	g.initBarrier()
 	g.publish()
-	g.intake.nudge()
+	g.mailbox.signal()
 	return g, nil
 }
 
 func (g *Group) recover() error {
-	f, err := g.own.read()
+	f, err := g.raftLog.read()
 	if err != nil {
 		return err
 	}
@@ -72,46 +73,47 @@ func (g *Group) recover() error {
 		return g.create()
 	}
 	if f.member != g.o.ID {
-		return fmt.Errorf("%w: it has member %d, and this is %d; start it as that, or with an empty disk",
+		return fmt.Errorf("%w: it holds member %d, but this is member %d; start the broker with its "+
+			"original identity or with an empty disk",
 			ErrOtherMember, f.member, g.o.ID)
 	}
 	l := &g.marks
-	l.beginWith(f.base)
+	l.resetTo(f.base)
 	for _, m := range f.marks {
 		l.add(m)
 	}
 	l.term, l.vote, g.durableVote = f.term, f.vote, f.previousVote
-	g.witnesses.expectsStrangers = true
-	g.tiebreak.lacksBytes = f.lost == Damaged && f.copying > 0
+	g.barrier.awaitsUnknown = true
+	g.tiebreak.lacksBatches = f.fault == Damaged && f.copying > 0
 	if !mutant.On(mutant.CommitVolatile) {
 		l.commit = max(l.commit, f.commit)
 	}
-	g.copying, g.whole = f.copying, l.last()
+	g.copying, g.durable = f.copying, l.last()
 	for _, c := range f.counts {
 		g.peers[c.id] = &peer{count: c.count}
 	}
-	// A tiebreaker's logs may end where its marks say, and hold other records.
-	if f.lost == Damaged && !g.tiebreak.lacksBytes &&
+	// A former tiebreaker stays corrupt: its logs may have the right end offsets but other records.
+	if f.fault == Damaged && !g.tiebreak.lacksBatches &&
 		(g.o.IsVerified && !mutant.On(mutant.VerdictKept) || mutant.On(mutant.VerdictDropped)) {
-		f.lost, g.owesHeader = Fit, true
+		f.fault, g.needsHeader = Fit, true
 	}
-	if f.lost != Fit {
-		g.lose(f.lost, errors.New("an earlier start has found it so"))
-	} else if g.copying == 0 { // A copy has put bytes behind the marks, and taken others from them.
-		if err := g.checkReplicas(max(f.whole, f.base.index)); err != nil {
+	if f.fault != Fit {
+		g.setFault(f.fault, errors.New("detected by a previous run"))
+	} else if g.copying == 0 { // During a snapshot transfer the logs do not match the marks.
+		if err := g.checkReplicas(max(f.durable, f.base.index)); err != nil {
 			return err
 		}
 	}
 	g.durableCommit = min(l.commit, f.commit)
 	g.openedAt = g.durableCommit
-	g.replicas.tellAll(l.applied)
+	g.replicas.queueAllCommits(l.applied)
 	return g.restartRaft()
 }
 
-// create writes the first record.
+// create initializes a new member and writes the first record of its Raft log.
 func (g *Group) create() error {
-	first := firstState(g.o.First)
-	if err := checkFirst(&g.o); err != nil {
+	first := initialSnapshot(g.o.First)
+	if err := checkNewMember(&g.o); err != nil {
 		return err
 	}
 	if g.o.AdoptsAt != 0 {
@@ -119,24 +121,25 @@ func (g *Group) create() error {
 		for _, id := range g.o.Host.Partitions() {
 			first.positions[id] = g.o.Host.Replica(id).Position()
 		}
-		g.replicas.tellAll(first)
+		g.replicas.queueAllCommits(first)
 	}
-	g.marks.beginWith(first)
-	g.marks.term, g.durableVote.term, g.whole = first.term(), first.term(), first.index
+	g.marks.resetTo(first)
+	g.marks.term, g.durableVote.term, g.durable = first.term(), first.term(), first.index
 	r := g.newRecord()
 	r.base = first
 	if err := g.writeAhead(r); err != nil {
 		return err
 	}
-	if err := g.judge(g.own.keepReserve()); err != nil {
+	if err := g.handleError(g.raftLog.ensureReserve()); err != nil {
 		return err
 	}
 	return g.restartRaft()
 }
 
-// checkFirst refuses records that no mark names: they would be cut. Those that are adopted must be
-// older than the group.
-func checkFirst(o *Options) error {
+// checkNewMember fails if the partitions of a new member already have records, because no mark
+// covers them and they would be truncated. With Options.AdoptsAt, records of earlier epochs are
+// allowed.
+func checkNewMember(o *Options) error {
 	for _, id := range o.Host.Partitions() {
 		r := o.Host.Replica(id)
 		for _, kind := range kinds {
@@ -144,59 +147,61 @@ func checkFirst(o *Options) error {
 				o.AdoptsAt != 0 && int64(r.Log(kind).LastEpoch()) < int64(o.AdoptsAt) {
 				continue
 			}
-			return fmt.Errorf("%w: partition %d has records, and the group's log is missing; start with an"+
-				" empty disk, as a new member", log.ErrCorrupt, id)
+			return fmt.Errorf("%w: partition %d has records but the Raft log is missing; start with an "+
+				"empty disk to rejoin as a new member", log.ErrCorrupt, id)
 		}
 	}
 	return nil
 }
 
-// checkReplicas holds the marks against the logs.
+// checkReplicas compares the marks with the partitions' logs at startup.
 //
-// A power cut may keep any part of a commit that was not finished: bytes without a mark, which are
-// cut, and marks without their bytes, which are dropped. Corruption of a finished commit looks the
-// same, so dropped marks are recorded as a torn write. What is missing of the marks up to whole was
-// certainly there, and others may count on it.
-func (g *Group) checkReplicas(whole Index) error {
+// A power failure can preserve any part of an unfinished group commit. Batches without a mark are
+// truncated, and marks without their batches are dropped. Corruption of a finished commit looks the
+// same, so dropped marks are recorded as a torn write. Marks up to durable are known to have been
+// synced and may have been acknowledged, so missing batches there mean corruption.
+func (g *Group) checkReplicas(durable Index) error {
 	l := &g.marks
-	keep, lack := g.lastWhole()
-	if lack != nil && keep < whole && !mutant.On(mutant.RotTakenForTail) {
-		g.lose(Damaged, lack)
+	keep, missing := g.lastComplete()
+	if missing != nil && keep < durable && !mutant.On(mutant.RotTakenForTail) {
+		g.setFault(Damaged, missing)
 		return nil
 	}
 	if keep = max(keep, l.base.index); keep < l.last() && !mutant.On(mutant.StartKeepsMarks) {
-		if err := markTornBytes(g.o.Log.FS, g.o.Dir, l.idOf(l.last())); err != nil {
+		if err := markTornBatches(g.o.Log.FS, g.o.Dir, l.idOf(l.last())); err != nil {
 			return err
 		}
-		g.o.Logger.Info("dropping marks whose bytes a crash has torn",
+		g.o.Logger.Info("dropping Raft entries whose batches were torn by a crash",
 			zap.Uint64("from", uint64(keep+1)), zap.Uint64("to", uint64(l.last())))
-		l.cut(keep)
-		// They must be gone for good before other bytes come in the place of theirs.
-		g.whole, l.commit, g.owesHeader = keep, min(l.commit, keep), true
+		l.truncate(keep)
+		// The truncation must be durable before other batches are written at the same offsets.
+		g.durable, l.commit, g.needsHeader = keep, min(l.commit, keep), true
 	}
 	if err := g.raiseCommit(); err != nil {
-		g.lose(Damaged, err)
+		g.setFault(Damaged, err)
 		return nil
 	}
 	if !mutant.On(mutant.StartKeepsTail) {
-		g.replicas.cutAll = true
+		g.replicas.truncateAll = true
 	}
 	return nil
 }
 
-// lastWhole returns the newest mark up to which the logs have all bytes, and what the next lacks.
-func (g *Group) lastWhole() (Index, error) {
+// lastComplete returns the last index up to which the logs have all batches. If that is not the end
+// of the Raft log, the error describes the missing data.
+func (g *Group) lastComplete() (Index, error) {
 	l := &g.marks
 	lacks := func(id PartitionID, want Ends, term Term) error {
 		r := g.o.Host.Replica(id)
 		switch {
-		case g.isLeftOut(id):
+		case g.isSkipped(id):
 		case r == nil:
-			return fmt.Errorf("partition %d is not there", id)
+			return fmt.Errorf("partition %d is missing", id)
 		case r.IsBlank():
 			return fmt.Errorf("partition %d has lost its producer snapshot", id)
 		case !endsOf(r).Covers(want):
-			return fmt.Errorf("the logs of partition %d end at %d, and did at %d", id, endsOf(r), want)
+			return fmt.Errorf("the logs of partition %d end at %d, expected at least %d", id, endsOf(r),
+				want)
 		case hasLaterEpoch(r, want, term) && !mutant.On(mutant.WrongEpochLearned):
 			return fmt.Errorf("a batch of partition %d below %d has a corrupt leader epoch", id, want)
 		}
@@ -208,8 +213,8 @@ func (g *Group) lastWhole() (Index, error) {
 		}
 	}
 	for _, m := range l.list {
-		for i := range m.steps {
-			if err := lacks(m.steps[i].partition, m.steps[i].to, m.term()); err != nil {
+		for i := range m.deltas {
+			if err := lacks(m.deltas[i].partition, m.deltas[i].to, m.term()); err != nil {
 				return m.index() - 1, err
 			}
 		}
@@ -217,8 +222,9 @@ func (g *Group) lastWhole() (Index, error) {
 	return l.last(), nil
 }
 
-// hasLaterEpoch says whether a log has an epoch after a term below the ends of a mark of that term.
-// A start learns the newest epochs from the batches, and no CRC covers that field.
+// hasLaterEpoch reports whether a batch below ends has a leader epoch above term, the term of the
+// mark that covers it. Startup reads the latest epochs from the batches, and no CRC covers that
+// field.
 func hasLaterEpoch(r Replica, ends Ends, term Term) bool {
 	for _, kind := range kinds {
 		if l := r.Log(kind); l != nil && ends[kind] > l.Start() &&
@@ -229,32 +235,33 @@ func hasLaterEpoch(r Replica, ends Ends, term Term) bool {
 	return false
 }
 
-// raiseCommit believes the replicas' snapshots. The commit index is not synced when it moves, so a
-// power cut may take it back to before what a replica has dropped bytes for. As a leader this
-// member could then neither send those marks nor offer a copy that goes beyond them.
+// raiseCommit advances the commit index to cover the producer snapshots, which contain only
+// committed data. The commit index is synced lazily, so a power failure can reset it below data
+// that a replica has already dropped. As leader, this member could then neither send those marks
+// nor offer a snapshot that covers them.
 func (g *Group) raiseCommit() error {
 	l := &g.marks
-	proven := map[PartitionID]Ends{}
+	snapshotEnds := map[PartitionID]Ends{}
 	for _, id := range g.o.Host.Partitions() {
 		if r := g.o.Host.Replica(id); r != nil && !l.base.positions[id].Ends.Covers(r.Proven()) {
-			proven[id] = r.Proven()
+			snapshotEnds[id] = r.Proven()
 		}
 	}
 	for _, m := range l.list {
-		for i := range m.steps {
-			s := &m.steps[i]
-			if ends, ok := proven[s.partition]; !ok || !s.to.Covers(ends) {
+		for i := range m.deltas {
+			s := &m.deltas[i]
+			if ends, ok := snapshotEnds[s.partition]; !ok || !s.to.Covers(ends) {
 				continue
 			}
-			delete(proven, s.partition)
+			delete(snapshotEnds, s.partition)
 			if !mutant.On(mutant.ProofIgnored) {
 				l.commit = max(l.commit, m.index())
 			}
 		}
 	}
-	for id, ends := range proven {
-		return fmt.Errorf("partition %d has heard of commits up to %d, of which the group's log knows"+
-			" nothing", id, ends)
+	for id, ends := range snapshotEnds {
+		return fmt.Errorf(
+			"the producer snapshot of partition %d covers offsets up to %d, beyond the Raft log", id, ends)
 	}
 	return nil
 }

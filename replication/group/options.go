@@ -13,33 +13,35 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// Times, in ticks. A tick is meant to be 100 ms.
+// Durations in ticks. A tick is nominally 100 ms.
 const (
-	// electionTicks is how long a follower waits for its leader, at least; twice that at most.
+	// electionTicks is the minimum election timeout. Raft randomizes it up to twice this value.
 	electionTicks = 10
-	// heartbeatTicks is the time between heartbeats, and between greetings.
+	// heartbeatTicks is the interval of Raft heartbeats and of Hello messages.
 	heartbeatTicks = 2
-	// witnessTicks is how long a start waits for a word of all other members.
-	witnessTicks = electionTicks
-	// silenceTicks is after how long a member that was not heard counts as away.
+	// barrierTicks is how long a starting member waits for a message from every peer.
+	barrierTicks = electionTicks
+	// silenceTicks is how long a peer counts as alive after its last message.
 	silenceTicks = 2 * electionTicks
-	// reluctanceTicks is how long a member that had better not lead waits for another one to.
-	reluctanceTicks = 5 * electionTicks
-	// stallTicks is how long a leader may have marks of which none gets committed.
+	// campaignDelayTicks is how long a member that should avoid leadership waits for another leader.
+	campaignDelayTicks = 5 * electionTicks
+	// stallTicks is how long a leader may fail to commit outstanding marks before it resigns.
 	stallTicks = 10 * electionTicks
-	// abstentionTicks is how long a leader that never came to be in charge lets the others stand.
-	abstentionTicks = 3 * reluctanceTicks
-	// handOverTicks is the time between two hand-overs. Raft takes no mark in the first half of it.
-	handOverTicks = 2 * electionTicks
-	// patienceTicksMax bounds the time after which a question for a copy is repeated.
-	patienceTicksMax = 4 * electionTicks
-	// LagTicks is how long a member that had the newest mark counts as in sync.
+	// abstentionTicks is how long a leader that could not commit in its term refrains from
+	// campaigning.
+	abstentionTicks = 3 * campaignDelayTicks
+	// transferTicks is the minimum interval between leadership transfers. Raft drops proposals for up
+	// to half of it.
+	transferTicks = 2 * electionTicks
+	// fetchTimeoutTicksMax caps the retry backoff of requests in a snapshot transfer.
+	fetchTimeoutTicksMax = 4 * electionTicks
+	// LagTicks is how long a follower stays in the ISR after it was last caught up.
 	LagTicks = 30 * electionTicks
-	// heirTicks is how long each heir of a leader that is known to be gone has, before the next.
-	heirTicks = 3
-	// returnTicks is how long the preferred member must have been fit to get the lead back.
-	returnTicks = 2 * electionTicks
-	// fullTicks is how long a disk counts as full after it has refused something.
+	// staggerTicks is the delay between the early campaigns of successive voters.
+	staggerTicks = 3
+	// preferredTicks is how long the preferred leader must be healthy before it regains leadership.
+	preferredTicks = 2 * electionTicks
+	// fullTicks is how long a disk counts as full after a write has failed for lack of space.
 	fullTicks = 10 * electionTicks
 	// unreadableTicks is how long a member avoids leadership after a read has failed.
 	unreadableTicks = 3 * electionTicks
@@ -48,61 +50,64 @@ const (
 // tick counts the calls of Tick.
 type tick int64
 
-// Options configure one member of a group. A zero number means its default.
+// Options configures one member of a Raft group. Zero sizes select the defaults.
 type Options struct {
-	// IsVerified says that all batches of the host's logs have just been read and found intact. Open
-	// then clears a stored verdict Damaged, if the logs also have all that the marks name.
+	// IsVerified means that all batches in the host's logs have just been read and found intact. Open
+	// then clears a stored Corrupt condition, provided that the logs cover all marks.
 	IsVerified bool
-	// ID is this member's. A folder that has nothing of a group needs one that was never used.
+	// ID identifies this member. A member with an empty Dir needs an ID that has never been used.
 	ID MemberID
-	// First are the voters with which the group is made, the same on each of them. Who joins later
-	// has none. They count only if the folder has nothing of a group.
+	// InitialVoters are the voters of a new Raft group, and must be the same on each of them. The list
+	// is empty for a member that joins later, and is ignored if Dir already has a Raft log.
 	First []MemberID
 
-	// AdoptsAt, if not 0, lets the only first voter take what its partitions have for committed, and
-	// is the term that the group begins with: above all their epochs.
+	// AdoptsAt, if not 0, makes a sole initial voter treat the existing records of its partitions as
+	// committed. It is the first term, and must exceed all leader epochs in those partitions.
 	AdoptsAt Term
-	// Prefers says that the order of Want is that in which the voters are to lead.
+	// PreferLeaders makes the order of the voters in SetMembership the order of leader preference.
 	Prefers bool
 	// PrepareTransfer, if not nil, is called at each tick when leadership is about to return to the
 	// preferred member. The transfer waits until it returns true. It must not block.
 	PrepareTransfer func(term Term) (isReady bool)
-	// Succeeds, if not nil, says whether one member is there in the place of another. Nobody loses a
-	// place or a vote then but to such a one: a wish that asks for it is from before that member came.
+	// Replaces, if not nil, reports whether one member is the replacement of another. A member is then
+	// removed or demoted only in favor of its replacement. A desired membership that drops it
+	// otherwise must predate that member, and is ignored.
 	Succeeds func(later, earlier MemberID) bool
-	// SurvivesCorruptLog lets Open replace a corrupt Raft log by one that says Outdated. The journal
-	// must hold no entries of that log, which is so until this process has opened it.
+	// SurvivesCorruptLog lets Open replace a corrupt Raft log with a new one marked StaleDisk. The
+	// commit journal must hold no entries of that log, which is true until this process first opens
+	// it.
 	SurvivesCorruptLog bool
-	// HasBadSector says that a read in Dir keeps failing. A read error then counts as corruption.
+	// HasBadSector means that a read in Dir keeps failing. A read error then counts as corruption.
 	HasBadSector bool
-	// PeerKind, if not nil, says whether a member can be asked for its last entry. By default all can.
+	// PeerKind, if not nil, reports whether a peer supports LastEntryRequest. By default all peers do.
 	PeerKind func(id MemberID) PeerKind
 	// CheckPosition, if not nil, validates a position with bounds that a peer has sent.
 	CheckPosition func(at Position) error
-	// IsQuiet leaves it to another group of the node to tell of a wrong clock.
+	// MuteClockLog suppresses log lines about clock skew, which another local Raft group reports.
 	IsQuiet bool
-	// Dir is the folder of the group's own log, and Log its options: with a journal and buffers.
+	// Dir is the directory of the Raft log. Log holds its options, and must set Journal and Buffers.
 	Dir string
 	Log log.Options
-	// Stalls says whether the disk hangs. It may be nil.
+	// Stalls detects a hung disk. It may be nil.
 	Stalls *vfs.StallTimer
-	// Committer is the group commit of the own log, and of those of the replicas.
+	// Committer runs the group commit that syncs both the Raft log and the partitions' logs.
 	Committer *log.Committer
 
 	Host      Host
 	Transport Transport
-	// Now is the time of day. It is compared with that of the others, and decides nothing else.
+	// Now returns the wall-clock time. It is used only to detect clock skew between members.
 	Now    func() clock.UnixMs
 	Logger *zap.Logger
 
-	// BacklogBytes is how much may be appended and not committed before producers wait. 32 MiB.
+	// BacklogBytes is the amount of uncommitted data at which producers block. The default is 32 MiB.
 	BacklogBytes int64
-	// MarkBytes is how much of marks is kept for members that lag; who needs older ones gets a copy.
-	// 16 MiB.
+	// MarkBytes limits the size of the marks retained for lagging members. A member that needs older
+	// marks gets a snapshot transfer. The default is 16 MiB.
 	MarkBytes int
-	// MessageBytes is how many bytes of logs go into one message; one mark or batch at least. 4 MiB.
+	// MessageBytes limits the batches in one message, which always fits at least one mark or batch.
+	// The default is 4 MiB.
 	MessageBytes int
-	// ReserveBytes is the space that is kept for votes and marks on a full disk. 4 MiB.
+	// ReserveBytes is the space reserved for votes and marks on a full disk. The default is 4 MiB.
 	ReserveBytes int
 }
 
@@ -121,18 +126,21 @@ func (o *Options) ensureDefaults() {
 func (o *Options) validate() error {
 	switch {
 	case o.Host == nil || o.Transport == nil || o.Committer == nil || o.Now == nil:
-		return errors.New("group: Host, Transport, Committer and Now must all be set")
+		return errors.New("raftgroup: Host, Transport, Committer and Now must all be set")
 	case o.Log.Journal == nil || o.Log.Buffers == nil:
-		return errors.New("group: a member needs the commit journal; use an fsync mode but periodic")
+		return errors.New(
+			"raftgroup: a member needs the commit journal; use an fsync mode other than periodic")
 	case o.ID == 0 || slices.Contains(o.First, 0):
-		return errors.New("group: 0 is no member's id; use a positive number that was never used")
+		return errors.New(
+			"raftgroup: 0 is not a valid member ID; use a positive number that was never used")
 	case len(o.First) > 0 && !slices.Contains(o.First, o.ID):
-		return fmt.Errorf("group: member %d is none of the first ones, %v; who joins later names none",
+		return fmt.Errorf("raftgroup: member %d is not among the initial voters %v; leave them empty "+
+			"to join an existing group",
 			o.ID, o.First)
 	case o.AdoptsAt != 0 && len(o.First) != 1:
-		return errors.New("group: only a group of one can adopt logs: nobody else has them")
+		return errors.New("raftgroup: only a sole initial voter can adopt existing logs")
 	case len(o.First) > votersMax:
-		return fmt.Errorf("group: there are %d first members; use %d at most", len(o.First), votersMax)
+		return fmt.Errorf("raftgroup: %d initial voters exceed the limit of %d", len(o.First), votersMax)
 	}
 	return nil
 }

@@ -9,37 +9,37 @@ import (
 )
 
 const (
-	// peersMax bounds the other members of which something is known. Beyond it, those are forgotten
-	// that are no members by the marks that are applied.
+	// peersMax limits the tracked peers. At the limit, peers outside the applied configuration are
+	// evicted.
 	peersMax = 2 * MembersMax
 
-	// clockOffMaxMs is by how much two clocks may differ.
-	clockOffMaxMs = 500
-	// clockSamples is how many greetings are remembered: one that was slow says little.
+	// clockSkewMaxMs is the tolerated difference between two clocks.
+	clockSkewMaxMs = 500
+	// clockSamples is the number of skew samples kept per peer, because a delayed Hello is inaccurate.
 	clockSamples = 4
 )
 
-// peer is what a member knows of another one.
+// peer is the local view of another member.
 type peer struct {
-	heardUntil  tick // it counts as here
-	copiesUntil tick // it counts as copying from this member
-	inSyncUntil tick // by a leader's count
-	unfitAt     tick // when a leader has last found that it could not take over
-	condition   Condition
-	count       Offset // the highest Message.Count
-	applied     Index
-	// askedFor and askedFrom are of its last PieceAsk.
-	askedFor  PartitionID
-	askedFrom Ends
+	aliveUntil   tick // the peer counts as alive until this tick
+	copyingUntil tick // its snapshot transfer counts as active until this tick
+	inSyncUntil  tick // it stays in the ISR until this tick
+	ineligibleAt tick // when the leader last found it unable to take over
+	condition    Condition
+	count        Offset // the highest Message.Count
+	applied      Index
+	// chunkPartition and chunkFrom identify the peer's last ChunkRequest.
+	chunkPartition PartitionID
+	chunkFrom      Ends
 
-	// ahead are bounds of how far this member's clock is ahead of the peer's: a greeting arrives after
-	// it was sent. theirAheadMs is the same the other way, as the peer has found it. So a delay can
-	// hide a difference, and never feign one.
+	// ahead holds samples of the local receive time minus the peer's send time. Each is an upper bound
+	// on how far the local clock is ahead. theirAheadMs is the peer's bound for the opposite
+	// direction. Network delay can therefore hide skew but never cause a false alarm.
 	ahead        []int64
 	theirAheadMs int64
 }
 
-func (p *peer) isHere(now tick) bool { return now < p.heardUntil }
+func (p *peer) isAlive(now tick) bool { return now < p.aliveUntil }
 
 func (p *peer) aheadMs() int64 {
 	if len(p.ahead) == 0 {
@@ -63,9 +63,9 @@ func (g *Group) peer(id MemberID) *peer {
 	return g.peers[id]
 }
 
-// greet sends a Hello to all members. One that is out does so until it is told.
-func (g *Group) greet() {
-	if g.health.lost == Out {
+// sendHellos sends a Hello to every peer. A removed member continues until it gets a RemovalNotice.
+func (g *Group) sendHellos() {
+	if g.health.fault == Out {
 		return
 	}
 	for _, id := range g.marks.applied.all() {
@@ -78,45 +78,46 @@ func (g *Group) greet() {
 	}
 }
 
-func (g *Group) takeHello(from MemberID, h *Hello) {
+func (g *Group) handleHello(from MemberID, h *Hello) {
 	p := g.peer(from)
 	p.applied, p.theirAheadMs = max(p.applied, h.Applied), h.AheadMs
 	p.ahead = appendBounded(p.ahead, int64(g.o.Now()-h.SentAt), clockSamples)
-	if g.mayGo(from) {
+	if g.isRemovalDurable(from) {
 		g.send(from, &Dismissal{})
 	}
 	g.askBeforeFirstVote(from)
 }
 
-// clockVerdict is what a member thinks of its clock.
+// clockVerdict is the result of comparing the local clock with those of the peers.
 type clockVerdict uint8
 
 const (
-	clockRight clockVerdict = iota
-	// clockDisputed differs from the others' clocks, but no majority is on one side of it. It is the
-	// median, which is the best guess.
+	clockOK clockVerdict = iota
+	// clockDisputed means that the clock differs from the others, but no majority is ahead of it or
+	// behind it. It is the median, and therefore the best available estimate.
 	clockDisputed
-	clockOff
+	clockSkewed
 )
 
-// judgeClock compares the time of day with that of the voters that are here. A fast clock delivers
-// early, and a slow one makes the delays early that it has counted, once another member leads.
-func (g *Group) judgeClock() {
-	here, faster, slower := 0, 0, 0
+// checkClock compares the wall clock with those of the live voters. A leader with a fast clock
+// delivers scheduled records early. A leader with a slow clock computes due times that are too
+// early for its successor.
+func (g *Group) checkClock() {
+	alive, faster, slower := 0, 0, 0
 	for _, id := range g.marks.applied.voters() {
-		if p := g.peers[id]; p != nil && p.isHere(g.now) && len(p.ahead) > 0 {
-			if here++; p.aheadMs() < -clockOffMaxMs {
+		if p := g.peers[id]; p != nil && p.isAlive(g.now) && len(p.ahead) > 0 {
+			if alive++; p.aheadMs() < -clockSkewMaxMs {
 				faster++
-			} else if p.theirAheadMs < -clockOffMaxMs {
+			} else if p.theirAheadMs < -clockSkewMaxMs {
 				slower++
 			}
 		}
 	}
-	verdict := clockRight
+	verdict := clockOK
 	switch {
-	case 2*(faster+slower) <= here || mutant.On(mutant.ClockUnjudged):
-	case 2*max(faster, slower) > here+1:
-		verdict = clockOff
+	case 2*(faster+slower) <= alive || mutant.On(mutant.ClockUnjudged):
+	case 2*max(faster, slower) > alive+1:
+		verdict = clockSkewed
 	default:
 		verdict = clockDisputed
 	}
@@ -126,15 +127,15 @@ func (g *Group) judgeClock() {
 	if g.health.clock = verdict; g.o.IsQuiet {
 		return
 	}
-	bound := zap.Int("bound_ms", clockOffMaxMs)
+	bound := zap.Int("bound_ms", clockSkewMaxMs)
 	switch verdict {
-	case clockOff:
-		g.o.Logger.Error("this member's clock differs from most others': it decides no due times,"+
-			" delivers nothing and hands over; set the clock", bound)
+	case clockSkewed:
+		g.o.Logger.Error("clock skew: this member's clock differs from the majority; it stops "+
+			"scheduling and delivering records and transfers leadership; correct the clock", bound)
 	case clockDisputed:
-		g.o.Logger.Warn("the clocks of the members disagree, and no majority outvotes this one; it may"+
-			" lead, and records may be delivered early or late: set the clocks", bound)
+		g.o.Logger.Warn("clock skew: the members' clocks disagree and no majority outvotes this "+
+			"member; it may lead, and records may be delivered early or late; correct the clocks", bound)
 	default:
-		g.o.Logger.Info("this member's clock agrees with the others' again")
+		g.o.Logger.Info("clock skew resolved: this member's clock agrees with its peers again")
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// Histories that are too rare for the simulation: under steady load, or with faults that last.
+// These tests cover scenarios that the random simulation rarely reaches: steady load and
+// long-lasting faults.
 
 // keepBusy lets a leader append during each of its syncs, so that Raft always has something ready.
 func (w *world) keepBusy(leader *node, syncs int) {
@@ -39,55 +40,56 @@ func TestABusyGroupForgetsMarks(t *testing.T) {
 		}
 		w.keepBusy(w.elect(1), 1000)
 		for _, n := range w.up() {
-			if n.marks.size > 4*w.markBytes || n.own.Start() == 0 {
-				w.fail("member %d keeps %d bytes of marks, from offset %d on", n.id, n.marks.size, n.own.Start())
+			if n.marks.size > 4*w.markBytes || n.raftLog.Start() == 0 {
+				w.fail("member %d keeps %d bytes of marks, from offset %d on", n.id, n.marks.size, n.raftLog.Start())
 			}
 		}
 	})
 }
 
 func TestABusyLeaderGivesACopy(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.lag(leader)
 		missed := leader.Status().Last
 		if w.keepBusy(leader, 2000); n.Status().Applied < missed {
-			w.fail("it has mark %d, and had missed %d", n.Status().Applied, missed)
+			w.fail("the follower has applied %d, want at least %d", n.Status().Applied, missed)
 		}
 	})
 }
 
-// copySlowly lets each piece of a copy take so many ticks, until something is so.
-func (w *world) copySlowly(ticks int, isSo func() bool) {
+// copySlowly delays each chunk of a snapshot transfer by the given ticks, until cond holds.
+func (w *world) copySlowly(ticks int, cond func() bool) {
 	now, arriving := 0, map[int][]*Message{}
-	w.loses = func(m *Message) bool {
-		_, isPiece := m.Body.(*Piece)
-		if isPiece {
+	w.drops = func(m *Message) bool {
+		_, isChunk := m.Body.(*Piece)
+		if isChunk {
 			arriving[now+ticks] = append(arriving[now+ticks], m)
 		}
-		return isPiece
+		return isChunk
 	}
-	for ; !isSo(); now++ {
+	for ; !cond(); now++ {
 		for _, m := range arriving[now] {
 			w.node(m.To).Receive(m)
 		}
-		if w.pass(1); now > 3000 {
-			w.fail("the copy does not end")
+		if w.runTicks(1); now > 3000 {
+			w.fail("the snapshot transfer did not finish")
 		}
 	}
 }
 
-// TestACopyOverASlowLink: each piece comes when it has been asked for again.
+// TestSnapshotOverSlowLink delivers each chunk only after its request has been retried.
 func TestACopyOverASlowLink(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.lag(leader)
 		w.copySlowly(electionTicks+1, func() bool { return n.Status().Applied == leader.Status().Applied })
 		w.checkKeys(n)
 	})
 }
 
-// TestALongCopyThatTheMajorityNeeds: the leader commits nothing meanwhile, and has to stay.
+// TestLongSnapshotNeededForQuorum checks that the leader stays although it cannot commit during the
+// transfer.
 func TestALongCopyThatTheMajorityNeeds(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		w.isolate(3)
 		for range 600 {
 			w.must(leader, leader.parts[0].produce(staging, 500))
@@ -100,20 +102,22 @@ func TestALongCopyThatTheMajorityNeeds(t *testing.T) {
 	})
 }
 
-// TestMostDisksAreFull: the leader has marks that they cannot take, and the best claim.
+// TestMajorityOfDisksFull checks that a leader emerges although the best log has marks that the
+// others cannot store.
 func TestMostDisksAreFull(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
-		w.node(2).fill(true)
-		w.node(3).fill(true)
+	withLeader(t, 3, func(w *world, leader *node) {
+		w.node(2).setFull(true)
+		w.node(3).setFull(true)
 		w.write(leader, 200)
-		w.pass(stallTicks + 2)
+		w.runTicks(stallTicks + 2)
 		w.until("a member leads", func() bool { return w.leader() != nil })
 	})
 }
 
-// TestADamagedMemberDoesNotCopy: its leader would put off compactions until it is replaced.
+// TestCorruptMemberFetchesNoSnapshot guards against a leader that postpones compaction until the
+// member is replaced.
 func TestADamagedMemberDoesNotCopy(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.node(3)
 		w.cutPower(n, 0)
 		w.must(n, n.fs.RemoveAll("/d/p0s"))
@@ -121,28 +125,30 @@ func TestADamagedMemberDoesNotCopy(t *testing.T) {
 		w.drop(leader)
 		w.must(n, n.open())
 		leader.o.MarkBytes = 4 << 10
-		w.pass(2 * silenceTicks)
+		w.runTicks(2 * silenceTicks)
 		for range 2 * silenceTicks {
-			if w.pass(1); leader.Status().IsSource {
-				w.fail("the leader takes itself for a source")
+			if w.runTicks(1); leader.Status().IsSource {
+				w.fail("the leader reports a snapshot transfer")
 			}
 		}
 	})
 }
 
-// TestAnHeirThatHearsNothing: Raft takes no marks while the lead is being handed over.
+// TestUnreachableTransferee checks that commits resume, although Raft drops proposals during a
+// leadership transfer.
 func TestAnHeirThatHearsNothing(t *testing.T) {
-	led(t, 3, func(w *world, _ *node) {
-		w.loses = func(m *Message) bool { return m.From == 1 && m.To == 2 }
+	withLeader(t, 3, func(w *world, _ *node) {
+		w.drops = func(m *Message) bool { return m.From == 1 && m.To == 2 }
 		w.want(2, 3)
-		w.pass(1)
-		w.mustMove(3)
+		w.runTicks(1)
+		w.mustCommit(3)
 	})
 }
 
-// TestAPowerCutWithinAReset leaves an empty log one behind its old end, here just where the source's gaps end.
+// TestPowerCutDuringReset leaves an empty log that starts one offset after its old end, which is
+// exactly where the source's compaction gaps end.
 func TestAPowerCutWithinAReset(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		n, source := w.node(3), leader.parts[0].logs[staging]
 		stage := func(records int) {
 			for range records {
@@ -151,43 +157,44 @@ func TestAPowerCutWithinAReset(t *testing.T) {
 			}
 		}
 		stage(60)
-		w.pass(4)
+		w.runTicks(4)
 		w.isolate(3)
 		stage(1)
 		w.must(leader, source.Roll())
 		stage(1)
 		w.drop(leader)
 		n.disk.Add(vfs.Fault{Op: vfs.OpSyncDir, Before: func(string) {
-			if l := n.parts[0].logs[staging]; n.left == nil && l.Start() == source.GapsBelow() && l.End() == l.Start() {
-				n.left = n.fs.Crash(0, w.rng)
+			if l := n.parts[0].logs[staging]; n.crashed == nil && l.Start() == source.GapsBelow() && l.End() == l.Start() {
+				n.crashed = n.fs.Crash(0, w.rng)
 			}
 		}})
-		w.loses = nil
-		w.until("the power goes", func() bool { return !n.isUp() })
+		w.drops = nil
+		w.until("the power fails", func() bool { return !n.isUp() })
 		w.must(n, n.open())
-		w.mustMove(3)
+		w.mustCommit(3)
 	})
 }
 
-// TestAnErrorOfAdvanceIsFinal: it may come between two calls of Raft, which panics when it is asked again.
+// TestAnErrorOfAdvanceIsFinal checks that a failed member stops using Raft, which can panic after
+// an interrupted step.
 func TestAnErrorOfAdvanceIsFinal(t *testing.T) {
 	inWorld(t, 1, 3, func(w *world) {
 		leader := w.elect(1)
-		w.mustMove(1, 2, 3)
+		w.mustCommit(1, 2, 3)
 		leader.Receive(&Message{Version: formatVersion + 1, From: 2, To: 1, Body: &Hello{}})
 		for range 2 {
 			w.produce(leader, 4)
 			if _, err := leader.Advance(); !errors.Is(err, ErrFormat) {
-				w.fail("a member that has failed says %v", err)
+				w.fail("Advance on a failed member returned %v", err)
 			}
 		}
 	})
 }
 
-// TestASlowFollowerAnswersInBetween: each of its appends takes a tick, as those do that make a log's files. A leader
-// that hears nothing for an election's time gives up.
+// TestSlowFollowerRespondsBetweenAppends makes each append take a tick, as when it creates a log's
+// files. The leader would step down after an election timeout without responses.
 func TestASlowFollowerAnswersInBetween(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		for range 3 * electionTicks {
 			w.produce(leader, 1)
 			w.must(leader, leader.advance(-1))
@@ -197,52 +204,53 @@ func TestASlowFollowerAnswersInBetween(t *testing.T) {
 		for _, m := range sent {
 			w.deliver(m)
 		}
-		appends, answers, silence := 0, 0, 0
+		appends, responses, silence := 0, 0, 0
 		slow.parts[0].onAppend = func() {
-			if slow.Tick(); len(w.network) > answers {
-				answers, silence = len(w.network), 0
+			if slow.Tick(); len(w.network) > responses {
+				responses, silence = len(w.network), 0
 			}
 			if appends, silence = appends+1, silence+1; silence >= electionTicks/2 {
-				w.fail("it has been silent for %d ticks", silence)
+				w.fail("the follower was silent for %d ticks", silence)
 			}
 		}
 		if w.must(slow, slow.advance(-1)); appends != 3*electionTicks {
-			w.fail("it has taken %d marks", appends)
+			w.fail("the follower appended %d marks", appends)
 		}
 	})
 }
 
-// TestNoMarkOfAPartitionThatJustBroke: it has forgotten what its bounds have to say, and the turn has taken its
-// input already.
+// TestNoMarkAfterCorruptionReport reports corruption after the mailbox was drained. The partition's
+// bounds are no longer valid, so they must not be proposed.
 func TestNoMarkOfAPartitionThatJustBroke(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
-		before := w.book[0].ends
+	withLeader(t, 3, func(w *world, leader *node) {
+		before := w.model[0].ends
 		leader.parts[0].onPosition = func() { leader.Report(log.ErrCorrupt) }
 		w.produce(leader, 4)
 		w.until("another member leads", func() bool { return w.leader() != nil && w.leader() != leader })
-		if w.book[0].ends != before {
-			w.fail("partition 0 is committed up to %d, and was up to %d", w.book[0].ends, before)
+		if w.model[0].ends != before {
+			w.fail("partition 0 is committed up to %d, and was up to %d", w.model[0].ends, before)
 		}
-		w.mustMove(2, 3)
+		w.mustCommit(2, 3)
 	})
 }
 
-// TestALogThatACrashLeftWithinABatch: the source's start has since come to lie there, too, and it sends the
-// whole batch.
+// TestLogStartsInsideBatchAfterCrash checks that such a log is reset. The source's start offset is
+// in the same batch, and the source sends the whole batch.
 func TestALogThatACrashLeftWithinABatch(t *testing.T) {
-	led(t, 3, func(w *world, _ *node) {
+	withLeader(t, 3, func(w *world, _ *node) {
 		n := w.node(2)
-		r, f, piece := n.parts[0], &fetch{begun: map[logName]int64{}}, &Piece{}
-		w.must(n, r.Reset(visible, 101))
-		piece.Logs[visible] = SourceLog{First: 100, Start: 102}
-		_, err := f.emptyWhatCannotGoOn(0, r, piece)
-		if w.must(n, err); r.logs[visible].End() != 100 {
-			w.fail("the log ends at %d, where the source's first batch does not begin", r.logs[visible].End())
+		r, f, chunk := n.parts[0], &fetch{resetLogs: map[logName]int64{}}, &Piece{}
+		w.must(n, r.Reset(partitionLog, 101))
+		chunk.Logs[partitionLog] = SourceLog{First: 100, Start: 102}
+		_, err := f.resetStaleLogs(0, r, chunk)
+		if w.must(n, err); r.logs[partitionLog].End() != 100 {
+			w.fail("the log ends at %d, not at the base offset of the source's first batch", r.logs[partitionLog].End())
 		}
 	})
 }
 
-// TestALeaderProbesAFollowerThatHasLostMarks: in this history the two repeated an append and its rejection without end.
+// TestALeaderProbesAFollowerThatHasLostMarks runs a seed that can provoke an endless loop of
+// appends and rejections.
 func TestALeaderProbesAFollowerThatHasLostMarks(t *testing.T) {
 	simulate(t, 12423117365212246528)
 }

@@ -7,33 +7,34 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// record is one write to the group's own log. Each has all of the header, so a power cut cannot
-// keep a mark and lose the vote or the commit index that went with it.
+// record is one write to the Raft log. Every record has the full header, so a power failure cannot
+// preserve a mark and lose the vote or commit index written with it.
 type record struct {
 	header
-	// keep drops the marks behind it. entries follow it.
+	// keep truncates all marks after this index. entries start at keep+1.
 	keep    Index
 	entries []*pb.Entry
-	// base, if there is one, stands for the marks up to its index.
+	// base, if not nil, replaces the marks up to its index.
 	base *State
 }
 
-// header is what a member must remember beside its marks. The newest one counts.
+// header is Raft's hard state plus the member's other persistent state. The last header in the log
+// is the valid one.
 type header struct {
 	member MemberID
 	term   Term
 	vote   MemberID
 	commit Index
-	// whole is up to where the marks were durable with their bytes before this record was written.
-	whole Index
-	// copying is the index up to which a copy is under way, 0 if none is.
+	// durable is the last index whose mark and batches were synced before this record was written.
+	durable Index
+	// copying is the target index of the snapshot transfer in progress, or 0.
 	copying Index
-	// lost is Damaged or Outdated, or Fit.
-	lost   Condition
+	// fault is Corrupt, StaleDisk or Healthy.
+	fault  Condition
 	counts []memberCount
 }
 
-// memberCount is the highest Message.Count that a member has told.
+// memberCount is the highest Message.Count received from a peer.
 type memberCount struct {
 	id    MemberID
 	count Offset
@@ -42,7 +43,7 @@ type memberCount struct {
 func (r *record) appendTo(p []byte) []byte {
 	p = append(p, formatVersion, kindRecord)
 	p = appendNumbers(p, uint64(r.member), uint64(r.term), uint64(r.vote), uint64(r.commit),
-		uint64(r.whole), uint64(r.copying), uint64(r.lost), uint64(len(r.counts)))
+		uint64(r.durable), uint64(r.copying), uint64(r.fault), uint64(len(r.counts)))
 	for _, c := range r.counts {
 		p = appendNumbers(p, uint64(c.id), uint64(c.count))
 	}
@@ -56,7 +57,7 @@ func (r *record) appendTo(p []byte) []byte {
 	return r.base.appendTo(append(p, 1))
 }
 
-// decodeRecord reads what appendTo wrote. It keeps nothing of p.
+// decodeRecord decodes the output of appendTo. The result does not alias p.
 func decodeRecord(p []byte) (*record, error) {
 	d, err := beginReading(p, kindRecord)
 	if err != nil {
@@ -64,8 +65,8 @@ func decodeRecord(p []byte) (*record, error) {
 	}
 	r := &record{header: header{
 		member: MemberID(d.number()), term: Term(d.number()), vote: MemberID(d.number()),
-		commit: Index(d.number()), whole: Index(d.number()), copying: Index(d.number()),
-		lost: Condition(d.Unsigned(uint64(Outdated))),
+		commit: Index(d.number()), durable: Index(d.number()), copying: Index(d.number()),
+		fault: Condition(d.Unsigned(uint64(Outdated))),
 	}}
 	for range d.count() {
 		r.counts = append(r.counts, memberCount{MemberID(d.number()), d.offset()})
@@ -79,10 +80,10 @@ func decodeRecord(p []byte) (*record, error) {
 		})
 	}
 	if d.Unsigned(1) == 1 {
-		r.base = readState(d)
+		r.base = readSnapshot(d)
 	}
 	if !d.IsDone() {
-		return nil, fmt.Errorf("%w: a record is broken", ErrFormat)
+		return nil, fmt.Errorf("%w: malformed Raft log record", ErrFormat)
 	}
 	return r, nil
 }

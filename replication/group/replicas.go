@@ -5,93 +5,97 @@ import (
 	"fmt"
 )
 
-// replicaWork is what is still to be done to the partitions. Each part may meet a want of something
-// and is tried again, in this order.
+// replicaWork is the work needed to bring the partitions in line with the Raft log. It is done in
+// the order of the fields, and each step is retried after a transient error.
 type replicaWork struct {
-	// follow: they have resigned, and still know what was not committed.
+	// follow is set if the partitions have resigned but still hold uncommitted state.
 	follow bool
-	// cut are those whose logs may have bytes behind the newest mark; cutAll says it of all.
-	cut    map[PartitionID]struct{}
-	cutAll bool
-	// untold are the commits that they have not heard of.
-	untold map[PartitionID]Position
+	// truncate holds the partitions that may have batches after the last mark. truncateAll stands for
+	// all partitions.
+	truncate    map[PartitionID]struct{}
+	truncateAll bool
+	// commits holds the committed positions that have not been passed to Replica.Commit yet.
+	commits map[PartitionID]Position
 }
 
 func newReplicaWork() replicaWork {
-	return replicaWork{cut: map[PartitionID]struct{}{}, untold: map[PartitionID]Position{}}
+	return replicaWork{truncate: map[PartitionID]struct{}{}, commits: map[PartitionID]Position{}}
 }
 
-// tell notes the commit of a mark, which has come to a state.
-func (w *replicaWork) tell(m *mark, s *State) {
-	for i := range m.steps {
-		w.untold[m.steps[i].partition] = s.positions[m.steps[i].partition]
+// queueCommit queues a commit for each partition in m. s is the snapshot after m was applied.
+func (w *replicaWork) queueCommit(m *mark, s *State) {
+	for i := range m.deltas {
+		w.commits[m.deltas[i].partition] = s.positions[m.deltas[i].partition]
 	}
 }
 
-func (w *replicaWork) tellAll(s *State) {
+func (w *replicaWork) queueAllCommits(s *State) {
 	for id, at := range s.positions {
-		w.untold[id] = at
+		w.commits[id] = at
 	}
 }
 
-// areCut says that all logs end where the newest mark says.
-func (w *replicaWork) areCut() bool { return !w.follow && !w.cutAll && len(w.cut) == 0 }
+// areTruncated reports whether all logs end at the last mark.
+func (w *replicaWork) areTruncated() bool {
+	return !w.follow && !w.truncateAll && len(w.truncate) == 0
+}
 
-// tendReplicas does what it can of that.
-func (g *Group) tendReplicas() error {
+// reconcileReplicas does as much of the queued replicaWork as is possible now.
+func (g *Group) reconcileReplicas() error {
 	w := &g.replicas
 	if w.follow {
 		if err := g.o.Host.Follow(); err != nil {
-			return g.judge(err)
+			return g.handleError(err)
 		}
 		w.follow = false
 	}
-	// Marks go before their bytes: one that a crash brought back would find others in their place.
-	if g.health.lost != Fit || g.owesHeader {
+	// The truncation of marks must be durable first. Otherwise a crash could bring back a mark whose
+	// offsets hold different batches.
+	if g.health.fault != Fit || g.needsHeader {
 		return nil
 	}
-	if w.cutAll {
+	if w.truncateAll {
 		for _, id := range g.o.Host.Partitions() {
-			w.cut[id] = struct{}{}
+			w.truncate[id] = struct{}{}
 		}
-		w.cutAll = false
+		w.truncateAll = false
 	}
-	for _, id := range sortedKeys(w.cut) {
-		if r := g.o.Host.Replica(id); r != nil && !g.isLeftOut(id) {
+	for _, id := range sortedKeys(w.truncate) {
+		if r := g.o.Host.Replica(id); r != nil && !g.isSkipped(id) {
 			if err := r.Cut(g.marks.newest[id].Ends); err != nil {
-				return g.judge(err)
+				return g.handleError(err)
 			}
 		}
-		delete(w.cut, id)
+		delete(w.truncate, id)
 	}
-	return g.tellReplicas()
+	return g.commitReplicas()
 }
 
-// tellReplicas tells the partitions what is committed.
-func (g *Group) tellReplicas() error {
+// commitReplicas passes the queued commits to the partitions.
+func (g *Group) commitReplicas() error {
 	w := &g.replicas
-	if w.follow || g.condition() >= Copying || len(w.untold) == 0 {
+	if w.follow || g.condition() >= Copying || len(w.commits) == 0 {
 		return nil
 	}
-	for _, id := range sortedKeys(w.untold) {
+	for _, id := range sortedKeys(w.commits) {
 		r, err := g.replica(id)
 		if err == nil {
-			err = r.Commit(w.untold[id])
+			err = r.Commit(w.commits[id])
 		}
-		if err == nil || g.isLeftOut(id) {
-			delete(w.untold, id)
-		} else if err := g.judge(err); err != nil {
+		if err == nil || g.isSkipped(id) {
+			delete(w.commits, id)
+		} else if err := g.handleError(err); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// errNoReplica passes: the node hears of a new partition by another way than the group does.
-var errNoReplica = errors.New("the partition is not here yet")
+// errNoReplica is transient: a mark can arrive before the metadata that creates its partition.
+var errNoReplica = errors.New("the partition does not exist on this broker yet")
 
-// errDeletedThere passes, too: the leader has heard of a deletion that this node will hear of.
-var errDeletedThere = fmt.Errorf("%w, or is deleted", errNoReplica)
+// errDeletedOnLeader is transient: the leader has applied a deletion before this broker has.
+var errDeletedOnLeader = fmt.Errorf("%w, or was deleted on the leader", errNoReplica)
 
 func (g *Group) replica(id PartitionID) (Replica, error) {
 	r := g.o.Host.Replica(id)

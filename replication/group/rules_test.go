@@ -13,16 +13,18 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// Each test here is one history that a rule of DESIGN.md is for.
+// Each test in this file runs a scenario that one of the safety rules in DESIGN.md protects
+// against.
 
-// led runs a history among so many members, of which the first leads and all have some records.
-func led(t *testing.T, members int, history func(w *world, leader *node)) {
+// withLeader runs a scenario in a Raft group in which member 1 leads and all members have some
+// records.
+func withLeader(t *testing.T, members int, scenario func(w *world, leader *node)) {
 	t.Helper()
 	inWorld(t, 1, members, func(w *world) {
 		leader := w.elect(1)
 		w.write(leader, 8)
-		w.pass(2 * heartbeatTicks)
-		history(w, leader)
+		w.runTicks(2 * heartbeatTicks)
+		scenario(w, leader)
 	})
 }
 
@@ -32,15 +34,16 @@ func (w *world) restart(n *node) {
 	w.must(n, n.open())
 }
 
-// mustSayOnce demands one line above the level info of a member, with some words in it.
-func (w *world) mustSayOnce(id MemberID, words string) {
+// mustLogOnce checks that a member has logged exactly one line that contains words, as a warning or
+// error.
+func (w *world) mustLogOnce(id MemberID, words string) {
 	lines := w.logs.FilterField(zap.Uint64("member", uint64(id))).FilterMessageSnippet(words)
 	if lines.Len() != 1 || lines.All()[0].Level < zap.WarnLevel {
-		w.fail("member %d says %q in %d lines", id, words, lines.Len())
+		w.fail("member %d logged %q %d times, want one warning or error", id, words, lines.Len())
 	}
 }
 
-// mustNotLead lets a member be the heir and the only one that is asked, for long.
+// mustNotLead repeatedly tries to transfer leadership to n, and fails if n becomes the leader.
 func (w *world) mustNotLead(n *node) {
 	for range 2 * electionTicks {
 		if l := w.leader(); l == n {
@@ -48,7 +51,7 @@ func (w *world) mustNotLead(n *node) {
 		} else if l != nil {
 			l.HandOver(n.id)
 		}
-		w.pass(2)
+		w.runTicks(2)
 	}
 }
 
@@ -58,170 +61,172 @@ func (w *world) mustBe(n *node, c Condition) {
 	}
 }
 
-// lostIf loses the library's messages of a type that pass.
-func lostIf(t pb.MessageType, pass func(m *Message) bool) func(m *Message) bool {
+// dropIf returns a filter that drops the Raft messages of type t for which matches returns true.
+func dropIf(t pb.MessageType, matches func(m *Message) bool) func(m *Message) bool {
 	return func(m *Message) bool {
 		r, ok := m.Body.(*Raft)
-		return ok && r.GetType() == t && pass(m)
+		return ok && r.GetType() == t && matches(m)
 	}
 }
 
 func TestAStartCutsToTheNewestMark(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		w.produce(leader, 4)
 		w.must(leader, flush(leader.parts[0]))
 		w.restart(leader)
 		w.elect(1)
-		w.mustMove(1, 2, 3)
+		w.mustCommit(1, 2, 3)
 	})
 }
 
 func TestAStartDropsMarksWithoutBytes(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		w.isolate(1)
 		w.produce(leader, 4)
 		w.must(leader, leader.advance(0))
 		last := leader.Status().Last
-		_, err := leader.own.Flush()
+		_, err := leader.raftLog.Flush()
 		w.must(leader, err)
 		w.restart(leader)
 		if s := leader.Status(); s.Last != last-1 || s.Condition >= Copying {
-			w.fail("of %d marks there are %d", last, s.Last)
+			w.fail("the last index was %d before the restart and is %d after it", last, s.Last)
 		}
-		w.loses = nil
+		w.drops = nil
 		w.elect(1)
-		w.mustMove(1, 2, 3)
+		w.mustCommit(1, 2, 3)
 	})
 }
 
-// TestRotIsNoTornTail: 1 and 2 have marks that 3 has not. 2 loses their bytes, and 1 is down. To go on
-// without those marks would lose what was acknowledged.
+// TestCorruptionIsNotATornTail commits marks on members 1 and 2 only. Member 2 then loses their
+// batches while member 1 is down. Continuing without those marks would lose acknowledged records.
 func TestRotIsNoTornTail(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
-		rotten := w.node(2)
+	withLeader(t, 3, func(w *world, leader *node) {
+		corrupted := w.node(2)
 		w.isolate(3)
 		w.write(leader, 12)
-		w.pass(1)
+		w.runTicks(1)
 		w.cutPower(leader, 0)
-		w.cutPower(rotten, 0)
-		w.must(rotten, rotten.fs.RemoveAll("/d/p0s"))
-		w.must(rotten, rotten.open())
-		w.loses = nil
-		w.pass(2 * reluctanceTicks)
-		w.mustBe(rotten, Damaged)
-		w.mustSayOnce(2, "disk is damaged")
+		w.cutPower(corrupted, 0)
+		w.must(corrupted, corrupted.fs.RemoveAll("/d/p0s"))
+		w.must(corrupted, corrupted.open())
+		w.drops = nil
+		w.runTicks(2 * campaignDelayTicks)
+		w.mustBe(corrupted, Damaged)
+		w.mustLogOnce(2, "data is corrupt")
 		if l := w.leader(); l != nil {
 			w.fail("member %d leads", l.id)
 		}
 		w.must(leader, leader.open())
-		w.mustMove(1, 3)
-		w.mustNotLead(rotten)
+		w.mustCommit(1, 3)
+		w.mustNotLead(corrupted)
 		if lost := w.leader().Status().Lost; !slices.Equal(lost, []MemberID{2}) {
-			w.fail("to be replaced are %v", lost)
+			w.fail("Status.Lost is %v", lost)
 		}
 		w.want(1, 3, w.add(nil).id)
-		w.until("2 is out", func() bool { return rotten.Status().Condition == Out })
-		w.mustMove(1, 3, 4)
+		w.until("2 is removed", func() bool { return corrupted.Status().Condition == Out })
+		w.mustCommit(1, 3, 4)
 	})
 }
 
-// TestADamagedMemberVotes: it is needed for the majority once the leader is dead, so its time must pass.
+// TestCorruptMemberVotes checks that a corrupt member times out a dead leader, because the quorum
+// needs its vote.
 func TestADamagedMemberVotes(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
-		damaged := w.node(2)
-		w.cutPower(damaged, 0)
-		w.must(damaged, errors.Join(damaged.fs.RemoveAll("/d/p0s"), damaged.open()))
-		w.pass(electionTicks)
+	withLeader(t, 3, func(w *world, leader *node) {
+		corrupted := w.node(2)
+		w.cutPower(corrupted, 0)
+		w.must(corrupted, errors.Join(corrupted.fs.RemoveAll("/d/p0s"), corrupted.open()))
+		w.runTicks(electionTicks)
 		w.cutPower(leader, 0)
 		w.until("3 is elected", func() bool { return w.node(3).Status().Leader == 3 })
 	})
 }
 
-// TestMembersOutliveAStart: all lose power after a change, and the one that was put out has gone. By the
-// old voters, two of the three that are left would be no majority.
+// TestMembershipSurvivesRestart restarts all members after two voters were replaced. The two
+// members that stay up would not be a quorum of the old configuration.
 func TestMembersOutliveAStart(t *testing.T) {
-	led(t, 3, func(w *world, _ *node) {
+	withLeader(t, 3, func(w *world, _ *node) {
 		w.want(1, w.add(nil).id, w.add(nil).id)
-		w.until("2 and 3 are out", func() bool {
+		w.until("2 and 3 are removed", func() bool {
 			return w.node(2).Status().Condition == Out && w.node(3).Status().Condition == Out
 		})
 		w.node(2).isGone, w.node(3).isGone = true, true
-		w.pass(1)
-		for _, id := range w.wanted {
+		w.runTicks(1)
+		for _, id := range w.desired {
 			w.restart(w.node(id))
 		}
 		w.node(5).isGone = true
-		w.mustMove(1, 4)
+		w.mustCommit(1, 4)
 	})
 }
 
-// TestASnapshotProvesACommit: the leader has dropped bytes for a commit that its start does not know of.
-// The only other member that is there needs a copy that goes beyond them.
+// TestProducerSnapshotRaisesCommit restarts a leader that has dropped data beyond its synced commit
+// index. The only other live member needs a snapshot that covers that data.
 func TestASnapshotProvesACommit(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		w.isolate(3)
 		w.produce(leader, 200)
 		w.settle()
 		w.drop(leader)
 		w.node(2).isGone = true
 		w.restart(leader)
-		w.loses = nil
-		w.mustMove(1, 3)
+		w.drops = nil
+		w.mustCommit(1, 3)
 	})
 }
 
 func TestAMarkHasBothEndsOfOneMoment(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		first := uint64(leader.Status().Last) + 1
-		w.loses = lostIf(pb.MsgApp, func(m *Message) bool { // any mark but the first
+		w.drops = dropIf(pb.MsgApp, func(m *Message) bool { // any mark but the first
 			return m.Body.(*Raft).GetIndex()+uint64(len(m.Body.(*Raft).GetEntries())) > first
 		})
 		w.produce(leader, 8)
 		w.settle()
-		w.loses = nil
-		w.mustMove(1, 2, 3)
+		w.drops = nil
+		w.mustCommit(1, 2, 3)
 	})
 }
 
-// TestAFullFollowerAcknowledgesNothing: what it has no room for is on one disk only, and not committed.
+// TestAFullFollowerAcknowledgesNothing checks that records stored only on the leader are not
+// committed.
 func TestAFullFollowerAcknowledgesNothing(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		full := w.node(2)
-		full.fill(true)
+		full.setFull(true)
 		w.write(leader, 200)
-		w.mustMove(1, 3)
+		w.mustCommit(1, 3)
 		w.mustBe(full, Full)
-		w.mustSayOnce(2, "disk is full")
+		w.mustLogOnce(2, "disk is full")
 		w.mustNotLead(full)
 		w.isolate(3)
-		before := w.book[0].ends
+		before := w.model[0].ends
 		w.write(leader, 4)
-		if w.pass(electionTicks); w.book[0].ends != before {
+		if w.runTicks(electionTicks); w.model[0].ends != before {
 			w.fail("the leader has committed alone")
 		}
-		full.fill(false)
-		w.mustMove(1, 2)
+		full.setFull(false)
+		w.mustCommit(1, 2)
 	})
 }
 
 func TestAFullLeaderHandsOver(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
-		leader.fill(true)
+	withLeader(t, 3, func(w *world, leader *node) {
+		leader.setFull(true)
 		for range 100 {
 			w.write(leader, 4)
 		}
 		w.until("another one leads", func() bool { return w.leader() != nil && w.leader() != leader })
-		w.mustSayOnce(1, "disk is full")
-		w.mustMove(2, 3)
+		w.mustLogOnce(1, "disk is full")
+		w.mustCommit(2, 3)
 	})
 }
 
-// TestAFullDiskVotes: the space of the reserve is for that.
+// TestAFullDiskVotes checks that the reserve file provides the space to persist a vote.
 func TestAFullDiskVotes(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		w.cutPower(leader, 0)
 		for _, n := range w.up() {
-			w.must(n, n.own.Roll()) // The next record needs space of its own.
+			w.must(n, n.raftLog.Roll()) // The next record needs space of its own.
 			n.disk.Add(vfs.Fault{Op: vfs.OpRemove, Glob: "reserve", Before: func(string) { n.disk.SetFree(16 << 10) }})
 			n.disk.SetFree(0)
 		}
@@ -229,31 +234,33 @@ func TestAFullDiskVotes(t *testing.T) {
 	})
 }
 
-// lag lets the third member miss records that cancel some of its own, and the leader drop both.
+// lag makes member 3 miss cancellations of records that it has. The leader then cleans both from
+// its log.
 func (w *world) lag(leader *node) *node {
 	w.write(leader, 120)
 	w.isolate(3)
 	w.write(leader, 400)
 	w.drop(leader)
-	w.pass(1)
-	w.loses = nil
+	w.runTicks(1)
+	w.drops = nil
 	return w.node(3)
 }
 
-// TestWhoWasAwayHearsOfEveryCancel: by marks whose bytes were cleaned it would not, and neither by a copy
-// that goes on behind what it has.
+// TestLaggingMemberSeesEveryCancellation checks that the member fetches the whole log. It would
+// miss cancellations if it received cleaned batches after its own end offset.
 func TestWhoWasAwayHearsOfEveryCancel(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		w.lag(leader)
-		w.mustMove(3)
+		w.mustCommit(3)
 		if w.totals["logs emptied"] == 0 {
-			w.fail("nothing was copied anew")
+			w.fail("no log was fetched from its start")
 		}
 		w.elect(3)
 	})
 }
 
-// TestACopyGoesOnBehindWhatIsThere: where nothing was dropped, nothing is copied again.
+// TestSnapshotResumesAtLogEnd checks that existing batches are not fetched again if the source has
+// dropped none.
 func TestACopyGoesOnBehindWhatIsThere(t *testing.T) {
 	inWorld(t, 1, 0, func(w *world) {
 		w.markBytes = 4 << 10
@@ -264,271 +271,278 @@ func TestACopyGoesOnBehindWhatIsThere(t *testing.T) {
 		w.write(leader, 40)
 		w.isolate(3)
 		w.write(leader, 400)
-		w.loses = nil
-		w.mustMove(3)
-		if w.note("looked at"); w.totals["this member's copy is whole"] == 0 || w.totals["logs emptied"] > 0 {
+		w.drops = nil
+		w.mustCommit(3)
+		if w.tracef("collecting totals"); w.totals["snapshot transfer completed"] == 0 || w.totals["logs emptied"] > 0 {
 			w.fail("the totals are %v", w.totals)
 		}
 	})
 }
 
-// TestACopyKeepsWhatWasAcknowledged: the member has marks of which it has not heard that they are
-// committed. The leader counts on them, also when the power goes during the copy.
+// TestSnapshotKeepsAcknowledgedMarks uses a member with marks that it does not know to be
+// committed. The leader has counted them, so they must survive a power failure during the transfer.
 func TestACopyKeepsWhatWasAcknowledged(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
-		w.loses = lostIf(pb.MsgApp, func(m *Message) bool { return m.To == 3 && len(m.Body.(*Raft).Entries) == 0 })
+	withLeader(t, 3, func(w *world, leader *node) {
+		w.drops = dropIf(pb.MsgApp, func(m *Message) bool { return m.To == 3 && len(m.Body.(*Raft).Entries) == 0 })
 		w.write(leader, 4)
 		w.isolate(3)
 		w.write(leader, 400)
 		w.drop(leader)
 		n := w.node(3)
-		w.loses = func(m *Message) bool {
+		w.drops = func(m *Message) bool {
 			r, isRaft := m.Body.(*Raft)
-			_, isPiece := m.Body.(*Piece)
-			return isPiece || isRaft && m.To == 3 && r.GetType() == pb.MsgHeartbeat && n.copying == 0
+			_, isChunk := m.Body.(*Piece)
+			return isChunk || isRaft && m.To == 3 && r.GetType() == pb.MsgHeartbeat && n.copying == 0
 		}
-		w.until("it copies", func() bool {
+		w.until("the snapshot transfer starts", func() bool {
 			leader.raft.ReportUnreachable(3)
 			w.produce(leader, 1)
 			leader.step(&pb.Message{Type: pb.MsgHeartbeatResp.Enum(), From: new(uint64(3)), Term: new(uint64(leader.epoch))})
 			return n.Status().Condition == Copying
 		})
 		w.restart(n)
-		w.pass(electionTicks)
+		w.runTicks(electionTicks)
 		w.mustBe(n, Copying)
 		w.mustNotLead(n)
-		w.loses = nil
-		w.mustMove(3)
+		w.drops = nil
+		w.mustCommit(3)
 	})
 }
 
-// TestACopyWhoseReceiverDies: nobody tells the leader.
+// TestSnapshotReceiverCrashes checks that the leader retries without being notified of the crash.
 func TestACopyWhoseReceiverDies(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.lag(leader)
-		wasTold := false
-		w.loses = lostIf(pb.MsgSnap, func(*Message) bool { wasTold = true; return true })
-		w.until("it is told to copy", func() bool { return wasTold })
+		wasSent := false
+		w.drops = dropIf(pb.MsgSnap, func(*Message) bool { wasSent = true; return true })
+		w.until("the leader sends MsgSnap", func() bool { return wasSent })
 		w.restart(n)
-		w.loses = nil
-		w.mustMove(3)
+		w.drops = nil
+		w.mustCommit(3)
 	})
 }
 
-// TestOneVoterBecomesThree: in one change, and not before both have their copies.
+// TestOneVoterBecomesThree checks that both learners are promoted together, after both have caught
+// up.
 func TestOneVoterBecomesThree(t *testing.T) {
-	led(t, 1, func(w *world, leader *node) {
+	withLeader(t, 1, func(w *world, leader *node) {
 		w.want(1, w.add(nil).id, w.add(nil).id)
 		w.isolate(3)
-		w.pass(3 * electionTicks)
-		w.mustMove(1, 2)
+		w.runTicks(3 * electionTicks)
+		w.mustCommit(1, 2)
 		if s := leader.Status(); len(s.Voters) != 1 || len(s.Learners) != 2 {
 			w.fail("voters are %v, learners %v", s.Voters, s.Learners)
 		}
-		w.loses = nil
+		w.drops = nil
 		w.until("all three vote", func() bool { return len(leader.Status().Voters) == 3 && !leader.Status().Changing })
-		w.mustMove(1, 2, 3)
+		w.mustCommit(1, 2, 3)
 		w.cutPower(leader, 0)
-		w.mustMove(2, 3)
+		w.mustCommit(2, 3)
 	})
 }
 
 func TestALeaderIsPutOutByAnotherOne(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		w.want(w.add(nil).id, w.add(nil).id, w.add(nil).id)
-		w.until("the first three are out", func() bool {
+		w.until("the first three are removed", func() bool {
 			return !slices.ContainsFunc(w.nodes[:3], func(n *node) bool { return n.Status().Condition != Out })
 		})
-		w.mustMove(4, 5, 6)
+		w.mustCommit(4, 5, 6)
 	})
 }
 
-// TestNothingIsProposedDuringAChange: else the member that is put out may be the only one with a mark.
+// TestNothingIsProposedDuringAChange guards against a mark that only the removed member has.
 func TestNothingIsProposedDuringAChange(t *testing.T) {
-	led(t, 5, func(w *world, leader *node) {
-		w.loses = lostIf(pb.MsgAppResp, func(*Message) bool { return true })
+	withLeader(t, 5, func(w *world, leader *node) {
+		w.drops = dropIf(pb.MsgAppResp, func(*Message) bool { return true })
 		w.want(1, 2, 3, 4)
 		w.settle()
 		last := leader.Status().Last
 		w.write(leader, 8)
 		if leader.Status().Last != last || leader.marks.at(last).entry.GetType() != pb.EntryConfChangeV2 {
-			w.fail("there are marks behind the change at %d", last)
+			w.fail("marks were proposed after the change at %d", last)
 		}
-		w.loses = nil
-		w.mustMove(1, 2, 3, 4)
+		w.drops = nil
+		w.mustCommit(1, 2, 3, 4)
 	})
 }
 
-// TestAChangeEndsThoughAHandOverFails: Raft drops the end of the joint step while it waits for the heir,
-// and would propose it again only with a mark, of which there are none meanwhile.
+// TestChangeEndsAfterFailedTransfer checks that the leader leaves the joint configuration itself.
+// Raft drops its automatic proposal during a leadership transfer, and would retry only after
+// another entry, which never comes.
 func TestAChangeEndsThoughAHandOverFails(t *testing.T) {
-	led(t, 5, func(w *world, leader *node) {
-		w.loses = lostIf(pb.MsgAppResp, func(*Message) bool { return true })
+	withLeader(t, 5, func(w *world, leader *node) {
+		w.drops = dropIf(pb.MsgAppResp, func(*Message) bool { return true })
 		w.want(1, 2, 3, 4)
 		w.settle()
 		leader.HandOver(2)
-		w.loses = lostIf(pb.MsgTimeoutNow, func(*Message) bool { return true })
-		w.until("the joint step has begun", func() bool { return leader.Status().Changing })
-		w.pass(3 * electionTicks)
+		w.drops = dropIf(pb.MsgTimeoutNow, func(*Message) bool { return true })
+		w.until("the configuration is joint", func() bool { return leader.Status().Changing })
+		w.runTicks(3 * electionTicks)
 		if s := leader.Status(); s.Changing || !s.Leads {
 			w.fail("the leader's status is %+v", s)
 		}
-		w.mustMove(1, 2, 3, 4)
+		w.mustCommit(1, 2, 3, 4)
 	})
 }
 
-// TestWhoIsPutOutStaysUntilMostKnow: only the leader knows that the change is over. If it dies, the
-// others need the votes of the old voters.
+// TestRemovedMemberStaysUntilQuorumKnows stops the leader when only it knows that the change has
+// finished. The others then need the votes of the old voters.
 func TestWhoIsPutOutStaysUntilMostKnow(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		w.want(1, 2, w.add(nil).id)
-		w.loses = func(m *Message) bool {
+		w.drops = func(m *Message) bool {
 			_, isRaft := m.Body.(*Raft)
-			_, isOut := leader.marks.applied.putOutAt(3)
+			_, isOut := leader.marks.applied.removedAt(3)
 			return isRaft && isOut && m.From == 1
 		}
 		w.until("the change is over", func() bool { return !leader.marks.applied.has(3) })
-		w.pass(2 * heartbeatTicks)
+		w.runTicks(2 * heartbeatTicks)
 		w.mustBe(w.node(3), Fit)
-		leader.isGone, w.loses = true, nil
-		w.mustMove(2, 4)
-		w.until("3 is out", func() bool { return w.node(3).Status().Condition == Out })
+		leader.isGone, w.drops = true, nil
+		w.mustCommit(2, 4)
+		w.until("3 is removed", func() bool { return w.node(3).Status().Condition == Out })
 	})
 }
 
-// TestWhoIsNotInYetIsNotOut: a member that has missed the change is greeted by the new one.
+// TestNewMemberGetsNoRemovalNotice has a new member send a Hello to a member that has missed its
+// addition.
 func TestWhoIsNotInYetIsNotOut(t *testing.T) {
-	led(t, 3, func(w *world, _ *node) {
-		w.loses = func(m *Message) bool { return m.From == 1 && m.To == 3 }
+	withLeader(t, 3, func(w *world, _ *node) {
+		w.drops = func(m *Message) bool { return m.From == 1 && m.To == 3 }
 		w.want(1, 2, 3, w.add(nil).id)
-		w.pass(electionTicks)
-		w.mustMove(4)
+		w.runTicks(electionTicks)
+		w.mustCommit(4)
 		w.mustBe(w.node(4), Fit)
 	})
 }
 
-// TestANewLeaderWaitsForItsFirstCommit: until then it may have marks that another one cuts.
+// TestANewLeaderWaitsForItsFirstCommit checks that partitions do not lead while another leader
+// could truncate their marks.
 func TestANewLeaderWaitsForItsFirstCommit(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
-		w.loses = lostIf(pb.MsgAppResp, func(*Message) bool { return true })
+	withLeader(t, 3, func(w *world, leader *node) {
+		w.drops = dropIf(pb.MsgAppResp, func(*Message) bool { return true })
 		w.write(leader, 4)
 		w.cutPower(leader, 0)
-		w.pass(3 * electionTicks)
+		w.runTicks(3 * electionTicks)
 		if l := w.leader(); l != nil {
 			w.fail("member %d leads", l.id)
 		}
-		w.loses = nil
-		w.mustMove(2, 3)
+		w.drops = nil
+		w.mustCommit(2, 3)
 	})
 }
 
 func TestWhoLosesTheTermCutsToItsNewestMark(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		leader.HandOver(2)
 		w.must(leader, leader.advance(-1))
-		w.produce(leader, 4) // Raft takes no mark now.
+		w.produce(leader, 4) // Raft drops proposals during the transfer.
 		w.elect(2)
 		w.elect(1)
-		w.mustMove(1, 2, 3)
+		w.mustCommit(1, 2, 3)
 	})
 }
 
-// TestAHandOverThatFails: what was appended meanwhile is marked after all, though nothing more comes.
+// TestFailedLeadershipTransfer checks that appends made during the transfer commit without a
+// further append.
 func TestAHandOverThatFails(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
-		w.loses = lostIf(pb.MsgTimeoutNow, func(*Message) bool { return true })
+	withLeader(t, 3, func(w *world, leader *node) {
+		w.drops = dropIf(pb.MsgTimeoutNow, func(*Message) bool { return true })
 		leader.HandOver(2)
 		w.settle()
 		w.produce(leader, 4)
-		w.until("it is committed", func() bool { return w.book[0].ends == endsOf(leader.parts[0]) })
+		w.until("the appends are committed", func() bool { return w.model[0].ends == endsOf(leader.parts[0]) })
 	})
 }
 
-// TestADiskOfYesterday: it has forgotten what it had acknowledged, and would elect one that lacks it, too.
+// TestStaleDisk checks that a member that has lost acknowledged entries does not elect a candidate
+// that also lacks them.
 func TestADiskOfYesterday(t *testing.T) {
 	for name, image := range map[string]func(n *node) *vfs.Crash{
 		"older": func(n *node) *vfs.Crash { return n.fs.CrashClone(1, n.w.rng) },
 		"empty": func(*node) *vfs.Crash { return vfs.NewCrash(1) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			led(t, 3, func(w *world, leader *node) {
+			withLeader(t, 3, func(w *world, leader *node) {
 				n := w.node(2)
 				old := image(n)
-				w.loses = func(m *Message) bool { return m.From == 1 && m.To == 3 }
+				w.drops = func(m *Message) bool { return m.From == 1 && m.To == 3 }
 				w.write(leader, 40)
-				w.pass(heartbeatTicks)
+				w.runTicks(heartbeatTicks)
 				w.cutPower(leader, 0)
 				w.cutPower(n, 0)
-				n.fs, w.loses = old, nil
+				n.fs, w.drops = old, nil
 				w.must(n, n.open())
-				w.pass(reluctanceTicks)
-				w.mustSayOnce(2, "older than it was")
-				w.pass(1)
+				w.runTicks(campaignDelayTicks)
+				w.mustLogOnce(2, "disk is stale")
+				w.runTicks(1)
 				w.restart(n)
 				w.mustBe(n, Outdated)
 				w.must(leader, leader.open())
-				w.mustMove(1, 3)
+				w.mustCommit(1, 3)
 				w.mustNotLead(n)
 			})
 		})
 	}
 }
 
-// TestAnOldDiskBehindItsOwnAnswer: the acknowledgement of a mark is still on its way when a disk without that mark
-// starts, and that disk writes as many records again before anybody has seen more.
+// TestStaleDiskWithAckInFlight restores a disk while the acknowledgement of a newer mark is in
+// flight. The Raft log regains its old length before any peer can notice that it was shorter.
 func TestAnOldDiskBehindItsOwnAnswer(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.node(2)
 		old := n.fs.CrashClone(1, w.rng)
-		var answer *Message
-		w.loses = func(m *Message) bool {
+		var ack *Message
+		w.drops = func(m *Message) bool {
 			if r, ok := m.Body.(*Raft); ok && m.From == 2 && Index(r.GetIndex()) == leader.marks.last() {
-				answer = m
+				ack = m
 			}
 			return m.From == 2
 		}
 		w.write(leader, 4)
 		w.cutPower(n, 1)
-		n.fs, w.loses = old, nil
+		n.fs, w.drops = old, nil
 		w.must(n, n.open())
-		for n.own.FlushedEnd() < answer.Count {
-			n.owesHeader = true
+		for n.raftLog.FlushedEnd() < ack.Count {
+			n.needsHeader = true
 			w.must(n, n.advance(-1))
 		}
-		w.deliver(answer)
-		w.passBusy(2 * heartbeatTicks)
+		w.deliver(ack)
+		w.runBusyTicks(2 * heartbeatTicks)
 		w.mustBe(n, Outdated)
-		w.mustSayOnce(2, "older than it was")
-		w.mustMove(1, 3)
+		w.mustLogOnce(2, "disk is stale")
+		w.mustCommit(1, 3)
 		w.mustNotLead(n)
 	})
 }
 
 func TestAClockThatIsOff(t *testing.T) {
 	for _, off := range []clock.UnixMs{-600, 600} {
-		led(t, 3, func(w *world, leader *node) {
+		withLeader(t, 3, func(w *world, leader *node) {
 			leader.clockMs = 400
-			w.pass(electionTicks)
+			w.runTicks(electionTicks)
 			w.mustBe(leader, Fit)
 			leader.clockMs = off
-			w.pass(electionTicks)
+			w.runTicks(electionTicks)
 			w.mustBe(leader, ClockOff)
-			w.mustSayOnce(1, "differs from most")
-			w.mustMove(1, 2, 3)
+			w.mustLogOnce(1, "differs from the majority")
+			w.mustCommit(1, 2, 3)
 			w.mustNotLead(leader)
 
-			// Two that are left alone cannot judge each other.
+			// Two members alone cannot tell which clock is wrong.
 			w.node(5 - w.leader().id).isGone = true
-			w.pass(2 * silenceTicks)
-			w.mustSayOnce(1, "no majority outvotes")
+			w.runTicks(2 * silenceTicks)
+			w.mustLogOnce(1, "no majority outvotes")
 			w.elect(1)
 		})
 	}
 }
 
-// TestALeaderThatIsCutOffCommitsNothing, though by its own time it still leads.
+// TestALeaderThatIsCutOffCommitsNothing does not tick the leader, so it still believes that it
+// leads.
 func TestALeaderThatIsCutOffCommitsNothing(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		w.isolate(1)
 		w.write(leader, 8)
 		for w.leader() == leader {
@@ -536,28 +550,29 @@ func TestALeaderThatIsCutOffCommitsNothing(t *testing.T) {
 			w.node(3).Tick()
 			w.settle()
 		}
-		w.mustMove(2, 3)
-		w.loses = nil
-		w.mustMove(1)
+		w.mustCommit(2, 3)
+		w.drops = nil
+		w.mustCommit(1)
 	})
 }
 
-// TestAGroupThatCannotMove: its producers wait at a bound, and nobody does for ever.
+// TestStalledGroup checks that producers block at the backlog limit and are released when the
+// leader resigns.
 func TestAGroupThatCannotMove(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
-		w.loses = lostIf(pb.MsgAppResp, func(*Message) bool { return true })
+	withLeader(t, 3, func(w *world, leader *node) {
+		w.drops = dropIf(pb.MsgAppResp, func(*Message) bool { return true })
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		for records := 0; leader.AwaitRoom(ctx) == nil; records += 4 {
 			if w.write(leader, 4); records > 100 {
-				w.fail("%d records are not committed, and more may come", records)
+				w.fail("%d records are uncommitted and producers are not blocked", records)
 			}
 		}
-		w.pass(stallTicks + 2)
+		w.runTicks(stallTicks + 2)
 		if err := leader.AwaitRoom(ctx); leader.epoch > 0 || err != nil {
-			w.fail("it leads in epoch %d: %v", leader.epoch, err)
+			w.fail("the stalled leader has epoch %d, and AwaitRoom returned %v", leader.epoch, err)
 		}
-		w.loses = nil
-		w.mustMove(1, 2, 3)
+		w.drops = nil
+		w.mustCommit(1, 2, 3)
 	})
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-var simulations = flag.Int("group.seeds", 60, "how many histories TestSimulation runs")
+var simulations = flag.Int("group.seeds", 60, "number of seeds that TestSimulation runs")
 
-// TestSimulation runs groups through power cuts at any sync, a network that loses, repeats and reorders,
-// full, dead, damaged and old disks (also two at once), corrupt last writes, read errors, wrong clocks, cleanings
-// and members that come and go.
+// TestSimulation runs Raft groups under random faults: power failures at any sync; dropped,
+// duplicated and reordered messages; full, dead, corrupt and stale disks (also two at once);
+// corrupt last writes; read errors; clock skew; log cleaning; and membership changes.
 func TestSimulation(t *testing.T) {
 	totals := map[string]int{}
 	for seed := range seeds.Fresh(*simulations) {
@@ -28,36 +28,36 @@ func TestSimulation(t *testing.T) {
 		t.Logf("%7d %s", totals[name], name)
 	}
 	for name, least := range map[string]float64{
-		"marks": 40, "power cuts": 3, "this member leads": 2, "this member's copy is whole": 1, "logs emptied": 1,
-		"the group has other members": 2, "disks lost": 0.1, "last writes flipped": 0.5, "pairs of disks lost": 0.02,
+		"marks": 40, "power cuts": 3, "this member became the leader": 2, "snapshot transfer completed": 1, "logs emptied": 1,
+		"replica group membership changed": 2, "disks lost": 0.1, "last writes flipped": 0.5, "pairs of disks lost": 0.02,
 	} {
 		if *simulations >= 50 && float64(totals[name]) < least*float64(*simulations) {
-			t.Errorf("%d histories had %d of %q: they are too tame", *simulations, totals[name], name)
+			t.Errorf("%d runs had only %d of %q: coverage is too low", *simulations, totals[name], name)
 		}
 	}
 }
 
-// TestFewSimulations runs the same histories every time.
+// TestFewSimulations runs a fixed set of seeds.
 func TestFewSimulations(t *testing.T) {
 	for seed := range seeds.First(40) {
 		simulate(t, seed)
 	}
 }
 
-// simulation is a world in which things go wrong by chance.
+// simulation is a world with randomly injected faults.
 type simulation struct {
 	*world
-	images map[MemberID]*vfs.Crash // of disks, from earlier
-	upsets int                     // one step in so many goes wrong
-	// undecidedTicks is for how long the group has been waiting for an operator.
+	images        map[MemberID]*vfs.Crash // earlier backups of the disks
+	faultInterval int                     // mean number of steps between faults
+	// undecidedTicks is how long the Raft group has been waiting for a forced recovery.
 	undecidedTicks int
 }
 
 func simulate(t *testing.T, seed uint64) map[string]int {
 	t.Helper()
 	return inWorld(t, seed, []int{3, 3, 3, 5, 1}[seed%5], func(w *world) {
-		s := &simulation{world: w, images: map[MemberID]*vfs.Crash{}, upsets: 40 << w.rng.IntN(3)}
-		w.isCalm, w.markBytes = false, []int{4 << 10, 16 << 10, 1 << 20}[w.rng.IntN(3)]
+		s := &simulation{world: w, images: map[MemberID]*vfs.Crash{}, faultInterval: 40 << w.rng.IntN(3)}
+		w.noFaults, w.markBytes = false, []int{4 << 10, 16 << 10, 1 << 20}[w.rng.IntN(3)]
 		w.prefers = seed%3 == 0
 		w.want(w.nodes[0].first...)
 		for range 4000 {
@@ -79,8 +79,8 @@ func (s *simulation) step() {
 		if s.oneIn(20) {
 			s.start(n)
 		}
-	case s.oneIn(s.upsets):
-		s.upset(n)
+	case s.oneIn(s.faultInterval):
+		s.injectFault(n)
 	case k < 8:
 		s.nowMs += 100
 		for _, n := range s.up() {
@@ -96,7 +96,7 @@ func (s *simulation) step() {
 			}
 		}
 	default:
-		s.carry()
+		s.deliverSome()
 		for _, n := range s.up() {
 			if s.oneIn(2) {
 				s.must(n, n.advance(s.rng.IntN(4)))
@@ -104,36 +104,37 @@ func (s *simulation) step() {
 		}
 	}
 	if n.isUp() && n.Status().Condition == Out {
-		s.note("%d deletes what it has", n.id)
+		s.tracef("%d deletes its data", n.id)
 		n.isGone = true
 	}
-	s.replaceIfDamaged(n)
+	s.replaceIfCorrupt(n)
 }
 
-// replaceIfDamaged does what a broker does for a member whose corrupt last write was more than a torn one: a snapshot
-// had been written for the marks in it. No other member may call itself damaged without the simulation's doing.
-func (s *simulation) replaceIfDamaged(n *node) {
-	if n.isUp() && n.Status().Condition == Damaged && n.wasFlipped && slices.Contains(s.wanted, n.id) {
-		s.totals["damaged by a flip"]++
-		s.want(append(without(s.wanted, []MemberID{n.id}), s.add(nil).id)...)
+// replaceIfCorrupt replaces a member, as a broker would, if a bit flip has destroyed marks that a
+// producer snapshot already covered. A member that reports corruption without an injected fault is
+// not replaced.
+func (s *simulation) replaceIfCorrupt(n *node) {
+	if n.isUp() && n.Status().Condition == Damaged && n.wasFlipped && slices.Contains(s.desired, n.id) {
+		s.totals["corrupted by a bit flip"]++
+		s.want(append(without(s.desired, []MemberID{n.id}), s.add(nil).id)...)
 	}
 }
 
-// start starts a node, whose power may go at any sync.
+// start starts a node, and may schedule a power failure at a random sync.
 func (s *simulation) start(n *node) {
-	s.note("%d starts", n.id)
+	s.tracef("%d starts", n.id)
 	if fs, in := n.fs, 1+s.rng.IntN(300); s.oneIn(3) {
 		fs.OnSync = func(string, int) {
-			if in--; in == 0 && !s.isCalm {
-				n.left = fs.Crash(s.keep(), s.rng)
+			if in--; in == 0 && !s.noFaults {
+				n.crashed = fs.Crash(s.keep(), s.rng)
 			}
 		}
 	}
 	s.must(n, n.open())
 }
 
-// carry takes some messages to where they go, or loses them.
-func (s *simulation) carry() {
+// deliverSome delivers some queued messages, with random drops, duplicates and reordering.
+func (s *simulation) deliverSome() {
 	for left := 2 + len(s.network)/4; left > 0 && len(s.network) > 0; left-- {
 		i := 0
 		if s.oneIn(6) {
@@ -149,8 +150,8 @@ func (s *simulation) carry() {
 	}
 }
 
-// upset does one of the things that are rare.
-func (s *simulation) upset(n *node) {
+// injectFault injects a random fault or other rare event.
+func (s *simulation) injectFault(n *node) {
 	switch k := s.rng.IntN(100); {
 	case k < 8:
 		s.cutPower(n, s.keep())
@@ -161,21 +162,21 @@ func (s *simulation) upset(n *node) {
 	case k < 32:
 		s.isolate(n.id)
 	case k < 46:
-		s.note("all can talk")
-		s.loses = nil
+		s.tracef("the network heals")
+		s.drops = nil
 	case k < 70:
-		s.note("%d drops bytes", n.id)
+		s.tracef("%d drops bytes", n.id)
 		s.must(n, n.parts[s.rng.IntN(partitionCount)].drop())
 	case k < 76:
-		n.fill(s.oneIn(2))
-		s.note("the disk of %d is full: %v", n.id, n.isFull)
+		n.setFull(s.oneIn(2))
+		s.tracef("the disk of %d is full: %v", n.id, n.isFull)
 	case k < 78:
-		s.note("some reads of %d fail", n.id)
+		s.tracef("some reads of %d fail", n.id)
 		s.totals["read faults"]++
 		n.disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: "/d/p*/*.log", Times: 1 + s.rng.IntN(20), Err: vfs.ErrIO})
 	case k < 81:
 		n.clockMs = clock.UnixMs(s.rng.IntN(3)-1) * 60_000
-		s.note("the clock of %d is off by %d ms", n.id, n.clockMs)
+		s.tracef("the clock of %d is off by %d ms", n.id, n.clockMs)
 	case k < 85:
 		s.images[n.id] = n.fs.CrashClone(1, s.rng)
 	case k < 92:
@@ -193,23 +194,24 @@ func (s *simulation) corruptLastWrite(n *node) {
 	for _, other := range s.up() {
 		committed = max(committed, other.marks.commit)
 	}
-	at := n.durableState()
+	at := n.durableSnapshot()
 	hasCopy := slices.ContainsFunc(s.up(), func(other *node) bool {
-		return other != n && other.condition() < Copying && min(other.whole, other.marks.commit) >= committed &&
-			slices.Contains(at.voters(), other.id) && slices.Contains(s.wanted, other.id)
+		return other != n && other.condition() < Copying && min(other.durable, other.marks.commit) >= committed &&
+			slices.Contains(at.voters(), other.id) && slices.Contains(s.desired, other.id)
 	})
 	if s.cutPower(n, 0); hasCopy && !at.isJoint() {
 		n.wasFlipped = s.flipLastWrite(n) || n.wasFlipped
 	}
 }
 
-// loseTwoDisks leaves one of three voters intact. One of the others is damaged, and one is damaged or dead.
+// loseTwoDisks leaves one of three voters intact. The second is corrupt, and the third is corrupt
+// or dead.
 func (s *simulation) loseTwoDisks(intact *node) {
-	others := without(s.wanted, []MemberID{intact.id})
-	if len(s.wanted) != 3 || len(others) != 2 || !s.isStable() || slices.ContainsFunc(others, func(id MemberID) bool {
-		n := s.node(id) // A damaged member must not vote for a log that lacks its marks.
-		return intact.marks.idOf(intact.whole).isBefore(n.marks.idOf(n.marks.last())) ||
-			n.durableState().positions[0].Ends[staging] == 0
+	others := without(s.desired, []MemberID{intact.id})
+	if len(s.desired) != 3 || len(others) != 2 || !s.isStable() || slices.ContainsFunc(others, func(id MemberID) bool {
+		n := s.node(id) // A corrupt member must not vote for a log that lacks its marks.
+		return intact.marks.idOf(intact.durable).isBefore(n.marks.idOf(n.marks.last())) ||
+			n.durableSnapshot().positions[0].Ends[staging] == 0
 	}) {
 		return
 	}
@@ -219,15 +221,16 @@ func (s *simulation) loseTwoDisks(intact *node) {
 		n := s.node(id)
 		s.cutPower(n, 1)
 		n.isGone = i == 0 && s.oneIn(2)
-		s.note("%d loses a staging log, or all: %v", id, n.isGone)
+		s.tracef("%d loses a staging log, or all: %v", id, n.isGone)
 		s.must(n, errors.Join(n.fs.RemoveAll("/d/p0s"), n.fs.SyncDir("/d")))
 	}
 	s.want(intact.id, s.add(nil).id, s.add(nil).id)
 }
 
-// changeVoters wants one more, one less, or another one, also while the last wish is being worked at.
+// changeVoters adds, removes or replaces desired voters, even while an earlier change is in
+// progress.
 func (s *simulation) changeVoters() {
-	voters := slices.Clone(s.wanted)
+	voters := slices.Clone(s.desired)
 	if s.hasLostDisk() {
 		return
 	}
@@ -241,36 +244,38 @@ func (s *simulation) changeVoters() {
 	s.want(voters...)
 }
 
-// hasLostDisk says whether any member still counts on one that will never take a mark again.
+// hasLostDisk reports whether a configuration may still include a member that will never store
+// marks again.
 func (s *simulation) hasLostDisk() bool {
 	return slices.ContainsFunc(s.nodes, func(n *node) bool {
-		return !slices.Contains(s.wanted, n.id) && (!n.isUp() || n.Status().Condition >= Damaged) &&
+		return !slices.Contains(s.desired, n.id) && (!n.isUp() || n.Status().Condition >= Damaged) &&
 			!s.isStable()
 	})
 }
 
-// isStable says whether all that are wanted are up, have their marks' bytes, and know durably that they
-// are the voters.
+// isStable reports whether all desired voters are up, have their batches, and have durably applied
+// the desired configuration.
 func (s *simulation) isStable() bool {
-	return !slices.ContainsFunc(s.wanted, func(id MemberID) bool {
+	return !slices.ContainsFunc(s.desired, func(id MemberID) bool {
 		n := s.node(id)
 		if !n.isUp() || n.condition() >= Copying || n.torn != nil {
 			return true
 		}
-		at := n.durableState()
-		return at.isJoint() || !slices.Equal(at.voters(), s.wanted) || len(at.learners()) > 0 ||
-			slices.ContainsFunc(n.marks.behind(at.index), func(m *mark) bool { return m.entry.GetType() != 0 })
+		at := n.durableSnapshot()
+		return at.isJoint() || !slices.Equal(at.voters(), s.desired) || len(at.learners()) > 0 ||
+			slices.ContainsFunc(n.marks.after(at.index), func(m *mark) bool { return m.entry.GetType() != 0 })
 	})
 }
 
-// durableState is the newest one of which the disk says that it is committed.
-func (n *node) durableState() *State {
-	return n.marks.stateAt(max(n.marks.base.index, min(n.durableCommit, n.marks.applied.index)))
+// durableSnapshot returns the snapshot at the last applied index whose commit is synced.
+func (n *node) durableSnapshot() *State {
+	return n.marks.snapshotAt(max(n.marks.base.index, min(n.durableCommit, n.marks.applied.index)))
 }
 
-// loseDisk lets a disk die, lose a partition, or go back to an image, and has it replaced.
+// loseDisk destroys a disk, deletes one of its logs or restores it from a backup, and then replaces
+// the member.
 func (s *simulation) loseDisk(n *node) {
-	if len(s.wanted) < 3 || !slices.Contains(s.wanted, n.id) || !s.isStable() {
+	if len(s.desired) < 3 || !slices.Contains(s.desired, n.id) || !s.isStable() {
 		return
 	}
 	s.totals["disks lost"]++
@@ -278,33 +283,34 @@ func (s *simulation) loseDisk(n *node) {
 	s.cutPower(n, 1)
 	switch {
 	case image != nil && s.oneIn(2):
-		// Only who has heard of the later records can tell, so nothing goes wrong until then.
-		s.note("the disk of %d is an old one", n.id)
+		// Only a peer that has seen the later records can detect the restore, so pause faults until it
+		// has.
+		s.tracef("the disk of %d is restored from a backup", n.id)
 		delete(s.images, n.id)
-		n.fs, s.isCalm, s.loses = image, true, nil
+		n.fs, s.noFaults, s.drops = image, true, nil
 		s.must(n, n.open())
-		s.passBusy(2 * heartbeatTicks)
-		s.isCalm = false
-		n.isGone = n.Status().Condition != Outdated // Nobody had heard of any.
+		s.runBusyTicks(2 * heartbeatTicks)
+		s.noFaults = false
+		n.isGone = n.Status().Condition != Outdated // No peer had seen later records.
 	case had[staging] > 0 && s.oneIn(2):
-		s.note("%d loses a staging log", n.id)
+		s.tracef("%d loses a staging log", n.id)
 		s.must(n, n.fs.RemoveAll("/d/p0s"))
 		s.must(n, n.fs.SyncDir("/d"))
 	default:
-		s.note("the disk of %d dies", n.id)
+		s.tracef("the disk of %d dies", n.id)
 		n.isGone = true
 	}
-	s.want(append(without(s.wanted, []MemberID{n.id}), s.add(nil).id)...)
+	s.want(append(without(s.desired, []MemberID{n.id}), s.add(nil).id)...)
 }
 
-// recoverIfUndecidable plays the operator in the one case that no member can decide: only a damaged voter has some
-// marks, and a member with a torn write says that it waits for that voter, because it may have acknowledged them.
-// The book still demands every committed record afterwards.
+// recoverIfUndecidable forces a recovery in the one case that needs an operator: only a corrupt
+// voter has some marks, and a member with a torn write waits for that voter because it may have
+// acknowledged them. The model still requires every committed record afterwards.
 func (s *simulation) recoverIfUndecidable() {
 	var best *node
 	isUndecidable := false
 	for _, n := range s.up() {
-		if n.condition() < Copying && (best == nil || best.marks.idOf(best.whole).isBefore(n.marks.idOf(n.whole))) {
+		if n.condition() < Copying && (best == nil || best.marks.idOf(best.durable).isBefore(n.marks.idOf(n.durable))) {
 			best = n
 		}
 	}
@@ -312,7 +318,7 @@ func (s *simulation) recoverIfUndecidable() {
 		for _, id := range n.Status().AwaitsVoters {
 			holder := s.node(id)
 			isUndecidable = isUndecidable || holder.isUp() && holder.condition() == Damaged &&
-				best.marks.idOf(best.whole).isBefore(holder.marks.idOf(holder.whole))
+				best.marks.idOf(best.durable).isBefore(holder.marks.idOf(holder.durable))
 		}
 	}
 	if s.undecidedTicks++; !isUndecidable {
@@ -321,35 +327,35 @@ func (s *simulation) recoverIfUndecidable() {
 	if s.undecidedTicks < stallTicks {
 		return
 	}
-	s.note("a forced recovery restarts the group from %d", best.id)
+	s.tracef("a forced recovery restarts the group from %d", best.id)
 	s.totals["forced recoveries"]++
 	for _, n := range s.nodes {
 		n.isGone = n != best
 	}
 	for f := (Forcing{Term: best.marks.term + 1000, Leader: best.id}); best.Force(f) != nil; {
-		s.pass(1)
+		s.runTicks(1)
 	}
 	s.want(best.id, s.add(nil).id, s.add(nil).id)
 }
 
-// end lets nothing go wrong any more, and demands that the group gets where it should.
+// end stops all faults and checks that the Raft group reaches the desired membership and commits.
 func (s *simulation) end() {
-	s.note("all is calm")
-	s.isCalm, s.loses = true, nil
+	s.tracef("faults stop")
+	s.noFaults, s.drops = true, nil
 	for _, n := range s.nodes {
 		n.clockMs, n.isFull = 0, false
 		if !n.isGone && !n.isUp() {
 			s.start(n)
 		}
-		n.fill(false)
-		s.replaceIfDamaged(n)
+		n.setFull(false)
+		s.replaceIfCorrupt(n)
 	}
-	s.until("the voters are those that are wanted", func() bool {
+	s.until("the desired membership is reached", func() bool {
 		s.recoverIfUndecidable()
 		l := s.leader()
-		return l != nil && slices.Equal(l.marks.applied.all(), s.wanted) && slices.Equal(l.Status().Voters, s.wanted)
+		return l != nil && slices.Equal(l.marks.applied.all(), s.desired) && slices.Equal(l.Status().Voters, s.desired)
 	})
-	s.mustMove(s.wanted...)
-	s.note("the history ends")
+	s.mustCommit(s.desired...)
+	s.tracef("the run ends")
 	s.totals["marks"] = int(s.newest)
 }

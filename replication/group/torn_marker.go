@@ -10,8 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// tornMarkerName is the file, in the directory of the Raft log, that records a torn last write. It
-// is durable before the start destroys the evidence. It is empty unless it holds a bound.
+// tornMarkerName is the file in the Raft log's directory that records a torn last write. It is
+// synced before startup truncates that write. It is empty or holds a vote bound (see
+// torn_write.go).
 const tornMarkerName = "torn"
 
 // tornMarkerFormat is part of the on-disk format and must not be reworded.
@@ -28,9 +29,9 @@ func writeTornMarker(fsys vfs.FS, dir string, content []byte) error {
 	return nil
 }
 
-// markTornBytes records that the marks up to last are about to be dropped, because their bytes are
+// markTornBatches records that marks up to last are about to be dropped because their batches are
 // torn.
-func markTornBytes(fsys vfs.FS, dir string, last EntryID) error {
+func markTornBatches(fsys vfs.FS, dir string, last EntryID) error {
 	isMarked, bound, err := readTornMarker(fsys, dir)
 	if err != nil || isMarked && (bound == nil || !bound.isBefore(last)) {
 		return err
@@ -52,7 +53,7 @@ func readTornMarker(fsys vfs.FS, dir string) (isMarked bool, bound *EntryID, err
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil, nil
 	} else if err != nil {
-		return false, nil, fmt.Errorf("look for a torn write in %s: %w", dir, err)
+		return false, nil, fmt.Errorf("read the torn-write marker in %s: %w", dir, err)
 	}
 	var e EntryID
 	_, err = fmt.Sscanf(string(p), tornMarkerFormat, &e.Term, &e.Index)
@@ -70,7 +71,7 @@ func removeTornMarker(fsys vfs.FS, dir string) error {
 		err = fsys.SyncDir(dir)
 	}
 	if err != nil {
-		return fmt.Errorf("remove the record of a torn write in %s: %w", dir, err)
+		return fmt.Errorf("remove the torn-write marker in %s: %w", dir, err)
 	}
 	return nil
 }

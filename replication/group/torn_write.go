@@ -14,21 +14,21 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// A start cannot tell a write that a crash interrupted from a finished write that was corrupted
-// afterwards. In the second case the member may have acknowledged the marks in it, and a vote by
-// its shorter log could elect a leader that lacks committed records. So a member that has dropped
-// a torn write follows leaders as usual, but does not vote until it knows a bound: an entry that
-// is at least as new as everything it may have acknowledged. It then votes only for candidates that
-// have reached the bound. The restriction ends when its own log has reached the bound.
+// Startup cannot distinguish a write that a crash interrupted from a finished write that was
+// corrupted later. In the second case the member may have acknowledged the lost marks, and voting
+// by its shorter log could elect a leader that lacks committed records.
 //
-// Any of these is a bound:
-//   - its own last mark, if only the bytes of that mark were torn;
+// A member that has dropped a torn write therefore follows leaders as usual, but does not vote
+// until it knows a bound: an entry at least as new as everything that it may have acknowledged. It
+// then votes only for candidates that have reached the bound. The restriction ends when the local
+// log reaches the bound. Each of these is a valid bound:
+//   - the member's last mark, if only the batches of that mark were torn;
 //   - the last entry of a current leader;
 //   - the newest of the last entries of all voters.
 
-// lostRecordsMax is how many records of the Raft log one torn write is assumed to have held. Peers
-// may have seen them counted, so the member writes as many again. If more are missing, the peers
-// report its disk as outdated.
+// lostRecordsMax is the number of Raft log records that one torn write is assumed to have held.
+// Peers may have seen them in Message.Count, so the member pads its log with this many records. If
+// more are missing, the peers report its disk as stale.
 const lostRecordsMax = 8
 
 // EntryID identifies an entry of the Raft log.
@@ -42,27 +42,27 @@ func (e EntryID) isBefore(other EntryID) bool {
 	return cmp.Or(cmp.Compare(e.Term, other.Term), cmp.Compare(e.Index, other.Index)) < 0
 }
 
-// PeerKind says whether a member can be asked for its last entry.
+// PeerKind describes whether a peer responds to a LastEntryRequest.
 type PeerKind uint8
 
 // The kinds of peers.
 const (
 	// PeerCurrent responds to a LastEntryRequest.
 	PeerCurrent PeerKind = iota
-	// PeerUnknown has not said which version it runs. It is not asked yet, but it is waited for.
+	// PeerUnknown has not reported its version. The member waits for it but sends no request yet.
 	PeerUnknown
 	// PeerExempt will never respond: its disk was replaced, or it runs a version without that message.
 	PeerExempt
 )
 
-// tornWrite is the state of a member that is restricted in this way.
+// tornWrite is the state of a member whose votes are restricted after a torn write.
 type tornWrite struct {
-	// nonce tells responses to this run's requests from delayed older ones.
+	// nonce distinguishes responses to this run's requests from delayed older responses.
 	nonce uint64
 	// bound is the lowest known bound, or nil.
 	bound     *EntryID
 	responses map[MemberID]*LastEntryResponse // at most peersMax
-	awaited   []MemberID                      // replaced, never changed
+	awaited   []MemberID                      // shared with Status, so never modified in place
 }
 
 func (t *tornWrite) lowerBound(e EntryID) {
@@ -90,14 +90,14 @@ func (g *Group) loadTornWrite() error {
 		nonce: binary.LittleEndian.Uint64(nonce[:]), bound: bound,
 		responses: map[MemberID]*LastEntryResponse{},
 	}
-	// A sole voter has nobody to get the entries back from. A learner that has seen them must be able
-	// to tell it that its disk is outdated.
+	// A sole voter cannot get the entries back, so it does not pad its log. A learner that has seen
+	// the entries must be able to report the disk as stale.
 	if bound != nil || len(g.otherVoters(g.marks.decidingVoters())) == 0 {
 		return nil
 	}
 	for range lostRecordsMax {
 		if err := g.writeAhead(g.newRecord()); err != nil {
-			return g.judgeOwn(err)
+			return g.handleLogError(err)
 		}
 	}
 	return nil
@@ -119,9 +119,10 @@ func (g *Group) newestLog() (EntryID, []MemberID) {
 	return last, g.otherVoters(voters)
 }
 
-// requestLastEntries asks again and again: a peer's last entry may be replaced by an older one.
+// requestLastEntries queries the voters and the leader after a torn write. It is called
+// periodically, because a peer may truncate its log and so lower the bound.
 func (g *Group) requestLastEntries() {
-	if g.torn == nil || g.health.lost >= Outdated {
+	if g.torn == nil || g.health.fault >= Outdated {
 		return
 	}
 	_, ids := g.newestLog()
@@ -135,7 +136,8 @@ func (g *Group) requestLastEntries() {
 	}
 }
 
-// handleLastEntryRequest responds in any condition: an outdated disk may have the only copy.
+// handleLastEntryRequest responds in any condition, because a stale disk may have the only copy of
+// an entry.
 func (g *Group) handleLastEntryRequest(from MemberID, r *LastEntryRequest) error {
 	hasLostEntries := false
 	if g.isLeader() && !mutant.On(mutant.LostEntriesCounted) {
@@ -145,7 +147,7 @@ func (g *Group) handleLastEntryRequest(from MemberID, r *LastEntryRequest) error
 	}
 	if hasLostEntries {
 		// Within a term, Raft never sends an acknowledged entry again.
-		if !g.isQuiet() {
+		if !g.isIdle() {
 			return errLater
 		}
 		g.resign("a follower has lost entries that it had acknowledged")
@@ -169,7 +171,7 @@ func (g *Group) handleLastEntryResponse(from MemberID, r *LastEntryResponse) {
 		return
 	}
 	t.responses[from] = r
-	// A new leader has its own first entry in Raft's memory only, but all older ones in its marks.
+	// r.Last may omit a new leader's own first entry, but it covers all older entries.
 	if r.LeaderTerm != 0 && r.LeaderTerm >= g.marks.term {
 		t.lowerBound(r.Last)
 	}
@@ -188,19 +190,20 @@ func (g *Group) checkTornWrite() error {
 	if len(awaited) == 0 || mutant.On(mutant.TornWriteAsksOne) && len(t.responses) > 0 {
 		t.lowerBound(newest)
 	}
-	own := g.marks.idOf(g.whole)
+	own := g.marks.idOf(g.durable)
 	if t.bound != nil && !own.isBefore(*t.bound) {
 		return g.endTornWrite()
 	}
 	for id, r := range t.responses {
-		if own.isBefore(r.Last) && (!g.isReachable(id) || g.isDamaged(id)) { // It cannot be elected.
+		if own.isBefore(r.Last) && (!g.isReachable(id) || g.isFaulty(id)) {
+			// This peer has the missing entries but cannot be elected.
 			awaited = append(awaited, id)
 		}
 	}
 	if slices.Sort(awaited); g.raft.BasicStatus().Lead != raft.None {
 		awaited = nil // The leader is about to end the wait.
 	}
-	if t.awaited = awaited; len(awaited) > 0 && g.now >= reluctanceTicks && !g.health.isWaitLogged {
+	if t.awaited = awaited; len(awaited) > 0 && g.now >= campaignDelayTicks && !g.health.isWaitLogged {
 		g.health.isWaitLogged = true
 		g.o.Logger.Warn("this member's last write before a crash was torn or corrupt, and may have been"+
 			" acknowledged; it does not vote until these members are back and intact. Start their"+
@@ -211,12 +214,12 @@ func (g *Group) checkTornWrite() error {
 
 func (g *Group) endTornWrite() error {
 	if err := removeTornMarker(g.o.Log.FS, g.o.Dir); err != nil {
-		return g.judge(err)
+		return g.handleError(err)
 	}
 	g.torn = nil
 	g.o.Logger.Info("this member has every entry that its torn last write may have held")
 	if g.o.Prefers {
-		g.hurry(0)
+		g.scheduleCampaign(0)
 	}
 	return nil
 }

@@ -57,7 +57,7 @@ func (w *world) flipLastWrite(n *node) bool {
 	if _, err := open(flipped); err != nil {
 		return false
 	}
-	w.note("the last write of %d flips", n.id)
+	w.tracef("the last write of %d flips", n.id)
 	w.totals["last writes flipped"]++
 	n.fs = flipped
 	return true
@@ -74,18 +74,18 @@ func (w *world) loseLastWrite(n *node) {
 	}
 }
 
-// commitSmall commits one record that is small enough to lie in the journal.
+// commitSmall commits one record that is small enough to be written to the commit journal.
 func (w *world) commitSmall(leader *node) {
-	before := w.book[0].ends
-	w.must(leader, leader.parts[0].produce(visible, 10))
-	if w.settle(); w.book[0].ends == before {
+	before := w.model[0].ends
+	w.must(leader, leader.parts[0].produce(partitionLog, 10))
+	if w.settle(); w.model[0].ends == before {
 		w.fail("the record is not committed")
 	}
 }
 
 func (w *world) mustStayLeaderless(ticks int) {
 	for range ticks {
-		if w.pass(1); w.leader() != nil {
+		if w.runTicks(1); w.leader() != nil {
 			w.fail("member %d leads", w.leader().id)
 		}
 	}
@@ -94,124 +94,128 @@ func (w *world) mustStayLeaderless(ticks int) {
 // TestACorruptLastWriteLosesNothing: 1 and 2 acknowledge a record, and the copy on 2 is corrupted. 2 must not
 // elect 3 while 1 is down, also after another restart.
 func TestACorruptLastWriteLosesNothing(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.node(2)
 		w.isolate(3)
 		w.commitSmall(leader)
 		w.cutPower(leader, 0)
 		w.loseLastWrite(n)
-		w.loses = nil
-		w.mustStayLeaderless(2 * reluctanceTicks)
+		w.drops = nil
+		w.mustStayLeaderless(2 * campaignDelayTicks)
 		if got := n.Status().AwaitsVoters; !slices.Equal(got, []MemberID{1}) {
-			w.fail("it waits for %v", got)
+			w.fail("the member waits for %v", got)
 		}
-		w.mustSayOnce(2, "does not vote until")
+		w.mustLogOnce(2, "does not vote until")
 		w.restart(n)
-		w.mustStayLeaderless(2 * reluctanceTicks)
+		w.mustStayLeaderless(2 * campaignDelayTicks)
 		w.must(leader, leader.open())
-		w.mustMove(1, 2, 3)
-		w.until("2 is fit", func() bool { return n.Status().Condition == Fit })
+		w.mustCommit(1, 2, 3)
+		w.until("2 is healthy", func() bool { return n.Status().Condition == Fit })
 		w.restart(n)
 		w.mustBe(n, Fit)
 	})
 }
 
-// TestATornMemberVotesOnlyForTheNewestLog: it has heard from 1, which then fails again.
+// TestATornMemberVotesOnlyForTheNewestLog lets member 2 learn its bound from member 1, which then
+// fails again.
 func TestATornMemberVotesOnlyForTheNewestLog(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.node(2)
 		w.isolate(3)
 		w.commitSmall(leader)
 		w.restart(leader)
 		w.loseLastWrite(n)
-		w.loses = nil
+		w.drops = nil
 		w.until("2 knows the bound", func() bool { return n.torn.bound != nil })
 		w.cutPower(leader, 0)
-		w.mustStayLeaderless(2 * reluctanceTicks)
+		w.mustStayLeaderless(2 * campaignDelayTicks)
 		if got := n.Status().AwaitsVoters; !slices.Equal(got, []MemberID{1}) {
-			w.fail("it waits for %v", got)
+			w.fail("the member waits for %v", got)
 		}
 		w.must(leader, leader.open())
-		w.mustMove(1, 2, 3)
+		w.mustCommit(1, 2, 3)
 	})
 }
 
-// TestFollowersLoseTheirLastWrite: the leader still counts on their acknowledgements. None is replaced.
+// TestFollowersLoseTheirLastWrite checks that followers regain entries that they had acknowledged,
+// without being replaced.
 func TestFollowersLoseTheirLastWrite(t *testing.T) {
 	for _, followers := range [][]MemberID{{2}, {2, 3}} {
-		led(t, 3, func(w *world, leader *node) {
+		withLeader(t, 3, func(w *world, leader *node) {
 			w.commitSmall(leader)
 			for _, id := range followers {
 				w.loseLastWrite(w.node(id))
 			}
-			for range 3 * reluctanceTicks {
+			for range 3 * campaignDelayTicks {
 				w.tick()
 				w.exchange(100)
 			}
 			for _, n := range w.up() {
-				if w.mustBe(n, Fit); n.parts[0].committed != w.book[0].ends {
-					w.fail("member %d has %d of %d", n.id, n.parts[0].committed, w.book[0].ends)
+				if w.mustBe(n, Fit); n.parts[0].committed != w.model[0].ends {
+					w.fail("member %d has %d of %d", n.id, n.parts[0].committed, w.model[0].ends)
 				}
 			}
-			w.mustMove(1, 2, 3)
+			w.mustCommit(1, 2, 3)
 		})
 	}
 }
 
 // TestALeaderEndsTheWaitAfterATornWrite: one of five voters stays down.
 func TestALeaderEndsTheWaitAfterATornWrite(t *testing.T) {
-	led(t, 5, func(w *world, leader *node) {
+	withLeader(t, 5, func(w *world, leader *node) {
 		w.cutPower(w.node(5), 0)
 		w.commitSmall(leader)
 		w.loseLastWrite(w.node(2))
-		w.until("2 is fit", func() bool { return w.node(2).Status().Condition == Fit })
+		w.until("2 is healthy", func() bool { return w.node(2).Status().Condition == Fit })
 		w.cutPower(w.elect(1), 0)
-		w.mustMove(2, 3, 4)
+		w.mustCommit(2, 3, 4)
 	})
 }
 
-// TestAReplacedVoterIsNotAwaited: it will never respond.
+// TestAReplacedVoterIsNotAwaited checks that a member with a torn write does not wait for a
+// replaced disk.
 func TestAReplacedVoterIsNotAwaited(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		w.commitSmall(leader)
 		w.restart(leader)
 		w.loseLastWrite(w.node(2))
 		w.node(3).isGone = true
-		w.mustStayLeaderless(reluctanceTicks)
+		w.mustStayLeaderless(campaignDelayTicks)
 		w.want(1, 2, w.add(nil).id)
-		w.mustMove(1, 2, 4)
+		w.mustCommit(1, 2, 4)
 	})
 }
 
-// TestCorruptBytesOfTheLastMark: the bytes went to the segment directly. The mark is intact, so the member knows
-// which candidates it may vote for without hearing from all.
+// TestCorruptBytesOfTheLastMark corrupts batches that bypassed the commit journal. The mark is
+// intact, so the member knows its vote bound without a response from every voter.
 func TestCorruptBytesOfTheLastMark(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.node(2)
 		w.isolate(3)
-		w.must(leader, leader.parts[0].produce(visible, 3000))
+		w.must(leader, leader.parts[0].produce(partitionLog, 3000))
 		w.settle()
-		last, size := n.Status().Last, n.parts[0].logs[visible].Size()
+		last, size := n.Status().Last, n.parts[0].logs[partitionLog].Size()
 		w.cutPower(leader, 0)
 		w.cutPower(n, 0)
 		w.flipBit(n.fs, "/d/p0v/00000000000000000000.log", size-100)
 		if w.must(n, n.open()); n.Status().Last != last-1 {
-			w.fail("it has mark %d, and had %d", n.Status().Last, last)
+			w.fail("the last index is %d, and was %d before the crash", n.Status().Last, last)
 		}
-		w.loses = nil
-		w.mustStayLeaderless(2 * reluctanceTicks)
+		w.drops = nil
+		w.mustStayLeaderless(2 * campaignDelayTicks)
 		w.cutPower(w.node(3), 0)
 		w.restart(n)
 		w.must(leader, leader.open())
-		w.mustMove(1, 2)
+		w.mustCommit(1, 2)
 	})
 }
 
-// TestAVoteOutlivesACorruptLastWrite: otherwise the member could follow the leader of an earlier term again.
+// TestAVoteOutlivesACorruptLastWrite guards against a member that follows the leader of an earlier
+// term again.
 func TestAVoteOutlivesACorruptLastWrite(t *testing.T) {
-	led(t, 3, func(w *world, leader *node) {
+	withLeader(t, 3, func(w *world, leader *node) {
 		n, hasVoted := w.node(2), false
-		w.loses = lostIf(pb.MsgVoteResp, func(m *Message) bool { hasVoted = hasVoted || m.From == 2; return true })
+		w.drops = dropIf(pb.MsgVoteResp, func(m *Message) bool { hasVoted = hasVoted || m.From == 2; return true })
 		leader.HandOver(3)
 		w.until("2 has voted", func() bool { return hasVoted })
 		term := n.Status().Term
@@ -226,7 +230,7 @@ func TestAVoteOutlivesACorruptLastWrite(t *testing.T) {
 // TestATermIsPublishedOnceItIsDurable: clients never go back to a lower leader epoch.
 func TestATermIsPublishedOnceItIsDurable(t *testing.T) {
 	for commits := range 3 {
-		led(t, 3, func(w *world, leader *node) {
+		withLeader(t, 3, func(w *world, leader *node) {
 			n := w.node(2)
 			leader.HandOver(2)
 			w.must(leader, leader.advance(-1))
@@ -234,9 +238,9 @@ func TestATermIsPublishedOnceItIsDurable(t *testing.T) {
 				w.deliver(m)
 			}
 			w.must(n, n.advance(commits))
-			told := n.Status().Term
-			if w.restart(n); n.marks.term < told || commits == 2 && told != leader.Status().Term+1 {
-				w.fail("after %d commits it has published term %d, and starts in term %d", commits, told, n.marks.term)
+			reported := n.Status().Term
+			if w.restart(n); n.marks.term < reported || commits == 2 && reported != leader.Status().Term+1 {
+				w.fail("after %d commits it has published term %d, and starts in term %d", commits, reported, n.marks.term)
 			}
 		})
 	}

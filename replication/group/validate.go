@@ -26,7 +26,7 @@ const (
 	indexMax, markBytesMax = 1 << 62, 1 << 40
 )
 
-// errInvalidMessage means that no correct member sends such a message. It is dropped.
+// errInvalidMessage marks a message that no correct member would send. The message is dropped.
 var errInvalidMessage = errors.New("invalid message")
 
 func invalid(format string, args ...any) error {
@@ -35,10 +35,10 @@ func invalid(format string, args ...any) error {
 
 // logInvalid reports a dropped message, at most once in stallTicks.
 func (g *Group) logInvalid(from MemberID, err error) {
-	if g.now < g.logsInvalidAt {
+	if g.now < g.nextInvalidLog {
 		return
 	}
-	g.logsInvalidAt = g.now + stallTicks
+	g.nextInvalidLog = g.now + stallTicks
 	g.o.Logger.Warn("dropped an invalid message from another member; if this repeats, check the"+
 		" version and the hardware of that broker", zap.Uint64("from", uint64(from)), zap.Error(err))
 }
@@ -49,7 +49,7 @@ func (g *Group) validate(m *Message) error {
 	case *Raft:
 		return g.validateRaft(body.Message)
 	case *CopyOffer:
-		return g.validateState(body.State)
+		return g.validateSnapshot(body.State)
 	case *Piece:
 		for _, l := range body.Logs {
 			if l.First > l.Start {
@@ -64,7 +64,7 @@ func (g *Group) validateRaft(m *pb.Message) error {
 	s := g.raft.BasicStatus()
 	// A member without marks is joining, and cannot know which term to expect.
 	if m.GetTerm() > termMax || g.marks.last() > 0 && m.GetTerm() > s.GetTerm()+termJumpMax {
-		return invalid("term %d, and this member is in term %d", m.GetTerm(), s.GetTerm())
+		return invalid("term %d is too high; this member is in term %d", m.GetTerm(), s.GetTerm())
 	}
 	if max(m.GetIndex(), m.GetCommit(), m.GetSnapshot().GetMetadata().GetIndex()) > indexMax {
 		return invalid("an index is above %d", uint64(indexMax))
@@ -74,7 +74,8 @@ func (g *Group) validateRaft(m *pb.Message) error {
 	}
 	switch t, context := m.GetType(), m.GetContext(); {
 	case t == pb.MsgAppResp && !m.GetReject() && Index(m.GetIndex()) > g.marks.last():
-		return invalid("it acknowledges mark %d, and the last is %d", m.GetIndex(), g.marks.last())
+		return invalid("acknowledgement of index %d beyond the last index %d", m.GetIndex(),
+			g.marks.last())
 	case t == pb.MsgHeartbeatResp && len(context) > 0 && !g.heartbeats.wasSent(m):
 		return invalid("a heartbeat response has a context of %d bytes that was never sent", len(context))
 	}
@@ -97,7 +98,7 @@ func (h *heartbeatContexts) wasSent(response *pb.Message) bool {
 		binary.LittleEndian.Uint64(context) <= h.highest
 }
 
-// decodeMarks decodes and validates the entries that are to follow this member's mark at an index.
+// decodeMarks decodes and validates entries that will be appended after the given local index.
 func (g *Group) decodeMarks(after Index, entries []*pb.Entry) ([]*mark, error) {
 	l := &g.marks
 	list, term := make([]*mark, len(entries)), l.termOf(after)
@@ -111,8 +112,8 @@ func (g *Group) decodeMarks(after Index, entries []*pb.Entry) ([]*mark, error) {
 			return nil, invalid("mark %d has term %d after term %d, type %d and %d bytes", m.index(),
 				m.term(), term, e.GetType(), m.bytes)
 		}
-		for k := range m.steps {
-			s := &m.steps[k]
+		for k := range m.deltas {
+			s := &m.deltas[k]
 			if err := g.validatePosition(s.partition, Position{s.to, s.bounds}); err != nil {
 				return nil, err
 			}
@@ -120,7 +121,7 @@ func (g *Group) decodeMarks(after Index, entries []*pb.Entry) ([]*mark, error) {
 		list[i], term = m, m.term()
 	}
 	if slices.ContainsFunc(list, (*mark).isChange) {
-		unapplied := l.behind(l.applied.index)[:after-l.applied.index]
+		unapplied := l.after(l.applied.index)[:after-l.applied.index]
 		if _, err := configurationAfter(l.applied.members, slices.Concat(unapplied, list)); err != nil {
 			return nil, invalid("%w", err)
 		}
@@ -138,22 +139,22 @@ func (g *Group) validatePosition(id PartitionID, at Position) error {
 	return nil
 }
 
-// validateState checks a state that is offered for a copy.
-func (g *Group) validateState(s *State) error {
-	if s.index > indexMax || s.term() == 0 || len(s.terms) > termsMax || len(s.formers) > formersMax {
-		return invalid("a state has index %d, %d terms and %d former members", s.index, len(s.terms),
-			len(s.formers))
+// validateSnapshot checks the snapshot in a SnapshotResponse.
+func (g *Group) validateSnapshot(s *State) error {
+	if s.index > indexMax || s.term() == 0 || len(s.terms) > termsMax || len(s.removed) > removedMax {
+		return invalid("snapshot has index %d, %d terms and %d removed members", s.index, len(s.terms),
+			len(s.removed))
 	}
-	// A late offer from an earlier leader has a lower term. No valid offer has a higher one.
+	// A late snapshot from an earlier leader has a lower term. No valid snapshot has a higher one.
 	if own := Term(g.raft.BasicStatus().GetTerm()); s.term() > own {
-		return invalid("a state has term %d, and this member is in term %d", s.term(), own)
+		return invalid("snapshot has term %d, but this member is in term %d", s.term(), own)
 	}
 	members, err := configurationAfter(s.members, nil)
 	if err == nil {
 		err = members.Equivalent(s.members)
 	}
 	if err != nil || len(s.members.Voters) == 0 {
-		return invalid("a state has the members %v", s.members)
+		return invalid("snapshot has the invalid configuration %v", s.members)
 	}
 	for id, at := range s.positions {
 		if err := g.validatePosition(id, at); err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// raftMessage is a message of the leader's term from one member to another.
+// raftMessage builds a Raft message in the leader's term.
 func raftMessage(leader *node, from, to MemberID, t pb.MessageType, change func(m *Raft)) *Message {
 	m := &Raft{Message: &pb.Message{
 		Type: t.Enum(), From: new(uint64(from)), To: new(uint64(to)), Term: new(uint64(leader.epoch)),
@@ -22,7 +22,8 @@ func raftMessage(leader *node, from, to MemberID, t pb.MessageType, change func(
 	return &Message{Version: formatVersion, From: from, To: to, Body: m}
 }
 
-// TestInvalidMessagesAreDropped: the group goes on in the same term, and also after a restart.
+// TestInvalidMessagesAreDropped checks that the Raft group continues in the same term and the
+// recipient can restart.
 func TestInvalidMessagesAreDropped(t *testing.T) {
 	response := func(t pb.MessageType, change func(m *Raft)) func(*node) *Message {
 		return func(leader *node) *Message { return raftMessage(leader, 3, 1, t, change) }
@@ -49,23 +50,27 @@ func TestInvalidMessagesAreDropped(t *testing.T) {
 		"a context never sent":   response(pb.MsgHeartbeatResp, func(m *Raft) { m.Context = []byte("12345678") }),
 		"a term beyond int32":    response(pb.MsgHeartbeatResp, func(m *Raft) { m.Term = new(uint64(1 << 31)) }),
 		"the last term of int32": response(pb.MsgHeartbeatResp, func(m *Raft) { m.Term = new(uint64(math.MaxInt32)) }),
-		"a mark that is not yet": response(pb.MsgAppResp, func(m *Raft) { m.Index = new(uint64(1000)) }),
+		"an ack beyond the log":  response(pb.MsgAppResp, func(m *Raft) { m.Index = new(uint64(1000)) }),
 		"an entry of term 0":     entry(func(e *pb.Entry) { e.Term = nil }),
-		"an entry of no format":  entry(func(e *pb.Entry) { e.Data = []byte("abc") }),
+		"a malformed entry":      entry(func(e *pb.Entry) { e.Data = []byte("abc") }),
 		"an old kind of change":  entry(func(e *pb.Entry) { e.Type = pb.EntryConfChange.Enum() }),
-		"a change of no format":  entry(func(e *pb.Entry) { e.Type, e.Data = pb.EntryConfChangeV2.Enum(), []byte("abc") }),
-		"a mark of an exabyte":   entry(func(e *pb.Entry) { e.Data = encodeMark(nil, 1<<60) }),
-		"invalid bounds":         entry(func(e *pb.Entry) { e.Data = encodeMark([]step{{bounds: "invalid"}}, 0) }),
-		"the end of no change":   membership(pb.ConfChangeAddNode),
-		"no voters are left":     membership(pb.ConfChangeRemoveNode, 1, 2, 3),
-		"a state without voters": func(leader *node) *Message {
+		"a malformed change": entry(func(e *pb.Entry) {
+			e.Type, e.Data = pb.EntryConfChangeV2.Enum(), []byte("abc")
+		}),
+		"a mark of an exabyte": entry(func(e *pb.Entry) { e.Data = encodeMark(nil, 1<<60) }),
+		"invalid bounds": entry(func(e *pb.Entry) {
+			e.Data = encodeMark([]partitionDelta{{bounds: "invalid"}}, 0)
+		}),
+		"leave joint when not joint": membership(pb.ConfChangeAddNode),
+		"no voters are left":         membership(pb.ConfChangeRemoveNode, 1, 2, 3),
+		"a snapshot without voters": func(leader *node) *Message {
 			s := leader.marks.applied.clone()
 			s.members = &pb.ConfState{Learners: []uint64{2}}
 			return &Message{Version: formatVersion, From: 1, To: 2, Body: &CopyOffer{State: s}}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			led(t, 3, func(w *world, leader *node) {
+			withLeader(t, 3, func(w *world, leader *node) {
 				m, term := message(leader), leader.Status().Term
 				n := w.node(m.To)
 				n.o.CheckPosition = func(at Position) error {
@@ -75,8 +80,8 @@ func TestInvalidMessagesAreDropped(t *testing.T) {
 					return nil
 				}
 				w.deliver(m)
-				w.mustMove(1, 2, 3)
-				if w.mustSayOnce(n.id, "dropped an invalid message"); n.Status().Term != term {
+				w.mustCommit(1, 2, 3)
+				if w.mustLogOnce(n.id, "dropped an invalid message"); n.Status().Term != term {
 					w.fail("the term has changed from %d to %d", term, n.Status().Term)
 				}
 				w.restart(n)
@@ -86,20 +91,20 @@ func TestInvalidMessagesAreDropped(t *testing.T) {
 	}
 }
 
-var wrongHistories = flag.Int("group.wrong", 30, "how many histories TestWrongFields runs")
+var wrongFieldSeeds = flag.Int("group.wrong", 30, "number of seeds that TestWrongFields runs")
 
-// TestWrongFields changes single bytes and numbers in real messages, during elections, membership changes and copies.
-// A wrong message can be indistinguishable from a right one, so nothing is demanded of the group's progress. But no
-// member may panic or fail, neither at once nor when it starts with what it has stored.
+// TestWrongFields mutates single bytes and numbers in real messages during elections, membership
+// changes and snapshot transfers. A mutated message can look valid, so progress is not required. No
+// member may panic or fail, either immediately or after a restart.
 func TestWrongFields(t *testing.T) {
-	for seed := range seeds.Fresh(*wrongHistories) {
+	for seed := range seeds.Fresh(*wrongFieldSeeds) {
 		inWorld(t, seed, 3, func(w *world) {
 			w.want(1, 2, 3)
 			w.write(w.elect(1), 8)
 			w.isUnchecked, w.markBytes = true, 4<<10
-			w.loses = func(m *Message) bool {
+			w.drops = func(m *Message) bool {
 				if wrong := withWrongField(m, w.rng); wrong != nil && w.rng.IntN(8) == 0 {
-					w.note("%d gets %+v", m.To, wrong.Body)
+					w.tracef("%d gets %+v", m.To, wrong.Body)
 					w.node(m.To).Receive(wrong)
 				}
 				return false
@@ -112,7 +117,7 @@ func TestWrongFields(t *testing.T) {
 				case k < 6:
 					n.HandOver(up[w.rng.IntN(len(up))].id)
 				case k < 8 && len(w.nodes) < 6:
-					w.want(w.wanted[1], w.wanted[2], w.add(nil).id)
+					w.want(w.desired[1], w.desired[2], w.add(nil).id)
 				case n.epoch > 0:
 					n.Confirm()
 					w.produce(n, 4)
@@ -146,7 +151,7 @@ func withWrongField(m *Message, rng *rand.Rand) *Message {
 		return wrong
 	}
 	parts, _ := wrong.Encode(nil)
-	const headerBytes = 7 // A wrong count or condition makes a member outdated, which would end the history early.
+	const headerBytes = 7 // A wrong count or condition would disable a member and end the run early.
 	if len(parts[0]) <= headerBytes {
 		return nil
 	}

@@ -14,21 +14,21 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// What begins a message, behind the version.
+// The message kinds. The kind is the byte after the format version.
 const (
 	kindRaft = kindRecord + 1 + iota
 	kindHello
-	kindDismissal
-	kindCopyAsk
-	kindCopyOffer
-	kindPieceAsk
-	kindPiece
+	kindRemovalNotice
+	kindSnapshotRequest
+	kindSnapshotResponse
+	kindChunkRequest
+	kindChunk
 	kindLastEntryRequest
 	kindLastEntryResponse
 )
 
-// IsUrgent says that a message must not wait behind bytes: it is small, and its order among those
-// with marks does not matter.
+// IsUrgent reports whether the message should bypass queued bulk data. Such messages are small, and
+// their order relative to appends does not matter.
 func (m *Message) IsUrgent() bool {
 	switch body := m.Body.(type) {
 	case *Raft:
@@ -40,7 +40,7 @@ func (m *Message) IsUrgent() bool {
 	}
 }
 
-// size is how many bytes of logs a message has.
+// size returns the number of bytes of partition data in the message.
 func (m *Message) size() (n int) {
 	switch body := m.Body.(type) {
 	case *Raft:
@@ -55,8 +55,8 @@ func (m *Message) size() (n int) {
 	return n
 }
 
-// Encode returns a message as parts to be sent one behind the other. The first one is appended to
-// head; the others are the bytes of logs, where they lie.
+// Encode returns the message as slices to be sent in order. The first is appended to head. The
+// others alias the message's batches, which avoids a copy.
 func (m *Message) Encode(head []byte) (parts [][]byte, err error) {
 	parts = [][]byte{nil}
 	begin := func(kind byte, numbers ...uint64) []byte {
@@ -69,23 +69,23 @@ func (m *Message) Encode(head []byte) (parts [][]byte, err error) {
 	case *Raft:
 		p = begin(kindRaft, uint64(proto.Size(b.Message)))
 		if p, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(p, b.Message); err != nil {
-			return nil, fmt.Errorf("encode a message of Raft: %w", err)
+			return nil, fmt.Errorf("encode a Raft message: %w", err)
 		}
-		p, parts = appendMarkBytes(p, parts, b.Bytes)
+		p, parts = appendMarkBatches(p, parts, b.Bytes)
 	case *Hello:
 		p = binary.AppendVarint(begin(kindHello, uint64(b.Applied)), int64(b.SentAt))
 		p = binary.AppendVarint(p, b.AheadMs)
 	case *Dismissal:
-		p = begin(kindDismissal)
+		p = begin(kindRemovalNotice)
 	case *CopyAsk:
-		p = begin(kindCopyAsk, b.Serial, uint64(b.Term), uint64(b.Committed))
+		p = begin(kindSnapshotRequest, b.Serial, uint64(b.Term), uint64(b.Committed))
 	case *CopyOffer:
-		p = b.State.appendTo(begin(kindCopyOffer, b.Serial))
+		p = b.State.appendTo(begin(kindSnapshotResponse, b.Serial))
 	case *PieceAsk:
-		p = appendEnds(appendEnds(begin(kindPieceAsk, b.Serial, uint64(b.Term), uint64(b.Partition)),
+		p = appendEnds(appendEnds(begin(kindChunkRequest, b.Serial, uint64(b.Term), uint64(b.Partition)),
 			b.From), b.To)
 	case *Piece:
-		p = appendEnds(begin(kindPiece, b.Serial, uint64(b.Kind)), b.Snapshot.Ends)
+		p = appendEnds(begin(kindChunk, b.Serial, uint64(b.Kind)), b.Snapshot.Ends)
 		for _, l := range b.Logs {
 			p = appendNumbers(p, uint64(l.First), uint64(l.Start), uint64(l.GapsBelow), uint64(l.Rewrites))
 		}
@@ -108,8 +108,8 @@ func appendEnds(p []byte, e Ends) []byte { return appendNumbers(p, uint64(e[0]),
 
 func (d *reader) ends() Ends { return Ends{d.offset(), d.offset()} }
 
-// appendMarkBytes appends the lengths of batches to p, and the batches to parts.
-func appendMarkBytes(p []byte, parts [][]byte, marks []MarkBytes) ([]byte, [][]byte) {
+// appendMarkBatches appends the lengths of batches to p, and the batches to parts.
+func appendMarkBatches(p []byte, parts [][]byte, marks []MarkBytes) ([]byte, [][]byte) {
 	for _, mark := range marks {
 		p = appendNumbers(p, uint64(len(mark)))
 		for i := range mark {
@@ -123,7 +123,7 @@ func appendMarkBytes(p []byte, parts [][]byte, marks []MarkBytes) ([]byte, [][]b
 	return p, parts
 }
 
-// Decode reads what Encode has made. The bytes of logs stay in p; they are checked when they are
+// Decode decodes the output of Encode. The batches alias p, and are validated when they are
 // appended.
 func Decode(p []byte) (*Message, error) {
 	if len(p) < 2 {
@@ -143,31 +143,31 @@ func Decode(p []byte) (*Message, error) {
 		m.Body = readRaft(d, m, p)
 	case kindHello:
 		m.Body = &Hello{Applied: Index(d.number()), SentAt: clock.UnixMs(d.Signed()), AheadMs: d.Signed()}
-	case kindDismissal:
+	case kindRemovalNotice:
 		m.Body = &Dismissal{}
-	case kindCopyAsk:
+	case kindSnapshotRequest:
 		m.Body = &CopyAsk{Serial: d.number(), Term: Term(d.number()), Committed: Index(d.number())}
-	case kindCopyOffer:
-		m.Body = &CopyOffer{Serial: d.number(), State: readState(d)}
-	case kindPieceAsk:
+	case kindSnapshotResponse:
+		m.Body = &CopyOffer{Serial: d.number(), State: readSnapshot(d)}
+	case kindChunkRequest:
 		m.Body = &PieceAsk{
 			Serial: d.number(), Term: Term(d.number()), Partition: PartitionID(d.number()),
 			From: d.ends(), To: d.ends(),
 		}
-	case kindPiece:
-		m.Body = readPiece(d)
+	case kindChunk:
+		m.Body = readChunk(d)
 	case kindLastEntryRequest:
 		m.Body = &LastEntryRequest{Nonce: d.number(), Last: Index(d.number())}
 	default:
 		m.Body = readLastEntryResponse(d)
 	}
 	if !d.IsDone() {
-		return nil, fmt.Errorf("%w: a message of kind %d is broken", ErrFormat, kind)
+		return nil, fmt.Errorf("%w: malformed message of kind %d", ErrFormat, kind)
 	}
 	return m, nil
 }
 
-func readPiece(d *reader) *Piece {
+func readChunk(d *reader) *Piece {
 	b := &Piece{Serial: d.number(), Kind: progress.LogKind(d.Unsigned(1))}
 	b.Snapshot.Ends = d.ends()
 	for i := range b.Logs {
@@ -191,14 +191,14 @@ func readLastEntryResponse(d *reader) *LastEntryResponse {
 	return b
 }
 
-// sentTypes are the messages of Raft that members send each other.
+// sentTypes lists the Raft message types that members exchange.
 var sentTypes = []pb.MessageType{
 	pb.MsgApp, pb.MsgAppResp, pb.MsgHeartbeat, pb.MsgHeartbeatResp, pb.MsgSnap, pb.MsgTimeoutNow,
 	pb.MsgPreVote, pb.MsgPreVoteResp, pb.MsgVote, pb.MsgVoteResp,
 }
 
-// readRaft reads the rest of a message, which is the end of p. The library ends the process for
-// what no member of its own would send, so that is refused here.
+// readRaft decodes a Raft body, which extends to the end of p. It rejects messages that no correct
+// peer would send, because the Raft library panics on them.
 func readRaft(d *reader, m *Message, p []byte) *Raft {
 	b := &Raft{Message: &pb.Message{}}
 	d.Require(proto.Unmarshal(d.text(), b.Message) == nil)

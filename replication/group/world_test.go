@@ -20,26 +20,27 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// world is members, the network between them, and the book of what was committed. One seed says all
-// that happens in it.
+// world is a deterministic test harness: the members, their network, and a model of the committed
+// data. One seed determines a whole run.
 type world struct {
 	rng       *rand.Rand
 	nowMs     clock.UnixMs
 	logger    *zap.Logger
 	logs      *observer.ObservedLogs
 	markBytes int
-	isCalm    bool
-	// isUnchecked turns the book off: members get wrong messages that they cannot tell from right ones.
+	noFaults  bool
+	// isUnchecked disables the checks against the model, for tests that inject plausible but wrong
+	// messages.
 	isUnchecked bool
-	succeeds    func(later, earlier MemberID) bool
-	prefers     bool // Options.Prefers of those that start
+	replaces    func(later, earlier MemberID) bool
+	prefers     bool // Options.PreferLeaders for nodes that start from now on
 
-	nodes   []*node // by id, from 1
-	wanted  []MemberID
+	nodes   []*node // indexed by member ID minus 1
+	desired []MemberID
 	network []*Message
-	loses   func(m *Message) bool // nil: nothing
+	drops   func(m *Message) bool // selects messages to drop; may be nil
 
-	book    [partitionCount]partitionBook
+	model   [partitionCount]partitionModel
 	marks   map[Index]string
 	newest  Index
 	leaders map[batch.LeaderEpoch]MemberID
@@ -48,23 +49,24 @@ type world struct {
 	totals map[string]int
 }
 
-// partitionBook is what is committed of a partition.
-type partitionBook struct {
+// partitionModel records the committed data of a partition.
+type partitionModel struct {
 	ends   Ends
 	sums   [2]map[Offset]uint32
 	staged []item // by offset
 }
 
-// failure ends a history.
+// failure is the panic value that aborts a scenario.
 type failure string
 
-// inWorld runs a history among so many first members. Raft draws its timeouts from crypto/rand.
-func inWorld(t *testing.T, seed uint64, members int, history func(w *world)) (w *world) {
+// inWorld runs a scenario with the given number of initial voters. It seeds crypto/rand, from which
+// Raft draws its timeouts.
+func inWorld(t *testing.T, seed uint64, members int, scenario func(w *world)) (w *world) {
 	t.Helper()
 	cryptotest.SetGlobalRandom(t, seed)
 	core, logs := observer.New(zap.InfoLevel)
 	w = &world{
-		rng: rand.New(rand.NewPCG(seed, 1)), logger: zap.New(core), logs: logs, markBytes: 1 << 20, isCalm: true,
+		rng: rand.New(rand.NewPCG(seed, 1)), logger: zap.New(core), logs: logs, markBytes: 1 << 20, noFaults: true,
 		marks: map[Index]string{}, leaders: map[batch.LeaderEpoch]MemberID{}, totals: map[string]int{},
 	}
 	defer func() {
@@ -76,8 +78,8 @@ func inWorld(t *testing.T, seed uint64, members int, history func(w *world)) (w 
 			t.Fatalf("seed %d: %v\n%s\n%s", seed, r, strings.Join(w.trace[max(0, len(w.trace)-40):], "\n"), w.describe())
 		}
 	}()
-	for i := range w.book {
-		w.book[i].sums = [2]map[Offset]uint32{{}, {}}
+	for i := range w.model {
+		w.model[i].sums = [2]map[Offset]uint32{{}, {}}
 	}
 	var first []MemberID
 	for i := range members {
@@ -86,13 +88,13 @@ func inWorld(t *testing.T, seed uint64, members int, history func(w *world)) (w 
 	for range members {
 		w.add(first)
 	}
-	history(w)
+	scenario(w)
 	return w
 }
 
 func (w *world) fail(format string, args ...any) { panic(failure(fmt.Sprintf(format, args...))) }
 
-func (w *world) note(format string, args ...any) {
+func (w *world) tracef(format string, args ...any) {
 	for _, line := range w.logs.FilterLevelExact(zap.InfoLevel).All()[w.totals["lines"]:] {
 		w.trace = append(w.trace, fmt.Sprint("  ", line.Message, line.ContextMap()))
 		w.totals["lines"]++
@@ -102,8 +104,8 @@ func (w *world) note(format string, args ...any) {
 }
 
 func (w *world) describe() (text string) {
-	w.note("the end")
-	for _, line := range w.logs.FilterMessageSnippet("this member's disk is ").FilterLevelExact(zap.ErrorLevel).All() {
+	w.tracef("the end")
+	for _, line := range w.logs.FilterMessageSnippet("this member's ").FilterLevelExact(zap.ErrorLevel).All() {
 		text += fmt.Sprintln(line.Message[:30], line.ContextMap())
 	}
 	for _, n := range w.nodes {
@@ -111,7 +113,7 @@ func (w *world) describe() (text string) {
 			text += fmt.Sprintf("member %d: %+v, %v\n", n.id, n.Status(), n.raft.BasicStatus().RaftState)
 		}
 	}
-	return text + fmt.Sprint("wanted: ", w.wanted)
+	return text + fmt.Sprint("desired voters: ", w.desired)
 }
 
 // add starts a member with an empty disk.
@@ -124,9 +126,9 @@ func (w *world) add(first []MemberID) *node {
 
 func (w *world) node(id MemberID) *node { return w.nodes[id-1] }
 
-// peerKind exempts a member that is gone for good and has been replaced.
+// peerKind exempts a member that is permanently down and has been replaced.
 func (w *world) peerKind(id MemberID) PeerKind {
-	if int(id) <= len(w.nodes) && w.node(id).isGone && w.wanted != nil && !slices.Contains(w.wanted, id) {
+	if int(id) <= len(w.nodes) && w.node(id).isGone && w.desired != nil && !slices.Contains(w.desired, id) {
 		return PeerExempt
 	}
 	return PeerCurrent
@@ -136,32 +138,32 @@ func (w *world) up() []*node {
 	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return !n.isUp() })
 }
 
-// must takes an error of a node, for which there is no excuse but a power cut or a full disk.
+// must fails the test on an error, unless the error is transient or the node has lost power.
 func (w *world) must(n *node, err error) {
-	if n.left != nil {
-		w.note("%d has lost power", n.id)
+	if n.crashed != nil {
+		w.tracef("%d has lost power", n.id)
 		w.totals["power cuts"]++
-		n.fs, n.left, n.Group, n.epoch = n.left, nil, nil, 0
+		n.fs, n.crashed, n.Group, n.epoch = n.crashed, nil, nil, 0
 	} else if err != nil && !log.IsTransient(err) {
 		w.fail("member %d: %v", n.id, err)
 	}
 }
 
-// cutPower lets the power go. Of what was not synced, the share keep stays.
+// cutPower simulates a power failure. keep is the fraction of unsynced data that survives.
 func (w *world) cutPower(n *node, keep float64) {
-	n.left = n.fs.Crash(keep, w.rng)
+	n.crashed = n.fs.Crash(keep, w.rng)
 	w.must(n, nil)
 }
 
 // Send implements Transport.
 func (w *world) Send(m *Message) {
-	if w.node(m.From).left == nil && (!w.isUnchecked || m.To > 0 && m.To <= MemberID(len(w.nodes))) {
+	if w.node(m.From).crashed == nil && (!w.isUnchecked || m.To > 0 && m.To <= MemberID(len(w.nodes))) {
 		w.network = append(w.network, m)
 	}
 }
 
 func (w *world) deliver(m *Message) {
-	if n := w.node(m.To); n.isUp() && (w.loses == nil || !w.loses(m)) {
+	if n := w.node(m.To); n.isUp() && (w.drops == nil || !w.drops(m)) {
 		sent, err := overTheWire(m)
 		if err != nil {
 			w.fail("%+v cannot be sent: %v", m, err)
@@ -170,29 +172,30 @@ func (w *world) deliver(m *Message) {
 	}
 }
 
-// want tells all members which voters there should be.
+// want sets the desired voters on all running members.
 func (w *world) want(voters ...MemberID) {
-	w.note("wanted are %v", voters)
-	w.wanted = slices.Sorted(slices.Values(voters))
+	w.tracef("desired voters are %v", voters)
+	w.desired = slices.Sorted(slices.Values(voters))
 	for _, n := range w.up() {
 		w.must(n, n.Want(voters))
 	}
 }
 
-// isolate loses all messages from and to some members.
+// isolate drops all messages between the given members and the others.
 func (w *world) isolate(ids ...MemberID) {
-	w.note("%v are cut off", ids)
-	w.loses = func(m *Message) bool { return slices.Contains(ids, m.From) != slices.Contains(ids, m.To) }
+	w.tracef("%v are cut off", ids)
+	w.drops = func(m *Message) bool { return slices.Contains(ids, m.From) != slices.Contains(ids, m.To) }
 }
 
-// settle lets all messages arrive, and all that come of them.
+// settle delivers messages until the network is empty.
 func (w *world) settle() {
 	if !w.exchange(10_000) {
-		w.fail("the messages do not end")
+		w.fail("the network did not become idle")
 	}
 }
 
-// exchange is settle for so many trips at most. It says whether the messages have ended.
+// exchange is settle with a limit on the rounds of delivery. It reports whether the network became
+// empty.
 func (w *world) exchange(trips int) bool {
 	for range trips {
 		for _, n := range w.up() {
@@ -217,16 +220,18 @@ func (w *world) tick() {
 	}
 }
 
-// pass lets time go by for all.
-func (w *world) pass(ticks int) {
+// runTicks ticks all members the given number of times, and settles after each tick.
+func (w *world) runTicks(ticks int) {
 	for range ticks {
 		w.tick()
 		w.settle()
 	}
 }
 
-// passBusy is pass for a leader and a member that refuses what it has acknowledged: they go on until a heartbeat.
-func (w *world) passBusy(ticks int) {
+// runBusyTicks is runTicks for a member that has lost acknowledged entries. The member and the
+// leader exchange appends and rejections until the next heartbeat, so the network does not settle
+// between ticks.
+func (w *world) runBusyTicks(ticks int) {
 	for range ticks {
 		w.tick()
 		w.exchange(100)
@@ -234,18 +239,18 @@ func (w *world) passBusy(ticks int) {
 	w.settle()
 }
 
-// until lets time go by until something is so.
-func (w *world) until(what string, isSo func() bool) {
+// until ticks until cond holds, and fails the test after a timeout.
+func (w *world) until(what string, cond func() bool) {
 	for range 6 * stallTicks {
-		if w.settle(); isSo() {
+		if w.settle(); cond() {
 			return
 		}
-		w.pass(1)
+		w.runTicks(1)
 	}
-	w.fail("it does not come to be that %s", what)
+	w.fail("timed out waiting until %s", what)
 }
 
-// leader returns the one whose partitions lead in the highest term, or nil.
+// leader returns the node whose partitions lead in the highest term, or nil.
 func (w *world) leader() (leader *node) {
 	for _, n := range w.up() {
 		if n.epoch > 0 && (leader == nil || n.epoch > leader.epoch) {
@@ -274,7 +279,7 @@ func (w *world) produce(n *node, records int) {
 	}
 }
 
-// write is produce, record by record, with all that comes of each.
+// write produces records four at a time and settles after each set.
 func (w *world) write(n *node, records int) {
 	for range records / 4 {
 		w.produce(n, 4)
@@ -288,25 +293,25 @@ func (w *world) drop(n *node) {
 	}
 }
 
-// mustMove demands that a new record is committed, and that some members come to have all.
-func (w *world) mustMove(members ...MemberID) {
-	before := w.book[0].ends
+// mustCommit checks that a new record commits and that the given members catch up.
+func (w *world) mustCommit(members ...MemberID) {
+	before := w.model[0].ends
 	w.until("a record is committed", func() bool {
-		if l := w.leader(); l != nil && l.Status().Applied == l.Status().Last && w.book[0].ends == before {
+		if l := w.leader(); l != nil && l.Status().Applied == l.Status().Last && w.model[0].ends == before {
 			w.produce(l, 4)
 		}
-		return w.book[0].ends != before
+		return w.model[0].ends != before
 	})
 	for _, id := range members {
 		n := w.node(id)
-		w.until(fmt.Sprintf("%d has all", id), func() bool {
-			return n.parts[0].committed == w.book[0].ends && n.parts[1].committed == w.book[1].ends
+		w.until(fmt.Sprintf("%d has caught up", id), func() bool {
+			return n.parts[0].committed == w.model[0].ends && n.parts[1].committed == w.model[1].ends
 		})
 		w.checkKeys(n)
 	}
 }
 
-// checkMarks demands that an index has one mark, on all members and for ever.
+// checkMarks checks that all members always apply the same mark at an index.
 func (w *world) checkMarks(n *node) {
 	l := &n.marks
 	for i := max(n.checked, l.base.index) + 1; i <= l.applied.index && !w.isUnchecked; i++ {
@@ -316,30 +321,31 @@ func (w *world) checkMarks(n *node) {
 		}
 		w.marks[i], w.newest = text, max(w.newest, i)
 		if l.at(i).members != nil {
-			w.checkWitnesses(n)
+			w.checkBarrier(n)
 		}
 	}
 	n.checked = l.applied.index
 }
 
-// checkWitnesses demands that a start would wait for the members that Raft has come to, and for no others
-// unless a change is under way.
-func (w *world) checkWitnesses(n *node) {
+// checkBarrier checks that a restart would wait for all current members, and for no others unless a
+// change is in progress.
+func (w *world) checkBarrier(n *node) {
 	l := &n.marks
 	if l.applied.index != l.commit {
 		return
 	}
 	got, want := l.possibleMembers(), l.applied.all()
 	isChanging := l.applied.isJoint() ||
-		slices.ContainsFunc(l.behind(l.commit), func(m *mark) bool { return m.entry.GetType() != 0 })
+		slices.ContainsFunc(l.after(l.commit), func(m *mark) bool { return m.entry.GetType() != 0 })
 	if len(without(want, got)) > 0 || !isChanging && len(got) > len(want) {
 		w.fail("a start of member %d would wait for %v, and the members are %v", n.id, got, want)
 	}
 }
 
-// checkLeader demands one leader in a term, who is fit, and has all that is committed and no more.
+// checkLeader checks that a term has only one leader, and that it starts with exactly the committed
+// data.
 func (w *world) checkLeader(n *node) {
-	if w.note("%d leads in %d", n.id, n.epoch); w.isUnchecked {
+	if w.tracef("%d leads in %d", n.id, n.epoch); w.isUnchecked {
 		return
 	}
 	if other, ok := w.leaders[n.epoch]; ok {
@@ -350,17 +356,18 @@ func (w *world) checkLeader(n *node) {
 	})
 	w.leaders[n.epoch] = n.id
 	for _, r := range n.parts {
-		if ends := endsOf(r); r.isBlank || ends != r.committed || !isLate && !ends.Covers(w.book[r.id].ends) {
-			w.fail("member %d leads partition %d, which ends at %d; it knows %d to be committed, and %d is",
-				n.id, r.id, ends, r.committed, w.book[r.id].ends)
+		if ends := endsOf(r); r.isBlank || ends != r.committed || !isLate && !ends.Covers(w.model[r.id].ends) {
+			w.fail("member %d leads partition %d with end offsets %d; committed locally: %d, in the model: %d",
+				n.id, r.id, ends, r.committed, w.model[r.id].ends)
 		}
 	}
 	w.checkKeys(n)
 }
 
-// checkCommit demands that what is committed is durable, the same everywhere, and of one moment.
+// checkCommit checks that committed data is durable, identical on all members, and consistent
+// between both logs.
 func (w *world) checkCommit(r *replica, to Ends) error {
-	book := &w.book[r.id]
+	model := &w.model[r.id]
 	for _, kind := range kinds {
 		l := r.logs[kind]
 		if l.FlushedEnd() < to[kind] {
@@ -371,23 +378,23 @@ func (w *world) checkCommit(r *replica, to Ends) error {
 				return nil
 			}
 			sum, at := crc32.ChecksumIEEE(b), b.BaseOffset()
-			if was, ok := book.sums[kind][at]; ok && was != sum || itemOf(b).other > to[1-kind] {
+			if was, ok := model.sums[kind][at]; ok && was != sum || itemOf(b).other > to[1-kind] {
 				w.fail("member %d commits %+v in log %d of partition %d, up to %d", r.n.id, itemOf(b), kind, r.id, to)
 			} else if !ok && kind == staging {
-				book.staged = append(book.staged, itemOf(b))
+				model.staged = append(model.staged, itemOf(b))
 			}
-			book.sums[kind][at] = sum
+			model.sums[kind][at] = sum
 			return nil
 		})
 		if err != nil {
 			return err
 		}
-		book.ends[kind] = max(book.ends[kind], to[kind])
+		model.ends[kind] = max(model.ends[kind], to[kind])
 	}
 	return nil
 }
 
-// checkKeys demands that what was cancelled stays so, and nothing else is gone.
+// checkKeys checks that the node has exactly the committed keys that were not cancelled.
 func (w *world) checkKeys(n *node) {
 	for _, r := range n.parts {
 		got, err := r.keys()
@@ -395,7 +402,7 @@ func (w *world) checkKeys(n *node) {
 			continue
 		}
 		want := map[uint64]bool{}
-		for _, i := range w.book[r.id].staged[:r.committed[staging]] {
+		for _, i := range w.model[r.id].staged[:r.committed[staging]] {
 			i.applyTo(want)
 		}
 		if !maps.Equal(got, want) {

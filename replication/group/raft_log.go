@@ -12,14 +12,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// reserveName is the file, in the folder of the own log, whose space is kept for a full disk.
+// reserveName is a file in the Raft log's directory that is deleted to free space on a full disk.
 const reserveName = "reserve"
 
-// ownLog is the group's log on disk: one more log under the group commit, with a record in each
-// batch.
-type ownLog struct {
+// raftLog stores a member's hard state, marks and snapshots. It is an ordinary log.Log with one
+// record per batch, so one group commit can sync it together with the partitions' logs. It is
+// append-only: a truncation of marks is itself a record, and read replays all records at startup.
+type raftLog struct {
 	*log.Log
-	member *log.Member
+	participant *log.Member
 
 	fs           vfs.FS
 	reservePath  string
@@ -29,13 +30,13 @@ type ownLog struct {
 	value, batch []byte // scratch
 }
 
-func openOwnLog(o *Options, onFlushed func()) (*ownLog, error) {
+func openRaftLog(o *Options, onFlushed func()) (*raftLog, error) {
 	l, err := log.Open(o.Dir, o.Log)
 	if err != nil {
 		return nil, err
 	}
-	own := &ownLog{
-		Log: l, member: o.Committer.Join(l, func(Offset) { onFlushed() }),
+	own := &raftLog{
+		Log: l, participant: o.Committer.Join(l, func(Offset) { onFlushed() }),
 		fs: o.Log.FS, reservePath: o.Log.FS.PathJoin(o.Dir, reserveName), reserveBytes: o.ReserveBytes,
 	}
 	_, err = own.fs.Stat(own.reservePath)
@@ -43,13 +44,14 @@ func openOwnLog(o *Options, onFlushed func()) (*ownLog, error) {
 	return own, nil
 }
 
-func (l *ownLog) close() error {
-	l.member.Leave()
+func (l *raftLog) close() error {
+	l.participant.Leave()
 	return l.Close()
 }
 
-// write appends a record and returns its offset. On a full disk it takes the reserve.
-func (l *ownLog) write(r *record) (Offset, error) {
+// write appends a record and returns its offset. On a full disk it deletes the reserve file and
+// retries.
+func (l *raftLog) write(r *record) (Offset, error) {
 	l.value = r.appendTo(l.value[:0])
 	b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: batch.NoTimestamp}.NoProducer())
 	err := b.Append(batch.RecordFields{TimestampMs: batch.NoTimestamp, Value: l.value})
@@ -57,12 +59,12 @@ func (l *ownLog) write(r *record) (Offset, error) {
 		l.batch, err = b.Build(l.batch[:0])
 	}
 	if err != nil {
-		return 0, fmt.Errorf("make a record of the group's log: %w", err)
+		return 0, fmt.Errorf("encode a Raft log record: %w", err)
 	}
 	at, _, err := l.Append(l.batch, 0)
 	if log.IsTransient(err) && l.hasReserve && !mutant.On(mutant.ReserveUnused) {
 		if err := l.fs.Remove(l.reservePath); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return 0, fmt.Errorf("free the reserve of the group's log: %w", err)
+			return 0, fmt.Errorf("release the space reserved for the Raft log: %w", err)
 		}
 		l.hasReserve = false
 		at, _, err = l.Append(l.batch, 0)
@@ -70,30 +72,30 @@ func (l *ownLog) write(r *record) (Offset, error) {
 	return at, err
 }
 
-// keepReserve makes the reserve, if it is not there.
-func (l *ownLog) keepReserve() error {
+// ensureReserve creates the reserve file if it does not exist.
+func (l *raftLog) ensureReserve() error {
 	if l.hasReserve {
 		return nil
 	}
 	if err := l.fs.WriteFileAtomic(l.reservePath, make([]byte, l.reserveBytes)); err != nil {
-		return fmt.Errorf("keep space for the group's log: %w", err)
+		return fmt.Errorf("reserve space for the Raft log: %w", err)
 	}
 	l.hasReserve = true
 	return nil
 }
 
-// found is what the own log has.
-type found struct {
+// replayedLog is the result of replaying the Raft log.
+type replayedLog struct {
 	header
-	// previousVote is that of the last record but one, or of the only record.
+	// previousVote is the vote in the second-to-last record, or in the only record.
 	previousVote ballot
-	base         *State  // nil: it has no record
-	marks        []*mark // behind it
+	base         *State  // nil if the log is empty
+	marks        []*mark // the marks after base
 }
 
-// read reads all records. The first ones may have marks of which only a later base says that they
-// are forgotten.
-func (l *ownLog) read() (f found, err error) {
+// read replays all records. Early records may hold marks that a later snapshot replaces, so gaps
+// are checked only at the end.
+func (l *raftLog) read() (f replayedLog, err error) {
 	err = l.Batches(l.Start(), l.End(), func(b batch.Batch) error {
 		stored, _, err := batch.ParseRecord(b.Records())
 		if err != nil {
@@ -101,7 +103,7 @@ func (l *ownLog) read() (f found, err error) {
 		}
 		r, err := decodeRecord(stored.Value)
 		if err == nil {
-			err = f.take(r, b.BaseOffset())
+			err = f.apply(r, b.BaseOffset())
 		}
 		if err != nil {
 			return fmt.Errorf("offset %d: %w", b.BaseOffset(), err)
@@ -112,7 +114,7 @@ func (l *ownLog) read() (f found, err error) {
 		return f, err
 	}
 	if f.base == nil {
-		return f, fmt.Errorf("%w: it has no state to begin with", ErrFormat)
+		return f, fmt.Errorf("%w: the Raft log has no snapshot", ErrFormat)
 	}
 	for i, m := range f.marks {
 		if want := f.base.index + 1 + Index(i); m.index() != want {
@@ -122,7 +124,7 @@ func (l *ownLog) read() (f found, err error) {
 	return f, nil
 }
 
-func (f *found) take(r *record, at Offset) error {
+func (f *replayedLog) apply(r *record, at Offset) error {
 	if f.member == 0 {
 		f.header = r.header
 	}
@@ -139,7 +141,7 @@ func (f *found) take(r *record, at Offset) error {
 		if err != nil {
 			return err
 		}
-		m.written = at
+		m.offset = at
 		f.marks = append(f.marks, m)
 	}
 	return nil

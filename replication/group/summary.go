@@ -11,46 +11,47 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// A forced recovery compares the survivors by their records, and not only by their marks: disks
-// that were restored from different times may have used one term for different entries.
+// A forced recovery compares the survivors by their records and not only by their marks, because
+// disks restored from different backups may have used one term for different entries.
 //
-// The methods in this file are for the group's owner. Their results travel as JSON.
+// The methods in this file must be called on the Raft goroutine. Their results are sent as JSON.
 
-// Survey describes a member for a forced recovery.
+// Summary describes a member for a forced recovery.
 type Survey struct {
 	Member    MemberID  `json:"Member"`
 	Condition Condition `json:"Condition"`
 	Term      Term      `json:"Term"`
 	Leads     bool      `json:"Leads"`
-	// Last and LastTerm identify its last mark.
+	// Last and LastTerm identify the member's last entry.
 	Last     Index `json:"Last"`
 	LastTerm Term  `json:"LastTerm"`
-	// Applied is its last mark that it knows to be committed, and has applied.
+	// Applied is the member's applied index.
 	Applied Index `json:"Applied"`
 	// Quorums has the voters, and during a joint change also the outgoing voters.
 	Quorums [][]MemberID `json:"Quorums"`
-	// HasPendingChange says that a membership change is in its log, and not applied.
+	// HasPendingChange is true if the log has an unapplied change that adds a voter.
 	HasPendingChange bool `json:"HasPendingChange"`
-	// CanVote says that it can take part in an election and store new records.
+	// CanVote is true if the member can take part in an election and store new records.
 	CanVote bool `json:"CanVote"`
-	// IsUsable says that a leader can start from its logs. IsIntact says that they also have the
-	// bytes of all committed marks. IsComplete says that they have everything the member has
-	// acknowledged.
+	// IsUsable is true if a leader can start from the member's logs. IsIntact is true if they also
+	// have the batches of all committed marks. IsComplete is true if they have everything that the
+	// member has acknowledged.
 	IsUsable   bool `json:"IsUsable"`
 	IsIntact   bool `json:"IsIntact"`
 	IsComplete bool `json:"IsComplete"`
 }
 
-// Tail identifies a log up to an offset.
+// Tail is a fingerprint of a log up to an end offset.
 type Tail struct {
 	End Offset `json:"End"`
-	// Sum is a checksum of the batch that ends there. It is 0 if that batch is not available.
+	// Sum is a checksum of the last batch before End, or 0 if that batch is not available.
 	Sum uint32 `json:"Sum"`
 }
 
-// Holding describes the logs of one partition, by progress.LogKind.
+// PartitionTails describes the logs of one partition. Its arrays are indexed by progress.LogKind.
 type Holding struct {
-	// Committed is as far as the member knows. Newest is what it would keep as the leader.
+	// Committed covers the records that the member knows to be committed. Newest covers the records
+	// that it would keep as leader.
 	Committed [2]Tail `json:"Committed"`
 	Newest    [2]Tail `json:"Newest"`
 	IsOffline bool    `json:"IsOffline"`
@@ -59,18 +60,18 @@ type Holding struct {
 // Shortfall lists the partitions in which a member lacks records of another member.
 type Shortfall struct {
 	Partitions []PartitionID `json:"Partitions"`
-	// IsCommitted says that the other member knows some of those records to be committed.
+	// IsCommitted is true if the other member knows some of those records to be committed.
 	IsCommitted bool `json:"IsCommitted"`
 }
 
-// Survey describes this member.
+// Summary describes this member.
 func (g *Group) Survey() Survey {
 	l, status := &g.marks, g.Status()
 	s := Survey{
 		Member: g.o.ID, Condition: g.condition(), Term: l.term, Leads: g.leader.leads, Last: l.last(),
 		LastTerm: l.termOf(l.last()), Quorums: [][]MemberID{l.applied.voters()},
 		Applied:          l.applied.index,
-		HasPendingChange: slices.ContainsFunc(l.behind(l.applied.index), addsVoter),
+		HasPendingChange: slices.ContainsFunc(l.after(l.applied.index), addsVoter),
 	}
 	if l.applied.isJoint() && !mutant.On(mutant.RecoveryIgnoresOutgoing) {
 		s.Quorums = append(s.Quorums, memberIDs(l.applied.members.VotersOutgoing))
@@ -81,7 +82,7 @@ func (g *Group) Survey() Survey {
 			hasRecords, isBlank = hasRecords || endsOf(r) != Ends{}, isBlank || r.IsBlank()
 		}
 	}
-	keep := g.lastHeld()
+	keep := g.lastStored()
 	s.CanVote = s.Condition < Damaged && len(status.AwaitsVoters) == 0
 	s.IsUsable = !isBlank && (l.last() > 0 || hasRecords)
 	s.IsIntact = s.IsUsable && keep >= l.commit && g.copying == 0 && s.Condition != Damaged
@@ -97,67 +98,66 @@ func (g *Group) onlineReplica(id PartitionID) Replica {
 	return g.o.Host.Replica(id)
 }
 
-// lastHeld is lastWhole, without a walk through the marks in the usual case that nothing is
-// missing.
-func (g *Group) lastHeld() Index {
+// lastStored is lastComplete with a fast path for the usual case that no data is missing.
+func (g *Group) lastStored() Index {
 	for id, at := range g.marks.newest {
 		r := g.onlineReplica(id)
-		if !g.isLeftOut(id) && (r == nil || r.IsBlank() || !endsOf(r).Covers(at.Ends)) {
-			keep, _ := g.lastWhole()
+		if !g.isSkipped(id) && (r == nil || r.IsBlank() || !endsOf(r).Covers(at.Ends)) {
+			keep, _ := g.lastComplete()
 			return keep
 		}
 	}
 	return g.marks.last()
 }
 
-// heldPositions returns what the logs really have of the marks up to an index. A member that is not
-// intact keeps as much of each partition as it can.
-func (g *Group) heldPositions(upTo Index) map[PartitionID]Position {
+// storedPositions returns the positions at index upTo, limited to the data that the logs actually
+// have. A member that is not intact keeps as much of each partition as it can.
+func (g *Group) storedPositions(upTo Index) map[PartitionID]Position {
 	l, from := &g.marks, g.marks.base
-	if keep := g.lastHeld(); keep >= l.commit {
+	if keep := g.lastStored(); keep >= l.commit {
 		from, upTo = l.applied, min(upTo, keep)
 	}
-	held := maps.Clone(from.positions)
-	for _, m := range l.behind(from.index)[:upTo-from.index] {
-		covered := slices.DeleteFunc(slices.Clone(m.steps), func(s step) bool {
+	stored := maps.Clone(from.positions)
+	for _, m := range l.after(from.index)[:upTo-from.index] {
+		covered := slices.DeleteFunc(slices.Clone(m.deltas), func(s partitionDelta) bool {
 			r := g.onlineReplica(s.partition)
 			return r != nil && !endsOf(r).Covers(s.to)
 		})
-		(&mark{steps: covered}).moves(held)
+		(&mark{deltas: covered}).applyTo(stored)
 	}
-	maps.DeleteFunc(held, func(id PartitionID, _ Position) bool { return g.o.Host.IsDeleted(id) })
+	maps.DeleteFunc(stored, func(id PartitionID, _ Position) bool { return g.o.Host.IsDeleted(id) })
 	for _, id := range g.o.Host.Partitions() {
-		switch r, at := g.onlineReplica(id), held[id]; {
+		switch r, at := g.onlineReplica(id), stored[id]; {
 		case r == nil:
 		case !endsOf(r).Covers(at.Ends):
-			held[id] = Position{Ends: endsOf(r)} // The bounds may lie beyond the logs.
+			stored[id] = Position{Ends: endsOf(r)} // The bounds may lie beyond the logs.
 		case g.copying > 0 || !at.Ends.Covers(r.Proven()):
-			held[id] = Position{Ends: endsOf(r), Bounds: at.Bounds}
+			stored[id] = Position{Ends: endsOf(r), Bounds: at.Bounds}
 		}
 	}
-	return held
+	return stored
 }
 
-// Holdings describes the logs of all partitions that have records.
+// Tails describes the logs of all partitions that have records.
 func (g *Group) Holdings() map[PartitionID]Holding {
-	committed, all := g.heldPositions(g.marks.commit), map[PartitionID]Holding{}
-	for id, at := range g.heldPositions(g.marks.last()) {
+	committed, all := g.storedPositions(g.marks.commit), map[PartitionID]Holding{}
+	for id, at := range g.storedPositions(g.marks.last()) {
 		r := g.onlineReplica(id)
 		known := committed[id].Ends
 		if r != nil && known == endsOf(r) && !known.Covers(r.Proven()) {
-			known = r.Proven() // A copy has emptied the logs.
+			known = r.Proven() // A snapshot transfer has emptied the logs.
 		}
 		all[id] = Holding{Committed: tailsAt(r, known), Newest: tailsAt(r, at.Ends), IsOffline: r == nil}
 	}
 	return all
 }
 
-// Shortfall compares this member's logs with the Holdings of another member.
+// Shortfall compares this member's logs with the Tails of another member.
 func (g *Group) Shortfall(other map[PartitionID]Holding) (s Shortfall) {
-	held := g.heldPositions(g.marks.last())
+	stored := g.storedPositions(g.marks.last())
 	has := func(id PartitionID, tails [2]Tail) bool {
 		r, ends := g.onlineReplica(id), Ends{tails[0].End, tails[1].End}
-		if r == nil || !held[id].Ends.Covers(ends) {
+		if r == nil || !stored[id].Ends.Covers(ends) {
 			return ends == Ends{}
 		}
 		for kind, own := range tailsAt(r, ends) {
@@ -176,7 +176,7 @@ func (g *Group) Shortfall(other map[PartitionID]Holding) (s Shortfall) {
 	return s
 }
 
-// tailsAt identifies the logs of a replica, which may be nil, up to some ends.
+// tailsAt returns the fingerprints of r's logs up to ends. r may be nil.
 func tailsAt(r Replica, ends Ends) (tails [2]Tail) {
 	for _, kind := range kinds {
 		if tails[kind].End = ends[kind]; r != nil {

@@ -8,38 +8,40 @@ import (
 )
 
 const (
-	// termsMax bounds the terms that a state remembers. Who has marks of older ones and does not know
-	// them to be committed loses them to a copy.
+	// termsMax limits the term history in a snapshot. The receiver of a snapshot truncates its marks
+	// of older terms unless it knows them to be committed.
 	termsMax = 256
-	// formersMax bounds the former members that it remembers. One that is forgotten is never told
-	// that it is out.
-	formersMax = 64
+	// removedMax limits the removed members in a snapshot. A member that has dropped off the list
+	// never gets a RemovalNotice.
+	removedMax = 64
 )
 
-// State is all that the marks up to an index have come to. It stands for them when they are
-// forgotten, and is what a copy goes up to.
+// RaftSnapshot is the result of applying all marks up to an index: the membership, and each
+// partition's end offsets and bounds. It replaces compacted marks. It contains no records, so the
+// receiver of a snapshot transfer fetches the batches up to those offsets separately.
 type State struct {
 	index     Index
 	terms     []termStart // oldest first
 	members   *pb.ConfState
-	formers   []former // oldest first
+	removed   []removedMember // oldest first
 	positions map[PartitionID]Position
 }
 
-// termStart is the first mark of a term.
+// termStart identifies the first entry of a term.
 type termStart struct {
 	term  Term
 	index Index
 }
 
-// former is a member that the change at an index has put out.
-type former struct {
+// removedMember is a member and the index of the change that removed it.
+type removedMember struct {
 	id    MemberID
 	index Index
 }
 
-// firstState is that of a new group, or of a member that joins, if there are no voters.
-func firstState(voters []MemberID) *State {
+// initialSnapshot returns the snapshot of a new Raft group. Without voters it returns the empty
+// snapshot of a joining member.
+func initialSnapshot(voters []MemberID) *State {
 	s := &State{members: &pb.ConfState{}, positions: map[PartitionID]Position{}}
 	for _, id := range slices.Sorted(slices.Values(voters)) {
 		s.members.Voters = append(s.members.Voters, uint64(id))
@@ -50,18 +52,18 @@ func firstState(voters []MemberID) *State {
 	return s
 }
 
-// clone returns a state that can be changed by itself. Members are replaced, and never changed.
+// clone returns an independent copy. It shares members, which is never modified in place.
 func (s *State) clone() *State {
 	return &State{
 		index: s.index, terms: slices.Clone(s.terms), members: s.members,
-		formers: slices.Clone(s.formers), positions: maps.Clone(s.positions),
+		removed: slices.Clone(s.removed), positions: maps.Clone(s.positions),
 	}
 }
 
-// term returns that of the last mark.
+// term returns the term of the last mark that the snapshot covers.
 func (s *State) term() Term { return s.termAt(s.index) }
 
-// termAt returns the term of a mark, 0 if it is not known.
+// termAt returns the term of index i, or 0 if it is unknown.
 func (s *State) termAt(i Index) Term {
 	for _, t := range slices.Backward(s.terms) {
 		if t.index <= i && i <= s.index {
@@ -71,13 +73,13 @@ func (s *State) termAt(i Index) Term {
 	return 0
 }
 
-// apply takes the next mark.
+// apply advances the snapshot by the next mark.
 func (s *State) apply(m *mark) {
 	if s.term() != m.term() {
 		s.terms = appendBounded(s.terms, termStart{m.term(), m.index()}, termsMax)
 	}
 	s.index = m.index()
-	m.moves(s.positions)
+	m.applyTo(s.positions)
 	if m.members == nil {
 		return
 	}
@@ -85,17 +87,17 @@ func (s *State) apply(m *mark) {
 	s.members = m.members
 	for _, id := range before {
 		if !s.has(id) {
-			s.formers = appendBounded(s.formers, former{id, s.index}, formersMax)
+			s.removed = appendBounded(s.removed, removedMember{id, s.index}, removedMax)
 		}
 	}
 }
 
-// appendBounded appends to a list, and forgets its oldest items beyond a bound.
-func appendBounded[T any](list []T, item T, most int) []T {
-	return append(list[max(0, len(list)+1-most):], item)
+// appendBounded appends item and drops the oldest items beyond limit.
+func appendBounded[T any](list []T, item T, limit int) []T {
+	return append(list[max(0, len(list)+1-limit):], item)
 }
 
-// all returns the members, whether they vote or not, in order.
+// all returns the sorted voters and learners.
 func (s *State) all() []MemberID {
 	m := s.members
 	ids := memberIDs(slices.Concat(m.Voters, m.VotersOutgoing, m.Learners, m.LearnersNext))
@@ -106,16 +108,16 @@ func (s *State) voters() []MemberID   { return memberIDs(s.members.Voters) }
 func (s *State) learners() []MemberID { return memberIDs(s.members.Learners) }
 func (s *State) has(id MemberID) bool { return slices.Contains(s.all(), id) }
 
-// isJoint says that both the old voters and the new ones decide.
+// isJoint reports whether the configuration is joint.
 func (s *State) isJoint() bool { return len(s.members.VotersOutgoing) > 0 }
 
-// putOutAt returns the index of the change that has put a member out.
-func (s *State) putOutAt(id MemberID) (Index, bool) {
-	i := slices.IndexFunc(s.formers, func(f former) bool { return f.id == id })
+// removedAt returns the index of the change that removed a member.
+func (s *State) removedAt(id MemberID) (Index, bool) {
+	i := slices.IndexFunc(s.removed, func(f removedMember) bool { return f.id == id })
 	if i < 0 {
 		return 0, false
 	}
-	return s.formers[i].index, true
+	return s.removed[i].index, true
 }
 
 func memberIDs(ids []uint64) []MemberID {
@@ -135,8 +137,8 @@ func (s *State) appendTo(p []byte) []byte {
 	for _, ids := range s.memberLists() {
 		p = appendNumbers(appendNumbers(p, uint64(len(*ids))), *ids...)
 	}
-	p = appendNumbers(p, uint64(len(s.formers)))
-	for _, f := range s.formers {
+	p = appendNumbers(p, uint64(len(s.removed)))
+	for _, f := range s.removed {
 		p = appendNumbers(p, uint64(f.id), uint64(f.index))
 	}
 	p = appendNumbers(p, uint64(len(s.positions)))
@@ -152,8 +154,8 @@ func (s *State) memberLists() []*[]uint64 {
 	return []*[]uint64{&m.Voters, &m.VotersOutgoing, &m.Learners, &m.LearnersNext}
 }
 
-func readState(d *reader) *State {
-	s := firstState(nil)
+func readSnapshot(d *reader) *State {
+	s := initialSnapshot(nil)
 	s.index = Index(d.number())
 	for range d.count() {
 		s.terms = append(s.terms, termStart{Term(d.number()), Index(d.number())})
@@ -164,7 +166,7 @@ func readState(d *reader) *State {
 		}
 	}
 	for range d.count() {
-		s.formers = append(s.formers, former{MemberID(d.number()), Index(d.number())})
+		s.removed = append(s.removed, removedMember{MemberID(d.number()), Index(d.number())})
 	}
 	for range d.count() {
 		id := PartitionID(d.number())
