@@ -13,28 +13,29 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// A heartbeat carries the peer address of its sender. So a broker that has moved is found again as
-// soon as one heartbeat passes in either direction, and this file makes sure that one does.
+// A heartbeat carries the peer address of its sender, so one heartbeat in either direction
+// reconnects a broker whose address has changed. This file makes sure that such a heartbeat
+// arrives.
 
-// searchTicks is the time between two searches for brokers that are not heard.
+// searchTicks is the interval between searches for missing brokers.
 const searchTicks ticks = 5
 
-// contacts is what a broker remembers of others that are not, or not yet, members of its cluster.
+// contacts tracks brokers that are not, or not yet, members of this broker's cluster.
 type contacts struct {
-	peerAddrOwner atomic.Pointer[int32]   // another broker that responds at this one's peer address
+	peerAddrOwner atomic.Pointer[int32]   // another broker that responds at our peer address
 	foreign       atomic.Pointer[Foreign] // the latest contact with another cluster
-	nextSearch    ticks                   // owned by beat
+	nextSearch    ticks                   // owned by the heartbeat loop
 
-	mu       lockorder.Mutex[lockorder.Leaf]
-	speakers map[int32]string  // peer addresses, from noteSpeaker; at most newsMax
-	knocks   map[int32]knocked // from noteKnock; at most newsMax
+	mu           lockorder.Mutex[lockorder.Leaf]
+	discovered   map[int32]string      // peer addresses from recordDiscovered; at most trackedMax
+	joinAttempts map[int32]joinAttempt // from recordJoinAttempt; at most trackedMax
 }
 
-// addrOf returns where a broker is reached, or nothing. What it has said itself is newer than the
-// flags, and those than the metadata.
+// addrOf returns a broker's peer address, or "" if it is unknown. The broker's last heartbeat takes
+// precedence over the flags, and the flags over the metadata.
 func (b *Broker) addrOf(node int32) string {
 	b.mu.Lock()
-	n := b.mu.news[node]
+	n := b.mu.statuses[node]
 	b.mu.Unlock()
 	if n != nil {
 		return n.PeerAddr
@@ -46,18 +47,18 @@ func (b *Broker) addrOf(node int32) string {
 }
 
 // search sends a heartbeat to every other address at which a missing broker might be: the seeds,
-// the address in the metadata, and the addresses that other brokers report. It also fills in the
-// addresses that this broker reports. Only beat calls it.
-func (b *Broker) search(own *news, all map[int32]*news, now ticks) {
-	heard := maps.Clone(all)
-	maps.DeleteFunc(heard, func(_ int32, n *news) bool { return now >= n.heardUntil })
-	own.Addrs = addrsToReport(heard)
+// the address in the metadata, and the addresses that other brokers report. It also sets own.Addrs.
+// Only the heartbeat loop calls it.
+func (b *Broker) search(own *brokerStatus, all map[int32]*brokerStatus, now ticks) {
+	alive := maps.Clone(all)
+	maps.DeleteFunc(alive, func(_ int32, n *brokerStatus) bool { return now >= n.aliveUntil })
+	own.Addrs = addrsToReport(alive)
 	if now < b.contacts.nextSearch || mutant.On(mutant.MovedNotSought) {
 		return
 	}
 	b.contacts.nextSearch = now + searchTicks
 	missing := b.missing()
-	if len(missing) == 0 && len(heard) > 0 {
+	if len(missing) == 0 && len(alive) > 0 {
 		return
 	}
 	image, addrs := b.store.Image(), b.seeds()
@@ -65,24 +66,24 @@ func (b *Broker) search(own *news, all map[int32]*news, now ticks) {
 		if known := image.Broker(node); known != nil {
 			addrs = append(addrs, known.PeerAddr)
 		}
-		for _, n := range heard {
+		for _, n := range alive {
 			addrs = append(addrs, n.Addrs[node])
 		}
 	}
 	slices.Sort(addrs)
 	for _, addr := range slices.Compact(addrs) {
 		if addr != b.o.PeerAddr && len(b.nodesAt(addr)) == 0 {
-			b.sendJSON(addr, frameNews, own)
+			b.sendJSON(addr, frameHeartbeat, own)
 		}
 	}
 }
 
-// addrsToReport returns the addresses of the heard brokers that another heard broker does not hear.
-// It is empty in a healthy cluster.
-func addrsToReport(heard map[int32]*news) map[int32]string {
+// addrsToReport returns the addresses of live brokers from which some other live broker gets no
+// heartbeats. The result is empty in a healthy cluster.
+func addrsToReport(alive map[int32]*brokerStatus) map[int32]string {
 	addrs := map[int32]string{}
-	for other, n := range heard {
-		for node, missed := range heard {
+	for other, n := range alive {
+		for node, missed := range alive {
 			if node != other && !slices.Contains(n.Hears, node) {
 				addrs[node] = missed.PeerAddr
 			}
@@ -91,7 +92,7 @@ func addrsToReport(heard map[int32]*news) map[int32]string {
 	return addrs
 }
 
-// nodesAt returns the other brokers whose frames go to an address.
+// nodesAt returns the other brokers that are believed to be at addr.
 func (b *Broker) nodesAt(addr string) (nodes []int32) {
 	if !b.isOpen.Load() {
 		for node, at := range b.o.Peers {
@@ -102,7 +103,7 @@ func (b *Broker) nodesAt(addr string) (nodes []int32) {
 		return nodes
 	}
 	b.mu.Lock()
-	nodes = slices.Collect(maps.Keys(b.mu.news))
+	nodes = slices.Collect(maps.Keys(b.mu.statuses))
 	b.mu.Unlock()
 	for _, known := range b.store.Image().Brokers() {
 		nodes = append(nodes, known.Node)
@@ -113,34 +114,34 @@ func (b *Broker) nodesAt(addr string) (nodes []int32) {
 	})
 }
 
-// introduction is what a broker says about itself on each connection that it accepts.
+// introduction identifies a broker. It is sent on each connection that the broker accepts.
 type introduction struct {
 	Node     int32  `json:"Node"`
 	Token    string `json:"Token"`
 	PeerAddr string `json:"PeerAddr"`
 }
 
-// Introduction returns the bytes that Reached gets on the broker that has dialled this one.
+// Introduction returns this broker's encoded introduction, which the dialing broker verifies.
 func (b *Broker) Introduction() []byte {
 	text, _ := json.Marshal(introduction{b.o.Node, b.token, b.o.PeerAddr}) // These types cannot fail.
 	return text
 }
 
-// Reached says whether a connection to addr leads to the broker that it is meant for. If it does
-// not, or if no broker is expected there, the network dials again and so resolves the name again.
-// The error names a wrong broker, for the log.
-func (b *Broker) Reached(addr string, introduced []byte) (isMeant bool, err error) {
-	var who introduction
-	if json.Unmarshal(introduced, &who) != nil {
-		return false, errors.New("its introduction cannot be read")
+// Reached reports whether a connection to addr leads to the expected broker. If it does not, or no
+// broker is expected there, the network redials and so resolves the name again. The error describes
+// an unexpected broker, for the log.
+func (b *Broker) Reached(addr string, introduced []byte) (isExpected bool, err error) {
+	var intro introduction
+	if json.Unmarshal(introduced, &intro) != nil {
+		return false, errors.New("cannot decode the peer's introduction")
 	}
-	if addr == b.o.PeerAddr && who.PeerAddr == addr && who.Token != b.token {
-		b.contacts.peerAddrOwner.Store(&who.Node)
+	if addr == b.o.PeerAddr && intro.PeerAddr == addr && intro.Token != b.token {
+		b.contacts.peerAddrOwner.Store(&intro.Node)
 	}
 	expected := b.nodesAt(addr)
-	if isMeant = slices.Contains(expected, who.Node); isMeant || len(expected) == 0 {
-		return isMeant, nil
+	if isExpected = slices.Contains(expected, intro.Node); isExpected || len(expected) == 0 {
+		return isExpected, nil
 	}
-	return false, fmt.Errorf("broker %d responds there, and broker %d is expected; if this lasts,"+
-		" correct the DNS record or --peers", who.Node, expected[0])
+	return false, fmt.Errorf("broker %d responds at this address, but broker %d is expected; if "+
+		"this persists, correct the DNS record or --peers", intro.Node, expected[0])
 }

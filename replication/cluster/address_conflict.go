@@ -10,9 +10,9 @@ import (
 // Two running brokers must not share an address. The address of a broker that is down is free: its
 // replacement may take it, and brokers may swap addresses.
 
-// clashBetween returns the kind of address that two brokers share, the address, and the flag that
+// sharedAddress returns the kind of address that two brokers share, the address, and the flag that
 // sets it. All are empty if they share none.
-func clashBetween(a, b *metadata.Broker) (kind, addr, flag string) {
+func sharedAddress(a, b *metadata.Broker) (kind, addr, flag string) {
 	switch {
 	case a.Node == b.Node || mutant.On(mutant.AddressShared):
 	case a.PeerAddr == b.PeerAddr:
@@ -28,77 +28,77 @@ func addressTakenText(owner int32, kind, addr, flag string) string {
 		owner, kind, addr, flag)
 }
 
-// addressTaken says why a newcomer cannot have its addresses, or nothing if it can. The refusal is
-// not final, because the other broker may just be recording a new address.
-func (b *Broker) addressTaken(image *metadata.Image, newcomer *metadata.Broker) string {
+// addressTaken returns the reason why a joining broker cannot use its addresses, or "". The
+// rejection is not final, because the other broker may be about to register a new address.
+func (b *Broker) addressTaken(image *metadata.Image, joiner *metadata.Broker) string {
 	for _, known := range image.Brokers() {
-		if kind, addr, flag := clashBetween(known, newcomer); kind != "" && b.mayUse(known) {
+		if kind, addr, flag := sharedAddress(known, joiner); kind != "" && b.mayUse(known) {
 			return addressTakenText(known.Node, kind, addr, flag)
 		}
 	}
 	return ""
 }
 
-// mayUse reports whether a broker may be running at the addresses that the metadata has for it. A
-// broker that has just been admitted has sent a join request, but no heartbeats yet. The join
-// request of another process says nothing about those addresses: it may have swapped them with the
-// newcomer.
+// mayUse reports whether a broker may be running at its registered addresses. A broker that has
+// just registered sends no heartbeats yet, so its recent join request also counts. A join request
+// with another token does not count, because that process may have swapped addresses with the
+// joining broker.
 func (b *Broker) mayUse(known *metadata.Broker) bool {
-	if b.hears(known.Node) {
+	if b.isAlive(known.Node) {
 		return known.Node == b.o.Node && known.PeerAddr == b.o.PeerAddr ||
 			known.Node != b.o.Node && known.PeerAddr == b.addrOf(known.Node)
 	}
 	b.contacts.mu.Lock()
 	defer b.contacts.mu.Unlock()
-	last := b.contacts.knocks[known.Node]
-	// A broker that has just started has not listened for long enough.
+	last := b.contacts.joinAttempts[known.Node]
+	// Just after startup, this broker cannot know yet which brokers are down.
 	return b.now() < silenceTicks || last.token == known.Token && b.now() < last.at+silenceTicks
 }
 
-// knocked is the last join request of a newcomer.
-type knocked struct {
+// joinAttempt is the last join request of a broker.
+type joinAttempt struct {
 	token string
 	at    ticks
 }
 
-// noteKnock remembers the time of a newcomer's last join request.
-func (b *Broker) noteKnock(newcomer *metadata.Broker) {
+// recordJoinAttempt records the time of a join request and discards expired ones.
+func (b *Broker) recordJoinAttempt(joiner *metadata.Broker) {
 	b.contacts.mu.Lock()
 	defer b.contacts.mu.Unlock()
-	for other, last := range b.contacts.knocks {
+	for other, last := range b.contacts.joinAttempts {
 		if b.now() >= last.at+silenceTicks {
-			delete(b.contacts.knocks, other)
+			delete(b.contacts.joinAttempts, other)
 		}
 	}
-	if b.contacts.knocks == nil {
-		b.contacts.knocks = map[int32]knocked{}
+	if b.contacts.joinAttempts == nil {
+		b.contacts.joinAttempts = map[int32]joinAttempt{}
 	}
-	if len(b.contacts.knocks) < newsMax {
-		b.contacts.knocks[newcomer.Node] = knocked{newcomer.Token, b.now()}
+	if len(b.contacts.joinAttempts) < trackedMax {
+		b.contacts.joinAttempts[joiner.Node] = joinAttempt{joiner.Token, b.now()}
 	}
 }
 
-// Clash is an address that two running brokers advertise.
+// AddressConflict is an address that two running brokers advertise.
 type Clash struct {
 	Nodes      [2]int32
 	Kind, Addr string // Kind is "peer" or "client"
-	Flag       string // that sets the address
+	Flag       string // the flag that sets the address
 }
 
-// Clashes returns the addresses that running brokers share.
+// AddressConflicts returns the addresses that running brokers share.
 func (b *Broker) Clashes() (all []Clash) {
 	var running []*metadata.Broker
 	for _, known := range b.store.Image().Brokers() {
-		if !b.hears(known.Node) {
+		if !b.isAlive(known.Node) {
 			continue
 		}
 		// A broker with another's peer address receives nothing, so it cannot update the metadata.
 		now := *known
 		if now.PeerAddr = b.addrOf(now.Node); now.Node == b.o.Node {
-			now = b.record(now.Life)
+			now = b.registration(now.Life)
 		}
 		for _, other := range running {
-			if kind, addr, flag := clashBetween(other, &now); kind != "" {
+			if kind, addr, flag := sharedAddress(other, &now); kind != "" {
 				all = append(all, Clash{[2]int32{other.Node, now.Node}, kind, addr, flag})
 			}
 		}

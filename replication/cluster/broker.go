@@ -22,61 +22,69 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// Broker is a node's part in a cluster. Its life is New, Enter, Open, Start, AwaitReady, Serve,
-// Leave, Close; it takes frames from New on.
+// Broker is the local node's part of a cluster. It owns the local members of all Raft groups,
+// exchanges heartbeats and RPCs with other brokers, and keeps the Host in line with the metadata.
+//
+// Its lifecycle is:
+//  1. New. The broker accepts frames from here on.
+//  2. Join finds the cluster. The first broker then calls Bootstrap.
+//  3. Open opens the Raft groups, and Start runs them.
+//  4. AwaitReady waits for the current metadata.
+//  5. Serve announces that the broker accepts clients.
+//  6. Leave transfers its leaderships, and Close stops it.
 type Broker struct {
-	o     Options
-	token string // of this process
-	life  context.Context
-	end   context.CancelFunc
-	ticks atomic.Int64
-	calls calls
+	o      Options
+	token  string // random ID of this process
+	ctx    context.Context
+	cancel context.CancelFunc
+	ticks  atomic.Int64
+	calls  calls
 
 	contacts contacts
 
-	elections atomic.Int64 // that it has won; counted by beat
+	elections atomic.Int64 // elections won, counted by the heartbeat loop
 
-	// Enter sets these.
-	self                 atomic.Pointer[identity]
-	disk                 Disk
-	isNew                bool
-	isAnswering, hasData atomic.Bool
+	// Join sets these fields.
+	self                  atomic.Pointer[identity]
+	disk                  Disk
+	isNew                 bool
+	handlesJoins, hasData atomic.Bool
 
-	// Open sets these, and then isOpen.
-	node     *partition.Node
-	store    *metadata.Store
-	host     Host
-	commands *commands
-	stalls   *vfs.StallTimer // of the node's disk; nil if that is not timed
-	isOpen   atomic.Bool
+	// Open sets these fields. Other goroutines may use them once Start has set isOpen.
+	node   *partition.Node
+	store  *metadata.Store
+	host   Host
+	meta   *metadataMember
+	stalls *vfs.StallTimer // detects a hung disk; may be nil
+	isOpen atomic.Bool
 
-	// members is replaced by tend, like followed, which is the last image that it is through with.
-	members  atomic.Pointer[map[metadata.ReplicaGroupID]*Member]
-	followed atomic.Pointer[metadata.Image]
-	tending  tending
-	repairs  repairs
-	view     atomic.Pointer[View] // stored by beat
-	leading  map[metadata.ReplicaGroupID]leading
+	// The reconciler publishes members and applied, the last image that it has processed.
+	members     atomic.Pointer[map[metadata.ReplicaGroupID]*Member]
+	applied     atomic.Pointer[metadata.Image]
+	reconciling reconcileState
+	repairs     repairs
+	view        atomic.Pointer[View] // published by the heartbeat loop
+	leading     map[metadata.ReplicaGroupID]leaderProgress
 
-	pulse, tender, steerer            loop
-	serves, leaves, owesNews          atomic.Bool
-	isAdmitting, isChanging, isUntidy atomic.Bool
-	proposing                         atomic.Pointer[proposing]
-	transferHook                      atomic.Pointer[TransferHook]
+	heartbeater, reconciler, maintainer    loop
+	serves, leaves, needsHeartbeat         atomic.Bool
+	isRegistering, isChanging, applyFailed atomic.Bool
+	proposing                              atomic.Pointer[proposing]
+	transferHook                           atomic.Pointer[TransferHook]
 
-	loops, running sync.WaitGroup // the goroutines of Start, and those of spawn
+	loops, running sync.WaitGroup // goroutines started by Start and by spawn
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		standings map[int32]*standing // at most newsMax, like news
-		news      map[int32]*news
-		changed   chan struct{}
-		jobs      []func() // of a broker without goroutines
-		isClosed  bool
+		joinResponses map[int32]*joinResponse // at most trackedMax, like statuses
+		statuses      map[int32]*brokerStatus
+		changed       chan struct{}
+		jobs          []func() // queued by spawn in manual mode
+		isClosed      bool
 	}
 }
 
-// ticks counts the broker's time. It stands still with the process.
+// ticks is the broker's logical time. It does not advance while the process is paused.
 type ticks int64
 
 func ticksIn(d time.Duration) ticks { return ticks((d + tick - 1) / tick) }
@@ -90,34 +98,37 @@ func New(o Options) *Broker {
 	}
 	o.Logger, o.Weight = cmp.Or(o.Logger, zap.NewNop()), cmp.Or(o.Weight, 100)
 	o.Limits.ReserveBytes = cmp.Or(o.Limits.ReserveBytes, 1<<20)
-	b := &Broker{o: o, token: rand.Text(), pulse: newLoop(), tender: newLoop(), steerer: newLoop()}
+	b := &Broker{
+		o: o, token: rand.Text(), heartbeater: newLoop(), reconciler: newLoop(), maintainer: newLoop(),
+	}
 	b.repairs.loop = newLoop()
-	b.life, b.end = context.WithCancel(context.Background())
+	b.ctx, b.cancel = context.WithCancel(context.Background())
 	b.self.Store(&identity{})
-	b.leading = map[metadata.ReplicaGroupID]leading{}
+	b.leading = map[metadata.ReplicaGroupID]leaderProgress{}
 	b.members.Store(&map[metadata.ReplicaGroupID]*Member{})
-	b.mu.standings, b.mu.news = map[int32]*standing{}, map[int32]*news{}
+	b.mu.joinResponses, b.mu.statuses = map[int32]*joinResponse{}, map[int32]*brokerStatus{}
 	b.mu.changed = make(chan struct{})
 	b.calls.b, b.calls.mu.serial = b, binary.BigEndian.Uint64([]byte(rand.Text()))>>12
-	b.calls.mu.verbs, b.calls.mu.waiting = map[string]func([]byte) *answer{}, map[uint64]*waiting{}
+	b.calls.mu.handlers, b.calls.mu.pending = map[string]func([]byte) *rpcResponse{},
+		map[uint64]*pendingCall{}
 	return b
 }
 
-// SnapshotEvery is for the store.
+// SnapshotEvery returns the snapshot interval for the metadata store.
 func (b *Broker) SnapshotEvery() int { return b.o.Limits.SnapshotEvery }
 
-// Node returns the broker's id.
+// Node returns the broker's node ID.
 func (b *Broker) Node() int32 { return b.o.Node }
 
-// Await lets a tick of all brokers go by. Only for a broker without goroutines.
+// Await calls Options.Await. It may be used only in manual mode.
 func (b *Broker) Await() error { return b.o.Await() }
 
-// Member returns this broker's part in a group; nil if it has none.
+// Member returns the local member of a Raft group with partitions, or nil.
 func (b *Broker) Member(id metadata.ReplicaGroupID) *Member { return (*b.members.Load())[id] }
 
 func (b *Broker) runnerOf(id metadata.ReplicaGroupID) *runner {
 	if id == metadata.MetadataGroup {
-		return &b.commands.runner
+		return &b.meta.runner
 	}
 	if m := b.Member(id); m != nil {
 		return &m.runner
@@ -125,7 +136,7 @@ func (b *Broker) runnerOf(id metadata.ReplicaGroupID) *runner {
 	return nil
 }
 
-// eachRunner calls fn for the groups that are open, by id.
+// eachRunner calls fn for each open Raft group in order of ID.
 func (b *Broker) eachRunner(fn func(id metadata.ReplicaGroupID, r *runner)) {
 	ids := slices.AppendSeq([]metadata.ReplicaGroupID{metadata.MetadataGroup},
 		maps.Keys(*b.members.Load()))
@@ -137,32 +148,33 @@ func (b *Broker) eachRunner(fn func(id metadata.ReplicaGroupID, r *runner)) {
 	}
 }
 
-// Start lets an open broker run.
+// Start registers the RPC handlers and starts the goroutines of an open broker.
 func (b *Broker) Start() {
 	b.serveMetadata()
-	b.serveNames()
+	b.serveRemote()
 	b.serveRepairs()
-	b.beat()
+	b.heartbeat()
 	b.isOpen.Store(true)
 	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { r.Start() })
 	if b.o.Await != nil {
 		return
 	}
-	// All end with life, and Close waits for them.
+	// These goroutines exit when b.ctx is cancelled, and Close waits for them.
 	b.loops.Go(b.runTicks)
-	b.loops.Go(func() { b.pulse.run(b.life, b.beat) })
-	b.loops.Go(func() { b.tender.run(b.life, b.tend) })
-	b.loops.Go(func() { b.steerer.run(b.life, b.steer) })
-	b.loops.Go(func() { b.repairs.run(b.life, b.repair) })
+	b.loops.Go(func() { b.heartbeater.run(b.ctx, b.heartbeat) })
+	b.loops.Go(func() { b.reconciler.run(b.ctx, b.reconcile) })
+	b.loops.Go(func() { b.maintainer.run(b.ctx, b.maintain) })
+	b.loops.Go(func() { b.repairs.run(b.ctx, b.repair) })
 }
 
 func (b *Broker) runTicks() {
-	for b.pause(b.life, tick) == nil {
+	for b.pause(b.ctx, tick) == nil {
 		b.Tick()
 	}
 }
 
-// Tick lets time pass. Only the owner of a broker without goroutines calls it.
+// Tick advances the logical time of the broker and its Raft groups. Other packages call it only in
+// manual mode.
 func (b *Broker) Tick() {
 	if !b.isOpen.Load() {
 		return
@@ -172,28 +184,29 @@ func (b *Broker) Tick() {
 	}
 	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { r.Group().Tick() })
 	now := ticks(b.ticks.Add(1))
-	if now%newsTicks == 0 {
-		b.owesNews.Store(true)
+	if now%heartbeatTicks == 0 {
+		b.needsHeartbeat.Store(true)
 	}
-	b.pulse.nudge()
-	if now%10 == 0 { // These try again what has failed.
-		b.tender.nudge()
-		b.steerer.nudge()
-		b.repairs.nudge()
+	b.heartbeater.signal()
+	if now%10 == 0 { // Once a second, let the loops retry failed work.
+		b.reconciler.signal()
+		b.maintainer.signal()
+		b.repairs.signal()
 		b.reportReadErrors()
 	}
 }
 
-// beat tells the news if it is time, makes the view, and wakes who waits.
-func (b *Broker) beat() {
-	isOwed := b.owesNews.Swap(false)
-	now, own := b.now(), b.ownNews()
+// heartbeat sends this broker's status to all others if it is due, publishes a new View, fails RPCs
+// that have timed out or whose target is unreachable, and wakes goroutines that wait on Changed.
+func (b *Broker) heartbeat() {
+	isDue := b.needsHeartbeat.Swap(false)
+	now, own := b.now(), b.localStatus()
 	b.mu.Lock()
-	all := maps.Clone(b.mu.news)
+	all := maps.Clone(b.mu.statuses)
 	b.mu.Unlock()
-	if isOwed {
+	if isDue {
 		own.Hears = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(node int32) bool {
-			return now >= all[node].heardUntil
+			return now >= all[node].aliveUntil
 		})
 		b.search(own, all, now)
 		nodes := slices.Collect(maps.Keys(all))
@@ -203,52 +216,56 @@ func (b *Broker) beat() {
 		slices.Sort(nodes)
 		for _, node := range slices.Compact(nodes) {
 			if node != b.o.Node {
-				b.sendJSON(b.addrOf(node), frameNews, own)
+				b.sendJSON(b.addrOf(node), frameHeartbeat, own)
 			}
 		}
 	}
 	all[b.o.Node] = own
-	view := viewOf(b.followed.Load(), b.o.Node, all, now)
-	view.succeed(b.View())
+	view := viewOf(b.applied.Load(), b.o.Node, all, now)
+	view.carryOver(b.View())
 	b.elections.Add(view.wonSince(b.view.Swap(view)))
-	b.calls.giveUp(func(w *waiting) bool {
+	b.calls.abandon(func(w *pendingCall) bool {
 		n := all[w.node]
-		return now >= w.until || n != nil && wayAmong(all, b.o.Node, w.node, now) == NoNode
+		return now >= w.deadline || n != nil && routeAmong(all, b.o.Node, w.node, now) == NoNode
 	})
-	b.announce()
+	b.notifyChanged()
 }
 
-// tell has the others hear at once that something has changed.
-func (b *Broker) tell() {
-	b.owesNews.Store(true)
-	b.pulse.nudge()
+// triggerHeartbeat requests an immediate heartbeat after a change of status.
+func (b *Broker) triggerHeartbeat() {
+	b.needsHeartbeat.Store(true)
+	b.heartbeater.signal()
 }
 
-// AwaitReady waits until the broker has the newest metadata. A new one also waits until its peers
-// are admitted and have their votes: from then on any one may die.
+// AwaitReady waits until the broker has applied the current metadata. A new broker also waits until
+// its peers are registered and the metadata voters are promoted, so that the metadata survives one
+// failure.
 func (b *Broker) AwaitReady(ctx context.Context) error {
-	for isTold := false; ; isTold = true {
-		version, err := b.catchUp(ctx, b.now()+ticks(awaitedKnocks))
+	for isLogged := false; ; isLogged = true {
+		version, err := b.catchUp(ctx, b.now()+ticks(warnRounds))
 		if err == nil {
 			err = b.AwaitFollowed(ctx, version)
 		}
 		if err == nil && b.isNew {
-			_ = b.until(ctx, b.now()+ticksIn(changePatience), b.isWhole) // One may have died already.
+			// A timeout is not an error, because a peer may already have failed.
+			_ = b.until(ctx, b.now()+ticksIn(changeTimeout), b.isFormed)
 		}
 		if err == nil || !errors.Is(err, ErrNoMajority) && !errors.Is(err, context.DeadlineExceeded) ||
 			ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
-		if !isTold {
-			b.o.Logger.Warn("most brokers of the cluster do not answer; this one takes no clients until"+
-				" they do",
+		if !isLogged {
+			b.o.Logger.Warn("no metadata quorum: a majority of the brokers does not respond; this broker "+
+				"accepts no clients until they do",
 				zap.Int32s("missing", b.missing()))
 		}
 	}
 }
 
-func (b *Broker) isWhole() bool {
-	image, s := b.followed.Load(), b.commands.Status()
+// isFormed reports whether all configured peers are registered and the metadata Raft group has its
+// desired voters.
+func (b *Broker) isFormed() bool {
+	image, s := b.applied.Load(), b.meta.Status()
 	for node := range b.o.Peers {
 		if image.Broker(node) == nil {
 			return false
@@ -259,84 +276,84 @@ func (b *Broker) isWhole() bool {
 		slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(voters.Members))))
 }
 
-// missing returns the brokers that are known, and not heard.
+// missing returns the configured or registered brokers that are not alive.
 func (b *Broker) missing() []int32 {
 	nodes := slices.Collect(maps.Keys(b.o.Peers))
 	for _, known := range b.store.Image().Brokers() {
 		nodes = append(nodes, known.Node)
 	}
 	slices.Sort(nodes)
-	return slices.DeleteFunc(slices.Compact(nodes), b.hears)
+	return slices.DeleteFunc(slices.Compact(nodes), b.isAlive)
 }
 
-// Serve says that clients are taken: the broker may lead their partitions.
+// Serve announces that the broker accepts clients, which makes it eligible to lead partitions.
 func (b *Broker) Serve() {
 	b.serves.Store(true)
-	b.setAside()
+	b.updateServing()
 }
 
-// Serves says so. Before, its metadata may be of long ago.
+// Serves reports whether the broker accepts clients. Before it does, its metadata may be stale.
 func (b *Broker) Serves() bool { return b.serves.Load() }
 
-// setAside tells all groups whether this broker should lead them.
-func (b *Broker) setAside() {
+// updateServing tells all Raft groups whether this broker should avoid leadership.
+func (b *Broker) updateServing() {
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
-		r.Group().StandAside(b.isAside(id))
+		r.Group().StandAside(b.isNotServing(id))
 	})
-	b.tell()
+	b.triggerHeartbeat()
 }
 
-func (b *Broker) isAside(id metadata.ReplicaGroupID) bool {
+func (b *Broker) isNotServing(id metadata.ReplicaGroupID) bool {
 	return b.leaves.Load() || !b.serves.Load() && id != metadata.MetadataGroup
 }
 
-// TransferHook is group.Options.PrepareTransfer for all groups of a broker.
+// TransferHook is raftgroup.Options.PrepareTransfer for all Raft groups of a broker.
 type TransferHook func(id metadata.ReplicaGroupID, term group.Term) (isReady bool)
 
 // SetTransferHook lets a hook delay each return of leadership to a preferred leader.
 func (b *Broker) SetTransferHook(hook TransferHook) { b.transferHook.Store(&hook) }
 
-// leavePatience bounds Leave.
-const leavePatience = 3 * time.Second
+// leaveTimeout limits how long Leave waits.
+const leaveTimeout = 3 * time.Second
 
-// Leave hands over what the broker leads, as far as others are there to take it, and waits for
-// that.
+// Leave transfers the leadership of every Raft group that has another serving voter, and waits for
+// the new leaders.
 func (b *Broker) Leave(ctx context.Context) {
 	if !b.isOpen.Load() {
 		return
 	}
 	b.leaves.Store(true)
 	b.serves.Store(false)
-	b.setAside()
-	_ = b.until(ctx, b.now()+ticksIn(leavePatience), func() (isDone bool) {
+	b.updateServing()
+	_ = b.until(ctx, b.now()+ticksIn(leaveTimeout), func() (isDone bool) {
 		v, isDone := b.View(), true
 		b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
 			s, l := r.Status(), v.Leadership(id)
-			hasHeir := slices.ContainsFunc(s.Voters, func(other group.MemberID) bool {
+			hasSuccessor := slices.ContainsFunc(s.Voters, func(other group.MemberID) bool {
 				o := v.Broker(nodeOf(other))
 				return o != nil && o.Node != b.o.Node && o.IsHeard && o.Serves
 			})
-			// The heir needs this one's vote, and clients should hear of it here.
-			isDone = isDone && (!hasHeir || l.IsConfirmed && l.Node != b.o.Node)
+			// Wait for a confirmed leader: it needs this broker's vote, and clients should learn of it here.
+			isDone = isDone && (!hasSuccessor || l.IsConfirmed && l.Node != b.o.Node)
 		})
 		return isDone
 	})
 }
 
-// Close stops the broker. It may be called only when the index waits for space no more, and comes
-// before that of the partitions.
+// Close stops the broker. It must be called after the timer index has stopped waiting for disk
+// space, and before the partitions are closed.
 func (b *Broker) Close() error {
 	b.mu.Lock()
 	b.mu.isClosed = true
 	b.mu.Unlock()
-	b.end()
+	b.cancel()
 	b.calls.close()
-	if b.commands == nil {
+	if b.meta == nil {
 		return nil
 	}
 	b.loops.Wait()
-	defer b.running.Wait() // A call may wait for a commit.
-	errs := []error{b.commands.Close()}
+	defer b.running.Wait() // An RPC handler may be blocked on a commit until its Raft group closes.
+	errs := []error{b.meta.Close()}
 	for _, m := range *b.members.Load() {
 		errs = append(errs, m.Close())
 	}

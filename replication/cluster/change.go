@@ -15,115 +15,117 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// ErrNoMajority means that most voters of the metadata have not answered. A change that was
-// proposed may be made all the same.
-var ErrNoMajority = errors.New("most brokers do not answer")
+// ErrNoMetadataQuorum means that a majority of the metadata voters has not responded. A proposed
+// change may still take effect.
+var ErrNoMajority = errors.New("no metadata quorum")
 
 const (
-	// changePatience bounds a Change, and a Sync.
-	changePatience = 10 * time.Second
-	// spreadPatience bounds the wait until other brokers have followed one; followPatience that for
-	// this one, which may have thousands of partitions to open.
-	spreadPatience, followPatience = 5 * time.Second, time.Minute
-	// spreadShare is the part of a request's time that may go to other brokers, one in so many.
-	spreadShare = 4
-	// pingPatience bounds Responds.
-	pingPatience = 500 * time.Millisecond
+	// changeTimeout limits how long Change and Sync wait for the metadata quorum.
+	changeTimeout = 10 * time.Second
+	// propagationTimeout limits the wait for other brokers to apply a change. applyTimeout limits the
+	// wait for this broker, which may have thousands of partitions to open.
+	propagationTimeout, applyTimeout = 5 * time.Second, time.Minute
+	// propagationDivisor limits the wait for other brokers to a fraction of a request's remaining
+	// time.
+	propagationDivisor = 4
+	// pingTimeout limits how long Responds waits.
+	pingTimeout = 500 * time.Millisecond
 )
 
 var (
-	versionVerb = Verb[struct{}, metadata.Version]{Name: "metadata version", Patience: time.Second}
-	proposeVerb = Verb[metadata.Proposal, struct{}]{Name: "propose"}
-	pingVerb    = Verb[struct{}, struct{}]{Name: "ping", Patience: tick}
+	versionMethod = Verb[struct{}, metadata.Version]{Name: "metadata version", Patience: time.Second}
+	proposeMethod = Verb[metadata.Proposal, struct{}]{Name: "propose"}
+	pingMethod    = Verb[struct{}, struct{}]{Name: "ping", Patience: tick}
 )
 
-// serveMetadata answers for the metadata while this broker leads it.
+// serveMetadata registers the controller's RPCs. They fail on a broker that is not the controller.
 func (b *Broker) serveMetadata() {
-	versionVerb.Serve(b, func(ctx context.Context, _ *struct{}) (metadata.Version, error) {
-		c := b.commands.Confirm()
+	versionMethod.Serve(b, func(ctx context.Context, _ *struct{}) (metadata.Version, error) {
+		c := b.meta.Confirm()
 		if err := b.wait(ctx, c.Done(), time.Second); err != nil || !c.IsSo() ||
-			int64(b.store.End()) < b.commands.committed.Load() {
-			return 0, fmt.Errorf("%w: the metadata", partition.ErrNotLeader)
+			int64(b.store.End()) < b.meta.committed.Load() {
+			return 0, fmt.Errorf("%w: the metadata group", partition.ErrNotLeader)
 		}
 		return b.store.Image().Version(), nil
 	})
-	proposeVerb.Serve(b, func(_ context.Context, p *metadata.Proposal) (struct{}, error) {
+	proposeMethod.Serve(b, func(_ context.Context, p *metadata.Proposal) (struct{}, error) {
 		err := validProposal(b.store.Image(), p)
 		if err == nil {
-			err = b.commands.propose(p)
+			err = b.meta.propose(p)
 		}
 		return struct{}{}, err
 	})
 }
 
-// Responds says whether a broker responds right now. A frozen broker counts as heard for two more
-// seconds, and a client that is sent there waits for its own timeout. No broker serves the verb:
-// the error response of any version is proof enough.
+// Responds pings a broker. A frozen broker counts as alive for two more seconds, and a client that
+// is sent there would wait for its own timeout. The method has no handler, because the error
+// response of any version proves liveness.
 func (b *Broker) Responds(ctx context.Context, node int32) bool {
-	c := pingVerb.Begin(b, node, &struct{}{})
-	return b.wait(ctx, c.Done(), pingPatience) == nil && c.w.answer != nil
+	c := pingMethod.Begin(b, node, &struct{}{})
+	return b.wait(ctx, c.Done(), pingTimeout) == nil && c.w.response != nil
 }
 
-func noMajority(what string) error {
-	return fmt.Errorf("%w: %s after %v; start the brokers that are down", ErrNoMajority, what,
-		changePatience)
+func noQuorumError(what string) error {
+	return fmt.Errorf("%w: %s (timeout after %v); start the brokers that are down", ErrNoMajority,
+		what,
+		changeTimeout)
 }
 
-// catchUp waits until the store has all that was committed when it was called.
+// catchUp waits until the local store has all changes that were committed before the call.
 func (b *Broker) catchUp(ctx context.Context, until ticks) (metadata.Version, error) {
 	for b.now() < until {
 		changed := b.Changed()
-		version, err := versionVerb.Ask(ctx, b, b.View().Controller(), &struct{}{})
+		version, err := versionMethod.Ask(ctx, b, b.View().Controller(), &struct{}{})
 		if err != nil {
-			if err := b.wait(ctx, changed, tick); err != nil && !errors.Is(err, errTimeUp) {
+			if err := b.wait(ctx, changed, tick); err != nil && !errors.Is(err, errTimeout) {
 				return 0, err
 			}
 			continue
 		}
 		err = b.until(ctx, until, func() bool {
-			// An outdated member would miss the next change.
-			return b.store.Image().Version() >= version && b.commands.Status().Condition < group.Outdated
+			// A member with a stale disk would miss the next change.
+			return b.store.Image().Version() >= version && b.meta.Status().Condition < group.Outdated
 		})
-		if !errors.Is(err, errTimeUp) {
+		if !errors.Is(err, errTimeout) {
 			return version, err
 		}
 	}
-	return 0, noMajority("the newest metadata is not known")
+	return 0, noQuorumError("cannot get the latest metadata")
 }
 
-// Sync waits until the host has followed all changes that were made when it was called. Whoever
-// concludes anything from a topic's absence needs that.
+// Sync waits until the host has applied all changes that were committed before the call. Callers
+// need it before they act on the absence of a topic.
 func (b *Broker) Sync(ctx context.Context) error {
-	version, err := b.catchUp(ctx, b.now()+ticksIn(changePatience))
+	version, err := b.catchUp(ctx, b.now()+ticksIn(changeTimeout))
 	if err != nil {
 		return err
 	}
 	return b.AwaitFollowed(ctx, version)
 }
 
-// AwaitFollowed waits until the host has followed a version.
+// AwaitApplied waits until the host has applied the given metadata version.
 func (b *Broker) AwaitFollowed(ctx context.Context, version metadata.Version) error {
-	err := b.until(ctx, b.now()+ticksIn(followPatience), func() bool {
-		return b.host.Image().Version() >= version && b.followed.Load().Version() >= version
+	err := b.until(ctx, b.now()+ticksIn(applyTimeout), func() bool {
+		return b.host.Image().Version() >= version && b.applied.Load().Version() >= version
 	})
-	if errors.Is(err, errTimeUp) {
+	if errors.Is(err, errTimeout) {
 		return fmt.Errorf("%w: this broker is still opening partitions", context.DeadlineExceeded)
 	}
 	return err
 }
 
-// Change makes the commands that plan returns for the newest image, all or none, and returns the
-// image after them. If another change comes in between, plan is asked again. Without commands, or
-// with an error, nothing happens.
+// Change atomically commits the commands that plan returns for the latest image, and returns the
+// resulting image. If another change commits first, plan is called again. If plan returns an error
+// or no commands, nothing is proposed.
 func (b *Broker) Change(
 	ctx context.Context, plan func(image *metadata.Image) ([]metadata.Command, error),
 ) (*metadata.Image, error) {
-	until := b.now() + ticksIn(changePatience)
+	until := b.now() + ticksIn(changeTimeout)
 	if err := b.until(ctx, until,
 		func() bool { return b.isChanging.CompareAndSwap(false, true) }); err != nil {
-		return nil, orNoMajority(err, "an earlier change is not decided")
+		return nil, timeoutAsNoQuorum(err, "an earlier change is still in progress")
 	}
-	defer b.announce()
+	defer b.notifyChanged()
 	defer b.isChanging.Store(false)
 	for {
 		if b.hangs() {
@@ -148,20 +150,20 @@ func (b *Broker) Change(
 		if err != nil {
 			return nil, err
 		}
-		if won, err := b.decide(ctx, p, until); won || err != nil {
+		if won, err := b.submit(ctx, p, until); won || err != nil {
 			return next, err
 		}
 	}
 }
 
-// checkLevel refuses commands that would stop a broker with an older program. One that is down may
-// have such a program.
+// checkLevel rejects commands that need a feature level that some broker may not support. A broker
+// that is down may run an older version.
 func (v *View) checkLevel(image *metadata.Image, commands []metadata.Command) error {
 	level, config := metadata.LevelOf(commands)
 	if level <= image.Level() {
 		return nil
 	}
-	if level >= metadata.RecoveryLevel { // Only an operator ends the way back to an older version.
+	if level >= metadata.RecoveryLevel { // Only an operator may rule out a downgrade.
 		return fmt.Errorf("%w: %s needs feature level %d, and the cluster is at level %d; upgrade all"+
 			" brokers, then run chronos cluster upgrade", metadata.ErrInvalidConfig, config, level,
 			image.Level())
@@ -176,59 +178,62 @@ func (v *View) checkLevel(image *metadata.Image, commands []metadata.Command) er
 	return nil
 }
 
-func orNoMajority(err error, what string) error {
-	if errors.Is(err, errTimeUp) {
-		return noMajority(what)
+func timeoutAsNoQuorum(err error, what string) error {
+	if errors.Is(err, errTimeout) {
+		return noQuorumError(what)
 	}
 	return err
 }
 
-// decide sends a proposal to whoever leads, until its version is over, and says whether by it.
-func (b *Broker) decide(
+// submit sends p to the controller repeatedly until the metadata has advanced beyond p.After. It
+// reports whether p was the proposal that took effect.
+func (b *Broker) submit(
 	ctx context.Context, p *metadata.Proposal, until ticks,
 ) (won bool, err error) {
 	own := &proposing{Proposal: p}
 	b.proposing.Store(own)
 	defer b.proposing.Store(nil)
-	// End waits for a commit that is under way, whose proposal may have been told before.
+	// End waits for a commit in progress, which may have called onApplied before own was stored.
 	if b.store.End(); b.store.Image().Version() > p.After {
-		return false, nil // Another has come during the plan, and this one was never sent.
+		return false, nil // Another proposal committed during planning, and p was never sent.
 	}
-	for err = errTimeUp; errors.Is(err, errTimeUp) && b.now() < until; {
+	for err = errTimeout; errors.Is(err, errTimeout) && b.now() < until; {
 		if b.hangs() {
 			return false, errDiskHangs
 		}
-		proposeVerb.Begin(b, b.View().Controller(), p)
+		proposeMethod.Begin(b, b.View().Controller(), p)
 		err = b.until(ctx, b.now()+3, func() bool { return b.store.Image().Version() > p.After })
 	}
 	winner := own.winner.Load()
-	if err == nil && winner == nil { // The version has come within a snapshot.
-		err = errTimeUp
+	if err == nil && winner == nil { // The new version arrived in a snapshot.
+		err = errTimeout
 	}
 	if err != nil {
-		return false, orNoMajority(err, "the change may have been made, and that is not known")
+		return false, timeoutAsNoQuorum(err, "the change may or may not have been committed")
 	}
 	return winner.ID == p.ID || mutant.On(mutant.OvertakenWins), nil
 }
 
-// proposing is the proposal that a broker waits for, and the one that counts for its version.
+// proposing holds this broker's outstanding proposal, and the proposal that won the same version.
 type proposing struct {
 	*metadata.Proposal
 	winner atomic.Pointer[metadata.Proposal]
 }
 
-// applied hears of each proposal that counts, before its image is shown.
-func (b *Broker) applied(p *metadata.Proposal) {
+// onApplied is called for each proposal that takes effect, before its image is published.
+func (b *Broker) onApplied(p *metadata.Proposal) {
 	if own := b.proposing.Load(); own != nil && own.After == p.After {
 		own.winner.Store(p)
 	}
 }
 
-// Spread waits until this broker has followed an image, and for a while until the others have, and
-// the groups that an older image lacks have leaders: so a client that has made a topic can use it
-// anywhere. The change is made by now, so the deadline of ctx is no error. A server that stops
-// before that deadline cancels it, and does not wait. The wait for others takes a part of its time
-// only: a request may have more topics.
+// AwaitPropagation waits until this broker has applied image. It then waits a limited time until
+// the other brokers have applied it and the Raft groups created since older have leaders, so that a
+// client can use a new topic on any broker.
+//
+// The change is already committed, so reaching the deadline of ctx is not an error. Cancelling ctx
+// earlier, as a stopping server does, ends the wait. The wait for other brokers uses only part of
+// the remaining time, because the request may have more topics.
 func (b *Broker) Spread(ctx context.Context, older, image *metadata.Image) error {
 	before := metadata.ReplicaGroupID(len(older.ReplicaGroups()))
 	err := b.AwaitFollowed(ctx, image.Version())
@@ -238,17 +243,17 @@ func (b *Broker) Spread(ctx context.Context, older, image *metadata.Image) error
 	if err != nil {
 		return err
 	}
-	patience := spreadPatience
+	timeout := propagationTimeout
 	if deadline, ok := ctx.Deadline(); ok {
-		patience = min(patience, deadline.Sub(b.o.Clock.Now())/spreadShare)
+		timeout = min(timeout, deadline.Sub(b.o.Clock.Now())/propagationDivisor)
 	}
-	_ = b.until(ctx, b.now()+ticksIn(patience), func() bool {
+	_ = b.until(ctx, b.now()+ticksIn(timeout), func() bool {
 		v := b.View()
 		return !slices.ContainsFunc(v.Brokers, func(s BrokerState) bool {
 			return s.IsHeard && !s.DiskHangs && s.Version < image.Version()
 		}) && !slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
 			l := v.Leadership(g.ID)
-			isNew := g.ID >= before && v.hearsMost(g)
+			isNew := g.ID >= before && v.isMajorityAlive(g)
 			return isNew && (!l.IsConfirmed || slices.ContainsFunc(g.Nodes(), func(node int32) bool {
 				return v.Hears(node) && !v.Hangs(node) && !slices.Contains(l.InSync, node)
 			}))

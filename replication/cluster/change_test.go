@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// slowHost never gets done with opening partitions.
+// slowHost never finishes opening partitions.
 type slowHost struct{ Host }
 
 func (slowHost) Image() *metadata.Image { return &metadata.Image{} }
@@ -20,6 +20,6 @@ func TestAServerThatStopsDoesNotWaitForNewPartitions(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	if err := m.b.Spread(ctx, &metadata.Image{}, m.store.Image()); !errors.Is(err, context.Canceled) {
-		t.Errorf("the wait ends with %v", err)
+		t.Errorf("got %v, want context.Canceled", err)
 	}
 }

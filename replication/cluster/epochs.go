@@ -12,12 +12,13 @@ import (
 // terms below which no leader can commit any more: a term that has had a leader, or that a majority
 // has reached. The term of a lone candidate is neither.
 
-// lowerTermTicks is how long a leader must have confirmed itself in a term lower than one that was
-// shown, before it is believed. A deposed leader steps down much sooner. Without this bound, one
-// wrong heartbeat would hide a group's leader until a restart.
+// lowerTermTicks is how long a confirmed leader must persist in a term below a published one before
+// the view accepts it. A deposed leader steps down much sooner. Without this limit, one wrong
+// heartbeat would hide a Raft group's leader until a restart.
 const lowerTermTicks ticks = 300
 
-// isBetterThan chooses between what two members say about their group.
+// isBetterThan reports whether l takes precedence over o, another member's report on the same Raft
+// group.
 func (l Leadership) isBetterThan(o Leadership) bool {
 	switch hasLeader := l.Node != NoNode; {
 	case hasLeader != (o.Node != NoNode) && !mutant.On(mutant.CandidateTermShown):
@@ -28,7 +29,7 @@ func (l Leadership) isBetterThan(o Leadership) bool {
 	return l.IsConfirmed || o.Node == NoNode
 }
 
-// keepEpochs keeps the term of each group from going back. older may be nil.
+// keepEpochs prevents the published term of each Raft group from decreasing. older may be nil.
 func (v *View) keepEpochs(older *View) {
 	if older == nil {
 		older = &View{}
@@ -54,12 +55,12 @@ func (v *View) keepEpochs(older *View) {
 	}
 }
 
-// majorityTerm returns the highest term that a majority of a group's members say they have reached.
+// majorityTerm returns the highest term that a majority of g's members report having reached.
 func (v *View) majorityTerm(g *metadata.ReplicaGroup) group.Term {
 	terms := make([]group.Term, len(g.Members))
 	for i, m := range g.Members {
 		if v.Hears(m.Node) {
-			terms[i] = v.said(m.Node, g.ID).Term
+			terms[i] = v.memberState(m.Node, g.ID).Term
 		}
 	}
 	if slices.Sort(terms); len(terms) == 0 {

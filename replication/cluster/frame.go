@@ -15,76 +15,79 @@ import (
 	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
-// frameVersion begins every frame. FORMAT.md has the rest.
+// frameVersion is the first byte of every frame. FORMAT.md specifies the layout.
 const frameVersion = 1
 
-// frameKind says what a frame has behind its sender.
+// frameKind identifies the type of a frame's body.
 type frameKind byte
 
 const (
 	frameGroup frameKind = iota + 1
-	frameNews
-	frameCall
-	frameAnswer
-	frameKnock
-	frameStanding
+	frameHeartbeat
+	frameRequest
+	frameResponse
+	frameJoinRequest
+	frameJoinResponse
 	frameRelay
 )
 
 const (
 	clusterIDBytesMax = 64
-	// urgentBytesMax is the largest frame that goes with the heartbeats.
+	// urgentBytesMax is the largest JSON body that is sent ahead of bulk data.
 	urgentBytesMax = 64 << 10
 )
 
-// head returns the beginning of a frame.
-func (b *Broker) head(kind frameKind) []byte {
+// header returns a frame header that identifies this broker as the sender.
+func (b *Broker) header(kind frameKind) []byte {
 	self := b.identity()
 	p := append(make([]byte, 0, 256), frameVersion, byte(kind), byte(len(self.ClusterID)))
 	p = binary.AppendUvarint(append(p, self.ClusterID...), uint64(b.o.Node))
 	return binary.AppendUvarint(p, uint64(self.Life))
 }
 
-// sendJSON sends a value to an address, unless that is not known.
+// sendJSON sends v as a JSON frame. It does nothing if addr is empty.
 func (b *Broker) sendJSON(addr string, kind frameKind, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
-		b.o.Logger.Error("a frame for another broker cannot be encoded", zap.Error(err))
+		b.o.Logger.Error("cannot encode a frame for another broker", zap.Error(err))
 	} else if addr != "" {
-		b.o.Network.Send(addr, len(body) <= urgentBytesMax, [][]byte{b.head(kind), body}, nil)
+		b.o.Network.Send(addr, len(body) <= urgentBytesMax, [][]byte{b.header(kind), body}, nil)
 	}
 }
 
-// sendCall sends a call or an answer, by way of a third broker if the two do not hear each other:
-// they may well keep their leaderships through that one.
+// sendCall sends an RPC request or response. If the two brokers cannot reach each other, a third
+// broker relays it, because both may remain leaders with the help of that third broker.
 func (b *Broker) sendCall(node int32, kind frameKind, v any) {
-	via := b.wayTo(node)
+	via := b.routeTo(node)
 	if via == node || via == NoNode {
 		b.sendJSON(b.addrOf(node), kind, v)
 		return
 	}
 	if body, err := json.Marshal(v); err == nil {
-		outer := binary.AppendUvarint(b.head(frameRelay), uint64(node))
-		b.o.Network.Send(b.addrOf(via), len(body) <= urgentBytesMax, [][]byte{outer, b.head(kind), body},
+		outer := binary.AppendUvarint(b.header(frameRelay), uint64(node))
+		b.o.Network.Send(b.addrOf(via), len(body) <= urgentBytesMax,
+			[][]byte{outer, b.header(kind), body},
 			nil)
 	}
 }
 
-// relay passes a frame on. It is checked here, or its receiver would hang up on this broker.
+// relay forwards an RPC frame. It validates the frame first, because the recipient would close this
+// broker's connection on an invalid one.
 func (b *Broker) relay(from identity, body []byte) error {
 	d := varint.NewReader(body)
 	addr := b.addrOf(int32(d.Unsigned(math.MaxInt32)))
 	inner := body[len(body)-d.Len():]
-	kind, sender, call, err := readHead(inner)
+	kind, sender, call, err := readHeader(inner)
 	switch {
-	case d.IsBad() || err != nil || kind != frameCall && kind != frameAnswer:
-		return errors.New("it asks to pass on what is no call")
+	case d.IsBad() || err != nil || kind != frameRequest && kind != frameResponse:
+		return errors.New("invalid relay frame: only RPC requests and responses can be relayed")
 	case sender != from:
-		return fmt.Errorf("broker %d asks to pass on a call of broker %d", from.Node, sender.Node)
-	case kind == frameCall:
-		err = take(from, call, func(*question) {})
+		return fmt.Errorf("invalid relay frame: broker %d sent an RPC of broker %d", from.Node,
+			sender.Node)
+	case kind == frameRequest:
+		err = handleJSON(from, call, func(*rpcRequest) {})
 	default:
-		err = take(from, call, func(*answer) {})
+		err = handleJSON(from, call, func(*rpcResponse) {})
 	}
 	if err == nil && addr != "" {
 		b.o.Network.Send(addr, len(inner) <= urgentBytesMax, [][]byte{inner}, nil)
@@ -92,106 +95,112 @@ func (b *Broker) relay(from identity, body []byte) error {
 	return err
 }
 
-// transport is the network as one group sees it.
+// transport sends the messages of one Raft group as frames.
 type transport struct {
 	b  *Broker
 	id metadata.ReplicaGroupID
 }
 
-// Send implements group.Transport.
+// Send implements raftgroup.Transport.
 func (t transport) Send(m *group.Message) {
-	parts, err := m.Encode(binary.AppendUvarint(t.b.head(frameGroup), uint64(t.id)))
+	parts, err := m.Encode(binary.AppendUvarint(t.b.header(frameGroup), uint64(t.id)))
 	if err != nil {
-		t.b.o.Logger.Error("a frame for another broker cannot be encoded", zap.Error(err))
+		t.b.o.Logger.Error("cannot encode a frame for another broker", zap.Error(err))
 	} else if addr := t.b.addrOf(nodeOf(m.To)); addr != "" {
 		t.b.o.Network.Send(addr, m.IsUrgent(), parts, m.Return)
 	}
 }
 
-// readHead splits a frame.
-func readHead(frame []byte) (kind frameKind, from identity, body []byte, err error) {
+// readHeader decodes and validates a frame's header, and returns the body.
+func readHeader(frame []byte) (kind frameKind, from identity, body []byte, err error) {
 	d := varint.NewReader(frame)
 	if version := d.Byte(); version != frameVersion {
-		return 0, from, nil, fmt.Errorf("it sends frames of version %d, and this program knows version"+
-			" %d; run the same version of chronos everywhere", version, frameVersion)
+		return 0, from, nil, fmt.Errorf("the peer sends frames of version %d, but this broker supports "+
+			"version %d; run the same version of chronos everywhere", version, frameVersion)
 	}
 	kind, from.ClusterID = frameKind(d.Byte()), string(d.Text(clusterIDBytesMax))
 	from.Node, from.Life = int32(d.Unsigned(math.MaxInt32)), metadata.Life(d.Unsigned(math.MaxUint32))
 	if d.IsBad() {
-		return 0, from, nil, fmt.Errorf("a frame of %d bytes does not say whose it is", len(frame))
+		return 0, from, nil, fmt.Errorf("a frame of %d bytes has a malformed header", len(frame))
 	}
 	return kind, from, frame[len(frame)-d.Len():], from.validate()
 }
 
-// Receive takes a frame of another broker, and keeps it. It never blocks. An error says why nothing
-// more should be taken from that one.
+// Receive handles a frame from another broker and takes ownership of it. It never blocks. After an
+// error, the caller should close the connection.
 func (b *Broker) Receive(frame []byte) error {
-	kind, from, body, err := readHead(frame)
+	kind, from, body, err := readHeader(frame)
 	member, isOpen := metadata.Member{Node: from.Node, Life: from.Life}, b.isOpen.Load()
 	switch {
 	case err != nil:
 		return err
-	case kind == frameKnock:
-		return take(from, body, func(k *knock) { b.takeKnock(from, k) })
-	case kind == frameStanding:
-		return take(from, body, func(s *standing) { b.takeStanding(from, s) })
-	case !isOpen && kind == frameNews:
-		return take(from, body, func(n *news) { b.noteSpeaker(from, n.PeerAddr) })
+	case kind == frameJoinRequest:
+		return handleJSON(from, body, func(k *joinRequest) { b.handleJoinRequest(from, k) })
+	case kind == frameJoinResponse:
+		return handleJSON(from, body, func(s *joinResponse) { b.handleJoinResponse(from, s) })
+	case !isOpen && kind == frameHeartbeat:
+		return handleJSON(from, body, func(n *brokerStatus) { b.recordDiscovered(from, n.PeerAddr) })
 	case !isOpen:
 		return nil
 	case from.ClusterID != b.identity().ClusterID:
-		return b.refuseForeign(kind, from, body)
-	case from.Node == b.o.Node: // It has taken over another's address, and would respond to itself.
+		return b.rejectForeign(kind, from, body)
+	case from.Node == b.o.Node:
+		// This broker has taken over another broker's address and received its own frame.
 		return nil
-	case kind == frameNews:
-		return take(from, body, func(n *news) { b.takeNews(member, n) })
+	case kind == frameHeartbeat:
+		return handleJSON(from, body, func(n *brokerStatus) { b.handleHeartbeat(member, n) })
 	case b.isReplaced(member):
 		return nil
 	}
-	return b.takeFrame(kind, from, body, lent.Of(frame))
+	return b.handleFrame(kind, from, body, lent.Of(frame))
 }
 
-// refuseForeign responds to a heartbeat from another cluster, so that both sides report it.
-func (b *Broker) refuseForeign(kind frameKind, from identity, body []byte) error {
-	if b.noteForeign(from); kind == frameNews {
-		_ = take(from, body, func(n *news) { // The frame is refused anyway.
-			b.sendJSON(n.PeerAddr, frameStanding, &standing{Token: n.Token, Now: n.SentAt})
+// rejectForeign rejects a frame from another cluster. It responds to a heartbeat, so that both
+// sides report the contact.
+func (b *Broker) rejectForeign(kind frameKind, from identity, body []byte) error {
+	if b.recordForeign(from); kind == frameHeartbeat {
+		_ = handleJSON(from, body, func(n *brokerStatus) { // The frame is rejected anyway.
+			b.sendJSON(n.PeerAddr, frameJoinResponse, &joinResponse{Token: n.Token, Now: n.SentAt})
 		})
 	}
-	return fmt.Errorf("it is broker %d of cluster %q, and this is cluster %q; correct its --peers or"+
-		" --join, or give it the right data directory", from.Node, from.ClusterID, b.identity().ClusterID)
+	return fmt.Errorf("the peer is broker %d of cluster %q, but this is cluster %q; correct its "+
+		"--peers or --join, or give it the right data directory", from.Node, from.ClusterID,
+		b.identity().ClusterID)
 }
 
-// takeFrame takes what a broker of this cluster has sent.
-func (b *Broker) takeFrame(kind frameKind, sender identity, body []byte, loan *lent.Loan) error {
+// handleFrame handles an RPC, relay or Raft frame from a broker of this cluster.
+func (b *Broker) handleFrame(
+	kind frameKind, sender identity, body []byte, buffer *lent.Loan,
+) error {
 	from := sender.Node
 	switch kind {
-	case frameCall:
-		return take(sender, body, func(c *question) { b.calls.serve(from, c) })
-	case frameAnswer:
-		return take(sender, body, func(a *answer) { b.calls.end(from, a) })
+	case frameRequest:
+		return handleJSON(sender, body, func(c *rpcRequest) { b.calls.serve(from, c) })
+	case frameResponse:
+		return handleJSON(sender, body, func(a *rpcResponse) { b.calls.complete(from, a) })
 	case frameRelay:
 		return b.relay(sender, body)
 	case frameGroup:
 	default:
-		return fmt.Errorf("it sends frames of kind %d, which this program does not know; run the same"+
-			" version of chronos everywhere", kind)
+		return fmt.Errorf(
+			"the peer sent a frame of unknown kind %d; run the same version of chronos everywhere", kind)
 	}
 	d := varint.NewReader(body)
 	id := metadata.ReplicaGroupID(d.Unsigned(math.MaxUint32))
 	if d.IsBad() {
-		return fmt.Errorf("broker %d sends a message that names no group", from)
+		return fmt.Errorf("broker %d sent a Raft message without a replica group ID", from)
 	}
 	m, err := group.Decode(body[len(body)-d.Len():])
 	if err != nil {
 		return err
 	}
 	if nodeOf(m.From) != from {
-		return fmt.Errorf("broker %d sends a message of broker %d", from, nodeOf(m.From))
+		return fmt.Errorf("broker %d sent a Raft message that claims to be from broker %d", from,
+			nodeOf(m.From))
 	}
-	// Of other bodies, something may be kept.
-	if _, isMarks := m.Body.(*group.Raft); isMarks && loan != nil {
-		m.Loans = []*lent.Loan{loan}
+	// Only the buffer of a Raft body is reused, because parts of other bodies may be retained.
+	if _, isRaft := m.Body.(*group.Raft); isRaft && buffer != nil {
+		m.Loans = []*lent.Loan{buffer}
 	}
 	if r := b.runnerOf(id); r != nil && r.Group() != nil {
 		r.Group().Receive(m)
@@ -199,23 +208,23 @@ func (b *Broker) takeFrame(kind frameKind, sender identity, body []byte, loan *l
 	return nil
 }
 
-// take decodes and validates a body for fn.
-func take[T any, P interface {
+// handleJSON decodes and validates a frame body and passes it to fn.
+func handleJSON[T any, P interface {
 	*T
 	validated
 }](from identity, body []byte, fn func(v P)) error {
 	v := P(new(T))
 	if err := json.Unmarshal(body, v); err != nil {
-		return fmt.Errorf("a frame cannot be read: %w", err)
+		return fmt.Errorf("cannot decode a frame: %w", err)
 	}
 	if err := v.validate(from); err != nil {
-		return fmt.Errorf("a frame of broker %d is invalid: %w", from.Node, err)
+		return fmt.Errorf("invalid frame from broker %d: %w", from.Node, err)
 	}
 	fn(v)
 	return nil
 }
 
-// isReplaced says that a sender's disk was replaced by another one, or removed by a recovery.
+// isReplaced reports whether the sender's disk has been replaced, or removed by a recovery.
 func (b *Broker) isReplaced(sender metadata.Member) bool {
-	return banOf(b.store.Image(), sender) != ""
+	return banReason(b.store.Image(), sender) != ""
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// identity says whose a data directory is. It is written once.
+// identity is the cluster ID, node ID and disk incarnation of a data directory. It is written once.
 type identity datadir.Identity
 
-// founderLife is that of the broker that has made the cluster.
-const founderLife metadata.Life = 1
+// firstIncarnation is the disk incarnation of the broker that bootstraps the cluster.
+const firstIncarnation metadata.Life = 1
 
-// readIdentity returns the zero value for a directory that is no broker's.
+// readIdentity returns the zero value if the directory does not belong to a cluster.
 func readIdentity(disk Disk) (identity, error) {
 	id, err := datadir.ReadIdentity(disk.FS, disk.FS.PathJoin(disk.Dir, datadir.Broker))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -26,8 +26,8 @@ func readIdentity(disk Disk) (identity, error) {
 	return identity(id), err
 }
 
-// write comes before anything else of a cluster, and after the version that keeps older programs
-// away.
+// write persists the identity, and must precede all other cluster state. It first raises the
+// directory's format version, so that versions without cluster support refuse to open it.
 func (id identity) write(disk Disk) error {
 	err := log.MarkCluster(disk.FS, disk.Dir)
 	if err == nil {
@@ -35,22 +35,22 @@ func (id identity) write(disk Disk) error {
 			datadir.Identity(id).Encode())
 	}
 	if err != nil {
-		return fmt.Errorf("write down whose data directory this is: %w", err)
+		return fmt.Errorf("write the broker identity file: %w", err)
 	}
 	return nil
 }
 
-// identity is the zero value until the broker has entered.
+// identity returns the broker's identity, which is zero until the broker has a cluster.
 func (b *Broker) identity() identity { return *b.self.Load() }
 
-// member returns this broker's disk as a member of the metadata's group.
+// member returns this broker's member of the metadata Raft group.
 func (b *Broker) member() metadata.Member {
 	self := b.identity()
 	return metadata.Member{Node: self.Node, Life: self.Life}
 }
 
-// banOf says why the disk of a broker may no longer take part, or returns "" if it may.
-func banOf(image *metadata.Image, disk metadata.Member) string {
+// banReason returns the reason why a disk may no longer participate, or "" if it may.
+func banReason(image *metadata.Image, disk metadata.Member) string {
 	switch known := image.Broker(disk.Node); {
 	case image.IsRemoved(disk) && (known == nil || known.Life >= image.RecoveryLife()) &&
 		!mutant.On(mutant.RemovedBrokerReturns):

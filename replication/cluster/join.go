@@ -15,68 +15,72 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// Before a broker writes anything, it knocks at the addresses that it was given. So one with an
-// empty disk never makes a cluster beside the one that it had, and a directory in the wrong place
-// is left as it is. A broker that is about to bootstrap a cluster also listens for a while: if it
-// had a cluster, the other brokers still send heartbeats to its address.
+// Before a broker writes anything, it sends join requests to its seeds, the addresses in --peers
+// and --join. A broker with an empty disk thus finds its existing cluster instead of creating a
+// second one, and a misplaced data directory is left untouched. Before it bootstraps a cluster, a
+// broker also listens for a while: if it had a cluster, the other brokers still send heartbeats to
+// its address.
 
 // ErrRefused means that a broker must not start with these flags and this data directory.
-var ErrRefused = errors.New("this broker cannot take part")
+var ErrRefused = errors.New("this broker cannot join the cluster")
 
 const (
-	// knockEvery is the pause between knocks; memberKnocks is how many a broker that has a cluster
-	// waits for an answer.
-	knockEvery, memberKnocks = tick, 5
-	// inUseKnocks is how long an id may seem to be in use: a broker that has died is missed by then.
-	inUseKnocks = 2 * int(silenceTicks)
-	// awaitedKnocks is after how many the log says who is missing.
-	awaitedKnocks = 50
-	// listenKnocks is how long a broker without seeds listens before it bootstraps a cluster. That is
-	// enough for a peer to give up a dial to the machine that was down, dial again, and send.
-	listenKnocks = 30
-	// clockOffMax is how far a new broker's clock may be from all others'.
-	clockOffMax = 10 * time.Second
+	// joinInterval is the pause between rounds of join requests. rejoinRounds is how many rounds a
+	// broker that already has a cluster waits for a response.
+	joinInterval, rejoinRounds = tick, 5
+	// inUseRounds is how long a broker retries while its node ID or address appears to be in use. A
+	// previous owner that has failed is known to be down by then.
+	inUseRounds = 2 * int(silenceTicks)
+	// warnRounds is the number of rounds after which the broker logs what it is waiting for.
+	warnRounds = 50
+	// listenRounds is how long a broker without seeds listens before it bootstraps a cluster. That is
+	// enough for a peer to time out a dial to the machine that was down, redial and send a heartbeat.
+	listenRounds = 30
+	// clockSkewMax is how far a new broker's clock may be from the nearest clock of another broker.
+	clockSkewMax = 10 * time.Second
 )
 
-// knock asks a broker how it stands.
-type knock struct {
-	Broker metadata.Broker `json:"Broker"` // without a life
-	// WantsIn asks to be admitted.
+// joinRequest asks a broker which cluster it belongs to, and optionally to register the sender.
+type joinRequest struct {
+	Broker metadata.Broker `json:"Broker"` // without a disk incarnation
+	// Register asks the recipient to register the sender.
 	WantsIn     bool `json:"WantsIn"`
 	AcceptsLoss bool `json:"AcceptsLoss"`
-	Level       int  `json:"Level"` // the feature level of its program; one of level 1 says none
-	// OnlyReplaces says that no flag names this cluster, so the broker must not become a new member.
+	Level       int  `json:"Level"` // highest supported feature level; 0 means level 1
+	// OnlyReplaces is set if no flag points to this cluster. The sender may then only replace a
+	// registered broker.
 	OnlyReplaces bool `json:"OnlyReplaces,omitempty"`
 }
 
-// standing answers it. The frame says which cluster the broker has, if any.
-type standing struct {
-	Token   string        `json:"Token"` // of the knock
+// joinResponse is the response to a joinRequest. The frame header has the responder's cluster ID,
+// if any.
+type joinResponse struct {
+	Token   string        `json:"Token"` // copied from the request
 	Now     clock.UnixMs  `json:"Now"`
-	HasData bool          `json:"HasData"` // of a single node
-	Life    metadata.Life `json:"Life"`    // as which the one who has knocked was admitted
+	HasData bool          `json:"HasData"` // the responder has single-node data
+	Life    metadata.Life `json:"Life"`    // set once the requester is registered
 	Refusal string        `json:"Refusal"`
-	// IsFinal says that the refusal will not pass.
+	// IsFinal is set if the rejection is permanent.
 	IsFinal bool `json:"IsFinal"`
-	// Delay says why the one who has knocked has to wait.
+	// Delay is the reason why the requester has to wait.
 	Delay string `json:"Delay"`
 
 	clusterID string
 	aheadMs   int64
 }
 
-// Entry says how a data directory comes into its cluster.
+// JoinResult describes how a data directory becomes part of its cluster.
 type Entry uint8
 
-// The entries.
+// The results of Join.
 const (
-	Returns Entry = iota // it is a broker's
-	Joins                // it was empty, and is admitted
-	Founds               // it is to be the first; Found follows
+	Returns Entry = iota // the directory already belongs to a cluster
+	Joins                // the directory was empty and has been registered
+	Founds               // the caller must create the cluster with Bootstrap
 )
 
-// Enter finds the broker's cluster, and waits for it as long as ctx lets. hasData says that a
-// single node has used the directory. With an error nothing was written.
+// Join finds the broker's cluster, and retries until ctx is done. hasData means that a single node
+// has used the directory. A rejected broker has written nothing.
 func (b *Broker) Enter(ctx context.Context, disk Disk, hasData bool) (Entry, error) {
 	self, err := readIdentity(disk)
 	if err != nil {
@@ -85,15 +89,15 @@ func (b *Broker) Enter(ctx context.Context, disk Disk, hasData bool) (Entry, err
 	b.disk = disk
 	b.hasData.Store(hasData && self.ClusterID == "")
 	b.self.Store(&self)
-	b.isAnswering.Store(true)
+	b.handlesJoins.Store(true)
 	if self.ClusterID != "" {
-		return Returns, b.checkReturn(ctx, self)
+		return Returns, b.checkRejoin(ctx, self)
 	}
 	b.isNew = true
 	for round, inUse := 0, 0; ; round++ {
-		heard := b.takeStandings()
-		entry, self, err := b.judgeStandings(heard, hasData)
-		if errors.Is(err, errInUse) && inUse < inUseKnocks {
+		responses := b.takeJoinResponses()
+		entry, self, err := b.decideJoin(responses, hasData)
+		if errors.Is(err, errInUse) && inUse < inUseRounds {
 			inUse, err = inUse+1, nil
 		}
 		if owner := b.contacts.peerAddrOwner.Load(); owner != nil {
@@ -110,74 +114,76 @@ func (b *Broker) Enter(ctx context.Context, disk Disk, hasData bool) (Entry, err
 		if entry != Returns || err != nil {
 			return entry, err
 		}
-		if round == awaitedKnocks {
-			b.tellAwaited(heard)
+		if round == warnRounds {
+			b.logJoinWait(responses)
 		}
-		if round >= memberKnocks && len(heard) == 0 && len(b.seeds()) > 0 {
-			// The responses may go to another broker with this address. A connection shows who has it.
-			b.sendJSON(b.o.PeerAddr, frameKnock, &knock{Broker: b.record(0)})
+		if round >= rejoinRounds && len(responses) == 0 && len(b.seeds()) > 0 {
+			// Responses may be going to another broker with the same address. Dialing it reveals that
+			// broker.
+			b.sendJSON(b.o.PeerAddr, frameJoinRequest, &joinRequest{Broker: b.registration(0)})
 		}
-		if err := b.knock(ctx, !hasData && clusterAmong(heard) != ""); err != nil {
+		if err := b.sendJoinRequests(ctx, !hasData && clusterAmong(responses) != ""); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// mayBootstrap says that the broker has listened for long enough, and that no cluster has spoken.
-// Seeds that have all responded are evidence too, so the wait is short then.
+// mayBootstrap reports whether the broker has listened long enough without contact from a cluster.
+// The wait is shorter with seeds, because they have all responded that they have no cluster.
 func (b *Broker) mayBootstrap(round int) bool {
-	rounds := listenKnocks
+	rounds := listenRounds
 	if len(b.seeds()) > 0 {
-		rounds = memberKnocks
+		rounds = rejoinRounds
 	}
-	return round >= rounds && len(b.speakers()) == 0
+	return round >= rounds && len(b.discovered()) == 0
 }
 
-// noteSpeaker remembers a broker of some cluster that has contacted this one, which has no cluster.
-// With --join the operator has said which cluster is meant. Its other brokers are asked too,
-// because the named ones may be unable to change the metadata.
-func (b *Broker) noteSpeaker(from identity, addr string) {
+// recordDiscovered records the address of a cluster's broker that has contacted this broker before
+// it has joined. With --join, only brokers of the seeds' cluster are recorded. They get join
+// requests too, because the seeds may be unable to change the metadata.
+func (b *Broker) recordDiscovered(from identity, addr string) {
 	if from.ClusterID == "" || b.identity().ClusterID != "" || mutant.On(mutant.BootstrapUnheard) {
 		return
 	}
 	if len(b.o.Join) > 0 &&
-		(from.ClusterID != clusterAmong(b.standings()) || mutant.On(mutant.JoinAsksSeedsOnly)) {
+		(from.ClusterID != clusterAmong(b.joinResponses()) || mutant.On(mutant.JoinAsksSeedsOnly)) {
 		return
 	}
 	b.contacts.mu.Lock()
 	defer b.contacts.mu.Unlock()
-	if b.contacts.speakers == nil {
-		b.contacts.speakers = map[int32]string{}
+	if b.contacts.discovered == nil {
+		b.contacts.discovered = map[int32]string{}
 	}
-	if b.contacts.speakers[from.Node] != "" || len(b.contacts.speakers) < newsMax {
-		b.contacts.speakers[from.Node] = addr
+	if b.contacts.discovered[from.Node] != "" || len(b.contacts.discovered) < trackedMax {
+		b.contacts.discovered[from.Node] = addr
 	}
 }
 
-func (b *Broker) speakers() []string {
+func (b *Broker) discovered() []string {
 	b.contacts.mu.Lock()
 	defer b.contacts.mu.Unlock()
-	return slices.Sorted(maps.Values(b.contacts.speakers))
+	return slices.Sorted(maps.Values(b.contacts.discovered))
 }
 
-// knock knocks at all addresses, and lets a moment pass.
-func (b *Broker) knock(ctx context.Context, wantsIn bool) error {
+// sendJoinRequests sends one round of requests to all seeds and discovered brokers, then pauses.
+func (b *Broker) sendJoinRequests(ctx context.Context, register bool) error {
 	isNamed := len(b.o.Join) > 0
-	for node, s := range b.standings() {
+	for node, s := range b.joinResponses() {
 		isNamed = isNamed || b.o.Peers[node] != "" && s.clusterID != ""
 	}
-	addrs := append(b.seeds(), b.speakers()...)
+	addrs := append(b.seeds(), b.discovered()...)
 	slices.Sort(addrs)
 	for _, addr := range slices.Compact(addrs) {
-		b.sendJSON(addr, frameKnock, &knock{
-			Broker: b.record(0), WantsIn: wantsIn, AcceptsLoss: b.o.AcceptLoss, Level: metadata.FeatureLevel,
-			OnlyReplaces: wantsIn && !isNamed,
+		b.sendJSON(addr, frameJoinRequest, &joinRequest{
+			Broker: b.registration(0), WantsIn: register, AcceptsLoss: b.o.AcceptLoss,
+			Level:        metadata.FeatureLevel,
+			OnlyReplaces: register && !isNamed,
 		})
 	}
-	return b.pause(ctx, knockEvery)
+	return b.pause(ctx, joinInterval)
 }
 
-// seeds returns the addresses of other brokers that this one was given.
+// seeds returns the configured addresses of other brokers.
 func (b *Broker) seeds() []string {
 	seeds := slices.Clone(b.o.Join)
 	for _, node := range slices.Sorted(maps.Keys(b.o.Peers)) {
@@ -188,18 +194,19 @@ func (b *Broker) seeds() []string {
 	return seeds
 }
 
-// checkReturn refuses a directory of another broker, or of another cluster than that of its peers.
-func (b *Broker) checkReturn(ctx context.Context, self identity) error {
+// checkRejoin rejects a data directory that belongs to another node ID, belongs to another cluster
+// than the peers, or has been replaced.
+func (b *Broker) checkRejoin(ctx context.Context, self identity) error {
 	if self.Node != b.o.Node {
-		return fmt.Errorf("%w: its data directory is that of node id %d, and this is %d; start with"+
-			" --node-id %d", ErrRefused, self.Node, b.o.Node, self.Node)
+		return fmt.Errorf("%w: its data directory belongs to node ID %d, not %d; start with --node-id %d",
+			ErrRefused, self.Node, b.o.Node, self.Node)
 	}
 	foreign := ""
-	for round := 0; round < memberKnocks && len(b.seeds()) > 0; round++ {
-		if err := b.knock(ctx, false); err != nil {
+	for round := 0; round < rejoinRounds && len(b.seeds()) > 0; round++ {
+		if err := b.sendJoinRequests(ctx, false); err != nil {
 			return err
 		}
-		for _, s := range b.standings() {
+		for _, s := range b.joinResponses() {
 			switch {
 			case s.clusterID == self.ClusterID && s.IsFinal:
 				return fmt.Errorf("%w: %s", ErrRefused, s.Refusal)
@@ -213,35 +220,41 @@ func (b *Broker) checkReturn(ctx context.Context, self identity) error {
 	if foreign == "" {
 		return nil
 	}
-	return fmt.Errorf("%w: its data directory is of cluster %s, and its peers are of cluster %s;"+
-		" if a peer has lost its disk and bootstrapped a second cluster, stop that peer and keep this"+
-		" directory; otherwise give this broker the right directory, or an empty one",
+	return fmt.Errorf("%w: its data directory belongs to cluster %s, but its peers belong to "+
+		"cluster %s; if a peer has lost its disk and bootstrapped a second cluster, stop that peer and "+
+		"keep this directory; otherwise give this broker the right directory, or an empty one",
 		ErrRefused, self.ClusterID, foreign)
 }
 
+// errInUse is a rejection that Join retries for inUseRounds.
 var errInUse = fmt.Errorf("%w", ErrRefused)
 
-// judgeStandings decides for a broker that has no cluster. Returns means that it cannot yet.
-func (b *Broker) judgeStandings(heard map[int32]*standing, hasData bool) (Entry, identity, error) {
+// decideJoin decides from the join responses what a broker without a cluster does. The result
+// Rejoined means that there is no decision yet.
+func (b *Broker) decideJoin(
+	responses map[int32]*joinResponse, hasData bool,
+) (Entry, identity, error) {
 	refuse := func(format string, args ...any) (Entry, identity, error) {
 		return Returns, identity{}, fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 	}
-	cluster, nodes := clusterAmong(heard), slices.Sorted(maps.Keys(heard))
-	if off := leastOffset(heard); off > clockOffMax && (cluster != "" || len(heard) > 1) {
-		return refuse("its clock is %v from that of the other brokers; set it", off.Round(time.Second))
+	cluster, nodes := clusterAmong(responses), slices.Sorted(maps.Keys(responses))
+	if off := minClockSkew(responses); off > clockSkewMax && (cluster != "" || len(responses) > 1) {
+		return refuse("its clock differs from those of the other brokers by %v; correct the clock",
+			off.Round(time.Second))
 	}
 	if cluster != "" && hasData {
-		return refuse("its data directory has a single node's data, and its peers are"+
-			" cluster %s already; a broker joins with an empty directory", cluster)
+		return refuse("its data directory has a single node's data, but its peers already form cluster "+
+			"%s; a broker joins with an empty directory", cluster)
 	}
 	var inUse error
 	for _, node := range nodes {
-		switch s := heard[node]; {
+		switch s := responses[node]; {
 		case s.clusterID != "" && s.clusterID != cluster:
-			return refuse("its peers are of two clusters, %s and %s; correct the list", cluster, s.clusterID)
+			return refuse("its peers belong to two clusters, %s and %s; correct --peers or --join", cluster,
+				s.clusterID)
 		case s.HasData && hasData:
-			return refuse("it has a single node's data, and so has broker %d; only one can begin a cluster"+
-				" with data", node)
+			return refuse("both it and broker %d have a single node's data; only one broker can bootstrap "+
+				"a cluster with data", node)
 		case s.Life != 0:
 			return Joins, identity{cluster, b.o.Node, s.Life}, nil
 		case s.IsFinal:
@@ -250,30 +263,30 @@ func (b *Broker) judgeStandings(heard map[int32]*standing, hasData bool) (Entry,
 			inUse = fmt.Errorf("%w: %s", errInUse, s.Refusal)
 		}
 	}
-	if cluster != "" || len(b.o.Join) > 0 || len(b.awaited(heard)) > 0 {
+	if cluster != "" || len(b.o.Join) > 0 || len(b.awaited(responses)) > 0 {
 		return Returns, identity{}, inUse
 	}
-	isOthers := slices.ContainsFunc(nodes, func(node int32) bool {
-		return heard[node].HasData || node < b.o.Node
+	otherBootstraps := slices.ContainsFunc(nodes, func(node int32) bool {
+		return responses[node].HasData || node < b.o.Node
 	})
-	if isOthers && !hasData {
+	if otherBootstraps && !hasData {
 		return Returns, identity{}, nil
 	}
 	return Founds, identity{}, nil
 }
 
-// clusterAmong returns a cluster that one of some brokers has.
-func clusterAmong(heard map[int32]*standing) (id string) {
-	for _, s := range heard {
+// clusterAmong returns the highest cluster ID in the responses, or "" if there is none.
+func clusterAmong(responses map[int32]*joinResponse) (id string) {
+	for _, s := range responses {
 		id = max(id, s.clusterID)
 	}
 	return id
 }
 
-// leastOffset returns how far this clock is from the nearest of the others.
-func leastOffset(heard map[int32]*standing) time.Duration {
+// minClockSkew returns the difference between the local clock and the nearest clock of a responder.
+func minClockSkew(responses map[int32]*joinResponse) time.Duration {
 	var all []time.Duration
-	for _, s := range heard {
+	for _, s := range responses {
 		all = append(all, (time.Duration(s.aheadMs) * time.Millisecond).Abs())
 	}
 	if len(all) == 0 {
@@ -282,65 +295,68 @@ func leastOffset(heard map[int32]*standing) time.Duration {
 	return slices.Min(all)
 }
 
-// awaited returns the peers that have not answered.
-func (b *Broker) awaited(heard map[int32]*standing) []int32 {
+// awaited returns the configured peers that have not responded.
+func (b *Broker) awaited(responses map[int32]*joinResponse) []int32 {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(b.o.Peers)), func(node int32) bool {
-		return node == b.o.Node || heard[node] != nil
+		return node == b.o.Node || responses[node] != nil
 	})
 }
 
-func (b *Broker) tellAwaited(heard map[int32]*standing) {
+func (b *Broker) logJoinWait(responses map[int32]*joinResponse) {
 	delay := ""
-	for _, s := range heard {
+	for _, s := range responses {
 		delay = max(delay, s.Delay)
 	}
-	switch awaited := b.awaited(heard); {
+	switch awaited := b.awaited(responses); {
 	case delay != "":
-		b.o.Logger.Warn("this broker waits to be admitted: " + delay)
-	case clusterAmong(heard) != "":
-		b.o.Logger.Warn("this broker waits to be admitted, for which most brokers of its cluster must" +
-			" run; nothing is written until then")
-	case len(b.speakers()) > 0:
-		b.o.Logger.Warn("brokers of a cluster have contacted this one, and do not respond now;"+
-			" nothing is written until they do", zap.Strings("peers", b.speakers()))
+		b.o.Logger.Warn("this broker is waiting to be registered: " + delay)
+	case clusterAmong(responses) != "":
+		b.o.Logger.Warn("this broker is waiting to be registered, which needs a metadata quorum; " +
+			"nothing is written until then")
+	case len(b.discovered()) > 0:
+		b.o.Logger.Warn("brokers of a cluster contacted this broker but no longer respond; nothing is "+
+			"written until they do", zap.Strings("peers", b.discovered()))
 	case len(b.o.Join) > 0:
-		b.o.Logger.Warn("no broker of a cluster answers; nothing is written until one does",
+		b.o.Logger.Warn("no broker of a cluster responds; nothing is written until one does",
 			zap.Strings("join", b.o.Join))
 	default:
-		b.o.Logger.Warn("a new cluster begins when all of --peers run; nothing is written until then",
+		b.o.Logger.Warn(
+			"waiting for all of --peers before bootstrapping a new cluster; nothing is written until then",
 			zap.Int32s("missing", awaited))
 	}
 }
 
-func (b *Broker) standings() map[int32]*standing {
+func (b *Broker) joinResponses() map[int32]*joinResponse {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return maps.Clone(b.mu.standings)
+	return maps.Clone(b.mu.joinResponses)
 }
 
-// takeStandings returns the responses to the join requests, and then forgets the refusals that are
-// not final. A sender that goes down could never withdraw its refusal.
-func (b *Broker) takeStandings() map[int32]*standing {
+// takeJoinResponses returns the latest join responses, and then clears the stored rejections that
+// are not final. A responder that goes down could never withdraw its rejection.
+func (b *Broker) takeJoinResponses() map[int32]*joinResponse {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	heard := maps.Clone(b.mu.standings)
-	for node, s := range heard {
+	responses := maps.Clone(b.mu.joinResponses)
+	for node, s := range responses {
 		if s.Refusal != "" && !s.IsFinal {
 			rest := *s
 			rest.Refusal = ""
-			b.mu.standings[node] = &rest
+			b.mu.joinResponses[node] = &rest
 		}
 	}
-	return heard
+	return responses
 }
 
-func (b *Broker) takeStanding(sender identity, s *standing) {
+// handleJoinResponse stores a response for Join. A running broker gets one when a peer rejects its
+// heartbeat, and stops if its disk has been banned.
+func (b *Broker) handleJoinResponse(sender identity, s *joinResponse) {
 	if s.Token != b.token {
 		return
 	}
 	clusterID, from := sender.ClusterID, sender.Node
 	if b.isOpen.Load() {
-		b.noteForeign(sender)
+		b.recordForeign(sender)
 		if s.IsFinal && clusterID == b.identity().ClusterID {
 			b.node.OnFailure(fmt.Errorf("%w: %s", ErrRefused, s.Refusal))
 		}
@@ -349,36 +365,36 @@ func (b *Broker) takeStanding(sender identity, s *standing) {
 	s.clusterID, s.aheadMs = clusterID, int64(s.Now-clock.ToMs(b.o.Clock.Now()))
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if was := b.mu.standings[from]; was != nil && was.Life == 0 || was == nil &&
-		len(b.mu.standings) < newsMax {
-		b.mu.standings[from] = s
+	if prev := b.mu.joinResponses[from]; prev != nil && prev.Life == 0 || prev == nil &&
+		len(b.mu.joinResponses) < trackedMax {
+		b.mu.joinResponses[from] = s
 	}
 }
 
-// takeKnock answers a knock, and admits who asks for it.
-func (b *Broker) takeKnock(from identity, k *knock) {
-	if !b.isAnswering.Load() || k.Broker.Token == b.token {
+// handleJoinRequest responds to a join request, and starts the sender's registration if requested.
+func (b *Broker) handleJoinRequest(from identity, k *joinRequest) {
+	if !b.handlesJoins.Load() || k.Broker.Token == b.token {
 		return
 	}
-	s := &standing{Token: k.Broker.Token, HasData: b.hasData.Load()}
+	s := &joinResponse{Token: k.Broker.Token, HasData: b.hasData.Load()}
 	k.Broker.Node = from.Node
 	switch {
 	case !b.isOpen.Load():
-		b.noteSpeaker(from, k.Broker.PeerAddr)
+		b.recordDiscovered(from, k.Broker.PeerAddr)
 	case from.ClusterID == b.identity().ClusterID &&
 		b.isReplaced(metadata.Member{Node: from.Node, Life: from.Life}):
-		s.Refusal = banOf(b.store.Image(), metadata.Member{Node: from.Node, Life: from.Life})
+		s.Refusal = banReason(b.store.Image(), metadata.Member{Node: from.Node, Life: from.Life})
 		s.IsFinal = true
 	case from.ClusterID == "" && k.WantsIn:
-		b.judgeNewcomer(k, s)
+		b.handleRegistration(k, s)
 	default:
-		b.noteForeign(from)
+		b.recordForeign(from)
 	}
 	s.Now = clock.ToMs(b.o.Clock.Now())
-	b.sendJSON(k.Broker.PeerAddr, frameStanding, s)
+	b.sendJSON(k.Broker.PeerAddr, frameJoinResponse, s)
 }
 
 func replacedText(node int32) string {
-	return fmt.Sprintf("another disk was admitted as broker %d in the place of this one;"+
-		" start with an empty data directory, or with that one", node)
+	return fmt.Sprintf("another disk has replaced this one as broker %d; start with an empty data "+
+		"directory, or with that disk", node)
 }

@@ -16,17 +16,17 @@ func TestANewConfigWaitsForEveryBroker(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name      string
-		level     int // of the cluster
-		second    *news
+		level     int // the cluster's feature level
+		second    *brokerStatus
 		isRefused bool
 	}{
-		{"all are upgraded", 1, &news{heardUntil: 9, Level: 2}, false},
-		{"one is older", 1, &news{heardUntil: 9, Level: 1}, true},
-		{"one is silent", 1, &news{heardUntil: 1, Level: 2}, true},
-		{"one was never heard", 1, nil, true},
-		{"the cluster has risen", 2, nil, false},
+		{"all are upgraded", 1, &brokerStatus{aliveUntil: 9, Level: 2}, false},
+		{"one is older", 1, &brokerStatus{aliveUntil: 9, Level: 1}, true},
+		{"one is silent", 1, &brokerStatus{aliveUntil: 1, Level: 2}, true},
+		{"one never sent a heartbeat", 1, nil, true},
+		{"the level is already raised", 2, nil, false},
 	} {
-		image, all := twoBrokersAt(t, c.level), map[int32]*news{1: {heardUntil: 9, Level: 2}}
+		image, all := twoBrokersAt(t, c.level), map[int32]*brokerStatus{1: {aliveUntil: 9, Level: 2}}
 		if c.second != nil {
 			all[2] = c.second
 		}
@@ -37,7 +37,7 @@ func TestANewConfigWaitsForEveryBroker(t *testing.T) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 		if err := v.checkLevel(image, set(metadata.ConfigConsumerSessionTimeout)); err != nil {
-			t.Errorf("%s: a config that all know is refused: %v", c.name, err)
+			t.Errorf("%s: a config that all brokers support is rejected: %v", c.name, err)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func TestAConfigDoesNotRaiseTheClusterToLevel3(t *testing.T) {
 	set := []metadata.Command{
 		{SetConfigs: &metadata.SetConfigs{Set: map[string]*string{metadata.ConfigRetentionWaits: new("true")}}},
 	}
-	upgraded := map[int32]*news{1: {heardUntil: 9, Level: 3}, 2: {heardUntil: 9, Level: 3}}
+	upgraded := map[int32]*brokerStatus{1: {aliveUntil: 9, Level: 3}, 2: {aliveUntil: 9, Level: 3}}
 	for level := 1; level <= 3; level++ {
 		image := twoBrokersAt(t, level)
 		err := viewOf(image, 1, upgraded, 5).checkLevel(image, set)
@@ -58,11 +58,11 @@ func TestAConfigDoesNotRaiseTheClusterToLevel3(t *testing.T) {
 
 func TestANewcomerHasToKnowTheLevel(t *testing.T) {
 	for _, c := range []struct {
-		cluster, knock int
-		isRefused      bool
+		cluster, joiner int
+		isRefused       bool
 	}{{1, 0, false}, {1, 2, false}, {2, 0, true}, {2, 2, false}} {
-		var s standing
-		if got := isTooOld(twoBrokersAt(t, c.cluster), &knock{Level: c.knock}, &s); got != c.isRefused ||
+		var s joinResponse
+		if got := isTooOld(twoBrokersAt(t, c.cluster), &joinRequest{Level: c.joiner}, &s); got != c.isRefused ||
 			strings.Contains(s.Refusal, "upgrade") != got {
 			t.Errorf("%+v: %+v", c, s)
 		}

@@ -8,16 +8,16 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// loop is a goroutine that does one thing whenever it is asked to.
+// loop runs a function whenever it is signaled. Signals that arrive during a run are coalesced.
 type loop struct {
 	wake   chan struct{} // capacity 1
-	isBusy bool          // of a broker without goroutines
+	isBusy bool          // prevents reentry in manual mode
 }
 
 func newLoop() loop { return loop{wake: make(chan struct{}, 1)} }
 
-// nudge never blocks.
-func (l *loop) nudge() {
+// signal requests a run. It never blocks.
+func (l *loop) signal() {
 	select {
 	case l.wake <- struct{}{}:
 	default:
@@ -35,7 +35,7 @@ func (l *loop) run(ctx context.Context, do func()) {
 	}
 }
 
-// step is run for a broker without goroutines, where do may wait, and so come here again.
+// step replaces run in manual mode. do may call Options.Await, which calls step recursively.
 func (l *loop) step(do func()) {
 	if l.isBusy || len(l.wake) == 0 {
 		return
@@ -46,8 +46,8 @@ func (l *loop) step(do func()) {
 	do()
 }
 
-// spawn runs f beside the caller, and reports false if the broker is closed. f ends soon after
-// life.
+// spawn runs f in the background, or returns false if the broker is closed. f must return soon
+// after b.ctx is cancelled.
 func (b *Broker) spawn(f func()) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -62,7 +62,8 @@ func (b *Broker) spawn(f func()) bool {
 	return true
 }
 
-// Step lets a broker without goroutines do what they would have to. It may call Await.
+// Step does the pending work of all the broker's goroutines in manual mode. It may call
+// Options.Await.
 func (b *Broker) Step() (err error) {
 	if !b.isOpen.Load() {
 		return nil
@@ -75,9 +76,9 @@ func (b *Broker) Step() (err error) {
 	if err != nil {
 		return err
 	}
-	b.tender.step(b.tend)
-	b.pulse.step(b.beat)
-	b.steerer.step(b.steer)
+	b.reconciler.step(b.reconcile)
+	b.heartbeater.step(b.heartbeat)
+	b.maintainer.step(b.maintain)
 	b.repairs.step(b.repair)
 	for job := b.nextJob(); job != nil; job = b.nextJob() {
 		job()
@@ -85,11 +86,11 @@ func (b *Broker) Step() (err error) {
 	return nil
 }
 
-// StepHeartbeat is the part of Step that never waits for the disk. The owner of a broker without
-// goroutines calls it instead of Step while an earlier Step is blocked in a write.
+// StepHeartbeat is the part of Step that never waits for the disk. A simulation calls it instead of
+// Step while an earlier Step is blocked in a write.
 func (b *Broker) StepHeartbeat() {
 	if b.isOpen.Load() {
-		b.pulse.step(b.beat)
+		b.heartbeater.step(b.heartbeat)
 	}
 }
 
@@ -103,11 +104,11 @@ func (b *Broker) nextJob() (job func()) {
 }
 
 var (
-	errTimeUp = errors.New("the time is up")
-	errClosed = errors.Join(metadata.ErrClosed, context.Canceled)
+	errTimeout = errors.New("timeout")
+	errClosed  = errors.Join(metadata.ErrClosed, context.Canceled)
 )
 
-// wait waits until a channel is closed, which may be nil; for d at most: errTimeUp.
+// wait blocks until done is closed, or returns errTimeout after d. done may be nil.
 func (b *Broker) wait(ctx context.Context, done <-chan struct{}, d time.Duration) error {
 	if b.o.Await != nil {
 		return b.waitByAwait(done, d)
@@ -118,10 +119,10 @@ func (b *Broker) wait(ctx context.Context, done <-chan struct{}, d time.Duration
 	case <-done:
 		return nil
 	case <-timer.C():
-		return errTimeUp
+		return errTimeout
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-b.life.Done():
+	case <-b.ctx.Done():
 		return errClosed
 	}
 }
@@ -134,10 +135,10 @@ func (b *Broker) waitByAwait(done <-chan struct{}, d time.Duration) error {
 		default:
 		}
 		switch {
-		case b.life.Err() != nil:
+		case b.ctx.Err() != nil:
 			return errClosed
 		case left == 0:
-			return errTimeUp
+			return errTimeout
 		}
 		if err := b.o.Await(); err != nil {
 			return err
@@ -146,46 +147,46 @@ func (b *Broker) waitByAwait(done <-chan struct{}, d time.Duration) error {
 }
 
 func (b *Broker) pause(ctx context.Context, d time.Duration) error {
-	if err := b.wait(ctx, nil, d); !errors.Is(err, errTimeUp) {
+	if err := b.wait(ctx, nil, d); !errors.Is(err, errTimeout) {
 		return err
 	}
 	return nil
 }
 
-// until waits until something is so, or a tick has come: errTimeUp.
-func (b *Broker) until(ctx context.Context, end ticks, isSo func() bool) error {
+// until waits until cond holds, or returns errTimeout at the tick end.
+func (b *Broker) until(ctx context.Context, end ticks, cond func() bool) error {
 	for {
 		changed := b.Changed()
-		if isSo() {
+		if cond() {
 			return nil
 		}
 		if b.now() >= end {
-			return errTimeUp
+			return errTimeout
 		}
-		if err := b.wait(ctx, changed, tick); err != nil && !errors.Is(err, errTimeUp) {
+		if err := b.wait(ctx, changed, tick); err != nil && !errors.Is(err, errTimeout) {
 			return err
 		}
 	}
 }
 
-// Retry calls try, and again whenever the view may be another one, until it says that it is done or
-// patience is over. Neither is an error.
-func (b *Broker) Retry(ctx context.Context, patience time.Duration, try func() bool) error {
-	if err := b.until(ctx, b.now()+ticksIn(patience), try); !errors.Is(err, errTimeUp) {
+// Retry calls try whenever the view may have changed, until try returns true or the timeout
+// expires. A timeout is not an error.
+func (b *Broker) Retry(ctx context.Context, timeout time.Duration, try func() bool) error {
+	if err := b.until(ctx, b.now()+ticksIn(timeout), try); !errors.Is(err, errTimeout) {
 		return err
 	}
 	return nil
 }
 
-// Changed is closed when the view or the metadata may be another one: at once after a change, and
-// with each tick.
+// Changed returns a channel that is closed when the view or metadata may have changed, and at the
+// next tick at the latest.
 func (b *Broker) Changed() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.changed
 }
 
-func (b *Broker) announce() {
+func (b *Broker) notifyChanged() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	close(b.mu.changed)

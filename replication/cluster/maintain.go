@@ -11,65 +11,69 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// steering is what steer remembers.
-type steering struct {
-	// followedAt is when the replica of the metadata was last found usable.
-	followedAt   ticks
+// maintenance is the state of the maintenance loop.
+type maintenance struct {
+	// usableAt is when the local metadata replica was last found usable.
+	usableAt     ticks
 	isStayLogged bool
 }
 
-// steer proposes what nobody asks for. What fails is found again the next time.
-func (b *Broker) steer() {
-	if b.commands.isLost() {
+// maintain proposes automatic metadata changes: updating this broker's registration, rebuilding its
+// lost replicas, and purging deleted topics. A failed change is planned again on the next run.
+func (b *Broker) maintain() {
+	if b.meta.needsRebuild() {
 		b.stopUnlessNeeded()
 		return
 	}
-	b.commands.steering = steering{followedAt: b.now()}
+	b.meta.maintenance = maintenance{usableAt: b.now()}
 	v := b.View()
 	if v.Controller() == NoNode {
 		return
 	}
 	for _, plan := range []func(*metadata.Image, *View) []metadata.Command{
-		b.planRecord, b.planRenewals, planPurges,
+		b.planBrokerUpdate, b.planRebuild, planPurges,
 	} {
 		if len(plan(b.store.Image(), v)) == 0 {
 			continue
 		}
 		var commands []metadata.Command
-		_, err := b.Change(b.life, func(image *metadata.Image) ([]metadata.Command, error) {
+		_, err := b.Change(b.ctx, func(image *metadata.Image) ([]metadata.Command, error) {
 			commands = plan(image, b.View())
 			return commands, nil
 		})
 		if err == nil && len(commands) > 0 && commands[0].SetReplicaGroups != nil {
-			b.o.Logger.Warn("this broker drops its copy of a group that is damaged or outdated, and gets a"+
-				" new one", zap.Uint32("group", uint32(commands[0].SetReplicaGroups.Groups[0].ID)))
+			b.o.Logger.Warn("discarding this broker's corrupt or stale replica of a replica group and "+
+				"rebuilding it from the leader",
+				zap.Uint32("group", uint32(commands[0].SetReplicaGroups.Groups[0].ID)))
 		}
 	}
 }
 
-// stopUnlessNeeded ends a broker whose replica of the metadata is damaged or outdated, so that it
-// is started with an empty disk. While any group needs this disk, the broker stays for a recovery.
+// stopUnlessNeeded stops a broker whose metadata replica is corrupt or stale, so that the operator
+// restarts it with an empty disk. While any Raft group needs this disk, the broker keeps running
+// for a forced recovery.
 func (b *Broker) stopUnlessNeeded() {
-	s, v, image := b.commands.Status(), b.View(), b.store.Image()
+	s, v, image := b.meta.Status(), b.View(), b.store.Image()
 	own := image.ReplicaGroup(metadata.MetadataGroup)
 	// A member that a recovery has suspended is in a higher term than any leader.
-	isSpare := own == nil || v.goesOnWithout(own, b.o.Node) && v.Leadership(own.ID).Term >= s.Term &&
-		!isNeeded(image, v, b.o.Node, &standing{})
+	isSpare := own == nil ||
+		v.hasQuorumWithout(own, b.o.Node) && v.Leadership(own.ID).Term >= s.Term &&
+			!isDiskNeeded(image, v, b.o.Node, &joinResponse{})
 	switch {
 	case isSpare || mutant.On(mutant.NeededBrokerExits):
 		b.node.OnFailure(fmt.Errorf("%w: its replica of the metadata is %s; start it with an empty data"+
 			" directory, which is rebuilt from the other brokers", ErrRefused, s.Condition))
-	case !b.commands.steering.isStayLogged && b.now() >= b.commands.steering.followedAt+electionTicks:
-		b.commands.steering.isStayLogged = true
-		b.o.Logger.Error("this broker cannot follow the metadata, and the other brokers cannot do"+
-			" without its data; keep its data directory, start the brokers that are down, and run chronos"+
-			" cluster recover if that does not help", zap.Stringer("metadata_replica", s.Condition))
+	case !b.meta.maintenance.isStayLogged && b.now() >= b.meta.maintenance.usableAt+electionTicks:
+		b.meta.maintenance.isStayLogged = true
+		b.o.Logger.Error("this broker's metadata replica is corrupt or stale, but the other brokers "+
+			"need its data; keep its data directory, start the brokers that are down, and run chronos "+
+			"cluster recover if that does not help", zap.Stringer("metadata_replica", s.Condition))
 	}
 }
 
-// planRecord brings what the metadata says of this broker up to its flags.
-func (b *Broker) planRecord(image *metadata.Image, _ *View) []metadata.Command {
-	known, own := image.Broker(b.o.Node), b.record(b.identity().Life)
+// planBrokerUpdate updates this broker's registration if its flags have changed.
+func (b *Broker) planBrokerUpdate(image *metadata.Image, _ *View) []metadata.Command {
+	known, own := image.Broker(b.o.Node), b.registration(b.identity().Life)
 	if known == nil || known.Life != own.Life {
 		return nil
 	}
@@ -79,39 +83,40 @@ func (b *Broker) planRecord(image *metadata.Image, _ *View) []metadata.Command {
 	return []metadata.Command{{SetBroker: &metadata.SetBroker{Broker: own}}}
 }
 
-// planRenewals gives a member that is lost a new life, which begins empty. What it has may be the
-// best that is left: so only while an intact leader can commit without it.
-func (b *Broker) planRenewals(image *metadata.Image, v *View) []metadata.Command {
+// planRebuild replaces one lost local member with a new, empty incarnation. The old data may be the
+// best remaining copy, so this happens only while an intact leader can commit without it.
+func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command {
 	for _, g := range image.ReplicaGroups() {
 		m := b.Member(g.ID)
-		if m == nil || !m.isLost() || !slices.Contains(g.Members, m.self) {
+		if m == nil || !m.needsRebuild() || !slices.Contains(g.Members, m.self) {
 			continue
 		}
 		if awaitsForce(g, m.Status()) {
 			continue
 		}
-		if v.goesOnWithout(g, b.o.Node) || isNextToRenew(g, m.Status()) ||
+		if v.hasQuorumWithout(g, b.o.Node) || isNextToRebuild(g, m.Status()) ||
 			mutant.On(mutant.RenewedAlone) {
-			renewed := withMember(g, metadata.Member{Node: b.o.Node, Life: image.NextLife()})
-			set := &metadata.SetReplicaGroups{Groups: []metadata.ReplicaGroup{renewed}}
+			rebuilt := withMember(g, metadata.Member{Node: b.o.Node, Life: image.NextLife()})
+			set := &metadata.SetReplicaGroups{Groups: []metadata.ReplicaGroup{rebuilt}}
 			return []metadata.Command{{SetReplicaGroups: set}}
 		}
 	}
 	return nil
 }
 
-// isNextToRenew reports whether a lost member may be replaced while another voter is damaged.
-// The other one has to stay as a tiebreaker, so only one replacement may be under way.
-func isNextToRenew(g *metadata.ReplicaGroup, s group.Status) bool {
+// isNextToRebuild reports whether a lost member may be replaced while another voter is corrupt. The
+// other voter must stay to complete the quorum, so only one replacement may be in progress.
+func isNextToRebuild(g *metadata.ReplicaGroup, s group.Status) bool {
 	return s.IsDispensable &&
 		slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(g.Members))))
 }
 
-// purgesMax bounds the topics that one proposal forgets.
+// purgesMax limits the topics that one proposal purges.
 const purgesMax = 1000
 
-// planPurges forgets deleted topics once every broker has removed their files. Until then the
-// metadata names them: nothing is ever removed because it is not named.
+// planPurges removes deleted topics from the metadata once every broker has deleted their files.
+// They must stay listed until then, because a broker never deletes files merely for being absent
+// from the metadata.
 func planPurges(image *metadata.Image, v *View) (commands []metadata.Command) {
 	if v.Controller() != v.Self || len(v.Brokers) != len(image.Brokers()) {
 		return nil

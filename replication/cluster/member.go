@@ -15,14 +15,18 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// Member is a node's part in a replica group, and that group's Host.
+// Member is the local member of a Raft group with topic partitions. It implements raftgroup.Host:
+// it holds the local partitions and switches all of them between leader and follower together.
+// Through the embedded runner it also implements partition.RaftGroup, which the partitions use to
+// get their appends replicated.
 type Member struct {
 	runner
 	self metadata.Member
-	// renewal is its life if that is not its broker's, and else 0. Its folders are named by it.
-	renewal metadata.Life
+	// rebuild is the incarnation of a member that was rebuilt on the same disk, and otherwise 0. It is
+	// part of the member's directory names.
+	rebuild metadata.Life
 
-	role struct { // held while the partitions' roles change, and while one comes or goes
+	role struct { // held while the partitions change role and while one is added
 		lockorder.Mutex[lockorder.MemberRole]
 		leads bool
 		epoch batch.LeaderEpoch
@@ -30,51 +34,52 @@ type Member struct {
 
 	mu struct {
 		lockorder.RWMutex[lockorder.Leaf]
-		// partitions has nil for one that is not open. Those below known that it lacks are deleted.
+		// partitions has a nil value for a partition that is not open. An ID below nextID that is not in
+		// the map has been deleted.
 		partitions map[group.PartitionID]*partition.Partition
-		known      group.PartitionID
-		damaged    map[group.PartitionID]unopened // those of them that cannot be
+		nextID     group.PartitionID
+		corrupt    map[group.PartitionID]unopened // partitions that are too corrupt to open
 	}
 }
 
-// unopened is a partition that damage keeps from being opened.
+// unopened is a partition that cannot be opened because of corruption.
 type unopened struct {
 	dir string
-	why error
+	err error
 }
 
-// NewMember returns one without partitions, whose group is not open.
+// NewMember returns a member that has no partitions and is not open yet.
 func NewMember(node *partition.Node) *Member {
 	b := &Member{}
 	b.node, b.host = node, b
 	b.mu.partitions = map[group.PartitionID]*partition.Partition{}
-	b.mu.damaged = map[group.PartitionID]unopened{}
+	b.mu.corrupt = map[group.PartitionID]unopened{}
 	return b
 }
 
-// Open opens the group over the partitions that were added.
+// Open opens the Raft group. The existing partitions must have been added before.
 func (b *Member) Open(disk Disk, name string, limits Limits, o group.Options) error {
 	b.mu.RLock()
-	var damage error
-	if ids := slices.Collect(maps.Keys(b.mu.damaged)); len(ids) > 0 {
-		damage = b.mu.damaged[slices.Min(ids)].why
+	var corruption error
+	if ids := slices.Collect(maps.Keys(b.mu.corrupt)); len(ids) > 0 {
+		corruption = b.mu.corrupt[slices.Min(ids)].err
 	}
 	b.mu.RUnlock()
-	if damage != nil {
+	if corruption != nil {
 		o.AdoptsAt = 0
 	}
 	err := b.open(disk, name, limits, o)
-	if damage != nil {
-		b.healing.wasDamagedAtOpen.Store(true)
-		b.Report(damage)
+	if corruption != nil {
+		b.repair.wasCorruptAtOpen.Store(true)
+		b.Report(corruption)
 	}
 	return err
 }
 
-// Renewal returns the life by which the member's folders are named, or 0.
-func (b *Member) Renewal() metadata.Life { return b.renewal }
+// RebuildIncarnation returns the incarnation in the directory names of a rebuilt member, or 0.
+func (b *Member) Renewal() metadata.Life { return b.rebuild }
 
-// Add takes a partition that was opened. One that is made while the others lead does so, too.
+// Add adds an open partition, and makes it a leader if the member leads.
 func (b *Member) Add(p *partition.Partition) {
 	b.role.Lock()
 	defer b.role.Unlock()
@@ -85,93 +90,93 @@ func (b *Member) Add(p *partition.Partition) {
 		return
 	}
 	if err := p.Prepare(b.role.epoch); err != nil {
-		p.JobFailed("taking the lead", err)
+		p.JobFailed("becoming the leader", err)
 		return
 	}
 	p.Lead()
 }
 
-// Lack notes a partition that could not be opened, so that another member leads. damage is nil if
-// that may pass.
-func (b *Member) Lack(number metadata.PartitionNumber, dir string, damage error) {
+// AddUnopened records a partition that failed to open, so that another member leads. corruption is
+// nil if the failure may be transient.
+func (b *Member) Lack(number metadata.PartitionNumber, dir string, corruption error) {
 	b.mu.Lock()
-	if b.mu.partitions[group.PartitionID(number)] = nil; damage != nil {
-		b.mu.damaged[group.PartitionID(number)] = unopened{dir, damage}
+	if b.mu.partitions[group.PartitionID(number)] = nil; corruption != nil {
+		b.mu.corrupt[group.PartitionID(number)] = unopened{dir, corruption}
 	}
 	b.mu.Unlock()
-	b.Report(cmp.Or(damage, log.ErrNoSpace))
+	b.Report(cmp.Or(corruption, log.ErrNoSpace))
 }
 
-// Delete takes away the partitions of a topic that a command has deleted. The group uses them no
-// more when it returns.
+// Delete removes the partitions of a deleted topic. Once it returns, the Raft group no longer uses
+// them.
 func (b *Member) Delete(partitions []metadata.PartitionMeta) {
 	b.owner.Lock()
 	defer b.owner.Unlock()
-	defer b.Flushed() // A round may wait for them.
+	defer b.Flushed() // Wake a write that waits for these partitions to sync.
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i := range partitions {
 		delete(b.mu.partitions, group.PartitionID(partitions[i].Number))
-		delete(b.mu.damaged, group.PartitionID(partitions[i].Number))
+		delete(b.mu.corrupt, group.PartitionID(partitions[i].Number))
 	}
 }
 
-// know says that all partitions below a number were added, lacked or deleted.
-func (b *Member) know(next metadata.PartitionNumber) {
+// setNextID records that every partition of this Raft group below next has been added or deleted.
+func (b *Member) setNextID(next metadata.PartitionNumber) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.mu.known = group.PartitionID(next)
+	b.mu.nextID = group.PartitionID(next)
 }
 
-// IsDeleted implements group.Host.
+// IsDeleted implements raftgroup.Host.
 func (b *Member) IsDeleted(id group.PartitionID) bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	_, has := b.mu.partitions[id]
-	return !has && (id < b.mu.known || mutant.On(mutant.UnknownIsDeleted))
+	return !has && (id < b.mu.nextID || mutant.On(mutant.UnknownIsDeleted))
 }
 
-// IsOffline implements group.Host.
+// IsOffline implements raftgroup.Host.
 func (b *Member) IsOffline(id group.PartitionID) bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	p := b.mu.partitions[id]
-	return b.mu.damaged[id].why != nil || p != nil && p.IsClosed()
+	return b.mu.corrupt[id].err != nil || p != nil && p.IsClosed()
 }
 
-// awaitsPartition says that a partition could not be opened for a reason that may pass. A group
-// that was opened now would take it for lost.
+// awaitsPartition reports whether a partition failed to open with a transient error. Opening the
+// Raft group now would treat that partition's data as lost.
 func (b *Member) awaitsPartition() bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	for id, p := range b.mu.partitions {
-		if p == nil && b.mu.damaged[id].why == nil {
+		if p == nil && b.mu.corrupt[id].err == nil {
 			return !mutant.On(mutant.UnreadableIsMissing)
 		}
 	}
 	return false
 }
 
-// hasUnreadable says that a partition is offline because reads of its files kept failing.
+// hasUnreadable reports whether a partition is offline because of persistent read errors.
 func (b *Member) hasUnreadable() bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	for _, p := range b.mu.damaged {
-		if errors.Is(p.why, log.ErrUnreadable) {
+	for _, p := range b.mu.corrupt {
+		if errors.Is(p.err, log.ErrUnreadable) {
 			return true
 		}
 	}
 	return false
 }
 
-// unopenedPartitions returns the partitions that damage keeps from being opened.
+// unopenedPartitions returns the partitions that cannot be opened because of corruption.
 func (b *Member) unopenedPartitions() map[group.PartitionID]unopened {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	return maps.Clone(b.mu.damaged)
+	return maps.Clone(b.mu.corrupt)
 }
 
-// Partitions implements group.Host.
+// Partitions implements raftgroup.Host.
 func (b *Member) Partitions() []group.PartitionID {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
@@ -185,7 +190,7 @@ func (b *Member) partition(id group.PartitionID) *partition.Partition {
 	return b.mu.partitions[id]
 }
 
-// Replica implements group.Host.
+// Replica implements raftgroup.Host.
 func (b *Member) Replica(id group.PartitionID) group.Replica {
 	if p := b.partition(id); p != nil {
 		return p.Replica()
@@ -193,7 +198,7 @@ func (b *Member) Replica(id group.PartitionID) group.Replica {
 	return nil
 }
 
-// all returns the partitions that are in service, by number.
+// all returns the online partitions in order of ID.
 func (b *Member) all() (all []*partition.Partition) {
 	for _, id := range b.Partitions() {
 		if p := b.partition(id); p != nil && !p.IsClosed() {
@@ -203,7 +208,7 @@ func (b *Member) all() (all []*partition.Partition) {
 	return all
 }
 
-// each calls fn for partitions, up to an error.
+// each calls fn for each partition and stops at the first error.
 func each(all []*partition.Partition, fn func(p *partition.Partition) error) error {
 	for _, p := range all {
 		if err := fn(p); err != nil {
@@ -213,8 +218,9 @@ func each(all []*partition.Partition, fn func(p *partition.Partition) error) err
 	return nil
 }
 
-// Lead implements group.Host. None takes a batch before all can answer for their names, and none
-// delivers before all have heard what ended in them.
+// Lead implements raftgroup.Host. It works in phases because record IDs are unique across a topic.
+// No partition accepts a batch until all can serve ID lookups, and none delivers scheduled records
+// until cancellations have been propagated among them.
 func (b *Member) Lead(epoch batch.LeaderEpoch) error {
 	b.role.Lock()
 	defer b.role.Unlock()
@@ -223,8 +229,9 @@ func (b *Member) Lead(epoch batch.LeaderEpoch) error {
 	if err := each(all, func(p *partition.Partition) error { return p.Prepare(epoch) }); err != nil {
 		return err
 	}
-	// Made now, their schedules wait for Deliver; one that a producer makes would not.
-	unpaused := slices.DeleteFunc(unpausedNewcomers(all), func(p *partition.Partition) bool {
+	// Create these schedules now, so that they wait for StartDelivery. A schedule created by a produce
+	// request would start delivering before it is paused.
+	unpaused := slices.DeleteFunc(partitionsToPause(all), func(p *partition.Partition) bool {
 		return p.FailsToPause(p.MakeSchedule())
 	})
 	for _, p := range all {
@@ -242,9 +249,9 @@ func (b *Member) Lead(epoch batch.LeaderEpoch) error {
 	return nil
 }
 
-// unpausedNewcomers returns the partitions of paused topics that never staged anything: they came
-// later, and the leader before has not come to pause them.
-func unpausedNewcomers(all []*partition.Partition) []*partition.Partition {
+// partitionsToPause returns the partitions of paused topics that have an empty staging log. They
+// were added after the pause, and the previous leader did not get to pause them.
+func partitionsToPause(all []*partition.Partition) []*partition.Partition {
 	paused := map[string]bool{}
 	for _, p := range all {
 		if p.IsPaused() {
@@ -256,17 +263,17 @@ func unpausedNewcomers(all []*partition.Partition) []*partition.Partition {
 	})
 }
 
-// Resign implements group.Host.
+// Resign implements raftgroup.Host.
 func (b *Member) Resign() {
 	b.role.Lock()
 	defer b.role.Unlock()
 	b.role.leads = false
 	for _, id := range b.Partitions() {
-		if p := b.partition(id); p != nil { // Who holds one that is offline must hear of it, too.
+		if p := b.partition(id); p != nil { // Include offline partitions, which may still be in use.
 			p.Resign()
 		}
 	}
 }
 
-// Follow implements group.Host.
+// Follow implements raftgroup.Host.
 func (b *Member) Follow() error { return each(b.all(), (*partition.Partition).Follow) }

@@ -14,36 +14,41 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// commandsID is the one partition of the metadata's group: the command log. No topic's has it.
-const commandsID group.PartitionID = 0
+// metadataLogID is the ID of the metadata log, the only partition of the metadata Raft group. No
+// topic partition has this ID.
+const metadataLogID group.PartitionID = 0
 
-// commands is a broker's part in the metadata's group: its Host, and its one Replica.
-type commands struct {
+// metadataMember is the local member of the metadata Raft group. It presents the metadata log as a
+// partition without a staging log, and implements both raftgroup.Host and raftgroup.Replica. The
+// metadata is thus replicated, truncated and repaired in the same way as topic data.
+type metadataMember struct {
 	runner
 	store *metadata.Store
-	// onApplied hears of each proposal that counts, onImage of the image after some.
+	// onApplied is called for each proposal that takes effect. onImage is called when the image may
+	// have changed.
 	onApplied func(p *metadata.Proposal)
 	onImage   func()
-	// committed is ahead of the store while that lacks a file handle.
-	committed atomic.Int64
-	steering  steering
+	// committed is the committed end offset. The store lags behind it while file descriptors are
+	// exhausted.
+	committed   atomic.Int64
+	maintenance maintenance
 
 	role struct { // held across an append
 		lockorder.Mutex[lockorder.MemberRole]
-		epoch batch.LeaderEpoch // 0: it does not lead
-		// open is the lowest version for which no proposal is in the log yet.
-		open metadata.Version
+		epoch batch.LeaderEpoch // 0 unless this member leads
+		// nextVersion is the lowest version for which the log has no proposal yet.
+		nextVersion metadata.Version
 	}
 }
 
-// propose appends a proposal, unless another one is ahead of it.
-func (c *commands) propose(p *metadata.Proposal) error {
+// propose appends p. It silently drops p unless p was planned for the latest version in the log.
+func (c *metadataMember) propose(p *metadata.Proposal) error {
 	c.role.Lock()
 	defer c.role.Unlock()
 	if c.role.epoch == 0 {
 		return fmt.Errorf("%w: the metadata", partition.ErrNotLeader)
 	}
-	if p.After != max(c.role.open, c.store.Image().Version()) {
+	if p.After != max(c.role.nextVersion, c.store.Image().Version()) {
 		return nil
 	}
 	bytes, err := c.store.Append(p, c.role.epoch)
@@ -51,57 +56,61 @@ func (c *commands) propose(p *metadata.Proposal) error {
 		c.Report(err)
 		return err
 	}
-	c.role.open = p.After + 1
-	c.Grown(commandsID, bytes)
+	c.role.nextVersion = p.After + 1
+	c.Grown(metadataLogID, bytes)
 	return nil
 }
 
-// Partitions implements group.Host.
-func (c *commands) Partitions() []group.PartitionID { return []group.PartitionID{commandsID} }
+// Partitions implements raftgroup.Host.
+func (c *metadataMember) Partitions() []group.PartitionID {
+	return []group.PartitionID{metadataLogID}
+}
 
-// Replica implements group.Host.
-func (c *commands) Replica(id group.PartitionID) group.Replica {
-	if id != commandsID {
+// Replica implements raftgroup.Host.
+func (c *metadataMember) Replica(id group.PartitionID) group.Replica {
+	if id != metadataLogID {
 		return nil
 	}
 	return c
 }
 
-// IsDeleted implements group.Host.
-func (c *commands) IsDeleted(group.PartitionID) bool { return false }
+// IsDeleted implements raftgroup.Host.
+func (c *metadataMember) IsDeleted(group.PartitionID) bool { return false }
 
-// IsOffline implements group.Host.
-func (c *commands) IsOffline(group.PartitionID) bool { return false }
+// IsOffline implements raftgroup.Host.
+func (c *metadataMember) IsOffline(group.PartitionID) bool { return false }
 
-// Lead implements group.Host.
-func (c *commands) Lead(epoch batch.LeaderEpoch) error {
+// Lead implements raftgroup.Host.
+func (c *metadataMember) Lead(epoch batch.LeaderEpoch) error {
 	c.role.Lock()
 	defer c.role.Unlock()
-	c.role.epoch, c.role.open = epoch, 0
+	c.role.epoch, c.role.nextVersion = epoch, 0
 	return nil
 }
 
-// Resign implements group.Host.
-func (c *commands) Resign() { _ = c.Lead(0) }
+// Resign implements raftgroup.Host.
+func (c *metadataMember) Resign() { _ = c.Lead(0) }
 
-// Follow implements group.Host. Nothing is known here that is not committed.
-func (c *commands) Follow() error { return nil }
+// Follow implements raftgroup.Host. The store derives no state from uncommitted commands.
+func (c *metadataMember) Follow() error { return nil }
 
-// Log implements group.Replica.
-func (c *commands) Log(kind progress.LogKind) *log.Log {
+// Log implements raftgroup.Replica.
+func (c *metadataMember) Log(kind progress.LogKind) *log.Log {
 	if kind != progress.Visible {
 		return nil
 	}
 	return c.store.Log()
 }
 
-// Position implements group.Replica.
-func (c *commands) Position() group.Position {
+// Position implements raftgroup.Replica.
+func (c *metadataMember) Position() group.Position {
 	return group.Position{Ends: group.Ends{progress.Visible: c.store.Log().End()}}
 }
 
-// Append implements group.Replica.
-func (c *commands) Append(kind progress.LogKind, batches []byte, gapsBelow batch.Offset) error {
+// Append implements raftgroup.Replica.
+func (c *metadataMember) Append(
+	kind progress.LogKind, batches []byte, gapsBelow batch.Offset,
+) error {
 	if kind != progress.Visible {
 		return fmt.Errorf("%w: the metadata has no staging log", log.ErrBadBatch)
 	}
@@ -109,12 +118,15 @@ func (c *commands) Append(kind progress.LogKind, batches []byte, gapsBelow batch
 	return err
 }
 
-// Cut implements group.Replica.
-func (c *commands) Cut(to group.Ends) error { return c.store.Log().Truncate(to[progress.Visible]) }
+// Cut implements raftgroup.Replica.
+func (c *metadataMember) Cut(to group.Ends) error {
+	return c.store.Log().Truncate(to[progress.Visible])
+}
 
-// Enlist implements group.Replica. Commands are rare, and are read before the journal is: so their
-// log is synced by itself. After an error that passes, tend calls it again.
-func (c *commands) Enlist() {
+// AddToCommit implements raftgroup.Replica. It syncs the log directly instead of through the commit
+// journal, because commands are rare and startup reads them before the journal. After a transient
+// error the reconciler calls it again.
+func (c *metadataMember) Enlist() {
 	l := c.store.Log()
 	if l.FlushedEnd() >= l.End() {
 		return
@@ -129,35 +141,35 @@ func (c *commands) Enlist() {
 	}
 }
 
-// Commit implements group.Replica.
-func (c *commands) Commit(at group.Position) error {
+// Commit implements raftgroup.Replica.
+func (c *metadataMember) Commit(at group.Position) error {
 	defer c.onImage()
 	c.committed.Store(int64(at.Ends[progress.Visible]))
 	return c.store.Commit(at.Ends[progress.Visible], c.onApplied)
 }
 
-// Proven implements group.Replica.
-func (c *commands) Proven() group.Ends { return group.Ends{progress.Visible: c.store.End()} }
+// Proven implements raftgroup.Replica.
+func (c *metadataMember) Proven() group.Ends { return group.Ends{progress.Visible: c.store.End()} }
 
-// Snapshot implements group.Replica.
-func (c *commands) Snapshot() (s group.Snapshot, err error) {
+// Snapshot implements raftgroup.Replica.
+func (c *metadataMember) Snapshot() (s group.Snapshot, err error) {
 	s.Ends[progress.Visible], s.Data, err = c.store.Snapshot()
 	return s, err
 }
 
-// Reset implements group.Replica.
-func (c *commands) Reset(kind progress.LogKind, start batch.Offset) error {
+// Reset implements raftgroup.Replica.
+func (c *metadataMember) Reset(kind progress.LogKind, start batch.Offset) error {
 	if kind != progress.Visible {
 		return fmt.Errorf("%w: the metadata has no staging log", log.ErrBadBatch)
 	}
 	return c.store.Reset(start)
 }
 
-// IsBlank implements group.Replica.
-func (c *commands) IsBlank() bool { return c.store.IsBlank() }
+// IsBlank implements raftgroup.Replica.
+func (c *metadataMember) IsBlank() bool { return c.store.IsBlank() }
 
-// Restore implements group.Replica.
-func (c *commands) Restore(snapshot []byte) error {
+// Restore implements raftgroup.Replica.
+func (c *metadataMember) Restore(snapshot []byte) error {
 	defer c.onImage()
 	return c.store.Restore(snapshot)
 }

@@ -16,8 +16,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// model is a cluster of any size around one Broker, which has no groups open and no goroutines. The others are
-// only their news. Raft does not run: the model says who wins an election.
+// model simulates a cluster of any size around one real Broker, which has no Raft groups and no
+// goroutines. The other brokers exist only as heartbeats. Raft does not run: the model picks the
+// winner of each election.
 type model struct {
 	t     *testing.T
 	rng   *rand.Rand
@@ -56,23 +57,24 @@ func modelBroker(node int32) metadata.Broker {
 	}
 }
 
-// newModel founds a cluster and admits the others by planAdmission: it is judgeNewcomer that keeps to BrokersMax.
+// newModel bootstraps a cluster and adds brokers with planRegistration, which bypasses the
+// BrokersMax check.
 func newModel(t *testing.T, seed uint64, brokers int32) *model {
 	m := &model{t: t, rng: rand.New(rand.NewPCG(seed, 0)), dead: NoNode}
 	fs, first := vfs.NewCrash(seed), modelBroker(1)
-	first.Life = founderLife
+	first.Life = firstIncarnation
 	single := m.openStore(fs, false)
-	m.must(errors.Join(single.Found(planFound(single.Image(), first)), single.Close()))
+	m.must(errors.Join(single.Found(planBootstrap(single.Image(), first)), single.Close()))
 	m.store = m.openStore(fs, true)
 	t.Cleanup(func() { m.must(m.store.Close()) })
 	for node := int32(2); node <= brokers; node++ {
-		commands, _ := planAdmission(m.store.Image(), modelBroker(node))
+		commands, _ := planRegistration(m.store.Image(), modelBroker(node))
 		m.commit(commands)
 	}
 	return m
 }
 
-// commit takes a proposal through the log into the image, and returns its size.
+// commit appends and applies a proposal, and returns its size.
 func (m *model) commit(commands []metadata.Command) (bytes int) {
 	bytes, err := m.store.Append(&metadata.Proposal{After: m.store.Image().Version(), Commands: commands}, 1)
 	m.must(err)
@@ -85,21 +87,21 @@ func (m *model) commit(commands []metadata.Command) (bytes int) {
 func (m *model) planTopic(name string, partitions int) (commands []metadata.Command) {
 	image, c := m.store.Image(), &metadata.CreateTopic{Name: name}
 	binary.BigEndian.PutUint64(c.ID[:], m.rng.Uint64())
-	p := &placing{image: image, brokers: weighed(image.Brokers())}
+	p := &placer{image: image, brokers: placementBrokers(image.Brokers())}
 	var err error
-	c.Groups, err = p.byHashing(Wish{Topic: c.ID, Count: partitions, Copies: -1}, hearingAll(image))
+	c.Groups, err = p.byHashing(Wish{Topic: c.ID, Count: partitions, Copies: -1}, allAlive(image))
 	m.must(err)
-	if len(p.made) > 0 {
-		commands = []metadata.Command{{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: p.made}}}
+	if len(p.created) > 0 {
+		commands = []metadata.Command{{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: p.created}}}
 	}
 	return append(commands, metadata.Command{CreateTopic: c})
 }
 
-// hearingAll returns a view in which every broker runs.
-func hearingAll(image *metadata.Image) *View {
-	all := map[int32]*news{}
+// allAlive returns a view in which every broker is alive.
+func allAlive(image *metadata.Image) *View {
+	all := map[int32]*brokerStatus{}
 	for _, known := range image.Brokers() {
-		all[known.Node] = &news{heardUntil: 1}
+		all[known.Node] = &brokerStatus{aliveUntil: 1}
 	}
 	return viewOf(image, 1, all, 0)
 }
@@ -107,13 +109,14 @@ func hearingAll(image *metadata.Image) *View {
 func (m *model) newBroker(known *metadata.Broker) *Broker {
 	b := New(Options{Node: known.Node, PeerAddr: known.PeerAddr, Network: &m.wire})
 	b.self.Store(&identity{"a-cluster-id-of-22-byt", known.Node, known.Life})
-	b.store, b.commands = m.store, &commands{}
-	b.followed.Store(m.store.Image())
+	b.store, b.meta = m.store, &metadataMember{}
+	b.applied.Store(m.store.Image())
 	b.isOpen.Store(true)
 	return b
 }
 
-// start lets the first member of each group lead, and makes one broker the real one.
+// start makes the first member of each Raft group its leader, and creates the real broker with node
+// ID self.
 func (m *model) start(self int32) {
 	image := m.store.Image()
 	m.truth = map[metadata.ReplicaGroupID]Leadership{}
@@ -121,15 +124,15 @@ func (m *model) start(self int32) {
 		m.truth[g.ID] = Leadership{Node: g.Members[0].Node, Term: 2, InSync: slices.Sorted(slices.Values(g.Nodes()))}
 	}
 	m.b = m.newBroker(image.Broker(self))
-	// takeNews keeps no new sender beyond newsMax, but replaces the news of any that it has.
+	// Add all senders in advance, because handleHeartbeat ignores new senders beyond trackedMax.
 	for _, known := range image.Brokers() {
 		if known.Node != self {
-			m.b.mu.news[known.Node] = &news{PeerAddr: known.PeerAddr}
+			m.b.mu.statuses[known.Node] = &brokerStatus{PeerAddr: known.PeerAddr}
 		}
 	}
 }
 
-// kill ends a broker. Where it has led, any other member wins the next term.
+// kill stops a broker. In each Raft group that it led, a random other member wins the next term.
 func (m *model) kill(node int32) {
 	m.dead = node
 	for _, g := range m.store.Image().ReplicaGroups() {
@@ -142,14 +145,14 @@ func (m *model) kill(node int32) {
 	}
 }
 
-// news returns what each broker that lives has to tell, in the form of ownNews and beat.
-func (m *model) news() map[int32]*news {
-	image, all := m.store.Image(), map[int32]*news{}
+// statuses returns the heartbeat of each live broker, as localStatus and heartbeat would build it.
+func (m *model) statuses() map[int32]*brokerStatus {
+	image, all := m.store.Image(), map[int32]*brokerStatus{}
 	var alive []int32
 	for _, known := range image.Brokers() {
 		if known.Node != m.dead {
 			alive = append(alive, known.Node)
-			all[known.Node] = &news{
+			all[known.Node] = &brokerStatus{
 				PeerAddr: known.PeerAddr, Token: known.Token, SentAt: clock.ToMs(m.b.o.Clock.Now()),
 				Version: image.Version(), Serves: true, Level: metadata.FeatureLevel, IsTidy: true,
 			}
@@ -161,7 +164,7 @@ func (m *model) news() map[int32]*news {
 	for _, g := range image.ReplicaGroups() {
 		l, members := m.truth[g.ID], g.Nodes()
 		if g.ID == metadata.MetadataGroup {
-			members = alive // Who does not vote is a learner.
+			members = alive // Brokers that do not vote are learners.
 		}
 		for _, node := range members {
 			s := MemberState{Group: g.ID, Condition: group.Fit, Term: l.Term, Leader: l.Node, Last: 1_000_000}
@@ -178,17 +181,18 @@ func (m *model) news() map[int32]*news {
 	return all
 }
 
-// isLate lets some followers still name the dead leader. Not those of the real broker, for which only they speak.
+// isLate selects followers that still report the dead leader. It excludes followers of the real
+// broker, whose leadership only they report.
 func (m *model) isLate(g *metadata.ReplicaGroup, follower int32) bool {
 	return g.Members[0].Node == m.dead && m.truth[g.ID].Node != m.b.o.Node && follower%2 == 0
 }
 
-// round returns one frame of news from each other broker that lives, in any order.
+// round returns one heartbeat frame from each other live broker, in random order.
 func (m *model) round() (frames [][]byte) {
-	all := m.news()
+	all := m.statuses()
 	for _, known := range m.store.Image().Brokers() {
 		if n := all[known.Node]; n != nil && known.Node != m.b.o.Node {
-			m.newBroker(known).sendJSON(m.b.o.PeerAddr, frameNews, n)
+			m.newBroker(known).sendJSON(m.b.o.PeerAddr, frameHeartbeat, n)
 			frames = append(frames, slices.Concat(m.wire.last...))
 		}
 	}
@@ -204,9 +208,10 @@ func (m *model) receive(frames [][]byte) {
 	}
 }
 
-// makeView is a beat that sends nothing: the broker's own news lack its groups, so sending is timed apart.
+// makeView builds a view without sending heartbeats. Sending is measured separately, because the
+// real broker's heartbeat has no Raft groups.
 func (m *model) makeView() *View {
-	m.b.owesNews.Store(false)
-	m.b.beat()
+	m.b.needsHeartbeat.Store(false)
+	m.b.heartbeat()
 	return m.b.View()
 }

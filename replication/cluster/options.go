@@ -14,84 +14,91 @@ import (
 )
 
 const (
-	// tick is the unit of time of groups and brokers: an election begins after one to two seconds.
+	// tick is the unit of logical time for brokers and Raft groups. It makes the election timeout one
+	// to two seconds.
 	tick = 100 * time.Millisecond
-	// LagMax is how long a member may be behind, and in sync.
+	// LagMax is how long a replica may lag before it leaves the ISR.
 	LagMax = time.Duration(group.LagTicks) * tick
-	// BrokersMax bounds the brokers of a cluster: all are members of the metadata's group.
+	// BrokersMax limits the cluster size, because every broker is a member of the metadata Raft group.
 	BrokersMax = group.MembersMax / 2
-	// GroupsMax bounds its replica groups. Each has a goroutine and a log on its members.
+	// GroupsMax limits the number of Raft groups. Each costs a goroutine and a Raft log on its
+	// brokers.
 	GroupsMax = 256
 )
 
-// Options say who a broker is, and how it finds the others.
+// Options configures a broker's identity and how it finds its cluster.
 type Options struct {
 	Node int32
-	// PeerAddr is where other brokers reach this one, ClientAddr where clients do.
+	// PeerAddr is the address advertised to other brokers, and ClientAddr the one advertised to
+	// clients.
 	PeerAddr, ClientAddr string
 	Rack                 string
 	Weight               int32
-	// Peers are the brokers that make a new cluster together, this one among them. Join are addresses
-	// of brokers that have one. With neither, a broker that has no cluster makes one alone.
+	// Peers lists the brokers that bootstrap a cluster together, including this one. Join lists
+	// addresses in an existing cluster. With neither, a new broker bootstraps a cluster alone.
 	Peers map[int32]string
 	Join  []string
-	// AcceptLoss lets an empty disk take the place of one without which some groups cannot go on.
+	// AcceptLoss lets an empty disk replace a disk on which some Raft group still depends.
 	AcceptLoss bool
 	Network    Network
-	// Clock is the machine's; default the real one.
+	// Clock defaults to the system clock.
 	Clock  clock.Clock
 	Logger *zap.Logger
 	Limits Limits
-	// Await makes the broker one without goroutines, which its owner lets Step and Tick. It is called
-	// where one has to be waited for, and lets a tick of all brokers go by.
+	// Await, if not nil, selects manual mode: the broker starts no goroutines, and the caller drives
+	// it with Step and Tick. The broker calls Await instead of blocking, and Await must run all
+	// brokers for one tick.
 	Await func() error
 }
 
-// Limits are the fields of group.Options and metadata.StoreOptions of the same names.
+// Limits sets the fields of the same names in raftgroup.Options and metadata.StoreOptions.
 type Limits struct {
 	BacklogBytes                          int64
 	MarkBytes, MessageBytes, ReserveBytes int
 	SnapshotEvery                         int
 }
 
-// Network takes frames to other brokers, whose Receive gets them. It may lose, repeat and delay
+// Network carries frames to the Receive method of other brokers. It may drop, duplicate and delay
 // them.
 type Network interface {
-	// Send must not block. The frame is the parts, which nobody changes afterwards. An urgent one does
-	// not wait behind others.
-	// written, if not nil, may be called when they are needed no more.
+	// Send sends the concatenation of parts as one frame, and must not block. The parts are not
+	// modified after the call. An urgent frame bypasses queued bulk data. written, if not nil, may be
+	// called once the parts are no longer needed.
 	Send(addr string, urgent bool, parts [][]byte, written func())
 }
 
-// Disk is a data directory that is locked.
+// Disk is a data directory that this process has locked.
 type Disk struct {
 	FS  vfs.FS
 	Dir string
-	// Settled says that an earlier life has closed every log.
+	// CleanShutdown is set if the previous run closed every log.
 	Settled bool
-	// Scrub reports what is corrupt or cannot be read.
+	// Scrub reports corrupt and unreadable files.
 	Scrub *scrub.Scrubber
 }
 
 // Host is the node whose partitions a broker replicates.
 type Host interface {
-	// Follow makes the partitions those of an image, each under its Broker.Member. With isAll it looks
-	// at topics that have not changed, too. It is called again after an error.
+	// ApplyImage opens and deletes local partitions to match image, and adds each to its
+	// Broker.Member. With isAll it also checks unchanged topics. It is called again after an error.
 	Follow(image *metadata.Image, isAll bool) error
-	// Image is the last one that it has followed.
+	// Image returns the last image that the host has applied.
 	Image() *metadata.Image
-	// Partition finds one that is here, whether it leads or not.
+	// Partition returns a local partition, whether it is a leader or a follower.
 	Partition(id metadata.TopicID, index int32) (*partition.Partition, error)
-	// Siblings finds those of a topic in a group, and says how many partitions they know of.
+	// Siblings returns a topic's partitions in one Raft group, and the topic's partition count as they
+	// know it.
 	Siblings(id metadata.TopicID, g metadata.ReplicaGroupID) (s *partition.Siblings, partitions int)
 }
 
-// lifeFactor is above all node ids, and lets a person read both in a member's number.
-const lifeFactor = 10_000_000_000
+// incarnationFactor exceeds all node IDs. It is a power of ten, so that the disk incarnation and
+// the node ID are both readable in a decimal member ID.
+const incarnationFactor = 10_000_000_000
 
-// memberID is how a group knows a member. Whoever hears from one can tell where to answer.
+// memberID returns the Raft ID of a member. It contains the node ID, so messages can be routed
+// without a membership table.
 func memberID(m metadata.Member) group.MemberID {
-	return group.MemberID(m.Life)*lifeFactor + group.MemberID(m.Node)
+	return group.MemberID(m.Life)*incarnationFactor + group.MemberID(m.Node)
 }
 
 func memberIDs(members []metadata.Member) []group.MemberID {
@@ -109,10 +116,10 @@ func nodeOf(id group.MemberID) int32 {
 	if id == 0 {
 		return NoNode
 	}
-	return int32(id % lifeFactor)
+	return int32(id % incarnationFactor)
 }
 
-// succeeds says whether one member is a later life of another.
-func succeeds(later, earlier group.MemberID) bool {
+// replaces reports whether later is a newer incarnation than earlier on the same broker.
+func replaces(later, earlier group.MemberID) bool {
 	return nodeOf(later) == nodeOf(earlier) && later > earlier
 }

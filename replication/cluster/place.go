@@ -11,105 +11,109 @@ import (
 )
 
 // ErrNoQuorum means that new partitions would have no leader. Nothing was changed.
-var ErrNoQuorum = errors.New("too few brokers can take writes")
+var ErrNoQuorum = errors.New("too few brokers can accept writes")
 
-// defaultCopies is how many a topic gets that does not say, as soon as there are so many brokers.
-const defaultCopies = 3
+// defaultReplicas is the default replication factor, once the cluster has that many brokers.
+const defaultReplicas = 3
 
-// DefaultCopies returns how many such a topic has now.
+// DefaultReplicationFactor returns the effective default for the current number of brokers.
 func (v *View) DefaultCopies() int {
-	if len(v.Brokers) < defaultCopies {
+	if len(v.Brokers) < defaultReplicas {
 		return 1
 	}
-	return defaultCopies
+	return defaultReplicas
 }
 
-// copiesMax is how many voters a group can have.
-const copiesMax = 9
+// replicasMax is the maximum number of voters in a Raft group.
+const replicasMax = 9
 
-// Wish says where new partitions of a topic are to be.
+// PlacementRequest describes new partitions of a topic.
 type Wish struct {
 	Topic metadata.TopicID
-	// Count is how many there are, unless Lists has the brokers of each.
+	// Count is the number of new partitions. It is ignored if Assignment lists the brokers of each.
 	Count int
 	Lists [][]int32
-	// Copies is Kafka's replication factor. -1 is as many as the topic has, or the default.
+	// ReplicationFactor is -1 for the default. An existing topic keeps its replication factor.
 	Copies int
 }
 
-// Place returns the group of each new partition, and the commands that make those which are not
-// there.
+// Place returns the Raft group of each new partition, and the commands that create missing Raft
+// groups. The caller must propose those commands before its own.
 func (b *Broker) Place(
 	image *metadata.Image, w Wish,
 ) (groups []metadata.ReplicaGroupID, before []metadata.Command, err error) {
-	p := &placing{image: image, brokers: weighed(image.Brokers())}
+	p := &placer{image: image, brokers: placementBrokers(image.Brokers())}
 	if len(w.Lists) > 0 {
-		groups, err = p.byLists(w.Lists)
+		groups, err = p.byAssignment(w.Lists)
 	} else {
 		groups, err = p.byHashing(w, b.View())
 	}
-	if err == nil && len(image.ReplicaGroups())+len(p.made) > GroupsMax {
-		err = fmt.Errorf("%w: each list of brokers needs a replica group, and %d of them are the most;"+
-			" name lists that other partitions have, or none",
+	if err == nil && len(image.ReplicaGroups())+len(p.created) > GroupsMax {
+		err = fmt.Errorf("%w: each distinct list of brokers needs a replica group, and the limit is "+
+			"%d; reuse the lists of other partitions, or omit the assignment",
 			metadata.ErrInvalidReplicaAssignment, GroupsMax)
 	}
-	if len(p.made) > 0 {
-		before = []metadata.Command{{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: p.made}}}
+	if len(p.created) > 0 {
+		before = []metadata.Command{{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: p.created}}}
 	}
 	return groups, before, err
 }
 
-// placing is one Place.
-type placing struct {
+// placer holds the state of one call to Place.
+type placer struct {
 	image   *metadata.Image
 	brokers []placement.Broker
-	made    []metadata.ReplicaGroup
+	created []metadata.ReplicaGroup
 }
 
-func (p *placing) nextID() uint32 { return uint32(len(p.image.ReplicaGroups()) + len(p.made)) }
+func (p *placer) nextID() uint32 { return uint32(len(p.image.ReplicaGroups()) + len(p.created)) }
 
-func (p *placing) makeGroup(nodes []int32, copies int) metadata.ReplicaGroupID {
-	g := metadata.ReplicaGroup{ID: metadata.ReplicaGroupID(p.nextID()), Copies: copies}
+func (p *placer) makeGroup(nodes []int32, replicas int) metadata.ReplicaGroupID {
+	g := metadata.ReplicaGroup{ID: metadata.ReplicaGroupID(p.nextID()), Copies: replicas}
 	g.Members = membersOn(p.image, &g, nodes)
 	g.First = g.Members
-	p.made = append(p.made, g)
+	p.created = append(p.created, g)
 	return g.ID
 }
 
-// copiesFor returns how many copies are made where so many are asked for. With two voters, any
-// death would stop both.
-func (p *placing) copiesFor(asked int, kind error) (int, error) {
+// replicasFor returns the number of replicas for a requested replication factor. It rounds 2 up to
+// 3, because two voters lose their quorum when either fails.
+func (p *placer) replicasFor(requested int, kind error) (int, error) {
 	switch n := len(p.brokers); {
-	case asked < 1 || asked > min(n, copiesMax):
-		return 0, fmt.Errorf("%w: %d; there are %d brokers, and a partition has 1 to %d copies", kind,
-			asked,
-			n, copiesMax)
-	case asked == 2 && n == 2:
-		return 0, fmt.Errorf("%w: 2 copies would stop at any death, and there is no third broker; ask"+
-			" for 1, or for the default, which becomes 3 with a third broker", kind)
-	case asked == 2:
+	case requested < 1 || requested > min(n, replicasMax):
+		return 0, fmt.Errorf("%w: %d; there are %d brokers, and a partition can have 1 to %d replicas",
+			kind,
+			requested,
+			n, replicasMax)
+	case requested == 2 && n == 2:
+		return 0, fmt.Errorf("%w: replication factor 2 loses its quorum when either broker fails, and "+
+			"the cluster has only two brokers; use 1, or the default, which grows to 3 when a third "+
+			"broker joins", kind)
+	case requested == 2:
 		return 3, nil
 	}
-	return asked, nil
+	return requested, nil
 }
 
-func (p *placing) byHashing(w Wish, view *View) (_ []metadata.ReplicaGroupID, err error) {
+// byHashing spreads partitions over the Raft groups that have the right replication factor and a
+// quorum, and creates more Raft groups as needed.
+func (p *placer) byHashing(w Wish, view *View) (_ []metadata.ReplicaGroupID, err error) {
 	var has []uint32
-	copies := defaultCopies
+	replicas := defaultReplicas
 	if t := p.image.TopicByID(w.Topic); t != nil {
 		for i := range t.Partitions {
 			has = append(has, uint32(t.Partitions[i].Group))
 		}
 		first := p.image.ReplicaGroup(t.Partitions[0].Group)
-		copies = max(first.Copies, len(first.Members))
+		replicas = max(first.Copies, len(first.Members))
 	} else if w.Copies != -1 {
-		if copies, err = p.copiesFor(w.Copies, metadata.ErrInvalidReplicationFactor); err != nil {
+		if replicas, err = p.replicasFor(w.Copies, metadata.ErrInvalidReplicationFactor); err != nil {
 			return nil, err
 		}
 	}
-	pool := poolOf(p.image, copies)
-	for _, g := range placement.MoreGroups(pool, copies, p.brokers, p.nextID()) {
-		p.makeGroup(g.Members, copies)
+	pool := poolOf(p.image, replicas)
+	for _, g := range placement.MoreGroups(pool, replicas, p.brokers, p.nextID()) {
+		p.makeGroup(g.Members, replicas)
 		pool = append(pool, g)
 	}
 	pool = slices.DeleteFunc(pool, func(g placement.Group) bool {
@@ -117,13 +121,13 @@ func (p *placing) byHashing(w Wish, view *View) (_ []metadata.ReplicaGroupID, er
 	})
 	if len(pool) == 0 {
 		return nil, fmt.Errorf("%w: no replica group with replication factor %d has a quorum; chronos"+
-			" cluster status shows which brokers to start or repair", ErrNoQuorum, copies)
+			" cluster status shows which brokers to start or repair", ErrNoQuorum, replicas)
 	}
 	return spread(w.Topic, has, w.Count, pool, p.brokers), nil
 }
 
-// canPlaceIn says whether a group takes writes, or will after an election. The group may be too new
-// for the view, so the caller names its members.
+// canPlaceIn reports whether a Raft group accepts writes, or will after an election. The caller
+// passes the voters because the Raft group may be newer than the view.
 func (v *View) canPlaceIn(id metadata.ReplicaGroupID, voters []int32) bool {
 	if mutant.On(mutant.PlacedWithoutQuorum) {
 		return true
@@ -131,23 +135,24 @@ func (v *View) canPlaceIn(id metadata.ReplicaGroupID, voters []int32) bool {
 	if v.isImpairedForLong(id) {
 		return false
 	}
-	// While a group grows, its new members do not vote yet.
-	if actual := v.said(v.Leadership(id).Node, id).Voters; len(actual) > 0 {
+	// While a Raft group grows, its new members do not vote yet.
+	if actual := v.memberState(v.Leadership(id).Node, id).Voters; len(actual) > 0 {
 		voters = actual
 	}
 	able := 0
 	for _, node := range voters {
-		// The members of a new group count as copying.
-		if cause := v.obstacle(node, id); v.Hears(node) && (cause == CauseNone || cause == CauseCopying) {
+		// Members that have not opened a new Raft group yet count as Copying.
+		if cause := v.memberCause(node, id); v.Hears(node) &&
+			(cause == CauseNone || cause == CauseCopying) {
 			able++
 		}
 	}
 	return 2*able > len(voters)
 }
 
-// byLists gives each list a group of its own, unless there is one with these members. A list may
-// name brokers that are down: its partition then has no leader until a majority of them is back.
-func (p *placing) byLists(lists [][]int32) (groups []metadata.ReplicaGroupID, err error) {
+// byAssignment finds or creates a Raft group for each explicit replica list. A list may include
+// brokers that are down. Its partition then has no leader until a majority of them is back.
+func (p *placer) byAssignment(lists [][]int32) (groups []metadata.ReplicaGroupID, err error) {
 	known := map[string]metadata.ReplicaGroupID{}
 	for _, g := range p.image.ReplicaGroups()[1:] {
 		if len(g.Members) >= g.Copies {
@@ -158,11 +163,11 @@ func (p *placing) byLists(lists [][]int32) (groups []metadata.ReplicaGroupID, er
 		if err := p.checkList(i, list, len(lists[0])); err != nil {
 			return nil, err
 		}
-		copies, err := p.copiesFor(len(list), metadata.ErrInvalidReplicaAssignment)
+		replicas, err := p.replicasFor(len(list), metadata.ErrInvalidReplicaAssignment)
 		if err != nil {
 			return nil, err
 		}
-		list = placement.Fill(0, list, copies, p.brokers)
+		list = placement.Fill(0, list, replicas, p.brokers)
 		key := fmt.Sprint(list)
 		if _, ok := known[key]; !ok {
 			known[key] = p.makeGroup(list, 0)
@@ -172,29 +177,29 @@ func (p *placing) byLists(lists [][]int32) (groups []metadata.ReplicaGroupID, er
 	return groups, nil
 }
 
-func (p *placing) checkList(index int, list []int32, length int) error {
+func (p *placer) checkList(index int, list []int32, length int) error {
 	refuse := func(format string, args ...any) error {
 		return fmt.Errorf("%w: list %d: %s", metadata.ErrInvalidReplicaAssignment, index,
 			fmt.Sprintf(format, args...))
 	}
 	if len(list) != length {
-		return refuse("it names %d brokers, and the first one %d", len(list), length)
+		return refuse("has %d brokers, but the first list has %d", len(list), length)
 	}
 	for i, node := range list {
 		if p.image.Broker(node) == nil {
 			return refuse("there is no broker %d", node)
 		}
 		if slices.Contains(list[:i], node) {
-			return refuse("it names broker %d twice", node)
+			return refuse("contains broker %d twice", node)
 		}
 	}
 	return nil
 }
 
-// poolOf returns the groups that are meant to have so many members.
-func poolOf(image *metadata.Image, copies int) (pool []placement.Group) {
+// poolOf returns the Raft groups with the given target replication factor.
+func poolOf(image *metadata.Image, replicas int) (pool []placement.Group) {
 	for _, g := range image.ReplicaGroups() {
-		if g.Copies == copies {
+		if g.Copies == replicas {
 			pool = append(pool,
 				placement.Group{ID: uint32(g.ID), Members: g.Nodes(), Partitions: g.Partitions})
 		}
@@ -212,7 +217,7 @@ func spread(
 	return groups
 }
 
-func weighed(brokers []*metadata.Broker) []placement.Broker {
+func placementBrokers(brokers []*metadata.Broker) []placement.Broker {
 	all := make([]placement.Broker, len(brokers))
 	for i, b := range brokers {
 		all[i] = placement.Broker{ID: b.Node, Rack: b.Rack, Weight: b.Weight}
@@ -220,7 +225,7 @@ func weighed(brokers []*metadata.Broker) []placement.Broker {
 	return all
 }
 
-// membersOn returns the members that brokers are in a group, or would be.
+// membersOn returns g's member on each of the nodes, or a new member where g has none.
 func membersOn(image *metadata.Image, g *metadata.ReplicaGroup, nodes []int32) []metadata.Member {
 	members := make([]metadata.Member, len(nodes))
 	for i, node := range nodes {

@@ -11,7 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// Cause says why a group takes no writes. The values appear in JSON and in metric labels.
+// Cause is the reason why a Raft group accepts no writes. The values appear in JSON and in metric
+// labels.
 type Cause string
 
 // The causes.
@@ -33,7 +34,7 @@ const (
 	CauseTooFewInSync     Cause = "too_few_in_sync"
 )
 
-// Causes lists all causes. If members have different ones, the first is the group's.
+// Causes lists all causes by priority. If members have different causes, the first is reported.
 var Causes = []Cause{
 	CauseAwaitsVoters, CauseBrokersDown, CauseDiskHangs, CauseCorrupt, CauseOutdated, CauseDiskFull,
 	CauseClock, CauseCopying, CauseNoLeader, CauseUnconfirmed, CauseCommitsNothing,
@@ -41,8 +42,9 @@ var Causes = []Cause{
 }
 
 const (
-	remedyLost = "if a majority of the replicas is lost for good, run chronos cluster recover"
-	remedyLook = "check the network between the brokers, their disks and their logs"
+	remedyLost = "if a majority of the replicas is permanently lost, run chronos cluster " +
+		"recover"
+	remedyInvestigate = "check the network between the brokers, their disks and their logs"
 
 	remedyRestored = "if the brokers were restored from backups, run chronos cluster recover"
 )
@@ -54,69 +56,71 @@ var remedies = map[Cause]string{
 	CauseOutdated:    "bring back the other replicas, from which an outdated one is rebuilt",
 	CauseAwaitsVoters: "start the brokers that the group waits for, which may have acknowledged" +
 		" records that the others lack",
-	CauseDiskFull:       "make room on the full disk, or raise the broker's limit of open files",
+	CauseDiskFull:       "free disk space, or raise the broker's file descriptor limit",
 	CauseClock:          "synchronize the clocks of the brokers",
-	CauseCopying:        "wait until the copy is complete",
-	CauseNoLeader:       remedyLook,
-	CauseUnconfirmed:    remedyLook,
-	CauseCommitsNothing: remedyLook,
+	CauseCopying:        "wait until the snapshot transfer is complete",
+	CauseNoLeader:       remedyInvestigate,
+	CauseUnconfirmed:    remedyInvestigate,
+	CauseCommitsNothing: remedyInvestigate,
 	CauseLeaderStarting: "restore the quorum of the metadata, which a starting broker waits for",
 	CausePartitionOffline: "run chronos doctor on that broker, which names the partitions and says" +
 		" what to do",
 	CauseTooFewInSync: "bring back the replicas that are not in sync, or lower min.insync.replicas",
 }
 
-// Problem says why a group, or some of its partitions, cannot take writes. The zero value is no
-// problem. /health, chronos doctor, chronos cluster status and the metrics all show this value.
+// Problem explains why a Raft group or some of its partitions cannot accept writes. The zero value
+// means no problem. /health, chronos doctor, chronos cluster status and the metrics all show this
+// value.
 type Problem struct {
 	Cause        Cause
 	What, Remedy string // sentences without a final period
-	Partitions   int    // how many are affected
-	// IsBrief says that the problem may still be an ordinary election, which needs no alarm.
+	Partitions   int    // number of affected partitions
+	// IsBrief is set while the problem may still be an ordinary election, which needs no alert.
 	IsBrief bool
 }
 
-// IsLasting reports whether there is a problem that an operator should hear of.
+// IsLasting reports whether there is a problem that needs an operator's attention.
 func (p Problem) IsLasting() bool { return p.Cause != CauseNone && !p.IsBrief }
 
-// electionTicksMax is how long a group may be without a working leader before that is reported.
+// electionTicksMax is how long a Raft group may lack a working leader before that is reported.
 const electionTicksMax ticks = 40
 
-// obstacle returns what keeps a member from doing its part in a group, or CauseNone.
-func (v *View) obstacle(node int32, id metadata.ReplicaGroupID) Cause {
-	l, said := v.Leadership(id), v.said(node, id)
+// memberCause returns the reason why a member cannot contribute to a quorum, or CauseNone.
+func (v *View) memberCause(node int32, id metadata.ReplicaGroupID) Cause {
+	l, state := v.Leadership(id), v.memberState(node, id)
 	switch {
 	case !v.Hears(node) && l.IsConfirmed && slices.Contains(l.InSync, node):
-		return CauseNone // The leader reaches it, although this broker does not.
+		return CauseNone // The leader can reach the member, although this broker cannot.
 	case !v.Hears(node):
 		return CauseBrokersDown
 	case v.Hangs(node):
 		return CauseDiskHangs
-	case said.Condition >= group.Outdated:
+	case state.Condition >= group.Outdated:
 		return CauseOutdated
-	case said.Condition == group.Damaged:
+	case state.Condition == group.Damaged:
 		return CauseCorrupt
-	case len(said.AwaitsVoters) > 0 && l.Node == NoNode:
+	case len(state.AwaitsVoters) > 0 && l.Node == NoNode:
 		return CauseAwaitsVoters
-	case said.Condition == group.Copying:
+	case state.Condition == group.Copying:
 		return CauseCopying
-	case said.Condition == group.Full:
+	case state.Condition == group.Full:
 		return CauseDiskFull
-	case said.Condition == group.ClockOff && !l.IsConfirmed: // It can follow, but not lead.
+	case state.Condition == group.ClockOff && !l.IsConfirmed:
+		// A member with clock skew can follow but not lead.
 		return CauseClock
 	}
 	return CauseNone
 }
 
-// leaderCause returns why a group's leader commits no writes, or CauseNone.
+// leaderCause returns the reason why a Raft group's leader commits no writes, or CauseNone.
 func (v *View) leaderCause(id metadata.ReplicaGroupID) Cause {
 	l := v.Leadership(id)
-	leader := v.said(l.Node, id)
+	leader := v.memberState(l.Node, id)
 	switch {
 	case l.Node == NoNode:
 		return CauseNoLeader
 	case !v.Hears(l.Node):
-		return CauseNone // Its followers hear it. This broker reports it as down.
+		return CauseNone // The followers can reach the leader, although this broker cannot.
 	case !l.IsConfirmed:
 		return CauseUnconfirmed
 	case leader.CommitsNothing, leader.CannotAppend:
@@ -126,10 +130,10 @@ func (v *View) leaderCause(id metadata.ReplicaGroupID) Cause {
 	case mutant.On(mutant.IdleLeaderTrusted):
 		return CauseNone
 	}
-	// A leader with nothing to commit does not notice that its followers would take nothing.
+	// An idle leader does not notice that its followers could not store a write, so check them here.
 	able := 0
 	for _, node := range l.InSync {
-		if v.obstacle(node, id) == CauseNone {
+		if v.memberCause(node, id) == CauseNone {
 			able++
 		}
 	}
@@ -142,8 +146,8 @@ func (v *View) leaderCause(id metadata.ReplicaGroupID) Cause {
 	return CauseNone
 }
 
-// noteImpaired records since when each group has been without a working leader. older may be nil.
-func (v *View) noteImpaired(older *View) {
+// trackImpaired records since when each Raft group has lacked a working leader. older may be nil.
+func (v *View) trackImpaired(older *View) {
 	v.impaired = map[metadata.ReplicaGroupID]ticks{}
 	for _, g := range v.Image.ReplicaGroups() {
 		if v.leaderCause(g.ID) == CauseNone {
@@ -158,19 +162,19 @@ func (v *View) noteImpaired(older *View) {
 	}
 }
 
-// isImpairedForLong reports whether a group has lacked a working leader for longer than an election
-// explains.
+// isImpairedForLong reports whether a Raft group lacks a working leader and an ordinary election
+// cannot explain that.
 func (v *View) isImpairedForLong(id metadata.ReplicaGroupID) bool {
 	since, ok := v.impaired[id]
 	return ok && (v.madeAt-since >= electionTicksMax || v.IsStranded(id) ||
-		v.said(v.Leadership(id).Node, id).CommitsNothing)
+		v.memberState(v.Leadership(id).Node, id).CommitsNothing)
 }
 
 // Writable returns the leader that clients should use for a group, or NoNode if that leader has
 // failed to commit. It also returns the sorted partitions that are offline at the leader.
 func (v *View) Writable(id metadata.ReplicaGroupID) (int32, []metadata.PartitionNumber) {
 	l := v.Leadership(id)
-	leader := v.said(l.Node, id)
+	leader := v.memberState(l.Node, id)
 	if leader.CommitsNothing || !l.IsConfirmed && v.isImpairedForLong(id) {
 		return NoNode, nil
 	}
@@ -182,7 +186,7 @@ func (v *View) Writable(id metadata.ReplicaGroupID) (int32, []metadata.Partition
 func (v *View) problemOf(g *metadata.ReplicaGroup, underMinimum int) Problem {
 	l := v.Leadership(g.ID)
 	p := Problem{Cause: v.leaderCause(g.ID), Partitions: g.Partitions}
-	switch offline := v.said(l.Node, g.ID).OfflineCount; {
+	switch offline := v.memberState(l.Node, g.ID).OfflineCount; {
 	case p.Cause != CauseNone:
 		p.What, p.IsBrief = leaderText(p.Cause, l.Node), !v.isImpairedForLong(g.ID)
 		return v.explain(p, g, true)
@@ -191,7 +195,8 @@ func (v *View) problemOf(g *metadata.ReplicaGroup, underMinimum int) Problem {
 		p.What = fmt.Sprintf("partitions are offline on broker %d, and no other replica can lead", l.Node)
 	case underMinimum > 0:
 		p.Cause, p.Partitions = CauseTooFewInSync, underMinimum
-		p.What = fmt.Sprintf("acks=all is refused with %d of %d replicas in sync", len(l.InSync),
+		p.What = fmt.Sprintf("acks=all is rejected because the ISR has only %d of %d replicas",
+			len(l.InSync),
 			len(g.Members))
 	default:
 		return Problem{}
@@ -212,14 +217,14 @@ func leaderText(c Cause, leader int32) string {
 	}
 }
 
-// explain adds the members' obstacles and the remedies to a problem. With mayBlame, the obstacles
-// become the cause if they leave no majority.
+// explain adds the members' causes and the remedies to p. With mayBlame, a member's cause replaces
+// p.Cause if the unaffected members are not a majority.
 func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Problem {
 	var texts []string
 	var found []Cause
 	for _, node := range slices.Sorted(slices.Values(g.Nodes())) {
-		if c := v.obstacle(node, g.ID); c != CauseNone {
-			texts, found = append(texts, v.obstacleText(c, node, g.ID)), append(found, c)
+		if c := v.memberCause(node, g.ID); c != CauseNone {
+			texts, found = append(texts, v.memberCauseText(c, node, g.ID)), append(found, c)
 		}
 	}
 	if len(texts) > 0 {
@@ -229,7 +234,7 @@ func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Probl
 	slices.SortFunc(found, func(a, b Cause) int {
 		return cmp.Compare(slices.Index(Causes, a), slices.Index(Causes, b))
 	})
-	// A disk counts as hung only after seconds, in which the group may have taken no writes already.
+	// Detecting a hung disk takes seconds, during which writes may already have been blocked.
 	p.IsBrief = p.IsBrief && !slices.Contains(found, CauseDiskHangs)
 	if !lacksMajority {
 		found = slices.Insert(slices.DeleteFunc(found, func(c Cause) bool { return c == p.Cause }), 0,
@@ -239,30 +244,30 @@ func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Probl
 	for _, c := range slices.Compact(found) {
 		steps = append(steps, remedies[c])
 	}
-	// A full disk, a wrong clock and a copy lose no data, so they never call for a recovery.
+	// A full disk, clock skew and a snapshot transfer lose no data, so they never need a recovery.
 	isLoss := func(c Cause) bool {
 		return slices.Index(Causes, c) < slices.Index(Causes, CauseDiskFull)
 	}
-	// One lost member is enough to prevent an election if others are not voters yet, or were restored.
-	// A learner goes on naming the last leader, which then counts as unconfirmed.
+	// One lost member can prevent an election if others are not voters yet or were restored from
+	// backups. A learner keeps reporting the last leader, which then counts as unconfirmed.
 	p.Cause = found[0]
 	hasNoLeader := p.Cause == CauseNoLeader || p.Cause == CauseUnconfirmed
 	if isLoss(p.Cause) || hasNoLeader && slices.ContainsFunc(found, isLoss) {
 		steps = append(steps, remedyLost)
 	} else if hasNoLeader && len(found) == 1 {
-		// Restored voters elect nobody while a learner has an entry that they all lack.
+		// Restored voters elect no leader while a learner has applied an entry that they all lack.
 		steps = append(steps, remedyRestored)
 	}
 	p.Remedy = strings.Join(steps, "; ")
 	return p
 }
 
-func (v *View) obstacleText(c Cause, node int32, id metadata.ReplicaGroupID) string {
+func (v *View) memberCauseText(c Cause, node int32, id metadata.ReplicaGroupID) string {
 	if c == CauseAwaitsVoters {
 		return fmt.Sprintf("broker %d lost its last write in a crash and does not vote until it hears"+
-			" from %s", node, NameBrokers(v.said(node, id).AwaitsVoters))
+			" from %s", node, NameBrokers(v.memberState(node, id).AwaitsVoters))
 	}
-	return fmt.Sprintf(obstacleTexts[c], node)
+	return fmt.Sprintf(memberCauseTexts[c], node)
 }
 
 // NameBrokers returns "broker 1" or "brokers 1, 2".
@@ -282,7 +287,7 @@ func NameGroup(id metadata.ReplicaGroupID) string {
 	return fmt.Sprintf("group %d", id)
 }
 
-var obstacleTexts = map[Cause]string{
+var memberCauseTexts = map[Cause]string{
 	CauseBrokersDown: "broker %d is down",
 	CauseDiskHangs:   "the disk of broker %d hangs",
 	CauseCorrupt:     "the replica on broker %d is corrupt",

@@ -9,26 +9,27 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// scene is what broker 3 hears of the metadata's group, which broker 1 leads in term 5.
-type scene struct {
+// fixture holds the heartbeats that broker 3 has received. Initially broker 1 leads the metadata in
+// term 5.
+type fixture struct {
 	image *metadata.Image
-	all   map[int32]*news
+	all   map[int32]*brokerStatus
 	now   ticks
 	view  *View
 }
 
-func newScene(image *metadata.Image) *scene {
-	s := &scene{image: image, all: map[int32]*news{}}
+func newFixture(image *metadata.Image) *fixture {
+	s := &fixture{image: image, all: map[int32]*brokerStatus{}}
 	for node := int32(1); node <= 3; node++ {
-		s.all[node] = &news{Serves: true, heardUntil: 1 << 40, Groups: []MemberState{{}}}
+		s.all[node] = &brokerStatus{Serves: true, aliveUntil: 1 << 40, Groups: []MemberState{{}}}
 	}
 	s.elect(1, 5)
 	return s
 }
 
-func (s *scene) member(node int32) *MemberState { return &s.all[node].Groups[0] }
+func (s *fixture) member(node int32) *MemberState { return &s.all[node].Groups[0] }
 
-func (s *scene) elect(leader int32, term group.Term) {
+func (s *fixture) elect(leader int32, term group.Term) {
 	for node := range s.all {
 		m := s.member(node)
 		*m = MemberState{Term: term, Leader: leader, Leads: node == leader, Last: 100, Condition: m.Condition}
@@ -38,67 +39,69 @@ func (s *scene) elect(leader int32, term group.Term) {
 	}
 }
 
-func (s *scene) set(c group.Condition, nodes ...int32) {
+func (s *fixture) set(c group.Condition, nodes ...int32) {
 	for _, node := range nodes {
 		s.member(node).Condition = c
 	}
 }
 
 // after returns the view some ticks later.
-func (s *scene) after(d ticks) *View {
+func (s *fixture) after(d ticks) *View {
 	older := s.view
 	s.now += d
 	s.view = viewOf(s.image, 3, s.all, s.now)
-	s.view.succeed(older)
+	s.view.carryOver(older)
 	return s.view
 }
 
 func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 	image := newModel(t, 1, 3).store.Image()
-	vacant := func(then func(s *scene)) func(*scene) {
-		return func(s *scene) { s.elect(NoNode, 5); then(s) }
+	leaderless := func(then func(s *fixture)) func(*fixture) {
+		return func(s *fixture) { s.elect(NoNode, 5); then(s) }
 	}
 	for name, c := range map[string]struct {
-		prepare      func(s *scene)
+		prepare      func(s *fixture)
 		want         Cause
 		text         string
-		atOnce, hide bool // it is reported without delay; clients are told of no leader
+		atOnce, hide bool // reported without delay; the leader is hidden from clients
 	}{
-		"healthy":          {prepare: func(*scene) {}},
-		"one follower bad": {prepare: func(s *scene) { s.set(group.Damaged, 2) }},
-		"leader unheard":   {prepare: func(s *scene) { s.all[1].heardUntil = 0 }},
-		"no leader":        {vacant(func(*scene) {}), CauseNoLeader, "network", false, true},
-		"restored voters":  {vacant(func(*scene) {}), CauseNoLeader, "restored from backups", false, true},
+		"healthy":            {prepare: func(*fixture) {}},
+		"one follower bad":   {prepare: func(s *fixture) { s.set(group.Damaged, 2) }},
+		"leader unreachable": {prepare: func(s *fixture) { s.all[1].aliveUntil = 0 }},
+		"no leader":          {leaderless(func(*fixture) {}), CauseNoLeader, "network", false, true},
+		"restored voters":    {leaderless(func(*fixture) {}), CauseNoLeader, "restored from backups", false, true},
 		"two down": {
-			vacant(func(s *scene) { s.all[1].heardUntil, s.all[2].heardUntil = 0, 0 }),
+			leaderless(func(s *fixture) { s.all[1].aliveUntil, s.all[2].aliveUntil = 0, 0 }),
 			CauseBrokersDown, "chronos cluster recover", true, true,
 		},
-		"unconfirmed": {func(s *scene) { s.member(1).Leads = false }, CauseUnconfirmed, "broker 1 is elected", false, true},
-		"stuck":       {func(s *scene) { s.member(1).CommitsNothing = true }, CauseCommitsNothing, "broker 1", true, true},
+		"unconfirmed": {func(s *fixture) { s.member(1).Leads = false }, CauseUnconfirmed, "broker 1 is elected", false, true},
+		"stuck":       {func(s *fixture) { s.member(1).CommitsNothing = true }, CauseCommitsNothing, "broker 1", true, true},
 		"corrupt followers of an idle leader": {
-			func(s *scene) { s.set(group.Damaged, 2, 3) }, CauseCorrupt, "broker 2 is corrupt", false, false,
+			func(s *fixture) { s.set(group.Damaged, 2, 3) }, CauseCorrupt, "broker 2 is corrupt", false, false,
 		},
-		"followers behind": {func(s *scene) { s.member(1).InSync = []int32{1} }, CauseCommitsNothing, "", false, false},
-		"outdated":         {vacant(func(s *scene) { s.set(group.Outdated, 1, 2) }), CauseOutdated, "recover", false, true},
-		"copying":          {vacant(func(s *scene) { s.set(group.Copying, 1, 2) }), CauseCopying, "wait", false, true},
-		"full leader":      {func(s *scene) { s.set(group.Full, 1) }, CauseDiskFull, "make room", false, false},
-		"full followers":   {func(s *scene) { s.set(group.Full, 2, 3) }, CauseDiskFull, "make room", false, false},
-		"hung leader":      {func(s *scene) { s.all[1].withdraw(1) }, CauseNoLeader, "broker 1 hangs", true, true},
+		"followers behind": {func(s *fixture) { s.member(1).InSync = []int32{1} }, CauseCommitsNothing, "", false, false},
+		"outdated": {leaderless(func(s *fixture) {
+			s.set(group.Outdated, 1, 2)
+		}), CauseOutdated, "recover", false, true},
+		"copying":        {leaderless(func(s *fixture) { s.set(group.Copying, 1, 2) }), CauseCopying, "wait", false, true},
+		"full leader":    {func(s *fixture) { s.set(group.Full, 1) }, CauseDiskFull, "free disk space", false, false},
+		"full followers": {func(s *fixture) { s.set(group.Full, 2, 3) }, CauseDiskFull, "free disk space", false, false},
+		"hung leader":    {func(s *fixture) { s.all[1].markHung(1) }, CauseNoLeader, "broker 1 hangs", true, true},
 		"hung": {
-			func(s *scene) { s.all[1].withdraw(1); s.all[2].withdraw(2) }, CauseDiskHangs, "broker 2 hangs", true, true,
+			func(s *fixture) { s.all[1].markHung(1); s.all[2].markHung(2) }, CauseDiskHangs, "broker 2 hangs", true, true,
 		},
 		"clocks": {
-			func(s *scene) { s.set(group.ClockOff, 1, 2, 3); s.member(1).Leads = false },
+			func(s *fixture) { s.set(group.ClockOff, 1, 2, 3); s.member(1).Leads = false },
 			CauseClock, "synchronize", false, true,
 		},
 		"waits for a voter": {
-			vacant(func(s *scene) { s.all[1].heardUntil, s.member(2).AwaitsVoters = 0, []int32{1} }),
+			leaderless(func(s *fixture) { s.all[1].aliveUntil, s.member(2).AwaitsVoters = 0, []int32{1} }),
 			CauseAwaitsVoters, "hears from broker 1", false, true,
 		},
-		"offline": {func(s *scene) { s.member(1).OfflineCount = 1 }, CausePartitionOffline, "broker 1", true, false},
+		"offline": {func(s *fixture) { s.member(1).OfflineCount = 1 }, CausePartitionOffline, "broker 1", true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newScene(image)
+			s := newFixture(image)
 			s.after(1)
 			c.prepare(s)
 			g := image.ReplicaGroup(metadata.MetadataGroup)
@@ -111,15 +114,15 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 				t.Errorf("later: %+v", p)
 			}
 			if leader, _ := v.Writable(g.ID); (leader == NoNode) != c.hide {
-				t.Errorf("clients are told of leader %d", leader)
+				t.Errorf("clients get leader %d", leader)
 			}
-			s.all = newScene(image).all
+			s.all = newFixture(image).all
 			if p := s.after(1).problemOf(g, 0); p != (Problem{}) {
 				t.Errorf("after the repair: %+v", p)
 			}
 		})
 	}
-	p := newScene(image).after(1).problemOf(image.ReplicaGroup(0), 2)
+	p := newFixture(image).after(1).problemOf(image.ReplicaGroup(0), 2)
 	if p.Cause != CauseTooFewInSync || p.Partitions != 2 {
 		t.Errorf("below min.insync.replicas: %+v", p)
 	}
@@ -131,7 +134,7 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 }
 
 func TestTheLeaderEpochNeverGoesBack(t *testing.T) {
-	s := newScene(newModel(t, 1, 3).store.Image())
+	s := newFixture(newModel(t, 1, 3).store.Image())
 	want := func(when string, d ticks, node int32, term group.Term) {
 		t.Helper()
 		if l := s.after(d).Leadership(metadata.MetadataGroup); l.Node != node || l.Term != term {
@@ -151,7 +154,7 @@ func TestTheLeaderEpochNeverGoesBack(t *testing.T) {
 }
 
 func TestABrokerIsReadyOnceItHasCaughtUp(t *testing.T) {
-	s := newScene(newModel(t, 1, 3).store.Image())
+	s := newFixture(newModel(t, 1, 3).store.Image())
 	want := func(when string, d ticks, isReady bool) {
 		t.Helper()
 		if v := s.after(d); v.IsReady() != isReady {
@@ -163,30 +166,30 @@ func TestABrokerIsReadyOnceItHasCaughtUp(t *testing.T) {
 	s.all[3].Serves = true
 	s.elect(NoNode, 5)
 	want("during an election", 1, false)
-	want("in a group that elects nobody", vacancyTicks, true)
+	want("in a group that cannot elect a leader", leaderlessTicks, true)
 	s.elect(1, 6)
 	s.member(3).Last = 0
 	want("while the leader lists its previous disk", 1, false)
 	s.member(3).Last, s.member(1).Last, s.member(1).InSync = 100, 200, []int32{1, 2}
 	if want("while it is not in sync", 1, false); !slices.Equal(s.view.CatchingUp(), []metadata.ReplicaGroupID{0}) {
-		t.Fatalf("it waits for %v", s.view.CatchingUp())
+		t.Fatalf("the broker waits for %v", s.view.CatchingUp())
 	}
 	s.member(1).InSync = []int32{1, 2, 3}
 	want("in sync under load", 1, true)
 	s.member(1).InSync = []int32{1, 2}
 	want("when it falls behind later", 1, true)
-	s.all[3].withdraw(3)
+	s.all[3].markHung(3)
 	want("while its disk hangs", 1, false)
 }
 
 func TestAHungBrokerKnowsThatItsMetadataIsStale(t *testing.T) {
-	s := newScene(newModel(t, 1, 3).store.Image())
-	s.all[3].withdraw(3)
+	s := newFixture(newModel(t, 1, 3).store.Image())
+	s.all[3].markHung(3)
 	if v := s.after(1); v.IsStale() || len(v.ForClients()) != 2 {
 		t.Fatalf("stale: %v; brokers for clients: %d", v.IsStale(), len(v.ForClients()))
 	}
 	if s.all[1].Version = s.image.Version() + 1; !s.after(1).IsStale() {
-		t.Fatal("it takes its metadata for current")
+		t.Fatal("the broker does not report stale metadata")
 	}
 }
 
@@ -198,17 +201,17 @@ func TestALeaderSaysWhenItCommitsNothing(t *testing.T) {
 		want          bool
 	}{
 		{0, 5, 5, false},
-		{10 * commitPatience, 5, 5, false}, // idle
-		{commitPatience - 1, 5, 6, false},
+		{10 * commitTimeout, 5, 5, false}, // idle
+		{commitTimeout - 1, 5, 6, false},
 		{1, 5, 7, true},
 		{1, 6, 9, false}, // slow, but it commits
-		{commitPatience - 1, 6, 9, false},
+		{commitTimeout - 1, 6, 9, false},
 	} {
 		var state MemberState
 		b.ticks.Add(int64(step.after))
-		b.describeLeading(&state, &group.Status{Leads: true, Term: 1, Applied: step.applied, Last: step.last})
+		b.addLeaderState(&state, &group.Status{Leads: true, Term: 1, Applied: step.applied, Last: step.last})
 		if state.CommitsNothing != step.want {
-			t.Errorf("%+v: it says otherwise", step)
+			t.Errorf("%+v: wrong CommitsNothing", step)
 		}
 	}
 }

@@ -9,21 +9,22 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// After a start, a broker is not ready until it has been in sync once in each of its groups. A
-// rolling restart can then stop the next broker. Readiness is only reported: the broker takes
-// clients and leads meanwhile. A group that cannot elect a leader is not waited for.
+// After startup, a broker is not ready until it has been in the ISR of each of its Raft groups
+// once. A rolling restart can then stop the next broker. Readiness is only reported: the broker
+// accepts clients and can lead before it is ready. Raft groups that cannot elect a leader are
+// ignored.
 
-// catchUpGoal is the entry that a replica must have: its leader's newest when this broker first
-// heard that leader. The leader's list of in-sync replicas alone may still refer to the broker's
+// catchUpGoal is the entry that a replica must reach: the leader's last entry when this broker
+// first got its heartbeat. The ISR alone is not enough, because it may still refer to this broker's
 // previous process or disk.
 type catchUpGoal struct {
 	term group.Term
 	last group.Index
 }
 
-// noteCatchUp finds the groups in which this broker has not been in sync since it began to serve.
-// older may be nil.
-func (v *View) noteCatchUp(older *View) {
+// trackCatchUp tracks the Raft groups in which this broker has not been in sync since it began to
+// serve. older may be nil.
+func (v *View) trackCatchUp(older *View) {
 	switch self := v.Broker(v.Self); {
 	case older != nil && older.goals != nil:
 		v.goals = maps.Clone(older.goals)
@@ -36,9 +37,9 @@ func (v *View) noteCatchUp(older *View) {
 		}
 	}
 	for id, goal := range v.goals {
-		g, l, own := v.Image.ReplicaGroup(id), v.Leadership(id), v.said(v.Self, id)
+		g, l, own := v.Image.ReplicaGroup(id), v.Leadership(id), v.memberState(v.Self, id)
 		if l.IsConfirmed && l.Term != goal.term {
-			goal = catchUpGoal{l.Term, v.said(l.Node, id).Last}
+			goal = catchUpGoal{l.Term, v.memberState(l.Node, id).Last}
 			v.goals[id] = goal
 		}
 		isInSync := l.IsConfirmed && slices.Contains(l.InSync, v.Self) && own.Term == l.Term &&
@@ -49,7 +50,7 @@ func (v *View) noteCatchUp(older *View) {
 	}
 }
 
-// CatchingUp returns the groups, in order, that keep this broker from being ready after its start.
+// CatchingUp returns the sorted Raft groups that keep this broker from being ready after startup.
 func (v *View) CatchingUp() (groups []metadata.ReplicaGroupID) {
 	for _, id := range slices.Sorted(maps.Keys(v.goals)) {
 		isLed := v.Leadership(id).Node != NoNode || v.IsElecting(id)

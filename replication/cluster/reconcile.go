@@ -19,42 +19,43 @@ import (
 	"github.com/chronosdb/chronosdb/replication/scrub"
 )
 
-// tending is what tend remembers.
-type tending struct {
-	failed error // it is to be tried again
-	wanted map[*runner]string
+// reconcileState is the state of the reconciler, the loop that applies metadata images.
+type reconcileState struct {
+	failed error // error of the last attempt, which will be retried
+	// desired is the membership that was last passed to each Raft group.
+	desired map[*runner]string
 }
 
-// Open makes the members that the store's image names, has the host open their partitions, and
-// opens the groups over those.
+// Open creates the members that the store's image assigns to this broker, lets the host open their
+// partitions, and then opens the Raft groups.
 func (b *Broker) Open(
-	node *partition.Node, store *metadata.Store, host Host, isSettled bool,
+	node *partition.Node, store *metadata.Store, host Host, cleanShutdown bool,
 ) error {
-	b.node, b.store, b.host, b.disk.Settled = node, store, host, isSettled
+	b.node, b.store, b.host, b.disk.Settled = node, store, host, cleanShutdown
 	b.stalls = vfs.TimerOf(node.FS)
-	c := &commands{store: store, onApplied: b.applied}
-	c.node, c.host, c.onStatus = node, c, b.tell
+	c := &metadataMember{store: store, onApplied: b.onApplied}
+	c.node, c.host, c.onStatus = node, c, b.triggerHeartbeat
 	c.onImage = func() {
-		b.tender.nudge()
-		b.announce()
+		b.reconciler.signal()
+		b.notifyChanged()
 	}
-	b.commands, b.tending.wanted = c, map[*runner]string{}
+	b.meta, b.reconciling.desired = c, map[*runner]string{}
 	b.serveRecovery()
 	image, self := store.Image(), b.identity()
 	o := b.groupOptions(metadata.MetadataGroup, image,
 		metadata.Member{Node: self.Node, Life: self.Life})
-	if err := c.open(b.disk, ownFolder(metadata.MetadataGroup, 0), b.o.Limits, o); err != nil {
+	if err := c.open(b.disk, raftLogDir(metadata.MetadataGroup, 0), b.o.Limits, o); err != nil {
 		return err
 	}
-	err := b.follow(image, true)
+	err := b.applyImage(image, true)
 	if b.disk.Settled = false; log.IsReadError(err) {
-		b.tending.failed, err = err, nil // The other groups start meanwhile.
+		b.reconciling.failed, err = err, nil // Retry later, and start the other Raft groups now.
 	}
 	return err
 }
 
-func ownFolder(id metadata.ReplicaGroupID, renewal metadata.Life) string {
-	return datadir.Groups + "/" + datadir.Renewed(fmt.Sprint(id), renewal)
+func raftLogDir(id metadata.ReplicaGroupID, rebuild metadata.Life) string {
+	return datadir.Groups + "/" + datadir.Renewed(fmt.Sprint(id), rebuild)
 }
 
 func (b *Broker) groupOptions(
@@ -87,108 +88,111 @@ func (b *Broker) groupOptions(
 	return o
 }
 
-// tend follows the store's image. It is the only one that opens and closes partitions and members.
-func (b *Broker) tend() {
-	if err := b.reopenCommands(); err != nil {
+// reconcile applies the store's latest image and retries failed work. While the broker runs, no
+// other goroutine opens or closes partitions and members.
+func (b *Broker) reconcile() {
+	if err := b.reopenMetadata(); err != nil {
 		b.node.OnFailure(err)
 		return
 	}
-	image, before := b.store.Image(), b.tending.failed
-	if image != b.followed.Load() || before != nil || b.hasMemberToReopen() {
-		b.tending.failed = b.follow(image, before != nil)
+	image, before := b.store.Image(), b.reconciling.failed
+	if image != b.applied.Load() || before != nil || b.hasMemberToReopen() {
+		b.reconciling.failed = b.applyImage(image, before != nil)
 	}
-	switch err := b.tending.failed; {
+	switch err := b.reconciling.failed; {
 	case err != nil && !partition.IsTransient(err):
 		b.node.OnFailure(err)
 	case err != nil && before == nil:
-		b.o.Logger.Warn("partitions cannot be opened because disk space or file descriptors have run"+
-			" out, or reads fail; their groups go on without this broker meanwhile", zap.Error(err))
+		b.o.Logger.Warn("partitions cannot be opened because disk space or file descriptors have run "+
+			"out, or reads fail; their replica groups continue without this broker", zap.Error(err))
 	}
-	b.finishRecovery(b.followed.Load())
-	b.commands.Enlist()
+	b.finishRecovery(b.applied.Load())
+	b.meta.Enlist()
 	if err := b.store.Tidy(); err != nil {
-		b.o.Logger.Warn("metadata snapshot was not written; the log stays longer", zap.Error(err))
+		b.o.Logger.Warn("cannot write a metadata snapshot; the metadata log is not truncated",
+			zap.Error(err))
 	}
 }
 
-// follow makes members and partitions those of an image, as far as it can.
-func (b *Broker) follow(image *metadata.Image, isAll bool) error {
-	isOther, err := b.makeMembers(image)
+// applyImage brings members and partitions in line with image, as far as errors allow.
+func (b *Broker) applyImage(image *metadata.Image, isAll bool) error {
+	hasNew, err := b.makeMembers(image)
 	if err != nil {
 		return err
 	}
-	err = b.host.Follow(image, isAll || isOther)
+	err = b.host.Follow(image, isAll || hasNew)
 	if err != nil && !b.isOpen.Load() && !log.IsReadError(err) {
-		return err // At a start, a group would take a partition that is not there for lost.
+		return err // At startup, a Raft group would treat a missing partition as lost.
 	}
 	errs := []error{err}
 	for _, g := range image.ReplicaGroups() {
 		m := b.Member(g.ID)
 		if m != nil {
-			m.know(image.NextPartition())
+			m.setNextID(image.NextPartition())
 			errs = append(errs, b.openMember(m, g, image))
 		}
 		if r := b.runnerOf(g.ID); r != nil && r.Group() != nil {
-			errs = append(errs, b.want(r, g, image))
+			errs = append(errs, b.setMembership(r, g, image))
 		}
 	}
-	b.isUntidy.Store(err != nil)
-	b.followed.Store(image)
-	b.steerer.nudge()
-	b.tell()
+	b.applyFailed.Store(err != nil)
+	b.applied.Store(image)
+	b.maintainer.signal()
+	b.triggerHeartbeat()
 	return errors.Join(errs...)
 }
 
-// makeMembers gives the broker a member for each group that names it, and says whether one is new.
-// A member that has been replaced is closed, and so is one that is to be opened again.
-func (b *Broker) makeMembers(image *metadata.Image) (isOther bool, err error) {
+// makeMembers creates a Member for each Raft group that image assigns to this broker, and reports
+// whether any is new. It closes members that have been replaced or must be reopened.
+func (b *Broker) makeMembers(image *metadata.Image) (hasNew bool, err error) {
 	self := b.identity()
-	if why := banOf(image, b.member()); why != "" {
+	if why := banReason(image, b.member()); why != "" {
 		return false, fmt.Errorf("%w: %s", ErrRefused, why)
 	}
 	members := maps.Clone(*b.members.Load())
 	for _, g := range image.ReplicaGroups() {
 		own, ok := g.MemberOn(self.Node)
 		old := members[g.ID]
-		// An image from before this disk's admission names the one before it.
+		// An image that predates this disk's registration lists the previous incarnation.
 		if !ok || own.Life < self.Life || g.ID == metadata.MetadataGroup || old != nil &&
-			old.self == own && !old.healing.reopens.Load() {
+			old.self == own && !old.repair.reopens.Load() {
 			continue
 		}
 		m := NewMember(b.node)
 		if old != nil {
-			delete(b.tending.wanted, &old.runner)
-			err = errors.Join(err, m.succeed(old, own))
+			delete(b.reconciling.desired, &old.runner)
+			err = errors.Join(err, m.replace(old, own))
 		}
-		if m.self, m.onStatus = own, b.tell; own.Life != self.Life {
-			m.renewal = own.Life
+		if m.self, m.onStatus = own, b.triggerHeartbeat; own.Life != self.Life {
+			m.rebuild = own.Life
 		}
-		members[g.ID], isOther = m, true
+		members[g.ID], hasNew = m, true
 	}
 	b.members.Store(&members)
-	return isOther, err
+	return hasNew, err
 }
 
-// openMember opens a member's group, unless it is open.
+// openMember opens a member's Raft group, unless it is open or still waits for a partition.
 func (b *Broker) openMember(m *Member, g *metadata.ReplicaGroup, image *metadata.Image) error {
 	if m.Group() != nil || m.awaitsPartition() {
 		return nil
 	}
-	if err := b.removeEarlierLives(g.ID, m.renewal); err != nil {
+	if err := b.removeOldRaftLogs(g.ID, m.rebuild); err != nil {
 		return err
 	}
-	folder, o := ownFolder(g.ID, m.renewal), b.groupOptions(g.ID, image, m.self)
-	// Only a member that is opened again after a repair has been open in this process.
-	o.SurvivesCorruptLog = !m.healing.isVerified.Load()
-	raftLog := replicaLog{Stored: log.StoredIn(b.disk.FS, b.disk.FS.PathJoin(b.disk.Dir, folder))}
+	dir, o := raftLogDir(g.ID, m.rebuild), b.groupOptions(g.ID, image, m.self)
+	// A member that is reopened after a repair may have entries in the commit journal, so its Raft log
+	// must not be replaced.
+	o.SurvivesCorruptLog = !m.repair.isVerified.Load()
+	raftLog := replicaLog{Stored: log.StoredIn(b.disk.FS, b.disk.FS.PathJoin(b.disk.Dir, dir))}
 	o.HasBadSector = slices.ContainsFunc(b.failuresIn(raftLog), scrub.ReadFailure.IsLasting)
-	if err := m.Open(b.disk, folder, b.o.Limits, o); err != nil {
+	if err := m.Open(b.disk, dir, b.o.Limits, o); err != nil {
 		return err
 	}
-	// Twice, for Serve or Leave may come in between.
-	for was := !b.isAside(g.ID); was != b.isAside(g.ID); {
-		was = b.isAside(g.ID)
-		m.Group().StandAside(was)
+	// Repeat until the value is stable, because Serve or Leave may run concurrently.
+	for prev := !b.isNotServing(g.ID); prev != b.isNotServing(g.ID); {
+		prev = b.isNotServing(g.ID)
+		m.Group().StandAside(prev)
 	}
 	if b.isOpen.Load() {
 		m.Start()
@@ -196,16 +200,16 @@ func (b *Broker) openMember(m *Member, g *metadata.ReplicaGroup, image *metadata
 	return nil
 }
 
-// removeEarlierLives removes the own logs of members that were replaced on this disk.
-func (b *Broker) removeEarlierLives(id metadata.ReplicaGroupID, renewal metadata.Life) error {
-	if renewal == 0 {
+// removeOldRaftLogs removes the Raft logs of members that were rebuilt on this disk.
+func (b *Broker) removeOldRaftLogs(id metadata.ReplicaGroupID, rebuild metadata.Life) error {
+	if rebuild == 0 {
 		return nil
 	}
 	dir := b.disk.FS.PathJoin(b.disk.Dir, datadir.Groups)
 	names, err := b.disk.FS.List(dir)
 	for _, name := range names {
 		stem := datadir.WithoutLife(name)
-		if stem == fmt.Sprint(id) && name != datadir.Renewed(stem, renewal) {
+		if stem == fmt.Sprint(id) && name != datadir.Renewed(stem, rebuild) {
 			err = errors.Join(err, b.disk.FS.RemoveAll(b.disk.FS.PathJoin(dir, name)))
 		}
 	}
@@ -215,8 +219,8 @@ func (b *Broker) removeEarlierLives(id metadata.ReplicaGroupID, renewal metadata
 	return err
 }
 
-// want tells a group which members it should have, if that has changed.
-func (b *Broker) want(r *runner, g *metadata.ReplicaGroup, image *metadata.Image) error {
+// setMembership passes the desired membership to a Raft group if it has changed.
+func (b *Broker) setMembership(r *runner, g *metadata.ReplicaGroup, image *metadata.Image) error {
 	var learners []group.MemberID
 	if g.ID == metadata.MetadataGroup {
 		for _, known := range image.Brokers() {
@@ -224,9 +228,9 @@ func (b *Broker) want(r *runner, g *metadata.ReplicaGroup, image *metadata.Image
 		}
 	}
 	text := fmt.Sprint(g.Members, learners)
-	if b.tending.wanted[r] == text {
+	if b.reconciling.desired[r] == text {
 		return nil
 	}
-	b.tending.wanted[r] = text
+	b.reconciling.desired[r] = text
 	return r.Group().Want(memberIDs(g.Members), learners...)
 }

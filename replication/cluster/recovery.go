@@ -22,48 +22,51 @@ var (
 	ErrRecoveryInterrupted = errors.New("the recovery was interrupted")
 )
 
-// recoveryPatience bounds the wait for the recovered groups to elect their leaders.
-const recoveryPatience = 8 * time.Second
+// recoveryTimeout limits the wait for the recovered Raft groups to elect leaders.
+const recoveryTimeout = 8 * time.Second
 
 func refusef(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRecoveryRefused, fmt.Sprintf(format, args...))
 }
 
-// RecoveryRequest is what an operator has confirmed.
+// RecoveryRequest is an operator's confirmation of a forced recovery, which restarts Raft groups
+// that have lost their quorum from the best surviving replica.
 type RecoveryRequest struct {
-	// Lost are the brokers whose disks are gone for good. It is empty after a restore from backups.
+	// Lost lists the brokers whose disks are permanently lost. It is empty after a restore from
+	// backups.
 	Lost []int32
-	// PlanID is that of the plan which the operator has seen.
+	// PlanID is the ID of the plan that the operator has seen.
 	PlanID string
-	// AcceptLoss is needed if the plan MayLose, and AcceptEmpty if it EmptiesPartitions.
+	// AcceptLoss is required if RecoveryPlan.MayLose is true, and AcceptEmpty if
+	// RecoveryPlan.EmptiesPartitions is true.
 	AcceptLoss, AcceptEmpty bool
 }
 
-// PlanRecovery asks all surviving brokers what they have, and returns what Recover would do. It
-// changes nothing. Any broker that has been started can be asked: it need not be ready, and the
-// metadata need not have a quorum. An operator does this:
+// PlanRecovery queries all surviving brokers and returns what Recover would do, without changing
+// anything. It works on any started broker, even if the broker is not ready or the metadata has no
+// quorum. The usual sequence is:
 //
 //	plan, err := b.PlanRecovery(ctx, lost)
 //	_, err = b.Recover(ctx, RecoveryRequest{Lost: lost, PlanID: plan.ID, AcceptLoss: true})
 //
-// The error is ErrRecoveryRefused if a lost broker is still heard, or if another broker is silent.
-// On a broker without goroutines both methods wait through Options.Await.
+// It returns ErrRecoveryRefused if a lost broker is still alive or another broker is unreachable.
+// In manual mode both methods wait through Options.Await.
 func (b *Broker) PlanRecovery(ctx context.Context, lost []int32) (*RecoveryPlan, error) {
-	c, err := b.takeCensus(ctx, lost, false)
+	c, err := b.surveyCluster(ctx, lost, false)
 	if err != nil {
 		return nil, err
 	}
 	return c.plan(), nil
 }
 
-// Recover carries out a plan of PlanRecovery, and returns it. It refuses if the plan would now lose
-// other records than the confirmed one. After any error, and after a crash of any broker, planning
-// and recovering again finishes the job.
+// Recover executes a plan from PlanRecovery and returns it. It refuses if the losses would differ
+// from those of the confirmed plan. After an error or a crash of any broker, planning and
+// recovering again completes the recovery.
 //
 // Afterwards the lost brokers are no longer part of the cluster, and stop if they return. Brokers
-// with empty disks can join under any free id.
+// with empty disks can join under any free node ID.
 func (b *Broker) Recover(ctx context.Context, r RecoveryRequest) (*RecoveryPlan, error) {
-	c, err := b.takeCensus(ctx, r.Lost, true)
+	c, err := b.surveyCluster(ctx, r.Lost, true)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +74,7 @@ func (b *Broker) Recover(ctx context.Context, r RecoveryRequest) (*RecoveryPlan,
 	if err := r.check(plan); err != nil || plan.IsEmpty() {
 		return plan, err
 	}
-	return b.carryOut(ctx, c, plan.ID)
+	return b.executeRecovery(ctx, c, plan.ID)
 }
 
 func (r *RecoveryRequest) check(plan *RecoveryPlan) error {
@@ -88,15 +91,17 @@ func (r *RecoveryRequest) check(plan *RecoveryPlan) error {
 	return nil
 }
 
-// carryOut suspends the groups that are stuck, compares their members once more, and commits the
-// decision to the metadata. Each broker then forces its own members: see finishRecovery.
-func (b *Broker) carryOut(ctx context.Context, c *census, planID string) (*RecoveryPlan, error) {
+// executeRecovery suspends the stuck Raft groups, compares their members again, and commits the
+// decision to the metadata. Each broker then forces its own members in finishRecovery.
+func (b *Broker) executeRecovery(
+	ctx context.Context, c *clusterSurvey, planID string,
+) (*RecoveryPlan, error) {
 	term := termAbove(c.highestTerm())
-	suspension := &suspension{Term: term}
+	suspension := &suspendRequest{Term: term}
 	for _, s := range c.stuck {
 		suspension.Groups = append(suspension.Groups, s.ID)
 	}
-	if _, err := askAll(ctx, b, suspendVerb, c.survivors(), suspension); err != nil {
+	if _, err := callAll(ctx, b, suspendMethod, c.survivors(), suspension); err != nil {
 		return nil, interrupted(err)
 	}
 	for _, s := range c.stuck {
@@ -120,8 +125,8 @@ func (b *Broker) carryOut(ctx context.Context, c *census, planID string) (*Recov
 	isCommitted := func(image *metadata.Image) bool {
 		return image.RecoveryLife() > c.image.RecoveryLife
 	}
-	// A committed recovery finishes by itself, so a slow election is no error.
-	_ = b.until(ctx, b.now()+ticksIn(recoveryPatience), func() bool {
+	// A committed recovery finishes by itself, so a slow election is not an error.
+	_ = b.until(ctx, b.now()+ticksIn(recoveryTimeout), func() bool {
 		v := b.View()
 		return isCommitted(v.Image) &&
 			!slices.ContainsFunc(suspension.Groups, func(id metadata.ReplicaGroupID) bool {
@@ -141,9 +146,10 @@ func interrupted(err error) error {
 	return fmt.Errorf("%w; run chronos cluster recover again: %w", ErrRecoveryInterrupted, err)
 }
 
-// commitRecovery puts a decision into the metadata. If the metadata's own group is stuck, its new
-// leader writes the decision together with its forced state. The followers are forced first, or
-// they would find themselves outdated in a group that goes on without them.
+// commitRecovery commits a decision to the metadata. If the metadata Raft group is itself stuck,
+// its new leader writes the decision together with its forced snapshot. The followers are forced
+// first. Otherwise they would see a working Raft group that does not need their stale replicas, and
+// exit.
 func (b *Broker) commitRecovery(ctx context.Context, d *decision) error {
 	own := d.Groups[metadata.MetadataGroup]
 	if own == nil {
@@ -153,20 +159,20 @@ func (b *Broker) commitRecovery(ctx context.Context, d *decision) error {
 	followers := slices.DeleteFunc(slices.Clone(d.Survivors), func(node int32) bool {
 		return node == own.Source.Node
 	})
-	_, err := askAll(ctx, b, forceVerb, followers, d)
+	_, err := callAll(ctx, b, forceMethod, followers, d)
 	if err == nil {
-		_, err = forceVerb.Ask(ctx, b, own.Source.Node, d)
+		_, err = forceMethod.Ask(ctx, b, own.Source.Node, d)
 	}
 	return err
 }
 
-// Upgrade raises the cluster to the feature level of this program, and returns the level that it
-// had. Every broker must run and know the new level, except those named in lost. Those are removed
-// as by Recover, provided that no group depends on them.
+// Upgrade raises the cluster to this version's feature level, and returns the previous level. Every
+// broker not listed in lost must be running and support the new level. The lost brokers are removed
+// as by Recover, provided that no Raft group depends on them.
 func (b *Broker) Upgrade(ctx context.Context, lost []int32) (from int, err error) {
 	from = b.store.Image().Level()
 	if len(lost) > 0 {
-		c, err := b.takeCensus(ctx, lost, false)
+		c, err := b.surveyCluster(ctx, lost, false)
 		if err != nil {
 			return from, err
 		}
@@ -176,7 +182,7 @@ func (b *Broker) Upgrade(ctx context.Context, lost []int32) (from int, err error
 				" recover, which also raises the feature level", len(plan.Groups), lost)
 		}
 		if !plan.IsEmpty() {
-			if _, err := b.carryOut(ctx, c, plan.ID); err != nil {
+			if _, err := b.executeRecovery(ctx, c, plan.ID); err != nil {
 				return from, err
 			}
 		}
@@ -199,7 +205,8 @@ func planUpgrade(image *metadata.Image, v *View) ([]metadata.Command, error) {
 		switch s := v.Broker(known.Node); {
 		case mutant.On(mutant.UpgradeIgnoresSilent):
 		case s == nil || !s.IsHeard:
-			return nil, refusef("broker %d is down; start it, or name it in --lost if it is gone for good",
+			return nil, refusef(
+				"broker %d is down; start it, or name it in --lost if it is permanently lost",
 				known.Node)
 		case s.Level < metadata.FeatureLevel:
 			return nil, refuseOldBroker(known.Node, s.Level)
@@ -209,6 +216,6 @@ func planUpgrade(image *metadata.Image, v *View) ([]metadata.Command, error) {
 }
 
 func refuseOldBroker(node int32, level int) error {
-	return refusef("broker %d runs a version of chronos that knows feature level %d, and %d is"+
-		" needed; upgrade that broker first", node, max(level, 1), metadata.FeatureLevel)
+	return refusef("broker %d runs a version of chronos that supports feature level %d, but %d is "+
+		"needed; upgrade that broker first", node, max(level, 1), metadata.FeatureLevel)
 }

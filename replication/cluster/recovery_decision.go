@@ -9,27 +9,27 @@ import (
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
 
-// decision is a confirmed plan, in the form in which it changes the metadata.
+// decision is a confirmed recovery plan, reduced to the data needed to change the metadata.
 type decision struct {
-	// Term is the term at which all forced groups restart.
+	// Term is the term in which all forced Raft groups restart.
 	Term      int32                                      `json:"Term"`
 	Lost      []int32                                    `json:"Lost"`
 	Survivors []int32                                    `json:"Survivors"`
 	Groups    map[metadata.ReplicaGroupID]*groupDecision `json:"Groups"`
 }
 
-// groupDecision says how a stuck group restarts.
+// groupDecision describes how a stuck Raft group restarts.
 type groupDecision struct {
-	Source  metadata.Member `json:"Source"` // the zero value: the group restarts empty
+	Source  metadata.Member `json:"Source"` // zero if the Raft group restarts empty
 	Rebuilt []int32         `json:"Rebuilt"`
 }
 
 func memberOf(id group.MemberID) metadata.Member {
-	return metadata.Member{Node: nodeOf(id), Life: metadata.Life(id / lifeFactor)}
+	return metadata.Member{Node: nodeOf(id), Life: metadata.Life(id / incarnationFactor)}
 }
 
-// commands removes the lost brokers from an image, restarts the stuck groups, and gives all groups
-// as many members again as the survivors allow.
+// commands returns the metadata commands that remove the lost brokers, restart the stuck Raft
+// groups, and restore replication factors as far as the survivors allow.
 func (d *decision) commands(image *metadata.Image) ([]metadata.Command, error) {
 	removal := metadata.Command{Recover: &metadata.Recover{Lost: d.Lost}}
 	image, _, _ = metadata.Apply(image, removal)
@@ -52,14 +52,14 @@ func (d *decision) commands(image *metadata.Image) ([]metadata.Command, error) {
 
 var errMetadataChanged = errors.New("the brokers or replica groups have changed meanwhile")
 
-// shrink returns a group without its lost members, and restarts it if it is stuck.
+// shrink returns a Raft group without its lost members, and restarts it if it is stuck.
 func (d *decision) shrink(
 	image *metadata.Image, old *metadata.ReplicaGroup,
 ) (metadata.ReplicaGroup, error) {
 	g, stuck := *old, d.Groups[old.ID]
 	g.Members, g.IsForced = slices.DeleteFunc(slices.Clone(old.Members), image.IsRemoved), false
 	if g.ID != metadata.MetadataGroup && g.Copies == 0 && len(g.Members) < len(old.Members) {
-		g.Copies = len(old.Members) // A user's list cannot be kept, but its length can.
+		g.Copies = len(old.Members) // Keep the replication factor of an explicit assignment.
 	}
 	if stuck == nil && len(g.Members) > 0 {
 		return g, nil
@@ -69,7 +69,8 @@ func (d *decision) shrink(
 	}
 	source := stuck.Source
 	if g.IsForced = source.Life != 0; !g.IsForced && len(g.Members) == 0 {
-		g.Members = membersOn(image, &g, placement.Fill(uint32(g.ID), nil, 1, weighed(image.Brokers())))
+		g.Members = membersOn(image, &g,
+			placement.Fill(uint32(g.ID), nil, 1, placementBrokers(image.Brokers())))
 	}
 	for i, m := range g.Members {
 		if !g.IsForced || slices.Contains(stuck.Rebuilt, m.Node) {
@@ -89,9 +90,9 @@ func (d *decision) shrink(
 	return g, nil
 }
 
-// widen adds members to those groups of an image that have too few.
+// widen adds members to the Raft groups that have too few.
 func widen(image *metadata.Image, groups []metadata.ReplicaGroup) {
-	brokers, pools := weighed(image.Brokers()), map[int][]placement.Group{}
+	brokers, pools := placementBrokers(image.Brokers()), map[int][]placement.Group{}
 	for i := range groups {
 		g := &groups[i]
 		if pools[g.Copies] == nil {

@@ -13,38 +13,38 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// RecoveryPlan says what a forced recovery does.
+// RecoveryPlan describes what a forced recovery would do.
 type RecoveryPlan struct {
-	// ID identifies the brokers that the plan removes, and the losses that it states.
+	// ID is a hash that covers the removed brokers and the possible data loss.
 	ID string
-	// Lost are the brokers that are removed, and Survivors all others.
+	// Lost lists the brokers that are removed, and Survivors all others.
 	Lost, Survivors []int32
 	// Level is the cluster's feature level. A recovery raises it to metadata.RecoveryLevel.
 	Level int
-	// Groups are those that cannot go on by themselves, by id. The others only drop the lost brokers.
+	// Groups lists the stuck Raft groups in order of ID. All others only drop the lost brokers.
 	Groups []GroupRecovery
 }
 
-// GroupRecovery says how one replica group is restarted.
+// GroupRecovery describes how one Raft group is restarted.
 type GroupRecovery struct {
 	ID metadata.ReplicaGroupID
 	// Source is the broker whose replica the group restarts from. With NoNode it restarts empty.
 	Source int32
-	// Rebuilt are the survivors that drop their replicas, which are damaged or differ from the
-	// source.
+	// Rebuilt lists the survivors that discard their replicas because those are corrupt or diverge
+	// from the source.
 	Rebuilt []int32
-	// MayLose says that acknowledged records or metadata changes may be missing at the source.
+	// MayLose is set if the source may lack acknowledged records or metadata changes.
 	MayLose    bool
-	Partitions []PartitionRecovery // by topic and index; none for the metadata
+	Partitions []PartitionRecovery // sorted by topic and index; empty for the metadata
 }
 
-// PartitionRecovery says what remains of one partition.
+// PartitionRecovery describes the surviving data of one partition.
 type PartitionRecovery struct {
 	Topic string
 	Index int32
 	// End and StagingEnd are the end offsets of its partition log and its staging log at the source.
 	End, StagingEnd int64
-	// IsOffline says that the source's replica is corrupt. The partition stays offline.
+	// IsOffline is set if the source's replica is corrupt. The partition stays offline.
 	IsOffline bool
 	// DiscardedOn are the survivors that have records which the source lacks. Those records are lost.
 	DiscardedOn []int32
@@ -65,19 +65,19 @@ func (p *RecoveryPlan) EmptiesPartitions() bool {
 	})
 }
 
-// surveysOf returns the surveys of a group's members, by broker.
-func (c *census) surveysOf(id metadata.ReplicaGroupID) map[int32]*group.Survey {
-	surveys := map[int32]*group.Survey{}
+// summariesOf returns the summaries of a Raft group's members, keyed by node ID.
+func (c *clusterSurvey) summariesOf(id metadata.ReplicaGroupID) map[int32]*group.Survey {
+	summaries := map[int32]*group.Survey{}
 	for node, inv := range c.brokers {
 		if s := inv.Groups[id]; s != nil {
-			surveys[node] = s
+			summaries[node] = s
 		}
 	}
-	return surveys
+	return summaries
 }
 
-// checkBrokers requires that each broker of the metadata is either a survivor or lost.
-func (c *census) checkBrokers() error {
+// checkBrokers checks that each registered broker is either a survivor or lost.
+func (c *clusterSurvey) checkBrokers() error {
 	for _, node := range c.survivors() {
 		inv := c.brokers[node]
 		for _, lost := range c.lost {
@@ -93,11 +93,12 @@ func (c *census) checkBrokers() error {
 	for _, known := range c.image.Brokers {
 		if c.brokers[known.Node] == nil && !slices.Contains(c.lost, known.Node) &&
 			!mutant.On(mutant.RecoveryIgnoresSilent) {
-			return refusef("broker %d does not respond; start it, or name it in --lost if it is gone for"+
-				" good", known.Node)
+			return refusef("broker %d does not respond; start it, or name it in --lost if it is "+
+				"permanently lost", known.Node)
 		}
 	}
-	// After a recovery, a repeated command names brokers that have been removed.
+	// Tolerate unknown brokers after a recovery, because a repeated command lists brokers that it has
+	// removed.
 	if removed := c.removed(); len(removed) < len(c.lost) && c.image.RecoveryLife == 0 {
 		return refusef("--lost names %v, and the cluster has only %v of those", c.lost, removed)
 	}
@@ -105,7 +106,7 @@ func (c *census) checkBrokers() error {
 }
 
 // removed returns the lost brokers that the metadata still has.
-func (c *census) removed() (nodes []int32) {
+func (c *clusterSurvey) removed() (nodes []int32) {
 	for _, known := range c.image.Brokers {
 		if slices.Contains(c.lost, known.Node) {
 			nodes = append(nodes, known.Node)
@@ -114,72 +115,74 @@ func (c *census) removed() (nodes []int32) {
 	return nodes
 }
 
-// findStuck adds the data groups that have no working leader and a reason why. It drops the
-// metadata's group if that has no such reason either.
-func (c *census) findStuck() {
+// findStuck adds to c.stuck the impaired data Raft groups that have no working leader. It removes
+// the metadata Raft group from c.stuck unless that is impaired.
+func (c *clusterSurvey) findStuck() {
 	for _, g := range c.image.Groups {
 		if g.ID == metadata.MetadataGroup {
 			c.stuck = slices.DeleteFunc(c.stuck, func(s *stuckGroup) bool { return !c.isImpaired(s) })
 			continue
 		}
-		s := &stuckGroup{ReplicaGroup: g, surveys: c.surveysOf(g.ID)}
-		maps.DeleteFunc(s.surveys, func(_ int32, survey *group.Survey) bool {
-			return !slices.Contains(memberIDs(g.Members), survey.Member) // It is about to be rebuilt.
+		s := &stuckGroup{ReplicaGroup: g, summaries: c.summariesOf(g.ID)}
+		maps.DeleteFunc(s.summaries, func(_ int32, summary *group.Survey) bool {
+			// Ignore a member that is about to be rebuilt.
+			return !slices.Contains(memberIDs(g.Members), summary.Member)
 		})
-		if workingLeader(s.surveys) == NoNode && c.isImpaired(s) {
+		if workingLeader(s.summaries) == NoNode && c.isImpaired(s) {
 			c.stuck = append(c.stuck, s)
 		}
 	}
 }
 
-// isImpaired reports whether a group has a member that is lost or cannot vote. Other reasons for
-// which a group has no leader, such as full disks, are no matter for a recovery.
-func (c *census) isImpaired(s *stuckGroup) bool {
+// isImpaired reports whether a Raft group has a member that is lost or cannot vote. Other reasons
+// for having no leader, such as full disks, do not call for a recovery.
+func (c *clusterSurvey) isImpaired(s *stuckGroup) bool {
 	if slices.ContainsFunc(s.Nodes(), func(node int32) bool { return c.brokers[node] == nil }) {
 		return true
 	}
-	hasReplica := len(s.surveys) < len(s.Members) // Some broker has yet to open the group.
-	for _, survey := range s.surveys {
-		voters := slices.Concat(survey.Quorums...)
-		// Restored voters elect nobody while a learner has applied an entry that they all lack.
-		hasApplied := func(other *group.Survey) bool { return other.Last >= survey.Applied }
-		if !survey.CanVote || countOf(voters, s.surveys, canVote) < len(voters) ||
-			len(voters) > 0 && countOf(voters, s.surveys, hasApplied) == 0 {
+	hasReplica := len(s.summaries) < len(s.Members) // Some broker has yet to open the group.
+	for _, summary := range s.summaries {
+		voters := slices.Concat(summary.Quorums...)
+		// Restored voters elect no leader while a learner has applied an entry that they all lack.
+		hasApplied := func(other *group.Survey) bool { return other.Last >= summary.Applied }
+		if !summary.CanVote || countOf(voters, s.summaries, canVote) < len(voters) ||
+			len(voters) > 0 && countOf(voters, s.summaries, hasApplied) == 0 {
 			return true
 		}
-		hasReplica = hasReplica || survey.IsUsable
+		hasReplica = hasReplica || summary.IsUsable
 	}
 	return !hasReplica
 }
 
-// canVote is false for a member without marks: its disk is from before its first copy.
+// canVote is false for a member with an empty Raft log, whose disk predates its first snapshot
+// transfer.
 func canVote(s *group.Survey) bool { return s.CanVote && s.Last > 0 }
 
 func isComplete(s *group.Survey) bool { return s.IsComplete }
 
 // countOf counts the voters that survive and meet a condition.
 func countOf(
-	voters []group.MemberID, surveys map[int32]*group.Survey, is func(*group.Survey) bool,
+	voters []group.MemberID, summaries map[int32]*group.Survey, is func(*group.Survey) bool,
 ) (n int) {
 	for _, id := range voters {
-		if s := surveys[nodeOf(id)]; s != nil && s.Member == id && is(s) {
+		if s := summaries[nodeOf(id)]; s != nil && s.Member == id && is(s) {
 			n++
 		}
 	}
 	return n
 }
 
-// hasQuorum reports whether the survivors are a majority of the voters that one member knows.
-func hasQuorum(of *group.Survey, surveys map[int32]*group.Survey) bool {
+// hasQuorum reports whether the survivors form a quorum of the configuration known to one member.
+func hasQuorum(of *group.Survey, summaries map[int32]*group.Survey) bool {
 	return !slices.ContainsFunc(of.Quorums, func(voters []group.MemberID) bool {
-		return 2*countOf(voters, surveys, canVote) <= len(voters)
+		return 2*countOf(voters, summaries, canVote) <= len(voters)
 	})
 }
 
 // workingLeader returns the broker that leads a group with a quorum of survivors, or NoNode.
-func workingLeader(surveys map[int32]*group.Survey) int32 {
-	for _, node := range slices.Sorted(maps.Keys(surveys)) {
-		if s := surveys[node]; s.Leads && hasQuorum(s, surveys) {
+func workingLeader(summaries map[int32]*group.Survey) int32 {
+	for _, node := range slices.Sorted(maps.Keys(summaries)) {
+		if s := summaries[node]; s.Leads && hasQuorum(s, summaries) {
 			return node
 		}
 	}
@@ -189,26 +192,27 @@ func workingLeader(surveys map[int32]*group.Survey) int32 {
 // mayElect reports whether a group has no leader yet, although it has the voters to elect one.
 func mayElect(s *stuckGroup) bool {
 	newest := s.newest()
-	return newest != nil && workingLeader(s.surveys) == NoNode && hasQuorum(newest, s.surveys)
+	return newest != nil && workingLeader(s.summaries) == NoNode && hasQuorum(newest, s.summaries)
 }
 
 func compareLogs(a, b *group.Survey) int {
 	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))
 }
 
-// newest returns the survey of the member whose Raft log is most up to date, or nil.
+// newest returns the summary of the member with the most up-to-date Raft log, or nil.
 func (s *stuckGroup) newest() (newest *group.Survey) {
-	for _, node := range slices.Sorted(maps.Keys(s.surveys)) {
-		if newest == nil || compareLogs(s.surveys[node], newest) > 0 {
-			newest = s.surveys[node]
+	for _, node := range slices.Sorted(maps.Keys(s.summaries)) {
+		if newest == nil || compareLogs(s.summaries[node], newest) > 0 {
+			newest = s.summaries[node]
 		}
 	}
 	return newest
 }
 
-// merit ranks the member on a broker as the source. In this order it counts that the member is
-// intact, that it has all committed records of the other survivors, and that it has all records.
-func (s *stuckGroup) merit(node int32) (merit int) {
+// score ranks a broker's member as the source of a recovery. The criteria, most important first,
+// are that it is intact, has all committed records of the other survivors, and has all their
+// records.
+func (s *stuckGroup) score(node int32) (score int) {
 	hasCommitted, hasAll := 2, 1
 	for other, shortfall := range s.shortfalls[node] {
 		if other != node && shortfall.IsCommitted {
@@ -218,18 +222,18 @@ func (s *stuckGroup) merit(node int32) (merit int) {
 			hasAll = 0
 		}
 	}
-	if s.surveys[node].IsIntact {
-		merit = 4
+	if s.summaries[node].IsIntact {
+		score = 4
 	}
-	return merit + hasCommitted + hasAll
+	return score + hasCommitted + hasAll
 }
 
 // source returns the broker with the best replica, or NoNode.
 func (s *stuckGroup) source() int32 {
 	best := NoNode
-	for _, node := range slices.Sorted(maps.Keys(s.surveys)) {
-		if survey := s.surveys[node]; survey.IsUsable && (best == NoNode ||
-			cmp.Or(s.merit(node)-s.merit(best), compareLogs(survey, s.surveys[best])) > 0) {
+	for _, node := range slices.Sorted(maps.Keys(s.summaries)) {
+		if summary := s.summaries[node]; summary.IsUsable && (best == NoNode ||
+			cmp.Or(s.score(node)-s.score(best), compareLogs(summary, s.summaries[best])) > 0) {
 			best = node
 		}
 		if best != NoNode && mutant.On(mutant.RecoveryTakesAnySurvivor) {
@@ -239,15 +243,15 @@ func (s *stuckGroup) source() int32 {
 	return best
 }
 
-// metadataSource is source for the metadata. A broker has acted on the metadata that it knows to be
-// committed, so it cannot continue with a history that lacks any of it.
+// metadataSource chooses the source for the metadata. It fails if the best replica lacks metadata
+// that another survivor knows to be committed, because that survivor has already acted on it.
 func (s *stuckGroup) metadataSource() (int32, error) {
 	source := s.source()
 	if source == NoNode {
 		return source, refusef("no surviving broker has a usable replica of the metadata; restore a" +
 			" broker's data directory from a backup")
 	}
-	for _, other := range slices.Sorted(maps.Keys(s.surveys)) {
+	for _, other := range slices.Sorted(maps.Keys(s.summaries)) {
 		if other != source && s.shortfalls[source][other].IsCommitted {
 			return source, refusef("broker %d has committed metadata that broker %d lacks, and cannot be"+
 				" the source itself; stop one of the two, and name it in --lost", other, source)
@@ -262,7 +266,7 @@ func (s *stuckGroup) hasAllAcknowledged() bool {
 	newest := s.newest()
 	return newest != nil && !newest.HasPendingChange &&
 		!slices.ContainsFunc(newest.Quorums, func(voters []group.MemberID) bool {
-			return len(voters) == 0 || 2*countOf(voters, s.surveys, isComplete) < len(voters)
+			return len(voters) == 0 || 2*countOf(voters, s.summaries, isComplete) < len(voters)
 		})
 }
 
@@ -272,9 +276,9 @@ func (s *stuckGroup) plan() GroupRecovery {
 		return g
 	}
 	discardedOn := map[group.PartitionID][]int32{}
-	for _, node := range slices.Sorted(maps.Keys(s.surveys)) {
+	for _, node := range slices.Sorted(maps.Keys(s.summaries)) {
 		lacked := s.shortfalls[g.Source][node].Partitions
-		if node == g.Source || g.Source != NoNode && s.surveys[node].IsIntact && len(lacked) == 0 {
+		if node == g.Source || g.Source != NoNode && s.summaries[node].IsIntact && len(lacked) == 0 {
 			continue
 		}
 		g.Rebuilt = append(g.Rebuilt, node)
@@ -283,7 +287,7 @@ func (s *stuckGroup) plan() GroupRecovery {
 		}
 	}
 	for id, name := range s.names {
-		h := s.holdings[g.Source][id]
+		h := s.tails[g.Source][id]
 		g.Partitions = append(g.Partitions, PartitionRecovery{
 			Topic: name.Topic, Index: name.Index, End: int64(h.Newest[progress.Visible].End),
 			StagingEnd: int64(h.Newest[progress.Staging].End), IsOffline: h.IsOffline,
@@ -298,10 +302,10 @@ func (s *stuckGroup) plan() GroupRecovery {
 	return g
 }
 
-func (c *census) plan() *RecoveryPlan {
+func (c *clusterSurvey) plan() *RecoveryPlan {
 	p := &RecoveryPlan{Lost: c.removed(), Survivors: c.survivors(), Level: c.image.Level}
 	hash := sha256.New()
-	_, _ = fmt.Fprintln(hash, p.Lost, max(p.Level, 2)) // A hash takes every write.
+	_, _ = fmt.Fprintln(hash, p.Lost, max(p.Level, 2)) // Writing to a hash cannot fail.
 	for _, s := range c.stuck {
 		g := s.plan()
 		if p.Groups = append(p.Groups, g); g.MayLose {
@@ -313,7 +317,7 @@ func (c *census) plan() *RecoveryPlan {
 }
 
 // highestTerm returns the highest term that any survivor knows of, in any group.
-func (c *census) highestTerm() (term int32) {
+func (c *clusterSurvey) highestTerm() (term int32) {
 	for _, inv := range c.brokers {
 		term = max(term, int32(inv.HighestTerm))
 	}
@@ -323,7 +327,7 @@ func (c *census) highestTerm() (term int32) {
 	return term
 }
 
-func (c *census) decision(plan *RecoveryPlan, term int32) *decision {
+func (c *clusterSurvey) decision(plan *RecoveryPlan, term int32) *decision {
 	d := &decision{
 		Term: term, Lost: plan.Lost, Survivors: plan.Survivors,
 		Groups: map[metadata.ReplicaGroupID]*groupDecision{},

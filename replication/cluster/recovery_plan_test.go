@@ -7,23 +7,23 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// The voters were restored from backups, and none was found outdated. Broker 4 is a learner.
+// The voters were restored from backups, and none was detected as stale. Broker 4 is a learner.
 func TestAGroupIsImpairedIfOnlyALearnerHasACommittedEntry(t *testing.T) {
-	c := &census{brokers: map[int32]*inventory{}}
-	s := &stuckGroup{ReplicaGroup: &metadata.ReplicaGroup{}, surveys: map[int32]*group.Survey{}}
+	c := &clusterSurvey{brokers: map[int32]*inventory{}}
+	s := &stuckGroup{ReplicaGroup: &metadata.ReplicaGroup{}, summaries: map[int32]*group.Survey{}}
 	for node := int32(1); node <= 4; node++ {
 		s.Members, c.brokers[node] = append(s.Members, metadata.Member{Node: node, Life: 1}), &inventory{}
 	}
 	ids := memberIDs(s.Members)
 	for i, member := range s.Members {
-		s.surveys[member.Node] = &group.Survey{
+		s.summaries[member.Node] = &group.Survey{
 			Member: ids[i], Last: 27, Applied: 27, Quorums: [][]group.MemberID{ids[:3]}, CanVote: true, IsUsable: true,
 		}
 	}
-	if s.surveys[4].Last = 28; c.isImpaired(s) {
+	if s.summaries[4].Last = 28; c.isImpaired(s) {
 		t.Error("an entry that is not committed calls for a recovery")
 	}
-	if s.surveys[4].Applied = 28; !c.isImpaired(s) {
-		t.Error("the voters lack a committed entry, and there is nothing to recover")
+	if s.summaries[4].Applied = 28; !c.isImpaired(s) {
+		t.Error("the voters lack a committed entry, but the group is not impaired")
 	}
 }

@@ -15,40 +15,41 @@ import (
 )
 
 const (
-	// refusalTicks is how long a census waits for a broker to fall silent, or to be heard.
+	// refusalTicks is how long a survey waits for a lost broker to time out or a survivor to respond.
 	refusalTicks = silenceTicks + 5
-	// electionTicks is how long it waits for groups that should elect a leader by themselves. A
-	// broker that is not ready lets five seconds pass before it stands.
+	// electionTicks is how long a survey waits for Raft groups that could elect a leader by
+	// themselves. A broker that is not serving waits five seconds before it campaigns.
 	electionTicks ticks = 80
-	// censusPause is the time between two attempts.
-	censusPause = 300 * time.Millisecond
+	// surveyPause is the pause between attempts.
+	surveyPause = 300 * time.Millisecond
 )
 
-// census is what the surviving brokers have reported.
-type census struct {
+// clusterSurvey holds the reports of all surviving brokers, from which a recovery is planned.
+type clusterSurvey struct {
 	lost    []int32
 	brokers map[int32]*inventory
 	// image is the metadata that the recovery starts from.
-	image *outline
-	// stuck are the groups that have to be forced, by id.
+	image *imageSummary
+	// stuck lists the Raft groups that must be forced, in order of ID.
 	stuck []*stuckGroup
 }
 
-// stuckGroup is what the survivors have of a group that cannot go on by itself.
+// stuckGroup describes the surviving members of a Raft group that cannot regain a quorum by itself.
 type stuckGroup struct {
 	*metadata.ReplicaGroup
-	// surveys were taken before any member was suspended.
-	surveys map[int32]*group.Survey
-	// compare fills in the rest. shortfalls[a][b] is what the member on broker a lacks of that on b.
-	holdings   map[int32]map[group.PartitionID]group.Holding
+	// summaries is keyed by node ID, and was collected before any member was suspended.
+	summaries map[int32]*group.Survey
+	// compare fills in the remaining fields. shortfalls[a][b] describes the records that broker b has
+	// and broker a lacks.
+	tails      map[int32]map[group.PartitionID]group.Holding
 	shortfalls map[int32]map[int32]group.Shortfall
 	names      map[group.PartitionID]partitionName
 }
 
-func (c *census) survivors() []int32 { return slices.Sorted(maps.Keys(c.brokers)) }
+func (c *clusterSurvey) survivors() []int32 { return slices.Sorted(maps.Keys(c.brokers)) }
 
-// askAll asks several brokers at once.
-func askAll[Q, A any](
+// callAll sends a request to several brokers in parallel. It fails if any call fails.
+func callAll[Q, A any](
 	ctx context.Context, b *Broker, v Verb[Q, A], nodes []int32, q *Q,
 ) (map[int32]A, error) {
 	calls := make([]*Call[A], len(nodes))
@@ -66,62 +67,66 @@ func askAll[Q, A any](
 	return responses, nil
 }
 
-// takeCensus finds the groups that are stuck without some brokers, and compares their members.
-// isPlanned says that a plan has already waited for the elections of the groups that it names.
-func (b *Broker) takeCensus(ctx context.Context, lost []int32, isPlanned bool) (*census, error) {
+// surveyCluster finds the Raft groups that are stuck without the lost brokers, and compares their
+// members. isPlanned means that PlanRecovery has already waited for their elections.
+func (b *Broker) surveyCluster(
+	ctx context.Context, lost []int32, isPlanned bool,
+) (*clusterSurvey, error) {
 	isAwaited := func(s *stuckGroup) bool {
 		v := b.View()
 		since, isImpaired := v.impaired[s.ID]
 		return mayElect(s) && (!isPlanned || !isImpaired || v.madeAt-since < electionTicks)
 	}
 	lost = slices.Compact(slices.Sorted(slices.Values(lost)))
-	// A broker that has just started has not heard the others yet.
-	if err := b.until(ctx, silenceTicks, func() bool { return false }); !errors.Is(err, errTimeUp) {
+	// Just after startup, this broker cannot know yet which brokers are alive.
+	if err := b.until(ctx, silenceTicks, func() bool { return false }); !errors.Is(err, errTimeout) {
 		return nil, err
 	}
 	for began := b.now(); ; {
-		c, err := b.tryCensus(ctx, lost)
+		c, err := b.trySurvey(ctx, lost)
 		waited := b.now() - began
-		mayPass := errors.Is(err, ErrRecoveryRefused) || errors.Is(err, ErrUnanswered)
+		isTransient := errors.Is(err, ErrRecoveryRefused) || errors.Is(err, ErrUnanswered)
 		switch {
-		case err != nil && (!mayPass || waited >= refusalTicks):
+		case err != nil && (!isTransient || waited >= refusalTicks):
 			return nil, err
 		case err == nil && (waited >= electionTicks || !slices.ContainsFunc(c.stuck, isAwaited)):
 			for _, s := range c.stuck {
-				if err == nil && s.holdings == nil {
+				if err == nil && s.tails == nil {
 					err = b.compare(ctx, s, c.survivors())
 				}
 			}
 			return c, err
 		}
-		if err := b.pause(ctx, censusPause); err != nil {
+		if err := b.pause(ctx, surveyPause); err != nil {
 			return nil, err
 		}
 	}
 }
 
-func (b *Broker) tryCensus(ctx context.Context, lost []int32) (*census, error) {
+func (b *Broker) trySurvey(ctx context.Context, lost []int32) (*clusterSurvey, error) {
 	nodes, err := b.reachableSurvivors(lost)
 	if err != nil {
 		return nil, err
 	}
-	c := &census{lost: lost}
-	if c.brokers, err = askAll(ctx, b, inventoryVerb, nodes, &struct{}{}); err != nil {
+	c := &clusterSurvey{lost: lost}
+	if c.brokers, err = callAll(ctx, b, inventoryMethod, nodes, &struct{}{}); err != nil {
 		return nil, err
 	}
 	for node, inv := range c.brokers {
 		if inv == nil || inv.Groups[metadata.MetadataGroup] == nil ||
-			slices.Contains(inv.Image.Groups, nil) || inv.HighestTerm > math.MaxInt32-2*termsApart {
-			return nil, fmt.Errorf("%w: broker %d sends an invalid inventory", ErrUnanswered, node)
+			slices.Contains(inv.Image.Groups, nil) || inv.HighestTerm > math.MaxInt32-2*termGap {
+			return nil, fmt.Errorf("%w: broker %d sent an invalid inventory", ErrUnanswered, node)
 		}
 	}
-	// The newest metadata says which brokers and groups there are, so its group comes first.
+	// Examine the metadata Raft group first, because its best replica defines the brokers and Raft
+	// groups.
 	own := &stuckGroup{
-		ReplicaGroup: &metadata.ReplicaGroup{}, surveys: c.surveysOf(metadata.MetadataGroup),
+		ReplicaGroup: &metadata.ReplicaGroup{}, summaries: c.summariesOf(metadata.MetadataGroup),
 	}
-	source := workingLeader(own.surveys)
+	source := workingLeader(own.summaries)
 	if source == NoNode || slices.ContainsFunc(nodes, func(node int32) bool {
-		return own.surveys[node].Condition >= group.Damaged // Only a forced state brings it back.
+		// A corrupt or stale metadata member cannot be rebuilt, so it must be forced.
+		return own.summaries[node].Condition >= group.Damaged
 	}) {
 		if err := b.compare(ctx, own, nodes); err != nil {
 			return nil, err
@@ -139,17 +144,18 @@ func (b *Broker) tryCensus(ctx context.Context, lost []int32) (*census, error) {
 	return c, nil
 }
 
-// reachableSurvivors returns this broker, and all that it can reach and that are not lost.
+// reachableSurvivors returns all reachable brokers, including this one. It fails if one of them is
+// listed as lost or does not support recovery.
 func (b *Broker) reachableSurvivors(lost []int32) ([]int32, error) {
 	b.mu.Lock()
-	all := maps.Clone(b.mu.news)
+	all := maps.Clone(b.mu.statuses)
 	b.mu.Unlock()
 	nodes := []int32{b.o.Node}
 	for _, known := range b.store.Image().Brokers() {
 		nodes = append(nodes, known.Node)
 	}
 	nodes = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(nodes, maps.Keys(all)))))
-	nodes = slices.DeleteFunc(nodes, func(node int32) bool { return b.wayTo(node) == NoNode })
+	nodes = slices.DeleteFunc(nodes, func(node int32) bool { return b.routeTo(node) == NoNode })
 	if mutant.On(mutant.RecoveryIgnoresReachable) {
 		nodes = slices.DeleteFunc(nodes, func(node int32) bool { return slices.Contains(lost, node) })
 	}
@@ -165,24 +171,24 @@ func (b *Broker) reachableSurvivors(lost []int32) ([]int32, error) {
 }
 
 func refuseReachable(lost, from int32) error {
-	return refusef("broker %d is named in --lost, but broker %d can still reach it; stop it for good,"+
-		" or do not name it", lost, from)
+	return refusef("broker %d is named in --lost, but broker %d can still reach it; stop it "+
+		"permanently, or do not name it", lost, from)
 }
 
-// compare finds out what each member of a group lacks of the others.
+// compare determines which records of the other members each member of s lacks.
 func (b *Broker) compare(ctx context.Context, s *stuckGroup, survivors []int32) error {
-	responses, err := askAll(ctx, b, holdingsVerb, survivors, &s.ID)
+	responses, err := callAll(ctx, b, tailsMethod, survivors, &s.ID)
 	if err != nil {
 		return err
 	}
-	s.holdings = map[int32]map[group.PartitionID]group.Holding{}
+	s.tails = map[int32]map[group.PartitionID]group.Holding{}
 	s.names = map[group.PartitionID]partitionName{}
 	for node, r := range responses {
-		if maps.Copy(s.names, r.Names); s.surveys[node] != nil {
-			s.holdings[node] = r.Holdings
+		if maps.Copy(s.names, r.Names); s.summaries[node] != nil {
+			s.tails[node] = r.Holdings
 		}
 	}
-	s.shortfalls, err = askAll(ctx, b, shortfallVerb, slices.Sorted(maps.Keys(s.surveys)),
-		&comparison{s.ID, s.holdings})
+	s.shortfalls, err = callAll(ctx, b, shortfallMethod, slices.Sorted(maps.Keys(s.summaries)),
+		&shortfallRequest{s.ID, s.tails})
 	return err
 }

@@ -17,38 +17,39 @@ import (
 // This file has the part that each surviving broker plays in a forced recovery.
 
 var (
-	inventoryVerb = Verb[struct{}, *inventory]{
+	inventoryMethod = Verb[struct{}, *inventory]{
 		Name: "recovery inventory", Errors: []WireError{
 			{Name: "refused", Err: ErrRecoveryRefused},
 		},
 	}
-	holdingsVerb  = Verb[metadata.ReplicaGroupID, holdings]{Name: "recovery holdings"}
-	shortfallVerb = Verb[comparison, map[int32]group.Shortfall]{Name: "recovery shortfall"}
-	suspendVerb   = Verb[suspension, struct{}]{Name: "recovery suspend"}
-	forceVerb     = Verb[decision, struct{}]{Name: "recovery force"}
+	tailsMethod     = Verb[metadata.ReplicaGroupID, tailsResponse]{Name: "recovery holdings"}
+	shortfallMethod = Verb[shortfallRequest, map[int32]group.Shortfall]{Name: "recovery shortfall"}
+	suspendMethod   = Verb[suspendRequest, struct{}]{Name: "recovery suspend"}
+	forceMethod     = Verb[decision, struct{}]{Name: "recovery force"}
 )
 
-// inventory is a survivor's first report.
+// inventory is a survivor's report of its metadata and its Raft members.
 type inventory struct {
 	Self  metadata.Member `json:"Self"`
 	Hears []int32         `json:"Hears"`
 	// HighestTerm includes the terms that other brokers have reported.
 	HighestTerm group.Term `json:"HighestTerm"`
 	// Image is the metadata with all changes in this broker's log, committed or not.
-	Image  outline                                   `json:"Image"`
+	Image  imageSummary                              `json:"Image"`
 	Groups map[metadata.ReplicaGroupID]*group.Survey `json:"Groups"`
 }
 
-// outline is the part of an image that a plan needs.
-type outline struct {
+// imageSummary is the part of an image that a recovery plan needs.
+type imageSummary struct {
 	Level        int                      `json:"Level"`
 	RecoveryLife metadata.Life            `json:"RecoveryLife"`
 	Brokers      []metadata.Member        `json:"Brokers"`
 	Groups       []*metadata.ReplicaGroup `json:"Groups"`
 }
 
-// holdings is what a survivor has of one group. It knows the names also if it is no member.
-type holdings struct {
+// tailsResponse describes a survivor's logs in one Raft group. Names is set even if the survivor is
+// not a member.
+type tailsResponse struct {
 	Holdings map[group.PartitionID]group.Holding `json:"Holdings"`
 	Names    map[group.PartitionID]partitionName `json:"Names"`
 }
@@ -58,46 +59,47 @@ type partitionName struct {
 	Index int32  `json:"Index"`
 }
 
-// comparison asks what a survivor lacks of the holdings of each broker.
-type comparison struct {
+// shortfallRequest asks a survivor which records of each other broker it lacks.
+type shortfallRequest struct {
 	Group    metadata.ReplicaGroupID                       `json:"Group"`
 	Holdings map[int32]map[group.PartitionID]group.Holding `json:"Holdings"`
 }
 
-// suspension asks a survivor to suspend its members of some groups for a recovery to a term.
-type suspension struct {
+// suspendRequest asks a survivor to suspend its members of Groups for a recovery in Term.
+type suspendRequest struct {
 	Term   int32                     `json:"Term"`
 	Groups []metadata.ReplicaGroupID `json:"Groups"`
 }
 
 // serveRecovery registers the RPCs of a forced recovery.
 func (b *Broker) serveRecovery() {
-	inventoryVerb.Serve(b, func(context.Context, *struct{}) (*inventory, error) {
+	inventoryMethod.Serve(b, func(context.Context, *struct{}) (*inventory, error) {
 		return b.inventory()
 	})
-	holdingsVerb.Serve(b, func(_ context.Context, id *metadata.ReplicaGroupID) (holdings, error) {
-		return b.holdings(*id), nil
+	tailsMethod.Serve(b, func(_ context.Context, id *metadata.ReplicaGroupID) (tailsResponse, error) {
+		return b.tails(*id), nil
 	})
-	shortfallVerb.Serve(b, func(_ context.Context, c *comparison) (map[int32]group.Shortfall, error) {
-		all := map[int32]group.Shortfall{}
-		return all, b.withGroup(c.Group, func(g *group.Group) error {
-			for node, other := range c.Holdings {
-				all[node] = g.Shortfall(other)
-			}
-			return nil
+	shortfallMethod.Serve(b,
+		func(_ context.Context, c *shortfallRequest) (map[int32]group.Shortfall, error) {
+			all := map[int32]group.Shortfall{}
+			return all, b.withGroup(c.Group, func(g *group.Group) error {
+				for node, other := range c.Holdings {
+					all[node] = g.Shortfall(other)
+				}
+				return nil
+			})
 		})
-	})
-	suspendVerb.Serve(b, func(ctx context.Context, s *suspension) (struct{}, error) {
+	suspendMethod.Serve(b, func(ctx context.Context, s *suspendRequest) (struct{}, error) {
 		return struct{}{}, b.writeToGroups(ctx, s.Term, s.Groups, func(g *group.Group) error {
 			return g.Suspend(group.Term(s.Term))
 		})
 	})
-	forceVerb.Serve(b, func(ctx context.Context, d *decision) (struct{}, error) {
+	forceMethod.Serve(b, func(ctx context.Context, d *decision) (struct{}, error) {
 		return struct{}{}, b.forceMetadata(ctx, d)
 	})
 }
 
-// withGroup calls fn as the owner of this broker's member of a group, if that is open.
+// withGroup calls fn with exclusive access to the local member of a Raft group, if it is open.
 func (b *Broker) withGroup(id metadata.ReplicaGroupID, fn func(g *group.Group) error) error {
 	r := b.runnerOf(id)
 	if r == nil || r.Group() == nil {
@@ -108,16 +110,17 @@ func (b *Broker) withGroup(id metadata.ReplicaGroupID, fn func(g *group.Group) e
 	return fn(r.Group())
 }
 
-// writeToGroups repeats a step of a recovery to a term, until it is durable in all of some groups.
+// writeToGroups retries a recovery step on each of the given Raft groups until its write is
+// durable.
 func (b *Broker) writeToGroups(
 	ctx context.Context, term int32, ids []metadata.ReplicaGroupID, step func(g *group.Group) error,
 ) (err error) {
-	// A recovery adds termsApart to the highest term of any survivor. A wrong message must not use up
-	// the leader epochs.
+	// A recovery adds termGap to the highest term of any survivor. An invalid request must not be able
+	// to exhaust the leader epochs.
 	if term < 2 || group.Term(term) > b.highestTerm()+recoveryJumpMax {
-		return fmt.Errorf("a recovery cannot go to term %d", term)
+		return fmt.Errorf("invalid recovery term %d", term)
 	}
-	waitErr := b.until(ctx, b.now()+ticksIn(callPatience), func() bool {
+	waitErr := b.until(ctx, b.now()+ticksIn(callTimeout), func() bool {
 		ids = slices.DeleteFunc(ids, func(id metadata.ReplicaGroupID) bool {
 			stepErr := b.withGroup(id, step)
 			if stepErr != nil && !errors.Is(stepErr, group.ErrBusy) {
@@ -134,9 +137,9 @@ func (b *Broker) writeToGroups(
 }
 
 // recoveryJumpMax is how far the term of a recovery may be above all terms that a broker knows.
-const recoveryJumpMax = 256 * termsApart
+const recoveryJumpMax = 256 * termGap
 
-// highestTerm returns the highest term in the heartbeats of any broker, also of a lost one.
+// highestTerm returns the highest term in the last heartbeat of any broker, including lost ones.
 func (b *Broker) highestTerm() (term group.Term) {
 	for _, s := range b.View().Brokers {
 		for _, m := range s.Members {
@@ -157,7 +160,7 @@ func (b *Broker) inventory() (*inventory, error) {
 		}
 	}
 	for id, m := range *b.members.Load() {
-		if m.Group() == nil { // The plan would take its replicas for lost.
+		if m.Group() == nil { // The plan would treat this member's replicas as lost.
 			return nil, refusef("broker %d cannot open replica group %d; see its log", b.o.Node, id)
 		}
 	}
@@ -168,11 +171,11 @@ func (b *Broker) inventory() (*inventory, error) {
 		inv.HighestTerm = max(inv.HighestTerm, inv.Groups[id].Term)
 	})
 	return inv, b.withGroup(metadata.MetadataGroup, func(g *group.Group) error {
-		image, err := b.store.Preview(g.Holdings()[commandsID].Newest[progress.Visible].End)
+		image, err := b.store.Preview(g.Holdings()[metadataLogID].Newest[progress.Visible].End)
 		if err != nil {
 			return err
 		}
-		inv.Image = outline{
+		inv.Image = imageSummary{
 			Level: image.Level(), RecoveryLife: image.RecoveryLife(), Groups: image.ReplicaGroups(),
 		}
 		for _, known := range image.Brokers() {
@@ -182,8 +185,8 @@ func (b *Broker) inventory() (*inventory, error) {
 	})
 }
 
-func (b *Broker) holdings(id metadata.ReplicaGroupID) holdings {
-	h := holdings{Names: map[group.PartitionID]partitionName{}}
+func (b *Broker) tails(id metadata.ReplicaGroupID) tailsResponse {
+	h := tailsResponse{Names: map[group.PartitionID]partitionName{}}
 	_ = b.withGroup(id, func(g *group.Group) error {
 		h.Holdings = g.Holdings()
 		return nil
@@ -198,9 +201,9 @@ func (b *Broker) holdings(id metadata.ReplicaGroupID) holdings {
 	return h
 }
 
-// forceMetadata forces this broker's member of the metadata's group. The new leader appends the
-// decision to its command log, so one write restarts the group and commits the decision. A follower
-// keeps the commands that it has applied.
+// forceMetadata forces the local member of the metadata Raft group. The new leader appends the
+// decision to its metadata log, so one write restarts the Raft group and commits the decision. A
+// follower keeps the commands that it has applied.
 func (b *Broker) forceMetadata(ctx context.Context, d *decision) error {
 	own := d.Groups[metadata.MetadataGroup]
 	if own == nil || own.Source.Node < 0 || own.Source.Life == 0 {
@@ -208,23 +211,23 @@ func (b *Broker) forceMetadata(ctx context.Context, d *decision) error {
 	}
 	f := group.Forcing{Term: group.Term(d.Term), Leader: memberID(own.Source)}
 	f.Amend = func(positions map[group.PartitionID]group.Position) error {
-		if b.commands.Status().Condition < group.Damaged {
+		if b.meta.Status().Condition < group.Damaged {
 			return errors.New("the replica of the metadata is not suspended")
 		}
 		if own.Source != b.member() {
-			positions[commandsID] = group.Position{Ends: b.commands.Proven()}
+			positions[metadataLogID] = group.Position{Ends: b.meta.Proven()}
 			return nil
 		}
-		err := b.appendDecision(d, positions[commandsID].Ends)
-		positions[commandsID] = b.commands.Position()
+		err := b.appendDecision(d, positions[metadataLogID].Ends)
+		positions[metadataLogID] = b.meta.Position()
 		return err
 	}
 	return b.writeToGroups(ctx, d.Term, []metadata.ReplicaGroupID{metadata.MetadataGroup},
 		func(g *group.Group) error { return g.Force(f) })
 }
 
-// appendDecision appends the proposal of a recovery after the commands that marks name. Until the
-// forced state is durable, no mark names the proposal, and the next attempt cuts it off.
+// appendDecision appends the recovery's proposal after the commands that Raft entries cover. The
+// proposal takes effect only when the forced snapshot is durable. Until then, a retry truncates it.
 func (b *Broker) appendDecision(d *decision, after group.Ends) error {
 	image, err := b.store.Preview(after[progress.Visible])
 	if err != nil {
@@ -237,15 +240,15 @@ func (b *Broker) appendDecision(d *decision, after group.Ends) error {
 	if err := validProposal(image, p); err != nil {
 		return err
 	}
-	if err := b.commands.Cut(after); err != nil {
+	if err := b.meta.Cut(after); err != nil {
 		return err
 	}
 	_, err = b.store.Append(p, batch.LeaderEpoch(d.Term))
 	return err
 }
 
-// finishRecovery forces this broker's members of the data groups that a committed recovery has
-// restarted. The reconciler calls it after it has followed an image, and again every second.
+// finishRecovery forces the local members of the data Raft groups that a committed recovery has
+// restarted. The reconciler calls it after each image, and again every second.
 func (b *Broker) finishRecovery(image *metadata.Image) {
 	for _, g := range image.ReplicaGroups() {
 		m := b.Member(g.ID)
@@ -265,8 +268,8 @@ func awaitsForce(g *metadata.ReplicaGroup, s group.Status) bool {
 	return g.IsForced && s.Term == group.Term(g.AdoptsAt-1)
 }
 
-// supersedes says whether a member may lose its place once another one is wanted: if the other is a
-// later life of the same broker, or if a recovery has removed it.
+// supersedes reports whether earlier may be removed in favor of later: either later is a newer
+// incarnation on the same broker, or a recovery has removed earlier.
 func (b *Broker) supersedes(later, earlier group.MemberID) bool {
-	return succeeds(later, earlier) || b.store.Image().IsRemoved(memberOf(earlier))
+	return replaces(later, earlier) || b.store.Image().IsRemoved(memberOf(earlier))
 }

@@ -14,43 +14,47 @@ import (
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
 
-// termsApart is by how many terms a group that begins with old logs, or in the place of a lost one,
-// is ahead. A client that is told a lower epoch than it knows keeps the old leader for ever.
-const termsApart = 1 << 16
+// termGap is the number of terms that a Raft group skips when it adopts existing logs or restarts
+// after a loss. Its leader epochs must exceed all earlier ones, because clients ignore a leader
+// with a lower epoch than they have seen.
+const termGap = 1 << 16
 
 func termAbove(term int32) int32 {
 	if mutant.On(mutant.EpochsGoBack) {
 		return term + 1
 	}
-	return term + termsApart
+	return term + termGap
 }
 
-// record is what the metadata is to say of this broker.
-func (b *Broker) record(life metadata.Life) metadata.Broker {
+// registration returns the metadata record that describes this broker.
+func (b *Broker) registration(incarnation metadata.Life) metadata.Broker {
 	return metadata.Broker{
-		Node: b.o.Node, Life: life, Token: b.token, PeerAddr: b.o.PeerAddr, ClientAddr: b.o.ClientAddr,
-		Rack: b.o.Rack, Weight: b.o.Weight,
+		Node: b.o.Node, Life: incarnation, Token: b.token, PeerAddr: b.o.PeerAddr,
+		ClientAddr: b.o.ClientAddr,
+		Rack:       b.o.Rack, Weight: b.o.Weight,
 	}
 }
 
-// NewClusterID returns one in Kafka's form.
+// NewClusterID returns a random cluster ID in Kafka's format.
 func NewClusterID() string {
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // It never fails.
 	return base64.RawURLEncoding.EncodeToString(id[:])
 }
 
-// IsFounding says that a crash has interrupted Found. The store is not a replicated one yet.
+// IsBootstrapping reports whether a crash has interrupted Bootstrap. The metadata store is then not
+// replicated yet.
 func (b *Broker) IsFounding(hasGroups bool) bool {
-	return b.identity().Life == founderLife && !hasGroups
+	return b.identity().Life == firstIncarnation && !hasGroups
 }
 
-// Found makes this broker the first of a cluster, with all that a single node has left in the
-// store. That node was closed cleanly. After a crash it is called again.
+// Bootstrap creates a cluster with this broker as its only member, and keeps any topics that a
+// single node has left in store. That node must have been shut down cleanly. After a crash,
+// Bootstrap is called again.
 func (b *Broker) Found(store *metadata.Store) error {
 	self := b.identity()
 	if self.ClusterID == "" {
-		self = identity{cmp.Or(store.Image().ClusterID(), NewClusterID()), b.o.Node, founderLife}
+		self = identity{cmp.Or(store.Image().ClusterID(), NewClusterID()), b.o.Node, firstIncarnation}
 		if err := self.write(b.disk); err != nil {
 			return err
 		}
@@ -63,19 +67,20 @@ func (b *Broker) Found(store *metadata.Store) error {
 			return err
 		}
 	}
-	return store.Found(planFound(store.Image(), b.record(founderLife)))
+	return store.Found(planBootstrap(store.Image(), b.registration(firstIncarnation)))
 }
 
-// planFound divides a single node's partitions into groups that have it as their only member.
-func planFound(image *metadata.Image, self metadata.Broker) metadata.Found {
-	first, brokers := []metadata.Member{self.Member()}, weighed([]*metadata.Broker{&self})
+// planBootstrap divides a single node's partitions among Raft groups that have self as their only
+// member.
+func planBootstrap(image *metadata.Image, self metadata.Broker) metadata.Found {
+	first, brokers := []metadata.Member{self.Member()}, placementBrokers([]*metadata.Broker{&self})
 	f := metadata.Found{
 		Level: metadata.FeatureLevel, Broker: self,
 		GroupsOf: map[metadata.TopicID][]metadata.ReplicaGroupID{},
 	}
 	adoptsAt, pool := image.Starts(), []placement.Group(nil)
 	if image.Partitions() > 0 {
-		pool = placement.MoreGroups(nil, defaultCopies, brokers, 1)
+		pool = placement.MoreGroups(nil, defaultReplicas, brokers, 1)
 	}
 	for _, t := range image.Topics() {
 		f.GroupsOf[t.ID] = spread(t.ID, nil, len(t.Partitions), pool, brokers)
@@ -88,123 +93,128 @@ func planFound(image *metadata.Image, self metadata.Broker) metadata.Found {
 	for id := range metadata.ReplicaGroupID(len(pool) + 1) {
 		g := metadata.ReplicaGroup{ID: id, Members: first, First: first, AdoptsAt: adoptsAt}
 		if id != metadata.MetadataGroup {
-			g.Copies = defaultCopies
+			g.Copies = defaultReplicas
 		}
 		f.Groups = append(f.Groups, g)
 	}
 	return f
 }
 
-// judgeNewcomer says whether a broker with an empty disk was admitted, and begins that if it may
-// be.
-func (b *Broker) judgeNewcomer(k *knock, s *standing) {
-	image, newcomer := b.store.Image(), &k.Broker
-	known, taken := image.Broker(newcomer.Node), b.addressTaken(image, newcomer)
-	b.noteKnock(newcomer)
+// handleRegistration fills in the response to a broker with an empty disk that asks to be
+// registered. If the broker is acceptable, registration starts in the background, and a later
+// request gets the new disk incarnation.
+func (b *Broker) handleRegistration(k *joinRequest, s *joinResponse) {
+	image, joiner := b.store.Image(), &k.Broker
+	known, taken := image.Broker(joiner.Node), b.addressTaken(image, joiner)
+	b.recordJoinAttempt(joiner)
 	switch {
 	case isTooOld(image, k, s):
-	case known != nil && known.Token == newcomer.Token:
+	case known != nil && known.Token == joiner.Token:
 		s.Life = known.Life
-	case known != nil && b.hears(known.Node):
-		s.Refusal = fmt.Sprintf("broker %d runs already, at %s; give this one another --node-id",
+	case known != nil && b.isAlive(known.Node):
+		s.Refusal = fmt.Sprintf(
+			"broker %d is already running at %s; give this broker a different --node-id",
 			known.Node, known.PeerAddr)
-	case known == nil && k.OnlyReplaces && !b.Serves(): // Its metadata may be old, or still empty.
+	case known == nil && k.OnlyReplaces && !b.Serves(): // The local metadata may be stale or empty.
 	case known == nil && k.OnlyReplaces:
 		s.Refusal = fmt.Sprintf("cluster %s sends heartbeats to %s and has no broker %d; give --join to"+
 			" join it, the --node-id of the broker that this one replaces, or another --peer-addr",
-			image.ClusterID(), newcomer.PeerAddr, newcomer.Node)
+			image.ClusterID(), joiner.PeerAddr, joiner.Node)
 	case taken != "":
 		s.Refusal = taken
 	case known == nil && len(image.Brokers()) >= BrokersMax:
-		s.Refusal, s.IsFinal = fmt.Sprintf("the cluster has %d brokers, which is the most",
+		s.Refusal, s.IsFinal = fmt.Sprintf("the cluster already has the maximum of %d brokers",
 			BrokersMax), true
-	case known != nil && b.now() < silenceTicks: // It could not have heard that one yet.
-	case known != nil && !k.AcceptsLoss && isNeeded(image, b.View(), known.Node, s):
-	case b.isAdmitting.CompareAndSwap(false, true):
+	case known != nil && b.now() < silenceTicks: // Too soon after startup to know that it is down.
+	case known != nil && !k.AcceptsLoss && isDiskNeeded(image, b.View(), known.Node, s):
+	case b.isRegistering.CompareAndSwap(false, true):
 		b.spawn(func() {
-			defer b.isAdmitting.Store(false)
-			b.admit(*newcomer, known)
+			defer b.isRegistering.Store(false)
+			b.register(*joiner, known)
 		})
 	}
 }
 
-// isTooOld says whether a newcomer would stop at the metadata, and then tells why. It would stay a
-// member of its groups.
-func isTooOld(image *metadata.Image, k *knock, s *standing) bool {
+// isTooOld reports whether a joining broker lacks the cluster's feature level, and if so puts the
+// rejection in s. Such a broker would fail on the metadata but remain a member of its Raft groups.
+func isTooOld(image *metadata.Image, k *joinRequest, s *joinResponse) bool {
 	if level := max(k.Level, 1); level < image.Level() {
-		s.Refusal = fmt.Sprintf("the cluster has feature level %d, and this chronos knows %d; upgrade it",
+		s.Refusal = fmt.Sprintf(
+			"the cluster has feature level %d, but this version of chronos supports only %d; upgrade it",
 			image.Level(), level)
 		s.IsFinal = true
 	}
 	return s.IsFinal
 }
 
-// isNeeded says whether a group could not go on without the disk that a broker has had, and then
-// tells why. That disk may only not be mounted, and would be refused for ever.
-func isNeeded(image *metadata.Image, v *View, node int32, s *standing) bool {
+// isDiskNeeded reports whether some Raft group depends on the registered disk of a broker, and if
+// so puts the reason in s. That disk may merely be unmounted, and replacing it would ban it
+// permanently.
+func isDiskNeeded(image *metadata.Image, v *View, node int32, s *joinResponse) bool {
 	const instead = "; start it with its old data directory, or, if that is lost, with --accept-loss"
 	for _, g := range image.ReplicaGroups() {
 		switch _, isMember := g.MemberOn(node); {
 		case !isMember || mutant.On(mutant.ReplacedAlone):
 		case len(g.Members) == 1 && g.Partitions > 0:
-			s.Refusal = fmt.Sprintf("broker %d has the only copy of %d partitions%s", node, g.Partitions,
+			s.Refusal = fmt.Sprintf("broker %d has the only replica of %d partitions%s", node, g.Partitions,
 				instead)
 			s.IsFinal = true
 			return true
-		case len(g.Members) > 1 && !v.goesOnWithout(g, node):
-			s.Delay = fmt.Sprintf("without its old disk, most members of group %d are not in sync. If"+
-				" they do not come%s", g.ID, instead)
+		case len(g.Members) > 1 && !v.hasQuorumWithout(g, node):
+			s.Delay = fmt.Sprintf("without its old disk, replica group %d has no quorum of in-sync "+
+				"replicas. If they do not return%s", g.ID, instead)
 		}
 	}
 	return s.Delay != ""
 }
 
-// goesOnWithout says that most voters of a group are in sync with a leader, a broker's not
-// counted. Those who are only wanted do not count: they may be waiting for that broker.
-func (v *View) goesOnWithout(g *metadata.ReplicaGroup, node int32) bool {
+// hasQuorumWithout reports whether a majority of g's voters is in sync with a leader, not counting
+// node. Desired members that are not voters yet do not count, because they may be waiting for node.
+func (v *View) hasQuorumWithout(g *metadata.ReplicaGroup, node int32) bool {
 	l := v.Leadership(g.ID)
 	others := slices.DeleteFunc(slices.Clone(l.InSync), func(one int32) bool { return one == node })
-	return l.IsConfirmed && 2*len(others) > len(v.said(l.Node, g.ID).Voters)
+	return l.IsConfirmed && 2*len(others) > len(v.memberState(l.Node, g.ID).Voters)
 }
 
-// admit makes a broker one of the cluster, in the place of one that was known and is silent.
-func (b *Broker) admit(newcomer metadata.Broker, known *metadata.Broker) {
+// register adds a broker to the metadata. known is the registration that it replaces, or nil.
+func (b *Broker) register(joiner metadata.Broker, known *metadata.Broker) {
 	var lost []metadata.ReplicaGroupID
 	isPlanned := false
-	_, err := b.Change(b.life, func(image *metadata.Image) (commands []metadata.Command, _ error) {
-		now := image.Broker(newcomer.Node)
+	_, err := b.Change(b.ctx, func(image *metadata.Image) (commands []metadata.Command, _ error) {
+		now := image.Broker(joiner.Node)
 		isPlanned = now == nil || known != nil && now.Life == known.Life
-		if isPlanned = isPlanned && b.addressTaken(image, &newcomer) == ""; isPlanned {
-			commands, lost = planAdmission(image, newcomer)
+		if isPlanned = isPlanned && b.addressTaken(image, &joiner) == ""; isPlanned {
+			commands, lost = planRegistration(image, joiner)
 		}
 		return commands, nil
 	})
 	fields := []zap.Field{
-		zap.Int32("broker", newcomer.Node),
-		zap.String("peer_addr", newcomer.PeerAddr),
+		zap.Int32("broker", joiner.Node),
+		zap.String("peer_addr", joiner.PeerAddr),
 	}
 	switch {
-	case err != nil || !isPlanned: // It knocks again.
+	case err != nil || !isPlanned: // The broker retries its join request.
 	case len(lost) > 0:
-		b.o.Logger.Error("a broker has come back with an empty disk, and had the only copy of these"+
-			" groups: their partitions begin anew, empty", append(fields, zap.Any("groups", lost))...)
+		b.o.Logger.Error("a broker rejoined with an empty disk and had the only replica of these "+
+			"replica groups; their partitions restart empty", append(fields, zap.Any("groups", lost))...)
 	default:
-		b.o.Logger.Info("a broker is admitted", append(fields, zap.Bool("replaces", known != nil))...)
+		b.o.Logger.Info("registered a broker", append(fields, zap.Bool("replaces", known != nil))...)
 	}
 }
 
-// planAdmission gives a broker a new life, which takes the place of its old one in all groups; and
-// gives it to groups that want more members. lost are those that had no other.
-func planAdmission(
-	image *metadata.Image, newcomer metadata.Broker,
+// planRegistration gives a broker a new disk incarnation, which replaces its old one in all Raft
+// groups, and adds it to Raft groups that need more members. lost lists the Raft groups whose only
+// replica was on the old disk.
+func planRegistration(
+	image *metadata.Image, joiner metadata.Broker,
 ) (commands []metadata.Command, lost []metadata.ReplicaGroupID) {
-	newcomer.Life = image.NextLife()
-	commands = []metadata.Command{{SetBroker: &metadata.SetBroker{Broker: newcomer}}}
+	joiner.Life = image.NextLife()
+	commands = []metadata.Command{{SetBroker: &metadata.SetBroker{Broker: joiner}}}
 	image, _, _ = metadata.Apply(image, commands[0])
-	brokers, set := weighed(image.Brokers()), &metadata.SetReplicaGroups{}
+	brokers, set := placementBrokers(image.Brokers()), &metadata.SetReplicaGroups{}
 	pools := map[int][]placement.Group{}
 	for _, old := range image.ReplicaGroups() {
-		g := withMember(old, newcomer.Member())
+		g := withMember(old, joiner.Member())
 		if len(g.Members) == 1 && g.Members[0] != old.Members[0] {
 			g.First, g.AdoptsAt = g.Members, termAbove(g.AdoptsAt)
 			lost = append(lost, g.ID)
@@ -229,10 +239,10 @@ func planAdmission(
 	return append(commands, metadata.Command{SetReplicaGroups: set}), lost
 }
 
-// metadataVotersMax bounds the voters of the metadata, which are 1, 3 or 5.
+// metadataVotersMax limits the metadata Raft group, which has 1, 3 or 5 voters.
 const metadataVotersMax = 5
 
-// withMember returns a group in which a member stands for any other of the same broker.
+// withMember returns a copy of old in which m replaces the member on the same broker.
 func withMember(old *metadata.ReplicaGroup, m metadata.Member) metadata.ReplicaGroup {
 	g := *old
 	g.Members = slices.Clone(old.Members)

@@ -16,22 +16,23 @@ import (
 )
 
 type (
-	// look is a names.Look from one group to another, which must know of as many partitions.
-	look struct {
+	// lookupRequest asks another Raft group for records with certain schedule or message IDs, which
+	// are unique across a topic. Both sides must agree on the topic's partition count.
+	lookupRequest struct {
 		Topic      metadata.TopicID        `json:"Topic"`
 		Partitions int                     `json:"Partitions"`
 		From       metadata.ReplicaGroupID `json:"From"`
 		To         metadata.ReplicaGroupID `json:"To"`
 		Look       *names.Look             `json:"Look"`
 	}
-	// order has commands for a partition.
-	order struct {
+	// applyRequest propagates cancellations and replacements to a partition.
+	applyRequest struct {
 		Topic     metadata.TopicID  `json:"Topic"`
 		Partition int32             `json:"Partition"`
 		Commands  []staging.Command `json:"Commands"`
 	}
-	// release names what a transaction has staged in a partition.
-	release struct {
+	// releaseRequest identifies scheduled records that a transaction has staged in a partition.
+	releaseRequest struct {
 		Topic    metadata.TopicID  `json:"Topic"`
 		Producer batch.ProducerID  `json:"Producer"`
 		At       staging.Elsewhere `json:"At"`
@@ -39,34 +40,35 @@ type (
 )
 
 var (
-	lookVerb = Verb[look, *names.Found]{
+	lookupMethod = Verb[lookupRequest, *names.Found]{
 		Name: "look for names", Errors: []WireError{
 			{Name: "a batch of another partition is about to take the same name", Err: names.ErrBusy},
 			{Name: "a message id is in an open transaction", Err: partition.ErrMessageIDClaimed},
 		},
-		CheckAnswer: validFound,
+		CheckAnswer: validLookupResult,
 	}
-	obeyVerb    = Verb[order, struct{}]{Name: "end names", CheckQuestion: validOrder}
-	releaseVerb = Verb[release, struct{}]{Name: "release", CheckQuestion: validRelease}
+	applyMethod   = Verb[applyRequest, struct{}]{Name: "end names", CheckQuestion: validApply}
+	releaseMethod = Verb[releaseRequest, struct{}]{Name: "release", CheckQuestion: validRelease}
 )
 
-// serveNames answers the partitions of other groups.
-func (b *Broker) serveNames() {
-	lookVerb.Serve(b, func(ctx context.Context, q *look) (*names.Found, error) {
+// serveRemote registers the RPCs that partitions in other Raft groups call.
+func (b *Broker) serveRemote() {
+	lookupMethod.Serve(b, func(ctx context.Context, q *lookupRequest) (*names.Found, error) {
 		siblings, known := b.host.Siblings(q.Topic, q.To)
 		if siblings == nil || known != q.Partitions || q.Look == nil {
-			return nil, fmt.Errorf("it knows %d partitions of the topic, not %d", known, q.Partitions)
+			return nil, fmt.Errorf("this broker knows %d partitions of the topic, but the caller knows %d",
+				known, q.Partitions)
 		}
 		return siblings.Answer(ctx, q.Look, q.From < q.To)
 	})
-	obeyVerb.Serve(b, func(ctx context.Context, q *order) (struct{}, error) {
+	applyMethod.Serve(b, func(ctx context.Context, q *applyRequest) (struct{}, error) {
 		p, err := b.Leading(q.Topic, q.Partition)
 		if err == nil {
 			err = p.Obey(ctx, q.Commands)
 		}
 		return struct{}{}, err
 	})
-	releaseVerb.Serve(b, func(ctx context.Context, q *release) (struct{}, error) {
+	releaseMethod.Serve(b, func(ctx context.Context, q *releaseRequest) (struct{}, error) {
 		p, err := b.Leading(q.Topic, q.At.Partition)
 		if err == nil {
 			err = p.ReleaseBefore(ctx, q.Producer, q.At)
@@ -75,16 +77,17 @@ func (b *Broker) serveNames() {
 	})
 }
 
-// Leading finds a partition that this broker leads.
+// LeaderPartition returns a partition that this broker leads, or an error.
 func (b *Broker) Leading(id metadata.TopicID, index int32) (*partition.Partition, error) {
 	p, err := b.host.Partition(id, index)
 	if err == nil && !p.Leads() {
-		return nil, fmt.Errorf("%w: %s; ask for its leader", partition.ErrNotLeader, p.Name())
+		return nil, fmt.Errorf("%w: %s; refresh the metadata to find its leader", partition.ErrNotLeader,
+			p.Name())
 	}
 	return p, err
 }
 
-// LeaderOf returns who leads a partition; NoNode also for one that there is not.
+// LeaderOf returns the leader of a partition. The node is NoNode if the partition does not exist.
 func (v *View) LeaderOf(t *metadata.Topic, index int32) Leadership {
 	if t == nil || index < 0 || int(index) >= len(t.Partitions) {
 		return Leadership{Node: NoNode}
@@ -92,35 +95,35 @@ func (v *View) LeaderOf(t *metadata.Topic, index int32) Leadership {
 	return v.Leadership(t.Partitions[index].Group)
 }
 
-// abroad is the partitions of a topic that are in other groups than one.
-type abroad struct {
+// remote reaches, by RPC, the partitions of a topic that are outside the local Raft group.
+type remote struct {
 	b      *Broker
 	topic  *metadata.Topic
-	home   metadata.ReplicaGroupID
+	local  metadata.ReplicaGroupID
 	others []metadata.ReplicaGroupID
 }
 
-// Abroad returns those.
-func (b *Broker) Abroad(t *metadata.Topic, home metadata.ReplicaGroupID) partition.Abroad {
+// Remote returns access to the partitions of t that are outside the given Raft group.
+func (b *Broker) Abroad(t *metadata.Topic, local metadata.ReplicaGroupID) partition.Abroad {
 	others := map[metadata.ReplicaGroupID]bool{}
 	for i := range t.Partitions {
 		others[t.Partitions[i].Group] = true
 	}
-	delete(others, home)
-	return &abroad{b, t, home, slices.Sorted(maps.Keys(others))}
+	delete(others, local)
+	return &remote{b, t, local, slices.Sorted(maps.Keys(others))}
 }
 
-// Has implements partition.Abroad.
-func (a *abroad) Has(index int32) bool {
-	return uint(index) >= uint(len(a.topic.Partitions)) || a.topic.Partitions[index].Group != a.home
+// Has implements partition.RemotePartitions.
+func (a *remote) Has(index int32) bool {
+	return uint(index) >= uint(len(a.topic.Partitions)) || a.topic.Partitions[index].Group != a.local
 }
 
-// Look implements partition.Abroad.
-func (a *abroad) Look(ctx context.Context, l *names.Look) (all []*names.Found, err error) {
+// Lookup implements partition.RemotePartitions.
+func (a *remote) Look(ctx context.Context, l *names.Look) (all []*names.Found, err error) {
 	v, calls := a.b.View(), make([]*Call[*names.Found], len(a.others))
 	for i, id := range a.others {
-		calls[i] = lookVerb.Begin(a.b, v.Leadership(id).Node,
-			&look{a.topic.ID, len(a.topic.Partitions), a.home, id, l})
+		calls[i] = lookupMethod.Begin(a.b, v.Leadership(id).Node,
+			&lookupRequest{a.topic.ID, len(a.topic.Partitions), a.local, id, l})
 	}
 	for _, c := range calls {
 		found, err := c.Wait(ctx)
@@ -132,24 +135,25 @@ func (a *abroad) Look(ctx context.Context, l *names.Look) (all []*names.Found, e
 	return all, nil
 }
 
-// Obey implements partition.Abroad.
-func (a *abroad) Obey(ctx context.Context, commands map[int32][]staging.Command) (err error) {
+// ApplyRemote implements partition.RemotePartitions.
+func (a *remote) Obey(ctx context.Context, commands map[int32][]staging.Command) (err error) {
 	v := a.b.View()
 	var calls []*Call[struct{}]
 	for _, index := range slices.Sorted(maps.Keys(commands)) {
 		calls = append(calls,
-			obeyVerb.Begin(a.b, v.LeaderOf(a.topic, index).Node, &order{a.topic.ID, index, commands[index]}))
+			applyMethod.Begin(a.b, v.LeaderOf(a.topic, index).Node,
+				&applyRequest{a.topic.ID, index, commands[index]}))
 	}
 	for _, c := range calls {
-		_, one := c.Wait(ctx)
-		err = errors.Join(err, one)
+		_, callErr := c.Wait(ctx)
+		err = errors.Join(err, callErr)
 	}
 	return err
 }
 
-// Release implements partition.Abroad.
-func (a *abroad) Release(producer batch.ProducerID, at staging.Elsewhere) error {
+// Release implements partition.RemotePartitions.
+func (a *remote) Release(producer batch.ProducerID, at staging.Elsewhere) error {
 	leader := a.b.View().LeaderOf(a.topic, at.Partition).Node
-	_, err := releaseVerb.Ask(a.b.life, a.b, leader, &release{a.topic.ID, producer, at})
+	_, err := releaseMethod.Ask(a.b.ctx, a.b, leader, &releaseRequest{a.topic.ID, producer, at})
 	return err
 }

@@ -19,58 +19,59 @@ import (
 	"github.com/chronosdb/chronosdb/replication/scrub"
 )
 
-// A broker repairs the corrupt batches of its replicas with those of the other replicas.
-// ../scrub/DESIGN.md has the rules.
+// A broker repairs corrupt batches in place with copies from other replicas. If that fails, the
+// whole member is rebuilt. ../scrub/DESIGN.md has the rules.
 
 const (
-	// checkBytes is how much of a log is checked while its segments are held.
+	// checkBytes is how much of a log one Scrub call verifies while it holds the segments.
 	checkBytes = 4 << 20
-	// repairPauseMax bounds the pause between two attempts, which doubles from a second on.
+	// repairPauseMax caps the exponential backoff between attempts, which starts at one second.
 	repairPauseMax = 8 * time.Second
-	// unexplainedPause is how long a member stays damaged if its logs turn out to be intact and no
-	// rebuild is possible. After a reopening that has not helped it is reopenedPause.
+	// unexplainedPause is how long a member stays corrupt if its logs turn out to be intact and no
+	// rebuild is possible. reopenedPause applies instead if reopening has not helped before.
 	unexplainedPause, reopenedPause = 30 * time.Second, 10 * time.Minute
-	// neededPause replaces unexplainedPause while the group takes no writes.
+	// neededPause replaces unexplainedPause while the Raft group accepts no writes.
 	neededPause = 5 * time.Second
 )
 
 // repairs is the state of a broker's repairs.
 type repairs struct {
 	loop
-	work map[*runner]*repairWork // belongs to the loop
+	work map[*runner]*repairWork // owned by the repair loop
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		// asked has the members that another broker wants verified, and intactUntil how long the last
-		// verification of a member counts. Both have an entry for each group at most.
-		asked       map[metadata.ReplicaGroupID]bool
+		// requested holds the Raft groups that another broker wants verified here. intactUntil holds the
+		// expiry of each one's last verification.
+		requested   map[metadata.ReplicaGroupID]bool
 		intactUntil map[metadata.ReplicaGroupID]ticks
 		count       int64
 	}
 }
 
-// repairWork is what is under way for one member.
+// repairWork is the progress of the repair of one member.
 type repairWork struct {
-	// suspects are to be checked, and repaired if need be.
+	// suspects are the ranges that remain to be checked and, if necessary, repaired.
 	suspects []suspect
-	// isWhole says that all bytes outside of the suspects were checked. damagedAt is when the member
-	// was found to be out of service, or 0.
-	isWhole     bool
-	damagedAt   ticks
+	// isFullScan is set if all data outside the suspects has been verified. corruptAt is when the
+	// member was found to be out of service, or 0.
+	isFullScan  bool
+	corruptAt   ticks
 	hasRepaired bool
 
 	retryAt, pause ticks
 	source         sourceCheck
 }
 
-// suspect is a range of offsets of one log, or one of its files.
+// suspect is an offset range or a file of one log that may be corrupt.
 type suspect struct {
 	log       replicaLog
 	from, end log.Offset
-	// file, if not empty, is no segment and has a bad sector. Only a rebuild replaces it.
+	// file, if not empty, is a file other than a segment that has a bad sector. Only a rebuild
+	// replaces it.
 	file string
-	// err says why the range could not be repaired. It is nil before the first attempt, and after an
-	// error that passes.
+	// err is the corruption that could not be repaired. It is nil before the first attempt and after a
+	// transient error.
 	err error
 }
 
@@ -81,11 +82,11 @@ func (b *Broker) Repairs() int64 {
 	return b.repairs.mu.count
 }
 
-// repair makes one attempt for each member that needs one.
+// repair makes one repair attempt for each member that needs it.
 func (b *Broker) repair() {
 	report, open := b.disk.Scrub.Report(), map[*runner]bool{}
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
-		if open[r] = true; !r.healing.reopens.Load() && r.Status().Condition <= group.Damaged {
+		if open[r] = true; !r.repair.reopens.Load() && r.Status().Condition <= group.Damaged {
 			b.repairMember(id, r, &report)
 		}
 	})
@@ -103,22 +104,22 @@ func (b *Broker) repairMember(id metadata.ReplicaGroupID, r *runner, report *scr
 	b.findSuspects(id, r, w, report)
 	var left []suspect
 	for _, s := range w.suspects {
-		rest := b.mend(id, r, w, s)
-		// A log that was closed for another reason is not known to be intact, and stays a suspect.
-		if s.log.id != ownLogID && r.host.IsDeleted(s.log.id.Partition) {
-			w.hasRepaired = w.hasRepaired || s.err != nil // The corruption has gone with the topic.
+		rest := b.repairRange(id, r, w, s)
+		// Only deletion clears a suspect. A log that was closed for another reason may still be corrupt.
+		if s.log.id != raftLogID && r.host.IsDeleted(s.log.id.Partition) {
+			w.hasRepaired = w.hasRepaired || s.err != nil // The corrupt data was deleted.
 			continue
 		}
 		left = append(left, rest...)
 	}
-	if w.suspects = left; b.life.Err() != nil {
+	if w.suspects = left; b.ctx.Err() != nil {
 		return
 	}
-	if len(left) == 0 && w.isWhole {
-		b.noteIntact(id)
+	if len(left) == 0 && w.isFullScan {
+		b.recordIntact(id)
 	}
-	if len(left) == 0 && (w.damagedAt == 0 || b.mayReopen(id, r, w) && b.askToReopen(id, r)) {
-		r.healing.isBeyondRepair.Store(false)
+	if len(left) == 0 && (w.corruptAt == 0 || b.mayReopen(id, r, w) && b.requestReopen(id, r)) {
+		r.repair.isBeyondRepair.Store(false)
 		delete(b.repairs.work, r)
 		return
 	}
@@ -127,18 +128,18 @@ func (b *Broker) repairMember(id metadata.ReplicaGroupID, r *runner, report *scr
 	b.fallBack(id, r, w)
 }
 
-// findSuspects adds all logs if the member is out of service or is to be verified, and else what
-// the scrub has found and what cannot be read.
+// findSuspects adds all logs to w.suspects if the member is out of service or a peer has requested
+// verification. It also adds the corrupt and unreadable ranges that the scrubber has found.
 func (b *Broker) findSuspects(
 	id metadata.ReplicaGroupID, r *runner, w *repairWork, report *scrub.Report,
 ) {
 	m := b.Member(id)
 	isOut := r.Status().Condition == group.Damaged || m != nil && m.hasUnreadable()
-	if isOut && w.damagedAt == 0 {
-		w.damagedAt, w.isWhole = b.now()+1, false // What was intact before may not be now.
+	if isOut && w.corruptAt == 0 {
+		w.corruptAt, w.isFullScan = b.now()+1, false // Earlier checks are no longer valid.
 	}
-	if !w.isWhole && (isOut || b.isAskedToVerify(id)) {
-		w.isWhole, w.suspects = true, nil
+	if !w.isFullScan && (isOut || b.isVerifyRequested(id)) {
+		w.isFullScan, w.suspects = true, nil
 		for _, l := range b.logsOf(id) {
 			w.suspects = append(w.suspects, suspect{log: l, end: l.end()})
 		}
@@ -171,9 +172,9 @@ func (b *Broker) findSuspects(
 	}
 }
 
-// mend checks a range and repairs what is corrupt in it. It returns the parts that are left, one
-// for each segment at most.
-func (b *Broker) mend(
+// repairRange verifies a range and repairs its corrupt batches. It returns the parts that remain
+// suspect, at most one per segment.
+func (b *Broker) repairRange(
 	id metadata.ReplicaGroupID, r *runner, w *repairWork, s suspect,
 ) (left []suspect) {
 	if slices.ContainsFunc(b.failuresIn(s.log), func(f scrub.ReadFailure) bool {
@@ -181,7 +182,7 @@ func (b *Broker) mend(
 	}) {
 		return []suspect{s}
 	}
-	for s.from < s.end && b.life.Err() == nil {
+	for s.from < s.end && b.ctx.Err() == nil {
 		done, err := s.log.Scrub(s.from, checkBytes)
 		if errors.Is(err, io.EOF) {
 			break
@@ -204,7 +205,7 @@ func (b *Broker) mend(
 	return left
 }
 
-// failuresIn returns the reads that fail in the folder of a log.
+// failuresIn returns the current read failures in a log's directory.
 func (b *Broker) failuresIn(l replicaLog) []scrub.ReadFailure {
 	return slices.DeleteFunc(b.disk.Scrub.Report().Unreadable, func(f scrub.ReadFailure) bool {
 		_, ok := l.Holds(f.Path)
@@ -212,14 +213,15 @@ func (b *Broker) failuresIn(l replicaLog) []scrub.ReadFailure {
 	})
 }
 
-// patch repairs the batches at which a suspect begins. cause is what is wrong with them.
+// patch repairs the batches at the start of s. It returns cause, the original error, if they are
+// not repaired yet.
 func (b *Broker) patch(id metadata.ReplicaGroupID, r *runner, s suspect, cause error) error {
 	err, peers := errNoPeers, b.peersIn(id)
-	if s.log.id == ownLogID { // No other member has its records, but this one has them in memory.
+	if s.log.id == raftLogID { // Peers have different Raft logs, so rewrite this one from memory.
 		r.Group().RewriteOwnLog()
 		return cause
 	}
-	// Each peer is the first to be asked once: its batches may be the only ones that fit.
+	// Try each peer as the first source, because its batches may be the only ones that fit.
 	for i := range peers {
 		order, written := slices.Concat(peers[i:], peers[:i]), 0
 		written, err = s.log.Patch(s.from, func(from log.Offset) []byte {
@@ -241,8 +243,8 @@ func (b *Broker) patch(id metadata.ReplicaGroupID, r *runner, s suspect, cause e
 		}
 	}
 	if s.err == nil {
-		b.o.Logger.Error("corrupt or unreadable batches cannot be repaired now; this is tried again, and"+
-			" the replica is rebuilt when that is safe", zap.Uint32("group", uint32(id)),
+		b.o.Logger.Error("corrupt or unreadable batches cannot be repaired now; the repair will be "+
+			"retried, and the replica is rebuilt when that is safe", zap.Uint32("group", uint32(id)),
 			zap.NamedError("cause", cause), zap.Error(err))
 	}
 	return cause
@@ -250,28 +252,29 @@ func (b *Broker) patch(id metadata.ReplicaGroupID, r *runner, s suspect, cause e
 
 var (
 	errNoPeers     = errors.New("no broker with another replica can be reached")
-	errIntactAgain = errors.New("a second read has returned other bytes")
+	errIntactAgain = errors.New("a second read returned different data")
 )
 
-// mayReopen decides about a member that is out of service, and whose logs are intact now. If
-// nothing explains the corruption that it has met, a rebuild is the safer remedy and comes first.
+// mayReopen reports whether an out-of-service member whose logs are now intact may be reopened. If
+// the corruption is unexplained, reopening is delayed so that a rebuild, the safer remedy, can
+// happen first.
 func (b *Broker) mayReopen(id metadata.ReplicaGroupID, r *runner, w *repairWork) bool {
 	if slices.ContainsFunc(b.logsOf(id), func(l replicaLog) bool { return len(b.failuresIn(l)) > 0 }) {
 		return false
 	}
 	m, pause := b.Member(id), unexplainedPause
-	if r.healing.isVerified.Load() {
+	if r.repair.isVerified.Load() {
 		pause = reopenedPause
 	} else if b.View().isImpairedForLong(id) {
 		pause = neededPause
 	}
-	return w.hasRepaired || m != nil && m.hasUnreadable() || b.now() >= w.damagedAt+ticksIn(pause) ||
-		r.healing.wasDamagedAtOpen.Load() && !r.healing.isVerified.Load()
+	return w.hasRepaired || m != nil && m.hasUnreadable() || b.now() >= w.corruptAt+ticksIn(pause) ||
+		r.repair.wasCorruptAtOpen.Load() && !r.repair.isVerified.Load()
 }
 
-// askToReopen has tend close a member and open it again. The commit journal is replayed only when
-// the process starts, so the segments must have everything before.
-func (b *Broker) askToReopen(id metadata.ReplicaGroupID, r *runner) bool {
+// requestReopen syncs a member's logs and asks the reconciler to reopen it. The segments must hold
+// all data first, because the commit journal is replayed only at process startup.
+func (b *Broker) requestReopen(id metadata.ReplicaGroupID, r *runner) bool {
 	for _, l := range b.logsOf(id) {
 		if l.open == nil {
 			continue
@@ -280,34 +283,37 @@ func (b *Broker) askToReopen(id metadata.ReplicaGroupID, r *runner) bool {
 			return false
 		}
 	}
-	b.o.Logger.Info("the logs of a replica group are intact; this broker opens them again",
+	b.o.Logger.Info("the logs of a replica group are intact; reopening them",
 		zap.Uint32("group", uint32(id)))
-	r.healing.reopens.Store(true)
-	b.tender.nudge()
+	r.repair.reopens.Store(true)
+	b.reconciler.signal()
 	return true
 }
 
-// fallBack lets a member be rebuilt that cannot be repaired, once another replica is known to be
-// intact. A member that is in service stays so until the group can do without it.
+// fallBack allows the rebuild of a member that cannot be repaired, once another replica is verified
+// intact. A member that is still in service keeps serving until the Raft group has a quorum without
+// it.
 func (b *Broker) fallBack(id metadata.ReplicaGroupID, r *runner, w *repairWork) {
 	i := slices.IndexFunc(w.suspects, func(s suspect) bool {
-		return s.err != nil && (s.log.id != ownLogID || w.pause == ticksIn(repairPauseMax))
+		return s.err != nil && (s.log.id != raftLogID || w.pause == ticksIn(repairPauseMax))
 	})
-	if i < 0 && len(w.suspects) > 0 { // Read errors may pass, and the Raft log is being rewritten.
+	if i < 0 && len(w.suspects) > 0 {
+		// Only transient read errors or a Raft log that is being rewritten remain.
 		return
 	}
-	// The source may have repaired itself, so one more attempt follows its verification.
+	// Verification may have repaired the source, so retry the repair once more before a rebuild.
 	isSafe := w.source.isIntact(b.now()) || mutant.On(mutant.SourceUnverified)
 	if !isSafe {
 		if b.checkSources(id, &w.source); w.source.isIntact(b.now()) {
 			w.retryAt = 0
 		}
 	}
-	r.healing.isBeyondRepair.Store(isSafe && w.damagedAt != 0)
+	r.repair.isBeyondRepair.Store(isSafe && w.corruptAt != 0)
 	g := b.store.Image().ReplicaGroup(id)
-	if isSafe && w.damagedAt == 0 && id != metadata.MetadataGroup && g != nil &&
-		b.View().goesOnWithout(g, b.o.Node) {
-		r.Report(fmt.Errorf("%w: it cannot be repaired in place: %w", log.ErrCorrupt, w.suspects[i].err))
+	if isSafe && w.corruptAt == 0 && id != metadata.MetadataGroup && g != nil &&
+		b.View().hasQuorumWithout(g, b.o.Node) {
+		r.Report(fmt.Errorf("%w: the replica cannot be repaired in place: %w", log.ErrCorrupt,
+			w.suspects[i].err))
 	}
 }
 

@@ -12,15 +12,15 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// logID names a log of a replica group on all of its brokers.
+// logID identifies a log within a Raft group, and is the same on all brokers.
 type logID struct {
 	Partition group.PartitionID `json:"Partition"`
 	Kind      progress.LogKind  `json:"Kind"`
 	IsOwn     bool              `json:"-"`
 }
 
-// ownLogID names the Raft log, which differs from member to member.
-var ownLogID = logID{IsOwn: true}
+// raftLogID identifies the Raft log, whose bytes differ between members.
+var raftLogID = logID{IsOwn: true}
 
 // replicaLog is one log of a member.
 type replicaLog struct {
@@ -29,7 +29,7 @@ type replicaLog struct {
 	open *log.Log // nil if its partition could not be opened
 }
 
-// logsOf returns the logs of this broker's member of a group, in a fixed order.
+// logsOf returns the logs of the local member of a Raft group, in a fixed order.
 func (b *Broker) logsOf(id metadata.ReplicaGroupID) (all []replicaLog) {
 	r := b.runnerOf(id)
 	if r == nil || r.Group() == nil {
@@ -40,7 +40,7 @@ func (b *Broker) logsOf(id metadata.ReplicaGroupID) (all []replicaLog) {
 			all = append(all, replicaLog{l.Stored(), id, l})
 		}
 	}
-	add(ownLogID, r.Group().OwnLog())
+	add(raftLogID, r.Group().OwnLog())
 	for _, number := range r.host.Partitions() {
 		if replica := r.host.Replica(number); replica != nil {
 			add(logID{Partition: number, Kind: progress.Visible}, replica.Log(progress.Visible))
@@ -62,14 +62,14 @@ func (b *Broker) logsOf(id metadata.ReplicaGroupID) (all []replicaLog) {
 	return all
 }
 
-// RaftLogs returns the own logs of the groups that are open.
+// RaftLogs returns the Raft logs of all open Raft groups.
 func (b *Broker) RaftLogs() (all []*log.Log) {
 	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { all = append(all, r.Group().OwnLog()) })
 	return all
 }
 
-// reportReadErrors tells the members whose files cannot be read, so that others lead meanwhile. The
-// index belongs to all members that have partitions.
+// reportReadErrors notifies the members that have unreadable files, so that they avoid leadership.
+// A read error in the timer index affects every Raft group except the metadata.
 func (b *Broker) reportReadErrors() {
 	failures := b.disk.Scrub.Report().Unreadable
 	if len(failures) == 0 {

@@ -7,52 +7,52 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// Report is what an operator is told of a View.
+// Report summarizes a View for operators.
 type Report struct {
 	Self, Controller int32
 	ClusterID        string
 	Level            int
 	Brokers          []BrokerState
-	Groups           []GroupReport // by id: that of the metadata first
-	// Elections counts how often this broker has begun to lead a group since its start.
+	Groups           []GroupReport // sorted by ID, so the metadata comes first
+	// Elections counts the Raft leaderships that this broker has gained since startup.
 	Elections int64
-	// CatchingUp are the groups that keep this broker from being ready after its start.
+	// CatchingUp lists the Raft groups that keep this broker from being ready after startup.
 	CatchingUp []metadata.ReplicaGroupID
 }
 
-// GroupReport is one replica group in a Report.
+// GroupReport describes one Raft group in a Report.
 type GroupReport struct {
 	Leadership
 	ID         metadata.ReplicaGroupID
 	Partitions int
 	Members    []MemberReport
-	// IsAtRisk says that it has a leader, and stops if one more member dies that is in sync.
+	// IsAtRisk is set if there is a leader, but one more failure in the ISR would lose the quorum.
 	IsAtRisk bool
-	// IsStranded says that it has no leader, and that too few members are heard to elect one.
+	// LacksQuorum is set if there is no leader and too few members are alive to elect one.
 	IsStranded bool
-	// UnderMinimum counts the partitions that refuse acks=all for their min.insync.replicas.
+	// UnderMinimum counts the partitions that reject acks=all because of min.insync.replicas.
 	UnderMinimum int
-	// Problem says why partitions of the group cannot take writes.
+	// Problem explains why partitions of the Raft group cannot accept writes.
 	Problem Problem
 
 	isUnconfirmed bool
 }
 
-// MemberReport is one member of a group.
+// MemberReport describes one member of a Raft group.
 type MemberReport struct {
 	Node              int32
 	IsHeard, IsInSync bool
 	DiskHangs         bool
-	Condition         group.Condition // as it has said last
-	// Behind is how many of its leader's marks it lacks. It is 0 for one that is in sync, as their
-	// news are of different moments, and where either has not told any.
+	Condition         group.Condition // from the member's last heartbeat
+	// Behind is the member's lag in Raft entries, or 0 if that is unknown. It is also 0 for an in-sync
+	// member, because its heartbeat and the leader's are sent at different times.
 	Behind int64
 }
 
-// IsLeaderless says that the group has no leader, or one that is known not to have committed yet.
+// IsLeaderless reports whether there is no leader, or one that is known not to have committed yet.
 func (g *GroupReport) IsLeaderless() bool { return g.Node == NoNode || g.isUnconfirmed }
 
-// IsUnderReplicated says that the group has a leader, and a member that is not in sync.
+// IsUnderReplicated reports whether there is a leader and some member is not in sync.
 func (g *GroupReport) IsUnderReplicated() bool {
 	return !g.IsLeaderless() &&
 		slices.ContainsFunc(g.Members, func(m MemberReport) bool { return !m.IsInSync })
@@ -64,7 +64,7 @@ func (r *Report) Problems() []GroupReport {
 		func(g GroupReport) bool { return !g.Problem.IsLasting() })
 }
 
-// Down returns the brokers that are not heard.
+// Down returns the brokers without a recent heartbeat.
 func (r *Report) Down() (nodes []int32) {
 	for _, s := range r.Brokers {
 		if !s.IsHeard {
@@ -74,7 +74,7 @@ func (r *Report) Down() (nodes []int32) {
 	return nodes
 }
 
-// Hung returns the brokers that report a disk that hangs.
+// Hung returns the brokers that report a hung disk.
 func (r *Report) Hung() (nodes []int32) {
 	for _, s := range r.Brokers {
 		if s.IsHeard && s.DiskHangs {
@@ -84,14 +84,14 @@ func (r *Report) Hung() (nodes []int32) {
 	return nodes
 }
 
-// Tally counts partitions by what is wrong with them. One may be in several counts.
+// Stats counts partitions by health. A partition can appear in several counts.
 type Tally struct {
 	All, UnderReplicated, UnderMinimum, AtRisk, Leaderless, Stranded int
-	// Unwritable counts those with a lasting Problem.
+	// Unwritable counts the partitions with a lasting Problem.
 	Unwritable int
 }
 
-// Tally counts the partitions of the cluster.
+// Stats counts the partitions in the report.
 func (r *Report) Tally() (t Tally) {
 	for i := range r.Groups {
 		t.add(&r.Groups[i])
@@ -99,7 +99,7 @@ func (r *Report) Tally() (t Tally) {
 	return t
 }
 
-// Led returns the report without the groups that this broker does not lead.
+// Led returns a copy of the report with only the Raft groups that this broker leads.
 func (r *Report) Led() *Report {
 	led := *r
 	led.Groups = slices.DeleteFunc(slices.Clone(r.Groups), func(g GroupReport) bool {
@@ -128,7 +128,7 @@ func (t *Tally) add(g *GroupReport) {
 	}
 }
 
-// Report judges the newest view. minInSync returns a topic's min.insync.replicas.
+// Report summarizes the current view. minInSync returns a topic's min.insync.replicas.
 func (b *Broker) Report(minInSync func(t *metadata.Topic) int) *Report {
 	r := b.View().report(minInSync)
 	r.Elections = b.elections.Load()
@@ -140,15 +140,17 @@ func (v *View) report(minInSync func(t *metadata.Topic) int) *Report {
 		Self: v.Self, Controller: v.Controller(), ClusterID: v.Image.ClusterID(), Level: v.Image.Level(),
 		Brokers: v.Brokers, CatchingUp: v.CatchingUp(),
 	}
-	short := map[metadata.ReplicaGroupID]int{} // where in r.Groups those are that lack a voter
+	// shrunk maps each Raft group with a voter outside the ISR to its index in r.Groups.
+	shrunk := map[metadata.ReplicaGroupID]int{}
 	for i, g := range v.Image.ReplicaGroups() {
 		r.Groups = append(r.Groups, v.reportGroup(g))
-		if l := v.Leadership(g.ID); l.IsConfirmed && len(l.InSync) < len(v.said(l.Node, g.ID).Voters) {
-			short[g.ID] = i
+		if l := v.Leadership(g.ID); l.IsConfirmed &&
+			len(l.InSync) < len(v.memberState(l.Node, g.ID).Voters) {
+			shrunk[g.ID] = i
 		}
 	}
-	if len(short) > 0 {
-		v.countUnderMinimum(r, short, minInSync)
+	if len(shrunk) > 0 {
+		v.countUnderMinimum(r, shrunk, minInSync)
 	}
 	for i, g := range v.Image.ReplicaGroups() {
 		r.Groups[i].Problem = v.problemOf(g, r.Groups[i].UnderMinimum)
@@ -157,12 +159,12 @@ func (v *View) report(minInSync func(t *metadata.Topic) int) *Report {
 }
 
 func (v *View) countUnderMinimum(
-	r *Report, short map[metadata.ReplicaGroupID]int, minInSync func(t *metadata.Topic) int,
+	r *Report, shrunk map[metadata.ReplicaGroupID]int, minInSync func(t *metadata.Topic) int,
 ) {
 	for t := range v.Image.EachTopic() {
-		least := minInSync(t)
+		minimum := minInSync(t)
 		for i := range t.Partitions {
-			if at, ok := short[t.Partitions[i].Group]; ok && len(r.Groups[at].InSync) < least {
+			if at, ok := shrunk[t.Partitions[i].Group]; ok && len(r.Groups[at].InSync) < minimum {
 				r.Groups[at].UnderMinimum++
 			}
 		}
@@ -174,18 +176,18 @@ func (v *View) reportGroup(g *metadata.ReplicaGroup) GroupReport {
 		Leadership: v.Leadership(g.ID), ID: g.ID, Partitions: g.Partitions,
 		IsStranded: v.IsStranded(g.ID), isUnconfirmed: v.leaderCause(g.ID) == CauseUnconfirmed,
 	}
-	leader, alive := v.said(r.Node, g.ID), 0
+	leader, alive := v.memberState(r.Node, g.ID), 0
 	for _, node := range g.Nodes() {
-		said := v.said(node, g.ID)
+		state := v.memberState(node, g.ID)
 		m := MemberReport{
-			Node: node, IsHeard: v.Hears(node), DiskHangs: v.Hangs(node), Condition: said.Condition,
+			Node: node, IsHeard: v.Hears(node), DiskHangs: v.Hangs(node), Condition: state.Condition,
 		}
-		// A leader takes a moment longer than this broker to miss one that has died.
+		// The leader may notice a failed member slightly later than this broker does.
 		m.IsInSync = m.IsHeard && !m.DiskHangs && r.Node != NoNode && slices.Contains(r.InSync, node)
 		if m.IsInSync {
 			alive++
-		} else if said.Term != 0 {
-			m.Behind = max(0, int64(leader.Last)-int64(said.Last))
+		} else if state.Term != 0 {
+			m.Behind = max(0, int64(leader.Last)-int64(state.Last))
 		}
 		r.Members = append(r.Members, m)
 	}
@@ -197,9 +199,9 @@ func (v *View) reportGroup(g *metadata.ReplicaGroup) GroupReport {
 	return r
 }
 
-// said returns what a broker has last said of its part in a group. One that has said nothing of it
-// has nothing of it yet.
-func (v *View) said(node int32, id metadata.ReplicaGroupID) MemberState {
+// memberState returns a member's state from its broker's last heartbeat. A member that is not in
+// the heartbeat has no data yet, and counts as Copying.
+func (v *View) memberState(node int32, id metadata.ReplicaGroupID) MemberState {
 	if s := v.Broker(node); s != nil {
 		if i := slices.IndexFunc(s.Members, func(m MemberState) bool { return m.Group == id }); i >= 0 {
 			return s.Members[i]
@@ -208,14 +210,13 @@ func (v *View) said(node int32, id metadata.ReplicaGroupID) MemberState {
 	return MemberState{Condition: group.Copying}
 }
 
-// IsStranded says that a group has no leader, and that too few members are heard to elect one.
+// LacksQuorum reports whether a Raft group has no leader and too few live members to elect one.
 func (v *View) IsStranded(id metadata.ReplicaGroupID) bool {
 	g := v.Image.ReplicaGroup(id)
-	return g != nil && v.Leadership(id).Node == NoNode && !v.hearsMost(g)
+	return g != nil && v.Leadership(id).Node == NoNode && !v.isMajorityAlive(g)
 }
 
-// wonSince counts the groups that this broker leads, and did not in an older view, which may be
-// nil.
+// wonSince counts the leaderships that this broker has gained since older, which may be nil.
 func (v *View) wonSince(older *View) (won int64) {
 	for id, l := range v.leaders {
 		if l.Node != v.Self || !l.IsConfirmed {

@@ -15,26 +15,30 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// ErrUnanswered means that another broker was asked in vain. It may have done what was asked.
-var ErrUnanswered = errors.New("no answer from another broker")
+// ErrNoResponse means that an RPC got no usable response. The other broker may still have executed
+// it.
+var ErrUnanswered = errors.New("no response from another broker")
 
 const (
-	// callsMax bounds the calls that wait for an answer, and those that are being served.
+	// callsMax limits the outgoing RPCs in flight, and separately the incoming ones.
 	callsMax = 16_384
-	// callPatience is how long a call is served, unless its verb says otherwise.
-	callPatience = 4 * time.Second
+	// callTimeout is the default for Method.Timeout.
+	callTimeout = 4 * time.Second
 )
 
-// Verb is something that brokers ask of each other, with a question Q and an answer A that travel
-// as JSON. A call may be lost, and may have been done although it fails: it must bear being
-// repeated.
+// Method describes an RPC between brokers, with request type Q and response type A, both sent as
+// JSON. The server registers a handler with Serve, and the client uses Call, or Begin and Wait.
+//
+// A request or its response can be lost, so a failed call may have been executed. Handlers must
+// therefore be idempotent.
 type Verb[Q, A any] struct {
 	// Name is part of the protocol and must not be reworded.
 	Name string
-	// Errors are those that errors.Is finds on the caller's side, too.
-	Errors   []WireError
+	// Errors lists the sentinel errors that errors.Is also matches on the caller's side.
+	Errors []WireError
+	// Timeout limits the handler. The caller waits one second longer.
 	Patience time.Duration
-	// CheckQuestion and CheckAnswer, if not nil, refuse what another broker must not send.
+	// CheckRequest and CheckResponse, if not nil, validate a body received from another broker.
 	CheckQuestion func(q *Q) error
 	CheckAnswer   func(a A) error
 }
@@ -47,14 +51,14 @@ type WireError struct {
 	Err  error
 }
 
-// question and answer are the frames of a call.
+// rpcRequest and rpcResponse are the frame bodies of an RPC.
 type (
-	question struct {
+	rpcRequest struct {
 		Serial uint64          `json:"Serial"`
 		Verb   string          `json:"Verb"`
 		Body   json.RawMessage `json:"Body"`
 	}
-	answer struct {
+	rpcResponse struct {
 		Serial uint64          `json:"Serial"`
 		Body   json.RawMessage `json:"Body,omitempty"`
 		Error  string          `json:"Error,omitempty"`
@@ -62,38 +66,39 @@ type (
 	}
 )
 
-// calls are those of one broker, both ways.
+// calls tracks the incoming and outgoing RPCs of a broker.
 type calls struct {
 	b  *Broker
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		verbs    map[string]func(body []byte) *answer
-		waiting  map[uint64]*waiting
-		serial   uint64 // begins at random: an answer to an earlier process must not fit
+		handlers map[string]func(body []byte) *rpcResponse
+		pending  map[uint64]*pendingCall
+		serial   uint64 // starts at random, so responses to an earlier process do not match
 		serving  int
 		isClosed bool
 	}
 }
 
-// waiting is a call without an answer.
-type waiting struct {
-	node   int32
-	until  ticks
-	done   chan struct{}
-	answer *answer // set before done is closed; nil: there is none
+// pendingCall is an outgoing RPC that awaits its response.
+type pendingCall struct {
+	node     int32
+	deadline ticks
+	done     chan struct{}
+	response *rpcResponse // set before done is closed; nil if none arrived
 }
 
-// Serve makes a broker answer the verb. fn has a goroutine of its own, and ends soon after ctx.
+// Serve registers fn as the method's handler. Each call runs on its own goroutine, and must return
+// soon after ctx is done.
 func (v Verb[Q, A]) Serve(b *Broker, fn func(ctx context.Context, q *Q) (A, error)) {
 	b.calls.mu.Lock()
 	defer b.calls.mu.Unlock()
-	b.calls.mu.verbs[v.Name] = func(body []byte) *answer {
-		ctx, cancel := context.WithTimeout(b.life, cmp.Or(v.Patience, callPatience))
+	b.calls.mu.handlers[v.Name] = func(body []byte) *rpcResponse {
+		ctx, cancel := context.WithTimeout(b.ctx, cmp.Or(v.Patience, callTimeout))
 		defer cancel()
 		if b.o.Await != nil {
-			cancel() // It may wait by Await only: nobody else would run meanwhile.
+			cancel() // In manual mode, blocking on ctx would stop the whole simulation.
 		}
-		q, a := new(Q), &answer{}
+		q, a := new(Q), &rpcResponse{}
 		err := exactjson.Unmarshal(body, q)
 		if err == nil && v.CheckQuestion != nil {
 			err = v.CheckQuestion(q)
@@ -117,40 +122,40 @@ func (v Verb[Q, A]) Serve(b *Broker, fn func(ctx context.Context, q *Q) (A, erro
 	}
 }
 
-// Call is a question on its way.
+// Call is an RPC in flight.
 type Call[A any] struct {
 	b      *Broker
-	w      *waiting
+	w      *pendingCall
 	errors []WireError
 	check  func(a A) error // may be nil
 }
 
-// Begin asks a broker, which may be this one. It never blocks.
+// Begin sends a request to a broker, which may be the local one. It never blocks.
 func (v Verb[Q, A]) Begin(b *Broker, node int32, q *Q) *Call[A] {
-	w := &waiting{node: node, done: make(chan struct{})}
-	w.until = b.now() + ticksIn(cmp.Or(v.Patience, callPatience)+time.Second)
+	w := &pendingCall{node: node, done: make(chan struct{})}
+	w.deadline = b.now() + ticksIn(cmp.Or(v.Patience, callTimeout)+time.Second)
 	if body, err := exactjson.Marshal(q); err != nil {
-		w.answer = &answer{Error: err.Error()}
+		w.response = &rpcResponse{Error: err.Error()}
 		close(w.done)
 	} else {
-		b.calls.begin(w, &question{Verb: v.Name, Body: body})
+		b.calls.begin(w, &rpcRequest{Verb: v.Name, Body: body})
 	}
 	return &Call[A]{b, w, v.Errors, v.CheckAnswer}
 }
 
-// Ask is Begin and Wait.
+// Call sends a request and waits for the response.
 func (v Verb[Q, A]) Ask(ctx context.Context, b *Broker, node int32, q *Q) (A, error) {
 	return v.Begin(b, node, q).Wait(ctx)
 }
 
-// Done is closed when the answer is there, or will not come.
+// Done returns a channel that is closed when the call has completed or been abandoned.
 func (c *Call[A]) Done() <-chan struct{} { return c.w.done }
 
-// Err is the error of a call that is Done.
+// Err returns the call's error. It may be called only after Done is closed.
 func (c *Call[A]) Err() error {
-	switch a := c.w.answer; {
+	switch a := c.w.response; {
 	case a == nil && c.w.node == NoNode:
-		return fmt.Errorf("%w: none is known to lead", ErrUnanswered)
+		return fmt.Errorf("%w: no leader is known", ErrUnanswered)
 	case a == nil:
 		return fmt.Errorf("%w: broker %d", ErrUnanswered, c.w.node)
 	case a.Error == "":
@@ -163,27 +168,27 @@ func (c *Call[A]) Err() error {
 			}
 		}
 		if len(kinds) == 0 {
-			return fmt.Errorf("%w: broker %d says: %s", ErrUnanswered, c.w.node, a.Error)
+			return fmt.Errorf("%w: broker %d reports: %s", ErrUnanswered, c.w.node, a.Error)
 		}
 		return &remoteError{a.Error, kinds}
 	}
 }
 
-// olderRefusal begins the response of an older version to a verb that it does not know.
-// The text is part of the protocol and must not be reworded.
+// olderRefusal is the prefix of the error that an older version returns for an unknown method. The
+// text is part of the protocol and must not be reworded.
 const olderRefusal = "it starts, stops or is busy, and takes no "
 
 // isRefusedByOlderVersion reports whether the call has ended with olderRefusal.
 func (c *Call[A]) isRefusedByOlderVersion() bool {
 	select {
 	case <-c.w.done:
-		return c.w.answer != nil && strings.HasPrefix(c.w.answer.Error, olderRefusal)
+		return c.w.response != nil && strings.HasPrefix(c.w.response.Error, olderRefusal)
 	default:
 		return false
 	}
 }
 
-// Wait returns the answer.
+// Wait waits for the response, then decodes and validates it.
 func (c *Call[A]) Wait(ctx context.Context) (result A, err error) {
 	if err := c.b.wait(ctx, c.w.done, time.Hour); err != nil {
 		return result, err
@@ -191,35 +196,35 @@ func (c *Call[A]) Wait(ctx context.Context) (result A, err error) {
 	if err := c.Err(); err != nil {
 		return result, err
 	}
-	if err = exactjson.Unmarshal(c.w.answer.Body, &result); err == nil && c.check != nil {
+	if err = exactjson.Unmarshal(c.w.response.Body, &result); err == nil && c.check != nil {
 		err = c.check(result)
 	}
 	if err != nil {
-		return *new(A), fmt.Errorf("%w: that of broker %d cannot be read: %v", ErrUnanswered, c.w.node,
+		return *new(A), fmt.Errorf("%w: invalid response from broker %d: %v", ErrUnanswered, c.w.node,
 			err.Error())
 	}
 	return result, nil
 }
 
-// remoteError is what another broker has said.
+// remoteError is an error returned by another broker.
 type remoteError struct {
 	text  string
 	kinds []error
 }
 
-// Error returns its sentence.
+// Error returns the other broker's message.
 func (e *remoteError) Error() string { return e.text }
 
-// Unwrap returns what it is.
+// Unwrap returns the local sentinel errors that match the wire names in the response.
 func (e *remoteError) Unwrap() []error { return e.kinds }
 
-func (c *calls) begin(w *waiting, q *question) {
+func (c *calls) begin(w *pendingCall, q *rpcRequest) {
 	addr, isOwn := c.b.addrOf(w.node), w.node == c.b.o.Node
 	c.mu.Lock()
-	isSent := (addr != "" || isOwn) && len(c.mu.waiting) < callsMax && !c.mu.isClosed
+	isSent := (addr != "" || isOwn) && len(c.mu.pending) < callsMax && !c.mu.isClosed
 	if isSent {
 		c.mu.serial++
-		q.Serial, c.mu.waiting[c.mu.serial] = c.mu.serial, w
+		q.Serial, c.mu.pending[c.mu.serial] = c.mu.serial, w
 	}
 	c.mu.Unlock()
 	switch {
@@ -228,54 +233,56 @@ func (c *calls) begin(w *waiting, q *question) {
 	case isOwn:
 		c.serve(w.node, q)
 	default:
-		c.b.sendCall(w.node, frameCall, q)
+		c.b.sendCall(w.node, frameRequest, q)
 	}
 }
 
-// serve begins to answer a question.
-func (c *calls) serve(from int32, q *question) {
-	reply := func(a *answer) {
+// serve starts the handler for a request, or responds with an error if it cannot.
+func (c *calls) serve(from int32, q *rpcRequest) {
+	reply := func(a *rpcResponse) {
 		if a.Serial = q.Serial; from == c.b.o.Node {
-			c.end(from, a)
+			c.complete(from, a)
 		} else {
-			c.b.sendCall(from, frameAnswer, a)
+			c.b.sendCall(from, frameResponse, a)
 		}
 	}
 	c.mu.Lock()
-	fn := c.mu.verbs[q.Verb]
-	isTaken := fn != nil && c.mu.serving < callsMax
-	if isTaken {
+	fn := c.mu.handlers[q.Verb]
+	isAccepted := fn != nil && c.mu.serving < callsMax
+	if isAccepted {
 		c.mu.serving++
 	}
 	c.mu.Unlock()
-	if !isTaken || !c.b.spawn(func() {
+	if !isAccepted || !c.b.spawn(func() {
 		reply(fn(q.Body))
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.mu.serving--
 	}) {
 		// The text must differ from olderRefusal.
-		reply(&answer{Error: fmt.Sprintf("it starts, stops or is busy, and refuses %.40q now", q.Verb)})
+		reply(&rpcResponse{
+			Error: fmt.Sprintf("cannot serve %.40q: the broker is starting, stopping or overloaded", q.Verb),
+		})
 	}
 }
 
-// end takes an answer.
-func (c *calls) end(from int32, a *answer) {
+// complete delivers a response to its pending call.
+func (c *calls) complete(from int32, a *rpcResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if w := c.mu.waiting[a.Serial]; w != nil && w.node == from {
-		delete(c.mu.waiting, a.Serial)
-		w.answer = a
+	if w := c.mu.pending[a.Serial]; w != nil && w.node == from {
+		delete(c.mu.pending, a.Serial)
+		w.response = a
 		close(w.done)
 	}
 }
 
-// giveUp ends the calls for which nobody should wait any more.
-func (c *calls) giveUp(isVain func(w *waiting) bool) {
+// abandon fails the pending calls for which matches returns true.
+func (c *calls) abandon(matches func(w *pendingCall) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.mu.waiting, func(_ uint64, w *waiting) bool {
-		if !isVain(w) {
+	maps.DeleteFunc(c.mu.pending, func(_ uint64, w *pendingCall) bool {
+		if !matches(w) {
 			return false
 		}
 		close(w.done)
@@ -287,5 +294,5 @@ func (c *calls) close() {
 	c.mu.Lock()
 	c.mu.isClosed = true
 	c.mu.Unlock()
-	c.giveUp(func(*waiting) bool { return true })
+	c.abandon(func(*pendingCall) bool { return true })
 }

@@ -8,13 +8,14 @@ import (
 	"testing"
 )
 
-// A broker that is killed and started at once is never missed, so only its news tell that a call is in vain.
+// A broker that restarts immediately never times out. Only the new token in its heartbeat shows
+// that a call is lost.
 func TestACallEndsWithTheProcessThatWasAsked(t *testing.T) {
 	m := newModel(t, 1, 3)
 	m.start(1)
 	m.receive(m.round())
-	verb := Verb[struct{}, struct{}]{Name: "any"}
-	asked, other := verb.Begin(m.b, 2, &struct{}{}), verb.Begin(m.b, 3, &struct{}{})
+	method := Verb[struct{}, struct{}]{Name: "any"}
+	restarted, other := method.Begin(m.b, 2, &struct{}{}), method.Begin(m.b, 3, &struct{}{})
 	isDone := func(c *Call[struct{}]) bool {
 		select {
 		case <-c.Done():
@@ -23,19 +24,19 @@ func TestACallEndsWithTheProcessThatWasAsked(t *testing.T) {
 			return false
 		}
 	}
-	if m.receive(m.round()); isDone(asked) || isDone(other) {
-		t.Fatal("a call was given up, though its receiver is the same")
+	if m.receive(m.round()); isDone(restarted) || isDone(other) {
+		t.Fatal("a call was abandoned although its target has not restarted")
 	}
 
-	n := m.news()[2]
+	n := m.statuses()[2]
 	n.Token = "that of the next process"
-	m.newBroker(m.store.Image().Broker(2)).sendJSON(m.b.o.PeerAddr, frameNews, n)
+	m.newBroker(m.store.Image().Broker(2)).sendJSON(m.b.o.PeerAddr, frameHeartbeat, n)
 	m.receive([][]byte{slices.Concat(m.wire.last...)})
-	if !isDone(asked) || !errors.Is(asked.Err(), ErrUnanswered) {
+	if !isDone(restarted) || !errors.Is(restarted.Err(), ErrUnanswered) {
 		t.Error("the call still waits for a process that has ended")
 	}
 	if isDone(other) {
-		t.Error("the call to another broker was given up")
+		t.Error("the call to another broker was abandoned")
 	}
 }
 
@@ -47,13 +48,13 @@ func TestErrorsAreIdentifiedByWireName(t *testing.T) {
 	method.Serve(m.b, func(context.Context, *struct{}) (struct{}, error) {
 		return struct{}{}, fmt.Errorf("context: %w", sent)
 	})
-	reply := m.b.calls.mu.verbs[method.Name]([]byte("{}"))
+	reply := m.b.calls.mu.handlers[method.Name]([]byte("{}"))
 	if !slices.Equal(reply.Kinds, []string{"fixed"}) {
 		t.Errorf("sent %q, want the wire name", reply.Kinds)
 	}
 
 	known := []WireError{{Name: "fixed", Err: received}, {Name: "other", Err: unrelated}}
-	err := (&Call[struct{}]{w: &waiting{answer: reply}, errors: known}).Err()
+	err := (&Call[struct{}]{w: &pendingCall{response: reply}, errors: known}).Err()
 	if !errors.Is(err, received) || errors.Is(err, unrelated) || err.Error() != "context: one wording" {
 		t.Errorf("received %#v, want the sender's message and only the error with the same wire name", err)
 	}

@@ -15,27 +15,29 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-// runner is the owner of a group.Group: one goroutine, which Close stops.
+// runner drives a raftgroup.Group: its goroutine calls Advance whenever the Group has input. Other
+// goroutines that need the Group's internal state hold the owner lock. Member and metadataMember
+// both embed a runner.
 type runner struct {
 	node  *partition.Node
 	host  group.Host
 	group atomic.Pointer[group.Group] // nil until open
-	// onStatus hears that who leads has changed, or who is in sync. It does not block, and is nil
-	// without a broker.
+	// onStatus is called when the term, leader, condition or ISR changes. It must not block.
 	onStatus func()
-	// hasFailed says that a partition has reported an error, so some may be offline.
+	// hasFailed is set once a partition has reported an error, so some may be offline.
 	hasFailed atomic.Bool
 	quit      chan struct{}
 	done      sync.WaitGroup
-	healing   healing
+	repair    repairFlags
 
-	owner struct { // held during Advance, and by who takes a partition away
+	owner struct { // held during Advance, partition removal and recovery steps
 		lockorder.Mutex[lockorder.MemberOwner]
-		told group.Status
+		lastStatus group.Status
 	}
 }
 
-// open opens the group, whose own log is the folder name of a disk. The host's replicas are open.
+// open opens the Raft group whose log is in the directory name under disk. The host's replicas must
+// be open.
 func (r *runner) open(disk Disk, name string, limits Limits, o group.Options) error {
 	n := r.node
 	o.Host, o.Committer, o.Dir = r.host, n.Committer, disk.FS.PathJoin(disk.Dir, name)
@@ -46,23 +48,23 @@ func (r *runner) open(disk Disk, name string, limits Limits, o group.Options) er
 	o.Now = func() clock.UnixMs { return clock.ToMs(n.Clock.Now()) }
 	o.BacklogBytes, o.MarkBytes = limits.BacklogBytes, limits.MarkBytes
 	o.MessageBytes, o.ReserveBytes = limits.MessageBytes, limits.ReserveBytes
-	o.IsVerified = r.healing.isVerified.Load()
+	o.IsVerified = r.repair.isVerified.Load()
 	o.Stalls = vfs.TimerOf(n.FS)
-	o.Transport = silentInStall{o.Transport, o.Stalls}
+	o.Transport = stallFilter{o.Transport, o.Stalls}
 	g, err := group.Open(o)
 	if err != nil {
 		return err
 	}
-	r.healing.wasDamagedAtOpen.Store(g.Status().Condition == group.Damaged)
+	r.repair.wasCorruptAtOpen.Store(g.Status().Condition == group.Damaged)
 	r.group.Store(g)
 	return nil
 }
 
-// Group returns the group, for messages, orders and its status; nil until it is open. Advance and
-// Close are the runner's.
+// Group returns the Raft group, or nil until it is open. Only the runner may call its Advance and
+// Close methods.
 func (r *runner) Group() *group.Group { return r.group.Load() }
 
-// Start lets an open group run, unless the node is a Manual one.
+// Start starts the goroutine of an open Raft group. It does nothing in manual mode.
 func (r *runner) Start() {
 	if r.node.Manual || r.quit != nil || r.Group() == nil {
 		return
@@ -76,7 +78,7 @@ func (r *runner) run() {
 	g, timer := r.Group(), r.node.Clock.NewTimer(tick)
 	defer timer.Stop()
 	if r.onStatus != nil {
-		timer.Stop() // A broker ticks all its groups at once: an idle process pays for each waking.
+		timer.Stop() // The broker ticks all Raft groups together, to reduce idle wakeups.
 	}
 	for {
 		select {
@@ -99,20 +101,20 @@ func (r *runner) advance() (wantsCommit bool, err error) {
 	r.owner.Lock()
 	defer r.owner.Unlock()
 	wantsCommit, err = r.Group().Advance()
-	s, was := r.Status(), &r.owner.told
-	if r.onStatus != nil && (s.Term != was.Term || s.Leader != was.Leader || s.Leads != was.Leads ||
-		s.Condition != was.Condition || s.Changing != was.Changing ||
-		!slices.Equal(s.InSync, was.InSync)) {
+	s, prev := r.Status(), &r.owner.lastStatus
+	if r.onStatus != nil && (s.Term != prev.Term || s.Leader != prev.Leader || s.Leads != prev.Leads ||
+		s.Condition != prev.Condition || s.Changing != prev.Changing ||
+		!slices.Equal(s.InSync, prev.InSync)) {
 		r.onStatus()
 	}
-	r.owner.told = s
+	r.owner.lastStatus = s
 	return wantsCommit, err
 }
 
-// stepsMax bounds Step: a group that never becomes idle is a bug.
+// stepsMax limits the iterations of Step, in case a bug keeps a Raft group from becoming idle.
 const stepsMax = 50_000
 
-// Step lets the member of a Manual node do all that it can without another message or tick.
+// Step runs the member in manual mode until it needs another message or tick.
 func (r *runner) Step() error {
 	for i := 0; i < stepsMax && r.Group() != nil; i++ {
 		wantsCommit, err := r.advance()
@@ -129,8 +131,8 @@ func (r *runner) Step() error {
 	return nil
 }
 
-// Close may be called only when the index waits for space no more. It comes before that of the
-// partitions.
+// Close stops the goroutine and closes the Raft group. It must be called after the timer index has
+// stopped waiting for disk space, and before the partitions are closed.
 func (r *runner) Close() error {
 	if r.quit != nil {
 		close(r.quit)
@@ -145,29 +147,31 @@ func (r *runner) Close() error {
 	return nil
 }
 
-// Grown implements partition.Group. Like AwaitRoom and Confirm it is called by who leads, or has.
+// NotifyAppended implements partition.RaftGroup. Like AwaitRoom and ReadIndex, it is called only by
+// current or former leaders, so the Raft group has been opened.
 func (r *runner) Grown(id group.PartitionID, bytes int) { r.Group().Grown(id, bytes) }
 
-// AwaitRoom implements partition.Group. It refuses writes while the disk hangs, because the group's
-// goroutine may be blocked and unable to resign.
+// AwaitRoom implements partition.RaftGroup. It rejects writes while the disk hangs, because the
+// Raft goroutine may be blocked and unable to resign.
 func (r *runner) AwaitRoom(ctx context.Context) error {
 	if vfs.TimerOf(r.node.FS).Stall() > 0 {
-		return fmt.Errorf("%w: this broker's disk hangs; ask for the new leader", partition.ErrNotLeader)
+		return fmt.Errorf("%w: this broker's disk hangs; refresh the metadata to find the new leader",
+			partition.ErrNotLeader)
 	}
 	return r.Group().AwaitRoom(ctx)
 }
 
-// Confirm implements partition.Group.
+// Confirm implements partition.RaftGroup.
 func (r *runner) Confirm() *group.Confirmation { return r.Group().Confirm() }
 
-// Flushed implements partition.Group.
+// Flushed implements partition.RaftGroup.
 func (r *runner) Flushed() {
 	if g := r.Group(); g != nil {
 		g.Flushed()
 	}
 }
 
-// Report implements partition.Group.
+// Report implements partition.RaftGroup.
 func (r *runner) Report(err error) {
 	r.hasFailed.Store(true)
 	if g := r.Group(); g != nil {
@@ -175,7 +179,7 @@ func (r *runner) Report(err error) {
 	}
 }
 
-// Status implements partition.Group. A member that is not open has nothing yet.
+// Status implements partition.RaftGroup. A member that is not open yet reports Copying.
 func (r *runner) Status() group.Status {
 	if g := r.Group(); g != nil {
 		return g.Status()

@@ -16,9 +16,10 @@ import (
 )
 
 var scaleBrokers = flag.Int("scale.brokers", 30,
-	"brokers of TestADeathAmongManyBrokers, 6 to 10,000; it has as many topics, of as many partitions")
+	"number of brokers (6 to 10,000), topics and partitions per topic in the scale test")
 
-// TestADeathAmongManyBrokers checks what one broker makes of another's death, and with -v prints what that costs.
+// TestFailureAmongManyBrokers checks how one broker handles the failure of another. With -v it prints
+// the costs.
 func TestADeathAmongManyBrokers(t *testing.T) {
 	n := *scaleBrokers
 	m := newModel(t, seeds.New(t), int32(n))
@@ -27,14 +28,14 @@ func TestADeathAmongManyBrokers(t *testing.T) {
 	}
 	image := m.store.Image()
 	t.Logf("%d brokers, %d groups, %d partitions", n, len(image.ReplicaGroups()), image.Partitions())
-	// The first to die leads the metadata, too. Broker 1 founded the cluster.
+	// Broker 1 fails first. It bootstrapped the cluster, so it also leads the metadata.
 	others := m.rng.Perm(n - 1)
 	self, silent := int32(others[0]+2), int32(others[1]+2)
 	m.start(self)
 	m.steady()
-	m.death("killed", 1, func() { m.b.Gone(image.Broker(1).PeerAddr) })
+	m.failBroker("killed", 1, func() { m.b.Gone(image.Broker(1).PeerAddr) })
 	m.start(self)
-	m.death("silent", silent, func() { m.b.ticks.Add(int64(silenceTicks)) })
+	m.failBroker("silent", silent, func() { m.b.ticks.Add(int64(silenceTicks)) })
 	m.replacement()
 	m.oneMoreTopic(n)
 	m.snapshot()
@@ -46,50 +47,52 @@ func (m *model) cpu(clock int32) time.Duration {
 	return time.Duration(now.Nano())
 }
 
-// measure prints the CPU time of one of some turns: the thread's, and the process's, which has the collector's too.
-// Neither grows while other programs have the cores.
-func (m *model) measure(what string, turns int, fn func()) {
+// measure logs the mean CPU time of fn for the thread, and for the process, which includes garbage
+// collection. Neither counts time that other programs use.
+func (m *model) measure(what string, runs int, fn func()) {
 	runtime.GC()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	thread, process := m.cpu(unix.CLOCK_THREAD_CPUTIME_ID), m.cpu(unix.CLOCK_PROCESS_CPUTIME_ID)
-	for range turns {
+	for range runs {
 		fn()
 	}
 	thread, process = m.cpu(unix.CLOCK_THREAD_CPUTIME_ID)-thread, m.cpu(unix.CLOCK_PROCESS_CPUTIME_ID)-process
-	m.t.Logf("%-52s thread %8.2f ms, process %8.2f ms", what, thread.Seconds()*1000/float64(turns),
-		process.Seconds()*1000/float64(turns))
+	m.t.Logf("%-52s thread %8.2f ms, process %8.2f ms", what, thread.Seconds()*1000/float64(runs),
+		process.Seconds()*1000/float64(runs))
 }
 
-// steady measures a second in which nothing happens.
+// steady measures one second of an idle cluster.
 func (m *model) steady() {
-	const rounds = int(time.Second / tick / time.Duration(newsTicks))
-	frames, all := m.round(), m.news()
-	m.t.Logf("news: %d a second each way, %d bytes each", rounds*len(frames), len(slices.Concat(frames...))/len(frames))
-	m.measure("a second of news: taking them in", 3, func() {
+	const rounds = int(time.Second / tick / time.Duration(heartbeatTicks))
+	frames, all := m.round(), m.statuses()
+	m.t.Logf("heartbeats: %d a second each way, %d bytes each", rounds*len(frames),
+		len(slices.Concat(frames...))/len(frames))
+	m.measure("one second of heartbeats: receiving", 3, func() {
 		for range rounds {
 			m.receive(frames)
 		}
 	})
-	m.measure("a second of news: sending its own, as beat does", 3, func() {
+	m.measure("one second of heartbeats: sending", 3, func() {
 		for range rounds {
 			for node := range all {
 				if node != m.b.o.Node {
-					m.b.sendJSON(m.b.addrOf(node), frameNews, all[m.b.o.Node])
+					m.b.sendJSON(m.b.addrOf(node), frameHeartbeat, all[m.b.o.Node])
 				}
 			}
 		}
 	})
-	m.measure("one view, which each news asks for", 20, func() { m.makeView() })
+	m.measure("building one view", 20, func() { m.makeView() })
 }
 
-// death lets a broker die. All others tell news, and the view is made after the last: the new leaders may be those.
-func (m *model) death(how string, node int32, notice func()) {
+// failBroker kills a broker, delivers a heartbeat from every other broker, and then builds the
+// view. That is the worst case, in which the new leaders report last.
+func (m *model) failBroker(how string, node int32, notice func()) {
 	m.receive(m.round())
 	before := m.makeView()
 	m.kill(node)
 	frames, after, led := m.round(), before, 0
-	m.measure(how+": a round of news, the view, all leaders", 1, func() {
+	m.measure(how+": heartbeats, view and leader lookups", 1, func() {
 		notice()
 		m.receive(frames)
 		after = m.makeView()
@@ -102,15 +105,15 @@ func (m *model) death(how string, node int32, notice func()) {
 		}
 	})
 	if led != after.Image.Partitions() || after.Hears(node) || len(after.ForClients()) != len(after.Brokers)-1 {
-		m.t.Errorf("%d of %d partitions have a leader; broker %d is heard: %v; clients are told of %d brokers",
+		m.t.Errorf("%d of %d partitions have a leader; broker %d is alive: %v; clients get %d brokers",
 			led, after.Image.Partitions(), node, after.Hears(node), len(after.ForClients()))
 	}
 	if got, want := after.Controller(), m.truth[metadata.MetadataGroup].Node; got != want || got == node {
 		m.t.Errorf("broker %d leads the metadata, want %d", got, want)
 	}
 	m.t.Logf("%s: %d partitions have a new leader", how, m.checkMoves(before, after))
-	m.measure(how+": the way for one call to the dead broker", 5, func() {
-		if via := m.b.wayTo(node); via != NoNode {
+	m.measure(how+": routing one RPC to the dead broker", 5, func() {
+		if via := m.b.routeTo(node); via != NoNode {
 			m.t.Errorf("a call to the dead broker goes to %d", via)
 		}
 	})
@@ -118,20 +121,21 @@ func (m *model) death(how string, node int32, notice func()) {
 	m.dead = NoNode
 }
 
-// checkMoves counts the partitions that the dead broker has led. Those have the winner now, and no other has moved.
+// checkMoves checks that exactly the partitions of the dead broker have new leaders, and returns
+// their number.
 func (m *model) checkMoves(before, after *View) (moved int) {
 	for t := range after.Image.EachTopic() {
 		for i, p := range t.Partitions {
-			was, is, want := before.LeaderOf(t, int32(i)), after.LeaderOf(t, int32(i)), m.truth[p.Group]
-			isRight := is.Node == was.Node && is.Term == was.Term
-			if was.Node == m.dead {
-				isRight = is.Node != m.dead && is.Term > was.Term
+			prev, is, want := before.LeaderOf(t, int32(i)), after.LeaderOf(t, int32(i)), m.truth[p.Group]
+			isRight := is.Node == prev.Node && is.Term == prev.Term
+			if prev.Node == m.dead {
+				isRight = is.Node != m.dead && is.Term > prev.Term
 				moved++
 			}
-			// Of the groups that this broker leads, only followers tell, who do not know who is in sync.
-			isTold := want.Node == after.Self || is.IsConfirmed && slices.Equal(is.InSync, want.InSync)
-			if !isRight || !isTold || is.Node != want.Node || is.Term != want.Term {
-				m.t.Fatalf("broker %d has died; %s-%d had %+v and has %+v, want %+v", m.dead, t.Name, i, was, is, want)
+			// Only followers report the real broker's leaderships, and they do not know the ISR.
+			isReported := want.Node == after.Self || is.IsConfirmed && slices.Equal(is.InSync, want.InSync)
+			if !isRight || !isReported || is.Node != want.Node || is.Term != want.Term {
+				m.t.Fatalf("broker %d has died; %s-%d had %+v and has %+v, want %+v", m.dead, t.Name, i, prev, is, want)
 			}
 		}
 	}
@@ -141,32 +145,33 @@ func (m *model) checkMoves(before, after *View) (moved int) {
 	return moved
 }
 
-// replacement admits an empty disk in the place of the broker that is not heard.
+// replacement registers an empty disk in place of the broker that is down.
 func (m *model) replacement() {
 	old, v := m.store.Image(), m.b.View()
 	node := v.Brokers[slices.IndexFunc(v.Brokers, func(s BrokerState) bool { return !s.IsHeard })].Node
-	// The others' view of it: this broker's own news lack its groups, so its leaderships are not confirmed.
-	all := m.news()
+	// Use the other brokers' view, because the real broker's heartbeat does not confirm its own
+	// leaderships.
+	all := m.statuses()
 	delete(all, node)
 	for _, n := range all {
-		n.heardUntil = 1
+		n.aliveUntil = 1
 	}
 	v, bytes := viewOf(old, v.Self, all, 0), 0
-	m.measure("a replacement: judged, planned, applied", 1, func() {
-		if s := (&standing{}); isNeeded(old, v, node, s) {
+	m.measure("a replacement: checked, planned, applied", 1, func() {
+		if s := (&joinResponse{}); isDiskNeeded(old, v, node, s) {
 			m.t.Fatalf("broker %d cannot be replaced: %+v", node, s)
 		}
-		commands, _ := planAdmission(old, modelBroker(node))
+		commands, _ := planRegistration(old, modelBroker(node))
 		bytes = m.commit(commands)
 	})
 	m.t.Logf("a replacement: a proposal of %d bytes", bytes)
-	for _, was := range old.ReplicaGroups() {
-		is, want := m.store.Image().ReplicaGroup(was.ID), slices.Clone(was.Members)
-		if i := slices.Index(was.Nodes(), node); i >= 0 {
+	for _, prev := range old.ReplicaGroups() {
+		is, want := m.store.Image().ReplicaGroup(prev.ID), slices.Clone(prev.Members)
+		if i := slices.Index(prev.Nodes(), node); i >= 0 {
 			want[i].Life = old.NextLife()
 		}
-		if !slices.Equal(is.Members, want) || is.Partitions != was.Partitions {
-			m.t.Fatalf("broker %d is replaced; a group was %+v, and is %+v", node, was, is)
+		if !slices.Equal(is.Members, want) || is.Partitions != prev.Partitions {
+			m.t.Fatalf("broker %d is replaced; a group was %+v, and is %+v", node, prev, is)
 		}
 	}
 }
@@ -183,12 +188,12 @@ func (m *model) oneMoreTopic(partitions int) {
 func heapBytes() int64 {
 	var stats runtime.MemStats
 	runtime.GC()
-	runtime.GC() // What sync.Pool keeps outlives one.
+	runtime.GC() // Objects in a sync.Pool survive one collection.
 	runtime.ReadMemStats(&stats)
 	return int64(stats.HeapAlloc)
 }
 
-// snapshot writes one, and gives it to an empty store, as a new broker gets it.
+// snapshot writes a metadata snapshot and restores it into an empty store, as on a new broker.
 func (m *model) snapshot() {
 	m.measure("a snapshot: written", 1, func() { m.must(m.store.Tidy()) })
 	_, data, err := m.store.Snapshot()

@@ -12,16 +12,16 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// The goroutine of a replica group may be blocked in a system call, so a broker whose disk hangs
-// does not rely on it to hand over. The broker stops sending for all of its groups, which Raft
-// treats like a network partition, and says why in its heartbeats, which speeds up the elections.
-// Nothing is stored, so nothing has to be undone when the disk responds again.
+// When a disk hangs, a Raft goroutine may be blocked in a system call and unable to transfer
+// leadership. The broker therefore drops all outgoing Raft messages, which Raft treats as a network
+// partition. It also reports the hang in its heartbeats, which speeds up the elections. No state is
+// persisted, so nothing has to be undone when the disk responds again.
 
 // hangs reports whether this broker's disk hangs.
 func (b *Broker) hangs() bool { return b.stalls.Stall() > 0 }
 
-// errDiskHangs ends a change of the metadata, whose result this broker could not apply. Callers
-// treat it like ErrNoMajority: the change may have been made, and can be tried again.
+// errDiskHangs fails a metadata change whose result this broker could not apply. Callers treat it
+// like ErrNoMetadataQuorum: the change may have been committed, and can be retried.
 var errDiskHangs error = diskHangsError{}
 
 type diskHangsError struct{}
@@ -35,14 +35,14 @@ func (diskHangsError) Error() string {
 // Unwrap returns ErrNoMajority.
 func (diskHangsError) Unwrap() error { return ErrNoMajority }
 
-// silentInStall is a group's transport that drops all messages while the disk hangs.
-type silentInStall struct {
+// stallFilter is a transport that drops all messages while the disk hangs.
+type stallFilter struct {
 	group.Transport
 	stalls *vfs.StallTimer
 }
 
-// Send implements group.Transport.
-func (t silentInStall) Send(m *group.Message) {
+// Send implements raftgroup.Transport.
+func (t stallFilter) Send(m *group.Message) {
 	if t.stalls.Stall() > 0 && !mutant.On(mutant.HungBrokerLeads) {
 		m.Return()
 		return
@@ -50,8 +50,8 @@ func (t silentInStall) Send(m *group.Message) {
 	t.Transport.Send(m)
 }
 
-// withdraw removes from a broker's heartbeat every claim to lead or to serve.
-func (n *news) withdraw(self int32) {
+// markHung reports a hung disk in the heartbeat, and removes every claim to lead or serve.
+func (n *brokerStatus) markHung(self int32) {
 	n.DiskHangs, n.Serves = true, false
 	for i := range n.Groups {
 		if m := &n.Groups[i]; m.Leader == self {
@@ -60,8 +60,8 @@ func (n *news) withdraw(self int32) {
 	}
 }
 
-// miss tells all groups not to wait for a broker that has ended or whose disk hangs.
-func (b *Broker) miss(node int32) {
+// reportDown tells all Raft groups that a broker has exited or has a hung disk.
+func (b *Broker) reportDown(node int32) {
 	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) {
 		s := r.Status()
 		for _, id := range slices.Concat(s.Voters, s.Learners) {
@@ -72,7 +72,7 @@ func (b *Broker) miss(node int32) {
 	})
 }
 
-// Hangs reports whether a broker says that its disk hangs.
+// Hangs reports whether a live broker has reported a hung disk.
 func (v *View) Hangs(node int32) bool {
 	s := v.Broker(node)
 	return s != nil && s.IsHeard && s.DiskHangs
@@ -86,43 +86,43 @@ func (v *View) IsStale() bool {
 	})
 }
 
-// commitPatience is how long a leader may have entries of which none gets committed before it is
+// commitTimeout is how long a leader may fail to commit outstanding entries before that is
 // reported.
-const commitPatience ticks = 50
+const commitTimeout ticks = 50
 
-// leading is what a broker remembers about a group that it leads. Only beat uses it.
-type leading struct {
-	term    group.Term
-	applied group.Index
-	movedAt ticks // when it last committed an entry, or had none to commit
+// leaderProgress tracks a Raft group that this broker leads. Only the heartbeat loop uses it.
+type leaderProgress struct {
+	term       group.Term
+	applied    group.Index
+	progressAt ticks // when the leader last committed an entry or had none outstanding
 	// offline is the result of the last search for offline partitions; the next is due at searchAt.
 	offline  []metadata.PartitionNumber
 	searchAt ticks
 }
 
 const (
-	// offlineNamedMax bounds the offline partitions of one group that a heartbeat names.
+	// offlineNamedMax limits the offline partitions that a heartbeat lists per Raft group.
 	offlineNamedMax = 256
 	// offlineSearchTicks is the time between two searches for offline partitions.
 	offlineSearchTicks ticks = 5
 )
 
-// describeLeading adds what only its leader knows about a group to state.
-func (b *Broker) describeLeading(state *MemberState, s *group.Status) {
+// addLeaderState fills in the fields of state that only a leader reports.
+func (b *Broker) addLeaderState(state *MemberState, s *group.Status) {
 	if !s.Leads {
 		delete(b.leading, state.Group)
 		return
 	}
 	l, now := b.leading[state.Group], b.now()
 	if l.term != s.Term || l.applied != s.Applied || s.Applied == s.Last || b.hangs() {
-		l.term, l.applied, l.movedAt = s.Term, s.Applied, now
+		l.term, l.applied, l.progressAt = s.Term, s.Applied, now
 	}
 	if m := b.Member(state.Group); m != nil && m.hasFailed.Load() && now >= l.searchAt {
 		l.offline, l.searchAt = m.offlinePartitions(), now+offlineSearchTicks
 	}
 	b.leading[state.Group] = l
 	state.Voters, state.InSync = nodesOf(s.Voters), nodesOf(s.InSync)
-	state.CommitsNothing = now-l.movedAt >= commitPatience
+	state.CommitsNothing = now-l.progressAt >= commitTimeout
 	state.Offline = l.offline[:min(len(l.offline), offlineNamedMax)]
 	// A member avoids leadership while its reads fail, and keeps leading only if no other member can.
 	if m := b.Member(state.Group); m != nil && s.Condition == group.Aside {

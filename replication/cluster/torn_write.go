@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// lastEntryLevel is the lowest feature level of a program that knows group.LastEntryRequest.
+// lastEntryLevel is the lowest feature level that supports raftgroup.LastEntryRequest.
 const lastEntryLevel = 3
 
 // MarkTornWrites records, for each Raft log in a data directory, whether the journal may have lost
@@ -40,20 +40,20 @@ func MarkTornWrites(disk Disk, j *journal.Journal) error {
 	return nil
 }
 
-// peerKind says whether a member of a replica group can be asked for its last entry.
+// peerKind reports whether a member of a Raft group responds to a LastEntryRequest.
 func (b *Broker) peerKind(id metadata.ReplicaGroupID, peer group.MemberID) group.PeerKind {
 	image, node := b.store.Image(), nodeOf(peer)
 	if image.IsRemoved(memberOf(peer)) {
 		return group.PeerExempt
 	}
 	if g := image.ReplicaGroup(id); g != nil {
-		if current, ok := g.MemberOn(node); ok && succeeds(memberID(current), peer) {
+		if current, ok := g.MemberOn(node); ok && replaces(memberID(current), peer) {
 			return group.PeerExempt
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	switch n := b.mu.news[node]; {
+	switch n := b.mu.statuses[node]; {
 	case image.Level() >= lastEntryLevel || n != nil && n.Level >= lastEntryLevel:
 		return group.PeerCurrent
 	case n == nil:

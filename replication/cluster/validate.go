@@ -18,14 +18,14 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// What other brokers send is validated before any of it is kept. The checks refuse only what no
-// version sends: an unknown condition or level may come from a newer broker.
+// Data from other brokers is validated before any of it is stored. The checks reject only values
+// that no version sends. An unknown condition or feature level may come from a newer broker.
 
 const (
-	// wordBytesMax bounds an address, a token and a cluster id; textBytesMax a sentence.
+	// wordBytesMax limits addresses, tokens and cluster IDs. textBytesMax limits messages.
 	wordBytesMax, textBytesMax = 1 << 10, 4 << 10
-	// lifeMax keeps a member id within 63 bits.
-	lifeMax = math.MaxInt64/lifeFactor - 1
+	// incarnationMax keeps a member ID within 63 bits.
+	incarnationMax = math.MaxInt64/incarnationFactor - 1
 	// WeightMax bounds the weight of a broker.
 	WeightMax = 1_000_000
 )
@@ -47,16 +47,16 @@ func validToken(token string) error {
 	return validRange("length of the token", len(token), 1, wordBytesMax)
 }
 
-func validRange[T cmp.Ordered](name string, value, least, most T) error {
-	if value < least || value > most {
-		return fmt.Errorf("the %s is %v, and must be from %v to %v", name, value, least, most)
+func validRange[T cmp.Ordered](name string, value, minimum, maximum T) error {
+	if value < minimum || value > maximum {
+		return fmt.Errorf("the %s is %v, and must be from %v to %v", name, value, minimum, maximum)
 	}
 	return nil
 }
 
-// validNodes refuses a list that is too long, or has a negative or a repeated node id.
+// validNodes rejects a list that is too long or has a negative or duplicate node ID.
 func validNodes(name string, nodes []int32) error {
-	if len(nodes) > newsMax {
+	if len(nodes) > trackedMax {
 		return fmt.Errorf("the list of %s has %d brokers", name, len(nodes))
 	}
 	for i, node := range nodes {
@@ -67,15 +67,16 @@ func validNodes(name string, nodes []int32) error {
 	return nil
 }
 
-// validate checks the sender that a frame names.
+// validate checks the sender identity in a frame header.
 func (id identity) validate() error {
 	if id.ClusterID == "" {
-		return validRange("life of a broker without a cluster", id.Life, 0, 0)
+		return validRange("disk incarnation of a broker without a cluster", id.Life, 0, 0)
 	}
-	return cmp.Or(validWord("cluster id", id.ClusterID), validRange("life", id.Life, 1, lifeMax))
+	return cmp.Or(validWord("cluster id", id.ClusterID),
+		validRange("disk incarnation", id.Life, 1, incarnationMax))
 }
 
-// validBroker checks all but the life.
+// validBroker checks every field except the disk incarnation.
 func validBroker(b *metadata.Broker) error {
 	return cmp.Or(
 		validRange("node id", b.Node, 0, math.MaxInt32), validToken(b.Token),
@@ -84,29 +85,30 @@ func validBroker(b *metadata.Broker) error {
 		validRange("weight", b.Weight, 1, WeightMax))
 }
 
-func (k *knock) validate(identity) error {
+func (k *joinRequest) validate(identity) error {
 	return cmp.Or(validBroker(&k.Broker), validRange("feature level", k.Level, 0, math.MaxInt32))
 }
 
-func (s *standing) validate(from identity) error {
+func (s *joinResponse) validate(from identity) error {
 	switch {
 	case s.Life == 0:
 	case from.ClusterID == "":
-		return fmt.Errorf("broker %d has no cluster to admit a broker to", from.Node)
-	case s.Life <= founderLife || s.Life > lifeMax: // The first life would bootstrap a cluster.
-		return fmt.Errorf("no broker is admitted with life %d", s.Life)
+		return fmt.Errorf("broker %d has no cluster and cannot register a broker", from.Node)
+	case s.Life <= firstIncarnation || s.Life > incarnationMax:
+		// The first incarnation would make the recipient bootstrap a cluster.
+		return fmt.Errorf("a broker cannot be registered with disk incarnation %d", s.Life)
 	}
 	return validRange("length of the reason", len(s.Refusal)+len(s.Delay), 0, textBytesMax)
 }
 
-func (n *news) validate(from identity) error {
+func (n *brokerStatus) validate(from identity) error {
 	err := cmp.Or(
 		validWord("cluster id", from.ClusterID), validWord("peer address", n.PeerAddr),
-		validToken(n.Token), validNodes("heard brokers", n.Hears),
+		validToken(n.Token), validNodes("reachable brokers", n.Hears),
 		validRange("metadata version", n.Version, 0, math.MaxInt64),
 		validRange("feature level", n.Level, 0, math.MaxInt32),
 		validRange("number of groups", len(n.Groups), 0, GroupsMax),
-		validRange("number of addresses", len(n.Addrs), 0, newsMax))
+		validRange("number of addresses", len(n.Addrs), 0, trackedMax))
 	for _, addr := range n.Addrs {
 		err = cmp.Or(err, validWord("peer address", addr))
 	}
@@ -121,7 +123,7 @@ func (n *news) validate(from identity) error {
 func (m *MemberState) validate() error {
 	return cmp.Or(
 		validRange("group id", m.Group, 0, GroupsMax-1),
-		validRange("term", m.Term, 0, group.Term(math.MaxInt32)), // It is Kafka's leader epoch.
+		validRange("term", m.Term, 0, group.Term(math.MaxInt32)), // Leader epochs are int32.
 		validRange("leader", m.Leader, NoNode, math.MaxInt32),
 		validRange("last index", m.Last, 0, group.Index(math.MaxInt64)),
 		validNodes("voters", m.Voters), validNodes("in-sync replicas", m.InSync),
@@ -129,18 +131,18 @@ func (m *MemberState) validate() error {
 		validRange("number of offline partitions", m.OfflineCount, len(m.Offline), math.MaxInt32))
 }
 
-// validate leaves the body to the verb.
-func (q *question) validate(identity) error {
-	return validRange("length of the verb", len(q.Verb), 1, wordBytesMax)
+// validate checks the envelope. Method.CheckRequest checks the body.
+func (q *rpcRequest) validate(identity) error {
+	return validRange("length of the method name", len(q.Verb), 1, wordBytesMax)
 }
 
-// validate leaves the body to the caller.
-func (a *answer) validate(identity) error {
+// validate checks the envelope. Method.CheckResponse checks the body.
+func (a *rpcResponse) validate(identity) error {
 	return validRange("number of error kinds", len(a.Kinds), 0, wordBytesMax)
 }
 
-// validOrder refuses commands that a staging log could store, but not read back.
-func validOrder(q *order) error {
+// validApply rejects commands that a staging log could store but not read back.
+func validApply(q *applyRequest) error {
 	_, err := staging.ReadCommands(staging.BuildCommands(0, q.Commands))
 	if err != nil {
 		return errors.New("a command for a partition has a field that is out of range")
@@ -148,17 +150,17 @@ func validOrder(q *order) error {
 	return nil
 }
 
-func validRelease(q *release) error { return validPlace(q.At) }
+func validRelease(q *releaseRequest) error { return validRef(q.At) }
 
-// validFound checks the places and times that will be stored with a record.
-func validFound(f *names.Found) (err error) {
+// validLookupResult checks the references and times that will be stored with a record.
+func validLookupResult(f *names.Found) (err error) {
 	if f == nil {
 		return nil
 	}
 	for _, byID := range []map[int][]staging.Elsewhere{f.Elsewhere, f.InTxn} {
-		for _, places := range byID {
-			for _, at := range places {
-				err = cmp.Or(err, validPlace(at))
+		for _, refs := range byID {
+			for _, at := range refs {
+				err = cmp.Or(err, validRef(at))
 			}
 		}
 	}
@@ -170,18 +172,19 @@ func validFound(f *names.Found) (err error) {
 		}
 	}
 	for _, index := range f.Unasked {
-		err = cmp.Or(err, validPlace(staging.Elsewhere{Partition: index}))
+		err = cmp.Or(err, validRef(staging.Elsewhere{Partition: index}))
 	}
 	return err
 }
 
-func validPlace(at staging.Elsewhere) error {
+func validRef(at staging.Elsewhere) error {
 	return cmp.Or(validRange("partition", at.Partition, 0, metadata.MaxPartitionsPerTopic-1),
 		validRange("leader epoch", at.Before.Epoch, 0, math.MaxInt32),
 		validRange("offset", at.Before.Offset, 0, math.MaxInt64))
 }
 
-// checkPosition validates the bounds of a partition that a peer has sent in a mark or a state.
+// checkPosition validates the bounds of a partition, such as its log start offset, in a Raft entry
+// or snapshot from a peer.
 func checkPosition(at group.Position) error {
 	return bounds.Check([]byte(at.Bounds), at.Ends[progress.Visible], at.Ends[progress.Staging])
 }

@@ -11,15 +11,15 @@ import (
 )
 
 const (
-	// livesAheadMax is how far beyond the next unused life a command may go.
-	livesAheadMax = 1 << 20
-	// producerIDsMax bounds one block of producer ids.
+	// incarnationsAheadMax is how far a command may go beyond the next unused disk incarnation.
+	incarnationsAheadMax = 1 << 20
+	// producerIDsMax limits the size of one block of producer IDs.
 	producerIDsMax = 1 << 32
 )
 
-// validProposal refuses a proposal that the brokers could not apply, or could not follow once it is
-// applied: either would stop them all, at every start. These checks are not part of metadata.Apply,
-// which must accept whatever is in a log already.
+// validProposal rejects a proposal that brokers could not apply, or whose image they could not
+// reconcile. Either would stop every broker at every startup. These checks are not part of
+// metadata.Apply, which must accept any command that is already in a log.
 func validProposal(image *metadata.Image, p *metadata.Proposal) error {
 	if _, _, err := metadata.Apply(image, metadata.Command{Proposal: p}); err != nil {
 		return err
@@ -31,13 +31,13 @@ func validProposal(image *metadata.Image, p *metadata.Proposal) error {
 		}
 	}
 	if err = cmp.Or(err, validMembership(image)); err != nil {
-		return fmt.Errorf("a change of the metadata is invalid: %w", err)
+		return fmt.Errorf("invalid metadata change: %w", err)
 	}
 	return nil
 }
 
-// validMembership checks that all members are known brokers once a whole proposal is applied. The
-// first members of a group need not be: a recovery may have removed them.
+// validMembership checks that all members are registered brokers after a whole proposal. The
+// initial members of a Raft group are exempt, because a recovery may have removed them.
 func validMembership(image *metadata.Image) error {
 	for _, g := range image.ReplicaGroups() {
 		for _, m := range g.Members {
@@ -49,12 +49,12 @@ func validMembership(image *metadata.Image) error {
 	return nil
 }
 
-// validCommand checks every change that a command has, because Apply chooses one of them.
+// validCommand checks every variant that is set in c, because Apply may choose any one of them.
 func validCommand(image *metadata.Image, c metadata.Command) (err error) {
 	if c.FormatCluster != nil || c.RaiseEpochs != nil || c.Found != nil || c.Proposal != nil ||
 		c.CreateTopic != nil && len(c.CreateTopic.Assignment) > 0 ||
 		c.AddPartitions != nil && len(c.AddPartitions.Assignment) > 0 {
-		return errors.New("it is not a command of a running cluster")
+		return errors.New("not a command of a running cluster")
 	}
 	if t := c.CreateTopic; t != nil &&
 		(t.ID.IsZero() || image.TopicByID(t.ID) != nil || image.IsDeleted(t.ID)) {
@@ -63,8 +63,9 @@ func validCommand(image *metadata.Image, c metadata.Command) (err error) {
 	if c.TakeIDs != nil {
 		err = validRange("number of producer ids", c.TakeIDs.Count, 1, producerIDsMax)
 	}
-	if c.Recover != nil { // It skips lives.
-		err = cmp.Or(err, validRange("life", image.NextLife(), founderLife, lifeMax/2))
+	if c.Recover != nil { // A recovery skips disk incarnations.
+		err = cmp.Or(err,
+			validRange("disk incarnation", image.NextLife(), firstIncarnation, incarnationMax/2))
 	}
 	if c.SetBroker != nil {
 		err = cmp.Or(err, validSetBroker(image, &c.SetBroker.Broker))
@@ -75,11 +76,12 @@ func validCommand(image *metadata.Image, c metadata.Command) (err error) {
 	return err
 }
 
-func validLife(image *metadata.Image, life, least metadata.Life) error {
-	return validRange("life", life, least, min(image.NextLife()+livesAheadMax, lifeMax))
+func validIncarnation(image *metadata.Image, incarnation, minimum metadata.Life) error {
+	return validRange("disk incarnation", incarnation, minimum,
+		min(image.NextLife()+incarnationsAheadMax, incarnationMax))
 }
 
-// validSetBroker lets a broker keep its life, or get one that was never used.
+// validSetBroker requires a broker to keep its disk incarnation or get an unused one.
 func validSetBroker(image *metadata.Image, b *metadata.Broker) error {
 	switch known := image.Broker(b.Node); {
 	case known != nil && known.Life == b.Life:
@@ -87,20 +89,21 @@ func validSetBroker(image *metadata.Image, b *metadata.Broker) error {
 	case known == nil && len(image.Brokers()) >= BrokersMax:
 		return fmt.Errorf("the cluster has %d brokers already", BrokersMax)
 	}
-	return cmp.Or(validBroker(b), validLife(image, b.Life, image.NextLife()))
+	return cmp.Or(validBroker(b), validIncarnation(image, b.Life, image.NextLife()))
 }
 
-// validGroups keeps group ids free of gaps.
+// validGroups checks the fields of Raft groups, and that their IDs have no gaps.
 func validGroups(image *metadata.Image, groups []metadata.ReplicaGroup) error {
 	next := metadata.ReplicaGroupID(len(image.ReplicaGroups()))
 	for i := range groups {
-		g, copies := &groups[i], copiesMax
+		g, replicas := &groups[i], replicasMax
 		if g.ID == metadata.MetadataGroup {
-			copies = 0 // No partition may be placed there.
+			replicas = 0 // No partition may be placed there.
 		}
 		err := cmp.Or(
-			validRange("id", g.ID, 0, min(next, GroupsMax-1)), validRange("copies", g.Copies, 0, copies),
-			validRange("first term", g.AdoptsAt, 0, math.MaxInt32-termsApart),
+			validRange("id", g.ID, 0, min(next, GroupsMax-1)),
+			validRange("replica count", g.Copies, 0, replicas),
+			validRange("first term", g.AdoptsAt, 0, math.MaxInt32-termGap),
 			validMembers(image, g.Members), validMembers(image, g.First))
 		if err != nil {
 			return fmt.Errorf("group %d: %w", g.ID, err)
@@ -111,10 +114,10 @@ func validGroups(image *metadata.Image, groups []metadata.ReplicaGroup) error {
 }
 
 func validMembers(image *metadata.Image, members []metadata.Member) error {
-	err := cmp.Or(validRange("number of members", len(members), 1, copiesMax),
+	err := cmp.Or(validRange("number of members", len(members), 1, replicasMax),
 		validNodes("members", (&metadata.ReplicaGroup{Members: members}).Nodes()))
 	for _, m := range members {
-		err = cmp.Or(err, validLife(image, m.Life, founderLife))
+		err = cmp.Or(err, validIncarnation(image, m.Life, firstIncarnation))
 	}
 	return err
 }

@@ -30,22 +30,22 @@ func TestWhichProposalsAreRefused(t *testing.T) {
 	type create = metadata.CreateTopic
 	used := image.Topic("t").ID
 	for want, c := range map[string]metadata.Command{
-		"running cluster":   {Found: &metadata.Found{Level: 1, GroupsOf: map[metadata.TopicID][]ids{used: {1}}}},
-		"not a command":     {CreateTopic: &create{Name: "u", ID: metadata.TopicID{1}, Assignment: [][]int32{{1}}}},
-		"is not free":       {CreateTopic: &create{Name: "u", ID: used, Groups: []ids{1}}},
-		"producer ids":      {TakeIDs: &metadata.TakeIDs{Count: math.MaxInt64}},
-		"node id":           broker(func(b *metadata.Broker) { b.Node = -1 }),
-		"life is 1,":        broker(func(b *metadata.Broker) { b.Life = 1 }),
-		"client address":    broker(func(b *metadata.Broker) { b.ClientAddr = "" }),
-		"weight":            broker(func(b *metadata.Broker) { b.Weight = -1 }),
-		"id is 99":          group(func(g *metadata.ReplicaGroup) { g.ID = 99 }),
-		"copies":            group(func(g *metadata.ReplicaGroup) { g.ID = metadata.MetadataGroup }),
-		"no broker 9":       group(func(g *metadata.ReplicaGroup) { g.Members[0].Node = 9 }),
-		"no broker 3":       {Recover: &metadata.Recover{Lost: []int32{3}}},
-		"list of members":   group(func(g *metadata.ReplicaGroup) { g.Members[0] = g.Members[1] }),
-		"life is 4294":      group(func(g *metadata.ReplicaGroup) { g.Members[0].Life = math.MaxUint32 }),
-		"number of members": group(func(g *metadata.ReplicaGroup) { g.First = nil }),
-		"first term":        group(func(g *metadata.ReplicaGroup) { g.AdoptsAt = -1 }),
+		"running cluster":     {Found: &metadata.Found{Level: 1, GroupsOf: map[metadata.TopicID][]ids{used: {1}}}},
+		"not a command":       {CreateTopic: &create{Name: "u", ID: metadata.TopicID{1}, Assignment: [][]int32{{1}}}},
+		"is not free":         {CreateTopic: &create{Name: "u", ID: used, Groups: []ids{1}}},
+		"producer ids":        {TakeIDs: &metadata.TakeIDs{Count: math.MaxInt64}},
+		"node id":             broker(func(b *metadata.Broker) { b.Node = -1 }),
+		"incarnation is 1,":   broker(func(b *metadata.Broker) { b.Life = 1 }),
+		"client address":      broker(func(b *metadata.Broker) { b.ClientAddr = "" }),
+		"weight":              broker(func(b *metadata.Broker) { b.Weight = -1 }),
+		"id is 99":            group(func(g *metadata.ReplicaGroup) { g.ID = 99 }),
+		"replica count":       group(func(g *metadata.ReplicaGroup) { g.ID = metadata.MetadataGroup }),
+		"no broker 9":         group(func(g *metadata.ReplicaGroup) { g.Members[0].Node = 9 }),
+		"no broker 3":         {Recover: &metadata.Recover{Lost: []int32{3}}},
+		"list of members":     group(func(g *metadata.ReplicaGroup) { g.Members[0] = g.Members[1] }),
+		"incarnation is 4294": group(func(g *metadata.ReplicaGroup) { g.Members[0].Life = math.MaxUint32 }),
+		"number of members":   group(func(g *metadata.ReplicaGroup) { g.First = nil }),
+		"first term":          group(func(g *metadata.ReplicaGroup) { g.AdoptsAt = -1 }),
 	} {
 		err := validProposal(image, &metadata.Proposal{After: image.Version(), Commands: []metadata.Command{c}})
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -60,28 +60,30 @@ func TestWhichFramesAreRefused(t *testing.T) {
 	m := newModel(t, 1, 3)
 	m.start(1)
 	sender := m.newBroker(m.store.Image().Broker(2))
-	heartbeat := func(s MemberState) *news { return &news{PeerAddr: "a:1", Token: "t", Groups: []MemberState{s}} }
+	heartbeat := func(s MemberState) *brokerStatus {
+		return &brokerStatus{PeerAddr: "a:1", Token: "t", Groups: []MemberState{s}}
+	}
 	for want, c := range map[string]struct {
 		kind frameKind
 		body any
 	}{
-		"peer address":  {frameNews, &news{Token: "t"}},
-		"term":          {frameNews, heartbeat(MemberState{Term: 1 << 31})},
-		"leader":        {frameNews, heartbeat(MemberState{Leader: -2})},
-		"group id":      {frameNews, heartbeat(MemberState{Group: GroupsMax})},
-		"in-sync":       {frameNews, heartbeat(MemberState{InSync: []int32{1, 1}})},
-		"token":         {frameKnock, &knock{}},
-		"with life 1":   {frameStanding, &standing{Life: founderLife}},
-		"with life 429": {frameStanding, &standing{Life: math.MaxUint32}},
-		"verb":          {frameCall, &question{}},
-		"is no call":    {frameRelay, 1},
+		"peer address":              {frameHeartbeat, &brokerStatus{Token: "t"}},
+		"term":                      {frameHeartbeat, heartbeat(MemberState{Term: 1 << 31})},
+		"leader":                    {frameHeartbeat, heartbeat(MemberState{Leader: -2})},
+		"group id":                  {frameHeartbeat, heartbeat(MemberState{Group: GroupsMax})},
+		"in-sync":                   {frameHeartbeat, heartbeat(MemberState{InSync: []int32{1, 1}})},
+		"token":                     {frameJoinRequest, &joinRequest{}},
+		"with disk incarnation 1":   {frameJoinResponse, &joinResponse{Life: firstIncarnation}},
+		"with disk incarnation 429": {frameJoinResponse, &joinResponse{Life: math.MaxUint32}},
+		"method name":               {frameRequest, &rpcRequest{}},
+		"only RPC requests":         {frameRelay, 1},
 	} {
 		sender.sendJSON("there", c.kind, c.body)
 		if err := m.b.Receive(slices.Concat(m.wire.last...)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q, got %v", want, err)
 		}
 	}
-	if m.b.hears(2) {
+	if m.b.isAlive(2) {
 		t.Error("an invalid heartbeat was kept")
 	}
 }
@@ -89,19 +91,21 @@ func TestWhichFramesAreRefused(t *testing.T) {
 // A negative number would be written to a staging log, and could not be read back.
 func TestPlacesAndCommandsOfOtherGroupsAreChecked(t *testing.T) {
 	command := staging.Command{Verb: staging.VerbCancelledElsewhere}
-	if err := obeyVerb.CheckQuestion(&order{Commands: []staging.Command{command}}); err != nil {
+	if err := applyMethod.CheckQuestion(&applyRequest{Commands: []staging.Command{command}}); err != nil {
 		t.Error(err)
 	}
 	command.Key.Offset = -1
 	bad := []staging.Elsewhere{{Partition: -1}}
 	for i, err := range []error{
-		obeyVerb.CheckQuestion(&order{Commands: []staging.Command{command}}),
-		releaseVerb.CheckQuestion(&release{At: bad[0]}),
-		lookVerb.CheckAnswer(&names.Found{Elsewhere: map[int][]staging.Elsewhere{0: bad}}),
-		lookVerb.CheckAnswer(&names.Found{InTxn: map[int][]staging.Elsewhere{0: bad}}),
-		lookVerb.CheckAnswer(&names.Found{Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Left: -1}}}}}),
-		lookVerb.CheckAnswer(&names.Found{Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Cron: "x"}}}}}),
-		lookVerb.CheckAnswer(&names.Found{Unasked: []int32{-1}}),
+		applyMethod.CheckQuestion(&applyRequest{Commands: []staging.Command{command}}),
+		releaseMethod.CheckQuestion(&releaseRequest{At: bad[0]}),
+		lookupMethod.CheckAnswer(&names.Found{Elsewhere: map[int][]staging.Elsewhere{0: bad}}),
+		lookupMethod.CheckAnswer(&names.Found{InTxn: map[int][]staging.Elsewhere{0: bad}}),
+		lookupMethod.CheckAnswer(&names.Found{Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Left: -1}}}}}),
+		lookupMethod.CheckAnswer(&names.Found{
+			Continued: &names.Continued{Jobs: map[int][]staging.Running{0: {{Cron: "x"}}}},
+		}),
+		lookupMethod.CheckAnswer(&names.Found{Unasked: []int32{-1}}),
 	} {
 		if err == nil {
 			t.Errorf("case %d is accepted", i)

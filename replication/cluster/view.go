@@ -11,105 +11,116 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// Who leads is not in the metadata: each broker tells all others how its groups stand, and of each
-// group the leader with the highest term is right. So a broker failure changes nothing that needs
-// consensus.
+// Leaders are not stored in the metadata. Each broker reports the state of its Raft groups in
+// heartbeats to all others, and the leader with the highest term wins. A broker failure therefore
+// needs no metadata change.
 
 const (
-	// newsTicks is the time between two news, unless something happens.
-	newsTicks ticks = 2
-	// silenceTicks is after how long a broker that was not heard counts as down.
+	// heartbeatTicks is the heartbeat interval. A change of status triggers an extra heartbeat.
+	heartbeatTicks ticks = 2
+	// silenceTicks is how long a broker counts as alive after its last heartbeat.
 	silenceTicks ticks = 20
-	// vacancyTicks is more than an election takes, also after a split vote.
-	vacancyTicks ticks = 50
-	// newsMax bounds the brokers of which something is kept.
-	newsMax = 2 * BrokersMax
+	// leaderlessTicks is longer than an election takes, even with a split vote.
+	leaderlessTicks ticks = 50
+	// trackedMax limits the number of other brokers for which state is kept.
+	trackedMax = 2 * BrokersMax
 )
 
-// news is what a broker tells all others.
-type news struct {
+// brokerStatus is the heartbeat that each broker sends directly to all others.
+type brokerStatus struct {
 	PeerAddr  string           `json:"PeerAddr"`
 	Token     string           `json:"Token"`
 	SentAt    clock.UnixMs     `json:"SentAt"`
-	Version   metadata.Version `json:"Version"` // that it has followed
-	Serves    bool             `json:"Serves"`  // clients
-	Level     int              `json:"Level"`   // the feature level that its program knows
-	IsTidy    bool             `json:"IsTidy"`  // nothing of that version is left to do
+	Version   metadata.Version `json:"Version"` // applied metadata version
+	Serves    bool             `json:"Serves"`  // accepts clients
+	Level     int              `json:"Level"`   // highest supported feature level
+	IsTidy    bool             `json:"IsTidy"`  // Version was applied without errors
 	Groups    []MemberState    `json:"Groups"`
 	DiskHangs bool             `json:"DiskHangs,omitempty"`
-	Hears     []int32          `json:"Hears"` // other brokers
-	// Addrs are the peer addresses of those of them that some other broker does not hear.
+	Hears     []int32          `json:"Hears"` // brokers whose heartbeats arrive
+	// Addrs has the peer addresses of the brokers in Reachable that some other broker cannot reach.
 	Addrs map[int32]string `json:"Addrs,omitempty"`
 
-	heardUntil ticks
-	goneUntil  ticks // its process seems to have ended; later, followers know better
-	aheadMs    int64
+	// The recipient sets the remaining fields. The sender counts as alive until aliveUntil.
+	aliveUntil ticks
+	// downUntil is set when the sender's process appears to have exited. Until that tick, followers
+	// that still report it as their leader are ignored.
+	downUntil ticks
+	aheadMs   int64
 }
 
-// MemberState is what a member says of itself.
+// MemberState describes one Raft member in a heartbeat.
 type MemberState struct {
 	Group     metadata.ReplicaGroupID `json:"Group"`
 	Condition group.Condition         `json:"Condition"`
 	Term      group.Term              `json:"Term"`
 	Leader    int32                   `json:"Leader"`
 	Leads     bool                    `json:"Leads"`
-	// Last is its newest mark; Voters and InSync are known to who leads.
+	// Last is the member's last Raft index. Only a leader sets Voters and InSync.
 	Last   group.Index `json:"Last"`
 	Voters []int32     `json:"Voters,omitempty"`
 	InSync []int32     `json:"InSync,omitempty"`
 	// AwaitsVoters are the brokers that must respond before this member votes again.
 	AwaitsVoters []int32 `json:"AwaitsVoters,omitempty"`
-	// CommitsNothing says that it leads, and has had entries for a while of which none got committed.
+	// CommitsNothing is set by a leader that has committed no outstanding entry for commitTimeout.
 	CommitsNothing bool `json:"CommitsNothing,omitempty"`
-	// CannotAppend says that it leads, and that read errors make some partition refuse writes.
+	// CannotAppend is set by a leader if read errors make some partition reject writes.
 	CannotAppend bool `json:"CannotAppend,omitempty"`
-	// OfflineCount counts a leader's partitions that are not in service. Offline names the first ones.
+	// OfflineCount counts a leader's offline partitions. Offline lists up to offlineNamedMax of them.
 	OfflineCount int                        `json:"OfflineCount,omitempty"`
 	Offline      []metadata.PartitionNumber `json:"Offline,omitempty"`
 }
 
-// View is how the cluster stands, as far as a broker knows. It is immutable.
+// View is an immutable picture of the cluster as one broker sees it: the applied metadata, the live
+// brokers, and the leader and ISR of each Raft group.
+//
+// The heartbeat loop builds a new View on every tick and after incoming heartbeats. Views are not
+// agreed by consensus, so they can be stale and can differ between brokers. A caller that needs
+// proof of leadership must use a Raft read index.
 type View struct {
-	// Image is the one that the broker has followed.
-	Image   *metadata.Image
-	Self    int32
-	Brokers []BrokerState // all of the image, by id
-	leaders map[metadata.ReplicaGroupID]Leadership
-	madeAt  ticks
-	vacant  map[metadata.ReplicaGroupID]ticks // the groups without a leader, and since when
-	// impaired has the groups without a working leader, and lowerSince those whose leader has a lower
-	// term than was shown before. Both say since when.
+	// Image is the metadata that this broker has applied.
+	Image      *metadata.Image
+	Self       int32
+	Brokers    []BrokerState // all brokers in Image, sorted by node ID
+	leaders    map[metadata.ReplicaGroupID]Leadership
+	madeAt     ticks
+	leaderless map[metadata.ReplicaGroupID]ticks // when each Raft group lost its leader
+	// impaired records since when a Raft group has lacked a working leader. lowerSince records since
+	// when its leader has had a lower term than an earlier view published.
 	impaired, lowerSince map[metadata.ReplicaGroupID]ticks
-	// goals has the groups in which this broker has not caught up. It is nil until the broker serves.
+	// goals holds the Raft groups in which this broker has not caught up. It is nil until the broker
+	// serves.
 	goals map[metadata.ReplicaGroupID]catchUpGoal
 }
 
 // BrokerState is one broker in a View.
 type BrokerState struct {
 	*metadata.Broker
-	// IsHeard says that it has told news lately. The rest is of the last ones.
+	// IsAlive is set if a heartbeat arrived recently. The other fields are from the last heartbeat.
 	IsHeard   bool
 	Serves    bool
 	DiskHangs bool
-	// Version is that of the metadata which it has followed; IsTidy says that all of that went well.
+	// Version is the broker's applied metadata version. IsReconciled means that applying it had no
+	// errors.
 	Version metadata.Version
 	IsTidy  bool
-	Level   int // the feature level that its program knows
-	// Ahead is by how much its clock is ahead of this one's, less the time that news take.
+	Level   int // highest supported feature level
+	// Ahead is how far the broker's clock is ahead of the local clock, minus the network delay.
 	Ahead   time.Duration
 	Members []MemberState
 }
 
-// Leadership says who leads a group.
+// Leadership describes the leader of a Raft group.
 type Leadership struct {
-	Node int32 // NoNode: none is known to
+	Node int32 // NoNode if no leader is known
 	Term group.Term
-	// IsConfirmed says that the leader itself has said so. Else InSync has only that one.
+	// IsConfirmed is set if the leader itself reports that its partitions lead. Otherwise InSync
+	// contains only the leader.
 	IsConfirmed bool
 	InSync      []int32
 }
 
-// Leadership returns that of a group.
+// Leadership returns the leadership of a Raft group.
 func (v *View) Leadership(id metadata.ReplicaGroupID) Leadership {
 	if l, ok := v.leaders[id]; ok {
 		return l
@@ -117,10 +128,10 @@ func (v *View) Leadership(id metadata.ReplicaGroupID) Leadership {
 	return Leadership{Node: NoNode}
 }
 
-// Controller returns the broker that leads the metadata, or NoNode.
+// Controller returns the leader of the metadata Raft group, or NoNode.
 func (v *View) Controller() int32 { return v.Leadership(metadata.MetadataGroup).Node }
 
-// Broker returns the state of a broker; nil if there is none of that id.
+// Broker returns the state of a broker, or nil if it is not registered.
 func (v *View) Broker(node int32) *BrokerState {
 	i := sort.Search(len(v.Brokers), func(i int) bool { return v.Brokers[i].Node >= node })
 	if i < len(v.Brokers) && v.Brokers[i].Node == node {
@@ -129,21 +140,21 @@ func (v *View) Broker(node int32) *BrokerState {
 	return nil
 }
 
-// Hears says whether a broker has told news lately.
+// IsAlive reports whether a heartbeat from the broker has arrived recently.
 func (v *View) Hears(node int32) bool {
 	s := v.Broker(node)
 	return s != nil && s.IsHeard
 }
 
-func (v *View) hearsMost(g *metadata.ReplicaGroup) bool {
+func (v *View) isMajorityAlive(g *metadata.ReplicaGroup) bool {
 	return 2*len(slices.DeleteFunc(g.Nodes(), v.Hears)) < len(g.Members)
 }
 
-// ForClients returns the brokers that clients are told of: those that serve, or lead. One that
-// hears few may be the one that is cut off, and names all.
+// ForClients returns the brokers to list in Metadata responses: those that serve or lead. If this
+// broker cannot reach a majority of the metadata voters, it may itself be cut off, and lists all.
 func (v *View) ForClients() []BrokerState {
 	voters := v.Image.ReplicaGroup(metadata.MetadataGroup)
-	if voters == nil || !v.hearsMost(voters) {
+	if voters == nil || !v.isMajorityAlive(voters) {
 		return v.Brokers
 	}
 	leads := map[int32]bool{v.Self: !v.Hangs(v.Self)}
@@ -153,22 +164,22 @@ func (v *View) ForClients() []BrokerState {
 	usable := slices.DeleteFunc(slices.Clone(v.Brokers), func(s BrokerState) bool {
 		return !leads[s.Node] && (!s.IsHeard || !s.Serves)
 	})
-	if len(usable) == 0 { // All disks hang. Clients need somebody to ask again.
+	if len(usable) == 0 { // All disks hang, but clients still need brokers to retry with.
 		return v.Brokers
 	}
 	return usable
 }
 
-// View returns the newest one.
+// View returns the current view.
 func (b *Broker) View() *View { return b.view.Load() }
 
-// ownNews returns what this broker has to tell.
-func (b *Broker) ownNews() *news {
-	n := &news{
+// localStatus builds this broker's heartbeat.
+func (b *Broker) localStatus() *brokerStatus {
+	n := &brokerStatus{
 		PeerAddr: b.o.PeerAddr, Token: b.token, SentAt: clock.ToMs(b.o.Clock.Now()),
-		Version: b.followed.Load().Version(), Serves: b.serves.Load(), heardUntil: b.now() + 1,
+		Version: b.applied.Load().Version(), Serves: b.serves.Load(), aliveUntil: b.now() + 1,
 	}
-	n.IsTidy, n.Level = !b.isUntidy.Load(), metadata.FeatureLevel
+	n.IsTidy, n.Level = !b.applyFailed.Load(), metadata.FeatureLevel
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
 		s := r.Status()
 		state := MemberState{
@@ -176,11 +187,11 @@ func (b *Broker) ownNews() *news {
 			Last: s.Last,
 		}
 		state.AwaitsVoters = nodesOf(s.AwaitsVoters)
-		b.describeLeading(&state, &s)
+		b.addLeaderState(&state, &s)
 		n.Groups = append(n.Groups, state)
 	})
 	if b.hangs() {
-		n.withdraw(b.o.Node)
+		n.markHung(b.o.Node)
 	}
 	return n
 }
@@ -194,110 +205,112 @@ func nodesOf(ids []group.MemberID) []int32 {
 	return slices.Compact(nodes)
 }
 
-func (b *Broker) takeNews(from metadata.Member, n *news) {
-	if why := banOf(b.store.Image(), from); why != "" {
-		b.sendJSON(n.PeerAddr, frameStanding, &standing{Token: n.Token, Refusal: why, IsFinal: true})
+func (b *Broker) handleHeartbeat(from metadata.Member, n *brokerStatus) {
+	if why := banReason(b.store.Image(), from); why != "" {
+		b.sendJSON(n.PeerAddr, frameJoinResponse,
+			&joinResponse{Token: n.Token, Refusal: why, IsFinal: true})
 		return
 	}
-	n.heardUntil, n.aheadMs = b.now()+silenceTicks, int64(n.SentAt-clock.ToMs(b.o.Clock.Now()))
+	n.aliveUntil, n.aheadMs = b.now()+silenceTicks, int64(n.SentAt-clock.ToMs(b.o.Clock.Now()))
 	b.mu.Lock()
-	was := b.mu.news[from.Node]
-	if from.Node != b.o.Node && (was != nil || len(b.mu.news) < newsMax) {
-		b.mu.news[from.Node] = n
+	prev := b.mu.statuses[from.Node]
+	if from.Node != b.o.Node && (prev != nil || len(b.mu.statuses) < trackedMax) {
+		b.mu.statuses[from.Node] = n
 	}
 	b.mu.Unlock()
-	if was != nil && was.Token != n.Token {
-		// It was started again too soon to be missed, and the last process answers nothing.
-		b.calls.giveUp(func(w *waiting) bool { return w.node == from.Node })
+	if prev != nil && prev.Token != n.Token {
+		// The broker has restarted, possibly without timing out. Its previous process will never respond.
+		b.calls.abandon(func(w *pendingCall) bool { return w.node == from.Node })
 	}
-	if n.DiskHangs && (was == nil || !was.DiskHangs) {
-		b.miss(from.Node)
+	if n.DiskHangs && (prev == nil || !prev.DiskHangs) {
+		b.reportDown(from.Node)
 	}
-	if was == nil || was.Token != n.Token || was.heardUntil <= b.now() {
-		b.owesNews.Store(true) // It has just come, and should not wait to hear of this one.
+	if prev == nil || prev.Token != n.Token || prev.aliveUntil <= b.now() {
+		b.needsHeartbeat.Store(true) // Send a heartbeat to the new broker immediately.
 	}
-	b.pulse.nudge()
+	b.heartbeater.signal()
 }
 
-// Gone says that no process listens at an address any more. That only hurries what silence would
-// bring.
+// Gone reports that no process listens at addr any more. It only speeds up failure detection, which
+// otherwise relies on the heartbeat timeout.
 func (b *Broker) Gone(addr string) {
 	if !b.isOpen.Load() {
 		return
 	}
-	gone := NoNode
+	down := NoNode
 	b.mu.Lock()
-	for node, n := range b.mu.news {
-		if n.PeerAddr == addr && n.heardUntil > 0 {
+	for node, n := range b.mu.statuses {
+		if n.PeerAddr == addr && n.aliveUntil > 0 {
 			last := *n
-			last.heardUntil, last.goneUntil = 0, b.now()+silenceTicks
-			b.mu.news[node], gone = &last, node
+			last.aliveUntil, last.downUntil = 0, b.now()+silenceTicks
+			b.mu.statuses[node], down = &last, node
 		}
 	}
 	b.mu.Unlock()
-	b.miss(gone)
-	b.tell()
+	b.reportDown(down)
+	b.triggerHeartbeat()
 }
 
-// hears says whether a broker is this one, or has told news lately.
-func (b *Broker) hears(node int32) bool {
+// isAlive reports whether node is this broker or has sent a heartbeat recently.
+func (b *Broker) isAlive(node int32) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	n := b.mu.news[node]
-	return node == b.o.Node || n != nil && b.now() < n.heardUntil
+	n := b.mu.statuses[node]
+	return node == b.o.Node || n != nil && b.now() < n.aliveUntil
 }
 
-// wayTo returns the broker to which a call for a node goes; NoNode if nobody hears that.
-func (b *Broker) wayTo(node int32) int32 {
+// routeTo returns the next hop for an RPC to node: node itself, a relay, or NoNode if it is
+// unreachable.
+func (b *Broker) routeTo(node int32) int32 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return wayAmong(b.mu.news, b.o.Node, node, b.now())
+	return routeAmong(b.mu.statuses, b.o.Node, node, b.now())
 }
 
-func wayAmong(all map[int32]*news, self, node int32, now ticks) int32 {
-	isHeard := func(n *news) bool { return n != nil && now < n.heardUntil }
-	if n := all[node]; node == self || isHeard(n) && slices.Contains(n.Hears, self) {
+func routeAmong(all map[int32]*brokerStatus, self, node int32, now ticks) int32 {
+	isAlive := func(n *brokerStatus) bool { return n != nil && now < n.aliveUntil }
+	if n := all[node]; node == self || isAlive(n) && slices.Contains(n.Hears, self) {
 		return node
 	}
 	via := NoNode
 	for other, n := range all {
-		if isHeard(n) && slices.Contains(n.Hears, self) && slices.Contains(n.Hears, node) {
+		if isAlive(n) && slices.Contains(n.Hears, self) && slices.Contains(n.Hears, node) {
 			via = max(via, other)
 		}
 	}
-	if via == NoNode && isHeard(all[node]) {
+	if via == NoNode && isAlive(all[node]) {
 		return node
 	}
 	return via
 }
 
-// viewOf returns what the news of all brokers come to.
-func viewOf(image *metadata.Image, self int32, all map[int32]*news, now ticks) *View {
+// viewOf builds a view from the last heartbeat of each broker.
+func viewOf(image *metadata.Image, self int32, all map[int32]*brokerStatus, now ticks) *View {
 	v := &View{
 		Image: image, Self: self, leaders: map[metadata.ReplicaGroupID]Leadership{}, madeAt: now,
 	}
 	for _, known := range image.Brokers() {
 		s := BrokerState{Broker: known}
 		if n := all[known.Node]; n != nil {
-			s.IsHeard, s.Serves, s.Version, s.Members = now < n.heardUntil, n.Serves, n.Version, n.Groups
+			s.IsHeard, s.Serves, s.Version, s.Members = now < n.aliveUntil, n.Serves, n.Version, n.Groups
 			s.IsTidy, s.Level, s.DiskHangs = n.IsTidy, n.Level, n.DiskHangs
 			s.Ahead = time.Duration(n.aheadMs) * time.Millisecond
 		}
 		v.Brokers = append(v.Brokers, s)
 	}
 	for _, n := range all {
-		for i := 0; now < n.heardUntil && i < len(n.Groups); i++ {
+		for i := 0; now < n.aliveUntil && i < len(n.Groups); i++ {
 			m := &n.Groups[i]
 			l := Leadership{Node: m.Leader, Term: m.Term, IsConfirmed: m.Leads, InSync: m.InSync}
-			// A follower speaks for a leader that this broker cannot hear, but not for a dead one.
-			// A member whose disk hangs may name a leader of long ago.
+			// Trust a follower's report of a leader that this broker cannot reach, unless that leader is
+			// known to be down or hung. A member whose own disk hangs may report a stale leader.
 			if leader := all[m.Leader]; m.Leader == NoNode || n.DiskHangs || leader != nil &&
-				(now < leader.goneUntil || now < leader.heardUntil && leader.DiskHangs) {
+				(now < leader.downUntil || now < leader.aliveUntil && leader.DiskHangs) {
 				l = Leadership{Node: NoNode, Term: m.Term}
 			} else if !m.Leads {
 				l.InSync = []int32{m.Leader}
 			}
-			if was, ok := v.leaders[m.Group]; !ok || l.isBetterThan(was) {
+			if prev, ok := v.leaders[m.Group]; !ok || l.isBetterThan(prev) {
 				v.leaders[m.Group] = l
 			}
 		}
@@ -305,31 +318,32 @@ func viewOf(image *metadata.Image, self int32, all map[int32]*news, now ticks) *
 	return v
 }
 
-// succeed completes a view with what depends on the one before, which may be nil.
-func (v *View) succeed(older *View) {
+// carryOver fills in the parts of the view that depend on the previous view, which may be nil.
+func (v *View) carryOver(older *View) {
 	v.keepEpochs(older)
-	v.noteVacancies(older)
-	v.noteImpaired(older)
-	v.noteCatchUp(older)
+	v.trackLeaderless(older)
+	v.trackImpaired(older)
+	v.trackCatchUp(older)
 }
 
-// noteVacancies records since when each group has had no leader.
-func (v *View) noteVacancies(older *View) {
-	v.vacant = map[metadata.ReplicaGroupID]ticks{}
+// trackLeaderless records since when each Raft group has had no leader.
+func (v *View) trackLeaderless(older *View) {
+	v.leaderless = map[metadata.ReplicaGroupID]ticks{}
 	for id, l := range v.leaders {
 		if l.Node != NoNode {
 			continue
 		}
-		v.vacant[id] = v.madeAt
-		if older != nil && !older.IsStranded(id) { // Its election begins when its brokers are back.
-			v.vacant[id] = cmp.Or(older.vacant[id], v.madeAt)
+		v.leaderless[id] = v.madeAt
+		if older != nil && !older.IsStranded(id) { // Time without a quorum does not count.
+			v.leaderless[id] = cmp.Or(older.leaderless[id], v.madeAt)
 		}
 	}
 }
 
-// IsElecting says that a group has no leader, and will likely have one in a moment. That most of
-// its brokers run is not enough: they may not have their votes yet.
+// IsElecting reports whether a Raft group has no leader but will probably elect one soon. This is
+// limited to leaderlessTicks even if a majority is alive, because those members may not be voters
+// yet.
 func (v *View) IsElecting(id metadata.ReplicaGroupID) bool {
-	since, isVacant := v.vacant[id]
-	return isVacant && v.madeAt-since < vacancyTicks && !v.IsStranded(id)
+	since, isLeaderless := v.leaderless[id]
+	return isLeaderless && v.madeAt-since < leaderlessTicks && !v.IsStranded(id)
 }

@@ -15,15 +15,15 @@ func TestAnElectionIsAwaitedForAWhile(t *testing.T) {
 	}{
 		{1, 1, false},
 		{2, NoNode, true},
-		{1 + vacancyTicks, NoNode, true},
-		{2 + vacancyTicks, NoNode, false},
-		{3 + vacancyTicks, 1, false},
-		{4 + vacancyTicks, NoNode, true},
+		{1 + leaderlessTicks, NoNode, true},
+		{2 + leaderlessTicks, NoNode, false},
+		{3 + leaderlessTicks, 1, false},
+		{4 + leaderlessTicks, NoNode, true},
 	} {
-		older, own := v, &news{heardUntil: step.now + 1, Groups: []MemberState{{Group: 1, Leader: step.leader}}}
-		v = viewOf(&metadata.Image{}, 1, map[int32]*news{1: own}, step.now)
-		if v.noteVacancies(older); v.IsElecting(1) != step.isElecting {
-			t.Errorf("%+v: the view says otherwise", step)
+		older, own := v, &brokerStatus{aliveUntil: step.now + 1, Groups: []MemberState{{Group: 1, Leader: step.leader}}}
+		v = viewOf(&metadata.Image{}, 1, map[int32]*brokerStatus{1: own}, step.now)
+		if v.trackLeaderless(older); v.IsElecting(1) != step.isElecting {
+			t.Errorf("%+v: wrong IsElecting", step)
 		}
 	}
 }
@@ -31,19 +31,19 @@ func TestAnElectionIsAwaitedForAWhile(t *testing.T) {
 func TestAnElectionIsAwaitedAfterAnOutage(t *testing.T) {
 	image, g := newModel(t, 1, 3).store.Image(), metadata.MetadataGroup
 	var v *View
-	look := func(now ticks, heard ...int32) {
-		all, older := map[int32]*news{}, v
-		for _, node := range heard {
-			all[node] = &news{heardUntil: now + 1, Groups: []MemberState{{Group: g, Leader: NoNode}}}
+	observe := func(now ticks, alive ...int32) {
+		all, older := map[int32]*brokerStatus{}, v
+		for _, node := range alive {
+			all[node] = &brokerStatus{aliveUntil: now + 1, Groups: []MemberState{{Group: g, Leader: NoNode}}}
 		}
 		v = viewOf(image, 1, all, now)
-		v.noteVacancies(older)
+		v.trackLeaderless(older)
 	}
-	look(1, 1)
-	if look(2*vacancyTicks, 1); v.IsElecting(g) {
-		t.Error("one of three is said to elect")
+	observe(1, 1)
+	if observe(2*leaderlessTicks, 1); v.IsElecting(g) {
+		t.Error("IsElecting is true with one of three brokers alive")
 	}
-	if look(2*vacancyTicks+1, 1, 2, 3); !v.IsElecting(g) {
-		t.Error("the outage counts as time of the election")
+	if observe(2*leaderlessTicks+1, 1, 2, 3); !v.IsElecting(g) {
+		t.Error("the outage counts toward the election time")
 	}
 }
