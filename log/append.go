@@ -10,21 +10,23 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// span is what an append needs to know about the batches it is given.
-type span struct {
-	offsets int64  // offsets that they take
+// appendSummary describes the batches of one append.
+type appendSummary struct {
+	offsets int64  // number of offsets that the batches occupy
 	maxTime UnixMs // greatest timestamp
 }
 
-// measure walks the batches. It trusts their content, which has been checked where it came in,
-// but not that they are whole: what is written is there for good.
-func measure(p []byte) (span, error) {
-	s := span{maxTime: noTime}
+// summarize walks the batches in p. It trusts their content, which was validated on arrival. It
+// still checks that every batch is complete, because a malformed append would stay in the log
+// permanently.
+func summarize(p []byte) (appendSummary, error) {
+	s := appendSummary{maxTime: noTime}
 	if len(p) == 0 {
 		return s, fmt.Errorf("%w: no bytes", ErrBadBatch)
 	}
 	if len(p) > AppendBytesMax {
-		return s, fmt.Errorf("append of %d bytes, at most %d: %w", len(p), AppendBytesMax, ErrTooLarge)
+		return s, fmt.Errorf("append of %d bytes exceeds the limit of %d: %w", len(p), AppendBytesMax,
+			ErrTooLarge)
 	}
 	for len(p) > 0 {
 		b, rest, err := batch.Next(p)
@@ -46,7 +48,8 @@ func measure(p []byte) (span, error) {
 	return s, nil
 }
 
-// stamp gives the batches their offsets and epoch, in place. Both lie outside the CRC.
+// stamp sets the base offset and the leader epoch of each batch in place. The CRC covers neither
+// field.
 func stamp(p []byte, next Offset, epoch LeaderEpoch) {
 	for len(p) > 0 {
 		b := batch.Batch(p[:batch.Batch(p).Length()])
@@ -57,14 +60,14 @@ func stamp(p []byte, next Offset, epoch LeaderEpoch) {
 	}
 }
 
-// Append writes whole valid batches that lie back to back in p, and returns the offset of the
-// first record and the new end. It stamps offsets and epoch into p; p is the caller's again when
-// it returns. The records can be read at once and are durable after a Flush.
+// Append adds the complete, valid batches in p to the log, and returns the offset of the first
+// record and the new end offset. It writes the offsets and the epoch into p, and does not retain p.
+// The records are readable immediately, and durable after a Flush or a commit.
 //
-// A full disk returns ErrNoSpace and leaves the log as it was. Any other failed write returns
-// ErrFailed, now and for every later append.
+// If the disk is full, Append returns ErrNoSpace and leaves the log unchanged. After any other
+// write error, this append and all later appends return ErrFailed.
 func (l *Log) Append(p []byte, epoch LeaderEpoch) (first, end Offset, err error) {
-	s, err := measure(p)
+	s, err := summarize(p)
 	if err != nil {
 		return noOffset, noOffset, err
 	}
@@ -82,12 +85,13 @@ func (l *Log) Append(p []byte, epoch LeaderEpoch) (first, end Offset, err error)
 	return first, end, nil
 }
 
-// prepareAppendLocked makes the log ready for n bytes of an epoch, in a segment that has room.
-func (l *Log) prepareAppendLocked(s span, n int, epoch LeaderEpoch) error {
+// prepareAppendLocked checks that the log accepts writes, records a new leader epoch, and rolls the
+// active segment if the append of n bytes requires it.
+func (l *Log) prepareAppendLocked(s appendSummary, n int, epoch LeaderEpoch) error {
 	if err := l.writableLocked(); err != nil {
 		return err
 	}
-	if err := l.o.Buffers.refusal(); err != nil {
+	if err := l.o.Buffers.shortageErr(); err != nil {
 		return fmt.Errorf("append to log %s: %w", l.dir, err)
 	}
 	if err := l.enterEpochLocked(epoch); err != nil {
@@ -99,9 +103,9 @@ func (l *Log) prepareAppendLocked(s span, n int, epoch LeaderEpoch) error {
 	return nil
 }
 
-// mustRollLocked decides whether the next batches begin a new segment. Time is that of the
-// records, as in Kafka, so that the decision is the same after a restart.
-func (l *Log) mustRollLocked(s span, n int) bool {
+// mustRollLocked reports whether the next append must start a new segment. As in Kafka, the age of
+// a segment is measured by record timestamps, so a restart does not change the decision.
+func (l *Log) mustRollLocked(s appendSummary, n int) bool {
 	active := l.set.Load().active()
 	size := active.size.Load()
 	if size == 0 {
@@ -118,19 +122,20 @@ func (l *Log) mustRollLocked(s span, n int) bool {
 		int64(s.maxTime-first) >= l.mu.segmentMs-l.jitterLocked(active)
 }
 
-// jitterLocked is what is taken off the age at which a segment is sealed. It is as good as random,
-// but the same each time for a segment, so that a restart decides as before.
+// jitterLocked returns the milliseconds to subtract from the age at which s is rolled. The value is
+// a hash of the segment's path, so it is the same after a restart.
 func (l *Log) jitterLocked(s *segment) int64 {
-	most := min(l.mu.jitterMs, l.mu.segmentMs)
-	if most == 0 {
+	limit := min(l.mu.jitterMs, l.mu.segmentMs)
+	if limit == 0 {
 		return 0
 	}
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(s.path)) // It cannot fail.
-	return int64(h.Sum64() % uint64(most))
+	return int64(h.Sum64() % uint64(limit))
 }
 
-// Roll seals the active segment and begins a new one. An empty segment stays the active one.
+// Roll seals the active segment and starts a new one. It does nothing if the active segment is
+// empty.
 func (l *Log) Roll() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -147,15 +152,18 @@ func (l *Log) rollLocked() error {
 	set := l.set.Load()
 	old := set.active()
 	next := newSegment(l.o.FS, l.dir, l.End())
-	next.gapsBelow.Store(l.gapsBelow.Load()) // a copy of a compacted log may go on
-	// What a full disk or a want of file handles can stop comes first. It leaves no file behind: the
-	// next append may fit the old segment, and then nothing may begin within that.
+	// A follower that replicates a compacted log may append more batches with gaps.
+	next.gapsBelow.Store(l.gapsBelow.Load())
+	// Run the steps that can hit a full disk or the file descriptor limit first. A failed roll must
+	// leave no new file: the next append may fit into the old segment, which would then overlap the
+	// new one.
 	if err := l.prepareRollLocked(old, next); err != nil {
 		next.release()
-		return l.judgeLocked(fmt.Errorf("roll to segment %s: %w", next.path, err))
+		return l.handleErrorLocked(fmt.Errorf("roll to segment %s: %w", next.path, err))
 	}
 	if l.o.Buffers != nil {
-		// The next drain cuts the file to its length, behind the writes that make it longer.
+		// Direct writes pad the file to a block boundary. The next write-back truncates it to its exact
+		// length.
 		old.tail.chunk = nil
 		l.markDirtyLocked(old)
 	}
@@ -164,16 +172,17 @@ func (l *Log) rollLocked() error {
 	}
 	next.maxKnown.Store(true)
 	l.set.Store(set.with(next))
-	// A crash could keep the new segment's bytes and lose its name: the next flush syncs the
-	// directory before it says that anything in it is durable.
+	// A crash could keep the new segment's data and lose its directory entry. The next flush therefore
+	// syncs the directory before it reports any of that data as durable.
 	l.mu.dirDirty = true
 	return nil
 }
 
-// prepareRollLocked cuts the segment that ends, if no drain will, and makes the next one's file.
+// prepareRollLocked creates the file of the next segment. In an unbuffered log it also trims the
+// old segment, because no write-back will do so.
 func (l *Log) prepareRollLocked(old, next *segment) error {
 	if l.o.Buffers == nil {
-		if err := l.cutZerosLocked(old); err != nil {
+		if err := l.trimZerosLocked(old); err != nil {
 			return err
 		}
 	}
@@ -182,22 +191,23 @@ func (l *Log) prepareRollLocked(old, next *segment) error {
 		return err
 	}
 	n, err := f.Size()
-	if isPassing(err) {
-		l.mu.dirDirty = true // Somebody may have synced the name meanwhile.
+	if isRetryable(err) {
+		// A concurrent directory sync may have made the file durable, so its removal needs a sync too.
+		l.mu.dirDirty = true
 		if removeErr := next.removeFiles(); removeErr != nil {
 			return removeErr
 		}
 	}
 	if err == nil && n != 0 {
-		err = fmt.Errorf("it has %d bytes already", n)
+		err = fmt.Errorf("the file already contains %d bytes", n)
 	}
 	return err
 }
 
-// cutZerosLocked removes the zeros that a crash or a filling ahead left behind the last batch: a
-// sealed segment ends with its bytes.
-func (l *Log) cutZerosLocked(s *segment) error {
-	if !s.tail.longer {
+// trimZerosLocked removes the zeros that a crash or padding left after the last batch. The file of
+// a sealed segment must end with its last batch.
+func (l *Log) trimZerosLocked(s *segment) error {
+	if !s.tail.zeroTail {
 		return nil
 	}
 	f, err := s.file()
@@ -205,14 +215,14 @@ func (l *Log) cutZerosLocked(s *segment) error {
 		return err
 	}
 	if err := f.Truncate(s.size.Load()); err != nil {
-		return fmt.Errorf("cut segment %s: %w", s.path, err)
+		return fmt.Errorf("truncate segment %s: %w", s.path, err)
 	}
-	s.tail.longer = false
+	s.tail.zeroTail = false
 	l.markDirtyLocked(s)
 	return nil
 }
 
-// writeLocked puts stamped batches behind the tail and makes them visible.
+// writeLocked appends stamped batches to the active segment and makes them visible to readers.
 func (l *Log) writeLocked(p []byte, end Offset) error {
 	active := l.set.Load().active()
 	put := l.writeThroughLocked
@@ -234,17 +244,17 @@ func (l *Log) writeLocked(p []byte, end Offset) error {
 	l.markDirtyLocked(active)
 	l.counters.appends.Add(1)
 	l.counters.appendedBytes.Add(int64(len(p)))
-	// The size before the end: a reader that sees the new end finds the bytes.
+	// Store the size first, so that a reader that sees the new end offset also finds the bytes.
 	active.size.Store(pos)
 	l.end.Store(int64(end))
 	return nil
 }
 
-// writeThroughLocked writes to the file, through the page cache.
+// writeThroughLocked appends p to the segment file through the page cache.
 func (l *Log) writeThroughLocked(s *segment, p []byte) error {
 	f, err := s.file()
 	if err != nil {
-		return l.judgeLocked(err)
+		return l.handleErrorLocked(err)
 	}
 	if _, err := f.WriteAt(p, s.size.Load()); err != nil {
 		return l.writeFailedLocked(s, err)
@@ -252,11 +262,12 @@ func (l *Log) writeThroughLocked(s *segment, p []byte) error {
 	return nil
 }
 
-// writeFailedLocked undoes a partial write on a full disk, and makes anything else final.
+// writeFailedLocked handles a failed append. It undoes a partial write to a full disk. Any error
+// other than a shortage is fatal.
 func (l *Log) writeFailedLocked(s *segment, err error) error {
 	err = fmt.Errorf("append to segment %s: %w", s.path, err)
 	if vfs.IsNoHandle(err) {
-		return l.judgeLocked(err) // nothing was written
+		return l.handleErrorLocked(err) // nothing was written
 	}
 	if !vfs.IsNoSpace(err) {
 		return l.failLocked(err)
@@ -265,16 +276,17 @@ func (l *Log) writeFailedLocked(s *segment, err error) error {
 	if openErr != nil {
 		return l.failLocked(openErr)
 	}
-	// A crash before the cut is durable leaves a torn tail past the flushed end, as any would.
+	// The truncation needs no sync. A crash would leave an ordinary torn tail after the flushed end.
 	if cutErr := f.Truncate(s.size.Load()); cutErr != nil {
-		return l.failLocked(fmt.Errorf("cut segment %s after a full disk: %w", s.path, cutErr))
+		return l.failLocked(fmt.Errorf("truncate segment %s after the disk filled up: %w", s.path,
+			cutErr))
 	}
-	s.tail.longer = false
+	s.tail.zeroTail = false
 	l.markDirtyLocked(s)
 	return fmt.Errorf("%w: %w", ErrNoSpace, err)
 }
 
-// markDirtyLocked has the next flush sync the segment.
+// markDirtyLocked adds s to the segments that the next flush syncs.
 func (l *Log) markDirtyLocked(s *segment) {
 	if s.tail.dirty {
 		return

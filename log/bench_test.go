@@ -23,8 +23,8 @@ func benchLog(b *testing.B) *Log {
 	return l
 }
 
-// BenchmarkAppendFlush appends one batch and flushes, against the same bytes written and synced
-// without a log.
+// BenchmarkAppendFlush compares appending and flushing one batch with writing and syncing the same
+// bytes to a plain file.
 func BenchmarkAppendFlush(b *testing.B) {
 	for _, size := range []int{100, 4 << 10, 64 << 10, 1 << 20} {
 		p := buildBatch(b, 1, 1, size, 1000)
@@ -66,7 +66,7 @@ func BenchmarkAppendFlush(b *testing.B) {
 	}
 }
 
-// BenchmarkAppend appends without flushing: the log's own cost and one pwrite.
+// BenchmarkAppend appends without flushing, and so measures the log's overhead plus one pwrite.
 func BenchmarkAppend(b *testing.B) {
 	for _, size := range []int{100, 1 << 20} {
 		p := buildBatch(b, 1, 1, size, 1000)
@@ -78,7 +78,7 @@ func BenchmarkAppend(b *testing.B) {
 				if _, _, err := l.Append(p, 1); err != nil {
 					b.Fatal(err)
 				}
-				if l.Size() > 256<<20 { // keep the disk's queue short: what is deleted is not written
+				if l.Size() > 256<<20 { // deleting dirty pages keeps the disk queue short
 					if err := l.AdvanceStart(l.End()); err != nil {
 						b.Fatal(err)
 					}
@@ -88,7 +88,8 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkRead reads from the page cache: 1 MiB at a time in order, and one batch anywhere.
+// BenchmarkRead reads from the page cache, sequentially in 1 MiB requests and randomly in single
+// batches.
 func BenchmarkRead(b *testing.B) {
 	l := benchLog(b)
 	p := buildBatch(b, 1, 10, 1000, 1000)

@@ -6,16 +6,16 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// How much space of the disk a segment reserves ahead of its end: few calls for a busy log, little
-// space for an idle one.
+// A segment preallocates disk space in steps that double between these bounds. A busy log thus
+// makes few system calls, and an idle log wastes little space.
 const (
 	reserveStepMin = 64 << 10
 	reserveStepMax = 4 << 20
 )
 
-// bufferLocked copies stamped batches into the newest chunks. It fails before it has changed
-// anything: with ErrNoSpace if the segment has no room for them, so that what is taken here, and
-// perhaps acknowledged by the journal, can always be drained.
+// bufferLocked copies stamped batches into the segment's chunks. On error it has appended nothing.
+// It preallocates the disk space first and returns ErrNoSpace if that fails, so that bytes which
+// are acknowledged through the journal can always be written back.
 func (l *Log) bufferLocked(s *segment, p []byte) error {
 	pos := s.size.Load()
 	if err := l.reserveLocked(s, pos+int64(len(p))); err != nil {
@@ -40,16 +40,17 @@ func (l *Log) bufferLocked(s *segment, p []byte) error {
 	return nil
 }
 
-// chunkShare is which part of a log's undrained memory its next chunk is, unless the append needs
-// more: the newest chunk has room that is not used yet, and memory that is not used makes every
-// drain smaller.
+// chunkShare sets the size of a new chunk to 1/chunkShare of the log's dirty memory, unless the
+// append needs more. The unused end of a chunk counts against the memory limit, so larger chunks
+// would make every write-back smaller.
 const chunkShare = 4
 
-// addChunkLocked begins a chunk at a position, with the bytes of the block that it begins within.
-// Only the first chunk of an append can fail: the others begin at a block, or find it in memory.
+// addChunkLocked starts a chunk for an append of n bytes at file position pos. If pos is inside a
+// block, the chunk starts with a copy of that block's earlier bytes. This read can fail only for
+// the first chunk of an append: later chunks start at a block boundary or find the block in memory.
 func (l *Log) addChunkLocked(s *segment, pos, n int64) (*chunk, error) {
 	from := alignDown(pos)
-	c := l.o.Buffers.newChunk(max(pos-from+n, l.undrained.Load()/chunkShare))
+	c := l.o.Buffers.newChunk(max(pos-from+n, l.dirtyBytes.Load()/chunkShare))
 	c.pos, c.from, c.fill = from, pos, pos
 	if carry := c.buf[:pos-from]; len(carry) > 0 {
 		err := readFull(s, carry, from)
@@ -61,14 +62,14 @@ func (l *Log) addChunkLocked(s *segment, pos, n int64) (*chunk, error) {
 	}
 	s.addChunk(c)
 	s.tail.chunk = c
-	l.undrained.Add(int64(len(c.buf)))
+	l.dirtyBytes.Add(int64(len(c.buf)))
 	return c, nil
 }
 
 // CannotAppend reports whether appends fail because the log's last block cannot be read.
 func (l *Log) CannotAppend() bool { return l.lastBlockFails.Load() }
 
-// reserveLocked makes sure that the segment's file has space up to a position.
+// reserveLocked preallocates disk space for the segment file up to position to.
 func (l *Log) reserveLocked(s *segment, to int64) error {
 	to = alignUp(to)
 	from := max(s.tail.reserved, alignDown(s.size.Load()))
@@ -77,10 +78,10 @@ func (l *Log) reserveLocked(s *segment, to int64) error {
 	}
 	f, err := s.file()
 	if err != nil {
-		return l.judgeLocked(fmt.Errorf("append to segment %s: %w", s.path, err))
+		return l.handleErrorLocked(fmt.Errorf("append to segment %s: %w", s.path, err))
 	}
 	s.tail.step = min(max(2*s.tail.step, reserveStepMin), reserveStepMax)
-	// No further than the segment may grow.
+	// Do not preallocate beyond the segment size limit.
 	ahead := min(from+s.tail.step, alignUp(l.mu.segmentBytes))
 	err = f.Allocate(from, max(to, ahead)-from)
 	if vfs.IsNoSpace(err) && ahead > to {
@@ -88,18 +89,19 @@ func (l *Log) reserveLocked(s *segment, to int64) error {
 		err = f.Allocate(from, to-from)
 	}
 	if err != nil {
-		return l.judgeLocked(fmt.Errorf("reserve space for segment %s: %w", s.path, err))
+		return l.handleErrorLocked(fmt.Errorf("reserve space for segment %s: %w", s.path, err))
 	}
 	s.tail.reserved = max(to, ahead)
 	return nil
 }
 
-// undrained returns the chunks of a segment below a position that are not in the file yet. They are
-// sealed, and the last one ends at the position. The caller owns flushing, and so they stay.
-func (s *segment) undrained(limit int64) []*chunk {
+// dirtyChunks returns the chunks below position limit that have not been written back. They are
+// sealed, and the last one ends at limit. The caller holds Log.flushing, which keeps them in
+// memory.
+func (s *segment) dirtyChunks(limit int64) []*chunk {
 	list := s.chunks()
 	i := 0
-	for i < len(list) && list[i].drained {
+	for i < len(list) && list[i].clean {
 		i++
 	}
 	k := i
@@ -109,14 +111,14 @@ func (s *segment) undrained(limit int64) []*chunk {
 	return list[i:k]
 }
 
-// writeChunks writes chunks to the segment's file, past the page cache. Each begins in the block in
-// which the one before it ends, so together they are one range of it.
+// writeChunks writes chunks to the segment file with direct I/O. Each chunk starts in the block
+// where the previous chunk ends, so together they form one contiguous write.
 func writeChunks(s *segment, f vfs.LogFile, chunks []*chunk) error {
 	pieces := make([][]byte, 0, len(chunks))
 	for i, c := range chunks {
 		to := c.fill
 		if i+1 < len(chunks) {
-			to = chunks[i+1].pos // the next chunk carries the block in which this one ends
+			to = chunks[i+1].pos // the next chunk has a copy of this chunk's last block
 		}
 		if to > c.pos {
 			pieces = append(pieces, c.blocks(to))

@@ -14,33 +14,33 @@ import (
 
 // The defaults of BuffersOptions.
 const (
-	undrainedBytesMaxDefault = 64 << 20
-	recentBytesMaxDefault    = 16 << 20
+	dirtyBytesMaxDefault  = 64 << 20
+	recentBytesMaxDefault = 16 << 20
 )
 
 // BuffersOptions configures Buffers. The zero value of each field means its default.
 type BuffersOptions struct {
-	// UndrainedBytesMax bounds the memory of bytes that are not in their segments yet. 64 MiB.
+	// DirtyBytesMax limits the memory of chunks that have not been written back. Default: 64 MiB.
 	UndrainedBytesMax int64
-	// RecentBytesMax bounds the memory of bytes that are in their segments and kept for readers.
-	// 16 MiB.
+	// RecentBytesMax limits the memory of chunks that have been written back and are cached for
+	// readers. Default: 16 MiB.
 	RecentBytesMax int64
 }
 
-// EnsureDefaults fills every field that is zero.
+// EnsureDefaults sets every zero field to its default.
 func (o *BuffersOptions) EnsureDefaults() {
 	if o.UndrainedBytesMax == 0 {
-		o.UndrainedBytesMax = undrainedBytesMaxDefault
+		o.UndrainedBytesMax = dirtyBytesMaxDefault
 	}
 	if o.RecentBytesMax == 0 {
 		o.RecentBytesMax = recentBytesMaxDefault
 	}
 }
 
-// Validate refuses what cannot work, with the rule in the text.
+// Validate returns an error that describes the first invalid option.
 func (o *BuffersOptions) Validate() error {
 	if o.UndrainedBytesMax < chunkBytesMin {
-		return fmt.Errorf("log: UndrainedBytesMax is %d; use at least %d, or 0 for the default",
+		return fmt.Errorf("log: DirtyBytesMax is %d; use at least %d, or 0 for the default",
 			o.UndrainedBytesMax, chunkBytesMin)
 	}
 	if o.RecentBytesMax < 0 {
@@ -50,50 +50,56 @@ func (o *BuffersOptions) Validate() error {
 	return nil
 }
 
-// Buffers is the memory of all logs of a node for bytes on their way to the segments: what is
-// appended waits here until it is drained, and stays a while for readers.
+// Buffers manages the chunk memory of all logs of a node. Buffered logs write with direct I/O, so
+// Buffers takes the place of the page cache.
+//
+// A chunk is dirty until it has been written back to its segment file. It then stays cached for
+// readers until newer chunks evict it. Dirty and cached memory have separate limits. When dirty
+// memory runs low, Buffers wakes the Committer's write-back goroutine, and at the limit Reserve
+// blocks producers.
 type Buffers struct {
-	o     BuffersOptions
-	pools [16]sync.Pool // of *chunkMemory, by bits.Len of the size: at rest it goes back by itself
-	short chan struct{} // holds one value when memory gets short: somebody should drain
-	empty chan struct{} // holds one value when a large chunk was wanted and none was ready
+	o BuffersOptions
+	// pools holds free *chunkMemory by size class. The garbage collector empties idle pools.
+	pools     [16]sync.Pool
+	lowMemory chan struct{} // signals that dirty memory is running low
+	needHuge  chan struct{} // signals that no huge page was ready for a chunk
 
-	// lack is why nothing more is taken for now; nil is the usual. Stored under mu.
-	lack atomic.Pointer[error]
+	// shortage is the reason why appends are temporarily rejected, or nil. It is set under mu.
+	shortage atomic.Pointer[error]
 
-	mu struct { // short: never held during I/O or a wait
+	mu struct { // held briefly, never during I/O or a wait
 		lockorder.Mutex[lockorder.Leaf]
-		undrained int64 // memory of chunks that are not in their segments
-		reserved  int64 // bytes of appends that were let in and have not said that they are done
-		recent    int64 // memory of chunks kept for readers
-		kept      []keptChunk
-		waiting   []*reservation  // first come, first served
-		throttled []chan struct{} // closed when undrained is within its bound
-		dropped   int             // entries of kept whose chunk has gone
-		shut      error
+		dirtyBytes int64 // memory of dirty chunks
+		reserved   int64 // bytes of admitted appends that have not finished
+		recent     int64 // memory of cached chunks
+		cached     []cachedChunk
+		waiting    []*reservation  // blocked Reserve calls, in FIFO order
+		throttled  []chan struct{} // closed when dirtyBytes is within its limit
+		dropped    int             // entries of cached whose chunk was dropped
+		shut       error
 	}
 }
 
-// chunkPlace says by what account the memory of a chunk is counted.
-type chunkPlace int8
+// chunkState determines which limit a chunk's memory counts against.
+type chunkState int8
 
 const (
-	placeUndrained chunkPlace = iota
-	placeRecent
-	placeDropped
+	chunkDirty chunkState = iota
+	chunkCached
+	chunkDropped
 )
 
-// keptChunk is a chunk kept for readers. The oldest goes first, whatever log it is of.
-type keptChunk struct {
+// cachedChunk is a clean chunk that is kept for readers. Eviction is FIFO across all logs.
+type cachedChunk struct {
 	seg   *segment
 	chunk *chunk
 }
 
-// reservation is an append that waits to be let in.
+// reservation is an append's request for memory.
 type reservation struct {
 	n     int64
-	ready chan struct{} // closed when it is let in or refused
-	err   error         // why it was refused; set before ready is closed
+	ready chan struct{} // closed when the request is admitted or rejected
+	err   error         // reason for a rejection; set before ready is closed
 }
 
 // NewBuffers returns empty buffers.
@@ -102,15 +108,15 @@ func NewBuffers(o BuffersOptions) (*Buffers, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	return &Buffers{o: o, short: make(chan struct{}, 1), empty: make(chan struct{}, 1)}, nil
+	return &Buffers{o: o, lowMemory: make(chan struct{}, 1), needHuge: make(chan struct{}, 1)}, nil
 }
 
-// Reserve waits until n more bytes may be appended, so that memory stays bounded when the disk is
-// slower than the producers. It is called before any lock is taken that an append needs; done is
-// called when the append has returned. An append that is small and must not wait goes without.
+// Reserve blocks until n more bytes may be appended. This bounds memory when the disk is slower
+// than the producers. Call Reserve before taking any lock that an append needs, and call done after
+// the append has returned. A small append that must not block may skip Reserve.
 func (b *Buffers) Reserve(ctx context.Context, n int) (done func(), err error) {
 	b.mu.Lock()
-	if err := b.refusalLocked(); err != nil {
+	if err := b.rejectionLocked(); err != nil {
 		b.mu.Unlock()
 		return nil, err
 	}
@@ -123,11 +129,11 @@ func (b *Buffers) Reserve(ctx context.Context, n int) (done func(), err error) {
 	r.ready = make(chan struct{})
 	b.mu.waiting = append(b.mu.waiting, r)
 	b.mu.Unlock()
-	b.wantDrain()
+	b.requestWriteBack()
 	select {
 	case <-r.ready:
 	case <-ctx.Done():
-		if b.giveUp(r) {
+		if b.cancelWait(r) {
 			return nil, ctx.Err()
 		}
 	}
@@ -142,39 +148,41 @@ func (b *Buffers) Reserve(ctx context.Context, n int) (done func(), err error) {
 	return func() { b.unreserve(r.n) }, nil
 }
 
-// refusalLocked returns why nothing is let in, if so.
-func (b *Buffers) refusalLocked() error {
+// rejectionLocked returns the reason why reservations are rejected, or nil.
+func (b *Buffers) rejectionLocked() error {
 	if b.mu.shut != nil {
 		return b.mu.shut
 	}
-	return b.refusal()
+	return b.shortageErr()
 }
 
-// refusal returns why nothing more may be appended for now, if so.
-func (b *Buffers) refusal() error {
+// shortageErr returns the shortage that currently prevents appends, or nil. b may be nil.
+func (b *Buffers) shortageErr() error {
 	if b == nil {
 		return nil
 	}
-	if lack := b.lack.Load(); lack != nil {
-		return *lack
+	if shortage := b.shortage.Load(); shortage != nil {
+		return *shortage
 	}
 	return nil
 }
 
-// refuse has every append refused, also those that wait to be let in, until admit: what is in
-// memory already cannot be written, because something has run out.
-func (b *Buffers) refuse(lack error) {
+// rejectAppends fails all new appends and waiting reservations until resumeAppends is called. It is
+// used when a shortage of disk space or file descriptors prevents writing the data that is already
+// buffered.
+func (b *Buffers) rejectAppends(shortage error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.lack.Store(&lack)
-	b.turnAwayLocked(lack)
+	b.shortage.Store(&shortage)
+	b.failWaitersLocked(shortage)
 }
 
-// admit ends what refuse has begun.
-func (b *Buffers) admit() { b.lack.Store(nil) }
+// resumeAppends undoes rejectAppends.
+func (b *Buffers) resumeAppends() { b.shortage.Store(nil) }
 
-// turnAwayLocked ends every wait with an error.
-func (b *Buffers) turnAwayLocked(err error) {
+// failWaitersLocked fails the waiting reservations with err and wakes the callers of
+// AwaitWriteBack.
+func (b *Buffers) failWaitersLocked(err error) {
 	for _, r := range b.mu.waiting {
 		r.err = err
 		close(r.ready)
@@ -183,45 +191,46 @@ func (b *Buffers) turnAwayLocked(err error) {
 	b.releaseThrottledLocked()
 }
 
-// Fits reports whether Reserve would let in so many bytes at once.
+// Fits reports whether Reserve would admit n bytes without blocking.
 func (b *Buffers) Fits(n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.mu.waiting) == 0 && b.fitsLocked(int64(n))
 }
 
-// AwaitDrain waits while more memory is used by bytes that are not drained than may be, whoever has
-// reserved how much. It is for appends on whose end a reservation may depend.
+// AwaitWriteBack blocks while dirty memory exceeds its limit, ignoring reservations. It replaces
+// Reserve for an append that the holder of a reservation may be waiting for.
 func (b *Buffers) AwaitDrain() error {
 	b.mu.Lock()
-	if b.mu.shut != nil || b.refusal() != nil || b.mu.undrained <= b.o.UndrainedBytesMax {
+	if b.mu.shut != nil || b.shortageErr() != nil || b.mu.dirtyBytes <= b.o.UndrainedBytesMax {
 		defer b.mu.Unlock()
 		return b.mu.shut
 	}
 	c := make(chan struct{})
 	b.mu.throttled = append(b.mu.throttled, c)
 	b.mu.Unlock()
-	b.wantDrain()
+	b.requestWriteBack()
 	<-c
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.shut
 }
 
-// fitsLocked lets the first one in, however large: it must be possible.
+// fitsLocked reports whether n more bytes are within the limit. Any size fits if no memory is in
+// use, because an oversized append would otherwise block forever.
 func (b *Buffers) fitsLocked(n int64) bool {
-	used := b.mu.undrained + b.mu.reserved
+	used := b.mu.dirtyBytes + b.mu.reserved
 	return used == 0 || used+n <= b.o.UndrainedBytesMax
 }
 
-// giveUp takes a reservation out of the queue. It is false when it was let in meanwhile.
-func (b *Buffers) giveUp(r *reservation) bool {
+// cancelWait removes r from the queue. It returns false if r was already admitted or rejected.
+func (b *Buffers) cancelWait(r *reservation) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i, other := range b.mu.waiting {
 		if other == r {
 			b.mu.waiting = append(b.mu.waiting[:i:i], b.mu.waiting[i+1:]...)
-			b.admitLocked() // a smaller one behind it may fit
+			b.admitLocked() // a smaller reservation later in the queue may fit
 			return true
 		}
 	}
@@ -235,7 +244,7 @@ func (b *Buffers) unreserve(n int64) {
 	b.admitLocked()
 }
 
-// admitLocked lets in who waits, in order, while there is room.
+// admitLocked admits waiting reservations in order for as long as they fit.
 func (b *Buffers) admitLocked() {
 	for len(b.mu.waiting) > 0 && b.fitsLocked(b.mu.waiting[0].n) {
 		r := b.mu.waiting[0]
@@ -243,11 +252,12 @@ func (b *Buffers) admitLocked() {
 		b.mu.reserved += r.n
 		close(r.ready)
 	}
-	if b.mu.undrained <= b.o.UndrainedBytesMax {
+	if b.mu.dirtyBytes <= b.o.UndrainedBytesMax {
 		b.releaseThrottledLocked()
 	}
 	if len(b.mu.waiting) > 0 {
-		b.wantDrain() // the drainer may have looked before there was something to drain
+		// The write-back goroutine may have handled the last signal before any data was dirty.
+		b.requestWriteBack()
 	}
 }
 
@@ -258,8 +268,8 @@ func (b *Buffers) releaseThrottledLocked() {
 	b.mu.throttled = nil
 }
 
-// Shut refuses every reservation from now on with err, also those that wait: the disk has failed,
-// and nothing will be drained any more.
+// Shut permanently fails all waiting and future reservations with err. It is called after a disk
+// failure, when no write-back will free memory again.
 func (b *Buffers) Shut(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -267,56 +277,58 @@ func (b *Buffers) Shut(err error) {
 		return
 	}
 	b.mu.shut = err
-	b.turnAwayLocked(err)
+	b.failWaitersLocked(err)
 }
 
-// wantDrain tells the drainer, if there is one.
-func (b *Buffers) wantDrain() {
+// requestWriteBack wakes the write-back goroutine, if there is one.
+func (b *Buffers) requestWriteBack() {
 	select {
-	case b.short <- struct{}{}:
+	case b.lowMemory <- struct{}{}:
 	default:
 	}
 }
 
-// excess returns how many bytes should be drained now: down to a share of the bound if more than
-// another is used, and as many as it takes for the first that waits to be let in. 0 is none.
+// excess returns how many bytes should be written back now. above and down are fractions of the
+// dirty memory limit: usage that exceeds above is reduced to down. The result also covers the
+// memory that the first waiting reservation needs.
 func (b *Buffers) excess(above, down float64) int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n, bound := int64(0), float64(b.o.UndrainedBytesMax)
-	if used := float64(b.mu.undrained); used > above*bound {
+	if used := float64(b.mu.dirtyBytes); used > above*bound {
 		n = int64(used - down*bound)
 	}
 	if len(b.mu.waiting) > 0 {
-		missing := b.mu.undrained + b.mu.reserved + b.mu.waiting[0].n - b.o.UndrainedBytesMax
+		missing := b.mu.dirtyBytes + b.mu.reserved + b.mu.waiting[0].n - b.o.UndrainedBytesMax
 		n = max(n, missing, 1)
 	}
-	return min(n, b.mu.undrained)
+	return min(n, b.mu.dirtyBytes)
 }
 
-// newChunk returns an empty chunk of about n bytes: what does not fit goes into another one.
+// newChunk returns an empty chunk of about n bytes. The chunk may be smaller than n, in which case
+// the caller needs another one.
 func (b *Buffers) newChunk(n int64) *chunk {
 	n = min(max(n, chunkBytesMin), chunkBytesMax)
 	if n > chunkBytesMax/2 {
-		n = chunkBytesMax // the largest are in huge pages
+		n = chunkBytesMax // chunks of this size use huge pages
 	}
 	memory := b.newMemory(bits.Len64(uint64(n)) - 1)
 	c := &chunk{buffers: b, memory: memory, buf: memory.bytes}
 	c.refs.Store(1)
 	b.mu.Lock()
-	b.mu.undrained += int64(len(c.buf))
-	short := float64(b.mu.undrained) > drainAbove*float64(b.o.UndrainedBytesMax)
+	b.mu.dirtyBytes += int64(len(c.buf))
+	low := float64(b.mu.dirtyBytes) > writeBackHigh*float64(b.o.UndrainedBytesMax)
 	b.mu.Unlock()
-	if short {
-		b.wantDrain()
+	if low {
+		b.requestWriteBack()
 	}
 	return c
 }
 
-// classMin is the class of the smallest chunk.
+// classMin is the size class of the smallest chunk. A class is the base-2 logarithm of the size.
 const classMin = 13
 
-// newMemory returns memory of a class, from its pool if there is some.
+// newMemory returns memory of the given size class, from the pool if possible.
 func (b *Buffers) newMemory(class int) *chunkMemory {
 	pool := &b.pools[class-classMin]
 	if p, ok := pool.Get().(*chunkMemory); ok {
@@ -324,20 +336,20 @@ func (b *Buffers) newMemory(class int) *chunkMemory {
 	}
 	if 1<<class == chunkBytesMax {
 		select {
-		case b.empty <- struct{}{}:
+		case b.needHuge <- struct{}{}:
 		default:
 		}
 	}
 	return &chunkMemory{bytes: vfs.AlignedBuffer(1 << class)}
 }
 
-// supply is the goroutine that makes huge pages ready for chunks. The first use of one can take 40
-// ms, where a virtual machine gets its memory only then; an append, with the locks that it holds,
-// takes small pages instead.
-func (b *Buffers) supply(stop <-chan struct{}) {
+// prefaultLoop prepares huge pages for chunks until stop is closed. The first access to a huge page
+// can take 40 ms on a virtual machine whose host assigns memory lazily. An append holds locks and
+// must not wait that long, so it uses normal pages if no huge page is ready.
+func (b *Buffers) prefaultLoop(stop <-chan struct{}) {
 	for {
 		select {
-		case <-b.empty:
+		case <-b.needHuge:
 			b.addHuge()
 		case <-stop:
 			return
@@ -345,7 +357,7 @@ func (b *Buffers) supply(stop <-chan struct{}) {
 	}
 }
 
-// addHuge puts the chunks of a huge page into their pool.
+// addHuge allocates and touches one huge page, and adds it to the pool in chunk-sized pieces.
 func (b *Buffers) addHuge() {
 	huge := vfs.NewHugeBuffer()
 	clear(huge.Bytes())
@@ -354,8 +366,8 @@ func (b *Buffers) addHuge() {
 	}
 }
 
-// free puts the memory of a chunk that nobody reads any more back into its pool. Large ones in
-// small pages have stood in for others.
+// free returns the memory of an unreferenced chunk to its pool. Maximum-size memory in normal pages
+// was only a substitute for a huge page, and is not pooled.
 func (b *Buffers) free(memory *chunkMemory) {
 	if len(memory.bytes) == chunkBytesMax && memory.huge == nil {
 		return
@@ -363,57 +375,59 @@ func (b *Buffers) free(memory *chunkMemory) {
 	b.pools[bits.Len64(uint64(len(memory.bytes)-1))-classMin].Put(memory)
 }
 
-// keep counts chunks as drained, and drops the oldest of those that are kept for readers.
-func (b *Buffers) keep(s *segment, chunks []*chunk) {
+// markClean moves written-back chunks from the dirty memory to the cache, and evicts the oldest
+// cached chunks if the cache exceeds its limit.
+func (b *Buffers) markClean(s *segment, chunks []*chunk) {
 	b.mu.Lock()
 	for _, c := range chunks {
-		if c.place != placeUndrained {
+		if c.state != chunkDirty {
 			continue // dropped with its segment
 		}
-		c.place = placeRecent
-		b.mu.undrained -= int64(len(c.buf))
+		c.state = chunkCached
+		b.mu.dirtyBytes -= int64(len(c.buf))
 		b.mu.recent += int64(len(c.buf))
-		b.mu.kept = append(b.mu.kept, keptChunk{s, c})
+		b.mu.cached = append(b.mu.cached, cachedChunk{s, c})
 	}
-	var gone []keptChunk
-	for b.mu.recent > b.o.RecentBytesMax && len(b.mu.kept) > 0 {
-		k := b.mu.kept[0]
-		b.mu.kept = b.mu.kept[1:]
-		if k.chunk.place == placeDropped {
+	var evicted []cachedChunk
+	for b.mu.recent > b.o.RecentBytesMax && len(b.mu.cached) > 0 {
+		k := b.mu.cached[0]
+		b.mu.cached = b.mu.cached[1:]
+		if k.chunk.state == chunkDropped {
 			b.mu.dropped--
 		}
-		if k.chunk.place == placeRecent {
-			k.chunk.place = placeDropped
+		if k.chunk.state == chunkCached {
+			k.chunk.state = chunkDropped
 			b.mu.recent -= int64(len(k.chunk.buf))
-			gone = append(gone, k)
+			evicted = append(evicted, k)
 		}
 	}
 	b.admitLocked()
 	b.mu.Unlock()
-	for _, k := range gone {
+	for _, k := range evicted {
 		k.seg.dropChunk(k.chunk)
 	}
 }
 
-// drop lets go of a chunk, drained or not.
+// drop removes a chunk, dirty or clean, from its segment and from the memory accounting.
 func (b *Buffers) drop(s *segment, c *chunk) {
 	b.mu.Lock()
-	switch c.place {
-	case placeUndrained:
-		b.mu.undrained -= int64(len(c.buf))
-	case placeRecent:
+	switch c.state {
+	case chunkDirty:
+		b.mu.dirtyBytes -= int64(len(c.buf))
+	case chunkCached:
 		b.mu.recent -= int64(len(c.buf))
 		b.mu.dropped++
-	case placeDropped:
-		// Whoever did it may not have come to the segment yet, and a truncation appends right away.
+	case chunkDropped:
+		// The goroutine that evicted the chunk may not have removed it from the segment yet. Remove it
+		// here, because an append can follow a truncation immediately.
 		b.mu.Unlock()
 		s.dropChunk(c)
 		return
 	}
-	c.place = placeDropped
-	if 2*b.mu.dropped > len(b.mu.kept) {
-		b.mu.kept = slices.DeleteFunc(b.mu.kept, func(k keptChunk) bool {
-			return k.chunk.place == placeDropped
+	c.state = chunkDropped
+	if 2*b.mu.dropped > len(b.mu.cached) {
+		b.mu.cached = slices.DeleteFunc(b.mu.cached, func(k cachedChunk) bool {
+			return k.chunk.state == chunkDropped
 		})
 		b.mu.dropped = 0
 	}
@@ -422,20 +436,20 @@ func (b *Buffers) drop(s *segment, c *chunk) {
 	s.dropChunk(c)
 }
 
-// BuffersStats is what the buffers hold.
+// BuffersStats describes the current memory use of Buffers.
 type BuffersStats struct {
-	UndrainedBytes int64 // UndrainedBytes is memory of bytes not in their segments yet.
-	RecentBytes    int64 // RecentBytes is memory of bytes kept for readers.
-	ReservedBytes  int64 // ReservedBytes is what appends under way may add.
-	Waiting        int   // Waiting counts the appends that wait to be let in.
+	UndrainedBytes int64 // DirtyBytes is the memory of chunks that await write-back.
+	RecentBytes    int64 // RecentBytes is the memory of chunks cached for readers.
+	ReservedBytes  int64 // ReservedBytes is reserved by appends in progress.
+	Waiting        int   // Waiting counts the blocked Reserve calls.
 }
 
-// Stats returns what the buffers hold.
+// Stats returns the current memory use.
 func (b *Buffers) Stats() BuffersStats {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return BuffersStats{
-		UndrainedBytes: b.mu.undrained, RecentBytes: b.mu.recent, ReservedBytes: b.mu.reserved,
+		UndrainedBytes: b.mu.dirtyBytes, RecentBytes: b.mu.recent, ReservedBytes: b.mu.reserved,
 		Waiting: len(b.mu.waiting),
 	}
 }

@@ -9,39 +9,39 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// The sizes of chunks: powers of two, so that a chunk given back fits the next log that needs one.
+// Chunk sizes are powers of two between these bounds, so that any log can reuse a freed chunk.
 const (
 	chunkBytesMin = 8 << 10
 	chunkBytesMax = 1 << 20
 )
 
-// chunkMemory is what a chunk's bytes lie in. It is used again for the next chunk of its size.
+// chunkMemory is the backing memory of a chunk. It is reused for later chunks of the same size.
 type chunkMemory struct {
-	bytes []byte          // aligned
-	huge  *vfs.HugeBuffer // which the bytes are a part of, and which must stay reachable; or nil
+	bytes []byte          // aligned for direct I/O
+	huge  *vfs.HugeBuffer // keeps the huge page that contains bytes reachable; may be nil
 }
 
-// chunk is memory with a range of a segment file that is not in the file yet, or was written a
-// moment ago and is kept for readers. It begins at a multiple of vfs.DirectAlign, because it is
-// written past the page cache.
+// chunk holds a byte range of a segment in memory. It is either dirty, or has been written back and
+// is cached for readers. It starts at a multiple of vfs.DirectAlign, because it is written with
+// direct I/O.
 //
-// The log's appends fill it; once sealed it never changes, because a write that runs must not see
-// its memory change. The chunk after it begins within the same block if the block is not full, and
-// carries its bytes.
+// Appends fill a chunk until it is sealed. A sealed chunk is immutable, because memory must not
+// change during a direct write. If a chunk ends inside a block, the next chunk starts with a copy
+// of that partial block.
 type chunk struct {
 	buffers *Buffers
 	memory  *chunkMemory
-	buf     []byte // the bytes of memory; all of it counts as used
+	buf     []byte // memory.bytes; its full length counts against the limit
 	pos     int64  // file position of buf[0]
-	from    int64  // position of its first own byte: those before it belong to the chunk before
-	fill    int64  // position behind its last byte; owned by Log.mu until sealed, then constant
-	drained bool   // whether the file has it; owned by Log.flushing
+	from    int64  // file position of the first new byte, after the copied block
+	fill    int64  // file position after the last byte; guarded by Log.mu until sealed
+	clean   bool   // the chunk has been written back; guarded by Log.flushing
 
-	refs  atomic.Int32 // 1 for the segment and 1 for each reader; at 0 the memory is given back
-	place chunkPlace   // owned by Buffers.mu
+	refs  atomic.Int32 // 1 for the segment plus 1 per reader or commit
+	state chunkState   // guarded by Buffers.mu
 }
 
-// acquire pins the memory. It fails when the segment has let go of the chunk.
+// acquire pins the chunk's memory. It returns false if the memory has already been freed.
 func (c *chunk) acquire() bool {
 	for {
 		n := c.refs.Load()
@@ -54,7 +54,7 @@ func (c *chunk) acquire() bool {
 	}
 }
 
-// release undoes acquire. The last one gives the memory back.
+// release drops a reference. The last release frees the memory.
 func (c *chunk) release() {
 	if c.refs.Add(-1) == 0 {
 		c.buffers.free(c.memory)
@@ -62,11 +62,11 @@ func (c *chunk) release() {
 	}
 }
 
-// bytes returns the chunk's own bytes in [lo, hi) of the file.
+// bytes returns the chunk's data for the file range [lo, hi).
 func (c *chunk) bytes(lo, hi int64) []byte { return c.buf[lo-c.pos : hi-c.pos] }
 
-// blocks returns the whole blocks up to a file position, with zeros behind the chunk's last byte.
-// The chunk is sealed.
+// blocks returns the data of a sealed chunk up to file position to, in whole blocks. Bytes after
+// the end of the data are zeroed.
 func (c *chunk) blocks(to int64) []byte {
 	n := alignUp(to - c.pos)
 	if used := c.fill - c.pos; used < n {
@@ -81,8 +81,8 @@ func alignUp(n int64) int64 {
 
 func alignDown(n int64) int64 { return n &^ (vfs.DirectAlign - 1) }
 
-// chunks returns the chunks of the segment, by position. They cover all from the first one's from
-// on; what lies before is in the file. The slice is never changed.
+// chunks returns the segment's chunks in file order. They cover everything from the first chunk to
+// the end of the segment; earlier bytes are in the file. The slice is immutable.
 func (s *segment) chunks() []*chunk {
 	if w := s.window.Load(); w != nil {
 		return *w
@@ -90,7 +90,7 @@ func (s *segment) chunks() []*chunk {
 	return nil
 }
 
-// addChunk puts a chunk behind the others. The caller owns Log.mu.
+// addChunk appends c to the segment's chunks. The caller holds Log.mu.
 func (s *segment) addChunk(c *chunk) {
 	for {
 		old := s.window.Load()
@@ -104,9 +104,9 @@ func (s *segment) addChunk(c *chunk) {
 	}
 }
 
-// dropChunk takes a chunk away from readers to come, and those before it, which somebody else is
-// about to: what is left always covers all from its first position on. Their bytes are in the file,
-// or gone with the file's end.
+// dropChunk removes c and all earlier chunks from the segment, so that the remaining chunks stay
+// contiguous. Another goroutine was about to drop the earlier chunks anyway. The dropped bytes are
+// either in the file or have been truncated.
 func (s *segment) dropChunk(c *chunk) {
 	for {
 		old := s.window.Load()
@@ -122,29 +122,31 @@ func (s *segment) dropChunk(c *chunk) {
 			next = &rest
 		}
 		if s.window.CompareAndSwap(old, next) {
-			for _, gone := range (*old)[:i+1] {
-				gone.release()
+			for _, dropped := range (*old)[:i+1] {
+				dropped.release()
 			}
 			return
 		}
 	}
 }
 
-// dropChunks takes all chunks away, written or not: the segment is closed, removed or cut.
+// dropChunks discards all chunks, including dirty ones. It is called when the segment is closed,
+// removed or truncated.
 func (s *segment) dropChunks() {
 	for _, c := range s.chunks() {
 		c.buffers.drop(s, c)
 	}
 }
 
-// chunkAt returns the index of the chunk that holds a position, or -1: the file has it.
+// chunkAt returns the index of the chunk that contains pos, or -1 if pos must be read from the
+// file.
 func chunkAt(list []*chunk, pos int64) int {
 	return sort.Search(len(list), func(i int) bool { return list[i].from > pos }) - 1
 }
 
-// readAt reads from memory what is there and the rest from the file; it returns what ReadAt of a
-// file would. It takes no lock that an append or a sync holds. The caller holds a reference and
-// asks for nothing behind the segment's size, loaded before.
+// readAt works like io.ReaderAt. It reads from chunks where possible and from the file otherwise,
+// and takes no lock that an append or a sync holds. The caller must pin the segment and must not
+// read beyond a size that it loaded before the call.
 func (s *segment) readAt(p []byte, pos int64) (int, error) {
 	n := 0
 	for n < len(p) {
@@ -173,7 +175,7 @@ func (s *segment) readPiece(p []byte, pos int64) (int, error) {
 	}
 	c := list[i]
 	if !c.acquire() {
-		return 0, nil // dropped since the list was loaded: the file has it now
+		return 0, nil // the chunk was just dropped; readAt retries and uses the file
 	}
 	defer c.release()
 	if pos-c.pos >= int64(len(c.buf)) {

@@ -7,36 +7,37 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
-// commitPart is what one commit makes durable of one log: what was appended since the last one. The
-// log's committing is held while there is one.
+// commitPart is one log's share of a group commit: the bytes appended since the log's previous
+// commit. Log.committing is held for the lifetime of the part.
 type commitPart struct {
-	log     *Log
-	member  *Member
-	tell    Offset // what the member is told
-	from    mark
-	to      mark
-	entries []journal.Entry // one for each segment that the bytes lie in
-	pinned  []*chunk        // what the entries' payloads point into
-	bytes   int64
-	direct  bool // the bytes go to the segment now, and the journal only says so
-	partial bool // there is more, for another commit
-	sealed  bool // the journal has the entries, durably
+	log         *Log
+	participant *Member
+	reportEnd   Offset // flushed end to report to the participant
+	from        position
+	to          position
+	entries     []journal.Entry // one for each segment that the part touches
+	pinned      []*chunk        // chunks that the entries' payloads point into
+	bytes       int64
+	direct      bool // the bytes go to the segment; the journal gets a reference
+	partial     bool // more bytes remain for another commit
+	inJournal   bool // the entries are durable in the journal
 }
 
-// partLimits bound what one commit takes of a log.
+// partLimits holds the size limits for one commitPart.
 type partLimits struct {
-	directBytes int64 // from so many bytes on they go to their segments
-	recordBytes int   // of all entries, beside the bytes of those that do not
+	directBytes int64 // a part of at least this size is written directly to its segments
+	recordBytes int   // limit on the size of a part's entries, excluding inline payloads
 }
 
-// segments is how many segments a part may have entries of.
+// segments returns how many segments of the named log one part may cover.
 func (p partLimits) segments(name string) int {
 	return max(1, p.recordBytes/journal.EntryBytes(name, 0))
 }
 
-// beginCommit takes what was appended and is not flushed, up to a mark if there is one. It returns
-// nil if there is nothing. The caller ends a part with finish or abandon.
-func (l *Log) beginCommit(upTo *endMark, limits partLimits) (*commitPart, error) {
+// beginCommit collects the unflushed bytes of the log, up to upTo if that is not nil. It returns
+// nil if there are none. Otherwise it returns with l.committing held, and the caller must end the
+// part with finish, postpone or abandon.
+func (l *Log) beginCommit(upTo *endPosition, limits partLimits) (*commitPart, error) {
 	l.committing.Lock()
 	p, err := l.takePart(upTo, limits)
 	if p == nil {
@@ -44,29 +45,30 @@ func (l *Log) beginCommit(upTo *endMark, limits partLimits) (*commitPart, error)
 		return nil, err
 	}
 	if p.direct {
-		p.refer()
+		p.convertToRefs()
 	}
 	return p, nil
 }
 
-func (l *Log) takePart(upTo *endMark, limits partLimits) (*commitPart, error) {
+func (l *Log) takePart(upTo *endPosition, limits partLimits) (*commitPart, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.writableLocked(); err != nil {
 		return nil, err
 	}
-	p := &commitPart{log: l, from: l.committing.at, to: l.endMarkLocked().mark}
+	p := &commitPart{log: l, from: l.committing.at, to: l.endPositionLocked().position}
 	if upTo != nil && upTo.truncations == l.truncations.Load() && upTo.offset < p.to.offset {
-		p.to = upTo.mark
+		p.to = upTo.position
 	}
 	if p.to.offset <= l.FlushedEnd() {
 		return nil, nil
 	}
-	if l.mu.drainedAt.offset > p.from.offset {
-		p.from = l.mu.drainedAt
+	if l.mu.syncedTo.offset > p.from.offset {
+		p.from = l.mu.syncedTo
 	}
 	if p.to.offset <= p.from.offset {
-		// The segment has it all, durably; there must only be an entry that says so.
+		// A write-back has already made the bytes durable. An empty entry is enough to record the new
+		// flushed end.
 		p.to = p.from
 		p.entries = []journal.Entry{p.entry(p.from.segment, p.from.offset, p.to.offset)}
 		p.entries[0].Kind, p.entries[0].Position = journal.Ref, p.from.pos
@@ -75,7 +77,7 @@ func (l *Log) takePart(upTo *endMark, limits partLimits) (*commitPart, error) {
 	p.collectLocked(limits.segments(l.o.Name))
 	p.direct = p.bytes >= limits.directBytes
 	if p.direct {
-		if err := l.sealLocked(); err != nil {
+		if err := l.sealChunkLocked(); err != nil {
 			p.unpin()
 			return nil, err
 		}
@@ -83,24 +85,25 @@ func (l *Log) takePart(upTo *endMark, limits partLimits) (*commitPart, error) {
 	return p, nil
 }
 
-// endMark is where a log ended at some time. After a truncation it may be no batch boundary.
-type endMark struct {
-	mark
+// endPosition is a snapshot of the log's end. It includes the truncation counter, because after a
+// truncation the position may not be a batch boundary any more.
+type endPosition struct {
+	position
 	truncations int64
 }
 
-// endMarkLocked returns the log's end.
-func (l *Log) endMarkLocked() endMark {
+// endPositionLocked returns the current end of the log.
+func (l *Log) endPositionLocked() endPosition {
 	s := l.set.Load().active()
-	at := mark{offset: l.End(), segment: s.base, pos: s.size.Load()}
-	return endMark{at, l.truncations.Load()}
+	at := position{offset: l.End(), segment: s.base, pos: s.size.Load()}
+	return endPosition{at, l.truncations.Load()}
 }
 
-// endMark is endMarkLocked for one who holds no lock of the log.
-func (l *Log) endMark() endMark {
+// endPosition locks l.mu and returns the current end of the log.
+func (l *Log) endPosition() endPosition {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.endMarkLocked()
+	return l.endPositionLocked()
 }
 
 func (p *commitPart) entry(segment, first, end Offset) journal.Entry {
@@ -110,11 +113,11 @@ func (p *commitPart) entry(segment, first, end Offset) journal.Entry {
 	}
 }
 
-// collectLocked makes an entry for each segment with the bytes in memory, which it pins. They are
-// all there: what is not drained is in no other place.
+// collectLocked builds one journal entry per segment and pins the chunks that the entries point
+// into. The bytes have not been written back, so all of them are in memory.
 //
-// At most so many segments are taken: the entries of one part must fit a record.
-func (p *commitPart) collectLocked(most int) {
+// It covers at most limit segments, because the entries of a part must fit into one journal record.
+func (p *commitPart) collectLocked(limit int) {
 	set := p.log.set.Load()
 	for i := set.find(p.from.offset); i < len(set.list) && set.list[i].base <= p.to.segment; i++ {
 		s := set.list[i]
@@ -136,21 +139,22 @@ func (p *commitPart) collectLocked(most int) {
 			if k+1 < len(list) {
 				to = min(hi, list[k+1].from)
 			}
-			c.refs.Add(1) // the segment holds it, because it is not drained
+			c.refs.Add(1) // safe: the segment holds a reference to every dirty chunk
 			p.pinned = append(p.pinned, c)
 			e.Payload = append(e.Payload, c.bytes(lo, to))
 			p.bytes += to - lo
 			lo = to
 		}
 		p.entries = append(p.entries, e)
-		if len(p.entries) >= most && s.base != p.to.segment {
-			p.to, p.partial = mark{offset: Offset(s.end.Load()), segment: s.base, pos: s.size.Load()}, true
+		if len(p.entries) >= limit && s.base != p.to.segment {
+			p.to, p.partial = position{offset: Offset(s.end.Load()), segment: s.base, pos: s.size.Load()},
+				true
 			return
 		}
 	}
 }
 
-// entryBytes is what the entries take in a commit record.
+// entryBytes returns the size of the part's entries in a journal record.
 func (p *commitPart) entryBytes() int {
 	sum := 0
 	for _, e := range p.entries {
@@ -163,8 +167,8 @@ func (p *commitPart) entryBytes() int {
 	return sum
 }
 
-// refer makes the entries refer to what the segments will hold, instead of holding it.
-func (p *commitPart) refer() {
+// convertToRefs replaces the inline entries with references to the bytes in the segments.
+func (p *commitPart) convertToRefs() {
 	for i := range p.entries {
 		e := &p.entries[i]
 		e.Kind, e.Digest, e.Payload = journal.Ref, headersDigest(e.Payload), nil
@@ -179,29 +183,30 @@ func (p *commitPart) unpin() {
 	p.pinned = nil
 }
 
-// began notes that the entries go to the journal under a sequence.
-func (p *commitPart) began(seq journal.Sequence) {
+// markWriting records that the entries are about to be written to the journal with sequence seq.
+func (p *commitPart) markWriting(seq journal.Sequence) {
 	p.log.mu.Lock()
 	defer p.log.mu.Unlock()
-	p.log.mu.journaled.began(seq, p.to.offset)
+	p.log.mu.journaled.add(seq, p.to.offset)
 }
 
-// journaled notes that the journal has the entries, durably.
-func (p *commitPart) journaled(seq journal.Sequence) {
+// markDurable records that the entries are durable in the journal.
+func (p *commitPart) markDurable(seq journal.Sequence) {
 	p.log.mu.Lock()
 	defer p.log.mu.Unlock()
 	p.log.mu.journaled.durable = seq
-	p.sealed = true
+	p.inJournal = true
 }
 
-// postpone ends a part whose record was refused. Another one takes it again.
+// postpone ends a part that could not be written because of a transient error. A later commit
+// collects the same bytes again.
 func (p *commitPart) postpone() {
 	p.unpin()
 	p.log.committing.Unlock()
-	p.member.busy.Unlock()
+	p.participant.busy.Unlock()
 }
 
-// finish moves the flushed end: all of the part is durable.
+// finish ends a part that is fully durable, and advances the log's flushed end.
 func (p *commitPart) finish() {
 	p.unpin()
 	p.log.committing.at = p.to
@@ -210,15 +215,16 @@ func (p *commitPart) finish() {
 	p.log.committing.Unlock()
 }
 
-// abandon ends a part that failed. The log takes nothing any more.
+// abandon ends a part after a fatal error, and marks the log as failed.
 func (p *commitPart) abandon(err error) {
 	p.unpin()
 	_ = p.log.fail(err) // the committer returns the error itself
 	p.log.committing.Unlock()
 }
 
-// headersDigest is the checksum of the headers of batches that lie back to back in pieces. Each
-// header holds the checksum of its batch, its offset and its epoch.
+// headersDigest returns a checksum over the headers of consecutive batches, which may be split
+// across pieces. The headers are sufficient, because each contains the CRC, offset and epoch of its
+// batch.
 func headersDigest(pieces [][]byte) uint32 {
 	var header [batch.HeaderBytes]byte
 	sum, have, skip := uint32(0), 0, 0

@@ -8,7 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestASlowDeletionHoldsUpNoCommit: while one log deletes old segments, the others are acknowledged.
+// TestSlowDeletionDoesNotBlockCommits checks that other logs are acknowledged while one log is
+// deleting old segments.
 func TestASlowDeletionHoldsUpNoCommit(t *testing.T) {
 	fs := vfs.NewFaulty(vfs.NewCrash(1))
 	if err := makeDir(fs, "/data"); err != nil {
@@ -26,8 +27,8 @@ func TestASlowDeletionHoldsUpNoCommit(t *testing.T) {
 	other := journaledLog(t, fs, j, b, "topics/other", 1<<20)
 	c := NewCommitter(CommitterOptions{Journal: j, Buffers: b})
 	mo := c.Join(old, func(Offset) {})
-	told := make(chan Offset, 100)
-	m := c.Join(other, func(end Offset) { told <- end })
+	acked := make(chan Offset, 100)
+	m := c.Join(other, func(end Offset) { acked <- end })
 	mustAppend(t, old, 30)
 	removing, release := make(chan struct{}), make(chan struct{})
 	fs.Add(vfs.Fault{Op: vfs.OpRemove, Glob: "*.log", Times: 1, Before: func(string) {
@@ -42,7 +43,7 @@ func TestASlowDeletionHoldsUpNoCommit(t *testing.T) {
 	mustAppend(t, other, 1)
 	m.Dirty()
 	select {
-	case <-told:
+	case <-acked:
 	case <-time.After(2 * time.Second):
 		t.Error("the other log is not acknowledged while a file of the first one is being deleted")
 	}

@@ -11,9 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
-// TestLargeBatchesThroughASmallJournal has one producer of batches that are larger than all memory for
-// what is not drained, beside many of small ones, through a journal that is full all the time. Each
-// waits for its acknowledgement. In the end all memory is given back and nothing of the journal needed.
+// TestLargeBatchesThroughASmallJournal runs one producer whose batches exceed the dirty memory
+// limit and many producers of small batches, with a journal that is constantly full. Each producer
+// waits for its acknowledgements. At the end, all memory must be free and no journal entry may be
+// needed.
 func TestLargeBatchesThroughASmallJournal(t *testing.T) {
 	const logs, small, large = 20, 150, 3
 	fs := dataDisk(t)
@@ -32,19 +33,19 @@ func TestLargeBatchesThroughASmallJournal(t *testing.T) {
 	c := NewCommitter(CommitterOptions{
 		Journal: j, Buffers: b, OnFailure: func(err error) { t.Errorf("failed: %v", err) },
 	})
-	var members []*Member
+	var participants []*Member
 	var producers sync.WaitGroup
 	over := make(chan struct{})
 	for i := range logs {
 		l := journaledLog(t, fs, j, b, fmt.Sprintf("p%d", i), 16<<20)
-		told := make(chan Offset, small) // one for each commit of the log
-		m := c.Join(l, func(end Offset) { told <- end })
-		members = append(members, m)
+		acked := make(chan Offset, small) // one for each commit of the log
+		m := c.Join(l, func(end Offset) { acked <- end })
+		participants = append(participants, m)
 		n, rounds := 4000, small
 		if i == 0 {
 			n, rounds = 5<<20, large
 		}
-		producers.Go(func() { produceAcked(t, b, m, n, rounds, told) })
+		producers.Go(func() { produceAcked(t, b, m, n, rounds, acked) })
 	}
 	go func() { // ends with the producers
 		producers.Wait()
@@ -53,13 +54,13 @@ func TestLargeBatchesThroughASmallJournal(t *testing.T) {
 	select {
 	case <-over:
 	case <-time.After(time.Minute):
-		t.Fatalf("the producers stand still: %+v, %+v", b.Stats(), j.Stats())
+		t.Fatalf("the producers are stuck: %+v, %+v", b.Stats(), j.Stats())
 	}
 	var want [][]byte
-	for _, m := range members {
+	for _, m := range participants {
 		want = append(want, readAll(t, m.log))
 	}
-	closeAll(t, c, members)
+	closeAll(t, c, participants)
 	o.FS = fs.Crash(0, nil)
 	if j, err = journal.Open(o); err != nil || len(j.Logs()) > 0 {
 		t.Fatalf("the journal has entries of %v, %v", j.Logs(), err)
@@ -67,13 +68,13 @@ func TestLargeBatchesThroughASmallJournal(t *testing.T) {
 	for i := range want {
 		l := journaledLog(t, o.FS, j, testBuffers(t, 0), fmt.Sprintf("p%d", i), 16<<20)
 		if !bytes.Equal(readAll(t, l), want[i]) {
-			t.Errorf("log %d is not as it was", i)
+			t.Errorf("log %d differs after the restart", i)
 		}
 	}
 }
 
-// produceAcked appends batches of a size, one after the other is acknowledged.
-func produceAcked(t *testing.T, b *Buffers, m *Member, n, rounds int, told chan Offset) {
+// produceAcked appends batches with n-byte values, and waits for each acknowledgement.
+func produceAcked(t *testing.T, b *Buffers, m *Member, n, rounds int, acked chan Offset) {
 	for k := range rounds {
 		p := buildBatch(t, uint64(k), 1, n, 1000)
 		done, err := b.Reserve(t.Context(), len(p))
@@ -88,15 +89,15 @@ func produceAcked(t *testing.T, b *Buffers, m *Member, n, rounds int, told chan 
 			return
 		}
 		m.Dirty()
-		for <-told < end {
+		for <-acked < end {
 		}
 	}
 }
 
-// closeAll ends a node, of which memory and journal hold nothing then.
-func closeAll(t *testing.T, c *Committer, members []*Member) {
+// closeAll closes the logs, the committer and the journal, and checks that all memory was released.
+func closeAll(t *testing.T, c *Committer, participants []*Member) {
 	t.Helper()
-	for _, m := range members {
+	for _, m := range participants {
 		m.Leave()
 		mustClose(t, m.log)
 	}
@@ -104,6 +105,6 @@ func closeAll(t *testing.T, c *Committer, members []*Member) {
 		t.Error(err)
 	}
 	if s := c.o.Buffers.Stats(); s != (BuffersStats{}) {
-		t.Errorf("memory is held: %+v", s)
+		t.Errorf("memory is still in use: %+v", s)
 	}
 }

@@ -17,12 +17,12 @@ import (
 
 var stressTime = flag.Duration("stress.time", 1500*time.Millisecond, "how long each stress test runs")
 
-// stressLog is one log of the stress test with what its appender knows.
+// stressLog is one log of the stress test, with a copy of its recent appends.
 type stressLog struct {
-	i    int
-	l    *Log
-	m    *Member
-	told atomic.Int64
+	i     int
+	l     *Log
+	m     *Member
+	acked atomic.Int64
 
 	mu struct {
 		sync.Mutex
@@ -31,8 +31,8 @@ type stressLog struct {
 	}
 }
 
-// note remembers an append; the newest few hundred are enough.
-func (o *stressLog) note(at Offset, p []byte) {
+// record saves a copy of an append. Only the newest few hundred are kept.
+func (o *stressLog) record(at Offset, p []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.at, o.mu.data = append(o.mu.at, at), append(o.mu.data, bytes.Clone(p))
@@ -41,7 +41,7 @@ func (o *stressLog) note(at Offset, p []byte) {
 	}
 }
 
-// pick returns one of the appends, most often a new one.
+// pick returns a random recorded append, with a bias toward the newest.
 func (o *stressLog) pick(rng *rand.Rand) (Offset, []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -56,8 +56,8 @@ func (o *stressLog) pick(rng *rand.Rand) (Offset, []byte) {
 	return o.mu.at[x], o.mu.data[x]
 }
 
-// stress is everything at once: appenders, readers and owners of several logs, a journal of small
-// files, little memory, and drains by whoever comes.
+// stress runs appends, reads, maintenance and write-backs on several logs concurrently, with small
+// journal files and little memory.
 type stress struct {
 	t    *testing.T
 	fs   *vfs.Crash
@@ -75,7 +75,7 @@ func (s *stress) running() bool {
 	}
 }
 
-// fail reports a failure, unless it is retention that was faster.
+// fail reports a test failure.
 func (s *stress) fail(format string, args ...any) { s.t.Errorf(format, args...) }
 
 func (s *stress) appendTo(o *stressLog) {
@@ -93,7 +93,7 @@ func (s *stress) appendTo(o *stressLog) {
 			s.fail("p%d: append: %v", o.i, err)
 			return
 		}
-		o.note(first, p)
+		o.record(first, p)
 		o.m.Dirty()
 	}
 }
@@ -124,10 +124,11 @@ func (s *stress) readFrom(o *stressLog, seed uint64) {
 	}
 }
 
-// batch61 is the length of a batch header, with which a read ends in the middle of a batch.
+// batch61 is the length of a batch header. Adding it to a read limit makes the read end inside a
+// batch.
 const batch61 = 61
 
-func (s *stress) own(o *stressLog) {
+func (s *stress) maintain(o *stressLog) {
 	rng := rand.New(rand.NewPCG(uint64(o.i), 99))
 	for s.running() {
 		var err error
@@ -151,38 +152,39 @@ func (s *stress) own(o *stressLog) {
 	}
 }
 
-// crash looks at power cuts of the running node: what was told before is there after.
+// crash repeatedly simulates a power failure on a clone of the disk, and checks that acknowledged
+// records survive.
 func (s *stress) crash() {
 	rng := rand.New(rand.NewPCG(5, 99))
 	for s.running() {
-		var told []Offset
+		var acked []Offset
 		for _, o := range s.logs {
-			told = append(told, max(Offset(o.told.Load()), o.l.FlushedEnd()))
+			acked = append(acked, max(Offset(o.acked.Load()), o.l.FlushedEnd()))
 		}
 		keep := []float64{0, 0.5, 1}[rng.IntN(3)]
-		s.checkCrash(s.fs.CrashClone(keep, rng), told, keep, rng)
+		s.checkCrash(s.fs.CrashClone(keep, rng), acked, keep, rng)
 	}
 }
 
-// checkCrash opens what a power cut has left, and once more what a second one leaves of that.
-func (s *stress) checkCrash(fs *vfs.Crash, told []Offset, keep float64, rng *rand.Rand) {
-	for life := range 2 {
+// checkCrash recovers the logs after a power failure, and again after a second one.
+func (s *stress) checkCrash(fs *vfs.Crash, acked []Offset, keep float64, rng *rand.Rand) {
+	for restart := range 2 {
 		j, err := journal.Open(journal.Options{
 			FS: fs, Dir: "/data/journal", FileBytes: 128 << 10, FilesMax: 3, Manual: true,
 		})
 		if err != nil {
-			s.fail("keep %v life %d: %v", keep, life, err)
+			s.fail("keep %v, restart %d: %v", keep, restart, err)
 			return
 		}
 		b := testBuffers(s.t, 0)
-		ends := make([]Offset, len(told))
-		for i, want := range told {
+		ends := make([]Offset, len(acked))
+		for i, want := range acked {
 			name := fmt.Sprintf("topics/p%d", i)
 			l, err := Open("/data/"+name, Options{
 				FS: fs, Journal: j, Buffers: b, Name: name, SegmentBytes: 60_000, IndexIntervalBytes: 300,
 			})
 			if err != nil || l.End() < want {
-				s.fail("keep %v life %d p%d: told %d, opened %v, %v", keep, life, i, want, l, err)
+				s.fail("keep %v, restart %d, p%d: acked %d, opened %v, %v", keep, restart, i, want, l, err)
 				return
 			}
 			checkDense(s.t, l)
@@ -192,7 +194,7 @@ func (s *stress) checkCrash(fs *vfs.Crash, told []Offset, keep float64, rng *ran
 			s.fail("%v", err)
 			return
 		}
-		told, keep, fs = ends, 0, fs.Crash(0, rng)
+		acked, keep, fs = ends, 0, fs.Crash(0, rng)
 	}
 }
 
@@ -224,7 +226,7 @@ func runStress(t *testing.T, mode Mode) {
 	})
 	for i := range 6 {
 		o := &stressLog{i: i, l: journaledLog(t, s.fs, j, s.b, fmt.Sprintf("topics/p%d", i), 60_000)}
-		o.m = c.Join(o.l, func(end Offset) { o.told.Store(max(o.told.Load(), int64(end))) })
+		o.m = c.Join(o.l, func(end Offset) { o.acked.Store(max(o.acked.Load(), int64(end))) })
 		s.logs = append(s.logs, o)
 	}
 	var wg sync.WaitGroup
@@ -232,7 +234,7 @@ func runStress(t *testing.T, mode Mode) {
 		wg.Go(func() { s.appendTo(o) })
 		wg.Go(func() { s.readFrom(o, 0) })
 		wg.Go(func() { s.readFrom(o, 1) })
-		wg.Go(func() { s.own(o) })
+		wg.Go(func() { s.maintain(o) })
 	}
 	wg.Go(s.crash)
 	<-time.After(*stressTime)

@@ -45,7 +45,7 @@ func dataDisk(t *testing.T) *vfs.Crash {
 	return fs
 }
 
-// emptyJournal returns a new journal that takes commits.
+// emptyJournal returns a new journal that is ready for commits.
 func emptyJournal(t *testing.T, fs vfs.FS, fileBytes int64, files int) *journal.Journal {
 	t.Helper()
 	j := smallJournal(t, fs, fileBytes, files)
@@ -55,7 +55,8 @@ func emptyJournal(t *testing.T, fs vfs.FS, fileBytes int64, files int) *journal.
 	return j
 }
 
-// replayedJournal opens the journal as a start does: each log is replayed, then it is recycled.
+// replayedJournal opens the journal as startup does: it replays each log and then recycles the
+// journal.
 func replayedJournal(t *testing.T, fs vfs.FS) *journal.Journal {
 	t.Helper()
 	j := smallJournal(t, fs, 16<<10, 2)
@@ -84,36 +85,38 @@ func bufferedLog(t *testing.T) (*Log, *Buffers) {
 	return l, b
 }
 
-// the start order of replication: Replay of each log, Recovered, then Open. A note that a killed
-// process left unsynced makes Replay skip the entries, and nothing syncs it before they are recycled.
+// TestReplaySyncsRecoveryState uses the startup order of package replication: Replay for each log,
+// Recovered, then Open. An unsynced recovery state from a killed process makes Replay skip the
+// journal entries. Replay must sync that state before the entries are recycled.
 func TestReplayMakesTheNoteDurable(t *testing.T) {
 	fs := dataDisk(t)
 	j := emptyJournal(t, fs, 16<<10, 2)
 	b := testBuffers(t, 0)
 	l := journaledLog(t, fs, j, b, "topics/p0", 1<<20)
 	c := NewCommitter(CommitterOptions{Manual: true, Journal: j, Buffers: b})
-	var told Offset
-	m := c.Join(l, func(end Offset) { told = end })
+	var acked Offset
+	m := c.Join(l, func(end Offset) { acked = end })
 	mustAppend(t, l, 3)
 	m.Dirty()
 	if _, err := c.CommitOnce(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.flush(flushOptions{}); err != nil { // the drainer
+	if _, err := l.flush(flushOptions{}); err != nil { // a background write-back
 		t.Fatal(err)
 	}
-	// The process is killed: what it wrote stays in the page cache. The next one starts.
+	// The process is killed, so its writes stay in the page cache. The next process starts.
 	replayedJournal(t, fs)
 	// The power fails before the partition is opened (or it is offline, and is never opened).
 	fs = fs.Crash(0, nil)
 	l3 := journaledLog(t, fs, replayedJournal(t, fs), testBuffers(t, 0), "topics/p0", 1<<20)
-	if l3.End() < told {
-		t.Fatalf("told %d, after the crash the log ends at %d", told, l3.End())
+	if l3.End() < acked {
+		t.Fatalf("acked %d, but the log ends at %d after the crash", acked, l3.End())
 	}
 }
 
-// two goroutines drain (commit writers are up to 8); each drops what Buffers.keep gave it after
-// it has unlocked. The later chunk of a segment can go first.
+// TestChunksAreDroppedInOrder simulates two concurrent write-backs. Buffers.markClean drops evicted
+// chunks after it unlocks, so a segment's later chunk can be dropped first. Reads and appends must
+// still see the right bytes.
 func TestChunksAreDroppedInOrder(t *testing.T) {
 	l, b := bufferedLog(t)
 	var want []byte
@@ -133,10 +136,10 @@ func TestChunksAreDroppedInOrder(t *testing.T) {
 	if len(list) != 2 {
 		t.Fatalf("%d chunks", len(list))
 	}
-	// keep() of goroutine X took list[0], keep() of goroutine Y took list[1]; Y is faster.
+	// Goroutine X has evicted list[0] and goroutine Y has evicted list[1]. Y drops its chunk first.
 	b.mu.Lock()
 	for _, c := range list {
-		c.place = placeDropped
+		c.state = chunkDropped
 		b.mu.recent -= int64(len(c.buf))
 	}
 	b.mu.Unlock()
@@ -145,17 +148,18 @@ func TestChunksAreDroppedInOrder(t *testing.T) {
 	if err != nil || !bytes.Equal(got, want) {
 		t.Errorf("read between the two drops: %d bytes of %d, %v", len(got), len(want), err)
 	}
-	add()                // carries the last block over
-	s.dropChunk(list[0]) // X
+	add()                // copies the last partial block
+	s.dropChunk(list[0]) // goroutine X
 	mustFlush(t, l)
 	s.dropChunks()
 	got, err = l.Read(nil, ReadRequest{Bound: l.End(), MaxBytes: 1 << 20})
 	if err != nil || !bytes.Equal(got, want) {
-		t.Errorf("on disk, after all: %d bytes of %d, %v", len(got), len(want), err)
+		t.Errorf("final read from disk: %d bytes of %d, %v", len(got), len(want), err)
 	}
 }
 
-// a large reservation waits for room that the drainer does not make.
+// TestLargeReservationTriggersWriteBack checks that a reservation that does not fit is admitted
+// even though dirty memory is below the write-back threshold.
 func TestALargeReservationIsLetIn(t *testing.T) {
 	fs := dataDisk(t)
 	j, err := journal.Open(journal.Options{FS: fs, Dir: "/data/journal", FileBytes: 1 << 20, FilesMax: 2})
@@ -171,16 +175,16 @@ func TestALargeReservationIsLetIn(t *testing.T) {
 	}
 	l := journaledLog(t, fs, j, b, "topics/p0", 1<<20)
 	c := NewCommitter(CommitterOptions{Journal: j, Buffers: b})
-	told := make(chan Offset, 10)
-	m := c.Join(l, func(end Offset) { told <- end })
+	acked := make(chan Offset, 10)
+	m := c.Join(l, func(end Offset) { acked <- end })
 	mustAppend(t, l, 3)
 	m.Dirty()
-	<-told
+	<-acked
 	before := b.Stats()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	if done, err := b.Reserve(ctx, 60<<10); err != nil {
-		t.Errorf("60 KiB of 64 KiB, with nothing going on: %v; before %+v, now %+v", err, before, b.Stats())
+		t.Errorf("reserve 60 KiB of 64 KiB on an idle node: %v; before %+v, now %+v", err, before, b.Stats())
 	} else {
 		done()
 	}
@@ -191,18 +195,18 @@ func TestALargeReservationIsLetIn(t *testing.T) {
 	}
 }
 
-// a topic is deleted while the disk is full: its log's Close fails, and the journal is never
-// recycled again.
+// TestCloseOnFullDiskReleasesJournal deletes a topic while the disk is full, so that closing its
+// log fails. The journal must still be recycled.
 func TestACloseWithoutSpaceGivesTheJournalBack(t *testing.T) {
 	fs := vfs.NewFaulty(dataDisk(t))
 	j := emptyJournal(t, fs, 16<<10, 2)
 	b := testBuffers(t, 0)
-	gone := journaledLog(t, fs, j, b, "topics/gone", 1<<20)
+	deleted := journaledLog(t, fs, j, b, "topics/gone", 1<<20)
 	stays := journaledLog(t, fs, j, b, "topics/stays", 1<<20)
 	c := NewCommitter(CommitterOptions{Manual: true, Journal: j, Buffers: b})
-	mg, ms := c.Join(gone, func(Offset) {}), c.Join(stays, func(Offset) {})
+	mg, ms := c.Join(deleted, func(Offset) {}), c.Join(stays, func(Offset) {})
 	for range 4 {
-		mustAppend(t, gone, 3)
+		mustAppend(t, deleted, 3)
 	}
 	mg.Dirty()
 	if _, err := c.CommitOnce(); err != nil {
@@ -210,13 +214,13 @@ func TestACloseWithoutSpaceGivesTheJournalBack(t *testing.T) {
 	}
 	fs.Add(vfs.Fault{Op: vfs.OpWrite, Glob: "*.index", Err: vfs.ErrNoSpace})
 	mg.Leave()
-	err := gone.Close()
+	err := deleted.Close()
 	t.Logf("close of the deleted topic's log: %v", err)
 	if err == nil {
-		t.Fatal("the close did not fail: there is nothing to see")
+		t.Fatal("Close succeeded, so the test checks nothing")
 	}
 	if !errors.Is(err, ErrNoSpace) {
-		t.Fatal("not the kind of failure that passes")
+		t.Fatal("the error is not ErrNoSpace")
 	}
 	fs.Clear()
 	if err := fs.RemoveAll("/data/topics/gone"); err != nil {
@@ -231,7 +235,8 @@ func TestACloseWithoutSpaceGivesTheJournalBack(t *testing.T) {
 	}
 }
 
-// entries of kept chunks whose segments went stay in the list.
+// TestCacheDropsChunksOfDeletedSegments checks that the cache list does not accumulate entries of
+// deleted segments.
 func TestKeptChunksOfSegmentsThatWent(t *testing.T) {
 	l, b := bufferedLog(t)
 	for range 500 {
@@ -241,12 +246,13 @@ func TestKeptChunksOfSegmentsThatWent(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := len(b.mu.kept); n > 50 {
+	if n := len(b.mu.cached); n > 50 {
 		t.Errorf("%d entries are kept for %d bytes of recent chunks", n, b.Stats().RecentBytes)
 	}
 }
 
-// Truncate while another goroutine is about to drop the chunks that keep() has given it.
+// TestTruncateDuringEviction truncates a log while another goroutine has evicted its chunks but has
+// not yet removed them from the segment.
 func TestTruncateBesideADrop(t *testing.T) {
 	l, b := bufferedLog(t)
 	mustAppend(t, l, 1)
@@ -256,7 +262,7 @@ func TestTruncateBesideADrop(t *testing.T) {
 	s := l.set.Load().active()
 	b.mu.Lock()
 	for _, c := range s.chunks() {
-		c.place = placeDropped
+		c.state = chunkDropped
 		b.mu.recent -= int64(len(c.buf))
 	}
 	b.mu.Unlock()
@@ -273,7 +279,7 @@ func TestTruncateBesideADrop(t *testing.T) {
 	}
 }
 
-// many small segments in one commit.
+// TestManySegmentsInOneCommit commits more segments than one journal record can describe.
 func TestManySegmentsInOneCommit(t *testing.T) {
 	fs := dataDisk(t)
 	j := emptyJournal(t, fs, 64<<10, 8)
@@ -290,7 +296,8 @@ func TestManySegmentsInOneCommit(t *testing.T) {
 	}
 }
 
-// the drainer gives back the last full file between the commit's ErrFull and its own drain.
+// TestErrFullAfterARelease lets the write-back goroutine release the last full journal file after a
+// commit got ErrFull, but before the commit frees space itself.
 func TestErrFullAfterARelease(t *testing.T) {
 	fs := dataDisk(t)
 	j := emptyJournal(t, fs, 16<<10, 2)
@@ -306,19 +313,19 @@ func TestErrFullAfterARelease(t *testing.T) {
 	if !errors.Is(err, journal.ErrFull) {
 		t.Fatal(err)
 	}
-	for c.drainForJournal() { // the drainer's turns, before the committer comes to its own
+	for c.writeBackForJournal() { // the write-back goroutine runs first
 	}
-	err = c.commitDrained(func() error {
+	err = c.writeJournal(func() error {
 		_, err := j.Commit(e)
 		return err
 	})
 	if err != nil {
-		t.Errorf("a file is free, and the commit says %v", err)
+		t.Errorf("a journal file is free, but the commit returned %v", err)
 	}
 }
 
-// TestConfirmMeetsAFullJournal: when commits pause, the journal has no room for the confirmation. It
-// comes once a file was given back, though there is no other commit.
+// TestConfirmRetriesOnFullJournal pauses commits while the journal is full. The confirmation must
+// be written once a file is released, even without another commit.
 func TestConfirmMeetsAFullJournal(t *testing.T) {
 	fs := dataDisk(t)
 	j := emptyJournal(t, fs, 16<<10, 2)
@@ -337,18 +344,19 @@ func TestConfirmMeetsAFullJournal(t *testing.T) {
 			t.Fatalf("full: armed %v, %d confirmations", idle.armed, j.Stats().Confirms)
 		}
 	}
-	for c.drainForJournal() {
+	for c.writeBackForJournal() {
 	}
 	if c.confirmIfIdle(idle); idle.armed || j.Stats().Confirms != 1 {
-		t.Errorf("with room: armed %v, %d confirmations", idle.armed, j.Stats().Confirms)
+		t.Errorf("with free space: armed %v, %d confirmations", idle.armed, j.Stats().Confirms)
 	}
 	if c.confirmIfIdle(idle); idle.armed || j.Stats().Confirms != 1 {
 		t.Errorf("confirmed already: armed %v, %d confirmations", idle.armed, j.Stats().Confirms)
 	}
 }
 
-// TestACutTailStaysCutBehindARoll: a start has cut a tail and died before its sync. The next finds nothing to cut,
-// and the log goes on in a new segment.
+// TestTruncatedTailStaysTruncatedAfterRoll simulates a recovery that truncated a tail and died
+// before the sync. The next recovery finds nothing to truncate, and the log rolls. A power failure
+// must not restore the tail.
 func TestACutTailStaysCutBehindARoll(t *testing.T) {
 	fs := dataDisk(t)
 	open := func(segmentBytes int64) (*Log, *Committer) {
@@ -393,15 +401,16 @@ func TestACutTailStaysCutBehindARoll(t *testing.T) {
 	}
 }
 
-// bytes behind the end of a sealed segment that the journal has whole.
+// TestGarbageAfterSealedSegment recovers a sealed segment that has stale bytes after its end, and
+// whose batches are all in the journal.
 func TestGarbageBehindASealedSegment(t *testing.T) {
 	fs := dataDisk(t)
 	j := emptyJournal(t, fs, 64<<10, 2)
 	b := testBuffers(t, 0)
 	l := journaledLog(t, fs, j, b, "topics/p0", 1000)
 	c := NewCommitter(CommitterOptions{Manual: true, Journal: j, Buffers: b})
-	var told Offset
-	m := c.Join(l, func(end Offset) { told = end })
+	var acked Offset
+	m := c.Join(l, func(end Offset) { acked = end })
 	for range 30 {
 		mustAppend(t, l, 1)
 	}
@@ -416,7 +425,7 @@ func TestGarbageBehindASealedSegment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.WriteAt(bytes.Repeat([]byte{0xAB}, int(4096-size)), size); err != nil { // a poisoned block
+	if _, err := f.WriteAt(bytes.Repeat([]byte{0xAB}, int(4096-size)), size); err != nil { // a stale block
 		t.Fatal(err)
 	}
 	j2 := smallJournal(t, fs, 64<<10, 2)
@@ -424,9 +433,9 @@ func TestGarbageBehindASealedSegment(t *testing.T) {
 		FS: fs, Journal: j2, Name: "topics/p0", SegmentBytes: 1000, Buffers: testBuffers(t, 0),
 	})
 	if err != nil {
-		t.Fatalf("told %d: %v", told, err)
+		t.Fatalf("acked %d: %v", acked, err)
 	}
-	if l2.End() < told {
-		t.Fatalf("told %d, end %d", told, l2.End())
+	if l2.End() < acked {
+		t.Fatalf("acked %d, end %d", acked, l2.End())
 	}
 }

@@ -13,94 +13,109 @@ import (
 )
 
 const (
-	// commitParallelMax is how many logs one commit flushes at a time. More would only queue at
-	// the disk.
+	// commitParallelMax is how many logs one commit flushes concurrently. More flushes would only
+	// queue at the disk.
 	commitParallelMax = 8
-	// commitEventsMax bounds the commits that wait in EveryEvent mode. Beyond it, the newest
-	// event of a log is widened instead: a commit then covers several appends.
+	// commitEventsMax limits the queue in EveryEvent mode. When the queue is full, a log's newest
+	// event is extended instead, so that its commit covers several appends.
 	commitEventsMax = 1 << 16
 	// directBytesDefault is CommitterOptions.DirectBytes when it is 0.
 	directBytesDefault = 128 << 10
 	// intervalDefault is CommitterOptions.Interval when it is 0.
 	intervalDefault = 100 * time.Millisecond
-	// confirmAfter is how long a journal is idle before its newest record is confirmed, at least;
-	// twice as long at most.
+	// confirmAfter is the minimum time that the journal is idle before Confirm runs. The maximum is
+	// twice as long.
 	confirmAfter = time.Second
 )
 
 // CommitterOptions configures a Committer. The zero value of each field means its default.
 type CommitterOptions struct {
-	Mode     Mode          // Mode says what one commit covers. Batch.
-	Interval time.Duration // Interval is the time between commits in Periodic mode. 100 ms.
-	Clock    clock.Clock   // Clock measures the interval. clock.Real.
+	Mode     Mode          // Mode selects what one commit covers. Default: Batch.
+	Interval time.Duration // Interval is the commit period in Periodic mode. Default: 100 ms.
+	Clock    clock.Clock   // Clock drives the timers. Default: clock.Real.
 	Manual   bool          // Manual starts no goroutine: tests call CommitOnce.
-	// Journal makes what is appended to many logs durable with one write. Nil flushes each log. The
-	// members' logs have the same one. It is not used in Periodic mode.
+	// Journal is the commit journal, which makes appends to many logs durable with one write. All
+	// participating logs must use the same journal. If it is nil, as in Periodic mode, each log is
+	// flushed separately.
 	Journal *journal.Journal
-	// Buffers is the memory of the members' logs. With a journal it is required: the committer
-	// drains them when it gets short.
+	// Buffers is the memory of the participating logs. It is required with Journal, because the
+	// committer writes the logs back when memory runs low.
 	Buffers *Buffers
-	// DirectBytes is how much a log must have appended for a commit to write it to its segment
-	// directly, and not to the journal first. 128 KiB.
+	// DirectBytes is the amount of new data at which a commit writes a log directly to its segment
+	// instead of copying the data into the journal. Default: 128 KiB.
 	DirectBytes int64
-	// OnFailure hears, once, that a flush has failed. After that nothing is ever reported as
-	// flushed: the process should end.
+	// OnFailure is called once, after the first fatal write or sync error. The committer reports
+	// nothing as flushed afterwards, and the process should exit.
 	OnFailure func(error)
 }
 
-// Committer is the group commit of one data directory. Whoever appends marks its log dirty; the
-// committer flushes all dirty logs, several at a time, and tells each how far it is durable. While
-// a commit runs the next one gathers.
+// Committer performs group commit for the logs of one data directory.
+//
+// After an append, the log's owner calls CommitParticipant.Dirty to queue the log. The commit
+// goroutine takes the whole queue, makes the logs durable, and reports each log's flushed end to
+// its onFlushed callback. Logs that become dirty in the meantime form the next commit, so commits
+// grow with the load.
+//
+// With a commit journal, a commit is normally one journal write and one fdatasync, and a second
+// goroutine writes the data back to the segment files later. Without a journal, a commit syncs the
+// segments of each log.
+//
+// A commit that hits a transient error is queued again. Any other error stops the committer
+// permanently.
 type Committer struct {
 	o CommitterOptions
 
-	wake    chan struct{}  // holds one value when there may be something to commit
-	lacked  chan struct{}  // holds one value when something has run out that a commit or drain needs
-	lacking atomic.Int64   // how often that was so
-	stop    chan struct{}  // closed by Close
-	running sync.WaitGroup // the goroutines that commit and drain
+	wake       chan struct{}  // signals that there may be something to commit
+	shortageCh chan struct{}  // signals a shortage to the write-back goroutine
+	shortages  atomic.Int64   // number of shortages so far
+	stop       chan struct{}  // closed by Close
+	running    sync.WaitGroup // tracks the background goroutines
 
-	commit lockorder.Mutex[lockorder.Commit] // one commit at a time
+	commit lockorder.Mutex[lockorder.Commit] // serializes commits
 
-	skip bool   // a record was refused; owned by commit, see skipRefused
-	owed []*Log // what records refer to could not be written; owned by commit, see payOwed
+	// needsSkip is set after a journal write failed. Guarded by commit. See skipFailedRecord.
+	needsSkip bool
+	// unwritten lists the logs whose direct write failed although the journal refers to it. Guarded by
+	// commit. See retryDirectWrites.
+	unwritten []*Log
 
-	// notify is held while onFlushed or OnFailure runs, so that none follows a failure.
+	// notify is held while onFlushed or OnFailure runs, so that no success is reported after a
+	// failure.
 	notify lockorder.Mutex[lockorder.CommitNotify]
-	// draining is held while the flushing of many logs is: two who each hold some of them and want the
-	// others' would wait for ever.
-	draining lockorder.Mutex[lockorder.CommitDraining]
-	stats    committerCounters
+	// writingBack must be held to lock Log.flushing of several logs. Without it, two goroutines could
+	// lock the logs in different orders and deadlock.
+	writingBack lockorder.Mutex[lockorder.CommitDraining]
+	stats       committerCounters
 
-	mu struct { // short: never held during a flush or a callback
+	mu struct { // held briefly, never during a flush or a callback
 		lockorder.Mutex[lockorder.Leaf]
-		queue   []event // in the order of Dirty
-		late    bool    // some of it was taken and put back: something has run out
-		members []*Log  // with a journal: whose logs may need something of it
-		closed  bool
-		failed  error
+		queue        []event // in the order of the Dirty calls
+		requeued     bool    // events were requeued after a transient error
+		participants []*Log  // logs that may still need journal entries
+		closed       bool
+		failed       error
 	}
 }
 
-// event is a member that wants a commit.
+// event is a participant's request for a commit.
 type event struct {
-	member *Member
-	end    Offset  // in EveryEvent mode: what this event may report as flushed
-	to     endMark // the same as a place, with a journal
+	participant *Member
+	end         Offset      // EveryEvent mode: the highest flushed end to report
+	to          endPosition // the position of end, for a journaled commit
 }
 
-// Member is a log that takes part in a committer.
+// CommitParticipant is the registration of one log with a Committer.
 type Member struct {
 	c         *Committer
 	log       *Log
 	onFlushed func(end Offset)
-	// busy is held while the log is being flushed and told.
+	// busy is held while the log is being committed and its callback runs.
 	busy   lockorder.Mutex[lockorder.LogCommitting]
-	left   atomic.Bool // after Leave: nothing is flushed or told any more
-	queued bool        // owned by Committer.mu: whether it is in the queue
+	left   atomic.Bool // set by Leave; stops further commits and callbacks
+	queued bool        // the participant is in the queue; guarded by Committer.mu
 }
 
-// NewCommitter returns a committer and, unless Manual is set, starts its goroutine.
+// NewCommitter returns a committer and, unless Manual is set, starts its goroutines.
 func NewCommitter(o CommitterOptions) *Committer {
 	if o.Interval <= 0 {
 		o.Interval = intervalDefault
@@ -112,40 +127,41 @@ func NewCommitter(o CommitterOptions) *Committer {
 		o.DirectBytes = directBytesDefault
 	}
 	if o.Journal != nil {
-		// What goes into the journal must fit a record, with the names of a few segments.
+		// Inline data must fit into one journal record, together with the entry headers of a few
+		// segments.
 		o.DirectBytes = min(o.DirectBytes, int64(o.Journal.CommitBytesMax()/2))
 	}
 	c := &Committer{
-		o:      o,
-		wake:   make(chan struct{}, 1),
-		lacked: make(chan struct{}, 1),
-		stop:   make(chan struct{}),
+		o:          o,
+		wake:       make(chan struct{}, 1),
+		shortageCh: make(chan struct{}, 1),
+		stop:       make(chan struct{}),
 	}
 	if o.Manual {
 		return c
 	}
-	// Close stops both by closing stop, and waits for them.
+	// Close stops the goroutines by closing c.stop, and waits for them.
 	c.running.Go(c.run)
 	if o.Journal != nil {
-		c.running.Go(c.drain)
-		c.running.Go(func() { c.o.Buffers.supply(c.stop) })
+		c.running.Go(c.writeBackLoop)
+		c.running.Go(func() { c.o.Buffers.prefaultLoop(c.stop) })
 	}
 	return c
 }
 
-// Join makes the log a member. onFlushed is called after each commit that covered it, with the
-// offset below which all is durable; calls do not overlap within a committer, must not block, and
-// must not call Leave or Close.
+// Join registers l with the committer. After each commit that covers l, onFlushed receives the
+// offset below which the log is durable. The callbacks of one committer never run concurrently.
+// They must not block, and must not call Leave or Close.
 func (c *Committer) Join(l *Log, onFlushed func(end Offset)) *Member {
 	if c.o.Journal != nil {
 		c.mu.Lock()
-		c.mu.members = append(c.mu.members, l)
+		c.mu.participants = append(c.mu.participants, l)
 		c.mu.Unlock()
 	}
 	return &Member{c: c, log: l, onFlushed: onFlushed}
 }
 
-// Dirty asks for a commit of what has been appended so far. It never blocks on the disk.
+// Dirty requests a commit of everything appended so far. It does not wait for the commit.
 func (m *Member) Dirty() {
 	m.Enlist()
 	select {
@@ -154,13 +170,13 @@ func (m *Member) Dirty() {
 	}
 }
 
-// Enlist is Dirty that begins no commit: it is for logs that are to share one, which the Dirty of
-// the last one begins.
+// AddToCommit queues the log like Dirty, but does not wake the committer. To let several logs share
+// a commit, call AddToCommit for each and Dirty for the last.
 func (m *Member) Enlist() {
 	c := m.c
-	e := event{member: m}
+	e := event{participant: m}
 	if c.o.Mode == EveryEvent {
-		e.to = m.log.endMark()
+		e.to = m.log.endPosition()
 		e.end = e.to.offset
 	}
 	c.mu.Lock()
@@ -177,32 +193,32 @@ func (m *Member) Enlist() {
 	}
 }
 
-// widenLocked lets the newest waiting event of a member cover e too.
+// widenLocked extends the participant's newest queued event so that it also covers e.
 func (c *Committer) widenLocked(e event) {
 	for i := len(c.mu.queue) - 1; i >= 0; i-- {
-		if c.mu.queue[i].member == e.member {
+		if c.mu.queue[i].participant == e.participant {
 			c.mu.queue[i].end, c.mu.queue[i].to = e.end, e.to
 			return
 		}
 	}
 }
 
-// Leave takes the log out and waits until no flush or onFlushed of it runs; so it is not called
-// with a lock held that onFlushed takes. What was dirty is not flushed: closing the log does that.
+// Leave unregisters the log and waits for any commit or onFlushed call in progress for it. The
+// caller must not hold a lock that onFlushed takes. Leave does not flush the log; Log.Close does.
 func (m *Member) Leave() {
 	m.left.Store(true)
 	m.busy.Lock()
 	m.busy.Unlock() //nolint:staticcheck // the empty section is the wait
 }
 
-// run commits whenever something is dirty, until Close.
+// run is the commit goroutine. It commits dirty logs until Close.
 func (c *Committer) run() {
-	idle, pace := c.newIdleTimer(), &pace{}
+	idle, pace := c.newIdleTimer(), &pacer{}
 	defer idle.stop()
 	for {
 		select {
 		case <-c.wake:
-			idle.noteCommit()
+			idle.recordCommit()
 		case <-idle.fired:
 			c.confirmIfIdle(idle)
 			continue
@@ -212,20 +228,20 @@ func (c *Committer) run() {
 		if c.o.Mode == Periodic && !c.sleep() {
 			return
 		}
-		if !c.commitPaced(pace) || c.isLate() && !c.pause() {
+		if !c.commitPaced(pace) || c.hasRequeued() && !c.backOff() {
 			return
 		}
 	}
 }
 
-// sleep waits for the interval. There is a timer only while something is dirty. It is false when
-// the committer is closed meanwhile.
+// sleep waits for the commit interval of Periodic mode. It is called only when a log is dirty, so
+// an idle committer has no interval timer. It returns false if the committer is closed first.
 func (c *Committer) sleep() bool { return c.sleepFor(c.o.Interval) }
 
-// sleepFor is sleep for a while.
+// sleepFor waits for d on the committer's clock. It returns false if the committer is closed first.
 func (c *Committer) sleepFor(d time.Duration) bool { return c.sleepOn(c.o.Clock, d) }
 
-// sleepOn is sleepFor by any clock.
+// sleepOn is like sleepFor, but uses the given clock.
 func (c *Committer) sleepOn(by clock.Clock, d time.Duration) bool {
 	t := by.NewTimer(d)
 	defer t.Stop()
@@ -237,24 +253,24 @@ func (c *Committer) sleepOn(by clock.Clock, d time.Duration) bool {
 	}
 }
 
-// CommitOnce makes everything durable that is dirty now, and tells the members. It returns how
-// many commits of members that were. After a failure it does nothing and returns the failure.
+// CommitOnce makes all queued logs durable and calls their onFlushed callbacks. It returns the
+// number of callbacks. After a fatal error it does nothing and returns that error.
 func (c *Committer) CommitOnce() (int, error) {
 	c.commit.Lock()
 	defer c.commit.Unlock()
 	c.mu.Lock()
 	queue, failed := c.mu.queue, c.mu.failed
-	c.mu.queue, c.mu.late = nil, false
+	c.mu.queue, c.mu.requeued = nil, false
 	for _, e := range queue {
-		e.member.queued = false
+		e.participant.queued = false
 	}
 	c.mu.Unlock()
 	if failed != nil {
 		return 0, failed
 	}
 	if len(queue) == 0 {
-		if c.o.Manual && c.o.Buffers.refusal() != nil {
-			c.tend() // there is no drainer that would
+		if c.o.Manual && c.o.Buffers.shortageErr() != nil {
+			c.resumeAfterShortage() // Manual mode has no write-back goroutine
 		}
 		return 0, nil
 	}
@@ -271,7 +287,7 @@ func (c *Committer) CommitOnce() (int, error) {
 	return c.commitTogether(queue)
 }
 
-// commitInOrder flushes one after the other, on this goroutine.
+// commitInOrder flushes the queued logs sequentially on the calling goroutine.
 func (c *Committer) commitInOrder(queue []event) (int, error) {
 	n := 0
 	for _, e := range queue {
@@ -285,12 +301,13 @@ func (c *Committer) commitInOrder(queue []event) (int, error) {
 	return n, nil
 }
 
-// commitTogether flushes several logs at a time: their fdatasyncs share the disk's own commits.
+// commitTogether flushes several logs concurrently, so that their fdatasync calls can share disk
+// flushes.
 func (c *Committer) commitTogether(queue []event) (int, error) {
 	var next, done atomic.Int64
 	var wg sync.WaitGroup
 	for range min(commitParallelMax, len(queue)) {
-		// Each ends when the queue is used up or a flush has failed; Wait below waits for it.
+		// Each worker exits when the queue is empty or a flush has failed.
 		wg.Go(func() {
 			for i := next.Add(1); i <= int64(len(queue)) && c.failure() == nil; i = next.Add(1) {
 				if c.commitEvent(queue[i-1]) {
@@ -303,9 +320,10 @@ func (c *Committer) commitTogether(queue []event) (int, error) {
 	return int(done.Load()), c.failure()
 }
 
-// commitEvent flushes one log and tells its member. It is false when nothing was told.
+// commitEvent flushes one log and notifies its participant. It reports whether onFlushed was
+// called.
 func (c *Committer) commitEvent(e event) bool {
-	m := e.member
+	m := e.participant
 	m.busy.Lock()
 	defer m.busy.Unlock()
 	if m.left.Load() {
@@ -317,7 +335,7 @@ func (c *Committer) commitEvent(e event) bool {
 		return false // the owner has closed the log, which flushed it
 	}
 	if IsTransient(err) {
-		c.putBack([]event{e})
+		c.requeue([]event{e})
 		return false
 	}
 	if err != nil {
@@ -332,11 +350,11 @@ func (c *Committer) commitEvent(e event) bool {
 	if every {
 		end = min(end, e.end) // a later append waits for its own commit
 	}
-	return c.tell(m, end)
+	return c.notifyFlushed(m, end)
 }
 
-// tell calls onFlushed, unless a flush of any log has failed before.
-func (c *Committer) tell(m *Member, end Offset) bool {
+// notifyFlushed calls onFlushed and returns true, unless the committer has failed.
+func (c *Committer) notifyFlushed(m *Member, end Offset) bool {
 	c.notify.Lock()
 	defer c.notify.Unlock()
 	if c.failure() != nil {
@@ -346,7 +364,7 @@ func (c *Committer) tell(m *Member, end Offset) bool {
 	return true
 }
 
-// fail makes the failure final and tells OnFailure, once.
+// fail stops the committer permanently. The first call shuts the buffers and calls OnFailure.
 func (c *Committer) fail(err error) {
 	c.notify.Lock()
 	defer c.notify.Unlock()
@@ -364,15 +382,15 @@ func (c *Committer) fail(err error) {
 	}
 }
 
-// failure returns the failure, if there was one.
+// failure returns the committer's fatal error, or nil.
 func (c *Committer) failure() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.failed
 }
 
-// Close commits what is dirty, stops the goroutine and waits for it. A second Close returns
-// ErrClosed.
+// Close stops the goroutines, waits for them, and commits the logs that are still queued. A second
+// Close returns ErrClosed.
 func (c *Committer) Close() error {
 	c.mu.Lock()
 	if c.mu.closed {

@@ -9,95 +9,99 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
-// recordBytesMax bounds one commit record, so that the journal's memory stays small. Beyond it,
-// another one is written.
+// recordBytesMax limits the size of one journal record, which keeps the journal's buffer small. A
+// larger commit writes several records.
 const recordBytesMax = 4 << 20
 
-// fullRetriesMax bounds how often a commit tries again after the journal was full. Each time a file
-// was given back, which only this committer uses up again.
+// fullRetriesMax limits how often a commit retries when the journal is full. Each retry follows the
+// release of a journal file, and only this committer can fill that file again.
 const fullRetriesMax = 1000
 
-// commitJournaled makes a queue durable through the journal. In EveryEvent mode each event is a
-// record of its own.
+// commitJournaled makes the queued logs durable through the commit journal. In EveryEvent mode each
+// event gets its own journal record.
 func (c *Committer) commitJournaled(queue []event) (int, error) {
 	if c.o.Manual {
-		c.drainDue() // nobody else would, and a full journal would wait for it
+		c.writeBackOnce() // in Manual mode nothing else frees journal space
 	}
-	told := 0
+	notified := 0
 	for len(queue) > 0 {
 		n := len(queue)
 		if c.o.Mode == EveryEvent {
 			n = 1
 		}
-		done, err := c.commitRound(queue[:n])
-		told += done
+		done, err := c.commitGroup(queue[:n])
+		notified += done
 		if IsTransient(err) {
-			c.lacks(err)
-			c.putBack(queue)
+			c.handleShortage(err)
+			c.requeue(queue)
 		}
 		if err != nil {
-			return told, err
+			return notified, err
 		}
 		queue = queue[n:]
 		if c.o.Manual {
-			c.drainDue()
+			c.writeBackOnce()
 		}
 	}
-	return told, nil
+	return notified, nil
 }
 
-// round is one commit of several logs.
-type round struct {
-	c      *Committer
-	inline []*commitPart // whole in the journal
-	direct []*commitPart // in their segments; the journal refers to them
-	told   int
-	// drained has the outcome of each direct part, by index.
-	drained chan drainOutcome
+// groupCommit is the state of one journaled commit of several logs. It gathers a commitPart from
+// each log, starts the direct writes, and writes the journal records while those run. An inline
+// part is durable with its journal record. A direct part needs both its journal record and its
+// segment write.
+type groupCommit struct {
+	c        *Committer
+	inline   []*commitPart // parts whose data is copied into the journal
+	direct   []*commitPart // parts written to their segments and referenced by the journal
+	notified int
+	// results receives one result per direct part, in completion order.
+	results chan directResult
 	writers sync.WaitGroup
 }
 
-// drainOutcome is what came of a direct part's write.
-type drainOutcome struct {
+// directResult is the result of writing a direct part to its segments.
+type directResult struct {
 	part   *commitPart
 	fsyncs int
 	err    error
 }
 
-// commitRound commits what the members of some events have appended. The journal and the segments
-// of logs with much to write are written at the same time; a member is told as soon as what it
-// needs is durable.
-func (c *Committer) commitRound(events []event) (int, error) {
-	r := &round{c: c}
-	if err := c.payOwed(); err != nil {
-		return 0, c.judge(err)
+// commitGroup commits the logs of the given events, and returns the number of participants
+// notified. It writes the journal and the direct parts concurrently, and notifies each participant
+// once its own part is durable.
+func (c *Committer) commitGroup(events []event) (int, error) {
+	r := &groupCommit{c: c}
+	if err := c.retryDirectWrites(); err != nil {
+		return 0, c.handleError(err)
 	}
 	if err := r.gather(events); err != nil {
-		return r.told, r.abandon(err, append(r.inline, r.direct...))
+		return r.notified, r.abandon(err, append(r.inline, r.direct...))
 	}
-	// Without goroutines, which of the two comes first changes from commit to commit, so that tests
-	// see both.
-	late := c.o.Manual && c.stats.commits.Load()%2 == 0
-	if !late {
+	// In Manual mode the two writes are sequential. Alternate their order, so that tests cover both
+	// orders.
+	journalFirst := c.o.Manual && c.stats.commits.Load()%2 == 0
+	if !journalFirst {
 		r.startDirect()
 	}
 	left, err := r.writeRecords()
 	if err != nil && !IsTransient(err) {
 		r.writers.Wait()
-		return r.told, r.abandon(err, append(left, r.direct...))
+		return r.notified, r.abandon(err, append(left, r.direct...))
 	}
 	for _, p := range left {
 		p.postpone()
 	}
-	if late {
+	if journalFirst {
 		r.startDirect()
 	}
-	// What the journal refers to must be there before it has another record.
-	return r.told, firstError(r.finishDirect(), err)
+	// Wait for the direct writes. The bytes that a journal record refers to must be durable before the
+	// next commit writes a record.
+	return r.notified, firstError(r.finishDirect(), err)
 }
 
-// judge makes an error of a flush final, unless it passes.
-func (c *Committer) judge(err error) error {
+// handleError returns a transient error unchanged. Any other error fails the committer.
+func (c *Committer) handleError(err error) error {
 	if IsTransient(err) {
 		return err
 	}
@@ -105,7 +109,7 @@ func (c *Committer) judge(err error) error {
 	return c.failure()
 }
 
-// firstError returns the first of two errors that is one.
+// firstError returns a if it is not nil, and otherwise b.
 func firstError(a, b error) error {
 	if a != nil {
 		return a
@@ -113,16 +117,17 @@ func firstError(a, b error) error {
 	return b
 }
 
-// gather takes what there is of each log. It holds the members' busy locks until they are told.
-func (r *round) gather(events []event) error {
+// gather collects a commitPart from each log. Each participant's busy lock stays held until its
+// part ends.
+func (r *groupCommit) gather(events []event) error {
 	for _, e := range events {
-		m := e.member
+		m := e.participant
 		m.busy.Lock()
 		if m.left.Load() {
 			m.busy.Unlock()
 			continue
 		}
-		var upTo *endMark
+		var upTo *endPosition
 		if r.c.o.Mode == EveryEvent {
 			upTo = &e.to
 		}
@@ -135,11 +140,11 @@ func (r *round) gather(events []event) error {
 		case err != nil:
 			m.busy.Unlock()
 			return err
-		case p == nil: // a checkpoint was faster
-			r.tell(m, r.reported(e, m.log.FlushedEnd()))
+		case p == nil: // already durable, for example through a checkpoint
+			r.notifyFlushed(m, r.reported(e, m.log.FlushedEnd()))
 			m.busy.Unlock()
 		default:
-			p.member, p.tell = m, r.reported(e, p.to.offset)
+			p.participant, p.reportEnd = m, r.reported(e, p.to.offset)
 			if p.partial {
 				m.Dirty()
 			}
@@ -153,26 +158,27 @@ func (r *round) gather(events []event) error {
 	return nil
 }
 
-// reported is what an event may report: in EveryEvent mode no more than its own append.
-func (r *round) reported(e event, end Offset) Offset {
+// reported returns the flushed end to report for e. In EveryEvent mode it is limited to the event's
+// own append.
+func (r *groupCommit) reported(e event, end Offset) Offset {
 	if r.c.o.Mode == EveryEvent {
 		return min(end, e.end)
 	}
 	return end
 }
 
-func (r *round) tell(m *Member, end Offset) {
-	if r.c.tell(m, end) {
-		r.told++
+func (r *groupCommit) notifyFlushed(m *Member, end Offset) {
+	if r.c.notifyFlushed(m, end) {
+		r.notified++
 	}
 }
 
-// startDirect writes the direct parts' segments, a few at a time.
-func (r *round) startDirect() {
+// startDirect starts writing the direct parts to their segments, commitParallelMax at a time.
+func (r *groupCommit) startDirect() {
 	if len(r.direct) == 0 {
 		return
 	}
-	r.drained = make(chan drainOutcome, len(r.direct))
+	r.results = make(chan directResult, len(r.direct))
 	work := make(chan *commitPart, len(r.direct))
 	for _, p := range r.direct {
 		work <- p
@@ -180,8 +186,8 @@ func (r *round) startDirect() {
 	close(work)
 	write := func() {
 		for p := range work {
-			f, err := p.log.flush(flushOptions{sealed: true})
-			r.drained <- drainOutcome{part: p, fsyncs: f.fsyncs, err: err}
+			f, err := p.log.flush(flushOptions{sealedOnly: true})
+			r.results <- directResult{part: p, fsyncs: f.fsyncs, err: err}
 		}
 	}
 	if r.c.o.Manual {
@@ -189,17 +195,18 @@ func (r *round) startDirect() {
 		return
 	}
 	for range min(commitParallelMax, len(r.direct)) {
-		r.writers.Go(write) // ends when the work is used up; commitRound waits for it
+		r.writers.Go(write) // exits when work is empty; commitGroup waits for it
 	}
 }
 
-// writeRecords puts all entries into the journal, and tells the members that need nothing else. It
-// returns the inline parts that are not told.
-func (r *round) writeRecords() ([]*commitPart, error) {
+// writeRecords writes the entries of all parts to the journal and finishes the inline parts. On
+// error it returns the unfinished inline parts.
+func (r *groupCommit) writeRecords() ([]*commitPart, error) {
 	limit := min(recordBytesMax, r.c.o.Journal.CommitBytesMax())
-	// References first: they are short, and the writes that they speak of take longest.
+	// Write the references first. They are small, and the segment writes that they refer to take
+	// longest.
 	left := append(slices.Clone(r.direct), r.inline...)
-	if err := r.c.skipRefused(); err != nil {
+	if err := r.c.skipFailedRecord(); err != nil {
 		return r.inline, err
 	}
 	for len(left) > 0 {
@@ -213,7 +220,7 @@ func (r *round) writeRecords() ([]*commitPart, error) {
 			return slices.DeleteFunc(left, func(p *commitPart) bool { return p.direct }), err
 		}
 		for _, p := range left[:n] {
-			p.journaled(seq)
+			p.markDurable(seq)
 			if !p.direct {
 				r.c.stats.inlineBytes.Add(p.bytes)
 				r.finish(p)
@@ -224,21 +231,21 @@ func (r *round) writeRecords() ([]*commitPart, error) {
 	return nil, nil
 }
 
-func (r *round) writeRecord(parts []*commitPart) (journal.Sequence, error) {
+func (r *groupCommit) writeRecord(parts []*commitPart) (journal.Sequence, error) {
 	c := r.c
 	var entries []journal.Entry
 	seq := c.o.Journal.Next()
 	for _, p := range parts {
 		entries = append(entries, p.entries...)
-		p.began(seq)
+		p.markWriting(seq)
 	}
 	began := c.o.Clock.Now()
-	err := c.commitDrained(func() error {
+	err := c.writeJournal(func() error {
 		_, err := c.o.Journal.Commit(entries)
 		return err
 	})
 	if err != nil {
-		c.skip = true
+		c.needsSkip = true
 		return 0, fmt.Errorf("commit: %w", err)
 	}
 	c.stats.records.Add(1)
@@ -247,25 +254,26 @@ func (r *round) writeRecord(parts []*commitPart) (journal.Sequence, error) {
 	return seq, nil
 }
 
-// finish shows that a part is durable.
-func (r *round) finish(p *commitPart) {
+// finish publishes a durable part's flushed end and notifies its participant.
+func (r *groupCommit) finish(p *commitPart) {
 	r.c.stats.flushes.Add(1)
 	r.c.stats.flushedBytes.Add(p.bytes)
 	p.finish()
-	r.tell(p.member, p.tell)
-	p.member.busy.Unlock()
+	r.notifyFlushed(p.participant, p.reportEnd)
+	p.participant.busy.Unlock()
 }
 
-// finishDirect waits for the direct writes and tells their members.
-func (r *round) finishDirect() error {
+// finishDirect waits for the direct writes and ends their parts. It postpones a part whose segment
+// write or journal record hit a transient error.
+func (r *groupCommit) finishDirect() error {
 	var failed []*commitPart
-	var err, lack error
+	var err, shortage error
 	for range r.direct {
-		o := <-r.drained
+		o := <-r.results
 		if IsTransient(o.err) {
-			lack = fmt.Errorf("commit: %w", o.err)
-			if o.part.sealed {
-				r.c.owed = append(r.c.owed, o.part.log)
+			shortage = fmt.Errorf("commit: %w", o.err)
+			if o.part.inJournal {
+				r.c.unwritten = append(r.c.unwritten, o.part.log)
 			}
 			o.part.postpone()
 			continue
@@ -277,7 +285,7 @@ func (r *round) finishDirect() error {
 			failed = append(failed, o.part)
 			continue
 		}
-		if !o.part.sealed {
+		if !o.part.inJournal {
 			o.part.postpone()
 			continue
 		}
@@ -289,30 +297,33 @@ func (r *round) finishDirect() error {
 	if err != nil {
 		return r.abandon(err, failed)
 	}
-	return firstError(r.c.failure(), lack)
+	return firstError(r.c.failure(), shortage)
 }
 
-// abandon ends a round that has failed: nobody is told anything any more.
-func (r *round) abandon(err error, parts []*commitPart) error {
+// abandon ends the commit after a fatal error. It fails the committer and the logs of the given
+// parts, without calling onFlushed.
+func (r *groupCommit) abandon(err error, parts []*commitPart) error {
 	r.c.fail(err)
 	for _, p := range parts {
 		p.abandon(err)
-		p.member.busy.Unlock()
+		p.participant.busy.Unlock()
 	}
 	return r.c.failure()
 }
 
-// commitDrained writes a record. The drainer was told long ago if the journal has no room for it;
-// it has not kept up with what comes in. A file that it gives back meanwhile is as good as one
-// that is given back here. A want of something is ErrNoSpace, everything else final.
-func (c *Committer) commitDrained(write func() error) error {
-	lacked := c.lacking.Load()
+// writeJournal calls write, which writes one journal record. A full journal means that the
+// write-back goroutine has fallen behind. writeJournal then frees the oldest journal file itself,
+// unless that goroutine frees one first, and retries. It returns ErrNoSpace for a shortage and
+// ErrFailed for any other error.
+func (c *Committer) writeJournal(write func() error) error {
+	shortagesBefore := c.shortages.Load()
 	err := write()
 	for range fullRetriesMax {
 		if !errors.Is(err, journal.ErrFull) {
 			break
 		}
-		// Asked once: the drainer may give the file back at any moment, which is no failure to drain.
+		// Call OldestFileEnd only once. The write-back goroutine may release the file at any moment,
+		// which must not count as a failed write-back.
 		if upTo := c.o.Journal.OldestFileEnd(); upTo > 0 && !c.releaseJournal(upTo) {
 			break
 		}
@@ -322,23 +333,25 @@ func (c *Committer) commitDrained(write func() error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, journal.ErrNoSpace),
-		// Not only while appends are refused: the drainer may have let them in again since.
-		errors.Is(err, journal.ErrFull) && (c.o.Buffers.refusal() != nil || c.lacking.Load() != lacked):
+		// Check the counter too, because the write-back goroutine may already have resumed appends.
+		errors.Is(err, journal.ErrFull) &&
+			(c.o.Buffers.shortageErr() != nil || c.shortages.Load() != shortagesBefore):
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)
 	default:
 		return fmt.Errorf("%w: %w", ErrFailed, err)
 	}
 }
 
-// skipRefused writes an empty record in the place of one that was refused: logs have noted its
-// sequence, and a drain since may have noted that nothing of it is needed any more.
-func (c *Committer) skipRefused() error {
-	if !c.skip {
+// skipFailedRecord writes an empty journal record to use up the sequence of a record whose write
+// failed. The sequence must not be reused for data: a write-back may since have stored in a log's
+// recovery state that replay can ignore it.
+func (c *Committer) skipFailedRecord() error {
+	if !c.needsSkip {
 		return nil
 	}
-	if err := c.commitDrained(c.o.Journal.Skip); err != nil {
+	if err := c.writeJournal(c.o.Journal.Skip); err != nil {
 		return fmt.Errorf("commit: %w", err)
 	}
-	c.skip = false
+	c.needsSkip = false
 	return nil
 }

@@ -6,17 +6,19 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// machineTime is what a pace goes by: a disk knows nothing of the owner's clock.
+// machineTime returns the real monotonic time. The pacer measures the disk, so it must not use the
+// configurable clock.
 func machineTime() time.Duration {
 	_, running := clock.Real().Read()
 	return running
 }
 
-// commitPaced is CommitOnce in its turn, for the goroutine that owns the pace. It is false when the
-// committer is closed meanwhile. An error has been told to OnFailure, and ends nothing here: Close
-// is still waited for.
-func (c *Committer) commitPaced(p *pace) bool {
-	if c.o.Journal == nil || c.o.Mode != Batch { // There, fewer commits are not fewer writes.
+// commitPaced waits as long as the pacer requires and then calls CommitOnce. Only the commit
+// goroutine calls it. It returns false if the committer is closed during the wait. It ignores
+// commit errors: OnFailure receives a fatal error, and the goroutine runs until Close.
+func (c *Committer) commitPaced(p *pacer) bool {
+	if c.o.Journal == nil || c.o.Mode != Batch {
+		// In these configurations, fewer commits would not mean fewer writes.
 		_, _ = c.CommitOnce()
 		return true
 	}
@@ -34,7 +36,8 @@ func (c *Committer) commitPaced(p *pace) bool {
 	return true
 }
 
-// commitBound is the bound of the pace, which also runs out while nothing is committed.
+// commitBound returns the pacer's limit in commits per second, or 0 for no limit. The limit also
+// expires while the committer is idle.
 func (c *Committer) commitBound() int64 {
 	if int64(machineTime()) >= c.stats.boundUntil.Load() {
 		return 0
@@ -42,7 +45,8 @@ func (c *Committer) commitBound() int64 {
 	return c.stats.bound.Load()
 }
 
-// isDirty says whether a commit would write: the one before may have taken what has woken the next.
+// isDirty reports whether any event is queued. The previous commit may already have handled the
+// event that caused a wake-up.
 func (c *Committer) isDirty() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,41 +2,42 @@ package log
 
 import "sync/atomic"
 
-// committerCounters are a committer's figures.
+// committerCounters holds the values behind CommitterStats.
 type committerCounters struct {
 	commits, flushes, fsyncs, flushedBytes atomic.Int64
 	records, inlineBytes, directBytes      atomic.Int64
-	drains, drainedBytes                   atomic.Int64
-	bound, boundUntil                      atomic.Int64 // of the pace
+	writeBacks, writtenBackBytes           atomic.Int64
+	bound, boundUntil                      atomic.Int64 // the pacer's rate limit and its expiry
 	latency                                Latency
-	bytes, logs                            Sizes // of each commit
+	bytes, logs                            Sizes // observed once per commit
 }
 
-// CommitterStats are a committer's figures since NewCommitter.
+// CommitterStats holds a committer's statistics since NewCommitter.
 type CommitterStats struct {
-	Commits      int64           // Commits counts rounds; in Batch mode one covers many logs.
-	Flushes      int64           // Flushes counts flushes of single logs.
-	Fsyncs       int64           // Fsyncs counts fdatasyncs of segments.
-	FlushedBytes int64           // FlushedBytes is what they made durable.
-	Records      int64           // Records counts writes to the commit journal.
-	InlineBytes  int64           // InlineBytes is what the journal holds until it is drained.
-	DirectBytes  int64           // DirectBytes is what went straight to the segments.
-	Drains       int64           // Drains counts drains of logs to make room.
-	DrainedBytes int64           // DrainedBytes is what they wrote.
-	CommitBound  int64           // CommitBound is the most commits a second just now; 0: any.
-	FsyncLatency LatencySnapshot // FsyncLatency is the time of each flush in its syncs.
-	CommitBytes  SizesSnapshot   // CommitBytes is what each commit made durable.
-	CommitLogs   SizesSnapshot   // CommitLogs is how many waited for each commit.
+	Commits      int64 // Commits counts group commits.
+	Flushes      int64 // Flushes counts flushes of single logs.
+	Fsyncs       int64 // Fsyncs counts journal and segment syncs by commits.
+	FlushedBytes int64 // FlushedBytes counts bytes that commits made durable.
+	Records      int64 // Records counts writes to the commit journal.
+	InlineBytes  int64 // InlineBytes counts bytes copied into the journal.
+	DirectBytes  int64 // DirectBytes counts bytes committed directly to segments.
+	// WriteBacks counts write-backs of single logs that freed memory or journal space.
+	Drains       int64
+	DrainedBytes int64           // WrittenBackBytes is the dirty memory they freed.
+	CommitBound  int64           // CommitBound limits commits per second; 0 if unpaced.
+	FsyncLatency LatencySnapshot // FsyncLatency is the sync time per flush or record.
+	CommitBytes  SizesSnapshot   // CommitBytes is the bytes made durable per commit.
+	CommitLogs   SizesSnapshot   // CommitLogs is the queue length per commit.
 }
 
-// Stats returns the committer's figures.
+// Stats returns the committer's statistics.
 func (c *Committer) Stats() CommitterStats {
 	return CommitterStats{
 		Commits: c.stats.commits.Load(), Flushes: c.stats.flushes.Load(),
 		Fsyncs: c.stats.fsyncs.Load(), FlushedBytes: c.stats.flushedBytes.Load(),
 		Records: c.stats.records.Load(), InlineBytes: c.stats.inlineBytes.Load(),
-		DirectBytes: c.stats.directBytes.Load(), Drains: c.stats.drains.Load(),
-		DrainedBytes: c.stats.drainedBytes.Load(), FsyncLatency: c.stats.latency.Snapshot(),
+		DirectBytes: c.stats.directBytes.Load(), Drains: c.stats.writeBacks.Load(),
+		DrainedBytes: c.stats.writtenBackBytes.Load(), FsyncLatency: c.stats.latency.Snapshot(),
 		CommitBytes: c.stats.bytes.Snapshot(), CommitLogs: c.stats.logs.Snapshot(),
 		CommitBound: c.commitBound(),
 	}

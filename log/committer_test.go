@@ -31,10 +31,10 @@ func openLogs(t testing.TB, fs vfs.FS, n int) []*Log {
 func TestCommitTogether(t *testing.T) {
 	c := NewCommitter(CommitterOptions{Manual: true})
 	logs := openLogs(t, vfs.NewCrash(1), 20)
-	told := make([]Offset, len(logs))
-	var members []*Member
+	acked := make([]Offset, len(logs))
+	var participants []*Member
 	for i, l := range logs {
-		members = append(members, c.Join(l, func(end Offset) { told[i] = end }))
+		participants = append(participants, c.Join(l, func(end Offset) { acked[i] = end }))
 	}
 	if n, err := c.CommitOnce(); n != 0 || err != nil {
 		t.Fatalf("commit of nothing = %d, %v", n, err)
@@ -42,7 +42,7 @@ func TestCommitTogether(t *testing.T) {
 	for i, l := range logs {
 		for range i % 3 {
 			mustAppend(t, l, 2)
-			members[i].Dirty()
+			participants[i].Dirty()
 		}
 	}
 	n, err := c.CommitOnce()
@@ -50,8 +50,8 @@ func TestCommitTogether(t *testing.T) {
 		t.Fatalf("commit = %d, %v; want 13 logs", n, err)
 	}
 	for i, l := range logs {
-		if told[i] != l.End() || l.FlushedEnd() != l.End() {
-			t.Errorf("log %d: told %d, flushed %d, end %d", i, told[i], l.FlushedEnd(), l.End())
+		if acked[i] != l.End() || l.FlushedEnd() != l.End() {
+			t.Errorf("log %d: acked %d, flushed %d, end %d", i, acked[i], l.FlushedEnd(), l.End())
 		}
 	}
 	s := c.Stats()
@@ -71,8 +71,8 @@ func TestCommitEveryEvent(t *testing.T) {
 	c := NewCommitter(CommitterOptions{Mode: EveryEvent, Manual: true})
 	fs := vfs.NewCrash(1)
 	l := openLogs(t, fs, 1)[0]
-	var told []Offset
-	m := c.Join(l, func(end Offset) { told = append(told, end) })
+	var acked []Offset
+	m := c.Join(l, func(end Offset) { acked = append(acked, end) })
 	var want []Offset
 	for range 4 {
 		want = append(want, mustAppend(t, l, 1)...)
@@ -82,8 +82,8 @@ func TestCommitEveryEvent(t *testing.T) {
 	if n, err := c.CommitOnce(); n != 4 || err != nil {
 		t.Fatalf("commit = %d, %v", n, err)
 	}
-	if fmt.Sprint(told) != fmt.Sprint(want) {
-		t.Errorf("told %v, want each event alone: %v", told, want)
+	if fmt.Sprint(acked) != fmt.Sprint(want) {
+		t.Errorf("acked %v, want one ack per event: %v", acked, want)
 	}
 	if n := fs.Stats().Syncs - before; n != 4 {
 		t.Errorf("%d syncs for 4 events", n)
@@ -95,8 +95,8 @@ func TestCommitPeriodic(t *testing.T) {
 		mc := clock.NewManual(time.Unix(1000, 0))
 		c := NewCommitter(CommitterOptions{Mode: Periodic, Interval: time.Second, Clock: mc})
 		l := openLogs(t, vfs.NewCrash(1), 1)[0]
-		var told atomic.Int64
-		m := c.Join(l, func(end Offset) { told.Store(int64(end)) })
+		var acked atomic.Int64
+		m := c.Join(l, func(end Offset) { acked.Store(int64(end)) })
 		mc.Advance(time.Hour) // nothing is dirty: no timer
 		synctest.Wait()
 		end := mustAppend(t, l, 1)[0]
@@ -104,15 +104,15 @@ func TestCommitPeriodic(t *testing.T) {
 		synctest.Wait()
 		mc.Advance(999 * time.Millisecond)
 		synctest.Wait()
-		if told.Load() != 0 {
+		if acked.Load() != 0 {
 			t.Fatal("committed before the interval")
 		}
 		end = max(end, mustAppend(t, l, 1)[0])
 		m.Dirty()
 		mc.Advance(time.Millisecond)
 		synctest.Wait()
-		if told.Load() != int64(end) || c.Stats().Commits != 1 {
-			t.Fatalf("told %d, want %d; %d commits", told.Load(), end, c.Stats().Commits)
+		if acked.Load() != int64(end) || c.Stats().Commits != 1 {
+			t.Fatalf("acked %d, want %d; %d commits", acked.Load(), end, c.Stats().Commits)
 		}
 		end = mustAppend(t, l, 1)[0]
 		m.Dirty()
@@ -120,8 +120,8 @@ func TestCommitPeriodic(t *testing.T) {
 		if err := c.Close(); err != nil { // does not wait for the interval
 			t.Fatal(err)
 		}
-		if told.Load() != int64(end) {
-			t.Fatalf("told %d after close, want %d", told.Load(), end)
+		if acked.Load() != int64(end) {
+			t.Fatalf("acked %d after close, want %d", acked.Load(), end)
 		}
 	})
 }
@@ -135,8 +135,8 @@ func TestCommitGathersWhileOneRuns(t *testing.T) {
 		<-release
 	}})
 	c := NewCommitter(CommitterOptions{})
-	told := make(chan Offset, 10)
-	m := c.Join(l, func(end Offset) { told <- end })
+	acked := make(chan Offset, 10)
+	m := c.Join(l, func(end Offset) { acked <- end })
 	first := mustAppend(t, l, 1)[0]
 	m.Dirty()
 	<-blocked
@@ -145,21 +145,22 @@ func TestCommitGathersWhileOneRuns(t *testing.T) {
 		m.Dirty()
 	}
 	close(release)
-	if end := <-told; end != first {
-		t.Errorf("the first commit told %d, want %d: it captured its end before the sync", end, first)
+	if end := <-acked; end != first {
+		t.Errorf("the first commit acked %d, want %d, the end before its sync", end, first)
 	}
-	if end := <-told; end != last {
-		t.Errorf("the second commit told %d, want %d", end, last)
+	if end := <-acked; end != last {
+		t.Errorf("the second commit acked %d, want %d", end, last)
 	}
 	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if n := c.Stats().Commits; n != 2 {
-		t.Errorf("%d commits, want 2: one for all that came while the first ran", n)
+		t.Errorf("%d commits, want 2: appends during the first commit must share the second", n)
 	}
 }
 
-// TestCommitFailure has one of many logs fail: OnFailure hears once, nobody is told anything after.
+// TestCommitFailure fails the sync of one of many logs. OnFailure must be called once, and no
+// onFlushed call may follow.
 func TestCommitFailure(t *testing.T) {
 	for _, mode := range []Mode{Batch, EveryEvent} {
 		fs := vfs.NewFaulty(vfs.NewCrash(1))
@@ -172,9 +173,9 @@ func TestCommitFailure(t *testing.T) {
 			}
 		}})
 		logs := openLogs(t, fs, 30)
-		var members []*Member
+		var participants []*Member
 		for _, l := range logs {
-			members = append(members, c.Join(l, func(Offset) {
+			participants = append(participants, c.Join(l, func(Offset) {
 				if failures.Load() > 0 {
 					after.Add(1)
 				}
@@ -183,14 +184,14 @@ func TestCommitFailure(t *testing.T) {
 		fs.Add(vfs.Fault{Op: vfs.OpSync, Glob: "*.log", Nth: 5, Err: errIO})
 		for i, l := range logs {
 			mustAppend(t, l, 1)
-			members[i].Dirty()
+			participants[i].Dirty()
 		}
 		if _, err := c.CommitOnce(); !errors.Is(err, ErrFailed) {
 			t.Fatalf("%v: commit = %v", mode, err)
 		}
 		fs.Clear()
 		mustAppend(t, logs[29], 1)
-		members[29].Dirty()
+		participants[29].Dirty()
 		if n, err := c.CommitOnce(); n != 0 || !errors.Is(err, ErrFailed) {
 			t.Errorf("%v: commit after the failure = %d, %v", mode, n, err)
 		}
@@ -206,7 +207,7 @@ func TestCommitFailure(t *testing.T) {
 func TestLeave(t *testing.T) {
 	c := NewCommitter(CommitterOptions{Manual: true})
 	l := openLogs(t, vfs.NewCrash(1), 1)[0]
-	m := c.Join(l, func(Offset) { t.Error("told after Leave") })
+	m := c.Join(l, func(Offset) { t.Error("onFlushed was called after Leave") })
 	mustAppend(t, l, 1)
 	m.Dirty()
 	m.Leave()
@@ -228,16 +229,16 @@ func TestWidenBoundsTheQueue(t *testing.T) {
 	end := mustAppend(t, l, 1)[0]
 	m.Dirty()
 	if n := len(c.mu.queue); n != commitEventsMax {
-		t.Fatalf("%d events wait", n)
+		t.Fatalf("%d events are queued", n)
 	}
-	c.mu.queue = c.mu.queue[commitEventsMax-2:] // the others would take a second
+	c.mu.queue = c.mu.queue[commitEventsMax-2:] // committing all events would take a second
 	if _, err := c.CommitOnce(); err != nil || last != end {
-		t.Fatalf("told %d, want %d, %v", last, end, err)
+		t.Fatalf("acked %d, want %d, %v", last, end, err)
 	}
 }
 
-// TestConcurrent appends, flushes through a committer, reads, advances the start and looks up times
-// from many goroutines. The race detector and the checks in Read judge.
+// TestConcurrent appends, commits, reads, advances the start and looks up timestamps from many
+// goroutines. It relies on the race detector and on the validation in Read.
 func TestConcurrent(t *testing.T) {
 	const appenders, each = 3, 150
 	o := testOptions(vfs.NewCrash(1))
@@ -297,11 +298,11 @@ func TestConcurrent(t *testing.T) {
 	want := readAll(t, l)
 	mustClose(t, l)
 	if !bytes.Equal(readAll(t, mustOpen(t, o)), want) {
-		t.Error("other bytes after close and open")
+		t.Error("the content differs after close and open")
 	}
 }
 
-// readUntil follows the log, and now and then begins again at its start.
+// readUntil tails the log until done is closed, and periodically restarts at the start offset.
 func readUntil(t *testing.T, l *Log, k int, done chan struct{}) {
 	next := Offset(0)
 	for i := 0; ; i++ {
@@ -322,7 +323,7 @@ func readUntil(t *testing.T, l *Log, k int, done chan struct{}) {
 		}
 		p, err := l.Read(nil, ReadRequest{From: next, Bound: end, MaxBytes: 2000, MinOne: true})
 		if errors.Is(err, ErrOffsetOutOfRange) {
-			next = l.Start() // retention was faster
+			next = l.Start() // retention has deleted the offset
 			continue
 		}
 		if err != nil {
@@ -336,7 +337,7 @@ func readUntil(t *testing.T, l *Log, k int, done chan struct{}) {
 	}
 }
 
-// TestTruncateUnderReaders has readers run into truncations: they must see whole batches only.
+// TestTruncateUnderReaders checks that readers see only complete batches during truncations.
 func TestTruncateUnderReaders(t *testing.T) {
 	l := mustOpen(t, testOptions(vfs.NewCrash(1)))
 	var readers sync.WaitGroup
@@ -357,8 +358,8 @@ func TestTruncateUnderReaders(t *testing.T) {
 	mustClose(t, l)
 }
 
-// TestCommitFailureBesideASuccess has one log fail while the flush of another one is still running:
-// that one succeeds, and must not be told.
+// TestNoAckAfterConcurrentFailure fails one log while another log's flush is running. That flush
+// succeeds, but must not be acknowledged.
 func TestCommitFailureBesideASuccess(t *testing.T) {
 	fs := vfs.NewFaulty(vfs.NewCrash(1))
 	failed := make(chan struct{})
@@ -368,7 +369,7 @@ func TestCommitFailureBesideASuccess(t *testing.T) {
 	fs.Add(vfs.Fault{Op: vfs.OpSync, Glob: "/data/p0/*.log", Before: func(string) { close(started); <-failed }})
 	fs.Add(vfs.Fault{Op: vfs.OpSync, Glob: "/data/p1/*.log", Err: errIO, Before: func(string) { <-started }})
 	for _, l := range logs {
-		m := c.Join(l, func(Offset) { t.Error("told after the failure") })
+		m := c.Join(l, func(Offset) { t.Error("onFlushed was called after the failure") })
 		mustAppend(t, l, 1)
 		m.Dirty()
 	}
@@ -377,8 +378,8 @@ func TestCommitFailureBesideASuccess(t *testing.T) {
 	}
 }
 
-// TestConfirmWhenIdle lets commits pause: the journal gets one more record, and no other one however
-// long the pause lasts.
+// TestConfirmWhenIdle checks that a pause in commits causes exactly one confirmation record,
+// however long it lasts.
 func TestConfirmWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := dataDisk(t)
@@ -394,7 +395,7 @@ func TestConfirmWhenIdle(t *testing.T) {
 		}
 		m := c.Join(l, func(Offset) {})
 		for range 3 {
-			for range 20 { // commits that follow each other within the time are not interrupted
+			for range 20 { // commits less than confirmAfter apart cause no confirmation
 				mustAppend(t, l, 1)
 				m.Dirty()
 				pass(confirmAfter / 2)
@@ -417,10 +418,11 @@ func TestConfirmWhenIdle(t *testing.T) {
 	})
 }
 
-// TestADirectCommitThatRots: the log's newest commit went to its segment, and rots there while the
-// power fails. Once it is confirmed that is damage, and not cut as never acknowledged.
+// TestCorruptConfirmedDirectCommit corrupts the segment bytes of the last, direct commit after a
+// power failure. The commit was confirmed, so Open must report corruption instead of truncating it
+// as a torn tail.
 func TestADirectCommitThatRots(t *testing.T) {
-	for _, aside := range []bool{false, true} {
+	for _, unreplayed := range []bool{false, true} {
 		n := startNode(t, vfs.NewCrash(1), 1, 1)
 		n.mustAppend(0, 100)
 		n.mustCommit()
@@ -438,8 +440,8 @@ func TestADirectCommitThatRots(t *testing.T) {
 			t.Fatal(err)
 		}
 		j := smallJournal(t, disk, 1<<20, 4)
-		if aside {
-			o := Options{FS: vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: noteName, Err: vfs.ErrIO})}
+		if unreplayed {
+			o := Options{FS: vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: recoveryPointName, Err: vfs.ErrIO})}
 			o.Journal, o.Name = j, "p0"
 			if err := errors.Join(Replay("/data/p0", o), j.Recovered()); err != nil {
 				t.Fatal(err)
@@ -447,7 +449,7 @@ func TestADirectCommitThatRots(t *testing.T) {
 		}
 		_, err = Open("/data/p0", Options{FS: disk, Journal: j, Buffers: testBuffers(t, 0), Name: "p0"})
 		if !errors.Is(err, ErrCorrupt) {
-			t.Errorf("aside %v: %v", aside, err)
+			t.Errorf("unreplayed %v: %v", unreplayed, err)
 		}
 	}
 }

@@ -10,43 +10,43 @@ import (
 	"github.com/chronosdb/chronosdb/log/compaction"
 )
 
-// CompactionRequest says how to compact a log.
+// CompactionRequest holds the parameters of Compact.
 type CompactionRequest struct {
-	// To is the end of what is compacted: CompactionPlan.To. It is lowered to the segment of the
-	// recovery point.
+	// To is the end of the range to compact, normally CompactionPlan.To. Compact lowers it to the base
+	// offset of the segment that contains the recovery point.
 	To Offset
-	// Now is the time of the pass, DeleteRetentionMs how long a tombstone is kept.
+	// Now is the time of the pass. DeleteRetentionMs is how long a tombstone is retained.
 	Now               UnixMs
 	DeleteRetentionMs int64
-	// ExpiredBy is the time up to which tombstones have been kept for long enough, where that is not
-	// Now because the clock has stepped; 0: it is.
+	// ExpiredBy is the time against which tombstones expire. It is set when a clock step makes Now
+	// unsuitable. 0 means Now.
 	ExpiredBy UnixMs
-	// MapBytes bounds the memory for keys. 0 is compaction.MapBytesDefault.
+	// MapBytes limits the memory of the key-to-offset map. 0 means compaction.MapBytesDefault.
 	MapBytes int64
-	// Producers are the active producers, whose last batches stay.
+	// Producers are the active producers. The last batch of each is retained.
 	Producers map[batch.ProducerID]compaction.LastRecord
 	// Aborted are the aborted transactions that have records or their marker below To.
 	Aborted []compaction.AbortedTxn
-	// Pace, if set, is called before that many bytes are read or written. It may wait, to bound the
-	// speed; its error ends the compaction and is returned.
+	// Pace, if set, is called with the size of each read and write. It may block to throttle the
+	// compaction. If it returns an error, Compact stops and returns that error.
 	Pace func(bytes int) error
 }
 
-// CompactionResult says what a compaction has done.
+// CompactionResult describes a finished Compact call.
 type CompactionResult struct {
-	From, To Offset // [From, To) is what was not compacted before and is now
-	Full     bool   // Full says that the map was: To is below the request's
-	Keys     int    // Keys is the number of different ones in [From, To).
+	From, To Offset // [From, To) is the newly compacted range.
+	Full     bool   // Full means that the pass ended early because the key map was full.
+	Keys     int    // Keys is the number of distinct keys in [From, To).
 
-	// RewriteResult has what was read, removed and replaced. BytesRead counts both looks at what is
-	// new.
+	// RewriteResult counts the data that was read, removed and replaced. BytesRead counts the new
+	// range twice, because it is also read to build the key map.
 	RewriteResult
 }
 
-// errMapFull ends the first half of a compaction.
-var errMapFull = errors.New("the map of keys is full")
+// errMapFull stops the scan that builds the key map.
+var errMapFull = errors.New("the key map is full")
 
-// keyCompaction is one Compact.
+// keyCompaction is the state of one Compact call.
 type keyCompaction struct {
 	c    *compactor
 	r    CompactionRequest
@@ -54,12 +54,13 @@ type keyCompaction struct {
 	keys *compaction.OffsetMap
 }
 
-// Compact keeps of each key below To the last record, as Kafka's cleaner does. Records keep their
-// offsets; readers of what is replaced go on reading it. Memory is bounded by MapBytes and the
-// largest batch. A crash leaves each segment as it was or compacted.
+// Compact retains only the last record of each key below r.To, as Kafka's log cleaner does. Records
+// keep their offsets, and reads in progress continue on the replaced segments. Memory use is
+// bounded by MapBytes plus the largest batch. After a crash, each segment is either unchanged or
+// fully compacted.
 //
-// The owner has made durable whatever it needs of the records that go, and runs neither Truncate
-// nor Close beside it. One compaction runs at a time.
+// The caller must first persist any state that it derives from the records to be removed, and must
+// not call Truncate or Close concurrently. Compactions of one log are serialized.
 func (l *Log) Compact(r CompactionRequest) (CompactionResult, error) {
 	l.compacting.Lock()
 	defer l.compacting.Unlock()
@@ -67,7 +68,7 @@ func (l *Log) Compact(r CompactionRequest) (CompactionResult, error) {
 		r.MapBytes = compaction.MapBytesDefault
 	}
 	k := &keyCompaction{c: newCompactor(l, r.Pace), r: r}
-	work, err := k.c.ended(k.run())
+	work, err := k.c.finish(k.run())
 	k.res.RewriteResult = work
 	if err != nil {
 		return k.res, fmt.Errorf("compact log %s: %w", l.dir, err)
@@ -96,14 +97,14 @@ func (k *keyCompaction) run() error {
 		Aborted:   k.r.Aborted, Producers: k.r.Producers, CleanTo: from,
 	}).Append
 	c.readableTo = bound
-	groups, err := c.groups(to, bound, func(SealedSegment) bool { return true })
+	runs, err := c.planRuns(to, bound, func(SealedSegment) bool { return true })
 	if err != nil {
 		return err
 	}
-	if err := c.compactGroups(groups); err != nil {
+	if err := c.compactRuns(runs); err != nil {
 		return err
 	}
-	if err := k.cleaned(to); err != nil {
+	if err := k.storeCleanTo(to); err != nil {
 		return err
 	}
 	k.res.To = to
@@ -112,12 +113,13 @@ func (k *keyCompaction) run() error {
 	return nil
 }
 
-// readKeys fills the map from what was not compacted yet, up to a bound or as far as it has room.
+// readKeys fills the key map from the uncompacted range [from, bound). It stops early if the map is
+// full.
 func (k *keyCompaction) readKeys(from, bound Offset) error {
 	k.keys = compaction.NewOffsetMap(k.r.MapBytes, int64(bound-from))
 	m := compaction.NewMapper(k.keys, from, k.r.Aborted)
 	err := k.c.l.Batches(from, bound, func(b batch.Batch) error {
-		if err := k.c.read(b); err != nil {
+		if err := k.c.countRead(b); err != nil {
 			return err
 		}
 		full, err := m.Add(b)
@@ -137,12 +139,12 @@ func (k *keyCompaction) readKeys(from, bound Offset) error {
 	return err
 }
 
-// cleaned makes durable how far the log is compacted.
-func (k *keyCompaction) cleaned(to Offset) error {
+// storeCleanTo durably records that the log is compacted below offset to.
+func (k *keyCompaction) storeCleanTo(to Offset) error {
 	l := k.c.l
 	l.swapping.Lock()
 	defer l.swapping.Unlock()
-	if l.truncations.Load() != k.c.changes {
+	if l.truncations.Load() != k.c.truncations {
 		return errCompactionStale
 	}
 	next := l.swapping.state

@@ -6,7 +6,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// check compares all that can be read with the list.
+// check compares the log's content with the model.
 func (m *compactModel) check() {
 	if m.crashed != nil {
 		return
@@ -15,31 +15,31 @@ func (m *compactModel) check() {
 	if !ok {
 		return
 	}
-	there := map[Offset]bool{}
+	present := map[Offset]bool{}
 	for _, r := range got {
-		there[r.offset] = true
+		present[r.offset] = true
 		want := m.records[r.offset]
 		want.keepTo, want.dated, want.replaced, want.last = 0, false, false, 0
-		want.settled = false
+		want.obsolete = false
 		if r != want {
 			m.fail("read %v, appended %v", r, want)
 		}
 	}
 	if m.rewrites {
-		m.checkRewritten(there)
+		m.checkRewritten(present)
 	} else {
-		m.checkCompacted(there)
+		m.checkCompacted(present)
 		m.checkProducers()
 	}
 	m.checkTimes(got)
 	m.checkSteps()
 }
 
-// checkCompacted makes sure that the last record of each key is there, and that those are gone that
-// it has replaced.
-func (m *compactModel) checkCompacted(there map[Offset]bool) {
+// checkCompacted verifies that the last record of each key exists, and that superseded records
+// below CleanTo were removed.
+func (m *compactModel) checkCompacted(present map[Offset]bool) {
 	clean := m.log.CleanTo()
-	newest := map[string]Offset{} // of what compactions have looked at
+	newest := map[string]Offset{} // among the offsets that a compaction may have processed
 	newestClean := map[string]Offset{}
 	for _, r := range m.records {
 		if r.offset < m.tried {
@@ -52,20 +52,20 @@ func (m *compactModel) checkCompacted(there map[Offset]bool) {
 	for _, r := range m.records {
 		switch {
 		case r.offset < m.start || r.replaced:
-		case r.offset >= m.tried && !there[r.offset]:
-			m.fail("%v is gone, and only what is below %d was compacted", r, m.tried)
-		case r.key != "" && r.offset == newest[r.key] && !there[r.offset]:
-			if !r.dead || m.now < r.keepTo {
-				m.fail("the last of its key is gone at %d: %v, kept to %d", m.now, r, r.keepTo)
+		case r.offset >= m.tried && !present[r.offset]:
+			m.fail("%v is missing, but only offsets below %d were compacted", r, m.tried)
+		case r.key != "" && r.offset == newest[r.key] && !present[r.offset]:
+			if !r.tombstone || m.now < r.keepTo {
+				m.fail("the last record of a key is missing at time %d: %v, retained until %d", m.now, r, r.keepTo)
 			}
 			m.totals.TombstonesGone++
-		case r.offset < clean && r.key != "" && r.offset < newestClean[r.key] && there[r.offset]:
-			m.fail("%v is there below %d, and so is %d", r, clean, newestClean[r.key])
+		case r.offset < clean && r.key != "" && r.offset < newestClean[r.key] && present[r.offset]:
+			m.fail("%v still exists below %d, but offset %d supersedes it", r, clean, newestClean[r.key])
 		}
 	}
 }
 
-// read returns all records, by Read, and makes sure that nothing is missing at the end.
+// read returns all records. It verifies that Read and Batches agree and reach the end of the log.
 func (m *compactModel) read() (got []compactRecord, ok bool) {
 	p, err := m.log.Read(nil, ReadRequest{From: m.start, Bound: m.end(), MaxBytes: 1 << 30})
 	if m.failed("read", err) {
@@ -117,7 +117,7 @@ func (m *compactModel) recordsOf(b batch.Batch) (out []compactRecord) {
 		}
 		one := compactRecord{
 			offset: b.BaseOffset() + Offset(rec.OffsetDelta), at: b.Timestamp(rec),
-			key: string(rec.Key), value: string(rec.Value), dead: rec.Value == nil,
+			key: string(rec.Key), value: string(rec.Value), tombstone: rec.Value == nil,
 		}
 		greatest = max(greatest, one.at)
 		if one.offset >= m.start {
@@ -131,7 +131,7 @@ func (m *compactModel) recordsOf(b batch.Batch) (out []compactRecord) {
 	return out
 }
 
-// checkProducers makes sure that the last batch of each producer is there.
+// checkProducers verifies that the last batch of each producer is retained.
 func (m *compactModel) checkProducers() {
 	for id, l := range m.last {
 		if l.LastOffset < m.start {
@@ -146,7 +146,7 @@ func (m *compactModel) checkProducers() {
 			return
 		}
 		if !found {
-			m.fail("the last batch of producer %d, with offset %d, is gone", id, l.LastOffset)
+			m.fail("the last batch of producer %d, with offset %d, is missing", id, l.LastOffset)
 		}
 	}
 }
@@ -179,8 +179,8 @@ func (m *compactModel) checkTimes(got []compactRecord) {
 	}
 }
 
-// checkSteps reads on from a random offset as a client does that takes one batch at a time: it
-// must get to the end, and never meet an answer without records.
+// checkSteps consumes from a random offset with small reads, as a client would. It must reach the
+// end, and no response may start with an empty batch.
 func (m *compactModel) checkSteps() {
 	if m.end() == m.start {
 		return
@@ -214,7 +214,7 @@ func (m *compactModel) checkSteps() {
 	}
 }
 
-// onlyEmpty says that all batches from an offset on are without records.
+// onlyEmpty reports whether all batches from offset o on are empty.
 func (m *compactModel) onlyEmpty(o Offset) bool {
 	empty := true
 	err := m.log.Headers(o, m.end(), func(h batch.Batch, _ int) error {

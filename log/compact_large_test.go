@@ -15,22 +15,22 @@ import (
 
 var compactLarge = flag.Int64("compact.large", 0, "MiB of log that TestCompactionOfALargeLog compacts")
 
-// The large log: records of 1 KiB, of so many keys that one map does not hold them all.
+// The large log has 1 KiB records, and more keys than one key map can hold.
 const (
 	largeKeys     = 1 << 20
 	largeMapBytes = 16 << 20
 	largeValue    = 1000
 	largeBatch    = 100
-	// largeBuffers is what a pass may take beside its map: buffers for reading, writing and one
-	// batch.
+	// largeBuffers is the memory that a pass may use in addition to its key map, for reading, writing
+	// and one batch.
 	largeBuffers = 8 << 20
 )
 
-// TestCompactionOfALargeLog compacts gigabytes and looks at the heap at every batch. It runs with
-// make compact.
+// TestCompactionOfALargeLog compacts gigabytes while it samples the heap size. Run it with make
+// compact.
 func TestCompactionOfALargeLog(t *testing.T) {
 	if *compactLarge == 0 {
-		t.Skip("it writes gigabytes: run it with -compact.large=2048")
+		t.Skip("this test writes gigabytes; run it with -compact.large=2048")
 	}
 	dir := t.TempDir()
 	l, err := Open(dir, Options{FS: vfs.OS(), SegmentBytes: 128 << 20})
@@ -66,7 +66,8 @@ func TestCompactionOfALargeLog(t *testing.T) {
 	t.Logf("%d MiB became %d MiB in %d passes, %.1f s: read %d MiB, wrote %d MiB, %.0f MB/s; heap %d MiB"+
 		" before, %d MiB at most, of which the map has %d MiB", before>>20, l.Size()>>20, passes, took,
 		read>>20, written>>20, float64(read+written)/1e6/took, base>>20, peak>>20, largeMapBytes>>20)
-	// The collector lets garbage, here the map of the pass before, grow as large as what is alive.
+	// The garbage collector lets garbage, here the previous pass's map, grow to the size of the live
+	// heap.
 	if peak > 2*(base+largeMapBytes+largeBuffers) {
 		t.Errorf("the heap grew from %d to %d bytes", base, peak)
 	}
@@ -76,10 +77,10 @@ func TestCompactionOfALargeLog(t *testing.T) {
 	}
 }
 
-// largeLog is what the log must hold.
+// largeLog is the expected content of the log.
 type largeLog struct {
 	sealed Offset
-	last   []Offset // by key
+	last   []Offset // last offset of each key
 }
 
 func fillLarge(t *testing.T, l *Log, bytes int64) *largeLog {
@@ -125,7 +126,7 @@ func fillLarge(t *testing.T, l *Log, bytes int64) *largeLog {
 	return n
 }
 
-// check makes sure that the last record of each key is there, and no other.
+// check verifies that exactly the last record of each key remains.
 func (n *largeLog) check(t *testing.T, l *Log) {
 	t.Helper()
 	left, bad := 0, 0
@@ -154,7 +155,7 @@ func (n *largeLog) check(t *testing.T, l *Log) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	delete(want, 0) // of keys that were never written
+	delete(want, 0) // the zero value of keys that were never written
 	if bad > 0 || left < len(want) || left > len(want)+1 {
 		t.Errorf("%d records are left, %d of them wrong; want %d", left, bad, len(want))
 	}

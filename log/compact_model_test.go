@@ -17,7 +17,7 @@ import (
 
 var (
 	compactSeed      = flag.Uint64("compact.seed", 0, "run this one history of the compaction test")
-	compactHistories = flag.Int("compact.histories", 300, "how many histories it runs")
+	compactHistories = flag.Int("compact.histories", 300, "how many histories the compaction test runs")
 )
 
 // TestCompactionModel runs random histories with compactions against a list of all records ever
@@ -26,11 +26,12 @@ func TestCompactionModel(t *testing.T) {
 	sum, n := runCompactions(t, false)
 	if n >= 50 && (sum.Removed == 0 || sum.TombstonesGone == 0 || sum.Crashes == 0 || sum.Merged == 0 ||
 		sum.Full == 0 || sum.Stale+sum.Empties == 0) {
-		t.Errorf("the histories did not see everything: %+v", sum)
+		t.Errorf("the histories did not cover every case: %+v", sum)
 	}
 }
 
-// runCompactions runs histories of Compact, or of Rewrite, and returns how many.
+// runCompactions runs random histories with Compact or Rewrite, and returns their totals and their
+// number.
 func runCompactions(t *testing.T, rewrites bool) (sum compactionTotals, n int) {
 	if *compactSeed != 0 {
 		return runCompaction(t, *compactSeed, rewrites), 1
@@ -51,7 +52,7 @@ func runCompactions(t *testing.T, rewrites bool) (sum compactionTotals, n int) {
 	return sum, n
 }
 
-// compactionTotals counts what the histories have met.
+// compactionTotals counts the cases that the histories have covered.
 type compactionTotals struct {
 	Compactions, Removed, TombstonesGone, Merged, Full, Stale, Crashes, Empties int
 }
@@ -69,24 +70,24 @@ func (a *compactionTotals) add(b compactionTotals) {
 
 // compactRecord is one record that was appended.
 type compactRecord struct {
-	offset Offset
-	at     UnixMs
-	key    string // "" for none
-	value  string
-	dead   bool   // a tombstone
-	last   Offset // of its batch
-	keepTo UnixMs // a tombstone that was compacted is kept until then
-	dated  bool   // keepTo is final: a compaction got through
+	offset    Offset
+	at        UnixMs
+	key       string // "" for none
+	value     string
+	tombstone bool   // the value is null
+	last      Offset // last offset of the record's batch
+	keepTo    UnixMs // a compacted tombstone must be retained until this time
+	dated     bool   // keepTo is final, because a compaction completed
 
-	replaced bool // a record that a truncation took was the last of its key
-	settled  bool // nobody needs it: a rewrite may take it
+	replaced bool // a superseding record was compacted and later truncated
+	obsolete bool // no longer needed, so a rewrite may remove it
 }
 
 func (r compactRecord) String() string {
-	return fmt.Sprintf("%d(%s=%q,%v,%d)", r.offset, r.key, r.value, r.dead, r.at)
+	return fmt.Sprintf("%d(%s=%q,%v,%d)", r.offset, r.key, r.value, r.tombstone, r.at)
 }
 
-// compactModel is the log, the machine under it, and all records.
+// compactModel holds the log under test, its simulated disk, and all appended records.
 type compactModel struct {
 	t    *testing.T
 	rng  *rand.Rand
@@ -100,17 +101,17 @@ type compactModel struct {
 	crashed *vfs.Crash
 	totals  compactionTotals
 
-	node *compactNode // the commit journal's world, in half of the histories
+	node *compactNode // journal and committer; nil in half of the histories
 
 	rewrites bool            // the log is compacted by Rewrite, not by Compact
 	records  []compactRecord // by offset, without gaps
-	pending  []compactRecord // of an append that a crash has interrupted
-	tried    Offset          // compactions have looked at what is below
+	pending  []compactRecord // records of an append that a crash interrupted
+	tried    Offset          // compaction may have processed the offsets below this
 	start    Offset
 	startMin Offset
 	acked    Offset
 	cut      bool // a truncation may or may not have happened
-	// truncated says that the log may end with what a compaction has emptied.
+	// truncated means that the log may end with batches that compaction has emptied.
 	truncated, everTruncated bool
 	now                      UnixMs
 	last                     map[batch.ProducerID]compaction.LastRecord
@@ -144,7 +145,7 @@ func runCompaction(t *testing.T, seed uint64, rewrites bool) compactionTotals {
 		}
 		m.step()
 	}
-	m.note("close")
+	m.trace("close")
 	if err := m.close(); err != nil {
 		m.fail("close: %v", err)
 		return m.totals
@@ -159,7 +160,7 @@ func (m *compactModel) fail(format string, args ...any) {
 	m.t.Errorf("seed %d, op %d: %s", m.seed, len(m.ops), fmt.Sprintf(format, args...))
 }
 
-func (m *compactModel) note(format string, args ...any) {
+func (m *compactModel) trace(format string, args ...any) {
 	m.ops = append(m.ops, fmt.Sprintf(format, args...))
 }
 
@@ -174,12 +175,12 @@ func (m *compactModel) step() {
 	case k < 40:
 		m.append()
 	case k < 46:
-		m.note("flush")
+		m.trace("flush")
 		if !m.failed("flush", m.flush()) {
 			m.acked = m.end()
 		}
 	case k < 56:
-		m.note("roll")
+		m.trace("roll")
 		m.failed("roll", m.log.Roll())
 	case k < 84 && m.rewrites:
 		m.rewrite()
@@ -194,9 +195,9 @@ func (m *compactModel) step() {
 	case k < 95:
 		m.o.SegmentBytes = int64(200 + m.rng.IntN(5000))
 		m.log.SetTopicLimits(m.o.SegmentBytes, 0)
-		m.note("segment bytes %d", m.o.SegmentBytes)
+		m.trace("segment bytes %d", m.o.SegmentBytes)
 	default:
-		m.note("power fails")
+		m.trace("power fails")
 		m.crashed = m.fs.Crash([]float64{0, 0.5, 1}[m.rng.IntN(3)], m.rng)
 	}
 	if m.crashed != nil {
@@ -208,12 +209,12 @@ func (m *compactModel) step() {
 	}
 }
 
-// armCrash cuts the power at one of the next file operations. With all kept, that is the end of
-// the process only.
+// armCrash schedules a power failure at one of the next file operations. Keeping all unsynced data
+// simulates a process crash.
 func (m *compactModel) armCrash() {
 	nth := 1 + m.rng.IntN(60)
 	keep := []float64{0, 0.5, 1}[m.rng.IntN(3)]
-	m.note("(power fails at file operation %d, keeps %v)", nth, keep)
+	m.trace("(power fails at file operation %d, keeps %v)", nth, keep)
 	fs := m.fs
 	m.faulty.Add(vfs.Fault{Nth: nth, Times: 1, Before: func(string) {
 		m.crashed = fs.Crash(keep, m.rng)
@@ -250,12 +251,12 @@ func (m *compactModel) append() {
 		if m.rng.IntN(30) > 0 {
 			r.key = fmt.Sprintf("k%d", m.rng.IntN(12))
 		}
-		r.dead = m.rng.IntN(4) == 0
-		if !r.dead {
+		r.tombstone = m.rng.IntN(4) == 0
+		if !r.tombstone {
 			r.value = strings.Repeat("v", m.rng.IntN(60)) + fmt.Sprint(r.offset)
 		}
 		f := batch.RecordFields{TimestampMs: r.at, Value: []byte(r.value)}
-		if r.dead {
+		if r.tombstone {
 			f.Value = nil
 		}
 		if r.key != "" {
@@ -277,7 +278,7 @@ func (m *compactModel) append() {
 			added[i].at = m.now
 		}
 	}
-	m.note("append %v of producer %d", added, o.ProducerID)
+	m.trace("append %v of producer %d", added, o.ProducerID)
 	m.pending = added
 	if _, _, err := m.log.Append(p, 1); m.failed("append", err) {
 		return
@@ -290,7 +291,7 @@ func (m *compactModel) append() {
 
 func (m *compactModel) compact() {
 	if m.failed("checkpoint", m.log.Checkpoint()) {
-		m.note("compact: checkpoint failed")
+		m.trace("compact: checkpoint failed")
 		return
 	}
 	m.acked = m.end()
@@ -315,7 +316,7 @@ func (m *compactModel) compact() {
 			return nil
 		}
 	}
-	m.note("compact %+v at %d, keep deletes %d", plan, m.now, r.DeleteRetentionMs)
+	m.trace("compact %+v at %d, keep deletes %d", plan, m.now, r.DeleteRetentionMs)
 	if p.MinLagMs > 0 {
 		m.checkLag(plan, p.MinLagMs)
 	}
@@ -323,7 +324,7 @@ func (m *compactModel) compact() {
 	before := slices.Clone(m.records)
 	for i := range m.records {
 		rec := &m.records[i]
-		if rec.offset >= plan.To || !rec.dead || rec.dated {
+		if rec.offset >= plan.To || !rec.tombstone || rec.dated {
 			continue
 		}
 		to := m.now + UnixMs(r.DeleteRetentionMs)
@@ -335,7 +336,7 @@ func (m *compactModel) compact() {
 	if errors.Is(err, errTestQuit) || m.failed("compact", err) {
 		return
 	}
-	m.note("  = %+v", res)
+	m.trace("  = %+v", res)
 	m.totals.Compactions++
 	m.totals.Removed += int(res.Counts.Records - res.Counts.RecordsKept)
 	m.totals.Merged += res.Segments - res.Replacements
@@ -353,7 +354,7 @@ func (m *compactModel) compact() {
 		if rec.last < m.log.CleanTo() {
 			rec.dated = true
 		} else if !res.Stale {
-			rec.keepTo = before[i].keepTo // the map did not get there
+			rec.keepTo = before[i].keepTo // the key map did not reach this record
 		}
 	}
 	if !res.Stale && plan.To > plan.From && m.log.CleanTo() <= plan.From {
@@ -363,14 +364,15 @@ func (m *compactModel) compact() {
 
 var errTestQuit = errors.New("quit")
 
-// checkLag makes sure that what is too young is not planned.
+// checkLag verifies that the plan contains no record younger than lag.
 func (m *compactModel) checkLag(plan CompactionPlan, lag int64) {
 	newest := map[string]Offset{}
 	for _, r := range m.records {
 		newest[r.key] = r.offset
 	}
-	// What a compaction has looked at may be gone, as a record without a key is, or an old
-	// tombstone: a plan has it again if the compaction was interrupted, or its note has rotted.
+	// Skip the range of earlier compactions, which may have removed records without keys and old
+	// tombstones. A plan includes that range again if the compaction was interrupted or its state file
+	// was corrupted.
 	from := min(max(plan.From, m.start, m.tried), m.end())
 	for _, r := range m.records[from:max(from, min(plan.To, m.end()))] {
 		if r.at > m.now-UnixMs(lag) && newest[r.key] == r.offset {
@@ -381,9 +383,9 @@ func (m *compactModel) checkLag(plan CompactionPlan, lag int64) {
 
 func (m *compactModel) advance() {
 	to := m.start + Offset(m.rng.Int64N(int64(m.end()-m.start)+1))/3
-	m.note("advance start from %d to %d", m.start, to)
+	m.trace("advance start from %d to %d", m.start, to)
 	if m.failed("advance start", m.log.AdvanceStart(to)) {
-		m.start = max(m.start, to) // or not
+		m.start = max(m.start, to) // the advance may have taken effect
 		return
 	}
 	m.start, m.startMin = max(m.start, to), max(m.start, to)
@@ -392,14 +394,14 @@ func (m *compactModel) advance() {
 
 func (m *compactModel) truncate() {
 	to := m.start + Offset(m.rng.Int64N(int64(m.end()-m.start)+1))
-	m.note("truncate %d to %d", m.end(), to)
+	m.trace("truncate %d to %d", m.end(), to)
 	m.acked, m.cut, m.truncated, m.everTruncated = 0, true, true, true
 	if m.failed("truncate", m.log.Truncate(to)) {
 		return
 	}
 	m.cut = false
 	end := m.log.End()
-	m.note("  = %d", end)
+	m.trace("  = %d", end)
 	if end > to && end > 0 && m.end() > to {
 		if _, _, ok := m.batchAt(to); ok {
 			m.fail("log ends at %d after truncation to %d", end, to)
@@ -418,11 +420,11 @@ func (m *compactModel) batchAt(o Offset) (base, last Offset, ok bool) {
 	return base, last, ok && err == nil
 }
 
-// lose forgets the records that are gone.
+// lose removes the records from offset end on from the model.
 func (m *compactModel) lose(end Offset) {
 	for _, lost := range m.records[min(end, m.tried):m.tried] {
 		for i := range m.records[:min(end, m.tried)] {
-			// What replaced it is gone.
+			// The lost record may have superseded this one.
 			m.records[i].replaced = m.records[i].replaced || m.records[i].key == lost.key
 		}
 	}
@@ -430,18 +432,18 @@ func (m *compactModel) lose(end Offset) {
 	m.tried = min(m.tried, end)
 	for id, l := range m.last {
 		if l.LastOffset >= end {
-			delete(m.last, id) // its earlier batches may be gone
+			delete(m.last, id) // the producer's earlier batches may have been compacted away
 		}
 	}
 	for i := range m.records {
-		// A compaction beyond the end has no say on what comes.
+		// A compaction that reached beyond the new end no longer determines when tombstones expire.
 		m.records[i].keepTo = min(m.records[i].keepTo, m.now)
 		m.records[i].dated = false
 	}
 }
 
 func (m *compactModel) reopen() {
-	m.note("close and open")
+	m.trace("close and open")
 	if m.failed("close", m.close()) {
 		return
 	}
@@ -453,14 +455,14 @@ func (m *compactModel) afterCrash() {
 	for m.crashed != nil && !m.t.Failed() {
 		m.totals.Crashes++
 		m.fs, m.crashed = m.crashed, nil
-		m.damageIndex()
+		m.corruptIndex()
 		m.faulty = nil
 		m.open()
 	}
 }
 
-// damageIndex rots index files and the note of compaction now and then.
-func (m *compactModel) damageIndex() {
+// corruptIndex occasionally corrupts index files and the compaction file.
+func (m *compactModel) corruptIndex() {
 	names, err := m.fs.List(testDir)
 	if err != nil || m.rng.IntN(3) > 0 {
 		return
@@ -468,20 +470,21 @@ func (m *compactModel) damageIndex() {
 	for _, name := range names {
 		index := strings.HasSuffix(name, indexSuffix) || strings.HasSuffix(name, timesSuffix)
 		if (index || name == compactionName) && m.rng.IntN(3) == 0 {
-			m.note("damage %s", name)
-			damageFile(m.t, m.fs, testDir+"/"+name, m.rng)
+			m.trace("corrupt %s", name)
+			corruptFile(m.t, m.fs, testDir+"/"+name, m.rng)
 			if _, known, _ := loadCompaction(m.fs, testDir); name == compactionName && known {
-				// Deleted, or cut to nothing that anybody could tell: that is no rot, but
-				// somebody's hand, and the gaps would look like damage.
-				m.restoreCompactionNote()
+				// The file was deleted or still looks valid. A missing file means "never compacted", which
+				// would turn the gaps into corruption. Only an operator causes that, so write detectable
+				// garbage instead.
+				m.corruptCompactionFile()
 			}
 		}
 	}
 }
 
-func (m *compactModel) restoreCompactionNote() {
+func (m *compactModel) corruptCompactionFile() {
 	path := testDir + "/" + compactionName
-	if err := m.fs.WriteFileAtomic(path, []byte("rotten")); err != nil {
+	if err := m.fs.WriteFileAtomic(path, []byte("garbage")); err != nil {
 		m.t.Fatal(err)
 	}
 }
@@ -504,7 +507,7 @@ func (m *compactModel) open() {
 	}
 	m.log = l
 	end := l.End()
-	m.note("opened: start %d, end %d, recovery point %d, clean to %d, %d segments", l.Start(), end,
+	m.trace("opened: start %d, end %d, recovery point %d, clean to %d, %d segments", l.Start(), end,
 		l.RecoveryPoint(), l.CleanTo(), l.Segments())
 	if end > m.end() && end == m.end()+Offset(len(m.pending)) {
 		m.records = append(m.records, m.pending...)

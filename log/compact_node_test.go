@@ -6,16 +6,16 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
-// compactNode is what a log of a server has around it: a commit journal, whose entries must not
-// bring back what was compacted, buffers and the committer.
+// compactNode gives the model's log a commit journal, buffers and a committer, as in a server. A
+// journal replay must not restore records that compaction removed.
 type compactNode struct {
-	fileBytes int64
-	journal   *journal.Journal
-	committer *Committer
-	member    *Member
+	fileBytes   int64
+	journal     *journal.Journal
+	committer   *Committer
+	participant *Member
 }
 
-// open opens the journal, before the log.
+// open opens the journal. It is called before the log is opened.
 func (n *compactNode) open(m *compactModel) error {
 	if err := makeDir(m.faulty, "/data"); err != nil {
 		return err
@@ -30,7 +30,7 @@ func (n *compactNode) open(m *compactModel) error {
 	return err
 }
 
-// join opens the committer, when the log is open.
+// join creates the committer and registers the opened log.
 func (n *compactNode) join(m *compactModel, l *Log) error {
 	if err := n.journal.Recovered(); err != nil {
 		return err
@@ -38,28 +38,28 @@ func (n *compactNode) join(m *compactModel, l *Log) error {
 	n.committer = NewCommitter(CommitterOptions{
 		Manual: true, DirectBytes: int64(1 + m.rng.IntN(2000)), Journal: n.journal, Buffers: m.o.Buffers,
 	})
-	n.member = n.committer.Join(l, func(end Offset) { m.acked = max(m.acked, end) })
+	n.participant = n.committer.Join(l, func(end Offset) { m.acked = max(m.acked, end) })
 	return nil
 }
 
-// flush makes durable what was appended: by the journal, mostly.
+// flush makes the appends durable, usually through the journal if there is one.
 func (m *compactModel) flush() error {
 	if m.node == nil || m.rng.IntN(4) == 0 {
 		_, err := m.log.Flush()
 		return err
 	}
-	m.node.member.Dirty()
+	m.node.participant.Dirty()
 	_, err := m.node.committer.CommitOnce()
 	return err
 }
 
-// close closes the log and what is around it.
+// close closes the log, and the committer and journal if there are any.
 func (m *compactModel) close() error {
 	n := m.node
 	if n == nil {
 		return m.log.Close()
 	}
-	n.member.Leave()
+	n.participant.Leave()
 	if err := m.log.Close(); err != nil {
 		return err
 	}

@@ -6,27 +6,27 @@ import (
 	"go.uber.org/zap"
 )
 
-// CompactionPolicy says what of a log may be compacted, and what must be.
+// CompactionPolicy determines which part of a log may be compacted, and when compaction is overdue.
 type CompactionPolicy struct {
 	// Bound is the first offset that must not be compacted: the last stable offset.
 	Bound Offset
-	// MinLagMs is how long a record is left alone after its timestamp; 0 for no time at all.
+	// MinLagMs is the minimum age of a record before it is compacted. 0 means no minimum.
 	MinLagMs int64
-	// MaxLagMs is how long a record may stay without a look at it; math.MaxInt64 for ever.
+	// MaxLagMs is the age at which an uncompacted record is overdue. math.MaxInt64 means never.
 	MaxLagMs int64
 }
 
-// CompactionPlan is what a compaction would do.
+// CompactionPlan describes the range that a compaction would cover.
 type CompactionPlan struct {
 	From Offset // From is the first offset that was not compacted yet.
-	To   Offset // To is the end of what would be: a segment's end, or From if there is nothing.
+	To   Offset // To is the end of the last eligible segment, or From if there is none.
 
 	CleanBytes int64 // CleanBytes is the size of the segments wholly below From.
-	DirtyBytes int64 // DirtyBytes is that of the others below To.
-	Overdue    bool  // Overdue says that MaxLagMs has passed for one of the latter.
+	DirtyBytes int64 // DirtyBytes is the size of the other segments below To.
+	Overdue    bool  // Overdue means that an uncompacted segment is older than MaxLagMs.
 }
 
-// Ratio is the share of bytes that were not compacted yet: what min.cleanable.dirty.ratio bounds.
+// Ratio returns the fraction of uncompacted bytes, for comparison with min.cleanable.dirty.ratio.
 func (p CompactionPlan) Ratio() float64 {
 	if p.DirtyBytes == 0 {
 		return 0
@@ -34,16 +34,16 @@ func (p CompactionPlan) Ratio() float64 {
 	return float64(p.DirtyBytes) / float64(p.CleanBytes+p.DirtyBytes)
 }
 
-// PlanCompaction looks at what there is to compact, as Kafka's LogCleanerManager does: whole
-// segments behind those that were, not the active one, none that reaches the bound, nor one with a
-// record younger than MinLagMs, nor what lies behind such a one.
+// PlanCompaction selects the segments to compact, as Kafka's LogCleanerManager does. The range
+// starts at CleanTo. It ends before the first segment that is active, extends beyond p.Bound, or
+// has a record younger than MinLagMs.
 func (l *Log) PlanCompaction(p CompactionPolicy, now UnixMs) CompactionPlan {
 	plan := CompactionPlan{From: l.CleanTo()}
 	plan.To = plan.From
 	set := l.set.Load()
 	for _, s := range set.list[:len(set.list)-1] {
 		end := Offset(s.end.Load())
-		if end == noOffset || end > p.Bound { // the first: it has become active by Truncate
+		if end == noOffset || end > p.Bound { // noOffset: Truncate has made the segment active
 			break
 		}
 		if end <= plan.From {
@@ -63,14 +63,14 @@ func (l *Log) PlanCompaction(p CompactionPolicy, now UnixMs) CompactionPlan {
 	return plan
 }
 
-// segmentTimes are the timestamps of a segment that compaction lags are measured by.
+// segmentTimes holds the timestamps by which a segment's compaction lag is measured.
 type segmentTimes struct {
-	first  UnixMs // of its first batch
-	newest UnixMs // of all
+	first  UnixMs // greatest timestamp of the first batch
+	newest UnixMs // greatest timestamp of the segment
 }
 
-// lagOf reads the timestamps of a sealed segment, as far as the policy asks for them. What cannot
-// be read is not compacted.
+// lagOf reads the timestamps of a sealed segment if the policy needs them. If they cannot be read,
+// ok is false and the segment is not compacted.
 func (l *Log) lagOf(s *segment, p CompactionPolicy) (t segmentTimes, ok bool) {
 	if p.MinLagMs <= 0 && p.MaxLagMs == math.MaxInt64 {
 		return t, true
@@ -85,7 +85,7 @@ func (l *Log) lagOf(s *segment, p CompactionPolicy) (t segmentTimes, ok bool) {
 		t.first, err = firstTimeOf(s, Offset(s.end.Load()))
 	}
 	if err != nil {
-		l.o.Logger.Warn("compaction leaves a segment alone whose timestamps cannot be read",
+		l.o.Logger.Warn("cannot read the timestamps of a segment; not compacting it",
 			zap.String("segment", s.path), zap.Error(err))
 	}
 	return t, err == nil

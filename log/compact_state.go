@@ -14,31 +14,31 @@ const (
 	compactionFormat = "chronosdb compaction 1\ngaps-below %d\nclean-to %d\n"
 )
 
-// compactionState is what is durable of a log's compaction.
+// compactionState is the content of a log's compaction file.
 type compactionState struct {
-	// gapsBelow bounds the offsets that may be missing between batches. It is durable before the
-	// first segment with a gap is in its place.
+	// gapsBelow is the offset below which offsets may be missing between batches. It is made durable
+	// before a segment with such a gap is installed.
 	gapsBelow Offset
-	// cleanTo is the first offset that was not compacted yet. It is durable after all that was
-	// compacted below it: an older one costs another pass.
+	// cleanTo is the first offset that has not been compacted. It is made durable after the compacted
+	// segments, so a stale value only causes repeated work.
 	cleanTo Offset
 }
 
-// encode returns the file.
+// encode returns the content of the compaction file.
 func (c compactionState) encode() []byte {
 	p := fmt.Appendf(nil, compactionFormat, c.gapsBelow, c.cleanTo)
 	return fmt.Appendf(p, "crc32c %08x\n", crc32.Checksum(p, castagnoli))
 }
 
-// loadCompaction returns the state in the folder. known is false when there is a file that is not
-// to be trusted.
+// loadCompaction reads the compaction file in dir. A missing file yields the zero state. known is
+// false if the file is corrupt.
 func loadCompaction(fs vfs.FS, dir string) (c compactionState, known bool, err error) {
 	p, err := fs.ReadFile(fs.PathJoin(dir, compactionName))
 	if isNotExist(err) {
 		return c, true, nil
 	}
 	if err != nil {
-		return c, false, refused(err)
+		return c, false, wrapReadError(err)
 	}
 	_, err = fmt.Sscanf(string(p), compactionFormat, &c.gapsBelow, &c.cleanTo)
 	if err != nil || c.gapsBelow < 0 || c.cleanTo < 0 || !bytes.Equal(p, c.encode()) {
@@ -47,17 +47,17 @@ func loadCompaction(fs vfs.FS, dir string) (c compactionState, known bool, err e
 	return c, true, nil
 }
 
-// storeCompactionOwned makes a state durable. The caller owns swapping.
+// storeCompactionOwned makes c durable and publishes it. The caller holds l.swapping.
 func (l *Log) storeCompactionOwned(c compactionState) error {
 	if c == l.swapping.state && l.swapping.stored {
 		return nil
 	}
 	err := l.o.FS.WriteFileAtomic(l.o.FS.PathJoin(l.dir, compactionName), c.encode())
 	if vfs.IsShortage(err) {
-		return fmt.Errorf("store how far log %s is compacted: %w: %w", l.dir, ErrNoSpace, err)
+		return fmt.Errorf("store compaction state of log %s: %w: %w", l.dir, ErrNoSpace, err)
 	}
 	if err != nil {
-		return l.fail(fmt.Errorf("store how far log %s is compacted: %w", l.dir, err))
+		return l.fail(fmt.Errorf("store compaction state of log %s: %w", l.dir, err))
 	}
 	l.swapping.state, l.swapping.stored = c, true
 	l.cleanTo.Store(int64(c.cleanTo))
@@ -65,10 +65,9 @@ func (l *Log) storeCompactionOwned(c compactionState) error {
 	return nil
 }
 
-// GapsBelow returns the offset below which a compaction may have taken records, whether it came to
-// its end or not.
+// GapsBelow returns the offset below which a compaction, finished or not, may have removed records.
 func (l *Log) GapsBelow() Offset { return Offset(l.gapsBelow.Load()) }
 
-// CleanTo returns the first offset that compaction has not been at yet. Below it, and at or above
-// the start, no key has a record that a later one below it has replaced.
+// CleanTo returns the first offset that has not been compacted. In [Start, CleanTo), no record is
+// superseded by a later record with the same key in that range.
 func (l *Log) CleanTo() Offset { return max(Offset(l.cleanTo.Load()), l.Start()) }

@@ -11,15 +11,16 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// swapSuffix ends the name of a cleaned segment that is whole and durable, and not in its place
-// yet: "<base>-<end>.swap". It stands for all segments that begin in that range.
+// swapSuffix is the suffix of a swap file, "<base>-<end>.swap". A swap file is a complete, durable
+// compacted segment that does not have its final name yet. It supersedes all segments whose base
+// offset is in [base, end).
 const swapSuffix = ".swap"
 
-// errReplaced tells a reader that the segment it has pinned was compacted, and its index with it.
-// It is always answered by reading again.
+// errReplaced means that compaction has replaced a pinned segment and its indexes. The reader must
+// retry.
 var errReplaced = errors.New("segment has been replaced by a compacted one")
 
-// swapName is the range in the name of a swap file.
+// swapName is the offset range in the name of a swap file.
 type swapName struct{ base, end Offset }
 
 // path returns the file's path.
@@ -42,21 +43,22 @@ func parseSwapName(name string) (s swapName, ok bool) {
 	return s, ok && s.base < s.end
 }
 
-// swap puts a cleaned segment in the place of a group. The rename to the swap name is the moment of
-// decision: once it is durable the originals are not needed, and until it is they are untouched.
-func (c *compactor) swap(w *cleanedSegment, g group) error {
+// swap replaces a run of segments with their compacted segment. The rename to the swap name is the
+// point of no return. The originals stay untouched until that rename is durable, and are not needed
+// afterwards.
+func (c *compactor) swap(w *cleanedSegment, run segmentRun) error {
 	l := c.l
 	l.swapping.Lock()
 	defer l.swapping.Unlock()
-	if !c.current(g) {
+	if !c.isCurrent(run) {
 		return errCompactionStale
 	}
 	if err := l.writable(); err != nil {
 		return err
 	}
-	// What needs a file handle comes first, so that the want of one only puts the swap off. The group
-	// is pinned: what is open stays so.
-	for _, s := range g.segments {
+	// Open all files first, so that running out of file descriptors only postpones the swap. The
+	// segments are pinned, so their files stay open.
+	for _, s := range run.segments {
 		if _, err := s.file(); err != nil {
 			return &cleanedError{err}
 		}
@@ -66,16 +68,17 @@ func (c *compactor) swap(w *cleanedSegment, g group) error {
 		return &cleanedError{err}
 	}
 	defer d.close()
-	name := swapName{g.base, g.end}
+	name := swapName{run.base, run.end}
 	if err := d.fs.Rename(w.seg.path, name.path(d.fs, l.dir)); err != nil {
-		return &cleanedError{fmt.Errorf("name a cleaned segment: %w", err)}
+		return &cleanedError{fmt.Errorf("rename a compacted segment: %w", err)}
 	}
-	// From here on an error is final: which of the two the next Open finds is not known.
+	// From here on every error is fatal, because it is unknown whether the next Open will find the
+	// swap file.
 	if err := d.sync(); err != nil {
 		return l.fail(err)
 	}
 	var originals []string
-	for _, s := range g.segments {
+	for _, s := range run.segments {
 		if err := s.retire(); err != nil {
 			return l.fail(err)
 		}
@@ -86,47 +89,49 @@ func (c *compactor) swap(w *cleanedSegment, g group) error {
 	if err := d.finish(name, originals); err != nil {
 		return l.fail(err)
 	}
-	l.install(w, g)
+	l.install(w, run)
 	return nil
 }
 
-// current says whether the group's segments are still the log's and sealed where they were. Only
-// AdvanceStart and Truncate change that, and both own swapping when they do. The caller does, too.
-func (c *compactor) current(g group) bool {
+// isCurrent reports whether the run's segments are still part of the log, sealed and unchanged. The
+// caller holds Log.swapping, which excludes AdvanceStart and Truncate.
+func (c *compactor) isCurrent(run segmentRun) bool {
 	l := c.l
 	set := l.set.Load()
-	i := set.find(g.base)
-	return l.truncations.Load() == c.changes && i >= 0 && i+len(g.segments) < len(set.list) &&
-		slices.Equal(set.list[i:i+len(g.segments)], g.segments) &&
-		l.recovery.Load().segment >= g.end
+	i := set.find(run.base)
+	return l.truncations.Load() == c.truncations && i >= 0 && i+len(run.segments) < len(set.list) &&
+		slices.Equal(set.list[i:i+len(run.segments)], run.segments) &&
+		l.recovery.Load().segment >= run.end
 }
 
-// retire makes sure that a segment's readers can go on without its name, and that nobody touches
-// what will be there under its name.
+// retire prepares s for replacement. It opens the segment file, so that readers can continue after
+// the file is unlinked. It also disables the indexes, whose paths may soon belong to the new
+// segment.
 func (s *segment) retire() error {
 	if _, err := s.file(); err != nil {
 		return err
 	}
-	s.repair.Lock() // a rebuild that runs would put the old index in the new one's place
+	s.repair.Lock() // a concurrent index rebuild would overwrite the new segment's index
 	defer s.repair.Unlock()
 	s.index.replaced.Store(true)
 	s.times.replaced.Store(true)
 	return nil
 }
 
-// swapDir is a log's folder, open for a swap: nothing more needs to be opened.
+// swapDir is an open log directory. Holding it open lets a swap, truncation or reset sync the
+// directory without needing another file descriptor.
 type swapDir struct {
 	fs   vfs.FS
 	path string
 	file io.Closer
-	// fsync makes the names in the folder durable.
+	// fsync makes the directory entries durable.
 	fsync func() error
 }
 
 func openSwapDir(fs vfs.FS, dir string) (*swapDir, error) {
 	f, err := fs.OpenDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("open %s for a swap: %w", dir, err)
+		return nil, fmt.Errorf("open log directory %s: %w", dir, err)
 	}
 	return &swapDir{fs: fs, path: dir, file: f, fsync: f.Sync}, nil
 }
@@ -143,8 +148,9 @@ func (d *swapDir) sync() error {
 	return nil
 }
 
-// finish removes the originals of a swap file whose name is durable, which are among those files,
-// and gives it theirs. It can be interrupted anywhere and done again.
+// finish completes a swap whose swap file is durable. It removes the listed files that the swap
+// supersedes, and renames the swap file over the first original. It is safe to repeat after a crash
+// at any point.
 func (d *swapDir) finish(name swapName, files []string) error {
 	first := newSegment(d.fs, d.path, name.base)
 	for _, file := range files {
@@ -156,13 +162,14 @@ func (d *swapDir) finish(name swapName, files []string) error {
 			return err
 		}
 	}
-	// An index that a crash has lost is made anew when it is needed.
+	// A crash may have lost an index file. It is rebuilt on demand.
 	for _, t := range []*table{first.index, first.times} {
 		if err := d.fs.Rename(t.path+cleanedSuffix, t.path); err != nil && !isNotExist(err) {
 			return err
 		}
 	}
-	// Without this sync a crash could keep the last rename and bring the other originals back.
+	// Without this sync, a crash could keep the rename below and undo the removal of the other
+	// originals.
 	if err := d.sync(); err != nil {
 		return err
 	}
@@ -172,7 +179,7 @@ func (d *swapDir) finish(name swapName, files []string) error {
 	return d.sync()
 }
 
-// replaces says whether a file belongs to an original of the swap.
+// replaces reports whether file belongs to a segment that the swap supersedes.
 func (s swapName) replaces(file string) bool {
 	for _, suffix := range []string{logSuffix, indexSuffix, timesSuffix} {
 		if stem, ok := strings.CutSuffix(file, suffix); ok {
@@ -183,35 +190,36 @@ func (s swapName) replaces(file string) bool {
 	return false
 }
 
-// install shows readers the new segment, whose files are in place. The caller owns swapping.
-func (l *Log) install(w *cleanedSegment, g group) {
-	s := newSegment(l.o.FS, l.dir, g.base)
-	s.gapsBelow.Store(int64(g.end))
+// install publishes the compacted segment to readers, once its files have their final names. The
+// caller holds l.swapping.
+func (l *Log) install(w *cleanedSegment, run segmentRun) {
+	s := newSegment(l.o.FS, l.dir, run.base)
+	s.gapsBelow.Store(int64(run.end))
 	s.size.Store(w.pos)
-	s.end.Store(int64(g.end))
+	s.end.Store(int64(run.end))
 	s.maxTime.Store(w.seg.maxTime.Load())
 	s.maxKnown.Store(true)
 	l.mu.Lock()
 	set := l.set.Load()
-	i := set.find(g.base)
-	list := slices.Concat(set.list[:i:i], []*segment{s}, set.list[i+len(g.segments):])
+	i := set.find(run.base)
+	list := slices.Concat(set.list[:i:i], []*segment{s}, set.list[i+len(run.segments):])
 	l.set.Store(&segmentSet{list: list})
 	l.mu.rewrites++
 	l.mu.Unlock()
-	for _, old := range g.segments {
+	for _, old := range run.segments {
 		old.release()
 	}
-	w.seg.release() // The handle under which it was written: nobody may ever read the segment.
+	w.seg.release() // Close the descriptor used for writing. Readers reopen the file on demand.
 }
 
-// awaitSwap waits until a swap that is under way is over. It is for who has met errReplaced.
+// awaitSwap waits for a swap or truncation in progress. A reader calls it before retrying.
 func (l *Log) awaitSwap() {
 	l.swapping.Lock()
 	l.swapping.Unlock() //nolint:staticcheck // the empty section is the wait
 }
 
-// finishSwaps ends what a crash has interrupted: a swap is finished, a segment that was still being
-// written is dropped.
+// finishSwaps cleans up after an interrupted compaction. It completes each swap file and removes
+// partly written segments.
 func (r *recovery) finishSwaps() error {
 	fs, dir := r.l.o.FS, r.l.dir
 	names, err := fs.List(dir)
@@ -230,20 +238,20 @@ func (r *recovery) finishSwaps() error {
 			continue
 		}
 		if err := fs.Remove(fs.PathJoin(dir, file)); err != nil && !isNotExist(err) {
-			return fmt.Errorf("remove what a compaction left: %w", err)
+			return fmt.Errorf("remove a file left by an interrupted compaction: %w", err)
 		}
 	}
 	return nil
 }
 
-// finishSwap ends one swap in a folder with those files.
+// finishSwap completes one swap. files lists the content of dir.
 func finishSwap(fs vfs.FS, dir string, name swapName, files []string) error {
 	d, err := openSwapDir(fs, dir)
 	if err != nil {
 		return err
 	}
 	defer d.close()
-	// The name may be in memory only, if the process died before it was synced.
+	// The swap file's name may not be durable, if the process died before it synced the directory.
 	if err := d.sync(); err != nil {
 		return err
 	}

@@ -50,13 +50,13 @@ func fillKeyed(t testing.TB, l *Log, n int) {
 	}
 }
 
-// compactAll compacts what can be.
+// compactAll compacts all eligible segments.
 func compactAll(l *Log) (CompactionResult, error) {
 	plan := l.PlanCompaction(CompactionPolicy{Bound: l.End(), MaxLagMs: math.MaxInt64}, 0)
 	return l.Compact(CompactionRequest{To: plan.To, Now: 1000, DeleteRetentionMs: 1000})
 }
 
-// rewriteAll does what compactAll does, by Rewrite: the caller says which records are needed.
+// rewriteAll retains the last record of each key like compactAll, but uses Rewrite.
 func rewriteAll(l *Log) (RewriteResult, error) {
 	newest := map[string]Offset{}
 	end := l.RecoveryPoint()
@@ -75,12 +75,12 @@ func rewriteAll(l *Log) (RewriteResult, error) {
 	}
 	return l.Rewrite(RewriteRequest{
 		Choose: func(s SealedSegment) bool { return s.End <= end },
-		Filter: leaving(func(o Offset) bool { return needed[o] }),
+		Filter: retaining(func(o Offset) bool { return needed[o] }),
 	})
 }
 
-// leaving returns a filter that leaves the records with the wanted offsets.
-func leaving(wanted func(o Offset) bool) BatchFilter {
+// retaining returns a filter that retains the records with the wanted offsets.
+func retaining(wanted func(o Offset) bool) BatchFilter {
 	var f compaction.RecordFilter
 	return func(dst []byte, b batch.Batch, floor compaction.Floor) ([]byte, error) {
 		return f.Append(dst, b, floor, wanted)
@@ -103,7 +103,7 @@ func eachRecord(b batch.Batch, fn func(o Offset, rec batch.Record)) error {
 	}
 }
 
-// compactions are the two ways to the last record of each key.
+// compactions holds the two ways to compact by key.
 var compactions = map[string]func(l *Log) (RewriteResult, error){
 	"Compact": func(l *Log) (RewriteResult, error) {
 		res, err := compactAll(l)
@@ -112,7 +112,7 @@ var compactions = map[string]func(l *Log) (RewriteResult, error){
 	"Rewrite": rewriteAll,
 }
 
-// eachCompaction runs a test once for each of the two ways.
+// eachCompaction runs a test once with Compact and once with Rewrite.
 func eachCompaction(
 	t *testing.T, test func(t *testing.T, compact func(l *Log) (RewriteResult, error)),
 ) {
@@ -145,7 +145,7 @@ func sameState(t testing.TB, what string, got, want map[string]string) {
 	}
 }
 
-// swapLog returns a log with three groups to compact, on its file system.
+// swapLog returns a log with several segment runs to compact, and its file systems and options.
 func swapLog(t testing.TB, seed uint64) (*Log, *vfs.Crash, *vfs.Faulty, Options) {
 	t.Helper()
 	crash := vfs.NewCrash(seed)
@@ -156,9 +156,9 @@ func swapLog(t testing.TB, seed uint64) (*Log, *vfs.Crash, *vfs.Faulty, Options)
 	return l, crash, faulty, o
 }
 
-// TestCompactionCrashedAtEveryOperation cuts the power at each file operation of a compaction in
-// turn. Whatever is kept, the last values are there, and the next compaction ends as an undisturbed
-// one does.
+// TestCompactionCrashedAtEveryOperation simulates a power failure at each file operation of a
+// compaction in turn. The last value of each key must survive, and a second compaction must give
+// the same result as an uninterrupted one.
 func TestCompactionCrashedAtEveryOperation(t *testing.T) {
 	eachCompaction(t, crashAtEveryOperation)
 }
@@ -184,7 +184,7 @@ func crashAtEveryOperation(t *testing.T, compact func(l *Log) (RewriteResult, er
 				after = crash.Crash(keep, rng)
 			}})
 			if _, err := compact(l); err == nil && nth < ops {
-				t.Fatalf("operation %d was not missed", nth)
+				t.Fatalf("the crash at operation %d caused no error", nth)
 			}
 			what := fmt.Sprintf("operation %d of %d, %v kept", nth, ops, keep)
 			o.FS = after
@@ -218,13 +218,13 @@ func checkNoLeftovers(t testing.TB, what string, fs vfs.FS) {
 	}
 	for _, name := range names {
 		if strings.HasSuffix(name, cleanedSuffix) || strings.HasSuffix(name, swapSuffix) {
-			t.Errorf("%s: %s is left", what, name)
+			t.Errorf("%s: %s was not removed", what, name)
 		}
 	}
 }
 
-// TestCompactionOnAFullDisk lets the disk fill up at every write. The log goes on, and there is
-// nothing left of the attempt.
+// TestCompactionOnAFullDisk fills the disk at each write of a compaction. The log must remain
+// usable, and no temporary file may remain.
 func TestCompactionOnAFullDisk(t *testing.T) {
 	eachCompaction(t, fillDisk)
 }
@@ -261,7 +261,7 @@ func fillDisk(t *testing.T, compact func(l *Log) (RewriteResult, error)) {
 	}
 }
 
-// TestCompactionSyncErrorsAreFinal fails each sync and each rename of a compaction in turn.
+// TestCompactionSyncErrorsAreFatal fails each write, sync and rename of a compaction in turn.
 func TestCompactionSyncErrorsAreFinal(t *testing.T) {
 	eachCompaction(t, failEverySync)
 }
@@ -275,7 +275,7 @@ func failEverySync(t *testing.T, compact func(l *Log) (RewriteResult, error)) {
 			_, err := compact(l)
 			if err == nil {
 				if nth < 4 {
-					t.Errorf("%v %d was not missed", op, nth)
+					t.Errorf("the failure of %v %d caused no error", op, nth)
 				}
 				break
 			}
@@ -294,12 +294,12 @@ func failEverySync(t *testing.T, compact func(l *Log) (RewriteResult, error)) {
 	}
 }
 
-// TestReadersGoOnBesideCompaction reads in many ways while segments are compacted and deleted.
+// TestReadsDuringCompaction runs every kind of read while segments are compacted and deleted.
 func TestReadersGoOnBesideCompaction(t *testing.T) {
-	eachCompaction(t, readBeside)
+	eachCompaction(t, readDuringCompaction)
 }
 
-func readBeside(t *testing.T, compact func(l *Log) (RewriteResult, error)) {
+func readDuringCompaction(t *testing.T, compact func(l *Log) (RewriteResult, error)) {
 	l := mustOpen(t, Options{FS: vfs.NewCrash(1), SegmentBytes: 4500, IndexIntervalBytes: 300})
 	fillKeyed(t, l, 40)
 	done := make(chan struct{})
@@ -354,7 +354,8 @@ func readOnce(t *testing.T, l *Log, rng *rand.Rand) {
 			var p []byte
 			p, err = l.Read(nil, ReadRequest{From: next, Bound: end, MaxBytes: 400, MinOne: true})
 			if err == nil && len(p) == 0 {
-				// Unless a later record beyond the end that was asked for has replaced the rest.
+				// An empty result is valid only if records beyond the requested end superseded the remaining
+				// ones.
 				if l.End() == end {
 					t.Errorf("nothing at %d of %d", next, end)
 				}
@@ -388,7 +389,7 @@ func readOnce(t *testing.T, l *Log, rng *rand.Rand) {
 	}
 }
 
-// TestCompactionLags plans by the age of segments.
+// TestCompactionLags checks how the bound and the minimum and maximum lags affect the plan.
 func TestCompactionLags(t *testing.T) {
 	l := mustOpen(t, Options{FS: vfs.NewCrash(1), SegmentBytes: 1 << 20, IndexIntervalBytes: 300})
 	fillKeyed(t, l, 40) // segments end at 15 and 30, with timestamps to 1014 and 1029
@@ -426,25 +427,25 @@ func TestCompactionLags(t *testing.T) {
 	}
 }
 
-// TestCompactionIsStale deletes and truncates what a compaction is reading.
+// TestCompactionIsStale deletes and truncates segments while a compaction reads them.
 func TestCompactionIsStale(t *testing.T) {
 	t.Run("Compact", func(t *testing.T) {
-		changeBeside(t, func(l *Log, pace func(int) error) (RewriteResult, error) {
+		changeDuringCompaction(t, func(l *Log, pace func(int) error) (RewriteResult, error) {
 			res, err := l.Compact(CompactionRequest{To: l.RecoveryPoint(), Pace: pace})
 			return res.RewriteResult, err
 		})
 	})
 	t.Run("Rewrite", func(t *testing.T) {
-		changeBeside(t, func(l *Log, pace func(int) error) (RewriteResult, error) {
+		changeDuringCompaction(t, func(l *Log, pace func(int) error) (RewriteResult, error) {
 			return l.Rewrite(RewriteRequest{
 				Choose: func(SealedSegment) bool { return true }, Pace: pace,
-				Filter: leaving(func(o Offset) bool { return o%2 == 0 || o > 60 }),
+				Filter: retaining(func(o Offset) bool { return o%2 == 0 || o > 60 }),
 			})
 		})
 	})
 }
 
-func changeBeside(
+func changeDuringCompaction(
 	t *testing.T, compact func(l *Log, pace func(int) error) (RewriteResult, error),
 ) {
 	for _, change := range []func(l *Log) error{
@@ -466,7 +467,7 @@ func changeBeside(
 				t.Fatalf("changed at call %d: %v", at, err)
 			}
 			if at == 1 && !res.Stale {
-				t.Error("what has changed was compacted")
+				t.Error("the result is not stale although the segments changed")
 			}
 			if end := l.CleanTo(); end > l.End() {
 				t.Errorf("clean to %d, the log ends at %d", end, l.End())
@@ -481,15 +482,15 @@ func changeBeside(
 			mustClose(t, l)
 			l = mustOpen(t, o)
 			again, _ = keyedState(t, l)
-			sameState(t, "after a start", again, got)
+			sameState(t, "after a restart", again, got)
 			mustClose(t, l)
 		}
 	}
 }
 
-// TestCommitsDoNotWaitForASwap holds what a swap holds, for as long as its files take to go, and
-// lets all come that wait for it. None of them may hold up a commit: one of this log holds up those
-// of all logs.
+// TestCommitsDoNotWaitForASwap holds Log.swapping, as a slow swap does, and starts operations that
+// wait for it. None of them may block a commit while it waits, because a blocked commit of one log
+// blocks all logs.
 func TestCommitsDoNotWaitForASwap(t *testing.T) {
 	l, _, _, _ := swapLog(t, 5)
 	l.swapping.Lock()
@@ -523,25 +524,26 @@ func TestCommitsDoNotWaitForASwap(t *testing.T) {
 	mustClose(t, l)
 }
 
-// TestAllBytesArePaidFor: what is paced is what is read and written, no more and no less.
+// TestCompactionPacesAllBytes checks that Pace is called for exactly the bytes that are read and
+// written.
 func TestAllBytesArePaidFor(t *testing.T) {
 	l, _, _, _ := swapLog(t, 6)
-	paid, most := int64(0), 0
+	pacedBytes, largest := int64(0), 0
 	res, err := l.Compact(CompactionRequest{To: l.RecoveryPoint(), Pace: func(n int) error {
-		paid, most = paid+int64(n), max(most, n)
+		pacedBytes, largest = pacedBytes+int64(n), max(largest, n)
 		return nil
 	}})
 	if err != nil || res.BytesRead == 0 || res.BytesWritten == 0 {
 		t.Fatalf("%+v, %v", res, err)
 	}
-	if paid != res.BytesRead+res.BytesWritten || most > 2*compactWriteBytes {
-		t.Errorf("%d bytes were paid for, at most %d at once; %+v", paid, most, res)
+	if pacedBytes != res.BytesRead+res.BytesWritten || largest > 2*compactWriteBytes {
+		t.Errorf("%d bytes were paced, at most %d at once; %+v", pacedBytes, largest, res)
 	}
 	mustClose(t, l)
 }
 
-// TestCompactionLeavesNoHandles: a pass reads every old segment, whether it changes anything or
-// not, and a log may have thousands. One that a reader uses meanwhile stays open.
+// TestCompactionClosesSegmentFiles checks that a pass leaves no files open, except for one that a
+// reader is using. A pass reads every old segment, and a log may have thousands.
 func TestCompactionLeavesNoHandles(t *testing.T) {
 	l, _, _, o := swapLog(t, 8)
 	mustClose(t, l)
@@ -558,7 +560,7 @@ func TestCompactionLeavesNoHandles(t *testing.T) {
 		return n
 	}
 	for pass := range 3 {
-		if pass > 0 { // keys and segments of their own: those before have nothing to lose
+		if pass > 0 { // new keys in new segments, so the older segments stay unchanged
 			l.SetTopicLimits(1, 0)
 			for i := range 20 {
 				if _, _, err := l.Append(keyed(t, fmt.Sprint(pass, "-", i), "v", UnixMs(3000+i)), 1); err != nil {

@@ -11,49 +11,49 @@ import (
 )
 
 const (
-	// cleanedSuffix ends the names of a segment's files while they are written.
+	// cleanedSuffix marks the files of a segment that compaction is still writing.
 	cleanedSuffix = ".cleaned"
-	// compactWriteBytes is how much is written at once.
+	// compactWriteBytes is the size of one write.
 	compactWriteBytes = 1 << 20
-	// compactDirtyBytesMax bounds what a compaction leaves to the page cache before it syncs: an
-	// fdatasync of a log's own must not wait behind a whole segment.
+	// compactDirtyBytesMax limits the unsynced bytes of a compaction, so that the fdatasync of a
+	// commit does not wait for a whole segment to reach the disk.
 	compactDirtyBytesMax = 16 << 20
 )
 
-// compactGroup writes what stays of a group's records to a new segment and puts it in their place.
-func (c *compactor) compactGroup(g group) error {
+// compactRun writes the retained records of a segment run to a new segment, and swaps it in.
+func (c *compactor) compactRun(run segmentRun) error {
 	changed := c.res.Counts.Changed
-	w, err := newCleanedSegment(c, g.base)
+	w, err := newCleanedSegment(c, run.base)
 	if err != nil {
 		return err
 	}
-	err = c.fill(w, g)
-	if err == nil && len(g.segments) == 1 && c.res.Counts.Changed == changed {
-		c.l.closeUnused(g.segments[0], 1)
-		return w.discard() // nothing to gain
+	err = c.fill(w, run)
+	if err == nil && len(run.segments) == 1 && c.res.Counts.Changed == changed {
+		c.l.closeUnused(run.segments[0], 1)
+		return w.discard() // nothing was removed or merged
 	}
 	if err == nil {
-		err = w.finish(g.end)
+		err = w.finish(run.end)
 	}
 	if err == nil {
-		err = c.swap(w, g)
+		err = c.swap(w, run)
 	}
 	if err != nil {
 		return errors.Join(c.writeError(err), w.discard())
 	}
-	c.res.Segments += len(g.segments)
+	c.res.Segments += len(run.segments)
 	c.res.Replacements++
 	if c.onReplaced != nil {
-		return c.onReplaced(g.base, g.end)
+		return c.onReplaced(run.base, run.end)
 	}
 	return nil
 }
 
-// fill passes all batches of the group through the filter.
-func (c *compactor) fill(w *cleanedSegment, g group) error {
-	for _, s := range g.segments {
+// fill passes all batches of the run through the filter into w.
+func (c *compactor) fill(w *cleanedSegment, run segmentRun) error {
+	for _, s := range run.segments {
 		sc := &scanner{seg: s, size: s.size.Load(), buf: c.readBuf}
-		// By offsets, not to the file's end: an earlier version could leave zeros there.
+		// Stop at the end offset, not at the end of the file. Older releases could leave trailing zeros.
 		for next, end := s.base, Offset(s.end.Load()); next < end; {
 			at := sc.pos
 			b, err := sc.next()
@@ -64,35 +64,36 @@ func (c *compactor) fill(w *cleanedSegment, g group) error {
 				return scanError(s, at, err)
 			}
 			next = b.LastOffset() + 1
-			if err := c.read(b); err != nil {
+			if err := c.countRead(b); err != nil {
 				return err
 			}
-			if err := w.add(b, c.floorOf(b, g)); err != nil {
+			if err := w.add(b, c.floorOf(b, run)); err != nil {
 				return err
 			}
 		}
-		if cap(sc.buf) <= 2*scanBlockBytes { // as with what is written
+		if cap(sc.buf) <= 2*scanBlockBytes { // do not retain a buffer that grew for one large batch
 			c.readBuf = sc.buf
 		}
 	}
 	return nil
 }
 
-// floorOf says what must stay of a batch because of where it is: at the end of the new segment, or
-// of all that clients read of what is compacted.
-func (c *compactor) floorOf(b batch.Batch, g group) compaction.Floor {
+// floorOf returns the minimum that must remain of b. The last batch of the compacted range keeps a
+// record, so that clients can advance past it. The last batch of a segment keeps its header, so
+// that the segment keeps its end offset.
+func (c *compactor) floorOf(b batch.Batch, run segmentRun) compaction.Floor {
 	switch b.LastOffset() + 1 {
 	case c.readableTo:
 		return compaction.Record
-	case g.end:
+	case run.end:
 		return compaction.Header
 	default:
 		return compaction.Nothing
 	}
 }
 
-// writeError sorts what went wrong: a full disk passes, a failed write or sync is final, and what
-// was read or asked for is as it is.
+// writeError classifies a compaction error. A shortage while writing becomes ErrNoSpace, and any
+// other write or sync error fails the log. Errors from reads and callbacks are returned unchanged.
 func (c *compactor) writeError(err error) error {
 	var failed *cleanedError
 	switch {
@@ -111,13 +112,14 @@ type cleanedError struct{ err error }
 func (e *cleanedError) Error() string { return e.err.Error() }
 func (e *cleanedError) Unwrap() error { return e.err }
 
-// cleanedSegment is a segment that is being written, under names that recovery removes.
+// cleanedSegment is the output of a compaction while it is being written. Its files end in
+// cleanedSuffix, so recovery removes them.
 type cleanedSegment struct {
 	c    *compactor
 	seg  *segment
 	file vfs.LogFile
 
-	buf   []byte // not in the file yet
+	buf   []byte // output that is not in the file yet
 	pos   int64  // where buf begins in the file
 	dirty int64  // bytes written since the last sync
 }
@@ -127,7 +129,7 @@ func newCleanedSegment(c *compactor, base Offset) (*cleanedSegment, error) {
 	w := &cleanedSegment{c: c, seg: newSegment(fs, c.l.dir, base), buf: c.writeBuf[:0]}
 	for _, path := range w.paths() {
 		*path += cleanedSuffix
-		// What an earlier pass could not remove.
+		// An earlier pass may have failed to remove the file.
 		if err := fs.Remove(*path); err != nil && !isNotExist(err) {
 			return nil, fmt.Errorf("remove %s: %w", *path, err)
 		}
@@ -144,24 +146,24 @@ func (w *cleanedSegment) paths() []*string {
 	return []*string{&w.seg.path, &w.seg.index.path, &w.seg.times.path}
 }
 
-// add appends what stays of a batch.
+// add filters b and appends the result.
 func (w *cleanedSegment) add(b batch.Batch, floor compaction.Floor) error {
 	before := len(w.buf)
 	var err error
 	if w.buf, err = w.c.filter(w.buf, b, floor); err != nil {
 		return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
 	}
-	left := batch.Batch(w.buf[before:])
-	if changed := w.c.res.Counts.Add(b, left); changed {
-		if err := checkLeft(b, left, floor); err != nil {
+	filtered := batch.Batch(w.buf[before:])
+	if changed := w.c.res.Counts.Add(b, filtered); changed {
+		if err := checkFiltered(b, filtered, floor); err != nil {
 			return err
 		}
 	}
-	if len(left) == 0 {
+	if len(filtered) == 0 {
 		return nil
 	}
 	at := w.pos + int64(before)
-	if err := w.seg.observeLocked(left, at, w.c.l.o.IndexIntervalBytes); err != nil {
+	if err := w.seg.observeLocked(filtered, at, w.c.l.o.IndexIntervalBytes); err != nil {
 		return &cleanedError{err}
 	}
 	if len(w.buf) < compactWriteBytes {
@@ -170,19 +172,19 @@ func (w *cleanedSegment) add(b batch.Batch, floor compaction.Floor) error {
 	return w.write()
 }
 
-// checkLeft makes sure that what a filter has left of a batch can take its place.
-func checkLeft(b, left batch.Batch, floor compaction.Floor) error {
-	if len(left) == 0 && floor == compaction.Nothing {
+// checkFiltered verifies that the filter's output is a valid replacement for b.
+func checkFiltered(b, filtered batch.Batch, floor compaction.Floor) error {
+	if len(filtered) == 0 && floor == compaction.Nothing {
 		return nil
 	}
-	if err := batch.CheckStored(left); err != nil {
-		return fmt.Errorf("%w: of the one at offset %d: %w", ErrBadFilter, b.BaseOffset(), err)
+	if err := batch.CheckStored(filtered); err != nil {
+		return fmt.Errorf("%w: batch at offset %d: %w", ErrBadFilter, b.BaseOffset(), err)
 	}
-	if left.BaseOffset() != b.BaseOffset() || left.LastOffset() != b.LastOffset() ||
-		left.LeaderEpoch() != b.LeaderEpoch() || left.Count() > b.Count() {
-		return fmt.Errorf("%w: of offsets %d to %d, epoch %d, %d records: offsets %d to %d, epoch %d,"+
-			" %d records", ErrBadFilter, b.BaseOffset(), b.LastOffset(), b.LeaderEpoch(), b.Count(),
-			left.BaseOffset(), left.LastOffset(), left.LeaderEpoch(), left.Count())
+	if filtered.BaseOffset() != b.BaseOffset() || filtered.LastOffset() != b.LastOffset() ||
+		filtered.LeaderEpoch() != b.LeaderEpoch() || filtered.Count() > b.Count() {
+		return fmt.Errorf("%w: offsets %d to %d, epoch %d, %d records became offsets %d to %d, epoch "+
+			"%d, %d records", ErrBadFilter, b.BaseOffset(), b.LastOffset(), b.LeaderEpoch(), b.Count(),
+			filtered.BaseOffset(), filtered.LastOffset(), filtered.LeaderEpoch(), filtered.Count())
 	}
 	return nil
 }
@@ -199,7 +201,7 @@ func (w *cleanedSegment) write() error {
 	w.dirty += int64(len(w.buf))
 	w.c.res.BytesWritten += int64(len(w.buf))
 	if w.buf = w.buf[:0]; cap(w.buf) > 2*compactWriteBytes {
-		w.buf = nil // one large batch must not cost its memory for the rest of the pass
+		w.buf = nil // do not retain a buffer that grew for one large batch
 	}
 	if w.dirty < compactDirtyBytesMax {
 		return nil
@@ -218,7 +220,7 @@ func (w *cleanedSegment) sync() error {
 	return nil
 }
 
-// finish makes the segment whole and durable, but for its name.
+// finish seals the segment and syncs its three files. It does not sync the directory.
 func (w *cleanedSegment) finish(end Offset) error {
 	if err := w.write(); err != nil {
 		return err
@@ -239,7 +241,7 @@ func (w *cleanedSegment) finish(end Offset) error {
 	return nil
 }
 
-// discard removes the files. What stays behind is removed by the next pass or the next Open.
+// discard removes the segment's files. If that fails, the next pass or the next Open removes them.
 func (w *cleanedSegment) discard() error {
 	w.seg.release()
 	var first error

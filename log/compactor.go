@@ -10,27 +10,28 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// errCompactionStale ends a compaction whose segments are not the log's any more. It is nobody's
-// fault.
+// errCompactionStale stops a compaction whose segments were deleted or truncated concurrently. It
+// is reported as RewriteResult.Stale, not as an error.
 var errCompactionStale = errors.New("segments were deleted or truncated")
 
-// compactor writes sealed segments anew, with what a filter leaves of their batches, and puts them
-// in the place of the old ones. It serves one Compact or one Rewrite, which hold Log.compacting.
+// compactor is the part that Compact and Rewrite share. It divides sealed segments into runs,
+// passes the batches of each run through a filter into one new segment, and swaps that segment in.
+// A compactor serves a single call, which holds Log.compacting.
 type compactor struct {
-	l       *Log
-	pace    func(bytes int) error
-	changes int64 // truncations when it began
-	began   time.Time
+	l           *Log
+	pace        func(bytes int) error
+	truncations int64 // value of Log.truncations at the start
+	began       time.Time
 
 	filter BatchFilter
-	// onReplaced is nil if nobody asks.
+	// onReplaced is RewriteRequest.OnReplaced. It may be nil.
 	onReplaced func(from, to Offset) error
-	// readableTo is how far clients must get: the batch that ends there keeps a record. It is
-	// noOffset if no client reads the log.
+	// readableTo is the offset that Kafka clients must be able to reach, so the batch that ends there
+	// keeps a record. It is noOffset if no client reads the log.
 	readableTo Offset
 
 	res               RewriteResult
-	readBuf, writeBuf []byte // kept from segment to segment
+	readBuf, writeBuf []byte // reused across segments
 }
 
 func newCompactor(l *Log, pace func(bytes int) error) *compactor {
@@ -38,13 +39,13 @@ func newCompactor(l *Log, pace func(bytes int) error) *compactor {
 		pace = func(int) error { return nil }
 	}
 	return &compactor{
-		l: l, pace: pace, changes: l.truncations.Load(), began: l.o.Clock.Now(), readableTo: noOffset,
+		l: l, pace: pace, truncations: l.truncations.Load(), began: l.o.Clock.Now(), readableTo: noOffset,
 	}
 }
 
-// ended counts what was done, and tells what ended because it was reading what is not the log's any
-// more from what failed.
-func (c *compactor) ended(err error) (RewriteResult, error) {
+// finish updates the log's counters and returns the result. An error caused by a concurrent
+// deletion or truncation becomes RewriteResult.Stale.
+func (c *compactor) finish(err error) (RewriteResult, error) {
 	if c.isStale(err) {
 		c.res.Stale, err = true, nil
 	}
@@ -58,18 +59,18 @@ func (c *compactor) ended(err error) (RewriteResult, error) {
 	return c.res, err
 }
 
-// isStale says whether an error comes of a deletion or a truncation. To a reader beside a
-// truncation the segment looks damaged, or its index.
+// isStale reports whether a concurrent deletion or truncation caused err. A truncation can make a
+// segment or its index look corrupt to a reader.
 func (c *compactor) isStale(err error) bool {
 	if errors.Is(err, ErrCorrupt) || errors.Is(err, errBadIndex) {
-		if c.l.truncations.Load() != c.changes {
+		if c.l.truncations.Load() != c.truncations {
 			return true
 		}
 	}
 	return errors.Is(err, errCompactionStale) || errors.Is(err, ErrOffsetOutOfRange)
 }
 
-// fields are what the logger is told of any compaction.
+// fields returns the logging fields that Compact and Rewrite share.
 func (c *compactor) fields() []zap.Field {
 	return []zap.Field{
 		zap.String("dir", c.l.dir),
@@ -78,8 +79,8 @@ func (c *compactor) fields() []zap.Field {
 	}
 }
 
-// read pays for a batch before it is looked at.
-func (c *compactor) read(b batch.Batch) error {
+// countRead applies the throttle to an input batch and counts its bytes.
+func (c *compactor) countRead(b batch.Batch) error {
 	if err := c.pace(len(b)); err != nil {
 		return err
 	}
@@ -87,14 +88,14 @@ func (c *compactor) read(b batch.Batch) error {
 	return nil
 }
 
-// prepare makes durable what must be before the first segment below an offset is replaced: that no
-// note of an earlier time names a place in it, that no entry of the journal does, and that there
-// may be gaps. It returns the offset, lowered to the segment of the recovery point.
+// prepare makes it safe to replace the segments below offset to. It durably ensures that no
+// recovery state and no needed journal entry refers to a position in them, and that gaps are
+// allowed there. It returns to, lowered to the base of the recovery point's segment.
 func (c *compactor) prepare(to Offset) (Offset, error) {
 	l := c.l
 	l.swapping.Lock()
 	defer l.swapping.Unlock()
-	to, err := c.prepareNote(to)
+	to, err := c.prepareRecoveryState(to)
 	if err != nil {
 		return to, err
 	}
@@ -103,8 +104,9 @@ func (c *compactor) prepare(to Offset) (Offset, error) {
 	return to, l.storeCompactionOwned(next)
 }
 
-// prepareNote is the part of prepare that commits and flushes wait for. The caller owns swapping.
-func (c *compactor) prepareNote(to Offset) (Offset, error) {
+// prepareRecoveryState is the part of prepare that blocks commits and flushes. The caller holds
+// Log.swapping.
+func (c *compactor) prepareRecoveryState(to Offset) (Offset, error) {
 	l := c.l
 	l.committing.Lock()
 	defer l.committing.Unlock()
@@ -113,37 +115,38 @@ func (c *compactor) prepareNote(to Offset) (Offset, error) {
 	if _, err := l.flushOwned(flushOptions{}); err != nil {
 		return to, err
 	}
-	state := l.flushing.note.state
+	state := l.flushing.file.state
 	state.journalFrom = l.journalEnd()
-	// Both slots: with a damaged one, the note would be an older one that places the recovery point
-	// in a segment that is gone.
-	return min(to, state.recovery.segment), l.replaceNoteOwned(state)
+	// Write both checkpoint slots. Otherwise one corrupt slot would expose an older state, whose
+	// recovery point is in a replaced segment.
+	return min(to, state.recovery.segment), l.replaceStateOwned(state)
 }
 
-// writable returns why the log takes no writes, if it does not.
+// writable returns an error if the log is closed or has failed.
 func (l *Log) writable() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.writableLocked()
 }
 
-// group is neighbouring segments that become one. They are pinned.
-type group struct {
+// segmentRun is a sequence of adjacent, pinned segments that are compacted into one segment.
+type segmentRun struct {
 	segments []*segment
 	base     Offset
 	end      Offset
 }
 
-// groups divides the chosen ones of the segments that begin below an offset into groups of
-// neighbours that are no larger than a segment may be, as Kafka's Cleaner.groupSegmentsBySize does:
-// else compaction would leave many small ones. bound is an end of a segment that none of them
-// passes.
-func (c *compactor) groups(to, bound Offset, choose func(s SealedSegment) bool) ([]group, error) {
+// planRuns divides the chosen segments that start below offset to into runs that fit the segment
+// size limit, like Kafka's Cleaner.groupSegmentsBySize. Without merging, compaction would leave
+// many small segments. bound is a segment boundary that no run may cross.
+func (c *compactor) planRuns(
+	to, bound Offset, choose func(s SealedSegment) bool,
+) ([]segmentRun, error) {
 	l := c.l
 	l.mu.Lock()
 	limit := l.mu.segmentBytes
 	l.mu.Unlock()
-	var all []group
+	var all []segmentRun
 	var size int64
 	for _, s := range l.set.Load().list {
 		if s.base >= to {
@@ -154,13 +157,13 @@ func (c *compactor) groups(to, bound Offset, choose func(s SealedSegment) bool) 
 			continue
 		}
 		if !ok || sealed.End > bound || !s.acquire() {
-			releaseGroups(all)
+			releaseRuns(all)
 			return nil, errCompactionStale
 		}
 		n := len(all) - 1
 		if n < 0 || all[n].end != s.base || size+sealed.Bytes > limit ||
 			int64(sealed.End-all[n].base) > math.MaxInt32 {
-			all, size, n = append(all, group{base: s.base}), 0, n+1
+			all, size, n = append(all, segmentRun{base: s.base}), 0, n+1
 		}
 		all[n].segments = append(all[n].segments, s)
 		all[n].end = sealed.End
@@ -169,23 +172,23 @@ func (c *compactor) groups(to, bound Offset, choose func(s SealedSegment) bool) 
 	return all, nil
 }
 
-// compactGroups compacts one group after the other, and lets go of each when it is done: the disk
-// has the space of an original until nobody has it open.
-func (c *compactor) compactGroups(groups []group) error {
-	for i, g := range groups {
-		err := c.compactGroup(g)
-		releaseGroups(groups[i : i+1])
+// compactRuns compacts the runs in order. It unpins each run as soon as it is done, because a
+// deleted file occupies disk space until it is closed.
+func (c *compactor) compactRuns(runs []segmentRun) error {
+	for i, run := range runs {
+		err := c.compactRun(run)
+		releaseRuns(runs[i : i+1])
 		if err != nil {
-			releaseGroups(groups[i+1:])
+			releaseRuns(runs[i+1:])
 			return err
 		}
 	}
 	return nil
 }
 
-func releaseGroups(groups []group) {
-	for _, g := range groups {
-		for _, s := range g.segments {
+func releaseRuns(runs []segmentRun) {
+	for _, run := range runs {
+		for _, s := range run.segments {
 			s.release()
 		}
 	}

@@ -8,39 +8,40 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// isUntouched says whether there is no file of a log in a folder. Its owner's may be there.
+// isUntouched reports whether dir contains no log files. Files of the log's owner are ignored.
 func isUntouched(fs vfs.FS, dir string) (bool, error) {
 	names, err := fs.List(dir)
 	if err != nil {
-		return false, fmt.Errorf("list: %w", refused(err))
+		return false, fmt.Errorf("list: %w", wrapReadError(err))
 	}
 	return !slices.ContainsFunc(names, isLogFile), nil
 }
 
-// isLogFile says whether a name is that of a file which a log makes in its folder.
+// isLogFile reports whether name is one of the files that a Log creates.
 func isLogFile(name string) bool {
 	switch name {
-	case noteName, epochsName, asideName, compactionName:
+	case recoveryPointName, epochsName, unreplayedName, compactionName:
 		return true
 	}
 	suffixes := []string{logSuffix, indexSuffix, timesSuffix, cleanedSuffix, swapSuffix, ".tmp"}
 	return slices.ContainsFunc(suffixes, func(s string) bool { return strings.HasSuffix(name, s) })
 }
 
-// isOfCompaction says whether a name is there only if the log was ever compacted.
-func isOfCompaction(name string) bool {
+// isCompactionFile reports whether name is a file that exists only in a compacted log.
+func isCompactionFile(name string) bool {
 	return name == compactionName || strings.HasSuffix(name, cleanedSuffix) ||
 		strings.HasSuffix(name, swapSuffix)
 }
 
-// keepFolder makes the names durable in a folder without files of the log: a process that died may
-// have left what its owner reads there. The folder's own name is durable if the owner says so.
-func (r *recovery) keepFolder() error {
+// syncUntouchedDir syncs a directory that has no log files, because a killed process may have left
+// unsynced files that the log's owner reads. It also syncs the parent directories, unless
+// Options.DirState says that the directory is durable.
+func (r *recovery) syncUntouchedDir() error {
 	if r.l.o.Settled {
 		return nil
 	}
-	fs, above := r.l.o.FS, r.l.o.FS.PathDir(r.l.dir)
-	dirs := []string{r.l.dir, above, fs.PathDir(above)}
+	fs, parent := r.l.o.FS, r.l.o.FS.PathDir(r.l.dir)
+	dirs := []string{r.l.dir, parent, fs.PathDir(parent)}
 	if r.l.o.Folder != FolderUnknown {
 		dirs = dirs[:1]
 	}
@@ -52,48 +53,51 @@ func (r *recovery) keepFolder() error {
 	return nil
 }
 
-// openUntouched opens a log to which nothing was ever appended. It makes no file: a partition that
-// nobody uses costs its folder, and thousands are made at once. The first append makes the files.
+// openUntouched opens a log that has never had an append. It leaves the creation of files to the
+// first append, because thousands of partitions may be created at once and an unused one should
+// cost only a directory.
 func (r *recovery) openUntouched() error {
 	l := r.l
 	s := newSegment(l.o.FS, l.dir, 0)
 	s.maxKnown.Store(true)
-	s.index.mu.loaded, s.times.mu.loaded = true, true // as empty
+	s.index.mu.loaded, s.times.mu.loaded = true, true // both indexes are known to be empty
 	r.segments = []*segment{s}
-	r.note.recovery = point{maxTime: noTime, firstTime: noTime}
+	r.state.recovery = recoveryPoint{maxTime: noTime, firstTime: noTime}
 	r.setMode()
-	l.flushing.note = newNote(l.o.FS, l.dir, r.note)
+	l.flushing.file = newRecoveryFile(l.o.FS, l.dir, r.state)
 	r.publish()
 	return nil
 }
 
-// makeFilesLocked makes the files of a log that has none: the first segment, and the note, durable.
-// Their names are made durable behind that, before anything is appended. A want of space or of file
-// handles changes nothing: the next append goes on from what is there, and so does an Open.
+// makeFilesLocked creates the first segment and the synced recovery-point file of an untouched log.
+// The caller syncs the directory before anything is appended. A shortage is harmless: the next
+// append or Open continues with the files that exist.
 func (l *Log) makeFilesLocked() error {
 	_, err := l.set.Load().active().file()
 	if err == nil {
-		err = l.flushing.note.make()
+		err = l.flushing.file.ensureFile()
 	}
-	return l.beginErrorLocked(err)
+	return l.initErrorLocked(err)
 }
 
-// beginErrorLocked sorts what has kept a log from its first append, or from one in a new epoch.
-func (l *Log) beginErrorLocked(err error) error {
+// initErrorLocked classifies an error in creating the log's files. A shortage becomes ErrNoSpace,
+// and any other error fails the log.
+func (l *Log) initErrorLocked(err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case vfs.IsShortage(err):
-		return fmt.Errorf("begin to write log %s: %w: %w", l.dir, ErrNoSpace, err)
+		return fmt.Errorf("create the files of log %s: %w: %w", l.dir, ErrNoSpace, err)
 	default:
-		return l.failLocked(fmt.Errorf("begin to write log %s: %w", l.dir, err))
+		return l.failLocked(fmt.Errorf("create the files of log %s: %w", l.dir, err))
 	}
 }
 
-// isEmpty says that there is nothing to scan. That a segment is there without a note is left by a
-// crash within the first append, which makes the epochs last.
+// isEmpty reports whether there is nothing to scan. That includes one empty segment without a
+// recovery state or leader epochs. A crash during the first append leaves this, because the epochs
+// file is written last.
 func (r *recovery) isEmpty() (bool, error) {
-	if r.noted || r.epochsKnown || len(r.segments) != 1 || r.segments[0].base != 0 {
+	if r.hasState || r.epochsKnown || len(r.segments) != 1 || r.segments[0].base != 0 {
 		return len(r.segments) == 0, nil
 	}
 	f, err := r.segments[0].file()
@@ -104,33 +108,35 @@ func (r *recovery) isEmpty() (bool, error) {
 	return size == 0, err
 }
 
-// create makes the first segment of an empty log.
+// create initializes an empty log with its first segment.
 //
-// A crash within an earlier create leads here too: it can keep the note and lose the name of the
-// segment, or the other way round. The note then says that nothing was flushed.
+// It also handles a crash during an earlier creation, which can keep the recovery-point file and
+// lose the segment, or the reverse. The recovery state then shows no flushed records.
 func (r *recovery) create() error {
 	l := r.l
-	if r.noted && r.note.flushed > r.note.start {
-		path := segmentPath(l.o.FS, l.dir, r.note.recovery.segment)
+	if r.hasState && r.state.flushed > r.state.start {
+		path := segmentPath(l.o.FS, l.dir, r.state.recovery.segment)
 		return &CorruptError{File: path, Err: fmt.Errorf("the segment is missing; the log had flushed"+
-			" offsets %d to %d", r.note.start, r.note.flushed)}
+			" offsets %d to %d", r.state.start, r.state.flushed)}
 	}
 	for _, s := range r.segments {
 		s.release()
 	}
-	s := newSegment(l.o.FS, l.dir, r.note.start)
+	s := newSegment(l.o.FS, l.dir, r.state.start)
 	r.segments = []*segment{s}
 	if _, err := s.file(); err != nil {
 		return err
 	}
 	s.maxKnown.Store(true)
 	r.next = s.base
-	r.note.flushed = s.base
-	r.note.recovery = point{offset: s.base, segment: s.base, maxTime: noTime, firstTime: noTime}
+	r.state.flushed = s.base
+	r.state.recovery = recoveryPoint{
+		offset: s.base, segment: s.base, maxTime: noTime, firstTime: noTime,
+	}
 	if err := r.recoverEpochs(); err != nil {
 		return err
 	}
-	if err := r.createNote(); err != nil {
+	if err := r.createRecoveryFile(); err != nil {
 		return err
 	}
 	if err := r.lowerGaps(); err != nil {
@@ -140,22 +146,21 @@ func (r *recovery) create() error {
 	return nil
 }
 
-// createNote makes the log's folder durable, the names in it and its own name in the folders
-// above, and then writes a new note. While there is no note, an end of the process or of the
-// machine leads here again. In the other order, a process that died in between would leave a note
-// that is read and names that a power cut can still take away, with all that was acknowledged in
-// them.
-func (r *recovery) createNote() error {
+// createRecoveryFile syncs the log's directory and its two ancestors, and then writes the first
+// recovery state. After a crash before that write, the next Open repeats the syncs. In the opposite
+// order, a killed process could leave a valid state in unsynced directories, and a later power
+// failure could lose them with all acknowledged records.
+func (r *recovery) createRecoveryFile() error {
 	l := r.l
-	fs, above := l.o.FS, l.o.FS.PathDir(l.dir)
-	for _, dir := range []string{l.dir, above, fs.PathDir(above)} {
+	fs, parent := l.o.FS, l.o.FS.PathDir(l.dir)
+	for _, dir := range []string{l.dir, parent, fs.PathDir(parent)} {
 		if err := fs.SyncDir(dir); err != nil {
 			return err
 		}
 	}
 	r.setMode()
-	if err := l.flushing.note.create(r.note, r.noted); err != nil {
+	if err := l.flushing.file.create(r.state, r.hasState); err != nil {
 		return err
 	}
-	return fs.SyncDir(l.dir) // the note's own name; without it the log is read whole
+	return fs.SyncDir(l.dir) // if the file were lost, Open would scan the whole log
 }

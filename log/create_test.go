@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// namesIn lists a folder.
+// namesIn lists a directory.
 func namesIn(t *testing.T, fs vfs.FS, dir string) []string {
 	t.Helper()
 	names, err := fs.List(dir)
@@ -22,9 +22,9 @@ func namesIn(t *testing.T, fs vfs.FS, dir string) []string {
 	return names
 }
 
-// TestAnUntouchedLogHasNoFiles opens, flushes, checkpoints, verifies and closes a log again and
-// again to which nothing is appended: no file is made, and nothing synced. The first append makes
-// all, and the log is as any other.
+// TestAnUntouchedLogHasNoFiles repeatedly opens, flushes, checkpoints, closes and verifies a log
+// without appends. No file may be created or synced. After the first append the log must work
+// normally.
 func TestAnUntouchedLogHasNoFiles(t *testing.T) {
 	disk := vfs.NewCrash(1)
 	if err := disk.MkdirAll(testDir, 0o755); err != nil {
@@ -48,7 +48,7 @@ func TestAnUntouchedLogHasNoFiles(t *testing.T) {
 		}
 		mustClose(t, l)
 		_, err := Verify(testDir, VerifyOptions{FS: disk, OnFinding: func(f Finding) {
-			t.Errorf("an untouched log has a fault: %+v", f)
+			t.Errorf("finding in an untouched log: %+v", f)
 		}})
 		if names := namesIn(t, disk, testDir); len(names) > 0 || syncs > 0 || err != nil {
 			t.Fatalf("there are the files %v, and %d syncs, %v", names, syncs, err)
@@ -65,28 +65,28 @@ func TestAnUntouchedLogHasNoFiles(t *testing.T) {
 	}
 }
 
-// TestFirstAppendOutlivesAShortage has the disk run full, or the handles run out, at each step of a
-// first append: it is refused, and succeeds once there is room.
+// TestFirstAppendSurvivesShortage exhausts disk space or file descriptors at each step of the first
+// append. The append must fail with a transient error, and a retry must succeed.
 func TestFirstAppendOutlivesAShortage(t *testing.T) {
 	for shortage, ops := range map[error][]vfs.Op{
 		unix.ENOSPC: {vfs.OpCreate, vfs.OpOpen, vfs.OpWrite, vfs.OpSync, vfs.OpSyncDir},
 		unix.EMFILE: {vfs.OpCreate, vfs.OpOpen},
 	} {
 		for _, op := range ops {
-			refused := 0
+			rejected := 0
 			for nth := 1; firstAppendWith(t, vfs.Fault{Op: op, Nth: nth, Times: 1, Err: shortage}); nth++ {
-				refused++
+				rejected++
 			}
-			if refused == 0 {
-				t.Errorf("%v was never met at a step of the kind %v", shortage, op)
+			if rejected == 0 {
+				t.Errorf("%v was never injected into an operation of kind %v", shortage, op)
 			}
 		}
 	}
 }
 
-// firstAppendWith says whether a first append was refused because of a fault that passes. The next
-// one is durable.
-func firstAppendWith(t *testing.T, fault vfs.Fault) (refused bool) {
+// firstAppendWith injects a transient fault into the first append, and reports whether the append
+// was rejected. It verifies that the record is durable after a retry and a flush.
+func firstAppendWith(t *testing.T, fault vfs.Fault) (rejected bool) {
 	t.Helper()
 	disk := vfs.NewCrash(1)
 	if err := disk.MkdirAll(testDir, 0o755); err != nil {
@@ -100,7 +100,7 @@ func firstAppendWith(t *testing.T, fault vfs.Fault) (refused bool) {
 	faulty.Add(fault)
 	b := buildBatch(t, 1, 1, 40, 1000)
 	_, _, err := l.Append(b, 1)
-	if refused = err != nil; refused {
+	if rejected = err != nil; rejected {
 		if !IsTransient(err) || l.End() != 0 {
 			t.Fatalf("%+v: the log ends at %d: %v", fault, l.End(), err)
 		}
@@ -115,11 +115,12 @@ func firstAppendWith(t *testing.T, fault vfs.Fault) (refused bool) {
 		t.Errorf("%+v: after a power cut the log ends at %d", fault, l.End())
 	}
 	mustClose(t, l)
-	return refused
+	return rejected
 }
 
-// TestPowerCutWithinTheFirstAppend cuts the power before each operation of a first append and its
-// flush. The log opens, without a word of damage, and has the record once that was flushed.
+// TestPowerCutWithinTheFirstAppend simulates a power failure before each file operation of the
+// first append and its flush. The log must open without logging an error, and must have the record
+// once it was flushed.
 func TestPowerCutWithinTheFirstAppend(t *testing.T) {
 	seed := seeds.New(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -146,7 +147,7 @@ func TestPowerCutWithinTheFirstAppend(t *testing.T) {
 			o.Logger = zap.New(lines)
 			l := mustOpen(t, o)
 			if end := l.End(); end > 1 || end == 0 && i == len(cuts)-1 || logs.Len() > 0 {
-				t.Errorf("cut %d of %d: the log ends at %d, and says %v", i+1, len(cuts), end, logs.All())
+				t.Errorf("crash %d of %d: the log ends at %d, and logged %v", i+1, len(cuts), end, logs.All())
 			}
 			mustAppend(t, l, 3)
 			mustClose(t, l)

@@ -8,37 +8,38 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// The sizes of the reads of a cursor: small batches share one, large ones are stepped over.
+// A cursor adapts its read size between these bounds. One read covers many small batches, and the
+// bodies of large batches are skipped.
 const (
 	cursorReadMin = 512
 	cursorReadMax = 64 << 10
 )
 
-// cursor walks the batch headers of one segment and reads little of what lies between.
+// cursor iterates over the batch headers of one segment, and reads as little record data as it can.
 type cursor struct {
 	seg *segment
 
-	at   place  // the batch to come
-	end  Offset // where the walk ends
-	size int64  // bytes of the segment that may be read
+	at   boundary // start of the next batch
+	end  Offset   // where the walk ends
+	size int64    // bytes of the segment that may be read
 
 	window    []byte // bytes of the file from windowPos on
 	windowPos int64
-	readBytes int // size of the next read: grows while headers lie close together
+	readBytes int // size of the next read; see resize
 }
 
 // newCursor returns a cursor over [at, end) of a pinned segment. end must have been loaded before
 // the call, so that the segment's size covers it.
-func newCursor(s *segment, at place, end Offset) *cursor {
+func newCursor(s *segment, at boundary, end Offset) *cursor {
 	return &cursor{
 		seg: s, at: at, end: end, size: s.size.Load(), readBytes: cursorReadMin,
 	}
 }
 
-// next returns the header of the next batch, valid until the next call, and where it lies: the
-// offset is where the batch before it ends, which in a compacted segment may be below its base. ok
-// is false at the end.
-func (c *cursor) next() (h batch.Batch, at place, ok bool, err error) {
+// next returns the next batch header and its boundary. The header is valid until the next call.
+// at.offset is the end of the previous batch, which in a compacted segment may be below this
+// batch's base offset. ok is false at the end.
+func (c *cursor) next() (h batch.Batch, at boundary, ok bool, err error) {
 	if c.at.offset >= c.end {
 		return nil, c.at, false, nil
 	}
@@ -49,15 +50,16 @@ func (c *cursor) next() (h batch.Batch, at place, ok bool, err error) {
 	if err != nil {
 		return nil, c.at, false, c.fail(err)
 	}
-	if h.BaseOffset() >= c.end { // only behind a gap
+	if h.BaseOffset() >= c.end { // possible only after a compaction gap
 		return nil, c.at, false, nil
 	}
 	at = c.at
-	c.at = place{offset: h.LastOffset() + 1, pos: at.pos + int64(h.Length())}
+	c.at = boundary{offset: h.LastOffset() + 1, pos: at.pos + int64(h.Length())}
 	return h, at, true, nil
 }
 
-// fail keeps a read error as it is: the disk's refusal to read is not damage that we have seen.
+// fail wraps err in a CorruptError, unless it is an I/O error, which says nothing about the stored
+// bytes.
 func (c *cursor) fail(err error) error {
 	var ioErr *readError
 	if errors.As(err, &ioErr) {
@@ -88,8 +90,8 @@ func (c *cursor) read(pos int64) (batch.Batch, error) {
 	return batch.Batch(c.window[rel : rel+batch.HeaderBytes]), nil
 }
 
-// resize doubles the reads while the next header lies within or just behind the last one, and
-// shrinks them when a large batch was stepped over.
+// resize doubles the read size if the next header starts within or right after the previous read,
+// and resets it after skipping a large batch. rel is the header's position relative to the window.
 func (c *cursor) resize(rel int64) {
 	if len(c.window) == 0 {
 		return
@@ -101,13 +103,13 @@ func (c *cursor) resize(rel int64) {
 	c.readBytes = cursorReadMin
 }
 
-// readError is the disk's refusal to read.
+// readError is an I/O error from a read, as opposed to corrupt data.
 type readError struct{ err error }
 
 func (e *readError) Error() string { return e.err.Error() }
 
-// Unwrap returns ErrUnreadable and what the disk said. A file that retention, a truncation or the
-// end of the log took from a reader is no fault of the disk.
+// Unwrap returns ErrUnreadable and the underlying error. It omits ErrUnreadable if retention, a
+// truncation or Close made the file unavailable, because the disk is not at fault then.
 func (e *readError) Unwrap() []error {
 	if errors.Is(e.err, ErrOffsetOutOfRange) || errors.Is(e.err, ErrClosed) {
 		return []error{e.err}
@@ -115,7 +117,8 @@ func (e *readError) Unwrap() []error {
 	return []error{ErrUnreadable, e.err}
 }
 
-// readFull reads all of p. A file that ends within is damage, any other error the disk's.
+// readFull fills p from position pos of s. It returns batch.ErrShort if the file ends early, and a
+// readError for any other error.
 func readFull(s *segment, p []byte, pos int64) error {
 	n, err := s.readAt(p, pos)
 	if n == len(p) {
@@ -127,9 +130,9 @@ func readFull(s *segment, p []byte, pos int64) error {
 	return &readError{fmt.Errorf("read segment %s at byte %d: %w", s.path, pos, err)}
 }
 
-// checkHeader makes sure that the header is that of the batch expected at a place of a segment of
-// that size. It cannot check the CRC.
-func checkHeader(s *segment, h batch.Batch, at place, size int64) error {
+// checkHeader verifies that h is a valid header for boundary at in a segment of the given size. It
+// cannot check the CRC.
+func checkHeader(s *segment, h batch.Batch, at boundary, size int64) error {
 	switch n := int64(h.Length()); {
 	case h.Magic() != 2:
 		return fmt.Errorf("%w: magic is %d", batch.ErrMagic, h.Magic())
@@ -144,22 +147,21 @@ func checkHeader(s *segment, h batch.Batch, at place, size int64) error {
 	return s.checkNext(h, at.offset)
 }
 
-// scanner reads whole batches one after the other, a block at a time.
+// scanner reads complete batches sequentially through a buffer.
 type scanner struct {
 	seg  *segment
-	pos  int64 // of the batch to come
-	size int64 // where the bytes end
+	pos  int64 // position of the next batch
+	size int64 // position at which the scan ends
 	buf  []byte
 	lo   int // buf[lo:hi] are the bytes at pos
 	hi   int
 }
 
-// scanBlockBytes is how much a scanner reads at once, and how large its buffer is until a batch
-// needs more.
+// scanBlockBytes is a scanner's read size. The buffer grows beyond it only for a larger batch.
 const scanBlockBytes = 1 << 20
 
-// next returns the batch at pos and steps over it, or says what is wrong with the bytes there;
-// io.EOF when there are none. It does not check the CRC. The batch is valid until the next call.
+// next returns the batch at s.pos and advances past it. It returns io.EOF at the end. It checks the
+// length of the batch, but not the CRC. The batch is valid until the next call.
 func (s *scanner) next() (batch.Batch, error) {
 	if s.pos >= s.size {
 		return nil, io.EOF
@@ -184,8 +186,8 @@ func (s *scanner) next() (batch.Batch, error) {
 	return b, nil
 }
 
-// fill makes at least n bytes at pos available in buf. The buffer grows only to what the file
-// really holds, whatever a damaged length says.
+// fill buffers at least n bytes from s.pos. The buffer never grows beyond the rest of the file,
+// even if n comes from a corrupt length field.
 func (s *scanner) fill(n int) error {
 	if s.hi-s.lo >= n {
 		return nil

@@ -16,13 +16,14 @@ const (
 	formatName = "FORMAT"
 	// formatPrefix is part of the on-disk format and must not be reworded.
 	formatPrefix = "chronosdb "
-	// formatVersion is the version of everything below a data directory. It rises when an older
-	// version of the program could misread what a newer one writes.
+	// formatVersion is the newest data directory format that this program supports. It is increased
+	// when an older release could misread data that a newer release writes.
 	formatVersion = 5
-	// A single node writes nothing of version 5, and says so: it can go back to an older program.
+	// A standalone node uses nothing from version 5. It records version 4, so that it can be
+	// downgraded.
 	formatText  = formatPrefix + "4\n"
 	clusterText = BrokerFormat + "\n"
-	// BrokerFormat is the line in the file FORMAT of a broker.
+	// BrokerFormat is the content of the FORMAT file of a broker in a cluster.
 	BrokerFormat = formatPrefix + "5"
 )
 
@@ -31,8 +32,9 @@ type Dir struct {
 	lock io.Closer
 }
 
-// OpenDir makes the directory when it is missing, locks it, and checks its format version. A
-// directory that another process holds is a *vfs.HeldError, one of a newer version ErrFormatNewer.
+// OpenDir creates the data directory if necessary, locks it, and checks its format version. It
+// returns a *vfs.HeldError if another process holds the lock, and ErrFormatNewer if the format is
+// too new.
 func OpenDir(fs vfs.FS, dir string, now time.Time) (*Dir, error) {
 	if err := makeDir(fs, dir); err != nil {
 		return nil, fmt.Errorf("open data directory %s: %w", dir, err)
@@ -42,7 +44,7 @@ func OpenDir(fs vfs.FS, dir string, now time.Time) (*Dir, error) {
 		return nil, err
 	}
 	if err := checkFormat(fs, dir); err != nil {
-		_ = lock.Close() // the error that matters is the other one
+		_ = lock.Close() // report the format error instead
 		return nil, fmt.Errorf("open data directory %s: %w", dir, err)
 	}
 	return &Dir{lock: lock}, nil
@@ -51,31 +53,33 @@ func OpenDir(fs vfs.FS, dir string, now time.Time) (*Dir, error) {
 // Close unlocks the directory.
 func (d *Dir) Close() error { return d.lock.Close() }
 
-// MarkCluster raises the version of a directory, before anything of a cluster is written into it.
+// MarkCluster raises the directory's format version to BrokerFormat. It must be called before any
+// cluster data is written.
 func MarkCluster(fs vfs.FS, dir string) error {
 	return fs.WriteFileAtomic(fs.PathJoin(dir, formatName), []byte(clusterText))
 }
 
-// makeDir makes the directory and those above it, and syncs the name of each one it has made.
+// makeDir durably creates dir and its missing parents.
 func makeDir(fs vfs.FS, dir string) error {
 	if _, err := fs.Stat(dir); err == nil {
 		return nil
 	} else if !isNotExist(err) {
 		return err
 	}
-	above := fs.PathDir(dir)
-	if above != dir {
-		if err := makeDir(fs, above); err != nil {
+	parent := fs.PathDir(dir)
+	if parent != dir {
+		if err := makeDir(fs, parent); err != nil {
 			return err
 		}
 	}
 	if err := fs.MkdirAll(dir, dirPerm); err != nil {
 		return err
 	}
-	return fs.SyncDir(above)
+	return fs.SyncDir(parent)
 }
 
-// checkFormat reads the version, or writes it into a directory that is new.
+// checkFormat validates the format version. It writes the current version if the directory is new
+// or has an older version.
 func checkFormat(fs vfs.FS, dir string) error {
 	path := fs.PathJoin(dir, formatName)
 	p, err := fs.ReadFile(path)
@@ -85,40 +89,41 @@ func checkFormat(fs vfs.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	err = judgeFormat(path, p)
+	err = validateFormat(path, p)
 	if err != nil || string(p) == formatText || string(p) == clusterText {
 		return err
 	}
-	// All that an older version has written is read as it is. It must not be run again on what is
-	// written now.
+	// Data in an older format needs no conversion. Raise the version, so that the older release cannot
+	// open the data that is written from here on.
 	return storeFormat(fs, dir)
 }
 
-// InspectFormat checks the version of a data directory and changes nothing: one without a version
-// is none of ours.
+// InspectFormat checks the format version of a data directory without changing anything. It returns
+// ErrFormatUnknown if there is no FORMAT file.
 func InspectFormat(fs vfs.FS, dir string) error {
 	path := fs.PathJoin(dir, formatName)
 	p, err := fs.ReadFile(path)
 	if isNotExist(err) {
-		return fmt.Errorf("there is no file %s; is this a data directory of ChronosDB? %w", path,
+		return fmt.Errorf("file %s is missing; is this a ChronosDB data directory? %w", path,
 			ErrFormatUnknown)
 	}
 	if err != nil {
 		return err
 	}
-	return judgeFormat(path, p)
+	return validateFormat(path, p)
 }
 
-// judgeFormat reads the content of the file at that path.
-func judgeFormat(path string, p []byte) error {
+// validateFormat checks p, the content of the FORMAT file at path.
+func validateFormat(path string, p []byte) error {
 	digits, ok := strings.CutPrefix(strings.TrimSuffix(string(p), "\n"), formatPrefix)
 	version, err := strconv.Atoi(digits)
 	if !ok || err != nil || version < 1 {
-		return fmt.Errorf("%s says %.40q; is this a data directory of ChronosDB? %w", path, p,
+		return fmt.Errorf("%s contains %.40q; is this a ChronosDB data directory? %w", path, p,
 			ErrFormatUnknown)
 	}
 	if version > formatVersion {
-		return fmt.Errorf("%s says version %d, this program knows up to %d; run a newer chronos: %w",
+		return fmt.Errorf(
+			"%s has version %d, but this program supports up to %d; run a newer chronos: %w",
 			path, version, formatVersion, ErrFormatNewer)
 	}
 	return nil
@@ -128,8 +133,8 @@ func storeFormat(fs vfs.FS, dir string) error {
 	return fs.WriteFileAtomic(fs.PathJoin(dir, formatName), []byte(formatText))
 }
 
-// createFormat writes the version before anything else is written. Data without it is not ours to
-// guess about.
+// createFormat writes the FORMAT file of a new data directory. The file is always written before
+// any data, so existing data without it has an unknown format and is rejected.
 func createFormat(fs vfs.FS, dir string) error {
 	names, err := fs.List(dir)
 	if err != nil {
@@ -137,11 +142,11 @@ func createFormat(fs vfs.FS, dir string) error {
 	}
 	for _, name := range []string{"topics", "metadata", "index", "journal"} {
 		if slices.Contains(names, name) {
-			return fmt.Errorf("there is a folder %s but no file %s: %w", name, formatName,
+			return fmt.Errorf("directory %s exists, but file %s is missing: %w", name, formatName,
 				ErrFormatUnknown)
 		}
 	}
-	// A crash may have come after an earlier run made the directory and before its name was synced.
+	// An earlier run may have created the directory and crashed before it synced the parent.
 	if err := fs.SyncDir(fs.PathDir(dir)); err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 const (
 	epochsName   = "leader-epochs"
 	epochsHeader = "chronosdb leader-epochs 1"
-	// epochsMax bounds the file: a partition that has seen more leaders forgets the oldest.
+	// epochsMax limits the number of stored epochs. The oldest are dropped first.
 	epochsMax = 1 << 16
 )
 
@@ -24,8 +24,9 @@ type epochStart struct {
 	start Offset
 }
 
-// epochs is the history of leader epochs, oldest first: epochs rise, starts never fall. It is
-// immutable; Log.mu owns the pointer to it. An epoch without records stays in it (KAFKA-15608).
+// epochs is the leader epoch history, oldest first. Epochs strictly increase, and start offsets
+// never decrease. A value is immutable, and Log.epochs is replaced under Log.mu. An epoch without
+// records stays in the history (KAFKA-15608).
 type epochs []epochStart
 
 // last returns the newest epoch, or -1.
@@ -42,30 +43,30 @@ func (e epochs) with(epoch LeaderEpoch, start Offset) epochs {
 	return append(append(make(epochs, 0, len(e)+1-from), e[from:]...), epochStart{epoch, start})
 }
 
-// endOf answers OffsetForLeaderEpoch as Kafka does: the newest epoch not above the asked one, and
-// where it ends. Both are -1 when the epoch is unknown.
-func (e epochs) endOf(asked LeaderEpoch, end Offset) (LeaderEpoch, Offset) {
-	if asked < 0 || asked > e.last() {
+// endOf implements OffsetForLeaderEpoch as Kafka does. It returns the newest epoch that is not
+// above the requested epoch, and its end offset. Both are -1 if the requested epoch is unknown.
+func (e epochs) endOf(requested LeaderEpoch, end Offset) (LeaderEpoch, Offset) {
+	if requested < 0 || requested > e.last() {
 		return -1, noOffset
 	}
-	if asked == e.last() {
-		return asked, end
+	if requested == e.last() {
+		return requested, end
 	}
-	next := sort.Search(len(e), func(i int) bool { return e[i].epoch > asked })
+	next := sort.Search(len(e), func(i int) bool { return e[i].epoch > requested })
 	if next == 0 {
-		return asked, e[0].start
+		return requested, e[0].start
 	}
 	return e[next-1].epoch, e[next].start
 }
 
-// cutFrom drops the epochs that began at or after an offset: Truncate has removed their records.
-func (e epochs) cutFrom(o Offset) epochs {
+// truncateFrom returns the history without the epochs that start at or after o.
+func (e epochs) truncateFrom(o Offset) epochs {
 	n := sort.Search(len(e), func(i int) bool { return e[i].start >= o })
 	return e[:n:n]
 }
 
-// lowerTo lowers starts beyond the end to the end. A crash took the records; the epochs stay, so
-// that their numbers are never given to other records.
+// lowerTo clamps all start offsets to end, after a crash has lost records. The epochs stay in the
+// history, so that their numbers are never reused for other records.
 func (e epochs) lowerTo(end Offset) epochs {
 	out := make(epochs, len(e))
 	for i, s := range e {
@@ -80,7 +81,8 @@ func (e epochs) since(start Offset) epochs {
 	return e[max(0, n-1):]
 }
 
-// encode returns the file: one line each, and a checksum.
+// encode returns the content of the leader-epochs file: a header, one line per epoch, and a
+// checksum.
 func (e epochs) encode() []byte {
 	var b bytes.Buffer
 	fmt.Fprintln(&b, epochsHeader)
@@ -91,7 +93,7 @@ func (e epochs) encode() []byte {
 	return b.Bytes()
 }
 
-// parseEpochs reads what encode wrote.
+// parseEpochs decodes a leader-epochs file.
 func parseEpochs(p []byte) (epochs, error) {
 	at := bytes.LastIndex(p, []byte("crc32c "))
 	if at < 0 {
@@ -99,7 +101,7 @@ func parseEpochs(p []byte) (epochs, error) {
 	}
 	sum := fmt.Sprintf("crc32c %08x\n", crc32.Checksum(p[:at], castagnoli))
 	if sum != string(p[at:]) {
-		return nil, fmt.Errorf("%w: checksum is wrong", ErrCorrupt)
+		return nil, fmt.Errorf("%w: checksum mismatch", ErrCorrupt)
 	}
 	lines := strings.Split(strings.TrimSuffix(string(p[:at]), "\n"), "\n")
 	if lines[0] != epochsHeader {
@@ -119,14 +121,14 @@ func parseEpochs(p []byte) (epochs, error) {
 	return e, nil
 }
 
-// loadEpochs returns the history in the folder. known is false when there is none to trust.
+// loadEpochs reads the leader-epochs file in dir. known is false if the file is missing or corrupt.
 func loadEpochs(fs vfs.FS, dir string) (e epochs, known bool, err error) {
 	p, err := fs.ReadFile(fs.PathJoin(dir, epochsName))
 	if isNotExist(err) {
 		return nil, false, nil
 	}
 	if err != nil {
-		return nil, false, refused(err)
+		return nil, false, wrapReadError(err)
 	}
 	e, err = parseEpochs(p)
 	return e, err == nil, nil
@@ -141,16 +143,17 @@ func (l *Log) EpochAt(o Offset) LeaderEpoch {
 	return epoch
 }
 
-// EpochEnd answers OffsetForLeaderEpoch: the newest epoch that is not above e, and the first
-// offset behind its records. Both are -1 when e is negative or newer than every known epoch.
+// EpochEnd implements OffsetForLeaderEpoch. It returns the newest epoch that is not above e, and
+// the offset after that epoch's records. Both are -1 if e is negative or newer than every known
+// epoch.
 func (l *Log) EpochEnd(e LeaderEpoch) (LeaderEpoch, Offset) {
-	end := l.End() // before the epochs: an epoch that begins now begins at or after this end
+	end := l.End() // load first: a concurrently added epoch starts at or after this end
 	return l.epochs.Load().endOf(e, end)
 }
 
-// SetEpoch makes a new leader epoch durable, beginning at the log's end. Append does it itself
-// when it must; a leader that has not appended yet does it here, so that its epoch is never used
-// again. An epoch that is already the newest is no error.
+// SetEpoch durably starts leader epoch e at the log's end. Append does this implicitly. A leader
+// calls SetEpoch before its first append, so that its epoch is never reused. Passing the newest
+// epoch again is not an error.
 func (l *Log) SetEpoch(e LeaderEpoch) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -160,19 +163,21 @@ func (l *Log) SetEpoch(e LeaderEpoch) error {
 	if err := l.enterEpochLocked(e); err != nil {
 		return err
 	}
-	return l.payEpochsLocked()
+	return l.flushEpochsLocked()
 }
 
-// enterEpochLocked makes the epoch durable before the first batch that carries it: a follower
-// that truncates by epoch must find it, whatever crashed. It syncs under mu, which is allowed
-// because it happens once in a leadership. A log without files gets them before.
+// enterEpochLocked starts epoch e if it is new. The epoch becomes durable before its first batch,
+// or with it if Options.EpochsWithBatches is set, because a follower that truncates by epoch must
+// find it after any crash. Syncing under l.mu is acceptable because it happens once per leadership.
+// For an untouched log, enterEpochLocked first creates the files.
 func (l *Log) enterEpochLocked(e LeaderEpoch) error {
-	history, first := l.epochs.Load(), l.flushing.note.unnamed.Load()
+	history, first := l.epochs.Load(), l.flushing.file.needsDirSync.Load()
 	if e == history.last() && !first {
 		return nil
 	}
 	if e < history.last() {
-		return fmt.Errorf("append to %s in epoch %d, the newest is %d: %w", l.dir, e, history.last(),
+		return fmt.Errorf("append to %s in epoch %d, but the newest epoch is %d: %w", l.dir, e,
+			history.last(),
 			ErrStaleEpoch)
 	}
 	if first {
@@ -184,17 +189,17 @@ func (l *Log) enterEpochLocked(e LeaderEpoch) error {
 	next := history.since(l.Start()).with(e, l.End())
 	switch {
 	case e == history.last():
-		err = l.beginErrorLocked(l.o.FS.SyncDir(l.dir))
-	case l.o.EpochsWithBatches && !first && len(*history) > 0: // so there is a file
+		err = l.initErrorLocked(l.o.FS.SyncDir(l.dir))
+	case l.o.EpochsWithBatches && !first && len(*history) > 0: // the epochs file exists
 		l.epochs.Store(&next)
-		l.mu.epochsOwed = true
+		l.mu.epochsDirty = true
 	default:
 		err = l.storeEpochsLocked(next)
 	}
 	if err != nil {
 		return err
 	}
-	l.flushing.note.unnamed.Store(false) // The folder was synced behind the epochs.
+	l.flushing.file.needsDirSync.Store(false) // A first append has synced the directory above.
 	return nil
 }
 
@@ -208,35 +213,35 @@ func (l *Log) storeEpochsLocked(e epochs) error {
 		return l.failLocked(fmt.Errorf("store leader epochs of %s: %w", l.dir, err))
 	}
 	l.epochs.Store(&e)
-	l.mu.epochsOwed = false
+	l.mu.epochsDirty = false
 	return nil
 }
 
-// payEpochs brings the file up to the history in memory. It comes before the recovery point moves
-// up: Open learns epochs from the batches behind that only.
-func (l *Log) payEpochs() error {
+// flushEpochs writes the epochs that exist only in memory to the file. It must run before the
+// recovery point advances, because Open learns epochs only from the batches after that point.
+func (l *Log) flushEpochs() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.payEpochsLocked()
+	return l.flushEpochsLocked()
 }
 
-func (l *Log) payEpochsLocked() error {
-	if !l.mu.epochsOwed {
+func (l *Log) flushEpochsLocked() error {
+	if !l.mu.epochsDirty {
 		return nil
 	}
 	return l.storeEpochsLocked(*l.epochs.Load())
 }
 
-// forgetEpochs drops the epochs that began at or after an offset, durably.
-func (l *Log) forgetEpochs(from Offset) error {
+// truncateEpochs durably removes the epochs that start at or after from.
+func (l *Log) truncateEpochs(from Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.forgetEpochsLocked(from)
+	return l.truncateEpochsLocked(from)
 }
 
-func (l *Log) forgetEpochsLocked(from Offset) error {
+func (l *Log) truncateEpochsLocked(from Offset) error {
 	history := *l.epochs.Load()
-	left := history.cutFrom(from)
+	left := history.truncateFrom(from)
 	if len(left) == len(history) {
 		return nil
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestIsTransient: a want of space or handles passes, unless it has failed an fsync.
+// TestIsTransient checks that shortages and read errors are transient, unless they have failed the
+// log.
 func TestIsTransient(t *testing.T) {
 	for err, want := range map[error]bool{
 		unix.EMFILE: true, unix.EDQUOT: true, vfs.ErrNoSpace: true, ErrNoSpace: true, nil: false,

@@ -6,20 +6,25 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Extent is whole batches of one segment that are found and not read yet: their length is known
-// before their bytes. It pins the segment, so retention and compaction change nothing of it. One
-// goroutine uses it, and calls Release.
+// Extent is a range of complete batches in one segment that has been located but not yet read. It
+// lets a caller learn the length first and then stream the bytes. It pins the segment, so retention
+// and compaction do not affect it. An Extent is not safe for concurrent use, and must be released
+// with Release.
 type Extent struct {
 	log         *Log
 	seg         *segment
 	first       Offset
-	at, end     place // what is left
-	truncations int64 // of the log, when the batches were found
+	at, end     boundary // the unread range
+	truncations int64    // value of Log.truncations when the extent was created
 }
 
-// Extent finds the batches that Read would give. It returns nil where Read has to be called: for
-// less than bytesMin, for a first batch beyond MaxBytes, where the next segment may have more, in a
-// segment that compaction has thinned, and for all that may be an error.
+// Extent locates the batches that Read would return for r. It returns nil, and the caller must use
+// Read instead, if:
+//   - the result is smaller than bytesMin;
+//   - the first batch exceeds MaxBytes;
+//   - the result may continue in the next segment;
+//   - the segment may have compaction gaps; or
+//   - any error occurs.
 func (l *Log) Extent(r ReadRequest, bytesMin int) *Extent {
 	truncations := l.truncations.Load()
 	if r.MaxBytes < bytesMin || truncations%2 == 1 || r.From < l.Start() {
@@ -29,9 +34,10 @@ func (l *Log) Extent(r ReadRequest, bytesMin int) *Extent {
 	if err != nil {
 		return nil
 	}
-	at, end, ok := l.span(s, r, int64(bytesMin))
+	at, end, ok := l.extentBounds(s, r, int64(bytesMin))
 	if ok {
-		// The headers may have come from memory, and only a file that is open outlives its name.
+		// Open the file now, because only an open file stays readable after its deletion. The headers may
+		// have come from memory, so it may still be closed.
 		_, err = s.file()
 	}
 	if !ok || err != nil || l.truncations.Load() != truncations {
@@ -42,8 +48,9 @@ func (l *Log) Extent(r ReadRequest, bytesMin int) *Extent {
 	return &Extent{log: l, seg: s, first: at.offset, at: at, end: end, truncations: truncations}
 }
 
-// span returns where the batches of a request begin and end in a pinned segment.
-func (l *Log) span(s *segment, r ReadRequest, bytesMin int64) (at, end place, ok bool) {
+// extentBounds returns the start and end of the requested batches in a pinned segment. ok is false
+// if an Extent cannot serve the request.
+func (l *Log) extentBounds(s *segment, r ReadRequest, bytesMin int64) (at, end boundary, ok bool) {
 	last := l.endOf(s)
 	bound := min(r.Bound, last)
 	if s.sparse() || r.From >= bound {
@@ -61,31 +68,32 @@ func (l *Log) span(s *segment, r ReadRequest, bytesMin int64) (at, end place, ok
 		return at, end, false
 	}
 	if end = at; int64(e.value) > at.pos {
-		end = place{offset: Offset(e.key), pos: int64(e.value)}
+		end = boundary{offset: Offset(e.key), pos: int64(e.value)}
 	}
-	// The entry lies below the bound, so the walk holds it against the header that it names.
+	// The index entry is below the bound, so the cursor validates it against the header that it points
+	// to.
 	for c := newCursor(s, end, bound); ; end = c.at {
 		_, _, more, err := c.next()
 		if err != nil {
 			return at, end, false
 		}
 		if !more || c.at.pos > limit || c.at.offset > bound {
-			goesOn := end.offset == last && last < min(r.Bound, l.End())
-			return at, end, end.pos-at.pos >= max(bytesMin, 1) && !goesOn
+			continues := end.offset == last && last < min(r.Bound, l.End())
+			return at, end, end.pos-at.pos >= max(bytesMin, 1) && !continues
 		}
 	}
 }
 
-// Offsets returns the base offset of the first batch, and the offset behind the last one. Each
-// between them has a record.
+// Offsets returns the base offset of the first batch and the offset after the last batch. The range
+// has no gaps.
 func (e *Extent) Offsets() (first, end Offset) { return e.first, e.end.offset }
 
 // Bytes returns how many bytes are left to be read.
 func (e *Extent) Bytes() int { return int(e.end.pos - e.at.pos) }
 
-// Next appends the next batches to dst, whole and checked as by Read: one at least, and few enough
-// to be in the processor's cache. After an error, which is ErrTruncated if the log was cut since
-// the batches were found, it returns dst as it was.
+// Next appends at least one complete batch to dst, validated as in Read. It reads few enough bytes
+// to stay in the CPU cache. On error it returns dst unchanged. The error is ErrTruncated if the log
+// was truncated after the extent was created.
 func (e *Extent) Next(dst []byte) ([]byte, error) {
 	run := batchRun{seg: e.seg, at: e.at, bound: e.end.offset, epochs: e.log.epochsToCheck()}
 	p, err := e.read(&run, dst)
@@ -105,32 +113,32 @@ func (e *Extent) Next(dst []byte) ([]byte, error) {
 	return p[:len(dst)+int(n)], nil
 }
 
-// read reads a piece, and the rest of the batch in which that ends, so that nothing is read twice.
-// Only for a first batch does dst grow by more than the piece.
+// read reads up to readPieceBytes and then completes the last batch, so that no bytes are read
+// twice. It reallocates dst to complete a batch only if that is the first batch.
 func (e *Extent) read(run *batchRun, dst []byte) ([]byte, error) {
 	p, err := run.read(dst, min(readPieceBytes, e.end.pos-e.at.pos))
 	if err != nil {
 		return dst, err
 	}
-	whole := len(dst) + int(run.at.pos-e.at.pos)
-	begun := batch.Batch(p[whole:])
-	if len(begun) < batch.HeaderBytes {
+	validEnd := len(dst) + int(run.at.pos-e.at.pos)
+	partial := batch.Batch(p[validEnd:])
+	if len(partial) < batch.HeaderBytes {
 		return p, nil
 	}
-	missing := begun.Length() - len(begun)
-	if missing <= 0 || run.at.pos+int64(begun.Length()) > e.end.pos ||
-		whole > len(dst) && missing > cap(p)-len(p) {
+	missing := partial.Length() - len(partial)
+	if missing <= 0 || run.at.pos+int64(partial.Length()) > e.end.pos ||
+		validEnd > len(dst) && missing > cap(p)-len(p) {
 		return p, nil
 	}
-	p, err = e.log.readAt(e.seg, p, place{pos: run.at.pos + int64(len(begun))}, int64(missing))
+	p, err = e.log.readAt(e.seg, p, boundary{pos: run.at.pos + int64(len(partial))}, int64(missing))
 	if err != nil {
 		return dst, err
 	}
-	if _, err := run.check(p[whole:]); err != nil {
+	if _, err := run.check(p[validEnd:]); err != nil {
 		return dst, e.seg.corrupt(run.at.pos, err)
 	}
 	return p, nil
 }
 
-// Release lets go of the segment. It is called once.
+// Release unpins the segment. It must be called exactly once.
 func (e *Extent) Release() { e.seg.release() }

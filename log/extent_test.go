@@ -13,7 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// readExtent reads what is left of an extent, through a buffer that has something in it.
+// readExtent reads the rest of an extent, and checks that Next preserves the existing content of
+// its buffer.
 func readExtent(t *testing.T, e *Extent) (all []byte, err error) {
 	t.Helper()
 	buffer := append(make([]byte, 0, 2*readPieceBytes), "kept"...)
@@ -27,7 +28,7 @@ func readExtent(t *testing.T, e *Extent) (all []byte, err error) {
 		}
 		for rest := p[len(buffer):]; len(rest) > 0; {
 			if _, rest, err = batch.Next(rest); err != nil {
-				t.Fatalf("no whole batches: %v", err)
+				t.Fatalf("incomplete batch: %v", err)
 			}
 		}
 		all = append(all, p[len(buffer):]...)
@@ -35,7 +36,8 @@ func readExtent(t *testing.T, e *Extent) (all []byte, err error) {
 	return all, nil
 }
 
-// An extent has what Read gives, from memory and from the file.
+// TestExtentMatchesRead checks that an extent returns the same bytes as Read, from memory and from
+// the file.
 func TestExtentIsWhatReadGives(t *testing.T) {
 	t.Parallel()
 	seed := seeds.New(t)
@@ -92,7 +94,7 @@ func TestExtentIsWhatReadGives(t *testing.T) {
 	}
 }
 
-// fillHalves appends batches of one key until there are eight, two for each piece of a read.
+// fillHalves fills the log with eight batches of one key, each about half of readPieceBytes.
 func fillHalves(t *testing.T, l *Log, mark string) {
 	t.Helper()
 	for l.End() < 8 {
@@ -104,7 +106,8 @@ func fillHalves(t *testing.T, l *Log, mark string) {
 	mustFlush(t, l)
 }
 
-// Damage ends an extent with the file and the byte, before a byte of the damaged batch is given.
+// TestExtentDetectsCorruption checks that an extent reports the file and position of a corrupt
+// batch, and returns none of its bytes.
 func TestExtentGivesNoDamage(t *testing.T) {
 	t.Parallel()
 	for hit := range 8 {
@@ -119,7 +122,7 @@ func TestExtentGivesNoDamage(t *testing.T) {
 			got, err := readExtent(t, e)
 			wantCorrupt(t, err, segmentName(0), start)
 			if !bytes.HasPrefix(all[:start], got) {
-				t.Fatalf("%d bytes were given, and byte %d is damaged", len(got), start+within)
+				t.Fatalf("%d bytes were returned, but byte %d is corrupt", len(got), start+within)
 			}
 			e.Release()
 			mustClose(t, l)
@@ -127,8 +130,8 @@ func TestExtentGivesNoDamage(t *testing.T) {
 	}
 }
 
-// Whenever the log is cut and filled again, with batches that would pass every check at the same
-// places, an extent gives none of their bytes.
+// TestExtentDetectsTruncation truncates and refills the log at each read of an extent, with valid
+// batches at the same positions. The extent must return none of the new bytes.
 func TestExtentGivesNothingThatATruncationChanged(t *testing.T) {
 	t.Parallel()
 	for nth := 1; ; nth++ {
@@ -158,12 +161,13 @@ func TestExtentGivesNothingThatATruncationChanged(t *testing.T) {
 			return
 		}
 		if !errors.Is(err, ErrTruncated) || !bytes.HasPrefix(old, got) {
-			t.Errorf("cut before read %d: %d bytes, error %v", nth, len(got), err)
+			t.Errorf("truncated before read %d: %d bytes, error %v", nth, len(got), err)
 		}
 	}
 }
 
-// What takes the segment away leaves an extent as it was found.
+// TestExtentOutlivesItsSegment checks that compaction and retention do not affect an existing
+// extent.
 func TestExtentOutlivesItsSegment(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(l *Log) error{
@@ -182,7 +186,7 @@ func TestExtentOutlivesItsSegment(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(readAll(t, l)) >= len(old) || l.Extent(whole, 1) != nil {
-			t.Errorf("%s has changed nothing, or what it has left has an extent", name)
+			t.Errorf("%s removed nothing, or Extent did not return nil afterwards", name)
 		}
 		rest, err := readExtent(t, e)
 		if err != nil || !bytes.Equal(append(first, rest...), old) {
@@ -196,7 +200,8 @@ func TestExtentOutlivesItsSegment(t *testing.T) {
 	}
 }
 
-// A segment whose file is closed while its bytes are still in memory is not lost with its name.
+// TestExtentOpensItsFile creates an extent while the segment's file is closed and its bytes are
+// cached. The extent must stay readable after the segment is deleted and the cache is dropped.
 func TestExtentOpensItsFile(t *testing.T) {
 	t.Parallel()
 	l := mustOpen(t, Options{FS: vfs.NewCrash(1), SegmentBytes: 64 << 20, Buffers: testBuffers(t, 16<<20)})

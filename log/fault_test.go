@@ -12,8 +12,8 @@ import (
 
 var errIO = errors.New("input/output error")
 
-// TestNoSpace fills the disk: the append that does not fit fails, leaves nothing behind, and the
-// log goes on when there is space again.
+// TestNoSpace fills the disk. An append that does not fit must fail without changing the log, and
+// appends must succeed once there is space.
 func TestNoSpace(t *testing.T) {
 	disk := vfs.NewCrash(1)
 	fs := vfs.NewFaulty(disk)
@@ -37,11 +37,12 @@ func TestNoSpace(t *testing.T) {
 	want := readAll(t, l)
 	l = mustOpen(t, testOptions(disk.Crash(0, nil)))
 	if !bytes.Equal(readAll(t, l), want) {
-		t.Fatal("what was flushed between full disks is gone")
+		t.Fatal("data flushed between the full-disk errors was lost")
 	}
 }
 
-// TestNoSpaceThenCrash cuts the power after a failed append, with its partial bytes still there.
+// TestNoSpaceThenCrash simulates a power failure after a failed append, before the removal of its
+// partial bytes is synced.
 func TestNoSpaceThenCrash(t *testing.T) {
 	disk := vfs.NewCrash(1)
 	fs := vfs.NewFaulty(disk)
@@ -58,12 +59,12 @@ func TestNoSpaceThenCrash(t *testing.T) {
 		_ = clone
 		l := mustOpen(t, testOptions(disk.CrashClone(0.5, nil)))
 		if !bytes.Equal(readAll(t, l), want) {
-			t.Fatal("other bytes after the crash")
+			t.Fatal("the content differs after the crash")
 		}
 	}
 }
 
-// TestNoSpaceElsewhere has no space for the epochs, for a new segment's bytes, and at a checkpoint.
+// TestNoSpaceForMetadata starts a new epoch, checkpoints and flushes on a full disk.
 func TestNoSpaceElsewhere(t *testing.T) {
 	disk := vfs.NewCrash(1)
 	fs := vfs.NewFaulty(disk)
@@ -79,7 +80,7 @@ func TestNoSpaceElsewhere(t *testing.T) {
 	if err := l.Checkpoint(); err != nil && !errors.Is(err, ErrNoSpace) {
 		t.Fatalf("checkpoint: %v", err)
 	}
-	mustFlush(t, l) // the note has its space already
+	mustFlush(t, l) // the recovery-point file needs no new space
 	fs.SetFree(1 << 20)
 	if _, _, err := l.Append(buildBatch(t, 1, 1, 1, 1), 2); err != nil {
 		t.Fatal(err)
@@ -88,8 +89,8 @@ func TestNoSpaceElsewhere(t *testing.T) {
 	checkDense(t, mustOpen(t, testOptions(disk)))
 }
 
-// TestWriteErrorIsFinal makes each kind of operation fail once: the log answers ErrFailed from
-// then on, and what was flushed before is there after a restart.
+// TestWriteErrorIsFatal fails each kind of file operation once. The log must return ErrFailed from
+// then on, and previously flushed data must survive a restart.
 func TestWriteErrorIsFinal(t *testing.T) {
 	tests := []struct {
 		name  string
@@ -108,11 +109,13 @@ func TestWriteErrorIsFinal(t *testing.T) {
 			_, err := l.Flush()
 			return err
 		}},
-		{"note", vfs.Fault{Op: vfs.OpWrite, Glob: noteName}, func(l *Log) error {
+		{"recovery point", vfs.Fault{Op: vfs.OpWrite, Glob: recoveryPointName}, func(l *Log) error {
 			_, err := l.Flush()
 			return err
 		}},
-		{"note's sync", vfs.Fault{Op: vfs.OpSync, Glob: noteName}, func(l *Log) error { return l.Checkpoint() }},
+		{"recovery point sync", vfs.Fault{Op: vfs.OpSync, Glob: recoveryPointName}, func(l *Log) error {
+			return l.Checkpoint()
+		}},
 		{"index", vfs.Fault{Op: vfs.OpSync, Glob: "*.index"}, func(l *Log) error { return l.Checkpoint() }},
 		{"roll", vfs.Fault{Op: vfs.OpOpen, Glob: "*.log"}, func(l *Log) error { return l.Roll() }},
 		{"directory", vfs.Fault{Op: vfs.OpSyncDir}, func(l *Log) error {
@@ -151,23 +154,24 @@ func TestWriteErrorIsFinal(t *testing.T) {
 				t.Errorf("close after the failure: %v", err)
 			}
 			if n := fs.Ops(vfs.OpSync); n != syncs {
-				t.Errorf("%d syncs after the failure: a failed one is never retried", n-syncs)
+				t.Errorf("%d syncs after the failure; a failed sync must not be retried", n-syncs)
 			}
 			if tt.name == "truncate" {
 				want = want[:0] // the truncation may or may not have happened
 			}
 			l = mustOpen(t, testOptions(disk.Crash(0, nil)))
 			if got := readAll(t, l); !bytes.HasPrefix(got, want) {
-				t.Fatal("flushed bytes are gone after the restart")
+				t.Fatal("flushed bytes are missing after the restart")
 			}
 		})
 	}
 }
 
-// TestASyncThatFindsTheDiskFullIsFinal: the kernel may have dropped the pages, and the next sync would
-// vouch for what the file had before. An index would then point at records that were cut off.
+// TestNoSpaceInSyncIsFatal checks that ENOSPC from a sync fails the log. The kernel may have
+// dropped the pages, so a later sync would succeed with the file's old content. An index could then
+// point to truncated records.
 func TestASyncThatFindsTheDiskFullIsFinal(t *testing.T) {
-	for _, glob := range []string{"*.log", "*.index", "*.timeindex", noteName} {
+	for _, glob := range []string{"*.log", "*.index", "*.timeindex", recoveryPointName} {
 		t.Run(glob, func(t *testing.T) {
 			fs := vfs.NewFaulty(vfs.NewCrash(1))
 			l := mustOpen(t, testOptions(fs))
@@ -184,7 +188,7 @@ func TestASyncThatFindsTheDiskFullIsFinal(t *testing.T) {
 	}
 }
 
-// TestReadErrorIsNoCorruption tells the disk's refusal to read from damage.
+// TestReadErrorIsNotCorruption checks that an I/O error from a read is not reported as ErrCorrupt.
 func TestReadErrorIsNoCorruption(t *testing.T) {
 	fs := vfs.NewFaulty(vfs.NewCrash(1))
 	l := mustOpen(t, testOptions(fs))
@@ -205,8 +209,8 @@ func TestReadErrorIsNoCorruption(t *testing.T) {
 	checkDense(t, mustOpen(t, testOptions(fs)))
 }
 
-// TestStartIsDurableBeforeSegmentsGo: the note with the new start was written but its sync failed.
-// The next start must not delete by it what an older note still needs after a power cut.
+// TestStartIsDurableBeforeDeletion fails the sync of a recovery state with a new start offset. The
+// next Open must not delete segments that the older state would still need after a power failure.
 func TestStartIsDurableBeforeSegmentsGo(t *testing.T) {
 	crash := vfs.NewCrash(1)
 	disk := vfs.NewFaulty(crash)
@@ -221,18 +225,19 @@ func TestStartIsDurableBeforeSegmentsGo(t *testing.T) {
 	if err := l.Checkpoint(); err != nil {
 		t.Fatal(err)
 	}
-	disk.Add(vfs.Fault{Op: vfs.OpSync, Glob: noteName, Times: 1, Err: vfs.ErrIO})
+	disk.Add(vfs.Fault{Op: vfs.OpSync, Glob: recoveryPointName, Times: 1, Err: vfs.ErrIO})
 	if err := l.AdvanceStart(second); err == nil {
-		t.Fatal("a failed sync of the note went unnoticed")
+		t.Fatal("the failed sync of the recovery-point file caused no error")
 	}
-	mustOpen(t, testOptions(crash)) // The process is gone, the machine is not.
+	mustOpen(t, testOptions(crash)) // A process restart keeps the page cache.
 	mustOpen(t, testOptions(crash.Crash(0, nil)))
 }
 
-// TestNamesAreDurableBeforeTheNote lets two processes in a row die, each at every operation on the
-// files of a new log in turn. What the third makes durable in it survives a power cut.
+// TestDirIsDurableBeforeRecoveryState kills two consecutive processes, at every combination of file
+// operations in opening a new log. The data that a third process flushes must survive a power
+// failure.
 func TestNamesAreDurableBeforeTheNote(t *testing.T) {
-	const operations = 40 // more than making a log takes
+	const operations = 40 // more than creating a log needs
 	for first := range operations {
 		for second := range operations {
 			crash := vfs.NewCrash(1)

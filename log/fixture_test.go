@@ -11,13 +11,14 @@ import (
 
 const testDir = "/data/p"
 
-// testOptions are options with small segments and a dense index, so that short tests see many.
+// testOptions returns options with small segments and a dense index, so that short tests create
+// many segments and entries.
 func testOptions(fs vfs.FS) Options {
 	return Options{FS: fs, SegmentBytes: 4096, IndexIntervalBytes: 256}
 }
 
-// pooled is the file system of a random history: every second one has a handle or three for all its
-// log files, so that each use may have to open one again.
+// pooled returns the file system for a random history. For odd seeds it limits the log files to
+// between one and three file descriptors, so that any access may have to reopen a file.
 func pooled(fs vfs.FS, seed uint64) vfs.FS {
 	if seed%2 == 0 {
 		return fs
@@ -59,7 +60,7 @@ func buildBatch(t testing.TB, mark uint64, n, valueBytes int, first UnixMs) batc
 	return out
 }
 
-// mustAppend appends batches of 1 to 3 records and returns the offsets behind each.
+// mustAppend appends batches of 1 to 3 records and returns the end offset of each.
 func mustAppend(t testing.TB, l *Log, batches int) []Offset {
 	t.Helper()
 	var ends []Offset
@@ -100,8 +101,7 @@ func readAll(t testing.TB, l *Log) []byte {
 	return p
 }
 
-// checkDense makes sure that the log's batches are dense from its start to its end, by three ways
-// of reading.
+// checkDense verifies that the log has no offset gaps, and that Read, Batches and Headers agree.
 func checkDense(t testing.TB, l *Log) {
 	t.Helper()
 	next := l.Start()
@@ -144,7 +144,7 @@ func checkDense(t testing.TB, l *Log) {
 // lastOffset returns the last offset of the batch at the beginning of p.
 func lastOffset(p []byte) Offset { return batch.Batch(p).LastOffset() }
 
-// testBuffers returns buffers that keep that much for readers.
+// testBuffers returns Buffers with a read cache of about recent bytes.
 func testBuffers(t testing.TB, recent int64) *Buffers {
 	t.Helper()
 	b, err := NewBuffers(BuffersOptions{RecentBytesMax: recent + 1})

@@ -11,92 +11,95 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// flushed is what one flush has done.
-type flushed struct {
-	at     point         // the log's end when the flush began, durable now
+// flushResult describes one completed flush.
+type flushResult struct {
+	at     recoveryPoint // the log end that the flush made durable
 	bytes  int64         // bytes made durable
 	fsyncs int           // segments synced
 	took   time.Duration // time spent in syncs
 }
 
 // Flush makes everything durable that was appended before the call, and returns the offset below
-// which all is. An error is final: see ErrFailed.
+// which the log is durable. A shortage returns ErrNoSpace and can be retried. Any other write or
+// sync error is fatal; see ErrFailed.
 func (l *Log) Flush() (Offset, error) {
-	f, err := l.flush(flushOptions{vouch: true})
+	f, err := l.flush(flushOptions{syncState: true})
 	return f.at.offset, err
 }
 
-// flushOptions says what one flush does.
+// flushOptions modifies one flush.
 type flushOptions struct {
-	force  bool // sync the active segment even if nothing is new in it
-	sealed bool // take only what a commit has sealed, so that the newest chunk can be filled up
-	vouch  bool // with a journal: sync the note, which nothing else vouches for
+	force      bool // sync the active segment even if it has no new data
+	sealedOnly bool // write only chunks that a commit has sealed; keep the newest open
+	syncState  bool // with a journal, also sync the recovery-point file
 }
 
-// flush drains the log and returns the figures.
-func (l *Log) flush(o flushOptions) (flushed, error) {
+// flush writes back the log's dirty chunks and syncs its dirty segments.
+func (l *Log) flush(o flushOptions) (flushResult, error) {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	return l.flushOwned(o)
 }
 
-// flushOwned is flush for the owner of flushing.
-func (l *Log) flushOwned(o flushOptions) (flushed, error) {
+// flushOwned implements flush. The caller holds l.flushing.
+func (l *Log) flushOwned(o flushOptions) (flushResult, error) {
 	w, err := l.writeOwned(o)
 	if err != nil {
-		return flushed{}, err
+		return flushResult{}, err
 	}
 	if err := l.syncOwned(w, o); err != nil {
-		return flushed{}, err
+		return flushResult{}, err
 	}
-	return w.flushed, nil
+	return w.flushResult, nil
 }
 
-// writeOwned takes what is dirty and writes what of it is in memory. syncOwned follows, by the same
-// owner of flushing: in between, others may write and sync, so that a file system can make many
-// files durable in one go.
+// writeOwned is the first half of a flush: it collects the dirty segments and writes their chunks.
+// The caller holds l.flushing and must call syncOwned before it unlocks. The halves are separate so
+// that many logs can be written before the first is synced, which lets the file system make them
+// durable together.
 func (l *Log) writeOwned(o flushOptions) (*flushWork, error) {
 	w, err := l.takeDirty(o)
 	if err != nil {
 		return nil, err
 	}
-	if len(w.segments) == 0 && !w.dirDirty && w.at.offset == l.flushing.note.state.flushed {
-		w.idle = true // nothing was appended since the last one
+	if len(w.segments) == 0 && !w.dirDirty && w.at.offset == l.flushing.file.state.flushed {
+		w.idle = true // nothing was appended since the last flush
 		return w, nil
 	}
-	err = l.noteAhead()
+	err = l.injectEarlyState()
 	for i := range w.segments {
 		if err == nil {
-			err = l.drainSegment(&w.segments[i])
+			err = l.writeBackSegment(&w.segments[i])
 		}
 	}
 	if err != nil {
-		l.putBack(w)
+		l.requeue(w)
 		w.release()
-		return nil, l.judge(err)
+		return nil, l.handleError(err)
 	}
 	return w, nil
 }
 
-// syncOwned makes durable what writeOwned has taken, and notes it.
+// syncOwned is the second half of a flush: it syncs w's segments and records the result. The caller
+// holds l.flushing.
 func (l *Log) syncOwned(w *flushWork, o flushOptions) error {
 	defer w.release()
 	if w.idle {
-		return l.vouchOwned(o)
+		return l.syncStateOwned(o)
 	}
 	began := l.o.Clock.Now()
 	if err := l.syncWork(w); err != nil {
-		l.putBack(w)
-		return l.judge(err)
+		l.requeue(w)
+		return l.handleError(err)
 	}
 	w.took = l.o.Clock.Now().Sub(began)
-	if err := l.publishDrained(w); err != nil {
+	if err := l.publishFlush(w); err != nil {
 		return err
 	}
-	return l.vouchOwned(o)
+	return l.syncStateOwned(o)
 }
 
-// syncWork makes the segments of a drain durable, and their names.
+// syncWork syncs w's segments, and the directory if a segment is new.
 func (l *Log) syncWork(w *flushWork) error {
 	for _, s := range w.segments {
 		if err := l.syncSegment(s.segment); err != nil {
@@ -106,36 +109,37 @@ func (l *Log) syncWork(w *flushWork) error {
 	if !w.dirDirty {
 		return nil
 	}
-	// Before the first ack that depends on the new segment: a crash could keep the file's bytes and
-	// lose its name.
-	return ofSync(l.o.FS.SyncDir(l.dir))
+	// Sync the directory before any record in a new segment is acknowledged. A crash could otherwise
+	// lose the file's directory entry.
+	return wrapSyncError(l.o.FS.SyncDir(l.dir))
 }
 
-// noteAhead is the fault NoteAheadOfSegment.
-func (l *Log) noteAhead() error {
+// injectEarlyState is a deliberate bug for mutation testing. It declares the journal entries
+// unnecessary before the segments have their data. It does nothing unless the mutant is enabled.
+func (l *Log) injectEarlyState() error {
 	if !mutant.On(mutant.NoteAheadOfSegment) || !l.journaling() {
 		return nil
 	}
-	state := l.flushing.note.state
+	state := l.flushing.file.state
 	state.journalFrom = l.journalEnd()
-	return l.flushing.note.write(state, true)
+	return l.flushing.file.write(state, true)
 }
 
 // flushWork is the part of the log that one flush makes durable.
 type flushWork struct {
-	flushed
-	segments []drainedSegment // oldest first
+	flushResult
+	segments []flushSegment // oldest first
 	dirDirty bool
 	idle     bool  // there is nothing to do
-	appended int64 // bytes appended since Open, when the work was taken
+	appended int64 // bytes appended between Open and the end of this flush
 }
 
-// drainedSegment is one segment that a drain writes and syncs.
-type drainedSegment struct {
+// flushSegment is a segment that a flush writes and syncs.
+type flushSegment struct {
 	*segment          // pinned
-	limit    int64    // position up to which it is drained
-	cut      bool     // whether that is its end for good: it is sealed
-	chunks   []*chunk // written by this drain
+	limit    int64    // position up to which the segment is flushed
+	trim     bool     // the segment is sealed; truncate its file to limit
+	chunks   []*chunk // chunks written by this flush
 }
 
 func (w *flushWork) release() {
@@ -144,8 +148,8 @@ func (w *flushWork) release() {
 	}
 }
 
-// takeDirty captures the end and what must be synced for it, before any sync begins: what is
-// appended during a sync may be missed by it.
+// takeDirty captures the log's end and the segments that must be synced to make that end durable.
+// It runs before the syncs, because a sync may miss concurrent appends.
 func (l *Log) takeDirty(o flushOptions) (*flushWork, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -155,8 +159,8 @@ func (l *Log) takeDirty(o flushOptions) (*flushWork, error) {
 	if o.force {
 		l.markDirtyLocked(l.set.Load().active())
 	}
-	if !o.sealed {
-		if err := l.sealLocked(); err != nil {
+	if !o.sealedOnly {
+		if err := l.sealChunkLocked(); err != nil {
 			return nil, err
 		}
 	}
@@ -166,16 +170,16 @@ func (l *Log) takeDirty(o flushOptions) (*flushWork, error) {
 	l.mu.dirty, l.mu.dirDirty = nil, false
 	for _, s := range dirty {
 		s.tail.dirty = false
-		d := drainedSegment{segment: s, limit: s.size.Load()}
+		d := flushSegment{segment: s, limit: s.size.Load()}
 		if s.base == w.at.segment {
 			d.limit = w.at.pos
 		}
 		if s.base > w.at.segment || d.limit < s.size.Load() {
-			l.markDirtyLocked(s) // there is more, for a later drain
+			l.markDirtyLocked(s) // more data remains for a later flush
 		} else {
-			d.cut = Offset(s.end.Load()) != noOffset
+			d.trim = Offset(s.end.Load()) != noOffset
 		}
-		// Retention may have deleted it.
+		// acquire fails if retention has deleted the segment.
 		if s.base <= w.at.segment && s.acquire() {
 			w.segments = append(w.segments, d)
 		}
@@ -184,8 +188,9 @@ func (l *Log) takeDirty(o flushOptions) (*flushWork, error) {
 	return w, nil
 }
 
-// sealLocked ends the newest chunk and remembers the log's end as what a drain reaches now.
-func (l *Log) sealLocked() error {
+// sealChunkLocked closes the newest chunk to appends, and records the log's end as the target of
+// the next write-back.
+func (l *Log) sealChunkLocked() error {
 	at, err := l.pointLocked()
 	if err != nil {
 		return l.failLocked(err)
@@ -195,32 +200,32 @@ func (l *Log) sealLocked() error {
 	return nil
 }
 
-// pointLocked is the end of the log as a point to recover from.
-func (l *Log) pointLocked() (point, error) {
+// pointLocked returns the end of the log as a recovery point.
+func (l *Log) pointLocked() (recoveryPoint, error) {
 	s := l.set.Load().active()
 	index, err := s.index.len()
 	if err != nil {
-		return point{}, err
+		return recoveryPoint{}, err
 	}
 	times, err := s.times.len()
 	if err != nil {
-		return point{}, err
+		return recoveryPoint{}, err
 	}
-	return point{
+	return recoveryPoint{
 		offset: l.End(), segment: s.base, pos: s.size.Load(),
 		maxTime: UnixMs(s.maxTime.Load()), firstTime: s.tail.firstTime,
 		indexEntries: index, timeEntries: times,
 	}, nil
 }
 
-// drainSegment writes what is in memory to the file, and cuts a sealed one to its length: direct
-// writes end with a block.
-func (l *Log) drainSegment(s *drainedSegment) error {
+// writeBackSegment writes a segment's dirty chunks to its file. It truncates a sealed segment to
+// its exact length, because direct writes pad the last block.
+func (l *Log) writeBackSegment(s *flushSegment) error {
 	if l.o.Buffers == nil {
 		return nil
 	}
-	s.chunks = s.undrained(s.limit)
-	if len(s.chunks) == 0 && !s.cut {
+	s.chunks = s.dirtyChunks(s.limit)
+	if len(s.chunks) == 0 && !s.trim {
 		return nil
 	}
 	f, err := s.file()
@@ -230,7 +235,7 @@ func (l *Log) drainSegment(s *drainedSegment) error {
 	if err := writeChunks(s.segment, f, s.chunks); err != nil {
 		return err
 	}
-	if !s.cut {
+	if !s.trim {
 		return nil
 	}
 	if err := f.Truncate(s.limit); err != nil {
@@ -249,41 +254,44 @@ func (l *Log) syncSegment(s *segment) error {
 		return err
 	}
 	if err := f.SyncData(); err != nil {
-		return fmt.Errorf("fdatasync segment %s: %w", s.path, ofSync(err))
+		return fmt.Errorf("fdatasync segment %s: %w", s.path, wrapSyncError(err))
 	}
 	l.counters.fsyncs.Add(1)
 	return nil
 }
 
-// publishDrained notes how far the segments are durable. The note is not synced: it survives the
-// death of the process, and a power cut makes it understate, which only costs reading.
+// publishFlush marks the written chunks clean and stores the new flushed end in the recovery-point
+// file, without a sync. That write survives a process crash. A power failure may restore a lower
+// value, which only makes recovery read more.
 //
-// Without a journal, this is the flushed end as well. With one, nothing that a power cut keeps for
-// certain says so yet: the journal's entries vouch, or a note that is synced.
-func (l *Log) publishDrained(w *flushWork) error {
+// Without a journal, FlushedEnd advances here. With a journal it advances only when a journal entry
+// or a synced recovery state records the new end, because recovery discards data beyond the
+// recorded end.
+func (l *Log) publishFlush(w *flushWork) error {
 	w.fsyncs = len(w.segments)
-	journalFrom := l.noteDrained(w.at.mark())
+	journalFrom := l.markSynced(w.at.position())
 	for _, s := range w.segments {
 		for _, c := range s.chunks {
-			c.drained = true
-			l.undrained.Add(-int64(len(c.buf)))
+			c.clean = true
+			l.dirtyBytes.Add(-int64(len(c.buf)))
 		}
 		if len(s.chunks) > 0 {
-			l.o.Buffers.keep(s.segment, s.chunks)
+			l.o.Buffers.markClean(s.segment, s.chunks)
 		}
 	}
 	l.counters.flushes.Add(1)
 	l.counters.flushedBytes.Store(w.appended)
 	l.counters.fsyncLatency.Observe(w.took)
-	if w.at.offset == l.flushing.note.state.flushed {
+	if w.at.offset == l.flushing.file.state.flushed {
 		return nil
 	}
-	state := l.flushing.note.state
+	state := l.flushing.file.state
 	state.flushed, state.journalFrom = w.at.offset, journalFrom
-	if err := l.flushing.note.write(state, false); isPassing(err) {
-		// Without room for it the older note understates, as after a power cut. The next one has to say
-		// it: it will also say that the journal is not needed for what was drained.
-		l.flushing.note.adopt(state)
+	if err := l.flushing.file.write(state, false); isRetryable(err) {
+		// After a shortage the file keeps a lower flushed end, as it could after a power failure. The
+		// next write must include the new end, because it will also declare the journal entries below
+		// that end unnecessary.
+		l.flushing.file.adopt(state)
 	} else if err != nil {
 		return l.fail(err)
 	}
@@ -293,54 +301,56 @@ func (l *Log) publishDrained(w *flushWork) error {
 	return nil
 }
 
-// noteDrained notes how far the segments are durable, and returns the first sequence of the journal
-// that may say more. No chunk is let go of before: a commit takes from memory what lies above.
-func (l *Log) noteDrained(at mark) journal.Sequence {
+// markSynced records that the segment files are durable up to at, and returns the first journal
+// sequence that replay may still need. It must run before any chunk is released, because a commit
+// expects all bytes after syncedTo to be in memory.
+func (l *Log) markSynced(at position) journal.Sequence {
 	l.mu.Lock()
-	l.mu.drainedAt = at
+	l.mu.syncedTo = at
 	l.mu.Unlock()
 	return l.journalFrom()
 }
 
-// journalFrom returns the first sequence of the journal that may say more than the segments.
+// journalFrom returns the first journal sequence whose entries may hold data that the segment files
+// lack.
 func (l *Log) journalFrom() journal.Sequence {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.journaled.drainedTo(l.mu.drainedAt.offset)
-	return firstBehind(l.flushing.note.state.journalFrom, l.mu.journaled.drained)
+	l.mu.journaled.markWrittenBack(l.mu.syncedTo.offset)
+	return advancePast(l.flushing.file.state.journalFrom, l.mu.journaled.writtenBack)
 }
 
-// firstBehind moves the first sequence that is needed behind one that is not.
-func firstBehind(from, done journal.Sequence) journal.Sequence {
+// advancePast returns from, raised to the sequence after done if that is higher.
+func advancePast(from, done journal.Sequence) journal.Sequence {
 	if done == 0 {
-		return from // there was none
+		return from // no entry has been completed
 	}
 	return max(from, done+1)
 }
 
-// journalEnd is journalFrom for one who owns committing and has drained the log: no entry so far
-// says more.
+// journalEnd returns the sequence after all of the log's journal entries. The caller holds
+// l.committing and has flushed the log, so replay needs none of those entries.
 func (l *Log) journalEnd() journal.Sequence {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return firstBehind(l.flushing.note.state.journalFrom, l.mu.journaled.begun)
+	return advancePast(l.flushing.file.state.journalFrom, l.mu.journaled.newest)
 }
 
-// vouchOwned makes the newest note durable, if that is what the drain is for. After that, no entry
-// of the journal is needed to say what it says.
-func (l *Log) vouchOwned(o flushOptions) error {
-	if !l.journaling() || !o.vouch {
+// syncStateOwned syncs the recovery state of a journaled log if o.syncState is set. Afterwards no
+// journal entry is needed to establish the flushed end in that state. The caller holds l.flushing.
+func (l *Log) syncStateOwned(o flushOptions) error {
+	if !l.journaling() || !o.syncState {
 		return nil
 	}
-	state := l.flushing.note.state
+	state := l.flushing.file.state
 	state.journalFrom = l.journalFrom()
-	if same := l.flushing.note.synced; same == state {
+	if synced := l.flushing.file.synced; synced == state {
 		return nil
 	}
-	return l.storeNoteOwned(state)
+	return l.storeStateOwned(state)
 }
 
-// raiseFlushed moves the flushed end up.
+// raiseFlushed advances the flushed end to end, unless it is already higher.
 func (l *Log) raiseFlushed(end Offset) {
 	for {
 		old := l.flushed.Load()
@@ -350,19 +360,20 @@ func (l *Log) raiseFlushed(end Offset) {
 	}
 }
 
-// Checkpoint is CheckpointTo for an owner whose snapshot covers everything appended so far.
+// Checkpoint flushes the log and moves the recovery point to its end. The owner's snapshot must
+// cover everything appended so far. See CheckpointTo.
 func (l *Log) Checkpoint() error { return l.checkpoint(nil) }
 
-// CheckpointTo flushes the log and moves the recovery point to the batch boundary at or below
-// upTo: up to which the owner has made its own state durable. The next Open, crash or not, reads
-// and hands to OnRecover only what lies at or past it. It never moves the point down.
+// CheckpointTo flushes the log and advances the recovery point to the batch boundary at or below
+// upTo. The owner must have made its own state durable up to upTo, because the next Open passes
+// only the batches from the recovery point on to OnRecover. The recovery point never moves back.
 //
-// The log never checkpoints by itself, but for Close: only the owner knows what its snapshot
-// covers.
+// Except in Close, the log never checkpoints by itself, because only the owner knows which offsets
+// its snapshot covers.
 func (l *Log) CheckpointTo(upTo Offset) error { return l.checkpoint(&upTo) }
 
 func (l *Log) checkpoint(upTo *Offset) error {
-	defer l.CloseUnused() // what is sealed is durable now
+	defer l.CloseUnused() // the sealed segments are durable by then
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	f, err := l.flushOwned(flushOptions{})
@@ -370,7 +381,7 @@ func (l *Log) checkpoint(upTo *Offset) error {
 		return err
 	}
 	to := f.at
-	state := l.flushing.note.state
+	state := l.flushing.file.state
 	switch {
 	case upTo == nil || *upTo >= to.offset:
 	case *upTo <= state.recovery.offset:
@@ -384,28 +395,29 @@ func (l *Log) checkpoint(upTo *Offset) error {
 	if to.offset > state.recovery.offset || to.segment > state.recovery.segment {
 		state.recovery = to
 	}
-	if same := l.flushing.note.synced; state.start == same.start && state.flushed == same.flushed &&
-		state.recovery == same.recovery && state.journalFrom == same.journalFrom {
+	if synced := l.flushing.file.synced; state.start == synced.start &&
+		state.flushed == synced.flushed &&
+		state.recovery == synced.recovery && state.journalFrom == synced.journalFrom {
 		return nil
 	}
 	if err := l.syncTables(); err != nil {
 		return err
 	}
-	if err := l.payEpochs(); err != nil {
+	if err := l.flushEpochs(); err != nil {
 		return err
 	}
-	return l.storeNoteOwned(state)
+	return l.storeStateOwned(state)
 }
 
-// syncTables makes the indexes durable up to the recovery point to be: what lies below it is not
-// read by the next Open, so its entries must be there.
+// syncTables makes the indexes durable before the recovery point advances. Open does not scan the
+// batches below that point, so it would not restore their index entries.
 func (l *Log) syncTables() error {
 	set := l.set.Load()
 	synced := false
 	for _, s := range set.list[max(0, set.find(l.recovery.Load().segment)):] {
 		for _, t := range []*table{s.index, s.times} {
 			did, err := t.sync()
-			if isPassing(err) {
+			if isRetryable(err) {
 				return fmt.Errorf("checkpoint log %s: %w: %w", l.dir, ErrNoSpace, err)
 			}
 			if err != nil {
@@ -418,39 +430,42 @@ func (l *Log) syncTables() error {
 		return nil
 	}
 	if err := l.o.FS.SyncDir(l.dir); err != nil { // an index file may be new
-		return l.judge(ofSync(err))
+		return l.handleError(wrapSyncError(err))
 	}
 	return nil
 }
 
-// replaceNoteOwned is storeNoteOwned for a state that makes older ones untrue: it goes into both
-// slots of the checkpoints, so that the damage of one sector does not bring an older one back.
-func (l *Log) replaceNoteOwned(state noteState) error {
-	err := l.storeNoteOwned(state)
+// replaceStateOwned durably stores a recovery state that invalidates the older states. It writes
+// both checkpoint slots, so that one corrupt sector cannot expose an older state. The caller holds
+// l.flushing.
+func (l *Log) replaceStateOwned(state recoveryState) error {
+	err := l.storeStateOwned(state)
 	if vfs.IsNoHandle(err) && IsTransient(err) {
 		return err // Nothing was written.
 	}
 	if err != nil {
-		// The slot may have the new state all the same, and would be believed after a crash: it calls
-		// less flushed than the log would go on with.
+		// Even a shortage is fatal here. The slot may hold the new state despite the error, and recovery
+		// would then use a lower flushed end than the running log has.
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		return l.failLocked(err)
 	}
-	// What has run out meanwhile cannot undo the first one. The next checkpoint takes the same slot.
-	if err := l.storeNoteOwned(state); !IsTransient(err) {
+	// The first slot is durable, so a shortage in the second write is tolerated. The next checkpoint
+	// writes that slot.
+	if err := l.storeStateOwned(state); !IsTransient(err) {
 		return err
 	}
 	return nil
 }
 
-// storeNoteOwned makes the state durable and shows it. The caller owns flushing.
-func (l *Log) storeNoteOwned(state noteState) error {
-	if err := l.flushing.note.write(state, true); err != nil {
-		return l.judge(err)
+// storeStateOwned makes a recovery state durable and publishes its offsets. The caller holds
+// l.flushing.
+func (l *Log) storeStateOwned(state recoveryState) error {
+	if err := l.flushing.file.write(state, true); err != nil {
+		return l.handleError(err)
 	}
 	l.mu.Lock()
-	l.mu.journaled.vouchedBelow(state.journalFrom)
+	l.mu.journaled.markCovered(state.journalFrom)
 	l.mu.Unlock()
 	l.raiseFlushed(state.flushed)
 	l.start.Store(int64(state.start))

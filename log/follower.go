@@ -7,15 +7,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// AppendAsFollower writes batches that lie back to back in p as another log has them, with their
-// offsets and epochs, and returns the new end. p is not changed. The first batch begins at the
-// log's end, and each next one where the one before it ends; only below gapsBelow, which is the
-// other log's GapsBelow, may offsets be missing.
+// AppendAsFollower appends batches replicated from another log, keeps their offsets and epochs, and
+// returns the new end offset. It does not modify p. The batches must be contiguous and start at the
+// log's end. Offsets may be missing only below gapsBelow, which is the source log's GapsBelow.
 //
-// The batches have been under way, so their checksums are checked: with ErrBadBatch nothing was
-// written. After ErrNoSpace the first few may be there. It must not run beside another append.
+// The batches have crossed the network, so their CRCs are checked. After ErrBadBatch nothing was
+// written. After ErrNoSpace a prefix of the batches may have been appended. The call must not run
+// concurrently with another append.
 func (l *Log) AppendAsFollower(p []byte, gapsBelow Offset) (end Offset, err error) {
-	if end, err = checkCopies(p, l.End(), gapsBelow); err != nil {
+	if end, err = checkReplicated(p, l.End(), gapsBelow); err != nil {
 		return noOffset, fmt.Errorf("append to log %s: %w", l.dir, err)
 	}
 	if l.End() < gapsBelow {
@@ -26,17 +26,17 @@ func (l *Log) AppendAsFollower(p []byte, gapsBelow Offset) (end Offset, err erro
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if batch.Batch(p).LeaderEpoch() < l.epochs.Load().last() {
-		// A crash or a full disk has left the epoch of a batch behind a gap, and not the batch. These
-		// come from a log that has no gap there.
-		if err := l.forgetEpochsLocked(l.End()); err != nil {
+		// A crash or a full disk can record the epoch of a batch that follows a gap, and lose the batch.
+		// The current source has older batches within that gap, so drop the empty epoch.
+		if err := l.truncateEpochsLocked(l.End()); err != nil {
 			return noOffset, err
 		}
 	}
 	for len(p) > 0 {
 		b := batch.Batch(p[:batch.Batch(p).Length()])
 		end = b.LastOffset() + 1
-		// One by one, so that segments end where the other log's do.
-		s := span{offsets: int64(end - l.End()), maxTime: b.MaxTimestamp()}
+		// Append one batch at a time, so that segments roll at the same offsets as in the source log.
+		s := appendSummary{offsets: int64(end - l.End()), maxTime: b.MaxTimestamp()}
 		if err := l.prepareAppendLocked(s, len(b), b.LeaderEpoch()); err != nil {
 			return noOffset, err
 		}
@@ -48,8 +48,9 @@ func (l *Log) AppendAsFollower(p []byte, gapsBelow Offset) (end Offset, err erro
 	return end, nil
 }
 
-// checkCopies makes sure that p is intact batches that may follow an offset, and returns their end.
-func checkCopies(p []byte, next, gapsBelow Offset) (Offset, error) {
+// checkReplicated verifies that p holds intact batches that may follow offset next, and returns
+// their end offset.
+func checkReplicated(p []byte, next, gapsBelow Offset) (Offset, error) {
 	if len(p) == 0 {
 		return noOffset, fmt.Errorf("%w: no bytes", ErrBadBatch)
 	}
@@ -63,7 +64,7 @@ func checkCopies(p []byte, next, gapsBelow Offset) (Offset, error) {
 		}
 		base := b.BaseOffset()
 		if base < next || base > next && base >= gapsBelow || b.LastOffset()-next >= math.MaxInt32 {
-			return noOffset, fmt.Errorf("%w: offsets %d to %d cannot follow the end %d", ErrBadBatch,
+			return noOffset, fmt.Errorf("%w: offsets %d to %d cannot follow end offset %d", ErrBadBatch,
 				base, b.LastOffset(), next)
 		}
 		next, p = b.LastOffset()+1, rest
@@ -71,7 +72,8 @@ func checkCopies(p []byte, next, gapsBelow Offset) (Offset, error) {
 	return next, nil
 }
 
-// allowGaps makes it durable that offsets may be missing below an offset, before any is.
+// allowGaps durably records that offsets may be missing below the given offset. It must run before
+// such a gap is written.
 func (l *Log) allowGaps(below Offset) error {
 	l.swapping.Lock()
 	defer l.swapping.Unlock()
@@ -87,7 +89,7 @@ func (l *Log) allowGaps(below Offset) error {
 	return nil
 }
 
-// makeFiles makes the files of a log that has none, durably.
+// makeFiles durably creates the log's files if they do not exist yet.
 func (l *Log) makeFiles() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -97,19 +99,20 @@ func (l *Log) makeFiles() error {
 	return l.enterEpochLocked(l.LastEpoch())
 }
 
-// Rewrites counts how often segments were replaced by compacted ones since Open. Reads between two
-// calls that return the same number are all of one state of the log's compaction.
+// Rewrites returns how often compaction has replaced segments since Open. If two calls return the
+// same number, no compaction changed the data that was read between them.
 func (l *Log) Rewrites() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.rewrites
 }
 
-// Reset removes all records and epochs, durably, and lets the log begin at start, which may lie
-// above its end or below it: a follower's log that is to be a copy of one that begins there.
+// Reset durably removes all records and epochs and restarts the log at offset start, which may be
+// above or below the current end. A follower uses it before it replicates a log that begins at
+// start.
 //
-// A crash leaves the log as it was, or empty. An empty one begins at start, or behind the old end.
-// It must not run beside an append.
+// After a crash the log is either unchanged or empty. An empty log begins at start, or at the old
+// end offset plus one. Reset must not run concurrently with an append.
 func (l *Log) Reset(start Offset) error {
 	l.swapping.Lock()
 	defer l.swapping.Unlock()
@@ -121,26 +124,28 @@ func (l *Log) Reset(start Offset) error {
 		return l.outOfRange(start)
 	}
 	if l.Size() > 0 || l.End() != start {
-		// A new segment among the old ones would be damage to the next Open. So the way down leads over
-		// a log that is empty.
-		if err := l.beginAtOwned(max(start, l.End()+1)); err != nil {
+		// After a crash, Open would treat a new segment within the old offset range as corruption. To
+		// reach a lower offset, first empty the log at an offset above its end.
+		if err := l.restartAtOwned(max(start, l.End()+1)); err != nil {
 			return err
 		}
 	}
-	if err := l.forgetEpochs(0); err != nil {
+	if err := l.truncateEpochs(0); err != nil {
 		return err
 	}
 	if err := l.storeCompactionOwned(compactionState{}); err != nil || l.End() == start {
 		return err
 	}
-	return l.beginAtOwned(start)
+	return l.restartAtOwned(start)
 }
 
-// beginAtOwned puts an empty segment in the place of all others: one above the log's end, or
-// anywhere if the log is empty. The note decides. Before it, Open takes the new segment for one
-// behind a hole, or below the start, and removes it; after it, it does so with the old ones. The
-// caller owns swapping, committing and flushing.
-func (l *Log) beginAtOwned(start Offset) error {
+// restartAtOwned replaces all segments with an empty segment at start. start must be above the
+// log's end, unless the log is empty. The caller holds l.swapping, l.committing and l.flushing.
+//
+// The change takes effect when the new recovery state is durable. After an earlier crash, Open
+// removes the new segment, because it follows a hole or is below the start offset. After a later
+// crash, Open removes the old segments by the same rules.
+func (l *Log) restartAtOwned(start Offset) error {
 	if err := l.makeFiles(); err != nil {
 		return err
 	}
@@ -149,27 +154,27 @@ func (l *Log) beginAtOwned(start Offset) error {
 	}
 	dir, err := openSwapDir(l.o.FS, l.dir)
 	if err != nil {
-		return l.judge(err)
+		return l.handleError(err)
 	}
 	defer dir.close()
 	next := newSegment(l.o.FS, l.dir, start)
 	next.maxKnown.Store(true)
 	if _, err := next.file(); err != nil {
-		return l.judge(err)
+		return l.handleError(err)
 	}
-	at := point{offset: start, segment: start, maxTime: noTime, firstTime: noTime}
-	state := l.flushing.note.state
+	at := recoveryPoint{offset: start, segment: start, maxTime: noTime, firstTime: noTime}
+	state := l.flushing.file.state
 	state.start, state.flushed, state.recovery, state.journalFrom = start, start, at, l.journalEnd()
-	// From here on an error is final: appends would meet the new segment's file.
+	// From here on every error is fatal, because further appends could overlap the new segment file.
 	if err = dir.sync(); err == nil {
-		err = l.replaceNoteOwned(state)
+		err = l.replaceStateOwned(state)
 	}
 	if err != nil {
 		next.release()
 		return l.fail(err)
 	}
 	if err = l.removeSegments(l.replaceSegmentsOwned(next, at)); err == nil {
-		err = dir.sync() // or a power cut would bring them back among new ones
+		err = dir.sync() // otherwise a power failure could restore the old segments
 	}
 	if err != nil {
 		return l.fail(err)
@@ -177,8 +182,9 @@ func (l *Log) beginAtOwned(start Offset) error {
 	return nil
 }
 
-// replaceSegmentsOwned makes an empty segment the only one, and returns the others.
-func (l *Log) replaceSegmentsOwned(s *segment, at point) (old []*segment) {
+// replaceSegmentsOwned makes the empty segment s the only segment, and returns the previous
+// segments. The caller holds l.swapping, l.committing and l.flushing.
+func (l *Log) replaceSegmentsOwned(s *segment, at recoveryPoint) (old []*segment) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.truncations.Add(1)
@@ -186,7 +192,7 @@ func (l *Log) replaceSegmentsOwned(s *segment, at point) (old []*segment) {
 	old = l.set.Swap(&segmentSet{list: []*segment{s}}).list
 	l.end.Store(int64(at.offset))
 	l.flushed.Store(int64(at.offset))
-	l.mu.sealedAt, l.mu.drainedAt, l.committing.at = at, at.mark(), at.mark()
+	l.mu.sealedAt, l.mu.syncedTo, l.committing.at = at, at.position(), at.position()
 	l.mu.dirty = nil
 	return old
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// copyAt returns a batch of n records as another log has it.
+// copyAt returns a batch of n records with its offset and epoch set, as a follower receives it.
 func copyAt(t testing.TB, base Offset, n int, epoch LeaderEpoch) batch.Batch {
 	b := buildBatch(t, uint64(base), n, 200, 1000)
 	b.SetBaseOffset(base)
@@ -22,8 +22,8 @@ func copyAt(t testing.TB, base Offset, n int, epoch LeaderEpoch) batch.Batch {
 	return b
 }
 
-// TestTruncateAtTheEndCutsEmptyEpochs: who has led in epoch 7 and written nothing takes what the leader
-// of epoch 6 had there.
+// TestTruncateAtEndRemovesEmptyEpochs checks that a replica that led epoch 7 without appending can
+// accept a batch of epoch 6 after Truncate.
 func TestTruncateAtTheEndCutsEmptyEpochs(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	l := mustOpen(t, testOptions(fs))
@@ -40,7 +40,8 @@ func TestTruncateAtTheEndCutsEmptyEpochs(t *testing.T) {
 	}
 }
 
-// TestAnEpochWithoutABatchGivesWay: it was entered for a batch that never got there.
+// TestFollowerAppendDropsEmptyEpoch checks that an epoch whose first batch was never written does
+// not block batches of an older epoch.
 func TestAnEpochWithoutABatchGivesWay(t *testing.T) {
 	l := mustOpen(t, testOptions(vfs.NewCrash(1)))
 	defer mustClose(t, l)
@@ -55,7 +56,8 @@ func TestAnEpochWithoutABatchGivesWay(t *testing.T) {
 	}
 }
 
-// TestGapsThatNeverCameAreForgotten: a copy has ended before its first batch, and the next source has no gaps.
+// TestOpenLowersUnusedGapsBelow crashes after allowGaps and before the first batch, and then
+// replicates from a source without gaps.
 func TestGapsThatNeverCameAreForgotten(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	if err := mustOpen(t, testOptions(fs)).allowGaps(7); err != nil {
@@ -70,21 +72,22 @@ func TestGapsThatNeverCameAreForgotten(t *testing.T) {
 	l = mustOpen(t, testOptions(fs))
 	defer mustClose(t, l)
 	if l.End() != 9 || l.GapsBelow() != 0 {
-		t.Errorf("the log ends at %d, and is said to have gaps below %d", l.End(), l.GapsBelow())
+		t.Errorf("the log ends at %d and reports gaps below %d", l.End(), l.GapsBelow())
 	}
 }
 
-// TestTheBoundOfGapsIsTheSameInEachLife: what a log says of its gaps, it says after it has grown and started again.
+// TestGapsBelowIsStableAcrossRestarts checks that GapsBelow is unchanged after the log has grown
+// and restarted.
 func TestTheBoundOfGapsIsTheSameInEachLife(t *testing.T) {
 	for name, c := range map[string]struct {
-		isFull, isRotten bool
-		want             Offset
-	}{"a full disk": {isFull: true, want: 7}, "a damaged note": {isRotten: true, want: 2}} {
+		isFull, isCorrupt bool
+		want              Offset
+	}{"a full disk": {isFull: true, want: 7}, "a corrupt file": {isCorrupt: true, want: 2}} {
 		fs := vfs.NewCrash(1)
 		l := mustOpen(t, testOptions(fs))
 		_, err := l.AppendAsFollower(copyAt(t, 0, 2, 1), 0)
-		if err = errors.Join(err, l.allowGaps(7), l.Close()); err == nil && c.isRotten {
-			err = fs.WriteFileAtomic(fs.PathJoin(testDir, compactionName), []byte("rotten"))
+		if err = errors.Join(err, l.allowGaps(7), l.Close()); err == nil && c.isCorrupt {
+			err = fs.WriteFileAtomic(fs.PathJoin(testDir, compactionName), []byte("garbage"))
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -107,7 +110,7 @@ func TestTheBoundOfGapsIsTheSameInEachLife(t *testing.T) {
 	}
 }
 
-// TestANewLogHasNoGaps: all files of a log were deleted but its note of compaction.
+// TestANewLogHasNoGaps opens a log of which only the compaction file remains.
 func TestANewLogHasNoGaps(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	err := errors.Join(fs.MkdirAll(testDir, 0o755),
@@ -118,25 +121,25 @@ func TestANewLogHasNoGaps(t *testing.T) {
 	l := mustOpen(t, testOptions(fs))
 	defer mustClose(t, l)
 	if l.GapsBelow() != 0 {
-		t.Errorf("an empty log is said to have gaps below %d", l.GapsBelow())
+		t.Errorf("an empty log reports gaps below %d", l.GapsBelow())
 	}
 }
 
 func TestAppendAsFollowerRefuses(t *testing.T) {
-	damaged := copyAt(t, 2, 1, 3)
-	damaged[len(damaged)-1] ^= 1
+	corrupt := copyAt(t, 2, 1, 3)
+	corrupt[len(corrupt)-1] ^= 1
 	for name, c := range map[string]struct {
 		p         []byte
 		gapsBelow Offset
 		want      error
 	}{
 		"nothing":                  {nil, 0, ErrBadBatch},
-		"what is there":            {copyAt(t, 1, 2, 3), 100, ErrBadBatch},
+		"an existing offset":       {copyAt(t, 1, 2, 3), 100, ErrBadBatch},
 		"a gap":                    {copyAt(t, 3, 1, 3), 0, ErrBadBatch},
 		"a gap beyond the bound":   {copyAt(t, 9, 1, 3), 9, ErrBadBatch},
-		"a gap behind a good one":  {slices.Concat(copyAt(t, 2, 1, 3), copyAt(t, 4, 1, 3)), 0, ErrBadBatch},
+		"a gap after a good batch": {slices.Concat(copyAt(t, 2, 1, 3), copyAt(t, 4, 1, 3)), 0, ErrBadBatch},
 		"a gap beyond any segment": {copyAt(t, 1<<32, 1, 3), 1 << 40, ErrBadBatch},
-		"damage":                   {damaged, 0, ErrBadBatch},
+		"corruption":               {corrupt, 0, ErrBadBatch},
 		"half a batch":             {copyAt(t, 2, 1, 3)[:100], 0, ErrBadBatch},
 		"an older epoch":           {copyAt(t, 2, 1, 2), 0, ErrStaleEpoch},
 	} {
@@ -150,11 +153,11 @@ func TestAppendAsFollowerRefuses(t *testing.T) {
 	}
 }
 
-// followerNode is logs of a member, under one journal.
+// followerNode is a set of replicated logs that share one journal.
 type followerNode struct {
-	logs      []*Log
-	members   []*Member
-	committer *Committer
+	logs         []*Log
+	participants []*Member
+	committer    *Committer
 }
 
 func openFollowerNode(fs vfs.FS, logs int) (*followerNode, error) {
@@ -186,20 +189,20 @@ func openFollowerNode(fs vfs.FS, logs int) (*followerNode, error) {
 		if err != nil {
 			return nil, err
 		}
-		n.logs, n.members = append(n.logs, l), append(n.members, n.committer.Join(l, func(Offset) {}))
+		n.logs, n.participants = append(n.logs, l), append(n.participants, n.committer.Join(l, func(Offset) {}))
 	}
 	return n, nil
 }
 
 func (n *followerNode) commit() error {
-	for _, m := range n.members {
+	for _, m := range n.participants {
 		m.Dirty()
 	}
 	_, err := n.committer.CommitOnce()
 	return err
 }
 
-// TestManyLogsBeginAnEpochWithOneSync is what a take-over costs on disk.
+// TestManyLogsBeginAnEpochWithOneSync checks the disk cost of a leader change.
 func TestManyLogsBeginAnEpochWithOneSync(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	n, err := openFollowerNode(fs, 50)
@@ -232,11 +235,11 @@ func TestManyLogsBeginAnEpochWithOneSync(t *testing.T) {
 	}
 }
 
-// followerModel is what a follower's log must have.
+// followerModel is the expected content of a follower's log.
 type followerModel struct {
 	start   Offset
 	batches []batch.Batch
-	durable int // so many of them survive any crash
+	durable int // number of batches that must survive any crash
 }
 
 func (m *followerModel) end() Offset {
@@ -246,30 +249,32 @@ func (m *followerModel) end() Offset {
 	return m.batches[len(m.batches)-1].LastOffset() + 1
 }
 
-// followerHistory does to a log what a group does, and cuts the power at any sync.
+// followerHistory applies the operations of a Raft group to a log, with power failures at random
+// syncs.
 type followerHistory struct {
 	*followerNode
-	t     *testing.T
-	rng   *rand.Rand
-	fs    *vfs.Crash
-	left  *vfs.Crash // after a power cut
-	epoch LeaderEpoch
-	model followerModel
-	// resetTo is where the log may begin, empty, if the power goes now; nil outside of a reset.
+	t       *testing.T
+	rng     *rand.Rand
+	fs      *vfs.Crash
+	crashed *vfs.Crash // the disk after a power failure, or nil
+	epoch   LeaderEpoch
+	model   followerModel
+	// resetTo lists the start offsets that an empty log may have after a crash during Reset. It is nil
+	// at other times.
 	resetTo []Offset
 }
 
 func TestFollowerHistories(t *testing.T) {
 	for seed := range seeds.Fresh(60) {
-		h := &followerHistory{t: t, rng: rand.New(rand.NewPCG(seed, 1)), left: vfs.NewCrash(seed), epoch: 1}
+		h := &followerHistory{t: t, rng: rand.New(rand.NewPCG(seed, 1)), crashed: vfs.NewCrash(seed), epoch: 1}
 		for step := range 150 {
 			err := error(nil)
-			if h.left != nil {
+			if h.crashed != nil {
 				err = h.restart()
 			} else {
 				err = h.step()
 			}
-			if err != nil && h.left == nil {
+			if err != nil && h.crashed == nil {
 				t.Fatalf("seed %d, step %d: %v", seed, step, err)
 			}
 		}
@@ -277,11 +282,11 @@ func TestFollowerHistories(t *testing.T) {
 }
 
 func (h *followerHistory) restart() (err error) {
-	h.fs, h.left = h.left, nil
+	h.fs, h.crashed = h.crashed, nil
 	fs, in := h.fs, 1+h.rng.IntN(80)
 	fs.OnSync = func(string, int) {
 		if in--; in == 0 {
-			h.left = fs.Crash([]float64{0, 0.5, 1}[h.rng.IntN(3)], h.rng)
+			h.crashed = fs.Crash([]float64{0, 0.5, 1}[h.rng.IntN(3)], h.rng)
 		}
 	}
 	if h.followerNode, err = openFollowerNode(fs, 1); err != nil {
@@ -309,7 +314,7 @@ func (h *followerHistory) step() error {
 	case k < 9:
 		err = h.append()
 	case k < 15:
-		if err = h.commit(); err == nil && h.left == nil {
+		if err = h.commit(); err == nil && h.crashed == nil {
 			m.durable = len(m.batches)
 		}
 	case k < 16:
@@ -334,7 +339,7 @@ func (h *followerHistory) step() error {
 	return h.compare()
 }
 
-// append appends a few batches, behind gaps now and then.
+// append appends a few batches, some of them after a gap.
 func (h *followerHistory) append() error {
 	m, gapsBelow := &h.model, Offset(0)
 	h.epoch = max(h.epoch, h.logs[0].LastEpoch())
@@ -353,7 +358,7 @@ func (h *followerHistory) append() error {
 	return err
 }
 
-// compare holds bytes and epochs against the model, and has the files verified.
+// compare checks the log's bytes and epochs against the model, and runs Verify.
 func (h *followerHistory) compare() error {
 	l, m := h.logs[0], &h.model
 	got, err := l.Read(nil, ReadRequest{From: l.Start(), Bound: l.End(), MaxBytes: 1 << 30})
@@ -371,19 +376,20 @@ func (h *followerHistory) compare() error {
 	}
 	for epoch, end := range ends {
 		if found, at := l.EpochEnd(epoch); found != epoch || at != end {
-			return fmt.Errorf("epoch %d ends at %d; the log says epoch %d, at %d", epoch, end, found, at)
+			return fmt.Errorf("epoch %d should end at %d; got epoch %d, end %d", epoch, end, found, at)
 		}
 	}
-	var damage error
+	var corruption error
 	_, err = Verify("/data/log0", VerifyOptions{FS: h.fs, OnFinding: func(f Finding) {
 		if f.Grade == GradeDamage {
-			damage = fmt.Errorf("%s: %w", f.File, f.Err)
+			corruption = fmt.Errorf("%s: %w", f.File, f.Err)
 		}
 	}})
-	return errors.Join(err, damage)
+	return errors.Join(err, corruption)
 }
 
-// TestAScanBelowACutGoesOn: a follower's schedule reads what is committed while its group cuts the rest.
+// TestScanSurvivesTruncationAboveIt models a follower whose schedule reads committed records while
+// its Raft group truncates the uncommitted ones.
 func TestAScanBelowACutGoesOn(t *testing.T) {
 	o := testOptions(vfs.NewCrash(1))
 	o.SegmentBytes = 8 << 20
@@ -404,13 +410,13 @@ func TestAScanBelowACutGoesOn(t *testing.T) {
 		next := Offset(0)
 		err := scan(l, cut, func(b batch.Batch) error {
 			if b.BaseOffset() != next {
-				return fmt.Errorf("offset %d in place of %d", b.BaseOffset(), next)
+				return fmt.Errorf("offset %d, want %d", b.BaseOffset(), next)
 			}
 			next++
 			return l.Truncate(cut)
 		})
 		if err != nil || next != cut {
-			t.Errorf("%s came to %d: %v", name, next, err)
+			t.Errorf("%s stopped at %d: %v", name, next, err)
 		}
 	}
 }

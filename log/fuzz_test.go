@@ -9,10 +9,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// FuzzRecoverSegment opens a log whose segment is any bytes and whose note is intact, but may say
-// anything. Recovery must not panic, must not return what is no intact batch at its place, must
-// leave what it refuses as it is, and must find the same a second time. With seal, broken
-// checksums are mended first, so that the fuzzer gets behind them. Without a note flushed is -1.
+// FuzzRecoverSegment opens a log with arbitrary segment bytes and an arbitrary recovery state that
+// has a valid checksum. Recovery must not panic, must return only intact batches, must not modify a
+// segment that it rejects, and must give the same result twice. If seal is set, batch CRCs are
+// repaired first, so that the fuzzer gets past the CRC check. A negative flushed omits the
+// recovery-point file.
 func FuzzRecoverSegment(f *testing.F) {
 	_, flushed, all := oneSegment(f)
 	f.Add(all, false, int64(0), int64(12), int64(0), int64(0), 0, 0)
@@ -28,9 +29,9 @@ func FuzzRecoverSegment(f *testing.F) {
 		if seal {
 			sealAll(segment)
 		}
-		note := noteState{
+		state := recoveryState{
 			seq: 1, start: Offset(start), flushed: Offset(flushed),
-			recovery: point{
+			recovery: recoveryPoint{
 				offset: Offset(recovery), pos: pos, maxTime: noTime, firstTime: noTime,
 				indexEntries: index, timeEntries: times,
 			},
@@ -41,13 +42,13 @@ func FuzzRecoverSegment(f *testing.F) {
 		}
 		patch(t, disk, segmentName(0), 0, segment)
 		if flushed >= 0 {
-			patch(t, disk, testDir+"/"+noteName, 0, note.encode())
+			patch(t, disk, testDir+"/"+recoveryPointName, 0, state.encode())
 		}
 		fuzzOpen(t, disk, segment)
 	})
 }
 
-// sealAll mends the checksum of every batch that the length fields lead to.
+// sealAll recomputes the CRC of every batch that the length fields lead to.
 func sealAll(p []byte) {
 	for len(p) >= batch.HeaderBytes {
 		b, rest, err := batch.Next(p)
@@ -73,7 +74,7 @@ func fuzzOpen(t *testing.T, disk *vfs.Crash, segment []byte) {
 		}
 		kept, err := disk.ReadFile(segmentName(0))
 		if err != nil || !bytes.Equal(kept, segment) {
-			t.Fatalf("a refused segment was changed: %v", err)
+			t.Fatalf("a rejected segment was modified: %v", err)
 		}
 		return
 	}

@@ -9,13 +9,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
-// idleTimer notices when commits through a journal have paused. It is armed once in a while, and
-// not at every commit.
+// idleTimer detects a pause in journaled commits. It is re-armed at most once per confirmAfter, not
+// at every commit.
 type idleTimer struct {
 	timer     clock.Timer // nil without a journal
 	fired     <-chan time.Time
 	armed     bool
-	committed bool // there was a commit since it was armed
+	committed bool // a commit has run since the timer was armed
 }
 
 func (c *Committer) newIdleTimer() *idleTimer {
@@ -33,8 +33,8 @@ func (t *idleTimer) stop() {
 	}
 }
 
-// noteCommit notes that a commit comes.
-func (t *idleTimer) noteCommit() {
+// recordCommit is called before each commit. It arms the timer if necessary.
+func (t *idleTimer) recordCommit() {
 	t.committed = true
 	if t.timer != nil && !t.armed {
 		t.arm()
@@ -46,31 +46,31 @@ func (t *idleTimer) arm() {
 	t.armed, t.committed = true, false
 }
 
-// confirmIfIdle is called when the timer has fired. The newest record is confirmed if no commit
-// came meanwhile: nobody waits for the disk then.
+// confirmIfIdle handles the expiry of the timer. It confirms the newest journal record only if no
+// commit has run in the meantime, so that the extra write delays no producer.
 func (c *Committer) confirmIfIdle(t *idleTimer) {
 	t.armed = false
 	if t.committed {
 		t.arm()
 		return
 	}
-	// An error has been told to OnFailure. A journal that is full has asked for a file back: there is
-	// room the next time, or the time after it, though nobody commits anything any more.
+	// OnFailure has received any error. If the journal was full, it has already requested a
+	// write-back, so a retry will find space even if no further commit arrives.
 	if written, err := c.confirm(); err == nil && !written {
 		t.arm()
 	}
 }
 
-// Confirm lets the journal say that what was committed last was durable, as the next commit would:
-// else the rot of its last record could not be told from a write that a crash has cut short, and
-// with it went what was acknowledged. It is called when there is nothing to commit for a while, and
-// does nothing if it was called since the last commit, nor when the journal is full.
+// Confirm writes an empty journal record, which proves that the previous commit was durable.
+// Without a later record, recovery cannot distinguish corruption of the last record from a torn
+// write, and would discard acknowledged data. The committer confirms by itself when it is idle.
+// Confirm does nothing if the last commit is already confirmed or the journal is full.
 func (c *Committer) Confirm() error {
 	_, err := c.confirm()
 	return err
 }
 
-// confirm is Confirm. It is false if the journal had no room and it should be tried again.
+// confirm implements Confirm. It returns false without an error if the caller should retry later.
 func (c *Committer) confirm() (bool, error) {
 	if c.o.Journal == nil {
 		return true, nil
@@ -80,7 +80,7 @@ func (c *Committer) confirm() (bool, error) {
 	if err := c.failure(); err != nil {
 		return false, err
 	}
-	if len(c.owed) > 0 {
+	if len(c.unwritten) > 0 {
 		return false, nil
 	}
 	err := c.o.Journal.Confirm()
@@ -93,7 +93,7 @@ func (c *Committer) confirm() (bool, error) {
 	if err != nil {
 		c.fail(fmt.Errorf("confirm the newest commit: %w: %w", ErrFailed, err))
 		for _, l := range c.logs() {
-			_ = l.fail(err) // no commit will come of what they would take
+			_ = l.fail(err) // further appends could never be committed
 		}
 		return false, c.failure()
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// locate returns where the batch of a pinned segment lies that holds the offset or is the first one
-// above it: compaction leaves gaps. end is the segment's end, above the offset. A damaged index is
-// rebuilt on the way; damage in the log is a CorruptError.
-func (l *Log) locate(s *segment, o, end Offset) (place, error) {
+// locate finds the batch that contains offset o in a pinned segment, or the next batch if o is in a
+// compaction gap. end is the segment's end offset and must be above o. locate rebuilds a corrupt
+// index. It returns a CorruptError if the segment itself is corrupt.
+func (l *Log) locate(s *segment, o, end Offset) (boundary, error) {
 	if h := s.hint.Load(); h != nil && h.offset == o {
 		if at, ok := l.tryHint(s, *h, end); ok {
 			return at, nil
@@ -23,50 +23,52 @@ func (l *Log) locate(s *segment, o, end Offset) (place, error) {
 	if !errors.Is(err, errBadIndex) || l.truncating() {
 		return at, err
 	}
-	l.o.Logger.Warn("rebuilding a damaged index", zap.String("segment", s.path), zap.Error(err))
+	l.o.Logger.Warn("rebuilding a corrupt index", zap.String("segment", s.path), zap.Error(err))
 	if err := l.rebuildTables(s); err != nil {
-		return place{}, err
+		return boundary{}, err
 	}
 	return l.locateByIndex(s, o, end)
 }
 
-// truncating says that Truncate is changing bytes, so that an index that seems to lie may not.
+// truncating reports whether a truncation is in progress, during which a valid index can appear
+// corrupt.
 func (l *Log) truncating() bool { return l.truncations.Load()%2 == 1 }
 
-// tryHint believes the hint if the batch it names begins there.
-func (l *Log) tryHint(s *segment, at place, end Offset) (place, bool) {
+// tryHint reports whether the expected batch really starts at the cached boundary at.
+func (l *Log) tryHint(s *segment, at boundary, end Offset) (boundary, bool) {
 	c := newCursor(s, at, end)
 	_, at, ok, err := c.next()
 	return at, ok && err == nil
 }
 
-// locateByIndex walks from the nearest index entry. errBadIndex means that the index lies.
-func (l *Log) locateByIndex(s *segment, o, end Offset) (place, error) {
+// locateByIndex scans headers from the nearest index entry. It returns errBadIndex if the index
+// does not match the segment.
+func (l *Log) locateByIndex(s *segment, o, end Offset) (boundary, error) {
 	_, e, err := s.index.search(func(e entry) bool { return e.key > int64(o) })
 	if err != nil {
-		return place{}, err
+		return boundary{}, err
 	}
-	from := place{offset: s.base}
+	from := boundary{offset: s.base}
 	if e != (entry{}) {
-		from = place{offset: Offset(e.key), pos: int64(e.value)}
+		from = boundary{offset: Offset(e.key), pos: int64(e.value)}
 	}
 	c := newCursor(s, from, end)
 	for {
 		h, at, ok, err := c.next()
 		switch {
 		case err != nil && at == from && from.pos != 0 && errors.Is(err, ErrCorrupt):
-			return place{}, fmt.Errorf("%w: %s: no batch at the entry of offset %d: %w", errBadIndex,
+			return boundary{}, fmt.Errorf("%w: %s: no batch at the entry of offset %d: %w", errBadIndex,
 				s.index.path, from.offset, err)
 		case err == nil && ok && at == from && from.pos != 0 && h.BaseOffset() != from.offset:
-			return place{}, fmt.Errorf("%w: %s: the batch at the entry of offset %d begins at %d",
+			return boundary{}, fmt.Errorf("%w: %s: the batch at the entry of offset %d begins at %d",
 				errBadIndex, s.index.path, from.offset, h.BaseOffset())
 		case err != nil:
-			return place{}, err
+			return boundary{}, err
 		case !ok:
-			return place{}, s.corrupt(at.pos, fmt.Errorf("%w: the segment ends at offset %d, below %d",
+			return boundary{}, s.corrupt(at.pos, fmt.Errorf("%w: the segment ends at offset %d, below %d",
 				batch.ErrShort, at.offset, o))
 		case at.pos-from.pos >= l.o.IndexIntervalBytes && h.BaseOffset() <= o:
-			return place{}, fmt.Errorf("%w: %s: no entry for offset %d", errBadIndex, s.index.path,
+			return boundary{}, fmt.Errorf("%w: %s: no entry for offset %d", errBadIndex, s.index.path,
 				at.offset)
 		case h.LastOffset() >= o:
 			return at, nil
@@ -74,25 +76,25 @@ func (l *Log) locateByIndex(s *segment, o, end Offset) (place, error) {
 	}
 }
 
-// rebuildTables makes both tables of a pinned segment anew from its headers, durably.
+// rebuildTables durably rebuilds both indexes of a pinned segment from its batch headers.
 func (l *Log) rebuildTables(s *segment) error {
 	s.repair.Lock()
 	defer s.repair.Unlock()
-	// The tables of the active segment belong to the append path, so appends wait. It happens
-	// when an index file was damaged while it was in use.
+	// Appends update the indexes of the active segment, so they must wait for its rebuild. This
+	// happens only if an index file becomes corrupt while it is in use.
 	l.mu.Lock()
 	if s != l.set.Load().active() {
 		l.mu.Unlock()
-		return l.rebuildQuiet(s)
+		return l.rebuildFromHeaders(s)
 	}
 	defer l.mu.Unlock()
-	return l.rebuildQuiet(s)
+	return l.rebuildFromHeaders(s)
 }
 
-// rebuildQuiet is rebuildTables for a segment that nobody appends to during the call.
-func (l *Log) rebuildQuiet(s *segment) error {
+// rebuildFromHeaders implements rebuildTables. The caller must prevent appends to s.
+func (l *Log) rebuildFromHeaders(s *segment) error {
 	end := l.endOf(s)
-	c := newCursor(s, place{offset: s.base}, end)
+	c := newCursor(s, boundary{offset: s.base}, end)
 	index, times, maxTime, err := collectEntries(c, l.o.IndexIntervalBytes)
 	if err != nil {
 		return err
@@ -110,7 +112,8 @@ func (l *Log) rebuildQuiet(s *segment) error {
 	return nil
 }
 
-// collectEntries walks all headers and returns what the tables should hold.
+// collectEntries scans all headers, and returns the entries of both indexes and the greatest
+// timestamp.
 func collectEntries(c *cursor, intervalBytes int64) (index, times []entry, _ UnixMs, _ error) {
 	base, indexed, timesKey, maxTime := c.at.offset, int64(0), noTime, noTime
 	for {
@@ -131,33 +134,34 @@ func collectEntries(c *cursor, intervalBytes int64) (index, times []entry, _ Uni
 	}
 }
 
-// pointAt returns the batch boundary at or below an offset as a point to recover from.
-func (l *Log) pointAt(o Offset) (point, error) {
+// pointAt returns the batch boundary at or below o as a recovery point.
+func (l *Log) pointAt(o Offset) (recoveryPoint, error) {
 	s, err := l.pin(o)
 	if err != nil {
-		return point{}, err
+		return recoveryPoint{}, err
 	}
 	defer s.release()
 	at, err := l.locateBoundary(s, o, l.endOf(s))
 	if err != nil {
-		return point{}, err
+		return recoveryPoint{}, err
 	}
 	if at.pos == 0 {
-		return point{offset: at.offset, segment: s.base, maxTime: noTime, firstTime: noTime}, nil
+		return recoveryPoint{offset: at.offset, segment: s.base, maxTime: noTime, firstTime: noTime}, nil
 	}
-	p, err := l.pointBehind(s, at)
+	p, err := l.pointWithin(s, at)
 	if errors.Is(err, errBadIndex) {
-		// Both counts again: they must be of the same tables.
+		// Recompute both entry counts, because they must describe the same version of the indexes.
 		if err = l.rebuildTables(s); err == nil {
-			p, err = l.pointBehind(s, at)
+			p, err = l.pointWithin(s, at)
 		}
 	}
 	return p, err
 }
 
-// locateBoundary is locate with the end of the batch before it as the offset. locate itself names
-// the batch's base when an index entry led to it, and compaction may have left a gap between.
-func (l *Log) locateBoundary(s *segment, o, end Offset) (place, error) {
+// locateBoundary is like locate, but the returned offset is always the end of the previous batch.
+// locate returns the batch's base offset when it lands on an index entry, and the two differ after
+// a compaction gap.
+func (l *Log) locateBoundary(s *segment, o, end Offset) (boundary, error) {
 	at, err := l.locate(s, o, end)
 	if err != nil || !s.sparse() || at.offset == s.base {
 		return at, err
@@ -169,10 +173,10 @@ func (l *Log) locateBoundary(s *segment, o, end Offset) (place, error) {
 	return at, err
 }
 
-// pointBehind is pointAt for a boundary that is not the segment's first. errBadIndex means that a
-// table lies.
-func (l *Log) pointBehind(s *segment, at place) (p point, err error) {
-	p = point{offset: at.offset, segment: s.base, pos: at.pos}
+// pointWithin builds the recovery point for a boundary after the segment's first batch. It returns
+// errBadIndex if an index is corrupt.
+func (l *Log) pointWithin(s *segment, at boundary) (p recoveryPoint, err error) {
+	p = recoveryPoint{offset: at.offset, segment: s.base, pos: at.pos}
 	if p.maxTime, err = l.maxTimeBefore(s, at.offset); err != nil {
 		return p, err
 	}
@@ -188,23 +192,23 @@ func (l *Log) pointBehind(s *segment, at place) (p point, err error) {
 	return p, err
 }
 
-// searchTimes searches the time table, and rebuilds it if it is damaged. i is 0 when no entry comes
-// before the first one that passes.
-func (l *Log) searchTimes(s *segment, pass func(e entry) bool) (i int, before entry, err error) {
-	i, before, err = s.times.search(pass)
+// searchTimes calls table.search on the time index, and rebuilds the index if it is corrupt. before
+// is valid only if i > 0.
+func (l *Log) searchTimes(s *segment, match func(e entry) bool) (i int, before entry, err error) {
+	i, before, err = s.times.search(match)
 	if !errors.Is(err, errBadIndex) || l.truncating() {
 		return i, before, err
 	}
-	l.o.Logger.Warn("rebuilding a damaged index", zap.String("segment", s.path), zap.Error(err))
+	l.o.Logger.Warn("rebuilding a corrupt index", zap.String("segment", s.path), zap.Error(err))
 	if err := l.rebuildTables(s); err != nil {
 		return 0, entry{}, err
 	}
-	return s.times.search(pass)
+	return s.times.search(match)
 }
 
 // firstTimeOf reads the greatest timestamp of a segment's first batch, which lies below end.
 func firstTimeOf(s *segment, end Offset) (UnixMs, error) {
-	c := newCursor(s, place{offset: s.base}, end)
+	c := newCursor(s, boundary{offset: s.base}, end)
 	h, _, ok, err := c.next()
 	if err != nil || !ok {
 		return noTime, err
@@ -254,9 +258,9 @@ func (l *Log) timeEntryAt(s *segment, rel uint32) (entry, error) {
 	return e, nil
 }
 
-// maxTimeOf returns the greatest timestamp of a whole pinned segment, or noTime. For a sealed
-// segment it believes the time table only if its last entry names the segment's end: a table that
-// lost entries would make retention delete too early.
+// maxTimeOf returns the greatest timestamp of a pinned segment, or noTime. It trusts the time index
+// of a sealed segment only if the last entry is for the segment's end. An index that has lost
+// entries would make retention delete the segment too early.
 func (l *Log) maxTimeOf(s *segment) (UnixMs, error) {
 	if s.maxKnown.Load() {
 		return UnixMs(s.maxTime.Load()), nil

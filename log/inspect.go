@@ -10,22 +10,23 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// Grade says what a finding of an inspection means.
+// Severity classifies a Finding.
 type Grade uint8
 
 const (
-	// GradeRemark: nothing is lost. A crash leaves such bytes, or a server is just writing them.
+	// SeverityInfo means that no data is lost. The bytes were left by a crash, or a running server is
+	// writing them.
 	GradeRemark Grade = iota
-	// GradeDerived: a file that is made from others is damaged. The server makes it anew.
+	// SeverityDerived means that a derived file, such as an index, is corrupt. The server rebuilds it.
 	GradeDerived
-	// GradeDamage: bytes that were once synced are not what they were.
+	// SeverityCorrupt means that synced data has changed or is missing.
 	GradeDamage
 )
 
-// String returns the grade as the tools print it.
-// The text is part of the output format of chronos log and must not be reworded.
-func (g Grade) String() string {
-	switch g {
+// String returns the severity as the tools print it. The text is part of the output format of
+// chronos log and must not be reworded.
+func (s Grade) String() string {
+	switch s {
 	case GradeRemark:
 		return "remark"
 	case GradeDerived:
@@ -33,38 +34,39 @@ func (g Grade) String() string {
 	case GradeDamage:
 		return "damage"
 	default:
-		return fmt.Sprintf("Grade(%d)", uint8(g))
+		return fmt.Sprintf("Grade(%d)", uint8(s))
 	}
 }
 
-// Finding is what an inspection has to say about one place in one file.
+// Finding is a problem or an observation at one position in one file.
 type Finding struct {
 	Grade    Grade
 	File     string // File is the path.
-	Position int64  // Position is the byte at which it begins.
-	Err      error  // Err says what is there.
+	Position int64  // Position is the first affected byte.
+	Err      error  // Err describes the finding.
 }
 
-// String is one line.
+// String formats the finding as one line.
 func (f Finding) String() string {
 	return fmt.Sprintf("%s: %s at byte %d: %v", f.Grade, f.File, f.Position, f.Err)
 }
 
-// BatchAt is a batch and where it lies. It is valid until the call that shows it returns.
+// BatchAt is a batch with its file and position. Batch is valid only during the callback that
+// receives it.
 type BatchAt struct {
 	File     string
 	Position int64
 	Batch    batch.Batch
 }
 
-// errReadOnly is what a file of an inspection answers to every change.
-var errReadOnly = errors.New("the file is open for an inspection, which changes nothing")
+// errReadOnly is returned by every modifying method of inspectedFile.
+var errReadOnly = errors.New("the file is open read-only for inspection")
 
-// inspectedFile is a log file that can only be read.
+// inspectedFile is a read-only vfs.LogFile.
 type inspectedFile struct {
 	io.ReaderAt
 	io.Closer
-	size int64 // as it was when the file was opened
+	size int64 // size when the file was opened
 }
 
 var _ vfs.LogFile = (*inspectedFile)(nil)
@@ -78,7 +80,7 @@ func (f *inspectedFile) Sync() error                          { return errReadOn
 func (f *inspectedFile) SyncData() error                      { return errReadOnly }
 func (f *inspectedFile) Size() (int64, error)                 { return f.size, nil }
 
-// openInspected opens a file for reading only; one that does not exist is not made.
+// openInspected opens a file read-only. It does not create a missing file.
 func openInspected(fs vfs.FS, path string) (*inspectedFile, error) {
 	f, err := fs.Open(path)
 	if err != nil {
@@ -91,14 +93,15 @@ func openInspected(fs vfs.FS, path string) (*inspectedFile, error) {
 	return &inspectedFile{ReaderAt: f, Closer: f, size: info.Size()}, nil
 }
 
-// openInspectedSegment returns the segment in a file, to be read only. The caller releases it.
+// openInspectedSegment opens a segment or swap file read-only. The caller releases the segment.
 func openInspectedSegment(fs vfs.FS, path string) (*segment, *inspectedFile, error) {
 	base, ok := parseSegmentName(fs.PathBase(path))
 	if swap, isSwap := parseSwapName(fs.PathBase(path)); isSwap {
 		base, ok = swap.base, true
 	}
 	if !ok {
-		return nil, nil, fmt.Errorf("%s is no segment: its name is not %d digits and %s", path,
+		return nil, nil, fmt.Errorf("%s is not a segment: the name must be %d digits followed by %s",
+			path,
 			baseDigits, logSuffix)
 	}
 	f, err := openInspected(fs, path)

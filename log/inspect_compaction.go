@@ -6,36 +6,36 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// The names in a log's folder of what compaction and a failed replay leave there.
+// These are the names of the compaction state file and of the file with unreplayed journal entries.
 const (
 	CompactionName = compactionName
-	AsideName      = asideName
+	AsideName      = unreplayedName
 )
 
-// CompactionNote is what a log's compaction file says.
+// CompactionInfo is the content of a log's compaction file.
 type CompactionNote struct {
-	GapsBelow Offset // GapsBelow bounds the offsets that may be missing between batches.
+	GapsBelow Offset // GapsBelow is the offset below which offsets may be missing.
 	CleanTo   Offset // CleanTo is the first offset that was not compacted yet.
 }
 
 // InspectCompaction reads a log's compaction file.
 func InspectCompaction(fsys vfs.FS, path string) (CompactionNote, error) {
 	if _, err := fsys.Stat(path); err != nil {
-		return CompactionNote{}, err // To a log, no file is a note, too.
+		return CompactionNote{}, err // loadCompaction would accept a missing file.
 	}
 	state, known, err := loadCompaction(fsys, fsys.PathDir(path))
 	switch {
 	case err != nil:
 		return CompactionNote{}, err
 	case !known:
-		return CompactionNote{}, fmt.Errorf("compaction %s: %w: its checksum or content is wrong", path,
+		return CompactionNote{}, fmt.Errorf("compaction %s: %w: invalid checksum or content", path,
 			ErrCorrupt)
 	}
 	return CompactionNote{GapsBelow: state.gapsBelow, CleanTo: state.cleanTo}, nil
 }
 
-// IsSwapName says whether a file's name is that of a segment that a compaction was about to put in
-// the place of others.
+// IsSwapName reports whether name is that of a swap file: a compacted segment that has not yet
+// replaced its originals.
 func IsSwapName(name string) bool {
 	_, ok := parseSwapName(name)
 	return ok

@@ -5,31 +5,33 @@ import (
 	"math"
 )
 
-// tableFindingsMax bounds what is reported of one index: a wrong file has only wrong entries.
+// tableFindingsMax limits the findings for one index. If the file belongs to another segment, every
+// entry is wrong.
 const tableFindingsMax = 8
 
-// tableCheck compares an index file with the batches of its segment, which it is shown in order.
+// tableCheck compares an index file with the batches of its segment, which the caller supplies in
+// order.
 type tableCheck struct {
 	table    *table
 	kind     byte
 	base     Offset
 	interval int64
-	// trusted is how many entries a checkpoint has synced. Of later ones a crash leaves anything,
-	// and the next start makes them anew.
+	// trusted is the number of entries that a checkpoint has synced. A crash can leave later entries
+	// in any state, and recovery rebuilds them.
 	trusted int
 
 	entries  []IndexEntry
-	i        int   // of the entry to come
+	i        int   // index of the next entry to compare
 	indexed  int64 // position of the last batch with an entry
-	blind    bool  // damage was stepped over: the greatest timestamp is not known any more
+	skipped  bool  // corrupt bytes were skipped, so the greatest timestamp is unknown
 	findings []Finding
 	dropped  int // findings beyond tableFindingsMax
 }
 
-// allTrusted is for a segment that was sealed before the recovery point.
+// allTrusted is the value of tableCheck.trusted for a segment below the recovery point.
 const allTrusted = math.MaxInt
 
-// load reads the file. One that is not there is empty: a short segment has none.
+// load reads the index file. A missing file counts as empty, because a short segment has no index.
 func (c *tableCheck) load() {
 	p, err := c.table.fs.ReadFile(c.table.path)
 	if err != nil {
@@ -50,11 +52,12 @@ func (c *tableCheck) load() {
 		c.add(0, err)
 	}
 	if n := len(p) / entryBytes; c.trusted != allTrusted && n < c.trusted {
-		c.add(int64(len(p)), fmt.Errorf("it has %d entries, a checkpoint had synced %d", n, c.trusted))
+		c.add(int64(len(p)),
+			fmt.Errorf("the index has %d entries, but a checkpoint had synced %d", n, c.trusted))
 	}
 }
 
-// add notes a finding at a byte of the index file.
+// add records a finding at position pos of the index file.
 func (c *tableCheck) add(pos int64, err error) {
 	if len(c.findings) >= tableFindingsMax {
 		c.dropped++
@@ -67,9 +70,9 @@ func (c *tableCheck) add(pos int64, err error) {
 	c.findings = append(c.findings, f)
 }
 
-// batch compares the entries of the batch boundary at an offset and a position. maxTime is the
-// greatest timestamp before it.
-func (c *tableCheck) batch(at place, maxTime UnixMs) {
+// batch checks the index entries up to the batch boundary at. maxTime is the greatest timestamp
+// before that boundary.
+func (c *tableCheck) batch(at boundary, maxTime UnixMs) {
 	want := IndexEntry{Key: int64(at.offset), Value: uint32(at.pos)}
 	if c.kind == timeTable {
 		want = IndexEntry{Key: int64(maxTime), Value: uint32(at.offset - c.base)}
@@ -79,10 +82,12 @@ func (c *tableCheck) batch(at place, maxTime UnixMs) {
 		e := c.entries[c.i]
 		switch {
 		case e.Value < want.Value:
-			c.add(e.Position, fmt.Errorf("it says %d and %d, where no batch begins", e.Key, e.Value))
-		case e.Key != want.Key && !(c.blind && c.kind == timeTable):
-			c.add(e.Position, fmt.Errorf("it says %d for the batch of offset %d at byte %d, expected %d",
-				e.Key, at.offset, at.pos, want.Key))
+			c.add(e.Position,
+				fmt.Errorf("the entry with key %d and value %d is not at a batch boundary", e.Key, e.Value))
+		case e.Key != want.Key && !(c.skipped && c.kind == timeTable):
+			c.add(e.Position,
+				fmt.Errorf("the entry has key %d for the batch of offset %d at byte %d, expected %d",
+					e.Key, at.offset, at.pos, want.Key))
 		}
 		matched = true
 	}
@@ -99,9 +104,9 @@ func (c *tableCheck) batch(at place, maxTime UnixMs) {
 	}
 }
 
-// skip passes over the entries of bytes that cannot be read.
-func (c *tableCheck) skip(next place) {
-	c.blind, c.indexed = true, next.pos
+// skip ignores the entries for a corrupt range of the segment that ends at next.
+func (c *tableCheck) skip(next boundary) {
+	c.skipped, c.indexed = true, next.pos
 	until := uint32(next.pos)
 	if c.kind == timeTable {
 		until = uint32(next.offset - c.base)
@@ -111,34 +116,36 @@ func (c *tableCheck) skip(next place) {
 	}
 }
 
-// end compares what is left with the segment's end. The time index of a sealed segment names it.
-func (c *tableCheck) end(at place, maxTime UnixMs, sealed bool) {
+// end checks the remaining entries against the segment's end. The time index of a sealed segment
+// must have an entry for that end.
+func (c *tableCheck) end(at boundary, maxTime UnixMs, sealed bool) {
 	n := len(c.entries)
 	if c.kind == timeTable {
 		last := n > 0 && c.entries[n-1].Value == uint32(at.offset-c.base)
-		if sealed && !last && !c.blind && n < c.trusted {
-			c.add(int64(n)*entryBytes, fmt.Errorf("entries are missing: the last one does not name the"+
-				" segment's end, offset %d", at.offset))
+		if sealed && !last && !c.skipped && n < c.trusted {
+			c.add(int64(n)*entryBytes,
+				fmt.Errorf("entries are missing: there is no entry for the segment's end offset %d", at.offset))
 		}
 		c.batch(at, maxTime)
 	}
 	for ; c.i < n; c.i++ {
 		e := c.entries[c.i]
-		c.add(e.Position, fmt.Errorf("it says %d and %d, behind the last batch", e.Key, e.Value))
+		c.add(e.Position,
+			fmt.Errorf("the entry with key %d and value %d points beyond the last batch", e.Key, e.Value))
 	}
 }
 
-// namesEnd says whether the time index holds that the segment ends at an offset.
-func (c *tableCheck) namesEnd(end Offset) bool {
+// endsAt reports whether the last entry of the time index is for offset end.
+func (c *tableCheck) endsAt(end Offset) bool {
 	n := len(c.entries)
 	return n > 0 && c.entries[n-1].Value == uint32(end-c.base)
 }
 
-// all returns what was found.
+// all returns the findings. The last one mentions how many were omitted.
 func (c *tableCheck) all() []Finding {
 	if c.dropped > 0 && len(c.findings) > 0 {
 		last := &c.findings[len(c.findings)-1]
-		last.Err = fmt.Errorf("%w; and %d more of this index", last.Err, c.dropped)
+		last.Err = fmt.Errorf("%w; and %d more findings in this index", last.Err, c.dropped)
 		c.dropped = 0
 	}
 	return c.findings

@@ -10,20 +10,21 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// InspectRef says whether the segment in a log's folder holds exactly the batches that a reference
-// of the commit journal names, intact.
-func InspectRef(fs vfs.FS, dir string, e journal.Entry) (whole bool, path string, err error) {
+// InspectRef reports whether the log in dir holds exactly the intact batches that the commit
+// journal reference e describes. It also returns the path of the segment.
+func InspectRef(fs vfs.FS, dir string, e journal.Entry) (intact bool, path string, err error) {
 	path = segmentPath(fs, dir, Offset(e.Segment))
 	s, _, err := openInspectedSegment(fs, path)
 	if err != nil {
 		return false, path, err
 	}
 	defer s.release()
-	whole, err = holdsRef(s, e)
-	return whole, path, err
+	intact, err = holdsRef(s, e)
+	return intact, path, err
 }
 
-// holdsRef says whether a segment holds exactly the batches that a reference names, intact.
+// holdsRef reports whether s holds exactly the intact batches that the journal reference e
+// describes.
 func holdsRef(s *segment, e journal.Entry) (bool, error) {
 	sc := &scanner{seg: s, pos: e.Position, size: e.Position + int64(e.Length)}
 	sum, next := uint32(0), Offset(e.First)

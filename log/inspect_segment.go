@@ -9,36 +9,36 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// SegmentInspection says how a segment file is read, and who hears of it.
+// SegmentInspection holds the options and callbacks of InspectSegment.
 type SegmentInspection struct {
 	FS vfs.FS
 	// From is the byte at which to begin, a batch boundary; 0 is the beginning of the file.
 	From int64
-	// FromOffset is the offset of the batch there. It is not looked at when From is 0.
+	// FromOffset is the offset of the batch at From. It is ignored if From is 0.
 	FromOffset Offset
 	// OnBatch is called for each intact batch in order. Its error ends the inspection.
 	OnBatch func(b BatchAt) error
-	// OnDamage is called for each range of bytes that is not the next batch. More batches may
-	// follow it. Its error ends the inspection.
+	// OnCorruption is called for each corrupt byte range. Intact batches may follow the range. An
+	// error from the callback ends the inspection.
 	OnDamage func(d SegmentDamage) error
 }
 
-// SegmentDamage is a range of bytes in a segment that holds no batch which could come there.
+// SegmentCorruption is a byte range of a segment that does not hold the expected batches.
 type SegmentDamage struct {
 	File     string
 	Position int64  // Position is the first byte.
 	Until    int64  // Until is where the next intact batch begins, or the file ends.
-	Offset   Offset // Offset is the first one that cannot be read.
+	Offset   Offset // Offset is the first offset that cannot be read.
 	Next     Offset // Next is the offset of the next intact batch, or NoOffset if there is none.
-	Err      error  // Err says what is wrong at Position.
+	Err      error  // Err describes the corruption at Position.
 }
 
-// SegmentSummary is what was found in a segment file.
+// SegmentSummary is the result of InspectSegment.
 type SegmentSummary struct {
 	Path     string
-	Base     Offset // Base is the offset in its name.
-	End      Offset // End is the offset behind the last intact batch.
-	EndPos   int64  // EndPos is the byte behind the last intact batch.
+	Base     Offset // Base is the base offset in the file name.
+	End      Offset // End is the offset after the last intact batch.
+	EndPos   int64  // EndPos is the position after the last intact batch.
 	Bytes    int64  // Bytes is the file's length.
 	Batches  int64
 	Records  int64
@@ -47,8 +47,8 @@ type SegmentSummary struct {
 	ZeroTail int64  // ZeroTail is how many zeros follow the last batch.
 }
 
-// InspectSegment reads a segment file from its beginning to its end. It checks every batch and,
-// behind damage, goes on with the next intact one.
+// InspectSegment validates every batch of a segment file from o.From on. After a corrupt range it
+// continues with the next intact batch.
 func InspectSegment(path string, o SegmentInspection) (SegmentSummary, error) {
 	s, f, err := openInspectedSegment(o.FS, path)
 	if err != nil {
@@ -72,17 +72,17 @@ func InspectSegment(path string, o SegmentInspection) (SegmentSummary, error) {
 	return w.sum, nil
 }
 
-// segmentWalker is one InspectSegment.
+// segmentWalker is the state of one InspectSegment call.
 type segmentWalker struct {
 	o    *SegmentInspection
 	seg  *segment
 	file *inspectedFile
 	sc   scanner
-	next Offset // of the batch to come
+	next Offset // expected offset of the next batch
 	sum  SegmentSummary
 }
 
-// step takes one batch, or one range of damage.
+// step processes one batch or one corrupt range.
 func (w *segmentWalker) step() (more bool, err error) {
 	at := w.sc.pos
 	b, err := w.sc.next()
@@ -91,7 +91,7 @@ func (w *segmentWalker) step() (more bool, err error) {
 	}
 	switch {
 	case err == nil:
-		return true, w.take(b, at)
+		return true, w.accept(b, at)
 	case errors.Is(err, io.EOF):
 		return false, nil
 	}
@@ -103,10 +103,10 @@ func (w *segmentWalker) step() (more bool, err error) {
 			return false, nil
 		}
 	}
-	return w.damaged(at, err)
+	return w.skipCorruption(at, err)
 }
 
-func (w *segmentWalker) take(b batch.Batch, at int64) error {
+func (w *segmentWalker) accept(b batch.Batch, at int64) error {
 	w.next = b.LastOffset() + 1
 	w.sum.End, w.sum.EndPos = w.next, at+int64(len(b))
 	w.sum.Batches++
@@ -118,8 +118,8 @@ func (w *segmentWalker) take(b batch.Batch, at int64) error {
 	return w.o.OnBatch(BatchAt{File: w.sum.Path, Position: at, Batch: b})
 }
 
-// damaged reports what begins at a byte, and goes on behind it.
-func (w *segmentWalker) damaged(at int64, cause error) (more bool, err error) {
+// skipCorruption reports the corrupt range that starts at position at, and moves past it.
+func (w *segmentWalker) skipCorruption(at int64, cause error) (more bool, err error) {
 	d := SegmentDamage{
 		File: w.sum.Path, Position: at, Until: w.sum.Bytes, Offset: w.next, Next: noOffset, Err: cause,
 	}
@@ -135,17 +135,17 @@ func (w *segmentWalker) damaged(at int64, cause error) (more bool, err error) {
 	return more, err
 }
 
-// resync finds the next intact batch behind damage. The damaged batch's own length comes first:
-// a value can hold the bytes of a batch, which a search would take for one.
+// resync finds the next intact batch after a corrupt one. It tries the corrupt batch's length field
+// before it searches, because a search could match a batch embedded in a record value.
 func (w *segmentWalker) resync(at int64) (int64, Offset, bool) {
 	from := at + 1
 	var header [batch.HeaderBytes]byte
 	if at+batch.HeaderBytes <= w.sum.Bytes &&
 		readFull(w.seg, header[:], at) == nil {
 		n := int64(batch.Batch(header[:]).Length())
-		if behind := at + n; n >= batch.HeaderBytes && behind < w.sum.Bytes {
-			if base, ok := w.intactAt(behind); ok {
-				return behind, base, true
+		if next := at + n; n >= batch.HeaderBytes && next < w.sum.Bytes {
+			if base, ok := w.intactAt(next); ok {
+				return next, base, true
 			}
 		}
 	}
@@ -157,7 +157,7 @@ func (w *segmentWalker) resync(at int64) (int64, Offset, bool) {
 	return pos, base, ok
 }
 
-// intactAt says whether an intact batch begins at a byte, and its base offset.
+// intactAt returns the base offset of the batch at pos, and whether an intact batch starts there.
 func (w *segmentWalker) intactAt(pos int64) (Offset, bool) {
 	sc := scanner{seg: w.seg, size: w.file.size, pos: pos}
 	b, err := sc.next()
@@ -167,15 +167,16 @@ func (w *segmentWalker) intactAt(pos int64) (Offset, bool) {
 	return b.BaseOffset(), true
 }
 
-// Finding is the damage as a finding of that grade.
-func (d SegmentDamage) Finding(g Grade) Finding {
-	return Finding{Grade: g, File: d.File, Position: d.Position, Err: d.error()}
+// Finding converts d to a Finding with the given severity.
+func (d SegmentDamage) Finding(sev Grade) Finding {
+	return Finding{Grade: sev, File: d.File, Position: d.Position, Err: d.error()}
 }
 
-// error is the damage as a sentence.
+// error describes the corruption and the affected offsets.
 func (d SegmentDamage) error() error {
 	if d.Next == noOffset {
-		return fmt.Errorf("%w; nothing intact follows up to byte %d, offsets from %d on cannot be read",
+		return fmt.Errorf(
+			"%w; no intact batch follows up to byte %d, so offsets from %d on cannot be read",
 			d.Err, d.Until, d.Offset)
 	}
 	if d.Next == d.Offset {

@@ -8,15 +8,15 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// IndexEntry is one entry of an index file as it lies there.
+// IndexEntry is a raw entry of an index file.
 type IndexEntry struct {
-	Position int64  // Position is its first byte in the file.
+	Position int64  // Position is the entry's first byte in the file.
 	Key      int64  // Key is a batch's base offset, or the greatest timestamp before the batch.
 	Value    uint32 // Value is the batch's position, or its offset minus the segment's base.
-	Err      error  // Err says that the entry is damaged; nil if it is not.
+	Err      error  // Err describes the corruption; nil if the entry is intact.
 }
 
-// IsIndexName says whether a file's name is that of an index or a time index.
+// IsIndexName reports whether name is that of an offset index or a time index.
 func IsIndexName(name string) bool {
 	stem, ok := strings.CutSuffix(name, indexSuffix)
 	if !ok {
@@ -29,18 +29,19 @@ func IsIndexName(name string) bool {
 	return ok
 }
 
-// IsSegmentName says whether a file's name is that of a segment.
+// IsSegmentName reports whether name is that of a segment file.
 func IsSegmentName(name string) bool {
 	_, ok := parseSegmentName(name)
 	return ok
 }
 
-// InspectIndex calls fn for every entry of an index or time index file. Its last entry may be cut
-// short, which the entry then says.
+// InspectIndex calls fn for every entry of an offset index or time index file. An incomplete last
+// entry is passed with Err set.
 func InspectIndex(fs vfs.FS, path string, fn func(e IndexEntry) error) error {
 	name := fs.PathBase(path)
 	if !IsIndexName(name) {
-		return fmt.Errorf("%s is no index: its name is not %d digits and %s or %s", path, baseDigits,
+		return fmt.Errorf("%s is not an index: the name must be %d digits followed by %s or %s", path,
+			baseDigits,
 			indexSuffix, timesSuffix)
 	}
 	base, _ := parseSegmentName(name[:baseDigits] + logSuffix)
@@ -55,7 +56,7 @@ func InspectIndex(fs vfs.FS, path string, fn func(e IndexEntry) error) error {
 	return newTable(fs, path, kind, base).inspect(p, fn)
 }
 
-// inspect decodes all entries of the file's bytes.
+// inspect decodes the index file content p and calls fn for each entry.
 func (t *table) inspect(p []byte, fn func(e IndexEntry) error) error {
 	var before entry
 	before.key = int64(noTime) - 1
@@ -72,7 +73,8 @@ func (t *table) inspect(p []byte, fn func(e IndexEntry) error) error {
 		case binary.BigEndian.Uint32(q[12:]) != t.sum(i, q[:12]):
 			found.Err = fmt.Errorf("entry %d fails its checksum", i)
 		case found.Key < before.key || found.Value < before.value:
-			found.Err = fmt.Errorf("entry %d says %d and %d, less than the one before: %d and %d", i,
+			found.Err = fmt.Errorf(
+				"entry %d is out of order: key %d and value %d follow key %d and value %d", i,
 				found.Key, found.Value, before.key, before.value)
 		default:
 			before = entry{key: found.Key, value: found.Value}

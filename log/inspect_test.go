@@ -13,21 +13,21 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// inspected is a closed log of several segments, and its files as they should be.
+// inspected is a closed log with several segments, and a copy of its intact files.
 type inspected struct {
 	t     *testing.T
 	fs    *vfs.Crash
 	files map[string][]byte
 }
 
-// newInspected makes a log whose segments are longer than two blocks of a disk.
+// newInspected creates a log whose segments span more than two disk blocks.
 func newInspected(t *testing.T) *inspected {
 	t.Helper()
 	fs := vfs.NewCrash(1)
 	l := mustOpen(t, inspectedOptions(fs))
 	for epoch := range LeaderEpoch(3) {
 		for i := range 60 {
-			// Timestamps that also fall, so that the greatest one is not the newest.
+			// Use non-monotonic timestamps, so that the greatest is not always the last.
 			at := 1000 + UnixMs(l.End()) - UnixMs(i%3)*500
 			if _, _, err := l.Append(buildBatch(t, uint64(l.End()), 1+i%3, 300, at), epoch); err != nil {
 				t.Fatal(err)
@@ -66,7 +66,7 @@ func (in *inspected) bases() (all []Offset) {
 	return all
 }
 
-// names returns the names with one of these endings, sorted.
+// names returns the sorted file names that have one of the given suffixes.
 func (in *inspected) names(endings ...string) (all []string) {
 	for name := range in.files {
 		if slices.ContainsFunc(endings, func(e string) bool { return strings.HasSuffix(name, e) }) {
@@ -77,7 +77,7 @@ func (in *inspected) names(endings ...string) (all []string) {
 	return all
 }
 
-// put writes a file as a test wants it; nil removes it.
+// put replaces a file's content with p, or removes the file if p is nil.
 func (in *inspected) put(name string, p []byte) {
 	in.t.Helper()
 	path := in.fs.PathJoin(testDir, name)
@@ -94,7 +94,7 @@ func (in *inspected) put(name string, p []byte) {
 	}
 }
 
-// verify returns what is found, remarks left out, and makes sure that nothing was written.
+// verify returns the findings above SeverityInfo, and checks that Verify wrote nothing.
 func (in *inspected) verify() (found []Finding) {
 	in.t.Helper()
 	before := in.fs.Stats()
@@ -111,12 +111,13 @@ func (in *inspected) verify() (found []Finding) {
 	}
 	after := in.fs.Stats()
 	if after.BytesWritten != before.BytesWritten || after.Syncs != before.Syncs {
-		in.t.Fatal("verify has written")
+		in.t.Fatal("Verify modified the disk")
 	}
 	return found
 }
 
-// want verifies with a file changed, and wants it named with the position; -1 is any.
+// want temporarily replaces a file and expects a finding in it at position, or anywhere if position
+// is -1.
 func (in *inspected) want(what, name string, changed []byte, position int64) {
 	in.t.Helper()
 	in.put(name, changed)
@@ -130,7 +131,7 @@ func (in *inspected) want(what, name string, changed []byte, position int64) {
 	in.put(name, in.files[name])
 }
 
-// batchHolding returns where the batch of a segment file begins that holds a byte.
+// batchHolding returns the start of the batch that contains byte at of the segment p.
 func batchHolding(p []byte, at int64) (pos int64) {
 	for {
 		n := int64(batch.Batch(p[pos:]).Length())
@@ -167,26 +168,26 @@ func TestVerifyOfAWholeLog(t *testing.T) {
 	}
 }
 
-// TestVerifyFindsEveryFlippedBit flips bits of every byte that has a meaning.
+// TestVerifyFindsEveryFlippedBit flips a bit in each significant byte of the log's files.
 func TestVerifyFindsEveryFlippedBit(t *testing.T) {
 	in := newInspected(t)
 	for _, name := range in.names("") {
-		whole := in.files[name]
-		for i := range whole {
+		intact := in.files[name]
+		for i := range intact {
 			position, every := int64(i), 1
 			switch {
-			case name == noteName:
-				if i%noteSlotBytes >= noteDataBytes {
-					continue // behind the checksum nothing is read
+			case name == recoveryPointName:
+				if i%slotBytes >= slotDataBytes {
+					continue // the bytes after the checksum are unused
 				}
-				position -= position % noteSlotBytes
+				position -= position % slotBytes
 			case name == epochsName:
 				position = 0
 			case IsIndexName(name):
 				position -= position % entryBytes
 			default:
-				position = batchHolding(whole, position)
-				// Every byte of a header, and some of the rest, which one checksum covers.
+				position = batchHolding(intact, position)
+				// Test every header byte, but only a sample of the record bytes, which one CRC covers.
 				every = 97
 				if int64(i)-position < batch.HeaderBytes {
 					every = 1
@@ -195,7 +196,7 @@ func TestVerifyFindsEveryFlippedBit(t *testing.T) {
 			if i%every != 0 {
 				continue
 			}
-			changed := slices.Clone(whole)
+			changed := slices.Clone(intact)
 			changed[i] ^= 1 << (i % 8)
 			in.want(fmt.Sprintf("bit flip in byte %d", i), name, changed, position)
 			if t.Failed() {
@@ -210,14 +211,14 @@ func TestVerifyFindsZeroedBlocks(t *testing.T) {
 	const block = 4096
 	in := newInspected(t)
 	for _, name := range in.names(logSuffix) {
-		whole := in.files[name]
-		for at := 0; at < len(whole); at += block {
-			changed := slices.Clone(whole)
+		intact := in.files[name]
+		for at := 0; at < len(intact); at += block {
+			changed := slices.Clone(intact)
 			clear(changed[at:min(at+block, len(changed))])
-			in.want(fmt.Sprintf("zeroed block at %d", at), name, changed, batchHolding(whole, int64(at)))
+			in.want(fmt.Sprintf("zeroed block at %d", at), name, changed, batchHolding(intact, int64(at)))
 		}
 	}
-	for _, name := range in.names(indexSuffix, timesSuffix, noteName, epochsName) {
+	for _, name := range in.names(indexSuffix, timesSuffix, recoveryPointName, epochsName) {
 		in.want("zeros instead", name, make([]byte, max(1, len(in.files[name]))), 0)
 	}
 }
@@ -225,21 +226,21 @@ func TestVerifyFindsZeroedBlocks(t *testing.T) {
 func TestVerifyFindsCutFiles(t *testing.T) {
 	in := newInspected(t)
 	for _, name := range in.names(logSuffix) {
-		whole := in.files[name]
-		for at := 0; at < len(whole); at += 777 {
-			in.want(fmt.Sprintf("cut to %d bytes", at), name, whole[:at], batchHolding(whole, int64(at)))
-			start := batchHolding(whole, int64(at))
-			in.want(fmt.Sprintf("cut to whole batches of %d bytes", start), name, whole[:start], start)
+		intact := in.files[name]
+		for at := 0; at < len(intact); at += 777 {
+			in.want(fmt.Sprintf("truncation to %d bytes", at), name, intact[:at], batchHolding(intact, int64(at)))
+			start := batchHolding(intact, int64(at))
+			in.want(fmt.Sprintf("truncation at batch boundary %d", start), name, intact[:start], start)
 		}
 	}
 	for _, name := range in.names(indexSuffix, timesSuffix) {
-		whole := in.files[name]
-		for at := range whole {
-			in.want(fmt.Sprintf("cut to %d bytes", at), name, whole[:at], -1)
+		intact := in.files[name]
+		for at := range intact {
+			in.want(fmt.Sprintf("truncation to %d bytes", at), name, intact[:at], -1)
 		}
 	}
 	for _, at := range []int{0, 87, 300, 600, 1024, 1500, 1600} {
-		in.want("cut", noteName, in.files[noteName][:at], -1)
+		in.want("cut", recoveryPointName, in.files[recoveryPointName][:at], -1)
 	}
 	for at := range in.files[epochsName] {
 		in.want("cut", epochsName, in.files[epochsName][:at], 0)
@@ -251,11 +252,11 @@ func TestVerifyFindsMissingFiles(t *testing.T) {
 	for _, name := range in.names("") {
 		in.want("loss", name, nil, -1)
 	}
-	// Two in the middle: each hole is named by the segment that it begins with.
+	// Remove two segments from the middle. Each hole is reported under the name of its first segment.
 	bases := in.bases()
 	name := func(i int) string { return in.fs.PathBase(segmentPath(in.fs, testDir, bases[i])) }
 	in.put(name(2), nil)
-	in.want("loss of two neighbours", name(1), nil, 0)
+	in.want("loss of two neighbors", name(1), nil, 0)
 	in.put(name(2), in.files[name(2)])
 	in.put(name(1), nil)
 	in.want("second loss", name(3), nil, 0)
@@ -273,7 +274,7 @@ func TestVerifyFindsWrongIndexes(t *testing.T) {
 			if wrong := in.files[wrong]; len(wrong) > 0 {
 				in.want("the index of another segment instead", name, wrong, -1)
 			}
-			// An index with sound checksums that lies by one, in each entry in turn.
+			// Make each entry wrong by one in turn, with a valid checksum.
 			var entries []entry
 			err := pair[0].inspect(in.files[name], func(e IndexEntry) error {
 				entries = append(entries, entry{key: e.Key, value: e.Value})
@@ -284,17 +285,17 @@ func TestVerifyFindsWrongIndexes(t *testing.T) {
 			}
 			for k := range entries {
 				for _, delta := range []entry{{key: 1}, {value: 1}} {
-					lying := slices.Clone(entries)
-					lying[k].key += delta.key
-					lying[k].value += delta.value
-					in.want(fmt.Sprintf("lie in entry %d", k), name, pair[0].encode(0, lying), -1)
+					modified := slices.Clone(entries)
+					modified[k].key += delta.key
+					modified[k].value += delta.value
+					in.want(fmt.Sprintf("wrong entry %d", k), name, pair[0].encode(0, modified), -1)
 				}
 			}
 		}
 	}
 }
 
-// TestVerifyNamesEachOfSeveralDamages wants damage behind damage named, too.
+// TestVerifyReportsEveryCorruption checks that Verify continues after the first corrupt batch.
 func TestVerifyNamesEachOfSeveralDamages(t *testing.T) {
 	in := newInspected(t)
 	name := in.names(logSuffix)[1]
@@ -310,11 +311,11 @@ func TestVerifyNamesEachOfSeveralDamages(t *testing.T) {
 		got = append(got, f.Position)
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("found damage at %v, want %v", got, want)
+		t.Errorf("found corruption at %v, want %v", got, want)
 	}
 }
 
-// TestVerifyOfWhatACrashLeaves wants no damage in what was torn before anybody was told of it.
+// TestVerifyAfterCrash checks that a torn, unacknowledged tail is not reported as corruption.
 func TestVerifyOfWhatACrashLeaves(t *testing.T) {
 	fs := vfs.NewCrash(7)
 	l := mustOpen(t, testOptions(fs))
@@ -335,7 +336,7 @@ func TestVerifyOfWhatACrashLeaves(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// And while the log is in use.
+	// An open log must have no findings at all.
 	_, err := Verify(testDir, VerifyOptions{
 		FS: fs, IndexIntervalBytes: 256,
 		OnFinding: func(f Finding) { t.Errorf("while the log is open: %v", f) },
@@ -346,8 +347,8 @@ func TestVerifyOfWhatACrashLeaves(t *testing.T) {
 	mustClose(t, l)
 }
 
-// TestVerifyOfASegmentThatEndsWithACheckpoint: the entry that names its end comes after that, and
-// must be there when the next checkpoint lies behind it.
+// TestVerifyOfASegmentThatEndsWithACheckpoint rolls right after a checkpoint. The roll adds the
+// final time index entry, which the next checkpoint must write.
 func TestVerifyOfASegmentThatEndsWithACheckpoint(t *testing.T) {
 	fs := vfs.NewCrash(7)
 	l := mustOpen(t, testOptions(fs))
@@ -366,7 +367,7 @@ func TestVerifyOfASegmentThatEndsWithACheckpoint(t *testing.T) {
 	mustClose(t, l)
 }
 
-// TestVerifyOfDiskErrors wants the disk's refusal to read named like damage.
+// TestVerifyOfDiskErrors checks that a read error becomes a finding for its file.
 func TestVerifyOfDiskErrors(t *testing.T) {
 	in := newInspected(t)
 	name := in.names(logSuffix)[1]
@@ -383,8 +384,8 @@ func TestVerifyOfDiskErrors(t *testing.T) {
 	}
 }
 
-// TestInspectOfNoiseReadsItOnce: bytes that happen to look like the header of a long batch do not
-// make the search for the next intact one read the file many times.
+// TestInspectOfNoiseReadsItOnce checks that random bytes which resemble headers of long batches do
+// not make the search for an intact batch read the file many times.
 func TestInspectOfNoiseReadsItOnce(t *testing.T) {
 	const size = 16 << 20
 	fs := vfs.NewCrash(1)
@@ -400,20 +401,20 @@ func TestInspectOfNoiseReadsItOnce(t *testing.T) {
 	}
 	reads := 0
 	counting := vfs.NewFaulty(fs, vfs.Fault{Op: vfs.OpRead, Before: func(string) { reads++ }})
-	damages := 0
+	corruptions := 0
 	sum, err := InspectSegment(path, SegmentInspection{
-		FS: counting, OnDamage: func(SegmentDamage) error { damages++; return nil },
+		FS: counting, OnDamage: func(SegmentDamage) error { corruptions++; return nil },
 	})
-	if err != nil || sum.Batches != 0 || damages != 1 {
-		t.Fatalf("%+v, %d damages, %v", sum, damages, err)
+	if err != nil || sum.Batches != 0 || corruptions != 1 {
+		t.Fatalf("%+v, %d corrupt ranges, %v", sum, corruptions, err)
 	}
-	if most := 2*size/scanBlockBytes + 8; reads > most {
-		t.Errorf("%d reads of %d MiB; %d are enough", reads, size>>20, most)
+	if limit := 2*size/scanBlockBytes + 8; reads > limit {
+		t.Errorf("%d reads of %d MiB; %d are enough", reads, size>>20, limit)
 	}
 }
 
-// TestVerifyAwaitsALogThatIsBeingMade: a segment without a note is damage, unless who makes the log
-// writes the note in a moment.
+// TestVerifyAwaitsLogCreation checks that a segment without a recovery state is reported, unless
+// the state is written during Await.
 func TestVerifyAwaitsALogThatIsBeingMade(t *testing.T) {
 	for i, made := range []bool{false, true, true} {
 		fs := vfs.NewCrash(1)
@@ -421,7 +422,7 @@ func TestVerifyAwaitsALogThatIsBeingMade(t *testing.T) {
 			t.Fatal(err)
 		}
 		names := []string{fs.PathBase(segmentPath(fs, testDir, 0)), NoteName}
-		for _, name := range names[:min(i, 1)+1] { // at last both are there, and nothing in them
+		for _, name := range names[:min(i, 1)+1] { // an empty segment, then also an empty recovery-point file
 			if _, err := fs.OpenLog(fs.PathJoin(testDir, name)); err != nil {
 				t.Fatal(err)
 			}
@@ -442,7 +443,7 @@ func TestVerifyAwaitsALogThatIsBeingMade(t *testing.T) {
 			},
 		})
 		if err != nil || (len(found) > 0) == made {
-			t.Errorf("the log was made meanwhile: %v; found %v, %v", made, found, err)
+			t.Errorf("log created during Await: %v; found %v, %v", made, found, err)
 		}
 	}
 }

@@ -11,38 +11,40 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// VerifyOptions say how Verify looks at a log, and who hears of it.
+// VerifyOptions holds the options and callbacks of Verify.
 type VerifyOptions struct {
 	FS vfs.FS
-	// IndexIntervalBytes is the option that the log was opened with. 4096.
+	// IndexIntervalBytes must match the option that the log was written with. Default: 4096.
 	IndexIntervalBytes int64
-	// OnFinding is called for everything that is not as it should be.
+	// OnFinding is called for each finding.
 	OnFinding func(f Finding)
 	// OnBatch is called for each intact batch in order. Its error ends the call.
 	OnBatch func(b BatchAt) error
-	// OnBytes is called with the bytes of segments that were read since the last call.
+	// OnBytes reports progress: the number of segment bytes read since its previous call.
 	OnBytes func(n int64)
-	// Await is called when there is no note, or nothing in it: a server that is making the log is
-	// about to write it. It is read once more when Await returns.
+	// Await is called if the recovery-point file is missing or has no intact slot, because a running
+	// server may be creating the log. Verify reads the file again when Await returns.
 	Await func()
 }
 
-// VerifySummary is what Verify has read.
+// VerifySummary is the result of Verify.
 type VerifySummary struct {
-	Dir           string
-	Noted         bool // Noted says that there is an intact note: the next four are known.
+	Dir string
+	// HasRecoveryState means that the recovery-point file has an intact slot, from which the next
+	// three fields are taken.
+	Noted         bool
 	Start         Offset
 	FlushedEnd    Offset
 	RecoveryPoint Offset
-	End           Offset // End is the offset behind the last intact batch.
+	End           Offset // End is the offset after the last intact batch.
 	Segments      int
 	Batches       int64
 	Records       int64
 	Bytes         int64 // Bytes is the length of all segment files.
 }
 
-// Verify reads all files of a log's folder and checks each against the others. It writes nothing
-// and needs no lock; what a server writes meanwhile is not taken for damage.
+// Verify reads all files of the log in dir and checks them against each other. It writes nothing
+// and takes no lock. It does not report concurrent writes of a running server as corruption.
 func Verify(dir string, o VerifyOptions) (VerifySummary, error) {
 	if o.IndexIntervalBytes == 0 {
 		o.IndexIntervalBytes = IndexIntervalBytesDefault
@@ -52,28 +54,29 @@ func Verify(dir string, o VerifyOptions) (VerifySummary, error) {
 	return v.sum, err
 }
 
-// verification is one Verify.
+// verification is the state of one Verify call.
 type verification struct {
-	o    VerifyOptions
-	dir  string
-	note noteState
-	sum  VerifySummary
+	o     VerifyOptions
+	dir   string
+	state recoveryState
+	sum   VerifySummary
 
 	epochs    epochs
 	gapsBelow Offset
-	bases     []Offset // of the segments, ascending
+	bases     []Offset // base offsets of the segments, ascending
 	swaps     []swapName
 }
 
-func (v *verification) report(g Grade, file string, pos int64, err error) {
+func (v *verification) report(sev Grade, file string, pos int64, err error) {
 	if v.o.OnFinding != nil {
-		v.o.OnFinding(Finding{Grade: g, File: file, Position: pos, Err: err})
+		v.o.OnFinding(Finding{Grade: sev, File: file, Position: pos, Err: err})
 	}
 }
 
 func (v *verification) path(name string) string { return v.o.FS.PathJoin(v.dir, name) }
 
-// segmentPath is where a segment's batches are: a swap that was not finished stands for others.
+// segmentPath returns the file that holds the segment at base. The swap file of an unfinished
+// compaction takes precedence over the original.
 func (v *verification) segmentPath(base Offset) string {
 	for _, swap := range v.swaps {
 		if base == swap.base {
@@ -85,10 +88,11 @@ func (v *verification) segmentPath(base Offset) string {
 
 func (v *verification) run() error {
 	if untouched, err := isUntouched(v.o.FS, v.dir); err != nil || untouched {
-		return err // The first append makes the files.
+		return err // A log has no files before its first append.
 	}
-	// The note comes first: what it vouches for stays, whatever a server does meanwhile.
-	if err := v.readNote(); err != nil {
+	// Read the recovery state first. Concurrent appends cannot change the data that it records as
+	// flushed.
+	if err := v.readState(); err != nil {
 		return err
 	}
 	if err := v.readNames(); err != nil {
@@ -98,11 +102,11 @@ func (v *verification) run() error {
 	if state, known, err := loadCompaction(v.o.FS, v.dir); err == nil && known {
 		v.gapsBelow = state.gapsBelow
 	}
-	v.readAside()
+	v.readUnreplayed()
 	if len(v.bases) == 0 {
-		if v.sum.Noted && v.note.flushed > v.note.start {
-			v.report(GradeDamage, v.segmentPath(v.note.recovery.segment), 0, fmt.Errorf(
-				"the segment is missing; the log had flushed offsets %d to %d", v.note.start, v.note.flushed))
+		if v.sum.Noted && v.state.flushed > v.state.start {
+			v.report(GradeDamage, v.segmentPath(v.state.recovery.segment), 0, fmt.Errorf(
+				"the segment is missing; the log had flushed offsets %d to %d", v.state.start, v.state.flushed))
 		}
 		return nil
 	}
@@ -116,8 +120,8 @@ func (v *verification) run() error {
 	return nil
 }
 
-func (v *verification) readNote() error {
-	path := v.path(noteName)
+func (v *verification) readState() error {
+	path := v.path(recoveryPointName)
 	p, err := v.o.FS.ReadFile(path)
 	slots, state, found := readSlots(p)
 	if !found && v.o.Await != nil {
@@ -126,8 +130,8 @@ func (v *verification) readNote() error {
 		slots, state, found = readSlots(p)
 	}
 	if isNotExist(err) {
-		v.report(GradeDamage, path, 0, errors.New("the note is missing: it is not known what was"+
-			" flushed, and a start reads the whole log"))
+		v.report(GradeDamage, path, 0, errors.New("the recovery-point file is missing: the flushed "+
+			"offset is unknown, and startup will scan the whole log"))
 		return nil
 	}
 	if err != nil {
@@ -139,28 +143,29 @@ func (v *verification) readNote() error {
 		}
 	}
 	if !found {
-		v.report(GradeDamage, path, 0, errors.New("no slot of the note is intact: it is not known what"+
-			" was flushed, and a start reads the whole log"))
+		v.report(GradeDamage, path, 0, errors.New("all slots of the recovery-point file are corrupt: "+
+			"the flushed offset is unknown, and startup will scan the whole log"))
 		return nil
 	}
-	v.note, v.sum.Noted = state, true
+	v.state, v.sum.Noted = state, true
 	v.sum.Start, v.sum.FlushedEnd = state.start, state.flushed
 	v.sum.RecoveryPoint = state.recovery.offset
 	return nil
 }
 
-// readAside tells of entries that wait for the next start.
-func (v *verification) readAside() {
+// readUnreplayed reports journal entries that were saved for replay at the next startup.
+func (v *verification) readUnreplayed() {
 	entries, end, err := InspectAside(v.o.FS, v.dir)
-	var damage *journal.CorruptError
+	var corruption *journal.CorruptError
 	switch {
-	case errors.As(err, &damage):
-		v.report(GradeDamage, damage.File, damage.Position, damage.Err)
+	case errors.As(err, &corruption):
+		v.report(GradeDamage, corruption.File, corruption.Position, corruption.Err)
 	case err != nil:
-		v.report(GradeDamage, v.path(asideName), 0, err)
+		v.report(GradeDamage, v.path(unreplayedName), 0, err)
 	case entries > 0:
-		v.report(GradeRemark, v.path(asideName), 0, fmt.Errorf("%d entries of the commit journal, up to"+
-			" offset %d, are put aside here for the next start that can read the log", entries, end))
+		v.report(GradeRemark, v.path(unreplayedName), 0,
+			fmt.Errorf("%d unreplayed commit journal entries, "+
+				"up to offset %d, are saved here until a startup can read the log", entries, end))
 	}
 }
 
@@ -171,8 +176,8 @@ func (v *verification) readNames() error {
 	}
 	slices.Sort(names)
 	if _, known, err := loadCompaction(v.o.FS, v.dir); err == nil && !known {
-		v.report(GradeDerived, v.path(compactionName), 0, errors.New("it is damaged; the log counts as"+
-			" not compacted, and offsets that are missing are not noticed"))
+		v.report(GradeDerived, v.path(compactionName), 0, errors.New("the compaction state is corrupt; "+
+			"the log is treated as uncompacted, and missing offsets cannot be detected"))
 	}
 	for _, name := range names {
 		if base, ok := parseSegmentName(name); ok {
@@ -180,16 +185,16 @@ func (v *verification) readNames() error {
 		}
 		if swap, ok := parseSwapName(name); ok {
 			v.swaps = append(v.swaps, swap)
-			v.report(GradeRemark, v.path(name), 0, errors.New("a compaction did not finish; the next"+
-				" start puts this segment in the place of those that it replaces"))
+			v.report(GradeRemark, v.path(name), 0, errors.New(
+				"a compaction did not finish; the next startup replaces the original segments with this file"))
 		}
 		if strings.HasSuffix(name, cleanedSuffix) {
-			v.report(GradeRemark, v.path(name), 0, errors.New("a compaction is writing this, or did not"+
-				" finish; a start removes it"))
+			v.report(GradeRemark, v.path(name), 0,
+				errors.New("output of a running or interrupted compaction; the next startup removes it"))
 		}
 		if strings.HasSuffix(name, ".tmp") {
-			v.report(GradeRemark, v.path(name), 0, errors.New("an atomic write that did not finish; the"+
-				" next start removes it"))
+			v.report(GradeRemark, v.path(name), 0,
+				errors.New("temporary file of an unfinished atomic write; the next startup removes it"))
 		}
 	}
 	for _, swap := range v.swaps {
@@ -209,50 +214,52 @@ func (v *verification) readEpochs() {
 		v.epochs, err = parseEpochs(p)
 	}
 	switch {
-	case isNotExist(err) && (len(v.bases) == 0 || v.note.flushed == v.note.start):
+	case isNotExist(err) && (len(v.bases) == 0 || v.state.flushed == v.state.start):
 		// A log without a record has no epoch.
 	case err != nil:
-		v.report(GradeDerived, path, 0, fmt.Errorf("%w; a start makes it anew from the batches", err))
+		v.report(GradeDerived, path, 0,
+			fmt.Errorf("%w; the next startup rebuilds the file from the batches", err))
 	}
 }
 
-// dropBelowStart leaves out the segments that the next start deletes.
+// dropBelowStart excludes the segments below the log start offset, which the next Open deletes.
 func (v *verification) dropBelowStart() {
 	if !v.sum.Noted {
 		return
 	}
-	for len(v.bases) > 1 && v.bases[1] <= v.note.start && v.bases[0] < v.note.recovery.segment {
-		v.report(GradeRemark, v.segmentPath(v.bases[0]), 0, fmt.Errorf("it lies wholly below the log's"+
-			" start, %d; the next start deletes it", v.note.start))
+	for len(v.bases) > 1 && v.bases[1] <= v.state.start && v.bases[0] < v.state.recovery.segment {
+		v.report(GradeRemark, v.segmentPath(v.bases[0]), 0, fmt.Errorf("the segment is entirely below "+
+			"the log start offset %d; the next startup deletes it", v.state.start))
 		v.bases = v.bases[1:]
 	}
 }
 
-// checkFirst makes sure that the log's start and the recovery point have their segments.
+// checkFirst verifies that the segments of the start offset and of the recovery point exist.
 func (v *verification) checkFirst() {
 	if !v.sum.Noted {
 		v.sum.Start = v.bases[0]
 		return
 	}
-	if v.bases[0] > v.note.start {
-		v.report(GradeDamage, v.segmentPath(v.note.start), 0, fmt.Errorf("the segment with offset %d is"+
-			" missing; the first one is %s", v.note.start, v.segmentPath(v.bases[0])))
+	if v.bases[0] > v.state.start {
+		v.report(GradeDamage, v.segmentPath(v.state.start), 0, fmt.Errorf("the segment with offset %d is"+
+			" missing; the first one is %s", v.state.start, v.segmentPath(v.bases[0])))
 	}
-	at := v.note.recovery
+	at := v.state.recovery
 	if !slices.Contains(v.bases, at.segment) {
 		v.report(GradeDamage, v.segmentPath(at.segment), 0,
 			errors.New("the segment of the recovery point is missing"))
 	}
 }
 
-// segment verifies one segment with its indexes. What is found is believed if a second look finds
-// it too: a server may have written, compacted or deleted the files during the first.
+// segment verifies segment i and its indexes. It reports a finding only if a second pass confirms
+// it, because a server may have written, compacted or deleted the files during the first pass.
 func (v *verification) segment(i int) error {
 	first := v.newSegmentCheck(i, true)
 	err := first.run()
 	if isNotExist(err) {
 		if !v.deletedMeanwhile(i) {
-			v.report(GradeDamage, v.segmentPath(v.bases[i]), 0, errors.New("the segment has vanished"))
+			v.report(GradeDamage, v.segmentPath(v.bases[i]), 0,
+				errors.New("the segment disappeared during verification"))
 		}
 		return nil
 	}
@@ -282,9 +289,10 @@ func (v *verification) segment(i int) error {
 	return nil
 }
 
-// deletedMeanwhile says whether the note now says that the segment lies below the log's start.
+// deletedMeanwhile rereads the recovery state and reports whether the start offset has moved past
+// segment i.
 func (v *verification) deletedMeanwhile(i int) bool {
-	p, err := v.o.FS.ReadFile(v.path(noteName))
+	p, err := v.o.FS.ReadFile(v.path(recoveryPointName))
 	if err != nil {
 		return false
 	}
@@ -292,17 +300,17 @@ func (v *verification) deletedMeanwhile(i int) bool {
 	return found && i+1 < len(v.bases) && v.bases[i+1] <= state.start
 }
 
-// segmentCheck is one look at one segment.
+// segmentCheck is one verification pass over one segment.
 type segmentCheck struct {
 	v     *verification
 	i     int
 	base  Offset
-	first bool // whether this look is the one that OnBatch and OnBytes hear of
+	first bool // only the first pass calls OnBatch and OnBytes
 
 	index, times *tableCheck
 	sum          SegmentSummary
 	maxTime      UnixMs
-	tailDamaged  bool // the last bytes of the file are no batch
+	tailCorrupt  bool // the file ends with a corrupt range
 	pointSeen    bool // whether the recovery point is a batch boundary of this segment
 	findings     []Finding
 }
@@ -311,8 +319,8 @@ func (v *verification) newSegmentCheck(i int, first bool) *segmentCheck {
 	return &segmentCheck{v: v, i: i, base: v.bases[i], first: first, maxTime: noTime}
 }
 
-func (c *segmentCheck) add(g Grade, file string, pos int64, err error) {
-	c.findings = append(c.findings, Finding{Grade: g, File: file, Position: pos, Err: err})
+func (c *segmentCheck) add(sev Grade, file string, pos int64, err error) {
+	c.findings = append(c.findings, Finding{Grade: sev, File: file, Position: pos, Err: err})
 }
 
 func (c *segmentCheck) run() error {
@@ -321,12 +329,13 @@ func (c *segmentCheck) run() error {
 	s := newSegment(fs, v.dir, c.base)
 	c.index = c.newTable(s.index, offsetTable)
 	c.times = c.newTable(s.times, timeTable)
-	// Before the batches: what an entry of an active segment names was there when it was read.
+	// Read the indexes before the batches, so that every entry of an active segment refers to a batch
+	// that is already written.
 	c.index.load()
 	c.times.load()
 	var err error
 	c.sum, err = InspectSegment(v.segmentPath(c.base), SegmentInspection{
-		FS: fs, OnBatch: c.batch, OnDamage: c.damage,
+		FS: fs, OnBatch: c.batch, OnDamage: c.corruption,
 	})
 	if err != nil {
 		return err
@@ -336,7 +345,7 @@ func (c *segmentCheck) run() error {
 }
 
 func (c *segmentCheck) newTable(t *table, kind byte) *tableCheck {
-	v, at := c.v, c.v.note.recovery
+	v, at := c.v, c.v.state.recovery
 	trusted := 0
 	switch {
 	case !v.sum.Noted:
@@ -353,16 +362,16 @@ func (c *segmentCheck) newTable(t *table, kind byte) *tableCheck {
 }
 
 func (c *segmentCheck) batch(b BatchAt) error {
-	at := place{offset: b.Batch.BaseOffset(), pos: b.Position}
-	c.checkPoint(at)
+	at := boundary{offset: b.Batch.BaseOffset(), pos: b.Position}
+	c.checkRecoveryPoint(at)
 	c.index.batch(at, c.maxTime)
 	c.times.batch(at, c.maxTime)
 	c.maxTime = max(c.maxTime, b.Batch.MaxTimestamp())
-	// The file may get the newest epochs with the next checkpoint only.
-	isOwed := at.offset >= c.v.note.recovery.offset && b.Batch.LeaderEpoch() > c.v.epochs.last()
-	if e, known := c.v.epochs.at(at.offset); known && e != b.Batch.LeaderEpoch() && !isOwed {
-		c.add(GradeDamage, b.File, b.Position, fmt.Errorf("%w: the batch of offset %d has leader epoch"+
-			" %d, %s says %d", batch.ErrCorrupt, at.offset, b.Batch.LeaderEpoch(), epochsName, e))
+	// With Options.EpochsWithBatches, the newest epochs reach the file only at the next checkpoint.
+	epochPending := at.offset >= c.v.state.recovery.offset && b.Batch.LeaderEpoch() > c.v.epochs.last()
+	if e, known := c.v.epochs.at(at.offset); known && e != b.Batch.LeaderEpoch() && !epochPending {
+		c.add(GradeDamage, b.File, b.Position, fmt.Errorf("%w: the batch of offset %d has leader epoch "+
+			"%d, but %s has %d", batch.ErrCorrupt, at.offset, b.Batch.LeaderEpoch(), epochsName, e))
 	}
 	if !c.first {
 		return nil
@@ -376,42 +385,43 @@ func (c *segmentCheck) batch(b BatchAt) error {
 	return nil
 }
 
-// checkPoint compares a batch boundary with the recovery point.
-func (c *segmentCheck) checkPoint(at place) {
-	p := c.v.note.recovery
+// checkRecoveryPoint verifies the recovery point's offset if the point is at boundary at.
+func (c *segmentCheck) checkRecoveryPoint(at boundary) {
+	p := c.v.state.recovery
 	if !c.v.sum.Noted || p.segment != c.base || at.pos != p.pos || c.pointSeen {
 		return
 	}
 	c.pointSeen = true
-	// A copy of a compacted log may go on behind a gap.
+	// In a replica of a compacted log, a gap may follow the recovery point.
 	if at.offset != p.offset && (at.offset < p.offset || at.offset >= c.v.gapsBelow) {
-		c.add(GradeDamage, c.v.path(noteName), 0, fmt.Errorf("the recovery point is offset %d at byte"+
-			" %d of %s, where offset %d begins", p.offset, p.pos, c.v.segmentPath(c.base), at.offset))
+		c.add(GradeDamage, c.v.path(recoveryPointName), 0,
+			fmt.Errorf("the recovery point is offset %d at byte"+
+				" %d of %s, where offset %d begins", p.offset, p.pos, c.v.segmentPath(c.base), at.offset))
 	}
 }
 
-// acknowledged says whether somebody may have been told of the record at an offset.
+// acknowledged reports whether the record at offset o may have been acknowledged.
 func (c *segmentCheck) acknowledged(o Offset) bool {
-	return !c.v.sum.Noted || o < c.v.note.flushed
+	return !c.v.sum.Noted || o < c.v.state.flushed
 }
 
-func (c *segmentCheck) damage(d SegmentDamage) error {
-	c.tailDamaged = d.Next == noOffset
-	c.checkPoint(place{offset: d.Offset, pos: d.Position})
-	if p := c.v.note.recovery.pos; d.Position < p && p < d.Until {
-		c.pointSeen = true // It lies in what cannot be read, which is reported.
+func (c *segmentCheck) corruption(d SegmentDamage) error {
+	c.tailCorrupt = d.Next == noOffset
+	c.checkRecoveryPoint(boundary{offset: d.Offset, pos: d.Position})
+	if p := c.v.state.recovery.pos; d.Position < p && p < d.Until {
+		c.pointSeen = true // The point is in the corrupt range, which is reported below.
 	}
-	next := place{offset: d.Next, pos: d.Until}
-	if c.tailDamaged {
+	next := boundary{offset: d.Next, pos: d.Until}
+	if c.tailCorrupt {
 		next.offset = d.Offset
 	}
 	c.index.skip(next)
 	c.times.skip(next)
 	last := c.i == len(c.v.bases)-1
 	switch {
-	case !c.acknowledged(d.Offset), !c.v.sum.Noted && last && c.tailDamaged:
-		c.add(GradeRemark, d.File, d.Position, fmt.Errorf("%w; this was not acknowledged by what the"+
-			" note says, and the next start cuts it", d.error()))
+	case !c.acknowledged(d.Offset), !c.v.sum.Noted && last && c.tailCorrupt:
+		c.add(GradeRemark, d.File, d.Position, fmt.Errorf("%w; the recovery-point file does not record "+
+			"this data as acknowledged, and the next startup truncates it", d.error()))
 	default:
 		c.add(GradeDamage, d.File, d.Position, d.error())
 	}
@@ -421,16 +431,17 @@ func (c *segmentCheck) damage(d SegmentDamage) error {
 	return nil
 }
 
-// finish compares the segment's end with what follows it.
+// finish checks the segment's end against the recovery point, the indexes and the next segment.
 func (c *segmentCheck) finish() {
-	v, end := c.v, place{offset: c.sum.End, pos: c.sum.EndPos}
-	c.checkPoint(end)
-	if p := v.note.recovery; v.sum.Noted && p.segment == c.base && !c.pointSeen && end.pos > p.pos {
-		c.add(GradeDamage, v.path(noteName), 0, fmt.Errorf("the recovery point is byte %d of %s, where"+
-			" no batch begins", p.pos, v.segmentPath(c.base)))
+	v, end := c.v, boundary{offset: c.sum.End, pos: c.sum.EndPos}
+	c.checkRecoveryPoint(end)
+	if p := v.state.recovery; v.sum.Noted && p.segment == c.base && !c.pointSeen && end.pos > p.pos {
+		c.add(GradeDamage, v.path(recoveryPointName), 0,
+			fmt.Errorf("the recovery point is byte %d of %s, where"+
+				" no batch begins", p.pos, v.segmentPath(c.base)))
 	}
 	sealed := c.i+1 < len(v.bases)
-	if !c.tailDamaged {
+	if !c.tailCorrupt {
 		c.index.end(end, c.maxTime, sealed)
 		c.times.end(end, c.maxTime, sealed)
 		c.checkEnd(end, sealed)
@@ -442,31 +453,34 @@ func (c *segmentCheck) finish() {
 	}
 }
 
-// checkEnd makes sure that the next segment begins where this one ends, and that the last one
-// reaches what was flushed.
-func (c *segmentCheck) checkEnd(end place, sealed bool) {
+// checkEnd verifies that the next segment starts where this segment ends, or that the last segment
+// reaches the flushed end.
+func (c *segmentCheck) checkEnd(end boundary, sealed bool) {
 	v, path := c.v, c.sum.Path
-	next := v.note.flushed // of the last segment: at least
+	next := v.state.flushed // the minimum end of the last segment
 	if sealed {
 		next = v.bases[c.i+1]
 	}
 	switch {
 	case sealed && next < end.offset:
-		c.add(GradeDamage, v.segmentPath(next), 0, fmt.Errorf("%w: %s goes on to offset %d",
-			batch.ErrCorrupt, path, end.offset))
+		c.add(GradeDamage, v.segmentPath(next), 0,
+			fmt.Errorf("%w: overlaps %s, which extends to offset %d",
+				batch.ErrCorrupt, path, end.offset))
 	case next <= end.offset:
-	case sealed && c.times.namesEnd(end.offset) && c.sum.ZeroTail == 0 && c.sum.Batches > 0:
-		// Its own time index says that this one is whole.
-		c.add(c.gapGrade(end.offset), v.segmentPath(end.offset), 0, fmt.Errorf("the segment is missing:"+
-			" offsets %d to %d", end.offset, next-1))
+	case sealed && c.times.endsAt(end.offset) && c.sum.ZeroTail == 0 && c.sum.Batches > 0:
+		// The time index shows that this segment is complete, so the next segment is missing.
+		c.add(c.gapSeverity(end.offset), v.segmentPath(end.offset), 0,
+			fmt.Errorf("the segment is missing:"+
+				" offsets %d to %d", end.offset, next-1))
 	default:
-		c.add(c.gapGrade(end.offset), path, end.pos, fmt.Errorf("%w: the segment ends at offset %d; %d"+
-			" to %d should follow", batch.ErrShort, end.offset, end.offset, next-1))
+		c.add(c.gapSeverity(end.offset), path, end.pos,
+			fmt.Errorf("%w: the segment ends at offset %d; %d"+
+				" to %d should follow", batch.ErrShort, end.offset, end.offset, next-1))
 	}
 }
 
-// gapGrade grades a hole that begins at an offset.
-func (c *segmentCheck) gapGrade(from Offset) Grade {
+// gapSeverity returns the severity of a missing offset range that starts at from.
+func (c *segmentCheck) gapSeverity(from Offset) Grade {
 	if c.acknowledged(from) {
 		return GradeDamage
 	}

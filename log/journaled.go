@@ -2,44 +2,47 @@ package log
 
 import "github.com/chronosdb/chronosdb/log/journal"
 
-// mark is a batch boundary in a log.
-type mark struct {
+// position identifies a batch boundary in a log by its offset and its location on disk.
+type position struct {
 	offset  Offset
 	segment Offset // base offset of the segment
-	pos     int64  // position in it
+	pos     int64  // byte position in the segment
 }
 
-// mark returns the place of a point.
-func (p point) mark() mark { return mark{offset: p.offset, segment: p.segment, pos: p.pos} }
-
-// journaled is what a log has in the commit journal. It decides what the journal must keep: an
-// entry whose bytes are not in their segment, and the newest entry of a log, which says how far the
-// log is flushed, until a note says so durably.
-type journaled struct {
-	pending []journalEntry   // entries whose bytes are not drained, by sequence
-	drained journal.Sequence // newest entry that is drained
-	begun   journal.Sequence // newest entry, perhaps on its way to the disk
-	durable journal.Sequence // newest entry that is on the disk
-	vouched journal.Sequence // newest entry that a synced note makes unnecessary
+// position returns the position of the recovery point.
+func (p recoveryPoint) position() position {
+	return position{offset: p.offset, segment: p.segment, pos: p.pos}
 }
 
-// journalEntry is an entry with the log's bytes below an offset.
+// journalUsage tracks one log's entries in the commit journal, and determines which of them the
+// journal must keep. An entry is needed until its bytes have been written back to the segment. The
+// log's newest entry also establishes the flushed end, so it is needed until a synced recovery
+// state records that end. Log.mu guards the struct.
+type journalUsage struct {
+	pending     []journalEntry   // entries that await write-back, in sequence order
+	writtenBack journal.Sequence // newest entry that has been written back
+	newest      journal.Sequence // newest entry, whose write may be in progress
+	durable     journal.Sequence // newest entry that is durable in the journal
+	covered     journal.Sequence // newest entry covered by a synced recovery state
+}
+
+// journalEntry is the sequence of a journal entry and the log offset at which its data ends.
 type journalEntry struct {
 	seq journal.Sequence
 	end Offset
 }
 
-// began notes an entry that goes to the journal now.
-func (j *journaled) began(seq journal.Sequence, end Offset) {
-	j.begun = seq
+// add records an entry that is about to be written to the journal.
+func (j *journalUsage) add(seq journal.Sequence, end Offset) {
+	j.newest = seq
 	j.pending = append(j.pending, journalEntry{seq: seq, end: end})
 }
 
-// drainedTo forgets the entries whose bytes the segments have below an offset.
-func (j *journaled) drainedTo(end Offset) {
+// markWrittenBack removes the pending entries that end at or below offset end.
+func (j *journalUsage) markWrittenBack(end Offset) {
 	n := 0
 	for n < len(j.pending) && j.pending[n].end <= end {
-		j.drained = j.pending[n].seq
+		j.writtenBack = j.pending[n].seq
 		n++
 	}
 	if n == len(j.pending) {
@@ -49,10 +52,10 @@ func (j *journaled) drainedTo(end Offset) {
 	j.pending = j.pending[n:]
 }
 
-// vouchedBelow notes that a synced note says all that entries below a sequence say.
-func (j *journaled) vouchedBelow(seq journal.Sequence) {
-	if seq > j.vouched+1 {
-		j.vouched = seq - 1
+// markCovered records that a synced recovery state makes the entries below seq unnecessary.
+func (j *journalUsage) markCovered(seq journal.Sequence) {
+	if seq > j.covered+1 {
+		j.covered = seq - 1
 	}
 	n := 0
 	for n < len(j.pending) && j.pending[n].seq < seq {
@@ -61,44 +64,45 @@ func (j *journaled) vouchedBelow(seq journal.Sequence) {
 	j.pending = j.pending[n:]
 }
 
-// needs says whether the journal must keep an entry with a sequence at or below upTo.
-func (j *journaled) needs(upTo journal.Sequence) bool {
-	return j.needsDrain(upTo) || j.needsNote(upTo)
+// needs reports whether the journal must keep an entry with a sequence at or below upTo.
+func (j *journalUsage) needs(upTo journal.Sequence) bool {
+	return j.needsWriteBack(upTo) || j.needsStateSync(upTo)
 }
 
-// needsDrain says that bytes of such an entry are in the journal only.
-func (j *journaled) needsDrain(upTo journal.Sequence) bool {
+// needsWriteBack reports whether an entry at or below upTo has not been written back.
+func (j *journalUsage) needsWriteBack(upTo journal.Sequence) bool {
 	return len(j.pending) > 0 && j.pending[0].seq <= upTo
 }
 
-// needsNote says that no entry above upTo is known to be on the disk, which would say that the log
-// is flushed below it, and neither does a synced note.
-func (j *journaled) needsNote(upTo journal.Sequence) bool {
+// needsStateSync reports whether releasing the entries up to upTo would lose the log's flushed end,
+// because neither a later durable entry nor a synced recovery state records it.
+func (j *journalUsage) needsStateSync(upTo journal.Sequence) bool {
 	if j.durable > upTo {
 		return false
 	}
-	return j.durable > j.vouched || (j.begun <= upTo && j.begun > j.vouched)
+	return j.durable > j.covered || (j.newest <= upTo && j.newest > j.covered)
 }
 
-// journalNeeds is needs for a log that may be closed: a clean close has made all entries
-// unnecessary.
+// journalNeeds reports whether the log needs a journal entry at or below upTo. A cleanly closed log
+// needs none.
 func (l *Log) journalNeeds(upTo journal.Sequence) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return !l.mu.settled && l.mu.journaled.needs(upTo)
+	return !l.mu.detached && l.mu.journaled.needs(upTo)
 }
 
-// drainFor is the first half of a drain: what is in memory is written. With upTo, it is only if the
-// journal has an entry at or below it that is needed. It locks flushing; finish unlocks it.
-func (l *Log) drainFor(upTo journal.Sequence) (*logDrain, error) {
+// beginWriteBack writes the log's dirty chunks without syncing them. If upTo is not 0, it writes
+// only if a journal entry at or below upTo awaits write-back. On success it returns with l.flushing
+// held, and writeBack.finish unlocks it.
+func (l *Log) beginWriteBack(upTo journal.Sequence) (*writeBack, error) {
 	l.flushing.Lock()
-	d := &logDrain{log: l, upTo: upTo, before: l.undrained.Load()}
+	d := &writeBack{log: l, upTo: upTo, before: l.dirtyBytes.Load()}
 	if upTo > 0 {
 		l.mu.Lock()
-		needed := l.mu.journaled.needsDrain(upTo)
+		needed := l.mu.journaled.needsWriteBack(upTo)
 		l.mu.Unlock()
 		if !needed {
-			return d, nil // it may need a note
+			return d, nil // finish may still have to sync the recovery state
 		}
 	}
 	var err error
@@ -109,17 +113,17 @@ func (l *Log) drainFor(upTo journal.Sequence) (*logDrain, error) {
 	return d, nil
 }
 
-// logDrain is a drain under way.
-type logDrain struct {
+// writeBack is a write-back of one log in progress.
+type writeBack struct {
 	log    *Log
 	upTo   journal.Sequence
-	work   *flushWork // nil if nothing has to be drained
-	before int64      // undrained memory
+	work   *flushWork // nil if no data had to be written
+	before int64      // the log's dirty memory at the start
 }
 
-// finish makes durable what was written. With upTo, no entry at or below it is needed after it: if
-// need be the note is synced.
-func (d *logDrain) finish() error {
+// finish syncs the written data and unlocks Log.flushing. It also syncs the recovery state if that
+// is necessary to release the journal entries up to d.upTo.
+func (d *writeBack) finish() error {
 	l := d.log
 	defer l.flushing.Unlock()
 	if d.work != nil {
@@ -128,12 +132,12 @@ func (d *logDrain) finish() error {
 		}
 	}
 	l.mu.Lock()
-	note := d.upTo > 0 && l.mu.journaled.needsNote(d.upTo)
+	needsSync := d.upTo > 0 && l.mu.journaled.needsStateSync(d.upTo)
 	l.mu.Unlock()
-	if !note {
+	if !needsSync {
 		return nil
 	}
-	// The newest entry may have been drained, or said nothing that had to be.
-	_, err := l.flushOwned(flushOptions{vouch: true})
+	// The newest entry needs no write-back, but is still the only durable record of the flushed end.
+	_, err := l.flushOwned(flushOptions{syncState: true})
 	return err
 }

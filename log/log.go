@@ -10,106 +10,115 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// Log is the segmented log of one partition. All methods may be called from any goroutine.
-// Appends are serialised here, but their order is the caller's: it holds its own lock.
+// Log is the segmented log of one partition.
+//
+// Appends go to the active segment, either into memory chunks or through the page cache. They are
+// readable at once, and become durable through Flush or a Committer. The offsets, the segment set
+// and the epoch history are published through atomics, so readers do not wait for appends or syncs.
+// Writers use separate locks for separate stages, so that appends continue during a sync and
+// commits continue during a compaction. The package comment gives the lock order.
+//
+// All methods may be called from any goroutine. The Log serializes appends, but a caller that needs
+// a particular order must use its own lock.
 type Log struct {
-	dir string  // set by Open, then constant
-	o   Options // set by Open, then constant, but for the segment limits, which mu has
+	dir string  // constant after Open
+	o   Options // constant after Open; the current segment limits are in mu
 
-	// Loaded by anyone, stored by the owner of the lock in the comment.
-	start     atomic.Int64          // flushing
-	recovery  atomic.Pointer[point] // flushing
-	undrained atomic.Int64          // memory of chunks that are not in their segments
-	// lastBlockFails says that the last append has failed because the disk did not return a block.
+	// The atomic fields can be loaded without a lock.
+	start      atomic.Int64                  // stored under flushing
+	recovery   atomic.Pointer[recoveryPoint] // stored under flushing
+	dirtyBytes atomic.Int64                  // memory of the chunks that await write-back
+	// lastBlockFails is set if the last append failed because the segment's last block was unreadable.
 	lastBlockFails atomic.Bool
-	flushed        atomic.Int64               // raised by raiseFlushed, lowered by Truncate only
-	cleanTo        atomic.Int64               // swapping
-	gapsBelow      atomic.Int64               // swapping
-	end            atomic.Int64               // mu
-	set            atomic.Pointer[segmentSet] // mu
-	epochs         atomic.Pointer[epochs]     // mu
+	flushed        atomic.Int64               // lowered only by Truncate and Reset
+	cleanTo        atomic.Int64               // stored under swapping
+	gapsBelow      atomic.Int64               // stored under swapping
+	end            atomic.Int64               // stored under mu
+	set            atomic.Pointer[segmentSet] // stored under mu
+	epochs         atomic.Pointer[epochs]     // stored under mu
 
-	// truncations is odd while Truncate changes bytes that readers may see.
+	// truncations is a sequence lock for readers. Truncate and Reset increment it before and after
+	// they change readable bytes, so it is odd during the change.
 	truncations atomic.Int64
 
 	counters counters
 
-	committing struct { // one commit of the log at a time
+	committing struct { // serializes journaled commits of this log
 		lockorder.Mutex[lockorder.LogCommitting]
-		at mark // the end of what commits have made durable
+		at position // end of the last finished commit
 	}
 
-	compacting lockorder.Mutex[lockorder.LogCompacting] // one Compact at a time
+	compacting lockorder.Mutex[lockorder.LogCompacting] // serializes Compact and Rewrite
 
-	// swapping is held by who replaces or removes segments: a compaction while it puts one in the
-	// place of others, AdvanceStart and Truncate, until the files have gone. No commit waits for it.
+	// swapping is held while segments are replaced or removed, until their files are deleted: by a
+	// compaction swap, AdvanceStart, Truncate and Reset. Commits never wait for it.
 	swapping struct {
 		lockorder.Mutex[lockorder.LogSwapping]
 		state  compactionState
-		stored bool // whether the file says so
+		stored bool // the compaction file matches state
 	}
 
-	flushing struct { // one Flush, Checkpoint, AdvanceStart or Truncate at a time
+	flushing struct { // serializes write-backs and writes of the recovery-point file
 		lockorder.Mutex[lockorder.LogFlushing]
-		note *note
+		file *recoveryFile
 	}
 
-	mu struct { // short: never held during a sync, but for a new epoch and Truncate
+	mu struct { // held briefly; spans a sync only in rare cases, such as a new epoch or Truncate
 		lockorder.Mutex[lockorder.Log]
 		segmentBytes int64
 		segmentMs    int64
-		jitterMs     int64      // see SetTopicPacing
-		indexBytes   int64      // how much log lies between two new index entries
-		dirty        []*segment // written since the last flush, oldest first
-		dirDirty     bool       // a segment's name is not durable yet
-		sealedAt     point      // end of the log when the newest chunk was sealed the last time
-		sealedBytes  int64      // bytes appended since Open until then
-		drainedAt    mark       // below it the segments are durable
-		journaled    journaled  // what the journal has of the log
-		epochsOwed   bool       // the file lacks the newest epochs: see Options.EpochsWithBatches
-		rewrites     int64      // see Rewrites
-		settled      bool       // closed, and nothing of the journal is needed any more
-		failed       error      // the first write or sync error; final
+		jitterMs     int64         // see SetTopicPacing
+		indexBytes   int64         // bytes of log between new index entries
+		dirty        []*segment    // written since the last flush, oldest first
+		dirDirty     bool          // the directory needs a sync
+		sealedAt     recoveryPoint // log end when a chunk was last sealed
+		sealedBytes  int64         // bytes appended between Open and sealedAt
+		syncedTo     position      // the segment files are durable up to here
+		journaled    journalUsage  // the log's entries in the commit journal
+		epochsDirty  bool          // the epochs file is stale; see Options.EpochsWithBatches
+		rewrites     int64         // see Rewrites
+		detached     bool          // the log is closed and needs no journal entries
+		failed       error         // the first fatal write or sync error
 		closed       bool
 	}
 }
 
-// journaling says that commits go through the journal. A log without Buffers is written through the
-// page cache, and has a journal only to replay what an earlier process has left in it.
+// journaling reports whether commits go through the journal. A log without Buffers writes through
+// the page cache, and uses a journal only to replay the entries of a previous run.
 func (l *Log) journaling() bool { return l.o.Journal != nil && l.o.Buffers != nil }
 
 // Start returns the first offset that can be read.
 func (l *Log) Start() Offset { return Offset(l.start.Load()) }
 
-// End returns the offset that the next record gets.
+// End returns the log end offset, which the next record will get.
 func (l *Log) End() Offset { return Offset(l.end.Load()) }
 
-// FlushedEnd returns the first offset that a power cut could take back.
+// FlushedEnd returns the first offset that a power failure could lose.
 func (l *Log) FlushedEnd() Offset { return Offset(l.flushed.Load()) }
 
-// RecoveryPoint returns the offset from which the next Open reads and calls OnRecover. An owner
-// whose snapshot is older reads the batches between with Batches.
+// RecoveryPoint returns the offset from which the next Open scans the log and calls OnRecover. An
+// owner whose snapshot is older must read the missing range with Batches.
 func (l *Log) RecoveryPoint() Offset { return l.recovery.Load().offset }
 
-// TailBytes returns how many bytes the next Open reads after a crash: those at or past the
-// recovery point. An owner checkpoints when they become too many.
+// TailBytes returns the number of bytes from the recovery point to the end, which Open would scan
+// after a crash. The owner uses it to decide when to checkpoint.
 func (l *Log) TailBytes() int64 {
 	p, set := l.recovery.Load(), l.set.Load()
 	sum := -p.pos
 	for _, s := range set.list[max(0, set.find(p.segment)):] {
 		sum += s.size.Load()
 	}
-	return max(0, sum) // the point and the set are loaded one after the other
+	return max(0, sum) // the point and the set are not loaded atomically
 }
 
-// Size returns the bytes of all batches.
+// Size returns the total size of all batches in bytes.
 func (l *Log) Size() int64 { return l.set.Load().sizeBytes() }
 
 // Segments returns the number of segments; it is at least 1.
 func (l *Log) Segments() int { return len(l.set.Load().list) }
 
-// SetTopicLimits changes when a segment is full, from the next append on. A value that is not
-// positive leaves a limit as it is; one above SegmentBytesMax is lowered to it.
+// SetTopicLimits sets the size and age at which a segment is rolled, from the next append on. A
+// value that is not positive leaves that limit unchanged. The size is capped at SegmentBytesMax.
 func (l *Log) SetTopicLimits(segmentBytes, segmentMs int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,9 +130,9 @@ func (l *Log) SetTopicLimits(segmentBytes, segmentMs int64) {
 	}
 }
 
-// SetTopicPacing changes, from the next append on, how much is taken off the age at which a segment
-// is sealed, at most, and how much log lies between two new index entries. More than
-// Options.IndexIntervalBytes counts as that: an index with larger gaps is taken for a damaged one.
+// SetTopicPacing sets the maximum jitter that is subtracted from a segment's roll age, and the
+// number of bytes between index entries. Both apply from the next append on. The interval is capped
+// at Options.IndexIntervalBytes, because lookups treat a sparser index as corrupt.
 func (l *Log) SetTopicPacing(jitterMs, indexIntervalBytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -131,9 +140,9 @@ func (l *Log) SetTopicPacing(jitterMs, indexIntervalBytes int64) {
 	l.mu.indexBytes = min(max(indexIntervalBytes, 1), l.o.IndexIntervalBytes)
 }
 
-// Close makes everything durable, moves the recovery point to the end and closes the files, so
-// that the next Open reads no batch. The owner has written its own snapshot before. After a
-// failure it only closes, and returns ErrFailed. A second Close returns ErrClosed.
+// Close flushes the log, moves the recovery point to the end, and closes the files, so that the
+// next Open scans no batches. The owner must write its own snapshot first. If the log has failed,
+// Close only closes the files and returns ErrFailed. A second Close returns ErrClosed.
 func (l *Log) Close() error {
 	err := l.Checkpoint()
 	if errors.Is(err, ErrClosed) {
@@ -141,9 +150,9 @@ func (l *Log) Close() error {
 	}
 	safe := err == nil
 	if IsTransient(err) {
-		// The indexes found no room or could not be read, so the next Open reads more. What the journal
-		// holds must find its way into the segments all the same: nobody drains the log any more.
-		_, flushErr := l.flush(flushOptions{vouch: true})
+		// The indexes could not be written or read, so the next Open scans more. The journaled data must
+		// still reach the segments, because a closed log gets no further write-back.
+		_, flushErr := l.flush(flushOptions{syncState: true})
 		safe = flushErr == nil
 	}
 	l.committing.Lock()
@@ -156,26 +165,26 @@ func (l *Log) Close() error {
 		return ErrClosed
 	}
 	l.mu.closed = true
-	l.mu.settled = safe && !l.mu.journaled.needs(l.mu.journaled.begun)
-	l.cutActiveLocked(err)
+	l.mu.detached = safe && !l.mu.journaled.needs(l.mu.journaled.newest)
+	l.trimActiveLocked(err)
 	for _, s := range l.set.Load().list {
-		s.letGo()
+		s.close()
 	}
-	l.undrained.Store(0) // also of a log that failed: its memory goes with its segments
-	return errors.Join(err, l.flushing.note.close())
+	l.dirtyBytes.Store(0) // releasing the segments also frees the chunks of a failed log
+	return errors.Join(err, l.flushing.file.close())
 }
 
-// Forget says of a closed log that its owner has deleted it, whatever becomes of the files: what
-// Close could not bring into the segments is not needed any more, and no commit waits for it.
+// Forget marks a closed log as deleted, even if its files still exist. The journal then need not
+// keep data that Close failed to write back, and no commit waits for that data.
 func (l *Log) Forget() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.settled = l.mu.closed
+	l.mu.detached = l.mu.closed
 }
 
-// cutActiveLocked gives back the space that the active segment has reserved, after a clean close.
-// Zeros that remain are no damage, so nothing depends on it.
-func (l *Log) cutActiveLocked(err error) {
+// trimActiveLocked frees the active segment's preallocated space, unless the closing checkpoint
+// failed with err. This is best effort, because recovery accepts trailing zeros.
+func (l *Log) trimActiveLocked(err error) {
 	s := l.set.Load().active()
 	if err != nil || s.tail.reserved == 0 {
 		return
@@ -185,12 +194,12 @@ func (l *Log) cutActiveLocked(err error) {
 		err = f.Truncate(s.size.Load())
 	}
 	if err != nil {
-		l.o.Logger.Warn("reserved space was not given back", zap.String("segment", s.path),
+		l.o.Logger.Warn("cannot free the preallocated space of a segment", zap.String("segment", s.path),
 			zap.Error(err))
 	}
 }
 
-// writableLocked returns why the log takes no writes, if it does not.
+// writableLocked returns an error if the log is closed or has failed.
 func (l *Log) writableLocked() error {
 	if l.mu.closed {
 		return fmt.Errorf("log %s: %w", l.dir, ErrClosed)
@@ -201,7 +210,7 @@ func (l *Log) writableLocked() error {
 	return nil
 }
 
-// fail makes err final and returns what every later write returns.
+// fail marks the log as permanently failed, and returns the error that all later writes return.
 func (l *Log) fail(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -211,7 +220,7 @@ func (l *Log) fail(err error) error {
 func (l *Log) failLocked(err error) error {
 	if l.mu.failed == nil {
 		l.mu.failed = fmt.Errorf("%w: %w", ErrFailed, err)
-		l.o.Logger.Error("log failed; it takes no more writes until a restart",
+		l.o.Logger.Error("log failed; rejecting writes until a restart",
 			zap.String("dir", l.dir), zap.Error(err))
 	}
 	return l.mu.failed

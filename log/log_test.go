@@ -29,7 +29,7 @@ func TestAppendStampsAndReadsBack(t *testing.T) {
 			a.LeaderEpoch(), b.LeaderEpoch())
 	}
 	if !bytes.Equal(a[batch.HeaderBytes:], one[batch.HeaderBytes:]) || a.CRC() != one.CRC() {
-		t.Fatal("more than the stamps has changed")
+		t.Fatal("Append changed more than the offset and the epoch")
 	}
 	mustClose(t, l)
 }
@@ -98,7 +98,7 @@ func TestAppendRefuses(t *testing.T) {
 		t.Errorf("older epoch: %v", err)
 	}
 	if l.End() != 2 {
-		t.Errorf("end = %d after refusals", l.End())
+		t.Errorf("end = %d after rejected appends", l.End())
 	}
 	mustClose(t, l)
 }
@@ -234,7 +234,7 @@ func TestReadCrossesSegments(t *testing.T) {
 			}
 		}
 		if !bytes.Equal(got, all) {
-			t.Fatalf("limit %d reads other bytes", limit)
+			t.Fatalf("limit %d returns different bytes", limit)
 		}
 	}
 	for o := range l.End() { // every offset is found, forwards and without a hint
@@ -258,7 +258,7 @@ func TestReadWithin(t *testing.T) {
 			return err
 		}
 		if !bytes.Equal(got[1:], b[61:70]) {
-			t.Errorf("batch %d: other bytes", b.BaseOffset())
+			t.Errorf("batch %d: wrong bytes", b.BaseOffset())
 		}
 		if _, err := l.ReadWithin(nil, b.BaseOffset(), len(b)-1, 2); !errors.Is(err, ErrOffsetOutOfRange) {
 			t.Errorf("beyond the batch: %v", err)

@@ -2,16 +2,17 @@ package log
 
 import "fmt"
 
-// Mode says when an appended batch is made durable, and so when it can be acknowledged.
+// Mode determines when an appended batch becomes durable, and thus when it can be acknowledged.
 type Mode int8
 
 // The modes, as in --fsync-mode.
 const (
-	// Batch is group commit: one flush covers all that has come in while the last one ran.
+	// Batch is group commit: each commit covers all appends that arrived during the previous commit.
 	Batch Mode = iota
 	// EveryEvent gives each append a commit of its own.
 	EveryEvent
-	// Periodic flushes at an interval. Whoever acknowledges before it can lose that much.
+	// Periodic flushes at an interval. A power failure can lose the appends that were acknowledged
+	// since the last flush.
 	Periodic
 )
 
@@ -33,5 +34,5 @@ func ParseMode(name string) (Mode, error) {
 			return Mode(m), nil
 		}
 	}
-	return 0, fmt.Errorf("fsync mode %q; write batch, every_event or periodic", name)
+	return 0, fmt.Errorf("unknown fsync mode %q; use batch, every_event or periodic", name)
 }

@@ -20,8 +20,8 @@ var (
 	modelHistories = flag.Int("model.histories", 400, "how many histories the model test runs")
 )
 
-// TestModel runs random histories against a slice of batches, with power cuts between any two
-// syncs and in between operations. What was flushed must be there after each, byte for byte.
+// TestModel compares random histories with a slice of batches, with power failures at syncs and
+// between operations. Flushed data must survive each failure byte for byte.
 func TestModel(t *testing.T) {
 	if *modelSeed != 0 {
 		runHistory(t, *modelSeed)
@@ -47,12 +47,12 @@ type modelBatch struct {
 	times      []UnixMs
 }
 
-// model is the log as it should be, and the machine under it.
+// model holds the log under test, its simulated disk, and its expected content.
 type model struct {
 	t    *testing.T
 	rng  *rand.Rand
 	seed uint64
-	ops  []string // for the failure's text
+	ops  []string // the history, printed on failure
 
 	fs  *vfs.Crash
 	o   Options
@@ -67,7 +67,7 @@ type model struct {
 	epoch     LeaderEpoch
 	epochMin  LeaderEpoch
 	clockMs   UnixMs
-	recovered []modelBatch // what OnRecover has seen in the last Open
+	recovered []modelBatch // batches passed to OnRecover by the last Open
 	crashed   *vfs.Crash   // set when OnSync has cut the power
 }
 
@@ -95,7 +95,7 @@ func runHistory(t *testing.T, seed uint64) {
 		}
 		m.step()
 	}
-	m.note("close")
+	m.trace("close")
 	if err := m.log.Close(); err != nil {
 		m.fail("close: %v", err)
 		return
@@ -109,7 +109,7 @@ func (m *model) fail(format string, args ...any) {
 	m.t.Errorf("seed %d, op %d: %s", m.seed, len(m.ops), fmt.Sprintf(format, args...))
 }
 
-func (m *model) note(format string, args ...any) {
+func (m *model) trace(format string, args ...any) {
 	m.ops = append(m.ops, fmt.Sprintf(format, args...))
 }
 
@@ -120,7 +120,7 @@ func (m *model) end() Offset {
 	return m.batches[len(m.batches)-1].next
 }
 
-// onRecover keeps what Open hands to the owner.
+// onRecover records the batches that Open recovers.
 func (m *model) onRecover(b batch.Batch) error {
 	m.recovered = append(m.recovered, modelBatch{base: b.BaseOffset(), bytes: bytes.Clone(b)})
 	return nil
@@ -161,7 +161,7 @@ func (m *model) step() {
 func (m *model) armCrash() {
 	in := 1 + m.rng.IntN(4)
 	keep := []float64{0, 0.5, 1}[m.rng.IntN(3)]
-	m.note("(power fails at sync %d, keeps %v)", in, keep)
+	m.trace("(power fails at sync %d, keeps %v)", in, keep)
 	fs := m.fs
 	fs.OnSync = func(string, int) {
 		if in--; in == 0 {
@@ -170,7 +170,8 @@ func (m *model) armCrash() {
 	}
 }
 
-// failed says whether an operation failed because the power did.
+// failed reports whether err is not nil. It fails the test unless a simulated power failure caused
+// the error.
 func (m *model) failed(what string, err error) bool {
 	if err == nil {
 		return false
@@ -194,7 +195,7 @@ func (m *model) append() {
 	if m.rng.IntN(10) == 0 {
 		m.epoch++
 	}
-	m.note("append %d batches, %d bytes, offsets %d to %d, epoch %d", len(added), len(p), m.end(),
+	m.trace("append %d batches, %d bytes, offsets %d to %d, epoch %d", len(added), len(p), m.end(),
 		next, m.epoch)
 	first, end, err := m.log.Append(p, m.epoch)
 	if m.failed("append", err) {
@@ -243,7 +244,7 @@ func (m *model) newBatch() (batch.Batch, []UnixMs) {
 }
 
 func (m *model) flush() {
-	m.note("flush at %d", m.end())
+	m.trace("flush at %d", m.end())
 	end, err := m.log.Flush()
 	if m.failed("flush", err) {
 		return
@@ -256,11 +257,11 @@ func (m *model) flush() {
 
 func (m *model) checkpoint() {
 	to := m.end()
-	m.note("checkpoint at %d", to)
+	m.trace("checkpoint at %d", to)
 	var err error
 	if m.rng.IntN(2) == 0 {
 		to = m.start + Offset(m.rng.Int64N(int64(m.end()-m.start)+1))
-		m.note("  only to %d", to)
+		m.trace("  only to %d", to)
 		err = m.log.CheckpointTo(to)
 	} else {
 		err = m.log.Checkpoint()
@@ -270,7 +271,7 @@ func (m *model) checkpoint() {
 	}
 }
 
-// checkpointed is what holds after a checkpoint up to an offset.
+// checkpointed updates the model after a checkpoint up to offset to.
 func (m *model) checkpointed(to Offset) {
 	m.acked, m.cutMin = m.end(), m.end()
 	for _, b := range m.batches {
@@ -281,7 +282,7 @@ func (m *model) checkpointed(to Offset) {
 }
 
 func (m *model) roll() {
-	m.note("roll at %d", m.end())
+	m.trace("roll at %d", m.end())
 	m.failed("roll", m.log.Roll())
 }
 
@@ -289,9 +290,9 @@ func (m *model) advance() {
 	to := m.start + Offset(m.rng.Int64N(int64(m.end()-m.start)+1))
 	if m.rng.IntN(2) == 0 {
 		to = m.log.RetentionPoint(RetentionPolicy{Ms: int64(m.rng.IntN(400)), Bytes: -1}, m.clockMs, m.end())
-		m.note("retention point is %d", to)
+		m.trace("retention point is %d", to)
 	}
-	m.note("advance start from %d to %d", m.start, to)
+	m.trace("advance start from %d to %d", m.start, to)
 	if m.failed("advance start", m.log.AdvanceStart(to)) {
 		if to > m.start {
 			m.startMin, m.start = m.start, to
@@ -315,10 +316,10 @@ func (m *model) truncate() {
 		keep--
 		cut = m.batches[keep].base
 	}
-	m.note("truncate %d to %d, that is %d", m.end(), to, cut)
+	m.trace("truncate %d to %d, that is %d", m.end(), to, cut)
 	m.acked, m.cutMin = min(m.acked, cut), min(m.cutMin, cut)
 	m.recovery = min(m.recovery, cut)
-	m.startMin, m.epochMin = min(m.startMin, cut), -1 // epochs go with their records
+	m.startMin, m.epochMin = min(m.startMin, cut), -1 // a truncation also removes epochs
 	if m.failed("truncate", m.log.Truncate(to)) {
 		return
 	}
@@ -331,12 +332,12 @@ func (m *model) truncate() {
 
 // reopen closes the log cleanly: the next Open must read no batch.
 func (m *model) reopen() {
-	m.note("close and open")
+	m.trace("close and open")
 	if m.failed("close", m.log.Close()) {
 		return
 	}
 	m.checkpointed(m.end())
-	m.damageIndex()
+	m.corruptIndex()
 	m.open()
 	if m.crashed == nil && len(m.recovered) > 0 {
 		m.fail("open after a clean close read %d batches", len(m.recovered))
@@ -345,15 +346,15 @@ func (m *model) reopen() {
 
 func (m *model) cutPower() {
 	keep := []float64{0, 0.5, 1}[m.rng.IntN(3)]
-	m.note("power fails, keeps %v", keep)
+	m.trace("power fails, keeps %v", keep)
 	m.crashed = m.fs.Crash(keep, m.rng)
 }
 
-// afterCrash opens the log on what the power cut has left, perhaps through more power cuts.
+// afterCrash reopens the log after a power failure, possibly with more failures during recovery.
 func (m *model) afterCrash() {
 	for m.crashed != nil && !m.t.Failed() {
 		m.fs, m.crashed = m.crashed, nil
-		m.damageIndex()
+		m.corruptIndex()
 		if m.rng.IntN(4) == 0 {
 			m.armCrash()
 		}
@@ -362,8 +363,8 @@ func (m *model) afterCrash() {
 	}
 }
 
-// damageIndex deletes, cuts or rots an index file now and then. Nothing may change by that.
-func (m *model) damageIndex() {
+// corruptIndex occasionally deletes or corrupts index files, which must not affect any result.
+func (m *model) corruptIndex() {
 	if m.rng.IntN(3) > 0 {
 		return
 	}
@@ -375,13 +376,13 @@ func (m *model) damageIndex() {
 		if (path.Ext(name) != indexSuffix && path.Ext(name) != timesSuffix) || m.rng.IntN(2) == 0 {
 			continue
 		}
-		m.note("damage %s", name)
-		damageFile(m.t, m.fs, testDir+"/"+name, m.rng)
+		m.trace("corrupt %s", name)
+		corruptFile(m.t, m.fs, testDir+"/"+name, m.rng)
 	}
 }
 
-// damageFile deletes, cuts, extends or rots a file.
-func damageFile(t *testing.T, fs vfs.FS, name string, rng *rand.Rand) {
+// corruptFile deletes, truncates or extends a file, or overwrites one byte.
+func corruptFile(t *testing.T, fs vfs.FS, name string, rng *rand.Rand) {
 	t.Helper()
 	kind := rng.IntN(4)
 	if kind == 0 {
@@ -414,7 +415,7 @@ func damageFile(t *testing.T, fs vfs.FS, name string, rng *rand.Rand) {
 	}
 }
 
-// open opens the log and takes from it what a crash was allowed to change.
+// open opens the log, checks that it lost no more than a crash may lose, and updates the model.
 func (m *model) open() {
 	m.recovered = nil
 	m.o.FS = pooled(m.fs, m.seed)
@@ -424,7 +425,7 @@ func (m *model) open() {
 	}
 	m.log = l
 	end := l.End()
-	m.note("opened: start %d, recovery point %d, flushed and end %d", l.Start(), l.RecoveryPoint(), end)
+	m.trace("opened: start %d, recovery point %d, flushed and end %d", l.Start(), l.RecoveryPoint(), end)
 	if end < min(m.acked, m.cutMin) || end > m.end() {
 		m.fail("end = %d after open, acked %d, appended %d", end, m.acked, m.end())
 		return
@@ -466,12 +467,12 @@ func (m *model) checkRecovered() {
 	}
 	for i, b := range want {
 		if !bytes.Equal(b.bytes, m.recovered[i].bytes) {
-			m.fail("OnRecover saw other bytes of batch %d", b.base)
+			m.fail("OnRecover saw wrong bytes for batch %d", b.base)
 		}
 	}
 }
 
-// check compares all that can be read with the model.
+// check compares the log's content with the model.
 func (m *model) check() {
 	if m.crashed != nil {
 		return

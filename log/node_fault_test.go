@@ -19,24 +19,24 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// node is a few logs over a journal, for tests that say what happens.
+// node is a few logs with a shared journal and a manual committer, for deterministic tests.
 type node struct {
-	t       *testing.T
-	fs      *vfs.Faulty
-	disk    *vfs.Crash
-	journal *journal.Journal
-	buffers *Buffers
-	c       *Committer
-	logs    []*Log
-	members []*Member
-	told    []Offset
-	failed  error
+	t            *testing.T
+	fs           *vfs.Faulty
+	disk         *vfs.Crash
+	journal      *journal.Journal
+	buffers      *Buffers
+	c            *Committer
+	logs         []*Log
+	participants []*Member
+	acked        []Offset
+	failed       error
 }
 
 // startNode opens a node on a disk. direct is CommitterOptions.DirectBytes.
 func startNode(t *testing.T, disk *vfs.Crash, logs int, direct int64) *node {
 	t.Helper()
-	n := &node{t: t, disk: disk, fs: vfs.NewFaulty(disk), told: make([]Offset, logs)}
+	n := &node{t: t, disk: disk, fs: vfs.NewFaulty(disk), acked: make([]Offset, logs)}
 	if err := makeDir(n.fs, "/data"); err != nil {
 		t.Fatal(err)
 	}
@@ -66,18 +66,18 @@ func startNode(t *testing.T, disk *vfs.Crash, logs int, direct int64) *node {
 		OnFailure: func(err error) { n.failed = err },
 	})
 	for i, l := range n.logs {
-		n.told[i] = l.End()
-		n.members = append(n.members, n.c.Join(l, func(end Offset) { n.told[i] = end }))
+		n.acked[i] = l.End()
+		n.participants = append(n.participants, n.c.Join(l, func(end Offset) { n.acked[i] = end }))
 	}
 	return n
 }
 
-// append appends one batch to a log, whose value has so many bytes.
+// append appends one record with a value of about the given size to log i, and marks the log dirty.
 func (n *node) append(i, bytes int) error {
 	n.t.Helper()
 	l := n.logs[i]
 	_, _, err := l.Append(buildBatch(n.t, uint64(l.End()), 1, bytes, 1000), 1)
-	n.members[i].Dirty()
+	n.participants[i].Dirty()
 	return err
 }
 
@@ -95,14 +95,15 @@ func (n *node) mustCommit() {
 	}
 }
 
-// TestPoisonedBlock has a crash leave a file longer than what was flushed, over a block that holds
-// an intact batch of another topic with the very offset that comes next. It must not be served.
+// TestStaleBlockIsNotRecovered simulates a crash that extends a segment over a stale block. The
+// block holds an intact batch of another topic with exactly the next offset. Recovery must discard
+// it.
 func TestPoisonedBlock(t *testing.T) {
-	for _, drained := range []bool{false, true} {
+	for _, writtenBack := range []bool{false, true} {
 		n := startNode(t, vfs.NewCrash(1), 1, 1<<20)
 		n.mustAppend(0, 100)
 		n.mustCommit()
-		if drained {
+		if writtenBack {
 			if _, err := n.logs[0].flush(flushOptions{}); err != nil {
 				t.Fatal(err)
 			}
@@ -124,14 +125,14 @@ func TestPoisonedBlock(t *testing.T) {
 		}
 		n = startNode(t, after, 1, 1<<20)
 		if got := readAll(t, n.logs[0]); !bytes.Equal(got, want) || n.logs[0].End() != end {
-			t.Errorf("drained %v: the log ends at %d with %d bytes, want %d with %d", drained,
+			t.Errorf("written back %v: the log ends at %d with %d bytes, want %d with %d", writtenBack,
 				n.logs[0].End(), len(got), end, len(want))
 		}
 	}
 }
 
-// TestNoSpaceForASegment: an append that finds no room is refused and changes nothing; reads, and
-// what was taken before, go on; so do appends once there is room.
+// TestNoSpaceForASegment checks that an append on a full disk is rejected without any change. Reads
+// and commits of accepted data must still work, and appends must resume once there is space.
 func TestNoSpaceForASegment(t *testing.T) {
 	n := startNode(t, vfs.NewCrash(1), 1, 1<<20)
 	n.fs.SetFree(4 << 20)
@@ -144,12 +145,12 @@ func TestNoSpaceForASegment(t *testing.T) {
 		}
 	}
 	n.mustCommit()
-	if n.told[0] != 1 || n.logs[0].End() != 1 || !bytes.Equal(readAll(t, n.logs[0]), before) {
-		t.Fatalf("told %d, end %d after refused appends", n.told[0], n.logs[0].End())
+	if n.acked[0] != 1 || n.logs[0].End() != 1 || !bytes.Equal(readAll(t, n.logs[0]), before) {
+		t.Fatalf("acked %d, end %d after rejected appends", n.acked[0], n.logs[0].End())
 	}
-	// What the journal has acknowledged must find room: it was reserved.
+	// The write-back of acknowledged data must succeed, because its space was preallocated.
 	if _, err := n.logs[0].Flush(); err != nil {
-		t.Fatalf("drain on a full disk: %v", err)
+		t.Fatalf("write-back on a full disk: %v", err)
 	}
 	n.fs.SetFree(4 << 20)
 	n.mustAppend(0, 50_000)
@@ -159,8 +160,8 @@ func TestNoSpaceForASegment(t *testing.T) {
 	}
 }
 
-// TestCommitErrorsAreFinal fails a write or an fdatasync on each way to the disk: nothing is told
-// after it, no append is taken, and who waits for memory is refused.
+// TestCommitErrorsAreFatal fails a write or an fdatasync on each commit path. Afterwards nothing
+// may be acknowledged, and commits and reservations must fail.
 func TestCommitErrorsAreFinal(t *testing.T) {
 	for _, test := range []struct {
 		name   string
@@ -171,7 +172,7 @@ func TestCommitErrorsAreFinal(t *testing.T) {
 		{"direct fdatasync", 1, vfs.Fault{Op: vfs.OpSync, Glob: "*.log"}},
 		{"journal write", 1 << 20, vfs.Fault{Op: vfs.OpWrite, Glob: "*.journal"}},
 		{"journal fdatasync", 1 << 20, vfs.Fault{Op: vfs.OpSync, Glob: "*.journal"}},
-		{"journal fdatasync beside direct writes", 1, vfs.Fault{Op: vfs.OpSync, Glob: "*.journal"}},
+		{"journal fdatasync during direct writes", 1, vfs.Fault{Op: vfs.OpSync, Glob: "*.journal"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			n := startNode(t, vfs.NewCrash(1), 3, test.direct)
@@ -182,15 +183,15 @@ func TestCommitErrorsAreFinal(t *testing.T) {
 			for i := range n.logs {
 				n.mustAppend(i, 1000)
 			}
-			told := fmt.Sprint(n.told)
+			acked := fmt.Sprint(n.acked)
 			test.fault.Err, test.fault.Times = vfs.ErrIO, 1
 			n.fs.Add(test.fault)
 			if _, err := n.c.CommitOnce(); !errors.Is(err, ErrFailed) || !errors.Is(err, vfs.ErrIO) {
 				t.Fatalf("commit = %v", err)
 			}
-			failedTold := fmt.Sprint(n.told)
-			if strings.HasPrefix(test.name, "journal") && failedTold != told {
-				t.Errorf("told %s, before the failure %s", failedTold, told)
+			ackedAtFailure := fmt.Sprint(n.acked)
+			if strings.HasPrefix(test.name, "journal") && ackedAtFailure != acked {
+				t.Errorf("acked %s, before the failure %s", ackedAtFailure, acked)
 			}
 			if !errors.Is(n.failed, ErrFailed) {
 				t.Errorf("OnFailure(%v)", n.failed)
@@ -202,8 +203,8 @@ func TestCommitErrorsAreFinal(t *testing.T) {
 					t.Errorf("commit after the failure = %v", err)
 				}
 			}
-			if got := fmt.Sprint(n.told); got != failedTold {
-				t.Errorf("told %s after the failure, %s at it", got, failedTold)
+			if got := fmt.Sprint(n.acked); got != ackedAtFailure {
+				t.Errorf("acked %s after the failure, want %s", got, ackedAtFailure)
 			}
 			if _, err := n.buffers.Reserve(context.Background(), 1); !errors.Is(err, ErrFailed) {
 				t.Errorf("reserve after the failure = %v", err)
@@ -212,15 +213,15 @@ func TestCommitErrorsAreFinal(t *testing.T) {
 			for i, l := range n.logs {
 				checkDense(t, l)
 				if l.End() < 1 {
-					t.Errorf("log %d ends at %d, 1 was told", i, l.End())
+					t.Errorf("log %d ends at %d, acked 1", i, l.End())
 				}
 			}
 		})
 	}
 }
 
-// TestReserveBoundsMemory: who appends faster than the disk takes it waits, in order, and is let in
-// by a drain.
+// TestReserveBoundsMemory checks that Reserve blocks at the memory limit, can be cancelled, and
+// continues after a write-back.
 func TestReserveBoundsMemory(t *testing.T) {
 	b := testBuffers(t, 0)
 	b.o.UndrainedBytesMax = 4 * chunkBytesMin
@@ -230,14 +231,14 @@ func TestReserveBoundsMemory(t *testing.T) {
 		mustAppendBytes(t, l, chunkBytesMin-100)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	gave := make(chan error)
+	result := make(chan error)
 	go func() { // ends when it has been cancelled
 		_, err := b.Reserve(ctx, 1<<20)
-		gave <- err
+		result <- err
 	}()
 	waitUntil(t, func() bool { return b.Stats().Waiting == 1 })
 	in := make(chan func())
-	go func() { // ends when it is let in
+	go func() { // ends when the reservation is admitted
 		done, err := b.Reserve(context.Background(), 100)
 		if err != nil {
 			t.Error(err)
@@ -246,18 +247,18 @@ func TestReserveBoundsMemory(t *testing.T) {
 	}()
 	waitUntil(t, func() bool { return b.Stats().Waiting == 2 })
 	cancel()
-	if err := <-gave; !errors.Is(err, context.Canceled) {
+	if err := <-result; !errors.Is(err, context.Canceled) {
 		t.Fatalf("cancelled = %v", err)
 	}
 	select {
 	case <-in:
-		t.Fatal("let in without room")
+		t.Fatal("admitted without free memory")
 	default:
 	}
 	mustFlush(t, l)
 	(<-in)()
 	if s := b.Stats(); s.ReservedBytes != 0 || s.Waiting != 0 || s.UndrainedBytes != 0 {
-		t.Errorf("at rest: %+v", s)
+		t.Errorf("when idle: %+v", s)
 	}
 	mustClose(t, l)
 	if s := b.Stats(); s.RecentBytes != 0 || s.UndrainedBytes != 0 {
@@ -272,20 +273,20 @@ func mustAppendBytes(t *testing.T, l *Log, n int) {
 	}
 }
 
-// waitUntil waits for what another goroutine does soon.
+// waitUntil polls done until it returns true.
 func waitUntil(t *testing.T, done func() bool) {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); !done(); {
 		if time.Now().After(end) {
-			t.Fatal("it has not happened in 10 s")
+			t.Fatal("timeout: the condition was not met within 10 s")
 		}
 		runtime.Gosched()
 	}
 }
 
-// TestAKillBeforeTheRecordIsNoLossOfTheJournal: what was written directly is drained and noted before
-// its record is there. The note then speaks of a record that never was, which is no journal that
-// somebody has deleted.
+// TestKillBeforeJournalRecord kills the process after a direct write has updated the recovery
+// state, but before its journal record is written. The state is then one sequence ahead, which must
+// not be reported as a deleted journal.
 func TestAKillBeforeTheRecordIsNoLossOfTheJournal(t *testing.T) {
 	n := startNode(t, vfs.NewCrash(1), 1, 1)
 	n.mustAppend(0, 100)
@@ -299,8 +300,8 @@ func TestAKillBeforeTheRecordIsNoLossOfTheJournal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.began(n.journal.Next())
-	if _, err := n.logs[0].flush(flushOptions{sealed: true}); err != nil {
+	p.markWriting(n.journal.Next())
+	if _, err := n.logs[0].flush(flushOptions{sealedOnly: true}); err != nil {
 		t.Fatal(err)
 	}
 	core, seen := observer.New(zap.ErrorLevel)
@@ -316,15 +317,15 @@ func TestAKillBeforeTheRecordIsNoLossOfTheJournal(t *testing.T) {
 		t.Errorf("the log ends at %d", l.End())
 	}
 	for _, e := range seen.All() {
-		t.Errorf("it was said: %s", e.Message)
+		t.Errorf("unexpected error log: %s", e.Message)
 	}
-	if from := l.flushing.note.state.journalFrom; from > j.Next() {
-		t.Errorf("record %d comes next, and the note believes none below %d", j.Next(), from)
+	if from := l.flushing.file.state.journalFrom; from > j.Next() {
+		t.Errorf("the next journal sequence is %d, but the recovery state skips sequences below %d", j.Next(), from)
 	}
 }
 
-// TestALogThatCouldNotBeClosedHoldsUpNobody: its memory is given back, so that the drainer does not
-// try it again and again while others wait for room.
+// TestFailedCloseFreesMemory checks that a log whose Close fails releases its memory. Otherwise
+// write-back would keep selecting it while other logs wait for memory.
 func TestALogThatCouldNotBeClosedHoldsUpNobody(t *testing.T) {
 	n := startNode(t, vfs.NewCrash(1), 2, 1<<20)
 	n.mustAppend(0, 300_000)
@@ -335,9 +336,9 @@ func TestALogThatCouldNotBeClosedHoldsUpNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := n.c.largest(1); len(got) != 1 || got[0] != n.logs[1] {
-		t.Fatalf("to be drained: %v", got)
+		t.Fatalf("selected for write-back: %v", got)
 	}
 	if held := n.buffers.Stats().UndrainedBytes; held >= 300_000 {
-		t.Errorf("%d bytes are held", held)
+		t.Errorf("%d bytes are still dirty", held)
 	}
 }

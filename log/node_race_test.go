@@ -14,9 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestNodeConcurrent has appends, reads, commits, drains, checkpoints and retention run side by
-// side with little memory and a small journal. Every reader must find what was appended, and a
-// power cut in the end must leave what was told.
+// TestNodeConcurrent runs appends, reads, commits, write-backs, checkpoints and retention
+// concurrently, with little memory and a small journal. Readers must see the appended data, and
+// acknowledged records must survive a final power failure.
 func TestNodeConcurrent(t *testing.T) {
 	const logs, appends = 3, 300
 	disk := vfs.NewCrash(1)
@@ -37,13 +37,13 @@ func TestNodeConcurrent(t *testing.T) {
 	c := NewCommitter(CommitterOptions{
 		Journal: j, Buffers: buffers, DirectBytes: 20_000,
 		OnFailure: func(err error) {
-			if !errors.Is(err, vfs.ErrCrashed) { // the end of the test
+			if !errors.Is(err, vfs.ErrCrashed) { // the test ends with a crash
 				t.Errorf("failed: %v", err)
 			}
 		},
 	})
 	var all []*Log
-	var told [logs]atomic.Int64
+	var acked [logs]atomic.Int64
 	var work, readers sync.WaitGroup
 	stop := make(chan struct{})
 	for i := range logs {
@@ -54,7 +54,7 @@ func TestNodeConcurrent(t *testing.T) {
 			t.Fatal(err)
 		}
 		all = append(all, l)
-		m := c.Join(l, func(end Offset) { told[i].Store(int64(end)) })
+		m := c.Join(l, func(end Offset) { acked[i].Store(int64(end)) })
 		work.Go(func() { appendMany(t, l, m, appends) })
 		readers.Go(func() { // ends when stop is closed
 			for {
@@ -62,32 +62,32 @@ func TestNodeConcurrent(t *testing.T) {
 				case <-stop:
 					return
 				default:
-					followLog(t, l)
+					checkReads(t, l)
 				}
 			}
 		})
 	}
-	readers.Go(func() { tidyLogs(t, all, stop) })
+	readers.Go(func() { maintainLogs(t, all, stop) })
 	work.Wait()
 	close(stop)
 	readers.Wait()
 	var low [logs]Offset
 	for i := range low {
-		low[i] = Offset(told[i].Load())
+		low[i] = Offset(acked[i].Load())
 	}
 	after := disk.Crash(0, nil)
 	for i, l := range startNode(t, after, logs, 20_000).logs {
 		checkDense(t, l)
 		if l.End() < low[i] {
-			t.Errorf("log %d ends at %d, told %d", i, l.End(), low[i])
+			t.Errorf("log %d ends at %d, acked %d", i, l.End(), low[i])
 		}
 	}
-	_ = c.Close() // it fails: the power is gone
+	_ = c.Close() // fails, because the disk has crashed
 	_ = j.Close()
 }
 
-// tidyLogs moves recovery points and starts until stop is closed.
-func tidyLogs(t *testing.T, all []*Log, stop chan struct{}) {
+// maintainLogs advances recovery points and start offsets until stop is closed.
+func maintainLogs(t *testing.T, all []*Log, stop chan struct{}) {
 	for k := 0; ; k++ {
 		select {
 		case <-stop:
@@ -124,12 +124,12 @@ func appendMany(t *testing.T, l *Log, m *Member, n int) {
 	}
 }
 
-// followLog reads the log's tail, and its whole, as it is now.
-func followLog(t *testing.T, l *Log) {
+// checkReads reads the log from its start and from near its end, and validates the batches.
+func checkReads(t *testing.T, l *Log) {
 	end := l.End()
 	for _, from := range []Offset{l.Start(), max(l.Start(), end-5)} {
 		p, err := l.Read(nil, ReadRequest{From: from, Bound: end, MaxBytes: 1 << 20})
-		if err != nil && l.Start() <= from { // else retention was faster
+		if err != nil && l.Start() <= from { // otherwise retention has deleted the offset
 			t.Errorf("read from %d of %d to %d: %v", from, l.Start(), end, err)
 			return
 		}
@@ -154,17 +154,17 @@ func followLog(t *testing.T, l *Log) {
 	}
 }
 
-// TestTwoDrainsDoNotWaitForEachOther: the drainer and a commit that finds the journal full drain the
-// same logs, each of them many at once.
+// TestConcurrentWriteBacksDoNotDeadlock writes back the same logs from two goroutines in opposite
+// orders, as the write-back goroutine and a commit with a full journal can.
 func TestTwoDrainsDoNotWaitForEachOther(t *testing.T) {
 	n := startNode(t, vfs.NewCrash(1), 24, 1<<20)
-	n.c.o.Manual = false // many at a time
+	n.c.o.Manual = false // use parallel workers
 	var back []*Log
 	for i := range n.logs {
 		back = append(back, n.logs[len(n.logs)-1-i])
 	}
 	over := make(chan struct{})
-	go func() { // ends with the drains
+	go func() { // ends after the last write-back
 		defer close(over)
 		for range 100 {
 			for i := range n.logs {
@@ -175,8 +175,8 @@ func TestTwoDrainsDoNotWaitForEachOther(t *testing.T) {
 			var both sync.WaitGroup
 			for _, logs := range [][]*Log{n.logs, back} {
 				both.Go(func() {
-					if !n.c.drainLogs(logs, 0) {
-						t.Error("a drain failed")
+					if !n.c.writeBackLogs(logs, 0) {
+						t.Error("a write-back failed")
 					}
 				})
 			}
@@ -186,6 +186,6 @@ func TestTwoDrainsDoNotWaitForEachOther(t *testing.T) {
 	select {
 	case <-over:
 	case <-time.After(time.Minute):
-		t.Fatal("the drains stand still")
+		t.Fatal("the write-backs are deadlocked")
 	}
 }

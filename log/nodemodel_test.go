@@ -20,8 +20,8 @@ var (
 )
 
 // TestNodeModel runs random histories of a few logs that share a journal, buffers and a committer,
-// with power cuts and kills between any two syncs, also within recovery. What a log was told must
-// be there after each, byte for byte, and nothing else than a beginning of what was appended.
+// with power failures and process kills, including during recovery. After each restart, a log must
+// hold a prefix of the appended bytes that includes everything acknowledged.
 func TestNodeModel(t *testing.T) {
 	if *nodeSeed != 0 {
 		runNode(t, *nodeSeed)
@@ -40,16 +40,16 @@ func TestNodeModel(t *testing.T) {
 	}
 }
 
-// nodeLog is one log as it should be.
+// nodeLog is one log and its expected content.
 type nodeLog struct {
-	name    string
-	log     *Log
-	member  *Member
-	batches []modelBatch
-	told    Offset // what the member was told, or Flush has returned: it must not be lost
-	start   Offset
-	started Offset // an advance that a crash interrupted may have come this far
-	cut     Offset // or a truncation as low as this; -1 if there was none
+	name        string
+	log         *Log
+	participant *Member
+	batches     []modelBatch
+	acked       Offset // reported by onFlushed or Flush; must survive a crash
+	start       Offset
+	started     Offset // highest start that an interrupted AdvanceStart may have stored
+	cut         Offset // target of an interrupted truncation, or -1
 }
 
 func (n *nodeLog) end() Offset {
@@ -59,7 +59,7 @@ func (n *nodeLog) end() Offset {
 	return n.batches[len(n.batches)-1].next
 }
 
-// nodeModel is a node and what should be in it.
+// nodeModel is a simulated node and its expected state.
 type nodeModel struct {
 	t    *testing.T
 	rng  *rand.Rand
@@ -67,22 +67,22 @@ type nodeModel struct {
 	ops  []string
 
 	disk      *vfs.Crash
-	fs        *vfs.Faulty // over the disk; a kill makes it refuse everything
+	fs        *vfs.Faulty // wraps disk; fails every operation after a kill
 	journal   *journal.Journal
 	buffers   *Buffers
 	c         *Committer
 	o         CommitterOptions
 	logs      []*nodeLog
 	mark      uint64
-	sizes     int   // how large values are
-	fileBytes int64 // of the journal
+	sizes     int   // upper bound of the value sizes
+	fileBytes int64 // size of a journal file
 	segment   int64
 	crashed   *vfs.Crash // set when OnSync has cut the power
 	killed    bool       // set when the process has died
-	scarce    bool       // space or file handles have run out, or are about to
+	scarce    bool       // disk space or file descriptors are limited
 }
 
-// errKilled is what every file operation of a process returns that should be dead.
+// errKilled is returned by every file operation of a killed process.
 var errKilled = errors.New("killed")
 
 func runNode(t *testing.T, seed uint64) {
@@ -108,7 +108,7 @@ func runNode(t *testing.T, seed uint64) {
 		t.Fatal(err)
 	}
 	m.open()
-	m.live()
+	m.restartIfDown()
 	for range 20 + rng.IntN(60) {
 		if t.Failed() {
 			return
@@ -116,7 +116,7 @@ func runNode(t *testing.T, seed uint64) {
 		m.step()
 	}
 	m.reopen()
-	m.live()
+	m.restartIfDown()
 }
 
 func (m *nodeModel) fail(format string, args ...any) {
@@ -124,24 +124,25 @@ func (m *nodeModel) fail(format string, args ...any) {
 	m.t.Errorf("seed %d, op %d: %s", m.seed, len(m.ops), fmt.Sprintf(format, args...))
 }
 
-func (m *nodeModel) note(format string, args ...any) {
+func (m *nodeModel) trace(format string, args ...any) {
 	m.ops = append(m.ops, fmt.Sprintf(format, args...))
 }
 
-// failed says whether an operation failed because the power did.
+// failed reports whether err is not nil. It fails the test unless an injected fault caused the
+// error.
 func (m *nodeModel) failed(what string, err error) bool {
 	if err == nil {
 		return false
 	}
 	m.killed = m.killed || errors.Is(err, errKilled)
-	// A fault that hits the file that keeps room for a full disk has the same effect as none.
+	// A fault in creating the ballast file has the same effect as a full disk.
 	scarce := m.scarce || errors.Is(err, errNoBallast)
 	if scarce && !m.killed && IsTransient(err) {
-		m.note("(%s is put off: %.100v)", what, err)
+		m.trace("(%s failed transiently: %.100v)", what, err)
 		return true
 	}
 	if errors.Is(err, vfs.ErrIO) && !m.killed {
-		m.note("(dies of %v)", err)
+		m.trace("(dies of %v)", err)
 		m.killed = true
 	}
 	if (m.crashed == nil || !errors.Is(err, vfs.ErrCrashed)) && !m.killed {
@@ -166,51 +167,51 @@ func (m *nodeModel) step() {
 	case k < 68:
 		m.commit()
 	case k < 71:
-		m.note("%s: flush", n.name)
+		m.trace("%s: flush", n.name)
 		if end, err := n.log.Flush(); !m.failed("flush", err) {
-			n.told, n.cut = end, -1
+			n.acked, n.cut = end, -1
 		}
 	case k < 75:
-		m.note("%s: checkpoint at %d", n.name, n.end())
+		m.trace("%s: checkpoint at %d", n.name, n.end())
 		if err := n.log.Checkpoint(); !m.failed("checkpoint", err) {
-			n.told, n.cut = n.end(), -1
+			n.acked, n.cut = n.end(), -1
 		}
 	case k < 78:
-		m.note("%s: roll at %d", n.name, n.end())
+		m.trace("%s: roll at %d", n.name, n.end())
 		m.failed("roll", n.log.Roll())
 	case k < 81:
 		m.advance(n)
 	case k < 83:
 		m.truncate(n)
 	case k < 86:
-		m.note("drain %s", n.name)
+		m.trace("write back %s", n.name)
 		_, err := n.log.flush(flushOptions{})
-		m.failed("drain", err)
+		m.failed("write-back", err)
 	case k < 91:
 		n.log.CloseUnused()
 		m.check(n)
 	case k < 94:
 		m.reopen()
 	case k < 96:
-		m.note("kill")
+		m.trace("kill")
 		m.killed = true
 	case k < 98:
-		m.runShort()
+		m.toggleShortage()
 	default:
 		m.cutPower()
 	}
-	m.live()
+	m.restartIfDown()
 }
 
 func (m *nodeModel) cutPower() {
 	keep := []float64{0, 0.5, 1}[m.rng.IntN(3)]
-	m.note("power fails, keeps %v", keep)
+	m.trace("power fails, keeps %v", keep)
 	m.crashed = m.disk.Crash(keep, m.rng)
 }
 
-// live opens the node again if it has died, perhaps through more deaths. A process that was killed
-// has left its unsynced writes behind, which a power cut may take at any time later.
-func (m *nodeModel) live() {
+// restartIfDown reopens the node after a crash, possibly with more crashes during recovery. A
+// killed process leaves unsynced writes, which any later power failure may lose.
+func (m *nodeModel) restartIfDown() {
 	m.disk.OnSync = nil
 	m.fs.Clear()
 	for (m.crashed != nil || m.killed) && !m.t.Failed() {
@@ -231,21 +232,21 @@ func (m *nodeModel) live() {
 	}
 }
 
-// runShort has the disk or the file handles run out, or gives back what had. What cannot be done then is
-// put off, and nobody dies of it.
-func (m *nodeModel) runShort() {
-	free, handles := int64(-1), 0
+// toggleShortage starts or ends a shortage of disk space or file descriptors. A shortage may cause
+// only transient errors.
+func (m *nodeModel) toggleShortage() {
+	free, fds := int64(-1), 0
 	if m.scarce = !m.scarce && m.journal != nil; m.scarce {
 		free = int64(m.rng.IntN(100_000))
 		if m.rng.IntN(2) == 0 {
-			free, handles = -1, max(m.fs.HandlesOpen()+m.rng.IntN(4)-1, 1)
+			free, fds = -1, max(m.fs.HandlesOpen()+m.rng.IntN(4)-1, 1)
 		}
 	}
-	m.note("%d bytes are free (-1 is enough), %d handles (0 is enough)", free, handles)
+	m.trace("%d bytes are free (-1: unlimited), %d file descriptors (0: unlimited)", free, fds)
 	m.fs.SetFree(free)
-	m.fs.SetHandles(handles)
+	m.fs.SetHandles(fds)
 	if !m.scarce {
-		m.commit() // what was refused is let in again
+		m.commit() // in Manual mode, a commit resumes appends
 		m.commit()
 	}
 }
@@ -258,14 +259,14 @@ func (m *nodeModel) armIO() {
 	if m.rng.IntN(3) == 0 {
 		fault.Op = vfs.OpWrite
 	}
-	m.note("(EIO at %d of %v)", fault.Nth, fault.Op)
+	m.trace("(EIO at %d of %v)", fault.Nth, fault.Op)
 	m.fs.Add(fault)
 }
 
 // armKill ends the process at one of its next file operations.
 func (m *nodeModel) armKill() {
 	fault := vfs.Fault{Nth: 1 + m.rng.IntN(60), Err: errKilled}
-	m.note("(killed at file operation %d)", fault.Nth)
+	m.trace("(killed at file operation %d)", fault.Nth)
 	m.fs.Add(fault)
 }
 
@@ -273,7 +274,7 @@ func (m *nodeModel) armKill() {
 func (m *nodeModel) armCrash() {
 	in := 1 + m.rng.IntN(6)
 	keep := []float64{0, 0.5, 1}[m.rng.IntN(3)]
-	m.note("(power fails at sync %d, keeps %v)", in, keep)
+	m.trace("(power fails at sync %d, keeps %v)", in, keep)
 	fs := m.disk
 	fs.OnSync = func(string, int) {
 		if in--; in == 0 {
@@ -293,9 +294,9 @@ func (m *nodeModel) append(n *nodeLog) {
 		added = append(added, modelBatch{base: next, next: next + Offset(records)})
 		next += Offset(records)
 	}
-	m.note("%s: append %d bytes, offsets %d to %d", n.name, len(p), n.end(), next)
+	m.trace("%s: append %d bytes, offsets %d to %d", n.name, len(p), n.end(), next)
 	if _, end, err := n.log.Append(p, 1); m.failed("append", err) {
-		if m.journal != nil { // else the bytes may be in the file all the same
+		if m.journal != nil { // without a journal, the bytes may have reached the file
 			return
 		}
 	} else if end != next {
@@ -307,37 +308,37 @@ func (m *nodeModel) append(n *nodeLog) {
 		n.batches = append(n.batches, a)
 	}
 	if m.rng.IntN(8) > 0 && !m.killed && m.crashed == nil {
-		n.member.Dirty()
+		n.participant.Dirty()
 	}
 }
 
 func (m *nodeModel) commit() {
-	m.note("commit")
+	m.trace("commit")
 	_, err := m.c.CommitOnce()
 	m.failed("commit", err)
 }
 
 func (m *nodeModel) advance(n *nodeLog) {
 	to := n.start + Offset(m.rng.Int64N(int64(n.end()-n.start)+1))
-	m.note("%s: advance start from %d to %d", n.name, n.start, to)
+	m.trace("%s: advance start from %d to %d", n.name, n.start, to)
 	n.started = max(n.started, to)
 	if m.failed("advance start", n.log.AdvanceStart(to)) {
 		return
 	}
 	n.start = max(n.start, to)
-	n.told = max(n.told, to)
+	n.acked = max(n.acked, to)
 }
 
 func (m *nodeModel) truncate(n *nodeLog) {
-	start := n.log.Start() // n.start is lower after a truncation that was put off.
+	start := n.log.Start() // n.start is lower after a truncation that failed transiently.
 	to := start + Offset(m.rng.Int64N(int64(n.end()-start)+1))
 	cut, keep := n.end(), len(n.batches)
 	for keep > 0 && n.batches[keep-1].next > to {
 		keep--
 		cut = n.batches[keep].base
 	}
-	m.note("%s: truncate %d to %d, that is %d", n.name, n.end(), to, cut)
-	n.told, n.cut = min(n.told, cut), cut
+	m.trace("%s: truncate %d to %d, that is %d", n.name, n.end(), to, cut)
+	n.acked, n.cut = min(n.acked, cut), cut
 	n.start = min(n.start, cut)
 	if m.failed("truncate", n.log.Truncate(to)) {
 		return
@@ -352,18 +353,18 @@ func (m *nodeModel) truncate(n *nodeLog) {
 // reopen closes the node cleanly and opens it again.
 func (m *nodeModel) reopen() {
 	if m.scarce {
-		m.runShort()
+		m.toggleShortage()
 	}
-	m.note("close and open")
+	m.trace("close and open")
 	for _, n := range m.logs {
 		if m.crashed != nil || m.killed {
 			return
 		}
-		n.member.Leave()
+		n.participant.Leave()
 		if m.failed("close", n.log.Close()) {
 			return
 		}
-		n.told, n.cut = n.end(), -1
+		n.acked, n.cut = n.end(), -1
 	}
 	if m.failed("close committer", m.c.Close()) || (m.journal != nil && m.failed("close journal", m.journal.Close())) {
 		return
@@ -371,7 +372,7 @@ func (m *nodeModel) reopen() {
 	m.open()
 }
 
-// open opens the node on what there is, and takes from it what a crash was allowed to change.
+// open opens the node, checks that it lost no more than a crash may lose, and updates the model.
 func (m *nodeModel) open() {
 	var err error
 	m.fs = vfs.NewFaulty(m.disk)
@@ -397,7 +398,7 @@ func (m *nodeModel) open() {
 			}
 		}
 		if m.rng.IntN(3) == 0 {
-			m.note("written through")
+			m.trace("written through")
 			if m.failed("close journal", m.journal.Close()) {
 				return
 			}
@@ -436,12 +437,12 @@ func (m *nodeModel) open() {
 	}
 	m.c = NewCommitter(m.o)
 	for _, n := range m.logs {
-		n.member = m.c.Join(n.log, func(end Offset) {
-			if end > n.told {
-				n.told = end
+		n.participant = m.c.Join(n.log, func(end Offset) {
+			if end > n.acked {
+				n.acked = end
 			}
 			if end > n.log.FlushedEnd() {
-				m.fail("%s was told %d, flushed %d", n.name, end, n.log.FlushedEnd())
+				m.fail("%s: acked %d, flushed %d", n.name, end, n.log.FlushedEnd())
 			}
 		})
 	}
@@ -449,10 +450,10 @@ func (m *nodeModel) open() {
 
 func (m *nodeModel) opened(n *nodeLog) {
 	end := n.log.End()
-	m.note("%s opened: start %d, end %d; told %d, appended %d", n.name, n.log.Start(), end, n.told, n.end())
-	low := n.told
+	m.trace("%s opened: start %d, end %d; acked %d, appended %d", n.name, n.log.Start(), end, n.acked, n.end())
+	low := n.acked
 	if end < low || end > n.end() {
-		m.fail("%s ends at %d, told %d, appended %d", n.name, end, n.told, n.end())
+		m.fail("%s ends at %d, acked %d, appended %d", n.name, end, n.acked, n.end())
 		return
 	}
 	if s := n.log.Start(); s < n.start || s > n.started {
@@ -461,8 +462,8 @@ func (m *nodeModel) opened(n *nodeLog) {
 	for n.end() > end {
 		n.batches = n.batches[:len(n.batches)-1]
 	}
-	// What was recovered may be read, so it must not be lost any more.
-	n.told, n.cut = end, -1
+	// Recovered records are visible to readers, so they must survive later crashes.
+	n.acked, n.cut = end, -1
 	n.start, n.started = n.log.Start(), n.log.Start()
 	m.check(n)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// The types of package batch that this package speaks of.
+// These aliases name the types of package batch that appear in this package's API.
 type (
 	// Offset is the position of a record in one log.
 	Offset = batch.Offset
@@ -37,57 +37,60 @@ const (
 	IndexIntervalBytesDefault = 4096
 )
 
-// Options configures one log. The zero value of each field but FS means its default.
+// Options configures one log. For every field except FS, the zero value selects the default.
 type Options struct {
 	FS    vfs.FS      // FS holds the files. Required.
 	Clock clock.Clock // Clock measures fdatasync for the statistics. Default: clock.Real.
 
-	SegmentBytes int64 // SegmentBytes is the size at which a segment is sealed. 512 MiB.
-	SegmentMs    int64 // SegmentMs is the span of record time in one segment. 7 days.
-	// IndexIntervalBytes is how much log lies between two index entries. 4096.
+	SegmentBytes int64 // SegmentBytes is the size at which a segment rolls. Default: 512 MiB.
+	SegmentMs    int64 // SegmentMs is a segment's maximum span of record time. Default: 7 days.
+	// IndexIntervalBytes is the number of log bytes between index entries. Default: 4096.
 	IndexIntervalBytes int64
 
-	// Buffers holds what is appended until it is written to the segments, past the page cache. Nil
-	// writes through the page cache at each append.
+	// Buffers holds appended data until it is written back to the segments with direct I/O. If it is
+	// nil, each append writes through the page cache.
 	Buffers *Buffers
 
-	// Journal makes what is appended durable before the segments are, by a Committer that has the
-	// same one. Open replays what the journal has of this log. Without Buffers, that is all.
+	// Journal is the commit journal, through which a Committer makes appends durable before they reach
+	// the segments. Open replays the log's entries from it. Without Buffers, it is used only for that
+	// replay.
 	Journal *journal.Journal
 	// Name is the log's name in the journal: its path in the data directory.
 	Name string
 
-	Folder FolderState // Folder is what the owner knows of the log's folder. Default: nothing.
-	// Settled says that the log was closed without an error after it was opened the last time. So all
-	// that is found is durable, and Open syncs nothing.
+	// DirState describes the log's directory. Default: DirUnknown.
+	Folder FolderState
+	// CleanShutdown asserts that the log's last Open was followed by a successful Close. All its files
+	// are then durable, and Open skips its syncs.
 	Settled bool
 
-	// EpochsWithBatches makes a new leader epoch durable with its first batch, which says it, and not
-	// before: the file of the epochs gets it at the next checkpoint. So a thousand logs begin an epoch
-	// with the one sync of their commit. It is for owners who see to it themselves that no epoch is
-	// used twice, as a Raft group does.
+	// EpochsWithBatches makes a new leader epoch durable through the header of its first batch, and
+	// defers the update of the leader-epochs file to the next checkpoint. A thousand logs can then
+	// start an epoch with the single sync of a group commit. The owner must itself ensure that no
+	// epoch is reused, as a Raft group does.
 	EpochsWithBatches bool
 
-	Logger *zap.Logger // Logger hears of every repair. Default: none.
-	// OnRecover sees every whole batch at or past the recovery point, once and in order, during
-	// Open, so that one read of the tail serves both the log and its owner's state. The batch is
-	// valid until the call returns. An error ends Open with that error.
+	Logger *zap.Logger // Logger receives a message for every repair. Default: no logging.
+	// OnRecover is called during Open for every recovered batch from the recovery point on, once and
+	// in order. One scan thus restores both the log and its owner's state. The batch is valid only
+	// during the call. If OnRecover returns an error, Open fails with that error.
 	OnRecover func(b batch.Batch) error
 }
 
-// FolderState is what an owner knows of a log's folder, so that Open need not find it out.
+// DirState tells Open what the caller knows about the log's directory, so that Open can skip checks
+// and syncs.
 type FolderState uint8
 
 const (
-	// FolderUnknown may be missing, and its name may not be durable.
+	// DirUnknown means that the directory may be missing or not durable.
 	FolderUnknown FolderState = iota
-	// FolderKept was made by the owner, durably.
+	// DirDurable means that the caller has durably created the directory.
 	FolderKept
-	// FolderEmpty was, and there is nothing in it.
+	// DirEmpty means that the directory is durable and empty.
 	FolderEmpty
 )
 
-// EnsureDefaults fills every field that is zero.
+// EnsureDefaults sets every zero field to its default.
 func (o *Options) EnsureDefaults() {
 	if o.Clock == nil {
 		o.Clock = clock.Real()
@@ -106,7 +109,7 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
-// Validate refuses what cannot work, with the rule in the text.
+// Validate returns an error that describes the first invalid option.
 func (o *Options) Validate() error {
 	if o.FS == nil {
 		return fmt.Errorf("log: Options.FS is nil; use vfs.OS()")
@@ -129,17 +132,18 @@ func (o *Options) Validate() error {
 	return nil
 }
 
-// ReadRequest asks for whole batches.
+// ReadRequest selects the complete batches that Read returns.
 type ReadRequest struct {
 	From     Offset // From is the first offset wanted; the batch that holds it may begin earlier.
-	Bound    Offset // Bound is the first offset that must not be shown: a high watermark.
+	Bound    Offset // Bound is the exclusive upper offset, such as the high watermark.
 	MaxBytes int    // MaxBytes bounds the bytes returned.
 	MinOne   bool   // MinOne returns the first batch whole even if it is larger than MaxBytes.
-	// SkipEmpty begins with a batch that has records: clients do not get past answers without any.
+	// SkipEmpty skips leading batches that compaction has emptied. Some clients cannot advance past a
+	// response without records.
 	SkipEmpty bool
 }
 
-// RetentionPolicy says how much of a log is kept. A negative number means: unlimited.
+// RetentionPolicy determines how much of a log is retained. A negative value means unlimited.
 type RetentionPolicy struct {
 	Ms    int64 // Ms is how long a record is kept after its timestamp, in milliseconds.
 	Bytes int64 // Bytes is how large the log may be.

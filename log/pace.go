@@ -8,50 +8,56 @@ import (
 )
 
 const (
-	// paceWindow is over how long commits are judged: several of the slices, 100 ms on Linux, in
-	// which a disk's operations are rationed.
+	// paceWindow is the period over which commits are evaluated. It spans several of the time slices
+	// (100 ms on Linux) in which disk operations are throttled.
 	paceWindow = 500 * time.Millisecond
-	// stallMin is from when on a small commit has waited for something else than its own write. It
-	// bounds the stalls of a window, too.
+	// stallMin is the duration at which a small commit counts as stalled, because its own write cannot
+	// explain the delay. It also bounds the number of stalls per window.
 	stallMin = 5 * time.Millisecond
-	// A window looks rationed with so many stalls, which take one part of its time in stallParts, and
-	// lie evenly within stallSpread, by time and by the commits between them.
+	// A window indicates throttling if it has at least stallsMin stalls that take at least
+	// 1/stallParts of its time. The time and the number of commits between stalls must also be within
+	// the fraction stallSpread of their means.
 	stallsMin   = 4
 	stallParts  = 10
 	stallSpread = 0.2
-	// paceShare is how much of the ration commits get. The rest is for drains, and for the error.
+	// paceShare is the fraction of the measured rate that commits may use. The rest allows for
+	// write-back and measurement error.
 	paceShare = 0.9
-	// paceBoundMin is the least bound. On a disk that is just slow, commits grow by themselves.
+	// paceBoundMin is the lowest rate limit, in commits per second. On a disk that is simply slow,
+	// commits grow without pacing.
 	paceBoundMin = 200
-	// paceCutsMax is how often a bound is lowered before it counts as no help.
-	paceCutsMax = 2
-	// paceSlack is how far commits may catch up, for timers are a millisecond late.
+	// paceReductionsMax is how often a limit is lowered before pacing is considered ineffective.
+	paceReductionsMax = 2
+	// paceSlack is how far commits may catch up with their schedule, because timers fire about a
+	// millisecond late.
 	paceSlack = 5 * time.Millisecond
-	// A verdict stands for paceHoldMin, and paceHoldFactor times as long each time it is found again.
+	// A decision to pace or not to pace holds for paceHoldMin. Each time the same decision is
+	// repeated, it holds paceHoldFactor times as long, up to paceHoldMax.
 	paceHoldFactor = 8
 	paceHoldMin    = time.Second
 	paceHoldMax    = 128 * time.Second
 )
 
-// pace finds out whether the disk rations its operations, and how many commits a second it takes.
-// Who uses up the ration stands still until the next slice; spread evenly, fewer commits take the
-// same records, and none of them waits for long.
+// pacer detects a disk that throttles its operations per time slice, and limits the commit rate to
+// match. On such a disk, unpaced commits use up the quota early and then stall until the next
+// slice. Evenly spaced commits carry the same records in fewer writes, and none of them waits long.
 //
-// Stalls have other causes too, so each verdict is on trial: a bound that does not end them is
-// dropped, and one that does is lifted now and then to see whether they come back.
+// Stalls have other causes too, so every decision is provisional. The pacer drops a limit that does
+// not end the stalls, and periodically lifts a limit that does, to test whether it is still needed.
 //
-// It has no clock: times are since any one moment. The zero value knows of no bound.
-type pace struct {
-	bound   float64       // commits a second; 0: none
-	cuts    int           // of this bound
-	next    time.Duration // when the next commit may begin
-	until   time.Duration // how long the bound stands, or that none helps
-	helps   time.Duration // for how long the last bound was to stand
-	useless time.Duration // for how long it last stood that none helps
-	window  stallWindow
+// The caller passes in all times, as durations since an arbitrary origin. The zero value imposes no
+// limit.
+type pacer struct {
+	bound       float64       // limit in commits per second; 0 means no limit
+	reductions  int           // how often the current limit has been lowered
+	next        time.Duration // when the next commit may begin
+	until       time.Duration // when the decision to pace or not to pace expires
+	pacedHold   time.Duration // hold time of the last decision to pace
+	unpacedHold time.Duration // hold time of the last decision not to pace
+	window      stallWindow
 }
 
-// stallWindow is what is known of the commits since a time.
+// stallWindow accumulates the commits and stalls of one paceWindow.
 type stallWindow struct {
 	began   time.Duration
 	commits int
@@ -59,14 +65,14 @@ type stallWindow struct {
 	stalls  []stall
 }
 
-// stall is a small commit that took long.
+// stall is a small commit that took at least stallMin.
 type stall struct {
 	ended, took time.Duration
-	commits     int // of its window, with this one
+	commits     int // commits in the window so far, including this one
 }
 
-// admit returns how long a commit has to wait that could begin now, and counts it.
-func (p *pace) admit(now time.Duration) time.Duration {
+// admit schedules a commit that is ready at now, and returns how long it must wait.
+func (p *pacer) admit(now time.Duration) time.Duration {
 	if now >= p.until {
 		p.lift()
 	}
@@ -78,15 +84,16 @@ func (p *pace) admit(now time.Duration) time.Duration {
 	return max(begin-now, 0)
 }
 
-// lift ends a bound that has stood for its time. What comes now is judged without it.
-func (p *pace) lift() {
+// lift removes an expired limit and starts a new window, which then contains only unpaced commits.
+func (p *pacer) lift() {
 	if p.bound > 0 {
-		p.bound, p.useless, p.window = 0, 0, stallWindow{}
+		p.bound, p.unpacedHold, p.window = 0, 0, stallWindow{}
 	}
 }
 
-// observe takes note of a commit. One that is not small may take long for its bytes.
-func (p *pace) observe(began, ended time.Duration, small bool) {
+// observe records a finished commit. Only a small commit can count as a stall, because a large one
+// may be slow from its size alone.
+func (p *pacer) observe(began, ended time.Duration, small bool) {
 	w := &p.window
 	if w.commits++; w.commits == 1 {
 		w.began = began
@@ -96,32 +103,32 @@ func (p *pace) observe(began, ended time.Duration, small bool) {
 		w.stalls = append(w.stalls, stall{ended, took, w.commits})
 	}
 	if ended-w.began >= paceWindow {
-		p.judge(ended)
+		p.evaluate(ended)
 		p.window = stallWindow{}
 	}
 }
 
-// judge ends a window.
-func (p *pace) judge(now time.Duration) {
+// evaluate sets, lowers or drops the limit at the end of a window.
+func (p *pacer) evaluate(now time.Duration) {
 	if p.window.stalled*stallParts < now-p.window.began {
 		if p.bound == 0 {
-			p.helps = 0
+			p.pacedHold = 0
 		}
 		return
 	}
-	bound := paceShare * p.window.ration(now)
+	bound := paceShare * p.window.throttledRate(now)
 	switch {
 	case bound == 0, p.bound == 0 && (now < p.until || bound < paceBoundMin):
 	case p.bound == 0:
-		p.bound, p.cuts, p.helps = bound, 0, longerHold(p.helps)
-		p.until = now + p.helps
-	case p.cuts < paceCutsMax && bound >= paceBoundMin:
-		// The ration is smaller than it was, perhaps not for long.
-		p.bound, p.cuts, p.helps = min(bound, paceShare*p.bound), p.cuts+1, paceHoldMin
-		p.until = now + p.helps
+		p.bound, p.reductions, p.pacedHold = bound, 0, longerHold(p.pacedHold)
+		p.until = now + p.pacedHold
+	case p.reductions < paceReductionsMax && bound >= paceBoundMin:
+		// The disk's quota has shrunk, perhaps only briefly.
+		p.bound, p.reductions, p.pacedHold = min(bound, paceShare*p.bound), p.reductions+1, paceHoldMin
+		p.until = now + p.pacedHold
 	default:
-		p.bound, p.helps, p.useless = 0, 0, longerHold(p.useless)
-		p.until = now + p.useless
+		p.bound, p.pacedHold, p.unpacedHold = 0, 0, longerHold(p.unpacedHold)
+		p.until = now + p.unpacedHold
 	}
 }
 
@@ -129,11 +136,11 @@ func longerHold(last time.Duration) time.Duration {
 	return min(max(paceHoldFactor*last, paceHoldMin), paceHoldMax)
 }
 
-// ration returns the commits a second that the disk has let through, if the window's stalls end
-// where slices would begin, from its beginning to its end; else 0.
-func (w *stallWindow) ration(now time.Duration) float64 {
+// throttledRate returns the commits per second that the disk allowed, if the stalls recur regularly
+// throughout the window. Otherwise it returns 0.
+func (w *stallWindow) throttledRate(now time.Duration) float64 {
 	longest := slices.MaxFunc(w.stalls, func(a, b stall) int { return cmp.Compare(a.took, b.took) })
-	// Short ones beside them are the machine's own.
+	// Ignore much shorter stalls, which are noise from the machine.
 	stalls := slices.DeleteFunc(w.stalls, func(s stall) bool { return 3*s.took < longest.took })
 	if len(stalls) < stallsMin {
 		return 0

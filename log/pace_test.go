@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// modelDisk says when a commit ends that begins at a time.
+// modelDisk returns the end time of a commit, given its start time.
 type modelDisk func(began time.Duration) time.Duration
 
 const (
@@ -16,8 +16,8 @@ const (
 	modelSlice  = 100 * time.Millisecond
 )
 
-// rationedDisk takes so many commits a second, counted in slices.
-func rationedDisk(perSecond func(now time.Duration) int) modelDisk {
+// throttledDisk allows perSecond commits per second, enforced per time slice.
+func throttledDisk(perSecond func(now time.Duration) int) modelDisk {
 	slice, used := time.Duration(0), 0
 	return func(now time.Duration) time.Duration {
 		if now/modelSlice == slice && used >= perSecond(now)/int(time.Second/modelSlice) {
@@ -31,7 +31,7 @@ func rationedDisk(perSecond func(now time.Duration) int) modelDisk {
 	}
 }
 
-// noisyDisk stalls for 20 ms at its own times, however much it is asked: after says when next.
+// noisyDisk stalls for 20 ms regardless of load. after returns the time of the next stall.
 func noisyDisk(after func(stalled time.Duration) time.Duration) modelDisk {
 	var next time.Duration
 	return func(now time.Duration) time.Duration {
@@ -42,7 +42,7 @@ func noisyDisk(after func(stalled time.Duration) time.Duration) modelDisk {
 	}
 }
 
-// inBursts is for stalls that come every 60 ms for a while, once in a period.
+// inBursts schedules a stall every 60 ms during the first part of each period.
 func inBursts(lasting, period time.Duration) func(time.Duration) time.Duration {
 	return func(at time.Duration) time.Duration {
 		if at += 60 * time.Millisecond; at%period >= lasting {
@@ -52,13 +52,13 @@ func inBursts(lasting, period time.Duration) func(time.Duration) time.Duration {
 	}
 }
 
-// paced is a committer with timers that are up to 1 ms late.
+// paced simulates a committer whose timers fire up to 1 ms late.
 type paced struct {
-	pace
+	pacer
 	rng   *rand.Rand
 	now   time.Duration
 	large bool
-	idle  time.Duration // after each commit
+	idle  time.Duration // pause after each commit
 }
 
 func newPaced(t *testing.T) *paced {
@@ -68,7 +68,8 @@ func newPaced(t *testing.T) *paced {
 	return &paced{rng: rng, now: time.Duration(rng.Int64N(int64(time.Second)))}
 }
 
-// run commits for a while, and returns the commits a second and the share of the time in stalls.
+// run commits for duration d, and returns the commits per second and the fraction of time spent in
+// stalls.
 func (p *paced) run(disk modelDisk, d time.Duration) (rate, stalled float64) {
 	for end := p.now + d; p.now < end; {
 		if wait := p.admit(p.now); wait > 0 {
@@ -88,22 +89,23 @@ func (p *paced) run(disk modelDisk, d time.Duration) (rate, stalled float64) {
 func TestPaceFindsTheRation(t *testing.T) {
 	t.Parallel()
 	p := newPaced(t)
-	ration := 250 + 10*p.rng.IntN(300)
-	disk := rationedDisk(func(time.Duration) int { return ration })
+	quota := 250 + 10*p.rng.IntN(300)
+	disk := throttledDisk(func(time.Duration) int { return quota })
 	p.run(disk, 5*time.Minute)
 	rate, stalled := p.run(disk, 10*time.Minute)
-	if rate < 0.85*float64(ration) || stalled > 0.005 {
-		t.Errorf("a ration of %d: %.0f commits a second, %.4f of the time in stalls", ration, rate, stalled)
+	if rate < 0.85*float64(quota) || stalled > 0.005 {
+		t.Errorf("quota %d: %.0f commits per second, %.4f of the time in stalls", quota, rate, stalled)
 	}
 }
 
-// A smaller ration is followed within seconds, a larger one at the next trial.
+// TestPacerTracksQuota checks that the pacer adapts to a lower quota within seconds, and to a
+// higher quota when its limit next expires.
 func TestPaceFollowsTheRation(t *testing.T) {
 	t.Parallel()
-	p, ration := newPaced(t), 0
-	disk := rationedDisk(func(time.Duration) int { return ration })
+	p, quota := newPaced(t), 0
+	disk := throttledDisk(func(time.Duration) int { return quota })
 	for _, step := range []struct {
-		ration   int
+		quota    int
 		settling time.Duration
 	}{
 		{1500, 3 * time.Second},
@@ -112,32 +114,33 @@ func TestPaceFollowsTheRation(t *testing.T) {
 		{3000, paceHoldMax},
 		{1_000_000, paceHoldMax},
 	} {
-		ration = step.ration
+		quota = step.quota
 		p.run(disk, step.settling)
-		want := min(float64(ration), float64(time.Second/modelCommit))
+		want := min(float64(quota), float64(time.Second/modelCommit))
 		if rate, stalled := p.run(disk, 2*time.Minute); rate < 0.8*want || stalled > 0.03 {
-			t.Errorf("a ration of %d: %.0f commits a second, %.4f of the time in stalls", ration, rate, stalled)
+			t.Errorf("quota %d: %.0f commits per second, %.4f of the time in stalls", quota, rate, stalled)
 		}
 	}
 	if p.bound != 0 {
-		t.Errorf("a bound of %.0f on a disk without any", p.bound)
+		t.Errorf("limit %.0f on an unthrottled disk", p.bound)
 	}
 }
 
 func TestPaceOutlivesADip(t *testing.T) {
 	t.Parallel()
-	p, ration := newPaced(t), 1500
-	disk := rationedDisk(func(time.Duration) int { return ration })
+	p, quota := newPaced(t), 1500
+	disk := throttledDisk(func(time.Duration) int { return quota })
 	p.run(disk, 100*time.Second)
-	ration = 1000
+	quota = 1000
 	p.run(disk, 2*time.Second)
-	ration = 1500
+	quota = 1500
 	if rate, stalled := p.run(disk, time.Minute); rate < 1250 || stalled > 0.03 {
 		t.Errorf("%.0f commits a second, %.4f of the time in stalls", rate, stalled)
 	}
 }
 
-// Stalls that no bound ends cost little beside themselves, and nothing once they are over.
+// TestPacerIgnoresUnrelatedStalls checks that pacing costs little throughput when it cannot prevent
+// the stalls, and that no limit remains after they end.
 func TestPaceLetsOtherStallsBe(t *testing.T) {
 	t.Parallel()
 	p := newPaced(t)
@@ -150,10 +153,10 @@ func TestPaceLetsOtherStallsBe(t *testing.T) {
 			return at + time.Duration(p.rng.ExpFloat64()*float64(250*time.Millisecond))
 		},
 	} {
-		p.pace = pace{}
+		p.pacer = pacer{}
 		rate, stalled := p.run(noisyDisk(after), 5*time.Minute)
 		if free := (1 - stalled) * float64(time.Second/modelCommit); rate < 0.8*free {
-			t.Errorf("%s: %.0f commits a second, without a pace %.0f", name, rate, free)
+			t.Errorf("%s: %.0f commits per second, %.0f without pacing", name, rate, free)
 		}
 		if p.run(quickDisk, 10*time.Second); p.bound != 0 {
 			t.Errorf("%s: a bound of %.0f after the stalls are over", name, p.bound)
@@ -176,7 +179,7 @@ func TestPaceHoldsNothingBack(t *testing.T) {
 			idle: 10 * time.Millisecond,
 		},
 		"slow disk":     {disk: func(now time.Duration) time.Duration { return now + 3*stallMin }},
-		"large commits": {disk: rationedDisk(func(time.Duration) int { return 500 }), large: true},
+		"large commits": {disk: throttledDisk(func(time.Duration) int { return 500 }), large: true},
 	} {
 		p := newPaced(t)
 		p.large, p.idle = c.large, c.idle

@@ -13,12 +13,12 @@ import (
 )
 
 func TestEpochsEndOf(t *testing.T) {
-	// As LeaderEpochFileCache.endOffsetFor of Kafka answers.
+	// The expected values are those of Kafka's LeaderEpochFileCache.endOffsetFor.
 	e := epochs{{2, 10}, {3, 20}, {5, 20}, {7, 35}}
 	tests := []struct {
-		asked LeaderEpoch
-		epoch LeaderEpoch
-		end   Offset
+		requested LeaderEpoch
+		epoch     LeaderEpoch
+		end       Offset
 	}{
 		{-1, -1, -1},
 		{0, 0, 10},
@@ -32,8 +32,8 @@ func TestEpochsEndOf(t *testing.T) {
 		{8, -1, -1},
 	}
 	for _, tt := range tests {
-		if epoch, end := e.endOf(tt.asked, 50); epoch != tt.epoch || end != tt.end {
-			t.Errorf("endOf(%d) = %d, %d; want %d, %d", tt.asked, epoch, end, tt.epoch, tt.end)
+		if epoch, end := e.endOf(tt.requested, 50); epoch != tt.epoch || end != tt.end {
+			t.Errorf("endOf(%d) = %d, %d; want %d, %d", tt.requested, epoch, end, tt.epoch, tt.end)
 		}
 	}
 	if epoch, end := epochs(nil).endOf(0, 50); epoch != -1 || end != -1 {
@@ -44,7 +44,7 @@ func TestEpochsEndOf(t *testing.T) {
 		got  epochs
 		want epochs
 	}{
-		{"cut", e.cutFrom(20), epochs{{2, 10}}},
+		{"cut", e.truncateFrom(20), epochs{{2, 10}}},
 		{"lower", e.lowerTo(20), epochs{{2, 10}, {3, 20}, {5, 20}, {7, 20}}},
 		{"since", e.since(20), epochs{{5, 20}, {7, 35}}},
 		{"since before", e.since(5), e},
@@ -78,7 +78,7 @@ func TestEpochIsDurableBeforeItsFirstAppend(t *testing.T) {
 	if _, _, err := l.Append(buildBatch(t, 1, 2, 1, 1), 4); err != nil {
 		t.Fatal(err)
 	}
-	l = mustOpen(t, testOptions(fs.Crash(0, nil))) // the batch is gone, the epoch is not
+	l = mustOpen(t, testOptions(fs.Crash(0, nil))) // the batch is lost, but its epoch survives
 	if l.End() != 0 || l.LastEpoch() != 4 {
 		t.Fatalf("end %d, epoch %d; want 0, 4", l.End(), l.LastEpoch())
 	}
@@ -95,7 +95,7 @@ func TestRetentionPoint(t *testing.T) {
 	o.SegmentMs = 100
 	l := mustOpen(t, o)
 	var ends []Offset
-	for _, first := range []UnixMs{1000, 2000, 3000, -1, 4000} { // one segment each, but for -1
+	for _, first := range []UnixMs{1000, 2000, 3000, -1, 4000} { // each starts a segment, except -1
 		_, end, err := l.Append(buildBatch(t, 1, 2, 1, first), 1)
 		if err != nil {
 			t.Fatal(err)
@@ -219,28 +219,28 @@ func TestTableSearch(t *testing.T) {
 	}
 	other := newTable(fs, "/d/600", timeTable, 7)
 	if _, _, err := other.search(func(entry) bool { return true }); !errors.Is(err, errBadIndex) {
-		t.Errorf("a table of another kind passes: %v", err)
+		t.Errorf("an index of another kind was accepted: %v", err)
 	}
 }
 
 func TestNoteCodec(t *testing.T) {
-	n := noteState{seq: 9, start: 1, flushed: 70, recovery: point{
+	n := recoveryState{seq: 9, start: 1, flushed: 70, recovery: recoveryPoint{
 		offset: 50, segment: 40, pos: 4321, maxTime: -1, firstTime: 12345, indexEntries: 3, timeEntries: 2,
 	}}
 	p := n.encode()
-	if got, ok := decodeNote(p); !ok || got != n {
+	if got, ok := decodeSlot(p); !ok || got != n {
 		t.Fatalf("round trip = %+v, %v", got, ok)
 	}
-	for i := range noteDataBytes {
+	for i := range slotDataBytes {
 		bad := append([]byte{}, p...)
 		bad[i] ^= 0x80
-		if _, ok := decodeNote(bad); ok {
+		if _, ok := decodeSlot(bad); ok {
 			t.Errorf("byte %d flipped is not noticed", i)
 		}
 	}
 	n.recovery.offset = 71
-	if _, ok := decodeNote(n.encode()); ok {
-		t.Error("a recovery point above the flushed end makes no sense")
+	if _, ok := decodeSlot(n.encode()); ok {
+		t.Error("a recovery point above the flushed end was accepted")
 	}
 }
 
@@ -347,52 +347,52 @@ func TestLatency(t *testing.T) {
 	}
 }
 
-// TestNoteKeepsNewerCheckpoint reopens the note after each write: the next checkpoint must go over
-// the older of the two, because the newest flush note may not have reached the disk.
+// TestCheckpointOverwritesOlderSlot reopens the recovery-point file after each write. A checkpoint
+// must overwrite the older checkpoint slot, because the newest flush slot may not be durable.
 func TestNoteKeepsNewerCheckpoint(t *testing.T) {
 	fs := vfs.NewCrash(1)
-	n, _, err := loadNote(fs, "/")
+	n, _, err := loadRecoveryFile(fs, "/")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.create(noteState{}, false); err != nil {
+	if err := n.create(recoveryState{}, false); err != nil {
 		t.Fatal(err)
 	}
 	for range 7 {
-		if n, _, err = loadNote(fs, "/"); err != nil {
+		if n, _, err = loadRecoveryFile(fs, "/"); err != nil {
 			t.Fatal(err)
 		}
 		newest := n.state.seq
 		if err := n.write(n.state, false); err != nil {
 			t.Fatal(err)
 		}
-		if n, _, err = loadNote(fs, "/"); err != nil {
+		if n, _, err = loadRecoveryFile(fs, "/"); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.write(n.state, true); err != nil {
 			t.Fatal(err)
 		}
-		p, err := fs.ReadFile("/" + noteName)
+		p, err := fs.ReadFile("/" + recoveryPointName)
 		if err != nil {
 			t.Fatal(err)
 		}
-		a, _ := decodeNote(p)
-		b, _ := decodeNote(p[noteSlotBytes:])
+		a, _ := decodeSlot(p)
+		b, _ := decodeSlot(p[slotBytes:])
 		if max(a.seq, b.seq) != newest+2 || min(a.seq, b.seq) != newest {
 			if newest > 1 {
-				t.Fatalf("checkpoints %d and %d after one more on top of %d", a.seq, b.seq, newest)
+				t.Fatalf("the checkpoint slots have sequences %d and %d; the previous checkpoint had %d", a.seq, b.seq, newest)
 			}
 		}
 	}
 }
 
-// TestHintIsChecked plants a stale hint, as a reader can that was overtaken by a truncation.
+// TestHintIsChecked plants a stale read hint, as a reader that races with a truncation can.
 func TestHintIsChecked(t *testing.T) {
 	l := mustOpen(t, testOptions(vfs.NewCrash(1)))
 	mustAppend(t, l, 10)
 	want := readAll(t, l)
 	for _, pos := range []int64{1, 60, int64(len(want)) - 1, 1 << 40} {
-		l.set.Load().list[0].hint.Store(&place{offset: 3, pos: pos})
+		l.set.Load().list[0].hint.Store(&boundary{offset: 3, pos: pos})
 		p, err := l.Read(nil, ReadRequest{From: 3, Bound: l.End(), MaxBytes: 1, MinOne: true})
 		if err != nil || lastOffset(p) < 3 {
 			t.Fatalf("hint at byte %d: %v", pos, err)
@@ -400,7 +400,7 @@ func TestHintIsChecked(t *testing.T) {
 	}
 }
 
-// TestSealedTablesAreBelieved makes sure that lookups in an undamaged log rebuild nothing, after a
+// TestIntactIndexesAreNotRebuilt checks that lookups in an intact log rebuild no index, after a
 // close and after a kill.
 func TestSealedTablesAreBelieved(t *testing.T) {
 	fs := vfs.NewCrash(1)
@@ -410,7 +410,7 @@ func TestSealedTablesAreBelieved(t *testing.T) {
 		if err := l.CheckpointTo(l.End() - 50); err != nil {
 			t.Fatal(err)
 		}
-		l = mustOpen(t, testOptions(fs)) // killed
+		l = mustOpen(t, testOptions(fs)) // reopen without Close, as after a kill
 		lookUpAll(t, l, nil)
 		l.RetentionPoint(RetentionPolicy{Ms: 1 << 40, Bytes: -1}, 1<<50, l.End())
 		if n := l.Stats().IndexRebuilds; n != 0 {

@@ -10,26 +10,28 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// ErrNoPatch means that the batches of other replicas cannot replace the corrupt ones: they are
-// missing, of another history, or compacted otherwise. Nothing was written.
-var ErrNoPatch = errors.New("no other replica has batches that fit")
+// ErrNoPatch means that no other replica can replace the corrupt batches. Its batches are missing,
+// belong to a divergent history, or were compacted differently. Nothing was written.
+var ErrNoPatch = errors.New("no other replica has matching batches")
 
-// errPatchShort means that the batches fit so far, and that the corruption goes on behind them.
-var errPatchShort = errors.New("the corruption goes on")
+// errPatchShort means that the fetched batches match so far, but do not cover the whole corrupt
+// range.
+var errPatchShort = errors.New("the corruption extends beyond the fetched batches")
 
-// patchBytesMax bounds what is fetched for one Patch, beside the last response.
+// patchBytesMax limits the bytes fetched for one Patch. The last response may exceed the limit.
 const patchBytesMax = 64 << 20
 
-// The CRC of a batch lies in these bytes, and covers all behind them.
+// A batch stores its CRC in the bytes [crcFrom, crcTo). The CRC covers all bytes from crcTo on.
 const crcFrom, crcTo = 17, 21
 
-// Patch overwrites the corrupt or unreadable batches at which Scrub has stopped with those of other
-// replicas, durably, and returns the bytes written: 0 if the batches are intact by now. fetch
-// returns what Copy does on another replica, or nothing; it is called without a lock.
+// Patch durably overwrites the corrupt or unreadable batches at which Scrub stopped with batches
+// from other replicas. It returns the number of bytes written, which is 0 if the batches turn out
+// to be intact. fetch returns the result of Copy on another replica, or nothing. It is called
+// without locks held.
 //
-// Only corrupt batches are overwritten, so a crash leaves the segment no worse than it was.
+// Only corrupt batches are overwritten, so a crash during Patch loses no intact data.
 func (s Stored) Patch(from Offset, fetch func(from Offset) []byte) (written int, err error) {
-	for offered := []byte(nil); ; {
+	for fetched := []byte(nil); ; {
 		var next Offset
 		err = s.withSegment(from, func(t *storedSegment) error {
 			hole, err := t.walk(func(batch.Batch) bool { return false })
@@ -37,54 +39,57 @@ func (s Stored) Patch(from Offset, fetch func(from Offset) []byte) (written int,
 				return err
 			}
 			var patch []byte
-			if patch, next, err = t.fit(hole, offered); err != nil {
+			if patch, next, err = t.fit(hole, fetched); err != nil {
 				return err
 			}
 			written = len(patch)
 			return s.overwrite(t, hole, patch)
 		})
-		if errors.Is(err, io.EOF) { // The batches were deleted or cut meanwhile.
+		if errors.Is(err, io.EOF) { // The batches have since been deleted or truncated.
 			return 0, nil
 		}
 		if !errors.Is(err, errPatchShort) {
 			return written, err
 		}
 		more := fetch(next)
-		if len(more) == 0 || len(offered) >= patchBytesMax {
+		if len(more) == 0 || len(fetched) >= patchBytesMax {
 			return 0, fmt.Errorf("%w: offset %d is needed", ErrNoPatch, next)
 		}
-		offered = append(offered, more...)
+		fetched = append(fetched, more...)
 	}
 }
 
-// fit selects the offered batches that fill a hole exactly: an intact batch must follow them, or
-// the segment's end. With errPatchShort more are needed, from the offset next on.
-func (t *storedSegment) fit(at place, offered []byte) (patch []byte, next Offset, _ error) {
-	for next = at.offset; len(offered) > 0; {
-		b, rest, err := batch.Next(offered)
+// fit selects the fetched batches that exactly fill the corrupt range at boundary at. They must end
+// at an intact batch or at the segment's end. errPatchShort asks the caller for more batches, from
+// offset next.
+func (t *storedSegment) fit(at boundary, fetched []byte) (patch []byte, next Offset, _ error) {
+	for next = at.offset; len(fetched) > 0; {
+		b, rest, err := batch.Next(fetched)
 		if err == nil {
 			err = batch.CheckStored(b)
 		}
 		if err != nil || b.BaseOffset() < next || b.BaseOffset() >= t.end {
-			return nil, next, fmt.Errorf("%w: those at offset %d are not the ones needed", ErrNoPatch, next)
+			return nil, next, fmt.Errorf("%w: the batches fetched for offset %d are invalid or out of range",
+				ErrNoPatch, next)
 		}
-		offered, next = rest, b.LastOffset()+1
-		remains, _ := t.read(at.pos, int64(len(b))) // nil if they cannot be read
-		if !t.hasContentOf(b, remains) {
-			continue // Compaction may have removed it here. If not, the next one does not fit.
+		fetched, next = rest, b.LastOffset()+1
+		local, _ := t.read(at.pos, int64(len(b))) // nil if the local bytes are unreadable
+		if !t.hasContentOf(b, local) {
+			// Local compaction may have removed this batch. If it has not, the next batch will not fit.
+			continue
 		}
 		if err := t.check(b, at); err != nil {
 			return nil, next, fmt.Errorf("%w: %v", ErrNoPatch, err.Error())
 		}
 		if t.contradictsEpochs(b) && !mutant.On(mutant.PatchOfOtherHistory) {
-			return nil, next, fmt.Errorf("%w: offset %d is of another leader epoch", ErrNoPatch, at.offset)
+			return nil, next, fmt.Errorf("%w: offset %d has a different leader epoch", ErrNoPatch, at.offset)
 		}
-		patch, at = append(patch, b...), behind(b, at)
+		patch, at = append(patch, b...), boundaryAfter(b, at)
 		following, isEnd := t.resumesAt(at)
 		if !isEnd && !mutant.On(mutant.PatchOverruns) {
 			continue
 		}
-		if !t.provesEpoch(b, remains, following) && !mutant.On(mutant.PatchOfOtherHistory) {
+		if !t.matchesEpoch(b, local, following) && !mutant.On(mutant.PatchOfOtherHistory) {
 			return nil, next, fmt.Errorf("%w: the leader epoch of offset %d is unknown", ErrNoPatch,
 				b.BaseOffset())
 		}
@@ -93,24 +98,27 @@ func (t *storedSegment) fit(at place, offered []byte) (patch []byte, next Offset
 	return nil, next, errPatchShort
 }
 
-// hasContentOf reports whether a batch of the same history has the records that the corrupt one
-// had. Each replica compacts by itself. So where either has, the remains must show it.
-func (t *storedSegment) hasContentOf(b batch.Batch, remains []byte) bool {
+// hasContentOf reports whether b, a batch from the same history, has the same records as the
+// corrupt local batch. Replicas compact independently, so if either side is compacted, the local
+// bytes must resemble b.
+func (t *storedSegment) hasContentOf(b batch.Batch, local []byte) bool {
 	if !t.sparse() && b.Count() == int(b.LastOffsetDelta())+1 ||
 		mutant.On(mutant.PatchOfOtherCompaction) {
 		return true
 	}
-	return remains != nil && looksLike(b, remains)
+	return local != nil && looksLike(b, local)
 }
 
-// looksLike reports whether remains have the CRC of a batch, or the bytes that its CRC covers.
-func looksLike(b, remains []byte) bool {
-	return bytes.Equal(remains[crcFrom:crcTo], b[crcFrom:crcTo]) ||
-		bytes.Equal(remains[crcTo:], b[crcTo:])
+// looksLike reports whether the local bytes match b in the CRC field or in all bytes that the CRC
+// covers.
+func looksLike(b, local []byte) bool {
+	return bytes.Equal(local[crcFrom:crcTo], b[crcFrom:crcTo]) ||
+		bytes.Equal(local[crcTo:], b[crcTo:])
 }
 
-// resumesAt reports whether the corruption ends at a place, and returns the batch there, if any.
-func (t *storedSegment) resumesAt(at place) (_ batch.Batch, isEnd bool) {
+// resumesAt reports whether the corrupt range ends at boundary at, and returns the intact batch
+// there, if any.
+func (t *storedSegment) resumesAt(at boundary) (_ batch.Batch, isEnd bool) {
 	if at.offset >= t.end {
 		return nil, t.hasTail || at.pos == t.size
 	}
@@ -118,21 +126,22 @@ func (t *storedSegment) resumesAt(at place) (_ batch.Batch, isEnd bool) {
 	return b, err == nil
 }
 
-// provesEpoch reports whether this log had a batch of b's leader epoch at b's offset. One leader
-// writes each offset of an epoch once, so then both logs are the same up to there.
-func (t *storedSegment) provesEpoch(b, remains, following batch.Batch) bool {
+// matchesEpoch reports whether this log is known to have had b's leader epoch at b's offset. The
+// leader of an epoch writes each offset once, so both logs are then identical up to that offset.
+func (t *storedSegment) matchesEpoch(b, local, following batch.Batch) bool {
 	_, isKnown := t.epochOf(b)
 	if isKnown || following != nil && following.LeaderEpoch() == b.LeaderEpoch() {
 		return true
 	}
-	// The remains count if they still look like this batch, and so are not just zeros.
-	return remains != nil && remains.LeaderEpoch() == b.LeaderEpoch() && looksLike(b, remains)
+	// Trust the epoch in the corrupt bytes only if they still resemble b, and so are not just zeros.
+	return local != nil && local.LeaderEpoch() == b.LeaderEpoch() && looksLike(b, local)
 }
 
 // overwrite writes a patch, syncs it, and reads it back from the disk.
-func (s Stored) overwrite(t *storedSegment, at place, patch []byte) error {
+func (s Stored) overwrite(t *storedSegment, at boundary, patch []byte) error {
 	if s.l != nil {
-		// An append carries the last block of the active segment on, and would write it again.
+		// Roll first. An append copies the last block of the active segment into memory, and its
+		// write-back could restore the corrupt bytes.
 		if t.segment == s.l.set.Load().active() {
 			if err := s.l.Roll(); err != nil {
 				return err
@@ -155,7 +164,7 @@ func (s Stored) overwrite(t *storedSegment, at place, patch []byte) error {
 	t.window = nil
 	stored, err := t.read(at.pos, int64(len(patch)))
 	if err == nil && !bytes.Equal(stored, patch) {
-		err = errors.New("the disk does not keep what is written there")
+		err = errors.New("the repaired bytes differ when read back from the disk")
 	}
 	if err != nil {
 		return scanError(t.segment, at.pos, err)

@@ -58,7 +58,8 @@ func overwriteFirstSegment(t *testing.T, s Stored, at int, p ...byte) {
 	}
 }
 
-// firstBadOffset scrubs a log up to an error, which is nil at its end.
+// firstBadOffset scrubs a log and returns the first error with its offset. For an intact log it
+// returns the end offset and nil.
 func firstBadOffset(s Stored) (Offset, error) {
 	for from := Offset(0); ; {
 		done, err := s.Scrub(from, 1)
@@ -71,7 +72,8 @@ func firstBadOffset(s Stored) (Offset, error) {
 	}
 }
 
-// repairFrom scrubs a log, which must be bad, and patches it with one batch at a time of the first source that has it.
+// repairFrom scrubs a corrupt log and patches it. It fetches one batch at a time from the first
+// source that has it.
 func repairFrom(t *testing.T, s Stored, sources ...*Log) error {
 	t.Helper()
 	from, err := firstBadOffset(s)
@@ -91,9 +93,9 @@ func repairFrom(t *testing.T, s Stored, sources ...*Log) error {
 
 func TestEveryFlippedByteIsFoundAndPatched(t *testing.T) {
 	batches := inEpochs(t, 1, 2, 2)
-	source, whole := replicaOf(t, vfs.NewCrash(1), batches...), slices.Concat(batches...)
+	source, intact := replicaOf(t, vfs.NewCrash(1), batches...), slices.Concat(batches...)
 	for _, isOpen := range []bool{true, false} {
-		for at := range whole {
+		for at := range intact {
 			fs := vfs.NewCrash(1)
 			l := replicaOf(t, fs, batches...)
 			s := l.Stored()
@@ -102,7 +104,7 @@ func TestEveryFlippedByteIsFoundAndPatched(t *testing.T) {
 					t.Fatal("the log cannot be closed")
 				}
 			}
-			overwriteFirstSegment(t, s, at, whole[at]^1<<(at%8))
+			overwriteFirstSegment(t, s, at, intact[at]^1<<(at%8))
 			var corrupt *CorruptError
 			if _, err := firstBadOffset(s); !errors.As(err, &corrupt) || corrupt.Position > int64(at) ||
 				corrupt.Position <= int64(at-len(batches[0])) {
@@ -111,7 +113,7 @@ func TestEveryFlippedByteIsFoundAndPatched(t *testing.T) {
 			if err := repairFrom(t, s, source); err != nil {
 				t.Fatalf("byte %d: %v", at, err)
 			}
-			if !bytes.Equal(firstSegmentOf(t, StoredIn(fs.Crash(0, nil), l.dir)), whole) {
+			if !bytes.Equal(firstSegmentOf(t, StoredIn(fs.Crash(0, nil), l.dir)), intact) {
 				t.Fatalf("byte %d: the repair is wrong, or not durable", at)
 			}
 		}
@@ -120,7 +122,7 @@ func TestEveryFlippedByteIsFoundAndPatched(t *testing.T) {
 
 func TestAHoleOfSeveralBatchesIsFilledFromSeveralReplicas(t *testing.T) {
 	batches := inEpochs(t, 1, 1, 1, 1)
-	size, whole := len(batches[0]), slices.Concat(batches...)
+	size, intact := len(batches[0]), slices.Concat(batches...)
 	s := replicaOf(t, vfs.NewCrash(1), batches...).Stored()
 	overwriteFirstSegment(t, s, size, make([]byte, 2*size)...)
 	before, short := firstSegmentOf(t, s), replicaOf(t, vfs.NewCrash(1), batches[:2]...)
@@ -128,7 +130,7 @@ func TestAHoleOfSeveralBatchesIsFilledFromSeveralReplicas(t *testing.T) {
 		t.Fatalf("half of a patch: %v", err)
 	}
 	err := repairFrom(t, s, short, replicaOf(t, vfs.NewCrash(1), batches...))
-	if err != nil || !bytes.Equal(firstSegmentOf(t, s), whole) {
+	if err != nil || !bytes.Equal(firstSegmentOf(t, s), intact) {
 		t.Fatalf("the whole patch: %v", err)
 	}
 }
@@ -149,7 +151,7 @@ func TestAPatchThatDoesNotFitIsRefused(t *testing.T) {
 		l := replicaOf(t, fs, own...)
 		s := l.Stored()
 		if !c.isOpen {
-			s = StoredIn(fs, l.dir) // Its batches lie behind the recovery point.
+			s = StoredIn(fs, l.dir) // The batches are above the recovery point.
 		}
 		overwriteFirstSegment(t, s, c.hit*len(own[0])+batch.HeaderBytes, 0xff, 0xff)
 		before := firstSegmentOf(t, s)
@@ -171,7 +173,7 @@ func TestACompactedBatchIsPatchedOnlyWithTheSameRecords(t *testing.T) {
 		}
 		_, err := l.Rewrite(RewriteRequest{
 			Choose: func(SealedSegment) bool { return true },
-			Filter: leaving(func(o Offset) bool { return !slices.Contains(dropped, o) }),
+			Filter: retaining(func(o Offset) bool { return !slices.Contains(dropped, o) }),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -179,13 +181,13 @@ func TestACompactedBatchIsPatchedOnlyWithTheSameRecords(t *testing.T) {
 		return l
 	}
 	s := without(1, 3).Stored()
-	whole := firstSegmentOf(t, s)
-	at := len(whole) - len(copyAt(t, 6, 1, 1)) - 5
-	overwriteFirstSegment(t, s, at, whole[at]^1)
+	intact := firstSegmentOf(t, s)
+	at := len(intact) - len(copyAt(t, 6, 1, 1)) - 5
+	overwriteFirstSegment(t, s, at, intact[at]^1)
 	if err := repairFrom(t, s, without(1, 4)); !errors.Is(err, ErrNoPatch) {
 		t.Fatalf("with other records of the same size: %v", err)
 	}
-	if err := repairFrom(t, s, without(3)); err != nil || !bytes.Equal(firstSegmentOf(t, s), whole) {
+	if err := repairFrom(t, s, without(3)); err != nil || !bytes.Equal(firstSegmentOf(t, s), intact) {
 		t.Fatalf("from a replica that has one batch more: %v", err)
 	}
 }
@@ -240,19 +242,19 @@ func TestABadSectorIsOverwrittenWhole(t *testing.T) {
 	}
 }
 
-// On a real file system the reads are direct ones.
+// TestTheScrubReadsRealFiles covers direct I/O reads, which only a real file system uses.
 func TestTheScrubReadsRealFiles(t *testing.T) {
 	l, err := Open(t.TempDir(), Options{FS: vfs.OS()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	whole := slices.Concat(inEpochs(t, slices.Repeat([]LeaderEpoch{1}, 60)...)...)
-	if _, err := l.AppendAsFollower(whole, 0); err != nil {
+	intact := slices.Concat(inEpochs(t, slices.Repeat([]LeaderEpoch{1}, 60)...)...)
+	if _, err := l.AppendAsFollower(intact, 0); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := l.Stored().Copy(0, math.MaxInt); err != nil || !bytes.Equal(got, whole) {
-		t.Fatalf("%d of %d bytes: %v", len(got), len(whole), err)
+	if got, err := l.Stored().Copy(0, math.MaxInt); err != nil || !bytes.Equal(got, intact) {
+		t.Fatalf("%d of %d bytes: %v", len(got), len(intact), err)
 	}
 	if end, err := firstBadOffset(l.Stored()); end != 60 || err != nil {
 		t.Fatalf("the scrub ends at %d with %v", end, err)

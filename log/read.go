@@ -10,20 +10,20 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// rereadsMax bounds how often one read starts again because Truncate changed bytes under it, or
-// compaction replaced the segment: far more often than the latter can come in between.
+// rereadsMax limits how often a read restarts because of a concurrent truncation or compaction. It
+// is far above the number of compaction swaps that can overlap one read.
 const rereadsMax = 128
 
-// Read appends to dst the whole batches that hold offsets in [From, Bound), as many as fit
-// MaxBytes, and returns it. The first one may begin below From. It returns no bytes when there is
-// nothing between From and Bound, or when the first batch does not fit and MinOne is false.
+// Read appends to dst the complete batches for the offsets [From, Bound), up to MaxBytes, and
+// returns the result. The first batch may start below From. Read appends nothing if the range is
+// empty, or if the first batch exceeds MaxBytes and MinOne is false.
 //
-// Every batch is checked, header and CRC: a CorruptError means that nothing was returned. From
-// below Start or above End is ErrOffsetOutOfRange. Read takes no lock that an append or a flush
-// holds.
+// Read checks the header and CRC of every batch, and appends nothing if it returns a CorruptError.
+// It returns ErrOffsetOutOfRange if From is below Start or above End. It normally takes no lock
+// that an append or a flush holds.
 func (l *Log) Read(dst []byte, r ReadRequest) ([]byte, error) {
 	out, err := dst, error(nil)
-	err = l.stable(func() error {
+	err = l.retryRead(func() error {
 		out, err = l.read(dst, r)
 		return err
 	})
@@ -34,10 +34,10 @@ func (l *Log) Read(dst []byte, r ReadRequest) ([]byte, error) {
 	return out, nil
 }
 
-// stable runs a read again if Truncate changed the bytes that it was reading, or because a
-// compaction replaced the segment. What succeeded beside a truncation may be of two histories: a
-// read of many pieces, each of them whole, some from before and some of what was appended since.
-func (l *Log) stable(read func() error) error {
+// retryRead calls read, and repeats it if a truncation overlapped it or compaction replaced its
+// segment. Even a successful read is repeated after a truncation, because it may have mixed valid
+// batches from before and after.
+func (l *Log) retryRead(read func() error) error {
 	lockorder.MayTake[lockorder.LogSwapping]()
 	for range rereadsMax {
 		before := l.truncations.Load()
@@ -76,17 +76,17 @@ func (l *Log) read(dst []byte, r ReadRequest) ([]byte, error) {
 		if !got.exhausted {
 			break
 		}
-		// All of this segment is in dst: what is left of the limit is for the next one.
+		// This segment is exhausted. Continue in the next segment with the remaining byte limit.
 		next, left, one = got.next, left-(len(dst)-n), one && len(dst) == n
 	}
 	return dst, nil
 }
 
-// segmentRead is what one segment has contributed to a read.
+// segmentRead is the result of reading from one segment.
 type segmentRead struct {
 	bytes     []byte
-	next      Offset // offset behind the last batch
-	exhausted bool   // whether that is the segment's end
+	next      Offset // offset after the last batch
+	exhausted bool   // next is the segment's end
 }
 
 // readSegment reads batches of the one segment that holds r.From.
@@ -108,7 +108,8 @@ func (l *Log) readSegment(dst []byte, r ReadRequest) (segmentRead, error) {
 	}
 	size := s.size.Load()
 	if size-at.pos < batch.HeaderBytes { // Truncate has removed the batch since it was located
-		return segmentRead{}, s.corrupt(at.pos, fmt.Errorf("%w: the segment ends", batch.ErrShort))
+		return segmentRead{}, s.corrupt(at.pos,
+			fmt.Errorf("%w: unexpected end of segment", batch.ErrShort))
 	}
 	n := min(int64(max(r.MaxBytes, 0)), size-at.pos)
 	if n < batch.HeaderBytes {
@@ -122,25 +123,25 @@ func (l *Log) readSegment(dst []byte, r ReadRequest) (segmentRead, error) {
 	if err != nil {
 		return segmentRead{}, err
 	}
-	// The first batch is larger than what was read.
-	if whole := int64(batch.Batch(p[len(dst):]).Length()); r.MinOne && whole > n {
-		if whole > size-at.pos {
-			return segmentRead{}, s.corrupt(at.pos, fmt.Errorf("%w: length is %d", batch.ErrCorrupt, whole))
+	// If the first batch exceeds the limit, MinOne requires reading it in full.
+	if length := int64(batch.Batch(p[len(dst):]).Length()); r.MinOne && length > n {
+		if length > size-at.pos {
+			return segmentRead{}, s.corrupt(at.pos, fmt.Errorf("%w: length is %d", batch.ErrCorrupt, length))
 		}
-		if p, err = run.read(dst, whole); err != nil {
+		if p, err = run.read(dst, length); err != nil {
 			return segmentRead{}, err
 		}
 	}
-	behind := run.at
-	s.hint.Store(&behind)
-	used := int(behind.pos - at.pos)
+	next := run.at
+	s.hint.Store(&next)
+	used := int(next.pos - at.pos)
 	return segmentRead{
-		bytes: p[:len(dst)+used], next: behind.offset, exhausted: behind.offset == end,
+		bytes: p[:len(dst)+used], next: next.offset, exhausted: next.offset == end,
 	}, nil
 }
 
-// skipEmpty steps over the batches without records that compaction has left at a place.
-func skipEmpty(s *segment, at place, bound Offset) (place, error) {
+// skipEmpty advances at past the batches that compaction has left without records.
+func skipEmpty(s *segment, at boundary, bound Offset) (boundary, error) {
 	c := newCursor(s, at, bound)
 	for {
 		h, at, ok, err := c.next()
@@ -151,7 +152,7 @@ func skipEmpty(s *segment, at place, bound Offset) (place, error) {
 }
 
 // readAt appends n bytes of the segment to dst.
-func (l *Log) readAt(s *segment, dst []byte, at place, n int64) ([]byte, error) {
+func (l *Log) readAt(s *segment, dst []byte, at boundary, n int64) ([]byte, error) {
 	p := slices.Grow(dst, int(n))[:len(dst)+int(n)]
 	if err := readFull(s, p[len(dst):], at.pos); err != nil {
 		if ioErr := (*readError)(nil); errors.As(err, &ioErr) {
@@ -162,21 +163,23 @@ func (l *Log) readAt(s *segment, dst []byte, at place, n int64) ([]byte, error) 
 	return p, nil
 }
 
-// readPieceBytes is how much of a segment is read before it is checked: so little that it is in the
-// processor's cache then, and does not have to come from memory a second time.
+// readPieceBytes is how many bytes are read before they are validated. It is small enough that the
+// bytes are still in the CPU cache for the CRC check.
 const readPieceBytes = 512 << 10
 
-// batchRun reads batches that follow each other in a segment, and checks them.
+// batchRun reads and validates consecutive batches of a segment.
 type batchRun struct {
 	seg   *segment
-	at    place // behind the batches that are checked
+	at    boundary // end of the validated batches
 	bound Offset
-	// epochs are what the leader epochs of the batches must be; nil if they are not checked.
+	// epochs is the history that the batches' leader epochs must match. If it is nil, they are not
+	// checked.
 	epochs epochs
 }
 
-// epochsToCheck returns the leader epochs of a replicated log, and otherwise nil. No CRC covers the
-// epoch of a batch, and a replica that took a wrong one would refuse all later batches.
+// epochsToCheck returns the epoch history of a replicated log, and nil for other logs. The CRC does
+// not cover a batch's leader epoch, and a follower that accepted a corrupt epoch could reject all
+// later batches.
 func (l *Log) epochsToCheck() epochs {
 	if !l.o.EpochsWithBatches || mutant.On(mutant.WrongEpochSent) {
 		return nil
@@ -184,7 +187,7 @@ func (l *Log) epochsToCheck() epochs {
 	return *l.epochs.Load()
 }
 
-// check returns an error if a batch has another leader epoch than its offset was written in.
+// check returns an error if b's leader epoch contradicts the history.
 func (e epochs) check(b batch.Batch) error {
 	if epoch, isKnown := e.at(b.BaseOffset()); isKnown && epoch != b.LeaderEpoch() {
 		return wrongEpoch(b)
@@ -192,8 +195,8 @@ func (e epochs) check(b batch.Batch) error {
 	return nil
 }
 
-// read appends up to n bytes of the segment to dst, of which those up to the run's place are whole
-// batches below the bound, and checked.
+// read appends up to n bytes of the segment to dst, and advances r.at past the complete, validated
+// batches below r.bound. The caller must ignore the bytes after r.at.
 func (r *batchRun) read(dst []byte, n int64) ([]byte, error) {
 	p := slices.Grow(dst, int(n))
 	from, end := r.at.pos, r.at.pos+n
@@ -215,12 +218,12 @@ func (r *batchRun) read(dst []byte, n int64) ([]byte, error) {
 	return p, nil
 }
 
-// check steps over the whole batches in p, which begins at the run's place, and reports whether
-// there are no more of them below the bound.
+// check validates the complete batches in p, which starts at r.at, and advances r.at past them.
+// ended reports that no further batch is below r.bound.
 func (r *batchRun) check(p []byte) (ended bool, err error) {
 	for r.at.offset < r.bound {
 		b, rest, err := batch.Next(p)
-		if errors.Is(err, batch.ErrShort) { // there is more of it, unless its length lies
+		if errors.Is(err, batch.ErrShort) { // the batch continues after p, or its length is corrupt
 			if len(p) >= batch.HeaderBytes {
 				return false, checkHeader(r.seg, batch.Batch(p), r.at, r.seg.size.Load())
 			}
@@ -239,17 +242,18 @@ func (r *batchRun) check(p []byte) (ended bool, err error) {
 			return false, err
 		}
 		p = rest
-		r.at = place{offset: b.LastOffset() + 1, pos: r.at.pos + int64(len(b))}
+		r.at = boundary{offset: b.LastOffset() + 1, pos: r.at.pos + int64(len(b))}
 	}
 	return true, nil
 }
 
 func wrongEpoch(b batch.Batch) error {
-	return fmt.Errorf("%w: leader epoch %d is not that of offset %d", batch.ErrCorrupt,
+	return fmt.Errorf("%w: leader epoch %d contradicts the epoch history at offset %d",
+		batch.ErrCorrupt,
 		b.LeaderEpoch(), b.BaseOffset())
 }
 
-// checkBatch makes sure that b is an intact batch and the one expected at an offset.
+// checkBatch verifies that b is intact and may follow a batch that ends at offset want.
 func checkBatch(s *segment, b batch.Batch, want Offset) error {
 	if err := batch.CheckStored(b); err != nil {
 		return err
@@ -257,11 +261,12 @@ func checkBatch(s *segment, b batch.Batch, want Offset) error {
 	return s.checkNext(b, want)
 }
 
-// ReadWithin appends n bytes to dst, from byte pos of the batch whose base offset is base. It
-// reads one record of a large batch; that it is only a part, no CRC can be checked.
+// ReadWithin appends n bytes to dst, starting at byte pos of the batch whose base offset is base.
+// It is used to read one record of a large batch. It cannot check the CRC, because it reads only
+// part of the batch.
 func (l *Log) ReadWithin(dst []byte, base Offset, pos, n int) ([]byte, error) {
 	out := dst
-	err := l.stable(func() error {
+	err := l.retryRead(func() error {
 		var err error
 		out, err = l.readWithin(dst, base, pos, n)
 		return err

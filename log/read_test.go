@@ -9,8 +9,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// A read of several pieces gives the whole batches that fit, wherever the pieces' boundaries lie:
-// within a header, within a batch that is larger than a piece, or between two.
+// TestReadPieces checks reads that span several pieces of readPieceBytes. They must return the
+// complete batches that fit, whether a piece ends within a header, within a large batch, or between
+// batches.
 func TestReadPieces(t *testing.T) {
 	t.Parallel()
 	seed := seeds.New(t)
@@ -19,7 +20,7 @@ func TestReadPieces(t *testing.T) {
 	l := mustOpen(t, Options{FS: vfs.NewCrash(1), SegmentBytes: 64 << 20})
 	defer mustClose(t, l)
 	var all []byte
-	var sizes []int // of all batches
+	var sizes []int // size of each batch
 	for len(all) < 12*readPieceBytes {
 		n := []int{1, 200, 60_000, readPieceBytes / 2, 3 * readPieceBytes / 2}[rng.IntN(5)] + rng.IntN(200)
 		b := buildBatch(t, uint64(len(sizes)), 1, n, 1000)
@@ -44,7 +45,7 @@ func TestReadPieces(t *testing.T) {
 			case i < int(r.Bound) && (want+n <= r.MaxBytes || i == from && r.MinOne):
 				want += n
 			default:
-				r.Bound = min(r.Bound, Offset(i)) // nothing behind one that does not fit
+				r.Bound = min(r.Bound, Offset(i)) // the read ends at the first batch that does not fit
 			}
 		}
 		got, err := l.Read([]byte("kept"), r)
@@ -57,7 +58,8 @@ func TestReadPieces(t *testing.T) {
 	}
 }
 
-// A read that finds damage in a late piece returns nothing of the earlier ones.
+// TestReadCorruptionInLatePiece checks that a read that finds corruption returns none of its
+// earlier pieces.
 func TestReadDamageInALatePiece(t *testing.T) {
 	t.Parallel()
 	fs := vfs.NewCrash(1)
@@ -76,21 +78,22 @@ func TestReadDamageInALatePiece(t *testing.T) {
 	got, err := l.Read([]byte("kept"), ReadRequest{Bound: l.End(), MaxBytes: 1 << 30})
 	wantCorrupt(t, err, segmentName(0), starts[5])
 	if string(got) != "kept" {
-		t.Fatalf("read gave %d bytes beside the damage", len(got))
+		t.Fatalf("the failed read returned %d bytes", len(got))
 	}
 	got, err = l.Read(nil, ReadRequest{Bound: 4, MaxBytes: 1 << 30})
 	if err != nil || len(got) == 0 {
-		t.Fatalf("what lies before the damage: %d bytes, %v", len(got), err)
+		t.Fatalf("read below the corruption: %d bytes, %v", len(got), err)
 	}
 }
 
-// A read that is between two of its pieces while the log is cut and filled again gives what was there
-// before or what is there now, and nothing of both: each piece would pass for whole batches.
+// TestReadDuringTruncation truncates and refills the log between two pieces of a read. The read
+// must return the old or the new content, but no mixture, although each piece consists of valid
+// batches.
 func TestReadBesideATruncation(t *testing.T) {
 	t.Parallel()
 	n := readPieceBytes/2 - (len(buildBatch(t, 1, 1, readPieceBytes/4, 1000)) - readPieceBytes/4)
 	if got := len(buildBatch(t, 1, 1, n, 1000)); got != readPieceBytes/2 {
-		t.Fatalf("a batch of %d bytes: no piece ends with one", got)
+		t.Fatalf("batches of %d bytes do not align with the pieces", got)
 	}
 	for nth := 1; ; nth++ {
 		fs := vfs.NewFaulty(vfs.NewCrash(1))
@@ -120,7 +123,7 @@ func TestReadBesideATruncation(t *testing.T) {
 		got := readAll(t, l)
 		fs.Clear()
 		if now := readAll(t, l); !bytes.Equal(got, old) && !bytes.Equal(got, now) {
-			t.Errorf("cut before read %d: neither what was there nor what is", nth)
+			t.Errorf("truncated before read %d: the result is neither the old nor the new content", nth)
 		}
 		mustClose(t, l)
 		if !cut {

@@ -7,8 +7,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
-// Open opens the log in dir, which it makes when missing, and recovers it: see DESIGN.md. Damage
-// below the recorded flushed end is a CorruptError, and changes nothing on disk.
+// Open opens and recovers the log in dir, and creates dir if necessary. If the scan finds
+// corruption below the recorded flushed end, Open returns a CorruptError and does not truncate the
+// log. DESIGN.md describes recovery.
 func Open(dir string, o Options) (*Log, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
@@ -26,18 +27,18 @@ func Open(dir string, o Options) (*Log, error) {
 	return l, nil
 }
 
-// run is the steps of a recovery. Each has a file of its own, recover_*.go; create.go has the two
-// short ways, of logs without a record.
+// run performs the steps of recovery, each of which is in a recover_*.go file. create.go has the
+// two shortcuts for logs without records.
 func (r *recovery) run() error {
-	// Load: the note, the epochs, the names of the segments.
+	// Load the recovery state, the leader epochs and the list of segments.
 	if err := r.load(); err != nil {
 		return err
 	}
 	if r.untouched {
 		return r.openUntouched()
 	}
-	// Replay: what the commit journal has goes into the segments. That comes before the scan, so that
-	// damage in a segment does not cost what the journal has.
+	// Replay the commit journal into the segments. This precedes the scan, so that a corrupt segment
+	// does not cause the loss of journaled data.
 	if err := r.replayJournal(); err != nil {
 		return err
 	}
@@ -48,80 +49,86 @@ func (r *recovery) run() error {
 	if empty {
 		return r.create()
 	}
-	// Scan: every batch from the recovery point on is checked, and a torn tail is cut.
+	// Validate every batch from the recovery point on, and truncate a torn tail.
 	if err := r.scan(); err != nil {
 		return err
 	}
-	// Epochs: none begins beyond the end that was found.
+	// Make sure that no leader epoch starts beyond the recovered end.
 	if err := r.recoverEpochs(); err != nil {
 		return err
 	}
-	// Finish: all that is made durable, and only then shown.
+	// Make the result durable, and only then publish it.
 	return r.finish()
 }
 
-// recovery is one Open. It is the only user of the log until it returns.
+// recovery is the state of one Open or Replay call. It has exclusive access to the log, so it takes
+// no locks of its own.
+//
+// Recovery cannot assume that the data it reads is durable. If the previous process was killed, its
+// unsynced writes are visible in the page cache, and a later power failure can still undo them.
+// Each step therefore syncs the state that it relies on before it deletes or publishes anything.
 type recovery struct {
 	l        *Log
 	segments []*segment
 
-	note  noteState
-	noted bool // whether there was an intact note: without one nothing is known to be flushed
-	// rotten says that there is a note, and no slot of it is intact. A crash leaves that only before
-	// the log's first append.
-	rotten bool
-	// fresh says that there is neither note nor segment: the log is new, and entries of its name in
-	// the journal are those of one that is gone.
+	state    recoveryState
+	hasState bool // the recovery-point file has an intact slot
+	// stateCorrupt means that the recovery-point file has data but no intact slot. A crash can cause
+	// this only before the log's first append.
+	stateCorrupt bool
+	// fresh means that there is neither a recovery state nor a segment. The log is new, and journal
+	// entries with its name belong to a deleted log.
 	fresh bool
-	// untouched says that the folder has no file of a log. Nothing was ever appended.
-	untouched bool
-	aside     bool // whether there is a file with what was put aside
-	// asideBad says that it cannot be read.
-	asideBad bool
-	// confirmed is up to where all that the journal's entries refer to was durable.
+	// untouched means that the directory has no log files, because nothing was ever appended.
+	untouched     bool
+	hasUnreplayed bool // the unreplayed file exists
+	// unreplayedBad means that the unreplayed file is corrupt or unreadable.
+	unreplayedBad bool
+	// confirmed is the journal sequence up to which all directly written data is known to have been
+	// durable.
 	confirmed journal.Sequence
 
 	epochs      epochs
 	epochsKnown bool // whether the epochs file was intact
-	newEpochs   bool // whether the file must be written
+	newEpochs   bool // whether the epochs file must be rewritten
 
 	next    Offset // the offset that must come next in the scan
-	changed bool   // whether files were cut or removed
-	// redo is the first place of each segment, by base, from which bytes are written again.
+	changed bool   // whether files were truncated, removed or rewritten
+	// redo maps a segment's base offset to the position from which makeDurable rewrites it.
 	redo map[Offset]int64
 }
 
-// abandon closes what a failed Open has opened.
+// abandon closes the files that recovery has opened.
 func (r *recovery) abandon() error {
 	for _, s := range r.segments {
 		s.release()
 	}
-	if r.l.flushing.note == nil {
+	if r.l.flushing.file == nil {
 		return nil
 	}
-	return r.l.flushing.note.close()
+	return r.l.flushing.file.close()
 }
 
-// noNote says why there is no note.
-func (r *recovery) noNote() error {
-	if r.rotten {
-		return errors.New("no slot of the note is intact: it is damaged")
+// noStateError explains why there is no recovery state.
+func (r *recovery) noStateError() error {
+	if r.stateCorrupt {
+		return errors.New("all slots of the recovery-point file are corrupt")
 	}
-	return errors.New("the note is missing: it was deleted")
+	return errors.New("the recovery-point file is missing")
 }
 
-// keepWord makes the note durable before something goes on its word: a start that was raised, an
-// end that a truncation has lowered. It may be in the page cache only: the process died before the
-// note was synced, or its sync failed. A power cut after that would bring the old note back, which
-// promises what is gone.
-func (r *recovery) keepWord() error {
-	note := r.l.flushing.note
-	if !r.noted || r.note == note.synced {
+// syncStateBeforeDelete makes the recovery state durable before recovery deletes data because of
+// it, that is, below a raised start offset or above a lowered flushed end. The state may exist only
+// in the page cache, if the previous process died before the sync or the sync failed. A power
+// failure would then restore an older state that requires the deleted data.
+func (r *recovery) syncStateBeforeDelete() error {
+	file := r.l.flushing.file
+	if !r.hasState || r.state == file.synced {
 		return nil
 	}
-	if err := note.write(r.note, true); err != nil {
+	if err := file.write(r.state, true); err != nil {
 		return err
 	}
-	r.note = note.state
+	r.state = file.state
 	return nil
 }

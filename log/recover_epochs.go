@@ -6,14 +6,15 @@ import (
 	"go.uber.org/zap"
 )
 
-// recoverEpochs takes the history of epochs from the file, or from the batches if it is damaged,
-// and lowers what begins beyond the end.
+// recoverEpochs publishes the leader epoch history, with its start offsets clamped to the recovered
+// end. If the file is missing or corrupt, it rebuilds the history from the batches.
 func (r *recovery) recoverEpochs() error {
 	l := r.l
 	if !r.epochsKnown && len(r.segments) > 0 && r.next > r.segments[0].base {
-		// The file was replaced atomically before the first append of each epoch, so no crash
-		// leads here: it was deleted or has rotted. Epochs without records are lost with it.
-		l.o.Logger.Warn("rebuilding damaged leader epochs from the batches", zap.String("dir", l.dir))
+		// A crash cannot cause this, because the file is created before the first append and replaced
+		// atomically. It was deleted or corrupted. Epochs without records cannot be restored.
+		l.o.Logger.Warn("the leader-epochs file is missing or corrupt; rebuilding it from the batches",
+			zap.String("dir", l.dir))
 		if err := r.epochsFromBatches(); err != nil {
 			return err
 		}
@@ -31,7 +32,7 @@ func (r *recovery) recoverEpochs() error {
 	return nil
 }
 
-// epochsFromBatches walks all headers of the recovered segments.
+// epochsFromBatches rebuilds the epoch history from the batch headers of all segments.
 func (r *recovery) epochsFromBatches() error {
 	r.epochs = nil
 	for i, s := range r.segments {
@@ -39,7 +40,7 @@ func (r *recovery) epochsFromBatches() error {
 		if i+1 < len(r.segments) {
 			end = r.segments[i+1].base
 		}
-		c := newCursor(s, place{offset: s.base}, end)
+		c := newCursor(s, boundary{offset: s.base}, end)
 		for {
 			h, _, ok, err := c.next()
 			if err != nil {
@@ -56,7 +57,7 @@ func (r *recovery) epochsFromBatches() error {
 	return nil
 }
 
-// learnsEpochs reports whether a batch may have a newer epoch than the file. If the file is written
-// before the first batch of each epoch, such a batch is corrupt instead: no CRC covers that field.
-// The log would refuse every append if it believed the batch.
+// learnsEpochs reports whether a batch may legitimately have a newer epoch than the file. If the
+// file is written before the first batch of each epoch, a newer epoch is corruption, which the CRC
+// does not detect. Adopting that epoch would make the log reject every append.
 func (r *recovery) learnsEpochs() bool { return r.l.o.EpochsWithBatches || len(r.epochs) == 0 }

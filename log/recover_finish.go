@@ -7,20 +7,20 @@ import (
 	"go.uber.org/zap"
 )
 
-// finish makes durable what was recovered and shows the log.
+// finish makes the recovered data and state durable, and publishes them.
 func (r *recovery) finish() error {
 	if err := r.makeDurable(); err != nil {
 		return err
 	}
-	r.note.flushed = r.next
-	if !r.noted {
-		if err := r.createNote(); err != nil {
+	r.state.flushed = r.next
+	if !r.hasState {
+		if err := r.createRecoveryFile(); err != nil {
 			return err
 		}
-	} else if err := r.noteRecovered(); err != nil {
+	} else if err := r.storeRecovered(); err != nil {
 		return err
 	}
-	if err := r.dropAside(); err != nil {
+	if err := r.removeUnreplayed(); err != nil {
 		return err
 	}
 	if err := r.lowerGaps(); err != nil {
@@ -30,12 +30,14 @@ func (r *recovery) finish() error {
 	return nil
 }
 
-// lowerGaps makes it durable that no gap lies beyond the log's end.
+// lowerGaps durably clamps gapsBelow to the recovered end.
 //
-// A crash between allowGaps and its batches, or within a truncation, leaves a bound beyond the end,
-// and so does a damaged note. Once the log has grown past it, the next start would believe that
-// records are missing which are there. A full disk must not stop a start: then this life believes
-// the old bound as the next one will, and a copy empties the log before it goes on.
+// gapsBelow can exceed the end after a crash between allowGaps and the append, after a crash during
+// a truncation, or if the compaction file is corrupt. The log would then report possible gaps in
+// records that are appended later.
+//
+// A full disk must not prevent startup. In that case the stored value stays in effect, so that this
+// run and the next agree, and a snapshot transfer empties the log before it continues.
 func (r *recovery) lowerGaps() error {
 	l := r.l
 	state := l.swapping.state
@@ -46,17 +48,17 @@ func (r *recovery) lowerGaps() error {
 	if err := l.storeCompactionOwned(state); !errors.Is(err, ErrNoSpace) {
 		return err
 	}
-	if !l.swapping.stored { // A damaged note has no bound that could be believed.
+	if !l.swapping.stored { // A corrupt compaction file has no value to keep.
 		l.swapping.state = state
 	}
 	return nil
 }
 
-// makeDurable writes what was recovered past the recorded flushed end once more, and syncs it.
+// makeDurable rewrites and syncs the batches that were recovered beyond the recorded flushed end.
 //
-// The bytes may be in the page cache only, because the process was killed. Or worse: an fdatasync
-// had failed, which ended the process, and Linux has marked the pages clean although they are not
-// on the disk. Then a sync alone would succeed and prove nothing; pages written again are dirty.
+// After a process crash, these bytes may exist only in the page cache. If the process exited
+// because an fdatasync failed, Linux has also marked the pages clean, so another sync would succeed
+// without writing them. Rewriting the bytes makes the pages dirty again.
 func (r *recovery) makeDurable() error {
 	for _, s := range r.segments {
 		from, ok := r.redo[s.base]
@@ -69,12 +71,13 @@ func (r *recovery) makeDurable() error {
 		r.changed = true
 	}
 	for _, s := range r.segments {
-		if r.isSettled() || s.base < r.note.recovery.segment {
+		if r.isClean() || s.base < r.state.recovery.segment {
 			continue
 		}
-		// What comes back behind the last one would be believed where no journal vouches for the end.
-		// Behind any other it would be taken for damage.
-		if err := keepLength(s); err != nil {
+		// A power failure could undo an unsynced truncation. In the last segment of a log without a
+		// journal, recovery would accept the restored bytes as records. In any other segment it would
+		// report them as corruption.
+		if err := syncLength(s); err != nil {
 			return err
 		}
 	}
@@ -84,10 +87,10 @@ func (r *recovery) makeDurable() error {
 	return r.l.o.FS.SyncDir(r.l.dir)
 }
 
-// keepLength makes the length of a segment durable; the folder is synced before the note. A
-// process that died within a truncation or the cut of a tail, or whose sync of it failed, leaves a
-// log that looks cut and that a power cut makes longer again, by records that others replace.
-func keepLength(s *segment) error {
+// syncLength makes the current length of a segment file durable. The previous process may have
+// truncated the file without a successful sync. A power failure would then restore records whose
+// offsets have been reused. The directory is synced later, before the recovery state.
+func syncLength(s *segment) error {
 	f, err := s.file()
 	if err != nil {
 		return err
@@ -97,7 +100,7 @@ func keepLength(s *segment) error {
 		return err
 	}
 	if err := f.Truncate(size); err != nil {
-		return fmt.Errorf("cut segment %s again: %w", s.path, err)
+		return fmt.Errorf("truncate segment %s to its current length: %w", s.path, err)
 	}
 	if err := f.SyncData(); err != nil {
 		return fmt.Errorf("fdatasync segment %s: %w", s.path, err)
@@ -105,7 +108,7 @@ func keepLength(s *segment) error {
 	return nil
 }
 
-// rewrite writes the bytes of a segment from a position on over themselves, and syncs.
+// rewrite overwrites a segment with its own bytes from position from on, and syncs it.
 func rewrite(s *segment, from int64) error {
 	if err := rewriteRange(s, from, s.size.Load()); err != nil {
 		return err
@@ -120,7 +123,7 @@ func rewrite(s *segment, from int64) error {
 	return nil
 }
 
-// rewriteRange is rewrite of some bytes, without the sync.
+// rewriteRange overwrites the range [from, size) of a segment with its own bytes, without a sync.
 func rewriteRange(s *segment, from, size int64) error {
 	f, err := s.file()
 	if err != nil {
@@ -133,80 +136,83 @@ func rewriteRange(s *segment, from, size int64) error {
 			return err
 		}
 		if _, err := f.WriteAt(p, pos); err != nil {
-			return fmt.Errorf("write segment %s again: %w", s.path, err)
+			return fmt.Errorf("rewrite segment %s: %w", s.path, err)
 		}
 	}
 	return nil
 }
 
-// noteRecovered notes what was recovered, in the mode in which the log goes on.
-func (r *recovery) noteRecovered() error {
-	note := r.l.flushing.note
-	times := 0
-	if !r.isSettled() {
-		// A process may have been killed before it synced the name of a new segment, or of the epochs
-		// file: the next append in that epoch would find it known, and not write it again.
+// storeRecovered writes the recovered state to the recovery-point file, with the commit mode of
+// this run.
+func (r *recovery) storeRecovered() error {
+	file := r.l.flushing.file
+	syncedWrites := 0
+	if !r.isClean() {
+		// The previous process may have been killed before it synced the directory entry of a new segment
+		// or of the epochs file. The next append would find its epoch already recorded, and would not
+		// sync again.
 		if err := r.l.o.FS.SyncDir(r.l.dir); err != nil {
 			return err
 		}
-		// The entries that vouch for the log are recycled now, and the newest note may be in the
-		// page cache only, the first one of a new log, too. It must be durable before anybody reads
-		// up to the recovered end.
-		times = 1
+		// The journal entries that record the flushed end are about to be recycled, and the newest state
+		// may exist only in the page cache, even for a new log. It must be durable before readers see the
+		// recovered records.
+		syncedWrites = 1
 	}
 	if r.setMode() {
-		times = noteSyncedSlots // it makes older notes untrue
+		syncedWrites = checkpointSlots // the change invalidates older states
 	}
-	if times == 0 && r.note.flushed != note.state.flushed {
-		return note.write(r.note, false)
+	if syncedWrites == 0 && r.state.flushed != file.state.flushed {
+		return file.write(r.state, false)
 	}
-	for range times {
-		if err := note.write(r.note, true); err != nil {
+	for range syncedWrites {
+		if err := file.write(r.state, true); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// isSettled says that the log is as it was closed, durably.
-func (r *recovery) isSettled() bool {
-	return r.l.o.Settled && !r.changed && r.note == r.l.flushing.note.synced
+// isClean reports whether the log was closed cleanly and recovery has changed nothing.
+func (r *recovery) isClean() bool {
+	return r.l.o.Settled && !r.changed && r.state == r.l.flushing.file.synced
 }
 
-// setMode makes the note that of a log with or without a journal, and reports whether that makes an
-// older one untrue.
+// setMode adapts the recovery state to the journal of this run, or to the absence of one. It
+// reports whether that invalidates older states.
 func (r *recovery) setMode() bool {
-	was := r.note
-	r.note.vouched = r.l.journaling()
-	if j := r.l.o.Journal; j != nil && (!r.noted || r.note.journalFrom > j.Next()) {
-		// The journal was deleted and begins anew, or the note was. A drain beside a commit that a crash
-		// has ended notes one record that never was.
-		if r.noted && r.note.journalFrom > j.Next()+1 {
-			r.l.o.Logger.Error("the commit journal is older than the log: it was deleted or replaced, and"+
-				" what only it held is lost", zap.String("dir", r.l.dir),
+	was := r.state
+	r.state.strictEnd = r.l.journaling()
+	if j := r.l.o.Journal; j != nil && (!r.hasState || r.state.journalFrom > j.Next()) {
+		// The journal or the recovery-point file was deleted. However, being ahead by one is normal: a
+		// write-back during a commit can record a sequence whose journal record a crash then loses.
+		if r.hasState && r.state.journalFrom > j.Next()+1 {
+			r.l.o.Logger.Error("the commit journal is older than the log: it was deleted or replaced, and "+
+				"records that existed only in the journal are lost", zap.String("dir", r.l.dir),
 				zap.Uint64("journal_next", uint64(j.Next())),
-				zap.Uint64("expected_at_least", uint64(r.note.journalFrom)))
+				zap.Uint64("expected_at_least", uint64(r.state.journalFrom)))
 		}
-		r.note.journalFrom = j.Next()
+		r.state.journalFrom = j.Next()
 	}
-	return was.vouched != r.note.vouched || was.journalFrom != r.note.journalFrom
+	return was.strictEnd != r.state.strictEnd || was.journalFrom != r.state.journalFrom
 }
 
-// publish shows what was recovered.
+// publish installs the recovered offsets and segments in the Log.
 func (r *recovery) publish() {
 	l := r.l
 	l.gapsBelow.Store(int64(l.swapping.state.gapsBelow))
-	l.start.Store(int64(r.note.start))
+	l.start.Store(int64(r.state.start))
 	l.flushed.Store(int64(r.next))
 	l.end.Store(int64(r.next))
-	l.recovery.Store(&r.note.recovery)
+	l.recovery.Store(&r.state.recovery)
 	l.set.Store(&segmentSet{list: r.segments})
 	last := r.segments[len(r.segments)-1]
-	end := mark{offset: r.next, segment: last.base, pos: last.size.Load()}
-	l.committing.at, l.mu.drainedAt = end, end
-	if at := r.note.journalFrom; l.journaling() && at > 0 {
-		l.mu.journaled.vouchedBelow(at)
+	end := position{offset: r.next, segment: last.base, pos: last.size.Load()}
+	l.committing.at, l.mu.syncedTo = end, end
+	if at := r.state.journalFrom; l.journaling() && at > 0 {
+		l.mu.journaled.markCovered(at)
 	}
-	// A roll may have been killed before the directory was synced; the next flush makes sure.
-	l.mu.dirDirty = r.noted && !l.journaling() && last.base != r.note.recovery.segment
+	// The previous process may have died between a roll and its directory sync, so the next flush
+	// syncs the directory.
+	l.mu.dirDirty = r.hasState && !l.journaling() && last.base != r.state.recovery.segment
 }

@@ -16,7 +16,7 @@ func TestRecoveryRebuildsIndexBeforeGap(t *testing.T) {
 		l, crash, faulty, o := swapLog(t, 1)
 		_, err := l.Rewrite(RewriteRequest{
 			Choose: func(SealedSegment) bool { return true },
-			Filter: leaving(func(o Offset) bool { return o%2 == 0 }),
+			Filter: retaining(func(o Offset) bool { return o%2 == 0 }),
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -10,13 +10,15 @@ import (
 	"go.uber.org/zap"
 )
 
-// dirPerm is the mode of the folders made here: like the files, for the owner and its group.
+// dirPerm is the mode of new directories. Like the files, they are accessible only to the user and
+// the group.
 const dirPerm = 0o750
 
-// load makes the folder, and reads the note, the epochs and the names in it.
+// load creates the directory if necessary, and reads the recovery state, the leader epochs, the
+// compaction state and the list of segments.
 func (r *recovery) load() error {
 	fs, dir := r.l.o.FS, r.l.dir
-	r.l.swapping.stored = true // no file says that nothing is compacted
+	r.l.swapping.stored = true // a missing compaction file represents the zero state
 	if r.untouched = r.l.o.Folder == FolderEmpty; r.untouched {
 		return nil
 	}
@@ -25,43 +27,43 @@ func (r *recovery) load() error {
 	}
 	names, err := fs.List(dir)
 	if err != nil {
-		return fmt.Errorf("list: %w", refused(err))
+		return fmt.Errorf("list: %w", wrapReadError(err))
 	}
 	if r.untouched = !slices.ContainsFunc(names, isLogFile); r.untouched {
-		return r.keepFolder()
+		return r.syncUntouchedDir()
 	}
-	if err := r.loadNote(); err != nil {
+	if err := r.loadState(); err != nil {
 		return err
 	}
 	if r.epochs, r.epochsKnown, err = loadEpochs(fs, dir); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(names, isOfCompaction) {
+	if slices.ContainsFunc(names, isCompactionFile) {
 		if err := r.loadCompaction(); err != nil {
 			return err
 		}
 		if names, err = fs.List(dir); err != nil {
-			return fmt.Errorf("list: %w", refused(err))
+			return fmt.Errorf("list: %w", wrapReadError(err))
 		}
 	}
 	r.findSegments(names)
 	return r.removeStrays(names)
 }
 
-// loadNote reads the newest intact slot of the note, if there is one.
-func (r *recovery) loadNote() (err error) {
+// loadState reads the newest intact slot of the recovery-point file, if there is one.
+func (r *recovery) loadState() (err error) {
 	l := r.l
-	if l.flushing.note, r.noted, err = loadNote(l.o.FS, l.dir); err != nil {
+	if l.flushing.file, r.hasState, err = loadRecoveryFile(l.o.FS, l.dir); err != nil {
 		return err
 	}
-	r.note, r.rotten = l.flushing.note.state, l.flushing.note.rotten
+	r.state, r.stateCorrupt = l.flushing.file.state, l.flushing.file.corrupt
 	if l.o.Settled {
-		l.flushing.note.synced = r.note
+		l.flushing.file.synced = r.state
 	}
 	return nil
 }
 
-// findSegments takes the segments among the names in the folder, oldest first.
+// findSegments fills r.segments from a directory listing, oldest first.
 func (r *recovery) findSegments(names []string) {
 	for _, name := range names {
 		if base, ok := parseSegmentName(name); ok {
@@ -71,14 +73,14 @@ func (r *recovery) findSegments(names []string) {
 	slices.SortFunc(r.segments, func(a, b *segment) int { return cmp.Compare(a.base, b.base) })
 }
 
-// newSegment returns a segment that may have gaps where the log may.
+// newSegment returns a segment that inherits the log's gapsBelow.
 func (r *recovery) newSegment(base Offset) *segment {
 	s := newSegment(r.l.o.FS, r.l.dir, base)
 	s.gapsBelow.Store(int64(r.l.swapping.state.gapsBelow))
 	return s
 }
 
-// loadCompaction reads how far the log is compacted, and ends what a crash has interrupted of it.
+// loadCompaction reads the compaction state and cleans up after an interrupted compaction.
 func (r *recovery) loadCompaction() error {
 	l := r.l
 	state, known, err := loadCompaction(l.o.FS, l.dir)
@@ -86,9 +88,9 @@ func (r *recovery) loadCompaction() error {
 		return err
 	}
 	if !known {
-		// It was replaced atomically, so no crash leads here. There may be gaps everywhere, and what
-		// is compacted is compacted again.
-		l.o.Logger.Warn("the note of compaction is damaged; the log counts as not compacted",
+		// A crash cannot cause this, because the file is replaced atomically. Accept gaps everywhere, and
+		// let the next compaction start from the beginning.
+		l.o.Logger.Warn("the compaction state file is corrupt; treating the log as uncompacted",
 			zap.String("dir", l.dir))
 		state.gapsBelow = math.MaxInt64
 	}
@@ -97,8 +99,8 @@ func (r *recovery) loadCompaction() error {
 	return r.finishSwaps()
 }
 
-// removeStrays deletes what a crash has left behind: an atomic write that did not finish, the
-// index of a segment whose log file was deleted first by retention.
+// removeStrays deletes the files that a crash can leave: temporary files of atomic writes, and
+// indexes of deleted segments.
 func (r *recovery) removeStrays(names []string) error {
 	has := map[string]bool{}
 	for _, s := range r.segments {
@@ -115,7 +117,7 @@ func (r *recovery) removeStrays(names []string) error {
 			continue
 		}
 		if err := r.l.o.FS.Remove(r.l.o.FS.PathJoin(r.l.dir, name)); err != nil {
-			return fmt.Errorf("remove what a crash left: %w", err)
+			return fmt.Errorf("remove a file left by a crash: %w", err)
 		}
 	}
 	return nil

@@ -11,11 +11,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
-// Replay brings a log's segments up to what the journal has of it, durably, and opens nothing. It
-// is for the logs of an owner that may find reasons not to open some of them: the journal must be
-// recycled all the same. What it has of a log that cannot be read, or of whose note nothing is
-// intact, is put aside in the log's folder: Open replays it, or says why it cannot. Every error is
-// ErrNotReplayed.
+// Replay durably applies a log's commit journal entries to its segments, without opening the log.
+// Calling it for every log lets the owner recycle the journal even if some logs are never opened.
+//
+// If the log is unreadable or has no intact recovery state, Replay saves the entries in the log's
+// directory instead. A later Open replays them or reports why it cannot. Except for invalid
+// options, every error wraps ErrNotReplayed.
 func Replay(dir string, o Options) error {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
@@ -25,7 +26,7 @@ func Replay(dir string, o Options) error {
 	r := &recovery{l: l}
 	err := r.replayOnly()
 	if isUnreadable(err) {
-		err = r.setAside(err)
+		err = r.saveUnreplayed(err)
 	}
 	if err = errors.Join(err, r.abandon()); err != nil && !errors.Is(err, ErrNotReplayed) {
 		err = replayError(err)
@@ -36,30 +37,32 @@ func Replay(dir string, o Options) error {
 	return nil
 }
 
-// replayOnly is a Replay without what it does about a log that cannot be read.
+// replayOnly loads the log and replays its entries. Replay handles the case of an unreadable log.
 func (r *recovery) replayOnly() error {
 	if err := r.load(); err != nil || r.untouched {
 		return err
 	}
-	if !r.noted {
-		if len(r.segments) == 0 && !r.rotten {
+	if !r.hasState {
+		if len(r.segments) == 0 && !r.stateCorrupt {
 			return nil // nothing was ever written here
 		}
-		// Only Open, which reads it all, can tell what is missing, and the entries are needed for it.
-		return &CorruptError{File: r.l.o.FS.PathJoin(r.l.dir, noteName), Err: r.noNote()}
+		// Only the full scan in Open can determine which data is missing, and it needs the entries. This
+		// error makes Replay save them.
+		return &CorruptError{File: r.l.o.FS.PathJoin(r.l.dir, recoveryPointName), Err: r.noStateError()}
 	}
-	found := r.note.seq
-	if err := r.replayJournal(); err != nil || r.l.flushing.note.state.seq != found {
+	found := r.state.seq
+	if err := r.replayJournal(); err != nil || r.l.flushing.file.state.seq != found {
 		return err
 	}
-	return r.keepNote()
+	return r.syncStateBeforeRecycle()
 }
 
-// keepNote makes the note durable on whose word entries of the journal are not needed. A process
-// that was killed leaves a note that is read and that a power cut still takes back; the entries
-// are recycled before anybody opens the log, and then nothing would vouch for what they held.
-func (r *recovery) keepNote() error {
-	if err := r.l.flushing.note.write(r.note, true); err != nil {
+// syncStateBeforeRecycle makes the recovery state durable when that state caused all journal
+// entries to be skipped. A killed process can leave a state that exists only in the page cache. The
+// entries are recycled before the log is opened, so a power failure would otherwise lose every
+// record of the flushed end.
+func (r *recovery) syncStateBeforeRecycle() error {
+	if err := r.l.flushing.file.write(r.state, true); err != nil {
 		return replayError(err)
 	}
 	if err := r.l.o.FS.SyncDir(r.l.dir); err != nil {
@@ -68,13 +71,13 @@ func (r *recovery) keepNote() error {
 	return nil
 }
 
-// replayJournal does what the journal asks for and makes it durable, with a note that says so: from
-// here on, nothing of the journal is needed.
+// replayJournal applies the log's journal entries and syncs the segments. If the log has a recovery
+// state, it syncs the updated state too, and the entries are no longer needed.
 func (r *recovery) replayJournal() error {
 	p := &replay{
-		r: r, vouched: r.note.flushed, wrote: map[Offset]*segment{}, lengths: map[Offset]int64{},
+		r: r, flushed: r.state.flushed, wrote: map[Offset]*segment{}, lengths: map[Offset]int64{},
 	}
-	if !r.noted {
+	if !r.hasState {
 		if err := p.lookAhead(); err != nil || len(r.segments) == 0 {
 			return err
 		}
@@ -85,90 +88,97 @@ func (r *recovery) replayJournal() error {
 	return nil
 }
 
-// run writes the entries to their places, finds out whether the newest commit was finished, syncs
-// the segments, and then the note.
+// run writes the entries to their segments and determines whether the last commit completed. It
+// then syncs the segments, followed by the recovery state.
 func (p *replay) run() error {
 	r := p.r
-	if err := r.replayEntries(p.entry); err != nil {
+	if err := r.replayEntries(p.apply); err != nil {
 		return err
 	}
 	if p.entries > 0 {
-		if err := p.judgeRefs(); err != nil {
+		if err := p.checkRefs(); err != nil {
 			return err
 		}
 		if err := p.sync(); err != nil {
 			return err
 		}
 		r.l.counters.replayedEntries.Add(int64(p.entries))
-		r.note.flushed, r.note.journalFrom = p.vouched, p.last+1
+		r.state.flushed, r.state.journalFrom = p.flushed, p.last+1
 	}
-	if !r.noted || p.entries == 0 && !r.aside {
-		return nil // without a note beginScan reads it all
+	if !r.hasState || p.entries == 0 && !r.hasUnreplayed {
+		return nil // without a recovery state, the scan reads the whole log
 	}
-	if err := r.l.flushing.note.write(r.note, true); err != nil {
+	if err := r.l.flushing.file.write(r.state, true); err != nil {
 		return err
 	}
-	r.note = r.l.flushing.note.state
-	return r.dropAside()
+	r.state = r.l.flushing.file.state
+	return r.removeUnreplayed()
 }
 
-// replay brings the segments up to what the commit journal has of the log, before they are scanned.
+// replay applies one log's commit journal entries to its segments before the recovery scan, and
+// derives the flushed end from them. An inline entry contains its batches, which are written to
+// their original position. A reference only describes batches that were written directly to a
+// segment.
 type replay struct {
 	r       *recovery
 	entries int
 	last    journal.Sequence
-	vouched Offset // below it everything was flushed, as far as note and journal say
-	// refs are the newest record's references, if it has any: their bytes went to the segments while
-	// the record was written, and may not be there.
+	flushed Offset // flushed end according to the recovery state and the entries so far
+	// refs holds the references in the log's newest journal record. Their segment writes ran
+	// concurrently with the journal write, and may not have completed.
 	refs  []journal.Entry
-	wrote map[Offset]*segment // by base: must be synced
-	// newest is the newest entry, and lengths has, by base, those of segments that are sealed.
+	wrote map[Offset]*segment // segments that need a sync, by base offset
+	// newest is the last entry seen. lengths has the final length of each segment that the entries
+	// show to be sealed, by base offset.
 	newest  journal.Entry
 	lengths map[Offset]int64
-	// later has, without a note, the lowest offset that is in an entry or in one behind it.
-	later []Offset
+	// minFirst[i] is the lowest offset in entry i and all later entries. It is set only if there is no
+	// recovery state.
+	minFirst []Offset
 }
 
-// lookAhead reads all entries before they are replayed, when there is no note. It refuses a log
-// whose segments are gone: its first note was durable before its first entry was written, and so
-// were the names in its folder.
+// lookAhead computes minFirst before a replay without a recovery state. It reports corruption if
+// the log has entries but no segments, because a log's files are durable before its first entry is
+// written.
 func (p *replay) lookAhead() error {
 	r := p.r
-	r.fresh = len(r.segments) == 0 && !r.rotten
+	r.fresh = len(r.segments) == 0 && !r.stateCorrupt
 	err := r.replayEntries(func(_ journal.Sequence, e journal.Entry) error {
-		p.later = append(p.later, Offset(e.First))
+		p.minFirst = append(p.minFirst, Offset(e.First))
 		return nil
 	})
 	if err != nil {
 		return replayError(err)
 	}
-	if len(p.later) > 0 && len(r.segments) == 0 {
-		path := r.l.o.FS.PathJoin(r.l.dir, noteName)
+	if len(p.minFirst) > 0 && len(r.segments) == 0 {
+		path := r.l.o.FS.PathJoin(r.l.dir, recoveryPointName)
 		return replayError(&CorruptError{File: path, Err: fmt.Errorf("%w, and the segments are missing",
-			r.noNote())})
+			r.noStateError())})
 	}
-	for i := len(p.later) - 2; i >= 0; i-- {
-		p.later[i] = min(p.later[i], p.later[i+1])
+	for i := len(p.minFirst) - 2; i >= 0; i-- {
+		p.minFirst[i] = min(p.minFirst[i], p.minFirst[i+1])
 	}
 	return nil
 }
 
-// replayError marks what keeps the journal from being recycled.
+// replayError wraps err in ErrNotReplayed, which prevents the recycling of the journal.
 func replayError(err error) error { return fmt.Errorf("%w: %w", ErrNotReplayed, err) }
 
-// entry takes one entry. That there is a record says that everything below it was flushed: a log's
-// next commit begins when the one before is durable. It has an entry for each segment.
-func (p *replay) entry(seq journal.Sequence, e journal.Entry) error {
+// apply replays one entry. A journal record has one entry for each segment that the commit touched.
+// The record proves that all earlier offsets were flushed, because a log's commit starts only after
+// its previous commit is durable.
+func (p *replay) apply(seq journal.Sequence, e journal.Entry) error {
 	if seq != p.last {
 		p.refs = nil
 		p.flushedTo(Offset(e.First))
 	}
 	p.entries++
 	p.last = seq
-	// An entry that begins a segment where the one before ends says that the one before is sealed. One
-	// that begins elsewhere speaks of more segments than its own, which were drained.
+	// If e starts a new segment exactly where the previous entry ended, the previous entry gives the
+	// final length of its segment. Otherwise the bytes in between were written back without an entry,
+	// and the length is unknown.
 	if e.Segment == e.First && e.First == p.newest.End && e.Segment > p.newest.Segment &&
-		p.newest.Kind != 0 && !p.has(p.newest) {
+		p.newest.Kind != 0 && !p.isApplied(p.newest) {
 		p.lengths[Offset(p.newest.Segment)] = p.newest.Position + int64(p.newest.Length)
 	}
 	p.newest = e
@@ -177,7 +187,7 @@ func (p *replay) entry(seq journal.Sequence, e journal.Entry) error {
 		p.refs = append(p.refs, e)
 		return nil
 	}
-	if p.has(e) {
+	if p.isApplied(e) {
 		return nil
 	}
 	if err := p.write(e); err != nil {
@@ -187,30 +197,32 @@ func (p *replay) entry(seq journal.Sequence, e journal.Entry) error {
 	return nil
 }
 
-// has says whether the segment has an entry's bytes already, and perhaps compacted. Without a note
-// that is believed of segments that retention may have deleted, of those that may be compacted, as
-// to write into them would spoil them, and of what a later entry says again from a lower offset: a
-// truncation came between, which drains first. What is missing all the same the scan finds.
-func (p *replay) has(e journal.Entry) bool {
-	if p.r.noted {
-		return Offset(e.End) <= p.r.note.flushed
+// isApplied reports whether e must be skipped because its bytes already reached the segment, which
+// may since have been compacted. Without a recovery state, it assumes so in three cases, and leaves
+// it to the scan to detect missing data:
+//   - Retention may have deleted the segment.
+//   - The segment may be compacted, so that the write would corrupt it.
+//   - A later entry starts below e's end. That implies a truncation, which flushes the log first.
+func (p *replay) isApplied(e journal.Entry) bool {
+	if p.r.hasState {
+		return Offset(e.End) <= p.r.state.flushed
 	}
 	first, last := p.r.segments[0], p.r.segments[len(p.r.segments)-1]
 	base, gapsBelow := Offset(e.Segment), p.r.l.swapping.state.gapsBelow
 	return base < first.base || base < last.base && Offset(e.First) < gapsBelow ||
-		p.entries < len(p.later) && p.later[p.entries] < Offset(e.End)
+		p.entries < len(p.minFirst) && p.minFirst[p.entries] < Offset(e.End)
 }
 
-// flushedTo moves the flushed end. Without a note, an entry that begins lower than those before was
-// written after a truncation, of which the note would have told.
+// flushedTo updates the flushed end. Without a recovery state the end can decrease, because replay
+// then also sees the entries from before a truncation.
 func (p *replay) flushedTo(end Offset) {
-	if p.r.noted {
-		end = max(end, p.vouched)
+	if p.r.hasState {
+		end = max(end, p.flushed)
 	}
-	p.vouched = end
+	p.flushed = end
 }
 
-// write puts an entry's batches where they belong.
+// write copies the batches of an inline entry to their position in the segment.
 func (p *replay) write(e journal.Entry) error {
 	s, err := p.segment(Offset(e.Segment))
 	if err != nil {
@@ -218,7 +230,7 @@ func (p *replay) write(e journal.Entry) error {
 	}
 	f, err := s.file()
 	if err != nil {
-		return refused(err)
+		return wrapReadError(err)
 	}
 	pos := e.Position
 	for _, piece := range e.Payload {
@@ -231,7 +243,8 @@ func (p *replay) write(e journal.Entry) error {
 	return nil
 }
 
-// segment finds a segment, or makes it: a crash can lose the name of a new one.
+// segment returns the segment at base. It creates a missing segment, because a crash can lose the
+// directory entry of a new file.
 func (p *replay) segment(base Offset) (*segment, error) {
 	r := p.r
 	i, ok := slices.BinarySearchFunc(r.segments, base, func(s *segment, base Offset) int {
@@ -242,30 +255,32 @@ func (p *replay) segment(base Offset) (*segment, error) {
 	}
 	s := r.newSegment(base)
 	if _, err := s.file(); err != nil {
-		return nil, refused(err)
+		return nil, wrapReadError(err)
 	}
 	r.segments = slices.Insert(r.segments, i, s)
 	return s, nil
 }
 
-// judgeRefs decides whether the newest commit was acknowledged, if its bytes went to the segments:
-// then they are there, whole. If not, nobody was told.
-func (p *replay) judgeRefs() error {
-	if len(p.refs) == 0 || Offset(p.refs[len(p.refs)-1].End) <= p.vouched {
+// checkRefs decides whether to keep the last commit if it was a direct write. If the referenced
+// batches are intact, the commit may have been acknowledged and is kept. If they are not, and no
+// confirmation follows, the commit never completed.
+func (p *replay) checkRefs() error {
+	if len(p.refs) == 0 || Offset(p.refs[len(p.refs)-1].End) <= p.flushed {
 		return nil
 	}
 	if p.last <= p.r.confirmed {
-		// If the bytes are not there they have rotted. The scan finds that.
+		// The commit is known to have been durable. If its bytes are missing, the scan reports
+		// corruption.
 		p.flushedTo(Offset(p.refs[len(p.refs)-1].End))
 		return nil
 	}
 	for _, e := range p.refs {
-		whole, err := p.isWhole(e)
+		intact, err := p.isIntact(e)
 		if err != nil {
 			return err
 		}
-		if !whole {
-			p.r.l.o.Logger.Info("the last write to the log was not finished and never acknowledged",
+		if !intact {
+			p.r.l.o.Logger.Info("the last write to the log is incomplete and was never acknowledged",
 				zap.String("dir", p.r.l.dir), zap.Int64("offset", e.First))
 			return nil
 		}
@@ -275,7 +290,7 @@ func (p *replay) judgeRefs() error {
 		if err != nil {
 			return err
 		}
-		// The fdatasync may not have come, or failed; see makeDurable.
+		// The fdatasync may have failed or never run; see makeDurable.
 		if err := rewriteRange(s, e.Position, e.Position+int64(e.Length)); err != nil {
 			return err
 		}
@@ -285,8 +300,8 @@ func (p *replay) judgeRefs() error {
 	return nil
 }
 
-// isWhole says whether the segment holds exactly the batches that an entry refers to, intact.
-func (p *replay) isWhole(e journal.Entry) (bool, error) {
+// isIntact reports whether the segment holds exactly the intact batches that e refers to.
+func (p *replay) isIntact(e journal.Entry) (bool, error) {
 	if e.Length == 0 {
 		return true, nil
 	}
@@ -297,10 +312,9 @@ func (p *replay) isWhole(e journal.Entry) (bool, error) {
 	return holdsRef(p.r.segments[i], e)
 }
 
-// sync makes durable what was written, and the names of the segments: a process that was killed may
-// have made some that it had not synced.
+// sync makes the replayed data and the segments' directory entries durable.
 func (p *replay) sync() error {
-	if err := p.cut(); err != nil {
+	if err := p.trimSealed(); err != nil {
 		return err
 	}
 	for _, s := range p.wrote {
@@ -315,14 +329,15 @@ func (p *replay) sync() error {
 	if len(p.wrote) == 0 {
 		return nil
 	}
-	// Also for a segment that was there: a process that was killed after a roll leaves a name that a
-	// power cut can still take, and the note is about to say that the journal is not needed for it.
+	// Sync the directory even if replay created no segment. A process that was killed after a roll
+	// leaves an unsynced directory entry, and the recovery state is about to declare the journal's
+	// copy unnecessary.
 	return p.r.l.o.FS.SyncDir(p.r.l.dir)
 }
 
-// cut ends the sealed segments with their last batch. What lies behind was never the log's: a crash
-// can give a file blocks with the bytes of another one.
-func (p *replay) cut() error {
+// trimSealed truncates each sealed segment after its last batch. Any later bytes are not log data:
+// after a crash, a file can contain stale blocks of another file.
+func (p *replay) trimSealed() error {
 	for _, s := range p.r.segments {
 		length, sealed := p.lengths[s.base]
 		if !sealed {

@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// scan reads all batches from the recovery point on, and so finds the end of the log.
+// scan validates all batches from the recovery point on, and determines the end of the log.
 func (r *recovery) scan() error {
 	if err := r.dropBelowStart(); err != nil {
 		return err
@@ -22,16 +22,16 @@ func (r *recovery) scan() error {
 	if err != nil {
 		return err
 	}
-	from := r.note.recovery.pos
+	from := r.state.recovery.pos
 	for i, more := first, true; more; i, from = i+1, 0 {
 		if err := r.resume(r.segments[i], from); err != nil {
 			return err
 		}
-		damage, err := r.scanSegment(r.segments[i], from)
+		corruption, err := r.scanSegment(r.segments[i], from)
 		if err != nil {
 			return err
 		}
-		if more, err = r.judge(i, damage); err != nil {
+		if more, err = r.finishSegment(i, corruption); err != nil {
 			return err
 		}
 	}
@@ -40,22 +40,21 @@ func (r *recovery) scan() error {
 	return nil
 }
 
-// dropBelowStart removes the segments that lie wholly below the start: a crash came after
-// AdvanceStart had made the start durable, before it had deleted them all.
+// dropBelowStart removes the segments that are entirely below the start offset. They remain if
+// AdvanceStart was interrupted after it stored the new start.
 func (r *recovery) dropBelowStart() error {
-	if !r.noted {
+	if !r.hasState {
 		return nil
 	}
-	if r.segments[0].base < r.note.start {
-		if err := r.keepWord(); err != nil {
+	if r.segments[0].base < r.state.start {
+		if err := r.syncStateBeforeDelete(); err != nil {
 			return err
 		}
 	}
-	// Not from the recovery point's segment on, which AdvanceStart keeps: it may be wholly below
-	// the start as well when a roll began behind it, and then nothing says that the new name was
-	// synced.
-	for len(r.segments) > 1 && r.segments[1].base <= r.note.start &&
-		r.segments[0].base < r.note.recovery.segment {
+	// Keep the recovery point's segment, as AdvanceStart does. After a roll it can be entirely below
+	// the start too, but the next segment's directory entry may not be durable.
+	for len(r.segments) > 1 && r.segments[1].base <= r.state.start &&
+		r.segments[0].base < r.state.recovery.segment {
 		if err := r.segments[0].removeFiles(); err != nil {
 			return err
 		}
@@ -63,10 +62,10 @@ func (r *recovery) dropBelowStart() error {
 		r.segments = r.segments[1:]
 		r.changed = true
 	}
-	if first := r.segments[0]; first.base > r.note.start {
-		path := segmentPath(r.l.o.FS, r.l.dir, r.note.start)
+	if first := r.segments[0]; first.base > r.state.start {
+		path := segmentPath(r.l.o.FS, r.l.dir, r.state.start)
 		return &CorruptError{File: path, Err: fmt.Errorf("the segment with offset %d is missing; the"+
-			" first one is %s", r.note.start, first.path)}
+			" first one is %s", r.state.start, first.path)}
 	}
 	return nil
 }
@@ -75,24 +74,27 @@ func (r *recovery) dropBelowStart() error {
 // of the first segment to scan.
 func (r *recovery) beginScan() (int, error) {
 	r.redo = map[Offset]int64{}
-	if !r.noted {
-		// No crash leads here: the note was durable before the first append. It was deleted or has
-		// rotted, so nothing says what had been acknowledged. All is read, and trusted only whole.
-		r.l.o.Logger.Error("there is no recovery-point note; reading the whole log",
-			zap.String("dir", r.l.dir), zap.Error(r.noNote()))
-		base, replayed := r.segments[0].base, r.note
-		r.note = noteState{start: base, flushed: max(base, replayed.flushed)}
-		r.note.journalFrom = replayed.journalFrom
-		r.note.recovery = point{offset: base, segment: base, maxTime: noTime, firstTime: noTime}
+	if !r.hasState {
+		// A crash cannot cause this, because the file is durable before the first append. It was deleted
+		// or corrupted, so any record may have been acknowledged. Scan the whole log; mustBeLast
+		// restricts what may be truncated.
+		r.l.o.Logger.Error("no valid recovery point; scanning the whole log",
+			zap.String("dir", r.l.dir), zap.Error(r.noStateError()))
+		base, replayed := r.segments[0].base, r.state
+		r.state = recoveryState{start: base, flushed: max(base, replayed.flushed)}
+		r.state.journalFrom = replayed.journalFrom
+		r.state.recovery = recoveryPoint{offset: base, segment: base, maxTime: noTime, firstTime: noTime}
 		r.next = base
 		return 0, nil
 	}
-	at := r.note.recovery
+	at := r.state.recovery
 	if (at.pos == 0) != (at.offset == at.segment) || at.offset < at.segment {
-		// No write leads here. Nothing is cut by what such a note says.
-		path := r.l.o.FS.PathJoin(r.l.dir, noteName)
-		return 0, &CorruptError{File: path, Err: fmt.Errorf("it places offset %d at byte %d of the"+
-			" segment that begins with offset %d", at.offset, at.pos, at.segment)}
+		// The log never writes such a state, so do not truncate anything because of it.
+		path := r.l.o.FS.PathJoin(r.l.dir, recoveryPointName)
+		return 0, &CorruptError{
+			File: path, Err: fmt.Errorf("invalid recovery point: offset %d at byte %d of the segment with "+
+				"base offset %d", at.offset, at.pos, at.segment),
+		}
 	}
 	r.next = at.offset
 	set := segmentSet{list: r.segments}
@@ -110,8 +112,8 @@ func (r *recovery) beginScan() (int, error) {
 	return first, nil
 }
 
-// trustSealed takes a segment below the recovery point as it is: it was synced when it was whole.
-// Reads check it.
+// trustSealed accepts a segment below the recovery point without scanning it. The segment was
+// complete when it was synced, and reads validate its batches.
 func (r *recovery) trustSealed(s *segment, end Offset) error {
 	info, err := r.l.o.FS.Stat(s.path)
 	if err != nil {
@@ -126,40 +128,41 @@ func (r *recovery) trustSealed(s *segment, end Offset) error {
 	return nil
 }
 
-// resume prepares a segment's tables and tail for the batches to come at a position.
+// resume resets a segment's indexes and append state to position pos, where the scan starts.
 func (r *recovery) resume(s *segment, pos int64) error {
-	at := point{maxTime: noTime, firstTime: noTime}
+	at := recoveryPoint{maxTime: noTime, firstTime: noTime}
 	if pos > 0 {
-		at = r.note.recovery
+		at = r.state.recovery
 	}
 	s.size.Store(pos)
-	whole, err := s.index.reset(at.indexEntries, func(e entry) bool { return e.key < int64(r.next) })
+	indexOK, err := s.index.reset(at.indexEntries, func(e entry) bool { return e.key < int64(r.next) })
 	if err != nil {
 		return err
 	}
 	rel := uint32(r.next - s.base)
-	wholeTimes, err := s.times.reset(at.timeEntries, func(e entry) bool { return e.value <= rel })
+	timesOK, err := s.times.reset(at.timeEntries, func(e entry) bool { return e.value <= rel })
 	if err != nil {
 		return err
 	}
 	at.pos = pos
 	r.l.resumeLocked(s, at)
-	if whole && wholeTimes {
+	if indexOK && timesOK {
 		return nil
 	}
-	// The checkpoint had synced other entries than there are: the file was deleted or cut, or it
-	// was rebuilt while the log was open, which may give it another number of entries.
-	r.l.o.Logger.Warn("rebuilding an index that is not as it was noted", zap.String("segment", s.path))
+	// An index does not match the entry count of the checkpoint. The file was deleted or truncated, or
+	// it was rebuilt with a different number of entries while the log was open.
+	r.l.o.Logger.Warn("rebuilding an index that does not match the recovery point",
+		zap.String("segment", s.path))
 	// The rebuild must stop at the recovery point. The scan must not: it would reject a later batch
 	// that follows a gap as being beyond the segment.
 	s.end.Store(int64(r.next))
 	defer s.end.Store(int64(noOffset))
-	return r.l.rebuildQuiet(s)
+	return r.l.rebuildFromHeaders(s)
 }
 
-// scanSegment takes all batches from pos on that are intact and the ones expected. damage says
-// what follows them: nil if it is the file's end, or zeros up to it.
-func (r *recovery) scanSegment(s *segment, pos int64) (damage, err error) {
+// scanSegment accepts the intact, consecutive batches from position pos on. corruption describes
+// the bytes that follow them. It is nil if the file ends there or only zeros remain.
+func (r *recovery) scanSegment(s *segment, pos int64) (corruption, err error) {
 	f, err := s.file()
 	if err != nil {
 		return nil, err
@@ -169,15 +172,15 @@ func (r *recovery) scanSegment(s *segment, pos int64) (damage, err error) {
 		return nil, fmt.Errorf("segment %s: %w", s.path, err)
 	}
 	if size < pos {
-		// No crash leads here: the file was synced up to the recovery point.
+		// A crash cannot cause this, because the file was synced up to the recovery point.
 		return nil, s.corrupt(size, fmt.Errorf("%w: the file ends at byte %d, the recovery point is at"+
 			" byte %d", batch.ErrShort, size, pos))
 	}
 	sc := &scanner{seg: s, pos: pos, size: size}
 	for {
 		at := sc.pos
-		if r.note.vouched && r.next >= r.note.flushed && at < size {
-			return r.classify(s, f, errUnvouched)
+		if r.state.strictEnd && r.next >= r.state.flushed && at < size {
+			return r.classify(s, f, errBeyondFlushed)
 		}
 		b, err := sc.next()
 		if err == nil {
@@ -189,21 +192,21 @@ func (r *recovery) scanSegment(s *segment, pos int64) (damage, err error) {
 		case err != nil:
 			return r.classify(s, f, err)
 		}
-		if err := r.take(s, b, at); err != nil {
+		if err := r.accept(s, b, at); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// errUnvouched is what ends a log that was committed through the journal. What lies behind was
-// never acknowledged. It may look whole and not even be the log's: a crash can give a file blocks
-// whose old bytes are those of a batch of another log, with the very offset that comes next.
-var errUnvouched = errors.New("nothing says that these bytes were flushed")
+// errBeyondFlushed stops the scan of a journaled log at its recorded flushed end. Later bytes were
+// never acknowledged. They are discarded even if they look intact, because after a crash a file can
+// contain a stale block with another log's batch at exactly the next offset.
+var errBeyondFlushed = errors.New("the data is beyond the recorded flushed offset")
 
-// classify tells the end of the log from damage: zeros up to the end of the file are no bytes of
-// a batch. A crash can keep a file's length and lose the bytes, and a file may be filled ahead.
-// stop is why the scan has stopped; err is the disk's refusal to read, which is neither.
-func (r *recovery) classify(s *segment, f vfs.LogFile, stop error) (damage, err error) {
+// classify interprets stop, the error that ended a scan. An I/O error is returned as err. If only
+// zeros remain, the segment has ended normally, because padding or a crash can extend a file with
+// zeros. Otherwise stop is returned as corruption.
+func (r *recovery) classify(s *segment, f vfs.LogFile, stop error) (corruption, err error) {
 	var ioErr *readError
 	if errors.As(stop, &ioErr) {
 		return nil, stop
@@ -212,11 +215,11 @@ func (r *recovery) classify(s *segment, f vfs.LogFile, stop error) (damage, err 
 	if err != nil || !zero {
 		return stop, err
 	}
-	s.tail.longer = true
+	s.tail.zeroTail = true
 	return nil, nil
 }
 
-// onlyZeros says whether the file holds nothing but zeros from pos on.
+// onlyZeros reports whether the file contains only zeros from pos on.
 func onlyZeros(s *segment, f vfs.LogFile, pos int64) (bool, error) {
 	size, err := f.Size()
 	if err != nil {
@@ -238,17 +241,17 @@ func onlyZeros(s *segment, f vfs.LogFile, pos int64) (bool, error) {
 	return true, nil
 }
 
-// take accounts for one recovered batch and shows it to the owner.
-func (r *recovery) take(s *segment, b batch.Batch, pos int64) error {
+// accept indexes one recovered batch and passes it to OnRecover.
+func (r *recovery) accept(s *segment, b batch.Batch, pos int64) error {
 	l := r.l
 	if err := s.observeLocked(b, pos, l.o.IndexIntervalBytes); err != nil {
 		return err
 	}
-	if _, ok := r.redo[s.base]; !ok && (!r.noted || b.LastOffset() >= r.note.flushed) {
+	if _, ok := r.redo[s.base]; !ok && (!r.hasState || b.LastOffset() >= r.state.flushed) {
 		r.redo[s.base] = pos
 	}
 	if e := b.LeaderEpoch(); r.epochsKnown && e > r.epochs.last() && r.learnsEpochs() {
-		// The epoch was durable with its batch only.
+		// Only the batch recorded this epoch; see Options.EpochsWithBatches.
 		r.epochs, r.newEpochs = r.epochs.lowerTo(r.next).with(e, r.next), true
 	}
 	s.size.Store(pos + int64(len(b)))
@@ -261,42 +264,43 @@ func (r *recovery) take(s *segment, b batch.Batch, pos int64) error {
 	return l.o.OnRecover(b)
 }
 
-// judge decides what comes after the intact batches of segment i. more says that the scan goes on
-// in the next segment.
-func (r *recovery) judge(i int, damage error) (more bool, err error) {
+// finishSegment handles the end of the intact batches in segment i. It seals the segment, ends the
+// scan, truncates a torn tail, or returns a CorruptError. more reports that the scan continues in
+// the next segment.
+func (r *recovery) finishSegment(i int, corruption error) (more bool, err error) {
 	s := r.segments[i]
 	last := i == len(r.segments)-1
-	if damage == nil {
+	if corruption == nil {
 		switch {
-		case last && r.next >= r.note.flushed:
+		case last && r.next >= r.state.flushed:
 			return false, nil
 		case !last && r.segments[i+1].base == r.next:
 			return true, r.seal(s)
 		case !last && r.segments[i+1].base < r.next:
-			return false, s.corrupt(s.size.Load(), fmt.Errorf("%w: offset %d follows, but there is a"+
-				" segment %s", batch.ErrCorrupt, r.next, r.segments[i+1].path))
+			return false, s.corrupt(s.size.Load(), fmt.Errorf("%w: the segment extends to offset %d and "+
+				"overlaps segment %s", batch.ErrCorrupt, r.next, r.segments[i+1].path))
 		}
-		damage = fmt.Errorf("%w: the segment ends at offset %d", batch.ErrShort, r.next)
+		corruption = fmt.Errorf("%w: the segment ends at offset %d", batch.ErrShort, r.next)
 	}
-	if r.next < r.note.flushed {
-		// No crash leads here: these bytes had been synced. Somebody acknowledged the records.
+	if r.next < r.state.flushed {
+		// A crash cannot cause this. The bytes were synced, and the records may have been acknowledged.
 		return false, s.corrupt(s.size.Load(), fmt.Errorf("%w; offsets up to %d had been synced",
-			damage, r.note.flushed))
+			corruption, r.state.flushed))
 	}
-	if !r.noted {
-		if err := r.mustBeLast(i, damage); err != nil {
+	if !r.hasState {
+		if err := r.mustBeLast(i, corruption); err != nil {
 			return false, err
 		}
 	}
-	return false, r.cut(i, damage)
+	return false, r.truncateTail(i, corruption)
 }
 
-// seal ends a segment that another one follows. A process that was killed may have cut it to its
-// length and not synced that: a power cut would give the zeros behind its last batch back, when
-// nobody looks for them any more. So it is synced again, whatever its length is now.
+// seal seals a segment that has a successor, and always marks it for another sync. A killed process
+// may have trimmed the file without syncing it. A power failure could then restore the trailing
+// zeros after the recovery point has passed the segment, when no scan would remove them.
 func (r *recovery) seal(s *segment) error {
 	r.l.markDirtyLocked(s)
-	if err := r.l.cutZerosLocked(s); err != nil {
+	if err := r.l.trimZerosLocked(s); err != nil {
 		return err
 	}
 	if err := s.sealLocked(r.next); err != nil {
@@ -305,9 +309,9 @@ func (r *recovery) seal(s *segment) error {
 	return nil
 }
 
-// cut removes a torn tail: a crash came while batches were being written that no flush had
-// covered, so nobody was told of them. Later segments were begun behind it and go with it.
-func (r *recovery) cut(i int, damage error) error {
+// truncateTail removes a torn tail from segment i, and all later segments. No flush covered these
+// bytes, so they were never acknowledged.
+func (r *recovery) truncateTail(i int, corruption error) error {
 	s := r.segments[i]
 	f, err := s.file()
 	if err != nil {
@@ -318,13 +322,15 @@ func (r *recovery) cut(i int, damage error) error {
 		return fmt.Errorf("segment %s: %w", s.path, err)
 	}
 	keep := s.size.Load()
-	r.l.o.Logger.Warn("cutting a torn tail that was never acknowledged", zap.String("segment", s.path),
+	r.l.o.Logger.Warn("truncating a torn tail that was never acknowledged",
+		zap.String("segment", s.path),
 		zap.Int64("position", keep), zap.Int64("bytes", size-keep),
-		zap.Int("segments_removed", len(r.segments)-i-1), zap.Error(damage))
-	if err := r.keepWord(); err != nil {
+		zap.Int("segments_removed", len(r.segments)-i-1), zap.Error(corruption))
+	if err := r.syncStateBeforeDelete(); err != nil {
 		return err
 	}
-	// Later segments first: a crash between leaves a hole, which is cut again.
+	// Remove the later segments first. If a crash interrupts this, the next recovery truncates at the
+	// same point.
 	if err := r.removeFrom(i + 1); err != nil {
 		return err
 	}
@@ -334,8 +340,8 @@ func (r *recovery) cut(i int, damage error) error {
 	if err := f.Truncate(keep); err != nil {
 		return fmt.Errorf("cut segment %s: %w", s.path, err)
 	}
-	s.tail.longer = false
-	r.l.counters.cutBytes.Add(size - keep)
+	s.tail.zeroTail = false
+	r.l.counters.truncatedBytes.Add(size - keep)
 	r.changed = true
 	if err := f.SyncData(); err != nil {
 		return fmt.Errorf("fdatasync segment %s: %w", s.path, err)
@@ -349,7 +355,7 @@ func (r *recovery) removeFrom(i int) error {
 		s := r.segments[k]
 		if f, err := s.file(); err == nil {
 			if n, err := f.Size(); err == nil {
-				r.l.counters.cutBytes.Add(n)
+				r.l.counters.truncatedBytes.Add(n)
 			}
 		}
 		if err := s.removeFiles(); err != nil {
@@ -362,10 +368,11 @@ func (r *recovery) removeFrom(i int) error {
 	return nil
 }
 
-// mustBeLast makes sure, when no note says what was flushed, that nothing intact lies behind the
-// damage. Writes reach the files in order, so what a crash tears is the end; damage with batches
-// behind it is rot, and what it took may have been acknowledged.
-func (r *recovery) mustBeLast(i int, damage error) error {
+// mustBeLast returns a CorruptError if an intact batch follows the invalid bytes in segment i. It
+// is used when no recovery state gives the flushed end. Writes reach the files in order, so a crash
+// tears only the tail. Invalid bytes before an intact batch are therefore corruption, and may have
+// held acknowledged records.
+func (r *recovery) mustBeLast(i int, corruption error) error {
 	s := r.segments[i]
 	for k, later := range r.segments[i:] {
 		from := int64(0)
@@ -377,16 +384,17 @@ func (r *recovery) mustBeLast(i int, damage error) error {
 			return err
 		}
 		if found {
-			return s.corrupt(s.size.Load(), fmt.Errorf("%w; the recovery-point note is lost, and an intact"+
-				" batch follows in %s at byte %d", damage, later.path, pos))
+			return s.corrupt(s.size.Load(), fmt.Errorf("%w; the recovery point is lost, and an intact "+
+				"batch follows in %s at byte %d", corruption, later.path, pos))
 		}
 	}
 	return nil
 }
 
-// findBatch searches a file from a byte on for an intact batch at or above an offset. A segment's
-// offsets fit 32 bits, see mustRollLocked: hardly anything else looks like a batch, or a search
-// through compressed data would read what its accidental lengths say, again and again.
+// findBatch searches s from position from for an intact batch whose base offset is at least above.
+// It considers only base offsets within 32 bits of the segment's base (see mustRollLocked). Without
+// that filter, compressed data would often resemble a header, and each false match would cause a
+// large read.
 func findBatch(s *segment, from int64, above Offset) (int64, bool, error) {
 	f, err := s.file()
 	if err != nil {
@@ -397,7 +405,7 @@ func findBatch(s *segment, from int64, above Offset) (int64, bool, error) {
 		return 0, false, err
 	}
 	buf := make([]byte, min(scanBlockBytes, max(size-from, 0)))
-	var whole []byte
+	var candidate []byte
 	for pos := from; pos+batch.HeaderBytes <= size; pos += int64(len(buf)) - batch.HeaderBytes + 1 {
 		p := buf[:min(int64(len(buf)), size-pos)]
 		if err := readFull(s, p, pos); err != nil {
@@ -410,11 +418,11 @@ func findBatch(s *segment, from int64, above Offset) (int64, bool, error) {
 				int64(h.BaseOffset()-s.base) > math.MaxInt32 || h.LastOffsetDelta() < 0 {
 				continue
 			}
-			whole = slices.Grow(whole[:0], int(n))[:n]
-			if err := readFull(s, whole, at); err != nil {
+			candidate = slices.Grow(candidate[:0], int(n))[:n]
+			if err := readFull(s, candidate, at); err != nil {
 				return 0, false, err
 			}
-			if batch.CheckStored(whole) == nil {
+			if batch.CheckStored(candidate) == nil {
 				return at, true, nil
 			}
 		}

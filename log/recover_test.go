@@ -28,8 +28,8 @@ func patch(t testing.TB, fs vfs.FS, name string, pos int64, p []byte) {
 	}
 }
 
-// cutFile sets a file's length.
-func cutFile(t testing.TB, fs vfs.FS, name string, size int64) {
+// truncateFile sets a file's length.
+func truncateFile(t testing.TB, fs vfs.FS, name string, size int64) {
 	t.Helper()
 	f, err := fs.OpenLog(name)
 	if err != nil {
@@ -56,7 +56,8 @@ func syncFile(t testing.TB, fs vfs.FS, name string) {
 
 func segmentName(base Offset) string { return segmentPath(vfs.OS(), testDir, base) }
 
-// oneSegment returns a log of flushed batches and one unflushed batch, in one segment, killed.
+// oneSegment returns the disk of a killed process, with one segment of flushed batches and one
+// unflushed batch.
 func oneSegment(t testing.TB) (fs *vfs.Crash, flushed int64, all []byte) {
 	t.Helper()
 	fs = vfs.NewCrash(1)
@@ -83,7 +84,7 @@ func TestTornTailAtEveryByte(t *testing.T) {
 			{"garbage", bytes.Repeat([]byte{0x5a}, int(int64(len(all))-k))},
 		} {
 			at := copyFS(fs)
-			cutFile(t, at, name, k)
+			truncateFile(t, at, name, k)
 			patch(t, at, name, k, tail.bytes)
 			l, err := Open(testDir, testOptions(at))
 			if err != nil {
@@ -96,13 +97,13 @@ func TestTornTailAtEveryByte(t *testing.T) {
 			if got := readAll(t, l); !bytes.Equal(got, want) {
 				t.Fatalf("%s at byte %d: %d bytes left, want %d", tail.name, k, len(got), len(want))
 			}
-			// What follows must survive a power cut: nothing of the torn batch may come back.
+			// Later appends must survive a power failure, and no part of the torn batch may reappear.
 			mustAppend(t, l, 1)
 			mustFlush(t, l)
 			want = readAll(t, l)
 			l = mustOpen(t, testOptions(at.Crash(0, nil)))
 			if got := readAll(t, l); !bytes.Equal(got, want) {
-				t.Fatalf("%s at byte %d: other bytes after an append and a power cut", tail.name, k)
+				t.Fatalf("%s at byte %d: the content differs after an append and a power failure", tail.name, k)
 			}
 		}
 	}
@@ -112,18 +113,19 @@ func TestShortBelowFlushedEndIsCorrupt(t *testing.T) {
 	fs, flushed, _ := oneSegment(t)
 	for k := range flushed {
 		at := copyFS(fs)
-		cutFile(t, at, segmentName(0), k)
+		truncateFile(t, at, segmentName(0), k)
 		_, err := Open(testDir, testOptions(at))
 		wantCorrupt(t, err, segmentName(0), -1)
 		if f, _ := at.OpenLog(segmentName(0)); f != nil {
 			if n, _ := f.Size(); n != k {
-				t.Fatalf("cut at %d: the file has %d bytes after the refusal", k, n)
+				t.Fatalf("truncated at %d: the file has %d bytes after the failed Open", k, n)
 			}
 		}
 	}
 }
 
-// wantCorrupt makes sure that err names the damage.
+// wantCorrupt verifies that err is a CorruptError for file at pos. A negative pos matches any
+// position.
 func wantCorrupt(t testing.TB, err error, file string, pos int64) {
 	t.Helper()
 	var c *CorruptError
@@ -135,8 +137,8 @@ func wantCorrupt(t testing.TB, err error, file string, pos int64) {
 	}
 }
 
-// TestBitRotInScannedRegion flips every byte that recovery reads: below the flushed end it is
-// damage, and the file stays as it is; past it the tail is cut.
+// TestBitRotInScannedRegion flips a bit in every byte that recovery scans. Below the flushed end,
+// Open must report corruption. Beyond it, Open must truncate the tail.
 func TestBitRotInScannedRegion(t *testing.T) {
 	fs, flushed, all := oneSegment(t)
 	starts := batchStarts(t, all)
@@ -193,8 +195,8 @@ func isEpochByte(starts []int64, pos int64) bool {
 	return rel >= 12 && rel < 16
 }
 
-// TestBitRotBelowRecoveryPoint flips bytes that Open does not read: reads must find them, for
-// every way of reading, and the rest of the log must stay readable.
+// TestBitRotBelowRecoveryPoint flips bits in bytes that Open does not scan. Read and Batches must
+// detect them, and the other segments must stay readable.
 func TestBitRotBelowRecoveryPoint(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	o := testOptions(fs)
@@ -214,7 +216,7 @@ func TestBitRotBelowRecoveryPoint(t *testing.T) {
 		l := mustOpen(t, testOptions(at))
 		_, err := l.Read(nil, ReadRequest{From: 0, Bound: l.End(), MaxBytes: 1 << 20})
 		if err == nil {
-			t.Fatalf("byte %d of batch at %d", pos, batchStart(starts, pos))
+			t.Fatalf("corrupt byte %d of the batch at %d was not detected", pos, batchStart(starts, pos))
 		}
 		wantCorrupt(t, err, segmentName(0), batchStart(starts, pos))
 		err = l.Batches(0, l.End(), func(batch.Batch) error { return nil })
@@ -237,16 +239,16 @@ func TestMissingOrShortSegments(t *testing.T) {
 		t.Fatal(err)
 	}
 	tests := []struct {
-		name string
-		harm func(at *vfs.Crash)
-		file string
+		name    string
+		corrupt func(at *vfs.Crash)
+		file    string
 	}{
 		{"first missing", func(at *vfs.Crash) { mustRemove(t, at, set[0].path) }, set[0].path},
-		{"first empty", func(at *vfs.Crash) { cutFile(t, at, set[0].path, 0) }, set[0].path},
+		{"first empty", func(at *vfs.Crash) { truncateFile(t, at, set[0].path, 0) }, set[0].path},
 		{"recovery point's missing", func(at *vfs.Crash) { mustRemove(t, at, set[1].path) }, set[1].path},
 		{"middle missing", func(at *vfs.Crash) { mustRemove(t, at, third.path) }, set[1].path},
-		{"middle short", func(at *vfs.Crash) { cutFile(t, at, third.path, third.size.Load()-1) }, third.path},
-		{"middle empty", func(at *vfs.Crash) { cutFile(t, at, third.path, 0) }, third.path},
+		{"middle short", func(at *vfs.Crash) { truncateFile(t, at, third.path, third.size.Load()-1) }, third.path},
+		{"middle empty", func(at *vfs.Crash) { truncateFile(t, at, third.path, 0) }, third.path},
 		{"last missing", func(at *vfs.Crash) { mustRemove(t, at, set[len(set)-1].path) }, set[len(set)-2].path},
 		{"all missing", func(at *vfs.Crash) {
 			for _, s := range set {
@@ -257,7 +259,7 @@ func TestMissingOrShortSegments(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			at := copyFS(fs)
-			tt.harm(at)
+			tt.corrupt(at)
 			_, err := Open(testDir, testOptions(at))
 			wantCorrupt(t, err, tt.file, -1)
 		})
@@ -271,40 +273,40 @@ func mustRemove(t testing.TB, fs vfs.FS, name string) {
 	}
 }
 
-// TestNoteLost opens a log whose note is gone or damaged.
+// TestRecoveryFileLost opens a log whose recovery-point file is missing or corrupt.
 func TestNoteLost(t *testing.T) {
 	fs, flushed, all := oneSegment(t)
-	note := testDir + "/" + noteName
-	harms := []struct {
-		name string
-		harm func(at *vfs.Crash)
+	path := testDir + "/" + recoveryPointName
+	corruptions := []struct {
+		name    string
+		corrupt func(at *vfs.Crash)
 	}{
-		{"removed", func(at *vfs.Crash) { mustRemove(t, at, note) }},
-		{"empty", func(at *vfs.Crash) { cutFile(t, at, note, 0) }},
+		{"removed", func(at *vfs.Crash) { mustRemove(t, at, path) }},
+		{"empty", func(at *vfs.Crash) { truncateFile(t, at, path, 0) }},
 		{"all slots bad", func(at *vfs.Crash) {
-			for i := range int64(noteSlots) {
-				patch(t, at, note, i*noteSlotBytes+5, []byte{0xff})
+			for i := range int64(slotCount) {
+				patch(t, at, path, i*slotBytes+5, []byte{0xff})
 			}
 		}},
 	}
-	for _, h := range harms {
+	for _, h := range corruptions {
 		t.Run(h.name, func(t *testing.T) {
 			at := copyFS(fs)
-			h.harm(at)
+			h.corrupt(at)
 			l := mustOpen(t, testOptions(at))
 			if got := readAll(t, l); !bytes.Equal(got, all) {
 				t.Fatalf("an intact log has %d bytes, want %d", len(got), len(all))
 			}
 			at = copyFS(fs)
-			h.harm(at)
-			cutFile(t, at, segmentName(0), int64(len(all))-5)
+			h.corrupt(at)
+			truncateFile(t, at, segmentName(0), int64(len(all))-5)
 			l = mustOpen(t, testOptions(at))
 			if got := readAll(t, l); !bytes.Equal(got, all[:flushed]) {
 				t.Fatalf("a torn log has %d bytes, want %d", len(got), flushed)
 			}
-			// Damage with an intact batch behind it may have been acknowledged.
+			// A corrupt batch that precedes an intact batch may have been acknowledged.
 			at = copyFS(fs)
-			h.harm(at)
+			h.corrupt(at)
 			patch(t, at, segmentName(0), 80, []byte{^all[80]})
 			_, err := Open(testDir, testOptions(at))
 			wantCorrupt(t, err, segmentName(0), 0)
@@ -312,7 +314,7 @@ func TestNoteLost(t *testing.T) {
 	}
 }
 
-// TestNoteSlotsTorn damages every single slot: an older state must do, and lose nothing.
+// TestRecoverySlotTorn corrupts each slot in turn. Recovery from the other slots must lose nothing.
 func TestNoteSlotsTorn(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	l := mustOpen(t, testOptions(fs))
@@ -329,9 +331,9 @@ func TestNoteSlotsTorn(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := readAll(t, l)
-	for i := range int64(noteSlots) {
+	for i := range int64(slotCount) {
 		at := copyFS(fs)
-		patch(t, at, testDir+"/"+noteName, i*noteSlotBytes+30, []byte{0xee})
+		patch(t, at, testDir+"/"+recoveryPointName, i*slotBytes+30, []byte{0xee})
 		l, err := Open(testDir, testOptions(at))
 		if err != nil {
 			t.Fatalf("slot %d: %v", i, err)
@@ -342,9 +344,9 @@ func TestNoteSlotsTorn(t *testing.T) {
 	}
 }
 
-// TestFailedFsyncThenRestart is the trap of Linux: a failed fdatasync marks the pages clean, the
-// process ends, the new one reads them from the cache, syncs with success, and acknowledges what
-// a power cut then takes.
+// TestFailedFsyncThenRestart covers a Linux pitfall: a failed fdatasync marks the pages clean. The
+// next process reads them from the page cache and syncs successfully. Unless it rewrites them, it
+// acknowledges data that a power failure loses.
 func TestFailedFsyncThenRestart(t *testing.T) {
 	disk := vfs.NewCrash(1)
 	faulty := vfs.NewFaulty(disk)
@@ -356,7 +358,7 @@ func TestFailedFsyncThenRestart(t *testing.T) {
 	if _, err := l.Flush(); !errors.Is(err, ErrFailed) {
 		t.Fatalf("flush = %v, want ErrFailed", err)
 	}
-	l = mustOpen(t, testOptions(disk)) // the process ended; the machine did not
+	l = mustOpen(t, testOptions(disk)) // a process restart keeps the page cache
 	if l.FlushedEnd() != 12 {
 		t.Fatalf("flushed end = %d", l.FlushedEnd())
 	}
@@ -367,9 +369,9 @@ func TestFailedFsyncThenRestart(t *testing.T) {
 	}
 }
 
-// TestCutByANoteThatIsNotDurable: the process ends within a truncation, when its note is written and
-// not synced, and the next start cuts a torn tail that this note does not promise. A power cut must not
-// bring back the old note, which does.
+// TestTailTruncatedUnderUnsyncedState ends the process during Truncate, after the lowered recovery
+// state is written but not synced. The next Open truncates a torn tail because of that state. A
+// power failure must not restore the older state, which requires the tail.
 func TestCutByANoteThatIsNotDurable(t *testing.T) {
 	disk := vfs.NewCrash(1)
 	faulty := vfs.NewFaulty(disk)
@@ -379,19 +381,19 @@ func TestCutByANoteThatIsNotDurable(t *testing.T) {
 	want, cut := readAll(t, l), l.End()
 	mustAppend(t, l, 3)
 	mustFlush(t, l)
-	if err := l.Checkpoint(); err != nil { // the note promises all
+	if err := l.Checkpoint(); err != nil { // the durable state covers all batches
 		t.Fatal(err)
 	}
 	all := l.Size()
-	faulty.Add(vfs.Fault{Op: vfs.OpSync, Glob: "*" + noteName, Times: 1, Err: errors.New("EIO")})
+	faulty.Add(vfs.Fault{Op: vfs.OpSync, Glob: "*" + recoveryPointName, Times: 1, Err: errors.New("EIO")})
 	if err := l.Truncate(cut); !errors.Is(err, ErrFailed) {
 		t.Fatalf("truncate = %v, want ErrFailed", err)
 	}
-	cutFile(t, disk, segmentName(0), all-5)
+	truncateFile(t, disk, segmentName(0), all-5)
 	syncFile(t, disk, segmentName(0))
 	faulty = vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpSync, Glob: "*" + logSuffix, Err: errors.New("EIO")})
 	if _, err := Open(testDir, testOptions(faulty)); err == nil {
-		t.Fatal("the start did not cut")
+		t.Fatal("Open did not truncate the tail")
 	}
 	l, err := Open(testDir, testOptions(disk.Crash(0, nil)))
 	if err != nil {
@@ -412,13 +414,13 @@ func TestEpochsFileDamaged(t *testing.T) {
 	}
 	mustFlush(t, l)
 	want := *l.epochs.Load()
-	for _, harm := range []func(at *vfs.Crash){
+	for _, corrupt := range []func(at *vfs.Crash){
 		func(at *vfs.Crash) { mustRemove(t, at, testDir+"/"+epochsName) },
-		func(at *vfs.Crash) { cutFile(t, at, testDir+"/"+epochsName, 20) },
+		func(at *vfs.Crash) { truncateFile(t, at, testDir+"/"+epochsName, 20) },
 		func(at *vfs.Crash) { patch(t, at, testDir+"/"+epochsName, 30, []byte("9")) },
 	} {
 		at := copyFS(fs)
-		harm(at)
+		corrupt(at)
 		l := mustOpen(t, testOptions(at))
 		if got := *l.epochs.Load(); fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Fatalf("epochs = %v, want %v", got, want)
@@ -447,11 +449,11 @@ func TestStraysAreRemoved(t *testing.T) {
 		}
 	}
 	if !strings.Contains(fmt.Sprint(names), "notes.txt") {
-		t.Error("a file that is not ours was removed")
+		t.Error("an unrelated file was removed")
 	}
 }
 
-// TestBytesRead says what Open costs.
+// TestBytesRead limits the bytes that Open and Read may read.
 func TestBytesRead(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	o := Options{FS: fs, SegmentBytes: 1 << 20}
@@ -484,7 +486,7 @@ func TestBytesRead(t *testing.T) {
 		t.Errorf("tail = %d bytes, appended %d", l.TailBytes(), tail)
 	}
 	before = fs.Stats().BytesRead
-	l = mustOpen(t, o) // killed
+	l = mustOpen(t, o) // reopen without Close, as after a kill
 	killed := fs.Stats().BytesRead - before
 	// The tail is read twice: once to check it, once to write it again.
 	if killed > 2*tail+8192 {
@@ -501,8 +503,8 @@ func TestBytesRead(t *testing.T) {
 		size, clean, killed, tail)
 }
 
-// TestIndexHarm damages each index file in each way, with the log closed and with it open, and
-// looks up every offset.
+// TestIndexCorruption corrupts each index file in random ways, while the log is closed and while it
+// is open, and looks up every offset.
 func TestIndexHarm(t *testing.T) {
 	rng := rand.New(rand.NewPCG(7, 7))
 	fs := vfs.NewCrash(1)
@@ -520,10 +522,10 @@ func TestIndexHarm(t *testing.T) {
 		}
 		for range 6 {
 			at := copyFS(fs)
-			damageFile(t, at, testDir+"/"+name, rng)
+			corruptFile(t, at, testDir+"/"+name, rng)
 			l := mustOpen(t, testOptions(at))
 			lookUpAll(t, l, want)
-			damageFile(t, at, testDir+"/"+name, rng)
+			corruptFile(t, at, testDir+"/"+name, rng)
 			lookUpAll(t, l, want)
 			mustAppend(t, l, 40)
 			checkDense(t, l)
@@ -536,7 +538,7 @@ func TestIndexHarm(t *testing.T) {
 func lookUpAll(t testing.TB, l *Log, want []byte) {
 	t.Helper()
 	if got := readAll(t, l); !bytes.HasPrefix(got, want) {
-		t.Fatal("other bytes")
+		t.Fatal("the content differs")
 	}
 	for o := range l.End() {
 		p, err := l.Read(nil, ReadRequest{From: o, Bound: l.End(), MaxBytes: 1, MinOne: true})
@@ -553,9 +555,9 @@ func lookUpAll(t testing.TB, l *Log, want []byte) {
 	}
 }
 
-// A process cuts a segment to its length and is killed before it has synced that. The next one finds
-// nothing behind the last batch and moves the recovery point on. A power cut must not bring the
-// bytes back then: nobody would look there any more.
+// TestRecoverySyncsSegmentLength kills a process after it trimmed a segment and before the sync.
+// The next process sees no trailing bytes and moves the recovery point past the segment. A power
+// failure must not restore those bytes, because no scan would remove them.
 func TestARecoveredSegmentIsAsLongAsItsBatches(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	killed := mustOpen(t, testOptions(fs))

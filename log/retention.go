@@ -7,13 +7,13 @@ import (
 	"go.uber.org/zap"
 )
 
-// RetentionPoint returns the start that the policy asks for: the end of the newest segment that
-// may go with all before it. It decides and changes nothing; AdvanceStart does it. Nothing at or
-// above bound goes, nor the active segment, unless all of it has expired: then the point is the
-// log's end, and AdvanceStart rolls first.
+// RetentionPoint returns the log start offset that the policy calls for, to be passed to
+// AdvanceStart. It is the end of the longest prefix of deletable segments, none of which may extend
+// beyond bound. The active segment is included only if all its records have expired, and
+// AdvanceStart then rolls it.
 //
-// A segment expires when its greatest timestamp is older than the policy's time. One without any
-// timestamp never does: there is nothing that says how old it is.
+// A segment expires when its greatest timestamp is older than p.Ms. A segment without timestamps
+// has no known age and never expires.
 func (l *Log) RetentionPoint(p RetentionPolicy, now UnixMs, bound Offset) Offset {
 	set := l.set.Load()
 	point, excess := l.Start(), set.sizeBytes()-p.Bytes
@@ -36,38 +36,37 @@ func (l *Log) RetentionPoint(p RetentionPolicy, now UnixMs, bound Offset) Offset
 	return point
 }
 
-// expired says whether all records of a pinned segment are older than keepMs. What cannot be read
-// is kept.
+// expired reports whether all records of a pinned segment are older than keepMs. It returns false
+// if the timestamps cannot be read.
 func (l *Log) expired(s *segment, keepMs int64, now UnixMs) bool {
 	t, err := l.maxTimeOf(s)
-	if errors.Is(err, errReplaced) { // by a compaction that runs now: the next look will tell
+	if errors.Is(err, errReplaced) { // the next retention check sees the compacted segment
 		return false
 	}
 	if err != nil {
-		l.o.Logger.Warn("retention keeps a segment whose timestamps cannot be read",
+		l.o.Logger.Warn("cannot read the timestamps of a segment; retention by time keeps it",
 			zap.String("segment", s.path), zap.Error(err))
 		return false
 	}
 	return t >= 0 && now > t && int64(now-t) > keepMs
 }
 
-// AdvanceStart makes to the first offset that can be read, durably, and then deletes the segments
-// that lie wholly below it. If that is all of them, the active one is sealed first. An offset at
-// or below the start changes nothing.
+// AdvanceStart durably raises the log start offset to the given offset, and then deletes the
+// segments that are entirely below it. If the offset is the log's end, the active segment is rolled
+// first. An offset at or below the current start has no effect.
 func (l *Log) AdvanceStart(to Offset) error {
-	// Owned until the files have gone, which takes as long as the disk likes; a commit does not wait
-	// for it.
+	// Deleting files can be slow. Only swapping is held for that long, and commits do not wait for it.
 	l.swapping.Lock()
 	defer l.swapping.Unlock()
-	gone, err := l.raiseStartOwned(to)
+	removed, err := l.raiseStartOwned(to)
 	if err != nil {
 		return err
 	}
-	return l.removeSegments(gone)
+	return l.removeSegments(removed)
 }
 
-// raiseStartOwned makes the start durable and returns the segments that lie wholly below it, of
-// which the log knows nothing any more. The caller owns swapping.
+// raiseStartOwned durably stores the new start offset. It removes the segments below it from the
+// set and returns them. The caller holds l.swapping.
 func (l *Log) raiseStartOwned(to Offset) ([]*segment, error) {
 	l.committing.Lock()
 	defer l.committing.Unlock()
@@ -84,50 +83,51 @@ func (l *Log) raiseStartOwned(to Offset) ([]*segment, error) {
 			return nil, err
 		}
 	}
-	// What remains must be there, by name too, before what goes may go.
-	// So must what the journal's entries hold, or they would bring back what goes.
-	if to > l.FlushedEnd() || l.namesPending() || l.journaling() {
+	// The remaining segments and their directory entries must be durable before older segments are
+	// deleted. Journaled data must be written back too, or a replay would recreate the deleted
+	// segments.
+	if to > l.FlushedEnd() || l.isDirDirty() || l.journaling() {
 		if _, err := l.flushOwned(flushOptions{}); err != nil {
 			return nil, err
 		}
 	}
-	state := l.flushing.note.state
+	state := l.flushing.file.state
 	state.start, state.journalFrom = to, l.journalEnd()
 	set := l.set.Load()
-	gone := set.find(to)
-	if first := set.list[gone].base; state.recovery.segment < first {
-		state.recovery = point{offset: first, segment: first, maxTime: noTime, firstTime: noTime}
+	firstKept := set.find(to)
+	if first := set.list[firstKept].base; state.recovery.segment < first {
+		state.recovery = recoveryPoint{offset: first, segment: first, maxTime: noTime, firstTime: noTime}
 	}
-	if err := l.replaceNoteOwned(state); err != nil {
+	if err := l.replaceStateOwned(state); err != nil {
 		return nil, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.set.Store(l.set.Load().from(gone))
-	return set.list[:gone], nil
+	l.set.Store(l.set.Load().from(firstKept))
+	return set.list[:firstKept], nil
 }
 
-// namesPending says whether a segment's name is not durable yet.
-func (l *Log) namesPending() bool {
+// isDirDirty reports whether a segment's directory entry still needs a sync.
+func (l *Log) isDirDirty() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.dirDirty
 }
 
-// removeSegments deletes the files of segments that the log has let go of. A crash before all are
-// gone leaves some wholly below the start, which the next Open removes.
-func (l *Log) removeSegments(gone []*segment) error {
-	if len(gone) == 0 {
+// removeSegments deletes the files of segments that are no longer in the set. If a crash interrupts
+// it, the next Open removes the rest.
+func (l *Log) removeSegments(segments []*segment) error {
+	if len(segments) == 0 {
 		return nil
 	}
 	var err error
-	for _, s := range gone {
+	for _, s := range segments {
 		if removeErr := s.removeFiles(); removeErr != nil && err == nil {
 			err = fmt.Errorf("delete old segments of log %s: %w", l.dir, removeErr)
 		}
 		s.release()
 	}
-	l.o.Logger.Info("deleted segments below the log's start", zap.String("dir", l.dir),
-		zap.Int64("start", int64(l.Start())), zap.Int("segments", len(gone)), zap.Error(err))
+	l.o.Logger.Info("deleted segments below the log start offset", zap.String("dir", l.dir),
+		zap.Int64("start", int64(l.Start())), zap.Int("segments", len(segments)), zap.Error(err))
 	return err
 }

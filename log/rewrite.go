@@ -8,69 +8,69 @@ import (
 	"github.com/chronosdb/chronosdb/log/compaction"
 )
 
-// BatchFilter appends to dst what stays of a batch, and returns it: nothing, the batch as it is, or
-// another one with the same base offset, last offset and leader epoch and no more records, as
-// batch.Thinner and batch.AppendEmpty make them. The floor says what must stay because of where the
-// batch lies. b is valid until the filter returns. An error ends the rewrite.
+// BatchFilter appends the retained part of b to dst and returns the result. It may append nothing,
+// b itself, or a batch with the same base offset, last offset and leader epoch and no additional
+// records, such as batch.AppendEmpty produces. floor is the minimum that must remain because of the
+// batch's position. b is valid only during the call. An error stops the rewrite.
 type BatchFilter func(dst []byte, b batch.Batch, floor compaction.Floor) ([]byte, error)
 
-// RewriteRequest says which segments are written anew, and what stays of them.
+// RewriteRequest selects the segments to rewrite and the records to retain.
 type RewriteRequest struct {
-	// Choose says of a sealed segment whether it is written anew. It is called once for each of
-	// those below the recovery point's segment, oldest first, without a lock and before anything is
-	// written. Segments that it leaves out are neither read nor written.
+	// Choose reports whether to rewrite a sealed segment. It is called once for each segment before
+	// the recovery point's segment, oldest first, before anything is written. No lock that blocks
+	// appends is held. Segments that are not chosen are neither read nor written.
 	Choose func(s SealedSegment) bool
-	// Filter says what stays. It gets every batch of the chosen segments, in order, also those that
-	// are without records since an earlier rewrite. The floor is compaction.Nothing or
-	// compaction.Header.
+	// Filter receives every batch of the chosen segments in order, including batches that an earlier
+	// rewrite has emptied. Its floor is compaction.Nothing or compaction.Header.
 	Filter BatchFilter
-	// OnReplaced, if set, is called each time that the segments with the offsets [from, to) have
-	// been replaced, durably, by a single one. Its error ends the rewrite and is returned; what was
-	// replaced stays so.
+	// OnReplaced, if set, is called each time the segments for the offsets [from, to) have been
+	// durably replaced by one segment. If it returns an error, Rewrite stops and returns that error,
+	// and completed replacements remain.
 	OnReplaced func(from, to Offset) error
-	// Pace, if set, is called before that many bytes are read or written. It may wait, to bound the
-	// speed; its error ends the rewrite and is returned.
+	// Pace, if set, is called with the size of each read and write. It may block to throttle the
+	// rewrite. If it returns an error, Rewrite stops and returns that error.
 	Pace func(bytes int) error
 }
 
-// RewriteResult says what a rewrite has done.
+// RewriteResult describes a finished rewrite.
 type RewriteResult struct {
-	Stale  bool              // Stale says that segments went meanwhile; another pass does the rest
-	Counts compaction.Counts // Counts are the batches and records that were read and that stayed.
+	// Stale means that a concurrent deletion or truncation ended the pass early. Another pass does the
+	// rest.
+	Stale  bool
+	Counts compaction.Counts // Counts has the batches and records read and retained.
 
 	BytesRead    int64
 	BytesWritten int64
-	Segments     int // Segments is how many were replaced.
-	Replacements int // Replacements is how many took their places.
+	Segments     int // Segments counts the replaced segments.
+	Replacements int // Replacements counts the new segments.
 	Took         time.Duration
 }
 
-// Rewrite writes sealed segments anew with the records that the caller's filter leaves, and keeps
-// their offsets. It is Compact for a log whose owner knows which records are needed, without keys:
-// CleanTo stays as it is. Neighbours that were chosen become one segment if together they are no
-// larger than one may be; one of which everything stays is left as it is.
+// Rewrite compacts sealed segments with the caller's filter instead of by key. Records keep their
+// offsets, and CleanTo does not change. Adjacent chosen segments are merged if together they fit
+// the segment size limit. A single segment that loses nothing is not replaced. Reads in progress
+// continue on the replaced segments.
 //
-// A rewritten segment ends where it did, with a batch without records if need be. Kafka clients may
-// not get past such batches at the end of a log, so it is for logs that none of them reads. Readers
-// of what is replaced go on reading it.
+// A rewritten segment keeps its end offset, if necessary through an empty batch. Kafka clients may
+// be unable to advance past empty batches at the end of a log, so Rewrite is only for logs that
+// clients do not read.
 //
-// A note of where a record lies within its batch, for ReadWithin, is wrong as soon as the batch has
-// been replaced, which is a moment before OnReplaced. ReadWithin cannot tell. So whoever keeps such
-// notes distrusts those of the chosen segments before the call, durably, and finds the records by
-// reading whole batches, until OnReplaced has let him correct them or Rewrite has returned without
-// it.
+// Replacing a batch invalidates the positions of its records, shortly before OnReplaced is called,
+// and ReadWithin cannot detect that. A caller that stores such positions must durably mark those in
+// the chosen segments as unreliable beforehand. It must then read whole batches until it has
+// corrected the positions in OnReplaced, or until Rewrite returns without replacing the segment.
 //
-// A crash leaves each segment as it was or rewritten, and perhaps no OnReplaced for the latter.
-// ErrNoSpace has changed nothing in the group of segments that met it; ErrFailed is final.
+// After a crash, each segment is either unchanged or fully rewritten, but OnReplaced may not have
+// been called. ErrNoSpace leaves the current run of segments unchanged. ErrFailed is fatal.
 //
-// The owner has made durable whatever it needs of the records that go, and runs neither Truncate
-// nor Close beside it. It waits for a Compact or Rewrite that runs.
+// The caller must first persist any state that it derives from the records to be removed, and must
+// not call Truncate or Close concurrently. Rewrite waits for a running Compact or Rewrite.
 func (l *Log) Rewrite(r RewriteRequest) (RewriteResult, error) {
 	l.compacting.Lock()
 	defer l.compacting.Unlock()
 	c := newCompactor(l, r.Pace)
 	c.filter, c.onReplaced = r.Filter, r.OnReplaced
-	res, err := c.ended(c.rewrite(r.Choose))
+	res, err := c.finish(c.rewrite(r.Choose))
 	if err != nil {
 		return res, fmt.Errorf("rewrite segments of log %s: %w", l.dir, err)
 	}
@@ -79,21 +79,21 @@ func (l *Log) Rewrite(r RewriteRequest) (RewriteResult, error) {
 
 func (c *compactor) rewrite(choose func(s SealedSegment) bool) error {
 	bound := c.l.recovery.Load().segment
-	groups, err := c.groups(bound, bound, choose)
-	if err != nil || len(groups) == 0 {
+	runs, err := c.planRuns(bound, bound, choose)
+	if err != nil || len(runs) == 0 {
 		return err
 	}
-	// Gaps are legal no farther than they may come to be.
-	end := groups[len(groups)-1].end
+	// Allow gaps only up to the end of the last chosen segment.
+	end := runs[len(runs)-1].end
 	lowered, err := c.prepare(end)
 	if err == nil && lowered < end {
 		err = errCompactionStale
 	}
 	if err != nil {
-		releaseGroups(groups)
+		releaseRuns(runs)
 		return err
 	}
-	if err := c.compactGroups(groups); err != nil {
+	if err := c.compactRuns(runs); err != nil {
 		return err
 	}
 	c.l.o.Logger.Info("rewrote segments of the log", c.fields()...)

@@ -5,23 +5,23 @@ import (
 	"testing"
 )
 
-// TestRewriteModel runs the random histories of TestCompactionModel with Rewrite: records are
-// settled one by one, in any order, and go from the segments that are chosen.
+// TestRewriteModel runs the random histories of TestCompactionModel with Rewrite. Records become
+// obsolete in random order, and must be removed from the chosen segments.
 func TestRewriteModel(t *testing.T) {
 	sum, n := runCompactions(t, true)
 	if n >= 50 && (sum.Removed == 0 || sum.Crashes == 0 || sum.Merged == 0 || sum.Empties == 0) {
-		t.Errorf("the histories did not see everything: %+v", sum)
+		t.Errorf("the histories did not cover every case: %+v", sum)
 	}
 }
 
-// rewrite settles some records and writes some segments without those that are settled.
+// rewrite marks some records obsolete, and rewrites random segments without the obsolete records.
 func (m *compactModel) rewrite() {
 	if m.failed("checkpoint", m.log.Checkpoint()) {
-		m.note("rewrite: checkpoint failed")
+		m.trace("rewrite: checkpoint failed")
 		return
 	}
 	m.acked = m.end()
-	m.settle()
+	m.markObsolete()
 	share := m.rng.IntN(5)
 	var chosen []SealedSegment
 	replaced := map[Offset]bool{} // by offset
@@ -33,7 +33,7 @@ func (m *compactModel) rewrite() {
 			}
 			return false
 		},
-		Filter: leaving(func(o Offset) bool { return !m.records[o].settled }),
+		Filter: retaining(func(o Offset) bool { return !m.records[o].obsolete }),
 		OnReplaced: func(from, to Offset) error {
 			for o := from; o < to; o++ {
 				replaced[o] = true
@@ -52,7 +52,7 @@ func (m *compactModel) rewrite() {
 	}
 	before := m.offsets()
 	res, err := m.log.Rewrite(r)
-	m.note("rewrite %v = %+v, %v", chosen, res, err)
+	m.trace("rewrite %v = %+v, %v", chosen, res, err)
 	if errors.Is(err, errTestQuit) || m.failed("rewrite", err) {
 		return
 	}
@@ -62,8 +62,8 @@ func (m *compactModel) rewrite() {
 	m.checkChosen(chosen, replaced, before)
 }
 
-// settle marks single records, or a run of them, as not needed any more.
-func (m *compactModel) settle() {
+// markObsolete marks some or all records of a random range as obsolete.
+func (m *compactModel) markObsolete() {
 	if m.end() == m.start {
 		return
 	}
@@ -71,23 +71,23 @@ func (m *compactModel) settle() {
 	to := min(m.end(), from+Offset(m.rng.IntN(60)))
 	all := m.rng.IntN(2) == 0
 	for o := from; o < to; o++ {
-		m.records[o].settled = m.records[o].settled || all || m.rng.IntN(3) == 0
+		m.records[o].obsolete = m.records[o].obsolete || all || m.rng.IntN(3) == 0
 	}
-	m.note("settled %d to %d, all %v", from, to, all)
+	m.trace("obsolete %d to %d, all %v", from, to, all)
 }
 
-// offsets returns those of all records that can be read.
+// offsets returns the offsets of all readable records.
 func (m *compactModel) offsets() map[Offset]bool {
-	there := map[Offset]bool{}
+	present := map[Offset]bool{}
 	got, _ := m.read()
 	for _, r := range got {
-		there[r.offset] = true
+		present[r.offset] = true
 	}
-	return there
+	return present
 }
 
-// checkChosen makes sure that a rewrite has taken what it should from the chosen segments, has told
-// of it, and has left the others as they were.
+// checkChosen verifies that a rewrite removed the obsolete records of the chosen segments, reported
+// that through OnReplaced, and left the other segments unchanged.
 func (m *compactModel) checkChosen(chosen []SealedSegment, replaced, before map[Offset]bool) {
 	after := m.offsets()
 	if m.crashed != nil {
@@ -100,24 +100,24 @@ func (m *compactModel) checkChosen(chosen []SealedSegment, replaced, before map[
 		}
 	}
 	for o := m.start; o < m.end(); o++ {
-		switch settled := m.records[o].settled; {
-		case in[o] && settled && after[o]:
-			m.fail("offset %d is settled and was not taken", o)
+		switch obsolete := m.records[o].obsolete; {
+		case in[o] && obsolete && after[o]:
+			m.fail("offset %d is obsolete but was not removed", o)
 		case !in[o] && before[o] != after[o]:
-			m.fail("offset %d is not in a chosen segment, and gone", o)
+			m.fail("offset %d was removed from a segment that was not chosen", o)
 		case before[o] != after[o] && !replaced[o]:
-			m.fail("nobody was told that offset %d is gone", o)
+			m.fail("offset %d was removed without a call of OnReplaced", o)
 		case replaced[o] && !in[o]:
-			m.fail("offset %d is said to be replaced, and was not chosen", o)
+			m.fail("offset %d was reported as replaced but was not chosen", o)
 		}
 	}
 }
 
-// checkRewritten makes sure that nothing is gone that is needed.
-func (m *compactModel) checkRewritten(there map[Offset]bool) {
+// checkRewritten verifies that only obsolete records are missing.
+func (m *compactModel) checkRewritten(present map[Offset]bool) {
 	for _, r := range m.records[min(m.start, m.end()):] {
-		if !r.settled && !there[r.offset] {
-			m.fail("%v is gone, and it was not settled", r)
+		if !r.obsolete && !present[r.offset] {
+			m.fail("%v is missing but is not obsolete", r)
 		}
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// The log of swapLog has sealed segments of 15 records. A third of their records is needed, none of
-// those of two neighbours, and one segment is not chosen.
+// The log from swapLog has sealed segments of 15 records. These tests retain every third record,
+// but none in the two segments [deadFrom, deadTo). The segment at rewriteSpared is not chosen.
 const (
 	rewriteSegment = 15
 	rewriteSpared  = Offset(45)
@@ -26,13 +26,12 @@ func isNeeded(o Offset) bool { return o%3 == 0 && (o < deadFrom || o >= deadTo) 
 func thinOut(l *Log, onReplaced func(from, to Offset) error) (RewriteResult, error) {
 	return l.Rewrite(RewriteRequest{
 		Choose:     func(s SealedSegment) bool { return s.Base != rewriteSpared },
-		Filter:     leaving(isNeeded),
+		Filter:     retaining(isNeeded),
 		OnReplaced: onReplaced,
 	})
 }
 
-// thinned returns the offsets that are left of those below an end when all chosen segments are
-// rewritten.
+// thinned returns the offsets below end that remain after thinOut.
 func thinned(end Offset) (all []Offset) {
 	for o := range end {
 		spared := o >= rewriteSpared && o < rewriteSpared+rewriteSegment
@@ -66,7 +65,7 @@ func TestRewriteTouchesChosenSegmentsOnly(t *testing.T) {
 	var replaced []string
 	res, err := thinOut(l, func(from, to Offset) error {
 		replaced = append(replaced, fmt.Sprint(from, "-", to))
-		return l.AdvanceStart(0) // no lock is held that a call would wait for
+		return l.AdvanceStart(0) // OnReplaced may call the log without deadlock
 	})
 	if err != nil || len(sealed) != 7 {
 		t.Fatalf("%d segments, %+v, %v", len(sealed), res, err)
@@ -86,10 +85,10 @@ func TestRewriteTouchesChosenSegmentsOnly(t *testing.T) {
 	}
 	wantOffsets(t, "rewritten", l, thinned(110))
 	mustClose(t, l)
-	for _, damage := range []bool{false, true} {
-		if damage { // gaps are accepted everywhere then
+	for _, corruption := range []bool{false, true} {
+		if corruption { // a corrupt compaction file allows gaps everywhere
 			path := crash.PathJoin(testDir, compactionName)
-			if err := crash.WriteFileAtomic(path, []byte("rotten")); err != nil {
+			if err := crash.WriteFileAtomic(path, []byte("garbage")); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -100,7 +99,7 @@ func TestRewriteTouchesChosenSegmentsOnly(t *testing.T) {
 	}
 }
 
-// verifyClean makes sure that Verify finds no damage of a segment.
+// verifyClean checks that Verify has no findings, except in the compaction file.
 func verifyClean(t *testing.T, fs vfs.FS, o Options) {
 	t.Helper()
 	_, err := Verify(testDir, VerifyOptions{
@@ -115,7 +114,8 @@ func verifyClean(t *testing.T, fs vfs.FS, o Options) {
 	}
 }
 
-// TestRewriteMergesWhatHasShrunk: a log of old segments without records must not keep them all.
+// TestRewriteMergesSmallSegments checks that a second pass merges the segments that the first pass
+// shrank.
 func TestRewriteMergesWhatHasShrunk(t *testing.T) {
 	l, _, _, _ := swapLog(t, 1)
 	if _, err := thinOut(l, nil); err != nil {
@@ -123,7 +123,7 @@ func TestRewriteMergesWhatHasShrunk(t *testing.T) {
 	}
 	before := l.Segments()
 	_, err := l.Rewrite(RewriteRequest{
-		Choose: func(SealedSegment) bool { return true }, Filter: leaving(isNeeded),
+		Choose: func(SealedSegment) bool { return true }, Filter: retaining(isNeeded),
 	})
 	if err != nil || before != 6 || l.Segments() != 2 {
 		t.Errorf("%d segments became %d, %v", before, l.Segments(), err)
@@ -131,8 +131,8 @@ func TestRewriteMergesWhatHasShrunk(t *testing.T) {
 	mustClose(t, l)
 }
 
-// TestRewriteCrashedAtEveryOperation cuts the power at each file operation in turn. Each segment is
-// as it was or rewritten, whole, and the next call does the rest.
+// TestRewriteCrashedAtEveryOperation simulates a power failure at each file operation in turn. Each
+// segment must be unchanged or fully rewritten, and the next call must finish the work.
 func TestRewriteCrashedAtEveryOperation(t *testing.T) {
 	l, _, faulty, _ := swapLog(t, 1)
 	before := faulty.Ops(vfs.OpAny)
@@ -148,17 +148,17 @@ func TestRewriteCrashedAtEveryOperation(t *testing.T) {
 			faulty.Add(vfs.Fault{Nth: nth, Times: 1, Before: func(string) {
 				after = crash.Crash(keep, rand.New(rand.NewPCG(uint64(nth), 7)))
 			}})
-			var told Offset
-			_, err := thinOut(l, func(_, to Offset) error { told = to; return nil })
+			var reported Offset
+			_, err := thinOut(l, func(_, to Offset) error { reported = to; return nil })
 			if err == nil && nth < ops {
-				t.Fatalf("operation %d was not missed", nth)
+				t.Fatalf("the crash at operation %d caused no error", nth)
 			}
 			what := fmt.Sprintf("operation %d of %d, %v kept", nth, ops, keep)
 			o.FS = after
 			if l, err = Open(testDir, o); err != nil {
 				t.Fatalf("%s: open: %v", what, err)
 			}
-			if n := rewrittenSegments(t, what, l, told); n > 0 && n < 6 {
+			if n := rewrittenSegments(t, what, l, reported); n > 0 && n < 6 {
 				halfway++
 			}
 			checkNoLeftovers(t, what, after)
@@ -177,9 +177,9 @@ func TestRewriteCrashedAtEveryOperation(t *testing.T) {
 	}
 }
 
-// rewrittenSegments makes sure that each segment has all of its records or those that are needed,
-// and the latter below what the owner was told of. It returns how many were rewritten.
-func rewrittenSegments(t *testing.T, what string, l *Log, told Offset) (n int) {
+// rewrittenSegments verifies that each segment is unchanged or fully rewritten, and that the chosen
+// segments which OnReplaced reported are rewritten. It returns the number of rewritten segments.
+func rewrittenSegments(t *testing.T, what string, l *Log, reported Offset) (n int) {
 	t.Helper()
 	_, offsets := keyedState(t, l)
 	for base := Offset(0); base < 105; base += rewriteSegment {
@@ -199,15 +199,15 @@ func rewrittenSegments(t *testing.T, what string, l *Log, told Offset) (n int) {
 		}
 		switch {
 		case base == rewriteSpared && !slices.Equal(got, all), !rewritten && !slices.Equal(got, all):
-			t.Errorf("%s: the segment at %d has half of its records: %v", what, base, got)
-		case base != rewriteSpared && base < told && !rewritten:
-			t.Errorf("%s: the segment at %d was said to be rewritten, and is not", what, base)
+			t.Errorf("%s: the segment at %d is partly rewritten: %v", what, base, got)
+		case base != rewriteSpared && base < reported && !rewritten:
+			t.Errorf("%s: the segment at %d was reported as rewritten but is unchanged", what, base)
 		}
 	}
 	return n
 }
 
-// TestRewriteRefusesWhatCannotTakeTheBatchsPlace: no mistake of a filter may get into the log.
+// TestRewriteRejectsInvalidFilterOutput checks that a faulty filter cannot corrupt the log.
 func TestRewriteRefusesWhatCannotTakeTheBatchsPlace(t *testing.T) {
 	wrong := errors.New("wrong")
 	for name, c := range map[string]struct {

@@ -9,11 +9,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/lockorder"
 )
 
-// Batches calls fn for every batch that holds an offset in [from, to), in order, with its CRC
-// checked. A batch is valid until fn returns; an error of fn ends the scan and is returned. to is
-// lowered to the end. The scan reads 1 MiB at a time. It must not run beside a Truncate below to.
+// Batches calls fn in order for every batch that contains an offset in [from, to), after checking
+// its CRC. The batch is valid only during the call. An error from fn stops the scan and is
+// returned. The range is clamped to the log's end, and is read 1 MiB at a time. A concurrent
+// Truncate must not remove any part of the range.
 func (l *Log) Batches(from, to Offset, fn func(b batch.Batch) error) error {
-	return l.eachSegment(from, to, func(s *segment, at place, end Offset) (Offset, error) {
+	return l.eachSegment(from, to, func(s *segment, at boundary, end Offset) (Offset, error) {
 		sc := &scanner{seg: s, pos: at.pos, size: s.size.Load()}
 		epochs := l.epochsToCheck()
 		for at.offset < end {
@@ -27,11 +28,11 @@ func (l *Log) Batches(from, to Offset, fn func(b batch.Batch) error) error {
 			if err != nil {
 				return at.offset, scanError(s, at.pos, err)
 			}
-			if b.BaseOffset() >= end { // only behind a gap
+			if b.BaseOffset() >= end { // possible only after a compaction gap
 				break
 			}
 			l.counters.readBytes.Add(int64(len(b)))
-			at = place{offset: b.LastOffset() + 1, pos: sc.pos}
+			at = boundary{offset: b.LastOffset() + 1, pos: sc.pos}
 			if err := fn(b); err != nil {
 				return noOffset, err
 			}
@@ -40,12 +41,12 @@ func (l *Log) Batches(from, to Offset, fn func(b batch.Batch) error) error {
 	})
 }
 
-// Headers calls fn with the header of every batch that holds an offset in [from, to), in order,
-// and with the bytes behind the header. It reads little of the records, so it checks no CRC. Only
-// the first HeaderBytes of h are there, valid until fn returns. It must not run beside a Truncate
-// below to.
+// Headers calls fn in order with the header and body length of every batch that contains an offset
+// in [from, to). It skips most record data, so it checks no CRCs. h has only batch.HeaderBytes
+// bytes and is valid only during the call. A concurrent Truncate must not remove any part of the
+// range.
 func (l *Log) Headers(from, to Offset, fn func(h batch.Batch, bodyLen int) error) error {
-	return l.eachSegment(from, to, func(s *segment, at place, end Offset) (Offset, error) {
+	return l.eachSegment(from, to, func(s *segment, at boundary, end Offset) (Offset, error) {
 		c := newCursor(s, at, end)
 		for {
 			h, at, ok, err := c.next()
@@ -62,12 +63,12 @@ func (l *Log) Headers(from, to Offset, fn func(h batch.Batch, bodyLen int) error
 	})
 }
 
-// segmentWalk reads a pinned segment from a place to before an offset, and returns how far it has
-// come: noOffset with an error that is not the reading's.
-type segmentWalk func(s *segment, at place, end Offset) (Offset, error)
+// segmentWalk reads a pinned segment from boundary at up to offset end, and returns the offset that
+// it reached. With an error from the caller's callback it returns noOffset, which prevents a retry.
+type segmentWalk func(s *segment, at boundary, end Offset) (Offset, error)
 
-// eachSegment calls fn with every segment that holds an offset in [from, to), pinned, the place
-// of the first batch wanted in it, and the offset before which the walk in it ends.
+// eachSegment pins each segment that overlaps [from, to) in turn, and calls fn with the part of the
+// range in that segment.
 func (l *Log) eachSegment(from, to Offset, fn segmentWalk) error {
 	to = min(to, l.End())
 	if from < l.Start() {
@@ -77,12 +78,13 @@ func (l *Log) eachSegment(from, to Offset, fn segmentWalk) error {
 		before := l.truncations.Load()
 		next, err := l.oneSegment(from, to, fn)
 		if err != nil {
-			// A walk reads ahead, and so may miss bytes that a truncation above it has just taken.
-			isCutAbove := (before%2 == 1 || l.truncations.Load() != before) && to <= l.End()
-			if rereads++; next == noOffset || !isCutAbove || rereads > rereadsMax {
+			// A walk reads ahead, so it can fail because of a truncation above its range. Retry in that
+			// case.
+			truncatedAbove := (before%2 == 1 || l.truncations.Load() != before) && to <= l.End()
+			if rereads++; next == noOffset || !truncatedAbove || rereads > rereadsMax {
 				return err
 			}
-			l.awaitSwap() // a truncation owns swapping
+			l.awaitSwap() // Truncate holds l.swapping
 		}
 		from = max(from, next)
 	}
@@ -98,9 +100,9 @@ func (l *Log) oneSegment(from, to Offset, fn segmentWalk) (Offset, error) {
 	return fn(s, at, min(end, to))
 }
 
-// pinAt pins the segment of an offset and finds it in there. It begins again if a compaction
-// replaces the segment meanwhile.
-func (l *Log) pinAt(o Offset) (s *segment, at place, end Offset, err error) {
+// pinAt pins the segment that contains o and locates o in it. It retries if compaction replaces the
+// segment concurrently.
+func (l *Log) pinAt(o Offset) (s *segment, at boundary, end Offset, err error) {
 	lockorder.MayTake[lockorder.LogSwapping]()
 	for range rereadsMax {
 		if s, err = l.pin(o); err != nil {
@@ -119,14 +121,14 @@ func (l *Log) pinAt(o Offset) (s *segment, at place, end Offset, err error) {
 	return nil, at, end, err
 }
 
-// scanError turns what is wrong with the bytes at pos into damage, and keeps a read error.
+// scanError wraps err in a CorruptError for position pos, unless it is an I/O error.
 func scanError(s *segment, pos int64, err error) error {
 	var ioErr *readError
 	if errors.As(err, &ioErr) {
 		return err
 	}
 	if errors.Is(err, io.EOF) {
-		err = fmt.Errorf("%w: the segment ends", batch.ErrShort)
+		err = fmt.Errorf("%w: unexpected end of segment", batch.ErrShort)
 	}
 	return s.corrupt(pos, err)
 }

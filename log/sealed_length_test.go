@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// addGarbage puts bytes durably behind the end of a segment, and returns its file.
+// addGarbage durably writes garbage after the end of a segment, and returns the open file.
 func addGarbage(t *testing.T, fs vfs.FS, s *segment) vfs.LogFile {
 	t.Helper()
 	f, err := fs.OpenLog(s.path)
@@ -22,8 +22,9 @@ func addGarbage(t *testing.T, fs vfs.FS, s *segment) vfs.LogFile {
 	return f
 }
 
-// TestAStartKeepsTheLengthOfASealedSegment: half an append was cut off without a sync; the process has gone on in
-// a new segment, and was killed.
+// TestOpenSyncsSealedSegmentLength simulates a process that truncated a partial append without a
+// sync, rolled, and was killed. After the next Open, a power failure must not restore the partial
+// append.
 func TestAStartKeepsTheLengthOfASealedSegment(t *testing.T) {
 	fs := vfs.NewCrash(1)
 	o := testOptions(fs)

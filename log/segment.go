@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// The endings of a segment's three files.
+// These are the suffixes of a segment's three files.
 const (
 	logSuffix   = ".log"
 	indexSuffix = ".index"
@@ -18,15 +18,19 @@ const (
 	baseDigits = 20 // digits of the base offset in a file name, as in Kafka
 )
 
-// segment is one file of batches and its two index tables. All segments but the last of a log
-// are sealed: their bytes never change.
+// segment is one file of batches with its offset index and time index. Only the last segment of a
+// log is active; the others are sealed and receive no appends.
+//
+// In a buffered log, the newest bytes may exist only in memory chunks, so reads go through readAt.
+// A segment is reference counted. A reader that has pinned it with acquire can keep using its open
+// file after retention or compaction has deleted the file.
 type segment struct {
 	fs   vfs.FS
-	path string // of the log file
+	path string // path of the .log file
 	base Offset // first offset
 
-	// gapsBelow bounds the offsets that compaction may have taken from between the batches; set
-	// before others see the segment, or a batch behind a gap.
+	// gapsBelow is the offset below which compaction may have left gaps between batches. It is set
+	// before readers can see such a gap.
 	gapsBelow atomic.Int64
 
 	refs atomic.Int32 // 1 for the log and 1 for each reader; at 0 the file is closed
@@ -39,36 +43,37 @@ type segment struct {
 	index *table // base offset of a batch -> its position
 	times *table // greatest timestamp before a batch -> its offset minus base
 
-	hint   atomic.Pointer[place]    // where the last read ended; checked before use
+	hint   atomic.Pointer[boundary] // where the last read ended; checked before use
 	window atomic.Pointer[[]*chunk] // bytes in memory, by position; nil if there are none
 
-	repair lockorder.Mutex[lockorder.SegmentRepair] // one rebuild of the tables at a time
+	repair lockorder.Mutex[lockorder.SegmentRepair] // serializes index rebuilds
 
-	// open is the file: opened when it is used, and closed when it was not for a while, so that
-	// thousands of old segments cost no handle. See Log.CloseUnused.
+	// open holds the segment file. The file is opened on demand and closed when idle, so that
+	// thousands of old segments need no file descriptors. See Log.CloseUnused.
 	open struct {
 		lockorder.Mutex[lockorder.Files]
 		file    vfs.LogFile
-		used    bool // since Log.CloseUnused has asked the last time
-		removed bool // the name is gone: opening would make an empty file
-		closed  bool // the log is, likewise: its folder may be removed
+		used    bool // used since the last Log.CloseUnused
+		removed bool // the file is deleted; opening it would create an empty file
+		closed  bool // the log is closed, and its directory may have been deleted
 	}
 
-	// tail is owned by Log.mu, and but for dirty only meaningful while the segment is active.
+	// tail is the append state, guarded by Log.mu. Except for dirty, it is meaningful only while the
+	// segment is active.
 	tail struct {
 		firstTime UnixMs // greatest timestamp of the first batch, or noTime
 		indexed   int64  // position of the newest index entry
-		timesKey  UnixMs // greatest timestamp in the time table, or noTime
-		dirty     bool   // whether it was written since the last flush took the dirty list
-		longer    bool   // whether the file has zeros behind its last batch
-		chunk     *chunk // takes the next append; nil when it is sealed or there is none
-		reserved  int64  // position up to which the file has space for certain
-		step      int64  // how much was reserved the last time
+		timesKey  UnixMs // greatest timestamp in the time index, or noTime
+		dirty     bool   // the segment is in Log.mu.dirty
+		zeroTail  bool   // the file has zeros after its last batch
+		chunk     *chunk // receives the next append; nil if a new chunk is needed
+		reserved  int64  // position up to which disk space is preallocated
+		step      int64  // size of the last preallocation
 	}
 }
 
-// place is a batch boundary in a segment.
-type place struct {
+// boundary is a batch boundary in a segment: an offset and its byte position.
+type boundary struct {
 	offset Offset
 	pos    int64
 }
@@ -83,7 +88,7 @@ func segmentPath(fs vfs.FS, dir string, base Offset) string {
 	return fs.PathJoin(dir, fmt.Sprintf("%0*d%s", baseDigits, base, logSuffix))
 }
 
-// newSegment returns the segment whose log file is, or will be, at that base.
+// newSegment returns a segment with one reference. It neither opens nor creates any file.
 func newSegment(fs vfs.FS, dir string, base Offset) *segment {
 	path := segmentPath(fs, dir, base)
 	stem := path[:len(path)-len(logSuffix)]
@@ -97,7 +102,7 @@ func newSegment(fs vfs.FS, dir string, base Offset) *segment {
 	return s
 }
 
-// acquire pins the files for a reader. It fails when the log has let go of the segment.
+// acquire pins the segment. It returns false if the last reference has already been released.
 func (s *segment) acquire() bool {
 	for {
 		n := s.refs.Load()
@@ -110,7 +115,8 @@ func (s *segment) acquire() bool {
 	}
 }
 
-// release undoes acquire. The last one closes the file; a deleted file's bytes go with it.
+// release drops a reference. The last release frees the chunks and closes the file, which frees the
+// disk space of a deleted segment.
 func (s *segment) release() {
 	if s.refs.Add(-1) > 0 {
 		return
@@ -119,18 +125,19 @@ func (s *segment) release() {
 	s.open.Lock()
 	defer s.open.Unlock()
 	if s.open.file != nil {
-		// Nothing depends on the close: what matters was synced.
+		// The error can be ignored, because durability depends only on earlier syncs.
 		_ = s.open.file.Close()
 		s.open.file = nil
 	}
 }
 
-// file returns the open log file. The caller holds a reference.
+// file returns the segment file, and opens or creates it if necessary. The caller holds a
+// reference.
 func (s *segment) file() (vfs.LogFile, error) {
 	s.open.Lock()
 	defer s.open.Unlock()
 	if s.open.file == nil {
-		switch { // OpenLog would make the file anew
+		switch { // OpenLog would recreate a deleted file
 		case s.open.removed:
 			return nil, errRemoved(s.path)
 		case s.open.closed:
@@ -146,17 +153,17 @@ func (s *segment) file() (vfs.LogFile, error) {
 	return s.open.file, nil
 }
 
-// corrupt returns the error for damage at that byte of the log file.
+// corrupt returns a CorruptError for position pos of the segment file.
 func (s *segment) corrupt(pos int64, err error) error {
 	return &CorruptError{File: s.path, Position: pos, Err: err}
 }
 
-// sparse says that compaction may have left gaps between the batches, and batches without records.
+// sparse reports whether compaction may have left gaps or empty batches in the segment.
 func (s *segment) sparse() bool { return int64(s.base) < s.gapsBelow.Load() }
 
-// checkNext makes sure that a batch may come where an offset is expected: it begins there or, where
-// compaction has been, above it and within the segment. The last batch of a sealed segment always
-// ends with it.
+// checkNext verifies that b may follow a batch that ends at offset want. b must start at want. In a
+// compacted range it may start later, but must stay within the segment, because compaction
+// preserves a segment's end offset.
 func (s *segment) checkNext(b batch.Batch, want Offset) error {
 	base, end := b.BaseOffset(), Offset(s.end.Load())
 	switch {
@@ -171,23 +178,25 @@ func (s *segment) checkNext(b batch.Batch, want Offset) error {
 	return nil
 }
 
-// letGo releases the log's own reference for good: who has pinned the segment keeps the file if it
-// is open, and cannot open it any more.
-func (s *segment) letGo() {
+// close releases the log's reference when the log is closed. A reader that has pinned the segment
+// can keep using an open file, but cannot reopen it.
+func (s *segment) close() {
 	s.open.Lock()
 	s.open.closed = true
 	s.open.Unlock()
 	s.release()
 }
 
-// removeFiles deletes the three files. Readers that have it pinned keep reading.
+// removeFiles deletes the segment's three files. Readers that have the segment pinned and open can
+// continue.
 func (s *segment) removeFiles() error {
 	s.open.Lock()
 	s.open.removed = true
 	s.open.Unlock()
 	s.index.removed.Store(true)
 	s.times.removed.Store(true)
-	// The log file goes last: while it is there, a restart finds the other two and removes them.
+	// Remove the .log file last. As long as it exists, recovery finds the segment and removes all
+	// three files.
 	for _, path := range []string{s.index.path, s.times.path, s.path} {
 		if err := s.fs.Remove(path); err != nil && !isNotExist(err) {
 			return fmt.Errorf("remove %s: %w", path, err)
@@ -196,13 +205,14 @@ func (s *segment) removeFiles() error {
 	return nil
 }
 
-// errRemoved tells a reader that it came too late: retention or a truncation was faster.
+// errRemoved returns the error for reading a file that retention or a truncation has deleted.
 func errRemoved(path string) error {
 	return fmt.Errorf("%s has been deleted: %w", path, ErrOffsetOutOfRange)
 }
 
-// observeLocked accounts for a batch that lies at pos, and gives it index entries when it is time.
-// It runs before size covers the batch. The caller holds Log.mu, or is recovery.
+// observeLocked updates the segment's timestamps for the batch at pos, and adds index entries every
+// intervalBytes. It runs before size includes the batch. The caller holds Log.mu or has exclusive
+// access to the segment.
 func (s *segment) observeLocked(h batch.Batch, pos, intervalBytes int64) error {
 	if pos == 0 {
 		s.tail.firstTime = max(h.MaxTimestamp(), noTime)
@@ -218,7 +228,8 @@ func (s *segment) observeLocked(h batch.Batch, pos, intervalBytes int64) error {
 	return nil
 }
 
-// addEntriesLocked adds the entries of a batch boundary to both tables.
+// addEntriesLocked adds a batch boundary to the offset index, and to the time index if the greatest
+// timestamp has increased.
 func (s *segment) addEntriesLocked(base Offset, pos int64) error {
 	if err := s.index.add(entry{key: int64(base), value: uint32(pos)}); err != nil {
 		return err
@@ -232,8 +243,8 @@ func (s *segment) addEntriesLocked(base Offset, pos int64) error {
 	return s.times.add(entry{key: int64(t), value: uint32(base - s.base)})
 }
 
-// sealLocked ends the segment at that offset. The last entry of its time table then names the
-// end, which proves later that no entry is missing.
+// sealLocked seals the segment at offset end. It adds a final time index entry for that offset,
+// which later proves that the index is complete.
 func (s *segment) sealLocked(end Offset) error {
 	err := s.times.add(entry{key: s.maxTime.Load(), value: uint32(end - s.base)})
 	if err != nil {

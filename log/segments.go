@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// segmentSet is the segments of a log, oldest first; the last one is active. It is immutable:
-// readers hold it without a lock, writers replace it.
+// segmentSet lists the segments of a log, oldest first. The last segment is active. A set is
+// immutable: readers use it without a lock, and writers replace it.
 type segmentSet struct {
 	list []*segment
 }
@@ -18,7 +18,7 @@ func (s *segmentSet) find(o Offset) int {
 	return sort.Search(len(s.list), func(i int) bool { return s.list[i].base > o }) - 1
 }
 
-// active is the segment that takes appends.
+// active returns the segment that receives appends.
 func (s *segmentSet) active() *segment { return s.list[len(s.list)-1] }
 
 // with returns the set with one more segment at the end.
@@ -27,11 +27,11 @@ func (s *segmentSet) with(seg *segment) *segmentSet {
 	return &segmentSet{list: append(append(list, s.list...), seg)}
 }
 
-// from returns the set without its first n segments, upTo with only those.
+// from returns the set without its first n segments. upTo returns only the first n segments.
 func (s *segmentSet) from(n int) *segmentSet { return &segmentSet{list: s.list[n:]} }
 func (s *segmentSet) upTo(n int) *segmentSet { return &segmentSet{list: s.list[:n:n]} }
 
-// sizeBytes is the bytes of all batches.
+// sizeBytes returns the total size of all batches.
 func (s *segmentSet) sizeBytes() int64 {
 	var sum int64
 	for _, seg := range s.list {
@@ -40,14 +40,14 @@ func (s *segmentSet) sizeBytes() int64 {
 	return sum
 }
 
-// SealedSegment is what there is to know of a segment that takes no more appends.
+// SealedSegment describes a segment that no longer receives appends.
 type SealedSegment struct {
-	Base  Offset // Base is its first offset.
-	End   Offset // End is the offset behind its last one.
+	Base  Offset // Base is the segment's first offset.
+	End   Offset // End is the offset after its last batch.
 	Bytes int64  // Bytes is the size of its batches.
 }
 
-// SealedSegments returns all segments but the active one, oldest first, as they are now.
+// SealedSegments returns a snapshot of all segments except the active one, oldest first.
 func (l *Log) SealedSegments() []SealedSegment {
 	list := l.set.Load().list
 	all := make([]SealedSegment, 0, len(list))
@@ -59,7 +59,7 @@ func (l *Log) SealedSegments() []SealedSegment {
 	return all
 }
 
-// sealed returns what there is to know of the segment; ok is false if it is the active one.
+// sealed describes the segment. ok is false if the segment is active.
 func (s *segment) sealed() (_ SealedSegment, ok bool) {
 	end := Offset(s.end.Load())
 	return SealedSegment{Base: s.base, End: end, Bytes: s.size.Load()}, end != noOffset
@@ -78,7 +78,7 @@ func parseSegmentName(name string) (Offset, bool) {
 	return Offset(base), true
 }
 
-// pin returns the segment that holds the offset, pinned: the caller releases it.
+// pin pins and returns the segment that contains o. The caller must release it.
 func (l *Log) pin(o Offset) (*segment, error) {
 	for {
 		set := l.set.Load()
@@ -89,15 +89,15 @@ func (l *Log) pin(o Offset) (*segment, error) {
 		if s := set.list[i]; s.acquire() {
 			return s, nil
 		}
-		// The log has let go of it: retention has replaced the set, or Close has not.
+		// The log has released the segment. Retry if the set was replaced. Otherwise the log is closed.
 		if l.set.Load() == set {
 			return nil, ErrClosed
 		}
 	}
 }
 
-// endOf returns the first offset behind the segment, or behind what has been appended to it. The
-// log's end is loaded first: if the segment is active after that, it was when the end was loaded.
+// endOf returns the offset after the last batch of s. It loads the log's end first: if s is still
+// active afterwards, that end belongs to s.
 func (l *Log) endOf(s *segment) Offset {
 	end := l.End()
 	if sealed := Offset(s.end.Load()); sealed != noOffset {

@@ -7,9 +7,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// syncError is what a sync that was tried has returned. It is final even if it speaks of a full
-// disk: the kernel may have dropped the pages and marked them clean, so that the next sync
-// succeeds and proves nothing.
+// syncError is an error from a sync. It is fatal even if it reports a full disk, because the kernel
+// may have marked the unwritten pages clean. A later sync would then succeed without making them
+// durable.
 type syncError struct{ err error }
 
 func (e *syncError) Error() string { return e.err.Error() }
@@ -17,40 +17,42 @@ func (e *syncError) Error() string { return e.err.Error() }
 // Unwrap returns the disk's error.
 func (e *syncError) Unwrap() error { return e.err }
 
-// ofSync marks the error of a sync. One for which there was no file handle has done nothing.
-func ofSync(err error) error {
+// wrapSyncError marks err as a syncError. A lack of file descriptors is not marked, because the
+// sync never started.
+func wrapSyncError(err error) error {
 	if err == nil || vfs.IsNoHandle(err) {
 		return err
 	}
 	return &syncError{err}
 }
 
-// isPassing reports whether an error says that something has run out, that nobody knows less
-// because of it, and that it may be tried again.
-func isPassing(err error) bool {
-	final := (*syncError)(nil)
-	return vfs.IsShortage(err) && !errors.As(err, &final)
+// isRetryable reports whether err is a shortage, such as a full disk, that leaves the state of the
+// files known. A failed sync is never retryable.
+func isRetryable(err error) bool {
+	syncErr := (*syncError)(nil)
+	return vfs.IsShortage(err) && !errors.As(err, &syncErr)
 }
 
-// judge makes an error final, unless it passes.
-func (l *Log) judge(err error) error {
-	if isPassing(err) {
+// handleError wraps a retryable error in ErrNoSpace. Any other error fails the log permanently.
+func (l *Log) handleError(err error) error {
+	if isRetryable(err) {
 		return fmt.Errorf("log %s: %w: %w", l.dir, ErrNoSpace, err)
 	}
 	return l.fail(err)
 }
 
-// judgeLocked is judge for one who holds mu.
-func (l *Log) judgeLocked(err error) error {
-	if isPassing(err) {
+// handleErrorLocked is like handleError. The caller holds l.mu.
+func (l *Log) handleErrorLocked(err error) error {
+	if isRetryable(err) {
 		return fmt.Errorf("log %s: %w: %w", l.dir, ErrNoSpace, err)
 	}
 	return l.failLocked(err)
 }
 
-// putBack has a later drain do what this one could not: nothing of it was lost, since no chunk is
-// let go of before its segment is durable. The caller owns flushing.
-func (l *Log) putBack(w *flushWork) {
+// requeue marks the segments of a failed flush dirty again, so that a later flush retries them. No
+// data is lost, because chunks stay in memory until their segment is synced. The caller holds
+// l.flushing.
+func (l *Log) requeue(w *flushWork) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	newer := l.mu.dirty
@@ -58,7 +60,7 @@ func (l *Log) putBack(w *flushWork) {
 	for _, s := range newer {
 		s.tail.dirty = false
 	}
-	for _, s := range w.segments { // They are older.
+	for _, s := range w.segments { // The list is ordered oldest first.
 		l.markDirtyLocked(s.segment)
 	}
 	for _, s := range newer {
@@ -67,8 +69,9 @@ func (l *Log) putBack(w *flushWork) {
 	l.mu.dirDirty = l.mu.dirDirty || w.dirDirty
 }
 
-// adopt makes a state the note's that could not be written: those to come are made from it.
-func (n *note) adopt(s noteState) {
+// adopt makes s the current state although it could not be written, so that later states are
+// derived from it.
+func (n *recoveryFile) adopt(s recoveryState) {
 	s.seq = n.state.seq
 	n.state = s
 }

@@ -9,7 +9,7 @@ var sizeBounds = [...]int64{
 
 // Sizes is a histogram of counts or bytes with fixed buckets. Its zero value is empty.
 type Sizes struct {
-	buckets [len(sizeBounds) + 1]atomic.Int64 // the last one has no bound
+	buckets [len(sizeBounds) + 1]atomic.Int64 // the last bucket is unbounded
 	sum     atomic.Int64
 }
 
@@ -37,15 +37,15 @@ func (h *Sizes) Snapshot() SizesSnapshot {
 	return s
 }
 
-// SizesSnapshot is what a Sizes has counted.
+// SizesSnapshot is a point-in-time copy of a Sizes histogram.
 type SizesSnapshot struct {
 	Count   int64         // Count is the number of sizes.
-	Sum     int64         // Sum is all of them together.
+	Sum     int64         // Sum is the total of all sizes.
 	Buckets []SizesBucket // Buckets have ascending bounds; the last one has none.
 }
 
 // SizesBucket is one bucket of a histogram.
 type SizesBucket struct {
 	Bound int64 // Bound is the largest size counted here, or -1: no bound.
-	Count int64 // Count is the number in this bucket alone.
+	Count int64 // Count is the bucket's own count, not a cumulative count.
 }

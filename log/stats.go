@@ -15,7 +15,7 @@ var latencyBounds = [...]time.Duration{
 
 // Latency is a histogram of durations with fixed buckets. Its zero value is empty.
 type Latency struct {
-	buckets [len(latencyBounds) + 1]atomic.Int64 // the last one has no bound
+	buckets [len(latencyBounds) + 1]atomic.Int64 // the last bucket is unbounded
 	sumNs   atomic.Int64
 }
 
@@ -44,62 +44,63 @@ func (h *Latency) Snapshot() LatencySnapshot {
 	return s
 }
 
-// LatencySnapshot is what a Latency has counted.
+// LatencySnapshot is a point-in-time copy of a Latency histogram.
 type LatencySnapshot struct {
 	Count   int64           // Count is the number of durations.
-	Sum     time.Duration   // Sum is all of them together.
+	Sum     time.Duration   // Sum is the total of all durations.
 	Buckets []LatencyBucket // Buckets have ascending bounds; the last one has none.
 }
 
 // LatencyBucket is one bucket of a histogram.
 type LatencyBucket struct {
 	Bound time.Duration // Bound is the longest duration counted here, or -1: no bound.
-	Count int64         // Count is the number in this bucket alone.
+	Count int64         // Count is the bucket's own count, not a cumulative count.
 }
 
-// counters are a log's figures since Open.
+// counters holds the values behind Stats.
 type counters struct {
-	appends, appendedBytes, readBytes          atomic.Int64
-	flushes, fsyncs, flushedBytes, commits     atomic.Int64
-	recoveredBatches, recoveredBytes, cutBytes atomic.Int64
-	indexRebuilds, replayedEntries             atomic.Int64
-	compactions, compactedRecords              atomic.Int64
-	compactedBytes, compactionBytes            atomic.Int64
-	compactionNs                               atomic.Int64
-	fsyncLatency                               Latency
+	appends, appendedBytes, readBytes                atomic.Int64
+	flushes, fsyncs, flushedBytes, commits           atomic.Int64
+	recoveredBatches, recoveredBytes, truncatedBytes atomic.Int64
+	indexRebuilds, replayedEntries                   atomic.Int64
+	compactions, compactedRecords                    atomic.Int64
+	compactedBytes, compactionBytes                  atomic.Int64
+	compactionNs                                     atomic.Int64
+	fsyncLatency                                     Latency
 }
 
-// Stats are a log's figures since Open.
+// Stats holds a log's statistics since Open.
 type Stats struct {
-	Appends       int64 // Appends counts calls that wrote.
-	AppendedBytes int64 // AppendedBytes is what they wrote.
-	ReadBytes     int64 // ReadBytes is the batch bytes handed to readers.
-	Flushes       int64 // Flushes counts those that had something to do.
+	Appends       int64 // Appends counts successful appends.
+	AppendedBytes int64 // AppendedBytes is the total size of the appends.
+	ReadBytes     int64 // ReadBytes counts the batch bytes returned to readers.
+	Flushes       int64 // Flushes counts the flushes that had work to do.
 	Fsyncs        int64 // Fsyncs counts fdatasyncs of segments; a flush after a roll has several.
-	FlushedBytes  int64 // FlushedBytes is what they made durable.
+	FlushedBytes  int64 // FlushedBytes counts the bytes made durable in segment files.
 
 	RecoveredBatches int64 // RecoveredBatches counts batches read by Open.
-	RecoveredBytes   int64 // RecoveredBytes is their size.
-	CutBytes         int64 // CutBytes is the torn tail that Open removed.
-	IndexRebuilds    int64 // IndexRebuilds counts segments whose index was made anew.
+	RecoveredBytes   int64 // RecoveredBytes is the total size of those batches.
+	CutBytes         int64 // TruncatedBytes is the size of the torn tail that Open removed.
+	IndexRebuilds    int64 // IndexRebuilds counts rebuilds of a segment's indexes.
 
-	Compactions            int64         // Compactions counts calls of Compact and Rewrite.
-	CompactionReadBytes    int64         // CompactionReadBytes counts what is new to Compact twice.
-	CompactionWrittenBytes int64         // CompactionWrittenBytes is the size of what took its place.
-	CompactionRemoved      int64         // CompactionRemoved counts records.
-	CompactionTime         time.Duration // CompactionTime includes waits for the speed limit.
+	Compactions int64 // Compactions counts calls of Compact and Rewrite.
+	// CompactionReadBytes counts the bytes read. Compact reads the uncompacted range twice.
+	CompactionReadBytes    int64
+	CompactionWrittenBytes int64         // CompactionWrittenBytes counts the output bytes.
+	CompactionRemoved      int64         // CompactionRemoved counts removed records.
+	CompactionTime         time.Duration // CompactionTime includes time spent throttled.
 
-	FsyncLatency LatencySnapshot // FsyncLatency is the time of each flush in its syncs.
+	FsyncLatency LatencySnapshot // FsyncLatency is the time that each flush spent in syncs.
 }
 
-// Stats returns the log's figures.
+// Stats returns the log's statistics.
 func (l *Log) Stats() Stats {
 	c := &l.counters
 	return Stats{
 		Appends: c.appends.Load(), AppendedBytes: c.appendedBytes.Load(),
 		ReadBytes: c.readBytes.Load(), Flushes: c.flushes.Load(), Fsyncs: c.fsyncs.Load(),
 		FlushedBytes: c.flushedBytes.Load(), RecoveredBatches: c.recoveredBatches.Load(),
-		RecoveredBytes: c.recoveredBytes.Load(), CutBytes: c.cutBytes.Load(),
+		RecoveredBytes: c.recoveredBytes.Load(), CutBytes: c.truncatedBytes.Load(),
 		IndexRebuilds: c.indexRebuilds.Load(), FsyncLatency: c.fsyncLatency.Snapshot(),
 		Compactions:            c.compactions.Load(),
 		CompactionReadBytes:    c.compactedBytes.Load(),

@@ -11,25 +11,27 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// Stored is what the segment files of a log hold on the disk, whether the log is open or could not
-// be opened. It is read past the page cache and past the log's own memory.
+// Stored gives access to a log's segment files for scrubbing and repair. It works on an open log
+// and on a log that could not be opened. Its reads bypass the page cache and the log's chunks, so
+// they return the bytes that are really on disk.
 type Stored struct {
 	fs  vfs.FS
 	dir string
 	l   *Log // nil if the log is not open
 }
 
-// Stored returns the files of the log. Their methods return ErrClosed once the log is closed.
+// Stored returns the on-disk view of the log. Its operations return ErrClosed once the log is
+// closed.
 func (l *Log) Stored() Stored { return Stored{l.o.FS, l.dir, l} }
 
-// StoredIn returns the files of a log that is not open.
+// StoredIn returns the on-disk view of a log that is not open.
 func StoredIn(fs vfs.FS, dir string) Stored { return Stored{fs: fs, dir: dir} }
 
-// Dir returns the log's folder.
+// Dir returns the log's directory.
 func (s Stored) Dir() string { return s.dir }
 
-// Holds reports whether a file lies in the log's folder. base is its first offset if it is a
-// segment, and else -1.
+// Holds reports whether path is in the log's directory. base is the base offset if path is a
+// segment file, and -1 otherwise.
 func (s Stored) Holds(path string) (base Offset, ok bool) {
 	if base, ok = parseSegmentName(s.fs.PathBase(path)); !ok {
 		base = noOffset
@@ -40,10 +42,10 @@ func (s Stored) Holds(path string) (base Offset, ok bool) {
 // storedSegment is the durable part of one segment file.
 type storedSegment struct {
 	*segment
-	from Offset // the first offset that is wanted
-	end  Offset // behind the last durable batch
-	size int64  // of the durable batches; with hasTail, of the file
-	// hasTail says that other bytes may follow the last durable batch.
+	from Offset // first requested offset
+	end  Offset // offset after the last durable batch
+	size int64  // size of the durable batches, or of the file if hasTail is set
+	// hasTail means that other bytes may follow the last durable batch.
 	hasTail bool
 	// epochs are complete for the offsets below epochsEnd.
 	epochs    epochs
@@ -55,11 +57,11 @@ type storedSegment struct {
 	windowPos int64
 }
 
-// withSegment calls fn for the segment that holds an offset, or the log's start if that is higher.
-// No segment is cut, replaced or removed meanwhile. The error is io.EOF if nothing durable is
-// there.
+// withSegment calls fn with the segment that contains from, or the start offset if that is higher.
+// No segment is truncated, replaced or removed during the call. It returns io.EOF if the segment
+// files have no durable data at that offset.
 func (s Stored) withSegment(from Offset, fn func(t *storedSegment) error) (err error) {
-	find := s.findInFolder
+	find := s.findInDir
 	if s.l != nil {
 		s.l.swapping.Lock()
 		defer s.l.swapping.Unlock()
@@ -75,49 +77,49 @@ func (s Stored) withSegment(from Offset, fn func(t *storedSegment) error) (err e
 	} else if isNotExist(err) {
 		err = t.corrupt(0, errors.New("the segment is missing"))
 	} else {
-		err = refused(err)
+		err = wrapReadError(err)
 	}
 	if err != nil && s.l != nil && errors.Is(s.l.writable(), ErrClosed) {
-		return ErrClosed // Its files may have been deleted.
+		return ErrClosed // The log's files may have been deleted.
 	}
 	return err
 }
 
-// findStored is the lookup of withSegment in an open log. The caller owns swapping.
+// findStored finds the segment for withSegment in an open log. The caller holds l.swapping.
 func (l *Log) findStored(from Offset) (*storedSegment, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.closed {
 		return nil, ErrClosed
 	}
-	from, drained, set := max(from, l.Start()), l.mu.drainedAt, l.set.Load()
-	if from >= drained.offset {
+	from, synced, set := max(from, l.Start()), l.mu.syncedTo, l.set.Load()
+	if from >= synced.offset {
 		return nil, io.EOF
 	}
 	t := &storedSegment{
-		segment: set.list[set.find(from)], from: from, end: drained.offset, size: drained.pos,
+		segment: set.list[set.find(from)], from: from, end: synced.offset, size: synced.pos,
 		epochs: *l.epochs.Load(), epochsEnd: math.MaxInt64, hasIndex: true,
 	}
-	if t.base < drained.segment {
+	if t.base < synced.segment {
 		t.end, t.size = Offset(t.segment.end.Load()), t.segment.size.Load()
 	}
 	return t, nil
 }
 
-// findInFolder is the lookup of withSegment in a log that is not open.
-func (s Stored) findInFolder(from Offset) (*storedSegment, error) {
+// findInDir finds the segment for withSegment in a log that is not open.
+func (s Stored) findInDir(from Offset) (*storedSegment, error) {
 	names, err := s.fs.List(s.dir)
 	if isNotExist(err) {
 		return nil, io.EOF
 	} else if err != nil {
-		return nil, refused(err)
+		return nil, wrapReadError(err)
 	}
-	slots, err := s.fs.ReadFile(s.fs.PathJoin(s.dir, noteName))
+	slots, err := s.fs.ReadFile(s.fs.PathJoin(s.dir, recoveryPointName))
 	if err != nil && !isNotExist(err) {
-		return nil, refused(err)
+		return nil, wrapReadError(err)
 	}
-	_, note, _ := readSlots(slots) // Without a note nothing is known to be durable.
-	t := &storedSegment{from: max(from, note.start), end: note.flushed, hasTail: true}
+	_, state, _ := readSlots(slots) // Without a recovery state, nothing is known to be durable.
+	t := &storedSegment{from: max(from, state.start), end: state.flushed, hasTail: true}
 	base := noOffset
 	for _, name := range names {
 		switch b, ok := parseSegmentName(name); {
@@ -136,15 +138,15 @@ func (s Stored) findInFolder(from Offset) (*storedSegment, error) {
 		return nil, err
 	}
 	t.gapsBelow.Store(int64(compacted.gapsBelow))
-	// The file may lack the epochs behind the recovery point: see Options.EpochsWithBatches.
+	// The file may lack the epochs from the recovery point on; see Options.EpochsWithBatches.
 	if t.epochs, _, err = loadEpochs(s.fs, s.dir); err != nil {
 		return nil, err
 	}
 	info, err := s.fs.Stat(t.path)
 	if err != nil {
-		return nil, refused(err)
+		return nil, wrapReadError(err)
 	}
-	t.epochsEnd, t.size = note.recovery.offset, info.Size()
+	t.epochsEnd, t.size = state.recovery.offset, info.Size()
 	return t, nil
 }
 
@@ -153,7 +155,7 @@ func (t *storedSegment) read(pos, n int64) (p []byte, err error) {
 	if pos < t.windowPos || pos+n > t.windowPos+int64(len(t.window)) {
 		t.windowPos = pos
 		if t.window, err = t.disk.Read(pos, max(n, min(scanBlockBytes, t.size-pos))); err != nil {
-			t.window, err = t.disk.Read(pos, n) // The bad sector may lie behind what is needed.
+			t.window, err = t.disk.Read(pos, n) // The bad sector may be in the read-ahead only.
 		}
 		if err != nil {
 			return nil, &readError{fmt.Errorf("read segment %s at byte %d: %w", t.path, pos, err)}
@@ -166,8 +168,8 @@ func (t *storedSegment) read(pos, n int64) (p []byte, err error) {
 	return t.window[pos-t.windowPos:][:n:n], nil
 }
 
-// batchAt returns the batch at a place, if it is intact and belongs there.
-func (t *storedSegment) batchAt(at place) (batch.Batch, error) {
+// batchAt reads and validates the batch at boundary at.
+func (t *storedSegment) batchAt(at boundary) (batch.Batch, error) {
 	b, err := t.read(at.pos, batch.HeaderBytes)
 	if err == nil {
 		err = checkHeader(t.segment, b, at, t.size)
@@ -187,8 +189,8 @@ func (t *storedSegment) batchAt(at place) (batch.Batch, error) {
 	return b, nil
 }
 
-// check makes sure that a batch is intact, and that its offsets and its length fit at a place.
-func (t *storedSegment) check(b batch.Batch, at place) error {
+// check verifies that b is intact, and that its offsets and length fit at boundary at.
+func (t *storedSegment) check(b batch.Batch, at boundary) error {
 	if err := checkBatch(t.segment, b, at.offset); err != nil {
 		return err
 	}
@@ -210,51 +212,51 @@ func (t *storedSegment) contradictsEpochs(b batch.Batch) bool {
 	return isKnown && epoch != b.LeaderEpoch()
 }
 
-// seek returns the place of a batch at or before the first wanted offset. It uses an entry of the
-// index only if an intact batch lies there.
-func (t *storedSegment) seek() place {
+// seek returns a batch boundary at or before t.from. It uses an index entry only if the entry
+// points to an intact batch.
+func (t *storedSegment) seek() boundary {
 	if t.hasIndex {
 		_, e, err := t.index.search(func(e entry) bool { return e.key >= int64(t.from) })
-		if at := (place{Offset(e.key), int64(e.value)}); err == nil && at.pos > 0 {
+		if at := (boundary{Offset(e.key), int64(e.value)}); err == nil && at.pos > 0 {
 			if b, err := t.batchAt(at); err == nil && b.BaseOffset() == at.offset {
 				return at
 			}
 		}
 	}
-	return place{offset: t.base}
+	return boundary{offset: t.base}
 }
 
-// walk passes the wanted batches to fn until that returns false. It returns the place at which it
-// has stopped: with an error, that of the batch which is corrupt or cannot be read.
-func (t *storedSegment) walk(fn func(b batch.Batch) bool) (place, error) {
+// walk calls fn for each batch from t.from on, until fn returns false. It returns the boundary at
+// which it stopped. On error, that is the start of the corrupt or unreadable batch.
+func (t *storedSegment) walk(fn func(b batch.Batch) bool) (boundary, error) {
 	at := t.seek()
 	for more := true; more && at.offset < t.end; {
 		b, err := t.batchAt(at)
 		if err != nil {
 			return at, err
 		}
-		at = behind(b, at)
+		at = boundaryAfter(b, at)
 		more = at.offset <= t.from || fn(b)
 	}
 	return at, nil
 }
 
-// behind returns the place that follows a batch.
-func behind(b batch.Batch, at place) place {
-	return place{offset: b.LastOffset() + 1, pos: at.pos + int64(len(b))}
+// boundaryAfter returns the boundary after batch b, which starts at boundary at.
+func boundaryAfter(b batch.Batch, at boundary) boundary {
+	return boundary{offset: b.LastOffset() + 1, pos: at.pos + int64(len(b))}
 }
 
-// Scrubbed says how far one call of Scrub has come.
+// Scrubbed reports the progress of one Scrub call.
 type Scrubbed struct {
-	// Next is the offset behind the intact batches, and SegmentEnd the one behind their segment.
+	// Next is the offset after the verified batches. SegmentEnd is the end offset of their segment.
 	Next, SegmentEnd Offset
 	Bytes            int64
 }
 
-// Scrub checks the CRC, offsets and leader epoch of the batches from an offset on: about bytesMax
-// of them, within one segment. A log that is not open has no index to resume by, so its segment is
-// checked to the end. The error is io.EOF behind the last durable batch, a CorruptError, or one
-// that IsTransient.
+// Scrub checks the CRC, offsets and leader epoch of about bytesMax bytes of batches in one segment,
+// starting at offset from. If the log is not open, it checks the rest of the segment, because there
+// is no index to resume from. The error is io.EOF after the last durable batch, a CorruptError, or
+// a transient error.
 func (s Stored) Scrub(from Offset, bytesMax int64) (Scrubbed, error) {
 	done := Scrubbed{Next: from, SegmentEnd: math.MaxInt64}
 	err := s.withSegment(from, func(t *storedSegment) error {
@@ -268,8 +270,8 @@ func (s Stored) Scrub(from Offset, bytesMax int64) (Scrubbed, error) {
 	return done, err
 }
 
-// Copy returns intact batches from an offset on, for the Patch of another replica: about bytesMax
-// of them, within one segment. They may come with the error that has ended them.
+// Copy returns about bytesMax bytes of intact batches from one segment, starting at offset from,
+// for another replica's Patch. On error it also returns the batches read so far.
 func (s Stored) Copy(from Offset, bytesMax int) (batches []byte, err error) {
 	if s.l != nil {
 		if _, err := s.l.Flush(); err != nil {

@@ -15,9 +15,10 @@ import (
 
 const (
 	entryBytes = 16
-	// tableTailMax is how many entries wait in memory before they go to the file: one page.
+	// tableTailMax is how many entries are buffered before they are written to the file. They fill one
+	// page.
 	tableTailMax = 256
-	// tableBlock is how many entries a search reads at once when few are left.
+	// tableBlock is the number of remaining entries at which a binary search reads them all at once.
 	tableBlock = 256
 )
 
@@ -29,32 +30,34 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errBadIndex says that a table contradicts itself or the log. The table is rebuilt.
-var errBadIndex = errors.New("index is damaged")
+// errBadIndex means that an index is inconsistent with itself or with its segment, and must be
+// rebuilt.
+var errBadIndex = errors.New("index is corrupt")
 
-// entry is one line of a table. Keys and values never fall from one entry to the next.
+// entry is one index entry. Keys and values never decrease from one entry to the next.
 type entry struct {
 	key   int64
 	value uint32
 }
 
-// table is a sparse index: entries in a file, and the newest ones in memory. The file is opened
-// for each use and closed again, so that an idle log holds no handle for it.
+// table is a segment's sparse offset index or time index. The newest entries are in memory and the
+// others are in a file. The file is opened for each use, so that an idle log holds no file
+// descriptor for it.
 type table struct {
 	fs   vfs.FS
 	path string
-	seed uint32 // checksum of kind and base: an entry of another table does not pass
+	seed uint32 // CRC seed from kind and base; detects entries of another index
 
-	removed  atomic.Bool // the segment is deleted: opening the file would make it anew
-	replaced atomic.Bool // the segment was compacted: the file is, or will be, another one's
+	removed  atomic.Bool // the segment is deleted; opening the file would recreate it
+	replaced atomic.Bool // the segment was compacted; the path may belong to its replacement
 
-	mu struct { // short, but for a page written when the tail is full
+	mu struct { // held during writes and syncs of the file, but not during searches
 		lockorder.Mutex[lockorder.Files]
-		loaded   bool    // whether stored is known
-		stored   int     // entries in the file
-		tail     []entry // newer entries; replaced, never changed in place
-		unsynced bool    // whether anything changed since the last sync
-		longer   bool    // whether the file could not be cut, and has old entries behind those stored
+		loaded        bool    // whether stored is known
+		stored        int     // entries in the file
+		tail          []entry // newer entries; replaced, never changed in place
+		unsynced      bool    // whether anything changed since the last sync
+		needsTruncate bool    // a truncation failed, so the file ends with stale entries
 	}
 }
 
@@ -75,7 +78,7 @@ func (t *table) snapshot() (int, []entry, error) {
 	return t.mu.stored, t.mu.tail, nil
 }
 
-// loadLocked learns from the file's length how many entries it has.
+// loadLocked initializes the entry count from the file's length.
 func (t *table) loadLocked() error {
 	if t.mu.loaded {
 		return nil
@@ -93,8 +96,8 @@ func (t *table) loadLocked() error {
 	return nil
 }
 
-// reset makes the table as long as a note says it is. It is false when that cannot be: the file
-// is shorter, or the last entry that would stay is damaged or does not lie below the point.
+// reset truncates the index to the entry count stored in a recovery point. It returns false if the
+// file has fewer entries, or if the last retained entry is corrupt or does not satisfy below.
 func (t *table) reset(entries int, below func(e entry) bool) (bool, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -122,19 +125,20 @@ func (t *table) reset(entries int, below func(e entry) bool) (bool, error) {
 			return false, err
 		}
 	}
-	return true, t.cutLocked(entries)
+	return true, t.truncateFileLocked(entries)
 }
 
-// cutLocked shortens the file to that many entries.
-func (t *table) cutLocked(entries int) error {
+// truncateFileLocked shortens the file to the given number of entries.
+func (t *table) truncateFileLocked(entries int) error {
 	if t.mu.stored <= entries {
 		return nil
 	}
 	err := t.withFile(func(f vfs.LogFile) error { return f.Truncate(int64(entries) * entryBytes) })
-	if err != nil && !isPassing(err) {
+	if err != nil && !isRetryable(err) {
 		return err
 	}
-	t.mu.longer = err != nil // The next sync cuts it: nobody trusts the file's length before.
+	// After a shortage, the next sync truncates the file. Nothing relies on its length until then.
+	t.mu.needsTruncate = err != nil
 	t.mu.stored, t.mu.unsynced = entries, true
 	return nil
 }
@@ -145,8 +149,8 @@ func (t *table) len() (int, error) {
 	return stored + len(tail), err
 }
 
-// add appends an entry. A full disk or a want of file handles is no error: the entries wait in
-// memory.
+// add appends an entry. If disk space or file descriptors have run out, the entries stay in memory
+// and add succeeds.
 func (t *table) add(e entry) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -193,17 +197,17 @@ func (t *table) sync() (bool, error) {
 		return false, err
 	}
 	err := t.withFile(func(f vfs.LogFile) error {
-		if t.mu.longer {
+		if t.mu.needsTruncate {
 			if err := f.Truncate(int64(t.mu.stored) * entryBytes); err != nil {
 				return err
 			}
 		}
-		return ofSync(f.SyncData())
+		return wrapSyncError(f.SyncData())
 	})
 	if err != nil {
 		return false, err
 	}
-	t.mu.unsynced, t.mu.longer = false, false
+	t.mu.unsynced, t.mu.needsTruncate = false, false
 	return true, nil
 }
 
@@ -220,31 +224,31 @@ func (t *table) truncate(n int) error {
 		return nil
 	}
 	t.mu.tail = nil
-	return t.cutLocked(n)
+	return t.truncateFileLocked(n)
 }
 
-// replace makes these entries the whole table.
+// replace atomically replaces the whole index with entries.
 func (t *table) replace(entries []entry) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if err := t.gone(); err != nil {
+	if err := t.checkUsable(); err != nil {
 		return err
 	}
 	if err := t.fs.WriteFileAtomic(t.path, t.encode(0, entries)); err != nil {
 		return err
 	}
-	t.mu.loaded, t.mu.stored, t.mu.tail, t.mu.longer = true, len(entries), nil, false
+	t.mu.loaded, t.mu.stored, t.mu.tail, t.mu.needsTruncate = true, len(entries), nil, false
 	return nil
 }
 
-// search returns the first index whose entry passes, as sort.Search does, and the entry before
-// it. It takes no lock while it reads the file.
-func (t *table) search(pass func(e entry) bool) (i int, before entry, err error) {
+// search returns the index of the first entry that satisfies match, like sort.Search, and the entry
+// before it. It holds no lock while it reads the file.
+func (t *table) search(match func(e entry) bool) (i int, before entry, err error) {
 	stored, tail, err := t.snapshot()
 	if err != nil {
 		return 0, entry{}, err
 	}
-	i = sort.Search(len(tail), func(i int) bool { return pass(tail[i]) })
+	i = sort.Search(len(tail), func(i int) bool { return match(tail[i]) })
 	if i > 0 {
 		return stored + i, tail[i-1], nil
 	}
@@ -252,14 +256,15 @@ func (t *table) search(pass func(e entry) bool) (i int, before entry, err error)
 		return 0, entry{}, nil
 	}
 	err = t.withFile(func(f vfs.LogFile) error {
-		i, before, err = t.searchFile(f, stored, pass)
+		i, before, err = t.searchFile(f, stored, match)
 		return err
 	})
 	return i, before, err
 }
 
-// searchFile halves the range until it fits one read.
-func (t *table) searchFile(f vfs.LogFile, n int, pass func(e entry) bool) (int, entry, error) {
+// searchFile does a binary search of the file's n entries, until the remaining range fits into one
+// read.
+func (t *table) searchFile(f vfs.LogFile, n int, match func(e entry) bool) (int, entry, error) {
 	lo, hi := 0, n
 	for hi-lo > tableBlock {
 		mid := (lo + hi) / 2
@@ -267,24 +272,24 @@ func (t *table) searchFile(f vfs.LogFile, n int, pass func(e entry) bool) (int, 
 		if err != nil {
 			return 0, entry{}, err
 		}
-		if pass(block[0]) {
+		if match(block[0]) {
 			hi = mid
 		} else {
-			lo = mid // not mid+1: the block then holds the entry before the answer
+			lo = mid // not mid+1: the block must include the entry before the result
 		}
 	}
 	block, err := t.read(f, lo, hi-lo)
 	if err != nil {
 		return 0, entry{}, err
 	}
-	k := sort.Search(len(block), func(k int) bool { return pass(block[k]) })
+	k := sort.Search(len(block), func(k int) bool { return match(block[k]) })
 	if k == 0 {
 		return lo, entry{}, nil // only when lo is 0
 	}
 	return lo + k, block[k-1], nil
 }
 
-// read returns n entries from the file, checked.
+// read returns n entries from the file, starting at entry first, and verifies their checksums.
 func (t *table) read(f vfs.LogFile, first, n int) ([]entry, error) {
 	p := make([]byte, n*entryBytes)
 	if k, err := f.ReadAt(p, int64(first)*entryBytes); k < len(p) {
@@ -316,8 +321,8 @@ func (t *table) encode(first int, entries []entry) []byte {
 	return p
 }
 
-// sum is the checksum of an entry: table, number and content, so that an entry at a wrong place
-// does not pass.
+// sum returns an entry's checksum. It covers the index's identity and the entry's number as well as
+// the content, so that a misplaced entry is detected.
 func (t *table) sum(number int, content []byte) uint32 {
 	var n [4]byte
 	binary.BigEndian.PutUint32(n[:], uint32(number))
@@ -326,7 +331,7 @@ func (t *table) sum(number int, content []byte) uint32 {
 
 // withFile opens the file for one use.
 func (t *table) withFile(use func(f vfs.LogFile) error) error {
-	if err := t.gone(); err != nil {
+	if err := t.checkUsable(); err != nil {
 		return err
 	}
 	f, err := t.fs.OpenLog(t.path)
@@ -338,7 +343,7 @@ func (t *table) withFile(use func(f vfs.LogFile) error) error {
 		err = closeErr
 	}
 	if t.replaced.Load() {
-		return errReplaced // perhaps it was the other one's file that was open
+		return errReplaced // the opened file may have been the new segment's index
 	}
 	if err != nil {
 		return fmt.Errorf("index %s: %w", t.path, err)
@@ -346,8 +351,8 @@ func (t *table) withFile(use func(f vfs.LogFile) error) error {
 	return nil
 }
 
-// gone returns why the file must not be touched, if so.
-func (t *table) gone() error {
+// checkUsable returns an error if the index's segment has been replaced or deleted.
+func (t *table) checkUsable() error {
 	switch {
 	case t.replaced.Load():
 		return errReplaced

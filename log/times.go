@@ -7,14 +7,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// inflateBytesMax bounds what one stored batch may inflate to when a lookup by time opens it.
+// inflateBytesMax limits the decompressed size of a batch in a lookup by timestamp.
 const inflateBytesMax = 256 << 20
 
-// OffsetForTime returns the first record at or above Start and below bound whose timestamp is at
-// least ts, and that timestamp. ok is false when there is none. It opens one batch.
+// OffsetForTime returns the offset and timestamp of the first record in [Start, bound) whose
+// timestamp is at least ts. ok is false if there is none. It normally decodes only one batch.
 func (l *Log) OffsetForTime(ts UnixMs, bound Offset) (o Offset, t UnixMs, ok bool, err error) {
 	err = l.FromStart(func() error {
-		return l.stable(func() error {
+		return l.retryRead(func() error {
 			o, t, ok, err = l.offsetForTime(ts, bound)
 			return err
 		})
@@ -22,20 +22,21 @@ func (l *Log) OffsetForTime(ts UnixMs, bound Offset) (o Offset, t UnixMs, ok boo
 	return o, t, ok, err
 }
 
-// lookupsMax bounds how often a look-up begins again because a deletion took what it had found: far
-// more often than deletions can come in between.
+// lookupsMax limits the retries of FromStart. It is far above the number of deletions that can
+// overlap one lookup.
 const lookupsMax = 128
 
-// FromStart runs a look-up that begins at the start again if the start was moved meanwhile, and
-// what it was looking at deleted: nobody has asked for an offset that could be out of range.
-func (l *Log) FromStart(look func() error) error {
+// FromStart runs a lookup that begins at the log start offset, and repeats it if it fails because
+// the start advanced concurrently. The client requested no particular offset, so it must not
+// receive ErrOffsetOutOfRange.
+func (l *Log) FromStart(lookup func() error) error {
 	for range lookupsMax {
 		start := l.Start()
-		if err := look(); !errors.Is(err, ErrOffsetOutOfRange) || l.Start() == start {
+		if err := lookup(); !errors.Is(err, ErrOffsetOutOfRange) || l.Start() == start {
 			return err
 		}
 	}
-	return look()
+	return lookup()
 }
 
 func (l *Log) offsetForTime(ts UnixMs, bound Offset) (Offset, UnixMs, bool, error) {
@@ -56,11 +57,11 @@ func (l *Log) offsetForTime(ts UnixMs, bound Offset) (Offset, UnixMs, bool, erro
 	return noOffset, noTime, false, nil
 }
 
-// offsetForTimeIn is OffsetForTime within [from, end) of one pinned segment.
+// offsetForTimeIn implements OffsetForTime for the range [from, end) of one pinned segment.
 func (l *Log) offsetForTimeIn(s *segment, ts UnixMs, from, end Offset) (
 	Offset, UnixMs, bool, error,
 ) {
-	// Only a segment's end can be compared with its greatest timestamp.
+	// Skip the segment if all its records are older than ts.
 	t, err := l.maxTimeOf(s)
 	if err != nil || t < ts {
 		return noOffset, noTime, false, err
@@ -105,8 +106,9 @@ func (l *Log) timeEntryBelow(s *segment, ts UnixMs) (entry, error) {
 	return e, nil
 }
 
-// firstRecord opens one batch and returns its first record that passes.
-func (l *Log) firstRecord(s *segment, at place, n int, pass func(o Offset, t UnixMs) bool) (
+// firstRecord decodes the batch of n bytes at boundary at, and returns its first record that
+// satisfies match.
+func (l *Log) firstRecord(s *segment, at boundary, n int, match func(o Offset, t UnixMs) bool) (
 	Offset, UnixMs, bool, error,
 ) {
 	p, err := l.readAt(s, nil, at, int64(n))
@@ -119,34 +121,35 @@ func (l *Log) firstRecord(s *segment, at place, n int, pass func(o Offset, t Uni
 	}
 	r, err := batch.NewReader(b, inflateBytesMax)
 	if err != nil {
-		return noOffset, noTime, false, unreadable(s, at, err)
+		return noOffset, noTime, false, decodeError(s, at, err)
 	}
 	defer r.Close()
 	for {
 		rec, ok, err := r.Next()
 		if err != nil {
-			return noOffset, noTime, false, unreadable(s, at, err)
+			return noOffset, noTime, false, decodeError(s, at, err)
 		}
 		if !ok {
 			return noOffset, noTime, false, nil
 		}
 		o, t := b.BaseOffset()+Offset(rec.OffsetDelta), b.Timestamp(rec)
-		if pass(o, t) {
+		if match(o, t) {
 			return o, t, true, nil
 		}
 	}
 }
 
-// unreadable says that a batch with a good CRC cannot be opened: it came in like that.
-func unreadable(s *segment, at place, err error) error {
-	return fmt.Errorf("records of the batch at offset %d in %s: %w", at.offset, s.path, err)
+// decodeError reports a batch that has a valid CRC but cannot be decoded. The batch was appended
+// that way, so this is not a CorruptError.
+func decodeError(s *segment, at boundary, err error) error {
+	return fmt.Errorf("decode the batch at offset %d in %s: %w", at.offset, s.path, err)
 }
 
-// MaxTimestamp returns the first record at or above Start and below bound that has the greatest
-// timestamp there. ok is false when there is no record. It opens one batch.
+// MaxTimestamp returns the offset and timestamp of the first record with the greatest timestamp in
+// [Start, bound). ok is false if the range has no records. It normally decodes only one batch.
 func (l *Log) MaxTimestamp(bound Offset) (o Offset, t UnixMs, ok bool, err error) {
 	err = l.FromStart(func() error {
-		return l.stable(func() error {
+		return l.retryRead(func() error {
 			o, t, ok, err = l.maxTimestamp(bound)
 			return err
 		})
@@ -164,7 +167,7 @@ func (l *Log) maxTimestamp(bound Offset) (Offset, UnixMs, bool, error) {
 	if err != nil {
 		return noOffset, noTime, false, err
 	}
-	from := noOffset // where the segment begins that has a greater one
+	from := noOffset // start of the range with the greatest timestamp so far
 	for next < bound {
 		t, end, err := l.maxTimeFrom(next, bound)
 		if err != nil {
@@ -185,14 +188,14 @@ func (l *Log) maxTimestamp(bound Offset) (Offset, UnixMs, bool, error) {
 	return l.maxOfRecords(start, bound)
 }
 
-// maxOfRecords is maxTimestamp by all headers. It is for a log whose greatest timestamp belongs to
-// a batch that compaction has emptied.
+// maxOfRecords finds the greatest timestamp by scanning all batch headers. It is the fallback when
+// the indexed maximum belongs to a batch that compaction has emptied.
 func (l *Log) maxOfRecords(start, bound Offset) (Offset, UnixMs, bool, error) {
 	best, next, err := l.maxOfFirst(start)
 	if err != nil {
 		return noOffset, noTime, false, err
 	}
-	from := noOffset // base of the batch that has a greater one
+	from := noOffset // base offset of the batch with the greatest timestamp so far
 	err = l.Headers(next, bound, func(h batch.Batch, _ int) error {
 		t := max(h.MaxTimestamp(), noTime)
 		if h.Count() > 0 && (t > best.at || (best.offset == noOffset && from == noOffset)) {
@@ -210,17 +213,17 @@ func (l *Log) maxOfRecords(start, bound Offset) (Offset, UnixMs, bool, error) {
 	return o, t, ok, err
 }
 
-// stamped is a record's offset and timestamp.
-type stamped struct {
+// recordTime is a record's offset and timestamp.
+type recordTime struct {
 	offset Offset
 	at     UnixMs
 }
 
-// maxOfFirst opens the batch in which the log's start lies, if that is not its first record: its
-// header speaks of records that are gone. It returns its best record, if it was opened, and the
-// offset from which headers can be believed.
-func (l *Log) maxOfFirst(start Offset) (stamped, Offset, error) {
-	none := stamped{noOffset, noTime}
+// maxOfFirst handles a start offset inside a batch, whose header then also covers deleted records.
+// In that case it returns the batch's remaining record with the greatest timestamp. It always
+// returns the offset from which batch headers are reliable.
+func (l *Log) maxOfFirst(start Offset) (recordTime, Offset, error) {
+	none := recordTime{noOffset, noTime}
 	s, err := l.pin(start)
 	if err != nil {
 		return none, start, err
@@ -240,21 +243,21 @@ func (l *Log) maxOfFirst(start Offset) (stamped, Offset, error) {
 	return best, c.at.offset, err
 }
 
-// bestRecord opens one batch and returns its first record at or above from with the greatest
-// timestamp, whatever the header claims.
-func (l *Log) bestRecord(s *segment, at place, n int, from Offset) (stamped, error) {
-	best := stamped{noOffset, noTime}
+// bestRecord decodes one batch and returns the first record with the greatest timestamp among those
+// at or above from. It ignores the maximum in the header.
+func (l *Log) bestRecord(s *segment, at boundary, n int, from Offset) (recordTime, error) {
+	best := recordTime{noOffset, noTime}
 	_, _, _, err := l.firstRecord(s, at, n, func(o Offset, t UnixMs) bool {
 		if o >= from && (t > best.at || best.offset == noOffset) {
-			best = stamped{o, t}
+			best = recordTime{o, t}
 		}
 		return false
 	})
 	return best, err
 }
 
-// maxTimeFrom returns the greatest timestamp of the one segment that holds from, in [from, bound),
-// by headers and tables, and where the segment ends.
+// maxTimeFrom returns the greatest timestamp in [from, bound) within the segment that contains
+// from, and the segment's end offset. It reads only headers and indexes.
 func (l *Log) maxTimeFrom(from, bound Offset) (UnixMs, Offset, error) {
 	s, err := l.pin(from)
 	if err != nil {
@@ -274,8 +277,8 @@ func (l *Log) maxTimeFrom(from, bound Offset) (UnixMs, Offset, error) {
 	return t, end, err
 }
 
-// maxRecord finds the first batch with that timestamp in the segment that holds from, and its
-// record with it.
+// maxRecord returns the first record with the maximum timestamp t in the segment that contains
+// from.
 func (l *Log) maxRecord(from Offset, t UnixMs, bound Offset) (Offset, UnixMs, bool, error) {
 	s, err := l.pin(from)
 	if err != nil {
@@ -287,7 +290,7 @@ func (l *Log) maxRecord(from Offset, t UnixMs, bound Offset) (Offset, UnixMs, bo
 		return noOffset, noTime, false, err
 	}
 	from = max(from, s.base+Offset(e.value))
-	if from >= l.endOf(s) { // compacted since its greatest timestamp was looked up
+	if from >= l.endOf(s) { // the segment was compacted after t was determined
 		return noOffset, noTime, false, nil
 	}
 	at, err := l.locate(s, from, l.endOf(s))

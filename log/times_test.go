@@ -7,30 +7,29 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestFromStartBeginsAgain: a look-up begins again for a start that has moved, and for no other
-// reason.
+// TestFromStartRetries checks that a lookup is retried only if the start offset has moved.
 func TestFromStartBeginsAgain(t *testing.T) {
 	l := mustOpen(t, testOptions(vfs.NewCrash(1)))
 	defer mustClose(t, l)
 	ends := mustAppend(t, l, 20)
 	mustFlush(t, l)
-	looks := 0
-	err := l.FromStart(func() error { looks++; return ErrOffsetOutOfRange })
-	if looks != 1 || !errors.Is(err, ErrOffsetOutOfRange) {
-		t.Errorf("%d looks at a start that stays, %v", looks, err)
+	calls := 0
+	err := l.FromStart(func() error { calls++; return ErrOffsetOutOfRange })
+	if calls != 1 || !errors.Is(err, ErrOffsetOutOfRange) {
+		t.Errorf("%d lookups with an unchanged start, %v", calls, err)
 	}
-	looks = 0
+	calls = 0
 	err = l.FromStart(func() error {
-		looks++
-		if looks > 5 {
+		calls++
+		if calls > 5 {
 			return nil
 		}
-		if err := l.AdvanceStart(ends[looks]); err != nil {
+		if err := l.AdvanceStart(ends[calls]); err != nil {
 			t.Fatal(err)
 		}
 		return ErrOffsetOutOfRange
 	})
-	if looks != 6 || err != nil {
-		t.Errorf("%d looks while the start moved 5 times, %v", looks, err)
+	if calls != 6 || err != nil {
+		t.Errorf("%d lookups while the start moved 5 times, %v", calls, err)
 	}
 }

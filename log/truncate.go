@@ -9,12 +9,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// Truncate removes every batch that holds an offset at or above to, durably: a follower's records
-// that its leader does not have. The new end is the base of the batch that holds to. It must not
-// run beside an append whose caller expects the records to stay. Offsets below Start are refused.
+// Truncate durably removes every batch that contains the given offset or a higher one. A follower
+// uses it to discard records that its leader does not have. The new end is the start of the batch
+// that contains the offset. An offset below Start is rejected. Records that are appended
+// concurrently may be removed too.
 //
-// Epochs that begin at the new end go as well, also where no record does: who has led in one and
-// written nothing could else never take the older batches that its leader has there.
+// Truncate also removes the epochs that start at or after the new end, even if it removes no
+// records. Otherwise a replica that led an epoch without appending could never accept its leader's
+// batches from an older epoch.
 func (l *Log) Truncate(to Offset) error {
 	l.swapping.Lock()
 	defer l.swapping.Unlock()
@@ -23,7 +25,7 @@ func (l *Log) Truncate(to Offset) error {
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
 	if to >= l.End() {
-		return l.forgetEpochs(l.End())
+		return l.truncateEpochs(l.End())
 	}
 	if to < l.Start() {
 		return l.outOfRange(to)
@@ -32,47 +34,51 @@ func (l *Log) Truncate(to Offset) error {
 	if err != nil {
 		return err
 	}
-	// Before anything is changed: what needs a handle later could not be left half done.
-	files, err := l.openCut(cut)
+	// Open the files before changing anything, because the truncation cannot stop halfway if file
+	// descriptors run out.
+	files, err := l.openForTruncation(cut)
 	if err != nil {
 		return err
 	}
 	defer files.close()
-	// What stays must be in its segment: the chunks go, because some hold bytes on both sides.
+	// Write back the retained data. All chunks of the segment are dropped, because a chunk can span
+	// the truncation point.
 	if _, err := l.flushOwned(flushOptions{}); err != nil {
 		return err
 	}
-	// Other records will be at these offsets, and nobody has looked for their keys.
+	// New records will reuse these offsets, and must not count as compacted.
 	clean := l.swapping.state
 	clean.cleanTo = min(clean.cleanTo, cut.offset)
 	if err := l.storeCompactionOwned(clean); err != nil {
 		return err
 	}
-	// The note first: once records are gone it must not call them flushed. A crash right after it
-	// leaves the records, which are valid and come back, as if nobody had asked.
-	if err := l.lowerNote(cut); err != nil {
+	// Store the recovery state first, so that it never lists removed records as flushed. After a crash
+	// at this point the records still exist, and recovery may keep them as if Truncate had not been
+	// called.
+	if err := l.lowerState(cut); err != nil {
 		return err
 	}
 	if err := l.truncateTo(files, cut); err != nil {
 		return err
 	}
-	// Not before: a crash may have kept the gaps.
+	// Lower gapsBelow last, because an earlier crash could keep the batches with gaps.
 	clean.gapsBelow = min(clean.gapsBelow, cut.offset)
 	return l.storeCompactionOwned(clean)
 }
 
-// cutFiles is what a truncation works on.
-type cutFiles struct {
-	segment *segment // in which the cut lies; pinned
+// truncationFiles holds the open files that a truncation needs.
+type truncationFiles struct {
+	segment *segment // contains the truncation point; pinned
 	file    vfs.LogFile
 	dir     *swapDir
 }
 
-// openCut opens the segment of a cut and the log's folder. That handles have run out only puts the
-// truncation off. The caller owns swapping, so that the segment stays the log's.
-func (l *Log) openCut(cut point) (*cutFiles, error) {
+// openForTruncation opens the log's directory and the segment that contains cut, the truncation
+// point. If file descriptors have run out, it returns ErrNoSpace and the truncation can be retried.
+// The caller holds l.swapping, so the segment stays in the log.
+func (l *Log) openForTruncation(cut recoveryPoint) (*truncationFiles, error) {
 	set := l.set.Load()
-	c := &cutFiles{segment: set.list[set.find(cut.segment)]}
+	c := &truncationFiles{segment: set.list[set.find(cut.segment)]}
 	if !c.segment.acquire() {
 		return nil, ErrClosed
 	}
@@ -90,24 +96,24 @@ func (l *Log) openCut(cut point) (*cutFiles, error) {
 	return nil, fmt.Errorf("truncate log %s: %w", l.dir, err)
 }
 
-func (c *cutFiles) close() {
+func (c *truncationFiles) close() {
 	c.dir.close()
 	c.segment.release()
 }
 
-// truncateTo removes what lies behind a cut in a segment.
-func (l *Log) truncateTo(files *cutFiles, cut point) error {
+// truncateTo removes the epochs and batches after the truncation point.
+func (l *Log) truncateTo(files *truncationFiles, cut recoveryPoint) error {
 	s := files.segment
-	s.repair.Lock() // a rebuild that runs would bring back entries of what goes
+	s.repair.Lock() // a concurrent index rebuild would restore entries of removed batches
 	defer s.repair.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.writableLocked(); err != nil {
 		return err
 	}
-	// The last step that a want of space or handles may put off. After a crash behind it the records
-	// are still there, and say what their epochs are.
-	if err := l.forgetEpochsLocked(cut.offset); err != nil {
+	// This is the last step that can be retried after a shortage. After a crash right after it, the
+	// batches still exist, and their headers still carry their epochs.
+	if err := l.truncateEpochsLocked(cut.offset); err != nil {
 		return err
 	}
 	if err := l.truncateLocked(files, cut); err != nil {
@@ -118,26 +124,27 @@ func (l *Log) truncateTo(files *cutFiles, cut point) error {
 	return nil
 }
 
-// lowerNote makes it durable that nothing at or above the cut is promised any more.
-func (l *Log) lowerNote(cut point) error {
-	state := l.flushing.note.state
+// lowerState durably lowers the offsets in the recovery state to the truncation point.
+func (l *Log) lowerState(cut recoveryPoint) error {
+	state := l.flushing.file.state
 	state.flushed = min(state.flushed, cut.offset)
-	state.start = min(state.start, cut.offset) // the batch that holds to may begin below the start
+	state.start = min(state.start, cut.offset) // the start may be inside the first removed batch
 	if state.recovery.offset > cut.offset || state.recovery.segment > cut.segment {
 		state.recovery = cut
 	}
 	state.journalFrom = l.journalEnd()
 	was := l.flushed.Swap(int64(state.flushed))
-	err := l.replaceNoteOwned(state)
+	err := l.replaceStateOwned(state)
 	if err != nil {
 		l.flushed.Store(was)
 	}
 	return err
 }
 
-// truncateLocked removes the bytes. Readers that fail meanwhile see truncations change and read
-// again. A crash on the way leaves a hole or a shorter log, all past the flushed end of the note.
-func (l *Log) truncateLocked(files *cutFiles, cut point) error {
+// truncateLocked removes the bytes after the truncation point. Concurrent readers see l.truncations
+// change and retry. A crash leaves a hole or a shorter log, but only beyond the recorded flushed
+// end.
+func (l *Log) truncateLocked(files *truncationFiles, cut recoveryPoint) error {
 	l.truncations.Add(1)
 	defer l.truncations.Add(1)
 	set := l.set.Load()
@@ -148,10 +155,10 @@ func (l *Log) truncateLocked(files *cutFiles, cut point) error {
 	s.end.Store(int64(noOffset))
 	s.dropChunks()
 	l.mu.sealedAt = cut
-	if l.committing.at.offset >= cut.offset { // also one at the beginning of a segment that goes
-		l.committing.at = cut.mark()
+	if l.committing.at.offset >= cut.offset { // if equal, it may be the start of a removed segment
+		l.committing.at = cut.position()
 	}
-	l.mu.drainedAt = cut.mark()
+	l.mu.syncedTo = cut.position()
 	for i := len(set.list) - 1; i >= keep; i-- {
 		if err := set.list[i].removeFiles(); err != nil {
 			return fmt.Errorf("truncate log %s: %w", l.dir, err)
@@ -169,10 +176,11 @@ func (l *Log) truncateLocked(files *cutFiles, cut point) error {
 	}
 	l.dropDirtyLocked(s)
 	l.resumeLocked(s, cut)
-	return s.cutTables(cut.offset)
+	return s.truncateTables(cut.offset)
 }
 
-// dropDirtyLocked forgets what the truncation has synced or removed: s and all after it.
+// dropDirtyLocked removes s and all later segments from the dirty list, because the truncation has
+// synced or deleted them.
 func (l *Log) dropDirtyLocked(s *segment) {
 	kept := l.mu.dirty[:0:0]
 	for _, d := range l.mu.dirty {
@@ -184,21 +192,22 @@ func (l *Log) dropDirtyLocked(s *segment) {
 	s.tail.dirty = false
 }
 
-// cutTables removes the entries behind the new end. It searches for them, because a reader may
-// have had the tables rebuilt since the cut was chosen. Those that are damaged, or cannot be
-// opened now, are emptied, which costs the next reader a longer walk or a rebuild.
-func (s *segment) cutTables(end Offset) error {
+// truncateTables removes the index entries beyond the new end. It searches for them instead of
+// using the truncation point's counts, because a reader may have rebuilt the indexes since. An
+// index that is corrupt or cannot be opened is emptied, which costs the next reader a longer scan
+// or a rebuild.
+func (s *segment) truncateTables(end Offset) error {
 	rel := uint32(end - s.base)
-	if err := cutTable(s.index, func(e entry) bool { return e.key >= int64(end) }); err != nil {
+	if err := truncateTable(s.index, func(e entry) bool { return e.key >= int64(end) }); err != nil {
 		return err
 	}
-	return cutTable(s.times, func(e entry) bool { return e.value > rel })
+	return truncateTable(s.times, func(e entry) bool { return e.value > rel })
 }
 
-// cutTable removes the entries that pass.
-func cutTable(t *table, behind func(e entry) bool) error {
-	n, _, err := t.search(behind)
-	if errors.Is(err, errBadIndex) || isPassing(err) {
+// truncateTable removes the entries from the first one that satisfies beyond.
+func truncateTable(t *table, beyond func(e entry) bool) error {
+	n, _, err := t.search(beyond)
+	if errors.Is(err, errBadIndex) || isRetryable(err) {
 		n, err = 0, nil
 	}
 	if err != nil {
@@ -207,15 +216,16 @@ func cutTable(t *table, behind func(e entry) bool) error {
 	return t.truncate(n)
 }
 
-// resumeLocked makes a segment the active one again, as it was at the point.
-func (l *Log) resumeLocked(s *segment, p point) {
+// resumeLocked resets the append state of s to recovery point p, so that s can be the active
+// segment.
+func (l *Log) resumeLocked(s *segment, p recoveryPoint) {
 	s.hint.Store(nil)
 	s.maxTime.Store(int64(p.maxTime))
 	s.maxKnown.Store(true)
 	s.tail.firstTime = p.firstTime
-	s.tail.longer = false
+	s.tail.zeroTail = false
 	s.tail.chunk, s.tail.reserved, s.tail.step = nil, 0, 0
-	// The next batch gets an entry of its own, whatever the last one was: more never hurt.
+	// Force an index entry for the next batch, wherever the last entry is. An extra entry is harmless.
 	s.tail.indexed = p.pos - l.o.IndexIntervalBytes
 	s.tail.timesKey = noTime
 	if p.pos == 0 {

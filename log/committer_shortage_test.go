@@ -15,9 +15,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// TestCommitterOnAFullDisk fills a disk that reserves nothing under a committer with all its goroutines,
-// again and again, by commits through the journal and by direct ones. Appends are refused, and let in
-// again when there is room; what was told as flushed is there after a power cut, and so is the rest.
+// TestCommitterOnAFullDisk repeatedly fills a disk without preallocation under a running committer,
+// with inline and with direct commits. Appends must be rejected, and must resume when there is
+// space. Every accepted record must be acknowledged and must survive a power failure.
 func TestCommitterOnAFullDisk(t *testing.T) {
 	for _, direct := range []int64{1, 1 << 20} {
 		seed := seeds.New(t)
@@ -32,12 +32,12 @@ func TestCommitterOnAFullDisk(t *testing.T) {
 		b.o.UndrainedBytesMax = 256 << 10
 		l := journaledLog(t, fs, j, b, "topics/p0", 1<<20)
 		mc := clock.NewManual(time.Unix(1000, 0))
-		var failed, told atomic.Int64
+		var failed, acked atomic.Int64
 		c := NewCommitter(CommitterOptions{
 			Journal: j, Buffers: b, Clock: mc, DirectBytes: direct,
 			OnFailure: func(error) { failed.Add(1) },
 		})
-		m := c.Join(l, func(end Offset) { told.Store(int64(end)) })
+		m := c.Join(l, func(end Offset) { acked.Store(int64(end)) })
 		put := func() error {
 			_, _, err := l.Append(buildBatch(t, uint64(l.End()), 1, 20_000, 1000), 1)
 			if err == nil {
@@ -52,35 +52,35 @@ func TestCommitterOnAFullDisk(t *testing.T) {
 				runtime.Gosched()
 			}
 			if err := put(); !errors.Is(err, ErrNoSpace) {
-				t.Fatalf("a full disk refuses with %v", err)
+				t.Fatalf("append on a full disk = %v, want ErrNoSpace", err)
 			}
 			fs.SetFree(1 << 30)
 			for put() != nil {
-				mc.Advance(lackRetry)
+				mc.Advance(shortageRetry)
 				runtime.Gosched()
 			}
 		}
-		for Offset(told.Load()) < l.End() {
-			mc.Advance(lackRetry)
+		for Offset(acked.Load()) < l.End() {
+			mc.Advance(shortageRetry)
 			runtime.Gosched()
 		}
 		if failed.Load() > 0 || fs.Stats().Injected == 0 {
-			t.Fatalf("the disk was full %d times; has the committer failed: %v", fs.Stats().Injected, failed.Load() > 0)
+			t.Fatalf("the disk was full %d times; committer failed: %v", fs.Stats().Injected, failed.Load() > 0)
 		}
 		after := disk.Crash(0, rng)
 		j = smallJournal(t, after, 64<<10, 3)
 		again := journaledLog(t, after, j, testBuffers(t, 0), "topics/p0", 1<<20)
-		if again.End() != Offset(told.Load()) {
-			t.Errorf("the log ends at %d, told were %d", again.End(), told.Load())
+		if again.End() != Offset(acked.Load()) {
+			t.Errorf("the log ends at %d, acked %d", again.End(), acked.Load())
 		}
 		checkDense(t, again)
-		_ = c.Close() // The disk below it has gone.
+		_ = c.Close() // The disk has crashed.
 	}
 }
 
-// TestAFullJournalWaitsForANote: every file of the journal is full, and the oldest cannot be used again,
-// because one log's note finds no room for a while. The drainer may have let appends in again before the
-// commit learns of it. That is no failure.
+// TestFullJournalWaitsForRecoveryState fills the journal while its oldest file cannot be released,
+// because writes to one log's recovery-point file get ENOSPC. The committer must not fail, even if
+// the write-back goroutine resumes appends before the commit notices the shortage.
 func TestAFullJournalWaitsForANote(t *testing.T) {
 	for range 20 {
 		disk := vfs.NewCrash(1)
@@ -98,21 +98,21 @@ func TestAFullJournalWaitsForANote(t *testing.T) {
 		})
 		// put returns a function that appends a batch to a log, and waits until it is durable.
 		put := func(name string) func() {
-			var told atomic.Int64
+			var acked atomic.Int64
 			l := journaledLog(t, fs, j, b, name, 1<<20)
-			m := c.Join(l, func(end Offset) { told.Store(int64(end)) })
+			m := c.Join(l, func(end Offset) { acked.Store(int64(end)) })
 			return func() {
 				if _, _, err := l.Append(buildBatch(t, uint64(l.End()), 1, 10_000, 1000), 1); err == nil {
 					m.Dirty()
 				} else if !errors.Is(err, ErrNoSpace) {
 					t.Fatal(err)
 				}
-				mc.Advance(lackRetry)
-				for Offset(told.Load()) < l.End() {
+				mc.Advance(shortageRetry)
+				for Offset(acked.Load()) < l.End() {
 					if err := failed.Load(); err != nil {
 						t.Fatal(*err)
 					}
-					mc.Advance(lackRetry)
+					mc.Advance(shortageRetry)
 					runtime.Gosched()
 				}
 			}
@@ -124,7 +124,7 @@ func TestAFullJournalWaitsForANote(t *testing.T) {
 			busy()
 		}
 		if fs.Stats().Injected == 0 {
-			t.Fatal("the note always found room")
+			t.Fatal("no write of the recovery-point file failed")
 		}
 		if err := c.Close(); err != nil {
 			t.Fatal(err)

@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// lookUps are reads whose answer is either the one before a change or the one behind it.
-var lookUps = map[string]func(l *Log) (string, error){
+// lookups are reads that must return the result from either before or after a concurrent change.
+var lookups = map[string]func(l *Log) (string, error){
 	"offset for time": func(l *Log) (string, error) {
 		o, at, ok, err := l.OffsetForTime(1045, l.End())
 		return fmt.Sprint(o, at, ok), err
@@ -49,8 +49,8 @@ var lookUps = map[string]func(l *Log) (string, error){
 	},
 }
 
-// TestReadersMeetAChangeAtEveryOperation compacts or deletes at each file operation of a reader in
-// turn. What it has opened, looked up or is about to open has gone then, or is another one's.
+// TestReadsWithChangeAtEveryOperation compacts or deletes segments at each file operation of a read
+// in turn, so that the files which the reader uses are deleted or replaced.
 func TestReadersMeetAChangeAtEveryOperation(t *testing.T) {
 	changes := map[string]func(l *Log) error{
 		"compact":       func(l *Log) error { _, err := compactAll(l); return err },
@@ -62,35 +62,35 @@ func TestReadersMeetAChangeAtEveryOperation(t *testing.T) {
 			return errors.Join(err, l.AdvanceStart(50))
 		},
 	}
-	for what, look := range lookUps {
+	for what, lookup := range lookups {
 		for change, act := range changes {
 			hits := 0
-			// Those that hold no lock which the change needs.
+			// During these operations the reader holds no lock that the change needs.
 			for _, at := range []vfs.Fault{{Op: vfs.OpRead}, {Op: vfs.OpOpen, Glob: "*index"}} {
-				for at.Nth = 1; lookBeside(t, what+" beside "+change, at, look, act); at.Nth++ {
+				for at.Nth = 1; lookupDuringChange(t, what+" during "+change, at, lookup, act); at.Nth++ {
 					hits++
 				}
 			}
-			if t.Logf("%s beside %s: %d operations", what, change, hits); hits == 0 {
-				t.Error("that is none")
+			if t.Logf("%s during %s: %d operations", what, change, hits); hits == 0 {
+				t.Error("no file operation was intercepted")
 			}
 		}
 	}
 }
 
-// lookBeside makes one look-up, with a change at one of its file operations; it reports whether
-// there was such a one.
-func lookBeside(
-	t *testing.T, what string, at vfs.Fault, look func(l *Log) (string, error), act func(l *Log) error,
+// lookupDuringChange runs one lookup and applies a change at the given file operation. It reports
+// whether the lookup reached that operation.
+func lookupDuringChange(
+	t *testing.T, what string, at vfs.Fault, lookup func(l *Log) (string, error), act func(l *Log) error,
 ) bool {
 	t.Helper()
 	l, _, faulty, o := swapLog(t, 7)
-	before, err := look(l)
+	before, err := lookup(l)
 	if err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
 	mustClose(t, l)
-	l = mustOpen(t, o) // nothing is known or open
+	l = mustOpen(t, o) // start without cached state or open segments
 	hit := false
 	at.Times, at.Before = 1, func(string) {
 		hit = true
@@ -99,9 +99,9 @@ func lookBeside(
 		}
 	}
 	faulty.Add(at)
-	got, err := look(l)
+	got, err := lookup(l)
 	faulty.Clear()
-	after, afterErr := look(l)
+	after, afterErr := lookup(l)
 	if afterErr != nil {
 		t.Fatalf("%s, %v %d: again: %v", what, at.Op, at.Nth, afterErr)
 	}
@@ -112,14 +112,14 @@ func lookBeside(
 	return hit
 }
 
-// TestCompactionMeetsATruncationUnderWay lets a compaction read an index that a truncation has cut
-// already. Nobody rebuilds an index then, and it is no more damaged than the segment is.
+// TestCompactionDuringTruncation lets a compaction read an index that a running truncation has
+// already shortened. The result must be stale, not a corruption error.
 func TestCompactionMeetsATruncationUnderWay(t *testing.T) {
 	l, _, faulty, _ := swapLog(t, 7)
-	indexCut, goOn, truncated := make(chan struct{}), make(chan struct{}), make(chan error)
+	indexCut, proceed, truncated := make(chan struct{}), make(chan struct{}), make(chan error)
 	faulty.Add(vfs.Fault{Op: vfs.OpTruncate, Glob: "*" + timesSuffix, Times: 1, Before: func(string) {
 		close(indexCut)
-		<-goOn
+		<-proceed
 	}})
 	faulty.Add(vfs.Fault{Op: vfs.OpRead, Glob: "*" + indexSuffix, Times: 1, Before: func(string) {
 		go func() { truncated <- l.Truncate(5) }()
@@ -128,15 +128,15 @@ func TestCompactionMeetsATruncationUnderWay(t *testing.T) {
 	if res, err := compactAll(l); err != nil || !res.Stale {
 		t.Errorf("stale: %v, %v", res.Stale, err)
 	}
-	close(goOn)
+	close(proceed)
 	if err := <-truncated; err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, l)
 }
 
-// TestCompactionMeetsATruncationAtEveryRead truncates at each read of a compaction in turn, into
-// what it has read and into what it has not.
+// TestCompactionTruncatedAtEveryRead truncates the log at each read of a compaction in turn, both
+// below and above the offset that the compaction has reached.
 func TestCompactionMeetsATruncationAtEveryRead(t *testing.T) {
 	for _, to := range []Offset{0, 5, 40, 100} {
 		for nth, hit := 1, true; hit; nth++ {
@@ -150,7 +150,7 @@ func TestCompactionMeetsATruncationAtEveryRead(t *testing.T) {
 			}})
 			res, err := compactAll(l)
 			if err != nil || res.Stale != hit || nth == 1 && !hit {
-				t.Errorf("cut to %d at read %d: %v; stale: %v, %v", to, nth, hit, res.Stale, err)
+				t.Errorf("truncate to %d at read %d: %v; stale: %v, %v", to, nth, hit, res.Stale, err)
 			}
 			faulty.Clear()
 			keyedState(t, l)

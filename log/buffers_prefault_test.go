@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestLargeChunksGetHugePages once those are ready. The first chunk does not wait for one, and is
-// not kept for others.
+// TestLargeChunksGetHugePages checks that large chunks use huge pages once prefaultLoop has
+// prepared some. The first chunk uses normal pages instead of waiting.
 func TestLargeChunksGetHugePages(t *testing.T) {
 	b, err := NewBuffers(BuffersOptions{})
 	if err != nil {
@@ -21,7 +21,7 @@ func TestLargeChunksGetHugePages(t *testing.T) {
 	first.release()
 	stop := make(chan struct{})
 	var running sync.WaitGroup
-	running.Go(func() { b.supply(stop) })
+	running.Go(func() { b.prefaultLoop(stop) })
 	defer running.Wait()
 	defer close(stop)
 	for b.newChunk(chunkBytesMax).memory.huge == nil {

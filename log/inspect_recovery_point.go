@@ -8,37 +8,38 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// The names of the files in a log's folder that are no segments and no indexes.
+// These are the names of the recovery-point file and the leader epochs file in a log's directory.
 const (
-	NoteName   = noteName
+	NoteName   = recoveryPointName
 	EpochsName = epochsName
 )
 
-// NoteSlot is one of the four places of a recovery-point note.
+// RecoverySlot is one of the four slots of a recovery-point file.
 type NoteSlot struct {
-	Position int64  // Position is its first byte in the file.
-	Kind     string // Kind says when it is written: at a "checkpoint" or after a "flush".
+	Position int64  // Position is the slot's first byte in the file.
+	Kind     string // Kind is "checkpoint" or "flush": the operation that writes the slot.
 	Intact   bool
-	Newest   bool  // Newest says that this slot is the note.
-	Err      error // Err says what is wrong with it; nil if it is intact or was never written.
+	Newest   bool  // Newest marks the slot that recovery uses.
+	Err      error // Err describes the corruption; nil if the slot is intact or unused.
 
 	Sequence         uint64
 	Start            Offset
 	FlushedEnd       Offset
 	RecoveryPoint    Offset
 	RecoverySegment  Offset // RecoverySegment is the base offset of the recovery point's segment.
-	RecoveryPosition int64  // RecoveryPosition is the recovery point's byte there.
-	MaxTime          UnixMs // MaxTime is the greatest timestamp of that segment below it, or -1.
-	FirstTime        UnixMs // FirstTime is the greatest one of that segment's first batch, or -1.
+	RecoveryPosition int64  // RecoveryPosition is the point's position in that segment.
+	MaxTime          UnixMs // MaxTime is the segment's greatest timestamp below the point, or -1.
+	FirstTime        UnixMs // FirstTime is the greatest timestamp of its first batch, or -1.
 	IndexEntries     int
 	TimeEntries      int
-	// Vouched says that what lies beyond this note and the commit journal was never acknowledged.
+	// StrictEnd means that nothing was acknowledged beyond the flushed end that this slot and the
+	// commit journal record.
 	Vouched bool
-	// JournalFrom is the first record of the commit journal that may say more than this note.
+	// JournalFrom is the first commit journal sequence that replay may need.
 	JournalFrom uint64
 }
 
-// InspectNote reads a recovery-point file.
+// InspectRecoveryPoint reads a recovery-point file.
 func InspectNote(fs vfs.FS, path string) ([]NoteSlot, error) {
 	p, err := fs.ReadFile(path)
 	if err != nil {
@@ -48,17 +49,18 @@ func InspectNote(fs vfs.FS, path string) ([]NoteSlot, error) {
 	return slots, nil
 }
 
-// readSlots decodes the slots in the file's bytes, and says which state is the note.
-func readSlots(p []byte) (slots []NoteSlot, newest noteState, found bool) {
+// readSlots decodes all slots of a recovery-point file, and returns the newest intact state if
+// there is one.
+func readSlots(p []byte) (slots []NoteSlot, newest recoveryState, found bool) {
 	best := -1
-	for i := range noteSlots {
-		at := i * noteSlotBytes
+	for i := range slotCount {
+		at := i * slotBytes
 		slot := NoteSlot{Position: int64(at), Kind: "checkpoint"}
 		if i >= 2 {
 			slot.Kind = "flush"
 		}
-		q := p[min(at, len(p)):min(at+noteSlotBytes, len(p))]
-		if s, ok := decodeNote(q); ok {
+		q := p[min(at, len(p)):min(at+slotBytes, len(p))]
+		if s, ok := decodeSlot(q); ok {
 			slot.fill(s)
 			if best < 0 || s.seq > newest.seq {
 				best, newest, found = i, s, true
@@ -74,24 +76,25 @@ func readSlots(p []byte) (slots []NoteSlot, newest noteState, found bool) {
 	return slots, newest, found
 }
 
-func (slot *NoteSlot) fill(s noteState) {
+func (slot *NoteSlot) fill(s recoveryState) {
 	r := s.recovery
 	slot.Intact = true
 	slot.Sequence, slot.Start, slot.FlushedEnd = s.seq, s.start, s.flushed
 	slot.RecoveryPoint, slot.RecoverySegment, slot.RecoveryPosition = r.offset, r.segment, r.pos
 	slot.MaxTime, slot.FirstTime = r.maxTime, r.firstTime
 	slot.IndexEntries, slot.TimeEntries = r.indexEntries, r.timeEntries
-	slot.Vouched, slot.JournalFrom = s.vouched, uint64(s.journalFrom)
+	slot.Vouched, slot.JournalFrom = s.strictEnd, uint64(s.journalFrom)
 }
 
-// badSlot says what is wrong with the bytes of a slot that is not intact. Zeros were never written.
+// badSlot returns the error for a slot that cannot be decoded. It returns nil for an all-zero slot,
+// which was never written.
 func badSlot(p []byte) error {
-	if len(p) < noteDataBytes {
+	if len(p) < slotDataBytes {
 		return fmt.Errorf("the file ends within the slot, after %d of its bytes", len(p))
 	}
-	for _, c := range p[:noteDataBytes] {
+	for _, c := range p[:slotDataBytes] {
 		if c != 0 {
-			return errors.New("the slot's checksum or content is wrong")
+			return errors.New("the slot is corrupt: invalid checksum or content")
 		}
 	}
 	return nil
@@ -120,8 +123,8 @@ func InspectEpochs(fs vfs.FS, path string) ([]EpochStart, error) {
 	return out, nil
 }
 
-// at returns the epoch in which a batch at an offset was written; known is false before the oldest
-// start in the history, which forgets.
+// at returns the epoch in which offset o was written. known is false if o precedes the oldest
+// retained epoch.
 func (e epochs) at(o Offset) (epoch LeaderEpoch, known bool) {
 	if n := sort.Search(len(e), func(i int) bool { return e[i].start > o }); n > 0 {
 		return e[n-1].epoch, true
@@ -129,15 +132,15 @@ func (e epochs) at(o Offset) (epoch LeaderEpoch, known bool) {
 	return -1, false
 }
 
-// InspectTail returns how many bytes of segments an Open of the log in a folder would read: those
-// at or past the recovery point, or all without a note.
+// InspectTail returns how many segment bytes Open would scan in dir. These are the bytes from the
+// recovery point on, or all bytes if there is no recovery state.
 func InspectTail(fs vfs.FS, dir string) (int64, error) {
 	names, err := fs.List(dir)
 	if err != nil {
 		return 0, err
 	}
-	var at point
-	p, err := fs.ReadFile(fs.PathJoin(dir, noteName))
+	var at recoveryPoint
+	p, err := fs.ReadFile(fs.PathJoin(dir, recoveryPointName))
 	if err != nil && !isNotExist(err) {
 		return 0, err
 	}

@@ -16,10 +16,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-const asideDir = "/data/topics/p0"
+const replayDir = "/data/topics/p0"
 
-// killedNode returns a disk as a killed process leaves it: a log whose acknowledged batches are in
-// the journal only, over several segments, and how it reads; beside one that must not suffer.
+// killedNode returns the disk of a killed process and the content of its log p0. The acknowledged
+// batches of p0 span several segments and exist only in the journal. A second log, p1, must not be
+// affected by faults of p0.
 func killedNode(t *testing.T) (disk *vfs.Crash, want []byte) {
 	t.Helper()
 	disk = vfs.NewCrash(1)
@@ -50,8 +51,8 @@ func killedNode(t *testing.T) (disk *vfs.Crash, want []byte) {
 	return disk, readAll(t, l)
 }
 
-// startReplay begins a start as replication does: every log is replayed, and then the journal's
-// files may be used again.
+// startReplay performs the first step of startup as package replication does: it replays every log
+// and then recycles the journal.
 func startReplay(t *testing.T, fs vfs.FS) error {
 	t.Helper()
 	j, err := journal.Open(journal.Options{
@@ -60,7 +61,7 @@ func startReplay(t *testing.T, fs vfs.FS) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = j.Close() }() // the process goes on with another one
+	defer func() { _ = j.Close() }() // later steps open their own journal
 	for _, name := range j.Logs() {
 		if err := Replay("/data/"+name, Options{FS: fs, Journal: j, Name: name}); err != nil {
 			return err
@@ -69,12 +70,12 @@ func startReplay(t *testing.T, fs vfs.FS) error {
 	return j.Recovered()
 }
 
-// openAgain opens the log without anything of it in a journal.
+// openAgain opens the log without a journal.
 func openAgain(fs vfs.FS) (*Log, error) {
-	return Open(asideDir, Options{FS: fs, SegmentBytes: 1000, IndexIntervalBytes: 300})
+	return Open(replayDir, Options{FS: fs, SegmentBytes: 1000, IndexIntervalBytes: 300})
 }
 
-// mustHave opens the log and compares it.
+// mustHave opens the log and compares its content with want.
 func mustHave(t *testing.T, fs vfs.FS, want []byte) {
 	t.Helper()
 	l, err := openAgain(fs)
@@ -87,14 +88,14 @@ func mustHave(t *testing.T, fs vfs.FS, want []byte) {
 	mustClose(t, l)
 }
 
-// rot zeroes or fills the whole note.
-func rot(t *testing.T, fs vfs.FS, with byte) {
+// corruptRecoveryFile fills the whole recovery-point file with one byte value.
+func corruptRecoveryFile(t *testing.T, fs vfs.FS, with byte) {
 	t.Helper()
-	f, err := fs.OpenLog(fs.PathJoin(asideDir, noteName))
+	f, err := fs.OpenLog(fs.PathJoin(replayDir, recoveryPointName))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.WriteAt(bytes.Repeat([]byte{with}, noteFileBytes), 0); err != nil {
+	if _, err := f.WriteAt(bytes.Repeat([]byte{with}, recoveryFileBytes), 0); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
@@ -102,38 +103,39 @@ func rot(t *testing.T, fs vfs.FS, with byte) {
 	}
 }
 
-// TestARottenNoteLosesNothing: all four slots are bad, and the journal has what no segment has.
+// TestCorruptRecoveryFileLosesNoData corrupts all four slots while acknowledged batches exist only
+// in the journal.
 func TestARottenNoteLosesNothing(t *testing.T) {
 	for _, with := range []byte{0, 0xff} {
 		disk, want := killedNode(t)
-		rot(t, disk, with)
+		corruptRecoveryFile(t, disk, with)
 		if err := startReplay(t, disk); err != nil {
 			t.Fatal(err)
 		}
 		// The power fails before the partition is opened.
 		after := disk.Crash(0, nil)
 		core, seen := observer.New(zap.ErrorLevel)
-		l, err := Open(asideDir, Options{FS: after.CrashClone(1, nil), Logger: zap.New(core)})
+		l, err := Open(replayDir, Options{FS: after.CrashClone(1, nil), Logger: zap.New(core)})
 		if err != nil {
 			t.Fatal(err)
 		}
 		mustClose(t, l)
-		said := fmt.Sprint(seen.All())
-		if !strings.Contains(said, "damaged") || strings.Contains(said, "missing") {
-			t.Errorf("filled with %#x, it was said: %s", with, said)
+		logged := fmt.Sprint(seen.All())
+		if !strings.Contains(logged, "corrupt") || strings.Contains(logged, "missing") {
+			t.Errorf("filled with %#x, logged: %s", with, logged)
 		}
 		mustHave(t, after, want)
 	}
 }
 
-// TestAnUnreadableLogIsPutAside: the disk refuses to read a file of one log during the replay. The
-// start goes on, and what the journal had of the log is there at the next one.
+// TestUnreadableLogSavesEntries fails a read of one log during replay. Startup must continue, and
+// the log's journal entries must be available to a later Open.
 func TestAnUnreadableLogIsPutAside(t *testing.T) {
 	faults := map[string]vfs.Fault{
-		"note opened":  {Op: vfs.OpOpen, Glob: asideDir + "/" + noteName, Err: vfs.ErrIO},
-		"note":         {Op: vfs.OpRead, Glob: asideDir + "/" + noteName, Err: vfs.ErrIO},
-		"epochs":       {Op: vfs.OpRead, Glob: asideDir + "/" + epochsName, Err: vfs.ErrIO},
-		"segment name": {Op: vfs.OpOpen, Glob: asideDir + "/*.log", Nth: 2, Err: vfs.ErrIO},
+		"recovery point open": {Op: vfs.OpOpen, Glob: replayDir + "/" + recoveryPointName, Err: vfs.ErrIO},
+		"recovery point":      {Op: vfs.OpRead, Glob: replayDir + "/" + recoveryPointName, Err: vfs.ErrIO},
+		"epochs":              {Op: vfs.OpRead, Glob: replayDir + "/" + epochsName, Err: vfs.ErrIO},
+		"segment name":        {Op: vfs.OpOpen, Glob: replayDir + "/*.log", Nth: 2, Err: vfs.ErrIO},
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
@@ -144,38 +146,38 @@ func TestAnUnreadableLogIsPutAside(t *testing.T) {
 				t.Fatal(err)
 			}
 			if fs.Stats().Injected == 0 {
-				t.Fatal("nothing was refused")
+				t.Fatal("no fault was injected")
 			}
-			// The other log was not put aside.
-			if _, err := disk.Stat("/data/topics/p1/" + asideName); !isNotExist(err) {
-				t.Error("the other log was put aside", err)
+			// The other log must have been replayed normally.
+			if _, err := disk.Stat("/data/topics/p1/" + unreplayedName); !isNotExist(err) {
+				t.Error("the other log has an unreplayed file", err)
 			}
 			after := disk.Crash(0, nil)
-			if _, err := after.Stat(asideDir + "/" + asideName); err != nil {
+			if _, err := after.Stat(replayDir + "/" + unreplayedName); err != nil {
 				t.Fatal(err)
 			}
-			// A second start does not lose it either, nor a third one.
+			// Further startups must succeed while the file exists.
 			for range 2 {
 				if err := startReplay(t, after.CrashClone(0, nil)); err != nil {
 					t.Fatal(err)
 				}
 			}
 			mustHave(t, after, want)
-			if _, err := after.Stat(asideDir + "/" + asideName); !isNotExist(err) {
-				t.Error("what was put aside is still there", err)
+			if _, err := after.Stat(replayDir + "/" + unreplayedName); !isNotExist(err) {
+				t.Error("the unreplayed file was not removed", err)
 			}
 			mustHave(t, after.Crash(0, nil), want)
 		})
 	}
 }
 
-// TestSetAsideSurvivesAnyCrash cuts the power before every change of a start that puts entries aside,
-// and of the Open that brings them back.
+// TestUnreplayedSurvivesAnyCrash simulates a power failure at each file operation of a startup that
+// saves journal entries, and of the Open that replays them.
 func TestSetAsideSurvivesAnyCrash(t *testing.T) {
 	for _, keep := range []float64{0, 0.5, 1} {
 		for nth := 1; ; nth++ {
 			disk, want := killedNode(t)
-			rot(t, disk, 0xff)
+			corruptRecoveryFile(t, disk, 0xff)
 			var after *vfs.Crash
 			fs := vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpAny, Nth: nth, Times: 1, Before: func(string) {
 				after = disk.Crash(keep, nil)
@@ -198,14 +200,14 @@ func TestSetAsideSurvivesAnyCrash(t *testing.T) {
 	}
 }
 
-// TestWhatWasPutAsideRots: the partition is refused, by the name of the file, and stays as it is.
+// TestCorruptUnreplayedFile checks that Open fails, names the corrupt file, and keeps it.
 func TestWhatWasPutAsideRots(t *testing.T) {
 	disk, _ := killedNode(t)
-	rot(t, disk, 0xff)
+	corruptRecoveryFile(t, disk, 0xff)
 	if err := startReplay(t, disk); err != nil {
 		t.Fatal(err)
 	}
-	path := asideDir + "/" + asideName
+	path := replayDir + "/" + unreplayedName
 	p, err := disk.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -220,9 +222,9 @@ func TestWhatWasPutAsideRots(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = openAgain(clone)
-		var damage *CorruptError
-		if !errors.As(err, &damage) || damage.File != path {
-			// A version that is newer is no damage.
+		var corruption *CorruptError
+		if !errors.As(err, &corruption) || corruption.File != path {
+			// A flipped version field may be reported as a newer format instead.
 			if at < 4 || at >= 8 || err == nil {
 				t.Fatalf("bit flipped in byte %d: %v", at, err)
 			}
@@ -233,18 +235,19 @@ func TestWhatWasPutAsideRots(t *testing.T) {
 	}
 }
 
-// TestWithoutNoteAndSegments: they were there before the first entry was, so that is damage, and what
-// the journal has is kept for whoever brings the files back.
+// TestMissingStateAndSegments checks that journal entries without a recovery state or segments are
+// reported as corruption, because those files precede the first entry. The entries must be saved in
+// case an operator restores the files.
 func TestWithoutNoteAndSegments(t *testing.T) {
 	disk, _ := killedNode(t)
-	rot(t, disk, 0xff)
-	names, err := disk.List(asideDir)
+	corruptRecoveryFile(t, disk, 0xff)
+	names, err := disk.List(replayDir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range names {
-		if name != noteName {
-			if err := disk.Remove(asideDir + "/" + name); err != nil {
+		if name != recoveryPointName {
+			if err := disk.Remove(replayDir + "/" + name); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -255,14 +258,14 @@ func TestWithoutNoteAndSegments(t *testing.T) {
 	if _, err := openAgain(disk); !errors.Is(err, ErrCorrupt) {
 		t.Fatal(err)
 	}
-	if _, err := disk.Stat(asideDir + "/" + asideName); err != nil {
+	if _, err := disk.Stat(replayDir + "/" + unreplayedName); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestATornReferencePutAside: the newest entry of a log refers to a write that a crash has cut short,
-// nobody was told of it, and the log is put aside. The journal is used again, and confirmed, by another
-// log. That says nothing of the copy: the write is dropped, and the log opens.
+// TestTornReferenceInUnreplayedFile saves a log's entries when the last one refers to a torn,
+// unacknowledged direct write. Another log then reuses and confirms the journal. That confirmation
+// must not apply to the saved entries: Open must drop the torn write and succeed.
 func TestATornReferencePutAside(t *testing.T) {
 	for _, confirmed := range []bool{false, true} {
 		n := startNode(t, vfs.NewCrash(1), 2, 1)
@@ -271,7 +274,7 @@ func TestATornReferencePutAside(t *testing.T) {
 		whole := readAll(t, n.logs[0])
 		n.mustAppend(0, 2000)
 		n.mustCommit()
-		if confirmed { // then it was there, and has rotted
+		if confirmed { // the write was durable, so the zeros are corruption
 			if err := n.c.Confirm(); err != nil {
 				t.Fatal(err)
 			}
@@ -280,7 +283,7 @@ func TestATornReferencePutAside(t *testing.T) {
 		zeroFrom(t, disk, segmentPath(disk, "/data/p0", 0), int64(len(whole)))
 
 		j := smallJournal(t, disk, 1<<20, 4)
-		fs := vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: "/data/p0/" + noteName, Err: vfs.ErrIO})
+		fs := vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: "/data/p0/" + recoveryPointName, Err: vfs.ErrIO})
 		for _, name := range j.Logs() {
 			if err := Replay("/data/"+name, Options{FS: fs, Journal: j, Name: name}); err != nil {
 				t.Fatal(err)
@@ -309,7 +312,7 @@ func TestATornReferencePutAside(t *testing.T) {
 		})
 		if confirmed {
 			if !errors.Is(err, ErrCorrupt) {
-				t.Errorf("an acknowledged batch has rotted: %v", err)
+				t.Errorf("open with a corrupt acknowledged batch = %v, want ErrCorrupt", err)
 			}
 			continue
 		}
@@ -323,7 +326,7 @@ func TestATornReferencePutAside(t *testing.T) {
 	}
 }
 
-// zeroFrom zeroes a file from a position on, durably, as a write leaves it that did not come.
+// zeroFrom durably zeroes a file from pos on, to simulate a lost write.
 func zeroFrom(t *testing.T, fs vfs.FS, path string, pos int64) {
 	t.Helper()
 	f, err := fs.OpenLog(path)
@@ -339,20 +342,20 @@ func zeroFrom(t *testing.T, fs vfs.FS, path string, pos int64) {
 	}
 }
 
-// TestWhatWasPutAsideCannotBeRead: a start has died behind the copy, and at the next one the disk
-// refuses to read it. The other log starts, this one is refused, and the copy stays.
+// TestUnreadableUnreplayedFile makes the saved entries unreadable at the next startup. Startup must
+// succeed, opening this log must fail, and the file must be kept.
 func TestWhatWasPutAsideCannotBeRead(t *testing.T) {
 	for _, op := range []vfs.Op{vfs.OpOpen, vfs.OpRead, vfs.OpStat} {
 		disk, want := killedNode(t)
-		fs := vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: asideDir + "/" + noteName, Err: vfs.ErrIO})
+		fs := vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: replayDir + "/" + recoveryPointName, Err: vfs.ErrIO})
 		if err := startReplay(t, fs); err != nil {
 			t.Fatal(err)
 		}
-		fs = vfs.NewFaulty(disk, vfs.Fault{Op: op, Glob: asideDir + "/" + asideName, Times: 1, Err: vfs.ErrIO})
+		fs = vfs.NewFaulty(disk, vfs.Fault{Op: op, Glob: replayDir + "/" + unreplayedName, Times: 1, Err: vfs.ErrIO})
 		if err := startReplay(t, fs); err != nil {
 			t.Fatalf("%v: %v", op, err)
 		}
-		fs.Add(vfs.Fault{Op: op, Glob: asideDir + "/" + asideName, Err: vfs.ErrIO})
+		fs.Add(vfs.Fault{Op: op, Glob: replayDir + "/" + unreplayedName, Err: vfs.ErrIO})
 		if _, err := openAgain(fs); !errors.Is(err, ErrUnreadable) {
 			t.Errorf("%v: opened: %v", op, err)
 		}
@@ -360,20 +363,20 @@ func TestWhatWasPutAsideCannotBeRead(t *testing.T) {
 	}
 }
 
-// TestACopyThatRotsIsNotTheLastOne: a start makes the copy and dies before the journal is recycled.
-// Then the copy rots: what the journal still has must not go.
+// TestJournalKeptIfCopyIsUnreadable kills a startup after it saved the entries and before it
+// recycled the journal. If the copy is then unreadable, the journal must not be recycled.
 func TestACopyThatRotsIsNotTheLastOne(t *testing.T) {
 	disk, want := killedNode(t)
-	fs := vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: asideDir + "/" + noteName, Err: vfs.ErrIO})
+	fs := vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: replayDir + "/" + recoveryPointName, Err: vfs.ErrIO})
 	j := smallJournal(t, disk, 64<<10, 4)
-	if err := Replay(asideDir, Options{FS: fs, Journal: j, Name: "topics/p0"}); err != nil {
+	if err := Replay(replayDir, Options{FS: fs, Journal: j, Name: "topics/p0"}); err != nil {
 		t.Fatal(err)
 	}
-	fs = vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: asideDir + "/" + asideName, Err: vfs.ErrIO})
+	fs = vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: replayDir + "/" + unreplayedName, Err: vfs.ErrIO})
 	if err := startReplay(t, fs); !errors.Is(err, ErrNotReplayed) {
-		t.Errorf("a start with a copy that cannot be read: %v", err)
+		t.Errorf("startup with an unreadable copy = %v, want ErrNotReplayed", err)
 	}
-	if err := disk.Remove(asideDir + "/" + asideName); err != nil {
+	if err := disk.Remove(replayDir + "/" + unreplayedName); err != nil {
 		t.Fatal(err)
 	}
 	if err := startReplay(t, disk); err != nil {
@@ -382,21 +385,21 @@ func TestACopyThatRotsIsNotTheLastOne(t *testing.T) {
 	mustHave(t, disk, want)
 }
 
-// TestNothingPutAside: a log of which the journal has nothing leaves no file, and one that an earlier
-// version has left goes.
+// TestNoUnreplayedFileWithoutEntries checks that no file is created for a log without journal
+// entries, and that an empty file from an older release is removed.
 func TestNothingPutAside(t *testing.T) {
 	disk, want := killedNode(t)
 	if err := startReplay(t, disk); err != nil {
 		t.Fatal(err)
 	}
-	fs := vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: noteName, Err: vfs.ErrIO})
+	fs := vfs.NewFaulty(disk, vfs.Fault{Op: vfs.OpRead, Glob: recoveryPointName, Err: vfs.ErrIO})
 	j := smallJournal(t, disk, 64<<10, 4)
-	if err := Replay(asideDir, Options{FS: fs, Journal: j, Name: "topics/p0"}); err != nil {
+	if err := Replay(replayDir, Options{FS: fs, Journal: j, Name: "topics/p0"}); err != nil {
 		t.Fatal(err)
 	}
-	path := asideDir + "/" + asideName
+	path := replayDir + "/" + unreplayedName
 	if _, err := disk.Stat(path); !isNotExist(err) {
-		t.Fatalf("a copy of nothing: %v", err)
+		t.Fatalf("an unreplayed file without entries was created: %v", err)
 	}
 	empty := make([]byte, 32)
 	binary.BigEndian.PutUint32(empty, 0x434a4b31)

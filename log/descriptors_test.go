@@ -31,7 +31,7 @@ func openSegments(l *Log) (bases []Offset) {
 	return bases
 }
 
-// descriptors returns how many descriptors the process has of files in a folder.
+// descriptors returns the number of the process's file descriptors for files in dir.
 func descriptors(t *testing.T, dir string) (n int) {
 	t.Helper()
 	links, err := filepath.Glob("/proc/self/fd/*")
@@ -46,9 +46,9 @@ func descriptors(t *testing.T, dir string) (n int) {
 	return n
 }
 
-// TestUnusedHandlesAreClosed rolls and reads many segments, in both ways of writing: after a pass or
-// two the process has the descriptors of the active segment, of what is in use, and of what is not
-// durable, and all can be read, cut and written again.
+// TestUnusedFilesAreClosed rolls and reads many segments, with and without Buffers. After two
+// CloseUnused calls, only active, used and unsynced segments may be open. Reads, truncations and
+// appends must still work.
 func TestUnusedHandlesAreClosed(t *testing.T) {
 	t.Parallel()
 	for _, buffered := range []bool{false, true} {
@@ -85,17 +85,17 @@ func TestUnusedHandlesAreClosed(t *testing.T) {
 			}
 		}
 		if got := openSegments(l); !slices.Equal(got, []Offset{0, pinned.base}) || first.open.file != kept {
-			t.Errorf("open are the segments %v; used are 0 and %d", got, pinned.base)
+			t.Errorf("segments %v are open, want 0 and %d", got, pinned.base)
 		}
 		pinned.release()
 		l.CloseUnused()
 		l.CloseUnused()
-		// The note, and the active segment with its two.
+		// The recovery-point file has one descriptor, and the active segment has up to two.
 		if got := openSegments(l); len(got) > 0 || descriptors(t, dir) > 3 {
-			t.Errorf("open are the segments %v, with %d descriptors", got, descriptors(t, dir))
+			t.Errorf("segments %v are open, with %d descriptors", got, descriptors(t, dir))
 		}
 		if !bytes.Equal(readAll(t, l), want) {
-			t.Error("what was closed reads as something else")
+			t.Error("the content differs after the files were reopened")
 		}
 		closeByCheckpoints(t, l)
 		if err := l.Truncate(l.End() / 3); err != nil {
@@ -111,7 +111,7 @@ func TestUnusedHandlesAreClosed(t *testing.T) {
 	}
 }
 
-// closeByCheckpoints rolls segments, and has nothing but checkpoints close them.
+// closeByCheckpoints rolls segments and verifies that checkpoints alone close their files.
 func closeByCheckpoints(t *testing.T, l *Log) {
 	t.Helper()
 	for _, batches := range []int{50, 50, 0} {
@@ -125,8 +125,9 @@ func closeByCheckpoints(t *testing.T, l *Log) {
 	}
 }
 
-// TestReadersBesideClosedHandles reads at random while the log is written, flushed, checkpointed, and
-// shortened at both ends, and while its handles are closed all the time: no read meets a closed file.
+// TestReadsDuringCloseUnused reads at random while the log is written, flushed, checkpointed and
+// shortened at both ends, and while its unused files are closed continuously. No read may hit a
+// closed file.
 func TestReadersBesideClosedHandles(t *testing.T) {
 	t.Parallel()
 	seed := seeds.New(t)
@@ -141,7 +142,7 @@ func TestReadersBesideClosedHandles(t *testing.T) {
 	mustFlush(t, l)
 	var done atomic.Bool
 	var wg sync.WaitGroup
-	beside := func(n uint64, do func(rng *rand.Rand) error) {
+	background := func(n uint64, do func(rng *rand.Rand) error) {
 		wg.Go(func() { // ends when done is set; Wait below waits for it
 			rng := rand.New(rand.NewPCG(seed, n))
 			for !done.Load() {
@@ -154,16 +155,16 @@ func TestReadersBesideClosedHandles(t *testing.T) {
 		})
 	}
 	for n := range uint64(3) {
-		beside(n, func(rng *rand.Rand) error {
+		background(n, func(rng *rand.Rand) error {
 			from := l.Start() + Offset(rng.Int64N(int64(max(l.End()-l.Start(), 1))))
 			_, err := l.Read(nil, ReadRequest{From: from, Bound: l.End(), MaxBytes: 1 << rng.IntN(14)})
 			return err
 		})
 	}
 	for n := range uint64(2) {
-		beside(10+n, func(*rand.Rand) error {
+		background(10+n, func(*rand.Rand) error {
 			l.CloseUnused()
-			for _, s := range l.set.Load().list { // as one who has not seen the last reads
+			for _, s := range l.set.Load().list { // also close recently used files
 				l.closeUnused(s, 0)
 			}
 			return nil
@@ -193,15 +194,15 @@ func TestReadersBesideClosedHandles(t *testing.T) {
 	mustClose(t, l)
 }
 
-// TestHandleOfASegmentThatIsGone: the log has let go of a segment, or is closed, and only a reader
-// holds it: the one reference that is left is not the log's.
+// TestCloseUnusedSparesReleasedSegment pins a segment that the log then releases. closeUnused must
+// not mistake the reader's reference for the log's and close the file.
 func TestHandleOfASegmentThatIsGone(t *testing.T) {
-	goes := map[string]func(l *Log) error{
+	release := map[string]func(l *Log) error{
 		"deleted":   func(l *Log) error { return l.AdvanceStart(l.End()) },
 		"truncated": func(l *Log) error { return l.Truncate(l.Start()) },
 		"closed":    (*Log).Close,
 	}
-	for name, goes := range goes {
+	for name, release := range release {
 		l := mustOpen(t, testOptions(vfs.NewCrash(1)))
 		mustAppend(t, l, 200)
 		mustFlush(t, l)
@@ -211,33 +212,33 @@ func TestHandleOfASegmentThatIsGone(t *testing.T) {
 		}
 		f, err := s.file()
 		if err == nil {
-			err = goes(l)
+			err = release(l)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 		l.closeUnused(s, 0)
 		if _, err := f.ReadAt(make([]byte, 100), 0); err != nil {
-			t.Errorf("%s: a reader is left with %v", name, err)
+			t.Errorf("%s: the reader got %v", name, err)
 		}
 		s.release()
 	}
 }
 
-// TestTruncateWithoutHandles: handles have run out when a truncation needs its segment's, or the
-// folder's. It is put off, nothing is changed, and the log goes on.
+// TestTruncateWithoutDescriptors runs out of file descriptors when Truncate opens its segment or
+// the directory. Truncate must fail without any change, and the log must remain usable.
 func TestTruncateWithoutHandles(t *testing.T) {
 	for _, glob := range []string{segmentName(0), "/data/p"} {
 		fs := vfs.NewFaulty(vfs.NewCrash(1))
 		o := testOptions(fs)
-		o.Buffers = testBuffers(t, 1<<20) // what is read is in memory
+		o.Buffers = testBuffers(t, 1<<20) // reads are served from memory
 		l := mustOpen(t, o)
 		mustAppend(t, l, 100)
 		mustFlush(t, l)
 		l.CloseUnused()
 		l.CloseUnused()
 		if got := openSegments(l); len(got) > 0 {
-			t.Fatalf("open are the segments %v", got)
+			t.Fatalf("segments %v are open", got)
 		}
 		want, end, flushed := readAll(t, l), l.End(), l.FlushedEnd()
 		fs.Add(vfs.Fault{Op: vfs.OpOpen, Glob: glob, Err: unix.EMFILE})
@@ -262,13 +263,13 @@ func TestTruncateWithoutHandles(t *testing.T) {
 	}
 }
 
-// TestASwapWithoutHandles: a compaction's swap opens all that it needs before it decides anything, so
-// that a want of handles behind that is none of its business.
+// TestSwapWithoutDescriptors runs out of file descriptors at the rename that commits a compaction
+// swap. The log must not fail, because the swap has already opened all that it needs.
 func TestASwapWithoutHandles(t *testing.T) {
 	fs := vfs.NewFaulty(vfs.NewCrash(1))
 	o := testOptions(fs)
 	o.SegmentBytes = 1 << 20
-	o.Buffers = testBuffers(t, 1<<20) // what is read is in memory
+	o.Buffers = testBuffers(t, 1<<20) // reads are served from memory
 	l := mustOpen(t, o)
 	fillKeyed(t, l, 100)
 	mustFlush(t, l)
@@ -295,8 +296,8 @@ func TestASwapWithoutHandles(t *testing.T) {
 	}
 }
 
-// TestAReaderThatComesTooLate: a reader that has pinned a segment whose file is closed finds that
-// retention was faster, or that the log is closed. Neither is a fault of the disk.
+// TestLateReaderGetsNoDiskError pins a segment whose file is closed, and then deletes the segment
+// or closes the log. The read must fail without reporting a disk fault.
 func TestAReaderThatComesTooLate(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -327,13 +328,13 @@ func TestAReaderThatComesTooLate(t *testing.T) {
 		}
 		s.release()
 		if _, err := fs.Stat(s.path); c.name == "retention" && !isNotExist(err) {
-			t.Errorf("the reader has made the file anew: %v", err)
+			t.Errorf("the reader recreated the file: %v", err)
 		}
 	}
 }
 
-// TestAReaderWhoseSegmentGoesWithoutAHandle: retention deletes a segment that a reader has pinned, and
-// there is no file handle to keep it by. The reader may try again: the disk has refused nothing.
+// TestPinnedSegmentDeletedWithoutDescriptors deletes a pinned segment while no file descriptor is
+// available to keep it open. The reader must get a transient error.
 func TestAReaderWhoseSegmentGoesWithoutAHandle(t *testing.T) {
 	disk := vfs.NewFaulty(vfs.NewCrash(1))
 	l := mustOpen(t, testOptions(vfs.NewPool(disk, 1)))
@@ -358,8 +359,8 @@ func TestAReaderWhoseSegmentGoesWithoutAHandle(t *testing.T) {
 	mustClose(t, l)
 }
 
-// TestARollThatIsPutOffLeavesNothing has something run out at each step of a roll. The segment goes on,
-// beyond where the next one would have begun, and the log opens again.
+// TestFailedRollLeavesNoFile injects a shortage at each step of a roll. The old segment then grows
+// past the offset of the failed roll, and the log must still open.
 func TestARollThatIsPutOffLeavesNothing(t *testing.T) {
 	for _, fault := range []vfs.Fault{
 		{Op: vfs.OpOpen, Glob: "*3.log", Err: unix.EMFILE},
@@ -376,7 +377,7 @@ func TestARollThatIsPutOffLeavesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		size, err := f.Size()
-		if err == nil { // as a crash leaves it
+		if err == nil { // add trailing zeros, as a crash can
 			err = f.Truncate(size + 100)
 		}
 		if err = errors.Join(err, f.Close()); err != nil {

@@ -1,0 +1,113 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"time"
+)
+
+// shortageRetry is the retry interval during a shortage of disk space or file descriptors.
+const shortageRetry = 100 * time.Millisecond
+
+// errNoBallast means that the ballast could not be created. The ballast is a file that holds spare
+// space on a file system without preallocation, and is deleted when the disk fills up.
+var errNoBallast = errors.New(
+	"the disk is almost full, and its file system cannot preallocate space")
+
+// handleShortage is called when a commit or a write-back hits a transient error. It rejects new
+// appends, which could not be written either, and deletes the ballast to make space for the data
+// that was already accepted.
+func (c *Committer) handleShortage(err error) {
+	c.shortages.Add(1)
+	known := c.o.Buffers.shortageErr() != nil
+	if c.o.Manual && !c.o.Journal.WantsBallast() {
+		// Manual mode has no write-back goroutine that would resume appends. The next commit retries.
+		return
+	}
+	if !known {
+		c.o.Buffers.rejectAppends(fmt.Errorf("%w: %w", ErrNoSpace, err))
+	}
+	if !c.o.Journal.DropBallast() && known {
+		return // The write-back goroutine is already retrying.
+	}
+	select {
+	case c.shortageCh <- struct{}{}:
+	default:
+	}
+}
+
+// resumeAfterShortage tries to end a shortage: it writes back all dirty data, recreates the
+// ballast, and resumes appends if both succeed. Outside a shortage it makes sure that the ballast
+// exists, and rejects appends if there is no space for it.
+func (c *Committer) resumeAfterShortage() {
+	shortage := c.o.Buffers.shortageErr()
+	if shortage != nil && !c.writeBackLogs(c.largest(math.MaxInt64), 0) || c.failure() != nil {
+		return
+	}
+	hasBallast := c.o.Journal.KeepBallast(c.o.Buffers.ballastBytes())
+	switch {
+	case !hasBallast && shortage == nil:
+		c.o.Buffers.rejectAppends(fmt.Errorf("%w: %w", ErrNoSpace, errNoBallast))
+	case hasBallast && shortage != nil:
+		c.o.Buffers.resumeAppends()
+	}
+}
+
+// ballastBytes returns the size of the ballast. It covers the maximum of dirty data, and the same
+// amount again for the schedule index and the other writes at startup.
+func (b *Buffers) ballastBytes() int64 { return 2 * b.o.UndrainedBytesMax }
+
+// retryDirectWrites repeats the failed direct writes that journal records refer to. No further
+// record may be written until they succeed, because recovery treats a later record as proof that
+// the referenced bytes were durable.
+func (c *Committer) retryDirectWrites() error {
+	for len(c.unwritten) > 0 {
+		l := c.unwritten[0]
+		_, err := l.flush(flushOptions{})
+		if errors.Is(err, ErrClosed) && !l.isDetached() {
+			err = fmt.Errorf("log %s was closed: %w", l.dir, ErrNoSpace)
+		}
+		if err != nil && !errors.Is(err, ErrClosed) {
+			return err
+		}
+		c.unwritten = c.unwritten[1:]
+	}
+	return nil
+}
+
+// requeue returns events to the front of the queue after a transient error.
+func (c *Committer) requeue(events []event) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.requeued = true
+	queue := make([]event, 0, len(events)+len(c.mu.queue))
+	for _, e := range events {
+		if e.participant.queued && c.o.Mode != EveryEvent {
+			continue // a newer event covers it
+		}
+		e.participant.queued = true
+		queue = append(queue, e)
+	}
+	c.mu.queue = append(queue, c.mu.queue...)
+}
+
+// hasRequeued reports whether the last commit requeued any events.
+func (c *Committer) hasRequeued() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.requeued
+}
+
+// backOff waits and then schedules a retry of the requeued events. It returns false if the
+// committer is closed first.
+func (c *Committer) backOff() bool {
+	if !c.sleepFor(shortageRetry) {
+		return false
+	}
+	select {
+	case c.wake <- struct{}{}:
+	default:
+	}
+	return true
+}

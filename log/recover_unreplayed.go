@@ -1,0 +1,139 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/vfs"
+)
+
+// unreplayedName is the file that saves a log's commit journal entries when they cannot be
+// replayed. While the file exists the log is not open, so the journal has no newer entries for it.
+// The file is not created for a log without journal entries.
+const unreplayedName = "unreplayed"
+
+func (l *Log) unreplayedPath() string { return l.o.FS.PathJoin(l.dir, unreplayedName) }
+
+// saveUnreplayed durably copies the log's journal entries into its directory, after a fault that
+// affects only this log. The journal can then be recycled, and the next Open replays the copy. An
+// existing copy is left unchanged.
+func (r *recovery) saveUnreplayed(cause error) error {
+	l := r.l
+	l.o.Logger.Error("the log is corrupt or unreadable; saving its commit journal entries in its "+
+		"directory for a later replay", zap.String("dir", l.dir), zap.Error(cause))
+	_, err := l.o.FS.Stat(l.unreplayedPath())
+	switch {
+	case isNotExist(err):
+		err = l.o.Journal.Keep(l.o.Name, l.unreplayedPath())
+	case err == nil:
+		// An earlier run made the copy, and may have died before it synced the directory.
+		if err = l.o.FS.SyncDir(l.dir); err == nil && r.unreplayedBad {
+			err = r.stillInJournal()
+		}
+	}
+	if err != nil {
+		return replayError(errors.Join(cause, err))
+	}
+	return nil
+}
+
+// stillInJournal returns an error if the journal has entries of this log. It is called when the
+// saved copy is unreadable. The run that made the copy then died before it recycled the journal,
+// and the journal must be kept because it has the only readable entries.
+func (r *recovery) stillInJournal() error {
+	l := r.l
+	return l.o.Journal.Replay(l.o.Name, 0, func(journal.Sequence, journal.Entry) error {
+		return fmt.Errorf("%s cannot be read, and the commit journal also has entries of this log; "+
+			"repair the disk, or remove the file if the journal has the same entries", l.unreplayedPath())
+	})
+}
+
+// isUnreadable reports whether err is corruption or a read error, which affects only this log. It
+// excludes shortages, which may be over at the next startup.
+func isUnreadable(err error) bool {
+	return (errors.Is(err, ErrUnreadable) || errors.Is(err, ErrCorrupt)) && !vfs.IsShortage(err)
+}
+
+// wrapReadError marks err as a readError, unless it is nil or a shortage.
+func wrapReadError(err error) error {
+	if err == nil || vfs.IsShortage(err) {
+		return err
+	}
+	return &readError{err}
+}
+
+// replayEntries calls fn for the entries in the unreplayed file, and then for the newer entries in
+// the journal.
+//
+// r.confirmed is taken from the source of the newest entry. The journal may have been reused since
+// the file was saved, so its later confirmations prove nothing about the saved entries.
+func (r *recovery) replayEntries(fn func(s journal.Sequence, e journal.Entry) error) error {
+	l, from := r.l, r.state.journalFrom
+	saved, err := r.replaySaved(fn)
+	if err != nil {
+		return err
+	}
+	r.hasUnreplayed, r.confirmed = saved.Found, saved.Confirmed
+	if l.o.Journal == nil || r.fresh {
+		return nil
+	}
+	return l.o.Journal.Replay(l.o.Name, max(from, saved.Last+1),
+		func(s journal.Sequence, e journal.Entry) error {
+			r.confirmed = l.o.Journal.Confirmed()
+			return fn(s, e)
+		})
+}
+
+// replaySaved calls fn for the entries in the unreplayed file. A failure to read that file is
+// reported as a fault of this log, not of the journal.
+func (r *recovery) replaySaved(fn func(s journal.Sequence, e journal.Entry) error) (
+	journal.Kept, error,
+) {
+	l, fnErr := r.l, error(nil) // the first error of fn
+	saved, err := journal.ReplayKept(l.o.FS, l.unreplayedPath(), r.state.journalFrom,
+		func(s journal.Sequence, e journal.Entry) error {
+			fnErr = fn(s, e)
+			return fnErr
+		})
+	var corruption *journal.CorruptError
+	switch {
+	case fnErr != nil:
+		return saved, err
+	case errors.As(err, &corruption):
+		r.unreplayedBad = true
+		return saved, &CorruptError{
+			File: corruption.File, Position: corruption.Position, Err: corruption.Err,
+		}
+	default:
+		r.unreplayedBad = err != nil
+		return saved, wrapReadError(err)
+	}
+}
+
+// removeUnreplayed deletes the unreplayed file. The segments and a durable recovery state must
+// already cover its entries.
+func (r *recovery) removeUnreplayed() error {
+	if !r.hasUnreplayed {
+		return nil
+	}
+	if err := r.l.o.FS.Remove(r.l.unreplayedPath()); err != nil && !isNotExist(err) {
+		return fmt.Errorf("remove the file of unreplayed journal entries: %w", err)
+	}
+	r.hasUnreplayed = false
+	return r.l.o.FS.SyncDir(r.l.dir)
+}
+
+// InspectUnreplayed reads the journal entries that are saved in dir for the next Open. It returns
+// their number and the end offset of the last entry, or -1 if there is none.
+func InspectAside(fs vfs.FS, dir string) (entries int, end Offset, err error) {
+	end = noOffset
+	_, err = journal.ReplayKept(fs, fs.PathJoin(dir, unreplayedName), 0,
+		func(_ journal.Sequence, e journal.Entry) error {
+			entries, end = entries+1, Offset(e.End)
+			return nil
+		})
+	return entries, end, err
+}

@@ -1,0 +1,276 @@
+package log
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"sync/atomic"
+
+	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/lockorder"
+	"github.com/chronosdb/chronosdb/log/vfs"
+)
+
+const (
+	recoveryPointName = "recovery-point"
+
+	slotMagic         uint32 = 0x43524e32 // "CRN2"
+	slotMagicV1       uint32 = 0x43524e31 // "CRN1": no flags and no journal sequence
+	slotCount                = 4          // 0 and 1 for checkpoints, 2 and 3 for flushes
+	checkpointSlots          = 2
+	slotBytes                = 512 // one sector, so a power failure tears at most one slot
+	slotDataBytes            = 100 // used bytes of a slot, including a 4-byte checksum
+	slotDataBytesV1          = 88  // used bytes of a "CRN1" slot
+	recoveryFileBytes        = slotCount * slotBytes
+
+	// flagStrictEnd is the flag bit for recoveryState.strictEnd.
+	flagStrictEnd uint32 = 1
+)
+
+// recoveryState is the content of one slot of the recovery-point file. A state is written only
+// after the data that it describes is durable, so it is safe to fall back to an older state.
+// Operations that invalidate older states, such as Truncate, first call replaceStateOwned.
+type recoveryState struct {
+	seq      uint64 // write counter; recovery uses the intact slot with the highest value
+	start    Offset
+	flushed  Offset // everything below was synced
+	recovery recoveryPoint
+
+	// strictEnd means that nothing was acknowledged beyond the flushed end that this state or the
+	// commit journal records. Recovery then truncates later data, even if it looks intact. It is false
+	// for a log that writes through the page cache, and in "CRN1" slots.
+	strictEnd bool
+	// journalFrom is the first journal sequence that replay may need. This state covers all earlier
+	// entries.
+	journalFrom journal.Sequence
+}
+
+// recoveryPoint is a batch boundary at which a recovery scan can start. It includes the segment
+// state that Open would otherwise have to compute from the earlier batches.
+type recoveryPoint struct {
+	offset       Offset
+	segment      Offset // base offset of the segment
+	pos          int64  // position in that segment
+	maxTime      UnixMs // greatest timestamp of that segment below the point
+	firstTime    UnixMs // greatest timestamp of that segment's first batch
+	indexEntries int    // entries of the offset index below the point
+	timeEntries  int    // entries of the time index at or below the point
+}
+
+// encode returns the slot's bytes.
+func (n recoveryState) encode() []byte {
+	p := make([]byte, slotBytes)
+	be := binary.BigEndian
+	be.PutUint32(p[0:], slotMagic)
+	be.PutUint64(p[4:], n.seq)
+	be.PutUint64(p[12:], uint64(n.start))
+	be.PutUint64(p[20:], uint64(n.flushed))
+	be.PutUint64(p[28:], uint64(n.recovery.offset))
+	be.PutUint64(p[36:], uint64(n.recovery.segment))
+	be.PutUint64(p[44:], uint64(n.recovery.pos))
+	be.PutUint64(p[52:], uint64(n.recovery.maxTime))
+	be.PutUint64(p[60:], uint64(n.recovery.firstTime))
+	be.PutUint64(p[68:], uint64(n.recovery.indexEntries))
+	be.PutUint64(p[76:], uint64(n.recovery.timeEntries))
+	if n.strictEnd {
+		be.PutUint32(p[84:], flagStrictEnd)
+	}
+	be.PutUint64(p[88:], uint64(n.journalFrom))
+	be.PutUint32(p[96:], crc32.Checksum(p[:96], castagnoli))
+	return p
+}
+
+// decodeSlot decodes one slot. It returns false if the slot is corrupt or its values are
+// inconsistent.
+func decodeSlot(p []byte) (recoveryState, bool) {
+	be := binary.BigEndian
+	if len(p) < slotDataBytes {
+		return recoveryState{}, false
+	}
+	size := slotDataBytes
+	if be.Uint32(p) == slotMagicV1 {
+		size = slotDataBytesV1
+	} else if be.Uint32(p) != slotMagic {
+		return recoveryState{}, false
+	}
+	if sum := size - 4; be.Uint32(p[sum:]) != crc32.Checksum(p[:sum], castagnoli) {
+		return recoveryState{}, false
+	}
+	n := recoveryState{
+		seq:     be.Uint64(p[4:]),
+		start:   Offset(be.Uint64(p[12:])),
+		flushed: Offset(be.Uint64(p[20:])),
+		recovery: recoveryPoint{
+			offset:       Offset(be.Uint64(p[28:])),
+			segment:      Offset(be.Uint64(p[36:])),
+			pos:          int64(be.Uint64(p[44:])),
+			maxTime:      UnixMs(be.Uint64(p[52:])),
+			firstTime:    UnixMs(be.Uint64(p[60:])),
+			indexEntries: int(be.Uint64(p[68:])),
+			timeEntries:  int(be.Uint64(p[76:])),
+		},
+	}
+	if size == slotDataBytes {
+		n.strictEnd = be.Uint32(p[84:])&flagStrictEnd != 0
+		n.journalFrom = journal.Sequence(be.Uint64(p[88:]))
+	}
+	r := n.recovery
+	sane := n.start >= 0 && r.segment >= 0 && r.segment <= r.offset && r.offset <= n.flushed &&
+		n.start <= n.flushed && r.pos >= 0 && r.indexEntries >= 0 && r.timeEntries >= 0
+	return n, sane
+}
+
+// recoveryFile is the open recovery-point file, which stores a log's recoveryState.
+//
+// The file has four slots that are overwritten in place. Synced writes alternate between the two
+// checkpoint slots, and unsynced writes alternate between the two flush slots. A torn write
+// therefore never destroys the last synced state.
+//
+// Log.flushing guards the struct, except for the creation of the file by the first append.
+type recoveryFile struct {
+	fs   vfs.FS
+	path string
+	file vfs.LogFile // nil until the log has files; set under creating
+
+	// creating is held while the file of a new log is created. The first append does that without
+	// Log.flushing, and may race with write.
+	creating struct {
+		lockorder.Mutex[lockorder.Files]
+		state recoveryState // the initial state of the file
+	}
+	// needsDirSync is true until the directory entries of a new log's files are durable. It is stored
+	// under Log.mu.
+	needsDirSync atomic.Bool
+
+	state    recoveryState // the last state written
+	synced   recoveryState // the last state known to be synced
+	nextSlot [2]int        // next slot (0 or 1) of the checkpoint pair and the flush pair
+	corrupt  bool          // the file was not empty, but had no intact slot
+}
+
+// loadRecoveryFile opens the recovery-point file in dir and loads its newest state. found is false
+// if no slot is intact.
+func loadRecoveryFile(fs vfs.FS, dir string) (n *recoveryFile, found bool, err error) {
+	path := fs.PathJoin(dir, recoveryPointName)
+	f, err := fs.OpenLog(path)
+	if err != nil {
+		return nil, false, fmt.Errorf("open recovery-point file %s: %w", path, wrapReadError(err))
+	}
+	n = &recoveryFile{fs: fs, path: path, file: f}
+	p := make([]byte, recoveryFileBytes)
+	size, err := f.ReadAt(p, 0)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, false, errors.Join(fmt.Errorf("read recovery-point file %s: %w", path,
+			wrapReadError(err)),
+			f.Close())
+	}
+	var seqs [slotCount]uint64 // 0: not intact
+	for i := range slotCount {
+		s, ok := decodeSlot(p[i*slotBytes : (i+1)*slotBytes])
+		if !ok {
+			continue
+		}
+		seqs[i] = s.seq
+		if !found || s.seq > n.state.seq {
+			n.state, found = s, true
+		}
+	}
+	// Overwrite the older slot of each pair first. The newest flush slot may exist only in the page
+	// cache, so the newer checkpoint slot must stay intact while the next checkpoint is written.
+	for kind := range n.nextSlot {
+		if seqs[2*kind] > seqs[2*kind+1] {
+			n.nextSlot[kind] = 1
+		}
+	}
+	n.corrupt = !found && size > 0
+	return n, found, nil
+}
+
+// newRecoveryFile returns the recoveryFile of a log without files. ensureFile later creates the
+// file with state s.
+func newRecoveryFile(fs vfs.FS, dir string, s recoveryState) *recoveryFile {
+	s.seq = 1
+	n := &recoveryFile{
+		fs: fs, path: fs.PathJoin(dir, recoveryPointName), state: s, synced: s, nextSlot: [2]int{1, 0},
+	}
+	n.creating.state = s
+	n.needsDirSync.Store(true)
+	return n
+}
+
+// ensureFile creates and syncs the file of a new log, unless it is already open. It does not sync
+// the directory. It writes the full length, so that later writes need no new disk space. After a
+// failure, the next call writes everything again.
+func (n *recoveryFile) ensureFile() error {
+	n.creating.Lock()
+	defer n.creating.Unlock()
+	if n.file != nil {
+		return nil
+	}
+	f, err := n.fs.OpenLog(n.path)
+	if err != nil {
+		return fmt.Errorf("create recovery-point file: %w", err)
+	}
+	p := append(n.creating.state.encode(), make([]byte, recoveryFileBytes-slotBytes)...)
+	if _, err = f.WriteAt(p, 0); err == nil {
+		err = f.SyncData()
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("write recovery-point file: %w", err), f.Close())
+	}
+	n.file = f
+	return nil
+}
+
+// close closes the file, if there is one.
+func (n *recoveryFile) close() error {
+	n.creating.Lock()
+	defer n.creating.Unlock()
+	if n.file == nil {
+		return nil
+	}
+	return n.file.Close()
+}
+
+// write stores s in the next checkpoint slot if sync is true, and otherwise in the next flush slot.
+// An unsynced state survives a process crash, but a power failure may lose it.
+func (n *recoveryFile) write(s recoveryState, sync bool) error {
+	if err := n.ensureFile(); err != nil {
+		return err
+	}
+	kind := 1
+	if sync {
+		kind = 0
+	}
+	n.state.seq++ // never reused, because even a failed write may reach the disk
+	s.seq = n.state.seq
+	slot := 2*kind + n.nextSlot[kind]
+	if _, err := n.file.WriteAt(s.encode(), int64(slot*slotBytes)); err != nil {
+		return fmt.Errorf("write recovery-point file: %w", err)
+	}
+	if sync {
+		if err := n.file.SyncData(); err != nil {
+			return fmt.Errorf("sync recovery-point file: %w", wrapSyncError(err))
+		}
+		n.synced = s
+	}
+	// Switch slots only after success. A failed write may have torn this slot, so the retry must not
+	// overwrite the other, intact slot.
+	n.state, n.nextSlot[kind] = s, 1-n.nextSlot[kind]
+	return nil
+}
+
+// create writes and syncs the first state s. Unless the file already has an intact slot, as exists
+// indicates, it is first zeroed to its full length, so that later writes need no new disk space.
+func (n *recoveryFile) create(s recoveryState, exists bool) error {
+	if exists {
+		return n.write(s, true)
+	}
+	if _, err := n.file.WriteAt(make([]byte, recoveryFileBytes), 0); err != nil {
+		return fmt.Errorf("write recovery-point file: %w", err)
+	}
+	n.nextSlot = [2]int{}
+	return n.write(s, true)
+}

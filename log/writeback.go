@@ -1,0 +1,249 @@
+package log
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/lockorder"
+)
+
+// Write-back starts when dirty memory exceeds the fraction writeBackHigh of its limit, and reduces
+// it to the fraction writeBackLow.
+const (
+	writeBackHigh = 0.75
+	writeBackLow  = 0.6
+
+	// writeBackBatchMax is how many logs are written before the first of them is synced. A direct
+	// commit to one of these logs may wait for the whole batch.
+	writeBackBatchMax = 128
+	// syncParallelMax is how many logs are synced concurrently, so that they share disk flushes.
+	syncParallelMax = 16
+)
+
+// writeBackLoop is the goroutine that writes dirty chunks to their segment files. It works when
+// memory runs low and when the journal needs a file released. During a shortage it periodically
+// tries to write back all logs.
+func (c *Committer) writeBackLoop() {
+	c.resumeAfterShortage()
+	for {
+		var again <-chan time.Time
+		if c.o.Buffers.shortageErr() != nil {
+			again = c.o.Clock.NewTimer(shortageRetry).C()
+		}
+		select {
+		case <-c.o.Buffers.lowMemory:
+			c.writeBackForMemory()
+		case <-c.o.Journal.Wanted():
+			c.writeBackForJournal()
+		case <-c.shortageCh:
+			c.resumeAfterShortage()
+		case <-again:
+			c.resumeAfterShortage()
+		case <-c.stop:
+			return
+		}
+	}
+}
+
+// writeBackOnce does the pending work of writeBackLoop in Manual mode.
+func (c *Committer) writeBackOnce() {
+	c.resumeAfterShortage()
+	c.writeBackForMemory()
+	for c.o.Journal.OldestFileEnd() > 0 && c.failure() == nil {
+		if !c.writeBackForJournal() {
+			return
+		}
+	}
+}
+
+// writeBackForMemory writes back the logs with the most dirty memory until enough memory is free.
+func (c *Committer) writeBackForMemory() {
+	for c.failure() == nil {
+		excess := c.o.Buffers.excess(writeBackHigh, writeBackLow)
+		if excess <= 0 {
+			return
+		}
+		logs := c.largest(excess)
+		if len(logs) == 0 {
+			return // the dirty memory is already being written back
+		}
+		if !c.writeBackLogs(logs, 0) {
+			return // the next request for memory triggers a retry
+		}
+		select {
+		case <-c.o.Journal.Wanted(): // continuous appends must not starve the journal
+			c.writeBackForJournal()
+		default:
+		}
+	}
+}
+
+// largest returns the logs with the most dirty memory, as many as are needed to free excess bytes.
+func (c *Committer) largest(excess int64) []*Log {
+	type use struct {
+		log   *Log
+		bytes int64
+	}
+	var all []use
+	for _, l := range c.logs() {
+		if n := l.dirtyBytes.Load(); n > 0 {
+			all = append(all, use{l, n})
+		}
+	}
+	slices.SortFunc(all, func(a, b use) int { return cmp.Compare(b.bytes, a.bytes) })
+	var logs []*Log
+	for _, u := range all {
+		if excess <= 0 {
+			break
+		}
+		logs = append(logs, u.log)
+		excess -= u.bytes
+	}
+	return logs
+}
+
+// writeBackForJournal writes back the logs that need the oldest full journal file, and releases the
+// file. It reports whether a file was released.
+func (c *Committer) writeBackForJournal() bool {
+	upTo := c.o.Journal.OldestFileEnd()
+	return upTo > 0 && c.releaseJournal(upTo)
+}
+
+// releaseJournal writes back the logs that need journal entries up to sequence upTo, and releases
+// those entries. It returns false if a write-back failed.
+func (c *Committer) releaseJournal(upTo journal.Sequence) bool {
+	var logs []*Log
+	for _, l := range c.logs() {
+		if l.journalNeeds(upTo) {
+			logs = append(logs, l)
+		}
+	}
+	if !c.writeBackLogs(logs, upTo) {
+		return false
+	}
+	c.o.Journal.Release(upTo)
+	return true
+}
+
+// logs returns the logs that may need the journal, including those whose participant has left. It
+// removes closed logs that no longer need the journal from the list.
+func (c *Committer) logs() []*Log {
+	c.mu.Lock()
+	all := slices.Clone(c.mu.participants)
+	c.mu.Unlock()
+	detached, seen := map[*Log]bool{}, map[*Log]bool{}
+	logs := all[:0]
+	for _, l := range all {
+		switch {
+		case l.isDetached():
+			detached[l] = true
+		case !seen[l]: // a log may have joined twice
+			seen[l] = true
+			logs = append(logs, l)
+		}
+	}
+	if len(detached) > 0 {
+		c.mu.Lock()
+		c.mu.participants = slices.DeleteFunc(c.mu.participants, func(l *Log) bool { return detached[l] })
+		c.mu.Unlock()
+	}
+	return logs
+}
+
+// isDetached reports whether the log is closed and no longer needs the journal. A log whose Close
+// hit a full disk needs the journal until the log is deleted.
+func (l *Log) isDetached() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.closed && !l.mu.detached {
+		_, err := l.o.FS.Stat(l.dir)
+		l.mu.detached = isNotExist(err)
+	}
+	return l.mu.detached
+}
+
+// writeBackLogs writes back the given logs. If upTo is 0, it writes all their dirty data. Otherwise
+// it does only the work that makes journal entries up to upTo unnecessary. It writes many logs
+// before it syncs the first, so that the file system can make them durable together.
+//
+// It returns false if any log failed, and the caller must then release no journal entries. An error
+// that is not transient fails the committer.
+func (c *Committer) writeBackLogs(logs []*Log, upTo journal.Sequence) bool {
+	ok := true
+	for some := range slices.Chunk(logs, writeBackBatchMax) {
+		ok = c.writeBackBatch(some, upTo) && ok
+	}
+	return ok
+}
+
+// writeBackBatch writes all the given logs and then syncs them. See writeBackLogs.
+func (c *Committer) writeBackBatch(logs []*Log, upTo journal.Sequence) bool {
+	c.writingBack.Lock()
+	defer c.writingBack.Unlock()
+	var failed atomic.Bool
+	writeBacks := make([]*writeBack, len(logs))
+	c.each(len(logs), commitParallelMax, func(i int) {
+		var err error
+		writeBacks[i], err = logs[i].beginWriteBack(upTo)
+		if c.writeBackFailed(logs[i], err) {
+			failed.Store(true)
+		}
+	})
+	c.each(len(logs), syncParallelMax, func(i int) {
+		d := writeBacks[i]
+		if d == nil {
+			return
+		}
+		if c.writeBackFailed(d.log, d.finish()) {
+			failed.Store(true)
+			return
+		}
+		c.stats.writeBacks.Add(1)
+		c.stats.writtenBackBytes.Add(max(d.before-d.log.dirtyBytes.Load(), 0))
+	})
+	return !failed.Load()
+}
+
+// each calls do for 0 to n-1 on up to parallel goroutines, and waits for all calls.
+func (c *Committer) each(n, parallel int, do func(i int)) {
+	if n == 1 || c.o.Manual {
+		for i := range n {
+			do(i)
+		}
+		return
+	}
+	var next atomic.Int64
+	var wg sync.WaitGroup
+	for range min(n, parallel) {
+		wg.Go(func() { // exits when no index is left
+			for i := next.Add(1); i <= int64(n); i = next.Add(1) {
+				// One worker locks Log.flushing on behalf of the holder of writingBack, and another worker
+				// unlocks it. The lock-order check must not attribute it to this goroutine.
+				lockorder.Apart(func() { do(int(i - 1)) })
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// writeBackFailed handles the result of a write-back and reports whether it failed. A log that was
+// closed cleanly in the meantime needs no write-back.
+func (c *Committer) writeBackFailed(l *Log, err error) bool {
+	if err == nil || errors.Is(err, ErrClosed) && l.isDetached() {
+		return false
+	}
+	if IsTransient(err) {
+		c.handleShortage(err)
+		return true
+	}
+	if !errors.Is(err, ErrClosed) {
+		c.fail(fmt.Errorf("write-back: %w", err))
+	}
+	return true
+}
