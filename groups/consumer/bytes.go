@@ -5,15 +5,16 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 )
 
-// Bytes is the memory that the group takes. It is known at any time: each change of a member and of
-// a subscription is weighed.
+// Bytes returns the group's memory usage. It takes constant time, because every change of a member
+// or a subscription updates the sums.
 func (g *Group) Bytes() int64 {
 	return memory.ConsumerGroup + g.memberBytes + g.subscriptionBytes +
-		memory.Map(len(g.holders), memory.HeldPartition) + int64(len(g.writes.gone))*memory.PendingMember
+		memory.Map(len(g.owners), memory.HeldPartition) +
+		int64(len(g.writes.removed))*memory.PendingMember
 }
 
-// MemberBytes is what the member of that id, or else of that instance id, takes; 0 if there is
-// none.
+// MemberBytes returns the memory of a member, found by member ID or else by instance ID. It returns
+// 0 for an unknown member.
 func (g *Group) MemberBytes(memberID string, instanceID *string) int64 {
 	m := g.members[memberID]
 	if m == nil && instanceID != nil {
@@ -25,17 +26,17 @@ func (g *Group) MemberBytes(memberID string, instanceID *string) int64 {
 	return m.bytes + m.subscription.bytes
 }
 
-// Bytes is what the request makes the group remember.
+// Bytes estimates the memory of a member that joins with this request.
 func (r *HeartbeatRequest) Bytes() int64 { return memory.ConsumerMember + int64(r.bytes()) }
 
-// weigh brings the group's sum up to date after a change of the member.
-func (g *Group) weigh(m *member) {
+// updateSize updates memberBytes after m has changed.
+func (g *Group) updateSize(m *member) {
 	g.memberBytes -= m.bytes
-	m.bytes = m.weight()
+	m.bytes = m.size()
 	g.memberBytes += m.bytes
 }
 
-func (m *member) weight() int64 {
+func (m *member) size() int64 {
 	n := int64(memory.ConsumerMember)
 	for _, text := range []string{
 		m.id, m.instanceID, m.rackID, m.clientID, m.clientHost, m.assignor,
@@ -55,11 +56,12 @@ func (m *member) weight() int64 {
 	return n
 }
 
-func (s *subscription) weight() int64 {
+func (s *subscription) size() int64 {
 	return memory.Subscription + s.bytes + int64(len(s.topics))*memory.SubscribedTopic
 }
 
-// subscriptionBytes is what members say that they subscribe to, and the same again as its key.
+// subscriptionBytes returns the memory of a subscription's strings. They count twice, because the
+// map key repeats them.
 func subscriptionBytes(names []string, regex string) int64 {
 	n := 2 * int64(len(regex))
 	for _, name := range names {

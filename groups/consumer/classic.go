@@ -11,20 +11,20 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// Groups move from one protocol to the other while their members are restarted one by one. So a
-// group may have members that speak the classic protocol, in which a client joins, fetches its
-// assignment and then sends heartbeats. The server assigns to them as well: their generation is
-// their epoch, none of them leads, and to learn of a change they are told to join again
-// (classicGroupJoinToConsumerGroup and its siblings in GroupMetadataManager.java).
+// This file serves the classic members of a consumer group, which exist during a rolling migration.
+// They use JoinGroup, SyncGroup and Heartbeat, but the server computes their assignments and none
+// of them is the leader. A classic member's generation is its member epoch. It is told to rejoin
+// whenever its assignment changes. See classicGroupJoinToConsumerGroup and the related methods in
+// Kafka's GroupMetadataManager.java.
 
-// Protocol is an assignor that a classic member supports, with its subscription in the bytes of the
-// protocol that Kafka's consumers have agreed on. All of a member's say the same.
+// Protocol is an assignor that a classic member supports. Metadata is the encoded consumer
+// subscription. All protocols of a member are assumed to carry the same subscription.
 type Protocol struct {
 	Name     string
 	Metadata []byte
 }
 
-// classicProfile is what is known of a classic member only. It never changes.
+// classicProfile holds the settings that only classic members have. It is immutable.
 type classicProfile struct {
 	session   time.Duration
 	protocols []Protocol
@@ -37,11 +37,11 @@ func (p *classicProfile) equal(o *classicProfile) bool {
 		})
 }
 
-// ClassicJoin is a JoinGroup request. The group keeps its protocols.
+// ClassicJoin is a JoinGroup request. The group retains the Protocols slice.
 type ClassicJoin struct {
 	MemberID string // never empty
-	// IsNew says that the client has the member id for the first time. If it is static, it takes the
-	// place of the process that had its instance id before.
+	// IsNew means that this is the first join with the member ID. A new static member replaces the
+	// previous member with its instance ID.
 	IsNew                bool
 	InstanceID           *string
 	Session, Rebalance   time.Duration
@@ -49,7 +49,7 @@ type ClassicJoin struct {
 	ClientID, ClientHost string
 }
 
-// ClassicJoined answers a ClassicJoin.
+// ClassicJoined is the response to a ClassicJoin.
 type ClassicJoined struct {
 	Err      error
 	MemberID string
@@ -57,7 +57,7 @@ type ClassicJoined struct {
 	Protocol string
 }
 
-// JoinClassic is the JoinGroup transition. It never waits for other members.
+// JoinClassic handles JoinGroup. It never waits for other members.
 func (g *Group) JoinClassic(at Moment, r *ClassicJoin) (ClassicJoined, []Record) {
 	joined := ClassicJoined{MemberID: r.MemberID}
 	subscription, err := readSubscription(r.Protocols)
@@ -70,23 +70,23 @@ func (g *Group) JoinClassic(at Moment, r *ClassicJoin) (ClassicJoined, []Record)
 	}
 	if err != nil {
 		joined.Err = err
-		return joined, g.take()
+		return joined, g.takeRecords()
 	}
 	m.deadline = at.Now.Add(r.Session)
 	if r.IsNew {
 		m.deadline = at.Now.Add(min(r.Session, FirstSilenceMax))
 	}
-	m.answerBy = at.Now.Add(r.Rebalance)
+	m.rejoinBy = at.Now.Add(r.Rebalance)
 	g.updateClassic(m, r, subscription)
 	g.updateTargets(at)
 	g.reconcile(at, m, ownedOf(at.Topics, subscription))
 	joined.Epoch, joined.Protocol = m.epoch, r.Protocols[0].Name
-	return joined, g.take()
+	return joined, g.takeRecords()
 }
 
 func readSubscription(protocols []Protocol) (*kmsg.ConsumerMemberMetadata, error) {
 	if len(protocols) == 0 {
-		return nil, fmt.Errorf("a member without protocols: %w", ErrInconsistentProtocol)
+		return nil, fmt.Errorf("the member lists no protocols: %w", ErrInconsistentProtocol)
 	}
 	s := kmsg.NewConsumerMemberMetadata()
 	if err := s.ReadFrom(protocols[0].Metadata); err != nil {
@@ -96,18 +96,19 @@ func readSubscription(protocols []Protocol) (*kmsg.ConsumerMemberMetadata, error
 	return &s, nil
 }
 
-// checkProtocols wants one protocol that all classic members support: if the others leave, they
-// have to agree again.
+// checkProtocols requires a protocol that all classic members support, because they need one after
+// a downgrade.
 func (g *Group) checkProtocols(memberID string, protocols []Protocol) error {
 	for _, p := range protocols {
 		if g.supported(p.Name, memberID) {
 			return nil
 		}
 	}
-	return refuse(ErrInconsistentProtocol, "Member %s's protocols are not supported.", memberID)
+	return reject(ErrInconsistentProtocol, "Member %s's protocols are not supported.", memberID)
 }
 
-// supported says whether all classic members but one support the protocol.
+// supported reports whether all classic members, other than the member except, support the
+// protocol.
 func (g *Group) supported(protocol, except string) bool {
 	for _, m := range g.members {
 		if m.classic != nil && m.id != except &&
@@ -118,14 +119,14 @@ func (g *Group) supported(protocol, except string) bool {
 	return true
 }
 
-// findClassic returns the member that joins. One that is not new and not known was removed: before
-// it may be a member again it must learn that what it has is not its own any more. (Kafka takes it
-// in.)
+// findClassic returns or creates the joining member. Unlike Kafka, it rejects an unknown member
+// that is not new. That member was removed, and must learn that it has lost its partitions before
+// it joins again.
 func (g *Group) findClassic(r *ClassicJoin) (*member, error) {
 	if r.InstanceID != nil {
 		owner := g.static[*r.InstanceID]
 		if !r.IsNew {
-			return g.check(r.MemberID, r.InstanceID)
+			return g.validateMember(r.MemberID, r.InstanceID)
 		}
 		if owner != nil {
 			return g.replace(owner, r.MemberID), nil
@@ -135,9 +136,9 @@ func (g *Group) findClassic(r *ClassicJoin) (*member, error) {
 		return m, nil
 	}
 	if !r.IsNew {
-		return g.check(r.MemberID, nil)
+		return g.validateMember(r.MemberID, nil)
 	}
-	return g.admit(r.MemberID, r.InstanceID)
+	return g.addNew(r.MemberID, r.InstanceID)
 }
 
 func (g *Group) updateClassic(m *member, r *ClassicJoin, s *kmsg.ConsumerMemberMetadata) {
@@ -158,8 +159,8 @@ func (g *Group) updateClassic(m *member, r *ClassicJoin, s *kmsg.ConsumerMemberM
 	}
 }
 
-// ownedOf are the partitions that a joining member still has; none if it gives up all of them
-// before it joins, as most assignors want.
+// ownedOf returns the partitions that a joining member still owns. With eager assignors there are
+// none, because the member revokes them all before it joins.
 func ownedOf(topics Topics, s *kmsg.ConsumerMemberMetadata) []assignor.TopicPartitions {
 	owned := make([]assignor.TopicPartitions, 0, len(s.OwnedPartitions))
 	for i := range s.OwnedPartitions {
@@ -172,8 +173,8 @@ func ownedOf(topics Topics, s *kmsg.ConsumerMemberMetadata) []assignor.TopicPart
 	return owned
 }
 
-// SyncClassic is the SyncGroup transition: it returns the member's assignment. There is nothing to
-// store.
+// SyncClassic handles SyncGroup and returns the member's encoded assignment. It produces no
+// records.
 func (g *Group) SyncClassic(
 	at Moment, memberID string, instanceID *string, epoch int32,
 ) ([]byte, error) {
@@ -185,7 +186,7 @@ func (g *Group) SyncClassic(
 		g.awaitJoin(at.Now, m)
 		return nil, ErrRebalanceInProgress
 	}
-	m.deadline, m.answerBy = at.Now.Add(m.classic.session), time.Time{}
+	m.deadline, m.rejoinBy = at.Now.Add(m.classic.session), time.Time{}
 	return m.classicAssignment(at.Topics), nil
 }
 
@@ -201,7 +202,7 @@ func (m *member) classicAssignment(topics Topics) []byte {
 	return a.AppendTo(nil)
 }
 
-// HeartbeatClassic keeps a classic member alive. There is nothing to store.
+// HeartbeatClassic extends a classic member's session. It produces no records.
 func (g *Group) HeartbeatClassic(
 	now time.Time, memberID string, instanceID *string, epoch int32,
 ) error {
@@ -217,8 +218,8 @@ func (g *Group) HeartbeatClassic(
 	return ErrRebalanceInProgress
 }
 
-// mustJoinAgain says that there is news for a classic member: new targets, partitions to give up,
-// or the last ones that it was waiting for.
+// mustJoinAgain reports whether a classic member has to rejoin: there is a new group epoch, the
+// member must revoke partitions, or all partitions that it was waiting for are free.
 func (g *Group) mustJoinAgain(m *member) bool {
 	if m.epoch < g.epoch || m.state == stateUnrevoked {
 		return true
@@ -227,7 +228,7 @@ func (g *Group) mustJoinAgain(m *member) bool {
 		return false
 	}
 	for topic, p := range m.target.Minus(m.assigned).All() {
-		if g.holders[partition{topic, p}].member != nil {
+		if g.owners[partition{topic, p}].member != nil {
 			return false
 		}
 	}
@@ -235,42 +236,42 @@ func (g *Group) mustJoinAgain(m *member) bool {
 }
 
 func (g *Group) awaitJoin(now time.Time, m *member) {
-	if m.answerBy.IsZero() {
-		m.answerBy = now.Add(m.rebalanceTimeout)
+	if m.rejoinBy.IsZero() {
+		m.rejoinBy = now.Add(m.rebalanceTimeout)
 	}
 }
 
-// ClassicLeave names a member that leaves, by member id, by instance id, or by both.
+// ClassicLeave identifies a leaving member by member ID, instance ID or both.
 type ClassicLeave struct {
 	MemberID   string
 	InstanceID *string
 }
 
-// LeaveClassic is the LeaveGroup transition, and returns an error or nil for each member. An
-// administrator may remove members of either protocol with it, and name an instance id alone.
+// LeaveClassic handles LeaveGroup and returns one result per member. Administrators also use it to
+// remove members of either protocol, possibly by instance ID alone.
 func (g *Group) LeaveClassic(members ...ClassicLeave) ([]error, []Record) {
 	errs := make([]error, len(members))
 	for i, l := range members {
 		if l.MemberID == "" && l.InstanceID != nil && g.static[*l.InstanceID] != nil {
 			l.MemberID = g.static[*l.InstanceID].id
 		}
-		m, err := g.check(l.MemberID, l.InstanceID)
+		m, err := g.validateMember(l.MemberID, l.InstanceID)
 		if errs[i] = err; err == nil {
 			g.fence(m)
 		}
 	}
-	return errs, g.take()
+	return errs, g.takeRecords()
 }
 
 func (g *Group) checkClassic(memberID string, instanceID *string, epoch int32) (*member, error) {
-	m, err := g.check(memberID, instanceID)
+	m, err := g.validateMember(memberID, instanceID)
 	switch {
 	case err != nil:
 		return nil, err
 	case m.classic == nil:
-		return nil, refuse(ErrUnknownMember, "Member %s does not use the classic protocol.", memberID)
+		return nil, reject(ErrUnknownMember, "Member %s does not use the classic protocol.", memberID)
 	case m.epoch != epoch:
-		return nil, refuse(ErrIllegalGeneration, "The request generation id %d is not equal to the "+
+		return nil, reject(ErrIllegalGeneration, "The request generation id %d is not equal to the "+
 			"member epoch %d of member %s.", epoch, m.epoch, memberID)
 	}
 	return m, nil

@@ -6,14 +6,14 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// State is where a group stands as a whole.
+// State is the state of a consumer group.
 type State string
 
 // The states, by the names that Kafka shows.
 const (
 	StateEmpty       State = "Empty"
-	StateAssigning   State = "Assigning"   // targets are to be computed
-	StateReconciling State = "Reconciling" // members are on the way to their targets
+	StateAssigning   State = "Assigning"   // the target assignment is stale
+	StateReconciling State = "Reconciling" // some members have not reached their targets
 	StateStable      State = "Stable"
 )
 
@@ -33,29 +33,30 @@ func (g *Group) State() State {
 	return StateStable
 }
 
-// Description is what ConsumerGroupDescribe shows of a group.
+// Description describes a group for ConsumerGroupDescribe.
 type Description struct {
 	State                  State
 	Epoch, AssignmentEpoch int32
 	Assignor               string
-	Members                []MemberDescription // by id
+	Members                []MemberDescription // sorted by ID
 }
 
-// MemberDescription is one member of a Description. Empty texts stand for none.
+// MemberDescription is one member of a Description. An empty string means that the field is not
+// set.
 type MemberDescription struct {
 	MemberID, InstanceID, RackID string
-	// IsClassic says that the member speaks the classic protocol.
+	// IsClassic means that the member uses the classic protocol.
 	IsClassic            bool
 	MemberEpoch          int32
 	ClientID, ClientHost string
 	TopicNames           []string
 	TopicRegex           string
-	// Assignment is what the member has, also if it is to give it up; TargetAssignment is what it is
-	// to have.
+	// Assignment holds the partitions that the member owns, including those that it is revoking.
+	// TargetAssignment holds the partitions that it should own.
 	Assignment, TargetAssignment assignor.Assignment
 }
 
-// Describe returns the whole visible state. Nobody may change it.
+// Describe returns a description of the group. The caller must not modify its slices.
 func (g *Group) Describe() Description {
 	d := Description{
 		State: g.State(), Epoch: g.epoch, AssignmentEpoch: g.targetEpoch,
@@ -73,7 +74,8 @@ func (g *Group) Describe() Description {
 	return d
 }
 
-// IsSubscribed says whether a member subscribes to the topic, by its name or by an expression.
+// IsSubscribed reports whether any member subscribes to the topic, by name or by regular
+// expression.
 func (g *Group) IsSubscribed(topics Topics, topic string) bool {
 	for _, s := range g.subscriptions {
 		if s.includes(topics, topic) {
@@ -83,31 +85,31 @@ func (g *Group) IsSubscribed(topics Topics, topic string) bool {
 	return false
 }
 
-// Commit is who commits offsets, and of which partitions.
+// Commit describes the sender and the partitions of an offset commit.
 type Commit struct {
 	MemberID   string
 	Epoch      int32
 	InstanceID *string
-	// IsOld says that the client speaks a version without member epochs, in which only classic members
-	// may commit; one that commits in a transaction does not.
+	// IsOld means that the OffsetCommit version has no member epochs. Only classic members may use
+	// such versions. It is false for transactional commits.
 	IsOld      bool
 	Partitions iter.Seq2[assignor.TopicID, int32]
 }
 
-// CheckCommit decides whether the sender may commit offsets: a member in its present epoch, and
-// anybody without an epoch while there are no members. A member that does not know of its present
-// epoch yet may commit those of partitions that it has had since the one that it knows (KIP-1251;
-// ConsumerGroup.java, validateOffsetCommit).
+// CheckCommit validates the sender of an offset commit. A member may commit in its current epoch.
+// It may also use an older epoch for partitions that it has owned since that epoch (KIP-1251). A
+// client without an epoch may commit only to an empty group. See validateOffsetCommit in Kafka's
+// ConsumerGroup.java.
 func (g *Group) CheckCommit(c *Commit) error {
 	if c.Epoch < 0 && len(g.members) == 0 {
 		return nil
 	}
-	m, err := g.check(c.MemberID, c.InstanceID)
+	m, err := g.validateMember(c.MemberID, c.InstanceID)
 	switch {
 	case err != nil:
 		return err
 	case c.IsOld && m.classic == nil:
-		return refuse(ErrUnsupportedVersion, "Member %s has to commit offsets with version 9 of "+
+		return reject(ErrUnsupportedVersion, "Member %s has to commit offsets with version 9 of "+
 			"OffsetCommit or a later one.", c.MemberID)
 	case m.classic == nil && c.Epoch > JoinEpoch && c.Epoch < m.epoch && g.hasHeld(m, c):
 		return nil
@@ -116,37 +118,38 @@ func (g *Group) CheckCommit(c *Commit) error {
 	}
 }
 
-// hasHeld says whether the member has had the partitions since the epoch of the commit.
+// hasHeld reports whether the member has owned all partitions of the commit since the commit's
+// epoch.
 func (g *Group) hasHeld(m *member, c *Commit) bool {
 	for topic, p := range c.Partitions {
-		if h := g.holders[partition{topic, p}]; h.member != m || h.since > c.Epoch {
+		if h := g.owners[partition{topic, p}]; h.member != m || h.since > c.Epoch {
 			return false
 		}
 	}
 	return true
 }
 
-// CheckFetch decides whether the sender may read offsets. Who names no member, as in the versions
-// without member epochs, always may (ConsumerGroup.java, validateOffsetFetch).
+// CheckFetch validates the sender of an OffsetFetch. A request without a member ID, as in older
+// versions, is always allowed (validateOffsetFetch in Kafka's ConsumerGroup.java).
 func (g *Group) CheckFetch(memberID *string, epoch int32) error {
 	if memberID == nil {
 		return nil
 	}
-	m, err := g.check(*memberID, nil)
+	m, err := g.validateMember(*memberID, nil)
 	if err != nil {
 		return err
 	}
 	return m.checkOffsets(epoch)
 }
 
-// checkOffsets says whether the member is in the epoch for which it commits or reads offsets.
+// checkOffsets returns an error unless an offset request carries the member's current epoch.
 func (m *member) checkOffsets(epoch int32) error {
 	switch {
 	case epoch == m.epoch:
 		return nil
 	case m.classic != nil:
-		return refuse(ErrIllegalGeneration, "The member is in epoch %d, not in %d.", m.epoch, epoch)
+		return reject(ErrIllegalGeneration, "The member is in epoch %d, not in %d.", m.epoch, epoch)
 	default:
-		return refuse(ErrStaleMemberEpoch, "The member is in epoch %d, not in %d.", m.epoch, epoch)
+		return reject(ErrStaleMemberEpoch, "The member is in epoch %d, not in %d.", m.epoch, epoch)
 	}
 }

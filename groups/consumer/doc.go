@@ -1,47 +1,46 @@
-// Package consumer is the consumer group of KIP-848, whose members are assigned their partitions by
-// the server. It has one kind of request, the heartbeat.
+// Package consumer implements the consumer group protocol of KIP-848, in which the server assigns
+// the partitions. Members use a single request, ConsumerGroupHeartbeat.
 //
-// # Shape
+// # Structure
 //
-// A [Group] is a plain value without locks, clocks or goroutines. A transition takes what it needs
-// to know of the world (the time, the topics there are), changes the group and returns the answer
-// and the records that store the change. Whoever owns the group stores them in that order, gives
-// the answer once they are durable, and tells the group how each write ended ([Group.Stored]).
+// A [Group] has no mutex, clock or goroutine. Each operation takes the current time and topic
+// metadata, changes the group, and returns the response and the records of the change. The caller
+// appends the records in order, reports the outcome to [Group.CompleteWrite], and sends the
+// response once they are durable.
 //
-// One thing may take long: to match a regular expression against the names of all topics. A
-// heartbeat that needs it says so ([Group.Search]), and the owner does it while others use the
-// group.
+// Matching a regular expression against all topic names can be slow. [Group.Search] returns that
+// work, so that the caller can run it before the heartbeat without holding its lock.
 //
 // # Epochs
 //
-// The group's epoch rises whenever members, subscriptions or topics change. Then an assignor
-// divides the partitions anew: each member has a target for that epoch. Members go towards their
-// targets one by one, at the pace of their heartbeats, and nobody waits for all:
+// The group epoch increases whenever the members, subscriptions or topics change. An assignor then
+// computes a target assignment for each member. Members reconcile with their targets independently,
+// through their heartbeats, without a group-wide barrier:
 //
-//	Stable ── the target has changed ──> is there something to give up?
-//	  yes: Unrevoked, still in the old epoch, until the member reports that it has let go
-//	  no:  in the epoch of the target, with every partition of it that nobody else still has;
-//	       Unreleased if some are missing, else Stable
+//	Stable ── new target ──> must the member revoke partitions?
+//	  yes: Unrevoked. It stays in its old epoch until it reports the revocation.
+//	  no:  It enters the target epoch and gets the target partitions that are free.
+//	       It is Unreleased while other members still own some, and then Stable.
 //
-// A partition has one holder: it goes to its next member only after the last one has reported that
-// it does not have it any more, has left, or was removed because it did not answer in time. A
-// member that was removed learns it from the error of its next heartbeat. Offsets are committed for
-// an epoch, and not those of partitions that the member got in a later one.
+// A partition has at most one owner. It moves only after the previous owner has reported its
+// revocation, left the group or timed out. A removed member learns of its removal from the error of
+// its next heartbeat. An offset commit carries a member epoch, and is rejected for partitions that
+// the member received in a later epoch.
 //
 // # Classic members
 //
-// While a group moves from the classic protocol to this one, or back, it has members of both kinds.
-// The server assigns to all of them; a classic member is told to join again where another would be
-// told its new partitions (classic.go, migration.go).
+// During a migration from or to the classic protocol, the group has members of both protocols. The
+// server assigns partitions to all of them. A classic member is told to rejoin when its assignment
+// changes (classic.go, migration.go).
 //
 // # Records
 //
-// Groups are stored in Kafka's record formats, one record for each thing that changes by itself. A
-// replay builds the same group, also from the records that compaction has left, and from any prefix
-// of a transition's records: those of the current assignments come last, and what is not yet
-// assigned is assigned again. If a write fails, the group in memory is ahead of the log, so the
-// next transition stores it whole.
+// Groups are stored in Kafka's record formats, with one key for each part that changes
+// independently. A replay rebuilds the group, even from a compacted log. It also tolerates any
+// prefix of an operation's records, because the current assignments are written last and unassigned
+// partitions are assigned again. After a failed write the group in memory is ahead of the log, so
+// the next operation writes a full snapshot.
 //
-// What Kafka stores besides and can be computed is not stored: the partitions of the topics, and
-// the topics that a regular expression stands for.
+// Unlike Kafka, this package does not store the partition counts of topics or the topics that a
+// regular expression matches. It recomputes them.
 package consumer

@@ -12,32 +12,34 @@ import (
 
 // Group is one consumer group. It is not safe for concurrent use.
 //
-// Every method that returns records has begun a write, even if it is refused: the caller says how
-// it ended with Stored. Without records there is nothing to say.
+// Whenever a method returns records, even for a rejected request, the caller must append them and
+// report the outcome to CompleteWrite. It must not call CompleteWrite if there are no records.
 type Group struct {
 	o  *Options
 	id string
 
-	epoch int32 // rises with every change that calls for new targets
-	// targetEpoch is the epoch of the targets; below epoch while they are to be computed.
+	epoch int32 // increases with every change that needs a new target assignment
+	// targetEpoch is the epoch of the target assignment. It is below epoch while the targets are
+	// stale.
 	targetEpoch int32
-	// topicsHash stands for the subscriptions and the topics that they find, as of the group's epoch.
-	// topicsVersion is that of the topics for which it is right, 0 if it must be computed again.
+	// topicsHash is a hash of the subscriptions and their topics in the current group epoch.
+	// topicsVersion is the topic metadata version for which the hash is valid, or 0 if it must be
+	// recomputed.
 	topicsHash    int64
 	topicsVersion int64
 
-	members       map[string]*member       // by id
-	static        map[string]*member       // those with an instance id, by it
+	members       map[string]*member       // by member ID
+	static        map[string]*member       // static members by instance ID
 	subscriptions map[string]*subscription // by subscriptionKey
-	// holders says who has a partition. What is not in it can be given away.
-	holders map[partition]holding
+	// owners maps each owned partition to its owner. All other partitions are free.
+	owners map[partition]ownership
 
-	// changes and epochChanged are what the transition that goes on has to store.
+	// changes and epochChanged collect the records of the current operation. See takeRecords.
 	changes      []Record
 	epochChanged bool
 	writes       writes
 
-	// memberBytes is what the members take together, subscriptionBytes what the subscriptions do.
+	// memberBytes and subscriptionBytes are the memory used by all members and all subscriptions.
 	memberBytes, subscriptionBytes int64
 }
 
@@ -46,77 +48,80 @@ type partition struct {
 	index int32
 }
 
-// holding says who has a partition, and from which of its epochs on.
-type holding struct {
+// ownership records the owner of a partition, and the member epoch in which it received the
+// partition.
+type ownership struct {
 	member *member
 	since  int32
 }
 
-// NewGroup returns a group without members. The options are the caller's, who must not change them.
+// NewGroup returns an empty group. The group retains o, so the caller must not modify it.
 func NewGroup(id string, o *Options) *Group {
 	return &Group{
 		o: o, id: id,
 		members:       make(map[string]*member),
 		static:        make(map[string]*member),
 		subscriptions: make(map[string]*subscription),
-		holders:       make(map[partition]holding),
-		writes:        writes{gone: make(map[string]struct{})},
+		owners:        make(map[partition]ownership),
+		writes:        writes{removed: make(map[string]struct{})},
 	}
 }
 
-// Configure gives the group other options. They hold from the next heartbeats on.
+// Configure replaces the group's options. They apply from each member's next heartbeat.
 func (g *Group) Configure(o *Options) { g.o = o }
 
 // Epoch returns the group's epoch.
 func (g *Group) Epoch() int32 { return g.epoch }
 
-// TargetEpoch returns the epoch of the targets, which is the newest that a member can be in.
+// TargetEpoch returns the epoch of the target assignment, which is the highest possible member
+// epoch.
 func (g *Group) TargetEpoch() int32 { return g.targetEpoch }
 
-// Size returns the number of members, those that are away included.
+// Size returns the number of members, including static members that have left temporarily.
 func (g *Group) Size() int { return len(g.members) }
 
-// sorted returns the members by id, so that nothing depends on the order of a map.
+// sorted returns the members in ID order, so that results do not depend on map iteration order.
 func (g *Group) sorted() []*member {
 	return slices.SortedFunc(maps.Values(g.members), func(a, b *member) int {
 		return cmp.Compare(a.id, b.id)
 	})
 }
 
-// add takes in a member, whose partitions nobody else may hold.
+// add adds a member. No other member may own its partitions.
 func (g *Group) add(m *member) {
 	g.members[m.id] = m
 	if m.instanceID != "" {
 		g.static[m.instanceID] = m
 	}
-	g.hold(m, nil, m.held())
-	m.bytes = 0 // a copy of another one has its number
-	g.weigh(m)
+	g.updateOwners(m, nil, m.held())
+	m.bytes = 0 // m may be a copy of a member that was already counted
+	g.updateSize(m)
 }
 
-// remove takes a member out and frees what it held.
+// remove removes a member and frees its partitions.
 func (g *Group) remove(m *member) {
 	delete(g.members, m.id)
 	if g.static[m.instanceID] == m {
 		delete(g.static, m.instanceID)
 	}
-	g.hold(m, m.held(), nil)
+	g.updateOwners(m, m.held(), nil)
 	g.unsubscribe(m)
 	g.memberBytes -= m.bytes
 	g.storeRemoval(m.id)
 }
 
-// hold records that the member holds other partitions than before.
-func (g *Group) hold(m *member, before, now assignor.Assignment) {
+// updateOwners updates g.owners when the partitions of m change from before to now.
+func (g *Group) updateOwners(m *member, before, now assignor.Assignment) {
 	for topic, p := range before.Minus(now).All() {
-		delete(g.holders, partition{topic, p})
+		delete(g.owners, partition{topic, p})
 	}
 	for topic, p := range now.Minus(before).All() {
 		at := partition{topic, p}
-		other := g.holders[at].member
-		invariant.Check(other == nil, "group %q: partition %d of %x goes to %q, which %q still has",
+		other := g.owners[at].member
+		invariant.Check(other == nil,
+			"group %q: partition %d of %x is assigned to %q while %q still owns it",
 			g.id, p, topic, m.id, nameOf(other))
-		g.holders[at] = holding{m, m.epoch}
+		g.owners[at] = ownership{m, m.epoch}
 	}
 }
 
@@ -127,8 +132,8 @@ func nameOf(m *member) string {
 	return m.id
 }
 
-// fence removes a member that is gone, was silent or would not let go. The others are assigned its
-// partitions with the next heartbeat of any of them.
+// fence removes a member that has left or timed out. Its partitions are reassigned on the next
+// heartbeat of any other member.
 func (g *Group) fence(m *member) {
 	g.remove(m)
 	g.raiseEpoch()
@@ -138,18 +143,19 @@ func (g *Group) fence(m *member) {
 	}
 }
 
-// raiseEpoch is for a change of members or subscriptions, so the topics must be looked at as well.
+// raiseEpoch starts a new group epoch after a change of members or subscriptions. It also
+// invalidates topicsHash.
 func (g *Group) raiseEpoch() {
 	g.epoch++
 	g.epochChanged = true
 	g.topicsVersion = 0
 }
 
-// NextDeadline is when Tick has something to do next; zero for never.
+// NextDeadline returns when Tick must next be called, or the zero time if there is no deadline.
 func (g *Group) NextDeadline() time.Time {
 	var next time.Time
 	for _, m := range g.members {
-		for _, at := range []time.Time{m.deadline, m.revokeBy, m.answerBy} {
+		for _, at := range []time.Time{m.deadline, m.revokeBy, m.rejoinBy} {
 			if !at.IsZero() && (next.IsZero() || at.Before(next)) {
 				next = at
 			}
@@ -158,24 +164,24 @@ func (g *Group) NextDeadline() time.Time {
 	return next
 }
 
-// Removal is a member that was removed because its time was up.
+// Removal describes a member that was removed after a timeout.
 type Removal struct {
 	MemberID string
-	// Late says that it did not follow a rebalance in time; else it was silent.
+	// Late is true for a rebalance timeout and false for a session timeout.
 	Late bool
 }
 
-// Tick removes the members whose time is up and returns who they were. It also stores what a write
-// that failed should have. It may be called at any time, and does nothing if nothing is due.
+// Tick removes and returns the members that have timed out. After a failed write it also returns a
+// snapshot to store. It may be called at any time.
 func (g *Group) Tick(now time.Time) (removed []Removal, changes []Record) {
 	for _, m := range g.sorted() {
-		silent, late := isDue(m.deadline, now), isDue(m.revokeBy, now) || isDue(m.answerBy, now)
-		if silent || late {
+		expired, late := isDue(m.deadline, now), isDue(m.revokeBy, now) || isDue(m.rejoinBy, now)
+		if expired || late {
 			g.fence(m)
-			removed = append(removed, Removal{m.id, !silent})
+			removed = append(removed, Removal{m.id, !expired})
 		}
 	}
-	return removed, g.take()
+	return removed, g.takeRecords()
 }
 
 func isDue(deadline, now time.Time) bool { return !deadline.IsZero() && !deadline.After(now) }

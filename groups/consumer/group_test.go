@@ -8,10 +8,10 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// TestPartitionsAreGivenUpFirst is the heart of the protocol: the member that loses partitions
-// stays in its epoch until it has let go, and only then the other one gets them.
+// A member that loses partitions stays in its epoch until it has revoked them. Only then does the
+// new owner get them.
 func TestPartitionsAreGivenUpFirst(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
 	a.beat()
 	a.want(1, 4)
@@ -21,7 +21,7 @@ func TestPartitionsAreGivenUpFirst(t *testing.T) {
 		t.Fatalf("got %+v, want half of the partitions in epoch 1", r)
 	}
 	if r := a.idle(); r.MemberEpoch != 1 || r.HasAssignment {
-		t.Fatalf("got %+v while a still gives up", r)
+		t.Fatalf("got %+v while a is still revoking", r)
 	}
 	b.beat()
 	b.want(2, 0)
@@ -44,9 +44,9 @@ func TestPartitionsAreGivenUpFirst(t *testing.T) {
 	}
 }
 
-// TestWhatIsLetGoIsFreeAtOnce, also while the member still has other partitions to give up.
+// A revoked partition becomes free even while the member is still revoking others.
 func TestWhatIsLetGoIsFreeAtOnce(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
 	a.beat()
 	b.beat()
@@ -64,15 +64,15 @@ func TestWhatIsLetGoIsFreeAtOnce(t *testing.T) {
 	}
 }
 
-// TestLostAnswer: the member asks again in its old epoch, and is believed if it has nothing that it
-// should not.
+// After a lost response, the previous epoch is accepted if the member owns only assigned
+// partitions.
 func TestLostAnswer(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
-	settle(a, b)
+	converge(a, b)
 	w.topics.set("orders", 6)
 	before := *a
-	a.beat() // the answer is lost
+	a.beat() // the response is lost
 	*a = before
 	r := a.beat()
 	wantErr(t, r.Err, nil)
@@ -88,11 +88,11 @@ func TestLostAnswer(t *testing.T) {
 	wantErr(t, before.beat().Err, ErrFencedMemberEpoch)
 }
 
-// TestRejoin: a member that was told to begin anew may, without waiting for its old session to end.
+// A member can rejoin with epoch 0 before its old session expires.
 func TestRejoin(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
-	settle(a, b)
+	converge(a, b)
 	a.epoch, a.owned = JoinEpoch, nil
 	wantErr(t, a.beat().Err, nil)
 	a.want(b.epoch, 2)
@@ -102,9 +102,9 @@ func TestRejoin(t *testing.T) {
 }
 
 func TestLeave(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
-	settle(a, b)
+	converge(a, b)
 	epoch := b.epoch
 	a.epoch = LeaveEpoch
 	r := a.idle()
@@ -121,14 +121,14 @@ func TestLeave(t *testing.T) {
 		t.Errorf("got %+v", d)
 	}
 	if at := w.g.NextDeadline(); !at.IsZero() {
-		t.Errorf("a group without members wants to be woken at %v", at)
+		t.Errorf("an empty group has a deadline at %v", at)
 	}
 }
 
 func TestSessionTimeout(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
-	settle(a, b)
+	converge(a, b)
 	w.advance(30 * time.Second)
 	b.idle()
 	if at := w.g.NextDeadline(); !at.Equal(w.now.Add(15 * time.Second)) {
@@ -147,9 +147,9 @@ func TestSessionTimeout(t *testing.T) {
 	}
 }
 
-// TestRebalanceTimeout: who does not let go in time is removed, however alive it is.
+// A member that does not revoke in time is removed, even though it sends heartbeats.
 func TestRebalanceTimeout(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
 	a.beat()
 	b.beat()
@@ -172,10 +172,10 @@ func TestRebalanceTimeout(t *testing.T) {
 }
 
 func TestAssignorsAreVotedFor(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	w.topics.set("payments", 4)
 	a, b, c := w.client("a", "orders", "payments"), w.client("b", "orders", "payments"), w.client("c")
-	settle(a, b, c)
+	converge(a, b, c)
 	if got := w.g.Describe().Assignor; got != "uniform" {
 		t.Errorf("the default is %s", got)
 	}
@@ -188,7 +188,7 @@ func TestAssignorsAreVotedFor(t *testing.T) {
 	r.Assignor = ptr("uniform")
 	wantErr(t, w.beat(r).Err, nil)
 	w.topics.set("payments", 5)
-	settle(a, b, c)
+	converge(a, b, c)
 	if got := w.g.Describe().Assignor; got != "range" {
 		t.Errorf("the assignor is %s", got)
 	}
@@ -198,7 +198,7 @@ func TestAssignorsAreVotedFor(t *testing.T) {
 }
 
 func TestDescribe(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a := w.static("a", "i")
 	r := a.request()
 	r.RackID, r.TopicRegex = ptr("r1"), ptr("pay.*")
@@ -219,10 +219,10 @@ func TestDescribe(t *testing.T) {
 	}
 	w.topics.set("payments", 1)
 	w.topics.set("repay", 1)
-	w.now = w.now.Add(regexPause)
+	w.now = w.now.Add(regexRefreshInterval)
 	wantErr(t, w.beat(r).Err, nil)
 	for topic, want := range map[string]bool{
-		"orders": true, "payments": true, "repay": false, "pay": false, // which does not exist
+		"orders": true, "payments": true, "repay": false, "pay": false, // "pay" does not exist
 	} {
 		if got := w.g.IsSubscribed(w.topics, topic); got != want {
 			t.Errorf("subscribed to %s: %v", topic, got)
@@ -230,13 +230,12 @@ func TestDescribe(t *testing.T) {
 	}
 }
 
-// TestCommitOfAnOlderEpoch: a member need not know of its present epoch to commit what it had
-// already in the one before.
+// A member may commit with an older epoch for partitions that it already owned in that epoch.
 func TestCommitOfAnOlderEpoch(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
 	a.beat()
-	settle(a, b)
+	converge(a, b)
 	kept, got := a.owned[0].Partitions[0], b.owned[0].Partitions[0]
 	commit := func(id string, epoch int32, partitions ...int32) error {
 		all := assignor.Assignment{{Topic: a.owned[0].Topic, Partitions: partitions}}
@@ -247,13 +246,13 @@ func TestCommitOfAnOlderEpoch(t *testing.T) {
 	wantErr(t, commit("a", 0, kept), ErrStaleMemberEpoch)
 	wantErr(t, commit("a", 3, kept), ErrStaleMemberEpoch)
 	wantErr(t, commit("b", 1, got), ErrStaleMemberEpoch)
-	w.restart() // since when it has them is not stored
+	w.restart() // the epoch in which it received them is not stored
 	wantErr(t, commit("a", 1, kept), ErrStaleMemberEpoch)
 	wantErr(t, commit("a", 2, kept), nil)
 }
 
 func TestCheckOffsets(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	wantErr(t, w.g.CheckCommit(&Commit{MemberID: "", Epoch: -1, IsOld: true}), nil)
 	wantErr(t, w.g.CheckCommit(&Commit{MemberID: "a", Epoch: 1, IsOld: true}), ErrUnknownMember)
 	a := w.static("a", "i")

@@ -11,25 +11,26 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// Heartbeat is the ConsumerGroupHeartbeat transition. The request must have passed Validate. A
-// refused one changes nothing.
+// Heartbeat handles a ConsumerGroupHeartbeat request that has passed Validate. A rejected request
+// does not change any member.
 func (g *Group) Heartbeat(at Moment, r *HeartbeatRequest) (HeartbeatResponse, []Record) {
 	response := HeartbeatResponse{
 		MemberID: r.MemberID, MemberEpoch: r.MemberEpoch, HeartbeatInterval: g.o.HeartbeatInterval,
 	}
 	if r.MemberEpoch < 0 {
 		response.Err, response.HeartbeatInterval = g.leave(r), 0
-		return response, g.take()
+		return response, g.takeRecords()
 	}
-	// Also for one that is refused: nobody else searches for a while, and who is refused comes again.
-	g.learn(at)
+	// Apply the search results even if the request is rejected. Searches are rate-limited, so a
+	// rejected client that keeps retrying could otherwise use up all of them.
+	g.applySearch(at)
 	m, err := g.find(r)
 	if err != nil {
 		response.Err = err
-		return response, g.take()
+		return response, g.takeRecords()
 	}
 	had := m.assigned
-	m.deadline, m.answerBy = at.Now.Add(g.o.SessionTimeout), time.Time{}
+	m.deadline, m.rejoinBy = at.Now.Add(g.o.SessionTimeout), time.Time{}
 	g.updateMember(m, r)
 	g.updateTargets(at)
 	g.reconcile(at, m, r.Owned)
@@ -37,52 +38,52 @@ func (g *Group) Heartbeat(at Moment, r *HeartbeatRequest) (HeartbeatResponse, []
 	if r.isFull() || !m.assigned.Equal(had) {
 		response.Assignment, response.HasAssignment = m.assigned, true
 	}
-	return response, g.take()
+	return response, g.takeRecords()
 }
 
-// find returns the member that the request speaks for, which may be a new one.
+// find returns the member that sent the request, creating it for a join.
 func (g *Group) find(r *HeartbeatRequest) (*member, error) {
 	if r.MemberEpoch == JoinEpoch {
 		return g.join(r)
 	}
-	m, err := g.check(r.MemberID, r.InstanceID)
+	m, err := g.validateMember(r.MemberID, r.InstanceID)
 	if err != nil {
 		return nil, err
 	}
 	return m, m.checkEpoch(r)
 }
 
-// check finds a member by what it calls itself. The instance id may belong to another by now.
-func (g *Group) check(memberID string, instanceID *string) (*member, error) {
+// validateMember looks up a member and checks that the instance ID, if given, still belongs to it.
+func (g *Group) validateMember(memberID string, instanceID *string) (*member, error) {
 	m := g.members[memberID]
 	if instanceID != nil {
 		switch owner := g.static[*instanceID]; {
 		case owner == nil:
-			return nil, refuse(ErrUnknownMember, "Instance id %s is unknown.", *instanceID)
+			return nil, reject(ErrUnknownMember, "Instance id %s is unknown.", *instanceID)
 		case owner != m:
-			return nil, refuse(ErrFencedInstanceID, "Static member %s with instance id %s was fenced "+
+			return nil, reject(ErrFencedInstanceID, "Static member %s with instance id %s was fenced "+
 				"by member %s.", memberID, *instanceID, owner.id)
 		}
 	}
 	if m == nil {
-		return nil, refuse(ErrUnknownMember, "Member %s is not a member of group %s.", memberID, g.id)
+		return nil, reject(ErrUnknownMember, "Member %s is not a member of group %s.", memberID, g.id)
 	}
 	return m, nil
 }
 
-// join finds or makes the member for a client that begins anew. Nothing stands against a member
-// that is there already: it was fenced or has missed the answer, and is told what it has.
+// join finds or creates the member for a heartbeat with epoch 0. An existing member may join again,
+// because it was fenced or missed a response. It then receives its current assignment.
 func (g *Group) join(r *HeartbeatRequest) (*member, error) {
 	m := g.members[r.MemberID]
 	if r.InstanceID != nil {
 		owner := g.static[*r.InstanceID]
 		if owner != nil && owner != m && owner.classic == nil && !owner.isAway() {
-			return nil, refuse(ErrUnreleasedInstanceID, "Static member %s with instance id %s cannot "+
+			return nil, reject(ErrUnreleasedInstanceID, "Static member %s with instance id %s cannot "+
 				"join the group because the instance id is owned by %s member.",
 				r.MemberID, *r.InstanceID, owner.id)
 		}
 		if m != nil && owner != m {
-			return nil, refuse(ErrInvalidRequest, "Member %s cannot change its instance id to %s.",
+			return nil, reject(ErrInvalidRequest, "Member %s cannot change its instance id to %s.",
 				r.MemberID, *r.InstanceID)
 		}
 		if owner != nil && owner != m {
@@ -95,13 +96,13 @@ func (g *Group) join(r *HeartbeatRequest) (*member, error) {
 		}
 		return m, nil
 	}
-	return g.admit(r.MemberID, r.InstanceID)
+	return g.addNew(r.MemberID, r.InstanceID)
 }
 
-// admit takes in a new member if there is room.
-func (g *Group) admit(id string, instanceID *string) (*member, error) {
+// addNew creates a member unless the group is full.
+func (g *Group) addNew(id string, instanceID *string) (*member, error) {
 	if len(g.members) >= g.o.MaxSize {
-		return nil, refuse(ErrGroupMaxSizeReached, "The consumer group has reached its maximum "+
+		return nil, reject(ErrGroupMaxSizeReached, "The consumer group has reached its maximum "+
 			"capacity of %d members.", g.o.MaxSize)
 	}
 	m := &member{id: id}
@@ -110,8 +111,8 @@ func (g *Group) admit(id string, instanceID *string) (*member, error) {
 	return m, nil
 }
 
-// replace puts a new member in the place of a static one that has left to come back: it inherits
-// the target and the partitions, so that a restart moves none.
+// replace substitutes a new member ID for a restarted static member. The new member inherits the
+// target and current assignments, so that the restart moves no partitions.
 func (g *Group) replace(old *member, id string) *member {
 	m := *old
 	m.id = id
@@ -124,10 +125,10 @@ func (g *Group) replace(old *member, id string) *member {
 	return &m
 }
 
-// leave takes a member out, or, if it is static and will be back, keeps its place until its session
-// ends. Then only what it was giving up is free at once.
+// leave removes a member. A static member that leaves temporarily stays in the group until its
+// session expires, and only the partitions that it was revoking become free.
 func (g *Group) leave(r *HeartbeatRequest) error {
-	m, err := g.check(r.MemberID, r.InstanceID)
+	m, err := g.validateMember(r.MemberID, r.InstanceID)
 	if err != nil {
 		return err
 	}
@@ -135,10 +136,10 @@ func (g *Group) leave(r *HeartbeatRequest) error {
 		g.fence(m)
 		return nil
 	}
-	// Kafka wants the instance id in the request. franz-go leaves it out, and its members would have
-	// to wait for the end of their old sessions after each restart.
+	// Kafka requires the instance ID in this request, but franz-go omits it. Use the stored one, so
+	// that a restarted franz-go client need not wait for its old session to expire.
 	if m.instanceID == "" {
-		return refuse(ErrInvalidRequest, "InstanceId can't be null.")
+		return reject(ErrInvalidRequest, "InstanceId can't be null.")
 	}
 	if !m.isAway() {
 		g.setCurrent(m, m.assigned, nil)
@@ -148,7 +149,8 @@ func (g *Group) leave(r *HeartbeatRequest) error {
 	return nil
 }
 
-// updateMember takes over what the request says. Another subscription calls for new targets.
+// updateMember applies the request's fields to the member. A changed subscription starts a new
+// group epoch.
 func (g *Group) updateMember(m *member, r *HeartbeatRequest) {
 	before := m.profile
 	m.update(r)
@@ -177,9 +179,9 @@ func (g *Group) updateMember(m *member, r *HeartbeatRequest) {
 	}
 }
 
-// updateTargets divides the partitions anew if there is a reason to.
+// updateTargets recomputes the target assignment if it is stale.
 func (g *Group) updateTargets(at Moment) {
-	if !g.lookAtTopics(at) || g.targetEpoch == g.epoch {
+	if !g.refreshTopics(at) || g.targetEpoch == g.epoch {
 		return
 	}
 	members := g.sorted()
@@ -200,20 +202,20 @@ func (g *Group) updateTargets(at Moment) {
 	g.storeTargetEpoch()
 }
 
-// lookAtTopics sees to it that new targets are computed if the topics have changed to which members
-// subscribe. It reports false if it does not know them yet: the first search after a restart is
-// under way, and until its end all members keep what they have.
-func (g *Group) lookAtTopics(at Moment) bool {
+// refreshTopics resolves the subscriptions, and starts a new group epoch if their topics have
+// changed. It returns false if a regular expression is not resolved yet, as during the first search
+// after a restart. Members keep their assignments until then.
+func (g *Group) refreshTopics(at Moment) bool {
 	if g.topicsVersion == at.Topics.Version() {
 		return true
 	}
-	g.learn(at)
+	g.applySearch(at)
 	done := true
 	for _, s := range g.subscriptions {
 		if s.regex == "" {
-			g.subscriptionBytes -= s.weight()
-			s.look(at.Topics, nil)
-			g.subscriptionBytes += s.weight()
+			g.subscriptionBytes -= s.size()
+			s.resolve(at.Topics, nil)
+			g.subscriptionBytes += s.size()
 		}
 		if s.version == 0 {
 			return false
@@ -228,31 +230,31 @@ func (g *Group) lookAtTopics(at Moment) bool {
 		return true
 	}
 	g.topicsHash = hash
-	if g.epoch == g.targetEpoch { // else there is an epoch already that has no targets
+	if g.epoch == g.targetEpoch { // otherwise the current epoch has no targets yet
 		g.epoch++
 	}
 	g.epochChanged = true
 	return true
 }
 
-// learn tells subscriptions what was found for their regular expressions.
-func (g *Group) learn(at Moment) {
+// applySearch updates the subscriptions with the topics that matched their regular expressions.
+func (g *Group) applySearch(at Moment) {
 	if at.Found == nil {
-		return // which is so for nearly every heartbeat
+		return // the common case
 	}
 	for _, s := range g.subscriptions {
 		found := at.Found.of(s.regex)
 		if s.regex == "" || found == nil || s.version >= at.Found.topics.Version() {
 			continue
 		}
-		g.subscriptionBytes -= s.weight()
-		s.look(at.Found.topics, found)
+		g.subscriptionBytes -= s.size()
+		s.resolve(at.Found.topics, found)
 		s.searchedAt = at.Now
-		g.subscriptionBytes += s.weight()
+		g.subscriptionBytes += s.size()
 	}
 }
 
-// subscribedTopics joins the topics of all subscriptions.
+// subscribedTopics returns the union of the topics of all subscriptions.
 func (g *Group) subscribedTopics() []assignor.Topic {
 	var all []assignor.Topic
 	for _, s := range g.subscriptions {
@@ -261,12 +263,13 @@ func (g *Group) subscribedTopics() []assignor.Topic {
 	return sortTopics(all)
 }
 
-// hashTopics is stored with the epoch, so that a restart does not look like a change of topics. It
-// covers each subscription: an expression may find a topic later than others do.
+// hashTopics hashes the subscriptions and their topics. The hash is stored with the group epoch, so
+// that a restart does not look like a topic change. It covers each subscription separately, because
+// a regular expression may match a topic later than other subscriptions see it.
 func (g *Group) hashTopics() int64 {
 	h := fnv.New64a()
 	for _, key := range slices.Sorted(maps.Keys(g.subscriptions)) {
-		_, _ = io.WriteString(h, key) // a hash takes everything
+		_, _ = io.WriteString(h, key) // writes to a hash never fail
 		for _, t := range g.subscriptions[key].topics {
 			_, _ = h.Write(binary.BigEndian.AppendUint32(t.ID[:], uint32(t.Partitions)))
 		}

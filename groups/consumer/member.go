@@ -6,54 +6,55 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// memberState is how far a member is on the way to its target. The numbers are stored
-// (MemberState.java).
+// memberState is a member's progress towards its target assignment. The numeric values are stored,
+// and match Kafka's MemberState.java.
 type memberState int8
 
 const (
-	// stateStable has its whole target.
+	// stateStable means that the member owns its whole target.
 	stateStable memberState = 0
-	// stateUnrevoked still has partitions to give up, and its epoch is the old one.
+	// stateUnrevoked means that the member must still revoke partitions, and stays in its old epoch.
 	stateUnrevoked memberState = 1
-	// stateUnreleased is in the epoch of its target, of which others still have some.
+	// stateUnreleased means that the member is in the target epoch, but other members still own some
+	// of its target partitions.
 	stateUnreleased memberState = 2
 )
 
-// member is one consumer. It belongs to its group.
+// member is one consumer in a Group.
 type member struct {
 	id string
 	profile
 
 	epoch int32
-	// previousEpoch is accepted as well, from a member that missed the answer with the newer one.
+	// previousEpoch is also accepted, in case the member missed the response with its current epoch.
 	previousEpoch int32
 	state         memberState
 	target        assignor.Assignment
-	// assigned are the partitions that the member has or was told to have; revoking are those that it
-	// was told to give up and may still have. The two have none in common.
+	// assigned holds the partitions given to the member. revoking holds those that it was told to
+	// revoke and may still own. The two sets are disjoint.
 	assigned, revoking assignor.Assignment
 
-	deadline time.Time // when the member is given up for its silence
-	revokeBy time.Time // when it is, for what it has not given up; zero if there is nothing
-	answerBy time.Time // when a classic one is that was to join or to sync; zero if it was not
+	deadline time.Time // when the session expires
+	revokeBy time.Time // deadline for revoking, or zero
+	rejoinBy time.Time // deadline for a classic member's JoinGroup or SyncGroup, or zero
 
-	bytes int64 // what it takes, set through Group.weigh
+	bytes int64 // memory usage; see Group.updateSize
 }
 
-// profile is what a member says of itself. It is stored when it changes.
+// profile holds the settings that a member reports. It is stored whenever it changes.
 type profile struct {
 	instanceID, rackID   string // empty for none
 	clientID, clientHost string
-	assignor             string // empty for whichever
+	assignor             string // empty for no preference
 	rebalanceTimeout     time.Duration
-	subscription         *subscription   // nil only while the member is being made
-	classic              *classicProfile // nil for a member that speaks the consumer protocol
+	subscription         *subscription   // nil only during the member's creation
+	classic              *classicProfile // nil if the member uses the consumer protocol
 }
 
-// isAway says that a static member has gone and wants to come back.
+// isAway reports whether a static member has left temporarily.
 func (m *member) isAway() bool { return m.epoch == StaticLeaveEpoch }
 
-// held are the partitions that nobody else can have.
+// held returns the partitions that the member may own, which cannot be given to another member.
 func (m *member) held() assignor.Assignment { return m.assigned.Union(m.revoking) }
 
 // enter moves the member to an epoch.
@@ -63,9 +64,9 @@ func (m *member) enter(epoch int32) {
 	}
 }
 
-// checkEpoch decides whether the member may go on from the epoch that it names. The last one before
-// the present will do if the answer with the present one was lost; then the member has nothing that
-// it should not (throwIfConsumerGroupMemberEpochIsInvalid).
+// checkEpoch validates the epoch of a heartbeat. The previous epoch is accepted too, because a
+// response may have been lost, provided that the member owns only assigned partitions (Kafka's
+// throwIfConsumerGroupMemberEpochIsInvalid).
 func (m *member) checkEpoch(r *HeartbeatRequest) error {
 	if r.MemberEpoch == m.epoch {
 		return nil
@@ -74,11 +75,11 @@ func (m *member) checkEpoch(r *HeartbeatRequest) error {
 		len(assignor.NewAssignment(r.Owned).Minus(m.assigned)) == 0 {
 		return nil
 	}
-	return refuse(ErrFencedMemberEpoch, "The member is in epoch %d, not in %d. It must give up all "+
+	return reject(ErrFencedMemberEpoch, "The member is in epoch %d, not in %d. It must give up all "+
 		"its partitions and rejoin.", m.epoch, r.MemberEpoch)
 }
 
-// update takes over what the request says of the member, but for its subscription.
+// update copies the fields that the request sets, except for the subscription.
 func (p *profile) update(r *HeartbeatRequest) {
 	for _, field := range []struct {
 		own *string

@@ -9,22 +9,22 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// ClassicMember is a member of a classic group as it comes here, or goes back.
+// ClassicMember describes a classic member for an upgrade or a downgrade.
 type ClassicMember struct {
 	ClassicJoin
-	// Subscription is that for the group's protocol.
+	// Subscription is the member's metadata for the group's selected protocol.
 	Subscription []byte
 	Assignment   []byte
 }
 
-// Upgrade makes a consumer group of a classic one that has a generation and is not rebalancing. All
-// members keep what they have. The next transition stores the whole group.
+// Upgrade builds a consumer group from a stable classic group. All members keep their assignments.
+// The next operation returns a full snapshot to store.
 func Upgrade(
 	id string, o *Options, at Moment, generation int32, members []ClassicMember,
 ) (*Group, error) {
 	g := NewGroup(id, o)
 	g.epoch, g.targetEpoch = generation, generation
-	g.writes.lost = true
+	g.writes.needsSnapshot = true
 	for i := range members {
 		r := &members[i]
 		subscription, err := readSubscription(r.Protocols)
@@ -41,7 +41,7 @@ func Upgrade(
 		}
 		m.instanceID = orEmpty(r.InstanceID)
 		if !g.isFree(assigned) {
-			return nil, fmt.Errorf("the leader gave a partition of member %s to others too: %w",
+			return nil, fmt.Errorf("the leader assigned a partition of member %s to another member too: %w",
 				r.MemberID, ErrInconsistentProtocol)
 		}
 		g.add(m)
@@ -52,7 +52,7 @@ func Upgrade(
 
 func (g *Group) isFree(a assignor.Assignment) bool {
 	for topic, p := range a.All() {
-		if g.holders[partition{topic, p}].member != nil {
+		if g.owners[partition{topic, p}].member != nil {
 			return false
 		}
 	}
@@ -76,8 +76,8 @@ func readClassicAssignment(topics Topics, raw []byte) (assignor.Assignment, erro
 	return assignor.NewAssignment(list), nil
 }
 
-// IsClassic says that all members speak the classic protocol, so that the group may become a
-// classic one again.
+// IsClassic reports whether the group has members and all use the classic protocol, so that it can
+// be downgraded.
 func (g *Group) IsClassic() bool {
 	for _, m := range g.members {
 		if m.classic == nil {
@@ -87,9 +87,10 @@ func (g *Group) IsClassic() bool {
 	return len(g.members) > 0
 }
 
-// Downgrade returns what a classic group takes over, and the records that end this one. They have
-// to be stored together with the classic group's. This one goes on until they are, and if anything
-// changes meanwhile it goes on for good: then it is stored anew.
+// Downgrade returns the protocol and the members for a classic group, and the tombstones of this
+// group. The caller must store the tombstones together with the classic group's record. This group
+// stays in use until they are durable. If it changes in the meantime, that operation writes a full
+// snapshot, which undoes the downgrade.
 func (g *Group) Downgrade(topics Topics) (protocol string, members []ClassicMember, end []Record) {
 	sorted := g.sorted()
 	for _, p := range sorted[0].classic.protocols {
@@ -113,14 +114,14 @@ func (g *Group) Downgrade(topics Topics) (protocol string, members []ClassicMemb
 			}
 		}
 		members = append(members, member)
-		g.writes.gone[m.id] = struct{}{}
+		g.writes.removed[m.id] = struct{}{}
 	}
 	end = g.Delete()
-	g.writes.lost = true
+	g.writes.needsSnapshot = true
 	return protocol, members, end
 }
 
-// session is how long the member may be silent.
+// session returns the member's session timeout.
 func (m *member) session(o *Options) time.Duration {
 	if m.classic != nil {
 		return m.classic.session

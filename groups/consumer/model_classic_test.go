@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// What the clients of the model do that speak the classic protocol.
+// This file simulates the model's classic clients.
 
 const classicSession = 30 * time.Second
 
@@ -21,23 +21,23 @@ func (m *model) beatClassic(a *actor) {
 		m.joinClassic(a)
 	case !a.synced:
 		raw, err := m.w.g.SyncClassic(m.w.moment(), a.id, a.instance, a.epoch)
-		assigned := m.assignedClassic(raw) // now: it has names, and another topic may get one of them
-		m.ask(a, nil, func() {
-			if m.heardClassic(a, err) {
+		assigned := m.assignedClassic(raw) // resolve the names now, before a topic is recreated
+		m.await(a, nil, func() {
+			if m.handleClassicError(a, err) {
 				m.synced++
 				a.synced = true
-				a.take(assigned)
+				a.applyAssignment(assigned)
 			}
 		})
 	case len(a.owned.Minus(a.wanted)) == 0 && a.full:
-		a.joined = false // it has given up what it had to, and joins to say so
+		a.joined = false // rejoin to report the revocation
 	default:
 		err := m.w.g.HeartbeatClassic(m.w.now, a.id, a.instance, a.epoch)
-		m.ask(a, nil, func() { m.heardClassic(a, err) })
+		m.await(a, nil, func() { m.handleClassicError(a, err) })
 	}
 }
 
-// leaveClassic gives up everything and says so.
+// leaveClassic revokes all partitions and sends LeaveGroup.
 func (m *model) leaveClassic(a *actor) {
 	a.owned = nil
 	errs, records := m.w.g.LeaveClassic(ClassicLeave{a.id, a.instance})
@@ -48,7 +48,7 @@ func (m *model) leaveClassic(a *actor) {
 	m.restartClient(a)
 }
 
-// joinClassic sends what the client has, or gives it up first.
+// joinClassic sends JoinGroup with the owned partitions. An eager client revokes them first.
 func (m *model) joinClassic(a *actor) {
 	if a.eager {
 		a.owned = nil
@@ -67,17 +67,17 @@ func (m *model) joinClassic(a *actor) {
 		Session: classicSession, Rebalance: rebalanceTimeout,
 		Protocols: []Protocol{{"range", s.AppendTo(nil)}}, ClientID: "client", ClientHost: "/127.0.0.1",
 	}
-	answer, records := m.w.g.JoinClassic(m.w.moment(), &r)
-	m.ask(a, records, func() {
-		if !m.heardClassic(a, answer.Err) {
+	resp, records := m.w.g.JoinClassic(m.w.moment(), &r)
+	m.await(a, records, func() {
+		if !m.handleClassicError(a, resp.Err) {
 			return
 		}
-		m.answers++
-		if answer.Epoch < a.epoch {
-			m.fail("%s goes from epoch %d back to %d", a.id, a.epoch, answer.Epoch)
+		m.responses++
+		if resp.Epoch < a.epoch {
+			m.fail("%s goes from epoch %d back to %d", a.id, a.epoch, resp.Epoch)
 		}
-		m.told = max(m.told, answer.Epoch)
-		a.epoch, a.joined, a.synced, a.full = answer.Epoch, true, false, false
+		m.maxEpochSeen = max(m.maxEpochSeen, resp.Epoch)
+		a.epoch, a.joined, a.synced, a.full = resp.Epoch, true, false, false
 	})
 }
 
@@ -89,16 +89,16 @@ func (m *model) assignedClassic(raw []byte) assignor.Assignment {
 	return a
 }
 
-// take is what a client does with an assignment. If it has to give something up, it joins again
-// after that.
-func (a *actor) take(assigned assignor.Assignment) {
+// applyAssignment handles a SyncGroup response. A client that must revoke partitions rejoins
+// afterwards.
+func (a *actor) applyAssignment(assigned assignor.Assignment) {
 	a.wanted = assigned
 	a.full = len(a.owned.Minus(assigned)) > 0
 	a.owned = a.owned.Union(assigned)
 }
 
-// heardClassic does what a client does about an error, and reports whether there was none.
-func (m *model) heardClassic(a *actor, err error) bool {
+// handleClassicError reacts to an error as a real client would. It reports whether err is nil.
+func (m *model) handleClassicError(a *actor, err error) bool {
 	switch {
 	case err == nil:
 		return true
@@ -106,11 +106,11 @@ func (m *model) heardClassic(a *actor, err error) bool {
 		a.joined = false
 	case errors.Is(err, ErrGroupMaxSizeReached):
 	case errors.Is(err, ErrIllegalGeneration):
-		// It has missed an answer. What it has is not its own any more.
+		// The client missed a response and has lost its partitions.
 		a.owned, a.joined = nil, false
 	case errors.Is(err, ErrUnknownMember):
 		a.removedAt = 0
-		a.begin()
+		a.reset()
 	case errors.Is(err, ErrFencedInstanceID):
 		m.restartClient(a)
 	default:

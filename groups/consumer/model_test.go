@@ -12,15 +12,15 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 )
 
-// The model: clients do what consumers do, in random order, while topics come, grow and go. The
-// disk is slow and sometimes refuses a write; answers come when it is done, or never; there are
-// power cuts. Some clients speak the classic protocol, and some of those give up all they have when
-// they join. An oracle that knows only what clients were told checks that
+// In this model test, clients send requests in random order while topics are created, grown and
+// deleted. The disk is slow, rejects writes and loses power, and responses may be lost. Some
+// clients use the classic protocol, with eager or cooperative rebalancing. An oracle that sees only
+// the responses checks these properties:
 //
-//   - no two clients have the same partition, unless one of them was removed and not yet told so;
-//   - epochs never go back, neither a member's nor, over restarts, the group's;
-//   - what a replay builds is what the group holds;
-//   - in the end every partition of a subscribed topic is somebody's, evenly.
+//   - No two clients own the same partition, unless one was removed and has not noticed yet.
+//   - Member epochs never decrease, and neither does the group epoch across restarts.
+//   - A replay rebuilds the group's state.
+//   - At the end, all partitions of the subscribed topics are assigned evenly.
 
 const (
 	modelSteps   = 600
@@ -41,15 +41,15 @@ func TestModel(t *testing.T) {
 	})
 	t.Logf("%+v", all)
 	if all.synced == 0 || all.crashes == 0 || all.removed == 0 || all.lost == 0 || all.passed == 0 || all.replaced == 0 {
-		t.Errorf("not everything has happened: %+v", all)
+		t.Errorf("some events never occurred: %+v", all)
 	}
 }
 
-// counts say what has happened, so that a model that does nothing is noticed.
-type counts struct{ answers, synced, crashes, removed, lost, passed, replaced int }
+// counts tracks events, so that the test can check its own coverage.
+type counts struct{ responses, synced, crashes, removed, lost, passed, replaced int }
 
 func (c *counts) add(o *counts) {
-	c.answers += o.answers
+	c.responses += o.responses
 	c.synced += o.synced
 	c.crashes += o.crashes
 	c.removed += o.removed
@@ -58,49 +58,49 @@ func (c *counts) add(o *counts) {
 	c.replaced += o.replaced
 }
 
-// actor is a client with what the oracle knows of it.
+// actor is a client together with the oracle's state for it.
 type actor struct {
 	*client
-	asking *write // whose answer it waits for
-	full   bool   // it has to repeat everything
-	// removedAt is the length of the log that says that the group has given the client up, 0 if none
-	// does. What it has then does not count, even if it does not know yet.
+	awaiting *write // the write that its response waits for
+	full     bool   // the next heartbeat must have all fields
+	// removedAt is the log length at which the client was removed from the group, or 0. The oracle
+	// ignores the partitions of a removed client.
 	removedAt int
-	// A classic one has to join, then to sync, and from then on to send heartbeats.
+	// A classic client sends JoinGroup, then SyncGroup, and then heartbeats.
 	classic, eager, joined, synced bool
 }
 
-// write is one append on its way to the disk, with the answer that waits for it.
+// write is an in-flight append and the response that waits for it.
 type write struct {
-	end    int // of the log
+	end    int // log length after the append
 	failed bool
-	stored bool // it has records
-	// after is the write that an answer without records waits for, nil if there was none.
+	stored bool // the write has records
+	// after is the earlier write that a response without records waits for, or nil.
 	after *write
-	to    *actor // nil if nobody waits
-	// answer is given to the client, unless the write fails.
-	answer func()
+	to    *actor // nil if no client is waiting
+	// respond delivers the response. It is not called if the write fails.
+	respond func()
 }
 
 type model struct {
 	counts
-	w       *world
-	rng     *rand.Rand
-	seed    uint64
-	step    int
-	actors  []*actor
-	made    int // members ever made
-	writes  []*write
-	durable int   // how much of the log survives a crash
-	full    bool  // the disk refuses writes
-	told    int32 // the highest epoch of any answer
-	holders map[partition]string
+	w            *harness
+	rng          *rand.Rand
+	seed         uint64
+	step         int
+	actors       []*actor
+	made         int // members ever made
+	writes       []*write
+	durable      int   // how much of the log survives a crash
+	full         bool  // the disk refuses writes
+	maxEpochSeen int32 // highest epoch in any response
+	owners       map[partition]string
 }
 
 func newModel(t *testing.T, seed uint64) *model {
-	m := &model{w: newWorld(t), rng: rand.New(rand.NewPCG(seed, 1)), seed: seed}
+	m := &model{w: newHarness(t), rng: rand.New(rand.NewPCG(seed, 1)), seed: seed}
 	m.w.o.MaxSize = modelClients + 1
-	m.holders = make(map[partition]string)
+	m.owners = make(map[partition]string)
 	for range modelClients {
 		m.actors = append(m.actors, &actor{client: m.w.client("", "orders")})
 	}
@@ -118,35 +118,35 @@ func (m *model) fail(format string, args ...any) {
 	m.w.t.Fatalf("-random.seed=%d, step %d: %s", m.seed, m.step, fmt.Sprintf(format, args...))
 }
 
-// restartClient begins a new process in place of the old one, under a new id.
+// restartClient simulates a process restart, which gives the client a new member ID.
 func (m *model) restartClient(a *actor) {
 	m.made++
 	a.id = fmt.Sprint("m", m.made)
-	a.asking, a.removedAt = nil, 0
+	a.awaiting, a.removedAt = nil, 0
 	a.classic, a.eager = m.rng.IntN(3) == 0, m.rng.IntN(2) == 0
-	a.begin()
+	a.reset()
 }
 
-// begin makes a client join anew, without partitions.
-func (a *actor) begin() {
+// reset makes a client rejoin without partitions.
+func (a *actor) reset() {
 	a.epoch, a.owned, a.wanted, a.full = JoinEpoch, nil, nil, true
 	a.joined, a.synced = false, false
 }
 
-// act does one random thing.
+// act performs one random operation.
 func (m *model) act() {
 	a := m.actors[m.rng.IntN(len(m.actors))]
 	switch n := m.rng.IntN(100); {
 	case n < 50:
 		m.beat(a)
 	case n < 62:
-		a.letGo(m.rng)
+		a.revokeSome(m.rng)
 	case n < 80:
 		m.sync(1 + m.rng.IntN(3))
 	case n < 86:
 		m.tick(time.Duration(m.rng.IntN(8000)) * time.Millisecond)
 	case n < 88:
-		a.asking, a.full = nil, true // it gives up waiting, and repeats everything
+		a.awaiting, a.full = nil, true // the request times out
 	case n < 90:
 		m.subscribe(a)
 	case n < 92:
@@ -165,8 +165,8 @@ func (m *model) act() {
 	}
 }
 
-// letGo gives up some of what the client is not to have.
-func (a *actor) letGo(rng *rand.Rand) {
+// revokeSome revokes a random subset of the partitions that the client must give up.
+func (a *actor) revokeSome(rng *rand.Rand) {
 	a.owned = a.owned.Filter(func(topic assignor.TopicID, p int32) bool {
 		one := assignor.Assignment{{Topic: topic, Partitions: []int32{p}}}
 		return len(one.Minus(a.wanted)) == 0 || rng.IntN(3) == 0
@@ -186,9 +186,9 @@ func (m *model) subscribe(a *actor) {
 	a.full = true
 }
 
-// beat sends a heartbeat: everything, or only what is new.
+// beat sends a full or an incremental heartbeat.
 func (m *model) beat(a *actor) {
-	if a.asking != nil {
+	if a.awaiting != nil {
 		return
 	}
 	if a.classic {
@@ -206,7 +206,7 @@ func (m *model) beat(a *actor) {
 }
 
 func (m *model) leave(a *actor) {
-	if a.epoch <= 0 || a.asking != nil {
+	if a.epoch <= 0 || a.awaiting != nil {
 		return
 	}
 	if a.classic {
@@ -219,7 +219,7 @@ func (m *model) leave(a *actor) {
 		r.MemberEpoch = StaticLeaveEpoch
 		m.replaced++
 	}
-	a.owned = nil // it has let go before it says so
+	a.owned = nil // a client revokes before it leaves
 	m.send(a, r)
 	m.restartClient(a)
 }
@@ -229,16 +229,16 @@ func (m *model) send(a *actor, r HeartbeatRequest) {
 		m.fail("%v", err)
 	}
 	if m.rng.IntN(10) == 0 {
-		m.w.g.Search(m.w.moment(), &r) // by another heartbeat, which is still at it or gets lost
+		m.w.g.Search(m.w.moment(), &r) // a concurrent heartbeat whose search never finishes
 	}
-	answer, records := m.w.heartbeat(&r)
-	m.ask(a, records, func() { m.answer(a, &answer) })
+	resp, records := m.w.heartbeat(&r)
+	m.await(a, records, func() { m.handleResponse(a, &resp) })
 }
 
-// ask makes the client wait until the records are stored.
-func (m *model) ask(a *actor, records []Record, answer func()) {
-	a.asking = m.append(records)
-	a.asking.answer, a.asking.to = answer, a
+// await makes the client wait until the records are stored.
+func (m *model) await(a *actor, records []Record, respond func()) {
+	a.awaiting = m.append(records)
+	a.awaiting.respond, a.awaiting.to = respond, a
 }
 
 // append writes to the log, unless the disk is full.
@@ -259,7 +259,7 @@ func (m *model) append(records []Record) *write {
 	return w
 }
 
-// sync lets the disk do the next few writes, and gives their answers.
+// sync completes the next n writes and delivers their responses.
 func (m *model) sync(n int) {
 	for _, w := range m.writes[:min(n, len(m.writes))] {
 		m.writes = m.writes[1:]
@@ -271,18 +271,18 @@ func (m *model) sync(n int) {
 			w.failed = w.after.failed
 		}
 		m.durable = max(m.durable, w.end)
-		if w.to != nil && w.to.asking == w {
-			w.to.asking = nil
-			if w.failed { // not available; the client asks again
+		if w.to != nil && w.to.awaiting == w {
+			w.to.awaiting = nil
+			if w.failed { // COORDINATOR_NOT_AVAILABLE; the client retries
 				w.to.full = true
 			} else {
-				w.answer()
+				w.respond()
 			}
 		}
 	}
 }
 
-func (m *model) answer(a *actor, r *HeartbeatResponse) {
+func (m *model) handleResponse(a *actor, r *HeartbeatResponse) {
 	switch {
 	case errors.Is(r.Err, ErrUnreleasedInstanceID), errors.Is(r.Err, ErrGroupMaxSizeReached):
 		return
@@ -290,17 +290,17 @@ func (m *model) answer(a *actor, r *HeartbeatResponse) {
 		m.restartClient(a)
 		return
 	case errors.Is(r.Err, ErrUnknownMember), errors.Is(r.Err, ErrFencedMemberEpoch):
-		a.removedAt = 0 // it knows now
-		a.begin()
+		a.removedAt = 0 // the client has noticed its removal
+		a.reset()
 		return
 	case r.Err != nil:
 		m.fail("%s: %v", a.id, r.Err)
 	}
-	m.answers++
+	m.responses++
 	if r.MemberEpoch < a.epoch {
 		m.fail("%s goes from epoch %d back to %d", a.id, a.epoch, r.MemberEpoch)
 	}
-	m.told = max(m.told, r.MemberEpoch)
+	m.maxEpochSeen = max(m.maxEpochSeen, r.MemberEpoch)
 	a.epoch, a.full = r.MemberEpoch, false
 	if r.HasAssignment {
 		a.wanted = r.Assignment
@@ -308,7 +308,7 @@ func (m *model) answer(a *actor, r *HeartbeatResponse) {
 	}
 }
 
-// tick lets time pass, in which the silent are removed.
+// tick advances the time and removes the members that time out.
 func (m *model) tick(d time.Duration) {
 	m.w.now = m.w.now.Add(d)
 	removed, records := m.w.g.Tick(m.w.now)
@@ -321,7 +321,7 @@ func (m *model) tick(d time.Duration) {
 	}
 }
 
-// crash loses what is not durable, or some of it, and all answers.
+// crash loses a random suffix of the unsynced records, and all pending responses.
 func (m *model) crash() {
 	m.crashes++
 	m.durable += m.rng.IntN(len(m.w.log) - m.durable + 1)
@@ -329,20 +329,20 @@ func (m *model) crash() {
 	m.writes = nil
 	m.w.restart()
 	for _, a := range m.actors {
-		if a.asking != nil {
-			a.asking, a.full = nil, true
+		if a.awaiting != nil {
+			a.awaiting, a.full = nil, true
 		}
 		a.removedAt = 0
 		if m.w.g.members[a.id] == nil {
 			a.removedAt = 1
 		}
 	}
-	if m.w.g.epoch < m.told {
-		m.fail("the group is in epoch %d, %d was told", m.w.g.epoch, m.told)
+	if m.w.g.epoch < m.maxEpochSeen {
+		m.fail("the group is in epoch %d, but a client has seen epoch %d", m.w.g.epoch, m.maxEpochSeen)
 	}
 }
 
-// check is the oracle.
+// check verifies the memory sums and that no partition has two owners.
 func (m *model) check() {
 	m.w.checkBytes()
 	owners := make(map[partition]string)
@@ -352,17 +352,17 @@ func (m *model) check() {
 		}
 		for topic, p := range a.owned.All() {
 			if _, exists := m.w.topics.Name(topic); !exists {
-				continue // an expression may stand for a deleted topic for a while
+				continue // a regular expression may briefly still match a deleted topic
 			}
 			at := partition{topic, p}
 			if other, taken := owners[at]; taken {
 				m.fail("%s and %s have partition %d of topic %d", other, a.id, p, topic[15])
 			}
 			owners[at] = a.id
-			if was := m.holders[at]; was != "" && was != a.id {
+			if was := m.owners[at]; was != "" && was != a.id {
 				m.passed++
 			}
-			m.holders[at] = a.id
+			m.owners[at] = a.id
 		}
 	}
 }
@@ -374,7 +374,7 @@ func (m *model) compareReplay() {
 	m.append(records)
 	m.sync(1)
 	if !m.w.g.IsSettled() {
-		m.fail("everything is stored and the group is not settled")
+		m.fail("all writes completed, but IsDurable is false")
 	}
 	again := replay(m.w.t, m.w.log, &m.w.o, m.w.now)
 	if !sameRecords(again.snapshot(), m.w.g.snapshot()) {
@@ -382,10 +382,10 @@ func (m *model) compareReplay() {
 	}
 }
 
-// converge lets the clients come to rest and looks at what they have.
+// converge runs the clients until the group is stable, and checks the final assignment.
 func (m *model) converge() {
 	m.full = false
-	m.w.now = m.w.now.Add(regexPause)
+	m.w.now = m.w.now.Add(regexRefreshInterval)
 	for range 12 * modelClients {
 		for _, a := range m.actors {
 			a.owned = a.owned.Intersect(a.wanted)
@@ -399,7 +399,7 @@ func (m *model) converge() {
 	m.compareReplay()
 	d := m.w.g.Describe()
 	if d.State != StateStable || len(d.Members) != modelClients {
-		m.fail("the group has not come to rest: %+v", d)
+		m.fail("the group did not converge: %+v", d)
 	}
 	members := make([]assignor.Member, 0, modelClients)
 	assigned := 0

@@ -9,42 +9,40 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// The defaults of Options; each is Kafka's own unless it says otherwise.
+// The defaults of Options. They equal Kafka's unless noted.
 const (
 	SessionTimeoutDefault    = 45 * time.Second
 	HeartbeatIntervalDefault = 5 * time.Second
-	// MaxSizeDefault bounds the members of a group. Kafka leaves it open.
+	// MaxSizeDefault limits the members of a group. Kafka has no limit by default.
 	MaxSizeDefault = 4096
-	// MemberBytesMaxDefault bounds the texts that one member may make us remember. Kafka leaves it
-	// open.
+	// MemberBytesMaxDefault limits the total size of a member's strings. Kafka has no such limit.
 	MemberBytesMaxDefault = 1 << 20
 )
 
 // Limits that no option changes.
 const (
-	// memberIDBytesMax bounds the ids that clients make for themselves, by default UUIDs.
+	// memberIDBytesMax limits the member IDs that clients generate, which are normally UUIDs.
 	memberIDBytesMax = 512
-	// FirstSilenceMax is how long a client may say nothing, whatever session it asks for, until it has
-	// shown that it lives with what it was answered: one that went away while it joined would else be
-	// remembered for the whole session. It is above the session timeout that clients have by default.
+	// InitialSessionMax caps the session timeout of a new classic member until it has reacted to its
+	// JoinGroup response. Otherwise a client that exits during the join would stay for its whole
+	// session timeout. The cap is above the clients' default session timeout.
 	FirstSilenceMax = time.Minute
-	// instanceIDBytesMax bounds a group instance id, as Kafka's clients do.
+	// instanceIDBytesMax limits a group instance ID, as Kafka's clients do.
 	instanceIDBytesMax = 249
 )
 
-// Options are the settings of a group; several may share them. Zero values mean the defaults.
+// Options holds the settings of a group. Groups may share one value. Zero values mean the defaults.
 type Options struct {
-	// SessionTimeout is how long a member may be silent.
+	// SessionTimeout is the maximum time between a member's heartbeats.
 	SessionTimeout time.Duration
 	// HeartbeatInterval is how often members are told to send heartbeats.
 	HeartbeatInterval time.Duration
 	// MaxSize bounds the members of a group.
 	MaxSize int
-	// MemberBytesMax bounds the texts that one member may make us remember, its subscription above
-	// all.
+	// MemberBytesMax limits the total size of a member's strings, mainly its subscription.
 	MemberBytesMax int
-	// Assignors are the names of those that members may choose, by default all. Of two that as many
-	// members want, the first is used.
+	// Assignors names the assignors that members may choose, by default all. In a tied vote the first
+	// one listed wins.
 	Assignors []string
 }
 
@@ -59,7 +57,7 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
-// Validate refuses what cannot work, and says what would.
+// Validate returns an error that describes the first invalid option.
 func (o *Options) Validate() error {
 	if o.HeartbeatInterval <= 0 || o.SessionTimeout <= o.HeartbeatInterval {
 		return fmt.Errorf("consumer groups: heartbeats every %v do not keep a session of %v alive; "+

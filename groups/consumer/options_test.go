@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// TestAssignorsAreChosenFrom what the server allows, in its order.
+// Members can choose only the configured assignors, of which the first is the default.
 func TestAssignorsAreChosenFrom(t *testing.T) {
 	all, one := Options{}, Options{Assignors: []string{assignor.NameRange}}
 	for _, o := range []*Options{&all, &one} {
@@ -29,7 +29,7 @@ func TestAssignorsAreChosenFrom(t *testing.T) {
 	}
 	err := r.Validate(&one)
 	if !errors.Is(err, ErrUnsupportedAssignor) || !strings.HasSuffix(err.Error(), "Supported assignors: range.") {
-		t.Errorf("one that is not allowed: %v", err)
+		t.Errorf("a disallowed assignor returned %v", err)
 	}
 	one.Assignors = []string{"none"}
 	if err := one.Validate(); err == nil {

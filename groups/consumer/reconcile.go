@@ -6,26 +6,26 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// reconcile takes the member a step towards its target. Owned are the partitions that it reports to
-// have, nil if it reports none of that.
+// reconcile moves a member one step towards its target assignment. owned lists the partitions that
+// the member reports, or is nil if the heartbeat omitted them.
 //
-// First it gives up what is not in the target; that is done once it does not report it any more,
-// and what it never had it need not give up. Then it enters the epoch of the target and gets what
-// is free (CurrentAssignmentBuilder.java, but that what it has let go is free at once, not when it
-// has let go of everything).
+// The member first revokes the partitions outside its target. A partition counts as revoked as soon
+// as the member does not report it. The member then enters the target epoch and receives the target
+// partitions that are free. This follows Kafka's CurrentAssignmentBuilder.java, except that each
+// revoked partition becomes free at once, without waiting for the others.
 func (g *Group) reconcile(at Moment, m *member, owned []assignor.TopicPartitions) {
 	if m.state == stateStable && m.epoch == g.targetEpoch {
 		return
 	}
 	assigned := m.assigned.Intersect(m.target)
-	news := m.assigned.Minus(assigned)
-	revoking := m.revoking.Union(news)
+	newlyRevoked := m.assigned.Minus(assigned)
+	revoking := m.revoking.Union(newlyRevoked)
 	if owned != nil {
 		revoking = revoking.Intersect(assignor.NewAssignment(owned))
 	}
 	before := *m
 	if len(revoking) > 0 {
-		if m.state != stateUnrevoked || len(news) > 0 {
+		if m.state != stateUnrevoked || len(newlyRevoked) > 0 {
 			m.revokeBy = at.Now.Add(m.rebalanceTimeout)
 		}
 		m.state = stateUnrevoked
@@ -34,7 +34,7 @@ func (g *Group) reconcile(at Moment, m *member, owned []assignor.TopicPartitions
 		g.setCurrent(m, assigned, nil)
 		missing := m.target.Minus(assigned)
 		free := missing.Filter(func(topic assignor.TopicID, p int32) bool {
-			return g.holders[partition{topic, p}].member == nil
+			return g.owners[partition{topic, p}].member == nil
 		})
 		m.state = stateStable
 		if free.Count() < missing.Count() {
@@ -49,11 +49,11 @@ func (g *Group) reconcile(at Moment, m *member, owned []assignor.TopicPartitions
 	}
 }
 
-// setCurrent changes what the member has.
+// setCurrent sets the member's current assignment and updates the partition owners.
 func (g *Group) setCurrent(m *member, assigned, revoking assignor.Assignment) {
 	before := m.held()
 	m.assigned, m.revoking = assigned, revoking
-	g.hold(m, before, m.held())
+	g.updateOwners(m, before, m.held())
 	if len(revoking) == 0 {
 		m.revokeBy = time.Time{}
 	}

@@ -12,8 +12,8 @@ import (
 // Record is one key and value for the offsets topic; a nil Value is a tombstone.
 type Record struct{ Key, Value []byte }
 
-// The kinds of records, which are the first two bytes of their keys. kmsg does not know them; the
-// formats are Kafka's ConsumerGroup*Key.json and ConsumerGroup*Value.json.
+// The record type is in the first two bytes of the key. The formats are Kafka's
+// ConsumerGroup*Key.json and ConsumerGroup*Value.json, which kmsg does not implement.
 const (
 	kindGroup       int16 = 3
 	kindPartitions  int16 = 4 // the topics' partitions, which Kafka 4.0 stores; not written, not read
@@ -83,7 +83,7 @@ func (g *Group) memberRecord(m *member) Record {
 	return Record{memberKey(kindMember, g.id, m.id), value}
 }
 
-// appendTo encodes a structure that could be null, and is not.
+// appendTo encodes p as a nullable struct that is present.
 func (p *classicProfile) appendTo(b []byte) []byte {
 	b = kbin.AppendInt32(kbin.AppendUvarint(b, 1), int32(p.session.Milliseconds()))
 	b = kbin.AppendCompactArrayLen(b, len(p.protocols))
@@ -94,7 +94,7 @@ func (p *classicProfile) appendTo(b []byte) []byte {
 	return noTags(b)
 }
 
-// readClassic returns nil for null, and for what is no such structure.
+// readClassic decodes a classicProfile. It returns nil if the content is null or malformed.
 func readClassic(content []byte) *classicProfile {
 	b := kbin.Reader{Src: content}
 	if b.Uvarint() != 1 {
@@ -134,7 +134,7 @@ func (g *Group) currentRecord(m *member) Record {
 	return Record{memberKey(kindCurrent, g.id, m.id), noTags(value)}
 }
 
-// AppendAssignment appends a set of partitions as the records of groups have it.
+// AppendAssignment appends an assignment in the encoding of group records.
 func AppendAssignment(b []byte, a assignor.Assignment) []byte {
 	b = kbin.AppendCompactArrayLen(b, len(a))
 	for _, t := range a {
@@ -148,7 +148,7 @@ func AppendAssignment(b []byte, a assignor.Assignment) []byte {
 	return b
 }
 
-// tombstones end the records of a member.
+// tombstones returns the tombstones for all records of a member.
 func (g *Group) tombstones(memberID string) []Record {
 	return []Record{
 		{Key: memberKey(kindCurrent, g.id, memberID)},
@@ -157,9 +157,9 @@ func (g *Group) tombstones(memberID string) []Record {
 	}
 }
 
-// ReadAssignment reads what AppendAssignment has written.
+// ReadAssignment decodes the output of AppendAssignment.
 func ReadAssignment(b *kbin.Reader) assignor.Assignment {
-	// The lengths are not believed: a list grows by what is really there.
+	// Do not preallocate from the encoded lengths, which may be corrupt.
 	var list []assignor.TopicPartitions
 	for range b.CompactArrayLen() {
 		t := assignor.TopicPartitions{Topic: b.Uuid()}
@@ -178,7 +178,8 @@ func ReadAssignment(b *kbin.Reader) assignor.Assignment {
 	return assignor.NewAssignment(list)
 }
 
-// readTags reads the tagged fields that end a structure and hands out their contents.
+// readTags reads the tagged fields at the end of a struct, and passes each to field unless that is
+// nil.
 func readTags(b *kbin.Reader, field func(tag uint32, content []byte)) {
 	for range b.Uvarint() {
 		tag := b.Uvarint()

@@ -14,9 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// TestRecordsAreKafkas compares with bytes written down by hand from Kafka's message definitions.
+// The expected bytes are literals derived from Kafka's message definitions.
 func TestRecordsAreKafkas(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	w.g.epoch, w.g.targetEpoch, w.g.topicsHash = 7, 6, 0x0102030405060708
 	m := &member{
 		id: "m", epoch: 5, previousEpoch: 4, state: stateUnrevoked,
@@ -117,12 +117,12 @@ func sameRecords(a, b []Record) bool {
 	return slices.Equal(text(a), text(b))
 }
 
-// busyGroup has members of all kinds on the way to their targets.
-func busyGroup(t *testing.T) *world {
-	w := newWorld(t)
+// busyGroup returns a group with members of all kinds in the middle of a reconciliation.
+func busyGroup(t *testing.T) *harness {
+	w := newHarness(t)
 	a, b, s := w.client("a", "orders"), w.client("b", "orders"), w.static("s", "i")
 	a.regex = ptr("pay.*")
-	settle(a, b, s)
+	converge(a, b, s)
 	s.epoch = StaticLeaveEpoch
 	s.beat()
 	w.topics.set("orders", 9)
@@ -136,8 +136,7 @@ func busyGroup(t *testing.T) *world {
 	return w
 }
 
-// TestReplay builds the same group from all records, from what compaction leaves of them, and from
-// the records of a whole group in place of all before.
+// The full log, the compacted log and a snapshot all replay to the same group.
 func TestReplay(t *testing.T) {
 	w := busyGroup(t)
 	want := w.g.snapshot()
@@ -159,10 +158,9 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// TestDelete: nothing is left of a group that was deleted, even if members left in writes that
-// failed.
+// Deleting a group leaves no records, even if the write that removed a member had failed.
 func TestDelete(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a := w.client("a", "orders")
 	a.beat()
 	w.now = w.now.Add(time.Hour)
@@ -171,7 +169,7 @@ func TestDelete(t *testing.T) {
 	}
 	w.g.Stored(errors.New("no space"))
 	if !w.g.IsStored() || w.g.IsSettled() {
-		t.Fatal("the group takes the log to be right")
+		t.Fatal("the group ignores the failed write")
 	}
 	w.store(w.g.Delete())
 	left := make(map[string][]byte)
@@ -188,7 +186,7 @@ func TestDelete(t *testing.T) {
 	}
 }
 
-// TestLostWrite: after a write that failed, the next one has everything.
+// The write after a failed write is a full snapshot.
 func TestLostWrite(t *testing.T) {
 	w := busyGroup(t)
 	b := w.client("new", "orders")
@@ -201,14 +199,14 @@ func TestLostWrite(t *testing.T) {
 	_, records = w.g.Tick(w.now)
 	w.store(records)
 	if !w.g.IsSettled() {
-		t.Error("the group is still not settled")
+		t.Error("the group is still not durable")
 	}
 	if g := replay(t, w.log, &w.o, w.now); !sameRecords(g.snapshot(), w.g.snapshot()) {
 		t.Errorf("the log has %+v\nwant %+v", g.Describe(), w.g.Describe())
 	}
 }
 
-// TestBadRecords: whatever is in the log, a replay ends with a group or an error.
+// Replaying a corrupt record succeeds or returns errRecord, and never panics.
 func TestBadRecords(t *testing.T) {
 	w := busyGroup(t)
 	seed := seeds.New(t)

@@ -10,11 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 )
 
-// errRecord is wrapped by everything that is wrong with a stored record.
-var errRecord = errors.New("bad record of a consumer group")
+// errRecord is wrapped by all errors from decoding a stored record.
+var errRecord = errors.New("corrupt consumer group record")
 
-// GroupOf returns the group that a record of the offsets topic is about; false for records of other
-// kinds than those of this package, and for those that Replay would pass over.
+// GroupOf returns the group ID in a key of the offsets topic. ours is false if Replay does not
+// handle the record's type.
 func GroupOf(key []byte) (groupID string, ours bool, err error) {
 	b := kbin.Reader{Src: key}
 	switch kind := b.Int16(); kind {
@@ -29,9 +29,9 @@ func GroupOf(key []byte) (groupID string, ours bool, err error) {
 	}
 }
 
-// Replay takes over one record of the group; value is nil for a tombstone. It keeps neither slice.
-// Compaction removes records one by one, so they may come without others that were written with
-// them; only when Loaded is called they make a group again.
+// Replay applies one stored record of the group. value is nil for a tombstone. Replay retains
+// neither slice. Compaction may have removed some records of a write, so the group is consistent
+// only after Loaded.
 func (g *Group) Replay(key, value []byte) error {
 	k := kbin.Reader{Src: key}
 	kind := k.Int16()
@@ -50,12 +50,12 @@ func (g *Group) Replay(key, value []byte) error {
 	}
 	b := kbin.Reader{Src: value}
 	if version := b.Int16(); b.Ok() && version != valueVersion {
-		return fmt.Errorf("group %q: value of kind %d has version %d, which is not known: %w",
+		return fmt.Errorf("group %q: value of kind %d has unknown version %d: %w",
 			g.id, kind, version, errRecord)
 	}
 	g.replayValue(kind, memberID, &b)
 	if !b.Ok() {
-		return fmt.Errorf("group %q: value of kind %d with %d bytes ends early: %w",
+		return fmt.Errorf("group %q: value of kind %d is truncated at %d bytes: %w",
 			g.id, kind, len(value), errRecord)
 	}
 	return nil
@@ -133,26 +133,27 @@ func (g *Group) replayMember(m *member, b *kbin.Reader) {
 	g.subscribe(m, names, regex)
 }
 
-// Loaded ends a replay. The members have a session timeout from now to find the group again.
+// Loaded completes a replay. It gives each member a full session timeout to reconnect.
 func (g *Group) Loaded(now time.Time) {
 	members := g.sorted()
-	// Where two members claim the same, the write is lost by which one of them gave it up or was
-	// removed. That was before the other could have it, so it is the one in the lower epoch.
+	// Two members can appear to own a partition if the write that revoked it, or removed its owner,
+	// was lost. The previous owner has the lower epoch, so restore the members with higher epochs
+	// first.
 	slices.SortStableFunc(members, func(a, b *member) int { return cmp.Compare(b.epoch, a.epoch) })
 	clear(g.members)
-	// A lost write may also have had the group's epoch.
+	// The record with the group epoch may have been lost too.
 	reached := g.targetEpoch
 	if len(members) > 0 {
 		reached = max(reached, members[0].epoch)
 	}
 	if reached > g.epoch {
-		g.epoch, g.writes.lost = reached, true
+		g.epoch, g.writes.needsSnapshot = reached, true
 	}
 	for _, m := range members {
 		if !g.canRestore(m) {
 			g.unsubscribe(m)
-			g.writes.gone[m.id] = struct{}{}
-			g.writes.lost = true
+			g.writes.removed[m.id] = struct{}{}
+			g.writes.needsSnapshot = true
 			g.raiseEpoch()
 			continue
 		}
@@ -164,8 +165,9 @@ func (g *Group) Loaded(now time.Time) {
 	}
 }
 
-// canRestore finds members that are not whole, and those whose place others have taken. They join
-// anew when their next heartbeat is refused.
+// canRestore reports whether a replayed member is complete, and whether its instance ID and
+// partitions are still free. Any other member is dropped, and rejoins when its next heartbeat
+// fails.
 func (g *Group) canRestore(m *member) bool {
 	if m.subscription == nil || m.epoch == JoinEpoch || g.static[m.instanceID] != nil {
 		return false

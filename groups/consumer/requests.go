@@ -9,22 +9,21 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// The member epochs by which a heartbeat says that it is more than one.
+// A heartbeat with one of these member epochs joins or leaves the group.
 const (
 	JoinEpoch        int32 = 0
 	LeaveEpoch       int32 = -1
-	StaticLeaveEpoch int32 = -2 // a static member goes and will be back
+	StaticLeaveEpoch int32 = -2 // a static member leaves temporarily
 )
 
-// HeartbeatRequest is a member's sign of life, with what has changed since the last one. What is
-// nil has not; a member that joins, or that missed an answer, repeats everything.
+// HeartbeatRequest is a ConsumerGroupHeartbeat request. A nil field is unchanged since the last
+// heartbeat. A member sends all fields when it joins or has missed a response.
 //
-// The group keeps the strings, but not the lists.
+// The group retains the strings but not the slices.
 type HeartbeatRequest struct {
-	// MemberID is never empty: clients of version 0 may leave it to the server to make one, which is
-	// done before the group is asked.
+	// MemberID is never empty. If a version 0 client omits it, the coordinator generates one first.
 	MemberID string
-	// MemberEpoch is the epoch that the last answer gave, or one of those above.
+	// MemberEpoch is the epoch from the last response, or one of the constants above.
 	MemberEpoch int32
 	InstanceID  *string
 	RackID      *string
@@ -32,32 +31,32 @@ type HeartbeatRequest struct {
 	// changed.
 	RebalanceTimeout time.Duration
 	TopicNames       []string
-	// TopicRegex is a regular expression in the syntax of RE2 that a topic's whole name has to match;
-	// empty for none.
+	// TopicRegex is an RE2 regular expression that must match the whole topic name. An empty string
+	// removes it.
 	TopicRegex *string
-	// Assignor is the assignor that the member wants. The one that most members want is used.
+	// Assignor is the member's preferred assignor. The group uses the assignor with the most votes.
 	Assignor *string
-	// Owned are the partitions that the member has.
+	// Owned lists the partitions that the member currently owns.
 	Owned []assignor.TopicPartitions
 
 	ClientID, ClientHost string
 }
 
-// HeartbeatResponse answers a HeartbeatRequest.
+// HeartbeatResponse is the response to a HeartbeatRequest.
 type HeartbeatResponse struct {
 	Err         error
 	MemberID    string
 	MemberEpoch int32
 	// HeartbeatInterval is when the next heartbeat is due, 0 for a member that has left.
 	HeartbeatInterval time.Duration
-	// Assignment are the partitions that the member has from now on; it gives up all others. It only
-	// counts if HasAssignment is set, else nothing has changed.
+	// Assignment lists the member's partitions; the member must revoke all others. It is valid only if
+	// HasAssignment is set. Otherwise the assignment is unchanged.
 	Assignment    assignor.Assignment
 	HasAssignment bool
 }
 
-// Validate refuses what no group could accept, in the order and the words of Kafka's
-// GroupCoordinatorService, so that a refused request leaves no trace.
+// Validate checks a request before any group is changed. The order of the checks and their messages
+// follow Kafka's GroupCoordinatorService.
 func (r *HeartbeatRequest) Validate(o *Options) error {
 	invalid := ""
 	switch {
@@ -77,36 +76,36 @@ func (r *HeartbeatRequest) Validate(o *Options) error {
 	case r.MemberEpoch < StaticLeaveEpoch:
 		invalid = "MemberEpoch is invalid."
 	case len(r.MemberID) > memberIDBytesMax:
-		invalid = fmt.Sprintf("MemberId has %d bytes, allowed are %d.",
+		invalid = fmt.Sprintf("MemberId has %d bytes, but the limit is %d.",
 			len(r.MemberID), memberIDBytesMax)
 	case r.InstanceID != nil && len(*r.InstanceID) > instanceIDBytesMax:
-		invalid = fmt.Sprintf("InstanceId has %d bytes, allowed are %d.",
+		invalid = fmt.Sprintf("InstanceId has %d bytes, but the limit is %d.",
 			len(*r.InstanceID), instanceIDBytesMax)
 	case r.bytes() > o.MemberBytesMax:
-		invalid = fmt.Sprintf("The subscription has %d bytes, allowed are %d for one member.",
+		invalid = fmt.Sprintf("The subscription has %d bytes, but the limit is %d per member.",
 			r.bytes(), o.MemberBytesMax)
 	}
 	if invalid != "" {
-		return refuse(ErrInvalidRequest, "%s", invalid)
+		return reject(ErrInvalidRequest, "%s", invalid)
 	}
 	if r.Assignor != nil && !slices.Contains(o.Assignors, *r.Assignor) {
-		return &refusal{ErrUnsupportedAssignor, fmt.Sprintf(
+		return &clientError{ErrUnsupportedAssignor, fmt.Sprintf(
 			"ServerAssignor %s is not supported. Supported assignors: %s.",
 			brief(*r.Assignor), strings.Join(o.Assignors, ", "))}
 	}
 	if r.TopicRegex != nil {
 		if _, err := CompileRegex(*r.TopicRegex); err != nil {
-			return refuse(ErrInvalidRegex, "SubscribedTopicRegex `%s` is not a valid regular "+
+			return reject(ErrInvalidRegex, "SubscribedTopicRegex `%s` is not a valid regular "+
 				"expression: %v.", brief(*r.TopicRegex), err)
 		}
 	}
 	return nil
 }
 
-// isBlank finds texts that are there and say nothing.
+// isBlank reports whether s is set but empty or all white space.
 func isBlank(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 
-// bytes is what the request makes the group remember.
+// bytes returns the size of the request's strings that the group retains.
 func (r *HeartbeatRequest) bytes() int {
 	n := len(r.MemberID) + len(r.ClientID) + len(r.ClientHost)
 	for _, s := range []*string{r.InstanceID, r.RackID, r.TopicRegex} {
@@ -120,28 +119,28 @@ func (r *HeartbeatRequest) bytes() int {
 	return n
 }
 
-// stringBytes is what a string takes besides its text.
+// stringBytes is the size of a string header.
 const stringBytes = 16
 
-// isFull says that the member repeats everything, as after an answer that it missed, and so has to
-// be told its assignment again.
+// isFull reports whether the request has all fields, as after a missed response. The response must
+// then repeat the assignment.
 func (r *HeartbeatRequest) isFull() bool {
 	return r.MemberEpoch == JoinEpoch ||
 		r.RebalanceTimeout >= 0 && (r.TopicNames != nil || r.TopicRegex != nil) && r.Owned != nil
 }
 
-// refusal is one of the package's errors in words that a client is shown as they are.
-type refusal struct {
+// clientError wraps a sentinel error with a message that is sent to the client verbatim.
+type clientError struct {
 	kind error
 	text string
 }
 
-// Error returns the sentence.
-func (r *refusal) Error() string { return r.text }
+// Error returns the message for the client.
+func (r *clientError) Error() string { return r.text }
 
 // Unwrap returns the sentinel.
-func (r *refusal) Unwrap() error { return r.kind }
+func (r *clientError) Unwrap() error { return r.kind }
 
-func refuse(kind error, format string, args ...any) error {
-	return &refusal{kind, fmt.Sprintf(format, args...)}
+func reject(kind error, format string, args ...any) error {
+	return &clientError{kind, fmt.Sprintf(format, args...)}
 }

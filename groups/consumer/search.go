@@ -13,39 +13,39 @@ import (
 )
 
 const (
-	// regexInstructionsMax bounds a compiled regular expression. To match a name takes time in
-	// proportion to its length and to this, at most.
+	// regexInstructionsMax limits the size of a compiled regular expression. The worst-case time of a
+	// match is proportional to that size times the length of the name.
 	regexInstructionsMax = 4096
-	// regexBytesMax bounds its text before anything is made of it: topics that are listed one by one
-	// have a request field of their own.
+	// regexBytesMax limits the text of a regular expression before it is parsed. Long lists of topics
+	// belong in the request's field for topic names.
 	regexBytesMax = 16 << 10
-	// briefBytesMax is how much of an expression a refusal shows.
+	// briefBytesMax limits the client text that an error message quotes.
 	briefBytesMax = 200
-	// regexPause is the time between two searches for a regular expression, however often the topics
-	// change (REGEX_BATCH_REFRESH_MIN_INTERVAL_MS in Kafka's GroupMetadataManager).
-	regexPause = 10 * time.Second
-	// searchMax bounds a search. A request whose own expression takes longer is refused; for any
-	// other, members keep the topics that they have.
+	// regexRefreshInterval is the minimum time between two searches for the same subscription, however
+	// often the topics change (REGEX_BATCH_REFRESH_MIN_INTERVAL_MS in Kafka's GroupMetadataManager).
+	regexRefreshInterval = 10 * time.Second
+	// searchMax limits the duration of a search. A request whose new regular expression exceeds it is
+	// rejected. If an existing expression exceeds it, the members keep their current topics.
 	searchMax = 5 * time.Second
-	// searchStride is how many names are matched between two looks at the clock.
+	// searchStride is the number of names matched between two checks of the clock.
 	searchStride = 16
 )
 
-// Search finds the topics that regular expressions stand for. That may take long, so whoever owns
-// the group runs it while others use the group, and gives it to the heartbeat that waits for it.
+// Search matches regular expressions against all topic names. That can be slow, so the caller runs
+// it without holding the group's lock, and then passes it to the heartbeat in Moment.Found.
 type Search struct {
 	topics Topics
-	own    string   // the expression that the heartbeat brings, empty for none
-	wanted []string // that one first
+	own    string   // the heartbeat's new regular expression, if any
+	wanted []string // all expressions to match, starting with own
 	found  map[string][]assignor.Topic
 }
 
-// Search returns what has to be searched for before a heartbeat: the expression that it brings, if
-// that is new here, and those whose topics may have changed. It is nil if there is nothing. Without
-// a group, g is nil.
+// Search returns the search to run before a heartbeat, or nil if none is needed. It covers the
+// heartbeat's regular expression if the subscription is new, and existing expressions whose topics
+// may have changed. g is nil if the group does not exist.
 func (g *Group) Search(at Moment, r *HeartbeatRequest) *Search {
 	if r.MemberEpoch < JoinEpoch {
-		return nil // it leaves
+		return nil // the member is leaving
 	}
 	var wanted []string
 	own := orEmpty(r.TopicRegex)
@@ -57,8 +57,8 @@ func (g *Group) Search(at Moment, r *HeartbeatRequest) *Search {
 	if g != nil && g.topicsVersion != at.Topics.Version() {
 		for _, s := range g.subscriptions {
 			if s.regex != "" && s.version != at.Topics.Version() &&
-				at.Now.Sub(s.searchedAt) >= regexPause {
-				s.searchedAt = at.Now // the next heartbeat need not wait for the same
+				at.Now.Sub(s.searchedAt) >= regexRefreshInterval {
+				s.searchedAt = at.Now // keeps other heartbeats from repeating this search
 				wanted = append(wanted, s.regex)
 			}
 		}
@@ -73,20 +73,20 @@ func (g *Group) hasSubscription(names []string, regex string) bool {
 	return g != nil && g.subscriptions[subscriptionKey(sortNames(names), regex)] != nil
 }
 
-// Run matches all names. An error refuses the heartbeat. Late says that an expression of other
-// members takes too long.
+// Run performs the search. An error must fail the heartbeat. late means that the search timed out
+// on the expression of an existing subscription.
 func (s *Search) Run(c clock.Clock) (late bool, err error) {
 	s.found = make(map[string][]assignor.Topic, len(s.wanted))
 	until := c.Elapsed() + searchMax
 	for _, regex := range s.wanted {
 		if s.found[regex] != nil {
-			continue // members with other names besides have the same
+			continue // several subscriptions share this expression
 		}
 		switch found, ok := s.match(regex, c, until); {
 		case ok:
 			s.found[regex] = found
 		case regex == s.own:
-			return false, refuse(ErrInvalidRegex, "SubscribedTopicRegex `%s` takes more than %v to match "+
+			return false, reject(ErrInvalidRegex, "SubscribedTopicRegex `%s` takes more than %v to match "+
 				"against all topics. Use a simpler one.", brief(regex), searchMax)
 		default:
 			return true, nil
@@ -95,7 +95,7 @@ func (s *Search) Run(c clock.Clock) (late bool, err error) {
 	return false, nil
 }
 
-// of returns the topics that were found for an expression, nil if none were searched for.
+// of returns the topics that matched regex, or nil if regex was not searched.
 func (s *Search) of(regex string) []assignor.Topic {
 	if s == nil {
 		return nil
@@ -103,15 +103,15 @@ func (s *Search) of(regex string) []assignor.Topic {
 	return s.found[regex]
 }
 
-// match returns the topics whose whole name an expression matches, never nil. It reports false if
-// it has no time left.
+// match returns the topics whose whole name matches regex, as a non-nil slice. It returns false if
+// the time runs out.
 func (s *Search) match(
 	regex string, c clock.Clock, until time.Duration,
 ) (found []assignor.Topic, ok bool) {
 	found = []assignor.Topic{}
 	pattern, err := compileRegex(regex)
 	if err != nil {
-		return found, true // it has come from a log, and stands for nothing that we understand
+		return found, true // an invalid expression from the log matches nothing
 	}
 	names := 0
 	for name, topic := range s.topics.All() {
@@ -125,20 +125,21 @@ func (s *Search) match(
 	return found, true
 }
 
-// CompileRegex returns a regular expression of a client that matches whole names, if it is neither
-// too long nor too large. The error is short.
+// CompileRegex compiles a client's regular expression so that it matches whole names. It enforces
+// the size limits and keeps its error messages short.
 func CompileRegex(text string) (*regexp.Regexp, error) {
 	if len(text) > regexBytesMax {
-		return nil, fmt.Errorf("it has %d bytes, allowed are %d", len(text), regexBytesMax)
+		return nil, fmt.Errorf("the expression has %d bytes, but the limit is %d", len(text),
+			regexBytesMax)
 	}
 	pattern, err := compileRegex(text)
 	if err != nil {
-		return nil, errors.New(brief(err.Error())) // It may quote all of the expression.
+		return nil, errors.New(brief(err.Error())) // The error may quote the whole expression.
 	}
 	return pattern, nil
 }
 
-// brief is the beginning of a text that a client wrote.
+// brief truncates client text for an error message.
 func brief(text string) string {
 	if len(text) <= briefBytesMax {
 		return text
@@ -147,7 +148,8 @@ func brief(text string) string {
 }
 
 func compileRegex(text string) (*regexp.Regexp, error) {
-	// Alone first: what is put around it below could complete it.
+	// Parse the text on its own first, because the group around it could make an invalid text such as
+	// "a)|(b" valid.
 	parsed, err := syntax.Parse(text, syntax.Perl)
 	if err != nil {
 		return nil, err
@@ -157,7 +159,7 @@ func compileRegex(text string) (*regexp.Regexp, error) {
 		return nil, err
 	}
 	if len(program.Inst) > regexInstructionsMax {
-		return nil, fmt.Errorf("it compiles to %d instructions, allowed are %d",
+		return nil, fmt.Errorf("the expression compiles to %d instructions, but the limit is %d",
 			len(program.Inst), regexInstructionsMax)
 	}
 	return regexp.Compile(`\A(?:` + text + `)\z`)

@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// TestStaticMemberComesBack: a restart of its process moves no partition and costs no epoch.
+// A restart of a static member moves no partitions and does not raise the epoch.
 func TestStaticMemberComesBack(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	old, b := w.static("a", "i"), w.client("b", "orders")
-	settle(old, b)
+	converge(old, b)
 	had, epoch := old.owned, b.epoch
 	old.epoch = StaticLeaveEpoch
-	r := old.idle() // without its instance id, as franz-go
+	r := old.idle() // without the instance ID, like franz-go
 	wantErr(t, r.Err, nil)
 	if r.MemberEpoch != StaticLeaveEpoch {
 		t.Errorf("epoch is %d", r.MemberEpoch)
@@ -37,16 +37,15 @@ func TestStaticMemberComesBack(t *testing.T) {
 	back.want(epoch, 2)
 }
 
-// TestInstanceIDInUse: a second process with the same instance id has to wait until the first has
-// gone or was silent for too long.
+// A second process with the same instance ID must wait until the first leaves or times out.
 func TestInstanceIDInUse(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, second := w.static("a", "i"), w.static("b", "i")
 	a.beat()
 	wantErr(t, second.beat().Err, ErrUnreleasedInstanceID)
 	a.beat()
 	a.want(1, 4)
-	a.epoch = JoinEpoch // the same process, which has missed the answer
+	a.epoch = JoinEpoch // the same process, after a lost response
 	a.owned = nil
 	wantErr(t, a.beat().Err, nil)
 	w.advance(45 * time.Second)
@@ -55,11 +54,11 @@ func TestInstanceIDInUse(t *testing.T) {
 	wantErr(t, a.beat().Err, ErrFencedInstanceID)
 }
 
-// TestStaticMemberStaysAway: its place is kept for a session timeout.
+// A static member that leaves temporarily keeps its partitions for a session timeout.
 func TestStaticMemberStaysAway(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.static("a", "i"), w.client("b", "orders")
-	settle(a, b)
+	converge(a, b)
 	a.epoch = StaticLeaveEpoch
 	a.beat()
 	wantErr(t, w.g.CheckCommit(&Commit{MemberID: "a", Epoch: 2}), ErrStaleMemberEpoch)
@@ -75,11 +74,11 @@ func TestStaticMemberStaysAway(t *testing.T) {
 	}
 }
 
-// TestStaticMemberLeavesForGood with epoch -1.
+// Epoch -1 removes a static member permanently.
 func TestStaticMemberLeavesForGood(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.static("a", "i"), w.client("b", "orders")
-	settle(a, b)
+	converge(a, b)
 	a.epoch = LeaveEpoch
 	wantErr(t, a.beat().Err, nil)
 	b.beat()
@@ -94,9 +93,9 @@ func TestStaticMemberLeavesForGood(t *testing.T) {
 	wantErr(t, a.beat().Err, ErrUnknownMember)
 }
 
-// TestAwayMemberReturnsUnderItsID, and one that never left cannot change who it is.
+// A static member may return with its old member ID, but a member cannot change its instance ID.
 func TestAwayMemberReturnsUnderItsID(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a := w.static("a", "i")
 	a.beat()
 	a.epoch = StaticLeaveEpoch

@@ -9,16 +9,16 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// subscription is what a member subscribes to. Members that subscribe to the same, usually all of
-// them, share one, so that its topics are looked up once.
+// subscription is a set of topic names and an optional regular expression. Members with equal
+// subscriptions share one value, so that its topics are resolved only once.
 type subscription struct {
 	names   []string // ascending, without repetition
 	regex   string   // empty for none
 	members int
-	bytes   int64 // what names and regex take
+	bytes   int64 // memory of names and regex
 
-	// version is that of the topics which were looked at last, 0 for none; topics are what was
-	// found, ids the same for the assignor, both ascending by id.
+	// version is the topic metadata version against which the subscription was last resolved, or 0.
+	// topics is the result and ids holds its IDs for the assignor. Both are sorted by ID.
 	version int64
 	topics  []assignor.Topic
 	ids     []assignor.TopicID
@@ -26,7 +26,7 @@ type subscription struct {
 	searchedAt time.Time
 }
 
-// subscriptionKey is equal for equal subscriptions only.
+// subscriptionKey returns a map key that uniquely identifies a subscription.
 func subscriptionKey(names []string, regex string) string {
 	var key []byte
 	for _, s := range append([]string{regex}, names...) {
@@ -36,8 +36,7 @@ func subscriptionKey(names []string, regex string) string {
 	return string(key)
 }
 
-// subscribe makes the member subscribe to the names and the regex, and reports whether it did not
-// before.
+// subscribe sets the member's subscription and reports whether it changed.
 func (g *Group) subscribe(m *member, names []string, regex string) bool {
 	names = sortNames(names)
 	key := subscriptionKey(names, regex)
@@ -48,7 +47,7 @@ func (g *Group) subscribe(m *member, names []string, regex string) bool {
 	if s == nil {
 		s = &subscription{names: names, regex: regex, bytes: subscriptionBytes(names, regex)}
 		g.subscriptions[key] = s
-		g.subscriptionBytes += s.weight()
+		g.subscriptionBytes += s.size()
 	}
 	s.members++
 	g.unsubscribe(m)
@@ -63,7 +62,7 @@ func (g *Group) unsubscribe(m *member) {
 	}
 	m.subscription = nil
 	if s.members--; s.members == 0 {
-		g.subscriptionBytes -= s.weight()
+		g.subscriptionBytes -= s.size()
 		delete(g.subscriptions, subscriptionKey(s.names, s.regex))
 	}
 }
@@ -75,9 +74,9 @@ func sortNames(names []string) []string {
 	return slices.Compact(names)
 }
 
-// look finds the topics of the subscription by their names, and adds those that the regex stands
-// for.
-func (s *subscription) look(topics Topics, matched []assignor.Topic) {
+// resolve looks up the subscription's topic names and adds matched, the topics that its regular
+// expression matched.
+func (s *subscription) resolve(topics Topics, matched []assignor.Topic) {
 	found := slices.Clone(matched)
 	for _, name := range s.names {
 		if topic, ok := topics.Topic(name); ok {
@@ -91,8 +90,8 @@ func (s *subscription) look(topics Topics, matched []assignor.Topic) {
 	}
 }
 
-// sortTopics orders topics by id and drops repetitions; the one with most partitions stays, which
-// is the newest: topics only grow.
+// sortTopics sorts topics by ID and removes duplicates. It keeps the entry with the most
+// partitions, which is the newest because topics only grow.
 func sortTopics(topics []assignor.Topic) []assignor.Topic {
 	slices.SortFunc(topics, func(a, b assignor.Topic) int {
 		return cmp.Or(a.ID.Compare(b.ID), cmp.Compare(b.Partitions, a.Partitions))
@@ -100,7 +99,8 @@ func sortTopics(topics []assignor.Topic) []assignor.Topic {
 	return slices.CompactFunc(topics, func(a, b assignor.Topic) bool { return a.ID == b.ID })
 }
 
-// preferredAssignor returns the assignor that most members want; of several, the first in the list.
+// preferredAssignor returns the assignor with the most votes. In a tie, the first in
+// Options.Assignors wins.
 func (g *Group) preferredAssignor() string {
 	votes := make(map[string]int)
 	for _, m := range g.members {
@@ -111,8 +111,8 @@ func (g *Group) preferredAssignor() string {
 	})
 }
 
-// includes says whether the subscription finds the topic. One whose regex was not searched for yet
-// is taken to find all.
+// includes reports whether the subscription covers a topic. A regular expression that has not been
+// resolved yet is assumed to match every existing topic.
 func (s *subscription) includes(topics Topics, name string) bool {
 	if _, named := slices.BinarySearch(s.names, name); named || s.regex == "" {
 		return named

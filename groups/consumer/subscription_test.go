@@ -12,35 +12,35 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 )
 
-// TestTopicsChange: members get what appears with their next heartbeat, and lose what is deleted.
+// The next heartbeats assign new partitions and revoke those of deleted topics.
 func TestTopicsChange(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.client("a", "orders", "later"), w.client("b", "orders", "later")
-	settle(a, b)
+	converge(a, b)
 	a.want(2, 2)
 	w.topics.set("other", 3)
-	settle(a, b)
+	converge(a, b)
 	a.want(2, 2)
 	w.topics.set("later", 2)
-	settle(a, b)
+	converge(a, b)
 	a.want(3, 3)
 	w.topics.set("later", 6)
-	settle(a, b)
+	converge(a, b)
 	a.want(4, 5)
 	w.topics.set("later", 0)
-	settle(a, b)
+	converge(a, b)
 	a.want(5, 2)
-	w.topics.set("later", 2) // another topic of that name
-	settle(a, b)
+	w.topics.set("later", 2) // a recreated topic
+	converge(a, b)
 	a.want(6, 3)
 }
 
-// TestRestartIsNoChange: the topics are looked at again, and are the same.
+// A restart does not raise the epoch if the topics are unchanged.
 func TestRestartIsNoChange(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.client("a", "orders"), w.client("b", "orders")
 	a.regex = ptr("ord.*")
-	settle(a, b)
+	converge(a, b)
 	w.restart()
 	w.topics.version = 1
 	if r := a.idle(); r.Err != nil || r.HasAssignment || r.MemberEpoch != a.epoch {
@@ -48,36 +48,37 @@ func TestRestartIsNoChange(t *testing.T) {
 	}
 	w.restart()
 	w.topics.set("orders", 5)
-	settle(a, b)
+	converge(a, b)
 	a.want(3, a.wanted.Count())
 	if n := a.owned.Count() + b.owned.Count(); n != 5 {
 		t.Errorf("%d partitions are assigned", n)
 	}
 }
 
-// TestRegexFindsATopicLate: others have it already, and share it then.
+// A regular expression may match a topic later than other members' names do. The topic is then
+// rebalanced.
 func TestRegexFindsATopicLate(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.client("a", "orders", "payments"), w.client("b")
 	b.regex = ptr("orders|payments")
-	settle(a, b)
+	converge(a, b)
 	w.topics.set("payments", 4)
-	settle(a, b)
+	converge(a, b)
 	if a.owned.Count() != 4 || b.owned.Count() != 4 {
 		t.Fatalf("a has %v, b has %v", a.owned, b.owned)
 	}
 	before := a.owned.Count() + b.owned.Count()
 	w.topics.set("payments", 12)
-	settle(a, b)
-	w.now = w.now.Add(regexPause)
-	settle(a, b)
+	converge(a, b)
+	w.now = w.now.Add(regexRefreshInterval)
+	converge(a, b)
 	if n := a.owned.Count() + b.owned.Count(); n != before+8 || a.owned.Count() != b.owned.Count() {
 		t.Errorf("a has %v, b has %v", a.owned, b.owned)
 	}
 }
 
 func TestRegex(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a := w.client("a")
 	a.regex = ptr("(?i)pay.*|orders")
 	a.beat()
@@ -85,8 +86,8 @@ func TestRegex(t *testing.T) {
 	w.topics.set("PAYMENTS", 2)
 	w.topics.set("repay", 2)
 	a.beat()
-	a.want(1, 4) // it has just looked
-	w.now = w.now.Add(regexPause)
+	a.want(1, 4) // the search is rate-limited
+	w.now = w.now.Add(regexRefreshInterval)
 	a.beat()
 	a.want(2, 6)
 	a.regex = ptr("orders")
@@ -101,23 +102,22 @@ func TestRegex(t *testing.T) {
 	a.want(4, 0)
 }
 
-// TestWhoIsRefusedDoesNotTakeTheSearchAway: a client that does not get in asks first whenever it is time
-// to look for topics again.
+// A rejected client happens to trigger each search. Its results must still be applied.
 func TestWhoIsRefusedDoesNotTakeTheSearchAway(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	w.o.MaxSize = 1
 	a := w.client("a")
 	a.regex = ptr("orders|pay.*")
 	a.beat()
 	a.want(1, 4)
 	w.topics.set("payments", 2)
-	w.now = w.now.Add(regexPause)
+	w.now = w.now.Add(regexRefreshInterval)
 	wantErr(t, w.client("b", "orders").beat().Err, ErrGroupMaxSizeReached)
 	a.beat()
 	a.want(2, 6)
 }
 
-// slowCatalog lets time pass for each name that is matched.
+// slowCatalog advances the clock for each topic that is matched.
 type slowCatalog struct {
 	*catalog
 	pass func()
@@ -133,9 +133,9 @@ func (c slowCatalog) All() iter.Seq2[string, assignor.Topic] {
 	}
 }
 
-// TestSlowRegex: a member cannot come with it, and members that have it keep what they have.
+// A new member with a slow regular expression is rejected. Existing members keep their assignments.
 func TestSlowRegex(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a := w.client("a")
 	a.regex = ptr("orders|.*s1")
 	a.beat()
@@ -143,7 +143,7 @@ func TestSlowRegex(t *testing.T) {
 	for i := range 3 * searchStride {
 		w.topics.set(fmt.Sprint("s", i), 1)
 	}
-	w.now = w.now.Add(regexPause)
+	w.now = w.now.Add(regexRefreshInterval)
 	at := w.moment()
 	at.Topics = slowCatalog{w.topics, func() { w.clock.Advance(searchMax / searchStride) }}
 	r := w.client("b").request()
@@ -151,7 +151,7 @@ func TestSlowRegex(t *testing.T) {
 	_, err := w.g.Search(at, &r).Run(w.clock)
 	wantErr(t, err, ErrInvalidRegex)
 
-	w.now = w.now.Add(regexPause)
+	w.now = w.now.Add(regexRefreshInterval)
 	at.Now = w.now
 	idle := HeartbeatRequest{MemberID: "a", MemberEpoch: 1, RebalanceTimeout: -1}
 	at.Found = w.g.Search(at, &idle)
@@ -166,9 +166,9 @@ func TestSlowRegex(t *testing.T) {
 	}
 }
 
-// TestRestartWithRegex: until it was searched for, nobody loses anything.
+// After a restart, assignments do not change until the regular expression is resolved.
 func TestRestartWithRegex(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a := w.client("a")
 	a.regex = ptr("ord.*")
 	a.beat()
@@ -179,16 +179,16 @@ func TestRestartWithRegex(t *testing.T) {
 		t.Errorf("b got %+v", got)
 	}
 	if m := w.g.Describe().Members[0]; m.TargetAssignment.Count() != 4 {
-		t.Errorf("a is to have %v", m.TargetAssignment)
+		t.Errorf("a has the target %v", m.TargetAssignment)
 	}
 	if got := a.idle(); got.Err != nil || got.Assignment.Count() != 2 {
 		t.Errorf("a got %+v", got)
 	}
 }
 
-// TestSubscribeAnew: null means unchanged, an empty list means none.
+// A nil topic list leaves the subscription unchanged, and an empty list clears it.
 func TestSubscribeAnew(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	w.topics.set("payments", 2)
 	a := w.client("a", "orders")
 	a.beat()
@@ -233,7 +233,7 @@ func TestRefusals(t *testing.T) {
 		{"large regex", func(r *HeartbeatRequest) { r.TopicRegex = ptr("(abcdefgh){999}") }, ErrInvalidRegex, "instructions"},
 		{"long regex", func(r *HeartbeatRequest) {
 			r.TopicRegex = ptr(strings.Repeat("a", 500_000))
-		}, ErrInvalidRegex, "it has 500000 bytes, allowed are 16384"},
+		}, ErrInvalidRegex, "the expression has 500000 bytes, but the limit is 16384"},
 		{"long regex that ends too early", func(r *HeartbeatRequest) {
 			r.TopicRegex = ptr("[" + strings.Repeat("ä", 8_000))
 		}, ErrInvalidRegex, "missing closing ]"},
@@ -251,9 +251,9 @@ func TestRefusals(t *testing.T) {
 		{"not a member", func(r *HeartbeatRequest) { r.MemberEpoch = 1 }, ErrUnknownMember, "Member new"},
 		{"leaves before it joins", func(r *HeartbeatRequest) { r.MemberEpoch = -1 }, ErrUnknownMember, "Member new"},
 	}
-	w := newWorld(t)
+	w := newHarness(t)
 	w.o.MaxSize = 2
-	settle(w.client("a", "orders"), w.client("b", "orders"))
+	converge(w.client("a", "orders"), w.client("b", "orders"))
 	before := w.g.Describe()
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -265,7 +265,7 @@ func TestRefusals(t *testing.T) {
 				t.Errorf("%q does not say %q", err, tt.text)
 			}
 			if len(err.Error()) > 1000 || !utf8.ValidString(err.Error()) {
-				t.Errorf("a sentence of %d bytes", len(err.Error()))
+				t.Errorf("the message of %d bytes is too long or invalid UTF-8", len(err.Error()))
 			}
 		})
 	}
@@ -274,9 +274,9 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestFullGroupTakesMembersBack: those that are in it may come back, also in place of another.
+// A full group accepts rejoining members and restarted static members.
 func TestFullGroupTakesMembersBack(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	w.o.MaxSize = 1
 	a := w.static("a", "i")
 	a.beat()
@@ -290,10 +290,10 @@ func TestFullGroupTakesMembersBack(t *testing.T) {
 	back.want(1, 4)
 }
 
-// TestSearchThatIsOvertaken: two members come with the same expression, and the one whose search
-// began before a topic was made comes last.
+// Two members join with the same regular expression. The search that started before a topic was
+// created finishes last, and must not replace the newer result.
 func TestSearchThatIsOvertaken(t *testing.T) {
-	w := newWorld(t)
+	w := newHarness(t)
 	a, b := w.client("a"), w.client("b")
 	a.regex, b.regex = ptr(".*"), ptr(".*")
 	slow, at := b.request(), w.moment()

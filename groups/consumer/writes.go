@@ -1,30 +1,30 @@
 package consumer
 
-// writes is what a group knows of its records in the log.
+// writes tracks whether the log matches the group in memory.
 type writes struct {
-	begun, ended uint64 // how many writes
-	// unsound is the last write that had begun when one failed. The log may have it without what it
-	// builds upon.
-	unsound uint64
-	// lost is set from then on until the whole group is stored.
-	lost bool
-	// stored says that the log may have records of the group.
+	begun, ended uint64 // numbers of writes started and completed
+	// taintedUpTo is the last write that had started when a write failed. Writes up to it may depend
+	// on records that are missing from the log.
+	taintedUpTo uint64
+	// needsSnapshot makes the next operation write the whole group, for example after a failed write.
+	needsSnapshot bool
+	// stored means that the log may contain records of the group.
 	stored bool
-	// gone are former members of whom the log may still have records, by id.
-	gone map[string]struct{}
+	// removed holds the IDs of removed members whose records may still be in the log.
+	removed map[string]struct{}
 }
 
-// take ends a transition. The group's epoch comes first: no member may be found in the log in an
-// epoch that the group has not reached.
-func (g *Group) take() []Record {
+// takeRecords ends an operation and returns its records. The group epoch is written first, so that
+// the log never has a member epoch above the group epoch.
+func (g *Group) takeRecords() []Record {
 	changes := g.changes
 	if g.epochChanged {
 		changes = append([]Record{g.epochRecord()}, changes...)
 	}
-	if g.writes.lost {
+	if g.writes.needsSnapshot {
 		changes = g.snapshot()
 	}
-	g.changes, g.epochChanged, g.writes.lost = nil, false, false
+	g.changes, g.epochChanged, g.writes.needsSnapshot = nil, false, false
 	if len(changes) > 0 {
 		g.writes.begun++
 		g.writes.stored = true
@@ -32,33 +32,36 @@ func (g *Group) take() []Record {
 	return changes
 }
 
-// Stored says how a write has ended, the oldest first, and returns whether the answer that waits
-// for it may be given: not if it failed, nor if one failed that was under way with it. Then the
-// member asks again, and the next transition, or the next Tick, stores the whole group.
+// CompleteWrite records the outcome of the oldest in-flight write, and reports whether its response
+// may be sent. The result is false if the write failed, or was in flight when an earlier write
+// failed. The member then retries, and the next operation or Tick writes the whole group.
 func (g *Group) Stored(err error) bool {
 	w := &g.writes
 	w.ended++
 	if err != nil {
-		w.lost, w.unsound = true, w.begun
+		w.needsSnapshot, w.taintedUpTo = true, w.begun
 	}
 	if g.IsSettled() {
-		clear(w.gone)
+		clear(w.removed)
 	}
-	return w.ended > w.unsound
+	return w.ended > w.taintedUpTo
 }
 
-// IsSettled says that the log has everything, so that an answer without records need not wait.
-func (g *Group) IsSettled() bool { return g.writes.begun == g.writes.ended && !g.writes.lost }
+// IsDurable reports whether the log has the group's complete state. A response without records then
+// need not wait.
+func (g *Group) IsSettled() bool {
+	return g.writes.begun == g.writes.ended && !g.writes.needsSnapshot
+}
 
-// IsStored says that the log may have records of the group, which is not to be forgotten before
-// Delete has stored that it has ended.
+// IsStored reports whether the log may contain records of the group. If so, the group must stay in
+// memory until the tombstones from Delete are durable.
 func (g *Group) IsStored() bool { return g.writes.stored }
 
-// snapshot are the records of the whole group, and the tombstones of former members that the log
-// may still have.
+// snapshot returns the records of the whole group, and tombstones for the removed members that may
+// still be in the log.
 func (g *Group) snapshot() []Record {
 	records := []Record{g.epochRecord()}
-	for id := range g.writes.gone {
+	for id := range g.writes.removed {
 		if g.members[id] == nil {
 			records = append(records, g.tombstones(id)...)
 		}
@@ -77,16 +80,16 @@ func (g *Group) snapshot() []Record {
 	return records
 }
 
-// Delete returns the records that end a group without members. Once they are stored the group may
-// be forgotten; until then, or if they are not, it goes on.
+// Delete returns the tombstones of an empty group. The caller may discard the group once they are
+// durable. The group remains usable until then, and if the write fails.
 func (g *Group) Delete() []Record {
-	for id := range g.writes.gone {
+	for id := range g.writes.removed {
 		g.changes = append(g.changes, g.tombstones(id)...)
 	}
 	g.changes = append(g.changes,
 		Record{Key: groupKey(kindTargetEpoch, g.id)}, Record{Key: groupKey(kindGroup, g.id)})
-	g.writes.lost = false
-	return g.take()
+	g.writes.needsSnapshot = false
+	return g.takeRecords()
 }
 
 func (g *Group) storeMember(m *member) { g.storeOf(m, g.memberRecord(m)) }
@@ -96,13 +99,13 @@ func (g *Group) storeTarget(m *member) { g.storeOf(m, g.targetRecord(m)) }
 func (g *Group) storeCurrent(m *member) { g.storeOf(m, g.currentRecord(m)) }
 
 func (g *Group) storeOf(m *member, r Record) {
-	g.weigh(m)
+	g.updateSize(m)
 	g.changes = append(g.changes, r)
 }
 
 func (g *Group) storeTargetEpoch() { g.changes = append(g.changes, g.targetEpochRecord()) }
 
 func (g *Group) storeRemoval(id string) {
-	g.writes.gone[id] = struct{}{}
+	g.writes.removed[id] = struct{}{}
 	g.changes = append(g.changes, g.tombstones(id)...)
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// catalog is the topics of a test.
+// catalog implements Topics for tests.
 type catalog struct {
 	version int64
 	topics  map[string]assignor.Topic
-	made    int // topics ever made, for their ids
+	made    int // number of topics ever created, used for their IDs
 }
 
 func (c *catalog) Version() int64 { return c.version }
@@ -37,7 +37,7 @@ func (c *catalog) Name(id assignor.TopicID) (string, bool) {
 
 func (c *catalog) All() iter.Seq2[string, assignor.Topic] { return maps.All(c.topics) }
 
-// set makes a topic, lets one grow, or, without partitions, deletes it.
+// set creates or resizes a topic, or deletes it if partitions is 0.
 func (c *catalog) set(name string, partitions int32) {
 	c.version++
 	if partitions == 0 {
@@ -55,19 +55,19 @@ func (c *catalog) set(name string, partitions int32) {
 
 const rebalanceTimeout = 20 * time.Second
 
-// world is a group, its log, in which everything is durable at once, and the time.
-type world struct {
+// harness holds a group, the time, and a log in which every write is durable immediately.
+type harness struct {
 	t      *testing.T
 	o      Options
 	g      *Group
 	now    time.Time
-	clock  *clock.Manual // for what takes time
+	clock  *clock.Manual // times the searches
 	topics *catalog
 	log    []Record
 }
 
-func newWorld(t *testing.T) *world {
-	w := &world{t: t, now: time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)}
+func newHarness(t *testing.T) *harness {
+	w := &harness{t: t, now: time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)}
 	w.clock = clock.NewManual(w.now)
 	w.topics = &catalog{topics: make(map[string]assignor.Topic)}
 	w.topics.set("orders", 4)
@@ -76,29 +76,29 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// checkBytes compares what the group says that it takes with a sum over all that it has.
-func (w *world) checkBytes() {
+// checkBytes compares the group's running memory sums with a recount.
+func (w *harness) checkBytes() {
 	w.t.Helper()
-	again := Group{holders: w.g.holders, writes: w.g.writes}
+	again := Group{owners: w.g.owners, writes: w.g.writes}
 	for _, m := range w.g.members {
-		again.memberBytes += m.weight()
+		again.memberBytes += m.size()
 	}
 	for _, s := range w.g.subscriptions {
-		again.subscriptionBytes += s.weight()
+		again.subscriptionBytes += s.size()
 	}
 	if got, want := w.g.Bytes(), again.Bytes(); got != want {
-		w.t.Fatalf("the group says that it takes %d bytes, and takes %d", got, want)
+		w.t.Fatalf("the group reports %d bytes, but a recount gives %d", got, want)
 	}
 }
 
-func (w *world) store(records []Record) {
+func (w *harness) store(records []Record) {
 	w.log = append(w.log, records...)
 	if len(records) > 0 {
 		w.g.Stored(nil)
 	}
 }
 
-func (w *world) beat(r HeartbeatRequest) HeartbeatResponse {
+func (w *harness) beat(r HeartbeatRequest) HeartbeatResponse {
 	w.t.Helper()
 	if err := r.Validate(&w.o); err != nil {
 		return HeartbeatResponse{Err: err}
@@ -108,10 +108,10 @@ func (w *world) beat(r HeartbeatRequest) HeartbeatResponse {
 	return response
 }
 
-func (w *world) moment() Moment { return Moment{Now: w.now, Topics: w.topics} }
+func (w *harness) moment() Moment { return Moment{Now: w.now, Topics: w.topics} }
 
-// heartbeat runs the search that has to come first.
-func (w *world) heartbeat(r *HeartbeatRequest) (HeartbeatResponse, []Record) {
+// heartbeat runs any required search and then the heartbeat.
+func (w *harness) heartbeat(r *HeartbeatRequest) (HeartbeatResponse, []Record) {
 	w.t.Helper()
 	at := w.moment()
 	if at.Found = w.g.Search(at, r); at.Found != nil {
@@ -122,8 +122,8 @@ func (w *world) heartbeat(r *HeartbeatRequest) (HeartbeatResponse, []Record) {
 	return w.g.Heartbeat(at, r)
 }
 
-// advance lets time pass and returns who was removed.
-func (w *world) advance(d time.Duration) []Removal {
+// advance advances the time and returns the members that timed out.
+func (w *harness) advance(d time.Duration) []Removal {
 	w.now = w.now.Add(d)
 	removed, records := w.g.Tick(w.now)
 	w.store(records)
@@ -131,7 +131,7 @@ func (w *world) advance(d time.Duration) []Removal {
 }
 
 // restart builds the group from the log.
-func (w *world) restart() {
+func (w *harness) restart() {
 	w.t.Helper()
 	w.g = replay(w.t, w.log, &w.o, w.now)
 }
@@ -151,29 +151,29 @@ func replay(t *testing.T, log []Record, o *Options, now time.Time) *Group {
 	return g
 }
 
-// client is a consumer that does what it is told, when the test says so.
+// client is a simulated consumer that the test drives step by step.
 type client struct {
-	w        *world
+	w        *harness
 	id       string
 	instance *string
 	epoch    int32
 	topics   []string
 	regex    *string
-	owned    assignor.Assignment // what it has
-	wanted   assignor.Assignment // what it was told to have
+	owned    assignor.Assignment
+	wanted   assignor.Assignment // the last assignment received
 }
 
-func (w *world) client(id string, topics ...string) *client {
+func (w *harness) client(id string, topics ...string) *client {
 	return &client{w: w, id: id, topics: append([]string{}, topics...)}
 }
 
-func (w *world) static(id, instance string) *client {
+func (w *harness) static(id, instance string) *client {
 	c := w.client(id, "orders")
 	c.instance = &instance
 	return c
 }
 
-// request is a full one.
+// request returns a heartbeat with all fields set.
 func (c *client) request() HeartbeatRequest {
 	return HeartbeatRequest{
 		MemberID: c.id, MemberEpoch: c.epoch, InstanceID: c.instance,
@@ -183,7 +183,7 @@ func (c *client) request() HeartbeatRequest {
 	}
 }
 
-// beat sends a full heartbeat and takes what it is given, but gives up nothing yet.
+// beat sends a full heartbeat and takes the newly assigned partitions, without revoking any.
 func (c *client) beat() HeartbeatResponse {
 	c.w.t.Helper()
 	r := c.w.beat(c.request())
@@ -197,7 +197,7 @@ func (c *client) beat() HeartbeatResponse {
 	return r
 }
 
-// idle sends a heartbeat that says nothing new.
+// idle sends a heartbeat without changes.
 func (c *client) idle() HeartbeatResponse {
 	return c.w.beat(HeartbeatRequest{
 		MemberID: c.id, MemberEpoch: c.epoch, RebalanceTimeout: -1, ClientID: "client",
@@ -205,10 +205,10 @@ func (c *client) idle() HeartbeatResponse {
 	})
 }
 
-// revoke gives up what it is not to have.
+// revoke drops the partitions that are no longer assigned.
 func (c *client) revoke() { c.owned = c.owned.Intersect(c.wanted) }
 
-// want checks what the client has and in which epoch.
+// want checks the client's epoch and number of partitions.
 func (c *client) want(epoch int32, partitions int) {
 	c.w.t.Helper()
 	if c.epoch != epoch || c.owned.Count() != partitions {
@@ -226,8 +226,8 @@ func wantErr(t *testing.T, got, want error) {
 
 func ptr[T any](v T) *T { return &v }
 
-// settle lets all clients go on until nothing changes any more.
-func settle(clients ...*client) {
+// converge lets all clients send heartbeats and revoke until the assignment is stable.
+func converge(clients ...*client) {
 	for range 3 * len(clients) {
 		for _, c := range clients {
 			c.beat()
