@@ -7,10 +7,10 @@ import (
 	"slices"
 )
 
-// TopicID is the id of a topic.
+// TopicID is the UUID of a topic.
 type TopicID [16]byte
 
-// Compare orders ids by their bytes.
+// Compare orders IDs by their bytes.
 func (id TopicID) Compare(other TopicID) int { return bytes.Compare(id[:], other[:]) }
 
 // TopicPartitions are partitions of one topic.
@@ -19,12 +19,11 @@ type TopicPartitions struct {
 	Partitions []int32 `json:"Partitions"`
 }
 
-// Assignment is a set of partitions. Topics and partitions ascend without repetition, and no topic
-// is without partitions, so that equal sets are equal lists. Nobody changes one that exists.
+// Assignment is an immutable set of partitions. Topics and partitions are sorted and unique, and no
+// topic is empty, so equal sets have equal representations.
 type Assignment []TopicPartitions
 
-// NewAssignment returns the set of the partitions listed, in any order. It keeps nothing of the
-// list.
+// NewAssignment builds an Assignment from a list in any order. It does not retain the list.
 func NewAssignment(list []TopicPartitions) Assignment {
 	sorted := make(Assignment, 0, len(list))
 	for _, t := range list {
@@ -114,7 +113,7 @@ func (a Assignment) with(topic TopicID, partitions []int32) Assignment {
 	return append(a, TopicPartitions{topic, partitions})
 }
 
-// merge walks both sets at once and keeps what the rule says by where a partition is.
+// merge iterates over both sets in order, and returns the partitions for which keep is true.
 func merge(a, b Assignment, keep func(inA, inB bool) bool) Assignment {
 	var merged Assignment
 	for len(a) > 0 || len(b) > 0 {

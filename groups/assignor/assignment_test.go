@@ -11,7 +11,7 @@ import (
 
 func id(n int) TopicID { return TopicID{15: byte(n)} }
 
-// set is the oracle of an Assignment.
+// set is a reference implementation of Assignment.
 type set map[string]bool
 
 func key(topic TopicID, partition int32) string { return fmt.Sprint(topic[15], "-", partition) }

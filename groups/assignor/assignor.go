@@ -6,23 +6,23 @@ type Topic struct {
 	Partitions int32
 }
 
-// Member is what an assignor has to know of a member.
+// Member is an assignor's input for one member.
 type Member struct {
 	ID string
 	// InstanceID is empty for a dynamic member.
 	InstanceID string
-	// Topics are the subscribed topics, ascending. Those that do not exist are passed over. Members
-	// with the same subscription may share the slice, which then is looked up only once.
+	// Topics lists the subscribed topics in ascending order. Unknown topics are ignored. Members with
+	// the same subscription may share the slice, which is then resolved only once.
 	Topics []TopicID
-	// Assigned is what the member was to have so far.
+	// Assigned is the member's previous target assignment.
 	Assigned Assignment
 }
 
-// Assignor returns what each member is to have, in the order of the members. Every partition of a
-// topic that somebody subscribes to goes to exactly one of the subscribers. Topics ascend by id.
+// Assignor returns the target assignment of each member, in the order of members. Every partition
+// of a subscribed topic goes to exactly one of its subscribers. topics must be sorted by ID.
 type Assignor func(members []Member, topics []Topic) []Assignment
 
-// The names by which clients and configurations call the assignors.
+// The names of the assignors in requests and in the configuration.
 const (
 	NameUniform = "uniform"
 	NameRange   = "range"
@@ -43,13 +43,13 @@ func ByName(name string) Assignor {
 	}
 }
 
-// subscriptions are the topics of each member, as indices of the topics that exist, ascending.
+// subscriptions returns each member's topics as ascending indices into topics.
 func subscriptions(members []Member, topics []Topic) [][]int32 {
 	index := make(map[TopicID]int32, len(topics))
 	for i := range topics {
 		index[topics[i].ID] = int32(i)
 	}
-	type shared struct { // identifies a slice without looking into it
+	type shared struct { // identifies a slice by address and length
 		first *TopicID
 		n     int
 	}

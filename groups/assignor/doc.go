@@ -1,12 +1,11 @@
-// Package assignor divides the partitions of topics among the members of a consumer group, on the
-// server, as KIP-848 has it.
+// Package assignor implements the server-side partition assignors of KIP-848.
 //
-// An assignor is a pure function: who subscribes to what, how many partitions there are and who was
-// to have them so far go in, and who is to have them comes out. The same input gives the same
-// output, on every machine. It knows nothing of epochs or of partitions that still have to change
-// hands; that is the business of package consumer.
+// An assignor is a pure, deterministic function. It maps the members' subscriptions, the topics'
+// partition counts and the previous target assignment to a new target assignment. Package consumer
+// handles epochs and revocation.
 //
-// There are Kafka's two. [Uniform] spreads partitions as evenly as the subscriptions allow and
-// moves as few as that takes. [Range] gives each member the same numbers of every topic, for joins,
-// and moves what it must for that. Racks play no part, as in Kafka 4.
+// The package has Kafka's two assignors. [Uniform] balances the partitions as evenly as the
+// subscriptions allow, and moves as few as it can. [Range] gives a member the same partition
+// numbers of every topic, which joins need, and is not sticky. As in Kafka 4, neither considers
+// racks.
 package assignor

@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// Range divides every topic into ranges of partitions, one for each subscriber, in one order of
-// members for all topics. So topics with equally many partitions and the same subscribers are
-// co-partitioned: who has number 3 of one has number 3 of all. Where a topic does not divide
-// evenly, the first members have one partition more (Kafka's RangeAssignor).
+// Range splits each topic into one range of partitions per subscriber, using the same member order
+// for all topics. Topics with equal partition counts and the same subscribers are therefore
+// co-partitioned: the member with partition 3 of one topic has partition 3 of all. If a topic does
+// not divide evenly, the first members get one more partition (Kafka's RangeAssignor).
 //
-// Static members come first, by instance id, which outlives a restart; the others follow by member
-// id.
+// Static members come first and are ordered by instance ID, which survives a restart. The other
+// members follow, ordered by member ID.
 func Range(members []Member, topics []Topic) []Assignment {
 	subscribed := subscriptions(members, topics)
 	cuts := make([]rangeCut, len(topics))
@@ -34,7 +34,7 @@ func Range(members []Member, topics []Topic) []Assignment {
 	return all
 }
 
-// rangeOrder returns the indices of the members in the order in which they are served.
+// rangeOrder returns the indices of the members in assignment order.
 func rangeOrder(members []Member) []int {
 	order := make([]int, len(members))
 	for i := range order {
@@ -43,22 +43,22 @@ func rangeOrder(members []Member) []int {
 	slices.SortFunc(order, func(i, j int) int {
 		a, b := &members[i], &members[j]
 		if (a.InstanceID == "") != (b.InstanceID == "") {
-			return cmp.Compare(b.InstanceID, a.InstanceID) // the empty one last
+			return cmp.Compare(b.InstanceID, a.InstanceID) // dynamic members last
 		}
 		return cmp.Or(cmp.Compare(a.InstanceID, b.InstanceID), cmp.Compare(a.ID, b.ID))
 	})
 	return order
 }
 
-// rangeCut is a topic that is being divided.
+// rangeCut tracks the splitting of one topic.
 type rangeCut struct {
-	start   int32 // the first partition that nobody has
-	left    int32 // how many nobody has
-	members int32 // how many members are still to be served
+	start   int32 // first unassigned partition
+	left    int32 // number of unassigned partitions
+	members int32 // subscribers without a range yet
 }
 
-// next cuts off the range of the next member: as many as everybody gets who is not served yet, and
-// one more while that does not come out even.
+// next returns the next member's range. Its size is the remaining partitions divided by the
+// remaining members, rounded up.
 func (c *rangeCut) next() []int32 {
 	n := (c.left + c.members - 1) / c.members
 	partitions := make([]int32, n)

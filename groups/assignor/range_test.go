@@ -81,7 +81,8 @@ func TestRange(t *testing.T) {
 	}
 }
 
-// TestRangeIsCoPartitioned, for any number of members: topics alike are divided alike.
+// Topics with equal partition counts and subscribers are split identically, for any number of
+// members.
 func TestRangeIsCoPartitioned(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)

@@ -5,15 +5,18 @@ import (
 	"slices"
 )
 
-// Uniform gives every member equally many partitions, give or take one, as far as the subscriptions
-// allow, and takes from members only what that requires.
+// Uniform gives all members the same number of partitions, plus or minus one, as far as the
+// subscriptions allow. It moves only the partitions needed for that. It has three phases:
 //
-// It leaves each partition with the member that was to have it, if that still subscribes to the
-// topic, hands out the others to whoever has least, and then levels: as long as a member could have
-// a partition more at the cost of one that has at least two more, it gets one, directly or through
-// members between them that pass on as many as they receive. When there is no such pair left, no
-// assignment is more even (this is the theorem behind optimal semi-matchings). No member both gives
-// and receives unless subscriptions differ, so with equal ones no assignment as even moves fewer.
+//  1. Each member keeps its previous partitions of the topics that it still subscribes to.
+//  2. Each remaining partition goes to one of the least loaded subscribers.
+//  3. While a member can gain a partition at the expense of a member that has at least two more,
+//     one is moved. The move may go through a chain of members that each receive one partition and
+//     pass another on.
+//
+// When no such pair remains, no assignment is more even (the theorem behind optimal
+// semi-matchings). With equal subscriptions no member both gives and receives, so the number of
+// moves is minimal too.
 func Uniform(members []Member, topics []Topic) []Assignment {
 	b := newBalance(members, topics)
 	for m := range members {
@@ -24,13 +27,13 @@ func Uniform(members []Member, topics []Topic) []Assignment {
 	return b.assignments()
 }
 
-// balance is an assignment in the making. Members and topics go by their indices.
+// balance is the working state of Uniform. It refers to members and topics by index.
 type balance struct {
 	topics     []balanceTopic
 	members    []balanceMember
 	byLoad     ranking
-	generation int     // of the search that goes on; marks what it has seen
-	found      []int32 // by the search, in order; reused by the next one
+	generation int     // number of the current search, used to mark visited nodes
+	found      []int32 // members that the search has visited, in order
 }
 
 type balanceTopic struct {
@@ -41,8 +44,8 @@ type balanceTopic struct {
 	seen        int
 }
 
-// share is what one member has of one topic. The partitions that it had before come first, and are
-// the last to be taken away.
+// share holds one member's partitions of one topic. Its previous partitions come first, and are the
+// last to be moved.
 type share struct {
 	member     int32
 	partitions []int32
@@ -50,14 +53,14 @@ type share struct {
 
 type balanceMember struct {
 	topics []int32 // subscribed
-	// pulls counts the partitions that were levelled to the member. The search for the next one
-	// begins at another topic, so that it does not get all it has of one.
+	// pulls counts the partitions that level has moved to the member. It rotates the topic at which
+	// the search starts, so that the member receives partitions of different topics.
 	pulls int
-	// settled members cannot be made more even and are out of the search.
-	settled bool
+	// done means that the member's load is final. Searches skip such members.
+	done bool
 
-	// The search has seen the member in generation seen, and would pass a partition of topic via
-	// from it to member to.
+	// seen is the last search that visited the member. On that search's path, the member would pass a
+	// partition of the topic via to the member to.
 	seen    int
 	via, to int32
 }
@@ -88,7 +91,8 @@ func (b *balance) subscribes(m, t int32) bool {
 	return found
 }
 
-// keep leaves with a member what it was to have, unless that has gone or somebody else has it.
+// keep gives a member its previous partitions, except those that no longer exist, are not
+// subscribed to, or are already taken.
 func (b *balance) keep(m int32, assigned Assignment) {
 	for _, a := range assigned {
 		t, found := slices.BinarySearchFunc(b.topics, a.Topic,
@@ -112,7 +116,7 @@ func (b *balance) give(t, p, m int32) {
 	b.byLoad.increase(m)
 }
 
-// share returns the member's share of the topic, a new one if it has none.
+// share returns the member's share of the topic, creating it if needed.
 func (t *balanceTopic) share(m int32) *share {
 	i, found := slices.BinarySearchFunc(t.shares, m,
 		func(s share, m int32) int { return cmp.Compare(s.member, m) })
@@ -131,8 +135,8 @@ func (s *share) take() int32 {
 	return p
 }
 
-// place hands out what nobody has. Topics with few subscribers come first: where the choice is
-// wide, it can still make up for what was given where it was narrow.
+// place assigns the unassigned partitions. It starts with the topics that have the fewest
+// subscribers, so that topics with more subscribers can even out the imbalance afterwards.
 func (b *balance) place() {
 	order := make([]int32, 0, len(b.topics))
 	for t := range b.topics {
@@ -148,15 +152,15 @@ func (b *balance) place() {
 	}
 }
 
-// placeTopic goes through the subscribers from the poorest on, and begins again where the next one
-// has as much as the first has by now.
+// placeTopic deals a topic's free partitions to its subscribers, least loaded first. It returns to
+// the first subscriber when the next one is at least as loaded.
 func (b *balance) placeTopic(t int32) {
 	topic := &b.topics[t]
 	free := int(topic.Partitions)
 	for _, s := range topic.shares {
 		free -= len(s.partitions)
 	}
-	members := b.poorestSubscribers(t, free)
+	members := b.leastLoadedSubscribers(t, free)
 	load := b.byLoad.load
 	next := 0
 	for p, taken := range topic.taken {
@@ -170,7 +174,7 @@ func (b *balance) placeTopic(t int32) {
 	}
 }
 
-func (b *balance) poorestSubscribers(t int32, countMax int) []int32 {
+func (b *balance) leastLoadedSubscribers(t int32, countMax int) []int32 {
 	var found []int32
 	for _, m := range b.byLoad.order {
 		if len(found) == countMax {
@@ -183,29 +187,29 @@ func (b *balance) poorestSubscribers(t int32, countMax int) []int32 {
 	return found
 }
 
-// level evens out what the members have.
+// level moves partitions until the loads are as even as possible.
 func (b *balance) level() {
 	for {
-		poor, rich, ok := b.extremes()
-		if !ok || b.byLoad.load[rich]-b.byLoad.load[poor] < 2 {
+		receiver, busiest, ok := b.extremes()
+		if !ok || b.byLoad.load[busiest]-b.byLoad.load[receiver] < 2 {
 			return
 		}
-		giver := b.search(poor, b.byLoad.load[rich])
-		if b.byLoad.load[giver]-b.byLoad.load[poor] < 2 {
-			// All that could give to the member, or to one that could, have as little. None of them
-			// can be helped, and none can help a member that has as much: they are out.
+		giver := b.search(receiver, b.byLoad.load[busiest])
+		if b.byLoad.load[giver]-b.byLoad.load[receiver] < 2 {
+			// No member reachable from the receiver has two partitions more than it. These members can
+			// neither gain nor spare a partition, so their loads are final.
 			for _, m := range b.found {
-				b.members[m].settled = true
+				b.members[m].done = true
 			}
 			continue
 		}
-		b.shift(giver, poor)
+		b.shift(giver, receiver)
 	}
 }
 
-// extremes returns the members with least and with most among those that are not settled.
-func (b *balance) extremes() (poor, rich int32, ok bool) {
-	open := func(m int32) bool { return !b.members[m].settled }
+// extremes returns the least and the most loaded of the members that are not done.
+func (b *balance) extremes() (receiver, busiest int32, ok bool) {
+	open := func(m int32) bool { return !b.members[m].done }
 	i := slices.IndexFunc(b.byLoad.order, open)
 	if i < 0 {
 		return 0, 0, false
@@ -217,14 +221,14 @@ func (b *balance) extremes() (poor, rich int32, ok bool) {
 	return b.byLoad.order[i], b.byLoad.order[j], true
 }
 
-// search looks for the member with most, of those from which a partition can reach the poor one by
-// changing hands along a chain of subscribers. It goes by the length of the chain, and ends at the
-// first member that has most of all.
-func (b *balance) search(poor int32, most int) (giver int32) {
+// search finds the most loaded member that can pass a partition to receiver, directly or through a
+// chain of subscribers. It searches breadth first, and stops early at a member whose load is
+// maxLoad.
+func (b *balance) search(receiver int32, maxLoad int) (giver int32) {
 	b.generation++
-	b.members[poor].seen = b.generation
-	giver = poor
-	b.found = append(b.found[:0], poor)
+	b.members[receiver].seen = b.generation
+	giver = receiver
+	b.found = append(b.found[:0], receiver)
 	for next := 0; next < len(b.found); next++ {
 		to := b.found[next]
 		own := b.members[to].topics
@@ -236,7 +240,7 @@ func (b *balance) search(poor int32, most int) (giver int32) {
 			b.topics[t].seen = b.generation
 			for _, s := range b.topics[t].shares {
 				m := &b.members[s.member]
-				if len(s.partitions) == 0 || m.settled || m.seen == b.generation {
+				if len(s.partitions) == 0 || m.done || m.seen == b.generation {
 					continue
 				}
 				m.seen, m.via, m.to = b.generation, t, to
@@ -244,7 +248,7 @@ func (b *balance) search(poor int32, most int) (giver int32) {
 				if b.byLoad.load[s.member] > b.byLoad.load[giver] {
 					giver = s.member
 				}
-				if b.byLoad.load[s.member] == most {
+				if b.byLoad.load[s.member] == maxLoad {
 					return s.member
 				}
 			}
@@ -254,17 +258,17 @@ func (b *balance) search(poor int32, most int) (giver int32) {
 }
 
 // shift passes partitions along the chain that the search has found.
-func (b *balance) shift(giver, poor int32) {
-	for from := giver; from != poor; {
+func (b *balance) shift(giver, receiver int32) {
+	for from := giver; from != receiver; {
 		m := &b.members[from]
 		topic := &b.topics[m.via]
 		p := topic.share(from).take()
 		topic.share(m.to).add(p)
 		from = m.to
 	}
-	b.members[poor].pulls++
+	b.members[receiver].pulls++
 	b.byLoad.decrease(giver)
-	b.byLoad.increase(poor)
+	b.byLoad.increase(receiver)
 }
 
 func (b *balance) assignments() []Assignment {

@@ -16,8 +16,8 @@ type spec struct {
 	topics  []Topic
 }
 
-// randomSpec returns a group with up to so many members, topics and partitions of a topic, that has
-// never been assigned anything.
+// randomSpec returns a random group without assignments, within the given limits. equal gives all
+// members the same subscription.
 func randomSpec(rng *rand.Rand, equal bool, membersMax, topicsMax, partitionsMax int) spec {
 	s := spec{members: make([]Member, 1+rng.IntN(membersMax))}
 	for t := range 1 + rng.IntN(topicsMax) {
@@ -45,14 +45,14 @@ func (s *spec) randomTopics(rng *rand.Rand) (topics []TopicID) {
 	return topics
 }
 
-// assign makes the outcome what the members have.
+// assign runs an assignor and makes its result the members' assignments.
 func (s *spec) assign(a Assignor) {
 	for m, assigned := range a(s.members, s.topics) {
 		s.members[m].Assigned = assigned
 	}
 }
 
-// change lets time pass: members come, go and subscribe anew, topics grow and vanish.
+// change makes a random change to the members, subscriptions or topics.
 func (s *spec) change(rng *rand.Rand, equal bool) {
 	switch rng.IntN(5) {
 	case 0:
@@ -84,7 +84,8 @@ func (s *spec) change(rng *rand.Rand, equal bool) {
 	}
 }
 
-// checkComplete wants each partition of a subscribed topic with one subscriber, and no others.
+// checkComplete checks that each partition of a subscribed topic has exactly one owner, and that no
+// other partition has any.
 func checkComplete(t *testing.T, s *spec) {
 	t.Helper()
 	owned := make(map[string]string)
@@ -112,7 +113,7 @@ func checkComplete(t *testing.T, s *spec) {
 		for p := range topic.Partitions {
 			want++
 			if owned[key(topic.ID, p)] == "" {
-				t.Fatalf("nobody has %s", key(topic.ID, p))
+				t.Fatalf("%s is unassigned", key(topic.ID, p))
 			}
 		}
 	}
@@ -121,7 +122,7 @@ func checkComplete(t *testing.T, s *spec) {
 	}
 }
 
-// kept returns what each member had and may keep.
+// kept returns the previous partitions that each member may keep.
 func (s *spec) kept() []Assignment {
 	all := make([]Assignment, len(s.members))
 	for m := range s.members {
@@ -153,9 +154,9 @@ func TestUniformWithEqualSubscriptions(t *testing.T) {
 			kept := s.kept()
 			s.assign(Uniform)
 			checkComplete(t, &s)
-			least, most := loads(&s)
-			if most-least > 1 {
-				t.Fatalf("a member has %d partitions, another %d", least, most)
+			minLoad, maxLoad := loads(&s)
+			if maxLoad-minLoad > 1 {
+				t.Fatalf("a member has %d partitions, another %d", minLoad, maxLoad)
 			}
 			if got, want := s.taken(kept), fewestTaken(&s, kept); got != want {
 				t.Fatalf("%d partitions moved, %d are enough", got, want)
@@ -165,15 +166,16 @@ func TestUniformWithEqualSubscriptions(t *testing.T) {
 	}
 }
 
-func loads(s *spec) (least, most int) {
-	least = s.members[0].Assigned.Count()
+func loads(s *spec) (minLoad, maxLoad int) {
+	minLoad = s.members[0].Assigned.Count()
 	for _, m := range s.members {
-		least, most = min(least, m.Assigned.Count()), max(most, m.Assigned.Count())
+		minLoad, maxLoad = min(minLoad, m.Assigned.Count()), max(maxLoad, m.Assigned.Count())
 	}
-	return least, most
+	return minLoad, maxLoad
 }
 
-// fewestTaken lets those who have most have the partition more that some may have.
+// fewestTaken returns the minimum number of moves for a balanced assignment. It gives the remainder
+// to the members that had the most partitions.
 func fewestTaken(s *spec, kept []Assignment) int {
 	total := 0
 	had := make([]int, len(kept))
@@ -193,8 +195,8 @@ func fewestTaken(s *spec, kept []Assignment) int {
 	return fewest
 }
 
-// TestUniformWithDifferentSubscriptions compares with all assignments there are: none is more even,
-// and of those as even few move less.
+// An exhaustive search must find no assignment that is more even. Uniform may move at most 5% more
+// partitions than the optimum.
 func TestUniformWithDifferentSubscriptions(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
@@ -234,7 +236,7 @@ func unevenness(s *spec) int {
 	return sum
 }
 
-// outcome is how good an assignment is: even first, then sticky.
+// outcome rates an assignment, first by balance and then by stickiness.
 type outcome struct{ unevenness, taken int }
 
 // enumerate tries every assignment and returns the best outcome.
@@ -265,7 +267,7 @@ func enumerate(s *spec, kept []Assignment) outcome {
 	var try func(i int, now outcome)
 	try = func(i int, now outcome) {
 		if now.unevenness > best.unevenness {
-			return // it only grows
+			return // the unevenness can only increase
 		}
 		if i == len(partitions) {
 			if now.unevenness < best.unevenness || now.taken < best.taken {
@@ -287,7 +289,7 @@ func enumerate(s *spec, kept []Assignment) outcome {
 	return best
 }
 
-// TestUniformLeavesWhatIsEven: nothing changes, nothing moves.
+// No partition moves if the input is unchanged.
 func TestUniformLeavesWhatIsEven(t *testing.T) {
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)
