@@ -1,33 +1,34 @@
-// Package coordinator is the frame of the coordinators of consumer groups (package groups) and of
-// transactions (package txn). Both keep something under an id, store each change as a record in an
-// internal topic, and answer a request when its record is durable.
+// Package coordinator is the runtime shared by the group coordinator (package groups) and the
+// transaction coordinator (package txn). Both keep state by ID, store each change as a record in an
+// internal topic, and respond to a request once its record is durable.
 //
-// # Shape
+// # Structure
 //
-// An [Entity] is what is kept under an id: a group with its offsets, or a transactional id. It
-// belongs to one partition of the topic, found by [PartitionFor]. Each such partition is one
-// [Shard], and a shard has one mutex: whoever holds it owns every entity of the shard.
+// An [Entity] is the state of one ID: a group with its offsets, or a transactional ID.
+// [PartitionFor] maps it to a partition of the topic. Each partition has one [Shard], whose mutex
+// guards all its entities.
 //
-// A request is a transition, run by [Shard.Update]: under the mutex it changes entities, and leaves
-// what must happen outside of them in an [Effects] value. Records are appended before the mutex is
-// let go, so that the order of the log is that of the decisions; answers are given after it, so
-// that none is given under a lock. When the outcome of an append is known, [Write].Decided is told,
-// which is a transition as well:
+// A request runs as a transition, a function that [Shard.Update] calls under the mutex. The
+// transition changes entities, and collects its writes and responses in an [Effects] value. The
+// shard appends the records before it unlocks, so that the log order matches the order of the
+// transitions. It sends the responses after it unlocks. Each shard has a goroutine, the completer,
+// that waits for the appends in order and runs each [Write].OnComplete as another transition:
 //
-//	request:  lock, transition, append, unlock, answer
-//	settler:  wait for the oldest append, then lock, Decided, append, unlock, answer
+//	request:    lock, transition, append, unlock, respond
+//	completer:  wait for the oldest append, then lock, OnComplete, append, unlock, respond
 //
-// The topic is made by the first write, so that a server without groups or transactions does not
-// carry it. The settler does that, while the shard goes on and holds further writes.
+// The first write creates the topic, so a server that uses no groups or transactions does not have
+// it. The completer does the creation. Meanwhile the shard keeps serving requests and defers their
+// writes.
 //
-// Each entity says what memory it takes. What a transition has changed of that is charged at its
-// end to the account that all coordinators share (package memory), and given back when the entity
-// is forgotten or the coordinator closes.
+// Each entity reports its memory usage. At the end of a transition, the shard charges the
+// difference to the account that all coordinators share (package memory). It releases the memory
+// when the entity is removed or the shard closes.
 //
-// # Life
+// # Life cycle
 //
-// [Open] begins to load all shards by replaying their logs. A shard that is loading refuses
-// requests with [ErrLoading], one that cannot be loaded with [ErrNotAvailable], until it can. A
-// shard that serves keeps one timer for each entity that has a deadline, and one for looking after
-// all of them. [Runtime.Close] answers whoever waits, and then waits for every goroutine.
+// [Open] starts to load all shards by replaying their logs. A shard rejects requests with
+// [ErrLoading] while it loads, and with [ErrNotAvailable] while it retries a failed load. A loaded
+// shard has one timer for each entity with a deadline, and one for the periodic check of all
+// entities. [Runtime.Close] fails all waiting requests and then waits for the goroutines.
 package coordinator

@@ -8,35 +8,35 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// Effects collects what a transition wants done outside of the entities. The shard carries it out:
-// writes under its lock, so that the log's order is the order of the decisions, answers after it
-// has let go.
+// Effects collects the side effects of a transition, a function that changes entities under the
+// shard's lock. The shard appends the writes while it still holds the lock, so that the log order
+// matches the order of the transitions. It sends the responses after unlocking.
 type Effects struct {
-	// Now is one reading of the clock for the whole transition, for deadlines that are over with the
-	// process: it counts how long that has run, so that setting the time of day moves none of them.
-	Now     time.Time
-	clock   clock.Clock
-	nowMs   clock.UnixMs
-	answers []func()
-	writes  []Write
-	touched []Entity
+	// Now is the monotonic time of the transition, for deadlines that are not stored. It measures how
+	// long the process has run, so a step of the wall clock does not move those deadlines.
+	Now       time.Time
+	clock     clock.Clock
+	nowMs     clock.UnixMs
+	responses []func()
+	writes    []Write
+	touched   []Entity
 
 	memory *memory.Account
-	// owed is by how much the touched entities have grown, less what is set aside for them.
-	owed memory.Usage
+	// uncharged is the growth of the touched entities minus the memory already reserved for them.
+	uncharged memory.Usage
 }
 
 // Write is a set of records that are stored together.
 type Write struct {
 	Records []Record
-	// Append, if set, writes in another way than with Log.Append.
+	// Append, if set, is called instead of Log.Append.
 	Append func(log Log) (Pending, error)
-	// Decided is called exactly once, under the shard's lock: with nil when the records are durable,
-	// with the reason when they are not and will not be.
+	// OnComplete is called exactly once, under the shard's lock. err is nil if the records are
+	// durable.
 	Decided func(fx *Effects, err error)
 }
 
-func (w *Write) to(log Log) (Pending, error) {
+func (w *Write) appendTo(log Log) (Pending, error) {
 	if w.Append != nil {
 		return w.Append(log)
 	}
@@ -49,62 +49,62 @@ func newEffects(c clock.Clock, m *memory.Account) Effects {
 	return Effects{Now: time.Unix(0, int64(running)), clock: c, nowMs: clock.ToMs(now), memory: m}
 }
 
-// NowMs returns the time of day at the same moment, for what is written into records.
+// NowMs returns the wall-clock time of the transition, for timestamps in records.
 func (fx *Effects) NowMs() clock.UnixMs { return fx.nowMs }
 
-// NowFor returns the time by which something is judged that is kept for so long after the time in
-// its record.
+// NowFor returns the wall-clock time to use when checking a retention period of length keep. See
+// clock.Clock.
 func (fx *Effects) NowFor(keep time.Duration) clock.UnixMs { return fx.clock.NowFor(keep) }
 
-// Answer has f called once the lock is free.
-func (fx *Effects) Answer(f func()) { fx.answers = append(fx.answers, f) }
+// Respond schedules f to run after the shard's lock is released.
+func (fx *Effects) Answer(f func()) { fx.responses = append(fx.responses, f) }
 
-// Store has records written, behind those that were stored before.
+// Store queues a write. Writes are appended in the order in which they are queued.
 func (fx *Effects) Store(w Write) { fx.writes = append(fx.writes, w) }
 
-// Touch says that an entity's deadline or its reason to exist may have changed. It may be called
-// often for the same one: looking after it twice does no harm, and only the common case, one entity
-// touched repeatedly, is worth a comparison.
+// Touch makes the shard recheck an entity's deadline, memory usage and removability at the end of
+// the transition. Duplicates are harmless, so only the common case of consecutive calls is
+// deduplicated.
 func (fx *Effects) Touch(e Entity) {
 	if n := len(fx.touched); n == 0 || fx.touched[n-1] != e {
 		fx.touched = append(fx.touched, e)
 	}
 }
 
-// Grow makes sure of the memory by which an entity is about to grow: ErrLimit. It need not be
-// exact: what the entity takes at the end of the transition is charged. Nothing is asked for 0 or
-// less.
+// Grow reserves memory for the expected growth of an entity, or returns ErrLimit. An estimate
+// suffices, because the actual usage is charged at the end of the transition. An amount of 0 or
+// less always succeeds.
 func (fx *Effects) Grow(e Entity, more memory.Usage) error {
 	if more.Total() <= 0 {
 		return nil
 	}
-	return fx.claim(e, more, fx.memory.Claim(more))
+	return fx.recordReservation(e, more, fx.memory.Claim(more))
 }
 
-// claim notes what was set aside for an entity, or refuses.
-func (fx *Effects) claim(e Entity, more memory.Usage, isSetAside bool) error {
-	if isSetAside {
-		fx.owed = fx.owed.Minus(more)
+// recordReservation tracks a successful reservation, or returns the error for a failed one.
+func (fx *Effects) recordReservation(e Entity, more memory.Usage, isReserved bool) error {
+	if isReserved {
+		fx.uncharged = fx.uncharged.Minus(more)
 		return nil
 	}
 	fx.memory.Refuse(fx.Now, e.ID())
 	m := fx.memory.Metrics()
-	return fmt.Errorf("no memory for %d bytes more of %q: groups, their offsets and transactional "+
-		"ids take %d of %d; delete what is not used, or raise coordinator-memory: %w",
+	return fmt.Errorf("cannot reserve %d more bytes for %q: groups, offsets and transactional IDs "+
+		"use %d of %d bytes; delete unused groups or raise coordinator-memory: %w",
 		more.Total(), e.ID(), m.Used.Total(), m.Limit, ErrLimit)
 }
 
-// charge ends the claims: what the entities have grown by counts in their place.
+// charge replaces the reservations with the actual growth of the entities.
 func (fx *Effects) charge() {
-	if fx.owed != (memory.Usage{}) {
-		fx.memory.Charge(fx.owed)
-		fx.owed = memory.Usage{}
+	if fx.uncharged != (memory.Usage{}) {
+		fx.memory.Charge(fx.uncharged)
+		fx.uncharged = memory.Usage{}
 	}
 }
 
-// deliver gives the answers. No lock may be held.
+// deliver sends the responses. The caller must not hold a lock.
 func (fx *Effects) deliver() {
-	for _, f := range fx.answers {
+	for _, f := range fx.responses {
 		f()
 	}
 }

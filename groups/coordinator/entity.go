@@ -6,22 +6,22 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 )
 
-// Entity is what a coordinator keeps under an id. Its methods are called under the lock of its
-// shard.
+// Entity is the state of one group or transactional ID. Its methods are called under the lock of
+// its shard.
 type Entity interface {
-	// ID is the same for the entity's whole life.
+	// ID returns the entity's ID, which never changes.
 	ID() string
-	// IsVoid says that nothing is lost when the entity is forgotten.
+	// IsRemovable reports whether the entity holds no state and can be removed from memory.
 	IsVoid() bool
-	// Memory is what the entity takes. After a change of that it has to be touched.
+	// Memory returns the entity's memory usage. A transition that changes it must call Effects.Touch.
 	Memory() memory.Usage
-	// NextDeadline is when Tick has something to do next; zero for never. After a change to an earlier
-	// one the entity has to be touched.
+	// NextDeadline returns when Tick must next be called, or the zero time if there is no deadline. A
+	// transition that makes it earlier must call Effects.Touch.
 	NextDeadline() time.Time
-	// Tick does all that is due at fx.Now, and nothing if nothing is.
+	// Tick handles all deadlines that have passed at fx.Now. It may be called early.
 	Tick(fx *Effects)
 	// Loaded is called once after a replay, before the first request.
 	Loaded(fx *Effects)
-	// Abandon answers everybody who waits with the reason: the coordinator closes.
+	// Abandon fails all waiting requests with reason. It is called when the shard closes.
 	Abandon(fx *Effects, reason error)
 }

@@ -5,23 +5,23 @@ import (
 	"fmt"
 )
 
-// The refusals that all coordinators share. Answers wrap them, so compare with errors.Is.
+// All coordinators share these errors. Responses wrap them, so compare them with errors.Is.
 var (
-	// ErrLoading is COORDINATOR_LOAD_IN_PROGRESS: the shard still replays its log; the client
+	// ErrLoading is COORDINATOR_LOAD_IN_PROGRESS: the shard is still replaying its log. The client
 	// retries.
 	ErrLoading = errors.New("coordinator is loading")
-	// ErrNotAvailable is COORDINATOR_NOT_AVAILABLE: the coordinator is closed, its log refused a
-	// write, or its queue of writes is full.
+	// ErrNotAvailable is COORDINATOR_NOT_AVAILABLE: the coordinator is closed, a write failed, or the
+	// write queue is full.
 	ErrNotAvailable = errors.New("coordinator not available")
-	// ErrNotCoordinator is NOT_COORDINATOR: another broker has the shard, or none has.
-	ErrNotCoordinator = fmt.Errorf("%w here: another broker has it; ask for the coordinator",
+	// ErrNotCoordinator is NOT_COORDINATOR: this broker does not lead the shard's partition.
+	ErrNotCoordinator = fmt.Errorf("%w on this broker; look up the coordinator again",
 		ErrNotAvailable)
 	// ErrLimit is POLICY_VIOLATION: a bound of the coordinator's options would be exceeded.
 	ErrLimit = errors.New("coordinator limit reached")
-	// ErrStaleProducer is what a log wraps when it refuses offsets or a marker, because the producer
-	// or its coordinator was replaced, or the transaction has ended. The server works as it should.
-	ErrStaleProducer = errors.New("from a producer that was replaced")
+	// ErrStaleProducer is wrapped by a log that rejects offsets or a marker because the producer or
+	// its coordinator was fenced, or the transaction has ended. It does not indicate a server fault.
+	ErrStaleProducer = errors.New("write from a fenced producer")
 )
 
-// errClosed ends whatever waits when the coordinator closes.
+// errClosed fails the waiting requests and writes when the coordinator closes.
 var errClosed = fmt.Errorf("coordinator is closed: %w", ErrNotAvailable)

@@ -13,33 +13,32 @@ import (
 const (
 	// loadersMax is how many shards of a coordinator load at the same time.
 	loadersMax = 4
-	// loadRetryMin and loadRetryMax bound the pause before a shard that could not be loaded is tried
-	// again.
+	// loadRetryMin and loadRetryMax bound the backoff after a failed load.
 	loadRetryMin, loadRetryMax = time.Second, 30 * time.Second
 )
 
-// loadUntilDone tries until the shard is loaded or the coordinator closes, with growing pauses: a
-// disk that is full may be emptied. Other shards load in the pauses.
+// loadUntilDone loads the shard, and retries with exponential backoff until it succeeds or the
+// shard closes. A cause such as a full disk may go away. Other shards can load during the backoff.
 func (s *Shard[E]) loadUntilDone() {
 	for pause := loadRetryMin; ; pause = min(2*pause, loadRetryMax) {
 		select {
 		case s.run.loaders <- struct{}{}:
-		case <-s.life.Done():
+		case <-s.ctx.Done():
 			return
 		}
 		err := s.load()
 		<-s.run.loaders
 		if err == nil {
-			if s.led == nil && s.run.loadingLeft.Add(-1) == 0 {
+			if s.leaderLog == nil && s.run.loadingLeft.Add(-1) == 0 {
 				s.run.o.Memory.Loaded()
 				close(s.run.ready)
 			}
 			return
 		}
-		if errors.Is(err, errClosed) || s.led != nil && !s.led.IsLed() {
+		if errors.Is(err, errClosed) || s.leaderLog != nil && !s.leaderLog.IsLed() {
 			return
 		}
-		s.run.o.Logger.Error("shard cannot be loaded", zap.Int32("shard", s.partition),
+		s.run.o.Logger.Error("cannot load coordinator shard; will retry", zap.Int32("shard", s.partition),
 			zap.Duration("again in", pause), zap.Error(err))
 		if !s.Sleep(pause) {
 			return
@@ -47,7 +46,7 @@ func (s *Shard[E]) loadUntilDone() {
 	}
 }
 
-// load opens and replays the log, then lets requests in.
+// load opens and replays the log, and then makes the shard available.
 func (s *Shard[E]) load() error {
 	_, began := s.run.o.Clock.Read()
 	log, entities, err := s.replay()
@@ -68,21 +67,21 @@ func (s *Shard[E]) load() error {
 		fx.Touch(e)
 		e.Loaded(&fx)
 	}
-	s.settleLocked(&fx)
-	invariant.Check(len(fx.answers) == 0, "a replay has %d requests to answer", len(fx.answers))
+	s.applyEffectsLocked(&fx)
+	invariant.Check(len(fx.responses) == 0, "a replay produced %d responses", len(fx.responses))
 	s.run.o.Logger.Debug("shard loaded", zap.Int32("shard", s.partition),
 		zap.Int("entities", len(entities)), zap.Duration("took", ended-began))
 	return nil
 }
 
 func (s *Shard[E]) replay() (log Log, _ map[string]E, err error) {
-	if log = s.led; s.led == nil {
+	if log = s.leaderLog; s.leaderLog == nil {
 		log, err = s.run.o.OpenLog(s.partition)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("open partition %d: %w", s.partition, err)
 	}
-	entities, err := s.run.o.Replay(s.life, s, log)
+	entities, err := s.run.o.Replay(s.ctx, s, log)
 	if err != nil {
 		err = fmt.Errorf("replay partition %d: %w", s.partition, err)
 	}

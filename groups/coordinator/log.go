@@ -2,15 +2,14 @@ package coordinator
 
 import "github.com/chronosdb/chronosdb/log/clock"
 
-// Log is one partition of an internal topic, the only thing a shard knows about storage. One shard
-// is its only writer.
+// Log is a shard's interface to its partition of the internal topic. The shard is the only writer.
 type Log interface {
-	// Exists says whether there is the topic. It returns at once. A log without one is empty.
+	// Exists reports whether the topic exists. It does not block. Without the topic, the log is empty.
 	Exists() bool
-	// Create makes the topic unless it exists, and may wait for the disk.
+	// Create creates the topic if it does not exist. It may block on disk I/O.
 	Create() error
-	// Append writes records in order, all or none, and returns at once. The records belong to the log
-	// afterwards. An error means that nothing was written.
+	// Append appends records atomically and in order, without waiting for the disk. It takes ownership
+	// of the records. An error means that nothing was written.
 	Append(records []Record) (Pending, error)
 	// Replay calls fn with every stored record in log order; value is nil for a tombstone. Both slices
 	// are only valid during the call. It stops with fn's error.
@@ -19,7 +18,7 @@ type Log interface {
 	Epoch() int32
 }
 
-// Pending is a write on its way to the disk (and to the replicas).
+// Pending is an in-flight write to the disk and the replicas.
 type Pending interface {
 	// Done is closed once the outcome is known.
 	Done() <-chan struct{}
@@ -33,8 +32,8 @@ type Record struct {
 	Timestamp  clock.UnixMs
 }
 
-// recordOverheadBytes is what a record adds to its key and value at most.
+// recordOverheadBytes is the maximum encoding overhead of a record.
 const recordOverheadBytes = 32
 
-// Size is what the record takes in a batch, in bytes, at most.
+// Size returns an upper bound on the record's size in a batch, in bytes.
 func (r *Record) Size() int { return len(r.Key) + len(r.Value) + recordOverheadBytes }

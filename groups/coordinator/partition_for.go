@@ -5,9 +5,9 @@ import (
 	"unicode/utf16"
 )
 
-// PartitionFor returns the partition, of so many, that keeps what has the id: Java's
-// String.hashCode (over UTF-16 units) without its sign, modulo partitions, as Kafka and its tools
-// compute it. partitions must be positive.
+// PartitionFor returns the partition of the internal topic that stores id. As in Kafka, it is the
+// absolute value of Java's String.hashCode (over UTF-16 code units) modulo partitions, which must
+// be positive.
 func PartitionFor(id string, partitions int32) int32 {
 	var h int32
 	for _, r := range id {
@@ -17,7 +17,7 @@ func PartitionFor(id string, partitions int32) int32 {
 		}
 		h = 31*h + r
 	}
-	// The smallest integer has no positive twin; Kafka takes 0 for it (Utils.abs).
+	// MinInt32 cannot be negated. Kafka's Utils.abs maps it to 0.
 	if h == math.MinInt32 {
 		return 0
 	}

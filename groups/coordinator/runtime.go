@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// Options say what a coordinator keeps, and where. All fields must be set.
+// Options configures a Runtime. There are no defaults.
 type Options[E Entity] struct {
 	// Partitions is the number of partitions of the internal topic, one shard each. It must not change
 	// over the life of the data.
@@ -20,17 +20,19 @@ type Options[E Entity] struct {
 	// OpenLog opens one partition of the topic. It is called from a loader goroutine, again after a
 	// failure, and never twice at the same time for one partition.
 	OpenLog func(partition int32) (Log, error)
-	// Moves says that shards come and go with Lead and Resign. OpenLog is not called.
+	// Clustered means that Lead and Resign load and unload the shards. OpenLog is then not called.
 	Moves bool
-	// Replay builds the entities of a shard, by id, from its log. It should end early with ctx.
+	// Replay rebuilds the entities of a shard from its log, keyed by ID. It should return early if ctx
+	// ends.
 	Replay func(ctx context.Context, s *Shard[E], log Log) (map[string]E, error)
-	// Check looks after all entities of a shard, under its lock, every CheckPause while there are any.
+	// Check does periodic maintenance under the shard's lock. It runs every CheckInterval while the
+	// shard has entities.
 	Check      func(s *Shard[E], fx *Effects)
 	CheckPause time.Duration
 
-	// Memory is the account of what the entities take. Coordinators may share it.
+	// Memory accounts for the memory of the entities. Coordinators may share it.
 	Memory *memory.Account
-	// WritesMax bounds the writes of one shard that wait for the disk.
+	// WritesMax limits the in-flight writes of one shard.
 	WritesMax int
 
 	Clock  clock.Clock
@@ -42,12 +44,12 @@ type Runtime[E Entity] struct {
 	o      Options[E]
 	shards []atomic.Pointer[Shard[E]]
 
-	loaders     chan struct{} // holds one for each shard that loads now
+	loaders     chan struct{} // semaphore for concurrent loads
 	ready       chan struct{} // closed by the loader of the last shard
 	loadingLeft atomic.Int32
 }
 
-// Open starts to load every shard in the background; Ready tells when all are.
+// Open starts loading all shards in the background, unless Clustered is set. See Ready.
 func Open[E Entity](o Options[E]) *Runtime[E] {
 	r := &Runtime[E]{
 		o: o, ready: make(chan struct{}), loaders: make(chan struct{}, loadersMax),
@@ -71,15 +73,14 @@ func Open[E Entity](o Options[E]) *Runtime[E] {
 	return r
 }
 
-// Close answers every waiting request with ErrNotAvailable, stops all timers and waits for the
-// goroutines. The logs stay with their owner, and must still answer: close the coordinator before
-// them.
+// Close fails all waiting requests with ErrNotAvailable, stops the timers and waits for the
+// goroutines. It does not close the logs, which must stay usable until it returns.
 func (r *Runtime[E]) Close() {
 	for _, s := range r.Shards() {
 		s.close(errClosed)
 	}
 	for _, s := range r.Shards() {
-		s.end()
+		s.cancel()
 	}
 	for _, s := range r.Shards() {
 		s.stop()
@@ -98,29 +99,31 @@ func (r *Runtime[E]) Shards() []*Shard[E] {
 	return all
 }
 
-// Shard returns that of one partition.
+// Shard returns the shard of a partition.
 func (r *Runtime[E]) Shard(partition int32) *Shard[E] { return r.shards[partition].Load() }
 
-// ShardFor returns the shard that keeps what has the id.
+// ShardFor returns the shard that holds id.
 func (r *Runtime[E]) ShardFor(id string) *Shard[E] {
 	return r.Shard(PartitionFor(id, r.o.Partitions))
 }
 
-// Update is Shard.Update for the entity of that id, which is the zero value if there is none.
+// Update calls Shard.Update on the shard of id. It passes the entity to transition, or the zero
+// value if there is none.
 func (r *Runtime[E]) Update(id string, transition func(fx *Effects, e E) error) error {
 	s := r.ShardFor(id)
 	return s.Update(func(fx *Effects) error { return transition(fx, s.find(id)) })
 }
 
-// Find returns the entity of that id, or the zero value. Only a transition in its shard may call
-// it.
+// Find returns the entity with the given ID, or the zero value. The caller must hold the lock of
+// its shard.
 func (r *Runtime[E]) Find(id string) E { return r.ShardFor(id).find(id) }
 
-// Add takes an entity in, unless there is no memory for a new one: ErrLimit. Only a transition for
-// its id may call it. If nothing comes of the entity, it is forgotten at the end of the transition.
+// Add adds a new entity, or returns ErrLimit at the memory limit. It must be called from a
+// transition of the entity's shard. The entity is removed again if it holds no state at the end of
+// the transition.
 func (r *Runtime[E]) Add(fx *Effects, e E) error {
-	takes := e.Memory()
-	if err := fx.claim(e, takes, fx.memory.ClaimNew(takes)); err != nil {
+	usage := e.Memory()
+	if err := fx.recordReservation(e, usage, fx.memory.ClaimNew(usage)); err != nil {
 		return err
 	}
 	r.ShardFor(e.ID()).mu.slots[e.ID()] = &slot[E]{entity: e}
@@ -128,8 +131,8 @@ func (r *Runtime[E]) Add(fx *Effects, e E) error {
 	return nil
 }
 
-// UpdateAll runs a transition for every entity, one shard after the other. It leaves out the shards
-// that cannot serve, and then returns why the first of those that are here cannot.
+// UpdateAll runs a transition for every entity, shard by shard. It skips unavailable shards and
+// returns the first of their errors, ignoring the shards that this broker does not lead.
 func (r *Runtime[E]) UpdateAll(transition func(fx *Effects, e E)) error {
 	var first error
 	for _, s := range r.Shards() {

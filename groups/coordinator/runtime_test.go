@@ -15,11 +15,11 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 )
 
-// sumBytes is what a sum takes: two fit into the account, with what is kept for those who are
-// there.
+// sumBytes is the memory of a sum. Exactly two fit into the part of the limit that new entities may
+// use.
 const sumBytes = 450
 
-// sum is the simplest entity: a number that requests add to. It is forgotten at zero.
+// sum is a minimal entity: a number that requests add to. It is removed when it is zero.
 type sum struct {
 	id      string
 	value   int
@@ -40,8 +40,8 @@ func (s *sum) Tick(fx *coordinator.Effects) {
 func (s *sum) Loaded(*coordinator.Effects)         {}
 func (s *sum) Abandon(*coordinator.Effects, error) {}
 
-// world is a coordinator of sums.
-type world struct {
+// harness runs a coordinator of sums on an in-memory log.
+type harness struct {
 	coordinatortest.World[adder]
 	log    *coordinatortest.Log
 	o      coordinator.Options[*sum]
@@ -56,10 +56,10 @@ func (a adder) Close() error {
 	return nil
 }
 
-func inWorld(t *testing.T, story func(w *world)) {
+func withHarness(t *testing.T, scenario func(w *harness)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{log: &coordinatortest.Log{}}
+		w := &harness{log: &coordinatortest.Log{}}
 		w.World = coordinatortest.NewWorld(t, func() (adder, error) {
 			return adder{coordinator.Open(w.o)}, nil
 		})
@@ -69,7 +69,7 @@ func inWorld(t *testing.T, story func(w *world)) {
 			Check:   func(*coordinator.Shard[*sum], *coordinator.Effects) { w.checks++ }, CheckPause: time.Minute,
 			Memory: memory.NewAccount(1000, nil), WritesMax: 3, Clock: w.Clock, Logger: zap.NewNop(),
 		}
-		story(w)
+		scenario(w)
 	})
 }
 
@@ -84,8 +84,8 @@ func replay(
 	})
 }
 
-// add adds to a sum, and answers with it when that is durable.
-func (w *world) add(id string, n int) *coordinatortest.Answer[any] {
+// add adds n to a sum, and responds with the new value once it is durable.
+func (w *harness) add(id string, n int) *coordinatortest.Answer[any] {
 	a := coordinatortest.NewAnswer[any](w.T)
 	if err := w.C.Update(id, func(fx *coordinator.Effects, s *sum) error {
 		if s == nil {
@@ -117,7 +117,7 @@ func (w *world) add(id string, n int) *coordinatortest.Answer[any] {
 	return a
 }
 
-func (w *world) wantRefused(a *coordinatortest.Answer[any], want error) {
+func (w *harness) wantRefused(a *coordinatortest.Answer[any], want error) {
 	w.T.Helper()
 	err, _ := a.Get().(error)
 	coordinatortest.WantErr(w.T, err, want)
@@ -125,7 +125,7 @@ func (w *world) wantRefused(a *coordinatortest.Answer[any], want error) {
 
 // TestLoading: a shard that cannot be loaded is tried again, with growing pauses.
 func TestLoading(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		disk := errors.New("no such disk")
 		opened := make(chan error)
 		w.o.OpenLog = func(int32) (coordinator.Log, error) { return w.log, <-opened }
@@ -156,9 +156,10 @@ func TestLoading(t *testing.T) {
 	})
 }
 
-// TestAnswersComeWhenDurable, in the order of the log, and with an error if they never are.
+// Responses are sent in log order once their writes are durable, and carry an error if the write
+// fails.
 func TestAnswersComeWhenDurable(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.Open()
 		w.log.Hold()
 		first, second := w.add("a", 1), w.add("a", 2)
@@ -175,11 +176,11 @@ func TestAnswersComeWhenDurable(t *testing.T) {
 		w.log.Free()
 		w.log.Hold()
 		waiting := w.add("a", 5)
-		waiting.WantParked() // it is out of the queue
+		waiting.WantParked() // the completer has dequeued this write
 		for range w.o.WritesMax {
 			waiting = w.add("a", 5)
 		}
-		w.wantRefused(w.add("a", 5), coordinator.ErrNotAvailable) // too many wait
+		w.wantRefused(w.add("a", 5), coordinator.ErrNotAvailable) // the queue is full
 		waiting.WantParked()
 		w.Close()
 		w.wantRefused(waiting, coordinator.ErrNotAvailable)
@@ -190,14 +191,14 @@ func TestAnswersComeWhenDurable(t *testing.T) {
 	})
 }
 
-// TestEntitiesAreTended: those that hold nothing are forgotten, and the others looked after.
+// The shard removes empty entities, and runs timers and periodic checks for the others.
 func TestEntitiesAreTended(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		w.Open()
 		defer w.Close()
 		w.Advance(time.Hour)
 		if w.checks > 0 {
-			t.Error("a shard without entities is looked after")
+			t.Error("the periodic check ran in an empty shard")
 		}
 		w.add("a", 1)
 		w.add("b", 1)
@@ -220,10 +221,9 @@ func TestEntitiesAreTended(t *testing.T) {
 	})
 }
 
-// TestTopicIsMadeOutsideOfTheLock: while that takes its time, what has nothing to write is served,
-// and what has waits in its order.
+// While the topic is being created, reads are served and writes wait in order.
 func TestTopicIsMadeOutsideOfTheLock(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		made := make(chan error)
 		w.log.Missing(func() error { return <-made })
 		w.Open()
@@ -261,16 +261,16 @@ func TestTopicIsMadeOutsideOfTheLock(t *testing.T) {
 	})
 }
 
-// TestCloseWaitsForTheTopic that is being made; nobody gets an answer from it any more.
+// Close waits for a topic creation in progress, and the deferred writes fail.
 func TestCloseWaitsForTheTopic(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		made := make(chan error)
 		w.log.Missing(func() error { return <-made })
 		w.Open()
 		first, second := w.add("a", 1), w.add("a", 2)
 		first.WantParked()
 		closed := make(chan struct{})
-		// It ends when the topic is made, which the test waits for.
+		// The goroutine exits after the topic creation returns. The test waits for it.
 		go func() { w.Close(); close(closed) }()
 		w.Settle()
 		made <- errors.New("no space")
@@ -280,9 +280,9 @@ func TestCloseWaitsForTheTopic(t *testing.T) {
 	})
 }
 
-// TestShardsLoadBesideOthersThatCannot, however many those are.
+// Any number of failing shards must not keep another shard from loading.
 func TestShardsLoadBesideOthersThatCannot(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withHarness(t, func(w *harness) {
 		const good = 10
 		w.o.Partitions = good + 1
 		w.o.OpenLog = func(partition int32) (coordinator.Log, error) {

@@ -16,31 +16,32 @@ import (
 type Shard[E Entity] struct {
 	run       *Runtime[E]
 	partition int32
-	led       LedLog // nil unless shards move, and this one is here
+	leaderLog LedLog // set only in a cluster, on the leader
 
-	life    context.Context // until it is stopped
-	end     context.CancelFunc
+	ctx     context.Context // cancelled by stop
+	cancel  context.CancelFunc
 	running sync.WaitGroup // all goroutines
 
-	// writes are the appends whose outcome is awaited, in the order of the log. Only Append sends, and
-	// only if there is room; the settler goroutine receives.
-	writes chan *undecided
+	// writes queues the in-flight writes in log order for the completer goroutine. Only Append sends,
+	// and only if the channel is not full.
+	writes chan *inFlightWrite
 
 	mu struct { // held across Log.Append, which does not wait for the disk
 		lockorder.Mutex[lockorder.Shard]
 		log     Log   // nil until loaded
 		loadErr error // why the last attempt to load failed
-		closed  error // why it takes no more requests
+		closed  error // why the shard was closed, or nil
 		slots   map[string]*slot[E]
-		// held are the writes that wait for the topic to be made. They are in writes, too.
-		held []*undecided
-		// check fires the next look at all entities; armed while there are any.
+		// deferred holds the writes that wait for the topic to be created. They are also queued in
+		// writes.
+		deferred []*inFlightWrite
+		// check triggers Options.Check. It is armed while the shard has entities.
 		check      clock.Timer
 		checkArmed bool
 	}
 }
 
-// slot is an entity with its one timer.
+// slot holds an entity, its timer and the memory charged for it.
 type slot[E Entity] struct {
 	entity  E
 	timer   clock.Timer
@@ -48,48 +49,47 @@ type slot[E Entity] struct {
 	charged memory.Usage
 }
 
-func newShard[E Entity](r *Runtime[E], partition int32, led LedLog) *Shard[E] {
+func newShard[E Entity](r *Runtime[E], partition int32, leaderLog LedLog) *Shard[E] {
 	s := &Shard[E]{
-		run: r, partition: partition, led: led,
-		writes: make(chan *undecided, r.o.WritesMax),
+		run: r, partition: partition, leaderLog: leaderLog,
+		writes: make(chan *inFlightWrite, r.o.WritesMax),
 	}
-	s.life, s.end = context.WithCancel(context.Background())
+	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.mu.slots = make(map[string]*slot[E])
 	return s
 }
 
-// newAbsentShard returns one that is another broker's.
+// newAbsentShard returns a placeholder for a shard that this broker does not lead.
 func newAbsentShard[E Entity](r *Runtime[E], partition int32) *Shard[E] {
-	s := &Shard[E]{run: r, partition: partition, end: func() {}}
+	s := &Shard[E]{run: r, partition: partition, cancel: func() {}}
 	s.mu.closed = ErrNotCoordinator
 	return s
 }
 
 func (s *Shard[E]) start() {
-	// The settler is ended by stop, which waits for it; the loader too, unless it is done.
-	s.running.Go(s.settle)
+	// stop cancels both goroutines and waits for them.
+	s.running.Go(s.completeLoop)
 	s.running.Go(s.loadUntilDone)
 }
 
-// stop comes after close.
+// stop cancels the shard's goroutines and waits for them. Call close first.
 func (s *Shard[E]) stop() {
-	s.end()
+	s.cancel()
 	s.running.Wait()
 }
 
 // Partition is the number of the shard's partition.
 func (s *Shard[E]) Partition() int32 { return s.partition }
 
-// Update runs a transition under the lock, carries out its effects and gives its answers. It
-// returns the transition's error; or it fails, without running the transition, while the shard
-// cannot serve.
+// Update runs transition under the shard's lock, applies its effects and returns its error. If the
+// shard is unavailable, Update returns an error without running transition.
 func (s *Shard[E]) Update(transition func(fx *Effects) error) error {
 	fx := s.effects()
 	s.mu.Lock()
 	err := s.availableLocked()
 	if err == nil {
 		err = transition(&fx)
-		s.settleLocked(&fx)
+		s.applyEffectsLocked(&fx)
 	}
 	s.mu.Unlock()
 	fx.deliver()
@@ -102,19 +102,19 @@ func (s *Shard[E]) availableLocked() error {
 	switch {
 	case s.mu.closed != nil:
 		return s.mu.closed
-	case s.led != nil && !s.led.IsLed():
+	case s.leaderLog != nil && !s.leaderLog.IsLed():
 		return ErrNotCoordinator
 	case s.mu.log != nil:
 		return nil
 	case s.mu.loadErr != nil:
-		return fmt.Errorf("shard %d cannot load, it is tried again: %w: %w",
+		return fmt.Errorf("shard %d failed to load and will retry: %w: %w",
 			s.partition, ErrNotAvailable, s.mu.loadErr)
 	default:
 		return fmt.Errorf("shard %d: %w", s.partition, ErrLoading)
 	}
 }
 
-// find returns the entity of that id, or the zero value.
+// find returns the entity with the given ID, or the zero value.
 func (s *Shard[E]) find(id string) E {
 	if sl := s.mu.slots[id]; sl != nil {
 		return sl.entity
@@ -134,12 +134,12 @@ func (s *Shard[E]) All() iter.Seq[E] {
 	}
 }
 
-// Epoch is that of the log. Only a transition may call it.
+// Epoch returns the leader epoch of the log. Only a transition may call it.
 func (s *Shard[E]) Epoch() int32 { return s.mu.log.Epoch() }
 
-// tendLocked forgets an entity that holds nothing, and sees to the memory and the timer of any
-// other.
-func (s *Shard[E]) tendLocked(fx *Effects, e Entity) {
+// reconcileLocked removes an entity that holds no state. For any other entity it updates the memory
+// charge and the timer.
+func (s *Shard[E]) reconcileLocked(fx *Effects, e Entity) {
 	sl := s.mu.slots[e.ID()]
 	if sl == nil || Entity(sl.entity) != e {
 		return
@@ -147,18 +147,19 @@ func (s *Shard[E]) tendLocked(fx *Effects, e Entity) {
 	if e.IsVoid() {
 		sl.disarm()
 		delete(s.mu.slots, e.ID())
-		fx.owed = fx.owed.Minus(sl.charged)
+		fx.uncharged = fx.uncharged.Minus(sl.charged)
 		return
 	}
-	takes := e.Memory()
-	fx.owed = fx.owed.Plus(takes).Minus(sl.charged)
-	sl.charged = takes
+	usage := e.Memory()
+	fx.uncharged = fx.uncharged.Plus(usage).Minus(sl.charged)
+	sl.charged = usage
 	next := e.NextDeadline()
 	switch {
 	case next.IsZero():
 		sl.disarm()
 	case !sl.armedAt.IsZero() && !next.Before(sl.armedAt):
-		// The timer fires early and looks again: cheaper than moving it every time.
+		// Let the timer fire early and rearm it then, which is cheaper than resetting it on every
+		// request.
 	default:
 		sl.armedAt = next
 		if sl.timer == nil {
@@ -176,10 +177,10 @@ func (sl *slot[E]) disarm() {
 	sl.armedAt = time.Time{}
 }
 
-// tick is the timer of one slot.
+// tick is the callback of a slot's timer.
 func (s *Shard[E]) tick(sl *slot[E]) {
-	_ = s.Update(func(fx *Effects) error { // fails only after Close, when nothing is left to do
-		if s.mu.slots[sl.entity.ID()] == sl { // else it was forgotten while the timer fired
+	_ = s.Update(func(fx *Effects) error { // fails only when the shard no longer serves
+		if s.mu.slots[sl.entity.ID()] == sl { // the entity may have been removed meanwhile
 			sl.armedAt = time.Time{}
 			fx.Touch(sl.entity)
 			sl.entity.Tick(fx)
@@ -188,7 +189,7 @@ func (s *Shard[E]) tick(sl *slot[E]) {
 	})
 }
 
-// armCheckLocked keeps the timer of the next look running while there are entities.
+// armCheckLocked schedules the next periodic check if the shard has entities.
 func (s *Shard[E]) armCheckLocked() {
 	if s.mu.checkArmed || len(s.mu.slots) == 0 {
 		return
@@ -201,32 +202,33 @@ func (s *Shard[E]) armCheckLocked() {
 	}
 }
 
-// check is the timer of the look at all entities.
+// check is the callback of the periodic timer.
 func (s *Shard[E]) check() {
-	_ = s.Update(func(fx *Effects) error { // fails only after Close, when nothing is left to do
+	_ = s.Update(func(fx *Effects) error { // fails only when the shard no longer serves
 		s.mu.checkArmed = false
 		s.run.o.Check(s, fx)
 		return nil
 	})
 }
 
-// Go runs f on a goroutine for which Close waits. f has to end when Sleep or Outcome say so.
+// Go runs f on a goroutine that Close waits for. f must return when Sleep or Outcome reports that
+// the shard has stopped.
 func (s *Shard[E]) Go(f func()) { s.running.Go(f) }
 
-// Sleep reports false when the coordinator closes first.
+// Sleep waits for d. It returns false if the shard stops first.
 func (s *Shard[E]) Sleep(d time.Duration) bool {
 	timer := s.run.o.Clock.NewTimer(d)
 	select {
 	case <-timer.C():
 		return true
-	case <-s.life.Done():
+	case <-s.ctx.Done():
 		timer.Stop()
 		return false
 	}
 }
 
-// close stops the timers and answers everybody who waits. Writes that wait are decided by the
-// settler, which sees the end of its life.
+// close stops the timers, fails the waiting requests and releases the entities' memory. The
+// completer fails the in-flight writes once the shard's context is cancelled.
 func (s *Shard[E]) close(reason error) {
 	fx := s.effects()
 	s.mu.Lock()
@@ -235,7 +237,7 @@ func (s *Shard[E]) close(reason error) {
 		for _, sl := range s.mu.slots {
 			sl.disarm()
 			sl.entity.Abandon(&fx, reason)
-			fx.owed = fx.owed.Minus(sl.charged)
+			fx.uncharged = fx.uncharged.Minus(sl.charged)
 		}
 		fx.charge()
 		if s.mu.check != nil {

@@ -7,18 +7,19 @@ import (
 	"go.uber.org/zap"
 )
 
-// undecided is a write on its way to the disk.
-type undecided struct {
+// inFlightWrite is a write that has not completed.
+type inFlightWrite struct {
 	Write
-	// pending and err are the outcome of the append; neither is set while the write is held.
+	// pending and err are the result of the append. Both are nil while the write waits for the topic
+	// to be created.
 	pending Pending
 	err     error
 }
 
-// settleLocked carries out everything but the answers. A write that is refused at once is decided
-// at once, which may lead to further effects, so it goes on until there are none; each refusal
-// leaves fewer requests that want something written.
-func (s *Shard[E]) settleLocked(fx *Effects) {
+// applyEffectsLocked applies all effects except the responses. A write that is rejected immediately
+// runs its OnComplete here, which may queue more writes. The loop terminates because each rejection
+// leaves fewer requests that need a write.
+func (s *Shard[E]) applyEffectsLocked(fx *Effects) {
 	for len(fx.writes) > 0 {
 		w := fx.writes[0]
 		fx.writes = fx.writes[1:]
@@ -28,27 +29,28 @@ func (s *Shard[E]) settleLocked(fx *Effects) {
 	}
 	defer fx.charge()
 	if s.mu.closed != nil {
-		return // What the entities take was given back.
+		return // close has already released the entities' memory.
 	}
 	for _, e := range fx.touched {
-		s.tendLocked(fx, e)
+		s.reconcileLocked(fx, e)
 	}
 	s.armCheckLocked()
 }
 
-// Append writes at once, for a transition that has to know whether the log takes the records. An
-// error means that nothing was written and that Decided is not called; else it is called later.
+// Append starts a write immediately, for a transition that must know whether the log accepts it.
+// After an error, nothing was written and OnComplete is not called. Otherwise OnComplete is called
+// later.
 func (s *Shard[E]) Append(w Write) error {
 	if s.mu.closed != nil {
 		return s.mu.closed
 	}
 	if len(s.writes) == cap(s.writes) {
-		return fmt.Errorf("shard %d waits for %d writes to reach the disk: %w",
+		return fmt.Errorf("shard %d has too many in-flight writes (%d): %w",
 			s.partition, len(s.writes), ErrNotAvailable)
 	}
-	u := &undecided{Write: w}
-	if len(s.mu.held) > 0 || !s.mu.log.Exists() {
-		s.mu.held = append(s.mu.held, u)
+	u := &inFlightWrite{Write: w}
+	if len(s.mu.deferred) > 0 || !s.mu.log.Exists() {
+		s.mu.deferred = append(s.mu.deferred, u)
 	} else if s.appendLocked(u); u.err != nil {
 		return u.err
 	}
@@ -56,80 +58,82 @@ func (s *Shard[E]) Append(w Write) error {
 	return nil
 }
 
-func (s *Shard[E]) appendLocked(u *undecided) {
+func (s *Shard[E]) appendLocked(u *inFlightWrite) {
 	var err error
-	if u.pending, err = u.to(s.mu.log); err != nil {
+	if u.pending, err = u.appendTo(s.mu.log); err != nil {
 		level := zap.WarnLevel
-		if errors.Is(err, ErrStaleProducer) || s.led != nil && !s.led.IsLed() {
-			level = zap.DebugLevel // a client that goes on sending would fill the log
+		if errors.Is(err, ErrStaleProducer) || s.leaderLog != nil && !s.leaderLog.IsLed() {
+			level = zap.DebugLevel // a retrying client would flood the server log
 		}
 		s.run.o.Logger.Log(level, "append failed", zap.Int32("shard", s.partition), zap.Error(err))
-		u.err = s.refused(err)
+		u.err = s.writeError(err)
 	}
 }
 
-func (s *Shard[E]) refused(err error) error {
-	if s.led != nil && !s.led.IsLed() {
+func (s *Shard[E]) writeError(err error) error {
+	if s.leaderLog != nil && !s.leaderLog.IsLed() {
 		return fmt.Errorf("shard %d: %w", s.partition, ErrNotCoordinator)
 	}
 	return fmt.Errorf("shard %d: %w: %w", s.partition, ErrNotAvailable, err)
 }
 
-// appendHeld makes the topic, which takes its time and so is not done under the lock, and then
-// appends what was held until then.
-func (s *Shard[E]) appendHeld() {
+// appendDeferred creates the topic and appends the writes that were waiting for it. Creation is
+// slow, so it runs without the lock.
+func (s *Shard[E]) appendDeferred() {
 	s.mu.Lock()
 	log := s.mu.log
 	s.mu.Unlock()
 	err := log.Create()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, u := range s.mu.held {
+	for _, u := range s.mu.deferred {
 		if err != nil {
-			u.err = s.refused(err)
+			u.err = s.writeError(err)
 		} else {
 			s.appendLocked(u)
 		}
 	}
-	s.mu.held = nil
+	s.mu.deferred = nil
 }
 
-// settle waits for writes and tells those who made them. It ends when the coordinator closes.
-func (s *Shard[E]) settle() {
+// completeLoop is the completer goroutine. It completes the writes in log order until the shard
+// stops.
+func (s *Shard[E]) completeLoop() {
 	for {
 		select {
 		case u := <-s.writes:
-			s.decide(u)
-		case <-s.life.Done():
-			// No write is sent after closing: take what is left and go.
+			s.complete(u)
+		case <-s.ctx.Done():
+			// A closed shard queues no more writes, so complete the remaining ones and exit.
 			for len(s.writes) > 0 {
-				s.decide(<-s.writes)
+				s.complete(<-s.writes)
 			}
 			return
 		}
 	}
 }
 
-// decide waits for one write, or, when the coordinator closes, gives it up.
-func (s *Shard[E]) decide(u *undecided) {
+// complete waits for one write and runs its OnComplete. The write fails if the shard stops first.
+func (s *Shard[E]) complete(u *inFlightWrite) {
 	if u.pending == nil && u.err == nil {
-		s.appendHeld()
+		s.appendDeferred()
 	}
 	err := u.err
 	if err == nil {
 		if err = s.Outcome(u.pending); err != nil {
-			err = s.refused(err)
+			err = s.writeError(err)
 		}
 	}
 	fx := s.effects()
 	s.mu.Lock()
 	u.Decided(&fx, err)
-	s.settleLocked(&fx)
+	s.applyEffectsLocked(&fx)
 	s.mu.Unlock()
 	fx.deliver()
 }
 
-// Outcome waits for a write. One that is durable counts even while the coordinator closes.
+// Outcome waits for a write and returns its error. A write that is already durable succeeds even if
+// the shard is stopping.
 func (s *Shard[E]) Outcome(p Pending) error {
 	select {
 	case <-p.Done():
@@ -139,7 +143,7 @@ func (s *Shard[E]) Outcome(p Pending) error {
 	select {
 	case <-p.Done():
 		return p.Err()
-	case <-s.life.Done():
+	case <-s.ctx.Done():
 		return errClosed
 	}
 }

@@ -7,20 +7,22 @@ import (
 	"github.com/chronosdb/chronosdb/log/mutant"
 )
 
-// In a cluster a shard is with whoever leads its partition. Each leadership has a Shard of its own,
-// loaded from the log: a write that has failed for the one before may be there all the same.
+// In a cluster, a shard runs on the leader of its partition. Each leader epoch gets a new Shard
+// that is loaded from the log, because a write that failed in an earlier epoch may still have been
+// committed.
 
-// LedLog is a Log in one leader epoch. It takes nothing once that is over.
+// LeaderLog is a Log for one leader epoch. It rejects appends after the epoch has ended.
 type LedLog interface {
 	Log
-	// IsLed says that this node has not heard of the epoch's end.
+	// IsLeader reports whether this broker believes that it still leads in this epoch.
 	IsLed() bool
-	// Confirm returns nil if the epoch was not over when it was called. It asks other nodes.
+	// Confirm checks with other brokers that the epoch had not ended at the time of the call, and
+	// returns nil if so.
 	Confirm(ctx context.Context) error
 }
 
-// Lead loads a shard anew, from the log of a leadership. Lead, Resign and Close are called one at a
-// time.
+// Lead replaces a shard with a new one that it loads from log. Lead, Resign and Close must not be
+// called concurrently.
 func (r *Runtime[E]) Lead(partition int32, log LedLog) {
 	r.Resign(partition)
 	s := newShard(r, partition, log)
@@ -28,8 +30,8 @@ func (r *Runtime[E]) Lead(partition int32, log LedLog) {
 	s.start()
 }
 
-// Resign answers all who wait for a shard with ErrNotCoordinator, forgets it, and waits for its
-// goroutines.
+// Resign unloads a shard. It fails the waiting requests with ErrNotCoordinator and waits for the
+// shard's goroutines.
 func (r *Runtime[E]) Resign(partition int32) {
 	s := r.Shard(partition)
 	s.close(ErrNotCoordinator)
@@ -37,14 +39,15 @@ func (r *Runtime[E]) Resign(partition int32) {
 	r.shards[partition].Store(newAbsentShard(r, partition))
 }
 
-// Confirmed calls read, which asks the shard of an id, and returns an error if another node may
-// have known better. A leader that was paused or cut off would answer from what it knew then.
+// Confirmed calls read, which reads from the shard of id, and then confirms that this broker still
+// leads the shard. Without that check, a leader that was paused or cut off by a network partition
+// could return stale data.
 func (r *Runtime[E]) Confirmed(id string, read func()) error {
 	s := r.ShardFor(id)
 	if read(); !r.o.Moves || mutant.On(mutant.CoordinatorUnconfirmed) {
 		return nil
 	}
-	if s.led == nil || s.led.Confirm(s.life) != nil {
+	if s.leaderLog == nil || s.leaderLog.Confirm(s.ctx) != nil {
 		return fmt.Errorf("shard %d: %w", s.partition, ErrNotCoordinator)
 	}
 	return nil
@@ -63,7 +66,7 @@ func (r *Runtime[E]) VisitConfirmed(ctx context.Context, partition int32, visit 
 		}
 		return nil
 	})
-	if err == nil && r.o.Moves && (s.led == nil || s.led.Confirm(ctx) != nil) {
+	if err == nil && r.o.Moves && (s.leaderLog == nil || s.leaderLog.Confirm(ctx) != nil) {
 		return fmt.Errorf("shard %d: %w", partition, ErrNotCoordinator)
 	}
 	return err
