@@ -1,4 +1,3 @@
-// Package coordinatortest is what the tests of all coordinators need: a log in memory that is slow,
-// full or lost when a test says so, answers that are watched, and a bubble in which time belongs to
-// the test. Only tests import it.
+// Package coordinatortest has test helpers for the coordinators: an in-memory log with fault
+// injection, a recorder for responses, and a harness with a manual clock. Only tests import it.
 package coordinatortest

@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 )
 
-// Forgetful is a log that keeps nothing, for tests of what a coordinator keeps itself.
+// DiscardLog discards all records, so that a test can measure the coordinator's own memory.
 type Forgetful struct{ Log }
 
 // Append implements coordinator.Log.
@@ -18,30 +18,30 @@ func (l *Forgetful) Append([]coordinator.Record) (coordinator.Pending, error) {
 	return w, nil
 }
 
-// The account may say so much less, or more, than what the heap takes.
+// These bound the ratio of accounted memory to measured heap usage.
 const (
 	heapShareMin = 0.75
 	heapShareMax = 1.35
 )
 
-// WantHeap has make called n times, and fails the test if what the account says of that is far from
-// what the heap takes.
+// WantHeap calls make n times, and fails the test if the accounted memory differs too much from the
+// growth of the heap.
 func WantHeap(t *testing.T, a *memory.Account, n int, make func(i int)) {
 	t.Helper()
 	had, before := a.Metrics().Used.Total(), liveBytes()
 	for i := range n {
 		make(i)
 	}
-	takes, says := (liveBytes()-before)/int64(n), (a.Metrics().Used.Total()-had)/int64(n)
-	t.Logf("%d bytes each, the account says %d", takes, says)
-	if share := float64(says) / float64(takes); share < heapShareMin || share > heapShareMax {
-		t.Errorf("each takes %d bytes, the account says %d", takes, says)
+	measured, accounted := (liveBytes()-before)/int64(n), (a.Metrics().Used.Total()-had)/int64(n)
+	t.Logf("%d bytes each on the heap, %d accounted", measured, accounted)
+	if share := float64(accounted) / float64(measured); share < heapShareMin || share > heapShareMax {
+		t.Errorf("each uses %d bytes on the heap, but %d are accounted", measured, accounted)
 	}
 }
 
 func liveBytes() int64 {
 	runtime.GC()
-	runtime.GC() // what lay in pools is gone after the second one
+	runtime.GC() // the second cycle empties sync.Pools
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)

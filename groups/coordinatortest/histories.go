@@ -7,8 +7,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/seeds"
 )
 
-// Histories plays n random histories, each as a subtest that is called like the flag by which it is
-// seen again, and returns how many it has played.
+// Histories runs n random histories as subtests and returns how many ran. Each subtest is named
+// after the flag that reproduces it.
 func Histories(t *testing.T, n int, play func(t *testing.T, seed uint64)) (played int) {
 	t.Helper()
 	for seed := range seeds.Fresh(n) {

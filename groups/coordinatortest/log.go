@@ -9,16 +9,17 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 )
 
-// Log is a partition of an internal topic in memory. Normally a write is durable at once.
+// Log is an in-memory partition of an internal topic. By default every write is durable
+// immediately.
 type Log struct {
 	mu struct {
 		sync.Mutex
 		epoch   int32
 		records []Stored
-		durable int // how many of records
+		durable int // length of the durable prefix of records
 		waiting []*Write
 		hold    bool
-		refuse  error
+		reject  error
 		lose    error
 		create  func() error // not nil while there is no topic
 	}
@@ -27,18 +28,18 @@ type Log struct {
 // Stored is a record in a Log.
 type Stored struct {
 	coordinator.Record
-	// Mark is what the writer said of it, for logs that keep more than records.
+	// Tag is extra data from the writer, such as the record's transaction.
 	Mark any
 }
 
-// Write is a write whose outcome is known once somebody decides it. It is a coordinator.Pending.
+// Write is a coordinator.Pending that finishes when Complete is called.
 type Write struct {
 	done chan struct{}
-	end  int // what is durable with it
+	end  int // log length after this write
 	err  error
 }
 
-// NewWrite returns a write that is not decided; with it all is durable up to end.
+// NewWrite returns an in-flight write whose success makes the log durable up to end.
 func NewWrite(end int) *Write { return &Write{done: make(chan struct{}), end: end} }
 
 // Done implements coordinator.Pending.
@@ -47,7 +48,7 @@ func (w *Write) Done() <-chan struct{} { return w.done }
 // Err implements coordinator.Pending.
 func (w *Write) Err() error { return w.err }
 
-// Decide ends the write, and returns how much is durable: no less than before.
+// Complete finishes the write with err. It takes the log's durable length and returns the new one.
 func (w *Write) Decide(err error, durable int) int {
 	if w.err = err; err == nil {
 		durable = max(durable, w.end)
@@ -61,21 +62,21 @@ func (l *Log) Append(records []coordinator.Record) (coordinator.Pending, error) 
 	return l.AppendMarked(records, nil)
 }
 
-// AppendMarked is Append for records that have a mark.
-func (l *Log) AppendMarked(records []coordinator.Record, mark any) (coordinator.Pending, error) {
+// AppendTagged is like Append, and stores a tag with each record.
+func (l *Log) AppendMarked(records []coordinator.Record, tag any) (coordinator.Pending, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.create != nil {
 		return nil, errors.New("there is no topic")
 	}
-	if l.mu.refuse != nil {
-		return nil, l.mu.refuse
+	if l.mu.reject != nil {
+		return nil, l.mu.reject
 	}
 	if len(records) == 0 {
-		return nil, errors.New("append of nothing")
+		return nil, errors.New("empty append")
 	}
 	for _, r := range records {
-		l.mu.records = append(l.mu.records, Stored{r, mark})
+		l.mu.records = append(l.mu.records, Stored{r, tag})
 	}
 	w := NewWrite(len(l.mu.records))
 	l.mu.waiting = append(l.mu.waiting, w)
@@ -92,7 +93,7 @@ func (l *Log) releaseLocked() {
 	l.mu.waiting = nil
 }
 
-// Missing takes the topic away. Create calls create to make it again.
+// Missing makes the topic nonexistent until Create, which calls create, succeeds.
 func (l *Log) Missing(create func() error) {
 	l.mu.Lock()
 	l.mu.create = create
@@ -121,30 +122,30 @@ func (l *Log) Create() error {
 	return nil
 }
 
-// Hold makes writes wait for the disk.
+// Hold keeps writes in flight until Heal or Lose is called.
 func (l *Log) Hold() {
 	l.mu.Lock()
 	l.mu.hold = true
 	l.mu.Unlock()
 }
 
-// Refuse makes Append fail. What waits for the disk, waits on.
+// Reject makes Append fail with err. In-flight writes are not affected.
 func (l *Log) Refuse(err error) {
 	l.mu.Lock()
-	l.mu.refuse = err
+	l.mu.reject = err
 	l.mu.Unlock()
 }
 
-// Lose makes writes fail after they were accepted, also those that wait.
+// Lose makes accepted writes complete with err, including those already in flight.
 func (l *Log) Lose(err error) { l.release(err) }
 
-// Free ends whatever was wrong. What waits is durable.
+// Heal clears the injected write faults and makes the in-flight writes durable.
 func (l *Log) Free() { l.release(nil) }
 
 func (l *Log) release(lose error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.hold, l.mu.refuse, l.mu.lose = false, nil, lose
+	l.mu.hold, l.mu.reject, l.mu.lose = false, nil, lose
 	l.releaseLocked()
 }
 
@@ -156,7 +157,7 @@ func (l *Log) Replay(fn func(key, value []byte) error) error {
 	return l.ReplayMarked(func(r Stored) error { return fn(r.Key, r.Value) })
 }
 
-// ReplayMarked is Replay with marks.
+// ReplayTagged is like Replay, and includes the tags.
 func (l *Log) ReplayMarked(fn func(r Stored) error) error {
 	l.mu.Lock()
 	records := slices.Clone(l.mu.records)
@@ -179,7 +180,7 @@ func (l *Log) Records() (records []Stored, durable int) {
 	return slices.Clone(l.mu.records), l.mu.durable
 }
 
-// Fill makes the log have these records, all durable, in place of its own.
+// Fill replaces the log's contents with the given durable records.
 func (l *Log) Fill(records ...coordinator.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -190,14 +191,13 @@ func (l *Log) Fill(records ...coordinator.Record) {
 	l.mu.durable = len(records)
 }
 
-// Crash leaves what a restart finds: everything durable, and some of what was not. The coordinator
-// has to be closed.
+// Crash keeps the durable records and a random prefix of the others. The coordinator must be
+// closed.
 func (l *Log) Crash(rng *rand.Rand) {
 	l.crash(func() int { return l.mu.durable + rng.IntN(len(l.mu.records)-l.mu.durable+1) })
 }
 
-// CrashBetweenAppends is Crash in a log that keeps each append whole or not at all, as a real one
-// does.
+// CrashBetweenAppends is like Crash, but keeps appends atomic, as a real log does.
 func (l *Log) CrashBetweenAppends(rng *rand.Rand) {
 	l.crash(func() int {
 		if i := rng.IntN(len(l.mu.waiting) + 1); i > 0 {

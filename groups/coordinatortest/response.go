@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 )
 
-// Answer watches that a request is answered exactly once.
+// Response records the response to a request, and fails the test if there is more than one.
 type Answer[T any] struct {
 	t    *testing.T
 	mu   sync.Mutex
@@ -14,10 +14,10 @@ type Answer[T any] struct {
 	resp T
 }
 
-// NewAnswer returns an Answer for a request that is about to be sent.
+// NewResponse returns a Response for a request that is about to be sent.
 func NewAnswer[T any](t *testing.T) *Answer[T] { return &Answer[T]{t: t} }
 
-// Ask sends a request by a coordinator's method, and waits until nothing moves any more.
+// Send passes a request to a coordinator method and waits until all goroutines are blocked.
 func Ask[R, T any](t *testing.T, send func(r R, reply func(T)), r R) *Answer[T] {
 	a := NewAnswer[T](t)
 	send(r, a.Reply)
@@ -25,41 +25,41 @@ func Ask[R, T any](t *testing.T, send func(r R, reply func(T)), r R) *Answer[T] 
 	return a
 }
 
-// Reply takes the answer.
+// Reply records the response.
 func (a *Answer[T]) Reply(r T) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.n++
 	a.resp = r
 	if a.n > 1 {
-		a.t.Errorf("answered %d times, last with %+v", a.n, r)
+		a.t.Errorf("got %d responses, the last being %+v", a.n, r)
 	}
 }
 
-// IsThere says whether the request is answered.
+// HasArrived reports whether the response has arrived.
 func (a *Answer[T]) IsThere() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.n > 0
 }
 
-// Get waits until nothing moves any more, and returns the answer.
+// Get waits until all goroutines are blocked, and returns the response.
 func (a *Answer[T]) Get() T {
 	a.t.Helper()
 	synctest.Wait()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.n != 1 {
-		a.t.Fatalf("answered %d times, want once", a.n)
+		a.t.Fatalf("got %d responses, want 1", a.n)
 	}
 	return a.resp
 }
 
-// WantParked fails the test if the request is answered.
+// WantParked fails the test if the response has arrived.
 func (a *Answer[T]) WantParked() {
 	a.t.Helper()
 	synctest.Wait()
 	if a.IsThere() {
-		a.t.Fatalf("answered with %+v, want it parked", a.resp)
+		a.t.Fatalf("got the response %+v, want the request to wait", a.resp)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// World is a coordinator and its clock, inside of synctest.Test.
+// Harness holds a coordinator and its manual clock. It must be used inside synctest.Test.
 type World[C Coordinator] struct {
 	T     *testing.T
 	Clock *clock.Manual
@@ -17,16 +17,16 @@ type World[C Coordinator] struct {
 	open  func() (C, error)
 }
 
-// Coordinator is what every coordinator can do.
+// Coordinator has the methods common to all coordinators.
 type Coordinator interface {
 	Ready() <-chan struct{}
 	Close() error
 }
 
-// Start is the time at which a world begins.
+// Start is the initial time of a Harness.
 var Start = time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)
 
-// NewWorld returns a world whose coordinator is opened by open, but not yet.
+// NewHarness returns a harness whose Open and Load methods call open.
 func NewWorld[C Coordinator](t *testing.T, open func() (C, error)) World[C] {
 	return World[C]{T: t, Clock: clock.NewManual(Start), open: open}
 }
@@ -39,7 +39,7 @@ func (w *World[C]) Open() {
 	w.Settle()
 }
 
-// Load opens the coordinator.
+// Load opens the coordinator without waiting for its shards to load.
 func (w *World[C]) Load() {
 	w.T.Helper()
 	c, err := w.open()
@@ -60,10 +60,10 @@ func (w *World[C]) Restart() {
 	w.Open()
 }
 
-// Settle waits until nothing moves any more.
+// WaitIdle waits until all other goroutines are blocked.
 func (w *World[C]) Settle() { synctest.Wait() }
 
-// Advance lets time pass.
+// Advance advances the clock and calls WaitIdle.
 func (w *World[C]) Advance(d time.Duration) {
 	w.Clock.Advance(d)
 	w.Settle()
