@@ -12,22 +12,23 @@ import (
 const (
 	// LimitDefault holds 10,000 groups of a few members with 150 offsets each.
 	LimitDefault = 256 << 20
-	// reservePart is which part of the limit is kept for groups and transactional ids that are there,
-	// and which part members and open transactions have for themselves.
+	// 1/reservePart of the limit is reserved for existing groups and transactional IDs. The same
+	// amount is guaranteed to members and open transactions.
 	reservePart = 10
-	// tellPause is the least time between two lines in the log about refusals.
-	tellPause = time.Minute
+	// warnInterval is the minimum time between warnings about rejected requests.
+	warnInterval = time.Minute
 )
 
 // Usage is an amount of memory, in bytes.
 type Usage struct {
-	// Kept is for what stays until it is deleted or expires: groups, offsets, transactional ids.
+	// Retained is the memory of groups, offsets and transactional IDs, which stay until they are
+	// deleted or expire.
 	Kept int64
-	// Live is for what clients work with: members, open transactions.
+	// Live is the memory of members and open transactions.
 	Live int64
 }
 
-// Total is both together.
+// Total returns Retained + Live.
 func (u Usage) Total() int64 { return u.Kept + u.Live }
 
 // Plus returns the sum.
@@ -41,18 +42,18 @@ type Account struct {
 	limit int64
 	log   *zap.Logger
 
-	// one claim at a time, so that two do not take the same room
-	claiming   lockorder.Mutex[lockorder.Leaf]
-	kept, live atomic.Int64
+	// reserveMu serializes reservations, so that two cannot take the same free memory.
+	reserveMu      lockorder.Mutex[lockorder.Leaf]
+	retained, live atomic.Int64
 
-	refused atomic.Int64
-	// toldAt is when the log was told of a refusal last, in nanoseconds of the callers' clock, or 0;
-	// toldOf is how many there were then.
-	toldAt, toldOf atomic.Int64
+	rejected atomic.Int64
+	// warnedAt is the time of the last warning in nanoseconds of the callers' clock, or 0. warnedCount
+	// is the value of rejected at that time.
+	warnedAt, warnedCount atomic.Int64
 }
 
-// NewAccount returns an empty account. A limit of 0 is LimitDefault. The logger is told of
-// refusals; nil tells nobody.
+// NewAccount returns an empty account. A limit of 0 means LimitDefault. log receives the warnings
+// and may be nil.
 func NewAccount(limit int64, log *zap.Logger) *Account {
 	if limit == 0 {
 		limit = LimitDefault
@@ -66,24 +67,24 @@ func NewAccount(limit int64, log *zap.Logger) *Account {
 // Metrics is a snapshot of the account.
 type Metrics struct {
 	Used Usage
-	// Limit is what that may be together.
+	// Limit is the limit on Used.Total().
 	Limit int64
-	// Refused counts what was refused since the process began.
+	// Rejected counts the failed reservations since the process started.
 	Refused int64
 }
 
 // Metrics returns a snapshot.
 func (a *Account) Metrics() Metrics {
-	return Metrics{Used: a.used(), Limit: a.limit, Refused: a.refused.Load()}
+	return Metrics{Used: a.used(), Limit: a.limit, Refused: a.rejected.Load()}
 }
 
-func (a *Account) used() Usage { return Usage{a.kept.Load(), a.live.Load()} }
+func (a *Account) used() Usage { return Usage{a.retained.Load(), a.live.Load()} }
 
-// Claim sets memory aside for more of what is there already, or reports false if there is not as
-// much. It is given back by Charge.
+// Reserve reserves memory for an existing group or transactional ID, and reports whether it
+// succeeded. A negative Charge releases the memory.
 func (a *Account) Claim(more Usage) bool {
-	a.claiming.Lock()
-	defer a.claiming.Unlock()
+	a.reserveMu.Lock()
+	defer a.reserveMu.Unlock()
 	next := a.used().Plus(more)
 	if next.Total() > a.limit && (more.Kept > 0 || next.Live > a.limit/reservePart) {
 		return false
@@ -92,10 +93,11 @@ func (a *Account) Claim(more Usage) bool {
 	return true
 }
 
-// ClaimNew is Claim for a new group or transactional id, which leaves the reserve alone.
+// ReserveNew is like Reserve for a new group or transactional ID, which may not use the last tenth
+// of the limit.
 func (a *Account) ClaimNew(more Usage) bool {
-	a.claiming.Lock()
-	defer a.claiming.Unlock()
+	a.reserveMu.Lock()
+	defer a.reserveMu.Unlock()
 	if a.used().Plus(more).Total() > a.limit-a.limit/reservePart {
 		return false
 	}
@@ -103,36 +105,36 @@ func (a *Account) ClaimNew(more Usage) bool {
 	return true
 }
 
-// Charge adds what is kept, which may pass the limit, or gives back what is not.
+// Charge adds u to the usage without checking the limit. Negative amounts release memory.
 func (a *Account) Charge(u Usage) {
 	if u.Kept != 0 {
-		a.kept.Add(u.Kept)
+		a.retained.Add(u.Kept)
 	}
 	if u.Live != 0 {
 		a.live.Add(u.Live)
 	}
 }
 
-// Refuse counts a refusal, and tells the log of the first and then now and then. The time is that
-// of any clock that only goes forward.
+// RecordRejection counts a failed reservation and logs a rate-limited warning. now may come from
+// any monotonic clock.
 func (a *Account) Refuse(now time.Time, id string) {
-	refused := a.refused.Add(1)
-	last := a.toldAt.Load()
-	if last != 0 && now.UnixNano()-last < int64(tellPause) ||
-		!a.toldAt.CompareAndSwap(last, now.UnixNano()) {
+	rejected := a.rejected.Add(1)
+	last := a.warnedAt.Load()
+	if last != 0 && now.UnixNano()-last < int64(warnInterval) ||
+		!a.warnedAt.CompareAndSwap(last, now.UnixNano()) {
 		return
 	}
-	a.log.Warn("limit reached: new groups, members, offsets and transactional ids are refused; "+
-		"delete what is not used, or raise coordinator-memory",
+	a.log.Warn("memory limit reached: rejecting new groups, members, offsets and transactional IDs; "+
+		"delete unused groups or raise coordinator-memory",
 		zap.Int64("used bytes", a.used().Total()), zap.Int64("limit bytes", a.limit),
-		zap.String("refused last", id), zap.Int64("refused", refused-a.toldOf.Swap(refused)))
+		zap.String("refused last", id), zap.Int64("refused", rejected-a.warnedCount.Swap(rejected)))
 }
 
-// Loaded tells the log if a start has brought back more than is allowed. All of it is kept.
+// Loaded logs a warning if the state loaded at startup exceeds the limit. No state is discarded.
 func (a *Account) Loaded() {
 	if used := a.used().Total(); used > a.limit {
-		a.log.Warn("groups and transactional ids that were stored before take more than is allowed; "+
-			"all of them are kept, and new ones refused until there is room",
+		a.log.Warn("stored groups and transactional IDs exceed coordinator-memory; keeping all of them "+
+			"and rejecting new ones until memory is freed",
 			zap.Int64("used bytes", used), zap.Int64("limit bytes", a.limit))
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-// TestClaims: who may still claim what, by what is used of a limit of 1000.
+// TestReserve checks which reservations succeed at each usage level, with a limit of 1000.
 func TestClaims(t *testing.T) {
-	kept, live := Usage{Kept: 10}, Usage{Live: 10}
+	retained, live := Usage{Kept: 10}, Usage{Live: 10}
 	for _, tt := range []struct {
 		used                  Usage
 		isNew, isKept, isLive bool
@@ -30,8 +30,8 @@ func TestClaims(t *testing.T) {
 			more  Usage
 			want  bool
 		}{
-			{"a new group", a.ClaimNew, kept, tt.isNew},
-			{"an offset", a.Claim, kept, tt.isKept},
+			{"a new group", a.ClaimNew, retained, tt.isNew},
+			{"an offset", a.Claim, retained, tt.isKept},
 			{"a member", a.Claim, live, tt.isLive},
 		} {
 			got := claim.claim(claim.more)
@@ -48,7 +48,7 @@ func TestClaims(t *testing.T) {
 	}
 }
 
-// TestLogIsToldNowAndThen, and of all that was refused.
+// Warnings are rate-limited, and each counts the rejections since the previous one.
 func TestLogIsToldNowAndThen(t *testing.T) {
 	core, lines := observer.New(zap.WarnLevel)
 	a := NewAccount(1000, zap.New(core))
@@ -57,26 +57,26 @@ func TestLogIsToldNowAndThen(t *testing.T) {
 		a.Refuse(now, "g")
 		now = now.Add(time.Second)
 	}
-	told := int64(0)
+	reported := int64(0)
 	for _, line := range lines.All() {
-		told += line.ContextMap()["refused"].(int64)
+		reported += line.ContextMap()["refused"].(int64)
 	}
-	if lines.Len() != 2 || told != 61 {
-		t.Errorf("%d lines tell of %d refusals in a minute and a half", lines.Len(), told)
+	if lines.Len() != 2 || reported != 61 {
+		t.Errorf("%d warnings reported %d rejections in 90 seconds", lines.Len(), reported)
 	}
 	a.Loaded()
 	a.Charge(Usage{Kept: 1001})
 	a.Loaded()
 	if lines.Len() != 3 {
-		t.Errorf("%d lines after a start with too much", lines.Len())
+		t.Errorf("%d warnings after loading more than the limit", lines.Len())
 	}
 }
 
 // TestMap: a map grows by tables.
 func TestMap(t *testing.T) {
-	for entries, places := range map[int]int64{0: 0, 1: 8, 8: 8, 9: 16, 14: 16, 15: 32, 896: 1024, 1000: 1750} {
-		if got := Map(entries, 9); got != 10*places {
-			t.Errorf("a map of %d entries has %d places, want %d", entries, got/10, places)
+	for entries, slots := range map[int]int64{0: 0, 1: 8, 8: 8, 9: 16, 14: 16, 15: 32, 896: 1024, 1000: 1750} {
+		if got := Map(entries, 9); got != 10*slots {
+			t.Errorf("a map of %d entries has %d slots, want %d", entries, got/10, slots)
 		}
 	}
 }

@@ -1,58 +1,59 @@
 package memory
 
-// What things take, in bytes, as measured in the coordinators (package groups has the test). Texts
-// and maps come on top, by the functions below.
+// These are the measured sizes of coordinator objects, in bytes. A test in package groups compares
+// them with the heap. Strings and maps are counted separately, with Text and Map.
 const (
-	// Group is a group without members and offsets, with its place in the shard and its timer.
+	// Group is a group without members and offsets, including its shard slot and timer.
 	Group = 1150
-	// Member is a member of a classic group, with its places in the maps of the group.
+	// Member is a member of a classic group, including its entries in the group's maps.
 	Member = 250
-	// PendingMember is an id that was handed out and that nobody has come back with.
+	// PendingMember is a member ID whose client has not joined with it yet.
 	PendingMember = 100
-	// ConsumerGroup is what a group takes besides as soon as its partitions are assigned by the
-	// server, and ConsumerMember a member of it.
+	// ConsumerGroup is the additional size of a group that uses the consumer protocol. ConsumerMember
+	// is a member of such a group.
 	ConsumerGroup  = 400
 	ConsumerMember = 300
-	// Subscription is one that members of such a group share; SubscribedTopic a topic that it finds.
+	// Subscription is a subscription that members of a consumer group share. SubscribedTopic is a
+	// topic that it matches.
 	Subscription    = 400
 	SubscribedTopic = 40
-	// AssignedTopic is a topic in an assignment, AssignedPartition a partition, and HeldPartition a
-	// partition that a member holds, in the map of who holds what.
+	// AssignedTopic and AssignedPartition are a topic and a partition in an assignment. HeldPartition
+	// is an entry in the map of partition owners.
 	AssignedTopic     = 48
 	AssignedPartition = 4
 	HeldPartition     = 40
-	// ShareGroup is what a share group takes besides, SharePartition a partition in which it has a
-	// state, and SharePage a page of its unfinished records, without their bytes.
+	// ShareGroup is the additional size of a share group. SharePartition is a partition with a stored
+	// state. SharePage is a page of unfinished records, without the encoded data.
 	ShareGroup     = 400
 	SharePartition = 320
 	SharePage      = 104
 	// OpenTransaction is a transaction in which offsets of a group are committed.
 	OpenTransaction = 400
-	// TransactionalID is a transactional id without a transaction.
+	// TransactionalID is a transactional ID without an open transaction.
 	TransactionalID = 320
 	// TransactionPartition is a partition of an open transaction.
 	TransactionPartition = 24
-	// UnderWay is a record on its way to the disk, besides its bytes.
+	// InFlightRecord is the overhead of a record whose write is in flight.
 	UnderWay = 200
 )
 
-// The entries of maps, for the function Map.
+// These are the sizes of map entries, for use with Map.
 const (
-	// Offset is an offset in the map of its topic, OpenOffset one that a transaction has committed.
+	// Offset is a committed offset. OpenOffset is an offset in an open transaction.
 	Offset     = 72
 	OpenOffset = 104
-	// OffsetTopic is a topic in the map of a group's offsets, UndecidedOffset a partition in that of
-	// commits on their way.
+	// OffsetTopic is a topic in a group's offset map. InFlightOffset is a partition in its map of
+	// in-flight commits.
 	OffsetTopic     = 24
 	UndecidedOffset = 32
 	// MapHeader is a map without its entries.
 	MapHeader = 48
 )
 
-// textOverhead is the header of a string in another value, and what its text is rounded up by.
+// textOverhead covers a string header and the rounding of the allocation.
 const textOverhead = 24
 
-// Text is what a text of so many bytes takes that has a place of its own.
+// Text returns the memory of a separately allocated string of the given length.
 func Text(bytes int) int64 {
 	if bytes == 0 {
 		return 0
@@ -60,26 +61,26 @@ func Text(bytes int) int64 {
 	return textOverhead + int64(bytes)
 }
 
-// A map of Go keeps its entries in tables with a power of two of places, from mapSmall to mapTable.
-// They are filled by seven eighths at most; a full one of the largest becomes two.
+// A Go map stores its entries in tables whose slot count is a power of two from mapSmall to
+// mapTable. A table is at most seven eighths full. A full table of the largest size splits in two.
 const (
 	mapSmall = 8
 	mapTable = 1024
 )
 
-// Map is what the entries of a map take, each with a byte of the map's own.
+// Map estimates the memory of a map's slots, including one control byte per slot.
 func Map(entries int, entryBytes int64) int64 {
-	places := 0
+	slots := 0
 	switch {
 	case entries == 0:
 	case entries <= mapSmall:
-		places = mapSmall
+		slots = mapSmall
 	case entries > mapTable/8*7:
-		places = entries * 7 / 4 // between one and two tables for what fills one
+		slots = entries * 7 / 4 // split tables are between half full and full
 	default:
-		for places = 2 * mapSmall; places/8*7 < entries; {
-			places *= 2
+		for slots = 2 * mapSmall; slots/8*7 < entries; {
+			slots *= 2
 		}
 	}
-	return int64(places) * (entryBytes + 1)
+	return int64(slots) * (entryBytes + 1)
 }

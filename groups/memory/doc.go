@@ -1,18 +1,18 @@
-// Package memory is the account of what clients make the coordinators remember: groups, members,
-// offsets with their metadata, and transactional ids. There is one [Account] for the whole server,
-// and one limit.
+// Package memory limits the coordinator state that clients can create: groups, members, offsets
+// with their metadata, and transactional IDs. The server has one [Account] with one limit.
 //
-// What is remembered comes back with each start, so it is bounded when it is taken in. A
-// coordinator claims memory before it stores something, and charges what it has when that is done;
-// package coordinator does both, for every entity alike. So the account is the sum of what the
-// entities say that they take, after any history and any start. costs.go says what things take.
+// This state is reloaded on every start, so the limit is enforced when the state is created.
+// Package coordinator reserves memory before a change and charges the actual usage afterwards. The
+// account therefore equals the sum of the usage that the entities report, also after a restart.
+// costs.go has the size estimates.
 //
-// Who is there already goes on, however full the server is:
+// Existing clients keep working at the limit:
 //
-//   - New groups and transactional ids leave the last tenth of the limit to those that are there.
-//   - Members and open transactions always have a tenth for themselves, so that consumers find back
-//     into their groups and producers begin their next transaction. By that much the limit may be
-//     passed.
-//   - What takes the place of something about as large is not refused, nor is what was stored
-//     before a start.
+//   - New groups and transactional IDs cannot use the last tenth of the limit, which is reserved
+//     for existing ones.
+//   - Members and open transactions may always use a tenth of the limit, so that consumers can
+//     rejoin and producers can start their next transaction. The total may exceed the limit by that
+//     amount.
+//   - Replacing state with state of about the same size is never rejected. Neither is loading
+//     stored state.
 package memory
