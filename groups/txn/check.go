@@ -6,21 +6,21 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 )
 
-// check aborts transactions that have been open for too long, and forgets transactional ids
-// that nobody has used for long enough.
+// check aborts the transactions that have timed out, and expires unused transactional IDs.
 func (c *Coordinator) check(s *shard, fx *effects) {
 	var expired []*transaction
-	bytes := 0 // of their ids, which clients choose
+	bytes := 0 // total size of the expired IDs
 	for t := range s.All() {
 		switch {
 		case t.storing:
 		case t.isOverdue(fx):
 			c.count.timeouts.Add(1)
-			c.log.Info("transaction is aborted: it took too long",
+			c.log.Info("aborting transaction after its timeout",
 				zap.String("transactional id", t.id), zap.Duration("timeout", t.timeout))
 			t.store(fx, t.timedOut(fx.NowMs()), func(_ *effects, err error) {
 				if err != nil {
-					c.log.Warn("not aborted yet", zap.String("transactional id", t.id), zap.Error(err))
+					c.log.Warn("cannot abort the timed-out transaction; will retry",
+						zap.String("transactional id", t.id), zap.Error(err))
 				}
 			})
 		case len(expired) < expireMax && bytes+len(t.id) <= recordBytesMax &&
@@ -34,9 +34,9 @@ func (c *Coordinator) check(s *shard, fx *effects) {
 	}
 }
 
-// isOverdue says whether the transaction is to be aborted. Its record says when it began, by a
-// clock that may be in doubt for days; so it also ends when it was seen open for as long as it may
-// be.
+// isOverdue reports whether the transaction has timed out. The stored start time is wall-clock
+// time, and the clock guard may distrust that clock for days. The transaction therefore also times
+// out when the checks have seen it open for its timeout in monotonic time.
 func (t *transaction) isOverdue(fx *effects) bool {
 	if t.state != Ongoing {
 		return false
@@ -47,8 +47,8 @@ func (t *transaction) isOverdue(fx *effects) bool {
 	return t.isTimedOut(fx.NowFor(t.timeout)) || fx.Now.Sub(t.seen.at) > t.timeout
 }
 
-// expire writes the tombstones. Until they are durable the ids are Dead, and requests for
-// them wait.
+// expire writes the tombstones of transactional IDs. Until the write completes, the IDs are Dead
+// and their requests wait.
 func (c *Coordinator) expire(fx *effects, expired []*transaction) {
 	records := make([]coordinator.Record, len(expired))
 	before := make([]State, len(expired))
@@ -60,9 +60,9 @@ func (c *Coordinator) expire(fx *effects, expired []*transaction) {
 		for i, t := range expired {
 			t.state, t.storing = before[i], false
 			if err == nil {
-				t.metadata = unborn // forgotten, unless somebody waits to begin anew
+				t.metadata = uninitialized // removed, unless a waiting Init reuses the ID
 			}
-			t.goOn(fx)
+			t.advance(fx)
 		}
 		if err == nil {
 			c.count.expired.Add(int64(len(expired)))

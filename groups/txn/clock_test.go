@@ -7,8 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// TestTransactionsAndAWrongClock: a transaction ends when it has been open for too long, by the
-// time that has passed, and a transactional id is kept for its time.
+// Clock steps affect neither the transaction timeout nor the retention of a transactional ID.
 func TestTransactionsAndAWrongClock(t *testing.T) {
 	guarded := func(o *Options) {
 		o.Clock = clock.NewGuard(o.Clock, clock.GuardOptions{Limits: clock.Limits{Jump: time.Minute}})
@@ -16,7 +15,7 @@ func TestTransactionsAndAWrongClock(t *testing.T) {
 	}
 	for _, by := range []time.Duration{720 * time.Hour, -720 * time.Hour} {
 		t.Run(by.String(), func(t *testing.T) {
-			inWorld(t, guarded, func(w *world) {
+			withHarness(t, guarded, func(w *harness) {
 				set := func(by time.Duration) { w.Clock.Set(w.Clock.Now().Add(by)) }
 				wantErr(t, w.add("x", w.mustInit("x"), tp(0)).Get(), nil)
 				set(by)
@@ -35,7 +34,7 @@ func TestTransactionsAndAWrongClock(t *testing.T) {
 				w.wantState("y", CompleteAbort)
 				w.Advance(2 * time.Hour)
 				if _, err := w.C.Describe("x"); err == nil {
-					t.Error("a transactional id is there after its time")
+					t.Error("the transactional ID did not expire")
 				}
 			})
 		})

@@ -15,21 +15,21 @@ import (
 // entry is a batch or a marker in a partition.
 type entry struct {
 	producer Producer
-	tag      int // which transaction a batch is of, as its client counts
+	tag      int // test-assigned number of the batch's transaction
 	isMarker bool
 	commit   bool
 }
 
-// cluster stands in for the partitions: it keeps batches and markers, and judges producers by their
-// epoch, and by markers that came since a guard was taken, as a partition does.
+// cluster simulates the data partitions. Like a real partition, it rejects a batch with an old
+// epoch, and a batch whose producer has had a marker since the guard was taken.
 type cluster struct {
 	t  *testing.T
 	mu struct {
 		sync.Mutex
 		logs    map[TopicPartition]*partitionLog
 		hold    bool
-		refuse  error
-		markers int // written, repeated ones included
+		reject  error
+		markers int // markers written, including retries
 		check   func(m Marker)
 	}
 }
@@ -39,7 +39,7 @@ type partitionLog struct {
 	durable int
 	epochs  map[batch.ProducerID]batch.ProducerEpoch
 	open    map[batch.ProducerID]bool
-	ended   map[batch.ProducerID]int // behind the last marker
+	ended   map[batch.ProducerID]int // position after each producer's last marker
 	waiting []*coordinatortest.Write
 }
 
@@ -81,17 +81,17 @@ func (c *cluster) logLocked(tp TopicPartition) *partitionLog {
 	return l
 }
 
-// guard is taken before the coordinator is asked.
+// guard returns the log position. A caller takes it before it asks the coordinator.
 func (c *cluster) guard(tp TopicPartition) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.logLocked(tp).entries)
 }
 
-// noGuard is for producers whose epoch rises with every end.
+// noGuard is for producers whose epoch increases with every transaction.
 const noGuard = math.MaxInt
 
-// append is a produced batch, durable at once, and with it all before it.
+// append appends a batch and makes the whole log durable.
 func (c *cluster) append(tp TopicPartition, p Producer, tag, guard int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -112,8 +112,8 @@ func (c *cluster) Write(tp TopicPartition, m Marker) (coordinator.Pending, error
 	if c.mu.check != nil {
 		c.mu.check(m)
 	}
-	if c.mu.refuse != nil {
-		return nil, c.mu.refuse
+	if c.mu.reject != nil {
+		return nil, c.mu.reject
 	}
 	l := c.logLocked(tp)
 	if m.Producer.Epoch < l.epochs[m.Producer.ID] {
@@ -135,10 +135,10 @@ func (l *partitionLog) release() {
 	l.waiting = nil
 }
 
-func (c *cluster) set(hold bool, refuse error) {
+func (c *cluster) set(hold bool, reject error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.hold, c.mu.refuse = hold, refuse
+	c.mu.hold, c.mu.reject = hold, reject
 	if !hold {
 		for _, l := range c.mu.logs {
 			l.release()
@@ -146,7 +146,7 @@ func (c *cluster) set(hold bool, refuse error) {
 	}
 }
 
-// crash keeps what is durable of each partition, and some of what is not.
+// crash keeps each partition's durable entries and a random prefix of the others.
 func (c *cluster) crash(rng *rand.Rand) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -154,7 +154,7 @@ func (c *cluster) crash(rng *rand.Rand) {
 		keep := l.durable + rng.IntN(len(l.entries)-l.durable+1)
 		c.mu.logs[tp] = newPartitionLog(l.entries[:keep:keep])
 	}
-	c.mu.hold, c.mu.refuse = false, nil
+	c.mu.hold, c.mu.reject = false, nil
 }
 
 func (c *cluster) markers() int {
@@ -163,7 +163,7 @@ func (c *cluster) markers() int {
 	return c.mu.markers
 }
 
-// ends lists how the transactions of a partition ended, "open" for those that did not.
+// ends returns the outcome of each transaction in a partition: "commit", "abort" or "open".
 func (c *cluster) ends(tp TopicPartition) map[int]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -172,14 +172,14 @@ func (c *cluster) ends(tp TopicPartition) map[int]string {
 	for _, e := range c.logLocked(tp).entries {
 		if !e.isMarker {
 			if ends[e.tag] != "" && ends[e.tag] != "open" {
-				c.t.Errorf("%v: a batch of transaction %d behind its end", tp, e.tag)
+				c.t.Errorf("%v: a batch of transaction %d follows its marker", tp, e.tag)
 			}
 			ends[e.tag] = "open"
 			open[e.producer.ID] = append(open[e.producer.ID], e.tag)
 			continue
 		}
 		for _, tag := range open[e.producer.ID] {
-			ends[tag] = verb(e.commit)
+			ends[tag] = outcomeName(e.commit)
 		}
 		open[e.producer.ID] = nil
 	}

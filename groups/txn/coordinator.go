@@ -12,26 +12,26 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Coordinator serves all transactional ids. Its methods may be called from any goroutine; those
-// that take a reply function call it exactly once, from any goroutine, possibly before they return,
-// and never under a lock.
+// Coordinator serves all transactional IDs. It is safe for concurrent use. A method that takes a
+// reply function calls it exactly once and without holding a lock. The call may come from any
+// goroutine, possibly before the method returns.
 type Coordinator struct {
 	o     Options
 	log   *zap.Logger
 	count counters
 	run   *coordinator.Runtime[*transaction]
-	// spareID is a producer id that was taken for a request which did not need it, or NoProducerID.
+	// spareID is a producer ID that was allocated for a request but not used, or NoProducerID.
 	spareID atomic.Int64
 }
 
-// What this package says most often of its frame.
+// Short names for the types of the coordinator runtime.
 type (
 	shard   = coordinator.Shard[*transaction]
 	effects = coordinator.Effects
 )
 
-// Open validates the options and starts loading every shard in the background. A shard answers
-// coordinator.ErrLoading until its log is replayed; Ready tells when all are.
+// Open validates the options and starts loading all shards in the background. A shard returns
+// coordinator.ErrLoading until its log is replayed. See Ready.
 func Open(o Options) (*Coordinator, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
@@ -47,73 +47,73 @@ func Open(o Options) (*Coordinator, error) {
 	return c, nil
 }
 
-// Close answers every waiting request with coordinator.ErrNotAvailable and waits for the
-// goroutines. Transactions that are decided are ended by the next start. The logs and partitions
-// stay with their owner, and must still answer: close the coordinator before them.
+// Close fails all waiting requests with coordinator.ErrNotAvailable and waits for the goroutines.
+// Prepared transactions are completed after the next start. Close does not close the logs and
+// partitions, which must stay usable until it returns.
 func (c *Coordinator) Close() error {
 	c.run.Close()
 	return nil
 }
 
-// Lead loads a shard whose partition this node has begun to lead. Lead, Resign and Close are called
-// one at a time.
+// Lead loads a shard after this broker has become the leader of its partition. Lead, Resign and
+// Close must not be called concurrently.
 func (c *Coordinator) Lead(partition int32, log coordinator.LedLog) { c.run.Lead(partition, log) }
 
-// Resign unloads it.
+// Resign unloads a shard after this broker has lost the leadership of its partition.
 func (c *Coordinator) Resign(partition int32) { c.run.Resign(partition) }
 
 // Ready is closed once every shard is loaded.
 func (c *Coordinator) Ready() <-chan struct{} { return c.run.Ready() }
 
-// serve brings a request to its transaction. Only a request that may create one reaches an id that
-// is not known.
+// serve passes a request to its transactional ID. An unknown ID is an error unless mayCreate is
+// set.
 func (c *Coordinator) serve(id string, mayCreate bool, k *call) {
 	if err := c.run.Update(id, func(fx *effects, t *transaction) error {
 		if t == nil {
 			if !mayCreate {
 				return fmt.Errorf("transactional id %q is not known: %w", id, ErrInvalidProducerIDMapping)
 			}
-			t = &transaction{c: c, shard: c.run.ShardFor(id), id: id, metadata: unborn}
+			t = &transaction{c: c, shard: c.run.ShardFor(id), id: id, metadata: uninitialized}
 			if err := c.run.Add(fx, t); err != nil {
 				return err
 			}
 		}
-		t.take(fx, k)
+		t.submit(fx, k)
 		fx.Touch(t)
 		return nil
 	}); err != nil {
-		k.refuse(err)
+		k.reject(err)
 	}
 }
 
 func checkID(id string) error {
 	if id == "" || len(id) > idBytesMax {
-		return fmt.Errorf("transactional id of %d bytes, allowed are 1 to %d: %w",
+		return fmt.Errorf("transactional ID has %d bytes; want 1 to %d: %w",
 			len(id), idBytesMax, ErrInvalidID)
 	}
 	return nil
 }
 
-// newID returns a producer id that nobody has had.
+// newID returns an unused producer ID.
 func (c *Coordinator) newID() (batch.ProducerID, error) {
 	if id := c.spareID.Swap(int64(batch.NoProducerID)); id != int64(batch.NoProducerID) {
 		return batch.ProducerID(id), nil
 	}
 	id, err := c.o.NewProducerID()
 	if err != nil {
-		return batch.NoProducerID, fmt.Errorf("no new producer id: %w: %w",
+		return batch.NoProducerID, fmt.Errorf("cannot allocate a producer ID: %w: %w",
 			coordinator.ErrNotAvailable, err)
 	}
 	return id, nil
 }
 
-// Init gives a transactional id a producer, which fences the one before. A transaction that is open
-// is aborted first, and the answer comes when that is over.
+// Init handles InitProducerId, which fences the previous producer of the transactional ID. It first
+// aborts an open transaction, and replies when that abort is complete.
 func (c *Coordinator) Init(r InitRequest, reply func(Response)) {
-	refuse := func(err error) { reply(Response{Producer: NoProducer, Err: err}) }
+	reject := func(err error) { reply(Response{Producer: NoProducer, Err: err}) }
 	err := checkID(r.TransactionalID)
 	if err == nil && (r.Timeout <= 0 || r.Timeout > c.o.TimeoutMax) {
-		err = fmt.Errorf("transaction timeout %v, allowed are up to %v: %w",
+		err = fmt.Errorf("transaction timeout %v must be positive and at most %v: %w",
 			r.Timeout, c.o.TimeoutMax, ErrInvalidTimeout)
 	}
 	newID := batch.NoProducerID
@@ -121,44 +121,44 @@ func (c *Coordinator) Init(r InitRequest, reply func(Response)) {
 		newID, err = c.newID()
 	}
 	if err != nil {
-		refuse(err)
+		reject(err)
 		return
 	}
-	k := &call{refuse: refuse}
-	k.judge = func(fx *effects, t *transaction) error {
+	k := &call{reject: reject}
+	k.handle = func(fx *effects, t *transaction) error {
 		next, changed, err := t.init(
-			claim{expected: r.Expected, timeout: r.Timeout, newID: newID}, fx.NowMs())
+			initArgs{expected: r.Expected, timeout: r.Timeout, newID: newID}, fx.NowMs())
 		switch {
 		case err != nil:
 			return err
 		case !changed:
-			c.tell(fx, t.told(), newID, reply)
+			c.respondInit(fx, t.clientProducer(), newID, reply)
 			return nil
 		}
 		if next.state.Prepared() {
 			t.store(fx, next, func(fx *effects, err error) {
-				if err != nil && !k.decided { // it may have lost its patience
-					k.decided = true
-					fx.Answer(func() { refuse(err) })
+				if err != nil && !k.handled { // the request may have timed out already
+					k.handled = true
+					fx.Answer(func() { reject(err) })
 				}
 			})
-			return errBusy // judged again when the transaction is over
+			return errBusy // retried when the abort is complete
 		}
 		t.store(fx, next, func(fx *effects, err error) {
 			if err != nil {
-				fx.Answer(func() { refuse(err) })
+				fx.Answer(func() { reject(err) })
 				return
 			}
-			c.tell(fx, next.producer, newID, reply)
+			c.respondInit(fx, next.producer, newID, reply)
 		})
 		return nil
 	}
 	c.serve(r.TransactionalID, true, k)
 }
 
-// tell answers a claim, and keeps the new id for the next one if nobody got it. After an error it
-// is dropped: a record that names it may be on the disk.
-func (c *Coordinator) tell(
+// respondInit sends a successful Init response, and keeps newID for the next request if it was not
+// used. After a failed write newID is discarded instead, because the log may have a record with it.
+func (c *Coordinator) respondInit(
 	fx *effects, p Producer, newID batch.ProducerID, reply func(Response),
 ) {
 	if p.ID != newID {
@@ -167,16 +167,16 @@ func (c *Coordinator) tell(
 	fx.Answer(func() { reply(Response{Producer: p}) })
 }
 
-// AddPartitions puts partitions into the transaction, and begins one if none is open. The answer
-// comes when that is durable.
+// AddPartitions adds partitions to the transaction, starting one if none is open. It replies when
+// the change is durable.
 func (c *Coordinator) AddPartitions(r PartitionsRequest, reply func(error)) {
 	if err := checkID(r.TransactionalID); err != nil {
 		reply(err)
 		return
 	}
 	c.serve(r.TransactionalID, false, &call{
-		refuse: reply,
-		judge: func(fx *effects, t *transaction) error {
+		reject: reply,
+		handle: func(fx *effects, t *transaction) error {
 			next, changed, err := t.add(r.Producer, r.Partitions, fx.NowMs())
 			switch {
 			case err != nil:
@@ -191,13 +191,13 @@ func (c *Coordinator) AddPartitions(r PartitionsRequest, reply func(error)) {
 	})
 }
 
-// GroupPartition is the partition of the offsets topic that has to be in a transaction in which
-// offsets of the group are committed.
+// GroupPartition returns the partition of the offsets topic that a transaction must include to
+// commit the group's offsets.
 func (c *Coordinator) GroupPartition(groupID string) TopicPartition {
 	return c.o.GroupPartition(groupID)
 }
 
-// Verify says of each partition whether it is in the transaction that is open, and changes nothing.
+// Verify checks for each partition whether it is in the open transaction. It changes nothing.
 func (c *Coordinator) Verify(r PartitionsRequest) []error {
 	all := make([]error, len(r.Partitions))
 	if err := c.run.Update(r.TransactionalID, func(_ *effects, t *transaction) error {
@@ -217,50 +217,51 @@ func (c *Coordinator) Verify(r PartitionsRequest) []error {
 	return all
 }
 
-// End decides the open transaction and answers when that is durable; markers follow. A commit
-// also waits for the markers of partitions with staged batches. If they take longer than
-// Options.Patience, it gets ErrConcurrentTransactions: the decision stands, and the client retries.
+// End handles EndTxn. It replies when the decision to commit or abort is durable; the markers
+// follow. A commit also waits for the markers of partitions with staged batches (see staged.go). If
+// they take longer than Options.WaitTimeout, End replies with ErrConcurrentTransactions. The
+// decision stands, and the client retries.
 func (c *Coordinator) End(r EndRequest, reply func(Response)) {
-	refuse := func(err error) { reply(Response{Producer: NoProducer, Err: err}) }
-	e := ending{producer: r.Producer, commit: r.Commit, bump: r.BumpEpoch, newID: batch.NoProducerID}
+	reject := func(err error) { reply(Response{Producer: NoProducer, Err: err}) }
+	e := endArgs{producer: r.Producer, commit: r.Commit, bump: r.BumpEpoch, newID: batch.NoProducerID}
 	err := checkID(r.TransactionalID)
 	if err == nil && r.BumpEpoch && r.Producer.isExhausted() {
 		e.newID, err = c.newID()
 	}
 	if err != nil {
-		refuse(err)
+		reject(err)
 		return
 	}
-	var judge func(fx *effects, t *transaction) error
-	judge = func(fx *effects, t *transaction) error {
+	var handle func(fx *effects, t *transaction) error
+	handle = func(fx *effects, t *transaction) error {
 		next, changed, err := t.end(e, fx.NowMs())
-		told := next.told()
+		current := next.clientProducer()
 		switch {
 		case err != nil:
 			return err
 		case !changed && t.awaitsMarkers():
 			return errBusy
 		case !changed:
-			fx.Answer(func() { reply(Response{Producer: told}) })
+			fx.Answer(func() { reply(Response{Producer: current}) })
 			return nil
 		}
 		t.store(fx, next, func(fx *effects, err error) {
 			switch {
 			case err != nil:
-				fx.Answer(func() { refuse(err) })
+				fx.Answer(func() { reject(err) })
 			case t.awaitsMarkers(): // From here on the request is treated like its own retry.
-				t.park(fx, &call{judge: judge, refuse: refuse})
+				t.park(fx, &call{handle: handle, reject: reject})
 			default:
-				fx.Answer(func() { reply(Response{Producer: told}) })
+				fx.Answer(func() { reply(Response{Producer: current}) })
 			}
 		})
 		return nil
 	}
-	c.serve(r.TransactionalID, false, &call{judge: judge, refuse: refuse})
+	c.serve(r.TransactionalID, false, &call{handle: handle, reject: reject})
 }
 
-// List returns the transactional ids that pass the filter, by name, and the states of the filter
-// that do not exist. It fails with coordinator.ErrLoading while any shard is still loading.
+// List returns the transactional IDs that match the filter in sorted order, and the filter's
+// unknown state names. It fails with coordinator.ErrLoading while any shard is loading.
 func (c *Coordinator) List(f ListFilter) (all []Listing, unknown []string, err error) {
 	for _, name := range f.States {
 		if !slices.Contains(stateNames[:], name) {
@@ -268,7 +269,7 @@ func (c *Coordinator) List(f ListFilter) (all []Listing, unknown []string, err e
 		}
 	}
 	if err := c.run.UpdateAll(func(fx *effects, t *transaction) {
-		if t.isListed() && f.passes(fx, t) {
+		if t.isListed() && f.matches(fx, t) {
 			all = append(all, t.listing())
 		}
 	}); err != nil {
@@ -280,14 +281,14 @@ func (c *Coordinator) List(f ListFilter) (all []Listing, unknown []string, err e
 	return all, unknown, nil
 }
 
-// isListed leaves out what is not there yet, or almost gone.
+// isListed reports whether the ID has a producer and is not being deleted.
 func (t *transaction) isListed() bool { return t.producer != NoProducer && t.state != Dead }
 
 func (t *transaction) listing() Listing {
 	return Listing{TransactionalID: t.id, Producer: t.producer, State: t.state}
 }
 
-func (f *ListFilter) passes(fx *effects, t *transaction) bool {
+func (f *ListFilter) matches(fx *effects, t *transaction) bool {
 	switch {
 	case len(f.States) > 0 && !slices.Contains(f.States, t.state.String()):
 		return false
@@ -300,7 +301,7 @@ func (f *ListFilter) passes(fx *effects, t *transaction) bool {
 	}
 }
 
-// Describe returns what is known of a transactional id, or ErrNotFound.
+// Describe returns the state of a transactional ID, or ErrNotFound.
 func (c *Coordinator) Describe(id string) (d Description, err error) {
 	if err := checkID(id); err != nil {
 		return d, err

@@ -16,10 +16,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// TestCommit: the answer comes with the decision, the markers follow, and the next transaction
-// waits for them.
+// EndTxn responds once the decision is durable. The next transaction waits for the markers.
 func TestCommit(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		p := w.mustInit("x")
 		wantErr(t, w.add("x", p, tp(0), tp(1)).Get(), nil)
 		for _, at := range []TopicPartition{tp(0), tp(1)} {
@@ -35,7 +34,7 @@ func TestCommit(t *testing.T) {
 		w.log.Free()
 		next := end.Get()
 		if next.Err != nil || next.Producer != (Producer{p.ID, p.Epoch + 1}) {
-			t.Fatalf("answered %+v", next)
+			t.Fatalf("got %+v", next)
 		}
 		w.wantState("x", PrepareCommit)
 		repeated := w.end("x", p, true, true).Get()
@@ -58,9 +57,9 @@ func TestCommit(t *testing.T) {
 	})
 }
 
-// TestPatience: nobody waits for ever for a partition that does not answer.
+// Waiting requests time out if a partition does not accept its marker.
 func TestPatience(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		p := w.mustInit("x")
 		wantErr(t, w.add("x", p, tp(0)).Get(), nil)
 		w.parts.set(false, errors.New("offline"))
@@ -72,28 +71,27 @@ func TestPatience(t *testing.T) {
 		w.Advance(time.Millisecond)
 		wantErr(t, waiting.Get(), ErrConcurrentTransactions)
 		wantErr(t, claim.Get().Err, ErrConcurrentTransactions)
-		var last *answer[error]
+		var last *response[error]
 		for range waitingMax + 1 {
 			last = w.add("x", p, tp(0))
 		}
 		wantErr(t, last.Get(), ErrConcurrentTransactions) // at once
 		for range 12 {
-			w.Advance(markRetryMax)
+			w.Advance(markerRetryMax)
 		}
 		if n := w.C.Metrics().MarkerRetries; n < 12 {
 			t.Errorf("the marker is repeated %d times in a minute", n)
 		}
 		w.parts.set(false, nil)
-		w.Advance(markRetryMax)
+		w.Advance(markerRetryMax)
 		w.wantState("x", CompleteCommit)
 		wantErr(t, w.add("x", p, tp(0)).Get(), nil)
 	})
 }
 
-// TestTakeOver: a second producer aborts what the first has open, and the first can do nothing
-// more.
+// A second producer aborts the open transaction and fences the first producer.
 func TestTakeOver(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		first := w.mustInit("x")
 		wantErr(t, w.add("x", first, tp(0)).Get(), nil)
 		wantErr(t, w.parts.append(tp(0), first, 1, noGuard), nil)
@@ -112,18 +110,18 @@ func TestTakeOver(t *testing.T) {
 		wantErr(t, w.parts.append(tp(0), first, 2, noGuard), errFenced)
 		wantErr(t, w.add("x", second.Producer, tp(0)).Get(), nil)
 
-		// One that knows who it was goes on, whatever it has open.
+		// A producer that passes its current epoch can reinitialize, even with an open transaction.
 		third := w.init("x", second.Producer).Get()
 		wantErr(t, third.Err, nil)
 		if again := w.init("x", second.Producer).Get(); again != third {
-			t.Errorf("the repeated claim gets %+v, first %+v", again, third)
+			t.Errorf("the retried Init got %+v, the first got %+v", again, third)
 		}
 	})
 }
 
-// TestFailedWrites: an answer with an error has changed nothing.
+// A request whose write is rejected changes nothing.
 func TestFailedWrites(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		full := errors.New("no space")
 		w.log.Refuse(full)
 		wantErr(t, w.init("x", NoProducer).Get().Err, coordinator.ErrNotAvailable)
@@ -150,10 +148,9 @@ func TestFailedWrites(t *testing.T) {
 	})
 }
 
-// TestLargestTransactionEnds: what was let in can also be ended, though the record of the end has
-// more in it.
+// A transaction at the size limit can still end, although its prepare record is larger.
 func TestLargestTransactionEnds(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		p := w.mustInit("x")
 		named := func(n int) TopicPartition { return TopicPartition{strings.Repeat("t", n), 0} }
 		m, _, err := w.last("x").add(p, []TopicPartition{named(recordBytesMax / 2)}, 0)
@@ -167,10 +164,10 @@ func TestLargestTransactionEnds(t *testing.T) {
 	})
 }
 
-// TestTimeout: a transaction is aborted when it has been open for too long, and a transactional id
-// forgotten when nobody has used it for a week.
+// A transaction is aborted after its timeout, and a transactional ID expires after a week without
+// use.
 func TestTimeout(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		p := w.mustInit("x")
 		wantErr(t, w.add("x", p, tp(0)).Get(), nil)
 		w.Advance(timeout)
@@ -181,7 +178,7 @@ func TestTimeout(t *testing.T) {
 		wantErr(t, w.end("x", p, true, true).Get().Err, ErrInvalidState)
 		wantErr(t, w.end("x", p, false, false).Get().Err, ErrProducerFenced) // an old client
 		if r := w.end("x", p, false, true).Get(); r.Err != nil || r.Producer != (Producer{p.ID, p.Epoch + 1}) {
-			t.Errorf("it goes on as %+v", r)
+			t.Errorf("the abort after the timeout returned %+v", r)
 		}
 		for range 6 * 24 {
 			w.Advance(time.Hour)
@@ -207,9 +204,9 @@ func TestTimeout(t *testing.T) {
 	})
 }
 
-// TestLongIDsExpireInTurns: the tombstones of one look have to fit into an append.
+// The tombstones of one check must fit into one append.
 func TestLongIDsExpireInTurns(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		const ids = recordBytesMax/idBytesMax + 1
 		for i := range ids {
 			w.mustInit(strings.Repeat("x", idBytesMax-i))
@@ -225,23 +222,23 @@ func TestLongIDsExpireInTurns(t *testing.T) {
 	})
 }
 
-func (w *world) enter(
+func (w *harness) verify(
 	ctx context.Context, id string, p Producer, mayAdd bool, all ...TopicPartition,
-) *answer[error] {
+) *response[error] {
 	a := coordinatortest.NewAnswer[error](w.T)
-	// It ends with its answer, which the test waits for, or with the context.
+	// The goroutine exits when the call returns, at the latest when ctx is cancelled.
 	go func() { a.Reply(w.C.Enter(ctx, PartitionsRequest{id, p, all, false}, mayAdd)) }()
 	w.Settle()
 	return a
 }
 
 func TestEnter(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		p := w.mustInit("x")
-		wantErr(t, w.enter(w.T.Context(), "x", p, false, tp(0)).Get(), ErrNotInTransaction)
+		wantErr(t, w.verify(w.T.Context(), "x", p, false, tp(0)).Get(), ErrNotInTransaction)
 		w.log.Hold()
-		added := w.enter(w.T.Context(), "x", p, true, tp(0))
-		verified := w.enter(w.T.Context(), "x", p, false, tp(0))
+		added := w.verify(w.T.Context(), "x", p, true, tp(0))
+		verified := w.verify(w.T.Context(), "x", p, false, tp(0))
 		added.WantParked()
 		verified.WantParked()
 		w.log.Free()
@@ -249,21 +246,21 @@ func TestEnter(t *testing.T) {
 		wantErr(t, verified.Get(), nil)
 		w.parts.set(true, nil)
 		next := w.end("x", p, true, true).Get().Producer
-		early := w.enter(w.T.Context(), "x", next, true, tp(0))
-		wantErr(t, w.enter(w.T.Context(), "x", p, true, tp(0)).Get(), ErrProducerFenced)
+		early := w.verify(w.T.Context(), "x", next, true, tp(0))
+		wantErr(t, w.verify(w.T.Context(), "x", p, true, tp(0)).Get(), ErrProducerFenced)
 		early.WantParked()
 		w.parts.set(false, nil)
 		wantErr(t, early.Get(), nil)
 	})
 }
 
-// TestEnterIsGivenUp: a connection that ends does not wait.
+// Cancelling the context ends the wait.
 func TestEnterIsGivenUp(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		p := w.mustInit("x")
 		ctx, cancel := context.WithCancel(w.T.Context())
 		w.log.Hold()
-		a := w.enter(ctx, "x", p, true, tp(0))
+		a := w.verify(ctx, "x", p, true, tp(0))
 		a.WantParked()
 		cancel()
 		wantErr(t, a.Get(), context.Canceled)
@@ -271,7 +268,7 @@ func TestEnterIsGivenUp(t *testing.T) {
 }
 
 func TestVerifyEach(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		p := w.mustInit("x")
 		wantErr(t, w.add("x", p, tp(0)).Get(), nil)
 		errs := w.C.Verify(PartitionsRequest{"x", p, []TopicPartition{tp(0), tp(1)}, false})
@@ -285,7 +282,7 @@ func TestVerifyEach(t *testing.T) {
 }
 
 func TestListAndDescribe(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		a, b := w.mustInit("a"), w.mustInit("b")
 		wantErr(t, w.add("b", b, tp(1), tp(0)).Get(), nil)
 		w.Advance(5 * time.Second)
@@ -320,21 +317,21 @@ func TestListAndDescribe(t *testing.T) {
 	})
 }
 
-// everyRequest sends one of each and wants them all refused with want.
-func everyRequest(w *world, id string, want error) {
+// everyRequest checks that each type of request fails with want.
+func everyRequest(w *harness, id string, want error) {
 	w.T.Helper()
 	w.Settle()
 	t, p := w.T, Producer{5, 3}
 	wantErr(t, w.init(id, NoProducer).Get().Err, want)
 	wantErr(t, w.add(id, p, tp(0)).Get(), want)
 	wantErr(t, w.end(id, p, true, true).Get().Err, want)
-	wantErr(t, w.enter(w.T.Context(), id, p, true, tp(0)).Get(), want)
+	wantErr(t, w.verify(w.T.Context(), id, p, true, tp(0)).Get(), want)
 	_, err := w.C.Describe(id)
 	wantErr(t, err, want)
 }
 
 func TestRefusals(t *testing.T) {
-	inWorld(t, func(o *Options) { o.Memory = memory.NewAccount(600, nil) }, func(w *world) {
+	withHarness(t, func(o *Options) { o.Memory = memory.NewAccount(600, nil) }, func(w *harness) {
 		everyRequest(w, "", ErrInvalidID)
 		everyRequest(w, string(make([]byte, idBytesMax+1)), ErrInvalidID)
 		for _, d := range []time.Duration{0, -1, TimeoutMaxDefault + 1} {
@@ -347,10 +344,10 @@ func TestRefusals(t *testing.T) {
 	})
 }
 
-// TestLoading: until the log is replayed every request is told to come back.
+// Requests fail with retriable errors until the log is replayed.
 func TestLoading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newHarness(t)
 		gate := make(chan error)
 		w.o.OpenLog = func(int32) (coordinator.Log, error) { return w.log, <-gate }
 		w.Load()
@@ -377,9 +374,10 @@ func TestLoading(t *testing.T) {
 	})
 }
 
-// TestRestart finishes what was decided, and knows who may repeat its request.
+// After a restart, the coordinator completes a prepared transaction and recognizes a retried
+// EndTxn.
 func TestRestart(t *testing.T) {
-	inWorld(t, nil, func(w *world) {
+	withHarness(t, nil, func(w *harness) {
 		p := w.mustInit("x")
 		wantErr(t, w.add("x", p, tp(0)).Get(), nil)
 		wantErr(t, w.parts.append(tp(0), p, 1, noGuard), nil)

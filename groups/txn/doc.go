@@ -1,37 +1,41 @@
-// Package txn is the transaction coordinator: which producer speaks for a transactional id, which
-// partitions its transaction has written to, and how that transaction ends in all of them.
+// Package txn is the transaction coordinator. For each transactional ID it tracks the current
+// producer and the partitions of the open transaction, and it writes the commit or abort markers to
+// those partitions.
 //
-// # Shape
+// # Structure
 //
-// Package coordinator is the frame: it keeps each transactional id in the shard of its partition of
-// the transaction state topic, stores records and gives answers. What is known of one id is a
-// metadata value: a transition takes the request and the time and returns the next value, or the
-// error, so that the rules can be tested as a table. A transaction stores the next value and only
-// then lets it count.
+// Package coordinator provides the runtime. It keeps each transactional ID in the shard for its
+// partition of the transaction state topic, appends records and sends responses. The state of an ID
+// is a metadata value. Its transitions are pure functions that return the next value or an error,
+// so they can be tested with tables. The transaction type stores the next value and installs it
+// once it is durable.
 //
 // # Durability
 //
-// Every transition is one record in Kafka's own format, and a request is answered when its record
-// is durable. While a record is on its way, or markers are being written, other requests for the
-// same id wait, for a bounded time: Kafka refuses them at once with CONCURRENT_TRANSACTIONS, which
-// costs its clients a pause before every transaction. One record is not waited for, that of a
-// transaction that is over in all partitions: if a crash takes it, the markers are written again,
-// and a partition in which the transaction is not open has nothing to do.
+// Each transition is one record in Kafka's format, and a response waits until its record is
+// durable. While a record or markers are in flight, other requests for the same ID wait for a
+// bounded time. Kafka rejects them at once with CONCURRENT_TRANSACTIONS, which costs its clients a
+// backoff before every transaction.
+//
+// Only the CompleteCommit or CompleteAbort record is not awaited. If a crash loses it, the markers
+// are written again, which has no effect on a partition where the transaction has ended.
 //
 // # Memory
 //
-// Transactional ids share the memory of groups. Without any left, a new id gets POLICY_VIOLATION,
-// and so does a transaction of known ones that grows far beyond what they are used to.
+// Transactional IDs share a memory limit with groups. At the limit, a new ID fails with
+// POLICY_VIOLATION. So does a transaction of an existing ID that adds unusually many partitions.
 //
-// # The end of a transaction
+// # Ending a transaction
 //
-// EndTxn is answered once the decision is durable; the markers follow. They are repeated until each
-// partition has answered, also by the next start. A commit that has staged batches (scheduled
-// records, cancellations, message ids) succeeds only when the partitions that hold them have their
-// markers, so that no later operation on an id can overtake it; see staged.go.
+// EndTxn succeeds once the PrepareCommit or PrepareAbort record is durable. The markers are written
+// afterwards, and are retried until every partition has responded, also after a restart.
 //
-// A record that comes behind its transaction's marker would begin another one, which nobody ends.
-// Where the epoch rises with every end (KIP-890), the marker carries the new one, and the partition
-// refuses what is still under way with the old one. For older clients the partition has to notice
-// that a marker came after the coordinator was asked; see Enter.
+// Scheduled records, cancellations and message IDs are staged in their partitions and take effect
+// with the commit marker. A commit with such batches succeeds only when those partitions have their
+// markers, so that no later operation on the same record ID can overtake it. See staged.go.
+//
+// A batch that arrived after its transaction's marker would open a hanging transaction. With
+// KIP-890, the producer epoch increases at the end of every transaction and the marker carries the
+// new epoch, so the partition rejects the late batch. For older clients, the partition must detect
+// that a marker arrived after it asked the coordinator. See [Coordinator.VerifyOrAdd].
 package txn

@@ -9,13 +9,13 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 )
 
-// TestFullServer: who makes more and more transactional ids is refused, also after a restart, and
-// the producers that are there go on with their transactions.
+// At the memory limit, new transactional IDs are rejected, also after a restart. Existing producers
+// keep working.
 func TestFullServer(t *testing.T) {
 	const limit = 100_000
-	inWorld(t, func(o *Options) {
+	withHarness(t, func(o *Options) {
 		o.Memory, o.IDRetention = memory.NewAccount(limit, nil), time.Hour
-	}, func(w *world) {
+	}, func(w *harness) {
 		old := w.mustInit("old")
 		made := 0
 		for made < limit {
@@ -27,7 +27,7 @@ func TestFullServer(t *testing.T) {
 			w.checkMemory()
 		}
 		if used := w.o.Memory.Metrics().Used.Total(); used > limit || made < 100 {
-			t.Errorf("%d ids take %d bytes, allowed are %d", made, used, limit)
+			t.Errorf("%d IDs use %d bytes, with a limit of %d", made, used, limit)
 		}
 		transact := func() {
 			t.Helper()
@@ -48,7 +48,7 @@ func TestFullServer(t *testing.T) {
 		transact()
 		wantErr(t, w.init("new", NoProducer).Get().Err, coordinator.ErrLimit)
 
-		w.Advance(w.o.IDRetention) // nobody uses them any more
+		w.Advance(w.o.IDRetention) // the IDs expire
 		w.Advance(CheckDefault)
 		w.mustInit("new")
 		w.checkMemory()

@@ -11,8 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// world is a coordinator with one shard, its log, and the partitions.
-type world struct {
+// harness is a coordinator with one shard, its log and the data partitions.
+type harness struct {
 	coordinatortest.World[*Coordinator]
 	log    *coordinatortest.Log
 	parts  *cluster
@@ -20,12 +20,12 @@ type world struct {
 	o      Options
 }
 
-type answer[T any] = coordinatortest.Answer[T]
+type response[T any] = coordinatortest.Answer[T]
 
 var wantErr = coordinatortest.WantErr
 
-func newWorld(t *testing.T) *world {
-	w := &world{log: &coordinatortest.Log{}, parts: newCluster(t), nextID: 100}
+func newHarness(t *testing.T) *harness {
+	w := &harness{log: &coordinatortest.Log{}, parts: newCluster(t), nextID: 100}
 	w.World = coordinatortest.NewWorld(t, func() (*Coordinator, error) { return Open(w.o) })
 	w.o = Options{
 		Partitions: 1, Clock: w.Clock, Markers: w.parts, Memory: memory.NewAccount(0, nil),
@@ -39,29 +39,29 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// inWorld runs a story in a bubble, so that Settle can wait for every goroutine.
-func inWorld(t *testing.T, change func(o *Options), story func(w *world)) {
+// withHarness runs a test in a synctest bubble, so that WaitIdle can wait for every goroutine.
+func withHarness(t *testing.T, change func(o *Options), scenario func(w *harness)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newHarness(t)
 		if change != nil {
 			change(&w.o)
 		}
 		w.Open()
-		defer w.Close() // also when the story fails: no goroutine may be left
-		story(w)
+		defer w.Close() // no goroutine may outlive a failed test
+		scenario(w)
 	})
 }
 
-// checkMemory compares the account with a sum over all that the coordinator keeps.
-func (w *world) checkMemory() {
+// checkMemory compares the memory account with a recount of all transactional IDs.
+func (w *harness) checkMemory() {
 	w.T.Helper()
 	w.Settle()
 	want := int64(0)
 	w.C.run.Visit(func(t *transaction) {
 		want += memory.TransactionalID + memory.Text(len(t.id)) + t.partitions.bytes() + t.staged.bytes()
 		if t.storing {
-			want += t.coming
+			want += t.inFlightBytes
 		}
 	})
 	if got := w.o.Memory.Metrics().Used.Total(); got != want {
@@ -69,8 +69,8 @@ func (w *world) checkMemory() {
 	}
 }
 
-// last is the newest durable state of a transactional id, nil if there is none.
-func (w *world) last(id string) *metadata {
+// last returns the newest durable state of a transactional ID, or nil.
+func (w *harness) last(id string) *metadata {
 	records, durable := w.log.Records()
 	for i := durable - 1; i >= 0; i-- {
 		if r, err := decodeRecord(records[i].Key, records[i].Value); err == nil && r.id == id {
@@ -82,28 +82,28 @@ func (w *world) last(id string) *metadata {
 
 const timeout = time.Minute
 
-func (w *world) init(id string, expected Producer) *answer[Response] {
+func (w *harness) init(id string, expected Producer) *response[Response] {
 	return coordinatortest.Ask(w.T, w.C.Init, InitRequest{TransactionalID: id, Timeout: timeout, Expected: expected})
 }
 
-func (w *world) mustInit(id string) Producer {
+func (w *harness) mustInit(id string) Producer {
 	w.T.Helper()
 	r := w.init(id, NoProducer).Get()
 	wantErr(w.T, r.Err, nil)
 	return r.Producer
 }
 
-func (w *world) add(id string, p Producer, all ...TopicPartition) *answer[error] {
+func (w *harness) add(id string, p Producer, all ...TopicPartition) *response[error] {
 	r := PartitionsRequest{TransactionalID: id, Producer: p, Partitions: all}
 	return coordinatortest.Ask(w.T, w.C.AddPartitions, r)
 }
 
-func (w *world) end(id string, p Producer, commit, bump bool) *answer[Response] {
+func (w *harness) end(id string, p Producer, commit, bump bool) *response[Response] {
 	r := EndRequest{TransactionalID: id, Producer: p, Commit: commit, BumpEpoch: bump}
 	return coordinatortest.Ask(w.T, w.C.End, r)
 }
 
-func (w *world) wantState(id string, want State) {
+func (w *harness) wantState(id string, want State) {
 	w.T.Helper()
 	w.Settle()
 	d, err := w.C.Describe(id)

@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 )
 
-// TestAccountFollowsTheHeap: the costs in package memory are what transactional ids take in truth.
+// The estimates in package memory must match the real heap usage of transactional IDs.
 func TestAccountFollowsTheHeap(t *testing.T) {
 	for _, tt := range []struct {
 		name                    string
@@ -19,7 +19,7 @@ func TestAccountFollowsTheHeap(t *testing.T) {
 		{"ten topics of hundred partitions", 200, 10, 100},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newHarness(t)
 			w.o.OpenLog = func(int32) (coordinator.Log, error) { return &coordinatortest.Forgetful{}, nil }
 			c, err := Open(w.o)
 			wantErr(t, err, nil)

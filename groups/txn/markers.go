@@ -11,66 +11,68 @@ import (
 
 // Markers writes transaction markers into partitions, those of the offsets topic included.
 type Markers interface {
-	// Write writes a marker, which may take some seconds if the transaction has scheduled very many
-	// records there; the outcome says when it is durable. It succeeds also where the transaction is
-	// not open: there it refuses what comes late. Any error but ErrMarkerRefused makes the coordinator
-	// repeat the marker. Calls come from several goroutines, for one transaction from one at a time.
+	// Write appends a marker, and the result reports when it is durable. The call may block for
+	// seconds if the transaction has scheduled very many records in the partition. It also succeeds if
+	// the transaction is not open there, and the marker then fences late batches. The coordinator
+	// retries after any error except ErrMarkerRejected. Calls are concurrent, but not for the same
+	// transaction.
 	Write(tp TopicPartition, m Marker) (coordinator.Pending, error)
 }
 
-// Marker says how a transaction ends.
+// Marker is a commit or abort marker.
 type Marker struct {
-	// Producer is whose transaction ends. Its epoch is above that of the transaction's records, but
-	// for a client that does not know that epochs rise: then it is the same.
+	// Producer identifies the transaction. With KIP-890 its epoch is above that of the transaction's
+	// batches. For older clients the epochs are equal.
 	Producer Producer `json:"Producer"`
-	// CoordinatorEpoch rises with each new owner of the transactional id's shard.
+	// CoordinatorEpoch increases with each new leader of the transactional ID's shard.
 	CoordinatorEpoch int32 `json:"CoordinatorEpoch"`
 	Commit           bool  `json:"Commit"`
-	// RaisesEpoch means that the marker is refused unless its epoch is above the producer's
+	// RaisesEpoch makes the partition reject the marker unless it raises the producer's epoch.
 	RaisesEpoch bool `json:"RaisesEpoch"`
 }
 
-// WriteMarker writes a marker that somebody else has decided on. What is known of transactional ids
-// does not change.
+// WriteMarker writes a marker on behalf of an external caller. It does not change the state of any
+// transactional ID.
 func (c *Coordinator) WriteMarker(tp TopicPartition, m Marker) (coordinator.Pending, error) {
 	return c.o.Markers.Write(tp, m)
 }
 
-// mark writes the markers of the decided transaction, again and again with growing pauses, until
-// every partition has answered; then the transaction is over. At most one marker for each partition
-// is under way.
-func (t *transaction) mark(left []TopicPartition, staged partitionSet, m Marker) {
-	pause := markRetryMin
+// writeMarkers writes the markers of a prepared transaction and then completes it. It retries with
+// exponential backoff until every partition has accepted or permanently rejected its marker. At
+// most one marker per partition is in flight.
+func (t *transaction) writeMarkers(left []TopicPartition, staged partitionSet, m Marker) {
+	pause := markerRetryMin
 	for attempt := 1; ; attempt++ {
 		var err error
-		if left, err = t.markOnce(left, staged, m); err == nil {
+		if left, err = t.writeMarkersOnce(left, staged, m); err == nil {
 			err = t.complete()
 		}
 		if err == nil {
 			return
 		}
 		t.c.count.markerRetries.Add(1)
-		if attempt == markAttemptsTold {
-			t.c.log.Warn("transaction cannot be ended yet; its markers are repeated until it is",
+		if attempt == markerWarnAttempt {
+			t.c.log.Warn("cannot complete the transaction yet; retrying its markers",
 				zap.String("transactional id", t.id), zap.Int("partitions", len(left)), zap.Error(err))
 		}
 		if !t.shard.Sleep(pause) {
 			return
 		}
-		pause = min(2*pause, markRetryMax)
+		pause = min(2*pause, markerRetryMax)
 	}
 }
 
-// markerWrite is a marker on its way to a partition, or the error that kept it from being written.
+// markerWrite is an in-flight marker, or the error that prevented its write.
 type markerWrite struct {
 	to      TopicPartition
 	pending coordinator.Pending
 	err     error
 }
 
-// markOnce writes a marker into each partition and returns those that have not taken it, with the
-// last reason. It waits for the staged partitions first, because the commit waits only for them.
-func (t *transaction) markOnce(
+// writeMarkersOnce writes a marker to each partition. It returns the partitions to retry and one of
+// their errors. It waits first for the partitions with staged batches, because the EndTxn response
+// waits only for those.
+func (t *transaction) writeMarkersOnce(
 	all []TopicPartition, staged partitionSet, m Marker,
 ) (left []TopicPartition, reason error) {
 	var awaited []markerWrite
@@ -83,33 +85,33 @@ func (t *transaction) markOnce(
 			others = append(others, w)
 		}
 	}
-	left, reason = t.markStaged(awaited)
+	left, reason = t.awaitStagedMarkers(awaited)
 	more, _, err := t.awaitMarkers(others)
 	return append(left, more...), cmp.Or(reason, err)
 }
 
-// awaitMarkers returns the partitions whose markers must be repeated, with the last reason, and
-// whether any partition has refused its marker for good.
+// awaitMarkers waits for the writes. It returns the partitions to retry, whether any partition
+// permanently rejected its marker, and the last retriable error.
 func (t *transaction) awaitMarkers(
 	writes []markerWrite,
-) (left []TopicPartition, refused bool, reason error) {
+) (left []TopicPartition, rejected bool, reason error) {
 	for _, w := range writes {
 		err := w.err
 		if err == nil {
 			err = t.shard.Outcome(w.pending)
 		}
 		if errors.Is(err, ErrMarkerRefused) {
-			refused = true
+			rejected = true
 		} else if err != nil {
 			left, reason = append(left, w.to), err
 		}
 	}
-	return left, refused, reason
+	return left, rejected, reason
 }
 
-// complete stores that the transaction is over, and does not wait for the disk: whatever comes
-// later for this transactional id is behind it in the log, and until then a restart writes the
-// markers again.
+// complete appends the CompleteCommit or CompleteAbort record without waiting for the disk. That is
+// safe because later records of this ID follow it in the log, and if it is lost, a restart writes
+// the markers again.
 func (t *transaction) complete() error {
 	return t.shard.Update(func(fx *effects) error {
 		next := t.completed(fx.NowMs())
@@ -117,16 +119,17 @@ func (t *transaction) complete() error {
 			Records: []coordinator.Record{recordOf(t.id, &next)},
 			Decided: func(_ *effects, err error) {
 				if err != nil {
-					t.c.log.Debug("the next start ends a transaction again",
+					t.c.log.Debug(
+						"cannot store the completion of a transaction; the next load rewrites its markers",
 						zap.String("transactional id", t.id), zap.Error(err))
 				}
 			},
 		}); err != nil {
 			return err
 		}
-		t.metadata, t.marking = next, false
+		t.metadata, t.writingMarkers = next, false
 		t.c.count.ended(next.state)
-		t.goOn(fx)
+		t.advance(fx)
 		return nil
 	})
 }

@@ -16,12 +16,12 @@ const (
 	newID batch.ProducerID = 9
 )
 
-func who(id batch.ProducerID, epoch batch.ProducerEpoch) Producer { return Producer{id, epoch} }
+func pid(id batch.ProducerID, epoch batch.ProducerEpoch) Producer { return Producer{id, epoch} }
 
-// in is producer 5 of epoch 3 in a state.
+// in returns the metadata of producer 5 with epoch 3 in the given state.
 func in(state State) metadata {
-	m := unborn
-	m.state, m.producer, m.timeout = state, who(5, 3), time.Minute
+	m := uninitialized
+	m.state, m.producer, m.timeout = state, pid(5, 3), time.Minute
 	if state != Empty {
 		m.startedAt = now - 1000
 	}
@@ -31,10 +31,10 @@ func in(state State) metadata {
 	return m
 }
 
-// after is the same, where the epoch rose with the end: the producer had epoch 2.
+// after is like in, for a producer whose own request has raised its epoch from 2.
 func after(state State) metadata {
 	m := in(state)
-	m.before, m.version = who(5, 2), versionBump
+	m.lastProducer, m.version = pid(5, 2), versionBump
 	return m
 }
 
@@ -45,7 +45,7 @@ func at(m metadata, epoch batch.ProducerEpoch) metadata {
 
 func rotating(state State) metadata {
 	m := at(after(state), math.MaxInt16)
-	m.nextID, m.before = 8, who(5, epochMax)
+	m.nextID, m.lastProducer = 8, pid(5, epochMax)
 	return m
 }
 
@@ -54,7 +54,7 @@ type transition struct {
 	m       metadata
 	do      func(m metadata) (metadata, bool, error)
 	want    State
-	told    Producer // after it
+	current Producer // expected clientProducer after the transition
 	changed bool
 	err     error
 }
@@ -71,9 +71,9 @@ func runTransitions(t *testing.T, all []transition) {
 			if err != nil {
 				return
 			}
-			if next.state != tt.want || next.told() != tt.told || changed != tt.changed {
+			if next.state != tt.want || next.clientProducer() != tt.current || changed != tt.changed {
 				t.Errorf("%v, %+v, changed %v; want %v, %+v, %v",
-					next.state, next.told(), changed, tt.want, tt.told, tt.changed)
+					next.state, next.clientProducer(), changed, tt.want, tt.current, tt.changed)
 			}
 			if changed && !next.state.mayFollow(before.state) {
 				t.Errorf("%v may not follow %v", next.state, before.state)
@@ -85,42 +85,42 @@ func runTransitions(t *testing.T, all []transition) {
 	}
 }
 
-func claiming(expected Producer) func(m metadata) (metadata, bool, error) {
+func initWith(expected Producer) func(m metadata) (metadata, bool, error) {
 	return func(m metadata) (metadata, bool, error) {
-		return m.init(claim{expected, time.Minute, newID}, now)
+		return m.init(initArgs{expected, time.Minute, newID}, now)
 	}
 }
 
 func TestInit(t *testing.T) {
-	fresh, same := claiming(NoProducer), claiming(who(5, 3))
+	fresh, same := initWith(NoProducer), initWith(pid(5, 3))
 	runTransitions(t, []transition{
-		{"first producer", unborn, fresh, Empty, who(9, 0), true, nil},
-		{"producer of an expired id", unborn, same, Empty, who(9, 0), true, nil},
-		{"next producer", in(Empty), fresh, Empty, who(5, 4), true, nil},
-		{"next producer", in(CompleteCommit), fresh, Empty, who(5, 4), true, nil},
-		{"next producer", in(CompleteAbort), fresh, Empty, who(5, 4), true, nil},
+		{"first producer", uninitialized, fresh, Empty, pid(9, 0), true, nil},
+		{"producer of an expired id", uninitialized, same, Empty, pid(9, 0), true, nil},
+		{"next producer", in(Empty), fresh, Empty, pid(5, 4), true, nil},
+		{"next producer", in(CompleteCommit), fresh, Empty, pid(5, 4), true, nil},
+		{"next producer", in(CompleteAbort), fresh, Empty, pid(5, 4), true, nil},
 		{"next producer", in(PrepareCommit), fresh, 0, NoProducer, false, ErrConcurrentTransactions},
 		{"next producer", in(PrepareAbort), fresh, 0, NoProducer, false, ErrConcurrentTransactions},
-		{"next producer", in(Ongoing), fresh, PrepareAbort, who(5, 5), true, nil},
-		{"the same", in(Empty), same, Empty, who(5, 4), true, nil},
-		{"the same", in(CompleteCommit), same, Empty, who(5, 4), true, nil},
-		{"the same", in(Ongoing), same, PrepareAbort, who(5, 4), true, nil},
-		{"an older one", in(Ongoing), claiming(who(5, 2)), 0, NoProducer, false, ErrProducerFenced},
-		{"an older one", in(Empty), claiming(who(5, 2)), 0, NoProducer, false, ErrProducerFenced},
-		{"another one", in(Empty), claiming(who(4, 3)), 0, NoProducer, false, ErrProducerFenced},
-		{"a repeat", after(Empty), claiming(who(5, 2)), Empty, who(5, 3), false, nil},
-		{"a repeat", after(CompleteAbort), claiming(who(5, 2)), CompleteAbort, who(5, 3), false, nil},
-		{"a repeat", after(PrepareAbort), claiming(who(5, 2)), 0, NoProducer, false, errBusy},
-		{"last epoch", at(in(Empty), epochMax-1), fresh, Empty, who(5, epochMax), true, nil},
-		{"epochs used up", at(in(Empty), epochMax), fresh, Empty, who(9, 0), true, nil},
-		{"epochs used up", at(in(CompleteAbort), math.MaxInt16), fresh, Empty, who(9, 0), true, nil},
+		{"next producer", in(Ongoing), fresh, PrepareAbort, pid(5, 5), true, nil},
+		{"the same", in(Empty), same, Empty, pid(5, 4), true, nil},
+		{"the same", in(CompleteCommit), same, Empty, pid(5, 4), true, nil},
+		{"the same", in(Ongoing), same, PrepareAbort, pid(5, 4), true, nil},
+		{"an older one", in(Ongoing), initWith(pid(5, 2)), 0, NoProducer, false, ErrProducerFenced},
+		{"an older one", in(Empty), initWith(pid(5, 2)), 0, NoProducer, false, ErrProducerFenced},
+		{"another one", in(Empty), initWith(pid(4, 3)), 0, NoProducer, false, ErrProducerFenced},
+		{"a repeat", after(Empty), initWith(pid(5, 2)), Empty, pid(5, 3), false, nil},
+		{"a repeat", after(CompleteAbort), initWith(pid(5, 2)), CompleteAbort, pid(5, 3), false, nil},
+		{"a repeat", after(PrepareAbort), initWith(pid(5, 2)), 0, NoProducer, false, errBusy},
+		{"last epoch", at(in(Empty), epochMax-1), fresh, Empty, pid(5, epochMax), true, nil},
+		{"epochs used up", at(in(Empty), epochMax), fresh, Empty, pid(9, 0), true, nil},
+		{"epochs used up", at(in(CompleteAbort), math.MaxInt16), fresh, Empty, pid(9, 0), true, nil},
 		{
-			"epochs used up, the same", at(in(Ongoing), epochMax), claiming(who(5, epochMax)),
-			PrepareAbort, who(9, 0), true, nil,
+			"epochs used up, the same", at(in(Ongoing), epochMax), initWith(pid(5, epochMax)),
+			PrepareAbort, pid(9, 0), true, nil,
 		},
 		{
 			"fence in the last epoch", at(in(Ongoing), epochMax), fresh,
-			PrepareAbort, who(5, math.MaxInt16), true, nil,
+			PrepareAbort, pid(5, math.MaxInt16), true, nil,
 		},
 	})
 }
@@ -129,7 +129,7 @@ func TestAdd(t *testing.T) {
 	adding := func(p Producer, all ...TopicPartition) func(m metadata) (metadata, bool, error) {
 		return func(m metadata) (metadata, bool, error) { return m.add(p, all, now) }
 	}
-	right := who(5, 3)
+	right := pid(5, 3)
 	runTransitions(t, []transition{
 		{"a partition", in(Empty), adding(right, tp(0)), Ongoing, right, true, nil},
 		{"a partition", in(CompleteCommit), adding(right, tp(0)), Ongoing, right, true, nil},
@@ -138,19 +138,19 @@ func TestAdd(t *testing.T) {
 		{"known ones", in(Ongoing), adding(right, tp(0), tp(1)), Ongoing, right, false, nil},
 		{"a partition", in(PrepareCommit), adding(right, tp(0)), 0, right, false, errBusy},
 		{"a partition", in(PrepareAbort), adding(right, tp(0)), 0, right, false, errBusy},
-		{"a partition of the next", rotating(PrepareAbort), adding(who(8, 0), tp(0)), 0, right, false, errBusy},
-		{"old epoch", in(Ongoing), adding(who(5, 2), tp(0)), 0, right, false, ErrProducerFenced},
-		{"epoch to come", in(Ongoing), adding(who(5, 4), tp(0)), 0, right, false, ErrProducerFenced},
-		{"other id", in(Ongoing), adding(who(6, 3), tp(0)), 0, right, false, ErrInvalidProducerIDMapping},
-		{"expired id", unborn, adding(right, tp(0)), 0, right, false, ErrInvalidProducerIDMapping},
-		{"expired id", unborn, adding(NoProducer, tp(0)), 0, right, false, ErrInvalidProducerIDMapping},
+		{"a partition of the next", rotating(PrepareAbort), adding(pid(8, 0), tp(0)), 0, right, false, errBusy},
+		{"old epoch", in(Ongoing), adding(pid(5, 2), tp(0)), 0, right, false, ErrProducerFenced},
+		{"epoch to come", in(Ongoing), adding(pid(5, 4), tp(0)), 0, right, false, ErrProducerFenced},
+		{"other id", in(Ongoing), adding(pid(6, 3), tp(0)), 0, right, false, ErrInvalidProducerIDMapping},
+		{"expired id", uninitialized, adding(right, tp(0)), 0, right, false, ErrInvalidProducerIDMapping},
+		{"expired id", uninitialized, adding(NoProducer, tp(0)), 0, right, false, ErrInvalidProducerIDMapping},
 	})
 	m, _, _ := in(Ongoing).add(right, []TopicPartition{tp(2), tp(0), {"a", 3}}, now)
 	if len(m.partitions) != 4 || !m.partitions.hasAll([]TopicPartition{tp(0), tp(1), tp(2), {"a", 3}}) {
 		t.Errorf("partitions %v", m.partitions)
 	}
 	if m.startedAt != now-1000 {
-		t.Errorf("the transaction starts anew at %d", m.startedAt)
+		t.Errorf("the start time changed to %d", m.startedAt)
 	}
 }
 
@@ -161,13 +161,13 @@ func TestVerify(t *testing.T) {
 		all  []TopicPartition
 		want error
 	}{
-		{in(Ongoing), who(5, 3), []TopicPartition{tp(0), tp(1)}, nil},
-		{in(Ongoing), who(5, 3), []TopicPartition{tp(0), tp(2)}, ErrNotInTransaction},
-		{in(CompleteCommit), who(5, 3), []TopicPartition{tp(0)}, ErrNotInTransaction},
-		{in(Empty), who(5, 3), []TopicPartition{tp(0)}, ErrNotInTransaction},
-		{in(PrepareCommit), who(5, 3), []TopicPartition{tp(0)}, errBusy},
-		{in(Ongoing), who(5, 2), []TopicPartition{tp(0)}, ErrProducerFenced},
-		{in(Ongoing), who(6, 3), []TopicPartition{tp(0)}, ErrInvalidProducerIDMapping},
+		{in(Ongoing), pid(5, 3), []TopicPartition{tp(0), tp(1)}, nil},
+		{in(Ongoing), pid(5, 3), []TopicPartition{tp(0), tp(2)}, ErrNotInTransaction},
+		{in(CompleteCommit), pid(5, 3), []TopicPartition{tp(0)}, ErrNotInTransaction},
+		{in(Empty), pid(5, 3), []TopicPartition{tp(0)}, ErrNotInTransaction},
+		{in(PrepareCommit), pid(5, 3), []TopicPartition{tp(0)}, errBusy},
+		{in(Ongoing), pid(5, 2), []TopicPartition{tp(0)}, ErrProducerFenced},
+		{in(Ongoing), pid(6, 3), []TopicPartition{tp(0)}, ErrInvalidProducerIDMapping},
 	}
 	for _, tt := range tests {
 		if err := tt.m.verify(tt.p, tt.all); !errors.Is(err, tt.want) {
@@ -178,13 +178,13 @@ func TestVerify(t *testing.T) {
 
 func ended(p Producer, commit, bump bool) func(m metadata) (metadata, bool, error) {
 	return func(m metadata) (metadata, bool, error) {
-		return m.end(ending{p, commit, bump, newID}, now)
+		return m.end(endArgs{p, commit, bump, newID}, now)
 	}
 }
 
 // TestEndWithoutBump is EndTxn up to version 4.
 func TestEndWithoutBump(t *testing.T) {
-	p := who(5, 3)
+	p := pid(5, 3)
 	commit, abort := ended(p, true, false), ended(p, false, false)
 	runTransitions(t, []transition{
 		{"commit", in(Ongoing), commit, PrepareCommit, p, true, nil},
@@ -199,17 +199,17 @@ func TestEndWithoutBump(t *testing.T) {
 		{"abort", in(CompleteAbort), abort, CompleteAbort, p, false, nil},
 		{"commit", in(PrepareAbort), commit, 0, p, false, ErrInvalidState},
 		{"commit", in(CompleteAbort), commit, 0, p, false, ErrInvalidState},
-		{"commit of the fenced", in(Ongoing), ended(who(5, 2), true, false), 0, p, false, ErrProducerFenced},
-		{"commit of the fenced", after(CompleteCommit), ended(who(5, 2), true, false), 0, p, false, ErrProducerFenced},
-		{"commit of another", in(Ongoing), ended(who(4, 3), true, false), 0, p, false, ErrInvalidProducerIDMapping},
+		{"commit of the fenced", in(Ongoing), ended(pid(5, 2), true, false), 0, p, false, ErrProducerFenced},
+		{"commit of the fenced", after(CompleteCommit), ended(pid(5, 2), true, false), 0, p, false, ErrProducerFenced},
+		{"commit of another", in(Ongoing), ended(pid(4, 3), true, false), 0, p, false, ErrInvalidProducerIDMapping},
 	})
 }
 
 // TestEndWithBump is EndTxn from version 5 on.
 func TestEndWithBump(t *testing.T) {
-	p, next := who(5, 3), who(5, 4)
+	p, next := pid(5, 3), pid(5, 4)
 	commit, abort := ended(p, true, true), ended(p, false, true)
-	again, abortAgain := ended(who(5, 2), true, true), ended(who(5, 2), false, true)
+	again, abortAgain := ended(pid(5, 2), true, true), ended(pid(5, 2), false, true)
 	runTransitions(t, []transition{
 		{"commit", in(Ongoing), commit, PrepareCommit, next, true, nil},
 		{"abort", in(Ongoing), abort, PrepareAbort, next, true, nil},
@@ -229,33 +229,33 @@ func TestEndWithBump(t *testing.T) {
 		{"commit of the fenced", in(Ongoing), again, 0, p, false, ErrProducerFenced},
 		{"commit of the fenced", in(CompleteCommit), again, 0, p, false, ErrProducerFenced},
 		{"commit of the fenced", after(Empty), again, 0, p, false, ErrProducerFenced},
-		{"commit of nobody", in(CompleteCommit), ended(NoProducer, true, true), 0, p, false, ErrInvalidProducerIDMapping},
+		{"commit, no producer", in(CompleteCommit), ended(NoProducer, true, true), 0, p, false, ErrInvalidProducerIDMapping},
 		{
-			"commit in the last epoch", at(in(Ongoing), epochMax), ended(who(5, epochMax), true, true),
-			PrepareCommit, who(9, 0), true, nil,
+			"commit in the last epoch", at(in(Ongoing), epochMax), ended(pid(5, epochMax), true, true),
+			PrepareCommit, pid(9, 0), true, nil,
 		},
 		{
-			"repeated in the last epoch", rotating(PrepareCommit), ended(who(5, epochMax), true, true),
-			PrepareCommit, who(8, 0), false, nil,
+			"repeated in the last epoch", rotating(PrepareCommit), ended(pid(5, epochMax), true, true),
+			PrepareCommit, pid(8, 0), false, nil,
 		},
 	})
 }
 
-// TestCompleted: the producer keeps what it was told, and the markers' id is not used again when
-// its epochs are used up.
+// Completing a transaction keeps the client's producer, and switches to the next ID if the epochs
+// are exhausted.
 func TestCompleted(t *testing.T) {
 	for _, m := range []metadata{
 		in(PrepareCommit), in(PrepareAbort), after(PrepareCommit), rotating(PrepareCommit),
 	} {
 		next := m.completed(now)
-		if next.told() != m.told() || next.producer != m.told() || len(next.partitions) > 0 ||
+		if next.clientProducer() != m.clientProducer() || next.producer != m.clientProducer() || len(next.partitions) > 0 ||
 			!next.state.mayFollow(m.state) || next.state.isCommit() != m.state.isCommit() {
 			t.Errorf("%+v became %+v", m, next)
 		}
 	}
 }
 
-// TestFencedCannotRepeat: whoever was fenced in any epoch is refused, also by a restart.
+// A fenced producer's request is never mistaken for a retry, in any epoch and also after a restart.
 func TestFencedCannotRepeat(t *testing.T) {
 	for _, epoch := range []batch.ProducerEpoch{0, 3, epochMax - 2, epochMax - 1, epochMax} {
 		m := at(in(Ongoing), epoch).fenced(now)
@@ -268,25 +268,25 @@ func TestFencedCannotRepeat(t *testing.T) {
 		}
 		for _, m := range []metadata{m, *restored.metadata, m.completed(now), restored.metadata.completed(now)} {
 			for _, commit := range []bool{true, false} {
-				if _, _, err := m.end(ending{who(5, epoch), commit, true, newID}, now); !errors.Is(err, ErrProducerFenced) {
+				if _, _, err := m.end(endArgs{pid(5, epoch), commit, true, newID}, now); !errors.Is(err, ErrProducerFenced) {
 					t.Errorf("epoch %d ends a transaction that is %v: %v", epoch, m.state, err)
 				}
 			}
-			if _, _, err := m.init(claim{who(5, epoch), 1, newID}, now); !errors.Is(err, ErrProducerFenced) {
-				t.Errorf("epoch %d is let in again: %v", epoch, err)
+			if _, _, err := m.init(initArgs{pid(5, epoch), 1, newID}, now); !errors.Is(err, ErrProducerFenced) {
+				t.Errorf("Init with the fenced epoch %d returned %v", epoch, err)
 			}
 		}
 	}
 }
 
-// TestTimedOutInTheLastEpoch: there is no next one, so the producer has to begin anew.
+// A producer that times out in its last epoch is fenced and needs a new producer ID.
 func TestTimedOutInTheLastEpoch(t *testing.T) {
 	m := at(in(Ongoing), epochMax).timedOut(now)
-	if _, _, err := m.end(ending{who(5, epochMax), false, true, newID}, now); !errors.Is(err, ErrProducerFenced) {
-		t.Errorf("it may go on: %v", err)
+	if _, _, err := m.end(endArgs{pid(5, epochMax), false, true, newID}, now); !errors.Is(err, ErrProducerFenced) {
+		t.Errorf("got %v, want ErrProducerFenced", err)
 	}
-	next, _, err := m.completed(now).init(claim{NoProducer, time.Minute, newID}, now)
-	if err != nil || next.producer != who(newID, 0) {
+	next, _, err := m.completed(now).init(initArgs{NoProducer, time.Minute, newID}, now)
+	if err != nil || next.producer != pid(newID, 0) {
 		t.Errorf("got %+v, %v", next.producer, err)
 	}
 }

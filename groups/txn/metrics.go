@@ -2,24 +2,24 @@ package txn
 
 import "sync/atomic"
 
-// Metrics is a snapshot of what the coordinator counts. Counters start at zero with each process.
+// Metrics is a snapshot of the coordinator's metrics. Counters start at zero with each process.
 type Metrics struct {
-	// Transactions is the number of transactional ids by state name.
+	// Transactions is the number of transactional IDs by state name.
 	Transactions map[string]int64
-	// Commits and Aborts count transactions that ended in all partitions; Timeouts those that were
-	// aborted because they took too long.
+	// Commits and Aborts count completed transactions. Timeouts counts the aborts started because of a
+	// timeout.
 	Commits, Aborts, Timeouts int64
 	// MarkerRetries counts how often markers had to be repeated.
 	MarkerRetries int64
-	// ExpiredIDs counts transactional ids that nobody used any more.
+	// ExpiredIDs counts the transactional IDs removed after IDRetention.
 	ExpiredIDs int64
-	// MemoryBytes is what the transactional ids take.
+	// MemoryBytes is the memory used by all transactional IDs.
 	MemoryBytes int64
 	// ShardsLoading is how many shards are not loaded yet.
 	ShardsLoading int64
 }
 
-// counters are the moving parts behind Metrics.
+// counters holds the live counters of Metrics.
 type counters struct {
 	commits, aborts, timeouts, markerRetries, expired atomic.Int64
 }
@@ -32,8 +32,8 @@ func (c *counters) ended(s State) {
 	}
 }
 
-// Metrics returns a snapshot. It takes each shard's lock once, for as long as it takes to count its
-// transactional ids.
+// Metrics returns a snapshot. It locks each shard once, while it counts the shard's transactional
+// IDs.
 func (c *Coordinator) Metrics() Metrics {
 	m := Metrics{
 		Transactions:  make(map[string]int64, len(stateNames)),

@@ -11,15 +11,15 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 )
 
-// The model: producers, two for each transactional id, do what clients do, in random order and not
-// waiting for each other, on logs that may be slow or full, with crashes at any point. An oracle
-// that knows only requests and answers checks what users rely on:
+// In this model test, two producers per transactional ID send concurrent requests in random order.
+// The logs may be slow or full, and crashes happen at any point. An oracle that sees only requests
+// and responses checks these properties:
 //
-//   - every request is answered exactly once;
-//   - a transaction ends once, and the same way in every partition, as its producer was told;
-//   - no marker is written without a durable decision that says the same;
-//   - who is fenced appends nothing more;
-//   - in the end no transaction is open anywhere.
+//   - Every request gets exactly one response.
+//   - A transaction ends once, with the outcome reported to its producer, in every partition.
+//   - No marker is written without a matching durable decision.
+//   - A fenced producer cannot append.
+//   - At the end, no transaction is open.
 
 const (
 	modelSteps      = 1200
@@ -28,9 +28,9 @@ const (
 )
 
 func TestModel(t *testing.T) {
-	var sum happenings
+	var sum eventCounts
 	seeds := coordinatortest.Histories(t, modelSeeds, func(t *testing.T, seed uint64) {
-		inWorld(t, nil, func(w *world) {
+		withHarness(t, nil, func(w *harness) {
 			m := newModel(w, seed, &sum)
 			for m.step = range modelSteps {
 				m.act()
@@ -41,66 +41,66 @@ func TestModel(t *testing.T) {
 	})
 	t.Logf("%+v", sum)
 	if least := min(sum.commits, sum.aborts, sum.fences, sum.repeats, sum.crashes); least < seeds {
-		t.Errorf("little happened in %d histories: %+v", seeds, sum)
+		t.Errorf("too few events in %d histories: %+v", seeds, sum)
 	}
 }
 
-// happenings are counted over all histories.
-type happenings struct{ commits, aborts, fences, repeats, crashes int }
+// eventCounts counts events over all histories.
+type eventCounts struct{ commits, aborts, fences, repeats, crashes int }
 
-// actor is one producer. What waits for an answer is the field that is not nil.
+// actor is one producer. A non-nil response field means that the request is in flight.
 type actor struct {
-	id    string
-	bump  bool // a client that knows that epochs rise
-	who   Producer
-	tag   int // of its transaction, 0 without one
-	added map[TopicPartition]bool
-	// batches are appends that have entered and not appended yet.
-	batches []batchUnderWay
+	id       string
+	bump     bool // the client supports KIP-890
+	producer Producer
+	tag      int // number of its transaction, or 0
+	added    map[TopicPartition]bool
+	// batches have been verified by the coordinator but not appended yet.
+	batches []inFlightBatch
 
-	init  *answer[Response]
-	add   *answer[error]
-	at    TopicPartition // what add is for
-	end   *answer[Response]
-	fate  bool // what end asked for
-	again bool // it has to ask once more: it does not know what became of that
-	enter *answer[error]
-	batch batchUnderWay // what enter is for
+	init      *response[Response]
+	add       *response[error]
+	at        TopicPartition // partition of the add request
+	end       *response[Response]
+	isCommit  bool // outcome that the end request asked for
+	mustRetry bool // the result of EndTxn is unknown, so it must be retried
+	verify    *response[error]
+	batch     inFlightBatch // batch of the verify request
 }
 
-type batchUnderWay struct {
-	at    TopicPartition
-	who   Producer
-	tag   int
-	guard int
+type inFlightBatch struct {
+	at       TopicPartition
+	producer Producer
+	tag      int
+	guard    int
 }
 
 type model struct {
-	w      *world
+	w      *harness
 	rng    *rand.Rand
 	step   int
 	actors []*actor
-	life   context.Context // of all connections, until the next crash
-	cut    context.CancelFunc
+	ctx    context.Context // context of all connections, cancelled by a crash
+	cancel context.CancelFunc
 	tags   int
-	// promised is how transactions have to end: those that the coordinator confirmed.
+	// promised holds the outcome of each transaction that the coordinator has confirmed.
 	promised map[int]string
-	// reign is the newest that was told to speak for a transactional id; who was before is fenced.
-	reign map[string]Producer
-	told  map[Producer]bool
+	// current holds the newest producer of each transactional ID. Earlier producers are fenced.
+	current map[string]Producer
+	issued  map[Producer]bool
 
-	*happenings
+	*eventCounts
 }
 
-func newModel(w *world, seed uint64, sum *happenings) *model {
+func newModel(w *harness, seed uint64, sum *eventCounts) *model {
 	m := &model{
 		w: w, rng: rand.New(rand.NewPCG(seed, 1)),
-		promised: make(map[int]string), reign: make(map[string]Producer),
-		told: make(map[Producer]bool), happenings: sum,
+		promised: make(map[int]string), current: make(map[string]Producer),
+		issued: make(map[Producer]bool), eventCounts: sum,
 	}
-	m.life, m.cut = context.WithCancel(w.T.Context())
+	m.ctx, m.cancel = context.WithCancel(w.T.Context())
 	for i := range 6 {
-		m.actors = append(m.actors, &actor{id: fmt.Sprint("x", i/2), bump: i%3 > 0, who: NoProducer})
+		m.actors = append(m.actors, &actor{id: fmt.Sprint("x", i/2), bump: i%3 > 0, producer: NoProducer})
 	}
 	w.parts.mu.check = func(marker Marker) {
 		for _, id := range []string{"x0", "x1", "x2"} {
@@ -114,12 +114,12 @@ func newModel(w *world, seed uint64, sum *happenings) *model {
 	return m
 }
 
-// act does one random thing.
+// act performs one random operation.
 func (m *model) act() {
 	a := m.actors[m.rng.IntN(len(m.actors))]
 	switch n := m.rng.IntN(200); {
 	case n < 130:
-		m.goOn(a)
+		m.sendNext(a)
 	case n < 150:
 		m.append(a)
 	case n < 160:
@@ -139,7 +139,7 @@ func (m *model) act() {
 	case n < 191:
 		m.w.parts.set(false, errors.New("offline"))
 	case n < 193:
-		// An operator aborts what is open.
+		// An operator aborts the open transaction.
 		m.w.C.Init(InitRequest{
 			TransactionalID: a.id, Timeout: timeout, Expected: NoProducer,
 		}, func(Response) {})
@@ -147,34 +147,34 @@ func (m *model) act() {
 		m.restart()
 	}
 	m.w.Settle()
-	m.harvest()
+	m.collectResponses()
 }
 
-// goOn takes the next step of a producer's life. One that waits for an answer may give up waiting
-// for the answer of a batch, as clients do, but of nothing else.
-func (m *model) goOn(a *actor) {
+// sendNext sends a producer's next request. Like a real client, the producer may stop waiting for a
+// batch, but not for any other response.
+func (m *model) sendNext(a *actor) {
 	switch n := m.rng.IntN(10); {
 	case a.init != nil || a.add != nil || a.end != nil:
-	case a.again:
+	case a.mustRetry:
 		m.repeats++
-		m.end(a, a.fate)
-	case a.who == NoProducer:
+		m.end(a, a.isCommit)
+	case a.producer == NoProducer:
 		if m.rng.IntN(10) == 0 {
-			m.claim(a, NoProducer)
+			m.initProducer(a, NoProducer)
 		}
 	case n == 0 && m.rng.IntN(5) == 0:
-		m.claim(a, a.who)
-	case a.enter != nil && n > 0:
+		m.initProducer(a, a.producer)
+	case a.verify != nil && n > 0:
 	case a.tag != 0 && n < 4:
-		m.end(a, n > 0 && a.enter == nil && len(a.batches) == 0)
-	case a.enter != nil:
+		m.end(a, n > 0 && a.verify == nil && len(a.batches) == 0)
+	case a.verify != nil:
 	default:
 		m.produce(a)
 	}
 }
 
-func (m *model) claim(a *actor, expected Producer) {
-	a.init, a.tag, a.who = coordinatortest.NewAnswer[Response](m.w.T), 0, NoProducer
+func (m *model) initProducer(a *actor, expected Producer) {
+	a.init, a.tag, a.producer = coordinatortest.NewAnswer[Response](m.w.T), 0, NoProducer
 	m.w.C.Init(InitRequest{TransactionalID: a.id, Timeout: timeout, Expected: expected}, a.init.Reply)
 }
 
@@ -184,121 +184,123 @@ func (m *model) produce(a *actor) {
 		a.tag, a.added = m.tags, make(map[TopicPartition]bool)
 	}
 	a.at = tp(int32(m.rng.IntN(modelPartitions)))
-	r := PartitionsRequest{a.id, a.who, []TopicPartition{a.at}, false}
+	r := PartitionsRequest{a.id, a.producer, []TopicPartition{a.at}, false}
 	if !a.bump && !a.added[a.at] && m.rng.IntN(20) > 0 {
 		a.add = coordinatortest.NewAnswer[error](m.w.T)
 		m.w.C.AddPartitions(r, a.add.Reply)
 		return
 	}
-	enter, life, mayAdd := coordinatortest.NewAnswer[error](m.w.T), m.life, a.bump
-	a.enter, a.batch = enter, batchUnderWay{a.at, a.who, a.tag, noGuard}
+	verify, ctx, mayAdd := coordinatortest.NewAnswer[error](m.w.T), m.ctx, a.bump
+	a.verify, a.batch = verify, inFlightBatch{a.at, a.producer, a.tag, noGuard}
 	if !a.bump {
 		a.batch.guard = m.w.parts.guard(a.at)
 	}
-	// It ends with its answer or with the connection.
-	go func() { enter.Reply(m.w.C.Enter(life, r, mayAdd)) }()
+	// The goroutine exits with the response or when the connection closes.
+	go func() { verify.Reply(m.w.C.Enter(ctx, r, mayAdd)) }()
 }
 
 func (m *model) end(a *actor, commit bool) {
-	a.end, a.fate = coordinatortest.NewAnswer[Response](m.w.T), commit
+	a.end, a.isCommit = coordinatortest.NewAnswer[Response](m.w.T), commit
 	m.w.C.End(EndRequest{
-		TransactionalID: a.id, Producer: a.who, Commit: commit, BumpEpoch: a.bump,
+		TransactionalID: a.id, Producer: a.producer, Commit: commit, BumpEpoch: a.bump,
 	}, a.end.Reply)
 }
 
-// append lets a batch that has entered reach its partition.
+// append delivers a verified batch to its partition.
 func (m *model) append(a *actor) {
 	if len(a.batches) == 0 {
 		return
 	}
 	b := a.batches[0]
 	a.batches = a.batches[1:]
-	err := m.w.parts.append(b.at, b.who, b.tag, b.guard)
-	// One epoch more is the producer's own, which it gets before the markers are written.
-	if now := m.reign[a.id]; err == nil && now.ID == b.who.ID && now.Epoch > b.who.Epoch+1 {
-		m.fail("%+v appends for %s, which belongs to %+v", b.who, a.id, now)
+	err := m.w.parts.append(b.at, b.producer, b.tag, b.guard)
+	// Allow a difference of one epoch, because the producer gets its next epoch before the markers are
+	// written.
+	if now := m.current[a.id]; err == nil && now.ID == b.producer.ID && now.Epoch > b.producer.Epoch+1 {
+		m.fail("%+v appends for %s, which belongs to %+v", b.producer, a.id, now)
 	}
 }
 
-// harvest takes the answers that have come.
-func (m *model) harvest() {
+// collectResponses handles the responses that have arrived.
+func (m *model) collectResponses() {
 	for _, a := range m.actors {
 		if a.init != nil && a.init.IsThere() {
 			r := a.init.Get()
 			a.init = nil
 			if r.Err == nil {
-				m.reigns(a, r.Producer)
+				m.setProducer(a, r.Producer)
 			}
 		}
 		if a.add != nil && a.add.IsThere() {
 			err := a.add.Get()
 			a.add = nil
 			a.added[a.at] = err == nil
-			m.heard(a, err)
+			m.handleError(a, err)
 		}
-		if a.enter != nil && a.enter.IsThere() {
-			if err := a.enter.Get(); err == nil {
+		if a.verify != nil && a.verify.IsThere() {
+			if err := a.verify.Get(); err == nil {
 				a.batches = append(a.batches, a.batch)
 			} else {
-				m.heard(a, err)
+				m.handleError(a, err)
 			}
-			a.enter = nil
+			a.verify = nil
 		}
 		if a.end != nil && a.end.IsThere() {
-			m.hasEnded(a, a.end.Get())
+			m.handleEnd(a, a.end.Get())
 		}
 	}
 }
 
-// reigns notes who speaks for a transactional id from now on.
-func (m *model) reigns(a *actor, p Producer) {
-	if m.told[p] {
+// setProducer records the producer ID and epoch that a client has received, and checks that they
+// are unique.
+func (m *model) setProducer(a *actor, p Producer) {
+	if m.issued[p] {
 		m.fail("two producers of %s are %+v", a.id, p)
 	}
-	m.told[p] = true
-	a.who = p
-	if last := m.reign[a.id]; p.ID > last.ID || (p.ID == last.ID && p.Epoch > last.Epoch) {
-		m.reign[a.id] = p
+	m.issued[p] = true
+	a.producer = p
+	if last := m.current[a.id]; p.ID > last.ID || (p.ID == last.ID && p.Epoch > last.Epoch) {
+		m.current[a.id] = p
 	}
 }
 
-// heard does what a client does about an error.
-func (m *model) heard(a *actor, err error) {
+// handleError reacts to an error as a real client would.
+func (m *model) handleError(a *actor, err error) {
 	switch {
 	case errors.Is(err, ErrProducerFenced), errors.Is(err, ErrInvalidProducerIDMapping):
 		m.fences++
-		a.who, a.tag = NoProducer, 0
+		a.producer, a.tag = NoProducer, 0
 	case err != nil && !errors.Is(err, ErrConcurrentTransactions):
 		a.at = TopicPartition{}
 	}
 }
 
-func (m *model) hasEnded(a *actor, r Response) {
-	a.end, a.again = nil, false
+func (m *model) handleEnd(a *actor, r Response) {
+	a.end, a.mustRetry = nil, false
 	if r.Err != nil {
-		m.heard(a, r.Err)
+		m.handleError(a, r.Err)
 		if errors.Is(r.Err, ErrInvalidState) {
-			a.who, a.tag = NoProducer, 0 // nothing was added
+			a.producer, a.tag = NoProducer, 0 // nothing was added
 		}
-		a.again = a.who != NoProducer
+		a.mustRetry = a.producer != NoProducer
 		return
 	}
-	m.promised[a.tag] = verb(a.fate)
-	if a.fate {
+	m.promised[a.tag] = outcomeName(a.isCommit)
+	if a.isCommit {
 		m.commits++
 	} else {
 		m.aborts++
 	}
 	a.tag = 0
 	if a.bump {
-		m.reigns(a, r.Producer)
+		m.setProducer(a, r.Producer)
 	}
 }
 
-// restart is a stop in good order or a crash.
+// restart restarts the coordinator after a clean shutdown or a crash.
 func (m *model) restart() {
 	m.crashes++
-	m.cut()
+	m.cancel()
 	m.w.Close()
 	m.w.Settle()
 	if m.rng.IntN(4) > 0 {
@@ -306,24 +308,24 @@ func (m *model) restart() {
 		m.w.parts.crash(m.rng)
 	}
 	for _, a := range m.actors {
-		// Answers that came before the end count; the batches under way are lost with the process.
-		m.harvest()
-		a.init, a.add, a.enter, a.batches = nil, nil, nil, nil
-		a.again = a.again || a.end != nil
+		// Responses that arrived before the stop count. In-flight batches are lost with the process.
+		m.collectResponses()
+		a.init, a.add, a.verify, a.batches = nil, nil, nil, nil
+		a.mustRetry = a.mustRetry || a.end != nil
 		a.end = nil
 	}
-	m.life, m.cut = context.WithCancel(m.w.T.Context())
+	m.ctx, m.cancel = context.WithCancel(m.w.T.Context())
 	m.w.log.Free()
 	m.w.parts.set(false, nil)
 	m.w.Open()
 }
 
-// finish lets everything settle and looks at what is in the partitions.
+// finish lets all transactions end and checks their outcomes in the partitions.
 func (m *model) finish() {
 	m.w.log.Free()
 	m.w.parts.set(false, nil)
 	m.w.Settle()
-	m.harvest()
+	m.collectResponses()
 	for _, a := range m.actors {
 		for len(a.batches) > 0 {
 			m.append(a)
@@ -332,25 +334,25 @@ func (m *model) finish() {
 	for range 20 {
 		m.w.Advance(CheckDefault)
 	}
-	m.harvest()
+	m.collectResponses()
 	for _, a := range m.actors {
-		if a.init != nil || a.add != nil || a.end != nil || a.enter != nil {
-			m.fail("a request is not answered")
+		if a.init != nil || a.add != nil || a.end != nil || a.verify != nil {
+			m.fail("a request got no response")
 		}
 	}
-	fates := make(map[int]string)
+	outcomes := make(map[int]string)
 	for p := range int32(modelPartitions) {
 		for tag, end := range m.w.parts.ends(tp(p)) {
-			if fates[tag] == "" {
-				fates[tag] = end
+			if outcomes[tag] == "" {
+				outcomes[tag] = end
 			}
-			if end == "open" || end != fates[tag] || (m.promised[tag] != "" && m.promised[tag] != end) {
+			if end == "open" || end != outcomes[tag] || (m.promised[tag] != "" && m.promised[tag] != end) {
 				m.fail("partition %d: transaction %d ended with %q, elsewhere with %q, promised was %q",
-					p, tag, end, fates[tag], m.promised[tag])
+					p, tag, end, outcomes[tag], m.promised[tag])
 			}
 		}
 	}
-	m.cut()
+	m.cancel()
 }
 
 func (m *model) fail(format string, args ...any) {

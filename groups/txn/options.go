@@ -14,39 +14,39 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// The defaults of Options; each is Kafka's own unless it says otherwise.
+// The defaults of Options. They equal Kafka's unless noted.
 const (
 	PartitionsDefault  = 50
 	TimeoutMaxDefault  = 15 * time.Minute
 	CheckDefault       = 10 * time.Second
 	IDRetentionDefault = 7 * 24 * time.Hour
-	// PatienceDefault is how long a request waits for the end of the last transaction. Kafka
-	// refuses it at once, or, when it adds a partition for a Produce request, after 100 ms.
+	// WaitTimeoutDefault is how long a request waits for the previous transaction to complete. Kafka
+	// rejects the request at once, or after 100 ms when it adds a partition for a Produce request.
 	PatienceDefault = time.Second
-	// WritesMaxDefault bounds the writes of one shard that wait for the disk.
+	// WritesMaxDefault limits the in-flight writes of one shard.
 	WritesMaxDefault = 1024
 )
 
 // Limits that no option changes.
 const (
-	// idBytesMax bounds a transactional id; the stored string has 16 bits of length.
+	// idBytesMax limits a transactional ID, which is stored with an int16 length.
 	idBytesMax = 32767
-	// waitingMax bounds the requests that wait for one transactional id; one more is refused at
+	// waitingMax limits the requests that wait for one transactional ID. Further requests fail at
 	// once.
 	waitingMax = 64
-	// partitionBytesFree is what the partitions of a transaction may always take, however full the
-	// server is: about 40 of them.
+	// partitionBytesFree is the memory that a transaction's partitions may use even at the memory
+	// limit. It fits about 40 partitions.
 	partitionBytesFree = 1024
-	// recordBytesMax bounds the record of an open transaction, and the transactional ids that are
-	// forgotten in one write. The topic has a max.message.bytes of 1 MiB as in Kafka.
+	// recordBytesMax limits the record of an open transaction, and the total size of the IDs expired
+	// in one write. As in Kafka, the topic's max.message.bytes is 1 MiB.
 	recordBytesMax = 1_000_000
-	// expireMax bounds the transactional ids that one look forgets in one shard, in one write.
+	// expireMax limits the transactional IDs that one check expires in a shard, all in one write.
 	expireMax = 5000
-	// markRetryMin and markRetryMax bound the pause before markers are repeated.
-	markRetryMin, markRetryMax = 10 * time.Millisecond, 5 * time.Second
-	// markAttemptsTold is how many attempts fail, in about a second, before the log says so, once for
-	// each transaction.
-	markAttemptsTold = 7
+	// markerRetryMin and markerRetryMax bound the backoff before markers are retried.
+	markerRetryMin, markerRetryMax = 10 * time.Millisecond, 5 * time.Second
+	// markerWarnAttempt is the failed attempt, after about a second, that logs a transaction's only
+	// warning.
+	markerWarnAttempt = 7
 )
 
 // Options configure a Coordinator. Zero values mean the defaults.
@@ -57,36 +57,36 @@ type Options struct {
 	// OpenLog opens one partition of the transaction state topic. It is called from a loader
 	// goroutine, again after a failure, and never twice at the same time for one partition.
 	OpenLog func(partition int32) (coordinator.Log, error)
-	// Moves says that shards come and go with Lead and Resign, as in a cluster.
+	// Clustered means that Lead and Resign load and unload the shards.
 	Moves bool
-	// Markers is how transactions end in partitions.
+	// Markers writes transaction markers to partitions.
 	Markers Markers
-	// EnterElsewhere is EnterHere of the broker that has a transactional id. It is needed with Moves.
+	// VerifyOrAddRemote calls VerifyOrAddLocal on the broker that coordinates the transactional ID. It
+	// is required if Clustered is set.
 	EnterElsewhere func(ctx context.Context, r PartitionsRequest, mayAdd bool) error
-	// NewProducerID returns an id that was never returned before.
+	// NewProducerID returns a producer ID that was never returned before.
 	NewProducerID func() (batch.ProducerID, error)
 	// GroupPartition is the partition of the offsets topic that holds a group.
 	GroupPartition func(groupID string) TopicPartition
 	// Clock is the time source.
 	Clock clock.Clock
-	// Logger is told about aborted transactions and failures.
+	// Logger logs aborted transactions and failures.
 	Logger *zap.Logger
 
-	// Memory is the account of what clients make the coordinator keep; nil is one of its own with the
-	// default limit.
+	// Memory limits the memory of the transactional IDs. If it is nil, the coordinator uses its own
+	// account with the default limit.
 	Memory *memory.Account
 
 	// TimeoutMax bounds the timeout that a producer may ask for.
 	TimeoutMax time.Duration
-	// Check is the time between two looks for transactions that have timed out and for
-	// transactional ids that nobody uses any more.
+	// Check is the interval between checks for timed-out transactions and expired transactional IDs.
 	Check time.Duration
-	// IDRetention is how long a transactional id is known after its last use.
+	// IDRetention is how long a transactional ID is kept after its last use.
 	IDRetention time.Duration
-	// Patience is how long a request may wait for another one, or for the end of the last
-	// transaction, before it gets ErrConcurrentTransactions.
+	// WaitTimeout is how long a request waits for another request or for the previous transaction to
+	// complete. It then fails with ErrConcurrentTransactions.
 	Patience time.Duration
-	// WritesMax bounds the writes of one shard that wait for the disk.
+	// WritesMax limits the in-flight writes of one shard.
 	WritesMax int
 }
 
@@ -109,7 +109,7 @@ func (o *Options) EnsureDefaults() {
 	}
 }
 
-// Validate refuses what cannot work, and says what would.
+// Validate returns an error that describes the first invalid option.
 func (o *Options) Validate() error {
 	if o.OpenLog == nil || o.Markers == nil || o.NewProducerID == nil || o.GroupPartition == nil {
 		return errors.New("txn: OpenLog, Markers, NewProducerID and GroupPartition must all be set")
@@ -122,7 +122,7 @@ func (o *Options) Validate() error {
 		{"TimeoutMax", int64(o.TimeoutMax)},
 		{"Check", int64(o.Check)},
 		{"IDRetention", int64(o.IDRetention)},
-		{"Patience", int64(o.Patience)},
+		{"WaitTimeout", int64(o.Patience)},
 		{"WritesMax", int64(o.WritesMax)},
 	} {
 		if f.value <= 0 {

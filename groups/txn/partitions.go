@@ -9,13 +9,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Producer is a producer id and an epoch of it.
+// Producer is a producer ID with its epoch.
 type Producer struct {
 	ID    batch.ProducerID    `json:"ID"`
 	Epoch batch.ProducerEpoch `json:"Epoch"`
 }
 
-// NoProducer is nobody.
+// NoProducer stands for the absence of a producer.
 var NoProducer = Producer{batch.NoProducerID, batch.NoProducerEpoch}
 
 // TopicPartition names a partition.
@@ -49,7 +49,7 @@ func (s partitionSet) hasAll(all []TopicPartition) bool {
 	return true
 }
 
-// bytes is the memory that the set takes. Partitions of one topic share its name.
+// bytes returns the set's memory usage. The partitions of a topic share one name string.
 func (s partitionSet) bytes() int64 {
 	n := int64(len(s)) * memory.TransactionPartition
 	for i := range s {

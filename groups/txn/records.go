@@ -14,14 +14,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// The versions of Kafka's record formats that are written. Version 0 of the value is read too.
+// The coordinator writes these versions of Kafka's record formats. It also reads value version 0.
 const (
 	keyVersion   = 0
 	valueVersion = 1
 )
 
-// errRecord is wrapped by everything that is wrong with a stored record.
-var errRecord = errors.New("bad record in the transaction state topic")
+// errRecord is wrapped by all errors from decoding a stored record.
+var errRecord = errors.New("corrupt record in the transaction state topic")
 
 func keyOf(id string) []byte {
 	key := kmsg.TxnMetadataKey{Version: keyVersion, TransactionalID: id}
@@ -41,7 +41,7 @@ func recordOf(id string, m *metadata) coordinator.Record {
 	v.State = kmsg.TransactionState(m.state)
 	v.LastUpdateTimestamp, v.StartTimestamp = int64(m.updatedAt), int64(m.startedAt)
 	v.ClientTransactionVersion = m.version
-	for _, tp := range m.partitions { // in order, so topics are together
+	for _, tp := range m.partitions { // sorted by topic
 		if n := len(v.Topics); n == 0 || v.Topics[n-1].Topic != tp.Topic {
 			t := kmsg.NewTxnMetadataValueTopic()
 			t.Topic = tp.Topic
@@ -55,37 +55,37 @@ func recordOf(id string, m *metadata) coordinator.Record {
 	}
 }
 
-// stored is one decoded record.
-type stored struct {
+// decodedRecord is a record of the transaction state topic.
+type decodedRecord struct {
 	id       string
 	metadata *metadata // nil for a tombstone
 	known    bool      // false for a kind of record that this version does not know
 }
 
-// decodeRecord reads one record of the transaction state topic. A key version that it does not know
-// is no error, as in the offsets topic.
-func decodeRecord(key, value []byte) (stored, error) {
+// decodeRecord decodes one record of the transaction state topic. As in the offsets topic, an
+// unknown key version is not an error.
+func decodeRecord(key, value []byte) (decodedRecord, error) {
 	if len(key) < 2 {
-		return stored{}, fmt.Errorf("key of %d bytes: %w", len(key), errRecord)
+		return decodedRecord{}, fmt.Errorf("key of %d bytes: %w", len(key), errRecord)
 	}
 	if binary.BigEndian.Uint16(key) != keyVersion {
-		return stored{}, nil
+		return decodedRecord{}, nil
 	}
 	var k kmsg.TxnMetadataKey
 	if err := k.ReadFrom(key); err != nil {
-		return stored{}, fmt.Errorf("key: %w: %w", errRecord, err)
+		return decodedRecord{}, fmt.Errorf("key: %w: %w", errRecord, err)
 	}
-	s := stored{id: k.TransactionalID, known: true}
+	s := decodedRecord{id: k.TransactionalID, known: true}
 	if value == nil {
 		return s, nil
 	}
 	v := kmsg.NewTxnMetadataValue()
 	if err := v.ReadFrom(value); err != nil {
-		return stored{}, fmt.Errorf("transactional id %q: %w: %w", s.id, errRecord, err)
+		return decodedRecord{}, fmt.Errorf("transactional id %q: %w: %w", s.id, errRecord, err)
 	}
 	if v.Version > valueVersion || v.State < 0 || State(v.State) >= Dead || v.ProducerID < 0 ||
 		v.ProducerEpoch < 0 {
-		return stored{}, fmt.Errorf("transactional id %q: version %d, state %d, producer id %d, "+
+		return decodedRecord{}, fmt.Errorf("transactional id %q: version %d, state %d, producer id %d, "+
 			"epoch %d: %w", s.id, v.Version, v.State, v.ProducerID, v.ProducerEpoch, errRecord)
 	}
 	s.metadata = metadataOf(&v)
@@ -93,7 +93,7 @@ func decodeRecord(key, value []byte) (stored, error) {
 }
 
 func metadataOf(v *kmsg.TxnMetadataValue) *metadata {
-	m := unborn
+	m := uninitialized
 	m.state = State(v.State)
 	m.producer = Producer{batch.ProducerID(v.ProducerID), batch.ProducerEpoch(v.ProducerEpoch)}
 	m.nextID, m.previousID = batch.ProducerID(v.NextProducerID), batch.ProducerID(v.PreviousProducerID)
@@ -109,21 +109,22 @@ func metadataOf(v *kmsg.TxnMetadataValue) *metadata {
 	if len(all) > 0 {
 		m.partitions = m.partitions.with(all)
 	}
-	m.before = m.restoredBefore()
+	m.lastProducer = m.inferLastProducer()
 	return &m
 }
 
-// restoredBefore finds who ended the last transaction: if the epoch rose with it, the epoch before.
-func (m *metadata) restoredBefore() Producer {
+// inferLastProducer reconstructs lastProducer from the stored fields. If the end of the last
+// transaction raised the epoch, the result is the producer with the previous epoch.
+func (m *metadata) inferLastProducer() Producer {
 	switch {
 	case !m.state.ended() || m.version < versionBump:
 		return NoProducer
 	case m.nextID != batch.NoProducerID:
 		return Producer{m.producer.ID, epochMax}
 	case m.producer.Epoch == 0 && m.previousID != batch.NoProducerID:
-		return Producer{m.previousID, epochMax} // its epochs were used up
+		return Producer{m.previousID, epochMax} // the previous ID's epochs were exhausted
 	case m.producer.Epoch == 0 || m.producer.Epoch == math.MaxInt16:
-		return NoProducer // somebody else aborted it
+		return NoProducer // the producer was fenced
 	default:
 		return Producer{m.producer.ID, m.producer.Epoch - 1}
 	}

@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// TestRecordBytes holds the stored bytes against Kafka's format, written out by hand
-// (TransactionLogKey.json and TransactionLogValue.json).
+// TestRecordBytes compares the stored bytes with literals that follow Kafka's
+// TransactionLogKey.json and TransactionLogValue.json.
 func TestRecordBytes(t *testing.T) {
-	m := unborn
+	m := uninitialized
 	m.state, m.producer, m.timeout = PrepareCommit, Producer{5, 3}, time.Minute
 	m.partitions = m.partitions.with([]TopicPartition{{"ab", 2}, {"ab", 1}})
 	m.startedAt, m.updatedAt, m.version = 7, 8, versionBump
-	m.before = Producer{5, 2}
+	m.lastProducer = Producer{5, 2}
 	rotated := m
 	rotated.producer.Epoch, rotated.nextID, rotated.previousID = 0x7fff, 6, 4
-	rotated.before = Producer{5, epochMax}
+	rotated.lastProducer = Producer{5, epochMax}
 	const (
 		id     = "0001" + "0000000000000005"
 		rest   = "0000ea60" + "02" + "02" + "03" + "6162" + "03" + "00000001" + "00000002" + "00"
@@ -45,8 +45,7 @@ func TestRecordBytes(t *testing.T) {
 	}
 }
 
-// FuzzDecodeRecord: any bytes may be in the topic; none may panic, and what is understood must be
-// written again as it was read.
+// FuzzDecodeRecord checks that no input panics, and that decoded records survive a round trip.
 func FuzzDecodeRecord(f *testing.F) {
 	for _, m := range []metadata{in(Ongoing), after(CompleteAbort), rotating(PrepareCommit)} {
 		r := recordOf("x", &m)

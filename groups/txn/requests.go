@@ -7,65 +7,66 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// InitRequest makes a producer the one that speaks for a transactional id.
+// InitRequest is an InitProducerId request with a transactional ID.
 type InitRequest struct {
 	TransactionalID string
-	// Timeout is how long each of its transactions may be open.
+	// Timeout is how long each of the producer's transactions may stay open.
 	Timeout time.Duration
-	// Expected is who the producer was until now, or NoProducer. If somebody else has taken over
-	// since, it is fenced (KIP-360).
+	// Expected is the client's current producer ID and epoch, or NoProducer. The request is fenced if
+	// another producer has taken over since (KIP-360).
 	Expected Producer
 }
 
-// Response answers a request with who the producer is from now on; NoProducer with an error.
+// Response carries the producer ID and epoch that the client must use next, or NoProducer and an
+// error.
 type Response struct {
 	Producer Producer
 	Err      error
 }
 
-// PartitionsRequest speaks of partitions of the transaction that is open.
+// PartitionsRequest names partitions to add to a transaction, or to verify.
 type PartitionsRequest struct {
 	TransactionalID string
 	Producer        Producer
 	Partitions      []TopicPartition
-	// Stages tells Enter that the partitions are about to stage a batch of the transaction. The commit
-	// then waits for their markers.
+	// Stages tells VerifyOrAdd that the partitions are about to stage a batch of the transaction (see
+	// staged.go). The commit then waits for their markers.
 	Stages bool
 }
 
-// EndRequest ends the transaction that is open.
+// EndRequest is an EndTxn request.
 type EndRequest struct {
 	TransactionalID string
 	Producer        Producer
 	Commit          bool
-	// BumpEpoch gives the producer the next epoch with every end (KIP-890): late records and
-	// requests of the transaction have the old one. The client has to know that.
+	// BumpEpoch raises the producer epoch, which fences late batches and requests of the transaction.
+	// The client must support KIP-890.
 	BumpEpoch bool
 }
 
-// ListFilter narrows a listing; what is empty lets everything pass.
+// ListFilter selects transactional IDs. An empty field matches every ID.
 type ListFilter struct {
 	States      []string
 	ProducerIDs []int64
-	// RunningFor lists transactions that began longer ago than that.
+	// RunningFor selects transactions that started more than this long ago.
 	RunningFor time.Duration
-	// ID is matched against transactional ids.
+	// ID is matched against the transactional IDs.
 	ID *regexp.Regexp
 }
 
-// Listing is one transactional id of a listing.
+// Listing is one entry in the result of List.
 type Listing struct {
 	TransactionalID string
 	Producer        Producer
 	State           State
 }
 
-// Description is what is known of one transactional id.
+// Description describes one transactional ID for DescribeTransactions.
 type Description struct {
 	Listing
 	Timeout time.Duration
 	// StartedAt is when the last transaction began; -1 if the producer has not begun one.
 	StartedAt clock.UnixMs
-	// Partitions are those of the transaction that is open or has no markers everywhere yet.
+	// Partitions lists the partitions of the open or prepared transaction.
 	Partitions []TopicPartition
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinatortest"
 )
 
-// heldMarkers are partitions whose markers stay undecided until the test decides them.
+// heldMarkers keeps marker writes in flight until the test completes them.
 type heldMarkers struct {
 	mu      sync.Mutex
 	writes  map[TopicPartition]*coordinatortest.Write
@@ -36,13 +36,13 @@ func (h *heldMarkers) setOffline(to TopicPartition, offline bool) {
 	h.offline[to] = offline
 }
 
-// stagedWorld has the transaction "x" open in the partitions 0 to 2 and in the offsets topic.
-type stagedWorld struct {
-	*world
-	held     *heldMarkers
-	producer Producer
-	bump     bool
-	led      *replaceableLog
+// stagedHarness has the transaction "x" open in the partitions 0 to 2 and in the offsets topic.
+type stagedHarness struct {
+	*harness
+	held      *heldMarkers
+	producer  Producer
+	bump      bool
+	leaderLog *replaceableLog
 }
 
 // replaceableLog is the log of a coordinator that does not notice when it is replaced.
@@ -60,44 +60,44 @@ func (l *replaceableLog) Confirm(context.Context) error {
 	return nil
 }
 
-// inStagedWorld runs a story with both versions of the transaction protocol.
-func inStagedWorld(t *testing.T, story func(w *stagedWorld)) {
+// withStagedHarness runs a test with both versions of the transaction protocol.
+func withStagedHarness(t *testing.T, scenario func(w *stagedHarness)) {
 	for _, bump := range []bool{false, true} {
 		t.Run(fmt.Sprintf("epoch bump %v", bump), func(t *testing.T) {
-			w := &stagedWorld{bump: bump, held: &heldMarkers{
+			w := &stagedHarness{bump: bump, held: &heldMarkers{
 				writes: map[TopicPartition]*coordinatortest.Write{}, offline: map[TopicPartition]bool{},
 			}}
-			inWorld(t, func(o *Options) { o.Markers, o.Moves = w.held, true }, func(inner *world) {
-				w.world = inner
+			withHarness(t, func(o *Options) { o.Markers, o.Moves = w.held, true }, func(inner *harness) {
+				w.harness = inner
 				w.failOver()
 				w.producer = w.mustInit("x")
 				w.begin()
-				story(w)
+				scenario(w)
 			})
 		})
 	}
 }
 
 // failOver loads the shard from its log, as a new coordinator does.
-func (w *stagedWorld) failOver() {
-	w.led = &replaceableLog{Log: w.log}
-	w.C.Lead(0, w.led)
+func (w *stagedHarness) failOver() {
+	w.leaderLog = &replaceableLog{Log: w.log}
+	w.C.Lead(0, w.leaderLog)
 	w.Settle()
 }
 
-func (w *stagedWorld) begin() {
+func (w *stagedHarness) begin() {
 	w.T.Helper()
 	wantErr(w.T, w.add("x", w.producer, tp(0), tp(1), tp(2), w.C.GroupPartition("g")).Get(), nil)
 }
 
-func (w *stagedWorld) stage(to TopicPartition) error {
+func (w *stagedHarness) stage(to TopicPartition) error {
 	return w.C.EnterHere(w.T.Context(), PartitionsRequest{
 		TransactionalID: "x", Producer: w.producer, Partitions: []TopicPartition{to}, Stages: true,
 	}, false)
 }
 
-// decide gives the markers of some partitions their outcome.
-func (w *stagedWorld) decide(err error, partitions ...TopicPartition) {
+// complete completes the marker writes of the given partitions with err.
+func (w *stagedHarness) complete(err error, partitions ...TopicPartition) {
 	w.Settle()
 	w.held.mu.Lock()
 	for _, to := range partitions {
@@ -110,21 +110,21 @@ func (w *stagedWorld) decide(err error, partitions ...TopicPartition) {
 // endResponse has the response to an EndTxn, once there is one.
 type endResponse chan Response
 
-func (w *stagedWorld) finish(commit bool) endResponse {
+func (w *stagedHarness) finish(commit bool) endResponse {
 	e := make(endResponse, 1)
 	w.C.End(EndRequest{TransactionalID: "x", Producer: w.producer, Commit: commit, BumpEpoch: w.bump},
 		func(r Response) { e <- r })
 	return e
 }
 
-func (w *stagedWorld) wantWaiting(e endResponse) {
+func (w *stagedHarness) wantWaiting(e endResponse) {
 	w.T.Helper()
 	if w.Settle(); len(e) > 0 {
 		w.T.Fatalf("EndTxn returned %+v before the markers of its staged batches were durable", <-e)
 	}
 }
 
-func (w *stagedWorld) want(e endResponse, err error) Producer {
+func (w *stagedHarness) want(e endResponse, err error) Producer {
 	w.T.Helper()
 	if w.Settle(); len(e) == 0 {
 		w.T.Fatal("EndTxn is still waiting")
@@ -135,7 +135,7 @@ func (w *stagedWorld) want(e endResponse, err error) Producer {
 }
 
 func TestCommitWaitsOnlyForStagedPartitions(t *testing.T) {
-	inStagedWorld(t, func(w *stagedWorld) {
+	withStagedHarness(t, func(w *stagedHarness) {
 		before, _ := w.log.Records()
 		wantErr(w.T, w.stage(tp(1)), nil)
 		wantErr(w.T, w.stage(tp(2)), nil)
@@ -147,10 +147,10 @@ func TestCommitWaitsOnlyForStagedPartitions(t *testing.T) {
 		first := w.finish(true)
 		w.wantWaiting(first)
 		retry := w.finish(true)
-		w.decide(nil, tp(2))
+		w.complete(nil, tp(2))
 		w.wantWaiting(first)
 		w.wantWaiting(retry)
-		w.decide(nil, tp(1))
+		w.complete(nil, tp(1))
 		next := w.want(first, nil)
 		if again := w.want(retry, nil); again != next {
 			w.T.Fatalf("the retry names producer %v, the first request %v", again, next)
@@ -158,7 +158,7 @@ func TestCommitWaitsOnlyForStagedPartitions(t *testing.T) {
 		w.wantState("x", PrepareCommit)
 
 		// The next transaction stages nothing, and waits for no marker.
-		w.decide(nil, tp(0), w.C.GroupPartition("g"))
+		w.complete(nil, tp(0), w.C.GroupPartition("g"))
 		w.producer = next
 		w.begin()
 		w.want(w.finish(true), nil)
@@ -167,34 +167,34 @@ func TestCommitWaitsOnlyForStagedPartitions(t *testing.T) {
 }
 
 func TestAbortWaitsForNoMarker(t *testing.T) {
-	inStagedWorld(t, func(w *stagedWorld) {
+	withStagedHarness(t, func(w *stagedHarness) {
 		wantErr(w.T, w.stage(tp(1)), nil)
 		w.want(w.finish(false), nil)
 	})
 }
 
 func TestCommitIsRetriedWhileAStagedPartitionIsOffline(t *testing.T) {
-	inStagedWorld(t, func(w *stagedWorld) {
+	withStagedHarness(t, func(w *stagedHarness) {
 		wantErr(w.T, w.stage(tp(1)), nil)
 		w.held.setOffline(tp(0), true)
 		w.held.setOffline(tp(1), true)
 		first := w.finish(true)
-		w.decide(nil, tp(2), w.C.GroupPartition("g"))
+		w.complete(nil, tp(2), w.C.GroupPartition("g"))
 		w.Advance(PatienceDefault)
 		w.want(first, ErrConcurrentTransactions)
 
 		w.held.setOffline(tp(1), false)
-		w.Advance(markRetryMax)
+		w.Advance(markerRetryMax)
 		retry := w.finish(true)
 		w.wantWaiting(retry)
-		w.decide(nil, tp(1))
+		w.complete(nil, tp(1))
 		w.want(retry, nil) // Partition 0 is still offline.
 	})
 }
 
 func TestCommitWaitsAfterAFailover(t *testing.T) {
 	for _, afterDecision := range []bool{false, true} {
-		inStagedWorld(t, func(w *stagedWorld) {
+		withStagedHarness(t, func(w *stagedHarness) {
 			wantErr(w.T, w.stage(tp(1)), nil)
 			if afterDecision {
 				lost := w.finish(true)
@@ -205,27 +205,27 @@ func TestCommitWaitsAfterAFailover(t *testing.T) {
 				w.failOver()
 			}
 			commit := w.finish(true)
-			w.decide(nil, tp(0), tp(2))
+			w.complete(nil, tp(0), tp(2))
 			w.wantWaiting(commit)
-			w.decide(nil, tp(1))
+			w.complete(nil, tp(1))
 			w.want(commit, nil) // The offsets topic still has no marker.
 		})
 	}
 }
 
 func TestOnlyTheCurrentCoordinatorTrustsARefusedMarker(t *testing.T) {
-	inStagedWorld(t, func(w *stagedWorld) {
+	withStagedHarness(t, func(w *stagedHarness) {
 		wantErr(w.T, w.stage(tp(1)), nil)
 		commit := w.finish(true)
 		w.wantWaiting(commit)
-		w.led.isReplaced.Store(true)
-		w.decide(nil, tp(0), tp(2), w.C.GroupPartition("g"))
-		w.decide(ErrMarkerRefused, tp(1))
+		w.leaderLog.isReplaced.Store(true)
+		w.complete(nil, tp(0), tp(2), w.C.GroupPartition("g"))
+		w.complete(ErrMarkerRefused, tp(1))
 		w.wantWaiting(commit)
 
-		w.led.isReplaced.Store(false) // Now the refusal means that the topic was deleted.
+		w.leaderLog.isReplaced.Store(false) // Now the refusal means that the topic was deleted.
 		w.Advance(100 * time.Millisecond)
-		w.decide(ErrMarkerRefused, tp(1))
+		w.complete(ErrMarkerRefused, tp(1))
 		w.want(commit, nil)
 	})
 }

@@ -2,25 +2,25 @@ package txn
 
 import "slices"
 
-// State is where the transaction of a transactional id stands. The numbers are those of Kafka's
-// records.
+// State is the state of a transactional ID. The numeric values match Kafka's records.
 type State int8
 
-// The states; the comments say how they are left.
+// The transaction states.
 const (
-	// Empty has a producer and no transaction yet. The first partition begins one.
+	// Empty has a producer but no transaction. Adding a partition starts one.
 	Empty State = iota
-	// Ongoing has partitions that are written to, until the producer, its timeout or its successor
-	// decides how it ends.
+	// Ongoing lasts until the producer ends the transaction, it times out, or a new producer takes
+	// over.
 	Ongoing
-	// PrepareCommit and PrepareAbort are decided: markers are on their way to the partitions.
+	// PrepareCommit and PrepareAbort mean that the outcome is decided and the markers are being
+	// written.
 	PrepareCommit
 	PrepareAbort
-	// CompleteCommit and CompleteAbort have their markers everywhere. The next transaction can
-	// begin.
+	// CompleteCommit and CompleteAbort mean that all markers are written. The next transaction can
+	// start.
 	CompleteCommit
 	CompleteAbort
-	// Dead is about to be forgotten: its tombstone is on its way to the disk.
+	// Dead means that the ID has expired and its tombstone is in flight.
 	Dead
 )
 
@@ -34,9 +34,10 @@ var stateNames = [...]string{
 	Dead:           "Dead",
 }
 
-// legalPrevious says from which states a state may be entered (Kafka's TransactionState). Kafka
-// goes through one more, PrepareEpochFence, which is never stored; here a fence goes from Ongoing
-// to PrepareAbort in one step. An abort without a transaction raises the epoch like any other.
+// legalPrevious lists the states from which each state may be entered (Kafka's TransactionState).
+// Kafka also has PrepareEpochFence, which is never stored; here fencing goes directly from Ongoing
+// to PrepareAbort. An abort without an open transaction also enters PrepareAbort, to raise the
+// epoch.
 var legalPrevious = [...][]State{
 	Empty:          {Empty, CompleteCommit, CompleteAbort},
 	Ongoing:        {Ongoing, Empty, CompleteCommit, CompleteAbort},
@@ -51,15 +52,16 @@ var legalPrevious = [...][]State{
 // The text is part of the Kafka protocol and must not be reworded.
 func (s State) String() string { return stateNames[s] }
 
-// Prepared says that a transaction is decided and has not ended everywhere.
+// Prepared reports whether the outcome is decided but markers are outstanding.
 func (s State) Prepared() bool { return s == PrepareCommit || s == PrepareAbort }
 
 func (s State) mayFollow(previous State) bool { return slices.Contains(legalPrevious[s], previous) }
 
-// ended says that the last transaction was decided, whether or not all markers are written.
+// ended reports whether the outcome of the last transaction is decided, whether or not all markers
+// are written.
 func (s State) ended() bool { return s >= PrepareCommit && s <= CompleteAbort }
 
 func (s State) isCommit() bool { return s == PrepareCommit || s == CompleteCommit }
 
-// mayExpire says that nothing is lost but the producer's claim when the id is forgotten.
+// mayExpire reports whether no transaction is in progress, so that the ID can be deleted.
 func (s State) mayExpire() bool { return Dead.mayFollow(s) }

@@ -12,61 +12,61 @@ import (
 	"github.com/chronosdb/chronosdb/log/invariant"
 )
 
-// transaction is one transactional id with those who wait for it. It is owned by whoever holds its
-// shard's lock.
+// transaction holds the state of one transactional ID and its waiting requests. The shard's lock
+// guards it.
 type transaction struct {
 	c     *Coordinator
 	shard *shard
 	id    string
 	metadata
-	// storing: the next metadata is on its way to the disk, and nothing else may change.
+	// storing means that a write of the next metadata is in flight. No other change may start.
 	storing bool
-	// coming is the memory of that next metadata.
-	coming int64
-	// marking: a goroutine writes the markers.
-	marking bool
-	// staged are the partitions that may hold staged batches of the transaction. It is emptied when
-	// all of them have their markers.
+	// inFlightBytes is the memory used by the metadata being written.
+	inFlightBytes int64
+	// writingMarkers means that a goroutine is writing the markers.
+	writingMarkers bool
+	// staged lists the partitions that may hold staged batches of the transaction (see staged.go). It
+	// is cleared when all of them have their markers.
 	staged partitionSet
-	// waiting are requests that could not be judged yet, in their order.
+	// waiting holds the requests that cannot be handled yet, in arrival order.
 	waiting []*call
-	// seen is when a check has first met the transaction that began at startedAt.
+	// seen records when the periodic check first saw the transaction that began at startedAt.
 	seen struct {
 		startedAt clock.UnixMs
 		at        time.Time
 	}
 }
 
-// call is a request on its way through a transaction.
+// call is a request for a transactional ID that may have to wait.
 type call struct {
-	// judge decides about the request: it answers, now or when something is stored, or returns why
-	// not. errBusy means that it has to be judged again when the last transaction is over.
-	judge func(fx *effects, t *transaction) error
-	// refuse answers with an error.
-	refuse func(error)
-	// until is when the request is refused if it could not be judged.
+	// handle runs the request. It either returns an error, or responds now or after a write. errBusy
+	// means that handle must be called again when the previous transaction has completed.
+	handle func(fx *effects, t *transaction) error
+	// reject responds with an error.
+	reject func(error)
+	// until is the deadline of a waiting request.
 	until time.Time
-	// decided: the request is answered, or will be when something is stored.
-	decided bool
+	// handled means that the response has been sent, or will be when a write completes.
+	handled bool
 }
 
-// ID returns the transactional id.
+// ID returns the transactional ID.
 func (t *transaction) ID() string { return t.id }
 
-// IsVoid says that nothing is lost when the transaction is forgotten.
+// IsRemovable reports whether the ID holds no state and can be removed from memory.
 func (t *transaction) IsVoid() bool {
 	return t.producer == NoProducer && !t.storing && len(t.waiting) == 0
 }
 
-// Memory is what the transactional id takes.
+// Memory returns the memory usage of the transactional ID.
 func (t *transaction) Memory() memory.Usage {
 	return memory.Usage{
 		Kept: memory.TransactionalID + memory.Text(len(t.id)),
-		Live: t.partitions.bytes() + t.staged.bytes() + t.coming,
+		Live: t.partitions.bytes() + t.staged.bytes() + t.inFlightBytes,
 	}
 }
 
-// NextDeadline is when somebody loses patience.
+// NextDeadline returns the deadline of the oldest waiting request, or the zero time.
 func (t *transaction) NextDeadline() time.Time {
 	if len(t.waiting) == 0 {
 		return time.Time{}
@@ -74,133 +74,135 @@ func (t *transaction) NextDeadline() time.Time {
 	return t.waiting[0].until
 }
 
-// Tick refuses those who have waited for too long.
-func (t *transaction) Tick(fx *effects) { t.giveUp(fx, nil) }
+// Tick fails the waiting requests that have timed out.
+func (t *transaction) Tick(fx *effects) { t.failWaiting(fx, nil) }
 
-// Abandon refuses all who wait.
-func (t *transaction) Abandon(fx *effects, reason error) { t.giveUp(fx, reason) }
+// Abandon fails all waiting requests.
+func (t *transaction) Abandon(fx *effects, reason error) { t.failWaiting(fx, reason) }
 
-// Loaded has markers written if the transaction was decided, whether or not some were written
-// before the restart.
+// Loaded resumes a prepared transaction. It writes all markers, even if some were written before
+// the restart.
 func (t *transaction) Loaded(fx *effects) {
 	t.assumeStaged()
-	t.goOn(fx)
+	t.advance(fx)
 }
 
-// goOn does what a change has made possible: markers are written for a transaction that is decided,
-// and those who wait are judged.
-func (t *transaction) goOn(fx *effects) {
+// advance runs after a state change. It starts writing the markers of a prepared transaction, and
+// retries the waiting requests.
+func (t *transaction) advance(fx *effects) {
 	fx.Touch(t)
-	if t.state.Prepared() && !t.marking {
-		t.marking = true
+	if t.state.Prepared() && !t.writingMarkers {
+		t.writingMarkers = true
 		m := Marker{
 			Producer: t.producer, CoordinatorEpoch: t.shard.Epoch(), Commit: t.state == PrepareCommit,
 		}
 		partitions, staged := t.partitions, t.staged
-		// It ends when every partition has answered, or is stopped by Close, which waits for it.
-		t.shard.Go(func() { t.mark(partitions, staged, m) })
+		// The goroutine exits when all markers are written or the shard closes.
+		t.shard.Go(func() { t.writeMarkers(partitions, staged, m) })
 	}
 	t.resume(fx)
 }
 
-// take judges a request, or lets it wait behind those that came before it.
-func (t *transaction) take(fx *effects, c *call) {
+// submit handles a request, or queues it if it has to wait.
+func (t *transaction) submit(fx *effects, c *call) {
 	if t.storing || !t.try(fx, c) {
 		t.park(fx, c)
 	}
 }
 
-// try reports false if the request has to wait.
+// try handles a request. It returns false if the request has to wait.
 func (t *transaction) try(fx *effects, c *call) bool {
-	err := c.judge(fx, t)
+	err := c.handle(fx, t)
 	if errors.Is(err, errBusy) {
 		return false
 	}
-	c.decided = true
+	c.handled = true
 	if err != nil {
 		err = fmt.Errorf("transactional id %q: %w", t.id, err)
-		fx.Answer(func() { c.refuse(err) })
+		fx.Answer(func() { c.reject(err) })
 	}
 	return true
 }
 
 func (t *transaction) park(fx *effects, c *call) {
-	if c.decided {
-		return // what it had to store first was refused
+	if c.handled {
+		return // the request's preliminary write has failed
 	}
 	if len(t.waiting) >= waitingMax {
-		c.decided = true
-		err := fmt.Errorf("transactional id %q: %d requests wait: %w",
+		c.handled = true
+		err := fmt.Errorf("transactional id %q: %d requests are already waiting: %w",
 			t.id, len(t.waiting), ErrConcurrentTransactions)
-		fx.Answer(func() { c.refuse(err) })
+		fx.Answer(func() { c.reject(err) })
 		return
 	}
 	c.until = fx.Now.Add(t.c.o.Patience)
 	t.waiting = append(t.waiting, c)
 }
 
-// resume judges those who wait, in their order, until one changes something.
+// resume retries the waiting requests in order, until one of them starts a write.
 func (t *transaction) resume(fx *effects) {
 	for _, c := range t.waiting {
 		if t.storing {
 			break
 		}
-		if !c.decided {
+		if !c.handled {
 			t.try(fx, c)
 		}
 	}
-	t.waiting = slices.DeleteFunc(t.waiting, func(c *call) bool { return c.decided })
+	t.waiting = slices.DeleteFunc(t.waiting, func(c *call) bool { return c.handled })
 }
 
-// giveUp refuses those who have waited for too long; all of them if there is a reason.
-func (t *transaction) giveUp(fx *effects, reason error) {
+// failWaiting fails the waiting requests that have timed out, or all of them if reason is not nil.
+func (t *transaction) failWaiting(fx *effects, reason error) {
 	for _, c := range t.waiting {
-		if c.decided || (reason == nil && c.until.After(fx.Now)) {
+		if c.handled || (reason == nil && c.until.After(fx.Now)) {
 			continue
 		}
-		c.decided = true
+		c.handled = true
 		err := reason
 		if err == nil {
 			err = fmt.Errorf("transactional id %q is %v: %w", t.id, t.state, ErrConcurrentTransactions)
 		}
-		fx.Answer(func() { c.refuse(err) })
+		fx.Answer(func() { c.reject(err) })
 	}
-	t.waiting = slices.DeleteFunc(t.waiting, func(c *call) bool { return c.decided })
+	t.waiting = slices.DeleteFunc(t.waiting, func(c *call) bool { return c.handled })
 }
 
-// claim makes sure that there is room for the partitions of the open transaction.
-func (t *transaction) claim(fx *effects, all partitionSet, r *coordinator.Record) error {
+// reserve checks the record size and reserves memory for the partitions of the open transaction.
+func (t *transaction) reserve(fx *effects, all partitionSet, r *coordinator.Record) error {
 	if n := len(r.Key) + len(r.Value); n > recordBytesMax {
-		return fmt.Errorf("transactional id %q has %d partitions, which take %d bytes, "+
-			"allowed are %d: %w", t.id, len(all), n, recordBytesMax, coordinator.ErrLimit)
+		return fmt.Errorf("transactional id %q has %d partitions, which need %d bytes, but the limit "+
+			"is %d: %w", t.id, len(all), n, recordBytesMax, coordinator.ErrLimit)
 	}
 	return fx.Grow(t, memory.Usage{Live: all.bytes() - max(t.partitions.bytes(), partitionBytesFree)})
 }
 
-// store makes next the transaction's metadata as soon as it is durable.
-func (t *transaction) store(fx *effects, next metadata, decided func(fx *effects, err error)) {
+// store writes next, and installs it as the transaction's metadata once it is durable.
+func (t *transaction) store(fx *effects, next metadata, onComplete func(fx *effects, err error)) {
 	invariant.Check(next.state.mayFollow(t.state) && !t.storing,
-		"transactional id %q goes from %v to %v, storing %v", t.id, t.state, next.state, t.storing)
+		"transactional id %q: illegal transition from %v to %v (storing: %v)", t.id, t.state, next.state,
+		t.storing)
 	record := recordOf(t.id, &next)
-	// Only what adds partitions is refused: the record of the end is a little larger than the one
-	// before, and a transaction that could not end would hold its partitions back for ever.
+	// Apply the limits only when partitions are added. The prepare record is slightly larger than the
+	// record before it, and a transaction that could not end would block the last stable offset of its
+	// partitions forever.
 	if next.state == Ongoing {
-		if err := t.claim(fx, next.partitions, &record); err != nil {
-			decided(fx, err)
+		if err := t.reserve(fx, next.partitions, &record); err != nil {
+			onComplete(fx, err)
 			return
 		}
 	}
-	t.storing, t.coming = true, next.partitions.bytes()
+	t.storing, t.inFlightBytes = true, next.partitions.bytes()
 	fx.Touch(t)
 	fx.Store(coordinator.Write{
 		Records: []coordinator.Record{record},
 		Decided: func(fx *effects, err error) {
-			t.storing, t.coming = false, 0
+			t.storing, t.inFlightBytes = false, 0
 			if err == nil {
 				t.metadata = next
 			}
-			decided(fx, err)
-			t.goOn(fx)
+			onComplete(fx, err)
+			t.advance(fx)
 		},
 	})
 }
